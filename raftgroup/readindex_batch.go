@@ -91,8 +91,8 @@ func (r *readBatch) notify(ended chan<- int, id int) {
 	}
 }
 
-func newReadBatcher(ctx context.Context, timeout time.Duration, m *mux) *readBatcher {
-	return &readBatcher{ctx: ctx, timeout: timeout, ask: m.confirm, spacing: m.spacing, peers: map[string]*peerReads{}, slow: map[string]bool{}}
+func newReadBatcher(ctx context.Context, timeout time.Duration, h *Host) *readBatcher {
+	return &readBatcher{ctx: ctx, timeout: timeout, ask: h.askVoter, spacing: h.mux.spacing, peers: map[string]*peerReads{}, slow: map[string]bool{}}
 }
 
 // prompt reports whether a peer answered its last message promptly and is not late with the current

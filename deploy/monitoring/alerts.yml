@@ -105,6 +105,13 @@ groups:
         annotations:
           summary: The last scheduled Kahuna backup is over a day old.
           runbook: docs/operations/runbook.md#kahunabackupold
+      - alert: KahunaClockOffset
+        expr: abs(kahuna_clock_offset_seconds) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Kahuna's cluster time differs from the wall clock of a node.
+          runbook: docs/operations/runbook.md#kahunaclockoffset
       - alert: KahunaCertificateExpiring
         expr: kahuna_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -199,6 +199,18 @@ tests:
               runbook: docs/operations/runbook.md#kahunabackupold
   - interval: 1m
     input_series:
+      - {series: 'kahuna_clock_offset_seconds{job="bad",instance="n1"}', values: -2x90}
+      - {series: 'kahuna_clock_offset_seconds{job="good",instance="n1"}', values: 0.01x87 8x2}
+    alert_rule_test:
+      - alertname: KahunaClockOffset
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: Kahuna's cluster time differs from the wall clock of a node.
+              runbook: docs/operations/runbook.md#kahunaclockoffset
+  - interval: 1m
+    input_series:
       - {series: 'kahuna_certificate_expiry_timestamp_seconds{job="bad",instance="n1"}', values: 600000x90}
       - {series: 'kahuna_certificate_expiry_timestamp_seconds{job="good",instance="n1"}', values: 6000000x90}
     alert_rule_test:

@@ -30,7 +30,7 @@ func TestStatus(t *testing.T) {
 		})
 	}
 	first, last := k.servers[0].Listen, k.servers[2].Listen
-	await(first, 0, "healthy: 3 nodes up, 4 partitions available", "1 node may be lost", "Last backup: none")
+	await(first, 0, "healthy: 3 nodes up, 4 partitions available", "1 node may be lost", " ms\nLast backup: none")
 
 	k.servers[2].Kill()
 	await(last+","+first, 1, "degraded: 1 of 3 nodes down: n2", "0 nodes may be lost", "down for ", "2 of 3 replicas reachable (n2 down)")

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -39,6 +40,7 @@ func formatStatus(r *health.Report) string {
 	}
 	writeList(&b, "Partitions that need attention", problems)
 	writeList(&b, "Operations in progress", r.Operations)
+	fmt.Fprintf(&b, "Clock offset: %s\n", clockOffset(r.Nodes))
 	fmt.Fprintf(&b, "Last backup: %s\n", lastBackup(r))
 	fmt.Fprintf(&b, "Seen by %s at %s; cluster version %d\n", text.Escape(r.SeenBy), formatUnixMilli(r.Time), r.ClusterVersion)
 	return b.String()
@@ -74,6 +76,24 @@ func writeList(b *strings.Builder, title string, items []string) {
 	if len(items) > statusListMax {
 		fmt.Fprintf(b, "  and %d more; --json lists all\n", len(items)-statusListMax)
 	}
+}
+
+// clockOffset returns the range of the offsets of cluster time from the running nodes' wall clocks.
+func clockOffset(nodes []health.Node) string {
+	var offsets []int64
+	for i := range nodes {
+		if n := &nodes[i]; n.Up && n.ClockOffsetMilli != nil {
+			offsets = append(offsets, *n.ClockOffsetMilli)
+		}
+	}
+	if len(offsets) == 0 {
+		return "unknown"
+	}
+	low, high := slices.Min(offsets), slices.Max(offsets)
+	if low == high {
+		return fmt.Sprintf("%+d ms", low)
+	}
+	return fmt.Sprintf("%+d ms to %+d ms", low, high)
 }
 
 func lastBackup(r *health.Report) string {

@@ -18,6 +18,10 @@ func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler, b *backup
 		Resources: func() health.Resources {
 			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytesMax}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()
+			if offset, ok := n.TSO().Offset(); ok {
+				milli := offset.Milliseconds()
+				r.ClockOffsetMilli = &milli
+			}
 			return r
 		},
 		Traffic: func() health.Traffic {

@@ -55,6 +55,8 @@ var metrics = []metric{
 	gauge("cluster_version", "Cluster version as this node knows it.",
 		func(f *stats) float64 { return float64(f.node.ClusterVersion) }),
 	gauge("fault_tolerance", "How many more nodes may be lost now before a partition or the meta group loses its majority.", func(f *stats) float64 { return float64(f.node.FaultTolerance) }),
+	gauge("clock_offset_seconds", "How far cluster time is ahead of this node's wall clock. NaN while the node has no contact with the timestamp oracle.",
+		func(f *stats) float64 { return f.node.ClockOffset }),
 	counter("consistency_checks_total", "Comparisons of a partition's replicas that this node has coordinated.", func(f *stats) float64 { return float64(f.node.Consistency.Checks) }),
 	counter("consistency_checks_incomplete_total", "Comparisons that found no difference but lacked the checksum of some replica.", func(f *stats) float64 { return float64(f.node.Consistency.Incomplete) }),
 	counter("consistency_mismatches_total", "Comparisons that found replicas with different checksums.", func(f *stats) float64 { return float64(f.node.Consistency.Mismatches) }),

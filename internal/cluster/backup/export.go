@@ -139,7 +139,7 @@ func (s *Saver) newExport(ctx context.Context, j *job, snap *snapshot, since op.
 	version := s.o.Node.Router().Version().Get()
 	header := archive.Header{
 		ID: snap.hold.At, Since: since, Cluster: s.o.Node.Identity().Cluster(), WallMilli: time.Now().UnixMilli(),
-		Versions: since > 0 && version >= op.V2,
+		ClusterVersion: version, Versions: since > 0 && version >= op.V2,
 	}
 	encoder, err := archive.NewEncoder(header, version, s.o.EncryptionKey)
 	if err != nil {

@@ -16,8 +16,12 @@ import (
 	"kahuna/sequencer"
 )
 
-// timestampMargin is how far above the old cluster's possible timestamps the new cluster starts.
-const timestampMargin = 10 * time.Second
+// The new cluster starts this far above the old cluster's expected time. Before cluster version 3, each
+// change of the TSO leader after the last backup may have moved that time ahead.
+const (
+	timestampMargin   = 250 * time.Millisecond
+	timestampMarginV2 = 10 * time.Second
+)
 
 // batchBytes is the approximate size of one write batch.
 const batchBytes = 1 << 20
@@ -65,7 +69,10 @@ func Load(ctx context.Context, n Node, chain archive.Chain, o LoadOptions) (r Re
 	if err != nil {
 		return r, err
 	}
-	if err := n.TSO().Advance(startTimestamp(&chain.Last().Header, time.Now())); err != nil {
+	if _, err := n.Router().Now(ctx, 1); err != nil { // This waits for the oracle to start.
+		return r, err
+	}
+	if err := n.TSO().Advance(ctx, startTimestamp(&chain.Last().Header, time.Now())); err != nil {
 		return r, err
 	}
 	if _, err := n.Router().Now(ctx, 1); err != nil { // This makes the advance durable.
@@ -107,7 +114,11 @@ type loader struct {
 // assumes that the TSO stayed as far ahead of the wall clock as it was at the last backup.
 func startTimestamp(last *archive.Header, now time.Time) op.Timestamp {
 	ahead := max(0, last.ID.UnixMilli()-last.WallMilli)
-	return max(last.ID, op.FromUnixMilli(now.UnixMilli()+ahead)).Add(timestampMargin.Milliseconds())
+	margin := timestampMargin
+	if last.ClusterVersion < op.V3 {
+		margin = timestampMarginV2
+	}
+	return max(last.ID, op.FromUnixMilli(now.UnixMilli()+ahead)).Add(margin.Milliseconds())
 }
 
 // file restores one file. covering is the ID of the first backup at or after the restored time.

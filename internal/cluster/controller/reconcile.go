@@ -89,6 +89,12 @@ func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, goal
 }
 
 func (c *Controller) changeConfig(ctx context.Context, r *partition.Replica, kind placement.ActionKind, peer raftgroup.Peer) (err error) {
+	if r.ID() == fsm.Meta && kind != placement.AddNonvoter && kind != placement.Transfer {
+		// A majority of the current voters must have witnessed the latest timestamp; see package tso.
+		if _, err := c.deps.Router.Now(ctx, 1); err != nil {
+			return err
+		}
+	}
 	switch kind {
 	case placement.AddNonvoter:
 		if err = truncateForNewReplica(r, skipReplay(r)); err == nil {

@@ -141,7 +141,8 @@ func childOf(r *partition.Replica, id uint32) *fsm.Child {
 
 // commitSplit records an applied split in the cluster state. It first confirms that this node still
 // leads the parent. The co-located TSO fast path requires that the parent's leader knows of a split
-// before the cluster state does, and a deposed leader may have applied it first.
+// before the cluster state does, and a deposed leader may have applied it first. The timestamp that
+// commitSplit allocates also gives those of the fast path their witnesses; see package tso.
 func (c *Controller) commitSplit(ctx context.Context, r *partition.Replica, child *fsm.Child) error {
 	if err := r.Group().ReadIndex(ctx); err != nil {
 		return err

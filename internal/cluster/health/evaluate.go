@@ -234,6 +234,24 @@ func (v *view) drained(id string) bool {
 	return v.state.Node(id).Status != placement.Active && v.nodes[id].Replicas == 0 && !slices.Contains(v.state.MetaVoters, id)
 }
 
+// clockOffsetMaxMilli is the clock offset above which the report warns. It leaves room for the network
+// delay in a follower's measurement. The alert KahunaClockOffset has the same limit.
+const clockOffsetMaxMilli = 500
+
+// describeClockOffsets describes the offset of each running node whose clock differs from cluster time.
+func describeClockOffsets(nodes []Node) (offsets []string) {
+	for i := range nodes {
+		switch n := &nodes[i]; {
+		case !n.Up || n.ClockOffsetMilli == nil:
+		case *n.ClockOffsetMilli > clockOffsetMaxMilli:
+			offsets = append(offsets, text.Millis(*n.ClockOffsetMilli)+" ahead of "+n.Name)
+		case *n.ClockOffsetMilli < -clockOffsetMaxMilli:
+			offsets = append(offsets, text.Millis(-*n.ClockOffsetMilli)+" behind "+n.Name)
+		}
+	}
+	return offsets
+}
+
 // warn adds what deserves attention but does not affect the verdict.
 func (v *view) warn(r *Report) {
 	add := func(format string, args ...any) { r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...)) }
@@ -254,6 +272,9 @@ func (v *view) warn(r *Report) {
 	}
 	if len(builds) > 1 {
 		add("the nodes run different builds: %s", list(builds))
+	}
+	if offsets := describeClockOffsets(r.Nodes); len(offsets) > 0 {
+		add("cluster time differs from the wall clocks: it is %s; check that the clocks are synchronized", list(offsets))
 	}
 	if v.state.Version < op.Newest {
 		add("the upgrade to cluster version %s is not finalized, so newer features are off", op.Newest)

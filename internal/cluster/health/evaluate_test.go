@@ -50,6 +50,8 @@ func (v *view) stop(ids ...string) {
 	}
 }
 
+func (v *view) setClockOffset(id string, milli int64) { v.nodes[id].ClockOffsetMilli = &milli }
+
 func TestVerdict(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -73,6 +75,8 @@ func TestVerdict(t *testing.T) {
 		{"no leader", 3, func(v *view) { v.stop("n3"); v.groups[1] = nodestatus.Group{ID: 1} },
 			"unavailable: partition 1 has no leader: 2 of 3 replicas reachable (n3 down)", 0, ""},
 		{"mixed builds", 3, func(v *view) { v.nodes["n2"].Build = "2" }, "healthy: 3 nodes up, 2 partitions available", 1, "different builds: 1, 2"},
+		{"small clock offset", 3, func(v *view) { v.setClockOffset("n2", -200) }, "healthy: 3 nodes up, 2 partitions available", 1, ""},
+		{"wrong clock", 3, func(v *view) { v.setClockOffset("n2", -8000) }, "healthy: 3 nodes up, 2 partitions available", 1, "8s behind n2"},
 	} {
 		v := healthyView(t, c.nodes)
 		c.change(v)

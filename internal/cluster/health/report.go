@@ -78,6 +78,8 @@ type Resources struct {
 	WritesRefused  bool   `json:"writes_refused"`
 	MemoryBytes    int64  `json:"memory_bytes"`
 	MemoryBytesMax int64  `json:"memory_bytes_max"`
+	// ClockOffsetMilli is how far cluster time is ahead of the node's wall clock, or nil if the node does not know.
+	ClockOffsetMilli *int64 `json:"clock_offset_ms,omitempty"`
 }
 
 // Partition describes a partition, or the meta group if ID is 0.

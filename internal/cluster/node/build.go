@@ -33,11 +33,11 @@ func (n *Node) buildRouting(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.endpoint = rpc.New(cfg.Network, id)
 	table := router.NewTable(id, n.set.Get, cfg.Clock.Mono)
-	n.groups = n.newGroups(id, table)
 	n.tso = tso.New(ctx, tso.Config{
 		NodeID: id, BoundAhead: cfg.ClockBound, MaxJump: cfg.ClockJumpMax, KeepLeaders: cfg.KeepLeaders, StateKey: meta.StateKey,
 	}, tso.Deps{
-		Clock: cfg.Clock, Logger: cfg.Logger, Endpoint: n.endpoint, Store: n.store, Routes: table, Replica: n.set.Get, OnFatal: n.fatal,
+		Clock: cfg.Clock, Logger: cfg.Logger, Endpoint: n.endpoint, Store: n.store, Stable: n.log.Group(fsm.Meta),
+		Routes: table, Replica: n.set.Get, OnFatal: n.fatal,
 		RevokeAt: func(ctx context.Context, node string, partitionID uint32) bool {
 			return len(replicas.GroupMembers(ctx, n.endpoint, node, partitionID)) > 0
 		},
@@ -46,6 +46,7 @@ func (n *Node) buildRouting(ctx context.Context) {
 		},
 		Incarnation: func(node string) (uint64, bool) { return n.status.Incarnation(node) },
 	})
+	n.groups = n.newGroups(id, table)
 	n.router = router.New(ctx,
 		router.Config{Timeout: cfg.RequestTimeout, MaxStaleness: cfg.ReplicaStaleness, HeartbeatTimeout: cfg.Timing.HeartbeatTimeout},
 		router.Deps{Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.CheckOp})
@@ -53,11 +54,12 @@ func (n *Node) buildRouting(ctx context.Context) {
 }
 
 func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
+	marks := raftgroup.Marks{Group: fsm.Meta, Load: n.tso.LoadMarks, Store: n.tso.StoreMarks}
 	if n.cfg.Groups != nil {
-		return n.cfg.Groups(id)
+		return n.cfg.Groups(id, marks)
 	}
 	return partition.Raft(raftgroup.NewHost(raftgroup.HostConfig{
-		NodeID: id, Network: n.endpoint.Raft(), Logger: n.cfg.Logger, Timing: n.cfg.Timing,
+		NodeID: id, Network: n.endpoint.Raft(), Logger: n.cfg.Logger, Timing: n.cfg.Timing, Marks: marks,
 		SnapshotBytesPerSec: n.cfg.Limits.CopyBytesPerSec,
 		Logs:                func(id uint32) raftgroup.LogStore { return n.log.Group(id) },
 		// The meta group is small, and a node needs it to serve even reads.

@@ -40,8 +40,8 @@ type Config struct {
 	Resolve         func(ctx context.Context, addr string) ([][]string, error)
 	MemberCallers   func() []string
 
-	// Groups, if set, replaces Raft in simulations. It receives the node's ID.
-	Groups func(node string) partition.Groups
+	// Groups, if set, replaces Raft in simulations. It receives the node's ID and raftgroup.HostConfig.Marks.
+	Groups func(node string, marks raftgroup.Marks) partition.Groups
 	// KeepLeaders disables automatic leadership transfers, for simulations with faults. An
 	// interrupted transfer leaks two goroutines in hashicorp/raft, and a synctest bubble cannot end
 	// with them.

@@ -85,12 +85,15 @@ func Open(cfg Config) (*Node, error) {
 	if cfg.Register != nil {
 		cfg.Register(n.peers())
 	}
+	if err := n.tso.Load(); err != nil {
+		return nil, errors.Join(err, n.Close())
+	}
 	n.endpoint.Serve() // Messages for groups that are not open yet are refused.
 	if err := n.replicas.OpenAll(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
 	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run,
-		n.checker.Run, n.gc.Run, n.upgrade.Run, n.keyspace.Run} {
+		n.checker.Run, n.gc.Run, n.upgrade.Run, n.keyspace.Run, n.tso.Run} {
 		n.running.Go(func() { run(ctx) })
 	}
 	return n, nil

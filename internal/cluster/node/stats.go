@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"math"
 	"slices"
 
 	"kahuna/internal/base/histogram"
@@ -58,6 +59,9 @@ type Stats struct {
 	ReplicaStaleness      int64  // maximum staleness of replica reads, in milliseconds
 
 	Consistency consistency.Stats
+
+	// ClockOffset is how many seconds cluster time is ahead of the wall clock, or NaN if that is unknown.
+	ClockOffset float64
 
 	SafePoint op.Timestamp // GC safe point; 0 if there is none yet
 	SafeAge   int64        // age of the safe point, in milliseconds
@@ -123,6 +127,10 @@ func (n *Node) Stats() Stats {
 	s.SafePoint, s.Holds = n.gc.History().Local()
 	s.Consistency = n.checker.Stats()
 	s.Collected = n.gc.Collected()
+	s.ClockOffset = math.NaN()
+	if offset, ok := n.tso.Offset(); ok {
+		s.ClockOffset = offset.Seconds()
+	}
 	if s.SafePoint > 0 {
 		s.SafeAge = max(0, n.cfg.Clock.Wall().UnixMilli()-s.SafePoint.UnixMilli())
 	}

@@ -145,7 +145,11 @@ func (p producer) Close() error {
 }
 
 func (r *Recovery) writeBackup(ctx context.Context, w io.Writer) error {
-	e, err := archive.NewEncoder(archive.Header{ID: r.end, Cluster: r.survivors[0].cluster, WallMilli: r.wallMilli()}, op.Newest, "")
+	header := archive.Header{ID: r.end, Cluster: r.survivors[0].cluster, WallMilli: r.wallMilli()}
+	for _, rg := range r.ranges.present() {
+		header.ClusterVersion = max(header.ClusterVersion, rg.replica.state.Version)
+	}
+	e, err := archive.NewEncoder(header, op.Newest, "")
 	if err != nil {
 		return err
 	}

@@ -160,6 +160,7 @@ func (s *Service) fetchOnce(ctx context.Context, node string, req timestampsRequ
 		s.deps.Routes.SetHint(fsm.Meta, "")
 		return resp, err
 	}
+	s.witness.observe(resp.first+op.Timestamp(req.count)-1, 0) // This must precede the confirmation.
 	if resp.term != 0 && !s.confirmsTerm(resp.term) {
 		return timestampsResponse{}, errStaleTerm
 	}
@@ -171,14 +172,22 @@ func (s *Service) handleTimestamps(ctx context.Context, req timestampsRequest) (
 		return resp, rpc.ErrBadRequest
 	}
 	s.deps.Routes.AwaitElection(ctx, fsm.Meta, s.oracle.leads)
-	next := s.oracle.Next
-	if resp.term = s.termWithVoter(req.voter); resp.term != 0 {
-		next = s.oracle.nextUnconfirmed
+	g, err := s.oracle.nextUnconfirmed(ctx, int(req.count))
+	if err != nil {
+		return resp, refuseIfDeposed(err)
 	}
-	if resp.first, err = next(ctx, int(req.count)); errors.Is(err, errNotLeader) {
-		err = rpc.Refuse(err)
+	if s.termWithVoter(req.voter) == g.term {
+		return timestampsResponse{first: g.first, term: g.term}, nil
 	}
-	return resp, err
+	return timestampsResponse{first: g.first}, refuseIfDeposed(s.oracle.confirmTerm(ctx, g.term))
+}
+
+// refuseIfDeposed marks errNotLeader as a refusal, and returns any other error unchanged.
+func refuseIfDeposed(err error) error {
+	if errors.Is(err, errNotLeader) {
+		return rpc.Refuse(err)
+	}
+	return err
 }
 
 // termWithVoter returns the term in which this node leads the meta group, if this node and voter

@@ -33,3 +33,13 @@ func (s *Service) FastPathEnabled(id uint32) bool {
 	epoch, _ := s.deps.Replica(id).LeaderEpoch()
 	return epoch.Term > 0 && s.oracle.enabled(epoch)
 }
+
+// ForgetWitness keeps Close from storing the record, as if the process crashed.
+func (s *Service) ForgetWitness() {
+	s.witness.mu.Lock()
+	defer s.witness.mu.Unlock()
+	s.witness.record.complete = false
+}
+
+// WitnessComplete reports whether a new leader can rely on this node's record.
+func (s *Service) WitnessComplete() bool { return s.witness.get().complete }

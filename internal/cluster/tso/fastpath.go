@@ -126,29 +126,30 @@ func (s *Service) allSupportFastPath(ctx context.Context, state *placement.State
 }
 
 // revokeEverywhere revokes the fast path on all members until one of them proves that it leads the
-// only partition. It calls them concurrently, because the previous leader may hang. It returns
-// false if ctx ends or revokeTimeout passes, after which the members may have changed.
-func (s *Service) revokeEverywhere(ctx context.Context, state *placement.State) bool {
+// only partition, and returns that member. It returns none if there are several partitions. It calls
+// the members concurrently, because the previous leader may hang. ok is false if ctx ends or
+// revokeTimeout passes, after which the members may have changed.
+func (s *Service) revokeEverywhere(ctx context.Context, state *placement.State) (leader string, ok bool) {
 	if len(state.Ranges) != 1 {
-		return true
+		return "", true
 	}
 	ctx, cancel := context.WithTimeout(ctx, revokeTimeout)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	revoked := make(chan struct{}, len(state.Nodes))
+	revoked := make(chan string, len(state.Nodes))
 	for _, node := range state.Members() {
 		wg.Go(func() {
 			if s.revokeAt(ctx, node, state.Ranges[0].ID) {
-				revoked <- struct{}{}
+				revoked <- node
 			}
 		})
 	}
 	select {
-	case <-revoked:
-		return true
+	case leader = <-revoked:
+		return leader, true
 	case <-ctx.Done():
-		return false
+		return "", false
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -14,155 +15,281 @@ import (
 
 // oracle allocates timestamps while this node leads the meta group. It keeps three invariants:
 //
-//  1. Every timestamp is below the bound in the meta group's log, and a new leader starts above the
-//     bound that it finds. Timestamps therefore never repeat or decrease, whatever the wall clocks
-//     do.
+//  1. Every timestamp is below the bound in the meta group's log. A new leader starts above the bound, or
+//     above the highest timestamp that the witnesses know (witness.go). Timestamps therefore never repeat
+//     or decrease, whatever the clocks do.
 //  2. A timestamp is valid only if a quorum confirmed the leadership after the request arrived, so
 //     a deposed leader returns none. If the caller is a meta voter and the two nodes form a quorum,
 //     the caller confirms the term itself when it has the response (fetchOnce), which saves a round
 //     trip. A distant caller asks the other voters itself (voters.go). The only exception is the fast
 //     path in fastpath.go.
-//  3. The physical part advances with the monotonic clock. The wall clock is read once, when the
-//     leadership begins (checkedWallClock). Starting above the bound puts the oracle ahead of the
-//     wall clock, so it runs slower until the two agree. Otherwise every change of leader would add
-//     to the lead, and keys with EXAT would expire ever earlier.
+//  3. The physical part advances no faster than real time, so no key expires early. It steps forward only
+//     if the wall clocks of a majority do (wallclock.go).
 type oracle struct {
 	clock clock.Clock
-	// ahead is Config.BoundAhead. The oracle raises the bound when half of it is left.
-	ahead time.Duration
 	// jump is Config.MaxJump.
 	jump time.Duration
 	// confirm has a quorum confirm the leadership after the call begins.
 	confirm func(ctx context.Context) error
 	// raise raises the bound through the log and returns the new bound.
-	raise func(ctx context.Context, until op.Timestamp) (op.Timestamp, error)
+	raise func(until op.Timestamp) (op.Timestamp, error)
+	// witness receives the last timestamp when the leadership ends.
+	witness *witness
+	// pollWanted asks for a poll of the wall clocks, whose result goes to steer. Its capacity is 1.
+	pollWanted chan struct{}
 
-	mu       sync.Mutex
-	term     uint64         // The term of the current leadership, or 0 on a follower.
-	last     op.Timestamp   // The last allocated timestamp.
-	bound    op.Timestamp   // The bound in the log.
-	base     op.Timestamp   // The physical time at the start of the leadership.
-	since    time.Duration  // The monotonic time at the start of the leadership.
-	early    int64          // How many milliseconds base was ahead of the wall clock.
-	proposal *boundProposal // The proposal in flight, or nil.
-	running  sync.WaitGroup
+	mu    sync.Mutex
+	term  uint64       // The term of the current leadership, or 0 on a follower.
+	last  op.Timestamp // The last allocated timestamp.
+	bound op.Timestamp // The bound in the log.
+	// ahead is how far ahead the oracle sets the bound. It raises the bound when half of that is left.
+	ahead time.Duration
+	time  timeBase
+	// stepOrigin is the origin above which this node's wall clock has stepped forward since the last poll.
+	stepOrigin time.Duration
+	proposal   *obstacle // The proposal of a higher bound that is in flight, or nil.
+	poll       *obstacle // The poll of the wall clocks that allocations wait for, or nil.
+	running    sync.WaitGroup
 
 	fastPath    partition.LeaderEpoch // The leader epoch that may use the fast path, or zero.
 	revocations uint64                // How many times the fast path was revoked.
 }
 
-// slewDivisor makes the oracle run 1% slow while it is ahead of the wall clock.
-const slewDivisor = 100
+// burstMilli is how far the counter may carry timestamps ahead of cluster time before allocations wait.
+const burstMilli = 5
 
-// boundProposal is one attempt to raise the bound.
-type boundProposal struct {
+// obstacle is something that an allocation must wait for.
+type obstacle struct {
 	done chan struct{} // Closed when err is set.
 	err  error
 }
 
+func newObstacle() *obstacle { return &obstacle{done: make(chan struct{})} }
+
 var errNotLeader = errors.New("this node is not the leader of the timestamp oracle")
 
-// lead starts allocating above bound, from the wall time now. It fails if now is so far ahead of
-// the bound that it must be wrong, because timestamps could never go back.
-func (o *oracle) lead(term uint64, bound op.Timestamp, now time.Time) error {
+// leadership holds the values with which an oracle starts.
+type leadership struct {
+	term   uint64
+	bound  op.Timestamp  // The bound in the log.
+	floor  op.Timestamp  // No earlier leader has returned a higher timestamp.
+	origin time.Duration // The origin of cluster time, unless the floor is ahead of it.
+	ahead  time.Duration // See oracle.ahead.
+}
+
+// lead starts allocating above the floor.
+func (o *oracle) lead(l leadership) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	wall := op.FromUnixMilli(now.UnixMilli())
-	if bound > 0 && wall > bound.Add(o.jump.Milliseconds()) {
-		return fmt.Errorf("the wall clock (%v) is more than clock-jump-ms-max ahead of the last timestamp; correct this "+
-			"machine's clock, or raise the setting if the cluster really was down that long", now)
+	mono := o.clock.Mono()
+	if err := o.checkJump(l.bound, l.origin+mono); err != nil {
+		return err
 	}
-	o.term, o.bound = term, bound
+	o.term, o.bound, o.ahead = l.term, l.bound, l.ahead
 	o.revokeLocked()
-	o.base = max(wall, bound+1, o.last+1)
-	o.early = o.base.UnixMilli() - wall.UnixMilli()
-	o.since = o.clock.Mono()
-	o.last = o.base
+	o.last = l.floor
+	o.time = timeBase{origin: max(l.origin, timeOf(l.floor)-mono), since: mono}
+	o.watchForStep(wallOrigin(o.clock).high)
 	return nil
+}
+
+// checkJump fails if now is so far ahead of the bound that it must be wrong, because timestamps could
+// never go back.
+func (o *oracle) checkJump(bound op.Timestamp, now time.Duration) error {
+	if bound == 0 || now-timeOf(bound) <= o.jump {
+		return nil
+	}
+	return fmt.Errorf("the wall clock (%v) is more than clock-jump-ms-max ahead of the last timestamp; correct this "+
+		"machine's clock, or raise the setting if the cluster really was down that long", time.Unix(0, int64(now)).UTC())
+}
+
+// steer moves cluster time towards the wall clocks of a majority, and resumes the allocations that
+// waited for a poll. It returns the size of the step if it made one.
+func (o *oracle) steer(poll *clockPoll) (step time.Duration, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if poll.hasMajority() {
+		mono, agreed := o.clock.Mono(), poll.agreed()
+		err = o.checkJump(o.bound, agreed.low+mono)
+		if err == nil {
+			step = o.time.steer(mono, agreed)
+		}
+	}
+	o.watchForStep(poll.own.high)
+	return step, err
+}
+
+// watchForStep records the origin of this node's wall clock, and resumes the allocations that waited
+// for a poll. The caller must hold mu.
+//
+// After a suspend, cluster time is behind until the next poll, and a key that got its expiry time
+// meanwhile would expire early. Allocations therefore wait for a poll once the wall clock has stepped
+// forward. They do not wait again for a clock that the majority has outvoted.
+func (o *oracle) watchForStep(own time.Duration) {
+	o.stepOrigin = max(own, o.time.origin) + lagMax
+	if own > o.time.origin+lagMax {
+		o.stepOrigin = math.MaxInt64
+	}
+	o.endPoll()
+}
+
+func (o *oracle) endPoll() {
+	if o.poll != nil {
+		close(o.poll.done)
+		o.poll = nil
+	}
 }
 
 // follow stops allocating.
 func (o *oracle) follow() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.witness.observe(o.approximateLocked(), 0)
 	o.term = 0
 	o.revokeLocked()
+	o.endPoll()
 }
 
 // leads reports whether the oracle allocates timestamps.
-func (o *oracle) leads() bool {
+func (o *oracle) leads() bool { return o.currentTerm() != 0 }
+
+func (o *oracle) currentTerm() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.term != 0
+	return o.term
 }
 
+// approximate returns the current timestamp, which is at or above all allocated ones, or 0 on a follower.
 func (o *oracle) approximate() op.Timestamp {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	return o.approximateLocked()
+}
+
+func (o *oracle) approximateLocked() op.Timestamp {
 	if o.term == 0 {
 		return 0
 	}
-	return max(o.last, o.physical())
+	return max(o.last, timestampAt(o.time.at(o.clock.Mono())))
 }
 
-// physical returns the current physical time. The caller must hold mu.
-func (o *oracle) physical() op.Timestamp {
-	passed := (o.clock.Mono() - o.since).Milliseconds()
-	return o.base.Add(passed - min(passed/slewDivisor, o.early))
+// grant is a range of allocated timestamps. It is valid once a quorum has confirmed its term.
+type grant struct {
+	first op.Timestamp
+	term  uint64
 }
 
 // Next allocates n consecutive timestamps and returns the first.
 func (o *oracle) Next(ctx context.Context, n int) (op.Timestamp, error) {
-	if err := o.confirm(ctx); err != nil {
+	g, err := o.nextUnconfirmed(ctx, n)
+	if err != nil {
 		return 0, err
 	}
-	return o.nextUnconfirmed(ctx, n)
+	if err := o.confirmTerm(ctx, g.term); err != nil {
+		return 0, err
+	}
+	return g.first, nil
+}
+
+// confirmTerm has a quorum witness all allocated timestamps, and confirm that this node leads in term.
+func (o *oracle) confirmTerm(ctx context.Context, term uint64) error {
+	if err := o.confirm(ctx); err != nil {
+		return err
+	}
+	if o.currentTerm() != term { // The quorum may have confirmed a later leadership of this node.
+		return errNotLeader
+	}
+	return nil
 }
 
 // nextUnconfirmed is like Next, but the caller must confirm the leadership.
-func (o *oracle) nextUnconfirmed(ctx context.Context, n int) (op.Timestamp, error) {
+func (o *oracle) nextUnconfirmed(ctx context.Context, n int) (grant, error) {
 	for {
-		first, wait, err := o.take(n)
+		g, wait, err := o.take(n)
 		if err != nil || wait == nil {
-			return first, err
+			return g, err
 		}
 		select {
 		case <-wait.done:
 			if wait.err != nil {
-				return 0, wait.err
+				return grant{}, wait.err
 			}
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			return grant{}, ctx.Err()
 		}
 	}
 }
 
-// take allocates timestamps below the bound, or returns the proposal to wait for.
-func (o *oracle) take(n int) (first op.Timestamp, wait *boundProposal, err error) {
+// take allocates timestamps, or returns the obstacle to wait for.
+func (o *oracle) take(n int) (g grant, wait *obstacle, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.takeLocked(n)
 }
 
-func (o *oracle) takeLocked(n int) (first op.Timestamp, wait *boundProposal, err error) {
+func (o *oracle) takeLocked(n int) (g grant, wait *obstacle, err error) {
 	if o.term == 0 {
-		return 0, nil, errNotLeader
+		return g, nil, errNotLeader
 	}
-	first = max(o.last+1, o.physical())
+	wall := time.Duration(o.clock.Wall().UnixNano())
+	mono := o.clock.Mono()
+	if wall-mono > o.stepOrigin {
+		return g, o.requestPoll(), nil
+	}
+	now := timestampAt(o.time.at(mono))
+	if o.last > now.Add(burstMilli) {
+		pause := newObstacle()
+		time.AfterFunc(timeOf(o.last)-timeOf(now), func() { close(pause.done) })
+		return g, pause, nil
+	}
+	first := max(o.last+1, now)
 	end := first + op.Timestamp(n)
 	if end > op.MaxTimestamp {
-		return 0, nil, errors.New("timestamps are exhausted")
+		return g, nil, errors.New("timestamps are exhausted")
 	}
-	if end.Add(o.ahead.Milliseconds()/2) > o.bound && o.proposal == nil {
-		o.proposal = &boundProposal{done: make(chan struct{})}
-		o.running.Add(1)
-		go o.raiseBound(o.term, end.Add(o.ahead.Milliseconds()), o.proposal)
-	}
+	o.keepBoundAhead(end)
 	if end > o.bound {
-		return 0, o.proposal, nil
+		return g, o.proposal, nil
 	}
 	o.last = end - 1
-	return first, nil, nil
+	return grant{first, o.term}, nil, nil
+}
+
+// requestPoll asks for a poll of the wall clocks. The caller must hold mu.
+func (o *oracle) requestPoll() *obstacle {
+	if o.poll == nil {
+		o.poll = newObstacle()
+		notify(o.pollWanted)
+	}
+	return o.poll
+}
+
+// notify signals a channel of capacity 1 without blocking.
+func notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// keepBoundAhead starts raising the bound if it is too close to now. The caller must hold mu.
+func (o *oracle) keepBoundAhead(now op.Timestamp) {
+	if now.Add(o.ahead.Milliseconds()/2) > o.bound && o.proposal == nil {
+		o.proposal = newObstacle()
+		o.running.Add(1)
+		go o.raiseBound(o.term, now.Add(o.ahead.Milliseconds()), o.proposal)
+	}
+}
+
+// maintain sets the distance of the bound and raises it if necessary, so that an allocation after a
+// pause need not wait.
+func (o *oracle) maintain(ahead time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.ahead = ahead
+	if o.term != 0 {
+		o.keepBoundAhead(o.approximateLocked())
+	}
 }
 
 func (o *oracle) nextLocal(t partition.LeaderEpoch, n int) (first op.Timestamp, ok bool) {
@@ -171,8 +298,8 @@ func (o *oracle) nextLocal(t partition.LeaderEpoch, n int) (first op.Timestamp, 
 	if o.fastPath != t {
 		return 0, false
 	}
-	first, wait, err := o.takeLocked(n)
-	return first, wait == nil && err == nil
+	g, wait, err := o.takeLocked(n)
+	return g.first, wait == nil && err == nil
 }
 
 // enable enables the fast path for a leader epoch, unless it was revoked after the caller read
@@ -209,11 +336,9 @@ func (o *oracle) revokeLocked() {
 }
 
 // raiseBound proposes a higher bound and completes r.
-func (o *oracle) raiseBound(term uint64, until op.Timestamp, r *boundProposal) {
+func (o *oracle) raiseBound(term uint64, until op.Timestamp, r *obstacle) {
 	defer o.running.Done()
-	ctx, cancel := context.WithTimeout(context.Background(), o.ahead)
-	bound, err := o.raise(ctx, until)
-	cancel()
+	bound, err := o.raise(until)
 	o.mu.Lock()
 	if err == nil && o.term == term {
 		o.bound = max(o.bound, bound)
@@ -237,6 +362,8 @@ func (o *oracle) advance(to op.Timestamp) error {
 	if o.term == 0 {
 		return errNotLeader
 	}
+	mono := o.clock.Mono()
 	o.last = max(o.last, to)
+	o.time = timeBase{origin: max(o.time.originAt(mono), timeOf(to)-mono), since: mono}
 	return nil
 }

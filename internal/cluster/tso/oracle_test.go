@@ -5,33 +5,13 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 )
-
-// fakeClock is a clock that only the test advances.
-type fakeClock struct {
-	mu   sync.Mutex
-	wall time.Time
-	mono time.Duration
-}
-
-func (c *fakeClock) Wall() time.Time     { c.mu.Lock(); defer c.mu.Unlock(); return c.wall }
-func (c *fakeClock) Mono() time.Duration { c.mu.Lock(); defer c.mu.Unlock(); return c.mono }
-func (c *fakeClock) pass(d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.wall, c.mono = c.wall.Add(d), c.mono+d
-}
-
-func (c *fakeClock) jump(d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.wall = c.wall.Add(d)
-}
 
 // bound fakes the timestamp bound in the meta group's log.
 type bound struct {
@@ -40,7 +20,7 @@ type bound struct {
 	err error
 }
 
-func (b *bound) raise(_ context.Context, until op.Timestamp) (op.Timestamp, error) {
+func (b *bound) raise(until op.Timestamp) (op.Timestamp, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.err != nil {
@@ -50,15 +30,58 @@ func (b *bound) raise(_ context.Context, until op.Timestamp) (op.Timestamp, erro
 	return b.at, nil
 }
 
+var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+
+// inBubble runs a test in virtual time, with a wall clock that starts at noon.
+func inBubble(t *testing.T, test func(*testing.T, *steppedClock)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &steppedClock{Skewed: clock.Skew(clock.Real())}
+		c.step(time.Until(noon))
+		test(t, c)
+	})
+}
+
+type steppedClock struct {
+	*clock.Skewed
+	offset time.Duration
+}
+
+func (c *steppedClock) step(d time.Duration) {
+	c.offset += d
+	c.Set(c.offset)
+}
+
+// newOracle returns an oracle that starts above the bound, at the wall clock.
 func newOracle(c clock.Clock, b *bound) *oracle {
-	o := &oracle{clock: c, ahead: 2 * time.Second, jump: 24 * time.Hour, confirm: func(context.Context) error { return nil }, raise: b.raise}
-	if err := o.lead(1, b.at, c.Wall()); err != nil {
+	o := &oracle{
+		clock: c, jump: 24 * time.Hour, confirm: func(context.Context) error { return nil }, raise: b.raise,
+		witness: newWitness(c), pollWanted: make(chan struct{}, 1),
+	}
+	if err := leadAtBound(o, 1, b.at); err != nil {
 		panic(err)
 	}
 	return o
 }
 
-var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+func leadAtBound(o *oracle, term uint64, bound op.Timestamp) error {
+	return o.lead(leadership{term: term, bound: bound, floor: bound, origin: wallOrigin(o.clock).low, ahead: 2 * time.Second})
+}
+
+// pollOf returns the poll of a cluster whose other nodes' clocks are ahead of c by the given amounts.
+func pollOf(c clock.Clock, members int, ahead ...time.Duration) *clockPoll {
+	own := wallOrigin(c)
+	poll := &clockPoll{members: members, own: own, all: []originRange{own}}
+	for _, d := range ahead {
+		poll.add(originRange{own.low + d, own.high + d})
+	}
+	return poll
+}
+
+// aheadMilli returns how far a new timestamp is ahead of the wall clock.
+func aheadMilli(t *testing.T, o *oracle) int64 {
+	t.Helper()
+	return next(t, o, 1).UnixMilli() - o.clock.Wall().UnixMilli()
+}
 
 func next(t *testing.T, o *oracle, n int) op.Timestamp {
 	t.Helper()
@@ -71,84 +94,111 @@ func next(t *testing.T, o *oracle, n int) op.Timestamp {
 
 // After a restart, timestamps are above all earlier ones, whatever the wall clock did.
 func TestOracleNeverGoesBack(t *testing.T) {
-	c, b := &fakeClock{wall: noon}, &bound{}
-	var last op.Timestamp
-	for _, jump := range []time.Duration{0, -5 * time.Hour, 3 * time.Hour, -time.Second, 0} {
-		c.jump(jump)
-		o := newOracle(c, b)
-		for range 5000 {
-			first := next(t, o, 3)
-			if first <= last {
-				t.Fatalf("%d was allocated after %d", first, last)
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		b := &bound{}
+		var last op.Timestamp
+		for _, jump := range []time.Duration{0, -5 * time.Hour, 8 * time.Hour, -time.Second, 0} {
+			c.step(jump)
+			o := newOracle(c, b)
+			for range 3000 {
+				first := next(t, o, 3)
+				synctest.Wait()
+				if first <= last || first+2 >= b.at {
+					t.Fatalf("%d was allocated after %d, and the bound is %d", first, last, b.at)
+				}
+				last = first + 2
+				time.Sleep(time.Millisecond)
 			}
-			if b.mu.Lock(); first+2 >= b.at {
-				t.Fatalf("%d was allocated, and the bound is %d", first+2, b.at)
+			o.close()
+		}
+	})
+}
+
+// After a step of its own wall clock, the oracle allocates nothing until a poll has shown whether the
+// majority has stepped too.
+func TestOracleAwaitsPollAfterStep(t *testing.T) {
+	for name, tc := range map[string]struct {
+		others    time.Duration
+		wantAhead int64
+	}{
+		"all clocks": {0, 0},
+		"own clock":  {-time.Hour, -time.Hour.Milliseconds()},
+	} {
+		inBubble(t, func(t *testing.T, c *steppedClock) {
+			o := newOracle(c, &bound{})
+			defer o.close()
+			c.step(time.Hour)
+			go func() {
+				<-o.pollWanted
+				_, _ = o.steer(pollOf(c, 3, tc.others, tc.others))
+			}()
+			if got := aheadMilli(t, o); got != tc.wantAhead {
+				t.Errorf("%s: the first timestamp is %d ms ahead, want %d", name, got, tc.wantAhead)
 			}
-			b.mu.Unlock()
-			last = first + 2
-			c.pass(time.Millisecond)
+		})
+	}
+}
+
+// Cluster time converges at half speed from above, and at the rate of NTP from slightly below.
+func TestOracleConverges(t *testing.T) {
+	for _, tc := range []struct{ step, takes time.Duration }{
+		{-16 * time.Second, 32 * time.Second},
+		{100 * time.Millisecond, 200 * time.Second},
+	} {
+		inBubble(t, func(t *testing.T, c *steppedClock) {
+			o := newOracle(c, &bound{})
+			defer o.close()
+			c.step(tc.step)
+			if step, err := o.steer(pollOf(c, 1)); step != 0 || err != nil {
+				t.Fatal(step, err)
+			}
+			for i, want := range []time.Duration{-tc.step / 2, 0, 0} {
+				time.Sleep(tc.takes / 2)
+				if got := aheadMilli(t, o); got != want.Milliseconds() {
+					t.Errorf("step of %v: %d ms ahead at check %d, want %v", tc.step, got, i, want)
+				}
+			}
+		})
+	}
+}
+
+// Clients that exhaust the counter wait instead of moving cluster time ahead.
+func TestOracleLimitsBursts(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		o := newOracle(c, &bound{})
+		defer o.close()
+		for range 2000 {
+			next(t, o, 1<<op.CounterBits)
 		}
-		o.close()
-	}
+		if got := aheadMilli(t, o); got > burstMilli+1 {
+			t.Errorf("cluster time is %d ms ahead", got)
+		}
+	})
 }
 
-// After the leadership has begun, time advances with the monotonic clock only.
-func TestOracleIgnoresJumps(t *testing.T) {
-	c, b := &fakeClock{wall: noon}, &bound{}
-	o := newOracle(c, b)
-	defer o.close()
-	first := next(t, o, 1)
-	c.jump(24 * time.Hour)
-	c.pass(time.Second)
-	if got := next(t, o, 1).UnixMilli() - first.UnixMilli(); got < 1000 || got > 1001 {
-		t.Fatalf("a second later the clock is %d ms on", got)
-	}
-}
-
-// While the oracle is ahead of the wall clock, as after a restart, only the counter advances.
-func TestOracleAheadOfWallClock(t *testing.T) {
-	c, b := &fakeClock{wall: noon}, &bound{at: op.FromUnixMilli(noon.Add(time.Hour).UnixMilli())}
-	o := newOracle(c, b)
-	defer o.close()
-	a, z := next(t, o, 1), next(t, o, 1)
-	if z != a+1 {
-		t.Fatalf("%d came after %d", z, a)
-	}
-}
-
-// Each change of leader advances the oracle. It slews back, so that the changes do not add up.
-func TestOracleSlewsToWallClock(t *testing.T) {
-	c, b := &fakeClock{wall: noon}, &bound{}
-	ahead := func(o *oracle) int64 { return next(t, o, 1).UnixMilli() - c.Wall().UnixMilli() }
-	for range 10 {
+// A confirmation that arrives in a later leadership of the same node does not validate a timestamp.
+func TestOracleRejectsConfirmationOfLaterTerm(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		b := &bound{}
 		o := newOracle(c, b)
-		next(t, o, 1)
-		o.close()
-		c.pass(100 * time.Millisecond)
-	}
-	o := newOracle(c, b)
-	defer o.close()
-	was := ahead(o)
-	if was < 5000 {
-		t.Fatalf("ten changes have moved the clock by %d ms: the test shows nothing", was)
-	}
-	for range was / 10 { // 100 times the lead.
-		c.pass(time.Second)
-		is := ahead(o)
-		if is > was || is < was-11 {
-			t.Fatalf("within a second the clock went from %d to %d ms ahead", was, is)
+		defer o.close()
+		o.confirm = func(context.Context) error {
+			o.follow()
+			return leadAtBound(o, 3, b.at)
 		}
-		was = is
-	}
-	if was != 0 {
-		t.Errorf("the clock is still %d ms ahead", was)
-	}
+		if ts, err := o.Next(t.Context(), 1); !errors.Is(err, errNotLeader) {
+			t.Fatal(ts, err)
+		}
+	})
 }
 
 // Concurrent callers never get the same timestamp.
 func TestOracleTimestampsAreUnique(t *testing.T) {
-	c, b := &fakeClock{wall: noon}, &bound{}
-	o := newOracle(c, b)
+	inBubble(t, testTimestampsAreUnique)
+}
+
+func testTimestampsAreUnique(t *testing.T, c *steppedClock) {
+	o := newOracle(c, &bound{})
 	defer o.close()
 	var mu sync.Mutex
 	seen := map[op.Timestamp]bool{}
@@ -174,7 +224,11 @@ func TestOracleTimestampsAreUnique(t *testing.T) {
 
 // The oracle allocates nothing without confirmed leadership, or above a bound that it cannot raise.
 func TestOracleRefuses(t *testing.T) {
-	c, b := &fakeClock{wall: noon}, &bound{}
+	inBubble(t, testOracleRefuses)
+}
+
+func testOracleRefuses(t *testing.T, c *steppedClock) {
+	b := &bound{}
 	o := newOracle(c, b)
 	defer o.close()
 	next(t, o, 1)
@@ -185,7 +239,7 @@ func TestOracleRefuses(t *testing.T) {
 	}
 	o.confirm = func(context.Context) error { return nil }
 	b.err = errors.New("no quorum")
-	c.pass(time.Minute)
+	time.Sleep(time.Minute)
 	if ts, err := o.Next(t.Context(), 1); err == nil {
 		t.Fatalf("%d was allocated above a bound that could not be raised", ts)
 	}
@@ -196,39 +250,50 @@ func TestOracleRefuses(t *testing.T) {
 	}
 }
 
-// A wall clock more than MaxJump ahead of the bound is rejected.
+// Neither a running nor a new leader follows wall clocks that are more than MaxJump ahead of the bound.
 func TestOracleRejectsLargeClockJump(t *testing.T) {
-	c, b := &fakeClock{wall: noon}, &bound{}
-	o := newOracle(c, b)
-	next(t, o, 1)
-	o.close()
-	c.jump(25 * time.Hour)
-	if err := o.lead(2, b.at, c.Wall()); err == nil {
-		t.Fatal("a jump by 25 hours was taken, and 24 are allowed")
-	}
-	if _, err := o.Next(t.Context(), 1); !errors.Is(err, errNotLeader) {
-		t.Fatalf("after a refused start the clock answers %v", err)
-	}
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		b := &bound{}
+		o := newOracle(c, b)
+		before := next(t, o, 1)
+		c.step(25 * time.Hour)
+		if _, err := o.steer(pollOf(c, 1)); err == nil || next(t, o, 1) != before+1 {
+			t.Fatalf("the leader followed a jump by 25 hours, and 24 are allowed: %v", err)
+		}
+		o.close()
+		if err := leadAtBound(o, 2, b.at); err == nil {
+			t.Fatal("a new leader took a jump by 25 hours, and 24 are allowed")
+		}
+		if _, err := o.Next(t.Context(), 1); !errors.Is(err, errNotLeader) {
+			t.Fatalf("after a refused start the clock answers %v", err)
+		}
+	})
 }
 
-func TestCorrection(t *testing.T) {
+// The agreed range always includes a right clock, if the wrong ones are a minority.
+func TestAgreedRange(t *testing.T) {
 	const h = time.Hour
-	for _, c := range []struct {
-		ahead []time.Duration
-		want  time.Duration
-	}{
-		{nil, 0},                           // No other node responded.
-		{[]time.Duration{-2 * h}, -2 * h},  // The earlier of two wins, because time cannot go back.
-		{[]time.Duration{2 * h}, 0},        // The other node is wrong.
-		{[]time.Duration{-h, -h}, -h},      // This node is wrong.
-		{[]time.Duration{-h, 1}, 0},        // The first node is wrong.
-		{[]time.Duration{-9 * h, -h}, -h},  // All differ.
-		{[]time.Duration{1, 2, -h, -h}, 0}, // Two nodes are wrong.
-	} {
-		if got := correction(c.ahead); got != c.want {
-			t.Errorf("%v: %v, want %v", c.ahead, got, c.want)
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		for _, tc := range []struct {
+			members   int
+			ahead     []time.Duration
+			low, high time.Duration
+		}{
+			{1, nil, 0, 0},
+			{3, []time.Duration{-h}, -h, 0},      // Either node may be the wrong one.
+			{3, []time.Duration{-h, -h}, -h, -h}, // This node is wrong.
+			{3, []time.Duration{h, 0}, 0, 0},     // The first node is wrong.
+			{3, []time.Duration{-9 * h, -h}, -h, -h},
+			{4, []time.Duration{0, h, h}, 0, h},
+			{5, []time.Duration{h, h}, 0, h}, // The majority of the responses is not one of the members.
+			{5, []time.Duration{h, h, 0, 0}, 0, 0},
+		} {
+			poll := pollOf(c, tc.members, tc.ahead...)
+			if got, want := poll.agreed(), (originRange{poll.own.low + tc.low, poll.own.low + tc.high}); got != want {
+				t.Errorf("%v of %d members: %v, want %v", tc.ahead, tc.members, got, want)
+			}
 		}
-	}
+	})
 }
 
 // A revocation or a change of leadership ends the fast path, and defeats an earlier attempt to
@@ -238,23 +303,25 @@ func TestOracleFastPath(t *testing.T) {
 	for name, end := range map[string]func(*oracle){
 		"revoked":     (*oracle).revoke,
 		"deposed":     (*oracle).follow,
-		"leads again": func(o *oracle) { o.follow(); _ = o.lead(2, 0, o.clock.Wall()) },
+		"leads again": func(o *oracle) { o.follow(); _ = leadAtBound(o, 2, 0) },
 	} {
-		o := newOracle(&fakeClock{wall: noon}, &bound{})
-		next(t, o, 1) // Raises the bound, which the fast path does not wait for.
-		asked := o.revocationCount()
-		o.enable(epoch, asked)
-		first, ok := o.nextLocal(epoch, 2)
-		if _, otherOK := o.nextLocal(other, 1); !ok || otherOK || next(t, o, 1) < first+2 {
-			t.Fatal(first, ok, otherOK)
-		}
-		end(o)
-		if _, ok := o.nextLocal(epoch, 1); ok {
-			t.Errorf("%s, and it still takes timestamps", name)
-		}
-		if o.enable(epoch, asked); o.enabled(epoch) {
-			t.Errorf("%s, but an earlier confirmation enabled the fast path", name)
-		}
-		o.close()
+		inBubble(t, func(t *testing.T, c *steppedClock) {
+			o := newOracle(c, &bound{})
+			defer o.close()
+			next(t, o, 1) // Raises the bound, which the fast path does not wait for.
+			asked := o.revocationCount()
+			o.enable(epoch, asked)
+			first, ok := o.nextLocal(epoch, 2)
+			if _, otherOK := o.nextLocal(other, 1); !ok || otherOK || next(t, o, 1) < first+2 {
+				t.Fatal(first, ok, otherOK)
+			}
+			end(o)
+			if _, ok := o.nextLocal(epoch, 1); ok {
+				t.Errorf("%s, and it still takes timestamps", name)
+			}
+			if o.enable(epoch, asked); o.enabled(epoch) {
+				t.Errorf("%s, but an earlier confirmation enabled the fast path", name)
+			}
+		})
 	}
 }

@@ -8,18 +8,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/time/rate"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
-	"kahuna/mvcc"
 )
 
 // Defaults of Config.
@@ -32,10 +34,10 @@ const (
 type Config struct {
 	NodeID string
 	// BoundAhead is how far the replicated bound is set ahead of the last allocated timestamp. It
-	// is also the most by which a change of leader advances the timestamps.
+	// is also how long a new leader waits if it cannot learn the last timestamp of the previous one.
 	BoundAhead time.Duration
-	// MaxJump is how far the wall clock of a new leader may be ahead of the bound. A greater
-	// distance is a fatal error.
+	// MaxJump is how far the wall clocks may be ahead of the bound. A running leader does not follow
+	// them any further, and for a new leader a greater distance is a fatal error.
 	MaxJump time.Duration
 	// KeepLeaders prevents the transfer of the meta leadership for the fast path.
 	KeepLeaders bool
@@ -46,6 +48,7 @@ type Config struct {
 // Routes is the part of the routing table that a Service uses.
 type Routes interface {
 	State() *placement.State
+	Version() *clusterversion.Tracker
 	KnownLeader(id uint32) string
 	RemoteLeader(id uint32) string
 	SetHint(id uint32, node string)
@@ -54,12 +57,19 @@ type Routes interface {
 	AwaitElection(ctx context.Context, id uint32, serving func() bool)
 }
 
+// Stable stores values durably on this node.
+type Stable interface {
+	Get(key []byte) ([]byte, error)
+	Set(key, value []byte) error
+}
+
 // Deps is what a Service needs from the rest of the node.
 type Deps struct {
 	Clock    clock.Clock
 	Logger   zerolog.Logger
 	Endpoint *rpc.Endpoint
 	Store    *storage.Store
+	Stable   Stable
 	Routes   Routes
 	// Replica returns the local replica of a partition, or nil.
 	Replica func(id uint32) *partition.Replica
@@ -78,14 +88,20 @@ type Deps struct {
 // Service is one node's part of the TSO: the oracle while the node leads the meta group, and a
 // client of the leader otherwise.
 type Service struct {
-	cfg    Config
-	deps   Deps
-	ctx    context.Context
-	oracle *oracle
-	client client
+	cfg         Config
+	deps        Deps
+	ctx         context.Context
+	oracle      *oracle
+	client      client
+	witness     *witness
+	reservation reservation
+	// calls counts the RPCs that may outlast the poll that made them.
+	calls sync.WaitGroup
+	// jumpErrors limits the log messages about wall clocks beyond Config.MaxJump.
+	jumpErrors rate.Sometimes
 
-	// stopTakeover cancels the goroutine that OnLeader starts and waits for it.
-	stopTakeover func()
+	// stopLeading cancels the goroutines that OnLeader starts and waits for them.
+	stopLeading func()
 
 	// lastFetch is how long the last request to the leader took. Only fetchFromLeader uses it.
 	lastFetch time.Duration
@@ -103,21 +119,32 @@ var errNoMetaReplica = errors.New("the meta replica is not open on this node")
 
 // New returns a service and registers its RPC handlers. Its background work stops when ctx ends.
 func New(ctx context.Context, cfg Config, deps Deps) *Service {
-	s := &Service{cfg: cfg, deps: deps, ctx: ctx, supported: map[string]uint64{}}
-	s.oracle = &oracle{clock: deps.Clock, ahead: cfg.BoundAhead, jump: cfg.MaxJump, confirm: s.confirmLeadership, raise: s.raiseBound}
+	s := &Service{
+		cfg: cfg, deps: deps, ctx: ctx, witness: newWitness(deps.Clock), reservation: reservation{wanted: make(chan struct{}, 1)},
+		jumpErrors: rate.Sometimes{Interval: time.Minute}, supported: map[string]uint64{},
+	}
+	s.oracle = &oracle{
+		clock: deps.Clock, jump: cfg.MaxJump, confirm: s.confirmLeadership, raise: s.raiseBound,
+		witness: s.witness, pollWanted: make(chan struct{}, 1),
+	}
 	s.client.fetch = s.fetchFromLeader
 	timestampsMethod.Handle(deps.Endpoint, s.handleTimestamps)
 	unconfirmedMethod.Handle(deps.Endpoint, s.handleUnconfirmed)
 	confirmTermMethod.Handle(deps.Endpoint, s.handleConfirmTerm)
+	queryWitnessMethod.Handle(deps.Endpoint, s.handleQueryWitness)
+	syncWitnessMethod.Handle(deps.Endpoint, s.handleSyncWitness)
 	wallClockMethod.Handle(deps.Endpoint, s.handleWallClock)
 	fastPathSupportedMethod.Handle(deps.Endpoint, func(context.Context, rpc.Empty) (rpc.Empty, error) { return rpc.Empty{}, nil })
 	return s
 }
 
-// Close waits for background work. The caller must have stopped using the service.
+// Close waits for background work, and stores the last timestamp for the next start.
+// The caller must have stopped using the service.
 func (s *Service) Close() {
 	s.client.running.Wait()
 	s.oracle.close()
+	s.calls.Wait()
+	s.save()
 }
 
 // Next allocates n consecutive timestamps and returns the first. It does not retry.
@@ -147,59 +174,44 @@ func (s *Service) Near() bool {
 // It returns 0 unless this node is the TSO leader.
 func (s *Service) Approximate() op.Timestamp { return s.oracle.approximate() }
 
-// Advance makes all later timestamps greater than to. A restore calls it on a single-node cluster.
+// advanceWaitMax limits the wait in Advance.
+const advanceWaitMax = 15 * time.Second
+
+// Advance makes all later timestamps greater than to. It first waits for cluster time to get there, for
+// up to advanceWaitMax, because a jump expires keys early. A restore calls it on a single-node cluster.
 // The change is durable once the next timestamp has been allocated.
-func (s *Service) Advance(to op.Timestamp) error { return s.oracle.advance(to) }
-
-// OnLeader must be called when this node leads the meta group and has applied all earlier entries.
-// The takeover runs in the background because it may wait for the leader of the only partition,
-// and reads of the meta store, such as the list of unreachable nodes, must not wait for that.
-func (s *Service) OnLeader(term uint64) {
-	ctx, cancel := context.WithCancel(s.ctx)
-	done := make(chan struct{})
-	s.stopTakeover = func() { cancel(); <-done }
-	go func() {
-		defer close(done)
-		if err := s.takeOver(ctx, term); err != nil && ctx.Err() == nil {
-			s.deps.OnFatal(err)
-		}
-	}()
+func (s *Service) Advance(ctx context.Context, to op.Timestamp) error {
+	now, err := s.oracle.Next(ctx, 1)
+	if err != nil {
+		return err
+	}
+	if !clock.Pause(ctx, min(timeOf(to)-timeOf(now), advanceWaitMax)) {
+		return ctx.Err()
+	}
+	return s.oracle.advance(to)
 }
 
-// OnFollower must be called when the leadership ends, by the goroutine that called OnLeader.
-func (s *Service) OnFollower() {
-	s.stopTakeover()
-	s.oracle.follow()
+// unwitnessedBoundAhead limits Config.BoundAhead in a cluster where no witness outlasts a crash of the
+// leader, because the next leader then waits until the bound has passed.
+const unwitnessedBoundAhead = time.Second
+
+// boundAhead returns how far ahead the oracle should set the bound.
+func (s *Service) boundAhead() time.Duration {
+	if len(s.deps.Routes.State().MetaVoters) <= 1 || s.deps.Routes.Version().Get() < op.V3 {
+		return min(s.cfg.BoundAhead, unwitnessedBoundAhead)
+	}
+	return s.cfg.BoundAhead
 }
 
-// takeOver starts the oracle as soon as no other node can allocate timestamps, unless ctx ends.
-func (s *Service) takeOver(ctx context.Context, term uint64) error {
-	for ctx.Err() == nil {
-		bound, state, err := s.readMeta()
-		if err != nil {
-			return err
-		}
-		if s.revokeEverywhere(ctx, state) {
-			defer s.deps.Routes.LeaderChanged(fsm.Meta)
-			return s.oracle.lead(term, bound, s.checkedWallClock(bound))
+// maintainBound keeps the bound ahead of cluster time until ctx ends.
+func (s *Service) maintainBound(ctx context.Context) {
+	for {
+		ahead := s.boundAhead()
+		s.oracle.maintain(ahead)
+		if !clock.Pause(ctx, ahead/4) {
+			return
 		}
 	}
-	return nil
-}
-
-// readMeta reads the timestamp bound and the cluster state from the local meta replica.
-func (s *Service) readMeta() (bound op.Timestamp, state *placement.State, err error) {
-	snap := s.deps.Store.Snapshot()
-	defer snap.Close()
-	if bound, err = fsm.TimestampBound(snap); err != nil {
-		return 0, nil, err
-	}
-	res, err := fsm.Read(snap, mvcc.Latest, &op.MetaGet{Key: []byte(s.cfg.StateKey)})
-	if err != nil || !res.Found {
-		return bound, &placement.State{}, err
-	}
-	state, err = placement.Decode(res.Value)
-	return bound, state, err
 }
 
 // confirmLeadership has a quorum confirm that this node leads the meta group.
@@ -212,7 +224,9 @@ func (s *Service) confirmLeadership(ctx context.Context) error {
 }
 
 // raiseBound raises the timestamp bound through the meta group's log and returns the new bound.
-func (s *Service) raiseBound(ctx context.Context, until op.Timestamp) (op.Timestamp, error) {
+func (s *Service) raiseBound(until op.Timestamp) (op.Timestamp, error) {
+	ctx, cancel := context.WithTimeout(s.ctx, max(s.cfg.BoundAhead, DefaultBoundAhead))
+	defer cancel()
 	r := s.deps.Replica(fsm.Meta)
 	if r == nil {
 		return 0, errNoMetaReplica

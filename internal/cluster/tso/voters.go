@@ -2,11 +2,12 @@ package tso
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -26,6 +27,12 @@ const (
 	distantRoundTrip = 2 * time.Millisecond
 	// askVotersPause is how long the leader confirms its term after the caller has failed to.
 	askVotersPause = 10 * time.Second
+	// reserveInterval is the pause between two renewals of the reservation, and reserveMargin is how
+	// late a renewal may be.
+	reserveInterval = 100 * time.Millisecond
+	reserveMargin   = 50 * time.Millisecond
+	// reserveIdleMax is how long the leader renews a reservation that no caller uses.
+	reserveIdleMax = 10 * time.Minute
 )
 
 var (
@@ -63,22 +70,66 @@ func (s *Service) handleUnconfirmed(ctx context.Context, count rpc.Uint) (resp u
 	case r == nil:
 		return resp, rpc.Refuse(errNotLeader)
 	}
-	// The configuration must be one that this node had as the leader of the term.
-	term, _, before := r.Group().QuorumWith("")
-	peers := r.Group().Status().Peers
-	if now, _, after := r.Group().QuorumWith(""); before != nil || after != nil || now != term {
-		return resp, rpc.Refuse(errNotLeader)
+	g, err := s.oracle.nextUnconfirmed(ctx, int(count))
+	if err != nil {
+		return resp, refuseIfDeposed(err)
 	}
-	resp.term = term
-	for _, p := range peers {
-		if p.Voter {
-			resp.voters = append(resp.voters, p.ID)
+	if !s.reservation.use(s.deps.Clock.Mono(), g.first+op.Timestamp(count)) {
+		if err := s.oracle.confirmTerm(ctx, g.term); err != nil {
+			return resp, refuseIfDeposed(err)
 		}
 	}
-	if resp.first, err = s.oracle.nextUnconfirmed(ctx, int(count)); errors.Is(err, errNotLeader) {
-		err = rpc.Refuse(err)
+	// The configuration must be one that this node had as the leader of the term.
+	voters := s.metaVoters()
+	if term, _, err := r.Group().QuorumWith(""); err != nil || term != g.term {
+		return resp, rpc.Refuse(errNotLeader)
 	}
-	return resp, err
+	return unconfirmedResponse{first: g.first, term: g.term, voters: voters}, nil
+}
+
+// reservation is the range of timestamps that a majority has witnessed in advance. The voters that a
+// caller asks do not see its timestamps, so the leader confirms any others itself.
+type reservation struct {
+	end    atomic.Uint64 // A timestamp, or 0 until the current leadership has reserved a range.
+	usedAt atomic.Int64  // The monotonic time of the last call of use.
+	wanted chan struct{} // It wakes reserveAhead. Its capacity is 1.
+}
+
+// use reports whether the timestamps below end are reserved, and keeps the reservations going.
+func (r *reservation) use(mono time.Duration, end op.Timestamp) bool {
+	r.usedAt.Store(int64(mono))
+	if uint64(end) <= r.end.Load() {
+		return true
+	}
+	notify(r.wanted)
+	return false
+}
+
+// reserveAhead renews the reservation while callers use it, until ctx ends. A new leader waits until
+// the reserved range has passed, so the range only just outlasts the next renewal.
+func (s *Service) reserveAhead(ctx context.Context) {
+	r, mono := &s.reservation, s.deps.Clock.Mono
+	defer r.end.Store(0)
+	for {
+		select {
+		case <-r.wanted:
+		case <-ctx.Done():
+			return
+		}
+		var roundTrip time.Duration
+		for mono()-time.Duration(r.usedAt.Load()) < reserveIdleMax {
+			began := mono()
+			end := s.oracle.approximate().Add((reserveInterval + reserveMargin + 2*roundTrip).Milliseconds())
+			s.witness.observe(0, end)
+			if s.confirmLeadership(ctx) == nil {
+				r.end.Store(uint64(end))
+				roundTrip = min(mono()-began, fetchTimeoutMin)
+			}
+			if !clock.Pause(ctx, reserveInterval) {
+				return
+			}
+		}
+	}
 }
 
 func (s *Service) handleConfirmTerm(_ context.Context, term rpc.Uint) (rpc.Uint, error) {

@@ -3,82 +3,187 @@ package tso
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
+// Cluster time follows the wall clocks of a majority of the members. The leader polls them, and moves
+// its time forward only to what a majority has reached, and back only to what a majority has not
+// passed. Each majority includes a right clock, so a minority of wrong ones has no effect.
+
 const (
-	// uncheckedAheadMax is how far the wall clock may be ahead of the bound without a check. After
-	// an ordinary election it is ahead by less, because the bound itself lies in the future.
-	uncheckedAheadMax = 2 * time.Second
-	// wallClockTimeout limits the poll of the other nodes' wall clocks.
-	wallClockTimeout = time.Second
-	// wallClockGrace is how long the poll continues after a majority has responded. It is short
-	// because the cluster has no timestamps meanwhile.
-	wallClockGrace = 100 * time.Millisecond
+	// pollTimeout limits a poll of the other nodes.
+	pollTimeout = time.Second
+	// pollGrace is how long a poll of the wall clocks continues after a majority has responded without
+	// agreeing. It is short because requests for timestamps may be waiting.
+	pollGrace = 100 * time.Millisecond
+	// agreementMax is the difference up to which two clocks agree.
+	agreementMax = 50 * time.Millisecond
+	// The leader polls the wall clocks every pollInterval while its own agrees with cluster time, and
+	// otherwise every pollIntervalAdrift.
+	pollInterval       = 5 * time.Second
+	pollIntervalAdrift = time.Second
 )
 
 // wallClockMethod returns a node's wall clock in Unix milliseconds.
-var wallClockMethod = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.WallClock)
+var wallClockMethod = rpc.NewMethod[wallClockRequest, rpc.Uint](rpc.WallClock)
 
-// checkedWallClock returns the wall time from which a new leader starts.
-//
-// Timestamps cannot go back, so a leader whose wall clock is an hour ahead would at once expire
-// every key and snapshot hold with less than an hour left. A leader whose clock is well ahead of the
-// bound therefore compares it with the other nodes' clocks. They agree if the cluster was down, and
-// they outvote it if it is wrong.
-func (s *Service) checkedWallClock(bound op.Timestamp) time.Time {
-	own := s.deps.Clock.Wall()
-	if bound == 0 || op.FromUnixMilli(own.UnixMilli()) <= bound.Add(uncheckedAheadMax.Milliseconds()) {
-		return own
-	}
-	offset := correction(s.pollWallClocks())
-	if offset < -wallClockTimeout { // A smaller offset may be network delay.
-		s.deps.Logger.Warn().Dur("ahead-ms", -offset).
-			Msg("wall clock is ahead of the other nodes; using their time for timestamps; correct this machine's clock")
-	}
-	return s.deps.Clock.Wall().Add(offset)
+type wallClockRequest struct {
+	// now is the caller's current timestamp, or 0 before its oracle has started. Release 1.1.0 neither
+	// sends nor reads it.
+	now op.Timestamp
 }
 
-// pollWallClocks returns how far the wall clock of each responding node is ahead of the local one.
-func (s *Service) pollWallClocks() (ahead []time.Duration) {
-	ctx, cancel := context.WithTimeout(s.ctx, wallClockTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	members := s.deps.Routes.State().Members()
-	for _, node := range members {
-		if node == s.cfg.NodeID {
+func (m *wallClockRequest) Append(b []byte) []byte { return codec.AppendUint(b, uint64(m.now)) }
+
+func (m *wallClockRequest) Decode(d *codec.Decoder) {
+	if d.More() {
+		m.now = op.Timestamp(d.Uint())
+	}
+}
+
+func (s *Service) handleWallClock(_ context.Context, req wallClockRequest) (rpc.Uint, error) {
+	s.witness.observe(req.now, 0)
+	return rpc.Uint(s.deps.Clock.Wall().UnixMilli()), nil
+}
+
+// wallOrigin returns the range in which the origin of this node's wall clock lies.
+func wallOrigin(c clock.Clock) originRange {
+	before := c.Mono()
+	wall := time.Duration(c.Wall().UnixNano())
+	return originRange{low: wall - c.Mono(), high: wall - before}
+}
+
+// clockPoll holds the origins of the wall clocks that a poll has read.
+type clockPoll struct {
+	members int
+	own     originRange
+	all     []originRange // It includes own.
+	// trust is the most by which add corrects a reading towards the own clock.
+	trust time.Duration
+}
+
+// add adds the clock of another node. The network delay leaves its origin uncertain. If it may equal
+// the own one, add assumes that it does, so that synchronized clocks give an exact result.
+func (p *clockPoll) add(r originRange) {
+	if r.low <= p.own.high && p.own.low <= r.high {
+		r.low = max(r.low, min(p.own.low, r.low+p.trust))
+		r.high = min(r.high, max(p.own.high, r.high-p.trust))
+	}
+	p.all = append(p.all, r)
+}
+
+func (p *clockPoll) hasMajority() bool { return len(p.all) > p.members/2 }
+
+// agreed returns the range from the latest origin that a majority has reached to the earliest that a
+// majority has not passed. If no majority has responded, all the clocks in the poll take its place.
+func (p *clockPoll) agreed() originRange {
+	var lows, highs []time.Duration
+	for _, r := range p.all {
+		lows = append(lows, r.low)
+		highs = append(highs, r.high)
+	}
+	slices.Sort(lows)
+	slices.Sort(highs)
+	majority := min(p.members/2+1, len(p.all))
+	return originRange{low: lows[len(lows)-majority], high: highs[majority-1]}
+}
+
+// pollWallClocks reads the wall clocks of the members. It returns as soon as a majority agrees. The
+// remaining calls continue, because they also tell the members the cluster time.
+func (s *Service) pollWallClocks(ctx context.Context, members []string, trust time.Duration) *clockPoll {
+	others := slices.DeleteFunc(slices.Clone(members), func(id string) bool { return id == s.cfg.NodeID })
+	own := wallOrigin(s.deps.Clock)
+	poll := &clockPoll{members: len(others) + 1, own: own, all: []originRange{own}, trust: trust}
+	responses := make(chan *originRange, len(others))
+	for _, node := range others {
+		s.calls.Go(func() { responses <- s.readWallClock(ctx, node) })
+	}
+	var grace <-chan time.Time
+	for range others {
+		select {
+		case r := <-responses:
+			if r != nil {
+				poll.add(*r)
+			}
+		case <-grace:
+			return poll
+		}
+		if !poll.hasMajority() {
 			continue
 		}
-		wg.Go(func() {
-			milli, err := wallClockMethod.Call(ctx, s.deps.Endpoint, node, rpc.Empty{})
-			if err != nil {
+		if r := poll.agreed(); r.high-r.low <= agreementMax {
+			break
+		}
+		if grace == nil {
+			grace = time.After(pollGrace)
+		}
+	}
+	return poll
+}
+
+// readWallClock returns the range in which the origin of a node's wall clock lies, or nil if the node
+// does not respond.
+func (s *Service) readWallClock(ctx context.Context, node string) *originRange {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	sent := s.deps.Clock.Mono()
+	milli, err := wallClockMethod.Call(ctx, s.deps.Endpoint, node, wallClockRequest{now: s.oracle.approximate()})
+	if err != nil {
+		return nil
+	}
+	wall := time.Duration(milli) * time.Millisecond
+	return &originRange{low: wall - s.deps.Clock.Mono(), high: wall + time.Millisecond - sent}
+}
+
+// followWallClocks steers cluster time until ctx ends.
+func (s *Service) followWallClocks(ctx context.Context) {
+	tick := time.NewTicker(pollIntervalAdrift)
+	defer tick.Stop()
+	for {
+		polled := s.deps.Clock.Mono()
+		// With more trust, one slow poll among many would let a slightly wrong own clock move cluster time.
+		s.steer(s.pollWallClocks(ctx, s.deps.Routes.State().Members(), agreementMax))
+		for due := false; !due; {
+			select {
+			case <-s.oracle.pollWanted:
+				due = true
+			case <-tick.C:
+				offset, _ := s.Offset()
+				due = offset.Abs() > agreementMax || s.deps.Clock.Mono()-polled >= pollInterval
+			case <-ctx.Done():
 				return
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			ahead = append(ahead, time.UnixMilli(int64(milli)).Sub(s.deps.Clock.Wall()))
-			if len(ahead) == len(members)/2 { // With this node, that is a majority.
-				time.AfterFunc(wallClockGrace, cancel)
-			}
-		})
+		}
 	}
-	wg.Wait()
-	return ahead
 }
 
-// correction returns the offset that sets the local clock back to the lower median of all clocks,
-// given how far the others are ahead of it. It is never positive.
-func correction(ahead []time.Duration) time.Duration {
-	all := append(slices.Clone(ahead), 0)
-	slices.Sort(all)
-	return min(0, all[(len(all)-1)/2])
+// steer adjusts cluster time to the result of a poll.
+func (s *Service) steer(poll *clockPoll) {
+	step, err := s.oracle.steer(poll)
+	if err != nil {
+		s.jumpErrors.Do(func() { s.deps.Logger.Error().Err(err).Msg("cluster time does not follow the wall clocks") })
+	}
+	if step > 0 {
+		s.deps.Logger.Warn().Dur("step-ms", step).Msg("the wall clocks of a majority have moved forward; cluster time follows them")
+	}
 }
 
-func (s *Service) handleWallClock(context.Context, rpc.Empty) (rpc.Uint, error) {
-	return rpc.Uint(s.deps.Clock.Wall().UnixMilli()), nil
+// offsetAgeMax is for how long a node reports its offset after it last learned the cluster time.
+const offsetAgeMax = 3 * pollInterval
+
+// Offset returns how far cluster time is ahead of this node's wall clock. On a follower, the result is
+// too low by the network delay from the leader. ok is false if this node has not heard from the leader
+// recently.
+func (s *Service) Offset() (offset time.Duration, ok bool) {
+	r := s.record()
+	if r.age == unknownAge || r.age > offsetAgeMax {
+		return 0, false
+	}
+	now := timeOf(r.seen) + r.age
+	return time.Duration(now.Milliseconds()-s.deps.Clock.Wall().UnixMilli()) * time.Millisecond, true
 }

@@ -48,6 +48,8 @@ const (
 
 	TimestampsUnconfirmed Kind = 0x57 // Allocate timestamps whose term the caller confirms (tso).
 	ConfirmMetaTerm       Kind = 0x58 // Report whether the node knows no newer term of the meta group (tso).
+	QueryWitness          Kind = 0x59 // Return the highest timestamp that the node has seen (tso).
+	SyncWitness           Kind = 0x5a // Return the leader's highest timestamp to a restarted node (tso).
 
 	NodeSummary Kind = 0xb8 // Return the node's resources and recent traffic (health).
 
@@ -77,7 +79,7 @@ const (
 // transport does not queue them behind data.
 func IsControl(kind byte) bool {
 	switch Kind(kind) {
-	case Timestamps, TimestampsUnconfirmed, ConfirmMetaTerm,
+	case Timestamps, TimestampsUnconfirmed, ConfirmMetaTerm, QueryWitness, SyncWitness,
 		NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock, FastPathSupported:
 		return true
 	}

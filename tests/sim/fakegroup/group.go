@@ -32,6 +32,9 @@ func (r *replica) ReadIndex(ctx context.Context) error {
 	}
 	r.f.mu.Lock()
 	leads := r.l.leader == r && r.l.term == term && r.l.quorum()
+	if leads {
+		r.l.sendMarks()
+	}
 	r.f.mu.Unlock()
 	if !leads {
 		return raftgroup.ErrNotLeader

@@ -71,6 +71,22 @@ func (l *log) quorum() bool {
 	return up > voters/2
 }
 
+// sendMarks stores the leader's marks on just enough voters to form a majority with it.
+func (l *log) sendMarks() {
+	from := l.f.marks[l.leader.node]
+	if from.Load == nil || from.Group != l.id {
+		return
+	}
+	voters := slices.DeleteFunc(slices.Clone(l.members), func(p raftgroup.Peer) bool { return !p.Voter })
+	missing := len(voters) / 2
+	for _, p := range voters {
+		if r := l.up(p.ID); missing > 0 && r != nil && r != l.leader && r.filled() {
+			l.f.marks[p.ID].Store(from.Load())
+			missing--
+		}
+	}
+}
+
 // fits reports whether a replica may become the leader.
 func (l *log) fits(r *replica) bool {
 	p := l.member(r.node)

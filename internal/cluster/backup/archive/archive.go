@@ -61,6 +61,8 @@ type Header struct {
 	Since     op.Timestamp `json:"since,omitempty"` // The base of an incremental backup, or 0.
 	Cluster   string       `json:"cluster"`
 	WallMilli int64        `json:"wall-ms"` // The node's wall clock then, in Unix milliseconds.
+	// ClusterVersion is the version of the backed-up cluster, or 0 if release 1.1.0 or an earlier one wrote the file.
+	ClusterVersion op.ClusterVersion `json:"cluster-version,omitempty"`
 	// Versions is set if the file holds every version in (Since, ID], and not only the last.
 	Versions bool `json:"versions,omitempty"`
 	// Salt and KeyCheck are set in an encrypted file. KeyCheck is derived like the file's key, and

@@ -1,0 +1,224 @@
+package tso
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
+)
+
+// OnLeader must be called when this node leads the meta group and has applied all earlier entries.
+// The takeover runs in the background because it may wait for the leader of the only partition,
+// and reads of the meta store, such as the list of unreachable nodes, must not wait for that.
+func (s *Service) OnLeader(term uint64) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	var running sync.WaitGroup
+	s.stopLeading = func() {
+		cancel()
+		running.Wait()
+	}
+	running.Go(func() {
+		err := s.takeOver(ctx, term)
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			s.deps.OnFatal(err)
+			return
+		}
+		running.Go(func() { s.followWallClocks(ctx) })
+		running.Go(func() { s.reserveAhead(ctx) })
+		s.maintainBound(ctx)
+	})
+}
+
+// OnFollower must be called when the leadership ends, by the goroutine that called OnLeader.
+func (s *Service) OnFollower() {
+	s.stopLeading()
+	s.oracle.follow()
+}
+
+// takeOver starts the oracle as soon as no other node can allocate timestamps, and cluster time can
+// continue without a jump. It returns early if ctx ends.
+func (s *Service) takeOver(ctx context.Context, term uint64) error {
+	for ctx.Err() == nil {
+		bound, state, err := s.readMeta()
+		if err != nil {
+			return err
+		}
+		partitionLeader, ok := s.revokeEverywhere(ctx, state)
+		if !ok {
+			continue
+		}
+		witnesses := map[uint32][]string{fsm.Meta: s.metaVoters()}
+		if partitionLeader != "" {
+			witnesses[state.Ranges[0].ID] = []string{partitionLeader}
+		}
+		var known evidence
+		var asking sync.WaitGroup
+		if state.Version >= op.V3 {
+			asking.Go(func() { known = s.askWitnesses(ctx, term, witnesses) })
+		}
+		// On a slow network, a leader that did not trust its own clock would start behind, and step forward later.
+		poll := s.pollWallClocks(ctx, state.Members(), pollTimeout)
+		asking.Wait()
+		if known.origin == 0 && !poll.hasMajority() && len(poll.all) <= len(witnesses[fsm.Meta])/2 {
+			clock.Pause(ctx, syncRetry) // Too few clocks have responded to outvote a wrong one.
+			continue
+		}
+		return s.succeed(ctx, term, s.newPredecessor(bound, known), poll)
+	}
+	return nil
+}
+
+// succeed starts the oracle once cluster time has reached the predecessor's floor, unless ctx ends.
+func (s *Service) succeed(ctx context.Context, term uint64, past predecessor, poll *clockPoll) error {
+	origin := past.continuedAt(poll)
+	wait := past.wait(origin + s.deps.Clock.Mono())
+	if wait > 0 && !clock.Pause(ctx, wait) {
+		return nil
+	}
+	if wait > lagMax {
+		s.deps.Logger.Info().Dur("wait-ms", wait).Msg("waited for the timestamp bound, because the previous leader's last timestamp is not known")
+		// More nodes may have started meanwhile.
+		if again := s.pollWallClocks(ctx, s.deps.Routes.State().Members(), pollTimeout); len(again.all) > len(poll.all) {
+			origin = past.continuedAt(again)
+		}
+	}
+	defer s.deps.Routes.LeaderChanged(fsm.Meta)
+	return s.oracle.lead(leadership{term: term, bound: past.bound, floor: past.floor, origin: origin, ahead: s.boundAhead()})
+}
+
+// predecessor is what a new leader knows about the timestamps of the leaders before it.
+type predecessor struct {
+	// bound is the bound that they left in the log.
+	bound op.Timestamp
+	// floor is at or above every timestamp that they returned.
+	floor op.Timestamp
+	// excess is the most by which floor can be ahead of the time that their clock had reached.
+	excess time.Duration
+	// origin is the origin of their clock, or 0 if no witness knows it.
+	origin time.Duration
+}
+
+// continuedAt returns the origin at which cluster time continues. That is the previous one, unless a
+// majority of the wall clocks disagrees with it.
+func (p predecessor) continuedAt(poll *clockPoll) time.Duration {
+	if !poll.hasMajority() && p.origin != 0 {
+		return p.origin
+	}
+	return poll.agreed().clamp(p.origin)
+}
+
+// wait returns how long a new leader must wait at the time now before it starts above the floor.
+// Starting earlier would make cluster time pass faster than real time, and expire keys early.
+func (p predecessor) wait(now time.Duration) time.Duration {
+	return min(timeOf(p.floor)-now, p.excess)
+}
+
+// newPredecessor derives the predecessor from the bound and the witnesses.
+func (s *Service) newPredecessor(bound op.Timestamp, e evidence) predecessor {
+	// The previous leader may have had a larger clock-bound-ms than this node.
+	p := predecessor{bound: bound, floor: bound, excess: max(s.cfg.BoundAhead, DefaultBoundAhead), origin: e.origin}
+	if e.complete {
+		p.floor = min(max(e.seen, e.reserved), bound)
+		p.excess = min(timeOf(p.floor)-timeOf(e.seen), p.excess)
+	}
+	return p
+}
+
+// evidence is the sum of the witnesses' records.
+type evidence struct {
+	seen, reserved op.Timestamp
+	// origin is the origin of cluster time at the highest timestamp whose age is known, or 0.
+	origin time.Duration
+	// complete is set if no timestamp was returned above seen and reserved.
+	complete bool
+}
+
+// askWitnesses queries the witnesses, which are listed by group, until a majority of those of each
+// group has returned a complete record.
+func (s *Service) askWitnesses(ctx context.Context, term uint64, witnesses map[uint32][]string) (e evidence) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	type response struct {
+		record
+		group uint32
+	}
+	missing, pending := map[uint32]int{}, 0
+	for group, nodes := range witnesses {
+		missing[group] = len(nodes)/2 + 1
+		pending += len(nodes)
+	}
+	responses := make(chan response, pending)
+	for group, nodes := range witnesses {
+		for _, node := range nodes {
+			s.calls.Go(func() { responses <- response{s.queryWitness(ctx, node, witnessQuery{group, term}), group} })
+		}
+	}
+	var timed op.Timestamp // The highest timestamp whose age is known.
+	for ; pending > 0 && len(missing) > 0; pending-- {
+		r := <-responses
+		e.seen = max(e.seen, r.seen)
+		e.reserved = max(e.reserved, r.reserved)
+		if r.age != unknownAge && r.seen > timed {
+			timed = r.seen
+			e.origin = timeOf(r.seen) + r.age - s.deps.Clock.Mono()
+		}
+		if r.complete {
+			missing[r.group]--
+		}
+		if missing[r.group] <= 0 {
+			delete(missing, r.group)
+		}
+	}
+	e.complete = len(missing) == 0
+	return e
+}
+
+// queryWitness returns the record of a node, or an empty one if the node does not respond.
+func (s *Service) queryWitness(ctx context.Context, node string, q witnessQuery) record {
+	if node == s.cfg.NodeID {
+		r, _ := s.handleQueryWitness(ctx, q)
+		return r
+	}
+	r, err := queryWitnessMethod.Call(ctx, s.deps.Endpoint, node, q)
+	if err != nil {
+		return record{age: unknownAge}
+	}
+	return r
+}
+
+// metaVoters returns the voters in the meta group's latest configuration.
+func (s *Service) metaVoters() (ids []string) {
+	r := s.deps.Replica(fsm.Meta)
+	if r == nil {
+		return nil
+	}
+	for _, p := range r.Group().Status().Peers {
+		if p.Voter {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}
+
+// readMeta reads the timestamp bound and the cluster state from the local meta replica.
+func (s *Service) readMeta() (bound op.Timestamp, state *placement.State, err error) {
+	snap := s.deps.Store.Snapshot()
+	defer snap.Close()
+	if bound, err = fsm.TimestampBound(snap); err != nil {
+		return 0, nil, err
+	}
+	res, err := fsm.Read(snap, mvcc.Latest, &op.MetaGet{Key: []byte(s.cfg.StateKey)})
+	if err != nil || !res.Found {
+		return bound, &placement.State{}, err
+	}
+	state, err = placement.Decode(res.Value)
+	return bound, state, err
+}
