@@ -49,6 +49,7 @@ func (r *runner) minimums() workload.Counts {
 	}
 	if r.o.only == "" {
 		minimums["dropped packets"] = 1
+		minimums["TTL lock handovers judged"] = 1
 	}
 	for _, f := range r.faults {
 		minimums["fault: "+f.Name] = 1

@@ -9,7 +9,7 @@ import (
 )
 
 func TestRunWithoutEffectFails(t *testing.T) {
-	seen := workload.Counts{"leader changes": 1, "acked around faults": 1, "dropped packets": 1,
+	seen := workload.Counts{"leader changes": 1, "acked around faults": 1, "dropped packets": 1, "TTL lock handovers judged": 1,
 		"fault: " + nemesis.Move: 6, "fault: " + nemesis.SplitAndMerge: 6,
 		"logged: the partition was split": 1, "logged: two partitions were merged": 1,
 		"logged: a snapshot was installed": 1, "logged: the replica was removed from this node": 1}

@@ -30,6 +30,7 @@ type round struct {
 	historical *workload.Historical
 	replicas   *workload.ReplicaReads
 	expiry     *workload.Expiry
+	ttlLocks   *workload.TTLLocks
 	leases     *workload.Leases
 	caches     []*workload.Cache
 	feeds      []*workload.Feed
@@ -45,7 +46,7 @@ var roundMinimums = workload.Counts{
 	"append exec": 5, "append optimistic": 3, "append pessimistic": 3, "append script": 3, "append plain": 3, "append readonly": 3,
 	"dependencies ww": 5, "dependencies wr": 5, "dependencies rw": 5,
 	"bank transfers": 5, "bank reads": 10, "historical reads": 10, "replica reads": 10, "cache hits": 10, "invalidations": 5,
-	"expiring keys": 5, "feed pages": 10, "feed changes": 50, "acked around faults": 1,
+	"expiring keys": 5, "TTL lock grants": 3, "feed pages": 10, "feed changes": 50, "acked around faults": 1,
 }
 
 func prefixOf(round int) string { return fmt.Sprintf("%d.", round) }
@@ -62,6 +63,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 		historical: workload.NewHistorical(w),
 		replicas:   workload.NewReplicaReads(w),
 		expiry:     workload.NewExpiry(w),
+		ttlLocks:   workload.NewTTLLocks(w),
 		leases:     workload.NewLeases(w),
 	}
 	rd.client = rd.newClient(framework.ClientPort)
@@ -72,6 +74,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 	if err != nil {
 		return err
 	}
+	upgrading := len(r.stages) > 0
 	for n := 0; n < batchesPerRound && (time.Now().Before(end) || n < 2) && err == nil; n++ {
 		if err = r.advanceUpgrade(k); err == nil {
 			err = r.inject(k, r.schedule.Next())
@@ -80,6 +83,9 @@ func (r *runner) runRound(k int, end time.Time) error {
 	err = errors.Join(err, r.nemesis.Heal())
 	r.nemesis.Pause(calmMilli, calmMilli) // a short round may have had hardly any time without faults
 	w.Stop()
+	if upgrading { // Older releases move cluster time ahead at each change of leader.
+		rd.ttlLocks.Excuse(0)
+	}
 	w.Count("leader changes", r.cluster.LeaderChanges-changes)
 	w.Count("dropped packets", r.cluster.Net.Dropped()-dropped)
 	if err != nil {
@@ -109,7 +115,11 @@ func (r *runner) runRound(k int, end time.Time) error {
 func (r *runner) inject(k int, batch []nemesis.Fault) error {
 	w := r.round.load
 	began, changes, failed := time.Now(), r.cluster.LeaderChanges, w.Failed()
+	from := w.Now()
 	err := r.nemesis.Inject(batch...)
+	if r.nemesis.TimeMayJump {
+		r.round.ttlLocks.Excuse(from)
+	}
 	changes, failed = r.cluster.LeaderChanges-changes, w.Failed()-failed
 	var names []string
 	for _, f := range batch {
@@ -176,6 +186,7 @@ func (rd *round) start(k int) error {
 	run(2, 150, rd.pipelines.Step)
 	run(1, 100, rd.historical.Step)
 	run(1, 80, rd.expiry.Step)
+	run(2, 200, rd.ttlLocks.Step)
 	run(3, 80, rd.leases.Step)
 	run(2, 60, rd.leases.Read)
 	rd.feeds = []*workload.Feed{
@@ -279,6 +290,7 @@ func (rd *round) check() error {
 	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.queue.Check(),
 		rd.pipelines.Check(), rd.historical.Check(), rd.replicas.Check(),
 		rd.leases.Check())
+	found = append(found, rd.ttlLocks.Check()...)
 	for _, cache := range rd.caches {
 		found = append(found, cache.Check(rd.versions)...)
 	}

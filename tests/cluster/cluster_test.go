@@ -18,7 +18,8 @@ const clients = 9
 
 // minimums is what every round must have exercised.
 var minimums = workload.Counts{"leader changes": 1, "dropped packets": 1, "Set": 30, "Get": 30, "Incr": 20, "LockAcquire": 10, "SeqNext": 20,
-	"timestamps": 20, "transfers": 5, "account reads": 5, "leases": 3, "lease reads": 10, "fenced writes": 1, "fenced writes refused": 1}
+	"TTL lock handovers judged": 1,
+	"timestamps":                20, "transfers": 5, "account reads": 5, "leases": 3, "lease reads": 10, "fenced writes": 1, "fenced writes refused": 1}
 
 // TestFaults injects faults into a cluster under load, in rounds, and checks each round.
 func TestFaults(t *testing.T) {
@@ -41,6 +42,8 @@ func TestFaults(t *testing.T) {
 		w.Run(2, n.targets, n.queue.Step)
 		n.pipelines = workload.NewPipelines(w)
 		w.Run(1, n.targets, n.pipelines.Step)
+		n.ttlLocks = workload.NewTTLLocks(w)
+		w.Go(w.NewClient(n.targets()...), 100*time.Millisecond, n.ttlLocks.Step)
 		n.round(t, plan, round, seed)
 		if t.Failed() {
 			return
@@ -65,6 +68,7 @@ type rounds struct {
 	leases    *workload.Leases    // nil if the round has no lease workload
 	queue     *workload.Queue     // may be nil
 	pipelines *workload.Pipelines // may be nil
+	ttlLocks  *workload.TTLLocks  // may be nil
 	minimums  workload.Counts
 	lockWait  time.Duration // see workload.Conn
 }
@@ -128,6 +132,9 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	}
 	if err == nil && n.pipelines != nil {
 		found = append(found, n.pipelines.Check()...)
+	}
+	if err == nil && n.ttlLocks != nil {
+		found = append(found, n.ttlLocks.Check()...)
 	}
 	if err != nil || len(found) > 0 {
 		history := filepath.Join(kept, "history.txt")

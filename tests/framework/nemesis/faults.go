@@ -160,24 +160,24 @@ func lacks(n *Nemesis, err error) string {
 
 // Clocks are the wall clock faults.
 var Clocks = []Fault{
-	{Name: "clock jump on a leader", Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "clock jump on a leader", Clocks: OneClock, Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		return nil, false, n.jump(n.leader(), n.off(2*time.Hour))
 	}},
-	{Name: "clock jump on all nodes", Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "clock jump on all nodes", Clocks: AnyClocks, Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		var errs []error
 		for _, i := range n.Members() {
 			errs = append(errs, n.jump(i, n.off(time.Hour)))
 		}
 		return nil, false, errors.Join(errs...)
 	}},
-	{Name: "clock drift", Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "clock drift", Clocks: AnyClocks, Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		var errs []error
 		for _, i := range n.Members() {
 			errs = append(errs, n.SetClock(i, n.off(time.Second), n.Rng.IntN(1800)-900))
 		}
 		return nil, false, errors.Join(errs...)
 	}},
-	{Name: "clock strobe", Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "clock strobe", Clocks: AnyClocks, Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		for range 20 {
 			if err := n.jump(n.any(), n.off(5*time.Second)); err != nil {
 				return nil, true, err

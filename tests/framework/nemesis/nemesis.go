@@ -36,6 +36,8 @@ type Nemesis struct {
 	Lasting bool
 	// Longest is the longest wait so far.
 	Longest Wait
+	// TimeMayJump is set if the last Inject made clocks wrong that the right ones could not outvote.
+	TimeMayJump bool
 }
 
 // Wait is a period in which a node that should have been available served no client.
@@ -54,7 +56,19 @@ type Fault struct {
 	Begin func(n *Nemesis) (affected []int, hard bool, err error)
 	// Exclusive prevents the fault from being combined with others.
 	Exclusive bool
+	// Clocks says which wall clocks the fault makes wrong.
+	Clocks WrongClocks
 }
+
+// WrongClocks is a number of wrong wall clocks.
+type WrongClocks int
+
+// The values are in ascending order.
+const (
+	NoClock WrongClocks = iota
+	OneClock
+	AnyClocks
+)
 
 // RecoverMax bounds how long a node that should be available may serve no client.
 const RecoverMax = 60 * time.Second
@@ -70,7 +84,7 @@ func (n *Nemesis) Inject(faults ...Fault) (err error) {
 		return err
 	}
 	n.Leaders()
-	affected, hard := map[int]bool{}, false
+	affected, hard, clocks := map[int]bool{}, false, NoClock
 	for i, f := range faults {
 		if i > 0 {
 			n.Pause(200, 800)
@@ -83,11 +97,13 @@ func (n *Nemesis) Inject(faults ...Fault) (err error) {
 			affected[a] = true
 		}
 		hard = hard || all
+		clocks = max(clocks, f.Clocks)
 		n.Observer.Count("fault: "+f.Name, 1)
 	}
 	if len(faults) > 1 {
 		n.Observer.Count("combined faults", 1)
 	}
+	n.TimeMayJump = clocks == AnyClocks || clocks == OneClock && n.available(affected, hard) == nil
 	n.hold()
 	if err := n.awaitServing("during "+name, n.available(affected, hard)); err != nil {
 		return err
