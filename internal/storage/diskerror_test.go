@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -95,20 +96,33 @@ func TestCompactionCannotCreateTable(t *testing.T) {
 // A compaction that has skipped a damaged block must not replace its input. After a crash, the next
 // Open would find no trace of the damage.
 func TestCompactionKeepsDamagedInput(t *testing.T) {
-	d := &fakeDisk{dir: disktest.Dir(t)}
-	synctest.Test(t, func(t *testing.T) {
-		s, _ := pendingCompaction(t, d)
-		before := listedTables(t, d.dir)
-		damageInPlace(t, table.NewFilename(before[0], d.dir), testMemTable*3/4)
-		releaseCompaction(d)
-		if _, ok := errors.AsType[*DamagedError](s.FatalError()); !ok {
-			t.Errorf("the fatal error is %v", s.FatalError())
-		}
-		if after := listedTables(t, d.dir); !slices.Equal(before, after) {
-			t.Errorf("the tables %v were replaced by %v", before, after)
-		}
-		_ = s.Close()
-	})
+	// Each block holds one value and ends with the length of its checksum.
+	for name, afterValue := range map[string]func(tail []byte) int{
+		"in a value":                  func([]byte) int { return -100 },
+		"in the length of a checksum": func(tail []byte) int { return 8 + bytes.Index(tail[8:], []byte{0, 0, 0}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := &fakeDisk{dir: disktest.Dir(t)}
+			synctest.Test(t, func(t *testing.T) {
+				s, _ := pendingCompaction(t, d)
+				before := listedTables(t, d.dir)
+				path := table.NewFilename(before[0], d.dir)
+				content, err := os.ReadFile(path)
+				must(t, err)
+				value := bytes.Repeat([]byte("v"), 20_000)
+				end := bytes.LastIndex(content[:len(content)*3/4], value) + len(value)
+				damageInPlace(t, path, int64(end+afterValue(content[end:])))
+				releaseCompaction(d)
+				if _, ok := errors.AsType[*DamagedError](s.FatalError()); !ok {
+					t.Errorf("the fatal error is %v", s.FatalError())
+				}
+				if after := listedTables(t, d.dir); !slices.Equal(before, after) {
+					t.Errorf("the tables %v were replaced by %v", before, after)
+				}
+				_ = s.Close()
+			})
+		})
+	}
 }
 
 // withFiles returns a copy of the store in dir with some files from another directory.

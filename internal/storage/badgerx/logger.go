@@ -25,9 +25,10 @@ type Logger struct {
 	// has removed its input. Both may be nil.
 	BeforeTable func(worker int)
 	OnCompacted func(worker int)
-	// BeforeCommit is called before a compaction records its result in MANIFEST. If it returns an
-	// error, the compaction fails and keeps its input. It may be nil.
-	BeforeCommit func() error
+	// BeforeCommit is called before a compaction records its result in MANIFEST, with its input
+	// tables and the number of entries that it has read from them. If it returns an error, the
+	// compaction fails and keeps its input. It may be nil.
+	BeforeCommit func(input []uint64, entries uint64) error
 }
 
 // Errorf reports a failure. It never returns to a flush that failed with ErrManifest, because
@@ -61,14 +62,14 @@ func (Logger) Infof(string, ...any) {}
 func (l Logger) Debugf(format string, args ...any) {
 	switch {
 	case strings.HasPrefix(format, "[%d] LOG Compact. Added"):
-		if keys := args[1].(uint64); keys > 0 { // Badger does not create an empty table.
-			outputs.add(l, 1)
-		}
+		kept, dropped := args[1].(uint64), args[2].(uint64)
+		tables := int(min(kept, 1)) // Badger does not create an empty table.
+		outputs.add(l, tables, kept+dropped)
 		if l.BeforeTable != nil {
 			l.BeforeTable(args[0].(int))
 		}
 	case strings.HasPrefix(format, "Discard stats"): // Every subcompaction ends with this message.
-		outputs.add(l, 0)
+		outputs.add(l, 0, 0)
 	case strings.HasPrefix(format, "[Compactor: %d] Compaction for level: %d DONE"):
 		if l.OnCompacted != nil {
 			l.OnCompacted(args[0].(int))
@@ -82,7 +83,7 @@ func message(format string, args []any) string {
 
 // failure converts a log message to an error.
 func failure(format string, args []any) error {
-	text := message(format, args)
+	text, _, _ := strings.Cut(message(format, args), ": {compactorId") // A dump of Badger's state follows.
 	if strings.Contains(text, "/"+badger.ManifestFilename) {
 		return fmt.Errorf("%w: %s", ErrManifest, text)
 	}

@@ -37,6 +37,8 @@ type compactionOutput struct {
 	logger Logger
 	// built is the number of tables that the compaction has built in memory.
 	built int
+	// entries is the number of input entries that it has kept or dropped.
+	entries uint64
 }
 
 // outputs holds the running compactions of the process.
@@ -47,12 +49,13 @@ type outputRegistry struct {
 	byGoroutine map[string]compactionOutput
 }
 
-// add counts tables for the compaction that started the calling goroutine.
-func (r *outputRegistry) add(l Logger, tables int) {
+// add counts tables and entries for the compaction that started the calling goroutine.
+func (r *outputRegistry) add(l Logger, tables int, entries uint64) {
 	id := parentGoroutineID()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.byGoroutine[id] = compactionOutput{logger: l, built: r.byGoroutine[id].built + tables}
+	old := r.byGoroutine[id]
+	r.byGoroutine[id] = compactionOutput{logger: l, built: old.built + tables, entries: old.entries + entries}
 }
 
 // take removes and returns the compaction that runs on the calling goroutine.
@@ -89,7 +92,7 @@ func (o compactionOutput) check(record *pb.ManifestChangeSet) error {
 	if o.logger.BeforeCommit == nil {
 		return nil
 	}
-	return o.logger.BeforeCommit()
+	return o.logger.BeforeCommit(tableIDs(record, pb.ManifestChange_DELETE), o.entries)
 }
 
 // goroutineID returns the ID of the calling goroutine. Its stack trace starts with "goroutine ID [".

@@ -21,7 +21,8 @@ type failures struct {
 func newFailures() *failures { return &failures{seen: make(chan struct{})} }
 
 func (f *failures) logger() Logger {
-	return Logger{OnFailure: f.add, OnWarning: func(string) {}, BeforeCommit: f.err}
+	stopped := func([]uint64, uint64) error { return f.err() }
+	return Logger{OnFailure: f.add, OnWarning: func(string) {}, BeforeCommit: stopped}
 }
 
 func (f *failures) add(err error) {
@@ -134,6 +135,28 @@ func TestCompactionsAreCheckedSeparately(t *testing.T) {
 	}
 	if n := len(outputs.byGoroutine); n > 0 {
 		t.Errorf("%d compactions are still registered", n)
+	}
+}
+
+// A compaction of intact tables reads each entry once, also if it has several subcompactions.
+func TestCompactionReadsAllEntries(t *testing.T) {
+	o := compactable(t).WithBaseTableSize(16 << 10)
+	for round := range 2 {
+		var db *badger.DB
+		var read, stored uint64
+		logger := newFailures().logger()
+		logger.BeforeCommit = func(input []uint64, entries uint64) error {
+			read += entries
+			stored += CountEntries(db, input)
+			return nil
+		}
+		db = open(t, o.WithLogger(logger))
+		must(t, db.Flatten(1))
+		if read != stored || read != 2*testKeys {
+			t.Errorf("round %d: the compaction read %d of %d entries, want %d", round, read, stored, 2*testKeys)
+		}
+		commit(t, db)
+		must(t, db.Close())
 	}
 }
 
