@@ -1,5 +1,5 @@
 // Package e2e tests the real binary on loopback ports with real clients, and under kills, power
-// cuts, damaged files, full disks and invalid input.
+// cuts, damaged files, full disks, failed system calls and invalid input.
 //
 //	go test ./tests/e2e                   the default run, a few minutes
 //	go test ./tests/e2e -short            fewer kills, power cuts and bit flips
