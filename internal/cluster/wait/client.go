@@ -3,6 +3,7 @@ package wait
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,10 +36,12 @@ type subscription struct {
 	waiters    map[uint64]*remoteWaiter
 	unsent     []*remoteWaiter // In the order of their numbers.
 	cancelled  []uint64        // The numbers of cancelled waiters that the leader must remove.
+	left       []*keyCondition // The woken waiters that the leader must remove.
 }
 
 // remoteWaiter is a local request that is queued at the partition's leader on another node.
 type remoteWaiter struct {
+	sub       *subscription
 	number    uint64
 	partition uint32
 	request   *request
@@ -79,21 +82,43 @@ func (c *client) enqueue(node string, id uint32, r *request) {
 		c.s.running.Go(func() { sub.Run(c.s.ctx, sub) })
 	}
 	sub.lastNumber++
-	w := &remoteWaiter{number: sub.lastNumber, partition: id, request: r}
-	sub.waiters[w.number] = w
+	w := &remoteWaiter{sub: sub, number: sub.lastNumber, partition: id, request: r}
+	sub.waiters[w.number], r.remote = w, w
 	sub.unsent = append(sub.unsent, w)
 	w.unwatch = context.AfterFunc(r.ctx, func() { sub.contextDone(w) })
 	w.unfollow = r.afterLeaderChange(id, node, func(cause error) { sub.abandon(w, cause) })
 	sub.Flush()
 }
 
+// withdraw abandons the remote waiters of one command, with one update for each node. That update
+// also removes the command's woken waiters. withdraw returns those for which there is no update.
+func (c *client) withdraw(requests, woken []*request) (rest []*request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var updated []*subscription
+	for _, r := range requests {
+		w := r.remote
+		if w != nil && w.sub.waiters[w.number] == w && w.state == sent {
+			w.sub.abandonLocked(w, context.Canceled)
+			updated = append(updated, w.sub)
+		}
+	}
+	return slices.DeleteFunc(woken, func(r *request) bool {
+		if r.remote == nil || !slices.Contains(updated, r.remote.sub) {
+			return false
+		}
+		r.remote.sub.left = append(r.remote.sub.left, r.condition.(*keyCondition))
+		return true
+	})
+}
+
 // Send sends one batch of new waiters, and all cancellations.
 func (sub *subscription) Send(ctx context.Context, first bool) error {
-	batch, cancelled := sub.nextUpdate()
-	if len(batch)+len(cancelled) == 0 && !first {
+	req := updateRequest{session: sub.ID, first: first}
+	batch := sub.nextUpdate(&req)
+	if len(batch)+len(req.cancelled) == 0 && !first {
 		return nil
 	}
-	req := updateRequest{session: sub.ID, first: first, cancelled: cancelled}
 	for _, w := range batch {
 		r := w.request
 		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, r.remaining(), r.waited(), r.condition})
@@ -112,7 +137,8 @@ func (sub *subscription) Send(ctx context.Context, first bool) error {
 	return err
 }
 
-func (sub *subscription) nextUpdate() (batch []*remoteWaiter, cancelled []uint64) {
+// nextUpdate moves the removals into req, and returns the waiters to add.
+func (sub *subscription) nextUpdate(req *updateRequest) (batch []*remoteWaiter) {
 	sub.c.mu.Lock()
 	defer sub.c.mu.Unlock()
 	for ; len(sub.unsent) > 0 && len(batch) < updateBatch; sub.unsent = sub.unsent[1:] {
@@ -126,8 +152,9 @@ func (sub *subscription) nextUpdate() (batch []*remoteWaiter, cancelled []uint64
 	} else {
 		sub.unsent = nil
 	}
-	cancelled, sub.cancelled = sub.cancelled, nil
-	return batch, cancelled
+	req.cancelled, req.left = sub.cancelled, sub.left
+	sub.cancelled, sub.left = nil, nil
+	return batch
 }
 
 // Poll waits for results and delivers them. It ends a subscription that has no waiters.

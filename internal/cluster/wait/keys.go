@@ -60,11 +60,12 @@ type keyWait struct {
 	s      *Service
 	ticket op.Timestamp // The position in all queues.
 
-	ctx      context.Context
-	done     func(error)
-	unwatch  func() bool     // Stops watching ctx.
-	requests context.Context // The context of the requests.
-	cancel   context.CancelFunc
+	ctx        context.Context
+	done       func(error)
+	unwatch    func() bool // Stops watching ctx.
+	requestCtx context.Context
+	cancel     context.CancelFunc
+	requests   []*request // The last request for each key. Only run changes it.
 
 	mu    sync.Mutex // Guards the fields below.
 	state keyWaitState
@@ -92,23 +93,21 @@ func (w *keyWait) block(ctx context.Context, done func(error)) {
 	w.s.keyWaiters.Add(int64(len(w.Keys)))
 	w.mu.Lock()
 	w.ctx, w.done = ctx, done
-	w.requests, w.cancel = context.WithCancel(w.s.ctx)
+	w.requestCtx, w.cancel = context.WithCancel(w.s.ctx)
+	for i := range w.Keys {
+		w.requests = append(w.requests, w.newRequest(i))
+	}
+	requests := slices.Clone(w.requests)
 	w.unwatch = context.AfterFunc(ctx, func() { w.notify(0, op.Outcome{}) })
 	w.mu.Unlock()
-	for i := range w.Keys {
-		w.enqueue(i)
+	for _, r := range requests {
+		r.enqueue(len(w.Keys) == 1) // Requests for several keys share the messages of a subscription.
 	}
 }
 
-func (w *keyWait) condition(i int) *keyCondition {
-	return &keyCondition{queueID{string(w.Keys[i]), w.Type}, w.s.self, w.ticket}
-}
-
-// enqueue starts the request for a key. Requests for several keys share the messages of a
-// subscription.
-func (w *keyWait) enqueue(i int) {
-	r := w.s.newRequest(w.requests, w.condition(i), func(out op.Outcome) { w.notify(i, out) })
-	r.enqueue(len(w.Keys) == 1)
+func (w *keyWait) newRequest(i int) *request {
+	c := &keyCondition{queueID{string(w.Keys[i]), w.Type}, w.s.self, w.ticket}
+	return w.s.newRequest(w.requestCtx, c, func(out op.Outcome) { w.notify(i, out) })
 }
 
 // notify receives the outcome of the request for a key, or an empty outcome when ctx has ended.
@@ -117,7 +116,7 @@ func (w *keyWait) notify(i int, out op.Outcome) {
 	defer w.mu.Unlock()
 	if w.state == ended {
 		if out.Done {
-			w.condition(i).release(w.s, nil)
+			w.requests[i].condition.release(w.s, nil)
 		}
 		return
 	}
@@ -156,7 +155,8 @@ func (w *keyWait) run() {
 			return
 		}
 		for _, i := range woken {
-			w.enqueue(i)
+			w.requests[i] = w.newRequest(i)
+			w.requests[i].enqueue(len(w.Keys) == 1)
 		}
 	}
 }
@@ -165,13 +165,16 @@ func (w *keyWait) run() {
 func (w *keyWait) end(woken []int, complete bool, err error) {
 	w.mu.Lock()
 	w.state = ended
-	woken = append(woken, w.woken...)
+	var served []*request
+	for _, i := range append(woken, w.woken...) {
+		served = append(served, w.requests[i])
+	}
 	w.mu.Unlock()
 	w.unwatch()
-	w.cancel()
-	for _, i := range woken {
-		w.condition(i).release(w.s, nil)
+	for _, r := range w.s.client.withdraw(w.requests, served) {
+		r.condition.release(w.s, nil)
 	}
+	w.cancel()
 	w.s.keyWaiters.Add(-int64(len(w.Keys)))
 	switch {
 	case complete || errors.Is(w.ctx.Err(), context.DeadlineExceeded):

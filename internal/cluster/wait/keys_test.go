@@ -192,6 +192,25 @@ func TestWaiterTakesFromFirstKey(t *testing.T) {
 	})
 }
 
+// A command that waits for several keys leaves all their queues, so it delays no later waiter.
+func TestWaiterLeavesAllQueues(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		for node := range 3 {
+			served := newPopper(c, node, jobs, "{q}other").start(t, c.Nodes[node].Waits())
+			cancelled := newPopper(c, node, "{q}other", jobs).start(t, c.Nodes[node].Waits())
+			next := blockOn(t, c, (node+1)%3)[0]
+			other := newPopper(c, node, "{q}other").start(t, c.Nodes[node].Waits())
+			cancelled.cancel()
+			<-cancelled.done
+			c.Do(0, pushOp(jobs, "a", "b"))
+			served.want(t, "a", promptly)
+			next.want(t, "b", promptly)
+			c.Do(0, pushOp("{q}other", "c"))
+			other.want(t, "c", promptly)
+		}
+	})
+}
+
 // A waiter whose node was unreachable during a push is served as soon as the node is back.
 func TestKeyWaiterWakesAfterBrokenLink(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {

@@ -127,7 +127,7 @@ func (t *KeyTable) enter(ctx context.Context, at *partition.Replica, c *keyCondi
 		if old.state == woken { // It has found nothing. The key may have expired, which is not a change.
 			t.read(q)
 		}
-		q.remove(old)
+		q.remove(old, nil)
 	}
 	w := &keyWaiter{keyCondition: c, state: called, then: then}
 	w.stop = context.AfterFunc(ctx, func() { t.callEnded(q, w, context.Cause(ctx)) })
@@ -145,7 +145,7 @@ func (t *KeyTable) callEnded(q *keyQueue, w *keyWaiter, cause error) {
 	case errors.Is(cause, context.DeadlineExceeded):
 		t.endCall(q, w, detached)
 	default:
-		q.remove(w)
+		q.remove(w, cause)
 		t.advance(q)
 	}
 }
@@ -159,7 +159,7 @@ func (t *KeyTable) leave(c *keyCondition) {
 		return
 	}
 	if w := q.byTicket[c.ticket]; w != nil && w.state != called {
-		q.remove(w)
+		q.remove(w, nil)
 		t.advance(q)
 	}
 }
@@ -172,11 +172,11 @@ func (t *KeyTable) expire(q *keyQueue, w *keyWaiter) {
 	if q.byTicket[w.ticket] != w {
 		return
 	}
-	q.remove(w)
+	q.remove(w, nil)
 	if w.state == woken {
 		for _, other := range q.byTicket {
 			if other.node == w.node {
-				q.remove(other)
+				q.remove(other, nil)
 			}
 		}
 	}
@@ -323,18 +323,18 @@ func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState) {
 // evict removes all waiters of a queue.
 func (t *KeyTable) evict(q *keyQueue) {
 	for _, w := range q.byTicket {
-		q.remove(w)
+		q.remove(w, nil)
 	}
 	t.advance(q)
 }
 
-// remove removes a waiter. If it has a call, its request retries, unless that was cancelled.
-func (q *keyQueue) remove(w *keyWaiter) {
+// remove removes a waiter. If it has a call, that ends with err, and its request retries.
+func (q *keyQueue) remove(w *keyWaiter, err error) {
 	w.stop()
 	delete(q.byTicket, w.ticket)
 	heap.Remove(&q.waiters, w.index)
 	if w.state == called {
-		w.then(op.Result{Status: op.Again}, nil)
+		w.then(op.Result{Status: op.Again}, err)
 	}
 }
 

@@ -35,6 +35,8 @@ type request struct {
 	stalled time.Time
 	// queued is the last attempt that kept its position in a queue.
 	queued *attempt
+	// remote is the waiter of the last attempt through a subscription, or nil. client.mu guards it.
+	remote *remoteWaiter
 }
 
 // attempt is the outcome of waiting at one leader.

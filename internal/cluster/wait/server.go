@@ -2,6 +2,7 @@ package wait
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -120,6 +121,9 @@ func (s *server) handleUpdate(_ context.Context, req updateRequest) (rpc.Empty, 
 	for _, number := range req.cancelled {
 		session.State.cancel(number)
 	}
+	for _, c := range req.left {
+		s.keys.leave(c)
+	}
 	return rpc.Empty{}, nil
 }
 
@@ -200,21 +204,32 @@ func (s *session) finish(w *waiter, res op.Result, err error) {
 	}
 	s.mu.Unlock()
 	w.cancel(nil)
-	if open {
-		s.wake()
-	} else {
+	switch {
+	case !open:
 		s.release(w)
+	case !errors.Is(err, errWithdrawn):
+		s.wake()
 	}
 }
 
-// cancel makes a wait time out early. If the result is an unwanted success, the client releases it.
+// errWithdrawn ends a waiter whose client does not wait for the result, which can therefore be sent
+// with a later one.
+var errWithdrawn = errors.New("the waiter was withdrawn")
+
+// cancel ends a wait for a key, or makes a wait for a lock time out early. If the result is an
+// unwanted success, the client releases it.
 func (s *session) cancel(number uint64) {
 	s.mu.Lock()
 	w := s.waiters[number]
 	s.mu.Unlock()
-	if w != nil {
-		w.cancel(context.DeadlineExceeded)
+	if w == nil {
+		return
 	}
+	cause := context.DeadlineExceeded
+	if _, ok := w.condition.(*keyCondition); ok {
+		cause = errWithdrawn
+	}
+	w.cancel(cause)
 }
 
 // close cancels all waiters and releases the results that were not polled. A client that is still

@@ -121,6 +121,7 @@ type updateRequest struct {
 	first     bool
 	waiters   []newWaiter
 	cancelled longpoll.Numbers
+	left      []*keyCondition // Woken waiters that give up their positions. Nothing is encoded if it is empty.
 }
 
 type newWaiter struct {
@@ -137,7 +138,11 @@ func (m *updateRequest) Append(b []byte) []byte {
 		b = longpoll.AppendTimeout(codec.AppendUint(b, w.number, uint64(w.partition)), w.timeout)
 		b = codec.AppendBytes(codec.AppendUint(b, uint64(w.waited)), w.condition.Append(nil))
 	}
-	return m.cancelled.Append(b)
+	b = m.cancelled.Append(b)
+	for _, c := range m.left {
+		b = c.appendFields(b)
+	}
+	return b
 }
 
 func (m *updateRequest) Decode(d *codec.Decoder) {
@@ -153,6 +158,11 @@ func (m *updateRequest) Decode(d *codec.Decoder) {
 		m.waiters = append(m.waiters, w)
 	}
 	m.cancelled.Decode(d)
+	for d.More() {
+		c := &keyCondition{}
+		c.decodeFields(d)
+		m.left = append(m.left, c)
+	}
 }
 
 // pollRequest waits for the results of a session's waiters.
