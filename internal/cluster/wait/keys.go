@@ -191,7 +191,7 @@ func (w *keyWait) attempt(ctx context.Context) (complete bool, err error) {
 	admitCtx, cancel := context.WithTimeout(ctx, wakeTimeout)
 	defer cancel()
 	for {
-		reserved, unanswered := w.admit(admitCtx)
+		flags, unanswered := w.admit(admitCtx)
 		// A write that waits for a leader cannot be withdrawn when its client leaves, so a read waits.
 		if len(unanswered) > 0 {
 			for _, out := range w.s.router.Do(ctx, unanswered) {
@@ -204,6 +204,14 @@ func (w *keyWait) attempt(ctx context.Context) (complete bool, err error) {
 		if err != nil {
 			return false, err
 		}
+		reserved, absent := make([]bool, len(flags)), true
+		for i, flag := range flags {
+			reserved[i] = flag != keyFree
+			absent = absent && flag == keyAbsent
+		}
+		if absent {
+			return false, nil
+		}
 		if result := w.Try(reserved); result != Reserved {
 			return result == Complete, nil
 		}
@@ -212,36 +220,36 @@ func (w *keyWait) attempt(ctx context.Context) (complete bool, err error) {
 }
 
 // admit asks the leaders which keys have earlier waiters; see KeyTable.admit. It returns a read for
-// each key whose leader has not answered before ctx ended. Such a key is not reserved.
-func (w *keyWait) admit(ctx context.Context) (reserved []bool, unanswered []op.Op) {
+// each key whose leader has not answered before ctx ended. Such a key is free.
+func (w *keyWait) admit(ctx context.Context) (flags []byte, unanswered []op.Op) {
 	byNode := map[string][]int{}
 	for i, key := range w.Keys {
 		node := w.s.keyNode(key)
 		byNode[node] = append(byNode[node], i)
 	}
-	reserved = make([]bool, len(w.Keys))
+	flags = make([]byte, len(w.Keys))
 	for node, indexes := range byNode {
 		req := admitRequest{typ: w.Type, ticket: w.ticket}
 		for _, i := range indexes {
 			req.keys = append(req.keys, string(w.Keys[i]))
 		}
-		var flags []byte // Empty after an error.
+		var got []byte // Empty after an error.
 		switch {
 		case node == "" || ctx.Err() != nil:
 		case node == w.s.self:
-			flags, _ = w.s.keys.admit(ctx, req)
+			got, _ = w.s.keys.admit(ctx, req)
 		default:
-			flags, _ = admitMethod.Call(ctx, w.s.deps.Endpoint, node, req)
+			got, _ = admitMethod.Call(ctx, w.s.deps.Endpoint, node, req)
 		}
 		for k, i := range indexes {
-			if k < len(flags) {
-				reserved[i] = flags[k] != 0
+			if k < len(got) {
+				flags[i] = got[k]
 			} else {
 				unanswered = append(unanswered, &op.GetRaw{Key: w.Keys[i]})
 			}
 		}
 	}
-	return reserved, unanswered
+	return flags, unanswered
 }
 
 // keyNode returns the node that has the queue of a key, or "" if it is not known.

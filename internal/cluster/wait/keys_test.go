@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -28,16 +29,16 @@ type popper struct {
 	router *router.Router
 	keys   [][]byte
 	cancel context.CancelFunc
-	// before, if not nil, runs at the start of each attempt after the first.
+	// before runs at the start of each attempt after the command has blocked.
 	before  func()
-	wakeUps atomic.Int32 // attempts after the first
+	blocked bool
+	wakeUps atomic.Int32 // attempts since it has blocked
 	got     string
 	done    chan error
 }
 
 func newPopper(c *clustertest.Cluster, node int, keys ...string) *popper {
-	p := &popper{router: c.Nodes[node].Router(), done: make(chan error, 1)}
-	p.wakeUps.Store(-1)
+	p := &popper{router: c.Nodes[node].Router(), before: func() {}, done: make(chan error, 1)}
 	for _, key := range keys {
 		p.keys = append(p.keys, []byte(key))
 	}
@@ -52,6 +53,7 @@ func (p *popper) start(t *testing.T, s *wait.Service) *popper {
 		p.done <- err
 		return p
 	}
+	p.blocked = true
 	var ctx context.Context
 	ctx, p.cancel = context.WithCancel(t.Context())
 	block(ctx, func(err error) { p.done <- err })
@@ -59,7 +61,8 @@ func (p *popper) start(t *testing.T, s *wait.Service) *popper {
 }
 
 func (p *popper) try(reserved []bool) wait.TryResult {
-	if p.wakeUps.Add(1) > 0 && p.before != nil {
+	if p.blocked {
+		p.wakeUps.Add(1)
 		p.before()
 	}
 	for i, key := range p.keys[:len(reserved)] {
@@ -168,6 +171,27 @@ func TestNewCommandDoesNotOvertake(t *testing.T) {
 			first.want(t, "a", promptly)
 			c.Do(0, pushOp(jobs, "b"))
 			second.want(t, "b", promptly)
+		}
+	})
+}
+
+// A key that has waiters and then gets another type is not reported as absent, so that the command
+// can find the type error.
+func TestReservedKeyOfAnotherType(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		blockOn(t, c, 0)
+		for _, exists := range []bool{false, true} {
+			if exists {
+				c.Do(0, clustertest.Set(jobs, "text"))
+			}
+			var tried []bool
+			_, err := c.Nodes[1].Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: mvcc.TypeList, Try: func(reserved []bool) wait.TryResult {
+				tried = reserved
+				return wait.Complete
+			}})
+			if err != nil || slices.Equal(tried, []bool{true}) != exists {
+				t.Errorf("exists %v: tried with %v, %v", exists, tried, err)
+			}
 		}
 	})
 }
@@ -381,7 +405,7 @@ func TestWaitersOfPreviousRelease(t *testing.T) {
 		}
 		admit := codec.AppendBytes([]byte{byte(mvcc.TypeList), 1}, jobs)
 		call(rpc.PopRegister, position(7))
-		if got := call(rpc.WaitAdmit, admit); got != "\x01" {
+		if got := call(rpc.WaitAdmit, admit); got == "\x00" {
 			t.Errorf("with a waiter, admit returned %q", got)
 		}
 		c.Do(0, pushOp(jobs, "a"))

@@ -1,7 +1,7 @@
 package wait
 
 import (
-	"container/heap"
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -57,8 +57,7 @@ type keyQueue struct {
 	ctx     context.Context    // Ends when the queue is removed.
 	cancel  context.CancelFunc
 
-	waiters    ticketHeap
-	byTicket   map[op.Timestamp]*keyWaiter
+	waiters    []*keyWaiter // In ticket order.
 	admissions []admission
 	graceEnd   time.Time
 	contents   contents
@@ -77,26 +76,26 @@ const (
 // keyWaiter is one command's entry in a keyQueue.
 type keyWaiter struct {
 	*keyCondition
-	index int // In keyQueue.waiters.
 	state keyWaiterState
 	then  func(op.Result, error) // Ends the call. It is nil unless the state is called.
 	stop  func() bool            // Stops watching the call's context, or stops wakeTimeout.
 }
 
-// keyWaiterState is the state of a keyWaiter. In each state, the waiter delays those behind it.
+// keyWaiterState is the state of a keyWaiter, which delays those behind it until it is removed.
 //
 //	from             event                                         to
 //	called           it is first, and the key is filled            woken
 //	called           its call times out                            detached
-//	called           its call is cancelled, or the key has moved   (removed)
+//	called           its call is cancelled, or the key has moved   removed
 //	woken, detached  it enters again                               called
-//	woken, detached  it leaves, or wakeTimeout passes              (removed)
+//	woken, detached  it leaves, or wakeTimeout passes              removed
 type keyWaiterState uint8
 
 const (
 	called   keyWaiterState = iota // A call waits for the wake-up.
 	woken                          // The command is making an attempt.
 	detached                       // The waiter is between two calls.
+	removed
 )
 
 // admission is a call of admit that waits for the waiters with lower tickets.
@@ -123,7 +122,7 @@ func (t *KeyTable) enter(ctx context.Context, at *partition.Replica, c *keyCondi
 		q = t.addQueue(c.id)
 	}
 	q.replica = at
-	if old := q.byTicket[c.ticket]; old != nil {
+	if _, old := q.find(c.ticket); old != nil {
 		if old.state == woken { // It has found nothing. The key may have expired, which is not a change.
 			t.read(q)
 		}
@@ -131,8 +130,8 @@ func (t *KeyTable) enter(ctx context.Context, at *partition.Replica, c *keyCondi
 	}
 	w := &keyWaiter{keyCondition: c, state: called, then: then}
 	w.stop = context.AfterFunc(ctx, func() { t.callEnded(q, w, context.Cause(ctx)) })
-	q.byTicket[c.ticket] = w
-	heap.Push(&q.waiters, w)
+	i, _ := q.find(c.ticket)
+	q.waiters = slices.Insert(q.waiters, i, w)
 	t.advance(q)
 }
 
@@ -141,7 +140,7 @@ func (t *KeyTable) callEnded(q *keyQueue, w *keyWaiter, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case q.byTicket[w.ticket] != w || w.state != called:
+	case w.state != called:
 	case errors.Is(cause, context.DeadlineExceeded):
 		t.endCall(q, w, detached)
 	default:
@@ -158,7 +157,7 @@ func (t *KeyTable) leave(c *keyCondition) {
 	if q == nil {
 		return
 	}
-	if w := q.byTicket[c.ticket]; w != nil && w.state != called {
+	if _, w := q.find(c.ticket); w != nil && w.state != called {
 		q.remove(w, nil)
 		t.advance(q)
 	}
@@ -169,23 +168,25 @@ func (t *KeyTable) leave(c *keyCondition) {
 func (t *KeyTable) expire(q *keyQueue, w *keyWaiter) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if q.byTicket[w.ticket] != w {
-		return
+	switch w.state {
+	case woken:
+		t.evict(q, func(other *keyWaiter) bool { return other.node == w.node })
+	case detached:
+		q.remove(w, nil)
+		t.advance(q)
 	}
-	q.remove(w, nil)
-	if w.state == woken {
-		for _, other := range q.byTicket {
-			if other.node == w.node {
-				q.remove(other, nil)
-			}
-		}
-	}
-	t.advance(q)
 }
 
-// admit returns one byte for each key, which is 1 if the key has waiters with lower tickets. It
-// first waits until they have been served or the key is empty. New commands do not join a queue
-// while it is served, so the queue drains, and a backlog is then consumed concurrently.
+// The values of the bytes that admit returns.
+const (
+	keyFree     = iota // The key has no waiter with a lower ticket.
+	keyReserved        // It has one.
+	keyAbsent          // It has one, and a read has confirmed that the key does not exist.
+)
+
+// admit waits until the waiters with lower tickets have been served or the key is empty, and returns
+// one byte for each key. New commands do not join a queue while it is served, so the queue drains,
+// and a backlog is then consumed concurrently.
 func (t *KeyTable) admit(ctx context.Context, req admitRequest) (rpc.Raw, error) {
 	flags := make([]byte, len(req.keys))
 	for i, key := range req.keys {
@@ -203,10 +204,22 @@ func (t *KeyTable) admit(ctx context.Context, req admitRequest) (rpc.Raw, error)
 		select {
 		case reserved := <-a.reserved:
 			if reserved {
-				flags[i] = 1
+				flags[i] = keyReserved
 			}
 		case <-ctx.Done():
 			return nil, ctx.Err()
+		}
+	}
+	if slices.Contains(flags, keyFree) {
+		return flags, nil
+	}
+	reads := make([]op.Op, len(req.keys)) // The command could only read, which costs less here.
+	for i, key := range req.keys {
+		reads[i] = &op.GetRaw{Key: []byte(key)}
+	}
+	for i, out := range t.s.router.Do(ctx, reads) {
+		if out.Err == nil && out.Status == op.OK && !out.Found {
+			flags[i] = keyAbsent
 		}
 	}
 	return flags, nil
@@ -241,14 +254,14 @@ func (t *KeyTable) PartitionChanged(id uint32) {
 	for _, q := range t.queues {
 		r := q.replica
 		if r != nil && r.ID() == id && (!r.Leads() || !r.Machine().Owns([]byte(q.id.key))) {
-			t.evict(q)
+			t.evict(q, allWaiters)
 		}
 	}
 }
 
 // addQueue creates a queue. This and the following methods require t.mu.
 func (t *KeyTable) addQueue(id queueID) *keyQueue {
-	q := &keyQueue{id: id, byTicket: map[op.Timestamp]*keyWaiter{}, graceEnd: t.graceEnd}
+	q := &keyQueue{id: id, graceEnd: t.graceEnd}
 	q.ctx, q.cancel = context.WithCancel(t.s.ctx)
 	t.queues[id] = q
 	t.size.Add(1)
@@ -320,22 +333,41 @@ func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState) {
 	w.stop = time.AfterFunc(wakeTimeout, func() { t.expire(q, w) }).Stop
 }
 
-// evict removes all waiters of a queue.
-func (t *KeyTable) evict(q *keyQueue) {
-	for _, w := range q.byTicket {
-		q.remove(w, nil)
-	}
+// evict removes the matching waiters of a queue.
+func (t *KeyTable) evict(q *keyQueue, matches func(*keyWaiter) bool) {
+	q.waiters = slices.DeleteFunc(q.waiters, func(w *keyWaiter) bool {
+		if matches(w) {
+			w.end(nil)
+		}
+		return w.state == removed
+	})
 	t.advance(q)
 }
 
-// remove removes a waiter. If it has a call, that ends with err, and its request retries.
+func allWaiters(*keyWaiter) bool { return true }
+
+// find returns the index for a ticket, and the waiter that has it or nil.
+func (q *keyQueue) find(ticket op.Timestamp) (int, *keyWaiter) {
+	i, found := slices.BinarySearchFunc(q.waiters, ticket, func(w *keyWaiter, t op.Timestamp) int { return cmp.Compare(w.ticket, t) })
+	if !found {
+		return i, nil
+	}
+	return i, q.waiters[i]
+}
+
 func (q *keyQueue) remove(w *keyWaiter, err error) {
+	i, _ := q.find(w.ticket)
+	q.waiters = slices.Delete(q.waiters, i, i+1)
+	w.end(err)
+}
+
+// end marks a waiter as removed. If it has a call, that ends with err, and its request retries.
+func (w *keyWaiter) end(err error) {
 	w.stop()
-	delete(q.byTicket, w.ticket)
-	heap.Remove(&q.waiters, w.index)
 	if w.state == called {
 		w.then(op.Result{Status: op.Again}, err)
 	}
+	w.state = removed
 }
 
 // answer answers an admission if that is due, and reports whether it did.
@@ -346,28 +378,4 @@ func (q *keyQueue) answer(a admission) bool {
 	}
 	a.reserved <- reserved
 	return true
-}
-
-// ticketHeap implements heap.Interface. Its first waiter has the lowest ticket.
-type ticketHeap []*keyWaiter
-
-func (h ticketHeap) Len() int           { return len(h) }
-func (h ticketHeap) Less(i, j int) bool { return h[i].ticket < h[j].ticket }
-
-func (h ticketHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].index, h[j].index = i, j
-}
-
-func (h *ticketHeap) Push(x any) {
-	w := x.(*keyWaiter)
-	w.index = len(*h)
-	*h = append(*h, w)
-}
-
-func (h *ticketHeap) Pop() any {
-	last := len(*h) - 1
-	w := (*h)[last]
-	*h = slices.Delete(*h, last, last+1)
-	return w
 }

@@ -56,7 +56,7 @@ func (t *KeyTable) followChanges(q *keyQueue) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.evict(q)
+	t.evict(q, allWaiters)
 }
 
 func (s *Service) handleRegister(_ context.Context, m registration) (rpc.Empty, error) {
