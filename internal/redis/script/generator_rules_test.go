@@ -48,11 +48,13 @@ var vocabulary = map[string][]string{
 	"finite": words(`0 1 -1 2.5 -2.5 0.1 3.5 255 256 -129 65536 1e5 1e14 1e15 123456789012345678 2^31 -2^31-1 2^32 2^53 2^63 -2^63 2^64
 		1e100 1e-5 5e-324 1/3 999999.5 '010' «decimal» «decimal» «decimal» «decimal» «decimal» «decimal»`),
 	// The C library is not exact either, so these functions get a fixed set of arguments.
-	"real":   words("0 1 2 3 8 10 100 1000 1e15 0.001 0.1 0.5 1.05 2.5 7 12 -1 -2 -0.5 1/3 1/0"),
-	"S":      words(`'«text*»' '«text*»«text*»' '«text*»' '«text*»«text*»' '«text*»' '«text*»' 'hello' 12.5 '«byte*»' ('ab'):rep(60) «wrong»`),
-	"text":   append(words(`a a a b b ab c A Z 1 23 ( ) [ ] . - % ^ $ _ , = / " \n \0 \200`), " ", " "),
-	"P":      words("'«anchor»«item»«item*»' '«anchor»«item»' '«item»«item»' '«item*»(«item»«item»)«item»' '(«item»)(«item»)%«level»' «S»"),
-	"anchor": {"", "", "", "^"},
+	"real": words("0 1 2 3 8 10 100 1000 1e15 0.001 0.1 0.5 1.05 2.5 7 12 -1 -2 -0.5 1/3 1/0"),
+	"S":    words(`'«text*»' '«text*»«text*»' '«text*»' '«text*»«text*»' '«text*»' '«text*»' 'hello' 12.5 '«byte*»' ('ab'):rep(60) «wrong»`),
+	"text": append(words(`a a a b b ab c A Z 1 23 ( ) [ ] . - % ^ $ _ , = / " \n \0 \200`), " ", " "),
+	"P":    words("'«anchor»«item»«item*»' '«anchor»«item»' '«item»«item»' '«item*»(«item»«item»)«item»' '(«item»)(«item»)%«level»' «S»"),
+	// A subject is short, because a pattern can take exponential time.
+	"subject": words(`'«text*»' '«text*»«text*»' '«text*»«text*»' 'aab«text*»' '(a(b)«text*»)' '«byte*»' 'hello' 12.5 «wrong»`),
+	"anchor":  {"", "", "", "^"},
 	"item": words(`«class» «class» «class»* «class»+ «class»- «class»? «class»* .- .* () («class»+) («class»*) %b() %baa %f[%w] %f[«member»] $
 		«class» «class»+ «class»? «flaw»`),
 	"flaw":   words(`( ) [ % %b %f %1 * \0 [^ []`),
@@ -66,7 +68,7 @@ var vocabulary = map[string][]string{
 	"flags":      {"", "", "", "", "-", "+", " ", "#", "0", "-0", "+0", "# 0", "------"},
 	"width":      {"", "", "", "1", "5", "12", "30", "", "8", "100"},
 	"precision":  {"", "", "", "", ".", ".0", ".1", ".3", ".14", ".17", ".40"},
-	"numberVerb": words("d d i u o x X c e E f f g g G"),
+	"numberVerb": words("d d i u o x X c e E f f"),
 	"textVerb":   words("s s s s q q y %"),
 	"numeral":    {"«sign»«digits*»", "«sign»0x«digits*»", "«sign»«decimal»«sign»", "«sign»«word»", "«sign»«index»", "«sign»«index»«byte»"},
 	"sign":       {"", "", "", "-", "+", " ", `\t`, "- "},
@@ -92,7 +94,7 @@ var vocabulary = map[string][]string{
 	"order&align": words("> < > < ! !2 !4 >!8 <!16"),
 	"numberField": words("b B h H i I l L T f d i1 i2 i3 I3 i5 I6 i8 I8 i16 xb xi"),
 	"field":       append(words("«numberField» «numberField» «numberField» «order&align» x c c2 c0 Bc0 s i0 «badField»"), " "),
-	"badField":    words("q ? 7 !3 !0 i33 c99999999999"),
+	"badField":    words("q ? x7 !3 !0 i33 c99999999999"),
 	"command": {
 		"'get', 'string'", "'get', 'missing'", "'get', 'list'", "'lrange', 'list', 0, «index»", "'hgetall', 'hash'", "'smembers', 'set'",
 		"'zscore', 'zset', 'm'", "'mget', 'string', 'missing', 'string'", "'ping'", "'llen', 'list'", "'type', 'hash'", "'echo', «N»",
@@ -122,13 +124,16 @@ var libraryRules = map[string][]string{
 		"«S» .. «scalar»", "«S» < «S»", "redis.sha1hex(«S»)", "redis.error_reply(«S»)", "redis.status_reply(«S»)",
 	},
 	"patternCall": {
-		"string.find(«S», «P»)", "string.find(«S», «P», «wideInt»)", "string.find(«S», «S», «I», true)", "string.match(«S», «P»)",
-		"(«S»):match(«P», «I»)", "string.gsub(«S», «P», «replacement»)", "(«S»):gsub(«P», «replacement», «I»)",
-		"(function() for a, b in string.gmatch(«S», «P») do out(a, b) end end)()", "string.gmatch(«S», «P»)()",
+		"string.find(«subject», «P»)", "string.find(«subject», «P», «wideInt»)", "string.find(«S», «S», «I», true)", "string.match(«subject», «P»)",
+		"(«subject»):match(«P», «I»)", "string.gsub(«subject», «P», «replacement»)", "(«subject»):gsub(«P», «replacement», «I»)",
+		"(function() for a, b in string.gmatch(«subject», «P») do out(a, b) end end)()", "string.gmatch(«subject», «P»)()",
 	},
 	"formatCall": {
 		"string.format('«directive»«numberVerb»', «N»)", "('<«directive»«numberVerb»|«directive»«textVerb»>'):format(«N», «S»)",
-		"string.format('«directive»«textVerb»', «S»)", "string.format(«S», «I»)", "tostring(«finite»), «finite» .. ''",
+		"string.format('«directive»«textVerb»', «S»)", "string.format(«S», «I»)",
+		// glibc drops the zeros of %#g if rounding changes the exponent, so that flag gets small integers.
+		"string.format('%«width»«precision»g %+0«width»«precision»G %#«precision»g', «N», «N», «index»)",
+		"tostring(«finite»), «finite» .. ''",
 	},
 	"tableCall": {
 		"table.concat(«T», «S»)", "table.concat(«T», ',', «I», «I»)", "unpack(«T», «I», «I»)", "unpack(«T»)", "table.maxn(«T»)",

@@ -37,7 +37,8 @@ const tokensPerStep = 4
 type parser struct {
 	lexer
 	token        token
-	previousLine int // of the last consumed token
+	ahead        token // the next token if it has been scanned, or else zero
+	previousLine int   // of the last consumed token
 
 	function *functionScope
 	visible  map[string]*variable
@@ -50,7 +51,8 @@ type parser struct {
 
 func (p *parser) advance() {
 	p.previousLine = p.line
-	p.token = p.scan()
+	p.token = p.peek()
+	p.ahead = token{}
 	p.tokens++
 	p.allTokens++
 }

@@ -263,6 +263,8 @@ func (p *parser) fieldKey() expr {
 
 // peek returns the token after the current one.
 func (p *parser) peek() token {
-	ahead := p.lexer
-	return ahead.scan()
+	if p.ahead.kind == "" {
+		p.ahead = p.scan()
+	}
+	return p.ahead
 }
