@@ -122,7 +122,7 @@ func parsePing(p *parser) request {
 		return pong
 	}
 	text := p.next()
-	return request{inert: true, local: func(c *call) {
+	return request{effect: affectsNothing, local: func(c *call) {
 		if c.s.pubsub.subscribedInRESP2(c.w) {
 			c.pongAsMessage(text)
 			return
@@ -131,7 +131,7 @@ func parsePing(p *parser) request {
 	}}
 }
 
-var pong = request{inert: true, local: func(c *call) {
+var pong = request{effect: affectsNothing, local: func(c *call) {
 	if c.s.pubsub.subscribedInRESP2(c.w) {
 		c.pongAsMessage(nil)
 		return
@@ -148,10 +148,10 @@ func (c *call) pongAsMessage(text []byte) {
 
 func parseEcho(p *parser) request {
 	text := p.next()
-	return request{inert: true, local: func(c *call) { c.w.Bulk(text) }}
+	return request{effect: affectsNothing, local: func(c *call) { c.w.Bulk(text) }}
 }
 
-var replyLocalOK = request{inert: true, local: func(c *call) { c.w.SimpleString("OK") }}
+var replyLocalOK = request{effect: affectsNothing, local: func(c *call) { c.w.SimpleString("OK") }}
 
 func directQuit(s *Session, x *execution) {
 	s.closing = true

@@ -133,7 +133,7 @@ func parsePublish(shard bool) func(p *parser) request {
 		if !p.s.conn.Cluster {
 			remote = p.s.pubsub.remote.Prepare(p.h.hub, m)
 		}
-		return request{local: func(c *call) { c.publish(m, remote) }}
+		return request{effect: affectsClients, local: func(c *call) { c.publish(m, remote) }}
 	}
 }
 

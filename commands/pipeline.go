@@ -15,7 +15,8 @@ type batch struct {
 	requests []request
 	first    [][]byte // the command line of the first request, for the slow log
 	ops      []op.Op
-	reads    int // read operations in ops; each can return a whole value
+	reads    int  // read operations in ops; each can return a whole value
+	closed   bool // a later operation must wait for a local request in the batch
 	// guarded is set if the requests are guarded writes. They have no ops.
 	guarded *guardedBatch
 	order   coord.Pipeline
@@ -28,7 +29,7 @@ func (s *Session) add(x *execution, r request) {
 		return
 	}
 	alone := r.wait > 0 || r.changes != nil || r.run != nil || len(r.ops) > 1
-	if alone {
+	if alone || len(r.ops) > 0 && s.batch.closed {
 		s.flush(x)
 	}
 	if alone && s.inDoubt {
@@ -64,8 +65,8 @@ func (s *Session) add(x *execution, r request) {
 			b.reads++
 		}
 	}
-	// A local request runs when its reply is written, and no later operation may run before that.
-	if len(b.requests) >= l.BatchOps || b.reads >= l.BatchReads || r.local != nil && !r.inert {
+	b.closed = b.closed || r.effect == affectsClients
+	if len(b.requests) >= l.BatchOps || b.reads >= l.BatchReads || r.local != nil && r.effect == affectsAll {
 		s.flush(x)
 	}
 }
@@ -121,6 +122,7 @@ func (s *Session) flush(x *execution) {
 	s.tracking.confirm(b.requests...)
 	s.recordCalls(x, b.first, b.requests...)
 	b.order.EndBatch()
+	b.closed = false
 	clear(b.requests)
 	clear(b.ops)
 	b.requests, b.first, b.ops, b.reads, b.guarded = b.requests[:0], nil, b.ops[:0], 0, nil
@@ -149,7 +151,7 @@ func (s *Session) runBatch(x *execution, requests []request, ops []op.Op) {
 		}
 	}
 	for i := range requests {
-		if r := &requests[i]; s.inDoubt && r.err == "" && !r.inert {
+		if r := &requests[i]; s.inDoubt && r.err == "" && r.effect != affectsNothing {
 			*r = request{err: errAfterUncertain, row: r.row}
 		}
 	}

@@ -22,6 +22,16 @@ func TestLocalCommandsKeepTheirPlace(t *testing.T) {
 	}
 }
 
+// Pipelined messages stay in one batch, and so share the count of their receivers.
+func TestMessagesShareABatch(t *testing.T) {
+	r := newFixture(Limits{})
+	r.stats.SlowLog.Threshold.Store(0)
+	r.client(1, 2).send(lines("SET a 1;PUBLISH c m;PUBLISH c m;PUBLISH c m")...)
+	if got := r.stats.SlowLog.Len(); got != 1 {
+		t.Errorf("%d batches", got)
+	}
+}
+
 func TestBatchContinuesAfterEachRun(t *testing.T) {
 	r := newFixture(Limits{})
 	r.fake.runLength = 2

@@ -36,7 +36,7 @@ type request struct {
 	// which does not block.
 	pop     *popCommand
 	local   func(c *call)
-	inert   bool // local neither changes nor observes anything, so later operations may run before it
+	effect  localEffect // of local
 	run     func(ctx context.Context, c *call) error
 	lease   *leaseHooks  // set for some commands that use leases or IFHELD
 	reads   trackedReads // the keys to track for client-side caching
@@ -45,6 +45,15 @@ type request struct {
 	row    *Command // the command to count in the statistics, or nil
 	failed bool     // the reply was an error
 }
+
+// localEffect tells what must wait for a local request, which runs when its reply is written.
+type localEffect byte
+
+const (
+	affectsAll     localEffect = iota // even the parsing of later commands
+	affectsClients                    // later operations, whose results others could see first
+	affectsNothing
+)
 
 // one returns the request for a single operation.
 func one(o op.Op, reply replyFunc) request { return request{ops: []op.Op{o}, reply: reply} }

@@ -41,7 +41,7 @@ type multiQueue struct {
 // it.
 const argBytes = 96
 
-var queuedReply = request{inert: true, local: func(c *call) { c.w.SimpleString("QUEUED") }}
+var queuedReply = request{effect: affectsNothing, local: func(c *call) { c.w.SimpleString("QUEUED") }}
 
 // enqueue adds a command to the MULTI queue. An argument error becomes that command's element in
 // the reply to EXEC.
