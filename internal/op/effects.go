@@ -115,6 +115,9 @@ const (
 	TurnRenew TurnAction = 1
 	// TurnEnd leaves the queues.
 	TurnEnd TurnAction = 2
+	// TurnIdle renews a turn and lets plain writes pass it until the next other action. Release 1.1.0
+	// takes it for TurnRenew.
+	TurnIdle TurnAction = 3
 )
 
 // KeyTurn acts on the turn of a two-phase transaction in the key queues of one partition. The

@@ -57,6 +57,7 @@ type turns struct {
 
 	mu      sync.Mutex
 	taken   []op.Name // one key per partition
+	idle    int       // how many of the first turns in taken are renewed with op.TurnIdle
 	renewal *time.Timer
 	ended   bool
 }
@@ -98,33 +99,60 @@ func (c *Coordinator) takeTurns(ctx context.Context, keys [][]byte) (*turns, err
 	for i, key := range u.keys {
 		names[i] = op.Key(key)
 	}
-	for _, part := range group(names, c.router.Partition) {
-		if err := u.take(ctx, part); err != nil {
-			u.end()
-			return nil, err
-		}
+	if err := u.takeAll(ctx, group(names, c.router.Partition)); err != nil {
+		u.end()
+		return nil, err
 	}
 	return u, nil
 }
 
-// take waits for the turn on names of one partition. The wait has no limit, because every turn before
-// it has one.
-func (u *turns) take(ctx context.Context, names []op.Name) error {
-	u.mu.Lock()
-	u.taken = append(u.taken, names[0])
-	u.mu.Unlock()
-	for ctx.Err() == nil {
-		out := u.c.router.Do(ctx, []op.Op{&op.KeyTurn{Txn: u.id, Names: names}})[0]
-		if out.Err != nil || out.Done {
-			return out.Err
+// takeAll takes the turn on each group of names. A wait has no limit, because every turn before it
+// has one. During a long wait the earlier turns are idle, so that writes to their keys do not time out.
+func (u *turns) takeAll(ctx context.Context, parts [][]op.Name) error {
+	idle := 0
+	for i, names := range parts {
+		u.mu.Lock()
+		u.taken = append(u.taken, names[0])
+		u.mu.Unlock()
+		for {
+			out := u.poll(ctx, names)
+			if out.Err != nil {
+				return out.Err
+			}
+			if out.Done {
+				break
+			}
+			if ctx.Err() != nil {
+				return ErrContended
+			}
+			idle = i
+			u.setIdle(idle)
 		}
 	}
-	return ErrContended
+	u.setIdle(0)
+	for _, names := range parts[:idle] {
+		// Poll only once. If the leader has lost the turn, a wait out of order could deadlock.
+		if err := u.poll(ctx, names).Err; err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// send sends an action to every partition in the background. The caller holds u.mu.
-func (u *turns) send(act op.TurnAction) {
-	for _, n := range u.taken {
+// poll waits about a second for the turn on names of one partition.
+func (u *turns) poll(ctx context.Context, names []op.Name) op.Outcome {
+	return u.c.router.Do(ctx, []op.Op{&op.KeyTurn{Txn: u.id, Names: names}})[0]
+}
+
+func (u *turns) setIdle(n int) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.idle = n
+}
+
+// send sends an action to the partitions of names in the background.
+func (u *turns) send(act op.TurnAction, names []op.Name) {
+	for _, n := range names {
 		u.c.start(func(ctx context.Context) {
 			u.c.router.Do(ctx, []op.Op{&op.KeyTurn{Act: act, Txn: u.id, Names: []op.Name{n}}})
 		})
@@ -135,7 +163,8 @@ func (u *turns) renew() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.ended {
-		u.send(op.TurnRenew)
+		u.send(op.TurnIdle, u.taken[:u.idle])
+		u.send(op.TurnRenew, u.taken[u.idle:])
 		u.renewal.Reset(turnRenewal)
 	}
 }
@@ -150,7 +179,7 @@ func (u *turns) end() {
 	defer u.mu.Unlock()
 	u.ended = true
 	u.renewal.Stop()
-	u.send(op.TurnEnd)
+	u.send(op.TurnEnd, u.taken)
 }
 
 // beginInTurn is begin for an attempt that has the given turns, which may be nil.

@@ -1,6 +1,7 @@
 package coord_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -231,6 +232,36 @@ func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Plain writes do not wait for the whole queue, neither on the hot keys nor on the other keys of the
+// transactions in it.
+func TestPlainWritesOutlastALongQueue(t *testing.T) {
+	withCrowd(t, 2, func(w *crowd) {
+		w.work = 400 * time.Millisecond
+		incr := func(key string) op.Op { return &op.Incr{Key: []byte(key), Delta: 1} }
+		w.each(36, 1, func(i int) (err error) {
+			switch {
+			case i < 30:
+				_, err = w.increment(i, fmt.Sprint("{b}", i), "{a}1", "{a}2")
+			case i < 33:
+				time.Sleep(3 * time.Second)
+				_, _, err = w.coords[i%3].Atomic(context.Background(), []op.Op{incr("{a}1"), incr("{a}2")}, nil)
+			default:
+				time.Sleep(3 * time.Second)
+				var each []op.Op
+				for k := range 30 {
+					each = append(each, incr(fmt.Sprint("{b}", k)))
+				}
+				for _, out := range w.c.Nodes[i%3].Router().Do(context.Background(), each) {
+					err = cmp.Or(err, out.Err)
+				}
+			}
+			return err
+		})
+		w.expect("{a}1", 33)
+		w.expect("{b}0", 4)
+	})
 }
 
 func TestLongQueueSurvivesAChangeOfLeader(t *testing.T) {

@@ -29,6 +29,7 @@ type turnTable struct {
 	mu     sync.Mutex // never held across a wait; taken before queue.mu
 	keys   map[string]*keyQueue
 	remote map[op.TxnID]*turn
+	joined uint64 // the rank of the last local or remote turn
 }
 
 // keyQueue is the state of one Name.Key, in all name spaces. It exists while it has turns or their
@@ -46,6 +47,9 @@ type keyQueue struct {
 
 // turn is a place in the queues of some keys.
 type turn struct {
+	// rank orders the waiting turns of all queues in the same way, which prevents deadlock. Write
+	// turns precede the other turn of their rank.
+	rank    uint64
 	queues  []*keyQueue
 	granted chan struct{} // closed when the turn is first in all queues
 	held    bool
@@ -53,6 +57,8 @@ type turn struct {
 
 	owner  op.TxnID    // of a remote turn
 	expiry *time.Timer // ends a remote turn that is not renewed
+	// idle is set while the owner of a remote turn waits in another partition. Plain writes then pass.
+	idle   bool
 	writes *waitingWrites
 }
 
@@ -76,7 +82,8 @@ func (t *turnTable) queueOf(key []byte) *keyQueue {
 
 // join appends a new turn to the queues of the keys. The caller holds t.mu.
 func (t *turnTable) join(keys [][]byte) *turn {
-	u := &turn{granted: make(chan struct{}), queues: make([]*keyQueue, 0, len(keys))}
+	t.joined++
+	u := &turn{rank: t.joined, granted: make(chan struct{}), queues: make([]*keyQueue, 0, len(keys))}
 	for _, key := range keys {
 		if q := t.queueOf(key); len(q.turns) == 0 || q.turns[len(q.turns)-1] != u {
 			q.turns, u.queues = append(q.turns, u), append(u.queues, q)

@@ -45,6 +45,10 @@ func (t *turnTable) updateRemote(o *op.KeyTurn) *turn {
 		t.endRemote(u)
 	case u != nil:
 		u.expiry.Reset(TurnTTL)
+		u.idle = o.Act == op.TurnIdle
+		if u.idle {
+			t.passWrites(u)
+		}
 	case o.Act == op.TurnTake:
 		u = t.joinRemote(o)
 	}

@@ -108,7 +108,7 @@ func (t *turnTable) closedQueues(ops ...op.Op) (closed []*keyQueue) {
 		}
 		anyKey(o, func(key []byte) bool {
 			q := t.keys[string(key)]
-			if q != nil && len(q.turns) > 0 && q.turns[0].writes == nil && !slices.Contains(closed, q) {
+			if q != nil && len(q.turns) > 0 && q.turns[0].writes == nil && !q.turns[0].idle && !slices.Contains(closed, q) {
 				closed = append(closed, q)
 			}
 			return false
@@ -117,22 +117,27 @@ func (t *turnTable) closedQueues(ops ...op.Op) (closed []*keyQueue) {
 	return closed
 }
 
-// writeTurn returns a write turn that waits in all the queues. A new one for a single key goes
-// before the waiting remote turns, each of which takes several commits.
+// writeTurn returns a write turn that waits in all the queues. A new one goes before the waiting
+// remote turns, each of which takes several commits.
 func (t *turnTable) writeTurn(queues []*keyQueue) *turn {
-	first := queues[0]
-	for _, u := range first.turns {
+	for _, u := range queues[0].turns {
 		if u.writes != nil && !slices.ContainsFunc(queues, func(q *keyQueue) bool { return !slices.Contains(u.queues, q) }) {
 			return u
 		}
 	}
-	u := &turn{queues: queues, granted: make(chan struct{}), writes: &waitingWrites{since: time.Now()}}
-	if i := slices.IndexFunc(first.turns[1:], func(o *turn) bool { return o.owner != 0 }); i >= 0 && len(queues) == 1 {
-		first.turns = slices.Insert(first.turns, i+1, u)
-		return u
-	}
+	u := &turn{rank: t.joined + 1, queues: queues, granted: make(chan struct{}), writes: &waitingWrites{since: time.Now()}}
 	for _, q := range queues {
-		q.turns = append(q.turns, u)
+		if i := slices.IndexFunc(q.turns[1:], func(o *turn) bool { return o.owner != 0 }); i >= 0 {
+			u.rank = min(u.rank, q.turns[i+1].rank)
+		}
+	}
+	follows := func(o *turn) bool { return !o.held && (o.rank > u.rank || o.rank == u.rank && o.writes == nil) }
+	for _, q := range queues {
+		i := slices.IndexFunc(q.turns, follows)
+		if i < 0 {
+			i = len(q.turns)
+		}
+		q.turns = slices.Insert(q.turns, i, u)
 	}
 	return u
 }
@@ -168,6 +173,26 @@ func (t *turnTable) rejectForwarded(w *waitingWrites) {
 		}
 		return true
 	})
+}
+
+// passWrites queues the batches that have waited only for a turn that is now idle.
+func (t *turnTable) passWrites(idle *turn) {
+	pass := func(p *Pending) bool {
+		if len(t.closedQueues(p.ops...)) > 0 {
+			return false
+		}
+		if err := t.put(p); err != nil {
+			p.finish(nil, err)
+		}
+		return true
+	}
+	for _, q := range idle.queues {
+		for _, u := range q.turns {
+			if u.writes != nil {
+				u.writes.batches = slices.DeleteFunc(u.writes.batches, pass)
+			}
+		}
+	}
 }
 
 // releaseWrites queues the batches of a write turn that has been granted, and ends the turn.
