@@ -11,12 +11,14 @@ import (
 
 	"kahuna/commands/scripttest"
 	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/longtest"
 	"kahuna/tests/framework"
 )
 
 // TestRandomCommandsWhilePartitionsChange runs the comparisons with Redis through a follower, while
 // partitions split and merge.
 func TestRandomCommandsWhilePartitionsChange(t *testing.T) {
+	longtest.Mark(t)
 	redis := scripttest.Redis(t)
 	nodes := startCluster(t, 3)
 	admin := scripttest.Dial(t, nodes[0].Listen)
