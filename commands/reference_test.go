@@ -64,7 +64,7 @@ Any Redis client can send these commands, over RESP2 or RESP3. ´COMMAND DOCS´ 
 descriptions. [Errors](errors.md) explains the error replies.
 
 Upper-case words are keywords, ´[ ]´ marks optional arguments and ´|´ separates alternatives. The
-argument of ´ASOF´ and of ´KCHANGES ... SINCE´ is a cluster timestamp, a Unix time in milliseconds,
+argument of ´ASOF´ and of ´KCHANGES ... SINCE´ is a cluster timestamp, a Unix time in seconds or milliseconds,
 or a negative number of milliseconds before now.
 
 The ´K´ commands and the Redis commands for strings and collections work on the same keys. Locks

@@ -3,7 +3,7 @@
 // on the network and the entries in the logs.
 //
 // The default tests compare two small clusters. This prints the tables of
-// docs/operations/scaling.md:
+// docs/internals/scaling.md:
 //
 //	go test ./tests/sim/scale -run TestTables -v -nodes 3,9,27,100
 //
