@@ -117,6 +117,8 @@ func TestExpiryIgnoresWallClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, c := clustertest.Config(dir, 2), clustertest.Clock()
 		cfg.Clock = c
+		cfg.ClockJumpMax = time.Hour // Cluster time does not follow the jump below.
+		cfg.ClockBound = 6 * time.Second
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		clustertest.Do(t, n, &op.Set{Key: []byte("late"), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 3_600_000}})

@@ -191,16 +191,15 @@ func (s *Service) Advance(ctx context.Context, to op.Timestamp) error {
 	return s.oracle.advance(to)
 }
 
-// unwitnessedBoundAhead limits Config.BoundAhead in a cluster where no witness outlasts a crash of the
-// leader, because the next leader then waits until the bound has passed.
-const unwitnessedBoundAhead = time.Second
-
-// boundAhead returns how far ahead the oracle should set the bound.
+// boundAhead returns how far ahead the oracle should set the bound. In a cluster where no witness outlasts
+// a crash of the leader, the next leader always waits for the bound. The distance is then a third of
+// Config.BoundAhead, but that does not take it below a second.
 func (s *Service) boundAhead() time.Duration {
+	ahead := s.cfg.BoundAhead
 	if len(s.deps.Routes.State().MetaVoters) <= 1 || s.deps.Routes.Version().Get() < op.V3 {
-		return min(s.cfg.BoundAhead, unwitnessedBoundAhead)
+		return max(ahead/3, min(ahead, time.Second))
 	}
-	return s.cfg.BoundAhead
+	return ahead
 }
 
 // maintainBound keeps the bound ahead of cluster time until ctx ends.
