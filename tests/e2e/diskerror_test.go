@@ -49,6 +49,7 @@ var fixedFaults = []diskFault{
 	{callSite{"compaction", "mmap", "data/store/000006.sst", 0}, syscall.ENOMEM, 0},
 	{callSite{"compaction", "msync", "data/store/000006.sst", 0}, syscall.EIO, 3},
 	{callSite{"compaction", "fsync", "data/store/MANIFEST", 0}, syscall.EIO, 0},
+	{callSite{"start", "read", "data/store/MANIFEST", 2}, syscall.EIO, 0},
 	{callSite{"replay", "fsync", "data/store/MANIFEST", 0}, syscall.EIO, 0},
 	{callSite{"write", "fdatasync", "data/log/0000000000000001.wal", 0}, syscall.EIO, 0},
 	{callSite{"backup", "write", "backups/N (deleted)", 1}, syscall.ENOSPC, 0},

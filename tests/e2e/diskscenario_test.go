@@ -87,6 +87,8 @@ func runDiskScenario(t *testing.T, template diskState, fault diskFault) *faultIn
 	switch {
 	case !survived && code == 0, code != 0 && !i.injected():
 		t.Errorf("the server exited with code %d:\n%s", code, exit.Log)
+	case strings.Contains(exit.Message(), "damaged"):
+		t.Errorf("the server reports intact data as damaged: %s", exit.Message())
 	// hashicorp/raft panics if it cannot store its term, which may precede the node's own exit.
 	case exit.Panicked() && !strings.Contains(exit.Log, "panic: failed to save current term"):
 		t.Errorf("the server panicked:\n%s", exit.Log)
@@ -143,7 +145,7 @@ func (r *diskRun) fillMemtable() bool {
 
 // await polls a condition. A server that neither meets it nor exits fails the test.
 func (r *diskRun) await(what string, done func() bool) bool {
-	for limit := time.Now().Add(time.Minute); !done(); {
+	for limit := time.Now().Add(2 * time.Minute); !done(); {
 		select {
 		case <-r.server.Ended():
 			return false

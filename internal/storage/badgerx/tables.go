@@ -1,6 +1,7 @@
 package badgerx
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -31,13 +33,17 @@ func ReadManifest(dir string, durable int64, clean bool) (ids []uint64, end int6
 		return nil, 0, err
 	}
 	defer f.Close()
-	manifest, end, err := badger.ReplayManifestFile(f, 0, badger.DefaultOptions(dir).WithLogger(nil))
-	if err != nil {
-		return nil, 0, readError(badger.ManifestFilename, err)
-	}
 	all, err := os.ReadFile(path)
 	if err != nil {
 		return nil, 0, err
+	}
+	manifest, end, err := badger.ReplayManifestFile(f, 0, badger.DefaultOptions(dir).WithLogger(nil))
+	if err != nil {
+		// Badger reports a failed read of the header as a wrong header.
+		if strings.Contains(err.Error(), "bad magic") && len(all) >= manifestHeaderBytes && bytes.HasPrefix(all, []byte("Bdgr")) {
+			return nil, 0, fmt.Errorf("storage: cannot read the header of %s; check the disk and start again", path)
+		}
+		return nil, 0, readError(badger.ManifestFilename, err)
 	}
 	// the file may have been cut between two records
 	if end < durable && (clean || !rewritten(all[:end], durable)) {
