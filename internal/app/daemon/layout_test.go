@@ -76,7 +76,6 @@ func TestLayoutChangesAreInvisible(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cfg := config.Default()
 			cfg.Partitions = 2
-			cfg.ClockBound = 100 * time.Millisecond
 			simulate(t, cfg, 3, func(s *simulated) {
 				s.Net.SetFaults(simnet.Faults{Latency: 5 * time.Millisecond, DelayMax: 10 * time.Millisecond})
 				l := &load{t: s.t}
