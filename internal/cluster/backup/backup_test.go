@@ -246,6 +246,23 @@ func TestTimestampsIncreaseAfterRestore(t *testing.T) {
 	})
 }
 
+// A restored cluster is above the old one's timestamps without being ahead of real time, so no key
+// expires early.
+func TestRestoreKeepsRealTime(t *testing.T) {
+	path := t.TempDir() + "/1"
+	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
+		do(t, old, set("k", "v"))
+		save(t, old, path, 0)
+		n := fresh(1)
+		last := clustertest.Now(t, old)
+		load(t, n, path)
+		now := clustertest.Now(t, n)
+		if ahead := now.UnixMilli() - time.Now().Add(clustertest.Epoch).UnixMilli(); now <= last || ahead > 1 || ahead < -1 {
+			t.Errorf("timestamp %d is %d ms ahead of real time; the old cluster was at %d", now, ahead, last)
+		}
+	})
+}
+
 // A lease does not expire during a restore that takes longer than its TTL.
 func TestLeasesOutlastARestore(t *testing.T) {
 	dir := t.TempDir()
