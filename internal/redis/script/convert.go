@@ -110,6 +110,9 @@ func (c *converter) table(t *lua.Table) error {
 		return c.pairs(members, false)
 	}
 	if s, ok := t.Field("big_number").(lua.String); ok {
+		if err := c.charge(s); err != nil {
+			return err
+		}
 		c.bigNumber(string(s))
 		return nil
 	}
@@ -172,6 +175,9 @@ func (c *converter) double(n float64) {
 	c.w.Double(n)
 }
 
+// lineEndsToSpaces is what Redis applies to the text of a big number.
+var lineEndsToSpaces = strings.NewReplacer("\r", " ", "\n", " ")
+
 func (c *converter) bigNumber(s string) {
 	if len(s) <= bigDigitsMax {
 		if n, ok := new(big.Int).SetString(s, 10); ok && n.String() == s {
@@ -179,7 +185,7 @@ func (c *converter) bigNumber(s string) {
 			return
 		}
 	}
-	c.w.BulkString(s)
+	c.w.BulkString(lineEndsToSpaces.Replace(s))
 }
 
 // reader converts a command's reply to a Lua value, as Redis does.
