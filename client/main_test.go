@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -21,9 +22,13 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// run starts a server for the examples, unless -run selects only tests.
+// run starts a server for the examples, unless -short skips them or -run selects only tests.
 func run(m *testing.M) (int, error) {
 	os.Unsetenv("KAHUNA_ADDR")
+	if longtest.SkipServers() {
+		err := flag.Set("test.skip", "^Example")
+		return m.Run(), err
+	}
 	if selected := flag.Lookup("test.run").Value.String(); strings.HasPrefix(selected, "Test") && !strings.Contains(selected, "|") {
 		return m.Run(), nil
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/longtest"
 	"kahuna/internal/redis/resp"
 )
 
@@ -17,6 +18,7 @@ import (
 // is not installed, it skips the test, or fails it when REQUIRE_RIG is 1.
 func Redis(t testing.TB) (addr string) {
 	t.Helper()
+	longtest.MarkServer(t)
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
 		if os.Getenv("REQUIRE_RIG") == "1" {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"kahuna/internal/base/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -16,6 +17,9 @@ var addr, clusterAddr string
 var kahunaPath string
 
 func TestMain(m *testing.M) {
+	if longtest.SkipServers() {
+		return
+	}
 	code, err := runAll(m)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -84,9 +84,6 @@ func awaitNotification(t *testing.T, systemd net.PacketConn, prefix string) {
 
 // The sources are committed to a new repository, cloned from its URL and installed.
 func TestInstallFromGit(t *testing.T) {
-	if testing.Short() {
-		t.Skip("compiles the module in another directory")
-	}
 	t.Parallel()
 	docrun.Need(t, "git")
 	n := newNetwork(t)

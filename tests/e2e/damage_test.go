@@ -68,7 +68,7 @@ func tail(s string) string { return s[max(0, len(s)-1500):] }
 // A server on the copy must either refuse to start and say why, or serve all acknowledged writes.
 func TestBitFlip(t *testing.T) {
 	r, seed := newRand(t)
-	flips := number(*flipsFlag, 44, 12)
+	flips := *flipsFlag
 	t.Run("stopped", func(t *testing.T) { flipBits(t, r, seed, flips/2, false) })
 	t.Run("killed", func(t *testing.T) { flipBits(t, r, seed+1, flips-flips/2, true) })
 }

@@ -14,7 +14,7 @@ import (
 // same data. Acknowledged writes must survive, others must be atomic, and no number may go back.
 func TestKill(t *testing.T) {
 	r, seed := newRand(t)
-	kills := number(*killsFlag, 36, 10)
+	kills := *killsFlag
 	t.Run("default settings", func(t *testing.T) { killOften(t, r, seed, kills/3, nil) })
 	t.Run("small files", func(t *testing.T) { killOften(t, r, seed+1, kills-kills/3, small) })
 }

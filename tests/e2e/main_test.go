@@ -20,9 +20,9 @@ import (
 
 var (
 	seedFlag  = flag.Uint64("seed", 0, "random seed (default: a random one)")
-	killsFlag = flag.Int("kills", 0, "number of kills in TestKill (default 36, or 10 with -short)")
-	cutsFlag  = flag.Int("cuts", 0, "number of power cuts in TestPowerCut (default 6, or 3 with -short)")
-	flipsFlag = flag.Int("flips", 0, "number of bit flips in TestBitFlip (default 44, or 12 with -short)")
+	killsFlag = flag.Int("kills", 36, "number of kills in TestKill")
+	cutsFlag  = flag.Int("cuts", 6, "number of power cuts in TestPowerCut")
+	flipsFlag = flag.Int("flips", 44, "number of bit flips in TestBitFlip")
 )
 
 // replyTimeout is long enough that a busy machine does not fail a test.
@@ -40,17 +40,6 @@ var depend = sync.OnceValue(func() error { return framework.NoteSources(root) })
 func TestMain(m *testing.M) {
 	flag.Parse()
 	os.Exit(framework.Main(m, root, &program))
-}
-
-// number returns the flag's value if it is set, and else the default for a long or short run.
-func number(flag, long, short int) int {
-	switch {
-	case flag > 0:
-		return flag
-	case testing.Short():
-		return short
-	}
-	return long
 }
 
 // newRand returns the test's random source and logs its seed.

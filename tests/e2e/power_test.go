@@ -52,7 +52,7 @@ func TestPowerCut(t *testing.T) {
 	w := durability.New("", 16, seed)
 	w.ValueBytesMax = 6000
 	var did cutOff
-	cuts := number(*cutsFlag, 6, 3)
+	cuts := *cutsFlag
 	o := framework.ServerConfig{Dir: filepath.Join(d.Mount, "data"), Args: small}
 	for did.cuts < cuts {
 		o.BootID = fmt.Sprintf("boot-%d", did.cuts)

@@ -15,6 +15,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"kahuna/internal/base/longtest"
 )
 
 // Root returns the directory of the kahuna module. It also works from the nested test modules.
@@ -59,7 +61,11 @@ func GoBuild(ctx context.Context, src, out string, flags ...string) error {
 }
 
 // Main builds the binary, stores its path in *program, runs the tests and returns the exit code.
+// Under go test -short it does none of that.
 func Main(tests interface{ Run() int }, root string, program *string) int {
+	if longtest.SkipServers() {
+		return 0
+	}
 	dir, err := os.MkdirTemp("", "kahuna-program-")
 	if err == nil {
 		defer os.RemoveAll(dir)

@@ -5,10 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"kahuna/internal/base/longtest"
 )
 
 // Every cut loses the unsynced data, even while other files are synced, and keeps the synced data.
 func TestCut(t *testing.T) {
+	longtest.Mark(t)
 	dir := t.TempDir()
 	if err := Share(dir); err != nil {
 		t.Skip(err)

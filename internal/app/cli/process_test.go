@@ -16,6 +16,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/longtest"
 )
 
 // process is kahuna running as a child process.
@@ -32,6 +33,7 @@ const testTimeout = 2 * time.Minute
 // spawn starts `kahuna server` on free ports with its data in dir.
 func spawn(t *testing.T, dir string, env ...string) *process {
 	t.Helper()
+	longtest.MarkServer(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*testTimeout)
 	t.Cleanup(cancel)
 	p := &process{t: t, lines: make(chan map[string]any, 100)}

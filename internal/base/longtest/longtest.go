@@ -1,12 +1,34 @@
-// Package longtest marks slow tests, which go test -short skips.
+// Package longtest marks the tests that go test -short skips.
 package longtest
 
-import "testing"
+import (
+	"flag"
+	"os"
+	"testing"
+)
 
 // Mark skips the test under go test -short.
 func Mark(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("slow test; skipped with -short")
+	}
+}
+
+// SkipServers reports whether tests must not build a binary or start a server process. That holds
+// under go test -short, unless REQUIRE_RIG is 1: CI runs the race detector with both. TestMain may
+// call it.
+func SkipServers() bool {
+	if !flag.Parsed() {
+		flag.Parse()
+	}
+	return testing.Short() && os.Getenv("REQUIRE_RIG") != "1"
+}
+
+// MarkServer skips a test that starts a server process if SkipServers says so.
+func MarkServer(t testing.TB) {
+	t.Helper()
+	if SkipServers() {
+		t.Skip("starts a server process; skipped with -short")
 	}
 }
