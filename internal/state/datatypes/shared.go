@@ -178,8 +178,11 @@ func store(v mvcc.View, o *op.Store) (res op.Result, err error) {
 	default:
 		res, err = collection.UseList(v, o.Key, fill(o, func(l *collection.List, e op.Scored) { l.Insert(l.Len(), e.Member) }))
 	}
+	if err != nil {
+		return op.Result{}, err
+	}
 	res.Found, res.Done = found, res.Done || found
-	return res, err
+	return res, nil
 }
 
 // elementOverheadMax is an upper bound for the length prefixes and the score of an element.
