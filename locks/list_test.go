@@ -1,9 +1,11 @@
 package locks
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
 
 	"kahuna/internal/op"
@@ -173,6 +175,72 @@ func TestInfoIsBounded(t *testing.T) {
 	for bytesMax, want := range map[int]op.Status{100: op.TooLarge, 6799: op.TooLarge, 6800: op.OK} {
 		if res, err := Info(v, name, bytesMax); err != nil || res.Status != want {
 			t.Errorf("limit %d: status %d, %v", bytesMax, res.Status, err)
+		}
+	}
+}
+
+func (f *fixture) put(n op.Name, value []byte) {
+	if _, err := f.v.Put(n, mvcc.Record{Type: mvcc.TypeString, Value: value}); err != nil {
+		f.Fatal(err)
+	}
+}
+
+// Removing a holder at any place keeps the order, and leaves no record.
+func TestUnlink(t *testing.T) {
+	f := listed(t)
+	left := []int{0, 1, 2, 3, 4}
+	for _, i := range left {
+		f.share(i, 50, 0)
+	}
+	for _, i := range []int{2, 3, 4, 0, 1} {
+		f.run(&op.LockRelease{Name: name, Owner: f.owner(i)})
+		left = slices.DeleteFunc(left, func(j int) bool { return j == i })
+		f.wantHolders(left...)
+		if f.hasRecord(i) {
+			t.Errorf("the record of owner %d is left", i)
+		}
+	}
+}
+
+func TestListedHoldRestartsItsLease(t *testing.T) {
+	f := listed(t)
+	f.share(0, 50, 0)
+	f.share(1, 50, 0)
+	holder := op.Holder(name, f.owner(1))
+	started := func() int64 {
+		rec, _, _ := f.v.Get(holder)
+		h, err := DecodeHold(rec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return h.Started
+	}
+	if err := start(f.v, holder, 0, 7); err != nil || started() != 7 {
+		t.Fatalf("the lease started at %d, want 7 (%v)", started(), err)
+	}
+	f.run(&op.LockExtend{Name: name, Owner: f.owner(1), TTLMilli: 50})
+	if started() != 0 {
+		t.Errorf("the extension kept the start %d", started())
+	}
+}
+
+func TestDamagedListIsFatal(t *testing.T) {
+	for what, damage := range map[string]func(h *holder) []byte{
+		"another list":   func(h *holder) []byte { h.list++; return h.encode() },
+		"no ttl":         func(h *holder) []byte { h.TTLMilli = 0; return h.encode() },
+		"another format": func(h *holder) []byte { return append([]byte{formatState}, h.encode()[1:]...) },
+		"an extra byte":  func(h *holder) []byte { return append(h.encode(), 0) },
+	} {
+		f := listed(t)
+		f.share(0, 50, 0)
+		f.share(1, 50, 0)
+		_, h, err := loadHold(f.v, name, f.owner(1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.put(op.Holder(name, f.owner(1)), damage(&h.holder))
+		if _, err := Info(f.v, name, InfoBytesMax); !errors.Is(err, ErrDamaged) {
+			t.Errorf("%s: %v", what, err)
 		}
 	}
 }

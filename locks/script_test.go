@@ -17,14 +17,18 @@ func TestScripts(t *testing.T) {
 
 // runCommand runs one command of a script:
 //
-//	lock NAME OWNER TTL-MS [shared] [permits N]
-//	renew NAME OWNER TTL-MS [shared] [permits N]
+//	lock NAME OWNER TTL-MS [shared] [permits N] [lease ID]
+//	renew NAME OWNER TTL-MS [shared] [permits N] [lease ID]
 //	unlock NAME OWNER
 //	extend NAME OWNER TTL-MS
 //	break NAME OWNER|all
 //	expire NAME OWNER GRANTED
 //	info NAME
+//	start NAME SINCE CLOCK
 func runCommand(v *viewtest.View, words []string) (string, error) {
+	if a := viewtest.NewArgs(words); a.Is("start") {
+		return "started", start(v, op.Lock(a.Bytes()), parseTime(a), a.Int())
+	}
 	res, handled, err := Run(v, parse(viewtest.NewArgs(words)))
 	if err != nil {
 		return "", err
@@ -35,6 +39,28 @@ func runCommand(v *viewtest.View, words []string) (string, error) {
 	return show(words[0], res), nil
 }
 
+// start calls StartLeases on a stored record, as the state machine does.
+func start(v mvcc.View, n op.Name, since op.Timestamp, clock int64) error {
+	rec, _, err := v.Get(n)
+	if err != nil {
+		return err
+	}
+	rec.Value, err = StartLeases(n, rec.Value, since, clock)
+	if err != nil {
+		return err
+	}
+	_, err = v.Put(n, rec)
+	return err
+}
+
+func parseTime(a *viewtest.Args) op.Timestamp {
+	at, err := viewtest.ParseTime(a.Word())
+	if err != nil {
+		panic(err)
+	}
+	return at
+}
+
 func parse(a *viewtest.Args) op.Op {
 	defer a.End()
 	switch name := a.Word(); name {
@@ -43,8 +69,11 @@ func parse(a *viewtest.Args) op.Op {
 		if a.Is("permits") {
 			o.Permits = uint32(a.Int())
 		}
+		if a.Is("lease") {
+			o.Lease = op.LeaseID(a.Int())
+		}
 		if name == "renew" {
-			return &op.LockRenew{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits}
+			return &op.LockRenew{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits, Lease: o.Lease}
 		}
 		return &o
 	case "unlock":
@@ -58,13 +87,7 @@ func parse(a *viewtest.Args) op.Op {
 		}
 		return o
 	case "expire":
-		o := &op.LockExpire{Name: a.Bytes(), Owner: a.Bytes()}
-		at, err := viewtest.ParseTime(a.Word())
-		if err != nil {
-			panic(err)
-		}
-		o.Granted = at
-		return o
+		return &op.LockExpire{Name: a.Bytes(), Owner: a.Bytes(), Granted: parseTime(a)}
 	case "info":
 		return &op.LockInfo{Name: a.Bytes()}
 	default:
@@ -98,7 +121,13 @@ func showStored(_ op.Name, value []byte) string {
 		return err.Error() + " " + strconv.Quote(string(value))
 	}
 	inline := s.Inline()
-	return showState(&inline)
+	text := showState(&inline)
+	for _, h := range s.Holds {
+		if h.Started != 0 {
+			text += fmt.Sprintf("; %s started %d", h.Owner, h.Started)
+		}
+	}
+	return text
 }
 
 func showState(s *op.LockState) string {
@@ -113,6 +142,9 @@ func showState(s *op.LockState) string {
 	}
 	for _, h := range s.Holds {
 		fmt.Fprintf(&b, ", %s token %s granted %s ttl %d", h.Owner, viewtest.Time(h.Token), viewtest.Time(h.Granted), h.TTLMilli)
+		if h.Lease != 0 {
+			fmt.Fprintf(&b, " lease %d", h.Lease)
+		}
 	}
 	return b.String()
 }

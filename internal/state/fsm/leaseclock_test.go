@@ -94,3 +94,105 @@ func TestLeaseSegmentsAreBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaseClockRemaining(t *testing.T) {
+	clock := LeaseClock{segments: []leaseSegment{{now: 1000, origin: 900}}}
+	// A start of 0 is that of a lease from cluster version 1.
+	for started, want := range map[int64]int64{0: 400, 1001: 500, 1000: 500, 501: 1, 500: 0, 1: 0} {
+		hold := clock.Remaining(nil, &locks.Hold{Hold: op.Hold{TTLMilli: 500}, Started: started})
+		lease := clock.RemainingOf(nil, &op.LeaseState{TTLMilli: 300, SlackMilli: 200, Started: started})
+		if hold != want || lease != want {
+			t.Errorf("started at %d: a hold has %d ms left and a lease %d, want %d", started, hold, lease, want)
+		}
+	}
+}
+
+// A lease that began before the clock did has lost no time.
+func TestLeaseClockStarts(t *testing.T) {
+	var clock LeaseClock
+	ts, h := op.Timestamp(1<<40), &locks.Hold{Hold: op.Hold{TTLMilli: 500}}
+	if got := clock.Remaining(nil, h); got != 500 {
+		t.Errorf("%d ms left without a clock, want 500", got)
+	}
+	first := clock.stamp(nil, ts)
+	if again := clock.stamp(nil, 2*ts); first != ts.UnixMilli()+1 || again != first {
+		t.Errorf("stamps %d and %d, want %d", first, again, ts.UnixMilli()+1)
+	}
+	clock.segments[0].now += 11
+	if got := clock.Remaining(nil, h); got != 490 {
+		t.Errorf("%d ms left, want 490", got)
+	}
+}
+
+func TestLeaseClockAdvance(t *testing.T) {
+	const dropped = -1
+	for _, c := range []struct {
+		what        string
+		change      func(*State, *Entry)
+		now, tenure int64
+	}{
+		{"a lock", func(*State, *Entry) {}, 1030, 50},
+		{"a new term", func(_ *State, e *Entry) { e.Term++ }, 1050, 50},
+		{"a partition at version 1", func(s *State, _ *Entry) { s.Version = op.V1 }, 1000, 20},
+		{"an empty entry of version 1", func(_ *State, e *Entry) { e.Version = op.V1 }, 1000, 20},
+		{"operations of version 1", func(_ *State, e *Entry) { e.Version, e.Batches = op.V1, make([]RequestBatch, 1) }, 1000, unknownTenure},
+		{"no lock", func(s *State, _ *Entry) { s.Live[op.SpaceLock] = 0 }, dropped, 50},
+		{"no lock and no time", func(s *State, e *Entry) { s.Live[op.SpaceLock], e.TenureMilli = 0, 20 }, 1000, 20},
+		{"an intent", func(s *State, _ *Entry) { s.Live[op.SpaceLock], s.Intents = 0, 1 }, 1030, 50},
+		{"uncounted locks", func(s *State, _ *Entry) { s.Live[op.SpaceLock], s.Uncounted = 0, true }, 1030, 50},
+		{"a lease", func(s *State, _ *Entry) { s.Live[op.SpaceLock], s.Leases.permanent = 0, true }, 1030, 50},
+	} {
+		s, e := clockedState(1000), &Entry{Version: op.V2, Term: 2, TenureMilli: 50}
+		s.Leases.term, s.Leases.tenure = 2, 20
+		shared := s.Leases.segments
+		c.change(s, e)
+		s.advanceLeaseClock(e)
+		now := int64(dropped)
+		if len(s.Leases.segments) > 0 {
+			now = s.Leases.segments[0].now
+		}
+		if now != c.now || s.Leases.tenure != c.tenure || shared[0].now != 1000 {
+			t.Errorf("%s: %+v, want reading %d and tenure %d; earlier states read %d", c.what, s.Leases, c.now, c.tenure, shared[0].now)
+		}
+	}
+}
+
+func TestLeaseClockMergesWithEmptyClock(t *testing.T) {
+	var none LeaseClock
+	if right := none.split(at("a")); !reflect.DeepEqual(right, none) {
+		t.Errorf("an empty clock split off %+v", right)
+	}
+	want := clockedState(1000).Leases
+	want.permanent = true
+	left, right := want, none
+	left.merge(&none, at("a"))
+	right.merge(&want, at("a"))
+	half := want
+	for what, got := range map[string]LeaseClock{"left": left, "right": right, "split": half.split(at("a"))} {
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %+v, want %+v", what, got, want)
+		}
+	}
+}
+
+// Long bounds also make segments join. Of equally close pairs, every replica joins the first.
+func TestLeaseClockJoinsClosestSegments(t *testing.T) {
+	for _, c := range []struct{ readings, want []int64 }{
+		{[]int64{100, 500, 200}, []int64{100, 500, 200}},
+		{[]int64{100, 110, 500, 200}, []int64{100, 500, 200}},
+		{[]int64{500, 100, 900, 890}, []int64{500, 100, 890}},
+		{[]int64{100, 500, 510, 520}, []int64{100, 500, 520}},
+	} {
+		var all LeaseClock
+		for i, now := range c.readings {
+			all.merge(&clockedState(now).Leases, op.Position{Slot: uint16(i), Name: make([]byte, leaseSegmentBytesMax/2)})
+		}
+		var got []int64
+		for _, s := range all.segments {
+			got = append(got, s.now)
+		}
+		if !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%v became %v, want %v", c.readings, got, c.want)
+		}
+	}
+}
