@@ -54,7 +54,7 @@ type Service struct {
 
 	ids    idBlock
 	jobs   jobs
-	turns  turns
+	names  nameMutexes
 	keeper keeper
 	waits  *Waits
 }
@@ -135,11 +135,11 @@ func (s *Service) Write(ctx context.Context, ops []op.Op) (results []op.Result, 
 	primary := s.router.Partition(ops[0].Target())
 	for _, o := range ops[1:] {
 		if n := o.Target(); s.router.Partition(n) != primary {
-			leave, err := s.turns.await(ctx, n)
+			unlock, err := s.names.lock(ctx, n)
 			if err != nil {
 				return nil, false, err
 			}
-			defer leave()
+			defer unlock()
 		}
 	}
 	for attempt := 1; ; attempt++ {

@@ -9,25 +9,25 @@ import (
 	"kahuna/internal/op"
 )
 
-// turns is a first-come, first-served mutex per name.
-type turns struct {
+// nameMutexes is a first-come, first-served mutex per name.
+type nameMutexes struct {
 	mu     sync.Mutex
-	byName map[turnKey]*turn
+	byName map[mutexKey]*nameMutex
 }
 
-type turnKey struct {
+type mutexKey struct {
 	space op.Space
 	key   string
 }
 
-type turn struct {
+type nameMutex struct {
 	held  chan struct{}
 	users int // the holder and the waiters
 }
 
-// await locks a name. The caller must call leave unless there is an error.
-func (t *turns) await(ctx context.Context, n op.Name) (leave func(), err error) {
-	key := turnKey{n.Space, string(n.Key)}
+// lock locks a name. The caller must call unlock unless there is an error.
+func (t *nameMutexes) lock(ctx context.Context, n op.Name) (unlock func(), err error) {
+	key := mutexKey{n.Space, string(n.Key)}
 	held := t.use(key, 1)
 	select {
 	case held <- struct{}{}:
@@ -42,18 +42,19 @@ func (t *turns) await(ctx context.Context, n op.Name) (leave func(), err error) 
 }
 
 // use changes the number of a name's users and returns its mutex.
-func (t *turns) use(key turnKey, delta int) chan struct{} {
+func (t *nameMutexes) use(key mutexKey, delta int) chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byName == nil {
-		t.byName = map[turnKey]*turn{}
+		t.byName = map[mutexKey]*nameMutex{}
 	}
 	e := t.byName[key]
 	if e == nil {
-		e = &turn{held: make(chan struct{}, 1)}
+		e = &nameMutex{held: make(chan struct{}, 1)}
 		t.byName[key] = e
 	}
-	if e.users += delta; e.users == 0 {
+	e.users += delta
+	if e.users == 0 {
 		delete(t.byName, key)
 	}
 	return e.held
