@@ -104,11 +104,14 @@ type admission struct {
 	reserved chan bool // Buffered.
 }
 
-// enter implements condition.enter.
+// enter implements condition.enter. at is nil for a waiter of v2.go.
 func (t *KeyTable) enter(ctx context.Context, at *partition.Replica, c *keyCondition, then func(op.Result, error)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
+	case at == nil && !t.s.keyQueuesAreLocal(): // The upgrade was finalized a moment ago.
+		then(op.Result{Status: op.Again}, nil)
+		return
 	case at == nil:
 	case !at.Leads():
 		then(op.Result{}, partition.ErrNotLeader)
@@ -120,8 +123,11 @@ func (t *KeyTable) enter(ctx context.Context, at *partition.Replica, c *keyCondi
 	q := t.queues[c.id]
 	if q == nil {
 		q = t.addQueue(c.id)
+		if at == nil {
+			t.s.running.Go(func() { t.followChanges(q) })
+		}
 	}
-	q.replica = at
+	q.replica = cmp.Or(at, q.replica)
 	if _, old := q.find(c.ticket); old != nil {
 		if old.state == woken { // It has found nothing. The key may have expired, which is not a change.
 			t.read(q)
@@ -271,9 +277,6 @@ func (t *KeyTable) addQueue(id queueID) *keyQueue {
 			defer t.mu.Unlock()
 			t.advance(q)
 		})
-	}
-	if t.s.keyQueuesAreLocal() {
-		t.s.running.Go(func() { t.followChanges(q) })
 	}
 	t.read(q)
 	return q
