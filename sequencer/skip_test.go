@@ -45,3 +45,31 @@ func TestSkipEqualsSingleAllocations(t *testing.T) {
 		t.Errorf("the largest skip gives %+v, exhausted %v", got, exhausted)
 	}
 }
+
+func TestBehind(t *testing.T) {
+	at := func(step, last int64) op.SeqState {
+		return op.SeqState{SeqSettings: op.SeqSettings{Step: step, Min: -9, Max: 9}, Last: last, Started: true}
+	}
+	unused, cycling := at(1, 0), at(1, 5)
+	unused.Started, cycling.Cycle = false, true
+	for _, c := range []struct {
+		now, earlier op.SeqState
+		skip         uint64
+		want         bool
+	}{
+		{at(1, 2), at(1, 5), 2, true},
+		{at(1, 2), at(1, 5), 3, false},
+		{at(1, 2), at(1, 5), 4, false},
+		{at(-1, 5), at(-1, 2), 2, true},
+		{at(-1, 5), at(-1, 2), 3, false},
+		{at(-1, 5), at(-1, 2), 4, false},
+		{unused, at(1, -5), 0, true},
+		{unused, unused, 0, false},
+		{at(1, 2), cycling, 0, false},
+	} {
+		rec := mvcc.Record{Type: mvcc.TypeString, Value: op.AppendSeq(nil, &c.now)}
+		if got, err := Behind(rec, c.skip, &c.earlier); err != nil || got != c.want {
+			t.Errorf("%+v: got %v, %v", c, got, err)
+		}
+	}
+}
