@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
@@ -109,6 +110,19 @@ func TestReleaseAttachedDeletesStaleRecord(t *testing.T) {
 		}
 	}
 	f.wantHolders(0)
+}
+
+// undeletable is a View whose deletions fail.
+type undeletable struct{ mvcc.View }
+
+func (undeletable) Delete(op.Name) (uint64, error) { return 0, mvcc.ErrNoRoom }
+
+func TestReleaseAttachedReportsFailure(t *testing.T) {
+	f := listed(t)
+	f.share(0, 0, 7)
+	if _, err := ReleaseAttached(undeletable{f.v}, name, f.owner(0), 7); !errors.Is(err, mvcc.ErrNoRoom) {
+		t.Errorf("got %v, want the View's error", err)
+	}
 }
 
 // runOut is a Timer for which the time of every hold has run out.

@@ -177,6 +177,25 @@ func TestInfoIsBounded(t *testing.T) {
 			t.Errorf("limit %d: status %d, %v", bytesMax, res.Status, err)
 		}
 	}
+	r := readSet{View: v}
+	if _, err := Info(&r, name, 100*holdBytes-1); err != nil || r.peeks > 0 {
+		t.Errorf("%d holders were read although their number exceeds the limit: %v", r.peeks, err)
+	}
+}
+
+// An empty owner is a holder like any other, although an unset link is empty too.
+func TestListedEmptyOwner(t *testing.T) {
+	f := listed(t)
+	f.share(0, 50, 0)
+	f.share(1, 50, 0)
+	f.run(&op.LockAcquire{Name: name, TTLMilli: 50, Shared: true})
+	f.run(&op.LockRelease{Name: name, Owner: f.owner(0)})
+	f.run(&op.LockRelease{Name: name, Owner: f.owner(1)})
+	f.share(2, 50, 0)
+	f.run(&op.LockRelease{Name: name, Owner: f.owner(2)})
+	if res, err := Info(f.v, name, holdBytes); err != nil || !res.Found || len(res.Lock.Holds[0].Owner) != 0 {
+		t.Errorf("got %+v, %v", res, err)
+	}
 }
 
 func (f *fixture) put(n op.Name, value []byte) {

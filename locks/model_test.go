@@ -74,8 +74,8 @@ func (g *game) acquire(owner []byte, i int) {
 	}
 	ttl := 1 + g.r.Int64N(100)
 	o := &op.LockAcquire{Name: name, Owner: owner, TTLMilli: ttl, Shared: mode == 0, Permits: mode}
-	if mode == 1 && g.r.IntN(2) == 0 {
-		o.Permits = 0
+	if mode <= 1 {
+		o.Permits = uint32(g.r.IntN(2))
 	}
 	res := g.run(o)
 	held := len(g.holds) > 0
@@ -95,7 +95,7 @@ func (g *game) acquire(owner []byte, i int) {
 	case i < 0 && (!held || mode == 0 && g.mode == 0 || mode > 0 && g.mode > 0 && len(g.holds) < int(g.mode)):
 		token = g.granted(owner, mode, ttl)
 	}
-	if res.Status != status || res.Done != (token > 0) || op.Timestamp(res.Int) != token {
+	if res.Status != status || res.Done != (token > 0) || op.Timestamp(res.Int) != token || res.Found != (i >= 0 && status == op.OK) {
 		g.t.Fatalf("%+v on %+v (mode %d): %+v, want status %d token %d", o, g.holds, g.mode, res, status, token)
 	}
 }

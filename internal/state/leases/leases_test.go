@@ -75,7 +75,7 @@ func TestOnlyNewLengthMakesVersion(t *testing.T) {
 
 func TestStart(t *testing.T) {
 	v := viewtest.New()
-	id := op.LeaseID(7)
+	id, user := op.LeaseID(7), []byte(strings.Repeat("u", 100))
 	// start calls Start on the stored record and returns the lease's start.
 	start := func(clock int64, restart bool) int64 {
 		rec, _, _ := v.Get(id.Name())
@@ -90,9 +90,9 @@ func TestStart(t *testing.T) {
 		s, _ := op.DecodeLease(value)
 		return s.Started
 	}
-	viewtest.Exec(t, v, &op.LeaseGrant{ID: id, TTLMilli: 50}, Run)
+	viewtest.Exec(t, v, &op.LeaseGrant{ID: id, User: user, TTLMilli: 50}, Run)
 	got := []int64{start(10, false), start(20, false), start(30, true)}
-	viewtest.Exec(t, v, &op.LeaseRenew{ID: id}, Run)
+	viewtest.Exec(t, v, &op.LeaseRenew{ID: id, Caller: op.Caller{User: user}}, Run)
 	got = append(got, start(40, false))
 	if want := []int64{10, 10, 30, 40}; !slices.Equal(got, want) {
 		t.Errorf("the lease started at %v, want %v", got, want)

@@ -1,0 +1,231 @@
+package mvcc_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+	"kahuna/mvcc"
+)
+
+// states has a key in each state that a current record can have.
+func states(t *testing.T) *fixture {
+	return newFixture(t).write(1, "{k}gone=1").write(2, "{k}live=1 {k}due=1/5 {k}gone= {k}locked=1 {k}large="+large).
+		intent(3, "{k}locked").intent(3, "{k}new")
+}
+
+func TestCurrentRecords(t *testing.T) {
+	f := states(t)
+	for name, want := range map[string]string{
+		"live":   "1@2#1 live live answers",
+		"due":    "1@2#1 live answers expires@5",
+		"gone":   "deleted@2#2 answers tombstone dead@2",
+		"large":  "2000B@2#1 live live",
+		"locked": "intent on {k}locked",
+		"new":    "intent on {k}new",
+	} {
+		n := key("{k}" + name)
+		got := f.read(func(r mvcc.Reader, c *collector) error {
+			rec, err := mvcc.Current(r, n)
+			c.add(text(rec, false))
+			for _, at := range []op.Timestamp{4, 5} {
+				if rec.LiveAt(at) {
+					c.add("live")
+				}
+			}
+			return err
+		})
+		raw := storage.AppendCurrent(nil, n)
+		value := f.memory[string(raw)]
+		if mvcc.AnswersRead(value, 2) && !mvcc.AnswersRead(value, 1) {
+			got += " answers"
+		}
+		if is, _ := mvcc.IsTombstone(value); is {
+			got += " tombstone"
+		}
+		if at, ok := mvcc.Tombstone(value); ok {
+			got += fmt.Sprint(" dead@", at)
+		}
+		if due, of, _ := mvcc.ExpiryOf(raw, value); of.Equal(n) {
+			got += fmt.Sprint(" expires@", due)
+		}
+		f.equal(name, got, want)
+	}
+	f.equal("a record without a version is live", new(mvcc.Record).LiveAt(1), "false")
+	f.equal("the current versions", f.read(func(r mvcc.Reader, c *collector) error {
+		return mvcc.ScanCurrent(r, op.SpaceKey, everywhere, everywhere, func(n op.Name, rec mvcc.Record) error {
+			_, err := c.record(n, rec)
+			return err
+		})
+	}), "{k}due=1@2#1 {k}large=2000B@2#1 {k}live=1@2#1 {k}locked=1@2#1")
+	n, err := mvcc.CountCurrent(f.memory, op.SpaceKey, everywhere, everywhere)
+	f.equal("their number", fmt.Sprint(n, err), "4 <nil>")
+	f.write(4, string(op.DB(1).Qualify([]byte("k")))+"=1")
+	keys, err := mvcc.CountDatabases(f.memory, everywhere, everywhere)
+	f.equal("by database", fmt.Sprint(keys[:3], err), "[4 1 0] <nil>")
+}
+
+func TestSeen(t *testing.T) {
+	f := states(t)
+	for name, want := range map[string]string{"live": "2 true 0", "due": "2 false 5", "gone": "2 false 0", "none": "0 false 0"} {
+		f.equal(name, f.read(func(r mvcc.Reader, c *collector) error {
+			seen, rec, err := mvcc.NewAt(r, 5).Seen(key("{k}" + name))
+			c.add(seen.TS, seen.Live, rec.ExpireAt)
+			return err
+		}), want)
+	}
+}
+
+func TestDigestCountsRevisionsOfKeysOnly(t *testing.T) {
+	differs := func(n op.Name) bool {
+		return !slices.Equal(mvcc.Digest(n, mvcc.Record{Rev: 1}, true), mvcc.Digest(n, mvcc.Record{Rev: 2}, true))
+	}
+	if !differs(key("k")) || differs(op.Lock(nil)) {
+		t.Errorf("the revision counts for a key: %v, for a lock: %v", differs(key("k")), differs(op.Lock(nil)))
+	}
+}
+
+// The deletion of a version that had already expired changes neither a read nor a scan.
+func TestUnchanged(t *testing.T) {
+	for changes, want := range map[string]string{
+		"k=1,other=2":     "true true",
+		"k=1,k=2":         "false false",
+		"k=1,k=":          "false false",
+		"k=1/5,k=":        "true true",
+		"k=1/6,k=":        "false false",
+		"k=1/5,k=2":       "false false",
+		"k=1/5,k=2/7,k=":  "false false",
+		"other=1,k=1":     "false false",
+		"other=1,k=1,k=":  "false false",
+		"k=1/19,other=2":  "true false",
+		"k=1,other=2,k=?": "intent on k",
+	} {
+		steps := strings.Split(changes, ",")
+		f := newFixture(t).write(1, steps[0])
+		seen, _, err := mvcc.NewAt(f.memory, 5).Seen(key("k"))
+		f.check(err)
+		for i, step := range steps[1:] {
+			if step == "k=?" {
+				f.intent(15, "k")
+			} else {
+				f.write(op.Timestamp(6+i), step)
+			}
+		}
+		f.equal(changes, f.read(func(r mvcc.Reader, c *collector) error {
+			read, err := mvcc.Unchanged(r, seen, 5)
+			if err != nil {
+				return err
+			}
+			scan, err := mvcc.UnchangedRange(r, &op.ScannedRange{Space: op.SpaceKey, Start: []byte("k"), End: []byte("other")}, 5, 5, 20)
+			c.add(read, scan)
+			return err
+		}), want)
+	}
+}
+
+// A search by revision finds what a walk through the history finds, also if changes of the expiry
+// time have left many versions of one revision, and if the oldest ones were collected.
+func TestVersionsFrom(t *testing.T) {
+	f, newest := newFixture(t), map[uint64]op.Timestamp{}
+	rev := uint64(0)
+	for at := op.Timestamp(1); at <= 150; at++ {
+		if at <= 50 || at > 140 {
+			f.write(3*at, "k=1")
+			rev++
+		} else {
+			var w mvcc.Working
+			w.Reset(f.memory, 3*at)
+			f.check(w.PutExpiry(key("k"), 0))
+			f.check(w.Flush(f.writer()))
+		}
+		newest[rev] = 3 * at
+	}
+	_, err := f.writer().Collect(op.SpaceKey, everywhere, everywhere, newest[3], mvcc.CollectLimits{Bytes: 1 << 20, Rows: 1000})
+	f.check(err)
+	for from := uint64(1); from <= rev; from++ {
+		want := fmt.Sprint(newest[from], " false")
+		if from < 3 {
+			want = "true"
+		}
+		f.equal(fmt.Sprint("revision ", from), f.read(func(r mvcc.Reader, c *collector) error {
+			collected, err := mvcc.NewAt(r, 1000).VersionsFrom(key("k"), from, func(rec mvcc.Record, _ bool) (bool, error) {
+				c.add(rec.TS)
+				return false, nil
+			})
+			c.add(collected)
+			return err
+		}), want)
+	}
+}
+
+// Scans of a database return its keys only, in slot order and in name order.
+func TestScanDatabase(t *testing.T) {
+	f, want := newFixture(t), map[op.DB][]string{}
+	for db, keys := range map[op.DB]int{0: 6, 1: 200, 2: 5, 3: 0, 4: 200} {
+		want[db] = nil
+		for i := range keys {
+			name := string(db.Qualify(fmt.Appendf(nil, "%s%d", []string{"\x00", "k", "\xff\xff"}[i%3], i)))
+			want[db] = append(want[db], name)
+			f.write(1, name+"=1")
+		}
+	}
+	at := mvcc.NewAt(f.memory, 5)
+	for db, names := range want {
+		var got []string
+		add := func(n op.Name, _ mvcc.Record) (bool, error) {
+			got = append(got, string(n.Key))
+			return true, nil
+		}
+		slices.Sort(names)
+		for lo, hi := range mvcc.NameRanges(op.SpaceKey, db.Prefix(), nil, nil) {
+			f.check(at.ScanNames(lo, hi, func(op.Name) (bool, bool) { return true, true }, add))
+		}
+		f.equal("in name order", fmt.Sprintf("%q", got), fmt.Sprintf("%q", names))
+		got = nil
+		f.check(at.ScanDatabase(db, op.SpaceKey, everywhere, everywhere, add))
+		slices.Sort(got)
+		f.equal("in slot order", fmt.Sprintf("%q", got), fmt.Sprintf("%q", names))
+	}
+}
+
+func TestScanNames(t *testing.T) {
+	f := newFixture(t).write(1, "a=1 c=1 d=1").intent(2, "b")
+	scan := func(skip, stop string) string {
+		return f.read(func(r mvcc.Reader, c *collector) error {
+			lo, hi := storage.NameBounds(op.SpaceKey, nil, nil, nil)
+			want := func(n op.Name) (bool, bool) { return string(n.Key) != skip, string(n.Key) != stop }
+			return mvcc.NewAt(r, 5).ScanNames(lo, hi, want, c.record)
+		})
+	}
+	f.equal("all", scan("", ""), "intent on b")
+	f.equal("without b, up to d", scan("b", "d"), "a=1@1#1 c=1@1#1")
+	f.memory.Delete(storage.AppendCurrent(nil, key("a")))
+	f.equal("without a record", scan("b", ""), mvcc.ErrDamaged.Error())
+}
+
+// No read takes a truncated record for an absent name.
+func TestTruncatedRecordIsDamage(t *testing.T) {
+	f, n := newFixture(t).write(1, "k=1").write(2, "k=2"), key("k")
+	f.memory.Set(storage.AppendCurrent(nil, n), []byte{1, 0, 1})
+	r, at, c := f.memory, mvcc.NewAt(f.memory, 5), &collector{}
+	lo, hi := storage.Bounds(storage.KindCurrent, op.SpaceKey, everywhere, everywhere)
+	errs := map[string]error{
+		"Scan":        at.Scan(op.SpaceKey, everywhere, everywhere, c.record),
+		"ScanCurrent": mvcc.ScanCurrent(r, op.SpaceKey, everywhere, everywhere, nil),
+		"Export":      at.Export(op.SpaceKey, everywhere, everywhere, op.Name{}, 0, never, c.record),
+		"Changes":     mvcc.Changes(r, lo, hi, &mvcc.Window{UpTo: 5}, never, nil),
+	}
+	_, _, errs["Get"] = at.Get(n)
+	_, errs["CountCurrent"] = mvcc.CountCurrent(r, op.SpaceKey, everywhere, everywhere)
+	_, errs["CountDatabases"] = mvcc.CountDatabases(r, everywhere, everywhere)
+	_, errs["UnchangedRange"] = mvcc.UnchangedRange(r, &op.ScannedRange{Space: op.SpaceKey}, 1, 5, 6)
+	_, errs["Resolve"] = f.writer().Resolve(n, 1, true, 5)
+	_, errs["Collect"] = f.writer().Collect(op.SpaceKey, everywhere, everywhere, 5, mvcc.CollectLimits{Rows: 9})
+	_, errs["FindGarbage"] = mvcc.FindGarbage(r, op.SpaceKey, everywhere, everywhere, 5, mvcc.GarbageLimits{Versions: 9, Rows: 9})
+	for read, err := range errs {
+		f.equal(read, strings.Contains(fmt.Sprint(err), mvcc.ErrDamaged.Error()), "true")
+	}
+}
