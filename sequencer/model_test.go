@@ -254,6 +254,10 @@ func TestDamagedStateIsFatal(t *testing.T) {
 			t.Errorf("a sequence %s is taken", what)
 		}
 	}
+	valid := op.AppendSeq(nil, &op.SeqState{SeqSettings: Options{}.Settings()})
+	if _, err := Decode(mvcc.Record{Type: mvcc.TypeHash, Value: valid}); err == nil {
+		t.Error("a record of another type is taken")
+	}
 }
 
 func FuzzDecode(f *testing.F) {
