@@ -16,6 +16,8 @@ const (
 	V2                       // release 1.1.0
 	V3                       // release 1.2.0
 
+	// Oldest is the lowest version at which this build serves. It applies older log entries.
+	Oldest = V2
 	// Newest is the highest version that this build supports.
 	Newest = V3
 )

@@ -22,7 +22,7 @@ import (
 )
 
 // openNetwork creates the peer transport, which takes ownership of the peer listener.
-func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity, refuseV1 func() bool, log zerolog.Logger) (*transport.Network, error) {
+func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity, clusterVersion func() int, log zerolog.Logger) (*transport.Network, error) {
 	secret, err := clusterSecret(cfg)
 	if set := cfg.PeerTLSCertFile != ""; set != (cfg.PeerTLSKeyFile != "") || set != (cfg.PeerTLSCAFile != "") {
 		err = errors.Join(err, errors.New("peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file: set all three, or none"))
@@ -31,7 +31,7 @@ func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity
 		return nil, exit.With(exit.Config, errors.Join(err, ports.peer.Close()))
 	}
 	settings := transport.Config{Listener: ports.peer, Advertise: advertised(cfg, ports.peer, cfg.AdvertisePeerPort), Secret: secret, ClusterID: identity.Cluster,
-		RefuseV1: refuseV1, IsControl: rpc.IsControl, NodeID: identity.Node(), Logger: log}
+		ClusterVersion: clusterVersion, IsControl: rpc.IsControl, NodeID: identity.Node(), Logger: log}
 	if cfg.PeerTLSCertFile != "" {
 		settings.TLS = func() (*tls.Config, error) { return peerTLS(cfg) }
 	} else if secret == nil && !membership.Loopback(ports.peer.Addr().String()) {

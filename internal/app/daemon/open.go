@@ -74,7 +74,12 @@ func (k *kahunaNode) startServices(cfg *config.Config, ports *ports, plan backup
 	if k.memory != nil {
 		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytesMax/16, cfg.PushBufferBytesMax)
 	}
-	serving.Refuse = handler.Auth().Refusal
+	serving.Refuse = func(remote string) string {
+		if err := n.Upgrading(); err != nil {
+			return "LOADING " + err.Error()
+		}
+		return handler.Auth().Refusal(remote)
+	}
 	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
 }
 
@@ -83,13 +88,13 @@ func (k *kahunaNode) openCluster(cfg *config.Config, ports *ports, identity *mem
 	// The network serves before the node has read its cluster version. Until then, the pin is an
 	// upper bound.
 	var version atomic.Pointer[clusterversion.Tracker]
-	refuseV1 := func() bool {
+	clusterVersion := func() int {
 		if v := version.Load(); v != nil {
-			return v.Get() >= op.V2
+			return max(v.Get(), op.Oldest).Number()
 		}
-		return identity.Pinned() >= op.V2
+		return max(identity.Pinned(), op.Oldest).Number()
 	}
-	if k.network, err = openNetwork(cfg, ports, identity, refuseV1, log); err != nil {
+	if k.network, err = openNetwork(cfg, ports, identity, clusterVersion, log); err != nil {
 		return err
 	}
 	cluster := clusterConfig(cfg, ports, identity, k, log)
@@ -156,7 +161,7 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 // its replicas.
 func (k *kahunaNode) knowsCluster() bool {
 	n := k.node
-	return n.Meta().HasState() && n.Router().State().Node(n.Identity().Node()) != nil && !n.Membership().Forming()
+	return n.Upgrading() == nil && n.Meta().HasState() && n.Router().State().Node(n.Identity().Node()) != nil && !n.Membership().Forming()
 }
 
 // clusterView implements commands.Cluster.

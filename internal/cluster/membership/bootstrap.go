@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 )
 
@@ -59,11 +58,6 @@ func (b *bootstrapper) round(ctx context.Context) error {
 		return b.m.requestJoin(ctx, v.members)
 	}
 	if len(v.problems) > 0 {
-		if len(v.refusing) > 0 { // Builds without bootstrap-expect refuse a probe, but can admit a node.
-			if err := b.m.requestJoin(ctx, v.refusing); isFatal(err) || b.m.deps.Identity.Cluster() != "" {
-				return err
-			}
-		}
 		return fmt.Errorf("found %d of %d empty nodes (bootstrap-expect): %w", len(v.empty), b.m.cfg.BootstrapExpect, errors.Join(v.problems...))
 	}
 	if first := v.empty[slices.Min(slices.Collect(maps.Keys(v.empty)))]; first.Node.ID != b.m.cfg.Self.ID {
@@ -77,7 +71,6 @@ func (b *bootstrapper) round(ctx context.Context) error {
 type view struct {
 	empty    map[string]probeResponse // the empty nodes by ID, including this one
 	members  []string                 // the addresses of nodes that belong to a cluster
-	refusing []string                 // the addresses of nodes that did not understand the probe
 	problems []error                  // the reasons why the round is not complete
 	failed   map[string]error         // for each probed address, nil if it answered
 }
@@ -155,8 +148,8 @@ func (b *bootstrapper) probe(ctx context.Context, v *view, addrs []string) {
 		switch v.failed[addr] = err; {
 		case transport.IsSelf(err):
 			v.failed[addr] = nil
-		case rpc.IsUnknownKind(err):
-			v.refusing = append(v.refusing, addr)
+		case errors.Is(err, transport.ErrRelease100):
+			v.members = append(v.members, addr) // The join request gets the refusal.
 		case err != nil:
 		case !resp.Empty:
 			v.members = append(v.members, addr)

@@ -1,8 +1,10 @@
 package membership_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -10,6 +12,8 @@ import (
 
 	"kahuna/internal/base/logtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/net/rpc"
+	"kahuna/raftgroup"
 )
 
 // A node that was admitted without learning of it does not create a cluster when it restarts
@@ -17,9 +21,7 @@ import (
 func TestNoBootstrapAfterJoinRequest(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		c.Nodes = append(c.Nodes, nil)
-		c.Net.Cut(clustertest.Address(0), clustertest.Address(1))
-		cfg := c.Config(1)
-		c.OpenWith(1, cfg)
+		openLosingJoinResponse(c)
 		time.Sleep(2 * time.Second)
 		c.Stop(1)
 		c.Net.Heal()
@@ -39,6 +41,26 @@ func TestNoBootstrapAfterJoinRequest(t *testing.T) {
 			t.Errorf("clusters %s and %s", a, b)
 		}
 	})
+}
+
+// beforeJoin calls fn before each join request.
+type beforeJoin struct {
+	raftgroup.Network
+	fn func()
+}
+
+func (n beforeJoin) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
+	if rpc.Kind(request[0]) == rpc.Join {
+		n.fn()
+	}
+	return n.Network.Call(ctx, addr, request)
+}
+
+// openLosingJoinResponse opens node 1, and cuts the link from node 0 at its first join request.
+func openLosingJoinResponse(c *clustertest.Cluster) {
+	cfg := c.Config(1)
+	cfg.Network = beforeJoin{cfg.Network, sync.OnceFunc(func() { c.Net.Cut(clustertest.Address(0), clustertest.Address(1)) })}
+	c.OpenWith(1, cfg)
 }
 
 // Creating a cluster is logged, because the node may be a member of another one whose disk was not
@@ -66,8 +88,7 @@ func TestNoMetaLogBeforeClusterIsKnown(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		former := c.Nodes[0].Stats().ClusterID
 		c.Nodes = append(c.Nodes, nil)
-		c.Net.Cut(clustertest.Address(0), clustertest.Address(1))
-		c.Open(1)
+		openLosingJoinResponse(c)
 		time.Sleep(time.Second)
 		if members := c.Nodes[0].Router().State().Members(); len(members) != 2 {
 			t.Fatalf("the members are %v", members)

@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
@@ -72,7 +73,7 @@ const (
 // isFatal reports whether further attempts to join cannot succeed after err.
 func isFatal(err error) bool {
 	return errors.Is(err, placement.ErrRemoved) || errors.Is(err, errOwnMetaLog) || errors.Is(err, errBuildTooOld) ||
-		errors.Is(err, errOpenMeta)
+		errors.Is(err, errOpenMeta) || errors.Is(err, upgrade.ErrVersion1)
 }
 
 // expectsPeers reports whether this node takes part in the bootstrap vote.
@@ -181,9 +182,9 @@ func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err
 		if err != nil {
 			return nil, fmt.Errorf("the cluster state is not available yet: %w", err)
 		}
-		if req.MaxVersion < s.Version {
+		if version := max(s.Version, m.deps.Router.Version().Get()); req.MaxVersion < version {
 			return nil, fmt.Errorf("the cluster is at version %s, but the joining node supports only version %s: %w",
-				s.Version, req.MaxVersion, errBuildTooOld)
+				version, req.MaxVersion, errBuildTooOld)
 		}
 		duplicate = ""
 		if known := s.Node(node.ID); own && m.announced.Load() && known != nil && known.PeerAddr != node.PeerAddr {
@@ -232,11 +233,12 @@ func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
 	errs := []error{errors.New("cannot join the cluster; check that an address in --join is the peer address of a running member")}
 	waiting := 0
 	for _, addr := range addrs {
-		ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
-		resp, err := joinRPC.CallAddress(ctx, m.deps.Endpoint, addr, m.request())
-		cancel()
+		resp, err := m.askToJoin(ctx, addr)
 		if err == nil {
 			return m.acceptJoin(resp.state)
+		}
+		if isFatal(err) {
+			return err
 		}
 		if err.Error() == placement.ErrRemoved.Error() {
 			return placement.ErrRemoved
@@ -254,6 +256,15 @@ func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
 			"to create one, restart all of them with --bootstrap-expect set to their number")
 	}
 	return errors.Join(errs...)
+}
+
+func (m *Manager) askToJoin(ctx context.Context, addr string) (joinResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
+	defer cancel()
+	if err := m.deps.CheckJoin(ctx, addr); err != nil {
+		return joinResponse{}, err
+	}
+	return joinRPC.CallAddress(ctx, m.deps.Endpoint, addr, m.request())
 }
 
 // errNotJoined refuses a join request. The requesting node recognizes it by its text.

@@ -72,6 +72,8 @@ type Deps struct {
 	Replicas Replicas
 	// OpenMeta opens the meta replica that AwaitsCluster kept closed.
 	OpenMeta func() error
+	// CheckJoin returns an error unless this node may ask the node at addr to admit it.
+	CheckJoin func(ctx context.Context, addr string) error
 	// OnState is called with each cluster state that SyncState installs.
 	OnState func(*placement.State)
 	// OnFatal is called with an error after which the node must stop.

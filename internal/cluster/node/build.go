@@ -22,6 +22,7 @@ import (
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/cluster/watch"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
@@ -96,7 +97,8 @@ func (n *Node) buildMembership() {
 	}, membership.Deps{
 		Identity: cfg.Identity, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Status: n.status, Store: n.store,
 		MetaLog: n.log.Group(fsm.Meta), Replicas: &n.set, OnFatal: n.fatal,
-		OpenMeta: func() error { return n.replicas.Open(fsm.Meta) },
+		OpenMeta:  func() error { return n.replicas.Open(fsm.Meta) },
+		CheckJoin: func(ctx context.Context, addr string) error { return n.upgrade.CheckJoin(ctx, addr) },
 		OnState: func(s *placement.State) {
 			n.watch.MembersChanged()
 			n.status.Retain(s.Members())
@@ -120,8 +122,12 @@ func (n *Node) buildServices(ctx context.Context) {
 		Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
 		AwaitChanges: n.watch.AwaitChanges,
 	})
-	n.upgrade = upgrade.New(upgrade.Config{Build: cfg.Build, Manual: cfg.ManualFinalize, Logger: cfg.Logger}, upgrade.Deps{
-		Endpoint: n.endpoint, Meta: n.meta, Version: n.router.Version(), Pin: cfg.Identity.Pin,
+	n.upgrade = upgrade.New(upgrade.Config{
+		Self: n.membership.Self(), Join: cfg.Join, Oldest: min(op.Oldest, op.Newest-op.ClusterVersion(cfg.VersionsBehind)),
+		Build: cfg.Build, Manual: cfg.ManualFinalize, Logger: cfg.Logger,
+	}, upgrade.Deps{
+		Endpoint: n.endpoint, Meta: n.meta, Version: n.router.Version(), Routes: n.router.Routes,
+		Pin: cfg.Identity.Pin, Pinned: cfg.Identity.Pinned,
 		LeadsMeta: func() bool { return n.set.Leads(fsm.Meta) },
 	})
 	n.keyspace = keyspace.New(keyspace.Deps{Peers: n.peers(), Store: n.store, Replicas: n.set.All})

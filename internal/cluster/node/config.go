@@ -69,7 +69,7 @@ type Config struct {
 	Zone        string
 
 	// VersionsBehind creates a new cluster this many versions below the newest, for tests of the
-	// upgrade.
+	// upgrade. At version 1 the node writes the formats of release 1.0.0, but cannot serve commands.
 	VersionsBehind int
 	// Restoring keeps the node from deleting data by itself; see gc.Config.
 	Restoring bool

@@ -68,8 +68,8 @@ type Node struct {
 }
 
 // Open opens the node in a data directory, which it creates if necessary. The caller must have
-// exclusive use of the directory. Open returns when the local replicas are open; the node can serve
-// once Ready returns nil.
+// exclusive use of the directory. Open returns when the local replicas are open, unless the cluster
+// is at version 1. The node can serve once Ready returns nil.
 func Open(cfg Config) (*Node, error) {
 	cfg.setDefaults()
 	n := &Node{cfg: cfg, caches: cfg.newCaches()}
@@ -88,15 +88,42 @@ func Open(cfg Config) (*Node, error) {
 	if err := n.tso.Load(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	n.endpoint.Serve() // Messages for groups that are not open yet are refused.
-	if err := n.replicas.OpenAll(); err != nil {
+	mustWait, err := n.upgrade.Load()
+	if err != nil {
 		return nil, errors.Join(err, n.Close())
+	}
+	n.endpoint.Serve() // Messages for groups that are not open yet are refused.
+	if mustWait {
+		n.running.Go(func() { n.startAfterUpgrade(ctx) })
+		return n, nil
+	}
+	if err := n.start(ctx); err != nil {
+		return nil, errors.Join(err, n.Close())
+	}
+	return n, nil
+}
+
+// startAfterUpgrade starts a node of a cluster at version 1 once all members run this build.
+func (n *Node) startAfterUpgrade(ctx context.Context) {
+	err := n.upgrade.AwaitMembers(ctx)
+	if err == nil {
+		err = n.start(ctx)
+	}
+	if err != nil && ctx.Err() == nil {
+		n.fatal(err)
+	}
+}
+
+// start opens the replicas and starts the background work.
+func (n *Node) start(ctx context.Context) error {
+	if err := n.replicas.OpenAll(); err != nil {
+		return err
 	}
 	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run,
 		n.checker.Run, n.gc.Run, n.upgrade.Run, n.keyspace.Run, n.tso.Run} {
 		n.running.Go(func() { run(ctx) })
 	}
-	return n, nil
+	return nil
 }
 
 func (n *Node) openStorage() (err error) {
@@ -174,8 +201,14 @@ func (n *Node) Ready() error {
 	if err := n.failed.Load(); err != nil {
 		return *err
 	}
+	if err := n.Upgrading(); err != nil {
+		return err
+	}
 	return n.membership.Ready()
 }
+
+// Upgrading returns why the node cannot serve before its cluster has left version 1, or nil.
+func (n *Node) Upgrading() error { return n.upgrade.Pending() }
 
 // Replica returns this node's replica of a partition, or nil.
 func (n *Node) Replica(id uint32) *partition.Replica { return n.set.Get(id) }

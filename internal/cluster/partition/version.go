@@ -29,22 +29,29 @@ func (c *core) mark(batches []*Pending) op.ClusterVersion {
 // upgradeRetry is the delay before a leader proposes the upgrade of its partition again.
 const upgradeRetry = 500 * time.Millisecond
 
-// upgradeWhenFinalized waits until the cluster is at the newest version, and then writes an entry
-// without operations, so that an idle partition follows. ctx ends with the leadership.
+// upgradeWhenFinalized makes an idle partition follow the cluster version. ctx ends with the
+// leadership.
 func (r *Replica) upgradeWhenFinalized(ctx context.Context) {
-	select {
-	case <-r.cfg.Version.Reached(op.Newest):
-	case <-ctx.Done():
-		return
+	for v := op.Oldest; v <= op.Newest; v++ {
+		select {
+		case <-r.cfg.Version.Reached(v):
+			r.upgradeTo(ctx, v)
+		case <-ctx.Done():
+			return
+		}
 	}
-	for r.machine.Version() < op.Newest {
+}
+
+// upgradeTo writes entries without operations until the partition is at version v or ctx ends.
+func (r *Replica) upgradeTo(ctx context.Context, v op.ClusterVersion) {
+	for r.machine.Version() < v {
 		p := newPending(nil)
 		p.timestamps = 1
 		p.onDone = func([]op.Result, error) {} // marks it as not a client's request
 		if _, err := r.proposer.submit(p); err == nil {
 			_, _ = p.Await(ctx) // The loop checks the effect.
 		}
-		if r.machine.Version() < op.Newest && !clock.Pause(ctx, upgradeRetry) {
+		if r.machine.Version() < v && !clock.Pause(ctx, upgradeRetry) {
 			return
 		}
 	}

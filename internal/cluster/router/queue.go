@@ -336,11 +336,7 @@ func (r *Router) attemptWrite(ctx context.Context, m *writeMessage) ([]op.Result
 	if err := ctx.Err(); err != nil {
 		return nil, errors.Join(partition.ErrNotLeader, err)
 	}
-	method := &writeV2Method
-	if r.version.Get() < op.V2 {
-		method = &writeMethod
-	}
-	response, err := method.Call(ctx, r.endpoint, node, m.writeRequest)
+	response, err := writeMethod.Call(ctx, r.endpoint, node, m.writeRequest)
 	if errors.Is(err, raftgroup.ErrUnreachable) {
 		r.hints.forget(m.partition, node)
 		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)

@@ -14,19 +14,12 @@ type server struct{ *Router }
 
 func (s server) register() {
 	writeMethod.Handle(s.endpoint, s.write)
-	writeV2Method.Handle(s.endpoint, s.writeV2)
+	writeV1Method.Handle(s.endpoint, s.write)
 	shipMethod.Handle(s.endpoint, s.shipper.handle)
 	readMethod.Handle(s.endpoint, s.read)
 	readSnapshotsMethod.Handle(s.endpoint, s.readSnapshots)
 	scanMethod.Handle(s.endpoint, s.scanLocal)
 	closeMethod.Handle(s.endpoint, s.closeTimestamp)
-}
-
-// writeV2 is write for a sender that has seen version 2 agreed. This node may not have, and must
-// not apply the sender's operations by the old rules.
-func (s server) writeV2(ctx context.Context, req writeRequest) (rpc.Raw, error) {
-	s.version.Raise(op.V2)
-	return s.write(ctx, req)
 }
 
 func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {

@@ -200,7 +200,6 @@ func (s *Shipper) takeID(ctx context.Context) (op.RequestID, error) {
 }
 
 func (s *Shipper) handle(ctx context.Context, req shipRequest) (rpc.Raw, error) {
-	s.r.version.Raise(op.V2) // Only a node that has seen version 2 agreed ships transactions.
 	replica, serve := s.r.replica(req.partition), s.serve.Load()
 	if replica == nil || serve == nil {
 		return s.r.NoReplicaResponse(req.partition), nil

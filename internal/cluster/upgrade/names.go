@@ -29,7 +29,7 @@ func CheckNames(store *storage.Store, log *wal.Log, pinned op.ClusterVersion, lo
 	}
 	if pinned == op.V1 {
 		return fmt.Errorf("cannot upgrade from release 1.0.0, because these names begin with the bytes % x, which now mark a database: %s. "+
-			"Start 1.0.0 on this data directory, rename, delete or unlock every such name, stop it with SIGTERM, and upgrade again",
+			"Start 1.0.0 on all nodes, rename, delete or unlock every such name, stop them with SIGTERM, and upgrade again",
 			op.Tag(), strings.Join(names, ", "))
 	}
 	logger.Warn().Strs("names", names).

@@ -9,6 +9,8 @@
 //     step 1. A node that joined in the meantime is therefore checked too.
 //
 // So no data of the new version exists before all members have lost the ability to roll back.
+//
+// A cluster at version 1 is upgraded differently; see v1.go.
 package upgrade
 
 import (
@@ -17,6 +19,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -32,7 +35,11 @@ import (
 
 // Config configures a Service.
 type Config struct {
-	Build string // identifies this node's binary to operators
+	Self placement.Node
+	Join []string // peer addresses of members
+	// Oldest is the lowest version at which the node serves. Only tests set it below op.Oldest.
+	Oldest op.ClusterVersion
+	Build  string // identifies this node's binary to operators
 	// Manual keeps the whole cluster from finalizing by itself.
 	Manual bool
 	Logger zerolog.Logger
@@ -45,6 +52,8 @@ type Deps struct {
 	Version  *clusterversion.Tracker
 	// Pin durably marks the data directory as requiring a build that supports the version.
 	Pin       func(op.ClusterVersion) error
+	Pinned    func() op.ClusterVersion
+	Routes    func() *router.Routes
 	LeadsMeta func() bool
 }
 
@@ -53,6 +62,8 @@ type Service struct {
 	cfg  Config
 	deps Deps
 	led  chan struct{} // signals that this node has become the meta leader
+
+	waiting atomic.Pointer[waiting] // set until AwaitMembers returns
 }
 
 // New returns a Service and registers its RPC handlers.
@@ -60,6 +71,7 @@ func New(cfg Config, deps Deps) *Service {
 	s := &Service{cfg: cfg, deps: deps, led: make(chan struct{}, 1)}
 	buildRPC.Handle(deps.Endpoint, s.handleBuild)
 	pinRPC.Handle(deps.Endpoint, s.handlePin)
+	rosterRPC.Handle(deps.Endpoint, s.handleRoster)
 	return s
 }
 
@@ -76,17 +88,21 @@ const (
 const callTimeout = 2 * time.Second
 
 // Run finalizes the upgrade as soon as possible while this node leads the meta group. It returns
-// when the cluster is at the newest version or ctx ends. A build of version 1 does not announce its
-// replacement, so Run has to ask periodically.
+// when no automatic step is left or ctx ends. A member does not announce that its build was
+// replaced, so Run has to ask periodically.
 func (s *Service) Run(ctx context.Context) {
-	if s.cfg.Manual {
-		return
-	}
 	logged := ""
 	for wait := retryMin; s.awaitLeadership(ctx); wait = min(2*wait, retryMax) {
-		if err := s.finalize(ctx, true); errors.Is(err, ErrBlocked) && err.Error() != logged {
+		var err error
+		if !s.cfg.Manual {
+			err = s.finalize(ctx, true)
+		}
+		if errors.Is(err, ErrBlocked) && err.Error() != logged {
 			logged = err.Error()
 			s.cfg.Logger.Info().Str("reason", logged).Stringer("version", s.deps.Version.Get()).Msg("the cluster version cannot rise yet")
+		}
+		if s.Pending() != nil {
+			_ = s.leaveVersion1(ctx) // The loop checks the effect.
 		}
 		if !clock.Pause(ctx, wait) {
 			return
@@ -94,10 +110,13 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// awaitLeadership waits until this node leads the meta group. It returns false once the cluster is
-// at the newest version or ctx has ended.
+// awaitLeadership waits until this node leads the meta group. It returns false once no automatic
+// step is left or ctx has ended.
 func (s *Service) awaitLeadership(ctx context.Context) bool {
 	for ctx.Err() == nil && s.deps.Version.Get() < op.Newest {
+		if s.cfg.Manual && s.deps.Routes().State.Version >= s.cfg.Oldest {
+			return false
+		}
 		if s.deps.LeadsMeta() {
 			return true
 		}
@@ -151,7 +170,7 @@ func (s *Service) finalize(ctx context.Context, automatic bool) error {
 func (s *Service) raise(ctx context.Context, state *placement.State, revision uint64, automatic bool) error {
 	check := func(ctx context.Context, node string) error {
 		name := state.DisplayName(node)
-		switch b, err := s.build(ctx, node); {
+		switch b, err := buildRPC.Call(ctx, s.deps.Endpoint, node, buildRequest{}); {
 		case err != nil:
 			return fmt.Errorf("node %s is unreachable; start it, or remove it with NODE LEAVE", name)
 		case b.MaxVersion < op.Newest:
@@ -186,7 +205,7 @@ func (s *Service) Builds(ctx context.Context, nodes []string) map[string]Build {
 	var mu sync.Mutex
 	builds := map[string]Build{}
 	_ = each(ctx, nodes, func(ctx context.Context, node string) error {
-		b, err := s.build(ctx, node)
+		b, err := buildRPC.Call(ctx, s.deps.Endpoint, node, buildRequest{})
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
@@ -195,14 +214,6 @@ func (s *Service) Builds(ctx context.Context, nodes []string) map[string]Build {
 		return err
 	})
 	return builds
-}
-
-func (s *Service) build(ctx context.Context, node string) (Build, error) {
-	b, err := buildRPC.Call(ctx, s.deps.Endpoint, node, buildRequest{})
-	if refusedByV1(err) {
-		return buildV1, nil
-	}
-	return b, err
 }
 
 // each calls fn for all nodes concurrently and joins the errors in the order of the nodes.

@@ -19,6 +19,7 @@ import (
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
@@ -43,10 +44,15 @@ func (i *interceptor) HandleCall(ctx context.Context, request []byte) ([]byte, e
 	return i.NetworkHandler.HandleCall(ctx, request)
 }
 
-// unknownMethod is the response of 94260ee to a method that it does not have.
-var unknownMethod = []byte("\x02this node does not know such calls")
+// oldResponse returns the response of release 1.1.0 to a method that it has, or to one that it lacks.
+func oldResponse(k rpc.Kind) []byte {
+	if k == rpc.BuildInfo {
+		return rpc.AppendJSON([]byte{0}, upgrade.Build{Name: "1.1.0", MaxVersion: op.V2})
+	}
+	return []byte("\x02unknown RPC method; the node may run an older version")
+}
 
-// cluster has three nodes at version 1. Node 2 refuses the methods that refuses selects.
+// cluster has three nodes at version 2. Node 2 responds as an old build to the methods that refuses selects.
 type cluster struct {
 	*clustertest.Cluster
 	dir     string
@@ -56,7 +62,7 @@ type cluster struct {
 func (c *cluster) refuse(fn func(rpc.Kind) bool) { c.refuses.Store(&fn) }
 
 func none(rpc.Kind) bool       { return false }
-func oldBuild(k rpc.Kind) bool { return k == rpc.BuildInfo || k == rpc.PinVersion || k == rpc.WriteV2 }
+func oldBuild(k rpc.Kind) bool { return k == rpc.BuildInfo || k == rpc.PinVersion }
 
 // onCluster runs a test on a cluster whose node 2 starts as an old build. The nodes in manual have
 // upgrade-finalize set to manual.
@@ -66,14 +72,14 @@ func onCluster(t *testing.T, manual map[int]bool, test func(t *testing.T, c *clu
 		c := &cluster{Cluster: clustertest.New(t, dir, 4, 2, 1), dir: dir}
 		defer c.Close()
 		c.refuse(oldBuild)
-		c.Version = op.V1
+		c.Version = op.V2
 		c.Tune = func(i int, cfg *node.Config) {
 			cfg.Build = "new"
 			cfg.ManualFinalize = manual[i] || c.Nodes[2] == nil && i == 0
 			if i == 2 {
 				cfg.Network = &interceptor{Network: cfg.Network, fn: func(k rpc.Kind) []byte {
 					if (*c.refuses.Load())(k) {
-						return unknownMethod
+						return oldResponse(k)
 					}
 					return nil
 				}}
@@ -84,7 +90,7 @@ func onCluster(t *testing.T, manual map[int]bool, test func(t *testing.T, c *clu
 			c.WaitReady(i)
 		}
 		c.WaitPlaced()
-		c.Stop(0) // It was manual only to keep the cluster at version 1 until node 2 had joined.
+		c.Stop(0) // It was manual only to keep the cluster at version 2 until node 2 had joined.
 		c.Open(0)
 		c.WaitReady(0)
 		test(t, c)
@@ -110,17 +116,17 @@ func (c *cluster) expectBlocked(t *testing.T, reason string) {
 	if !errors.Is(err, operator.ErrRefused) || !strings.Contains(err.Error(), reason) {
 		t.Fatalf("Finalize returned %v, want a refusal with %q", err, reason)
 	}
-	c.WaitVersion(op.V1)
+	c.WaitVersion(op.V2)
 }
 
 func TestAutomaticFinalization(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
-		c.expectBlocked(t, "node n2 runs build 94260ee")
+		c.expectBlocked(t, "node n2 runs build 1.1.0")
 		c.Stop(2)
 		c.refuse(none)
 		c.expectBlocked(t, "node n2 is unreachable")
 		for i := range 3 {
-			if got := c.pinned(t, i); got != 1 {
+			if got := c.pinned(t, i); got != 2 {
 				t.Errorf("node %d is pinned to version %d before all nodes are upgraded", i, got)
 			}
 		}
@@ -146,9 +152,12 @@ func TestRollbackDuringFinalization(t *testing.T) {
 	})
 }
 
-// joinOld sends the join request of 94260ee, which has no version, to node 0.
+// joinOld sends the join request of release 1.1.0 to node 0.
 func (c *cluster) joinOld(ctx context.Context) error {
-	request := rpc.AppendJSON(nil, placement.Node{ID: fmt.Sprintf("%040x", 99), Name: "old", PeerAddr: "old:1"})
+	request := rpc.AppendJSON(nil, struct {
+		placement.Node
+		MaxVersion op.ClusterVersion
+	}{placement.Node{ID: fmt.Sprintf("%040x", 99), Name: "old", PeerAddr: "old:1"}, op.V2})
 	_, err := c.Nodes[1].Endpoint().CallAddress(ctx, clustertest.Address(0), rpc.Join, request)
 	return err
 }
@@ -171,7 +180,7 @@ func TestManualFinalization(t *testing.T) {
 	onCluster(t, map[int]bool{2: true}, func(t *testing.T, c *cluster) {
 		c.refuse(none)
 		time.Sleep(10 * time.Second)
-		c.WaitVersion(op.V1)
+		c.WaitVersion(op.V2)
 		for range 2 {
 			if err := c.Nodes[1].Operator().Finalize(t.Context()); err != nil {
 				t.Fatal(err)
@@ -191,6 +200,14 @@ func TestManualFinalization(t *testing.T) {
 	})
 }
 
+// setVersion performs the last step of a finalization.
+func (c *cluster) setVersion(t *testing.T, v op.ClusterVersion) {
+	c.Wait(func() error {
+		return c.Nodes[0].Meta().UpdateState(t.Context(), func(s *placement.State) error { s.Version = v; return nil })
+	})
+	c.WaitVersion(v)
+}
+
 // A node that stops after it has pinned its data directory learns the version when it returns.
 func TestNodeDownAtTheCommit(t *testing.T) {
 	onCluster(t, map[int]bool{1: true}, func(t *testing.T, c *cluster) {
@@ -198,29 +215,10 @@ func TestNodeDownAtTheCommit(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Stop(2)
-		c.Wait(func() error {
-			return c.Nodes[0].Meta().UpdateState(t.Context(), func(s *placement.State) error { s.Version = op.Newest; return nil })
-		})
-		c.WaitVersion(op.Newest)
+		c.setVersion(t, op.Newest)
 		c.refuse(none)
 		c.Open(2)
 		c.WaitVersion(op.Newest)
-	})
-}
-
-// A leader that has not learned of the new version applies a forwarded write by the sender's rules.
-func TestForwardedWriteCarriesTheVersion(t *testing.T) {
-	onCluster(t, map[int]bool{1: true}, func(t *testing.T, c *cluster) {
-		c.refuse(none)
-		write := &op.Set{Key: []byte("k"), Value: []byte("v")}
-		id := c.Nodes[0].Router().Routes().Find(write)
-		leader := c.AwaitLeader(id)
-		sender := (leader + 1) % 3
-		c.Nodes[sender].Router().Version().Raise(op.V2)
-		c.Do(sender, write)
-		if got := c.Nodes[leader].Replica(id).Machine().Version(); got != op.V2 {
-			t.Errorf("the write was applied at version %s", got)
-		}
 	})
 }
 

@@ -1,20 +1,236 @@
 package upgrade
 
 import (
+	"context"
 	"errors"
-	"strings"
+	"fmt"
+	"slices"
+	"sync"
 
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
 
-// buildV1 describes the only release of cluster version 1, which cannot describe itself.
-var buildV1 = Build{Name: "94260ee", MaxVersion: op.V1}
+// This build does not run in a cluster at version 1, but it upgrades one whose members all start on
+// it. A node with such a data directory keeps its replicas closed, and so changes nothing, until one
+// of the following holds:
+//
+//   - Every member has responded as this build.
+//   - One member has opened its replicas at version 2 or later, which proves the same.
+//
+// The node then pins its directory, and marks its entries with version 2 from the start. Only old
+// entries are applied by the rules of version 1. A member that is rolled back to release 1.0.0 before
+// it has pinned its own directory receives none of the new entries, because the transport refuses it.
 
-// refusalV1 is the text with which that release refuses an unknown RPC method.
-const refusalV1 = "this node does not know such calls"
+// ErrVersion1 means that an older build runs the cluster at version 1. The node has changed nothing.
+var ErrVersion1 = errors.New("this build cannot run beside an older one at cluster version 1")
 
-// refusedByV1 reports whether a call failed because the node runs that release.
-func refusedByV1(err error) bool {
-	return errors.Is(err, raftgroup.ErrUnreachable) && strings.HasSuffix(err.Error(), refusalV1)
+// refusal returns ErrVersion1 for a node that runs an older release.
+func refusal(node, release string) error {
+	return fmt.Errorf("%w: node %s runs release %s. Nothing was changed, so the old binary can start again. "+
+		"Stop all nodes and then start all on this build, or first upgrade to release 1.1.0 and finalize", ErrVersion1, node, release)
+}
+
+var rosterRPC = rpc.NewMethod[rosterRequest, roster](rpc.UpgradeRoster)
+
+// rosterRequest identifies the caller, whose address may have changed since the cluster last ran.
+type rosterRequest struct{ Node, Addr string }
+
+func (m *rosterRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *rosterRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+// roster lists the members for which a node waits. After a crash, a node may know an outdated
+// cluster state, so it adopts the roster with the highest revision.
+type roster struct {
+	Node     string           // the node that responds
+	Revision uint64           // of the cluster state
+	Members  []placement.Node // empty if the node does not wait
+}
+
+func (m *roster) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *roster) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+// waiting is the state of a node that keeps its replicas closed.
+type waiting struct {
+	roster roster
+	reason error
+}
+
+func (s *Service) handleRoster(_ context.Context, req rosterRequest) (roster, error) {
+	w := s.waiting.Load()
+	if w == nil {
+		return roster{Node: s.cfg.Self.ID}, nil
+	}
+	s.deps.Endpoint.AddAddress(req.Node, req.Addr)
+	return w.roster, nil
+}
+
+// Load reads the local cluster state, before the node serves RPCs or opens a replica. If it returns
+// true, the node must not open a replica until AwaitMembers has returned.
+func (s *Service) Load() (mustWait bool, err error) {
+	state, revision, err := s.deps.Meta.LocalState()
+	if err != nil {
+		return false, err
+	}
+	if revision == 0 || state.Version >= s.cfg.Oldest || s.deps.Pinned() > s.cfg.Oldest {
+		s.deps.Version.Raise(s.cfg.Oldest)
+		return false, nil
+	}
+	r := roster{Node: s.cfg.Self.ID, Revision: revision}
+	for _, id := range state.Members() {
+		member := *state.Node(id)
+		member.Name = state.DisplayName(id)
+		r.Members = append(r.Members, member)
+		s.deps.Endpoint.AddAddress(id, member.PeerAddr)
+	}
+	s.waiting.Store(&waiting{r, errors.New("the node is asking the other members for their builds")})
+	return true, nil
+}
+
+// AwaitMembers waits until all members are known to run this build, and pins the data directory. It
+// returns ErrVersion1 if one runs an older build.
+func (s *Service) AwaitMembers(ctx context.Context) error {
+	logged := ""
+	for wait := retryMin; ; wait = min(2*wait, retryMax) {
+		s.announce(ctx)
+		next, err := s.askMembers(ctx, s.waiting.Load().roster)
+		if err != nil {
+			return err
+		}
+		if next.reason == nil {
+			break
+		}
+		s.waiting.Store(&next)
+		if wait == retryMax && next.reason.Error() != logged {
+			logged = next.reason.Error()
+			s.cfg.Logger.Warn().Str("reason", logged).Msg("waiting to upgrade the cluster from version 1")
+		}
+		if !clock.Pause(ctx, wait) {
+			return ctx.Err()
+		}
+	}
+	if err := s.deps.Pin(s.cfg.Oldest); err != nil {
+		return err
+	}
+	s.deps.Version.Raise(s.cfg.Oldest)
+	s.waiting.Store(nil)
+	return nil
+}
+
+func (s *Service) rosterRequest() rosterRequest {
+	return rosterRequest{s.cfg.Self.ID, s.cfg.Self.PeerAddr}
+}
+
+// announce exchanges addresses with the nodes in the join list.
+func (s *Service) announce(ctx context.Context) {
+	_ = each(ctx, s.cfg.Join, func(ctx context.Context, addr string) error {
+		r, err := rosterRPC.CallAddress(ctx, s.deps.Endpoint, addr, s.rosterRequest())
+		if err == nil {
+			s.deps.Endpoint.AddAddress(r.Node, addr)
+		}
+		return err
+	})
+}
+
+// askMembers asks each member once. The result has no reason if the node may open its replicas.
+func (s *Service) askMembers(ctx context.Context, known roster) (next waiting, err error) {
+	rosters, errs := make([]roster, len(known.Members)), make([]error, len(known.Members))
+	var wg sync.WaitGroup
+	for i, member := range known.Members {
+		wg.Go(func() { rosters[i], errs[i] = s.askMember(ctx, member) })
+	}
+	wg.Wait()
+	next.roster = known
+	for i, r := range rosters {
+		switch {
+		case errs[i] == nil && len(r.Members) == 0:
+			return waiting{}, nil
+		case errs[i] == nil && r.Revision > next.roster.Revision:
+			s.adopt(&next.roster, r)
+			next.reason = errors.New("the node has learned of a newer list of members")
+		}
+	}
+	if ctx.Err() != nil {
+		return next, ctx.Err()
+	}
+	if i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, ErrVersion1) }); i >= 0 && next.reason == nil {
+		return next, errs[i]
+	}
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
+		next.reason = fmt.Errorf("all members must start on this build, and node %s at %s has not responded; "+
+			"start it, or go back to the old binary and remove it with NODE LEAVE", known.Members[i].Name, known.Members[i].PeerAddr)
+	}
+	return next, nil
+}
+
+// adopt replaces the members of own with those of a newer roster.
+func (s *Service) adopt(own *roster, newer roster) {
+	for _, member := range newer.Members {
+		if !slices.ContainsFunc(own.Members, func(n placement.Node) bool { return n.ID == member.ID }) {
+			s.deps.Endpoint.AddAddress(member.ID, member.PeerAddr)
+		}
+	}
+	own.Revision, own.Members = newer.Revision, newer.Members
+}
+
+// askMember returns a member's roster, or ErrVersion1 if the member runs an older build at version 1.
+func (s *Service) askMember(ctx context.Context, member placement.Node) (roster, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	r, err := rosterRPC.Call(ctx, s.deps.Endpoint, member.ID, s.rosterRequest())
+	switch {
+	case errors.Is(err, transport.ErrRelease100):
+		return r, refusal(member.Name, "1.0.0")
+	case !rpc.IsUnknownKind(err):
+		return r, err
+	}
+	// Release 1.1.0 may have finalized while this node was down. It responds only if it has.
+	_, err = buildRPC.Call(ctx, s.deps.Endpoint, member.ID, buildRequest{Await: op.V2})
+	if err != nil && !errors.Is(err, raftgroup.ErrUnreachable) {
+		return r, refusal(member.Name, "1.1.0")
+	}
+	return r, err
+}
+
+// CheckJoin returns an error unless a new node may ask the node at addr to admit it. An older build
+// would admit it to a cluster at version 1.
+func (s *Service) CheckJoin(ctx context.Context, addr string) error {
+	if s.deps.Pinned() >= s.cfg.Oldest {
+		return nil
+	}
+	_, err := buildRPC.CallAddress(ctx, s.deps.Endpoint, addr, buildRequest{Await: op.V2})
+	switch {
+	case errors.Is(err, transport.ErrRelease100):
+		return refusal(addr, "1.0.0")
+	case err != nil && !errors.Is(err, raftgroup.ErrUnreachable):
+		return fmt.Errorf("that node has not confirmed cluster version 2; if its cluster is at version 1, upgrade and finalize it first: %w", err)
+	}
+	return err
+}
+
+// Pending returns why the node cannot serve before its cluster has left version 1, or nil. It does
+// not block.
+func (s *Service) Pending() error {
+	const upgrading = "the cluster is being upgraded from version 1"
+	if w := s.waiting.Load(); w != nil {
+		return fmt.Errorf("%s: %w", upgrading, w.reason)
+	}
+	if routes := s.deps.Routes(); routes.Version > 0 && routes.State.Version < s.cfg.Oldest {
+		return errors.New(upgrading + ": the nodes are replaying their logs and electing leaders")
+	}
+	return nil
+}
+
+// leaveVersion1 writes the oldest version that can serve to the cluster state. It asks no member,
+// because AwaitMembers has done so.
+func (s *Service) leaveVersion1(ctx context.Context) error {
+	return s.deps.Meta.UpdateState(ctx, func(state *placement.State) error {
+		state.Version = max(state.Version, s.cfg.Oldest)
+		return nil
+	})
 }

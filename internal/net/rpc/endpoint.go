@@ -190,15 +190,12 @@ func (e *Endpoint) enter() bool {
 	return true
 }
 
-// The refusals of a request without a handler, by this build and by builds of cluster version 1.
-const (
-	unknownKind   = "unknown RPC method; the node may run an older version"
-	unknownKindV1 = "this node does not know such calls"
-)
+// unknownKind refuses a request without a handler.
+const unknownKind = "unknown RPC method; the node may run an older version"
 
 // IsUnknownKind reports whether a call failed because the peer has no handler for it.
 func IsUnknownKind(err error) bool {
-	return err != nil && (strings.HasSuffix(err.Error(), unknownKind) || strings.HasSuffix(err.Error(), unknownKindV1))
+	return err != nil && strings.HasSuffix(err.Error(), unknownKind)
 }
 
 // HandleCall dispatches a request to its handler or to Raft.

@@ -9,7 +9,7 @@ type Kind byte
 
 // All RPC methods. The package in parentheses declares the request and response types.
 const (
-	Write             Kind = 0x20 // Propose forwarded writes at the leader (router).
+	WriteV1           Kind = 0x20 // Write, from release 1.1.0 until it has read its cluster version (router).
 	Read              Kind = 0x21 // Serve forwarded reads at the leader (router).
 	Timestamps        Kind = 0x22 // Allocate timestamps (tso).
 	Join              Kind = 0x23 // Add a node to the cluster or update its addresses (membership).
@@ -27,7 +27,8 @@ const (
 	WatchPoll         Kind = 0x2f // Wait until a watched prefix changes (watch).
 	Publish           Kind = 0x30 // Deliver pub/sub messages, to or from a node that lacks PublishBatch (pubsub).
 	TxnStatus         Kind = 0x31 // Return the status of an interactive transaction (coord).
-	WriteV2           Kind = 0x3d // Write, from a node that is at cluster version 2 (router).
+	Write             Kind = 0x3d // Propose forwarded writes at the leader (router).
+	UpgradeRoster     Kind = 0x3c // List the members for which a node at cluster version 1 waits (upgrade).
 	BuildInfo         Kind = 0x3e // Describe the node's binary (upgrade).
 	PinVersion        Kind = 0x3f // Bar older builds from the node's data directory (upgrade).
 	InvalidationPoll  Kind = 0x50 // Wait for changed keys (invalidation).

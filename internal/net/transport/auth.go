@@ -45,10 +45,10 @@ func (m *meteredConn) Read(p []byte) (int, error) {
 type secured struct {
 	conn, raw net.Conn
 	// direct is the socket under conn, or nil with TLS.
-	direct   *socket.Conn
-	ident    identity
-	purpose  byte
-	memberV1 bool // see hello.memberV1; only on an incoming connection
+	direct  *socket.Conn
+	ident   identity
+	purpose byte
+	version version // the dialer's; only on an incoming connection
 }
 
 // secureDialed performs the handshake on an outgoing connection. It fails when raw is closed or
@@ -112,7 +112,7 @@ func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (s secured, 
 	if err != nil {
 		return s, err
 	}
-	return n.opened(secured{conn: conn, raw: raw, ident: h.ident, purpose: h.purpose, memberV1: h.memberV1()}, metered)
+	return n.opened(secured{conn: conn, raw: raw, ident: h.ident, purpose: h.purpose, version: h.version}, metered)
 }
 
 // meter limits the size and the duration of a handshake.

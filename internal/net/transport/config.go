@@ -33,9 +33,9 @@ type Config struct {
 	// ClusterID is called for each connection. It returns the empty string until the node has
 	// joined a cluster. Nil means always empty.
 	ClusterID func() string
-	// RefuseV1 reports whether to refuse nodes that run 94260ee, unless they are about to join. It
-	// is called for each connection and request of such a node. Nil means never.
-	RefuseV1 func() bool
+	// ClusterVersion returns the number of the cluster version that the members' builds must support.
+	// It is called for each connection and request of an older build. Nil admits all builds.
+	ClusterVersion func() int
 	// IsControl reports whether requests of a kind use the control lane. They and their responses
 	// must be small. The default is raftgroup.IsControl.
 	IsControl func(kind byte) bool

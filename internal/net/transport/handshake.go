@@ -21,13 +21,13 @@ type handshaker struct {
 	secret []byte
 	random io.Reader // for nonces
 
-	refuseV1 func() bool // see Config.RefuseV1
+	clusterVersion func() int // see Config.ClusterVersion
 }
 
 func (n *Network) handshaker() handshaker {
 	return handshaker{
 		identity: identity{cluster: n.cfg.ClusterID(), node: n.cfg.NodeID, addr: n.cfg.Advertise},
-		mode:     n.mode, secret: n.cfg.Secret, random: rand.Reader, refuseV1: n.cfg.RefuseV1,
+		mode:     n.mode, secret: n.cfg.Secret, random: rand.Reader, clusterVersion: n.cfg.ClusterVersion,
 	}
 }
 
@@ -76,7 +76,12 @@ func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, erro
 	if err != nil {
 		return identity{}, err
 	}
-	return s.verifyWelcome(transcript, welcome)
+	listener, err := s.verifyWelcome(transcript, welcome)
+	d := codec.NewDecoder(challenge[1:])
+	if v := (version{d.Fixed16(), d.Fixed16()}); err == nil && v.minor == 0 {
+		return listener, ErrRelease100
+	}
+	return listener, err
 }
 
 // verifyWelcome verifies the listener's last message.
@@ -138,8 +143,8 @@ func (s handshaker) acceptHandshake(c io.ReadWriter) (hello, error) {
 	if reason := s.mismatch(h.ident); reason != "" {
 		return h, refuse(c, reason)
 	}
-	if h.memberV1() && s.refuseV1 != nil && s.refuseV1() {
-		return h, refuse(c, errRefusedV1.Error())
+	if err := checkDialer(h.version, h.ident, s.clusterVersion); err != nil {
+		return h, refuse(c, err.Error())
 	}
 	return h, s.welcome(c, transcript)
 }

@@ -37,11 +37,11 @@ const (
 	purposeStream
 )
 
-// The protocol version. A higher minor version adds only what a peer may ignore. Minor version 1
-// adds no fields; it marks the builds that support cluster version 2 (see v1.go).
+// The protocol version. A higher minor version adds only what a peer may ignore. It rises with each
+// cluster version (see version.go).
 const (
 	versionMajor = 1
-	versionMinor = 1
+	versionMinor = 2
 )
 
 const (

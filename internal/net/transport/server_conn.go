@@ -78,9 +78,10 @@ func (s *serverConn) read() error {
 		if err != nil {
 			return err
 		}
+		if err := checkDialer(s.s.version, s.s.ident, s.n.cfg.ClusterVersion); err != nil {
+			return err // The connection is older than the upgrade.
+		}
 		switch {
-		case s.s.memberV1 && s.n.cfg.RefuseV1 != nil && s.n.cfg.RefuseV1():
-			err = errRefusedV1 // The connection is older than the upgrade.
 		case f.kind == kindRequest && len(f.payload) >= deadlineBytes:
 			err = s.take(f)
 		case f.kind == kindCancel && len(f.payload) == 0:

@@ -161,7 +161,7 @@ func (t table) kinds(period func(column) cost) []byte {
 // methodNames has the frequent methods. The numbers of Raft's are in raftgroup/codec.go.
 var methodNames = map[rpc.Kind]string{
 	0x01: "Raft append", 0x06: "ReadIndex", 0x07: "Raft heartbeats",
-	rpc.Write: "Write", rpc.WriteV2: "WriteV2", rpc.Read: "Read", rpc.ReadSnapshots: "ReadSnapshots", rpc.Timestamps: "Timestamps",
+	rpc.Write: "Write", rpc.Read: "Read", rpc.ReadSnapshots: "ReadSnapshots", rpc.Timestamps: "Timestamps",
 	rpc.TimestampsUnconfirmed: "TimestampsUnconfirmed", rpc.ConfirmMetaTerm: "ConfirmMetaTerm",
 	rpc.NodeStatus: "NodeStatus", rpc.Leaders: "Leaders", rpc.ClusterSummary: "ClusterSummary", rpc.RunAtLeader: "RunAtLeader",
 }

@@ -1,0 +1,29 @@
+package transport
+
+import (
+	"errors"
+	"fmt"
+)
+
+// A node that was removed while it was down and is started again after an upgrade cannot decode the
+// cluster state that records its removal. It would serve its clients indefinitely, with stale users
+// and old rules. The members therefore refuse a build that does not support the cluster's version.
+
+// ErrRelease100 means that the peer runs release 1.0.0, to which this build sends nothing.
+var ErrRelease100 = errors.New("the node runs release 1.0.0")
+
+// clusterVersionMax returns the number of the highest cluster version that a build supports.
+func (v version) clusterVersionMax() int { return int(v.minor) + 1 }
+
+// checkDialer returns an error if a dialer's build is too old for the cluster. A node that is about
+// to join passes, because the response to its join request explains the refusal.
+func checkDialer(v version, dialer identity, clusterVersion func() int) error {
+	if v.minor >= versionMinor || dialer.cluster == "" || clusterVersion == nil {
+		return nil
+	}
+	if need := clusterVersion(); v.clusterVersionMax() < need {
+		return fmt.Errorf("the listening node needs cluster version %d, but the dialing node supports only version %d; "+
+			"upgrade it, or stop it if it is no longer a member", need, v.clusterVersionMax())
+	}
+	return nil
+}

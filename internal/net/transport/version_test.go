@@ -1,0 +1,93 @@
+package transport
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"kahuna/internal/op"
+)
+
+// dialAs performs the handshake of a build with a minor version, without a secret.
+func dialAs(t *testing.T, b *Network, minor uint16, clusterID string) (net.Conn, error) {
+	t.Helper()
+	conn := dialTo(t, b)
+	h := hello{version: version{1, minor}, mode: modeOpen, purpose: purposeCalls, ident: identity{clusterID, "old", "old:1"}}
+	err := writeMessage(conn, magic[:], h.encode())
+	_, challengeErr := readAnswer(conn, answerChallenge)
+	if err := errors.Join(err, challengeErr, writeMessage(conn, nil, []byte{proofBytes})); err != nil {
+		t.Fatal(err)
+	}
+	_, err = readAnswer(conn, answerWelcome)
+	return conn, err
+}
+
+func TestEachClusterVersionHasAMinorVersion(t *testing.T) {
+	if got := (version{versionMajor, versionMinor}).clusterVersionMax(); got != op.Newest.Number() {
+		t.Errorf("the protocol announces cluster version %d, want %s", got, op.Newest)
+	}
+}
+
+func TestNothingIsSentToRelease100(t *testing.T) {
+	own := handshaker{identity: identity{"one", "a", "a:1"}, random: rand.Reader}
+	for minor, want := range []error{ErrRelease100, nil} {
+		challenge := append([]byte{answerChallenge, versionMajor, 0, byte(minor), 0}, make([]byte, nonceBytes)...)
+		var answers bytes.Buffer
+		old := handshaker{identity: identity{"one", "old", "old:1"}}
+		if err := errors.Join(writeMessage(&answers, nil, challenge), old.welcome(&answers, nil)); err != nil {
+			t.Fatal(err)
+		}
+		conn := struct {
+			io.Reader
+			io.Writer
+		}{&answers, io.Discard}
+		if _, err := own.dialHandshake(conn, purposeCalls); !errors.Is(err, want) {
+			t.Errorf("the handshake with minor version %d returned %v, want %v", minor, err, want)
+		}
+	}
+}
+
+func TestOldMembersAreRefusedAfterTheUpgrade(t *testing.T) {
+	var clusterVersion atomic.Int32
+	clusterVersion.Store(2)
+	b := node(t, "b", newHandler(), secret(""), cluster("one"), func(c *Config) {
+		c.ClusterVersion = func() int { return int(clusterVersion.Load()) }
+	})
+	// call sends a request and waits for the response.
+	call := func(conn net.Conn, id uint64) error {
+		if _, err := conn.Write(appendFrame(nil, kindRequest, id, make([]byte, deadlineBytes), []byte(otherKind+"echo x"))); err != nil {
+			return err
+		}
+		r := frameReader{src: bufio.NewReader(conn), max: 1 << 10}
+		_, err := r.next(nil)
+		return err
+	}
+	early, err := dialAs(t, b, 1, "one")
+	if err = errors.Join(err, call(early, 1)); err != nil {
+		t.Fatalf("before the upgrade: %v", err)
+	}
+
+	var refused ErrRefused
+	if _, err := dialAs(t, b, 0, "one"); !errors.As(err, &refused) || !strings.Contains(refused.Reason, "supports only version 1") {
+		t.Errorf("the handshake of release 1.0.0 returned %v", err)
+	}
+
+	clusterVersion.Store(3)
+	if err := call(early, 2); err == nil {
+		t.Error("a connection from before the upgrade is still served")
+	}
+	if _, err := dialAs(t, b, 1, "one"); !errors.As(err, &refused) || !strings.Contains(refused.Reason, "supports only version 2") {
+		t.Errorf("the handshake of a former member returned %v", err)
+	}
+	joining, err := dialAs(t, b, 1, "")
+	if err = errors.Join(err, call(joining, 1)); err != nil {
+		t.Errorf("a node that is about to join: %v", err)
+	}
+	mustCall(t, node(t, "a", newHandler(), secret(""), cluster("one")), b.LocalAddr(), otherKind+"echo in", "in")
+}
