@@ -44,8 +44,6 @@ type Backend interface {
 	Wait(ctx context.Context, o *op.LockAcquire, done func(op.Outcome))
 	// ClusterVersion returns the cluster version as this node knows it. It must be cheap.
 	ClusterVersion() op.ClusterVersion
-	// RefreshClusterVersion brings ClusterVersion up to date with a linearizable read.
-	RefreshClusterVersion(ctx context.Context) error
 	// Info describes the node. It must not block.
 	Info() NodeInfo
 	// Keyspace counts the keys of the cluster, or of the partitions that this node leads. It may

@@ -240,13 +240,13 @@ func (p *blockedPop) abandonIfGone() bool {
 // if it is still in the destination.
 func (p *blockedPop) putBack(ctx context.Context, c *call) error {
 	if p.typ == mvcc.TypeSortedSet {
-		_, err := c.apply(ctx, &op.SortedAdd{Key: p.got.key, Members: scoredOf(p.got.elements), IfMissing: true})
+		_, err := c.one(ctx, &op.SortedAdd{Key: p.got.key, Members: scoredOf(p.got.elements), IfMissing: true})
 		return err
 	}
 	slices.Reverse(p.got.elements)
 	push := &op.ListPush{Key: p.got.key, Elements: p.got.elements, Left: p.first}
 	if p.to == nil {
-		_, err := c.apply(ctx, push)
+		_, err := c.one(ctx, push)
 		return err
 	}
 	remove := &op.ListRemove{Key: p.to, Element: p.got.elements[0], Count: -1}
@@ -254,9 +254,9 @@ func (p *blockedPop) putBack(ctx context.Context, c *call) error {
 		remove.Count = 1
 	}
 	return c.transact(ctx, func(tx *call) error {
-		removed, err := tx.apply(ctx, remove)
+		removed, err := tx.one(ctx, remove)
 		if err == nil && removed.Int > 0 {
-			_, err = tx.apply(ctx, push)
+			_, err = tx.one(ctx, push)
 		}
 		return err
 	})

@@ -53,19 +53,12 @@ func (p *parser) database() op.DB {
 		p.fail(errDBIndex)
 		return 0
 	}
-	if n > 0 {
-		p.require(op.V2, "a database other than 0")
-	}
 	return op.DB(n)
 }
 
 // count returns the operation that counts the keys of the database in a range.
 func (p *parser) count(from, to op.Position) op.Op {
-	all := op.Count{Space: op.SpaceKey, From: from, To: to}
-	if p.h.backend.ClusterVersion() < op.V2 {
-		return &all
-	}
-	return &op.CountDatabase{Count: all, DB: p.db}
+	return &op.CountDatabase{Count: op.Count{Space: op.SpaceKey, From: from, To: to}, DB: p.db}
 }
 
 func parseSelect(p *parser) request {

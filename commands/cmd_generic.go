@@ -2,10 +2,8 @@ package commands
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/mvcc"
@@ -176,20 +174,11 @@ func (m *transfer) step(ctx context.Context, tx *call) (moved, found bool, err e
 // apply writes the source's value and expiry to the destination. It removes the source first, which
 // is the order of Redis's events.
 func (m *transfer) apply(ctx context.Context, tx *call) error {
-	var read op.Op = &op.Dump{Key: m.from, MaxBytes: uint64(tx.s.h.limits.TransactionBytes)}
-	put := &op.Restore{PutRaw: op.PutRaw{Key: m.to}}
-	var write op.Op = put
-	if tx.s.h.backend.ClusterVersion() < op.V2 {
-		read, write = &op.GetRaw{Key: m.from, Values: true}, &put.PutRaw
-	}
-	src, err := tx.one(ctx, read)
+	src, err := tx.one(ctx, &op.Dump{Key: m.from, MaxBytes: uint64(tx.s.h.limits.TransactionBytes)})
 	if err != nil {
 		return err
 	}
-	if write != put && (omitted(mvcc.Type(src.Int), src.Value) || mvcc.Type(src.Int) > mvcc.TypeList) {
-		return fmt.Errorf("%w: this node has not learned of cluster version 2 yet; nothing was changed", router.ErrTryAgain)
-	}
-	put.Type, put.Value = byte(src.Int), src.Value
+	put := &op.Restore{PutRaw: op.PutRaw{Key: m.to, Type: byte(src.Int), Value: src.Value}}
 	if src.ExpireAt != 0 {
 		put.Expiry = op.Expiry{Mode: op.ExpiryAt, Milli: src.ExpireAt.UnixMilli()}
 	}
@@ -198,6 +187,6 @@ func (m *transfer) apply(ctx context.Context, tx *call) error {
 			return err
 		}
 	}
-	_, err = tx.one(coord.WithEvent(ctx, op.Event{Name: m.verb + "_to", Class: 'g'}), write)
+	_, err = tx.one(coord.WithEvent(ctx, op.Event{Name: m.verb + "_to", Class: 'g'}), put)
 	return err
 }

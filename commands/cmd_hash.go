@@ -53,7 +53,7 @@ func hashRows() []Command {
 			Summary: "Return the number of fields in a hash."},
 		Command{Name: "hstrlen", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "3.2.0", parse: parseHStrlen,
 			Summary: "Return the length of a field's value in bytes, or 0 if the field does not exist."})
-	return collectionRows("hash", "hash", op.V1, rows)
+	return collectionRows("hash", "hash", rows)
 }
 
 func valueLimit(p *parser) uint64 { return uint64(p.h.limits.ValueBytes) }

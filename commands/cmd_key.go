@@ -182,7 +182,6 @@ func parseKDel(p *parser) request {
 		case p.is("IFREV"):
 			o.Cond, o.CondRev = op.IfRev, toUnsigned(p, p.next())
 		case p.is("IFTS"):
-			p.require(op.V2, "IFTS")
 			o.Cond, o.CondRev = op.IfTimestamp, toUnsigned(p, p.next())
 		default:
 			p.fail(errSyntax)
@@ -212,7 +211,6 @@ func parseKHistory(p *parser) request {
 		count = p.positive(limit)
 	}
 	if p.is("BEFORE") {
-		p.require(op.V2, "BEFORE")
 		before = p.positive(math.MaxInt64)
 	}
 	if count == 0 && p.is("COUNT") {

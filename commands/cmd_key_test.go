@@ -24,7 +24,4 @@ func TestIfTimestamp(t *testing.T) {
 	want("KSET k c IFTS "+first, "_")
 	want("KDEL k IFTS "+first, ":0")
 	want("KDEL k IFTS "+timestamp(), ":1")
-	f.fake.v1 = true
-	want("KSET k a IFTS 0", "-ERR IFTS requires cluster version 2")
-	want("KDEL k IFTS 0", "-ERR IFTS requires cluster version 2")
 }

@@ -115,7 +115,7 @@ func parseFlush(all bool) func(p *parser) request {
 			switch {
 			case !c.inTxn:
 				return c.replyOKUnless(c.flush(ctx, db, all))
-			case !all || c.s.h.backend.ClusterVersion() < op.V2:
+			case !all:
 				return c.replyOKUnless(c.flushInTxn(ctx, db))
 			}
 			for db := range op.DB(op.Databases) {
@@ -135,17 +135,12 @@ type flushPage func(ctx context.Context, from op.Position, upTo op.Timestamp) (d
 // flush deletes, page by page, the keys of db, or of all databases, that were written before it
 // started.
 func (c *call) flush(ctx context.Context, db op.DB, all bool) error {
-	backend := c.s.h.backend
-	now, err := backend.Timestamps(ctx, 1)
-	if err == nil && !all {
-		// Version 1 can only delete in all databases. That is right if no other one existed at now.
-		err = backend.RefreshClusterVersion(ctx)
-	}
+	now, err := c.s.h.backend.Timestamps(ctx, 1)
 	if err != nil {
 		return err
 	}
 	page := flushPage(c.deleteRangePage)
-	if !all && backend.ClusterVersion() >= op.V2 {
+	if !all {
 		page = c.databasePage(db)
 	}
 	from, deleted := op.Position{}, int64(0)

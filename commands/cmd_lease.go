@@ -29,9 +29,6 @@ func leaseRows() []Command {
 		{Name: "scan", Arity: -3, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]", Complexity: scanComplexity,
 			parse: parseScan(op.SpaceLease), Summary: "Iterate over the IDs of the user's leases, like SCAN."},
 	}
-	for i := range sub {
-		sub[i].MinVersion = op.V2
-	}
 	sub = append(sub, Command{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp})
 	return grouped("leases", "lock", []Command{{Name: "lease", Arity: -2,
 		Summary: "Keep many keys and locks alive with one renewal, and remove them together.", Sub: sub}})

@@ -11,7 +11,7 @@ import (
 
 func listRows() []Command {
 	const push = "key element [element ...]"
-	return collectionRows("list", "list", op.V1, slices.Concat(
+	return collectionRows("list", "list", slices.Concat(
 		keyed(1, 1, 1, "RW insert",
 			Command{Name: "lpush", Arity: -3, Flags: "write denyoom fast", Syntax: push, Since: "1.0.0",
 				parse: parsePush(true, true), Summary: "Prepend elements to a list. Returns the new length."},
@@ -87,7 +87,7 @@ func parsePush(left, create bool) func(p *parser) request {
 		if !create {
 			takeKey = p.lookup
 		}
-		return p.onCollection(&op.ListPush{Key: takeKey(), Elements: p.elements(), Left: left, IfExists: !create}, replyInt)
+		return one(&op.ListPush{Key: takeKey(), Elements: p.elements(), Left: left, IfExists: !create}, replyInt)
 	}
 }
 
@@ -106,25 +106,25 @@ func parsePop(left bool) func(p *parser) request {
 			p.failArity()
 		}
 		if !p.more() {
-			return p.onCollection(o, replyElement)
+			return one(o, replyElement)
 		}
 		o.Count = p.atLeast(0, errNotPositive)
-		return p.onCollection(o, replyPoppedElements)
+		return one(o, replyPoppedElements)
 	}
 }
 
 func parseLIndex(p *parser) request {
 	key, index := p.lookup(), p.int()
-	return p.onCollection(&op.ListRange{Key: key, Start: index, Stop: index}, replyElement)
+	return one(&op.ListRange{Key: key, Start: index, Stop: index}, replyElement)
 }
 
 func parseLRange(p *parser) request {
-	return p.onCollection(&op.ListRange{Key: p.lookup(), Start: p.int(), Stop: p.int()}, replyElements)
+	return one(&op.ListRange{Key: p.lookup(), Start: p.int(), Stop: p.int()}, replyElements)
 }
 
 func parseLInsert(p *parser) request {
 	o := &op.ListInsert{Key: p.lookup(), After: p.either("AFTER", "BEFORE"), Pivot: p.next(), Element: p.value()}
-	return p.onCollection(o, replyInt)
+	return one(o, replyInt)
 }
 
 func parseLSet(p *parser) request {
@@ -132,15 +132,15 @@ func parseLSet(p *parser) request {
 	if p.emptyName {
 		p.fail(errNoSuchKey)
 	}
-	return p.onCollection(o, replyOK)
+	return one(o, replyOK)
 }
 
 func parseLRem(p *parser) request {
-	return p.onCollection(&op.ListRemove{Key: p.lookup(), Count: p.int(), Element: p.next()}, replyInt)
+	return one(&op.ListRemove{Key: p.lookup(), Count: p.int(), Element: p.next()}, replyInt)
 }
 
 func parseLTrim(p *parser) request {
-	return p.onCollection(&op.ListTrim{Key: p.lookup(), Start: p.int(), Stop: p.int()}, replyOK)
+	return one(&op.ListTrim{Key: p.lookup(), Start: p.int(), Stop: p.int()}, replyOK)
 }
 
 func parseLPos(p *parser) request {
@@ -162,7 +162,7 @@ func parseLPos(p *parser) request {
 			p.fail(errSyntax)
 		}
 	}
-	return p.onCollection(o, withElements(func(w *resp.Writer, _ *op.Result, found [][]byte) {
+	return one(o, withElements(func(w *resp.Writer, _ *op.Result, found [][]byte) {
 		if counted {
 			w.Array(len(found))
 		} else if len(found) == 0 {
@@ -205,16 +205,16 @@ func (b *popCommand) move(ctx context.Context, tx *call, source []byte) ([][]byt
 	if b.first {
 		index = 0
 	}
-	res, err := tx.apply(ctx, &op.ListRange{Key: source, Start: index, Stop: index})
+	res, err := tx.one(ctx, &op.ListRange{Key: source, Start: index, Stop: index})
 	if err != nil || !res.Found {
 		return nil, err
 	}
 	element, err := elementsOf(res)
 	if err == nil {
-		_, err = tx.apply(ctx, &op.ListPush{Key: b.to, Elements: element, Left: b.toLeft})
+		_, err = tx.one(ctx, &op.ListPush{Key: b.to, Elements: element, Left: b.toLeft})
 	}
 	if err == nil {
-		_, err = tx.apply(ctx, b.popOp(source))
+		_, err = tx.one(ctx, b.popOp(source))
 	}
 	return element, err
 }

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"kahuna/internal/op"
 )
 
 // TestLists covers what testdata/lists.script cannot compare with Redis.
@@ -28,21 +26,6 @@ func TestLists(t *testing.T) {
 	}
 }
 
-// At cluster version 1 a list is one value. One that exceeds a lowered limit can still be emptied.
-func TestPopFromOversizedList(t *testing.T) {
-	r := newFixture(Limits{ValueBytes: 100})
-	c := r.client(1, 2)
-	r.fake.v1 = true
-	c.do(t, "RPUSH l a b c d e")
-	r.limits.ValueBytes = 10
-	if got := c.do(t, "RPUSH l f"); !strings.HasPrefix(got, "-ERR value too large") {
-		t.Errorf("RPUSH: %q", got)
-	}
-	if got := c.do(t, "LPOP l"); got != "$1\r\na\r\n" {
-		t.Errorf("LPOP: %q", got)
-	}
-}
-
 // The keys of one BLPOP are limited, because each awaited key costs memory.
 func TestBlockingPopKeyLimit(t *testing.T) {
 	c := newFixture(Limits{Watches: 2}).client(1, 2)
@@ -52,25 +35,6 @@ func TestBlockingPopKeyLimit(t *testing.T) {
 	}
 	if got := c.do(t, "BLPOP a b b 0.01"); got != "-ERR too many keys to wait for (limit 2)\r\n" {
 		t.Errorf("%q", got)
-	}
-}
-
-// At cluster version 1, lists are written in the format of that version and sets are refused.
-func TestCollectionsAtVersion1(t *testing.T) {
-	r := newFixture(Limits{})
-	r.fake.v1 = true
-	c := r.client(1, 2)
-	for _, step := range [][2]string{
-		{"RPUSH l a b c", ":3\r\n"}, {"EXPIRE l 100", ":1\r\n"}, {"LMOVE l l LEFT RIGHT", "$1\r\na\r\n"}, {"LREM l 0 c", ":1\r\n"},
-		{"TTL l", ":100\r\n"}, {"LRANGE l 0 -1", "*2\r\n$1\r\nb\r\n$1\r\na\r\n"},
-		{"SADD s a", "-ERR SADD requires cluster version 2"},
-	} {
-		if got := c.do(t, step[0]); !strings.HasPrefix(got, step[1]) {
-			t.Errorf("%s: got %q, want %q", step[0], got, step[1])
-		}
-	}
-	if stored, _ := r.fake.state.at(op.Key([]byte("l")), r.fake.tick()); string(stored.Value) != "\x01\x01b\x01a" {
-		t.Errorf("the list is stored as %q", stored.Value)
 	}
 }
 

@@ -2,16 +2,12 @@ package commands
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"kahuna/internal/base/yield"
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/locks"
-	"kahuna/mvcc"
 )
 
 func lockRows() []Command {
@@ -102,11 +98,7 @@ func parseLockInfo(p *parser) request {
 	}
 	p.end()
 	if at.set {
-		var read op.Op = &op.LockInfoAt{Name: name}
-		if p.h.backend.ClusterVersion() < op.V2 {
-			read = &op.Version{Name: op.Lock(name), Full: true}
-		}
-		return historicalRequest(p, at, one(read, replyHistoricalLock(name)))
+		return historicalRequest(p, at, one(&op.LockInfoAt{Name: name}, replyHistoricalLock(name)))
 	}
 	return one(&op.LockInfo{Name: name}, func(w *resp.Writer, a replyInput) {
 		if !a.first().Found || a.first().Lock == nil {
@@ -126,33 +118,12 @@ func replyHistoricalLock(name []byte) replyFunc {
 			return
 		}
 		l := a.first().Lock
-		if l == nil {
-			var err error
-			if l, err = decodeLockV1(name, a.first().Value); err != nil {
-				w.Error(errorText(err))
-				return
-			}
-		}
 		for i := range l.Holds {
 			h := &l.Holds[i]
 			h.TTLMilli = max(0, h.TTLMilli-(a.now.UnixMilli()-h.Granted.UnixMilli()))
 		}
 		writeLock(w, name, l, 0)
 	}
-}
-
-// decodeLockV1 decodes the stored state that a historical read returns at cluster version 1. The
-// lock's partition may be at version 2 a moment before this node.
-func decodeLockV1(name, value []byte) (*op.LockState, error) {
-	s, err := locks.Decode(mvcc.Record{Type: mvcc.TypeString, Value: value})
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, quoteArg(name, 128))
-	case s.HasList():
-		return nil, fmt.Errorf("%w: the cluster version is being raised", router.ErrTryAgain)
-	}
-	l := s.Inline()
-	return &l, nil
 }
 
 // lockMode returns the mode and the number of permits as replies show them.

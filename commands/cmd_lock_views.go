@@ -14,11 +14,11 @@ const (
 
 func lockViewRows() []Command {
 	return keyed(1, 1, 1, "RO access",
-		Command{Name: "lockqueue", Arity: -2, Flags: "readonly noscript", Syntax: "name [COUNT count]", MinVersion: op.V2,
+		Command{Name: "lockqueue", Arity: -2, Flags: "readonly noscript", Syntax: "name [COUNT count]",
 			Complexity: linear("waiters returned"), parse: parseLockQueue,
 			Summary: "List the first count waiters of a lock (default 100) in queue order, each as a map of owner, mode and " +
 				"waited-ms."},
-		Command{Name: "lockhistory", Arity: -2, Flags: "readonly noscript", Syntax: "name [ASOF time] [COUNT count]", MinVersion: op.V2,
+		Command{Name: "lockhistory", Arity: -2, Flags: "readonly noscript", Syntax: "name [ASOF time] [COUNT count]",
 			Complexity: linear("versions examined"), parse: parseLockHistory,
 			Summary: "List the holds of a lock that have ended, latest first. The reply holds the timestamp for the next ASOF " +
 				"(nil on the last page) and, for each hold, a map of owner, token, mode, acquired-ms and released-ms (Unix times)."},

@@ -31,7 +31,7 @@ func partitionRow() Command {
 				"partition, which is that of the left one."},
 		{Name: "replicas", Arity: 4, Audit: auditArgs, Syntax: "partition count|DEFAULT", parse: parsePartitionReplicas,
 			Summary: "Set a partition's replica count. DEFAULT uses replication-factor. Replicas are added or removed one at a time."},
-		{Name: "check", Arity: -2, Audit: auditArgs, Syntax: "[partition]", MinVersion: op.V2, parse: parsePartitionCheck,
+		{Name: "check", Arity: -2, Audit: auditArgs, Syntax: "[partition]", parse: parsePartitionCheck,
 			Summary: "Compare the checksums of the replicas of one partition or of all, and rebuild a replica that differs " +
 				"from the majority. Returns a status for each partition: ok, incomplete, rebuilding or mismatch."},
 		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},

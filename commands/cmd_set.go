@@ -12,7 +12,7 @@ import (
 
 func setRows() []Command {
 	const members, keys = "key member [member ...]", "key [key ...]"
-	return collectionRows("set", "set", op.V2, slices.Concat(
+	return collectionRows("set", "set", slices.Concat(
 		keyed(1, 1, 1, "RW insert",
 			Command{Name: "sadd", Arity: -3, Flags: "write denyoom fast", Syntax: members, Since: "1.0.0", parse: parseSAdd,
 				Summary: "Add members to a set. Returns the number of new members."}),

@@ -18,11 +18,11 @@ func sortRows() []Command {
 	return grouped("generic", categories, slices.Concat(
 		keyed(1, 1, 1, "RO access;OW update",
 			Command{Name: "sort", Arity: -2, Flags: "write denyoom movablekeys dangerous", Syntax: syntax + " [STORE destination]",
-				Since: "1.0.0", Complexity: complexity, MinVersion: op.V2, parse: parseSort, optionKey: sortDestination,
+				Since: "1.0.0", Complexity: complexity, parse: parseSort, optionKey: sortDestination,
 				Summary: "Return the elements of a list, set or sorted set in numeric or byte order, or store them as a list."}),
 		keyed(1, 1, 1, "RO access",
 			Command{Name: "sort_ro", Arity: -2, Flags: "readonly movablekeys dangerous", Syntax: syntax,
-				Since: "7.0.0", Complexity: complexity, MinVersion: op.V2, parse: parseSort, Summary: "Like SORT, without STORE."})))
+				Since: "7.0.0", Complexity: complexity, parse: parseSort, Summary: "Like SORT, without STORE."})))
 }
 
 // sortDestination returns the index of the key that SORT stores to, or 0.

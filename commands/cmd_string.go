@@ -291,7 +291,6 @@ func takeSetCondition(p *parser, o *setOptions, d setDialect) bool {
 	case d.revs && p.is("IFREV"):
 		cond, o.revArg = op.IfRev, p.next()
 	case d.revs && p.is("IFTS"):
-		p.require(op.V2, "IFTS")
 		cond, o.revArg = op.IfTimestamp, p.next()
 	default:
 		return false

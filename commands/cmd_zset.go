@@ -14,7 +14,7 @@ import (
 
 func sortedSetRows() []Command {
 	const members = "key member [member ...]"
-	return collectionRows("sorted-set", "sortedset", op.V2, slices.Concat(
+	return collectionRows("sorted-set", "sortedset", slices.Concat(
 		keyed(1, 1, 1, "RW update",
 			Command{Name: "zadd", Arity: -4, Flags: "write denyoom fast", Since: "1.2.0", parse: parseZAdd,
 				Syntax:  "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",

@@ -23,9 +23,9 @@ const (
 )
 
 // collectionRows completes the rows of one type.
-func collectionRows(group, category string, version op.ClusterVersion, rows []Command) []Command {
+func collectionRows(group, category string, rows []Command) []Command {
 	for i := range rows {
-		if rows[i].MinVersion = version; rows[i].Complexity == "" {
+		if rows[i].Complexity == "" {
 			rows[i].Complexity = logarithmic
 		}
 		if rows[i].has("blocking") {
@@ -33,29 +33,6 @@ func collectionRows(group, category string, version op.ClusterVersion, rows []Co
 		}
 	}
 	return grouped(group, category, rows)
-}
-
-// onCollection returns the request for an operation on a hash or list, which must also work at
-// cluster version 1.
-func (p *parser) onCollection(o op.Op, reply replyFunc) request {
-	if p.h.backend.ClusterVersion() >= op.V2 {
-		return one(o, reply)
-	}
-	return request{run: func(ctx context.Context, c *call) error {
-		res, err := c.apply(ctx, o)
-		if err == nil {
-			c.replyTo(ctx, res, reply)
-		}
-		return err
-	}}
-}
-
-// apply runs one operation on a collection at any cluster version.
-func (c *call) apply(ctx context.Context, o op.Op) (*op.Result, error) {
-	if c.s.h.backend.ClusterVersion() < op.V2 {
-		return c.applyV1(ctx, o)
-	}
-	return c.one(ctx, o)
 }
 
 func (c *call) replyTo(ctx context.Context, res *op.Result, reply replyFunc) {
@@ -148,7 +125,7 @@ func replyLength(w *resp.Writer, a replyInput) { w.Int(a.first().Last) }
 
 func parseLength(typ mvcc.Type) func(p *parser) request {
 	return func(p *parser) request {
-		return p.onCollection(&op.Length{Key: p.lookup(), Type: byte(typ)}, replyLength)
+		return one(&op.Length{Key: p.lookup(), Type: byte(typ)}, replyLength)
 	}
 }
 
@@ -200,7 +177,7 @@ func parseSample(typ mvcc.Type, option string) func(p *parser) request {
 	return func(p *parser) request {
 		o, l := &op.Sample{Key: p.lookup(), Type: byte(typ), Count: 1, Seed: p.h.rand()}, layout{typ: typ}
 		if !p.more() {
-			return p.onCollection(o, replyElement)
+			return one(o, replyElement)
 		}
 		if option == "" && len(p.args) > 1 {
 			p.fail(errSyntax)
@@ -212,7 +189,7 @@ func parseSample(typ mvcc.Type, option string) func(p *parser) request {
 			p.fail(errOutOfRange)
 		}
 		random := p.h.rand
-		return p.onCollection(o, func(w *resp.Writer, a replyInput) {
+		return one(o, func(w *resp.Writer, a replyInput) {
 			orError(w, func() error {
 				all, err := elementsOf(&a.first().Result)
 				if err == nil && o.Repeat && len(all) > 0 && o.Count >= a.first().Last {
@@ -268,13 +245,13 @@ func parseElementScan(typ mvcc.Type) func(p *parser) request {
 			}
 		}
 		if from == 0 {
-			return p.onCollection(o, withElements(s.write))
+			return one(o, withElements(s.write))
 		}
 		return request{run: func(ctx context.Context, c *call) error {
 			at, _ := s.h.cursors.Lookup(ctx, op.SpacePage, from)
 			resumed := *o
 			resumed.From = at.Name
-			res, err := c.apply(ctx, &resumed)
+			res, err := c.one(ctx, &resumed)
 			if err == nil {
 				c.replyTo(ctx, res, withElements(s.write))
 			}

@@ -164,7 +164,6 @@ func errorText(err error) string {
 var packageNames = []string{
 	"cluster", "node", "router", "tso", "meta", "partition", "placement", "raftgroup", "wal", "rpc", "transport",
 	"fsm", "txn", "coord", "lessor", "mvcc", "storage",
-	"hub", "peer", // the names of rpc and transport in errors from older nodes
 }
 
 // stripPackageNames removes the package prefixes from an error text.

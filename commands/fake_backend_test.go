@@ -23,9 +23,8 @@ import (
 // fake is a single-partition Backend that applies the real rules for keys, locks and sequences to
 // maps.
 type fake struct {
-	now       func() time.Time
-	v1        bool // the cluster is at version 1
-	finalized bool // the cluster is at version 2, although v1 says that this node does not know it
+	now    func() time.Time
+	behind bool // the cluster is at the oldest version
 
 	mu    sync.Mutex
 	state *state
@@ -208,16 +207,9 @@ func (lateReads) Do(_ context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-func (f *fake) RefreshClusterVersion(context.Context) error {
-	if f.finalized {
-		f.v1 = false
-	}
-	return nil
-}
-
 func (f *fake) ClusterVersion() op.ClusterVersion {
-	if f.v1 {
-		return op.V1
+	if f.behind {
+		return op.Oldest
 	}
 	return op.Newest
 }

@@ -20,7 +20,6 @@ func (g *guards) takeIfHeld(p *parser) bool {
 	if g.held != nil || !p.is("IFHELD") {
 		return false
 	}
-	p.require(op.V2, "IFHELD")
 	g.held = &op.LockHeld{Name: p.qualify(p.name()), Token: op.Timestamp(p.positive(math.MaxInt64))}
 	return true
 }
@@ -30,7 +29,6 @@ func (g *guards) takeLease(p *parser, n op.Name) bool {
 	if g.attach != nil || !p.is("LEASE") {
 		return false
 	}
-	p.require(op.V2, "LEASE")
 	g.attach = &op.LeaseAttach{Member: op.Member{ID: takeLeaseID(p), Name: n}, Caller: p.s.leaseCaller()}
 	return true
 }

@@ -173,7 +173,7 @@ func (h *Handler) collectionChanged(classes uint32, c *mvcc.Change) {
 		h.notify(classes, c.Cause.Info().Class, c.Event, c.Name.Key)
 	}
 	direct := c.Event != "" || c.Cause == op.KindDelete || c.Cause == op.KindExpire || c.Cause == op.KindDeleteRange
-	if c.Record.Deleted && (direct || h.backend.ClusterVersion() < op.V2) {
+	if c.Record.Deleted && direct {
 		h.notify(classes, 'g', "del", c.Name.Key)
 	}
 }

@@ -39,7 +39,7 @@ func (h *Handler) transactionEvents(o op.Op, res *op.Result, send func(pubsub.Me
 	if event != "" {
 		eventMessages(classes, letter, event, o.Target().Key, send)
 	}
-	if deleted && h.backend.ClusterVersion() >= op.V2 {
+	if deleted {
 		eventMessages(classes, 'g', "del", o.Target().Key, send)
 	}
 }

@@ -108,7 +108,6 @@ func (p *parser) checkName(a []byte) {
 	switch {
 	case len(a) == 0:
 		p.fail(errNameEmpty)
-	case op.Tagged(a) && !p.require(op.V2, "a name that begins with the database tag"):
 	case len(op.ClientName(a)) > p.h.limits.NameBytes:
 		p.fail("ERR " + tooLarge("name", p.h.limits.NameBytes))
 	}

@@ -179,7 +179,7 @@ func (b *popCommand) popFrom(ctx context.Context, c *call, key []byte) (got popp
 		got.elements, err = b.move(ctx, c, key)
 		return got, err
 	}
-	res, err := c.apply(ctx, b.popOp(key))
+	res, err := c.one(ctx, b.popOp(key))
 	if err == nil {
 		got.elements, err = elementsOf(res)
 	}

@@ -222,7 +222,7 @@ func (s *Session) parse(line commandLine) request {
 	row := line.row
 	p := parser{h: s.h, s: s, row: row, db: line.db}
 	p.args = p.qualifyKeys(line.args)[row.words():]
-	if row.MinVersion > op.V1 && !p.require(row.MinVersion, strings.ToUpper(strings.ReplaceAll(row.fullName(), "|", " "))) {
+	if row.MinVersion > op.Oldest && !p.require(row.MinVersion, strings.ToUpper(strings.ReplaceAll(row.fullName(), "|", " "))) {
 		return request{err: p.err}
 	}
 	r := row.parse(&p)

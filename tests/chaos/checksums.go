@@ -8,16 +8,11 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// compareReplicas runs PARTITION CHECK until it has compared all replicas of every partition. It
-// does nothing at cluster version 1.
+// compareReplicas runs PARTITION CHECK until it has compared all replicas of every partition.
 func (r *runner) compareReplicas() error {
 	var differences []string
 	err := r.cluster.Await(3*nemesis.RecoverMax, func() error {
 		i := r.cluster.Members()[0]
-		info, err := r.cluster.Info(i, "cluster")
-		if err != nil || info["cluster_version"] == "" || info["cluster_version"] == "1" {
-			return err
-		}
 		reply, err := r.cluster.Do(i, nemesis.RecoverMax, "PARTITION", "CHECK")
 		if err != nil {
 			return err

@@ -108,10 +108,7 @@ func (w *Workload) Check(dir string) []string {
 	}
 	registers := of(op.KindSet, op.KindGet, op.KindDelete)
 	locks := of(op.KindLock, op.KindLockExtend, op.KindUnlock, op.KindLockInfo)
-	var refusals []string
-	if !w.below(op.V2) {
-		refusals = checker.Refusals(locks)
-	}
+	refusals := checker.Refusals(locks)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Concat(

@@ -14,8 +14,7 @@ import (
 
 // Leases grants leases, attaches keys and a lock to each, renews them, and revokes them or lets them
 // run out. Readers read all names of a lease at once. The owners also compete for one lock, and go on
-// writing under its token after they have lost it. It needs a Conn, and does nothing at cluster
-// version 1.
+// writing under its token after they have lost it. It needs a Conn.
 type Leases struct {
 	w      *Workload
 	prefix string
@@ -36,9 +35,6 @@ func NewLeases(w *Workload) *Leases {
 
 // Minimums returns what a run must have exercised.
 func (x *Leases) Minimums() Counts {
-	if x.w.below(op.V2) {
-		return nil
-	}
 	return Counts{"leases": 3, "lease reads": 10, "fenced writes": 1, "fenced writes refused": 1}
 }
 
@@ -52,9 +48,6 @@ func (x *Leases) update(change func()) {
 
 // Step takes one lease through its life.
 func (x *Leases) Step(c *Client) {
-	if x.w.below(op.V2) {
-		return
-	}
 	began, ttl := x.w.Now(), time.Duration(400+c.Rng.IntN(1200))*time.Millisecond
 	r, ok := c.call("LEASE", "GRANT", ttl.Milliseconds())
 	if !ok {

@@ -5,13 +5,11 @@ import (
 	"strings"
 	"sync"
 
-	"kahuna/internal/op"
 	"kahuna/tests/checker"
 )
 
 // Queue passes jobs through two lists and a sorted set, with LMOVE, a script and ZPOPMIN. Each stage
-// is served more slowly than it fills, so that the collections grow into pages. It needs a Conn, and
-// does nothing at cluster version 1.
+// is served more slowly than it fills, so that the collections grow into pages. It needs a Conn.
 type Queue struct {
 	w                       *Workload
 	pending, claimed, ready string
@@ -37,7 +35,6 @@ return job`
 // Step submits jobs or takes one from a stage.
 func (q *Queue) Step(c *Client) {
 	switch n := c.Rng.IntN(100); {
-	case q.w.below(op.V2):
 	case n < 20:
 		q.submit(c)
 	case n < 55:
@@ -88,9 +85,6 @@ func (q *Queue) take(c *Client, stage int, args ...any) {
 
 // Finish reads the jobs that remain.
 func (q *Queue) Finish(c *Client) error {
-	if q.w.below(op.V2) {
-		return nil
-	}
 	replies, end := c.conn().exec(
 		command("LRANGE", q.pending, 0, -1), command("LRANGE", q.claimed, 0, -1), command("ZRANGE", q.ready, 0, -1))
 	if !c.ok(end) {
@@ -107,7 +101,7 @@ func (q *Queue) Finish(c *Client) error {
 // Check returns the violations. A run in which no job passed all stages is one. Call it after
 // Finish.
 func (q *Queue) Check() []string {
-	if !q.w.below(op.V2) && len(q.jobs.Stages[2].Taken) == 0 {
+	if len(q.jobs.Stages[2].Taken) == 0 {
 		return []string{"queue: vacuous run: no job passed all stages"}
 	}
 	return checker.Queue(q.jobs)

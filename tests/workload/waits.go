@@ -46,8 +46,8 @@ func (c *Client) DetectVersion() error {
 	if !ok {
 		return errors.New("INFO was not acknowledged")
 	}
-	c.w.version = op.V1 // does not report itself
-	for v := op.V2; v <= op.Newest; v++ {
+	c.w.version = op.Oldest
+	for v := op.Oldest; v <= op.Newest; v++ {
 		if strings.Contains(r.Text, "cluster_version:"+v.String()+"\r") {
 			c.w.version = v
 		}

@@ -86,10 +86,7 @@ func (p *commit) prewrite() error {
 	if err != nil {
 		return err
 	}
-	record := &op.Prewrite{AtPrimary: true, Deadline: deadline}
-	if record.Names, err = p.recordNames(); err != nil {
-		return err
-	}
+	record := &op.Prewrite{AtPrimary: true, Deadline: deadline, Names: p.recordNames()}
 	p.t.prewritten = true
 	if totalWeight(record.Names, nameWeight) > recordInlineBytes {
 		if err := p.prewriteChunk(nil, record); err != nil {
@@ -107,15 +104,12 @@ func (p *commit) prewrite() error {
 }
 
 // recordNames returns the names that the record lists.
-func (p *commit) recordNames() ([]op.Name, error) {
+func (p *commit) recordNames() []op.Name {
 	names := p.names()
-	switch {
-	case totalWeight(names, nameWeight) <= namesChunkBytes:
-		return names, nil
-	case p.t.rules < op.V2:
-		return names, checkRecordV1(names)
+	if totalWeight(names, nameWeight) > namesChunkBytes {
+		return op.UnlistedIntents()
 	}
-	return op.UnlistedIntents(), nil
+	return names
 }
 
 // prewriteChunk sends one operation per partition. If record is not nil, it becomes the operation

@@ -34,7 +34,7 @@ type atLeader struct {
 
 // runsAtLeader reports whether a transaction on the keys should be tried at their leader.
 func (c *Coordinator) runsAtLeader(keys [][]byte) bool {
-	if c.o.Shipper == nil || len(keys) == 0 || len(keys) > oneEntryNames || c.router.Version().Get() < op.V2 {
+	if c.o.Shipper == nil || len(keys) == 0 || len(keys) > oneEntryNames {
 		return false
 	}
 	id := c.router.Partition(op.Key(keys[0]))

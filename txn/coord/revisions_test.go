@@ -62,7 +62,7 @@ func TestRevisionOfTemporaryKey(t *testing.T) {
 	})
 }
 
-// Version 1 applies the old rule and refuses IfTimestamp.
+// Entries of version 1 are applied by the old rule, and have no IfTimestamp.
 func TestRevisionsAtVersion1(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -82,9 +82,6 @@ func TestRevisionsAtVersion1(t *testing.T) {
 		out := n.Router().Do(context.Background(), []op.Op{&op.Set{Key: []byte("k"), Cond: op.IfTimestamp}})
 		if !errors.Is(out[0].Err, op.ErrClusterVersion) {
 			t.Errorf("IfTimestamp: %v", out[0].Err)
-		}
-		if _, err := transact(w.c, longKeys(100, "1")...); !errors.Is(err, op.ErrClusterVersion) {
-			t.Errorf("800 KiB of names: %v", err)
 		}
 	})
 }

@@ -122,11 +122,7 @@ func (t *tx) count(ctx context.Context, o *op.Count, db op.DB) (op.Result, error
 	if err := t.lockRange(ctx, seen); err != nil {
 		return op.Result{}, err
 	}
-	var count op.Op = o
-	if t.c.router.Version().Get() >= op.V2 {
-		count = &op.CountDatabase{Count: *o, DB: db}
-	}
-	res, err := t.readRange(ctx, count)
+	res, err := t.readRange(ctx, &op.CountDatabase{Count: *o, DB: db})
 	if err != nil || res.Status != op.OK {
 		return res, err
 	}

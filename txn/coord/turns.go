@@ -23,7 +23,7 @@ func (c *Coordinator) contend(ctx context.Context, keys [][]byte, contended bool
 	until := time.Now().Add(c.o.Retry)
 	for wait := time.Millisecond; ; contended = true {
 		var held *turns
-		if contended && len(keys) > 0 && c.router.Version().Get() >= op.V2 {
+		if contended && len(keys) > 0 {
 			asked := time.Now()
 			var err error
 			if held, err = c.takeTurns(ctx, keys); err != nil {
@@ -36,7 +36,7 @@ func (c *Coordinator) contend(ctx context.Context, keys [][]byte, contended bool
 		if !errors.Is(err, ErrConflict) {
 			return err
 		}
-		if keys = used; !contended && c.o.Retry > 0 && c.router.Version().Get() >= op.V2 {
+		if keys = used; !contended && c.o.Retry > 0 {
 			continue
 		}
 		if time.Now().After(until) || !clock.Pause(ctx, wait/2+time.Duration(c.o.Rand(int64(wait)))) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"text/tabwriter"
 	"unicode/utf8"
 
@@ -81,8 +80,7 @@ type lockView struct {
 	queue []client.Reply
 }
 
-// lockViews reads the holders and queues of locks. Cluster version 1 has no LOCKQUEUE, so there
-// only the number of waiters is known.
+// lockViews reads the holders and queues of locks.
 func (r *reader) lockViews(names []string) ([]lockView, error) {
 	var commands [][]string
 	for _, name := range names {
@@ -99,11 +97,10 @@ func (r *reader) lockViews(names []string) ([]lockView, error) {
 			continue
 		}
 		queue, err := r.read([]string{"LOCKQUEUE", name, "COUNT", waitersShown})
-		if err == nil {
-			views[i].queue = queue[0].Parts
-		} else if !strings.Contains(err.Error(), "requires cluster version") {
+		if err != nil {
 			return nil, err
 		}
+		views[i].queue = queue[0].Parts
 	}
 	return views, nil
 }

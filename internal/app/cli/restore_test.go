@@ -6,11 +6,10 @@ import (
 	"testing"
 
 	"kahuna/internal/cluster/backup/archive"
-	"kahuna/internal/op"
 )
 
 func TestKeyRejectsAnUnencryptedBackup(t *testing.T) {
-	e, err := archive.NewEncoder(archive.Header{ID: 10}, op.Newest, "")
+	e, err := archive.NewEncoder(archive.Header{ID: 10}, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -47,17 +47,6 @@ func (b backend) Timestamps(ctx context.Context, n int) (op.Timestamp, error) {
 
 func (b backend) ClusterVersion() op.ClusterVersion { return b.node.Router().Version().Get() }
 
-func (b backend) RefreshClusterVersion(ctx context.Context) error {
-	if b.ClusterVersion() == op.Newest {
-		return nil
-	}
-	state, _, err := b.node.Meta().State(ctx)
-	if err == nil && state != nil {
-		b.node.Router().Version().Raise(state.Version)
-	}
-	return err
-}
-
 func (b backend) Wait(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
 	b.node.Waits().WaitThen(ctx, o, then)
 }

@@ -139,9 +139,9 @@ func (s *Saver) newExport(ctx context.Context, j *job, snap *snapshot, since op.
 	version := s.o.Node.Router().Version().Get()
 	header := archive.Header{
 		ID: snap.hold.At, Since: since, Cluster: s.o.Node.Identity().Cluster(), WallMilli: time.Now().UnixMilli(),
-		ClusterVersion: version, Versions: since > 0 && version >= op.V2,
+		ClusterVersion: version, Versions: since > 0,
 	}
-	encoder, err := archive.NewEncoder(header, version, s.o.EncryptionKey)
+	encoder, err := archive.NewEncoder(header, s.o.EncryptionKey)
 	if err != nil {
 		return nil, err
 	}

@@ -58,11 +58,6 @@ func (s *Scheduler) Run(ctx context.Context) {
 		return
 	}
 	broken := s.checkTarget(ctx)
-	select {
-	case <-s.o.Node.Router().Version().Reached(op.V2):
-	case <-ctx.Done():
-		return
-	}
 	for broken != nil && s.recordFailure(ctx, broken) != nil && clock.Pause(ctx, unavailableWait) {
 	}
 	for ctx.Err() == nil {
@@ -220,9 +215,6 @@ func (s *Scheduler) RunNow(ctx context.Context, full bool) error {
 	if s.plan.Target == nil {
 		return fmt.Errorf("%w: no backup target is set; set backup-target and restart, or use kahuna backup FILE", ErrFile)
 	}
-	if err := s.requireVersion(); err != nil {
-		return err
-	}
 	if err := s.checkTarget(ctx); err != nil {
 		_ = s.recordFailure(ctx, err) // The caller gets the failure in any case.
 		return fmt.Errorf("%w: %w", ErrFile, err)
@@ -231,10 +223,6 @@ func (s *Scheduler) RunNow(ctx context.Context, full bool) error {
 		state.RequestedMilli, state.FullWanted = cmp.Or(state.RequestedMilli, nowMilli), state.FullWanted || full
 		return nil
 	})
-}
-
-func (s *Scheduler) requireVersion() error {
-	return s.o.Node.Router().Version().Get().Require(op.V2, "backup-target")
 }
 
 // Status is the state of the backups to the target. Times are in Unix milliseconds, or 0.
@@ -291,10 +279,6 @@ func (s *Scheduler) status(value []byte, nowMilli int64) (Status, error) {
 		return status, err
 	}
 	status.Target, status.FullSchedule, status.IncrementalSchedule = s.plan.Target.String(), s.plan.Full.String(), s.plan.Incremental.String()
-	if err := s.requireVersion(); err != nil {
-		status.LastError, status.LastErrorMilli = err.Error(), nowMilli
-		return status, nil
-	}
 	status.LastError, status.LastErrorMilli = state.Error, state.ErrorMilli
 	if status.Running = state.Run != nil || state.RequestedMilli > 0; state.Run != nil {
 		status.RunningNode = state.Run.Name

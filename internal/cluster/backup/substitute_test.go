@@ -85,7 +85,7 @@ func TestRestoreToBeforeASequenceWasReset(t *testing.T) {
 // Recovery produces such a file if the range of a lease has no survivor.
 func TestNamesOfAMissingLeaseAreReleased(t *testing.T) {
 	path := t.TempDir() + "/backup"
-	e, err := archive.NewEncoder(archive.Header{ID: 10}, op.Newest, "")
+	e, err := archive.NewEncoder(archive.Header{ID: 10}, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -104,12 +104,8 @@ func (c *Checker) Stats() Stats {
 // their waits for unreachable replicas overlap.
 const checksAtOnce = 8
 
-// Check checks the given partitions and returns a report for each. It fails only if the cluster
-// version is too low or ctx ends.
+// Check checks the given partitions and returns a report for each. It fails only if ctx ends.
 func (c *Checker) Check(ctx context.Context, ids []uint32) ([]Report, error) {
-	if err := c.deps.Router.Version().Get().Require(op.V2, "PARTITION CHECK"); err != nil {
-		return nil, err
-	}
 	reports := make([]Report, len(ids))
 	slots := make(chan struct{}, checksAtOnce)
 	var wg sync.WaitGroup

@@ -278,9 +278,6 @@ func TestDataOfVersion1(t *testing.T) {
 		c := clustertest.StartV1(t, dir, 3, 2)
 		defer c.Close()
 		c.NewKeys().Write(1, 50, "k%d")
-		if _, err := c.Nodes[0].Operator().Check(t.Context()); !errors.Is(err, op.ErrClusterVersion) {
-			t.Fatalf("at version 1, a check returned %v", err)
-		}
 		c.Finalize()
 		awaitConsistent(t, c)
 	})

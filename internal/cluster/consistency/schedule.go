@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/op"
 )
 
 // scheduleInterval is how often a node looks for partitions that are due, unless the check interval
@@ -19,11 +18,6 @@ const scheduleInterval = time.Minute
 // restarts without stored state. Every replica sees the checks in its log, so a new leader knows
 // whether one is outstanding.
 func (c *Checker) Run(ctx context.Context) {
-	select {
-	case <-c.deps.Router.Version().Reached(op.V2):
-	case <-ctx.Done():
-		return
-	}
 	began, pause := c.cfg.Clock.Wall(), scheduleInterval
 	if c.cfg.Interval > 0 {
 		pause = min(pause, c.cfg.Interval)

@@ -89,11 +89,6 @@ func TestSetRetention(t *testing.T) {
 			}
 		}
 	})
-	quietNode(t, func(cfg *node.Config) { cfg.VersionsBehind, cfg.ManualFinalize = int(op.Newest-op.V1), true }, func(t *testing.T, n *node.Node) {
-		if err := n.GC().History().SetRetention(t.Context(), time.Hour); !errors.Is(err, op.ErrClusterVersion) {
-			t.Errorf("at cluster version 1 it returned %v", err)
-		}
-	})
 }
 
 // An idle node removes the segments that only its trailing entries keep.

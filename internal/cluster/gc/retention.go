@@ -39,15 +39,8 @@ func (h *History) Retention() time.Duration {
 }
 
 // SetRetention durably sets the retention of the whole cluster, and raises the safe point
-// accordingly. Zero restores the configured retention. It requires cluster version 2, because a
-// node of version 1 would ignore the value and drop it with its next update.
+// accordingly. Zero restores the configured retention.
 func (h *History) SetRetention(ctx context.Context, d time.Duration) error {
-	if err := h.router.Version().Get().Require(op.V2, "changing history-retention-ms"); err != nil {
-		if d == 0 || d == h.cfg.Retention {
-			return nil
-		}
-		return err
-	}
 	var set *retentionOverride
 	err := h.update(ctx, func(s *historyState, now op.Timestamp) error {
 		set = &retentionOverride{Milli: d.Milliseconds(), SetAt: now}

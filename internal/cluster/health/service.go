@@ -176,7 +176,7 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 			if !s.deps.Status.Poll(ctx, id) {
 				return
 			}
-			other, err := summaryRPC.Call(ctx, s.endpoint, id, req) // A build of cluster version 1 refuses this.
+			other, err := summaryRPC.Call(ctx, s.endpoint, id, req)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if up[id] = true; err == nil {

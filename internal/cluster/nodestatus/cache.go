@@ -75,11 +75,6 @@ func (s nodeStats) report() placement.NodeReport {
 type timedReport struct {
 	placement.ReplicaReport
 	since time.Duration // start of the load measurement, on the local monotonic clock
-
-	// For another node's report: when it arrived, and the lower applied index of the report before
-	// it, or 0. See keepsUpV1.
-	received time.Duration
-	earlier  uint64
 }
 
 // at returns the report with its measurement period extended to now.
@@ -151,11 +146,7 @@ func (s *peerStatus) apply(resp *statusResponse, began time.Duration) {
 	}
 	s.at, s.stats = resp.version, resp.stats
 	for _, r := range resp.changed {
-		next := timedReport{ReplicaReport: r, since: began - r.Measured, received: began}
-		if old := s.replicas[r.Range]; old.Applied < r.Applied && began-old.received < liveFor {
-			next.earlier = old.Applied
-		}
-		s.replicas[r.Range] = next
+		s.replicas[r.Range] = timedReport{ReplicaReport: r, since: began - r.Measured}
 	}
 	for _, id := range resp.removed {
 		delete(s.replicas, id)

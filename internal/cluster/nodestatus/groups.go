@@ -42,7 +42,7 @@ func (m *Monitor) Groups(s *placement.State, unreachable func(node string) bool)
 	})
 	groups := make([]Group, 0, len(s.Ranges)+1)
 	for id := range groupIDs(s) {
-		g := m.group(s, id, leaders[id], unreachable)
+		g := m.group(id, leaders[id], unreachable)
 		if summary != nil {
 			g = m.withSummary(g, summary, unreachable)
 		}
@@ -134,7 +134,7 @@ func (m *Monitor) leaderReports(s *placement.State, valid func(node string, poll
 	return leaders
 }
 
-func (m *Monitor) group(s *placement.State, id uint32, leader *leaderReport, unreachable func(string) bool) Group {
+func (m *Monitor) group(id uint32, leader *leaderReport, unreachable func(string) bool) Group {
 	if leader == nil {
 		return Group{ID: id}
 	}
@@ -144,7 +144,7 @@ func (m *Monitor) group(s *placement.State, id uint32, leader *leaderReport, unr
 			continue
 		}
 		v := Voter{Node: member.ID, Reachable: member.Live && !unreachable(member.ID)}
-		v.CaughtUp = v.Reachable && (member.CaughtUp || m.keepsUpV1(s, member.ID, &leader.timedReport))
+		v.CaughtUp = v.Reachable && member.CaughtUp
 		if !v.CaughtUp {
 			v.Lag = leader.Applied - min(leader.Applied, m.applied(member.ID, id))
 		}

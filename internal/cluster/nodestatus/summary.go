@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
 
@@ -92,12 +91,11 @@ func (c *summaryCache) disable() {
 // FetchSummary fetches the meta leader's Summary. It must be called once per PollInterval, by one
 // goroutine.
 //
-// inUse is false if the caller must poll all nodes itself: the cluster is small or at version 1, or
+// inUse is false if the caller must poll all nodes itself: the cluster is small, or
 // the last fetches have failed. If inUse is true and s is nil, only this fetch has failed.
 func (m *Monitor) FetchSummary(ctx context.Context, unreachable func(node string) bool) (s *Summary, inUse bool) {
-	state := m.deps.Router.State()
-	members := state.Members()
-	if state.Version < op.V2 || len(members)-1 <= surveyNodesMax {
+	members := m.deps.Router.State().Members()
+	if len(members)-1 <= surveyNodesMax {
 		m.summary.disable()
 		return nil, false
 	}

@@ -62,7 +62,7 @@ func (m *Monitor) polledGroups(silent []string) []Group {
 	})
 	var groups []Group
 	for id := range groupIDs(state) {
-		groups = append(groups, m.group(state, id, leaders[id], func(string) bool { return false }))
+		groups = append(groups, m.group(id, leaders[id], func(string) bool { return false }))
 	}
 	return groups
 }

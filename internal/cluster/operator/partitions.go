@@ -92,9 +92,6 @@ const middleKeysMax = 1 << 16
 func (s *Service) middleKey(ctx context.Context, r *placement.Range) (op.Position, error) {
 	var keys [][]byte
 	for db := range op.DB(op.Databases) {
-		if db > 0 && s.deps.Router.Version().Get() < op.V2 {
-			break
-		}
 		for from := &r.From; from != nil && len(keys) < middleKeysMax; {
 			out := s.deps.Router.Do(ctx, []op.Op{&op.Scan{Space: op.SpaceKey, Prefix: db.Prefix(), From: *from, To: r.To, Limit: 1024}})[0]
 			if out.Err != nil {

@@ -149,7 +149,7 @@ func (r *Recovery) writeBackup(ctx context.Context, w io.Writer) error {
 	for _, rg := range r.ranges.present() {
 		header.ClusterVersion = max(header.ClusterVersion, rg.replica.state.Version)
 	}
-	e, err := archive.NewEncoder(header, op.Newest, "")
+	e, err := archive.NewEncoder(header, "")
 	if err != nil {
 		return err
 	}

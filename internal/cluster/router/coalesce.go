@@ -16,15 +16,12 @@ import (
 // partition's other writes wait.
 const coalescedMax = 64
 
-// mayCoalesce reports whether an operation rewrites its whole value. From cluster version 2 on, one
-// on a collection does not, and it must be sent alone so that it can be rejected as op.Oversized.
-func (t *task) mayCoalesce(o op.Op) bool { return !op.Is(o, op.Paged) || t.r.version.Get() < op.V2 }
-
 // coalesce merges o into the last operation of the batch if both update the same key in place, and
-// reports whether it did.
+// reports whether it did. An operation on a collection does not rewrite its whole value, and it must
+// be sent alone so that it can be rejected as op.Oversized.
 func (b *batch) coalesce(o op.Op, size int) bool {
 	last := len(b.ops) - 1
-	if last < 0 || b.bytes+size > BatchBytesMax || !op.Is(o, op.InPlace) {
+	if last < 0 || b.bytes+size > BatchBytesMax || !op.Is(o, op.InPlace) || op.Is(o, op.Paged) {
 		return false
 	}
 	if b.coalesced == nil {

@@ -15,12 +15,11 @@ import (
 const largeBytes = 3 << 20
 
 // onRoomyNode runs test on a node with one partition and room for the largest values.
-func onRoomyNode(t *testing.T, version op.ClusterVersion, test func(t *testing.T, n *node.Node)) {
+func onRoomyNode(t *testing.T, test func(t *testing.T, n *node.Node)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
 		cfg.MemtableBytes = 0 // The store's default.
-		cfg.VersionsBehind, cfg.ManualFinalize = int(op.Newest-version), version < op.Newest
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		test(t, n)
@@ -31,33 +30,28 @@ func largeHash(key, field string, value []byte) *op.HashSet {
 	return &op.HashSet{Key: []byte(key), Fields: []op.Field{{Name: []byte(field), Value: value}}, MaxBytes: 4 << 20}
 }
 
-// A pipeline of small updates to a large value rewrites it a few times, not once per update. A
-// hash is one value only at cluster version 1.
+// A pipeline of small updates to a large value rewrites it a few times, not once per update.
 func TestManyChangesOfOneLargeValue(t *testing.T) {
 	longtest.Mark(t)
-	onRoomyNode(t, op.V1, func(t *testing.T, n *node.Node) {
-		clustertest.Do(t, n, largeHash("h", "large", make([]byte, largeBytes)))
-		const changes = 200
+	onRoomyNode(t, func(t *testing.T, n *node.Node) {
+		key := []byte("k")
+		clustertest.Do(t, n, &op.Set{Key: key, Value: make([]byte, largeBytes)})
+		const changes = 400
 		var ops []op.Op
-		for i := range changes {
-			ops = append(ops, largeHash("h", fmt.Sprint(i), nil), &op.HashIncr{Key: []byte("h"), Field: []byte("n"), Delta: 1, MaxBytes: 4 << 20})
+		for range changes {
+			ops = append(ops, &op.AppendTo{Key: key, Value: []byte("x"), MaxBytes: 4 << 20})
 		}
-		ops = append(ops, clustertest.Get("h"), &op.AppendTo{Key: []byte("h"), Value: []byte("x"), MaxBytes: 4 << 20}, &op.HashDelete{Key: []byte("h"), Fields: [][]byte{[]byte("0")}})
+		ops = append(ops, largeHash("k", "field", nil), &op.AppendTo{Key: key, Value: []byte("y"), MaxBytes: 4 << 20})
 		out := clustertest.Do(t, n, ops...)
 		for i := range changes {
-			if set, sum := out[2*i], out[2*i+1]; set.Int != 1 || sum.Int != int64(i+1) {
-				t.Fatalf("change %d: %+v, %+v", i, set.Result, sum.Result)
+			if out[i].Int != int64(largeBytes+i+1) {
+				t.Fatalf("change %d: %+v", i, out[i].Result)
 			}
 		}
-		rest := out[2*changes:]
-		if rest[0].Status != op.WrongType || rest[1].Status != op.WrongType || rest[2].Int != 1 {
+		if rest := out[changes:]; rest[0].Status != op.WrongType || rest[1].Int != largeBytes+changes+1 {
 			t.Errorf("%+v", rest)
 		}
-		res := clustertest.Do(t, n, &op.HashGet{Key: []byte("h")}, &op.Version{Name: op.Key([]byte("h"))})
-		if res[0].Int != changes+1 { // large, n, and all others but one.
-			t.Errorf("%d fields", res[0].Int)
-		}
-		if rev := res[1].Rev; rev > changes/10 {
+		if rev := clustertest.Do(t, n, &op.Version{Name: op.Key(key)})[0].Rev; rev > changes/20 {
 			t.Errorf("it was written %d times", rev)
 		}
 	})
@@ -67,7 +61,7 @@ func TestManyChangesOfOneLargeValue(t *testing.T) {
 // the deadline end as uncertain.
 func TestManyLargeValues(t *testing.T) {
 	longtest.Mark(t)
-	onRoomyNode(t, op.Newest, func(t *testing.T, n *node.Node) {
+	onRoomyNode(t, func(t *testing.T, n *node.Node) {
 		const values = 12
 		var ops []op.Op
 		for i := range values {

@@ -177,7 +177,7 @@ func (t *task) buildBatches() (batches []*batch, rest []int) {
 			batches = append(batches, b)
 		}
 		size := op.Size(o)
-		if t.batchLimit > 0 && !b.full && t.mayCoalesce(o) && b.coalesce(o, size) {
+		if t.batchLimit > 0 && !b.full && b.coalesce(o, size) {
 			b.index, b.bytes = append(b.index, i), b.bytes+size
 			continue
 		}

@@ -11,7 +11,6 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 	"kahuna/raftgroup/simnet"
@@ -24,7 +23,6 @@ var link = simnet.Faults{Latency: 300 * time.Microsecond, DelayMax: 200 * time.M
 // shape describes a cluster.
 type shape struct {
 	nodes, partitions int
-	v1                bool // whether the cluster stays at version 1
 }
 
 // cluster is a running cluster whose traffic is counted.
@@ -41,9 +39,6 @@ func run(t *testing.T, s shape, f func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{Cluster: clustertest.New(t, dir, s.nodes, s.partitions, 1), shape: s, t: t, meter: meter{flows: traffic{}}}
 		c.Tune = c.tune
-		if s.v1 {
-			c.Version = op.V1
-		}
 		defer c.Close()
 		for i := range c.Nodes {
 			c.Open(i)

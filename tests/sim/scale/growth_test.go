@@ -52,13 +52,15 @@ func TestCostDoesNotGrow(t *testing.T) {
 	const seconds = 5
 	var small cost
 	run(t, shape{nodes: smallNodes, partitions: smallNodes}, func(c *cluster) { small = c.idle(seconds) })
-	run(t, shape{nodes: largeNodes, partitions: largeNodes, v1: true}, func(c *cluster) {
-		// Negative control: at version 1, every node polls all others.
+	run(t, shape{nodes: largeNodes, partitions: largeNodes}, func(c *cluster) {
+		// Negative control: without summaries, every node polls all others.
+		c.meter.noSummaries.Store(true)
+		time.Sleep(5 * time.Second)
 		if checkIdleGrowth(small, c.idle(seconds)) == nil {
 			t.Error("the check accepts polls between all pairs of nodes")
 		}
-		c.Finalize()
-		time.Sleep(3 * time.Second) // Each node fetches its first summary.
+		c.meter.noSummaries.Store(false)
+		time.Sleep(3 * time.Second) // Each node fetches a summary.
 		if err := checkIdleGrowth(small, c.idle(seconds)); err != nil {
 			t.Error(err)
 		}

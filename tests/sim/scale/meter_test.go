@@ -4,7 +4,9 @@ import (
 	"context"
 	"io"
 	"sync"
+	"sync/atomic"
 
+	"kahuna/internal/net/rpc"
 	"kahuna/raftgroup"
 )
 
@@ -53,6 +55,8 @@ func (t traffic) links() int {
 type meter struct {
 	mu    sync.Mutex
 	flows traffic
+
+	noSummaries atomic.Bool // makes the fetches of the cluster summary fail
 }
 
 func (m *meter) record(f flow, bytes int) {
@@ -82,6 +86,9 @@ type meteredNetwork struct {
 }
 
 func (n meteredNetwork) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
+	if rpc.Kind(request[0]) == rpc.ClusterSummary && n.meter.noSummaries.Load() {
+		return nil, raftgroup.ErrUnreachable
+	}
 	f, sent := flow{n.LocalAddr(), addr, request[0]}, len(request)
 	response, err := n.Network.Call(ctx, addr, request)
 	n.meter.record(f, sent+len(response))

@@ -17,7 +17,6 @@ var (
 	nodesFlag      = flag.String("nodes", "", "cluster sizes for TestTables, separated by commas")
 	partitionsFlag = flag.Int("partitions-per-node", 1, "partitions per node for TestTables")
 	clientsFlag    = flag.Int("clients", 16, "clients on each node for TestTables; 0 measures only the idle cluster")
-	v1Flag         = flag.Bool("v1", false, "keep the clusters of TestTables at cluster version 1")
 )
 
 // column holds the measurements of one cluster.
@@ -39,7 +38,7 @@ func TestTables(t *testing.T) {
 		if err != nil || nodes < 3 || nodes > 255 {
 			t.Fatalf("invalid size %q in -nodes: use 3 to 255", size)
 		}
-		run(t, shape{nodes, nodes * *partitionsFlag, *v1Flag}, func(c *cluster) {
+		run(t, shape{nodes, nodes * *partitionsFlag}, func(c *cluster) {
 			col := column{nodes: nodes, idle: c.idle(15), change: c.rewriteState()}
 			for i := 0; i < len(workloads) && *clientsFlag > 0; i++ {
 				// Small clusters run longer, so that the first and last batches matter less.

@@ -4,7 +4,7 @@
 // the content, whose first byte is the frame type. The first frame is the Header and the last is a
 // trailer, so a truncated file is detected.
 //
-// Format 1 is what cluster version 1 writes, and format 2 has the same frames. Format 3 adds:
+// Release 1.0.0 wrote format 1, and no release wrote format 2. Format 3 adds:
 //
 //   - Each frame after the header is compressed on its own with Zstandard, so neither writing nor
 //     reading needs more memory than one frame.
@@ -33,7 +33,6 @@ import (
 const (
 	magicPrefix = "kahuna backup "
 	magicV1     = magicPrefix + "1\n"
-	magicV2     = magicPrefix + "2\n"
 	magic       = magicPrefix + "3\n"
 
 	frameHead     = 8

@@ -18,9 +18,9 @@ var testValue = []byte(strings.Repeat("confidential ", 1000))
 
 // encode returns the parts of a file: the start with the header, two frames of rows, and the
 // trailer.
-func encode(t *testing.T, v op.ClusterVersion, secret string) (parts [][]byte) {
+func encode(t *testing.T, secret string) (parts [][]byte) {
 	t.Helper()
-	e, err := NewEncoder(Header{ID: 7, Cluster: "c"}, v, secret)
+	e, err := NewEncoder(Header{ID: 7, Cluster: "c"}, secret)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,34 +54,45 @@ func withChecksum(frame []byte, number uint32) []byte {
 	return frame
 }
 
+// format1 is encode for the format of release 1.0.0, which has neither compression nor frame numbers.
+func format1(t *testing.T) (parts [][]byte) {
+	t.Helper()
+	frame := func(kind byte, content []byte) []byte {
+		b := binary.BigEndian.AppendUint32(nil, uint32(1+len(content)))
+		return withChecksum(slices.Concat(b, []byte{0, 0, 0, 0, kind}, content), 0)
+	}
+	parts = append(parts, slices.Concat([]byte(magicV1), frame(frameHeader, mustJSON(Header{ID: 7, Cluster: "c"}))))
+	for _, key := range []string{"a", "b"} {
+		parts = append(parts, frame(frameRows, op.AppendRow(nil, &op.Row{Name: op.Key([]byte(key)), Value: testValue})))
+	}
+	return append(parts, frame(frameEnd, mustJSON(trailer{2})))
+}
+
 func TestFormats(t *testing.T) {
-	for _, c := range []struct {
-		version       op.ClusterVersion
-		secret, magic string
-	}{{op.V1, "", magicV1}, {op.V2, "", magic}, {op.V2, testSecret, magic}} {
-		file := slices.Concat(encode(t, c.version, c.secret)...)
+	for _, c := range []struct{ secret, magic string }{{"", magicV1}, {"", magic}, {testSecret, magic}} {
+		file := slices.Concat(encode(t, c.secret)...)
+		if c.magic == magicV1 {
+			file = slices.Concat(format1(t)...)
+		}
 		if keys, err := read(c.secret, file); keys != "ab" || err != nil || !bytes.HasPrefix(file, []byte(c.magic)) {
 			t.Errorf("%+v: read %q, %v from a file that starts with %.16q", c, keys, err, file)
 		}
-		if compressed := len(file) < len(testValue); compressed != (c.version == op.V2) {
+		if compressed := len(file) < len(testValue); compressed != (c.magic == magic) {
 			t.Errorf("%+v: the file has %d bytes", c, len(file))
 		}
 		if readable := bytes.Contains(file, []byte("confidential")); readable != (c.secret == "") {
 			t.Errorf("%+v: the value is readable: %v", c, readable)
 		}
 	}
-	if _, err := NewEncoder(Header{}, op.V1, testSecret); !errors.Is(err, op.ErrClusterVersion) {
-		t.Errorf("encryption at version 1: %v", err)
-	}
 }
 
 // Changes are detected even if the checksums were adjusted to them.
 func TestEncryptedFilesAreAuthenticated(t *testing.T) {
-	p, other := encode(t, op.V2, testSecret), encode(t, op.V2, testSecret)
+	p, other := encode(t, testSecret), encode(t, testSecret)
 	flipped := bytes.Clone(p[1])
 	flipped[len(flipped)/2] ^= 1
 	header := withChecksum(bytes.Replace(p[0][len(magic):], []byte(`"id":7`), []byte(`"id":8`), 1), 1)
-	downgraded := slices.Concat([][]byte{[]byte(magicV1), withChecksum(p[0][len(magic):], 0)}, encode(t, op.V1, "")[1:])
+	downgraded := slices.Concat([][]byte{[]byte(magicV1), withChecksum(p[0][len(magic):], 0)}, format1(t)[1:])
 	for name, c := range map[string]struct {
 		secret, want string
 		parts        [][]byte

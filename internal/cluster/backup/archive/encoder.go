@@ -7,8 +7,6 @@ import (
 	"hash/crc32"
 
 	"github.com/klauspost/compress/zstd"
-
-	"kahuna/internal/op"
 )
 
 // Encoder produces a backup file piece by piece. The caller adds frames, ends with End, and
@@ -17,32 +15,25 @@ type Encoder struct {
 	out      []byte
 	versions bool
 	names    int64
-	number   uint64        // The number of the last frame. It stays 0 in format 1.
-	zstd     *zstd.Encoder // It is nil in format 1.
-	sealer   *sealer       // It is nil without encryption.
+	number   uint64 // The number of the last frame.
+	zstd     *zstd.Encoder
+	sealer   *sealer // It is nil without encryption.
 }
 
-// NewEncoder starts a file in the format of a cluster version. It encrypts the file if secret is
-// not empty, which needs cluster version 2.
-func NewEncoder(h Header, v op.ClusterVersion, secret string) (e *Encoder, err error) {
-	e = &Encoder{out: []byte(magicV1), versions: h.Versions}
+// NewEncoder starts a file. It encrypts the file if secret is not empty.
+func NewEncoder(h Header, secret string) (e *Encoder, err error) {
+	e = &Encoder{out: []byte(magic), versions: h.Versions}
 	if secret != "" {
-		if err := v.Require(op.V2, "backup-encryption-key"); err != nil {
-			return nil, err
-		}
 		h.Salt = make([]byte, saltBytes)
 		rand.Read(h.Salt) // never fails
 		if e.sealer, h.KeyCheck, err = newSealer(secret, h.Salt); err != nil {
 			return nil, err
 		}
 	}
-	if v >= op.V2 {
-		e.out = []byte(magic)
-		e.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-			zstd.WithWindowSize(1<<20), zstd.WithEncoderCRC(false))
-		if err != nil {
-			return nil, err
-		}
+	e.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+		zstd.WithWindowSize(1<<20), zstd.WithEncoderCRC(false))
+	if err != nil {
+		return nil, err
 	}
 	header := mustJSON(h)
 	if e.sealer != nil {
@@ -83,12 +74,13 @@ func (e *Encoder) frame(kind byte, content []byte) {
 	start := len(e.out)
 	e.out = append(append(e.out, make([]byte, frameHead)...), kind)
 	body := len(e.out)
-	if e.zstd != nil {
-		e.number++
-	}
-	if e.zstd == nil || kind == frameHeader {
+	e.number++
+	if kind == frameHeader {
 		e.out = append(e.out, content...)
-	} else if e.out = e.zstd.EncodeAll(content, e.out); e.sealer != nil {
+	} else {
+		e.out = e.zstd.EncodeAll(content, e.out)
+	}
+	if kind != frameHeader && e.sealer != nil {
 		e.out = append(e.out[:body], e.sealer.seal(e.number, kind, e.out[body:])...)
 	}
 	stored := e.out[start+frameHead:]

@@ -18,14 +18,13 @@ import (
 // Reader reads one backup file.
 type Reader struct {
 	Header
-	name       string
-	in         *bufio.Reader
-	legacy     bool    // The file has format 1, whose names have no database prefix.
-	compressed bool    // The file has format 3.
-	sealer     *sealer // It is nil without encryption.
-	number     uint64  // The number of the last frame. It stays 0 before format 3.
-	names      int64
-	offset     int64
+	name   string
+	in     *bufio.Reader
+	legacy bool    // The file has format 1, whose names have no database prefix.
+	sealer *sealer // It is nil without encryption.
+	number uint64  // The number of the last frame. It stays 0 before format 3.
+	names  int64
+	offset int64
 }
 
 // NewReader reads the header of a backup. name appears in errors, all of which match ErrFile.
@@ -45,7 +44,7 @@ func NewReader(in io.Reader, name, secret string) (*Reader, error) {
 	if !r.Encrypted() {
 		return r, nil
 	}
-	if !r.compressed { // The frames of the older formats would be read without authentication.
+	if r.legacy { // The frames of format 1 would be read without authentication.
 		return nil, r.errorf("the file was modified: its header says that it is encrypted, but its format has no encryption")
 	}
 	if secret == "" {
@@ -68,10 +67,8 @@ func (r *Reader) readMagic() error {
 	case err != nil && !isEOF(err):
 		return r.errorf("%w", err)
 	case string(first) == magic:
-		r.compressed = true
 	case string(first) == magicV1:
 		r.legacy = true
-	case string(first) == magicV2:
 	case bytes.HasPrefix(first, []byte("\x1f\x8b")):
 		return r.errorf("the file is gzip-compressed; decompress it first")
 	case n == len(magic) && bytes.HasPrefix(first, []byte(magicPrefix)):
@@ -120,7 +117,7 @@ func (r *Reader) frame() (kind byte, content []byte, err error) {
 	if err := r.readFull(content); err != nil {
 		return 0, nil, err
 	}
-	if r.compressed {
+	if !r.legacy {
 		r.number++
 	}
 	if crc32.Update(uint32(r.number), castagnoli, content) != binary.BigEndian.Uint32(head[4:]) {
@@ -133,7 +130,7 @@ func (r *Reader) frame() (kind byte, content []byte, err error) {
 // plainFrame reads, decrypts and decompresses one frame.
 func (r *Reader) plainFrame(d *zstd.Decoder) (kind byte, content []byte, err error) {
 	start := r.offset
-	if kind, content, err = r.frame(); err != nil || !r.compressed {
+	if kind, content, err = r.frame(); err != nil || r.legacy {
 		return kind, content, err
 	}
 	if r.sealer != nil {
@@ -201,7 +198,7 @@ func (r *Reader) finish(content []byte) error {
 	if err := json.Unmarshal(content, &t); err != nil || t.Names != r.names {
 		return r.errorf("the file has %d keys but its trailer says %d", r.names, t.Names)
 	}
-	if _, err := r.in.ReadByte(); r.compressed && err == nil {
+	if _, err := r.in.ReadByte(); !r.legacy && err == nil {
 		return r.errorf("the backup ends after %d bytes, but more data follows; keep each backup in its own file", r.offset)
 	}
 	return nil
