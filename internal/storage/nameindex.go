@@ -43,18 +43,6 @@ func ParseName(key []byte) (op.Name, error) {
 	return op.Name{Space: op.Space(key[1]), Key: name}, nil
 }
 
-// NameIndexKey returns the name index key that belongs to a storage key, or nil if there is none.
-func NameIndexKey(key []byte) ([]byte, error) {
-	if len(key) < 2 || key[0] != byte(KindCurrent) || !NameIndexed(op.Space(key[1])) {
-		return nil, nil
-	}
-	n, err := ParseCurrent(key)
-	if err != nil {
-		return nil, err
-	}
-	return AppendName(make([]byte, 0, len(key)), n), nil
-}
-
 // NameBounds returns the range of the name index that holds the names in [start, end) with the
 // prefix. An empty end means no upper bound.
 func NameBounds(sp op.Space, prefix, start, end []byte) (lo, hi []byte) {

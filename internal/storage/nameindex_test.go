@@ -2,14 +2,10 @@ package storage
 
 import (
 	"bytes"
-	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 
-	"kahuna/internal/base/disktest"
 	"kahuna/internal/op"
 )
 
@@ -64,58 +60,4 @@ func names(t *testing.T, s *Store) (all []string) {
 		t.Fatalf("the list has %d names, and there are %d", len(all), len(want))
 	}
 	return all
-}
-
-// older creates a format 1 store with the given number of keys and locks. It adds the partial index
-// of an interrupted upgrade, including a stale entry.
-func older(t *testing.T, dir string, keys int) {
-	t.Helper()
-	s := mustOpen(t, testOptions(dir))
-	for from := 0; from < keys; from += 500 {
-		b := s.NewBatch()
-		for i := from; i < min(from+500, keys); i++ {
-			b.Set(AppendCurrent(nil, op.Key(fmt.Appendf(nil, "k%d", i))), []byte("v"))
-			b.Set(AppendCurrent(nil, op.Lock(fmt.Appendf(nil, "l%d", i))), []byte("v"))
-		}
-		must(t, b.Commit())
-	}
-	b := s.NewBatch()
-	AddName(b, op.Key([]byte("k1")))
-	AddName(b, op.Key([]byte("gone")))
-	b.Set(formatKey, []byte{1})
-	must(t, b.Commit())
-	must(t, s.Close())
-	must(t, os.WriteFile(filepath.Join(dir, formatFile), []byte("store-format 1\n"), 0o600))
-}
-
-// Opening a format 1 store builds the name index and updates both format markers.
-func TestUpgradeBuildsNameIndex(t *testing.T) {
-	dir := disktest.Dir(t)
-	older(t, dir, 3*upgradeBatchKeys+7)
-	s := openTest(t, dir)
-	if n := len(names(t, s)); n != 3*upgradeBatchKeys+7 {
-		t.Fatal(n)
-	}
-	if found, err := readFormat(dir); found != storedFormat || err != nil || get(t, s, string(formatKey)) != string([]byte{storedFormat}) {
-		t.Error(found, err)
-	}
-}
-
-// After a power failure during an upgrade, the FORMAT file may be ahead of the content. The content
-// decides.
-func TestUpgradeTrustsContentFormat(t *testing.T) {
-	dir := disktest.Dir(t)
-	older(t, dir, 10)
-	must(t, writeFormat(dir))
-	if n := len(names(t, openTest(t, dir))); n != 10 {
-		t.Fatal(n)
-	}
-}
-
-func TestEmptyStoreIsUpgraded(t *testing.T) {
-	dir := disktest.Dir(t)
-	older(t, dir, 0)
-	if n := len(names(t, openTest(t, dir))); n != 0 {
-		t.Fatal(n)
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -425,6 +426,19 @@ func TestNewerFormatIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// Format 1 lacks the name index, so scans would miss keys.
+func TestOlderFormatIsRefused(t *testing.T) {
+	dir := t.TempDir()
+	s := mustOpen(t, testOptions(dir))
+	b := s.NewBatch()
+	b.Set(formatKey, []byte{1})
+	must(t, b.Commit())
+	must(t, s.Close())
+	if _, err := Open(testOptions(dir)); err == nil || !strings.Contains(err.Error(), "the store has format 1") {
+		t.Fatal(err)
+	}
 }
 
 // fingerprint is a hash of the names, sizes and contents of all files but the lock.

@@ -45,7 +45,6 @@ func (n *Node) buildRouting(ctx context.Context) {
 		TransferMeta: func(ctx context.Context, to string) error {
 			return controller.TransferLeader(ctx, n.endpoint, fsm.Meta, id, to)
 		},
-		Incarnation: func(node string) (uint64, bool) { return n.status.Incarnation(node) },
 	})
 	n.groups = n.newGroups(id, table)
 	n.router = router.New(ctx,

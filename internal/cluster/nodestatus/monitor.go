@@ -114,16 +114,6 @@ func (m *Monitor) PollRequested() <-chan struct{} { return m.pollRequested }
 // Retain drops the cached status of all nodes except members.
 func (m *Monitor) Retain(ids []string) { m.cache.retain(ids) }
 
-// Incarnation identifies the current run of a node's process; it is 0 while a full poll is pending.
-// ok is false if the node has never responded.
-func (m *Monitor) Incarnation(node string) (incarnation uint64, ok bool) {
-	seen, ok := m.cache.get(node)
-	if !ok {
-		return 0, false
-	}
-	return seen.status.version().incarnation, true
-}
-
 // PollMembers concurrently polls the members of every group that this node leads. The meta leader
 // polls all nodes.
 func (m *Monitor) PollMembers(ctx context.Context) {

@@ -11,8 +11,7 @@ import (
 
 // stateFormat is the first byte of an encoded State. A table of all node IDs comes first, and the
 // rest refers to nodes by their index in it. The end of a range is not stored, because the next
-// range begins there. Integers are varints; strings and lists are length-prefixed. Format 1 lacks
-// MinRanges, Changes and Cooldowns, and its ranges are those that the cluster was created with.
+// range begins there. Integers are varints; strings and lists are length-prefixed.
 // Format 3 ends with the cluster version, and is written from cluster version 2 on.
 const (
 	stateFormatV1 = 2
@@ -135,14 +134,12 @@ func Decode(b []byte) (*State, error) {
 	if len(b) == 0 {
 		return nil, ErrFormat
 	}
-	if b[0] < 1 || b[0] > stateFormat {
+	if b[0] < stateFormatV1 || b[0] > stateFormat {
 		return nil, fmt.Errorf("%w: it has format %d and this version supports up to format %d; upgrade this node", ErrFormat, b[0], stateFormat)
 	}
 	r := reader{Decoder: codec.NewDecoder(bytes.Clone(b[1:]))}
 	s := r.state()
-	if s.MinRanges = len(s.Ranges); b[0] > 1 {
-		r.inFlight(s)
-	}
+	r.inFlight(s)
 	if b[0] > stateFormatV1 {
 		s.Version = op.ClusterVersion(r.small(int(op.Newest)))
 	}

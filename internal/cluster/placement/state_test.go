@@ -235,11 +235,6 @@ func TestGolden(t *testing.T) {
 	if s, err := Decode(want); err != nil || !reflect.DeepEqual(s, full(t)) {
 		t.Errorf("%+v, %v", s, err)
 	}
-	first := full(t)
-	first.Changes, first.Cooldowns, first.MinRanges = nil, nil, len(first.Ranges)
-	if s, err := Decode(goldenBytes(t, "testdata/state-1.golden")); err != nil || !reflect.DeepEqual(s, first) {
-		t.Errorf("format 1: %+v, %v", s, err)
-	}
 }
 
 func goldenBytes(t *testing.T, file string) (b []byte) {

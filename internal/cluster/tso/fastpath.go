@@ -28,22 +28,17 @@ import (
 //   - A new TSO leader that finds two partitions in the cluster state revokes nothing. But the
 //     partition's leader applies a split before the cluster state records it, and the fast path is
 //     tied to one leader epoch in which the partition had the whole key space.
-//
-// A node of an older version would not revoke, so the fast path stays off while one is a member.
 
 const (
 	revokeRetryMax = 20 * time.Millisecond
 	// revokeTimeout is how long a new leader tries to revoke before it rereads the cluster state.
 	revokeTimeout = 5 * time.Second
-	// probeTimeout limits allSupportFastPath. The controller waits for it before planning, so an
-	// unreachable node must not take up the whole round.
-	probeTimeout = time.Second
 	// roundsApartMax is for how many controller rounds the meta group and the only partition may
 	// have different leaders.
 	roundsApartMax = 10
 )
 
-// fastPathSupportedMethod does nothing. Versions without the fast path refuse it.
+// fastPathSupportedMethod does nothing. Release 1.1.0 calls it before it enables the fast path.
 var fastPathSupportedMethod = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.FastPathSupported)
 
 // NextLocal allocates n consecutive timestamps on the fast path and returns the first. ok is false
@@ -59,7 +54,7 @@ func (s *Service) RevokeFastPath() { s.oracle.revoke() }
 // the cluster no longer qualifies. If another node keeps leading the partition, it transfers the
 // meta leadership there. The controller calls it once per round on the meta leader.
 func (s *Service) MaintainFastPath(ctx context.Context, state *placement.State) {
-	if len(state.Ranges) != 1 || !s.allSupportFastPath(ctx, state) {
+	if len(state.Ranges) != 1 {
 		s.oracle.revoke()
 		return
 	}
@@ -99,30 +94,6 @@ func (s *Service) followPartitionLeader(ctx context.Context, state *placement.St
 	if err := s.deps.TransferMeta(ctx, leader); err != nil {
 		s.deps.Logger.Debug().Err(err).Str("to", leader).Msg("meta leadership transfer failed")
 	}
-}
-
-// allSupportFastPath reports whether every member would revoke the fast path on becoming the TSO
-// leader. It probes each incarnation of a node once.
-func (s *Service) allSupportFastPath(ctx context.Context, state *placement.State) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	for _, id := range state.Members() {
-		if id == s.cfg.NodeID {
-			continue
-		}
-		incarnation, ok := s.deps.Incarnation(id)
-		if !ok {
-			return false
-		}
-		if incarnation != 0 && s.supported[id] == incarnation {
-			continue
-		}
-		if _, err := fastPathSupportedMethod.Call(ctx, s.deps.Endpoint, id, rpc.Empty{}); err != nil {
-			return false
-		}
-		s.supported[id] = incarnation
-	}
-	return true
 }
 
 // revokeEverywhere revokes the fast path on all members until one of them proves that it leads the

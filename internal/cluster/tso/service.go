@@ -78,9 +78,6 @@ type Deps struct {
 	RevokeAt func(ctx context.Context, node string, partition uint32) bool
 	// TransferMeta transfers the leadership of the meta group from this node to another.
 	TransferMeta func(ctx context.Context, to string) error
-	// Incarnation identifies the current process of a node; 0 means that it has not said yet. ok is
-	// false if there is no status of the node.
-	Incarnation func(node string) (incarnation uint64, ok bool)
 	// OnFatal is called with an error after which the node must stop.
 	OnFatal func(error)
 }
@@ -107,11 +104,8 @@ type Service struct {
 	lastFetch time.Duration
 	voters    voterState
 
-	// Only MaintainFastPath uses the following fields.
-
-	// supported holds, for each node, the incarnation that is known to revoke the fast path.
-	supported map[string]uint64
-	// roundsApart counts consecutive calls in which another node led the only partition.
+	// roundsApart counts consecutive rounds in which another node led the only partition. Only
+	// MaintainFastPath uses it.
 	roundsApart int
 }
 
@@ -121,7 +115,7 @@ var errNoMetaReplica = errors.New("the meta replica is not open on this node")
 func New(ctx context.Context, cfg Config, deps Deps) *Service {
 	s := &Service{
 		cfg: cfg, deps: deps, ctx: ctx, witness: newWitness(deps.Clock), reservation: reservation{wanted: make(chan struct{}, 1)},
-		jumpErrors: rate.Sometimes{Interval: time.Minute}, supported: map[string]uint64{},
+		jumpErrors: rate.Sometimes{Interval: time.Minute},
 	}
 	s.oracle = &oracle{
 		clock: deps.Clock, jump: cfg.MaxJump, confirm: s.confirmLeadership, raise: s.raiseBound,

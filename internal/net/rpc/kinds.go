@@ -35,7 +35,7 @@ const (
 	WallClock         Kind = 0x51 // Read the node's wall clock (tso).
 	WaitUpdate        Kind = 0x52 // Add and remove the waiters of a subscription (wait).
 	WaitCancel        Kind = 0x53 // Cancel a Wait call whose client has gone (wait).
-	FastPathSupported Kind = 0x54 // Probe whether the node revokes the TSO fast path (tso).
+	FastPathSupported Kind = 0x54 // Do nothing; release 1.1.0 probes its peers with it (tso).
 	ScanPartitions    Kind = 0x55 // Scan several partitions that the node leads (router).
 	ConfigApplied     Kind = 0x56 // Notify the meta leader of a configuration change (controller).
 	ScanPosition      Kind = 0x60 // Return the name that a scan cursor stands for (cursor).

@@ -336,17 +336,12 @@ func TestEmptyReplicaOwnsNothing(t *testing.T) {
 	}
 }
 
-// Records in format 1 describe partitions whose range has never changed.
-func TestOldRecord(t *testing.T) {
-	s := State{Index: 5, Term: 2, Epoch: 1, From: op.Position{Slot: 3}, To: op.Position{Slot: 9, Name: []byte("x")}, Last: 77, Intents: 1, Safe: 40}
-	old := s.encode()
-	old = append([]byte{1}, old[1:len(old)-3]...)
-	got, err := decodeState(old)
-	if err != nil || fmt.Sprint(got) != fmt.Sprint(s) {
-		t.Errorf("%+v, %v", got, err)
-	}
-	if _, err := decodeState(append([]byte{3}, old[1:]...)); err == nil {
-		t.Error("a record of a newer format was read")
+func TestRecordOfAnUnknownFormat(t *testing.T) {
+	record := new(State).encode()
+	for _, format := range []byte{recordFormat - 1, recordFormatMerged, 200} {
+		if _, err := decodeState(append([]byte{format}, record[1:]...)); err == nil {
+			t.Errorf("a record of format 2 was read as format %d", format)
+		}
 	}
 }
 

@@ -13,9 +13,8 @@ import (
 // stateFormat is the format byte of everything stored for a partition, except its record.
 const stateFormat = 1
 
-// Formats of a partition's record. Format 1 ends after Safe and is only read. Format 2 ends after
-// Children and is written unless the partition has taken part in a merge. Format 4 is written
-// from cluster version 2 on.
+// Formats of a partition's record. Format 2 ends after Children and is written unless the partition
+// has taken part in a merge. Format 4 is written from cluster version 2 on.
 const (
 	recordFormat       = 2
 	recordFormatMerged = 3
@@ -172,7 +171,7 @@ func flags(bits ...bool) (n uint64) {
 }
 
 func decodeState(b []byte) (s State, err error) {
-	if len(b) == 0 || b[0] < 1 || b[0] > recordFormatV2 {
+	if len(b) == 0 || b[0] < recordFormat || b[0] > recordFormatV2 {
 		return s, mvcc.ErrDamaged
 	}
 	r := codec.NewDecoder(bytes.Clone(b[1:]))
@@ -182,9 +181,7 @@ func decodeState(b []byte) (s State, err error) {
 		s.Live[i] = r.Int()
 	}
 	s.Intents, s.Safe = r.Int(), op.Timestamp(r.Uint())
-	if b[0] > 1 {
-		s.decodeRanges(r)
-	}
+	s.decodeRanges(r)
 	if b[0] > recordFormat {
 		s.decodeMerges(r)
 	}
@@ -197,7 +194,7 @@ func decodeState(b []byte) (s State, err error) {
 	return s, nil
 }
 
-// decodeRanges decodes the fields that format 2 added.
+// decodeRanges decodes the fields that describe splits.
 func (s *State) decodeRanges(r *codec.Decoder) {
 	s.RangeIndex = r.Uint()
 	bits := r.Uint()
