@@ -22,6 +22,13 @@ func TestResults(t *testing.T) {
 		"local function f(n) if n == 0 then return 'end' end return f(n - 1) end return f(100000)":  "end",
 		"local function f(n) if n == 0 then return 0 end return 1 + f(n - 1) end return (f(15000))": "15000",
 
+		// goto, which Redis does not have
+		"local n = 0 for i = 1, 5 do if i % 2 == 0 then goto next end local d = i n = n + d ::next:: end return n":                         "9",
+		"local f, i = {}, 1 ::top:: local v = i f[i] = function() return v end i = i + 1 if i < 3 then goto top end return f[1](), f[2]()": "1 2",
+		"for i = 1, 3 do while true do goto out end end do return 1 end ::out:: local goto = 2 return goto":                                "2",
+		"return select(2, loadstring('goto l local x ::l:: x = 1', '=c'))":                                                                 "c:1: goto jumps into the scope of a local variable near 'l'",
+		"return select(2, loadstring('::l:: local f = function() goto l end', '=c'))":                                                      "c:1: no visible label for goto near 'l'",
+
 		// coercions
 		"local n = 0 for i = 1, ARGV[1] do n = n + i end return n":          "6",
 		"return '010' + 1, -'010', '0x10' * 1, '1e1' / 4, 010":              "11 -10 16 2.5 10",

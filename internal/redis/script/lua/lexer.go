@@ -11,6 +11,7 @@ const (
 	kindName   = "<name>"
 	kindNumber = "<number>"
 	kindString = "<string>"
+	kindLabel  = "<label>"
 	kindEOF    = "<eof>"
 )
 
@@ -62,6 +63,10 @@ func (l *lexer) scanToken() token {
 		return l.word()
 	case rest[0] == '"' || rest[0] == '\'':
 		return l.quoted()
+	case strings.HasPrefix(rest, "::"):
+		if t, ok := l.label(); ok {
+			return t
+		}
 	case strings.HasPrefix(rest, "[[") || strings.HasPrefix(rest, "[="):
 		opening, ok := longBracket(rest)
 		if !ok {

@@ -19,9 +19,11 @@ func Compile(source, chunkName string) (proto *Proto, err error) {
 		lexer:    lexer{chunkName: chunkName, source: source, line: 1},
 		function: &functionScope{proto: proto},
 		visible:  map[string]*variable{},
+		labelled: hasLabel(source),
 	}
 	p.advance()
 	proto.body = p.block()
+	p.checkGotos()
 	proto.height, proto.tokens = p.height, p.allTokens
 	p.expect(kindEOF)
 	return proto, nil
@@ -42,6 +44,7 @@ type parser struct {
 
 	function *functionScope
 	visible  map[string]*variable
+	labelled bool // the chunk has a label
 
 	levels    int // of nesting at the current token
 	height    int // of the tallest node so far in the innermost block or expression
@@ -132,13 +135,20 @@ func (p *parser) block() block {
 func (p *parser) statements() block {
 	siblingHeight, outerTokens := p.descend(), p.tokens
 	var b block
+	labels := blockLabels{firstGoto: len(p.function.gotos), locals: len(p.function.locals)}
 	for last := false; !last && !p.atBlockEnd(); {
+		if p.token.kind == kindLabel {
+			p.addLabel(&labels, len(b))
+			p.accept(";")
+			continue
+		}
 		last = p.token.kind == "return" || p.token.kind == "break"
 		p.tokens = 0
 		s := p.statement()
 		b = append(b, meteredStmt{s, p.steps()})
 		p.accept(";")
 	}
+	b = p.bindGotos(&labels, b)
 	p.tokens = outerTokens
 	p.height++ // The statement is a node between the block and its expressions.
 	p.ascend(siblingHeight)
@@ -176,6 +186,9 @@ func (p *parser) statement() stmt {
 			p.fail("no loop to break")
 		}
 		return breakStmt{}
+	}
+	if s, ok := p.acceptGoto(); ok {
+		return s
 	}
 	return p.callOrAssignment()
 }
@@ -337,6 +350,7 @@ func (p *parser) functionBody(line int, method bool) *functionExpr {
 	outerHeight := p.height
 	p.height = 0
 	proto.body = p.statements()
+	p.checkGotos()
 	proto.height, p.height = p.height, outerHeight
 	p.expectClosing("end", token{kind: "function", line: line})
 	p.closeScope(0)

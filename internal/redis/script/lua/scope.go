@@ -57,7 +57,8 @@ type functionScope struct {
 	line     int // of the definition; 0 for a chunk
 	locals   []*variable
 	upvalues []*variable
-	loops    int // number of enclosing loops
+	loops    int     // number of enclosing loops
+	gotos    []place // those whose labels have not been found
 }
 
 // declare brings a new local variable into scope and returns its slot.

@@ -8,6 +8,7 @@ type flow uint8
 const (
 	flowNext     flow = iota
 	flowBreak         // Leave the innermost loop.
+	flowGoto          // Continue at the label that Thread.label names.
 	flowReturn        // The results are on the stack, above the local variables.
 	flowTailCall      // A Lua function and its arguments are on the stack, above the local variables.
 )

@@ -27,6 +27,8 @@ type Thread struct {
 	levelsCharged int
 	// nested counts the calls that a yield cannot cross, in this thread and those that resumed it.
 	nested int
+	// label is the target of the running goto.
+	label string
 
 	coroutine
 }
