@@ -14,7 +14,6 @@ import (
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
@@ -70,10 +69,13 @@ const (
 	joinWarnInterval = time.Minute
 )
 
+// ErrVersion1 means that an older build runs the cluster at version 1. The node has changed nothing.
+var ErrVersion1 = errors.New("this build cannot run beside an older one at cluster version 1")
+
 // isFatal reports whether further attempts to join cannot succeed after err.
 func isFatal(err error) bool {
 	return errors.Is(err, placement.ErrRemoved) || errors.Is(err, errOwnMetaLog) || errors.Is(err, errBuildTooOld) ||
-		errors.Is(err, errOpenMeta) || errors.Is(err, upgrade.ErrVersion1)
+		errors.Is(err, errOpenMeta) || errors.Is(err, ErrVersion1)
 }
 
 // expectsPeers reports whether this node takes part in the bootstrap vote.

@@ -9,6 +9,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
@@ -27,13 +28,10 @@ import (
 // entries are applied by the rules of version 1. A member that is rolled back to release 1.0.0 before
 // it has pinned its own directory receives none of the new entries, because the transport refuses it.
 
-// ErrVersion1 means that an older build runs the cluster at version 1. The node has changed nothing.
-var ErrVersion1 = errors.New("this build cannot run beside an older one at cluster version 1")
-
-// refusal returns ErrVersion1 for a node that runs an older release.
+// refusal returns membership.ErrVersion1 for a node that runs an older release.
 func refusal(node, release string) error {
 	return fmt.Errorf("%w: node %s runs release %s. Nothing was changed, so the old binary can start again. "+
-		"Stop all nodes and then start all on this build, or first upgrade to release 1.1.0 and finalize", ErrVersion1, node, release)
+		"Stop all nodes and then start all on this build, or first upgrade to release 1.1.0 and finalize", membership.ErrVersion1, node, release)
 }
 
 var rosterRPC = rpc.NewMethod[rosterRequest, roster](rpc.UpgradeRoster)
@@ -93,7 +91,7 @@ func (s *Service) Load() (mustWait bool, err error) {
 }
 
 // AwaitMembers waits until all members are known to run this build, and pins the data directory. It
-// returns ErrVersion1 if one runs an older build.
+// returns membership.ErrVersion1 if one runs an older build.
 func (s *Service) AwaitMembers(ctx context.Context) error {
 	logged := ""
 	for wait := retryMin; ; wait = min(2*wait, retryMax) {
@@ -158,8 +156,9 @@ func (s *Service) askMembers(ctx context.Context, known roster) (next waiting, e
 	if ctx.Err() != nil {
 		return next, ctx.Err()
 	}
-	if i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, ErrVersion1) }); i >= 0 && next.reason == nil {
-		return next, errs[i]
+	older := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, membership.ErrVersion1) })
+	if older >= 0 && next.reason == nil {
+		return next, errs[older]
 	}
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
 		next.reason = fmt.Errorf("all members must start on this build, and node %s at %s has not responded; "+
@@ -178,7 +177,7 @@ func (s *Service) adopt(own *roster, newer roster) {
 	own.Revision, own.Members = newer.Revision, newer.Members
 }
 
-// askMember returns a member's roster, or ErrVersion1 if the member runs an older build at version 1.
+// askMember returns a member's roster, or membership.ErrVersion1 if the member runs an older build at version 1.
 func (s *Service) askMember(ctx context.Context, member placement.Node) (roster, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -11,8 +11,8 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
@@ -152,7 +152,7 @@ func TestVersion1RefusesBesideAnOlderBuild(t *testing.T) {
 			c.besideRelease(release)
 			fatal := c.Expect(2)
 			c.Open(2)
-			if err := <-fatal; !errors.Is(err, upgrade.ErrVersion1) || !strings.Contains(err.Error(), "node n0 runs release "+release) {
+			if err := <-fatal; !errors.Is(err, membership.ErrVersion1) || !strings.Contains(err.Error(), "node n0 runs release "+release) {
 				t.Errorf("the node stopped with %v", err)
 			}
 			c.expectUnchanged(t, 2)
@@ -183,7 +183,7 @@ func TestNewNodeDoesNotJoinAtVersion1(t *testing.T) {
 		c.besideRelease("1.0.0")
 		fatal := c.Expect(3)
 		c.Open(3)
-		if err := <-fatal; !errors.Is(err, upgrade.ErrVersion1) {
+		if err := <-fatal; !errors.Is(err, membership.ErrVersion1) {
 			t.Errorf("beside release 1.0.0, the node stopped with %v", err)
 		}
 		if got := c.Nodes[0].Stats().Nodes; got != 3 {
