@@ -33,7 +33,7 @@ const (
 type goals []Goal
 
 // Evaluate returns the goals that the run has measured. The goals that refer to the baseline assume
-// that it is release 94260ee.
+// that it is release 1.0.0.
 func (r *Run) Evaluate() []Goal {
 	var g goals
 	for _, one := range r.Part(Compare) {
