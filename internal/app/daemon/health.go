@@ -14,7 +14,6 @@ func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler, b *backup
 	window, build := h.Stats().NewWindow(), version.Get().Name()
 	return health.Deps{
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
-		Unreachable: n.Membership().Unreachable,
 		Resources: func() health.Resources {
 			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytesMax}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()

@@ -20,13 +20,11 @@ import (
 
 // Deps is what a Service needs from the rest of the node. None of the functions may block.
 type Deps struct {
-	NodeID string
-	Clock  clock.Clock
-	Status *nodestatus.Monitor
-	State  func() *placement.State
-	// Unreachable reports whether recent polls of a node have failed.
-	Unreachable func(node string) bool
-	Resources   func() Resources
+	NodeID    string
+	Clock     clock.Clock
+	Status    *nodestatus.Monitor
+	State     func() *placement.State
+	Resources func() Resources
 	// Traffic returns the client commands since its previous call.
 	Traffic func() Traffic
 	Backup  func() Backup
@@ -126,7 +124,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 	return own
 }
 
-func (s *Service) reachable(node string) bool { return !s.deps.Unreachable(node) }
+func (s *Service) reachable(node string) bool { return !s.deps.Status.Unreachable(node) }
 
 // view returns what the node knows if exactly the nodes for which up is true are up. It returns nil
 // if the node has not joined a cluster.
@@ -164,28 +162,20 @@ func (s *Service) Elections() uint64 {
 func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	began, req := s.deps.Clock.Wall(), summaryRequest{Traffic: traffic}
 	samples := [][]Sample{s.summary(req).Traffic}
-	up := map[string]bool{}
-	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
-	defer cancel()
-	var polls sync.WaitGroup
-	for _, id := range s.deps.State().Members() {
-		if id == s.deps.NodeID {
-			continue
+	silent := nodestatus.CallEach(ctx, s.deps.Status.Peers(), func(ctx context.Context, id string) bool {
+		if !s.deps.Status.Poll(ctx, id) {
+			return false
 		}
-		polls.Go(func() {
-			if !s.deps.Status.Poll(ctx, id) {
-				return
-			}
-			other, err := summaryRPC.Call(ctx, s.endpoint, id, req)
+		other, err := summaryRPC.Call(ctx, s.endpoint, id, req)
+		if err == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if up[id] = true; err == nil {
-				s.resources[id], samples = other.Resources, append(samples, other.Traffic)
-			}
-		})
-	}
-	polls.Wait()
-	r := s.report(s.view(func(node string) bool { return up[node] }))
+			s.resources[id] = other.Resources
+			samples = append(samples, other.Traffic)
+		}
+		return true
+	})
+	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }))
 	if traffic {
 		r.Traffic = combine(samples, began.Add(-SampleInterval/4).UnixMilli())
 	}

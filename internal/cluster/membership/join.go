@@ -163,7 +163,7 @@ func (m *Manager) announceToPeers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, id := range m.Peers() {
+	for _, id := range m.deps.Status.Peers() {
 		wg.Go(func() { _, _ = joinRPC.Call(ctx, m.deps.Endpoint, id, m.request()) })
 	}
 	wg.Wait()
@@ -378,6 +378,7 @@ func (m *Manager) watchRemoval(ctx context.Context) {
 			return
 		}
 		if m.deps.Router.KnownLeader(fsm.Meta) != "" {
+			_ = m.Ready() // Ready's grace period counts from its last successful call.
 			since = m.cfg.Clock.Mono()
 			continue
 		}

@@ -84,7 +84,6 @@ type Deps struct {
 type Manager struct {
 	cfg        Config
 	deps       Deps
-	liveness   liveness
 	bootstrap  bootstrapper
 	duplicates []string          // the names that several members have; used only by SyncState
 	addresses  map[string]string // the peer addresses that are durable; used only by SyncState
@@ -115,18 +114,12 @@ func New(cfg Config, deps Deps) *Manager {
 func (m *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.join(ctx) })
-	wg.Go(func() { m.watchLeaders(ctx) })
 	m.watchRemoval(ctx)
 	wg.Wait()
 }
 
 // Self returns the description of this node.
 func (m *Manager) Self() placement.Node { return m.cfg.Self }
-
-// Peers returns the IDs of the other members. It does not block.
-func (m *Manager) Peers() []string {
-	return slices.DeleteFunc(m.deps.Router.State().Members(), func(id string) bool { return id == m.cfg.Self.ID })
-}
 
 // MayBootstrap reports whether this node may create the meta group.
 func (m *Manager) MayBootstrap() bool {
@@ -195,7 +188,6 @@ func (m *Manager) SyncState() error {
 		r.ProposeEmpty() // Otherwise followers learn of the commit up to a second later.
 	}
 	m.warnOfDuplicateNames(s)
-	m.liveness.retain(s.Members())
 	m.deps.OnState(s)
 	return nil
 }

@@ -71,7 +71,7 @@ func (m *Manager) lacksReplicas() bool {
 	if s.Node(m.cfg.Self.ID) == nil {
 		return true // The router does not have the state yet.
 	}
-	return min(m.cfg.BootstrapExpect, s.Replication) >= 3 && m.deps.Status.Health(s, m.Unreachable).FaultTolerance == 0
+	return min(m.cfg.BootstrapExpect, s.Replication) >= 3 && m.deps.Status.Health(s).FaultTolerance == 0
 }
 
 // Joined reports whether the node is a member and knows the range map. Background work waits for

@@ -108,15 +108,15 @@ func (n *Node) buildMembership() {
 	})
 }
 
-func (n *Node) peers() rpc.Peers { return rpc.Peers{Endpoint: n.endpoint, IDs: n.membership.Peers} }
+func (n *Node) peers() rpc.Peers { return rpc.Peers{Endpoint: n.endpoint, IDs: n.status.Peers} }
 
 func (n *Node) buildServices(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.invalidation = invalidation.New(id,
-		invalidation.Deps{Endpoint: n.endpoint, Mono: cfg.Clock.Mono, Others: n.membership.Peers, Replicas: n.set.All})
+		invalidation.Deps{Endpoint: n.endpoint, Mono: cfg.Clock.Mono, Others: n.status.Peers, Replicas: n.set.All})
 	n.watch = watch.New(
 		watch.Config{NodeID: id, HistoryRetention: min(cfg.HistoryRetention, gc.MinRetention)},
-		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.membership.Peers})
+		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.status.Peers})
 	n.waits = wait.New(ctx, id, wait.Deps{
 		Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
 		AwaitChanges: n.watch.AwaitChanges,

@@ -104,8 +104,8 @@ func (n *Node) Stats() Stats {
 		s.LedBytes += own.Replicas[i].Bytes
 	}
 	slices.Sort(s.Led)
-	s.Placement = errors.Join(state.Complete(), n.controller.Pending(), state.CheckReachable(n.membership.Unreachable))
-	health := n.status.Health(state, n.membership.Unreachable)
+	s.Placement = errors.Join(state.Complete(), n.controller.Pending(), state.CheckReachable(n.status.Unreachable))
+	health := n.status.Health(state)
 	if s.FaultTolerance = health.FaultTolerance; s.Placement == nil {
 		s.Placement = health.Problem
 	}

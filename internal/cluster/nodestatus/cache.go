@@ -9,41 +9,50 @@ import (
 	"kahuna/internal/cluster/placement"
 )
 
-// statusCache holds the last status of each polled node.
+// statusCache holds what this node knows about each other node.
 type statusCache struct {
 	mu   sync.Mutex
 	seen map[string]cachedStatus
 }
 
+// cachedStatus is the entry of one node. Its times are on the monotonic clock.
 type cachedStatus struct {
-	status *peerStatus
-	at     time.Duration // start of the last successful poll, on the monotonic clock
+	status   *peerStatus   // nil until the first successful poll
+	at       time.Duration // start of the last successful poll
+	reported time.Duration // when a Summary last stood in for a poll; 0 if none has
+	failures int           // consecutive rounds of the survey in which the poll has failed
 }
 
-func (s *statusCache) get(node string) (cachedStatus, bool) {
+// get returns a node's entry, and whether the node has ever responded to a poll.
+func (s *statusCache) get(node string) (seen cachedStatus, polled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	seen, ok := s.seen[node]
-	return seen, ok
+	seen = s.seen[node]
+	return seen, seen.status != nil
 }
 
 // of returns a node's cached status, or an empty one.
 func (s *statusCache) of(node string) *peerStatus {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if seen, ok := s.seen[node]; ok {
+	if seen, ok := s.get(node); ok {
 		return seen.status
 	}
 	return newPeerStatus()
 }
 
-func (s *statusCache) put(node string, status *peerStatus, at time.Duration) {
+// update changes a node's entry, which it creates if necessary.
+func (s *statusCache) update(node string, change func(*cachedStatus)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.seen == nil {
 		s.seen = map[string]cachedStatus{}
 	}
-	s.seen[node] = cachedStatus{status, max(at, s.seen[node].at)}
+	seen := s.seen[node]
+	change(&seen)
+	s.seen[node] = seen
+}
+
+func (s *statusCache) put(node string, status *peerStatus, at time.Duration) {
+	s.update(node, func(seen *cachedStatus) { seen.status, seen.at = status, max(at, seen.at) })
 }
 
 // retain drops the nodes that are no longer members.

@@ -33,9 +33,9 @@ type Voter struct {
 func (m *Monitor) Groups(s *placement.State, unreachable func(node string) bool) []Group {
 	// The survey needs this long to reach every node.
 	oldest := m.cfg.Clock.Mono() - liveFor - time.Duration(len(s.Members())/surveyNodesMax)*PollInterval
-	summary, _ := m.summary.get()
+	summary := m.summary.Load()
 	if summary != nil && summary.at < oldest-(summaryMissesMax+1)*PollInterval {
-		summary = nil // The survey has taken over.
+		summary = nil // The polls have taken over.
 	}
 	leaders := m.leaderReports(s, func(node string, polled time.Duration) bool {
 		return polled >= oldest && !unreachable(node) && !summary.supersedes(node, polled)
@@ -72,7 +72,9 @@ func (m *Monitor) withSummary(own Group, summary *Summary, unreachable func(stri
 	g := summary.Groups[own.ID]
 	if g.Term <= own.Term || unreachable(g.Leader) || m.polledAfter(g.Leader, summary.at) {
 		for i := range own.Voters {
-			if v := &own.Voters[i]; !v.CaughtUp && !m.polledAfter(v.Node, summary.at-summaryAgeMax) {
+			v := &own.Voters[i]
+			seen, _ := m.cache.get(v.Node)
+			if !v.CaughtUp && !m.polledAfter(v.Node, seen.reported-summaryAgeMax) {
 				v.Lag = g.lagOf(v.Node) // This node has no recent applied index of the voter.
 			}
 		}

@@ -59,6 +59,14 @@ func (m *Monitor) Refresh(force bool) {
 	}
 }
 
+// leadershipChanged reports whether a local replica has won or lost the leadership since the last
+// refresh.
+func (m *Monitor) leadershipChanged() bool {
+	return slices.ContainsFunc(m.deps.Replicas.All(), func(r *partition.Replica) bool {
+		return r.Leads() != m.local.replica(r.ID()).Leads
+	})
+}
+
 // Disk returns the size of this node's data, the free space, and whether writes are refused.
 func (m *Monitor) Disk() (used, free int64, low bool) {
 	bytes, _ := m.deps.Disk.Free()

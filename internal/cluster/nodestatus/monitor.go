@@ -2,9 +2,10 @@
 // they have applied their logs, and their size and load.
 //
 // A partition leader polls its members once a second to learn which are live and caught up. The
-// meta leader polls every node to get the planner's input. To report the cluster's health, a node
-// polls the others in a small cluster, and fetches the meta leader's Summary in a large one. A
-// response holds only the changes since the last one, so idle replicas cost nothing.
+// meta leader polls every node to get the planner's input. Every node also surveys the cluster: it
+// fetches the meta leader's Summary and polls a bounded number of nodes, to learn the state of all
+// groups, their leaders, and which nodes are unreachable. A response holds only the changes since
+// the last one, so idle replicas cost nothing.
 //
 // A status is a hint. Each decision based on it is checked again where it is executed, and no read
 // or write depends on it.
@@ -12,7 +13,6 @@ package nodestatus
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -23,6 +23,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -36,6 +37,8 @@ const (
 	PollTimeout  = time.Second
 	// liveFor is how long a node counts as live after a successful poll.
 	liveFor = 3 * time.Second
+	// unreachableAfter is the number of consecutive failed polls that mark a node as unreachable.
+	unreachableAfter = 2
 )
 
 // Replicas gives access to this node's open replicas.
@@ -57,11 +60,8 @@ type Deps struct {
 	Store    *storage.Store
 	Log      *wal.Log
 	Replicas Replicas
-	Router   interface {
-		State() *placement.State
-		KnownLeader(id uint32) string
-	}
-	Disk interface {
+	Router   *router.Router
+	Disk     interface {
 		Free() (bytes uint64, measured bool)
 		Low() bool
 	}
@@ -74,7 +74,7 @@ type Monitor struct {
 	cache         statusCache
 	local         localStatus
 	history       history
-	summary       summaryCache
+	summary       atomic.Pointer[Summary] // the last that was fetched; nil before the first
 	source        summarySource
 	sizes         atomic.Pointer[map[uint32]rangeSize]
 	used          atomic.Uint64 // bytes in the store and the log
@@ -88,6 +88,11 @@ func New(cfg Config, deps Deps) *Monitor {
 	statusRPC.Handle(deps.Endpoint, m.handleStatus)
 	summaryRPC.Handle(deps.Endpoint, m.handleSummary)
 	return m
+}
+
+// Peers returns the IDs of the other members. It does not block.
+func (m *Monitor) Peers() []string {
+	return slices.DeleteFunc(m.deps.Router.State().Members(), func(id string) bool { return id == m.cfg.NodeID })
 }
 
 // Run estimates partition sizes and surveys the other nodes until ctx is done.
@@ -117,25 +122,30 @@ func (m *Monitor) Retain(ids []string) { m.cache.retain(ids) }
 // PollMembers concurrently polls the members of every group that this node leads. The meta leader
 // polls all nodes.
 func (m *Monitor) PollMembers(ctx context.Context) {
+	nodes, all := m.polledNodes()
+	silent := CallEach(ctx, nodes, m.Poll)
+	if all && ctx.Err() == nil {
+		m.source.polledAll(m.cfg.Clock.Mono(), silent)
+	}
+}
+
+// CallEach runs call concurrently for each node, with a deadline of PollTimeout. It returns the nodes
+// for which call has reported no response.
+func CallEach(ctx context.Context, nodes []string, call func(ctx context.Context, node string) bool) (silent []string) {
 	ctx, cancel := context.WithTimeout(ctx, PollTimeout)
 	defer cancel()
-	nodes, all := m.polledNodes()
 	responded := make([]bool, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
-		wg.Go(func() { responded[i] = m.Poll(ctx, node) })
+		wg.Go(func() { responded[i] = call(ctx, node) })
 	}
 	wg.Wait()
-	if !all || errors.Is(ctx.Err(), context.Canceled) {
-		return
-	}
-	var silent []string
 	for i, node := range nodes {
 		if !responded[i] {
 			silent = append(silent, node)
 		}
 	}
-	m.source.polledAll(m.cfg.Clock.Mono(), silent)
+	return silent
 }
 
 // Poll updates the cached status of a node, and reports whether the node responded.
@@ -152,8 +162,14 @@ func (m *Monitor) Poll(ctx context.Context, node string) bool {
 // to a Summary, by the meta leader. ok is false if it never has.
 func (m *Monitor) LastSeen(node string) (ago time.Duration, ok bool) {
 	seen, polled := m.cache.get(node)
-	at, summarized := m.summary.lastSeen(node)
-	return m.cfg.Clock.Mono() - max(seen.at, at), polled || summarized
+	return m.cfg.Clock.Mono() - max(seen.at, seen.reported), polled || seen.reported > 0
+}
+
+// Unreachable reports whether a node has stopped responding to this node's own polls. The result is
+// only displayed to clients and operators; placement does not depend on it.
+func (m *Monitor) Unreachable(node string) bool {
+	seen, _ := m.cache.get(node)
+	return seen.failures >= unreachableAfter
 }
 
 // Invalidate drops the cached report of a node's replica and requests an immediate poll.
@@ -202,8 +218,9 @@ func (m *Monitor) Local(fresh bool) placement.NodeReport {
 
 // handleStatus returns the changes of the local status since the requested version.
 func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResponse, error) {
-	// A full request may come from an operator right after a change.
-	m.Refresh(req.since.incarnation == 0)
+	// A full request may come from an operator right after a change. The caller sets its leader
+	// hints from the response, and must not replace a newer hint with a former leader.
+	m.Refresh(req.since.incarnation == 0 || m.leadershipChanged())
 	return m.local.since(req.since, m.cfg.Clock.Mono()), nil
 }
 
@@ -230,22 +247,17 @@ func (m *Monitor) Reports(s *placement.State, since time.Duration) placement.Rep
 
 // FetchAll requests the full status of all members concurrently, bypassing the cache.
 func (m *Monitor) FetchAll(ctx context.Context, s *placement.State) placement.Reports {
-	ctx, cancel := context.WithTimeout(ctx, PollTimeout)
-	defer cancel()
 	var mu sync.Mutex
-	var wg sync.WaitGroup
 	reports := placement.Reports{}
-	for _, id := range s.Members() {
-		wg.Go(func() {
-			report, ok := m.fetchReport(ctx, id)
-			mu.Lock()
-			defer mu.Unlock()
-			if ok {
-				reports[id] = report
-			}
-		})
-	}
-	wg.Wait()
+	CallEach(ctx, s.Members(), func(ctx context.Context, id string) bool {
+		report, ok := m.fetchReport(ctx, id)
+		mu.Lock()
+		defer mu.Unlock()
+		if ok {
+			reports[id] = report
+		}
+		return ok
+	})
 	return reports
 }
 

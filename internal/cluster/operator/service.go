@@ -41,11 +41,9 @@ type Deps struct {
 	Checker  *consistency.Checker
 	Status   interface {
 		FetchAll(context.Context, *placement.State) placement.Reports
-	}
-	Membership interface {
-		Self() placement.Node
 		Unreachable(node string) bool
 	}
+	Membership interface{ Self() placement.Node }
 }
 
 // Service handles the requests of operators. Its methods accept any node name that Overview.Find

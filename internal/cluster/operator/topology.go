@@ -61,7 +61,7 @@ func (s *Service) Topology() Topology {
 		t.Nodes = append(t.Nodes, self)
 	}
 	for i := range t.Nodes {
-		t.Unreachable = append(t.Unreachable, i != t.Self && s.deps.Membership.Unreachable(t.Nodes[i].ID))
+		t.Unreachable = append(t.Unreachable, i != t.Self && s.deps.Status.Unreachable(t.Nodes[i].ID))
 	}
 	s.addSlots(&t, routes, indexes)
 	return t

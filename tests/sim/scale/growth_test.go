@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Both sizes use the meta leader's summary, which begins at ten nodes.
+// In both sizes, a node has too many peers to poll them all.
 const smallNodes, largeNodes = 10, 20
 
 // checkIdleGrowth returns an error if an idle node of the large cluster costs much more than one of

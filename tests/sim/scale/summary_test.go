@@ -146,7 +146,7 @@ func (c *cluster) checkView(i, tolerance int, unreachable ...int) error {
 
 func (c *cluster) groups(i int) []nodestatus.Group {
 	n := c.Nodes[i]
-	return n.Status().Groups(n.Router().State(), n.Membership().Unreachable)
+	return n.Status().Groups(n.Router().State(), n.Status().Unreachable)
 }
 
 func (c *cluster) checkUnreachable(i int, want ...int) error {

@@ -162,7 +162,7 @@ var methodNames = map[rpc.Kind]string{
 	0x01: "Raft append", 0x06: "ReadIndex", 0x07: "Raft heartbeats",
 	rpc.Write: "Write", rpc.Read: "Read", rpc.ReadSnapshots: "ReadSnapshots", rpc.Timestamps: "Timestamps",
 	rpc.TimestampsUnconfirmed: "TimestampsUnconfirmed", rpc.ConfirmMetaTerm: "ConfirmMetaTerm",
-	rpc.NodeStatus: "NodeStatus", rpc.Leaders: "Leaders", rpc.ClusterSummary: "ClusterSummary", rpc.RunAtLeader: "RunAtLeader",
+	rpc.NodeStatus: "NodeStatus", rpc.ClusterSummary: "ClusterSummary", rpc.RunAtLeader: "RunAtLeader",
 }
 
 func methodName(kind byte) string {
