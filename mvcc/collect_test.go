@@ -167,3 +167,81 @@ func TestCollectHotName(t *testing.T) {
 		t.Errorf("later: %+v, %v", g, err)
 	}
 }
+
+// hasGarbage has four old versions of a and two of b. All have the same size.
+func hasGarbage(t *testing.T) *fixture {
+	f := newFixture(t)
+	for at := range op.Timestamp(5) {
+		f.write(at+1, "{k}a="+large)
+		if at < 3 {
+			f.write(at+1, "{k}b="+large)
+		}
+	}
+	return f
+}
+
+func TestCollectLimits(t *testing.T) {
+	version := 2 * (len(storage.AppendHistory(nil, key("{k}a"), 1)) + mvcc.RowBytes) // with its chunk
+	for limits, want := range map[mvcc.CollectLimits]string{
+		{Bytes: 0, Rows: 9}:             "1 {k}a",
+		{Bytes: 3*version - 1, Rows: 9}: "2 {k}a",
+		{Bytes: 3 * version, Rows: 9}:   "3 {k}a",
+		{Bytes: 9 * version, Rows: 4}:   "4 {k}b",
+		{Bytes: 9 * version, Rows: 5}:   "6",
+	} {
+		f := hasGarbage(t)
+		size := len(storage.AppendHistory(nil, key("{k}a"), 1)) + len(f.memory[string(storage.AppendHistory(nil, key("{k}a"), 1))]) + len(large)
+		done, err := f.writer().Collect(op.SpaceKey, everywhere, everywhere, 9, limits)
+		f.check(err)
+		got := fmt.Sprint(done.Versions)
+		if done.Next != nil {
+			got += " " + string(done.Next.Name)
+		}
+		f.equal(fmt.Sprintf("%+v", limits), got, want)
+		f.equal("freed bytes", done.Bytes/int64(size), fmt.Sprint(done.Versions))
+	}
+	// The batch must also have room for the name's current record and index entry.
+	w := hasGarbage(t).writer()
+	w.Fits = func(bytes int) bool { return bytes <= version }
+	if _, err := w.Collect(op.SpaceKey, everywhere, everywhere, 9, mvcc.CollectLimits{Rows: 9}); !errors.Is(err, mvcc.ErrNoRoom) {
+		t.Errorf("with room for one version only: %v", err)
+	}
+}
+
+func TestFindGarbageLimits(t *testing.T) {
+	f := hasGarbage(t)
+	for limits, want := range map[mvcc.GarbageLimits]string{
+		{Versions: 5, Span: 4, Rows: 5}: "6 of 6",
+		{Versions: 4, Span: 4, Rows: 5}: "4 of 5 {k}b",
+		{Versions: 5, Span: 3, Rows: 5}: "4 of 5 {k}b",
+		{Versions: 5, Span: 4, Rows: 4}: "4 of 5 {k}b",
+	} {
+		f.equal(fmt.Sprintf("%+v", limits), f.read(func(r mvcc.Reader, c *collector) error {
+			g, err := mvcc.FindGarbage(r, op.SpaceKey, everywhere, everywhere, 9, limits)
+			c.add(g.Versions, " of ", g.Rows)
+			if g.Next != nil {
+				c.add(string(g.Next.Name))
+			}
+			return err
+		}), want)
+	}
+}
+
+// A page can end and resume between the records of one key.
+func TestCollectResumesWithinKey(t *testing.T) {
+	f, lock := newFixture(t), []byte("l")
+	for at := range op.Timestamp(2) {
+		var w mvcc.Working
+		w.Reset(f.memory, at+1)
+		for _, owner := range []string{"x", "y", "z"} {
+			_, err := w.Put(op.Holder(lock, []byte(owner)), mvcc.Record{Type: mvcc.TypeString})
+			f.check(err)
+		}
+		f.check(w.Flush(f.writer()))
+	}
+	from := op.Position{Slot: op.Slot(lock), Name: lock}
+	g, err := mvcc.FindGarbageFrom(f.memory, op.SpaceHold, from, []byte("y"), everywhere, 9, mvcc.GarbageLimits{Versions: 9, Span: 9, Rows: 1})
+	f.equal("found", fmt.Sprintf("%s %s %v", g.FromSub, g.NextSub, err), "y z <nil>")
+	done, err := f.writer().CollectFrom(op.SpaceHold, from, []byte("y"), everywhere, 9, mvcc.CollectLimits{Rows: 1})
+	f.equal("collected", fmt.Sprintf("%d %s %v", done.Versions, done.NextSub, err), "1 z <nil>")
+}

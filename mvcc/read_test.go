@@ -20,10 +20,10 @@ func states(t *testing.T) *fixture {
 func TestCurrentRecords(t *testing.T) {
 	f := states(t)
 	for name, want := range map[string]string{
-		"live":   "1@2#1 live live answers",
-		"due":    "1@2#1 live answers expires@5",
+		"live":   "1@2#1 live@4 live@5 answers",
+		"due":    "1@2#1 live@4 answers expires@5",
 		"gone":   "deleted@2#2 answers tombstone dead@2",
-		"large":  "2000B@2#1 live live",
+		"large":  "2000B@2#1 live@4 live@5",
 		"locked": "intent on {k}locked",
 		"new":    "intent on {k}new",
 	} {
@@ -33,7 +33,7 @@ func TestCurrentRecords(t *testing.T) {
 			c.add(text(rec, false))
 			for _, at := range []op.Timestamp{4, 5} {
 				if rec.LiveAt(at) {
-					c.add("live")
+					c.add("live@", at)
 				}
 			}
 			return err
@@ -188,6 +188,56 @@ func TestScanDatabase(t *testing.T) {
 		f.check(at.ScanDatabase(db, op.SpaceKey, everywhere, everywhere, add))
 		slices.Sort(got)
 		f.equal("in slot order", fmt.Sprintf("%q", got), fmt.Sprintf("%q", names))
+	}
+}
+
+// visits counts the keys that walks visit.
+type visits struct {
+	memory
+	keys int
+}
+
+func (v *visits) Walk(lo, hi []byte, fn func(key, value []byte) ([]byte, bool, error)) error {
+	return v.memory.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) {
+		v.keys++
+		return fn(key, value)
+	})
+}
+
+// The scan of a small database seeks 64 times, and then goes only to the slots that it occupies.
+func TestScanDatabaseSkipsOthers(t *testing.T) {
+	f := newFixture(t).write(1, string(op.DB(1).Qualify([]byte("k")))+"=1")
+	for i := range 600 {
+		f.write(1, fmt.Sprintf("%s=1", op.DB(2).Qualify(fmt.Appendf(nil, "{%d}%d", i/2, i))))
+	}
+	r, c := visits{memory: f.memory}, collector{}
+	f.check(mvcc.NewAt(&r, 5).ScanDatabase(1, op.SpaceKey, everywhere, everywhere, c.record))
+	f.equal("keys found and visited", fmt.Sprint(len(c.items), r.keys), "1 66")
+}
+
+func TestNameRanges(t *testing.T) {
+	gapLo, gapHi := op.DB(1).Prefix(), op.AfterDatabases()
+	for _, c := range []struct {
+		start, end []byte
+		want       [][2][]byte
+	}{
+		{want: [][2][]byte{{nil, gapLo}, {gapHi, nil}}},
+		{end: []byte("a"), want: [][2][]byte{{nil, []byte("a")}}},
+		{end: gapHi, want: [][2][]byte{{nil, gapLo}}},
+		{start: gapLo, want: [][2][]byte{{gapHi, nil}}},
+		{start: append(op.AfterDatabases(), 'a'), want: [][2][]byte{{append(op.AfterDatabases(), 'a'), nil}}},
+	} {
+		var got, want [][]byte
+		for lo, hi := range mvcc.NameRanges(op.SpaceKey, nil, c.start, c.end) {
+			got = append(got, lo, hi)
+		}
+		for _, r := range c.want {
+			lo, hi := storage.NameBounds(op.SpaceKey, nil, r[0], r[1])
+			want = append(want, lo, hi)
+		}
+		if !slices.EqualFunc(got, want, slices.Equal) {
+			t.Errorf("from %q to %q: %q, want %q", c.start, c.end, got, want)
+		}
 	}
 }
 

@@ -136,6 +136,7 @@ func TestAmend(t *testing.T) {
 		{"k=1", kib, "[1024B@1#1]"},
 		{"k=1", kib + "x", "[1025B@5#2 1@1#1]"},
 		{"k=x" + kib, "2", "[2@5#2 1025B@1#1]"},
+		{"k=1/5", "2", "[1@1#1]"},
 		{"other=1", "2", "[]"},
 	} {
 		f := newFixture(t).write(1, c.before)
