@@ -46,6 +46,7 @@ func TestExportVersions(t *testing.T) {
 		{at: 8, want: "a=2000B@5#3 a=lost@3#2 a=1@1#1 b=deleted@4#2 b=1@1#1 c=1@1#1"},
 		{at: 8, since: 1, want: "a=2000B@5#3 a=lost@3#2 b=deleted@4#2"},
 		{at: 3, since: 1, want: "a=4@9#4 a=lost@3#2"},
+		{at: 4, since: 3, want: "b=deleted@4#2"},
 		{at: 8, limit: 1, want: "a=2000B@5#3"},
 		{at: 8, limit: 2, want: "a=2000B@5#3 a=lost@3#2"},
 		{at: 8, after: "{k}b", below: 4, want: "b=1@1#1 c=1@1#1"},

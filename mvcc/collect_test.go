@@ -227,6 +227,20 @@ func TestFindGarbageLimits(t *testing.T) {
 	}
 }
 
+// The newest version at or below the safe point is garbage only if it is dead. A name with an intent
+// has none.
+func TestFindGarbageKeepsVisibleVersions(t *testing.T) {
+	f := newFixture(t).write(1, "a=1 b=1/2 c=1 d=1").write(5, "c=2 d=2").write(6, "a=2 b=2").intent(7, "d")
+	for name, want := range map[string]int{"a": 0, "b": 1, "c": 1, "d": 0} {
+		slot := key(name).Slot()
+		limits := mvcc.GarbageLimits{Versions: 9, Span: 9, Rows: 9}
+		g, err := mvcc.FindGarbage(f.memory, op.SpaceKey, op.Position{Slot: slot}, op.Position{Slot: slot + 1}, 5, limits)
+		if err != nil || g.Versions != want {
+			t.Errorf("%s has %d versions of garbage, want %d (%v)", name, g.Versions, want, err)
+		}
+	}
+}
+
 // A page can end and resume between the records of one key.
 func TestCollectResumesWithinKey(t *testing.T) {
 	f, lock := newFixture(t), []byte("l")

@@ -54,6 +54,11 @@ func TestCurrentRecords(t *testing.T) {
 		}
 		f.equal(name, got, want)
 	}
+	tombstone := f.memory[string(storage.AppendCurrent(nil, key("{k}gone")))]
+	for _, damaged := range [][]byte{tombstone[:5], tombstone[:11], append([]byte{9}, tombstone[1:]...)} {
+		_, ok := mvcc.Tombstone(damaged)
+		f.equal(fmt.Sprintf("%x is a tombstone", damaged), ok, "false")
+	}
 	f.equal("a record without a version is live", new(mvcc.Record).LiveAt(1), "false")
 	f.equal("the current versions", f.read(func(r mvcc.Reader, c *collector) error {
 		return mvcc.ScanCurrent(r, op.SpaceKey, everywhere, everywhere, func(n op.Name, rec mvcc.Record) error {
@@ -77,6 +82,21 @@ func TestSeen(t *testing.T) {
 			return err
 		}), want)
 	}
+}
+
+func TestCollectionTypes(t *testing.T) {
+	for typ, want := range map[mvcc.Type]bool{mvcc.TypeString: false, mvcc.TypeHash: true, mvcc.TypeSortedSet: true} {
+		if typ.IsCollection() != want {
+			t.Errorf("type %d is a collection: %v", typ, !want)
+		}
+	}
+}
+
+func TestScanContinuesAfterAbsentNames(t *testing.T) {
+	f := newFixture(t).write(1, "{k}a=1 {k}b=1/2 {k}c=1").write(2, "{k}a=")
+	f.equal("live keys", f.read(func(r mvcc.Reader, c *collector) error {
+		return mvcc.NewAt(r, 5).Scan(op.SpaceKey, everywhere, everywhere, c.record)
+	}), "{k}c=1@1#1")
 }
 
 func TestDigestCountsRevisionsOfKeysOnly(t *testing.T) {
@@ -191,7 +211,7 @@ func TestScanDatabase(t *testing.T) {
 	}
 }
 
-// visits counts the keys that walks visit.
+// visits counts the keys that walks and scans visit.
 type visits struct {
 	memory
 	keys int
@@ -204,6 +224,28 @@ func (v *visits) Walk(lo, hi []byte, fn func(key, value []byte) ([]byte, bool, e
 	})
 }
 
+func (v *visits) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (bool, error)) error {
+	return v.memory.Scan(lo, hi, reverse, keysOnly, func(key, value []byte) (bool, error) {
+		v.keys++
+		return fn(key, value)
+	})
+}
+
+// A near revision is reached in steps, and a far one by bisection.
+func TestVersionsFromReadsLittle(t *testing.T) {
+	f := newFixture(t)
+	for at := range op.Timestamp(512) {
+		f.write(1000+at, "k=1")
+	}
+	for rev, most := range map[uint64]int{511: 1, 480: 32, 300: 40, 1: 40} {
+		r := visits{memory: f.memory}
+		_, err := mvcc.NewAt(&r, 2000).VersionsFrom(key("k"), rev, func(mvcc.Record, bool) (bool, error) { return false, nil })
+		if err != nil || r.keys > most {
+			t.Errorf("revision %d: %d versions were read, want at most %d (%v)", rev, r.keys, most, err)
+		}
+	}
+}
+
 // The scan of a small database seeks 64 times, and then goes only to the slots that it occupies.
 func TestScanDatabaseSkipsOthers(t *testing.T) {
 	f := newFixture(t).write(1, string(op.DB(1).Qualify([]byte("k")))+"=1")
@@ -212,7 +254,7 @@ func TestScanDatabaseSkipsOthers(t *testing.T) {
 	}
 	r, c := visits{memory: f.memory}, collector{}
 	f.check(mvcc.NewAt(&r, 5).ScanDatabase(1, op.SpaceKey, everywhere, everywhere, c.record))
-	f.equal("keys found and visited", fmt.Sprint(len(c.items), r.keys), "1 66")
+	f.equal("keys found and visited", fmt.Sprint(len(c.items), r.keys), "1 67")
 }
 
 func TestNameRanges(t *testing.T) {

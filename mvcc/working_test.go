@@ -287,3 +287,15 @@ func TestWorkingEvents(t *testing.T) {
 	}}))
 	f.equal("changes", got, "[old true: set del new set new false: new set set replaced false: set]")
 }
+
+// Only a change of the expiry time keeps the revision.
+func TestChangeReportsSameRevision(t *testing.T) {
+	f := newFixture(t).write(1, "a=1 b=1")
+	var w mvcc.Working
+	w.Reset(f.memory, 5)
+	f.check(errors.Join(w.PutExpiry(key("a"), 9), w.PutExpiry(key("absent"), 9)))
+	f.change(&w, "b=2 c=1")
+	var got []bool
+	f.check(w.Flush(mvcc.Writer{Batch: f.memory, Notify: func(c mvcc.Change) { got = append(got, c.SameRev) }}))
+	f.equal("same revision", got, "[true false false]")
+}
