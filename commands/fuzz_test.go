@@ -50,7 +50,11 @@ func play(t *testing.T, c *client, text string) {
 		if c.s.replyMode != nil {
 			return // CLIENT REPLY suppresses the following replies
 		}
-		if row := c.s.h.table.find([]byte(args[0])); row != nil && strings.HasSuffix(row.Name, "subscribe") && strings.HasPrefix(strings.TrimLeft(reply, "*>"), "3") {
+		row := c.s.h.table.find([]byte(args[0]))
+		if row != nil && row.has("blocking") && c.s.closing {
+			replies = 0 // The client's timeout is a stopping server, which closes the connection.
+		}
+		if row != nil && strings.HasSuffix(row.Name, "subscribe") && strings.HasPrefix(strings.TrimLeft(reply, "*>"), "3") {
 			replies = max(len(args)-1, 1) // a confirmation for each channel
 		}
 		if !wellFormed(reply, replies) {

@@ -3,7 +3,6 @@ package storage
 import (
 	"bytes"
 	"math/rand/v2"
-	"slices"
 	"testing"
 
 	"kahuna/internal/op"
@@ -36,28 +35,4 @@ func TestParseNameRejectsMalformedKeys(t *testing.T) {
 			t.Errorf("%q is %v", key, n)
 		}
 	}
-}
-
-// names returns the indexed names, after checking that they match the current records.
-func names(t *testing.T, s *Store) (all []string) {
-	t.Helper()
-	v := s.Snapshot()
-	defer v.Close()
-	must(t, v.Scan([]byte{byte(KindName)}, []byte{byte(KindName) + 1}, false, true, func(key, _ []byte) (bool, error) {
-		n, err := ParseName(key)
-		all = append(all, string(n.Key))
-		return err == nil, err
-	}))
-	var want []string
-	lo, hi := Bounds(KindCurrent, op.SpaceKey, op.Position{}, op.Position{})
-	must(t, v.Scan(lo, hi, false, true, func(key, _ []byte) (bool, error) {
-		n, err := ParseCurrent(key)
-		want = append(want, string(n.Key))
-		return err == nil, err
-	}))
-	slices.Sort(want)
-	if !slices.Equal(all, want) {
-		t.Fatalf("the list has %d names, and there are %d", len(all), len(want))
-	}
-	return all
 }

@@ -177,7 +177,7 @@ func (s *Service) handleTimestamps(ctx context.Context, req timestampsRequest) (
 		return resp, refuseIfDeposed(err)
 	}
 	if s.termWithVoter(req.voter) == g.term {
-		return timestampsResponse{first: g.first, term: g.term}, nil
+		return timestampsResponse(g), nil
 	}
 	return timestampsResponse{first: g.first}, refuseIfDeposed(s.oracle.confirmTerm(ctx, g.term))
 }
