@@ -2,6 +2,7 @@ package keys
 
 import (
 	"math"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -113,4 +114,15 @@ func incrFloat(t *testing.T, old string, delta float64) op.Result {
 		t.Fatal(err)
 	}
 	return viewtest.Exec(t, v, &op.IncrFloat{Key: []byte("k"), Delta: delta}, Run)
+}
+
+func TestIsFloat64(t *testing.T) {
+	for text, want := range map[string]bool{
+		"0.1": true, "0.10000000000000000": true, "0.100000000000000001": false, "9007199254740992": true, "9007199254740993": false,
+	} {
+		f, err := strconv.ParseFloat(text, 64)
+		if got := IsFloat64(f, []byte(text)); err != nil || got != want {
+			t.Errorf("%s: got %v, %v", text, got, err)
+		}
+	}
 }

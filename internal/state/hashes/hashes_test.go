@@ -1,0 +1,44 @@
+package hashes
+
+import (
+	"strings"
+	"testing"
+
+	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
+	"kahuna/mvcc/viewtest"
+)
+
+// Increments and the limit of a reply are the same in both formats.
+func TestIncrementsInBothFormats(t *testing.T) {
+	for _, rules := range []op.ClusterVersion{op.V1, op.V2} {
+		v := viewtest.New()
+		v.Rules = rules
+		for _, step := range [][2]string{
+			{"hincr h n 20", "done int 20 rev 1"},
+			{"hincrfloat h n 0.5", `done int 0 "20.5" rev 2`},
+			{"hincr h n 1", "not an integer"},
+			{"hincrfloat h n inf", "not finite"},
+			{"hget h max 4 n", `no found int 1 "20.5" rev 2`},
+			{"hget h max 3 n", "too large"},
+		} {
+			if got := show(viewtest.Exec(t, v, parse(viewtest.NewArgs(strings.Fields(step[0]))), Run)); got != step[1] {
+				t.Errorf("version %d, %s: got %s, want %s", rules, step[0], got, step[1])
+			}
+		}
+		if rec, _, _ := v.Get(op.Key([]byte("h"))); collection.IsHead(rec.Type, rec.Value) != (rules == op.V2) {
+			t.Errorf("version %d stores %x", rules, rec.Value)
+		}
+	}
+}
+
+// A few names are searched, and more than fewNames are indexed.
+func TestNamesAreIndexed(t *testing.T) {
+	var s names
+	for i := range 2 * fewNames {
+		at, fresh := s.add([]byte{byte(i)})
+		if at != i || !fresh || (s.many != nil) != (i >= fewNames) {
+			t.Errorf("name %d: index %d, fresh %v, %d indexed", i, at, fresh, len(s.many))
+		}
+	}
+}
