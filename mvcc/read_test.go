@@ -73,6 +73,26 @@ func TestCurrentRecords(t *testing.T) {
 	f.equal("by database", fmt.Sprint(keys[:3], err), "[4 1 0] <nil>")
 }
 
+// Only a current record has an entry in the expiry index.
+func TestExpiryOfOtherRows(t *testing.T) {
+	f := newFixture(t).write(1, "k=1/5").write(2, "k=2")
+	for _, row := range [][]byte{nil, storage.AppendHistory(nil, key("k"), 1)} {
+		due, _, err := mvcc.ExpiryOf(row, f.memory[string(row)])
+		f.equal(fmt.Sprintf("row %x", row), fmt.Sprint(due, err), "0 <nil>")
+	}
+}
+
+// A change counts for its own database only, also behind the keys of other databases in its slot.
+func TestUnchangedRangeOfDatabase(t *testing.T) {
+	for db, want := range map[op.DB]string{0: "true", 1: "true", 2: "false", 3: "true"} {
+		f := newFixture(t).write(1, "{k}a=1 "+string(op.DB(1).Qualify([]byte("{k}a")))+"=1")
+		f.write(9, string(op.DB(2).Qualify([]byte("{k}a")))+"=1")
+		same, err := mvcc.UnchangedRange(f.memory, &op.ScannedRange{Space: op.SpaceKey, Prefix: db.Prefix()}, 5, 5, 10)
+		f.check(err)
+		f.equal(fmt.Sprint("database ", db), same, want)
+	}
+}
+
 func TestSeen(t *testing.T) {
 	f := states(t)
 	for name, want := range map[string]string{"live": "2 true 0", "due": "2 false 5", "gone": "2 false 0", "none": "0 false 0"} {

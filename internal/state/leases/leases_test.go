@@ -99,6 +99,13 @@ func TestStart(t *testing.T) {
 	}
 }
 
+func TestStartOfShortestRecord(t *testing.T) {
+	value, err := Start(op.AppendLease(nil, &op.LeaseState{TTLMilli: 1}), 10, false)
+	if s, _ := op.DecodeLease(value); err != nil || s.Started != 10 {
+		t.Errorf("got %+v, %v", s, err)
+	}
+}
+
 func TestDamagedLeaseIsFatal(t *testing.T) {
 	v, damaged := viewtest.New(), []byte{0xff}
 	if _, err := v.Put(op.LeaseID(7).Name(), mvcc.Record{Type: mvcc.TypeString, Value: damaged}); err != nil {
