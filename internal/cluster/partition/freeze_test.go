@@ -146,7 +146,7 @@ func TestSubsumedReplicaReportsAppliedEntry(t *testing.T) {
 			settled <- err
 		}()
 		synctest.Wait() // between two polls
-		r.proposer.inDoubt.applied(1000, []op.Result{{Int: 1}})
+		r.proposer.inDoubt.applied(e.tracked.id, []op.Result{{Int: 1}})
 		if err := r.CloseSubsumed(); err != nil {
 			t.Fatal(err)
 		}

@@ -8,20 +8,19 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // inDoubtTracker determines the outcome of this replica's own entries if it loses the leadership
-// while they are in flight. It identifies an entry by its first timestamp, which is unique. If the
-// entry commits, this replica applies it under whichever leader and so has its results. If the
-// replica applies an entry of a later term first, the entry can never commit.
+// while they are in flight. If an entry commits, this replica applies it under whichever leader and so
+// has its results. If the replica applies an entry of a later term first, the entry can never commit.
 type inDoubtTracker struct {
-	mu          sync.Mutex
-	byTimestamp map[op.Timestamp]*trackedEntry
+	mu      sync.Mutex
+	entries map[fsm.EntryID]*trackedEntry
 }
 
 type trackedEntry struct {
-	first op.Timestamp
-	term  uint64
+	id fsm.EntryID
 	// restores is Machine.Restores at the time of the proposal. If it has changed, a snapshot may
 	// have included the entry unnoticed.
 	restores uint64
@@ -35,13 +34,13 @@ func (f *inDoubtTracker) begin(first op.Timestamp, term, restores uint64) *track
 	if first == 0 {
 		return nil
 	}
-	e := &trackedEntry{first: first, term: term, restores: restores, applied: make(chan struct{})}
+	e := &trackedEntry{id: fsm.EntryID{Term: term, First: first}, restores: restores, applied: make(chan struct{})}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.byTimestamp == nil {
-		f.byTimestamp = map[op.Timestamp]*trackedEntry{}
+	if f.entries == nil {
+		f.entries = map[fsm.EntryID]*trackedEntry{}
 	}
-	f.byTimestamp[first] = e
+	f.entries[e.id] = e
 	return e
 }
 
@@ -49,18 +48,18 @@ func (f *inDoubtTracker) end(e *trackedEntry) {
 	if e != nil {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		delete(f.byTimestamp, e.first)
+		delete(f.entries, e.id)
 	}
 }
 
 // applied is called for every applied entry.
-func (f *inDoubtTracker) applied(first op.Timestamp, results []op.Result) {
+func (f *inDoubtTracker) applied(id fsm.EntryID, results []op.Result) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if e := f.byTimestamp[first]; e != nil {
+	if e := f.entries[id]; e != nil {
 		e.results = results
 		close(e.applied)
-		delete(f.byTimestamp, first)
+		delete(f.entries, id)
 	}
 }
 
@@ -86,7 +85,7 @@ func (pr *proposer) awaitOutcome(e entry, cause error) ([]op.Result, error) {
 			return e.tracked.results, nil
 		default:
 		}
-		later := err == nil && term > e.tracked.term
+		later := err == nil && term > e.tracked.id.Term
 		// An entry that was not applied here before the partition was frozen never takes effect.
 		ended := over && pr.subsumed.Load() && pr.frozen()
 		switch {

@@ -55,7 +55,7 @@ func (m *stateMachine) Apply(entries []raftgroup.Entry) ([]any, error) {
 	for i := range results {
 		out[i] = results[i]
 		if results[i] != nil {
-			m.inDoubt.applied(fsm.FirstTimestamp(entries[i].Data), results[i])
+			m.inDoubt.applied(fsm.IDOf(entries[i].Data), results[i])
 		}
 	}
 	return out, nil

@@ -26,7 +26,8 @@ import (
 //   - A caller that asks the voters does not know the timestamp yet. The leader serves it only from a
 //     range that a majority has witnessed in advance (reserveAhead).
 //   - Timestamps of the fast path have no witness. The new leader learns them from the leader of the only
-//     partition. A split allocates an ordinary timestamp before the cluster state records it.
+//     partition, so only those of committed entries are never allocated again (see fsm.EntryID).
+//     A split allocates an ordinary timestamp before the cluster state records it.
 //   - Only consecutive configurations have intersecting majorities, so the leader allocates a timestamp
 //     before each change of the meta group's voters.
 //   - A crash erases the record. A witness counts only once it is complete: it has received a timestamp

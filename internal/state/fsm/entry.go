@@ -72,15 +72,21 @@ func AppendBatch(dst []byte, u RequestBatch) []byte {
 	return dst
 }
 
-// FirstTimestamp returns the first timestamp of an encoded entry without decoding the rest, or 0 if
-// the entry has none.
-func FirstTimestamp(b []byte) op.Timestamp {
+// EntryID identifies a proposed entry that has timestamps. The first timestamp alone does not: if the
+// entry took it on the oracle's fast path and never committed, a later leader may get it again.
+type EntryID struct {
+	Term  uint64
+	First op.Timestamp
+}
+
+// IDOf returns the ID of an encoded entry without decoding the rest. First is 0 if the entry has no
+// timestamps.
+func IDOf(b []byte) EntryID {
 	d := codec.NewDecoder(b)
 	if _, ok := decodeMark(d); !ok {
-		return 0
+		return EntryID{}
 	}
-	d.Uint() // the term
-	return op.Timestamp(d.Uint())
+	return EntryID{Term: d.Uint(), First: op.Timestamp(d.Uint())}
 }
 
 // AppendRequestIDs appends the request ids that end an entry. It appends no count.

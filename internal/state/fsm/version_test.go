@@ -28,7 +28,7 @@ func (r *replica) expectVersion(when string, want op.ClusterVersion) {
 func TestEntryMark(t *testing.T) {
 	for v, want := range map[op.ClusterVersion][]byte{op.V1: {1, 3, 4, 0}, op.V2: {2, 3, 4, 5, 0}} {
 		b := AppendEntry(nil, &Entry{Version: v, Term: 3, First: 4, TenureMilli: 5})
-		if e, err := DecodeEntry(b); !bytes.Equal(b, want) || err != nil || e.Version != v || FirstTimestamp(b) != 4 {
+		if e, err := DecodeEntry(b); !bytes.Equal(b, want) || err != nil || e.Version != v || IDOf(b) != (EntryID{Term: 3, First: 4}) {
 			t.Errorf("version %s: encoded as %v, decoded as %+v, %v", v, b, e, err)
 		}
 	}
