@@ -17,7 +17,7 @@ import (
 // Options configures a Fabric.
 type Options struct {
 	Delay      time.Duration // longest delay of any step
-	LocalReads bool          // planted bug: a leader serves reads without confirming its leadership
+	LocalReads bool          // planted bug: a partition's leader serves reads without confirming its leadership
 }
 
 // Fabric holds the groups of one cluster.

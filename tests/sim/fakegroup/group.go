@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
 
@@ -27,7 +28,7 @@ func (r *replica) ReadIndex(ctx context.Context) error {
 	if !r.rest(r.f.delay()) { // a round trip to the followers
 		return raftgroup.ErrClosed
 	}
-	if r.f.o.LocalReads {
+	if r.f.o.LocalReads && r.l.id != fsm.Meta {
 		return nil
 	}
 	r.f.mu.Lock()

@@ -8,9 +8,15 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
+	"kahuna/tests/checker"
+	"kahuna/tests/checker/history"
 	"kahuna/tests/sim/fakegroup"
 	"kahuna/tests/workload"
 )
@@ -69,13 +75,33 @@ func fakeSeed(t *testing.T, seed uint64) run {
 
 // The checkers catch a leader that serves reads without confirming its leadership. This also shows
 // that the fake groups depose leaders without telling them.
-//
-// About one run in thirteen exposes the bug, so 250 runs practically never miss it.
 func TestFakeGroupsFindLocalReads(t *testing.T) {
 	longtest.Mark(t)
-	for seed := range uint64(250) {
-		r := simulateFakes(t, seed+1, fakegroup.Options{LocalReads: true})
-		if found := r.load.Check(t.TempDir()); r.err == nil && len(found) > 0 {
+	for seed := range uint64(60) { // The old leader learns of its successor after a random time.
+		var load *workload.Workload
+		dir := disktest.Dir(t)
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, dir, seed+1, fakegroup.New(seed+1, fakegroup.Options{Delay: 4 * time.Millisecond, LocalReads: true}))
+			defer w.close()
+			load = w.load
+			do := func(node int, o op.Op) {
+				target := w.target(node)
+				e := &history.Event{Client: node, Node: target.Name(), Op: o, Call: load.Now()}
+				res, end := target.Do(o)
+				load.Record(e, res, end)
+				time.Sleep(time.Millisecond)
+			}
+			key := load.Registers[0]
+			do(0, clustertest.Set(key, "old"))
+			deposed := w.AwaitLeader(w.Nodes[0].Router().Partition(op.Key([]byte(key))))
+			w.isolate(deposed)
+			defer w.Net.Heal()
+			defer w.fabric.Heal()
+			time.Sleep(100 * time.Millisecond) // an election
+			do((deposed+1)%nodes, clustertest.Set(key, "new"))
+			do(deposed, clustertest.Get(key))
+		})
+		if found := checker.Registers(load.Events(), checker.SearchMax, filepath.Join(t.TempDir(), "register.html")); len(found) > 0 {
 			t.Logf("seed %d: %s", seed+1, found[0])
 			return
 		}
