@@ -29,7 +29,7 @@ const clocksSettle = 2 * time.Second
 // NewTTLLocks returns the workload. It judges nothing until cluster time has caught up with real time,
 // because an earlier fault may have left it behind.
 func NewTTLLocks(w *Workload) *TTLLocks {
-	return &TTLLocks{w: w, keys: numbered(w.prefix+"nx", 3), excused: []checker.Interval{{To: history.Never}}}
+	return &TTLLocks{w: w, keys: numbered("nx."+w.prefix, 3), excused: []checker.Interval{{To: history.Never}}}
 }
 
 // Excuse reports that cluster time was allowed to jump between from and now, for example because the
