@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"kahuna/internal/cluster/keyspace"
+	"kahuna/internal/cluster/status/keyspace"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"kahuna/commands/scripttest"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/cluster/keyspace"
+	"kahuna/internal/cluster/status/keyspace"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/pubsub"

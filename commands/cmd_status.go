@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
-	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/status/health"
 )
 
 // Health reports the state of the cluster. *health.Service implements it.

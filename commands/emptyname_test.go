@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // A command that cannot create a name treats the empty one like any that does not exist.

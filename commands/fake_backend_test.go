@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"kahuna/internal/base/glob"
-	"kahuna/internal/cluster/keyspace"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/status/keyspace"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/internal/state/fsm"

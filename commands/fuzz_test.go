@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // FuzzCommand runs arbitrary commands, alone and inside MULTI, and checks that each gets exactly

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/memory"
-	"kahuna/internal/cluster/invalidation"
+	"kahuna/internal/cluster/feed/invalidation"
 	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/audit"

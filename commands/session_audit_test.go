@@ -9,8 +9,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/logtest"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/logtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/cluster/invalidation"
+	"kahuna/internal/cluster/feed/invalidation"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/tracking"

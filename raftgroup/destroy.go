@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 )
 
 // keyDiscardedEnd is the stable store key for the end position of a discarded log. A log is

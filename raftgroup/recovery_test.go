@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 var healSeeds = flag.Int("heal-seeds", 10, "how many seeds TestAGroupHeals runs")

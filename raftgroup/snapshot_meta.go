@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kahuna/internal/base/codec"
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 )
 
 // snapshotMeta states that every command up to index is in the durable state, and records the

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // An uninitialized replica accepts no entries, even from a complete log. It receives a snapshot

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // After the leader fails, the first follower that campaigns gets a leader elected at once: itself,

@@ -12,8 +12,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/logtest"
 	"kahuna/internal/base/memory"
+	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/redis/resp"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kahuna/internal/base/workerpool"
+	"kahuna/internal/base/async/workerpool"
 )
 
 // Server accepts connections on any number of listeners. Create it with New.

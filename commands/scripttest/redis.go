@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/resp"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 
 	"kahuna/internal/base/codec"
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 )
 
 // holdFlush flushes the buffer, then blocks further flushes until resume.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // A bufferTable holds the last write of each key, and runs handed to readers never change.

@@ -15,7 +15,7 @@ import (
 
 	badger "github.com/dgraph-io/badger/v4"
 
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 )
 
 // checkpointer makes the store durable and records how far in the CHECKPOINT file.

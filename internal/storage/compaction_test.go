@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 )
 
 // fillAndDelete writes values and then deletes nearly all, so that tombstones and values are in

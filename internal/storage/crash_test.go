@@ -14,8 +14,8 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/base/disktest"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // crashHistory fills a test memtable with a few thousand batches.

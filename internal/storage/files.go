@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 )
 
 // The store's own files. All other files in the directory are Badger's.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 )
 
 // testMemTable is small, so that tests go through many memtables.

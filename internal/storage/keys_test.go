@@ -9,7 +9,7 @@ import (
 	"os"
 	"testing"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/storage/badgerx"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	badger "github.com/dgraph-io/badger/v4"
 
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 	"kahuna/internal/storage/badgerx"
 )
 

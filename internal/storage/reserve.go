@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kahuna/internal/base/diskfree"
+	"kahuna/internal/base/fs/diskfree"
 	"kahuna/internal/storage/badgerx"
 )
 

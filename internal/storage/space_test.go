@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 )
 
 // fakeDisk is a disk of a given size that holds only one directory.

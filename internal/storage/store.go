@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kahuna/internal/base/diskfree"
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/diskfree"
+	"kahuna/internal/base/fs/fsync"
 )
 
 // Store holds a node's data. It is safe for concurrent use.

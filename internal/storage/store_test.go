@@ -18,8 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/disktest"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // Random writes, reads, scans, commits, discards and restarts are compared with a map.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // copyCrashed copies the directory of a log whose writer is paused, as a crash would leave it. The

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"kahuna/internal/base/diskfree"
+	"kahuna/internal/base/fs/diskfree"
 )
 
 // Open opens or creates the log in o.Dir and verifies all of it. If it returns *CorruptError,

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"kahuna/internal/base/diskfree"
+	"kahuna/internal/base/fs/diskfree"
 )
 
 const (

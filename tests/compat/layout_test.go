@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
-	"kahuna/internal/base/disktest"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 

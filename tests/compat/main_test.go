@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/base/nettest"
+	"kahuna/internal/base/testutil/nettest"
 	"kahuna/tests/framework"
 )
 

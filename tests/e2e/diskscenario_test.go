@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 )

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/nettest"
+	"kahuna/internal/base/testutil/nettest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 )

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/nettest"
+	"kahuna/internal/base/testutil/nettest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/logfile"
 	"kahuna/tests/workload/durability"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/status/health"
 	"kahuna/tests/framework"
 )
 

@@ -16,7 +16,7 @@ import (
 	"slices"
 	"strings"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // Root returns the directory of the kahuna module. It also works from the nested test modules.

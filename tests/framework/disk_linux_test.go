@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // Every cut loses the unsynced data, even while other files are synced, and keeps the synced data.

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/tools/go/packages"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // Linux-only code must be in Linux-only files. Type checking takes a tenth of the time of a

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/tests/workload"
 )
 

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"kahuna/internal/base/yield"
-	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"

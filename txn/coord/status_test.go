@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/logtest"
+	"kahuna/internal/base/testutil/logtest"
 )
 
 // start serves o on a free loopback port and returns the base URL. If seen is not nil, the listener

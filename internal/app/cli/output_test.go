@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kahuna/client"
-	"kahuna/internal/base/nettest"
+	"kahuna/internal/base/testutil/nettest"
 	"kahuna/internal/base/text"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"kahuna/internal/app/exit"
-	"kahuna/internal/base/nettest"
+	"kahuna/internal/base/testutil/nettest"
 )
 
 func TestPing(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // process is kahuna running as a child process.

@@ -22,8 +22,8 @@ import (
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/backup/recovery"
 	"kahuna/internal/cluster/backup/target"
-	"kahuna/internal/cluster/recovery"
 	"kahuna/internal/op"
 )
 

@@ -16,7 +16,7 @@ import (
 	"kahuna/client"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/text"
-	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/status/health"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"kahuna/internal/base/text"
-	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/status/health"
 )
 
 // statusListMax is how many partitions or operations are listed, so that the status fits a screen.

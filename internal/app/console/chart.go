@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/text"
-	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/status/health"
 )
 
 // Charts are drawn in a box of this size, which the browser stretches.

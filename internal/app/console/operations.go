@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/text"
-	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/op"
 )
 

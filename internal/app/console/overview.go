@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/status/health"
 )
 
 // overviewRows limits the lists of the overview.

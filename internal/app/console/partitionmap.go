@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/status/health"
 )
 
 // mapTargetsMax is the number of partitions up to which each has a tooltip.

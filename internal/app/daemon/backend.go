@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"kahuna/commands"
-	"kahuna/internal/cluster/keyspace"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/status/keyspace"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )

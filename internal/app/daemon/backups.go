@@ -10,8 +10,8 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/target"
-	"kahuna/internal/cluster/health"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/redis/auth"
 )
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"kahuna/internal/app/exit"
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 )
 
 // lockName is the file whose flock marks a data directory as in use. The file outlives the process,

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kahuna/commands"
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"

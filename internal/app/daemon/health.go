@@ -5,8 +5,8 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/version"
 	"kahuna/internal/base/clock"
-	"kahuna/internal/cluster/health"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/status/health"
 )
 
 // healthDeps connects the health service to the node and the command statistics.

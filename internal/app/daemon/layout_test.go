@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/app/config"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"

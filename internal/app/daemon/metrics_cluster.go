@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"kahuna/internal/base/text"
-	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/status/health"
 )
 
 // clusterGauges describe the whole cluster as this node sees it.

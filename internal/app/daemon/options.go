@@ -9,7 +9,7 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/version"
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/diskfree"
+	"kahuna/internal/base/fs/diskfree"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/node"

@@ -12,7 +12,7 @@ import (
 	"kahuna/internal/app/exit"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
-	"kahuna/internal/cluster/recovery"
+	"kahuna/internal/cluster/backup/recovery"
 )
 
 // Recover creates the data directory cfg.DataDir from the surviving data directories o.Dirs, which

@@ -12,7 +12,7 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/membership"

@@ -15,7 +15,7 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
-	"kahuna/internal/base/logtest"
+	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/cluster/placement"
 	"kahuna/server"
 )

@@ -13,7 +13,7 @@ import (
 
 	"kahuna/commands/scripttest"
 	"kahuna/internal/app/config"
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/redis/audit"

@@ -14,7 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/backup/target"

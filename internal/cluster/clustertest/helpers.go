@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"

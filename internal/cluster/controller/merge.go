@@ -10,9 +10,9 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/meta"
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"

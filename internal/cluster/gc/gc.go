@@ -14,8 +14,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup/wal"

@@ -18,7 +18,7 @@ import (
 	"errors"
 	"sync"
 
-	"kahuna/internal/base/taskgroup"
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"

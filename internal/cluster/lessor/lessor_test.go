@@ -14,8 +14,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/disktest"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/backup/target"

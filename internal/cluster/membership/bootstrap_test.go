@@ -10,7 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/logtest"
+	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/net/rpc"
 	"kahuna/raftgroup"

@@ -15,8 +15,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/disktest"
-	"kahuna/internal/base/logtest"
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 )

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"sync"
 
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 	"kahuna/internal/op"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"

@@ -11,9 +11,9 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/disktest"
-	"kahuna/internal/base/logtest"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/logtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"

@@ -15,10 +15,10 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"

@@ -10,7 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/cluster/clusterversion"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"

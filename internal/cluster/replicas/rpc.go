@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"kahuna/internal/base/codec"
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
 )
 

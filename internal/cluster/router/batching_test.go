@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kahuna/internal/base/disktest"
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/taskgroup"
-	"kahuna/internal/base/workerpool"
+	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/async/workerpool"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"

@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )

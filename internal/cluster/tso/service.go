@@ -15,9 +15,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"

@@ -25,10 +25,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/node"

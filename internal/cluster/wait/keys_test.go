@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/codec"
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 )

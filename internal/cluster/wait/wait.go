@@ -25,7 +25,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/taskgroup"
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/longpoll"

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/base/workerpool"
+	"kahuna/internal/base/async/workerpool"
 )
 
 // serverConn is a connection that carries a peer's calls to this node. Its reader never waits for a

@@ -9,7 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/logtest"
+	"kahuna/internal/base/testutil/logtest"
 )
 
 func TestLine(t *testing.T) {

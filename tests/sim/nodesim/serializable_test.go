@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/longtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"

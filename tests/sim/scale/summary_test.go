@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/clustertest"
-	"kahuna/internal/cluster/nodestatus"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"

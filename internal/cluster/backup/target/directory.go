@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 )
 
 // WriteFile creates a new file from what write writes. The file gets its name only when it is

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"kahuna/internal/base/fsync"
+	"kahuna/internal/base/fs/fsync"
 )
 
 // pendingFile is a backup that is being written. Where the file system allows it, the file has no

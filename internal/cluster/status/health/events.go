@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/state/fsm"
 )
 

@@ -14,11 +14,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/backup/recovery"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/recovery"
 	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
 	"kahuna/txn/coord"

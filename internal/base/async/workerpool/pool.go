@@ -5,7 +5,7 @@ package workerpool
 import (
 	"sync/atomic"
 
-	"kahuna/internal/base/taskgroup"
+	"kahuna/internal/base/async/taskgroup"
 )
 
 const idleMax = 32 // idle goroutines to keep

@@ -13,8 +13,8 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
 )
 

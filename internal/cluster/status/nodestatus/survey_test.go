@@ -8,7 +8,7 @@ import (
 
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/nodestatus"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/state/fsm"
 )
 

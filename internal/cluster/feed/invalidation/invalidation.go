@@ -29,8 +29,8 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/taskgroup"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc"

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/op"
 )
 

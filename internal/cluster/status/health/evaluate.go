@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"kahuna/internal/base/text"
-	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
