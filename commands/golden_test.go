@@ -2,7 +2,6 @@ package commands
 
 import (
 	"bufio"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,51 +11,33 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
+	"kahuna/internal/base/testutil/steptest"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the output of golden tests into their files")
-
-// TestReplies runs the golden files in testdata. A step consists of command lines, a line "----",
-// and the raw replies as Go strings. Where RESP3 differs, its reply follows on a line that begins
-// with "3:". The prefix "b: " sends a command from a second client, and "advance MS" moves the
-// clock, which starts at 2025-06-01 and determines all tokens and times. -rewrite updates the
-// replies.
+// TestReplies runs the golden files in testdata, which have the format of package steptest. The
+// output is the raw replies as Go strings. Where RESP3 differs, its reply follows on a line that
+// begins with "3:". The prefix "b: " sends a command from a second client, and "advance MS" moves
+// the clock, which starts at 2025-06-01 and determines all tokens and times.
 func TestReplies(t *testing.T) {
-	paths, err := filepath.Glob("testdata/*.golden")
-	if err != nil || len(paths) == 0 {
-		t.Fatal("no scripts", err)
-	}
-	for _, path := range paths {
-		t.Run(filepath.Base(path), func(t *testing.T) { playGolden(t, path) })
-	}
+	steptest.Files(t, "testdata/*.golden", func(t *testing.T) steptest.Player {
+		return bothProtocols{t, newPlayer(2), newPlayer(3)}
+	})
 }
 
-func playGolden(t *testing.T, path string) {
-	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
+// bothProtocols runs each command with RESP2 and with RESP3.
+type bothProtocols struct {
+	t          *testing.T
+	two, three *player
+}
+
+func (b bothProtocols) State() string { return "" }
+
+func (b bothProtocols) Run(line string) string {
+	two, three := b.two.line(b.t, line), b.three.line(b.t, line)
+	if two == three {
+		return two
 	}
-	players := []*player{newPlayer(2), newPlayer(3)}
-	var out strings.Builder
-	for i, block := range strings.Split(strings.TrimRight(string(data), "\n"), "\n\n") {
-		commands, want, _ := strings.Cut(block, "\n----\n")
-		if i > 0 {
-			out.WriteString("\n")
-		}
-		out.WriteString(commands + "\n")
-		if strings.HasPrefix(commands, "#") {
-			continue
-		}
-		got := strings.TrimRight(playStep(t, players, commands), "\n")
-		if out.WriteString("----\n" + got + "\n"); !*rewrite && got != strings.TrimRight(want, "\n") {
-			t.Errorf("%s\n----\n%s\nwant:\n%s", commands, got, want)
-		}
-	}
-	if *rewrite {
-		if err := os.WriteFile(path, []byte(out.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
+	return two + "\n3:" + three
 }
 
 // player is a separate server with two clients that use one protocol version.
@@ -68,18 +49,6 @@ type player struct {
 func newPlayer(proto int) *player {
 	r := newFixture(Limits{})
 	return &player{r, map[bool]*client{false: r.client(7, proto), true: r.client(8, proto)}}
-}
-
-func playStep(t *testing.T, players []*player, commands string) string {
-	var out strings.Builder
-	for _, line := range strings.Split(commands, "\n") {
-		two, three := players[0].line(t, line), players[1].line(t, line)
-		out.WriteString(two)
-		if two != three {
-			out.WriteString("3:" + three)
-		}
-	}
-	return out.String()
 }
 
 func (p *player) line(t *testing.T, line string) string {
@@ -96,7 +65,7 @@ func (p *player) line(t *testing.T, line string) string {
 	if !wellFormed(reply, 1) {
 		t.Errorf("%s: not one reply: %q", line, reply)
 	}
-	return strconv.Quote(reply) + "\n"
+	return strconv.Quote(reply)
 }
 
 // Every command appears in a golden file or a comparison script.

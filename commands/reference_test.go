@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"flag"
 	"maps"
 	"os"
 	"path/filepath"
@@ -16,7 +17,7 @@ import (
 func TestReference(t *testing.T) {
 	for name, want := range map[string]string{"commands.md": commandsPage(), "errors.md": errorsPage()} {
 		path := filepath.Join("..", "docs", "reference", name)
-		if *rewrite {
+		if flag.Lookup("rewrite").Value.String() == "true" {
 			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 				t.Fatal(err)
 			}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/steptest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -15,7 +16,7 @@ import (
 )
 
 func TestScripts(t *testing.T) {
-	storetest.Scripts(t, "testdata", func(t *testing.T) storetest.Player {
+	steptest.Files(t, "testdata/*.txt", func(t *testing.T) steptest.Player {
 		return &player{t: t, store: storetest.Open(t, t.TempDir())}
 	})
 }
@@ -38,7 +39,8 @@ func (p *player) State() string { return storetest.Dump(p.t, p.store) }
 
 var home = op.Key([]byte("home"))
 
-func (p *player) Run(words []string) string {
+func (p *player) Run(line string) string {
+	words := strings.Fields(line)
 	if words[0] == "at" {
 		p.next = timeOf(words[1])
 		return ""

@@ -2,7 +2,7 @@
 // byte for byte. Only tests import it.
 //
 // Each line of a script is a command. A word with spaces or special bytes is a quoted Go string. A
-// line that begins with # is a comment. A leading mark relaxes the comparison:
+// line that begins with # is a comment. A leading modifier relaxes the comparison:
 //
 //	@any     any reply is accepted
 //	@kind    only the first byte is compared

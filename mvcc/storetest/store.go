@@ -1,10 +1,10 @@
-// Package storetest opens stores for tests, dumps their content as text and runs scripted tests
-// against them. Only tests import it.
+// Package storetest opens stores for tests and dumps their content as text. Only tests import it.
 package storetest
 
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/rs/zerolog"
@@ -43,7 +43,8 @@ func Pairs(t testing.TB, s *storage.Store, kinds ...storage.Kind) (all []Pair) {
 	snap := s.Snapshot()
 	defer snap.Close()
 	err := snap.Scan(nil, nil, false, false, func(key, value []byte) (bool, error) {
-		if wanted(storage.Kind(key[0]), kinds) {
+		kind := storage.Kind(key[0])
+		if slices.Contains(kinds, kind) || len(kinds) == 0 && kind != storage.KindFormat {
 			all = append(all, Pair{bytes.Clone(key), bytes.Clone(value)})
 		}
 		return true, nil
@@ -52,15 +53,6 @@ func Pairs(t testing.TB, s *storage.Store, kinds ...storage.Kind) (all []Pair) {
 		t.Fatal(err)
 	}
 	return all
-}
-
-func wanted(k storage.Kind, kinds []storage.Kind) bool {
-	for _, w := range kinds {
-		if w == k {
-			return true
-		}
-	}
-	return len(kinds) == 0 && k != storage.KindFormat
 }
 
 // Difference describes how the contents of two stores differ. It returns "" if they are equal.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"kahuna/internal/base/testutil/steptest"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -89,19 +90,15 @@ func TestTime(t *testing.T) {
 	}
 }
 
-// A script with wrong output must fail at the right line.
-func TestScriptComparison(t *testing.T) {
+// The output of a step has the results and the stored state.
+func TestScriptOutput(t *testing.T) {
 	s := Script{Run: func(v *View, words []string) (string, error) {
 		a := NewArgs(words[1:])
 		_, err := v.Put(op.Key(a.Bytes()), mvcc.Record{Type: mvcc.TypeString, Value: a.Bytes()})
 		return "put", err
 	}}
-	const good = "# A script.\n\nat 5\nput k \"a b\"\n----\nput\n  key k: rev 1 at 5.0 \"a b\"\n"
-	if out, _ := s.play(good); out != good {
-		t.Errorf("a good script became\n%s", out)
-	}
-	const bad = "# A script.\n\nat 5\nput k \"a b\"\n----\nput\n  key k: rev 2 at 5.0 \"a b\"\n"
-	if out, line := s.play(bad); out != good || line != 7 {
-		t.Errorf("a bad script differs at line %d and became\n%s", line, out)
+	got := steptest.Step(&player{script: s, view: New()}, "at 5\nput k \"a b\"")
+	if want := "put\n  key k: rev 1 at 5.0 \"a b\"\n"; got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
