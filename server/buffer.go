@@ -70,20 +70,12 @@ func (b *inputBuffer) fillPage(s *source) (n int, full bool, err error) {
 	if p == nil {
 		return 0, false, err
 	}
-	if err := b.adopt(p, n); err != nil {
-		return 0, false, err
-	}
-	return n, n == len(b.buf), err
-}
-
-// adopt makes a page with n bytes of input the buffer. There must be no buffer yet.
-func (b *inputBuffer) adopt(p *page, n int) error {
 	if !b.budget.take(inputBytesMin) {
 		pages.Put(p)
-		return errInputMemory
+		return 0, false, errInputMemory
 	}
 	b.buf, b.end = p[:], n
-	return nil
+	return n, n == len(b.buf), err
 }
 
 // releaseIdle returns an empty minimum-size buffer to the pool. The next read takes one only when

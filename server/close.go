@@ -51,7 +51,7 @@ func (c *conn) end(cause error) bool {
 	c.out.close()
 	c.cancel(cause)
 	c.interruptSuspended(cause)
-	c.closeSocket()
+	c.raw.Close()
 	return true
 }
 

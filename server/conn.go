@@ -26,22 +26,20 @@ type conn struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 
-	source   source
-	sink     net.Conn // writes to nc
-	exchange exchange
-	scanner  scanner
-	batch    batch
-	w        resp.Writer // unsent replies
-	out      output
-	limits   Limits
-	account  *memory.Account // nil without Config.Memory
-	spare    int             // bytes taken from srv.spare
+	source  source
+	sink    net.Conn // writes to nc
+	scanner scanner
+	batch   batch
+	w       resp.Writer // unsent replies
+	out     output
+	limits  Limits
+	account *memory.Account // nil without Config.Memory
+	spare   int             // bytes taken from srv.spare
 
 	suspension  atomic.Pointer[suspension] // set while a command blocks
 	readErr     error                      // ended reading; earlier commands are still served
 	needsLinger bool                       // the client needs time to read the last reply
 	ended       atomic.Bool
-	closer      atomic.Int32 // see closeSocket
 
 	opened, active, lastBig time.Time
 	frameSince              time.Time // when the partial command began to arrive; zero if none
@@ -130,12 +128,12 @@ func (c *conn) refusal(remote string) string {
 // loop serves batches until the connection ends, and returns the cause.
 func (c *conn) loop() error {
 	for {
-		c.readLimits()
+		c.limits = c.session.Limits().withDefaults(c.srv.cfg.MaxRequestBytes)
 		cmds := c.nextBatch()
 		var err error
 		switch {
 		case len(cmds) > 0:
-			err = c.finishBatch(c.runBatch(cmds), len(cmds))
+			err = c.runBatch(cmds)
 		case c.scanner.err != nil:
 			err = c.scanner.err
 		default:
@@ -147,8 +145,6 @@ func (c *conn) loop() error {
 	}
 }
 
-func (c *conn) readLimits() { c.limits = c.session.Limits().withDefaults(c.srv.cfg.MaxRequestBytes) }
-
 // nextBatch takes the complete commands from the input.
 func (c *conn) nextBatch() []Command {
 	c.scanner.scan(&c.limits)
@@ -158,11 +154,12 @@ func (c *conn) nextBatch() []Command {
 	return cmds
 }
 
-// runBatch passes a batch to the session. The caller must then call finishBatch.
-func (c *conn) runBatch(cmds []Command) (keep bool) {
+// runBatch passes a batch to the session and sends its replies.
+func (c *conn) runBatch(cmds []Command) error {
 	c.srv.count.addBatch(cmds)
 	c.out.hold()
-	return c.session.Serve(c.ctx, cmds, &c.w)
+	keep := c.session.Serve(c.ctx, cmds, &c.w)
+	return c.finishBatch(keep, len(cmds))
 }
 
 // finishBatch sends the replies of a batch once none of its commands is blocked.
@@ -212,19 +209,6 @@ func (c *conn) read() error {
 		// Check after arm: Shutdown sets the flag first and then a deadline in the past.
 		if c.srv.draining.Load() {
 			return ErrClosed
-		}
-		if c.mayExchange() {
-			waitErr, err := c.serveWhileReady()
-			if err != nil || waitErr == nil {
-				return err
-			}
-			if !errors.Is(waitErr, os.ErrDeadlineExceeded) {
-				return waitErr
-			}
-			if err := c.overdue(); err != nil {
-				return err
-			}
-			continue
 		}
 		n, full, err := c.scanner.fill(&c.source)
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {

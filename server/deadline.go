@@ -37,9 +37,6 @@ func (c *conn) disarm() {
 // wakeAt returns when an idle connection must next be closed or trimmed, or zero for never.
 func (c *conn) wakeAt() time.Time {
 	at := c.closeAt()
-	if c.exchange.skipped {
-		at = earlier(at, c.active.Add(recheckAfter))
-	}
 	if c.large() {
 		at = earlier(at, c.active.Add(trimAfter))
 	}
@@ -96,9 +93,7 @@ func (c *conn) trim(now time.Time) {
 // arrived records that n bytes were read.
 func (c *conn) arrived(n int, full bool) {
 	c.srv.count.bytesIn.Add(int64(n))
-	now := time.Now()
-	c.exchange.noteArrival(now.Sub(c.active))
-	c.active = now
+	c.active = time.Now()
 	c.frameBytes += n
 	c.filled = full
 	if c.scanner.end-c.scanner.start > inputBytesMin {

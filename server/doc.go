@@ -10,8 +10,6 @@
 //	    session.Serve(batch)                    replies accumulate in a resp.Writer
 //	    write the replies, then the pushed data that waited
 //
-// A client that waits for each reply is served without a read that finds no data (ready.go).
-//
 // A second goroutine exists only while pushed data is being written. A connection whose command
 // blocks (ConnInfo.Suspend) gives up its goroutine.
 //

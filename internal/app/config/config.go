@@ -75,7 +75,7 @@ type Config struct {
 	LockWaitersMax     int
 	WaitersMax         int // across all locks that the node leads
 	SequenceIdemWindow time.Duration
-	ChangesRecentBytes int64 // per partition that the node leads
+	ChangesRecentBytes int64 // has no effect
 
 	ScriptBytesMax        int
 	ScriptStepsMax        int64

@@ -25,7 +25,6 @@ func (c *Config) scale(budget int64) {
 	lower(&c.MultiBytesMax, 16*mib)
 	lower(&c.TransactionBytesMax, 16*mib)
 	lower(&c.QueueBytesMax, 16*mib)
-	lower(&c.ChangesRecentBytes, 256*kib)
 	lower(&c.ScriptMemoryBytesMax, 24*mib)
 	lower(&c.ScriptsMemoryBytesMax, 32*mib)
 	lower(&c.ScriptsCacheBytesMax, 4*mib)

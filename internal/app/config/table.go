@@ -241,9 +241,8 @@ func data(c *Config) []Setting {
 		{Key: "sequence-idem-window-ms", value: milliseconds(&c.SequenceIdemWindow, day, time.Minute, 365*day),
 			Help: "Time during which SEQNEXT returns the same result for the same IDEM key. Each key stays on disk " +
 				"this long."},
-		{Key: "changes-recent-bytes", value: integer[int64](&c.ChangesRecentBytes, partition.DefaultRecentBytes, 64*kib, gib),
-			Help: "Size of the recent-changes buffer of each partition that this node leads and that KCHANGES " +
-				"reads. A reader that is further behind reads the change index on disk."},
+		{Key: "changes-recent-bytes", value: integer[int64](&c.ChangesRecentBytes, mib, 64*kib, gib),
+			Help: "Has no effect. Accepted for compatibility."},
 	}
 }
 

@@ -72,7 +72,7 @@ func historyFields(s *node.Stats) []commands.Field {
 // waitingFields returns the INFO fields about lock waiters and watchers.
 func waitingFields(s *node.Stats) []commands.Field {
 	return []commands.Field{{Name: "lock_waiters", Value: fmt.Sprint(s.Waiters)}, {Name: "change_readers", Value: fmt.Sprint(s.Watchers)},
-		{Name: "change_pages_recent", Value: fmt.Sprint(s.ChangePagesBuffered)}, {Name: "change_pages_walked", Value: fmt.Sprint(s.ChangePagesScanned)}}
+		{Name: "change_pages_recent", Value: "0"}, {Name: "change_pages_walked", Value: fmt.Sprint(s.ChangePages)}}
 }
 
 // cpuTime returns the CPU time used by the process.

@@ -33,7 +33,7 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 		Name: nodeName(cfg), Zone: cfg.Zone,
 		ClientAddr: advertised(cfg, ports.client, cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster, cfg.AdvertiseClusterPort),
 		Partitions: cfg.Partitions, Replication: cfg.Replication, DeadAfter: cfg.NodeDeadAfter, RequestTimeout: cfg.RequestTimeout, ReplicaStaleness: cfg.ReplicaStaleness, QueueOpsMax: cfg.QueueOpsMax,
-		LockWaitersMax: cfg.LockWaitersMax, WaitersMax: cfg.WaitersMax, ChangesRecentBytes: int(cfg.ChangesRecentBytes),
+		LockWaitersMax: cfg.LockWaitersMax, WaitersMax: cfg.WaitersMax,
 		Timing:        raftgroup.Timing{HeartbeatTimeout: cfg.ElectionTimeout, ElectionTimeout: cfg.ElectionTimeout},
 		QueueBytesMax: int(cfg.QueueBytesMax),
 		MemoryBytes:   cfg.MemoryBytesMax, MemtableBytes: max(cfg.MemtableBytes, batchMemtableBytes), MemtableFlushBytes: cfg.MemtableBytes,

@@ -85,15 +85,14 @@ type Config struct {
 
 	CheckInterval time.Duration // between comparisons of a partition's replicas; 0 disables them
 
-	RequestTimeout     time.Duration
-	ReplicaStaleness   time.Duration // maximum staleness of READONLY reads
-	ClockBound         time.Duration // how far the TSO's durable bound runs ahead
-	ClockJumpMax       time.Duration // largest jump of the wall clock that the TSO follows
-	QueueOpsMax        int           // per partition
-	QueueBytesMax      int           // per partition
-	LockWaitersMax     int           // per lock
-	WaitersMax         int           // for all locks that this node leads
-	ChangesRecentBytes int           // size of each leader's recent-changes buffer
+	RequestTimeout   time.Duration
+	ReplicaStaleness time.Duration // maximum staleness of READONLY reads
+	ClockBound       time.Duration // how far the TSO's durable bound runs ahead
+	ClockJumpMax     time.Duration // largest jump of the wall clock that the TSO follows
+	QueueOpsMax      int           // per partition
+	QueueBytesMax    int           // per partition
+	LockWaitersMax   int           // per lock
+	WaitersMax       int           // for all locks that this node leads
 
 	MemoryBytes        int64 // the process's budget, which sizes the caches; 0 means none
 	MemtableBytes      int64
@@ -124,7 +123,6 @@ func (c *Config) setDefaults() {
 	c.QueueBytesMax = cmp.Or(c.QueueBytesMax, partition.DefaultQueueBytes)
 	c.LockWaitersMax = cmp.Or(c.LockWaitersMax, wait.DefaultLockWaitersMax)
 	c.WaitersMax = cmp.Or(c.WaitersMax, wait.DefaultWaitersMax)
-	c.ChangesRecentBytes = cmp.Or(c.ChangesRecentBytes, partition.DefaultRecentBytes)
 	c.CheckpointInterval = cmp.Or(c.CheckpointInterval, gc.DefaultCheckpointInterval)
 	c.RecordRetention = cmp.Or(c.RecordRetention, gc.DefaultRecordRetention)
 	c.HistoryRetention = cmp.Or(c.HistoryRetention, gc.DefaultRetention)

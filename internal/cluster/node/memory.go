@@ -14,10 +14,6 @@ func (c *Config) concurrentReads() int {
 	return max(2, c.share(128<<20))
 }
 
-// txnCacheBytes returns the size of one replica's transaction cache. All replicas share a part of
-// the budget.
-func (n *Node) txnCacheBytes() int { return n.cfg.share(64) / max(1, n.set.Len()) }
-
 // smallBudget is the budget that a node needs for its requests and its store. Only memory beyond it
 // goes to the caches in large parts.
 const smallBudget = 512 << 20

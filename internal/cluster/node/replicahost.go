@@ -30,11 +30,8 @@ func (h replicaHost) config(id uint32) partition.Config {
 		Version: n.router.Version(), Waiters: h.waiters, Metrics: &n.metrics, Host: h, Observer: h,
 		Limits: partition.Limits{
 			QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
-			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes,
+			LockWaiters: n.cfg.LockWaitersMax,
 		},
-	}
-	if n.cfg.MemoryBytes > 0 {
-		cfg.Limits.TxnCacheBytes = n.txnCacheBytes
 	}
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
 		cfg.Timestamps, cfg.Limits.Caches, cfg.Limits.Prefetch = n.router, n.caches, h.prefetch

@@ -17,42 +17,41 @@ import (
 // Stats is a snapshot of a node's counters and gauges. Cluster-wide values come from the local copy
 // of the cluster state.
 type Stats struct {
-	NodeID              string
-	ClusterID           string
-	ClusterVersion      int
-	Nodes               int // members of the cluster
-	Replication         int // replication factor, limited to the number of nodes
-	Partitions          int // in the range map
-	Replicas            int // on this node
-	Leaders             int
-	Led                 []uint32 // partitions that this node leads, ascending, including 0 (meta)
-	Moving              int      // replica changes in flight in the cluster
-	Splitting           int      // splits in flight in the cluster
-	Merging             int      // merges in flight in the cluster
-	OpsPerSec           uint64   // in the partitions led here, over about the last minute
-	LedBytes            uint64   // estimated size of the partitions led here
-	Placement           error    // why replicas are not all placed, reachable and caught up, or nil
-	FaultTolerance      int      // how many more nodes may be lost now
-	OpsWritten          uint64
-	OpsRead             uint64
-	Entries             uint64
-	QueuedOps           int                // operations that wait for a log entry
-	Waiters             int                // waiters for locks led here, including detached ones
-	Watchers            int                // clients blocked on the change feed at this node
-	ChangePagesBuffered uint64             // change pages served from the recent-changes buffer
-	ChangePagesScanned  uint64             // change pages served from the store
-	Keys                int64              // in the partitions led here
-	LocksHeld           int                // in the partitions led here
-	Leases              int                // in the partitions led here
-	Leading             *partition.Metrics // keeps changing
-	RecordCache         recordcache.Stats
-	LogSyncTimes        *histogram.Durations // keeps changing
-	LogSyncs            uint64
-	LogWritten          uint64
-	LogBytes            int64
-	StoreBytes          int64
-	MemoryBudget        int64
-	DiskLow             int // 1 while writes are refused
+	NodeID         string
+	ClusterID      string
+	ClusterVersion int
+	Nodes          int // members of the cluster
+	Replication    int // replication factor, limited to the number of nodes
+	Partitions     int // in the range map
+	Replicas       int // on this node
+	Leaders        int
+	Led            []uint32 // partitions that this node leads, ascending, including 0 (meta)
+	Moving         int      // replica changes in flight in the cluster
+	Splitting      int      // splits in flight in the cluster
+	Merging        int      // merges in flight in the cluster
+	OpsPerSec      uint64   // in the partitions led here, over about the last minute
+	LedBytes       uint64   // estimated size of the partitions led here
+	Placement      error    // why replicas are not all placed, reachable and caught up, or nil
+	FaultTolerance int      // how many more nodes may be lost now
+	OpsWritten     uint64
+	OpsRead        uint64
+	Entries        uint64
+	QueuedOps      int                // operations that wait for a log entry
+	Waiters        int                // waiters for locks led here, including detached ones
+	Watchers       int                // clients blocked on the change feed at this node
+	ChangePages    uint64             // pages of changes served
+	Keys           int64              // in the partitions led here
+	LocksHeld      int                // in the partitions led here
+	Leases         int                // in the partitions led here
+	Leading        *partition.Metrics // keeps changing
+	RecordCache    recordcache.Stats
+	LogSyncTimes   *histogram.Durations // keeps changing
+	LogSyncs       uint64
+	LogWritten     uint64
+	LogBytes       int64
+	StoreBytes     int64
+	MemoryBudget   int64
+	DiskLow        int // 1 while writes are refused
 
 	ReplicaReads          uint64 // READONLY operations served by a local replica
 	ReplicaReadsForwarded uint64 // READONLY operations forwarded to a leader
@@ -142,8 +141,7 @@ func (s *Stats) addReplica(r *partition.Replica) {
 	s.OpsWritten, s.OpsRead, s.Entries = s.OpsWritten+written, s.OpsRead+read, s.Entries+entries
 	s.QueuedOps += r.QueuedOps()
 	s.Waiters += r.Waiters()
-	recent, walked := r.ChangeReads()
-	s.ChangePagesBuffered, s.ChangePagesScanned = s.ChangePagesBuffered+recent, s.ChangePagesScanned+walked
+	s.ChangePages += r.ChangePages()
 	if r.Leads() {
 		s.Led = append(s.Led, r.ID())
 	}

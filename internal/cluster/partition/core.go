@@ -30,8 +30,9 @@ type core struct {
 	running sync.WaitGroup  // the goroutines that Close waits for
 }
 
-// counters count the log entries proposed, and the operations written and read.
-type counters struct{ entries, ops, reads atomic.Uint64 }
+// counters count the log entries proposed, the operations written and read, and the op.Changes
+// among the reads.
+type counters struct{ entries, ops, reads, changePages atomic.Uint64 }
 
 func (c *core) frozen() bool { return c.machine.FrozenFor().By != 0 }
 

@@ -2,7 +2,6 @@ package partition
 
 // Defaults for the fields of Limits that users can set.
 const (
-	DefaultQueueOps    = 16384
-	DefaultQueueBytes  = 64 << 20
-	DefaultRecentBytes = 1 << 20
+	DefaultQueueOps   = 16384
+	DefaultQueueBytes = 64 << 20
 )

@@ -20,10 +20,6 @@ type Limits struct {
 
 	LockWaiters int // waiters per lock; 0 means no limit
 
-	RecentBytes int // size of the recent-changes buffer; 0 disables it
-
-	TxnCacheBytes func() int // current size of the transaction cache; nil means the default
-
 	// All replicas of the node share the following. Each may be nil.
 	Caches   *fsm.Caches
 	Reads    *ReadSlots

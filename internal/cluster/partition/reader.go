@@ -12,7 +12,6 @@ import (
 // reader serves reads on the leader, from the record cache or from a storage snapshot.
 type reader struct {
 	*core
-	recent recentChanges
 	// queue is told about intents that reads run into, so that their clean-up does not linger.
 	queue *queue
 	// annotate adds what only the leader knows to results.
@@ -36,9 +35,6 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 		return []op.Result{res}, err
 	}
 	results, err := r.reader.read(ctx, at, ops)
-	if _, ok := ops[0].(*op.Changes); ok && err == nil {
-		r.reader.startRecording(ctx, r.term.Load())
-	}
 	if !errors.Is(err, mvcc.ErrNeedsTime) {
 		return results, err
 	}
@@ -62,7 +58,7 @@ func anySuperseded(ops []op.Op, results []op.Result) bool {
 }
 
 func (r *reader) read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
-	restores, term := r.machine.Restores(), r.term.Load()
+	restores := r.machine.Restores()
 	if at != mvcc.Latest {
 		if err := r.maxRead.raise(ctx, at); err != nil {
 			return nil, err
@@ -83,7 +79,7 @@ func (r *reader) read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.R
 		b := beginScan(&r.stats)
 		defer b.delay(ctx)
 	}
-	return r.readStore(ctx, at, ops, restores, term)
+	return r.readStore(ctx, at, ops, restores)
 }
 
 // readCachedAt serves reads at a timestamp from the record cache, if possible.
@@ -114,16 +110,14 @@ func estimateRemaining(at op.Timestamp, ops []op.Op, results []op.Result) {
 
 // readStore serves reads from a storage snapshot. restores is the value of Machine.Restores from
 // before the leadership was confirmed.
-func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, restores, term uint64) ([]op.Result, error) {
+func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, error) {
 	slot, err := r.cfg.Limits.Reads.acquire(ctx, ops)
 	if err != nil {
 		return nil, err
 	}
 	defer slot.release()
-	var names []op.Name
-	changes, recent := ops[0].(*op.Changes)
-	if recent = recent && len(ops) == 1; recent {
-		names, recent = r.recentNames(term, changes)
+	if ops[0].Kind() == op.KindChanges {
+		r.stats.changePages.Add(1)
 	}
 	ticket, epoch := r.machine.CacheTicket(), r.machine.State().Epoch
 	snap := r.cfg.Store.Snapshot()
@@ -143,15 +137,11 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 		if i > 0 && ctx.Err() != nil {
 			return nil, ctx.Err() // each operation may scan a whole range, and the caller has gone
 		}
-		var err error
-		switch {
-		case recent:
-			results[i], err = r.machine.ReadChanges(snap, at, changes, names)
-		case op.Is(o, op.PointRead) || o.Kind() == op.KindScan:
-			results[i], err = r.machine.Read(fsm.Caching(snap, ticket), at, o)
-		default:
-			results[i], err = r.machine.Read(snap, at, o)
+		var store mvcc.Reader = snap
+		if op.Is(o, op.PointRead) || o.Kind() == op.KindScan {
+			store = fsm.Caching(snap, ticket)
 		}
+		results[i], err = r.machine.Read(store, at, o)
 		if err != nil {
 			return nil, err
 		}
@@ -180,7 +170,7 @@ func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.
 	if r.term.Load() == 0 {
 		return nil, ErrNotLeader
 	}
-	restores, term := r.machine.Restores(), r.term.Load()
+	restores := r.machine.Restores()
 	var at op.Timestamp
 	for i := range reads {
 		at = max(at, reads[i].At)
@@ -198,7 +188,7 @@ func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.
 		}
 		results, ok := r.reader.readCachedAt(p.At, p.Ops, restores)
 		if !ok {
-			if results, err = r.reader.readStore(ctx, p.At, p.Ops, restores, term); err != nil {
+			if results, err = r.reader.readStore(ctx, p.At, p.Ops, restores); err != nil {
 				return nil, err
 			}
 		}
@@ -260,39 +250,4 @@ func (r *reader) listIntents(c *LeadershipProof, most int) error {
 		c.IntentKeys = append(c.IntentKeys, string(i.Name.Key))
 		return true, nil
 	})
-}
-
-// recentNames returns the keys that a Changes read must examine. The leadership must have been
-// confirmed. If ok is false, the read must find them in the store.
-func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bool) {
-	notified, asked := r.machine.NotifiedState(), span{o.From, o.To}
-	if notified.Intents > 0 {
-		r.queue.suspendLinger(lingerSuspension)
-	} else if (span{notified.From, notified.To}).covers(asked) {
-		most := recentNamesMax
-		if r.cfg.Store.ChangeIndex().Completed() {
-			most = recentNamesIndexed
-		}
-		names, ok = r.recent.names(term, asked, o, most)
-	}
-	if ok {
-		r.recent.used.Add(1)
-	} else {
-		r.recent.walked.Add(1)
-	}
-	return names, ok
-}
-
-// startRecording turns the recent-changes buffer on for later reads.
-func (r *reader) startRecording(ctx context.Context, term uint64) {
-	notified := r.machine.NotifiedState()
-	if r.cfg.Timestamps == nil || !r.recent.begin(term, span{notified.From, notified.To}, r.cfg.Clock.Mono()) {
-		return
-	}
-	from, err := r.cfg.Timestamps.Next(ctx, 1)
-	if err != nil {
-		r.recent.end()
-		return
-	}
-	r.recent.complete(term, from)
 }

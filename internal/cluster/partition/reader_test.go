@@ -151,7 +151,7 @@ func TestReadAcrossAMerge(t *testing.T) {
 			order(&op.Merge{Right: 2, Epoch: epoch, Members: [][]byte{[]byte("n")}})
 		}
 		ops := []op.Op{&askedOp{&op.Get{Key: []byte(left)}, merge}, &op.Get{Key: []byte(right)}}
-		results, err := r.reader.readStore(t.Context(), mvcc.Latest, ops, r.machine.Restores(), r.term.Load())
+		results, err := r.reader.readStore(t.Context(), mvcc.Latest, ops, r.machine.Restores())
 		if err == nil && results[1].Status == op.OK && string(results[1].Value) != "new" {
 			t.Errorf("it reads %q", results[1].Value)
 		}
@@ -169,7 +169,7 @@ func TestReadsStopOnCancel(t *testing.T) {
 		ran := false
 		get := &op.Get{Key: []byte("a")}
 		ops := []op.Op{&askedOp{get, giveUp}, &askedOp{get, func() { ran = true }}}
-		if _, err := r.reader.readStore(ctx, mvcc.Latest, ops, r.machine.Restores(), r.term.Load()); !errors.Is(err, context.Canceled) || ran {
+		if _, err := r.reader.readStore(ctx, mvcc.Latest, ops, r.machine.Restores()); !errors.Is(err, context.Canceled) || ran {
 			t.Errorf("it ends with %v, and went on: %t", err, ran)
 		}
 	})

@@ -78,7 +78,7 @@ func Open(cfg Config) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	machine.UseCaches(cfg.Limits.Caches, cfg.Limits.TxnCacheBytes)
+	machine.UseCaches(cfg.Limits.Caches)
 	cfg.Host, cfg.Observer = cmp.Or[Host](cfg.Host, Nop{}), cmp.Or[Observer](cfg.Observer, Nop{})
 	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
@@ -92,7 +92,6 @@ func Open(cfg Config) (*Replica, error) {
 	}
 	r.proposer.turns.queue = r.proposer.queue
 	r.reader = reader{core: &r.core, queue: r.proposer.queue, annotate: r.locks.annotate}
-	r.reader.recent.init(cfg.Limits.RecentBytes)
 	r.pessimistic.clock = cfg.Clock
 	machine.Observe(r.observe)
 	machine.ObserveRange(r.rangeChanged)
@@ -132,7 +131,6 @@ func Open(cfg Config) (*Replica, error) {
 func (r *Replica) observe(changes []mvcc.Change) {
 	r.locks.leases.observe(changes)
 	r.locks.waiters.observe(changes)
-	r.reader.recent.observe(changes, r.cfg.Clock)
 	if r.Leads() {
 		r.cfg.Observer.KeysChanged(changes)
 	} else if own := r.proposedHere(changes); len(own) > 0 {
@@ -163,9 +161,6 @@ func (r *Replica) rangeChanged(c fsm.RangeChange) {
 	r.locks.leases.narrow(stayed)
 	r.locks.waiters.narrow(stayed)
 	r.pessimistic.dropAll()
-	if len(c.Subsumed) > 0 {
-		r.reader.recent.end()
-	}
 	loadLeases()
 	r.cfg.Observer.RangeChanged(r.cfg.ID, c)
 }
@@ -252,7 +247,6 @@ func (r *Replica) follow() {
 	r.pessimistic.reset(false)
 	r.locks.leases.follow()
 	r.locks.waiters.follow(ErrNotLeader)
-	r.reader.recent.end()
 	r.cfg.Observer.LeadershipLost(r.cfg.ID)
 }
 
@@ -335,11 +329,8 @@ func (r *Replica) Leads() bool { return r.term.Load() != 0 }
 // QueuedOps returns the number of operations that wait for a log entry.
 func (r *Replica) QueuedOps() int { return r.proposer.queue.waiting() }
 
-// ChangeReads returns how many Changes pages were served from the recent-changes buffer, and how
-// many by scanning.
-func (r *Replica) ChangeReads() (recent, all uint64) {
-	return r.reader.recent.used.Load(), r.reader.recent.walked.Load()
-}
+// ChangePages returns how many pages of changes the replica has read.
+func (r *Replica) ChangePages() uint64 { return r.stats.changePages.Load() }
 
 // Stats returns the number of operations written and read, and of log entries proposed.
 func (r *Replica) Stats() (written, read, entries uint64) {

@@ -61,6 +61,9 @@ type waitTable struct {
 	wake  signal
 }
 
+// span is the range [from, to).
+type span struct{ from, to op.Position }
+
 // absence records when the last caller of a waiter left.
 type absence struct {
 	waiter *waiter

@@ -23,9 +23,6 @@ func (s *Set) Get(id uint32) *partition.Replica { return s.all()[id] }
 // All returns the replicas in no particular order.
 func (s *Set) All() []*partition.Replica { return slices.Collect(maps.Values(s.all())) }
 
-// Len returns the number of replicas.
-func (s *Set) Len() int { return len(s.all()) }
-
 // Leads reports whether this node believes that it leads a partition.
 func (s *Set) Leads(id uint32) bool {
 	r := s.Get(id)

@@ -25,7 +25,6 @@ type applier struct {
 	freed      atomic.Int64
 	mergeLocks mergeLocks
 	dedup      dedupTable
-	txns       txnCache
 	work       mvcc.Working
 
 	entry *LogEntry         // the entry being applied
@@ -63,9 +62,6 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 	a.entry = &le
 	own := a.entryBatch(b)
 	ts := e.First
-	if err := a.txns.load(b, &a.next); err != nil {
-		return nil, err
-	}
 	if a.mark = e.Version; e.Term != le.Term {
 		a.mark = op.V1
 	}

@@ -35,17 +35,16 @@ func NewCaches(recordBytes, pageBytes int) *Caches {
 // RecordStats describes the use of the record cache.
 func (c *Caches) RecordStats() recordcache.Stats { return c.records.Stats() }
 
-// UseCaches makes the machine use shared, unless it is nil. txnBytes, unless it is nil, returns the
-// current size of the transaction cache and must not block. UseCaches must be called before the
-// machine is used.
-func (m *Machine) UseCaches(shared *Caches, txnBytes func() int) {
-	if shared != nil {
-		m.cache.shared, m.cache.records, m.cache.pages = shared, shared.records.NewView(), shared.pages
-		if view, ok := shared.children.LoadAndDelete(m.id); ok && m.Initialized() && m.Applied() == ChildIndex {
-			m.cache.records = view.(*recordcache.View)
-		}
+// UseCaches makes the machine use shared, unless it is nil. It must be called before the machine is
+// used.
+func (m *Machine) UseCaches(shared *Caches) {
+	if shared == nil {
+		return
 	}
-	m.applier.txns.share = txnBytes
+	m.cache.shared, m.cache.records, m.cache.pages = shared, shared.records.NewView(), shared.pages
+	if view, ok := shared.children.LoadAndDelete(m.id); ok && m.Initialized() && m.Applied() == ChildIndex {
+		m.cache.records = view.(*recordcache.View)
+	}
 }
 
 // cached is a stored record, or the fact that there is none.

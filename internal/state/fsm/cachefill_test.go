@@ -82,11 +82,11 @@ func TestReadFillsTheCacheUnlessItIsStale(t *testing.T) {
 func TestSplitChildInheritsTheCache(t *testing.T) {
 	caches := NewCaches(0, 0)
 	r := newReplica(t, op.Position{}, op.Position{})
-	r.UseCaches(caches, nil)
+	r.UseCaches(caches)
 	r.do(RequestBatch{set("bar", "1"), set("foo", "5")})
 	r.split(2, op.Position{Slot: op.Slot([]byte("foo"))}, Member{"a", true})
 	c := r.child(2)
-	if c.UseCaches(caches, nil); !c.caches("foo") || !r.caches("bar") {
+	if c.UseCaches(caches); !c.caches("foo") || !r.caches("bar") {
 		t.Fatalf("cached after the split: in the child %v, in the parent %v", c.caches("foo"), r.caches("bar"))
 	}
 	if got := c.one(incr("foo")).Int; got != 6 {
@@ -96,7 +96,7 @@ func TestSplitChildInheritsTheCache(t *testing.T) {
 		t.Errorf("cached after the parent was cleared: in the parent %v, in the child %v", r.caches("foo"), c.caches("foo"))
 	}
 	c.open(2)
-	if c.UseCaches(caches, nil); c.caches("foo") {
+	if c.UseCaches(caches); c.caches("foo") {
 		t.Error("a reopened replica has inherited records")
 	}
 }

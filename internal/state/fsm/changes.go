@@ -35,26 +35,6 @@ func changes(r mvcc.Reader, at op.Timestamp, o *op.Changes) (op.Result, error) {
 	return l.slots()
 }
 
-// ReadChanges is Read for a caller that knows which keys may have changed.
-func (m *Machine) ReadChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes, names []op.Name) (op.Result, error) {
-	switch {
-	case !owns(m.id, m.state.Load(), o):
-		return op.Result{Status: op.Moved}, nil
-	case m.collected(at, o):
-		return op.Result{Status: op.Collected}, nil
-	}
-	if len(names) > int(o.Limit) { // Several pages would each examine all of the names.
-		if res, ok, err := indexedChanges(r, m.id, at, m.Safe(), o); ok || err != nil {
-			return outcome(res, err)
-		}
-	}
-	res, err := newLister(r, at, o).names(names)
-	if err == nil {
-		res, err = flattenVersions(r, at, m.Safe(), o, res)
-	}
-	return outcome(res, err)
-}
-
 // listed returns the keys with the prefix from the key index, including those of other partitions.
 // few is false if there are more than fewNames.
 func listed(r mvcc.Reader, o *op.Changes) (all []op.Name, few bool, err error) {

@@ -156,6 +156,34 @@ func TestChangesCostByThePage(t *testing.T) {
 	}
 }
 
+// A watcher pays neither for the keys under its prefix nor for earlier writes to other prefixes.
+// Other writes since its position cost one row for each entry, and no row of their own.
+func TestWatcherCostBesideOtherWrites(t *testing.T) {
+	const entries, perEntry = 20, 100
+	r := newReplica(t, op.Position{}, op.Position{})
+	r.buildChangeIndex(func() {})
+	write := func(prefix string) {
+		for entry := range entries {
+			var batch RequestBatch
+			for i := range perEntry {
+				batch = append(batch, set(fmt.Sprint(prefix, entry*perEntry+i), "v"))
+			}
+			r.now = r.now.Add(1)
+			r.do(batch)
+		}
+	}
+	write("watched/")
+	for round := range 3 {
+		since := r.now
+		write("other/")
+		r.one(set("watched/7", "w"))
+		res, rows := r.readCounted(&op.Changes{Space: op.SpaceKey, Prefix: []byte("watched/"), Since: since, Limit: 10})
+		if len(res.Items) != 1 || rows > entries+10 {
+			t.Errorf("round %d: a page of %d changes reads %d rows", round, len(res.Items), rows)
+		}
+	}
+}
+
 func TestRevisionsAreSearched(t *testing.T) {
 	const revisions = 2000
 	r := newReplica(t, op.Position{}, op.Position{})

@@ -51,7 +51,6 @@ const heldBytesMax = 32 << 20
 type entryBatch struct {
 	*storage.Batch
 	cache       *recordCache
-	txns        *txnCache
 	long        bool // see longEntryBytes
 	bytes       int
 	resultBytes int         // size of the results so far
@@ -59,7 +58,7 @@ type entryBatch struct {
 }
 
 func (a *applier) entryBatch(b *storage.Batch) *entryBatch {
-	own := &entryBatch{Batch: b, cache: a.cache, txns: &a.txns, long: isLong(a.entry)}
+	own := &entryBatch{Batch: b, cache: a.cache, long: isLong(a.entry)}
 	own.writer = mvcc.Writer{Batch: own, Notify: a.recordChange, Count: a.countIntents, Fits: own.fits}
 	return own
 }
@@ -71,10 +70,6 @@ func (b *entryBatch) Get(key []byte) ([]byte, bool, error) {
 	case storage.KindChunk:
 		if isPage(key) {
 			return b.cache.readChunk(b.Batch, key)
-		}
-	case storage.KindIntent, storage.KindRecord:
-		if value, exists, known := b.txns.read(key); known {
-			return value, exists, nil
 		}
 	}
 	return b.Batch.Get(key)
@@ -101,8 +96,6 @@ func (b *entryBatch) wrote(key, value []byte, exists bool) {
 		if isPage(key) {
 			b.cache.wroteChunk(key, value, exists)
 		}
-	case storage.KindIntent, storage.KindRecord:
-		b.txns.wrote(key, value, exists)
 	}
 }
 

@@ -131,7 +131,6 @@ func Open(store *storage.Store, id uint32) (*Machine, error) {
 	}
 	m := &Machine{store: store, id: id, cache: newRecordCache()}
 	m.applier = applier{id: id, cache: m.cache, mergeLocks: mergeLocks{store: store}}
-	m.applier.txns.clear()
 	m.state.Store(&s)
 	m.notified.Store(&s)
 	m.raiseSafe(s.Safe)

@@ -12,8 +12,8 @@ func TestPageCacheIsSharedButKeepsOwnersApart(t *testing.T) {
 	const pageBytes, capacity = 2000, 8 * defaultCacheBytes
 	shared := NewCaches(0, capacity)
 	a, b := &Machine{cache: newRecordCache()}, &Machine{cache: newRecordCache()}
-	a.UseCaches(shared, nil)
-	b.UseCaches(shared, nil)
+	a.UseCaches(shared)
+	b.UseCaches(shared)
 	value := make([]byte, pageBytes)
 	page := func(i int) []byte {
 		return storage.AppendCurrent(nil, op.Name{Space: op.SpacePage, Key: []byte("k"), Sub: binary.AppendUvarint(nil, uint64(i))})

@@ -46,7 +46,6 @@ func (m *Machine) Restore(r io.Reader) error {
 	m.restores.Add(1)
 	m.raiseSafe(s.Safe)
 	m.raiseVersion(s.Version)
-	m.applier.txns.clear()
 	m.cache.clear()
 	if !in.ingested {
 		if err := m.clearAll(former); err != nil {

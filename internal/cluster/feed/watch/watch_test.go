@@ -443,8 +443,8 @@ func changesOf(t *testing.T, n *node.Node, id uint32, at, since op.Timestamp) (i
 	return results[0].Items, true
 }
 
-// Across leader changes, pages from the recent-changes buffer equal those from a full scan.
-func TestRecentChangesMatchScan(t *testing.T) {
+// Across leader changes, a page of recent changes equals the end of the whole history.
+func TestRecentChangesMatchHistory(t *testing.T) {
 	const comparisons = 25
 	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
@@ -471,25 +471,17 @@ func TestRecentChangesMatchScan(t *testing.T) {
 				continue
 			}
 			leader := c.Nodes[at]
-			// This starts the recent-changes buffer.
-			changesOf(t, leader, id, clustertest.Now(t, leader), begin)
 			since := clustertest.Now(t, leader)
 			time.Sleep(time.Duration(10+rng.IntN(60)) * time.Millisecond)
 			when := clustertest.Now(t, leader)
-			recentBefore, _ := leader.Replica(id).ChangeReads()
 			recent, ok := changesOf(t, leader, id, when, since)
-			recentAfter, _ := leader.Replica(id).ChangeReads()
 			walked, okToo := changesOf(t, leader, id, when, begin)
-			recentEnd, _ := leader.Replica(id).ChangeReads()
-			if !ok || !okToo || recentAfter == recentBefore {
+			if !ok || !okToo {
 				continue
-			}
-			if recentEnd != recentAfter {
-				t.Fatal("the reference read was not a scan")
 			}
 			walked = slices.DeleteFunc(walked, func(it op.Item) bool { return it.TS <= since })
 			if !slices.EqualFunc(recent, walked, func(a, b op.Item) bool { return sameChange(&a, &b) }) {
-				t.Fatalf("round %d: the buffer has %d changes, the scan has %d:\n%+v\n%+v", round, len(recent), len(walked), recent, walked)
+				t.Fatalf("round %d: the page has %d changes, the history has %d:\n%+v\n%+v", round, len(recent), len(walked), recent, walked)
 			}
 			compared, received = compared+1, received+len(recent)
 		}
@@ -501,8 +493,7 @@ func TestRecentChangesMatchScan(t *testing.T) {
 	})
 }
 
-// Writes to a split child that is later merged back are reported, although the parent's
-// recent-changes buffer never saw them.
+// Writes to a split child that is later merged back are reported.
 func TestRecentChangesAfterSplitAndMerge(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		keys, _ := watchedKeys()
@@ -523,8 +514,6 @@ func TestRecentChangesAfterSplitAndMerge(t *testing.T) {
 			})
 			return items
 		}
-		page() // This starts the recent-changes buffer.
-		begin = clustertest.Now(t, c.Nodes[0])
 		child := c.Split(0, 1, nil)
 		for _, k := range keys {
 			c.Do(0, clustertest.Set(k, "2"))
@@ -538,8 +527,7 @@ func TestRecentChangesAfterSplitAndMerge(t *testing.T) {
 	})
 }
 
-// A read must not use the recent-changes buffer while a transaction can still commit below its
-// timestamp.
+// A read returns no page while a transaction can still commit below its timestamp.
 func TestRecentChangesWaitForIntents(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
@@ -549,12 +537,8 @@ func TestRecentChangesWaitForIntents(t *testing.T) {
 			t.Fatal("no changes were returned")
 		}
 		since := clustertest.Now(t, n)
-		pages, _ := n.Replica(1).ChangeReads()
 		if _, ok := changesOf(t, n, 1, clustertest.Now(t, n), since); !ok {
 			t.Fatal("the read of recent changes failed")
-		}
-		if after, _ := n.Replica(1).ChangeReads(); after != pages+1 {
-			t.Fatal("the recent-changes buffer was not used")
 		}
 		id, name := clustertest.Now(t, n), op.Key([]byte("w/2"))
 		clustertest.Do(t, n, &op.Prewrite{Txn: id, Primary: name, AtPrimary: true, Deadline: id.Add(1_000_000), Names: []op.Name{name}, Writes: []op.Write{{Name: name, Type: 1, Value: []byte("y")}}})
@@ -572,8 +556,7 @@ func TestNewLeaderWakesWatchers(t *testing.T) {
 		time.Sleep(15 * time.Second) // Wait until all nodes have the prefix and reads have stopped.
 		pages := func() (n uint64) {
 			for i := range c.Nodes {
-				recent, walked := c.Nodes[i].Replica(1).ChangeReads()
-				n += recent + walked
+				n += c.Nodes[i].Replica(1).ChangePages()
 			}
 			return n
 		}

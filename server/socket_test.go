@@ -4,20 +4,18 @@ import (
 	"context"
 	"net"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"kahuna/internal/redis/resp"
 )
 
-// busyServer serves basic and these commands:
+// socketServer serves basic and these commands:
 //
-//	BUSY     replies whether it runs inside serveWhileReady
 //	KILL     closes its own connection
 //	HANG     waits for the end of the connection
 //	BLOCK    suspends until the test resumes it
-type busyServer struct {
+type socketServer struct {
 	*running
 	handler *funcHandler
 	dial    func() *client
@@ -25,16 +23,10 @@ type busyServer struct {
 	blocked chan func()
 }
 
-func startBusy(t *testing.T, cfg Config) *busyServer {
-	b := &busyServer{hanging: make(chan ConnInfo, 1), blocked: make(chan func(), 1)}
-	var srv atomic.Pointer[Server]
+func startSocketServer(t *testing.T, cfg Config) *socketServer {
+	b := &socketServer{hanging: make(chan ConnInfo, 1), blocked: make(chan func(), 1)}
 	b.handler = &funcHandler{serve: func(s *funcSession, ctx context.Context, cmds []Command, w *resp.Writer) bool {
 		switch string(cmds[0].Args[0]) {
-		case "BUSY":
-			server := srv.Load()
-			server.mu.Lock()
-			defer server.mu.Unlock()
-			w.Int(int64(server.conns[s.info.ID].closer.Load()))
 		case "KILL":
 			s.info.Kill()
 		case "HANG":
@@ -49,28 +41,20 @@ func startBusy(t *testing.T, cfg Config) *busyServer {
 		return true
 	}}
 	b.running, b.dial = startTCP(t, cfg, b.handler)
-	srv.Store(b.Server)
 	return b
 }
 
-// busyClient returns a connection that is served by serveWhileReady.
-func (b *busyServer) busyClient(t *testing.T) *client {
+// connect returns a connection that has been served once, and so holds no buffer.
+func (b *socketServer) connect(t *testing.T) *client {
 	t.Helper()
 	c := b.dial()
-	for began := time.Now(); time.Since(began) < time.Minute; {
-		c.send(t, "BUSY\r\n")
-		if line, err := c.r.ReadString('\n'); err != nil {
-			t.Fatal(err)
-		} else if line == ":1\r\n" {
-			return c
-		}
-	}
-	t.Fatal("the connection never skipped a read")
-	return nil
+	c.send(t, "PING\r\n")
+	c.expect(t, "+PONG\r\n")
+	return c
 }
 
-func TestBusyConnectionServesEveryShapeOfInput(t *testing.T) {
-	b := startBusy(t, Config{})
+func TestSocketServesEveryShapeOfInput(t *testing.T) {
+	b := startSocketServer(t, Config{})
 	long := strings.Repeat("x", 3*inputBytesMin)
 	in, out := pipeline(2000)
 	for name, c := range map[string]struct {
@@ -86,7 +70,7 @@ func TestBusyConnectionServesEveryShapeOfInput(t *testing.T) {
 		"commands that do not wait": {strings.SplitAfter(strings.Repeat("PING\r\n", 500), "\n"), strings.Repeat("+PONG\r\n", 500)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			client := b.busyClient(t)
+			client := b.connect(t)
 			for _, part := range c.parts {
 				client.send(t, part)
 			}
@@ -96,8 +80,8 @@ func TestBusyConnectionServesEveryShapeOfInput(t *testing.T) {
 	}
 }
 
-func TestBusyConnectionEnds(t *testing.T) {
-	b := startBusy(t, Config{})
+func TestSocketEnds(t *testing.T) {
+	b := startSocketServer(t, Config{})
 	for name, end := range map[string]func(t *testing.T, c *client){
 		"half-close with the last command": func(t *testing.T, c *client) {
 			c.send(t, "PING\r\n")
@@ -120,7 +104,7 @@ func TestBusyConnectionEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 3 {
-				c := b.busyClient(t)
+				c := b.connect(t)
 				end(t, c)
 				c.expectClosed(t)
 				c.Close()
@@ -129,19 +113,19 @@ func TestBusyConnectionEnds(t *testing.T) {
 	}
 }
 
-func TestBusyConnectionBlocksAndResumes(t *testing.T) {
-	b := startBusy(t, Config{})
-	c := b.busyClient(t)
-	for range 2 * busyArrivals {
+func TestSocketBlocksAndResumes(t *testing.T) {
+	b := startSocketServer(t, Config{})
+	c := b.connect(t)
+	for range 32 {
 		c.send(t, "BLOCK\r\n")
 		(<-b.blocked)()
 		c.expect(t, "+RESUMED\r\n")
 	}
 }
 
-func TestBusyConnectionTimesOut(t *testing.T) {
-	b := startBusy(t, Config{IdleTimeout: time.Second})
-	b.busyClient(t).expectClosed(t)
+func TestSocketTimesOut(t *testing.T) {
+	b := startSocketServer(t, Config{IdleTimeout: time.Second})
+	b.dial().expectClosed(t)
 	if n := b.Stats().TimedOut; n != 1 {
 		t.Errorf("%d connections timed out", n)
 	}
