@@ -28,6 +28,9 @@ const pageItemsMax, pageBytesMax = 10_000, 8 << 20
 // the wall clock.
 const timestampsMax = 4096
 
+// DefaultLimits returns the limits that the zero Limits stands for.
+func DefaultLimits() Limits { return Limits{}.withDefaults() }
+
 func (l Limits) withDefaults() Limits {
 	orDefault(&l.NameBytes, 8<<10)
 	orDefault(&l.ValueBytes, 4<<20)

@@ -46,6 +46,9 @@ type Config struct {
 	KeepAlive time.Duration
 }
 
+// DefaultConfig returns the configuration that the zero Config stands for.
+func DefaultConfig() Config { return Config{}.withDefaults() }
+
 func (c Config) withDefaults() Config {
 	orDefault(&c.MaxClients, 10_000)
 	orDefault(&c.MaxRequestBytes, 16<<20)

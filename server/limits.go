@@ -10,9 +10,11 @@ const (
 	unauthBulkBytesMax   = 16 << 10
 	skipBytesMax         = 64 << 20 // a longer refused command closes the connection
 	defaultBulkBytes     = 8 << 20
-	defaultPipeline      = 1024
 	defaultPipelineBytes = 1 << 20
 )
+
+// DefaultPipelineCommands is the default of Limits.PipelineCommands.
+const DefaultPipelineCommands = 1024
 
 // Limits bound what the client of a session may send. The server reads them before each batch. A
 // zero field selects the default.
@@ -48,7 +50,7 @@ func (l Limits) withDefaults(requestBytes int) Limits {
 		l.BulkNamedBytes = l.BulkBytes
 	}
 	l.RequestBytes = bounded(l.RequestBytes, requestBytes, requestBytes)
-	l.PipelineCommands = bounded(l.PipelineCommands, defaultPipeline, argsMax)
+	l.PipelineCommands = bounded(l.PipelineCommands, DefaultPipelineCommands, argsMax)
 	l.PipelineBytes = bounded(l.PipelineBytes, defaultPipelineBytes, bulkBytesMax)
 	if l.Unauthenticated {
 		l.PipelineCommands = 1

@@ -42,11 +42,13 @@ const (
 	// KeyBytesMax is the length of the longest key.
 	KeyBytesMax = badgerx.KeyBytesMax
 
-	memTableBytesDefault = 32 << 20
-	memTableBytesMin     = 1 << 20
-	blockBytes           = 4 << 10
-	tableBytes           = 8 << 20 // larger tables mean fewer open files
-	memTablesMax         = 2       // full memtables that may wait for a flush
+	// DefaultMemTableBytes is the default of Options.MemTableBytes.
+	DefaultMemTableBytes = 32 << 20
+
+	memTableBytesMin = 1 << 20
+	blockBytes       = 4 << 10
+	tableBytes       = 8 << 20 // larger tables mean fewer open files
+	memTablesMax     = 2       // full memtables that may wait for a flush
 )
 
 // limits are the size limits that follow from the memtable size.
@@ -59,7 +61,7 @@ type limits struct {
 
 func (o *Options) setDefaults() {
 	if o.MemTableBytes == 0 {
-		o.MemTableBytes = memTableBytesDefault
+		o.MemTableBytes = DefaultMemTableBytes
 	}
 	o.MemTableBytes = max(o.MemTableBytes, memTableBytesMin)
 	if o.FlushBytes <= 0 {

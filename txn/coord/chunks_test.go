@@ -30,7 +30,7 @@ func longKeys(n int, value string) (ops []op.Op) {
 // Other tests use a smaller one, in which a full log entry does not fit.
 func scriptedLarge(t *testing.T, script func(w *world)) {
 	cfg := clustertest.Config(disktest.Dir(t), 4)
-	cfg.MemtableBytes, cfg.LogSegmentBytes = 32<<20, 32<<20
+	cfg.Store.MemTableBytes, cfg.Log.SegmentBytes = 32<<20, 32<<20
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)

@@ -255,7 +255,7 @@ func onLargeStore(t *testing.T, v1 bool, test func(t *testing.T, n *node.Node, c
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 2)
-		cfg.MemtableBytes, cfg.ManualFinalize = 32<<20, v1
+		cfg.Store.MemTableBytes, cfg.ManualFinalize = 32<<20, v1
 		if v1 {
 			cfg.VersionsBehind = int(op.Newest - op.V1)
 		}

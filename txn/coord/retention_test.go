@@ -33,13 +33,13 @@ func withLeastHistory(t *testing.T, fn func(t *testing.T, n *node.Node, w *world
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 4)
-		cfg.HistoryRetention = leastRetention()
+		cfg.GC.Retention = leastRetention()
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		w := newWorld(t, n)
 		defer w.other.Close()
 		defer w.c.Close()
-		fn(t, n, w, cfg.HistoryRetention)
+		fn(t, n, w, cfg.GC.Retention)
 	})
 }
 

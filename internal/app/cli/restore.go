@@ -132,7 +132,7 @@ func (p program) openChain(ctx context.Context, c *cli.Context, cfg *config.Conf
 	if at, err = toTime(c); err != nil {
 		return nil, 0, err
 	}
-	sources, err := target.Sources(ctx, locations, target.Selection{S3: cfg.BackupS3(), Stdin: os.Stdin, At: at, Cluster: c.String("cluster")})
+	sources, err := target.Sources(ctx, locations, target.Selection{S3: cfg.BackupS3, Stdin: os.Stdin, At: at, Cluster: c.String("cluster")})
 	if err != nil {
 		return nil, 0, err
 	}

@@ -79,11 +79,11 @@ func flags() []cli.Flag {
 		usage := fmt.Sprintf("%s [$%s]", s.Help, s.Env())
 		switch {
 		case s.Switch():
-			all[i] = &cli.BoolFlag{Name: s.Key, Usage: usage, DefaultText: s.Default}
+			all[i] = &cli.BoolFlag{Name: s.Key, Usage: usage, DefaultText: s.Default()}
 		case s.Repeats():
 			all[i] = &cli.StringSliceFlag{Name: s.Key, Usage: usage, DefaultText: "none"}
 		default:
-			all[i] = &cli.StringFlag{Name: s.Key, Usage: usage, DefaultText: strings.Trim(s.Default, `"`)}
+			all[i] = &cli.StringFlag{Name: s.Key, Usage: usage, DefaultText: strings.Trim(s.Default(), `"`)}
 		}
 		if key := s.Key + config.FileSuffix; s.Secret() {
 			all = append(all, &cli.StringFlag{Name: key, Usage: fmt.Sprintf("File that contains %s. [$%s]", s.Key, config.EnvName(key))})

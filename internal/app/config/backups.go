@@ -17,27 +17,27 @@ func backups(c *Config) []Setting {
 		{Key: "backup-target", value: backupTarget(&c.BackupTarget),
 			Help: "Directory or s3://BUCKET/PREFIX for scheduled backups. Empty disables them. One of the nodes that " +
 				"have a target makes each backup, so give them the same backup settings."},
-		{Key: "backup-full-schedule", value: schedule(&c.BackupFullSchedule, "@daily"),
+		{Key: "backup-full-schedule", value: schedule(&c.BackupFullSchedule),
 			Help: "When to start a new chain with a full backup. The first backup is made at once."},
-		{Key: "backup-incremental-schedule", value: schedule(&c.BackupIncrementalSchedule, "@hourly"),
+		{Key: "backup-incremental-schedule", value: schedule(&c.BackupIncrementalSchedule),
 			Help: "When to add an incremental backup to the newest chain. The cluster keeps the history since the " +
 				"last backup, whatever history-retention-ms is."},
-		{Key: "backup-keep-chains", value: integer(&c.BackupKeepChains, 7, 0, 100000),
+		{Key: "backup-keep-chains", value: integer(&c.BackupKeepChains, 0, 100000),
 			Help: "Number of full backups to keep in the target, each with its incremental backups. 0 keeps all."},
 		{Key: "backup-encryption-key", value: secret(&c.BackupEncryptionKey),
 			Help: "Random secret of at least 16 bytes. If it is set, the node encrypts and authenticates every backup " +
 				"that it makes, and restoring needs the same secret."},
-		{Key: "backup-s3-endpoint", value: plainText(&c.BackupS3Endpoint, "an http or https URL, or empty"),
+		{Key: "backup-s3-endpoint", value: plainText(&c.BackupS3.Endpoint, "an http or https URL, or empty"),
 			Help: "URL of the S3-compatible server, such as https://s3.eu-west-1.amazonaws.com. Required for S3."},
-		{Key: "backup-s3-region", value: plainText(&c.BackupS3Region, "a region, or empty"),
+		{Key: "backup-s3-region", value: plainText(&c.BackupS3.Region, "a region, or empty"),
 			Help: "Region of the bucket. If it is empty, the client asks the server."},
-		{Key: "backup-s3-access-key", value: secret(&c.BackupS3AccessKey),
+		{Key: "backup-s3-access-key", value: secret(&c.BackupS3.AccessKey),
 			Help: "Access key ID for S3."},
-		{Key: "backup-s3-secret-key", value: secret(&c.BackupS3SecretKey),
+		{Key: "backup-s3-secret-key", value: secret(&c.BackupS3.SecretKey),
 			Help: "Secret access key for S3."},
-		{Key: "backup-s3-instance-credentials", value: boolean(&c.BackupS3InstanceCredentials, false),
+		{Key: "backup-s3-instance-credentials", value: boolean(&c.BackupS3.InstanceCredentials),
 			Help: "Get the credentials for S3 from the AWS role of the machine, container or pod instead of the two keys."},
-		{Key: "backup-s3-ca-file", value: filePath(&c.BackupS3CAFile),
+		{Key: "backup-s3-ca-file", value: filePath(&c.BackupS3.CAFile),
 			Help: "CA certificates for verifying the S3 server (PEM). Empty selects the system's."},
 	}
 }
@@ -58,8 +58,7 @@ func backupTarget(p *string) value {
 	}}
 }
 
-func schedule(p *string, def string) value {
-	*p = def
+func schedule(p *string) value {
 	return stringValue{p: p, check: anyText, what: "a cron line in UTC, @daily, @hourly, an interval such as 10m, or off",
 		clean: func(s string) (string, error) {
 			_, err := backup.ParseSchedule(unquote(s))
@@ -67,19 +66,11 @@ func schedule(p *string, def string) value {
 		}}
 }
 
-// BackupS3 returns the settings for object storage.
-func (c *Config) BackupS3() target.S3Options {
-	return target.S3Options{
-		Endpoint: c.BackupS3Endpoint, Region: c.BackupS3Region, AccessKey: c.BackupS3AccessKey, SecretKey: c.BackupS3SecretKey,
-		InstanceCredentials: c.BackupS3InstanceCredentials, CAFile: c.BackupS3CAFile,
-	}
-}
-
 func (c *Config) validateBackups() error {
 	if n := len(c.BackupEncryptionKey); n > 0 && n < encryptionKeyBytesMin {
 		return fmt.Errorf("backup-encryption-key has %d bytes and needs at least %d; generate one with openssl rand -hex 32", n, encryptionKeyBytesMin)
 	}
-	if err := target.Validate(c.BackupTarget, c.BackupS3()); err != nil {
+	if err := target.Validate(c.BackupTarget, c.BackupS3); err != nil {
 		return fmt.Errorf("backup-target: %w", err)
 	}
 	return nil

@@ -114,7 +114,7 @@ func FuzzFile(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if c.Partitions < 1 || c.Partitions > 1024 || c.RequestBytesMax < c.ValueBytesMax {
+		if c.Partitions < 1 || c.Partitions > 1024 || c.Server.MaxRequestBytes < c.Commands.ValueBytes {
 			t.Errorf("accepted %+v", c)
 		}
 	})

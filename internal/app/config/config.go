@@ -9,19 +9,29 @@ package config
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
+
+	"kahuna/commands"
+	"kahuna/internal/cluster/backup/target"
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/redis/script"
+	"kahuna/server"
+	"kahuna/txn/coord"
 )
 
-// Config holds all settings, validated. The zero value is not usable; use Default or Load. See
-// table.go for the meaning of each field.
+// Config holds all settings, validated. The zero value is not usable; use Default or Load. A setting
+// of a subsystem is a field of that subsystem's own configuration. See table.go for the meaning of
+// each field.
 type Config struct {
-	File            string // path of the settings file, if any
-	DataDir         string
-	NodeName        string
-	Join            []string
-	BootstrapExpect int
-	// MemoryBytesMax is 0, which means no budget, only if Sources.MemoryBytes was 0 too.
-	MemoryBytesMax int64
+	node.Settings
+	Server       server.Config
+	Commands     commands.Limits
+	Scripts      script.Limits
+	Transactions coord.Options
+	BackupS3     target.S3Options
+
+	File string // path of the settings file, if any
 
 	Listen        string
 	ClusterListen string
@@ -43,79 +53,25 @@ type Config struct {
 	LogLevel  string // debug, info, warn or error
 	LogFormat string // text or json
 
-	ClientsMax           int
-	IdleTimeout          time.Duration
-	WriteTimeout         time.Duration
-	RequestTimeout       time.Duration
-	ElectionTimeout      time.Duration
-	ReplicaStaleness     time.Duration
 	ShutdownTimeout      time.Duration
-	RequestBytesMax      int64
-	OutputBufferBytesMax int64
-	PushBufferBytesMax   int64
-	SubscriptionsMax     int
-	TrackedKeysMax       int // across all connections
 	NotifyKeyspaceEvents string
-	InputBytesMax        int64 // across all connections
-	ReplyBytesMax        int64
 	PipelineCommandsMax  int
-	MultiCommandsMax     int
-	MultiBytesMax        int64
-	WatchesMax           int
+	ScriptsCacheBytesMax int
+	UpgradeFinalize      string // auto or manual
 
-	TransactionsMax       int // interactive transactions on this node
-	TransactionTimeoutMax time.Duration
-	TransactionBytesMax   int64
-	TransactionRecord     time.Duration
-
-	NameBytesMax       int
-	ValueBytesMax      int64
-	LockTTLMax         time.Duration
-	LockWaitMax        time.Duration
-	LockWaitersMax     int
-	WaitersMax         int // across all locks that the node leads
-	SequenceIdemWindow time.Duration
-	ChangesRecentBytes int64 // has no effect
-
-	ScriptBytesMax        int
-	ScriptStepsMax        int64
-	ScriptTimeMax         time.Duration
-	ScriptMemoryBytesMax  int64
-	ScriptsMemoryBytesMax int64
-	ScriptsCacheBytesMax  int64
+	// These have no effect.
+	BusyPoll           bool
+	ChangesRecentBytes int64
 
 	AdvertiseHost        string
 	AdvertisePort        int
 	AdvertiseClusterPort int
 	AdvertisePeerPort    int
 
-	Zone              string
-	Replication       int
-	UpgradeFinalize   string
-	NodeDeadAfter     time.Duration
-	SplitOps          int // per second
-	SplitBytes        int64
-	MergeAfter        time.Duration
-	CheckInterval     time.Duration
-	CopyBytes         int64 // per second
-	ReplicaChangesMax int
 	ClusterSecretFile string
 	PeerTLSCertFile   string
 	PeerTLSKeyFile    string
 	PeerTLSCAFile     string
-
-	Partitions    int
-	QueueOpsMax   int // per partition
-	QueueBytesMax int64
-	ClockBound    time.Duration
-	ClockJumpMax  time.Duration
-
-	HistoryBytesMax     int64
-	HistoryRetention    time.Duration
-	HistoryCollectRate  int // versions per second
-	HistoryHoldsMax     int
-	HistoryUserHoldsMax int
-	HistoryHoldTTLMax   time.Duration
 
 	BackupTarget              string
 	BackupFullSchedule        string
@@ -123,27 +79,27 @@ type Config struct {
 	BackupKeepChains          int
 	BackupEncryptionKey       string
 
-	BackupS3Endpoint            string
-	BackupS3Region              string
-	BackupS3AccessKey           string
-	BackupS3SecretKey           string
-	BackupS3InstanceCredentials bool
-	BackupS3CAFile              string
-
-	MemtableBytes      int64
-	BlockCacheBytes    int64
-	LogSegmentBytes    int64
-	CheckpointInterval time.Duration
-	BusyPoll           bool
-	DiskReserveBytes   int64
+	given   []string // the keys that a flag, a variable or the file has set
+	lowered []Value  // the defaults that the memory budget has lowered
 }
 
 // Default returns the default configuration.
 func Default() *Config {
-	c := new(Config)
-	table(c)
-	return c
+	return &Config{
+		Settings: node.DefaultSettings(), Server: server.DefaultConfig(), Commands: commands.DefaultLimits(),
+		Scripts: script.DefaultLimits(), Transactions: coord.DefaultOptions(),
+
+		Listen: "127.0.0.1:6379", ClusterListen: "127.0.0.1:6380", PeerListen: "127.0.0.1:6381", AdminListen: "127.0.0.1:6382",
+		Console: true, ProtectedMode: true, TLSAuthClients: TLSClientsNo,
+		LogLevel: "info", LogFormat: "text",
+		ShutdownTimeout: 10 * time.Second, PipelineCommandsMax: server.DefaultPipelineCommands, ScriptsCacheBytesMax: 16 * mib,
+		UpgradeFinalize: "auto", BusyPoll: true, ChangesRecentBytes: mib,
+		BackupFullSchedule: "@daily", BackupIncrementalSchedule: "@hourly", BackupKeepChains: 7,
+	}
 }
+
+// Given reports whether a flag, a variable or the file has set the setting with this key.
+func (c *Config) Given(key string) bool { return slices.Contains(c.given, key) }
 
 // requestOverheadBytes covers a command's name, options and framing in addition to one key and one
 // value.
@@ -151,13 +107,14 @@ const requestOverheadBytes = 4096
 
 // validate checks constraints between settings. Single values were checked when they were parsed.
 func (c *Config) validate() error {
-	if least := c.ValueBytesMax + int64(c.NameBytesMax) + requestOverheadBytes; c.RequestBytesMax < least {
+	least := c.Commands.ValueBytes + c.Commands.NameBytes + requestOverheadBytes
+	if c.Server.MaxRequestBytes < least {
 		return fmt.Errorf("request-bytes-max = %d: must be at least %d, so that one name and one value of the largest size "+
-			"(name-bytes-max = %d, value-bytes-max = %d) fit", c.RequestBytesMax, least, c.NameBytesMax, c.ValueBytesMax)
+			"(name-bytes-max = %d, value-bytes-max = %d) fit", c.Server.MaxRequestBytes, least, c.Commands.NameBytes, c.Commands.ValueBytes)
 	}
-	if c.QueueBytesMax < c.RequestBytesMax {
+	if c.Partition.QueueBytes < c.Server.MaxRequestBytes {
 		return fmt.Errorf("queue-bytes-max = %d: must be at least request-bytes-max = %d, so that the largest command can be queued",
-			c.QueueBytesMax, c.RequestBytesMax)
+			c.Partition.QueueBytes, c.Server.MaxRequestBytes)
 	}
 	if c.BootstrapExpect > 1 && len(c.Join) == 0 {
 		return fmt.Errorf("bootstrap-expect = %d: needs join, with the peer addresses of all nodes", c.BootstrapExpect)

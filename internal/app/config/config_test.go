@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"reflect"
@@ -35,14 +36,14 @@ func TestPrecedence(t *testing.T) {
 	if c.Partitions != 2 {
 		t.Errorf("partitions = %d, want the flag's 2", c.Partitions)
 	}
-	if c.ClientsMax != 3 {
-		t.Errorf("clients-max = %d, want the environment's 3", c.ClientsMax)
+	if c.Server.MaxClients != 3 {
+		t.Errorf("clients-max = %d, want the environment's 3", c.Server.MaxClients)
 	}
-	if c.WriteTimeout != 5*time.Second {
-		t.Errorf("write-timeout-ms = %v, want the file's 5 s, as the empty variable is not set", c.WriteTimeout)
+	if c.Server.WriteTimeout != 5*time.Second {
+		t.Errorf("write-timeout-ms = %v, want the file's 5 s, as the empty variable is not set", c.Server.WriteTimeout)
 	}
-	if c.QueueOpsMax != 16384 {
-		t.Errorf("queue-ops-max = %d, want the default", c.QueueOpsMax)
+	if c.Partition.QueueOps != 16384 {
+		t.Errorf("queue-ops-max = %d, want the default", c.Partition.QueueOps)
 	}
 }
 
@@ -54,10 +55,8 @@ func TestNothingSetIsTheDefault(t *testing.T) {
 	if !reflect.DeepEqual(c, Default()) {
 		t.Errorf("got %+v, want %+v", c, Default())
 	}
-	want := Config{DataDir: "./kahuna-data", Listen: "127.0.0.1:6379", ClusterListen: "127.0.0.1:6380",
-		PeerListen: "127.0.0.1:6381", AdminListen: "127.0.0.1:6382", LogLevel: "info"}
-	got := Config{DataDir: c.DataDir, Listen: c.Listen, ClusterListen: c.ClusterListen, PeerListen: c.PeerListen,
-		AdminListen: c.AdminListen, LogLevel: c.LogLevel}
+	got := []string{c.DataDir, c.Listen, c.ClusterListen, c.PeerListen, c.AdminListen, c.LogLevel}
+	want := []string{"./kahuna-data", "127.0.0.1:6379", "127.0.0.1:6380", "127.0.0.1:6381", "127.0.0.1:6382", "info"}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("defaults are %+v, want %+v", got, want)
 	}
@@ -106,6 +105,10 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 			t.Errorf("%s = %s: %v", s.Key, to, err)
 			continue
 		}
+		if !flag.Given(s.Key) || !env.Given(s.Key) || !file.Given(s.Key) || none.Given(s.Key) {
+			t.Errorf("%s: given are %v, %v, %v and %v", s.Key, flag.given, env.given, file.given, none.given)
+		}
+		flag.given, env.given, file.given, none.given = nil, nil, nil, nil
 		if !reflect.DeepEqual(flag, env) || !reflect.DeepEqual(flag, file) {
 			t.Errorf("%s: flag %+v, environment %+v, file %+v", s.Key, flag, env, file)
 		}
@@ -129,35 +132,49 @@ func otherNumber(t *testing.T, s Setting) string {
 	return s.value.literal()
 }
 
-func TestEveryFieldHasItsSetting(t *testing.T) {
-	c := new(Config)
-	fields := map[uintptr]string{}
-	v := reflect.ValueOf(c).Elem()
+// fields adds the text of every exported field in v to all, by its path.
+func fields(v reflect.Value, path string, all map[string]string) map[string]string {
 	for i := range v.NumField() {
-		fields[v.Field(i).Addr().Pointer()] = v.Type().Field(i).Name
-	}
-	if got := len(Settings()); got != len(fields) {
-		t.Errorf("%d settings for %d fields", got, len(fields))
-	}
-	// Each setting changes exactly one field, and no two settings share a field.
-	changed := map[string]string{}
-	for i, s := range Settings() {
-		c := new(Config)
-		row := flatten(table(c))[i]
-		before := *c
-		disturb(t, row)
-		for f := range v.NumField() {
-			name := v.Type().Field(f).Name
-			if !reflect.DeepEqual(reflect.ValueOf(before).Field(f).Interface(), reflect.ValueOf(*c).Field(f).Interface()) {
-				if other, twice := changed[name]; twice {
-					t.Errorf("%s and %s both set %s", other, s.Key, name)
-				}
-				changed[name] = s.Key
-			}
+		switch f := v.Type().Field(i); {
+		case !f.IsExported():
+		case f.Anonymous:
+			fields(v.Field(i), path, all)
+		case f.Type.Kind() == reflect.Struct:
+			fields(v.Field(i), path+f.Name+".", all)
+		default:
+			all[path+f.Name] = fmt.Sprint(v.Field(i))
 		}
 	}
-	if len(changed) != len(fields) {
-		t.Errorf("%d of %d fields are set by settings", len(changed), len(fields))
+	return all
+}
+
+// Each setting changes exactly one field, and no two settings share a field. Only the configuration
+// of a subsystem has fields that are not settings.
+func TestEveryFieldHasItsSetting(t *testing.T) {
+	before := fields(reflect.ValueOf(*Default()), "", map[string]string{})
+	setBy := map[string]string{}
+	for i, s := range Settings() {
+		c := Default()
+		disturb(t, flatten(table(c))[i])
+		changed := 0
+		for path, text := range fields(reflect.ValueOf(*c), "", map[string]string{}) {
+			if text == before[path] {
+				continue
+			}
+			if other := setBy[path]; other != "" {
+				t.Errorf("%s and %s both set %s", other, s.Key, path)
+			}
+			setBy[path] = s.Key
+			changed++
+		}
+		if changed != 1 {
+			t.Errorf("%s sets %d fields", s.Key, changed)
+		}
+	}
+	for path := range before {
+		if setBy[path] == "" && !strings.Contains(path, ".") {
+			t.Errorf("no setting sets %s", path)
+		}
 	}
 }
 
@@ -195,7 +212,7 @@ func TestSettingsAreNamedAndExplained(t *testing.T) {
 		if s.NotFile {
 			continue
 		}
-		if err := s.value.parse(strings.Trim(s.Default, `"[]`)); err != nil && s.Default != "[]" {
+		if err := s.value.parse(strings.Trim(s.Default(), `"[]`)); err != nil && s.Default() != "[]" {
 			t.Errorf("%s: its own default: %v", s.Key, err)
 		}
 	}

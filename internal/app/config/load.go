@@ -26,19 +26,17 @@ type Sources struct {
 // Load reads, merges and validates the settings. Its error is one or more joined *Error values,
 // each with the setting, its source and the allowed values.
 func Load(from Sources) (*Config, error) {
-	from.ReadFile = readOnce(from.ReadFile)
-	// The budget is a setting and decides the defaults of others, so the sources are applied twice.
-	unscaled, err := load(from, 0)
-	if err != nil || from.Partial {
-		return unscaled, err
+	c := Default()
+	settings := flatten(table(c))
+	if err := c.read(settings, from); err != nil {
+		return nil, err
 	}
-	c, budget := unscaled, cmp.Or(unscaled.MemoryBytesMax, from.MemoryBytes)
-	if budget > 0 {
-		if c, err = load(from, budget); err != nil {
-			return nil, err
-		}
-		c.MemoryBytesMax = budget
-		c.raiseDependents(unscaled)
+	if from.Partial {
+		return c, nil
+	}
+	c.MemoryBytes = cmp.Or(c.MemoryBytes, from.MemoryBytes)
+	if c.MemoryBytes > 0 {
+		c.scale(settings)
 	}
 	if err := c.validate(); err != nil {
 		return nil, errors.Join(err)
@@ -46,36 +44,17 @@ func Load(from Sources) (*Config, error) {
 	return c, nil
 }
 
-// readOnce returns a function that reads each file only once, because a file may be a pipe.
-func readOnce(read func(string) ([]byte, error)) func(string) ([]byte, error) {
-	files := map[string][]byte{}
-	return func(name string) (data []byte, err error) {
-		data, done := files[name]
-		if !done {
-			if data, err = read(name); err == nil {
-				files[name] = data
-			}
-		}
-		return data, err
-	}
-}
-
 // assignment is one value from a flag, a variable or the file.
 type assignment struct{ where, key, text string }
 
-// load applies the sources to the defaults for a memory budget, or to the unscaled ones for 0.
-func load(from Sources, budget int64) (*Config, error) {
-	c := new(Config)
-	settings := flatten(table(c))
+// read applies the sources to settings, which are bound to c.
+func (c *Config) read(settings []Setting, from Sources) error {
 	known := newIndex(settings)
-	if budget > 0 {
-		c.scale(budget)
-	}
 	env, flags := fromEnv(known, from.Environ), fromFlags(settings, from.Flag)
 	for _, a := range slices.Concat(env, flags) { // These locate the file.
 		if s := known[a.key]; s.NotFile {
 			if err := s.value.parse(a.text); err != nil {
-				return nil, errors.Join(&Error{a.where, s.Key, err})
+				return errors.Join(&Error{a.where, s.Key, err})
 			}
 		}
 	}
@@ -86,7 +65,7 @@ func load(from Sources, budget int64) (*Config, error) {
 	if c.File != "" {
 		data, err := from.ReadFile(c.File)
 		if err != nil {
-			return nil, fmt.Errorf("cannot read the settings file: %w", err)
+			return fmt.Errorf("cannot read the settings file: %w", err)
 		}
 		file, wrong = parseFile(known, c.File, data)
 	}
@@ -95,11 +74,11 @@ func load(from Sources, budget int64) (*Config, error) {
 			source = slices.DeleteFunc(source, func(a assignment) bool { return known[a.key].Secret() })
 		}
 		wrong = append(wrong, apply(known, source, from.ReadFile)...)
+		for _, a := range source {
+			c.given = append(c.given, known[a.key].Key)
+		}
 	}
-	if err := errors.Join(wrong...); err != nil {
-		return nil, err
-	}
-	return c, nil
+	return errors.Join(wrong...)
 }
 
 // apply applies the assignments of one source, which must not set a setting under two spellings.

@@ -16,12 +16,12 @@ func TestMemoryBudgetScalesOnlyDefaults(t *testing.T) {
 		return c
 	}
 	want := Default()
-	want.MemoryBytesMax = largeBudget
+	want.MemoryBytes = largeBudget
 	if got := withBudget(largeBudget); !reflect.DeepEqual(got, want) {
 		t.Errorf("a large budget changed a default: %+v", got)
 	}
 	c := withBudget(largeBudget, "KAHUNA_MEMORY_BYTES_MAX=268435456", "KAHUNA_REQUEST_BYTES_MAX=67108864", "KAHUNA_MULTI_BYTES_MAX=67108864")
-	if c.MemoryBytesMax != smallBudget || c.ReplyBytesMax != 16*mib || c.MultiBytesMax != 64*mib || c.QueueBytesMax != 64*mib {
+	if c.MemoryBytes != smallBudget || c.Commands.ReplyBytes != 16*mib || c.Commands.QueuedBytes != 64*mib || c.Partition.QueueBytes != 64*mib {
 		t.Errorf("small budget: %+v", c)
 	}
 	given := func(v Value) bool { return v.Key == "multi-bytes-max" || v.Key == "memory-bytes-max" }

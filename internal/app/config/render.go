@@ -48,7 +48,7 @@ Files can be UTF-8, or UTF-16 with a byte order mark. The settings file has no s
 func Example() []byte {
 	var b bytes.Buffer
 	b.WriteString(exampleHead)
-	for _, section := range table(new(Config)) {
+	for _, section := range table(Default()) {
 		fmt.Fprintf(&b, "\n# --- %s ---\n", section.title)
 		for _, s := range section.settings {
 			if s.NotFile {
@@ -58,7 +58,7 @@ func Example() []byte {
 			for _, line := range wrap(s.Help+" Allowed: "+s.Allowed()+".", exampleColumns-2) {
 				fmt.Fprintf(&b, "# %s\n", line)
 			}
-			fmt.Fprintf(&b, "#%s = %s\n", s.Key, s.Default)
+			fmt.Fprintf(&b, "#%s = %s\n", s.Key, s.Default())
 		}
 	}
 	return b.Bytes()
@@ -68,7 +68,7 @@ func Example() []byte {
 func Markdown() []byte {
 	var b bytes.Buffer
 	b.WriteString(referenceHead)
-	for _, section := range table(new(Config)) {
+	for _, section := range table(Default()) {
 		fmt.Fprintf(&b, "\n## %s\n\n| Setting | Default | Description |\n|---|---|---|\n", section.title)
 		for _, s := range section.settings {
 			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.Key, s.shownDefault(), strings.ReplaceAll(s.Help, "|", `\|`))
@@ -80,7 +80,7 @@ func Markdown() []byte {
 // FlagHelp returns the flags of `kahuna server` for its help, grouped by topic.
 func FlagHelp() string {
 	var b strings.Builder
-	for _, section := range table(new(Config)) {
+	for _, section := range table(Default()) {
 		fmt.Fprintf(&b, "\n%s:\n", strings.ToUpper(section.title))
 		for _, s := range section.settings {
 			operand := " VALUE"
@@ -101,7 +101,7 @@ func FlagHelp() string {
 
 // shownDefault returns the default for readers. Durations and sizes are repeated in a larger unit.
 func (s Setting) shownDefault() string {
-	text := strings.Trim(s.Default, `"[]`)
+	text := strings.Trim(s.Default(), `"[]`)
 	if text == "" {
 		return "none"
 	}

@@ -63,7 +63,7 @@ func TestExampleIsTheDefault(t *testing.T) {
 			continue
 		}
 		want := Default()
-		want.File = "k.toml"
+		want.File, want.given = "k.toml", c.given
 		if len(c.Join) == 0 {
 			c.Join = nil
 		}

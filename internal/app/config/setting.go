@@ -4,9 +4,10 @@ package config
 type Setting struct {
 	Key     string
 	Help    string
-	Default string // as TOML text; empty if NotFile
-	NotFile bool   // the setting locates the file, so it cannot be in it
+	NotFile bool // the setting locates the file, so it cannot be in it
 	value   value
+	// small, if not 0, is the default with the smallest memory budget.
+	small int64
 }
 
 // section is a group of related settings.
@@ -20,6 +21,9 @@ const EnvPrefix = "KAHUNA_"
 
 // Env returns the name of the setting's environment variable.
 func (s Setting) Env() string { return EnvName(s.Key) }
+
+// Default returns the default of a setting from Settings, as TOML text.
+func (s Setting) Default() string { return s.value.literal() }
 
 // Secret reports whether the setting's value is never printed and can be read from a file.
 func (s Setting) Secret() bool { v, is := s.value.(stringValue); return is && v.quiet }
@@ -37,19 +41,15 @@ func (s Setting) Repeats() bool { _, is := s.value.(list); return is }
 type Value struct{ Key, Text string }
 
 // Values returns the value of every setting in c, in the order of Settings.
-func (c *Config) Values() []Value {
-	bound := new(Config)
-	settings := flatten(table(bound))
-	*bound = *c
-	values := make([]Value, len(settings))
-	for i, s := range settings {
-		values[i] = Value{s.Key, s.value.plain()}
+func (c *Config) Values() (values []Value) {
+	for _, s := range flatten(table(c)) {
+		values = append(values, Value{s.Key, s.value.plain()})
 	}
 	return values
 }
 
 // Settings returns all settings in documentation order.
-func Settings() []Setting { return flatten(table(new(Config))) }
+func Settings() []Setting { return flatten(table(Default())) }
 
 func flatten(sections []section) []Setting {
 	var all []Setting

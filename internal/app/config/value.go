@@ -44,20 +44,25 @@ type number struct {
 }
 
 // integer binds a count, or a size if the setting's key contains "-bytes".
-func integer[T int | int64](p *T, def, min, max T) value {
-	*p = def
-	return number{min: int64(min), max: int64(max), set: func(n int64) { *p = T(n) }, get: func() int64 { return int64(*p) }}
+func integer[T int | int64 | uint64](p *T, min, max int64) number {
+	return number{min: min, max: max, set: func(n int64) { *p = T(n) }, get: func() int64 { return int64(*p) }}
+}
+
+// wholeMilliseconds binds a duration that is kept as a number of milliseconds.
+func wholeMilliseconds(p *int64, min, max time.Duration) number {
+	v := integer(p, min.Milliseconds(), max.Milliseconds())
+	v.unit = millisecondUnit
+	return v
 }
 
 // milliseconds binds a duration. A number without a unit is milliseconds.
-func milliseconds(p *time.Duration, def, min, max time.Duration) value {
-	*p = def
+func milliseconds(p *time.Duration, min, max time.Duration) number {
 	return number{min: min.Milliseconds(), max: max.Milliseconds(), unit: millisecondUnit,
 		set: func(n int64) { *p = time.Duration(n) * time.Millisecond }, get: func() int64 { return p.Milliseconds() }}
 }
 
-func sizeOrAuto(p *int64, min, max int64) value {
-	v := integer(p, 0, min, max).(number)
+func sizeOrAuto(p *int64, min, max int64) number {
+	v := integer(p, min, max)
 	v.auto = true
 	return v
 }
@@ -91,10 +96,7 @@ func (v number) allowed() string {
 // toggle is a boolean.
 type toggle struct{ p *bool }
 
-func boolean(p *bool, def bool) value {
-	*p = def
-	return toggle{p}
-}
+func boolean(p *bool) value { return toggle{p} }
 
 func (v toggle) parse(text string) error {
 	b, ok := ParseBool(text)
@@ -119,8 +121,7 @@ type stringValue struct {
 	clean func(string) (string, error)
 }
 
-func path(p *string, def string) value {
-	*p = def
+func path(p *string) value {
 	return stringValue{p: p, check: func(s string) bool { return s != "" }, what: "a path", clean: CleanPath}
 }
 
@@ -143,7 +144,7 @@ func trimLineBreaks(s string) (string, error) {
 
 // filePath binds an optional path.
 func filePath(p *string) value {
-	return stringValue{p: p, check: func(string) bool { return true }, what: "a path, or empty", clean: CleanPath}
+	return stringValue{p: p, check: anyText, what: "a path, or empty", clean: CleanPath}
 }
 
 func host(p *string) value {
@@ -184,8 +185,7 @@ func eventClasses(p *string) value {
 	return stringValue{p: p, check: func(s string) bool { return strings.Trim(s, "Ag$lshzxeKEtmdn") == "" }, what: "letters of Ag$lshzxeKEtmdn"}
 }
 
-func address(p *string, def string) value {
-	*p = def
+func address(p *string) value {
 	return stringValue{p: p, check: isAddress, what: "HOST:PORT (an empty HOST: all interfaces; PORT 0: any free one)"}
 }
 
@@ -198,8 +198,7 @@ func isAddress(s string) bool {
 	return err == nil
 }
 
-func choice(p *string, def string, of ...string) value {
-	*p = def
+func choice(p *string, of ...string) value {
 	return stringValue{p: p, check: func(s string) bool { return slices.Contains(of, s) }, what: "one of " + strings.Join(of, ", "),
 		clean: func(s string) (string, error) { return cleanChoice(s, of) }}
 }

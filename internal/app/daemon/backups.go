@@ -30,7 +30,7 @@ func backupPlan(cfg *config.Config, nodeID string) (plan backup.Plan, err error)
 	plan.Full, _ = backup.ParseSchedule(cfg.BackupFullSchedule) // The settings were validated.
 	plan.Incremental, _ = backup.ParseSchedule(cfg.BackupIncrementalSchedule)
 	if cfg.BackupTarget != "" {
-		plan.Target, err = target.New(cfg.BackupTarget, nodeID+"-target", cfg.BackupS3())
+		plan.Target, err = target.New(cfg.BackupTarget, nodeID+"-target", cfg.BackupS3)
 	}
 	return plan, err
 }
@@ -77,10 +77,7 @@ func (*backups) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (b *backups) Collect(to chan<- prometheus.Metric) {
-	status, failing := b.LocalStatus(), 0.0
-	if status.LastError != "" {
-		failing = 1
-	}
+	status := b.LocalStatus()
 	to <- prometheus.MustNewConstMetric(backupSuccess, prometheus.GaugeValue, float64(status.LastSuccessMilli)/1000)
-	to <- prometheus.MustNewConstMetric(backupFailing, prometheus.GaugeValue, failing)
+	to <- prometheus.MustNewConstMetric(backupFailing, prometheus.GaugeValue, oneIf(status.LastError != ""))
 }

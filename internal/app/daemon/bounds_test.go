@@ -103,7 +103,7 @@ func useFamilies(s *simulated, i int) {
 	c := s.dial(i)
 	defer c.Close()
 	// These families need two watched keys or two queued commands.
-	exceeds := map[string]bool{"multi": min(s.cfg.MultiCommandsMax, s.cfg.WatchesMax) < 2, "blocking pops": s.cfg.WatchesMax < 2}
+	exceeds := map[string]bool{"multi": min(s.cfg.Commands.QueuedCommands, s.cfg.Commands.Watches) < 2, "blocking pops": s.cfg.Commands.Watches < 2}
 	for _, name := range slices.Sorted(maps.Keys(families)) {
 		if exceeds[name] {
 			continue
@@ -117,17 +117,17 @@ func useFamilies(s *simulated, i int) {
 func useLimits(s *simulated, i int) {
 	c, cfg := s.dial(i), s.cfg
 	defer c.Close()
-	name, size := strings.Repeat("n", cfg.NameBytesMax), min(cfg.ValueBytesMax, cfg.OutputBufferBytesMax/2, cfg.ReplyBytesMax/2)
-	c.want(size, "SET "+name+" "+strings.Repeat("v", int(size)), "STRLEN "+name)
-	if got := c.do("GET " + name); int64(len(got.Text)) != size {
+	name, size := strings.Repeat("n", cfg.Commands.NameBytes), min(cfg.Commands.ValueBytes, cfg.Server.OutputBufferBytes/2, cfg.Commands.ReplyBytes/2)
+	c.want(size, "SET "+name+" "+strings.Repeat("v", size), "STRLEN "+name)
+	if got := c.do("GET " + name); len(got.Text) != size {
 		s.t.Errorf("GET returned %d of %d bytes", len(got.Text), size)
 	}
 	c.want(1, "DEL "+name)
 	c.want(2000, slices.Repeat([]string{"INCR pipelined"}, 2000)...)
-	c.do(fmt.Sprint("LOCK longest ", name, " ", cfg.LockTTLMax.Milliseconds(), " WAIT ", cfg.LockWaitMax.Milliseconds()))
+	c.do(fmt.Sprint("LOCK longest ", name, " ", cfg.Commands.LockTTLMilli, " WAIT ", cfg.Commands.LockWaitMilli))
 	c.want(1, "UNLOCK longest "+name)
-	c.want(1, "LEASE RENEW "+c.do(fmt.Sprint("LEASE GRANT ", cfg.LockTTLMax.Milliseconds())).Text)
-	c.do(fmt.Sprint("BEGIN TIMEOUT ", cfg.TransactionTimeoutMax.Milliseconds()), "SET k v", "COMMIT")
+	c.want(1, "LEASE RENEW "+c.do(fmt.Sprint("LEASE GRANT ", cfg.Commands.LockTTLMilli)).Text)
+	c.do(fmt.Sprint("BEGIN TIMEOUT ", cfg.Transactions.TimeoutMax.Milliseconds()), "SET k v", "COMMIT")
 	c.do("WATCH k", "MULTI", "DEL k", "EXEC")
 	c.do("PARTITION CHECK", "INFO", "SUBSCRIBE news")
 }

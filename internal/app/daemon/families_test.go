@@ -40,14 +40,14 @@ var families = map[string]func(c *pipeClient, round int){
 	"optimistic":  func(c *pipeClient, round int) { beginAndCommit(c, round, "OPTIMISTIC") },
 	"pessimistic": func(c *pipeClient, round int) { beginAndCommit(c, round, "PESSIMISTIC") },
 	"leases": func(c *pipeClient, _ int) {
-		id := c.do(fmt.Sprint("LEASE GRANT ", c.cfg.LockTTLMax.Milliseconds())).Text
+		id := c.do(fmt.Sprint("LEASE GRANT ", c.cfg.Commands.LockTTLMilli)).Text
 		c.do("KSET {a}k# v LEASE "+id, "KSET {b}k# v LEASE "+id, "LOCK {c}l# me 0 LEASE "+id)
 		c.want(1, "LEASE INFO "+id, "LEASE NAMES "+id, "LEASE RENEW "+id)
 		c.want(3, "LEASE REVOKE "+id)
 	},
 	"locks": func(c *pipeClient, _ int) {
-		ttl := fmt.Sprint(c.cfg.LockTTLMax.Milliseconds())
-		c.do(fmt.Sprint("LOCK {a}hotlock owner# ", ttl, " WAIT ", c.cfg.LockWaitMax.Milliseconds()))
+		ttl := fmt.Sprint(c.cfg.Commands.LockTTLMilli)
+		c.do(fmt.Sprint("LOCK {a}hotlock owner# ", ttl, " WAIT ", c.cfg.Commands.LockWaitMilli))
 		c.want(1, "LOCKEXTEND {a}hotlock owner# "+ttl, "LOCKINFO {a}hotlock", "LOCKQUEUE {a}hotlock", "UNLOCK {a}hotlock owner#")
 	},
 	"sequences": func(c *pipeClient, round int) {
@@ -68,7 +68,7 @@ var families = map[string]func(c *pipeClient, round int){
 		}
 	},
 	"large replies": func(c *pipeClient, _ int) {
-		value := strings.Repeat("v", int(min(c.cfg.ValueBytesMax, 20<<10)))
+		value := strings.Repeat("v", min(c.cfg.Commands.ValueBytes, 20<<10))
 		c.want(value, "SET {a}k# "+value, "GETDEL {a}k#")
 		c.want(value, `EVAL "redis.call('INCR', KEYS[1]) return ARGV[1]" 1 {a}n# `+value)
 	},
@@ -96,7 +96,7 @@ func beginAndCommit(c *pipeClient, round int, mode string) {
 }
 
 func holdAndRelease(c *pipeClient) {
-	held := c.do(fmt.Sprint("SNAPSHOT HOLD ", c.cfg.HistoryHoldTTLMax.Milliseconds()))
+	held := c.do(fmt.Sprint("SNAPSHOT HOLD ", c.cfg.Commands.HoldTTLMilli))
 	id, _, _ := strings.Cut(plain(held), " ")
 	c.want(1, "SNAPSHOT RELEASE "+id)
 }

@@ -27,9 +27,9 @@ func clientsWithin(files int) int { return files - max(files/8, min(1024, files/
 
 // fitClients lowers clients-max to what the limit of open files allows.
 func fitClients(cfg *config.Config, files int, log zerolog.Logger) {
-	if most := clientsWithin(files); cfg.ClientsMax > most {
-		log.Warn().Int("open-files", files).Int("requested", cfg.ClientsMax).Int("clients-max", most).
+	if most := clientsWithin(files); cfg.Server.MaxClients > most {
+		log.Warn().Int("open-files", files).Int("requested", cfg.Server.MaxClients).Int("clients-max", most).
 			Msg("lowered clients-max to fit the open file limit; raise the limit (ulimit -n) to allow more clients")
-		cfg.ClientsMax = most
+		cfg.Server.MaxClients = most
 	}
 }

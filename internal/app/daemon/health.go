@@ -15,7 +15,7 @@ func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler, b *backup
 	return health.Deps{
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
 		Resources: func() health.Resources {
-			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytesMax}
+			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytes}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()
 			if offset, ok := n.TSO().Offset(); ok {
 				milli := offset.Milliseconds()

@@ -53,11 +53,11 @@ func TestWarnings(t *testing.T) {
 	}
 	b.Reset()
 	fitClients(cfg, 65536, zerolog.New(&b))
-	if b.Len() != 0 || cfg.ClientsMax != 10000 {
-		t.Errorf("with enough files: clients-max %d, logged %q", cfg.ClientsMax, b.String())
+	if b.Len() != 0 || cfg.Server.MaxClients != 10000 {
+		t.Errorf("with enough files: clients-max %d, logged %q", cfg.Server.MaxClients, b.String())
 	}
 	fitClients(cfg, 1024, zerolog.New(&b))
-	if !strings.Contains(b.String(), "clients-max") || cfg.ClientsMax != 512 {
+	if !strings.Contains(b.String(), "clients-max") || cfg.Server.MaxClients != 512 {
 		t.Errorf("warned %q of too many clients", b.String())
 	}
 }

@@ -40,9 +40,9 @@ import (
 )
 
 // openNode constructs the node, the transaction coordinator, the command handler and the client
-// server, and connects them. restoring marks the temporary node of a restore or a recovery.
-func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.Logger, level *logLevel, restoring bool) (*kahunaNode, error) {
-	k := &kahunaNode{memory: pool, failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
+// server, and connects them.
+func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
+	k := &kahunaNode{cfg: cfg, memory: pool, failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
 	k.audit = audit.New(log.Sample(nil)) // The log level does not apply to the audit log.
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
@@ -52,7 +52,7 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	if err != nil {
 		return nil, exit.With(exit.Config, err)
 	}
-	if err := k.openCluster(cfg, ports, identity, log, restoring); err != nil {
+	if err := k.openCluster(cfg, ports, identity, log); err != nil {
 		return nil, err
 	}
 	k.startServices(cfg, ports, plan, log, level)
@@ -69,10 +69,10 @@ func (k *kahunaNode) startServices(cfg *config.Config, ports *ports, plan backup
 	k.users = followUsers(handler, log)
 	k.health.Start(healthDeps(cfg, n, handler, k.backups))
 	k.console = console.New(console.Options{Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log})
-	k.coord.Serve(handler.Execute)
-	serving := serverConfig(cfg, log)
+	serving := cfg.Server
+	serving.Logger = log
 	if k.memory != nil {
-		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytesMax/16, cfg.PushBufferBytesMax)
+		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytes/16, int64(cfg.Server.PushBufferBytes))
 	}
 	serving.Refuse = func(remote string) string {
 		if err := n.Upgrading(); err != nil {
@@ -81,10 +81,11 @@ func (k *kahunaNode) startServices(cfg *config.Config, ports *ports, plan backup
 		return handler.Auth().Refusal(remote)
 	}
 	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
+	k.coord.Serve(handler.Execute)
 }
 
 // openCluster opens the peer network and the cluster member.
-func (k *kahunaNode) openCluster(cfg *config.Config, ports *ports, identity *membership.Identity, log zerolog.Logger, restoring bool) (err error) {
+func (k *kahunaNode) openCluster(cfg *config.Config, ports *ports, identity *membership.Identity, log zerolog.Logger) (err error) {
 	// The network serves before the node has read its cluster version. Until then, the pin is an
 	// upper bound.
 	var version atomic.Pointer[clusterversion.Tracker]
@@ -97,9 +98,7 @@ func (k *kahunaNode) openCluster(cfg *config.Config, ports *ports, identity *mem
 	if k.network, err = openNetwork(cfg, ports, identity, clusterVersion, log); err != nil {
 		return err
 	}
-	cluster := clusterConfig(cfg, ports, identity, k, log)
-	cluster.Restoring = restoring
-	n, err := node.Open(cluster)
+	n, err := node.Open(clusterConfig(cfg, ports, identity, k, log))
 	if err != nil {
 		return errors.Join(err, k.network.Close())
 	}
@@ -113,10 +112,9 @@ func (k *kahunaNode) openCluster(cfg *config.Config, ports *ports, identity *mem
 // startCoordinator starts the transaction coordinator and the lessor, which depends on it.
 func (k *kahunaNode) startCoordinator(cfg *config.Config) {
 	n := k.node
-	options := coord.DefaultOptions()
+	options := cfg.Transactions
+	options.RecordsKept = cfg.GC.RecordRetention
 	options.Abandoned = n.GC().AbandonedTransactions
-	options.OpenMax, options.TimeoutMax, options.RecordsKept = cfg.TransactionsMax, cfg.TransactionTimeoutMax, cfg.TransactionRecord
-	options.WorkingBytesMax = int(cfg.TransactionBytesMax)
 	options.RemoteStatus = k.txnStatus.Remote
 	options.Shipper = n.Router().Shipper()
 	coordinator := coord.New(n.Router(), options)
@@ -127,7 +125,8 @@ func (k *kahunaNode) startCoordinator(cfg *config.Config) {
 }
 
 func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLevel) commands.Options {
-	n := k.node
+	n, limits := k.node, cfg.Commands
+	limits.TransactionBytes = cfg.Transactions.WorkingBytesMax
 	return commands.Options{
 		Backend:   backend{k.coord, n, info(cfg, ports, k, time.Now())},
 		History:   n.GC().History(),
@@ -136,7 +135,7 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 		Feed:      n.Watch(),
 		KeyWaits:  n.Waits(),
 		Follow:    n.Invalidation().Follow,
-		Limits:    commandLimits(cfg),
+		Limits:    limits,
 		Now:       time.Now,
 		Rand:      rand.Uint64,
 		Settings:  settings(cfg),
@@ -181,6 +180,7 @@ func secureRandom(b []byte) { crand.Read(b) } // never fails
 
 // kahunaNode is a node together with the components that serve its clients.
 type kahunaNode struct {
+	cfg     *config.Config
 	coord   *coord.Coordinator
 	node    *node.Node
 	server  *server.Server

@@ -13,10 +13,7 @@ import (
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/transport"
-	"kahuna/internal/redis/script"
-	"kahuna/raftgroup"
 	"kahuna/server"
 )
 
@@ -25,47 +22,29 @@ import (
 const batchMemtableBytes = 32 << 20
 
 func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identity, k *kahunaNode, log zerolog.Logger) node.Config {
+	s := cfg.Settings
+	s.Name = nodeName(cfg)
+	s.Timing.ElectionTimeout = s.Timing.HeartbeatTimeout
+	s.Store.FlushBytes = s.Store.MemTableBytes
+	s.Store.MemTableBytes = max(s.Store.MemTableBytes, batchMemtableBytes)
+	s.GC.HistoryBytesMax = historyBytesMax(cfg)
 	return node.Config{
-		DataDir: cfg.DataDir, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Join: cfg.Join,
-		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) }, OnFatal: k.fail, OnJoined: k.network.Reconnect, Logger: log,
-		BootstrapExpect: cfg.BootstrapExpect, Resolve: transport.Resolve, MemberCallers: k.network.MemberCallers,
-		Register: k.register, OnChanges: k.changed, OnLease: k.leaseDue,
-		Name: nodeName(cfg), Zone: cfg.Zone,
+		Settings: s, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Logger: log,
+		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) },
+		Resolve:  transport.Resolve, MemberCallers: k.network.MemberCallers,
+		Register: k.register, OnChanges: k.changed, OnLease: k.leaseDue, OnFatal: k.fail, OnJoined: k.network.Reconnect,
 		ClientAddr: advertised(cfg, ports.client, cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster, cfg.AdvertiseClusterPort),
-		Partitions: cfg.Partitions, Replication: cfg.Replication, DeadAfter: cfg.NodeDeadAfter, RequestTimeout: cfg.RequestTimeout, ReplicaStaleness: cfg.ReplicaStaleness, QueueOpsMax: cfg.QueueOpsMax,
-		LockWaitersMax: cfg.LockWaitersMax, WaitersMax: cfg.WaitersMax,
-		Timing:        raftgroup.Timing{HeartbeatTimeout: cfg.ElectionTimeout, ElectionTimeout: cfg.ElectionTimeout},
-		QueueBytesMax: int(cfg.QueueBytesMax),
-		MemoryBytes:   cfg.MemoryBytesMax, MemtableBytes: max(cfg.MemtableBytes, batchMemtableBytes), MemtableFlushBytes: cfg.MemtableBytes,
-		BlockCacheBytes: cfg.BlockCacheBytes,
-		RecordRetention: cfg.TransactionRecord, ClockBound: cfg.ClockBound, ClockJumpMax: cfg.ClockJumpMax, LogSegmentBytes: cfg.LogSegmentBytes, CheckpointInterval: cfg.CheckpointInterval, DiskReserveBytes: uint64(cfg.DiskReserveBytes),
-		HistoryBytesMax:  historyBytesMax(cfg),
-		HistoryRetention: cfg.HistoryRetention, HistoryCollectRate: cfg.HistoryCollectRate, HistoryHoldsMax: cfg.HistoryHoldsMax,
-		HistoryUserHoldsMax: cfg.HistoryUserHoldsMax, CheckInterval: cfg.CheckInterval,
-		Limits: planLimits(cfg), Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",
+		Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",
 	}
 }
 
 // historyBytesMax returns the setting, or by default a quarter of the disk.
 func historyBytesMax(cfg *config.Config) int64 {
-	if cfg.HistoryBytesMax > 0 {
-		return cfg.HistoryBytesMax
+	if cfg.GC.HistoryBytesMax > 0 {
+		return cfg.GC.HistoryBytesMax
 	}
 	size, _ := diskfree.Capacity(cfg.DataDir) // An unknown size means no limit.
 	return int64(size / 4)
-}
-
-func planLimits(cfg *config.Config) placement.Limits {
-	l := placement.DefaultLimits()
-	l.SplitLoad, l.SplitBytes, l.MergeAfter = uint64(cfg.SplitOps), uint64(cfg.SplitBytes), cfg.MergeAfter
-	l.CopyBytesPerSec, l.StepsAtOnce = cfg.CopyBytes, cfg.ReplicaChangesMax
-	return l
-}
-
-func commandLimits(cfg *config.Config) commands.Limits {
-	return commands.Limits{NameBytes: cfg.NameBytesMax, ValueBytes: int(cfg.ValueBytesMax), LockTTLMilli: cfg.LockTTLMax.Milliseconds(),
-		LockWaitMilli: cfg.LockWaitMax.Milliseconds(), IdemMilli: cfg.SequenceIdemWindow.Milliseconds(), HoldTTLMilli: cfg.HistoryHoldTTLMax.Milliseconds(), QueuedCommands: cfg.MultiCommandsMax, QueuedBytes: int(cfg.MultiBytesMax),
-		TransactionBytes: int(cfg.TransactionBytesMax), Watches: cfg.WatchesMax, Subscriptions: cfg.SubscriptionsMax, TrackedKeys: cfg.TrackedKeysMax, ReplyBytes: int(cfg.ReplyBytesMax)}
 }
 
 // redisVersion is the Redis version reported to clients and scripts. It is the newest one whose
@@ -74,28 +53,21 @@ const redisVersion = "7.2.0"
 
 func scriptOptions(cfg *config.Config, n *node.Node, log zerolog.Logger) commands.ScriptOptions {
 	levels := [...]zerolog.Level{zerolog.DebugLevel, zerolog.DebugLevel, zerolog.InfoLevel, zerolog.WarnLevel}
+	limits := cfg.Scripts
+	limits.ReplyBytes = cfg.Commands.ReplyBytes
 	return commands.ScriptOptions{
-		Version: redisVersion,
-		Limits: script.Limits{ScriptBytes: cfg.ScriptBytesMax, Steps: cfg.ScriptStepsMax, Time: cfg.ScriptTimeMax,
-			MemoryBytes: cfg.ScriptMemoryBytesMax, TotalBytes: cfg.ScriptsMemoryBytesMax, ReplyBytes: int(cfg.ReplyBytesMax)},
-		Store: meta.NewScripts(n.Meta()), CacheBytes: int(cfg.ScriptsCacheBytesMax),
+		Version: redisVersion, Limits: limits, Store: meta.NewScripts(n.Meta()), CacheBytes: cfg.ScriptsCacheBytesMax,
 		Log: func(level int, line string) { log.WithLevel(levels[level]).Str("from", "script").Msg(line) },
 	}
 }
 
-func serverConfig(cfg *config.Config, log zerolog.Logger) server.Config {
-	return server.Config{Logger: log, MaxClients: cfg.ClientsMax, MaxRequestBytes: int(cfg.RequestBytesMax), InputBytesMax: cfg.InputBytesMax,
-		OutputBufferBytes: int(cfg.OutputBufferBytesMax), PushBufferBytes: int(cfg.PushBufferBytesMax), IdleTimeout: cfg.IdleTimeout, WriteTimeout: cfg.WriteTimeout}
-}
-
 func sessionLimits(cfg *config.Config) server.Limits {
-	return server.Limits{BulkBytes: int(max(cfg.ValueBytesMax, int64(cfg.NameBytesMax))), RequestBytes: int(cfg.RequestBytesMax),
-		PipelineCommands: cfg.PipelineCommandsMax}
+	return server.Limits{BulkBytes: max(cfg.Commands.ValueBytes, cfg.Commands.NameBytes), PipelineCommands: cfg.PipelineCommandsMax}
 }
 
 func nodeName(cfg *config.Config) string {
-	if cfg.NodeName != "" {
-		return cfg.NodeName
+	if cfg.Name != "" {
+		return cfg.Name
 	}
 	name, _ := os.Hostname() // a node without a name is shown by its ID
 	return name

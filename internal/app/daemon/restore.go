@@ -75,8 +75,8 @@ func isolate(cfg *config.Config) {
 	cfg.Join, cfg.ListenTLS, cfg.ClusterTLS, cfg.AdminTLS = nil, false, false, false
 	// No client waits for this node, so a stalled disk must not fail the restore. Splits are left to
 	// the restored cluster.
-	cfg.RequestTimeout, cfg.SplitBytes, cfg.SplitOps = max(cfg.RequestTimeout, 10*time.Minute), 0, 0
-	cfg.BootstrapExpect, cfg.BackupTarget = 0, ""
+	cfg.Router.Timeout, cfg.Limits.SplitBytes, cfg.Limits.SplitLoad = max(cfg.Router.Timeout, 10*time.Minute), 0, 0
+	cfg.BootstrapExpect, cfg.BackupTarget, cfg.GC.Restoring = 0, "", true
 	cfg.AdvertiseHost, cfg.AdvertisePort, cfg.AdvertiseClusterPort, cfg.AdvertisePeerPort = "", 0, 0, 0
 	for _, address := range []*string{&cfg.Listen, &cfg.ClusterListen, &cfg.PeerListen, &cfg.AdminListen} {
 		*address = "127.0.0.1:0"
@@ -127,7 +127,7 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 	defer ports.close()
 	pool := newClientPool(cfg)
 	defer governMemory(cfg, pool, log.Logger)()
-	n, err := openNode(cfg, ports, pool, log.Logger, log.level, true)
+	n, err := openNode(cfg, ports, pool, log.Logger, log.level)
 	if err != nil {
 		return done, fmt.Errorf("cannot open the node: %w", err)
 	}

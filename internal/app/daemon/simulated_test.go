@@ -55,8 +55,8 @@ func simulate(t *testing.T, cfg *config.Config, nodes int, test func(s *simulate
 // start starts node i as openNode and run do. It does not wait until the node is ready.
 func (s *simulated) start(i int) {
 	base, cfg, log := s.Config(i), *s.cfg, zerolog.Nop()
-	cfg.DataDir, cfg.NodeName, cfg.Join = base.DataDir, base.Name, base.Join
-	k := &kahunaNode{memory: newClientPool(&cfg)}
+	cfg.DataDir, cfg.Name, cfg.Join = base.DataDir, base.Name, base.Join
+	k := &kahunaNode{cfg: &cfg, memory: newClientPool(&cfg)}
 	k.audit = audit.New(log)
 	clients := newPipeListener(10 * i)
 	ports := &ports{client: clients, cluster: newPipeListener(10*i + 1), peer: clients, admin: clients}

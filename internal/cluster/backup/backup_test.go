@@ -38,7 +38,7 @@ func onNodes(t *testing.T, test func(t *testing.T, old *node.Node, fresh func(pa
 			cfg := clustertest.Config(filepath.Join(dir, fmt.Sprint(opened)), partitions)
 			id := fmt.Sprintf("%040x", opened)
 			cfg.RandomID = func() string { return id }
-			cfg.MemtableBytes = 32 << 20 // The smallest allowed setting, which fits large values.
+			cfg.Store.MemTableBytes = 32 << 20 // The smallest allowed setting, which fits large values.
 			n := clustertest.Open(t, cfg)
 			t.Cleanup(func() { clustertest.Settled(t, n); clustertest.Close(t, n) })
 			return n

@@ -62,7 +62,7 @@ func (c *Cluster) Config(i int) node.Config {
 	cfg.RandomID = func() string { made++; return fmt.Sprintf("%02x%038x", i+1, made) }
 	cfg.Network = c.Net.Node(Address(i))
 	cfg.Name, cfg.ClientAddr, cfg.ClusterAddr = fmt.Sprint("n", i), fmt.Sprint("client:", i), fmt.Sprint("cluster:", i)
-	cfg.DeadAfter = 30 * time.Second
+	cfg.Limits.DeadAfter = 30 * time.Second
 	cfg.OnFatal = func(err error) { c.faulted(i, err) }
 	cfg.VersionsBehind, cfg.ManualFinalize = int(op.Newest-c.Version), c.Version < op.Newest
 	if i > 0 {

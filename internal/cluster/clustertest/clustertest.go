@@ -28,9 +28,13 @@ func Clock() *clock.Skewed {
 
 // Config returns the configuration of a single node in dir.
 func Config(dir string, partitions int) node.Config {
-	return node.Config{DataDir: dir, Clock: Clock(), Network: raftgroup.NewLoopback("node:1"), BootID: "boot", Partitions: partitions,
-		RandomID: func() string { return fmt.Sprintf("%040x", 1) }, Logger: zerolog.Nop(), MemtableBytes: 4 << 20, LogSegmentBytes: 8 << 20,
-		Timing: raftgroup.Timing{HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond}}
+	s := node.DefaultSettings()
+	s.DataDir, s.Partitions = dir, partitions
+	s.Store.MemTableBytes, s.Log.SegmentBytes, s.DiskReserveBytes = 4<<20, 8<<20, 0
+	s.Timing = raftgroup.Timing{HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond}
+	s.Consistency.Interval = 0
+	return node.Config{Settings: s, Clock: Clock(), Network: raftgroup.NewLoopback("node:1"), BootID: "boot",
+		RandomID: func() string { return fmt.Sprintf("%040x", 1) }, Logger: zerolog.Nop()}
 }
 
 // Open opens a node and waits until it is ready. The caller must close it.

@@ -14,7 +14,6 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -179,7 +178,7 @@ func TestDiscardedReplicaDoesNotLead(t *testing.T) {
 
 func TestBackgroundCheck(t *testing.T) {
 	for interval, want := range map[time.Duration]uint64{4 * time.Second: 1, 0: 0} {
-		run(t, func(cfg *node.Config) { cfg.CheckInterval = interval }, func(t *testing.T, c *clustertest.Cluster) {
+		run(t, func(cfg *node.Config) { cfg.Consistency.Interval = interval }, func(t *testing.T, c *clustertest.Cluster) {
 			c.Do(0, clustertest.Set("k", "v"))
 			leader := c.AwaitLeader(1)
 			plant(t, c.Nodes[leader], currentKey("k"), nil)
@@ -194,7 +193,6 @@ func TestBackgroundCheck(t *testing.T) {
 // Hashing obeys the rate, may take longer than any timeout, and does not delay writes.
 func TestSlowHashing(t *testing.T) {
 	slow := func(cfg *node.Config) {
-		cfg.Limits = placement.DefaultLimits()
 		cfg.Limits.CopyBytesPerSec = 32 << 10
 	}
 	run(t, slow, func(t *testing.T, c *clustertest.Cluster) {
@@ -218,7 +216,7 @@ func TestSlowHashing(t *testing.T) {
 }
 
 func TestNoFalseAlarm(t *testing.T) {
-	run(t, func(cfg *node.Config) { cfg.CheckInterval = time.Second }, func(t *testing.T, c *clustertest.Cluster) {
+	run(t, func(cfg *node.Config) { cfg.Consistency.Interval = time.Second }, func(t *testing.T, c *clustertest.Cluster) {
 		var stop atomic.Bool
 		var wg sync.WaitGroup
 		var consistent int

@@ -71,7 +71,7 @@ func newChurn(t *testing.T, dir string, seed uint64, done map[string]int) *churn
 		copies: map[int]string{}, turn: make(chan struct{}, 1), killed: map[*node.Node]bool{},
 		sure: map[string]int64{}, maybe: map[string]int64{}}
 	h.c.Tune = func(i int, cfg *node.Config) {
-		cfg.DeadAfter = 8 * time.Second
+		cfg.Limits.DeadAfter = 8 * time.Second
 		if h.copies[i] != "" {
 			cfg.DataDir = h.copies[i]
 		}

@@ -329,7 +329,7 @@ func TestInDoubtWriteBeforeMerge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)
 		defer c.Close()
-		c.Tune = func(_ int, cfg *node.Config) { cfg.RequestTimeout = 9 * time.Second }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Router.Timeout = 9 * time.Second }
 		c.OpenAll()
 		old := c.AwaitLeader(2)
 		here, there := (old+1)%3, (old+2)%3

@@ -10,7 +10,6 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 )
 
@@ -23,7 +22,6 @@ func TestAutomaticMerge(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := clustertest.New(t, dir, 3, 1, 1)
 			c.Tune = func(_ int, cfg *node.Config) {
-				cfg.Limits = placement.DefaultLimits()
 				cfg.Limits.MergeAfter, cfg.Limits.Cooldown = after, 10*time.Second
 			}
 			defer c.Close()
@@ -66,7 +64,6 @@ func TestAutomaticSplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, disktest.Dir(t), 3, 1, 1)
 		c.Tune = func(_ int, cfg *node.Config) {
-			cfg.Limits = placement.DefaultLimits()
 			cfg.Limits.SplitLoad, cfg.Limits.SplitAfter, cfg.Limits.SplitBytes = 100, 15*time.Second, 0
 		}
 		defer c.Close()

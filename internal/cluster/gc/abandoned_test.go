@@ -20,7 +20,7 @@ func TestAbandonedTransactionsIgnoreWallClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, c := clustertest.Config(dir, 2), clustertest.Clock()
 		cfg.Clock = c
-		cfg.ClockJumpMax = time.Hour // Cluster time does not follow the jump below.
+		cfg.TSO.MaxJump = time.Hour // Cluster time does not follow the jump below.
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		id, err := n.Router().Now(t.Context(), 1)

@@ -61,7 +61,7 @@ func TestExpiryFreesFullDisk(t *testing.T) {
 		var free atomic.Uint64
 		free.Store(2000 * unit)
 		cfg := clustertest.Config(dir, 1)
-		cfg.DiskFree, cfg.DiskReserveBytes, cfg.HistoryRetention = func() (uint64, error) { return free.Load(), nil }, 1000*unit, time.Minute
+		cfg.DiskFree, cfg.DiskReserveBytes, cfg.GC.Retention = func() (uint64, error) { return free.Load(), nil }, 1000*unit, time.Minute
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		clustertest.Do(t, n, &op.Set{Key: []byte("a"), Value: []byte("1"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 5000}})
@@ -117,8 +117,8 @@ func TestExpiryIgnoresWallClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, c := clustertest.Config(dir, 2), clustertest.Clock()
 		cfg.Clock = c
-		cfg.ClockJumpMax = time.Hour // Cluster time does not follow the jump below.
-		cfg.ClockBound = 6 * time.Second
+		cfg.TSO.MaxJump = time.Hour // Cluster time does not follow the jump below.
+		cfg.TSO.BoundAhead = 6 * time.Second
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		clustertest.Do(t, n, &op.Set{Key: []byte("late"), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 3_600_000}})

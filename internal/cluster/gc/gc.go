@@ -21,15 +21,16 @@ import (
 	"kahuna/raftgroup/wal"
 )
 
-// Defaults of Config.
-const (
-	DefaultRetention          = 24 * time.Hour
-	DefaultCollectRate        = 20_000
-	DefaultUserHoldsMax       = 100
-	DefaultHoldsMax           = 1000
-	DefaultRecordRetention    = 15 * time.Minute
-	DefaultCheckpointInterval = 10 * time.Second
-)
+// DefaultRecordRetention is the default of Config.RecordRetention.
+const DefaultRecordRetention = 15 * time.Minute
+
+// DefaultConfig returns the defaults of the fields that are settings.
+func DefaultConfig() Config {
+	return Config{
+		Retention: 24 * time.Hour, CollectRate: 20_000, HoldsMax: 1000, UserHoldsMax: 100,
+		RecordRetention: DefaultRecordRetention, CheckpointInterval: 10 * time.Second,
+	}
+}
 
 // Config holds the settings of a Collector. All fields are required.
 type Config struct {
@@ -135,8 +136,25 @@ func (c *Collector) Disk() *Disk { return c.deps.Disk }
 // History returns the cluster's safe point and holds.
 func (c *Collector) History() *History { return c.history }
 
-// Collected returns the number of versions that this node's proposals have removed.
-func (c *Collector) Collected() uint64 { return c.collected.Load() }
+// Stats describes the history on one node.
+type Stats struct {
+	SafePoint       op.Timestamp // 0 if there is none yet
+	Holds           int          // in the cluster
+	Collected       uint64       // versions that this node's proposals have removed
+	HistoryBytes    int64        // old versions above the safe point, at the last measurement
+	HistoryBytesMax int64        // 0 if there is no limit
+	HistoryExcess   int64        // bytes above the limit that a hold or the minimum retention keeps
+	EarlyAdvances   uint64       // times that this node raised the safe point because of the limit
+}
+
+// Stats returns the current statistics. It does not block.
+func (c *Collector) Stats() Stats {
+	safePoint, holds := c.history.Local()
+	return Stats{
+		SafePoint: safePoint, Holds: holds, Collected: c.collected.Load(), HistoryBytes: c.limit.bytes.Load(),
+		HistoryBytesMax: c.cfg.HistoryBytesMax, HistoryExcess: c.limit.excess.Load(), EarlyAdvances: c.limit.advances.Load(),
+	}
+}
 
 // AddCleared counts the bytes of a destroyed replica toward the next forced compaction.
 func (c *Collector) AddCleared(bytes int64) { c.cleared.Add(bytes) }

@@ -33,7 +33,7 @@ func withHistory(t *testing.T, test func(t *testing.T, n *node.Node)) {
 
 func openHistory(t *testing.T, dir string) *node.Node {
 	cfg := clustertest.Config(dir, 2)
-	cfg.HistoryRetention = testRetention
+	cfg.GC.Retention = testRetention
 	return clustertest.Open(t, cfg)
 }
 
@@ -174,7 +174,7 @@ func TestDeletedKeysLeaveNothing(t *testing.T) {
 		if left, err := n.Inspect(); err != nil || left.Versions != 0 {
 			t.Errorf("left: %+v, %v", left, err)
 		}
-		if s := n.Stats(); s.Collected < 2*3*names || s.SafePoint == 0 || s.SafeAge < testRetention.Milliseconds() {
+		if s := n.Stats(); s.GC.Collected < 2*3*names || s.GC.SafePoint == 0 || s.SafeAge < testRetention {
 			t.Errorf("%+v", s)
 		}
 	})
@@ -184,7 +184,7 @@ func TestHoldsAreLimited(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
-		cfg.HistoryHoldsMax = 3
+		cfg.GC.HoldsMax = 3
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		for i := range 4 {
@@ -202,7 +202,7 @@ func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)
 		defer c.Close()
-		c.Tune = func(_ int, cfg *node.Config) { cfg.HistoryRetention, cfg.KeepLeaders = testRetention, true }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.GC.Retention, cfg.KeepLeaders = testRetention, true }
 		c.OpenAll()
 		if err := c.Nodes[0].Operator().SetReplication(t.Context(), 1, 2); err != nil {
 			t.Fatal(err)

@@ -15,7 +15,7 @@ func TestHoldsBelongToUsers(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
-		cfg.HistoryHoldsMax, cfg.HistoryUserHoldsMax = 7, 2
+		cfg.GC.HoldsMax, cfg.GC.UserHoldsMax = 7, 2
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		h, ctx := n.GC().History(), t.Context()

@@ -35,16 +35,6 @@ type historyLimit struct {
 	advances atomic.Uint64 // How often this node has raised the safe point early.
 }
 
-// HistoryLimit returns the limit for this node's history in bytes, by how much it was exceeded at
-// the last measurement although the safe point was as high as allowed, and how often this node has
-// raised the safe point because of it.
-func (c *Collector) HistoryLimit() (limit, excess int64, advances uint64) {
-	return c.cfg.HistoryBytesMax, c.limit.excess.Load(), c.limit.advances.Load()
-}
-
-// HistoryBytes returns the size of the old versions above the safe point at the last measurement.
-func (c *Collector) HistoryBytes() int64 { return c.limit.bytes.Load() }
-
 // limitHistory measures the history and enforces its limit, unless the node has been idle since the
 // history was last found within it.
 func (c *Collector) limitHistory(ctx context.Context) {

@@ -22,7 +22,7 @@ func quietNode(t *testing.T, tune func(*node.Config), test func(t *testing.T, n 
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
-		cfg.Timing.HeartbeatTimeout, cfg.Timing.ElectionTimeout, cfg.ClockBound = 10*time.Second, 10*time.Second, 20*time.Second
+		cfg.Timing.HeartbeatTimeout, cfg.Timing.ElectionTimeout, cfg.TSO.BoundAhead = 10*time.Second, 10*time.Second, 20*time.Second
 		tune(&cfg)
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
@@ -43,7 +43,7 @@ func overwrite(t *testing.T, n *node.Node, key string) (first op.Timestamp) {
 
 // Beyond the limit the oldest history goes, but only once it is ten minutes old and not held.
 func TestHistoryBytesMax(t *testing.T) {
-	quietNode(t, func(cfg *node.Config) { cfg.HistoryBytesMax = 120_000 }, func(t *testing.T, n *node.Node) {
+	quietNode(t, func(cfg *node.Config) { cfg.GC.HistoryBytesMax = 120_000 }, func(t *testing.T, n *node.Node) {
 		h := n.GC().History()
 		old := overwrite(t, n, "old")
 		time.Sleep(30 * time.Second)
@@ -54,16 +54,16 @@ func TestHistoryBytesMax(t *testing.T) {
 		recent := overwrite(t, n, "recent")
 		for _, wait := range []time.Duration{time.Minute, 10 * time.Minute} {
 			time.Sleep(wait)
-			if s := n.Stats(); readAt(t, n, "old", old) == "collected" || s.HistoryExcess == 0 || s.SafeAge < gc.MinRetention.Milliseconds() {
-				t.Fatalf("after %v the excess is %d bytes and the safe point is %d ms old", wait, s.HistoryExcess, s.SafeAge)
+			if s := n.Stats(); readAt(t, n, "old", old) == "collected" || s.GC.HistoryExcess == 0 || s.SafeAge < gc.MinRetention {
+				t.Fatalf("after %v the excess is %d bytes and the safe point is %d ms old", wait, s.GC.HistoryExcess, s.SafeAge)
 			}
 		}
 		if _, err := h.Release(t.Context(), gc.Holder{}, hold.ID); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		if s := n.Stats(); readAt(t, n, "old", old) != "collected" || s.HistoryExcess != 0 || s.EarlyAdvances == 0 || s.Collected != 9 {
-			t.Errorf("%d versions were collected in %d advances; the excess is %d bytes", s.Collected, s.EarlyAdvances, s.HistoryExcess)
+		if s := n.Stats(); readAt(t, n, "old", old) != "collected" || s.GC.HistoryExcess != 0 || s.GC.EarlyAdvances == 0 || s.GC.Collected != 9 {
+			t.Errorf("%d versions were collected in %d advances; the excess is %d bytes", s.GC.Collected, s.GC.EarlyAdvances, s.GC.HistoryExcess)
 		}
 		if readAt(t, n, "recent", recent) == "collected" {
 			t.Error("history within the limit was collected")
@@ -79,7 +79,7 @@ func TestSetRetention(t *testing.T) {
 		for _, step := range []struct {
 			set, want time.Duration
 			collected bool
-		}{{time.Hour, time.Hour, false}, {30 * time.Second, 30 * time.Second, true}, {0, gc.DefaultRetention, true}} {
+		}{{time.Hour, time.Hour, false}, {30 * time.Second, 30 * time.Second, true}, {0, gc.DefaultConfig().Retention, true}} {
 			if err := h.SetRetention(t.Context(), step.set); err != nil || h.Retention() != step.want {
 				t.Fatalf("after setting %v the retention is %v: %v", step.set, h.Retention(), err)
 			}
@@ -93,13 +93,13 @@ func TestSetRetention(t *testing.T) {
 
 // An idle node removes the segments that only its trailing entries keep.
 func TestIdleNodeShrinksLog(t *testing.T) {
-	quietNode(t, func(cfg *node.Config) { cfg.LogSegmentBytes = 1 << 20 }, func(t *testing.T, n *node.Node) {
+	quietNode(t, func(cfg *node.Config) { cfg.Log.SegmentBytes = 1 << 20 }, func(t *testing.T, n *node.Node) {
 		for range 25 {
 			overwrite(t, n, "k")
 		}
-		before := n.Stats().LogBytes
+		before := n.Stats().Log.DiskBytes
 		time.Sleep(time.Minute)
-		if after := n.Stats().LogBytes; before <= 2<<20 || after != 2<<20 {
+		if after := n.Stats().Log.DiskBytes; before <= 2<<20 || after != 2<<20 {
 			t.Errorf("the log had %d bytes, and has %d after an idle minute", before, after)
 		}
 	})
@@ -160,12 +160,12 @@ func TestFollowerOnFullDisk(t *testing.T) {
 		follower := (leader + 1) % 3
 		full.Store(int32(follower) + 1)
 		time.Sleep(time.Second)
-		before := c.Nodes[follower].Stats().LogWritten
+		before := c.Nodes[follower].Stats().Log.Bytes
 		for i := range 40 {
 			c.Do(leader, clustertest.Set(fmt.Sprint("k", i), strings.Repeat("v", 100_000)))
 		}
 		time.Sleep(time.Second)
-		if written := c.Nodes[follower].Stats().LogWritten - before; written > 3<<20 {
+		if written := c.Nodes[follower].Stats().Log.Bytes - before; written > 3<<20 {
 			t.Errorf("the follower wrote %d bytes to a full disk", written)
 		}
 		if !c.Do(follower, clustertest.Get("k39"))[0].Found {
@@ -183,10 +183,10 @@ func TestFollowerOnFullDisk(t *testing.T) {
 
 // The size of the history is reported even if the store is too small to exceed the limit.
 func TestHistoryIsMeasuredFarBelowTheLimit(t *testing.T) {
-	quietNode(t, func(cfg *node.Config) { cfg.HistoryBytesMax = 1 << 40 }, func(t *testing.T, n *node.Node) {
+	quietNode(t, func(cfg *node.Config) { cfg.GC.HistoryBytesMax = 1 << 40 }, func(t *testing.T, n *node.Node) {
 		overwrite(t, n, "key")
 		time.Sleep(2 * time.Minute)
-		if bytes := n.Stats().HistoryBytes; bytes < 90_000 || bytes > 100_000 {
+		if bytes := n.Stats().GC.HistoryBytes; bytes < 90_000 || bytes > 100_000 {
 			t.Errorf("the history has %d bytes, want nine versions of 10 kB", bytes)
 		}
 	})

@@ -121,7 +121,7 @@ func TestHoldsAgainstTheSafePoint(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 2)
-		cfg.HistoryRetention = 200 * time.Millisecond // about the age of the held timestamp
+		cfg.GC.Retention = 200 * time.Millisecond // about the age of the held timestamp
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		granted, refused := 0, 0

@@ -37,7 +37,7 @@ func open(t *testing.T, dir string, nodes, partitions int) *world {
 	w := &world{Cluster: clustertest.New(t, dir, nodes, partitions, 1), t: t, lessors: make([]atomic.Pointer[lessor.Service], nodes),
 		waits: make([]*lessor.Waits, nodes), coords: make([]*coord.Coordinator, nodes)}
 	w.Tune = func(i int, cfg *node.Config) {
-		cfg.MemtableBytes = 32 << 20
+		cfg.Store.MemTableBytes = 32 << 20
 		cfg.Register = func(peers rpc.Peers) { w.waits[i] = lessor.NewWaits(peers) }
 		cfg.OnLease = func(id op.LeaseID, task partition.LeaseTask) {
 			if l := w.lessors[i].Load(); l != nil && !w.idle.Load() {

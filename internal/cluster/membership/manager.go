@@ -24,26 +24,28 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Defaults for a new cluster.
-const (
-	DefaultPartitions  = 1
-	DefaultReplication = 3
-)
+// JoinConfig says how a node finds or creates its cluster.
+type JoinConfig struct {
+	Join []string // peer addresses of members; a new node without any creates a cluster
+	// BootstrapExpect, if not 0, lets a new node with join addresses create a cluster once it has
+	// found this many empty nodes, including itself.
+	BootstrapExpect int
+	Partitions      int // of a new cluster
+	Replication     int // of a new cluster
+}
+
+// DefaultJoinConfig returns the configuration of a node that creates a cluster by itself.
+func DefaultJoinConfig() JoinConfig { return JoinConfig{Partitions: 1, Replication: 3} }
 
 // Config configures a Manager.
 type Config struct {
+	JoinConfig
 	Self           placement.Node // what the cluster state should say about this node
-	Join           []string       // peer addresses of members; a new node without any creates a cluster
-	Partitions     int            // of a new cluster
-	Replication    int            // of a new cluster
 	VersionsBehind int            // creates a new cluster this many versions below the newest
 	RandomID       func() string
 	RequestTimeout time.Duration
 	Clock          clock.Clock
 	Logger         zerolog.Logger
-	// BootstrapExpect, if not 0, lets a new node with join addresses create a cluster once it has
-	// found this many empty nodes, including itself.
-	BootstrapExpect int
 	// Resolve, if set, returns the addresses that a join address stands for; see transport.Resolve.
 	Resolve func(ctx context.Context, addr string) ([][]string, error)
 	// MemberCallers, if set, returns the members of any cluster that are connected to this node.

@@ -34,9 +34,8 @@ func (n *Node) buildRouting(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.endpoint = rpc.New(cfg.Network, id)
 	table := router.NewTable(id, n.set.Get, cfg.Clock.Mono)
-	n.tso = tso.New(ctx, tso.Config{
-		NodeID: id, BoundAhead: cfg.ClockBound, MaxJump: cfg.ClockJumpMax, KeepLeaders: cfg.KeepLeaders, StateKey: meta.StateKey,
-	}, tso.Deps{
+	cfg.TSO.NodeID, cfg.TSO.KeepLeaders, cfg.TSO.StateKey = id, cfg.KeepLeaders, meta.StateKey
+	n.tso = tso.New(ctx, cfg.TSO, tso.Deps{
 		Clock: cfg.Clock, Logger: cfg.Logger, Endpoint: n.endpoint, Store: n.store, Stable: n.log.Group(fsm.Meta),
 		Routes: table, Replica: n.set.Get, OnFatal: n.fatal,
 		RevokeAt: func(ctx context.Context, node string, partitionID uint32) bool {
@@ -47,8 +46,8 @@ func (n *Node) buildRouting(ctx context.Context) {
 		},
 	})
 	n.groups = n.newGroups(id, table)
-	n.router = router.New(ctx,
-		router.Config{Timeout: cfg.RequestTimeout, MaxStaleness: cfg.ReplicaStaleness, HeartbeatTimeout: cfg.Timing.HeartbeatTimeout},
+	cfg.Router.HeartbeatTimeout = cfg.Timing.HeartbeatTimeout
+	n.router = router.New(ctx, cfg.Router,
 		router.Deps{Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.CheckOp})
 	n.meta = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.set.Get(fsm.Meta) }})
 }
@@ -58,6 +57,7 @@ func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
 	if n.cfg.Groups != nil {
 		return n.cfg.Groups(id, marks)
 	}
+	n.cfg.Timing.MaxAppendEntries = n.cfg.appendEntriesMax()
 	return partition.Raft(raftgroup.NewHost(raftgroup.HostConfig{
 		NodeID: id, Network: n.endpoint.Raft(), Logger: n.cfg.Logger, Timing: n.cfg.Timing, Marks: marks,
 		SnapshotBytesPerSec: n.cfg.Limits.CopyBytesPerSec,
@@ -90,9 +90,9 @@ func (n *Node) buildMembership() {
 			ID: id, Name: cfg.Name, Zone: cfg.Zone, Status: placement.Active,
 			PeerAddr: cfg.Network.LocalAddr(), ClientAddr: cfg.ClientAddr, ClusterAddr: cfg.ClusterAddr,
 		},
-		Join: cfg.Join, Partitions: cfg.Partitions, Replication: cfg.Replication, RandomID: cfg.RandomID, VersionsBehind: cfg.VersionsBehind,
-		RequestTimeout: cfg.RequestTimeout, Clock: cfg.Clock, Logger: cfg.Logger, OnJoined: cfg.OnJoined,
-		BootstrapExpect: cfg.BootstrapExpect, Resolve: cfg.Resolve, MemberCallers: cfg.MemberCallers,
+		JoinConfig: cfg.JoinConfig, RandomID: cfg.RandomID, VersionsBehind: cfg.VersionsBehind,
+		RequestTimeout: cfg.Router.Timeout, Clock: cfg.Clock, Logger: cfg.Logger, OnJoined: cfg.OnJoined,
+		Resolve: cfg.Resolve, MemberCallers: cfg.MemberCallers,
 	}, membership.Deps{
 		Identity: cfg.Identity, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Status: n.status, Store: n.store,
 		MetaLog: n.log.Group(fsm.Meta), Replicas: &n.set, OnFatal: n.fatal,
@@ -115,7 +115,7 @@ func (n *Node) buildServices(ctx context.Context) {
 	n.invalidation = invalidation.New(id,
 		invalidation.Deps{Endpoint: n.endpoint, Mono: cfg.Clock.Mono, Others: n.status.Peers, Replicas: n.set.All})
 	n.watch = watch.New(
-		watch.Config{NodeID: id, HistoryRetention: min(cfg.HistoryRetention, gc.MinRetention)},
+		watch.Config{NodeID: id, HistoryRetention: min(cfg.GC.Retention, gc.MinRetention)},
 		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.status.Peers})
 	n.waits = wait.New(ctx, id, wait.Deps{
 		Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
@@ -130,13 +130,8 @@ func (n *Node) buildServices(ctx context.Context) {
 		LeadsMeta: func() bool { return n.set.Leads(fsm.Meta) },
 	})
 	n.keyspace = keyspace.New(keyspace.Deps{Peers: n.peers(), Store: n.store, Replicas: n.set.All})
-	n.gc = gc.New(gc.Config{
-		HistoryBytesMax: cfg.HistoryBytesMax,
-		Retention:       cfg.HistoryRetention, CollectRate: cfg.HistoryCollectRate, HoldsMax: cfg.HistoryHoldsMax,
-		UserHoldsMax:    cfg.HistoryUserHoldsMax,
-		RecordRetention: cfg.RecordRetention, CheckpointInterval: cfg.CheckpointInterval,
-		RequestTimeout: cfg.RequestTimeout, TimestampJump: cfg.ClockBound, Restoring: cfg.Restoring,
-	}, gc.Deps{
+	cfg.GC.RequestTimeout, cfg.GC.TimestampJump = cfg.Router.Timeout, cfg.TSO.BoundAhead
+	n.gc = gc.New(cfg.GC, gc.Deps{
 		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
 		Now: n.tso.Approximate, OnFatal: n.fatal, Logger: cfg.Logger,
 		Joined: func() bool { return n.failed.Load() == nil && n.membership.Joined() },
@@ -146,11 +141,11 @@ func (n *Node) buildServices(ctx context.Context) {
 func (n *Node) buildPlacement() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	host := replicaHost{
-		n: n, waiters: &partition.WaiterQuota{Max: int64(cfg.WaitersMax)},
+		n: n, waiters: &partition.WaiterQuota{Max: cfg.WaitersMax},
 		reads: partition.NewReadSlots(cfg.concurrentReads()), prefetch: partition.NewPrefetchSlots(),
 	}
 	n.controller = controller.New(controller.Config{
-		NodeID: id, Limits: cfg.Limits, KeepLeaders: cfg.KeepLeaders, RequestTimeout: cfg.RequestTimeout,
+		NodeID: id, Limits: cfg.Limits, KeepLeaders: cfg.KeepLeaders, RequestTimeout: cfg.Router.Timeout,
 		Clock: cfg.Clock, Logger: cfg.Logger,
 	}, controller.Deps{
 		Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Replicas: &n.set,
@@ -161,14 +156,14 @@ func (n *Node) buildPlacement() {
 		StateChanged: n.meta.Changed, Configure: host.config, RevokeFastPath: n.tso.RevokeFastPath,
 		OnSplit: n.controller.Wake, OnMerge: n.watch.WakeAll, OnCleared: n.gc.AddCleared, OnFatal: n.fatal,
 	})
-	n.checker = consistency.New(consistency.Config{
-		NodeID: id, Interval: cfg.CheckInterval, BytesPerSec: cfg.Limits.CopyBytesPerSec, RequestTimeout: cfg.RequestTimeout,
-		Clock: cfg.Clock, Logger: cfg.Logger,
-	}, consistency.Deps{
+	check := cfg.Consistency
+	check.NodeID, check.Clock, check.Logger = id, cfg.Clock, cfg.Logger
+	check.BytesPerSec, check.RequestTimeout = cfg.Limits.CopyBytesPerSec, cfg.Router.Timeout
+	n.checker = consistency.New(check, consistency.Deps{
 		Endpoint: n.endpoint, Router: n.router, Replicas: &n.set, Discard: n.replicas.Discard, OnDiscarded: n.status.Invalidate,
 	})
 	n.operator = operator.New(
-		operator.Config{Limits: cfg.Limits, RequestTimeout: cfg.RequestTimeout},
+		operator.Config{Limits: cfg.Limits, RequestTimeout: cfg.Router.Timeout},
 		operator.Deps{Checker: n.checker, Upgrade: n.upgrade,
 			Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Membership: n.membership})
 }

@@ -40,5 +40,5 @@ func (c *Config) appendEntriesMax() int {
 // keepsTableBuffers reports whether the store's buffers for building tables take less than a fifth of
 // the budget.
 func (c *Config) keepsTableBuffers() bool {
-	return c.MemtableBytes > 0 && c.MemoryBytes >= 128*c.MemtableBytes
+	return c.MemoryBytes > 0 && c.MemoryBytes >= 128*c.Store.MemTableBytes
 }

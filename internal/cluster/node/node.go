@@ -4,7 +4,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +70,6 @@ type Node struct {
 // exclusive use of the directory. Open returns when the local replicas are open, unless the cluster
 // is at version 1. The node can serve once Ready returns nil.
 func Open(cfg Config) (*Node, error) {
-	cfg.setDefaults()
 	n := &Node{cfg: cfg, caches: cfg.newCaches()}
 	if err := n.openStorage(); err != nil {
 		return nil, errors.Join(err, n.closeStorage())
@@ -137,22 +135,21 @@ func (n *Node) openStorage() (err error) {
 	if err := wal.CheckFormat(logDir); err != nil {
 		return fmt.Errorf("cannot open the log: %w", err)
 	}
-	n.store, err = storage.Open(storage.Options{
-		Dir: filepath.Join(cfg.DataDir, "store"), MemTableBytes: cfg.MemtableBytes, FlushBytes: cfg.MemtableFlushBytes,
-		BlockCacheBytes: cfg.BlockCacheBytes, KeepTableBuffers: cfg.keepsTableBuffers(),
-		DiskFree: cfg.DiskFree, BootID: cfg.BootID, Logger: cfg.Logger, OnFatal: n.fatal,
-	})
+	store := cfg.Store
+	store.Dir, store.BootID, store.KeepTableBuffers = filepath.Join(cfg.DataDir, "store"), cfg.BootID, cfg.keepsTableBuffers()
+	store.DiskFree, store.Logger, store.OnFatal = cfg.DiskFree, cfg.Logger, n.fatal
+	n.store, err = storage.Open(store)
 	if err != nil {
 		return fmt.Errorf("cannot open the store: %w", err)
 	}
 	n.disk = gc.NewDisk(gc.DiskConfig{
 		Measure: cfg.DiskFree, Headroom: n.store.Headroom, Reserve: cfg.DiskReserveBytes,
-		SegmentBytes: cmp.Or(cfg.LogSegmentBytes, wal.DefaultSegmentBytes), Logger: cfg.Logger,
+		SegmentBytes: cfg.Log.SegmentBytes, Logger: cfg.Logger,
 	})
-	n.log, err = wal.Open(wal.Options{
-		Dir: logDir, SegmentBytes: cfg.LogSegmentBytes, CheckSpace: n.disk.CheckSegment, Logger: cfg.Logger, OnFault: n.fatal,
-		CacheBytes: cfg.share(48),
-	})
+	log := cfg.Log
+	log.Dir, log.CacheBytes = logDir, cfg.share(48)
+	log.CheckSpace, log.Logger, log.OnFault = n.disk.CheckSegment, cfg.Logger, n.fatal
+	n.log, err = wal.Open(log)
 	if err != nil {
 		return fmt.Errorf("cannot open the log: %w", err)
 	}

@@ -7,13 +7,6 @@ import (
 	"kahuna/mvcc"
 )
 
-// Limits of a log entry that combines several request batches. A single operation may be larger, up
-// to router.EntryBytesMax.
-const (
-	entryOps   = 1024
-	entryBytes = 1 << 20
-)
-
 // replicaHost implements partition.Host and partition.Observer on the node's subsystems.
 type replicaHost struct {
 	n        *Node
@@ -28,10 +21,7 @@ func (h replicaHost) config(id uint32) partition.Config {
 	cfg := partition.Config{
 		ID: id, Node: n.cfg.Identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Logger: n.cfg.Logger,
 		Version: n.router.Version(), Waiters: h.waiters, Metrics: &n.metrics, Host: h, Observer: h,
-		Limits: partition.Limits{
-			QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
-			LockWaiters: n.cfg.LockWaitersMax,
-		},
+		Limits: n.cfg.Partition,
 	}
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
 		cfg.Timestamps, cfg.Limits.Caches, cfg.Limits.Prefetch = n.router, n.caches, h.prefetch

@@ -1,7 +1,10 @@
 package partition
 
-// Defaults for the fields of Limits that users can set.
-const (
-	DefaultQueueOps   = 16384
-	DefaultQueueBytes = 64 << 20
-)
+// DefaultWaitersMax is the default of WaiterQuota.Max.
+const DefaultWaitersMax = 65536
+
+// DefaultLimits returns the limits of a server with the default settings. A single operation may be
+// larger than EntryBytes, up to router.EntryBytesMax.
+func DefaultLimits() Limits {
+	return Limits{QueueOps: 16384, QueueBytes: 64 << 20, EntryOps: 1024, EntryBytes: 1 << 20, LockWaiters: 16384}
+}

@@ -155,3 +155,13 @@ func (s *State) begin(c Change) error {
 	s.Changes = slices.Insert(s.Changes, at, c)
 	return nil
 }
+
+// InFlight returns the number of changes of one kind that are in progress.
+func (s *State) InFlight(kind StepKind) (n int) {
+	for i := range s.Changes {
+		if s.Changes[i].Kind == kind {
+			n++
+		}
+	}
+	return n
+}

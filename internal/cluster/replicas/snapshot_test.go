@@ -102,7 +102,7 @@ func TestDestroyedReplicaFreesDiskSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 2, 1, 1)
 		defer c.Close()
-		c.Tune = func(_ int, cfg *node.Config) { cfg.Replication, cfg.HistoryRetention = 1, 10*time.Minute }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Replication, cfg.GC.Retention = 1, 10*time.Minute }
 		c.OpenAll()
 		for i := range 400 {
 			c.Do(0, clustertest.Set(fmt.Sprint("k", i), strings.Repeat("v", 64<<10)))

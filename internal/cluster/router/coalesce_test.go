@@ -19,7 +19,7 @@ func onRoomyNode(t *testing.T, test func(t *testing.T, n *node.Node)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
-		cfg.MemtableBytes = 0 // The store's default.
+		cfg.Store.MemTableBytes = 0 // The store's default.
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		test(t, n)

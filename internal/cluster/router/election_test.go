@@ -30,7 +30,7 @@ func withDefaultTiming(t *testing.T, partitions int, wrap func(raftgroup.Network
 		c.Tune = func(_ int, cfg *node.Config) {
 			cfg.Timing, cfg.KeepLeaders = raftgroup.Timing{}, true
 			if wrap != nil {
-				cfg.Network, cfg.MemtableBytes = wrap(cfg.Network), 32<<20
+				cfg.Network, cfg.Store.MemTableBytes = wrap(cfg.Network), 32<<20
 			}
 		}
 		c.OpenAll()

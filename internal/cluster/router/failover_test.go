@@ -98,7 +98,7 @@ func TestUnsentWriteIsNotUncertain(t *testing.T) {
 		c.OpenAll()
 		defer c.Close()
 		timeout := 5 * time.Second
-		if d := c.Config(0).RequestTimeout; d > 0 {
+		if d := c.Config(0).Router.Timeout; d > 0 {
 			timeout = d
 		}
 		c.Net.Isolate(clustertest.Address(3))

@@ -180,7 +180,7 @@ func TestReplicaReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 5)
 		c.Tune = func(_ int, cfg *node.Config) {
-			cfg.ReplicaStaleness, cfg.KeepLeaders = bound, true
+			cfg.Router.MaxStaleness, cfg.KeepLeaders = bound, true
 			// Elections must be fast enough to replace a leader while it is cut off.
 			cfg.Timing = raftgroup.Timing{HeartbeatTimeout: bound / 8, ElectionTimeout: bound / 8}
 		}
@@ -214,10 +214,10 @@ func TestReplicaReads(t *testing.T) {
 			t.Error(err)
 		}
 		for i, n := range c.Nodes {
-			s := n.Stats()
-			t.Logf("node %d: %d reads by replicas, %d passed on", i, s.ReplicaReads, s.ReplicaReadsForwarded)
-			if s.ReplicaReads == 0 || s.ReplicaReadsForwarded == 0 {
-				t.Errorf("node %d: %d reads by replicas, %d passed on", i, s.ReplicaReads, s.ReplicaReadsForwarded)
+			served, forwarded := n.Router().ReplicaReader().Stats()
+			t.Logf("node %d: %d reads by replicas, %d passed on", i, served, forwarded)
+			if served == 0 || forwarded == 0 {
+				t.Errorf("node %d: %d reads by replicas, %d passed on", i, served, forwarded)
 			}
 		}
 		if len(r.writes) < 50 {

@@ -17,11 +17,11 @@ import (
 	"kahuna/mvcc"
 )
 
-// Defaults of Config.
-const (
-	DefaultTimeout      = 5 * time.Second
-	DefaultMaxStaleness = 5 * time.Second
-)
+// DefaultTimeout is the default of Config.Timeout.
+const DefaultTimeout = 5 * time.Second
+
+// DefaultConfig returns the defaults of the fields that are settings.
+func DefaultConfig() Config { return Config{Timeout: DefaultTimeout, MaxStaleness: 5 * time.Second} }
 
 // Config holds the settings of a Router.
 type Config struct {

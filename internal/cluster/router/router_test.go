@@ -52,7 +52,7 @@ func TestQueueFull(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
-		cfg.QueueOpsMax = 8
+		cfg.Partition.QueueOps = 8
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		type end struct {
@@ -92,7 +92,7 @@ func TestTooLarge(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 4)
-		cfg.MemtableBytes = 0 // The store's default, which fits the largest value.
+		cfg.Store.MemTableBytes = 0 // The store's default, which fits the largest value.
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		out := n.Router().Do(t.Context(), []op.Op{&op.Set{Key: []byte("big"), Value: make([]byte, 5<<20)}, clustertest.Set("{small}", "1")})

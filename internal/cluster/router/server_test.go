@@ -34,7 +34,7 @@ func overFrames(t *testing.T, fn func(t *testing.T, c *clustertest.Cluster, lead
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 2, 1, 1)
-		c.Tune = func(_ int, cfg *node.Config) { cfg.Network, cfg.MemtableBytes = framed{cfg.Network}, 0 }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Network, cfg.Store.MemTableBytes = framed{cfg.Network}, 0 }
 		defer c.Close()
 		c.OpenAll()
 		leader := c.AwaitLeader(1)

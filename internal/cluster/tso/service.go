@@ -24,11 +24,13 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Defaults of Config.
-const (
-	DefaultBoundAhead = 3 * time.Second
-	DefaultMaxJump    = 366 * 24 * time.Hour
-)
+// DefaultBoundAhead is the default of Config.BoundAhead.
+const DefaultBoundAhead = 3 * time.Second
+
+// DefaultConfig returns the defaults of the fields that are settings.
+func DefaultConfig() Config {
+	return Config{BoundAhead: DefaultBoundAhead, MaxJump: 366 * 24 * time.Hour}
+}
 
 // Config holds the settings of a Service.
 type Config struct {

@@ -33,12 +33,6 @@ import (
 	"kahuna/internal/op"
 )
 
-// Defaults of the limits that a leader enforces.
-const (
-	DefaultLockWaitersMax = 16384 // Waiters for one lock.
-	DefaultWaitersMax     = 65536 // Waiters for all locks that a node leads.
-)
-
 const (
 	// directCallsMax limits the direct calls in flight from this node.
 	directCallsMax = 256

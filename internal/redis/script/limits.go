@@ -17,9 +17,12 @@ type Limits struct {
 	ReplyBytes  int           // size of one script's reply
 }
 
+// DefaultLimits returns the limits that the zero Limits stands for.
+func DefaultLimits() Limits { return Limits{}.withDefaults() }
+
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		ScriptBytes: cmp.Or(max(l.ScriptBytes, 0), 1<<20),
+		ScriptBytes: cmp.Or(max(l.ScriptBytes, 0), 512<<10),
 		Steps:       cmp.Or(max(l.Steps, 0), 50_000_000),
 		Time:        cmp.Or(max(l.Time, 0), time.Second),
 		MemoryBytes: cmp.Or(max(l.MemoryBytes, 0), 64<<20),

@@ -83,12 +83,12 @@ func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *
 	}
 	w.boots = make([]int, nodes)
 	w.Tune = func(i int, cfg *node.Config) {
-		cfg.Clock, cfg.DataDir, cfg.LogSegmentBytes = w.clocks[i], w.dirs[i], 8<<20
+		cfg.Clock, cfg.DataDir, cfg.Log.SegmentBytes = w.clocks[i], w.dirs[i], 8<<20
 		cfg.KeepLeaders = true
 		cfg.BootID = fmt.Sprint("boot ", w.boots[i])
 		if fabric != nil {
 			// small, because thousands of nodes are opened
-			cfg.Groups, cfg.LogSegmentBytes, cfg.MemtableBytes = fabric.Groups, 1<<20, 1<<20
+			cfg.Groups, cfg.Log.SegmentBytes, cfg.Store.MemTableBytes = fabric.Groups, 1<<20, 1<<20
 		}
 	}
 	w.OpenAll()

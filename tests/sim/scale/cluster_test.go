@@ -52,9 +52,8 @@ func run(t *testing.T, s shape, f func(*cluster)) {
 
 func (c *cluster) tune(_ int, cfg *node.Config) {
 	cfg.Network, cfg.Timing = meteredNetwork{cfg.Network, &c.meter}, raftgroup.Timing{}
-	cfg.LogSegmentBytes, cfg.MemtableBytes = 1<<20, 1<<20
+	cfg.Log.SegmentBytes, cfg.Store.MemTableBytes = 1<<20, 1<<20
 	// These limits only shorten the time until the cluster is balanced.
-	cfg.Limits = placement.DefaultLimits()
 	cfg.Limits.StepsAtOnce, cfg.Limits.Cooldown = 4*c.partitions, time.Second
 }
 
@@ -118,7 +117,7 @@ func (c *cluster) logs() (entries, bytes int) {
 		entries += int(c.Nodes[c.AwaitLeader(id)].Replica(id).Group().Status().Commit)
 	}
 	for _, n := range c.Nodes {
-		bytes += int(n.Stats().LogWritten)
+		bytes += int(n.Stats().Log.Bytes)
 	}
 	return entries, bytes
 }

@@ -37,7 +37,7 @@ func withCluster(t *testing.T, nodes, replication int, test func(f fixture)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, nodes, 4, 1)
-		c.Tune = func(_ int, cfg *node.Config) { cfg.Replication, cfg.LogSegmentBytes = replication, 1<<20 }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Replication, cfg.Log.SegmentBytes = replication, 1<<20 }
 		c.OpenAll()
 		defer c.Close()
 		test(fixture{c, t, dir})

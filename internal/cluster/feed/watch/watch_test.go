@@ -216,7 +216,7 @@ func TestChangesBelowSafePoint(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 2)
-		cfg.HistoryRetention = retention
+		cfg.GC.Retention = retention
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		begin := clustertest.Now(t, n)
