@@ -35,18 +35,18 @@ server is unreachable; 74 the file is complete, but --since may not accept its I
 // partTimeout bounds the wait for one part of a backup. The server retries a read for a minute.
 const partTimeout = 2 * time.Minute
 
-func (p program) backupCommand() *cli.Command {
+func backupCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.StringFlag{Name: "since", Usage: "make an incremental backup of the changes after the backup with this `ID`", DefaultText: "a full backup"},
 		timeoutFlag(),
 	}, clientFlags()...)
-	command := clientCommand("backup", "FILE", "write a backup of the cluster to this machine, or verify backups", flags, counted(1, 1, p.backup))
+	command := clientCommand("backup", "FILE", "write a backup of the cluster to this machine, or verify backups", flags, counted(1, 1, connected(downloadBackup)))
 	command.Description = backupDescription
-	command.Subcommands = []*cli.Command{p.verifyCommand()}
+	command.Subcommands = []*cli.Command{verifyCommand()}
 	return command
 }
 
-func (p program) backup(c *cli.Context, args []string) error {
+func downloadBackup(c *session) error {
 	open := []string{"BACKUP", "OPEN"}
 	if c.IsSet("since") {
 		if id, err := strconv.ParseUint(c.String("since"), 10, 63); err != nil || id == 0 {
@@ -54,39 +54,29 @@ func (p program) backup(c *cli.Context, args []string) error {
 		}
 		open = append(open, "SINCE", c.String("since"))
 	}
-	path := args[0]
-	if err := p.checkBackupPath(path); err != nil {
+	path := c.args[0]
+	if err := checkBackupPath(path, c.out); err != nil {
 		return usage(err)
 	}
-	o, err := p.clientOptions(c)
-	if err != nil {
-		return err
-	}
-	ctx, release := untilSignal(c.Context, zerolog.Nop(), p.exit)
+	ctx, release := untilSignal(c.ctx, zerolog.Nop(), c.exit)
 	defer release()
-	d := download{client: client.New(o), log: p.log, began: time.Now()}
-	defer d.client.Close()
-	receive := func(w io.Writer) error {
-		if err := d.open(ctx, open, c.Duration("timeout")); err != nil {
-			return backupFailure(ctx, hintTLS(&o, err))
-		}
-		return d.copyTo(ctx, w)
-	}
+	c.ctx = ctx
+	d := download{session: c, request: open, began: time.Now()}
 	if path == "-" {
-		if err := receive(p.out); err != nil {
+		if err := d.copyTo(c.out); err != nil {
 			return err
 		}
-		return d.commit(ctx, "standard output", p.log)
+		return d.commit("standard output", c.log)
 	}
-	if err := target.WriteFile(path, rand.Text(), receive); err != nil {
+	if err := target.WriteFile(path, rand.Text(), d.copyTo); err != nil {
 		return err
 	}
 	path, _ = filepath.Abs(path)
-	return d.commit(ctx, path, p.out)
+	return d.commit(path, c.out)
 }
 
-func (p program) checkBackupPath(path string) error {
-	out, isFile := p.out.(*os.File)
+func checkBackupPath(path string, stdout io.Writer) error {
+	out, isFile := stdout.(*os.File)
 	switch {
 	case path == "":
 		return errors.New("FILE is empty; name a new file, or - for standard output")
@@ -102,41 +92,42 @@ func (p program) checkBackupPath(path string) error {
 
 // download reads one backup from a server.
 type download struct {
-	client *client.Client
-	log    io.Writer
-	began  time.Time
-	id     int64
-	bytes  int64
+	*session
+	request []string // BACKUP OPEN with its options
+	began   time.Time
+	id      int64
+	bytes   int64
 }
 
-func (d *download) open(ctx context.Context, command []string, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return d.client.Try(ctx, client.Policy{Repeatable: true, Harmless: true, Unreachable: unreachableTimeout}, func(ctx context.Context) error {
-		reply, err := d.client.Do(ctx, command...)
-		if d.id = reply.Int; err != nil && strings.Contains(err.Error(), "unknown subcommand") {
-			return fmt.Errorf("the server is too old to stream a backup; upgrade it, or use BACKUP TO (%w)", err)
-		}
-		return err
-	})
+func (d *download) open(ctx context.Context) error {
+	reply, err := d.client.Do(ctx, d.request...)
+	if err != nil && strings.Contains(err.Error(), "unknown subcommand") {
+		return fmt.Errorf("the server is too old to stream a backup; upgrade it, or use BACKUP TO (%w)", err)
+	}
+	d.id = reply.Int
+	return err
 }
 
-func (d *download) do(ctx context.Context, args ...string) (client.Reply, error) {
-	ctx, cancel := context.WithTimeout(ctx, partTimeout)
+func (d *download) do(args ...string) (client.Reply, error) {
+	ctx, cancel := context.WithTimeout(d.ctx, partTimeout)
 	defer cancel()
 	return d.client.Do(ctx, args...)
 }
 
-func (d *download) copyTo(ctx context.Context, w io.Writer) error {
+func (d *download) copyTo(w io.Writer) error {
+	if err := d.try(client.Policy{Repeatable: true, Harmless: true}, d.open); err != nil {
+		return backupFailure(d.ctx, err)
+	}
 	for due := everySecond(); ; {
-		part, err := d.do(ctx, "BACKUP", "READ")
+		part, err := d.do("BACKUP", "READ")
 		if err != nil || part.Nil() {
-			return backupFailure(ctx, err)
+			return backupFailure(d.ctx, err)
 		}
 		if _, err := io.WriteString(w, part.Text); err != nil {
 			return err
 		}
-		if d.bytes += int64(len(part.Text)); due() {
+		d.bytes += int64(len(part.Text))
+		if due() {
 			fmt.Fprintf(d.log, "backing up: %s\n", d.progress())
 		}
 	}
@@ -147,9 +138,9 @@ func (d *download) progress() string {
 }
 
 // commit records the stored backup at the server and prints its ID to out.
-func (d *download) commit(ctx context.Context, path string, out io.Writer) error {
+func (d *download) commit(path string, out io.Writer) error {
 	fmt.Fprintf(d.log, "backed up the state at %s to %s: %s\n", archive.FormatTime(op.Timestamp(d.id)), text.Escape(path), d.progress())
-	if _, err := d.do(ctx, "BACKUP", "COMMIT", path); err != nil {
+	if _, err := d.do("BACKUP", "COMMIT", path); err != nil {
 		return exit.With(exit.Uncertain, fmt.Errorf("backup %d is complete, but the cluster may not have recorded it as a base for --since: %w", d.id, err))
 	}
 	_, err := fmt.Fprintln(out, d.id)

@@ -37,10 +37,23 @@ type program struct {
 // run executes one command line and returns the exit code.
 func (p program) run(ctx context.Context, args []string) int {
 	err := p.app().RunContext(ctx, normalize(args))
-	if err != nil && !exit.Silent(err) {
-		p.printError(err)
+	if err != nil && !exit.Silent(err) { // Joined errors keep their own lines.
+		fmt.Fprintf(p.log, "kahuna: %s\n", escaper(text.Escape).join(strings.Split(err.Error(), "\n"), "\n  "))
 	}
 	return exit.Code(err)
+}
+
+// invocation is one run of a subcommand: its flags, its arguments and the process's environment.
+type invocation struct {
+	*cli.Context
+	program
+	ctx        context.Context
+	args, rest []string // the arguments before and after --
+}
+
+// newInvocation returns the invocation for parsed flags, without arguments.
+func newInvocation(c *cli.Context) *invocation {
+	return &invocation{Context: c, program: c.App.Metadata["program"].(program), ctx: c.Context}
 }
 
 func (p program) app() *cli.App {
@@ -53,18 +66,19 @@ func (p program) app() *cli.App {
 		ExitErrHandler: func(*cli.Context, error) {}, // run prints errors and sets the exit code
 		OnUsageError:   usageError,
 		Flags:          []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the version"}},
-		Action:         p.noCommand,
-		Commands: []*cli.Command{p.serverCommand(), p.lockCommand(), p.locksCommand(), p.leaseCommand(),
-			p.seqCommand(), p.kvCommand(), p.pingCommand(), p.statusCommand(),
-			p.backupCommand(), p.restoreCommand(), p.recoverCommand(), p.importCommand(), p.demoCommand(),
-			p.completionCommand(), p.manCommand(), p.versionCommand()},
+		Action:         noCommand,
+		Metadata:       map[string]any{"program": p},
+		Commands: []*cli.Command{serverCommand(), lockCommand(), locksCommand(), leaseCommand(),
+			seqCommand(), kvCommand(), pingCommand(), statusCommand(),
+			backupCommand(), restoreCommand(), recoverCommand(), importCommand(), demoCommand(),
+			completionCommand(), manCommand(), versionCommand()},
 	}
 }
 
 // noCommand handles a missing or unknown subcommand.
-func (p program) noCommand(c *cli.Context) error {
+func noCommand(c *cli.Context) error {
 	if c.Bool("version") && !c.Args().Present() {
-		return p.versionCommand().Action(c)
+		return printVersion(newInvocation(c))
 	}
 	if c.Args().Present() {
 		return usage(fmt.Errorf("unknown command %q%s; see kahuna help", text.HideCredentials(c.Args().First()),
@@ -73,19 +87,13 @@ func (p program) noCommand(c *cli.Context) error {
 	return cli.ShowAppHelp(c)
 }
 
-func (p program) versionCommand() *cli.Command {
-	return &cli.Command{
-		Name:         "version",
-		Usage:        "print the version",
-		OnUsageError: usageError,
-		Action: func(c *cli.Context) error {
-			if err := noArguments(c); err != nil {
-				return err
-			}
-			_, err := fmt.Fprintln(p.out, version.Get())
-			return err
-		},
-	}
+func versionCommand() *cli.Command {
+	return clientCommand("version", "", "print the version", nil, counted(0, 0, printVersion))
+}
+
+func printVersion(c *invocation) error {
+	_, err := fmt.Fprintln(c.out, version.Get())
+	return err
 }
 
 // unexpectedArgument reports a surplus argument. It does not show the argument if a password was
@@ -95,13 +103,6 @@ func unexpectedArgument(c *cli.Context, arg string) error {
 		return usage(fmt.Errorf("unexpected argument; quote a password that contains spaces; %s", seeHelp(c)))
 	}
 	return usage(fmt.Errorf("unexpected argument %q; %s", text.HideCredentials(arg), seeHelp(c)))
-}
-
-func noArguments(c *cli.Context) error {
-	if c.Args().Present() {
-		return unexpectedArgument(c, c.Args().First())
-	}
-	return nil
 }
 
 // usageError reports an unknown flag or an invalid flag value.

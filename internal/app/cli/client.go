@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -12,9 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"kahuna/client"
 	"kahuna/internal/app/config"
-	"kahuna/internal/app/exit"
 )
 
 // clientFlags returns the flags of every subcommand that connects to a server.
@@ -45,9 +42,12 @@ func timeoutFlag() cli.Flag {
 	return &cli.DurationFlag{Name: "timeout", Usage: fmt.Sprintf("how long to retry; at most %v if no server accepts a connection", unreachableTimeout), Value: callTimeoutDefault}
 }
 
+// action runs a subcommand.
+type action func(*invocation) error
+
 // clientCommand returns a subcommand that accepts flags before, between and after its arguments.
 // Nothing after -- is a flag.
-func clientCommand(name, arguments, text string, flags []cli.Flag, action func(c *cli.Context, args, rest []string) error) *cli.Command {
+func clientCommand(name, arguments, text string, flags []cli.Flag, action action) *cli.Command {
 	return &cli.Command{
 		Name:            name,
 		Usage:           text,
@@ -79,7 +79,9 @@ func clientCommand(name, arguments, text string, flags []cli.Flag, action func(c
 				}
 				return usageError(parsed, err, true)
 			}
-			return action(parsed, args, rest)
+			in := newInvocation(parsed)
+			in.args, in.rest = args, rest
+			return action(in)
 		},
 	}
 }
@@ -89,25 +91,25 @@ const callExitCodes = `Exit codes: 1 not found, or a condition failed; 64 invali
 
 // callCommand returns a clientCommand that sends a request and takes least to most arguments. It
 // has the common client flags in addition to own.
-func callCommand(name, arguments, text string, least, most int, action func(c *cli.Context, args []string) error, own ...cli.Flag) *cli.Command {
+func callCommand(name, arguments, text string, least, most int, action func(*session) error, own ...cli.Flag) *cli.Command {
 	flags := append(append(own, timeoutFlag(), jsonFlag()), clientFlags()...)
-	command := clientCommand(name, arguments, text, flags, counted(least, most, action))
+	command := clientCommand(name, arguments, text, flags, counted(least, most, connected(action)))
 	command.Description = callExitCodes
 	return command
 }
 
-// counted wraps action with a check that there are least to most arguments, including those after
-// --.
-func counted(least, most int, action func(c *cli.Context, args []string) error) func(c *cli.Context, args, rest []string) error {
-	return func(c *cli.Context, args, rest []string) error {
-		args = append(args, rest...)
-		switch help := seeHelp(c); {
-		case len(args) < least:
-			return usage(fmt.Errorf("%s is missing; %s", c.Command.ArgsUsage, help))
-		case len(args) > most:
-			return unexpectedArgument(c, args[most])
+// counted wraps action with a check that there are least to most arguments. Those after -- are
+// appended to the others.
+func counted(least, most int, action action) action {
+	return func(c *invocation) error {
+		c.args = append(c.args, c.rest...)
+		switch {
+		case len(c.args) < least:
+			return usage(fmt.Errorf("%s is missing; %s", c.Command.ArgsUsage, seeHelp(c.Context)))
+		case len(c.args) > most:
+			return unexpectedArgument(c.Context, c.args[most])
 		}
-		return action(c, args)
+		return action(c)
 	}
 }
 
@@ -142,71 +144,11 @@ func group(name, text string, commands ...*cli.Command) *cli.Command {
 	}
 }
 
-// call sends one command and returns its reply. It retries errors that guarantee no effect and, if
-// repeatable, also those with an unknown outcome.
-func (p program) call(c *cli.Context, repeatable bool, args ...string) (client.Reply, error) {
-	reply, err := p.attempts(c, client.Policy{Repeatable: repeatable}, args)
-	return reply, clientFailure(err)
-}
-
-// read is like call for a read-only command, for which an unknown outcome only means that the
-// server is unavailable.
-func (p program) read(c *cli.Context, args ...string) (client.Reply, error) {
-	reply, err := p.attempts(c, client.Policy{Repeatable: true, Harmless: true}, args)
-	if client.Uncertain(err) {
-		return reply, exit.With(exit.Unavailable, err)
-	}
-	return reply, clientFailure(err)
-}
-
-// attempts retries a command until it gets a reply or --timeout expires.
-func (p program) attempts(c *cli.Context, policy client.Policy, args []string) (reply client.Reply, err error) {
-	o, err := p.clientOptions(c)
+// timeFlag returns the value of a flag that takes a time, in the form that commands take.
+func (c *invocation) timeFlag(name string) (string, error) {
+	at, err := config.ParseTime(c.String(name))
 	if err != nil {
-		return client.Reply{}, err
+		return "", usage(fmt.Errorf("--%s: %w", name, err))
 	}
-	cl := client.New(o)
-	defer cl.Close()
-	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
-	defer cancel()
-	policy.Unreachable = unreachableTimeout
-	err = cl.Try(ctx, policy, func(ctx context.Context) (err error) {
-		if policy.Harmless { // RESP3 distinguishes a hash from a list
-			if _, err = cl.Do(ctx, "HELLO", "3"); err != nil {
-				return err
-			}
-		}
-		reply, err = cl.Do(ctx, args...)
-		return err
-	})
-	return reply, hintTLS(&o, err)
-}
-
-// hintTLS adds a hint if the server closed a plaintext connection without replying.
-func hintTLS(o *client.Options, err error) error {
-	broken := (*client.BrokenError)(nil)
-	if o.TLS == nil && errors.As(err, &broken) && errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w (if the server requires TLS, use --tls or --tls-ca)", err)
-	}
-	return err
-}
-
-// clientFailure attaches the exit code to a client error.
-func clientFailure(err error) error {
-	server := (*client.ServerError)(nil)
-	switch {
-	case err == nil:
-		return nil
-	case client.Unchanged(err):
-		return exit.With(exit.Unavailable, err)
-	case client.Uncertain(err):
-		return exit.With(exit.Uncertain, err)
-	case errors.As(err, &server) && slices.Contains([]string{"NOAUTH", "WRONGPASS", "NOPERM"}, server.Prefix()):
-		return exit.With(exit.NoPermission, err)
-	case errors.As(err, &server) && server.Prefix() == "MOVED":
-		return exit.With(exit.Refused, fmt.Errorf("this is the cluster port; set --addr to the server's listen address (%w)", err))
-	case errors.As(err, &server):
-		return exit.With(exit.Refused, err)
-	}
-	return err
+	return at, nil
 }

@@ -55,12 +55,12 @@ if [[ $funcstack[1] == _kahuna ]]; then _kahuna "$@"; else compdef _kahuna kahun
 `
 )
 
-func (p program) completionCommand() *cli.Command {
+func completionCommand() *cli.Command {
 	return clientCommand("completion", "bash|zsh|fish", "print the completion script for a shell", nil,
-		counted(1, 1, func(_ *cli.Context, args []string) error {
-			script, err := completion(p.app(), args[0])
+		counted(1, 1, func(c *invocation) error {
+			script, err := completion(c.app(), c.args[0])
 			if err == nil {
-				_, err = fmt.Fprint(p.out, script)
+				_, err = fmt.Fprint(c.out, script)
 			}
 			return err
 		}))

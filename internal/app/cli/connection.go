@@ -13,15 +13,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"kahuna/client"
 	"kahuna/internal/app/config"
 )
 
 // variable returns the environment's value for a flag, or "".
-func (p program) variable(flag string) string {
-	for _, entry := range slices.Backward(p.environ) {
+func (c *invocation) variable(flag string) string {
+	for _, entry := range slices.Backward(c.environ) {
 		if value, ok := strings.CutPrefix(entry, config.EnvName(flag)+"="); ok {
 			return strings.TrimRight(value, "\r\n")
 		}
@@ -41,41 +39,42 @@ func clientVariable(name string) bool {
 }
 
 // option returns the value of a client flag, falling back to the environment.
-func (p program) option(c *cli.Context, flag string) string {
+func (c *invocation) option(flag string) string {
 	if c.IsSet(flag) {
 		return c.String(flag)
 	}
-	return p.variable(flag)
+	return c.variable(flag)
 }
 
 // clientOptions returns the connection settings. Flags override a URL, which overrides the other
 // variables. Without an address, the client connects to the server that shares its environment.
-func (p program) clientOptions(c *cli.Context) (o client.Options, err error) {
+func (c *invocation) clientOptions() (o client.Options, err error) {
 	var url access
-	if o.Addrs, url, err = parseAddresses(p.option(c, "addr")); err != nil {
+	if o.Addrs, url, err = parseAddresses(c.option("addr")); err != nil {
 		return o, usage(fmt.Errorf("--addr: %w", err))
 	}
-	if o.User, o.Password, err = p.credentials(c, url); err != nil {
+	if o.User, o.Password, err = c.credentials(url); err != nil {
 		return o, usage(err)
 	}
-	db := strings.TrimSpace(p.option(c, "db"))
+	db := strings.TrimSpace(c.option("db"))
 	if !c.IsSet("db") {
 		db = cmp.Or(url.db, db)
 	}
 	if o.DB, err = strconv.Atoi(cmp.Or(db, "0")); err != nil || o.DB < 0 {
 		return o, usage(fmt.Errorf("--db: %q is not a database number", db))
 	}
-	if o.TLS, err = p.tlsConfig(c, url.tls); err != nil {
+	if o.TLS, err = c.tlsConfig(url.tls); err != nil {
 		return o, usage(err)
 	}
 	if len(o.Addrs) > 0 {
 		return o, nil
 	}
-	own, err := p.ownServer(c)
+	own, err := c.ownServer()
 	if err != nil {
 		return o, usage(err)
 	}
-	if o.Addrs = []string{reachable(own.Listen)}; own.ListenTLS && o.TLS == nil && !c.IsSet("tls") {
+	o.Addrs = []string{reachable(own.Listen)}
+	if own.ListenTLS && o.TLS == nil && !c.IsSet("tls") {
 		if o.TLS, err = ownTLS(own); err != nil {
 			return o, usage(err)
 		}
@@ -83,9 +82,9 @@ func (p program) clientOptions(c *cli.Context) (o client.Options, err error) {
 	return o, nil
 }
 
-func (p program) credentials(c *cli.Context, url access) (user, password string, err error) {
-	password = p.option(c, "password")
-	if file := p.option(c, "password-file"); file != "" && !c.IsSet("password") {
+func (c *invocation) credentials(url access) (user, password string, err error) {
+	password = c.option("password")
+	if file := c.option("password-file"); file != "" && !c.IsSet("password") {
 		if password, err = config.ReadSecret(file, os.ReadFile); err != nil {
 			return "", "", fmt.Errorf("--password-file: %w", err)
 		}
@@ -96,7 +95,8 @@ func (p program) credentials(c *cli.Context, url access) (user, password string,
 	if !c.IsSet("password") && !c.IsSet("password-file") {
 		password = cmp.Or(url.password, password)
 	}
-	if user = p.option(c, "user"); !c.IsSet("user") {
+	user = c.option("user")
+	if !c.IsSet("user") {
 		user = cmp.Or(url.user, user)
 	}
 	if user != "" && password == "" {
@@ -106,20 +106,20 @@ func (p program) credentials(c *cli.Context, url access) (user, password string,
 }
 
 // tlsConfig returns nil if TLS is off.
-func (p program) tlsConfig(c *cli.Context, byURL bool) (*tls.Config, error) {
-	on, ok := config.ParseBool(cmp.Or(p.variable("tls"), "no"))
+func (c *invocation) tlsConfig(byURL bool) (*tls.Config, error) {
+	on, ok := config.ParseBool(cmp.Or(c.variable("tls"), "no"))
 	if c.IsSet("tls") {
 		on = c.Bool("tls")
 	} else if !ok {
-		return nil, fmt.Errorf("KAHUNA_TLS: %q is not allowed, it must be true or false", p.variable("tls"))
+		return nil, fmt.Errorf("KAHUNA_TLS: %q is not allowed, it must be true or false", c.variable("tls"))
 	}
-	return p.loadTLS(c, "", on || byURL)
+	return c.loadTLS("", on || byURL)
 }
 
 // loadTLS reads the files of the TLS flags with a prefix. It returns nil if there are none and on is
 // false.
-func (p program) loadTLS(c *cli.Context, prefix string, on bool) (*tls.Config, error) {
-	ca, cert, key := p.option(c, prefix+"tls-ca"), p.option(c, prefix+"tls-cert"), p.option(c, prefix+"tls-key")
+func (c *invocation) loadTLS(prefix string, on bool) (*tls.Config, error) {
+	ca, cert, key := c.option(prefix+"tls-ca"), c.option(prefix+"tls-cert"), c.option(prefix+"tls-key")
 	if !on && ca == "" && cert == "" {
 		return nil, nil
 	}
@@ -129,7 +129,8 @@ func (p program) loadTLS(c *cli.Context, prefix string, on bool) (*tls.Config, e
 		if err != nil {
 			return nil, fmt.Errorf("--%stls-ca: %w", prefix, err)
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("--%stls-ca: %s contains no PEM certificate", prefix, ca)
 		}
 	}
@@ -146,12 +147,12 @@ func (p program) loadTLS(c *cli.Context, prefix string, on bool) (*tls.Config, e
 // ownServer returns the listeners' settings of the server that shares this environment. It ignores
 // the other variables, so that an invalid one does not affect a client. Only commands with a --config
 // flag read the settings file.
-func (p program) ownServer(c *cli.Context) (*config.Config, error) {
+func (c *invocation) ownServer() (*config.Config, error) {
 	keys := []string{"listen", "admin-listen", "listen-tls", "admin-listen-tls", "tls-cert-file", "tls-key-file", "tls-ca-cert-file"}
 	if slices.Contains(flagNames(c.Command.Flags), "config") {
 		keys = append(keys, "config")
 	}
-	environ := slices.DeleteFunc(slices.Clone(p.environ), func(entry string) bool {
+	environ := slices.DeleteFunc(slices.Clone(c.environ), func(entry string) bool {
 		name, _, _ := strings.Cut(strings.ToUpper(entry), "=")
 		return !slices.ContainsFunc(keys, func(key string) bool { return config.EnvName(key) == name })
 	})

@@ -42,26 +42,26 @@ func importSourceFlags() []cli.Flag {
 	}
 }
 
-func (p program) importCommand() *cli.Command {
+func importCommand() *cli.Command {
 	flags := slices.Concat(importSourceFlags(), []cli.Flag{
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to retry one request", Value: time.Minute}, jsonFlag(),
 	}, clientFlags())
 	command := clientCommand("import", "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]", "copy the keys of a running Redis server", flags,
-		counted(1, 1, p.importKeys))
+		counted(1, 1, importKeys))
 	command.Description = importDescription
 	return command
 }
 
-func (p program) importOptions(c *cli.Context, url string) (o importer.Options, err error) {
-	if o.Source, o.OneDatabase, err = p.sourceOptions(c, url); err != nil {
+func importOptions(c *invocation, url string) (o importer.Options, err error) {
+	if o.Source, o.OneDatabase, err = sourceOptions(c, url); err != nil {
 		return o, usage(err)
 	}
-	if o.Target, err = p.clientOptions(c); err != nil {
+	if o.Target, err = c.clientOptions(); err != nil {
 		return o, err
 	}
 	o.Timeout = c.Duration("timeout")
-	_, target, _ := parseAddresses(p.option(c, "addr")) // clientOptions has reported any error
-	targetNamed := p.option(c, "db") != "" || target.db != ""
+	_, target, _ := parseAddresses(c.option("addr")) // clientOptions has reported any error
+	targetNamed := c.option("db") != "" || target.db != ""
 	switch {
 	case o.Timeout <= 0:
 		return o, usage(fmt.Errorf("--timeout: %v is not positive", o.Timeout))
@@ -74,7 +74,7 @@ func (p program) importOptions(c *cli.Context, url string) (o importer.Options, 
 }
 
 // sourceOptions also reports whether the URL names a database.
-func (p program) sourceOptions(c *cli.Context, url string) (o client.Options, named bool, err error) {
+func sourceOptions(c *invocation, url string) (o client.Options, named bool, err error) {
 	var a access
 	if o.Addrs, a, err = parseAddresses(url); err != nil {
 		return o, false, fmt.Errorf("the source: %w", err)
@@ -82,8 +82,8 @@ func (p program) sourceOptions(c *cli.Context, url string) (o client.Options, na
 	if len(o.Addrs) != 1 {
 		return o, false, errors.New("the source must be one server, as in redis://HOST:PORT")
 	}
-	password := p.option(c, "source-password")
-	if file := p.option(c, "source-password-file"); file != "" {
+	password := c.option("source-password")
+	if file := c.option("source-password-file"); file != "" {
 		if password, err = config.ReadSecret(file, os.ReadFile); err != nil {
 			return o, false, fmt.Errorf("--source-password-file: %w", err)
 		}
@@ -94,24 +94,23 @@ func (p program) sourceOptions(c *cli.Context, url string) (o client.Options, na
 	if o.User, o.Password = a.user, cmp.Or(a.password, password); o.Password == "" {
 		o.User, o.Password = "", a.user // as in redis-cli, redis://WORD@HOST gives a password
 	}
-	o.TLS, err = p.loadTLS(c, "source-", a.tls)
+	o.TLS, err = c.loadTLS("source-", a.tls)
 	return o, a.db != "", err
 }
 
-func (p program) importKeys(c *cli.Context, args []string) error {
-	o, err := p.importOptions(c, args[0])
+func importKeys(c *invocation) error {
+	o, err := importOptions(c, c.args[0])
 	if err != nil {
 		return err
 	}
-	last := time.Now()
+	due := everySecond()
 	o.Progress = func(r *importer.Report) {
-		if now := time.Now(); now.Sub(last) >= time.Second {
-			last = now
+		if due() {
 			copied, skipped := r.Counts()
-			fmt.Fprintf(p.log, "importing: %d of about %d keys, %d skipped, %d elements\n", copied+skipped, max(r.Total, copied+skipped), skipped, r.Elements)
+			fmt.Fprintf(c.log, "importing: %d of about %d keys, %d skipped, %d elements\n", copied+skipped, max(r.Total, copied+skipped), skipped, r.Elements)
 		}
 	}
-	ctx, release := signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM)
+	ctx, release := signal.NotifyContext(c.ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer release()
 	r, err := importer.Run(ctx, o)
 	copied, skipped := r.Counts()
@@ -127,7 +126,7 @@ func (p program) importKeys(c *cli.Context, args []string) error {
 	case err != nil:
 		return clientFailure(err)
 	}
-	return p.print(c, importSummary(r), map[string]any{"copied": r.Copied, "elements": r.Elements, "skipped": r.Skipped,
+	return c.print(importSummary(r), map[string]any{"copied": r.Copied, "elements": r.Elements, "skipped": r.Skipped,
 		"unstable": r.Unstable, "cluster-node": r.ClusterNode})
 }
 

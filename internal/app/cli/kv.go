@@ -21,58 +21,53 @@ import (
 // stdinBytesMax bounds a value read from standard input. The server's limit is much lower.
 const stdinBytesMax = 64 << 20
 
-func (p program) kvCommand() *cli.Command {
-	ifRev := func() cli.Flag {
-		return &cli.Uint64Flag{Name: "if-rev", Usage: "only if the key has this revision; 0 means that it must not exist", DefaultText: "any"}
-	}
-	ifTS := func() cli.Flag {
-		return &cli.Uint64Flag{Name: "if-ts", Usage: "only if the key has this timestamp, as kv get --json prints it; 0 means that it must not exist", DefaultText: "any"}
-	}
-	ifValue := func() cli.Flag {
-		return &cli.StringFlag{Name: "if-value", Usage: "only if the key has this value", DefaultText: "any"}
-	}
+func kvCommand() *cli.Command {
+	ifRev := &cli.Uint64Flag{Name: "if-rev", Usage: "only if the key has this revision; 0 means that it must not exist", DefaultText: "any"}
+	ifTS := &cli.Uint64Flag{Name: "if-ts", Usage: "only if the key has this timestamp, as kv get --json prints it; 0 means that it must not exist", DefaultText: "any"}
+	ifValue := &cli.StringFlag{Name: "if-value", Usage: "only if the key has this value", DefaultText: "any"}
 	return group("kv", "read and write keys",
-		callCommand("get", "KEY", "print a key's value (one line per element for lists and hashes)", 1, 1, p.kvGet,
+		callCommand("get", "KEY", "print a key's value (one line per element for lists and hashes)", 1, 1, kvGet,
 			&cli.Uint64Flag{Name: "rev", Usage: "read this revision", DefaultText: "the latest"},
 			&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + config.TimeForms, DefaultText: "now"}),
-		callCommand("set", "KEY [VALUE]", "set a key and print its new revision; reads standard input if VALUE is omitted or -", 1, 2, p.kvSet,
-			ifRev(), ifTS(), ifValue(),
+		callCommand("set", "KEY [VALUE]", "set a key and print its new revision; reads standard input if VALUE is omitted or -", 1, 2, kvSet,
+			ifRev, ifTS, ifValue,
 			&cli.BoolFlag{Name: "if-missing", Usage: "only if the key does not exist"},
 			&cli.BoolFlag{Name: "if-there", Usage: "only if the key exists"},
 			&cli.DurationFlag{Name: "ttl", Usage: "expire the key after this duration", DefaultText: "never"},
 			&cli.BoolFlag{Name: "keep-ttl", Usage: "keep the key's current expiry"}),
-		callCommand("del", "KEY", "delete a key; exits with 1 if it does not exist", 1, 1, p.kvDel, ifRev(), ifTS(), ifValue()),
-		p.kvListCommand(), p.kvWatchCommand())
+		callCommand("del", "KEY", "delete a key; exits with 1 if it does not exist", 1, 1, kvDel, ifRev, ifTS, ifValue),
+		kvListCommand(), kvWatchCommand())
 }
 
-func (p program) kvGet(c *cli.Context, args []string) error {
-	call := []string{"KGET", args[0]}
+func kvGet(c *session) error {
+	call := []string{"KGET", c.args[0]}
 	if c.IsSet("rev") {
 		call = append(call, "REV", strconv.FormatUint(c.Uint64("rev"), 10))
 	}
 	if c.IsSet("as-of") {
-		at, err := config.ParseTime(c.String("as-of"))
+		at, err := c.timeFlag("as-of")
 		if err != nil {
-			return usage(fmt.Errorf("--as-of: %w", err))
+			return err
 		}
 		call = append(call, "ASOF", at)
 	}
-	r, err := p.read(c, append(call, "META")...)
+	replies, err := c.read(append(call, "META"))
 	if err != nil {
 		return err
 	}
+	r := &replies[0]
 	value := r.Field("value")
 	if r.Nil() || value == nil {
-		return p.no(c, fmt.Errorf("key %q does not exist", args[0]))
+		return c.no(fmt.Errorf("key %q does not exist", c.args[0]))
 	}
 	if value.Nil() {
-		return fmt.Errorf("key %q is a collection of more than 4 MiB; read it in parts with HSCAN, LRANGE, SSCAN or ZRANGE", args[0])
+		return fmt.Errorf("key %q is a collection of more than 4 MiB; read it in parts with HSCAN, LRANGE, SSCAN or ZRANGE", c.args[0])
 	}
 	lines := value.Text // A string reaches a pipe unchanged, because no other line follows it.
-	if len(value.Parts) > 0 || text.IsTerminal(p.out) {
-		lines = escaperFor(p.out).join(texts(value), "\n")
+	if len(value.Parts) > 0 || text.IsTerminal(c.out) {
+		lines = escaperFor(c.out).join(texts(value), "\n")
 	}
-	return p.print(c, lines, versionObject(&r, args[0], value))
+	return c.print(lines, versionObject(r, c.args[0], value))
 }
 
 // texts flattens a value: a string, the elements of a list or set, or the pairs of a hash or sorted
@@ -127,7 +122,7 @@ func versionObject(r *client.Reply, key string, value *client.Reply) map[string]
 }
 
 // conditions translates the --if- flags of kv set and kv del to command options.
-func conditions(c *cli.Context) (args []string, err error) {
+func conditions(c *invocation) (args []string, err error) {
 	if c.IsSet("if-rev") {
 		args = append(args, "IFREV", strconv.FormatUint(c.Uint64("if-rev"), 10))
 	}
@@ -149,12 +144,12 @@ func conditions(c *cli.Context) (args []string, err error) {
 	return args, nil
 }
 
-func (p program) kvSet(c *cli.Context, args []string) error {
-	value, err := valueOf(args[1:])
+func kvSet(c *session) error {
+	value, err := valueOf(c.args[1:])
 	if err != nil {
 		return err
 	}
-	more, err := conditions(c)
+	more, err := conditions(c.invocation)
 	if err != nil {
 		return err
 	}
@@ -170,14 +165,14 @@ func (p program) kvSet(c *cli.Context, args []string) error {
 	if c.Bool("keep-ttl") {
 		more = append(more, "KEEPTTL")
 	}
-	r, err := p.call(c, false, append([]string{"KSET", args[0], value}, more...)...)
+	r, err := c.call(false, append([]string{"KSET", c.args[0], value}, more...)...)
 	if err != nil {
 		return err
 	}
 	if r.Nil() {
-		return p.no(c, errors.New("the condition failed; nothing was changed"))
+		return c.no(errors.New("the condition failed; nothing was changed"))
 	}
-	return p.print(c, r.Int, map[string]any{"key": args[0], "revision": r.Int})
+	return c.print(r.Int, map[string]any{"key": c.args[0], "revision": r.Int})
 }
 
 // valueOf returns the value from the command line or from standard input.
@@ -192,17 +187,17 @@ func valueOf(args []string) (string, error) {
 	return string(b), err
 }
 
-func (p program) kvDel(c *cli.Context, args []string) error {
-	more, err := conditions(c)
+func kvDel(c *session) error {
+	more, err := conditions(c.invocation)
 	if err != nil {
 		return err
 	}
-	r, err := p.call(c, false, append([]string{"KDEL", args[0]}, more...)...)
+	r, err := c.call(false, append([]string{"KDEL", c.args[0]}, more...)...)
 	if err != nil {
 		return err
 	}
 	if r.Int == 0 {
-		return p.no(c, errors.New("nothing was deleted: the key does not exist or the condition failed"))
+		return c.no(errors.New("nothing was deleted: the key does not exist or the condition failed"))
 	}
-	return p.print(c, r.Int, map[string]any{"key": args[0], "deleted": r.Int})
+	return c.print(r.Int, map[string]any{"key": c.args[0], "deleted": r.Int})
 }

@@ -3,7 +3,6 @@ package cli
 import (
 	"bufio"
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,32 +13,27 @@ import (
 	"kahuna/internal/app/config"
 )
 
-func (p program) kvListCommand() *cli.Command {
-	return callCommand("list", "[PREFIX]", "print the keys with a prefix and their values, in order, from one snapshot", 0, 1, p.kvList,
+func kvListCommand() *cli.Command {
+	return callCommand("list", "[PREFIX]", "print the keys with a prefix and their values, in order, from one snapshot", 0, 1, kvList,
 		&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + config.TimeForms, DefaultText: "now"},
 		&cli.BoolFlag{Name: "keys-only", Usage: "do not print values"})
 }
 
-func (p program) kvList(c *cli.Context, args []string) error {
-	r, err := p.newReader(c)
+func kvList(c *session) error {
+	at, err := listTime(c)
 	if err != nil {
 		return err
 	}
-	defer r.Close()
-	at, err := r.snapshot()
-	if err != nil {
-		return err
-	}
-	call := []string{"KPREFIX", strings.Join(args, ""), "ASOF", at, "LIMIT", "1000"}
+	call := []string{"KPREFIX", strings.Join(c.args, ""), "ASOF", at, "LIMIT", "1000"}
 	if c.Bool("keys-only") {
 		call = append(call, "KEYSONLY")
 	}
-	out, escape := bufio.NewWriter(p.out), escaperFor(p.out)
-	p.out = out
+	out, escape := bufio.NewWriter(c.out), escaperFor(c.out)
+	c.out = out
 	for after := []string(nil); ; {
-		next, entries, err := r.page(slices.Concat(call, after)...)
+		next, entries, err := c.page(slices.Concat(call, after)...)
 		for i := 0; err == nil && i < len(entries); i++ {
-			err = p.printEntry(c, escape, &entries[i])
+			err = printEntry(c, escape, &entries[i])
 		}
 		if err == nil {
 			err = out.Flush()
@@ -51,21 +45,21 @@ func (p program) kvList(c *cli.Context, args []string) error {
 	}
 }
 
-// snapshot returns the time of --as-of, or the current one, in a form that does not move between
+// listTime returns the time of --as-of, or the current one, in a form that does not move between
 // pages.
-func (r *reader) snapshot() (string, error) {
+func listTime(c *session) (string, error) {
 	commands := [][]string{{"TIMESTAMP"}}
-	if r.c.IsSet("as-of") {
-		at, err := config.ParseTime(r.c.String("as-of"))
+	if c.IsSet("as-of") {
+		at, err := c.timeFlag("as-of")
 		if err != nil {
-			return "", usage(fmt.Errorf("--as-of: %w", err))
+			return "", err
 		}
 		if !strings.HasPrefix(at, "-") {
 			return at, nil
 		}
 		commands = [][]string{{"BEGIN", "READONLY", "ASOF", at}, {"ROLLBACK"}} // the server resolves a relative time
 	}
-	replies, err := r.read(commands...)
+	replies, err := c.read(commands...)
 	if err != nil {
 		return "", err
 	}
@@ -73,12 +67,12 @@ func (r *reader) snapshot() (string, error) {
 }
 
 // printEntry prints one entry of KPREFIX. A collection of more than 4 MiB has no value.
-func (p program) printEntry(c *cli.Context, escape escaper, entry *client.Reply) error {
+func printEntry(c *session, escape escaper, entry *client.Reply) error {
 	if c.Bool("keys-only") {
 		if len(entry.Parts) > 0 {
 			entry = &entry.Parts[0]
 		}
-		return p.print(c, escape(entry.Text), map[string]any{"key": entry.Text})
+		return c.print(escape(entry.Text), map[string]any{"key": entry.Text})
 	}
 	if len(entry.Parts) < 3 {
 		return errors.New("malformed reply to KPREFIX")
@@ -90,5 +84,5 @@ func (p program) printEntry(c *cli.Context, escape escaper, entry *client.Reply)
 		object = versionObject(&client.Reply{}, key, value)
 	}
 	object["revision"] = entry.Parts[2].Int
-	return p.print(c, line, object)
+	return c.print(line, object)
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
-	"kahuna/internal/app/exit"
 	"kahuna/internal/app/lockrun"
 )
 
@@ -38,7 +37,7 @@ func (l *keyList) Set(pair string) error {
 	return nil
 }
 
-func (p program) leaseCommand() *cli.Command {
+func leaseCommand() *cli.Command {
 	var keys keyList
 	flags := append([]cli.Flag{
 		&cli.GenericFlag{Name: "key", Usage: "a key as `NAME=VALUE` that exists while the command runs; can be repeated", Value: &keys, DefaultText: "none"},
@@ -46,16 +45,15 @@ func (p program) leaseCommand() *cli.Command {
 		graceFlag(), onLostFlag("lease"),
 	}, clientFlags()...)
 	command := clientCommand("lease", "[options] -- COMMAND [ARGUMENT...]", "run a command with keys that exist while it runs", flags,
-		func(c *cli.Context, args, command []string) error {
-			if len(args) > 0 && len(command) > 0 {
-				return unexpectedArgument(c, args[0])
+		func(c *invocation) error {
+			if len(c.args) > 0 && len(c.rest) > 0 {
+				return unexpectedArgument(c.Context, c.args[0])
 			}
-			o, err := p.runOptions(c, command)
+			o, err := runOptions(c)
 			if err != nil {
 				return err
 			}
-			status, err := lockrun.Lease(c.Context, o, keys)
-			return runResult(status, err, exit.Busy)
+			return runFailure(lockrun.Lease(c.ctx, o, keys))
 		})
 	command.Description = leaseDescription
 	return command

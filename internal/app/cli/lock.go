@@ -3,8 +3,6 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +12,7 @@ import (
 	"kahuna/client"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/lockrun"
+	"kahuna/internal/base/text"
 )
 
 const graceDefault = 5 * time.Second // capped at a third of the TTL
@@ -41,7 +40,7 @@ EXAMPLES:
    kahuna lock deploy --wait 10m -- ./deploy.sh production    # one after the other
    kahuna lock reports --permits 3 --wait 1h -- ./report      # at most three at a time`
 
-func (p program) lockCommand() *cli.Command {
+func lockCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.DurationFlag{Name: "wait", Usage: "how long to wait for locks held by other owners", DefaultText: "try once"},
 		&cli.DurationFlag{Name: "ttl", Usage: "lease duration: how long the locks stay held if this process dies", Value: client.TTLDefault},
@@ -51,7 +50,7 @@ func (p program) lockCommand() *cli.Command {
 		graceFlag(), onLostFlag("lock"),
 		&cli.IntFlag{Name: "E", Usage: "exit code when another owner holds a lock", Value: exit.Busy},
 	}, clientFlags()...)
-	command := clientCommand("lock", "NAME... [options] -- COMMAND [ARGUMENT...]", "run a command while holding locks", flags, p.lock)
+	command := clientCommand("lock", "NAME... [options] -- COMMAND [ARGUMENT...]", "run a command while holding locks", flags, lock)
 	command.Description = lockDescription
 	return command
 }
@@ -64,38 +63,45 @@ func onLostFlag(noun string) cli.Flag {
 	return &cli.StringFlag{Name: "on-lost", Usage: "action when the " + noun + " is lost: term, kill or continue", Value: string(lockrun.Term)}
 }
 
-func (p program) lock(c *cli.Context, names, command []string) error {
-	r := client.LockRequest{Names: distinct(names), Owner: c.String("owner"), Wait: c.Duration("wait"),
+func lock(c *invocation) error {
+	r := client.LockRequest{Names: distinct(c.args), Owner: c.String("owner"), Wait: c.Duration("wait"),
 		Shared: c.Bool("shared"), Permits: int(c.Uint("permits"))}
 	if err := checkLock(c, r); err != nil {
 		return usage(fmt.Errorf("%w; see kahuna lock --help", err))
 	}
-	o, err := p.runOptions(c, command)
+	o, err := runOptions(c)
 	if err != nil {
 		return err
 	}
-	status, err := lockrun.Lock(c.Context, o, r)
-	return runResult(status, err, c.Int("E"))
+	err = lockrun.Lock(c.ctx, o, r)
+	held, isHeld := errors.AsType[*client.HeldError](err)
+	if !isHeld {
+		return runFailure(err)
+	}
+	names := text.Escape(strings.Join(held.Names, ", "))
+	if held.Wait > 0 {
+		return exit.With(c.Int("E"), fmt.Errorf("%s: still held by another owner after %v", names, held.Wait))
+	}
+	return exit.With(c.Int("E"), fmt.Errorf("%s: held by another owner (wait with --wait)", names))
 }
 
 // runOptions returns the options that kahuna lock and kahuna lease share.
-func (p program) runOptions(c *cli.Context, command []string) (lockrun.Options, error) {
+func runOptions(c *invocation) (lockrun.Options, error) {
 	grace := min(graceDefault, c.Duration("ttl")/3)
 	if c.IsSet("grace") {
 		grace = c.Duration("grace")
 	}
 	o := lockrun.Options{
-		TTL:     c.Duration("ttl"),
-		Command: command, Environ: p.environ, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		Grace: grace, OnLost: lockrun.OnLost(c.String("on-lost")), Log: p.log,
+		TTL: c.Duration("ttl"), Command: c.rest, Environ: c.environ,
+		Grace: grace, OnLost: lockrun.OnLost(c.String("on-lost")), Log: c.log,
 	}
 	if err := checkRun(o); err != nil {
 		return o, usage(fmt.Errorf("%w; see kahuna %s --help", err, c.Command.Name))
 	}
 	var err error
-	o.Client, err = p.clientOptions(c)
+	o.Client, err = c.clientOptions()
 	// The command must reach the same database in the same way.
-	if addr := p.option(c, "addr"); strings.Contains(addr, "://") {
+	if addr := c.option("addr"); strings.Contains(addr, "://") {
 		o.Addr = addr
 	}
 	if c.IsSet("db") {
@@ -105,7 +111,7 @@ func (p program) runOptions(c *cli.Context, command []string) (lockrun.Options, 
 	return o, err
 }
 
-func checkLock(c *cli.Context, r client.LockRequest) error {
+func checkLock(c *invocation, r client.LockRequest) error {
 	switch {
 	case len(r.Names) == 0:
 		return errors.New("missing lock name")
@@ -151,27 +157,14 @@ func distinct(names []string) (all []string) {
 	return all
 }
 
-// runResult converts the results of lockrun.Lock or lockrun.Lease to an exit code.
-func runResult(status int, err error, held int) error {
-	var (
-		heldErr  *lockrun.HeldError
-		lostErr  *lockrun.LostError
-		startErr *lockrun.StartError
-		signaled *lockrun.SignalError
-	)
+// runFailure attaches the exit code to a client error from lockrun.Lock or lockrun.Lease. Their other
+// errors have one.
+func runFailure(err error) error {
 	switch {
-	case err == nil && status != 0:
-		return exit.With(status, nil)
-	case errors.As(err, &heldErr):
-		return exit.With(held, err)
-	case errors.As(err, &lostErr) || errors.Is(err, client.ErrLost):
+	case exit.Code(err) != exit.Fatal:
+		return err
+	case errors.Is(err, client.ErrLost):
 		return exit.With(exit.Lost, err)
-	case errors.As(err, &signaled):
-		return exit.With(128+int(signaled.Signal), nil)
-	case errors.As(err, &startErr) && (errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist)):
-		return exit.With(exit.NotFound, err)
-	case errors.As(err, &startErr):
-		return exit.With(exit.CannotRun, err)
 	case client.Uncertain(err):
 		return exit.With(exit.Unavailable, err)
 	}

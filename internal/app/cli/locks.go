@@ -18,26 +18,21 @@ const (
 	waitersShown = "1000" // per lock
 )
 
-func (p program) locksCommand() *cli.Command {
-	return callCommand("locks", "[PATTERN]", "print the holders and queues of the locks that match a glob pattern", 0, 1, p.locks)
+func locksCommand() *cli.Command {
+	return callCommand("locks", "[PATTERN]", "print the holders and queues of the locks that match a glob pattern", 0, 1, locks)
 }
 
-func (p program) locks(c *cli.Context, args []string) error {
-	r, err := p.newReader(c)
+func locks(c *session) error {
+	names, err := lockNames(c, append(c.args, "*")[0])
 	if err != nil {
 		return err
 	}
-	defer r.Close()
-	names, err := r.lockNames(append(args, "*")[0])
-	if err != nil {
-		return err
-	}
-	table := tabwriter.NewWriter(p.out, 0, 0, 2, ' ', 0)
+	table := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
 	if !c.Bool("json") {
 		fmt.Fprintln(table, "LOCK\tMODE\tSTATE\tOWNER\tTOKEN\tTIME")
 	}
 	for batch := range slices.Chunk(names, locksAtOnce) {
-		views, err := r.lockViews(batch)
+		views, err := lockViews(c, batch)
 		if err != nil {
 			return err
 		}
@@ -47,7 +42,7 @@ func (p program) locks(c *cli.Context, args []string) error {
 			case !c.Bool("json"):
 				l.writeRows(table)
 			default:
-				if err := p.printJSON(l.object()); err != nil {
+				if err := c.printJSON(l.object()); err != nil {
 					return err
 				}
 			}
@@ -57,10 +52,10 @@ func (p program) locks(c *cli.Context, args []string) error {
 }
 
 // lockNames returns the sorted names of the held locks that match pattern.
-func (r *reader) lockNames(pattern string) ([]string, error) {
+func lockNames(c *session, pattern string) ([]string, error) {
 	names := map[string]bool{}
 	for cursor := "0"; ; {
-		next, entries, err := r.page("LOCKSCAN", cursor, "MATCH", pattern, "COUNT", "1000")
+		next, entries, err := c.page("LOCKSCAN", cursor, "MATCH", pattern, "COUNT", "1000")
 		if err != nil {
 			return nil, err
 		}
@@ -81,12 +76,12 @@ type lockView struct {
 }
 
 // lockViews reads the holders and queues of locks.
-func (r *reader) lockViews(names []string) ([]lockView, error) {
+func lockViews(c *session, names []string) ([]lockView, error) {
 	var commands [][]string
 	for _, name := range names {
 		commands = append(commands, []string{"LOCKINFO", name})
 	}
-	infos, err := r.read(commands...)
+	infos, err := c.read(commands...)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +91,7 @@ func (r *reader) lockViews(names []string) ([]lockView, error) {
 		if fieldOf(&infos[i], "waiting").Int == 0 {
 			continue
 		}
-		queue, err := r.read([]string{"LOCKQUEUE", name, "COUNT", waitersShown})
+		queue, err := c.read([]string{"LOCKQUEUE", name, "COUNT", waitersShown})
 		if err != nil {
 			return nil, err
 		}

@@ -35,9 +35,9 @@ The data directory of the systemd service.
 .BR redis\-cli (1)
 `
 
-func (p program) manCommand() *cli.Command {
-	return clientCommand("man", "", "print the manual page, for man -l -", nil, counted(0, 0, func(*cli.Context, []string) error {
-		_, err := fmt.Fprint(p.out, manPage(p.app()))
+func manCommand() *cli.Command {
+	return clientCommand("man", "", "print the manual page, for man -l -", nil, counted(0, 0, func(c *invocation) error {
+		_, err := fmt.Fprint(c.out, manPage(c.app()))
 		return err
 	}))
 }

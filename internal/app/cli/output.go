@@ -8,36 +8,34 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/urfave/cli/v2"
-
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/text"
 )
 
 // print writes a result as a line of text, or as JSON with --json. The caller escapes users' text
 // in line.
-func (p program) print(c *cli.Context, line any, object map[string]any) error {
+func (c *invocation) print(line any, object map[string]any) error {
 	if c.Bool("json") {
-		return p.printJSON(object)
+		return c.printJSON(object)
 	}
-	_, err := fmt.Fprintln(p.out, line)
+	_, err := fmt.Fprintln(c.out, line)
 	return err
 }
 
 // printJSON writes object on one line. JSON cannot hold arbitrary bytes, so a string field that is
 // not valid UTF-8 is encoded in base64 and its name gets the suffix -base64.
-func (p program) printJSON(object map[string]any) error {
+func (c *invocation) printJSON(object map[string]any) error {
 	for name, value := range object {
 		if s, ok := value.(string); ok && !utf8.ValidString(s) {
 			delete(object, name)
 			object[name+"-base64"] = []byte(s)
 		}
 	}
-	return p.encodeJSON(object)
+	return c.encodeJSON(object)
 }
 
 // encodeJSON writes a value as JSON on one line, with all control characters escaped.
-func (p program) encodeJSON(object any) error {
+func (c *invocation) encodeJSON(object any) error {
 	var encoded, out bytes.Buffer
 	encoder := json.NewEncoder(&encoded)
 	encoder.SetEscapeHTML(false)
@@ -52,18 +50,8 @@ func (p program) encodeJSON(object any) error {
 			out.WriteRune(r)
 		}
 	}
-	_, err := out.WriteTo(p.out)
+	_, err := out.WriteTo(c.out)
 	return err
-}
-
-// printError writes an error to standard error. Joined errors keep their own lines.
-func (p program) printError(err error) {
-	fmt.Fprintf(p.log, "kahuna: %s\n", escapeAll(strings.Split(err.Error(), "\n"), "\n  "))
-}
-
-// escapeAll escapes the control characters of each part and joins the parts with separator.
-func escapeAll(parts []string, separator string) string {
-	return escaper(text.Escape).join(parts, separator)
 }
 
 // escaper makes users' text fit into a line of output.
@@ -88,9 +76,9 @@ func (escape escaper) join(parts []string, separator string) string {
 }
 
 // no ends a command with a negative result. It prints null with --json, and the reason otherwise.
-func (p program) no(c *cli.Context, why error) error {
+func (c *invocation) no(why error) error {
 	if c.Bool("json") {
-		if err := p.printJSON(nil); err != nil {
+		if err := c.printJSON(nil); err != nil {
 			return err
 		}
 		return exit.With(exit.No, nil)

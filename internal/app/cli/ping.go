@@ -19,7 +19,7 @@ import (
 // pingTimeoutDefault covers connecting, sending and the reply.
 const pingTimeoutDefault = 2 * time.Second
 
-func (p program) pingCommand() *cli.Command {
+func pingCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait", Value: pingTimeoutDefault}, jsonFlag(),
 		&cli.BoolFlag{Name: "ready", Usage: "check that the server can serve commands: asks /readyz on admin-listen, or --addr for a timestamp"},
@@ -27,24 +27,23 @@ func (p program) pingCommand() *cli.Command {
 		&cli.StringFlag{Name: "listen", Usage: "the server's setting of this name [$KAHUNA_LISTEN]", DefaultText: config.Default().Listen},
 		&cli.StringFlag{Name: "admin-listen", Usage: "the server's setting of this name [$KAHUNA_ADMIN_LISTEN]", DefaultText: config.Default().AdminListen},
 	}, clientFlags()...)
-	return clientCommand("ping", "", "check that a server responds: prints PONG or exits with 69", flags, counted(0, 0, p.ping))
+	return clientCommand("ping", "", "check that a server responds: prints PONG or exits with 69", flags, counted(0, 0, ping))
 }
 
 // ping does not retry, because it reports the current state.
-func (p program) ping(c *cli.Context, _ []string) error {
-	if c.Bool("ready") {
-		return p.pingReady(c)
-	}
-	o, err := p.clientOptions(c)
-	if err != nil {
-		return err
-	}
-	cl := client.New(o)
-	defer cl.Close()
-	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+func ping(c *invocation) error {
+	ctx, cancel := context.WithTimeout(c.ctx, c.Duration("timeout"))
 	defer cancel()
+	c.ctx = ctx
+	if c.Bool("ready") {
+		return pingReady(c)
+	}
+	return connected(sendPing)(c)
+}
+
+func sendPing(c *session) error {
 	began := time.Now()
-	reply, err := cl.Do(ctx, "PING")
+	reply, err := c.client.Do(c.ctx, "PING")
 	switch refusal := (*client.ServerError)(nil); {
 	case errors.As(err, &refusal) && refusal.Prefix() == "NOAUTH":
 		err = nil // a server that requires a password is alive
@@ -52,45 +51,38 @@ func (p program) ping(c *cli.Context, _ []string) error {
 		err = fmt.Errorf("unexpected reply to PING: %.100q", reply.Text)
 	}
 	if err != nil {
-		return exit.With(exit.Unavailable, hintTLS(&o, err))
+		return exit.With(exit.Unavailable, hintTLS(&c.options, err))
 	}
-	return p.print(c, "PONG", map[string]any{"addr": cl.Addr(), "reply": "PONG", "microseconds": time.Since(began).Microseconds()})
+	return c.print("PONG", map[string]any{"addr": c.client.Addr(), "reply": "PONG", "microseconds": time.Since(began).Microseconds()})
 }
 
 // pingReady exits with 0 only if the server can serve commands.
-func (p program) pingReady(c *cli.Context) error {
-	own, err := p.ownServer(c)
+func pingReady(c *invocation) error {
+	own, err := c.ownServer()
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
-	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
-	defer cancel()
-	addr := reachable(own.AdminListen)
 	configured := own.File != "" || own.AdminListen != config.Default().AdminListen
-	if c.IsSet("addr") || p.variable("addr") != "" && !configured {
-		addr, err = p.requestTimestamp(ctx, c)
-	} else if err = getReadyz(ctx, addr, own); err != nil {
-		err = exit.With(exit.Unavailable, err)
+	if c.IsSet("addr") || c.variable("addr") != "" && !configured {
+		return connected(requestTimestamp)(c)
 	}
-	if err != nil {
-		return err
+	addr := reachable(own.AdminListen)
+	if err := getReadyz(c.ctx, addr, own); err != nil {
+		return exit.With(exit.Unavailable, err)
 	}
-	return p.print(c, "ready", map[string]any{"addr": addr, "reply": "ready"})
+	return c.print("ready", map[string]any{"addr": addr, "reply": "ready"})
 }
 
 // requestTimestamp checks a remote server, whose admin port is unknown. A timestamp needs a quorum.
-func (p program) requestTimestamp(ctx context.Context, c *cli.Context) (addr string, err error) {
-	o, err := p.clientOptions(c)
-	if err != nil {
-		return "", err
+func requestTimestamp(c *session) error {
+	_, err := c.client.Do(c.ctx, "TIMESTAMP")
+	if err == nil {
+		return c.print("ready", map[string]any{"addr": c.client.Addr(), "reply": "ready"})
 	}
-	cl := client.New(o)
-	defer cl.Close()
-	_, err = cl.Do(ctx, "TIMESTAMP")
-	if failure := clientFailure(err); err == nil || exit.Code(failure) == exit.NoPermission {
-		return cl.Addr(), failure
+	if failure := clientFailure(err); exit.Code(failure) == exit.NoPermission {
+		return failure
 	}
-	return "", exit.With(exit.Unavailable, fmt.Errorf("not ready: %w", hintTLS(&o, err)))
+	return exit.With(exit.Unavailable, fmt.Errorf("not ready: %w", hintTLS(&c.options, err)))
 }
 
 func getReadyz(ctx context.Context, addr string, own *config.Config) (err error) {

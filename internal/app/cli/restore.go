@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"io"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -68,51 +68,51 @@ func newClusterFlags() []cli.Flag {
 			Usage: "advance every sequence by `N` values, so that it does not repeat those that the old cluster issued last"})
 }
 
-func (p program) restoreCommand() *cli.Command {
-	command := clientCommand("restore", "FILE [FILE...] [options]", "create a data directory from backups", append(newClusterFlags(), sourceFlags()...), p.restore)
+func restoreCommand() *cli.Command {
+	command := clientCommand("restore", "FILE [FILE...] [options]", "create a data directory from backups", append(newClusterFlags(), sourceFlags()...), restore)
 	command.Description = restoreDescription
 	return command
 }
 
-func (p program) verifyCommand() *cli.Command {
-	command := clientCommand("verify", "FILE [FILE...] [options]", "check a chain of backups without restoring it", append(settingFlags("config"), sourceFlags()...), p.verify)
+func verifyCommand() *cli.Command {
+	command := clientCommand("verify", "FILE [FILE...] [options]", "check a chain of backups without restoring it", append(settingFlags("config"), sourceFlags()...), verify)
 	command.Description = "Reads the backups completely, and prints the times that they cover.\n\n" + backupSources
 	return command
 }
 
-func (p program) recoverCommand() *cli.Command {
+func recoverCommand() *cli.Command {
 	flags := append(newClusterFlags(), &cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty"},
 		&cli.BoolFlag{Name: "whole-transactions", Usage: "drop all writes after the end of a range that the report calls UNVERIFIED"})
-	command := clientCommand("recover", "DIR [DIR...] [options]", "create a data directory from the survivors of a lost majority", flags, p.recover)
+	command := clientCommand("recover", "DIR [DIR...] [options]", "create a data directory from the survivors of a lost majority", flags, recoverDirectories)
 	command.Description = recoverDescription
 	return command
 }
 
 // offline runs a command that has the server's settings but no server, until it ends or a signal
 // arrives.
-func (p program) offline(c *cli.Context, run func(context.Context, *config.Config, daemon.Logger) error) error {
-	cfg, err := p.loadConfig(c)
+func offline(c *invocation, run func(context.Context, *config.Config, daemon.Logger) error) error {
+	cfg, err := c.loadConfig()
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
 	cfg.LogLevel = zerolog.LevelWarnValue // hides the start and stop of the temporary node
-	log, err := daemon.NewLogger(p.log, cfg)
+	log, err := daemon.NewLogger(c.log, cfg)
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
-	ctx, release := untilSignal(c.Context, log.Logger, p.exit)
+	ctx, release := untilSignal(c.ctx, log.Logger, c.exit)
 	defer release()
 	return run(ctx, cfg, log)
 }
 
 // toTime returns the timestamp of --to-time, or 0.
-func toTime(c *cli.Context) (op.Timestamp, error) {
+func toTime(c *invocation) (op.Timestamp, error) {
 	if !c.IsSet("to-time") {
 		return 0, nil
 	}
-	number, err := config.ParseTime(c.String("to-time"))
+	number, err := c.timeFlag("to-time")
 	if err != nil {
-		return 0, usage(fmt.Errorf("--to-time: %w", err))
+		return 0, err
 	}
 	n, _ := strconv.ParseInt(number, 10, 64)
 	if n < 0 {
@@ -124,15 +124,16 @@ func toTime(c *cli.Context) (op.Timestamp, error) {
 	return 0, usage(fmt.Errorf("--to-time: %q is not a time; use %s", c.String("to-time"), config.TimeForms))
 }
 
-// openChain opens the backups at some locations, and checks that they cover --to-time.
-func (p program) openChain(ctx context.Context, c *cli.Context, cfg *config.Config, locations []string) (chain archive.Chain, at op.Timestamp, err error) {
+// openChain opens the backups that the arguments name, and checks that they cover --to-time.
+func openChain(ctx context.Context, c *invocation, cfg *config.Config) (chain archive.Chain, at op.Timestamp, err error) {
+	locations := append(c.args, c.rest...)
 	if len(locations) == 0 {
-		return nil, 0, usage(fmt.Errorf("missing backup file; %s", seeHelp(c)))
+		return nil, 0, usage(fmt.Errorf("missing backup file; %s", seeHelp(c.Context)))
 	}
 	if at, err = toTime(c); err != nil {
 		return nil, 0, err
 	}
-	sources, err := target.Sources(ctx, locations, target.Selection{S3: cfg.BackupS3, Stdin: os.Stdin, At: at, Cluster: c.String("cluster")})
+	sources, err := target.Sources(ctx, locations, target.Selection{S3: cfg.BackupS3, At: at, Cluster: c.String("cluster")})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -153,28 +154,28 @@ func (p program) openChain(ctx context.Context, c *cli.Context, cfg *config.Conf
 	return chain, at, nil
 }
 
-func (p program) warn(format string, args ...any) {
-	fmt.Fprintf(p.log, "kahuna: warning: "+format+"\n", args...)
+func (c *invocation) warn(format string, args ...any) {
+	fmt.Fprintf(c.log, "kahuna: warning: "+format+"\n", args...)
 }
 
-func (p program) verify(c *cli.Context, files, rest []string) error {
-	return p.offline(c, func(ctx context.Context, cfg *config.Config, _ daemon.Logger) error {
-		chain, _, err := p.openChain(ctx, c, cfg, append(files, rest...))
+func verify(c *invocation) error {
+	return offline(c, func(ctx context.Context, cfg *config.Config, _ daemon.Logger) error {
+		chain, _, err := openChain(ctx, c, cfg)
 		if err != nil {
 			return err
 		}
 		defer chain.Close()
 		for _, f := range chain {
-			if err := f.Read(func(in *archive.Reader) error { return p.verifyFile(ctx, f.Name, in) }); err != nil {
+			if err := f.Read(func(in *archive.Reader) error { return verifyFile(ctx, c.out, f.Name, in) }); err != nil {
 				return err
 			}
 		}
-		_, err = fmt.Fprintf(p.out, "OK: %s\n", chain.Coverage())
+		_, err = fmt.Fprintf(c.out, "OK: %s\n", chain.Coverage())
 		return err
 	})
 }
 
-func (p program) verifyFile(ctx context.Context, name string, in *archive.Reader) error {
+func verifyFile(ctx context.Context, out io.Writer, name string, in *archive.Reader) error {
 	if err := in.Contents(func([]op.RowVersion) error { return ctx.Err() }, func(archive.MetaEntry) error { return nil }); err != nil {
 		return err
 	}
@@ -185,12 +186,12 @@ func (p program) verifyFile(ctx context.Context, name string, in *archive.Reader
 	if in.Encrypted() {
 		kind += ", encrypted"
 	}
-	_, err := fmt.Fprintf(p.out, "%s: backup %d, %s, %d records, %s\n", text.Escape(name), in.ID, kind, in.Names(), formatBytes(in.Offset()))
+	_, err := fmt.Fprintf(out, "%s: backup %d, %s, %d records, %s\n", text.Escape(name), in.ID, kind, in.Names(), formatBytes(in.Offset()))
 	return err
 }
 
 // loadOptions returns the options that restore and recover share.
-func (p program) loadOptions(c *cli.Context, doing string) (o backup.LoadOptions, err error) {
+func loadOptions(c *invocation, doing string) (o backup.LoadOptions, err error) {
 	if c.IsSet("sequence-skip") {
 		if o.SequenceSkip, err = strconv.ParseUint(c.String("sequence-skip"), 10, 64); err != nil {
 			return o, usage(fmt.Errorf("--sequence-skip: %q is not a number of values; use a whole number from 0", c.String("sequence-skip")))
@@ -201,21 +202,21 @@ func (p program) loadOptions(c *cli.Context, doing string) (o backup.LoadOptions
 		switch {
 		case !due():
 		case at.Read <= at.All:
-			fmt.Fprintf(p.log, "%s: %d keys, %d of %d MiB\n", doing, at.Names, at.Read>>20, at.All>>20)
+			fmt.Fprintf(c.log, "%s: %d keys, %d of %d MiB\n", doing, at.Names, at.Read>>20, at.All>>20)
 		default:
-			fmt.Fprintf(p.log, "%s: %d keys, %d MiB\n", doing, at.Names, at.Read>>20)
+			fmt.Fprintf(c.log, "%s: %d keys, %d MiB\n", doing, at.Names, at.Read>>20)
 		}
 	}
 	return o, nil
 }
 
-func (p program) restore(c *cli.Context, files, rest []string) error {
-	load, err := p.loadOptions(c, "restoring")
+func restore(c *invocation) error {
+	load, err := loadOptions(c, "restoring")
 	if err != nil {
 		return err
 	}
-	return p.offline(c, func(ctx context.Context, cfg *config.Config, log daemon.Logger) error {
-		chain, at, err := p.openChain(ctx, c, cfg, append(files, rest...))
+	return offline(c, func(ctx context.Context, cfg *config.Config, log daemon.Logger) error {
+		chain, at, err := openChain(ctx, c, cfg)
 		if err != nil {
 			return err
 		}
@@ -226,27 +227,28 @@ func (p program) restore(c *cli.Context, files, rest []string) error {
 			return err
 		}
 		last := chain.Last()
-		fmt.Fprintf(p.log, "restored the state at %s from backup %d\n", archive.FormatTime(cmp.Or(at, last.ID)), last.ID)
+		fmt.Fprintf(c.log, "restored the state at %s from backup %d\n", archive.FormatTime(cmp.Or(at, last.ID)), last.ID)
 		if done.Inexact > 0 {
-			p.warn("%d keys were written with NOREV, so their values at that time are not known; they have a later or an earlier one", done.Inexact)
+			c.warn("%d keys were written with NOREV, so their values at that time are not known; they have a later or an earlier one", done.Inexact)
 		}
 		if done.Reset {
-			p.warn("a sequence was deleted or moved back after that time, so the backups may lack the last numbers that it issued before; " +
+			c.warn("a sequence was deleted or moved back after that time, so the backups may lack the last numbers that it issued before; " +
 				"check the sequences with SEQSCAN, and advance them with SEQSET before clients connect")
 		}
-		return p.printNewCluster(c, cfg, done, "after "+archive.FormatTime(last.ID))
+		return printNewCluster(c, cfg, done, "after "+archive.FormatTime(last.ID))
 	})
 }
 
-func (p program) recover(c *cli.Context, dirs, rest []string) error {
-	if dirs = append(dirs, rest...); len(dirs) == 0 {
+func recoverDirectories(c *invocation) error {
+	dirs := append(c.args, c.rest...)
+	if len(dirs) == 0 {
 		return usage(errors.New("missing surviving data directory; see kahuna recover --help"))
 	}
-	load, err := p.loadOptions(c, "recovering")
+	load, err := loadOptions(c, "recovering")
 	if err != nil {
 		return err
 	}
-	return p.offline(c, func(ctx context.Context, cfg *config.Config, log daemon.Logger) error {
+	return offline(c, func(ctx context.Context, cfg *config.Config, log daemon.Logger) error {
 		o := recovery.Options{Dirs: dirs, AllowMissing: c.Bool("allow-missing-ranges"), WholeTransactions: c.Bool("whole-transactions")}
 		done, report, err := daemon.Recover(ctx, *cfg, o, load, log)
 		if errors.Is(err, recovery.ErrMissing) {
@@ -254,30 +256,30 @@ func (p program) recover(c *cli.Context, dirs, rest []string) error {
 		} else if err != nil {
 			return err
 		}
-		fmt.Fprintln(p.out, escapeAll(report, "\n"))
-		return p.printNewCluster(c, cfg, done, "in lost writes")
+		fmt.Fprintln(c.out, escaper(text.Escape).join(report, "\n"))
+		return printNewCluster(c, cfg, done, "in lost writes")
 	})
 }
 
 // printNewCluster prints the content of a new data directory, and warns of sequences that may
 // repeat the numbers issued at a time.
-func (p program) printNewCluster(c *cli.Context, cfg *config.Config, done backup.Restored, issued string) error {
+func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored, issued string) error {
 	if done.Sequences > 0 && !c.IsSet("sequence-skip") {
-		p.warn("sequences will repeat the numbers that the old cluster issued %s. Run this command again with --sequence-skip N, "+
+		c.warn("sequences will repeat the numbers that the old cluster issued %s. Run this command again with --sequence-skip N, "+
 			"where N exceeds how many any sequence issued, or advance them with SEQSET before clients connect", issued)
 	}
 	if done.Released > 0 {
-		p.warn("%d keys and locks were released, because their leases are lost", done.Released)
+		c.warn("%d keys and locks were released, because their leases are lost", done.Released)
 	}
 	if done.Legacy > 0 {
-		p.warn("%d names from release 1.0.0 that begin with the database tag, such as %q, were left out; the old cluster could not read them either. "+
+		c.warn("%d names from release 1.0.0 that begin with the database tag, such as %q, were left out; the old cluster could not read them either. "+
 			"To get them back, restore a backup from before its upgrade", done.Legacy, done.LegacyName)
 	}
 	if done.Exhausted > 0 {
-		p.warn("--sequence-skip has exhausted %d sequences; SEQSET ... FORCE moves one back", done.Exhausted)
+		c.warn("--sequence-skip has exhausted %d sequences; SEQSET ... FORCE moves one back", done.Exhausted)
 	}
 	dir := text.Escape(filepath.Clean(cfg.DataDir))
-	_, err := fmt.Fprintf(p.out, "%d keys, %d sequences and %d locks are in %s. Start it with: kahuna server --data-dir %s\n",
+	_, err := fmt.Fprintf(c.out, "%d keys, %d sequences and %d locks are in %s. Start it with: kahuna server --data-dir %s\n",
 		done.Keys, done.Sequences, done.Locks, dir, dir)
 	return err
 }

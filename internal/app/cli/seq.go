@@ -9,13 +9,13 @@ import (
 	"kahuna/client"
 )
 
-func (p program) seqCommand() *cli.Command {
+func seqCommand() *cli.Command {
 	return group("seq", "allocate numbers from sequences",
-		callCommand("next", "NAME", "print the next value; with --count, the first value, last value and step of a range", 1, 1, p.seqNext,
+		callCommand("next", "NAME", "print the next value; with --count, the first value, last value and step of a range", 1, 1, seqNext,
 			&cli.Int64Flag{Name: "count", Usage: "allocate this many values", DefaultText: "one value"},
 			&cli.StringFlag{Name: "idem", Usage: "idempotency key: the same key returns the same result, which makes retries safe"}),
-		callCommand("get", "NAME", "print a sequence's settings and last value", 1, 1, p.seqGet),
-		callCommand("create", "NAME", "create a sequence; succeeds if it exists with the same settings", 1, 1, p.seqCreate,
+		callCommand("get", "NAME", "print a sequence's settings and last value", 1, 1, seqGet),
+		callCommand("create", "NAME", "create a sequence; succeeds if it exists with the same settings", 1, 1, seqCreate,
 			number("start", "the first value"), number("step", "the increment; may be negative"), number("min", "the smallest value"),
 			number("max", "the largest value"), &cli.BoolFlag{Name: "cycle", Usage: "restart from the beginning when exhausted"}))
 }
@@ -25,32 +25,33 @@ func number(name, text string) cli.Flag {
 	return &cli.Int64Flag{Name: name, Usage: text, DefaultText: "the server's default"}
 }
 
-func (p program) seqNext(c *cli.Context, args []string) error {
-	call := []string{"SEQNEXT", args[0]}
+func seqNext(c *session) error {
+	call := []string{"SEQNEXT", c.args[0]}
 	if c.IsSet("count") {
 		call = append(call, "COUNT", strconv.FormatInt(c.Int64("count"), 10))
 	}
 	if c.IsSet("idem") {
 		call = append(call, "IDEM", c.String("idem"))
 	}
-	r, err := p.call(c, c.IsSet("idem"), call...)
+	r, err := c.call(c.IsSet("idem"), call...)
 	if err != nil {
 		return err
 	}
 	if len(r.Parts) != 3 {
-		return p.print(c, r.Int, map[string]any{"value": r.Int})
+		return c.print(r.Int, map[string]any{"value": r.Int})
 	}
 	first, last, step := r.Parts[0].Int, r.Parts[1].Int, r.Parts[2].Int
-	return p.print(c, fmt.Sprintf("%d %d %d", first, last, step), map[string]any{"first": first, "last": last, "step": step})
+	return c.print(fmt.Sprintf("%d %d %d", first, last, step), map[string]any{"first": first, "last": last, "step": step})
 }
 
-func (p program) seqGet(c *cli.Context, args []string) error {
-	r, err := p.read(c, "SEQGET", args[0])
+func seqGet(c *session) error {
+	replies, err := c.read([]string{"SEQGET", c.args[0]})
 	if err != nil {
 		return err
 	}
+	r := &replies[0]
 	if r.Nil() {
-		return p.no(c, fmt.Errorf("sequence %q does not exist", args[0]))
+		return c.no(fmt.Errorf("sequence %q does not exist", c.args[0]))
 	}
 	var lines []string
 	object := map[string]any{}
@@ -59,12 +60,13 @@ func (p program) seqGet(c *cli.Context, args []string) error {
 		if name == "cycle" {
 			value = r.Parts[i+1].Int == 1
 		}
-		if object[name] = value; value == nil {
+		object[name] = value
+		if value == nil {
 			value = ""
 		}
 		lines = append(lines, fmt.Sprintf("%s %v", name, value))
 	}
-	return p.print(c, escaperFor(p.out).join(lines, "\n"), object)
+	return c.print(escaperFor(c.out).join(lines, "\n"), object)
 }
 
 // plain converts a scalar reply to its JSON value.
@@ -78,8 +80,8 @@ func plain(r *client.Reply) any {
 	return r.Text
 }
 
-func (p program) seqCreate(c *cli.Context, args []string) error {
-	call := []string{"SEQCREATE", args[0]}
+func seqCreate(c *session) error {
+	call := []string{"SEQCREATE", c.args[0]}
 	for _, name := range []string{"start", "step", "min", "max"} {
 		if c.IsSet(name) {
 			call = append(call, name, strconv.FormatInt(c.Int64(name), 10))
@@ -88,8 +90,8 @@ func (p program) seqCreate(c *cli.Context, args []string) error {
 	if c.Bool("cycle") {
 		call = append(call, "CYCLE")
 	}
-	if _, err := p.call(c, true, call...); err != nil { // SEQCREATE is idempotent
+	if _, err := c.call(true, call...); err != nil { // SEQCREATE is idempotent
 		return err
 	}
-	return p.print(c, "OK", map[string]any{"created": args[0]})
+	return c.print("OK", map[string]any{"created": c.args[0]})
 }

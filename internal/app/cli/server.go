@@ -23,40 +23,38 @@ Every flag is also an environment variable and a key in the settings file (--con
 override the environment, which overrides the file. SIGHUP reloads the file.
 `
 
-func (p program) serverCommand() *cli.Command {
+func serverCommand() *cli.Command {
 	return &cli.Command{
 		Name:               "server",
 		Usage:              "run a server until SIGTERM or SIGINT",
 		CustomHelpTemplate: serverHelp + config.FlagHelp(),
 		Flags:              flags(),
 		OnUsageError:       usageError,
-		Action: func(c *cli.Context) error {
-			if err := noArguments(c); err != nil {
-				return err
-			}
-			cfg, err := p.loadConfig(c)
-			if err != nil {
-				return exit.With(exit.Config, err)
-			}
-			return p.runServer(c, cfg)
-		},
+		Action:             func(c *cli.Context) error { return runServer(newInvocation(c)) },
 	}
 }
 
-func (p program) loadConfig(c *cli.Context) (*config.Config, error) {
-	return config.Load(config.Sources{Flag: given(c), Environ: p.environ, ReadFile: os.ReadFile,
+func (c *invocation) loadConfig() (*config.Config, error) {
+	return config.Load(config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: os.ReadFile,
 		MemoryBytes: memory.DefaultBudget(os.DirFS("/"))})
 }
 
 // runServer runs a server until it receives a signal.
-func (p program) runServer(c *cli.Context, cfg *config.Config) error {
-	log, err := daemon.NewLogger(p.log, cfg)
+func runServer(c *invocation) error {
+	if c.Args().Present() {
+		return unexpectedArgument(c.Context, c.Args().First())
+	}
+	cfg, err := c.loadConfig()
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
-	ctx, release := untilSignal(c.Context, log.Logger, p.exit)
+	log, err := daemon.NewLogger(c.log, cfg)
+	if err != nil {
+		return exit.With(exit.Config, err)
+	}
+	ctx, release := untilSignal(c.ctx, log.Logger, c.exit)
 	defer release()
-	for _, name := range config.UnknownEnv(p.environ) {
+	for _, name := range config.UnknownEnv(c.environ) {
 		if clientVariable(name) {
 			continue
 		}
@@ -66,9 +64,9 @@ func (p program) runServer(c *cli.Context, cfg *config.Config) error {
 		}
 		log.Warn().Str("variable", name).Msg(message)
 	}
-	reloads, stop := reloadOnHangup(func() (*config.Config, error) { return p.loadConfig(c) }, log.Logger)
+	reloads, stop := reloadOnHangup(c.loadConfig, log.Logger)
 	defer stop()
-	return p.serve(ctx, cfg, log, reloads)
+	return c.serve(ctx, cfg, log, reloads)
 }
 
 // flags returns one flag per setting.

@@ -25,13 +25,13 @@ const (
 	statusIntervalMin     = 100 * time.Millisecond
 )
 
-func (p program) statusCommand() *cli.Command {
+func statusCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.BoolFlag{Name: "watch", Usage: "repeat until interrupted; with --json, print one line per report"},
 		&cli.DurationFlag{Name: "interval", Usage: "time between the reports of --watch", Value: statusIntervalDefault},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for each server", Value: statusTimeoutDefault}, jsonFlag(),
 	}, clientFlags()...)
-	command := clientCommand("status", "", "show the health of the cluster", flags, counted(0, 0, p.status))
+	command := clientCommand("status", "", "show the health of the cluster", flags, counted(0, 0, status))
 	command.Description = "Exit codes: 0 healthy; 1 degraded; 2 something is unavailable, or no server responds;\n" +
 		"64 invalid command line; 65 rejected by the server; 77 permission denied."
 	return command
@@ -39,15 +39,15 @@ func (p program) statusCommand() *cli.Command {
 
 var verdictCodes = map[health.Verdict]int{health.Degraded: exit.Degraded, health.Unavailable: exit.Down}
 
-func (p program) status(c *cli.Context, _ []string) error {
-	o, err := p.clientOptions(c)
+func status(c *invocation) error {
+	o, err := c.clientOptions()
 	if err != nil {
 		return err
 	}
 	if c.Duration("interval") < statusIntervalMin {
 		return usage(fmt.Errorf("--interval is %v, must be at least %v", c.Duration("interval"), statusIntervalMin))
 	}
-	ctx := c.Context
+	ctx := c.ctx
 	if c.Bool("watch") {
 		var release context.CancelFunc
 		ctx, release = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
@@ -59,7 +59,7 @@ func (p program) status(c *cli.Context, _ []string) error {
 			return nil
 		}
 		if err == nil {
-			err = p.printStatus(c, report)
+			err = printStatus(c, report)
 		}
 		if err != nil {
 			return err
@@ -124,16 +124,16 @@ func askStatus(ctx context.Context, o client.Options, timeout time.Duration) (*h
 	return report, nil
 }
 
-func (p program) printStatus(c *cli.Context, r *health.Report) error {
+func printStatus(c *invocation, r *health.Report) error {
 	if c.Bool("json") {
-		return p.encodeJSON(r)
+		return c.encodeJSON(r)
 	}
 	screen := formatStatus(r)
-	if c.Bool("watch") && text.IsTerminal(p.out) {
+	if c.Bool("watch") && text.IsTerminal(c.out) {
 		screen = "\x1b[H\x1b[2J" + screen // clears the terminal
 	} else if c.Bool("watch") {
 		screen += "\n"
 	}
-	_, err := io.WriteString(p.out, screen)
+	_, err := io.WriteString(c.out, screen)
 	return err
 }

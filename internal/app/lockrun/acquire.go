@@ -2,7 +2,6 @@ package lockrun
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,16 +10,12 @@ import (
 	"kahuna/client"
 )
 
-// Lock acquires the locks of r for o.TTL, runs the command and releases the locks. It returns the
-// command's exit status, which is 128+n if signal n killed it. Its error is a *HeldError,
-// *SignalError, *LostError, *StartError or a client error.
-func Lock(ctx context.Context, o Options, r client.LockRequest) (status int, err error) {
+// Lock acquires the locks of r for o.TTL, runs the command and releases the locks. Its error is
+// either a client error or has an exit code, such as the command's own.
+func Lock(ctx context.Context, o Options, r client.LockRequest) error {
 	r.TTL = o.TTL
 	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
 		hold, err := pool.Acquire(ctx, r)
-		if busy, ok := errors.AsType[*client.HeldError](err); ok {
-			return nil, &HeldError{busy.Names, busy.Wait}
-		}
 		if err != nil {
 			return nil, err
 		}
@@ -44,8 +39,8 @@ type Key struct{ Name, Value string }
 const setupTimeout = 10 * time.Second
 
 // Lease grants a lease for o.TTL, attaches keys to it in one transaction, runs the command and
-// revokes the lease. Its results are those of Lock.
-func Lease(ctx context.Context, o Options, keys []Key) (status int, err error) {
+// revokes the lease. Its errors are those of Lock.
+func Lease(ctx context.Context, o Options, keys []Key) error {
 	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
 		ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 		defer cancel()

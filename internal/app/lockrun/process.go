@@ -1,10 +1,14 @@
 package lockrun
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"runtime"
 	"syscall"
+
+	"kahuna/internal/app/exit"
 )
 
 // process is the running command and its descendants.
@@ -21,7 +25,7 @@ type process struct {
 	signaled []descendant // its descendants when terminate was called
 }
 
-// start starts a command. Its error is a *StartError.
+// start starts a command. Its error has the exit code that a shell would give.
 func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
 	p := &process{cmd: cmd, group: group, ended: make(chan struct{})}
 	cmd.SysProcAttr = attributes(group, orphan)
@@ -36,10 +40,15 @@ func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
 			close(p.ended)
 		}
 	}()
-	if err := <-started; err != nil {
-		return nil, &StartError{cmd.Path, err}
+	err := <-started
+	if err == nil {
+		return p, nil
 	}
-	return p, nil
+	code := exit.CannotRun
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+		code = exit.NotFound
+	}
+	return nil, exit.With(code, fmt.Errorf("cannot run the command: %w", err))
 }
 
 // end returns a channel that is closed when the command has exited.
@@ -98,15 +107,6 @@ func (p *process) status() int {
 	}
 	return state.ExitCode()
 }
-
-// StartError reports that the command could not be started.
-type StartError struct {
-	Path string
-	Err  error
-}
-
-func (e *StartError) Error() string { return "cannot run the command: " + e.Err.Error() }
-func (e *StartError) Unwrap() error { return e.Err }
 
 // onTerminal reports whether this process has a controlling terminal.
 func onTerminal() bool {

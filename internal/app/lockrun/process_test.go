@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"kahuna/internal/app/exit"
 )
 
 // shell starts a script and returns a reader of its output, which ends when the script and all
@@ -97,8 +99,11 @@ func TestTerminateReachesStopped(t *testing.T) {
 func TestStartFails(t *testing.T) {
 	for path, want := range map[string]error{"/nonexistent": os.ErrNotExist, "/etc/passwd": os.ErrPermission, "no-such-command": exec.ErrNotFound} {
 		_, err := start(exec.Command(path), true, false)
-		failed := (*StartError)(nil)
-		if !errors.As(err, &failed) || !errors.Is(err, want) {
+		code := exit.NotFound
+		if want == os.ErrPermission {
+			code = exit.CannotRun
+		}
+		if exit.Code(err) != code || !errors.Is(err, want) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/app/exit"
 	"kahuna/internal/base/text"
 )
 
@@ -34,10 +35,7 @@ type Options struct {
 	// Addr is the command's KAHUNA_ADDR. If it is empty, the command gets Client.Addrs.
 	Addr    string
 	Command []string
-	Environ []string // the KAHUNA_LOCK_ or KAHUNA_LEASE_ variables are added
-	Stdin   *os.File
-	Stdout  *os.File
-	Stderr  *os.File
+	Environ []string      // the KAHUNA_LOCK_ or KAHUNA_LEASE_ variables are added
 	Grace   time.Duration // between SIGTERM and SIGKILL, within the lease; at most TTL/2
 	OnLost  OnLost
 	Log     io.Writer // messages for the user
@@ -63,27 +61,31 @@ type held struct {
 type acquirer func(context.Context, *client.Pool) (*held, error)
 
 // run acquires, runs the command and releases.
-func run(ctx context.Context, o Options, acquire acquirer) (status int, err error) {
+func run(ctx context.Context, o Options, acquire acquirer) error {
 	terminal := onTerminal()
 	signals := listen(terminal)
 	defer signal.Stop(signals)
 	pool := client.NewPool(o.Client)
 	defer pool.Close()
 	var h *held
-	err = untilSignal(ctx, signals, func(ctx context.Context) (err error) {
+	err := untilSignal(ctx, signals, func(ctx context.Context) (err error) {
 		h, err = acquire(ctx, pool)
 		return err
 	})
 	if h == nil {
-		return 0, err
+		return err
 	}
+	status := 0
 	if err == nil {
 		status, err = runHeld(o, h, signals, terminal)
 	}
 	if failed := h.release(ctx); failed != nil && err == nil {
 		fmt.Fprintf(o.Log, "kahuna: failed to release the %s; it expires within %v: %s\n", h.noun, o.TTL, text.Escape(failed.Error()))
 	}
-	return status, err
+	if status != 0 {
+		return exit.With(status, nil)
+	}
+	return err
 }
 
 // untilSignal runs acquire, and cancels it if a terminating signal arrives.
@@ -95,14 +97,11 @@ func untilSignal(ctx context.Context, signals <-chan os.Signal, acquire func(con
 	for {
 		select {
 		case err := <-done:
-			if end := (*SignalError)(nil); errors.As(context.Cause(ctx), &end) {
-				return end // even if the lock was just granted; the command has not started
-			}
-			return err
+			return cmp.Or(context.Cause(ctx), err) // A signal wins even over a grant; the command has not started.
 		case s := <-signals:
 			switch {
 			case slices.Contains(ending, s):
-				cancel(&SignalError{s.(syscall.Signal)})
+				cancel(exit.With(128+int(s.(syscall.Signal)), nil))
 			case s == syscall.SIGTSTP:
 				syscall.Kill(os.Getpid(), syscall.SIGSTOP)
 			}
@@ -116,7 +115,7 @@ func runHeld(o Options, h *held, signals <-chan os.Signal, terminal bool) (int, 
 	if errors.Is(cmd.Err, exec.ErrDot) {
 		cmd.Err = nil // PATH contains ".": follow it, as a shell does
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = o.Stdin, o.Stdout, o.Stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.Env = slices.Concat(o.Environ, h.environ, []string{"KAHUNA_ADDR=" + cmp.Or(o.Addr, strings.Join(o.Client.Addrs, ","))})
 	h.RenewUntilReleased() // the command may outlive the context, with Continue
 	p, err := start(cmd, !terminal, o.OnLost == Continue)
@@ -128,7 +127,7 @@ func runHeld(o Options, h *held, signals <-chan os.Signal, terminal bool) (int, 
 	defer context.AfterFunc(h.Context(), func() { w.taken <- context.Cause(h.Context()) })()
 	w.watch(signals)
 	if w.lost != nil && o.OnLost != Continue {
-		return 0, &LostError{w.lost}
+		return 0, exit.With(exit.Lost, fmt.Errorf("the command was stopped: %w", w.lost))
 	}
 	return p.status(), nil
 }

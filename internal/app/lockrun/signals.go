@@ -1,19 +1,11 @@
 package lockrun
 
 import (
-	"fmt"
 	"os"
 	"os/signal"
 	"slices"
 	"syscall"
 )
-
-// SignalError reports that a signal ended the wait for a lock or lease.
-type SignalError struct{ Signal syscall.Signal }
-
-func (e *SignalError) Error() string {
-	return fmt.Sprintf("ended by signal %v while waiting", e.Signal)
-}
 
 var (
 	// ending are the signals that terminate a process by default. They also end the wait for a

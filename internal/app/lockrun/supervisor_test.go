@@ -46,9 +46,9 @@ func (r *recorder) kill() {
 	}
 }
 
-// guarded supervises a command with a 15 s lease and a 5 s grace period while events happen. It
+// supervise supervises a command with a 15 s lease and a 5 s grace period while events happen. It
 // returns the recorded actions.
-func guarded(t *testing.T, o Options, dies bool, events func(w *supervisor, r *recorder, signals chan<- os.Signal)) (done string, w *supervisor) {
+func supervise(t *testing.T, o Options, dies bool, events func(w *supervisor, r *recorder, signals chan<- os.Signal)) (done string, w *supervisor) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := &recorder{began: time.Now(), ended: make(chan struct{}), dies: dies}
@@ -81,7 +81,7 @@ func TestSupervisorEndsCommandInTime(t *testing.T) {
 	}
 	for name, x := range tests {
 		t.Run(name, func(t *testing.T) {
-			done, w := guarded(t, Options{OnLost: x.onLost}, x.dies, func(*supervisor, *recorder, chan<- os.Signal) {})
+			done, w := supervise(t, Options{OnLost: x.onLost}, x.dies, func(*supervisor, *recorder, chan<- os.Signal) {})
 			if done != x.want || w.lost == nil {
 				t.Errorf("%s, lost %v; want %s", done, w.lost, x.want)
 			}
@@ -90,7 +90,7 @@ func TestSupervisorEndsCommandInTime(t *testing.T) {
 }
 
 func TestSupervisorRenewed(t *testing.T) {
-	done, w := guarded(t, Options{OnLost: Term}, true, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
+	done, w := supervise(t, Options{OnLost: Term}, true, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		for range 10 {
 			time.Sleep(8 * time.Second)
 			r.renewed <- time.Now().Add(15 * time.Second)
@@ -101,7 +101,7 @@ func TestSupervisorRenewed(t *testing.T) {
 		t.Errorf("%s, lost %v", done, w.lost)
 	}
 	// a late renewal does not cancel the termination
-	done, _ = guarded(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
+	done, _ = supervise(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		time.Sleep(10 * time.Second)
 		r.renewed <- time.Now().Add(15 * time.Second)
 	})
@@ -123,14 +123,14 @@ func TestSupervisorTaken(t *testing.T) {
 		}
 	}
 	for onLost, want := range map[OnLost]string{Term: "term@2 kill@7", Kill: "kill@2", Continue: ""} {
-		if done, w := guarded(t, Options{OnLost: onLost}, false, taken); done != want || w.lost != client.ErrLost {
+		if done, w := supervise(t, Options{OnLost: onLost}, false, taken); done != want || w.lost != client.ErrLost {
 			t.Errorf("%s: %s, lost %v; want %s", onLost, done, w.lost, want)
 		}
 	}
 }
 
 func TestSupervisorContinues(t *testing.T) {
-	done, w := guarded(t, Options{OnLost: Continue}, true, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
+	done, w := supervise(t, Options{OnLost: Continue}, true, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		time.Sleep(time.Hour)
 		close(r.ended)
 	})
@@ -148,11 +148,11 @@ func TestSupervisorPassesSignals(t *testing.T) {
 		time.Sleep(time.Second)
 		close(r.ended)
 	}
-	done, _ := guarded(t, Options{OnLost: Term}, false, pass)
+	done, _ := supervise(t, Options{OnLost: Term}, false, pass)
 	if want := "hangup@0 interrupt@0 terminated@0 user defined signal 1@0 continued@0"; done != want {
 		t.Error(done)
 	}
-	done, _ = guarded(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, signals chan<- os.Signal) {
+	done, _ = supervise(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, signals chan<- os.Signal) {
 		w.typed = func() bool { return true }
 		pass(w, r, signals)
 	})

@@ -1,0 +1,122 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"kahuna/client"
+	"kahuna/internal/app/exit"
+)
+
+// session is an invocation with a client, which connects on first use.
+type session struct {
+	*invocation
+	client  *client.Client
+	options client.Options
+}
+
+// connected returns an action that runs fn with a client for the connection flags.
+func connected(fn func(*session) error) action {
+	return func(c *invocation) error {
+		o, err := c.clientOptions()
+		if err != nil {
+			return err
+		}
+		s := &session{c, client.New(o), o}
+		defer s.client.Close()
+		return fn(s)
+	}
+}
+
+// try retries a request until it succeeds, the policy forbids another attempt, or --timeout expires.
+func (c *session) try(policy client.Policy, request func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(c.ctx, c.Duration("timeout"))
+	defer cancel()
+	policy.Unreachable = unreachableTimeout
+	return hintTLS(&c.options, c.client.Try(ctx, policy, request))
+}
+
+// call sends one command and returns its reply. It retries errors that guarantee no effect and, if
+// repeatable, also those with an unknown outcome.
+func (c *session) call(repeatable bool, args ...string) (reply client.Reply, err error) {
+	err = c.try(client.Policy{Repeatable: repeatable}, func(ctx context.Context) (err error) {
+		reply, err = c.client.Do(ctx, args...)
+		return err
+	})
+	return reply, clientFailure(err)
+}
+
+// read pipelines read-only commands, and retries them until all succeed. An unknown outcome only
+// means that the server is unavailable.
+func (c *session) read(commands ...[]string) (replies []client.Reply, err error) {
+	policy := client.Policy{Repeatable: true, Harmless: true}
+	if len(c.options.Addrs) > 1 {
+		policy.Attempt = c.Duration("timeout") / 2 // leaves time for another server
+	}
+	err = c.try(policy, func(ctx context.Context) (err error) {
+		replies, err = c.pipeline(ctx, commands...)
+		return err
+	})
+	if client.Uncertain(err) {
+		return nil, exit.With(exit.Unavailable, err)
+	}
+	return replies, clientFailure(err)
+}
+
+// pipeline sends commands once in RESP3, which distinguishes a hash from a list. An error reply is an
+// error.
+func (c *session) pipeline(ctx context.Context, commands ...[]string) ([]client.Reply, error) {
+	if _, err := c.client.Do(ctx, "HELLO", "3"); err != nil {
+		return nil, err
+	}
+	replies, err := c.client.Pipeline(ctx, commands...)
+	for i := range replies {
+		err = cmp.Or(err, replies[i].Err())
+	}
+	return replies, err
+}
+
+// page reads a reply that consists of a position and a list of entries.
+func (c *session) page(command ...string) (next client.Reply, entries []client.Reply, err error) {
+	replies, err := c.read(command)
+	if err != nil {
+		return next, nil, err
+	}
+	if len(replies[0].Parts) != 2 {
+		return next, nil, fmt.Errorf("malformed reply to %s", command[0])
+	}
+	return replies[0].Parts[0], replies[0].Parts[1].Parts, nil
+}
+
+// hintTLS adds a hint if the server closed a plaintext connection without replying.
+func hintTLS(o *client.Options, err error) error {
+	broken := (*client.BrokenError)(nil)
+	if o.TLS == nil && errors.As(err, &broken) && errors.Is(err, io.EOF) {
+		return fmt.Errorf("%w (if the server requires TLS, use --tls or --tls-ca)", err)
+	}
+	return err
+}
+
+// clientFailure attaches the exit code to a client error.
+func clientFailure(err error) error {
+	server := (*client.ServerError)(nil)
+	switch {
+	case err == nil:
+		return nil
+	case client.Unchanged(err):
+		return exit.With(exit.Unavailable, err)
+	case client.Uncertain(err):
+		return exit.With(exit.Uncertain, err)
+	case errors.As(err, &server) && slices.Contains([]string{"NOAUTH", "WRONGPASS", "NOPERM"}, server.Prefix()):
+		return exit.With(exit.NoPermission, err)
+	case errors.As(err, &server) && server.Prefix() == "MOVED":
+		return exit.With(exit.Refused, fmt.Errorf("this is the cluster port; set --addr to the server's listen address (%w)", err))
+	case errors.As(err, &server):
+		return exit.With(exit.Refused, err)
+	}
+	return err
+}
