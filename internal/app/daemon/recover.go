@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -13,6 +14,7 @@ import (
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/backup/recovery"
+	"kahuna/internal/cluster/backup/target"
 )
 
 // Recover creates the data directory cfg.DataDir from the surviving data directories o.Dirs, which
@@ -31,17 +33,19 @@ func Recover(ctx context.Context, cfg config.Config, o recovery.Options, load ba
 	}
 	err = createDataDir(ctx, cfg, func(cfg *config.Config) (err error) {
 		o.Scratch, o.MetaPrefixes = filepath.Join(cfg.DataDir, "survivors"), backupMetaPrefixes
-		r, err := recovery.Open(ctx, o)
+		path := filepath.Join(cfg.DataDir, "salvaged.kahuna")
+		err = target.WriteFile(path, "recover", func(w io.Writer) (err error) {
+			report, err = recovery.Salvage(ctx, o, w)
+			return err
+		})
 		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, r.Close(), os.RemoveAll(o.Scratch)) }()
-		chain, err := archive.OpenChain([]archive.Source{r.Source(ctx)}, "")
+		defer func() { err = errors.Join(err, os.Remove(path)) }()
+		chain, err := archive.OpenChain([]archive.Source{{Name: path, Open: func() (io.ReadCloser, error) { return os.Open(path) }}}, "")
 		if err != nil {
 			return err
 		}
-		defer chain.Close()
-		report = r.Report()
 		done, err = loadBackups(ctx, cfg, chain, load, log)
 		return err
 	})

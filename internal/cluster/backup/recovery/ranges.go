@@ -74,8 +74,7 @@ func newestAt(replicas []*replica, p op.Position) (best *replica) {
 		return fsm.Compare(p, r.state.From) < 0 || !fsm.IsEnd(r.state.To) && fsm.Compare(p, r.state.To) >= 0
 	})
 	for _, r := range covering {
-		superseded := slices.ContainsFunc(covering, func(other *replica) bool { return other.id == r.id && compareLogs(other, r) > 0 })
-		if !superseded && (best == nil || cmp.Or(cmp.Compare(r.state.Last, best.state.Last), cmp.Compare(r.state.Epoch, best.state.Epoch)) > 0) {
+		if isNewest(r, covering) && (best == nil || cmp.Or(cmp.Compare(r.state.Last, best.state.Last), cmp.Compare(r.state.Epoch, best.state.Epoch)) > 0) {
 			best = r
 		}
 	}

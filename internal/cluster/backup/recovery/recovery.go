@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -35,7 +36,7 @@ var ErrMissing = errors.New("no surviving replica")
 // Options configure a recovery.
 type Options struct {
 	Dirs []string // The surviving data directories, which no server may be using.
-	// Scratch is a directory for their copies. The caller removes it.
+	// Scratch is a directory for their copies, which Salvage creates and removes.
 	Scratch string
 	// AllowMissing leaves a range without a surviving replica empty instead of failing.
 	AllowMissing bool
@@ -45,8 +46,8 @@ type Options struct {
 	MetaPrefixes      []string // The key prefixes of the meta store entries to recover.
 }
 
-// Recovery is the state that can be salvaged from a set of data directories.
-type Recovery struct {
+// recovery is the state that can be salvaged from a set of data directories.
+type recovery struct {
 	o         Options
 	survivors []*survivor
 	meta      *replica // It is nil if no replica of the meta group survives.
@@ -60,16 +61,24 @@ type Recovery struct {
 	unverified ranges
 }
 
-// Open copies the directories and determines what to recover. The caller must close the result.
-func Open(ctx context.Context, o Options) (*Recovery, error) {
-	r := &Recovery{o: o}
+// Salvage writes what can be recovered from the directories to w, as a full backup. The report says
+// where each range comes from and what may be lost, one sentence per line.
+func Salvage(ctx context.Context, o Options, w io.Writer) (report []string, err error) {
+	r := &recovery{o: o}
+	defer func() {
+		for _, s := range r.survivors {
+			err = errors.Join(err, s.close())
+		}
+		err = errors.Join(err, os.RemoveAll(o.Scratch))
+	}()
 	if err := r.open(ctx); err != nil {
-		return nil, errors.Join(err, r.Close())
+		return nil, err
 	}
-	return r, nil
+	return r.report(), r.writeBackup(ctx, w)
 }
 
-func (r *Recovery) open(ctx context.Context) error {
+// open copies the directories and determines what to recover.
+func (r *recovery) open(ctx context.Context) error {
 	var replicas []*replica
 	for i, dir := range r.o.Dirs {
 		s := &survivor{dir: dir}
@@ -92,14 +101,14 @@ func (r *Recovery) open(ctx context.Context) error {
 	if missing := r.missing(); len(missing) > 0 && !r.o.AllowMissing {
 		return fmt.Errorf("%w for %s", ErrMissing, strings.Join(missing, ", and for "))
 	}
-	if err := r.settleTransactions(ctx); err != nil {
+	if err := r.resolveTransactions(ctx); err != nil {
 		return err
 	}
 	return r.checkCut()
 }
 
 // checkCut returns an error if a range no longer has the history to be read at the cut.
-func (r *Recovery) checkCut() error {
+func (r *recovery) checkCut() error {
 	for _, rg := range r.ranges.present() {
 		if r.cut > 0 && r.cut < rg.replica.state.Safe {
 			oldest := slices.MinFunc(r.survivors, func(a, b *survivor) int { return cmp.Compare(a.bound, b.bound) })
@@ -111,40 +120,7 @@ func (r *Recovery) checkCut() error {
 	return nil
 }
 
-// Close closes the copies.
-func (r *Recovery) Close() (err error) {
-	for _, s := range r.survivors {
-		err = errors.Join(err, s.close())
-	}
-	return err
-}
-
-// Source returns the recovered state as a full backup. Closing the reader ends the goroutine that
-// produces it.
-func (r *Recovery) Source(ctx context.Context) archive.Source {
-	return archive.Source{Name: "made from the surviving directories", Once: true, Open: func() (io.ReadCloser, error) {
-		in, out := io.Pipe()
-		p := producer{in, make(chan struct{})}
-		go func() {
-			defer close(p.done)
-			out.CloseWithError(r.writeBackup(ctx, out))
-		}()
-		return p, nil
-	}}
-}
-
-// producer is a pipe whose Close waits for the writing goroutine.
-type producer struct {
-	*io.PipeReader
-	done chan struct{}
-}
-
-func (p producer) Close() error {
-	defer func() { <-p.done }()
-	return p.PipeReader.Close()
-}
-
-func (r *Recovery) writeBackup(ctx context.Context, w io.Writer) error {
+func (r *recovery) writeBackup(ctx context.Context, w io.Writer) error {
 	header := archive.Header{ID: r.end, Cluster: r.survivors[0].cluster, WallMilli: r.wallMilli()}
 	for _, rg := range r.ranges.present() {
 		header.ClusterVersion = max(header.ClusterVersion, rg.replica.state.Version)
@@ -174,7 +150,7 @@ func (r *Recovery) writeBackup(ctx context.Context, w io.Writer) error {
 
 // wallMilli returns the wall clock that corresponds to r.end, which tells the restore how far the
 // old TSO was ahead of it.
-func (r *Recovery) wallMilli() int64 {
+func (r *recovery) wallMilli() int64 {
 	if r.meta == nil || r.meta.end.AppendedAt.IsZero() {
 		return time.Now().UnixMilli()
 	}
@@ -182,7 +158,7 @@ func (r *Recovery) wallMilli() int64 {
 }
 
 // read runs an export on a range. Sequences are not cut, because that would repeat numbers.
-func (r *Recovery) read(rg *keyRange, o op.Op) (op.Result, error) {
+func (r *recovery) read(rg *keyRange, o op.Op) (op.Result, error) {
 	at := cmp.Or(r.cut, r.end)
 	if space := o.Target().Space; space == op.SpaceSeq || space == op.SpaceIdem {
 		at = r.end
@@ -190,7 +166,7 @@ func (r *Recovery) read(rg *keyRange, o op.Op) (op.Result, error) {
 	return rg.replica.survivor.read(at, o)
 }
 
-func (r *Recovery) addMeta(e *archive.Encoder) error {
+func (r *recovery) addMeta(e *archive.Encoder) error {
 	if r.meta == nil {
 		return nil
 	}

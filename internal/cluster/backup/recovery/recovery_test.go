@@ -1,6 +1,7 @@
 package recovery_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -90,24 +91,22 @@ func (f fixture) recoverWith(o recovery.Options) (got recovered, err error) {
 	if err != nil {
 		return got, err
 	}
-	r, err := recovery.Open(f.t.Context(), o)
+	var file bytes.Buffer
+	report, err := recovery.Salvage(f.t.Context(), o, &file)
 	if err != nil {
 		return got, err
 	}
-	defer func() { err = errors.Join(err, r.Close(), os.RemoveAll(o.Scratch)) }()
-	chain, err := archive.OpenChain([]archive.Source{r.Source(f.t.Context())}, "")
+	in, err := archive.NewReader(&file, "salvaged", "")
 	if err != nil {
 		return got, err
 	}
-	got = recovered{map[string]string{}, strings.Join(r.Report(), "\n")}
-	return got, chain[0].Read(func(in *archive.Reader) error {
-		return in.Contents(func(rows []op.RowVersion) error {
-			for _, row := range rows {
-				got.values[string(row.Name.Key)] = string(row.Value)
-			}
-			return nil
-		}, nil)
-	})
+	got = recovered{map[string]string{}, strings.Join(report, "\n")}
+	return got, in.Contents(func(rows []op.RowVersion) error {
+		for _, row := range rows {
+			got.values[string(row.Name.Key)] = string(row.Value)
+		}
+		return nil
+	}, nil)
 }
 
 func (r recovered) balance() (sum int) {

@@ -10,7 +10,7 @@ import (
 )
 
 // missing describes the parts of the cluster that have no surviving replica.
-func (r *Recovery) missing() (parts []string) {
+func (r *recovery) missing() (parts []string) {
 	if r.meta == nil {
 		parts = append(parts, "the meta group, which holds the users")
 	}
@@ -23,7 +23,7 @@ func (r *Recovery) missing() (parts []string) {
 }
 
 // placementOf names the partitions of a range and their nodes, if the cluster state survives.
-func (r *Recovery) placementOf(rg *keyRange) string {
+func (r *recovery) placementOf(rg *keyRange) string {
 	if r.meta == nil {
 		return ""
 	}
@@ -45,8 +45,7 @@ func (r *Recovery) placementOf(rg *keyRange) string {
 	return " (" + strings.Join(parts, "; ") + ")"
 }
 
-// Report describes where each range comes from and what may be lost, one sentence per line.
-func (r *Recovery) Report() (lines []string) {
+func (r *recovery) report() (lines []string) {
 	for _, s := range r.survivors {
 		lines = append(lines, s.warnings...)
 	}

@@ -95,7 +95,6 @@ func (s *survivor) close() (err error) {
 	if s.store != nil {
 		err = errors.Join(err, s.store.Close())
 	}
-	s.log, s.store = nil, nil
 	return err
 }
 

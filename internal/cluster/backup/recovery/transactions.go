@@ -28,8 +28,8 @@ import (
 // stopped before the others. It exceeds both the bound's lead and the usual replication delay.
 const stoppedEarlier = 10 * time.Second
 
-// settleTransactions sets the cut, and resolves all intents in the chosen replicas.
-func (r *Recovery) settleTransactions(ctx context.Context) error {
+// resolveTransactions sets the cut, and resolves all intents in the chosen replicas.
+func (r *recovery) resolveTransactions(ctx context.Context) error {
 	ev, err := collectEvidence(ctx, r.ranges)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (r *Recovery) settleTransactions(ctx context.Context) error {
 			}
 		}
 	}
-	r.settleUnverified(ev)
+	r.findUnverified(ev)
 	for id, t := range ev.transactions {
 		if err := r.resolve(id, t); err != nil {
 			return err
@@ -65,9 +65,9 @@ func (r *Recovery) settleTransactions(ctx context.Context) error {
 	return nil
 }
 
-// settleUnverified finds the replicas that may lack their part of a transaction below the cut although
+// findUnverified finds the replicas that may lack their part of a transaction below the cut although
 // no evidence shows it. It moves the cut to their ends or leaves them for the report.
-func (r *Recovery) settleUnverified(ev *evidence) {
+func (r *recovery) findUnverified(ev *evidence) {
 	for _, rg := range r.ranges.present() {
 		end := max(rg.replica.state.Last, 1)
 		if rg.replica.complete || r.cut > 0 && r.cut <= end || !ev.mayMiss(rg.replica) {
@@ -105,7 +105,7 @@ func earlier(a, b op.Timestamp) op.Timestamp {
 	return min(a, b)
 }
 
-func (r *Recovery) newestBound() (bound op.Timestamp) {
+func (r *recovery) newestBound() (bound op.Timestamp) {
 	for _, s := range r.survivors {
 		bound = max(bound, s.bound)
 	}
@@ -114,7 +114,7 @@ func (r *Recovery) newestBound() (bound op.Timestamp) {
 
 // isWhole reports whether all parts of a committed transaction survive, apart from those in missing
 // ranges. It calls lags for each replica that lacks its part.
-func (r *Recovery) isWhole(t *transaction, lags func(*replica, op.Timestamp)) bool {
+func (r *recovery) isWhole(t *transaction, lags func(*replica, op.Timestamp)) bool {
 	// A commit at the end of the primary's log may never have reached a quorum.
 	whole := !t.rolledBack
 	check := func(n op.Name, present func() bool) {
@@ -138,7 +138,7 @@ func (r *Recovery) isWhole(t *transaction, lags func(*replica, op.Timestamp)) bo
 // mayLackUnlisted reports whether a replica may lack intents of a transaction that is too large for
 // its record to list them. Such a transaction is assumed to write to every range, unless all its
 // surviving intents have been resolved.
-func (r *Recovery) mayLackUnlisted(t *transaction) bool {
+func (r *recovery) mayLackUnlisted(t *transaction) bool {
 	return len(t.intents) > 0 && slices.ContainsFunc(r.ranges.present(), func(rg *keyRange) bool {
 		return !rg.replica.complete && rg.replica.state.Last < t.committed
 	})
@@ -146,7 +146,7 @@ func (r *Recovery) mayLackUnlisted(t *transaction) bool {
 
 // checkUndecided calls lags for each intent of a transaction that may have committed without
 // leaving evidence: its record is gone, and the primary's log does not reach back to the intent.
-func (r *Recovery) checkUndecided(ev *evidence, t *transaction, lags func(*replica, op.Timestamp)) {
+func (r *recovery) checkUndecided(ev *evidence, t *transaction, lags func(*replica, op.Timestamp)) {
 	for _, i := range t.intents {
 		rep, primary := r.ranges.owner(i.Name), r.ranges.owner(i.Primary)
 		if !t.hasRecord && !t.rolledBack && !rep.complete && primary != nil && ev.logFrom[primary] > i.Prewritten {
@@ -157,7 +157,7 @@ func (r *Recovery) checkUndecided(ev *evidence, t *transaction, lags func(*repli
 
 // resolve commits or removes the intents of a transaction. A commit above the cut is not read,
 // except in sequences.
-func (r *Recovery) resolve(id op.TxnID, t *transaction) error {
+func (r *recovery) resolve(id op.TxnID, t *transaction) error {
 	switch {
 	case len(t.intents) == 0:
 	case t.committed > 0 && (r.cut == 0 || t.committed <= r.cut):
