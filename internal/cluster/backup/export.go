@@ -1,10 +1,8 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"time"
 
 	"kahuna/internal/base/clock"
@@ -34,8 +32,8 @@ func takeSnapshot(ctx context.Context, n Node) (*snapshot, error) {
 }
 
 // release ends the hold. If that fails, the hold expires.
-func (s *snapshot) release(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+func (s *snapshot) release() {
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 	_, _ = s.n.GC().History().Release(ctx, gc.BackupHolder, s.hold.ID)
 }
@@ -83,13 +81,11 @@ type Pager struct {
 	// Read runs an export operation at the backup's timestamp.
 	Read     func(context.Context, op.Op) (op.Result, error)
 	From, To op.Position
-	Since    op.Timestamp
-	Versions bool // It must equal archive.Header.Versions.
+	Since    op.Timestamp // If it is set, the file gets every later version; see archive.Header.Versions.
 
 	space int                // The index of the current space in op.DataSpaces.
 	next  *op.ExportVersions // The next read, or nil at the start of a space.
-	// collectionPages counts the rows that are pages of collections, which are not reported as names.
-	collectionPages int64
+	names int64              // The rows added so far, without the pages of collections.
 }
 
 // Done reports whether all pages have been added.
@@ -102,93 +98,28 @@ func (p *Pager) AddPage(ctx context.Context, to *archive.Encoder) error {
 	}
 	request := *p.next
 	o := op.Op(&request.Export)
-	if p.Versions {
+	if p.Since > 0 {
 		o = &request
 	}
 	page, err := p.Read(ctx, o)
 	if err != nil {
 		return err
 	}
-	rows, err := archive.DecodeRows(page.Value, p.Versions)
+	rows, err := archive.DecodeRows(page.Value, p.Since > 0)
 	if err != nil {
 		return fmt.Errorf("%w: %w", router.ErrFault, err)
 	}
-	if request.Space == op.SpacePage {
-		p.collectionPages += int64(len(rows))
+	if request.Space != op.SpacePage {
+		p.names += int64(len(rows))
 	}
-	if to.Rows(page.Value, len(rows)); len(rows) > 0 {
+	to.Rows(page.Value, len(rows))
+	if len(rows) > 0 {
 		p.next.After, p.next.Below = rows[len(rows)-1].Name, rows[len(rows)-1].TS
 	}
 	if page.Next == nil {
 		p.space, p.next = p.space+1, nil
 	} else {
 		p.next.From = *page.Next
-	}
-	return nil
-}
-
-// export produces one backup file from a snapshot.
-type export struct {
-	pager   Pager
-	encoder *archive.Encoder
-	job     *job
-}
-
-// newExport starts a file with its header and metadata entries.
-func (s *Saver) newExport(ctx context.Context, j *job, snap *snapshot, since op.Timestamp) (*export, error) {
-	version := s.o.Node.Router().Version().Get()
-	header := archive.Header{
-		ID: snap.hold.At, Since: since, Cluster: s.o.Node.Identity().Cluster(), WallMilli: time.Now().UnixMilli(),
-		ClusterVersion: version, Versions: since > 0,
-	}
-	encoder, err := archive.NewEncoder(header, s.o.EncryptionKey)
-	if err != nil {
-		return nil, err
-	}
-	for _, prefix := range s.o.MetaPrefixes {
-		entries, err := s.o.Node.Meta().List(ctx, prefix)
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range entries {
-			encoder.Meta(archive.MetaEntry{Key: e.Key, Value: e.Value})
-		}
-	}
-	j.update(func(i *Info) { i.ID, i.Since, i.Names, i.Bytes = header.ID, since, 0, 0 })
-	return &export{Pager{Read: snap.read, Since: since, Versions: header.Versions}, encoder, j}, nil
-}
-
-// next returns the next part of the file, which may be empty and is valid until the next call. It
-// returns io.EOF after the last part.
-func (e *export) next(ctx context.Context) ([]byte, error) {
-	if e.pager.Done() {
-		return nil, io.EOF
-	}
-	if err := e.pager.AddPage(ctx, e.encoder); err != nil {
-		return nil, err
-	}
-	if e.pager.Done() {
-		e.encoder.End()
-	}
-	part := e.encoder.Take()
-	names := e.encoder.Names() - e.pager.collectionPages
-	e.job.update(func(i *Info) { i.Names, i.Bytes = names, i.Bytes+int64(len(part)) })
-	return part, nil
-}
-
-// writeTo writes the whole file. It calls check before each part.
-func (e *export) writeTo(ctx context.Context, w io.Writer, check func() error) error {
-	for !e.pager.Done() {
-		if err := cmp.Or(context.Cause(ctx), check()); err != nil {
-			return err
-		}
-		part, err := e.next(ctx)
-		if err == nil {
-			_, err = w.Write(part)
-		}
-		if err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func (l *loader) releaseOrphanedKeys(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer snap.release(ctx)
+	defer snap.release()
 	for next := (op.Export{Space: op.SpaceKey, MaxBytes: pageBytes}); ; {
 		request := next
 		page, err := snap.read(ctx, &request)

@@ -31,37 +31,37 @@ func (s *Scheduler) saveToTarget(ctx context.Context, full bool) (done Info, err
 	if err != nil && !full {
 		return done, err
 	}
-	j, snap, err := s.begin(ctx, toTarget, s.plan.Target.String(), 0)
+	j, err := s.begin(ctx, toTarget, s.plan.Target.String(), 0)
 	if err != nil {
 		return done, err
 	}
-	defer s.end(ctx, j, snap)
+	defer j.Close()
 	// A full backup first ends the previous chain at the same timestamp. Otherwise no backup would
 	// cover the time between the two chains.
 	if base > 0 && (!full || s.plan.Incremental.on()) {
-		if err = s.put(ctx, j, snap, base); errors.Is(err, gc.ErrCollected) {
+		if err = s.put(ctx, j, base); errors.Is(err, gc.ErrCollected) {
 			s.o.Logger.Warn().Uint64("since", uint64(base)).Msg("the history no longer reaches the last backup; starting a new chain")
 			full, err = true, nil
 		}
 	}
 	if err == nil && (full || base == 0) {
-		err = s.put(ctx, j, snap, 0)
+		err = s.put(ctx, j, 0)
 	}
 	if err != nil {
 		return done, err
 	}
-	if next := s.plan.Incremental.next(snap.hold.At.UnixMilli()); next != never {
-		if err := s.o.Node.GC().History().HoldForSchedule(ctx, snap.hold.At, next-snap.hold.At.UnixMilli()+holdGrace.Milliseconds()); err != nil {
+	if next := s.plan.Incremental.next(j.ID().UnixMilli()); next != never {
+		if err := s.o.Node.GC().History().HoldForSchedule(ctx, j.ID(), next-j.ID().UnixMilli()+holdGrace.Milliseconds()); err != nil {
 			return done, err
 		}
 	}
-	if done, err = s.complete(ctx, j); err != nil {
+	if err := j.Commit(ctx, j.info.Path); err != nil {
 		return done, err
 	}
-	if err := s.prune(ctx, done.ID); err != nil && ctx.Err() == nil {
+	if err := s.prune(ctx, j.ID()); err != nil && ctx.Err() == nil {
 		s.o.Logger.Warn().Err(err).Stringer("target", s.plan.Target).Msg("cannot delete old backups; the next backup tries again")
 	}
-	return done, nil
+	return j.info, nil
 }
 
 // ownBackups lists this cluster's backups in the target. Those of other clusters, such as the one
@@ -108,12 +108,12 @@ func (s *Scheduler) checkKey(in io.Reader, name string) error {
 }
 
 // put writes one file to the target.
-func (s *Scheduler) put(ctx context.Context, j *job, snap *snapshot, since op.Timestamp) error {
-	t, name := s.plan.Target, target.FileName(s.o.Node.Identity().Cluster(), snap.hold.At, since)
+func (s *Scheduler) put(ctx context.Context, j *job, since op.Timestamp) error {
+	t, name := s.plan.Target, target.FileName(s.o.Node.Identity().Cluster(), j.ID(), since)
 	j.update(func(i *Info) { i.Path = target.Path(t, name) })
-	e, err := s.newExport(ctx, j, snap, since)
+	err := j.startFile(ctx, since)
 	if err == nil {
-		err = t.Put(ctx, name, func(w io.Writer) error { return e.writeTo(ctx, w, s.diskCheck(t.String())) })
+		err = t.Put(ctx, name, func(w io.Writer) error { return j.writeTo(ctx, w, t.String()) })
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write %s: %w", target.Path(t, name), err)

@@ -45,7 +45,8 @@ func NewEncoder(h Header, secret string) (e *Encoder, err error) {
 
 // Rows adds n encoded rows. They are op.RowVersions if Header.Versions is set, and else op.Rows.
 func (e *Encoder) Rows(rows []byte, n int) {
-	switch e.names += int64(n); {
+	e.names += int64(n)
+	switch {
 	case n == 0:
 	case e.versions:
 		e.frame(frameVersions, rows)
@@ -59,9 +60,6 @@ func (e *Encoder) Meta(entry MetaEntry) { e.frame(frameMeta, mustJSON(entry)) }
 
 // End adds the trailer.
 func (e *Encoder) End() { e.frame(frameEnd, mustJSON(trailer{e.names})) }
-
-// Names returns the number of rows added so far.
-func (e *Encoder) Names() int64 { return e.names }
 
 // Take returns the output since the previous call. It is valid until the next frame is added.
 func (e *Encoder) Take() []byte {

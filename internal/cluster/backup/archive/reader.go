@@ -22,7 +22,7 @@ type Reader struct {
 	in     *bufio.Reader
 	legacy bool    // The file has format 1, whose names have no database prefix.
 	sealer *sealer // It is nil without encryption.
-	number uint64  // The number of the last frame. It stays 0 before format 3.
+	number uint64  // The number of the last frame. It stays 0 in format 1.
 	names  int64
 	offset int64
 }

@@ -18,13 +18,12 @@ import (
 // Selection says how to read locations, and which chain to take from a target.
 type Selection struct {
 	S3      S3Options
-	Stdin   io.Reader    // The content of the location "-".
 	At      op.Timestamp // The time that the chain must cover. Zero selects the newest chain.
 	Cluster string       // The cluster's ID or its start. It is needed if several have a matching chain.
 }
 
-// Sources returns the files at some locations. A location is a file, an S3 object, "-", or a
-// target, which stands for one chain of its backups.
+// Sources returns the files at some locations. A location is a file, an S3 object, "-" for standard
+// input, or a target, which stands for one chain of its backups.
 func Sources(ctx context.Context, locations []string, s Selection) (all []archive.Source, err error) {
 	for _, location := range locations {
 		found, err := s.sources(ctx, location)
@@ -38,7 +37,7 @@ func Sources(ctx context.Context, locations []string, s Selection) (all []archiv
 
 func (s *Selection) sources(ctx context.Context, location string) ([]archive.Source, error) {
 	if location == "-" {
-		open := func() (io.ReadCloser, error) { return io.NopCloser(s.Stdin), nil }
+		open := func() (io.ReadCloser, error) { return io.NopCloser(os.Stdin), nil }
 		return []archive.Source{{Name: "on standard input", Open: open, Once: true}}, nil
 	}
 	if !IsURL(location) {
