@@ -3,7 +3,7 @@ package op
 const (
 	KindEffects       Kind = 140
 	KindReject        Kind = 141
-	KindKeyTurn       Kind = 142
+	KindKeyLatch      Kind = 142
 	KindCancelRequest Kind = 144
 )
 
@@ -11,7 +11,7 @@ func init() {
 	register[Effects](Info{Name: "Effects", MinVersion: V2})
 	register[CancelRequest](Info{Name: "CancelRequest", Flags: WhenDiskFull | Unsampled, MinVersion: V2})
 	register[Reject](Info{Name: "Reject", Flags: WhenDiskFull | Unsampled, MinVersion: V2})
-	register[KeyTurn](Info{Name: "KeyTurn", Flags: Unsampled, MinVersion: V2})
+	register[KeyLatch](Info{Name: "KeyLatch", Flags: Unsampled, MinVersion: V2})
 }
 
 // RequestID identifies a command that a node has sent to a partition's leader, in that partition's
@@ -105,35 +105,35 @@ func (*Reject) Target() Name   { return Name{} }
 func (*Reject) size() int      { return headBytes }
 func (o *Reject) wire(w *wire) { w.byte((*byte)(&o.Status)) }
 
-// TurnAction selects what a KeyTurn does.
-type TurnAction byte
+// LatchAction selects what a KeyLatch does.
+type LatchAction byte
 
 const (
-	// TurnTake joins the queues of the keys, or keeps the position in them, and waits briefly.
-	TurnTake TurnAction = 0
-	// TurnRenew keeps a turn from expiring.
-	TurnRenew TurnAction = 1
-	// TurnEnd leaves the queues.
-	TurnEnd TurnAction = 2
-	// TurnIdle renews a turn and lets plain writes pass it until the next other action. Release 1.1.0
-	// takes it for TurnRenew.
-	TurnIdle TurnAction = 3
+	// LatchAcquire joins the queues of the keys, or keeps the position in them, and waits briefly.
+	LatchAcquire LatchAction = 0
+	// LatchRenew keeps a latch from expiring.
+	LatchRenew LatchAction = 1
+	// LatchRelease leaves the queues.
+	LatchRelease LatchAction = 2
+	// LatchIdle renews a latch and lets plain writes pass it until the next other action. Release 1.1.0
+	// takes it for LatchRenew.
+	LatchIdle LatchAction = 3
 )
 
-// KeyTurn acts on the turn of a two-phase transaction in the key queues of one partition. The
+// KeyLatch acts on the latch of a two-phase transaction in the key queues of one partition. The
 // queues exist only in the leader's memory, and safety does not depend on them. Only Name.Key
-// matters in Names. Result of TurnTake: Done once it is the transaction's turn.
-type KeyTurn struct {
+// matters in Names. Result of LatchAcquire: Done once the transaction holds the latch.
+type KeyLatch struct {
 	read
-	Act   TurnAction
+	Act   LatchAction
 	Txn   TxnID
 	Names []Name
 }
 
-func (*KeyTurn) Kind() Kind     { return KindKeyTurn }
-func (o *KeyTurn) Target() Name { return first(o.Names) }
-func (o *KeyTurn) size() int    { return headBytes + namesSize(o.Names) }
-func (o *KeyTurn) wire(w *wire) {
+func (*KeyLatch) Kind() Kind     { return KindKeyLatch }
+func (o *KeyLatch) Target() Name { return first(o.Names) }
+func (o *KeyLatch) size() int    { return headBytes + namesSize(o.Names) }
+func (o *KeyLatch) wire(w *wire) {
 	w.byte((*byte)(&o.Act))
 	w.time(&o.Txn)
 	list(w, &o.Names, w.name)

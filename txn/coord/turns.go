@@ -57,7 +57,7 @@ type turns struct {
 
 	mu      sync.Mutex
 	taken   []op.Name // one key per partition
-	idle    int       // how many of the first turns in taken are renewed with op.TurnIdle
+	idle    int       // how many of the first turns in taken are renewed with op.LatchIdle
 	renewal *time.Timer
 	ended   bool
 }
@@ -141,7 +141,7 @@ func (u *turns) takeAll(ctx context.Context, parts [][]op.Name) error {
 
 // poll waits about a second for the turn on names of one partition.
 func (u *turns) poll(ctx context.Context, names []op.Name) op.Outcome {
-	return u.c.router.Do(ctx, []op.Op{&op.KeyTurn{Txn: u.id, Names: names}})[0]
+	return u.c.router.Do(ctx, []op.Op{&op.KeyLatch{Txn: u.id, Names: names}})[0]
 }
 
 func (u *turns) setIdle(n int) {
@@ -151,10 +151,10 @@ func (u *turns) setIdle(n int) {
 }
 
 // send sends an action to the partitions of names in the background.
-func (u *turns) send(act op.TurnAction, names []op.Name) {
+func (u *turns) send(act op.LatchAction, names []op.Name) {
 	for _, n := range names {
 		u.c.start(func(ctx context.Context) {
-			u.c.router.Do(ctx, []op.Op{&op.KeyTurn{Act: act, Txn: u.id, Names: []op.Name{n}}})
+			u.c.router.Do(ctx, []op.Op{&op.KeyLatch{Act: act, Txn: u.id, Names: []op.Name{n}}})
 		})
 	}
 }
@@ -163,8 +163,8 @@ func (u *turns) renew() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.ended {
-		u.send(op.TurnIdle, u.taken[:u.idle])
-		u.send(op.TurnRenew, u.taken[u.idle:])
+		u.send(op.LatchIdle, u.taken[:u.idle])
+		u.send(op.LatchRenew, u.taken[u.idle:])
 		u.renewal.Reset(turnRenewal)
 	}
 }
@@ -179,7 +179,7 @@ func (u *turns) end() {
 	defer u.mu.Unlock()
 	u.ended = true
 	u.renewal.Stop()
-	u.send(op.TurnEnd, u.taken)
+	u.send(op.LatchRelease, u.taken)
 }
 
 // beginInTurn is begin for an attempt that has the given turns, which may be nil.

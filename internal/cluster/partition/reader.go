@@ -30,8 +30,8 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 		res, err := r.pessimistic.run(ctx, r.ctx, o)
 		return []op.Result{res}, err
 	}
-	if o, ok := ops[0].(*op.KeyTurn); ok && len(ops) == 1 {
-		res, err := r.runKeyTurn(ctx, o)
+	if o, ok := ops[0].(*op.KeyLatch); ok && len(ops) == 1 {
+		res, err := r.runKeyLatch(ctx, o)
 		return []op.Result{res}, err
 	}
 	results, err := r.reader.read(ctx, at, ops)

@@ -15,13 +15,13 @@ const (
 	turnPollWait = TurnTTL / 2
 )
 
-// runKeyTurn executes an op.KeyTurn.
-func (r *Replica) runKeyTurn(ctx context.Context, o *op.KeyTurn) (op.Result, error) {
-	if !r.machine.Owns(o.Target().Key) && o.Act == op.TurnTake {
+// runKeyLatch executes an op.KeyLatch.
+func (r *Replica) runKeyLatch(ctx context.Context, o *op.KeyLatch) (op.Result, error) {
+	if !r.machine.Owns(o.Target().Key) && o.Act == op.LatchAcquire {
 		return op.Result{Status: op.Moved}, nil
 	}
 	u := r.proposer.turns.updateRemote(o)
-	if o.Act != op.TurnTake {
+	if o.Act != op.LatchAcquire {
 		return op.Result{}, nil
 	}
 	err := r.await(ctx, u.granted, turnPollWait, ErrTurnTimeout)
@@ -36,26 +36,26 @@ func (r *Replica) runKeyTurn(ctx context.Context, o *op.KeyTurn) (op.Result, err
 }
 
 // updateRemote creates, renews or ends the turn of a transaction, and returns it if it exists.
-func (t *turnTable) updateRemote(o *op.KeyTurn) *turn {
+func (t *turnTable) updateRemote(o *op.KeyLatch) *turn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	u := t.remote[o.Txn]
 	switch {
-	case u != nil && o.Act == op.TurnEnd:
+	case u != nil && o.Act == op.LatchRelease:
 		t.endRemote(u)
 	case u != nil:
 		u.expiry.Reset(TurnTTL)
-		u.idle = o.Act == op.TurnIdle
+		u.idle = o.Act == op.LatchIdle
 		if u.idle {
 			t.passWrites(u)
 		}
-	case o.Act == op.TurnTake:
+	case o.Act == op.LatchAcquire:
 		u = t.joinRemote(o)
 	}
 	return u
 }
 
-func (t *turnTable) joinRemote(o *op.KeyTurn) *turn {
+func (t *turnTable) joinRemote(o *op.KeyLatch) *turn {
 	keys := make([][]byte, len(o.Names))
 	for i := range o.Names {
 		keys[i] = o.Names[i].Key

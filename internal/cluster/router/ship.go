@@ -49,7 +49,7 @@ func (s *Shipper) Serve(h ShipHandler) { s.serve.Store(&h) }
 // the leader. It retries while nothing was changed and the leader is unavailable.
 //
 // The status is op.Unsupported if body returns nil, and if the time has run out in a key queue. The
-// caller then waits with an op.KeyTurn, which has no time limit.
+// caller then waits with an op.KeyLatch, which has no time limit.
 func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Replica) (op.Result, error), body func() []byte) (op.Result, error) {
 	r := s.r
 	until := time.Now().Add(r.timeout)

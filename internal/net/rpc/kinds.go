@@ -73,7 +73,7 @@ const (
 	PopRegister Kind = 0x83                         // Register the blocked pops of release 1.1.0 (wait).
 	PopOffer    Kind = 0x84                         // Wake a blocked pop of release 1.1.0 (wait).
 	_           Kind = 0x85                         // Release 1.1.0 sends it, and needs no handler.
-	RunAtLeader      = Kind(raftgroup.KindWait + 8) // Run a transaction in its turn at the leader (router).
+	RunAtLeader      = Kind(raftgroup.KindWait + 8) // Run a transaction under a latch at the leader (router).
 )
 
 // IsControl reports whether calls of a kind prove liveness or are needed to replace a leader. The
