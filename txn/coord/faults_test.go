@@ -239,7 +239,7 @@ func TestResolutionInParts(t *testing.T) {
 			w.t.Fatal(err)
 		}
 		time.Sleep(100 * time.Millisecond)
-		if found, err := w.n.Inspect(); err != nil || found.Intents+found.Committed > 0 {
+		if found, err := clustertest.Inspect(w.n); err != nil || found.Intents+found.Committed > 0 {
 			w.t.Errorf("left after the resolution: %+v, %v", found, err)
 		}
 		c.Close()

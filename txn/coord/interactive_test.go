@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -342,14 +343,14 @@ func TestStatus(t *testing.T) {
 		if got := w.status(elsewhere, x.Start()); got != "committed" {
 			w.t.Errorf("after some minutes: %s", got)
 		}
-		if found, err := w.n.Inspect(); err != nil || found.Retained == 0 {
+		if found, err := clustertest.Inspect(w.n); err != nil || found.Retained == 0 {
 			w.t.Errorf("no records are kept: %+v, %v", found, err)
 		}
 		time.Sleep(gc.DefaultRecordRetention)
 		if got := w.status(elsewhere, x.Start()); got != "unknown" {
 			w.t.Errorf("after a long time: %s", got)
 		}
-		if found, err := w.n.Inspect(); err != nil || found.Retained > 0 {
+		if found, err := clustertest.Inspect(w.n); err != nil || found.Retained > 0 {
 			w.t.Errorf("records stay for ever: %+v, %v", found, err)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -228,7 +229,7 @@ func TestResolutionRacingRecovery(t *testing.T) {
 		if tries < 2 {
 			w.t.Error("the resolution was not sent again")
 		}
-		if found, err := w.n.Inspect(); err != nil || found.Intents+found.Committed+found.Aborted > 0 {
+		if found, err := clustertest.Inspect(w.n); err != nil || found.Intents+found.Committed+found.Aborted > 0 {
 			w.t.Errorf("left behind: %+v, %v", found, err)
 		}
 	})

@@ -85,7 +85,7 @@ func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 			t.Fatal(err)
 		}
 		intents := func() int {
-			found, err := n.Inspect()
+			found, err := clustertest.Inspect(n)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -149,7 +149,7 @@ func TestAbandonedTransactionsFinishConcurrently(t *testing.T) {
 		c := coord.New(s, o)
 		defer c.Close()
 		time.Sleep(time.Minute)
-		if found, err := n.Inspect(); err != nil || found.Intents > 0 {
+		if found, err := clustertest.Inspect(n); err != nil || found.Intents > 0 {
 			t.Errorf("%d intents are left: %v", found.Intents, err)
 		}
 	})

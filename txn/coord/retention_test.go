@@ -62,7 +62,7 @@ func TestCollectionOfVersionThatALiveSnapshotNeeds(t *testing.T) {
 			x.mustCommit()
 		}
 		time.Sleep(2 * kept)
-		if found, err := n.Inspect(); err != nil || found.Versions != 1 {
+		if found, err := clustertest.Inspect(n); err != nil || found.Versions != 1 {
 			t.Errorf("what was replaced is not collected: %+v, %v", found, err)
 		}
 	})

@@ -107,7 +107,7 @@ func checkError(t *testing.T, err error, want []string) {
 
 // No file causes a panic, and accepted values are within their bounds.
 func FuzzFile(f *testing.F) {
-	f.Add(Example())
+	f.Add(example())
 	f.Add([]byte("partitions = 4\n[a.b]\nc = [1, {d = 2}]\n\"x y\".z = '''q'''\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c, err := Load(given(map[string]string{"config": "k.toml"}, nil, string(data)))

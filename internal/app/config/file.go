@@ -65,8 +65,8 @@ func valueText(s Setting, n *unstable.Node, decoded any) (string, bool) {
 	case []any:
 		items := make([]string, len(v))
 		for i, item := range v {
-			var ok bool
-			if items[i], ok = item.(string); !ok || items[i] == "" {
+			items[i], _ = item.(string)
+			if items[i] == "" {
 				return "", false
 			}
 		}

@@ -34,7 +34,8 @@ func CleanPath(typed string) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("cannot expand ~ (%w); write the full path", err)
 		}
-		if s = filepath.Join(home, s[1:]); exists {
+		s = filepath.Join(home, s[1:])
+		if exists {
 			return "", fmt.Errorf("the path is ambiguous, because the working directory has an entry named ~; write %q or %q", "./"+typed, s)
 		}
 	}

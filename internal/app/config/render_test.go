@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"flag"
+	"fmt"
 	"os"
 	"reflect"
 	"regexp"
@@ -12,13 +13,81 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the generated files instead of comparing them")
 
+const exampleHead = `# All settings of a kahuna server, with their defaults. Remove the leading '#' to set one.
+#
+#   kahuna server --config config.toml
+#
+# Every setting is also a flag (--clients-max) and an environment variable (KAHUNA_CLIENTS_MAX).
+# Flags override the environment, which overrides this file. Durations ("30s") and sizes ("64MiB")
+# take a unit. Without one, -ms is milliseconds and -bytes is bytes.
+#
+# Generated from internal/app/config/table.go by go generate.
+`
+
+const referenceHead = `# Configuration
+
+<!-- Generated from internal/app/config/table.go by go generate. -->
+
+Every setting is a flag (--clients-max 500), an environment variable (KAHUNA_CLIENTS_MAX=500) and a
+line in the TOML file that --config names (clients-max = 500). Flags override the environment, which
+overrides the file. An empty variable counts as unset, and an unknown key in the file is an error.
+[config.example.toml](../../config.example.toml) is a file to start from. CONFIG SET changes
+[a few settings](commands.md) at run time.
+
+| Kind | Accepted forms |
+|---|---|
+| Key | Any letter case, with dashes or underscores. The file and flags also take Redis's maxclients, maxmemory and loglevel. |
+| Number | 5000, "5000", 5_000 or 5e3. 5,000 and 5.000 are rejected as ambiguous. |
+| Duration (-ms) | Milliseconds, or with ms, s, m, h, d or w: "30s", "1h30m". |
+| Size (-bytes) | Bytes, or with a unit: "64MiB", "1.5gb". As in Redis, KiB, Ki and kb are 1024, and k is 1000. |
+| Boolean | true, yes, on or 1; false, no, off or 0. |
+| Addresses | An array, or separated by commas or spaces. |
+| Path | Relative to the working directory. ~/ is expanded. A path with a variable is rejected. |
+| Secret | The value, without final line breaks. KEY-file (KAHUNA_KEY_FILE) names a file that holds it. |
+
+Files can be UTF-8, or UTF-16 with a byte order mark. The settings file has no sections.
+`
+
+// example returns the example settings file.
+func example() []byte {
+	var b bytes.Buffer
+	b.WriteString(exampleHead)
+	for _, section := range table(Default()) {
+		fmt.Fprintf(&b, "\n# --- %s ---\n", section.title)
+		for _, s := range section.settings {
+			if s.NotFile {
+				continue
+			}
+			b.WriteByte('\n')
+			for _, line := range wrap(s.Help+" Allowed: "+s.Allowed()+".", exampleColumns-2) {
+				fmt.Fprintf(&b, "# %s\n", line)
+			}
+			fmt.Fprintf(&b, "#%s = %s\n", s.Key, s.Default())
+		}
+	}
+	return b.Bytes()
+}
+
+// markdown returns the reference page for the settings.
+func markdown() []byte {
+	var b bytes.Buffer
+	b.WriteString(referenceHead)
+	for _, section := range table(Default()) {
+		fmt.Fprintf(&b, "\n## %s\n\n| Setting | Default | Description |\n|---|---|---|\n", section.title)
+		for _, s := range section.settings {
+			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.Key, s.shownDefault(), strings.ReplaceAll(s.Help, "|", `\|`))
+		}
+	}
+	return b.Bytes()
+}
+
 // config.example.toml is up to date.
 func TestExample(t *testing.T) {
-	compare(t, "../../../config.example.toml", Example())
+	compare(t, "../../../config.example.toml", example())
 }
 
 func TestReference(t *testing.T) {
-	compare(t, "../../../docs/reference/configuration.md", Markdown())
+	compare(t, "../../../docs/reference/configuration.md", markdown())
 }
 
 func TestFlagHelp(t *testing.T) {
@@ -54,8 +123,8 @@ func compare(t *testing.T, name string, want []byte) {
 // The example file yields the defaults, both as it is and with every line uncommented.
 func TestExampleIsTheDefault(t *testing.T) {
 	for name, data := range map[string][]byte{
-		"as it is":  Example(),
-		"in effect": regexp.MustCompile(`(?m)^#([a-z0-9-]+ = )`).ReplaceAll(Example(), []byte("$1")),
+		"as it is":  example(),
+		"in effect": regexp.MustCompile(`(?m)^#([a-z0-9-]+ = )`).ReplaceAll(example(), []byte("$1")),
 	} {
 		c, err := Load(given(map[string]string{"config": "k.toml"}, nil, string(data)))
 		if err != nil {
@@ -71,7 +140,7 @@ func TestExampleIsTheDefault(t *testing.T) {
 			t.Errorf("%s: got %+v, want %+v", name, c, want)
 		}
 	}
-	inEffect := regexp.MustCompile(`(?m)^#[a-z0-9-]+ = `).FindAll(Example(), -1)
+	inEffect := regexp.MustCompile(`(?m)^#[a-z0-9-]+ = `).FindAll(example(), -1)
 	if want := len(Settings()) - 1; len(inEffect) != want {
 		t.Errorf("the example has %d settings, want %d: all but the file's own name", len(inEffect), want)
 	}

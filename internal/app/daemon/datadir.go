@@ -18,11 +18,8 @@ import (
 // but the kernel releases the lock.
 const lockName = "LOCK"
 
-// dataDir is a data directory that this process owns until Close.
-type dataDir struct{ lock *os.File }
-
-// lockDataDir creates the directory if needed and locks it.
-func lockDataDir(dir string) (*dataDir, error) {
+// lockDataDir creates the directory if needed and locks it until the result is closed.
+func lockDataDir(dir string) (io.Closer, error) {
 	if err := makeDir(filepath.Clean(dir)); err != nil {
 		return nil, exit.With(exit.Config, fmt.Errorf("data-dir = %q cannot be used: %w", dir, err))
 	}
@@ -34,7 +31,7 @@ func lockDataDir(dir string) (*dataDir, error) {
 		f.Close()
 		return nil, err
 	}
-	return &dataDir{f}, nil
+	return f, nil
 }
 
 // flock locks f and records the process ID in it for the error message of a second process.
@@ -65,9 +62,6 @@ func owner(f *os.File) string {
 	}
 	return id
 }
-
-// Close unlocks the directory.
-func (d *dataDir) Close() error { return d.lock.Close() }
 
 // makeDir creates dir and its missing parents. It syncs each new directory entry, so that a power
 // failure cannot lose the directory together with the data synced inside it.

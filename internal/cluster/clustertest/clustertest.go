@@ -11,7 +11,6 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/operator"
 	"kahuna/raftgroup"
 )
 
@@ -65,12 +64,12 @@ func Close(t *testing.T, n *node.Node) {
 
 // Settled waits until the node has no intents, pessimistic locks or unfinished transaction records,
 // and checks that its store is consistent. There must be no concurrent writes.
-func Settled(t *testing.T, n *node.Node) operator.Inspection {
+func Settled(t *testing.T, n *node.Node) Inspection {
 	t.Helper()
-	var found operator.Inspection
+	var found Inspection
 	var err error
 	for range 1000 {
-		found, err = n.Inspect()
+		found, err = Inspect(n)
 		if err == nil && found.Intents+found.Pending+found.Committed+found.PessimisticLocks == 0 && len(found.Problems) == 0 {
 			return found
 		}

@@ -84,7 +84,7 @@ func (c *Cluster) CompareReplicas() (behind map[uint32]uint64) {
 	time.Sleep(5 * time.Second) // Let every replica apply its whole log.
 	streams := map[uint32][]byte{}
 	for i, n := range c.Nodes {
-		if found, err := n.Inspect(); err != nil || len(found.Problems) > 0 {
+		if found, err := Inspect(n); err != nil || len(found.Problems) > 0 {
 			c.t.Errorf("node %d: %v, %v", i, found.Problems, err)
 		}
 		for _, r := range n.Replicas() {

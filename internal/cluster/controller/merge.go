@@ -41,7 +41,8 @@ func (c *Controller) executeMerge(parent context.Context, r *partition.Replica, 
 	}
 	cause := errCanceled
 	if !change.Cancel {
-		if cause = c.merge(ctx, r, change); cause == nil {
+		cause = c.merge(ctx, r, change)
+		if cause == nil {
 			r.ProposeEmpty() // Followers serve neither range until they learn of the commit.
 			c.cfg.Logger.Info().Uint32("partition", change.Range).Uint32("subsumed", change.Other).Msg("two partitions were merged")
 			return c.commitMerge(ctx, change, subsumedBy(r, change.Other))
@@ -238,7 +239,8 @@ func (c *Controller) handleMerge(ctx context.Context, req mergeRequest) (resp me
 	case actPrepare:
 		err = c.deps.Store.Checkpoint(nil)
 	case actFreeze:
-		if resp.Members, err = r.Freeze(ctx, &op.Freeze{By: req.Left, Left: req.Epoch, From: req.From, Epoch: req.At}); err == nil {
+		resp.Members, err = r.Freeze(ctx, &op.Freeze{By: req.Left, Left: req.Epoch, From: req.From, Epoch: req.At})
+		if err == nil {
 			r.ProposeEmpty() // Followers learn of the commit at once.
 		}
 	case actUnfreeze:

@@ -72,7 +72,7 @@ func (c *Controller) reconcile(ctx context.Context) (acted bool) {
 func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, goal placement.Goal, a placement.Action) bool {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	peer := raftgroup.Peer{ID: a.Peer.ID, Addr: a.Peer.Addr}
+	peer := raftgroup.Peer{ID: a.Node, Addr: a.Node}
 	err := r.Configure(ctx, func() error {
 		// While this call waited, a consistency check may have discarded a voter that a relies on.
 		if placement.Reconcile(goal, c.cfg.NodeID, c.deps.Status.Members(r)) != a {
@@ -84,7 +84,7 @@ func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, goal
 	if err != nil {
 		log, text = c.cfg.Logger.Warn().Err(err), "failed to change the members of a group; retrying"
 	}
-	log.Uint32("partition", r.ID()).Stringer("action", a.Kind).Str("node", a.Peer.ID).Str("reason", a.Why).Msg(text)
+	log.Uint32("partition", r.ID()).Stringer("action", a.Kind).Str("node", a.Node).Str("reason", a.Why).Msg(text)
 	return err == nil
 }
 
@@ -131,7 +131,7 @@ func (c *Controller) Pending() error {
 		}
 		what := a.Why
 		if a.Kind != placement.Nothing {
-			what = fmt.Sprintf("%v %s (%s)", a.Kind, a.Peer.ID, a.Why)
+			what = fmt.Sprintf("%v %s (%s)", a.Kind, a.Node, a.Why)
 		}
 		return fmt.Errorf("partition %d: %s", r.ID(), withNames(routes.State, what))
 	}
@@ -146,25 +146,16 @@ func withNames(s *placement.State, text string) string {
 	return text
 }
 
-// goalOf returns the planned members of a group, or false if the cluster state has none. Raft
-// addresses a node by its ID.
+// goalOf returns the planned members of a group, or false if the cluster state has none.
 func goalOf(routes *router.Routes, id uint32) (g placement.Goal, ok bool) {
 	switch at := routes.ByID[id]; {
 	case routes.Version == 0:
-		return g, false
 	case id == fsm.Meta:
-		g = routes.State.MetaGoal()
+		return routes.State.MetaGoal(), true
 	case at != nil:
-		g = routes.State.RangeGoal(at)
-	default:
-		return g, false
+		return routes.State.RangeGoal(at), true
 	}
-	for _, peers := range [][]placement.Peer{g.Voters, g.Nonvoters} {
-		for i := range peers {
-			peers[i].Addr = peers[i].ID
-		}
-	}
-	return g, true
+	return g, false
 }
 
 // replayEntriesMax is the longest log that a new replica receives in full.

@@ -129,7 +129,7 @@ func TestExpirySkipsIntents(t *testing.T) {
 		clustertest.Do(t, n, o)
 		clustertest.Do(t, n, expiring("free", 2000))
 		time.Sleep(5 * time.Second)
-		if found, err := n.Inspect(); err != nil || found.ExpiryEntries != blocked {
+		if found, err := clustertest.Inspect(n); err != nil || found.ExpiryEntries != blocked {
 			t.Errorf("%d keys have expired, %d of them have intents: %v", found.ExpiryEntries, blocked, err)
 		}
 	})

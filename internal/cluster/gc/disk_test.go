@@ -71,7 +71,7 @@ func TestExpiryFreesFullDisk(t *testing.T) {
 		}{{400, 1}, {700, 0}} {
 			free.Store(at.free * unit)
 			time.Sleep(5 * time.Minute)
-			if found, err := n.Inspect(); err != nil || found.Versions != at.stored {
+			if found, err := clustertest.Inspect(n); err != nil || found.Versions != at.stored {
 				t.Errorf("with %d bytes free there are %d versions, want %d: %v", at.free, found.Versions, at.stored, err)
 			}
 		}
@@ -100,7 +100,7 @@ func TestExpiry(t *testing.T) {
 			t.Errorf("a scan returned %d keys", len(got.Items))
 		}
 		time.Sleep(10 * time.Second)
-		found, err := n.Inspect()
+		found, err := clustertest.Inspect(n)
 		if err != nil || found.ExpiryEntries != 0 || len(found.Problems) > 0 {
 			t.Errorf("after expiry: %+v, %v", found, err)
 		}
@@ -131,7 +131,7 @@ func TestExpiryIgnoresWallClock(t *testing.T) {
 		c.Set(clustertest.Epoch - 5*time.Hour)
 		clustertest.Do(t, n, &op.Set{Key: []byte("soon"), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 100}})
 		time.Sleep(5 * time.Second)
-		if found, err := n.Inspect(); err != nil || found.ExpiryEntries != 1 {
+		if found, err := clustertest.Inspect(n); err != nil || found.ExpiryEntries != 1 {
 			t.Errorf("%+v, %v", found, err)
 		}
 	})

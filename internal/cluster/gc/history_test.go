@@ -166,12 +166,12 @@ func TestDeletedKeysLeaveNothing(t *testing.T) {
 			}
 			clustertest.Do(t, n, ops...)
 		}
-		most, err := n.Inspect()
+		most, err := clustertest.Inspect(n)
 		if err != nil || most.Versions < 2*3*names {
 			t.Fatal(most, err)
 		}
 		time.Sleep(2 * testRetention)
-		if left, err := n.Inspect(); err != nil || left.Versions != 0 {
+		if left, err := clustertest.Inspect(n); err != nil || left.Versions != 0 {
 			t.Errorf("left: %+v, %v", left, err)
 		}
 		if s := n.Stats(); s.GC.Collected < 2*3*names || s.GC.SafePoint == 0 || s.SafeAge < testRetention {
@@ -235,7 +235,7 @@ func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
 		if stays.Router().KnownLeader(1) != "" {
 			t.Fatal("the partition has a majority")
 		}
-		if found, err := stays.Inspect(); err != nil || found.Versions != 0 {
+		if found, err := clustertest.Inspect(stays); err != nil || found.Versions != 0 {
 			t.Errorf("%d versions are left: %v", found.Versions, err)
 		}
 	})

@@ -35,14 +35,14 @@ func TestHolderRecordsAreCollected(t *testing.T) {
 			return &op.LockExtend{Name: name, Owner: owner, TTLMilli: ttl.Milliseconds()}
 		})
 		time.Sleep(2 * testRetention)
-		if left, err := n.Inspect(); err != nil || left.Versions != holders+1 {
+		if left, err := clustertest.Inspect(n); err != nil || left.Versions != holders+1 {
 			t.Errorf("left while the lock is held: %+v, %v", left, err)
 		}
 		if out := clustertest.Do(t, n, &op.LockBreak{Name: name, AnyOwner: true}); out[0].Int != holders {
 			t.Fatalf("%d holders were removed", out[0].Int)
 		}
 		time.Sleep(ttl)
-		if left, err := n.Inspect(); err != nil || left.Versions != 0 {
+		if left, err := clustertest.Inspect(n); err != nil || left.Versions != 0 {
 			t.Errorf("left after the break: %+v, %v", left, err)
 		}
 	})

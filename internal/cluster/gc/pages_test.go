@@ -51,7 +51,7 @@ func TestAbandonedPagesAreCollected(t *testing.T) {
 		}
 
 		time.Sleep(2 * testRetention)
-		if left, err := n.Inspect(); err != nil || left.Versions != 3+2*int(pages) {
+		if left, err := clustertest.Inspect(n); err != nil || left.Versions != 3+2*int(pages) {
 			t.Errorf("left: %+v, %v; want 3 keys and %d pages", left, err, 2*pages)
 		}
 		for _, out := range clustertest.Do(t, n, whole("kept"), whole("recreated")) {

@@ -145,7 +145,8 @@ func (b *bootstrapper) probe(ctx context.Context, v *view, addrs []string) {
 	wg.Wait()
 	for i, addr := range addrs {
 		resp, err := responses[i], errs[i]
-		switch v.failed[addr] = err; {
+		v.failed[addr] = err
+		switch {
 		case transport.IsSelf(err):
 			v.failed[addr] = nil
 		case errors.Is(err, transport.ErrRelease100):

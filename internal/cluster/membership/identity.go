@@ -75,9 +75,9 @@ func (id *Identity) setCluster(cluster string) error {
 		id.path, id.file.Cluster, cluster)
 }
 
-// markJoining durably records that the node is about to ask to join a cluster. From then on the
+// beginJoining durably records that the node is about to ask to join a cluster. From then on the
 // node never creates a cluster on its own, because it may already be a member of that one.
-func (id *Identity) markJoining() error {
+func (id *Identity) beginJoining() error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	if id.file.Joining || id.file.Cluster != "" {

@@ -130,7 +130,7 @@ func (m *Manager) createCluster(ctx context.Context) error {
 	if id == "" {
 		id, why = m.cfg.RandomID(), "this node belonged to none and --join is not set"
 	}
-	s, err := placement.New(id, []placement.Node{m.cfg.Self}, m.cfg.Partitions, m.cfg.Replication)
+	s, err := placement.New(id, m.cfg.Self, m.cfg.Partitions, m.cfg.Replication)
 	if err != nil {
 		return err
 	}
@@ -229,7 +229,7 @@ func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
 	if err := m.checkNoOwnMetaLog(); err != nil {
 		return err
 	}
-	if err := m.deps.Identity.markJoining(); err != nil {
+	if err := m.deps.Identity.beginJoining(); err != nil {
 		return err
 	}
 	errs := []error{errors.New("cannot join the cluster; check that an address in --join is the peer address of a running member")}

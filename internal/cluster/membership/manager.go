@@ -147,7 +147,8 @@ func (m *Manager) warnOfDuplicateNames(s *placement.State) {
 		if !taken || slices.Contains(duplicates, node.Name) {
 			continue
 		}
-		if duplicates = append(duplicates, node.Name); !slices.Contains(m.duplicates, node.Name) {
+		duplicates = append(duplicates, node.Name)
+		if !slices.Contains(m.duplicates, node.Name) {
 			m.cfg.Logger.Warn().Str("node-name", node.Name).Strs("peers", []string{other, node.PeerAddr}).
 				Msg("duplicate node name: several members have the same name; give each its own node-name and restart it")
 		}

@@ -213,9 +213,6 @@ func (n *Node) Replica(id uint32) *partition.Replica { return n.set.Get(id) }
 // Replicas returns all replicas of this node.
 func (n *Node) Replicas() []*partition.Replica { return n.set.All() }
 
-// Inspect checks the store for consistency. There must be no concurrent writes.
-func (n *Node) Inspect() (operator.Inspection, error) { return operator.Inspect(n.store, n.set.All()) }
-
 // Identity returns the IDs of this node and of its cluster.
 func (n *Node) Identity() *membership.Identity { return n.cfg.Identity }
 

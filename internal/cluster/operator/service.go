@@ -1,5 +1,4 @@
-// Package operator implements the NODE, PARTITION and CLUSTER requests, and the consistency check
-// of a store.
+// Package operator implements the NODE, PARTITION and CLUSTER requests.
 //
 // A request for a change is validated against the nodes' current status and written to the cluster
 // state. Package controller then executes it.

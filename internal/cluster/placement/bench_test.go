@@ -16,7 +16,7 @@ func balanced(b *testing.B, partitions int) (*State, Reports) {
 		nodes[i] = Node{ID: fmt.Sprintf("%040x", i), Name: fmt.Sprint("kahuna-", i), Zone: fmt.Sprint("zone-", i%5),
 			PeerAddr: host + ":6381", ClientAddr: host + ":6379", ClusterAddr: host + ":6380"}
 	}
-	s, err := New(fmt.Sprintf("%040x", 0), nodes, partitions, 3)
+	s, err := newSpread(fmt.Sprintf("%040x", 0), nodes, partitions, 3)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -25,7 +25,7 @@ func balanced(b *testing.B, partitions int) (*State, Reports) {
 		leader := voters[0]
 		var members []Member
 		for _, node := range voters {
-			members = append(members, Member{ID: node, Addr: node, Voter: true, Live: true, CaughtUp: true})
+			members = append(members, Member{ID: node, Voter: true, Live: true, CaughtUp: true})
 			if leads[node] < leads[leader] {
 				leader = node
 			}

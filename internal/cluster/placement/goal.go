@@ -2,26 +2,17 @@ package placement
 
 import "slices"
 
-// Goal is the target Raft configuration of a group.
-type Goal struct {
-	Voters    []Peer
-	Nonvoters []Peer
-}
-
-// Peer identifies a node in a Raft configuration.
-type Peer struct {
-	ID   string
-	Addr string // The node's peer address.
-}
+// Goal is the target Raft configuration of a group, as node IDs. Raft addresses a node by its ID.
+type Goal struct{ Voters, Nonvoters []string }
 
 // RangeGoal returns the goal of a range's group: its replicas are voters, and there are no other
 // members.
-func (s *State) RangeGoal(r *Range) Goal { return Goal{Voters: s.peers(r.Replicas)} }
+func (s *State) RangeGoal(r *Range) Goal { return Goal{Voters: r.Replicas} }
 
 // MetaGoal returns the goal of the meta group: MetaVoters are voters, and all other members of the
 // cluster are non-voters. A leaving node whose address another node has taken is left out.
 func (s *State) MetaGoal() Goal {
-	g := Goal{Voters: s.peers(s.MetaVoters)}
+	g := Goal{Voters: s.MetaVoters}
 	holders := make(map[string]string, len(s.Nodes)) // Node IDs by address.
 	for i := range s.Nodes {
 		if n := &s.Nodes[i]; n.Status != Left && (holders[n.PeerAddr] == "" || n.Status == Active) {
@@ -32,18 +23,8 @@ func (s *State) MetaGoal() Goal {
 		n := &s.Nodes[i]
 		gone := n.Status == Left || n.Status == Leaving && holders[n.PeerAddr] != n.ID
 		if !gone && !slices.Contains(s.MetaVoters, n.ID) {
-			g.Nonvoters = append(g.Nonvoters, Peer{n.ID, n.PeerAddr})
+			g.Nonvoters = append(g.Nonvoters, n.ID)
 		}
 	}
 	return g
-}
-
-func (s *State) peers(ids []string) []Peer {
-	peers := make([]Peer, 0, len(ids))
-	for _, id := range ids {
-		if n := s.Node(id); n != nil {
-			peers = append(peers, Peer{n.ID, n.PeerAddr})
-		}
-	}
-	return peers
 }

@@ -50,7 +50,8 @@ func (p *planner) trackMove(c *Change, g *group) {
 		return
 	}
 	within := p.limits.CatchUpWithin.Milliseconds() + 4*1000*g.bytes()/max(1, p.limits.CopyBytesPerSec)
-	if g.newNode = p.indexOf(c.To); c.Began > 0 && p.now > c.Began.Add(within) && g.newNode >= 0 && !g.votes(g.newNode) {
+	g.newNode = p.indexOf(c.To)
+	if c.Began > 0 && p.now > c.Began.Add(within) && g.newNode >= 0 && !g.votes(g.newNode) {
 		g.stuck = true
 	}
 }

@@ -5,7 +5,6 @@ import "slices"
 // Member is a member of a group's Raft configuration, as the leader sees it.
 type Member struct {
 	ID       string
-	Addr     string
 	Voter    bool
 	CaughtUp bool // Its log is nearly current and advances, so it could vote at once.
 	Live     bool // It has recently responded to the leader.
@@ -19,11 +18,11 @@ type ActionKind byte
 
 const (
 	Nothing     ActionKind = iota // The goal is reached, or the leader must wait.
-	AddNonvoter                   // Add Peer as a non-voter, or update a non-voter's address.
-	AddVoter                      // Promote Peer, or update a voter's address.
-	Demote                        // Make Peer a non-voter.
-	Remove                        // Remove Peer.
-	Transfer                      // Transfer the leadership to Peer.
+	AddNonvoter                   // Add Node as a non-voter.
+	AddVoter                      // Promote Node.
+	Demote                        // Make Node a non-voter.
+	Remove                        // Remove Node.
+	Transfer                      // Transfer the leadership to Node.
 )
 
 func (k ActionKind) String() string {
@@ -34,7 +33,7 @@ func (k ActionKind) String() string {
 // for, in words for operators.
 type Action struct {
 	Kind ActionKind
-	Peer Peer
+	Node string
 	Why  string
 }
 
@@ -54,7 +53,7 @@ type Action struct {
 // would cost the quorum.
 func Reconcile(goal Goal, self string, conf []Member) Action {
 	c := reconciler{goal: goal, self: self, conf: conf}
-	for _, next := range []func() Action{c.readdress, c.dropNonvoter, c.dropSuperseded, c.addMissing, c.dropDead, c.promote, c.dropVoter} {
+	for _, next := range []func() Action{c.dropNonvoter, c.addMissing, c.dropDead, c.promote, c.dropVoter} {
 		if a := next(); a.Kind != Nothing {
 			return a
 		}
@@ -68,25 +67,8 @@ type reconciler struct {
 	conf []Member
 }
 
-func find(peers []Peer, id string) (Peer, bool) {
-	i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == id })
-	if i < 0 {
-		return Peer{}, false
-	}
-	return peers[i], true
-}
-
 func (c *reconciler) member(id string) (Member, bool) {
 	i := slices.IndexFunc(c.conf, func(m Member) bool { return m.ID == id })
-	if i < 0 {
-		return Member{}, false
-	}
-	return c.conf[i], true
-}
-
-// holder returns the member that has an address.
-func (c *reconciler) holder(addr string) (Member, bool) {
-	i := slices.IndexFunc(c.conf, func(m Member) bool { return m.Addr == addr })
 	if i < 0 {
 		return Member{}, false
 	}
@@ -112,68 +94,23 @@ func (c *reconciler) quorate(without string, more int) bool {
 
 func quorum(voters int) int { return voters/2 + 1 }
 
-// readdress updates a member's address, unless another member still has the new one.
-func (c *reconciler) readdress() Action {
-	for _, m := range c.conf {
-		p, votes := find(c.goal.Voters, m.ID)
-		if !votes {
-			if p, votes = find(c.goal.Nonvoters, m.ID); !votes {
-				continue
-			}
-		}
-		if _, taken := c.holder(p.Addr); p.Addr == m.Addr || taken {
-			continue
-		}
-		kind := AddNonvoter
-		if m.Voter {
-			kind = AddVoter
-		}
-		return Action{kind, p, "address changed"}
-	}
-	return Action{}
-}
+// surplus reports whether a member votes although the goal does not have it as a voter.
+func (c *reconciler) surplus(m Member) bool { return m.Voter && !slices.Contains(c.goal.Voters, m.ID) }
 
 // dropNonvoter removes a non-voter that is not in the goal.
 func (c *reconciler) dropNonvoter() Action {
 	for _, m := range c.conf {
-		if !m.Voter && !c.wants(m.ID) {
-			return Action{Remove, Peer{m.ID, m.Addr}, "surplus non-voter"}
-		}
-	}
-	return Action{}
-}
-
-func (c *reconciler) wants(id string) bool {
-	_, votes := find(c.goal.Voters, id)
-	_, follows := find(c.goal.Nonvoters, id)
-	return votes || follows
-}
-
-// dropSuperseded removes a member whose address now belongs to a node in the goal. Raft rejects two
-// members with one address.
-func (c *reconciler) dropSuperseded() Action {
-	for _, m := range c.conf {
-		if m.ID == c.self || c.wants(m.ID) || !c.quorate(m.ID, 0) {
-			continue
-		}
-		for _, peers := range [][]Peer{c.goal.Voters, c.goal.Nonvoters} {
-			for _, p := range peers {
-				if p.Addr == m.Addr {
-					return Action{Remove, Peer{m.ID, m.Addr}, "another node has its address"}
-				}
-			}
+		if !m.Voter && !slices.Contains(c.goal.Voters, m.ID) && !slices.Contains(c.goal.Nonvoters, m.ID) {
+			return Action{Remove, m.ID, "surplus non-voter"}
 		}
 	}
 	return Action{}
 }
 
 func (c *reconciler) addMissing() Action {
-	for _, peers := range [][]Peer{c.goal.Voters, c.goal.Nonvoters} {
-		for _, p := range peers {
-			_, member := c.member(p.ID)
-			if _, taken := c.holder(p.Addr); !member && !taken {
-				return Action{AddNonvoter, p, "new replica"}
-			}
+	for _, id := range slices.Concat(c.goal.Voters, c.goal.Nonvoters) {
+		if _, member := c.member(id); !member {
+			return Action{AddNonvoter, id, "new replica"}
 		}
 	}
 	return Action{}
@@ -185,7 +122,7 @@ func (c *reconciler) dropDead() Action {
 		return Action{}
 	}
 	for _, m := range c.conf {
-		if _, votes := find(c.goal.Voters, m.ID); m.Voter && !votes && !c.live(m) && c.quorate(m.ID, 0) {
+		if c.surplus(m) && !c.live(m) && c.quorate(m.ID, 0) {
 			return c.withdraw(m)
 		}
 	}
@@ -193,8 +130,8 @@ func (c *reconciler) dropDead() Action {
 }
 
 func (c *reconciler) allWanted(ok func(Member) bool) bool {
-	for _, p := range c.goal.Voters {
-		if m, member := c.member(p.ID); !member || !ok(m) {
+	for _, id := range c.goal.Voters {
+		if m, member := c.member(id); !member || !ok(m) {
 			return false
 		}
 	}
@@ -203,17 +140,16 @@ func (c *reconciler) allWanted(ok func(Member) bool) bool {
 
 // withdraw demotes a voter if the goal has it as a non-voter, and removes it otherwise.
 func (c *reconciler) withdraw(m Member) Action {
-	if p, follows := find(c.goal.Nonvoters, m.ID); follows {
-		return Action{Demote, p, "planned as a non-voter"}
+	if slices.Contains(c.goal.Nonvoters, m.ID) {
+		return Action{Demote, m.ID, "planned as a non-voter"}
 	}
-	return Action{Remove, Peer{m.ID, m.Addr}, "surplus voter"}
+	return Action{Remove, m.ID, "surplus voter"}
 }
 
 func (c *reconciler) promote() Action {
-	for _, p := range c.goal.Voters {
-		m, member := c.member(p.ID)
-		if member && !m.Voter && m.CaughtUp && m.Live && c.quorate("", 1) {
-			return Action{AddVoter, p, "caught up"}
+	for _, id := range c.goal.Voters {
+		if m, _ := c.member(id); !m.Voter && m.CaughtUp && m.Live && c.quorate("", 1) {
+			return Action{AddVoter, id, "caught up"}
 		}
 	}
 	return Action{}
@@ -226,16 +162,16 @@ func (c *reconciler) dropVoter() Action {
 		return Action{}
 	}
 	for _, m := range c.conf {
-		if _, votes := find(c.goal.Voters, m.ID); m.Voter && !votes && m.ID != c.self && c.quorate(m.ID, 0) {
+		if c.surplus(m) && m.ID != c.self && c.quorate(m.ID, 0) {
 			return c.withdraw(m)
 		}
 	}
-	if _, votes := find(c.goal.Voters, c.self); votes {
+	if slices.Contains(c.goal.Voters, c.self) {
 		return Action{}
 	}
-	for _, p := range c.goal.Voters {
-		if m, _ := c.member(p.ID); m.Live && m.CaughtUp {
-			return Action{Transfer, p, "the leader is being removed"}
+	for _, id := range c.goal.Voters {
+		if m, _ := c.member(id); m.Live && m.CaughtUp {
+			return Action{Transfer, id, "the leader is being removed"}
 		}
 	}
 	return Action{}
@@ -243,26 +179,23 @@ func (c *reconciler) dropVoter() Action {
 
 // waiting describes what blocks the goal. It returns "" if the goal is reached.
 func (c *reconciler) waiting() string {
-	for _, p := range c.goal.Voters {
-		m, member := c.member(p.ID)
-		switch {
-		case !member:
-			return p.ID + " cannot be added: another member has its address"
-		case !m.Voter && !m.Live:
-			return p.ID + " cannot become a voter: it is unreachable"
-		case !m.Voter && !m.CaughtUp:
-			return p.ID + " cannot become a voter: it has not caught up"
-		case !m.Voter:
-			return p.ID + " cannot become a voter: the group would have no live quorum"
+	for _, id := range c.goal.Voters {
+		switch m, _ := c.member(id); {
+		case m.Voter:
+		case !m.Live:
+			return id + " cannot become a voter: it is unreachable"
+		case !m.CaughtUp:
+			return id + " cannot become a voter: it has not caught up"
+		default:
+			return id + " cannot become a voter: the group would have no live quorum"
 		}
 	}
-	for _, m := range c.conf {
-		if _, votes := find(c.goal.Voters, m.ID); m.Voter && !votes {
-			if m.ID == c.self {
-				return "no planned voter can take over the leadership"
-			}
-			return "without " + m.ID + " there would be no live quorum"
-		}
+	i := slices.IndexFunc(c.conf, c.surplus)
+	switch {
+	case i < 0:
+		return ""
+	case c.conf[i].ID == c.self:
+		return "no planned voter can take over the leadership"
 	}
-	return ""
+	return "without " + c.conf[i].ID + " there would be no live quorum"
 }

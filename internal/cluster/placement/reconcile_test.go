@@ -3,22 +3,19 @@ package placement
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 )
 
 // someMembers parses a configuration. Each member is a name, in upper case for a voter, followed by
-// "+" (live and caught up), "~" (live) or "-" (dead), and optionally by an address in brackets.
+// "+" (live and caught up), "~" (live) or "-" (dead).
 func someMembers(text string) (conf []Member) {
 	for _, word := range strings.Fields(text) {
-		word, addr, _ := strings.Cut(strings.TrimSuffix(word, ")"), "(")
 		name, state := word[:1], word[1:]
 		id := strings.ToLower(name)
-		if addr == "" {
-			addr = "addr-" + id
-		}
-		conf = append(conf, Member{ID: id, Addr: addr, Voter: name != id, Live: state != "-", CaughtUp: state == "+"})
+		conf = append(conf, Member{ID: id, Voter: name != id, Live: state != "-", CaughtUp: state == "+"})
 	}
 	return conf
 }
@@ -26,10 +23,10 @@ func someMembers(text string) (conf []Member) {
 func someGoal(text string) (g Goal) {
 	for _, name := range strings.Fields(text) {
 		id := strings.ToLower(name)
-		if p := (Peer{id, "addr-" + id}); name != id {
-			g.Voters = append(g.Voters, p)
+		if name != id {
+			g.Voters = append(g.Voters, id)
 		} else {
-			g.Nonvoters = append(g.Nonvoters, p)
+			g.Nonvoters = append(g.Nonvoters, id)
 		}
 	}
 	return g
@@ -49,18 +46,12 @@ func TestReconcile(t *testing.T) {
 		{"a dead surplus one", "A B", "a", "A+ B+ C-", "remove c: surplus voter"},
 		{"a live surplus one is needed for the quorum", "A B", "a", "A+ B- C+", "nothing: without c there would be no live quorum"},
 		{"nothing goes without a quorum", "A B", "a", "A+ B- C-", "nothing: without c there would be no live quorum"},
-		{"addresses are passed on in order", "A B C", "a", "A+ B+(else) C+(addr-b)", "add voter c: address changed"},
 		{"no vote without a quorum", "A B C D", "a", "A+ B- C- d+", "nothing: d cannot become a voter: the group would have no live quorum"},
 		{"a leader hands over before it goes", "A B D", "c", "A+ B+ C+ D+", "transfer a: the leader is being removed"},
 		{"to one that has caught up", "A B D", "c", "A~ B- C+ D+", "transfer d: the leader is being removed"},
 		{"or stays", "A", "c", "A~ C+", "nothing: no planned voter can take over the leadership"},
 		{"a surplus follower", "A B C", "a", "A+ B+ C+ d-", "remove d: surplus non-voter"},
 		{"before others are added", "A B E", "a", "A+ B+ C+ d-", "remove d: surplus non-voter"},
-		{"a new address", "A B C", "a", "A+ B+(else) C+", "add voter b: address changed"},
-		{"a follower's new address", "A b", "a", "A+ b+(else)", "add non-voter b: address changed"},
-		{"an address that changed hands", "A B D", "a", "A+ B+ C-(addr-d)", "remove c: another node has its address"},
-		{"but not the quorum", "A B D", "a", "A+ B- C-(addr-d)", "nothing: d cannot be added: another member has its address"},
-		{"and not from a wanted one", "A B C D", "a", "A+ B+ C-(addr-d)", "add voter c: address changed"},
 		{"followers of meta", "A B C d e", "a", "A+ B+ C+ d+", "add non-voter e: new replica"},
 		{"a vote of meta moves", "A B d", "a", "A+ B+ D+", "demote d: planned as a non-voter"},
 		{"a dead voter of meta", "A B E d", "a", "A+ B+ D- e+", "demote d: planned as a non-voter"},
@@ -71,7 +62,7 @@ func TestReconcile(t *testing.T) {
 		a := Reconcile(someGoal(test.goal), test.self, someMembers(test.conf))
 		got := a.Kind.String()
 		if a.Kind != Nothing {
-			got += " " + a.Peer.ID
+			got += " " + a.Node
 		}
 		if got += ": " + a.Why; got != test.want {
 			t.Errorf("%s: %s of %s: %s, want %s", test.name, test.goal, test.conf, got, test.want)
@@ -112,32 +103,27 @@ func (g *fakeGroup) quorate() bool {
 
 // do executes an action as Raft would, and returns an error if it is unsafe.
 func (g *fakeGroup) do(a Action) error {
-	m, before := g.at(a.Peer.ID), g.liveVoters()
+	m, before := g.at(a.Node), g.liveVoters()
 	switch a.Kind {
 	case AddNonvoter, AddVoter:
-		for _, other := range g.conf {
-			if other.ID != a.Peer.ID && other.Addr == a.Peer.Addr {
-				return fmt.Errorf("%s and %s with one address", other.ID, a.Peer.ID)
-			}
-		}
 		if m == nil {
 			if a.Kind == AddVoter {
-				return fmt.Errorf("%s gets a vote and is no member", a.Peer.ID)
+				return fmt.Errorf("%s gets a vote and is no member", a.Node)
 			}
-			g.conf = append(g.conf, Member{ID: a.Peer.ID, Live: true})
-			m = g.at(a.Peer.ID)
+			g.conf = append(g.conf, Member{ID: a.Node, Live: true})
+			m = g.at(a.Node)
 		}
 		if a.Kind == AddVoter && !m.Voter && !m.CaughtUp {
 			return fmt.Errorf("%s gets a vote and has not caught up", m.ID)
 		}
-		m.Addr, m.Voter = a.Peer.Addr, m.Voter || a.Kind == AddVoter
+		m.Voter = m.Voter || a.Kind == AddVoter
 	case Demote, Remove:
-		if m == nil || a.Peer.ID == g.leader {
+		if m == nil || a.Node == g.leader {
 			return fmt.Errorf("%v targets the leader or a non-member", a)
 		}
 		m.Voter = false
 		if a.Kind == Remove {
-			g.remove(a.Peer.ID)
+			g.remove(a.Node)
 		}
 	case Transfer:
 		if m == nil || !m.Voter || !m.CaughtUp || !m.Live {
@@ -178,7 +164,7 @@ func (g *fakeGroup) reached(goal Goal) bool {
 		if m.Voter {
 			peers = goal.Voters
 		}
-		if p, ok := find(peers, m.ID); !ok || p.Addr != m.Addr {
+		if !slices.Contains(peers, m.ID) {
 			return false
 		}
 	}
@@ -192,24 +178,24 @@ func someIDs(rnd *rand.Rand, n int) (ids []string) {
 	return ids
 }
 
-func someRandomGoal(rnd *rand.Rand, addrs map[string]string) (g Goal) {
+func someRandomGoal(rnd *rand.Rand) (g Goal) {
 	ids := someIDs(rnd, 1+rnd.IntN(7))
 	votes := 1 + rnd.IntN(min(5, len(ids)))
 	for i, id := range ids {
-		if p := (Peer{id, addrs[id]}); i < votes {
-			g.Voters = append(g.Voters, p)
+		if i < votes {
+			g.Voters = append(g.Voters, id)
 		} else if rnd.IntN(2) == 0 {
-			g.Nonvoters = append(g.Nonvoters, p)
+			g.Nonvoters = append(g.Nonvoters, id)
 		}
 	}
 	return g
 }
 
-// disturb randomly makes members die, return, catch up, fall behind, change address or lead. It
+// disturb randomly makes members die, return, catch up, fall behind or lead. It
 // keeps a live quorum, since Reconcile cannot restore one.
-func (g *fakeGroup) disturb(rnd *rand.Rand, addrs map[string]string) {
+func (g *fakeGroup) disturb(rnd *rand.Rand) {
 	m := &g.conf[rnd.IntN(len(g.conf))]
-	switch was := *m; rnd.IntN(8) {
+	switch was := *m; rnd.IntN(7) {
 	case 0:
 		m.Live = false
 		if !g.quorate() || m.ID == g.leader {
@@ -225,8 +211,6 @@ func (g *fakeGroup) disturb(rnd *rand.Rand, addrs map[string]string) {
 		if m.Voter && m.Live && m.CaughtUp {
 			g.leader = m.ID
 		}
-	case 7:
-		addrs[m.ID] += "'"
 	}
 }
 
@@ -234,22 +218,18 @@ func (g *fakeGroup) disturb(rnd *rand.Rand, addrs map[string]string) {
 func TestReconcileConverges(t *testing.T) {
 	for seed := range uint64(3000) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		addrs := map[string]string{}
-		for _, id := range someIDs(rnd, 8) {
-			addrs[id] = "addr-" + id
-		}
-		g := &fakeGroup{leader: "a", conf: []Member{{ID: "a", Addr: addrs["a"], Voter: true, CaughtUp: true, Live: true}}}
-		goal := someRandomGoal(rnd, addrs)
+		g := &fakeGroup{leader: "a", conf: []Member{{ID: "a", Voter: true, CaughtUp: true, Live: true}}}
+		goal := someRandomGoal(rnd)
 		for range 60 {
 			if rnd.IntN(10) == 0 {
-				goal = someRandomGoal(rnd, addrs)
+				goal = someRandomGoal(rnd)
 			}
-			g.disturb(rnd, addrs)
+			g.disturb(rnd)
 			if err := g.do(Reconcile(goal, g.leader, g.conf)); err != nil {
 				t.Fatalf("seed %d: %v; %+v", seed, err, g)
 			}
 		}
-		goal = someRandomGoal(rnd, addrs)
+		goal = someRandomGoal(rnd)
 		for range 60 {
 			for i := range g.conf {
 				if m := &g.conf[i]; m.Live || wantedBy(goal, m.ID) {
@@ -271,9 +251,7 @@ func TestReconcileConverges(t *testing.T) {
 }
 
 func wantedBy(g Goal, id string) bool {
-	_, votes := find(g.Voters, id)
-	_, follows := find(g.Nonvoters, id)
-	return votes || follows
+	return slices.Contains(g.Voters, id) || slices.Contains(g.Nonvoters, id)
 }
 
 func TestMetaGoal(t *testing.T) {
@@ -287,21 +265,21 @@ func TestMetaGoal(t *testing.T) {
 	if err := s.Leave("n10"); err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(s.MetaGoal()); got != "{[{n00 10.0.0.0:7000} {n01 10.0.0.1:7000} {n02 10.0.0.2:7000}] [{n04 10.0.0.4:7000} {n09 10.0.0.3:7000}]}" {
+	if got := fmt.Sprint(s.MetaGoal()); got != "{[n00 n01 n02] [n04 n09]}" {
 		t.Error(got)
 	}
-	if got := fmt.Sprint(s.RangeGoal(&s.Ranges[0])); got != "{[{n00 10.0.0.0:7000} {n01 10.0.0.1:7000} {n02 10.0.0.2:7000}] []}" {
+	if got := fmt.Sprint(s.RangeGoal(&s.Ranges[0])); got != "{[n00 n01 n02] []}" {
 		t.Error(got)
 	}
 }
 
 // A voter that is being rebuilt cannot vote, so the others must stay until it has its state.
 func TestReconcileKeepsQuorumWithEmptyVoter(t *testing.T) {
-	goal := Goal{Voters: []Peer{{"a", "a"}, {"c", "c"}}}
+	goal := Goal{Voters: []string{"a", "c"}}
 	conf := []Member{
-		{ID: "a", Addr: "a", Voter: true, Live: true, CaughtUp: true},
-		{ID: "b", Addr: "b", Voter: true, Live: true, CaughtUp: true},
-		{ID: "c", Addr: "c", Voter: true, Live: true},
+		{ID: "a", Voter: true, Live: true, CaughtUp: true},
+		{ID: "b", Voter: true, Live: true, CaughtUp: true},
+		{ID: "c", Voter: true, Live: true},
 	}
 	for empty, want := range map[bool]ActionKind{true: Nothing, false: Remove} {
 		if conf[2].Empty = empty; Reconcile(goal, "a", conf).Kind != want {

@@ -9,7 +9,8 @@ const (
 // to the outgoing node if that is active, goes to a node that pick chooses, abandons the new
 // replica (to is -1) if the others suffice, or goes back to any live outgoing voter.
 func (p *planner) redirect(g *group, pick func(g *group, from int) int) (from, to int, ok bool) {
-	if from = p.awaited(g); from < 0 {
+	from = p.awaited(g)
+	if from < 0 {
 		return -1, -1, false
 	}
 	to = p.outgoing(g, func(n *node) bool { return n.active })
@@ -34,7 +35,8 @@ func (p *planner) awaited(g *group) int {
 		if g.votes(n) {
 			continue
 		}
-		if filling = true; dead(&p.nodes[n]) || draining(&p.nodes[n]) || g.stuck && n == g.newNode {
+		filling = true
+		if dead(&p.nodes[n]) || draining(&p.nodes[n]) || g.stuck && n == g.newNode {
 			return n
 		}
 	}

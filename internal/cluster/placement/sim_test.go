@@ -36,7 +36,7 @@ type cluster struct {
 const tick = 20 * time.Second
 
 func newCluster(t testing.TB, seed uint64, nodes, zones, partitions, replication int) *cluster {
-	s, err := New("c", someNodes(nodes, zones), partitions, replication)
+	s, err := newSpread("c", someNodes(nodes, zones), partitions, replication)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func newCluster(t testing.TB, seed uint64, nodes, zones, partitions, replication
 func (c *cluster) found(id uint32, goal Goal) {
 	g := &fakeGroup{}
 	for _, p := range goal.Voters {
-		g.conf = append(g.conf, Member{ID: p.ID, Addr: p.Addr, Voter: true, CaughtUp: true, Live: true})
+		g.conf = append(g.conf, Member{ID: p, Voter: true, CaughtUp: true, Live: true})
 	}
 	c.ids, c.groups[id] = append(c.ids, id), g
 	c.used[id] = true

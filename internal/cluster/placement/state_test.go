@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -31,38 +32,50 @@ func someNodes(n, zones int) (nodes []Node) {
 
 func newState(t testing.TB, nodes, partitions, replication int) *State {
 	t.Helper()
-	s, err := New("c", someNodes(nodes, 0), partitions, replication)
+	s, err := newSpread("c", someNodes(nodes, 0), partitions, replication)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
+// newSpread returns the state of a cluster whose groups are spread round-robin over nodes, which are
+// sorted by ID.
+func newSpread(clusterID string, nodes []Node, partitions, replication int) (*State, error) {
+	s, err := New(clusterID, nodes[0], partitions, replication)
+	if err != nil {
+		return nil, err
+	}
+	window := func(from, n int) (ids []string) {
+		for i := range min(n, len(nodes)) {
+			ids = append(ids, nodes[(from+i)%len(nodes)].ID)
+		}
+		slices.Sort(ids)
+		return ids
+	}
+	s.Nodes, s.MetaVoters = slices.Clone(nodes), window(0, odd(min(len(nodes), 5)))
+	for i := range s.Nodes {
+		s.Nodes[i].Status = Active
+	}
+	for i := range s.Ranges {
+		s.Ranges[i].Replicas, s.Ranges[i].BootstrapPeers = window(i, replication), window(i, replication)
+	}
+	return s, s.Validate()
+}
+
 func TestNew(t *testing.T) {
-	for _, test := range []struct{ nodes, zones, partitions, replication, voters int }{
-		{1, 0, 1, 3, 1}, {2, 0, 4, 3, 1}, {3, 3, 16, 3, 3}, {4, 2, 7, 3, 3}, {9, 3, 90, 3, 5}, {5, 0, 1024, 5, 5}, {6, 3, op.Slots, 1, 5},
-	} {
-		s, err := New("c", someNodes(test.nodes, test.zones), test.partitions, test.replication)
+	only := []string{"n"}
+	for _, test := range []struct{ partitions, replication int }{{1, 3}, {7, 3}, {1024, 5}, {op.Slots, 1}} {
+		s, err := New("c", Node{ID: "n"}, test.partitions, test.replication)
 		if err != nil {
 			t.Fatal(test, err)
 		}
-		if len(s.MetaVoters) != test.voters {
-			t.Errorf("%+v: meta voters %v", test, s.MetaVoters)
+		if len(s.Ranges) != test.partitions || s.Replication != test.replication || !slices.Equal(s.MetaVoters, only) {
+			t.Errorf("%+v: %d ranges, factor %d, meta voters %v", test, len(s.Ranges), s.Replication, s.MetaVoters)
 		}
-		count, want := map[string]int{}, min(test.nodes, test.replication)
 		for _, r := range s.Ranges {
-			zones := map[string]bool{}
-			for _, id := range r.Replicas {
-				count[id]++
-				zones[s.Node(id).Zone] = true
-			}
-			if len(r.Replicas) != want || !reflect.DeepEqual(r.Replicas, r.BootstrapPeers) || test.zones > 0 && len(zones) != min(want, test.zones) {
+			if !slices.Equal(r.Replicas, only) || !slices.Equal(r.BootstrapPeers, only) {
 				t.Fatalf("%+v: range %+v", test, r)
-			}
-		}
-		for id, n := range count {
-			if n < test.partitions*want/test.nodes || n > (test.partitions*want+test.nodes-1)/test.nodes+want {
-				t.Errorf("%+v: %s has %d replicas", test, id, n)
 			}
 		}
 		again, err := Decode(s.Encode())
@@ -70,8 +83,11 @@ func TestNew(t *testing.T) {
 			t.Fatalf("%+v became %+v, %v", s, again, err)
 		}
 	}
-	for _, test := range []struct{ nodes, partitions, replication int }{{0, 1, 1}, {3, 0, 3}, {3, op.Slots + 1, 3}, {3, 1, 0}, {3, 1, MaxReplicas + 1}} {
-		if _, err := New("c", someNodes(test.nodes, 0), test.partitions, test.replication); err == nil {
+	for _, test := range []struct {
+		node                    string
+		partitions, replication int
+	}{{"", 1, 1}, {"n", 0, 3}, {"n", op.Slots + 1, 3}, {"n", 1, 0}, {"n", 1, MaxReplicas + 1}} {
+		if _, err := New("c", Node{ID: test.node}, test.partitions, test.replication); err == nil {
 			t.Errorf("%+v was taken", test)
 		}
 	}

@@ -18,14 +18,19 @@ func healthyView(t *testing.T, size int) *view {
 	var members []placement.Node
 	for i := range size {
 		id := fmt.Sprint("n", i+1)
-		members = append(members, placement.Node{ID: id, Name: id, PeerAddr: id})
+		members = append(members, placement.Node{ID: id, Name: id, PeerAddr: id, Status: placement.Active})
 		v.nodes[id] = &Node{Up: true, Resources: Resources{Build: "1"}}
 	}
 	var err error
-	if v.state, err = placement.New("cluster", members, 2, 3); err != nil {
+	if v.state, err = placement.New("cluster", members[0], 2, 3); err != nil {
 		t.Fatal(err)
 	}
-	v.state.Version = op.Newest
+	v.state.Version, v.state.Nodes = op.Newest, members
+	ids := v.state.Members()
+	v.state.MetaVoters = ids[:size-1+size%2]
+	for i := range v.state.Ranges {
+		v.state.Ranges[i].Replicas = slices.Sorted(slices.Values(slices.Concat(ids, ids)[i : i+min(size, 3)]))
+	}
 	for i := range 3 {
 		g := nodestatus.Group{ID: uint32(i), Leader: "n1", Term: 2}
 		assigned, _ := v.assigned(i)

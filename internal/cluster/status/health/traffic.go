@@ -28,7 +28,8 @@ type trafficLog struct {
 // of different nodes can be combined.
 func (l *trafficLog) add(t Traffic, now time.Time) {
 	seconds, first := now.Sub(l.last).Seconds(), l.last.IsZero()
-	if l.last = now; first || seconds <= 0 {
+	l.last = now
+	if first || seconds <= 0 {
 		return
 	}
 	at := now.Round(SampleInterval).UnixMilli()

@@ -88,7 +88,8 @@ func (c *Counter) Cluster(ctx context.Context) Totals {
 	}
 	for counts := range countsRPC.Broadcast(ctx, c.deps.Peers, peerTimeout, rpc.Empty{}) {
 		all = append(all, counts...)
-		if t, covered = total(all); covered {
+		t, covered = total(all)
+		if covered {
 			break
 		}
 	}
@@ -158,11 +159,13 @@ func total(all []fsm.KeyCounts) (t Totals, covered bool) {
 		for db, d := range c.Databases {
 			sum, expiring := &t[db], min(d.Expiring, d.Keys) // The two counters are not read atomically.
 			sum.Keys, sum.Expiring = sum.Keys+d.Keys, sum.Expiring+expiring
-			if expirySums[db] += float64(expiring) * float64(d.MeanExpiry); sum.Expiring > 0 {
+			expirySums[db] += float64(expiring) * float64(d.MeanExpiry)
+			if sum.Expiring > 0 {
 				sum.MeanExpiry = int64(math.Round(expirySums[db] / float64(sum.Expiring)))
 			}
 		}
-		if next = c.To; fsm.IsEnd(next) {
+		next = c.To
+		if fsm.IsEnd(next) {
 			return t, covered
 		}
 	}

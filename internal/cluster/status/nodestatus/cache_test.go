@@ -19,7 +19,7 @@ func randomReport(rnd *rand.Rand, id uint32) placement.ReplicaReport {
 	r := placement.ReplicaReport{Range: id, Term: rnd.Uint64N(9), Applied: rnd.Uint64N(9), Empty: rnd.IntN(2) == 0}
 	for i := range rnd.IntN(4) {
 		node := fmt.Sprint("node", i)
-		r.Members = append(r.Members, placement.Member{ID: node, Addr: node, Voter: rnd.IntN(2) == 0,
+		r.Members = append(r.Members, placement.Member{ID: node, Voter: rnd.IntN(2) == 0,
 			CaughtUp: rnd.IntN(2) == 0, Live: rnd.IntN(2) == 0})
 	}
 	if r.Leads = rnd.IntN(2) == 0; r.Leads && rnd.IntN(2) == 0 {

@@ -40,15 +40,12 @@ func (m *Monitor) Refresh(force bool) {
 	if !force && s.fresh > 0 && now < s.fresh+refreshInterval {
 		return
 	}
-	if s.fresh = max(now, 1); s.replicas == nil {
-		s.replicas = map[uint32]*localReplica{}
-	}
-	limits := m.cfg.Limits
+	s.fresh = max(now, 1)
 	open := map[uint32]bool{}
 	s.stats = m.diskStats()
 	for _, r := range m.deps.Replicas.All() {
 		open[r.ID()] = true
-		s.update(m.reportOf(r, now, limits.SplitLoad, limits.SplitAfter), now)
+		s.update(m.reportOf(r, now), now)
 	}
 	m.history.retain(open)
 	for id, old := range s.replicas {
@@ -84,7 +81,7 @@ func (m *Monitor) diskStats() (f nodeStats) {
 	return f
 }
 
-func (m *Monitor) reportOf(r *partition.Replica, now time.Duration, splitLoad uint64, splitAfter time.Duration) placement.ReplicaReport {
+func (m *Monitor) reportOf(r *partition.Replica, now time.Duration) placement.ReplicaReport {
 	status := r.Group().Status()
 	leads := r.Leads()
 	if r.ID() == fsm.Meta && !leads {
@@ -98,7 +95,7 @@ func (m *Monitor) reportOf(r *partition.Replica, now time.Duration, splitLoad ui
 		// never changed.
 		report.Applied = max(1, report.Applied)
 	}
-	load := r.Measure(now, max(1, splitLoad), splitAfter)
+	load := r.Measure(now, max(1, m.cfg.Limits.SplitLoad), m.cfg.Limits.SplitAfter)
 	state := r.Machine().State()
 	size, known := m.sizeOf(r.ID(), &state)
 	if !report.Leads || !known || load.Measured == 0 {
@@ -118,6 +115,9 @@ func (s *localStatus) update(r placement.ReplicaReport, now time.Duration) {
 	if old != nil && !old.gone && similar(&old.ReplicaReport, &r) &&
 		(r.Measured == 0 || near(uint64(old.since), uint64(since), uint64(time.Second))) {
 		return
+	}
+	if s.replicas == nil {
+		s.replicas = map[uint32]*localReplica{}
 	}
 	s.seq++
 	s.replicas[r.Range] = &localReplica{timedReport: timedReport{ReplicaReport: r, since: since}, seq: s.seq}

@@ -37,7 +37,7 @@ const (
 	PollTimeout  = time.Second
 	// liveFor is how long a node counts as live after a successful poll.
 	liveFor = 3 * time.Second
-	// unreachableAfter is the number of consecutive failed polls that mark a node as unreachable.
+	// unreachableAfter is the number of consecutive failed polls after which a node is unreachable.
 	unreachableAfter = 2
 )
 
@@ -150,8 +150,8 @@ func CallEach(ctx context.Context, nodes []string, call func(ctx context.Context
 
 // Poll updates the cached status of a node, and reports whether the node responded.
 func (m *Monitor) Poll(ctx context.Context, node string) bool {
-	began := m.cfg.Clock.Mono()
-	status, err := m.fetch(ctx, node, m.cache.of(node))
+	began, status := m.cfg.Clock.Mono(), m.cache.of(node)
+	err := m.fetch(ctx, node, status)
 	if err == nil {
 		m.cache.put(node, status, began)
 	}
@@ -179,14 +179,13 @@ func (m *Monitor) Invalidate(node string, id uint32) {
 }
 
 // fetch requests the changes since status was last updated and applies them to it.
-func (m *Monitor) fetch(ctx context.Context, node string, old *peerStatus) (*peerStatus, error) {
+func (m *Monitor) fetch(ctx context.Context, node string, status *peerStatus) error {
 	began := m.cfg.Clock.Mono()
-	resp, err := statusRPC.Call(ctx, m.deps.Endpoint, node, statusRequest{since: old.version()})
-	if err != nil {
-		return nil, err
+	resp, err := statusRPC.Call(ctx, m.deps.Endpoint, node, statusRequest{since: status.version()})
+	if err == nil {
+		status.apply(&resp, began)
 	}
-	old.apply(&resp, began)
-	return old, nil
+	return err
 }
 
 // polledNodes returns the nodes for PollMembers. all reports whether this node leads the meta group.
@@ -267,7 +266,7 @@ func (m *Monitor) fetchReport(ctx context.Context, id string) (r placement.NodeR
 	if id == m.cfg.NodeID {
 		return m.Local(true), true
 	}
-	if status, err := m.fetch(ctx, id, newPeerStatus()); err == nil {
+	if status := newPeerStatus(); m.fetch(ctx, id, status) == nil {
 		return status.report(m.cfg.Clock.Mono()), true
 	}
 	seen, ok := m.cache.get(id)
@@ -283,15 +282,15 @@ func (m *Monitor) Members(r *partition.Replica) []placement.Member {
 // membersOf is Members for a replica that has applied the commands up to an index.
 func (m *Monitor) membersOf(id uint32, applied uint64, status *raftgroup.Status) (members []placement.Member) {
 	now := m.cfg.Clock.Mono()
-	marks := m.history.record(id, now, applied)
+	progress := m.history.record(id, now, applied)
 	for _, p := range status.Peers {
-		member := placement.Member{ID: p.ID, Addr: p.Addr, Voter: p.Voter}
+		member := placement.Member{ID: p.ID, Voter: p.Voter}
 		if p.ID == m.cfg.NodeID {
 			member.Live, member.CaughtUp = true, true
 		} else if seen, ok := m.cache.get(p.ID); ok && now-seen.at < liveFor {
 			s := seen.status.replica(id)
 			member.Live, member.Empty = true, s == nil || s.Empty
-			member.CaughtUp = s != nil && marks.caughtUp(s, seen.at, status.Commit)
+			member.CaughtUp = s != nil && progress.caughtUp(s, seen.at, status.Commit)
 		}
 		members = append(members, member)
 	}

@@ -20,67 +20,67 @@ const (
 	// stalledAfter allows for an idle follower, which learns of a commit up to a second late.
 	stalledAfter = 3 * time.Second
 
-	markInterval = 250 * time.Millisecond
+	sampleInterval = 250 * time.Millisecond
 )
 
-// mark is the index of the last command that a local replica had applied at some time. Raft's commit
+// sample is the index of the last command that a local replica had applied at some time. Raft's commit
 // index would not do, because followers do not count no-op and barrier entries as applied.
-type mark struct {
+type sample struct {
 	at    time.Duration // on the monotonic clock
 	index uint64
 }
 
-// marks is the recent history of one replica, oldest first.
-type marks []mark
+// samples is the recent history of one replica, oldest first.
+type samples []sample
 
 // before returns the last index recorded at or before a time. ok is false if there is none.
-func (ms marks) before(at time.Duration) (index uint64, ok bool) {
-	for i := len(ms) - 1; i >= 0; i-- {
-		if ms[i].at <= at {
-			return ms[i].index, true
+func (ss samples) before(at time.Duration) (index uint64, ok bool) {
+	for i := len(ss) - 1; i >= 0; i-- {
+		if ss[i].at <= at {
+			return ss[i].index, true
 		}
 	}
 	return 0, false
 }
 
 // caughtUp reports whether a member, polled at the given time, has caught up with the local leader.
-func (ms marks) caughtUp(member *placement.ReplicaReport, polled time.Duration, commit uint64) bool {
+func (ss samples) caughtUp(member *placement.ReplicaReport, polled time.Duration, commit uint64) bool {
 	if member.Empty || member.Applied == 0 {
 		return false // A replica without state cannot vote.
 	}
-	recent, known := ms.before(polled - caughtUpLag)
+	recent, known := ss.before(polled - caughtUpLag)
 	near := member.Applied+caughtUpEntries >= commit || known && member.Applied >= recent
-	overdue, _ := ms.before(polled - stalledAfter)
+	overdue, _ := ss.before(polled - stalledAfter)
 	return near && member.Applied >= overdue
 }
 
-// history holds the marks of the local replicas.
+// history holds the samples of the local replicas.
 type history struct {
 	mu sync.Mutex
-	by map[uint32]marks
+	by map[uint32]samples
 }
 
-// record adds a replica's applied index and returns its marks, which the caller must not modify.
-func (h *history) record(id uint32, now time.Duration, index uint64) marks {
+// record adds a replica's applied index and returns its samples, which the caller must not modify.
+func (h *history) record(id uint32, now time.Duration, index uint64) samples {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	ms := h.by[id]
-	if n := len(ms); n > 0 && (ms[n-1].index == index || now < ms[n-1].at+markInterval) {
-		return ms
+	ss := h.by[id]
+	if n := len(ss); n > 0 && (ss[n-1].index == index || now < ss[n-1].at+sampleInterval) {
+		return ss
 	}
-	for len(ms) > 1 && ms[1].at <= now-liveFor-stalledAfter {
-		ms = ms[1:]
+	for len(ss) > 1 && ss[1].at <= now-liveFor-stalledAfter {
+		ss = ss[1:]
 	}
 	if h.by == nil {
-		h.by = map[uint32]marks{}
+		h.by = map[uint32]samples{}
 	}
-	h.by[id] = append(ms, mark{now, index})
+	h.by[id] = append(ss, sample{now, index})
 	return h.by[id]
 }
 
-// retain drops the marks of the replicas that are not open.
+// retain drops the samples of the replicas that are not open.
 func (h *history) retain(open map[uint32]bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	maps.DeleteFunc(h.by, func(id uint32, _ marks) bool { return !open[id] })
+	maps.DeleteFunc(h.by, func(id uint32, _ samples) bool { return !open[id] })
 }

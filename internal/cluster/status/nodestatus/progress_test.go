@@ -9,11 +9,11 @@ import (
 
 func TestCaughtUpRequiresProgress(t *testing.T) {
 	const s = time.Second
-	idle := marks{{0, 62}, {10 * s, 210}}
-	busy := marks{{7 * s, 7000}, {8 * s, 8000}, {9 * s, 9000}, {10 * s, 10000}}
+	idle := samples{{0, 62}, {10 * s, 210}}
+	busy := samples{{7 * s, 7000}, {8 * s, 8000}, {9 * s, 9000}, {10 * s, 10000}}
 	for _, tt := range []struct {
 		name            string
-		leader          marks
+		leader          samples
 		applied, commit uint64
 		polled          time.Duration
 		want            bool
@@ -33,11 +33,11 @@ func TestCaughtUpRequiresProgress(t *testing.T) {
 
 func TestHistoryIsBounded(t *testing.T) {
 	var h history
-	var ms marks
+	var ss samples
 	for i := range 6000 {
-		ms = h.record(1, time.Duration(i)*10*time.Millisecond, uint64(i))
+		ss = h.record(1, time.Duration(i)*10*time.Millisecond, uint64(i))
 	}
-	if _, ok := ms.before(59*time.Second + 990*time.Millisecond - liveFor - stalledAfter); !ok || len(ms) > 30 {
-		t.Errorf("the history is %v", ms)
+	if _, ok := ss.before(59*time.Second + 990*time.Millisecond - liveFor - stalledAfter); !ok || len(ss) > 30 {
+		t.Errorf("the history is %v", ss)
 	}
 }

@@ -110,9 +110,8 @@ func decodeReport(d *codec.Decoder, nodes []string) (r placement.ReplicaReport) 
 			d.Fail()
 			return r
 		}
-		id := nodes[v>>memberShift] // Raft addresses a member by its ID.
 		r.Members = append(r.Members, placement.Member{
-			ID: id, Addr: id, Voter: v&flagVoter != 0, CaughtUp: v&flagCaughtUp != 0, Live: v&flagLive != 0,
+			ID: nodes[v>>memberShift], Voter: v&flagVoter != 0, CaughtUp: v&flagCaughtUp != 0, Live: v&flagLive != 0,
 		})
 	}
 	if flags&flagLoad != 0 {

@@ -19,7 +19,7 @@ func TestWireFormat(t *testing.T) {
 		version: version{300, 5}, since: 2, stats: nodeStats{1000, 2000, 40}, removed: []uint32{9},
 		changed: []placement.ReplicaReport{{
 			Range: 7, Leads: true, Term: 3, Applied: 500,
-			Members:  []placement.Member{{ID: "a", Addr: "a", Voter: true, CaughtUp: true, Live: true}, {ID: "b", Addr: "b", Live: true}},
+			Members:  []placement.Member{{ID: "a", Voter: true, CaughtUp: true, Live: true}, {ID: "b", Live: true}},
 			Measured: time.Minute, Bytes: 1 << 20, OpsPerSec: 40, WritesPerSec: 10,
 			HalfLoad: op.Position{Slot: 5, Name: []byte("k")}, HalfSize: op.Position{Slot: 600},
 		}},

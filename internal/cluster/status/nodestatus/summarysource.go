@@ -69,7 +69,8 @@ func (m *Monitor) polledGroups(silent []string) []Group {
 
 // update replaces the groups. It requires s.mu.
 func (s *summarySource) update(groups []Group) {
-	if s.outdated = false; s.groups == nil {
+	s.outdated = false
+	if s.groups == nil {
 		s.groups = map[uint32]sequencedGroup{}
 	}
 	exists := make(map[uint32]bool, len(groups))

@@ -17,7 +17,7 @@ const (
 )
 
 // summaryMissesMax is the number of consecutive failed fetches that a node tolerates before it
-// polls all others in turn. It outlasts an election of the meta leader.
+// polls all others round-robin. It outlasts an election of the meta leader.
 const summaryMissesMax = 3
 
 // surveyor keeps this node's view of the cluster current: the groups, the unreachable nodes and the
@@ -53,7 +53,7 @@ func (s *surveyor) runRound(ctx context.Context) {
 	wg.Go(func() { s.m.probe(ctx, regular) })
 	due := s.followSummary(ctx, peers, regular)
 	suspects := slices.DeleteFunc(slices.Clone(peers), func(node string) bool { return !due[node] || slices.Contains(regular, node) })
-	s.m.probe(ctx, inTurn(suspects, s.round, suspectPollsMax))
+	s.m.probe(ctx, rotate(suspects, s.round, suspectPollsMax))
 	wg.Wait()
 }
 
@@ -72,7 +72,7 @@ func (s *surveyor) regularNodes(peers []string) []string {
 		}
 	}
 	neighbours := slices.DeleteFunc(slices.Clone(peers), func(node string) bool { return !shares[node] })
-	return inTurn(neighbours, s.round, neighbourPollsMax)
+	return rotate(neighbours, s.round, neighbourPollsMax)
 }
 
 // followSummary fetches and applies the Summary. It returns the nodes that this node must poll
@@ -121,8 +121,8 @@ func (m *Monitor) probe(ctx context.Context, nodes []string) {
 	})
 }
 
-// inTurn returns up to most nodes, rotating through all of them from round to round.
-func inTurn(nodes []string, round, most int) []string {
+// rotate returns up to most nodes, rotating through all of them from round to round.
+func rotate(nodes []string, round, most int) []string {
 	if len(nodes) <= most {
 		return nodes
 	}

@@ -1,4 +1,4 @@
-package operator
+package clustertest
 
 import (
 	"bytes"
@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -15,7 +16,7 @@ import (
 	"kahuna/txn"
 )
 
-// Inspection is the result of a consistency check. Wrong lists the inconsistencies found.
+// Inspection is the result of a consistency check. Problems lists the inconsistencies found.
 type Inspection struct {
 	Intents          int
 	Pending          int // transaction records, by status
@@ -29,8 +30,8 @@ type Inspection struct {
 }
 
 // Inspect checks a node's whole store for consistency. There must be no concurrent writes.
-func Inspect(store *storage.Store, replicas []*partition.Replica) (Inspection, error) {
-	snap := store.Snapshot()
+func Inspect(n *node.Node) (Inspection, error) {
+	snap, replicas := n.Store().Snapshot(), n.Replicas()
 	defer snap.Close()
 	i := inspector{snap: snap, due: map[string]bool{}}
 	for _, r := range replicas {
@@ -84,7 +85,7 @@ func (i *inspector) records() error {
 	})
 }
 
-// current decodes every current record, and notes its intent mark and expiry time.
+// current decodes every current record, and notes its intent flag and expiry time.
 func (i *inspector) current() error {
 	return i.all(storage.KindCurrent, func(key, value []byte) error {
 		name, err := storage.ParseCurrent(key)
