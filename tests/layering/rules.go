@@ -58,6 +58,8 @@ var layers = []layer{
 	{packages: in(cluster, "router")},
 	{packages: in(cluster, "tso")},
 	{packages: in(cluster, "partition")},
+	{packages: in(cluster, "partition/keyqueue", "partition/locktable")},
+	{packages: in(cluster, "partition/proposal")},
 	{packages: in(cluster, "upgrade/clusterversion")},
 	{packages: in(network, "longpoll")},
 	{packages: in(network, "rpc", "transport")},

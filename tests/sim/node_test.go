@@ -13,6 +13,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -132,7 +133,7 @@ func (i *instance) openReplica(id uint32) error {
 	}
 	i.replicas[id], err = partition.Open(partition.Config{ID: id, Groups: partition.Raft(i.host), Store: i.store, Clock: n.clock, Timestamps: n.w.oracle,
 		Bootstrap: n.w.peers, Dir: filepath.Join(n.dir, "groups", fmt.Sprint(id)), Logger: n.w.logger,
-		Limits:   partition.Limits{QueueOps: 256, QueueBytes: 1 << 20, EntryOps: 16, EntryBytes: 64 << 10},
+		Limits:   partition.Limits{Limits: proposal.Limits{QueueOps: 256, QueueBytes: 1 << 20, EntryOps: 16, EntryBytes: 64 << 10}},
 		Observer: electionCounter{w: n.w}})
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -26,9 +27,9 @@ var (
 
 // atLeader is the state of a tx that runs at the leader.
 type atLeader struct {
-	turn    *partition.Turn
+	turn    *keyqueue.Latch
 	settled bool       // no write is in flight on the turn's keys
-	busy    []byte     // the key for which Turn.Read returned ErrKeyBusy
+	busy    []byte     // the key for which Latch.Read returned ErrKeyBusy
 	reads   op.Effects // what the transaction has read
 }
 
@@ -89,7 +90,7 @@ func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 			return op.Result{Status: op.Unsupported}, nil
 		case err == errUnsettled || errors.Is(err, partition.ErrQueueFull) && !l.settled:
 			l.settled = true
-		case err == partition.ErrKeyBusy:
+		case err == keyqueue.ErrKeyBusy:
 		case err != ErrConflict:
 			return res, err
 		case l.retried && time.Now().After(until):
@@ -103,11 +104,11 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	if err != nil {
 		return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
 	}
-	turn, err := l.replica.TakeTurn(ctx, l.keys, l.settled)
+	turn, err := l.replica.Latches().Acquire(ctx, l.keys, l.settled)
 	if err != nil {
 		return op.Result{}, err
 	}
-	defer turn.End()
+	defer turn.Release()
 	if l.retried { // The last attempt may have misjudged an expiry.
 		if start, err = l.c.router.Now(ctx, 1); err != nil {
 			return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
@@ -141,12 +142,12 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 // interruption returns the reason why an attempt was interrupted, unless the job caused it.
 func (l *leaderRun) interruption(t *tx) error {
 	switch {
-	case t.err == partition.ErrKeyBusy:
+	case t.err == keyqueue.ErrKeyBusy:
 		if l.keys = append(slices.Concat(l.keys, t.keys()), t.leader.busy); len(l.keys) > 2*oneEntryNames {
 			return errDeclined
 		}
 		return t.err
-	case t.err == partition.ErrOtherPartition, errors.Is(t.err, mvcc.ErrNoRoom), errors.Is(t.err, mvcc.ErrDamaged):
+	case t.err == keyqueue.ErrOtherPartition, errors.Is(t.err, mvcc.ErrNoRoom), errors.Is(t.err, mvcc.ErrDamaged):
 		return errDeclined
 	case t.err == errDeclined, t.err == errUnsettled, t.err == partition.ErrNotLeader, t.err == partition.ErrStopped:
 		return t.err
@@ -157,9 +158,9 @@ func (l *leaderRun) interruption(t *tx) error {
 // commit validates the reads of an attempt and applies its writes. It returns ErrConflict if the
 // attempt must be repeated. An attempt that failed is validated too, because its error may reveal
 // what it has read.
-func (l *leaderRun) commit(ctx context.Context, turn *partition.Turn, o *op.Effects, records []mvcc.Record) (op.Result, error) {
+func (l *leaderRun) commit(ctx context.Context, turn *keyqueue.Latch, o *op.Effects, records []mvcc.Record) (op.Result, error) {
 	if len(o.Digests) == 0 && (len(o.Versions) == 0 || len(o.Writes) == 0 && !l.retried) {
-		turn.End()
+		turn.Release()
 		return op.Result{}, l.validate(ctx, o.Versions)
 	}
 	res, err := l.c.o.Shipper.Commit(ctx, turn, o, records)
@@ -278,11 +279,11 @@ func writtenAsEffects(s op.Space) bool {
 	return s == op.SpaceKey || s == op.SpaceSeq || s == op.SpaceIdem
 }
 
-// readCurrent is Turn.Read, but waits for the transaction behind an intent.
+// readCurrent is Latch.Read, but waits for the transaction behind an intent.
 func (t *tx) readCurrent(ctx context.Context, id op.Name) (mvcc.Record, bool, error) {
 	for {
 		r, inFlight, err := t.leader.turn.Read(ctx, id)
-		if err == partition.ErrKeyBusy {
+		if err == keyqueue.ErrKeyBusy {
 			t.leader.busy = id.Key
 		}
 		if _, blocked := err.(*mvcc.IntentError); !blocked {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/op"
 )
 
@@ -66,7 +66,7 @@ const (
 	// turnKeysMax and turnBytesMax limit the keys for which a transaction queues.
 	turnKeysMax  = 16384
 	turnBytesMax = 512 << 10
-	turnRenewal  = partition.TurnTTL / 4
+	turnRenewal  = keyqueue.RemoteTTL / 4
 )
 
 // queuedKeys returns distinct keys in the order of the key space, within the limits.

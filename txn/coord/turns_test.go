@@ -213,7 +213,7 @@ func TestContendersAcrossPartitionsTakeTurns(t *testing.T) {
 	})
 }
 
-// The queue is longer than the commit deadline, the request timeout and partition.TurnWaitMax.
+// The queue is longer than the commit deadline, the request timeout and keyqueue.WaitMax.
 func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
 	for name, keys := range map[string][]string{"one partition": {"a"}, "two partitions": {"a", "b"}} {
 		t.Run(name, func(t *testing.T) {

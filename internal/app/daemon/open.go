@@ -23,7 +23,7 @@ import (
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
-	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/cluster/upgrade/clusterversion"
@@ -225,7 +225,7 @@ func (k *kahunaNode) changed(changes []mvcc.Change) {
 
 // leaseDue forwards the work on a lease. Replicas start before the lessor exists, but they repeat
 // their requests.
-func (k *kahunaNode) leaseDue(id op.LeaseID, task partition.LeaseTask) {
+func (k *kahunaNode) leaseDue(id op.LeaseID, task locktable.LeaseTask) {
 	if l := k.lessor.Load(); l != nil {
 		l.Due(id, task)
 	}

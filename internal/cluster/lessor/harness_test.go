@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -39,7 +39,7 @@ func open(t *testing.T, dir string, nodes, partitions int) *world {
 	w.Tune = func(i int, cfg *node.Config) {
 		cfg.Store.MemTableBytes = 32 << 20
 		cfg.Register = func(peers rpc.Peers) { w.waits[i] = lessor.NewWaits(peers) }
-		cfg.OnLease = func(id op.LeaseID, task partition.LeaseTask) {
+		cfg.OnLease = func(id op.LeaseID, task locktable.LeaseTask) {
 			if l := w.lessors[i].Load(); l != nil && !w.idle.Load() {
 				l.Due(id, task)
 			}

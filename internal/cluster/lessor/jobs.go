@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/op"
 )
 
@@ -23,7 +23,7 @@ type jobs struct {
 
 type jobKey struct {
 	id   op.LeaseID
-	task partition.LeaseTask
+	task locktable.LeaseTask
 }
 
 type job struct {
@@ -103,7 +103,7 @@ func (j *jobs) run(e *job) {
 	switch ctx := j.s.ctx; {
 	case ctx.Err() != nil:
 		e.err = ctx.Err()
-	case e.task == partition.FinishLease:
+	case e.task == locktable.FinishLease:
 		e.released, e.err = j.s.finish(ctx, e.id)
 	default:
 		e.err = j.s.prune(ctx, e.id)

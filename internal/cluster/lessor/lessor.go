@@ -3,7 +3,7 @@
 // are bound to this node's connections, and ends the lock waits of leases that have ended.
 //
 // The rules are in package leases, and the leader of a lease's partition times it (see
-// partition.LeaseTask). A lease ends in two steps:
+// locktable.LeaseTask). A lease ends in two steps:
 //
 //  1. Seal its record. From then on its list of names can only shrink.
 //  2. Release the names and delete the record, in one transaction.
@@ -19,7 +19,7 @@ import (
 	"sync"
 
 	"kahuna/internal/base/async/taskgroup"
-	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -75,8 +75,8 @@ func (s *Service) Close() {
 }
 
 // Due schedules a task of a partition that this node leads. It does not block.
-func (s *Service) Due(id op.LeaseID, task partition.LeaseTask) {
-	if task == partition.CancelWaiters {
+func (s *Service) Due(id op.LeaseID, task locktable.LeaseTask) {
+	if task == locktable.CancelWaiters {
 		s.waits.announce(id)
 		return
 	}

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -49,7 +49,7 @@ var errNotSealed = errors.New("lessor: the lease is not sealed")
 // may have read the lease before that.
 func (s *Service) awaitFinish(ctx context.Context, id op.LeaseID) (released int64, err error) {
 	for err = errNotSealed; errors.Is(err, errNotSealed); {
-		released, err = s.jobs.await(ctx, jobKey{id, partition.FinishLease})
+		released, err = s.jobs.await(ctx, jobKey{id, locktable.FinishLease})
 	}
 	return released, err
 }
@@ -161,7 +161,7 @@ func (s *Service) countReleased(ctx context.Context, id op.LeaseID) (int64, erro
 
 // Prune deletes the stale attachments of a lease.
 func (s *Service) Prune(ctx context.Context, id op.LeaseID) error {
-	_, err := s.jobs.await(ctx, jobKey{id, partition.PruneLease})
+	_, err := s.jobs.await(ctx, jobKey{id, locktable.PruneLease})
 	if err != nil && !errors.Is(err, router.ErrClusterDown) {
 		return fmt.Errorf("%w: cannot count the names of lease %d now", router.ErrTryAgain, id)
 	}

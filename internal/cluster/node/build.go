@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
@@ -141,7 +142,7 @@ func (n *Node) buildServices(ctx context.Context) {
 func (n *Node) buildPlacement() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	host := replicaHost{
-		n: n, waiters: &partition.WaiterQuota{Max: cfg.WaitersMax},
+		n: n, waiters: &locktable.WaiterQuota{Max: cfg.WaitersMax},
 		reads: partition.NewReadSlots(cfg.concurrentReads()), prefetch: partition.NewPrefetchSlots(),
 	}
 	n.controller = controller.New(controller.Config{

@@ -10,6 +10,7 @@ import (
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
@@ -96,7 +97,7 @@ type Config struct {
 	OnChanges func([]mvcc.Change)
 	// OnLease, if set, receives the work on leases in the partitions that this node leads. It is
 	// called like OnChanges. Without it, leases are sealed but their names are not released.
-	OnLease func(op.LeaseID, partition.LeaseTask)
+	OnLease func(op.LeaseID, locktable.LeaseTask)
 	// OnJoined, if set, is called when the node first learns the ID of its cluster. Connections
 	// made before then may lead to nodes of another cluster.
 	OnJoined func()

@@ -2,6 +2,7 @@ package node
 
 import (
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -10,7 +11,7 @@ import (
 // replicaHost implements partition.Host and partition.Observer on the node's subsystems.
 type replicaHost struct {
 	n        *Node
-	waiters  *partition.WaiterQuota  // shared by all replicas
+	waiters  *locktable.WaiterQuota  // shared by all replicas
 	prefetch partition.PrefetchSlots // shared by all replicas
 	reads    *partition.ReadSlots    // shared by all replicas
 }
@@ -20,9 +21,10 @@ func (h replicaHost) config(id uint32) partition.Config {
 	n := h.n
 	cfg := partition.Config{
 		ID: id, Node: n.cfg.Identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Logger: n.cfg.Logger,
-		Version: n.router.Version(), Waiters: h.waiters, Metrics: &n.metrics, Host: h, Observer: h,
+		Version: n.router.Version(), Metrics: &n.metrics, Host: h, Observer: h,
 		Limits: n.cfg.Partition,
 	}
+	cfg.Limits.Waiters = h.waiters
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
 		cfg.Timestamps, cfg.Limits.Caches, cfg.Limits.Prefetch = n.router, n.caches, h.prefetch
 		cfg.Limits.Reads = h.reads // Reads of metadata must not queue behind those of clients.
@@ -77,7 +79,7 @@ func (h replicaHost) KeysChanged(changes []mvcc.Change) {
 	}
 }
 
-func (h replicaHost) LeaseDue(id op.LeaseID, task partition.LeaseTask) {
+func (h replicaHost) LeaseDue(id op.LeaseID, task locktable.LeaseTask) {
 	if h.n.cfg.OnLease != nil {
 		h.n.cfg.OnLease(id, task)
 	}

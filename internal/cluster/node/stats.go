@@ -88,7 +88,7 @@ func (s *Stats) addReplica(r *partition.Replica) {
 	written, read, entries := r.Stats()
 	s.OpsWritten, s.OpsRead, s.Entries = s.OpsWritten+written, s.OpsRead+read, s.Entries+entries
 	s.QueuedOps += r.QueuedOps()
-	s.Waiters += r.Waiters()
+	s.Waiters += r.Locks().Waiters()
 	s.ChangePages += r.ChangePages()
 	if r.Leads() {
 		s.Led = append(s.Led, r.ID())
@@ -98,7 +98,7 @@ func (s *Stats) addReplica(r *partition.Replica) {
 		if r.Leads() {
 			s.Leaders++
 			s.Keys += r.Machine().State().Live[op.SpaceKey]
-			locks, leases := r.Held()
+			locks, leases := r.Locks().Held()
 			s.LocksHeld, s.Leases = s.LocksHeld+locks, s.Leases+leases
 		}
 	}

@@ -12,13 +12,13 @@ type appendGate struct {
 	early *atomic.Bool          // the gate opens when that entry is stored
 	// entries and bytes describe the entries between begin and completed.
 	entries, bytes *atomic.Int64
-	ended          signal
+	ended          chan struct{} // buffered, so that wait misses no change
 }
 
 const overlapBytesMax = 256 << 10
 
 func newAppendGate() appendGate {
-	return appendGate{new(atomic.Pointer[byte]), new(atomic.Bool), new(atomic.Int64), new(atomic.Int64), newSignal()}
+	return appendGate{new(atomic.Pointer[byte]), new(atomic.Bool), new(atomic.Int64), new(atomic.Int64), make(chan struct{}, 1)}
 }
 
 func (w appendGate) begin(data []byte, early bool) {
@@ -38,7 +38,7 @@ func (w appendGate) stored(data []byte) {
 // end opens the gate. It ignores all entries but the current one.
 func (w appendGate) end(data []byte) {
 	if len(data) > 0 && w.data.CompareAndSwap(&data[0], nil) {
-		w.ended.notify()
+		w.notify()
 	}
 }
 
@@ -47,7 +47,14 @@ func (w appendGate) completed(data []byte) {
 	w.entries.Add(-1)
 	w.bytes.Add(-int64(len(data)))
 	w.data.CompareAndSwap(&data[0], nil)
-	w.ended.notify()
+	w.notify()
+}
+
+func (w appendGate) notify() {
+	select {
+	case w.ended <- struct{}{}:
+	default:
+	}
 }
 
 // wait waits until the gate is open.

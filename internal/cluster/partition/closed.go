@@ -87,7 +87,8 @@ func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Res
 	for i, o := range ops {
 		res, err := r.machine.Read(snap, at, o)
 		// The router charges large results to the client's memory only if the leader serves them.
-		if size += res.DataBytes(); err != nil || res.Status != op.OK || size > readBytesMax {
+		size += res.DataBytes()
+		if err != nil || res.Status != op.OK || size > readBytesMax {
 			return nil, false
 		}
 		results[i] = res

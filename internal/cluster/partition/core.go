@@ -3,6 +3,7 @@ package partition
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 
@@ -11,7 +12,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// core is the state that a Replica shares with its proposer, reader and lock service.
+// core is the state that a Replica shares with its proposer and reader.
 type core struct {
 	cfg     Config
 	machine *fsm.Machine
@@ -19,7 +20,7 @@ type core struct {
 	// term is the Raft term in which the replica leads, or 0 if it does not lead or is not ready to
 	// serve.
 	term    atomic.Uint64
-	tenure  atomic.Pointer[tenureStart] // nil until the replica first serves
+	served  atomic.Pointer[servedTerm] // nil until the replica first serves
 	maxRead maxReadTimestamp
 	stats   counters
 	load    loadStats
@@ -34,7 +35,8 @@ type core struct {
 // among the reads.
 type counters struct{ entries, ops, reads, changePages atomic.Uint64 }
 
-func (c *core) frozen() bool { return c.machine.FrozenFor().By != 0 }
+// Frozen reports whether this replica has applied a freeze that is still in force.
+func (c *core) Frozen() bool { return c.machine.FrozenFor().By != 0 }
 
 func (c *core) countReads(ops []op.Op) {
 	total := c.stats.reads.Add(uint64(len(ops)))
@@ -63,19 +65,9 @@ func (c *core) prepareRead(ctx context.Context, at op.Timestamp) error {
 	return c.confirmLeadership(ctx)
 }
 
+// fatal reports an error after which the replica would keep the leadership without serving, so that
+// the node must stop.
 func (c *core) fatal(err error) {
 	c.cfg.Logger.Error().Err(err).Uint32("partition", c.cfg.ID).Msg("fatal error: this replica cannot serve the partition")
-	c.cfg.Host.Fatal(err)
-}
-
-// signal wakes one goroutine. Notifications that arrive before it runs are merged.
-type signal chan struct{}
-
-func newSignal() signal { return make(signal, 1) }
-
-func (s signal) notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
+	c.cfg.Host.Fatal(fmt.Errorf("partition %d: %w", c.cfg.ID, err))
 }

@@ -14,9 +14,6 @@ import (
 // ErrFrozen is returned for a membership change of a frozen partition. Nothing was changed.
 var ErrFrozen = errors.New("the partition is frozen for a merge")
 
-// Frozen reports whether this replica has applied a freeze that is still in force.
-func (r *Replica) Frozen() bool { return r.frozen() }
-
 // Configure runs a membership change, unless the partition is frozen. It excludes a concurrent
 // Freeze.
 func (r *Replica) Configure(ctx context.Context, change func() error) error {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -72,8 +73,7 @@ func TestFrozenLeader(t *testing.T) {
 	})
 }
 
-// An expiry in flight during a freeze has no effect. Even if its result arrives only after
-// Unfreeze, the lease must still expire.
+// An expiry in flight during a freeze has no effect, and the lease expires after Unfreeze.
 func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -85,8 +85,8 @@ func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 			t.Fatal(err)
 		}
 		end := &op.LockExpire{Name: []byte("l"), Owner: []byte("a"), Granted: op.Timestamp(granted[0].Int)}
-		late := &Pending{ops: fsm.RequestBatch{end}, batches: 1, encoded: fsm.AppendBatch(nil, fsm.RequestBatch{end}), done: make(chan struct{})}
-		if err := r.proposer.queue.put(late); err != nil { // it passed the check just before the freeze was applied
+		late := proposal.New(fsm.RequestBatch{end})
+		if err := r.proposer.queue.Put(late); err != nil { // it passed the check just before the freeze was applied
 			t.Fatal(err)
 		}
 		<-late.Done()
@@ -98,7 +98,6 @@ func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		r.locks.leases.expiryApplied(end, &results[0])
 		time.Sleep(11 * time.Second)
 		other := &op.LockAcquire{Name: []byte("l"), Owner: []byte("b"), TTLMilli: 10_000}
 		if res, err := r.Write(t.Context(), []op.Op{other}); err != nil || !res[0].Done {
@@ -115,8 +114,8 @@ func TestSubsumedReplicaIsNotUncertain(t *testing.T) {
 		if _, err := r.Freeze(t.Context(), &op.Freeze{By: 7, Left: 4, Epoch: 1}); err != nil {
 			t.Fatal(err)
 		}
-		late := &Pending{ops: setTo("a", "1"), batches: 1, done: make(chan struct{})}
-		if err := r.proposer.queue.put(late); err != nil { // it passed the check just before the freeze was applied
+		late := proposal.New(setTo("a", "1"))
+		if err := r.proposer.queue.Put(late); err != nil { // it passed the check just before the freeze was applied
 			t.Fatal(err)
 		}
 		if err := r.CloseSubsumed(); err != nil {
@@ -138,39 +137,20 @@ func TestSubsumedReplicaReportsAppliedEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 		e := entry{tracked: r.proposer.inDoubt.begin(1000, r.group.Status().Term, r.machine.Restores())}
-		settled := make(chan error, 1)
+		ended := make(chan error, 1)
 		var results []op.Result
 		go func() {
 			var err error
 			results, err = r.proposer.awaitOutcome(e, errors.New("the leadership was lost"))
-			settled <- err
+			ended <- err
 		}()
 		synctest.Wait() // between two polls
 		r.proposer.inDoubt.applied(e.tracked.id, []op.Result{{Int: 1}})
 		if err := r.CloseSubsumed(); err != nil {
 			t.Fatal(err)
 		}
-		if err := <-settled; err != nil || len(results) != 1 || results[0].Int != 1 {
+		if err := <-ended; err != nil || len(results) != 1 || results[0].Int != 1 {
 			t.Errorf("%+v, %v", results, err)
-		}
-	})
-}
-
-// No waiter is accepted in a gained range until its leases are loaded.
-func TestNoWaitersUntilLeasesAreLoaded(t *testing.T) {
-	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
-		r.awaitLead(t)
-		s := &span{}
-		r.locks.waiters.block(s)
-		request := &op.LockAcquire{Name: []byte("l"), Owner: []byte("b"), TTLMilli: 10_000}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if _, err := r.Wait(ctx, request); !errors.Is(err, ErrNotLeader) {
-			t.Error(err)
-		}
-		r.locks.waiters.unblock(s)
-		if res, err := r.Wait(ctx, request); err != nil || !res.Done {
-			t.Errorf("%+v, %v", res, err)
 		}
 	})
 }

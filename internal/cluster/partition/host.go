@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -43,7 +44,7 @@ type Observer interface {
 	// former leader reports the changes that it has proposed.
 	KeysChanged(changes []mvcc.Change)
 	// LeaseDue is called on the leader when a lease needs work.
-	LeaseDue(id op.LeaseID, task LeaseTask)
+	LeaseDue(id op.LeaseID, task locktable.LeaseTask)
 	// MetaChanged is called when the meta group's metadata entries may have changed.
 	MetaChanged()
 	// RangeChanged is called after a split, merge, freeze, unfreeze or snapshot.
@@ -71,7 +72,7 @@ func (Nop) LeadershipGained(uint32, uint64)                       {}
 func (Nop) Serving(uint32)                                        {}
 func (Nop) LeadershipLost(uint32)                                 {}
 func (Nop) KeysChanged([]mvcc.Change)                             {}
-func (Nop) LeaseDue(op.LeaseID, LeaseTask)                        {}
+func (Nop) LeaseDue(op.LeaseID, locktable.LeaseTask)              {}
 func (Nop) MetaChanged()                                          {}
 func (Nop) RangeChanged(uint32, fsm.RangeChange)                  {}
 func (Nop) ImageTaken(_ uint32, image *fsm.Image)                 { image.Close() }

@@ -87,7 +87,7 @@ func (pr *proposer) awaitOutcome(e entry, cause error) ([]op.Result, error) {
 		}
 		later := err == nil && term > e.tracked.id.Term
 		// An entry that was not applied here before the partition was frozen never takes effect.
-		ended := over && pr.subsumed.Load() && pr.frozen()
+		ended := over && pr.subsumed.Load() && pr.Frozen()
 		switch {
 		case (later || ended) && pr.machine.Restores() == e.tracked.restores:
 			return nil, ErrNotLeader

@@ -56,16 +56,16 @@ type loadStats struct {
 // sample samples one of ops if the operation counter has passed a multiple of sampleEvery between
 // before and after.
 func (m *loadStats) sample(before, after uint64, ops []op.Op) {
-	turn := after / sampleEvery
-	if turn == before/sampleEvery || len(ops) == 0 {
+	round := after / sampleEvery
+	if round == before/sampleEvery || len(ops) == 0 {
 		return
 	}
-	place := &m.fresh[turn%samplesAtOnce]
+	place := &m.fresh[round%samplesAtOnce]
 	if place.Load() != nil {
 		return
 	}
 	// Hash the index, so that the choice does not correlate with the order of keys in batches.
-	if p, ok := positionOf(ops[(turn*0x9e3779b1>>8)%uint64(len(ops))]); ok {
+	if p, ok := positionOf(ops[(round*0x9e3779b1>>8)%uint64(len(ops))]); ok {
 		place.Store(&p)
 	}
 }

@@ -15,6 +15,20 @@ import (
 	"kahuna/mvcc"
 )
 
+// Wait is WaitAsync for a caller that blocks.
+func (r *Replica) Wait(ctx context.Context, o *op.LockAcquire) (op.Result, error) {
+	got := make(chan op.Outcome, 1)
+	r.locks.WaitAsync(ctx, o, 0, func(res op.Result, err error) { got <- op.Outcome{Result: res, Err: err} })
+	out := <-got
+	return out.Result, out.Err
+}
+
+var testLock = []byte("l")
+
+func exclusive(owner string) *op.LockAcquire {
+	return &op.LockAcquire{Name: testLock, Owner: []byte(owner), TTLMilli: 1000}
+}
+
 // onLeader runs a test on a replica that leads.
 func onLeader(t *testing.T, test func(t *testing.T, r *Replica)) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
@@ -88,8 +102,8 @@ func TestWaitPassesTheLockOn(t *testing.T) {
 				t.Fatalf("the order was %v", order)
 			}
 		}
-		if r.Waiters() != 0 {
-			t.Errorf("%d wait", r.Waiters())
+		if r.locks.Waiters() != 0 {
+			t.Errorf("%d wait", r.locks.Waiters())
 		}
 	})
 }
@@ -165,7 +179,7 @@ func TestCancelDuringGrant(t *testing.T) {
 				<-p.Done()
 			}
 			for range after {
-				yieldTurn()
+				yieldOnce()
 			}
 			cancel()
 			time.Sleep(time.Second)
@@ -176,7 +190,7 @@ func TestCancelDuringGrant(t *testing.T) {
 	}
 }
 
-func yieldTurn() {
+func yieldOnce() {
 	c := make(chan struct{})
 	go close(c)
 	<-c
@@ -240,7 +254,7 @@ func TestEarlierGrantRestartsLease(t *testing.T) {
 			if other {
 				r.mustWrite(t, withTTL(exclusive("w"), 1000))
 			}
-			time.Sleep(detachGrace - 100*time.Millisecond)
+			time.Sleep(900 * time.Millisecond) // The waiter still has its position.
 			res, err := r.Wait(t.Context(), withTTL(exclusive("w"), 1000))
 			if err != nil || !res.Done {
 				t.Fatalf("%+v, %v", res, err)

@@ -13,7 +13,7 @@ func TestFormerLeaderReportsItsOwnChanges(t *testing.T) {
 	if own := r.proposedHere(changes); len(own) != 0 {
 		t.Errorf("a replica that has never led reports %d changes", len(own))
 	}
-	r.tenure.Store(&tenureStart{term: 2})
+	r.served.Store(&servedTerm{term: 2})
 	if own := r.proposedHere(changes); len(own) != 2 {
 		t.Errorf("the leader of term 2 reports %d changes, want 2", len(own))
 	}

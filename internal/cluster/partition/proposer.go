@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition/keyqueue"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
@@ -18,8 +20,8 @@ import (
 // goroutine builds and proposes entries; the complete goroutine waits for them in order.
 type proposer struct {
 	*core
-	queue     *queue
-	turns     turnTable
+	queue     *proposal.Queue
+	latches   *keyqueue.Latches
 	appending appendGate
 	entries   chan entry // entries in flight, oldest first
 	inDoubt   inDoubtTracker
@@ -37,9 +39,9 @@ type proposer struct {
 
 // entry is a log entry in flight, with its request batches.
 type entry struct {
-	batches  []*Pending
-	taken    []*Pending // as queue.take returned them
-	proposal raftgroup.Proposal
+	batches  []*proposal.Pending
+	taken    []*proposal.Pending // as Queue.Take returned them
+	raft     raftgroup.Proposal
 	data     []byte
 	admitted bool
 	proposed time.Duration // on the monotonic clock
@@ -47,18 +49,12 @@ type entry struct {
 	tracked  *trackedEntry // nil if the entry has no timestamps
 }
 
-func (pr *proposer) submit(p *Pending) (*Pending, error) {
-	if pr.term.Load() == 0 || !p.whenFrozen && pr.frozen() {
-		return nil, ErrNotLeader
+// submit queues a request for the log, behind any transactions that hold its keys.
+func (pr *proposer) submit(p *proposal.Pending) error {
+	if pr.term.Load() == 0 || !p.WhenFrozen && pr.Frozen() {
+		return ErrNotLeader
 	}
-	p.done = make(chan struct{})
-	for _, o := range p.ops {
-		p.timestamps += op.Timestamps(o)
-	}
-	if err := pr.turns.admit(p); err != nil {
-		return nil, err
-	}
-	return p, nil
+	return pr.latches.Admit(p)
 }
 
 // propose turns queued batches into log entries until the queue is stopped.
@@ -66,14 +62,14 @@ func (pr *proposer) propose() {
 	defer close(pr.entries)
 	for {
 		pr.appending.wait()
-		taken := pr.queue.take()
+		taken := pr.queue.Take()
 		if len(taken) == 0 {
 			return
 		}
 		batches := slices.Clone(taken)
 		e, err := pr.proposeEntry(batches)
 		if err != nil {
-			pr.queue.forget(taken)
+			pr.queue.Forget(taken)
 			fail(batches, err)
 			continue
 		}
@@ -91,7 +87,7 @@ const overlapOps = 128
 
 // committed is called for each entry before it is applied.
 func (pr *proposer) committed(data []byte) {
-	if pr.queue.waiting() >= overlapOps {
+	if pr.queue.Waiting() >= overlapOps {
 		pr.appending.end(data)
 	}
 }
@@ -99,14 +95,14 @@ func (pr *proposer) committed(data []byte) {
 // requestIDBytes is the approximate encoded size of a request id.
 const requestIDBytes = 20
 
-func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
+func (pr *proposer) proposeEntry(batches []*proposal.Pending) (entry, error) {
 	term := pr.term.Load()
 	if term == 0 {
 		return entry{}, ErrNotLeader
 	}
 	timestamps := 0
 	for _, p := range batches {
-		timestamps += p.timestamps
+		timestamps += p.Timestamps()
 	}
 	first, err := pr.allocateTimestamps(term, timestamps)
 	if err != nil {
@@ -114,28 +110,29 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 		return entry{}, err
 	}
 	pr.deferExpiries(batches)
-	batches = notWithdrawn(batches)
+	batches = proposal.DropWithdrawn(batches)
 	ops, bytes, count := 0, 32, 0
 	var requestIDs []fsm.RequestID
 	for _, p := range batches {
-		if p.requestID != nil {
-			p.requestID.First, p.requestID.Batches = count, p.batches
-			requestIDs = append(requestIDs, *p.requestID)
+		if p.RequestID != nil {
+			p.RequestID.First, p.RequestID.Batches = count, p.Batches
+			requestIDs = append(requestIDs, *p.RequestID)
 			bytes += requestIDBytes
 		}
-		count += p.batches
-		ops += len(p.ops)
-		bytes += len(p.encoded)
+		count += p.Batches
+		ops += len(p.Ops)
+		bytes += len(p.Encoded)
 	}
-	data := fsm.AppendHeader(make([]byte, 0, bytes), pr.mark(batches), term, first, pr.tenureMilli(term), count)
+	data := fsm.AppendHeader(make([]byte, 0, bytes), pr.entryVersion(batches), term, first, pr.servedMilli(term), count)
 	for _, p := range batches {
-		data = append(data, p.encoded...)
-		p.encoded = nil
+		data = append(data, p.Encoded...)
+		p.Encoded = nil
 	}
 	data = fsm.AppendRequestIDs(data, requestIDs)
 	pr.stats.entries.Add(1)
-	if all := pr.stats.ops.Add(uint64(ops)); ops > 0 {
-		pr.load.sample(all-uint64(ops), all, batches[all%uint64(len(batches))].ops)
+	all := pr.stats.ops.Add(uint64(ops))
+	if ops > 0 {
+		pr.load.sample(all-uint64(ops), all, batches[all%uint64(len(batches))].Ops)
 	}
 	tracked := pr.inDoubt.begin(first, term, pr.machine.Restores())
 	e := entry{batches: batches, data: data, admitted: first > 0, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
@@ -143,7 +140,7 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 		e.spacing = pr.group.ProposalSpacing()
 	}
 	pr.appending.begin(data, pr.distantOracle || e.spacing > 0)
-	e.proposal = pr.group.Propose(data)
+	e.raft = pr.group.Propose(data)
 	return e, nil
 }
 
@@ -152,8 +149,8 @@ const renewalGrace = time.Second
 
 // deferExpiries withdraws the expiries among batches for renewalGrace after the oracle has returned.
 // The outage has failed all renewals, and the expiries would be ahead of their retries in the queue.
-// The leader proposes a withdrawn expiry again after expireRetry.
-func (pr *proposer) deferExpiries(batches []*Pending) {
+// The leader proposes a withdrawn expiry again a little later.
+func (pr *proposer) deferExpiries(batches []*proposal.Pending) {
 	if pr.oracleFailed {
 		pr.oracleFailed, pr.expiriesFrom = false, pr.cfg.Clock.Mono()+renewalGrace
 	}
@@ -162,22 +159,10 @@ func (pr *proposer) deferExpiries(batches []*Pending) {
 		return
 	}
 	for _, p := range batches {
-		if p.expiry {
+		if p.Expiry {
 			p.Withdraw()
 		}
 	}
-}
-
-// notWithdrawn returns the batches that have not been withdrawn, and prevents their withdrawal.
-func notWithdrawn(batches []*Pending) []*Pending {
-	return slices.DeleteFunc(batches, func(p *Pending) bool {
-		withdrawn := !p.stage.CompareAndSwap(stageQueued, stageProposed)
-		if withdrawn {
-			p.err = ErrNotLeader
-			close(p.done) // A turn may be waiting for it.
-		}
-		return withdrawn
-	})
 }
 
 // allocateTimestamps allocates n timestamps above the max read timestamp and registers the entry as
@@ -188,7 +173,8 @@ func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error)
 	}
 	t := LeaderEpoch{pr.cfg.ID, term, pr.machine.State().Epoch}
 	first, ok := pr.cfg.Host.LocalTimestamps(t, n)
-	if pr.distantOracle = !ok && !pr.cfg.Host.OracleIsNear(); ok && pr.maxRead.admit(first) {
+	pr.distantOracle = !ok && !pr.cfg.Host.OracleIsNear()
+	if ok && pr.maxRead.admit(first) {
 		return first, nil
 	}
 	for {
@@ -205,9 +191,9 @@ func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error)
 // complete waits for the entries in flight, in order, and delivers their results.
 func (pr *proposer) complete() {
 	for e := range pr.entries {
-		_, result, err := e.proposal.Wait(context.Background())
+		_, result, err := e.raft.Wait(context.Background())
 		pr.appending.completed(e.data)
-		pr.queue.forget(e.taken)
+		pr.queue.Forget(e.taken)
 		if e.admitted {
 			pr.maxRead.end()
 		}
@@ -236,50 +222,27 @@ func (pr *proposer) finishInDoubt(e entry, cause error) {
 	pr.deliver(e.batches, results)
 }
 
-func (pr *proposer) deliver(batches []*Pending, results []op.Result) {
-	pr.queue.noticeIntents(results)
+func (pr *proposer) deliver(batches []*proposal.Pending, results []op.Result) {
+	pr.queue.NoticeIntents(results)
 	for _, p := range batches {
-		n := len(p.ops)
-		pr.annotate(p.ops, results[:n])
-		p.finish(results[:n:n], nil)
+		n := len(p.Ops)
+		pr.annotate(p.Ops, results[:n])
+		p.Finish(results[:n:n], nil)
 		results = results[n:]
 	}
 }
 
-func fail(batches []*Pending, err error) {
+func fail(batches []*proposal.Pending, err error) {
 	for _, p := range batches {
-		p.finish(nil, err)
-	}
-}
-
-// submitAsync submits a batch for the wait table without blocking. ended is called on the goroutine
-// that completes entries. If it is nil, a batch that fails here is rerouted to the current leader.
-func (pr *proposer) submitAsync(u fsm.RequestBatch, ended func([]op.Result, error)) error {
-	alone := ended == nil
-	if alone {
-		ended = func(results []op.Result, err error) { pr.rerouteIfFailed(u, results, err) }
-	}
-	p := newPending(u)
-	p.onDone = ended
-	_, err := pr.submit(p)
-	if alone && err != nil {
-		pr.rerouteIfFailed(u, nil, err)
-	}
-	return err
-}
-
-// rerouteIfFailed sends a batch to the current leader unless it was applied here.
-func (pr *proposer) rerouteIfFailed(u fsm.RequestBatch, results []op.Result, err error) {
-	if err != nil || results[0].Status.Retryable() {
-		pr.cfg.Host.Reroute(u)
+		p.Finish(nil, err)
 	}
 }
 
 // writeWhenFrozen writes a Freeze or Unfreeze and fails unless it is Done.
 func (pr *proposer) writeWhenFrozen(ctx context.Context, o op.Op) error {
-	p := newPending(fsm.RequestBatch{o})
-	p.whenFrozen = true
-	if _, err := pr.submit(p); err != nil {
+	p := proposal.New(fsm.RequestBatch{o})
+	p.WhenFrozen = true
+	if err := pr.submit(p); err != nil {
 		return err
 	}
 	results, err := p.Await(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -13,7 +14,7 @@ import (
 type reader struct {
 	*core
 	// queue is told about intents that reads run into, so that their clean-up does not linger.
-	queue *queue
+	queue *proposal.Queue
 	// annotate adds what only the leader knows to results.
 	annotate func(ops []op.Op, results []op.Result)
 }
@@ -27,11 +28,11 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 	}
 	r.countReads(ops)
 	if o, ok := ops[0].(*op.PessimisticLock); ok && len(ops) == 1 {
-		res, err := r.pessimistic.run(ctx, r.ctx, o)
+		res, err := r.pessimistic.Run(ctx, o)
 		return []op.Result{res}, err
 	}
 	if o, ok := ops[0].(*op.KeyLatch); ok && len(ops) == 1 {
-		res, err := r.runKeyLatch(ctx, o)
+		res, err := r.proposer.latches.RunRemote(ctx, o)
 		return []op.Result{res}, err
 	}
 	results, err := r.reader.read(ctx, at, ops)
@@ -39,10 +40,12 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 		return results, err
 	}
 	for {
-		if at, err = r.cfg.Timestamps.Next(ctx, 1); err != nil {
+		at, err = r.cfg.Timestamps.Next(ctx, 1)
+		if err != nil {
 			return nil, errors.Join(ErrNoTimestamp, err)
 		}
-		if results, err = r.reader.read(ctx, at, ops); err != nil || !anySuperseded(ops, results) || ctx.Err() != nil {
+		results, err = r.reader.read(ctx, at, ops)
+		if err != nil || !anySuperseded(ops, results) || ctx.Err() != nil {
 			return results, err
 		}
 	}
@@ -154,7 +157,7 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 	}
 	estimateRemaining(at, ops, results)
 	r.annotate(ops, results)
-	r.queue.noticeIntents(results)
+	r.queue.NoticeIntents(results)
 	return appendAgain(results, unread), nil
 }
 
@@ -188,7 +191,8 @@ func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.
 		}
 		results, ok := r.reader.readCachedAt(p.At, p.Ops, restores)
 		if !ok {
-			if results, err = r.reader.readStore(ctx, p.At, p.Ops, restores); err != nil {
+			results, err = r.reader.readStore(ctx, p.At, p.Ops, restores)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -10,6 +10,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/histogram"
+	"kahuna/internal/cluster/partition/keyqueue"
+	"kahuna/internal/cluster/partition/locktable"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -41,10 +45,8 @@ type Config struct {
 	// InitialIndex is the log index of the state with which a bootstrapped split child starts.
 	InitialIndex uint64
 	// Dir holds the group's snapshot metadata and the snapshots that are being received.
-	Dir    string
-	Limits Limits
-	// Waiters limits the lock waiters of the whole node. Nil means no limit.
-	Waiters *WaiterQuota
+	Dir     string
+	Limits  Limits
 	Metrics *Metrics // may be nil
 	Logger  zerolog.Logger
 	// Host and Observer default to Nop.
@@ -52,13 +54,42 @@ type Config struct {
 	Observer Observer
 }
 
+// DefaultWaitersMax is the default of locktable.WaiterQuota.Max.
+const DefaultWaitersMax = 65536
+
+// DefaultLimits returns the limits of a server with the default settings. A single operation may be
+// larger than EntryBytes, up to router.EntryBytesMax.
+func DefaultLimits() Limits {
+	queue := proposal.Limits{QueueOps: 16384, QueueBytes: 64 << 20, EntryOps: 1024, EntryBytes: 1 << 20}
+	return Limits{Limits: queue, LockWaiters: 16384}
+}
+
+// Limits bound a replica's queues and reads.
+type Limits struct {
+	proposal.Limits
+	LockWaiters int // waiters per lock; 0 means no limit
+
+	// All replicas of the node share the following. Each may be nil.
+	Waiters  *locktable.WaiterQuota
+	Caches   *fsm.Caches
+	Reads    *ReadSlots
+	Prefetch PrefetchSlots
+}
+
+// Metrics accumulates what leaders measure. The replicas of a node share one, so that the values
+// do not fall when a replica is removed.
+type Metrics struct {
+	Commit histogram.Durations // from proposing a log entry until it is applied
+	locktable.Metrics
+}
+
 // Replica is one partition's replica on this node.
 type Replica struct {
 	core
 	proposer    proposer
 	reader      reader
-	locks       *lockService
-	pessimistic pessimisticTable
+	locks       *locktable.Table
+	pessimistic *keyqueue.PessimisticLocks
 	closed      atomic.Pointer[closed] // nil until the leader has closed a timestamp for this replica
 	// configuring serialises membership changes with Freeze.
 	configuring contextMutex
@@ -82,17 +113,23 @@ func Open(cfg Config) (*Replica, error) {
 	cfg.Host, cfg.Observer = cmp.Or[Host](cfg.Host, Nop{}), cmp.Or[Observer](cfg.Observer, Nop{})
 	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
-	r.locks = newLockService(&r.core, &r.proposer)
+	queue := proposal.NewQueue(cfg.Limits.Limits)
+	r.locks = locktable.New(locktable.Deps{
+		Ctx: r.ctx, Running: &r.running, Clock: cfg.Clock, Store: cfg.Store, Machine: machine, Queue: queue,
+		Metrics: &cfg.Metrics.Metrics, WaitersPerLock: cfg.Limits.LockWaiters, Quota: cfg.Limits.Waiters,
+		Submit: r.proposer.submit, ConfirmLeadership: r.confirmLeadership, AdvanceLeaseClock: func() { r.advanceLeaseClock() },
+		Reroute: cfg.Host.Reroute, LeaseDue: cfg.Observer.LeaseDue, Fatal: r.fatal,
+	})
 	r.proposer = proposer{
 		core:      &r.core,
-		queue:     newQueue(cfg.Limits),
+		queue:     queue,
+		latches:   keyqueue.NewLatches(keyqueue.Deps{Ctx: r.ctx, Machine: machine, Queue: queue, Leads: r.Leads}),
 		appending: newAppendGate(),
 		entries:   make(chan entry, raftgroup.InFlightMax),
-		annotate:  r.locks.annotate,
+		annotate:  r.locks.Annotate,
 	}
-	r.proposer.turns.queue = r.proposer.queue
-	r.reader = reader{core: &r.core, queue: r.proposer.queue, annotate: r.locks.annotate}
-	r.pessimistic.clock = cfg.Clock
+	r.reader = reader{core: &r.core, queue: queue, annotate: r.locks.Annotate}
+	r.pessimistic = keyqueue.NewPessimisticLocks(r.ctx, cfg.Clock)
 	machine.Observe(r.observe)
 	machine.ObserveRange(r.rangeChanged)
 	machine.ObserveImages(func(image *fsm.Image) { cfg.Observer.ImageTaken(cfg.ID, image) })
@@ -122,15 +159,13 @@ func Open(cfg Config) (*Replica, error) {
 	}
 	r.running.Go(r.proposer.propose)
 	r.running.Go(r.proposer.complete)
-	r.running.Go(func() { r.locks.leases.run(r.ctx.Done()) })
-	r.running.Go(func() { r.locks.waiters.run(r.ctx.Done()) })
+	r.running.Go(r.locks.Run)
 	return r, nil
 }
 
 // observe receives the changes that the state machine has applied.
 func (r *Replica) observe(changes []mvcc.Change) {
-	r.locks.leases.observe(changes)
-	r.locks.waiters.observe(changes)
+	r.locks.Observe(changes)
 	if r.Leads() {
 		r.cfg.Observer.KeysChanged(changes)
 	} else if own := r.proposedHere(changes); len(own) > 0 {
@@ -141,7 +176,7 @@ func (r *Replica) observe(changes []mvcc.Change) {
 // proposedHere returns the changes from this replica's last term as leader. It may apply them after
 // it has stepped down, and no other replica reports them.
 func (r *Replica) proposedHere(changes []mvcc.Change) []mvcc.Change {
-	last := r.tenure.Load()
+	last := r.served.Load()
 	if last == nil {
 		return nil
 	}
@@ -152,16 +187,9 @@ func (r *Replica) proposedHere(changes []mvcc.Change) []mvcc.Change {
 	return changes[:n]
 }
 
-// rangeChanged drops the in-memory state of keys that have left the partition, and any stale state
-// of keys that have joined it.
 func (r *Replica) rangeChanged(c fsm.RangeChange) {
-	s := r.machine.State()
-	stayed := func(name []byte) bool { return s.Owns(name) && c.Before.Owns(name) }
-	loadLeases := r.locks.gain(c.Gained(&s)) // before queues are ended, so that none is created in between
-	r.locks.leases.narrow(stayed)
-	r.locks.waiters.narrow(stayed)
-	r.pessimistic.dropAll()
-	loadLeases()
+	r.locks.RangeChanged(&c)
+	r.pessimistic.Reset()
 	r.cfg.Observer.RangeChanged(r.cfg.ID, c)
 }
 
@@ -174,9 +202,9 @@ func (r *Replica) CloseRemoved() error { return r.close(ErrNotLeader) }
 
 func (r *Replica) close(reason error) error {
 	r.term.Store(0)
-	fail(r.proposer.queue.stop(reason), reason)
+	fail(r.proposer.queue.Stop(reason), reason)
 	r.cancel(reason)
-	r.locks.waiters.follow(reason)
+	r.locks.Follow(reason)
 	err := r.group.Close()
 	r.running.Wait()
 	return err
@@ -197,7 +225,7 @@ func (r *Replica) lead(term uint64) {
 		defer close(done)
 		if r.prepare(ctx) {
 			r.serve(term)
-			r.upgradeWhenFinalized(ctx)
+			r.proposer.upgradeWhenFinalized(ctx)
 		}
 	})
 }
@@ -215,10 +243,8 @@ func (r *Replica) prepare(ctx context.Context) bool {
 	if r.maxRead.raise(ctx, first) != nil {
 		return false
 	}
-	s := r.machine.State()
-	if err := r.locks.leases.lead(r.cfg.Store, s.From, s.To); err != nil {
-		// The replica would keep the leadership without serving, so the node must stop.
-		r.fatal(fmt.Errorf("partition %d: cannot load lock leases: %w", r.cfg.ID, err))
+	if err := r.locks.LoadLeases(); err != nil {
+		r.fatal(err)
 		return false
 	}
 	return ctx.Err() == nil
@@ -229,9 +255,9 @@ const timestampRetry = 50 * time.Millisecond
 
 func (r *Replica) serve(term uint64) {
 	r.cfg.Observer.LeadershipGained(r.cfg.ID, term)
-	r.pessimistic.reset(true)
-	r.locks.waiters.lead()
-	r.tenure.Store(&tenureStart{term, r.cfg.Clock.Mono()})
+	r.pessimistic.Reset()
+	r.locks.Lead()
+	r.served.Store(&servedTerm{term, r.cfg.Clock.Mono()})
 	r.term.Store(term)
 	r.cfg.Logger.Info().Uint32("partition", r.cfg.ID).Uint64("term", term).Msg("became partition leader")
 	r.cfg.Observer.Serving(r.cfg.ID)
@@ -244,9 +270,8 @@ func (r *Replica) follow() {
 		r.leading = nil
 	}
 	r.term.Store(0)
-	r.pessimistic.reset(false)
-	r.locks.leases.follow()
-	r.locks.waiters.follow(ErrNotLeader)
+	r.pessimistic.Reset()
+	r.locks.Follow(ErrNotLeader)
 	r.cfg.Observer.LeadershipLost(r.cfg.ID)
 }
 
@@ -255,28 +280,16 @@ func (r *Replica) follow() {
 //
 // A LockAcquire does not overtake waiters: if the lock has any, it succeeds only for a current
 // holder.
-func (r *Replica) Submit(u fsm.RequestBatch) (*Pending, error) {
-	return r.locks.submit(u)
+func (r *Replica) Submit(u fsm.RequestBatch) (*proposal.Pending, error) {
+	p := proposal.New(u)
+	return p, r.locks.Submit(p)
 }
 
 // SubmitForwarded is Submit for request batches that another node has forwarded under a request id.
 // The replica takes ownership of the batches and of their encoding.
-func (r *Replica) SubmitForwarded(batches []fsm.RequestBatch, encoded []byte, requestID fsm.RequestID) (*Pending, error) {
-	p := &Pending{batches: len(batches), requestID: &requestID}
-	changed := false
-	for i, u := range batches {
-		result, other := r.locks.waiters.preventOvertaking(u)
-		batches[i], changed = result, changed || other
-		p.ops = append(p.ops, result...)
-	}
-	if changed {
-		encoded = nil
-		for _, u := range batches {
-			encoded = fsm.AppendBatch(encoded, u)
-		}
-	}
-	p.encoded = encoded
-	return r.locks.submitAndGrant(p)
+func (r *Replica) SubmitForwarded(batches []fsm.RequestBatch, encoded []byte, requestID fsm.RequestID) (*proposal.Pending, error) {
+	p := proposal.Forwarded(batches, encoded, requestID)
+	return p, r.locks.Submit(p)
 }
 
 // Write submits a request batch and waits for it as Pending.Await does.
@@ -296,15 +309,17 @@ func (r *Replica) ProposeEmpty() {
 	}
 }
 
-// Version returns the highest cluster version that this replica knows to be agreed. Every entry
-// that it proposes from now on has at least this mark.
-func (r *Replica) Version() op.ClusterVersion { return r.version() }
-
 // ID returns the partition's id.
 func (r *Replica) ID() uint32 { return r.cfg.ID }
 
 // Machine returns the replica's state machine.
 func (r *Replica) Machine() *fsm.Machine { return r.machine }
+
+// Locks returns the replica's leases and lock waiters.
+func (r *Replica) Locks() *locktable.Table { return r.locks }
+
+// Latches returns the replica's key queues.
+func (r *Replica) Latches() *keyqueue.Latches { return r.proposer.latches }
 
 // Group returns the replica's Raft group.
 func (r *Replica) Group() Group { return r.group }
@@ -327,7 +342,7 @@ func (r *Replica) LeaderEpoch() (t LeaderEpoch, whole bool) {
 func (r *Replica) Leads() bool { return r.term.Load() != 0 }
 
 // QueuedOps returns the number of operations that wait for a log entry.
-func (r *Replica) QueuedOps() int { return r.proposer.queue.waiting() }
+func (r *Replica) QueuedOps() int { return r.proposer.queue.Waiting() }
 
 // ChangePages returns how many pages of changes the replica has read.
 func (r *Replica) ChangePages() uint64 { return r.stats.changePages.Load() }
@@ -338,7 +353,7 @@ func (r *Replica) Stats() (written, read, entries uint64) {
 }
 
 // PessimisticLocks returns the number of pessimistic transactions that hold locks at this replica.
-func (r *Replica) PessimisticLocks() int { return r.pessimistic.held() }
+func (r *Replica) PessimisticLocks() int { return r.pessimistic.Held() }
 
 // Measure updates and returns the partition's load. Call it about once a second from one goroutine,
 // with the monotonic time. If the load has been at least busy operations per second for the

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -73,7 +74,7 @@ func onReplicaOf(t *testing.T, tune func(cfg *Config), test func(t *testing.T, r
 		}
 		cfg := Config{ID: 1, Groups: Raft(host), Store: store, Clock: clock.Real(), Logger: zerolog.Nop(),
 			Bootstrap: []raftgroup.Peer{{ID: "n", Addr: "n:1", Voter: true}}, Dir: filepath.Join(dir, "group"),
-			Limits: Limits{QueueOps: 64, QueueBytes: 1 << 20, EntryOps: 16, EntryBytes: 1 << 16}}
+			Limits: Limits{Limits: proposal.Limits{QueueOps: 64, QueueBytes: 1 << 20, EntryOps: 16, EntryBytes: 1 << 16}}}
 		tune(&cfg)
 		r, err := Open(cfg)
 		if err != nil {
@@ -290,4 +291,41 @@ func TestCloseEndsEverything(t *testing.T) {
 			t.Errorf("after it was closed: %v", err)
 		}
 	})
+}
+
+// Once a read or write has met an intent, clean-up no longer lingers.
+func TestIntentSuspendsLinger(t *testing.T) {
+	name := op.Key([]byte("k"))
+	for what, meet := range map[string]func(r *Replica) ([]op.Result, error){
+		"a read": func(r *Replica) ([]op.Result, error) {
+			return r.Read(context.Background(), mvcc.Latest, []op.Op{&op.Get{Key: name.Key}})
+		},
+		"a write": func(r *Replica) ([]op.Result, error) { return r.Write(context.Background(), setTo("k", "2")) },
+	} {
+		t.Run(what, func(t *testing.T) {
+			onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
+				r.awaitLead(t)
+				prepare := &op.Prepare{Multi: op.Multi{Ops: []op.Op{&op.Set{Key: name.Key, Value: []byte("1")}}}, Txn: 1, Primary: op.Key([]byte("home"))}
+				if res, err := r.Write(t.Context(), fsm.RequestBatch{prepare}); err != nil || res[0].Status != op.OK {
+					t.Fatal(res, err)
+				}
+				resolved := func() time.Duration {
+					began := time.Now()
+					if _, err := r.Write(t.Context(), fsm.RequestBatch{&op.Resolve{Txn: 1, Names: []op.Name{op.Key([]byte("other"))}}}); err != nil {
+						t.Fatal(err)
+					}
+					return time.Since(began)
+				}
+				if took := resolved(); took < proposal.LingerTime {
+					t.Errorf("before the intent was met, Resolve took only %v", took)
+				}
+				if res, err := meet(r); err != nil || res[0].Status != op.Blocked {
+					t.Fatal(res, err)
+				}
+				if took := resolved(); took >= proposal.LingerTime {
+					t.Errorf("after it was met a resolution took %v", took)
+				}
+			})
+		})
+	}
 }

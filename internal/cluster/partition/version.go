@@ -5,21 +5,23 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 )
 
-// version returns the highest cluster version that this replica knows to be agreed.
-func (c *core) version() op.ClusterVersion { return max(c.cfg.Version.Get(), c.machine.Version()) }
+// Version returns the highest cluster version that this replica knows to be agreed. Every entry
+// that it proposes from now on has at least this version.
+func (c *core) Version() op.ClusterVersion { return max(c.cfg.Version.Get(), c.machine.Version()) }
 
-// mark returns the version of an entry with these batches. An operation of a higher version proves
+// entryVersion returns the version of an entry with these batches. An operation of a higher version proves
 // that its sender has seen that version agreed.
-func (c *core) mark(batches []*Pending) op.ClusterVersion {
-	v := c.version()
+func (pr *proposer) entryVersion(batches []*proposal.Pending) op.ClusterVersion {
+	v := pr.Version()
 	if v == op.Newest {
 		return v
 	}
 	for _, p := range batches {
-		for _, o := range p.ops {
+		for _, o := range p.Ops {
 			v = max(v, op.MinVersion(o))
 		}
 	}
@@ -31,11 +33,11 @@ const upgradeRetry = 500 * time.Millisecond
 
 // upgradeWhenFinalized makes an idle partition follow the cluster version. ctx ends with the
 // leadership.
-func (r *Replica) upgradeWhenFinalized(ctx context.Context) {
+func (pr *proposer) upgradeWhenFinalized(ctx context.Context) {
 	for v := op.Oldest; v <= op.Newest; v++ {
 		select {
-		case <-r.cfg.Version.Reached(v):
-			r.upgradeTo(ctx, v)
+		case <-pr.cfg.Version.Reached(v):
+			pr.upgradeTo(ctx, v)
 		case <-ctx.Done():
 			return
 		}
@@ -43,15 +45,14 @@ func (r *Replica) upgradeWhenFinalized(ctx context.Context) {
 }
 
 // upgradeTo writes entries without operations until the partition is at version v or ctx ends.
-func (r *Replica) upgradeTo(ctx context.Context, v op.ClusterVersion) {
-	for r.machine.Version() < v {
-		p := newPending(nil)
-		p.timestamps = 1
-		p.onDone = func([]op.Result, error) {} // marks it as not a client's request
-		if _, err := r.proposer.submit(p); err == nil {
+func (pr *proposer) upgradeTo(ctx context.Context, v op.ClusterVersion) {
+	for pr.machine.Version() < v {
+		p := proposal.New(nil)
+		p.OnDone = func([]op.Result, error) {} // It is not a client's request.
+		if err := pr.submit(p); err == nil {
 			_, _ = p.Await(ctx) // The loop checks the effect.
 		}
-		if r.machine.Version() < v && !clock.Pause(ctx, upgradeRetry) {
+		if pr.machine.Version() < v && !clock.Pause(ctx, upgradeRetry) {
 			return
 		}
 	}

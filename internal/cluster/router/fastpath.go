@@ -46,7 +46,7 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 		s = pending
 	}
 	results, err := r.await(ctx, s, size)
-	if release, is := o.(*op.LockRelease); is && replica != nil && replica.WaitersFor(release.Name) > 0 {
+	if release, is := o.(*op.LockRelease); is && replica != nil && replica.Locks().WaitersFor(release.Name) > 0 {
 		yield.Times(nextOwnerTurns)
 	}
 	switch {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -49,7 +50,7 @@ func (r *Router) afterDeadline(ctx context.Context, s pendingBatch, bytes int) (
 		extra = raftgroup.TransferTime(responseBytesMax)
 	}
 	if extra == 0 || errors.Is(ctx.Err(), context.Canceled) {
-		return nil, partition.Abandon(s)
+		return nil, proposal.Abandon(s)
 	}
 	if s.Withdraw() {
 		return nil, partition.ErrNotLeader
@@ -62,7 +63,7 @@ func (r *Router) afterDeadline(ctx context.Context, s pendingBatch, bytes int) (
 	case <-timer.C:
 	case <-r.ctx.Done():
 	}
-	return nil, partition.Abandon(s)
+	return nil, proposal.Abandon(s)
 }
 
 // readQueueKind returns the kind of forward queue for reads at a timestamp.

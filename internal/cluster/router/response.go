@@ -7,6 +7,8 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/keyqueue"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -51,7 +53,7 @@ func EncodeResponse(r *partition.Replica, results []op.Result, err error) []byte
 		return []byte{codeStopped}
 	case errors.Is(err, partition.ErrNoTimestamp):
 		return []byte{codeNoTimestamp}
-	case errors.Is(err, partition.ErrTooManyWaiters):
+	case errors.Is(err, locktable.ErrTooManyWaiters):
 		return []byte{codeWaiters}
 	case errors.Is(err, mvcc.ErrDamaged):
 		return append([]byte{codeDamaged}, err.Error()...)
@@ -101,9 +103,9 @@ func (r *Router) DecodeResponse(id uint32, node string, response []byte, ops int
 	case codeDamaged:
 		return nil, fmt.Errorf("%w: %s", mvcc.ErrDamaged, rest)
 	case codeWaiters:
-		return nil, partition.ErrTooManyWaiters
+		return nil, locktable.ErrTooManyWaiters
 	case codeTurnTimeout:
-		return nil, partition.ErrTurnTimeout
+		return nil, keyqueue.ErrTimeout
 	case codeDiskLow:
 		return nil, errDiskLow
 	}

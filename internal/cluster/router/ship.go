@@ -11,6 +11,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -85,8 +86,8 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 }
 
 // Commit submits the effects of a turn and waits for their result. It ends the turn.
-func (s *Shipper) Commit(ctx context.Context, turn *partition.Turn, o *op.Effects, records []mvcc.Record) (op.Result, error) {
-	defer turn.End()
+func (s *Shipper) Commit(ctx context.Context, turn *keyqueue.Latch, o *op.Effects, records []mvcc.Record) (op.Result, error) {
+	defer turn.Release()
 	if s.r.checkDisk(o) != nil {
 		return op.Result{}, errDiskLow
 	}
@@ -126,7 +127,7 @@ func (s *Shipper) ship(ctx context.Context, id uint32, body []byte, until time.T
 
 func (s *Shipper) call(ctx context.Context, node string, req shipRequest) (op.Result, error) {
 	r := s.r
-	ctx, cancel := context.WithTimeout(ctx, partition.TurnWaitMax+r.timeout)
+	ctx, cancel := context.WithTimeout(ctx, keyqueue.WaitMax+r.timeout)
 	defer cancel()
 	ctx, stop := r.leaders.whileLeader(ctx, req.partition, node)
 	defer stop()
@@ -214,7 +215,7 @@ func (s *Shipper) handle(ctx context.Context, req shipRequest) (rpc.Raw, error) 
 	switch {
 	case errors.Is(err, errDiskLow):
 		return []byte{codeDiskLow}, nil
-	case errors.Is(err, partition.ErrTurnTimeout):
+	case errors.Is(err, keyqueue.ErrTimeout):
 		return []byte{codeTurnTimeout}, nil
 	}
 	return EncodeResponse(replica, []op.Result{res}, err), nil

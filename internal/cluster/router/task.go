@@ -105,7 +105,7 @@ func (r *Router) timeoutError(id uint32, cause error) error {
 // leadsWithTurns reports whether a write to a partition may be waiting for transactions on this node.
 func (r *Router) leadsWithTurns(id uint32) bool {
 	replica := r.replica(id)
-	return replica != nil && replica.Leads() && replica.HasTurns()
+	return replica != nil && replica.Leads() && replica.Latches().InUse()
 }
 
 // batch is the operations that go to one partition in one round.

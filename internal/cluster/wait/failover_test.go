@@ -118,7 +118,7 @@ func TestWaitersFollowNewLeader(t *testing.T) {
 			return nil
 		})
 		time.Sleep(150 * time.Millisecond)
-		if n := c.Nodes[c.Leader(1)].Replica(1).WaitersFor(l.name); n != 12 {
+		if n := c.Nodes[c.Leader(1)].Replica(1).Locks().WaitersFor(l.name); n != 12 {
 			t.Errorf("%d of 12 waiters are at the new leader", n)
 		}
 		time.Sleep(4 * time.Second) // The TSO may need a new leader too.

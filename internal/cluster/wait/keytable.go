@@ -12,6 +12,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -256,7 +257,7 @@ func (t *KeyTable) Observe(changes []mvcc.Change) {
 func (t *KeyTable) PartitionChanged(id uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.graceEnd = time.Now().Add(partition.FailoverGrace)
+	t.graceEnd = time.Now().Add(locktable.FailoverGrace)
 	for _, q := range t.queues {
 		r := q.replica
 		if r != nil && r.ID() == id && (!r.Leads() || !r.Machine().Owns([]byte(q.id.key))) {

@@ -47,17 +47,17 @@ func (s *Service) WaitThen(ctx context.Context, o *op.LockAcquire, then func(op.
 	s.newRequest(ctx, lockCondition{o}, then).enqueue(true)
 }
 
-// lockCondition is met when the leader has granted a lock. Package partition has the queues.
+// lockCondition is met when the leader has granted a lock. Package locktable has the queues.
 type lockCondition struct{ acquire *op.LockAcquire }
 
 func (c lockCondition) name() op.Name { return c.acquire.Target() }
 
 func (c lockCondition) enter(ctx context.Context, _ *Service, at *partition.Replica, waited time.Duration, then func(op.Result, error)) {
-	at.WaitAsync(ctx, c.acquire, waited, then)
+	at.Locks().WaitAsync(ctx, c.acquire, waited, then)
 }
 
 func (c lockCondition) leave(_ *Service, at *partition.Replica) {
-	at.Leave(c.acquire.Name, c.acquire.Owner)
+	at.Locks().Leave(c.acquire.Name, c.acquire.Owner)
 }
 
 // release leaves the lock alone if the owner held it before, or has asked for it again since.

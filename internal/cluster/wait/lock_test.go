@@ -207,7 +207,7 @@ func TestManyRemoteWaiters(t *testing.T) {
 		if busy := calls(); busy > alone+100 {
 			t.Errorf("%d calls in a minute in which 320 owners wait, and %d without them", busy, alone)
 		}
-		if n := c.Nodes[at].Replica(1).Waiters(); n != 320 {
+		if n := c.Nodes[at].Replica(1).Locks().Waiters(); n != 320 {
 			t.Errorf("%d wait", n)
 		}
 		l.pass(far, 0, 5)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -289,7 +290,7 @@ func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 		if a.lostAt != "" {
 			r.lostAt, r.lostUntil = a.lostAt, r.s.deps.Mono()+sessionTTL
 		}
-	case errors.Is(a.err, partition.ErrTooManyWaiters):
+	case errors.Is(a.err, locktable.ErrTooManyWaiters):
 		return r.fail(fmt.Errorf("%w: too many owners wait for this lock or at its leader; "+
 			"retry later, or raise lock-waiters-max or waiters-max", router.ErrTryAgain)), true
 	}

@@ -1,4 +1,4 @@
-package partition
+package locktable
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -27,7 +28,7 @@ func (w *waitTable) addCaller(o *op.LockAcquire, waited time.Duration, c *caller
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.leading || slices.ContainsFunc(w.unready, func(s *span) bool { return fsm.InRange(o.Name, s.from, s.to) }) {
-		return ErrNotLeader
+		return proposal.ErrNotLeader
 	}
 	if !w.owns(o.Name) { // a queue here would never move, and would keep its owners from the right one
 		return errMoved
@@ -45,6 +46,7 @@ func (w *waitTable) addCaller(o *op.LockAcquire, waited time.Duration, c *caller
 		p.request.TTLMilli = o.TTLMilli
 	}
 	p.callers = append(p.callers, c)
+	p.graces++
 	p.handle(callerArrived)
 	old := p.granted
 	p.granted = nil
@@ -184,12 +186,8 @@ func (w *waitTable) dismiss(name, owner []byte) {
 }
 
 // preventOvertaking replaces each LockAcquire that would overtake a waiter with a LockRenew, in a
-// copy of the batch. changed reports whether there was any. It costs nothing while there are no
-// waiters.
+// copy of the batch. changed reports whether there was any.
 func (w *waitTable) preventOvertaking(u fsm.RequestBatch) (result fsm.RequestBatch, changed bool) {
-	if w.count.Load() == 0 {
-		return u, false
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.queues.rewriteAll(u)
@@ -199,9 +197,6 @@ func (w *waitTable) preventOvertaking(u fsm.RequestBatch) (result fsm.RequestBat
 // queued, so release and grant share one log entry. If the release has no effect, the grant fails
 // and the waiter keeps its position.
 func (w *waitTable) anticipate(u fsm.RequestBatch) {
-	if w.count.Load() == 0 {
-		return
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, o := range u {

@@ -1,19 +1,17 @@
-package partition
+package locktable
 
 import (
 	"bytes"
-	"context"
 	"slices"
 	"testing"
 	"time"
 
+	"kahuna/internal/base/histogram"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/locks"
 	"kahuna/mvcc"
 	"kahuna/mvcc/viewtest"
-
-	"kahuna/internal/base/histogram"
 )
 
 // harness runs a waitTable on the real lock rules and a log that the test advances. Each batch
@@ -30,6 +28,12 @@ type harness struct {
 	grants  map[string]op.Timestamp
 	onGrant func(o op.Op, batch *loggedBatch)
 	tick    int
+	timers  []timer
+}
+
+type timer struct {
+	at time.Duration
+	f  func()
 }
 
 type loggedBatch struct {
@@ -46,8 +50,8 @@ var testLock = []byte("l")
 func newHarness(t *testing.T) *harness {
 	r := &harness{t: t, view: viewtest.New(), grants: map[string]op.Timestamp{}}
 	r.w = &waitTable{waits: new(histogram.Durations), mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &WaiterQuota{Max: 1000}, batchOps: 3,
-		queues: map[string]*waitQueue{}, wake: newSignal()}
-	r.w.mono = func() time.Duration { return r.clock.mono }
+		queues: map[string]*waitQueue{}}
+	r.w.after = func(d time.Duration, f func()) { r.timers = append(r.timers, timer{r.clock.mono + d, f}) }
 	r.w.lead()
 	return r
 }
@@ -152,24 +156,21 @@ func (r *harness) drain() {
 	}
 }
 
-// pass advances the clock.
+// pass advances the clock and runs the timers that are due.
 func (r *harness) pass(d time.Duration) {
 	r.clock.mono += d
-	r.w.overdue()
+	due := func(t timer) bool { return t.at <= r.clock.mono }
+	for i := slices.IndexFunc(r.timers, due); i >= 0; i = slices.IndexFunc(r.timers, due) {
+		f := r.timers[i].f
+		r.timers = slices.Delete(r.timers, i, i+1)
+		f()
+	}
 }
 
 // enter adds a call that receives its result on its channel.
 func (w *waitTable) enter(o *op.LockAcquire) (*caller, error) {
 	c := &caller{end: make(chan waitResult, 1)}
 	return c, w.addCaller(o, 0, c)
-}
-
-// Wait is WaitAsync for a caller that blocks.
-func (r *Replica) Wait(ctx context.Context, o *op.LockAcquire) (op.Result, error) {
-	got := make(chan op.Outcome, 1)
-	r.WaitAsync(ctx, o, 0, func(res op.Result, err error) { got <- op.Outcome{Result: res, Err: err} })
-	out := <-got
-	return out.Result, out.Err
 }
 
 func (r *harness) enter(o *op.LockAcquire) *caller {
@@ -273,7 +274,8 @@ func (r *harness) wantEmpty() {
 	if len(w.queues) != 0 || w.count.Load() != 0 || w.quota.taken.Load() != 0 {
 		r.t.Errorf("left behind: %d queues, %d waiters, %d in the quota", len(w.queues), w.count.Load(), w.quota.taken.Load())
 	}
-	if r.pass(absenceGrace); len(w.detached) != 0 || len(w.absences) != 0 {
-		r.t.Errorf("left behind: %d and %d times", len(w.detached), len(w.absences))
+	r.pass(absenceGrace)
+	if len(r.timers) != 0 {
+		r.t.Errorf("left behind: %d timers", len(r.timers))
 	}
 }

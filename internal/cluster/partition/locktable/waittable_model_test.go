@@ -1,4 +1,4 @@
-package partition
+package locktable
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -155,13 +156,13 @@ func (g *game) end(gone bool) {
 // loses and regains the leadership.
 func (g *game) fault() {
 	if g.r.IntN(10) == 0 {
-		g.w.follow(ErrNotLeader)
+		g.w.follow(proposal.ErrNotLeader)
 		g.w.lead()
 		g.kept = true // detached waiters find their grants at the next leader
 		return
 	}
 	if g.r.IntN(4) == 0 {
-		g.refuse = ErrQueueFull
+		g.refuse = proposal.ErrQueueFull
 		g.deliver()
 		g.apply()
 		g.refuse = nil
@@ -175,9 +176,9 @@ func (g *game) fault() {
 		g.lost++
 		switch g.r.IntN(3) {
 		case 0:
-			u.ended(nil, ErrUncertain)
+			u.ended(nil, proposal.ErrUncertain)
 		case 1:
-			u.ended(nil, ErrNotLeader)
+			u.ended(nil, proposal.ErrNotLeader)
 		default:
 			rejected := make([]op.Result, len(u.ops))
 			for k := range rejected {

@@ -1,4 +1,4 @@
-package partition
+package locktable
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -387,15 +388,15 @@ func TestSharedGrantIsNotReleased(t *testing.T) {
 // When the leadership ends, idle waiters fail at once, and those with proposals in flight get their
 // results.
 func TestLeadershipEnds(t *testing.T) {
-	for _, end := range []error{nil, ErrNotLeader, ErrUncertain} {
+	for _, end := range []error{nil, proposal.ErrNotLeader, proposal.ErrUncertain} {
 		r := newHarness(t)
 		r.lock(exclusive("o"))
 		w, v := r.wait("w"), r.wait("v")
 		r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
 		r.apply()
 		r.deliver()
-		r.w.follow(ErrNotLeader)
-		r.want(v, ErrNotLeader.Error())
+		r.w.follow(proposal.ErrNotLeader)
+		r.want(v, proposal.ErrNotLeader.Error())
 		r.want(w, "")
 		want := "token"
 		if end == nil {
@@ -408,7 +409,7 @@ func TestLeadershipEnds(t *testing.T) {
 		r.want(w, want)
 		r.drain()
 		r.wantEmpty()
-		if _, err := r.w.enter(exclusive("x")); !errors.Is(err, ErrNotLeader) {
+		if _, err := r.w.enter(exclusive("x")); !errors.Is(err, proposal.ErrNotLeader) {
 			t.Errorf("a follower takes a caller: %v", err)
 		}
 		r.w.lead()
@@ -428,9 +429,9 @@ func TestRefusedProposal(t *testing.T) {
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
 	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
-	r.refuse = ErrQueueFull
+	r.refuse = proposal.ErrQueueFull
 	r.drain()
-	r.want(w, ErrQueueFull.Error())
+	r.want(w, proposal.ErrQueueFull.Error())
 	r.want(v, "")
 	r.refuse = nil
 	r.wantHolders("")
@@ -631,7 +632,7 @@ func TestQueueOrderAfterLeaderChange(t *testing.T) {
 	change := func(t *testing.T) (r *harness, back func(owner string, waited time.Duration) *caller) {
 		r = newHarness(t)
 		r.pass(time.Hour)
-		r.w.follow(ErrNotLeader)
+		r.w.follow(proposal.ErrNotLeader)
 		r.w.lead()
 		return r, func(owner string, waited time.Duration) *caller {
 			c := &caller{end: make(chan waitResult, 1)}
@@ -719,4 +720,15 @@ func TestLeaseOfTwoCalls(t *testing.T) {
 	if ttl := r.state().Holds[0].TTLMilli; ttl != 60_000 {
 		t.Errorf("the lease lasts %d ms", ttl)
 	}
+}
+
+// No waiter is accepted in a gained range until its leases are loaded.
+func TestNoWaitersUntilLeasesAreLoaded(t *testing.T) {
+	r, gained := newHarness(t), &span{}
+	r.w.block(gained)
+	if _, err := r.w.enter(exclusive("w")); !errors.Is(err, proposal.ErrNotLeader) {
+		t.Errorf("a waiter gets %v during the load", err)
+	}
+	r.w.unblock(gained)
+	r.want(r.wait("w"), "token")
 }

@@ -9,30 +9,30 @@ import (
 	"kahuna/raftgroup"
 )
 
-// tenureStart is the time, on the monotonic clock, at which this replica began to serve in a term.
-type tenureStart struct {
-	term uint64
-	at   time.Duration
+// servedTerm is a term in which this replica has served as leader.
+type servedTerm struct {
+	term  uint64
+	began time.Duration // on the monotonic clock
 }
 
-// tenureMilli returns how long this replica has been serving in a term. Entries carry it to advance
+// servedMilli returns how long this replica has been serving in a term. Entries carry it to advance
 // the lease clock (see fsm.LeaseClock).
-func (c *core) tenureMilli(term uint64) int64 {
-	start := c.tenure.Load()
+func (c *core) servedMilli(term uint64) int64 {
+	start := c.served.Load()
 	if start == nil || start.term != term {
 		return 0
 	}
-	return (c.cfg.Clock.Mono() - start.at).Milliseconds()
+	return (c.cfg.Clock.Mono() - start.began).Milliseconds()
 }
 
-// proposeTenure proposes an entry that only advances the lease clock. ok is false if this replica
+// advanceLeaseClock proposes an entry that only advances the lease clock. ok is false if this replica
 // does not lead or the partition has no lease clock.
-func (c *core) proposeTenure() (p raftgroup.Proposal, ok bool) {
+func (c *core) advanceLeaseClock() (p raftgroup.Proposal, ok bool) {
 	term, version := c.term.Load(), c.machine.Version()
 	if term == 0 || version < op.V2 {
 		return p, false
 	}
-	return c.group.Propose(fsm.AppendHeader(nil, version, term, 0, c.tenureMilli(term), 0)), true
+	return c.group.Propose(fsm.AppendHeader(nil, version, term, 0, c.servedMilli(term), 0)), true
 }
 
 // recordTimeout limits how long RecordLeaseClock waits for its entry.
@@ -40,12 +40,12 @@ const recordTimeout = 500 * time.Millisecond
 
 // RecordLeaseClock writes the progress of the leases to the log, so that the next leader continues
 // them from here. It does nothing unless this replica leads and locks are held. After a failure,
-// the leases last up to recordInterval longer.
+// the leases last a few seconds longer.
 func (r *Replica) RecordLeaseClock(ctx context.Context) {
-	if !r.locks.leases.any() {
+	if locks, leases := r.locks.Held(); locks+leases == 0 {
 		return
 	}
-	if p, ok := r.proposeTenure(); ok {
+	if p, ok := r.advanceLeaseClock(); ok {
 		ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 		defer cancel()
 		_, _, _ = p.Wait(ctx)

@@ -1,33 +1,35 @@
-package partition
+package locktable
 
 import (
 	"container/heap"
 	"math"
 	"time"
 
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
 
-// run proposes the expiry of leases that have run out and advances the lease clock, until stop is
-// closed.
-func (l *leases) run(stop <-chan struct{}) {
+// Run proposes the expiry of leases that have run out and advances the lease clock, until the
+// replica closes.
+func (s *Table) Run() {
+	l := s.leases
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
 		if l.recordDue() {
-			l.record()
+			s.deps.AdvanceLeaseClock()
 		}
 		batch, wait := l.expired()
 		if len(batch) > 0 {
-			l.proposeExpiries(batch, stop)
+			s.expire(batch)
 			continue
 		}
 		timer.Reset(wait)
 		select {
 		case <-timer.C:
 		case <-l.wake:
-		case <-stop:
+		case <-s.deps.Ctx.Done():
 			return
 		}
 	}
@@ -49,7 +51,7 @@ func (l *leases) recordDue() bool {
 	return true
 }
 
-// nextDeadline returns when run next has work.
+// nextDeadline returns when Table.Run next has work.
 func (l *leases) nextDeadline() time.Duration {
 	next := time.Duration(math.MaxInt64)
 	if l.nextRecord != 0 {
@@ -84,28 +86,35 @@ func (l *leases) expired() (fsm.RequestBatch, time.Duration) {
 	return batch, l.nextCheck - now
 }
 
-// proposeExpiries proposes expiries in one entry. Each is its own request batch, so that an intent
+// expire proposes expiries in one entry. Each is its own request batch, so that an intent
 // on one lock does not delay the others. Applied expiries come back through observe; the rest are
 // retried after expireRetry.
-func (l *leases) proposeExpiries(ends fsm.RequestBatch, stop <-chan struct{}) {
-	for i, p := range l.submit(ends) {
-		if p == nil {
-			continue
+func (s *Table) expire(ends fsm.RequestBatch) {
+	var sent []*proposal.Pending
+	s.deps.Queue.Hold()
+	for _, o := range ends {
+		p := proposal.New(fsm.RequestBatch{o})
+		p.Expiry = true
+		if s.Submit(p) == nil {
+			sent = append(sent, p)
 		}
+	}
+	s.deps.Queue.Release()
+	for _, p := range sent {
 		select {
 		case <-p.Done():
-		case <-stop:
+		case <-s.deps.Ctx.Done():
 			return
 		}
 		results, err := p.Result()
 		if err != nil {
 			continue
 		}
-		switch end := ends[i].(type) {
+		switch end := p.Ops[0].(type) {
 		case *op.LockExpire:
-			l.expiryApplied(end, &results[0])
+			s.leases.expiryApplied(end, &results[0])
 		case *op.LeaseSeal:
-			l.sealApplied(end, &results[0])
+			s.leases.sealApplied(end, &results[0])
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package partition
+package proposal
 
 import (
 	"errors"
@@ -13,19 +13,19 @@ import (
 )
 
 func pending(ops, bytes int) *Pending {
-	return &Pending{ops: slices.Repeat(fsm.RequestBatch{&op.Set{}}, ops), encoded: make([]byte, bytes), done: make(chan struct{})}
+	return &Pending{Ops: slices.Repeat(fsm.RequestBatch{&op.Set{}}, ops), Encoded: make([]byte, bytes), done: make(chan struct{})}
 }
 
 // Batches leave the queue once, whole and in order, within the limits of an entry.
 func TestQueueKeepsOrderAndLimits(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		q := newQueue(Limits{QueueOps: 40, QueueBytes: 400, EntryOps: 10, EntryBytes: 100})
+		q := NewQueue(Limits{QueueOps: 40, QueueBytes: 400, EntryOps: 10, EntryBytes: 100})
 		var in, out []*Pending
 		for len(in) < 300 {
 			p := pending(1+rng.IntN(12), rng.IntN(150))
 			before := [3]int{q.ops, q.bytes, len(q.batches)}
-			err := q.put(p)
+			err := q.Put(p)
 			switch {
 			case err == nil:
 				in = append(in, p)
@@ -39,7 +39,7 @@ func TestQueueKeepsOrderAndLimits(t *testing.T) {
 				out = append(out, checkEntry(t, q)...)
 			}
 		}
-		for q.waiting() > 0 {
+		for q.Waiting() > 0 {
 			out = append(out, checkEntry(t, q)...)
 		}
 		if fmt.Sprint(in) != fmt.Sprint(out) || q.bytes != 0 {
@@ -48,12 +48,12 @@ func TestQueueKeepsOrderAndLimits(t *testing.T) {
 	}
 }
 
-func checkEntry(t *testing.T, q *queue) []*Pending {
+func checkEntry(t *testing.T, q *Queue) []*Pending {
 	t.Helper()
-	got := q.take()
+	got := q.Take()
 	ops, bytes := 0, 0
 	for _, p := range got {
-		ops, bytes = ops+len(p.ops), bytes+len(p.encoded)
+		ops, bytes = ops+len(p.Ops), bytes+len(p.Encoded)
 	}
 	if len(got) == 0 || len(got) > 1 && (ops > q.limits.EntryOps || bytes > q.limits.EntryBytes) {
 		t.Fatalf("an entry of %d batches, %d operations, %d bytes", len(got), ops, bytes)
@@ -63,28 +63,28 @@ func checkEntry(t *testing.T, q *queue) []*Pending {
 
 // An empty queue accepts a batch above its limits, which could otherwise never be submitted.
 func TestEmptyQueueAcceptsLargeBatch(t *testing.T) {
-	q := newQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
-	if err := q.put(pending(50, 500)); err != nil {
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
+	if err := q.Put(pending(50, 500)); err != nil {
 		t.Fatal(err)
 	}
-	if err := q.put(pending(1, 1)); !errors.Is(err, ErrQueueFull) {
+	if err := q.Put(pending(1, 1)); !errors.Is(err, ErrQueueFull) {
 		t.Fatalf("behind it: %v", err)
 	}
 }
 
 func TestQueueStops(t *testing.T) {
-	q := newQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
 	p := pending(1, 1)
-	if err := q.put(p); err != nil {
+	if err := q.Put(p); err != nil {
 		t.Fatal(err)
 	}
-	if left := q.stop(ErrStopped); len(left) != 1 || left[0] != p {
+	if left := q.Stop(ErrNotLeader); len(left) != 1 || left[0] != p {
 		t.Errorf("left: %v", left)
 	}
-	if err := q.put(pending(1, 1)); !errors.Is(err, ErrStopped) {
+	if err := q.Put(pending(1, 1)); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("after it stopped: %v", err)
 	}
-	if got := q.take(); len(got) != 0 {
+	if got := q.Take(); len(got) != 0 {
 		t.Errorf("taken after it stopped: %v", got)
 	}
 }
@@ -92,20 +92,20 @@ func TestQueueStops(t *testing.T) {
 // Batches queued between hold and release go into one entry.
 func TestHoldKeepsTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000})
+		q := NewQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000})
 		taken := make(chan []*Pending, 1)
-		go func() { taken <- q.take() }()
+		go func() { taken <- q.Take() }()
 		synctest.Wait()
-		q.hold()
+		q.Hold()
 		put := func() {
-			if err := q.put(&Pending{ops: fsm.RequestBatch{&op.LockRelease{}}}); err != nil {
+			if err := q.Put(&Pending{Ops: fsm.RequestBatch{&op.LockRelease{}}}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		put()
 		synctest.Wait()
 		put()
-		q.release()
+		q.Release()
 		if n := len(<-taken); n != 2 {
 			t.Errorf("%d batches in the entry", n)
 		}

@@ -1,4 +1,4 @@
-package partition
+package proposal
 
 import (
 	"time"
@@ -10,8 +10,8 @@ import (
 // Proposed alone, they would cost an fsync just as that client's next command arrives. A request
 // that meets an intent does wait for the clean-up, so lingering is then suspended for a while.
 
-// lingerTime limits how long clean-up lingers. A client's next transaction usually arrives sooner.
-const lingerTime = 2 * time.Millisecond
+// LingerTime limits how long clean-up lingers. A client's next transaction usually arrives sooner.
+const LingerTime = 2 * time.Millisecond
 
 // lingerSuspension is how long lingering stays off after a request has met an intent. It covers the
 // time needed to look up the transaction's status.
@@ -26,8 +26,9 @@ type lingerState struct {
 }
 
 // addLingering accounts for a batch that was just queued. The caller holds q.mu.
-func (q *queue) addLingering(p *Pending) {
-	if p.lingers = len(p.ops) > 0 && op.All(p.ops, op.Cleanup); !p.lingers {
+func (q *Queue) addLingering(p *Pending) {
+	p.lingers = len(p.Ops) > 0 && op.All(p.Ops, op.Cleanup)
+	if !p.lingers {
 		return
 	}
 	q.linger.waiting++
@@ -36,12 +37,12 @@ func (q *queue) addLingering(p *Pending) {
 	case time.Now().Before(q.linger.suspendedUntil):
 		q.linger.due = true
 	case q.linger.waiting == 1:
-		q.linger.timer = time.AfterFunc(lingerTime, func() { q.suspendLinger(0) })
+		q.linger.timer = time.AfterFunc(LingerTime, func() { q.suspendLinger(0) })
 	}
 }
 
 // removeLingering accounts for batches that have left the queue. The caller holds q.mu.
-func (q *queue) removeLingering(taken []*Pending) {
+func (q *Queue) removeLingering(taken []*Pending) {
 	for _, p := range taken {
 		if p.lingers {
 			q.linger.waiting--
@@ -57,10 +58,10 @@ func (q *queue) removeLingering(taken []*Pending) {
 }
 
 // ready reports whether the queue has a batch that is not lingering. The caller holds q.mu.
-func (q *queue) ready() bool { return len(q.batches) > q.linger.waiting || q.linger.due }
+func (q *Queue) ready() bool { return len(q.batches) > q.linger.waiting || q.linger.due }
 
 // suspendLinger releases the lingering batches, and those that arrive within d.
-func (q *queue) suspendLinger(d time.Duration) {
+func (q *Queue) suspendLinger(d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if d > 0 {
@@ -72,8 +73,8 @@ func (q *queue) suspendLinger(d time.Duration) {
 	}
 }
 
-// noticeIntents suspends lingering if an operation was blocked by an intent.
-func (q *queue) noticeIntents(results []op.Result) {
+// NoticeIntents suspends lingering if an operation was blocked by an intent.
+func (q *Queue) NoticeIntents(results []op.Result) {
 	for i := range results {
 		if results[i].Status == op.Blocked {
 			q.suspendLinger(lingerSuspension)

@@ -1,4 +1,4 @@
-package partition
+package locktable
 
 import (
 	"kahuna/internal/op"

@@ -1,26 +1,33 @@
-package partition
+package keyqueue
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
 )
 
-func newPessimisticTable() (*pessimisticTable, *handClock) {
-	c := &handClock{}
-	a := &pessimisticTable{clock: c}
-	a.reset(true)
-	return a, c
+// manualClock is a clock that the test advances.
+type manualClock struct {
+	clock.Clock
+	mono time.Duration
 }
 
-func ask(a *pessimisticTable, id op.TxnID) (*pessimisticWaiter, op.Result) {
-	w, res, _ := a.begin(&op.PessimisticLock{Txn: id, Names: []op.Name{op.Key([]byte("k"))}, TTLMilli: time.Hour.Milliseconds()})
-	return w, res
+func (c *manualClock) Mono() time.Duration { return c.mono }
+
+func newPessimisticTable() (*PessimisticLocks, *manualClock) {
+	c := &manualClock{}
+	return NewPessimisticLocks(context.Background(), c), c
 }
 
-func release(a *pessimisticTable, id op.TxnID) {
-	_, _, _ = a.begin(&op.PessimisticLock{Txn: id, Act: op.PessimisticRelease})
+func ask(a *PessimisticLocks, id op.TxnID) (*pessimisticWaiter, op.Result) {
+	return a.begin(&op.PessimisticLock{Txn: id, Names: []op.Name{op.Key([]byte("k"))}, TTLMilli: time.Hour.Milliseconds()})
+}
+
+func release(a *PessimisticLocks, id op.TxnID) {
+	a.begin(&op.PessimisticLock{Txn: id, Act: op.PessimisticRelease})
 }
 
 // A request that arrives or is granted after its transaction has ended gets no lock, because
@@ -50,7 +57,8 @@ func TestNoLocksAfterRelease(t *testing.T) {
 		}
 		release(a, 3)
 		c.mono += time.Minute
-		if a.held(); len(a.txns) > 0 {
+		a.Held()
+		if len(a.txns) > 0 {
 			t.Errorf("%d transactions are never purged", len(a.txns))
 		}
 	})

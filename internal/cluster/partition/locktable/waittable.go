@@ -1,4 +1,4 @@
-package partition
+package locktable
 
 import (
 	"errors"
@@ -8,12 +8,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/histogram"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/locks"
 	"kahuna/mvcc"
-
-	"kahuna/internal/base/histogram"
 )
 
 // waitTable holds the leader's wait queues for the locks of a partition. It observes every applied
@@ -41,6 +41,7 @@ type waitTable struct {
 	// must not block or call ended synchronously
 	submit   func(u fsm.RequestBatch, ended func([]op.Result, error)) error
 	mono     func() time.Duration
+	after    func(d time.Duration, f func())     // calls f later, on another goroutine
 	owns     func(name []byte) bool              // whether the partition owns the lock, as applied
 	held     func(name []byte) lockMode          // how the lock is held, as applied
 	holds    func(name, owner []byte) (may bool) // see leases.mayHold
@@ -52,23 +53,14 @@ type waitTable struct {
 	leading  bool
 	queues   waitQueues
 	lastSeq  uint64
-	detached []absence // oldest first
-	absences []absence // oldest first
-	unready  []*span   // ranges whose leases are still being loaded
+	unready  []*span // ranges whose leases are still being loaded
 	// began is the start of the leadership or of a gained range while FailoverGrace is running, and
 	// longAgo otherwise.
 	began time.Duration
-	wake  signal
 }
 
 // span is the range [from, to).
 type span struct{ from, to op.Position }
-
-// absence records when the last caller of a waiter left.
-type absence struct {
-	waiter *waiter
-	since  time.Duration
-}
 
 const (
 	// detachGrace is how long a waiter whose call has timed out blocks those behind it. A node
@@ -194,7 +186,8 @@ func (w *waitTable) propose(waiters []*waiter, enter bool) {
 	batch := make(fsm.RequestBatch, len(waiters))
 	for i, p := range waiters {
 		p.inFlight++
-		if request := p.request; enter {
+		request := p.request
+		if enter {
 			batch[i] = &request
 		} else {
 			batch[i] = asRenew(&request)
@@ -244,7 +237,7 @@ func (w *waitTable) ended(waiters []*waiter, enter bool, asked time.Duration, re
 
 // worseError returns the error with the weaker guarantee.
 func worseError(a, b error) error {
-	if a == nil || errors.Is(b, ErrUncertain) {
+	if a == nil || errors.Is(b, proposal.ErrUncertain) {
 		return b
 	}
 	return a
@@ -256,7 +249,7 @@ func (w *waitTable) reconcile(p *waiter) {
 	failed, rejected := p.failed, p.rejected
 	p.failed, p.rejected = nil, nil
 	if p.queue.ended && failed == nil {
-		failed = ErrNotLeader
+		failed = proposal.ErrNotLeader
 	}
 	switch {
 	case failed != nil:
@@ -388,8 +381,8 @@ func (w *waitTable) list(name []byte, limit int) []op.Result {
 func (w *waitTable) lead() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.leading, w.began = true, w.mono()
-	w.wake.notify()
+	w.leading = true
+	w.beginFailoverGrace()
 }
 
 // follow fails all callers with the given error. Those with proposals in flight get the results of
@@ -401,7 +394,7 @@ func (w *waitTable) follow(why error) {
 	for _, l := range w.queues {
 		w.endQueue(l, why)
 	}
-	w.queues, w.detached, w.absences = map[string]*waitQueue{}, nil, nil
+	w.queues = waitQueues{}
 }
 
 // narrow fails the callers that wait for locks which the partition no longer owns. They retry at
@@ -414,12 +407,10 @@ func (w *waitTable) narrow(owns func(name []byte) bool) {
 	defer w.mu.Unlock()
 	for name, l := range w.queues {
 		if !owns(l.name) {
-			w.endQueue(l, ErrNotLeader)
+			w.endQueue(l, proposal.ErrNotLeader)
 			delete(w.queues, name)
 		}
 	}
-	gone := func(a absence) bool { return a.waiter.queue.ended }
-	w.detached, w.absences = slices.DeleteFunc(w.detached, gone), slices.DeleteFunc(w.absences, gone)
 }
 
 // block refuses waiters in a range until unblock.
@@ -435,8 +426,7 @@ func (w *waitTable) unblock(s *span) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unready = slices.DeleteFunc(w.unready, func(other *span) bool { return other == s })
-	w.began = w.mono()
-	w.wake.notify()
+	w.beginFailoverGrace()
 }
 
 func (w *waitTable) endQueue(l *waitQueue, why error) {

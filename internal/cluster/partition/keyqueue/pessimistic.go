@@ -1,4 +1,4 @@
-package partition
+package keyqueue
 
 import (
 	"bytes"
@@ -9,24 +9,23 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
 
-// pessimisticTable holds the locks and waiters of pessimistic transactions in one partition. It
-// exists only in the leader's memory. If it is lost, the transactions detect any conflict when they
-// commit.
+// PessimisticLocks holds the locks and waiters of pessimistic transactions in one partition.
 //
 // The table uses wound-wait (Rosenkrantz, Stearns and Lewis, 1978). An older transaction takes a
 // lock away from a younger one, which gets Conflict on its next request or confirmation. A younger
 // transaction waits, and the oldest waiter goes first. Deadlock is impossible, because a
 // transaction waits only for older ones or for confirmed ones, which never wait.
-type pessimisticTable struct {
+type PessimisticLocks struct {
+	replica context.Context
 	clock   clock.Clock
 	mu      sync.Mutex // never held across a wait
-	leading bool
 	txns    map[op.TxnID]*lockHolder
 	names   map[string]*nameLock
 	ranges  []rangeLock
@@ -68,55 +67,44 @@ const (
 	releasedTxnRetention     = 10 * time.Second // how long the table remembers a released transaction
 )
 
-func (a *pessimisticTable) reset(leading bool) {
+// NewPessimisticLocks returns an empty table. replica is Deps.Ctx.
+func NewPessimisticLocks(replica context.Context, c clock.Clock) *PessimisticLocks {
+	a := &PessimisticLocks{replica: replica, clock: c}
+	a.Reset()
+	return a
+}
+
+// Reset drops all locks and fails the waiters. The replica calls it when its leadership begins or
+// ends, and when its range changes, because the locks may then cover keys of another partition.
+func (a *PessimisticLocks) Reset() {
 	a.mu.Lock()
-	a.leading = leading
-	waiting := a.empty()
-	a.mu.Unlock()
-	dismiss(waiting)
-}
-
-// dropAll drops all locks, as a leader change does. It is called when the range changes, because
-// the locks may then cover keys of another partition.
-func (a *pessimisticTable) dropAll() {
-	a.mu.Lock()
-	waiting := a.empty()
-	a.mu.Unlock()
-	dismiss(waiting)
-}
-
-// empty empties the table and returns the waiters. The caller holds a.mu.
-func (a *pessimisticTable) empty() (waiting []*pessimisticWaiter) {
-	waiting, a.waiting, a.ranges = a.waiting, nil, nil
-	a.txns, a.names = map[op.TxnID]*lockHolder{}, map[string]*nameLock{}
-	return waiting
-}
-
-func dismiss(waiting []*pessimisticWaiter) {
-	for _, w := range waiting {
+	defer a.mu.Unlock()
+	for _, w := range a.waiting {
 		close(w.done)
 	}
+	a.waiting, a.ranges = nil, nil
+	a.txns, a.names = map[op.TxnID]*lockHolder{}, map[string]*nameLock{}
 }
 
-// run executes a PessimisticLock operation, waiting for up to its WaitMilli. replica is the context
-// of the replica.
-func (a *pessimisticTable) run(ctx, replica context.Context, o *op.PessimisticLock) (op.Result, error) {
-	w, res, err := a.begin(o)
+// Run executes a PessimisticLock operation, waiting for up to its WaitMilli.
+func (a *PessimisticLocks) Run(ctx context.Context, o *op.PessimisticLock) (op.Result, error) {
+	w, res := a.begin(o)
 	if w == nil {
-		return res, err
+		return res, nil
 	}
+	var err error
 	timer := time.NewTimer(time.Duration(o.WaitMilli) * time.Millisecond)
 	defer timer.Stop()
 	select {
 	case res, ok := <-w.done:
 		if !ok {
-			return op.Result{}, ErrNotLeader
+			return op.Result{}, proposal.ErrNotLeader
 		}
 		return res, nil
 	case <-timer.C:
 	case <-ctx.Done():
-	case <-replica.Done():
-		err = context.Cause(replica)
+	case <-a.replica.Done():
+		err = context.Cause(a.replica)
 	}
 	if res, ok := a.cancel(w); ok {
 		return res, nil // the result arrived at the last moment
@@ -125,33 +113,30 @@ func (a *pessimisticTable) run(ctx, replica context.Context, o *op.PessimisticLo
 }
 
 // begin executes the request, or enqueues it and returns the waiter.
-func (a *pessimisticTable) begin(o *op.PessimisticLock) (*pessimisticWaiter, op.Result, error) {
+func (a *PessimisticLocks) begin(o *op.PessimisticLock) (*pessimisticWaiter, op.Result) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.leading {
-		return nil, op.Result{}, ErrNotLeader
-	}
 	a.purge()
 	defer a.wake()
 	switch o.Act {
 	case op.PessimisticConfirm:
-		return nil, a.confirm(o), nil
+		return nil, a.confirm(o)
 	case op.PessimisticRelease:
 		a.release(o.Txn)
-		return nil, op.Result{Done: true}, nil
+		return nil, op.Result{Done: true}
 	}
 	res, ended := a.take(o)
 	if ended || len(a.waiting) >= pessimisticWaitersMax {
-		return nil, op.Result{Done: !ended || res.Done, Status: res.Status}, nil
+		return nil, op.Result{Done: !ended || res.Done, Status: res.Status}
 	}
 	w := &pessimisticWaiter{o: o, done: make(chan op.Result, 1)}
 	at, _ := slices.BinarySearchFunc(a.waiting, o.Txn, func(w *pessimisticWaiter, id op.TxnID) int { return cmp.Compare(w.o.Txn, id) })
 	a.waiting = slices.Insert(a.waiting, at, w)
-	return w, op.Result{}, nil
+	return w, op.Result{}
 }
 
 // cancel removes a waiter. ok is true if the waiter already had a result.
-func (a *pessimisticTable) cancel(w *pessimisticWaiter) (res op.Result, ok bool) {
+func (a *PessimisticLocks) cancel(w *pessimisticWaiter) (res op.Result, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if i := slices.Index(a.waiting, w); i >= 0 {
@@ -163,7 +148,7 @@ func (a *pessimisticTable) cancel(w *pessimisticWaiter) (res op.Result, ok bool)
 }
 
 // take acquires all locks of a request or none. ended is false if the request must wait.
-func (a *pessimisticTable) take(o *op.PessimisticLock) (res op.Result, ended bool) {
+func (a *PessimisticLocks) take(o *op.PessimisticLock) (res op.Result, ended bool) {
 	x := a.holder(o.Txn)
 	if x.wounded {
 		return op.Result{Status: op.Conflict}, true
@@ -183,7 +168,7 @@ func (a *pessimisticTable) take(o *op.PessimisticLock) (res op.Result, ended boo
 	return op.Result{Done: true}, true
 }
 
-func (a *pessimisticTable) holder(id op.TxnID) *lockHolder {
+func (a *PessimisticLocks) holder(id op.TxnID) *lockHolder {
 	x := a.txns[id]
 	if x == nil {
 		x = &lockHolder{id: id}
@@ -194,13 +179,13 @@ func (a *pessimisticTable) holder(id op.TxnID) *lockHolder {
 
 // release releases a transaction's locks. Requests of it that are waiting or arrive late are
 // refused, because nothing would release their locks.
-func (a *pessimisticTable) release(id op.TxnID) {
+func (a *PessimisticLocks) release(id op.TxnID) {
 	x := a.holder(id)
 	a.drop(x)
 	x.wounded, x.ends = true, a.clock.Mono()+releasedTxnRetention
 }
 
-func (a *pessimisticTable) grant(x *lockHolder, o *op.PessimisticLock) {
+func (a *PessimisticLocks) grant(x *lockHolder, o *op.PessimisticLock) {
 	for _, n := range o.Names {
 		key := string(storage.AppendCurrent(nil, n))
 		if a.names[key] == nil && len(a.names) < pessimisticLocksMax {
@@ -216,7 +201,7 @@ func (a *pessimisticTable) grant(x *lockHolder, o *op.PessimisticLock) {
 }
 
 // conflicts returns the other transactions that hold locks that the request needs.
-func (a *pessimisticTable) conflicts(x *lockHolder, o *op.PessimisticLock) (others []*lockHolder) {
+func (a *PessimisticLocks) conflicts(x *lockHolder, o *op.PessimisticLock) (others []*lockHolder) {
 	add := func(by *lockHolder) {
 		if by != x && !slices.Contains(others, by) {
 			others = append(others, by)
@@ -248,7 +233,7 @@ func (a *pessimisticTable) conflicts(x *lockHolder, o *op.PessimisticLock) (othe
 	return others
 }
 
-func (a *pessimisticTable) confirm(o *op.PessimisticLock) op.Result {
+func (a *PessimisticLocks) confirm(o *op.PessimisticLock) op.Result {
 	x := a.txns[o.Txn]
 	if x == nil {
 		return op.Result{Done: true}
@@ -262,7 +247,7 @@ func (a *pessimisticTable) confirm(o *op.PessimisticLock) op.Result {
 }
 
 // drop releases all locks of a holder.
-func (a *pessimisticTable) drop(x *lockHolder) {
+func (a *PessimisticLocks) drop(x *lockHolder) {
 	for _, key := range x.names {
 		delete(a.names, key)
 	}
@@ -272,7 +257,7 @@ func (a *pessimisticTable) drop(x *lockHolder) {
 }
 
 // wake retries the waiters, oldest first, until no more locks are released.
-func (a *pessimisticTable) wake() {
+func (a *PessimisticLocks) wake() {
 	for a.freed {
 		a.freed = false
 		a.waiting = slices.DeleteFunc(a.waiting, func(w *pessimisticWaiter) bool {
@@ -286,7 +271,7 @@ func (a *pessimisticTable) wake() {
 }
 
 // purge periodically removes transactions whose locks have expired.
-func (a *pessimisticTable) purge() {
+func (a *PessimisticLocks) purge() {
 	now := a.clock.Mono()
 	if now < a.purged+pessimisticPurgeInterval {
 		return
@@ -300,8 +285,8 @@ func (a *pessimisticTable) purge() {
 	}
 }
 
-// held returns the number of transactions that hold locks.
-func (a *pessimisticTable) held() (n int) {
+// Held returns the number of transactions that hold locks.
+func (a *PessimisticLocks) Held() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.purged = -pessimisticPurgeInterval

@@ -1,4 +1,4 @@
-package partition
+package locktable
 
 import (
 	"fmt"
@@ -21,7 +21,7 @@ func (c *handClock) Mono() time.Duration { return c.mono }
 
 // leasesOn returns the lease table of a leader without a log.
 func leasesOn(c *handClock) *leases {
-	l := newLeases(c, func() fsm.State { return fsm.State{} }, nil, nil)
+	l := newLeases(c, func() fsm.State { return fsm.State{} }, new(Metrics), nil)
 	l.leading = true
 	return l
 }
@@ -122,6 +122,16 @@ func TestExpiryIsRetried(t *testing.T) {
 	wantEnds(t, l.says(c, 3*time.Second+expireRetry), "a/o@9 ")
 	l.expiryApplied(&op.LockExpire{Name: []byte("a"), Owner: []byte("o"), Granted: 9}, &op.Result{})
 	wantEnds(t, l.says(c, time.Hour), "")
+}
+
+// An expiry in flight during a freeze gets Moved. If that result arrives only after Unfreeze, the
+// lease must still expire.
+func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
+	c := &handClock{}
+	l := leasesOn(c)
+	l.held("a", hold("o", 7, 1000))
+	l.expiryApplied(&op.LockExpire{Name: []byte("a"), Owner: []byte("o"), Granted: 7}, &op.Result{Status: op.Moved})
+	wantEnds(t, l.says(c, time.Second), "a/o@7 ")
 }
 
 func TestFollowerExpiresNothing(t *testing.T) {

@@ -1,7 +1,8 @@
-package partition
+package locktable
 
 import (
 	"container/heap"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -22,10 +23,7 @@ import (
 type leases struct {
 	clock   clock.Clock
 	metrics *Metrics
-	state   func() fsm.State             // the partition's applied state
-	submit  func(ops []op.Op) []*Pending // see lockService.submitExpiries
-	record  func()                       // proposes an entry that advances the lease clock
-
+	state   func() fsm.State // the partition's applied state
 	// notify passes work on a lease record to the node. It is called with mu held.
 	notify func(op.LeaseID, LeaseTask)
 
@@ -40,11 +38,11 @@ type leases struct {
 	due      dueHeap
 	changes  uint64 // counts the calls of setLock
 	records  int    // the entries of byHold that are lease records
-	// nextRecord is when run next calls record, or 0 while no lock is held.
+	// nextRecord is when Table.Run next advances the lease clock, or 0 while no lock is held.
 	nextRecord time.Duration
-	nextCheck  time.Duration // when run next examines due, unless it is woken
+	nextCheck  time.Duration // when Table.Run next examines due, unless it is woken
 	loads      []*leaseLoad
-	wake       signal
+	wake       chan struct{}
 }
 
 // leaseLoad is a running load of leases from the store.
@@ -89,10 +87,18 @@ const expireRetry = time.Second
 // expireBatch is the maximum number of expiries proposed at once.
 const expireBatch = 128
 
-func newLeases(c clock.Clock, state func() fsm.State, submit func([]op.Op) []*Pending, record func()) *leases {
+func newLeases(c clock.Clock, state func() fsm.State, m *Metrics, notify func(op.LeaseID, LeaseTask)) *leases {
 	return &leases{
-		clock: c, metrics: new(Metrics), state: state, submit: submit, record: record, notify: Nop{}.LeaseDue,
-		byLock: map[string]heldLock{}, byHold: map[holdKey]*lease{}, wake: newSignal(),
+		clock: c, metrics: m, state: state, notify: notify,
+		byLock: map[string]heldLock{}, byHold: map[holdKey]*lease{}, wake: make(chan struct{}, 1),
+	}
+}
+
+// reschedule makes Table.Run look at the deadlines again.
+func (l *leases) reschedule() {
+	select {
+	case l.wake <- struct{}{}:
+	default:
 	}
 }
 
@@ -138,14 +144,16 @@ func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) 
 		l.released(l.byHold[key], rec.TS)
 	case key.listed:
 		var h locks.Hold
-		if h, err = locks.DecodeHold(rec); err == nil {
+		h, err = locks.DecodeHold(rec)
+		if err == nil {
 			l.setHold(key, &h, c)
 		}
 	case rec.Deleted:
 		l.setLock(key.name, &locks.State{}, rec.TS, c)
 	default:
 		var s locks.State
-		if s, err = locks.Decode(rec); err == nil {
+		s, err = locks.Decode(rec)
+		if err == nil {
 			l.setLock(key.name, &s, rec.TS, c)
 		}
 	}
@@ -153,7 +161,7 @@ func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) 
 		l.nextRecord = l.clock.Mono() + recordInterval
 	}
 	if l.nextDeadline() < l.nextCheck {
-		l.wake.notify()
+		l.reschedule()
 	}
 	return err
 }
@@ -210,7 +218,8 @@ func (l *leases) released(e *lease, at op.Timestamp) {
 func (l *leases) forget(e *lease) {
 	if e != nil && l.byHold[e.holdKey] == e {
 		heap.Remove(&l.due, e.index)
-		if delete(l.byHold, e.holdKey); e.record {
+		delete(l.byHold, e.holdKey)
+		if e.record {
 			l.records--
 		}
 	}
@@ -266,7 +275,7 @@ func (l *leases) resume() {
 		e.ends += pause
 	}
 	l.paused = false
-	l.wake.notify()
+	l.reschedule()
 }
 
 func (l *leases) leads() bool {
@@ -284,7 +293,7 @@ func (l *leases) load(store *storage.Store, from, to op.Position) error {
 	for _, space := range []op.Space{op.SpaceLock, op.SpaceHold, op.SpaceLease} {
 		err := mvcc.ScanCurrent(snap, space, from, to, func(n op.Name, rec mvcc.Record) error { return l.loaded(r, n, rec) })
 		if err != nil {
-			return err
+			return fmt.Errorf("cannot load lock leases: %w", err)
 		}
 	}
 	return nil
@@ -338,13 +347,6 @@ func (l *leases) follow() {
 	l.leading = false
 	l.byLock, l.byHold = map[string]heldLock{}, map[holdKey]*lease{}
 	l.due, l.loads, l.nextRecord, l.records = nil, nil, 0, 0
-}
-
-// any reports whether this leader knows of a held lock or a lease.
-func (l *leases) any() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.timing()
 }
 
 func (l *leases) timing() bool { return len(l.byLock) > 0 || l.records > 0 }

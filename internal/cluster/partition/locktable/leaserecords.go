@@ -1,4 +1,4 @@
-package partition
+package locktable
 
 import (
 	"container/heap"
@@ -61,7 +61,8 @@ func (l *leases) setRecord(key holdKey, rec mvcc.Record, c *fsm.LeaseClock) erro
 		l.records++
 		heap.Push(&l.due, e)
 	}
-	switch e.waited = e.waited || s.Waited; {
+	e.waited = e.waited || s.Waited
+	switch {
 	case s.Sealed:
 		l.markSealed(e)
 		e.ends = l.now() + expireRetry // A revoking client finishes the lease itself.

@@ -1,4 +1,4 @@
-package partition
+package locktable
 
 import (
 	"container/list"
@@ -17,7 +17,7 @@ type waiter struct {
 	request op.LockAcquire
 	element *list.Element // its element in queue.waiting, or nil
 	callers []*caller
-	leftAt  time.Duration // when the last caller left
+	graces  uint64 // changes when a grace period begins or is cut short by a caller
 
 	state    waiterState
 	grant    grantPhase

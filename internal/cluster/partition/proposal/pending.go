@@ -1,0 +1,143 @@
+// Package proposal holds a partition's writes from their submission at the leader until they have
+// results. A Queue groups them into log entries.
+package proposal
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// Package partition documents these errors.
+var (
+	ErrNotLeader = errors.New("this node is not the partition leader")
+	ErrQueueFull = errors.New("the partition's write queue is full")
+	ErrUncertain = errors.New("the outcome of the write is unknown")
+)
+
+// Pending is a submitted request batch, or several that share a request id. The submitter may set
+// the exported fields before it queues the request. Afterwards they belong to the proposer.
+type Pending struct {
+	Ops        fsm.RequestBatch // the operations of all batches
+	Batches    int
+	Encoded    []byte
+	RequestID  *fsm.RequestID // nil for a local write
+	WhenFrozen bool           // accepted even if the partition is frozen
+	Expiry     bool           // ends a lease that has run out
+	// OnDone is called by Finish. Only the replica's own requests have it.
+	OnDone func([]op.Result, error)
+
+	stage   atomic.Int32
+	lingers bool // see linger.go
+	results []op.Result
+	err     error
+	done    chan struct{}
+}
+
+// The stages of a Pending.
+const (
+	stageQueued    int32 = iota // can still be withdrawn
+	stageProposed               // proposed, or about to be
+	stageWithdrawn              // will not be proposed
+)
+
+// New returns the request for one batch.
+func New(u fsm.RequestBatch) *Pending {
+	return &Pending{Ops: u, Batches: 1, Encoded: fsm.AppendBatch(nil, u), done: make(chan struct{})}
+}
+
+// Forwarded returns the request for batches that another node has encoded.
+func Forwarded(batches []fsm.RequestBatch, encoded []byte, id fsm.RequestID) *Pending {
+	return &Pending{Ops: slices.Concat(batches...), Batches: len(batches), Encoded: encoded, RequestID: &id, done: make(chan struct{})}
+}
+
+// Timestamps returns the number of timestamps that the request needs. An empty request takes one.
+func (p *Pending) Timestamps() (n int) {
+	for _, o := range p.Ops {
+		n += op.Timestamps(o)
+	}
+	return max(n, 1)
+}
+
+// Replace replaces the operations of a request that is not queued by as many others.
+func (p *Pending) Replace(ops fsm.RequestBatch) {
+	rest := p.Encoded
+	p.Ops, p.Encoded = ops, nil
+	for range p.Batches {
+		var old fsm.RequestBatch
+		old, rest, _ = fsm.DecodeBatch(rest) // Only the length is needed.
+		p.Encoded = fsm.AppendBatch(p.Encoded, ops[:len(old)])
+		ops = ops[len(old):]
+	}
+}
+
+// Rejecting returns a copy of p in which the selected operations end with a status instead of being
+// applied. Finishing the copy finishes p.
+func (p *Pending) Rejecting(status op.Status, selected func(op.Op) bool) *Pending {
+	c := &Pending{Batches: p.Batches, Encoded: p.Encoded, RequestID: p.RequestID, OnDone: p.Finish, done: make(chan struct{})}
+	if !p.stage.CompareAndSwap(stageQueued, stageProposed) {
+		c.stage.Store(stageWithdrawn)
+	}
+	ops := slices.Clone(p.Ops)
+	for i, o := range ops {
+		if selected(o) {
+			ops[i] = &op.Reject{Status: status}
+		}
+	}
+	c.Replace(ops)
+	return c
+}
+
+// Withdraw cancels the request if it has not been proposed, and reports whether it did. A withdrawn
+// request changes nothing, and Done may never be closed.
+func (p *Pending) Withdraw() bool { return p.stage.CompareAndSwap(stageQueued, stageWithdrawn) }
+
+// DropWithdrawn returns the requests that have not been withdrawn, and prevents their withdrawal.
+func DropWithdrawn(batches []*Pending) []*Pending {
+	return slices.DeleteFunc(batches, func(p *Pending) bool {
+		withdrawn := !p.stage.CompareAndSwap(stageQueued, stageProposed)
+		if withdrawn {
+			p.err = ErrNotLeader
+			close(p.done) // The holder of a latch may be waiting for it.
+		}
+		return withdrawn
+	})
+}
+
+// Done returns a channel that is closed when the request has finished.
+func (p *Pending) Done() <-chan struct{} { return p.done }
+
+// Result returns one result per operation, or an error. Call it only after Done is closed.
+func (p *Pending) Result() ([]op.Result, error) { return p.results, p.err }
+
+// Await waits for the results. If ctx ends first, it returns the error of Abandon.
+func (p *Pending) Await(ctx context.Context) ([]op.Result, error) {
+	select {
+	case <-p.done:
+		return p.results, p.err
+	case <-ctx.Done():
+		return nil, Abandon(p)
+	}
+}
+
+// Abandon gives up on a request. It returns ErrNotLeader if the request could be withdrawn, and
+// ErrUncertain otherwise.
+func Abandon(p interface{ Withdraw() bool }) error {
+	if p.Withdraw() {
+		return ErrNotLeader
+	}
+	return ErrUncertain
+}
+
+// Finish ends the request with its results or an error.
+func (p *Pending) Finish(results []op.Result, err error) {
+	p.results, p.err = results, err
+	close(p.done)
+	if p.OnDone != nil {
+		p.OnDone(results, err)
+	}
+}
