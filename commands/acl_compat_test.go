@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 )
 
@@ -20,7 +21,7 @@ func TestUsersLikeRedis(t *testing.T) {
 			o.Auth.Store = docs
 			h := NewHandler(o)
 			docs.add(h)
-			c := &client{s: h.Open(Conn{ID: 1})}
+			c := &client{s: h.Open(command.Conn{ID: 1})}
 			if proto == "3" {
 				steps = append([]scripttest.Step{{Args: []string{"HELLO", "3"}, Mark: "any"}}, steps...)
 			}
@@ -34,7 +35,7 @@ func TestUsersLikeRedis(t *testing.T) {
 // Shared commands have the same ACL categories as in Redis, so rules mean the same.
 func TestCategoriesLikeRedis(t *testing.T) {
 	redis := scripttest.Dial(t, scripttest.Redis(t))
-	h := newFixture(Limits{}).Handler
+	h := newFixture(command.Limits{}).Handler
 	for _, category := range h.auth.Catalog.Categories() {
 		reply, err := redis([]string{"ACL", "CAT", category})
 		if err != nil {
@@ -48,12 +49,12 @@ func TestCategoriesLikeRedis(t *testing.T) {
 		for _, name := range h.auth.Catalog.InCategory(category) {
 			ours[name] = true
 		}
-		for _, row := range h.table.sorted {
-			for _, c := range append([]Command{*row}, row.Sub...) {
-				if c.isContainer() {
+		for _, row := range h.Table.Rows {
+			for _, c := range append([]command.Row{*row}, row.Sub...) {
+				if c.IsContainer() {
 					continue // not executable on its own
 				}
-				if name := c.fullName(); c.Since != "" && known(t, redis, name) && ours[name] != theirs[name] {
+				if name := c.FullName(); c.Since != "" && known(t, redis, name) && ours[name] != theirs[name] {
 					t.Errorf("%s is in @%s: %v, in Redis: %v", name, category, ours[name], theirs[name])
 				}
 			}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
@@ -26,7 +27,7 @@ func BenchmarkPipeline(b *testing.B) {
 				backend.out[i].Result = op.Result{Done: true, Found: true, Int: 1 << 50, Value: []byte("value")}
 			}
 			h := NewHandler(realTimeOptions(backend, backend.fake))
-			s := h.Open(Conn{ID: 1})
+			s := h.Open(command.Conn{ID: 1})
 			defer s.Close()
 			batch := make([]Request, 16)
 			for i := range batch {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -19,23 +20,37 @@ var (
 // blockedCommand is a command that is waiting for an outcome. Earlier commands of its pipeline have
 // been answered; later ones wait.
 type blockedCommand struct {
-	ctx   *waitContext
-	out   op.Outcome
-	write func(x *execution, out op.Outcome)
-	args  [][]byte
-	began time.Time
-	// grants marks a wait whose success has an effect. CLIENT UNBLOCK ends it like its deadline, so
-	// that a grant in flight is returned.
-	grants bool
+	ctx    *waitContext
+	out    op.Outcome
+	write  func(x *execution, out op.Outcome)
+	args   [][]byte
+	began  time.Time
+	grants bool      // see command.Wait
 	muted  bool      // CLIENT REPLY suppresses the reply
 	rest   []Request // the remaining commands of the pipeline
 }
 
-// block suspends the session for at most d. It calls begin, which must arrange for done to be
-// called exactly once, from any goroutine. write then writes the reply.
-//
-// The context of begin ends with DeadlineExceeded after d. It ends with Canceled when the client
-// disconnects, the server stops, or CLIENT UNBLOCK names this session.
+// performBlocking executes a request that may wait.
+func (s *Session) performBlocking(x *execution, r command.Request, received time.Time) {
+	mark := x.w.Len()
+	s.tracking.remember(r)
+	wait, err := r.Block(x.ctx, s.NewCall(x.w), received)
+	s.AdvanceReplicaSession()
+	if wait == nil {
+		s.complete(x, &r, mark, err)
+		s.sendIfLarge(x)
+		return
+	}
+	s.suspend(x, wait.Timeout, wait.Begin, &blockedCommand{grants: wait.Grants, write: func(x *execution, out op.Outcome) {
+		mark := x.w.Len()
+		err := wait.Finish(x.ctx, s.NewCall(x.w), out)
+		s.AdvanceReplicaSession()
+		x.began = s.h.Now() // The wait is not part of the command's latency.
+		s.complete(x, &r, mark, err)
+	}})
+}
+
+// block suspends the session for at most d. begin is as in command.Wait, and write writes the reply.
 func (s *Session) block(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)),
 	write func(x *execution, out op.Outcome)) {
 	s.suspend(x, d, begin, &blockedCommand{write: write})
@@ -46,7 +61,7 @@ func (s *Session) suspend(x *execution, d time.Duration, begin func(ctx context.
 	s.flush(x)
 	b.ctx, b.args, b.began, b.muted = newWaitContext(d), x.args, x.began, s.replyMode != nil
 	s.blocked.Store(b)
-	if s.conn.Suspend == nil {
+	if s.Conn.Suspend == nil {
 		stop := context.AfterFunc(x.ctx, func() { b.ctx.cancel(nil) })
 		defer stop()
 		got := make(chan op.Outcome, 1)
@@ -56,7 +71,7 @@ func (s *Session) suspend(x *execution, d time.Duration, begin func(ctx context.
 		return
 	}
 	s.suspended = b
-	resume := s.conn.Suspend(b.ctx.cancel)
+	resume := s.Conn.Suspend(b.ctx.cancel)
 	begin(b.ctx, func(out op.Outcome) {
 		b.out = out
 		resume()
@@ -81,7 +96,7 @@ func (s *Session) finishBlocked(x *execution, b *blockedCommand) {
 	mark := x.w.Len()
 	b.write(x, b.out)
 	interrupted := why != nil && why != errUnblockTimeout && why != errUnblockError
-	if interrupted && isError(x.w, mark) {
+	if interrupted && command.IsError(x.w, mark) {
 		x.w.Truncate(mark)
 		s.closing = true
 	}

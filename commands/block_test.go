@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/redis/resp"
 )
 
@@ -27,7 +28,7 @@ type blocking struct {
 
 func (r *fixture) blocking(id int64) *blocking {
 	b := &blocking{resumed: make(chan struct{}, 1)}
-	b.s = r.Open(Conn{ID: id, Suspend: func(interrupt func(error)) func() {
+	b.s = r.Open(command.Conn{ID: id, Suspend: func(interrupt func(error)) func() {
 		b.suspended, b.disconnect = true, func() { interrupt(context.Canceled) }
 		return func() { b.resumed <- struct{}{} }
 	}})
@@ -75,7 +76,7 @@ func (b *blocking) want(t *testing.T, want string) {
 // A waiting LOCK answers the commands before it, delays those after it, and is eventually granted.
 func TestBlockingLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		c := r.client(1, 2)
 		c.send(lines("LOCK l o 60000")...)
 		b := r.blocking(2)
@@ -105,7 +106,7 @@ func TestBlockingLockEnds(t *testing.T) {
 		"gone":                     "",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newFixture(Limits{})
+			r := newFixture(command.Limits{})
 			c := r.client(1, 2)
 			c.send(lines("LOCK l o 60000")...)
 			b := r.blocking(2)
@@ -136,7 +137,7 @@ func TestBlockingLockEnds(t *testing.T) {
 // As in Redis, commands do not block inside MULTI.
 func TestNoWaitInMulti(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		c := r.client(1, 2)
 		c.send(lines("LOCK l o 60000")...)
 		b := r.blocking(2)
@@ -156,7 +157,7 @@ func TestBlockingChanges(t *testing.T) {
 		"gone":                     "",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newFixture(Limits{})
+			r := newFixture(command.Limits{})
 			c := r.client(1, 2)
 			c.send(lines("KSET a1 x")...)
 			b := r.blocking(2)

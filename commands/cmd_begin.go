@@ -5,44 +5,31 @@ import (
 	"math"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"
 )
 
-// Txn is an interactive transaction.
-type Txn interface {
-	// Snapshot returns the read timestamp, which is the reply to BEGIN.
-	Snapshot() op.Timestamp
-	// Step runs fn once within the transaction. If fn fails, its writes are undone and the
-	// transaction continues, unless the error says that it was rolled back.
-	Step(ctx context.Context, fn func(d Doer) error) error
-	// Commit commits the transaction and returns the commit timestamp. After any error other than
-	// router.ErrUncertain, the transaction has no effect.
-	Commit(ctx context.Context) (op.Timestamp, error)
-	// Rollback aborts the transaction unless it has already ended. It does not block.
-	Rollback()
-}
-
-func beginRows() []Command {
+func beginRows() []command.Row {
 	const flags = "noscript loading stale fast"
-	rows := []Command{
+	rows := []command.Row{
 		{Name: "begin", Arity: -1, Flags: flags, Syntax: "[OPTIMISTIC | PESSIMISTIC] [READONLY [ASOF time]] [TIMEOUT milliseconds]",
-			direct: directBegin,
+			Direct: direct(directBegin),
 			Summary: "Start an interactive transaction and return its snapshot timestamp. Each command runs immediately and " +
 				"sees the snapshot plus the transaction's own writes. OPTIMISTIC (the default) takes no locks and detects " +
 				"conflicts at COMMIT. PESSIMISTIC locks the keys it reads or writes against other PESSIMISTIC transactions, " +
 				"but can still conflict with other writers."},
-		{Name: "commit", Arity: 1, Flags: flags, Complexity: linear("names read and written"),
-			direct: directCommit,
+		{Name: "commit", Arity: 1, Flags: flags, Complexity: command.Linear("names read and written"),
+			Direct: direct(directCommit),
 			Summary: "Atomically commit the writes since BEGIN and return the commit timestamp. Any error ends the " +
 				"transaction, and nothing was changed unless the error is UNCERTAIN."},
-		{Name: "rollback", Arity: 1, Flags: flags, direct: directRollback, Summary: "Discard the writes since BEGIN."},
-		{Name: "txnstatus", Arity: 2, Flags: "readonly fast", Syntax: "start-timestamp", parse: parseTxnStatus,
+		{Name: "rollback", Arity: 1, Flags: flags, Direct: direct(directRollback), Summary: "Discard the writes since BEGIN."},
+		{Name: "txnstatus", Arity: 2, Flags: "readonly fast", Syntax: "start-timestamp", Parse: parseTxnStatus,
 			Summary: "Return the status of the transaction for which BEGIN returned start-timestamp: committed (with the " +
 				"commit timestamp), aborted, pending, or unknown if it is too old."},
 	}
-	return grouped("transactions", "transaction", rows)
+	return command.Grouped("transactions", "transaction", rows)
 }
 
 func directBegin(s *Session, x *execution) {
@@ -55,37 +42,37 @@ func directBegin(s *Session, x *execution) {
 		x.w.Error(errNestedBegin)
 		return
 	}
-	p := parser{h: s.h, args: x.args[1:]}
+	p := command.Parser{Client: &s.Client, Args: x.args[1:]}
 	o, at := takeBeginOptions(&p)
-	if p.err != "" {
-		x.w.Error(p.err)
+	if p.Err != "" {
+		x.w.Error(p.Err)
 		return
 	}
 	txn, err := s.txn.begin(x.ctx, o, at)
 	if err != nil {
-		x.w.Error(errorText(err))
+		x.w.Error(command.ErrorText(err))
 		return
 	}
 	s.txn.interactive = txn
 	x.w.Uint(uint64(txn.Snapshot()))
 }
 
-func takeBeginOptions(p *parser) (o coord.BeginOptions, at asOfTime) {
+func takeBeginOptions(p *command.Parser) (o coord.BeginOptions, at command.AsOfTime) {
 	mode := false
-	for p.more() {
+	for p.More() {
 		switch {
-		case !mode && p.is("OPTIMISTIC"):
+		case !mode && p.Is("OPTIMISTIC"):
 			mode = true
-		case !mode && p.is("PESSIMISTIC"):
+		case !mode && p.Is("PESSIMISTIC"):
 			mode, o.Pessimistic = true, true
-		case !o.ReadOnly && p.is("READONLY"):
-			if o.ReadOnly = true; p.is("ASOF") {
-				at = p.asOf()
+		case !o.ReadOnly && p.Is("READONLY"):
+			if o.ReadOnly = true; p.Is("ASOF") {
+				at = p.AsOf()
 			}
-		case o.Timeout == 0 && p.is("TIMEOUT"):
-			o.Timeout = time.Duration(p.positive(math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
+		case o.Timeout == 0 && p.Is("TIMEOUT"):
+			o.Timeout = time.Duration(p.Positive(math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 		default:
-			p.fail(errSyntax)
+			p.Fail(command.ErrSyntax)
 		}
 	}
 	return o, at
@@ -109,7 +96,7 @@ func directCommit(s *Session, x *execution) {
 	s.audit.settle(0, err == nil, err)
 	if err != nil {
 		s.pubsub.outbox = nil
-		x.w.Error(errorText(err))
+		x.w.Error(command.ErrorText(err))
 		return
 	}
 	s.pubsub.publishOutbox()
@@ -124,12 +111,12 @@ func directRollback(s *Session, x *execution) {
 	}
 }
 
-func parseTxnStatus(p *parser) request {
-	start := op.Timestamp(p.positive(int64(op.MaxTimestamp)))
-	return request{run: func(ctx context.Context, c *call) error {
-		status, err := c.s.h.backend.TxnStatus(ctx, start)
+func parseTxnStatus(p *command.Parser) command.Request {
+	start := op.Timestamp(p.Positive(int64(op.MaxTimestamp)))
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		status, err := c.Backend.TxnStatus(ctx, start)
 		if err == nil {
-			writeTxnStatus(c.w, status)
+			writeTxnStatus(c.W, status)
 		}
 		return err
 	}}

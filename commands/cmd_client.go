@@ -2,81 +2,83 @@ package commands
 
 import (
 	"strings"
+
+	"kahuna/commands/command"
 )
 
-func clientRow() Command {
+func clientRow() command.Row {
 	const flags = "noscript loading stale"
-	row := Command{
+	row := command.Row{
 		Name: "client", Arity: -2, Flags: flags, Since: "2.4.0", Group: "connection", Categories: "connection",
 		Summary: "Inspect and manage client connections.",
-		Sub: []Command{
-			{Name: "id", Arity: 2, Since: "5.0.0", parse: parseClientID, Summary: "Return the ID of this connection."},
-			{Name: "getname", Arity: 2, Since: "2.6.9", parse: parseClientGetName,
+		Sub: []command.Row{
+			{Name: "id", Arity: 2, Since: "5.0.0", Parse: parseClientID, Summary: "Return the ID of this connection."},
+			{Name: "getname", Arity: 2, Since: "2.6.9", Parse: parseClientGetName,
 				Summary: "Return the name of this connection, or nil."},
-			{Name: "setname", Arity: 3, Syntax: "connection-name", Since: "2.6.9", parse: parseClientSetName,
+			{Name: "setname", Arity: 3, Syntax: "connection-name", Since: "2.6.9", Parse: parseClientSetName,
 				Summary: "Set the name of this connection."},
 			{Name: "setinfo", Arity: 4, Flags: flags + " fast", Syntax: "LIB-NAME libname | LIB-VER libver", Since: "7.2.0",
-				parse: parseClientSetInfo, Summary: "Record the name or version of the client library."},
-			{Name: "info", Arity: 2, Since: "6.2.0", parse: parseClientInfo,
+				Parse: parseClientSetInfo, Summary: "Record the name or version of the client library."},
+			{Name: "info", Arity: 2, Since: "6.2.0", Parse: parseClientInfo,
 				Summary: "Describe this connection in the format of CLIENT LIST."},
 			{Name: "list", Arity: -2, Flags: flags + " admin", Syntax: "[TYPE type] [ID client-id [client-id ...]]", Since: "2.4.0",
-				Complexity: linear("client connections"), parse: parseClientList,
+				Complexity: command.Linear("client connections"), Parse: parseClientList,
 				Summary: "List the client connections of this node."},
 			{Name: "kill", Arity: -3, Flags: flags + " admin",
 				Syntax: "ip:port | [ID client-id] [TYPE type] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME yes/no] [MAXAGE seconds]",
-				Since:  "2.4.0", Complexity: linear("client connections"), parse: parseClientKill,
+				Since:  "2.4.0", Complexity: command.Linear("client connections"), Parse: parseClientKill,
 				Summary: "Close client connections on this node."},
 			{Name: "unblock", Arity: -3, Flags: flags + " admin", Syntax: "client-id [TIMEOUT | ERROR]", Since: "5.0.0",
-				parse: parseClientUnblock,
+				Parse: parseClientUnblock,
 				Summary: "End the blocking command of a client on this node, as a timeout or with an error. Returns 1, " +
 					"or 0 if the client is not blocked."},
 			{Name: "pause", Arity: -3, Flags: flags + " admin", Syntax: "timeout [WRITE | ALL]", Since: "3.0.0",
-				parse: parseClientPause,
+				Parse: parseClientPause,
 				Summary: "Suspend all commands, or only writes, of this node's clients for timeout milliseconds. Leases " +
 					"and keys still expire."},
 			{Name: "unpause", Arity: 2, Flags: flags + " admin", Since: "6.2.0",
-				Complexity: linear("paused clients"), parse: parseClientUnpause, Summary: "End CLIENT PAUSE."},
-			{Name: "no-evict", Arity: 3, Flags: flags + " admin", Syntax: "ON | OFF", Since: "7.0.0", parse: parseOnOff,
+				Complexity: command.Linear("paused clients"), Parse: parseClientUnpause, Summary: "End CLIENT PAUSE."},
+			{Name: "no-evict", Arity: 3, Flags: flags + " admin", Syntax: "ON | OFF", Since: "7.0.0", Parse: parseOnOff,
 				Summary: "Accepted and ignored: connections are never evicted."},
-			{Name: "no-touch", Arity: 3, Syntax: "ON | OFF", Since: "7.2.0", parse: parseOnOff,
+			{Name: "no-touch", Arity: 3, Syntax: "ON | OFF", Since: "7.2.0", Parse: parseOnOff,
 				Summary: "Accepted and ignored: keys have no access time."},
-			{Name: "reply", Arity: 3, Syntax: "ON | OFF | SKIP", Since: "3.2.0", direct: directClientReply,
+			{Name: "reply", Arity: 3, Syntax: "ON | OFF | SKIP", Since: "3.2.0", Direct: direct(directClientReply),
 				Summary: "Turn replies on or off, or skip the reply to the next command."},
-			helpRow("5.0.0"),
+			command.HelpRow("5.0.0"),
 		},
 	}
 	row.Sub = append(row.Sub, trackingRows(flags)...)
 	return row
 }
 
-func parseClientID(*parser) request {
-	return request{local: func(c *call) { c.w.Int(c.s.conn.ID) }}
+func parseClientID(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) { c.W.Int(c.Conn.ID) }}
 }
 
-func parseClientGetName(*parser) request {
-	return request{local: func(c *call) {
-		name := c.s.info.getName()
+func parseClientGetName(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		name := sessionOf(c.Host).info.getName()
 		if name == "" {
-			c.w.Null()
+			c.W.Null()
 			return
 		}
-		c.w.BulkString(name)
+		c.W.BulkString(name)
 	}}
 }
 
-func parseClientSetName(p *parser) request {
+func parseClientSetName(p *command.Parser) command.Request {
 	name := takeClientName(p)
-	return request{local: func(c *call) {
-		c.s.info.setName(name)
-		c.w.SimpleString("OK")
+	return command.Request{Local: func(c *command.Call) {
+		sessionOf(c.Host).info.setName(name)
+		c.W.SimpleString("OK")
 	}}
 }
 
-func parseClientSetInfo(p *parser) request {
-	attribute := p.next()
-	value := p.next()
-	if len(value) > p.h.limits.NameBytes {
-		p.fail("ERR " + tooLarge("name", p.h.limits.NameBytes))
+func parseClientSetInfo(p *command.Parser) command.Request {
+	attribute := p.Next()
+	value := p.Next()
+	if len(value) > p.Limits.NameBytes {
+		p.Fail("ERR " + command.TooLarge("name", p.Limits.NameBytes))
 	}
 	var field func(i *clientInfo) *string
 	switch strings.ToLower(string(attribute)) {
@@ -85,76 +87,78 @@ func parseClientSetInfo(p *parser) request {
 	case "lib-ver":
 		field = func(i *clientInfo) *string { return &i.libVer }
 	default:
-		p.fail("ERR Unrecognized option '" + quoteArg(attribute, 128) + "'")
+		p.Fail("ERR Unrecognized option '" + command.QuoteArg(attribute, 128) + "'")
 	}
 	if !printable(value) {
-		p.fail("ERR " + strings.ToLower(string(attribute)) + " cannot contain spaces, newlines or special characters.")
+		p.Fail("ERR " + strings.ToLower(string(attribute)) + " cannot contain spaces, newlines or special characters.")
 	}
-	return request{local: func(c *call) {
-		c.s.info.mu.Lock()
-		*field(&c.s.info) = string(value)
-		c.s.info.mu.Unlock()
-		c.w.SimpleString("OK")
+	return command.Request{Local: func(c *command.Call) {
+		s := sessionOf(c.Host)
+		s.info.mu.Lock()
+		*field(&s.info) = string(value)
+		s.info.mu.Unlock()
+		c.W.SimpleString("OK")
 	}}
 }
 
-func parseClientInfo(*parser) request {
-	return request{local: func(c *call) {
-		c.s.info.proto.Store(int32(c.w.Proto()))
-		c.w.Verbatim("txt", c.s.info.line())
+func parseClientInfo(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		s := sessionOf(c.Host)
+		s.info.proto.Store(int32(c.W.Proto()))
+		c.W.Verbatim("txt", s.info.line())
 	}}
 }
 
-func parseClientList(p *parser) request {
+func parseClientList(p *command.Parser) command.Request {
 	var ids map[int64]bool
 	kind := ""
-	for p.more() {
+	for p.More() {
 		switch {
-		case len(p.args) > 1 && p.is("TYPE"):
+		case len(p.Args) > 1 && p.Is("TYPE"):
 			kind = takeClientType(p)
-		case len(p.args) > 1 && p.is("ID"):
+		case len(p.Args) > 1 && p.Is("ID"):
 			ids = map[int64]bool{}
-			for p.more() {
-				id, ok := parseID(p.next())
+			for p.More() {
+				id, ok := parseID(p.Next())
 				if !ok {
-					p.fail("ERR Invalid client ID")
+					p.Fail("ERR Invalid client ID")
 				}
 				ids[id] = true
 			}
 		default:
-			p.fail(errSyntax)
+			p.Fail(command.ErrSyntax)
 		}
 	}
-	return request{local: func(c *call) {
+	return command.Request{Local: func(c *command.Call) {
 		var b strings.Builder
-		c.s.info.proto.Store(int32(c.w.Proto()))
-		for _, s := range c.s.h.clients.all() {
-			if (kind == "" || kind == s.info.kind()) && (ids == nil || ids[s.conn.ID]) {
+		sessionOf(c.Host).info.proto.Store(int32(c.W.Proto()))
+		for _, s := range handlerOf(c.Host).clients.all() {
+			if (kind == "" || kind == s.info.kind()) && (ids == nil || ids[s.Conn.ID]) {
 				b.WriteString(s.info.line())
 			}
 		}
-		c.w.Verbatim("txt", b.String())
+		c.W.Verbatim("txt", b.String())
 	}}
 }
 
 // takeClientType consumes a client type. Only normal and pubsub match any client.
-func takeClientType(p *parser) string {
-	arg := p.next()
-	switch kind := lower(arg); kind {
+func takeClientType(p *command.Parser) string {
+	arg := p.Next()
+	switch kind := command.Lower(arg); kind {
 	case "normal", "pubsub", "master", "replica":
 		return kind
 	case "slave":
 		return "replica"
 	}
-	p.fail("ERR Unknown client type '" + quoteArg(arg, 128) + "'")
+	p.Fail("ERR Unknown client type '" + command.QuoteArg(arg, 128) + "'")
 	return ""
 }
 
-func parseOnOff(p *parser) request {
-	if !p.is("ON") && !p.is("OFF") {
-		p.fail(errSyntax)
+func parseOnOff(p *command.Parser) command.Request {
+	if !p.Is("ON") && !p.Is("OFF") {
+		p.Fail(command.ErrSyntax)
 	}
-	return replyLocalOK
+	return command.ReplyLocalOK
 }
 
 // killFilter selects the connections for CLIENT KILL. A zero field matches every connection.
@@ -167,68 +171,68 @@ type killFilter struct {
 	includeCaller bool
 }
 
-func parseClientKill(p *parser) request {
-	if len(p.args) == 1 {
+func parseClientKill(p *command.Parser) command.Request {
+	if len(p.Args) == 1 {
 		return killOne(takeAddress(p))
 	}
 	f := killFilter{}
-	for p.more() {
+	for p.More() {
 		switch {
-		case len(p.args) < 2:
-			p.fail(errSyntax)
-		case p.is("ID"):
-			id, ok := parseID(p.next())
+		case len(p.Args) < 2:
+			p.Fail(command.ErrSyntax)
+		case p.Is("ID"):
+			id, ok := parseID(p.Next())
 			if !ok {
-				p.fail(errBadClientID)
+				p.Fail(errBadClientID)
 			}
 			f.id = id
-		case p.is("TYPE"):
+		case p.Is("TYPE"):
 			f.kind = takeClientType(p)
-		case p.is("ADDR"):
+		case p.Is("ADDR"):
 			f.addr = takeAddress(p)
-		case p.is("LADDR"):
+		case p.Is("LADDR"):
 			f.laddr = takeAddress(p)
-		case p.is("USER"):
-			if f.user = string(p.next()); p.h.auth.Users.Get(f.user) == nil {
-				p.fail("ERR No such user '" + quoteArg([]byte(f.user), 128) + "'")
+		case p.Is("USER"):
+			if f.user = string(p.Next()); handlerOf(p.Host).auth.Users.Get(f.user) == nil {
+				p.Fail("ERR No such user '" + command.QuoteArg([]byte(f.user), 128) + "'")
 			}
-		case p.is("MAXAGE"):
-			if f.olderThan = p.int(); f.olderThan < 1 {
-				p.fail(errMaxAge)
+		case p.Is("MAXAGE"):
+			if f.olderThan = p.Int(); f.olderThan < 1 {
+				p.Fail(errMaxAge)
 			}
-		case p.is("SKIPME"):
+		case p.Is("SKIPME"):
 			f.includeCaller = takeSkipMe(p)
 		default:
-			p.fail(errSyntax)
+			p.Fail(command.ErrSyntax)
 		}
 	}
-	return request{local: func(c *call) { c.w.Int(int64(c.s.h.kill(f, c.s))) }}
+	return command.Request{Local: func(c *command.Call) { c.W.Int(int64(handlerOf(c.Host).kill(f, sessionOf(c.Host)))) }}
 }
 
-func takeAddress(p *parser) *string {
-	s := string(p.next())
+func takeAddress(p *command.Parser) *string {
+	s := string(p.Next())
 	return &s
 }
 
 // takeSkipMe consumes the argument of SKIPME and reports whether the caller may be closed too.
-func takeSkipMe(p *parser) (include bool) {
+func takeSkipMe(p *command.Parser) (include bool) {
 	switch {
-	case p.is("NO"):
+	case p.Is("NO"):
 		return true
-	case p.is("YES"):
+	case p.Is("YES"):
 	default:
-		p.fail(errSyntax)
+		p.Fail(command.ErrSyntax)
 	}
 	return false
 }
 
-func killOne(addr *string) request {
-	return request{local: func(c *call) {
-		if c.s.h.kill(killFilter{addr: addr, includeCaller: true}, c.s) == 0 {
-			c.w.Error(errNoSuchClient)
+func killOne(addr *string) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		if handlerOf(c.Host).kill(killFilter{addr: addr, includeCaller: true}, sessionOf(c.Host)) == 0 {
+			c.W.Error(errNoSuchClient)
 			return
 		}
-		c.w.SimpleString("OK")
+		c.W.SimpleString("OK")
 	}}
 }
 
@@ -251,10 +255,10 @@ func (h *Handler) kill(f killFilter, caller *Session) (n int) {
 
 func (f *killFilter) matches(s *Session) bool {
 	return (f.kind == "" || f.kind == s.info.kind()) &&
-		(f.olderThan == 0 || int64(s.h.now().Sub(s.info.since).Seconds()) >= f.olderThan) &&
-		(f.id == 0 || f.id == s.conn.ID) &&
-		(f.addr == nil || *f.addr == s.conn.Remote) &&
-		(f.laddr == nil || *f.laddr == s.conn.Local) &&
+		(f.olderThan == 0 || int64(s.h.Now().Sub(s.info.since).Seconds()) >= f.olderThan) &&
+		(f.id == 0 || f.id == s.Conn.ID) &&
+		(f.addr == nil || *f.addr == s.Conn.Remote) &&
+		(f.laddr == nil || *f.laddr == s.Conn.Local) &&
 		(f.user == "" || f.user == s.auth.userName())
 }
 
@@ -268,14 +272,14 @@ type replyMode struct {
 func (m *replyMode) serve(s *Session, x *execution, refused string) {
 	mark, keep := x.w.Len(), false
 	if len(x.args) > 0 {
-		row := s.h.table.find(x.args[0])
-		keep = row != nil && row.Group == "pubsub" && row.allowedWhileSubscribed()
+		row := s.h.Table.Find(x.args[0])
+		keep = row != nil && row.Group == "pubsub" && allowedWhileSubscribed(row)
 		s.dispatch(x)
 	} else {
 		s.reject(x, refused)
 	}
 	s.flush(x)
-	if s.replyMode == m && (!keep || isError(x.w, mark)) {
+	if s.replyMode == m && (!keep || command.IsError(x.w, mark)) {
 		x.w.Truncate(mark)
 	}
 	if s.replyMode == m && m.skip {
@@ -286,37 +290,37 @@ func (m *replyMode) serve(s *Session, x *execution, refused string) {
 // directClientReply applies the new mode to its own reply too: only ON is answered.
 func directClientReply(s *Session, x *execution) {
 	switch arg := x.args[2]; {
-	case equalFold(arg, "ON"):
+	case command.EqualFold(arg, "ON"):
 		s.replyMode = nil
 		x.w.SimpleString("OK")
-	case equalFold(arg, "OFF"):
+	case command.EqualFold(arg, "OFF"):
 		s.replyMode = &replyMode{}
-	case equalFold(arg, "SKIP"):
+	case command.EqualFold(arg, "SKIP"):
 		if s.replyMode == nil || s.replyMode.skip {
 			s.replyMode = &replyMode{skip: true}
 		}
 	default:
-		x.w.Error(errSyntax)
+		x.w.Error(command.ErrSyntax)
 	}
 }
 
-func parseClientUnblock(p *parser) request {
-	id, why := p.int(), errUnblockTimeout
-	if p.more() {
+func parseClientUnblock(p *command.Parser) command.Request {
+	id, why := p.Int(), errUnblockTimeout
+	if p.More() {
 		switch {
-		case p.is("TIMEOUT"):
-		case p.is("ERROR"):
+		case p.Is("TIMEOUT"):
+		case p.Is("ERROR"):
 			why = errUnblockError
 		default:
-			p.fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+			p.Fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
 		}
-		p.end()
+		p.End()
 	}
-	return request{local: func(c *call) {
-		if s := c.s.h.clients.get(id); s != nil && s.unblock(why) {
-			c.w.Int(1)
+	return command.Request{Local: func(c *command.Call) {
+		if s := handlerOf(c.Host).clients.get(id); s != nil && s.unblock(why) {
+			c.W.Int(1)
 			return
 		}
-		c.w.Int(0)
+		c.W.Int(0)
 	}}
 }

@@ -3,10 +3,12 @@ package commands
 import (
 	"strings"
 	"testing"
+
+	"kahuna/commands/command"
 )
 
 func TestClientReply(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.listener(1, 2)
 	for _, step := range []struct{ lines, want string }{
 		{"PING;CLIENT REPLY OFF;PING;SET a 1;NOPE;CLIENT ID", "+PONG\r\n"},
@@ -27,7 +29,7 @@ func TestClientReply(t *testing.T) {
 }
 
 func TestClientKill(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	for i, step := range []struct{ line, want string }{
 		{"CLIENT KILL 10.0.0.1:99", "+OK\r\n"},
@@ -38,13 +40,13 @@ func TestClientKill(t *testing.T) {
 		{"CLIENT KILL USER nobody", "-ERR No such user 'nobody'\r\n"},
 	} {
 		killed := 0
-		victim := r.Open(Conn{ID: int64(100 + i), Remote: "10.0.0.1:99", Kill: func() { killed++ }})
+		victim := r.Open(command.Conn{ID: int64(100 + i), Remote: "10.0.0.1:99", Kill: func() { killed++ }})
 		got, listed := c.do(t, step.line), strings.Contains(c.do(t, "CLIENT LIST"), "10.0.0.1:99")
 		if wanted := step.want == "+OK\r\n" || step.want == ":1\r\n"; got != step.want || (killed == 1) != wanted || listed == wanted {
 			t.Errorf("%s: %q, %d killed, listed: %t", step.line, got, killed, listed)
 		}
 		victim.Close()
-		if got := c.do(t, "CLIENT KILL ID "+itoa(int64(100+i))); got != ":0\r\n" {
+		if got := c.do(t, "CLIENT KILL ID "+command.Itoa(int64(100+i))); got != ":0\r\n" {
 			t.Errorf("a closed connection is listed: %q", got)
 		}
 	}

@@ -10,32 +10,33 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/base/glob"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/stats"
 )
 
-func configRow() Command {
+func configRow() command.Row {
 	const flags = "admin noscript loading stale"
-	return Command{Name: "config", Arity: -2, Flags: flags, Since: "2.0.0",
-		Summary: "Read and change the settings of this node.", Sub: []Command{
+	return command.Row{Name: "config", Arity: -2, Flags: flags, Since: "2.0.0",
+		Summary: "Read and change the settings of this node.", Sub: []command.Row{
 			{Name: "get", Arity: -3, Syntax: "parameter [parameter ...]", Since: "2.0.0",
-				Complexity: linear("settings"), parse: parseConfigGet,
+				Complexity: command.Linear("settings"), Parse: parseConfigGet,
 				Summary: "Return the settings that match the patterns, as a map. Includes the Redis settings that common tools query."},
 			{Name: "set", Arity: -4, Audit: auditSettings, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
-				Complexity: linear("settings"), parse: parseConfigSet,
+				Complexity: command.Linear("settings"), Parse: parseConfigSet,
 				Summary: "Change settings on this node until it restarts: timeout, maxclients, tcp-keepalive, loglevel, " +
 					"notify-keyspace-events (set it on every node), slowlog-log-slower-than, slowlog-max-len, " +
 					"latency-tracking, latency-tracking-info-percentiles, acllog-max-len, protected-mode, " +
 					"tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass or history-retention-ms is " +
 					"permanent and applies to all nodes. " +
 					"Redis's encoding settings, such as list-max-listpack-size, are accepted and have no effect. On an error no setting changes."},
-			{Name: "resetstat", Arity: 2, Since: "2.0.0", parse: parseConfigResetStat,
+			{Name: "resetstat", Arity: 2, Since: "2.0.0", Parse: parseConfigResetStat,
 				Summary: "Reset the connection, error, command and key counters."},
-			{Name: "rewrite", Arity: 2, Since: "2.8.0", parse: parseConfigRewrite,
+			{Name: "rewrite", Arity: 2, Since: "2.8.0", Parse: parseConfigRewrite,
 				Summary: "Not supported: edit the configuration file instead."},
-			helpRow("5.0.0"),
+			command.HelpRow("5.0.0"),
 		}}
 }
 
@@ -44,7 +45,7 @@ const passwordSetting = "requirepass"
 
 // builtinTunables returns the settings of this package that CONFIG SET can change.
 func builtinTunables(h *Handler) []Tunable {
-	slow, log := &h.stats.SlowLog, &h.auth.Log
+	slow, log := &h.Stats.SlowLog, &h.auth.Log
 	return append(encodingTunables(), []Tunable{
 		boolTunable("protected-mode", &h.auth.Protected),
 		WholeNumber{"slowlog-log-slower-than", -1, 1 << 62, slow.Threshold.Load, slow.Threshold.Store}.Tunable(),
@@ -57,8 +58,8 @@ func builtinTunables(h *Handler) []Tunable {
 		}},
 		intTunable("acllog-max-len", 0, auth.MaxLogLen, log.MaxLen, log.SetMaxLen),
 		intTunable("tracking-table-max-keys", 1, 100_000_000, h.tracking.Limit, h.tracking.SetLimit),
-		boolTunable("latency-tracking", &h.stats.LatencyTracking),
-		percentilesTunable(h.stats),
+		boolTunable("latency-tracking", &h.Stats.LatencyTracking),
+		percentilesTunable(h.Stats),
 		WholeNumber{"slowlog-max-len", 0, stats.MaxSlowLogLen, slow.MaxLen, slow.SetMaxLen}.Tunable(),
 	}...)
 }
@@ -90,7 +91,7 @@ func intTunable(name string, least, most int64, get func() int, set func(int)) T
 }
 
 func boolTunable(name string, setting *atomic.Bool) Tunable {
-	return Tunable{name, func() string { return yesNo(setting.Load()) }, func(value string) (func(), string) {
+	return Tunable{name, func() string { return command.YesNo(setting.Load()) }, func(value string) (func(), string) {
 		on, ok := map[string]bool{"yes": true, "true": true, "no": false, "false": false}[strings.ToLower(value)]
 		if !ok {
 			return nil, "argument must be 'yes' or 'no'"
@@ -139,59 +140,52 @@ type WholeNumber struct {
 
 // Tunable returns n as a Tunable.
 func (n WholeNumber) Tunable() Tunable {
-	return Tunable{n.Name, func() string { return itoa(n.Get()) }, func(value string) (func(), string) {
+	return Tunable{n.Name, func() string { return command.Itoa(n.Get()) }, func(value string) (func(), string) {
 		v, reason := integerSetting([]byte(value), n.Least, n.Most)
 		return func() { n.Set(v) }, reason
 	}}
 }
 
-func yesNo(yes bool) string {
-	if yes {
-		return "yes"
-	}
-	return "no"
-}
-
 func integerSetting(value []byte, least, most int64) (int64, string) {
-	v, ok := parseInt(value)
+	v, ok := command.ParseInt(value)
 	switch {
 	case !ok:
 		return 0, "argument couldn't be parsed into an integer"
 	case v < least || v > most:
-		return 0, "argument must be between " + itoa(least) + " and " + itoa(most) + " inclusive"
+		return 0, "argument must be between " + command.Itoa(least) + " and " + command.Itoa(most) + " inclusive"
 	}
 	return v, ""
 }
 
 // redisSettings returns the Redis settings that clients and tools query, with the values that apply
 // here.
-func (h *Handler) redisSettings() []Setting {
-	info := h.backend.Info()
-	return []Setting{
-		{"appendonly", "yes"}, {"appendfsync", "always"}, {"save", ""}, {"databases", itoa(op.Databases)}, {"maxmemory", itoa(info.MemoryMax)},
+func (h *Handler) redisSettings() []command.Setting {
+	info := h.Backend.Info()
+	return []command.Setting{
+		{"appendonly", "yes"}, {"appendfsync", "always"}, {"save", ""}, {"databases", command.Itoa(op.Databases)}, {"maxmemory", command.Itoa(info.MemoryMax)},
 		{"maxmemory-policy", "noeviction"},
-		{"maxclients", itoa(int64(info.ClientsMax))}, {"port", itoa(int64(info.Port))}, {"timeout", itoa(info.IdleSeconds)},
+		{"maxclients", command.Itoa(int64(info.ClientsMax))}, {"port", command.Itoa(int64(info.Port))}, {"timeout", command.Itoa(info.IdleSeconds)},
 		{"cluster-enabled", "no"},
-		{"replica-read-only", "yes"}, {"slave-read-only", "yes"}, {"proto-max-bulk-len", itoa(int64(h.limits.ValueBytes))},
+		{"replica-read-only", "yes"}, {"slave-read-only", "yes"}, {"proto-max-bulk-len", command.Itoa(int64(h.Limits.ValueBytes))},
 		{"latency-monitor-threshold", "0"}, {"replicaof", ""}, {"slaveof", ""}, {"daemonize", "no"},
 	}
 }
 
 // allSettings returns the tunables, the server's settings and the Redis settings, without duplicate
 // names.
-func (h *Handler) allSettings() []Setting {
+func (h *Handler) allSettings() []command.Setting {
 	known := map[string]bool{passwordSetting: true}
-	all := []Setting{{passwordSetting, "(hidden)"}}
+	all := []command.Setting{{passwordSetting, "(hidden)"}}
 	if h.auth.Users.Default().User().NoPassword() {
 		all[0].Value = ""
 	}
 	if h.retention != nil {
 		known[retentionSetting] = true
-		all = append(all, Setting{retentionSetting, itoa(h.retention.Retention().Milliseconds())})
+		all = append(all, command.Setting{retentionSetting, command.Itoa(h.retention.Retention().Milliseconds())})
 	}
 	for _, t := range h.tunables {
 		known[t.Name] = true
-		all = append(all, Setting{t.Name, t.Get()})
+		all = append(all, command.Setting{t.Name, t.Get()})
 	}
 	for _, s := range append(h.settings(), h.redisSettings()...) {
 		if !known[s.Name] {
@@ -202,14 +196,14 @@ func (h *Handler) allSettings() []Setting {
 	return all
 }
 
-func parseConfigGet(p *parser) request {
+func parseConfigGet(p *command.Parser) command.Request {
 	var patterns [][]byte
-	for p.more() {
-		patterns = append(patterns, []byte(lower(p.pattern())))
+	for p.More() {
+		patterns = append(patterns, []byte(command.Lower(p.Pattern())))
 	}
-	return request{local: func(c *call) {
-		var found []Setting
-		for _, s := range c.s.h.allSettings() {
+	return command.Request{Local: func(c *command.Call) {
+		var found []command.Setting
+		for _, s := range handlerOf(c.Host).allSettings() {
 			for _, pattern := range patterns {
 				if glob.Match(pattern, []byte(strings.ToLower(s.Name))) {
 					found = append(found, s)
@@ -217,40 +211,40 @@ func parseConfigGet(p *parser) request {
 				}
 			}
 		}
-		c.w.Map(len(found))
+		c.W.Map(len(found))
 		for _, s := range found {
-			c.w.BulkString(s.Name)
-			c.w.BulkString(s.Value)
+			c.W.BulkString(s.Name)
+			c.W.BulkString(s.Value)
 		}
 	}}
 }
 
 // parseConfigSet validates all values before it applies any.
-func parseConfigSet(p *parser) request {
-	words := p.words()
+func parseConfigSet(p *command.Parser) command.Request {
+	words := p.Words()
 	if len(words)%2 != 0 {
-		p.fail(errSyntax)
-		return request{}
+		p.Fail(command.ErrSyntax)
+		return command.Request{}
 	}
 	var apply []func()
 	var password *string
 	var retention *time.Duration
 	seen := map[string]bool{}
 	for i := 0; i < len(words); i += 2 {
-		name := lower(words[i])
+		name := command.Lower(words[i])
 		if seen[name] {
 			failSetting(p, name, "duplicate parameter")
 		}
 		seen[name] = true
 	}
 	for i := 0; i < len(words); i += 2 {
-		name := lower(words[i])
+		name := command.Lower(words[i])
 		if name == passwordSetting {
 			text := string(words[i+1])
 			password = &text
 			continue
 		}
-		if name == retentionSetting && p.h.retention != nil {
+		if name == retentionSetting && handlerOf(p.Host).retention != nil {
 			d := parseRetention(p, words[i+1])
 			retention = &d
 			continue
@@ -260,29 +254,29 @@ func parseConfigSet(p *parser) request {
 	if password != nil && retention != nil { // The second could fail after the first has changed.
 		failSetting(p, retentionSetting, "cannot be set in the same command as "+passwordSetting)
 	}
-	return request{run: func(ctx context.Context, c *call) error {
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		if password != nil {
-			if err := c.s.h.auth.SetPassword(ctx, *password); err != nil {
+			if err := handlerOf(c.Host).auth.SetPassword(ctx, *password); err != nil {
 				return err
 			}
 		}
 		if retention != nil {
-			if err := c.s.h.retention.SetRetention(ctx, *retention); err != nil {
+			if err := handlerOf(c.Host).retention.SetRetention(ctx, *retention); err != nil {
 				return err
 			}
 		}
 		for _, f := range apply {
 			f()
 		}
-		c.w.SimpleString("OK")
+		c.W.SimpleString("OK")
 		return nil
 	}}
 }
 
 // checkSetting validates value and returns the function that applies it. An immutable setting
 // accepts only its current value.
-func checkSetting(p *parser, name string, shownName, value []byte) (apply func()) {
-	for _, t := range p.h.tunables {
+func checkSetting(p *command.Parser, name string, shownName, value []byte) (apply func()) {
+	for _, t := range handlerOf(p.Host).tunables {
 		if t.Name == name {
 			apply, reason := t.Check(string(value))
 			if reason != "" {
@@ -294,7 +288,7 @@ func checkSetting(p *parser, name string, shownName, value []byte) (apply func()
 	if name == "maxmemory" && string(value) == "0" { // 0 turns eviction off, and nothing is evicted.
 		return func() {}
 	}
-	for _, s := range p.h.allSettings() {
+	for _, s := range handlerOf(p.Host).allSettings() {
 		if strings.ToLower(s.Name) == name {
 			if s.Value != string(value) {
 				failSetting(p, name, "can't set immutable config")
@@ -302,25 +296,25 @@ func checkSetting(p *parser, name string, shownName, value []byte) (apply func()
 			return func() {}
 		}
 	}
-	p.fail("ERR Unknown option or number of arguments for CONFIG SET - '" + quoteArg(shownName, 128) + "'")
+	p.Fail("ERR Unknown option or number of arguments for CONFIG SET - '" + command.QuoteArg(shownName, 128) + "'")
 	return func() {}
 }
 
-func failSetting(p *parser, name, reason string) {
-	p.fail("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + reason)
+func failSetting(p *command.Parser, name, reason string) {
+	p.Fail("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + reason)
 }
 
-func parseConfigResetStat(*parser) request {
-	return request{local: func(c *call) {
-		c.s.h.clients.opened.Store(0)
-		c.s.h.stats.Reset()
-		c.w.SimpleString("OK")
+func parseConfigResetStat(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		handlerOf(c.Host).clients.opened.Store(0)
+		c.Stats.Reset()
+		c.W.SimpleString("OK")
 	}}
 }
 
-func parseConfigRewrite(p *parser) request {
-	p.fail("ERR The server is running without a config file")
-	return request{}
+func parseConfigRewrite(p *command.Parser) command.Request {
+	p.Fail("ERR The server is running without a config file")
+	return command.Request{}
 }
 
 // SetConfig changes a setting of this node, like CONFIG SET. It returns false if the setting cannot

@@ -4,26 +4,28 @@ import (
 	"context"
 	"strconv"
 
+	"kahuna/commands/command"
+	"kahuna/commands/data"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
 )
 
 // parseAuth returns a run request, which executes on its own, so that later pipelined commands are
 // authorized as the new user.
-func parseAuth(p *parser) request {
-	args := p.words()
+func parseAuth(p *command.Parser) command.Request {
+	args := p.Words()
 	switch {
 	case len(args) > 2:
-		p.fail(errSyntax)
-	case len(args) == 1 && p.h.auth.Users.Default().User().NoPassword():
-		p.fail(errNoPassword)
+		p.Fail(command.ErrSyntax)
+	case len(args) == 1 && handlerOf(p.Host).auth.Users.Default().User().NoPassword():
+		p.Fail(errNoPassword)
 	}
-	return request{run: func(ctx context.Context, c *call) error {
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		user, password := acl.Default, args[len(args)-1]
 		if len(args) == 2 {
 			user = string(args[0])
 		}
-		return c.replyOKUnless(c.s.auth.authenticate(ctx, user, password, "AUTH"))
+		return c.ReplyOKUnless(sessionOf(c.Host).auth.authenticate(ctx, user, password, "AUTH"))
 	}}
 }
 
@@ -34,124 +36,123 @@ type helloOptions struct {
 	password    []byte
 }
 
-func parseHello(p *parser) request {
+func parseHello(p *command.Parser) command.Request {
 	a := helloOptions{}
-	if p.more() {
+	if p.More() {
 		a.proto = takeProtocol(p)
 	}
-	for p.more() {
+	for p.More() {
 		switch {
-		case len(p.args) > 2 && p.is("AUTH"):
-			a.auth, a.user, a.password = true, string(p.next()), p.next()
-		case len(p.args) > 1 && p.is("SETNAME"):
+		case len(p.Args) > 2 && p.Is("AUTH"):
+			a.auth, a.user, a.password = true, string(p.Next()), p.Next()
+		case len(p.Args) > 1 && p.Is("SETNAME"):
 			a.named, a.name = true, takeClientName(p)
 		default:
-			p.fail("ERR Syntax error in HELLO option '" + quoteArg(p.next(), 128) + "'")
+			p.Fail("ERR Syntax error in HELLO option '" + command.QuoteArg(p.Next(), 128) + "'")
 		}
 	}
-	return request{run: func(ctx context.Context, c *call) error { return c.hello(ctx, &a) }}
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error { return hello(ctx, c, &a) }}
 }
 
 // hello executes HELLO. Like AUTH, it is not batched.
-func (c *call) hello(ctx context.Context, a *helloOptions) error {
+func hello(ctx context.Context, c *command.Call, a *helloOptions) error {
+	s := sessionOf(c.Host)
 	if a.auth {
-		if err := c.s.auth.authenticate(ctx, a.user, a.password, "HELLO"); err != nil {
+		if err := s.auth.authenticate(ctx, a.user, a.password, "HELLO"); err != nil {
 			return err
 		}
 	}
-	if !c.s.auth.authenticated() {
+	if !s.auth.authenticated() {
 		return resp.Error(errNoAuthHello)
 	}
-	if a.proto != 0 && a.proto != c.w.Proto() {
-		if !c.inTxn { // in a transaction, the reply to EXEC is incomplete
-			c.s.drainPushes()
+	if a.proto != 0 && a.proto != c.W.Proto() {
+		if !c.InTxn { // in a transaction, the reply to EXEC is incomplete
+			s.drainPushes()
 		}
-		c.w.SetProto(a.proto)
+		c.W.SetProto(a.proto)
 	}
 	if a.named {
-		c.s.info.setName(a.name)
+		s.info.setName(a.name)
 	}
-	writeHello(c.w, c.s)
+	writeHello(c.W, s)
 	return nil
 }
 
-func takeProtocol(p *parser) int {
-	v, ok := parseInt(p.next())
+func takeProtocol(p *command.Parser) int {
+	v, ok := command.ParseInt(p.Next())
 	switch {
 	case !ok:
-		p.fail("ERR Protocol version is not an integer or out of range")
+		p.Fail("ERR Protocol version is not an integer or out of range")
 	case v != 2 && v != 3:
-		p.fail(errNoProto)
+		p.Fail(errNoProto)
 	}
 	return int(v)
 }
 
 func writeHello(w *resp.Writer, s *Session) {
-	info := s.h.backend.Info()
+	info := s.h.Backend.Info()
 	w.Map(7)
-	writeEntries(w, []mapEntry{{"server", "redis"}, {"version", info.RedisVersion}, {"proto", w.Proto()}, {"id", s.conn.ID},
+	command.WriteEntries(w, []command.MapEntry{{"server", "redis"}, {"version", info.RedisVersion}, {"proto", w.Proto()}, {"id", s.Conn.ID},
 		{"mode", s.info.mode()},
 		{"role", "master"}, {"modules", []string{}}})
 }
 
-func connectionRows() []Command {
+func connectionRows() []command.Row {
 	const early = "noscript loading stale fast no_auth allow_busy"
-	rows := []Command{
-		{Name: "ping", Arity: -1, Flags: "fast", Syntax: "[message]", Since: "1.0.0", parse: parsePing,
+	rows := []command.Row{
+		{Name: "ping", Arity: -1, Flags: "fast", Syntax: "[message]", Since: "1.0.0", Parse: parsePing,
 			Summary: "Return PONG, or the message if one is given."},
-		{Name: "echo", Arity: 2, Flags: "loading stale fast", Syntax: "message", Since: "1.0.0", parse: parseEcho,
+		{Name: "echo", Arity: 2, Flags: "loading stale fast", Syntax: "message", Since: "1.0.0", Parse: parseEcho,
 			Summary: "Return the message."},
 		{Name: "hello", Arity: -1, Flags: early, Syntax: "[protover [AUTH username password] [SETNAME clientname]]", Since: "6.0.0",
-			parse: parseHello, Summary: "Select protocol version 2 or 3, optionally authenticate, and return server information."},
-		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", parse: parseAuth,
+			Parse: parseHello, Summary: "Select protocol version 2 or 3, optionally authenticate, and return server information."},
+		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", Parse: parseAuth,
 			Summary: "Authenticate this connection."},
-		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", parse: parseSelect,
+		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", Parse: data.ParseSelect,
 			Summary: "Select one of the databases 0 to 15. Each has its own keys, locks and sequences."},
-		{Name: "quit", Arity: -1, Flags: early, Since: "1.0.0", direct: directQuit, Summary: "Close the connection."},
-		{Name: "reset", Arity: 1, Flags: early, Since: "6.2.0", direct: directReset, Summary: "Reset the connection to its initial state."},
+		{Name: "quit", Arity: -1, Flags: early, Since: "1.0.0", Direct: direct(directQuit), Summary: "Close the connection."},
+		{Name: "reset", Arity: 1, Flags: early, Since: "6.2.0", Direct: direct(directReset), Summary: "Reset the connection to its initial state."},
 		clientRow(),
 	}
-	return grouped("connection", "connection", rows)
+	return command.Grouped("connection", "connection", rows)
 }
 
-func parsePing(p *parser) request {
-	if len(p.args) > 1 {
-		p.failArity()
+func parsePing(p *command.Parser) command.Request {
+	if len(p.Args) > 1 {
+		p.FailArity()
 	}
-	if !p.more() {
+	if !p.More() {
 		return pong
 	}
-	text := p.next()
-	return request{effect: affectsNothing, local: func(c *call) {
-		if c.s.pubsub.subscribedInRESP2(c.w) {
-			c.pongAsMessage(text)
+	text := p.Next()
+	return command.Request{Effect: command.AffectsNothing, Local: func(c *command.Call) {
+		if sessionOf(c.Host).pubsub.subscribedInRESP2(c.W) {
+			pongAsMessage(c, text)
 			return
 		}
-		c.w.Bulk(text)
+		c.W.Bulk(text)
 	}}
 }
 
-var pong = request{effect: affectsNothing, local: func(c *call) {
-	if c.s.pubsub.subscribedInRESP2(c.w) {
-		c.pongAsMessage(nil)
+var pong = command.Request{Effect: command.AffectsNothing, Local: func(c *command.Call) {
+	if sessionOf(c.Host).pubsub.subscribedInRESP2(c.W) {
+		pongAsMessage(c, nil)
 		return
 	}
-	c.w.SimpleString("PONG")
+	c.W.SimpleString("PONG")
 }}
 
 // pongAsMessage answers PING in the form of a message, which a subscribed RESP2 client expects.
-func (c *call) pongAsMessage(text []byte) {
-	c.w.Array(2)
-	c.w.BulkString("pong")
-	c.w.Bulk(text)
+func pongAsMessage(c *command.Call, text []byte) {
+	c.W.Array(2)
+	c.W.BulkString("pong")
+	c.W.Bulk(text)
 }
 
-func parseEcho(p *parser) request {
-	text := p.next()
-	return request{effect: affectsNothing, local: func(c *call) { c.w.Bulk(text) }}
+func parseEcho(p *command.Parser) command.Request {
+	text := p.Next()
+	return command.Request{Effect: command.AffectsNothing, Local: func(c *command.Call) { c.W.Bulk(text) }}
 }
-
-var replyLocalOK = request{effect: affectsNothing, local: func(c *call) { c.w.SimpleString("OK") }}
 
 func directQuit(s *Session, x *execution) {
 	s.closing = true
@@ -164,7 +165,7 @@ func directReset(s *Session, x *execution) {
 	s.pubsub.unsubscribeAll()
 	s.leaveMonitor()
 	s.tracking.disable()
-	s.replyMode, s.replicas = nil, nil
+	s.replyMode, s.Replicas = nil, nil
 	s.drainPushes()
 	x.w.SetProto(2)
 	s.info.setName("")
@@ -174,13 +175,13 @@ func directReset(s *Session, x *execution) {
 }
 
 // takeClientName consumes a name that is safe to show in CLIENT LIST.
-func takeClientName(p *parser) string {
-	name := p.next()
-	if len(name) > p.h.limits.NameBytes {
-		p.fail("ERR " + tooLarge("name", p.h.limits.NameBytes))
+func takeClientName(p *command.Parser) string {
+	name := p.Next()
+	if len(name) > p.Limits.NameBytes {
+		p.Fail("ERR " + command.TooLarge("name", p.Limits.NameBytes))
 	}
 	if !printable(name) {
-		p.fail(errClientName)
+		p.Fail(errClientName)
 	}
 	return string(name)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
@@ -47,7 +48,7 @@ func TestCommandsStayInTheirDatabase(t *testing.T) {
 // commandLines returns the command lines of a golden file or script, without those that name a
 // database or concern only the connection or the server.
 func commandLines(text string) (lines []string) {
-	table := newTable()
+	table := command.NewTable(Rows())
 	for line := range strings.SplitSeq(text, "\n") {
 		if _, err := strconv.Unquote(strings.TrimPrefix(line, "3:")); err == nil || line == "----" {
 			continue
@@ -56,11 +57,11 @@ func commandLines(text string) (lines []string) {
 		if err != nil || len(words) == 0 || strings.ContainsAny(words[0][:min(len(words[0]), 1)], "#@") {
 			continue
 		}
-		switch row := table.find([]byte(words[0])); {
+		switch row := table.Find([]byte(words[0])); {
 		case words[0] == "SELECT" || strings.Contains(line, "'select'") || words[0] == "MOVE" || slices.Contains(words, "DB"):
 		case words[0] == "LEASE" && slices.Contains(words, "LIMIT"): // Its cursor holds a stored name.
-		case words[0] != "ADVANCE" && (row == nil || !row.hasKeys && slices.Contains([]string{"connection", "server", "pubsub"}, row.Group)):
-		case row != nil && row.has("blocking") && row.hasKeys && row.Name != "lock":
+		case words[0] != "ADVANCE" && (row == nil || !row.HasKeys && slices.Contains([]string{"connection", "server", "pubsub"}, row.Group)):
+		case row != nil && row.Has("blocking") && row.HasKeys && row.Name != "lock":
 			lines = append(lines, "MULTI", strings.TrimPrefix(line, "b: "), "EXEC") // It does not block there.
 		default:
 			lines = append(lines, line)

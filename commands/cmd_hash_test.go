@@ -7,12 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/internal/redis/resp"
 )
 
 // Neither the arguments nor a reply can exceed the limits, and a rejected write changes nothing.
 func TestHashLimits(t *testing.T) {
-	r := newFixture(Limits{ValueBytes: 100, ReplyBytes: 300})
+	r := newFixture(command.Limits{ValueBytes: 100, ReplyBytes: 300})
 	c := r.client(1, 2)
 	large := strings.Repeat("x", 60)
 	const tooLarge = "-ERR value too large (limit 100 bytes)\r\n"
@@ -38,7 +39,7 @@ func TestHashLimits(t *testing.T) {
 // A positive count returns distinct fields and eventually covers all of them. A negative count
 // allows repeats.
 func TestRandomFields(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	line := "HSET h"
 	for i := range 20 {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/status/keyspace"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
@@ -12,7 +13,7 @@ import (
 )
 
 func TestInfoKeyCounters(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	for _, line := range []string{
 		"SET s v", "HSET h f v", "RPUSH l v", "INCR n", "DEL none", "LOCKINFO s", "SCAN 0", // no lookups
@@ -39,7 +40,7 @@ func TestInfoKeyCounters(t *testing.T) {
 
 // The main port describes the cluster, and the cluster port describes the node.
 func TestScopeOfEachPort(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	net := rpctest.NewNetwork("here", "there")
 	here, relay := pubsub.Connect(net.Start("here"))
 	defer relay.Close()
@@ -52,7 +53,7 @@ func TestScopeOfEachPort(t *testing.T) {
 	r.Handler = NewHandler(r.options)
 	r.docs.add(r.Handler)
 	main, cluster := r.client(1, 2), r.client(2, 2)
-	cluster.s.conn.Cluster = true
+	cluster.s.Conn.Cluster = true
 	for line, want := range map[string][2]string{
 		"PUBSUB CHANNELS":      {"*1\r\n$1\r\nc\r\n", "*0\r\n"},
 		"PUBSUB SHARDCHANNELS": {"*1\r\n$1\r\nc\r\n", "*0\r\n"},
@@ -70,7 +71,7 @@ func TestScopeOfEachPort(t *testing.T) {
 }
 
 type fixedKeyspace struct {
-	Backend
+	command.Backend
 	expiry int64
 }
 

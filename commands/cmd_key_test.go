@@ -4,10 +4,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"kahuna/commands/command"
 )
 
 func TestIfTimestamp(t *testing.T) {
-	f := newFixture(Limits{})
+	f := newFixture(command.Limits{})
 	c := f.client(1, 3)
 	timestamp := func() string {
 		return regexp.MustCompile(`timestamp\r\n:(\d+)`).FindStringSubmatch(c.do(t, "KGET k META"))[1]

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -29,10 +30,10 @@ func (f *full) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 // FLUSHALL must not claim that nothing was changed once it has deleted keys.
 func TestInterruptedFlushIsUncertain(t *testing.T) {
 	for left, want := range []string{"-TRYAGAIN ", "-UNCERTAIN ", "+OK"} {
-		r := newFixture(Limits{})
-		r.Handler.backend = &full{r.fake, left}
+		r := newFixture(command.Limits{})
+		r.Handler.Backend = &full{r.fake, left}
 		c := r.client(1, 2)
-		for i := range flushPageItems + 10 {
+		for i := range 600 { // more than one page
 			c.do(t, fmt.Sprint("SET k", i, " 1"))
 		}
 		got := c.do(t, "FLUSHALL")
@@ -63,8 +64,10 @@ func (f *fullTxn) Do(_ context.Context, ops []op.Op) []op.Outcome {
 
 // An oversized flush inside a transaction fails before it has read all keys.
 func TestFlushInTransactionIsBounded(t *testing.T) {
-	c, tx := newFixture(Limits{}).client(1, 2), &fullTxn{}
-	err := (&call{s: c.s, w: &c.w, d: tx, inTxn: true}).flushInTxn(context.Background(), 0)
+	c, tx := newFixture(command.Limits{}).client(1, 2), &fullTxn{}
+	args := bytesOf("FLUSHDB")[0].Args
+	flush := c.s.parse(commandLine{c.s.Table.Find(args[0]), args, 0})
+	err := c.s.TxnCall(&c.w, tx).Perform(t.Context(), &flush)
 	if err == nil || tx.pages != 1 {
 		t.Errorf("%v after %d pages", err, tx.pages)
 	}

@@ -4,11 +4,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kahuna/commands/command"
 )
 
 // TestLists covers what testdata/lists.script cannot compare with Redis.
 func TestLists(t *testing.T) {
-	r := newFixture(Limits{ValueBytes: 100})
+	r := newFixture(command.Limits{ValueBytes: 100})
 	c := r.client(1, 2)
 	c.do(t, "RPUSH l a b c")
 	for line, want := range map[string]string{
@@ -28,7 +30,7 @@ func TestLists(t *testing.T) {
 
 // The keys of one BLPOP are limited, because each awaited key costs memory.
 func TestBlockingPopKeyLimit(t *testing.T) {
-	c := newFixture(Limits{Watches: 2}).client(1, 2)
+	c := newFixture(command.Limits{Watches: 2}).client(1, 2)
 	c.do(t, "RPUSH b x")
 	if got := c.do(t, "BLPOP a b 0"); got != "*2\r\n$1\r\nb\r\n$1\r\nx\r\n" {
 		t.Errorf("%q", got)

@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
@@ -44,7 +45,7 @@ func directWatch(s *Session, x *execution) {
 		return
 	}
 	if err := s.txn.watch(x.ctx, x.args[1:]); err != nil {
-		x.w.Error(errorText(err))
+		x.w.Error(command.ErrorText(err))
 		return
 	}
 	x.w.SimpleString("OK")
@@ -52,7 +53,7 @@ func directWatch(s *Session, x *execution) {
 
 // deleteExpired deletes those keys that have expired and reports whether there were any. If TTL
 // expiry deleted them later, WATCH would see a change.
-func (c *call) deleteExpired(ctx context.Context, ops []op.Op, out []op.Outcome) bool {
+func deleteExpired(ctx context.Context, c *command.Call, ops []op.Op, out []op.Outcome) bool {
 	var expired []op.Op
 	for i := range out {
 		if !out[i].Found && out[i].ExpireAt != 0 {
@@ -60,7 +61,7 @@ func (c *call) deleteExpired(ctx context.Context, ops []op.Op, out []op.Outcome)
 		}
 	}
 	// a key that remains is watched as it is
-	_, _ = c.gather(ctx, expired, func([]op.Op, []op.Outcome) error { return nil })
+	_, _ = c.Gather(ctx, expired, func([]op.Op, []op.Outcome) error { return nil })
 	return len(expired) > 0
 }
 
@@ -81,13 +82,13 @@ func directExec(s *Session, x *execution) {
 	done, err := s.txn.exec(x, q, watched)
 	if err == nil && done {
 		s.info.db.Store(uint32(q.db))
-		s.h.countQueued(q, s.h.now().Sub(x.began))
+		s.h.countQueued(q, s.h.Now().Sub(x.began))
 	}
 	switch {
 	case err != nil:
 		x.w.Truncate(mark)
 		x.w.SetProto(proto)
-		x.w.Error(errorText(err))
+		x.w.Error(command.ErrorText(err))
 	case !done:
 		x.w.Truncate(mark)
 		x.w.NullArray()
@@ -95,43 +96,43 @@ func directExec(s *Session, x *execution) {
 }
 
 // performQueued executes one request of a MULTI. A resp.Error becomes that request's reply.
-func (c *call) performQueued(ctx context.Context, r *request) error {
-	mark := c.w.Len()
-	err := c.perform(ctx, r)
+func performQueued(ctx context.Context, c *command.Call, r *command.Request) error {
+	mark := c.W.Len()
+	err := c.Perform(ctx, r)
 	if user, ok := err.(resp.Error); ok {
-		c.w.Truncate(mark)
-		c.w.Error(string(user))
+		c.W.Truncate(mark)
+		c.W.Error(string(user))
 		return nil
 	}
 	return err
 }
 
-func transactionRows() []Command {
+func transactionRows() []command.Row {
 	const flags = "noscript loading stale fast allow_busy"
-	rows := []Command{
+	rows := []command.Row{
 		{Name: "multi", Arity: 1, Flags: flags,
 			Summary: "Start a transaction that queues commands until EXEC. It can span keys, locks and sequences in any partitions.",
-			Since:   "1.2.0", direct: directMulti},
+			Since:   "1.2.0", Direct: direct(directMulti)},
 		{Name: "exec", Arity: 1, Flags: "noscript loading stale skip_slowlog", Since: "1.2.0",
-			Complexity: "That of the queued commands", direct: directExec,
+			Complexity: "That of the queued commands", Direct: direct(directExec),
 			Summary: "Run the queued commands atomically. Returns nil and runs nothing if a watched key changed."},
 		{Name: "discard", Arity: 1, Flags: flags,
-			Summary: "Discard the queued commands.", Since: "2.0.0", Complexity: linear("queued commands"),
-			direct: directDiscard},
-		{Name: "unwatch", Arity: 1, Flags: flags, Summary: "Stop watching all keys.", Since: "2.2.0", parse: parseUnwatch},
+			Summary: "Discard the queued commands.", Since: "2.0.0", Complexity: command.Linear("queued commands"),
+			Direct: direct(directDiscard)},
+		{Name: "unwatch", Arity: 1, Flags: flags, Summary: "Stop watching all keys.", Since: "2.2.0", Parse: parseUnwatch},
 	}
-	rows = append(rows, keyed(1, -1, 1, "RO",
-		Command{Name: "watch", Arity: -2, Flags: flags, Since: "2.2.0", Complexity: linear("keys"),
-			Syntax: "key [key ...]", direct: directWatch,
+	rows = append(rows, command.Keyed(1, -1, 1, "RO",
+		command.Row{Name: "watch", Arity: -2, Flags: flags, Since: "2.2.0", Complexity: command.Linear("keys"),
+			Syntax: "key [key ...]", Direct: direct(directWatch),
 			Summary: "Make the next EXEC fail if one of the keys changes. A missing key counts as unchanged if, before EXEC, " +
 				"it is created, deleted and garbage-collected after history-retention-ms."})...)
-	return grouped("transactions", "transaction", rows)
+	return command.Grouped("transactions", "transaction", rows)
 }
 
 // parseUnwatch is not a direct command, because inside MULTI it is queued, and then has no effect.
-func parseUnwatch(*parser) request {
-	return request{local: func(c *call) {
-		c.s.txn.watched = nil
-		c.w.SimpleString("OK")
+func parseUnwatch(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		sessionOf(c.Host).txn.watched = nil
+		c.W.SimpleString("OK")
 	}}
 }

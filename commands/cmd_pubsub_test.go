@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/internal/redis/resp"
 )
 
@@ -15,7 +16,7 @@ type listener struct {
 
 func (r *fixture) listener(id int64, proto int) *listener {
 	l := &listener{client: &client{}}
-	l.s = r.Open(Conn{ID: id, Remote: "127.0.0.1:1000",
+	l.s = r.Open(command.Conn{ID: id, Remote: "127.0.0.1:1000",
 		Push: func(fn func(w *resp.Writer)) {
 			l.pushed.SetProto(l.w.Proto())
 			fn(&l.pushed)
@@ -34,7 +35,7 @@ func (l *listener) takePushed() string {
 }
 
 func TestSubscriberMode(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	a, b := r.listener(1, 2), r.listener(2, 2)
 	for _, step := range []struct{ line, want string }{
 		{"PING", "+PONG\r\n"},
@@ -67,7 +68,7 @@ func TestSubscriberMode(t *testing.T) {
 }
 
 func TestMessages(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	two, three, other := r.listener(1, 2), r.listener(2, 3), r.listener(3, 2)
 	two.send(lines("SUBSCRIBE c;PSUBSCRIBE [a-c]")...)
 	if got := three.do(t, "SUBSCRIBE c"); got != ">3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n" {
@@ -99,7 +100,7 @@ func TestMessages(t *testing.T) {
 
 // A message pushed in one protocol version precedes the HELLO reply that switches to the other.
 func TestMessagesBeforeHello(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	a := r.listener(1, 3)
 	a.do(t, "SUBSCRIBE c")
 	if got, push := a.send(lines("PUBLISH c x;HELLO 2")...), ">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nx\r\n"; !strings.HasPrefix(got, ":1\r\n"+push+"*14\r\n") || a.takePushed() != "" {
@@ -114,7 +115,7 @@ func TestLastMessageBeforeConfirmation(t *testing.T) {
 		{"UNSUBSCRIBE", "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nx\r\n*3\r\n$11\r\nunsubscribe\r\n$1\r\nc\r\n:0\r\n"},
 		{"RESET", "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nx\r\n+RESET\r\n"},
 	} {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		a, b := r.listener(1, 2), r.listener(2, 2)
 		a.do(t, "SUBSCRIBE c")
 		b.do(t, "PUBLISH c x")
@@ -126,7 +127,7 @@ func TestLastMessageBeforeConfirmation(t *testing.T) {
 
 // A message is sent exactly once, after the commit, however often the transaction is retried.
 func TestPublishInTransaction(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	a, b := r.listener(1, 2), r.listener(2, 2)
 	a.do(t, "SUBSCRIBE c")
 	b.send(lines("MULTI;SET k v;PUBLISH c plain")...)
@@ -153,7 +154,7 @@ func TestPublishInTransaction(t *testing.T) {
 
 // A read-only script publishes nothing, not even with the next transaction.
 func TestPublishInReadOnlyScript(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	a, b := r.listener(1, 2), r.listener(2, 2)
 	a.do(t, "SUBSCRIBE c")
 	for _, line := range []string{"PUBLISH", "SPUBLISH"} {
@@ -170,7 +171,7 @@ func TestPublishInReadOnlyScript(t *testing.T) {
 
 // The outbox of a transaction is bounded, and discarded messages do not count.
 func TestPublishIsBounded(t *testing.T) {
-	r := newFixture(Limits{QueuedBytes: 1000})
+	r := newFixture(command.Limits{QueuedBytes: 1000})
 	b := r.listener(1, 2)
 	const loop = "for i=1,tonumber(ARGV[1]) do redis.call('publish','c',string.rep('x',100)) end"
 	if got := b.send([]string{"EVAL", loop, "0", "5"}); got != "$-1\r\n" {
@@ -188,7 +189,7 @@ func TestPublishIsBounded(t *testing.T) {
 }
 
 func TestSubscriptionsLimit(t *testing.T) {
-	r := newFixture(Limits{Subscriptions: 2})
+	r := newFixture(command.Limits{Subscriptions: 2})
 	a := r.listener(1, 2)
 	a.send(lines("SUBSCRIBE a;PSUBSCRIBE b")...)
 	if got := a.do(t, "SSUBSCRIBE c"); got != "-ERR too many subscriptions (limit 2)\r\n" {
@@ -201,7 +202,7 @@ func TestSubscriptionsLimit(t *testing.T) {
 
 // A SUBSCRIBE that exceeds the limit subscribes to none of its channels.
 func TestSubscriptionsBeyondTheLimit(t *testing.T) {
-	r := newFixture(Limits{Subscriptions: 3})
+	r := newFixture(command.Limits{Subscriptions: 3})
 	a := r.listener(1, 2)
 	a.do(t, "SUBSCRIBE a b")
 	if got := a.do(t, "SUBSCRIBE a c d e"); got != "-ERR too many subscriptions (limit 3)\r\n" {
@@ -219,7 +220,7 @@ func TestSubscriptionsBeyondTheLimit(t *testing.T) {
 }
 
 func TestNotInMulti(t *testing.T) {
-	a := newFixture(Limits{}).listener(1, 2)
+	a := newFixture(command.Limits{}).listener(1, 2)
 	got := a.send(lines("MULTI;SUBSCRIBE c;EXEC")...)
 	if want := "+OK\r\n-ERR Command not allowed inside a transaction\r\n-EXECABORT Transaction discarded because of previous errors.\r\n"; got != want {
 		t.Errorf("%q", got)

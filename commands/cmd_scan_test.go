@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/cursor"
@@ -13,7 +14,7 @@ import (
 
 // itemCounter counts the items that the backend returns.
 type itemCounter struct {
-	Backend
+	command.Backend
 	items int
 }
 
@@ -29,7 +30,7 @@ func (b *itemCounter) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 // name once too, unless the nodes restart.
 func TestScanAcrossNodes(t *testing.T) {
 	const names = 500
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	writer := r.client(1, 2)
 	for i := range names {
 		name := fmt.Sprintf("{tenant}%s:%d", strings.Repeat("p", 40), i)
@@ -76,7 +77,7 @@ func TestScanAcrossNodes(t *testing.T) {
 
 // A cursor whose name is deleted and stored nowhere starts its slot again.
 func TestScanWithLostCursor(t *testing.T) {
-	c := newFixture(Limits{}).client(1, 2)
+	c := newFixture(command.Limits{}).client(1, 2)
 	c.do(t, "MSET {t}a 1 {t}c 1")
 	lost := cursor.Of(op.SpaceKey, op.Position{Slot: op.Slot([]byte("t")), Name: []byte("{t}b")})
 	if next, keys := scanPage(t, c, lost); next != 0 || len(keys) != 2 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
@@ -14,8 +15,6 @@ import (
 
 // These replies match Redis.
 const (
-	errKeysMinus   = "ERR Number of keys can't be negative"
-	errKeysMany    = "ERR Number of keys can't be greater than number of args"
 	errNotBusy     = "NOTBUSY No scripts in execution right now."
 	errFlushOption = "ERR SCRIPT FLUSH only support SYNC|ASYNC option"
 )
@@ -33,10 +32,10 @@ type ScriptOptions struct {
 	Log func(level int, line string)
 }
 
-func scriptingRows() []Command {
+func scriptingRows() []command.Row {
 	const flags, access = "noscript stale movablekeys", "RW access update"
-	run := func(name, since, text string, readOnly, bySHA bool) Command {
-		c := Command{Name: name, Arity: -3, Flags: flags, Since: since, NumKeysAt: 2, Access: access, parse: parseEval(readOnly, bySHA),
+	run := func(name, since, text string, readOnly, bySHA bool) command.Row {
+		c := command.Row{Name: name, Arity: -3, Flags: flags, Since: since, NumKeysAt: 2, Access: access, Parse: parseEval(readOnly, bySHA),
 			Syntax: "script numkeys [key [key ...]] [arg [arg ...]]", Summary: text, Complexity: "That of the commands the script calls"}
 		if bySHA {
 			c.Syntax = "sha1 numkeys [key [key ...]] [arg [arg ...]]"
@@ -46,42 +45,28 @@ func scriptingRows() []Command {
 		}
 		return c
 	}
-	return grouped("scripting", "scripting", []Command{
+	return command.Grouped("scripting", "scripting", []command.Row{
 		functionRow(),
 		run("eval", "2.6.0", "Run a Lua script as one transaction. It can use keys in any partitions.", false, false),
 		run("evalsha", "2.6.0", "Run a stored script by its SHA1 digest.", false, true),
 		run("eval_ro", "7.0.0", "Like EVAL, for read-only scripts.", true, false),
 		run("evalsha_ro", "7.0.0", "Like EVALSHA, for read-only scripts.", true, true),
 		{Name: "script", Arity: -2, Flags: "noscript", Since: "2.6.0", Summary: "Manage the script cache of the cluster.",
-			Sub: []Command{
+			Sub: []command.Row{
 				{Name: "load", Arity: 3, Flags: "noscript stale", Syntax: "script", Since: "2.6.0",
-					Complexity: "O(N) where N is the length of the script", parse: parseScriptLoad,
+					Complexity: "O(N) where N is the length of the script", Parse: parseScriptLoad,
 					Summary: "Store a script for EVALSHA on any node, until SCRIPT FLUSH. Returns its SHA1 digest."},
 				{Name: "exists", Arity: -3, Flags: "noscript", Syntax: "sha1 [sha1 ...]", Since: "2.6.0",
-					Complexity: linear("scripts"), parse: parseScriptExists,
+					Complexity: command.Linear("scripts"), Parse: parseScriptExists,
 					Summary: "Return 1 for each script that is stored, otherwise 0."},
 				{Name: "flush", Arity: -2, Flags: "noscript", Syntax: "[ASYNC | SYNC]", Since: "2.6.0",
-					Complexity: linear("scripts"), parse: parseScriptFlush,
+					Complexity: command.Linear("scripts"), Parse: parseScriptFlush,
 					Summary: "Remove all stored scripts on all nodes."},
-				{Name: "kill", Arity: 2, Flags: "noscript allow_busy", Since: "2.6.0", parse: parseScriptKill,
+				{Name: "kill", Arity: 2, Flags: "noscript allow_busy", Since: "2.6.0", Parse: parseScriptKill,
 					Summary: "Stop the scripts running on this node and discard their writes."},
-				helpRow("5.0.0"),
+				command.HelpRow("5.0.0"),
 			}},
 	})
-}
-
-// keyCount parses numkeys and checks it against the number of remaining arguments.
-func keyCount(a []byte, rest int) (n int, err string) {
-	v, ok := parseInt(a)
-	switch {
-	case !ok:
-		return 0, errNotInteger
-	case v < 0:
-		return 0, errKeysMinus
-	case v > int64(rest):
-		return 0, errKeysMany
-	}
-	return int(v), ""
 }
 
 // evaluation is a parsed EVAL or EVALSHA.
@@ -95,26 +80,26 @@ type evaluation struct {
 	readOnly bool
 }
 
-func parseEval(readOnly, bySHA bool) func(p *parser) request {
-	return func(p *parser) request {
-		name, count := p.next(), p.next()
-		n, err := keyCount(count, len(p.args))
+func parseEval(readOnly, bySHA bool) func(p *command.Parser) command.Request {
+	return func(p *command.Parser) command.Request {
+		name, count := p.Next(), p.Next()
+		n, err := command.KeyCount(count, len(p.Args))
 		if err != "" {
-			p.fail(err)
-			return request{}
+			p.Fail(err)
+			return command.Request{}
 		}
-		e := evaluation{keys: p.args[:n], args: p.args[n:], db: p.db, readOnly: readOnly, bySHA: bySHA}
+		e := evaluation{keys: p.Args[:n], args: p.Args[n:], db: p.DB, readOnly: readOnly, bySHA: bySHA}
 		if bySHA {
-			e.sha = lower(name)
+			e.sha = command.Lower(name)
 		} else {
 			e.body = string(name)
 		}
-		return request{run: e.run}
+		return command.Request{Run: e.run}
 	}
 }
 
-func (e *evaluation) run(ctx context.Context, c *call) error {
-	all := c.s.h.scripts
+func (e *evaluation) run(ctx context.Context, c *command.Call) error {
+	all := handlerOf(c.Host).scripts
 	var s *script.Script
 	var err error
 	if e.bySHA {
@@ -123,32 +108,32 @@ func (e *evaluation) run(ctx context.Context, c *call) error {
 		s, err = all.Compile(e.body)
 	}
 	if err != nil {
-		c.s.decline() // The client's node may know the script.
+		sessionOf(c.Host).decline() // The client's node may know the script.
 		return err
 	}
-	if shipped := c.s.shipped; shipped != nil && !shipped.multi {
+	if shipped := sessionOf(c.Host).shipped; shipped != nil && !shipped.multi {
 		return e.execute(ctx, c, s) // The client's node saves the script.
 	}
 	return all.SaveDuring(ctx, s, func() error { return e.execute(ctx, c, s) })
 }
 
 // execute runs s as one transaction, or within the surrounding one.
-func (e *evaluation) execute(ctx context.Context, c *call, s *script.Script) error {
-	if e.readOnly && !c.inTxn {
-		return c.readLatest(ctx, func(at *call) error { return e.once(ctx, at, s) })
+func (e *evaluation) execute(ctx context.Context, c *command.Call, s *script.Script) error {
+	if e.readOnly && !c.InTxn {
+		return c.ReadLatest(ctx, func(at *command.Call) error { return e.once(ctx, at, s) })
 	}
-	mark, proto := c.w.Len(), c.w.Proto()
-	return c.transact(ctx, func(tx *call) error {
-		c.w.Truncate(mark)
-		c.w.SetProto(proto)
+	mark, proto := c.W.Len(), c.W.Proto()
+	return c.Transact(ctx, func(tx *command.Call) error {
+		c.W.Truncate(mark)
+		c.W.SetProto(proto)
 		return e.once(ctx, tx, s)
 	})
 }
 
 // once runs one attempt of s.
-func (e *evaluation) once(ctx context.Context, tx *call, s *script.Script) error {
-	host := &scriptHost{ctx: ctx, tx: tx, db: e.db, readOnly: e.readOnly || s.NoWrite}
-	err := tx.s.h.lua.Run(ctx, s, host, e.keys, e.args, tx.w)
+func (e *evaluation) once(ctx context.Context, tx *command.Call, s *script.Script) error {
+	host := &scriptHost{ctx: ctx, s: sessionOf(tx.Host), tx: tx, db: e.db, readOnly: e.readOnly || s.NoWrite}
+	err := host.s.h.lua.Run(ctx, s, host, e.keys, e.args, tx.W)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: the connection or the server is closing", router.ErrTryAgain)
 	}
@@ -158,11 +143,12 @@ func (e *evaluation) once(ctx context.Context, tx *call, s *script.Script) error
 // scriptHost executes a script's commands within the script's transaction.
 type scriptHost struct {
 	ctx      context.Context
-	tx       *call
+	s        *Session
+	tx       *command.Call
 	db       op.DB // SELECT changes it until the script ends
 	readOnly bool
-	call     call // reused for each command
-	request  request
+	call     command.Call // reused for each command
+	request  command.Request
 	writeAllowance
 }
 
@@ -175,28 +161,24 @@ const (
 )
 
 // resolve finds the row for a script's call. It alone decides whether scripts may call the command.
-func (h *scriptHost) resolve(args [][]byte) (row *Command, skip int, err string) {
-	row = h.tx.s.h.table.find(args[0])
+func (h *scriptHost) resolve(args [][]byte) (row *command.Row, skip int, err string) {
+	row = h.s.h.Table.Find(args[0])
 	skip = 1
 	if row != nil && len(row.Sub) > 0 && len(args) > 1 {
-		row, skip = row.sub(args[1]), 2
+		row, skip = row.FindSub(args[1]), 2
 	}
 	switch {
 	case row == nil:
 		err = errScriptUnknown
-	case !row.acceptsArgCount(len(args)):
+	case !row.AcceptsArgCount(len(args)):
 		err = errScriptArity
-	case row.direct != nil || row.has("noscript"):
+	case row.Direct != nil || row.Has("noscript"):
 		err = errScriptDenied
-	case h.readOnly && (row.has("write") || row.publishes()):
+	case h.readOnly && (row.Has("write") || row.Publishes()):
 		err = errScriptWrites
 	}
 	return row, skip, err
 }
-
-// publishes reports whether the command sends messages. Redis treats that as a write, and a
-// read-only script has no commit at which to send them.
-func (c *Command) publishes() bool { return c.Name == "publish" || c.Name == "spublish" }
 
 // Call executes one command.
 func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
@@ -205,32 +187,32 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 		reply.Error(problem)
 		return nil
 	}
-	if denied := h.tx.s.auth.authorizeInScript(row, args); denied != nil {
+	if denied := h.s.auth.authorizeInScript(row, args); denied != nil {
 		reply.Error(denied.Error())
 		return nil
 	}
-	if monitors := &h.tx.s.h.stats.Monitors; monitors.Active() && !row.has("admin") {
-		monitors.Feed(h.tx.s.h.now(), int(h.db), "lua", args)
+	if monitors := &h.s.h.Stats.Monitors; monitors.Active() && !row.Has("admin") {
+		monitors.Feed(h.s.h.Now(), int(h.db), "lua", args)
 	}
-	if !row.runsAnywhere() && !row.publishes() && h.tx.s.decline() {
+	if !row.RunsAnywhere() && !row.Publishes() && h.s.decline() {
 		return errDeclined
 	}
-	if h.request = h.tx.s.parse(commandLine{row, args, h.db}); h.request.selects != nil {
-		h.db = *h.request.selects
+	if h.request = h.s.parse(commandLine{row, args, h.db}); h.request.Selects != nil {
+		h.db = *h.request.Selects
 	}
-	if row.has("write") && len(args) > skip {
+	if row.Has("write") && len(args) > skip {
 		h.noteWrite(args[skip])
 	}
-	h.call = call{s: h.tx.s, w: reply, d: h.tx.d, inTxn: true}
-	began := h.tx.s.h.now()
-	err := h.call.perform(h.ctx, &h.request)
+	h.call = *h.tx.TxnCall(reply, h.tx.Doer)
+	began := h.s.h.Now()
+	err := h.call.Perform(h.ctx, &h.request)
 	var user resp.Error
 	if errors.As(err, &user) {
 		reply.Reset()
 		reply.Error(string(user))
 		err = nil
 	}
-	h.tx.s.h.countCalls([]request{{row: row, failed: isError(reply, 0)}}, h.tx.s.h.now().Sub(began))
+	h.s.h.countCalls([]command.Request{{Row: row, Failed: command.IsError(reply, 0)}}, h.s.h.Now().Sub(began))
 	return err
 }
 
@@ -240,7 +222,7 @@ func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
 	if err == errScriptUnknown || err == errScriptArity {
 		return false, false
 	}
-	user := h.tx.s.auth.entry.Load().User()
+	user := h.s.auth.entry.Load().User()
 	if user == nil {
 		return false, true
 	}
@@ -250,94 +232,94 @@ func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
 
 // Log handles redis.log.
 func (h *scriptHost) Log(level int, line string) {
-	if log := h.tx.s.h.scriptLog; log != nil {
+	if log := h.s.h.scriptLog; log != nil {
 		log(level, line)
 	}
 }
 
-func parseScriptLoad(p *parser) request {
-	body := string(p.next())
-	return request{run: func(ctx context.Context, c *call) error {
-		s, err := c.s.h.scripts.Load(ctx, body)
+func parseScriptLoad(p *command.Parser) command.Request {
+	body := string(p.Next())
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		s, err := handlerOf(c.Host).scripts.Load(ctx, body)
 		if err == nil {
-			c.w.BulkString(s.SHA)
+			c.W.BulkString(s.SHA)
 		}
 		return err
 	}}
 }
 
-func parseScriptExists(p *parser) request {
-	names := p.words()
-	return request{run: func(ctx context.Context, c *call) error {
+func parseScriptExists(p *command.Parser) command.Request {
+	names := p.Words()
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		known := make([]bool, len(names))
 		for i, name := range names {
 			var err error
-			if known[i], err = c.s.h.scripts.Exists(ctx, lower(name)); err != nil {
+			if known[i], err = handlerOf(c.Host).scripts.Exists(ctx, command.Lower(name)); err != nil {
 				return err
 			}
 		}
-		c.w.Array(len(known))
+		c.W.Array(len(known))
 		for _, k := range known {
-			writeFlag(c.w, k)
+			command.WriteFlag(c.W, k)
 		}
 		return nil
 	}}
 }
 
-func parseScriptFlush(p *parser) request {
-	if len(p.args) > 1 || len(p.args) == 1 && !p.is("SYNC") && !p.is("ASYNC") {
-		p.fail(errFlushOption)
+func parseScriptFlush(p *command.Parser) command.Request {
+	if len(p.Args) > 1 || len(p.Args) == 1 && !p.Is("SYNC") && !p.Is("ASYNC") {
+		p.Fail(errFlushOption)
 	}
-	return request{run: func(ctx context.Context, c *call) error {
-		return c.replyOKUnless(c.s.h.scripts.Flush(ctx))
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		return c.ReplyOKUnless(handlerOf(c.Host).scripts.Flush(ctx))
 	}}
 }
 
-func parseScriptKill(*parser) request {
-	return request{local: func(c *call) {
-		if !c.s.h.lua.Kill() {
-			c.w.Error(errNotBusy)
+func parseScriptKill(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		if !handlerOf(c.Host).lua.Kill() {
+			c.W.Error(errNotBusy)
 			return
 		}
-		c.w.SimpleString("OK")
+		c.W.SimpleString("OK")
 	}}
 }
 
 // functionRow returns FUNCTION. Functions are not supported, but tools send FUNCTION FLUSH to clean
 // a server and FUNCTION LIST to inspect it. Both have a correct reply when no functions exist.
 
-func functionRow() Command {
+func functionRow() command.Row {
 	const text = "Redis functions are not supported; use EVAL."
-	return Command{
+	return command.Row{
 		Name: "function", Arity: -2, Flags: "noscript", Since: "7.0.0", Summary: text,
-		Sub: []Command{
-			{Name: "flush", Arity: -2, Flags: "noscript write", Syntax: "[ASYNC | SYNC]", Since: "7.0.0", parse: parseFunctionFlush,
+		Sub: []command.Row{
+			{Name: "flush", Arity: -2, Flags: "noscript write", Syntax: "[ASYNC | SYNC]", Since: "7.0.0", Parse: parseFunctionFlush,
 				Summary: "Return OK: there are no functions to remove."},
 			{Name: "list", Arity: -2, Flags: "noscript", Syntax: "[LIBRARYNAME library-name-pattern] [WITHCODE]", Since: "7.0.0",
-				parse: parseFunctionList, Summary: "Return an empty list."},
-			helpRow("7.0.0"),
+				Parse: parseFunctionList, Summary: "Return an empty list."},
+			command.HelpRow("7.0.0"),
 		},
 	}
 }
 
-func parseFunctionFlush(p *parser) request {
-	if len(p.args) > 1 || len(p.args) == 1 && !p.is("SYNC") && !p.is("ASYNC") {
-		p.fail("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
+func parseFunctionFlush(p *command.Parser) command.Request {
+	if len(p.Args) > 1 || len(p.Args) == 1 && !p.Is("SYNC") && !p.Is("ASYNC") {
+		p.Fail("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
 	}
-	return replyLocalOK
+	return command.ReplyLocalOK
 }
 
-func parseFunctionList(p *parser) request {
-	for p.more() {
+func parseFunctionList(p *command.Parser) command.Request {
+	for p.More() {
 		switch {
-		case p.is("WITHCODE"):
-		case len(p.args) > 1 && p.is("LIBRARYNAME"):
-			p.next()
+		case p.Is("WITHCODE"):
+		case len(p.Args) > 1 && p.Is("LIBRARYNAME"):
+			p.Next()
 		default:
-			p.fail("ERR Unknown argument " + quoteArg(p.next(), 128))
+			p.Fail("ERR Unknown argument " + command.QuoteArg(p.Next(), 128))
 		}
 	}
-	return request{local: func(c *call) { c.w.Array(0) }}
+	return command.Request{Local: func(c *command.Call) { c.W.Array(0) }}
 }
 
 // declaresNoWrites reports whether the script of an EVAL or EVALSHA command has the no-writes flag.
@@ -347,7 +329,7 @@ func declaresNoWrites(scripts *script.Cache, bySHA bool, args [][]byte) bool {
 		return false
 	}
 	if bySHA {
-		s := scripts.Get(lower(args[1]))
+		s := scripts.Get(command.Lower(args[1]))
 		return s != nil && s.NoWrite
 	}
 	s, err := scripts.Compile(string(args[1]))

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 	"kahuna/internal/redis/script"
 )
@@ -17,7 +18,7 @@ func TestScriptsLikeRedis(t *testing.T) {
 	o := realTimeOptions(f, f)
 	o.Scripts.Limits.Time = time.Minute
 	h := NewHandler(o)
-	c := &client{s: h.Open(Conn{ID: 1})}
+	c := &client{s: h.Open(command.Conn{ID: 1})}
 	n := scripttest.Compare(t, scripttest.Load(t, "testdata/scripting.script"), redis, c.call)
 	if n < 400 {
 		t.Errorf("only %d commands were compared", n)
@@ -26,7 +27,7 @@ func TestScriptsLikeRedis(t *testing.T) {
 
 // Typical lock scripts work, and a loaded script runs by its digest, also inside MULTI.
 func TestLockScripts(t *testing.T) {
-	c := newFixture(Limits{}).client(1, 2)
+	c := newFixture(command.Limits{}).client(1, 2)
 	const release = `return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1]) or 0`
 	const extend = `return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('PEXPIRE', KEYS[1], ARGV[2]) or 0`
 	const obtain = `return redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2], 'NX') and redis.status_reply('OK')`
@@ -58,7 +59,7 @@ func TestLockScripts(t *testing.T) {
 
 // The script cache is bounded. Without a store, an evicted script is not found.
 func TestScriptMemory(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	r.scripts = script.NewCache(r.lua, nil, 20_000)
 	c := r.client(1, 2)
 	for i := range 100 {
@@ -77,7 +78,7 @@ func TestScriptMemory(t *testing.T) {
 
 // BenchmarkEvalSHA measures the overhead of a script that releases a free lock on the fake backend.
 func BenchmarkEvalSHA(b *testing.B) {
-	c := newFixture(Limits{}).client(1, 2)
+	c := newFixture(command.Limits{}).client(1, 2)
 	const release = `return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1]) or 0`
 	c.send([]string{"SCRIPT", "LOAD", release})
 	line := []string{"EVALSHA", script.SHA(release), "1", "l", "me"}

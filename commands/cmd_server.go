@@ -3,124 +3,129 @@ package commands
 import (
 	"context"
 	"time"
+
+	"kahuna/commands/admin"
+	"kahuna/commands/command"
 )
 
-func serverRows() []Command {
-	rows := []Command{
-		commandRow(),
+func serverRows() []command.Row {
+	rows := []command.Row{
+		command.CommandRow(),
 		aclRow(),
 		{Name: "info", Arity: -1, Flags: "loading stale dangerous", Syntax: "[section [section ...]]", Since: "1.0.0",
-			parse: parseInfo, Summary: "Return server information and statistics, by section."},
+			Parse: parseInfo, Summary: "Return server information and statistics, by section."},
 		configRow(),
-		{Name: "time", Arity: 1, Flags: "loading stale fast", Since: "2.6.0", parse: parseTime,
+		{Name: "time", Arity: 1, Flags: "loading stale fast", Since: "2.6.0", Parse: parseTime,
 			Summary: "Return this node's wall clock as seconds and microseconds. Use TIMESTAMP to order events."},
-		{Name: "role", Arity: 1, Flags: "noscript loading stale fast admin", Since: "2.8.12", parse: parseRole,
+		{Name: "role", Arity: 1, Flags: "noscript loading stale fast admin", Since: "2.8.12", Parse: parseRole,
 			Summary: "Report a master without replicas: every node accepts writes."},
 		{Name: "wait", Arity: 3, Flags: "noscript", Categories: "connection", Syntax: "numreplicas timeout", Since: "3.0.0",
-			parse: parseWait, Summary: "Return how many other nodes are guaranteed to hold every acknowledged write. Never blocks."},
-		{Name: "waitaof", Arity: 4, Flags: "noscript", Syntax: "numlocal numreplicas timeout", Since: "7.2.0", parse: parseWaitAOF,
+			Parse: parseWait, Summary: "Return how many other nodes are guaranteed to hold every acknowledged write. Never blocks."},
+		{Name: "waitaof", Arity: 4, Flags: "noscript", Syntax: "numlocal numreplicas timeout", Since: "7.2.0", Parse: parseWaitAOF,
 			Summary: "Return 1 and how many other nodes are guaranteed to have synced every acknowledged write to disk. Never blocks."},
-		{Name: "lastsave", Arity: 1, Flags: "loading stale fast admin", Since: "1.0.0", parse: parseLastSave,
+		{Name: "lastsave", Arity: 1, Flags: "loading stale fast admin", Since: "1.0.0", Parse: parseLastSave,
 			Summary: "Return the current Unix time, because every acknowledged write is already on disk."},
-		{Name: "save", Arity: 1, Flags: operatorFlags, Since: "1.0.0", parse: parseSave,
+		{Name: "save", Arity: 1, Flags: admin.OperatorFlags, Since: "1.0.0", Parse: parseSave,
 			Summary: "Flush this node's store to disk, so that it has no log to replay after a crash. Acknowledged writes " +
 				"are durable without it."},
-		{Name: "monitor", Arity: 1, Flags: "admin noscript loading stale no_multi", Since: "1.0.0", direct: directMonitor,
+		{Name: "monitor", Arity: 1, Flags: "admin noscript loading stale no_multi", Since: "1.0.0", Direct: direct(directMonitor),
 			Summary: "Stream every command that this node receives, with passwords redacted. Slows down all other clients."},
-		{Name: "module", Arity: -2, Flags: "admin noscript", Since: "4.0.0", Summary: "Modules are not supported.", Sub: []Command{
-			{Name: "list", Arity: 2, Flags: "admin noscript", Since: "4.0.0", parse: parseEmptyArray, Summary: "Return an empty list."},
-			helpRow("5.0.0"),
+		{Name: "module", Arity: -2, Flags: "admin noscript", Since: "4.0.0", Summary: "Modules are not supported.", Sub: []command.Row{
+			{Name: "list", Arity: 2, Flags: "admin noscript", Since: "4.0.0", Parse: command.ParseEmptyArray, Summary: "Return an empty list."},
+			command.HelpRow("5.0.0"),
 		}},
 		slowlogRow(),
 		latencyRow(),
-		{Name: "lolwut", Arity: -1, Flags: "readonly fast", Syntax: "[VERSION version]", Since: "5.0.0", parse: parseLolwut,
+		{Name: "lolwut", Arity: -1, Flags: "readonly fast", Syntax: "[VERSION version]", Since: "5.0.0", Parse: parseLolwut,
 			Summary: "Print the server version."},
-		{Name: "debug", Arity: -2, Flags: "admin noscript loading stale", Since: "1.0.0", Summary: "Commands for testing.", Sub: []Command{
-			{Name: "sleep", Arity: 3, Flags: "admin noscript loading stale", Syntax: "seconds", parse: parseDebugSleep,
+		{Name: "debug", Arity: -2, Flags: "admin noscript loading stale", Since: "1.0.0", Summary: "Commands for testing.", Sub: []command.Row{
+			{Name: "sleep", Arity: 3, Flags: "admin noscript loading stale", Syntax: "seconds", Parse: parseDebugSleep,
 				Summary: "Block this connection for a number of seconds."},
-			{Name: "help", Arity: 2, Flags: "loading stale", Summary: helpSummary, parse: parseHelp},
+			{Name: "help", Arity: 2, Flags: "loading stale", Summary: command.HelpSummary, Parse: command.ParseHelp},
 		}},
 	}
-	return grouped("server", "", rows)
+	return command.Grouped("server", "", rows)
 }
 
-func parseTime(*parser) request {
-	return request{local: func(c *call) {
-		now := c.s.h.now()
-		c.w.Array(2)
-		c.w.BulkString(itoa(now.Unix()))
-		c.w.BulkString(itoa(int64(now.Nanosecond() / 1000)))
+func parseTime(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		now := c.Now()
+		c.W.Array(2)
+		c.W.BulkString(command.Itoa(now.Unix()))
+		c.W.BulkString(command.Itoa(int64(now.Nanosecond() / 1000)))
 	}}
 }
 
-func parseRole(*parser) request {
-	return request{local: func(c *call) {
-		c.w.Array(3)
-		c.w.BulkString("master")
-		c.w.Int(0)
-		c.w.Array(0)
+func parseRole(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		c.W.Array(3)
+		c.W.BulkString("master")
+		c.W.Int(0)
+		c.W.Array(0)
 	}}
 }
 
 // parseWait replies with the size of a quorum minus one.
-func parseWait(p *parser) request {
-	p.int()
-	timeout, ok := parseInt(p.next())
+func parseWait(p *command.Parser) command.Request {
+	p.Int()
+	timeout, ok := command.ParseInt(p.Next())
 	switch {
 	case !ok:
-		p.fail("ERR timeout is not an integer or out of range")
+		p.Fail("ERR timeout is not an integer or out of range")
 	case timeout < 0:
-		p.fail(errTimeoutMinus)
+		p.Fail(command.ErrTimeoutMinus)
 	}
-	return request{local: func(c *call) { c.w.Int(int64(c.s.h.backend.Info().Replicas / 2)) }}
+	return command.Request{Local: func(c *command.Call) { c.W.Int(int64(c.Backend.Info().Replicas / 2)) }}
 }
 
 // parseWaitAOF is like WAIT but reports the local disk separately.
-func parseWaitAOF(p *parser) request {
-	local := p.int()
+func parseWaitAOF(p *command.Parser) command.Request {
+	local := p.Int()
 	if local < 0 || local > 1 {
-		p.fail("ERR value is out of range, value must between 0 and 1")
+		p.Fail("ERR value is out of range, value must between 0 and 1")
 	}
 	wait := parseWait(p)
-	return request{local: func(c *call) {
-		c.w.Array(2)
-		c.w.Int(1)
-		wait.local(c)
+	return command.Request{Local: func(c *command.Call) {
+		c.W.Array(2)
+		c.W.Int(1)
+		wait.Local(c)
 	}}
 }
 
-func parseLastSave(*parser) request {
-	return request{local: func(c *call) { c.w.Int(c.s.h.now().Unix()) }}
+func parseLastSave(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) { c.W.Int(c.Now().Unix()) }}
 }
 
-func parseSave(p *parser) request {
-	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.replyOKUnless(o.Save(ctx)) })
+func parseSave(p *command.Parser) command.Request {
+	return admin.OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
+		return c.ReplyOKUnless(o.Save(ctx))
+	})
 }
 
-func parseLolwut(*parser) request {
-	return request{local: func(c *call) {
-		info := c.s.h.backend.Info()
-		c.w.Verbatim("txt", "~~~~~ /|\\ ~~~~~ locks hold, waves break ~~~~~\n"+info.Program+" ver. "+info.Version+"\n")
+func parseLolwut(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		info := c.Backend.Info()
+		c.W.Verbatim("txt", "~~~~~ /|\\ ~~~~~ locks hold, waves break ~~~~~\n"+info.Program+" ver. "+info.Version+"\n")
 	}}
 }
 
 // sleepMax limits DEBUG SLEEP.
 const sleepMax = time.Hour
 
-func parseDebugSleep(p *parser) request {
-	seconds, ok := parseFloat(p.next())
+func parseDebugSleep(p *command.Parser) command.Request {
+	seconds, ok := command.ParseFloat(p.Next())
 	switch {
 	case !ok || seconds > sleepMax.Seconds():
-		p.fail(errTimeoutFloat)
+		p.Fail(command.ErrTimeoutFloat)
 	case seconds < 0:
-		p.fail(errTimeoutMinus)
+		p.Fail(command.ErrTimeoutMinus)
 	}
-	return request{run: func(ctx context.Context, c *call) error {
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		select {
-		case <-c.s.h.after(time.Duration(seconds * float64(time.Second))):
+		case <-handlerOf(c.Host).after(time.Duration(seconds * float64(time.Second))):
 		case <-ctx.Done():
 		}
-		c.w.SimpleString("OK")
+		c.W.SimpleString("OK")
 		return nil
 	}}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/stats"
 )
@@ -16,51 +17,47 @@ import (
 // as Redis does when it has no samples. Command latency is available in the histograms and in
 // /metrics.
 
-func latencyRow() Command {
+func latencyRow() command.Row {
 	const flags = "admin noscript loading stale"
-	return Command{Name: "latency", Arity: -2, Flags: flags, Since: "2.8.13", Group: "server",
+	return command.Row{Name: "latency", Arity: -2, Flags: flags, Since: "2.8.13", Group: "server",
 		Summary: "Inspect command latency on this node. Latency events are not recorded; use SLOWLOG.",
-		Sub: []Command{
-			{Name: "latest", Arity: 2, Since: "2.8.13", parse: parseEmptyArray,
+		Sub: []command.Row{
+			{Name: "latest", Arity: 2, Since: "2.8.13", Parse: command.ParseEmptyArray,
 				Summary: "Return an empty list: latency events are not recorded."},
-			{Name: "history", Arity: 3, Syntax: "event", Since: "2.8.13", parse: parseEmptyArray,
+			{Name: "history", Arity: 3, Syntax: "event", Since: "2.8.13", Parse: command.ParseEmptyArray,
 				Summary: "Return an empty list: latency events are not recorded."},
 			{Name: "reset", Arity: -2, Syntax: "[event [event ...]]", Since: "2.8.13",
-				Summary: "Return 0: latency events are not recorded.", parse: func(p *parser) request {
-					return request{local: func(c *call) { c.w.Int(0) }}
+				Summary: "Return 0: latency events are not recorded.", Parse: func(p *command.Parser) command.Request {
+					return command.Request{Local: func(c *command.Call) { c.W.Int(0) }}
 				}},
 			{Name: "histogram", Arity: -2, Syntax: "[command [command ...]]", Since: "7.0.0",
-				Complexity: linear("commands"), parse: parseLatencyHistogram,
+				Complexity: command.Linear("commands"), Parse: parseLatencyHistogram,
 				Summary: "Return, for all or the given commands, the call count and a cumulative latency histogram with " +
 					"power-of-two buckets in microseconds."},
 			{Name: "graph", Arity: 3, Syntax: "event", Since: "2.8.13",
-				Summary: "Always fails: latency events are not recorded.", parse: func(p *parser) request {
-					p.fail("ERR No samples available for event '" + quoteArg(p.next(), 128) + "'")
-					return request{}
+				Summary: "Always fails: latency events are not recorded.", Parse: func(p *command.Parser) command.Request {
+					p.Fail("ERR No samples available for event '" + command.QuoteArg(p.Next(), 128) + "'")
+					return command.Request{}
 				}},
 			{Name: "doctor", Arity: 2, Since: "2.8.13",
-				Summary: "Point to the latency statistics.", parse: func(p *parser) request {
-					return request{local: func(c *call) {
-						c.w.Verbatim("txt",
+				Summary: "Point to the latency statistics.", Parse: func(p *command.Parser) command.Request {
+					return command.Request{Local: func(c *command.Call) {
+						c.W.Verbatim("txt",
 							"For command latency see LATENCY HISTOGRAM, INFO latencystats, or /metrics on the admin port. For slow commands see SLOWLOG.\n")
 					}}
 				}},
-			helpRow("2.8.13"),
+			command.HelpRow("2.8.13"),
 		}}
 }
 
-func parseEmptyArray(*parser) request {
-	return request{local: func(c *call) { c.w.Array(0) }}
-}
-
 // commandStats returns the lines of INFO commandstats.
-func commandStats(all *stats.Stats) (lines []Field) {
+func commandStats(all *stats.Stats) (lines []command.Field) {
 	for _, f := range all.Commands() {
 		each := 0.0
 		if f.Calls > 0 {
 			each = float64(f.Took.Microseconds()) / float64(f.Calls)
 		}
-		lines = append(lines, Field{"cmdstat_" + f.Name,
+		lines = append(lines, command.Field{"cmdstat_" + f.Name,
 			fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
 				f.Calls, f.Took.Microseconds(), each, f.Rejected, f.Failed)})
 	}
@@ -68,7 +65,7 @@ func commandStats(all *stats.Stats) (lines []Field) {
 }
 
 // latencyStats returns the lines of INFO latencystats.
-func latencyStats(all *stats.Stats) (lines []Field) {
+func latencyStats(all *stats.Stats) (lines []command.Field) {
 	for _, f := range all.Commands() {
 		if f.Timed() == 0 {
 			continue
@@ -77,30 +74,30 @@ func latencyStats(all *stats.Stats) (lines []Field) {
 		for _, p := range all.Percentiles() {
 			values = append(values, fmt.Sprintf("p%s=%d.000", strconv.FormatFloat(p, 'g', -1, 64), f.Percentile(p)))
 		}
-		lines = append(lines, Field{"latency_percentiles_usec_" + f.Name, strings.Join(values, ",")})
+		lines = append(lines, command.Field{"latency_percentiles_usec_" + f.Name, strings.Join(values, ",")})
 	}
 	return lines
 }
 
 // parseLatencyHistogram selects the named commands, or all of them. A container selects all its
 // subcommands.
-func parseLatencyHistogram(p *parser) request {
+func parseLatencyHistogram(p *command.Parser) command.Request {
 	wanted := map[string]bool{}
-	for _, name := range p.words() {
-		wanted[lower(name)] = true
+	for _, name := range p.Words() {
+		wanted[command.Lower(name)] = true
 	}
-	return request{local: func(c *call) {
+	return command.Request{Local: func(c *command.Call) {
 		var shown []stats.Command
-		for _, f := range c.s.h.stats.Commands() {
+		for _, f := range c.Stats.Commands() {
 			container, _, _ := strings.Cut(f.Name, "|")
 			if f.Timed() > 0 && (len(wanted) == 0 || wanted[f.Name] || wanted[container]) {
 				shown = append(shown, f)
 			}
 		}
-		c.w.Map(len(shown))
+		c.W.Map(len(shown))
 		for i := range shown {
-			c.w.BulkString(shown[i].Name)
-			writeHistogram(c.w, &shown[i])
+			c.W.BulkString(shown[i].Name)
+			writeHistogram(c.W, &shown[i])
 		}
 	}}
 }
@@ -126,78 +123,78 @@ func writeHistogram(w *resp.Writer, f *stats.Command) {
 }
 
 // errorStats returns the total number of error replies and the lines of INFO errorstats.
-func errorStats(all *stats.Stats) (total int64, lines []Field) {
+func errorStats(all *stats.Stats) (total int64, lines []command.Field) {
 	total, byPrefix := all.Errors.Counts()
 	for _, prefix := range slices.Sorted(maps.Keys(byPrefix)) {
-		lines = append(lines, Field{"errorstat_" + oneLine(prefix), "count=" + itoa(byPrefix[prefix])})
+		lines = append(lines, command.Field{"errorstat_" + command.OneLine(prefix), "count=" + command.Itoa(byPrefix[prefix])})
 	}
 	return total, lines
 }
 
-func slowlogRow() Command {
+func slowlogRow() command.Row {
 	const flags = "admin loading stale"
-	return Command{Name: "slowlog", Arity: -2, Flags: flags, Since: "2.2.12", Group: "server",
+	return command.Row{Name: "slowlog", Arity: -2, Flags: flags, Since: "2.2.12", Group: "server",
 		Summary: "Inspect the commands on this node that took longer than slowlog-log-slower-than microseconds.",
-		Sub: []Command{
+		Sub: []command.Row{
 			{Name: "get", Arity: -2, Syntax: "[count]", Since: "2.2.12",
-				Complexity: linear("entries"), parse: parseSlowlogGet,
+				Complexity: command.Linear("entries"), Parse: parseSlowlogGet,
 				Summary: "Return the newest count entries (default 10, -1 for all), each as ID, Unix time, microseconds, " +
 					"command, client address and client name."},
-			{Name: "len", Arity: 2, Since: "2.2.12", parse: parseSlowlogLen, Summary: "Return the number of entries."},
-			{Name: "reset", Arity: 2, Since: "2.2.12", Complexity: linear("entries"),
-				parse: parseSlowlogReset, Summary: "Delete all entries."},
-			helpRow("6.2.0"),
+			{Name: "len", Arity: 2, Since: "2.2.12", Parse: parseSlowlogLen, Summary: "Return the number of entries."},
+			{Name: "reset", Arity: 2, Since: "2.2.12", Complexity: command.Linear("entries"),
+				Parse: parseSlowlogReset, Summary: "Delete all entries."},
+			command.HelpRow("6.2.0"),
 		}}
 }
 
-func parseSlowlogGet(p *parser) request {
+func parseSlowlogGet(p *command.Parser) command.Request {
 	count := int64(10)
-	if p.more() {
-		v, ok := parseInt(p.next())
+	if p.More() {
+		v, ok := command.ParseInt(p.Next())
 		if count = v; !ok || count < -1 {
-			p.fail("ERR count should be greater than or equal to -1")
+			p.Fail("ERR count should be greater than or equal to -1")
 		}
 	}
-	if p.more() {
-		p.failArity()
+	if p.More() {
+		p.FailArity()
 	}
 	if count < 0 {
 		count = stats.MaxSlowLogLen
 	}
-	return request{local: func(c *call) {
-		entries := c.s.h.stats.SlowLog.Newest(int(min(count, stats.MaxSlowLogLen)))
-		c.w.Array(len(entries))
+	return command.Request{Local: func(c *command.Call) {
+		entries := c.Stats.SlowLog.Newest(int(min(count, stats.MaxSlowLogLen)))
+		c.W.Array(len(entries))
 		for _, e := range entries {
-			c.w.Array(6)
-			c.w.Int(e.ID)
-			c.w.Int(e.At.Unix())
-			c.w.Int(e.Took.Microseconds())
-			writeItems(c.w, e.Args)
-			c.w.BulkString(e.Addr)
-			c.w.BulkString(e.ClientName)
+			c.W.Array(6)
+			c.W.Int(e.ID)
+			c.W.Int(e.At.Unix())
+			c.W.Int(e.Took.Microseconds())
+			command.WriteItems(c.W, e.Args)
+			c.W.BulkString(e.Addr)
+			c.W.BulkString(e.ClientName)
 		}
 	}}
 }
 
-func parseSlowlogLen(*parser) request {
-	return request{local: func(c *call) { c.w.Int(int64(c.s.h.stats.SlowLog.Len())) }}
+func parseSlowlogLen(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) { c.W.Int(int64(c.Stats.SlowLog.Len())) }}
 }
 
-func parseSlowlogReset(*parser) request {
-	return request{local: func(c *call) {
-		c.s.h.stats.SlowLog.Reset()
-		c.w.SimpleString("OK")
+func parseSlowlogReset(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		c.Stats.SlowLog.Reset()
+		c.W.SimpleString("OK")
 	}}
 }
 
 func directMonitor(s *Session, x *execution) {
-	if s.conn.Push == nil {
+	if s.Conn.Push == nil {
 		x.w.Error("ERR MONITOR is not available on this connection")
 		return
 	}
 	x.w.SimpleString("OK")
 	s.monitoring = true
-	s.h.stats.Monitors.Add(s.conn.ID, func(line string) {
-		s.conn.Push(func(w *resp.Writer) { w.SimpleString(line) })
+	s.h.Stats.Monitors.Add(s.Conn.ID, func(line string) {
+		s.Conn.Push(func(w *resp.Writer) { w.SimpleString(line) })
 	})
 }

@@ -6,12 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/redis/resp"
 )
 
 // Commands are counted whether they are single, pipelined, queued, scripted, blocking or rejected.
 func TestCommandStats(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	counted := regexp.MustCompile(`usec=\d+,usec_per_call=[\d.]+,`)
 	stats := func(names ...string) string {
@@ -45,12 +46,12 @@ func TestCommandStats(t *testing.T) {
 
 // INFO latencystats and LATENCY HISTOGRAM report the recorded durations.
 func TestLatencies(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	c.do(t, "CONFIG RESETSTAT")
-	row := r.table.find([]byte("get"))
+	row := r.Table.Find([]byte("get"))
 	for i := range 100 {
-		row.stats.Record(1, 0, time.Duration(i)*time.Microsecond, true)
+		row.Stats.Record(1, 0, time.Duration(i)*time.Microsecond, true)
 	}
 	if got := c.do(t, "INFO latencystats"); !strings.Contains(got, "latency_percentiles_usec_get:p50=51.000,p99=103.000,p99.9=103.000\r\n") {
 		t.Errorf("%q", got)
@@ -76,7 +77,7 @@ func TestLatencies(t *testing.T) {
 
 // MONITOR shows commands as they were sent, except for passwords.
 func TestMonitor(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	m, c := r.listener(1, 2), r.listener(2, 2)
 	if got := m.do(t, "MONITOR"); got != "+OK\r\n" {
 		t.Fatalf("%q", got)
@@ -103,31 +104,31 @@ func TestMonitor(t *testing.T) {
 		t.Errorf("RESET: %q", got)
 	}
 	c.do(t, "PING")
-	if got := m.takePushed(); got != "" || r.stats.Monitors.Active() {
+	if got := m.takePushed(); got != "" || r.Stats.Monitors.Active() {
 		t.Errorf("after RESET: %q", got)
 	}
 	m.do(t, "MONITOR")
 	m.s.Close()
-	if r.stats.Monitors.Active() {
+	if r.Stats.Monitors.Active() {
 		t.Error("a closed session still monitors")
 	}
 }
 
 // MONITOR requires Conn.Push, which bounds the data queued for a client.
 func TestMonitorNeedsPush(t *testing.T) {
-	r := newFixture(Limits{})
-	s := r.Open(Conn{ID: 1})
+	r := newFixture(command.Limits{})
+	s := r.Open(command.Conn{ID: 1})
 	var w resp.Writer
 	s.Serve(t.Context(), bytesOf("MONITOR"), &w)
-	if got := string(w.Bytes()); !strings.HasPrefix(got, "-ERR") || r.stats.Monitors.Active() {
+	if got := string(w.Bytes()); !strings.HasPrefix(got, "-ERR") || r.Stats.Monitors.Active() {
 		t.Errorf("%q", got)
 	}
 }
 
 func TestSlowlog(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	slow := time.Duration(0)
-	r.now = func() time.Time { r.clock = r.clock.Add(slow); return r.clock }
+	r.Now = func() time.Time { r.clock = r.clock.Add(slow); return r.clock }
 	c := r.listener(1, 2)
 	c.do(t, "CLIENT SETNAME one")
 	c.do(t, "SET quick 1")

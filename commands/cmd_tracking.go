@@ -1,88 +1,89 @@
 package commands
 
 import (
+	"kahuna/commands/command"
 	"kahuna/internal/redis/resp"
 )
 
 // invalidationChannel carries the invalidations for RESP2 clients.
 const invalidationChannel = "__redis__:invalidate"
 
-func trackingRows(flags string) []Command {
-	return []Command{
+func trackingRows(flags string) []command.Row {
+	return []command.Row{
 		{Name: "tracking", Arity: -3, Flags: flags,
 			Syntax: "ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
-			Since:  "6.0.0", Complexity: linear("prefixes"), direct: directClientTracking,
+			Since:  "6.0.0", Complexity: command.Linear("prefixes"), Direct: direct(directClientTracking),
 			Summary: "Turn client-side caching on or off. This client, or the REDIRECT client on the same node, is " +
 				"notified when a key it has read changes on any node."},
-		{Name: "trackinginfo", Arity: 2, Flags: flags, Since: "6.2.0", parse: parseTrackingInfo,
+		{Name: "trackinginfo", Arity: 2, Flags: flags, Since: "6.2.0", Parse: parseTrackingInfo,
 			Summary: "Return the tracking options of this connection."},
-		{Name: "caching", Arity: 3, Flags: flags, Syntax: "YES | NO", Since: "6.0.0", direct: directClientCaching,
+		{Name: "caching", Arity: 3, Flags: flags, Syntax: "YES | NO", Since: "6.0.0", Direct: direct(directClientCaching),
 			Summary: "In OPTIN or OPTOUT mode, choose whether the next command or transaction is tracked."},
-		{Name: "getredir", Arity: 2, Flags: flags, Since: "6.0.0", parse: parseGetRedir,
+		{Name: "getredir", Arity: 2, Flags: flags, Since: "6.0.0", Parse: parseGetRedir,
 			Summary: "Return the ID of the client that receives invalidations: 0 for this one, -1 if tracking is off."},
 	}
 }
 
 func directClientTracking(s *Session, x *execution) {
-	p := parser{h: s.h, args: x.args[2:]}
-	on := p.next()
+	p := command.Parser{Client: &s.Client, Args: x.args[2:]}
+	on := p.Next()
 	want := takeTrackingOptions(&p)
 	switch {
-	case p.err != "":
-	case equalFold(on, "ON"), equalFold(on, "OFF"):
+	case p.Err != "":
+	case command.EqualFold(on, "ON"), command.EqualFold(on, "OFF"):
 		if s.txn.multi != nil {
 			s.txn.multi.tracking = true
 		}
-		s.runOrQueue(x, func(w *resp.Writer) { s.tracking.configure(w, equalFold(on, "ON"), want) })
+		s.runOrQueue(x, func(w *resp.Writer) { s.tracking.configure(w, command.EqualFold(on, "ON"), want) })
 		return
 	default:
-		p.fail(errSyntax)
+		p.Fail(command.ErrSyntax)
 	}
-	s.runOrQueue(x, func(w *resp.Writer) { w.Error(p.err) })
+	s.runOrQueue(x, func(w *resp.Writer) { w.Error(p.Err) })
 }
 
 // takeTrackingOptions consumes the options after ON or OFF.
-func takeTrackingOptions(p *parser) *trackingState {
+func takeTrackingOptions(p *command.Parser) *trackingState {
 	k := &trackingState{}
-	for p.more() {
+	for p.More() {
 		switch {
-		case len(p.args) > 1 && p.is("REDIRECT"):
+		case len(p.Args) > 1 && p.Is("REDIRECT"):
 			if k.Redirect != 0 {
-				p.fail(errManyRedirects)
+				p.Fail(errManyRedirects)
 			}
-			if k.Redirect = p.int(); p.err == "" && p.h.clients.get(k.Redirect) == nil {
-				p.fail(errNoRedirect)
+			if k.Redirect = p.Int(); p.Err == "" && handlerOf(p.Host).clients.get(k.Redirect) == nil {
+				p.Fail(errNoRedirect)
 			}
-		case len(p.args) > 1 && p.is("PREFIX"):
-			k.Prefixes = append(k.Prefixes, string(p.lookup()))
-		case p.is("BCAST"):
+		case len(p.Args) > 1 && p.Is("PREFIX"):
+			k.Prefixes = append(k.Prefixes, string(p.Lookup()))
+		case p.Is("BCAST"):
 			k.Broadcast = true
-		case p.is("OPTIN"):
+		case p.Is("OPTIN"):
 			k.OptIn = true
-		case p.is("OPTOUT"):
+		case p.Is("OPTOUT"):
 			k.OptOut = true
-		case p.is("NOLOOP"):
+		case p.Is("NOLOOP"):
 			k.NoLoop = true
 		default:
-			p.fail(errSyntax)
+			p.Fail(command.ErrSyntax)
 		}
 	}
 	return k
 }
 
 func directClientCaching(s *Session, x *execution) {
-	yes, k, err := equalFold(x.args[2], "YES"), s.tracking.state.Load(), ""
+	yes, k, err := command.EqualFold(x.args[2], "YES"), s.tracking.state.Load(), ""
 	switch {
 	case k == nil:
 		err = errNotTracking
 	case yes && !k.OptIn:
 		err = errCachingYes
-	case !yes && !equalFold(x.args[2], "NO"):
-		err = errSyntax
+	case !yes && !command.EqualFold(x.args[2], "NO"):
+		err = command.ErrSyntax
 	case !yes && !k.OptOut:
 		err = errCachingNo
 	default:
-		k.caching = lower(x.args[2])[0]
+		k.caching = command.Lower(x.args[2])[0]
 	}
 	s.runOrQueue(x, func(w *resp.Writer) {
 		if err != "" {
@@ -94,30 +95,30 @@ func directClientCaching(s *Session, x *execution) {
 }
 
 // expireCaching clears CLIENT CACHING after the command or transaction to which it applied.
-func (k *trackingState) expireCaching(s *Session, row *Command) {
-	if s.txn.multi == nil && row.parent != "client" {
+func (k *trackingState) expireCaching(s *Session, row *command.Row) {
+	if s.txn.multi == nil && row.Parent != "client" {
 		k.caching = 0
 	}
 }
 
-func parseTrackingInfo(*parser) request {
-	return request{local: func(c *call) {
-		k := c.s.tracking.state.Load()
+func parseTrackingInfo(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		k := sessionOf(c.Host).tracking.state.Load()
 		flags, redirect := []string{"off"}, int64(-1)
 		var prefixes []string
 		if k != nil {
 			flags, redirect, prefixes = k.flags(), k.Redirect, k.Prefixes
 		}
-		c.w.Map(3)
-		c.w.BulkString("flags")
-		c.w.Set(len(flags))
+		c.W.Map(3)
+		c.W.BulkString("flags")
+		c.W.Set(len(flags))
 		for _, f := range flags {
-			c.w.BulkString(f)
+			c.W.BulkString(f)
 		}
-		c.w.BulkString("redirect")
-		c.w.Int(redirect)
-		c.w.BulkString("prefixes")
-		writeStrings(c.w, prefixes)
+		c.W.BulkString("redirect")
+		c.W.Int(redirect)
+		c.W.BulkString("prefixes")
+		command.WriteStrings(c.W, prefixes)
 	}}
 }
 
@@ -138,6 +139,6 @@ func (k *trackingState) flags() []string {
 	return flags
 }
 
-func parseGetRedir(*parser) request {
-	return request{local: func(c *call) { c.w.Int(c.s.tracking.redirectID()) }}
+func parseGetRedir(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) { c.W.Int(sessionOf(c.Host).tracking.redirectID()) }}
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/internal/base/testutil/longtest"
 )
 
@@ -23,7 +24,7 @@ func TestEmptyNameIsMissing(t *testing.T) {
 		for _, form := range []string{"%", "WATCH @;MULTI;%;EXEC", "MULTI;%;KHISTORY k;EXEC", "BEGIN;%;ROLLBACK"} {
 			var replies [2]string
 			for i, name := range []string{`""`, "missing"} {
-				c := newFixture(Limits{}).client(1, 3)
+				c := newFixture(command.Limits{}).client(1, 3)
 				c.do(t, "SET k v")
 				c.do(t, "RPUSH l v")
 				for step := range strings.SplitSeq(strings.Replace(form, "%", line, 1), ";") {
@@ -38,12 +39,12 @@ func TestEmptyNameIsMissing(t *testing.T) {
 }
 
 func TestEmptyNameCannotBeWritten(t *testing.T) {
-	c := newFixture(Limits{}).client(1, 3)
+	c := newFixture(command.Limits{}).client(1, 3)
 	for _, line := range []string{
 		"SET @ v", "KSET @ v", "MSET k v @ v", "INCR @", "APPEND @ v", "HSET @ f v", "LPUSH @ v", "RENAME k @", "COPY k @",
 		"LOCK @ me 9", "SEQCREATE @", "SEQNEXT @", "SEQSET @ 1",
 	} {
-		if got := c.do(t, strings.ReplaceAll(line, "@", `""`)); got != "-"+errNameEmpty+"\r\n" {
+		if got := c.do(t, strings.ReplaceAll(line, "@", `""`)); got != "-ERR name is empty\r\n" {
 			t.Errorf("%s: %q", line, got)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/base/glob"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/status/keyspace"
@@ -131,11 +132,11 @@ func (f *fake) wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 }
 
 func (f *fake) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
-	done, err := f.transact(ctx, job.Watches, func(tx Doer) error { return job.Run(tx) })
+	done, err := f.transact(ctx, job.Watches, func(tx command.Doer) error { return job.Run(tx) })
 	return coord.Outcome{Done: done}, err
 }
 
-func (f *fake) transact(_ context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
+func (f *fake) transact(_ context.Context, watches []op.ReadVersion, fn func(tx command.Doer) error) (bool, error) {
 	for {
 		f.mu.Lock()
 		base, before, ts, err := f.state, f.state.changes, f.tick(), f.fail
@@ -169,7 +170,7 @@ func (f *fake) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion
 			panic("an operation that cannot be part of a log entry")
 		}
 	}
-	done, err = f.transact(ctx, watches, func(tx Doer) error {
+	done, err = f.transact(ctx, watches, func(tx command.Doer) error {
 		results = nil
 		for _, o := range tx.Do(ctx, ops) {
 			results = append(results, o.Result)
@@ -179,7 +180,7 @@ func (f *fake) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion
 	return results, done, err
 }
 
-func (f *fake) Snapshot(_ context.Context, at op.Timestamp) (Doer, op.Timestamp, error) {
+func (f *fake) Snapshot(_ context.Context, at op.Timestamp) (command.Doer, op.Timestamp, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := f.tick()
@@ -216,8 +217,8 @@ func (f *fake) ClusterVersion() op.ClusterVersion {
 
 func (f *fake) Keyspace(bool) keyspace.Totals { return keyspace.Totals{} }
 
-func (f *fake) Info() NodeInfo {
-	return NodeInfo{Program: "server", Version: "0.0.1", RedisVersion: "7.4.0", NodeID: "0123456789012345678901234567890123456789", NodeName: "n1", RunID: "r1",
+func (f *fake) Info() command.NodeInfo {
+	return command.NodeInfo{Program: "server", Version: "0.0.1", RedisVersion: "7.4.0", NodeID: "0123456789012345678901234567890123456789", NodeName: "n1", RunID: "r1",
 		ClusterID: "c1", Started: f.now(), Port: 6379, ClusterPort: 6380, PeerPort: 6381, AdminPort: 6382, ClientsMax: 100, Nodes: 1, Partitions: 4, Leaders: 4, Replicas: 1}
 }
 
@@ -485,7 +486,7 @@ type fakeInteractive struct {
 	ended error
 }
 
-func (f *fake) Begin(_ context.Context, o coord.BeginOptions) (Txn, error) {
+func (f *fake) Begin(_ context.Context, o coord.BeginOptions) (command.Txn, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := f.tick()
@@ -512,7 +513,7 @@ func (f *fake) TxnStatus(_ context.Context, start op.Timestamp) (coord.Status, e
 
 func (x *fakeInteractive) Snapshot() op.Timestamp { return x.tx.ts }
 
-func (x *fakeInteractive) Step(_ context.Context, fn func(d Doer) error) error {
+func (x *fakeInteractive) Step(_ context.Context, fn func(d command.Doer) error) error {
 	if x.ended != nil {
 		return x.ended
 	}

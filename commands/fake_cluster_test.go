@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
@@ -21,9 +22,9 @@ type fakeCluster struct {
 	unknown     bool   // the leader of the upper half is unknown
 	calls       []string
 
-	backend      Backend // for ReadReplicas
-	replicaReads int     // operations passed to ReadReplicas
-	behind       bool    // replicas are too stale
+	backend      command.Backend // for ReadReplicas
+	replicaReads int             // operations passed to ReadReplicas
+	behind       bool            // replicas are too stale
 }
 
 // fakeID is the node ID that the fake backend reports.
@@ -116,7 +117,10 @@ func (f *fakeCluster) Lead(_ context.Context, partition uint32, node string) err
 func (f *fakeCluster) Split(_ context.Context, partition uint32, at *op.Position) (uint32, error) {
 	where := "the middle"
 	if at != nil {
-		where = formatBoundary(*at)
+		where = fmt.Sprint("slot ", at.Slot)
+		if len(at.Name) > 0 {
+			where += fmt.Sprintf(" %q", at.Name)
+		}
 	}
 	return 9, f.record("split %d %s", partition, where)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
@@ -29,15 +30,15 @@ type fixture struct {
 	member  bool // the node has joined its cluster
 }
 
-func newFixture(limits Limits) *fixture {
+func newFixture(limits command.Limits) *fixture {
 	r := &fixture{clock: time.Date(2025, 6, 1, 0, 0, 0, 0, time.UTC), seed: 1, after: afterNoDelay, member: true}
 	r.fake = newFake(func() time.Time { return r.clock })
 	r.docs, r.cluster = &fakeUserStore{}, newFakeCluster()
 	r.cluster.backend = r.fake
 	r.options = Options{Backend: r.fake, Auth: auth.Options{Store: r.docs, Member: func() bool { return r.member }}, History: &fakeHistory{fake: r.fake}, Backups: &fakeBackups{}, Feed: fakeFeed{r.fake}, KeyWaits: fakeKeyWaits{r.fake}, Leases: newFakeLessor(r.fake), Limits: limits, Cluster: r.cluster, Operators: r.cluster, Now: func() time.Time { return r.clock }, Rand: r.random,
 		After: func(d time.Duration) <-chan time.Time { return r.after(d) }, Hub: pubsub.New(nil), Cursors: cursor.New(cursor.DefaultLimit),
-		Settings: func() []Setting {
-			return []Setting{{"maxclients", "100"}, {"save", ""}, {"appendonly", "yes"}, {"peer-listen", "10.0.0.1:6381"}, {"cluster-secret-file", "/secret"}, {"peer-tls-ca-file", ""}}
+		Settings: func() []command.Setting {
+			return []command.Setting{{"maxclients", "100"}, {"save", ""}, {"appendonly", "yes"}, {"peer-listen", "10.0.0.1:6381"}, {"cluster-secret-file", "/secret"}, {"peer-tls-ca-file", ""}}
 		}}
 	r.Handler = NewHandler(r.options)
 	r.docs.add(r.Handler)
@@ -45,8 +46,8 @@ func newFixture(limits Limits) *fixture {
 }
 
 // realTimeOptions returns a fixture's options with the backend b and the real clock.
-func realTimeOptions(b Backend, f *fake) Options {
-	o := newFixture(Limits{}).options
+func realTimeOptions(b command.Backend, f *fake) Options {
+	o := newFixture(command.Limits{}).options
 	o.Backend, o.Feed, o.KeyWaits, o.Now = b, fakeFeed{f}, fakeKeyWaits{f}, time.Now
 	return o
 }
@@ -74,7 +75,7 @@ type client struct {
 }
 
 func (r *fixture) client(id int64, proto int) *client {
-	c := &client{s: r.Open(Conn{ID: id, Remote: "127.0.0.1:1000", Local: "127.0.0.1:6379"})}
+	c := &client{s: r.Open(command.Conn{ID: id, Remote: "127.0.0.1:1000", Local: "127.0.0.1:6379"})}
 	c.w.SetProto(proto)
 	return c
 }
@@ -141,7 +142,7 @@ func likeRedis(t *testing.T, addr string, steps []scripttest.Step) {
 			redis := scripttest.Dial(t, addr)
 			f := newFake(time.Now)
 			h := NewHandler(realTimeOptions(f, f))
-			c := &client{s: h.Open(Conn{ID: 1, Remote: "127.0.0.1:1000", Local: "127.0.0.1:6379"})}
+			c := &client{s: h.Open(command.Conn{ID: 1, Remote: "127.0.0.1:1000", Local: "127.0.0.1:6379"})}
 			if proto == "3" {
 				redis([]string{"HELLO", "3"})
 				c.send([]string{"HELLO", "3"})

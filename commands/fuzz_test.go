@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 	"kahuna/internal/base/testutil/longtest"
 )
@@ -13,7 +14,7 @@ import (
 // one well-formed reply. Spaces separate words, and newlines separate commands.
 func FuzzCommand(f *testing.F) {
 	longtest.Mark(f)
-	for _, row := range newTable().sorted {
+	for _, row := range command.NewTable(Rows()).Rows {
 		f.Add(row.Name)
 		f.Add(row.Name + " a 1 2 3")
 		f.Add(strings.ToUpper(row.Name) + " " + row.Syntax)
@@ -27,7 +28,7 @@ func FuzzCommand(f *testing.F) {
 			return
 		}
 		for _, proto := range []int{2, 3} {
-			r := newFixture(Limits{QueuedCommands: 16})
+			r := newFixture(command.Limits{QueuedCommands: 16})
 			c := r.client(1, proto)
 			c.timeout = 5 * time.Millisecond
 			c.send([]string{"MSET", "a", "1", "b", "x"}, []string{"LOCK", "a", "o", "1000"}, []string{"SEQNEXT", "a"})
@@ -50,8 +51,8 @@ func play(t *testing.T, c *client, text string) {
 		if c.s.replyMode != nil {
 			return // CLIENT REPLY suppresses the following replies
 		}
-		row := c.s.h.table.find([]byte(args[0]))
-		if row != nil && row.has("blocking") && c.s.closing {
+		row := c.s.h.Table.Find([]byte(args[0]))
+		if row != nil && row.Has("blocking") && c.s.closing {
 			replies = 0 // The client's timeout is a stopping server, which closes the connection.
 		}
 		if row != nil && strings.HasSuffix(row.Name, "subscribe") && strings.HasPrefix(strings.TrimLeft(reply, "*>"), "3") {

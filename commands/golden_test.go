@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 	"kahuna/internal/base/testutil/steptest"
 )
@@ -47,7 +48,7 @@ type player struct {
 }
 
 func newPlayer(proto int) *player {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	return &player{r, map[bool]*client{false: r.client(7, proto), true: r.client(8, proto)}}
 }
 
@@ -84,12 +85,12 @@ func TestGoldenCoversTable(t *testing.T) {
 			}
 		}
 	}
-	for _, row := range newTable().sorted {
+	for _, row := range command.NewTable(Rows()).Rows {
 		if !seen[row.Name] {
 			t.Errorf("no script has %s", row.Name)
 		}
 		for i := range row.Sub {
-			if name := row.Sub[i].fullName(); !seen[name] {
+			if name := row.Sub[i].FullName(); !seen[name] {
 				t.Errorf("no script has %s", name)
 			}
 		}

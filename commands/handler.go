@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/memory"
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/feed/invalidation"
 	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/redis/acl"
@@ -14,7 +14,6 @@ import (
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/pubsub"
-	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script"
 	"kahuna/internal/redis/stats"
 	"kahuna/internal/redis/tracking"
@@ -24,16 +23,16 @@ import (
 // are required. History, Feed, KeyWaits, Leases, Settings, Follow, Operators, Backups and Health may
 // be nil only if no client sends the commands that use them.
 type Options struct {
-	Backend   Backend
-	History   History   // for SNAPSHOT
-	Retention Retention // for CONFIG; nil makes history-retention-ms immutable
-	Feed      Feed      // for KCHANGES
-	KeyWaits  KeyWaits  // for the blocking commands of lists and sorted sets
+	Backend   command.Backend
+	History   command.History  // for SNAPSHOT
+	Retention Retention        // for CONFIG; nil makes history-retention-ms immutable
+	Feed      command.Feed     // for KCHANGES
+	KeyWaits  command.KeyWaits // for the blocking commands of lists and sorted sets
 	Leases    *lessor.Service
-	Limits    Limits
+	Limits    command.Limits
 	Now       func() time.Time                     // wall clock, for TIME, connection ages and expiry checks
 	Rand      func() uint64                        // for RANDOMKEY and scripts
-	Settings  func() []Setting                     // for CONFIG GET
+	Settings  func() []command.Setting             // for CONFIG GET
 	Tunables  []Tunable                            // for CONFIG SET, in addition to the built-in ones
 	After     func(time.Duration) <-chan time.Time // like time.After
 	Events    string                               // notify-keyspace-events; an invalid value disables events
@@ -45,39 +44,24 @@ type Options struct {
 	Auth    auth.Options
 	Audit   *audit.Log // nil disables the audit log
 
-	Cluster   Cluster
-	Operators Operators // for NODE and PARTITION
-	Backups   Backups   // for BACKUP
-	Health    Health    // for CLUSTER STATUS
+	Cluster   command.Cluster
+	Operators command.Operators // for NODE and PARTITION
+	Backups   command.Backups   // for BACKUP
+	Health    command.Health    // for CLUSTER STATUS
 }
 
 // Handler creates sessions and holds what they share: the command table, the client list and the
 // services. It is safe for concurrent use.
 type Handler struct {
-	backend   Backend
-	history   History
+	*command.Env
 	retention Retention
-	feed      Feed
-	keyWaits  KeyWaits
-	lessor    *lessor.Service
-	limits    Limits
-	now       func() time.Time
-	rand      func() uint64
-	settings  func() []Setting
+	settings  func() []command.Setting
 	tunables  []Tunable
 	after     func(time.Duration) <-chan time.Time
 
-	cluster   Cluster
-	operators Operators
-	backups   Backups
-	health    Health
-
-	table    *table
 	clients  clientList
 	auth     *auth.Service
 	audit    *audit.Log
-	stats    *stats.Stats
-	cursors  *cursor.Table
 	hub      *pubsub.Hub
 	tracking *tracking.Table
 	lua      *script.Engine
@@ -92,15 +76,18 @@ type Handler struct {
 // NewHandler returns a Handler. It starts no goroutines and needs no closing.
 func NewHandler(o Options) *Handler {
 	h := &Handler{
-		backend: o.Backend, history: o.History, retention: o.Retention, feed: o.Feed, keyWaits: o.KeyWaits, lessor: o.Leases, hub: o.Hub, cursors: o.Cursors,
-		cluster: o.Cluster, operators: o.Operators, backups: o.Backups, health: o.Health,
-		now: o.Now, rand: o.Rand, after: o.After, audit: o.Audit,
-		limits: o.Limits.withDefaults(), settings: o.Settings, scriptLog: o.Scripts.Log,
-		table: newTable(), stats: stats.New(), clients: clientList{byID: map[int64]*Session{}},
+		Env: &command.Env{
+			Backend: o.Backend, History: o.History, Feed: o.Feed, KeyWaits: o.KeyWaits, Lessor: o.Leases,
+			Cluster: o.Cluster, Operators: o.Operators, Backups: o.Backups, Health: o.Health,
+			Limits: o.Limits.WithDefaults(), Table: command.NewTable(Rows()), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
+		},
+		retention: o.Retention, hub: o.Hub, after: o.After, audit: o.Audit, settings: o.Settings, scriptLog: o.Scripts.Log,
+		clients: clientList{byID: map[int64]*Session{}},
 	}
-	h.table.each(func(row *Command) { row.stats = h.stats.Register(row.fullName()) })
-	h.recordError = h.stats.Errors.Record
-	h.auth = auth.New(o.Auth, auth.Deps{Catalog: h.table.catalog(), Now: o.Now, After: o.After, Rand: o.Rand, OnLoad: h.closeUnauthorized})
+	h.Config = h.allSettings
+	h.Table.Each(func(row *command.Row) { row.Stats = h.Stats.Register(row.FullName()) })
+	h.recordError = h.Stats.Errors.Record
+	h.auth = auth.New(o.Auth, auth.Deps{Catalog: h.Table.Catalog(), Now: o.Now, After: o.After, Rand: o.Rand, OnLoad: h.closeUnauthorized})
 	h.tracking = h.newTracking(o.Follow)
 	h.lua = script.New(script.Options{Limits: o.Scripts.Limits, Now: o.Now, Rand: o.Rand, Version: o.Scripts.Version})
 	h.scripts = script.NewCache(h.lua, o.Scripts.Store, o.Scripts.CacheBytes)
@@ -112,9 +99,6 @@ func NewHandler(o Options) *Handler {
 
 // Auth returns the service that holds the users.
 func (h *Handler) Auth() *auth.Service { return h.auth }
-
-// Stats returns the command statistics of this node.
-func (h *Handler) Stats() *stats.Stats { return h.stats }
 
 // closeUnauthorized runs after the users have changed. It closes the connections of deleted users,
 // and of subscribers that have lost permission for one of their channels.
@@ -133,34 +117,8 @@ func (h *Handler) closeUnauthorized(deleted bool) {
 	})
 }
 
-// Conn describes a session's connection. See server.ConnInfo.
-type Conn struct {
-	ID     int64  // unique on this node, increasing from 1
-	Remote string // host and port
-	Local  string
-	// Cluster is true on the cluster port, where clients can be redirected with MOVED.
-	Cluster bool
-	// Memory is the account for results, replies and transactions. It may be nil.
-	Memory *memory.Account
-	// Kill, if not nil, closes the connection from another goroutine. It must not block.
-	Kill func()
-	// Flush, if not nil, sends the replies written so far and empties the Writer. Serve calls it
-	// between replies when the Writer has grown large.
-	Flush func() error
-	// Push, if not nil, sends out-of-band data from any goroutine without blocking. Collect moves
-	// pushed data that is still unsent into the Writer of the running Serve.
-	Push    func(fn func(w *resp.Writer))
-	Collect func()
-	// Suspend is called by a blocking command. Serve then returns, and the server calls
-	// Session.Resume after resume has been called. The server calls interrupt if the client
-	// disconnects. If Suspend is nil, the command waits inside Serve.
-	Suspend func(interrupt func(cause error)) (resume func())
-	// Gone, if not nil, reports whether the client has disconnected. Any goroutine may call it.
-	Gone func() bool
-}
-
 // Open returns the session for a new connection. The caller must close it.
-func (h *Handler) Open(conn Conn) *Session {
+func (h *Handler) Open(conn command.Conn) *Session {
 	s := h.newSession(conn)
 	h.clients.add(s)
 	return s
@@ -168,7 +126,7 @@ func (h *Handler) Open(conn Conn) *Session {
 
 // OpenLocal returns a session for a caller in this process, which is not listed as a client. If user
 // is not nil, the session is logged in as that user. The caller must close the session.
-func (h *Handler) OpenLocal(conn Conn, user *acl.Entry) *Session {
+func (h *Handler) OpenLocal(conn command.Conn, user *acl.Entry) *Session {
 	s := h.newSession(conn)
 	if user != nil {
 		s.auth.setUser(user, true)
@@ -176,12 +134,13 @@ func (h *Handler) OpenLocal(conn Conn, user *acl.Entry) *Session {
 	return s
 }
 
-func (h *Handler) newSession(conn Conn) *Session {
-	s := &Session{h: h, conn: conn}
+func (h *Handler) newSession(conn command.Conn) *Session {
+	s := &Session{h: h}
+	s.Client = command.Client{Env: h.Env, Host: host{s}, Conn: conn}
 	s.auth.s, s.txn.s, s.pubsub.s, s.tracking.s, s.info.s = s, s, s, s, s
 	s.audit.s = s
-	s.memory.Account = conn.Memory
-	s.info.since = h.now()
+	s.Memory.Account = conn.Memory
+	s.info.since = h.Now()
 	s.info.seen.Store(s.info.since.UnixMilli())
 	s.info.queued.Store(-1)
 	s.auth.resetUser()
@@ -199,15 +158,15 @@ type clientList struct {
 func (l *clientList) add(s *Session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.byID[s.conn.ID] = s
+	l.byID[s.Conn.ID] = s
 	l.opened.Add(1)
 }
 
 func (l *clientList) remove(s *Session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.byID[s.conn.ID] == s {
-		delete(l.byID, s.conn.ID)
+	if l.byID[s.Conn.ID] == s {
+		delete(l.byID, s.Conn.ID)
 	}
 }
 
@@ -228,7 +187,7 @@ func (l *clientList) all() []*Session {
 		}
 	}
 	l.mu.Unlock()
-	slices.SortFunc(all, func(a, b *Session) int { return int(a.conn.ID - b.conn.ID) })
+	slices.SortFunc(all, func(a, b *Session) int { return int(a.Conn.ID - b.Conn.ID) })
 	return all
 }
 
@@ -239,6 +198,6 @@ func (h *Handler) newTracking(follow func(invalidation.Listener) (stop func())) 
 	if follow == nil {
 		begin = nil
 	}
-	table = tracking.New(h.limits.TrackedKeys, begin)
+	table = tracking.New(h.Limits.TrackedKeys, begin)
 	return table
 }

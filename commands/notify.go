@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/mvcc"
@@ -77,7 +78,7 @@ func eventsText(classes uint32) string {
 func (h *Handler) Changed(changes []mvcc.Change) {
 	for i := range changes {
 		if replacesExpired(&changes[i]) {
-			h.stats.Expired.Add(1)
+			h.Stats.Expired.Add(1)
 		}
 	}
 	classes := h.events.classes.Load()
@@ -208,7 +209,7 @@ func eventMessages(classes uint32, letter byte, event string, key []byte, send f
 	if bit := strings.IndexByte(eventClasses, letter); bit < 0 || classes&(1<<bit) == 0 {
 		return
 	}
-	db, key := itoa(int64(op.DatabaseOf(key))), op.ClientName(key)
+	db, key := command.Itoa(int64(op.DatabaseOf(key))), op.ClientName(key)
 	if classes&class('K') != 0 {
 		send(pubsub.Message{Channel: append([]byte("__keyspace@"+db+"__:"), key...), Payload: []byte(event)})
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/mvcc"
@@ -13,7 +14,7 @@ import (
 func TestEvents(t *testing.T) { synctest.Test(t, testEvents) }
 
 func testEvents(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	l := r.listener(1, 2)
 	l.do(t, "PSUBSCRIBE __key*")
 	live, gone := mvcc.Record{}, mvcc.Record{Deleted: true}
@@ -83,7 +84,7 @@ func testEvents(t *testing.T) {
 // A slow subscriber does not block the partition that applied the change.
 func TestEventsDoNotBlockWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		r.send(t, "CONFIG SET notify-keyspace-events KEA")
 		slow := make(chan struct{})
 		fired := 0
@@ -112,7 +113,7 @@ func TestEventsDoNotBlockWrites(t *testing.T) {
 // A subscriber whose events do not fit into the queue is disconnected. Others are not.
 func TestEventOverflowDisconnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		r.send(t, "CONFIG SET notify-keyspace-events EA")
 		slow := make(chan struct{})
 		var lost []string

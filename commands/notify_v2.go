@@ -15,7 +15,7 @@ import (
 // transactionEvents passes the messages for an operation of a transaction to send.
 func (h *Handler) transactionEvents(o op.Op, res *op.Result, send func(pubsub.Message)) {
 	classes := h.events.classes.Load()
-	if classes&(class('K')|class('E')) == 0 || !res.Done || res.Status != op.OK || h.backend.ClusterVersion() >= op.V3 {
+	if classes&(class('K')|class('E')) == 0 || !res.Done || res.Status != op.OK || h.Backend.ClusterVersion() >= op.V3 {
 		return
 	}
 	event, letter := op.EventOf(o)
@@ -46,18 +46,9 @@ func (h *Handler) transactionEvents(o op.Op, res *op.Result, send func(pubsub.Me
 
 var typeClasses = map[mvcc.Type]byte{mvcc.TypeList: 'l', mvcc.TypeSet: 's', mvcc.TypeSortedSet: 'z'}
 
-// announce keeps the events of an operation in a transaction until the commit.
-func (c *call) announce(o op.Op, res *op.Result) {
-	c.s.h.transactionEvents(o, res, func(m pubsub.Message) {
-		if !c.s.pubsub.addToOutbox(m) {
-			c.s.h.events.lose(c.s.h.hub, eventChannelPrefix)
-		}
-	})
-}
-
 // atomic is Backend.Atomic with the events that the leader cannot publish.
 func (h *Handler) atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) ([]op.Result, bool, error) {
-	results, done, err := h.backend.Atomic(ctx, ops, watches)
+	results, done, err := h.Backend.Atomic(ctx, ops, watches)
 	for i := 0; done && err == nil && i < len(results); i++ {
 		h.transactionEvents(ops[i], &results[i], h.queueEvent)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -104,12 +105,12 @@ func (p *pause) wait(ctx context.Context, resume func()) {
 }
 
 // waitForUnpause blocks the command if a pause applies to it, and reports whether it did.
-func (s *Session) waitForUnpause(x *execution, row *Command) bool {
+func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 	p := &s.h.pause
-	if !p.on.Load() || row.parent == "client" && (row.Name == "pause" || row.Name == "unpause") {
+	if !p.on.Load() || row.Parent == "client" && (row.Name == "pause" || row.Name == "unpause") {
 		return false
 	}
-	left := p.remaining(s.h.now(), s.mayWrite(row, x.args))
+	left := p.remaining(s.h.Now(), s.mayWrite(row, x.args))
 	if left <= 0 {
 		return false
 	}
@@ -123,10 +124,10 @@ func (s *Session) waitForUnpause(x *execution, row *Command) bool {
 		})
 	}, func(x *execution, out op.Outcome) {
 		if out.Err != nil {
-			x.w.Error(errorText(out.Err))
+			x.w.Error(command.ErrorText(out.Err))
 			return
 		}
-		x.began = s.h.now() // exclude the pause from the command's latency
+		x.began = s.h.Now() // exclude the pause from the command's latency
 		s.dispatch(x)
 		s.flush(x)
 	})
@@ -135,44 +136,44 @@ func (s *Session) waitForUnpause(x *execution, row *Command) bool {
 
 // mayWrite reports whether a command may write. That includes COMMIT, an EXEC with queued writes,
 // and scripts without the no-writes flag.
-func (s *Session) mayWrite(row *Command, args [][]byte) bool {
+func (s *Session) mayWrite(row *command.Row, args [][]byte) bool {
 	switch row.Name {
 	case "eval", "evalsha":
 		return !declaresNoWrites(s.h.scripts, row.Name == "evalsha", args)
 	case "publish", "spublish", "commit":
-		return row.parent == ""
+		return row.Parent == ""
 	case "exec":
 		return s.txn.multi != nil && slices.ContainsFunc(s.txn.multi.lines, func(l commandLine) bool { return s.mayWrite(l.row, l.args) })
 	}
-	return row.has("write")
+	return row.Has("write")
 }
 
-func parseClientPause(p *parser) request {
-	timeout, mode := p.next(), []byte("ALL")
-	if p.more() {
-		if mode = p.next(); !equalFold(mode, "ALL") && !equalFold(mode, "WRITE") {
-			p.fail(errPauseMode)
+func parseClientPause(p *command.Parser) command.Request {
+	timeout, mode := p.Next(), []byte("ALL")
+	if p.More() {
+		if mode = p.Next(); !command.EqualFold(mode, "ALL") && !command.EqualFold(mode, "WRITE") {
+			p.Fail(errPauseMode)
 		}
 	}
-	p.end()
-	ms, ok := parseInt(timeout)
+	p.End()
+	ms, ok := command.ParseInt(timeout)
 	switch {
 	case !ok:
-		p.fail("ERR timeout is not an integer or out of range")
+		p.Fail("ERR timeout is not an integer or out of range")
 	case ms < 0:
-		p.fail(errTimeoutMinus)
+		p.Fail(command.ErrTimeoutMinus)
 	}
 	d := time.Duration(min(ms, pauseMax.Milliseconds())) * time.Millisecond
-	return request{local: func(c *call) {
-		now := c.s.h.now()
-		c.s.h.pause.begin(now, now.Add(d), equalFold(mode, "ALL"))
-		c.w.SimpleString("OK")
+	return command.Request{Local: func(c *command.Call) {
+		now := c.Now()
+		handlerOf(c.Host).pause.begin(now, now.Add(d), command.EqualFold(mode, "ALL"))
+		c.W.SimpleString("OK")
 	}}
 }
 
-func parseClientUnpause(*parser) request {
-	return request{local: func(c *call) {
-		c.s.h.pause.end()
-		c.w.SimpleString("OK")
+func parseClientUnpause(*command.Parser) command.Request {
+	return command.Request{Local: func(c *command.Call) {
+		handlerOf(c.Host).pause.end()
+		c.W.SimpleString("OK")
 	}}
 }

@@ -6,14 +6,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/redis/script"
 )
 
 // paused runs a test in a synctest bubble with a handler that uses the bubble's clock.
 func paused(t *testing.T, test func(r *fixture)) {
 	synctest.Test(t, func(*testing.T) {
-		r := newFixture(Limits{})
-		r.now = time.Now
+		r := newFixture(command.Limits{})
+		r.Now = time.Now
 		test(r)
 	})
 }

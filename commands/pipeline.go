@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/stats"
 	"kahuna/txn/coord"
@@ -12,7 +13,7 @@ import (
 
 // batch holds pipelined requests that will be executed in one Backend call.
 type batch struct {
-	requests []request
+	requests []command.Request
 	first    [][]byte // the command line of the first request, for the slow log
 	ops      []op.Op
 	reads    int  // read operations in ops; each can return a whole value
@@ -24,49 +25,42 @@ type batch struct {
 
 // add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
 // keep the order of the commands.
-func (s *Session) add(x *execution, r request) {
-	if (r.lease != nil || s.batch.guarded != nil) && s.addGuarded(x, &r) {
+func (s *Session) add(x *execution, r command.Request) {
+	if (r.Lease != nil || s.batch.guarded != nil) && s.addGuarded(x, &r) {
 		return
 	}
-	alone := r.wait > 0 || r.changes != nil || r.run != nil || len(r.ops) > 1
-	if alone || len(r.ops) > 0 && s.batch.closed {
+	alone := r.Block != nil || r.Run != nil || len(r.Ops) > 1
+	var received time.Time // The client may also leave during a slow earlier command.
+	if r.Block != nil {
+		received = time.Now()
+	}
+	if alone || len(r.Ops) > 0 && s.batch.closed {
 		s.flush(x)
 	}
 	if alone && s.inDoubt {
-		r, alone = request{err: errAfterUncertain, row: r.row}, false
+		r, alone = command.Request{Err: errAfterUncertain, Row: r.Row}, false
 	}
-	if r.wait > 0 {
-		s.awaitLock(x, &r)
-		s.advanceReplicaSession()
-		return
-	}
-	if r.changes != nil {
-		s.runChanges(x, &r)
-		s.advanceReplicaSession()
-		return
-	}
-	if r.pop != nil {
-		s.popOrWait(x, r)
-		s.advanceReplicaSession()
+	if r.Block != nil {
+		s.performBlocking(x, r, received)
 		return
 	}
 	if alone {
 		s.perform(x, &r)
 		return
 	}
-	b, l := &s.batch, &s.h.limits
+	b, l := &s.batch, &s.h.Limits
 	if len(b.requests) == 0 {
 		b.first = x.args
 	}
 	b.requests = append(b.requests, r)
-	for _, o := range r.ops {
+	for _, o := range r.Ops {
 		b.ops = append(b.ops, o)
 		if o.ReadOnly() {
 			b.reads++
 		}
 	}
-	b.closed = b.closed || r.effect == affectsClients
-	if len(b.requests) >= l.BatchOps || b.reads >= l.BatchReads || r.local != nil && r.effect == affectsAll {
+	b.closed = b.closed || r.Effect == command.AffectsClients
+	if len(b.requests) >= l.BatchOps || b.reads >= l.BatchReads || r.Local != nil && r.Effect == command.AffectsAll {
 		s.flush(x)
 	}
 }
@@ -81,28 +75,37 @@ func (s *Session) noteError(text string) {
 	s.inDoubt = s.inDoubt || strings.HasPrefix(text, "UNCERTAIN ")
 }
 
-func (s *Session) perform(x *execution, r *request) {
+func (s *Session) perform(x *execution, r *command.Request) {
 	mark := x.w.Len()
-	c := &call{s: s, w: x.w, d: s.h.backend}
 	s.tracking.remember(*r)
-	if err := c.perform(x.ctx, r); err != nil {
+	err := s.NewCall(x.w).Perform(x.ctx, r)
+	s.complete(x, r, mark, err)
+	s.sendIfLarge(x)
+}
+
+// complete ends a request that ran on its own and whose reply starts at mark.
+func (s *Session) complete(x *execution, r *command.Request, mark int, err error) {
+	if err != nil {
 		x.w.Truncate(mark)
-		x.w.Error(errorText(err))
 	}
-	r.failed = isError(x.w, mark)
+	if err == command.ErrClientGone {
+		s.closing = true
+	} else if err != nil {
+		x.w.Error(command.ErrorText(err))
+	}
+	r.Failed = command.IsError(x.w, mark)
 	s.tracking.confirm(*r)
 	s.recordCalls(x, x.args, *r)
-	s.sendIfLarge(x)
 }
 
 // recordCalls updates the statistics and the slow log for requests that ran since x.began. first is
 // the command line of the first request.
-func (s *Session) recordCalls(x *execution, first [][]byte, requests ...request) {
-	now := s.h.now()
+func (s *Session) recordCalls(x *execution, first [][]byte, requests ...command.Request) {
+	now := s.h.Now()
 	took := now.Sub(x.began)
 	s.h.countCalls(requests, took)
-	if log := &s.h.stats.SlowLog; log.IsSlow(took) && len(first) > 0 {
-		log.Add(stats.SlowEntry{At: s.h.now(), Took: took, Args: first, Addr: s.conn.Remote, ClientName: s.info.getName()}, len(requests)-1)
+	if log := &s.h.Stats.SlowLog; log.IsSlow(took) && len(first) > 0 {
+		log.Add(stats.SlowEntry{At: s.h.Now(), Took: took, Args: first, Addr: s.Conn.Remote, ClientName: s.info.getName()}, len(requests)-1)
 	}
 	x.began = now
 }
@@ -131,17 +134,17 @@ func (s *Session) flush(x *execution) {
 
 // runBatch executes requests of at most one operation each and writes their replies. The backend runs
 // some of the operations at a time, and runBatch sends large replies before it continues.
-func (s *Session) runBatch(x *execution, requests []request, ops []op.Op) {
+func (s *Session) runBatch(x *execution, requests []command.Request, ops []op.Op) {
 	stopBytes := sendBytes
 	if s.tracking.state.Load() != nil {
 		stopBytes = 0 // sending could put an invalidation before the reply that it invalidates
 	}
-	c := &call{s: s, w: x.w, d: s.h.backend}
+	c := s.NewCall(x.w)
 	for len(ops) > 0 && !s.inDoubt {
-		out := s.runFirst(s.memory.context(x.ctx, stopBytes), ops)
+		out := s.runFirst(s.Memory.Context(x.ctx, stopBytes), ops)
 		n := 0
 		for left := len(out); left > 0; n++ {
-			left -= len(requests[n].ops)
+			left -= len(requests[n].Ops)
 		}
 		s.writeReplies(x.ctx, c, requests[:n], out)
 		clear(out)
@@ -151,8 +154,8 @@ func (s *Session) runBatch(x *execution, requests []request, ops []op.Op) {
 		}
 	}
 	for i := range requests {
-		if r := &requests[i]; s.inDoubt && r.err == "" && r.effect != affectsNothing {
-			*r = request{err: errAfterUncertain, row: r.row}
+		if r := &requests[i]; s.inDoubt && r.Err == "" && r.Effect != command.AffectsNothing {
+			*r = command.Request{Err: errAfterUncertain, Row: r.Row}
 		}
 	}
 	s.writeReplies(x.ctx, c, requests, nil)
@@ -165,66 +168,47 @@ const sendBytes = 1 << 20
 // pipeline of large values. Call it only between replies. It ignores errors, because the context
 // ends when the connection fails.
 func (s *Session) sendIfLarge(x *execution) {
-	if x.w.Len() >= sendBytes && s.conn.Flush != nil && s.replyMode == nil {
-		_ = s.conn.Flush()
+	if x.w.Len() >= sendBytes && s.Conn.Flush != nil && s.replyMode == nil {
+		_ = s.Conn.Flush()
 	}
-	s.memory.releaseTo(x.w.Len())
+	s.Memory.ReleaseTo(x.w.Len())
 }
 
 // writeReplies writes the replies of batchable requests. out holds the outcomes of all their
 // operations, in order.
-func (s *Session) writeReplies(ctx context.Context, c *call, requests []request, out []op.Outcome) {
+func (s *Session) writeReplies(ctx context.Context, c *command.Call, requests []command.Request, out []op.Outcome) {
 	var now op.Timestamp
 	for i := range requests {
 		r := &requests[i]
-		mine := out[:len(r.ops)]
-		out = out[len(r.ops):]
+		mine := out[:len(r.Ops)]
+		out = out[len(r.Ops):]
 		if now == 0 {
 			var err error
-			if now, err = c.nowFor(ctx, r, mine); err != nil {
-				c.w.Error(errorText(err))
-				r.failed = true
+			if now, err = c.NowFor(ctx, r, mine); err != nil {
+				c.W.Error(command.ErrorText(err))
+				r.Failed = true
 				continue
 			}
 		}
-		mark := c.w.Len()
-		r.write(ctx, c, mine, now)
-		r.failed = isError(c.w, mark)
+		mark := c.W.Len()
+		r.Write(ctx, c, mine, now)
+		r.Failed = command.IsError(c.W, mark)
 	}
-}
-
-// nowFor returns a current timestamp if the reply of r needs one, and 0 otherwise.
-func (c *call) nowFor(ctx context.Context, r *request, out []op.Outcome) (op.Timestamp, error) {
-	if !r.needsNow {
-		return 0, nil
-	}
-	for i := range out {
-		if out[i].ExpireAt == 0 {
-			continue
-		}
-		if at, ok := c.d.(leaderTxn); ok {
-			if now, ok := at.LocalTime(); ok {
-				return now, nil
-			}
-		}
-		return c.s.h.backend.Timestamps(ctx, 1)
-	}
-	return 0, nil
 }
 
 // countCalls records requests that ran together and lasted took.
-func (h *Handler) countCalls(requests []request, took time.Duration) {
-	timed := h.stats.LatencyTracking.Load()
+func (h *Handler) countCalls(requests []command.Request, took time.Duration) {
+	timed := h.Stats.LatencyTracking.Load()
 	for i := 0; i < len(requests); {
-		row, n, failed := requests[i].row, int64(0), int64(0)
-		for ; i < len(requests) && requests[i].row == row; i++ {
+		row, n, failed := requests[i].Row, int64(0), int64(0)
+		for ; i < len(requests) && requests[i].Row == row; i++ {
 			n++
-			if requests[i].failed {
+			if requests[i].Failed {
 				failed++
 			}
 		}
 		if row != nil {
-			row.stats.Record(n, failed, took, timed)
+			row.Stats.Record(n, failed, took, timed)
 		}
 	}
 }
@@ -232,7 +216,7 @@ func (h *Handler) countCalls(requests []request, took time.Duration) {
 // countQueued records the commands that EXEC ran.
 func (h *Handler) countQueued(q *multiQueue, took time.Duration) {
 	for i := range q.requests {
-		q.requests[i].row = q.lines[i].row
+		q.requests[i].Row = q.lines[i].row
 	}
 	h.countCalls(q.requests, took)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 )
 
@@ -14,7 +15,7 @@ func TestLocalCommandsKeepTheirPlace(t *testing.T) {
 		"PING": {2}, "ECHO x": {2}, "SELECT 0": {2}, "NOSUCHCOMMAND": {2},
 		"PUBLISH c m": {1, 1}, "TIME": {1, 1}, "CONFIG SET notify-keyspace-events KEA": {1, 1}, "CLIENT KILL ID 99": {1, 1},
 	} {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		r.client(1, 2).send(lines("SET a 1;" + local + ";SET b 1")...)
 		if !slices.Equal(r.fake.calls, want) {
 			t.Errorf("around %s the backend ran %v operations at a time, want %v", local, r.fake.calls, want)
@@ -24,16 +25,16 @@ func TestLocalCommandsKeepTheirPlace(t *testing.T) {
 
 // Pipelined messages stay in one batch, and so share the count of their receivers.
 func TestMessagesShareABatch(t *testing.T) {
-	r := newFixture(Limits{})
-	r.stats.SlowLog.Threshold.Store(0)
+	r := newFixture(command.Limits{})
+	r.Stats.SlowLog.Threshold.Store(0)
 	r.client(1, 2).send(lines("SET a 1;PUBLISH c m;PUBLISH c m;PUBLISH c m")...)
-	if got := r.stats.SlowLog.Len(); got != 1 {
+	if got := r.Stats.SlowLog.Len(); got != 1 {
 		t.Errorf("%d batches", got)
 	}
 }
 
 func TestBatchContinuesAfterEachRun(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	r.fake.runLength = 2
 	got := r.client(1, 2).send(lines("PING;INCR a;INCR a;ECHO x;LPUSH a 1;INCR a;INCR a;PING")...)
 	want := "+PONG\r\n:1\r\n:2\r\n$1\r\nx\r\n-WRONGTYPE Operation against a key holding the wrong kind of value\r\n:3\r\n:4\r\n+PONG\r\n"
@@ -48,7 +49,7 @@ func TestNothingFollowsAnUncertainWrite(t *testing.T) {
 		{"UNLOCK l me"}, {"GET a"}, {"MSET b 1 c 1"}, {"PUBLISH c m"}, {"LOCK l me 1000 WAIT 10"}, {"BLPOP q 1"}, {"EVAL return(1) 0"},
 		{"MULTI", "SET b 1", "EXEC"}, {"KSET b 1 IFHELD l 1"},
 	} {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		r.fake.runLength, r.fake.fail = 1, router.ErrUncertain
 		c := r.client(1, 2)
 		replies := strings.Split(c.send(lines("SET a 1;"+strings.Join(later, ";")+";PING")...), "\r\n")

@@ -1,19 +1,17 @@
 package commands
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"
 )
 
@@ -62,24 +60,24 @@ func TestPopForClientThatHasGone(t *testing.T) {
 	} {
 		for _, when := range []string{"during a slow first attempt", "before the wake-up", "during the pop", "before the reply"} {
 			synctest.Test(t, func(t *testing.T) {
-				r := newFixture(Limits{})
+				r := newFixture(command.Limits{})
 				c, b, waits := r.client(1, 2), r.blocking(2), &scriptedWaits{}
 				var gone atomic.Bool
 				var want string
-				b.s.conn.Gone, r.keyWaits = gone.Load, waits
+				b.s.Conn.Gone, r.KeyWaits = gone.Load, waits
 				fill := func() {
 					c.send(lines("RPUSH k a b c;RPUSH to c x a;ZADD z 1.5 a 2 b inf c")...)
 					want = c.send(lines(state)...)
 				}
 				if when == "during a slow first attempt" {
 					fill()
-					r.backend = interfering{r.fake, func() { time.Sleep(2 * promptPop); gone.Store(true) }}
+					r.Backend = interfering{r.fake, func() { time.Sleep(200 * time.Millisecond); gone.Store(true) }}
 					b.serve(pop + ";SET later 1")
 				} else {
 					b.serve(pop + ";SET later 1")
 					fill()
 					gone.Store(when == "before the wake-up")
-					r.backend = interfering{r.fake, func() { gone.CompareAndSwap(false, when == "during the pop") }}
+					r.Backend = interfering{r.fake, func() { gone.CompareAndSwap(false, when == "during the pop") }}
 					if got := waits.try(waits.reserved); got != wait.Complete {
 						t.Fatalf("%s: the attempt returned %d", pop, got)
 					}
@@ -87,7 +85,7 @@ func TestPopForClientThatHasGone(t *testing.T) {
 					waits.done(nil)
 				}
 				<-b.busy
-				r.backend = r.fake
+				r.Backend = r.fake
 				if got := c.send(lines(state)...); got != want || b.sent != "" || !b.s.closing {
 					t.Errorf("%s, gone %s: sent %q, closing %v, left %q, want %q", pop, when, b.sent, b.s.closing, got, want)
 				}
@@ -99,8 +97,8 @@ func TestPopForClientThatHasGone(t *testing.T) {
 // As in Redis, a command that does not wait is answered after the client has closed its sending half.
 func TestPromptPopAfterHalfClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newFixture(Limits{}).blocking(1)
-		b.s.conn.Gone = func() bool { return true }
+		b := newFixture(command.Limits{}).blocking(1)
+		b.s.Conn.Gone = func() bool { return true }
 		b.serve("RPUSH k a;BLPOP k 0;PING")
 		b.want(t, ":1\r\n*2\r\n$1\r\nk\r\n$1\r\na\r\n+PONG\r\n")
 	})
@@ -110,7 +108,7 @@ func TestPromptPopAfterHalfClose(t *testing.T) {
 func TestBlockedCommandAtStop(t *testing.T) {
 	for _, line := range []string{"BRPOP k 0", "BZPOPMIN k 0", "BLMOVE k to LEFT LEFT 0", "LOCK l p 1000 WAIT 5000", "KCHANGES a BLOCK 0"} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newFixture(Limits{})
+			r := newFixture(command.Limits{})
 			r.send(t, "LOCK l o 60000")
 			b := r.blocking(2)
 			b.serve(line + ";PING")
@@ -127,7 +125,7 @@ func TestBlockedCommandAtStop(t *testing.T) {
 // of another type is an error only before the command has blocked.
 func TestPopAttempt(t *testing.T) {
 	const high, low = "*2\r\n$4\r\nhigh\r\n$1\r\nh\r\n", "*2\r\n$3\r\nlow\r\n$1\r\nl\r\n"
-	wrongType := "-" + string(errWrongType) + "\r\n"
+	wrongType := "-" + command.StatusText[op.WrongType] + "\r\n"
 	for _, test := range []struct {
 		fill     string
 		reserved []bool
@@ -147,9 +145,9 @@ func TestPopAttempt(t *testing.T) {
 		{"SET high text", []bool{true, true}, false, wait.Complete, wrongType},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newFixture(Limits{})
+			r := newFixture(command.Limits{})
 			c, b, waits := r.client(1, 2), r.blocking(2), &scriptedWaits{}
-			r.keyWaits = waits
+			r.KeyWaits = waits
 			if test.blocked {
 				b.serve("BLPOP high low high 0")
 				c.send(lines(test.fill)...)
@@ -170,46 +168,15 @@ func TestPopAttempt(t *testing.T) {
 	}
 }
 
-// The reply of a pop that ran at the leader is decoded to what was popped.
-func TestDecodePopReply(t *testing.T) {
-	r := newFixture(Limits{})
-	for _, test := range []struct{ fill, pop string }{
-		{`RPUSH k "" b`, "BLPOP none k 0"},
-		{"RPUSH k a b", "BLMPOP 0 2 none k RIGHT COUNT 2"},
-		{"RPUSH k a", "BLMOVE k to LEFT LEFT 0"},
-		{"PING", "BLMOVE none to LEFT LEFT 0"},
-		{"PING", "BLPOP none other 0"},
-		{"ZADD z 0.1 a", "BZPOPMIN none z 0"},
-		{"ZADD z -inf a 1e-300 b", "BZMPOP 0 2 none z MIN COUNT 2"},
-	} {
-		c := r.client(1, 2)
-		c.send(lines("SELECT 3;FLUSHDB")...)
-		c.do(t, test.fill)
-		args := bytesOf(test.pop)[0].Args
-		line := commandLine{r.table.find(args[0]), args, 3}
-		p := &blockedPop{popCommand: c.s.parse(line).pop, s: c.s, line: line}
-		want, err := p.try(t.Context(), p.backgroundCall())
-		if err != nil {
-			t.Fatal(err)
-		}
-		var w resp.Writer
-		p.reply(&w, want)
-		got, err := p.decodeReply(w.Bytes())
-		if err != nil || !slices.EqualFunc(got.elements, want.elements, bytes.Equal) || got.elements != nil && !bytes.Equal(got.key, want.key) {
-			t.Errorf("%s: decoded %q, %v; want %q", test.pop, got, err, want)
-		}
-	}
-}
-
 // A blocked move delivers any element. A destination of the wrong type ends it and moves nothing.
 func TestBlockedMove(t *testing.T) {
 	for _, test := range []struct{ before, push, want, left string }{
 		{"PING", `RPUSH from ""`, "$0\r\n\r\n", ":0\r\n"},
 		{"PING", `RPUSH from "-a\r\nb"`, "$5\r\n-a\r\nb\r\n", ":0\r\n"},
-		{"SET to text", "RPUSH from a", "-" + string(errWrongType) + "\r\n", ":1\r\n"},
+		{"SET to text", "RPUSH from a", "-" + command.StatusText[op.WrongType] + "\r\n", ":1\r\n"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newFixture(Limits{})
+			r := newFixture(command.Limits{})
 			c, b := r.client(1, 2), r.blocking(2)
 			c.do(t, test.before)
 			b.serve("BLMOVE from to LEFT LEFT 0")

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/txn/coord"
 )
 
@@ -29,15 +30,10 @@ func TestReference(t *testing.T) {
 }
 
 func TestReferenceIsComplete(t *testing.T) {
-	commands, errs := commandsPage(), errorsPage()
-	for _, row := range newTable().sorted {
+	commands := commandsPage()
+	for _, row := range command.NewTable(Rows()).Rows {
 		if !strings.Contains(commands, "`"+strings.ToUpper(row.Name)) {
 			t.Errorf("%s is missing; its group is %q", row.Name, row.Group)
-		}
-	}
-	for _, row := range errorPrefix {
-		if prefix := strings.Fields(row.prefix)[0]; !strings.Contains(errs, "| `"+prefix) {
-			t.Errorf("the prefix %s is missing", prefix)
 		}
 	}
 }
@@ -75,16 +71,16 @@ and sequences have separate namespaces.
 	for _, f := range families {
 		page += "- [" + f.title + "](#" + strings.ReplaceAll(strings.ToLower(f.title), " ", "-") + ")\n"
 	}
-	t := newTable()
+	t := command.NewTable(Rows())
 	for _, f := range families {
 		page += "\n## " + f.title + "\n\n| Command | Description |\n|---|---|\n"
-		t.each(func(c *Command) {
+		t.Each(func(c *command.Row) {
 			if c.Group == f.group && c.Name != "help" {
 				syntax := c.Syntax
-				if c.isContainer() {
+				if c.IsContainer() {
 					syntax = "subcommand"
 				}
-				name := strings.ToUpper(strings.Replace(c.fullName(), "|", " ", 1))
+				name := strings.ToUpper(strings.Replace(c.FullName(), "|", " ", 1))
 				page += cells("´"+strings.TrimSpace(name+" "+syntax)+"´", c.Summary)
 			}
 		})
@@ -116,9 +112,9 @@ that breaks before the reply arrives in the same way.
 		cells("´MOVED´", "On the cluster port only: another node leads the slot.", "Cluster clients follow the redirection.") +
 		"\n## Transactions and scripts\n\n" + header +
 		cells("´CONFLICT´", "A ´BEGIN´ transaction conflicted with another one. Nothing was changed.", "Run the whole transaction again.") +
-		cells("´"+errorText(coord.ErrTimedOut)+"´", "The transaction of ´BEGIN´ expired before ´COMMIT´.",
+		cells("´"+command.ErrorText(coord.ErrTimedOut)+"´", "The transaction of ´BEGIN´ expired before ´COMMIT´.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again, faster or with a longer ´TIMEOUT´.") +
-		cells("´"+errorText(coord.ErrRolledBack)+"´", "An earlier error ended the transaction of ´BEGIN´.",
+		cells("´"+command.ErrorText(coord.ErrRolledBack)+"´", "An earlier error ended the transaction of ´BEGIN´.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again.") +
 		cells("´EXECABORT´", "A command could not be queued after ´MULTI´. Nothing was changed.", "Fix that command.") +
 		cells("´ERR script stopped´", "The script exceeded a limit or was killed. Nothing was changed.",
@@ -139,8 +135,8 @@ to history that is no longer retained: read a more recent state, or keep history
 These replies depend on the stored state of a key, lock or sequence:
 
 `)
-	for _, status := range slices.Sorted(maps.Keys(statusText)) {
-		page += "- `" + statusText[status] + "`\n"
+	for _, status := range slices.Sorted(maps.Keys(command.StatusText)) {
+		page += "- `" + command.StatusText[status] + "`\n"
 	}
 	return page
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/gc"
 )
 
@@ -18,7 +19,7 @@ type Retention interface {
 }
 
 // parseRetention validates a value of retentionSetting.
-func parseRetention(p *parser, value []byte) time.Duration {
+func parseRetention(p *command.Parser, value []byte) time.Duration {
 	milli, reason := integerSetting(value, gc.MinRetention.Milliseconds(), gc.MaxRetention.Milliseconds())
 	if reason != "" && string(value) != "0" {
 		failSetting(p, retentionSetting, reason)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"kahuna/commands/command"
 )
 
 // near is a key that this node leads, and far is one that the second node leads.
@@ -48,8 +50,8 @@ func TestRedirects(t *testing.T) {
 		{"inside BEGIN", []string{"BEGIN", "SET " + far + " 2", "GET " + far}, "$1\r\n2\r\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newFixture(Limits{})
-			s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+			r := newFixture(command.Limits{})
+			s := &client{s: r.Open(command.Conn{ID: 1, Cluster: true})}
 			reply := ""
 			for _, line := range c.say {
 				reply = s.do(t, line)
@@ -69,8 +71,8 @@ func TestRedirects(t *testing.T) {
 
 // Redirected commands are not executed, and replies keep their order.
 func TestRedirectsInPipeline(t *testing.T) {
-	r := newFixture(Limits{})
-	s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+	r := newFixture(command.Limits{})
+	s := &client{s: r.Open(command.Conn{ID: 1, Cluster: true})}
 	got := s.send([]string{"SET", near, "1"}, []string{"INCR", far}, []string{"INCR", near})
 	if want := "+OK\r\n-MOVED 15495 10.0.0.2:6380\r\n:2\r\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
@@ -86,8 +88,8 @@ func TestRedirectsInPipeline(t *testing.T) {
 
 // The two ports differ in INFO and HELLO too.
 func TestClusterPort(t *testing.T) {
-	r := newFixture(Limits{})
-	s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+	r := newFixture(command.Limits{})
+	s := &client{s: r.Open(command.Conn{ID: 1, Cluster: true})}
 	if got := s.do(t, "INFO"); !strings.Contains(got, "cluster_enabled:1\r\n") || !strings.Contains(got, "redis_mode:cluster\r\n") {
 		t.Error(got)
 	}
@@ -102,8 +104,8 @@ func TestClusterPort(t *testing.T) {
 
 // Cluster clients add up the DBSIZE of all nodes, so each key must count once.
 func TestDBSizeAddsUp(t *testing.T) {
-	r := newFixture(Limits{})
-	plain, s := r.client(1, 2), &client{s: r.Open(Conn{ID: 2, Cluster: true})}
+	r := newFixture(command.Limits{})
+	plain, s := r.client(1, 2), &client{s: r.Open(command.Conn{ID: 2, Cluster: true})}
 	for _, line := range []string{"SET " + near + " 1", "SET " + far + " 1", "SET {" + far + "}2 1"} {
 		plain.do(t, line)
 	}
@@ -114,11 +116,11 @@ func TestDBSizeAddsUp(t *testing.T) {
 
 // A node without a known address reports the one to which the client connected.
 func TestOwnAddress(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	for i := range r.cluster.state.Nodes {
 		r.cluster.state.Nodes[i].ClusterAddr = ""
 	}
-	for port, s := range map[string]*client{"6380": {s: r.Open(Conn{ID: 1, Local: "10.9.9.9:6380", Cluster: true})}, "6380 of the main port": {s: r.Open(Conn{ID: 2, Local: "10.9.9.9:6379"})}} {
+	for port, s := range map[string]*client{"6380": {s: r.Open(command.Conn{ID: 1, Local: "10.9.9.9:6380", Cluster: true})}, "6380 of the main port": {s: r.Open(command.Conn{ID: 2, Local: "10.9.9.9:6379"})}} {
 		if got := s.do(t, "CLUSTER SLOTS"); !strings.Contains(got, "$8\r\n10.9.9.9\r\n:6380\r\n") {
 			t.Errorf("%s: %q", port, got)
 		}
@@ -126,7 +128,7 @@ func TestOwnAddress(t *testing.T) {
 }
 
 func TestOperatorCommands(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	s := r.client(1, 2)
 	for _, line := range []string{"NODE DRAIN n2", "NODE DRAIN n2 off", "NODE LEAVE n3", "PARTITION LEADER 2 n3", "PARTITION MOVE 1 FROM n2 TO n3", "SAVE", "PARTITION REPLICAS 1 5", "PARTITION REPLICAS 2 default"} {
 		if got := s.do(t, line); got != "+OK\r\n" {
@@ -194,9 +196,9 @@ func TestReadOnly(t *testing.T) {
 		{"in BEGIN", []string{"READONLY", "BEGIN", "GET " + followed}, "$-1\r\n", 0, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newFixture(Limits{})
+			r := newFixture(command.Limits{})
 			r.cluster.behind = c.behind
-			s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+			s := &client{s: r.Open(command.Conn{ID: 1, Cluster: true})}
 			reply := ""
 			for _, line := range c.say {
 				reply = s.do(t, line)
@@ -210,7 +212,7 @@ func TestReadOnly(t *testing.T) {
 
 // READONLY has no effect on the main port, where reads are never stale.
 func TestReadOnlyOnMainPort(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	if reply := c.do(t, "READONLY") + c.do(t, "GET x"); reply != "+OK\r\n$-1\r\n" || r.cluster.replicaReads > 0 {
 		t.Errorf("%q, %d reads of replicas", reply, r.cluster.replicaReads)
@@ -219,8 +221,8 @@ func TestReadOnlyOnMainPort(t *testing.T) {
 
 // CLUSTER SLOTS lists followers only after READONLY, because other clients might misuse them.
 func TestReplicasInSlots(t *testing.T) {
-	r := newFixture(Limits{})
-	s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+	r := newFixture(command.Limits{})
+	s := &client{s: r.Open(command.Conn{ID: 1, Cluster: true})}
 	before := s.do(t, "CLUSTER SLOTS")
 	s.do(t, "READONLY")
 	after := s.do(t, "CLUSTER SLOTS")
@@ -230,14 +232,14 @@ func TestReplicasInSlots(t *testing.T) {
 }
 
 // ipv6Cluster reports that a node with an IPv6 address leads every slot.
-type ipv6Cluster struct{ Cluster }
+type ipv6Cluster struct{ command.Cluster }
 
 func (ipv6Cluster) Redirect(uint16) string { return "[2001:db8::2]:6380" }
 
 func TestMovedHasNoBrackets(t *testing.T) {
-	r := newFixture(Limits{})
-	r.Handler.cluster = ipv6Cluster{r.cluster}
-	s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+	r := newFixture(command.Limits{})
+	r.Handler.Cluster = ipv6Cluster{r.cluster}
+	s := &client{s: r.Open(command.Conn{ID: 1, Cluster: true})}
 	if got, want := s.do(t, "GET "+far), "-MOVED 15495 2001:db8::2:6380\r\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -7,9 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/base/memory"
-	"kahuna/internal/cluster/backup"
-	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -18,8 +17,8 @@ import (
 // Session is the state of one connection. Only the connection's goroutine may call Serve, Resume
 // and Close. The state that other goroutines read is atomic or guarded by a mutex.
 type Session struct {
-	h    *Handler
-	conn Conn
+	command.Client
+	h *Handler
 
 	auth     sessionAuth
 	audit    sessionAudit
@@ -27,21 +26,18 @@ type Session struct {
 	pubsub   sessionPubSub
 	tracking sessionTracking
 	info     clientInfo
-	memory   sessionMemory
 
 	batch     batch
 	suspended *blockedCommand                // the blocked command that Resume continues
 	blocked   atomic.Pointer[blockedCommand] // the blocked command, for other goroutines; nil if none
 
-	replicas   *router.ReplicaSession // non-nil after READONLY on the cluster port
-	leases     *lessor.Connection     // non-nil after LEASE GRANT ... CONNECTION
-	backup     backup.Stream          // non-nil after BACKUP OPEN
-	replyMode  *replyMode             // non-nil after CLIENT REPLY OFF or SKIP
-	shipped    *shippedRun            // non-nil if the session only executes a command of another node
-	monitoring bool                   // in MONITOR mode
-	inDoubt    bool                   // a command among those that Serve received has ended with UNCERTAIN
-	closing    bool                   // the connection closes after the pending replies
-	killed     atomic.Bool            // another goroutine has closed the connection
+	directExecution *execution  // set while a direct command runs
+	replyMode       *replyMode  // non-nil after CLIENT REPLY OFF or SKIP
+	shipped         *shippedRun // non-nil if the session only executes a command of another node
+	monitoring      bool        // in MONITOR mode
+	inDoubt         bool        // a command among those that Serve received has ended with UNCERTAIN
+	closing         bool        // the connection closes after the pending replies
+	killed          atomic.Bool // another goroutine has closed the connection
 }
 
 // execution is the state of one call of Serve or Resume.
@@ -62,7 +58,7 @@ type Request struct {
 // The session keeps the arguments but not the slice cmds. Serve returns false if the connection
 // must close after the replies are sent.
 func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) bool {
-	x := &execution{ctx: ctx, w: w, began: s.h.now()}
+	x := &execution{ctx: ctx, w: w, began: s.h.Now()}
 	w.OnError(s.noteError)
 	s.inDoubt = false
 	s.info.seen.Store(x.began.UnixMilli())
@@ -105,16 +101,16 @@ func (s *Session) Close() {
 	s.pubsub.unsubscribeAll()
 	s.leaveMonitor()
 	s.tracking.disable()
-	if s.leases != nil {
-		s.h.lessor.Unbind(s.leases)
+	if s.Leases != nil {
+		s.h.Lessor.Unbind(s.Leases)
 	}
-	s.closeBackup()
+	s.CloseBackup()
 	s.h.clients.remove(s)
 }
 
 // dispatch resolves and authorizes the current command and passes it to execute.
 func (s *Session) dispatch(x *execution) {
-	row, _, err := s.h.table.resolve(x.args)
+	row, _, err := s.h.Table.Resolve(x.args)
 	if err != "" {
 		s.reject(x, err)
 		return
@@ -124,37 +120,37 @@ func (s *Session) dispatch(x *execution) {
 		return
 	}
 	if denied := s.auth.authorize(row, x.args); denied != "" {
-		row.stats.Reject()
+		row.Stats.Reject()
 		s.reject(x, denied)
 		return
 	}
-	if s.memory.Account.UnderPressure() && retainsMemory(row) {
-		s.reject(x, errorText(router.MemoryError(memory.ErrExhausted)))
+	if s.Memory.Account.UnderPressure() && retainsMemory(row) {
+		s.reject(x, command.ErrorText(router.MemoryError(memory.ErrExhausted)))
 		return
 	}
-	if s.pubsub.subscribedInRESP2(x.w) && !row.allowedWhileSubscribed() {
+	if s.pubsub.subscribedInRESP2(x.w) && !allowedWhileSubscribed(row) {
 		s.reject(x, subscribedModeError(row))
 		return
 	}
-	if s.txn.multi != nil && row.has("no_multi") {
+	if s.txn.multi != nil && row.Has("no_multi") {
 		s.reject(x, errNoMulti)
 		return
 	}
-	if s.txn.interactive != nil && row.has("no_multi") {
-		s.add(x, request{err: "ERR " + strings.ToUpper(row.fullName()) + " inside BEGIN is not allowed"})
+	if s.txn.interactive != nil && row.Has("no_multi") {
+		s.add(x, command.Request{Err: "ERR " + strings.ToUpper(row.FullName()) + " inside BEGIN is not allowed"})
 		return
 	}
-	if s.conn.Cluster {
+	if s.Conn.Cluster {
 		if to := s.redirection(row, x.args); to != "" {
 			s.reject(x, to)
 			return
 		}
 	}
-	if monitors := &s.h.stats.Monitors; monitors.Active() && !row.has("admin") {
+	if monitors := &s.h.Stats.Monitors; monitors.Active() && !row.Has("admin") {
 		if row.Name == "reset" {
 			s.leaveMonitor() // RESET ends MONITOR mode, so its sender does not see it
 		}
-		monitors.Feed(s.h.now(), int(s.database()), s.conn.Remote, x.args)
+		monitors.Feed(s.h.Now(), int(s.database()), s.Conn.Remote, x.args)
 	}
 	s.execute(x, row)
 	if k := s.tracking.state.Load(); k != nil && k.caching != 0 {
@@ -164,37 +160,39 @@ func (s *Session) dispatch(x *execution) {
 
 // execute runs a direct command at once. Any other command is parsed and goes to the MULTI queue,
 // the interactive transaction or the batch.
-func (s *Session) execute(x *execution, row *Command) {
+func (s *Session) execute(x *execution, row *command.Row) {
 	s.txn.command = commandLine{row, x.args, s.database()}
-	if row.direct != nil {
+	if row.Direct != nil {
 		s.flush(x)
 		if s.inDoubt && row.Name == "exec" {
 			s.reject(x, errAfterUncertain)
 			return
 		}
 		mark := x.w.Len()
-		row.direct(s, x)
+		s.directExecution = x
+		row.Direct(s.Host)
+		s.directExecution = nil
 		s.txn.releaseEnded()
-		s.advanceReplicaSession()
-		s.recordCalls(x, x.args, request{row: row, failed: isError(x.w, mark)})
+		s.AdvanceReplicaSession()
+		s.recordCalls(x, x.args, command.Request{Row: row, Failed: command.IsError(x.w, mark)})
 		if row.Name == "exec" {
 			s.sendIfLarge(x)
 		}
 		return
 	}
 	r := s.parse(s.txn.command)
-	r.row = row
-	r.reads = s.tracking.reads(row, x.args)
+	r.Row = row
+	r.Reads = s.tracking.reads(row, x.args)
 	if s.txn.multi != nil {
 		s.txn.enqueue(x, row, r)
 		return
 	}
-	if r.selects != nil {
-		s.info.db.Store(uint32(*r.selects))
+	if r.Selects != nil {
+		s.info.db.Store(uint32(*r.Selects))
 	}
 	if s.txn.interactive != nil {
 		s.txn.runInteractive(x, new(r))
-		s.advanceReplicaSession()
+		s.AdvanceReplicaSession()
 		return
 	}
 	s.add(x, r)
@@ -204,33 +202,33 @@ func (s *Session) execute(x *execution, row *Command) {
 // fail. A rejected EXEC discards the transaction.
 func (s *Session) reject(x *execution, err string) {
 	if err == "" {
-		err = errSyntax
+		err = command.ErrSyntax
 	}
 	if s.txn.multi != nil {
 		s.txn.multi.broken = true
 	}
-	if len(x.args) > 0 && equalFold(x.args[0], "EXEC") {
+	if len(x.args) > 0 && command.EqualFold(x.args[0], "EXEC") {
 		s.flush(x)
 		s.txn.discardMulti()
 		s.txn.releaseEnded()
 		err = "EXECABORT Transaction discarded because of: " + strings.TrimPrefix(err, "ERR ")
 	}
-	s.add(x, request{err: err})
+	s.add(x, command.Request{Err: err})
 }
 
-func (s *Session) parse(line commandLine) request {
+func (s *Session) parse(line commandLine) command.Request {
 	row := line.row
-	p := parser{h: s.h, s: s, row: row, db: line.db}
-	p.args = p.qualifyKeys(line.args)[row.words():]
-	if row.MinVersion > op.Oldest && !p.require(row.MinVersion, strings.ToUpper(strings.ReplaceAll(row.fullName(), "|", " "))) {
-		return request{err: p.err}
+	p := command.Parser{Client: &s.Client, Row: row, DB: line.db}
+	p.Args = p.QualifyKeys(line.args)[row.Words():]
+	if row.MinVersion > op.Oldest && !p.Require(row.MinVersion, strings.ToUpper(strings.ReplaceAll(row.FullName(), "|", " "))) {
+		return command.Request{Err: p.Err}
 	}
-	r := row.parse(&p)
-	if p.err != "" {
-		return request{err: p.err}
+	r := row.Parse(&p)
+	if p.Err != "" {
+		return command.Request{Err: p.Err}
 	}
-	if p.emptyName {
-		r.answerEmptyNames()
+	if p.EmptyName {
+		r.AnswerEmptyNames()
 	}
 	if row.Audit != nil {
 		return s.audit.wrap(line, new(r))
@@ -241,15 +239,15 @@ func (s *Session) parse(line commandLine) request {
 // drainPushes places pending pushed messages before the next reply. After that reply the client may
 // no longer expect them, or may expect another protocol version. Call it only between replies.
 func (s *Session) drainPushes() {
-	if s.conn.Collect != nil {
-		s.conn.Collect()
+	if s.Conn.Collect != nil {
+		s.Conn.Collect()
 	}
 }
 
 // Listening reports whether the client waits for messages or has bound leases to its connection,
 // and is therefore exempt from the idle timeout. Only the connection's goroutine may call it.
 func (s *Session) Listening() bool {
-	return s.monitoring || s.leases != nil && s.h.lessor.Binds(s.leases) || s.pubsub.sub != nil && s.pubsub.total() > 0
+	return s.monitoring || s.Leases != nil && s.h.Lessor.Binds(s.Leases) || s.pubsub.sub != nil && s.pubsub.total() > 0
 }
 
 // Unauthenticated reports whether the client still has to authenticate. Only the connection's
@@ -259,17 +257,17 @@ func (s *Session) Unauthenticated() bool { return !s.auth.authenticated() }
 // kill closes the connection from another goroutine. The session disappears from the client list
 // immediately.
 func (s *Session) kill() {
-	if s.conn.Kill != nil {
+	if s.Conn.Kill != nil {
 		s.killed.Store(true)
-		s.conn.Kill()
+		s.Conn.Kill()
 	}
 }
 
 // runOrQueue runs a session command immediately, or queues it inside MULTI.
 func (s *Session) runOrQueue(x *execution, run func(w *resp.Writer)) {
 	if s.txn.multi != nil {
-		row, _, _ := s.h.table.resolve(x.args)
-		s.txn.enqueue(x, row, request{local: func(c *call) { run(c.w) }})
+		row, _, _ := s.h.Table.Resolve(x.args)
+		s.txn.enqueue(x, row, command.Request{Local: func(c *command.Call) { run(c.W) }})
 		return
 	}
 	run(x.w)
@@ -278,6 +276,23 @@ func (s *Session) runOrQueue(x *execution, run func(w *resp.Writer)) {
 func (s *Session) leaveMonitor() {
 	if s.monitoring {
 		s.monitoring = false
-		s.h.stats.Monitors.Remove(s.conn.ID)
+		s.h.Stats.Monitors.Remove(s.Conn.ID)
 	}
+}
+
+// retainsMemory reports whether a command leaves state in the session that no account covers.
+func retainsMemory(row *command.Row) bool {
+	switch row.Name {
+	case "subscribe", "psubscribe", "ssubscribe", "monitor":
+		return true
+	}
+	return false
+}
+
+// database returns the database to which the session's next command applies.
+func (s *Session) database() op.DB {
+	if s.txn.multi != nil {
+		return s.txn.multi.db
+	}
+	return op.DB(s.info.db.Load())
 }

@@ -6,15 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"kahuna/commands/command"
 	"kahuna/internal/redis/audit"
 )
-
-// auditFunc selects the arguments of a command for the audit log. It may change args. After a
-// failure, a secret can be in any position, because the command line may be malformed.
-type auditFunc func(args []string, failed bool) []string
-
-// auditArgs logs all arguments. It is for commands that take no secrets.
-func auditArgs(args []string, _ bool) []string { return args }
 
 const redacted = "(redacted)"
 
@@ -55,7 +49,7 @@ type sessionAudit struct {
 }
 
 type pendingAudit struct {
-	row   *Command
+	row   *command.Row
 	event audit.Event
 }
 
@@ -69,17 +63,17 @@ const (
 
 // wrap returns a request that executes r and records it. Top-level commands, MULTI, BEGIN and
 // scripts all execute requests, so none of them can bypass the log.
-func (a *sessionAudit) wrap(line commandLine, r *request) request {
-	row, args := line.row, line.args[line.row.words():]
-	return request{run: func(ctx context.Context, c *call) error {
-		err := c.perform(ctx, r)
+func (a *sessionAudit) wrap(line commandLine, r *command.Request) command.Request {
+	row, args := line.row, line.args[line.row.Words():]
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		err := c.Perform(ctx, r)
 		words := make([]string, len(args))
 		for i, arg := range args {
 			words[i] = string(arg)
 		}
 		e := a.event(row, row.Audit(words, err != nil), outcomeOf(err))
 		e.Database = int(line.db)
-		if err == nil && c.inTxn && row.has("write") {
+		if err == nil && c.InTxn && row.Has("write") {
 			a.hold(row, e)
 		} else {
 			a.s.h.audit.Record(e)
@@ -88,9 +82,9 @@ func (a *sessionAudit) wrap(line commandLine, r *request) request {
 	}}
 }
 
-func (a *sessionAudit) event(row *Command, args []string, outcome string) audit.Event {
-	name := strings.ToUpper(strings.ReplaceAll(row.fullName(), "|", " "))
-	return audit.Event{User: a.s.auth.userName(), Client: a.s.conn.Remote, Command: audit.Line(name, args), Outcome: outcome}
+func (a *sessionAudit) event(row *command.Row, args []string, outcome string) audit.Event {
+	name := strings.ToUpper(strings.ReplaceAll(row.FullName(), "|", " "))
+	return audit.Event{User: a.s.auth.userName(), Client: a.s.Conn.Remote, Command: audit.Line(name, args), Outcome: outcome}
 }
 
 // outcomeOf returns only the prefix of an error, because its text can quote a secret.
@@ -98,11 +92,11 @@ func outcomeOf(err error) string {
 	if err == nil {
 		return outcomeOK
 	}
-	prefix, _, _ := strings.Cut(errorText(err), " ")
+	prefix, _, _ := strings.Cut(command.ErrorText(err), " ")
 	return prefix
 }
 
-func (a *sessionAudit) hold(row *Command, e audit.Event) {
+func (a *sessionAudit) hold(row *command.Row, e audit.Event) {
 	held := 0
 	for i := range a.pending {
 		if p := &a.pending[i]; p.row == row {
@@ -136,7 +130,7 @@ func (a *sessionAudit) settle(from int, committed bool, err error) {
 }
 
 // denied records that the user lacks the permission for a command.
-func (a *sessionAudit) denied(row *Command) {
+func (a *sessionAudit) denied(row *command.Row) {
 	if row.Audit != nil {
 		a.s.h.audit.Deny(a.event(row, nil, "NOPERM"))
 	}
@@ -144,5 +138,5 @@ func (a *sessionAudit) denied(row *Command) {
 
 // failedLogin records a failed AUTH or HELLO as user.
 func (a *sessionAudit) failedLogin(user, command string, err error) {
-	a.s.h.audit.Deny(audit.Event{User: user, Client: a.s.conn.Remote, Command: command, Outcome: outcomeOf(err)})
+	a.s.h.audit.Deny(audit.Event{User: user, Client: a.s.Conn.Remote, Command: command, Outcome: outcomeOf(err)})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/commands/command"
 	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/audit"
@@ -20,7 +21,7 @@ import (
 type retrying struct{ *fake }
 
 func (b retrying) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
-	_, _ = b.fake.transact(ctx, job.Watches, func(tx Doer) error {
+	_, _ = b.fake.transact(ctx, job.Watches, func(tx command.Doer) error {
 		_ = job.Run(tx)
 		return resp.Error("CONFLICT")
 	})
@@ -30,7 +31,7 @@ func (b retrying) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, 
 func TestAuditLog(t *testing.T) {
 	longtest.Mark(t)
 	var out logtest.Buffer
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	r.options.Audit, r.options.Backend = audit.New(zerolog.New(&out)), retrying{r.fake}
 	defer r.options.Audit.Flush()
 	r.Handler = NewHandler(r.options)
@@ -58,7 +59,7 @@ func TestAuditLog(t *testing.T) {
 		var got []string
 		for line := range strings.Lines(out.String()) {
 			var e struct{ User, Client, Command, Outcome string }
-			if err := json.Unmarshal([]byte(line), &e); err != nil || e.Client != c.s.conn.Remote || strings.Contains(line, "hunter") {
+			if err := json.Unmarshal([]byte(line), &e); err != nil || e.Client != c.s.Conn.Remote || strings.Contains(line, "hunter") {
 				t.Errorf("%s: logged %s (%v)", step[0], line, err)
 			}
 			got = append(got, fmt.Sprint(e.User, " ", e.Command, " ", e.Outcome))
@@ -71,9 +72,9 @@ func TestAuditLog(t *testing.T) {
 
 // The audit log wraps the request of a parser, which a direct command does not have.
 func TestAuditedCommandsHaveParsers(t *testing.T) {
-	newTable().each(func(row *Command) {
-		if row.Audit != nil && (row.parse == nil || row.has("blocking")) {
-			t.Errorf("%s cannot be audited", row.fullName())
+	command.NewTable(Rows()).Each(func(row *command.Row) {
+		if row.Audit != nil && (row.Parse == nil || row.Has("blocking")) {
+			t.Errorf("%s cannot be audited", row.FullName())
 		}
 	})
 }

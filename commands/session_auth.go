@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"kahuna/commands/command"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/resp"
@@ -32,23 +33,23 @@ const (
 
 // checkACL checks a command line against user's rules. It also returns the index of the offending
 // argument.
-func checkACL(user *acl.User, row *Command, args [][]byte) (acl.Verdict, int) {
+func checkACL(user *acl.User, row *command.Row, args [][]byte) (acl.Verdict, int) {
 	var room [8]acl.Key
-	r := row.aclRequest(args, room[:])
+	r := row.ACLRequest(args, room[:])
 	return user.Check(&r)
 }
 
 // deniedText describes a denial. It names the key or channel only if names is true, as for ACL
 // DRYRUN.
-func deniedText(user *acl.User, row *Command, why acl.Verdict, arg []byte, names bool) string {
-	prefix := "User " + oneLine(user.Name()) + " has no permissions to "
+func deniedText(user *acl.User, row *command.Row, why acl.Verdict, arg []byte, names bool) string {
+	prefix := "User " + command.OneLine(user.Name()) + " has no permissions to "
 	switch {
 	case why == acl.ByCommand:
-		return prefix + "run the '" + row.fullName() + "' command"
+		return prefix + "run the '" + row.FullName() + "' command"
 	case why == acl.ByKey && names:
-		return prefix + "access the '" + oneLine(string(arg)) + "' key"
+		return prefix + "access the '" + command.OneLine(string(arg)) + "' key"
 	case why == acl.ByChannel && names:
-		return prefix + "access the '" + oneLine(string(arg)) + "' channel"
+		return prefix + "access the '" + command.OneLine(string(arg)) + "' channel"
 	case why == acl.ByKey:
 		return "No permissions to access a key"
 	}
@@ -64,7 +65,7 @@ var changedReasons = [...]string{
 // authenticate switches the session to user if password is correct. command names the command in
 // the ACL log.
 func (a *sessionAuth) authenticate(ctx context.Context, user string, password []byte, command string) error {
-	e, err := a.s.h.auth.Authenticate(ctx, a.s.conn.Remote, user, password)
+	e, err := a.s.h.auth.Authenticate(ctx, a.s.Conn.Remote, user, password)
 	switch err {
 	case nil:
 		a.setUser(e, true)
@@ -96,7 +97,7 @@ func (a *sessionAuth) authenticated() bool {
 func (a *sessionAuth) userName() string { return a.entry.Load().Name() }
 
 // authorize returns the error reply if the session may not execute the command line, or "".
-func (a *sessionAuth) authorize(row *Command, args [][]byte) string {
+func (a *sessionAuth) authorize(row *command.Row, args [][]byte) string {
 	user := a.entry.Load().User()
 	if a.loggedIn && user != nil && user.Unrestricted() {
 		return ""
@@ -104,12 +105,12 @@ func (a *sessionAuth) authorize(row *Command, args [][]byte) string {
 	return a.authorizeRestricted(user, row, args)
 }
 
-func (a *sessionAuth) authorizeRestricted(user *acl.User, row *Command, args [][]byte) string {
+func (a *sessionAuth) authorizeRestricted(user *acl.User, row *command.Row, args [][]byte) string {
 	switch {
 	case user == nil: // the user was just deleted
 		a.s.closing = true
 		return errNoAuth
-	case !row.access.always && !a.authenticated():
+	case !row.ACL.Always && !a.authenticated():
 		return errNoAuth
 	}
 	why, at := checkACL(user, row, args)
@@ -126,7 +127,7 @@ func (a *sessionAuth) authorizeRestricted(user *acl.User, row *Command, args [][
 
 // authorizeInScript returns the error for the script to raise if the user may not execute the
 // command line.
-func (a *sessionAuth) authorizeInScript(row *Command, args [][]byte) error {
+func (a *sessionAuth) authorizeInScript(row *command.Row, args [][]byte) error {
 	user := a.entry.Load().User()
 	if user == nil {
 		return resp.Error(errNoAuth)
@@ -144,21 +145,21 @@ func (a *sessionAuth) authorizeInScript(row *Command, args [][]byte) error {
 
 // reauthorize returns the i-th queued request, or an error request if the user's permissions have
 // changed and no longer allow it.
-func (a *sessionAuth) reauthorize(q *multiQueue, i int) request {
+func (a *sessionAuth) reauthorize(q *multiQueue, i int) command.Request {
 	user := a.entry.Load().User()
 	if user == q.user && user != nil {
 		return q.requests[i]
 	}
 	line := &q.lines[i]
 	if user == nil {
-		return request{err: errNoAuth}
+		return command.Request{Err: errNoAuth}
 	}
 	why, at := checkACL(user, line.row, line.args)
 	if why == acl.Allowed {
 		return q.requests[i]
 	}
 	a.logPermissionDenied(why, "multi", line.row, line.args[at])
-	return request{err: "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. " +
+	return command.Request{Err: "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. " +
 		"This command is no longer allowed for the following reason: " + changedReasons[why]}
 }
 
@@ -201,30 +202,30 @@ func (a *sessionAuth) permittedKeys(keys []string) (some []string) {
 	return some
 }
 
-func (a *sessionAuth) logPermissionDenied(why acl.Verdict, context string, row *Command, arg []byte) {
-	d := auth.Denial{Context: context, User: a.userName(), Object: row.fullName()}
+func (a *sessionAuth) logPermissionDenied(why acl.Verdict, context string, row *command.Row, arg []byte) {
+	d := auth.Denial{Context: context, User: a.userName(), Object: row.FullName()}
 	d.Reason = [...]string{acl.ByCommand: "command", acl.ByKey: "key", acl.ByChannel: "channel"}[why]
 	if why != acl.ByCommand {
-		d.Object = string(arg[:min(len(arg), a.s.h.limits.NameBytes)])
+		d.Object = string(arg[:min(len(arg), a.s.h.Limits.NameBytes)])
 	}
 	a.logDenial(d)
 	a.s.audit.denied(row)
 }
 
 // logFailedAuth records a wrong password or an unknown user in the ACL log.
-func (a *sessionAuth) logFailedAuth(user, command string) {
+func (a *sessionAuth) logFailedAuth(user, name string) {
 	context := "toplevel"
 	if a.s.txn.multi != nil {
 		context = "multi"
 	}
-	a.logDenial(auth.Denial{Reason: "auth", Context: context, User: quoteArg([]byte(user), 128), Object: command})
+	a.logDenial(auth.Denial{Reason: "auth", Context: context, User: command.QuoteArg([]byte(user), 128), Object: name})
 }
 
 func (a *sessionAuth) logDenial(d auth.Denial) {
 	if a.s.decline() {
 		return
 	}
-	now := a.s.h.now()
+	now := a.s.h.Now()
 	d.First, d.Last, d.Client = now, now, strings.TrimSuffix(a.s.info.line(), "\n")
 	a.s.h.auth.Log.Add(d)
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/op"
@@ -19,7 +20,7 @@ import (
 
 // A throttled login does not check the password before its delay has passed.
 func TestThrottledAuthWaits(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	var waited []time.Duration
 	r.after = func(d time.Duration) <-chan time.Time {
 		waited = append(waited, d)
@@ -48,7 +49,7 @@ func TestThrottledAuthWaits(t *testing.T) {
 }
 
 func TestProtectedModeAndLoading(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	c.do(t, "CONFIG SET protected-mode yes")
 	remotes := []string{"192.0.2.1:1", "[2001:db8::1]:1", "[fe80::1%eth0]:1", "[::ffff:192.0.2.1]:1"}
@@ -68,7 +69,7 @@ func TestProtectedModeAndLoading(t *testing.T) {
 			t.Errorf("with a password %s: %s", remote, text)
 		}
 	}
-	r = newFixture(Limits{})
+	r = newFixture(command.Limits{})
 	r.member = false
 	if !strings.HasPrefix(r.auth.Refusal("127.0.0.1:1"), "LOADING ") {
 		t.Error("a node without the cluster's state serves")
@@ -84,13 +85,13 @@ func TestProtectedModeAndLoading(t *testing.T) {
 // Deleting a user closes its connections. A connection that deletes its own user gets the reply
 // first.
 func TestDeletedUser(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	root := r.client(1, 2)
 	root.do(t, "ACL SETUSER ann on nopass +@all")
 	killed := 0
-	ann := &client{s: r.Open(Conn{ID: 2, Kill: func() { killed++ }})}
+	ann := &client{s: r.Open(command.Conn{ID: 2, Kill: func() { killed++ }})}
 	ann.do(t, "AUTH ann x")
-	other := &client{s: r.Open(Conn{ID: 3, Kill: func() { t.Error("another user's connection was closed") }})}
+	other := &client{s: r.Open(command.Conn{ID: 3, Kill: func() { t.Error("another user's connection was closed") }})}
 	if root.do(t, "ACL DELUSER ann"); killed != 1 {
 		t.Errorf("closed %d times", killed)
 	}
@@ -101,7 +102,7 @@ func TestDeletedUser(t *testing.T) {
 		t.Errorf("%q", reply)
 	}
 	root.do(t, "ACL SETUSER eve on nopass +@all")
-	eve := &client{s: r.Open(Conn{ID: 4, Kill: func() { t.Error("the connection was killed before its reply") }})}
+	eve := &client{s: r.Open(command.Conn{ID: 4, Kill: func() { t.Error("the connection was killed before its reply") }})}
 	eve.do(t, "AUTH eve x")
 	if reply := eve.do(t, "ACL DELUSER eve"); reply != ":1\r\n" || !eve.s.closing {
 		t.Errorf("%q", reply)
@@ -110,7 +111,7 @@ func TestDeletedUser(t *testing.T) {
 
 // An ACL DELUSER that fails may claim that nothing was changed only if it has deleted no user.
 func TestInterruptedDelUser(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	root := r.client(1, 2)
 	root.do(t, "ACL SETUSER ann")
 	r.docs.downKey = auth.KeyPrefix + "bob"
@@ -123,7 +124,7 @@ func TestInterruptedDelUser(t *testing.T) {
 
 // Two concurrent changes of a user both take effect.
 func TestConcurrentUserChanges(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c, other := r.client(1, 2), r.client(2, 2)
 	c.do(t, "ACL SETUSER ann on +get")
 	r.docs.conflict = func() { other.do(t, "ACL SETUSER ann ~a") }
@@ -135,7 +136,7 @@ func TestConcurrentUserChanges(t *testing.T) {
 
 // A corrupt stored user is reported and grants no permissions.
 func TestCorruptUser(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	c.do(t, "ACL SETUSER ann on +get")
 	r.docs.docs = append(r.docs.docs, meta.Entry{Key: auth.KeyPrefix + "bob", Value: []byte{9}, Version: 7})
@@ -151,7 +152,7 @@ func TestCorruptUser(t *testing.T) {
 }
 
 func TestDenialsAreCounted(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	c.do(t, "ACL SETUSER ann on >pw +acl ~a")
 	c.do(t, "AUTH ann wrong")
@@ -187,7 +188,7 @@ func heap() uint64 {
 
 // Denied keys and user names can be as long as a command, so they must not be retained.
 func TestDeniedNamesAreNotRetained(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	r.after = func(time.Duration) <-chan time.Time {
 		c := make(chan time.Time)
 		close(c)
@@ -211,7 +212,7 @@ func TestDeniedNamesAreNotRetained(t *testing.T) {
 // A script can return errors of any length, so they must not be retained.
 func TestErrorsAreNotRetained(t *testing.T) {
 	longtest.Mark(t)
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	before := heap()
 	for i := range 32 {
 		r.send(t, "EVAL return(redis.error_reply(string.char("+fmt.Sprint('A'+i)+"):rep(1e6)..string.char(32,65))) 0")
@@ -224,7 +225,7 @@ func TestErrorsAreNotRetained(t *testing.T) {
 
 // An argument shares its memory with the whole read buffer, so WATCH must copy it.
 func TestWatchCopiesKeys(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	before := heap()
 	for i := range 32 {
@@ -243,7 +244,7 @@ func TestWatchCopiesKeys(t *testing.T) {
 // A blocked client does not receive data for which it lost permission while waiting.
 func TestPermissionLostWhileBlocked(t *testing.T) {
 	for line, write := range map[string]string{"KCHANGES a BLOCK 0": "SET a secret", "BLPOP a 0": "RPUSH a secret"} {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		r.send(t, "ACL SETUSER ann on nopass +@all ~a*")
 		ann := r.client(1, 2)
 		ann.do(t, "AUTH ann x")
@@ -264,7 +265,7 @@ func TestPermissionLostWhileBlocked(t *testing.T) {
 // A lock granted after the waiter lost permission is released, unless its owner already held it.
 func TestPermissionLostInLockQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		r.send(t, "ACL SETUSER ann on nopass +@all ~a*")
 		r.send(t, "LOCK a holder 60000")
 		ann := r.blocking(1)
@@ -293,7 +294,7 @@ func TestPermissionLostInLockQueue(t *testing.T) {
 
 // In broadcast mode, a client is notified only of keys for which its user has a permission.
 func TestBroadcastRespectsPermissions(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	r.send(t, "ACL SETUSER ann on nopass +@all ~a* (%R~c* +get)")
 	ann := r.listener(1, 3)
 	ann.do(t, "AUTH ann x")
@@ -312,10 +313,10 @@ func TestBroadcastRespectsPermissions(t *testing.T) {
 
 // A subscriber that loses permission for a channel is disconnected immediately.
 func TestChannelPermissionLost(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	root, ann := r.listener(1, 2), r.listener(2, 3)
 	killed := 0
-	ann.s.conn.Kill = func() { killed++ }
+	ann.s.Conn.Kill = func() { killed++ }
 	root.do(t, "ACL SETUSER ann on nopass +@all &news")
 	ann.do(t, "AUTH ann x")
 	ann.do(t, "SUBSCRIBE news")
@@ -330,9 +331,9 @@ func TestChannelPermissionLost(t *testing.T) {
 
 // BenchmarkAuthorize measures the permission check per command.
 func BenchmarkAuthorize(b *testing.B) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	line := [][]byte{[]byte("SET"), []byte("app:key"), []byte("v")}
-	row := r.table.find(line[0])
+	row := r.Table.Find(line[0])
 	for name, rules := range map[string][]string{"all": nil, "few": {"on", "nopass", "+@all", "-@admin", "~x:*", "~app:*"}} {
 		b.Run(name, func(b *testing.B) {
 			s := r.client(1, 2).s
@@ -356,7 +357,7 @@ func BenchmarkAuthorize(b *testing.B) {
 // An option that reveals the value needs read permission. A value that looks like such an option
 // does not.
 func TestValueIsNotAnOption(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	r.send(t, "ACL SETUSER w on nopass +@all %W~*")
 	c := r.client(1, 2)
 	c.do(t, "AUTH w x")
@@ -376,7 +377,7 @@ func TestValueIsNotAnOption(t *testing.T) {
 }
 
 func TestACLErrorsHidePasswords(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	for _, command := range []string{"ACL SETUSER ann <hunter2", "ACL SETUSER ann (>hunter2)", "ACL SETUSER ann ( >hunter2"} {
 		if got := r.client(1, 2).do(t, command); !strings.HasPrefix(got, "-ERR") || strings.Contains(got, "hunter2") {
 			t.Errorf("%s: %q", command, got)

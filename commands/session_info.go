@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/redis/pubsub"
 )
 
@@ -14,7 +15,7 @@ type clientInfo struct {
 	s       *Session
 	since   time.Time
 	seen    atomic.Int64 // Unix milliseconds of the last command
-	command atomic.Pointer[Command]
+	command atomic.Pointer[command.Row]
 	proto   atomic.Int32
 	db      atomic.Uint32 // the selected op.DB
 	queued  atomic.Int32  // commands queued in MULTI, or -1 outside MULTI
@@ -38,9 +39,9 @@ func (ci *clientInfo) line() string {
 	ci.mu.Lock()
 	name, libName, libVer := ci.name, ci.libName, ci.libVer
 	ci.mu.Unlock()
-	now, cmd := ci.s.h.now(), "NULL"
+	now, cmd := ci.s.h.Now(), "NULL"
 	if row := ci.command.Load(); row != nil {
-		cmd = row.fullName()
+		cmd = row.FullName()
 	}
 	flags := ""
 	multi := int(ci.queued.Load())
@@ -62,7 +63,7 @@ func (ci *clientInfo) line() string {
 		"id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d "+
 			"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r "+
 			"cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s\n",
-		ci.s.conn.ID, ci.s.conn.Remote, ci.s.conn.Local, name, int64(now.Sub(ci.since).Seconds()),
+		ci.s.Conn.ID, ci.s.Conn.Remote, ci.s.Conn.Local, name, int64(now.Sub(ci.since).Seconds()),
 		max(now.UnixMilli()-ci.seen.Load(), 0)/1000,
 		flags, ci.db.Load(), sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectID(),
 		max(ci.proto.Load(), 2), libName, libVer)
@@ -78,7 +79,7 @@ func (ci *clientInfo) kind() string {
 
 // mode returns the server mode that the client sees. It depends on the port.
 func (ci *clientInfo) mode() string {
-	if ci.s.conn.Cluster {
+	if ci.s.Conn.Cluster {
 		return "cluster"
 	}
 	return "standalone"

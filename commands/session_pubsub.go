@@ -33,7 +33,7 @@ func (ps *sessionPubSub) checkLimit(kind pubsub.Kind, names [][]byte) error {
 			fresh[string(name)] = struct{}{}
 		}
 	}
-	if limit := ps.s.h.limits.Subscriptions; len(fresh) > 0 && ps.total()+len(fresh) > limit {
+	if limit := ps.s.h.Limits.Subscriptions; len(fresh) > 0 && ps.total()+len(fresh) > limit {
 		return resp.Error(fmt.Sprintf("ERR too many subscriptions (limit %d)", limit))
 	}
 	return nil
@@ -93,7 +93,7 @@ func (ps *sessionPubSub) unsubscribeAll() {
 
 // deliver pushes a message to the client. It runs on the publisher's goroutine.
 func (ps *sessionPubSub) deliver(m *pubsub.Message, pattern []byte) {
-	if ps.s.conn.Push == nil {
+	if ps.s.Conn.Push == nil {
 		return
 	}
 	name := m.Channel
@@ -104,7 +104,7 @@ func (ps *sessionPubSub) deliver(m *pubsub.Message, pattern []byte) {
 		ps.s.kill()
 		return
 	}
-	ps.s.conn.Push(func(w *resp.Writer) {
+	ps.s.Conn.Push(func(w *resp.Writer) {
 		switch {
 		case pattern != nil:
 			w.Push(4)
@@ -134,7 +134,7 @@ func (ps *sessionPubSub) addToOutbox(m pubsub.Message) bool {
 		ps.outboxBytes = 0
 	}
 	bytes := messageBytes(&m)
-	if ps.outboxBytes+bytes > ps.s.h.limits.QueuedBytes {
+	if ps.outboxBytes+bytes > ps.s.h.Limits.QueuedBytes {
 		return false
 	}
 	ps.outboxBytes += bytes

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/resp"
@@ -24,7 +25,7 @@ func lines(text string) (all [][]string) {
 
 // A pipeline becomes one Backend call, and local replies keep their position.
 func TestPipelineIsOneCall(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	got := c.send(lines("SET a 1;PING;INCR a;NOPE;GET a;LOCK l o 100;SET a;DEL a")...)
 	want := "+OK\r\n+PONG\r\n:2\r\n-ERR unknown command 'NOPE', with args beginning with: \r\n$1\r\n2\r\n:53438054400003\r\n" +
@@ -38,7 +39,7 @@ func TestPipelineIsOneCall(t *testing.T) {
 }
 
 func TestPipelineChunks(t *testing.T) {
-	r := newFixture(Limits{BatchOps: 8})
+	r := newFixture(command.Limits{BatchOps: 8})
 	c := r.client(1, 2)
 	var cmds [][]string
 	for range 20 {
@@ -54,10 +55,10 @@ func TestPipelineChunks(t *testing.T) {
 
 // The reads per call are bounded, and replies are sent before a long pipeline ends.
 func TestPipelineOfLargeValues(t *testing.T) {
-	r := newFixture(Limits{BatchReads: 4})
+	r := newFixture(command.Limits{BatchReads: 4})
 	var w resp.Writer
 	sent := ""
-	s := r.Open(Conn{ID: 1, Flush: func() error {
+	s := r.Open(command.Conn{ID: 1, Flush: func() error {
 		sent += string(w.Bytes())
 		w.Reset()
 		return nil
@@ -76,7 +77,7 @@ func TestPipelineOfLargeValues(t *testing.T) {
 
 // As in Redis, deleting a key that had expired before WATCH is not a change.
 func TestWatchExpiredKey(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	c.send(lines("SET gone 1 PX 10;SET there 1;SET deleted 1;DEL deleted")...)
 	before := r.fake.state.seen(op.Key([]byte("gone")), r.fake.last)
@@ -95,7 +96,7 @@ func TestWatchExpiredKey(t *testing.T) {
 
 // A multi-key read is retried if a NOREV value is replaced while it runs.
 func TestReplacedNoRevReadIsRetried(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	c.send(lines("KSET a 1 NOREV;SET b 2")...)
 	for _, cmd := range [][]string{{"MGET", "a", "b"}, {"EVAL_RO", "return {redis.call('GET', 'a'), redis.call('GET', 'b')}", "0"}} {
@@ -108,7 +109,7 @@ func TestReplacedNoRevReadIsRetried(t *testing.T) {
 
 // The total reply of EXEC is bounded, however small the commands are.
 func TestExecReplyIsBounded(t *testing.T) {
-	r := newFixture(Limits{ReplyBytes: 1 << 10})
+	r := newFixture(command.Limits{ReplyBytes: 1 << 10})
 	c := r.client(1, 2)
 	c.send([]string{"SET", "big", strings.Repeat("x", 500)}, []string{"HSET", "hash", "f", strings.Repeat("x", 500)})
 	for _, exec := range []string{"GET big;GET big;GET big", "HGETALL hash;HGETALL hash;HGETALL hash", "DBSIZE;GET big;GET big;GET big"} {
@@ -124,7 +125,7 @@ func TestExecReplyIsBounded(t *testing.T) {
 
 // Multi-step commands and session commands keep their position among batched operations.
 func TestPipelineOrder(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	got := c.send(lines("SET a 1;DBSIZE;MSET b 2 c 3;MGET a b;WATCH a;SET a 2;MULTI;GET a;EXEC;MULTI;GET a;EXEC;HELLO 3;GET nosuch;RESET;GET nosuch")...)
 	got, _, _ = strings.Cut(got, "*14")
@@ -135,7 +136,7 @@ func TestPipelineOrder(t *testing.T) {
 }
 
 func TestQuitEndsPipeline(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	if got := c.send(lines("SET a 1;QUIT;SET a 2")...); got != "+OK\r\n+OK\r\n" {
 		t.Errorf("%q", got)
@@ -149,7 +150,7 @@ func TestQuitEndsPipeline(t *testing.T) {
 }
 
 func TestMultiLimits(t *testing.T) {
-	r := newFixture(Limits{QueuedCommands: 3, QueuedBytes: 2000})
+	r := newFixture(command.Limits{QueuedCommands: 3, QueuedBytes: 2000})
 	c := r.client(1, 2)
 	got := c.send(lines("MULTI;SET a 1;SET b 1;SET c 1;SET d 1;SET e 1;EXEC;EXISTS a")...)
 	if !strings.Contains(got, "-ERR too many commands in MULTI (limit 3)\r\n") || !strings.HasSuffix(got, "-"+errExecAbort+"\r\n:0\r\n") || !wellFormed(got, 8) {
@@ -166,7 +167,7 @@ func TestMultiLimits(t *testing.T) {
 
 // A discarded command gets its error in order and makes a MULTI fail.
 func TestDiscardedCommand(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	refused := Request{Refused: "ERR argument too large"}
 	cmds := slices.Concat(bytesOf("SET a 1"), []Request{refused, {}}, bytesOf("GET a;MULTI;SET a 2"), []Request{refused}, bytesOf("EXEC;GET a"))
@@ -178,7 +179,7 @@ func TestDiscardedCommand(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	r := newFixture(Limits{NameBytes: 4, ValueBytes: 8, Watches: 2, HistoryItems: 3, ReplyBytes: 16})
+	r := newFixture(command.Limits{NameBytes: 4, ValueBytes: 8, Watches: 2, HistoryItems: 3, ReplyBytes: 16})
 	c := r.client(1, 2)
 	name, value := "-ERR name too large (limit 4 bytes)\r\n", "-ERR value too large (limit 8 bytes)\r\n"
 	ranged := "-ERR string exceeds maximum allowed size: value too large (limit 8 bytes)\r\n"
@@ -236,8 +237,8 @@ func (r retried) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, e
 
 // A retried transaction writes its replies once, starting in the original protocol version.
 func TestConflictRepliesOnce(t *testing.T) {
-	r := newFixture(Limits{})
-	r.Handler.backend = retried{r.fake}
+	r := newFixture(command.Limits{})
+	r.Handler.Backend = retried{r.fake}
 	c := r.client(1, 2)
 	got := c.send(lines("SET n 5;MULTI;GET nosuch;INCR n;DBSIZE;HELLO 3;GET nosuch;EXEC;GET n;MSETNX a 1 b 2;RENAME a z")...)
 	if want := "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*5\r\n$-1\r\n:6\r\n:1\r\n%7\r\n"; !strings.HasPrefix(got, want) {
@@ -251,8 +252,8 @@ func TestConflictRepliesOnce(t *testing.T) {
 // SCAN returns every stable key, even with a crowded slot, concurrent writes and evicted cursors.
 func TestScanMissesNothing(t *testing.T) {
 	for _, positions := range []int{1, 1 << 16} {
-		r := newFixture(Limits{})
-		r.cursors = cursor.New(positions)
+		r := newFixture(command.Limits{})
+		r.Cursors = cursor.New(positions)
 		c := r.client(1, 2)
 		want := map[string]bool{}
 		for i := range 400 {
@@ -310,9 +311,9 @@ func parseScanReply(t *testing.T, reply string) (uint64, []string) {
 
 // TestConcurrentClients exercises shared state for the race detector.
 func TestConcurrentClients(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	var seed sync.Mutex
-	r.Handler.rand = func() uint64 {
+	r.Handler.Rand = func() uint64 {
 		seed.Lock()
 		defer seed.Unlock()
 		return r.random()
@@ -323,7 +324,7 @@ func TestConcurrentClients(t *testing.T) {
 		wg.Add(1)
 		go func() {
 			defer wg.Done()
-			s := r.Open(Conn{ID: int64(id + 1)})
+			s := r.Open(command.Conn{ID: int64(id + 1)})
 			defer s.Close()
 			var w resp.Writer
 			for range rounds {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
@@ -41,12 +42,6 @@ type trackingState struct {
 	broken atomic.Bool
 }
 
-// trackedReads holds the keys that a tracking session is about to read.
-type trackedReads struct {
-	keys            [][]byte
-	invalidateAfter bool // they cannot be registered, so invalidate them after the reply
-}
-
 // configure turns tracking on or off or changes its options, and writes the reply.
 func (t *sessionTracking) configure(w *resp.Writer, on bool, want *trackingState) {
 	if !on {
@@ -65,7 +60,7 @@ func (t *sessionTracking) configure(w *resp.Writer, on bool, want *trackingState
 		current = &old.Options
 		all += len(old.Prefixes)
 	}
-	if limit := t.s.h.limits.Subscriptions; all > limit {
+	if limit := t.s.h.Limits.Subscriptions; all > limit {
 		w.Error(fmt.Sprintf("ERR too many prefixes (limit %d)", limit))
 		return
 	}
@@ -135,22 +130,22 @@ func (t *sessionTracking) flags() (flags string) {
 }
 
 // reads returns the keys of a command that the session must track.
-func (t *sessionTracking) reads(row *Command, args [][]byte) (c trackedReads) {
+func (t *sessionTracking) reads(row *command.Row, args [][]byte) (c command.TrackedReads) {
 	k, inMulti := t.state.Load(), t.s.txn.multi != nil && t.s.txn.multi.tracking
 	switch {
-	case k == nil && !inMulti || !row.hasKeys || !row.has("readonly") && row.Group != "scripting":
+	case k == nil && !inMulti || !row.HasKeys || !row.Has("readonly") && row.Group != "scripting":
 		return c
 	case inMulti:
 	case k.OptIn && k.caching != 'y', k.OptOut && k.caching == 'n':
 		return c
 	}
-	c.invalidateAfter = inMulti || t.s.txn.interactive != nil || row.KeySpace != 0 && row.KeySpace != op.SpaceKey
-	if !c.invalidateAfter && k.Broadcast {
-		return trackedReads{}
+	c.InvalidateAfter = inMulti || t.s.txn.interactive != nil || row.KeySpace != 0 && row.KeySpace != op.SpaceKey
+	if !c.InvalidateAfter && k.Broadcast {
+		return command.TrackedReads{}
 	}
-	for _, at := range row.keyIndexes(args) {
-		if len(args[at]) <= t.s.h.limits.NameBytes { // a longer key cannot exist
-			c.keys = append(c.keys, args[at])
+	for _, at := range row.KeyIndexes(args) {
+		if len(args[at]) <= t.s.h.Limits.NameBytes { // a longer key cannot exist
+			c.Keys = append(c.Keys, args[at])
 		}
 	}
 	return c
@@ -158,34 +153,34 @@ func (t *sessionTracking) reads(row *Command, args [][]byte) (c trackedReads) {
 
 // remember registers the keys of requests before they execute. Call confirm after their replies are
 // written.
-func (t *sessionTracking) remember(requests ...request) {
+func (t *sessionTracking) remember(requests ...command.Request) {
 	k := t.state.Load()
 	if k == nil {
 		return
 	}
 	for i := range requests {
-		if c := &requests[i].reads; len(c.keys) > 0 && !c.invalidateAfter && !k.Broadcast {
-			t.s.h.tracking.Remember(k.client, c.keys)
+		if c := &requests[i].Reads; len(c.Keys) > 0 && !c.InvalidateAfter && !k.Broadcast {
+			t.s.h.tracking.Remember(k.client, c.Keys)
 		}
 	}
 }
 
-func (t *sessionTracking) confirm(requests ...request) {
+func (t *sessionTracking) confirm(requests ...command.Request) {
 	k := t.state.Load()
 	if k == nil {
 		return
 	}
 	for i := range requests {
-		switch c := &requests[i].reads; {
-		case len(c.keys) == 0:
-		case c.invalidateAfter || k.Broadcast:
-			keys := make([]string, len(c.keys))
-			for i, key := range c.keys {
+		switch c := &requests[i].Reads; {
+		case len(c.Keys) == 0:
+		case c.InvalidateAfter || k.Broadcast:
+			keys := make([]string, len(c.Keys))
+			for i, key := range c.Keys {
 				keys[i] = string(key)
 			}
 			t.invalidate(keys)
 		default:
-			t.s.h.tracking.Confirm(k.client, c.keys)
+			t.s.h.tracking.Confirm(k.client, c.Keys)
 		}
 	}
 }
@@ -204,10 +199,10 @@ func (t *sessionTracking) invalidate(keys []string) {
 			return
 		}
 	}
-	if to.conn.Push == nil {
+	if to.Conn.Push == nil {
 		return
 	}
-	to.conn.Push(func(w *resp.Writer) {
+	to.Conn.Push(func(w *resp.Writer) {
 		// checked here because it may just have unsubscribed; see drainPushes
 		listens := to.pubsub.counts[pubsub.Channel].Load()+to.pubsub.counts[pubsub.Pattern].Load() > 0
 		switch {
@@ -225,7 +220,7 @@ func (t *sessionTracking) invalidate(keys []string) {
 			w.Null()
 			return
 		}
-		writeStrings(w, keys)
+		command.WriteStrings(w, keys)
 	})
 }
 
@@ -243,10 +238,10 @@ func (t *sessionTracking) invalidatePermitted(keys []string) {
 
 func (t *sessionTracking) reportBrokenRedirect(k *trackingState) {
 	k.broken.Store(true)
-	if t.s.conn.Push == nil {
+	if t.s.Conn.Push == nil {
 		return
 	}
-	t.s.conn.Push(func(w *resp.Writer) {
+	t.s.Conn.Push(func(w *resp.Writer) {
 		if w.Proto() == resp.RESP3 {
 			w.Push(2)
 			w.BulkString("tracking-redir-broken")

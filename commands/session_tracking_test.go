@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/feed/invalidation"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -14,7 +15,7 @@ import (
 
 // during is a backend that calls a hook between a read and its reply.
 type during struct {
-	Backend
+	command.Backend
 	then func()
 }
 
@@ -34,15 +35,15 @@ func invalidationFor(keys ...string) (text string) {
 // A change between a read and its reply is reported again after the reply, because the first
 // invalidation may have overtaken the reply.
 func TestInvalidationFollowsReply(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	a := r.listener(1, 3)
 	a.do(t, "CLIENT TRACKING ON")
-	r.Handler.backend = during{r.fake, func() { r.tracking.Changed([]string{"k"}) }}
+	r.Handler.Backend = during{r.fake, func() { r.tracking.Changed([]string{"k"}) }}
 	a.do(t, "GET k")
 	if got := a.takePushed(); got != invalidationFor("k", "k") {
 		t.Errorf("pushed %q", got)
 	}
-	r.Handler.backend = r.fake
+	r.Handler.Backend = r.fake
 	for _, step := range []string{"GET k", "MGET j k", "HGETALL k", "EVAL_RO return(1) 1 k", "MULTI;GET k;EXEC"} {
 		a.send(lines(step)...)
 		if got := a.takePushed(); got != "" {
@@ -59,7 +60,7 @@ func TestInvalidationFollowsReply(t *testing.T) {
 // cache them.
 func TestUncacheableReadsAreInvalidated(t *testing.T) {
 	for _, mode := range []string{"", " BCAST"} {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		a := r.listener(1, 3)
 		a.send(lines("CLIENT TRACKING ON" + mode + ";BEGIN")...)
 		a.do(t, "GET k")
@@ -80,8 +81,8 @@ func TestUncacheableReadsAreInvalidated(t *testing.T) {
 
 // A tracking session does not read from replicas, which may be older than an invalidation.
 func TestTrackingReadsNoReplica(t *testing.T) {
-	r := newFixture(Limits{})
-	c := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+	r := newFixture(command.Limits{})
+	c := &client{s: r.Open(command.Conn{ID: 1, Cluster: true})}
 	c.w.SetProto(3)
 	c.do(t, "READONLY")
 	c.do(t, "CLIENT TRACKING ON BCAST")
@@ -99,7 +100,7 @@ func TestTrackingReadsNoReplica(t *testing.T) {
 // The redirect target is notified in its own protocol version. If it disconnects, the tracking
 // client is notified.
 func TestTrackingRedirect(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	a, b := r.listener(1, 3), r.listener(2, 2)
 	b.do(t, "SUBSCRIBE "+invalidationChannel)
 	a.do(t, "CLIENT TRACKING ON REDIRECT 2")
@@ -124,11 +125,11 @@ func TestTrackingRedirect(t *testing.T) {
 // A RESP2 target that unsubscribes concurrently gets no invalidation, which it would take for a
 // reply.
 func TestTrackingRedirectTargetUnsubscribes(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	a := r.listener(1, 3)
 	b := &client{}
 	pushed := resp.Writer{}
-	b.s = r.Open(Conn{ID: 2, Push: func(fn func(w *resp.Writer)) {
+	b.s = r.Open(command.Conn{ID: 2, Push: func(fn func(w *resp.Writer)) {
 		b.do(t, "UNSUBSCRIBE")
 		fn(&pushed)
 	}})
@@ -144,7 +145,7 @@ func TestTrackingRedirectTargetUnsubscribes(t *testing.T) {
 // Reads in the MULTI that enables tracking are tracked too.
 func TestTrackingBeginsInMulti(t *testing.T) {
 	for _, mode := range []string{"OFF", "ON OPTIN"} {
-		r := newFixture(Limits{})
+		r := newFixture(command.Limits{})
 		a := r.listener(1, 3)
 		a.do(t, "CLIENT TRACKING "+mode)
 		a.send(lines("MULTI;CLIENT TRACKING ON;GET k;EXEC")...)
@@ -157,7 +158,7 @@ func TestTrackingBeginsInMulti(t *testing.T) {
 
 // A retried transaction may request the same prefixes again.
 func TestTrackingInRetriedTransaction(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	r.fake.conflicts = 1
 	a := r.listener(1, 3)
 	a.send(lines("MULTI;CLIENT TRACKING ON BCAST PREFIX p;KEYS *")...)
@@ -168,7 +169,7 @@ func TestTrackingInRetriedTransaction(t *testing.T) {
 
 // The number and length of a client's prefixes are bounded.
 func TestPrefixesAreBounded(t *testing.T) {
-	r := newFixture(Limits{Subscriptions: 3, NameBytes: 5})
+	r := newFixture(command.Limits{Subscriptions: 3, NameBytes: 5})
 	a := r.listener(1, 3)
 	for line, want := range map[string]string{
 		"CLIENT TRACKING ON BCAST PREFIX longer":                       "-ERR name too large (limit 5 bytes)\r\n",
@@ -186,7 +187,7 @@ func TestPrefixesAreBounded(t *testing.T) {
 
 // An argument that is too long to be a key is not registered.
 func TestOversizedKeysAreNotTracked(t *testing.T) {
-	r := newFixture(Limits{NameBytes: 5})
+	r := newFixture(command.Limits{NameBytes: 5})
 	a := r.listener(1, 3)
 	a.do(t, "CLIENT TRACKING ON")
 	for _, line := range []string{"GET longer", "MGET longer longest", "EVAL_RO return(1) 1 longer", "MULTI;GET longer;EXEC"} {
@@ -199,7 +200,7 @@ func TestOversizedKeysAreNotTracked(t *testing.T) {
 
 // Closing a session removes it from the table, and closing the last one stops the feed.
 func TestTrackingEnds(t *testing.T) {
-	r := newFixture(Limits{})
+	r := newFixture(command.Limits{})
 	stopped := make(chan struct{})
 	var listens invalidation.Listener
 	r.Handler.tracking = r.newTracking(func(l invalidation.Listener) func() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"kahuna/commands/command"
 	"kahuna/internal/base/memory"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
@@ -20,7 +21,7 @@ type sessionTxn struct {
 	multi       *multiQueue      // nil outside MULTI
 	watched     []op.ReadVersion // the watched keys, without duplicates
 	command     commandLine      // the command that is running or blocked
-	interactive Txn              // nil outside BEGIN
+	interactive command.Txn      // nil outside BEGIN
 	// refused is the error of a command that the interactive transaction lost for lack of memory.
 	// The transaction can then only be rolled back.
 	refused string
@@ -28,7 +29,7 @@ type sessionTxn struct {
 
 // multiQueue holds the commands queued since MULTI.
 type multiQueue struct {
-	requests []request
+	requests []command.Request
 	lines    []commandLine // the command line of each request
 	user     *acl.User     // the permissions with which they were authorized
 	db       op.DB         // the database after the queued commands
@@ -41,12 +42,12 @@ type multiQueue struct {
 // it.
 const argBytes = 96
 
-var queuedReply = request{effect: affectsNothing, local: func(c *call) { c.w.SimpleString("QUEUED") }}
+var queuedReply = command.Request{Effect: command.AffectsNothing, Local: func(c *command.Call) { c.W.SimpleString("QUEUED") }}
 
 // enqueue adds a command to the MULTI queue. An argument error becomes that command's element in
 // the reply to EXEC.
-func (t *sessionTxn) enqueue(x *execution, row *Command, r request) {
-	l, q := &t.s.h.limits, t.multi
+func (t *sessionTxn) enqueue(x *execution, row *command.Row, r command.Request) {
+	l, q := &t.s.h.Limits, t.multi
 	for _, a := range x.args {
 		q.bytes += argBytes + len(a)
 	}
@@ -54,21 +55,21 @@ func (t *sessionTxn) enqueue(x *execution, row *Command, r request) {
 	case len(q.requests) >= l.QueuedCommands:
 		t.abortQueue(x, fmt.Sprintf("ERR too many commands in MULTI (limit %d)", l.QueuedCommands))
 	case q.bytes > l.QueuedBytes:
-		t.abortQueue(x, "ERR "+tooLarge("MULTI", l.QueuedBytes))
+		t.abortQueue(x, "ERR "+command.TooLarge("MULTI", l.QueuedBytes))
 	case q.broken: // EXEC will fail, so the command is not kept
 		t.s.add(x, queuedReply)
 	default:
-		if err := t.s.memory.reserve(x.ctx, memory.Transaction, q.bytes); err != nil {
-			t.abortQueue(x, errorText(err))
+		if err := t.s.Memory.Reserve(x.ctx, memory.Transaction, q.bytes); err != nil {
+			t.abortQueue(x, command.ErrorText(err))
 			return
 		}
 		if q.requests == nil {
-			q.requests, q.lines = make([]request, 0, 2), make([]commandLine, 0, 2)
+			q.requests, q.lines = make([]command.Request, 0, 2), make([]commandLine, 0, 2)
 		}
 		q.requests = append(q.requests, r)
 		q.lines = append(q.lines, commandLine{row, x.args, q.db})
-		if r.selects != nil {
-			q.db = *r.selects
+		if r.Selects != nil {
+			q.db = *r.Selects
 		}
 		t.s.info.queued.Store(int32(len(q.requests)))
 		t.s.add(x, queuedReply)
@@ -79,8 +80,8 @@ func (t *sessionTxn) enqueue(x *execution, row *Command, r request) {
 func (t *sessionTxn) abortQueue(x *execution, text string) {
 	t.multi.broken = true
 	t.multi.requests, t.multi.lines = nil, nil
-	t.s.memory.Account.Set(memory.Transaction, 0)
-	t.s.add(x, request{err: text})
+	t.s.Memory.Account.Set(memory.Transaction, 0)
+	t.s.add(x, command.Request{Err: text})
 }
 
 func (t *sessionTxn) discardMulti() {
@@ -97,27 +98,27 @@ func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 		known[string(w.Name.Key)] = true
 	}
 	var ops []op.Op
-	p := parser{h: t.s.h, db: t.s.database()}
+	p := command.Parser{Client: &t.s.Client, DB: t.s.database()}
 	for _, k := range keys {
 		if len(k) == 0 {
 			continue // it can never change
 		}
-		k = p.qualify(k)
-		if p.checkName(k); p.err != "" {
-			return resp.Error(p.err)
+		k = p.Qualify(k)
+		if p.CheckName(k); p.Err != "" {
+			return resp.Error(p.Err)
 		}
 		if !known[string(k)] {
 			known[string(k)] = true
 			ops = append(ops, &op.Version{Name: op.Key(bytes.Clone(k))}) // do not retain the read buffer
 		}
 	}
-	if n := t.s.h.limits.Watches; len(t.watched)+len(ops) > n {
+	if n := t.s.h.Limits.Watches; len(t.watched)+len(ops) > n {
 		return resp.Error(fmt.Sprintf("ERR too many watched keys (limit %d)", n))
 	}
-	c := &call{s: t.s, d: t.s.h.backend}
-	out, err := c.all(ctx, ops)
-	if err == nil && c.deleteExpired(ctx, ops, out) {
-		out, err = c.all(ctx, ops)
+	c := t.s.NewCall(nil)
+	out, err := c.All(ctx, ops)
+	if err == nil && deleteExpired(ctx, c, ops, out) {
+		out, err = c.All(ctx, ops)
 	}
 	if err != nil {
 		return err
@@ -130,14 +131,14 @@ func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 
 // exec runs the queue and writes the array of replies. done is false if a watched key has changed.
 func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion) (done bool, err error) {
-	all := request{}
+	all := command.Request{}
 	plain := true
 	for i := range q.requests {
 		q.requests[i] = t.s.auth.reauthorize(q, i)
-		plain = plain && q.requests[i].batchable()
-		all.ops = append(all.ops, q.requests[i].ops...)
+		plain = plain && q.requests[i].Batchable()
+		all.Ops = append(all.Ops, q.requests[i].Ops...)
 	}
-	if !plain || len(all.ops) == 0 && len(watched) > 0 {
+	if !plain || len(all.Ops) == 0 && len(watched) > 0 {
 		return t.execSteps(x, q, watched)
 	}
 	out, done, err := t.execOps(x.ctx, &all, watched)
@@ -145,25 +146,25 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion)
 		return done, err
 	}
 	x.w.Array(len(q.requests))
-	t.s.writeReplies(x.ctx, &call{s: t.s, w: x.w, d: t.s.h.backend}, q.requests, out)
+	t.s.writeReplies(x.ctx, t.s.NewCall(x.w), q.requests, out)
 	return true, nil
 }
 
 // execOps executes all operations atomically. A read-only transaction without watches uses a
 // snapshot.
-func (t *sessionTxn) execOps(ctx context.Context, all *request, watched []op.ReadVersion) (out []op.Outcome, done bool, err error) {
-	if len(watched) > 0 || !all.readOnly() {
-		results, done, err := t.s.h.atomic(ctx, all.ops, watched)
-		return outcomes(results), done, err
+func (t *sessionTxn) execOps(ctx context.Context, all *command.Request, watched []op.ReadVersion) (out []op.Outcome, done bool, err error) {
+	if len(watched) > 0 || !all.ReadOnly() {
+		results, done, err := t.s.h.atomic(ctx, all.Ops, watched)
+		return command.Outcomes(results), done, err
 	}
-	if len(all.ops) == 0 {
+	if len(all.Ops) == 0 {
 		return nil, true, nil
 	}
-	at, _, err := t.s.h.backend.Snapshot(ctx, 0)
+	at, _, err := t.s.h.Backend.Snapshot(ctx, 0)
 	if err != nil {
 		return nil, false, err
 	}
-	out, err = (&call{s: t.s, d: at}).gather(ctx, all.ops, func(_ []op.Op, out []op.Outcome) error {
+	out, err = (&command.Call{Client: &t.s.Client, Doer: at}).Gather(ctx, all.Ops, func(_ []op.Op, out []op.Outcome) error {
 		for i := range out {
 			if out[i].Err != nil {
 				return out[i].Err
@@ -181,17 +182,17 @@ func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVer
 		x.w.Truncate(mark)
 		x.w.SetProto(proto)
 		x.w.Array(len(q.requests))
-		c := &call{s: t.s, w: x.w, d: tx, inTxn: true}
+		c := t.s.TxnCall(x.w, tx)
 		for i := range q.requests {
 			r := t.s.auth.reauthorize(q, i) // an earlier AUTH may have changed the user
 			element := x.w.Len()
-			if err := c.performQueued(x.ctx, &r); err != nil {
+			if err := performQueued(x.ctx, c, &r); err != nil {
 				return err
 			}
-			if err := t.s.growReply(x.ctx, x.w.Len()-mark); err != nil {
+			if err := t.s.GrowReply(x.ctx, x.w.Len()-mark); err != nil {
 				return err
 			}
-			q.requests[i].failed = isError(x.w, element)
+			q.requests[i].Failed = command.IsError(x.w, element)
 		}
 		return nil
 	}}
@@ -202,25 +203,25 @@ func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVer
 		job.Encode = func() []byte { return t.s.encodeShipment(proto, true, q.lines...) }
 	}
 	done, err := t.transact(x.ctx, job)
-	if reply, ok := err.(leaderReply); ok {
+	if reply, ok := err.(command.LeaderReply); ok {
 		x.w.Truncate(mark)
-		reply.write(x.w)
+		reply.Write(x.w)
 		return true, nil
 	}
 	return done, err
 }
 
 // transact runs a job and publishes its messages after the commit. If the job ran on another node,
-// the error is the leaderReply.
+// the error is the LeaderReply.
 func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (done bool, err error) {
-	held, run := t.s.memory.held(), job.Run
+	held, run := t.s.Memory.Held(), job.Run
 	job.Run = func(tx coord.Doer) error {
-		t.s.memory.releaseTo(held)
+		t.s.Memory.ReleaseTo(held)
 		t.s.audit.discard()
 		t.s.pubsub.outbox = nil
 		return run(tx)
 	}
-	out, err := t.s.h.backend.Transact(ctx, job)
+	out, err := t.s.h.Backend.Transact(ctx, job)
 	t.s.audit.settle(0, out.Done && err == nil, err)
 	if out.Done && err == nil {
 		if out.Reply != nil {
@@ -232,19 +233,19 @@ func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (done bool, e
 	return out.Done, err
 }
 
-func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at asOfTime) (txn Txn, err error) {
-	if at.set {
-		if o.AsOf, err = t.s.h.resolveAsOf(ctx, at); err != nil {
+func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at command.AsOfTime) (txn command.Txn, err error) {
+	if at.Given {
+		if o.AsOf, err = t.s.h.ResolveAsOf(ctx, at); err != nil {
 			return nil, err
 		}
 	}
-	txn, err = t.s.h.backend.Begin(ctx, o)
-	return txn, at.explain(err)
+	txn, err = t.s.h.Backend.Begin(ctx, o)
+	return txn, at.Explain(err)
 }
 
 // takeInteractive detaches and returns the interactive transaction. If there is none, it writes the
 // error none and returns nil.
-func (t *sessionTxn) takeInteractive(x *execution, none string) Txn {
+func (t *sessionTxn) takeInteractive(x *execution, none string) command.Txn {
 	txn := t.interactive
 	if t.interactive = nil; txn == nil {
 		if t.multi != nil {
@@ -265,51 +266,51 @@ func (t *sessionTxn) rollback() {
 }
 
 // runInteractive executes a request in the interactive transaction.
-func (t *sessionTxn) runInteractive(x *execution, r *request) {
+func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 	t.s.flush(x)
 	mark, proto, sent := x.w.Len(), x.w.Proto(), len(t.s.pubsub.outbox)
-	held, audited := t.s.memory.held(), len(t.s.audit.pending)
+	held, audited := t.s.Memory.Held(), len(t.s.audit.pending)
 	err := t.reserveStep(x, r)
 	if err == nil {
 		err = t.step(x, r)
-		t.retain((t.s.memory.held() - held) / 2) // the working set keeps the results
+		t.retain((t.s.Memory.Held() - held) / 2) // the working set keeps the results
 	}
 	if err != nil {
 		t.s.pubsub.truncateOutbox(sent)
 		t.s.audit.settle(audited, false, nil)
 		x.w.Truncate(mark)
 		x.w.SetProto(proto)
-		x.w.Error(errorText(err))
+		x.w.Error(command.ErrorText(err))
 	}
-	r.failed = isError(x.w, mark)
+	r.Failed = command.IsError(x.w, mark)
 	t.s.tracking.confirm(*r)
 	t.s.recordCalls(x, x.args, *r)
 	t.s.sendIfLarge(x)
 }
 
 // reserveStep reserves memory for what the interactive transaction keeps of the current command.
-func (t *sessionTxn) reserveStep(x *execution, r *request) error {
+func (t *sessionTxn) reserveStep(x *execution, r *command.Request) error {
 	if t.refused != "" {
 		return resp.Error(t.refused)
 	}
-	if r.err != "" || r.local != nil {
+	if r.Err != "" || r.Local != nil {
 		return nil
 	}
-	bytes := t.s.memory.Account.Held(memory.Transaction)
+	bytes := t.s.Memory.Account.Held(memory.Transaction)
 	for _, a := range x.args {
 		bytes += argBytes + len(a)
 	}
-	err := t.s.memory.reserve(x.ctx, memory.Transaction, min(bytes, t.s.h.limits.TransactionBytes))
+	err := t.s.Memory.Reserve(x.ctx, memory.Transaction, min(bytes, t.s.h.Limits.TransactionBytes))
 	if err != nil {
-		t.noteRefusal(errorText(err))
+		t.noteRefusal(command.ErrorText(err))
 	}
 	return err
 }
 
 // retain records that the interactive transaction keeps more bytes.
 func (t *sessionTxn) retain(bytes int) {
-	a := t.s.memory.Account
-	a.Set(memory.Transaction, min(a.Held(memory.Transaction)+max(bytes, 0), t.s.h.limits.TransactionBytes))
+	a := t.s.Memory.Account
+	a.Set(memory.Transaction, min(a.Held(memory.Transaction)+max(bytes, 0), t.s.h.Limits.TransactionBytes))
 }
 
 // noteRefusal makes the interactive transaction fail if one of its commands was refused for lack of
@@ -325,15 +326,15 @@ func (t *sessionTxn) releaseEnded() {
 	if t.multi == nil && t.interactive == nil {
 		t.refused = ""
 		t.s.audit.settle(0, false, nil) // COMMIT has settled what it committed
-		t.s.memory.Account.Set(memory.Transaction, 0)
+		t.s.Memory.Account.Set(memory.Transaction, 0)
 	}
 }
 
-func (t *sessionTxn) step(x *execution, r *request) error {
-	if r.err != "" || r.local != nil {
-		return (&call{s: t.s, w: x.w, d: t.s.h.backend, inTxn: true}).perform(x.ctx, r)
+func (t *sessionTxn) step(x *execution, r *command.Request) error {
+	if r.Err != "" || r.Local != nil {
+		return t.s.TxnCall(x.w, t.s.h.Backend).Perform(x.ctx, r)
 	}
-	return t.interactive.Step(x.ctx, func(d Doer) error {
-		return (&call{s: t.s, w: x.w, d: d, inTxn: true}).perform(x.ctx, r)
+	return t.interactive.Step(x.ctx, func(d command.Doer) error {
+		return t.s.TxnCall(x.w, d).Perform(x.ctx, r)
 	})
 }

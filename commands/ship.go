@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/commands/command"
 	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
@@ -32,7 +33,7 @@ const (
 
 // commandLine is a command as the client sent it, with the database that was selected then.
 type commandLine struct {
-	row  *Command
+	row  *command.Row
 	args [][]byte
 	db   op.DB
 }
@@ -42,21 +43,12 @@ func (l *commandLine) appendKeys(keys [][]byte) [][]byte {
 	if l.row == nil {
 		return keys
 	}
-	for _, i := range l.row.keyIndexes(l.args) {
+	for _, i := range l.row.KeyIndexes(l.args) {
 		if len(l.args[i]) > 0 {
 			keys = append(keys, l.db.Qualify(l.args[i]))
 		}
 	}
 	return keys
-}
-
-// runsAnywhere reports whether the command does the same on every node and for every connection.
-func (c *Command) runsAnywhere() bool {
-	switch c.Name {
-	case "select", "time", "ping", "echo":
-		return true
-	}
-	return c.hasKeys && c.direct == nil && c.Audit == nil
 }
 
 // shipment is a command, or the commands of a MULTI, on the way to the leader.
@@ -78,13 +70,13 @@ func rulesOf(user *acl.User) string {
 // encodeShipment returns nil if the commands must run on this node.
 func (s *Session) encodeShipment(proto int, multi bool, lines ...commandLine) []byte {
 	user := s.auth.entry.Load().User()
-	if user == nil || s.h.stats.Monitors.Active() { // MONITOR shows the calls of a script
+	if user == nil || s.h.Stats.Monitors.Active() { // MONITOR shows the calls of a script
 		return nil
 	}
 	b := codec.AppendBool(append(make([]byte, 0, 256), byte(proto)), multi)
 	b = codec.AppendBytes(codec.AppendBytes(b, user.Name()), rulesOf(user))
 	for _, l := range lines {
-		if l.row == nil || !l.row.runsAnywhere() {
+		if l.row == nil || !l.row.RunsAnywhere() {
 			return nil
 		}
 		b = codec.AppendUint(b, uint64(l.db), uint64(len(l.args)))
@@ -108,7 +100,7 @@ func (h *Handler) decodeShipment(b []byte) (m shipment, ok bool) {
 		if len(l.args) == 0 {
 			return m, false
 		}
-		if l.row, _, _ = h.table.resolve(l.args); l.row == nil || !l.row.runsAnywhere() {
+		if l.row, _, _ = h.Table.Resolve(l.args); l.row == nil || !l.row.RunsAnywhere() {
 			return m, false
 		}
 		m.lines = append(m.lines, l)
@@ -119,7 +111,7 @@ func (h *Handler) decodeShipment(b []byte) (m shipment, ok bool) {
 // shippedRun is the state of a session that executes a shipment.
 type shippedRun struct {
 	shipment
-	requests []request
+	requests []command.Request
 	declined bool
 }
 
@@ -128,8 +120,8 @@ var errDeclined = errors.New("the command must run on the client's node")
 
 // Execute implements coord.Executor. The client's node has authorized the commands themselves. The
 // calls of a script are authorized here, and only if this node has the same rules for the user.
-func (h *Handler) Execute(ctx context.Context, command []byte) func(tx coord.Doer) ([]byte, error) {
-	m, ok := h.decodeShipment(command)
+func (h *Handler) Execute(ctx context.Context, encoded []byte) func(tx coord.Doer) ([]byte, error) {
+	m, ok := h.decodeShipment(encoded)
 	if !ok {
 		return nil
 	}
@@ -140,7 +132,7 @@ func (h *Handler) Execute(ctx context.Context, command []byte) func(tx coord.Doe
 	if user := entry.User(); user == nil || rulesOf(user) != m.rules {
 		return nil
 	}
-	s := h.OpenLocal(Conn{}, entry) // It holds nothing that Close would release.
+	s := h.OpenLocal(command.Conn{}, entry) // It holds nothing that Close would release.
 	run := &shippedRun{shipment: m}
 	for _, l := range m.lines {
 		run.requests = append(run.requests, s.parse(l))
@@ -153,18 +145,18 @@ func (h *Handler) Execute(ctx context.Context, command []byte) func(tx coord.Doe
 	}
 }
 
-func (r *shippedRun) attempt(ctx context.Context, s *Session, tx Doer) (reply []byte, err error) {
+func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (reply []byte, err error) {
 	w := &resp.Writer{}
 	w.SetProto(r.proto)
-	c := &call{s: s, w: w, d: tx, inTxn: true}
+	c := s.TxnCall(w, tx)
 	s.pubsub.outbox, r.declined = nil, false
 	if r.multi {
 		w.Array(len(r.requests))
 		for i := 0; i < len(r.requests) && err == nil && w.Len() <= shippedReplyBytesMax; i++ {
-			err = c.performQueued(ctx, &r.requests[i])
+			err = performQueued(ctx, c, &r.requests[i])
 		}
 	} else {
-		err = c.perform(ctx, &r.requests[0])
+		err = c.Perform(ctx, &r.requests[0])
 	}
 	user, refused := err.(resp.Error)
 	if refused {
@@ -194,22 +186,8 @@ func (s *Session) decline() bool {
 	return s.shipped != nil
 }
 
-// leaderReply is the reply of a shipped command. call.transact returns it as an error, to end the
-// command on this node, and call.perform writes it.
-type leaderReply []byte
-
-func (leaderReply) Error() string { return "the command ran at the leader, but its reply was lost" }
-
-func (r leaderReply) write(w *resp.Writer) {
-	if len(r) > 2 && r[0] == '-' {
-		w.Error(string(r[1 : len(r)-2])) // counted in the error statistics
-		return
-	}
-	w.Raw(r)
-}
-
 // decodeLeaderReply decodes the result of shippedRun.attempt.
-func decodeLeaderReply(b []byte) (reply leaderReply, outbox []pubsub.Message) {
+func decodeLeaderReply(b []byte) (reply command.LeaderReply, outbox []pubsub.Message) {
 	d := codec.NewDecoder(b)
 	for reply = d.Bytes(); d.More(); {
 		outbox = append(outbox, pubsub.Message{Shard: d.Bool(), Channel: slices.Clone(d.Bytes()), Payload: slices.Clone(d.Bytes())})

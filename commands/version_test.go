@@ -4,13 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 )
 
 func TestCommandRequiresClusterVersion(t *testing.T) {
 	const refusal = "-ERR SET requires cluster version 3\r\n"
-	r := newFixture(Limits{})
-	r.table.find([]byte("set")).MinVersion = op.V3
+	r := newFixture(command.Limits{})
+	r.Table.Find([]byte("set")).MinVersion = op.V3
 	r.fake.behind = true
 	c := r.client(1, 2)
 	if got := c.do(t, "SET k v"); got != refusal {

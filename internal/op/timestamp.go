@@ -59,3 +59,24 @@ func (t Timestamp) Add(ms int64) Timestamp {
 	}
 	return t - Timestamp(-ms)<<CounterBits
 }
+
+// The size of a positive time tells its unit. The numbers between the ranges are rejected.
+const (
+	unixSecondsFrom  = 1e9     // the year 2001
+	unixSecondsBelow = 1e10    // the year 2286
+	unixMilliFrom    = 1e12    // the year 2001
+	unixMilliBelow   = 1 << 44 // the year 2527; as a timestamp, February 2025
+)
+
+// AbsoluteTime converts Unix seconds, Unix milliseconds or a timestamp to a timestamp.
+func AbsoluteTime(v int64) (ts Timestamp, ok bool) {
+	switch {
+	case v >= unixSecondsFrom && v < unixSecondsBelow:
+		return max(FromUnixMilli(v*1000), 1), true
+	case v >= unixMilliFrom && v < unixMilliBelow:
+		return max(FromUnixMilli(v), 1), true
+	case v >= unixMilliBelow:
+		return Timestamp(v), true
+	}
+	return 0, false
+}

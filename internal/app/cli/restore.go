@@ -15,7 +15,6 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
-	"kahuna/commands"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/daemon"
 	"kahuna/internal/app/exit"
@@ -118,7 +117,7 @@ func toTime(c *invocation) (op.Timestamp, error) {
 	if n < 0 {
 		return max(op.FromUnixMilli(time.Now().UnixMilli()+n), 1), nil
 	}
-	if ts, ok := commands.AbsoluteTime(n); ok {
+	if ts, ok := op.AbsoluteTime(n); ok {
 		return ts, nil
 	}
 	return 0, usage(fmt.Errorf("--to-time: %q is not a time; use %s", c.String("to-time"), config.TimeForms))

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"kahuna/commands"
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/backup/target"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/redis/script"
@@ -26,7 +26,7 @@ import (
 type Config struct {
 	node.Settings
 	Server       server.Config
-	Commands     commands.Limits
+	Commands     command.Limits
 	Scripts      script.Limits
 	Transactions coord.Options
 	BackupS3     target.S3Options
@@ -86,7 +86,7 @@ type Config struct {
 // Default returns the default configuration.
 func Default() *Config {
 	return &Config{
-		Settings: node.DefaultSettings(), Server: server.DefaultConfig(), Commands: commands.DefaultLimits(),
+		Settings: node.DefaultSettings(), Server: server.DefaultConfig(), Commands: command.Limits{}.WithDefaults(),
 		Scripts: script.DefaultLimits(), Transactions: coord.DefaultOptions(),
 
 		Listen: "127.0.0.1:6379", ClusterListen: "127.0.0.1:6380", PeerListen: "127.0.0.1:6381", AdminListen: "127.0.0.1:6382",

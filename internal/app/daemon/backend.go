@@ -3,18 +3,18 @@ package daemon
 import (
 	"context"
 
-	"kahuna/commands"
+	"kahuna/commands/command"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/status/keyspace"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 
-// backend implements commands.Backend.
+// backend implements command.Backend.
 type backend struct {
 	*coord.Coordinator
 	node *node.Node
-	info func() commands.NodeInfo
+	info func() command.NodeInfo
 }
 
 func (b backend) Do(ctx context.Context, ops []op.Op) []op.Outcome {
@@ -25,11 +25,11 @@ func (b backend) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, e
 	return b.Coordinator.Run(ctx, job)
 }
 
-func (b backend) Snapshot(ctx context.Context, at op.Timestamp) (commands.Doer, op.Timestamp, error) {
+func (b backend) Snapshot(ctx context.Context, at op.Timestamp) (command.Doer, op.Timestamp, error) {
 	return b.Coordinator.Snapshot(ctx, at)
 }
 
-func (b backend) Begin(ctx context.Context, o coord.BeginOptions) (commands.Txn, error) {
+func (b backend) Begin(ctx context.Context, o coord.BeginOptions) (command.Txn, error) {
 	tx, err := b.Coordinator.Begin(ctx, o)
 	if err != nil {
 		return nil, err
@@ -58,11 +58,11 @@ func (b backend) Keyspace(ledOnly bool) keyspace.Totals {
 	return b.node.Keyspace().Cluster(context.Background())
 }
 
-func (b backend) Info() commands.NodeInfo { return b.info() }
+func (b backend) Info() command.NodeInfo { return b.info() }
 
-// interactive adapts an interactive transaction to commands.Txn.
+// interactive adapts an interactive transaction to command.Txn.
 type interactive struct{ *coord.Tx }
 
-func (x interactive) Step(ctx context.Context, fn func(commands.Doer) error) error {
+func (x interactive) Step(ctx context.Context, fn func(command.Doer) error) error {
 	return x.Tx.Step(ctx, func(d coord.Doer) error { return fn(d) })
 }

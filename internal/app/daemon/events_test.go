@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/commands"
+	"kahuna/commands/command"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/redis/auth"
@@ -41,7 +42,7 @@ func TestTransactionEvents(t *testing.T) {
 				defer co.Close()
 				hub := pubsub.New(nil)
 				h := commands.NewHandler(commands.Options{
-					Backend: backend{co, n, func() commands.NodeInfo { return commands.NodeInfo{} }}, Events: "KAn",
+					Backend: backend{co, n, func() command.NodeInfo { return command.NodeInfo{} }}, Events: "KAn",
 					Now: time.Now, Rand: rand.Uint64, After: time.After, Hub: hub, Cursors: cursor.New(cursor.DefaultLimit),
 					Auth: auth.Options{Store: n.Meta(), Secret: secureRandom, Member: n.Meta().HasState},
 				})

@@ -11,7 +11,7 @@ import (
 
 // healthDeps connects the health service to the node and the command statistics.
 func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler, b *backups) health.Deps {
-	window, build := h.Stats().NewWindow(), version.Get().Name()
+	window, build := h.Stats.NewWindow(), version.Get().Name()
 	return health.Deps{
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
 		Resources: func() health.Resources {

@@ -9,14 +9,14 @@ import (
 	"syscall"
 	"time"
 
-	"kahuna/commands"
+	"kahuna/commands/command"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/version"
 	"kahuna/internal/cluster/placement"
 )
 
 // info returns the source of the node's INFO fields.
-func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) func() commands.NodeInfo {
+func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) func() command.NodeInfo {
 	name, runID := nodeName(cfg), randomID()
 	port := func(l net.Listener) int {
 		if a, ok := l.Addr().(*net.TCPAddr); ok {
@@ -24,10 +24,10 @@ func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) fu
 		}
 		return 0
 	}
-	return func() commands.NodeInfo {
+	return func() command.NodeInfo {
 		s := k.sample()
 		user, system := cpuTime()
-		return commands.NodeInfo{
+		return command.NodeInfo{
 			Program: "kahuna", Version: version.Get().Version, RedisVersion: redisVersion, OS: runtime.GOOS + " " + runtime.GOARCH,
 			NodeID: s.NodeID, NodeName: name, ClusterID: s.ClusterID, RunID: runID, ProcessID: os.Getpid(), Started: started,
 			Port: port(ports.client), ClusterPort: port(ports.cluster), PeerPort: port(ports.peer), AdminPort: port(ports.admin),
@@ -42,8 +42,8 @@ func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) fu
 }
 
 // clusterFields returns the INFO fields that Redis does not have.
-func (k *kahunaNode) clusterFields(s *sample) (all []commands.Field) {
-	add := func(name string, value any) { all = append(all, commands.Field{Name: name, Value: fmt.Sprint(value)}) }
+func (k *kahunaNode) clusterFields(s *sample) (all []command.Field) {
+	add := func(name string, value any) { all = append(all, command.Field{Name: name, Value: fmt.Sprint(value)}) }
 	add("leads", strings.ReplaceAll(strings.Trim(fmt.Sprint(s.Led), "[]"), " ", ","))
 	if s.Placement == nil {
 		add("placement", "complete")

@@ -5,11 +5,11 @@ import (
 	"os"
 	gometrics "runtime/metrics"
 
-	"kahuna/commands"
+	"kahuna/commands/command"
 )
 
 // memoryInfo returns the memory usage of the process.
-func memoryInfo() commands.MemoryInfo {
+func memoryInfo() command.MemoryInfo {
 	samples := []gometrics.Sample{
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},
@@ -20,7 +20,7 @@ func memoryInfo() commands.MemoryInfo {
 	mapped, released, free := bytes(0), bytes(1), bytes(2)
 	// The runtime maps memory only when it has none to reuse, and keeps the mappings. Their size is
 	// therefore a high-water mark that needs no sampling.
-	m := commands.MemoryInfo{Used: mapped - released - free, Peak: mapped, Resident: mapped - released}
+	m := command.MemoryInfo{Used: mapped - released - free, Peak: mapped, Resident: mapped - released}
 	if resident, ok := residentBytes(); ok {
 		m.Resident = resident
 	}

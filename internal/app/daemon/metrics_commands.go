@@ -31,13 +31,13 @@ func (commandCollector) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c commandCollector) Collect(to chan<- prometheus.Metric) {
-	other, byPrefix := c.commands.Stats().Errors.Counts()
+	other, byPrefix := c.commands.Stats.Errors.Counts()
 	for _, prefix := range cmdstats.ServerPrefixes { // Zeros are exported, so that the first error shows as an increase.
 		other -= byPrefix[prefix]
 		to <- prometheus.MustNewConstMetric(errorReplies, prometheus.CounterValue, float64(byPrefix[prefix]), prefix)
 	}
 	to <- prometheus.MustNewConstMetric(errorReplies, prometheus.CounterValue, float64(other), "other")
-	for _, f := range c.commands.Stats().Commands() {
+	for _, f := range c.commands.Stats.Commands() {
 		buckets := make(map[float64]uint64, len(commandBounds))
 		for _, bound := range commandBounds {
 			buckets[bound.Seconds()] = f.Within(bound)

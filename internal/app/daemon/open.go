@@ -163,7 +163,7 @@ func (k *kahunaNode) knowsCluster() bool {
 	return n.Upgrading() == nil && n.Meta().HasState() && n.Router().State().Node(n.Identity().Node()) != nil && !n.Membership().Forming()
 }
 
-// clusterView implements commands.Cluster.
+// clusterView implements command.Cluster.
 type clusterView struct {
 	*operator.Service
 	*router.ReplicaReader

@@ -6,6 +6,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/commands"
+	"kahuna/commands/command"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/version"
 	"kahuna/internal/base/clock"
@@ -73,10 +74,10 @@ func nodeName(cfg *config.Config) string {
 	return name
 }
 
-func settings(cfg *config.Config) func() []commands.Setting {
-	return func() (all []commands.Setting) {
+func settings(cfg *config.Config) func() []command.Setting {
+	return func() (all []command.Setting) {
 		for _, v := range cfg.Values() {
-			all = append(all, commands.Setting{Name: v.Key, Value: v.Text})
+			all = append(all, command.Setting{Name: v.Key, Value: v.Text})
 		}
 		return all
 	}

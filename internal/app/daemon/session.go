@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"kahuna/commands"
+	"kahuna/commands/command"
 	"kahuna/internal/redis/resp"
 	"kahuna/server"
 )
@@ -41,7 +42,7 @@ type sessions struct {
 }
 
 func (s sessions) Open(info server.ConnInfo) server.Session {
-	conn := commands.Conn{
+	conn := command.Conn{
 		ID: info.ID, Remote: info.Remote, Local: info.Local, Cluster: info.Port == server.PortCluster, Memory: info.Memory,
 		Kill: info.Kill, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend, Gone: info.Gone,
 	}

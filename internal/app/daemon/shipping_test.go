@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/commands"
+	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
@@ -31,7 +32,7 @@ func withHandlers(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, 
 			co := coord.New(n.Router(), o)
 			defer co.Close()
 			h := commands.NewHandler(commands.Options{
-				Backend: backend{co, n, func() commands.NodeInfo { return commands.NodeInfo{} }}, Feed: n.Watch(),
+				Backend: backend{co, n, func() command.NodeInfo { return command.NodeInfo{} }}, Feed: n.Watch(),
 				Now: time.Now, Rand: rand.Uint64, After: time.After, Hub: pubsub.New(nil), Cursors: cursor.New(cursor.DefaultLimit),
 				Scripts: commands.ScriptOptions{Store: meta.NewScripts(n.Meta())},
 				Auth:    auth.Options{Store: n.Meta(), Secret: secureRandom, Member: n.Meta().HasState},
@@ -59,7 +60,7 @@ type conversation struct {
 
 func converse(t *testing.T, h *commands.Handler) *conversation {
 	c := &conversation{t: t}
-	c.s = h.Open(commands.Conn{ID: rand.Int64(), Remote: "127.0.0.1:1", Push: func(write func(*resp.Writer)) { write(&c.pushed) }})
+	c.s = h.Open(command.Conn{ID: rand.Int64(), Remote: "127.0.0.1:1", Push: func(write func(*resp.Writer)) { write(&c.pushed) }})
 	return c
 }
 

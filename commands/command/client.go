@@ -1,0 +1,124 @@
+package command
+
+import (
+	"context"
+	"time"
+
+	"kahuna/internal/base/memory"
+	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/lessor"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/cursor"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/stats"
+	"kahuna/txn/coord"
+)
+
+// Env holds the services that the commands of all connections share.
+type Env struct {
+	Backend   Backend
+	History   History
+	Feed      Feed
+	KeyWaits  KeyWaits
+	Lessor    *lessor.Service
+	Cluster   Cluster
+	Operators Operators
+	Backups   Backups
+	Health    Health
+
+	Limits  Limits
+	Table   *Table
+	Stats   *stats.Stats
+	Cursors *cursor.Table
+	Now     func() time.Time
+	Rand    func() uint64
+	Config  func() []Setting // the settings of CONFIG GET
+}
+
+// Client is a connection as its commands see it. Only the connection's goroutine uses it.
+type Client struct {
+	*Env
+	Host   Host
+	Conn   Conn
+	Memory Memory
+
+	Replicas *router.ReplicaSession // non-nil after READONLY on the cluster port
+	Leases   *lessor.Connection     // non-nil after LEASE GRANT ... CONNECTION
+	Backup   backup.Stream          // non-nil after BACKUP OPEN
+}
+
+// Host is the session that runs a client's commands.
+type Host interface {
+	// User returns the session's user, or nil if it has been deleted.
+	User() *acl.User
+	// Caller identifies the user to leases and snapshot holds.
+	Caller() op.Caller
+	// Reauthorize returns an error if the user may no longer run the current command.
+	Reauthorize() error
+	// Queuing reports whether the session is inside MULTI.
+	Queuing() bool
+	// Tracking reports whether CLIENT TRACKING is on.
+	Tracking() bool
+	// Transact runs the current command as a transaction. If c.Ships is set, another node may run the
+	// command instead, and the error is then its LeaderReply.
+	Transact(ctx context.Context, c *Call, run func(coord.Doer) error) error
+	// Atomic runs ops as one transaction.
+	Atomic(ctx context.Context, ops []op.Op) ([]op.Result, error)
+	// Announce reports an operation of a transaction for keyspace notifications.
+	Announce(o op.Op, res *op.Result, committed bool)
+	// Background returns a call for the current command that any goroutine can use while the command
+	// is blocked.
+	Background() *Call
+}
+
+// NewCall returns a call that runs outside any transaction and writes its reply to w.
+func (c *Client) NewCall(w *resp.Writer) *Call { return &Call{Client: c, W: w, Doer: c.Backend} }
+
+// TxnCall returns a call that runs within the transaction tx.
+func (c *Client) TxnCall(w *resp.Writer, tx Doer) *Call {
+	return &Call{Client: c, W: w, Doer: tx, InTxn: true}
+}
+
+// Conn describes a session's connection. See server.ConnInfo.
+type Conn struct {
+	ID     int64  // unique on this node, increasing from 1
+	Remote string // host and port
+	Local  string
+	// Cluster is true on the cluster port, where clients can be redirected with MOVED.
+	Cluster bool
+	// Memory is the account for results, replies and transactions. It may be nil.
+	Memory *memory.Account
+	// Kill, if not nil, closes the connection from another goroutine. It must not block.
+	Kill func()
+	// Flush, if not nil, sends the replies written so far and empties the Writer. Serve calls it
+	// between replies when the Writer has grown large.
+	Flush func() error
+	// Push, if not nil, sends out-of-band data from any goroutine without blocking. Collect moves
+	// pushed data that is still unsent into the Writer of the running Serve.
+	Push    func(fn func(w *resp.Writer))
+	Collect func()
+	// Suspend is called by a blocking command. Serve then returns, and the server calls
+	// Session.Resume after resume has been called. The server calls interrupt if the client
+	// disconnects. If Suspend is nil, the command waits inside Serve.
+	Suspend func(interrupt func(cause error)) (resume func())
+	// Gone, if not nil, reports whether the client has disconnected. Any goroutine may call it.
+	Gone func() bool
+}
+
+// AdvanceReplicaSession records that the client may have seen the latest state of any key. Replicas
+// must not show it an older state afterwards.
+func (c *Client) AdvanceReplicaSession() {
+	if c.Replicas != nil {
+		c.Replicas.Renew()
+	}
+}
+
+// CloseBackup ends the backup that the connection is reading, if any.
+func (c *Client) CloseBackup() {
+	if c.Backup != nil {
+		c.Backup.Close()
+		c.Backup = nil
+	}
+}

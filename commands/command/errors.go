@@ -1,0 +1,253 @@
+package command
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/operator"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script"
+	"kahuna/internal/state/collection"
+	"kahuna/locks"
+	"kahuna/txn/coord"
+)
+
+// Fixed error replies. Those that Redis also has match it exactly.
+const (
+	ErrSyntax       = "ERR syntax error"
+	ErrNotInteger   = "ERR value is not an integer or out of range"
+	ErrNotFloat     = "ERR value is not a valid float"
+	ErrNotPositive  = "ERR value is out of range, must be positive"
+	ErrNoSuchKey    = "ERR no such key"
+	ErrDBIndex      = "ERR DB index is out of range"
+	ErrCursor       = "ERR invalid cursor"
+	errNameEmpty    = "ERR name is empty"
+	errKeysMinus    = "ERR Number of keys can't be negative"
+	errKeysMany     = "ERR Number of keys can't be greater than number of args"
+	errCountMin     = ErrOutOfRange + ", value must between -9223372036854775807 and 9223372036854775807"
+	errKeysNone     = "ERR The command has no key arguments"
+	errKeysArity    = "ERR Invalid number of arguments specified for command"
+	errKeysCommand  = "ERR Invalid command specified"
+	ErrTimeoutFloat = "ERR timeout is not a float or out of range"
+	ErrTimeoutMinus = "ERR timeout is negative"
+	ErrOutOfRange   = "ERR value is out of range"
+)
+
+// StatusText maps the status of an operation to its error reply. {name} stands for the operation's
+// key and {limit} for the maximum value size.
+var StatusText = map[op.Status]string{
+	op.WrongType:      "WRONGTYPE Operation against a key holding the wrong kind of value",
+	op.NotInteger:     ErrNotInteger,
+	op.NotFloat:       ErrNotFloat,
+	op.Overflow:       "ERR increment or decrement would overflow",
+	op.NotFinite:      "ERR increment would produce NaN or Infinity",
+	op.TooLarge:       "ERR value too large (limit {limit} bytes)",
+	op.Exists:         "ERR sequence '{name}' exists with different settings",
+	op.NotFound:       "ERR sequence '{name}' does not exist",
+	op.Exhausted:      "ERR sequence '{name}' is exhausted",
+	op.IdemMismatch:   "ERR this IDEM key was already used with a different COUNT",
+	op.WrongDirection: "ERR the value would move sequence '{name}' backwards and repeat values; use FORCE to allow this",
+	op.OutOfBounds:    "ERR the value is outside the MIN and MAX of sequence '{name}'; see SEQGET",
+	op.Mismatch:       "ERR lock '{name}' is held with a different PERMITS count; see LOCKINFO",
+	op.Collected:      "ERR the requested version was collected: it is older than the retained history or was written with NOREV",
+	op.Unsupported:    "ERR this command is not supported inside a transaction",
+	op.LeaseEnded:     "ERR lease {name} has ended or does not exist; grant a new one with LEASE GRANT",
+	op.LeaseDenied:    "NOPERM lease {name} belongs to another user",
+	op.LeaseFull:      "ERR lease {name} already has " + Itoa(op.LeaseNamesMax) + " keys and locks; use another lease",
+	op.BadSettings:    "ERR START must be between MIN and MAX, and STEP must not be 0",
+	op.CollectionFull: "ERR collection '{name}' is too large (limit " + strconv.Itoa(collection.BytesMax) +
+		" bytes); remove elements or use several keys",
+	op.ReadLimit: "ERR the command reads too much of collection '{name}' (limit " + strconv.Itoa(collection.ReadBytesMax) +
+		" bytes); read it in parts",
+}
+
+// statusCause maps the statuses that abort the surrounding transaction to errors. The Backend
+// normally retries conflicts and retryable rejections, so these are a fallback. Except for Unknown,
+// they mean that nothing was changed.
+var statusCause = map[op.Status]error{
+	op.Moved:     fmt.Errorf("%w: the partition is being moved, split or merged", router.ErrTryAgain),
+	op.Blocked:   fmt.Errorf("%w: the key is locked by an uncommitted transaction", router.ErrTryAgain),
+	op.Again:     fmt.Errorf("%w: the leader is changing", router.ErrTryAgain),
+	op.Oversized: fmt.Errorf("%w: the operation does not fit into one log entry", router.ErrTryAgain),
+	op.Conflict:  coord.ErrConflict,
+	op.Aborted:   coord.ErrConflict,
+	op.Unknown:   fmt.Errorf("%w: the write was retried, and the result of the first attempt is no longer known", router.ErrUncertain),
+}
+
+// errorPrefix maps the errors of lower layers to reply prefixes.
+var errorPrefix = []struct {
+	err    error
+	prefix string
+}{
+	{coord.ErrContended, "TRYAGAIN "},
+	{coord.ErrConflict, "CONFLICT "},
+	{coord.ErrTooMany, "TRYAGAIN "},
+	{coord.ErrTimedOut, "ERR "},
+	{coord.ErrRolledBack, "ERR "},
+	{coord.ErrReadOnly, "ERR "},
+	{router.ErrUncertain, "UNCERTAIN "},
+	{router.ErrTryAgain, "TRYAGAIN "},
+	{router.ErrClusterDown, "CLUSTERDOWN "},
+	{router.ErrTooLarge, "ERR "},
+	{router.ErrFuture, "ERR "},
+	{op.ErrClusterVersion, "ERR "},
+	{gc.ErrCollected, "ERR "},
+	{gc.ErrTooManyHolds, "ERR "},
+	{gc.ErrNotHolder, "NOPERM "},
+	{router.ErrFault, "ERR "},
+	{operator.ErrRefused, "ERR "},
+	{backup.ErrFile, "ERR "},
+	{script.ErrLimit, "ERR script stopped, nothing was changed: "},
+}
+
+// ErrorText returns the reply for err. An unrecognized error becomes UNCERTAIN, because only the
+// errors in errorPrefix are known to have changed nothing.
+func ErrorText(err error) string {
+	var user resp.Error
+	if errors.As(err, &user) {
+		return string(user)
+	}
+	for _, row := range errorPrefix {
+		if errors.Is(err, row.err) {
+			text := row.prefix + OneLine(stripPackageNames(strings.TrimPrefix(err.Error(), row.err.Error()+": ")))
+			if row.err == router.ErrClusterDown {
+				text += "; nothing was changed, retry later or on another node"
+			}
+			return text
+		}
+	}
+	return "UNCERTAIN " + OneLine(stripPackageNames(err.Error()))
+}
+
+// packageNames lists the prefixes of internal errors. They help in logs but mean nothing to
+// clients.
+var packageNames = []string{
+	"cluster", "node", "router", "tso", "meta", "partition", "placement", "raftgroup", "wal", "rpc", "transport",
+	"fsm", "txn", "coord", "lessor", "mvcc", "storage",
+}
+
+// stripPackageNames removes the package prefixes from an error text.
+func stripPackageNames(text string) string {
+	for _, name := range packageNames {
+		text = strings.TrimPrefix(text, name+": ")
+		text = strings.ReplaceAll(text, ": "+name+": ", ": ")
+	}
+	return text
+}
+
+// StatusError returns the error for an operation whose status is not OK.
+func (l *Limits) StatusError(s op.Status, o op.Op) error {
+	if cause, ok := statusCause[s]; ok {
+		return cause
+	}
+	if _, lock := o.(*op.LockAcquire); lock && s == op.TooLarge {
+		return resp.Error("ERR lock '" + QuoteArg(o.Target().Key, 128) + "' has too many holders")
+	}
+	if s == op.TooLarge && (o.Kind() == op.KindLockInfo || o.Kind() == op.KindLockInfoAt || o.Kind() == op.KindLockHistory) {
+		return resp.Error(fmt.Sprintf("ERR lock '%s' has too many holders to list (limit %d bytes); LOCKEXTEND checks a single holder",
+			QuoteArg(o.Target().Key, 128), locks.InfoBytesMax))
+	}
+	if lock, ok := o.(*op.LockAcquire); ok && s == op.Mismatch {
+		return resp.Error(fmt.Sprintf("ERR lock '%s' is held with a PERMITS count other than the requested %d; see LOCKINFO",
+			QuoteArg(lock.Name, 128), max(lock.Permits, 1)))
+	}
+	if dump, ok := o.(*op.Dump); ok && s == op.ReadLimit {
+		return resp.Error(fmt.Sprintf("ERR collection '%s' is too large to copy or rename (limit %d bytes; see transaction-bytes-max)",
+			QuoteArg(op.ClientName(dump.Key), 128), min(dump.MaxBytes, collection.ReadBytesMax)))
+	}
+	if k := o.Kind(); (k == op.KindHistory || k == op.KindHistoryBefore) && s == op.TooLarge {
+		return resp.Error("ERR the key's history is too large for one reply (use COUNT)")
+	}
+	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {
+		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", QuoteArg(next.Name, 128), next.Count))
+	}
+	if text := cmp.Or(hashText(s, o, l.ValueBytes), collectionText(s, o)); text != "" {
+		return resp.Error(text)
+	}
+	text, ok := StatusText[s]
+	if !ok {
+		return resp.Error(fmt.Sprintf("ERR unknown result status %d; check whether other nodes run a newer version", s))
+	}
+	if strings.IndexByte(text, '{') < 0 {
+		return resp.Error(text)
+	}
+	r := strings.NewReplacer("{name}", QuoteArg(o.Target().Key, 128), "{limit}", strconv.Itoa(l.ValueBytes))
+	return resp.Error(r.Replace(text))
+}
+
+// hashText returns the reply for a status that hash operations word differently, or "".
+func hashText(s op.Status, o op.Op, limit int) string {
+	switch o.(type) {
+	case *op.HashIncr, *op.HashIncrFloat:
+		switch s {
+		case op.NotInteger:
+			return "ERR hash value is not an integer"
+		case op.NotFloat:
+			return "ERR hash value is not a float"
+		}
+	case *op.HashGet:
+		if s == op.TooLarge {
+			return "ERR " + TooLarge("reply", limit)
+		}
+	}
+	return ""
+}
+
+// TooLarge returns the error text, without a prefix, for something that exceeds its size limit.
+func TooLarge(what string, limitBytes int) string {
+	return what + " too large (limit " + strconv.Itoa(limitBytes) + " bytes)"
+}
+
+func wrongArity(name string) string {
+	return "ERR wrong number of arguments for '" + name + "' command"
+}
+
+// unknownCommand returns Redis's error, which quotes the start of the name and of the arguments.
+func unknownCommand(args [][]byte) string {
+	var b strings.Builder
+	for _, a := range args[1:] {
+		if b.Len() >= 128 {
+			break
+		}
+		b.WriteString("'" + QuoteArg(a, 128-b.Len()) + "' ")
+	}
+	return "ERR unknown command '" + QuoteArg(args[0], 128) + "', with args beginning with: " + b.String()
+}
+
+func unknownSubcommand(container string, sub []byte) string {
+	return "ERR unknown subcommand '" + QuoteArg(sub, 128) + "'. Try " + strings.ToUpper(container) + " HELP."
+}
+
+// QuoteArg returns at most n bytes of client input, made safe for an error line.
+func QuoteArg(b []byte, n int) string {
+	b = op.ClientName(b)
+	return OneLine(string(b[:min(len(b), max(n, 0))]))
+}
+
+// OneLine replaces CR and LF with spaces.
+func OneLine(s string) string {
+	if strings.ContainsAny(s, "\r\n") {
+		return strings.NewReplacer("\r", " ", "\n", " ").Replace(s)
+	}
+	return s
+}
+
+// collectionText returns the reply for a status that a collection operation words differently, or "".
+func collectionText(s op.Status, o op.Op) string {
+	switch kind := o.Kind(); {
+	case kind == op.KindListSet && s == op.NotFound:
+		return ErrNoSuchKey
+	case kind == op.KindListSet && s == op.OutOfBounds:
+		return "ERR index out of range"
+	case kind == op.KindSortedAdd && s == op.NotFinite:
+		return "ERR resulting score is not a number (NaN)"
+	}
+	return ""
+}

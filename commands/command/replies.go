@@ -1,0 +1,211 @@
+package command
+
+import (
+	"fmt"
+
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/mvcc"
+)
+
+func ReplyOK(w *resp.Writer, _ ReplyInput) { w.SimpleString("OK") }
+
+func ReplyInt(w *resp.Writer, a ReplyInput) { w.Int(a.First().Int) }
+
+func ReplyDone(w *resp.Writer, a ReplyInput) { WriteFlag(w, a.First().Done) }
+
+func ReplyOKOrNil(w *resp.Writer, a ReplyInput) {
+	if a.First().Done {
+		w.SimpleString("OK")
+		return
+	}
+	w.Null()
+}
+
+// ReplyIntOrNil writes Int, such as a fencing token, if the operation succeeded, and nil otherwise.
+func ReplyIntOrNil(w *resp.Writer, a ReplyInput) {
+	if a.First().Done {
+		w.Int(a.First().Int)
+		return
+	}
+	w.Null()
+}
+
+func ReplyRevOrNil(w *resp.Writer, a ReplyInput) {
+	if a.First().Done {
+		w.Uint(a.First().Rev)
+		return
+	}
+	w.Null()
+}
+
+func ReplyValue(w *resp.Writer, a ReplyInput) { writeValue(w, &a.First().Result) }
+
+// ReplyStrings writes the reply of MGET, which treats a key of another type as missing.
+func ReplyStrings(w *resp.Writer, a ReplyInput) {
+	w.Array(len(a.Results))
+	for i := range a.Results {
+		if r := &a.Results[i].Result; IsString(r) {
+			w.Bulk(r.Value)
+		} else {
+			w.Null()
+		}
+	}
+}
+
+var (
+	ReplyDoneCount  = replyCount(func(r *op.Result) bool { return r.Done })
+	ReplyFoundCount = replyCount(func(r *op.Result) bool { return r.Found })
+)
+
+// replyCount returns a ReplyFunc that writes the number of matching results.
+func replyCount(matches func(*op.Result) bool) ReplyFunc {
+	return func(w *resp.Writer, a ReplyInput) {
+		n := int64(0)
+		for i := range a.Results {
+			if matches(&a.Results[i].Result) {
+				n++
+			}
+		}
+		w.Int(n)
+	}
+}
+
+func WriteFlag(w *resp.Writer, yes bool) {
+	if yes {
+		w.Int(1)
+		return
+	}
+	w.Int(0)
+}
+
+func writeValue(w *resp.Writer, r *op.Result) {
+	if r.Found {
+		w.Bulk(r.Value)
+		return
+	}
+	w.Null()
+}
+
+// Remaining returns the milliseconds until expireAt, or -1 if there is no expiry.
+func Remaining(expireAt, now op.Timestamp) int64 {
+	if expireAt == 0 {
+		return -1
+	}
+	return max(expireAt.UnixMilli()-now.UnixMilli(), 0)
+}
+
+// MapEntry is an entry of a map reply. Its value is a string, an integer, or a list of strings or
+// partition IDs.
+type MapEntry = struct {
+	Name  string
+	Value any
+}
+
+func (c *Call) WriteMap(all []MapEntry) {
+	c.W.Map(len(all))
+	WriteEntries(c.W, all)
+}
+
+// WriteEntries writes map entries without the map header.
+func WriteEntries(w *resp.Writer, some []MapEntry) {
+	for _, d := range some {
+		w.BulkString(d.Name)
+		switch v := d.Value.(type) {
+		case string:
+			w.BulkString(v)
+		case int:
+			w.Int(int64(v))
+		case int64:
+			w.Int(v)
+		case uint64:
+			w.Uint(v)
+		case []uint32:
+			w.Array(len(v))
+			for _, id := range v {
+				w.Int(int64(id))
+			}
+		case []string:
+			WriteStrings(w, v)
+		}
+	}
+}
+
+// OrError calls write. If write fails, orError replaces its output with the error.
+func OrError(w *resp.Writer, write func() error) {
+	mark := w.Len()
+	if err := write(); err != nil {
+		w.Truncate(mark)
+		w.Error(ErrorText(err))
+	}
+}
+
+func IsString(r *op.Result) bool { return r.Found && mvcc.Type(r.Int) == mvcc.TypeString }
+
+// CorruptValue wraps the error from decoding a stored value. It returns nil if err is nil.
+func CorruptValue(err error) error {
+	if err != nil {
+		return fmt.Errorf("%w: %w", router.ErrFault, err)
+	}
+	return nil
+}
+
+func WriteItems(w *resp.Writer, items [][]byte) {
+	w.Array(len(items))
+	for _, item := range items {
+		w.Bulk(item)
+	}
+}
+
+func WriteStrings(w *resp.Writer, list []string) {
+	w.Array(len(list))
+	for _, text := range list {
+		w.BulkString(text)
+	}
+}
+
+// writeWords writes a set of simple strings.
+func writeWords(w *resp.Writer, words []string) {
+	w.Set(len(words))
+	for _, f := range words {
+		w.SimpleString(f)
+	}
+}
+
+// IsError reports whether the reply that starts at offset mark is an error.
+func IsError(w *resp.Writer, mark int) bool {
+	b := w.Bytes()
+	return len(b) > mark && b[mark] == '-'
+}
+
+// ReplyOKUnless writes OK if err is nil, and returns err.
+func (c *Call) ReplyOKUnless(err error) error {
+	if err == nil {
+		c.W.SimpleString("OK")
+	}
+	return err
+}
+
+// ReplyFlagUnless writes 1 or 0 if err is nil, and returns err.
+func (c *Call) ReplyFlagUnless(yes bool, err error) error {
+	if err == nil {
+		WriteFlag(c.W, yes)
+	}
+	return err
+}
+
+func YesNo(yes bool) string {
+	if yes {
+		return "yes"
+	}
+	return "no"
+}
+
+var ReplyLocalOK = Request{Effect: AffectsNothing, Local: func(c *Call) { c.W.SimpleString("OK") }}
+
+func ParseEmptyArray(*Parser) Request {
+	return Request{Local: func(c *Call) { c.W.Array(0) }}
+}
+
+func ParseOK(*Parser) Request { return ReplyLocalOK }

@@ -1,0 +1,146 @@
+package coordination
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"kahuna/commands/command"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/mvcc"
+)
+
+func changeRows() []command.Row {
+	return command.Grouped("keys", "keyspace", []command.Row{
+		{Name: "kchanges", Arity: -2, Flags: "readonly blocking noscript no_multi",
+			Syntax:     "prefix [SINCE timestamp] [BLOCK milliseconds] [COUNT count] [LOCKS]",
+			Complexity: command.Linear("keys with the prefix"), Parse: parseKChanges,
+			Summary: "Return, in order, the changes after SINCE (default: now) to keys with a prefix. The reply holds the " +
+				"timestamp for the next SINCE and, for each change, the timestamp, key, revision and value. The value is nil " +
+				"for a deletion and omitted for a replaced NOREV version. A page never splits a transaction. BLOCK waits for " +
+				"the next change. LOCKS follows locks instead of keys."},
+	})
+}
+
+// changesRequest is a parsed KCHANGES command.
+type changesRequest struct {
+	query op.Changes
+	since command.AsOfTime
+	block time.Duration
+}
+
+func parseKChanges(p *command.Parser) command.Request {
+	w := &changesRequest{query: op.Changes{Space: op.SpaceKey, Prefix: p.Prefix(), Limit: pageItems, MaxBytes: command.PageBytesMax}}
+	block, count := false, false
+	for p.More() {
+		switch {
+		case !w.since.Given && p.Is("SINCE"):
+			w.since = p.Since()
+		case !block && p.Is("BLOCK"):
+			block, w.block = true, takeBlockTime(p)
+		case !count && p.Is("COUNT"):
+			count, w.query.Limit = true, uint32(p.Positive(command.PageItemsMax))
+		case w.query.Space == op.SpaceKey && p.Is("LOCKS"):
+			w.query.Space = op.SpaceLock
+		default:
+			p.Fail(command.ErrSyntax)
+		}
+	}
+	return command.Request{Block: w.run}
+}
+
+// takeBlockTime consumes the argument of BLOCK. Zero means the maximum, as for XREAD.
+func takeBlockTime(p *command.Parser) time.Duration {
+	ms := p.WaitMilli()
+	if ms == 0 {
+		ms = p.Limits.LockWaitMilli
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// run reads the changes, and returns a wait for the next ones if there are none.
+func (w *changesRequest) run(ctx context.Context, c *command.Call, _ time.Time) (*command.Wait, error) {
+	var err error
+	if w.query.Since, err = c.ResolveAsOf(ctx, w.since); err != nil {
+		return nil, w.since.Explain(err)
+	}
+	feed := c.Feed
+	out := feed.Changes(ctx, &w.query)
+	if w.block == 0 || out.Err != nil || out.Status != op.OK || len(out.Items) > 0 {
+		return nil, w.reply(c.W, &out)
+	}
+	w.query.Since = out.TS
+	begin := func(ctx context.Context, done func(op.Outcome)) { feed.AwaitChanges(ctx, &w.query, done) }
+	return &command.Wait{Timeout: w.block, Begin: begin, Finish: w.finish}, nil
+}
+
+func (w *changesRequest) finish(_ context.Context, c *command.Call, out op.Outcome) error {
+	if err := c.Host.Reauthorize(); err != nil {
+		return err
+	}
+	if out.Err == nil && out.TS == 0 { // unblocked as a timeout
+		out.TS = w.query.Since
+	}
+	return w.reply(c.W, &out)
+}
+
+func (w *changesRequest) reply(to *resp.Writer, out *op.Outcome) error {
+	since := w.since
+	if !since.Given {
+		since.Typed = fmt.Sprint("SINCE ", w.query.Since)
+	}
+	if err := changesError(out, since); err != nil {
+		return err
+	}
+	to.Array(2)
+	to.Uint(uint64(out.TS))
+	to.Array(len(out.Items))
+	for i := range out.Items {
+		if err := writeChange(to, w.query.Space, &out.Items[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func changesError(out *op.Outcome, since command.AsOfTime) error {
+	switch {
+	case out.Err != nil:
+		return since.Explain(out.Err)
+	case out.Status == op.Collected:
+		return resp.Error(fmt.Sprintf("ERR the history after %s was collected: SINCE is too old. "+
+			"Read the current state and continue from its timestamp",
+			strings.TrimPrefix(since.Typed, "SINCE ")))
+	case out.Status != op.OK:
+		return resp.Error(fmt.Sprintf("ERR unknown result status %d; check whether other nodes run a newer version", out.Status))
+	}
+	return nil
+}
+
+func writeChange(w *resp.Writer, space op.Space, it *op.Item) error {
+	parts := 4
+	if it.Lost {
+		parts = 3
+	}
+	w.Array(parts)
+	w.Uint(uint64(it.TS))
+	w.Bulk(op.ClientName(it.Key))
+	w.Uint(it.Rev)
+	switch {
+	case it.Lost:
+	case it.Deleted:
+		w.Null()
+	case space == op.SpaceLock:
+		l, err := op.DecodeLock(it.Value)
+		if err != nil {
+			return fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, command.QuoteArg(it.Key, 128))
+		}
+		writeLock(w, it.Key, &l, 0)
+	default:
+		return command.WriteTyped(w, mvcc.Type(it.Type), it.Value)
+	}
+	return nil
+}

@@ -1,0 +1,350 @@
+package coordination
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"kahuna/commands/command"
+	"kahuna/commands/data"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/mvcc"
+)
+
+func keyRows() []command.Row {
+	rows := slices.Concat(
+		command.Keyed(1, 1, 1, "RW access update",
+			command.Row{Name: "kset", Arity: -3, Flags: "write denyoom fast", Parse: data.ParseKSet,
+				Syntax: "key value [NX | XX | IFEQ comparison-value | IFREV revision | IFTS timestamp] [EX seconds | " +
+					"PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NOREV] [LEASE id] [IFHELD lock token]",
+				Summary: "Set a key's value. Returns the new revision, or nil if the condition failed. IFTS compares " +
+					"the timestamp of KGET META. A NOREV version is dropped from the history once it is replaced. " +
+					"LEASE deletes the key when that lease ends. IFHELD writes only while the token holds the lock."}),
+		command.Keyed(1, 1, 1, "RO access",
+			command.Row{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", Parse: parseKGet,
+				Summary: "Return a key's value, now or at an earlier revision or time. A collection is returned whole. META " +
+					"returns a map of value, revision, timestamp, ttl-ms and, for an attached key, lease."},
+			command.Row{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count] [BEFORE revision]",
+				Complexity: command.Linear("versions"), Parse: parseKHistory,
+				Summary: "List a key's versions, newest first, each as revision, timestamp and value. The value is nil for a " +
+					"deletion and omitted for a replaced NOREV version. BEFORE lists only lower revisions: pass the last " +
+					"revision of one page to get the next."},
+			command.Row{Name: "kttl", Arity: 2, Flags: "readonly fast", Syntax: "key", Parse: data.ParseTTL(command.Milli), Summary: "Same as PTTL."},
+			command.Row{Name: "kexists", Arity: -2, Flags: "readonly fast", Syntax: "key [ASOF time]", Parse: parseKExists,
+				Summary: "Return 1 if a key exists, otherwise 0."},
+		),
+		command.Keyed(1, 1, 1, "RW access delete",
+			command.Row{Name: "kdel", Arity: -2, Flags: "write fast",
+				Syntax: "key [IFEQ comparison-value | IFREV revision | IFTS timestamp] [IFHELD lock token]",
+				Parse:  parseKDel, Summary: "Delete a key. Returns 1 or 0. The deletion gets a revision of its own. " +
+					"IFHELD deletes only while the token holds the lock."}),
+		command.Keyed(1, 1, 1, "RW update",
+			command.Row{Name: "kexpire", Arity: -3, Flags: "write fast", Syntax: "key milliseconds [NX | XX | GT | LT]",
+				Parse: data.ParseExpire(op.ExpiryIn, command.Milli), Summary: "Same as PEXPIRE."},
+			command.Row{Name: "kpersist", Arity: 2, Flags: "write fast", Syntax: "key", Parse: data.ParsePersist, Summary: "Same as PERSIST."},
+		),
+		[]command.Row{
+			{Name: "kprefix", Arity: -2, Flags: "readonly", Syntax: "prefix [AFTER key] [LIMIT count] [ASOF time] [KEYSONLY]",
+				Complexity: pageComplexity, Parse: parseKPrefix,
+				Summary: "Return one page of the keys with a prefix, in order. The reply holds the key for the next AFTER (nil " +
+					"on the last page) and, for each entry, the key, value and revision."},
+			{Name: "krange", Arity: -3, Flags: "readonly", Syntax: "start end [LIMIT count] [ASOF time] [KEYSONLY]",
+				Complexity: pageComplexity, Parse: parseKRange,
+				Summary: "Return one page of the keys from start (inclusive) to end (exclusive, unbounded if empty), in order. " +
+					"The reply is as for KPREFIX. To continue, append a zero byte to the returned key and use it as start."},
+		},
+	)
+	return command.Grouped("keys", "keyspace", rows)
+}
+
+const pageComplexity = "O(N log(N)) where N is the number of keys in the range"
+
+func parseKGet(p *command.Parser) command.Request {
+	o, meta, at := &op.GetRaw{Key: p.Lookup(), Values: true}, false, command.AsOfTime{}
+	for p.More() {
+		switch {
+		case !meta && p.Is("META"):
+			meta = true
+		case o.AtRev == 0 && !at.Given && p.Is("REV"):
+			o.AtRev = uint64(p.Positive(math.MaxInt64))
+		case o.AtRev == 0 && !at.Given && p.Is("ASOF"):
+			at = p.AsOf()
+		default:
+			p.Fail(command.ErrSyntax)
+		}
+	}
+	r := command.One(o, replyTyped)
+	if meta {
+		r.Reply, r.NeedsNow, r.NeedsTS = replyMeta, true, true
+	}
+	return historicalRequest(p, at, r)
+}
+
+// historicalRequest makes the read request r execute at the time at, if that is set.
+func historicalRequest(p *command.Parser, at command.AsOfTime, r command.Request) command.Request {
+	if !at.Given || p.Err != "" {
+		return r
+	}
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		past, ts, err := historical(ctx, c, at)
+		if err != nil {
+			return at.Explain(err)
+		}
+		out, err := past.All(ctx, r.Ops)
+		if err == nil {
+			r.Succeed(ctx, c, out, ts)
+		}
+		return at.Explain(err)
+	}}
+}
+
+// historical returns a call that reads at an earlier time. It bypasses any surrounding transaction,
+// because history is immutable.
+func historical(ctx context.Context, c *command.Call, at command.AsOfTime) (*command.Call, op.Timestamp, error) {
+	ts, err := c.ResolveAsOf(ctx, at)
+	if err != nil {
+		return nil, 0, err
+	}
+	d, ts, err := c.Backend.Snapshot(ctx, ts)
+	if err != nil {
+		return nil, 0, err
+	}
+	return &command.Call{Client: c.Client, W: c.W, Doer: d}, ts, nil
+}
+
+// replyTyped writes a value of any type.
+func replyTyped(w *resp.Writer, a command.ReplyInput) {
+	r := a.First()
+	if !r.Found {
+		w.Null()
+		return
+	}
+	if command.Omitted(mvcc.Type(r.Int), r.Value) {
+		w.Error(command.OmittedText(&r.Result))
+		return
+	}
+	command.OrError(w, func() error { return command.WriteTyped(w, mvcc.Type(r.Int), r.Value) })
+}
+
+func replyMeta(w *resp.Writer, a command.ReplyInput) {
+	if !a.First().Found {
+		w.Null()
+		return
+	}
+	command.OrError(w, func() error { return writeMeta(w, a) })
+}
+
+func writeMeta(w *resp.Writer, a command.ReplyInput) error {
+	r := a.First()
+	if r.Last != 0 {
+		w.Map(5)
+	} else {
+		w.Map(4)
+	}
+	w.BulkString("value")
+	if err := command.WriteTyped(w, mvcc.Type(r.Int), r.Value); err != nil {
+		return err
+	}
+	w.BulkString("revision")
+	w.Uint(r.Rev)
+	w.BulkString("timestamp")
+	w.Uint(uint64(r.TS))
+	w.BulkString("ttl-ms")
+	w.Int(command.Remaining(r.ExpireAt, a.Now))
+	if r.Last != 0 {
+		w.BulkString("lease")
+		w.Int(r.Last)
+	}
+	return nil
+}
+
+func parseKExists(p *command.Parser) command.Request {
+	o := &op.GetRaw{Key: p.Lookup()}
+	at := command.AsOfTime{}
+	if p.Is("ASOF") {
+		at = p.AsOf()
+	}
+	p.End()
+	return historicalRequest(p, at, command.One(o, command.ReplyFoundCount))
+}
+
+func parseKDel(p *command.Parser) command.Request {
+	o, g := &op.Delete{Key: p.Lookup()}, command.Guards{}
+	for p.More() {
+		switch {
+		case g.TakeIfHeld(p):
+		case o.Cond != op.Always:
+			p.Fail(command.ErrSyntax)
+		case p.Is("IFEQ"):
+			o.Cond, o.CondValue = op.IfEqual, p.Value()
+		case p.Is("IFREV"):
+			o.Cond, o.CondRev = op.IfRev, command.ToUnsigned(p, p.Next())
+		case p.Is("IFTS"):
+			o.Cond, o.CondRev = op.IfTimestamp, command.ToUnsigned(p, p.Next())
+		default:
+			p.Fail(command.ErrSyntax)
+		}
+	}
+	if g.Any() && len(o.Key) > 0 {
+		return g.Request(o, command.ReplyDone)
+	}
+	return command.One(o, command.ReplyDone)
+}
+
+// parseKHistory requests one version more than the limit unless COUNT is given, so that a longer
+// history is an error and is not silently truncated.
+func parseKHistory(p *command.Parser) command.Request {
+	key, limit := p.Lookup(), int64(p.Limits.HistoryItems)
+	var count, before int64
+	if p.Is("COUNT") {
+		count = p.Positive(limit)
+	}
+	if p.Is("BEFORE") {
+		before = p.Positive(math.MaxInt64)
+	}
+	if count == 0 && p.Is("COUNT") {
+		count = p.Positive(limit)
+	}
+	p.End()
+	page := op.History{Key: key, Limit: uint32(cmp.Or(count, limit+1))}
+	var o op.Op = &page
+	if before > 0 {
+		o = &op.HistoryBefore{History: page, Before: uint64(before)}
+	}
+	return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
+		items := a.First().Items
+		if count == 0 && int64(len(items)) > limit {
+			w.Error(fmt.Sprintf("ERR the key has more than %d versions (use COUNT)", limit))
+			return
+		}
+		command.OrError(w, func() error { return writeVersions(w, items) })
+	})
+}
+
+func writeVersions(w *resp.Writer, items []op.Item) error {
+	w.Array(len(items))
+	for i := range items {
+		if err := writeVersion(w, &items[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func writeVersion(w *resp.Writer, it *op.Item) error {
+	parts := 3
+	if it.Lost {
+		parts = 2
+	}
+	w.Array(parts)
+	w.Uint(it.Rev)
+	w.Uint(uint64(it.TS))
+	switch {
+	case it.Lost:
+	case it.Deleted:
+		w.Null()
+	default:
+		return command.WriteTyped(w, mvcc.Type(it.Type), it.Value)
+	}
+	return nil
+}
+
+// pageItems is the default page size of KPREFIX, KRANGE and KCHANGES.
+const pageItems = 1000
+
+func parseKPrefix(p *command.Parser) command.Request {
+	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.Prefix()}
+	o.Start = o.Prefix
+	return pageRequest(p, o, true)
+}
+
+func parseKRange(p *command.Parser) command.Request {
+	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.DB.Prefix(), Start: p.Prefix(), End: p.Qualify(p.Lookup())}
+	return pageRequest(p, o, false)
+}
+
+func pageRequest(p *command.Parser, o *op.Scan, prefix bool) command.Request {
+	at, limit, after := command.AsOfTime{}, false, []byte(nil)
+	o.Values, o.Limit, o.MaxBytes = true, pageItems, command.PageBytesMax
+	for p.More() {
+		switch {
+		case prefix && after == nil && p.Is("AFTER"):
+			after = p.Prefix()
+		case !limit && p.Is("LIMIT"):
+			limit, o.Limit = true, uint32(p.Positive(command.PageItemsMax))
+		case !at.Given && p.Is("ASOF"):
+			at = p.AsOf()
+		case o.Values && p.Is("KEYSONLY"):
+			o.Values = false
+		default:
+			p.Fail(command.ErrSyntax)
+		}
+	}
+	if after != nil && bytes.Compare(after, o.Start) >= 0 {
+		o.Start, o.After = after, true
+	}
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error { return at.Explain(page(ctx, c, *o, at)) }}
+}
+
+// page writes one page in key order, from one snapshot of all partitions.
+func page(ctx context.Context, c *command.Call, o op.Scan, at command.AsOfTime) (err error) {
+	from := c
+	if at.Given {
+		from, _, err = historical(ctx, c, at)
+	} else {
+		from, err = c.Snapshot(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	items, more, err := orderedPage(ctx, from, o)
+	if err != nil {
+		return err
+	}
+	c.W.Array(2)
+	if more {
+		c.W.Bulk(op.ClientName(items[len(items)-1].Key))
+	} else {
+		c.W.Null()
+	}
+	c.W.Array(len(items))
+	for i := range items {
+		if err := writeItem(c.W, &items[i], o.Values); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// orderedPage reads the next non-empty page, or the last one, and reports whether more follow.
+func orderedPage(ctx context.Context, c *command.Call, o op.Scan) ([]op.Item, bool, error) {
+	for {
+		step := o
+		r, err := c.One(ctx, &step)
+		if err != nil {
+			return nil, false, err
+		}
+		if len(r.Items) > 0 || r.Next == nil {
+			return r.Items, r.Next != nil, nil
+		}
+		// If the scan has not advanced, skip the start key to avoid an endless loop.
+		o.After = o.After || bytes.Equal(o.Start, r.Next.Name)
+		o.Start = r.Next.Name
+	}
+}
+
+func writeItem(w *resp.Writer, it *op.Item, value bool) error {
+	if !value {
+		w.Bulk(op.ClientName(it.Key))
+		return nil
+	}
+	w.Array(3)
+	w.Bulk(op.ClientName(it.Key))
+	err := command.WriteTyped(w, mvcc.Type(it.Type), it.Value)
+	w.Uint(it.Rev)
+	return err
+}

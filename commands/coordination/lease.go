@@ -1,0 +1,193 @@
+package coordination
+
+import (
+	"context"
+	"encoding/hex"
+
+	"kahuna/commands/command"
+	"kahuna/commands/data"
+	"kahuna/internal/cluster/lessor"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+)
+
+func leaseRows() []command.Row {
+	sub := []command.Row{
+		{Name: "grant", Arity: -3, Flags: "write denyoom fast", Syntax: "ttl-milliseconds [CONNECTION]", Parse: parseLeaseGrant,
+			Summary: "Create a lease and return its ID. With CONNECTION the server renews it until this connection closes."},
+		{Name: "renew", Arity: -3, Flags: "write fast", Syntax: "id [ttl-milliseconds]", Parse: parseLeaseRenew,
+			Summary: "Restart a lease, optionally with a new length. Returns 1, or 0 if it has ended."},
+		{Name: "revoke", Arity: 3, Flags: "write", Syntax: "id", Complexity: command.Linear("attached names"), Parse: parseLeaseRevoke,
+			Summary: "End a lease, and delete its keys and release its locks at one timestamp. Returns their number, or nil if it has ended."},
+		{Name: "info", Arity: 3, Flags: "readonly", Syntax: "id", Complexity: command.Linear("attached names"), Parse: parseLeaseInfo,
+			Summary: "Return a lease's id, remaining ttl-ms and numbers of keys and locks as a map, or nil if it has ended."},
+		{Name: "names", Arity: -3, Flags: "readonly", Syntax: "id [AFTER cursor] [LIMIT count]", Complexity: data.ScanComplexity,
+			Parse: parseLeaseNames,
+			Summary: "Return the cursor for the next AFTER (nil on the last page) and one page of a lease's keys and locks, each " +
+				"as a map of type, name, db and, for a lock, owner. Returns nil if the lease has ended."},
+		{Name: "scan", Arity: -3, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]", Complexity: data.ScanComplexity,
+			Parse: data.ParseScan(op.SpaceLease), Summary: "Iterate over the IDs of the user's leases, like SCAN."},
+	}
+	sub = append(sub, command.Row{Name: "help", Arity: 2, Summary: command.HelpSummary, Parse: command.ParseHelp})
+	return command.Grouped("leases", "lock", []command.Row{{Name: "lease", Arity: -2,
+		Summary: "Keep many keys and locks alive with one renewal, and remove them together.", Sub: sub}})
+}
+
+const (
+	errLeaseTTL        = "ERR ttl-milliseconds must be 0 with LEASE"
+	errConnectionInTxn = "ERR LEASE GRANT with CONNECTION is not allowed in a transaction or script"
+)
+
+func parseLeaseGrant(p *command.Parser) command.Request {
+	o := &op.LeaseGrant{User: p.Host.Caller().User, TTLMilli: p.TTL()}
+	r := command.One(o, command.ReplyInt)
+	if p.Is("CONNECTION") {
+		if p.Host.Queuing() {
+			p.Fail(errConnectionInTxn)
+		}
+		o.SlackMilli = lessor.SlackMilli(o.TTLMilli)
+		r.Lease = &command.LeaseHooks{RefusedInTxn: errConnectionInTxn, Applied: func(_ context.Context, c *command.Call, _ *op.Result) error {
+			if c.Leases == nil {
+				c.Leases = new(lessor.Connection)
+			}
+			return c.Lessor.Bind(c.Leases, o.ID, o.TTLMilli)
+		}}
+	}
+	if p.End(); p.Err != "" {
+		return r
+	}
+	if o.ID = p.Lessor.CachedID(); o.ID != 0 {
+		return r
+	}
+	return command.Request{Run: func(ctx context.Context, c *command.Call) (err error) {
+		if o.ID, err = c.Lessor.NewID(ctx); err != nil {
+			return err
+		}
+		return c.Perform(ctx, &r)
+	}}
+}
+
+func parseLeaseRenew(p *command.Parser) command.Request {
+	o := &op.LeaseRenew{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
+	if p.More() {
+		o.TTLMilli = p.TTL()
+	}
+	p.End()
+	r := command.One(o, command.ReplyDone)
+	r.Lease = &command.LeaseHooks{Applied: func(ctx context.Context, c *command.Call, res *op.Result) error {
+		return c.AwaitLeaseEnd(ctx, o.ID, res)
+	}}
+	return r
+}
+
+func parseLeaseRevoke(p *command.Parser) command.Request {
+	get := &op.LeaseGet{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		res, err := revokeLease(ctx, c, get)
+		if err == nil {
+			command.ReplyIntOrNil(c.W, command.ReplyInput{Results: []op.Outcome{{Result: *res}}})
+		}
+		return err
+	}}
+}
+
+// revokeLease returns Done and the number of released names if it has ended the lease.
+func revokeLease(ctx context.Context, c *command.Call, get *op.LeaseGet) (*op.Result, error) {
+	if !c.InTxn {
+		out := []op.Outcome{c.Lessor.Revoke(ctx, get.ID, get.Caller)}
+		return &out[0].Result, c.Limits.FirstError([]op.Op{get}, out)
+	}
+	res, err := c.One(ctx, get)
+	if err == nil && res.Found {
+		res.Int, err = lessor.RevokeIn(ctx, c.Doer, get.ID)
+	}
+	return res, err
+}
+
+// leaseRead returns the request for a read of a lease's names on one snapshot. write runs only if the
+// lease exists.
+func leaseRead(get *op.LeaseGet, write func(ctx context.Context, at *command.Call, lease *op.Result) error) command.Request {
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		at, err := c.Snapshot(ctx)
+		if err != nil {
+			return err
+		}
+		lease, err := at.One(ctx, get)
+		if err != nil {
+			return err
+		}
+		if !lease.Found {
+			c.W.Null()
+			return nil
+		}
+		return write(ctx, at, lease)
+	}}
+}
+
+func parseLeaseInfo(p *command.Parser) command.Request {
+	get := &op.LeaseGet{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
+	return leaseRead(get, func(ctx context.Context, at *command.Call, lease *op.Result) error {
+		keys, holds, err := lessor.Count(ctx, at.Doer, get.ID)
+		if err != nil {
+			return err
+		}
+		if at.InTxn { // Only the leader knows the remaining time.
+			if now := at.Backend.Do(ctx, []op.Op{get})[0]; now.Done && now.TS == lease.TS {
+				lease.Int = now.Int
+			}
+		}
+		at.WriteMap([]command.MapEntry{{"id", uint64(get.ID)}, {"ttl-ms", lease.Int}, {"keys", keys}, {"locks", holds}})
+		return nil
+	})
+}
+
+func parseLeaseNames(p *command.Parser) command.Request {
+	get := &op.LeaseGet{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
+	limit, after := int64(pageItems), []byte(nil)
+	for p.More() {
+		switch {
+		case p.Is("LIMIT"):
+			limit = p.Positive(command.PageItemsMax)
+		case p.Is("AFTER"):
+			var err error
+			if after, err = hex.AppendDecode(nil, p.Next()); err != nil || len(after) > 3*p.Limits.NameBytes {
+				p.Fail(command.ErrCursor)
+			}
+		default:
+			p.Fail(command.ErrSyntax)
+		}
+	}
+	return leaseRead(get, func(ctx context.Context, at *command.Call, _ *op.Result) error {
+		page, err := lessor.ReadPage(ctx, at.Doer, get.ID, after, int(limit))
+		if err == nil {
+			writeLeaseNames(at.W, &page)
+		}
+		return err
+	})
+}
+
+func writeLeaseNames(w *resp.Writer, page *lessor.Page) {
+	if w.Array(2); page.Next == nil {
+		w.Null()
+	} else {
+		w.BulkString(hex.EncodeToString(page.Next))
+	}
+	w.Array(len(page.Attached))
+	for _, n := range page.Attached {
+		kind, fields := "key", 3
+		if n.Space == op.SpaceHold {
+			kind, fields = "lock", 4
+		}
+		w.Map(fields)
+		w.BulkString("type")
+		w.BulkString(kind)
+		w.BulkString("name")
+		w.Bulk(op.ClientName(n.Key))
+		w.BulkString("db")
+		w.Int(int64(op.DatabaseOf(n.Key)))
+		if n.Space == op.SpaceHold {
+			w.BulkString("owner")
+			w.Bulk(n.Sub)
+		}
+	}
+}

@@ -1,0 +1,221 @@
+package coordination
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"kahuna/commands/command"
+	"kahuna/commands/data"
+	"kahuna/internal/base/yield"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+)
+
+func lockRows() []command.Row {
+	rows := slices.Concat(
+		command.Keyed(1, 1, 1, "RW access update",
+			command.Row{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
+				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count] [LEASE id]", Parse: parseLock,
+				Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
+					"owner that already holds it gets the same token. WAIT queues in arrival order. SHARED allows many shared " +
+					"holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same " +
+					"count. With LEASE, ttl-milliseconds must be 0 and the hold lasts as long as that lease."},
+			command.Row{Name: "unlock", Arity: 3, Flags: "write fast", Syntax: "name owner", Parse: parseUnlock,
+				Summary: "Release a lock. Returns 1, or 0 if owner does not hold it."},
+			command.Row{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", Parse: parseLockExtend,
+				Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the lock."},
+			command.Row{Name: "lockbreak", Arity: -2, Audit: command.AuditArgs, Flags: "write admin", Syntax: "name [owner]", Parse: parseLockBreak,
+				Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger."},
+		),
+		command.Keyed(1, 1, 1, "RO access",
+			command.Row{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", Parse: parseLockInfo,
+				Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. " +
+					"ASOF shows an earlier state."}),
+		lockViewRows(),
+		[]command.Row{{Name: "lockscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
+			Complexity: data.ScanComplexity, Parse: data.ParseScan(op.SpaceLock), Summary: "Iterate over the names of held locks, like SCAN."}},
+	)
+	for i := range rows {
+		rows[i].KeySpace = op.SpaceLock
+	}
+	return command.Grouped("locks", "lock", rows)
+}
+
+func parseLock(p *command.Parser) command.Request {
+	o := &op.LockAcquire{Name: p.Name(), Owner: p.Name()}
+	untimed := slices.ContainsFunc(p.Args, func(a []byte) bool { return command.EqualFold(a, "LEASE") })
+	if !untimed {
+		o.TTLMilli = p.TTL()
+	} else if p.Int() != 0 {
+		p.Fail(errLeaseTTL)
+	}
+	wait, mode, g := int64(-1), false, command.Guards{}
+	for p.More() {
+		switch {
+		case wait < 0 && p.Is("WAIT"):
+			wait = p.WaitMilli()
+		case !mode && p.Is("SHARED"):
+			mode, o.Shared = true, true
+		case !mode && p.Is("PERMITS"):
+			mode, o.Permits = true, uint32(p.Positive(permitsMax))
+		case g.TakeLease(p, op.Holder(o.Name, o.Owner)):
+			o.Lease = g.Attach.ID
+		default:
+			p.Fail(command.ErrSyntax)
+		}
+	}
+	r := command.One(o, command.ReplyIntOrNil)
+	if g.Any() {
+		r = command.Request{Run: g.Request(o, command.ReplyIntOrNil).Run}
+	}
+	if wait > 0 {
+		r.Block = func(ctx context.Context, c *command.Call, _ time.Time) (*command.Wait, error) {
+			return awaitLock(ctx, c, o, time.Duration(wait)*time.Millisecond)
+		}
+	}
+	return r
+}
+
+// permitsMax is the maximum size of a semaphore.
+const permitsMax = 1 << 20
+
+func parseUnlock(p *command.Parser) command.Request {
+	return command.One(&op.LockRelease{Name: p.Lookup(), Owner: p.Name()}, command.ReplyDone)
+}
+
+func parseLockExtend(p *command.Parser) command.Request {
+	return command.One(&op.LockExtend{Name: p.Lookup(), Owner: p.Name(), TTLMilli: p.TTL()}, command.ReplyIntOrNil)
+}
+
+func parseLockBreak(p *command.Parser) command.Request {
+	o := &op.LockBreak{Name: p.Lookup(), AnyOwner: true}
+	if p.More() {
+		o.Owner, o.AnyOwner = p.Name(), false
+	}
+	p.End()
+	return command.One(o, command.ReplyInt)
+}
+
+func parseLockInfo(p *command.Parser) command.Request {
+	name, at := p.Lookup(), command.AsOfTime{}
+	if p.Is("ASOF") {
+		at = p.AsOf()
+	}
+	p.End()
+	if at.Given {
+		return historicalRequest(p, at, command.One(&op.LockInfoAt{Name: name}, replyHistoricalLock(name)))
+	}
+	return command.One(&op.LockInfo{Name: name}, func(w *resp.Writer, a command.ReplyInput) {
+		if !a.First().Found || a.First().Lock == nil {
+			w.Null()
+			return
+		}
+		writeLock(w, name, a.First().Lock, a.First().Int)
+	})
+}
+
+// replyHistoricalLock writes a lock's state at an earlier time. The remaining leases are estimates
+// from timestamps; real leases run on the leader's monotonic clock.
+func replyHistoricalLock(name []byte) command.ReplyFunc {
+	return func(w *resp.Writer, a command.ReplyInput) {
+		if !a.First().Found {
+			w.Null()
+			return
+		}
+		l := a.First().Lock
+		for i := range l.Holds {
+			h := &l.Holds[i]
+			h.TTLMilli = max(0, h.TTLMilli-(a.Now.UnixMilli()-h.Granted.UnixMilli()))
+		}
+		writeLock(w, name, l, 0)
+	}
+}
+
+// lockMode returns the mode and the number of permits as replies show them.
+func lockMode(l *op.LockState) (mode string, permits uint32) {
+	switch {
+	case l.Shared:
+		return "shared", 0
+	case l.Permits > 1:
+		return "permits", l.Permits
+	}
+	return "exclusive", 1
+}
+
+func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
+	mode, permits := lockMode(l)
+	w.Map(5)
+	w.BulkString("name")
+	w.Bulk(op.ClientName(name))
+	w.BulkString("mode")
+	w.BulkString(mode)
+	w.BulkString("permits")
+	w.Int(int64(permits))
+	w.BulkString("holders")
+	w.Array(len(l.Holds))
+	for i := range l.Holds {
+		writeHold(w, &l.Holds[i])
+	}
+	w.BulkString("waiting")
+	w.Int(waiting)
+}
+
+func writeHold(w *resp.Writer, h *op.Hold) {
+	if h.Lease != 0 {
+		w.Map(4)
+	} else {
+		w.Map(3)
+	}
+	w.BulkString("owner")
+	w.Bulk(h.Owner)
+	w.BulkString("token")
+	w.Uint(uint64(h.Token))
+	w.BulkString("ttl-ms")
+	if h.Lease == 0 {
+		w.Int(h.TTLMilli)
+		return
+	}
+	w.Int(-1)
+	w.BulkString("lease")
+	w.Uint(uint64(h.Lease))
+}
+
+// awaitLock executes LOCK ... WAIT.
+func awaitLock(ctx context.Context, c *command.Call, o *op.LockAcquire, timeout time.Duration) (*command.Wait, error) {
+	backend := c.Backend
+	w := &command.Wait{Timeout: timeout, Grants: true}
+	w.Begin = func(ctx context.Context, done func(op.Outcome)) { backend.Wait(ctx, o, done) }
+	var leased *leasedWait
+	if o.Lease != 0 {
+		var err error
+		if leased, err = beginLeasedWait(ctx, c, o); err != nil {
+			return nil, err
+		}
+		w.Begin = func(ctx context.Context, done func(op.Outcome)) { leased.wait(ctx, backend, done) }
+	}
+	w.Finish = func(ctx context.Context, c *command.Call, out op.Outcome) error {
+		if out.Err == nil && out.Done {
+			if err := c.Host.Reauthorize(); err != nil {
+				releaseGrant(ctx, c, o, &out.Result)
+				out = op.Outcome{Err: err}
+			}
+		}
+		if leased != nil {
+			out = leased.finish(ctx, c, out)
+		}
+		r := command.One(o, command.ReplyIntOrNil)
+		r.Write(ctx, c, []op.Outcome{out}, 0)
+		return nil
+	}
+	yield.Times(1) // let a client that is about to release the lock run first
+	return w, nil
+}
+
+// releaseGrant releases a grant that the client will not get, but not a hold that the owner already
+// had. If that fails, the hold's time runs out.
+func releaseGrant(ctx context.Context, c *command.Call, o *op.LockAcquire, grant *op.Result) {
+	if !grant.Found {
+		c.Backend.Do(ctx, []op.Op{&op.LockExpire{Name: o.Name, Owner: o.Owner, Granted: op.Timestamp(grant.Int)}})
+	}
+}

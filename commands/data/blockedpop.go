@@ -1,0 +1,241 @@
+package data
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"kahuna/commands/command"
+	"kahuna/internal/cluster/wait"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/mvcc"
+)
+
+// promptPop is how long a first attempt may take and still count as a command that did not wait.
+// Such a command is answered even if the client has closed its sending half, as a shell pipe does.
+const promptPop = 100 * time.Millisecond
+
+var errWrongType = resp.Error(command.StatusText[op.WrongType])
+
+// blockedPop is a blocking popCommand outside a transaction.
+type blockedPop struct {
+	*popCommand
+	client *command.Client
+	conn   context.Context // ends with the connection
+	names  [][]byte        // the keys, without repetitions and the empty name
+	began  time.Time       // zero once the command has blocked
+
+	state popState
+	got   popped
+	err   error
+}
+
+// popState is the state of a blockedPop.
+//
+//	from                event                                          to
+//	popNew              the first attempt finds nothing                popBlocked
+//	popNew, popBlocked  an attempt takes elements or fails             popComplete
+//	any                 the client has gone; elements are put back     popAbandoned
+//
+// Only popComplete has elements, so they are either delivered or put back.
+type popState uint8
+
+const (
+	popNew popState = iota
+	popBlocked
+	popComplete
+	popAbandoned
+)
+
+// popOrWait executes a blocking command outside a transaction.
+func (b *popCommand) popOrWait(ctx context.Context, c *command.Call, received time.Time) (*command.Wait, error) {
+	p := &blockedPop{popCommand: b, client: c.Client, conn: ctx, names: distinctNames(b.keys), began: received}
+	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: p.names, Type: p.typ, Try: p.attempt})
+	if block == nil {
+		return nil, p.finish(ctx, c, op.Outcome{Err: err})
+	}
+	p.state, p.began = popBlocked, time.Time{}
+	begin := func(ctx context.Context, done func(op.Outcome)) {
+		block(ctx, func(err error) { done(op.Outcome{Err: err}) })
+	}
+	return &command.Wait{Timeout: b.wait, Begin: begin, Finish: p.finish}, nil
+}
+
+func distinctNames(keys [][]byte) (names [][]byte) {
+	seen := map[string]bool{"": true}
+	for _, key := range keys {
+		if !seen[string(key)] {
+			seen[string(key)] = true
+			names = append(names, key)
+		}
+	}
+	return names
+}
+
+// finish writes the reply. waited has the error of the wait.
+func (p *blockedPop) finish(_ context.Context, c *command.Call, waited op.Outcome) error {
+	if p.abandonIfGone() {
+		return command.ErrClientGone
+	}
+	err := cmp.Or(p.err, waited.Err)
+	if err == nil {
+		p.reply(c.W, p.got)
+	}
+	return err
+}
+
+// attempt implements wait.KeyCommand.Try.
+func (p *blockedPop) attempt(reserved []bool) wait.TryResult {
+	if p.abandonIfGone() {
+		return wait.Complete
+	}
+	c := p.client.NewCall(&resp.Writer{})
+	if p.state == popBlocked {
+		c = p.client.Host.Background()
+		p.err = c.Host.Reauthorize()
+	}
+	result := wait.Complete
+	if p.err == nil {
+		result, p.err = p.take(context.WithoutCancel(p.conn), c, reserved) // a cancelled pop has an unknown outcome
+	}
+	if p.err != nil {
+		p.got, result = popped{}, wait.Complete
+	}
+	if result == wait.Complete {
+		p.state = popComplete
+		p.abandonIfGone() // before the next waiter is woken, which keeps the order of the elements
+	}
+	return result
+}
+
+// take pops from the first of len(reserved) keys that has elements, unless that key is reserved.
+func (p *blockedPop) take(ctx context.Context, c *command.Call, reserved []bool) (result wait.TryResult, err error) {
+	if !slices.Contains(reserved, true) {
+		p.got, err = p.popFirst(ctx, c, p.names[:len(reserved)])
+		switch {
+		case err == errWrongType && p.state == popBlocked: // as in Redis, only the destination's type ends a wait
+		case len(p.got.elements) == 0:
+			return wait.Empty, err
+		default:
+			return wait.Complete, err
+		}
+	}
+	if !slices.Contains(reserved, false) { // nothing can be written
+		return p.inspect(ctx, c, reserved)
+	}
+	err = c.Transact(ctx, func(tx *command.Call) (err error) {
+		result, err = p.inspect(ctx, tx, reserved)
+		return err
+	})
+	return result, err
+}
+
+// popFirst pops from the first of keys that has elements. If that needs a transaction, the whole
+// command runs at the leader, so that it does not lose to other writes of the keys.
+func (p *blockedPop) popFirst(ctx context.Context, c *command.Call, keys [][]byte) (popped, error) {
+	if len(keys) == 1 && p.to == nil {
+		return p.popFrom(ctx, c, keys[0])
+	}
+	c.Ships = true
+	got, err := p.try(ctx, c)
+	c.Ships = false
+	if reply, ok := err.(command.LeaderReply); ok {
+		return p.decodeReply(reply)
+	}
+	return got, err
+}
+
+// inspect is take for keys that may be reserved or have another type. It reads them before it pops.
+func (p *blockedPop) inspect(ctx context.Context, c *command.Call, reserved []bool) (wait.TryResult, error) {
+	p.got = popped{}
+	reads := make([]op.Op, len(reserved))
+	for i := range reads {
+		reads[i] = &op.GetRaw{Key: p.names[i]}
+	}
+	out, err := c.All(ctx, reads)
+	for i := range out {
+		switch {
+		case !out[i].Found:
+		case mvcc.Type(out[i].Int) != p.typ:
+			if p.state == popNew {
+				return wait.Complete, errWrongType
+			}
+		case reserved[i]:
+			return wait.Reserved, nil
+		default:
+			p.got, err = p.popFrom(ctx, c, p.names[i])
+			return wait.Complete, err
+		}
+	}
+	return wait.Empty, err
+}
+
+// decodeReply decodes the RESP2 reply of the command. Its bulk strings are the key, except after a
+// move, and then the elements.
+func (p *blockedPop) decodeReply(reply command.LeaderReply) (popped, error) {
+	var all [][]byte
+	d := resp.NewDecoder(reply)
+	for t, err := d.Next(); err == nil; t, err = d.Next() {
+		if t.Kind == '-' {
+			return popped{}, resp.Error(t.Text)
+		}
+		if t.Kind == '$' && t.Int >= 0 {
+			all = append(all, t.Text)
+		}
+	}
+	if len(all) == 0 || p.to != nil {
+		return popped{p.keys[0], all}, nil
+	}
+	got := popped{op.DatabaseOf(p.names[0]).Qualify(all[0]), all[1:]}
+	for i := 1; p.typ == mvcc.TypeSortedSet && i < len(got.elements); i += 2 {
+		score, err := strconv.ParseFloat(string(got.elements[i]), 64)
+		if err != nil {
+			return popped{}, err
+		}
+		got.elements[i] = binary.BigEndian.AppendUint64(nil, math.Float64bits(score))
+	}
+	return got, nil
+}
+
+// abandonIfGone reports whether the client has gone, and then puts back what was taken for it.
+func (p *blockedPop) abandonIfGone() bool {
+	gone := p.client.Conn.Gone
+	if p.conn.Err() != nil || gone != nil && time.Since(p.began) > promptPop && gone() {
+		if len(p.got.elements) > 0 {
+			_ = p.putBack(context.WithoutCancel(p.conn), p.client.Host.Background()) // there is no client to report a failure to
+		}
+		p.state, p.got = popAbandoned, popped{}
+	}
+	return p.state == popAbandoned
+}
+
+// putBack returns the popped elements to the end that they came from. A moved element returns only
+// if it is still in the destination.
+func (p *blockedPop) putBack(ctx context.Context, c *command.Call) error {
+	if p.typ == mvcc.TypeSortedSet {
+		_, err := c.One(ctx, &op.SortedAdd{Key: p.got.key, Members: scoredOf(p.got.elements), IfMissing: true})
+		return err
+	}
+	slices.Reverse(p.got.elements)
+	push := &op.ListPush{Key: p.got.key, Elements: p.got.elements, Left: p.first}
+	if p.to == nil {
+		_, err := c.One(ctx, push)
+		return err
+	}
+	remove := &op.ListRemove{Key: p.to, Element: p.got.elements[0], Count: -1}
+	if p.toLeft {
+		remove.Count = 1
+	}
+	return c.Transact(ctx, func(tx *command.Call) error {
+		removed, err := tx.One(ctx, remove)
+		if err == nil && removed.Int > 0 {
+			_, err = tx.One(ctx, push)
+		}
+		return err
+	})
+}

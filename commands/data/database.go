@@ -1,0 +1,58 @@
+package data
+
+import (
+	"context"
+
+	"kahuna/commands/command"
+	"kahuna/internal/op"
+)
+
+// A database is a prefix of the stored name (see op.DB). Session.parse adds it to the arguments at a
+// command's key positions, so parsers and the layers below see stored names. A name that goes into a
+// reply passes through op.ClientName. ACL patterns and client tracking use the client's names, in
+// every database alike, as in Redis.
+
+func databaseRows() []command.Row {
+	rows := command.Grouped("generic", "keyspace", command.Keyed(1, 1, 1, "RW access delete",
+		command.Row{Name: "move", Arity: 3, Flags: "write fast", Syntax: "key db", Since: "1.0.0", Parse: parseMove,
+			Summary: "Move a key with its expiry to another database. Returns 1, or 0 if the key is missing or already exists there."}))
+	return append(rows, command.Grouped("server", "keyspace", []command.Row{
+		{Name: "swapdb", Arity: 3, Flags: "write fast dangerous", Syntax: "index1 index2", Since: "4.0.0", Parse: parseSwapDB,
+			Summary: "Not supported: returns an error unless both indexes are the same."},
+	})...)
+}
+
+func ParseSelect(p *command.Parser) command.Request {
+	r, db := command.ReplyLocalOK, p.Database()
+	r.Selects = &db
+	return r
+}
+
+func parseMove(p *command.Parser) command.Request {
+	m := transfer{from: p.Lookup(), remove: true, verb: "move"}
+	db := p.Database()
+	if m.to = db.Qualify(op.ClientName(m.from)); db == p.DB {
+		p.Fail(errSameObject)
+	}
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		moved, _, err := m.run(ctx, c)
+		return c.ReplyFlagUnless(moved, err)
+	}}
+}
+
+func parseSwapDB(p *command.Parser) command.Request {
+	var dbs [2]int64
+	for i, text := range []string{"ERR invalid first DB index", "ERR invalid second DB index"} {
+		var ok bool
+		if dbs[i], ok = command.ParseInt(p.Next()); !ok {
+			p.Fail(text)
+		}
+	}
+	switch {
+	case min(dbs[0], dbs[1]) < 0 || max(dbs[0], dbs[1]) >= op.Databases:
+		p.Fail(command.ErrDBIndex)
+	case dbs[0] != dbs[1]:
+		p.Fail("ERR SWAPDB is not supported; use MOVE, or let clients SELECT the other database")
+	}
+	return command.ReplyLocalOK
+}

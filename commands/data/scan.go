@@ -1,0 +1,187 @@
+package data
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+
+	"kahuna/commands/command"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/cursor"
+	"kahuna/internal/redis/resp"
+	"kahuna/mvcc"
+)
+
+const ScanComplexity = "O(N) where N is the number of names examined for the page"
+
+// scanItems is the default COUNT of SCAN. scanExtra is how many more keys it reads to reach the end
+// of a slot, where a cursor needs no stored position.
+const (
+	scanItems = 10
+	scanExtra = 100
+)
+
+func scanRows() []command.Row {
+	return command.Grouped("generic", "keyspace", []command.Row{
+		{Name: "scan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]", Since: "2.8.0",
+			Complexity: ScanComplexity, Parse: ParseScan(op.SpaceKey),
+			Summary: "Iterate over key names. Returns the next cursor (0 at the end) and one page of keys. A key can " +
+				"appear twice; a key that exists during the whole scan is never missed. A cursor is valid on every node " +
+				"and after a restart."},
+	})
+}
+
+// ParseScan returns the parser for SCAN, LOCKSCAN, SEQSCAN or LEASE SCAN.
+func ParseScan(space op.Space) func(p *command.Parser) command.Request {
+	return func(p *command.Parser) command.Request {
+		cursor, ok := command.ParseCursor(p.Next())
+		if !ok {
+			p.Fail(command.ErrCursor)
+		}
+		o, kind := op.Scan{Space: space, Prefix: p.DB.Prefix(), Limit: scanItems, MaxBytes: command.PageBytesMax, Values: space == op.SpaceLease}, ""
+		if space == op.SpaceLease {
+			o.Prefix = nil // A lease belongs to no database.
+		}
+		for p.More() {
+			switch {
+			case p.Is("MATCH"):
+				o.Match = p.NamePattern()
+			case p.Is("COUNT"):
+				o.Limit = takeScanCount(p)
+			case space == op.SpaceKey && p.Is("TYPE"):
+				kind = cmp.Or(command.Lower(p.Next()), "none")
+			default:
+				p.Fail(command.ErrSyntax)
+			}
+		}
+		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+			if kind != "" && !slices.Contains(command.TypeNames[:], kind) {
+				writeScan(c, 0, nil)
+				return nil
+			}
+			return scan(ctx, c, o, cursor, kind)
+		}}
+	}
+}
+
+func takeScanCount(p *command.Parser) uint32 {
+	n := p.Int()
+	if n < 1 {
+		p.Fail(command.ErrSyntax)
+	}
+	return uint32(min(n, command.PageItemsMax))
+}
+
+// scan writes the page that starts at the cursor from. A non-empty kind filters by value type.
+func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind string) (err error) {
+	if o.From, err = positionOf(ctx, c, o.Space, o.Prefix, from); err != nil {
+		return err
+	}
+	first := o
+	r, err := c.One(ctx, &first)
+	if err != nil {
+		return err
+	}
+	items, next := r.Items, r.Next
+	var to uint64
+	// If the page ends within a slot, read the rest of the slot if it is short, so that most cursors
+	// are plain slot numbers. The loop repeats only after a collision of two cursors.
+	for issued := false; !issued; to, issued = c.Cursors.Issue(o.Space, next) {
+		if next == nil || len(next.Name) == 0 {
+			continue
+		}
+		rest := o
+		rest.From, rest.To, rest.Limit = *next, slotAfter(next.Slot), scanExtra
+		if r, err = c.One(ctx, &rest); err != nil {
+			return err
+		}
+		items = append(items, r.Items...)
+		if next = r.Next; next == nil && rest.To.Slot != 0 {
+			next = &rest.To
+		}
+	}
+	if kind != "" {
+		items = slices.DeleteFunc(items, func(it op.Item) bool { return command.TypeName(mvcc.Type(it.Type)) != kind })
+	}
+	if o.Space == op.SpaceLease {
+		items = ownLeases(c.Host.Caller(), items)
+	}
+	writeScan(c, to, items)
+	return nil
+}
+
+var errPositionFound = errors.New("the position of the cursor was found")
+
+// positionOf returns the position of a cursor. If no node stores it, positionOf searches the
+// cursor's slot for the name, and returns the start of the slot if the name no longer exists. The
+// search is no part of a transaction, so it causes no conflicts.
+func positionOf(ctx context.Context, c *command.Call, space op.Space, prefix []byte, from uint64) (op.Position, error) {
+	at, found := c.Cursors.Lookup(ctx, space, from)
+	if found {
+		return at, nil
+	}
+	search := c.NewCall(nil)
+	slot := op.Scan{Space: space, Prefix: prefix, From: at, To: slotAfter(at.Slot), Limit: command.PageItemsMax, MaxBytes: command.PageBytesMax}
+	err := eachPage(ctx, search, slot, func(items []op.Item) error {
+		for i := range items {
+			if candidate := (op.Position{Slot: at.Slot, Name: items[i].Key}); cursor.Of(space, candidate) == from {
+				at = candidate
+				return errPositionFound
+			}
+		}
+		return nil
+	})
+	if !errors.Is(err, errPositionFound) {
+		return at, err
+	}
+	c.Cursors.Issue(space, &at)
+	return at, nil
+}
+
+// slotAfter returns the end of a slot. For the last slot that is the zero Position, which as a
+// bound means the end of the key space.
+func slotAfter(slot uint16) op.Position {
+	if slot >= op.Slots-1 {
+		return op.Position{}
+	}
+	return op.Position{Slot: slot + 1}
+}
+
+func writeScan(c *command.Call, cursor uint64, items []op.Item) {
+	c.W.Array(2)
+	c.W.BulkString(strconv.FormatUint(cursor, 10))
+	c.W.Array(len(items))
+	for i := range items {
+		c.W.Bulk(op.ClientName(items[i].Key))
+	}
+}
+
+// eachPage calls fn for every page of the scan o, in slot order.
+func eachPage(ctx context.Context, c *command.Call, o op.Scan, fn func(items []op.Item) error) error {
+	for {
+		page, held := o, c.Memory.Held()
+		r, err := c.One(ctx, &page)
+		if err != nil {
+			return err
+		}
+		c.Memory.ReleaseTo(held) // fn reserves memory for what it keeps
+		if err := fn(r.Items); err != nil || r.Next == nil {
+			return err
+		}
+		if r.Next.Slot < o.From.Slot || r.Next.Slot == o.From.Slot && bytes.Compare(r.Next.Name, o.From.Name) <= 0 && len(r.Items) == 0 {
+			return resp.Error("ERR internal error: the scan made no progress")
+		}
+		o.From = *r.Next
+	}
+}
+
+// ownLeases removes the leases of other users from a page of lease records.
+func ownLeases(caller op.Caller, items []op.Item) []op.Item {
+	return slices.DeleteFunc(items, func(it op.Item) bool {
+		l, err := op.DecodeLease(it.Value)
+		return !caller.Admin && (err != nil || string(l.User) != string(caller.User))
+	})
+}

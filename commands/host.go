@@ -1,0 +1,80 @@
+package commands
+
+import (
+	"context"
+
+	"kahuna/commands/command"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/pubsub"
+	"kahuna/internal/redis/resp"
+	"kahuna/txn/coord"
+)
+
+// host is the command.Host of a Session.
+type host struct{ s *Session }
+
+// sessionOf returns the session of a command that concerns the connection or the node.
+func sessionOf(h command.Host) *Session { return h.(host).s }
+
+func handlerOf(h command.Host) *Handler { return sessionOf(h).h }
+
+// direct adapts the function of a command that acts on the session at once.
+func direct(run func(s *Session, x *execution)) func(command.Host) {
+	return func(h command.Host) {
+		s := sessionOf(h)
+		run(s, s.directExecution)
+	}
+}
+
+func (h host) User() *acl.User { return h.s.auth.entry.Load().User() }
+
+// Caller makes a user that may make backups an administrator, because it can pin history anyway.
+func (h host) Caller() op.Caller {
+	return op.Caller{User: []byte(h.s.auth.userName()), Admin: h.s.auth.mayRun("backup|to")}
+}
+
+func (h host) Reauthorize() error {
+	line := &h.s.txn.command
+	if denied := h.s.auth.authorize(line.row, line.args); denied != "" {
+		return resp.Error(denied)
+	}
+	return nil
+}
+
+func (h host) Queuing() bool { return h.s.txn.multi != nil }
+
+func (h host) Tracking() bool { return h.s.tracking.state.Load() != nil }
+
+func (h host) Transact(ctx context.Context, c *command.Call, run func(coord.Doer) error) error {
+	line := &h.s.txn.command
+	job := &coord.Job{Keys: line.appendKeys(nil), Run: run}
+	if c.Ships {
+		job.Encode = func() []byte { return h.s.encodeShipment(c.W.Proto(), false, *line) }
+	}
+	_, err := h.s.txn.transact(ctx, job)
+	return err
+}
+
+func (h host) Atomic(ctx context.Context, ops []op.Op) ([]op.Result, error) {
+	results, _, err := h.s.h.atomic(ctx, ops, nil)
+	return results, err
+}
+
+func (h host) Announce(o op.Op, res *op.Result, committed bool) {
+	if committed {
+		h.s.h.transactionEvents(o, res, h.s.h.queueEvent)
+		return
+	}
+	h.s.h.transactionEvents(o, res, func(m pubsub.Message) {
+		if !h.s.pubsub.addToOutbox(m) {
+			h.s.h.events.lose(h.s.h.hub, eventChannelPrefix)
+		}
+	})
+}
+
+func (h host) Background() *command.Call {
+	s := h.s.h.OpenLocal(command.Conn{}, h.s.auth.entry.Load())
+	s.txn.command = h.s.txn.command
+	return s.NewCall(&resp.Writer{})
+}
