@@ -6,10 +6,6 @@ import "kahuna/internal/base/codec"
 // cluster version 3 on, its writes and intents therefore carry their keyspace events, and the key's
 // leader publishes them when it applies the commit, in order with all other events of the key.
 
-const KindSetEvents Kind = 199
-
-func init() { register[SetEvents](Info{Name: "SetEvents", MinVersion: V3}) }
-
 // Event is a keyspace notification. Class is its letter in notify-keyspace-events.
 type Event struct {
 	Name  string
@@ -127,23 +123,7 @@ func (c *KeyChange) replaced(written Event) Event {
 
 // ChangesKey reports whether an operation with this result has changed the key that it targets.
 func ChangesKey(o Op, res *Result) bool {
-	return res.Done && res.Status == OK && !o.ReadOnly() && o.Target().Space == SpaceKey && o.Kind() != KindSetEvents
-}
-
-// SetEvents replaces the events of the earlier writes to a key in its Multi. It serves a Multi that
-// stores the outcome of other operations. Result: Done.
-type SetEvents struct {
-	write
-	Key    []byte
-	Events Events
-}
-
-func (*SetEvents) Kind() Kind     { return KindSetEvents }
-func (o *SetEvents) Target() Name { return Key(o.Key) }
-func (o *SetEvents) size() int    { return headBytes + len(o.Key) + len(o.Events) }
-func (o *SetEvents) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes((*[]byte)(&o.Events))
+	return res.Done && res.Status == OK && !o.ReadOnly() && o.Target().Space == SpaceKey
 }
 
 // boolAndEvents visits a boolean and optional events. Without events, the encoding is that of

@@ -36,7 +36,7 @@ type Options struct {
 	Deadline time.Duration // time allowed from the start to the commit point
 	Retry    time.Duration // how long conflicts are retried
 	NamesMax int           // most names written
-	BytesMax int           // most bytes of a snapshot transaction that commits in one entry
+	BytesMax int           // most bytes of a transaction that runs at the leader
 	// WorkingBytesMax bounds the memory for a transaction's reads and pending writes.
 	WorkingBytesMax int
 	OpenMax         int                 // most open interactive transactions

@@ -45,7 +45,7 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) 
 			return nil, err
 		}
 		if out.Done, err = t.run(ctx, j); err == nil && out.Done {
-			err = t.end(ctx)
+			_, err = t.commit(ctx)
 		}
 		if errors.Is(err, ErrConflict) {
 			used = t.keys()

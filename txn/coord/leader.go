@@ -25,6 +25,10 @@ var (
 	errUnsettled = errors.New("the transaction needs the timestamps of writes in flight")
 )
 
+// leaderNamesMax is the most names that a transaction at the leader may read. It keeps large read
+// sets out of the log.
+const leaderNamesMax = 4096
+
 // atLeader is the state of a tx that runs at the leader.
 type atLeader struct {
 	turn    *keyqueue.Latch
@@ -35,7 +39,7 @@ type atLeader struct {
 
 // runsAtLeader reports whether a transaction on the keys should be tried at their leader.
 func (c *Coordinator) runsAtLeader(keys [][]byte) bool {
-	if c.o.Shipper == nil || len(keys) == 0 || len(keys) > oneEntryNames {
+	if c.o.Shipper == nil || len(keys) == 0 || len(keys) > leaderNamesMax {
 		return false
 	}
 	id := c.router.Partition(op.Key(keys[0]))
@@ -143,7 +147,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 func (l *leaderRun) interruption(t *tx) error {
 	switch {
 	case t.err == keyqueue.ErrKeyBusy:
-		if l.keys = append(slices.Concat(l.keys, t.keys()), t.leader.busy); len(l.keys) > 2*oneEntryNames {
+		if l.keys = append(slices.Concat(l.keys, t.keys()), t.leader.busy); len(l.keys) > 2*leaderNamesMax {
 			return errDeclined
 		}
 		return t.err
@@ -253,7 +257,7 @@ func (t *tx) readPagesAtLeader(ctx context.Context, ids []op.Name) error {
 // readInTurn reads a name and records the read for validation.
 func (t *tx) readInTurn(ctx context.Context, id op.Name) (*name, error) {
 	reads := &t.leader.reads
-	if len(reads.Versions)+len(reads.Digests) >= oneEntryNames || t.bytes+t.cache.bytes+t.pages.bytes > t.c.o.BytesMax {
+	if len(reads.Versions)+len(reads.Digests) >= leaderNamesMax || t.bytes+t.cache.bytes+t.pages.bytes > t.c.o.BytesMax {
 		return nil, errDeclined
 	}
 	r, inFlight, err := t.readCurrent(ctx, id)

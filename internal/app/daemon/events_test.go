@@ -25,7 +25,7 @@ func TestTransactionEvents(t *testing.T) {
 	for name, c := range map[string]struct {
 		partitions int
 		shipped    bool
-	}{"at the leader": {1, true}, "one entry": {1, false}, "two phases": {4, true}} {
+	}{"at the leader": {1, true}, "on a snapshot": {1, false}, "two phases": {4, true}} {
 		t.Run(name, func(t *testing.T) {
 			dir := disktest.Dir(t)
 			synctest.Test(t, func(t *testing.T) {

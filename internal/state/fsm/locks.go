@@ -9,10 +9,6 @@ import (
 
 // run runs an operation on the applier's working set.
 func (a *applier) run(o op.Op) (op.Result, error) {
-	if set, ok := o.(*op.SetEvents); ok {
-		a.work.SetEvents(set.Target(), set.Events)
-		return op.Result{Done: true}, nil
-	}
 	if a.next.Version >= op.V2 && isTimed(o.Target().Space) {
 		return runOn(leaseView{&a.work, a}, o)
 	}

@@ -9,51 +9,71 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 
-// A transaction on keys of one partition is one entry without intents, which has no effect if a key
-// that was read has changed.
-func TestTransactInOneEntry(t *testing.T) {
+// runOn runs operations as a Job that declares the first one's key, and reports whether it prewrote.
+func (w *world) runOn(o coord.Options, ops ...op.Op) (prewritten bool) {
+	w.t.Helper()
+	c := coord.New(w.steps, o)
+	defer c.Close()
+	w.steps.once("prewrite", func() error {
+		prewritten = true
+		return nil
+	})
+	defer w.steps.set(nil, nil)
+	_, err := c.Run(context.Background(), &coord.Job{Keys: [][]byte{ops[0].Target().Key}, Run: func(tx coord.Doer) error {
+		return tx.Do(context.Background(), ops)[len(ops)-1].Err
+	}})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return prewritten
+}
+
+// A transaction on keys of one partition needs no intents at the leader, and writes the same
+// versions there as on a snapshot.
+func TestJobInOnePartition(t *testing.T) {
 	scripted(t, func(w *world) {
-		key := w.keys[0]
-		at := func(i int) string { return fmt.Sprintf("{%s}%d", key, i) }
-		bytes := func(i int) []byte { return []byte(at(i)) }
-		w.must(set(at(1), "1"), set(at(2), "2"), set(at(3), "3"), set(at(4), "4"))
-		var steps []string
-		w.steps.set(func(step string, _ []op.Op) error {
-			steps = append(steps, step)
-			return nil
-		}, nil)
-		_, err := transact(w.c, get(at(1)), set(at(1), "x"), set(at(1), "y"), &op.Delete{Key: bytes(2)},
-			&op.Expire{Key: bytes(3), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 60_000}}, &op.Incr{Key: bytes(4), Delta: 5},
-			&op.Set{Key: bytes(5), Value: []byte("5"), NoRev: true, Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 60_000}})
-		if err != nil {
-			w.t.Fatal(err)
-		}
-		for _, step := range steps {
-			if step != "run" && step != "now" {
-				w.t.Errorf("step %q of a transaction in one partition", step)
+		for k, shipper := range []*router.Shipper{w.n.Router().Shipper(), nil} {
+			at := func(i int) string { return fmt.Sprintf("{%s}%d", w.keys[k], i) }
+			bytes := func(i int) []byte { return []byte(at(i)) }
+			w.must(set(at(1), "1"), set(at(2), "2"), set(at(3), "3"), set(at(4), "4"))
+			o := options()
+			o.Shipper = shipper
+			prewritten := w.runOn(o, get(at(1)), set(at(1), "x"), set(at(1), "y"), &op.Delete{Key: bytes(2)},
+				&op.Expire{Key: bytes(3), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 60_000}}, &op.Incr{Key: bytes(4), Delta: 5},
+				&op.Set{Key: bytes(5), Value: []byte("5"), NoRev: true, Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 60_000}})
+			if prewritten != (shipper == nil) {
+				w.t.Errorf("at the leader: %v, prewritten: %v", shipper != nil, prewritten)
+			}
+			w.want(w.values(at(1), at(2), at(3), at(4), at(5)), "y", "-", "3", "9", "5")
+			for i, rev := range map[int]uint64{1: 2, 3: 1, 4: 2, 5: 1} {
+				out := w.must(get(at(i)))[0]
+				if out.Rev != rev || (out.ExpireAt > 0) != (i == 3 || i == 5) {
+					w.t.Errorf("key %d has revision %d and runs out at %d", i, out.Rev, out.ExpireAt)
+				}
 			}
 		}
-		w.steps.set(nil, nil)
-		w.want(w.values(at(1), at(2), at(3), at(4), at(5)), "y", "-", "3", "9", "5")
-		for i, rev := range map[int]uint64{1: 2, 3: 1, 4: 2, 5: 1} {
-			out := w.must(get(at(i)))[0]
-			if out.Rev != rev || (out.ExpireAt > 0) != (i == 3 || i == 5) {
-				w.t.Errorf("key %d has revision %d and runs out at %d", i, out.Rev, out.ExpireAt)
-			}
-		}
-		_, err = w.c.Transact(context.Background(), nil, func(tx coord.Doer) error {
-			tx.Do(context.Background(), []op.Op{get(at(1)), set(at(2), "lost")})
-			w.must(set(at(1), "other"))
+	})
+}
+
+// A transaction in one partition has no effect if a key that it has read has changed.
+func TestChangedReadInOnePartition(t *testing.T) {
+	scripted(t, func(w *world) {
+		read, written := "{k}read", "{k}written"
+		w.must(set(read, "1"))
+		_, err := w.c.Transact(context.Background(), nil, func(tx coord.Doer) error {
+			tx.Do(context.Background(), []op.Op{get(read), set(written, "lost")})
+			w.must(set(read, "other"))
 			return nil
 		})
 		if !errors.Is(err, coord.ErrConflict) {
 			w.t.Errorf("what it read has changed, and it ends with %v", err)
 		}
-		w.want(w.values(at(1), at(2)), "other", "-")
+		w.want(w.values(read, written), "other", "-")
 	})
 }
 
@@ -62,21 +82,13 @@ func TestManyReadsAndOneWrite(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		o := options()
 		o.BytesMax = 8 << 10
-		c := coord.New(w.steps, o)
-		defer c.Close()
+		o.Shipper = w.n.Router().Shipper()
 		ops := []op.Op{set(w.keys[0], "1")}
 		for i := range 20 {
 			ops = append(ops, get(fmt.Sprintf("{%s}%01000d", w.keys[0], i)))
 		}
-		long := false
-		w.steps.set(func(step string, _ []op.Op) error {
-			if step == "prewrite" {
-				long = true
-			}
-			return nil
-		}, nil)
-		if _, err := transact(c, ops...); err != nil || !long {
-			w.t.Errorf("%v, prewritten: %v", err, long)
+		if !w.runOn(o, ops...) {
+			w.t.Error("the transaction has committed without a prewrite")
 		}
 		w.want(w.values(w.keys[0]), "1")
 	})
@@ -128,7 +140,7 @@ func add(tx coord.Doer, keys ...string) error {
 	return nil
 }
 
-// A hash keeps its type, expiry and revisions, both in one entry and with two-phase commit.
+// A hash keeps its type, expiry and revisions, in one partition and in two.
 func TestTransactOnHashes(t *testing.T) {
 	scripted(t, func(w *world) {
 		hset := func(key, field, value string) op.Op {
