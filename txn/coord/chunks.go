@@ -48,7 +48,8 @@ func chunks[T any](all []T, limit int, weight func(T) int) iter.Seq[[]T] {
 		for len(all) > 0 {
 			n, sum := 1, weight(all[0])
 			for ; n < len(all); n++ {
-				if sum += weight(all[n]); sum > limit {
+				sum += weight(all[n])
+				if sum > limit {
 					break
 				}
 			}

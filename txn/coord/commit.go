@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -13,68 +14,76 @@ import (
 // commit applies all of the transaction's writes at one timestamp, which it returns, or none of
 // them. A transaction without writes commits at its snapshot timestamp.
 func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
-	if t.writes == 0 {
+	if t.set.writes == 0 {
 		return t.snap, nil
 	}
-	swept, err := t.deleteExpired(ctx, false)
+	swept, err := t.deleteExpired(ctx)
 	if err != nil {
 		return 0, err
 	}
-	var writes []op.Write
-	var reads []op.ReadVersion
-	for _, n := range t.order {
+	if err := t.locks.confirm(ctx); err != nil {
+		return 0, err
+	}
+	p := newCommit(ctx, t, swept)
+	at, err := p.prepare()
+	if err != nil {
+		p.record.abort()
+		return 0, err
+	}
+	return at, p.record.commit(ctx, at, p.extra)
+}
+
+// commit is one two-phase commit in progress.
+type commit struct {
+	t      *tx
+	ctx    context.Context
+	record txnRecord
+	writes []op.Write
+	reads  []op.ReadVersion
+	since  op.Timestamp  // a newer version of a written name fails the prewrite
+	extra  time.Duration // added to Options.Deadline for a large transaction
+}
+
+// newCommit collects the writes and reads of t. swept is the result of deleteExpired.
+func newCommit(ctx context.Context, t *tx, swept op.Timestamp) *commit {
+	p := &commit{t: t, ctx: ctx, record: txnRecord{c: t.c, id: t.start}, since: max(t.snap, swept)}
+	for _, n := range t.set.order {
 		if n.written {
-			writes = append(writes, n.write())
+			p.writes = append(p.writes, n.write())
+			p.record.names = append(p.record.names, n.id)
 		}
 		// A prewrite detects newer versions, but not that a tombstone was collected. Revisions then
 		// restart, and the client was given a wrong one. So validate tombstones that are
 		// overwritten too. If the prewrite must accept the tombstones of expired names, it misses
 		// versions between the snapshot and these, so validate all names.
-		if deleted := n.seen.TS > 0 && !n.seen.Live; !n.isPage() && (!n.written || deleted || swept > 0) {
-			reads = append(reads, n.seen)
+		deleted := n.seen.TS > 0 && !n.seen.Live
+		if !n.isPage() && (!n.written || deleted || swept > 0) {
+			p.reads = append(p.reads, n.seen)
 		}
 	}
-	p := &commit{t: t, ctx: ctx, primary: writes[0].Name, writes: writes, reads: reads, since: max(t.snap, swept)}
-	if t.primary != nil {
-		p.primary = *t.primary
+	p.record.primary = p.writes[0].Name
+	if t.interactive {
+		p.record.primary = op.TxnPrimary(t.start)
 	}
-	bytes := totalWeight(writes, p.weight) + totalWeight(reads, readWeight)
+	bytes := totalWeight(p.writes, p.weight) + totalWeight(p.reads, readWeight)
 	p.extra = time.Duration(bytes/writesChunkBytes) * chunkTime
-	p.extra += transferTime(totalWeight(writes, func(w op.Write) int { return len(w.Value) }))
-	if err := t.confirmLocks(ctx); err != nil {
-		return 0, err
-	}
-	at, err := p.prepare()
-	if err != nil {
-		p.abort()
-		return 0, err
-	}
-	return at, p.commitRecord(at)
+	p.extra += transferTime(totalWeight(p.writes, func(w op.Write) int { return len(w.Value) }))
+	return p
 }
 
-// commit is one two-phase commit in progress.
-type commit struct {
-	t       *tx
-	ctx     context.Context
-	primary op.Name
-	writes  []op.Write
-	reads   []op.ReadVersion
-	since   op.Timestamp  // a newer version of a written name fails the prewrite
-	extra   time.Duration // added to Options.Deadline for a large transaction
-}
-
-func (p *commit) weight(w op.Write) int { return writeWeight(&w, p.primary) }
+func (p *commit) weight(w op.Write) int { return writeWeight(&w, p.record.primary) }
 
 // prepare writes the intents, allocates the commit timestamp and validates the reads. After an
 // error the caller must abort, to remove the intents.
-func (p *commit) prepare() (at op.Timestamp, err error) {
+func (p *commit) prepare() (op.Timestamp, error) {
 	if err := p.prewrite(); err != nil {
 		return 0, err
 	}
-	if at, err = p.t.c.router.Now(p.ctx, 1); err != nil {
+	at, err := p.t.c.router.Now(p.ctx, 1)
+	if err != nil {
 		return 0, err
 	}
-	if p.t.expired(at) {
+	if p.t.set.expiresBy(at) {
 		return 0, ErrConflict
 	}
 	return at, p.validate(at)
@@ -86,7 +95,10 @@ func (p *commit) prewrite() error {
 	if err != nil {
 		return err
 	}
-	record := &op.Prewrite{AtPrimary: true, Deadline: deadline, Names: p.recordNames()}
+	record := &op.Prewrite{AtPrimary: true, Deadline: deadline, Names: p.record.names}
+	if totalWeight(record.Names, nameWeight) > namesChunkBytes {
+		record.Names = op.UnlistedIntents()
+	}
 	p.t.prewritten = true
 	if totalWeight(record.Names, nameWeight) > recordInlineBytes {
 		if err := p.prewriteChunk(nil, record); err != nil {
@@ -101,15 +113,6 @@ func (p *commit) prewrite() error {
 		record = nil
 	}
 	return nil
-}
-
-// recordNames returns the names that the record lists.
-func (p *commit) recordNames() []op.Name {
-	names := p.names()
-	if totalWeight(names, nameWeight) > namesChunkBytes {
-		return op.UnlistedIntents()
-	}
-	return names
 }
 
 // prewriteChunk sends one operation per partition. If record is not nil, it becomes the operation
@@ -151,7 +154,7 @@ func (p *commit) prewriteOps(writes []op.Write, record *op.Prewrite) (ops []op.O
 	partition := p.t.c.router.Partition
 	for _, part := range group(writes, func(w op.Write) uint32 { return partition(w.Name) }) {
 		var o op.Prewrite
-		if record != nil && partition(part[0].Name) == partition(p.primary) {
+		if record != nil && partition(part[0].Name) == partition(p.record.primary) {
 			o, record = *record, nil
 		}
 		o.Writes = part
@@ -164,7 +167,7 @@ func (p *commit) prewriteOps(writes []op.Write, record *op.Prewrite) (ops []op.O
 }
 
 func (p *commit) prewriteOp(o op.Prewrite) op.Op {
-	o.Txn, o.Primary = p.t.start, p.primary
+	o.Txn, o.Primary = p.t.start, p.record.primary
 	if p.since != p.t.start {
 		return &op.PrewriteSince{Prewrite: o, Snapshot: p.since}
 	}
@@ -172,12 +175,12 @@ func (p *commit) prewriteOp(o op.Prewrite) op.Op {
 }
 
 // deadline returns the last timestamp at which the transaction may commit. It counts from the
-// beginning of the attempt, which follows any wait for a turn, or from now if much of that time has
+// beginning of the attempt, which follows any wait for latches, or from now if much of that time has
 // passed. For an interactive transaction it never exceeds lastDeadline, on which Status and the
 // deletion of old records rely.
 func (p *commit) deadline() (op.Timestamp, error) {
 	from, timeout := p.t.beganAt, p.t.c.o.Deadline
-	if p.t.primary != nil || time.Since(p.t.began) > timeout/4 {
+	if p.t.interactive || time.Since(p.t.began) > timeout/4 {
 		now, err := p.t.c.router.Now(p.ctx, 1)
 		if err != nil {
 			return 0, err
@@ -185,43 +188,43 @@ func (p *commit) deadline() (op.Timestamp, error) {
 		from = now
 	}
 	deadline := from.Add((timeout + p.extra).Milliseconds())
-	if p.t.primary != nil {
+	if p.t.interactive {
 		deadline = min(deadline, p.t.c.lastDeadline(p.t.start))
 	}
 	return deadline, nil
 }
 
-// phaseError returns the error of a phase that must be Done in every partition. An uncertain phase
-// does not make the transaction uncertain: nothing takes effect without a CommitRecord.
+// partError returns the error of one partition's part of a phase. An uncertain part does not make the
+// transaction uncertain: nothing takes effect before the commit point.
+func partError(out *op.Outcome) error {
+	switch {
+	case parted(*out):
+		return ErrConflict // the retry uses the new partitions
+	case errors.Is(out.Err, router.ErrUncertain):
+		return errNotPrepared
+	case out.Err != nil:
+		return out.Err
+	case out.Status == op.TooLarge:
+		return errEntryTooLarge
+	case out.Status != op.OK:
+		return ErrConflict
+	}
+	return nil
+}
+
+// phaseError returns the error of a phase that must be Done in every partition.
 func phaseError(out []op.Outcome) error {
 	for i := range out {
-		switch {
-		case errors.Is(out[i].Err, router.ErrParted):
-			return ErrConflict // the retry uses the new partitions
-		case errors.Is(out[i].Err, router.ErrUncertain):
-			return errNotPrepared
-		case out[i].Err != nil:
-			return out[i].Err
-		case out[i].Status == op.TooLarge:
-			return errEntryTooLarge
-		case !out[i].Done:
-			return ErrConflict
+		if !out[i].Done || out[i].Err != nil {
+			return cmp.Or(partError(&out[i]), ErrConflict)
 		}
 	}
 	return nil
 }
 
-func (p *commit) names() []op.Name {
-	names := make([]op.Name, len(p.writes))
-	for i := range p.writes {
-		names[i] = p.writes[i].Name
-	}
-	return names
-}
-
 // validate checks at the commit timestamp that the reads are unchanged.
 func (p *commit) validate(at op.Timestamp) error {
-	if len(p.reads) == 0 && len(p.t.scans) == 0 {
+	if len(p.reads) == 0 && len(p.t.set.scans) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, p.t.c.o.Deadline+p.extra) // a later commit would be rejected
@@ -255,7 +258,7 @@ func (t *tx) validationOps(reads []op.ReadVersion, at op.Timestamp) (ops []op.Op
 			ops = append(ops, &op.ValidateReads{Txn: t.start, Reads: seen, At: at})
 		}
 	}
-	for _, s := range t.scans {
+	for _, s := range t.set.scans {
 		for _, cut := range t.splitRange(s) {
 			o := op.ValidateReads{Txn: t.start, Scans: []op.ScannedRange{cut}, At: at}
 			if t.snap != t.start {
@@ -276,74 +279,6 @@ func (t *tx) splitRange(s op.ScannedRange) (parts []op.ScannedRange) {
 	}
 	return parts
 }
-
-// commitRecord commits the transaction record. This is the commit point.
-func (p *commit) commitRecord(at op.Timestamp) error {
-	out := p.t.c.router.Do(p.ctx, []op.Op{&op.CommitRecord{Txn: p.t.start, Primary: p.primary, At: at}})[0]
-	switch {
-	case errors.Is(out.Err, router.ErrUncertain), out.Err == nil && !out.Done && out.Status != op.Aborted:
-		return p.recover()
-	case out.Err != nil:
-		p.abort()
-		return out.Err
-	case out.Status == op.Aborted:
-		p.background(func(ctx context.Context) { p.resolve(ctx, false, 0) })
-		return ErrConflict
-	}
-	p.resolveCommitted(at)
-	return nil
-}
-
-// resolveCommitted resolves the intents in the background. For a large transaction it waits for
-// that, up to p.extra, because the client's next commands would have to resolve them too.
-func (p *commit) resolveCommitted(at op.Timestamp) {
-	if p.extra == 0 {
-		p.background(func(ctx context.Context) { p.resolve(ctx, true, at) })
-		return
-	}
-	wait, resolved := context.WithTimeout(p.ctx, p.extra)
-	defer resolved()
-	if p.t.c.start(func(ctx context.Context) { defer resolved(); p.resolve(ctx, true, at) }) {
-		<-wait.Done()
-	}
-}
-
-// recover determines the outcome of an uncertain CommitRecord by trying to abort the transaction.
-func (p *commit) recover() error {
-	out := p.t.c.router.Do(p.t.c.ctx, []op.Op{&op.PushTxn{Txn: p.t.start, Primary: p.primary, Abort: true}})[0]
-	if out.Err != nil {
-		return errCommitInDoubt
-	}
-	if out.Txn.Status == op.TxnCommitted {
-		at := out.Txn.At
-		p.background(func(ctx context.Context) { p.resolve(ctx, true, at) })
-		return nil
-	}
-	if out.Txn.Deadline == 0 {
-		// The record existed when the commit was sent, and the push has just recreated it. Another
-		// node has finished the transaction and deleted the record in between.
-		return errOutcomeLost
-	}
-	p.background(func(ctx context.Context) { p.resolve(ctx, false, 0) })
-	return errAborted
-}
-
-// abort aborts the transaction in the background, so that others need not wait for its deadline.
-func (p *commit) abort() {
-	p.background(func(ctx context.Context) {
-		out := p.t.c.router.Do(ctx, []op.Op{&op.PushTxn{Txn: p.t.start, Primary: p.primary, Abort: true}})[0]
-		if out.Err == nil && out.Txn.Status == op.TxnAborted {
-			p.resolve(ctx, false, 0)
-		}
-	})
-}
-
-// resolve resolves all intents, then deletes the record.
-func (p *commit) resolve(ctx context.Context, committed bool, at op.Timestamp) {
-	p.t.c.resolve(ctx, p.t.start, p.primary, p.names(), committed, at)
-}
-
-func (p *commit) background(f func(ctx context.Context)) { p.t.c.background(f) }
 
 // group groups elements by partition. It keeps their order, and orders groups by their first
 // element.

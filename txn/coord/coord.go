@@ -4,17 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"math/rand/v2"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/tso"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 )
@@ -39,13 +37,12 @@ type Options struct {
 	BytesMax int           // most bytes of a transaction that runs at the leader
 	// WorkingBytesMax bounds the memory for a transaction's reads and pending writes.
 	WorkingBytesMax int
-	OpenMax         int                 // most open interactive transactions
-	Timeout         time.Duration       // default for interactive transactions
-	TimeoutMax      time.Duration       // capped at TimeoutLimit
-	RecordsKept     time.Duration       // retention of interactive transactions' records
-	Rand            func(n int64) int64 // jitter for retries; nil means math/rand
-	SingleEntry     bool                // commit on one partition with one log entry
-	Direct          bool                // use direct commit where possible (direct.go)
+	OpenMax         int           // most open interactive transactions
+	Timeout         time.Duration // default for interactive transactions
+	TimeoutMax      time.Duration // capped at TimeoutLimit
+	RecordsKept     time.Duration // retention of interactive transactions' records
+	SingleEntry     bool          // commit on one partition with one log entry
+	Direct          bool          // use direct commit where possible (direct.go)
 	// Shipper runs transactions at the leaders of their partitions. If it is nil, all run on snapshots.
 	Shipper *router.Shipper
 	// Abandoned lists abandoned transactions, whose coordinators appear to be gone, for this coordinator
@@ -77,20 +74,22 @@ func DefaultOptions() Options {
 type Coordinator struct {
 	router   Router
 	o        Options
-	running  sync.WaitGroup // background goroutines
-	ids      idCache
-	waiting  keyCounts
-	groups   groupQueue
-	ctx      context.Context
+	ctx      context.Context // ends when the Coordinator is closed
 	cancel   context.CancelFunc
+	running  taskgroup.Group
+	ids      tso.IDCache
+	latched  keyCounts
+	groups   groupQueue
+	txns     registry
 	observed atomic.Uint64 // largest oracle timestamp that Snapshot has seen
-
-	mu     sync.Mutex // guards the fields below; held only briefly
-	closed bool
-	opened int              // interactive transactions that are open or starting
-	open   map[op.TxnID]*Tx // the open ones
-	recent recentOutcomes   // outcomes of those that ended here
 }
+
+// The IDs of direct commits and of transactions at the leader are allocated in advance. Nothing is
+// read or written at such an ID, so an older one only shortens the time until the deadline.
+const (
+	idsAhead = 16
+	idsAge   = 50 * time.Millisecond
+)
 
 // TimeoutLimit is the longest timeout of an interactive transaction on any node, regardless of
 // Options.TimeoutMax. Other nodes rely on it to decide whether a transaction without a record can
@@ -99,11 +98,11 @@ const TimeoutLimit = 5 * time.Minute
 
 // New returns a Coordinator, which the caller must close.
 func New(r Router, o Options) *Coordinator {
-	if o.Rand == nil {
-		o.Rand = rand.Int64N
-	}
 	o.TimeoutMax = min(o.TimeoutMax, TimeoutLimit)
-	c := &Coordinator{router: r, o: o, open: map[op.TxnID]*Tx{}}
+	c := &Coordinator{router: r, o: o}
+	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge}
+	c.txns = registry{open: map[op.TxnID]*Tx{}, outcomes: map[op.TxnID]outcome{}}
+	c.groups.c = c
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	if o.Abandoned != nil {
 		c.running.Go(c.finishAbandoned)
@@ -114,11 +113,7 @@ func New(r Router, o Options) *Coordinator {
 // Close rolls back interactive transactions and stops background work. Remaining intents are
 // resolved by the operations that meet them.
 func (c *Coordinator) Close() {
-	c.mu.Lock()
-	c.closed = true
-	open := slices.Collect(maps.Values(c.open))
-	c.mu.Unlock()
-	for _, x := range open {
+	for _, x := range c.txns.close() {
 		x.end(errStopping)
 	}
 	c.cancel()
@@ -138,9 +133,7 @@ func (c *Coordinator) background(f func(ctx context.Context)) {
 }
 
 func (c *Coordinator) start(f func(ctx context.Context)) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
+	if c.ctx.Err() != nil {
 		return false
 	}
 	c.running.Go(func() {
@@ -151,7 +144,13 @@ func (c *Coordinator) start(f func(ctx context.Context)) bool {
 	return true
 }
 
-// Doer runs operations in a transaction or on a snapshot.
+// do runs one operation on the current state.
+func (c *Coordinator) do(ctx context.Context, o op.Op) op.Outcome {
+	return c.router.Do(ctx, []op.Op{o})[0]
+}
+
+// Doer runs operations on the current state, on a snapshot or in a transaction, and returns one
+// outcome for each.
 type Doer interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
 }
@@ -161,7 +160,7 @@ type Doer interface {
 // and when the writes or results are too large for a log entry.
 //
 // If a watched name has changed or an op.Guard has failed, done is false and nothing was changed.
-// The result of that guard is then at its index, and the other results are meaningless.
+// The result of that precondition is then at its index, and the other results are meaningless.
 func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
 	small := c.withinLimits(ops)
 	if small && c.o.SingleEntry && c.onePartition(ops, watches) {
@@ -171,7 +170,8 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Read
 		}
 	}
 	if small && c.o.Direct && canCommitDirect(ops) && !errors.Is(err, errTooLarge) {
-		if results, done, err = c.direct(ctx, ops, watches); !errors.Is(err, errTooLarge) {
+		results, done, err = c.direct(ctx, ops, watches)
+		if !errors.Is(err, errTooLarge) {
 			return results, done, err
 		}
 	}
@@ -181,20 +181,21 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Read
 			if out.Err != nil {
 				return out.Err
 			}
-			if results = append(results, out.Result); !out.Done && op.Is(ops[i], op.Guard) {
-				return errGuardFailed
+			results = append(results, out.Result)
+			if !out.Done && op.Is(ops[i], op.Guard) {
+				return errPreconditionFailed
 			}
 		}
 		return nil
 	}})
-	if errors.Is(err, errGuardFailed) {
+	if errors.Is(err, errPreconditionFailed) {
 		err = nil
 	}
 	return results, end.Done, err
 }
 
-// errGuardFailed aborts the snapshot transaction of Atomic.
-var errGuardFailed = errors.New("coord: a guard has failed")
+// errPreconditionFailed aborts the snapshot transaction of Atomic.
+var errPreconditionFailed = errors.New("coord: a precondition has failed")
 
 // withinLimits reports whether operations are too few and too small to exceed the limits of a
 // transaction. Only a snapshot transaction enforces the limits, so others must not commit more just
@@ -208,7 +209,7 @@ func (c *Coordinator) withinLimits(ops []op.Op) bool {
 }
 
 func (c *Coordinator) single(ctx context.Context, ops []op.Op, watches []op.ReadVersion) ([]op.Result, bool, error) {
-	out := c.router.Do(ctx, []op.Op{&op.Multi{Ops: ops, Watches: watches}})[0]
+	out := c.do(ctx, &op.Multi{Ops: ops, Watches: watches})
 	switch {
 	case out.Err == nil && out.Status == op.TooLarge:
 		return nil, false, fmt.Errorf("%w: the transaction is too large: its writes exceed one log entry", errTooLarge)

@@ -99,7 +99,7 @@ func TestRetries(t *testing.T) {
 				return nil
 			}
 			if n++; n < 8 {
-				// Unlike a plain write, an interactive transaction does not wait for the other's turn.
+				// Unlike a plain write, an interactive transaction does not wait for the other's latches.
 				x, err := w.other.Begin(context.Background(), coord.BeginOptions{})
 				if err != nil {
 					return err

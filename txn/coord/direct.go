@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kahuna/internal/cluster/router"
@@ -24,7 +25,6 @@ import (
 // intents are written, so a later reader meets them or their outcome. An operation that meets an
 // intent without a record waits, then writes an aborted record, which makes step 2 fail.
 func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
-	newID := c.id // a retry takes a fresh ID, because the conflict may have been a missed deadline
 	timeout := c.o.Deadline + time.Duration(len(ops))*directOpTime + transferTime(totalWeight(ops, op.Size))
 	keys := make([][]byte, 0, len(ops)+len(watches))
 	for _, o := range ops {
@@ -33,21 +33,31 @@ func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.Read
 	for _, w := range watches {
 		keys = append(keys, w.Name.Key)
 	}
-	err = c.contend(ctx, keys, false, func(turns *turns) ([][]byte, error) {
-		start, err := newID(ctx)
-		newID = func(ctx context.Context) (op.Timestamp, error) { return c.router.Now(ctx, 1) }
+	retry := false
+	err = c.contend(ctx, keys, false, func(latches *latchSet) ([][]byte, error) {
+		start, err := c.directID(ctx, retry)
 		if err != nil {
 			return nil, err
 		}
-		d := &direct{c: c, ctx: ctx, send: c.router.Try, start: start, deadline: start.Add(timeout.Milliseconds())}
-		if turns != nil {
-			d.start, d.send = turns.id, c.router.Do
+		retry = true
+		d := c.newDirect(ctx, start, timeout)
+		if latches != nil {
+			d.record.id, d.send = latches.id, c.router.Do
 		}
-		d.split(ops, watches)
-		results, done, err = d.run(len(ops))
+		results, done, err = d.run(ops, watches)
 		return keys, err
 	})
 	return results, done, err
+}
+
+// directID returns the ID of a direct commit. That of a retry is fresh, because the conflict may have
+// been a missed deadline.
+func (c *Coordinator) directID(ctx context.Context, retry bool) (op.TxnID, error) {
+	if retry {
+		return c.router.Now(ctx, 1)
+	}
+	id, _, err := c.ids.Next(ctx)
+	return id, err
 }
 
 // directOpTime is what each operation adds to the deadline of a direct commit.
@@ -69,20 +79,22 @@ func canCommitDirect(ops []op.Op) bool {
 type direct struct {
 	c   *Coordinator
 	ctx context.Context
-	// send is Router.Try, or Router.Do if it is the transaction's turn. It then waits for the intents
+	// send is Router.Try, or Router.Do if the transaction has latches. It then waits for the intents
 	// of others, which get a conflict on its keys and so cannot be waiting for it.
 	send           func(context.Context, []op.Op) []op.Outcome
-	start          op.Timestamp // transaction ID
+	record         txnRecord
 	deadline       op.Timestamp
 	parts          []part // all except the primary's
 	primary        part
-	names          []op.Name // names with intents
 	earliestExpiry op.Timestamp
+}
+
+func (c *Coordinator) newDirect(ctx context.Context, id op.TxnID, timeout time.Duration) *direct {
+	return &direct{c: c, ctx: ctx, send: c.router.Try, record: txnRecord{c: c, id: id}, deadline: id.Add(timeout.Milliseconds())}
 }
 
 // part holds a transaction's operations in one partition and the indexes of their results.
 type part struct {
-	id      uint32
 	multi   op.Multi
 	index   []int
 	intents []op.Name // names of its intents, once the partition has reported them
@@ -92,43 +104,43 @@ type part struct {
 	provisional op.Timestamp
 }
 
-// split groups the operations by partition. The primary is the partition of the first write.
-func (d *direct) split(ops []op.Op, watches []op.ReadVersion) {
-	parts, at := []*part(nil), map[uint32]*part{}
-	of := func(n op.Name) *part {
+// divide groups operations and watches by partition.
+func (d *direct) divide(ops []op.Op, watches []op.ReadVersion) (parts []part) {
+	at := map[uint32]int{}
+	partOf := func(n op.Name) *part {
 		id := d.c.router.Partition(n)
-		if at[id] == nil {
-			at[id] = &part{id: id}
-			parts = append(parts, at[id])
+		if _, ok := at[id]; !ok {
+			at[id] = len(parts)
+			parts = append(parts, part{})
 		}
-		return at[id]
+		return &parts[at[id]]
 	}
-	var primary *part
 	for i, o := range ops {
-		p := of(o.Target())
-		p.multi.Ops, p.index = append(p.multi.Ops, o), append(p.index, i)
-		if primary == nil && !o.ReadOnly() {
-			primary = p
-		}
+		p := partOf(o.Target())
+		p.multi.Ops = append(p.multi.Ops, o)
+		p.index = append(p.index, i)
 	}
 	for _, w := range watches {
-		p := of(w.Name)
+		p := partOf(w.Name)
 		p.multi.Watches = append(p.multi.Watches, w)
 	}
-	for _, p := range parts {
-		if p == primary {
-			d.primary = *p
-		} else {
-			d.parts = append(d.parts, *p)
-		}
-	}
+	return parts
 }
 
-func (d *direct) primaryKey() op.Name { return d.primary.multi.Ops[0].Target() }
+// split sets the parts of the transaction. The primary is the partition of the first write.
+func (d *direct) split(ops []op.Op, watches []op.ReadVersion) {
+	firstWrite := slices.IndexFunc(ops, func(o op.Op) bool { return !o.ReadOnly() })
+	parts := d.divide(ops, watches)
+	i := slices.IndexFunc(parts, func(p part) bool { return slices.Contains(p.index, firstWrite) })
+	d.primary = parts[i]
+	d.parts = slices.Delete(parts, i, i+1)
+	d.record.primary = d.primary.multi.Ops[0].Target()
+}
 
 // run runs all parts. If a watched name has changed, done is false and nothing was changed.
-func (d *direct) run(count int) (results []op.Result, done bool, err error) {
-	results = make([]op.Result, count)
+func (d *direct) run(ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
+	d.split(ops, watches)
+	results = make([]op.Result, len(ops))
 	done, err = d.prepare(d.ctx, results)
 	if done {
 		_, done, err = d.commit(results)
@@ -144,39 +156,41 @@ func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 
 // commit runs the primary's part and returns the commit timestamp.
 func (d *direct) commit(results []op.Result) (at op.Timestamp, held bool, err error) {
-	out := d.send(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.start, Primary: d.primaryKey(),
-		Deadline: d.deadline, EarliestExpiry: d.earliestExpiry, Names: d.names}})[0]
+	out := d.send(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.record.id, Primary: d.record.primary,
+		Deadline: d.deadline, EarliestExpiry: d.earliestExpiry, Names: d.record.names}})[0]
 	if errors.Is(out.Err, router.ErrUncertain) {
 		return 0, false, d.recover()
 	}
 	d.primary.put(results, out.Sub)
-	if held, err = partResult(&out); held {
-		d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.primaryKey(), d.names, true, out.TS) })
+	if err := partError(&out); err != nil || !out.Done {
+		return 0, false, err
 	}
-	return out.TS, held, err
+	d.record.finishAsync(committedAt(out.TS))
+	return out.TS, true, nil
 }
 
-// prepare runs all parts except the primary's.
+// prepare runs all parts except the primary's. If held is false without an error, a watch or a
+// precondition has failed.
 func (d *direct) prepare(ctx context.Context, results []op.Result) (held bool, err error) {
 	ops := make([]op.Op, len(d.parts))
 	for i := range d.parts {
-		ops[i] = &op.Prepare{Multi: d.parts[i].multi, Txn: d.start, Primary: d.primaryKey()}
+		ops[i] = &op.Prepare{Multi: d.parts[i].multi, Txn: d.record.id, Primary: d.record.primary}
 	}
 	held = true
 	for i, out := range d.send(ctx, ops) {
 		d.parts[i].uncertain = errors.Is(out.Err, router.ErrUncertain)
 		if out.Txn != nil {
 			d.parts[i].intents = out.Txn.Names
-			d.names = append(d.names, out.Txn.Names...)
+			d.record.names = append(d.record.names, out.Txn.Names...)
 		}
-		holds, failed := partResult(&out)
-		held, err = held && holds, errors.Join(err, failed)
+		held = held && out.Done
+		err = errors.Join(err, partError(&out))
 		if out.ExpireAt > 0 && (d.earliestExpiry == 0 || out.ExpireAt < d.earliestExpiry) {
 			d.earliestExpiry = out.ExpireAt
 		}
 		d.parts[i].put(results, out.Sub)
 	}
-	return held, err
+	return held && err == nil, err
 }
 
 func (p *part) put(results, sub []op.Result) {
@@ -189,41 +203,22 @@ func (p *part) put(results, sub []op.Result) {
 	}
 }
 
-// partResult reports whether a part was applied; false without an error means that a watched name
-// has changed. An uncertain Prepare does not make the transaction uncertain: nothing takes effect
-// without the primary's part.
-func partResult(out *op.Outcome) (held bool, err error) {
-	switch {
-	case errors.Is(out.Err, router.ErrParted):
-		return false, ErrConflict // the retry uses the new partitions
-	case errors.Is(out.Err, router.ErrUncertain):
-		return false, errNotPrepared
-	case out.Err != nil:
-		return false, out.Err
-	case out.Status == op.TooLarge:
-		return false, errEntryTooLarge
-	case out.Status != op.OK:
-		return false, ErrConflict
-	}
-	return out.Done, nil
-}
-
 // abort removes the intents of a transaction whose primary part was not sent or not applied. That
 // part can no longer run, so no record is needed. An intent that is written later is removed by the
 // operation that meets it. If the transaction was too large, abort waits, because the snapshot
 // transaction that follows would meet the intents.
 func (d *direct) abort(cause error) {
-	var names []op.Name
+	d.record.names = nil
 	for _, p := range d.parts {
-		names = append(names, p.names()...)
+		d.record.names = append(d.record.names, p.names()...)
 	}
-	if errors.Is(cause, errTooLarge) {
-		ctx, cancel := context.WithTimeout(d.ctx, resolveTimeout)
-		defer cancel()
-		d.c.resolveAll(ctx, d.start, names, false, 0)
+	if !errors.Is(cause, errTooLarge) {
+		d.record.removeIntentsAsync()
 		return
 	}
-	d.c.background(func(ctx context.Context) { d.c.resolveAll(ctx, d.start, names, false, 0) })
+	ctx, cancel := context.WithTimeout(d.ctx, resolveTimeout)
+	defer cancel()
+	d.record.resolve(ctx, aborted)
 }
 
 // names returns the names of the part's intents or, if its outcome is unknown, the names that it
@@ -244,20 +239,20 @@ func (p *part) names() (names []op.Name) {
 // recover determines the outcome of an uncertain primary part by trying to abort the transaction.
 // The aborted record must stay, because the primary part may still be in flight.
 func (d *direct) recover() error {
-	out := d.c.router.Do(d.c.ctx, []op.Op{&op.PushTxn{Txn: d.start, Primary: d.primaryKey(), Abort: true}})[0]
-	if out.Err != nil {
+	state, err := d.record.push(d.c.ctx, always)
+	if err != nil {
 		return errCommitInDoubt
 	}
-	committed, at := out.Txn.Status == op.TxnCommitted, out.Txn.At
-	if committed {
-		d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.primaryKey(), d.names, true, at) })
+	if state.Status == op.TxnCommitted {
+		d.record.finishAsync(committedAt(state.At))
 		return fmt.Errorf("%w: the transaction committed, but its replies were lost", router.ErrUncertain)
 	}
 	// Other nodes delete a committed record only after its deadline. Until then, "aborted" is
 	// reliable.
-	if now, err := d.c.router.Now(d.c.ctx, 1); err != nil || now > d.deadline {
+	now, err := d.c.router.Now(d.c.ctx, 1)
+	if err != nil || now > d.deadline {
 		return errOutcomeLost
 	}
-	d.c.background(func(ctx context.Context) { d.c.resolveAll(ctx, d.start, d.names, false, 0) })
+	d.record.removeIntentsAsync()
 	return errAborted
 }

@@ -19,8 +19,8 @@
 // wins.
 //
 // A transaction on keys of one partition runs at that partition's leader instead, and commits with
-// one log entry: see leader.go. Transactions that conflict across partitions wait for their turn:
-// see turns.go.
+// one log entry: see leader.go. Transactions that conflict across partitions wait for latches:
+// see latches.go.
 //
 // Transactions whose operations are known in advance (EXEC) need neither a snapshot nor validation:
 // see direct.go.

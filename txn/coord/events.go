@@ -23,11 +23,11 @@ func (t *tx) runRule(v view, n *name, o op.Op) (op.Result, error) {
 		return res, err
 	}
 	as, _ := v.ctx.Value(eventKey{}).(op.Event)
-	t.logUndo(n)
+	t.set.logUndo(n)
 	t.changes++
 	before := len(n.events)
 	n.events = n.events.Append(op.KeyChange{Op: o, Position: t.changes, Existed: existed, Exists: n.live(), As: as})
-	t.bytes += len(n.events) - before
+	t.set.bytes += len(n.events) - before
 	return res, nil
 }
 

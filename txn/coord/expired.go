@@ -12,35 +12,37 @@ import (
 // the tombstone itself before it commits. Clients cannot tell that from TTL expiry, so it does not
 // matter if the transaction then fails.
 
-// deleteExpired deletes the expired names that the transaction has written, or with all those that
-// it has read too. Their tombstones become the versions that it has seen. It returns a timestamp
-// above the tombstones, or 0 if there was no such name.
-func (t *tx) deleteExpired(ctx context.Context, all bool) (after op.Timestamp, err error) {
+// deleteExpired deletes the expired names that the transaction has written. Their tombstones become
+// the versions that it has seen. It returns a timestamp above the tombstones, or 0 if there was no
+// such name.
+func (t *tx) deleteExpired(ctx context.Context) (after op.Timestamp, err error) {
 	var expired []*name
-	for _, n := range t.order {
-		if n.expired && (all || n.written) {
+	for _, n := range t.set.order {
+		if n.expired && n.written {
 			expired = append(expired, n)
 		}
 	}
 	for chunk := range chunks(expired, namesChunkBytes, func(n *name) int { return nameWeight(n.id) }) {
-		if after, err = t.deleteExpiredChunk(ctx, chunk); err != nil {
+		after, err = t.deleteExpiredChunk(ctx, chunk)
+		if err != nil {
 			return 0, err
 		}
 	}
 	return after, nil
 }
 
-func (t *tx) deleteExpiredChunk(ctx context.Context, names []*name) (after op.Timestamp, err error) {
+func (t *tx) deleteExpiredChunk(ctx context.Context, names []*name) (op.Timestamp, error) {
 	deletes, reads := make([]op.Op, len(names)), make([]op.Op, len(names))
 	for i, n := range names {
 		deletes[i], reads[i] = &op.DeleteExpired{Name: n.id, TS: n.seen.TS}, &op.Version{Name: n.id}
 	}
 	for _, out := range t.c.router.Try(ctx, deletes) {
 		if out.Err != nil {
-			return 0, phaseError([]op.Outcome{out})
+			return 0, partError(&out)
 		}
 	}
-	if after, err = t.c.router.Now(ctx, 1); err != nil {
+	after, err := t.c.router.Now(ctx, 1)
+	if err != nil {
 		return 0, err
 	}
 	for i, out := range t.c.router.ReadAt(ctx, after, reads, false) {

@@ -19,6 +19,8 @@ import (
 // conflict with other nodes or to need an unavailable partition. After a failure the groups
 // therefore commit separately for a while.
 type groupQueue struct {
+	c *Coordinator
+
 	mu          sync.Mutex
 	waiting     []*queuedGroup
 	running     bool
@@ -42,11 +44,11 @@ const (
 // errNotShared means that a group has changed nothing and must commit by itself.
 var errNotShared = errors.New("coord: the group did not share a commit")
 
-// commitShared commits a group together with those that wait at the same time.
-func (c *Coordinator) commitShared(ops []op.Op) ([]op.Result, error) {
-	q, g := &c.groups, &queuedGroup{ops: ops, done: make(chan struct{})}
+// commit commits a group together with those that wait at the same time.
+func (q *groupQueue) commit(ops []op.Op) ([]op.Result, error) {
+	g := &queuedGroup{ops: ops, done: make(chan struct{})}
 	q.mu.Lock()
-	queued := len(ops) <= sharedOpsMax && !time.Now().Before(q.pausedUntil) && (q.running || c.start(c.runShared))
+	queued := len(ops) <= sharedOpsMax && !time.Now().Before(q.pausedUntil) && (q.running || q.c.start(q.run))
 	if queued {
 		q.running = true
 		q.waiting = append(q.waiting, g)
@@ -81,12 +83,11 @@ func (g *queuedGroup) finish(results []op.Result, err error) {
 	close(g.done)
 }
 
-// runShared commits the waiting groups until there are none. Each step has its own timeout.
-func (c *Coordinator) runShared(context.Context) {
-	q := &c.groups
+// run commits the waiting groups until there are none. Each step has its own timeout.
+func (q *groupQueue) run(context.Context) {
 	for groups, ops := q.take(); len(groups) > 0; groups, ops = q.take() {
 		began := time.Now()
-		results, err := c.commitPipelined(c.ctx, ops)
+		results, err := q.c.commitPipelined(q.c.ctx, ops)
 		if err != nil && len(groups) > 1 {
 			q.pause(sharedPause * time.Since(began))
 			if !errors.Is(err, router.ErrUncertain) {

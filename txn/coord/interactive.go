@@ -1,9 +1,11 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,10 +34,11 @@ type Tx struct {
 	cancel   context.CancelFunc
 	timer    *time.Timer
 
-	mu         sync.Mutex // guards the fields below; held only briefly
-	busy       bool       // the caller is in Step or Commit
-	committing bool       // Commit has started, and has its own time limit
-	ended      error      // why the transaction ended; nil while it is open
+	mu         sync.Mutex   // guards the fields below; held only briefly
+	busy       bool         // the caller is in Step or Commit
+	committing bool         // Commit has started, and has its own time limit
+	ended      error        // why the transaction ended; nil while it is open
+	committed  op.Timestamp // the commit timestamp, if ended is errCommitted
 	freed      bool
 	tx         *tx // nil if read-only; owned by the caller while busy
 }
@@ -48,37 +51,19 @@ func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 	if o.Timeout > c.o.TimeoutMax {
 		return nil, fmt.Errorf("%w: the timeout of a transaction is too large (limit %d ms)", router.ErrTooLarge, c.o.TimeoutMax.Milliseconds())
 	}
-	if err := c.admit(); err != nil {
+	if err := c.txns.admit(c.o.OpenMax); err != nil {
 		return nil, err
 	}
 	x, err := c.beginTx(ctx, o)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err == nil && c.closed {
+	if err == nil && !c.txns.add(x, o.Timeout) {
 		x.cancel()
 		err = errStopping
 	}
 	if err != nil {
-		c.opened--
+		c.txns.withdraw()
 		return nil, err
 	}
-	c.open[x.start] = x
-	x.timer = time.AfterFunc(o.Timeout, func() { x.end(ErrTimedOut) })
 	return x, nil
-}
-
-// admit counts a new transaction against Options.OpenMax.
-func (c *Coordinator) admit() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.closed:
-		return errStopping
-	case c.opened >= c.o.OpenMax:
-		return fmt.Errorf("%w on this node (limit %d): commit or roll back some, or raise transactions-max", ErrTooMany, c.o.OpenMax)
-	}
-	c.opened++
-	return nil
 }
 
 func (c *Coordinator) beginTx(ctx context.Context, o BeginOptions) (*Tx, error) {
@@ -88,17 +73,15 @@ func (c *Coordinator) beginTx(ctx context.Context, o BeginOptions) (*Tx, error) 
 	}
 	x := &Tx{c: c, start: t.start, at: t.start}
 	if o.ReadOnly {
-		if x.at = o.AsOf; x.at == 0 {
-			x.at = t.start
-		}
+		x.at = cmp.Or(o.AsOf, t.start)
 		if x.at > t.start {
 			return nil, fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, x.at)
 		}
 		x.readOnly = readOnly{snapshot{c.router, x.at}}
 	} else {
-		primary := op.TxnPrimary(t.start)
-		t.primary = &primary
-		if x.tx = t; o.Pessimistic {
+		t.interactive = true
+		x.tx = t
+		if o.Pessimistic {
 			t.locks = newLockSet(t, o.Timeout)
 		}
 	}
@@ -113,18 +96,10 @@ type readOnly struct{ snapshot }
 func (r readOnly) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	for _, o := range ops {
 		if !o.ReadOnly() {
-			return failed(len(ops), ErrReadOnly)
+			return slices.Repeat([]op.Outcome{{Err: ErrReadOnly}}, len(ops))
 		}
 	}
 	return r.snapshot.Do(ctx, ops)
-}
-
-func failed(n int, err error) []op.Outcome {
-	out := make([]op.Outcome, n)
-	for i := range out {
-		out[i].Err = err
-	}
-	return out
 }
 
 // Snapshot returns the initial snapshot timestamp. It equals Start for a read-write transaction.
@@ -158,13 +133,14 @@ func (x *Tx) run(ctx context.Context, fn func(d Doer) error) error {
 	if x.readOnly != nil {
 		return fn(boundDoer{ctx, x.readOnly})
 	}
-	x.tx.step()
+	x.tx.set.beginStep()
 	err := fn(boundDoer{ctx, x.tx})
 	if err == nil {
 		err = x.tx.err
 	}
 	if err != nil {
-		x.tx.undo(errors.Is(err, errTooLarge))
+		x.tx.set.undoStep(errors.Is(err, errTooLarge))
+		x.tx.err = nil
 	}
 	return err
 }
@@ -180,31 +156,21 @@ func (w boundDoer) Do(_ context.Context, ops []op.Op) []op.Outcome { return w.d.
 
 // Commit applies the transaction's writes at the timestamp that it returns. Any error ends the
 // transaction. Only after router.ErrUncertain may it have committed, which Status reports.
-func (x *Tx) Commit(ctx context.Context) (op.Timestamp, error) {
+func (x *Tx) Commit(ctx context.Context) (at op.Timestamp, err error) {
 	if err := x.enter(true); err != nil {
 		return 0, err
 	}
-	at, err, wrote := x.at, error(nil), x.tx != nil && x.tx.writes > 0
+	defer x.leave()
+	at = x.at
 	if x.tx != nil {
 		at, err = x.tx.commit(ctx)
 	}
-	cause := err
-	if cause == nil {
-		cause = errCommitted
-		x.c.remember(x.start, outcome{committed: true, at: at, wrote: wrote})
-	}
-	x.conclude(cause)
-	x.leave()
-	return at, err
-}
-
-// conclude records the result of Commit, which overrides any concurrent attempt to end the
-// transaction.
-func (x *Tx) conclude(cause error) {
 	x.mu.Lock()
-	x.ended = cause
+	x.ended = cmp.Or(err, errCommitted) // This overrides a concurrent call of end.
+	x.committed = at
 	x.mu.Unlock()
 	x.cancel()
+	return at, err
 }
 
 // errCommitted is the cause recorded for a transaction that ended by committing.
@@ -263,37 +229,21 @@ func (x *Tx) free() {
 	t, cause := x.tx, x.ended
 	x.tx = nil
 	x.mu.Unlock()
+	end := outcome{wrote: t != nil && t.set.writes > 0}
+	if cause == errCommitted {
+		end.Status = committedAt(x.committed)
+	} else if !errors.Is(cause, router.ErrUncertain) {
+		end.Status = aborted
+	}
 	if t != nil {
-		t.releaseLocks()
+		t.locks.release()
 	}
-	rolledBack := !errors.Is(cause, errCommitted) && !errors.Is(cause, router.ErrUncertain)
-	if rolledBack {
-		x.c.remember(x.start, outcome{})
-	}
-	x.c.unregister(x)
-	if rolledBack && t != nil && t.writes > 0 && !t.prewritten {
+	x.c.txns.remove(x, end)
+	if end.Status == aborted && end.wrote && !t.prewritten {
 		// Only this node knows that the transaction cannot commit any more. Record that for
 		// TXNSTATUS on other nodes.
 		x.c.background(func(ctx context.Context) {
-			x.c.router.Do(ctx, []op.Op{&op.PushTxn{Txn: t.start, Primary: *t.primary, Abort: true}})
+			x.c.do(ctx, &op.PushTxn{Txn: x.start, Primary: op.TxnPrimary(x.start), Abort: true})
 		})
 	}
-}
-
-// unregister removes a transaction from the open ones.
-func (c *Coordinator) unregister(x *Tx) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if x.timer != nil {
-		x.timer.Stop()
-	}
-	delete(c.open, x.start)
-	c.opened--
-}
-
-// Open returns the number of open interactive transactions.
-func (c *Coordinator) Open() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.opened
 }

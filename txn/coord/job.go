@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"kahuna/internal/op"
 )
@@ -37,35 +38,42 @@ func (c *Coordinator) Transact(ctx context.Context, watches []op.ReadVersion, fn
 // Run runs a Job as one transaction.
 //
 // If the keys are in one partition, the transaction runs at that partition's leader (leader.go).
-// Otherwise it runs here on a snapshot, and after a conflict it waits for its turn (turns.go).
+// Otherwise it runs here on a snapshot, and after a conflict it waits for latches (latches.go).
 func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) {
-	attempt := func(turns *turns) (used [][]byte, err error) {
-		t, err := c.beginInTurn(ctx, turns)
+	attempt := func(latches *latchSet) (used [][]byte, err error) {
+		t, err := c.begin(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if out.Done, err = t.run(ctx, j); err == nil && out.Done {
+		if latches != nil {
+			t.start = latches.id
+		}
+		out.Done, err = t.run(ctx, j)
+		if err == nil && out.Done {
 			_, err = t.commit(ctx)
 		}
 		if errors.Is(err, ErrConflict) {
-			used = t.keys()
+			used = t.set.keys()
 		}
 		return used, err
 	}
-	keys, contended := j.Keys, false
+	keys, contended := slices.Clip(j.Keys), false
 	for _, w := range j.Watches {
-		keys = append(keys[:len(keys):len(keys)], w.Name.Key)
+		keys = append(keys, w.Name.Key)
 	}
 	if len(keys) == 0 {
-		if keys, err = attempt(nil); !errors.Is(err, ErrConflict) {
+		keys, err = attempt(nil)
+		if !errors.Is(err, ErrConflict) {
 			return out, err
 		}
-		if contended = true; c.o.Retry <= 0 {
+		if c.o.Retry <= 0 {
 			return out, ErrContended
 		}
+		contended = true
 	}
 	if c.runsAtLeader(keys) {
-		if out, err = c.runAtLeader(ctx, j, keys); err != errDeclined {
+		out, err = c.runAtLeader(ctx, j, keys)
+		if err != errDeclined {
 			return out, err
 		}
 	}
@@ -76,24 +84,17 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) 
 // run checks the watches and runs one attempt, without committing it.
 func (t *tx) run(ctx context.Context, j *Job) (done bool, err error) {
 	for _, w := range j.Watches {
-		holds, err := t.watch(ctx, w)
-		if t.err = err; err != nil || !holds {
+		n, err := t.touch(ctx, w.Name)
+		if err != nil {
+			t.err = err
 			return false, err
+		}
+		if n.seen.TS != w.TS || n.seen.Live != w.Live {
+			return false, nil
 		}
 	}
 	if err := j.Run(t); err != nil {
 		return false, err
 	}
 	return t.err == nil, t.err
-}
-
-// keys returns the keys of the names in the working set.
-func (t *tx) keys() [][]byte {
-	keys := make([][]byte, 0, len(t.order))
-	for _, n := range t.order {
-		if !n.isPage() {
-			keys = append(keys, n.id.Key)
-		}
-	}
-	return keys
 }

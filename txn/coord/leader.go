@@ -12,17 +12,17 @@ import (
 	"kahuna/mvcc"
 )
 
-// A transaction on keys of one partition runs at the partition's leader. It waits for its turn on
+// A transaction on keys of one partition runs at the partition's leader. It waits for the latch on
 // the keys, reads the leader's state including the writes in flight, queues its writes for the log
-// as an op.Effects, and passes the turn on without waiting for the log. Applying the effects
+// as an op.Effects, and releases the latch without waiting for the log. Applying the effects
 // validates every read, and the transaction takes effect at that entry's timestamp.
 
 var (
 	// errDeclined means that a transaction needs a snapshot and a two-phase commit: it uses another
 	// partition, a lock, a range or the history, or it is too large. Nothing was changed.
 	errDeclined = errors.New("the transaction cannot run at the leader")
-	// errUnsettled means that a transaction needs the timestamp of a write that is in flight.
-	errUnsettled = errors.New("the transaction needs the timestamps of writes in flight")
+	// errNeedsApplied means that a transaction needs the timestamp of a write that is in flight.
+	errNeedsApplied = errors.New("the transaction needs the timestamps of writes in flight")
 )
 
 // leaderNamesMax is the most names that a transaction at the leader may read. It keeps large read
@@ -31,8 +31,9 @@ const leaderNamesMax = 4096
 
 // atLeader is the state of a tx that runs at the leader.
 type atLeader struct {
-	turn    *keyqueue.Latch
-	settled bool       // no write is in flight on the turn's keys
+	t       *tx
+	latch   *keyqueue.Latch
+	applied bool       // no write is in flight on the latch's keys
 	busy    []byte     // the key for which Latch.Read returned ErrKeyBusy
 	reads   op.Effects // what the transaction has read
 }
@@ -75,7 +76,7 @@ type leaderRun struct {
 	keys    [][]byte
 	request op.RequestID // zero unless the job was shipped
 	reply   []byte       // of a shipped job, set by its Run
-	settled bool
+	applied bool         // attempts wait until the writes in flight on their keys are applied
 	retried bool
 	failure error // the error of the last Job.Run
 }
@@ -86,14 +87,14 @@ const recordedReplyBytes = 1 << 10
 // run makes attempts until one is valid. The result is Done unless a watch failed. Its status is
 // op.Unsupported if the transaction cannot run here.
 func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
-	l.settled = len(l.job.Watches) > 0
+	l.applied = len(l.job.Watches) > 0
 	for until := time.Now().Add(l.c.o.Retry); ; l.retried = true {
 		res, err := l.attempt(ctx)
 		switch {
 		case err == errDeclined || res.Status == op.TooLarge || res.Status == op.Oversized:
 			return op.Result{Status: op.Unsupported}, nil
-		case err == errUnsettled || errors.Is(err, partition.ErrQueueFull) && !l.settled:
-			l.settled = true
+		case err == errNeedsApplied || errors.Is(err, partition.ErrQueueFull) && !l.applied:
+			l.applied = true
 		case err == keyqueue.ErrKeyBusy:
 		case err != ErrConflict:
 			return res, err
@@ -104,41 +105,44 @@ func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 }
 
 func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
-	start, began, err := l.c.recentID(ctx)
+	start, began, err := l.c.ids.Next(ctx)
 	if err != nil {
 		return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
 	}
-	turn, err := l.replica.Latches().Acquire(ctx, l.keys, l.settled)
+	latch, err := l.replica.Latches().Acquire(ctx, l.keys, l.applied)
 	if err != nil {
 		return op.Result{}, err
 	}
-	defer turn.Release()
+	defer latch.Release()
 	if l.retried { // The last attempt may have misjudged an expiry.
-		if start, err = l.c.router.Now(ctx, 1); err != nil {
+		start, err = l.c.router.Now(ctx, 1)
+		if err != nil {
 			return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
 		}
 		began = time.Now()
 	}
 	l.reply = nil // A watch can end the attempt before Job.Run.
 	t := l.c.newTx(start, began)
-	t.leader = &atLeader{turn: turn, settled: l.settled}
+	t.leader = &atLeader{t: t, latch: latch, applied: l.applied}
 	done, failure := t.run(ctx, l.job)
 	if err := l.interruption(t); err != nil {
 		return op.Result{}, err
 	}
-	if l.failure = failure; errors.Is(failure, ErrConflict) {
+	l.failure = failure
+	if errors.Is(failure, ErrConflict) {
 		return op.Result{}, errDeclined
 	}
-	o, records := t.effects(done)
+	o, records := t.leader.effects(done)
 	if len(records) > 0 {
-		if o.Request = l.request; len(l.reply) <= recordedReplyBytes {
+		o.Request = l.request
+		if len(l.reply) <= recordedReplyBytes {
 			o.Reply = l.reply
 		}
 	}
 	if op.Size(o) > l.c.o.BytesMax {
 		return op.Result{}, errDeclined
 	}
-	res, err := l.commit(ctx, turn, o, records)
+	res, err := l.commit(ctx, latch, o, records)
 	res.Done = done || failure != nil
 	return res, err
 }
@@ -147,13 +151,14 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 func (l *leaderRun) interruption(t *tx) error {
 	switch {
 	case t.err == keyqueue.ErrKeyBusy:
-		if l.keys = append(slices.Concat(l.keys, t.keys()), t.leader.busy); len(l.keys) > 2*leaderNamesMax {
+		l.keys = append(slices.Concat(l.keys, t.set.keys()), t.leader.busy)
+		if len(l.keys) > 2*leaderNamesMax {
 			return errDeclined
 		}
 		return t.err
 	case t.err == keyqueue.ErrOtherPartition, errors.Is(t.err, mvcc.ErrNoRoom), errors.Is(t.err, mvcc.ErrDamaged):
 		return errDeclined
-	case t.err == errDeclined, t.err == errUnsettled, t.err == partition.ErrNotLeader, t.err == partition.ErrStopped:
+	case t.err == errDeclined, t.err == errNeedsApplied, t.err == partition.ErrNotLeader, t.err == partition.ErrStopped:
 		return t.err
 	}
 	return nil
@@ -162,12 +167,12 @@ func (l *leaderRun) interruption(t *tx) error {
 // commit validates the reads of an attempt and applies its writes. It returns ErrConflict if the
 // attempt must be repeated. An attempt that failed is validated too, because its error may reveal
 // what it has read.
-func (l *leaderRun) commit(ctx context.Context, turn *keyqueue.Latch, o *op.Effects, records []mvcc.Record) (op.Result, error) {
+func (l *leaderRun) commit(ctx context.Context, latch *keyqueue.Latch, o *op.Effects, records []mvcc.Record) (op.Result, error) {
 	if len(o.Digests) == 0 && (len(o.Versions) == 0 || len(o.Writes) == 0 && !l.retried) {
-		turn.Release()
+		latch.Release()
 		return op.Result{}, l.validate(ctx, o.Versions)
 	}
-	res, err := l.c.o.Shipper.Commit(ctx, turn, o, records)
+	res, err := l.c.o.Shipper.Commit(ctx, latch, o, records)
 	switch {
 	case errors.Is(err, partition.ErrUncertain) && len(o.Writes) == 0:
 		return op.Result{}, partition.ErrNotLeader
@@ -206,15 +211,16 @@ func (l *leaderRun) validate(ctx context.Context, seen []op.ReadVersion) error {
 
 // effects returns the reads of the transaction and, if it commits, its writes together with the
 // versions that they create.
-func (t *tx) effects(commits bool) (o *op.Effects, records []mvcc.Record) {
-	o = &t.leader.reads
-	now := t.clock()
-	for _, n := range t.order {
+func (a *atLeader) effects(commits bool) (o *op.Effects, records []mvcc.Record) {
+	o = &a.reads
+	now := a.t.clock()
+	for _, n := range a.t.set.order {
 		if !n.written || !commits {
 			continue
 		}
 		w, r := n.write(), n.next
-		if r.TS = now; w.KeepRev {
+		r.TS = now
+		if w.KeepRev {
 			w.Value = nil
 		}
 		o.Writes, records = append(o.Writes, w), append(records, r)
@@ -222,45 +228,41 @@ func (t *tx) effects(commits bool) (o *op.Effects, records []mvcc.Record) {
 	return o, records
 }
 
-// readAtLeader reads names into the working set of a transaction that runs at the leader.
-func (t *tx) readAtLeader(ctx context.Context, ids []op.Name) error {
+// readNames reads names into the working set.
+func (a *atLeader) readNames(ctx context.Context, ids []op.Name) error {
 	for _, id := range ids {
 		if !writtenAsEffects(id.Space) {
 			return errDeclined
 		}
-		n, err := t.readInTurn(ctx, id)
+		n, err := a.read(ctx, id)
 		if err != nil {
 			return err
 		}
-		t.addName(n)
+		a.t.set.addName(n)
 	}
-	return t.checkLimits()
+	return a.t.set.checkLimits()
 }
 
-// readPagesAtLeader adds pages to the cache. Unlike on a snapshot, they are validated: a digest of
+// readPages adds pages to the cache. Unlike on a snapshot, they are validated: a digest of
 // the collection's key does not determine its pages.
-func (t *tx) readPagesAtLeader(ctx context.Context, ids []op.Name) error {
-	c := &t.pages
-	if c.values == nil {
-		c.values = map[string][]byte{}
-	}
+func (a *atLeader) readPages(ctx context.Context, ids []op.Name) error {
 	for _, id := range ids {
-		n, err := t.readInTurn(ctx, id)
+		n, err := a.read(ctx, id)
 		if err != nil {
 			return err
 		}
-		c.values[keyOf(id)], c.bytes = n.record.Value, c.bytes+len(n.record.Value)
+		a.t.set.pages.put(id, n.record.Value)
 	}
 	return nil
 }
 
-// readInTurn reads a name and records the read for validation.
-func (t *tx) readInTurn(ctx context.Context, id op.Name) (*name, error) {
-	reads := &t.leader.reads
-	if len(reads.Versions)+len(reads.Digests) >= leaderNamesMax || t.bytes+t.cache.bytes+t.pages.bytes > t.c.o.BytesMax {
+// read reads a name and records the read for validation.
+func (a *atLeader) read(ctx context.Context, id op.Name) (*name, error) {
+	t, reads := a.t, &a.reads
+	if len(reads.Versions)+len(reads.Digests) >= leaderNamesMax || t.set.bytes+t.set.cache.bytes+t.set.pages.bytes > t.c.o.BytesMax {
 		return nil, errDeclined
 	}
-	r, inFlight, err := t.readCurrent(ctx, id)
+	r, inFlight, err := a.readCurrent(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -284,33 +286,33 @@ func writtenAsEffects(s op.Space) bool {
 }
 
 // readCurrent is Latch.Read, but waits for the transaction behind an intent.
-func (t *tx) readCurrent(ctx context.Context, id op.Name) (mvcc.Record, bool, error) {
+func (a *atLeader) readCurrent(ctx context.Context, id op.Name) (mvcc.Record, bool, error) {
 	for {
-		r, inFlight, err := t.leader.turn.Read(ctx, id)
+		r, inFlight, err := a.latch.Read(ctx, id)
 		if err == keyqueue.ErrKeyBusy {
-			t.leader.busy = id.Key
+			a.busy = id.Key
 		}
 		if _, blocked := err.(*mvcc.IntentError); !blocked {
 			return r, inFlight, err
 		}
-		if err := t.c.router.Do(ctx, []op.Op{&op.Version{Name: id}})[0].Err; err != nil {
+		if err := a.t.c.do(ctx, &op.Version{Name: id}).Err; err != nil {
 			return r, false, err
 		}
 	}
 }
 
-// admitAtLeader returns an error if an operation cannot run on the leader's state as it is.
-func (t *tx) admitAtLeader(o op.Op) error {
+// admit returns an error if an operation cannot run on the leader's state as it is.
+func (a *atLeader) admit(o op.Op) error {
 	switch o := o.(type) {
 	case *op.Version:
-		return t.NeedTimestamps()
+		return a.t.NeedTimestamps()
 	case *op.Set:
 		if o.Cond == op.IfTimestamp {
-			return t.NeedTimestamps()
+			return a.t.NeedTimestamps()
 		}
 	case *op.Delete:
 		if o.Cond == op.IfTimestamp {
-			return t.NeedTimestamps()
+			return a.t.NeedTimestamps()
 		}
 	}
 	if op.Is(o, op.Standalone) {
@@ -322,8 +324,8 @@ func (t *tx) admitAtLeader(o op.Op) error {
 // NeedTimestamps must be called before a read whose commit timestamp matters to the caller. Its
 // error must end the attempt.
 func (t *tx) NeedTimestamps() error {
-	if t.err == nil && t.leader != nil && !t.leader.settled {
-		t.err = errUnsettled
+	if t.err == nil && t.leader != nil && !t.leader.applied {
+		t.err = errNeedsApplied
 	}
 	return t.err
 }

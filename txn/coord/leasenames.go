@@ -15,10 +15,7 @@ func (t *tx) leaseNames(ctx context.Context, o *op.LeaseNames) (op.Result, error
 	lease := o.Target()
 	from := op.Position{Slot: lease.Slot(), Name: lease.Key}
 	seen := op.ScannedRange{Space: op.SpaceAttach, From: from, To: op.Position{Slot: from.Slot, Name: append(slices.Clip(from.Name), 0)}}
-	if err := t.lockRange(ctx, seen); err != nil {
-		return op.Result{}, err
-	}
-	res, err := t.readRange(ctx, o)
+	res, err := t.lockAndRead(ctx, seen, o)
 	if err != nil || res.Status != op.OK {
 		return res, err
 	}
@@ -26,7 +23,7 @@ func (t *tx) leaseNames(ctx context.Context, o *op.LeaseNames) (op.Result, error
 	if !res.Done {
 		last = res.Items[len(res.Items)-1].Key
 	}
-	for _, n := range t.order {
+	for _, n := range t.set.order {
 		sub := n.id.Sub
 		if !n.written || n.next.Deleted || n.seen.Live || n.id.Space != op.SpaceAttach || !bytes.Equal(n.id.Key, lease.Key) {
 			continue // A deleted attachment may stay in the page, like a stale one.
@@ -36,5 +33,5 @@ func (t *tx) leaseNames(ctx context.Context, o *op.LeaseNames) (op.Result, error
 		}
 	}
 	slices.SortFunc(res.Items, func(a, b op.Item) int { return bytes.Compare(a.Key, b.Key) })
-	return res, t.recordScan(seen, nil)
+	return res, t.set.recordScan(seen, nil)
 }

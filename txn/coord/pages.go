@@ -33,70 +33,71 @@ type pageCache struct {
 
 func (c *pageCache) clear() { c.values, c.bytes = nil, 0 }
 
+func (c *pageCache) put(id op.Name, value []byte) {
+	if c.values == nil {
+		c.values = map[string][]byte{}
+	}
+	key := keyOf(id)
+	c.values[key] = value
+	c.bytes += len(key) + len(value)
+}
+
 // readPages adds pages to the cache.
 func (t *tx) readPages(ctx context.Context, ids []op.Name) error {
 	if t.leader != nil {
-		return t.readPagesAtLeader(ctx, ids)
+		return t.leader.readPages(ctx, ids)
 	}
-	ops := make([]op.Op, len(ids))
-	for i, id := range ids {
-		ops[i] = &op.Version{Name: id, Full: true}
+	c := &t.set.pages
+	c.reads++
+	if c.bytes > t.c.o.WorkingBytesMax/2 {
+		c.clear()
 	}
-	c := &t.pages
-	if c.reads++; c.values == nil || c.bytes > t.c.o.WorkingBytesMax/2 {
-		c.values, c.bytes = map[string][]byte{}, 0
-	}
-	for i, out := range t.c.router.ReadAt(ctx, t.snap, ops, true) {
-		switch {
-		case out.Err != nil:
-			return out.Err
-		case out.Status == op.Collected:
-			return ErrConflict
-		case out.Status != op.OK:
-			return fmt.Errorf("%w: reading a page of key %q failed with status %d", router.ErrFault, ids[i].Key, out.Status)
+	out, err := t.readVersions(ctx, t.snap, ids)
+	for i := range out {
+		if out[i].Status != op.OK {
+			return fmt.Errorf("%w: reading a page of key %q failed with status %d", router.ErrFault, ids[i].Key, out[i].Status)
 		}
-		key := keyOf(ids[i])
-		c.values[key], c.bytes = out.Value, c.bytes+len(key)+len(out.Value)
+		c.put(ids[i], out[i].Value)
 	}
-	return nil
+	return err
 }
 
 // getPage is Get for a page.
 func (v view) getPage(id op.Name) (mvcc.Record, bool, error) {
 	key := keyOf(id)
-	if n := v.t.names[key]; n != nil && n.written {
+	if n := v.t.set.names[key]; n != nil && n.written {
 		return n.next, !n.next.Deleted, nil
 	}
-	if _, cached := v.t.pages.values[key]; !cached {
+	if _, cached := v.t.set.pages.values[key]; !cached {
 		if err := v.t.readPages(v.ctx, []op.Name{id}); err != nil {
 			return mvcc.Record{}, false, err
 		}
 	}
-	value := v.t.pages.values[key]
+	value := v.t.set.pages.values[key]
 	return mvcc.Record{Type: mvcc.TypeString, Value: value}, len(value) > 0, nil
 }
 
 // writePage is Put or Delete for a page.
 func (v view) writePage(id op.Name, r mvcc.Record) error {
 	key := keyOf(id)
-	n := v.t.names[key]
+	n := v.t.set.names[key]
 	if n == nil {
-		v.t.add(id, &op.Outcome{})
-		n = v.t.names[key]
+		v.t.set.add(id, &op.Outcome{})
+		n = v.t.set.names[key]
 	}
 	r.TS, r.Rev = v.t.start, 1
-	return v.t.write(n, r)
+	return v.t.set.write(n, r)
 }
 
 // Prefetch implements collection.Remote.
 func (v view) Prefetch(pages iter.Seq[op.Name]) error {
-	if v.t.pages.reads < prefetchAfter || v.t.leader != nil {
+	if v.t.set.pages.reads < prefetchAfter || v.t.leader != nil {
 		return nil
 	}
 	var missing []op.Name
 	for id := range pages {
 		key := keyOf(id)
-		if _, cached := v.t.pages.values[key]; !cached && v.t.names[key] == nil {
+		if _, cached := v.t.set.pages.values[key]; !cached && v.t.set.names[key] == nil {
 			missing = append(missing, id)
 		}
 	}
@@ -108,8 +109,8 @@ func (v view) Prefetch(pages iter.Seq[op.Name]) error {
 
 // NewGeneration implements collection.Remote.
 func (v view) NewGeneration() uint64 {
-	v.t.pages.generations++
-	return uint64(v.t.start) + v.t.pages.generations - 1
+	v.t.set.pages.generations++
+	return uint64(v.t.start) + v.t.set.pages.generations - 1
 }
 
 // flattenOwnWrites replaces the heads that the transaction has added to a page of a scan.
@@ -117,7 +118,8 @@ func (t *tx) flattenOwnWrites(ctx context.Context, items []op.Item) (err error) 
 	for i := range items {
 		it := &items[i]
 		if kind := mvcc.Type(it.Type); collection.IsHead(kind, it.Value) {
-			if it.Value, err = collection.Flatten(view{t: t, ctx: ctx, now: t.start}, it.Key, kind, it.Value); err != nil {
+			it.Value, err = collection.Flatten(view{t: t, ctx: ctx, now: t.start}, it.Key, kind, it.Value)
+			if err != nil {
 				return err
 			}
 		}
@@ -142,11 +144,12 @@ func (c *Coordinator) RunOversized(ctx context.Context, at op.Timestamp, o op.Op
 	}
 	latest := at == mvcc.Latest
 	if latest {
-		if at, out.Err = c.router.Now(ctx, 1); out.Err != nil {
+		at, out.Err = c.router.Now(ctx, 1)
+		if out.Err != nil {
 			return out
 		}
 	}
-	t := &tx{c: c, start: at, snap: at, began: time.Now(), rules: op.Newest, names: map[string]*name{}}
+	t := &tx{c: c, start: at, snap: at, began: time.Now(), rules: op.Newest, set: newWorkingSet(&c.o)}
 	out.Result, out.Err = t.one(ctx, o)
 	switch {
 	case !errors.Is(out.Err, ErrConflict): // A read conflicts only if its snapshot is no longer kept.

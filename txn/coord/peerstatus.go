@@ -24,7 +24,8 @@ func (m *statusResponse) Append(b []byte) []byte {
 }
 
 func (m *statusResponse) Decode(d *codec.Decoder) {
-	if m.State, m.At = op.TxnStatus(d.Byte()), op.Timestamp(d.Uint()); m.State > op.TxnAborted {
+	m.State, m.At = op.TxnStatus(d.Byte()), op.Timestamp(d.Uint())
+	if m.State > op.TxnAborted {
 		d.Fail()
 	}
 }

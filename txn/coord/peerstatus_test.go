@@ -26,7 +26,7 @@ func TestPeerStatus(t *testing.T) {
 			t.Errorf("from a starting node: %+v, %v", got, err)
 		}
 		c := &Coordinator{}
-		c.remember(7, outcome{committed: true, at: 9})
+		c.txns.outcomes = map[op.TxnID]outcome{7: {Status: committedAt(9)}}
 		b.SetLocal(c)
 		if got, err := a.Remote(t.Context(), 7); got != (Status{op.TxnCommitted, 9}) || err != nil {
 			t.Errorf("from the transaction's node: %+v, %v", got, err)

@@ -3,10 +3,9 @@ package coord
 import (
 	"bytes"
 	"context"
-	"errors"
+	"slices"
 	"time"
 
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -19,15 +18,19 @@ import (
 // transactions that it waited for. If that version is newer than the snapshot, the transaction
 // validates its earlier reads and advances the snapshot, or fails with a conflict. All its reads
 // therefore belong to one snapshot.
+//
+// An optimistic transaction has a nil lockSet, which locks nothing.
 type lockSet struct {
+	t       *tx
 	expires time.Time
-	parts   map[uint32]op.PessimisticLock // first lock per partition, used to address it
-	scans   []op.ScannedRange             // locked ranges
+	names   []op.Name         // names whose locks were requested, even if the grant was lost
+	ranges  []op.ScannedRange // the same for ranges
+	scans   []op.ScannedRange // ranges that are locked as a whole
 	locked  int
 }
 
 func newLockSet(t *tx, timeout time.Duration) *lockSet {
-	return &lockSet{expires: t.began.Add(timeout + t.c.o.Deadline), parts: map[uint32]op.PessimisticLock{}}
+	return &lockSet{t: t, expires: t.began.Add(timeout + t.c.o.Deadline)}
 }
 
 // Limits of pessimistic locking.
@@ -37,33 +40,34 @@ const (
 	locksMax      = 16384       // locks per transaction; further names are not locked
 )
 
-// lockNames locks names and returns the timestamp at which to read them.
-func (t *tx) lockNames(ctx context.Context, names []op.Name) (op.Timestamp, error) {
-	l := t.locks
-	if l == nil || l.locked >= locksMax {
-		return t.snap, nil
+// full reports whether the transaction takes no further locks.
+func (l *lockSet) full() bool { return l == nil || l.locked >= locksMax }
+
+// lockNames locks names and returns the timestamp at which to read them: a fresh one, or snap if it
+// has taken no locks.
+func (l *lockSet) lockNames(ctx context.Context, names []op.Name, snap op.Timestamp) (op.Timestamp, error) {
+	if l.full() {
+		return snap, nil
 	}
-	for _, part := range group(names, t.c.router.Partition) {
-		for len(part) > 0 {
-			n := min(len(part), lockBatchSize)
-			if err := t.acquire(ctx, op.PessimisticLock{Names: part[:n]}); err != nil {
+	for _, part := range group(names, l.t.c.router.Partition) {
+		for batch := range slices.Chunk(part, lockBatchSize) {
+			if err := l.acquire(ctx, op.PessimisticLock{Names: batch}); err != nil {
 				return 0, err
 			}
-			part = part[n:]
 		}
 	}
 	l.locked += len(names)
-	return t.c.router.Now(ctx, 1)
+	return l.t.c.router.Now(ctx, 1)
 }
 
 // lockRange locks a range that is not locked yet, then advances the snapshot to the present.
-func (t *tx) lockRange(ctx context.Context, s op.ScannedRange) error {
-	l := t.locks
-	if l == nil || l.locked >= locksMax || l.covers(&s) {
+func (l *lockSet) lockRange(ctx context.Context, s op.ScannedRange) error {
+	if l.full() || l.covers(&s) {
 		return nil
 	}
+	t := l.t
 	for _, cut := range t.splitRange(s) {
-		if err := t.acquire(ctx, op.PessimisticLock{Scans: []op.ScannedRange{cut}}); err != nil {
+		if err := l.acquire(ctx, op.PessimisticLock{Scans: []op.ScannedRange{cut}}); err != nil {
 			return err
 		}
 	}
@@ -90,15 +94,16 @@ func (l *lockSet) covers(s *op.ScannedRange) bool {
 
 // acquire requests locks until they are granted. The wait queue is ordered by start timestamp, so a
 // repeated request keeps its position.
-func (t *tx) acquire(ctx context.Context, o op.PessimisticLock) error {
-	o.Txn, o.WaitMilli = t.start, lockWait.Milliseconds()
-	t.trackLock(o) // first, so that a lock whose grant is lost is released too
+func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
+	o.Txn, o.WaitMilli = l.t.start, lockWait.Milliseconds()
+	l.names = append(l.names, o.Names...)
+	l.ranges = append(l.ranges, o.Scans...)
 	for {
-		o.TTLMilli = max(time.Until(t.locks.expires).Milliseconds(), 1)
+		o.TTLMilli = max(time.Until(l.expires).Milliseconds(), 1)
 		ask := o
-		out := t.c.router.Do(ctx, []op.Op{&ask})[0]
+		out := l.t.c.do(ctx, &ask)
 		switch {
-		case errors.Is(out.Err, router.ErrParted):
+		case parted(out):
 			return nil // continue without these locks, at the risk of a conflict
 		case out.Err != nil:
 			return out.Err
@@ -113,28 +118,6 @@ func (t *tx) acquire(ctx context.Context, o op.PessimisticLock) error {
 	}
 }
 
-// trackLock records the partition in which a lock is requested.
-func (t *tx) trackLock(o op.PessimisticLock) {
-	id := t.partOf(&o)
-	if _, ok := t.locks.parts[id]; ok {
-		return
-	}
-	first := op.PessimisticLock{Txn: t.start}
-	if len(o.Names) > 0 {
-		first.Names = o.Names[:1:1]
-	} else {
-		first.Scans = o.Scans
-	}
-	t.locks.parts[id] = first
-}
-
-func (t *tx) partOf(o *op.PessimisticLock) uint32 {
-	if len(o.Names) > 0 {
-		return t.c.router.Partition(o.Names[0])
-	}
-	return t.c.router.State().Parts(o.Scans[0].From, o.Scans[0].To)[0].ID
-}
-
 // changedSince reports whether a version read after a snapshot may differ from the snapshot's. It
 // may also have expired in between.
 func changedSince(out *op.Outcome, snap op.Timestamp) bool {
@@ -146,11 +129,11 @@ func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 	if at <= t.snap {
 		return nil
 	}
-	if t.expired(at) {
+	if t.set.expiresBy(at) {
 		return ErrConflict
 	}
 	var reads []op.ReadVersion
-	for _, n := range t.order {
+	for _, n := range t.set.order {
 		if !n.isPage() {
 			reads = append(reads, n.seen)
 		}
@@ -162,11 +145,14 @@ func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 	return nil
 }
 
-// confirmLocks protects the locks from preemption until the transaction ends. It returns
+// confirm protects the locks from preemption until the transaction ends. It returns
 // ErrConflict if an older transaction has already taken one. Locks lost in a leader change are
 // ignored, and commit validation decides.
-func (t *tx) confirmLocks(ctx context.Context) error {
-	for _, out := range t.updateLocks(ctx, op.PessimisticConfirm) {
+func (l *lockSet) confirm(ctx context.Context) error {
+	if l == nil {
+		return nil
+	}
+	for _, out := range l.update(ctx, op.PessimisticConfirm) {
 		if out.Status == op.Conflict {
 			return ErrConflict
 		}
@@ -174,46 +160,32 @@ func (t *tx) confirmLocks(ctx context.Context) error {
 	return nil
 }
 
-// releaseLocks releases all locks in the background.
-func (t *tx) releaseLocks() {
-	if t.locks != nil && len(t.locks.parts) > 0 {
-		t.c.background(func(ctx context.Context) { t.updateLocks(ctx, op.PessimisticRelease) })
+// release releases all locks in the background.
+func (l *lockSet) release() {
+	if l != nil && len(l.names)+len(l.ranges) > 0 {
+		l.t.c.background(func(ctx context.Context) { l.update(ctx, op.PessimisticRelease) })
 	}
 }
 
-func (t *tx) updateLocks(ctx context.Context, act op.PessimisticAction) []op.Outcome {
-	if t.locks == nil {
-		return nil
+// update sends an action to each partition that has locks in the current layout. One locked name or
+// range addresses a partition.
+func (l *lockSet) update(ctx context.Context, act op.PessimisticAction) []op.Outcome {
+	c := l.t.c
+	parts := map[uint32]op.PessimisticLock{}
+	for i, n := range l.names {
+		parts[c.router.Partition(n)] = op.PessimisticLock{Names: l.names[i : i+1]}
 	}
-	parts := t.lockedPartitions()
+	for _, s := range l.ranges {
+		for _, p := range c.router.State().Parts(s.From, s.To) {
+			s.From, s.To = p.From, p.To
+			parts[p.ID] = op.PessimisticLock{Scans: []op.ScannedRange{s}}
+		}
+	}
 	ops := make([]op.Op, 0, len(parts))
 	for _, o := range parts {
-		o.Act, o.TTLMilli = act, max(t.c.o.Deadline.Milliseconds()*2, 1)
+		o.Txn, o.Act = l.t.start, act
+		o.TTLMilli = max(c.o.Deadline.Milliseconds()*2, 1)
 		ops = append(ops, &o)
 	}
-	return t.c.router.Do(ctx, ops)
-}
-
-// lockedPartitions returns one locked name or range for each current partition. After a split, the
-// first lock may belong to the child while the parent holds later ones.
-func (t *tx) lockedPartitions() map[uint32]op.PessimisticLock {
-	parts := map[uint32]op.PessimisticLock{}
-	add := func(o op.PessimisticLock) {
-		if id := t.partOf(&o); parts[id].Txn == 0 {
-			o.Txn = t.start
-			parts[id] = o
-		}
-	}
-	for _, o := range t.locks.parts {
-		add(o)
-	}
-	for _, n := range t.order {
-		add(op.PessimisticLock{Names: []op.Name{n.id}})
-	}
-	for _, s := range t.locks.scans {
-		for _, cut := range t.splitRange(s) {
-			add(op.PessimisticLock{Scans: []op.ScannedRange{cut}})
-		}
-	}
-	return parts
+	return c.router.Do(ctx, ops)
 }

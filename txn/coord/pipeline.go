@@ -36,7 +36,7 @@ const (
 	// The fewest runs for which a group is cheaper than one run after the other.
 	readRunsMin  = 3
 	writeRunsMin = 4
-	// limitGrowth settles the limit where about one group in fifteen fails.
+	// limitGrowth keeps the limit where about one group in fifteen fails.
 	limitGrowth = 1.05
 	// groupTimeout limits a group's reads and prepares. Its intents block other clients, so it must
 	// not wait for a partition that is unavailable.
@@ -144,7 +144,7 @@ func (c *Coordinator) runGroup(ctx context.Context, group []op.Op) ([]op.Outcome
 	if group[0].ReadOnly() {
 		return c.readGroup(ctx, group)
 	}
-	results, err := c.commitShared(group)
+	results, err := c.groups.commit(group)
 	if errors.Is(err, errNotShared) {
 		results, err = c.commitPipelined(ctx, group)
 	}
@@ -179,11 +179,11 @@ func (c *Coordinator) readGroup(ctx context.Context, group []op.Op) ([]op.Outcom
 func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Result, error) {
 	brief, cancel := context.WithTimeout(ctx, groupTimeout)
 	defer cancel()
-	start, err := c.id(brief)
+	start, _, err := c.ids.Next(brief)
 	if err != nil {
 		return nil, errNoTimestamp
 	}
-	d := &direct{c: c, ctx: ctx, send: c.router.Try, start: start, deadline: start.Add(c.o.Deadline.Milliseconds())}
+	d := c.newDirect(ctx, start, c.o.Deadline)
 	d.split(ops, nil)
 	d.primary.markPipelined(len(ops))
 	for i := range d.parts {
@@ -212,12 +212,12 @@ func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Re
 func (d *direct) abortPipelined() {
 	for _, p := range d.parts {
 		if p.uncertain {
-			d.c.background(func(ctx context.Context) { d.c.resolveAll(ctx, d.start, p.names(), false, 0) })
+			txnRecord{c: d.c, id: d.record.id, names: p.names()}.removeIntentsAsync()
 		}
 	}
 	ctx, cancel := context.WithTimeout(d.ctx, groupTimeout)
 	defer cancel()
-	d.c.resolveAll(ctx, d.start, d.names, false, 0)
+	d.record.resolve(ctx, aborted)
 }
 
 // markPipelined appends the op.Pipeline for a group of count commands.

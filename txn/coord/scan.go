@@ -16,10 +16,7 @@ func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
 	if o.ByName {
 		seen.Start, seen.End = o.Start, o.End
 	}
-	if err := t.lockRange(ctx, seen); err != nil {
-		return op.Result{}, err
-	}
-	res, err := t.readRange(ctx, o)
+	res, err := t.lockAndRead(ctx, seen, o)
 	if err != nil || res.Status != op.OK {
 		return res, err
 	}
@@ -30,10 +27,10 @@ func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
 	default:
 		seen.To = *res.Next
 	}
-	if err := t.recordScan(seen, res.Items); err != nil {
+	if err := t.set.recordScan(seen, res.Items); err != nil {
 		return op.Result{}, err
 	}
-	for _, n := range t.order {
+	for _, n := range t.set.order {
 		if n.written && inPage(o, &res, n.id) {
 			res.Items = overlay(res.Items, o, n)
 		}
@@ -45,18 +42,12 @@ func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
 	return res, t.flattenOwnWrites(ctx, res.Items)
 }
 
-// recordScan records a scanned range and the earliest expiry in it.
-func (t *tx) recordScan(s op.ScannedRange, items []op.Item) error {
-	if n := len(t.scans); n == 0 || !extend(&t.scans[n-1], &s) {
-		t.scans = append(t.scans, s)
-		t.bytes += nameBytes + len(s.Prefix) + len(s.Start) + len(s.End)
+// lockAndRead runs a read of a range, which a pessimistic transaction locks first.
+func (t *tx) lockAndRead(ctx context.Context, s op.ScannedRange, o op.Op) (op.Result, error) {
+	if err := t.locks.lockRange(ctx, s); err != nil {
+		return op.Result{}, err
 	}
-	for i := range items {
-		if e := items[i].ExpireAt; e > 0 && (t.earliestExpiry == 0 || e < t.earliestExpiry) {
-			t.earliestExpiry = e
-		}
-	}
-	return t.checkLimits()
+	return t.readRange(ctx, o)
 }
 
 // extend grows s by a range that starts within it or at its end, as consecutive pages do, and
@@ -119,18 +110,15 @@ func overlay(items []op.Item, o *op.Scan, n *name) []op.Item {
 // writes.
 func (t *tx) count(ctx context.Context, o *op.Count, db op.DB) (op.Result, error) {
 	seen := op.ScannedRange{Space: o.Space, From: o.From, To: o.To, Prefix: db.Prefix()}
-	if err := t.lockRange(ctx, seen); err != nil {
-		return op.Result{}, err
-	}
-	res, err := t.readRange(ctx, &op.CountDatabase{Count: *o, DB: db})
+	res, err := t.lockAndRead(ctx, seen, &op.CountDatabase{Count: *o, DB: db})
 	if err != nil || res.Status != op.OK {
 		return res, err
 	}
-	if err := t.recordScan(seen, nil); err != nil {
+	if err := t.set.recordScan(seen, nil); err != nil {
 		return op.Result{}, err
 	}
 	in := &op.Scan{Space: o.Space, From: o.From, To: o.To, Prefix: seen.Prefix}
-	for _, n := range t.order {
+	for _, n := range t.set.order {
 		if !n.written || !inPage(in, &op.Result{}, n.id) {
 			continue
 		}

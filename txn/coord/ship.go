@@ -45,9 +45,10 @@ func (c *Coordinator) Serve(execute Executor) {
 		if err != nil || res.Status != op.OK || !res.Done {
 			return res, err
 		}
-		if res.Value = l.reply; l.failure != nil && l.reply == nil {
+		if l.failure != nil && l.reply == nil {
 			return declined, nil
 		}
+		res.Value = l.reply
 		return res, nil
 	})
 }

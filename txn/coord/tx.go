@@ -3,58 +3,31 @@ package coord
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 // tx is one attempt of a transaction: its snapshot, reads and pending writes. It is not safe for
 // concurrent use.
 type tx struct {
-	c              *Coordinator
-	start          op.Timestamp // transaction ID
-	snap           op.Timestamp // snapshot timestamp S; start, unless a pessimistic transaction advances it
-	began          time.Time
-	beganAt        op.Timestamp      // the timestamp at that time
-	leader         *atLeader         // nil unless the transaction runs at the leader
-	inTurn         bool              // the transaction has turns on its keys; see turns.go
-	rules          op.ClusterVersion // the cluster version when the transaction began
-	primary        *op.Name          // nil means the first written name
-	token          op.Timestamp      // timestamp of the last write to a lock or sequence, or 0
-	locks          *lockSet          // nil unless pessimistic
-	names          map[string]*name
-	order          []*name // in order of first use
-	scans          []op.ScannedRange
-	earliestExpiry op.Timestamp // earliest expiry that a scan returned, or 0
-	err            error        // first failure; later operations return it
+	c       *Coordinator
+	start   op.Timestamp // transaction ID
+	snap    op.Timestamp // snapshot timestamp S; start, unless a pessimistic transaction advances it
+	began   time.Time
+	beganAt op.Timestamp      // the timestamp at that time
+	rules   op.ClusterVersion // the cluster version when the transaction began
+	set     workingSet
+	leader  *atLeader    // nil unless the transaction runs at the leader
+	locks   *lockSet     // nil unless pessimistic
+	token   op.Timestamp // timestamp of the last write to a lock or sequence, or 0
+	changes uint64       // number of operations that have changed a key
+	err     error        // first failure; later operations return it
 
-	cache     valueCache
-	pages     pageCache
-	bytes     int         // approximate memory use, without the cache
-	writes    int         // number of names written, without pages
-	changes   uint64      // number of operations that have changed a key
-	undoLog   []undoEntry // changes of the current step, oldest first
-	stepStart readMark    // reads before the current step
-
-	prewritten bool // intents may have been written
+	interactive bool // the record is at op.TxnPrimary instead of the first written name
+	prewritten  bool // intents may have been written
 }
-
-// name is an entry of the working set.
-type name struct {
-	id       op.Name
-	seen     op.ReadVersion // version at S
-	record   mvcc.Record    // that version if live, else only its revision
-	expired  bool           // that version has expired; record has the revision of its deletion
-	evicted  bool           // record lacks its value; see valueCache
-	written  bool
-	undoable bool        // the undo log of the current step has it
-	next     mvcc.Record // pending write
-	events   op.Events   // keyspace events of the pending write
-}
-
-// nameBytes is the approximate memory overhead of a name or a range.
-const nameBytes = 256
 
 func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
 	start, err := c.router.Now(ctx, 1)
@@ -65,21 +38,12 @@ func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
 }
 
 func (c *Coordinator) newTx(start op.Timestamp, began time.Time) *tx {
-	return &tx{c: c, start: start, snap: start, began: began, beganAt: start, rules: c.router.Version().Get(), names: map[string]*name{}}
+	return &tx{c: c, start: start, snap: start, began: began, beganAt: start, rules: c.router.Version().Get(), set: newWorkingSet(&c.o)}
 }
 
 // clock estimates the current timestamp from the local clock.
 func (t *tx) clock() op.Timestamp {
 	return max(t.beganAt.Add(time.Since(t.began).Milliseconds()), t.snap)
-}
-
-// watch reports whether a name still has the watched version.
-func (t *tx) watch(ctx context.Context, w op.ReadVersion) (bool, error) {
-	n, err := t.touch(ctx, w.Name)
-	if err != nil {
-		return false, err
-	}
-	return n.seen.TS == w.TS && n.seen.Live == w.Live, nil
 }
 
 // Do runs operations in the transaction, in order.
@@ -91,21 +55,20 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	resultBytes := 0
 	for i, o := range ops {
 		if t.err == nil {
-			out[i].Result, out[i].Err = t.one(ctx, o)
-			if resultBytes += op.ResultSize(&out[i].Result); out[i].Err == nil && resultBytes > t.c.o.WorkingBytesMax {
-				out[i].Err = fmt.Errorf("%w: the transaction is too large (its replies exceed %d bytes)", errTooLarge, t.c.o.WorkingBytesMax)
-			}
-			t.err = out[i].Err
-		} else {
-			out[i].Err = t.err
+			out[i].Result, t.err = t.one(ctx, o)
+			resultBytes += op.ResultSize(&out[i].Result)
 		}
+		if t.err == nil && resultBytes > t.c.o.WorkingBytesMax {
+			t.err = fmt.Errorf("%w: the transaction is too large (its replies exceed %d bytes)", errTooLarge, t.c.o.WorkingBytesMax)
+		}
+		out[i].Err = t.err
 	}
 	return out
 }
 
 func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 	if t.leader != nil {
-		if err := t.admitAtLeader(o); err != nil {
+		if err := t.leader.admit(o); err != nil {
 			return op.Result{}, err
 		}
 	}
@@ -177,7 +140,7 @@ func (t *tx) completeLockInfo(ctx context.Context, o op.Op, res *op.Result) erro
 func (t *tx) now(ctx context.Context, o op.Op) (op.Timestamp, error) {
 	sp := o.Target().Space
 	switch {
-	case t.leader != nil: // The timestamps rise from one turn on a key to the next.
+	case t.leader != nil: // The timestamps rise from one holder of a latch to the next.
 		t.snap = t.clock() + 1
 		return t.snap, nil
 	case sp != op.SpaceLock && sp != op.SpaceSeq:
@@ -227,108 +190,80 @@ func (t *tx) readRange(ctx context.Context, o op.Op) (op.Result, error) {
 	return res, err
 }
 
-// view is the mvcc.View of a transaction for one operation.
-type view struct {
-	t   *tx
-	ctx context.Context
-	now op.Timestamp
-	// blind is set if the operation does not use the values that it reads.
-	blind bool
+// touch returns a name's entry in the working set, and reads it from the snapshot on first use.
+func (t *tx) touch(ctx context.Context, id op.Name) (*name, error) {
+	key := keyOf(id)
+	if n := t.set.names[key]; n != nil {
+		return n, nil
+	}
+	if err := t.touchAll(ctx, []op.Name{id}); err != nil {
+		return nil, err
+	}
+	return t.set.names[key], nil
 }
 
-// Now returns the operation's timestamp, which is the token of a lock that it acquires. Expiry is
-// evaluated at the snapshot timestamp.
-func (v view) Now() op.Timestamp { return v.now }
-
-func (v view) Version() op.ClusterVersion { return v.t.rules }
-
-func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
-	if id.Space == op.SpacePage {
-		return v.getPage(id)
-	}
-	n, err := v.t.touch(v.ctx, id)
-	if err != nil {
-		return mvcc.Record{}, false, err
-	}
-	if n.written {
-		if n.next.Deleted {
-			return mvcc.Record{Rev: n.next.Rev}, false, nil
+// targets returns the names that the operations target, where these are known in advance.
+func targets(ops []op.Op) (ids []op.Name) {
+	for _, o := range ops {
+		if id := o.Target(); len(id.Key) > 0 {
+			ids = append(ids, id)
 		}
-		return n.next, true, nil
 	}
-	if n.evicted && !v.blind {
-		r, err := v.t.reload(v.ctx, n)
-		return r, err == nil, err
-	}
-	return n.record, n.seen.Live, nil
+	return ids
 }
 
-// Peek implements mvcc.Peeker.
-func (v view) Peek(id op.Name) (mvcc.Record, bool, error) {
-	if v.t.names[keyOf(id)] != nil {
-		return v.Get(id)
+// readBatchSize is how many names are read between checks of the memory limit. Each may have a
+// value of the maximum size.
+const readBatchSize = 128
+
+// touchAll reads the names that are not in the working set yet.
+func (t *tx) touchAll(ctx context.Context, ids []op.Name) error {
+	for fresh := range slices.Chunk(t.set.unread(ids), readBatchSize) {
+		if err := t.readNames(ctx, fresh); err != nil {
+			return err
+		}
 	}
-	res, err := v.t.readRange(v.ctx, &op.Version{Name: id, Full: true})
-	return mvcc.Record{TS: res.TS, Rev: res.Rev, Type: mvcc.Type(res.Int), Value: res.Value}, res.Found, err
+	return nil
 }
 
-func (v view) Put(id op.Name, r mvcc.Record) (mvcc.Record, error) {
-	if id.Space == op.SpacePage {
-		return r, v.writePage(id, r)
+// readNames reads names into the working set with one request.
+func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
+	if t.leader != nil {
+		return t.leader.readNames(ctx, fresh)
 	}
-	n, err := v.t.touch(v.ctx, id)
-	if err != nil {
-		return mvcc.Record{}, err
-	}
-	r.TS, r.Rev, r.Deleted = v.t.start, n.record.Rev+1, false
-	return r, v.t.write(n, r)
-}
-
-func (v view) PutExpiry(id op.Name, at op.Timestamp) error {
-	r, live, err := v.Get(id)
-	if err != nil || !live {
-		return err
-	}
-	n, err := v.t.touch(v.ctx, id)
+	at, err := t.locks.lockNames(ctx, fresh, t.snap)
 	if err != nil {
 		return err
 	}
-	r.TS, r.ExpireAt = v.t.start, at
-	return v.t.write(n, r)
-}
-
-func (v view) Delete(id op.Name) (uint64, error) {
-	if id.Space == op.SpacePage {
-		return 0, v.writePage(id, mvcc.Record{Deleted: true})
-	}
-	n, err := v.t.touch(v.ctx, id)
+	out, err := t.readVersions(ctx, at, fresh)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	if n.written && n.seen.TS == 0 && id.Space != op.SpaceKey {
-		v.t.unwrite(n)
-		return 0, nil
-	}
-	next := mvcc.Record{TS: v.t.start, Rev: n.record.Rev + 1, Deleted: true, Type: n.record.Type}
-	return next.Rev, v.t.write(n, next)
-}
-
-// write returns the content of the name's intent.
-func (n *name) write() op.Write {
-	return op.Write{Name: n.id, Type: byte(n.next.Type), Value: n.next.Value, Deleted: n.next.Deleted, NoRev: n.next.NoRev,
-		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.record.Rev, Lease: n.next.Lease, Events: n.events}
-}
-
-// expired reports whether something that the transaction read expires at or before the commit
-// timestamp.
-func (t *tx) expired(commit op.Timestamp) bool {
-	if t.earliestExpiry > 0 && t.earliestExpiry <= commit {
-		return true
-	}
-	for _, n := range t.order {
-		if n.seen.Live && n.record.ExpireAt > 0 && n.record.ExpireAt <= commit {
-			return true
+	if slices.ContainsFunc(out, func(o op.Outcome) bool { return changedSince(&o, t.snap) }) {
+		if err := t.advanceSnapshot(ctx, at); err != nil {
+			return err
 		}
 	}
-	return false
+	for i := range out {
+		t.set.add(fresh[i], &out[i])
+	}
+	return t.set.checkLimits()
+}
+
+// readVersions reads the records of names at a timestamp.
+func (t *tx) readVersions(ctx context.Context, at op.Timestamp, ids []op.Name) ([]op.Outcome, error) {
+	ops := make([]op.Op, len(ids))
+	for i, id := range ids {
+		ops[i] = &op.Version{Name: id, Full: true}
+	}
+	out := t.c.router.ReadAt(ctx, at, ops, true)
+	for i := range out {
+		if out[i].Err != nil {
+			return nil, out[i].Err
+		}
+		if out[i].Status == op.Collected {
+			return nil, ErrConflict // a newer version has replaced a NOREV one
+		}
+	}
+	return out, nil
 }

@@ -43,8 +43,8 @@ func (t *tx) reload(ctx context.Context, n *name) (mvcc.Record, error) {
 	}
 	n.record.Value, n.evicted = res.Value, false
 	r := n.record
-	t.cache.add(n)
-	t.cache.trim(t.c.o.WorkingBytesMax - t.bytes)
+	t.set.cache.add(n)
+	t.set.cache.trim(t.c.o.WorkingBytesMax - t.set.bytes)
 	return r, nil
 }
 

@@ -1,97 +1,67 @@
 package coord
 
 import (
-	"context"
 	"fmt"
-	"slices"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
 
+// workingSet holds what a transaction has read, and its pending writes.
+type workingSet struct {
+	limits         *Options
+	names          map[string]*name // by keyOf
+	order          []*name          // in order of first use
+	scans          []op.ScannedRange
+	earliestExpiry op.Timestamp // earliest expiry that a scan returned, or 0
+
+	cache     valueCache
+	pages     pageCache
+	bytes     int         // approximate memory use, without the caches
+	writes    int         // number of names written, without pages
+	undoLog   []undoEntry // changes of the current step, oldest first
+	stepStart savepoint   // reads before the current step
+}
+
+func newWorkingSet(limits *Options) workingSet {
+	return workingSet{limits: limits, names: map[string]*name{}}
+}
+
+// name is an entry of the working set.
+type name struct {
+	id       op.Name
+	seen     op.ReadVersion // version at S
+	record   mvcc.Record    // that version if live, else only its revision
+	expired  bool           // that version has expired; record has the revision of its deletion
+	evicted  bool           // record lacks its value; see valueCache
+	written  bool
+	undoable bool        // the undo log of the current step has it
+	next     mvcc.Record // pending write
+	events   op.Events   // keyspace events of the pending write
+}
+
+// nameBytes is the approximate memory overhead of a name or a range.
+const nameBytes = 256
+
+// write returns the content of the name's intent.
+func (n *name) write() op.Write {
+	return op.Write{Name: n.id, Type: byte(n.next.Type), Value: n.next.Value, Deleted: n.next.Deleted, NoRev: n.next.NoRev,
+		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.record.Rev, Lease: n.next.Lease, Events: n.events}
+}
+
 func keyOf(id op.Name) string { return string(storage.AppendCurrent(nil, id)) }
 
-// touch returns a name's entry in the working set, and reads it from the snapshot on first use.
-func (t *tx) touch(ctx context.Context, id op.Name) (*name, error) {
-	key := keyOf(id)
-	if n := t.names[key]; n != nil {
-		return n, nil
-	}
-	if err := t.touchAll(ctx, []op.Name{id}); err != nil {
-		return nil, err
-	}
-	return t.names[key], nil
-}
-
-// targets returns the names that the operations target, where these are known in advance.
-func targets(ops []op.Op) (ids []op.Name) {
-	for _, o := range ops {
-		if id := o.Target(); len(id.Key) > 0 {
-			ids = append(ids, id)
-		}
-	}
-	return ids
-}
-
-// readBatchSize is how many names are read between checks of the memory limit. Each may have a
-// value of the maximum size.
-const readBatchSize = 128
-
-// touchAll reads the names that are not in the working set yet.
-func (t *tx) touchAll(ctx context.Context, ids []op.Name) error {
-	for fresh := range slices.Chunk(t.unread(ids), readBatchSize) {
-		if err := t.readNames(ctx, fresh); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// readNames reads names into the working set with one request.
-func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
-	if t.leader != nil {
-		return t.readAtLeader(ctx, fresh)
-	}
-	at, err := t.lockNames(ctx, fresh)
-	if err != nil {
-		return err
-	}
-	ops := make([]op.Op, len(fresh))
-	for i, id := range fresh {
-		ops[i] = &op.Version{Name: id, Full: true}
-	}
-	out := t.c.router.ReadAt(ctx, at, ops, true)
-	newer := false
-	for i := range out {
-		switch {
-		case out[i].Err != nil:
-			return out[i].Err
-		case out[i].Status == op.Collected:
-			return ErrConflict // a newer version has replaced a NOREV one
-		}
-		newer = newer || changedSince(&out[i], t.snap)
-	}
-	if newer {
-		if err := t.advanceSnapshot(ctx, at); err != nil {
-			return err
-		}
-	}
-	for i := range out {
-		t.add(fresh[i], &out[i])
-	}
-	return t.checkLimits()
-}
-
 // unread returns the distinct names that are not in the working set.
-func (t *tx) unread(ids []op.Name) (fresh []op.Name) {
+func (s *workingSet) unread(ids []op.Name) (fresh []op.Name) {
 	var seen map[string]bool
 	for _, id := range ids {
 		key := keyOf(id)
-		if t.names[key] != nil || seen[key] {
+		if s.names[key] != nil || seen[key] {
 			continue
 		}
-		if fresh = append(fresh, id); len(ids) > 1 {
+		fresh = append(fresh, id)
+		if len(ids) > 1 {
 			if seen == nil {
 				seen = map[string]bool{}
 			}
@@ -101,7 +71,7 @@ func (t *tx) unread(ids []op.Name) (fresh []op.Name) {
 	return fresh
 }
 
-func (t *tx) add(id op.Name, out *op.Outcome) {
+func (s *workingSet) add(id op.Name, out *op.Outcome) {
 	n := &name{id: id, seen: op.ReadVersion{Name: id, TS: out.TS, Live: out.Found}, record: mvcc.Record{Rev: out.Rev}}
 	if out.Found {
 		n.record = mvcc.Record{TS: out.TS, Rev: out.Rev, Type: mvcc.Type(out.Int), NoRev: out.Done, ExpireAt: out.ExpireAt, Value: out.Value,
@@ -110,14 +80,14 @@ func (t *tx) add(id op.Name, out *op.Outcome) {
 	if !out.Found && out.ExpireAt != 0 { // see expired.go
 		n.expired, n.record.Rev = true, out.Rev+1
 	}
-	t.addName(n)
+	s.addName(n)
 }
 
-func (t *tx) addName(n *name) {
-	t.names[keyOf(n.id)] = n
-	t.order = append(t.order, n)
-	t.bytes += nameBytes + 2*(len(n.id.Key)+len(n.id.Sub))
-	t.cache.add(n)
+func (s *workingSet) addName(n *name) {
+	s.names[keyOf(n.id)] = n
+	s.order = append(s.order, n)
+	s.bytes += nameBytes + 2*(len(n.id.Key)+len(n.id.Sub))
+	s.cache.add(n)
 }
 
 // undoEntry is the pending write of a name before the current step changed it.
@@ -129,89 +99,128 @@ type undoEntry struct {
 }
 
 // logUndo adds a name to the undo log before its first change in a step.
-func (t *tx) logUndo(n *name) {
+func (s *workingSet) logUndo(n *name) {
 	if !n.undoable {
-		t.undoLog, n.undoable = append(t.undoLog, undoEntry{n, n.written, n.next, n.events}), true
+		s.undoLog = append(s.undoLog, undoEntry{n, n.written, n.next, n.events})
+		n.undoable = true
 	}
 }
 
 // write sets the pending write of a name.
-func (t *tx) write(n *name, r mvcc.Record) error {
-	t.logUndo(n)
+func (s *workingSet) write(n *name, r mvcc.Record) error {
+	s.logUndo(n)
 	if !n.written && !n.isPage() {
-		t.writes++
+		s.writes++
 	}
-	t.bytes += len(r.Value) - len(n.next.Value)
+	s.bytes += len(r.Value) - len(n.next.Value)
 	n.next, n.written = r, true
-	return t.checkLimits()
+	return s.checkLimits()
 }
 
-func (t *tx) unwrite(n *name) {
-	t.logUndo(n)
-	t.bytes -= len(n.next.Value)
-	t.writes--
+func (s *workingSet) unwrite(n *name) {
+	s.logUndo(n)
+	s.bytes -= len(n.next.Value)
+	s.writes--
 	n.next, n.written = mvcc.Record{}, false
 }
 
-// readMark is the extent of a transaction's reads at the start of a step.
-type readMark struct {
+// savepoint is the extent of a transaction's reads at the start of a step.
+type savepoint struct {
 	names, scans, bytes int
 	earliestExpiry      op.Timestamp
 }
 
-// step starts a step that undo can revert.
-func (t *tx) step() {
-	for _, was := range t.undoLog {
+// beginStep starts a step that undoStep can revert.
+func (s *workingSet) beginStep() {
+	for _, was := range s.undoLog {
 		was.n.undoable = false
 	}
-	clear(t.undoLog)
-	t.undoLog = t.undoLog[:0]
-	t.stepStart = readMark{len(t.order), len(t.scans), t.bytes, t.earliestExpiry}
+	clear(s.undoLog)
+	s.undoLog = s.undoLog[:0]
+	s.stepStart = savepoint{len(s.order), len(s.scans), s.bytes, s.earliestExpiry}
 }
 
-// undo reverts the writes of the current step. Its reads are still validated at commit, because its
+// undoStep reverts the writes of the current step. Its reads are still validated at commit, because its
 // error may reveal them. With unread they are dropped too, for a step that exceeded the memory
 // limit and so revealed nothing.
-func (t *tx) undo(unread bool) {
-	for i := len(t.undoLog) - 1; i >= 0; i-- {
-		was := &t.undoLog[i]
-		t.bytes += len(was.next.Value) + len(was.events) - len(was.n.next.Value) - len(was.n.events)
+func (s *workingSet) undoStep(unread bool) {
+	for i := len(s.undoLog) - 1; i >= 0; i-- {
+		was := &s.undoLog[i]
+		s.bytes += len(was.next.Value) + len(was.events) - len(was.n.next.Value) - len(was.n.events)
 		switch {
 		case was.n.isPage():
 		case was.n.written && !was.written:
-			t.writes--
+			s.writes--
 		case was.written && !was.n.written:
-			t.writes++
+			s.writes++
 		}
 		was.n.next, was.n.written, was.n.events = was.next, was.written, was.events
 	}
 	if unread {
-		t.dropStepReads()
+		s.dropStepReads()
 	}
-	t.step()
-	t.err = nil
+	s.beginStep()
 }
 
 // dropStepReads removes the reads of the current step from the working set.
-func (t *tx) dropStepReads() {
-	k := t.stepStart
-	for _, n := range t.order[k.names:] {
-		delete(t.names, keyOf(n.id))
+func (s *workingSet) dropStepReads() {
+	k := s.stepStart
+	for _, n := range s.order[k.names:] {
+		delete(s.names, keyOf(n.id))
 	}
-	clear(t.order[k.names:])
-	t.pages.clear() // a key that is read again may have other pages
-	t.order, t.scans, t.bytes, t.earliestExpiry = t.order[:k.names], t.scans[:k.scans], k.bytes, k.earliestExpiry
+	clear(s.order[k.names:])
+	s.pages.clear() // a key that is read again may have other pages
+	s.order, s.scans, s.bytes, s.earliestExpiry = s.order[:k.names], s.scans[:k.scans], k.bytes, k.earliestExpiry
 }
 
 // checkLimits returns an error if the transaction exceeds its size limits.
-func (t *tx) checkLimits() error {
-	t.cache.trim(t.c.o.WorkingBytesMax - t.bytes)
-	switch o := &t.c.o; {
-	case t.writes > o.NamesMax:
+func (s *workingSet) checkLimits() error {
+	s.cache.trim(s.limits.WorkingBytesMax - s.bytes)
+	switch o := s.limits; {
+	case s.writes > o.NamesMax:
 		return fmt.Errorf("%w: the transaction is too large (it writes more than %d keys); split it", errTooLarge, o.NamesMax)
-	case t.bytes > o.WorkingBytesMax:
+	case s.bytes > o.WorkingBytesMax:
 		return fmt.Errorf("%w: the transaction is too large (its keys and new values need more than %d bytes; see transaction-bytes-max)",
 			errTooLarge, o.WorkingBytesMax)
 	}
 	return nil
+}
+
+// recordScan records a scanned range and the earliest expiry in it.
+func (s *workingSet) recordScan(r op.ScannedRange, items []op.Item) error {
+	if n := len(s.scans); n == 0 || !extend(&s.scans[n-1], &r) {
+		s.scans = append(s.scans, r)
+		s.bytes += nameBytes + len(r.Prefix) + len(r.Start) + len(r.End)
+	}
+	for i := range items {
+		if e := items[i].ExpireAt; e > 0 && (s.earliestExpiry == 0 || e < s.earliestExpiry) {
+			s.earliestExpiry = e
+		}
+	}
+	return s.checkLimits()
+}
+
+// keys returns the keys of the names in the working set.
+func (s *workingSet) keys() [][]byte {
+	keys := make([][]byte, 0, len(s.order))
+	for _, n := range s.order {
+		if !n.isPage() {
+			keys = append(keys, n.id.Key)
+		}
+	}
+	return keys
+}
+
+// expiresBy reports whether something that the transaction read expires at or before the commit
+// timestamp.
+func (s *workingSet) expiresBy(commit op.Timestamp) bool {
+	if s.earliestExpiry > 0 && s.earliestExpiry <= commit {
+		return true
+	}
+	for _, n := range s.order {
+		if n.seen.Live && n.record.ExpireAt > 0 && n.record.ExpireAt <= commit {
+			return true
+		}
+	}
+	return false
 }

@@ -16,22 +16,17 @@ package lessor
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/partition/locktable"
+	"kahuna/internal/cluster/tso"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 
-// Doer runs operations on the current state, on a snapshot or in a transaction.
-type Doer interface {
-	Do(ctx context.Context, ops []op.Op) []op.Outcome
-}
-
 // Router sends operations to their partitions. *router.Router implements it.
 type Router interface {
-	Doer
+	coord.Doer
 	Try(ctx context.Context, ops []op.Op) []op.Outcome
 	Now(ctx context.Context, n int) (op.Timestamp, error)
 	Partition(n op.Name) uint32
@@ -52,7 +47,7 @@ type Service struct {
 	cancel  context.CancelFunc
 	running taskgroup.Group
 
-	ids    idBlock
+	ids    tso.IDCache
 	jobs   jobs
 	names  nameMutexes
 	keeper keeper
@@ -62,6 +57,7 @@ type Service struct {
 // New returns a Service, which the caller must close. waits must belong to no other Service.
 func New(r Router, c Coordinator, waits *Waits) *Service {
 	s := &Service{router: r, coord: c, waits: waits}
+	s.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.jobs.s, s.keeper.s, waits.s = s, s, s
 	return s
@@ -89,36 +85,16 @@ var admin = op.Caller{Admin: true}
 // idsAhead is the number of lease IDs that a node allocates at a time.
 const idsAhead = 1024
 
-// idBlock holds the timestamps [next, end) for use as lease IDs.
-type idBlock struct {
-	mu        sync.Mutex
-	next, end op.Timestamp
-}
-
 // CachedID returns an unused lease ID, or 0 if that would need a request to the oracle.
 func (s *Service) CachedID() op.LeaseID {
-	s.ids.mu.Lock()
-	defer s.ids.mu.Unlock()
-	if s.ids.next == s.ids.end {
-		return 0
-	}
-	s.ids.next++
-	return op.LeaseID(s.ids.next - 1)
+	id, _ := s.ids.Cached()
+	return op.LeaseID(id)
 }
 
 // NewID returns an unused lease ID.
 func (s *Service) NewID(ctx context.Context) (op.LeaseID, error) {
-	if id := s.CachedID(); id != 0 {
-		return id, nil
-	}
-	first, err := s.router.Now(ctx, idsAhead)
-	if err != nil {
-		return 0, err
-	}
-	s.ids.mu.Lock()
-	defer s.ids.mu.Unlock()
-	s.ids.next, s.ids.end = first+1, first+idsAhead
-	return op.LeaseID(first), nil
+	id, _, err := s.ids.Next(ctx)
+	return op.LeaseID(id), err
 }
 
 // conflictAttempts is how often a transaction is passed to the coordinator, which itself retries

@@ -7,6 +7,7 @@ import (
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/txn/coord"
 )
 
 const (
@@ -17,7 +18,7 @@ const (
 )
 
 // do runs operations and returns their results, or the first failure.
-func do(ctx context.Context, d Doer, ops ...op.Op) ([]op.Result, error) {
+func do(ctx context.Context, d coord.Doer, ops ...op.Op) ([]op.Result, error) {
 	results := make([]op.Result, len(ops))
 	for i, out := range d.Do(ctx, ops) {
 		if out.Err != nil {
@@ -38,7 +39,7 @@ type Page struct {
 }
 
 // ReadPage reads up to limit names of a lease, starting after the Next of an earlier page.
-func ReadPage(ctx context.Context, d Doer, id op.LeaseID, after []byte, limit int) (p Page, err error) {
+func ReadPage(ctx context.Context, d coord.Doer, id op.LeaseID, after []byte, limit int) (p Page, err error) {
 	list, err := do(ctx, d, &op.LeaseNames{ID: id, After: after, Limit: uint32(limit)})
 	if err != nil {
 		return p, err
@@ -68,7 +69,7 @@ func ReadPage(ctx context.Context, d Doer, id op.LeaseID, after []byte, limit in
 }
 
 // eachPage calls fn for every page of the list of a lease.
-func eachPage(ctx context.Context, d Doer, id op.LeaseID, fn func(*Page) error) error {
+func eachPage(ctx context.Context, d coord.Doer, id op.LeaseID, fn func(*Page) error) error {
 	for after := []byte(nil); ; {
 		p, err := ReadPage(ctx, d, id, after, listPage)
 		if err == nil {
@@ -81,7 +82,7 @@ func eachPage(ctx context.Context, d Doer, id op.LeaseID, fn func(*Page) error) 
 }
 
 // readAll reads the whole list of a lease.
-func readAll(ctx context.Context, d Doer, id op.LeaseID) (all Page, err error) {
+func readAll(ctx context.Context, d coord.Doer, id op.LeaseID) (all Page, err error) {
 	err = eachPage(ctx, d, id, func(p *Page) error {
 		all.Attached, all.Stale = append(all.Attached, p.Attached...), append(all.Stale, p.Stale...)
 		return nil
@@ -90,7 +91,7 @@ func readAll(ctx context.Context, d Doer, id op.LeaseID) (all Page, err error) {
 }
 
 // Count returns the numbers of keys and holds that are attached to a lease.
-func Count(ctx context.Context, d Doer, id op.LeaseID) (keys, holds int64, err error) {
+func Count(ctx context.Context, d coord.Doer, id op.LeaseID) (keys, holds int64, err error) {
 	err = eachPage(ctx, d, id, func(p *Page) error {
 		for _, n := range p.Attached {
 			if n.Space == op.SpaceKey {

@@ -100,7 +100,7 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 
 // RevokeIn revokes a lease in a transaction and returns the number of keys and holds released. The
 // lease needs no seal, because the commit fails if a name is attached meanwhile.
-func RevokeIn(ctx context.Context, tx Doer, id op.LeaseID) (int64, error) {
+func RevokeIn(ctx context.Context, tx coord.Doer, id op.LeaseID) (int64, error) {
 	list, err := readAll(ctx, tx, id)
 	if err != nil {
 		return 0, err

@@ -1,4 +1,4 @@
-package coord
+package tso
 
 import (
 	"context"
@@ -10,15 +10,14 @@ import (
 	"kahuna/internal/op"
 )
 
-// clockOnly is a Router that only issues timestamps.
-type clockOnly struct {
-	Router
+// countingSource issues timestamps and counts the requests.
+type countingSource struct {
 	mu    sync.Mutex
 	last  op.Timestamp
 	asked int
 }
 
-func (r *clockOnly) Now(_ context.Context, n int) (op.Timestamp, error) {
+func (r *countingSource) Now(_ context.Context, n int) (op.Timestamp, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.asked++
@@ -28,15 +27,14 @@ func (r *clockOnly) Now(_ context.Context, n int) (op.Timestamp, error) {
 }
 
 // IDs are unique, and cached ones expire quickly.
-func TestIDs(t *testing.T) {
+func TestIDCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &clockOnly{}
-		c := New(r, DefaultOptions())
-		defer c.Close()
+		r := &countingSource{}
+		c := &IDCache{Allocate: r.Now, BlockSize: 16, MaxAge: 50 * time.Millisecond}
 		var mu sync.Mutex
 		seen := map[op.TxnID]bool{}
 		take := func() op.Timestamp {
-			id, err := c.id(t.Context())
+			id, _, err := c.Next(t.Context())
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil || id == 0 || seen[id] {
@@ -45,7 +43,7 @@ func TestIDs(t *testing.T) {
 			seen[id] = true
 			return id
 		}
-		for range idsAhead {
+		for range c.BlockSize {
 			take()
 		}
 		if r.asked != 1 {
@@ -61,7 +59,7 @@ func TestIDs(t *testing.T) {
 		}
 		wg.Wait()
 		take()
-		time.Sleep(idsAge + 1)
+		time.Sleep(c.MaxAge + 1)
 		before := r.last
 		if id := take(); id <= before {
 			t.Error("an id that is too old:", id)

@@ -183,7 +183,7 @@ func TestSlowJobDelaysOnlyItsKey(t *testing.T) {
 	})
 }
 
-func TestContendersAcrossPartitionsTakeTurns(t *testing.T) {
+func TestContendersAcrossPartitionsWaitForLatches(t *testing.T) {
 	withCrowd(t, 4, func(w *crowd) {
 		r := w.c.Nodes[0].Router()
 		if r.Partition(op.Key([]byte("a"))) == r.Partition(op.Key([]byte("b"))) {
@@ -205,8 +205,8 @@ func TestContendersAcrossPartitionsTakeTurns(t *testing.T) {
 		})
 		w.expect("a", 72)
 		w.expect("b", 72)
-		// A job on two partitions runs at the leader until it meets the other key, once without a turn,
-		// and once in its turn.
+		// A job on two partitions runs at the leader until it meets the other key, once without latches,
+		// and once with them.
 		if runs := w.runs.Load(); runs > 3*36+2*18 {
 			w.t.Errorf("54 jobs ran %d times", runs)
 		}
@@ -225,7 +225,7 @@ func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
 					return err
 				})
 				w.expect("a", clients)
-				// Only the attempts without a turn are repeated.
+				// Only the attempts without latches are repeated.
 				if runs := w.runs.Load(); runs > 3*clients {
 					t.Errorf("%d jobs ran %d times", clients, runs)
 				}

@@ -1,0 +1,82 @@
+package coord
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/gc"
+	"kahuna/internal/op"
+)
+
+// abandonedInterval is the time between searches for abandoned transactions.
+const abandonedInterval = 5 * time.Second
+
+// finishAbandoned periodically finishes transactions whose coordinators died, until the Coordinator
+// is closed.
+func (c *Coordinator) finishAbandoned() {
+	for clock.Pause(c.ctx, abandonedInterval) {
+		ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
+		abandoned, err := c.o.Abandoned(ctx)
+		cancel()
+		if err != nil {
+			continue // the oracle is unavailable, or the store has failed and reports that itself
+		}
+		c.finishAll(abandoned)
+	}
+}
+
+// finishConcurrency is how many transactions are finished concurrently. One that needs a partition
+// without a quorum takes the whole resolveTimeout, and must not hold up the others.
+const finishConcurrency = 64
+
+func (c *Coordinator) finishAll(abandoned []gc.Transaction) {
+	var running sync.WaitGroup
+	slots := make(chan struct{}, finishConcurrency)
+	for _, t := range mergeIntents(abandoned) {
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			c.finish(t)
+		})
+	}
+	running.Wait()
+}
+
+// mergeIntents combines the entries that were found through intents of the same transaction, so
+// that a large one is finished once and not once per intent.
+func mergeIntents(abandoned []gc.Transaction) (merged []gc.Transaction) {
+	at := map[op.TxnID]int{}
+	for _, t := range abandoned {
+		if t.State.Status == 0 {
+			if i, ok := at[t.ID]; ok {
+				merged[i].State.Names = append(merged[i].State.Names, t.State.Names...)
+				continue
+			}
+			at[t.ID] = len(merged)
+		}
+		merged = append(merged, t)
+	}
+	return merged
+}
+
+// finish resolves a transaction according to its record, or aborts it if it has none.
+func (c *Coordinator) finish(t gc.Transaction) {
+	ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
+	defer cancel()
+	r := txnRecord{c: c, id: t.ID, primary: t.Primary}
+	state, err := r.push(ctx, ifOverdue)
+	if err != nil || state.Status == op.TxnPending {
+		return
+	}
+	if len(state.Names) == 0 && t.State.Status == 0 {
+		// There was no record, so the transaction is aborted. The new aborted record must stay to
+		// reject prewrites that are still in flight. A later search finds it once none can be.
+		r.names = t.State.Names
+		r.resolve(ctx, statusOf(state))
+		return
+	}
+	r.names = state.Names // all of them; t may have been found through a single intent
+	r.finish(ctx, statusOf(state))
+}

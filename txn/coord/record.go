@@ -1,0 +1,175 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// txnRecord addresses the record of a transaction and the intents that depend on it. Every commit
+// path that writes intents ends through it, and so does the recovery of abandoned transactions.
+type txnRecord struct {
+	c       *Coordinator
+	id      op.TxnID
+	primary op.Name
+	names   []op.Name // the names with intents, or op.UnlistedIntents
+}
+
+// The values of op.PushTxn.Abort: when a push aborts a pending transaction.
+const (
+	ifOverdue = false
+	always    = true
+)
+
+// push returns the state in the record. It first aborts a transaction that has no record.
+func (r txnRecord) push(ctx context.Context, abort bool) (*op.TxnState, error) {
+	out := r.c.do(ctx, &op.PushTxn{Txn: r.id, Primary: r.primary, Abort: abort})
+	return out.Txn, out.Err
+}
+
+// commit changes the pending record to committed. This is the commit point. It then waits for the
+// resolution for at most the given time, because the client's next commands would otherwise have to
+// resolve the intents of a large transaction too.
+func (r txnRecord) commit(ctx context.Context, at op.Timestamp, wait time.Duration) error {
+	out := r.c.do(ctx, &op.CommitRecord{Txn: r.id, Primary: r.primary, At: at})
+	switch {
+	case errors.Is(out.Err, router.ErrUncertain), out.Err == nil && !out.Done && out.Status != op.Aborted:
+		return r.recover()
+	case out.Err != nil:
+		r.abort()
+		return out.Err
+	case out.Status == op.Aborted:
+		r.finishAsync(aborted)
+		return ErrConflict
+	case wait == 0:
+		r.finishAsync(committedAt(at))
+		return nil
+	}
+	waiting, resolved := context.WithTimeout(ctx, wait)
+	defer resolved()
+	started := r.c.start(func(ctx context.Context) {
+		defer resolved()
+		r.finish(ctx, committedAt(at))
+	})
+	if started {
+		<-waiting.Done()
+	}
+	return nil
+}
+
+// recover determines the outcome of an uncertain CommitRecord by trying to abort the transaction.
+func (r txnRecord) recover() error {
+	state, err := r.push(r.c.ctx, always)
+	switch {
+	case err != nil:
+		return errCommitInDoubt
+	case state.Status == op.TxnCommitted:
+		r.finishAsync(committedAt(state.At))
+		return nil
+	case state.Deadline == 0:
+		// The record existed when the commit was sent, and the push has just recreated it. Another
+		// node has finished the transaction and deleted the record in between.
+		return errOutcomeLost
+	}
+	r.finishAsync(aborted)
+	return errAborted
+}
+
+// abort aborts the transaction in the background, so that others need not wait for its deadline.
+func (r txnRecord) abort() {
+	r.c.background(func(ctx context.Context) {
+		state, err := r.push(ctx, always)
+		if err == nil && state.Status == op.TxnAborted {
+			r.finish(ctx, aborted)
+		}
+	})
+}
+
+// finish resolves all intents, then deletes the record. It retries until ctx ends.
+func (r txnRecord) finish(ctx context.Context, end Status) {
+	if r.resolve(ctx, end) {
+		r.c.do(ctx, &op.DeleteRecord{Txn: r.id, Primary: r.primary})
+	}
+}
+
+func (r txnRecord) finishAsync(end Status) {
+	r.c.background(func(ctx context.Context) { r.finish(ctx, end) })
+}
+
+// removeIntentsAsync removes the intents of a transaction that cannot commit, and keeps its record.
+func (r txnRecord) removeIntentsAsync() {
+	r.c.background(func(ctx context.Context) { r.resolve(ctx, aborted) })
+}
+
+// resolve resolves all intents. It retries until ctx ends, and reports whether it finished.
+func (r txnRecord) resolve(ctx context.Context, end Status) bool {
+	if op.Unlisted(r.names) {
+		return r.resolveUnlisted(ctx, end)
+	}
+	for chunk := range chunks(r.names, namesChunkBytes, nameWeight) {
+		if !r.resolveChunk(ctx, chunk, end) {
+			return false
+		}
+	}
+	return true
+}
+
+// resolveUnlisted searches the whole key space for the intents of the transaction and resolves them.
+// It advances by position, so splits and merges cannot hide an intent.
+func (r txnRecord) resolveUnlisted(ctx context.Context, end Status) bool {
+	for from := (op.Position{}); ; {
+		to := r.c.router.State().Parts(from, op.Position{})[0].To
+		out := r.c.do(ctx, &op.FindIntents{Txn: r.id, From: from, To: to})
+		switch {
+		case out.Err != nil || !out.Done:
+			if !clock.Pause(ctx, time.Second) {
+				return false
+			}
+		case len(out.Txn.Names) > 0:
+			if !r.resolveChunk(ctx, out.Txn.Names, end) {
+				return false
+			}
+		case fsm.IsEnd(to):
+			return true
+		default:
+			from = to
+		}
+	}
+}
+
+// resolvePause is the initial backoff after a resolution that made no progress.
+const resolvePause = 20 * time.Millisecond
+
+// resolveChunk is resolve for names that fit into one operation. It sends a Resolve again if that
+// has failed or exceeded one log entry, or if its partition was split.
+func (r txnRecord) resolveChunk(ctx context.Context, names []op.Name, end Status) bool {
+	for wait := resolvePause; len(names) > 0; {
+		parts := group(names, r.c.router.Partition)
+		ops := make([]op.Op, len(parts))
+		for i, part := range parts {
+			ops[i] = &op.Resolve{Txn: r.id, Names: part, Committed: end.State == op.TxnCommitted, At: end.At}
+		}
+		names = nil
+		progress := false
+		for i, out := range r.c.router.Do(ctx, ops) {
+			if out.Err != nil || !out.Done {
+				names = append(names, parts[i]...)
+			}
+			progress = progress || out.Err == nil && out.Int > 0
+		}
+		switch {
+		case progress:
+			wait = resolvePause
+		case len(names) > 0 && !clock.Pause(ctx, wait):
+			return false
+		default:
+			wait = min(2*wait, time.Second)
+		}
+	}
+	return true
+}

@@ -1,0 +1,103 @@
+package coord
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/op"
+)
+
+// registry holds the open interactive transactions of a node, and the outcomes of the last
+// outcomesMax that have ended.
+type registry struct {
+	mu       sync.Mutex
+	closed   bool
+	admitted int // transactions that are open or starting
+	open     map[op.TxnID]*Tx
+	outcomes map[op.TxnID]outcome
+	ended    []op.TxnID // the keys of outcomes, oldest first
+}
+
+const outcomesMax = 4096
+
+// outcome is how a transaction ended on this node. State is 0 if its commit was uncertain.
+type outcome struct {
+	Status
+	wrote bool // it had writes, so its commit has left a record
+}
+
+// admit counts a starting transaction against a limit. Unless it fails, add or withdraw must follow.
+func (r *registry) admit(limit int) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return errStopping
+	}
+	if r.admitted >= limit {
+		return fmt.Errorf("%w on this node (limit %d): commit or roll back some, or raise transactions-max", ErrTooMany, limit)
+	}
+	r.admitted++
+	return nil
+}
+
+// withdraw reverts admit for a transaction that could not start.
+func (r *registry) withdraw() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.admitted--
+}
+
+// add registers a transaction and starts its timeout. It returns false if the registry is closed.
+func (r *registry) add(x *Tx, timeout time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return false
+	}
+	r.open[x.start] = x
+	x.timer = time.AfterFunc(timeout, func() { x.end(ErrTimedOut) })
+	return true
+}
+
+// remove replaces an open transaction by its outcome.
+func (r *registry) remove(x *Tx, end outcome) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	x.timer.Stop()
+	delete(r.open, x.start)
+	r.admitted--
+	r.outcomes[x.start] = end
+	r.ended = append(r.ended, x.start)
+	if len(r.ended) > outcomesMax {
+		delete(r.outcomes, r.ended[0])
+		r.ended = r.ended[1:]
+	}
+}
+
+// lookup returns what this node knows of a transaction. State is 0 if it knows nothing.
+func (r *registry) lookup(start op.TxnID) outcome {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.open[start] != nil {
+		return outcome{Status: Status{State: op.TxnPending}}
+	}
+	return r.outcomes[start]
+}
+
+// close refuses new transactions and returns the open ones.
+func (r *registry) close() []*Tx {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.closed = true
+	return slices.Collect(maps.Values(r.open))
+}
+
+// Open returns the number of open interactive transactions.
+func (c *Coordinator) Open() int {
+	c.txns.mu.Lock()
+	defer c.txns.mu.Unlock()
+	return c.txns.admitted
+}
