@@ -150,7 +150,7 @@ func (h *Handler) keyChanged(classes uint32, c mvcc.Change) {
 	if !c.WasLive && !c.Record.Deleted {
 		h.notify(classes, 'n', "new", c.Name.Key)
 	}
-	if hasOwnEvents(c.Record.Type) && !c.SameRev {
+	if c.Record.Type.Info().OwnEvents && !c.SameRev {
 		h.collectionChanged(classes, &c)
 		return
 	}
@@ -162,11 +162,6 @@ func (h *Handler) keyChanged(classes uint32, c mvcc.Change) {
 	if c.Cause == op.KindSet && c.Record.ExpireAt != 0 && c.Record.ExpireAt != c.WasExpireAt {
 		h.notify(classes, 'g', "expire", c.Name.Key)
 	}
-}
-
-// hasOwnEvents reports whether the events of a type come from operations rather than from values.
-func hasOwnEvents(t mvcc.Type) bool {
-	return t == mvcc.TypeList || t == mvcc.TypeSet || t == mvcc.TypeSortedSet
 }
 
 func (h *Handler) collectionChanged(classes uint32, c *mvcc.Change) {
@@ -192,7 +187,7 @@ func eventOf(c *mvcc.Change) (event string, letter byte) {
 	if info := c.Cause.Info(); info.Event != "" {
 		return info.Event, info.Class
 	}
-	if c.Record.Type == mvcc.TypeHash {
+	if c.Record.Type == op.TypeHash {
 		return "hset", 'h'
 	}
 	return "set", '$'

@@ -19,9 +19,9 @@ func testEvents(t *testing.T) {
 	l.do(t, "PSUBSCRIBE __key*")
 	live, gone := mvcc.Record{}, mvcc.Record{Deleted: true}
 	due := mvcc.Record{ExpireAt: 5}
-	hash, goneHash := mvcc.Record{Type: mvcc.TypeHash}, mvcc.Record{Type: mvcc.TypeHash, Deleted: true}
-	swept, sweptHash := mvcc.Record{TS: 9, Deleted: true}, mvcc.Record{TS: 9, Type: mvcc.TypeHash, Deleted: true}
-	late, lateList := mvcc.Record{TS: 9}, mvcc.Record{TS: 9, Type: mvcc.TypeList}
+	hash, goneHash := mvcc.Record{Type: op.TypeHash}, mvcc.Record{Type: op.TypeHash, Deleted: true}
+	swept, sweptHash := mvcc.Record{TS: 9, Deleted: true}, mvcc.Record{TS: 9, Type: op.TypeHash, Deleted: true}
+	late, lateList := mvcc.Record{TS: 9}, mvcc.Record{TS: 9, Type: op.TypeList}
 	events := op.Events(nil).Append(op.KeyChange{Op: &op.Incr{}, Exists: true}).Append(op.KeyChange{Op: &op.Delete{}, Position: 1, Existed: true})
 	for _, test := range []struct {
 		setting string

@@ -5,7 +5,6 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/internal/redis/pubsub"
-	"kahuna/mvcc"
 )
 
 // Before cluster version 3, the leader sees a transaction only as new values, which do not show how
@@ -19,18 +18,18 @@ func (h *Handler) transactionEvents(o op.Op, res *op.Result, send func(pubsub.Me
 		return
 	}
 	event, letter := op.EventOf(o)
-	deleted := res.Last == 0
+	deleted := res.Collection().Len == 0
 	switch o := o.(type) {
 	case *op.Store:
 		if !deleted {
-			event, letter = string(o.Event), typeClasses[mvcc.Type(o.Type)]
+			event, letter = string(o.Event), o.Type.Info().Class
 		}
 	case *op.Restore:
-		if deleted = false; hasOwnEvents(mvcc.Type(o.Type)) {
+		if deleted = false; o.Type.Info().OwnEvents {
 			event, letter = "restore", 'g'
 		}
 	case *op.Delete, *op.Expire:
-		event, deleted = "", hasOwnEvents(mvcc.Type(res.Last))
+		event, deleted = "", res.DeletedType().Info().OwnEvents
 	default:
 		if letter != 'l' && letter != 's' && letter != 'z' {
 			return
@@ -43,8 +42,6 @@ func (h *Handler) transactionEvents(o op.Op, res *op.Result, send func(pubsub.Me
 		eventMessages(classes, 'g', "del", o.Target().Key, send)
 	}
 }
-
-var typeClasses = map[mvcc.Type]byte{mvcc.TypeList: 'l', mvcc.TypeSet: 's', mvcc.TypeSortedSet: 'z'}
 
 // atomic is Backend.Atomic with the events that the leader cannot publish.
 func (h *Handler) atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) ([]op.Result, bool, error) {

@@ -79,7 +79,7 @@ func (l *lock) linked(owner []byte) (holder, error) {
 }
 
 func (l *lock) putHolder(h *holder) error {
-	_, err := l.v.Put(op.Holder(l.name, h.Owner), mvcc.Record{Type: mvcc.TypeString, Value: h.encode()})
+	_, err := l.v.Put(op.Holder(l.name, h.Owner), mvcc.Record{Type: op.TypeString, Value: h.encode()})
 	return err
 }
 

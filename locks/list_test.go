@@ -199,7 +199,7 @@ func TestListedEmptyOwner(t *testing.T) {
 }
 
 func (f *fixture) put(n op.Name, value []byte) {
-	if _, err := f.v.Put(n, mvcc.Record{Type: mvcc.TypeString, Value: value}); err != nil {
+	if _, err := f.v.Put(n, mvcc.Record{Type: op.TypeString, Value: value}); err != nil {
 		f.Fatal(err)
 	}
 }

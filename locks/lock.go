@@ -95,7 +95,7 @@ func (l *lock) save() error {
 		_, err := l.v.Delete(op.Lock(l.name))
 		return err
 	}
-	rec := mvcc.Record{Type: mvcc.TypeString}
+	rec := mvcc.Record{Type: op.TypeString}
 	switch {
 	case l.usesV1():
 		rec.NoRev = l.noRevV1()

@@ -234,13 +234,13 @@ func TestDamagedStateIsFatal(t *testing.T) {
 		"tokens fall":   {Permits: 2, Holds: []op.Hold{hold(2, 2, 1), hold(1, 1, 1)}},
 		"no ttl":        {Permits: 1, Holds: []op.Hold{hold(1, 1, 0)}},
 	} {
-		if _, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, &s)}); err == nil {
+		if _, err := Decode(mvcc.Record{Type: op.TypeString, Value: op.AppendLock(nil, &s)}); err == nil {
 			t.Errorf("%s: %+v is taken", what, s)
 		}
 	}
 	v := viewtest.New()
 	s := op.LockState{Permits: 1, Holds: []op.Hold{hold(5, 5, 1)}}
-	if _, err := v.Put(op.Lock(name), mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, &s)}); err != nil {
+	if _, err := v.Put(op.Lock(name), mvcc.Record{Type: op.TypeString, Value: op.AppendLock(nil, &s)}); err != nil {
 		t.Fatal(err)
 	}
 	v.Begin(4)
@@ -253,11 +253,11 @@ func FuzzDecode(f *testing.F) {
 	f.Add(op.AppendLock(nil, &op.LockState{Permits: 1, Holds: []op.Hold{{Owner: []byte("o"), Token: 1, Granted: 2, TTLMilli: 3}}}))
 	f.Add(op.AppendLock(nil, &op.LockState{Shared: true, Holds: []op.Hold{{Owner: []byte("o"), Token: 1, Granted: 2, TTLMilli: 3}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: b})
+		s, err := Decode(mvcc.Record{Type: op.TypeString, Value: b})
 		if err != nil {
 			return
 		}
-		again, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: s.encode()})
+		again, err := Decode(mvcc.Record{Type: op.TypeString, Value: s.encode()})
 		if err != nil || !bytes.Equal(again.encode(), s.encode()) {
 			t.Errorf("%x is %+v and then %+v, %v", b, s, again, err)
 		}

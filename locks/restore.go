@@ -12,7 +12,7 @@ import (
 // may end while the later ones are still being written.
 func RestoreOps(row op.Row, holders map[string][]byte) ([]op.Op, error) {
 	name := row.Name.Key
-	s, err := Decode(mvcc.Record{Type: mvcc.Type(row.Type), Value: row.Value})
+	s, err := Decode(mvcc.Record{Type: row.Type, Value: row.Value})
 	if err != nil {
 		return nil, fmt.Errorf("%w: lock %q", err, name)
 	}

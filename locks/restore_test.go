@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 	"kahuna/mvcc/viewtest"
 )
 
@@ -23,7 +22,7 @@ func (f *fixture) backup(n int) (op.Row, map[string][]byte) {
 	for i := range n {
 		holders[string(f.owner(i))] = get(op.Holder(name, f.owner(i)))
 	}
-	return op.Row{Name: op.Lock(name), Type: byte(mvcc.TypeString), Value: get(op.Lock(name))}, holders
+	return op.Row{Name: op.Lock(name), Type: op.TypeString, Value: get(op.Lock(name))}, holders
 }
 
 // state returns the lock without the timestamps of its leases, which a restore replaces.

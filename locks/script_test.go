@@ -116,7 +116,7 @@ func show(command string, r op.Result) string {
 var statuses = map[op.Status]string{op.Mismatch: "mismatch", op.BadSettings: "bad settings", op.TooLarge: "too large"}
 
 func showStored(_ op.Name, value []byte) string {
-	s, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: value})
+	s, err := Decode(mvcc.Record{Type: op.TypeString, Value: value})
 	if err != nil {
 		return err.Error() + " " + strconv.Quote(string(value))
 	}

@@ -74,7 +74,7 @@ func (s *State) encode() []byte {
 // Decode decodes the record of a held lock. The owners alias the record's value.
 func Decode(rec mvcc.Record) (State, error) {
 	s, err := decodeState(rec.Value)
-	if err != nil || rec.Type != mvcc.TypeString || !s.valid() {
+	if err != nil || rec.Type != op.TypeString || !s.valid() {
 		return State{}, ErrDamaged
 	}
 	return s, nil
@@ -151,7 +151,7 @@ func StartLeases(n op.Name, value []byte, since op.Timestamp, now int64) ([]byte
 			h.Started = now
 		}
 	}
-	rec := mvcc.Record{Type: mvcc.TypeString, Value: value}
+	rec := mvcc.Record{Type: op.TypeString, Value: value}
 	if n.Space == op.SpaceHold {
 		h, err := decodeHolder(rec)
 		start(&h.Hold)

@@ -81,14 +81,14 @@ func TestDecode(t *testing.T) {
 	hold := Hold{Hold: op.Hold{Token: 1, Granted: 1, TTLMilli: 50}, Started: 7}
 	s := State{Shared: true, Holds: []Hold{hold, hold}}
 	value := s.encode()
-	if got, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: value}); err != nil || fmt.Sprint(got) != fmt.Sprint(s) {
+	if got, err := Decode(mvcc.Record{Type: op.TypeString, Value: value}); err != nil || fmt.Sprint(got) != fmt.Sprint(s) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	ttl := bytes.IndexByte(value, 2*50)
 	for what, rec := range map[string]mvcc.Record{
-		"another type":  {Type: mvcc.TypeHash, Value: value},
-		"an extra byte": {Type: mvcc.TypeString, Value: slices.Concat(value, []byte{0})},
-		"lease 0":       {Type: mvcc.TypeString, Value: slices.Concat(value[:ttl], []byte{0}, value[ttl:])},
+		"another type":  {Type: op.TypeHash, Value: value},
+		"an extra byte": {Type: op.TypeString, Value: slices.Concat(value, []byte{0})},
+		"lease 0":       {Type: op.TypeString, Value: slices.Concat(value[:ttl], []byte{0}, value[ttl:])},
 	} {
 		if _, err := Decode(rec); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: %v", what, err)

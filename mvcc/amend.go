@@ -47,7 +47,7 @@ func (w Writer) AddToCounter(n op.Name, delta int64, ts op.Timestamp) error {
 		return err
 	}
 	if !had {
-		s.Record = Record{TS: ts, Rev: 1, Type: TypeString}
+		s.Record = Record{TS: ts, Rev: 1, Type: op.TypeString}
 	}
 	sum := CounterValue(s.Record) + delta
 	if sum <= 0 {

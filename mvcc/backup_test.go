@@ -83,7 +83,7 @@ func TestImportNeverLowersRevision(t *testing.T) {
 		f := newFixture(t).write(1, "k=1").write(2, "k=2")
 		var w mvcc.Working
 		w.Reset(f.memory, 9)
-		c.rec.Type = mvcc.TypeString
+		c.rec.Type = op.TypeString
 		f.check(w.Import(key(c.name), c.rec))
 		f.check(w.Flush(f.writer()))
 		got, err := mvcc.Current(f.memory, key(c.name))

@@ -123,7 +123,7 @@ func TestCollectHotName(t *testing.T) {
 		err := r.batch(func(w mvcc.Writer) error {
 			var work mvcc.Working
 			work.Reset(w.Batch, r.now)
-			_, err := work.Put(op.Key([]byte(key)), mvcc.Record{Type: mvcc.TypeString, Value: []byte("v")})
+			_, err := work.Put(op.Key([]byte(key)), mvcc.Record{Type: op.TypeString, Value: []byte("v")})
 			return errors.Join(err, work.Flush(w))
 		})
 		if err != nil {
@@ -248,7 +248,7 @@ func TestCollectResumesWithinKey(t *testing.T) {
 		var w mvcc.Working
 		w.Reset(f.memory, at+1)
 		for _, owner := range []string{"x", "y", "z"} {
-			_, err := w.Put(op.Holder(lock, []byte(owner)), mvcc.Record{Type: mvcc.TypeString})
+			_, err := w.Put(op.Holder(lock, []byte(owner)), mvcc.Record{Type: op.TypeString})
 			f.check(err)
 		}
 		f.check(w.Flush(f.writer()))

@@ -105,7 +105,7 @@ func (d *pair) call(work *mvcc.Working, n op.Name) error {
 		erra, errb := work.PutExpiry(n, at), d.view.PutExpiry(n, at)
 		got, want, err = outcome("", erra), outcome("", errb), errb
 	default:
-		rec := mvcc.Record{Type: mvcc.TypeString, Value: d.run.value(), ExpireAt: d.expiry(work.Now()), NoRev: k == 5}
+		rec := mvcc.Record{Type: op.TypeString, Value: d.run.value(), ExpireAt: d.expiry(work.Now()), NoRev: k == 5}
 		a, erra := work.Put(n, rec)
 		b, errb := d.view.Put(n, rec)
 		got, want, err = outcome(recordText(a, true), erra), outcome(recordText(b, true), errb), errb

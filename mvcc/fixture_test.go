@@ -112,13 +112,13 @@ func (f *fixture) change(w *mvcc.Working, changes string) {
 	for _, change := range strings.Split(changes, " ") {
 		name, rest, _ := strings.Cut(change, "=")
 		parts := strings.Split(rest, "/")
-		rec := mvcc.Record{Type: mvcc.TypeString, Value: []byte(parts[0])}
+		rec := mvcc.Record{Type: op.TypeString, Value: []byte(parts[0])}
 		for _, option := range parts[1:] {
 			switch option {
 			case "norev":
 				rec.NoRev = true
 			case "list":
-				rec.Type = mvcc.TypeList
+				rec.Type = op.TypeList
 			case "lease":
 				rec.Lease = 7
 			default:
@@ -148,7 +148,7 @@ func (f *fixture) write(at op.Timestamp, changes string) *fixture {
 
 // intent prewrites a key at a timestamp, for the transaction with that ID.
 func (f *fixture) intent(at op.Timestamp, name string) *fixture {
-	f.check(f.writer().PutIntent(at, at, key(name), op.Write{Name: key(name), Type: byte(mvcc.TypeString)}))
+	f.check(f.writer().PutIntent(at, at, key(name), op.Write{Name: key(name), Type: op.TypeString}))
 	return f
 }
 

@@ -207,7 +207,7 @@ func (w Writer) dropIntent(i *intent) {
 
 // version returns the version that a write becomes on top of cur.
 func version(write *op.Write, cur stored, at op.Timestamp) Record {
-	r := Record{TS: at, Rev: cur.Rev + 1, Type: Type(write.Type), Deleted: write.Deleted, NoRev: write.NoRev,
+	r := Record{TS: at, Rev: cur.Rev + 1, Type: op.Type(write.Type), Deleted: write.Deleted, NoRev: write.NoRev,
 		ExpireAt: write.ExpireAt, Value: write.Value, Lease: write.Lease}
 	if write.KeepRev {
 		r.Rev = cur.Rev

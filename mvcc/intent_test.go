@@ -67,7 +67,7 @@ func TestUnchangedIdempotencyRecord(t *testing.T) {
 	f.equal("after the deletion", fmt.Sprint(same, err), "true <nil>")
 	var w mvcc.Working
 	w.Reset(f.memory, 7)
-	_, err = w.Put(n, mvcc.Record{Type: mvcc.TypeString})
+	_, err = w.Put(n, mvcc.Record{Type: op.TypeString})
 	f.check(errors.Join(err, w.Flush(f.writer())))
 	same, err = mvcc.Unchanged(f.memory, expired, 5)
 	f.equal("after another write", fmt.Sprint(same, err), "false <nil>")

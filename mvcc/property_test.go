@@ -156,7 +156,7 @@ func (r *run) change(work *mvcc.Working, x *modelName) (func(), error) {
 		cur.TS, cur.ExpireAt = r.now, at
 		return func() { x.replace(cur) }, work.PutExpiry(x.name, at)
 	}
-	rec := mvcc.Record{Type: mvcc.TypeString, Value: r.value(), ExpireAt: r.expiry(), NoRev: r.r.IntN(4) == 0}
+	rec := mvcc.Record{Type: op.TypeString, Value: r.value(), ExpireAt: r.expiry(), NoRev: r.r.IntN(4) == 0}
 	got, err := work.Put(x.name, rec)
 	return func() { x.replace(got) }, err
 }
@@ -175,7 +175,7 @@ func (x *modelName) replace(r mvcc.Record) {
 
 func (r *run) lay(x *modelName) {
 	start := r.now - op.Timestamp(r.r.IntN(12)) // it may have started before the last write
-	write := op.Write{Name: x.name, Type: byte(mvcc.TypeString), Deleted: r.r.IntN(4) == 0, NoRev: r.r.IntN(4) == 0}
+	write := op.Write{Name: x.name, Type: op.TypeString, Deleted: r.r.IntN(4) == 0, NoRev: r.r.IntN(4) == 0}
 	if !write.Deleted {
 		write.Value, write.ExpireAt = r.value(), r.expiry()
 	}
@@ -305,7 +305,7 @@ func TestDifferenceIsFound(t *testing.T) {
 				err := r.batch(func(w mvcc.Writer) error {
 					var work mvcc.Working
 					work.Reset(w.Batch, r.now)
-					rec, err := work.Put(x.name, mvcc.Record{Type: mvcc.TypeString, Value: r.value()})
+					rec, err := work.Put(x.name, mvcc.Record{Type: op.TypeString, Value: r.value()})
 					x.add(rec)
 					return errors.Join(err, work.Flush(w))
 				})

@@ -42,7 +42,7 @@ func TestUnchangedRangeSkipsOtherNames(t *testing.T) {
 		n, at := op.Key(fmt.Appendf(nil, "{%d}%04d", i%7, i)), op.Timestamp(i+1)
 		var w mvcc.Working
 		w.Reset(b, at)
-		if _, err := w.Put(n, mvcc.Record{Type: mvcc.TypeString}); err != nil {
+		if _, err := w.Put(n, mvcc.Record{Type: op.TypeString}); err != nil {
 			t.Fatal(err)
 		}
 		if err := w.Flush(mvcc.Writer{Batch: b}); err != nil {

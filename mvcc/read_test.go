@@ -105,7 +105,7 @@ func TestSeen(t *testing.T) {
 }
 
 func TestCollectionTypes(t *testing.T) {
-	for typ, want := range map[mvcc.Type]bool{mvcc.TypeString: false, mvcc.TypeHash: true, mvcc.TypeSortedSet: true} {
+	for typ, want := range map[op.Type]bool{op.TypeString: false, op.TypeHash: true, op.TypeSortedSet: true} {
 		if typ.IsCollection() != want {
 			t.Errorf("type %d is a collection: %v", typ, !want)
 		}

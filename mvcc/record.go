@@ -89,7 +89,7 @@ func decode(b []byte) (s stored, err error) {
 	format, flags := d.Byte(), d.Byte()
 	s.Deleted, s.NoRev = flags&flagDeleted != 0, flags&flagNoRev != 0
 	s.intent, s.lost = flags&flagIntent != 0, flags&flagLost != 0
-	s.Type, s.TS, s.Rev = Type(d.Byte()), op.Timestamp(d.BigEndian64()), d.Uint()
+	s.Type, s.TS, s.Rev = op.Type(d.Byte()), op.Timestamp(d.BigEndian64()), d.Uint()
 	if flags&flagExpires != 0 {
 		s.ExpireAt = op.Timestamp(d.BigEndian64())
 	}

@@ -120,7 +120,7 @@ func (p *player) one(command string, a *viewtest.Args) (string, error) {
 	n := parseName(a.Word())
 	switch command {
 	case "put":
-		rec := mvcc.Record{Type: mvcc.TypeString, Value: parseValue(a.Word())}
+		rec := mvcc.Record{Type: op.TypeString, Value: parseValue(a.Word())}
 		if a.Is("until") {
 			rec.ExpireAt = parseTime(a.Word())
 		}
@@ -154,7 +154,7 @@ func (p *player) transact(w mvcc.Writer, command string, a *viewtest.Args) (stri
 		there, err := w.Resolve(n, txn, true, parseTime(at))
 		return fmt.Sprint("resolved ", there), err
 	}
-	write := op.Write{Name: n, Type: byte(mvcc.TypeString), Deleted: a.Is("deleted")}
+	write := op.Write{Name: n, Type: op.TypeString, Deleted: a.Is("deleted")}
 	if !write.Deleted {
 		write.Value = parseValue(a.Word())
 	}

@@ -18,7 +18,7 @@ func TestFirstTombstoneIsCollected(t *testing.T) {
 	var work mvcc.Working
 	work.SetVersion(op.V2)
 	work.Reset(b, 100)
-	_, putErr := work.Put(n, mvcc.Record{Type: mvcc.TypeString})
+	_, putErr := work.Put(n, mvcc.Record{Type: op.TypeString})
 	rev, deleteErr := work.Delete(n)
 	if err := errors.Join(putErr, deleteErr, work.Flush(w)); err != nil || rev != 1 {
 		t.Fatalf("the deletion has revision %d: %v", rev, err)

@@ -2,27 +2,11 @@ package mvcc
 
 import "kahuna/internal/op"
 
-// Type is the data type of a key's value.
-type Type byte
-
-// Types are stored on disk: only add new ones.
-const (
-	TypeString Type = 1 // also locks, sequences and idempotency records
-	// Package collection encodes the other types.
-	TypeHash      Type = 2
-	TypeList      Type = 3
-	TypeSet       Type = 4
-	TypeSortedSet Type = 5
-)
-
-// IsCollection reports whether the type is a hash, list, set or sorted set.
-func (t Type) IsCollection() bool { return t >= TypeHash && t <= TypeSortedSet }
-
 // Record is one version of a name.
 type Record struct {
 	TS       op.Timestamp // commit timestamp
 	Rev      uint64       // counts the name's writes, starting at 1
-	Type     Type
+	Type     op.Type
 	Deleted  bool
 	NoRev    bool         // the value is not retained in the history
 	ExpireAt op.Timestamp // absent from this time on; 0 means never

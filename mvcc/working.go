@@ -300,7 +300,7 @@ func (r *row) intent() (format byte, write op.Write, resolved int) {
 }
 
 func (r *row) write() op.Write {
-	return op.Write{Name: r.name, Type: byte(r.next.Type), Value: r.next.Value, Deleted: r.next.Deleted, NoRev: r.next.NoRev,
+	return op.Write{Name: r.name, Type: r.next.Type, Value: r.next.Value, Deleted: r.next.Deleted, NoRev: r.next.NoRev,
 		ExpireAt: r.next.ExpireAt, KeepRev: r.next.Rev == r.old.Rev, Lease: r.next.Lease, Events: r.events}
 }
 

@@ -21,7 +21,7 @@ func TestReadValuesAreNotRetained(t *testing.T) {
 	var w mvcc.Working
 	for i := range values {
 		w.Reset(m, op.Timestamp(i+1))
-		if _, err := w.Put(name(i), mvcc.Record{Type: mvcc.TypeString, Value: make([]byte, bytes)}); err != nil {
+		if _, err := w.Put(name(i), mvcc.Record{Type: op.TypeString, Value: make([]byte, bytes)}); err != nil {
 			t.Fatal(err)
 		}
 		if err := w.Flush(mvcc.Writer{Batch: m}); err != nil {
@@ -89,7 +89,7 @@ func TestPutIntentsGuardsReads(t *testing.T) {
 		f, page := newFixture(t).write(1, "read=1 peeked=1"), op.Name{Space: op.SpacePage, Key: []byte("p")}
 		var w mvcc.Working
 		w.Reset(f.memory, 2)
-		_, err := w.Put(page, mvcc.Record{Type: mvcc.TypeString, Value: []byte("page")})
+		_, err := w.Put(page, mvcc.Record{Type: op.TypeString, Value: []byte("page")})
 		f.check(errors.Join(err, w.Flush(f.writer())))
 		w.Reset(f.memory, 10)
 		for i := range others {
@@ -121,7 +121,7 @@ func TestReadPage(t *testing.T) {
 	f, page := newFixture(t), op.Name{Space: op.SpacePage, Key: []byte("p")}
 	var w mvcc.Working
 	w.Reset(f.memory, 5)
-	_, err := w.Put(page, mvcc.Record{Type: mvcc.TypeString})
+	_, err := w.Put(page, mvcc.Record{Type: op.TypeString})
 	f.check(errors.Join(err, w.Flush(f.writer())))
 	w.Reset(f.memory, 5)
 	if _, _, err := w.Get(page); !errors.Is(err, mvcc.ErrOrder) {
@@ -250,7 +250,7 @@ func checkRoom(f *fixture, path []string, name, value string) {
 		_, err = w.PutIntents(to, 9, key(name))
 		covered("the intent", asked, err)
 	default:
-		write := op.Write{Name: key(name), Type: byte(mvcc.TypeString), Value: []byte(value), ExpireAt: 60}
+		write := op.Write{Name: key(name), Type: op.TypeString, Value: []byte(value), ExpireAt: 60}
 		var room int
 		room, asked, err = mvcc.Admit(f.memory, 9, 9, key(name), &write)
 		covered("the intent", room, errors.Join(err, to.PutIntent(10, 9, key(name), write)))

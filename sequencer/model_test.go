@@ -116,7 +116,7 @@ func (g *game) next() {
 		}
 		return
 	}
-	if res.Status != op.OK || !first.IsInt64() || res.Int != first.Int64() || res.Last != last.Int64() || res.Step != g.s.Step {
+	if res.Status != op.OK || !first.IsInt64() || res.Int != first.Int64() || res.Range().Last != last.Int64() || res.Range().Step != g.s.Step {
 		g.t.Fatalf("%d of %+v after %v: %+v, want %v to %v", o.Count, g.s, g.last, res, first, last)
 	}
 	g.last = last
@@ -134,7 +134,7 @@ func (g *game) repeated(o *op.SeqNext, was, res op.Result) {
 		}
 		return
 	}
-	if res.Int != was.Int || res.Last != was.Last || res.Step != was.Step {
+	if res.Int != was.Int || res.Range().Last != was.Range().Last || res.Range().Step != was.Range().Step {
 		g.t.Fatalf("the same key got %+v and then %+v", was, res)
 	}
 }
@@ -145,7 +145,7 @@ func (g *game) once(res op.Result, count uint32) {
 		return
 	}
 	for i := range int64(count) {
-		value := res.Int + i*res.Step
+		value := res.Int + i*res.Range().Step
 		if g.given[value] {
 			g.t.Fatalf("%d was given twice", value)
 		}
@@ -234,7 +234,7 @@ func TestDamagedStateIsFatal(t *testing.T) {
 	put := func(n op.Name, value []byte) {
 		t.Helper()
 		v.Begin(v.Now() + 1)
-		if _, err := v.Put(n, mvcc.Record{Type: mvcc.TypeString, Value: value}); err != nil {
+		if _, err := v.Put(n, mvcc.Record{Type: op.TypeString, Value: value}); err != nil {
 			t.Fatal(err)
 		}
 		v.Begin(v.Now() + 1)
@@ -255,7 +255,7 @@ func TestDamagedStateIsFatal(t *testing.T) {
 		}
 	}
 	valid := op.AppendSeq(nil, &op.SeqState{SeqSettings: Options{}.Settings()})
-	if _, err := Decode(mvcc.Record{Type: mvcc.TypeHash, Value: valid}); err == nil {
+	if _, err := Decode(mvcc.Record{Type: op.TypeHash, Value: valid}); err == nil {
 		t.Error("a record of another type is taken")
 	}
 }
@@ -263,7 +263,7 @@ func TestDamagedStateIsFatal(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	f.Add(op.AppendSeq(nil, &op.SeqState{SeqSettings: Options{}.Settings(), Last: 7, Started: true, Created: 5}), uint32(3))
 	f.Fuzz(func(t *testing.T, b []byte, count uint32) {
-		s, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: b})
+		s, err := Decode(mvcc.Record{Type: op.TypeString, Value: b})
 		if err != nil || count == 0 {
 			return
 		}

@@ -55,7 +55,9 @@ type allocation struct {
 const allocationBytes = 8 + 4 + 3*8
 
 func (a allocation) result() op.Result {
-	return op.Result{Done: true, Int: a.first, Last: a.last, Step: a.step}
+	res := op.Result{Done: true}
+	res.SetRange(op.SeqRange{First: a.first, Last: a.last, Step: a.step})
+	return res
 }
 
 // lookupIdem returns the earlier result for an idempotency key, if it belongs to this incarnation
@@ -79,7 +81,7 @@ func lookupIdem(v mvcc.View, o *op.SeqNext, created op.Timestamp) (res op.Result
 
 func (a allocation) saveIdem(v mvcc.View, o *op.SeqNext) error {
 	_, err := v.Put(idem(o), mvcc.Record{
-		Type:     mvcc.TypeString,
+		Type:     op.TypeString,
 		NoRev:    true,
 		ExpireAt: v.Now().Add(o.IdemMilli),
 		Value:    a.encode(),

@@ -81,7 +81,7 @@ func show(command string, r op.Result) string {
 	case !r.Done:
 		return "no"
 	case command == "next":
-		return fmt.Sprintf("%d to %d step %d", r.Int, r.Last, r.Step)
+		return fmt.Sprintf("%d to %d step %d", r.Int, r.Range().Last, r.Range().Step)
 	}
 	return "done"
 }
@@ -99,7 +99,7 @@ func showStored(n op.Name, value []byte) string {
 		}
 		return fmt.Sprintf("of %s count %d: %d to %d step %d", viewtest.Time(a.created), a.count, a.first, a.last, a.step)
 	}
-	s, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: value})
+	s, err := Decode(mvcc.Record{Type: op.TypeString, Value: value})
 	if err != nil {
 		return strconv.Quote(string(value))
 	}

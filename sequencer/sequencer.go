@@ -113,7 +113,7 @@ func Get(v mvcc.View, o *op.SeqGet) (op.Result, error) {
 func Decode(rec mvcc.Record) (op.SeqState, error) {
 	seq, err := op.DecodeSeq(rec.Value)
 	s := state{seq}
-	if err != nil || rec.Type != mvcc.TypeString || !Valid(s.SeqSettings) || s.Started && !s.validLast(s.Last) {
+	if err != nil || rec.Type != op.TypeString || !Valid(s.SeqSettings) || s.Started && !s.validLast(s.Last) {
 		return op.SeqState{}, ErrDamaged
 	}
 	return s.SeqState, nil
@@ -132,6 +132,6 @@ func load(v mvcc.View, name []byte) (op.SeqState, bool, error) {
 }
 
 func save(v mvcc.View, name []byte, s *op.SeqState) error {
-	_, err := v.Put(op.Seq(name), mvcc.Record{Type: mvcc.TypeString, Value: op.AppendSeq(nil, s), NoRev: true})
+	_, err := v.Put(op.Seq(name), mvcc.Record{Type: op.TypeString, Value: op.AppendSeq(nil, s), NoRev: true})
 	return err
 }

@@ -10,9 +10,9 @@ import (
 
 func skipped(t *testing.T, s op.SeqState, n uint64) (op.SeqState, bool) {
 	t.Helper()
-	value, exhausted, err := Skip(mvcc.Record{Type: mvcc.TypeString, Value: op.AppendSeq(nil, &s)}, n)
+	value, exhausted, err := Skip(mvcc.Record{Type: op.TypeString, Value: op.AppendSeq(nil, &s)}, n)
 	if err == nil {
-		s, err = Decode(mvcc.Record{Type: mvcc.TypeString, Value: value})
+		s, err = Decode(mvcc.Record{Type: op.TypeString, Value: value})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestBehind(t *testing.T) {
 		{unused, unused, 0, false},
 		{at(1, 2), cycling, 0, false},
 	} {
-		rec := mvcc.Record{Type: mvcc.TypeString, Value: op.AppendSeq(nil, &c.now)}
+		rec := mvcc.Record{Type: op.TypeString, Value: op.AppendSeq(nil, &c.now)}
 		if got, err := Behind(rec, c.skip, &c.earlier); err != nil || got != c.want {
 			t.Errorf("%+v: got %v, %v", c, got, err)
 		}

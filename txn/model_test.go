@@ -95,7 +95,7 @@ func (w *world) begin() {
 		name := op.Key([]byte(letters[l]))
 		switch {
 		case i < 1+w.r.IntN(2):
-			wr := op.Write{Name: name, Type: byte(mvcc.TypeString), Value: fmt.Appendf(nil, "%d", x.start)}
+			wr := op.Write{Name: name, Type: op.TypeString, Value: fmt.Appendf(nil, "%d", x.start)}
 			if w.r.IntN(5) == 0 {
 				wr.Deleted, wr.Value = true, nil
 			}

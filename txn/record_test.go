@@ -83,7 +83,7 @@ func TestPrewriteLimits(t *testing.T) {
 		t.Errorf("an oversized record: status %d, %v", res.Status, err)
 	}
 	o.Names = namesOfSize(pending, txn.RecordBytesMax)
-	o.Writes = []op.Write{{Name: home, Type: byte(mvcc.TypeString)}}
+	o.Writes = []op.Write{{Name: home, Type: op.TypeString}}
 	if _, err := txn.Prewrite(withRoom(w, txn.RecordBytesMax), 10, o, 1); !errors.Is(err, mvcc.ErrNoRoom) {
 		t.Errorf("room for the record only: %v", err)
 	}
@@ -105,8 +105,8 @@ func TestResolveMakesProgressOrFails(t *testing.T) {
 	w := newWriter(t)
 	names := []op.Name{op.Key([]byte("small")), op.Key([]byte("large"))}
 	done(t)(txn.Prewrite(w, 2, &op.Prewrite{Txn: 1, Primary: home, Writes: []op.Write{
-		{Name: names[0], Type: byte(mvcc.TypeString)},
-		{Name: names[1], Type: byte(mvcc.TypeString), Value: make([]byte, 8000)},
+		{Name: names[0], Type: op.TypeString},
+		{Name: names[1], Type: op.TypeString, Value: make([]byte, 8000)},
 	}}, 1))
 	o := &op.Resolve{Txn: 1, Committed: true, At: 3, Names: names}
 	if res, err := txn.Resolve(withRoom(w, 4000), o); err != nil || res.Done || res.Int != 1 {

@@ -59,7 +59,7 @@ func (p *player) apply(w mvcc.Writer, command string, a *viewtest.Args) (op.Resu
 	if command == "put" {
 		var work mvcc.Working
 		work.Reset(w.Batch, p.now)
-		_, err := work.Put(op.Key(a.Bytes()), mvcc.Record{Type: mvcc.TypeString, Value: a.Bytes()})
+		_, err := work.Put(op.Key(a.Bytes()), mvcc.Record{Type: op.TypeString, Value: a.Bytes()})
 		return op.Result{Done: true}, errors.Join(err, work.Flush(w))
 	}
 	id := timeOf(a.Word())
@@ -95,7 +95,7 @@ func prewrite(id op.TxnID, a *viewtest.Args) *op.Prewrite {
 	for _, word := range rest(a) {
 		name, value, _ := strings.Cut(word, "=")
 		n := op.Key([]byte(name))
-		o.Writes = append(o.Writes, op.Write{Name: n, Type: byte(mvcc.TypeString), Value: []byte(value), Deleted: value == ""})
+		o.Writes = append(o.Writes, op.Write{Name: n, Type: op.TypeString, Value: []byte(value), Deleted: value == ""})
 		if o.AtPrimary {
 			o.Names = append(o.Names, n)
 		}

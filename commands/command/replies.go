@@ -6,7 +6,6 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 func ReplyOK(w *resp.Writer, _ ReplyInput) { w.SimpleString("OK") }
@@ -141,7 +140,7 @@ func OrError(w *resp.Writer, write func() error) {
 	}
 }
 
-func IsString(r *op.Result) bool { return r.Found && mvcc.Type(r.Int) == mvcc.TypeString }
+func IsString(r *op.Result) bool { return r.Found && r.Key().Type == op.TypeString }
 
 // CorruptValue wraps the error from decoding a stored value. It returns nil if err is nil.
 func CorruptValue(err error) error {

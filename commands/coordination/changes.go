@@ -10,7 +10,6 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 func changeRows() []command.Row {
@@ -140,7 +139,7 @@ func writeChange(w *resp.Writer, space op.Space, it *op.Item) error {
 		}
 		writeLock(w, it.Key, &l, 0)
 	default:
-		return command.WriteTyped(w, mvcc.Type(it.Type), it.Value)
+		return command.WriteTyped(w, it.Type, it.Value)
 	}
 	return nil
 }

@@ -12,7 +12,6 @@ import (
 	"kahuna/commands/data"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 func keyRows() []command.Row {
@@ -123,11 +122,11 @@ func replyTyped(w *resp.Writer, a command.ReplyInput) {
 		w.Null()
 		return
 	}
-	if command.Omitted(mvcc.Type(r.Int), r.Value) {
+	if command.Omitted(r.Key().Type, r.Value) {
 		w.Error(command.OmittedText(&r.Result))
 		return
 	}
-	command.OrError(w, func() error { return command.WriteTyped(w, mvcc.Type(r.Int), r.Value) })
+	command.OrError(w, func() error { return command.WriteTyped(w, r.Key().Type, r.Value) })
 }
 
 func replyMeta(w *resp.Writer, a command.ReplyInput) {
@@ -140,13 +139,13 @@ func replyMeta(w *resp.Writer, a command.ReplyInput) {
 
 func writeMeta(w *resp.Writer, a command.ReplyInput) error {
 	r := a.First()
-	if r.Last != 0 {
+	if r.Key().Lease != 0 {
 		w.Map(5)
 	} else {
 		w.Map(4)
 	}
 	w.BulkString("value")
-	if err := command.WriteTyped(w, mvcc.Type(r.Int), r.Value); err != nil {
+	if err := command.WriteTyped(w, r.Key().Type, r.Value); err != nil {
 		return err
 	}
 	w.BulkString("revision")
@@ -155,9 +154,9 @@ func writeMeta(w *resp.Writer, a command.ReplyInput) error {
 	w.Uint(uint64(r.TS))
 	w.BulkString("ttl-ms")
 	w.Int(command.Remaining(r.ExpireAt, a.Now))
-	if r.Last != 0 {
+	if r.Key().Lease != 0 {
 		w.BulkString("lease")
-		w.Int(r.Last)
+		w.Uint(uint64(r.Key().Lease))
 	}
 	return nil
 }
@@ -248,7 +247,7 @@ func writeVersion(w *resp.Writer, it *op.Item) error {
 	case it.Deleted:
 		w.Null()
 	default:
-		return command.WriteTyped(w, mvcc.Type(it.Type), it.Value)
+		return command.WriteTyped(w, it.Type, it.Value)
 	}
 	return nil
 }
@@ -344,7 +343,7 @@ func writeItem(w *resp.Writer, it *op.Item, value bool) error {
 	}
 	w.Array(3)
 	w.Bulk(op.ClientName(it.Key))
-	err := command.WriteTyped(w, mvcc.Type(it.Type), it.Value)
+	err := command.WriteTyped(w, it.Type, it.Value)
 	w.Uint(it.Rev)
 	return err
 }

@@ -61,7 +61,8 @@ func (w *leasedWait) finish(ctx context.Context, c *command.Call, out op.Outcome
 		}
 		return out
 	}
-	renew := &op.LockRenew{Name: o.Name, Owner: o.Owner, Shared: o.Shared, Permits: o.Permits, Lease: o.Lease}
+	renew := new(op.LockRenew(*o))
+	renew.TTLMilli = 0
 	res, err := command.Guards{Attach: &w.attach}.Run(ctx, c, renew)
 	if err == nil && !res.Done {
 		err = fmt.Errorf("%w: the lock was granted, but lost before it was attached to lease %d", router.ErrTryAgain, o.Lease)

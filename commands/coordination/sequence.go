@@ -94,8 +94,8 @@ func parseSeqNext(p *command.Parser) command.Request {
 	return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
 		w.Array(3)
 		w.Int(a.First().Int)
-		w.Int(a.First().Last)
-		w.Int(a.First().Step)
+		w.Int(a.First().Range().Last)
+		w.Int(a.First().Range().Step)
 	})
 }
 

@@ -11,7 +11,6 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/collection"
-	"kahuna/mvcc"
 )
 
 // setOperator combines sets or sorted sets.
@@ -40,7 +39,7 @@ func computeRequest(compute computation, write func(*resp.Writer, []op.Scored)) 
 }
 
 // storeRequest returns a request that stores the result of compute under a key, in a transaction.
-func storeRequest(p *command.Parser, key []byte, typ mvcc.Type, compute computation) command.Request {
+func storeRequest(p *command.Parser, key []byte, typ op.Type, compute computation) command.Request {
 	event := []byte(p.Row.Name)
 	if p.Row.Name == "sort" {
 		event = []byte("sortstore")
@@ -50,7 +49,7 @@ func storeRequest(p *command.Parser, key []byte, typ mvcc.Type, compute computat
 		err := c.Transact(ctx, func(tx *command.Call) error {
 			elements, err := compute(ctx, tx)
 			if n = len(elements); err == nil {
-				_, err = tx.One(ctx, &op.Store{Key: key, Type: byte(typ), Elements: elements, Event: event})
+				_, err = tx.One(ctx, &op.Store{Key: key, Type: typ, Elements: elements, Event: event})
 			}
 			return err
 		})
@@ -88,7 +87,7 @@ type algebra struct {
 // operand is a set or sorted set. A member of a set has the score 1.
 type operand struct {
 	key    []byte
-	typ    mvcc.Type
+	typ    op.Type
 	length int64
 	weight float64
 }
@@ -123,7 +122,7 @@ func (a *algebra) compute(ctx context.Context, c *command.Call) ([]op.Scored, er
 func (a *algebra) operands(ctx context.Context, c *command.Call) ([]operand, error) {
 	operands, ops := make([]operand, len(a.keys)), make([]op.Op, len(a.keys))
 	for i, key := range a.keys {
-		operands[i], ops[i] = operand{key: key, typ: mvcc.TypeSet, weight: 1}, &op.GetRaw{Key: key}
+		operands[i], ops[i] = operand{key: key, typ: op.TypeSet, weight: 1}, &op.GetRaw{Key: key}
 		if a.weights != nil {
 			operands[i].weight = a.weights[i]
 		}
@@ -134,17 +133,17 @@ func (a *algebra) operands(ctx context.Context, c *command.Call) ([]operand, err
 			return nil, err
 		}
 		for i := range types {
-			if mvcc.Type(types[i].Int) == mvcc.TypeSortedSet {
-				operands[i].typ = mvcc.TypeSortedSet
+			if types[i].Key().Type == op.TypeSortedSet {
+				operands[i].typ = op.TypeSortedSet
 			}
 		}
 	}
 	for i, o := range operands {
-		ops[i] = &op.Length{Key: o.key, Type: byte(o.typ)}
+		ops[i] = &op.Length{Key: o.key, Type: o.typ}
 	}
 	lengths, err := c.All(ctx, ops)
 	for i := range lengths {
-		operands[i].length = lengths[i].Last
+		operands[i].length = lengths[i].Collection().Len
 	}
 	return operands, err
 }
@@ -209,7 +208,7 @@ func (o operand) read(ctx context.Context, c *command.Call, size *int) ([]op.Sco
 		return nil, nil
 	}
 	var read op.Op = &op.SetMembers{Key: o.key}
-	if o.typ == mvcc.TypeSortedSet {
+	if o.typ == op.TypeSortedSet {
 		read = &op.SortedRange{Key: o.key, Range: op.Range{Max: op.Bound{Rank: -1}}}
 	}
 	*size += int(o.length) * memberBytes
@@ -223,7 +222,7 @@ func (o operand) read(ctx context.Context, c *command.Call, size *int) ([]op.Sco
 	*size += len(res.Value)
 	all, err := elementsOf(res)
 	var members []op.Scored
-	if o.typ == mvcc.TypeSortedSet {
+	if o.typ == op.TypeSortedSet {
 		members = scoredOf(all)
 	} else {
 		members = unscored(all)
@@ -249,7 +248,7 @@ func (o operand) lookUp(ctx context.Context, c *command.Call, members []op.Score
 			names = append(names, next)
 		}
 		var read op.Op = &op.SetHas{Key: o.key, Members: names}
-		if o.typ == mvcc.TypeSortedSet {
+		if o.typ == op.TypeSortedSet {
 			read = &op.SortedScores{Key: o.key, Members: names}
 		}
 		res, err := c.One(ctx, read)
@@ -258,7 +257,7 @@ func (o operand) lookUp(ctx context.Context, c *command.Call, members []op.Score
 		}
 		for i, it := range res.Items {
 			score := 1.0
-			if o.typ == mvcc.TypeSortedSet {
+			if o.typ == op.TypeSortedSet {
 				score = collection.FlatScore(it.Value)
 			}
 			fn(members[i], score, !it.Deleted)

@@ -13,7 +13,6 @@ import (
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 // promptPop is how long a first attempt may take and still count as a command that did not wait.
@@ -161,7 +160,7 @@ func (p *blockedPop) inspect(ctx context.Context, c *command.Call, reserved []bo
 	for i := range out {
 		switch {
 		case !out[i].Found:
-		case mvcc.Type(out[i].Int) != p.typ:
+		case out[i].Key().Type != p.typ:
 			if p.state == popNew {
 				return wait.Complete, errWrongType
 			}
@@ -192,7 +191,7 @@ func (p *blockedPop) decodeReply(reply command.LeaderReply) (popped, error) {
 		return popped{p.keys[0], all}, nil
 	}
 	got := popped{op.DatabaseOf(p.names[0]).Qualify(all[0]), all[1:]}
-	for i := 1; p.typ == mvcc.TypeSortedSet && i < len(got.elements); i += 2 {
+	for i := 1; p.typ == op.TypeSortedSet && i < len(got.elements); i += 2 {
 		score, err := strconv.ParseFloat(string(got.elements[i]), 64)
 		if err != nil {
 			return popped{}, err
@@ -217,7 +216,7 @@ func (p *blockedPop) abandonIfGone() bool {
 // putBack returns the popped elements to the end that they came from. A moved element returns only
 // if it is still in the destination.
 func (p *blockedPop) putBack(ctx context.Context, c *command.Call) error {
-	if p.typ == mvcc.TypeSortedSet {
+	if p.typ == op.TypeSortedSet {
 		_, err := c.One(ctx, &op.SortedAdd{Key: p.got.key, Members: scoredOf(p.got.elements), IfMissing: true})
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 // The reply of a pop that ran at the leader is decoded to what was popped.
@@ -18,16 +17,16 @@ func TestDecodePopReply(t *testing.T) {
 	score := func(f float64) []byte { return binary.BigEndian.AppendUint64(nil, math.Float64bits(f)) }
 	for _, test := range []struct {
 		name     string
-		typ      mvcc.Type
+		typ      op.Type
 		write    func(*popCommand, *resp.Writer, popped)
 		elements [][]byte
 	}{
-		{"BLPOP", mvcc.TypeList, (*popCommand).writePop, [][]byte{{}}},
-		{"BLPOP of nothing", mvcc.TypeList, (*popCommand).writePop, nil},
-		{"BLMPOP", mvcc.TypeList, (*popCommand).writeMultiPop, [][]byte{b, a}},
-		{"BLMOVE", mvcc.TypeList, (*popCommand).writeMove, [][]byte{a}},
-		{"BZPOPMIN", mvcc.TypeSortedSet, (*popCommand).writePop, [][]byte{a, score(0.1)}},
-		{"BZMPOP", mvcc.TypeSortedSet, (*popCommand).writeMultiPop, [][]byte{a, score(math.Inf(-1)), b, score(1e-300)}},
+		{"BLPOP", op.TypeList, (*popCommand).writePop, [][]byte{{}}},
+		{"BLPOP of nothing", op.TypeList, (*popCommand).writePop, nil},
+		{"BLMPOP", op.TypeList, (*popCommand).writeMultiPop, [][]byte{b, a}},
+		{"BLMOVE", op.TypeList, (*popCommand).writeMove, [][]byte{a}},
+		{"BZPOPMIN", op.TypeSortedSet, (*popCommand).writePop, [][]byte{a, score(0.1)}},
+		{"BZMPOP", op.TypeSortedSet, (*popCommand).writeMultiPop, [][]byte{a, score(math.Inf(-1)), b, score(1e-300)}},
 	} {
 		c := &popCommand{typ: test.typ, keys: [][]byte{none, key}}
 		if test.name == "BLMOVE" {

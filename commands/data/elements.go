@@ -11,7 +11,6 @@ import (
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/collection"
-	"kahuna/mvcc"
 )
 
 // This file holds what the commands of hashes, lists, sets and sorted sets share.
@@ -74,23 +73,23 @@ func writeMembers(w *resp.Writer, members [][]byte) {
 	}
 }
 
-func replyLength(w *resp.Writer, a command.ReplyInput) { w.Int(a.First().Last) }
+func replyLength(w *resp.Writer, a command.ReplyInput) { w.Int(a.First().Collection().Len) }
 
-func parseLength(typ mvcc.Type) func(p *command.Parser) command.Request {
+func parseLength(typ op.Type) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		return command.One(&op.Length{Key: p.Lookup(), Type: byte(typ)}, replyLength)
+		return command.One(&op.Length{Key: p.Lookup(), Type: typ}, replyLength)
 	}
 }
 
 // layout says how the elements of a type appear in a result and in a reply.
 type layout struct {
-	typ    mvcc.Type
+	typ    op.Type
 	values bool // the reply includes the values or scores
 }
 
 // stride returns the number of strings for each element in a result.
 func (l layout) stride() int {
-	if l.typ == mvcc.TypeSet {
+	if l.typ == op.TypeSet {
 		return 1
 	}
 	return 2
@@ -111,7 +110,7 @@ func (l layout) element(w *resp.Writer, e [][]byte) {
 	w.Bulk(e[0])
 	switch {
 	case !l.values:
-	case l.typ == mvcc.TypeSortedSet:
+	case l.typ == op.TypeSortedSet:
 		w.Score(collection.FlatScore(e[1]))
 	default:
 		w.Bulk(e[1])
@@ -126,9 +125,9 @@ func (l layout) write(w *resp.Writer, _ *op.Result, all [][]byte) {
 }
 
 // parseSample returns the parser of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER. option adds the values.
-func parseSample(typ mvcc.Type, option string) func(p *command.Parser) command.Request {
+func parseSample(typ op.Type, option string) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		o, l := &op.Sample{Key: p.Lookup(), Type: byte(typ), Count: 1, Seed: p.Rand()}, layout{typ: typ}
+		o, l := &op.Sample{Key: p.Lookup(), Type: typ, Count: 1, Seed: p.Rand()}, layout{typ: typ}
 		if !p.More() {
 			return command.One(o, replyElement)
 		}
@@ -145,7 +144,7 @@ func parseSample(typ mvcc.Type, option string) func(p *command.Parser) command.R
 		return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
 			command.OrError(w, func() error {
 				all, err := elementsOf(&a.First().Result)
-				if err == nil && o.Repeat && len(all) > 0 && o.Count >= a.First().Last {
+				if err == nil && o.Repeat && len(all) > 0 && o.Count >= a.First().Collection().Len {
 					return l.writeRepeated(w, all, o.Count, random, a.Guard)
 				}
 				l.write(w, nil, all)
@@ -180,10 +179,10 @@ type elementScan struct {
 	match   []byte // glob pattern; nil matches all members
 }
 
-func parseElementScan(typ mvcc.Type) func(p *command.Parser) command.Request {
+func parseElementScan(typ op.Type) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		o := &op.ScanElements{Key: p.Lookup(), Type: byte(typ), Count: 10}
-		s := elementScan{layout: layout{typ, typ != mvcc.TypeSet}, cursors: p.Cursors}
+		o := &op.ScanElements{Key: p.Lookup(), Type: typ, Count: 10}
+		s := elementScan{layout: layout{typ, typ != op.TypeSet}, cursors: p.Cursors}
 		from := takeElementCursor(p)
 		for p.More() {
 			switch {
@@ -191,7 +190,7 @@ func parseElementScan(typ mvcc.Type) func(p *command.Parser) command.Request {
 				s.match = p.Pattern()
 			case p.Is("COUNT"):
 				o.Count = int64(takeScanCount(p))
-			case typ == mvcc.TypeHash && p.Is("NOVALUES"):
+			case typ == op.TypeHash && p.Is("NOVALUES"):
 				s.values = false
 			default:
 				p.Fail(command.ErrSyntax)
@@ -236,7 +235,7 @@ func (s elementScan) write(w *resp.Writer, res *op.Result, all [][]byte) {
 		case s.match != nil && !pattern.Match(all[i]):
 		case !s.values:
 			found = append(found, all[i])
-		case s.typ == mvcc.TypeSortedSet:
+		case s.typ == op.TypeSortedSet:
 			found = append(found, all[i], resp.AppendScore(nil, collection.FlatScore(all[i+1])))
 		default:
 			found = append(found, all[i], all[i+1])

@@ -7,7 +7,6 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 	"kahuna/txn/coord"
 )
 
@@ -95,7 +94,7 @@ func parseExists(p *command.Parser) command.Request {
 func parseType(p *command.Parser) command.Request {
 	return command.One(&op.GetRaw{Key: p.Lookup()}, func(w *resp.Writer, a command.ReplyInput) {
 		if r := a.First(); r.Found {
-			w.SimpleString(command.TypeName(mvcc.Type(r.Int)))
+			w.SimpleString(r.Key().Type.Info().Name)
 			return
 		}
 		w.SimpleString("none")
@@ -179,7 +178,7 @@ func (m *transfer) apply(ctx context.Context, tx *command.Call) error {
 	if err != nil {
 		return err
 	}
-	put := &op.Restore{PutRaw: op.PutRaw{Key: m.to, Type: byte(src.Int), Value: src.Value}}
+	put := &op.Restore{PutRaw: op.PutRaw{Key: m.to, Type: src.Key().Type, Value: src.Value}}
 	if src.ExpireAt != 0 {
 		put.Expiry = op.Expiry{Mode: op.ExpiryAt, Milli: src.ExpireAt.UnixMilli()}
 	}

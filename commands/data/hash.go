@@ -8,7 +8,6 @@ import (
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/hashes"
 	"kahuna/internal/state/keys"
-	"kahuna/mvcc"
 )
 
 func hashRows() []command.Row {
@@ -44,10 +43,10 @@ func hashRows() []command.Row {
 		command.Row{Name: "hvals", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeValues),
 			Summary: "Return all values of a hash."},
 		command.Row{Name: "hscan", Arity: -3, Flags: "readonly", Syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
-			Since: "2.8.0", Parse: parseElementScan(mvcc.TypeHash),
+			Since: "2.8.0", Parse: parseElementScan(op.TypeHash),
 			Summary: "Iterate over the fields and values. For a hash of up to 4 MiB, one call returns all of them, regardless of COUNT."},
 		command.Row{Name: "hrandfield", Arity: -2, Flags: "readonly", Syntax: "key [count [WITHVALUES]]", Since: "6.2.0",
-			Parse:   parseSample(mvcc.TypeHash, "WITHVALUES"),
+			Parse:   parseSample(op.TypeHash, "WITHVALUES"),
 			Summary: "Return a random field, or count distinct fields. A negative count allows repeats."})
 	add("RO",
 		command.Row{Name: "hexists", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "2.0.0", Parse: parseHExists,

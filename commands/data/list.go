@@ -7,7 +7,6 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 func listRows() []command.Row {
@@ -48,7 +47,7 @@ func listRows() []command.Row {
 				Summary: "Return the index of a matching element, or with COUNT the indexes of several."}),
 		command.Keyed(1, 1, 1, "RO",
 			command.Row{Name: "llen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Complexity: "O(1)",
-				Parse: parseLength(mvcc.TypeList), Summary: "Return the length of a list."}),
+				Parse: parseLength(op.TypeList), Summary: "Return the length of a list."}),
 		listPopRows()))
 }
 
@@ -59,11 +58,11 @@ func listPopRows() []command.Row {
 	return slices.Concat(
 		command.Keyed(1, -2, 1, "RW access delete",
 			command.Row{Name: "blpop", Arity: -3, Flags: "write blocking", Syntax: "key [key ...] timeout", Since: "2.0.0",
-				Parse: parseBlockingPop(mvcc.TypeList, true),
+				Parse: parseBlockingPop(op.TypeList, true),
 				Summary: "Pop the first element of the first non-empty list, waiting up to timeout seconds (0: no limit). " +
 					"Returns the key and the element, or nil on timeout."},
 			command.Row{Name: "brpop", Arity: -3, Flags: "write blocking", Syntax: "key [key ...] timeout", Since: "2.0.0",
-				Parse: parseBlockingPop(mvcc.TypeList, false), Summary: "Like BLPOP, but pop the last element."}),
+				Parse: parseBlockingPop(op.TypeList, false), Summary: "Like BLPOP, but pop the last element."}),
 		command.Keyed(1, 2, 1, "RW access delete;RW insert",
 			command.Row{Name: "lmove", Arity: 5, Flags: "write denyoom", Syntax: "source destination " + side + " " + side, Since: "6.2.0",
 				Parse: parseListMove(true, false), Summary: "Pop an element from one list, push it to another, and return it."},
@@ -75,10 +74,10 @@ func listPopRows() []command.Row {
 				Since: "2.2.0", Parse: parseListMove(false, true), Summary: "Like BLMOVE with RIGHT LEFT."}),
 		[]command.Row{
 			{Name: "lmpop", Arity: -4, Flags: "write movablekeys", NumKeysAt: 1, Access: "RW access delete", Syntax: mpop, Since: "7.0.0",
-				Parse:   parseMultiPop(mvcc.TypeList, false),
+				Parse:   parseMultiPop(op.TypeList, false),
 				Summary: "Pop up to count elements from the first non-empty list. Returns the key and the elements."},
 			{Name: "blmpop", Arity: -5, Flags: "write blocking movablekeys", NumKeysAt: 2, Access: "RW access delete", Syntax: "timeout " + mpop,
-				Since: "7.0.0", Parse: parseMultiPop(mvcc.TypeList, true), Summary: "Like LMPOP, but wait up to timeout seconds for an element."},
+				Since: "7.0.0", Parse: parseMultiPop(op.TypeList, true), Summary: "Like LMPOP, but wait up to timeout seconds for an element."},
 		})
 }
 
@@ -178,7 +177,7 @@ func parseLPos(p *command.Parser) command.Request {
 
 func parseListMove(sides, blocking bool) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		b := &popCommand{typ: mvcc.TypeList, keys: [][]byte{p.Lookup()}, count: 1, to: p.Name(), toLeft: true}
+		b := &popCommand{typ: op.TypeList, keys: [][]byte{p.Lookup()}, count: 1, to: p.Name(), toLeft: true}
 		if sides {
 			b.first, b.toLeft = p.Either("LEFT", "RIGHT"), p.Either("LEFT", "RIGHT")
 		}

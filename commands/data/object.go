@@ -9,7 +9,6 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/collection"
-	"kahuna/mvcc"
 )
 
 // embeddedBytes is the longest string for which Redis reports the encoding embstr.
@@ -58,7 +57,7 @@ func parseObject(reply command.ReplyFunc) func(p *command.Parser) command.Reques
 func parseObjectEncoding(p *command.Parser) command.Request {
 	return parseObject(func(w *resp.Writer, a command.ReplyInput) {
 		r := a.First()
-		if kind := mvcc.Type(r.Int); kind.IsCollection() {
+		if kind := r.Key().Type; kind.IsCollection() {
 			w.BulkString(collectionEncoding(kind, r.Value))
 			return
 		}
@@ -76,21 +75,21 @@ const (
 )
 
 // collectionEncoding returns the encoding that Redis would use for a newly created collection.
-func collectionEncoding(kind mvcc.Type, flat []byte) string {
+func collectionEncoding(kind op.Type, flat []byte) string {
 	all, _ := collection.FlatStrings(flat)
 	short := len(all) > 0 && !slices.ContainsFunc(all, func(s []byte) bool { return len(s) > listpackElementBytes })
 	compact, large := false, "hashtable"
 	switch kind {
-	case mvcc.TypeHash:
+	case op.TypeHash:
 		compact = short && len(all)/2 <= listpackFields
-	case mvcc.TypeList:
+	case op.TypeList:
 		compact, large = len(all) > 0 && len(flat) <= listpackListBytes, "quicklist"
-	case mvcc.TypeSet:
+	case op.TypeSet:
 		if short && len(all) <= intsetMembers && !slices.ContainsFunc(all, func(s []byte) bool { return encoding(s) != "int" }) {
 			return "intset"
 		}
 		compact = short && len(all) <= listpackMembers
-	case mvcc.TypeSortedSet:
+	case op.TypeSortedSet:
 		compact, large = short && len(all)/2 <= listpackMembers, "skiplist"
 	}
 	if compact {
@@ -126,7 +125,7 @@ func parseMemoryUsage(p *command.Parser) command.Request {
 			w.Null()
 			return
 		}
-		w.Int(int64(len(key)+len(a.First().Value)+nameOverheadBytes) + a.First().Step)
+		w.Int(int64(len(key)+len(a.First().Value)+nameOverheadBytes) + a.First().Key().OmittedBytes)
 	})
 }
 

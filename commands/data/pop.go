@@ -11,7 +11,6 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/collection"
-	"kahuna/mvcc"
 )
 
 // forever is the timeout of a wait without a limit.
@@ -19,7 +18,7 @@ const forever = 100 * 365 * 24 * time.Hour
 
 // popCommand pops from the first non-empty of some lists or sorted sets.
 type popCommand struct {
-	typ   mvcc.Type
+	typ   op.Type
 	keys  [][]byte
 	first bool // pop from the left, or the lowest scores
 	count int64
@@ -38,7 +37,7 @@ type popped struct {
 }
 
 // parseBlockingPop returns the parser of BLPOP, BRPOP, BZPOPMIN or BZPOPMAX.
-func parseBlockingPop(typ mvcc.Type, first bool) func(p *command.Parser) command.Request {
+func parseBlockingPop(typ op.Type, first bool) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		b := &popCommand{typ: typ, keys: p.SomeLookups(int64(len(p.Args) - 1)), first: first, count: 1}
 		checkWaitKeys(p, b.keys)
@@ -54,13 +53,13 @@ func (b *popCommand) writePop(w *resp.Writer, got popped) {
 	w.Array(1 + len(got.elements))
 	w.Bulk(op.ClientName(got.key))
 	w.Bulk(got.elements[0])
-	if b.typ == mvcc.TypeSortedSet {
+	if b.typ == op.TypeSortedSet {
 		w.Score(collection.FlatScore(got.elements[1]))
 	}
 }
 
 // parseMultiPop returns the parser of LMPOP, BLMPOP, ZMPOP or BZMPOP.
-func parseMultiPop(typ mvcc.Type, blocking bool) func(p *command.Parser) command.Request {
+func parseMultiPop(typ op.Type, blocking bool) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		var timeout []byte
 		if blocking {
@@ -74,7 +73,7 @@ func parseMultiPop(typ mvcc.Type, blocking bool) func(p *command.Parser) command
 			return command.Request{}
 		}
 		b := &popCommand{typ: typ, keys: p.SomeLookups(n), count: 1}
-		if typ == mvcc.TypeList {
+		if typ == op.TypeList {
 			b.first = p.Either("LEFT", "RIGHT")
 		} else {
 			b.first = p.Either("MIN", "MAX")
@@ -95,7 +94,7 @@ func parseMultiPop(typ mvcc.Type, blocking bool) func(p *command.Parser) command
 func (b *popCommand) writeMultiPop(w *resp.Writer, got popped) {
 	w.Array(2)
 	w.Bulk(op.ClientName(got.key))
-	if b.typ == mvcc.TypeList {
+	if b.typ == op.TypeList {
 		command.WriteItems(w, got.elements)
 		return
 	}
@@ -156,7 +155,7 @@ func (b *popCommand) reply(w *resp.Writer, got popped) {
 }
 
 func (b *popCommand) popOp(key []byte) op.Op {
-	if b.typ == mvcc.TypeList {
+	if b.typ == op.TypeList {
 		return &op.ListPop{Key: key, Left: b.first, Count: b.count}
 	}
 	return &op.SortedPop{Key: key, Highest: !b.first, Count: b.count}

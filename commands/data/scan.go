@@ -12,7 +12,6 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 const ScanComplexity = "O(N) where N is the number of names examined for the page"
@@ -58,7 +57,7 @@ func ParseScan(space op.Space) func(p *command.Parser) command.Request {
 			}
 		}
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-			if kind != "" && !slices.Contains(command.TypeNames[:], kind) {
+			if kind != "" && !slices.ContainsFunc(op.Types(), func(t op.Type) bool { return t.Info().Name == kind }) {
 				writeScan(c, 0, nil)
 				return nil
 			}
@@ -104,7 +103,7 @@ func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind str
 		}
 	}
 	if kind != "" {
-		items = slices.DeleteFunc(items, func(it op.Item) bool { return command.TypeName(mvcc.Type(it.Type)) != kind })
+		items = slices.DeleteFunc(items, func(it op.Item) bool { return it.Type.Info().Name != kind })
 	}
 	if o.Space == op.SpaceLease {
 		items = ownLeases(c.Host.Caller(), items)

@@ -8,7 +8,6 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 func setRows() []command.Row {
@@ -28,7 +27,7 @@ func setRows() []command.Row {
 				Summary: "Move a member from one set to another. Returns 1, or 0 if the source does not have it."}),
 		command.Keyed(1, 1, 1, "RO",
 			command.Row{Name: "scard", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Complexity: "O(1)",
-				Parse: parseLength(mvcc.TypeSet), Summary: "Return the number of members of a set."},
+				Parse: parseLength(op.TypeSet), Summary: "Return the number of members of a set."},
 			command.Row{Name: "sismember", Arity: 3, Flags: "readonly fast", Syntax: "key member", Since: "1.0.0", Parse: parseSIsMember(false),
 				Summary: "Return 1 if a set has the member, otherwise 0."}),
 		command.Keyed(1, 1, 1, "RO access",
@@ -36,10 +35,10 @@ func setRows() []command.Row {
 				Summary: "Like SISMEMBER, for several members."},
 			command.Row{Name: "smembers", Arity: 2, Flags: "readonly", Syntax: "key", Since: "1.0.0", Complexity: wholeKey, Parse: parseSMembers,
 				Summary: "Return all members of a set, in byte order."},
-			command.Row{Name: "srandmember", Arity: -2, Flags: "readonly", Syntax: "key [count]", Since: "1.0.0", Parse: parseSample(mvcc.TypeSet, ""),
+			command.Row{Name: "srandmember", Arity: -2, Flags: "readonly", Syntax: "key [count]", Since: "1.0.0", Parse: parseSample(op.TypeSet, ""),
 				Summary: "Return a random member, or count distinct members. A negative count allows repeats."},
 			command.Row{Name: "sscan", Arity: -3, Flags: "readonly", Syntax: "key cursor [MATCH pattern] [COUNT count]", Since: "2.8.0",
-				Parse: parseElementScan(mvcc.TypeSet), Summary: "Iterate over the members of a set."}),
+				Parse: parseElementScan(op.TypeSet), Summary: "Iterate over the members of a set."}),
 		command.Keyed(1, -1, 1, "RO access",
 			command.Row{Name: "sunion", Arity: -2, Flags: "readonly", Syntax: keys, Since: "1.0.0", Complexity: wholeKeys,
 				Parse: parseSetAlgebra(union, false), Summary: "Return the members of any of the sets."},
@@ -114,7 +113,7 @@ func moveMember(ctx context.Context, tx *command.Call, source, to []byte, member
 	if err != nil || !has.Found {
 		return false, err
 	}
-	if _, err = tx.One(ctx, &op.Length{Key: to, Type: byte(mvcc.TypeSet)}); err != nil {
+	if _, err = tx.One(ctx, &op.Length{Key: to, Type: op.TypeSet}); err != nil {
 		return false, err
 	}
 	if has.Items[0].Deleted || bytes.Equal(source, to) {
@@ -137,7 +136,7 @@ func parseSetAlgebra(operator setOperator, store bool) func(p *command.Parser) c
 		}
 		a := &algebra{operator: operator, keys: p.Lookups()}
 		if store {
-			return storeRequest(p, to, mvcc.TypeSet, a.compute)
+			return storeRequest(p, to, op.TypeSet, a.compute)
 		}
 		return computeRequest(a.compute, func(w *resp.Writer, members []op.Scored) {
 			w.Set(len(members))

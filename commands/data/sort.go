@@ -10,7 +10,6 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 func sortRows() []command.Row {
@@ -79,7 +78,7 @@ func parseSort(p *command.Parser) command.Request {
 		}
 	}
 	if s.to != nil {
-		return storeRequest(p, s.to, mvcc.TypeList, s.compute)
+		return storeRequest(p, s.to, op.TypeList, s.compute)
 	}
 	return computeRequest(s.compute, func(w *resp.Writer, elements []op.Scored) {
 		w.Array(len(elements))
@@ -106,7 +105,7 @@ func (s *sorting) compute(ctx context.Context, c *command.Call) ([]op.Scored, er
 		if elements, err = s.sort(ctx, c, elements); err != nil {
 			return nil, err
 		}
-	case s.descending && (typ != mvcc.TypeSet || s.to != nil):
+	case s.descending && (typ != op.TypeSet || s.to != nil):
 		slices.Reverse(elements)
 	}
 	elements = elements[min(max(s.offset, 0), int64(len(elements))):]
@@ -152,25 +151,25 @@ func (s *sorting) authorizePatterns(user *acl.User) error {
 }
 
 // read returns the elements of the key in their own order.
-func (s *sorting) read(ctx context.Context, c *command.Call) (elements [][]byte, typ mvcc.Type, err error) {
+func (s *sorting) read(ctx context.Context, c *command.Call) (elements [][]byte, typ op.Type, err error) {
 	res, err := c.One(ctx, &op.GetRaw{Key: s.key})
 	if err != nil || !res.Found {
 		return nil, 0, err
 	}
 	var read op.Op = &op.ListRange{Key: s.key, Stop: -1}
-	switch typ = mvcc.Type(res.Int); typ {
-	case mvcc.TypeSet:
+	switch typ = res.Key().Type; typ {
+	case op.TypeSet:
 		read = &op.SetMembers{Key: s.key}
-	case mvcc.TypeSortedSet:
+	case op.TypeSortedSet:
 		read = &op.SortedRange{Key: s.key, Range: op.Range{Max: op.Bound{Rank: -1}}}
 	}
 	if res, err = c.One(ctx, read); err != nil {
 		return nil, 0, err
 	}
-	if err := c.GrowReply(ctx, len(res.Value)+int(res.Last)*memberBytes); err != nil {
+	if err := c.GrowReply(ctx, len(res.Value)+int(res.Collection().Len)*memberBytes); err != nil {
 		return nil, 0, err
 	}
-	if elements, err = elementsOf(res); typ == mvcc.TypeSortedSet {
+	if elements, err = elementsOf(res); typ == op.TypeSortedSet {
 		for i := range len(elements) / 2 {
 			elements[i] = elements[2*i]
 		}

@@ -10,7 +10,6 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/collection"
-	"kahuna/mvcc"
 )
 
 func sortedSetRows() []command.Row {
@@ -28,7 +27,7 @@ func sortedSetRows() []command.Row {
 				Summary: "Remove members from a sorted set. Returns the number removed."}),
 		command.Keyed(1, 1, 1, "RO",
 			command.Row{Name: "zcard", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.2.0", Complexity: "O(1)",
-				Parse: parseLength(mvcc.TypeSortedSet), Summary: "Return the number of members of a sorted set."}),
+				Parse: parseLength(op.TypeSortedSet), Summary: "Return the number of members of a sorted set."}),
 		command.Keyed(1, 1, 1, "RO access",
 			command.Row{Name: "zscore", Arity: 3, Flags: "readonly fast", Syntax: "key member", Since: "1.2.0", Parse: parseZScore(false),
 				Summary: "Return the score of a member, or nil."},
@@ -39,10 +38,10 @@ func sortedSetRows() []command.Row {
 			command.Row{Name: "zrevrank", Arity: -3, Flags: "readonly fast", Syntax: "key member [WITHSCORE]", Since: "2.0.0", Parse: parseZRank(true),
 				Summary: "Like ZRANK, but count from the highest score."},
 			command.Row{Name: "zrandmember", Arity: -2, Flags: "readonly", Syntax: "key [count [WITHSCORES]]", Since: "6.2.0",
-				Parse:   parseSample(mvcc.TypeSortedSet, "WITHSCORES"),
+				Parse:   parseSample(op.TypeSortedSet, "WITHSCORES"),
 				Summary: "Return a random member, or count distinct members. A negative count allows repeats."},
 			command.Row{Name: "zscan", Arity: -3, Flags: "readonly", Syntax: "key cursor [MATCH pattern] [COUNT count]", Since: "2.8.0",
-				Parse: parseElementScan(mvcc.TypeSortedSet), Summary: "Iterate over the members and scores of a sorted set."}),
+				Parse: parseElementScan(op.TypeSortedSet), Summary: "Iterate over the members and scores of a sorted set."}),
 		sortedPopRows(), sortedRangeRows(), sortedAlgebraRows()))
 }
 
@@ -56,17 +55,17 @@ func sortedPopRows() []command.Row {
 				Summary: "Like ZPOPMIN, for the highest scores."}),
 		command.Keyed(1, -2, 1, "RW access delete",
 			command.Row{Name: "bzpopmin", Arity: -3, Flags: "write blocking fast", Syntax: "key [key ...] timeout", Since: "5.0.0",
-				Parse: parseBlockingPop(mvcc.TypeSortedSet, true),
+				Parse: parseBlockingPop(op.TypeSortedSet, true),
 				Summary: "Pop the lowest member of the first non-empty sorted set, waiting up to timeout seconds (0: no limit). " +
 					"Returns the key, the member and its score, or nil on timeout."},
 			command.Row{Name: "bzpopmax", Arity: -3, Flags: "write blocking fast", Syntax: "key [key ...] timeout", Since: "5.0.0",
-				Parse: parseBlockingPop(mvcc.TypeSortedSet, false), Summary: "Like BZPOPMIN, for the highest member."}),
+				Parse: parseBlockingPop(op.TypeSortedSet, false), Summary: "Like BZPOPMIN, for the highest member."}),
 		[]command.Row{
 			{Name: "zmpop", Arity: -4, Flags: "write movablekeys", NumKeysAt: 1, Access: "RW access delete", Syntax: mpop, Since: "7.0.0",
-				Parse:   parseMultiPop(mvcc.TypeSortedSet, false),
+				Parse:   parseMultiPop(op.TypeSortedSet, false),
 				Summary: "Pop up to count members from the first non-empty sorted set. Returns the key and the members with their scores."},
 			{Name: "bzmpop", Arity: -5, Flags: "write blocking movablekeys", NumKeysAt: 2, Access: "RW access delete", Syntax: "timeout " + mpop,
-				Since: "7.0.0", Parse: parseMultiPop(mvcc.TypeSortedSet, true), Summary: "Like ZMPOP, but wait up to timeout seconds for a member."},
+				Since: "7.0.0", Parse: parseMultiPop(op.TypeSortedSet, true), Summary: "Like ZMPOP, but wait up to timeout seconds for a member."},
 		})
 }
 
@@ -172,7 +171,7 @@ func parseZAdd(p *command.Parser) command.Request {
 	case o.Increment:
 		return command.One(o, replyScore)
 	case countChanged:
-		return command.One(o, func(w *resp.Writer, a command.ReplyInput) { w.Int(a.First().Int + a.First().Step) })
+		return command.One(o, func(w *resp.Writer, a command.ReplyInput) { w.Int(a.First().Int + a.First().Collection().Updated) })
 	}
 	return command.One(o, command.ReplyInt)
 }
@@ -247,7 +246,7 @@ func parseZPop(highest bool) func(p *command.Parser) command.Request {
 			return command.One(o, withElements(writeScoredFlat))
 		}
 		o.Count = p.AtLeast(0, command.ErrNotPositive)
-		return command.One(o, withElements(layout{mvcc.TypeSortedSet, true}.write))
+		return command.One(o, withElements(layout{op.TypeSortedSet, true}.write))
 	}
 }
 
@@ -280,7 +279,7 @@ func parseSortedAlgebra(operator setOperator, store bool) func(p *command.Parser
 		if store {
 			to = p.Name()
 		}
-		a, l := takeOperands(p, operator), layout{typ: mvcc.TypeSortedSet}
+		a, l := takeOperands(p, operator), layout{typ: op.TypeSortedSet}
 		for p.More() {
 			switch {
 			case operator != difference && len(p.Args) > len(a.keys) && p.Is("WEIGHTS"):
@@ -297,7 +296,7 @@ func parseSortedAlgebra(operator setOperator, store bool) func(p *command.Parser
 			}
 		}
 		if store {
-			return storeRequest(p, to, mvcc.TypeSortedSet, a.compute)
+			return storeRequest(p, to, op.TypeSortedSet, a.compute)
 		}
 		return computeRequest(a.compute, func(w *resp.Writer, members []op.Scored) {
 			l.header(w, len(members))

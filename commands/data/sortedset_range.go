@@ -8,7 +8,6 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 func sortedRangeRows() []command.Row {
@@ -58,13 +57,13 @@ type rangeForm struct {
 
 func (f rangeForm) parse(p *command.Parser) command.Request {
 	o, withScores := f.take(p)
-	return command.One(o, withElements(layout{mvcc.TypeSortedSet, withScores}.write))
+	return command.One(o, withElements(layout{op.TypeSortedSet, withScores}.write))
 }
 
 func parseZRangeStore(p *command.Parser) command.Request {
 	to := p.Name()
 	o, _ := rangeForm{open: true, store: true}.take(p)
-	return storeRequest(p, to, mvcc.TypeSortedSet, func(ctx context.Context, c *command.Call) ([]op.Scored, error) {
+	return storeRequest(p, to, op.TypeSortedSet, func(ctx context.Context, c *command.Call) ([]op.Scored, error) {
 		res, err := c.One(ctx, o)
 		if err != nil {
 			return nil, err

@@ -72,8 +72,8 @@ func (o *Import) wire(w *wire) { w.row(&o.Row) }
 // backup may contain.
 type Row struct {
 	Name Name
-	// Type is the mvcc.Type of the value.
-	Type     byte
+	// Type is the Type of the value.
+	Type     Type
 	Value    []byte
 	Rev      uint64
 	ExpireAt Timestamp
@@ -84,7 +84,7 @@ type Row struct {
 
 func (w *wire) row(r *Row) {
 	w.name(&r.Name)
-	w.byte(&r.Type)
+	w.dataType(&r.Type)
 	w.bytes(&r.Value)
 	w.uint(&r.Rev)
 	w.time(&r.ExpireAt)

@@ -25,6 +25,9 @@ type wire struct {
 	dec    bool
 	d      codec.Decoder
 	nested int
+	// probing makes option record in needs the version that the fields require.
+	probing bool
+	needs   ClusterVersion
 }
 
 func decoding(b []byte) wire { return wire{d: *codec.NewDecoder(b), dec: true} }
@@ -199,11 +202,8 @@ func (w *wire) enter() bool {
 }
 
 func (w *wire) op(p *Op) {
-	var k Kind
-	if !w.dec {
-		k = (*p).Kind()
-	}
-	if w.byte((*byte)(&k)); w.d.Bad() {
+	k, extended := w.kind(*p)
+	if w.d.Bad() {
 		return
 	}
 	if w.dec {
@@ -214,6 +214,26 @@ func (w *wire) op(p *Op) {
 		*p = table[k].new()
 	}
 	(*p).wire(w)
+	if extended {
+		w.options(*p)
+	}
+}
+
+// kind visits the kind of o, and reports whether optional fields follow the others.
+func (w *wire) kind(o Op) (k Kind, extended bool) {
+	if !w.dec {
+		k, extended = o.Kind(), optionsVersion(o) > V1
+		if extended {
+			w.b = append(w.b, kindExtended)
+		}
+		w.b = append(w.b, byte(k))
+		return k, extended
+	}
+	k = Kind(w.d.Byte())
+	if k != kindExtended {
+		return k, false
+	}
+	return Kind(w.d.Byte()), true
 }
 
 // Append appends the encoding of o. It panics if o is nested more deeply than Decode accepts.

@@ -16,11 +16,10 @@ func init() {
 
 // The operations on lists, sets and sorted sets, and those of this file, share these conventions:
 //
-//   - Found reports that the key existed, Done that it has changed, and Last is the number of
-//     elements afterwards. The status is WrongType for a key of another type.
+//   - Found reports that the key existed, and Done that it has changed. The result has the
+//     Collection view. The status is WrongType for a key of another type.
 //   - Elements are returned in Value, in the flat encoding of package collection: a field is followed
 //     by its value, and a member of a sorted set by its score.
-//   - A Type is an mvcc.Type.
 
 // EventOf returns the keyspace notification for a key that o changes, and its class. It refines
 // Info.Event, which cannot depend on the fields of an operation.
@@ -54,11 +53,11 @@ func EventOf(o Op) (event string, class byte) {
 	return info.Event, info.Class
 }
 
-// Length reads the number of elements. Result: Last.
+// Length reads the number of elements. Result: Collection.
 type Length struct {
 	read
 	Key  []byte
-	Type byte
+	Type Type
 }
 
 func (*Length) Kind() Kind     { return KindLength }
@@ -66,7 +65,7 @@ func (o *Length) Target() Name { return Key(o.Key) }
 func (o *Length) size() int    { return headBytes + len(o.Key) }
 func (o *Length) wire(w *wire) {
 	w.bytes(&o.Key)
-	w.byte(&o.Type)
+	w.dataType(&o.Type)
 }
 
 // Sample reads Count elements of a hash, set or sorted set, which Seed selects. They are distinct
@@ -75,7 +74,7 @@ func (o *Length) wire(w *wire) {
 type Sample struct {
 	read
 	Key    []byte
-	Type   byte
+	Type   Type
 	Count  int64
 	Repeat bool
 	Seed   uint64
@@ -86,7 +85,7 @@ func (o *Sample) Target() Name { return Key(o.Key) }
 func (o *Sample) size() int    { return headBytes + len(o.Key) }
 func (o *Sample) wire(w *wire) {
 	w.bytes(&o.Key)
-	w.byte(&o.Type)
+	w.dataType(&o.Type)
 	w.int(&o.Count)
 	w.bool(&o.Repeat)
 	w.uint(&o.Seed)
@@ -97,7 +96,7 @@ func (o *Sample) wire(w *wire) {
 type ScanElements struct {
 	read
 	Key   []byte
-	Type  byte
+	Type  Type
 	From  []byte
 	Count int64
 }
@@ -107,17 +106,17 @@ func (o *ScanElements) Target() Name { return Key(o.Key) }
 func (o *ScanElements) size() int    { return headBytes + len(o.Key) + len(o.From) }
 func (o *ScanElements) wire(w *wire) {
 	w.bytes(&o.Key)
-	w.byte(&o.Type)
+	w.dataType(&o.Type)
 	w.bytes(&o.From)
 	w.int(&o.Count)
 }
 
 // Store replaces a key of any type with a list, set or sorted set without an expiry time, or
-// deletes the key if there are no elements. Event is its keyspace notification. Result: Last.
+// deletes the key if there are no elements. Event is its keyspace notification. Result: Collection.
 type Store struct {
 	write
 	Key      []byte
-	Type     byte
+	Type     Type
 	Elements []Scored
 	Event    []byte
 }
@@ -127,7 +126,7 @@ func (o *Store) Target() Name { return Key(o.Key) }
 func (o *Store) size() int    { return headBytes + len(o.Key) + scoredSize(o.Elements) + len(o.Event) }
 func (o *Store) wire(w *wire) {
 	w.bytes(&o.Key)
-	w.byte(&o.Type)
+	w.dataType(&o.Type)
 	list(w, &o.Elements, w.scored)
 	w.bytes(&o.Event)
 }

@@ -67,9 +67,6 @@ type KeyChange struct {
 	As Event
 }
 
-// storeClasses holds the event class of a Store by its mvcc.Type.
-var storeClasses = map[byte]byte{3: 'l', 4: 's', 5: 'z'}
-
 // Append appends the events that Redis publishes for a change.
 func (e Events) Append(c KeyChange) Events {
 	var own, next Event
@@ -87,7 +84,7 @@ func (e Events) Append(c KeyChange) Events {
 			next = EventExpire
 		}
 	case *Store:
-		own = c.replaced(Event{string(o.Event), storeClasses[o.Type]})
+		own = c.replaced(Event{string(o.Event), o.Type.Info().Class})
 	case *Restore, *PutRaw:
 		own = c.replaced(Event{"restore", 'g'})
 	default:

@@ -37,8 +37,14 @@ func (d *distinct) fill(v reflect.Value) {
 			// Optional fields stay empty, which pins the encodings of cluster version 1.
 			name := v.Type().Field(i).Name
 			optional := name == "Lease" || name == "Events" && v.Type() == reflect.TypeFor[Write]()
-			if v.Field(i).CanSet() && !optional {
+			switch {
+			case optional || v.Type().Field(i).Tag.Get("op") == "optional":
+			case v.Field(i).CanSet():
 				d.fill(v.Field(i))
+			case name == "second":
+				d.fill(reflect.ValueOf(&v.Addr().Interface().(*Result).second).Elem())
+			case name == "third":
+				d.fill(reflect.ValueOf(&v.Addr().Interface().(*Result).third).Elem())
 			}
 		}
 	}

@@ -238,8 +238,8 @@ func (o *SetRange) wire(w *wire) {
 type PutRaw struct {
 	write
 	Key []byte
-	// Type is the mvcc.Type of the value.
-	Type   byte
+	// Type is the Type of the value.
+	Type   Type
 	Value  []byte
 	Expiry Expiry
 	IfNone bool
@@ -251,7 +251,7 @@ func (o *PutRaw) Target() Name { return Key(o.Key) }
 func (o *PutRaw) size() int    { return headBytes + len(o.Key) + len(o.Value) }
 func (o *PutRaw) wire(w *wire) {
 	w.bytes(&o.Key)
-	w.byte(&o.Type)
+	w.dataType(&o.Type)
 	w.bytes(&o.Value)
 	w.expiry(&o.Expiry)
 	w.bool(&o.IfNone)
@@ -275,10 +275,8 @@ func (o *Get) wire(w *wire) {
 	w.uint(&o.AtRev)
 }
 
-// GetRaw reads a key of any type. AtRev works as in Get. Result: Found, Rev, TS, ExpireAt, and Int
-// is the mvcc.Type. With Values, Value is the string or the flat encoding of the collection. A
-// collection that is too large for that has no Value, and its size in Step. Last is the key's
-// LeaseID.
+// GetRaw reads a key of any type. AtRev works as in Get. Result: Found, Rev, TS, ExpireAt and Key.
+// With Values, Value is the string or the flat encoding of the collection, unless that is too large.
 type GetRaw struct {
 	read
 	Key    []byte
@@ -327,8 +325,8 @@ func (o *HistoryBefore) wire(w *wire) {
 // Version reads the version metadata of a key, live or not, for WATCH and transactions.
 //
 // Result: TS, Rev, and Found if the key is live. ExpireAt is set for a key that has expired but is
-// not deleted yet. With Full, a live key also returns Value and ExpireAt, its mvcc.Type as Int, its
-// NOREV flag as Done, and its LeaseID as Last.
+// not deleted yet. With Full, a live key also returns Value, ExpireAt, Key, and its NOREV flag as
+// Done.
 type Version struct {
 	read
 	Name Name

@@ -53,26 +53,12 @@ func (o *LockAcquire) wire(w *wire) {
 
 // LockRenew is a LockAcquire that succeeds only if the owner already holds the lock. The leader
 // substitutes it for a LockAcquire that would overtake waiters. Result: as for LockAcquire.
-type LockRenew struct {
-	write
-	Name     []byte
-	Owner    []byte
-	TTLMilli int64
-	Shared   bool
-	Permits  uint32
-	Lease    LeaseID
-}
+type LockRenew LockAcquire
 
 func (*LockRenew) Kind() Kind     { return KindLockRenew }
 func (o *LockRenew) Target() Name { return Lock(o.Name) }
-func (o *LockRenew) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
-func (o *LockRenew) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.int(&o.TTLMilli)
-	w.boolAndLease(&o.Shared, &o.Lease)
-	w.uint32(&o.Permits)
-}
+func (o *LockRenew) size() int    { return (*LockAcquire)(o).size() }
+func (o *LockRenew) wire(w *wire) { (*LockAcquire)(o).wire(w) }
 
 // LockRelease releases an owner's hold on a lock. Result: Done.
 type LockRelease struct {

@@ -9,8 +9,8 @@
 // register call per kind with its properties, the types, and their encodings. Other packages look
 // properties up with Is and Kind.Info instead of listing kinds.
 //
-// New builds read old logs, so a field is never added to, removed from or moved within an encoding.
-// A change needs a new kind. testdata/ops.golden pins the bytes.
+// New builds read old logs, so a field is never removed from or moved within a released encoding, and
+// a new field is optional (options.go). testdata/ops.golden pins the bytes.
 //
 // An Op owns its slices once it is submitted: the caller must not modify them afterwards.
 //
@@ -43,7 +43,7 @@ func (read) ReadOnly() bool  { return true }
 func (write) ReadOnly() bool { return false }
 
 // Kind identifies the type of an operation. The numbers are stored in logs and must never be
-// reused. 34 and 35 are retired.
+// reused. 34 and 35 are retired, and 255 is kindExtended.
 type Kind byte
 
 // Flags are the properties of an operation that decide how it is routed, batched and admitted.

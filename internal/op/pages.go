@@ -12,7 +12,7 @@ func init() {
 	register[SweepPages](Info{Name: "SweepPages", Flags: Deletes | Unsampled, MinVersion: V2})
 }
 
-// Dump reads a key of any type with all its pages. Result: Found, ExpireAt, Int is the mvcc.Type
+// Dump reads a key of any type with all its pages. Result: Found, ExpireAt, Key,
 // and Value is the input for Restore; or ReadLimit for a collection that is larger than MaxBytes.
 type Dump struct {
 	read

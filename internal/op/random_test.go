@@ -48,8 +48,13 @@ func (f filler) fill(v reflect.Value) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if v.Field(i).CanSet() {
+			switch name := v.Type().Field(i).Name; {
+			case v.Field(i).CanSet():
 				f.fill(v.Field(i))
+			case name == "second":
+				v.Addr().Interface().(*Result).second = int64(f.number())
+			case name == "third":
+				v.Addr().Interface().(*Result).third = int64(f.number())
 			}
 		}
 	case reflect.Interface:

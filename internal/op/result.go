@@ -66,12 +66,13 @@ func Superseded(o Op, r *Result) bool {
 
 // Result is the result of an operation. Each operation documents which fields it sets.
 type Result struct {
-	Status   Status
-	Done     bool
-	Found    bool
-	Int      int64
-	Last     int64
-	Step     int64
+	Status Status
+	Done   bool
+	Found  bool
+	Int    int64
+	// second and third belong to the views in result_views.go.
+	second, third int64
+
 	Rev      uint64
 	TS       Timestamp
 	ExpireAt Timestamp
@@ -94,7 +95,7 @@ type Item struct {
 	ExpireAt Timestamp
 	Deleted  bool
 	Lost     bool // the value was not kept (NOREV)
-	Type     byte // the mvcc.Type of the value, but 0 for a string
+	Type     Type // the Type of the value, but 0 for a string
 }
 
 // Hold is one holder of a lock.

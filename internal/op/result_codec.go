@@ -11,8 +11,8 @@ func (r *Result) wire(w *wire) {
 	w.bool(&r.Done)
 	w.bool(&r.Found)
 	w.int(&r.Int)
-	w.int(&r.Last)
-	w.int(&r.Step)
+	w.int(&r.second)
+	w.int(&r.third)
 	w.uint(&r.Rev)
 	w.time(&r.TS)
 	w.time(&r.ExpireAt)
@@ -54,7 +54,7 @@ func (w *wire) lostAndType(i *Item) {
 	if v > 2*math.MaxUint8+1 {
 		w.d.Fail()
 	}
-	i.Lost, i.Type = v&1 != 0, byte(v>>1)
+	i.Lost, i.Type = v&1 != 0, Type(v>>1)
 }
 
 func (w *wire) lockState(l *LockState) {

@@ -49,8 +49,8 @@ func (o *SeqCreate) wire(w *wire) {
 	w.seqSettings(&o.SeqSettings)
 }
 
-// SeqNext allocates Count values and creates the sequence if necessary. Result: Int is the first
-// value, Last and Step; or Exhausted or IdemMismatch.
+// SeqNext allocates Count values and creates the sequence if necessary. Result: Range; or
+// Exhausted or IdemMismatch.
 type SeqNext struct {
 	write
 	Name      []byte

@@ -84,8 +84,8 @@ func (w *wire) rangeOf(r *Range) {
 }
 
 // SortedAdd adds members to a sorted set or changes their scores, as ZADD does. Result: Int is the
-// number of new members and Step the number of changed scores. With Increment, Value has the member
-// with its new score unless a condition failed; or the status is NotFinite.
+// number of new members and Collection counts the changed scores. With Increment, Value has the
+// member with its new score unless a condition failed; or the status is NotFinite.
 type SortedAdd struct {
 	write
 	Key       []byte

@@ -79,8 +79,8 @@ func (w *wire) scanSeen(o *ScannedRange) {
 // Write is a transaction's new version of one key, or a deletion.
 type Write struct {
 	Name Name
-	// Type is the mvcc.Type of the value.
-	Type     byte
+	// Type is the Type of the value.
+	Type     Type
 	Value    []byte
 	Deleted  bool
 	NoRev    bool
@@ -92,7 +92,7 @@ type Write struct {
 
 func (w *wire) write(o *Write) {
 	w.name(&o.Name)
-	w.byte(&o.Type)
+	w.dataType(&o.Type)
 	w.bytes(&o.Value)
 	w.bool(&o.Deleted)
 	w.boolAndEvents(&o.NoRev, &o.Events)

@@ -41,7 +41,7 @@ func (v ClusterVersion) Require(need ClusterVersion, feature string) error {
 
 // MinVersion returns the lowest cluster version at which o, and every operation inside it, exists.
 func MinVersion(o Op) ClusterVersion {
-	v := table[o.Kind()].MinVersion
+	v := max(table[o.Kind()].MinVersion, optionsVersion(o))
 	if cond(o) == IfTimestamp || usesLease(o) {
 		v = max(v, V2)
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 // Dump returns one line for every name ever written, in order, with values as Go strings.
@@ -30,7 +29,7 @@ func (r *row) text(now op.Timestamp, show func(op.Name, []byte) string) string {
 	if r.cur.Deleted {
 		return head + " deleted"
 	}
-	if r.cur.Type != mvcc.TypeString {
+	if r.cur.Type != op.TypeString {
 		head += fmt.Sprintf(" type %d", r.cur.Type)
 	}
 	if r.cur.NoRev {

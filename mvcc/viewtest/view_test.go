@@ -94,7 +94,7 @@ func TestTime(t *testing.T) {
 func TestScriptOutput(t *testing.T) {
 	s := Script{Run: func(v *View, words []string) (string, error) {
 		a := NewArgs(words[1:])
-		_, err := v.Put(op.Key(a.Bytes()), mvcc.Record{Type: mvcc.TypeString, Value: a.Bytes()})
+		_, err := v.Put(op.Key(a.Bytes()), mvcc.Record{Type: op.TypeString, Value: a.Bytes()})
 		return "put", err
 	}}
 	got := steptest.Step(&player{script: s, view: New()}, "at 5\nput k \"a b\"")

@@ -9,7 +9,11 @@ import (
 func next(count uint32, idem string) op.Op {
 	return &op.SeqNext{Name: []byte("s"), Count: count, Idem: []byte(idem)}
 }
-func run(first, last int64) op.Result { return op.Result{Done: true, Int: first, Last: last, Step: 1} }
+func run(first, last int64) op.Result {
+	res := op.Result{Done: true}
+	res.SetRange(op.SeqRange{First: first, Last: last, Step: 1})
+	return res
+}
 
 func TestSequences(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -109,7 +109,7 @@ func result(o op.Op, r *wire.Reply) (res op.Result, err error) {
 			}
 		}
 	case *op.SeqNext:
-		res.Int, res.Last, res.Step = r.Parts[0].Int, r.Parts[1].Int, r.Parts[2].Int
+		res.SetRange(op.SeqRange{First: r.Parts[0].Int, Last: r.Parts[1].Int, Step: r.Parts[2].Int})
 	case *op.SeqGet:
 		if res.Found {
 			res.Seq = &op.SeqState{Last: r.Field("last").Int, Started: !r.Field("last").Nil()}

@@ -151,7 +151,7 @@ func anyOp(rng *rand.Rand, name []byte) op.Op {
 
 // answered formats a result without its timestamps.
 func answered(o op.Op, r *op.Result) string {
-	s := fmt.Sprintf("%d %t %t %q, revision %d, last %d, step %d, expires %t", r.Status, r.Found, r.Done, r.Value, r.Rev, r.Last, r.Step, r.ExpireAt != 0)
+	s := fmt.Sprintf("%d %t %t %q, revision %d, last %d, step %d, expires %t", r.Status, r.Found, r.Done, r.Value, r.Rev, r.Range().Last, r.Range().Step, r.ExpireAt != 0)
 	if _, ok := o.(*op.LockAcquire); ok {
 		return s + fmt.Sprint(", granted ", r.Int != 0)
 	}

@@ -74,7 +74,7 @@ func (v view) getPage(id op.Name) (mvcc.Record, bool, error) {
 		}
 	}
 	value := v.t.set.pages.values[key]
-	return mvcc.Record{Type: mvcc.TypeString, Value: value}, len(value) > 0, nil
+	return mvcc.Record{Type: op.TypeString, Value: value}, len(value) > 0, nil
 }
 
 // writePage is Put or Delete for a page.
@@ -117,7 +117,7 @@ func (v view) NewGeneration() uint64 {
 func (t *tx) flattenOwnWrites(ctx context.Context, items []op.Item) (err error) {
 	for i := range items {
 		it := &items[i]
-		if kind := mvcc.Type(it.Type); collection.IsHead(kind, it.Value) {
+		if kind := it.Type; collection.IsHead(kind, it.Value) {
 			it.Value, err = collection.Flatten(view{t: t, ctx: ctx, now: t.start}, it.Key, kind, it.Value)
 			if err != nil {
 				return err

@@ -86,7 +86,7 @@ func rename(ctx context.Context, c *coord.Coordinator, from, to string) error {
 		if err := firstError(src); err != nil {
 			return err
 		}
-		put := &op.Restore{PutRaw: op.PutRaw{Key: []byte(to), Type: byte(src[0].Int), Value: src[0].Value}}
+		put := &op.Restore{PutRaw: op.PutRaw{Key: []byte(to), Type: src[0].Key().Type, Value: src[0].Value}}
 		return firstError(tx.Do(ctx, []op.Op{put, &op.Delete{Key: []byte(from)}}))
 	})
 	return err
@@ -306,9 +306,9 @@ func TestOversizedOperations(t *testing.T) {
 		if !bytes.Equal(old[0].Value, want) || !bytes.Equal(out[0].Value, want) {
 			t.Errorf("read %d bytes before the rename and %d after it, want %d (%v)", len(old[0].Value), len(out[0].Value), len(want), old[0].Err)
 		}
-		if out[1].Value != nil || out[1].Step != int64(len(want)) || !out[2].Items[0].Lost || out[3].Int != 1 {
+		if out[1].Value != nil || out[1].Key().OmittedBytes != int64(len(want)) || !out[2].Items[0].Lost || out[3].Int != 1 {
 			t.Errorf("GetRaw has %d bytes and size %d, History has Lost %v, Count is %d",
-				len(out[1].Value), out[1].Step, out[2].Items[0].Lost, out[3].Int)
+				len(out[1].Value), out[1].Key().OmittedBytes, out[2].Items[0].Lost, out[3].Int)
 		}
 	})
 }

@@ -49,7 +49,7 @@ func (v view) Peek(id op.Name) (mvcc.Record, bool, error) {
 		return v.Get(id)
 	}
 	res, err := v.t.readRange(v.ctx, &op.Version{Name: id, Full: true})
-	return mvcc.Record{TS: res.TS, Rev: res.Rev, Type: mvcc.Type(res.Int), Value: res.Value}, res.Found, err
+	return mvcc.Record{TS: res.TS, Rev: res.Rev, Type: res.Key().Type, Value: res.Value}, res.Found, err
 }
 
 func (v view) Put(id op.Name, r mvcc.Record) (mvcc.Record, error) {

@@ -46,7 +46,7 @@ const nameBytes = 256
 
 // write returns the content of the name's intent.
 func (n *name) write() op.Write {
-	return op.Write{Name: n.id, Type: byte(n.next.Type), Value: n.next.Value, Deleted: n.next.Deleted, NoRev: n.next.NoRev,
+	return op.Write{Name: n.id, Type: n.next.Type, Value: n.next.Value, Deleted: n.next.Deleted, NoRev: n.next.NoRev,
 		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.record.Rev, Lease: n.next.Lease, Events: n.events}
 }
 
@@ -74,8 +74,8 @@ func (s *workingSet) unread(ids []op.Name) (fresh []op.Name) {
 func (s *workingSet) add(id op.Name, out *op.Outcome) {
 	n := &name{id: id, seen: op.ReadVersion{Name: id, TS: out.TS, Live: out.Found}, record: mvcc.Record{Rev: out.Rev}}
 	if out.Found {
-		n.record = mvcc.Record{TS: out.TS, Rev: out.Rev, Type: mvcc.Type(out.Int), NoRev: out.Done, ExpireAt: out.ExpireAt, Value: out.Value,
-			Lease: op.LeaseID(out.Last)}
+		n.record = mvcc.Record{TS: out.TS, Rev: out.Rev, Type: out.Key().Type, NoRev: out.Done, ExpireAt: out.ExpireAt, Value: out.Value,
+			Lease: out.Key().Lease}
 	}
 	if !out.Found && out.ExpireAt != 0 { // see expired.go
 		n.expired, n.record.Rev = true, out.Rev+1

@@ -103,7 +103,7 @@ func content(t *testing.T, n *node.Node) (all []string) {
 	for _, sp := range []op.Space{op.SpaceKey, op.SpaceSeq, op.SpaceIdem, op.SpaceLock} {
 		for _, r := range export(t, n, sp, now) {
 			if sp == op.SpaceLock { // Leave out the start times, because a restore starts new leases.
-				s, err := locks.Decode(mvcc.Record{Type: mvcc.Type(r.Type), Value: r.Value})
+				s, err := locks.Decode(mvcc.Record{Type: r.Type, Value: r.Value})
 				if err != nil {
 					t.Fatal(err)
 				}

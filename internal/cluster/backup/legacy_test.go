@@ -11,7 +11,6 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 // fileOf returns a backup with one row, in the format of a cluster version.
@@ -39,7 +38,7 @@ func fileOf(t *testing.T, version op.ClusterVersion, row []byte) []byte {
 func TestRestoreOfALegacyName(t *testing.T) {
 	name := append(op.Tag(), "abc"...)
 	for version, want := range map[op.ClusterVersion]backup.Restored{op.V1: {Keys: 1}, op.V2: {Legacy: 1, LegacyName: string(name)}} {
-		row := op.AppendRow(nil, &op.Row{Name: op.Key(name), Type: byte(mvcc.TypeString), Rev: 1, Value: []byte("v")})
+		row := op.AppendRow(nil, &op.Row{Name: op.Key(name), Type: op.TypeString, Rev: 1, Value: []byte("v")})
 		path := t.TempDir() + "/backup"
 		if err := os.WriteFile(path, fileOf(t, version, row), 0o600); err != nil {
 			t.Fatal(err)

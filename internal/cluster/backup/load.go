@@ -165,13 +165,13 @@ func (l *loader) file(ctx context.Context, in *archive.Reader, covering op.Times
 func (l *loader) keepsEarlier(ctx context.Context, r *op.Row) (bool, error) {
 	if r.Name.Space == op.SpaceKey {
 		out := l.n.Router().Do(ctx, []op.Op{&op.Version{Name: r.Name, Full: true}})[0]
-		return !mvcc.Type(out.Int).IsCollection() && out.Last == 0, out.Err
+		return !out.Key().Type.IsCollection() && out.Key().Lease == 0, out.Err
 	}
 	out := l.n.Router().Do(ctx, []op.Op{&op.SeqGet{Name: r.Name.Key}})[0]
 	if out.Err != nil || !out.Found {
 		return false, out.Err
 	}
-	behind, err := sequencer.Behind(mvcc.Record{Type: mvcc.Type(r.Type), Value: r.Value}, l.o.SequenceSkip, out.Seq)
+	behind, err := sequencer.Behind(mvcc.Record{Type: r.Type, Value: r.Value}, l.o.SequenceSkip, out.Seq)
 	if err != nil {
 		return false, fmt.Errorf("sequence %q: %w", r.Name.Key, err)
 	}
@@ -231,7 +231,7 @@ func (l *loader) skip(r *op.Row) error {
 	if r.Deleted || l.o.SequenceSkip == 0 {
 		return nil
 	}
-	value, exhausted, err := sequencer.Skip(mvcc.Record{Type: mvcc.Type(r.Type), Value: r.Value}, l.o.SequenceSkip)
+	value, exhausted, err := sequencer.Skip(mvcc.Record{Type: r.Type, Value: r.Value}, l.o.SequenceSkip)
 	if err != nil {
 		return fmt.Errorf("sequence %q: %w", r.Name.Key, err)
 	}

@@ -20,7 +20,7 @@ func (l *loader) hasLease(id op.LeaseID) bool {
 // releaseOrphanedHolds extends the result of locks.RestoreOps with the release of each orphan.
 func (l *loader) releaseOrphanedHolds(ops []op.Op) ([]op.Op, error) {
 	first := ops[0].(*op.Import)
-	state, err := locks.Decode(mvcc.Record{Type: mvcc.Type(first.Type), Value: first.Value})
+	state, err := locks.Decode(mvcc.Record{Type: first.Type, Value: first.Value})
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,6 @@ package backup
 import (
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 // picker selects from one file the version of each key that a restore writes. It receives the
@@ -47,7 +46,7 @@ func (p *picker) pick(v *op.RowVersion) (row *op.Row, tentative bool) {
 	case tooNew && (v.Lost || v.Deleted):
 		return nil, false
 	case tooNew && !sequence:
-		if !mvcc.Type(v.Type).IsCollection() { // The pages of a later collection are not restored.
+		if !v.Type.IsCollection() { // The pages of a later collection are not restored.
 			p.newer = &v.Row
 		}
 		return nil, false

@@ -12,7 +12,6 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 func pagedHash(key string) op.Op {
@@ -91,7 +90,7 @@ func TestNamesOfAMissingLeaseAreReleased(t *testing.T) {
 	}
 	const present, missing = op.LeaseID(1), op.LeaseID(2)
 	add := func(r op.Row) {
-		r.Type, r.Rev = byte(mvcc.TypeString), 1
+		r.Type, r.Rev = op.TypeString, 1
 		e.Rows(op.AppendRow(nil, &r), 1)
 	}
 	for _, id := range []op.LeaseID{present, missing} {

@@ -125,7 +125,7 @@ func TestRestartsWithWallClockJumps(t *testing.T) {
 			if got[1].Int <= seq {
 				t.Errorf("round %d: %d after %d", round, got[1].Int, seq)
 			}
-			token, seq = got[0].Int, got[1].Last
+			token, seq = got[0].Int, got[1].Range().Last
 			clustertest.Settled(t, n)
 		})
 	}

@@ -11,13 +11,12 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 // KeyCommand is a command that blocks until one of its keys holds elements.
 type KeyCommand struct {
 	Keys [][]byte // Distinct, in order of priority.
-	Type mvcc.Type
+	Type op.Type
 	// Try makes one atomic attempt on the first len(reserved) keys. The elements of a reserved key
 	// belong to earlier waiters. Calls do not overlap, and the wait does not end during one.
 	Try func(reserved []bool) TryResult

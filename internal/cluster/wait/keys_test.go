@@ -19,7 +19,6 @@ import (
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
-	"kahuna/mvcc"
 )
 
 const jobs = "{q}jobs"
@@ -48,7 +47,7 @@ func newPopper(c *clustertest.Cluster, node int, keys ...string) *popper {
 // start makes the first attempt, and blocks the command if that finds nothing.
 func (p *popper) start(t *testing.T, s *wait.Service) *popper {
 	t.Helper()
-	block, err := s.TryKeys(t.Context(), wait.KeyCommand{Keys: p.keys, Type: mvcc.TypeList, Try: p.try})
+	block, err := s.TryKeys(t.Context(), wait.KeyCommand{Keys: p.keys, Type: op.TypeList, Try: p.try})
 	if block == nil {
 		p.done <- err
 		return p
@@ -185,7 +184,7 @@ func TestReservedKeyOfAnotherType(t *testing.T) {
 				c.Do(0, clustertest.Set(jobs, "text"))
 			}
 			var tried []bool
-			_, err := c.Nodes[1].Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: mvcc.TypeList, Try: func(reserved []bool) wait.TryResult {
+			_, err := c.Nodes[1].Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: op.TypeList, Try: func(reserved []bool) wait.TryResult {
 				tried = reserved
 				return wait.Complete
 			}})
@@ -320,7 +319,7 @@ func TestNoAttemptWithoutLeader(t *testing.T) {
 		n := c.Nodes[(old+1)%3]
 		oldID := c.Nodes[old].Stats().NodeID
 		c.Stop(old)
-		_, err := n.Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: mvcc.TypeList, Try: func([]bool) wait.TryResult {
+		_, err := n.Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: op.TypeList, Try: func([]bool) wait.TryResult {
 			if leader := n.Router().KnownLeader(id); leader == "" || leader == oldID {
 				t.Errorf("an attempt began with the leader %q", leader)
 			}
@@ -400,10 +399,10 @@ func TestWaitersOfPreviousRelease(t *testing.T) {
 			return string(response)
 		}
 		position := func(ticket uint64) []byte {
-			b := codec.AppendBytes([]byte{byte(mvcc.TypeList)}, jobs)
+			b := codec.AppendBytes([]byte{byte(op.TypeList)}, jobs)
 			return codec.AppendUint(codec.AppendBytes(b, c.Nodes[1].Stats().NodeID), ticket)
 		}
-		admit := codec.AppendBytes([]byte{byte(mvcc.TypeList), 1}, jobs)
+		admit := codec.AppendBytes([]byte{byte(op.TypeList), 1}, jobs)
 		call(rpc.PopRegister, position(7))
 		if got := call(rpc.WaitAdmit, admit); got == "\x00" {
 			t.Errorf("with a waiter, admit returned %q", got)

@@ -29,7 +29,7 @@ const (
 )
 
 // waitedTypes lists the types that have blocking commands.
-var waitedTypes = [...]mvcc.Type{mvcc.TypeList, mvcc.TypeSortedSet}
+var waitedTypes = slices.DeleteFunc(op.Types(), func(t op.Type) bool { return !t.Info().Awaited })
 
 // KeyTable holds the queues of the commands that are blocked on the keys that this node leads. While
 // a key holds elements, the table wakes its waiters one at a time, in ticket order. The table
@@ -48,7 +48,7 @@ type KeyTable struct {
 // queueID identifies the waiters for one type of collection under one key.
 type queueID struct {
 	key string
-	typ mvcc.Type
+	typ op.Type
 }
 
 // keyQueue is the queue of one key. It exists while it has waiters.
@@ -297,7 +297,7 @@ func (t *KeyTable) read(q *keyQueue) {
 			}
 			t.mu.Lock()
 			if q.updates == updates {
-				t.update(q, out.Found && mvcc.Type(out.Int) == q.id.typ)
+				t.update(q, out.Found && out.Key().Type == q.id.typ)
 			}
 			t.mu.Unlock()
 			return

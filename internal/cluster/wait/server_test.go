@@ -10,7 +10,6 @@ import (
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 // Released builds send and expect these bytes.
@@ -23,7 +22,7 @@ func TestWireFormat(t *testing.T) {
 		"0161ac02 01 01 05 03 80dddb01 c0c407 090a016c016fd00f0000 0202c801")
 	rpctest.Golden(t, pollRequest{id, 9, waitSlice}, "0161ac02 09 8827")
 	rpctest.Golden(t, pollResponse{{200, []byte{1}}}, "01 c801 0101")
-	key := keyCondition{queueID{"k", mvcc.TypeList}, "a", 300}
+	key := keyCondition{queueID{"k", op.TypeList}, "a", 300}
 	rpctest.Golden(t, waitRequest{3, waitSlice, &key}, "03 8827 00 03 016b 0161 ac02")
 	rpctest.Golden(t, registration(key), "03 016b 0161 ac02")
 }

@@ -9,7 +9,6 @@ import (
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 var (
@@ -37,7 +36,7 @@ func (c *keyCondition) appendFields(b []byte) []byte {
 }
 
 func (c *keyCondition) decodeFields(d *codec.Decoder) {
-	*c = keyCondition{id: queueID{typ: mvcc.Type(d.Byte()), key: d.Text()}, node: d.Text(), ticket: op.Timestamp(d.Uint())}
+	*c = keyCondition{id: queueID{typ: op.Type(d.Byte()), key: d.Text()}, node: d.Text(), ticket: op.Timestamp(d.Uint())}
 }
 
 // decodeCondition decodes b, which must be exactly one condition, or else fails d.
@@ -60,7 +59,7 @@ func decodeCondition(d *codec.Decoder, b []byte) condition {
 
 // admitRequest asks which keys have waiters below a ticket. Release 1.1.0 sends no ticket.
 type admitRequest struct {
-	typ    mvcc.Type
+	typ    op.Type
 	keys   []string
 	ticket op.Timestamp
 }
@@ -74,7 +73,7 @@ func (m *admitRequest) Append(b []byte) []byte {
 }
 
 func (m *admitRequest) Decode(d *codec.Decoder) {
-	m.typ, m.ticket = mvcc.Type(d.Byte()), noTicket
+	m.typ, m.ticket = op.Type(d.Byte()), noTicket
 	for range d.List() {
 		m.keys = append(m.keys, d.Text())
 	}

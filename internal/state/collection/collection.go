@@ -30,7 +30,7 @@ type head struct {
 }
 
 // IsHead reports whether a record's value is the head of a collection, and not a whole value.
-func IsHead(t mvcc.Type, value []byte) bool {
+func IsHead(t op.Type, value []byte) bool {
 	return t.IsCollection() && len(value) > 0 && value[0] == formatHead
 }
 
@@ -64,7 +64,7 @@ func (h *head) encode() []byte {
 
 // base is the part of an open collection that does not depend on its type.
 type base struct {
-	kind    mvcc.Type
+	kind    op.Type
 	record  mvcc.Record // before the operation
 	found   bool
 	changed bool
@@ -100,11 +100,11 @@ func (c *base) reset() {
 
 func (c *base) makeTrees() {
 	c.trees = make([]tree, 1, 2)
-	if c.kind == mvcc.TypeSortedSet {
+	if c.kind == op.TypeSortedSet {
 		c.trees = c.trees[:2]
 	}
 	for i := range c.trees {
-		c.trees[i] = tree{pages: &c.pages, root: &node{}, keyed: c.kind != mvcc.TypeList}
+		c.trees[i] = tree{pages: &c.pages, root: &node{}, keyed: c.kind != op.TypeList}
 	}
 }
 
@@ -112,7 +112,7 @@ func (c *base) makeTrees() {
 func (c *base) grow(bytes int) { c.bytes, c.changed = c.bytes+bytes, true }
 
 // open decodes a key's record. An empty value is an empty collection.
-func open(v mvcc.View, key []byte, kind mvcc.Type, value []byte) *base {
+func open(v mvcc.View, key []byte, kind op.Type, value []byte) *base {
 	c := &base{kind: kind, pages: newPager(v, key)}
 	if !IsHead(kind, value) {
 		c.reset()
@@ -139,7 +139,7 @@ func open(v mvcc.View, key []byte, kind mvcc.Type, value []byte) *base {
 
 // use opens a collection, calls fn and saves the changes if the status of its result is OK. The
 // result then has Done and the new Rev.
-func use(v mvcc.View, key []byte, kind mvcc.Type, fn func(*base) op.Result) (res op.Result, err error) {
+func use(v mvcc.View, key []byte, kind op.Type, fn func(*base) op.Result) (res op.Result, err error) {
 	rec, found, err := v.Get(op.Key(key))
 	if err != nil {
 		return op.Result{}, err

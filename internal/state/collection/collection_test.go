@@ -44,7 +44,7 @@ func TestFailedOperationWritesNothing(t *testing.T) {
 			}
 			return op.Result{}
 		}},
-		"wrong type": {prepare: func(v *memView) { v.rows[""] = mvcc.Record{Type: mvcc.TypeSet} }, status: op.WrongType},
+		"wrong type": {prepare: func(v *memView) { v.rows[""] = mvcc.Record{Type: op.TypeSet} }, status: op.WrongType},
 	} {
 		v := listOf(t, 1000)
 		if v.work = (work{}); c.prepare != nil {
@@ -81,7 +81,7 @@ func TestReadsInTheStateMachineAreBounded(t *testing.T) {
 	if !errors.Is(err, mvcc.ErrNoRoom) {
 		t.Errorf("the error is %v, want %v", err, mvcc.ErrNoRoom)
 	}
-	if flat, err := Flatten(v, key, mvcc.TypeList, v.head().Value); flat != nil || err != nil {
+	if flat, err := Flatten(v, key, op.TypeList, v.head().Value); flat != nil || err != nil {
 		t.Errorf("Flatten returned %d bytes and error %v, want nothing", len(flat), err)
 	}
 }
@@ -130,7 +130,7 @@ func TestLargeRemovalsWriteLittle(t *testing.T) {
 
 // A corrupt record gives an error or some value, but never a panic or an endless loop.
 func FuzzCorruptRecord(f *testing.F) {
-	m := newRun(f, mvcc.TypeSortedSet, 5, 40)
+	m := newRun(f, op.TypeSortedSet, 5, 40)
 	for m.growing = true; len(m.model) < 200; {
 		m.step()
 	}

@@ -12,25 +12,25 @@ import (
 // add adds element i with a value or score that depends on n.
 func add(c *base, i, n int) {
 	switch c.kind {
-	case mvcc.TypeHash:
+	case op.TypeHash:
 		(&Hash{base: c}).Set(element(i), element(n)[8:])
-	case mvcc.TypeList:
+	case op.TypeList:
 		(&List{c}).Insert(c.Len(), element(i))
-	case mvcc.TypeSet:
+	case op.TypeSet:
 		(&Set{c}).Add(element(i))
 	default:
 		(&SortedSet{c}).Set(element(i), float64(n))
 	}
 }
 
-func change(t testing.TB, v *memView, kind mvcc.Type, fn func(*base)) {
+func change(t testing.TB, v *memView, kind op.Type, fn func(*base)) {
 	do(t, v, func(v mvcc.View, key []byte, fn func(*base) op.Result) (op.Result, error) {
 		return use(v, key, kind, fn)
 	}, fn)
 }
 
 // filled returns a collection of the even elements below 2n.
-func filled(t testing.TB, kind mvcc.Type, n int) *memView {
+func filled(t testing.TB, kind op.Type, n int) *memView {
 	v := newView()
 	for from := 0; from < n; from += 10_000 {
 		change(t, v, kind, func(c *base) {
@@ -46,7 +46,7 @@ func filled(t testing.TB, kind mvcc.Type, n int) *memView {
 const recordBytes = 40
 
 // costOfChanges returns the work of adding single elements at random places.
-func costOfChanges(t testing.TB, kind mvcc.Type, n int) (reads, bytes float64) {
+func costOfChanges(t testing.TB, kind op.Type, n int) (reads, bytes float64) {
 	const changes = 200
 	v, r := filled(t, kind, n), rand.New(rand.NewPCG(1, 1))
 	v.work = work{}
@@ -58,7 +58,7 @@ func costOfChanges(t testing.TB, kind mvcc.Type, n int) (reads, bytes float64) {
 
 func TestCostAtAMillion(t *testing.T) {
 	longtest.Mark(t)
-	for _, kind := range []mvcc.Type{mvcc.TypeList, mvcc.TypeSortedSet} { // hashes and sets use the tree as the latter does
+	for _, kind := range []op.Type{op.TypeList, op.TypeSortedSet} { // hashes and sets use the tree as the latter does
 		fewReads, fewBytes := costOfChanges(t, kind, 1000)
 		reads, bytes := costOfChanges(t, kind, 1_000_000)
 		t.Logf("type %d: %.1f reads and %.0f bytes at a thousand, %.1f and %.0f at a million", kind, fewReads, fewBytes, reads, bytes)
@@ -71,7 +71,7 @@ func TestCostAtAMillion(t *testing.T) {
 // A sorted set that serves as a queue does not slow down and leaves no pages behind.
 func TestQueueCostIsConstant(t *testing.T) {
 	const size, round, rounds = 500, 2000, 6
-	v := filled(t, mvcc.TypeSortedSet, size)
+	v := filled(t, op.TypeSortedSet, size)
 	var first work
 	for k := range rounds {
 		v.work = work{}
@@ -90,10 +90,10 @@ func TestQueueCostIsConstant(t *testing.T) {
 
 func BenchmarkChange(b *testing.B) {
 	for name, n := range map[string]int{"thousand": 1000, "million": 1_000_000} {
-		v, r := filled(b, mvcc.TypeSortedSet, n), rand.New(rand.NewPCG(1, 1))
+		v, r := filled(b, op.TypeSortedSet, n), rand.New(rand.NewPCG(1, 1))
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
-				change(b, v, mvcc.TypeSortedSet, func(c *base) { add(c, 2*r.IntN(n), r.IntN(2*n)) })
+				change(b, v, op.TypeSortedSet, func(c *base) { add(c, 2*r.IntN(n), r.IntN(2*n)) })
 			}
 		})
 	}

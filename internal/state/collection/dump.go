@@ -21,7 +21,8 @@ func Dump(v mvcc.View, o *op.Dump) (op.Result, error) {
 	if err != nil || !found {
 		return op.Result{}, err
 	}
-	res := op.Result{Found: true, Int: int64(rec.Type), ExpireAt: rec.ExpireAt}
+	res := op.Result{Found: true, ExpireAt: rec.ExpireAt}
+	res.SetKey(op.KeyResult{Type: rec.Type})
 	if !IsHead(rec.Type, rec.Value) {
 		res.Value = bytes.Clone(rec.Value)
 		return res, nil
@@ -60,7 +61,7 @@ func (p *pager) appendBelow(b []byte, n *node) []byte {
 // Restore writes the pages of a dump under a new generation of a key. put must write the key's
 // record, or report with Done that it did not.
 func Restore(v mvcc.View, o *op.PutRaw, put func(mvcc.View, *op.PutRaw) (op.Result, error)) (op.Result, error) {
-	if !mvcc.Type(o.Type).IsCollection() || len(o.Value) == 0 || o.Value[0] != formatDump {
+	if !o.Type.IsCollection() || len(o.Value) == 0 || o.Value[0] != formatDump {
 		return put(v, o)
 	}
 	d := codec.NewDecoder(o.Value[1:])

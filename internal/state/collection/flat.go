@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"kahuna/internal/base/codec"
+	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
 
@@ -54,7 +55,7 @@ func FlatStrings(b []byte) (all [][]byte, err error) {
 }
 
 // Size returns the size of a record's value or, for a collection, of its flat encoding.
-func Size(t mvcc.Type, value []byte) int {
+func Size(t op.Type, value []byte) int {
 	if IsHead(t, value) {
 		if h, err := decodeHead(value); err == nil {
 			return int(h.bytes)
@@ -64,7 +65,7 @@ func Size(t mvcc.Type, value []byte) int {
 }
 
 // HasPages reports whether a record's value may refer to pages.
-func HasPages(t mvcc.Type, value []byte) bool {
+func HasPages(t op.Type, value []byte) bool {
 	if !IsHead(t, value) {
 		return false
 	}
@@ -74,7 +75,7 @@ func HasPages(t mvcc.Type, value []byte) bool {
 
 // Flatten returns the flat encoding of a record that holds a collection, or nil if that exceeds
 // FlatBytesMax. It returns any other value as it is. v must show the record's pages.
-func Flatten(v mvcc.View, key []byte, t mvcc.Type, value []byte) (flat []byte, err error) {
+func Flatten(v mvcc.View, key []byte, t op.Type, value []byte) (flat []byte, err error) {
 	if !IsHead(t, value) {
 		return value, nil
 	}
@@ -90,19 +91,19 @@ func Flatten(v mvcc.View, key []byte, t mvcc.Type, value []byte) (flat []byte, e
 func (c *base) flat() []byte {
 	b := append(make([]byte, 0, c.bytes), formatFlat)
 	switch c.kind {
-	case mvcc.TypeHash:
+	case op.TypeHash:
 		for field, value := range (&Hash{base: c}).All() {
 			b = codec.AppendBytes(codec.AppendBytes(b, field), value)
 		}
-	case mvcc.TypeList:
+	case op.TypeList:
 		for element := range (&List{c}).Range(0, c.Len(), false) {
 			b = codec.AppendBytes(b, element)
 		}
-	case mvcc.TypeSet:
+	case op.TypeSet:
 		for member := range (&Set{c}).Range(0, c.Len()) {
 			b = codec.AppendBytes(b, member)
 		}
-	case mvcc.TypeSortedSet:
+	case op.TypeSortedSet:
 		for member, score := range (&SortedSet{c}).Range(0, c.Len(), false) {
 			b = binary.BigEndian.AppendUint64(append(codec.AppendBytes(b, member), scoreBytes), math.Float64bits(score))
 		}
@@ -118,14 +119,14 @@ func (c *base) loadFlat(value []byte) {
 	switch t := &c.trees[0]; {
 	case len(all) == 0:
 		return
-	case c.kind == mvcc.TypeList:
+	case c.kind == op.TypeList:
 		items := make([]item, len(all))
 		for i, element := range all {
 			items[i] = newItem(0, text{}, c.pages.newValue(element))
 		}
 		t.root.splice(0, 0, items...)
 		t.count = len(all)
-	case c.kind == mvcc.TypeHash && len(all)%2 == 0:
+	case c.kind == op.TypeHash && len(all)%2 == 0:
 		c.unsorted, t.count, c.lastOrder = all, len(all)/2, uint64(len(all)/2)
 	default:
 		check(fmt.Errorf("%w: key %q has a malformed value", ErrDamaged, c.pages.key))

@@ -23,7 +23,7 @@ type Hash struct {
 // the result, or returns CollectionFull. After any other status nothing has changed. If a page
 // cannot be read, fn is interrupted and UseHash returns the error.
 func UseHash(v mvcc.View, key []byte, fn func(*Hash) op.Result) (op.Result, error) {
-	return use(v, key, mvcc.TypeHash, func(c *base) op.Result { return fn(&Hash{base: c}) })
+	return use(v, key, op.TypeHash, func(c *base) op.Result { return fn(&Hash{base: c}) })
 }
 
 // Get returns the value of a field.

@@ -13,7 +13,7 @@ type List struct{ *base }
 
 // UseList is UseHash for a list.
 func UseList(v mvcc.View, key []byte, fn func(*List) op.Result) (op.Result, error) {
-	return use(v, key, mvcc.TypeList, func(c *base) op.Result { return fn(&List{c}) })
+	return use(v, key, op.TypeList, func(c *base) op.Result { return fn(&List{c}) })
 }
 
 // At returns the element at an index.

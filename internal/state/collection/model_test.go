@@ -29,7 +29,7 @@ type entry struct {
 type modelRun struct {
 	t       testing.TB
 	r       *rand.Rand
-	kind    mvcc.Type
+	kind    op.Type
 	v       *memView
 	model   []entry
 	growing bool
@@ -172,11 +172,11 @@ func (m *modelRun) step() {
 	res, err := use(m.v.next(), key, m.kind, func(c *base) op.Result {
 		for range 1 + m.r.IntN(12) {
 			switch m.kind {
-			case mvcc.TypeHash:
+			case op.TypeHash:
 				m.hash(&Hash{base: c})
-			case mvcc.TypeList:
+			case op.TypeList:
 				m.list(&List{c})
-			case mvcc.TypeSet:
+			case op.TypeSet:
 				m.set(&Set{c})
 			default:
 				m.sortedSet(&SortedSet{c})
@@ -191,15 +191,15 @@ func (m *modelRun) step() {
 	}
 }
 
-func flatOf(kind mvcc.Type, model []entry) (b []byte) {
+func flatOf(kind op.Type, model []entry) (b []byte) {
 	for i, e := range model {
 		if i == 0 {
 			b = []byte{formatFlat}
 		}
 		switch b = codec.AppendBytes(b, e.name); kind {
-		case mvcc.TypeHash:
+		case op.TypeHash:
 			b = codec.AppendBytes(b, e.value)
-		case mvcc.TypeSortedSet:
+		case op.TypeSortedSet:
 			b = codec.AppendBytes(b, binary.BigEndian.AppendUint64(nil, math.Float64bits(e.score)))
 		}
 	}
@@ -234,9 +234,9 @@ func (m *modelRun) cycle(size int, atTop func()) {
 	}
 }
 
-var kinds = []mvcc.Type{mvcc.TypeHash, mvcc.TypeList, mvcc.TypeSet, mvcc.TypeSortedSet}
+var kinds = []op.Type{op.TypeHash, op.TypeList, op.TypeSet, op.TypeSortedSet}
 
-func newRun(t testing.TB, kind mvcc.Type, seed uint64, longPct int) *modelRun {
+func newRun(t testing.TB, kind op.Type, seed uint64, longPct int) *modelRun {
 	return &modelRun{t: t, r: rand.New(rand.NewPCG(seed, 1)), kind: kind, v: newView(), longPct: longPct}
 }
 
@@ -276,7 +276,7 @@ func TestConversion(t *testing.T) {
 
 func TestDumpAndRestore(t *testing.T) {
 	put := func(v mvcc.View, o *op.PutRaw) (op.Result, error) {
-		_, err := v.Put(op.Key(o.Key), mvcc.Record{Type: mvcc.Type(o.Type), Value: o.Value})
+		_, err := v.Put(op.Key(o.Key), mvcc.Record{Type: o.Type, Value: o.Value})
 		return op.Result{Done: true}, err
 	}
 	for _, kind := range kinds {
@@ -287,7 +287,7 @@ func TestDumpAndRestore(t *testing.T) {
 			res, err := Dump(m.v, &op.Dump{Key: key, MaxBytes: BytesMax})
 			m.equal("the error of Dump", err, nil)
 			pages := len(m.v.rows) - 1
-			_, err = Restore(m.v.next(), &op.PutRaw{Key: key, Type: byte(kind), Value: res.Value}, put)
+			_, err = Restore(m.v.next(), &op.PutRaw{Key: key, Type: kind, Value: res.Value}, put)
 			m.equal("the error of Restore", err, nil)
 			m.equal("the number of abandoned pages", m.v.unreachable(), pages)
 			m.v.sweep(t)

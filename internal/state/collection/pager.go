@@ -235,7 +235,7 @@ func (p *pager) free(page uint64) {
 }
 
 func (p *pager) write(page uint64, b []byte) {
-	_, err := p.view.Put(p.name(page), mvcc.Record{Type: mvcc.TypeString, Value: b})
+	_, err := p.view.Put(p.name(page), mvcc.Record{Type: op.TypeString, Value: b})
 	check(err)
 }
 

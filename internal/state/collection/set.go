@@ -12,7 +12,7 @@ type Set struct{ *base }
 
 // UseSet is UseHash for a set.
 func UseSet(v mvcc.View, key []byte, fn func(*Set) op.Result) (op.Result, error) {
-	return use(v, key, mvcc.TypeSet, func(c *base) op.Result { return fn(&Set{c}) })
+	return use(v, key, op.TypeSet, func(c *base) op.Result { return fn(&Set{c}) })
 }
 
 // Has reports whether member is in the set.

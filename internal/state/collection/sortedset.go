@@ -20,7 +20,7 @@ type SortedSet struct{ *base }
 
 // UseSortedSet is UseHash for a sorted set.
 func UseSortedSet(v mvcc.View, key []byte, fn func(*SortedSet) op.Result) (op.Result, error) {
-	return use(v, key, mvcc.TypeSortedSet, func(c *base) op.Result { return fn(&SortedSet{c}) })
+	return use(v, key, op.TypeSortedSet, func(c *base) op.Result { return fn(&SortedSet{c}) })
 }
 
 func (z *SortedSet) byScore() *tree  { return &z.trees[0] }

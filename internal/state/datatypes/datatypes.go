@@ -41,13 +41,13 @@ type sized interface {
 	Record() (mvcc.Record, bool)
 }
 
-// described returns rule with Found and Last added to its result.
+// described returns rule with Found and the length added to its result.
 func described[C sized](rule func(C) op.Result) func(C) op.Result {
 	return func(c C) op.Result {
 		res := rule(c)
 		if res.Status == op.OK {
 			_, res.Found = c.Record()
-			res.Last = int64(c.Len())
+			res.SetCollection(op.CollectionResult{Len: int64(c.Len()), Updated: res.Collection().Updated})
 		}
 		return res
 	}

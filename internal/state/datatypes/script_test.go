@@ -37,14 +37,14 @@ func exec(t *testing.T, v *viewtest.View, words ...string) op.Result {
 	})
 }
 
-var types = map[byte]mvcc.Type{'h': mvcc.TypeHash, 'l': mvcc.TypeList, 's': mvcc.TypeSet, 'z': mvcc.TypeSortedSet}
+var types = map[byte]op.Type{'h': op.TypeHash, 'l': op.TypeList, 's': op.TypeSet, 'z': op.TypeSortedSet}
 
 // parse parses one command of a script. The words after the command and its key are the fields of
 // the operation, in the order of the cases below.
 func parse(a *viewtest.Args) op.Op {
 	defer a.End()
 	command, key := a.Word(), a.Bytes()
-	typ := byte(types[key[0]])
+	typ := types[key[0]]
 	switch command {
 	case "push":
 		return &op.ListPush{Key: key, Left: a.Is("left"), IfExists: a.Is("xx"), Elements: rest(a)}
@@ -94,7 +94,7 @@ func parse(a *viewtest.Args) op.Op {
 	case "scan":
 		return &op.ScanElements{Key: key, Type: typ, From: a.Bytes(), Count: a.Int()}
 	case "store":
-		return &op.Store{Key: key, Type: byte(types[a.Word()[0]]), Elements: scored(a)}
+		return &op.Store{Key: key, Type: types[a.Word()[0]], Elements: scored(a)}
 	case "hset":
 		return &op.HashSet{Key: key, Fields: []op.Field{{Name: a.Bytes(), Value: a.Bytes()}}, MaxBytes: collection.BytesMax}
 	}
@@ -150,12 +150,12 @@ func show(r op.Result, key string) string {
 	if r.Found {
 		parts[0] = "found"
 	}
-	parts = append(parts, fmt.Sprint("len ", r.Last))
+	parts = append(parts, fmt.Sprint("len ", r.Collection().Len))
 	if r.Int != 0 {
 		parts = append(parts, fmt.Sprint("int ", r.Int))
 	}
-	if r.Step != 0 {
-		parts = append(parts, fmt.Sprint("changed ", r.Step))
+	if r.Collection().Updated != 0 {
+		parts = append(parts, fmt.Sprint("changed ", r.Collection().Updated))
 	}
 	for _, item := range r.Items {
 		switch {
@@ -177,7 +177,7 @@ func show(r op.Result, key string) string {
 }
 
 // elements formats a flat encoding. A value or score follows its field or member after "=".
-func elements(flat []byte, typ mvcc.Type) (all []string) {
+func elements(flat []byte, typ op.Type) (all []string) {
 	if len(flat) == 0 {
 		return nil
 	}
@@ -187,9 +187,9 @@ func elements(flat []byte, typ mvcc.Type) (all []string) {
 	}
 	for i, word := range words {
 		switch {
-		case i%2 == 1 && typ == mvcc.TypeSortedSet:
+		case i%2 == 1 && typ == op.TypeSortedSet:
 			all[i/2] += fmt.Sprint("=", collection.FlatScore(word))
-		case i%2 == 1 && typ == mvcc.TypeHash:
+		case i%2 == 1 && typ == op.TypeHash:
 			all[i/2] += "=" + string(word)
 		default:
 			all = append(all, string(word))

@@ -98,14 +98,14 @@ func (z sortedMembers) packAll(p *packed) { *p = packScored(z.Range(0, z.Len(), 
 func (z sortedMembers) small() bool       { return z.Len() <= smallLen && z.Bytes() <= scanBytes }
 
 // read calls rule with the collection at a key. A list has no members, so only its length is read.
-func read(v mvcc.View, key []byte, typ byte, rule func(members) op.Result) (op.Result, error) {
+func read(v mvcc.View, key []byte, typ op.Type, rule func(members) op.Result) (op.Result, error) {
 	rule = described(rule)
-	switch mvcc.Type(typ) {
-	case mvcc.TypeHash:
+	switch typ {
+	case op.TypeHash:
 		return collection.UseHash(v, key, func(h *collection.Hash) op.Result { return rule(hashMembers{h}) })
-	case mvcc.TypeSet:
+	case op.TypeSet:
 		return collection.UseSet(v, key, func(s *collection.Set) op.Result { return rule(setMembers{s}) })
-	case mvcc.TypeSortedSet:
+	case op.TypeSortedSet:
 		return collection.UseSortedSet(v, key, func(z *collection.SortedSet) op.Result { return rule(sortedMembers{z}) })
 	}
 	return collection.UseList(v, key, described(func(*collection.List) op.Result { return op.Result{} }))
@@ -170,10 +170,10 @@ func store(v mvcc.View, o *op.Store) (res op.Result, err error) {
 	if err != nil {
 		return op.Result{}, err
 	}
-	switch mvcc.Type(o.Type) {
-	case mvcc.TypeSet:
+	switch o.Type {
+	case op.TypeSet:
 		res, err = collection.UseSet(v, o.Key, fill(o, func(s *collection.Set, e op.Scored) { s.Add(e.Member) }))
-	case mvcc.TypeSortedSet:
+	case op.TypeSortedSet:
 		res, err = collection.UseSortedSet(v, o.Key, fill(o, func(z *collection.SortedSet, e op.Scored) { z.Set(e.Member, e.Score) }))
 	default:
 		res, err = collection.UseList(v, o.Key, fill(o, func(l *collection.List, e op.Scored) { l.Insert(l.Len(), e.Member) }))

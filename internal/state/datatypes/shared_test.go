@@ -13,15 +13,15 @@ import (
 
 // filled returns a View with n members of a length in a set or sorted set, and these members.
 func filled(t *testing.T, key string, n, length int) (*viewtest.View, []string) {
-	o := &op.Store{Key: []byte(key), Type: byte(types[key[0]])}
+	o := &op.Store{Key: []byte(key), Type: types[key[0]]}
 	var members []string
 	for i := range n {
 		members = append(members, fmt.Sprintf("%03d%s", i, strings.Repeat(".", length-3)))
 		o.Elements = append(o.Elements, op.Scored{Member: []byte(members[i])})
 	}
 	v := viewtest.New()
-	if res, _, err := Run(v, o); err != nil || res.Last != int64(n) {
-		t.Fatalf("stored %d of %d members: %v", res.Last, n, err)
+	if res, _, err := Run(v, o); err != nil || res.Collection().Len != int64(n) {
+		t.Fatalf("stored %d of %d members: %v", res.Collection().Len, n, err)
 	}
 	return v, members
 }
@@ -38,7 +38,7 @@ func TestScanPages(t *testing.T) {
 	} {
 		for _, key := range []string{"s", "z"} {
 			v, want := filled(t, key, c.members, c.length)
-			o := &op.ScanElements{Key: []byte(key), Type: byte(types[key[0]]), Count: c.count}
+			o := &op.ScanElements{Key: []byte(key), Type: types[key[0]], Count: c.count}
 			var got []string
 			var pages []int
 			for range c.want {
@@ -82,7 +82,7 @@ func TestRanksAreDistinct(t *testing.T) {
 func TestOversizedStoreKeepsKey(t *testing.T) {
 	v, _ := filled(t, "s", 1, 3)
 	member := op.Scored{Member: make([]byte, collection.BytesMax/1024-elementOverheadMax)}
-	o := &op.Store{Key: []byte("s"), Type: byte(types['s']), Elements: slices.Repeat([]op.Scored{member}, 1024)}
+	o := &op.Store{Key: []byte("s"), Type: types['s'], Elements: slices.Repeat([]op.Scored{member}, 1024)}
 	if res := viewtest.Exec(t, v, o, Run); res.Status != op.CollectionFull {
 		t.Errorf("status %d, want CollectionFull", res.Status)
 	}

@@ -61,7 +61,7 @@ func addScored(z *collection.SortedSet, o *op.SortedAdd) (res op.Result) {
 		case o.IfGreater && score <= old, o.IfLess && score >= old:
 			continue
 		case score != old:
-			res.Step++
+			res.SetCollection(op.CollectionResult{Updated: res.Collection().Updated + 1})
 		}
 		z.Set(m.Member, score)
 		if o.Increment {

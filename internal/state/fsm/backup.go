@@ -45,7 +45,7 @@ func (p *exportPage) admit(n op.Name, r mvcc.Record, at op.Timestamp) (bool, err
 
 func rowOf(n op.Name, r mvcc.Record) op.Row {
 	return op.Row{
-		Name: n, Type: byte(r.Type), Value: r.Value, Rev: r.Rev, ExpireAt: r.ExpireAt, Deleted: r.Deleted, NoRev: r.NoRev, Lease: r.Lease,
+		Name: n, Type: r.Type, Value: r.Value, Rev: r.Rev, ExpireAt: r.ExpireAt, Deleted: r.Deleted, NoRev: r.NoRev, Lease: r.Lease,
 	}
 }
 
@@ -85,7 +85,7 @@ func (a *applier) importRow(w mvcc.Writer, o *op.Import, ts op.Timestamp) (op.Re
 	if err != nil {
 		return op.Result{}, err
 	}
-	rec := mvcc.Record{Type: mvcc.Type(o.Type), Value: value, Rev: o.Rev, ExpireAt: o.ExpireAt, Deleted: o.Deleted, NoRev: o.NoRev, Lease: o.Lease}
+	rec := mvcc.Record{Type: o.Type, Value: value, Rev: o.Rev, ExpireAt: o.ExpireAt, Deleted: o.Deleted, NoRev: o.NoRev, Lease: o.Lease}
 	if err := a.work.Import(o.Name, rec); err != nil {
 		return op.Result{}, err
 	}

@@ -34,9 +34,9 @@ func runOnAnyType(v mvcc.View, o op.Op) (res op.Result, handled bool, err error)
 
 // flattenResult replaces the head of a collection in the result of GetRaw.
 func flattenResult(v mvcc.View, key []byte, res *op.Result) (err error) {
-	t := mvcc.Type(res.Int)
+	t := res.Key().Type
 	if size := collection.Size(t, res.Value); t.IsCollection() && size > collection.FlatBytesMax {
-		res.Step = int64(size)
+		res.SetKey(op.KeyResult{Type: t, Lease: res.Key().Lease, OmittedBytes: int64(size)})
 	}
 	res.Value, err = collection.Flatten(v, key, t, res.Value)
 	return err
@@ -111,7 +111,7 @@ func (f *flattener) view(key []byte, ts, expireAt op.Timestamp) (mvcc.View, erro
 }
 
 func (f *flattener) item(key []byte, it *op.Item) (err error) {
-	t := mvcc.Type(it.Type)
+	t := it.Type
 	if collection.IsHead(t, it.Value) {
 		var v mvcc.View = mvcc.NewAt(f.r, f.at)
 		if collection.HasPages(t, it.Value) {
@@ -130,7 +130,7 @@ func (f *flattener) item(key []byte, it *op.Item) (err error) {
 }
 
 func (f *flattener) revision(key []byte, res *op.Result) error {
-	t := mvcc.Type(res.Int)
+	t := res.Key().Type
 	if !collection.HasPages(t, res.Value) {
 		return flattenResult(mvcc.NewAt(f.r, f.at), key, res)
 	}
@@ -182,7 +182,7 @@ func (f *flattener) changes(o *op.Changes, res *op.Result) error {
 			res.Items, res.TS = res.Items[:i], res.Items[i-1].TS
 			break
 		}
-		if t := mvcc.Type(it.Type); collection.IsHead(t, it.Value) && f.bytes+collection.Size(t, it.Value) > resultBytesMax {
+		if t := it.Type; collection.IsHead(t, it.Value) && f.bytes+collection.Size(t, it.Value) > resultBytesMax {
 			it.Value, it.Lost = nil, true
 		}
 		if err := f.item(it.Key, it); err != nil {

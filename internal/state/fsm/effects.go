@@ -65,7 +65,7 @@ func (a *applier) replay(w *op.Write) error {
 		return a.work.PutExpiry(w.Name, w.ExpireAt)
 	}
 	// A key that the transaction created and deleted again has used a revision, so Put comes first.
-	r := mvcc.Record{Type: mvcc.Type(w.Type), Value: w.Value, NoRev: w.NoRev, ExpireAt: w.ExpireAt, Lease: w.Lease}
+	r := mvcc.Record{Type: w.Type, Value: w.Value, NoRev: w.NoRev, ExpireAt: w.ExpireAt, Lease: w.Lease}
 	_, err := a.work.Put(w.Name, r)
 	if err == nil && w.Deleted {
 		_, err = a.work.Delete(w.Name)

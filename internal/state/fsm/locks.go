@@ -84,7 +84,7 @@ func publicLocks(r mvcc.Reader, items []op.Item) error {
 		if it.Deleted || it.Lost {
 			continue
 		}
-		s, err := locks.Decode(mvcc.Record{Type: mvcc.TypeString, Value: it.Value})
+		s, err := locks.Decode(mvcc.Record{Type: op.TypeString, Value: it.Value})
 		if err != nil {
 			return err
 		}

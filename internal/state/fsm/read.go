@@ -58,7 +58,7 @@ func read(r mvcc.Reader, at, safe op.Timestamp, rules op.ClusterVersion, o op.Op
 	if oversized(rules, o, &res, err) {
 		return op.Result{Status: op.Oversized}, nil
 	}
-	if err != nil || len(res.Items) == 0 && !mvcc.Type(res.Int).IsCollection() {
+	if err != nil || len(res.Items) == 0 && !res.Key().Type.IsCollection() {
 		return res, err
 	}
 	return flattenVersions(r, at, safe, o, res)
@@ -137,8 +137,8 @@ func version(v *mvcc.At, o *op.Version) (op.Result, error) {
 		res.ExpireAt = rec.ExpireAt
 	}
 	if o.Full && seen.Live {
-		res.Value, res.ExpireAt, res.Int, res.Done = clip(rec.Value), rec.ExpireAt, int64(rec.Type), rec.NoRev
-		res.Last = int64(rec.Lease)
+		res.Value, res.ExpireAt, res.Done = clip(rec.Value), rec.ExpireAt, rec.NoRev
+		res.SetKey(op.KeyResult{Type: rec.Type, Lease: rec.Lease})
 	}
 	return res, nil
 }
@@ -146,7 +146,7 @@ func version(v *mvcc.At, o *op.Version) (op.Result, error) {
 // getRevision reads an old revision of a string.
 func getRevision(v *mvcc.At, key []byte, rev uint64) (op.Result, error) {
 	res, err := lookRevision(v, &op.GetRaw{Key: key, AtRev: rev, Values: true})
-	if res.Found && mvcc.Type(res.Int) != mvcc.TypeString {
+	if res.Found && res.Key().Type != op.TypeString {
 		return op.Result{Status: op.WrongType}, err
 	}
 	res.Int = 0
@@ -160,7 +160,8 @@ func lookRevision(v *mvcc.At, o *op.GetRaw) (res op.Result, err error) {
 	collected, err := v.VersionsFrom(op.Key(o.Key), o.AtRev, func(r mvcc.Record, gone bool) (bool, error) {
 		if r.Rev == o.AtRev && !r.Deleted {
 			lost = gone
-			res = op.Result{Found: !gone, Int: int64(r.Type), Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt, Last: int64(r.Lease)}
+			res = op.Result{Found: !gone, Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt}
+			res.SetKey(op.KeyResult{Type: r.Type, Lease: r.Lease})
 			if o.Values {
 				res.Value = clip(r.Value)
 			}
@@ -199,11 +200,11 @@ func history(v *mvcc.At, o *op.History, from uint64) (res op.Result, err error) 
 }
 
 // ItemType converts a value type to op.Item.Type, in which a string is 0.
-func ItemType(t mvcc.Type) byte {
-	if t == mvcc.TypeString {
+func ItemType(t op.Type) op.Type {
+	if t == op.TypeString {
 		return 0
 	}
-	return byte(t)
+	return t
 }
 
 // clip copies borrowed bytes.

@@ -42,7 +42,7 @@ func modify(v mvcc.View, key []byte, maxBytes uint64, f change) (op.Result, erro
 	if err != nil {
 		return op.Result{}, err
 	}
-	if found && cur.Type != mvcc.TypeHash {
+	if found && cur.Type != op.TypeHash {
 		return op.Result{Status: op.WrongType}, nil
 	}
 	next, write, res, err := f(cur.Value)
@@ -54,7 +54,7 @@ func modify(v mvcc.View, key []byte, maxBytes uint64, f change) (op.Result, erro
 	case uint64(len(next)) > maxBytes && len(next) > len(cur.Value):
 		return op.Result{Status: op.TooLarge}, nil
 	default:
-		cur, err = v.Put(n, mvcc.Record{Type: mvcc.TypeHash, Value: next, ExpireAt: cur.ExpireAt})
+		cur, err = v.Put(n, mvcc.Record{Type: op.TypeHash, Value: next, ExpireAt: cur.ExpireAt})
 		res.Rev = cur.Rev
 	}
 	res.Done = true
@@ -122,7 +122,7 @@ func getV1(v mvcc.View, o *op.HashGet) (op.Result, error) {
 	if err != nil {
 		return op.Result{}, err
 	}
-	if found && cur.Type != mvcc.TypeHash {
+	if found && cur.Type != op.TypeHash {
 		return op.Result{Status: op.WrongType}, nil
 	}
 	items, count, err := pick(cur.Value, o.Fields, o.MaxBytes)

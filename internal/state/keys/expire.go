@@ -17,7 +17,7 @@ func Expire(v mvcc.View, o *op.Expire) (op.Result, error) {
 	if err != nil || !found {
 		return op.Result{}, err
 	}
-	if o.WantOld && cur.Type != mvcc.TypeString {
+	if o.WantOld && cur.Type != op.TypeString {
 		return op.Result{Status: op.WrongType}, nil
 	}
 	res := op.Result{Found: true}
@@ -30,7 +30,7 @@ func Expire(v mvcc.View, o *op.Expire) (op.Result, error) {
 	case sets && !allows(o.Conds, cur.ExpireAt, at):
 		return res, nil
 	case past(at, v.Now()):
-		res.Last = deletedType(v, cur)
+		res.SetDeletedType(deletedType(v, cur))
 		_, err = v.Delete(n)
 	case at == cur.ExpireAt:
 		res.Done = sets

@@ -110,7 +110,7 @@ func FuzzParseFloat(f *testing.F) {
 
 func incrFloat(t *testing.T, old string, delta float64) op.Result {
 	v := viewtest.New()
-	if _, err := v.Put(op.Key([]byte("k")), mvcc.Record{Type: mvcc.TypeString, Value: []byte(old)}); err != nil {
+	if _, err := v.Put(op.Key([]byte("k")), mvcc.Record{Type: op.TypeString, Value: []byte(old)}); err != nil {
 		t.Fatal(err)
 	}
 	return viewtest.Exec(t, v, &op.IncrFloat{Key: []byte("k"), Delta: delta}, Run)

@@ -65,7 +65,7 @@ func Get(v mvcc.View, o *op.Get) (op.Result, error) {
 	if err != nil || !found {
 		return op.Result{}, err
 	}
-	if cur.Type != mvcc.TypeString {
+	if cur.Type != op.TypeString {
 		return op.Result{Status: op.WrongType}, nil
 	}
 	return op.Result{
@@ -83,7 +83,8 @@ func GetRaw(v mvcc.View, o *op.GetRaw) (op.Result, error) {
 	if err != nil || !found {
 		return op.Result{}, err
 	}
-	res := op.Result{Found: true, Int: int64(cur.Type), Rev: cur.Rev, TS: cur.TS, ExpireAt: cur.ExpireAt, Last: int64(cur.Lease)}
+	res := op.Result{Found: true, Rev: cur.Rev, TS: cur.TS, ExpireAt: cur.ExpireAt}
+	res.SetKey(op.KeyResult{Type: cur.Type, Lease: cur.Lease})
 	if o.Values {
 		res.Value = bytes.Clone(cur.Value)
 	}
@@ -99,7 +100,7 @@ func Delete(v mvcc.View, o *op.Delete) (op.Result, error) {
 		return op.Result{}, err
 	}
 	c := condition{o.Cond, o.CondValue, o.CondRev}
-	if cur.Type != mvcc.TypeString && (o.WantOld || c.readsValue()) {
+	if cur.Type != op.TypeString && (o.WantOld || c.readsValue()) {
 		return op.Result{Status: op.WrongType}, nil
 	}
 	var res op.Result
@@ -110,16 +111,17 @@ func Delete(v mvcc.View, o *op.Delete) (op.Result, error) {
 		res.Rev = cur.Rev
 		return res, nil
 	}
-	res.Done, res.Last = true, deletedType(v, cur)
+	res.Done = true
+	res.SetDeletedType(deletedType(v, cur))
 	res.Rev, err = v.Delete(n)
 	return res, err
 }
 
-// deletedType returns the Last of an operation that deletes a key: the mvcc.Type of a list, set or
-// sorted set, and otherwise 0. The keyspace notifications of a transaction depend on it.
-func deletedType(v mvcc.View, r mvcc.Record) int64 {
-	if v.Version() < op.V2 || !r.Type.IsCollection() || r.Type == mvcc.TypeHash {
+// deletedType returns the op.Result.DeletedType for a record. The keyspace notifications of a
+// transaction depend on it.
+func deletedType(v mvcc.View, r mvcc.Record) op.Type {
+	if v.Version() < op.V2 || !r.Type.Info().OwnEvents {
 		return 0
 	}
-	return int64(r.Type)
+	return r.Type
 }

@@ -20,14 +20,14 @@ func modify(v mvcc.View, key []byte, f change) (op.Result, error) {
 	if err != nil {
 		return op.Result{}, err
 	}
-	if found && cur.Type != mvcc.TypeString {
+	if found && cur.Type != op.TypeString {
 		return op.Result{Status: op.WrongType}, nil
 	}
 	next, write, res := f(cur.Value, found)
 	if !write {
 		return res, nil
 	}
-	rec, err := v.Put(n, mvcc.Record{Type: mvcc.TypeString, Value: next, ExpireAt: cur.ExpireAt, Lease: cur.Lease})
+	rec, err := v.Put(n, mvcc.Record{Type: op.TypeString, Value: next, ExpireAt: cur.ExpireAt, Lease: cur.Lease})
 	res.Done, res.Rev = true, rec.Rev
 	return res, err
 }

@@ -72,7 +72,7 @@ func parse(a *viewtest.Args) op.Op {
 		}
 		return o
 	case "put":
-		o := &op.PutRaw{Key: a.Bytes(), Type: byte(a.Int()), Value: a.Bytes(), Expiry: expiryOf(a)}
+		o := &op.PutRaw{Key: a.Bytes(), Type: op.Type(a.Int()), Value: a.Bytes(), Expiry: expiryOf(a)}
 		o.IfNone, o.NoRev = a.Is("nx"), a.Is("norev")
 		return o
 	case "look":

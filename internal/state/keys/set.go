@@ -17,7 +17,7 @@ func Set(v mvcc.View, o *op.Set) (op.Result, error) {
 		return op.Result{}, err
 	}
 	c := condition{o.Cond, o.CondValue, o.CondRev}
-	if found && cur.Type != mvcc.TypeString && (o.WantOld || c.readsValue()) {
+	if found && cur.Type != op.TypeString && (o.WantOld || c.readsValue()) {
 		return op.Result{Status: op.WrongType}, nil
 	}
 	var res op.Result
@@ -42,7 +42,7 @@ func Set(v mvcc.View, o *op.Set) (op.Result, error) {
 	if lease == 0 && o.Expiry.Mode == op.ExpiryKeep {
 		lease = cur.Lease
 	}
-	next, err := v.Put(n, mvcc.Record{Type: mvcc.TypeString, Value: o.Value, ExpireAt: at, NoRev: o.NoRev, Lease: lease})
+	next, err := v.Put(n, mvcc.Record{Type: op.TypeString, Value: o.Value, ExpireAt: at, NoRev: o.NoRev, Lease: lease})
 	res.Rev = next.Rev
 	return res, err
 }
@@ -62,7 +62,7 @@ func PutRaw(v mvcc.View, o *op.PutRaw) (op.Result, error) {
 		}
 		return res, err
 	}
-	next, err := v.Put(n, mvcc.Record{Type: mvcc.Type(o.Type), Value: o.Value, ExpireAt: at, NoRev: o.NoRev})
+	next, err := v.Put(n, mvcc.Record{Type: o.Type, Value: o.Value, ExpireAt: at, NoRev: o.NoRev})
 	res.Rev = next.Rev
 	return res, err
 }

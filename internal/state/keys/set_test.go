@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 	"kahuna/mvcc/viewtest"
 )
 
@@ -37,12 +36,12 @@ func TestSetIfTimestamp(t *testing.T) {
 func TestDeleteReportsType(t *testing.T) {
 	for _, c := range []struct {
 		rules     op.ClusterVersion
-		typ, want mvcc.Type
-	}{{op.V2, mvcc.TypeList, mvcc.TypeList}, {op.V2, mvcc.TypeHash, 0}, {op.V2, mvcc.TypeString, 0}, {op.V1, mvcc.TypeList, 0}} {
+		typ, want op.Type
+	}{{op.V2, op.TypeList, op.TypeList}, {op.V2, op.TypeHash, 0}, {op.V2, op.TypeString, 0}, {op.V1, op.TypeList, 0}} {
 		v := viewtest.New()
 		v.Rules = c.rules
-		viewtest.Exec(t, v, &op.PutRaw{Type: byte(c.typ)}, Run)
-		if res := viewtest.Exec(t, v, &op.Delete{}, Run); !res.Done || res.Last != int64(c.want) {
+		viewtest.Exec(t, v, &op.PutRaw{Type: c.typ}, Run)
+		if res := viewtest.Exec(t, v, &op.Delete{}, Run); !res.Done || res.DeletedType() != c.want {
 			t.Errorf("%+v: %+v", c, res)
 		}
 	}

@@ -13,6 +13,6 @@ func writeType(v *viewtest.View, words []string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	_, err = v.Put(op.Key([]byte(words[1])), mvcc.Record{Type: mvcc.Type(n), Value: []byte("other")})
+	_, err = v.Put(op.Key([]byte(words[1])), mvcc.Record{Type: op.Type(n), Value: []byte("other")})
 	return "", err
 }

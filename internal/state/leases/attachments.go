@@ -27,7 +27,7 @@ func attach(v mvcc.View, o *op.LeaseAttach) (op.Result, error) {
 		if n, err := attachments(v, o.ID); err != nil || n+int64(o.Ahead) >= op.LeaseNamesMax {
 			return op.Result{Status: op.LeaseFull}, err
 		}
-		_, err = v.Put(entry, mvcc.Record{Type: mvcc.TypeString})
+		_, err = v.Put(entry, mvcc.Record{Type: op.TypeString})
 	}
 	if err == nil && o.Waits && !l.Waited {
 		l.Waited = true

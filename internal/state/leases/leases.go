@@ -87,7 +87,7 @@ func (l *lease) encode() []byte {
 
 // put writes a new version of the record.
 func (l *lease) put() error {
-	_, err := l.v.Put(l.name, mvcc.Record{Type: mvcc.TypeString, Value: l.encode()})
+	_, err := l.v.Put(l.name, mvcc.Record{Type: op.TypeString, Value: l.encode()})
 	return err
 }
 

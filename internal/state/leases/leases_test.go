@@ -108,7 +108,7 @@ func TestStartOfShortestRecord(t *testing.T) {
 
 func TestDamagedLeaseIsFatal(t *testing.T) {
 	v, damaged := viewtest.New(), []byte{0xff}
-	if _, err := v.Put(op.LeaseID(7).Name(), mvcc.Record{Type: mvcc.TypeString, Value: damaged}); err != nil {
+	if _, err := v.Put(op.LeaseID(7).Name(), mvcc.Record{Type: op.TypeString, Value: damaged}); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := Run(v, &op.LeaseGet{ID: 7}); !errors.Is(err, mvcc.ErrDamaged) {

@@ -68,7 +68,7 @@ func describeResult(o op.Op, r *op.Result) string {
 		}
 		return text
 	case *op.SeqNext:
-		return fmt.Sprintf("%d to %d", r.Int, r.Last)
+		return fmt.Sprintf("%d to %d", r.Int, r.Range().Last)
 	}
 	return fmt.Sprintf("done %v int %d", r.Done, r.Int)
 }

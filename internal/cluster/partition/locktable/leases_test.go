@@ -29,7 +29,7 @@ func leasesOn(c *handClock) *leases {
 // held reports to the table that a lock now has these holds.
 func (l *leases) held(name string, holds ...op.Hold) {
 	state := op.LockState{Permits: uint32(max(1, len(holds))), Holds: holds}
-	rec := mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, &state), Deleted: len(holds) == 0}
+	rec := mvcc.Record{Type: op.TypeString, Value: op.AppendLock(nil, &state), Deleted: len(holds) == 0}
 	l.observe([]mvcc.Change{{Name: op.Lock([]byte(name)), Record: rec}})
 }
 
@@ -150,7 +150,7 @@ func TestReleaseDuringLeaseLoad(t *testing.T) {
 	l := leasesOn(&handClock{})
 	state := op.LockState{Permits: 1, Holds: []op.Hold{hold("o", 7, 1000)}}
 	load := func(r *leaseLoad, name string) {
-		rec := mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, &state)}
+		rec := mvcc.Record{Type: op.TypeString, Value: op.AppendLock(nil, &state)}
 		if err := l.loaded(r, op.Lock([]byte(name)), rec); err != nil {
 			t.Fatal(err)
 		}

@@ -326,7 +326,7 @@ func (w *waitTable) releaseUndelivered(p *waiter, r *op.Result) {
 }
 
 func asRenew(o *op.LockAcquire) *op.LockRenew {
-	return &op.LockRenew{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits, Lease: o.Lease}
+	return new(op.LockRenew(*o))
 }
 
 func expireGrant(request *op.LockAcquire, r *op.Result) *op.LockExpire {

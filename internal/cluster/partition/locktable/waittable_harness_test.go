@@ -121,7 +121,7 @@ func (r *harness) apply() bool {
 func (r *harness) change() mvcc.Change {
 	c := mvcc.Change{Name: op.Lock(testLock), Record: mvcc.Record{Deleted: true}}
 	if state := r.state(); state != nil {
-		c.Record = mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, state)}
+		c.Record = mvcc.Record{Type: op.TypeString, Value: op.AppendLock(nil, state)}
 	}
 	return c
 }

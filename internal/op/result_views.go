@@ -1,0 +1,50 @@
+package op
+
+// A Result has room for three numbers, whose meaning depends on the operation. The views in this file
+// name and type them. Each operation documents which view its result has.
+
+// KeyResult describes a key.
+type KeyResult struct {
+	Type  Type
+	Lease LeaseID
+	// OmittedBytes is the size of a collection that is too large to return as one value, or 0.
+	OmittedBytes int64
+}
+
+// Key returns the view for reads of a key of any type.
+func (r *Result) Key() KeyResult { return KeyResult{Type(r.Int), LeaseID(r.second), r.third} }
+
+// SetKey stores what Key returns.
+func (r *Result) SetKey(k KeyResult) {
+	r.Int, r.second, r.third = int64(k.Type), int64(k.Lease), k.OmittedBytes
+}
+
+// CollectionResult describes a collection after an operation.
+type CollectionResult struct {
+	Len int64 // the number of elements
+	// Updated is the number of existing elements that the operation has changed. Only SortedAdd
+	// counts them.
+	Updated int64
+}
+
+// Collection returns the view for operations on collections.
+func (r *Result) Collection() CollectionResult { return CollectionResult{r.second, r.third} }
+
+// SetCollection stores what Collection returns.
+func (r *Result) SetCollection(c CollectionResult) { r.second, r.third = c.Len, c.Updated }
+
+// SeqRange is a run of a sequence's values.
+type SeqRange struct{ First, Last, Step int64 }
+
+// Range returns the view for SeqNext.
+func (r *Result) Range() SeqRange { return SeqRange{r.Int, r.second, r.third} }
+
+// SetRange stores what Range returns.
+func (r *Result) SetRange(s SeqRange) { r.Int, r.second, r.third = s.First, s.Last, s.Step }
+
+// DeletedType returns the view for Delete and Expire: the type of the deleted key if it has
+// TypeInfo.OwnEvents, and otherwise 0.
+func (r *Result) DeletedType() Type { return Type(r.second) }
+
+// SetDeletedType stores what DeletedType returns.
+func (r *Result) SetDeletedType(t Type) { r.second = int64(t) }
