@@ -39,9 +39,7 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 			return err
 		case err != nil:
 			s.count.acceptErrors.Add(1)
-			if s.logThrottle.allow() {
-				s.cfg.Logger.Warn().Err(err).Dur("pause", pause).Msg("cannot accept connections; retrying")
-			}
+			s.sampled.Warn().Err(err).Dur("pause", pause).Msg("cannot accept connections; retrying")
 			clock.Pause(s.drain, pause)
 			pause = min(2*pause, acceptPauseMax)
 		default:
@@ -73,7 +71,7 @@ func (s *Server) admit(nc net.Conn, port PortKind) {
 		return
 	}
 	s.count.accepted.Add(1)
-	go c.run()
+	go c.work(c.begin)
 }
 
 // tune sets the TCP options. It does nothing for other kinds of connection.
@@ -92,10 +90,8 @@ func (s *Server) tune(nc net.Conn) {
 // reject sends the "max number of clients" error and closes the connection.
 func (s *Server) reject(nc net.Conn) {
 	s.count.rejected.Add(1)
-	if s.logThrottle.allow() {
-		s.cfg.Logger.Warn().Int64("max_clients", s.MaxClients()).Str("remote", address(nc.RemoteAddr())).
-			Msg("rejected a connection: too many clients; raise clients-max or close unused connections")
-	}
+	s.sampled.Warn().Int64("max_clients", s.MaxClients()).Str("remote", address(nc.RemoteAddr())).
+		Msg("rejected a connection: too many clients; raise clients-max or close unused connections")
 	select {
 	case s.rejecting <- struct{}{}:
 	default:

@@ -62,7 +62,9 @@ func (c *conn) finish() {
 	if c.needsLinger {
 		c.linger()
 	}
-	c.closeTLS()
+	if c.ctx.Err() == nil && c.raw != c.nc {
+		c.nc.Close() // This sends the TLS close notification.
+	}
 	c.end(ErrDisconnected)
 	c.out.pushers.Wait()
 	c.releaseMemory()
@@ -72,13 +74,6 @@ func (c *conn) closeSession() {
 	defer c.recovered("session close")
 	if c.session != nil {
 		c.session.Close()
-	}
-}
-
-// closeTLS sends the TLS close notification, unless the connection was aborted.
-func (c *conn) closeTLS() {
-	if c.ctx.Err() == nil && c.raw != c.nc {
-		c.nc.Close()
 	}
 }
 

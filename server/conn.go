@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"kahuna/internal/base/memory"
@@ -20,7 +21,8 @@ type conn struct {
 	srv     *Server
 	id      int64
 	nc      net.Conn
-	raw     net.Conn // the connection under TLS, or nc itself; closing it never blocks
+	raw     net.Conn        // the connection under TLS, or nc itself; closing it never blocks
+	socket  syscall.RawConn // the socket of raw, or nil if it has none
 	port    PortKind
 	session Session
 	ctx     context.Context
@@ -57,18 +59,22 @@ func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
 	c.ctx, c.cancel = context.WithCancelCause(s.base)
 	c.out.conn, c.out.free.L = c, &c.out.mu
 	c.scanner.budget = &s.input
-	if c.account = s.cfg.Memory.NewAccount(); c.account != nil {
+	c.account = s.cfg.Memory.NewAccount()
+	if c.account != nil {
 		c.scanner.admit = c.admit
 	}
-	c.source.init(nc)
+	if sc, ok := c.raw.(syscall.Conn); ok {
+		c.socket, _ = sc.SyscallConn() // It is nil after an error.
+	}
+	c.source.nc = nc
+	if c.raw == nc {
+		c.source.raw, c.source.try = c.socket, c.source.attempt
+	}
 	c.sink = socket.Wrap(nc)
 	return c
 }
 
-// run serves the connection until it ends or is parked.
-func (c *conn) run() { c.work(c.begin) }
-
-// work runs step and then ends the connection, unless step parked it. A parked connection belongs
+// work runs step, which serves the connection, and then ends the connection, unless step parked it. A parked connection belongs
 // to the goroutine that resumes it.
 func (c *conn) work(step func() error) {
 	owned := true
@@ -170,7 +176,9 @@ func (c *conn) finishBatch(keep bool, commands int) error {
 		}
 		keep = c.resume()
 	}
-	c.noteSize(commands)
+	if commands > commandsIdleMax || c.w.Len() > outputBytesMin {
+		c.lastBig = c.active // The batch needed more memory than an idle connection should hold.
+	}
 	if keep && c.limits.Unauthenticated && c.scanner.pos < c.scanner.end && c.w.Len() < outputBytesMin {
 		// An unauthenticated client is served one command at a time, but commands that arrived
 		// together are still answered with one write.

@@ -109,13 +109,6 @@ func (c *conn) extendTimeouts(since time.Time) {
 	}
 }
 
-// noteSize records that a batch needed more memory than an idle connection should hold.
-func (c *conn) noteSize(commands int) {
-	if commands > commandsIdleMax || c.w.Len() > outputBytesMin {
-		c.lastBig = c.active
-	}
-}
-
 // noteFrame starts or stops the timeout for a partial command.
 func (c *conn) noteFrame(completed bool) {
 	switch {

@@ -1,6 +1,10 @@
 package server
 
-import "github.com/tidwall/redcon"
+import (
+	"encoding/hex"
+
+	"github.com/tidwall/redcon"
+)
 
 // encode converts arguments to RESP, so that there is only one form to decode.
 func encode(args [][]byte) []byte {
@@ -47,23 +51,17 @@ func (s *lineSplitter) word() ([]byte, *protocolError) {
 	for s.at < len(s.line) {
 		c := s.line[s.at]
 		s.at++
-		var err *protocolError
 		switch c {
 		case 0:
 			return nil, errNul
 		case ' ', '\t', '\r':
 			return arg, nil
 		case '"':
-			arg, err = s.double(arg)
+			return s.double(arg)
 		case '\'':
-			arg, err = s.single(arg)
-		default:
-			arg = append(arg, c)
-			continue
+			return s.single(arg)
 		}
-		if err != nil || c == '"' || c == '\'' {
-			return arg, err
-		}
+		arg = append(arg, c)
 	}
 	return arg, nil
 }
@@ -92,9 +90,11 @@ func (s *lineSplitter) escape() byte {
 		return '\\' // The quote is never closed, which the caller reports.
 	}
 	rest := s.line[s.at:]
-	if len(rest) >= 3 && rest[0] == 'x' && isHex(rest[1]) && isHex(rest[2]) {
-		s.at += 3
-		return hex(rest[1])<<4 | hex(rest[2])
+	if len(rest) >= 3 && rest[0] == 'x' {
+		if b, err := hex.AppendDecode(nil, rest[1:3]); err == nil {
+			s.at += 3
+			return b[0]
+		}
 	}
 	s.at++
 	switch rest[0] {
@@ -140,17 +140,3 @@ func (s *lineSplitter) closed() *protocolError {
 }
 
 func isSpace(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }
-
-func isHex(c byte) bool {
-	return c >= '0' && c <= '9' || c >= 'a' && c <= 'f' || c >= 'A' && c <= 'F'
-}
-
-func hex(c byte) byte {
-	switch {
-	case c <= '9':
-		return c - '0'
-	case c >= 'a':
-		return c - 'a' + 10
-	}
-	return c - 'A' + 10
-}

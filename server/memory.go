@@ -77,27 +77,5 @@ func (c *conn) releaseMemory() {
 	c.scanner.free()
 	c.account.Close()
 	c.srv.spare.take(-c.spare)
-	c.chargePushed(-int(c.out.pushedBytes.Load()))
-}
-
-// chargeReplies charges the replies that are about to be written, and reports whether the
-// connection may keep them. Reads have reserved their replies, but the size of a write's reply, such
-// as that of GETSET, is known only after the write.
-func (c *conn) chargeReplies() bool {
-	if n := c.w.Len(); n > c.account.Held(memory.Reply) && !c.account.Try(memory.Reply, n) {
-		c.account.Set(memory.Reply, n)
-	}
-	return !c.account.Overcommitted()
-}
-
-// chargePushed adds n bytes, which may be negative, to the pushed data that has not been written.
-// It reports whether the connection may keep its data: when all connections together exceed
-// Config.PushBytesMax, those with a backlog are closed.
-func (c *conn) chargePushed(n int) bool {
-	if n == 0 {
-		return true
-	}
-	own, all := c.out.pushedBytes.Add(int64(n)), c.srv.pushedBytes.Add(int64(n))
-	limit := c.srv.cfg.PushBytesMax
-	return limit == 0 || all <= limit || own <= spareBytesFree
+	c.out.chargePushed(-int(c.out.pushedBytes.Load()))
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/memory"
 	"kahuna/internal/redis/resp"
 )
 
@@ -70,7 +71,7 @@ func (o *output) writeReplies() error {
 		o.dropSlow("closed a client: its replies exceed the output buffer limit")
 		return ErrSlowClient
 	}
-	if !o.conn.chargeReplies() {
+	if !o.chargeReplies() {
 		o.dropSlow("closed a client: the unsent replies of all clients exceed their share of memory-bytes-max")
 		return ErrSlowClient
 	}
@@ -104,7 +105,7 @@ func (o *output) appendPush(fn func(w *resp.Writer)) (overflow bool) {
 	o.pushed.SetProto(o.conn.w.Proto())
 	before := o.pushed.Len()
 	fn(&o.pushed)
-	fits := o.conn.chargePushed(o.pushed.Len() - before)
+	fits := o.chargePushed(o.pushed.Len() - before)
 	if limit := o.conn.srv.PushBufferBytes(); !fits || limit > 0 && int64(o.pushed.Len()) > limit {
 		return true
 	}
@@ -123,7 +124,7 @@ func (o *output) collect() {
 // movePushed appends the pushed data to the replies. o.mu must be held.
 func (o *output) movePushed() {
 	o.conn.w.Raw(o.pushed.Bytes())
-	o.conn.chargePushed(-o.pushed.Len())
+	o.chargePushed(-o.pushed.Len())
 	o.pushed.Reset()
 	if o.pushed.Cap() > spareBytesFree {
 		o.pushed.Release()
@@ -147,7 +148,7 @@ func (o *output) pushLoop() {
 	for {
 		data = o.takePushed(data[:0])
 		err := o.write(data)
-		o.conn.chargePushed(-len(data))
+		o.chargePushed(-len(data))
 		if len(data) == 0 || err != nil {
 			o.endWrite()
 			return
@@ -217,4 +218,27 @@ func (o *output) close() {
 	o.closed = true
 	o.pushed.Release()
 	o.free.Broadcast()
+}
+
+// chargeReplies charges the replies that are about to be written, and reports whether the
+// connection may keep them. Reads have reserved their replies, but the size of a write's reply, such
+// as that of GETSET, is known only after the write.
+func (o *output) chargeReplies() bool {
+	c := o.conn
+	if n := c.w.Len(); n > c.account.Held(memory.Reply) && !c.account.Try(memory.Reply, n) {
+		c.account.Set(memory.Reply, n)
+	}
+	return !c.account.Overcommitted()
+}
+
+// chargePushed adds n bytes, which may be negative, to the pushed data that has not been written.
+// It reports whether the connection may keep its data: when all connections together exceed
+// Config.PushBytesMax, those with a backlog are closed.
+func (o *output) chargePushed(n int) bool {
+	if n == 0 {
+		return true
+	}
+	own, all := o.pushedBytes.Add(int64(n)), o.conn.srv.pushedBytes.Add(int64(n))
+	limit := o.conn.srv.cfg.PushBytesMax
+	return limit == 0 || all <= limit || own <= spareBytesFree
 }

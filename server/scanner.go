@@ -147,7 +147,8 @@ func (g *scanner) reserve(size int) bool {
 	}
 	cost += min(cost/2, 64<<10) // Reserve ahead, so that a pipeline takes the pool's lock rarely.
 	ok, refusal := g.admit(cost, len(g.frames) == 0)
-	if g.refused = refusal; ok && refusal == "" {
+	g.refused = refusal
+	if ok && refusal == "" {
 		g.admitted = cost
 	}
 	return ok
@@ -266,7 +267,8 @@ func (g *scanner) release() {
 // fill reads once. The frames must have been released.
 func (g *scanner) fill(r io.Reader) (n int, full bool, err error) {
 	g.from -= g.compact()
-	if g.expected = 0; g.argc > 0 && g.left == 1 && g.bulk >= 0 {
+	g.expected = 0
+	if g.argc > 0 && g.left == 1 && g.bulk >= 0 {
 		g.expected = g.pos + g.bulk + 2
 	}
 	return g.inputBuffer.fill(r)

@@ -5,6 +5,9 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/async/workerpool"
 )
@@ -20,7 +23,8 @@ type Server struct {
 	input       budget
 	spare       budget       // large buffers that are kept between batches
 	pushedBytes atomic.Int64 // unsent pushed data of all connections
-	logThrottle throttle
+	// sampled logs one line per second, so that clients cannot flood the log.
+	sampled zerolog.Logger
 
 	base       context.Context // cancelled when Shutdown times out
 	abort      context.CancelCauseFunc
@@ -52,6 +56,7 @@ func New(cfg Config, handler Handler) *Server {
 		listeners: map[net.Listener]struct{}{}, conns: map[int64]*conn{},
 		rejecting: make(chan struct{}, rejectionsMax),
 	}
+	s.sampled = s.cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Second})
 	s.input.max = s.cfg.InputBytesMax
 	s.spare.max = s.cfg.InputBytesMax / 16
 	s.live.init(&s.cfg)
@@ -128,6 +133,11 @@ func (s *Server) begin(register func()) bool {
 	s.running.Add(1)
 	register()
 	return true
+}
+
+// warn logs a rate-limited warning about a connection.
+func (s *Server) warn(c *conn, what string) {
+	s.sampled.Warn().Int64("connection", c.id).Str("remote", address(c.nc.RemoteAddr())).Msg(what)
 }
 
 // forget unregisters a connection that has ended.

@@ -24,19 +24,6 @@ type page [inputBytesMin]byte
 
 var pages = sync.Pool{New: func() any { return new(page) }}
 
-func (s *source) init(nc net.Conn) {
-	s.nc = nc
-	sc, ok := nc.(syscall.Conn)
-	if !ok {
-		return
-	}
-	raw, err := sc.SyscallConn()
-	if err != nil {
-		return
-	}
-	s.raw, s.try = raw, s.attempt
-}
-
 // Read reads into an existing buffer.
 func (s *source) Read(b []byte) (int, error) { return s.nc.Read(b) }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"kahuna/internal/base/yield"
@@ -61,8 +60,7 @@ func (c *conn) suspend(interrupt func(cause error)) (resume func()) {
 
 // gone implements ConnInfo.Gone.
 func (c *conn) gone() bool {
-	socket := c.socket()
-	return c.ctx.Err() != nil || socket != nil && hungUp(socket)
+	return c.ctx.Err() != nil || c.socket != nil && hungUp(c.socket)
 }
 
 // interruptSuspended interrupts the blocked command, if there is one. Any goroutine may call it.
@@ -79,11 +77,11 @@ func (c *conn) park(p *suspension) bool {
 	c.releaseBatch()
 	c.scanner.releaseIdle()
 	c.batch.cmds = nil
-	if h, socket := c.poller(); h != nil && h.watch(socket, c.id) {
+	if h := c.srv.pollerFor(c); h != nil && h.watch(c.socket, c.id) {
 		if p.state.CompareAndSwap(suspended, parked) {
 			return false
 		}
-		h.forget(socket)
+		h.forget(c.socket)
 		return true
 	}
 	c.disarm()
@@ -95,33 +93,10 @@ func (c *conn) park(p *suspension) bool {
 	return true
 }
 
-// poller returns the server's poller and the connection's socket, or nil if the connection cannot
-// be parked.
-func (c *conn) poller() (*poller, syscall.RawConn) {
-	socket := c.socket()
-	if socket == nil {
-		return nil, nil
-	}
-	return c.srv.sharedPoller(), socket
-}
-
-// socket returns the connection's socket, or nil if it has none.
-func (c *conn) socket() syscall.RawConn {
-	socket, ok := c.raw.(syscall.Conn)
-	if !ok {
-		return nil
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return nil
-	}
-	return raw
-}
-
 // unpark continues serving a parked connection.
 func (c *conn) unpark() error {
-	if h, socket := c.poller(); h != nil {
-		h.forget(socket)
+	if h := c.srv.pollerFor(c); h != nil {
+		h.forget(c.socket)
 	}
 	c.disarm()
 	if err := c.finishBatch(c.resume(), 0); err != nil {
@@ -134,8 +109,8 @@ func (c *conn) unpark() error {
 func (c *conn) readParked(p *suspension) error {
 	c.disarm()
 	c.readAhead(p)
-	if h, socket := c.poller(); h != nil && c.readErr == nil {
-		h.rearm(socket, c.id, false) // The input may not have fit into the buffer.
+	if h := c.srv.pollerFor(c); h != nil && c.readErr == nil {
+		h.rearm(c.socket, c.id, false) // The input may not have fit into the buffer.
 	}
 	<-p.resumed
 	return c.unpark()
@@ -181,8 +156,12 @@ func (c *conn) roomAhead() bool {
 	return c.scanner.end-c.scanner.start < c.srv.cfg.MaxRequestBytes && all.used.Load() < all.max/2
 }
 
-// sharedPoller returns the poller, which it opens on first use. It returns nil if there is none.
-func (s *Server) sharedPoller() *poller {
+// pollerFor returns the poller, which it opens on first use. It returns nil if the connection cannot
+// be parked.
+func (s *Server) pollerFor(c *conn) *poller {
+	if c.socket == nil {
+		return nil
+	}
 	s.openPollerOnce.Do(func() {
 		h, err := openPoller(s.onPollerEvent)
 		if err != nil {
@@ -217,8 +196,8 @@ func (c *conn) onInput() {
 	case p.state.CompareAndSwap(parked, reading):
 		go c.work(func() error { return c.readParked(p) })
 	case p.state.Load() != resumedOnce: // The connection's goroutine is about to park it.
-		if h, socket := c.poller(); h != nil {
-			h.rearm(socket, c.id, true)
+		if h := c.srv.pollerFor(c); h != nil {
+			h.rearm(c.socket, c.id, true)
 		}
 		yield.Once() // The event fires again immediately, and there may be only one processor.
 	}
