@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
@@ -25,14 +24,15 @@ func (c *core) servedMilli(term uint64) int64 {
 	return (c.cfg.Clock.Mono() - start.began).Milliseconds()
 }
 
-// advanceLeaseClock proposes an entry that only advances the lease clock. ok is false if this replica
-// does not lead or the partition has no lease clock.
-func (c *core) advanceLeaseClock() (p raftgroup.Proposal, ok bool) {
-	term, version := c.term.Load(), c.machine.Version()
-	if term == 0 || version < op.V2 {
+// ProposeEmpty proposes an entry without operations. ok is false if this replica does not lead.
+// The entry advances the lease clock, and makes followers learn the commit index at once. It has no
+// timestamp, so it must not upgrade the partition.
+func (c *core) ProposeEmpty() (p raftgroup.Proposal, ok bool) {
+	term := c.term.Load()
+	if term == 0 {
 		return p, false
 	}
-	return c.group.Propose(fsm.AppendHeader(nil, version, term, 0, c.servedMilli(term), 0)), true
+	return c.group.Propose(fsm.AppendHeader(nil, c.machine.Version(), term, 0, c.servedMilli(term), 0)), true
 }
 
 // recordTimeout limits how long RecordLeaseClock waits for its entry.
@@ -45,7 +45,7 @@ func (r *Replica) RecordLeaseClock(ctx context.Context) {
 	if locks, leases := r.locks.Held(); locks+leases == 0 {
 		return
 	}
-	if p, ok := r.advanceLeaseClock(); ok {
+	if p, ok := r.ProposeEmpty(); ok {
 		ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 		defer cancel()
 		_, _, _ = p.Wait(ctx)

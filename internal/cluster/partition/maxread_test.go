@@ -151,7 +151,7 @@ func TestMaxReadFastPath(t *testing.T) {
 		go func() { above <- f.raise(context.Background(), 22) }()
 		synctest.Wait()
 		if len(above) > 0 {
-			t.Error("a timestamp above what was settled was taken for settled")
+			t.Error("a timestamp above the complete one was taken for complete")
 		}
 		f.end()
 		if err := <-above; err != nil {

@@ -117,7 +117,7 @@ func Open(cfg Config) (*Replica, error) {
 	r.locks = locktable.New(locktable.Deps{
 		Ctx: r.ctx, Running: &r.running, Clock: cfg.Clock, Store: cfg.Store, Machine: machine, Queue: queue,
 		Metrics: &cfg.Metrics.Metrics, WaitersPerLock: cfg.Limits.LockWaiters, Quota: cfg.Limits.Waiters,
-		Submit: r.proposer.submit, ConfirmLeadership: r.confirmLeadership, AdvanceLeaseClock: func() { r.advanceLeaseClock() },
+		Submit: r.proposer.submit, ConfirmLeadership: r.confirmLeadership, AdvanceLeaseClock: func() { r.ProposeEmpty() },
 		Reroute: cfg.Host.Reroute, LeaseDue: cfg.Observer.LeaseDue, Fatal: r.fatal,
 	})
 	r.proposer = proposer{
@@ -299,14 +299,6 @@ func (r *Replica) Write(ctx context.Context, u fsm.RequestBatch) ([]op.Result, e
 		return nil, err
 	}
 	return p.Await(ctx)
-}
-
-// ProposeEmpty proposes an empty entry if this replica leads, so that followers learn the commit
-// index at once. The entry has no timestamp, so it must not upgrade the partition.
-func (r *Replica) ProposeEmpty() {
-	if term := r.term.Load(); term != 0 {
-		r.group.Propose(fsm.AppendHeader(nil, op.V1, term, 0, 0, 0))
-	}
 }
 
 // ID returns the partition's id.

@@ -154,8 +154,6 @@ func (r *request) finalOutcome(last *attempt) op.Outcome {
 	defer cancel()
 	out := r.s.router.Do(ctx, []op.Op{r.acquire()})[0]
 	if out.Err != nil {
-		// A leader of cluster version 1 grants the lock to a waiter between two of its calls.
-		r.uncertain = r.uncertain || r.queued != nil
 		return r.fail(out.Err)
 	}
 	return out

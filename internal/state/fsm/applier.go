@@ -27,9 +27,9 @@ type applier struct {
 	dedup      dedupTable
 	work       mvcc.Working
 
-	entry *LogEntry         // the entry being applied
-	mark  op.ClusterVersion // its version
-	cause op.Op             // the operation being applied
+	entry        *LogEntry         // the entry being applied
+	entryVersion op.ClusterVersion // its version, or op.V1 if it is from another term
+	cause        op.Op             // the operation being applied
 
 	effects
 }
@@ -62,14 +62,11 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 	a.entry = &le
 	own := a.entryBatch(b)
 	ts := e.First
-	if a.mark = e.Version; e.Term != le.Term {
-		a.mark = op.V1
-	}
 	a.work.SetVersion(a.next.Version)
-	if err := a.obeyMark(own, ts); err != nil {
-		return nil, err
-	}
+	a.entryVersion = op.V1
 	if e.Term == le.Term {
+		a.entryVersion = e.Version
+		a.upgradeToEntry(ts)
 		a.next.advanceLeaseClock(&e)
 	}
 	for len(e.Batches) > 0 {
@@ -140,7 +137,8 @@ func (a *applier) recordChange(c mvcc.Change) {
 		a.next.countLive(c.Name, 1)
 	}
 	if a.cause != nil {
-		if c.Cause = a.cause.Kind(); c.Record.Type.IsCollection() && op.Is(a.cause, op.Paged) {
+		c.Cause = a.cause.Kind()
+		if c.Record.Type.IsCollection() && op.Is(a.cause, op.Paged) {
 			c.Event, _ = op.EventOf(a.cause)
 		}
 	}
@@ -154,9 +152,7 @@ func (a *applier) countIntents(n int) { a.next.Intents += int64(n) }
 
 // apply applies one operation of the log at a timestamp.
 func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
-	if err := a.obeyMark(b, ts); err != nil { // An Unfreeze may have preceded o in the entry.
-		return op.Result{}, err
-	}
+	a.upgradeToEntry(ts) // An Unfreeze may have preceded o in the entry.
 	if !owns(a.id, &a.next, o) {
 		return op.Result{Status: op.Moved}, nil
 	}
@@ -225,9 +221,9 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	case *op.Import:
 		return a.importRow(w, o, ts)
 	case *op.SafePoint:
-		return a.safePoint(o, ts)
+		return a.safePoint(o, ts), nil
 	case *op.Split:
-		return a.split(b, o, a.entry)
+		return a.split(b, o)
 	case *op.Recount:
 		return a.recount(o), nil
 	case *op.Fence:
@@ -239,11 +235,11 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	case *op.Unfreeze:
 		return a.unfreeze(o), nil
 	case *op.Merge:
-		return a.merge(b, o, a.entry, ts)
+		return a.merge(b, o, ts)
 	case *op.Collect:
-		return a.collect(w, b, o, nil)
+		return a.collect(b, o, nil)
 	case *op.CollectFrom:
-		return a.collect(w, b, &o.Collect, o.Sub)
+		return a.collect(b, &o.Collect, o.Sub)
 	case *op.TimestampBound:
 		return raiseTimestampBound(b, o)
 	case *op.MetaPut:

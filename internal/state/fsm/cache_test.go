@@ -49,7 +49,7 @@ func TestHolderListFromTheCacheIsOneState(t *testing.T) {
 	r := newReplica(t, op.Position{}, loadEnd)
 	for i := range holders {
 		owner := bytes.Repeat([]byte{byte(i)}, 100)
-		r.doMarked(testTerm, &op.LockAcquire{Name: []byte("b"), Owner: owner, TTLMilli: 1000, Shared: true})
+		r.doAtV2(testTerm, &op.LockAcquire{Name: []byte("b"), Owner: owner, TTLMilli: 1000, Shared: true})
 	}
 	info := []op.Op{&op.LockInfo{Name: []byte("b")}}
 	if got, ok := r.ReadCached(info); !ok || len(got[0].Lock.Holds) != holders {

@@ -41,7 +41,8 @@ func listed(r mvcc.Reader, o *op.Changes) (all []op.Name, few bool, err error) {
 	few = true
 	add := func(key, _ []byte) (bool, error) {
 		n, err := storage.ParseName(key)
-		if few = len(all) < fewNames; !few || err != nil {
+		few = len(all) < fewNames
+		if !few || err != nil {
 			return false, err
 		}
 		all = append(all, op.Name{Space: n.Space, Key: bytes.Clone(n.Key)})
@@ -92,7 +93,8 @@ func (l *lister) slots() (op.Result, error) {
 
 // slot visits the keys of one slot, starting at a position.
 func (l *lister) slot(at op.Position) error {
-	if l.rows += slotRows; l.rows > changeRowsMax {
+	l.rows += slotRows
+	if l.rows > changeRowsMax {
 		l.next = &at
 		return nil
 	}
@@ -126,7 +128,8 @@ func (l *lister) name(n op.Name) error {
 }
 
 func (l *lister) add(v mvcc.Version) error {
-	if l.rows++; !op.Selects(l.o.Prefix, v.Name.Key) {
+	l.rows++
+	if !op.Selects(l.o.Prefix, v.Name.Key) {
 		return nil
 	}
 	l.page.Add(v)
@@ -138,7 +141,8 @@ func (l *lister) stop(n op.Name) bool {
 	if !bytes.HasPrefix(n.Key, l.o.Prefix) {
 		return true
 	}
-	if l.rows++; l.rows > changeRowsMax {
+	l.rows++
+	if l.rows > changeRowsMax {
 		l.next = &op.Position{Slot: n.Slot(), Name: clip(n.Key)}
 	}
 	return l.next != nil

@@ -42,7 +42,7 @@ const (
 func (n *dedupTable) keptMax() int { return min(keptResultsBytes, keptResultsAll/max(1, len(n.last))) }
 
 // whatDedup is the key suffix of the deduplication table. The incarnation and the slot follow it.
-// The eviction mark is stored under incarnation 0.
+// The highest evicted incarnation is stored under incarnation 0.
 const whatDedup byte = 3
 
 // dedupTable mirrors the last sequence number of each slot in memory. The results are only in the
@@ -123,7 +123,8 @@ func (n *dedupTable) lookup(b mvcc.Reader, at *RequestID, count int) (results []
 func (n *dedupTable) record(b *entryBatch, at *RequestID, results []op.Result) {
 	value := binary.BigEndian.AppendUint64([]byte{stateFormat}, at.Seq)
 	for i := range results {
-		if value = op.AppendResult(value, &results[i]); len(value) > n.keptMax() || !b.fits(len(value)+2*mvcc.RowBytes) {
+		value = op.AppendResult(value, &results[i])
+		if len(value) > n.keptMax() || !b.fits(len(value)+2*mvcc.RowBytes) {
 			value = value[:9]
 			break
 		}

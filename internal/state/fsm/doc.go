@@ -12,8 +12,8 @@
 //  3. The state machine, not the router, decides whether the partition owns a key.
 //
 // The meaning of an entry never changes, because two builds apply the same log during a rolling
-// upgrade. New behaviour, here or in the rule packages that this one calls, needs a new operation,
-// which older builds refuse.
+// upgrade. New behaviour, here or in the rule packages that this one calls, must depend on the
+// partition's cluster version (see version.go).
 //
 // A failure is either a status in a Result, which is part of the replicated history, or a Go error,
 // which is fatal and stops the group.

@@ -9,8 +9,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// decodeMark reads the first byte of an entry, which is the number of its cluster version.
-func decodeMark(d *codec.Decoder) (v op.ClusterVersion, ok bool) {
+// decodeVersion reads the first byte of an entry, which is the number of its cluster version.
+func decodeVersion(d *codec.Decoder) (v op.ClusterVersion, ok bool) {
 	v = op.ClusterVersion(d.Byte() - 1)
 	return v, v <= op.Newest
 }
@@ -27,19 +27,19 @@ type RequestBatch []op.Op
 // timestamps; if the log records a different term, the entry is a no-op. First is the timestamp of
 // the first operation, and each operation takes op.Timestamps of them.
 type Entry struct {
-	Version op.ClusterVersion // the mark; see version.go
+	Version op.ClusterVersion // see version.go
 	Term    uint64
 	First   op.Timestamp
-	// TenureMilli is how long the leader had been serving in Term (see LeaseClock). Entries of
+	// ServedMilli is how long the leader had been serving in Term (see LeaseClock). Entries of
 	// version 1 do not have it.
-	TenureMilli int64
+	ServedMilli int64
 	Batches     []RequestBatch
 	RequestIDs  []RequestID // in order and without overlap; not every batch has one
 }
 
 // AppendEntry appends the encoding of an entry.
 func AppendEntry(dst []byte, e *Entry) []byte {
-	dst = AppendHeader(dst, e.Version, e.Term, e.First, e.TenureMilli, len(e.Batches))
+	dst = AppendHeader(dst, e.Version, e.Term, e.First, e.ServedMilli, len(e.Batches))
 	for _, u := range e.Batches {
 		dst = AppendBatch(dst, u)
 	}
@@ -48,10 +48,10 @@ func AppendEntry(dst []byte, e *Entry) []byte {
 
 // AppendHeader appends the start of an entry. With AppendBatch and AppendRequestIDs, it builds an
 // entry from request batches that are already encoded.
-func AppendHeader(dst []byte, v op.ClusterVersion, term uint64, first op.Timestamp, tenureMilli int64, batches int) []byte {
+func AppendHeader(dst []byte, v op.ClusterVersion, term uint64, first op.Timestamp, servedMilli int64, batches int) []byte {
 	dst = codec.AppendUint(append(dst, byte(v.Number())), term, uint64(first))
 	if v >= op.V2 {
-		dst = codec.AppendUint(dst, uint64(tenureMilli))
+		dst = codec.AppendUint(dst, uint64(servedMilli))
 	}
 	return codec.AppendUint(dst, uint64(batches))
 }
@@ -83,7 +83,7 @@ type EntryID struct {
 // timestamps.
 func IDOf(b []byte) EntryID {
 	d := codec.NewDecoder(b)
-	if _, ok := decodeMark(d); !ok {
+	if _, ok := decodeVersion(d); !ok {
 		return EntryID{}
 	}
 	return EntryID{Term: d.Uint(), First: op.Timestamp(d.Uint())}
@@ -117,12 +117,13 @@ func decodeRequestIDs(b []byte, batches int) (requestIDs []RequestID, err error)
 func DecodeEntry(b []byte) (e Entry, err error) {
 	d := codec.NewDecoder(b)
 	var ok bool
-	if e.Version, ok = decodeMark(d); !ok {
+	e.Version, ok = decodeVersion(d)
+	if !ok {
 		return e, ErrEntry
 	}
 	e.Term, e.First = d.Uint(), op.Timestamp(d.Uint())
 	if e.Version >= op.V2 {
-		e.TenureMilli = int64(d.UintMax(math.MaxInt64))
+		e.ServedMilli = int64(d.UintMax(math.MaxInt64))
 	}
 	e.Batches = make([]RequestBatch, d.Len())
 	if d.Bad() {
@@ -141,7 +142,8 @@ func DecodeEntry(b []byte) (e Entry, err error) {
 // DecodeBatch decodes a request batch and returns the remaining bytes. The result aliases b.
 func DecodeBatch(b []byte) (u RequestBatch, rest []byte, err error) {
 	d := codec.NewDecoder(b)
-	if u = make(RequestBatch, d.Len()); d.Bad() {
+	u = make(RequestBatch, d.Len())
+	if d.Bad() {
 		return nil, nil, ErrEntry
 	}
 	b = d.Rest()

@@ -14,16 +14,17 @@ const (
 
 // safePoint raises the safe point. It ignores a timestamp that is not before the entry's own,
 // because the meta group cannot have agreed on it.
-func (a *applier) safePoint(o *op.SafePoint, ts op.Timestamp) (op.Result, error) {
+func (a *applier) safePoint(o *op.SafePoint, ts op.Timestamp) op.Result {
 	if o.At < ts {
 		a.next.Safe = max(a.next.Safe, o.At)
 	}
-	return op.Result{Done: true, TS: a.next.Safe}, nil
+	return op.Result{Done: true, TS: a.next.Safe}
 }
 
 // collect deletes old versions. Its effect depends only on the safe point and the versions at this
 // position in the log, so it is the same on every replica.
-func (a *applier) collect(w mvcc.Writer, b *entryBatch, o *op.Collect, sub []byte) (op.Result, error) {
+func (a *applier) collect(b *entryBatch, o *op.Collect, sub []byte) (op.Result, error) {
+	w := b.writer
 	w.Batch = bypassCache{b}
 	limits := mvcc.CollectLimits{Bytes: collectBytesMax, Rows: collectRowsMax}
 	done, err := w.CollectFrom(o.Space, o.From, sub, o.To, a.next.Safe, limits)

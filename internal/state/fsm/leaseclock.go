@@ -14,8 +14,8 @@ import (
 // by a leader. Each hold stores the reading at which its lease began, so a new leader can compute
 // the remaining time of every lease without any write per lock.
 //
-// Each entry carries its leader's tenure: the time for which that leader had been serving, on its
-// monotonic clock. Applying the entry advances the clock by the growth of the tenure. Time after a
+// Each entry carries the time for which its leader had been serving in the term, on the leader's
+// monotonic clock. Applying the entry advances the clock by the growth of that time. Time after a
 // leader's last entry, without a leader, or while the partition is frozen is never counted. The
 // difference of two readings is therefore at most the real time between their entries, and no lease
 // ends early. Wall clocks play no part.
@@ -25,7 +25,7 @@ import (
 // no segments.
 type LeaseClock struct {
 	term   uint64 // the term of the last entry
-	tenure int64  // the longest tenure in that term, or unknownTenure
+	served int64  // the highest Entry.ServedMilli in that term, or servedUnknown
 	// segments is in key order. States share it, so it is replaced and never modified.
 	segments []leaseSegment
 	// permanent is set once the range has had a record in op.SpaceLease. These are not counted, so
@@ -33,8 +33,8 @@ type LeaseClock struct {
 	permanent bool
 }
 
-// unknownTenure means that the next entry of the term only sets the tenure and adds no time.
-const unknownTenure = math.MaxInt64
+// servedUnknown means that the next entry of the term only sets served and adds no time.
+const servedUnknown = math.MaxInt64
 
 // leaseSegment is the clock of the keys up to the next segment.
 type leaseSegment struct {
@@ -89,7 +89,7 @@ func (c *LeaseClock) start(ts op.Timestamp) {
 }
 
 // stamp returns the start of a lease that begins in the current entry. It rounds up, because
-// tenures are rounded down.
+// Entry.ServedMilli is rounded down.
 func (c *LeaseClock) stamp(lock []byte, ts op.Timestamp) int64 {
 	c.start(ts)
 	return c.segments[c.find(op.Position{Slot: op.Slot(lock), Name: lock})].now + 1
@@ -101,23 +101,24 @@ func (s *State) advanceLeaseClock(e *Entry) {
 	if s.Version < op.V2 || e.Version < op.V2 && len(e.Batches) == 0 {
 		return
 	}
-	before := c.tenure
+	before := c.served
 	if c.term != e.Term {
 		before = 0
 	}
-	switch c.term, c.tenure = e.Term, e.TenureMilli; {
-	case e.Version < op.V2: // The entry has no tenure, but may start leases.
-		c.tenure = unknownTenure
-	case before == unknownTenure:
-	case before >= e.TenureMilli: // An entry without operations may overtake others.
-		c.tenure = before
+	c.term, c.served = e.Term, e.ServedMilli
+	switch {
+	case e.Version < op.V2: // The entry has no ServedMilli, but may start leases.
+		c.served = servedUnknown
+	case before == servedUnknown:
+	case before >= e.ServedMilli: // An entry without operations may overtake others.
+		c.served = before
 	case len(c.segments) == 0 || !s.serves():
 	case s.Live[op.SpaceLock] == 0 && s.Intents == 0 && !s.Uncounted && !c.permanent:
 		c.segments = nil
 	default:
 		c.segments = slices.Clone(c.segments)
 		for i := range c.segments {
-			c.segments[i].now += e.TenureMilli - before
+			c.segments[i].now += e.ServedMilli - before
 		}
 	}
 }
@@ -176,7 +177,7 @@ func (c *LeaseClock) joinClosest() {
 }
 
 func (c *LeaseClock) append(b []byte) []byte {
-	b = codec.AppendUint(b, c.term, uint64(c.tenure), uint64(len(c.segments)))
+	b = codec.AppendUint(b, c.term, uint64(c.served), uint64(len(c.segments)))
 	for i := range c.segments {
 		s := &c.segments[i]
 		b = binary.AppendVarint(binary.AppendVarint(op.AppendPosition(b, s.from), s.now), s.origin)
@@ -185,7 +186,7 @@ func (c *LeaseClock) append(b []byte) []byte {
 }
 
 func (c *LeaseClock) decode(r *codec.Decoder) {
-	c.term, c.tenure = r.Uint(), int64(r.UintMax(math.MaxInt64))
+	c.term, c.served = r.Uint(), int64(r.UintMax(math.MaxInt64))
 	for range r.List() {
 		c.segments = append(c.segments, leaseSegment{from: op.ReadPosition(r), now: r.Int(), origin: r.Int()})
 	}

@@ -16,8 +16,8 @@ func clockedState(milli int64) *State {
 	return s
 }
 
-func (s *State) tick(term uint64, tenure int64) {
-	s.advanceLeaseClock(&Entry{Version: op.V2, Term: term, TenureMilli: tenure})
+func (s *State) tick(term uint64, served int64) {
+	s.advanceLeaseClock(&Entry{Version: op.V2, Term: term, ServedMilli: served})
 }
 
 // grant returns a function that reports the age of a lease that starts now, in any later state.
@@ -39,7 +39,7 @@ func TestLeaseClockCountsOnlyServedTime(t *testing.T) {
 		{"an overtaken entry", func() { s.tick(2, 5500); s.tick(2, 6000) }, 999},
 		{"a new leader", func() { s.tick(3, 200) }, 1199},
 		{"a freeze", func() { s.Frozen.By = 9; s.tick(3, 9000); s.Frozen.By = 0; s.tick(3, 9100) }, 1299},
-		{"an entry without a tenure", func() {
+		{"an entry without ServedMilli", func() {
 			s.advanceLeaseClock(&Entry{Term: 3, Batches: make([]RequestBatch, 1)})
 			s.tick(3, 20_000)
 			s.tick(3, 20_001)
@@ -129,21 +129,21 @@ func TestLeaseClockAdvance(t *testing.T) {
 	for _, c := range []struct {
 		what        string
 		change      func(*State, *Entry)
-		now, tenure int64
+		now, served int64
 	}{
 		{"a lock", func(*State, *Entry) {}, 1030, 50},
 		{"a new term", func(_ *State, e *Entry) { e.Term++ }, 1050, 50},
 		{"a partition at version 1", func(s *State, _ *Entry) { s.Version = op.V1 }, 1000, 20},
 		{"an empty entry of version 1", func(_ *State, e *Entry) { e.Version = op.V1 }, 1000, 20},
-		{"operations of version 1", func(_ *State, e *Entry) { e.Version, e.Batches = op.V1, make([]RequestBatch, 1) }, 1000, unknownTenure},
+		{"operations of version 1", func(_ *State, e *Entry) { e.Version, e.Batches = op.V1, make([]RequestBatch, 1) }, 1000, servedUnknown},
 		{"no lock", func(s *State, _ *Entry) { s.Live[op.SpaceLock] = 0 }, dropped, 50},
-		{"no lock and no time", func(s *State, e *Entry) { s.Live[op.SpaceLock], e.TenureMilli = 0, 20 }, 1000, 20},
+		{"no lock and no time", func(s *State, e *Entry) { s.Live[op.SpaceLock], e.ServedMilli = 0, 20 }, 1000, 20},
 		{"an intent", func(s *State, _ *Entry) { s.Live[op.SpaceLock], s.Intents = 0, 1 }, 1030, 50},
 		{"uncounted locks", func(s *State, _ *Entry) { s.Live[op.SpaceLock], s.Uncounted = 0, true }, 1030, 50},
 		{"a lease", func(s *State, _ *Entry) { s.Live[op.SpaceLock], s.Leases.permanent = 0, true }, 1030, 50},
 	} {
-		s, e := clockedState(1000), &Entry{Version: op.V2, Term: 2, TenureMilli: 50}
-		s.Leases.term, s.Leases.tenure = 2, 20
+		s, e := clockedState(1000), &Entry{Version: op.V2, Term: 2, ServedMilli: 50}
+		s.Leases.term, s.Leases.served = 2, 20
 		shared := s.Leases.segments
 		c.change(s, e)
 		s.advanceLeaseClock(e)
@@ -151,8 +151,8 @@ func TestLeaseClockAdvance(t *testing.T) {
 		if len(s.Leases.segments) > 0 {
 			now = s.Leases.segments[0].now
 		}
-		if now != c.now || s.Leases.tenure != c.tenure || shared[0].now != 1000 {
-			t.Errorf("%s: %+v, want reading %d and tenure %d; earlier states read %d", c.what, s.Leases, c.now, c.tenure, shared[0].now)
+		if now != c.now || s.Leases.served != c.served || shared[0].now != 1000 {
+			t.Errorf("%s: %+v, want reading %d and served %d; earlier states read %d", c.what, s.Leases, c.now, c.served, shared[0].now)
 		}
 	}
 }

@@ -189,7 +189,7 @@ func TestDeleteRangeIsBounded(t *testing.T) {
 func TestManyLargeRecords(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	home, deadline := op.Key([]byte("home")), op.Timestamp(1<<30)
-	var decide, settle, abort []op.Op
+	var decide, push, abort []op.Op
 	for i := range 36 {
 		o := &op.Prewrite{Txn: r.now, Primary: home, AtPrimary: true, Deadline: deadline}
 		for k := range 60 {
@@ -204,10 +204,10 @@ func TestManyLargeRecords(t *testing.T) {
 		case 1:
 			abort = append(abort, &op.PushTxn{Txn: o.Txn, Primary: home, Abort: true})
 		default:
-			settle = append(settle, &op.PushTxn{Txn: o.Txn, Primary: home})
+			push = append(push, &op.PushTxn{Txn: o.Txn, Primary: home})
 		}
 	}
-	for _, ops := range [][]op.Op{decide, abort, settle} {
+	for _, ops := range [][]op.Op{decide, abort, push} {
 		if _, last := r.until(ops...); !last.Done {
 			t.Errorf("%T: %+v", ops[0], last)
 		}

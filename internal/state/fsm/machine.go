@@ -143,13 +143,9 @@ func Open(store *storage.Store, id uint32) (*Machine, error) {
 func List(store *storage.Store) (ids []uint32, err error) {
 	snap := store.Snapshot()
 	defer snap.Close()
-	lo := []byte{byte(storage.KindPartition)}
-	err = snap.Scan(lo, storage.PrefixEnd(nil, lo), false, true, func(key, _ []byte) (bool, error) {
-		id, what, _, err := storage.ParsePartition(key)
-		if err == nil && what == whatState {
-			ids = append(ids, id)
-		}
-		return err == nil, err
+	err = scanRows(snap, whatState, func(id uint32, _ []byte) error {
+		ids = append(ids, id)
+		return nil
 	})
 	return ids, err
 }

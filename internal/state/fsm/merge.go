@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -78,9 +77,9 @@ func (a *applier) unfreeze(o *op.Unfreeze) op.Result {
 	return op.Result{Done: true, Rev: s.Epoch}
 }
 
-// merge subsumes the right neighbour. le is the entry that contains o.
-func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry, ts op.Timestamp) (op.Result, error) {
-	s := &a.next
+// merge subsumes the right neighbour.
+func (a *applier) merge(b *entryBatch, o *op.Merge, ts op.Timestamp) (op.Result, error) {
+	s, le := &a.next, a.entry
 	if o.Epoch != s.Epoch || IsEnd(s.To) || !sameMembers(o.Members, le.Members) {
 		return op.Result{Rev: s.Epoch}, nil
 	}
@@ -94,10 +93,8 @@ func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry, ts op.Timestam
 	switch {
 	case whole:
 		v := max(s.Version, right.Version)
-		if err := errors.Join(a.upgrade(b, s, v, ts), a.upgrade(b, &right, v, ts)); err != nil {
-			return op.Result{}, err
-		}
-		a.work.SetVersion(v)
+		a.upgrade(s, v, ts)
+		a.upgrade(&right, v, ts)
 		a.subsume(b, o.Right, &right)
 	case le.Member:
 		return op.Result{}, fmt.Errorf("partition %d cannot merge with partition %d: its local replica is not frozen for this merge",

@@ -26,7 +26,7 @@ type listHistory struct {
 	safe  op.Timestamp
 	open  map[string]open // intents by name
 
-	intents, splits, installed, collected, pages, blocked, settled, changes int
+	intents, splits, installed, collected, pages, blocked, resolved, changes int
 }
 
 // open is a transaction with one intent.
@@ -289,7 +289,7 @@ func (h *listHistory) compareSettled(snap mvcc.Reader, key []byte, at op.Timesta
 	if err != nil || got[0].Found != want.Found || !bytes.Equal(got[0].Value, want.Value) || got[0].TS != want.TS {
 		h.t.Fatalf("%q at %d is %+v in the cache, and %+v, %v in the store", key, at, got[0], want, err)
 	}
-	h.settled++
+	h.resolved++
 }
 
 // behind compares pages from a storage snapshot while the cache is ahead of it.
@@ -325,7 +325,7 @@ func TestKeyIndexAgainstSlots(t *testing.T) {
 					h.install()
 				}
 			}
-			if h.splits == 0 || h.installed < 3 || h.collected < 50 || h.intents < 20 || h.pages < 200 || h.blocked == 0 || h.settled < 200 || h.changes < 100 {
+			if h.splits == 0 || h.installed < 3 || h.collected < 50 || h.intents < 20 || h.pages < 200 || h.blocked == 0 || h.resolved < 200 || h.changes < 100 {
 				t.Errorf("the run covered too little: %+v", *h)
 			}
 		})

@@ -199,7 +199,7 @@ func small(t testing.TB) (stream []byte, index uint64) {
 func TestDamagedSnapshot(t *testing.T) {
 	stream, _ := small(t)
 	r := newReplica(t, op.Position{}, loadEnd)
-	foreign := guard(t, r.store)
+	foreign := writeForeignKeys(t, r.store)
 	for n := 0; n < len(stream); n += 1 + n/200 {
 		if err := r.Restore(bytes.NewReader(stream[:n])); !errors.Is(err, ErrSnapshot) {
 			t.Fatalf("%d bytes of %d: %v", n, len(stream), err)
@@ -223,8 +223,8 @@ func TestDamagedSnapshot(t *testing.T) {
 	}
 }
 
-// guard writes keys outside the partition and returns a check that exactly those are present.
-func guard(t testing.TB, s *storage.Store) func(t testing.TB, n int) {
+// writeForeignKeys writes keys outside the partition and returns a check that exactly those are present.
+func writeForeignKeys(t testing.TB, s *storage.Store) func(t testing.TB, n int) {
 	b := s.NewBatch()
 	for i := 14000; i < op.Slots; i += 100 {
 		for _, k := range []storage.Kind{storage.KindCurrent, storage.KindHistory, storage.KindIntent, storage.KindChunk, storage.KindRecord} {
@@ -258,7 +258,7 @@ func guard(t testing.TB, s *storage.Store) func(t testing.TB, n int) {
 	}
 	want := outside(t)
 	if len(want) < 100 {
-		t.Fatalf("%d keys to guard", len(want))
+		t.Fatalf("%d foreign keys", len(want))
 	}
 	return func(t testing.TB, n int) {
 		if d := storetest.Difference(want, outside(t)); d != "" {
@@ -281,7 +281,7 @@ func (r *replica) streamOf(body []byte) []byte {
 // the store.
 func TestRestoreOfForeignKeys(t *testing.T) {
 	r := newReplica(t, op.Position{Slot: 100}, loadEnd)
-	foreign := guard(t, r.store)
+	foreign := writeForeignKeys(t, r.store)
 	field := func(b []byte) []byte { return append(binary.AppendUvarint(nil, uint64(len(b))), b...) }
 	body := func(key []byte, size int) []byte { return append(append(field(key), field(big[:size])...), 0) }
 	below := op.Position{Slot: 99, Name: []byte("k")}
@@ -312,7 +312,7 @@ func FuzzRestore(f *testing.F) {
 	f.Add(stream[len(snapshotMagic)+n+int(state)+4 : len(stream)-4])
 	f.Add([]byte{})
 	r := newReplica(f, op.Position{}, loadEnd)
-	foreign := guard(f, r.store)
+	foreign := writeForeignKeys(f, r.store)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if err := r.Restore(bytes.NewReader(r.streamOf(body))); err != nil && !errors.Is(err, ErrSnapshot) {
 			t.Fatal(err)

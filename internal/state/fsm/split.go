@@ -33,8 +33,8 @@ type Child struct {
 	Epoch    uint64 // the epoch of parent and child after the split
 }
 
-// split gives the end of the range to a child. le is the entry that contains o.
-func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, error) {
+// split gives the end of the range to a child.
+func (a *applier) split(b *entryBatch, o *op.Split) (op.Result, error) {
 	s, at := &a.next, op.Position{Slot: o.At.Slot, Name: clip(o.At.Name)}
 	if o.Epoch != s.Epoch || o.Child == Meta || !s.Splits(at) {
 		return op.Result{Rev: s.Epoch}, nil
@@ -47,12 +47,12 @@ func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, er
 		Intents: intents, Uncounted: true, Version: s.Version}
 	child.Leases = s.Leases.split(at)
 	given := Child{ID: o.Child, From: at, To: s.To, Epoch: child.Epoch}
-	s.To, s.Epoch, s.RangeIndex = at, child.Epoch, le.Index
+	s.To, s.Epoch, s.RangeIndex = at, child.Epoch, a.entry.Index
 	s.Intents -= intents
 	s.Live, s.Uncounted = [spaces]int64{}, true
 	clear(s.DatabaseKeys[:])
 	s.Children = append(s.Children[max(0, len(s.Children)+1-childrenMax):len(s.Children):len(s.Children)], given)
-	if err := a.createChild(b, &child, o.Child, le); err != nil {
+	if err := a.createChild(b, &child, o.Child); err != nil {
 		return op.Result{}, err
 	}
 	a.rangeChanged = true
@@ -61,7 +61,7 @@ func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, er
 
 // createChild writes the child's record if this node is to have a replica of it. Otherwise it
 // writes a tombstone, so that the child's data is cleared.
-func (a *applier) createChild(b *entryBatch, s *State, id uint32, le *LogEntry) error {
+func (a *applier) createChild(b *entryBatch, s *State, id uint32) error {
 	if _, found, err := LoadState(b, id); err != nil || found {
 		if found {
 			err = fmt.Errorf("cannot split partition %d off partition %d: it already exists in the store", id, a.id)
@@ -72,9 +72,9 @@ func (a *applier) createChild(b *entryBatch, s *State, id uint32, le *LogEntry) 
 	if err != nil {
 		return err
 	}
-	if record := (SplitRecord{ID: id, Parent: a.id, Members: le.Members}); le.Member && !destroyed {
+	if a.entry.Member && !destroyed {
 		saveState(b, id, s)
-		saveSplitRecord(b, &record)
+		saveSplitRecord(b, &SplitRecord{ID: id, Parent: a.id, Members: a.entry.Members})
 		a.cache.passOn(id)
 	} else {
 		saveTombstone(b, &Tombstone{ID: id, From: s.From, To: s.To})
@@ -121,7 +121,8 @@ func (m *Machine) Recount() (*op.Recount, error) {
 	}
 	o.Live[op.SpaceKey] = -s.Live[op.SpaceKey]
 	for db, n := range keys {
-		if o.Live[op.SpaceKey] += n; db > 0 && s.Version >= op.V2 {
+		o.Live[op.SpaceKey] += n
+		if db > 0 && s.Version >= op.V2 {
 			o.Live = append(o.Live, n-s.DatabaseKeys[db-1])
 		}
 	}

@@ -230,3 +230,15 @@ func LoadState(r mvcc.Reader, id uint32) (State, bool, error) {
 func saveState(b mvcc.Batch, id uint32, s *State) {
 	b.Set(storage.AppendPartition(nil, id, whatState), s.encode())
 }
+
+// scanRows calls fn with the row of each partition that has the given key suffix.
+func scanRows(r mvcc.Reader, what byte, fn func(id uint32, value []byte) error) error {
+	lo := []byte{byte(storage.KindPartition)}
+	return r.Scan(lo, storage.PrefixEnd(nil, lo), false, false, func(key, value []byte) (bool, error) {
+		id, suffix, _, err := storage.ParsePartition(key)
+		if err == nil && suffix == what {
+			err = fn(id, value)
+		}
+		return err == nil, err
+	})
+}

@@ -74,15 +74,10 @@ func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 func Tombstones(store *storage.Store) (all []Tombstone, err error) {
 	snap := store.Snapshot()
 	defer snap.Close()
-	lo := []byte{byte(storage.KindPartition)}
-	err = snap.Scan(lo, storage.PrefixEnd(nil, lo), false, false, func(key, value []byte) (bool, error) {
-		id, what, _, err := storage.ParsePartition(key)
-		if err != nil || what != whatTombstone {
-			return err == nil, err
-		}
+	err = scanRows(snap, whatTombstone, func(id uint32, value []byte) error {
 		g, err := decodeTombstone(id, value)
 		all = append(all, g)
-		return err == nil, err
+		return err
 	})
 	return all, err
 }

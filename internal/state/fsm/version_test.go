@@ -8,8 +8,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// doMarked applies one entry with the mark of version 2, which the leader built in the given term.
-func (r *replica) doMarked(term uint64, ops ...op.Op) {
+// doAtV2 applies one entry of version 2, which the leader built in the given term.
+func (r *replica) doAtV2(term uint64, ops ...op.Op) {
 	r.t.Helper()
 	e := Entry{Version: op.V2, Term: term, First: r.now + 1, Batches: []RequestBatch{ops}}
 	r.now, r.index = r.now+op.Timestamp(len(ops))+1, r.index+1
@@ -27,24 +27,24 @@ func (r *replica) expectVersion(when string, want op.ClusterVersion) {
 
 func TestEntryMark(t *testing.T) {
 	for v, want := range map[op.ClusterVersion][]byte{op.V1: {1, 3, 4, 0}, op.V2: {2, 3, 4, 5, 0}} {
-		b := AppendEntry(nil, &Entry{Version: v, Term: 3, First: 4, TenureMilli: 5})
+		b := AppendEntry(nil, &Entry{Version: v, Term: 3, First: 4, ServedMilli: 5})
 		if e, err := DecodeEntry(b); !bytes.Equal(b, want) || err != nil || e.Version != v || IDOf(b) != (EntryID{Term: 3, First: 4}) {
 			t.Errorf("version %s: encoded as %v, decoded as %+v, %v", v, b, e, err)
 		}
 	}
-	for _, mark := range []byte{0, byte(op.Newest.Number()) + 1} {
-		if _, err := DecodeEntry([]byte{mark, 3, 4, 0}); !errors.Is(err, ErrEntry) {
-			t.Errorf("mark %d: %v", mark, err)
+	for _, version := range []byte{0, byte(op.Newest.Number()) + 1} {
+		if _, err := DecodeEntry([]byte{version, 3, 4, 0}); !errors.Is(err, ErrEntry) {
+			t.Errorf("version %d: %v", version, err)
 		}
 	}
 }
 
 func TestVersionNeverDecreases(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	r.doMarked(testTerm-1, set("a", "1"))
+	r.doAtV2(testTerm-1, set("a", "1"))
 	r.expectVersion("after an entry of another term", op.V1)
-	r.doMarked(testTerm)
-	r.expectVersion("after an empty marked entry", op.V2)
+	r.doAtV2(testTerm)
+	r.expectVersion("after an empty entry of version 2", op.V2)
 	r.restart()
 	r.one(set("a", "2"))
 	if got := r.applier.work.Version(); got != op.V2 {
@@ -69,7 +69,7 @@ func TestVersionNeverDecreases(t *testing.T) {
 func TestMergeTakesTheHigherVersion(t *testing.T) {
 	for side, name := range []string{"left", "right"} {
 		left, right := pair(t, at("m"))
-		[]*replica{left, right}[side].doMarked(testTerm)
+		[]*replica{left, right}[side].doAtV2(testTerm)
 		right.freeze(left)
 		if res := left.merge(right, three); !res.Done {
 			t.Fatalf("%+v", res)
@@ -82,8 +82,8 @@ func TestMergeTakesTheHigherVersion(t *testing.T) {
 func TestFrozenPartitionIsNotUpgraded(t *testing.T) {
 	left, right := pair(t, at("m"))
 	right.freeze(left)
-	right.doMarked(testTerm)
+	right.doAtV2(testTerm)
 	right.expectVersion("while frozen", op.V1)
-	right.doMarked(testTerm, &op.Unfreeze{By: left.ID(), Left: left.State().Epoch, Epoch: right.State().Epoch}, set("m", "1"))
+	right.doAtV2(testTerm, &op.Unfreeze{By: left.ID(), Left: left.State().Epoch, Epoch: right.State().Epoch}, set("m", "1"))
 	right.expectVersion("after a write that follows Unfreeze in one entry", op.V2)
 }

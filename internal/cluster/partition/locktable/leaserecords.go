@@ -46,7 +46,7 @@ func (l *leases) setRecord(key holdKey, rec mvcc.Record, c *fsm.LeaseClock) erro
 	e := l.byHold[key]
 	if rec.Deleted {
 		if e != nil {
-			l.markSealed(e)
+			l.setSealed(e)
 			l.forget(e)
 		}
 		return nil
@@ -64,7 +64,7 @@ func (l *leases) setRecord(key holdKey, rec mvcc.Record, c *fsm.LeaseClock) erro
 	e.waited = e.waited || s.Waited
 	switch {
 	case s.Sealed:
-		l.markSealed(e)
+		l.setSealed(e)
 		e.ends = l.now() + expireRetry // A revoking client finishes the lease itself.
 	case e.granted != s.Renewed:
 		e.granted, e.ends = s.Renewed, l.now()+time.Duration(c.RemainingOf([]byte(key.name), &s))*time.Millisecond
@@ -73,7 +73,7 @@ func (l *leases) setRecord(key holdKey, rec mvcc.Record, c *fsm.LeaseClock) erro
 	return nil
 }
 
-func (l *leases) markSealed(e *lease) {
+func (l *leases) setSealed(e *lease) {
 	if !e.sealed && e.waited {
 		l.notify(e.id(), CancelWaiters)
 	}

@@ -39,7 +39,7 @@ type Metrics struct {
 	LeaseExpiries atomic.Uint64 // leases of LEASE GRANT that ran out
 }
 
-// Deps is what a Table needs from its replica. Package partition documents the functions.
+// Deps is what a Table needs from its replica.
 type Deps struct {
 	Ctx     context.Context // ends when the replica closes
 	Running *sync.WaitGroup // the goroutines that the replica waits for when it closes
@@ -52,12 +52,12 @@ type Deps struct {
 	WaitersPerLock int          // 0 means no limit
 	Quota          *WaiterQuota // nil means no limit
 
-	Submit            func(*proposal.Pending) error
-	ConfirmLeadership func(context.Context) error
-	AdvanceLeaseClock func()
-	Reroute           func([]op.Op)
-	LeaseDue          func(op.LeaseID, LeaseTask)
-	Fatal             func(error)
+	Submit            func(*proposal.Pending) error // queues a request for the log
+	ConfirmLeadership func(context.Context) error   // asks a quorum
+	AdvanceLeaseClock func()                        // proposes an empty entry
+	Reroute           func([]op.Op)                 // see partition.Host
+	LeaseDue          func(op.LeaseID, LeaseTask)   // see partition.Observer
+	Fatal             func(error)                   // stops the node
 }
 
 // Table holds the lease timers and wait queues of one replica. Writes pass through it, so that a
@@ -160,10 +160,11 @@ func (s *Table) submitAsync(u fsm.RequestBatch, ended func([]op.Result, error)) 
 		return s.deps.Submit(p)
 	}
 	p.OnDone = func(results []op.Result, err error) { s.rerouteIfFailed(u, results, err) }
-	if err := s.deps.Submit(p); err != nil {
+	err := s.deps.Submit(p)
+	if err != nil {
 		s.deps.Reroute(u)
 	}
-	return nil
+	return err
 }
 
 // rerouteIfFailed sends a batch to the current leader unless it was applied here.

@@ -47,8 +47,8 @@ type waitResult struct {
 	alone  bool // no other caller received this result
 }
 
-// public returns the result as WaitAsync reports it. A grant shared with another caller is marked
-// Found.
+// public returns the result as WaitAsync reports it. A grant shared with another caller has
+// Found set.
 func (e *waitResult) public() op.Result {
 	r := e.result
 	r.Found = r.Found || r.Done && !e.alone
@@ -77,7 +77,7 @@ func (l *waitQueue) expected() (t lockMode, doubtful bool) {
 	return l.held.plus(l.granting), !l.held.fits(l.granting)
 }
 
-// arrive marks the granting waiters whose owners are holders in an applied state.
+// arrive moves to grantApplied the waiters whose owners are holders in an applied state.
 func (l *waitQueue) arrive(state *op.LockState) {
 	for i := 0; i < len(state.Holds) && l.arrived < l.granting.holders; i++ {
 		if p := l.byOwner[string(state.Holds[i].Owner)]; p != nil && p.grant == grantProposed {
