@@ -75,7 +75,8 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 			requestID, e.RequestIDs = &e.RequestIDs[0], e.RequestIDs[1:]
 			n = requestID.Batches
 		}
-		if results, ts, err = a.applyBatches(own, e.Batches[:n], requestID, e.Term != le.Term, ts, results); err != nil {
+		results, ts, err = a.applyBatches(own, e.Batches[:n], requestID, e.Term != le.Term, ts, results)
+		if err != nil {
 			return nil, err
 		}
 		e.Batches, done = e.Batches[n:], done+n
@@ -110,7 +111,8 @@ func (a *applier) applyBatches(
 			r := op.Result{Status: op.Again}
 			if !rejected {
 				var err error
-				if r, err = a.apply(b, o, ts); err != nil {
+				r, err = a.apply(b, o, ts)
+				if err != nil {
 					return nil, 0, err
 				}
 				rejected = r.Status.Retryable()

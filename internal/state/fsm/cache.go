@@ -108,7 +108,8 @@ func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, exists b
 		return r.Value, r.Exists, nil
 	}
 	if !ok {
-		if value, exists, err = b.Get(key); err != nil {
+		value, exists, err = b.Get(key)
+		if err != nil {
 			return nil, false, err
 		}
 		r = cached{Value: value, Exists: exists}

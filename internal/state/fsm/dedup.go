@@ -108,7 +108,8 @@ func (n *dedupTable) lookup(b mvcc.Reader, at *RequestID, count int) (results []
 	kept := make([]op.Result, 0, count)
 	for len(rest) > 0 {
 		var r op.Result
-		if r, rest, err = op.DecodeResult(rest); err != nil {
+		r, rest, err = op.DecodeResult(rest)
+		if err != nil {
 			return nil, false, fmt.Errorf("a result in the deduplication table of partition %d: %w", n.id, mvcc.ErrDamaged)
 		}
 		kept = append(kept, r)

@@ -37,15 +37,6 @@ type Entry struct {
 	RequestIDs  []RequestID // in order and without overlap; not every batch has one
 }
 
-// AppendEntry appends the encoding of an entry.
-func AppendEntry(dst []byte, e *Entry) []byte {
-	dst = AppendHeader(dst, e.Version, e.Term, e.First, e.ServedMilli, len(e.Batches))
-	for _, u := range e.Batches {
-		dst = AppendBatch(dst, u)
-	}
-	return AppendRequestIDs(dst, e.RequestIDs)
-}
-
 // AppendHeader appends the start of an entry. With AppendBatch and AppendRequestIDs, it builds an
 // entry from request batches that are already encoded.
 func AppendHeader(dst []byte, v op.ClusterVersion, term uint64, first op.Timestamp, servedMilli int64, batches int) []byte {
@@ -131,7 +122,8 @@ func DecodeEntry(b []byte) (e Entry, err error) {
 	}
 	b = d.Rest()
 	for i := range e.Batches {
-		if e.Batches[i], b, err = DecodeBatch(b); err != nil {
+		e.Batches[i], b, err = DecodeBatch(b)
+		if err != nil {
 			return e, err
 		}
 	}
@@ -148,7 +140,8 @@ func DecodeBatch(b []byte) (u RequestBatch, rest []byte, err error) {
 	}
 	b = d.Rest()
 	for i := range u {
-		if u[i], b, err = op.Decode(b); err != nil {
+		u[i], b, err = op.Decode(b)
+		if err != nil {
 			return nil, nil, ErrEntry
 		}
 	}

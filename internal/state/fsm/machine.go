@@ -214,7 +214,8 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 	for n < len(entries) && !a.imageWanted && (n == 0 || joinsBatch(b, &entries[n])) {
 		e := entries[n]
 		if e.Index > a.next.Index {
-			if results[n], err = a.applyEntry(b, e); err != nil {
+			results[n], err = a.applyEntry(b, e)
+			if err != nil {
 				return 0, fmt.Errorf("partition %d, entry %d: %w", m.id, e.Index, err)
 			}
 			a.next.Index, a.next.Term = e.Index, e.Term

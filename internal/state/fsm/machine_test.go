@@ -400,3 +400,12 @@ func FuzzDecodeEntry(f *testing.F) {
 		}
 	})
 }
+
+// AppendEntry appends the encoding of an entry.
+func AppendEntry(dst []byte, e *Entry) []byte {
+	dst = AppendHeader(dst, e.Version, e.Term, e.First, e.ServedMilli, len(e.Batches))
+	for _, u := range e.Batches {
+		dst = AppendBatch(dst, u)
+	}
+	return AppendRequestIDs(dst, e.RequestIDs)
+}
