@@ -95,22 +95,22 @@ const tooManyClients = "ERR max number of clients reached"
 // Unchanged reports whether err guarantees that the request had no effect. It can be retried,
 // preferably on another server.
 func Unchanged(err error) bool {
-	if server := (*ServerError)(nil); errors.As(err, &server) {
+	if server, ok := errors.AsType[*ServerError](err); ok {
 		switch server.Prefix() {
 		case "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN":
 			return true
 		}
 		return strings.HasPrefix(server.Text, tooManyClients)
 	}
-	unreachable := (*UnreachableError)(nil)
-	return errors.As(err, &unreachable)
+	_, ok := errors.AsType[*UnreachableError](err)
+	return ok
 }
 
 // Uncertain reports whether the request may have taken effect, or still may.
 func Uncertain(err error) bool {
-	if server := (*ServerError)(nil); errors.As(err, &server) {
+	if server, ok := errors.AsType[*ServerError](err); ok {
 		return server.Prefix() == "UNCERTAIN"
 	}
-	broken := (*BrokenError)(nil)
-	return errors.As(err, &broken)
+	_, ok := errors.AsType[*BrokenError](err)
+	return ok
 }

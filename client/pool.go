@@ -210,12 +210,10 @@ func (p *Pool) Do(ctx context.Context, args ...string) (Reply, error) {
 
 // sleep waits for d. It returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-ctx.Done():
 		return false
-	case <-t.C:
+	case <-time.After(d):
 		return ctx.Err() == nil
 	}
 }

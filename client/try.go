@@ -58,12 +58,8 @@ func (c *Client) Try(ctx context.Context, p Policy, do func(context.Context) err
 		if c.conn != nil {
 			c.leave()
 		}
-		t := time.NewTimer(pause/2 + rand.N(pause/2))
-		select {
-		case <-ctx.Done():
-			t.Stop()
+		if !sleep(ctx, pause/2+rand.N(pause/2)) {
 			return err
-		case <-t.C:
 		}
 	}
 }

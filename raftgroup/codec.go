@@ -41,10 +41,8 @@ const (
 	minEntryBytes = 6
 )
 
-var (
-	// ErrRemote means that the peer received the request and returned an error, whose text follows.
-	ErrRemote = errors.New("remote error")
-)
+// ErrRemote means that the peer received the request and returned an error, whose text follows.
+var ErrRemote = errors.New("remote error")
 
 func putRequest(b []byte, kind byte, group uint32) []byte {
 	return binary.LittleEndian.AppendUint32(append(b, kind), group)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // elector starts an election as soon as a follower's leader is gone: when the leader's process has
@@ -59,7 +61,7 @@ func newElector(inst *instance) *elector {
 func (e *elector) peerDown(addr raft.ServerAddress) {
 	term := e.inst.raft.CurrentTerm()
 	if leader, _ := e.inst.raft.LeaderWithID(); leader == addr && e.downTerm.Swap(term) != term {
-		notify(e.wake)
+		notify.Send(e.wake)
 		e.inst.group.leaderChanged()
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // followerTracker records what a leader's transport knows about its followers' logs. An idle Raft
@@ -29,8 +31,8 @@ type followerLog struct {
 	// heartbeat is the latest heartbeat response, and at is its arrival time.
 	heartbeat heartbeatResponse
 	at        time.Time
-	// next is closed by the next heartbeat response. It is nil if no goroutine waits.
-	next chan struct{}
+	// reachable is notified by each heartbeat response.
+	reachable notify.Broadcast
 }
 
 func (p *followerTracker) of(addr raft.ServerAddress) *followerLog {
@@ -54,21 +56,14 @@ func (p *followerTracker) recordHeartbeat(addr raft.ServerAddress, a heartbeatRe
 func (p *followerTracker) markReachable(addr raft.ServerAddress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if l := p.of(addr); l.next != nil {
-		close(l.next)
-		l.next = nil
-	}
+	p.of(addr).reachable.Notify()
 }
 
 // nextHeartbeat returns a channel that is closed when the follower next responds to a heartbeat.
 func (p *followerTracker) nextHeartbeat(addr raft.ServerAddress) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := p.of(addr)
-	if l.next == nil {
-		l.next = make(chan struct{})
-	}
-	return l.next
+	return p.of(addr).reachable.Next()
 }
 
 // recordAppend records the response to an AppendEntries request. A failure resets the follower's

@@ -2,18 +2,15 @@ package raftgroup
 
 import (
 	"io"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
 // groupTransport adds the leader's side of replication to a transport: the stall check, delayed
-// batches, sending ahead, resending and waiting for the unstable log. Its Close is idempotent,
-// because the group closes it to end calls in flight and Raft closes it again.
+// batches, sending ahead, resending and waiting for the unstable log.
 type groupTransport struct {
 	*transport
-	once     sync.Once
 	stall    *stall
 	limit    time.Duration // longest tolerated stall
 	log      *groupLog
@@ -69,10 +66,5 @@ func (t *groupTransport) InstallSnapshot(
 	if err == nil && resp.Success && t.sent != nil {
 		t.sent(string(id))
 	}
-	return err
-}
-
-func (t *groupTransport) Close() (err error) {
-	t.once.Do(func() { err = t.transport.Close() })
 	return err
 }

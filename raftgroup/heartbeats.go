@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
 )
 
@@ -39,17 +41,15 @@ const (
 // heartbeatBatcher coalesces heartbeats by destination. Several messages to a peer may be in
 // flight, so a lost message delays only the heartbeats that it carries.
 type heartbeatBatcher struct {
-	ctx context.Context
 	// gap is the pause between a response and the next message to the same node.
 	gap time.Duration
 	// timeout limits one message. A later response would be useless.
 	timeout time.Duration
 	send    func(ctx context.Context, addr string, from raft.RPCHeader, queries []termQuery) ([]heartbeatResponse, error)
-	running sync.WaitGroup
+	senders *taskgroup.Stopper
 
-	mu     sync.Mutex
-	peers  map[string]*peerHeartbeats
-	closed bool
+	mu    sync.Mutex
+	peers map[string]*peerHeartbeats
 }
 
 // peerHeartbeats is guarded by heartbeatBatcher.mu.
@@ -75,11 +75,6 @@ type heartbeatBatch struct {
 func (b *heartbeatBatcher) join(addr string, from raft.RPCHeader, q termQuery) (*heartbeatBatch, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed {
-		done := make(chan struct{})
-		close(done)
-		return &heartbeatBatch{err: errTransportClosed, done: done}, 0
-	}
 	p := b.peers[addr]
 	if p == nil {
 		p = &peerHeartbeats{}
@@ -87,9 +82,13 @@ func (b *heartbeatBatcher) join(addr string, from raft.RPCHeader, q termQuery) (
 	}
 	if p.next == nil || len(p.next.queries) == termQueriesMax {
 		next := &heartbeatBatch{from: from, done: make(chan struct{})}
-		p.next = next
 		wait := time.Until(p.due)
-		b.running.Go(func() { b.run(addr, p, next, wait) })
+		if !b.senders.Go(func() { b.run(addr, p, next, wait) }) {
+			next.err = errTransportClosed
+			close(next.done)
+			return next, 0
+		}
+		p.next = next
 	}
 	p.next.queries = append(p.next.queries, q)
 	return p.next, len(p.next.queries) - 1
@@ -99,15 +98,10 @@ func (b *heartbeatBatcher) join(addr string, from raft.RPCHeader, q termQuery) (
 func (b *heartbeatBatcher) run(addr string, p *peerHeartbeats, next *heartbeatBatch, wait time.Duration) {
 	defer close(next.done)
 	if wait > 0 {
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-b.ctx.Done():
-		}
+		clock.Pause(b.senders.Context(), wait)
 	}
 	b.pause(p, next)
-	ctx, cancel := context.WithTimeout(b.ctx, b.timeout)
+	ctx, cancel := context.WithTimeout(b.senders.Context(), b.timeout)
 	defer cancel()
 	next.answers, next.err = b.send(ctx, addr, next.from, next.queries)
 	b.pause(p, next)
@@ -121,14 +115,6 @@ func (b *heartbeatBatcher) pause(p *peerHeartbeats, sent *heartbeatBatch) {
 		p.next = nil
 	}
 	p.due = time.Now().Add(b.gap)
-}
-
-// close waits for the goroutines. The context must have ended.
-func (b *heartbeatBatcher) close() {
-	b.mu.Lock()
-	b.closed = true
-	b.mu.Unlock()
-	b.running.Wait()
 }
 
 // isHeartbeat reports whether a request is a Raft heartbeat, which carries only a term.

@@ -61,10 +61,10 @@ func (t *transport) tryHeartbeat(command any) (r raft.RPCResponse, ok bool) {
 }
 
 func (t *transport) passHeartbeat(beat func(raft.RPC), command any) raft.RPCResponse {
-	if !t.enter() {
+	if !t.tasks.Enter() {
 		return raft.RPCResponse{Error: errTransportClosed}
 	}
-	defer t.leave()
+	defer t.tasks.Leave()
 	answer := make(chan raft.RPCResponse, 1)
 	beat(raft.RPC{Command: command, RespChan: answer})
 	select {
@@ -136,7 +136,6 @@ func (l lenientWriter) Write(p []byte) (int, error) {
 
 // run passes the queued requests to Raft one at a time.
 func (t *transport) run() {
-	defer t.running.Done()
 	for {
 		select {
 		case in := <-t.queue:

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // instance is one run of hashicorp/raft for a group. A restart replaces it.
@@ -132,14 +134,7 @@ func (g *Group) stop() {
 	_ = stopped.Error()
 	inst.cancel()
 	close(inst.dead)
-	notify(g.replaced)
-}
-
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	notify.Send(g.replaced)
 }
 
 // configuration returns Raft's latest configuration, which may be uncommitted.
@@ -214,7 +209,7 @@ func (g *Group) restart() {
 		g.fail(err)
 		return
 	}
-	notify(g.replaced)
+	notify.Send(g.replaced)
 }
 
 func (g *Group) reportFatal() {
@@ -246,7 +241,7 @@ func (i *instance) releaseHold() (held bool) {
 // already replaced.
 func (i *instance) requestRestart() {
 	i.group.toRestart.Store(i)
-	notify(i.group.restarts)
+	notify.Send(i.group.restarts)
 }
 
 // abort disconnects the instance and requests a restart, because the log does not hold what Raft

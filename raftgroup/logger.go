@@ -3,8 +3,6 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
-	"io"
-	"log"
 	"slices"
 
 	"github.com/hashicorp/go-hclog"
@@ -102,9 +100,6 @@ func (b raftLogger) Named(string) hclog.Logger      { return b }
 func (b raftLogger) ResetNamed(string) hclog.Logger { return b }
 func (b raftLogger) With(args ...any) hclog.Logger {
 	return raftLogger{b.Logger, b.to.With().Fields(fields(args)).Logger(), b.refusals}
-}
-func (b raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
-	return log.New(io.Discard, "", 0)
 }
 
 // fields converts hclog's key-value pairs. It formats the values at once, because some are live

@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/time/rate"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/codec"
 )
 
@@ -45,8 +48,7 @@ type mux struct {
 	// fresh is how long a heartbeat response describes a follower's state. See followerTracker.
 	fresh      time.Duration
 	heartbeats *heartbeatBatcher
-	limiter    *rate.Limiter      // limiter is shared by all outgoing snapshots.
-	cancel     context.CancelFunc // stops heartbeats
+	limiter    *rate.Limiter // limiter is shared by all outgoing snapshots.
 
 	mu     sync.Mutex
 	groups map[uint32]*transport
@@ -64,8 +66,7 @@ func newMux(net Network, heartbeat time.Duration, answer func([]termQuery) []boo
 		callTimeout: callTimeout, idleTimeout: streamIdleTimeout, installTimeout: installTimeout, fresh: heartbeat * 2 / 5,
 	}
 	m.heartbeats = &heartbeatBatcher{gap: heartbeat * 3 / 10, timeout: heartbeat,
-		send: m.sendHeartbeats, peers: map[string]*peerHeartbeats{}}
-	m.heartbeats.ctx, m.cancel = context.WithCancel(context.Background())
+		send: m.sendHeartbeats, senders: taskgroup.NewStopper(context.Background()), peers: map[string]*peerHeartbeats{}}
 	net.Serve(m)
 	return m
 }
@@ -86,7 +87,7 @@ func (m *mux) open(group uint32, g replicaState) *transport {
 		return t
 	}
 	m.groups[group] = t
-	t.start()
+	t.tasks.Go(t.run)
 	return t
 }
 
@@ -132,18 +133,13 @@ func (m *mux) Close() {
 	for _, t := range m.transports() {
 		t.Close()
 	}
-	m.cancel()
-	m.heartbeats.close()
+	m.heartbeats.senders.Stop()
 }
 
 func (m *mux) transports() []*transport {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	open := make([]*transport, 0, len(m.groups))
-	for _, t := range m.groups {
-		open = append(open, t)
-	}
-	return open
+	return slices.Collect(maps.Values(m.groups))
 }
 
 // confirm asks a node in one message whether its term for each group is at most Term. The node
@@ -205,20 +201,9 @@ func (m *mux) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 	if len(request) > 0 && request[0] == kindHeartbeats {
 		return m.handleHeartbeats(request[1:]), nil
 	}
-	kind, group, payload, err := splitRequest(request)
+	t, command, err := m.route(request, false)
 	if err != nil {
 		return encodeError(err), nil
-	}
-	if kind == kindInstall {
-		return encodeError(codec.ErrMalformed), nil
-	}
-	command, err := decodeRequest(kind, payload)
-	if err != nil {
-		return encodeError(err), nil
-	}
-	t := m.find(group)
-	if t == nil {
-		return encodeError(errNoGroup), nil
 	}
 	return encodeResponse(t.handle(ctx, command)), nil
 }
@@ -237,20 +222,26 @@ func (m *mux) handleConfirm(b []byte) []byte {
 
 // HandleStream handles a snapshot.
 func (m *mux) HandleStream(ctx context.Context, request []byte, body io.Reader) ([]byte, error) {
-	kind, group, payload, err := splitRequest(request)
+	t, command, err := m.route(request, true)
 	if err != nil {
 		return encodeError(err), nil
-	}
-	if kind != kindInstall {
-		return encodeError(codec.ErrMalformed), nil
-	}
-	command, err := decodeRequest(kind, payload)
-	if err != nil {
-		return encodeError(err), nil
-	}
-	t := m.find(group)
-	if t == nil {
-		return encodeError(errNoGroup), nil
 	}
 	return encodeResponse(t.handleInstall(ctx, command.(*raft.InstallSnapshotRequest), body)), nil
+}
+
+// route decodes a request to one group and returns that group's transport. A snapshot must arrive as
+// a stream, and nothing else may.
+func (m *mux) route(request []byte, stream bool) (t *transport, command any, err error) {
+	kind, group, payload, err := splitRequest(request)
+	if err != nil || stream != (kind == kindInstall) {
+		return nil, nil, codec.ErrMalformed
+	}
+	if command, err = decodeRequest(kind, payload); err != nil {
+		return nil, nil, err
+	}
+	t = m.find(group)
+	if t == nil {
+		return nil, nil, errNoGroup
+	}
+	return t, command, nil
 }

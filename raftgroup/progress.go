@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // progress tracks the applied index and the goroutines that wait for it.
@@ -13,92 +15,48 @@ type progress struct {
 	index atomic.Uint64
 
 	mu      sync.Mutex
-	waiters map[*waiter]struct{}
+	changed notify.Broadcast
 	// err is returned to all current and future waiters once it is set.
 	err error
-}
-
-type waiter struct {
-	index uint64
-	done  chan struct{} // closed when index is reached or progress stops
 }
 
 // advance raises the index. It never lowers it.
 func (p *progress) advance(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if index <= p.index.Load() {
-		return
-	}
-	p.index.Store(index)
-	for w := range p.waiters {
-		if w.index <= index {
-			p.wake(w)
-		}
+	if index > p.index.Load() {
+		p.index.Store(index)
+		p.changed.Notify()
 	}
 }
 
-func (p *progress) wake(w *waiter) {
-	delete(p.waiters, w)
-	close(w.done)
-}
-
-// stop makes all waits for an index that was not reached return err.
+// stop makes all waits for an index that was not reached return err. Only the first error is kept.
 func (p *progress) stop(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.err != nil {
-		return
-	}
-	p.err = err
-	for w := range p.waiters {
-		p.wake(w)
+	if p.err == nil {
+		p.err = err
+		p.changed.Notify()
 	}
 }
 
-// wait blocks until index is reached. It allocates only if it has to block.
+// wait blocks until index is reached. It takes no lock unless it has to block.
 func (p *progress) wait(ctx context.Context, index uint64) error {
-	if p.index.Load() >= index {
-		return nil
+	for p.index.Load() < index {
+		p.mu.Lock()
+		reached, changed, err := p.index.Load() >= index, p.changed.Next(), p.err
+		p.mu.Unlock()
+		switch {
+		case reached:
+			return nil
+		case err != nil:
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	w := p.enter(index)
-	if w == nil {
-		return p.outcome(index)
-	}
-	select {
-	case <-w.done:
-		return p.outcome(index)
-	case <-ctx.Done():
-		p.leave(w)
-		return ctx.Err()
-	}
-}
-
-func (p *progress) enter(index uint64) *waiter {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.index.Load() >= index || p.err != nil {
-		return nil
-	}
-	if p.waiters == nil {
-		p.waiters = map[*waiter]struct{}{}
-	}
-	w := &waiter{index: index, done: make(chan struct{})}
-	p.waiters[w] = struct{}{}
-	return w
-}
-
-func (p *progress) leave(w *waiter) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.waiters, w)
-}
-
-func (p *progress) outcome(index uint64) error {
-	if p.index.Load() >= index {
-		return nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.err
+	return nil
 }

@@ -47,9 +47,7 @@ func (g *Group) leading() (*instance, uint64, error) {
 	switch {
 	case g.failure() != nil:
 		return nil, 0, g.failure()
-	case inst == nil:
-		return nil, 0, ErrNotLeader
-	case inst.raft.State() != raft.Leader:
+	case inst == nil || inst.raft.State() != raft.Leader:
 		return nil, 0, ErrNotLeader
 	case term == 0 || inst.raft.CurrentTerm() != term:
 		return nil, 0, ErrNotReady

@@ -170,16 +170,14 @@ func (g *Group) commitIn(term uint64) uint64 {
 // launch sends an append without waiting for the response.
 func (t *groupTransport) launch(to raft.ServerAddress, req raft.AppendEntriesRequest) *flight {
 	f := &flight{req: req, sent: time.Now(), done: make(chan struct{})}
-	if !t.enter() {
-		f.err = errTransportClosed
-		close(f.done)
-		return f
-	}
-	go func() {
-		defer t.leave()
+	send := func() {
 		defer close(f.done)
 		f.err = t.send(kindAppend, to, &f.req, &f.resp)
-	}()
+	}
+	if !t.tasks.Go(send) {
+		f.err = errTransportClosed
+		close(f.done)
+	}
 	return f
 }
 

@@ -101,35 +101,6 @@ func readSnapshotMeta(path string) (*snapshotMeta, error) {
 	return m, nil
 }
 
-// writeSnapshotMeta replaces the file atomically and durably.
-func writeSnapshotMeta(path string, m *snapshotMeta) error {
-	tmp := path + tmpSuffix
-	f, err := os.Create(tmp)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(m.encode())
-	return publish(f, err, path)
-}
-
-const tmpSuffix = ".tmp"
-
-// publish syncs and closes the temporary file f and renames it to path. If err is not nil, it
-// removes the file instead.
-func publish(f *os.File, err error, path string) error {
-	if err == nil {
-		err = f.Sync()
-	}
-	err = errors.Join(err, f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return fsync.Sync(filepath.Dir(path))
-}
-
 // remove durably removes a file. A missing file is not an error.
 func remove(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

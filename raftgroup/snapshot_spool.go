@@ -9,6 +9,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+
+	"kahuna/internal/base/fs/fsync"
 )
 
 // A spool is a received snapshot that has not replaced the state yet. It consists of the snapshot
@@ -27,7 +29,7 @@ type spoolWriter struct {
 }
 
 func createSpool(path string, m *snapshotMeta) (*spoolWriter, error) {
-	f, err := os.Create(path + tmpSuffix)
+	f, err := os.Create(path + fsync.TempSuffix)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +69,7 @@ func (s *spoolWriter) finish(admit func(io.Reader) error) error {
 	if err == nil {
 		err = s.w.Flush()
 	}
-	return publish(s.f, err, s.path)
+	return fsync.Publish(s.f, err, s.path)
 }
 
 func (s *spoolWriter) cancel() { _ = errors.Join(s.f.Close(), os.Remove(s.f.Name())) }

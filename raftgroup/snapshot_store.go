@@ -45,14 +45,12 @@ func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error
 	}
 	s := &snapshotStore{dir: dir, machine: machine, admit: admit, startIngest: ingest}
 	for _, path := range []string{s.metaPath(), s.spoolPath()} {
-		if err := remove(path + tmpSuffix); err != nil {
+		if err := remove(path + fsync.TempSuffix); err != nil {
 			return nil, err
 		}
 	}
 	m, err := readSnapshotMeta(s.metaPath())
-	if m != nil {
-		s.current.Store(m)
-	}
+	s.current.Store(m)
 	return s, err
 }
 
@@ -75,7 +73,7 @@ func (s *snapshotStore) set(m *snapshotMeta) error {
 	if old := s.current.Load(); old != nil && old.index > m.index {
 		return fmt.Errorf("%w: the snapshot at index %d is newer than index %d", ErrNothingToCompact, old.index, m.index)
 	}
-	if err := writeSnapshotMeta(s.metaPath(), m); err != nil {
+	if err := fsync.WriteFile(s.metaPath(), m.encode()); err != nil {
 		return err
 	}
 	s.current.Store(m)
@@ -105,7 +103,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 // Restore reads the spool directly.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if strings.HasPrefix(id, installPrefix) {
-		return &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: id}, io.NopCloser(eof{}), nil
+		return &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: id}, io.NopCloser(strings.NewReader("")), nil
 	}
 	m := s.current.Load()
 	if m == nil {
@@ -117,10 +115,6 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 // installPrefix starts the id of a received snapshot.
 const installPrefix = "install-"
 
-type eof struct{}
-
-func (eof) Read([]byte) (int, error) { return 0, io.EOF }
-
 // stream produces the state machine's snapshot while one goroutine reads it.
 type stream struct {
 	snapshots *snapshotStore
@@ -131,14 +125,12 @@ func (t *stream) Read(b []byte) (int, error) {
 	if t.pipe == nil {
 		r, w := io.Pipe()
 		t.pipe = r
-		t.snapshots.streams.Go(func() { w.CloseWithError(t.produce(w)) })
+		t.snapshots.streams.Go(func() {
+			_, err := t.snapshots.machine.Snapshot(w)
+			w.CloseWithError(err)
+		})
 	}
 	return t.pipe.Read(b)
-}
-
-func (t *stream) produce(w io.Writer) error {
-	_, err := t.snapshots.machine.Snapshot(w)
-	return err
 }
 
 func (t *stream) Close() error {

@@ -1,6 +1,9 @@
 package raftgroup
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // DefaultHeartbeatTimeout is the default of Timing.HeartbeatTimeout.
 const DefaultHeartbeatTimeout = time.Second
@@ -30,19 +33,12 @@ type Timing struct {
 }
 
 func (t Timing) withDefaults() Timing {
-	setDefault(&t.HeartbeatTimeout, DefaultHeartbeatTimeout)
-	setDefault(&t.ElectionTimeout, max(time.Second, t.HeartbeatTimeout))
-	setDefault(&t.LeaseTimeout, t.HeartbeatTimeout)
-	setDefault(&t.CommitTimeout, 500*time.Millisecond)
-	setDefault(&t.ConfirmTimeout, max(time.Second, t.HeartbeatTimeout))
-	setDefault(&t.MaxAppendEntries, 128)
-	setDefault(&t.TrailingLogs, 8192)
+	t.HeartbeatTimeout = cmp.Or(t.HeartbeatTimeout, DefaultHeartbeatTimeout)
+	t.ElectionTimeout = cmp.Or(t.ElectionTimeout, max(time.Second, t.HeartbeatTimeout))
+	t.LeaseTimeout = cmp.Or(t.LeaseTimeout, t.HeartbeatTimeout)
+	t.CommitTimeout = cmp.Or(t.CommitTimeout, 500*time.Millisecond)
+	t.ConfirmTimeout = cmp.Or(t.ConfirmTimeout, max(time.Second, t.HeartbeatTimeout))
+	t.MaxAppendEntries = cmp.Or(t.MaxAppendEntries, 128)
+	t.TrailingLogs = cmp.Or(t.TrailingLogs, 8192)
 	return t
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"io"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/async/taskgroup"
 )
 
 // transport implements raft.Transport for one group. Incoming requests pass through a queue with
@@ -25,14 +26,10 @@ type transport struct {
 	// elector is nil until Raft runs.
 	elector atomic.Pointer[elector]
 
-	ctx    context.Context // canceled by Close
-	cancel context.CancelFunc
-
-	mu     sync.Mutex
-	closed bool
-	// running counts the queue's goroutine, the heartbeats that Raft is handling and the appends that
-	// were sent ahead. Add requires mu.
-	running sync.WaitGroup
+	// tasks holds the queue's goroutine, the heartbeats that Raft is handling and the appends that were
+	// sent ahead. ctx is its context.
+	tasks *taskgroup.Stopper
+	ctx   context.Context
 }
 
 var (
@@ -49,46 +46,24 @@ func newTransport(m *mux, group uint32, g replicaState) *transport {
 		consumer: make(chan raft.RPC), queue: make(chan *inbound, inboundQueueMax),
 		followers: followerTracker{fresh: m.fresh},
 	}
-	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.tasks = taskgroup.NewStopper(context.Background())
+	t.ctx = t.tasks.Context()
 	return t
-}
-
-func (t *transport) start() {
-	t.running.Add(1)
-	go t.run()
 }
 
 // Close ends all calls, waits for the goroutines and frees the group's id. Raft may still be
 // running: it receives nothing more, and its calls fail at once. Close waits for no response from
-// Raft except to a heartbeat.
+// Raft except to a heartbeat. It is idempotent, because the group closes the transport to end calls
+// in flight and Raft closes it again.
 func (t *transport) Close() error {
-	t.disconnect()
-	t.running.Wait()
+	t.tasks.Stop()
 	t.mux.forget(t)
 	return nil
 }
 
 // disconnect stops all traffic without waiting. Raft receives nothing more, its calls fail and its
 // responses are dropped. Close must still be called.
-func (t *transport) disconnect() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.closed = true
-	t.cancel()
-}
-
-// enter registers work that Close waits for. It returns false if the transport is closed. Otherwise
-// the caller must call leave.
-func (t *transport) enter() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.closed {
-		t.running.Add(1)
-	}
-	return !t.closed
-}
-
-func (t *transport) leave() { t.running.Done() }
+func (t *transport) disconnect() { t.tasks.Cancel() }
 
 // Consumer returns the channel from which Raft reads requests.
 func (t *transport) Consumer() <-chan raft.RPC { return t.consumer }

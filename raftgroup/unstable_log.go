@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // unstableLog holds the entries that a leader has appended but not synced yet. Raft sees them as
@@ -24,11 +26,11 @@ import (
 //     after a crash. It cannot lead in that term again, so no index gets two entries of one term.
 type unstableLog struct {
 	mu      sync.Mutex
-	entries []*raft.Log   // contiguous, in log order
-	calls   int           // appends in flight
-	lost    error         // why entries[0] could not be written, or nil
-	changed chan struct{} // closed when an append ends; nil without waiters
-	added   chan struct{} // closed by the next add; nil without waiters
+	entries []*raft.Log      // contiguous, in log order
+	calls   int              // appends in flight
+	lost    error            // why entries[0] could not be written, or nil
+	ended   notify.Broadcast // notified when an append ends
+	added   notify.Broadcast // notified by add
 }
 
 // add records entries that are about to be appended.
@@ -40,10 +42,7 @@ func (t *unstableLog) add(entries []*raft.Log) error {
 	}
 	t.entries = append(t.entries, entries...)
 	t.calls++
-	if t.added != nil {
-		close(t.added)
-		t.added = nil
-	}
+	t.added.Notify()
 	return nil
 }
 
@@ -51,10 +50,7 @@ func (t *unstableLog) add(entries []*raft.Log) error {
 func (t *unstableLog) nextAdd() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.added == nil {
-		t.added = make(chan struct{})
-	}
-	return t.added
+	return t.added.Next()
 }
 
 // end records the result of appending the oldest n entries.
@@ -69,10 +65,7 @@ func (t *unstableLog) end(n int, err error) {
 		t.entries = slices.Delete(t.entries, 0, n)
 	}
 	t.calls--
-	if t.changed != nil {
-		close(t.changed)
-		t.changed = nil
-	}
+	t.ended.Notify()
 }
 
 // undoAdd reverts the latest add.
@@ -139,16 +132,14 @@ func (t *unstableLog) wait(ctx context.Context, over func() (bool, error)) error
 	for {
 		t.mu.Lock()
 		done, err := over()
-		if !done && t.changed == nil {
-			t.changed = make(chan struct{})
-		}
-		changed := t.changed
-		t.mu.Unlock()
 		if done {
+			t.mu.Unlock()
 			return err
 		}
+		ended := t.ended.Next()
+		t.mu.Unlock()
 		select {
-		case <-changed:
+		case <-ended:
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -3,6 +3,8 @@ package raftgroup
 import (
 	"sync"
 	"time"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // hashicorp/raft reads all committed entries from the log and queues up to 128 batches of them for
@@ -30,9 +32,9 @@ type applyBacklog struct {
 	sizes   map[uint64]int
 	bytes   int
 	applied uint64
-	// applying is set while a batch is being applied. done, if a read waits, is closed at its end.
+	// applying is set while a batch is being applied. done is notified at its end.
 	applying bool
-	done     chan struct{}
+	done     notify.Broadcast
 }
 
 // read accounts for an entry that was read, and waits if the backlog is too large.
@@ -41,11 +43,9 @@ func (b *applyBacklog) read(index uint64, bytes int) {
 		return
 	}
 	if done := b.add(index, bytes); done != nil {
-		late := time.NewTimer(backlogWaitMax)
-		defer late.Stop()
 		select {
 		case <-done:
-		case <-late.C:
+		case <-time.After(backlogWaitMax):
 		}
 	}
 }
@@ -64,10 +64,7 @@ func (b *applyBacklog) add(index uint64, bytes int) (wait <-chan struct{}) {
 	if b.bytes <= backlogBytesMax || !b.applying {
 		return nil
 	}
-	if b.done == nil {
-		b.done = make(chan struct{})
-	}
-	return b.done
+	return b.done.Next()
 }
 
 // beginBatch is called before a batch is applied.
@@ -87,8 +84,6 @@ func (b *applyBacklog) endBatch(index uint64) {
 			delete(b.sizes, at)
 		}
 	}
-	if b.done != nil {
-		close(b.done)
-	}
-	b.applying, b.done, b.applied = false, nil, index
+	b.done.Notify()
+	b.applying, b.applied = false, index
 }

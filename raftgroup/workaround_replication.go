@@ -39,11 +39,9 @@ const awaitFollowerMax = 30 * time.Second
 // backoff with each failure, up to ten seconds, and sleeps it out even after the follower is back.
 // During that time the group could not tolerate another failure.
 func (t *transport) awaitFollower(to raft.ServerAddress) {
-	over := time.NewTimer(awaitFollowerMax)
-	defer over.Stop()
 	select {
 	case <-t.followers.nextHeartbeat(to):
-	case <-over.C:
+	case <-time.After(awaitFollowerMax):
 	case <-t.ctx.Done():
 	}
 }

@@ -2,20 +2,16 @@ package storage
 
 import (
 	"cmp"
-	"syscall"
-
-	"kahuna/internal/storage/badgerx"
-)
-
-import (
 	"errors"
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	badger "github.com/dgraph-io/badger/v4"
 
 	"kahuna/internal/base/fs/fsync"
+	"kahuna/internal/storage/badgerx"
 )
 
 // checkpointer makes the store durable and records how far in the CHECKPOINT file.
@@ -138,5 +134,5 @@ func (c *checkpointer) readMems(quiescent bool) ([]badgerx.MemMark, error) {
 }
 
 func writeCheckpoint(dir string, c *checkpoint) error {
-	return replaceFile(dir, checkpointFile, c.encode())
+	return fsync.WriteFile(filepath.Join(dir, checkpointFile), c.encode())
 }

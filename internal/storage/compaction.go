@@ -1,13 +1,13 @@
 package storage
 
-import "kahuna/internal/storage/badgerx"
-
 import (
 	"slices"
 	"sync"
 	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
+
+	"kahuna/internal/storage/badgerx"
 )
 
 // compactor runs forced compactions, one at a time.
@@ -78,7 +78,7 @@ func (r *compactor) flatten(done chan struct{}) {
 	defer close(done)
 	var err error
 	defer r.recoverPanic(nil, &err)
-	before, _ := r.stats()
+	before, _ := r.Size()
 	if !r.space.leavesHeadroom(0) { // Make room for the memtables first.
 		err = r.db.Flatten(1)
 	}
@@ -92,8 +92,8 @@ func (r *compactor) flatten(done chan struct{}) {
 		// data is lost.
 		r.fatal.log.Debug().Err(err).Msg("forced compaction did not complete")
 	}
-	after, _ := r.stats()
-	r.fatal.log.Info().Int64("before_bytes", before.TableBytes).Int64("after_bytes", after.TableBytes).Msg("forced compaction finished")
+	after, _ := r.Size()
+	r.fatal.log.Info().Int64("before_bytes", before).Int64("after_bytes", after).Msg("forced compaction finished")
 }
 
 // stop prevents further compactions and waits for the running one. It returns false on timeout, and
@@ -106,12 +106,10 @@ func (r *compactor) stop() bool {
 	if done == nil {
 		return true
 	}
-	late := time.NewTimer(compactionCloseWait)
-	defer late.Stop()
 	select {
 	case <-done:
 		return true
-	case <-late.C:
+	case <-time.After(compactionCloseWait):
 		return false
 	}
 }
@@ -235,10 +233,8 @@ func (r *compactor) awaitTable(id int) error {
 
 // pause sleeps for one poll interval. It returns an error if the store is closed or has failed.
 func (r *compactor) pause() error {
-	again := time.NewTimer(memtablePollInterval)
-	defer again.Stop()
 	select {
-	case <-again.C:
+	case <-time.After(memtablePollInterval):
 		return r.fatal.check()
 	case <-r.ended:
 		return ErrClosed

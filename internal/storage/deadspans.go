@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/op"
 )
 
@@ -192,10 +193,7 @@ func (d *DeadSpans) Deleted() <-chan struct{} { return d.deleted }
 // CountDeletion counts a committed tombstone. Only keys, locks and sequences count.
 func (d *DeadSpans) CountDeletion(sp op.Space) {
 	if int(sp) < len(d.deletions) && d.deletions[sp].Add(1)%deletionsSignalled == 0 {
-		select {
-		case d.deleted <- struct{}{}:
-		default:
-		}
+		notify.Send(d.deleted)
 	}
 }
 

@@ -1,7 +1,5 @@
 package storage
 
-import "kahuna/internal/storage/badgerx"
-
 import (
 	"bytes"
 	"errors"
@@ -13,6 +11,7 @@ import (
 	"strings"
 
 	"kahuna/internal/base/fs/fsync"
+	"kahuna/internal/storage/badgerx"
 )
 
 // The store's own files. All other files in the directory are Badger's.
@@ -86,26 +85,6 @@ func readCheckpoint(dir string) (*checkpoint, error) {
 	return decodeCheckpoint(b)
 }
 
-// replaceFile replaces the content of a file atomically and durably.
-func replaceFile(dir, name string, content []byte) error {
-	temp := filepath.Join(dir, name+".tmp")
-	f, err := os.OpenFile(temp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err := errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(temp, filepath.Join(dir, name)); err != nil {
-		return err
-	}
-	return fsync.Sync(dir)
-}
-
 // readFormat returns the number in the FORMAT file, or 0 if the file does not exist.
 func readFormat(dir string) (int, error) {
 	b, err := os.ReadFile(filepath.Join(dir, formatFile))
@@ -126,7 +105,7 @@ func readFormat(dir string) (int, error) {
 }
 
 func writeFormat(dir string) error {
-	return replaceFile(dir, formatFile, fmt.Appendf(nil, "store-format %d\n", storedFormat))
+	return fsync.WriteFile(filepath.Join(dir, formatFile), fmt.Appendf(nil, "store-format %d\n", storedFormat))
 }
 
 // readDamaged returns the damage that an earlier process recorded, if any.

@@ -83,7 +83,7 @@ func ParseRecord(key []byte) (primary op.Name, txn op.TxnID, err error) {
 	return op.Name{Space: op.Space(rest[0]), Key: name}, op.TxnID(binary.BigEndian.Uint64(rest[1:])), nil
 }
 
-// ParseExpiry returns the expiry and name of a KindDue key.
+// ParseExpiry returns the expiry and name of a KindExpiry key.
 func ParseExpiry(key []byte) (expiry op.Timestamp, n op.Name, err error) {
 	if len(key) < 9 || key[0] != byte(KindExpiry) {
 		return 0, op.Name{}, ErrBadKey

@@ -189,7 +189,7 @@ func PrefixEnd(dst, prefix []byte) []byte {
 }
 
 // Bounds returns the storage key range [lo, hi) of a kind and space for the positions [from, to). A
-// zero to means the end of the space. KindRecord ignores the space. Bounds panics for KindDue,
+// zero to means the end of the space. KindRecord ignores the space. Bounds panics for KindExpiry,
 // KindName, KindPartition and KindMeta, which are not ordered by position.
 func Bounds(k Kind, space op.Space, from, to op.Position) (lo, hi []byte) {
 	head := make([]byte, 0, 2)

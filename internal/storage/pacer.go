@@ -7,6 +7,8 @@ import (
 	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // pacer spreads compactions over the writes that cause them.
@@ -27,8 +29,8 @@ type pacer struct {
 	budget int64 // in bytes
 	// overdue fires when the minimum rate calls for another table. It is nil before the first.
 	overdue *time.Timer
-	// granted is closed by the next grant. It is nil unless a compaction waits.
-	granted chan struct{}
+	// granted is notified by each grant.
+	granted notify.Broadcast
 }
 
 const (
@@ -60,10 +62,7 @@ func (p *pacer) grant(bytes, keep int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.budget = min(p.budget, keep) + bytes
-	if p.granted != nil {
-		close(p.granted)
-		p.granted = nil
-	}
+	p.granted.Notify()
 }
 
 // await blocks until a compaction may write another table, the writes pause, paced returns
@@ -98,10 +97,7 @@ func (p *pacer) take(tableBytes int64) (granted <-chan struct{}, overdue <-chan 
 		p.overdue.Reset(tableIntervalMax(tableBytes))
 		return nil, nil
 	}
-	if p.granted == nil {
-		p.granted = make(chan struct{})
-	}
-	return p.granted, p.overdue.C
+	return p.granted.Next(), p.overdue.C
 }
 
 // tableIntervalMax returns the time between two tables at the minimum rate.

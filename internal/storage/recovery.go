@@ -61,8 +61,8 @@ func planRecovery(dir, boot string) (*recoveryPlan, error) {
 		}
 	case boot != "" && last.boot == boot && p.aborted == nil:
 		kept := recoveryPlan{remove: slices.Clone(p.remove), truncate: map[string]int64{}, manifest: p.manifest}
-		var damage *DamagedError
-		if err = kept.afterKill(dir, last, mems); !errors.As(err, &damage) {
+		err = kept.afterKill(dir, last, mems)
+		if _, damaged := errors.AsType[*DamagedError](err); !damaged {
 			return &kept, err
 		}
 		// A volume that was detached and mounted again loses unsynced pages without a reboot.
@@ -214,7 +214,7 @@ func (p *recoveryPlan) apply(dir string) error {
 		if err := fsync.Sync(dir); err != nil {
 			return err
 		}
-		return replaceFile(dir, badger.ManifestFilename, p.aborted.Manifest)
+		return fsync.WriteFile(filepath.Join(dir, badger.ManifestFilename), p.aborted.Manifest)
 	}
 	if p.manifest > 0 {
 		if err := fsync.Sync(filepath.Join(dir, badger.ManifestFilename)); err != nil {

@@ -15,6 +15,18 @@ type Span struct {
 	Bytes       int64
 }
 
+// Size returns the total size of the tables. Data that is only in memory is not counted.
+func (e *engine) Size() (bytes int64, err error) {
+	if err := e.begin(); err != nil {
+		return 0, err
+	}
+	defer e.end()
+	for _, level := range e.db.Levels() {
+		bytes += level.Size
+	}
+	return bytes, nil
+}
+
 // Spans returns the spans of all tables. Data that is only in memory is not included.
 func (s *Store) Spans() ([]Span, error) {
 	if err := s.begin(); err != nil {

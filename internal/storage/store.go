@@ -1,23 +1,19 @@
 package storage
 
 import (
-	"sync/atomic"
-
-	"kahuna/internal/storage/badgerx"
-)
-
-import (
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"kahuna/internal/base/fs/diskfree"
 	"kahuna/internal/base/fs/fsync"
+	"kahuna/internal/storage/badgerx"
 )
 
 // Store holds a node's data. It is safe for concurrent use.
@@ -136,7 +132,7 @@ func newStore(o Options) *Store {
 	s.checkpointer.idle <- struct{}{}
 	s.writeSets.New = func() any { return new(writeSet) }
 	s.fatal.mark = func(e *DamagedError) {
-		if err := replaceFile(o.Dir, damagedFile, []byte(e.Error()+"\n")); err != nil {
+		if err := fsync.WriteFile(filepath.Join(o.Dir, damagedFile), []byte(e.Error()+"\n")); err != nil {
 			o.Logger.Error().Err(err).Msg("failed to write the DAMAGED marker file")
 		}
 	}
@@ -214,12 +210,10 @@ func (s *Store) await(work func() error) error {
 	if s.Halted() {
 		return nil
 	}
-	late := time.NewTimer(failedCloseWait)
-	defer late.Stop()
 	select {
 	case err := <-done:
 		return err
-	case <-late.C:
+	case <-time.After(failedCloseWait):
 		return s.fatal.check()
 	}
 }

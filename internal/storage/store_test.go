@@ -1,7 +1,5 @@
 package storage
 
-import "kahuna/internal/storage/badgerx"
-
 import (
 	"bytes"
 	"errors"
@@ -20,6 +18,7 @@ import (
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/storage/badgerx"
 )
 
 // Random writes, reads, scans, commits, discards and restarts are compared with a map.
@@ -351,9 +350,12 @@ func TestStats(t *testing.T) {
 	must(t, s.Close())
 	s = mustOpen(t, o)
 	defer s.Close()
-	st, err := s.Stats()
-	if must(t, err); st.TableBytes < 100_000 || st.Tables == 0 {
-		t.Errorf("%+v", st)
+	size, err := s.Size()
+	must(t, err)
+	tables, err := s.Spans()
+	must(t, err)
+	if size < 100_000 || len(tables) == 0 {
+		t.Errorf("%d bytes in %d tables", size, len(tables))
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // collector frees the oldest segment by copying its live records to the end of the log. It runs on
@@ -105,7 +107,7 @@ func (c *collector) dropDead() {
 	c.log.segs = slices.Clone(c.log.segs[n:])
 	c.log.mu.Unlock()
 	c.pass = pass{}
-	c.log.wakeMaintainer()
+	notify.Send(c.log.kick)
 }
 
 // victim returns the oldest segment if its live records are worth copying (see the package

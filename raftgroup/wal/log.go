@@ -9,9 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kahuna/internal/base/yield"
-
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/histogram"
+	"kahuna/internal/base/yield"
 )
 
 // Log is the write-ahead log of a node. It runs two goroutines. The writer writes and applies
@@ -197,7 +197,7 @@ func (l *Log) failStop(cause error) error {
 	l.work.Broadcast()
 	l.ready.Broadcast()
 	l.mu.Unlock()
-	l.wakeMaintainer()
+	notify.Send(l.kick)
 	for _, b := range queue {
 		b.finish(fault)
 	}
@@ -225,7 +225,7 @@ func (l *Log) Close() error {
 	l.mu.Unlock()
 	<-l.writerDone
 	l.maintainerStop.Store(true)
-	l.wakeMaintainer()
+	notify.Send(l.kick)
 	<-l.maintainerDone
 	return errors.Join(l.saveCleanWatermark(), l.closeFiles())
 }

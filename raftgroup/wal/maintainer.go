@@ -57,11 +57,9 @@ func (m *maintainer) sleep(wait time.Duration) {
 		<-m.log.kick
 		return
 	}
-	t := time.NewTimer(wait)
-	defer t.Stop()
 	select {
 	case <-m.log.kick:
-	case <-t.C:
+	case <-time.After(wait):
 	}
 }
 
@@ -180,11 +178,4 @@ func (m *maintainer) removeDead() error {
 		s.f.Close() // The file is only read by now, and a late reader retries its lookup.
 	}
 	return nil
-}
-
-func (l *Log) wakeMaintainer() {
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
 }

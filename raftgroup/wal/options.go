@@ -86,7 +86,6 @@ func (o Options) withDefaults() (Options, error) {
 type Stats struct {
 	Syncs       uint64 // batches written and synced
 	Bytes       uint64 // bytes written in batches
-	Records     uint64 // records written, copies included
 	CopiedBytes uint64 // bytes of records that collection copied forward
 	Sequence    uint64 // sequence of the last durable batch
 	Segments    int    // files, including the preallocated one

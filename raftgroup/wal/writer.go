@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // write is the writer goroutine. It takes a batch, writes, syncs and applies it, and wakes its
@@ -108,13 +110,12 @@ func (l *Log) wrote(b *batch, seq uint64) {
 	l.durable = seq
 	l.stats.Syncs++
 	l.stats.Bytes += uint64(len(b.buf))
-	l.stats.Records += uint64(len(b.refs))
 	l.mayCollect = true
 	wake := l.watermarkCurrent
 	l.watermarkCurrent = false
 	l.mu.Unlock()
 	if wake {
-		l.wakeMaintainer()
+		notify.Send(l.kick)
 	}
 }
 
@@ -188,7 +189,7 @@ func (l *Log) awaitNext() (*segment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.wanted = l.tries + 1
-	l.wakeMaintainer()
+	notify.Send(l.kick)
 	for target := l.wanted; l.next == nil && l.tried < target && l.fatal == nil; {
 		l.ready.Wait()
 	}
@@ -207,7 +208,7 @@ func (l *Log) advance(next *segment) {
 	l.segs = append(l.segs, next)
 	l.next = nil
 	l.mu.Unlock()
-	l.wakeMaintainer()
+	notify.Send(l.kick)
 }
 
 // refuse fails b and all queued batches for lack of space. All appends fail, because a later one

@@ -32,7 +32,7 @@ func TestPeerStatus(t *testing.T) {
 			t.Errorf("from the transaction's node: %+v, %v", got, err)
 		}
 		for _, reply := range [][]byte{nil, {1}, {9, 0}, {2, 0x80}, {2, 1, 1}} {
-			net.Start("b").Endpoint.Handle(rpc.TxnStatus, func(context.Context, []byte) ([]byte, error) {
+			rpctest.Handle(net.Start("b").Endpoint, rpc.TxnStatus, func(context.Context, []byte) ([]byte, error) {
 				if reply == nil {
 					return nil, errors.New("failed")
 				}

@@ -32,7 +32,7 @@ func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) fu
 			NodeID: s.NodeID, NodeName: name, ClusterID: s.ClusterID, RunID: runID, ProcessID: os.Getpid(), Started: started,
 			Port: port(ports.client), ClusterPort: port(ports.cluster), PeerPort: port(ports.peer), AdminPort: port(ports.admin),
 			Nodes: s.Nodes, Partitions: len(s.state.Ranges), Leaders: s.Leaders, Replicas: min(s.state.Replication, s.Nodes),
-			StoreBytes: s.Store.TableBytes, LogBytes: int64(s.Log.DiskBytes),
+			StoreBytes: s.StoreBytes, LogBytes: int64(s.Log.DiskBytes),
 			Memory: memoryInfo(), MemoryMax: cfg.MemoryBytes, CPUUser: user, CPUSystem: system,
 			ClientsMax: int(k.server.MaxClients()), IdleSeconds: int64(k.server.IdleTimeout().Seconds()),
 			Commands: s.server.Commands, BytesIn: s.server.BytesIn, BytesOut: s.server.BytesOut, Rejected: s.server.Rejected,

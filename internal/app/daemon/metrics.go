@@ -111,7 +111,7 @@ var metrics = []metric{
 	gauge("log_bytes", "Size of the log's files.",
 		func(s *sample) float64 { return float64(s.Log.DiskBytes) }),
 	gauge("store_bytes", "Size of the store's tables.",
-		func(s *sample) float64 { return float64(s.Store.TableBytes) }),
+		func(s *sample) float64 { return float64(s.StoreBytes) }),
 	gauge("history_safe_point_age_seconds", "Age of the safe point, which is how far back history is readable; 0 if there is none yet.",
 		func(s *sample) float64 { return s.SafeAge.Seconds() }),
 	gauge("history_holds", "Snapshot holds in the cluster.",

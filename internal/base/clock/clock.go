@@ -40,10 +40,8 @@ func (c *Skewed) Wall() time.Time { return c.Clock.Wall().Add(time.Duration(c.of
 
 // Pause sleeps for d. It returns false if ctx ends first.
 func Pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false

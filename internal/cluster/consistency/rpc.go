@@ -6,17 +6,15 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/raftgroup"
 )
 
-// All messages are JSON.
 var (
-	proposeRPC = rpc.NewMethod[checkID, proposeResponse](rpc.ChecksumPropose)
-	digestRPC  = rpc.NewMethod[checkID, digestResponse](rpc.ChecksumGet)
-	repairRPC  = rpc.NewMethod[checkID, rpc.Empty](rpc.ChecksumRepair)
-	discardRPC = rpc.NewMethod[checkID, rpc.Empty](rpc.ChecksumDiscard)
+	proposeRPC = rpc.NewJSONMethod[checkID, proposeResponse](rpc.ChecksumPropose)
+	digestRPC  = rpc.NewJSONMethod[checkID, digestResponse](rpc.ChecksumGet)
+	repairRPC  = rpc.NewJSONMethod[checkID, rpc.Empty](rpc.ChecksumRepair)
+	discardRPC = rpc.NewJSONMethod[checkID, rpc.Empty](rpc.ChecksumDiscard)
 )
 
 // checkID identifies a check by its log entry. The index is 0 in the request that starts one.
@@ -25,26 +23,17 @@ type checkID struct {
 	Index     uint64 `json:"index"`
 }
 
-func (m *checkID) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *checkID) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
-
 // proposeResponse describes a check that has started.
 type proposeResponse struct {
 	Index   uint64           `json:"index"`
 	Members []raftgroup.Peer `json:"members"`
 }
 
-func (m *proposeResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *proposeResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
-
 // digestResponse has a digest, the reason why there is none, or neither while it is computed.
 type digestResponse struct {
 	Digest string `json:"digest,omitempty"`
 	Error  string `json:"error,omitempty"`
 }
-
-func (m *digestResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *digestResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 type handler[Resp any] func(context.Context, checkID) (Resp, error)
 

@@ -7,10 +7,10 @@ import (
 )
 
 var (
-	transferRPC      = rpc.NewMethod[transferRequest, rpc.Empty](rpc.TransferLeader)
+	transferRPC      = rpc.NewJSONMethod[transferRequest, rpc.Empty](rpc.TransferLeader)
 	configAppliedRPC = rpc.NewMethod[configAppliedRequest, rpc.Empty](rpc.ConfigApplied)
 	checkpointRPC    = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.Checkpoint)
-	mergeRPC         = rpc.NewMethod[mergeRequest, mergeResponse](rpc.MergeStep)
+	mergeRPC         = rpc.NewJSONMethod[mergeRequest, mergeResponse](rpc.MergeStep)
 )
 
 // transferRequest asks the leader of a partition to transfer its leadership. It is JSON.
@@ -18,9 +18,6 @@ type transferRequest struct {
 	Range uint32 `json:"range"`
 	To    string `json:"to"`
 }
-
-func (m *transferRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *transferRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 // configAppliedRequest names the node that has changed the members of a group.
 type configAppliedRequest struct{ node string }
@@ -54,9 +51,3 @@ const (
 	actConfirm  mergeAction = "confirm"  // a member makes the freeze durable
 	actUnfreeze mergeAction = "unfreeze" // the right leader unfreezes
 )
-
-func (m *mergeRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *mergeRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
-
-func (m *mergeResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *mergeResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -196,7 +197,7 @@ func (c *Collector) monitorDisk(ctx context.Context) {
 		if !d.Low() || i%reclaimEvery != 0 {
 			continue
 		}
-		signal(c.truncateNow)
+		notify.Send(c.truncateNow)
 		// A compaction drops overwritten data and empties level 0, which lowers the headroom.
 		written := int64(c.deps.Log.Stats().Bytes)
 		if d.reached(diskVeryLow) && written-compactedAt >= compactBytesMin/16 && c.deps.Store.ForceCompaction() {
@@ -205,19 +206,10 @@ func (c *Collector) monitorDisk(ctx context.Context) {
 	}
 }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // pause waits for d or for a signal, and returns false if ctx is done.
 func pause(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 	case <-early:
 	case <-ctx.Done():
 	}

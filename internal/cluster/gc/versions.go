@@ -145,8 +145,8 @@ func (c *Collector) maybeCompact() {
 		freed += r.Machine().Freed()
 	}
 	c.compactedAt = min(c.compactedAt, freed) // The sum falls when a replica is removed.
-	stats, err := c.deps.Store.Stats()
-	worth := max(compactBytesMin, stats.TableBytes/4)
+	size, err := c.deps.Store.Size()
+	worth := max(compactBytesMin, size/4)
 	if c.deps.Disk.Low() {
 		worth = compactBytesMin
 	}

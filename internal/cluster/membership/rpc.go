@@ -8,10 +8,10 @@ import (
 )
 
 var (
-	joinRPC    = rpc.NewMethod[joinRequest, joinResponse](rpc.Join)
+	joinRPC    = rpc.NewJSONMethod[joinRequest, joinResponse](rpc.Join)
 	leadersRPC = rpc.NewMethod[leadersRequest, leadersResponse](rpc.Leaders)
-	probeRPC   = rpc.NewMethod[probeRequest, probeResponse](rpc.BootstrapProbe)
-	voteRPC    = rpc.NewMethod[voteRequest, peer](rpc.BootstrapVote)
+	probeRPC   = rpc.NewJSONMethod[probeRequest, probeResponse](rpc.BootstrapProbe)
+	voteRPC    = rpc.NewJSONMethod[voteRequest, peer](rpc.BootstrapVote)
 )
 
 // peer identifies a node that may have no cluster yet. Like the other bootstrap messages, it is JSON.
@@ -35,24 +35,12 @@ type voteRequest struct {
 	View      []peer
 }
 
-func (m *peer) Append(b []byte) []byte           { return rpc.AppendJSON(b, m) }
-func (m *peer) Decode(d *codec.Decoder)          { rpc.DecodeJSON(d, m) }
-func (m *probeRequest) Append(b []byte) []byte   { return rpc.AppendJSON(b, m) }
-func (m *probeRequest) Decode(d *codec.Decoder)  { rpc.DecodeJSON(d, m) }
-func (m *probeResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *probeResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
-func (m *voteRequest) Append(b []byte) []byte    { return rpc.AppendJSON(b, m) }
-func (m *voteRequest) Decode(d *codec.Decoder)   { rpc.DecodeJSON(d, m) }
-
 // joinRequest describes the node that asks to join, or that has new addresses. It is JSON.
 type joinRequest struct {
 	placement.Node
 	// MaxVersion is the highest cluster version that the node's build supports.
 	MaxVersion op.ClusterVersion `json:",omitempty"`
 }
-
-func (m *joinRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *joinRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 // joinResponse holds the encoded cluster state that includes the node.
 type joinResponse struct{ state []byte }

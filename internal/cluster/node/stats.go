@@ -12,7 +12,6 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/state/recordcache"
-	"kahuna/internal/storage"
 	"kahuna/raftgroup/wal"
 )
 
@@ -49,7 +48,7 @@ type Stats struct {
 	Leading      *partition.Metrics   // keeps changing
 	LogSyncTimes *histogram.Durations // keeps changing
 	Log          wal.Stats
-	Store        storage.Stats // zero if the store cannot be read
+	StoreBytes   int64 // zero if the store cannot be read
 	RecordCache  recordcache.Stats
 	GC           gc.Stats
 	Consistency  consistency.Stats
@@ -66,7 +65,7 @@ func (n *Node) Stats() Stats {
 		Leading:  &n.metrics, LogSyncTimes: n.log.SyncTimes(), Log: n.log.Stats(),
 		RecordCache: n.caches.RecordStats(), GC: n.gc.Stats(), Consistency: n.checker.Stats(),
 	}
-	s.Store, _ = n.store.Stats()
+	s.StoreBytes, _ = n.store.Size()
 	for _, r := range n.Replicas() {
 		s.addReplica(r)
 	}

@@ -11,7 +11,7 @@ import (
 
 var (
 	awaitReplicaRPC = rpc.NewMethod[partitionRequest, rpc.Empty](rpc.AwaitReplica)
-	groupMembersRPC = rpc.NewMethod[partitionRequest, membersResponse](rpc.GroupMembers)
+	groupMembersRPC = rpc.NewJSONMethod[partitionRequest, membersResponse](rpc.GroupMembers)
 )
 
 // partitionRequest names a partition.
@@ -20,18 +20,13 @@ type partitionRequest struct{ id uint32 }
 func (m *partitionRequest) Append(b []byte) []byte  { return codec.AppendUint(b, uint64(m.id)) }
 func (m *partitionRequest) Decode(d *codec.Decoder) { m.id = d.Uint32() }
 
-// membersResponse lists node IDs. It is JSON.
+// membersResponse lists node IDs.
 type membersResponse []string
-
-func (m *membersResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *membersResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 // GroupMembers asks a node for the committed members of a group. It returns nil unless the node
 // leads the group.
 func GroupMembers(ctx context.Context, e *rpc.Endpoint, node string, id uint32) []string {
-	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
-	defer cancel()
-	members, _ := groupMembersRPC.Call(ctx, e, node, partitionRequest{id})
+	members, _ := groupMembersRPC.CallWithin(ctx, e, node, nodestatus.PollTimeout, partitionRequest{id})
 	return members
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
@@ -34,10 +35,7 @@ func (m *Manager) RangeChanged(id uint32, c fsm.RangeChange) {
 	for _, right := range c.Subsumed {
 		m.events.merges = append(m.events.merges, rangeEvent{id, right})
 	}
-	select {
-	case m.events.ready <- struct{}{}:
-	default:
-	}
+	notify.Send(m.events.ready)
 }
 
 // handleRangeEvents opens split children and destroys subsumed replicas until ctx is done.

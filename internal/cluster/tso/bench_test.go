@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
@@ -32,7 +33,7 @@ func BenchmarkTimestampRPC(b *testing.B) {
 		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {
 			var endpoints []*rpc.Endpoint
 			call := func(e *rpc.Endpoint) bool {
-				_, err := e.CallAddress(b.Context(), leader, rpc.Timestamps, request)
+				_, err := rpctest.CallAddress(b.Context(), e, leader, rpc.Timestamps, request)
 				if err != nil {
 					b.Error(err)
 				}

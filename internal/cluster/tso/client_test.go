@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup/simnet"
@@ -27,7 +28,7 @@ func TestTimestampsOfADeposedLeader(t *testing.T) {
 		term := asking.Replica(fsm.Meta).Group().Status().Term
 		var said, asked atomic.Uint64
 		other := rpc.New(c.Net.Node("elsewhere"), "deposed")
-		other.Handle(rpc.Timestamps, func(_ context.Context, body []byte) ([]byte, error) {
+		rpctest.Handle(other, rpc.Timestamps, func(_ context.Context, body []byte) ([]byte, error) {
 			asked.Add(1)
 			return binary.AppendUvarint(binary.AppendUvarint(nil, 77), said.Load()), nil
 		})
@@ -51,7 +52,7 @@ func TestTimestampsBetweenVersions(t *testing.T) {
 		meta := c.AwaitLeader(fsm.Meta)
 		asking := c.Nodes[(meta+1)%3]
 		old := rpc.New(c.Net.Node("elsewhere"), "old")
-		old.Handle(rpc.Timestamps, func(_ context.Context, body []byte) ([]byte, error) {
+		rpctest.Handle(old, rpc.Timestamps, func(_ context.Context, body []byte) ([]byte, error) {
 			if _, n := binary.Uvarint(body); n != len(body) {
 				return nil, errors.New("malformed request")
 			}
@@ -134,7 +135,7 @@ func TestDistantCallerRejectsADeposedLeader(t *testing.T) {
 		current := c.Nodes[leader].Replica(fsm.Meta).Group().Status().Term
 		var term atomic.Uint64
 		other := rpc.New(c.Net.Node("elsewhere"), "deposed")
-		other.Handle(rpc.TimestampsUnconfirmed, func(context.Context, []byte) ([]byte, error) {
+		rpctest.Handle(other, rpc.TimestampsUnconfirmed, func(context.Context, []byte) ([]byte, error) {
 			response := codec.AppendBytes(codec.AppendUint(nil, 77, term.Load()), []byte("deposed"))
 			for i, n := range c.Nodes {
 				if i != leader {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 )
 
@@ -25,7 +26,7 @@ func (s *Service) FetchAskingVoters(ctx context.Context, node, addr string) (op.
 
 // Call sends a timestamp request with the given body.
 func (s *Service) Call(ctx context.Context, node string, body []byte) ([]byte, error) {
-	return s.deps.Endpoint.Call(ctx, node, rpc.Timestamps, body)
+	return rpctest.Call(ctx, s.deps.Endpoint, node, rpc.Timestamps, body)
 }
 
 // FastPathEnabled reports whether a local partition uses the fast path.

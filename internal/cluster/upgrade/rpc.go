@@ -5,23 +5,19 @@ import (
 	"errors"
 	"fmt"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
 // The messages are JSON, so that builds of all later versions can exchange them.
 var (
-	buildRPC = rpc.NewMethod[buildRequest, Build](rpc.BuildInfo)
-	pinRPC   = rpc.NewMethod[pinRequest, rpc.Empty](rpc.PinVersion)
+	buildRPC = rpc.NewJSONMethod[buildRequest, Build](rpc.BuildInfo)
+	pinRPC   = rpc.NewJSONMethod[pinRequest, rpc.Empty](rpc.PinVersion)
 )
 
 // buildRequest asks for a node's Build. The node responds once it knows that the cluster has
 // reached version Await.
 type buildRequest struct{ Await op.ClusterVersion }
-
-func (m *buildRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *buildRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 // Build describes the binary that a node runs.
 type Build struct {
@@ -30,17 +26,11 @@ type Build struct {
 	Manual     bool              // see Config.Manual
 }
 
-func (m *Build) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *Build) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
-
 // pinRequest asks a node to pin its data directory to a version.
 type pinRequest struct {
 	Version   op.ClusterVersion
 	Automatic bool // no operator asked for it
 }
-
-func (m *pinRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *pinRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 func (s *Service) handleBuild(ctx context.Context, req buildRequest) (Build, error) {
 	select {

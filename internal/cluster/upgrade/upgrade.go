@@ -24,6 +24,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
@@ -130,12 +131,7 @@ func (s *Service) awaitLeadership(ctx context.Context) bool {
 }
 
 // BecameMetaLeader makes Run attempt the finalization. It does not block.
-func (s *Service) BecameMetaLeader() {
-	select {
-	case s.led <- struct{}{}:
-	default:
-	}
-}
+func (s *Service) BecameMetaLeader() { notify.Send(s.led) }
 
 // Finalize raises the cluster to the newest version of this build, and waits until the reachable
 // members know. It returns ErrBlocked or an error of package router.

@@ -21,6 +21,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
@@ -47,7 +48,8 @@ func (i *interceptor) HandleCall(ctx context.Context, request []byte) ([]byte, e
 // oldResponse returns the response of release 1.1.0 to a method that it has, or to one that it lacks.
 func oldResponse(k rpc.Kind) []byte {
 	if k == rpc.BuildInfo {
-		return rpc.AppendJSON([]byte{0}, upgrade.Build{Name: "1.1.0", MaxVersion: op.V2})
+		build, _ := json.Marshal(upgrade.Build{Name: "1.1.0", MaxVersion: op.V2})
+		return append([]byte{0}, build...)
 	}
 	return []byte("\x02unknown RPC method; the node may run an older version")
 }
@@ -154,11 +156,11 @@ func TestRollbackDuringFinalization(t *testing.T) {
 
 // joinOld sends the join request of release 1.1.0 to node 0.
 func (c *cluster) joinOld(ctx context.Context) error {
-	request := rpc.AppendJSON(nil, struct {
+	request, _ := json.Marshal(struct {
 		placement.Node
 		MaxVersion op.ClusterVersion
 	}{placement.Node{ID: fmt.Sprintf("%040x", 99), Name: "old", PeerAddr: "old:1"}, op.V2})
-	_, err := c.Nodes[1].Endpoint().CallAddress(ctx, clustertest.Address(0), rpc.Join, request)
+	_, err := rpctest.CallAddress(ctx, c.Nodes[1].Endpoint(), clustertest.Address(0), rpc.Join, request)
 	return err
 }
 

@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
@@ -34,13 +33,10 @@ func refusal(node, release string) error {
 		"Stop all nodes and then start all on this build, or first upgrade to release 1.1.0 and finalize", membership.ErrVersion1, node, release)
 }
 
-var rosterRPC = rpc.NewMethod[rosterRequest, roster](rpc.UpgradeRoster)
+var rosterRPC = rpc.NewJSONMethod[rosterRequest, roster](rpc.UpgradeRoster)
 
 // rosterRequest identifies the caller, whose address may have changed since the cluster last ran.
 type rosterRequest struct{ Node, Addr string }
-
-func (m *rosterRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *rosterRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 // roster lists the members for which a node waits. After a crash, a node may know an outdated
 // cluster state, so it adopts the roster with the highest revision.
@@ -49,9 +45,6 @@ type roster struct {
 	Revision uint64           // of the cluster state
 	Members  []placement.Node // empty if the node does not wait
 }
-
-func (m *roster) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *roster) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 // waiting is the state of a node that keeps its replicas closed.
 type waiting struct {

@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 )
@@ -384,7 +385,7 @@ func TestWaitersOfPreviousRelease(t *testing.T) {
 			}
 			cfg.Register = func(peers rpc.Peers) {
 				old = peers.Endpoint
-				old.Handle(rpc.PopOffer, func(_ context.Context, body []byte) ([]byte, error) {
+				rpctest.Handle(old, rpc.PopOffer, func(_ context.Context, body []byte) ([]byte, error) {
 					offers <- string(body)
 					return codec.AppendUint(nil, <-next), nil
 				})
@@ -392,7 +393,7 @@ func TestWaitersOfPreviousRelease(t *testing.T) {
 		}
 		c.OpenAll()
 		call := func(kind rpc.Kind, body []byte) string {
-			response, err := old.Call(t.Context(), c.Nodes[0].Stats().NodeID, kind, body)
+			response, err := rpctest.Call(t.Context(), old, c.Nodes[0].Stats().NodeID, kind, body)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/async/notify"
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 )
 
@@ -55,17 +57,17 @@ type Subscription struct {
 	// Server is the ID of the node that holds the session.
 	Server string
 
-	flush  signal
+	flush  chan struct{}
 	wanted func() bool // If not nil, it is checked before each poll.
 }
 
 // Subscribe returns a subscription to a node. Nothing is sent before Run.
 func (c *Client) Subscribe(server string) *Subscription {
-	return &Subscription{ID: ID{Node: c.self, Number: c.last.Add(1)}, Server: server, flush: make(signal, 1)}
+	return &Subscription{ID: ID{Node: c.self, Number: c.last.Add(1)}, Server: server, flush: make(chan struct{}, 1)}
 }
 
 // Flush schedules a call of Send. It does not block.
-func (s *Subscription) Flush() { s.flush.notify() }
+func (s *Subscription) Flush() { notify.Send(s.flush) }
 
 // Run opens the session and polls until a request fails or ctx is done. It then calls OnLost and
 // reports whether the session was opened.
@@ -110,10 +112,7 @@ type Group struct {
 	client *Client
 	nodes  func() []string
 	open   func(*Subscription) Subscriber
-
-	ctx     context.Context
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	loops  *taskgroup.Stopper
 
 	mu     sync.Mutex
 	active map[string]bool // The nodes that have a running loop.
@@ -123,9 +122,7 @@ type Group struct {
 // It may run under the group's lock and must not block. open returns the subscriber for a new
 // subscription.
 func (c *Client) NewGroup(ctx context.Context, nodes func() []string, open func(*Subscription) Subscriber) *Group {
-	g := &Group{client: c, nodes: nodes, open: open, active: map[string]bool{}}
-	g.ctx, g.cancel = context.WithCancel(ctx)
-	return g
+	return &Group{client: c, nodes: nodes, open: open, loops: taskgroup.NewStopper(ctx), active: map[string]bool{}}
 }
 
 // Sync subscribes to the nodes that have joined the set. The subscription to a node that has left
@@ -134,34 +131,28 @@ func (g *Group) Sync() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, node := range g.nodes() {
-		if !g.active[node] && g.ctx.Err() == nil {
-			g.active[node] = true
-			g.running.Go(func() { g.maintain(node) })
+		if !g.active[node] {
+			g.active[node] = g.loops.Go(func() { g.maintain(node) })
 		}
 	}
 }
 
 // Close ends all subscriptions and waits for their OnLost calls.
-func (g *Group) Close() {
-	g.mu.Lock()
-	g.cancel()
-	g.mu.Unlock()
-	g.running.Wait()
-}
+func (g *Group) Close() { g.loops.Stop() }
 
 func (g *Group) maintain(node string) {
 	for backoff := minBackoff; g.keep(node); backoff = min(2*backoff, maxBackoff) {
 		s := g.client.Subscribe(node)
 		s.wanted = func() bool { return g.wanted(node) }
-		if s.Run(g.ctx, g.open(s)) {
+		if s.Run(g.loops.Context(), g.open(s)) {
 			backoff = minBackoff
 		}
-		clock.Pause(g.ctx, backoff)
+		clock.Pause(g.loops.Context(), backoff)
 	}
 }
 
 func (g *Group) wanted(node string) bool {
-	return g.ctx.Err() == nil && slices.Contains(g.nodes(), node)
+	return g.loops.Context().Err() == nil && slices.Contains(g.nodes(), node)
 }
 
 // keep reports whether the loop for a node continues. If not, it unregisters the loop under the

@@ -66,9 +66,7 @@ func NewMethod[Req, Resp any, PReq rpc.Message[Req], PResp rpc.Message[Resp]](k 
 
 // Call calls the method on a node and waits at most timeout for the response.
 func (m Method[Req, Resp, PResp]) Call(ctx context.Context, e *rpc.Endpoint, node string, timeout time.Duration, req Req) (Resp, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	resp, err := m.rpc.Call(ctx, e, node, req)
+	resp, err := m.rpc.CallWithin(ctx, e, node, timeout, req)
 	if resp.unknown {
 		err = ErrUnknownSession
 	}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // Server holds the sessions that other nodes have opened on this node, at most one per node. T is
@@ -31,7 +33,7 @@ type Session[T any] struct {
 	server *Server[T]
 	id     ID
 	expiry *time.Timer
-	wake   signal
+	wake   chan struct{}
 	ended  chan struct{}
 	polls  uint64 // The highest poll number so far, guarded by server.mu.
 }
@@ -62,8 +64,8 @@ func (s *Server[T]) Session(id ID, first bool) (*Session[T], error) {
 		return nil, ErrUnknownSession
 	}
 	s.endLocked(session)
-	opened := &Session[T]{server: s, id: id, wake: make(signal, 1), ended: make(chan struct{})}
-	opened.State = s.open(opened.wake.notify)
+	opened := &Session[T]{server: s, id: id, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	opened.State = s.open(func() { notify.Send(opened.wake) })
 	opened.expiry = time.AfterFunc(s.ttl, func() { s.end(opened) })
 	s.update(func(m map[string]*Session[T]) { m[id.Node] = opened })
 	return opened, nil
@@ -152,14 +154,4 @@ func (s *Session[T]) Wait(ctx context.Context, timeout time.Duration, ready func
 		s.server.end(s)
 	}
 	return err
-}
-
-// signal is a channel with capacity 1 that coalesces notifications.
-type signal chan struct{}
-
-func (s signal) notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
 }

@@ -17,12 +17,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/raftgroup"
 )
 
-// Handler serves a call and takes ownership of body. Its error reaches the caller as a RemoteError,
-// unless it was made by Refuse or otherwise matches raftgroup.ErrUnreachable.
-type Handler func(ctx context.Context, body []byte) ([]byte, error)
+// handler serves a call and takes ownership of body. It returns a whole response, including statusOK.
+type handler func(ctx context.Context, body []byte) ([]byte, error)
 
 // RemoteError is an error that a handler on another node returned.
 type RemoteError struct{ Text string }
@@ -37,43 +37,27 @@ const (
 	statusRefused byte = 2 // Like statusFailed, but the handler changed nothing.
 )
 
-var (
-	errWrongRecipient = errors.New("the request is for a node that is no longer at this address")
-)
+var errWrongRecipient = errors.New("the request is for a node that is no longer at this address")
 
 // Endpoint sends and serves the calls of one node.
 type Endpoint struct {
 	net        raftgroup.Network
 	self       string
-	handlers   [256]Handler // Each returns a whole response, including statusOK.
+	handlers   [256]handler
 	raft       atomic.Pointer[raftgroup.NetworkHandler]
 	addresses  atomic.Pointer[map[string]string] // Addresses by node ID.
 	roundTrips sync.Map                          // *roundTrip by node ID.
-
-	mu      sync.Mutex
-	closed  bool
-	ctx     context.Context
-	cancel  context.CancelFunc
-	running sync.WaitGroup // Running handlers. Add is called with mu held.
+	running    *taskgroup.Stopper                // The running handlers.
 }
 
 // New returns the endpoint of the node with ID self. It accepts no calls before Serve.
 func New(net raftgroup.Network, self string) *Endpoint {
-	e := &Endpoint{net: net, self: self}
-	e.ctx, e.cancel = context.WithCancel(context.Background())
+	e := &Endpoint{net: net, self: self, running: taskgroup.NewStopper(context.Background())}
 	e.addresses.Store(&map[string]string{})
 	return e
 }
 
-// Handle registers an untyped handler. It must be called before Serve.
-func (e *Endpoint) Handle(k Kind, f Handler) {
-	e.register(k, func(ctx context.Context, body []byte) ([]byte, error) {
-		response, err := f(ctx, body)
-		return append([]byte{statusOK}, response...), err
-	})
-}
-
-func (e *Endpoint) register(k Kind, f Handler) {
+func (e *Endpoint) register(k Kind, f handler) {
 	if byte(k) <= raftgroup.KindLast || e.handlers[k] != nil {
 		panic(fmt.Sprintf("rpc: method %#x is reserved or already has a handler", k))
 	}
@@ -84,13 +68,7 @@ func (e *Endpoint) register(k Kind, f Handler) {
 func (e *Endpoint) Serve() { e.net.Serve(e) }
 
 // Close refuses further calls, cancels the running handlers and waits for them.
-func (e *Endpoint) Close() {
-	e.mu.Lock()
-	e.closed = true
-	e.mu.Unlock()
-	e.cancel()
-	e.running.Wait()
-}
+func (e *Endpoint) Close() { e.running.Stop() }
 
 // SetAddresses replaces the addresses of all nodes. The endpoint takes ownership of the map.
 func (e *Endpoint) SetAddresses(byNode map[string]string) { e.addresses.Store(&byNode) }
@@ -118,27 +96,6 @@ func (e *Endpoint) address(node string) (string, error) {
 		return addr, nil
 	}
 	return "", fmt.Errorf("%w: node %s has no known address", raftgroup.ErrUnreachable, node)
-}
-
-// Call calls a method on a node with an encoded body. An error that matches
-// raftgroup.ErrUnreachable proves that the node changed nothing. A RemoteError comes from the
-// handler. After any other error, the handler may or may not have run.
-func (e *Endpoint) Call(ctx context.Context, node string, k Kind, body []byte) ([]byte, error) {
-	addr, err := e.address(node)
-	if err != nil {
-		return nil, err
-	}
-	return e.call(ctx, addr, node, k, body)
-}
-
-// CallAddress is like Call for a node whose ID is not known.
-func (e *Endpoint) CallAddress(ctx context.Context, addr string, k Kind, body []byte) ([]byte, error) {
-	return e.call(ctx, addr, "", k, body)
-}
-
-func (e *Endpoint) call(ctx context.Context, addr, node string, k Kind, body []byte) ([]byte, error) {
-	request := make([]byte, 0, 2+len(body)+len(node))
-	return e.send(ctx, addr, node, append(append(request, byte(k)), body...))
 }
 
 // send sends a request that starts with its Kind, and returns the body of the response.
@@ -179,17 +136,6 @@ func (e *Endpoint) cutRecipient(request []byte) ([]byte, bool) {
 	return request[:from], node == "" || node == e.self
 }
 
-// enter registers a running handler. It returns false if the endpoint is closed.
-func (e *Endpoint) enter() bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.closed {
-		return false
-	}
-	e.running.Add(1)
-	return true
-}
-
 // unknownKind refuses a request without a handler.
 const unknownKind = "unknown RPC method; the node may run an older version"
 
@@ -217,13 +163,13 @@ func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, erro
 	if len(request) == 0 || e.handlers[request[0]] == nil {
 		return append([]byte{statusRefused}, unknownKind...), nil
 	}
-	if !e.enter() {
+	if !e.running.Enter() {
 		return append([]byte{statusRefused}, "the node is stopping"...), nil
 	}
-	defer e.running.Done()
+	defer e.running.Leave()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(e.ctx, cancel)()
+	defer context.AfterFunc(e.running.Context(), cancel)()
 	response, err := e.handlers[request[0]](ctx, request[1:])
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):

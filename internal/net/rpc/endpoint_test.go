@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/raftgroup"
 	"kahuna/raftgroup/simnet"
 )
@@ -26,7 +27,7 @@ func pair(t *testing.T) (a, b *rpc.Endpoint) {
 func TestCallsGoToTheirHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t)
-		b.Handle(echo, func(_ context.Context, body []byte) ([]byte, error) {
+		rpctest.Handle(b, echo, func(_ context.Context, body []byte) ([]byte, error) {
 			switch string(body) {
 			case "fail":
 				return nil, errors.New("broken")
@@ -37,26 +38,26 @@ func TestCallsGoToTheirHandler(t *testing.T) {
 		})
 		a.Serve()
 		b.Serve()
-		got, err := a.Call(t.Context(), "b", echo, []byte("x"))
+		got, err := rpctest.Call(t.Context(), a, "b", echo, []byte("x"))
 		if err != nil || string(got) != "echo x" {
 			t.Errorf("got %q, %v", got, err)
 		}
 		var remote *rpc.RemoteError
-		if _, err := a.Call(t.Context(), "b", echo, []byte("fail")); !errors.As(err, &remote) || remote.Text != "broken" {
+		if _, err := rpctest.Call(t.Context(), a, "b", echo, []byte("fail")); !errors.As(err, &remote) || remote.Text != "broken" {
 			t.Errorf("a handler's error arrives as %v", err)
 		}
 		for what, err := range map[string]error{
-			"a refusal":               second(a.Call(t.Context(), "b", echo, []byte("refuse"))),
-			"an unknown kind":         second(a.Call(t.Context(), "b", echo+1, nil)),
-			"an unknown node":         second(a.Call(t.Context(), "c", echo, nil)),
-			"a node without handlers": second(b.Call(t.Context(), "a", echo, nil)),
+			"a refusal":               second(rpctest.Call(t.Context(), a, "b", echo, []byte("refuse"))),
+			"an unknown kind":         second(rpctest.Call(t.Context(), a, "b", echo+1, nil)),
+			"an unknown node":         second(rpctest.Call(t.Context(), a, "c", echo, nil)),
+			"a node without handlers": second(rpctest.Call(t.Context(), b, "a", echo, nil)),
 		} {
 			if !errors.Is(err, raftgroup.ErrUnreachable) {
 				t.Errorf("%s arrives as %v, want ErrUnreachable", what, err)
 			}
 		}
 		b.Close()
-		if _, err := a.Call(t.Context(), "b", echo, []byte("x")); !errors.Is(err, raftgroup.ErrUnreachable) {
+		if _, err := rpctest.Call(t.Context(), a, "b", echo, []byte("x")); !errors.Is(err, raftgroup.ErrUnreachable) {
 			t.Errorf("a closed endpoint returned %v", err)
 		}
 	})
@@ -77,13 +78,13 @@ func TestNewNodeAtReusedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t)
 		a.AddAddress("old b", "addr-b")
-		b.Handle(echo, func(_ context.Context, body []byte) ([]byte, error) { return body, nil })
+		rpctest.Handle(b, echo, func(_ context.Context, body []byte) ([]byte, error) { return body, nil })
 		b.Raft().Serve(raftEcho{})
 		a.Serve()
 		b.Serve()
 		raft := string([]byte{raftgroup.KindFirst, 'x'})
 		for node, wanted := range map[string]bool{"b": true, "old b": false} {
-			if got, err := a.Call(t.Context(), node, echo, []byte("x")); (err == nil) != wanted || wanted && string(got) != "x" ||
+			if got, err := rpctest.Call(t.Context(), a, node, echo, []byte("x")); (err == nil) != wanted || wanted && string(got) != "x" ||
 				!wanted && !errors.Is(err, raftgroup.ErrUnreachable) {
 				t.Errorf("a call for %s: %q, %v", node, got, err)
 			}
@@ -94,7 +95,7 @@ func TestNewNodeAtReusedAddress(t *testing.T) {
 				t.Errorf("a stream of Raft for %s: %q, %v", node, got, err)
 			}
 		}
-		if got, err := a.CallAddress(t.Context(), "addr-b", echo, []byte("x")); err != nil || string(got) != "x" {
+		if got, err := rpctest.CallAddress(t.Context(), a, "addr-b", echo, []byte("x")); err != nil || string(got) != "x" {
 			t.Errorf("a call to the address: %q, %v", got, err)
 		}
 	})
@@ -104,14 +105,14 @@ func TestCloseEndsHandlers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t)
 		began := make(chan struct{})
-		b.Handle(echo, func(ctx context.Context, _ []byte) ([]byte, error) {
+		rpctest.Handle(b, echo, func(ctx context.Context, _ []byte) ([]byte, error) {
 			close(began)
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})
 		b.Serve()
 		ended := make(chan error)
-		go func() { ended <- second(a.Call(context.Background(), "b", echo, nil)) }()
+		go func() { ended <- second(rpctest.Call(context.Background(), a, "b", echo, nil)) }()
 		<-began
 		b.Close()
 		var remote *rpc.RemoteError
@@ -128,12 +129,12 @@ func TestTypedMethod(t *testing.T) {
 		a, b := pair(t)
 		double := rpc.NewMethod[rpc.Uint, rpc.Uint](echo)
 		double.Handle(b, func(_ context.Context, n rpc.Uint) (rpc.Uint, error) { return 2 * n, nil })
-		b.Handle(echo+1, func(context.Context, []byte) ([]byte, error) { return []byte{1, 2}, nil })
+		rpctest.Handle(b, echo+1, func(context.Context, []byte) ([]byte, error) { return []byte{1, 2}, nil })
 		b.Serve()
 		if got, err := double.Call(t.Context(), a, "b", 100); err != nil || got != 200 {
 			t.Errorf("Call returned %d, %v, want 200", got, err)
 		}
-		if _, err := a.Call(t.Context(), "b", echo, []byte{1, 2}); !errors.Is(err, raftgroup.ErrUnreachable) {
+		if _, err := rpctest.Call(t.Context(), a, "b", echo, []byte{1, 2}); !errors.Is(err, raftgroup.ErrUnreachable) {
 			t.Errorf("a malformed request returned %v, want a refusal", err)
 		}
 		if _, err := rpc.NewMethod[rpc.Empty, rpc.Uint](echo+1).Call(t.Context(), a, "b", rpc.Empty{}); !errors.Is(err, rpc.ErrBadResponse) {

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -20,38 +21,58 @@ var (
 // caller receives an error that matches raftgroup.ErrUnreachable.
 func Refuse(err error) error { return fmt.Errorf("%w: %w", raftgroup.ErrUnreachable, err) }
 
-// Message is a pointer to a request or response type.
+// Message is a pointer to a request or response type that has its own encoding.
 type Message[T any] interface {
 	*T
+	encoding
+}
+
+type encoding interface {
 	// Append appends the encoding of the message to b.
 	Append(b []byte) []byte
 	// Decode reads the whole message from d, and calls d.Fail if a value is invalid.
 	Decode(d *codec.Decoder)
 }
 
-// Method binds a Kind to its request and response types.
-type Method[Req, Resp any] struct {
-	kind       Kind
-	appendReq  func(*Req, []byte) []byte
-	decodeReq  func(*Req, *codec.Decoder)
-	appendResp func(*Resp, []byte) []byte
-	decodeResp func(*Resp, *codec.Decoder)
+// appendMessage appends the message that m points to. It panics if its type has no encoding.
+func appendMessage(b []byte, m any) []byte {
+	if own, ok := m.(encoding); ok {
+		return own.Append(b)
+	}
+	body, err := json.Marshal(m)
+	if err != nil {
+		panic(err)
+	}
+	return append(b, body...)
 }
+
+// decodeMessage decodes all of body into the message that m points to.
+func decodeMessage(body []byte, m any) error {
+	own, ok := m.(encoding)
+	if !ok {
+		return json.Unmarshal(body, m)
+	}
+	d := codec.NewDecoder(body)
+	own.Decode(d)
+	return d.End()
+}
+
+// Method binds a Kind to its request and response types.
+type Method[Req, Resp any] struct{ kind Kind }
 
 // NewMethod returns the method with number k. Callers name only the first two type parameters:
 //
 //	var wallClock = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.WallClock)
 func NewMethod[Req, Resp any, PReq Message[Req], PResp Message[Resp]](k Kind) Method[Req, Resp] {
-	return Method[Req, Resp]{
-		kind:       k,
-		appendReq:  func(m *Req, b []byte) []byte { return PReq(m).Append(b) },
-		decodeReq:  func(m *Req, d *codec.Decoder) { PReq(m).Decode(d) },
-		appendResp: func(m *Resp, b []byte) []byte { return PResp(m).Append(b) },
-		decodeResp: func(m *Resp, d *codec.Decoder) { PResp(m).Decode(d) },
-	}
+	return Method[Req, Resp]{k}
 }
 
-// Call calls the method on a node. It returns the errors of Endpoint.Call, or ErrBadResponse.
+// NewJSONMethod is like NewMethod, but encodes a type that is not a Message as JSON.
+func NewJSONMethod[Req, Resp any](k Kind) Method[Req, Resp] { return Method[Req, Resp]{k} }
+
+// Call calls the method on a node. An error that matches raftgroup.ErrUnreachable proves that the
+// node changed nothing. A RemoteError comes from the handler. After any other error, the handler
+// may or may not have run.
 func (m Method[Req, Resp]) Call(ctx context.Context, e *Endpoint, node string, req Req) (resp Resp, err error) {
 	addr, err := e.address(node)
 	if err != nil {
@@ -67,31 +88,30 @@ func (m Method[Req, Resp]) CallAddress(ctx context.Context, e *Endpoint, addr st
 
 func (m Method[Req, Resp]) call(ctx context.Context, e *Endpoint, addr, node string, req *Req) (Resp, error) {
 	var resp, zero Resp
-	body, err := e.send(ctx, addr, node, m.appendReq(req, append(make([]byte, 0, 128), byte(m.kind))))
+	body, err := e.send(ctx, addr, node, appendMessage(append(make([]byte, 0, 128), byte(m.kind)), req))
 	if err != nil {
 		return zero, err
 	}
-	d := codec.NewDecoder(body)
-	if m.decodeResp(&resp, d); d.End() != nil {
+	if decodeMessage(body, &resp) != nil {
 		return zero, ErrBadResponse
 	}
 	return resp, nil
 }
 
 // Handle registers f as the method's handler. The endpoint refuses a malformed request without
-// calling f. Handle must be called before Endpoint.Serve.
+// calling f. An error of f reaches the caller as a RemoteError, unless it was made by Refuse or
+// otherwise matches raftgroup.ErrUnreachable. Handle must be called before Endpoint.Serve.
 func (m Method[Req, Resp]) Handle(e *Endpoint, f func(context.Context, Req) (Resp, error)) {
 	e.register(m.kind, func(ctx context.Context, body []byte) ([]byte, error) {
 		var req Req
-		d := codec.NewDecoder(body)
-		if m.decodeReq(&req, d); d.End() != nil {
+		if decodeMessage(body, &req) != nil {
 			return nil, Refuse(ErrBadRequest)
 		}
 		resp, err := f(ctx, req)
 		if err != nil {
 			return nil, err
 		}
-		return m.appendResp(&resp, []byte{statusOK}), nil
+		return appendMessage([]byte{statusOK}, &resp), nil
 	})
 }
 

@@ -46,7 +46,7 @@ func (n *Network) admit(raw net.Conn) {
 		_ = raw.Close()
 		return
 	}
-	if !n.goRun(func() { n.serve(raw, host) }) {
+	if !n.tasks.Go(func() { n.serve(raw, host) }) {
 		_ = raw.Close()
 	}
 }
@@ -94,18 +94,15 @@ func (n *Network) serve(raw net.Conn, host string) {
 	}
 	n.members.add(s.ident, 1)
 	defer n.members.add(s.ident, -1)
-	c := &n.others
 	if p := n.caller(s.ident); p != nil {
 		defer p.checkDown()
 		defer p.inbound.Add(-1)
-		c = &p.counters
 	}
-	s.conn = countedConn{s.conn, c}
 	if s.purpose == purposeStream {
-		n.serveStream(s, c)
+		n.serveStream(s)
 		return
 	}
-	newServerConn(n, s, c).run()
+	newServerConn(n, s).run()
 }
 
 // acceptHandshake sets the socket timeouts and performs the listener's side of the handshake.
@@ -130,7 +127,6 @@ func (n *Network) caller(ident identity) *peer {
 		return nil
 	}
 	p.inbound.Add(1)
-	p.nodeID.Store(&ident.node)
 	for i := range p.lanes {
 		p.lanes[i].resetBackoff()
 	}

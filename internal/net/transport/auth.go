@@ -54,24 +54,14 @@ type secured struct {
 // secureDialed performs the handshake on an outgoing connection. It fails when raw is closed or
 // after HandshakeTimeout. It does not close raw.
 func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, purpose byte) (s secured, err error) {
-	metered, err := n.meter(raw)
-	if err != nil {
-		return s, err
-	}
-	conn := net.Conn(metered)
-	if n.mode == modeTLS {
-		settings, err := n.cfg.tlsConfig()
-		if err != nil {
-			return s, err
-		}
+	conn, metered, err := n.encrypt(ctx, raw, func(c net.Conn, settings *tls.Config) *tls.Conn {
 		if settings.ServerName == "" {
 			_, settings.ServerName = splitPinned(addr)
 		}
-		client := tls.Client(conn, settings)
-		if err := client.HandshakeContext(ctx); err != nil {
-			return s, err
-		}
-		conn = client
+		return tls.Client(c, settings)
+	})
+	if err != nil {
+		return s, err
 	}
 	ident, err := n.handshaker().dialHandshake(conn, purpose)
 	if err != nil {
@@ -83,8 +73,7 @@ func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, p
 // tlsRefusal converts the peer's TLS alert into ErrRefused. With TLS 1.3 a dialer learns only after
 // its own handshake that its certificate was rejected.
 func tlsRefusal(err error) error {
-	var alert *net.OpError
-	if errors.As(err, &alert) && alert.Op == "remote error" {
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
 		return ErrRefused{Reason: alert.Err.Error()}
 	}
 	return err
@@ -92,27 +81,29 @@ func tlsRefusal(err error) error {
 
 // secureAccepted is like secureDialed for an incoming connection.
 func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (s secured, err error) {
-	metered, err := n.meter(raw)
+	conn, metered, err := n.encrypt(ctx, raw, tls.Server)
 	if err != nil {
 		return s, err
-	}
-	conn := net.Conn(metered)
-	if n.mode == modeTLS {
-		settings, err := n.cfg.tlsConfig()
-		if err != nil {
-			return s, err
-		}
-		server := tls.Server(conn, settings)
-		if err := server.HandshakeContext(ctx); err != nil {
-			return s, err
-		}
-		conn = server
 	}
 	h, err := n.handshaker().acceptHandshake(conn)
 	if err != nil {
 		return s, err
 	}
 	return n.opened(secured{conn: conn, raw: raw, ident: h.ident, purpose: h.purpose, version: h.version}, metered)
+}
+
+// encrypt meters a connection and, if the cluster uses TLS, performs one side of the TLS handshake.
+func (n *Network) encrypt(ctx context.Context, raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn) (net.Conn, *meteredConn, error) {
+	metered, err := n.meter(raw)
+	if err != nil || n.mode != modeTLS {
+		return metered, metered, err
+	}
+	settings, err := n.cfg.tlsConfig()
+	if err != nil {
+		return nil, nil, err
+	}
+	conn := side(metered, settings)
+	return conn, metered, conn.HandshakeContext(ctx)
 }
 
 // meter limits the size and the duration of a handshake.

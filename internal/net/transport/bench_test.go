@@ -65,7 +65,6 @@ func BenchmarkCall(b *testing.B) {
 			b.StopTimer()
 			n := float64(b.N)
 			b.ReportMetric(float64(cpuTime(b)-began)/n/1e3, "cpu-µs/op")
-			b.ReportMetric(float64(from.Stats().Peers[0].Writes+to.Stats().Peers[0].Writes)/n, "writes/op")
 		})
 	}
 }

@@ -355,17 +355,17 @@ func TestHandshakeHasADeadline(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if s := b.Stats(); s.Unauthenticated != 3 {
+		if s := b.stats(); s.Unauthenticated != 3 {
 			t.Fatalf("%+v", s)
 		}
 		time.Sleep(5*time.Second - time.Millisecond)
 		synctest.Wait()
-		if s := b.Stats(); s.Unauthenticated != 3 {
+		if s := b.stats(); s.Unauthenticated != 3 {
 			t.Fatal("too early", time.Since(began))
 		}
 		time.Sleep(2 * time.Millisecond)
 		synctest.Wait()
-		if s := b.Stats(); s.Unauthenticated != 0 || s.Connections != 0 || s.Refused != 3 {
+		if s := b.stats(); s.Unauthenticated != 0 || s.Connections != 0 || s.Refused != 3 {
 			t.Fatalf("%+v", s)
 		}
 		// A silent listener cannot block the dialer forever.
@@ -412,7 +412,7 @@ func TestPeersAreLimited(t *testing.T) {
 		for i := range 50 {
 			_, _ = a.Call(t.Context(), fmt.Sprint("none", i), []byte("x"))
 		}
-		if n := len(a.Stats().Peers); n != 10 {
+		if n := len(a.stats().Peers); n != 10 {
 			t.Fatal(n)
 		}
 	})

@@ -69,7 +69,7 @@ type answer struct {
 const freeCallsMax = 256
 
 func newClientConn(l *lane, s secured) *clientConn {
-	return &clientConn{p: l.p, lane: l, s: s, w: newWriter(s, l.limits(), &l.p.counters), pending: map[uint64]*call{}}
+	return &clientConn{p: l.p, lane: l, s: s, w: newWriter(s, l.limits()), pending: map[uint64]*call{}}
 }
 
 // run reads responses until the connection ends.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -81,6 +82,7 @@ type member struct {
 	voters  []raftgroup.Peer
 	machine *list
 	net     *transport.Network
+	dials   atomic.Int64 // to all peers
 	log     *wal.Log
 	host    *raftgroup.Host
 	group   *raftgroup.Group
@@ -94,7 +96,11 @@ func (m *member) start(l net.Listener) {
 			m.t.Fatal(err)
 		}
 	}
-	m.net, err = transport.New(transport.Config{Listener: l, NodeID: m.id, Secret: []byte("secret of the cluster"), Logger: zerolog.Nop()})
+	dial := func(ctx context.Context, addr string) (net.Conn, error) {
+		m.dials.Add(1)
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}
+	m.net, err = transport.New(transport.Config{Listener: l, Dial: dial, NodeID: m.id, Secret: []byte("secret of the cluster"), Logger: zerolog.Nop()})
 	fail()
 	m.log, err = wal.Open(wal.Options{Dir: filepath.Join(m.dir, "wal"), Logger: zerolog.Nop(), SegmentBytes: 1 << 20})
 	fail()
@@ -212,9 +218,7 @@ func TestRaftOverTCP(t *testing.T) {
 	if first.machine.restored != 1 {
 		t.Fatal("no snapshot was sent")
 	}
-	for _, p := range second.net.Stats().Peers {
-		if p.Dials > 30 || p.BytesOut == 0 {
-			t.Fatalf("%+v", p)
-		}
+	if n := second.dials.Load(); n > 30 {
+		t.Fatalf("the second leader dialed %d times", n)
 	}
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -71,20 +72,20 @@ const (
 )
 
 func (l Limits) withDefaults() Limits {
-	setDefault(&l.FrameBytesMax, 16<<20)
-	setDefault(&l.CallsInFlightMax, 4096)
-	setDefault(&l.WaitsInFlightMax, 16384)
-	setDefault(&l.HandledBytesMax, 256<<20)
-	setDefault(&l.WriteBufferBytesMax, 64<<20)
-	setDefault(&l.StreamsMax, 64)
-	setDefault(&l.ConnectionsMax, 1024)
-	setDefault(&l.UnauthenticatedMax, 64)
-	setDefault(&l.PeersMax, 1024)
-	setDefault(&l.DialTimeout, 2*time.Second)
-	setDefault(&l.HandshakeTimeout, 5*time.Second)
-	setDefault(&l.WriteTimeout, 5*time.Second)
-	setDefault(&l.UnackedTimeout, 2*time.Second)
-	setDefault(&l.StreamStallTimeout, 30*time.Second)
+	l.FrameBytesMax = cmp.Or(l.FrameBytesMax, 16<<20)
+	l.CallsInFlightMax = cmp.Or(l.CallsInFlightMax, 4096)
+	l.WaitsInFlightMax = cmp.Or(l.WaitsInFlightMax, 16384)
+	l.HandledBytesMax = cmp.Or(l.HandledBytesMax, 256<<20)
+	l.WriteBufferBytesMax = cmp.Or(l.WriteBufferBytesMax, 64<<20)
+	l.StreamsMax = cmp.Or(l.StreamsMax, 64)
+	l.ConnectionsMax = cmp.Or(l.ConnectionsMax, 1024)
+	l.UnauthenticatedMax = cmp.Or(l.UnauthenticatedMax, 64)
+	l.PeersMax = cmp.Or(l.PeersMax, 1024)
+	l.DialTimeout = cmp.Or(l.DialTimeout, 2*time.Second)
+	l.HandshakeTimeout = cmp.Or(l.HandshakeTimeout, 5*time.Second)
+	l.WriteTimeout = cmp.Or(l.WriteTimeout, 5*time.Second)
+	l.UnackedTimeout = cmp.Or(l.UnackedTimeout, 2*time.Second)
+	l.StreamStallTimeout = cmp.Or(l.StreamStallTimeout, 30*time.Second)
 	return l
 }
 
@@ -94,13 +95,6 @@ func (l Limits) inFlight(class int) int {
 		return l.WaitsInFlightMax
 	}
 	return l.CallsInFlightMax
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }
 
 func (c Config) withDefaults() Config {

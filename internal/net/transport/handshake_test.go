@@ -56,8 +56,8 @@ func TestRefusalStatesReason(t *testing.T) {
 		}
 	}
 	// A refusal is counted after it is sent.
-	until(t, "four refusals", func() bool { s := b.Stats(); return s.Refused == 4 && s.Unauthenticated == 0 })
-	if s := b.Stats(); s.Refused != 4 || len(s.Peers) != 0 {
+	until(t, "four refusals", func() bool { s := b.stats(); return s.Refused == 4 && s.Unauthenticated == 0 })
+	if s := b.stats(); s.Refused != 4 || len(s.Peers) != 0 {
 		t.Fatalf("%+v", s)
 	}
 	open := node(t, "open", newHandler(), secret(""))
@@ -303,13 +303,13 @@ func TestGarbageBeforeAuthentication(t *testing.T) {
 		if len(got) > 2*messageMax {
 			t.Fatal(name, "got", len(got), "bytes")
 		}
-		until(t, "it is gone", func() bool { s := b.Stats(); return s.Connections == 0 && s.Unauthenticated == 0 })
+		until(t, "it is gone", func() bool { s := b.stats(); return s.Connections == 0 && s.Unauthenticated == 0 })
 		if n := read.Swap(0); n > handshakeBytesMax {
 			t.Fatal(name, "of a stranger", n, "bytes were read")
 		}
 	}
-	if h.running.Load() != 0 || b.Stats().Refused != 10 {
-		t.Fatalf("%+v", b.Stats())
+	if h.running.Load() != 0 || b.stats().Refused != 10 {
+		t.Fatalf("%+v", b.stats())
 	}
 }
 
@@ -343,16 +343,16 @@ func TestUnauthenticatedConnectionsAreLimited(t *testing.T) {
 		c.Limits.HandshakeTimeout = time.Hour
 	})
 	first, second := dialTo(t, b), dialTo(t, b)
-	until(t, "they are there", func() bool { return b.Stats().Unauthenticated == 2 })
+	until(t, "they are there", func() bool { return b.stats().Unauthenticated == 2 })
 	third := dialTo(t, b)
 	if _, err := third.Read(make([]byte, 1)); err == nil {
 		t.Fatal("a third connection was accepted")
 	}
-	if s := b.Stats(); s.Unauthenticated != 2 || s.Refused != 1 {
+	if s := b.stats(); s.Unauthenticated != 2 || s.Refused != 1 {
 		t.Fatalf("%+v", s)
 	}
 	_, _ = first.Close(), second.Close()
-	until(t, "they are gone", func() bool { return b.Stats().Unauthenticated == 0 })
+	until(t, "they are gone", func() bool { return b.stats().Unauthenticated == 0 })
 	a := node(t, "a", newHandler())
 	mustCall(t, a, b.LocalAddr(), otherKind+"echo in", "in")
 }
@@ -385,7 +385,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 	if _, err := dialTo(t, b).Read(make([]byte, 1)); err == nil {
 		t.Fatal("a second connection was accepted")
 	}
-	if s := b.Stats(); s.Connections != 1 || s.Refused != 1 {
+	if s := b.stats(); s.Connections != 1 || s.Refused != 1 {
 		t.Fatalf("%+v", s)
 	}
 }

@@ -95,7 +95,7 @@ func (l *lane) connOrAttempt() (*clientConn, *attempt, error) {
 		return nil, nil, l.lastErr
 	}
 	a := &attempt{done: make(chan struct{})}
-	if !l.p.n.goRun(func() { l.try(a) }) {
+	if !l.p.n.tasks.Go(func() { l.try(a) }) {
 		return nil, nil, ErrClosed
 	}
 	l.dialing = a
@@ -109,7 +109,7 @@ func (l *lane) try(a *attempt) {
 		a.conn = newClientConn(l, s)
 	}
 	l.recordAttempt(a)
-	if a.conn != nil && !l.p.n.goRun(a.conn.run) {
+	if a.conn != nil && !l.p.n.tasks.Go(a.conn.run) {
 		a.conn.fail(errClosing)
 		l.p.n.drop(s.raw)
 	}
@@ -192,11 +192,11 @@ func (l *lane) resetBackoff() {
 	l.failures = min(l.failures, 1)
 }
 
-// state reports whether the lane has a connection, and whether it is dialing.
-func (l *lane) state() (connected, dialing bool) {
+// active reports whether the lane has a connection or is dialing.
+func (l *lane) active() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.conn != nil, l.dialing != nil
+	return l.conn != nil || l.dialing != nil
 }
 
 // disconnect closes the lane's connection, if it has one.

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/raftgroup"
 )
 
@@ -22,24 +24,22 @@ type Network struct {
 	cfg     Config
 	mode    mode
 	log     zerolog.Logger
-	ctx     context.Context // canceled by Close
-	cancel  context.CancelFunc
+	tasks   *taskgroup.Stopper // all goroutines and outgoing streams
+	ctx     context.Context    // the context of tasks
 	handler atomic.Pointer[raftgroup.NetworkHandler]
-	refused atomic.Uint64
-	others  counters // for addresses beyond PeersMax
+	refused atomic.Uint64 // incoming connections that were rejected
+	serving sync.Once
 	warned  throttle
 
 	streamsIn, streamsOut atomic.Int64
 
 	mu              sync.Mutex
 	closed          bool
-	serving         bool
 	conns           map[net.Conn]struct{} // all connections, for Close
 	accepted        int                   // incoming connections
 	unauthenticated int                   // incoming connections in their handshake
 	byHost          map[string]int        // unauthenticated, by host
 	peers           map[string]*peer
-	running         sync.WaitGroup // all goroutines; Add requires mu
 }
 
 var _ raftgroup.Network = (*Network)(nil)
@@ -57,7 +57,8 @@ func New(cfg Config) (*Network, error) {
 		cfg: cfg, mode: cfg.mode(), log: cfg.Logger,
 		conns: map[net.Conn]struct{}{}, byHost: map[string]int{}, peers: map[string]*peer{},
 	}
-	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.tasks = taskgroup.NewStopper(context.Background())
+	n.ctx = n.tasks.Context()
 	return n, nil
 }
 
@@ -67,13 +68,7 @@ func (n *Network) LocalAddr() string { return n.cfg.Advertise }
 // Serve sets the handler and starts accepting connections. A later call replaces the handler.
 func (n *Network) Serve(h raftgroup.NetworkHandler) {
 	n.handler.Store(&h)
-	n.mu.Lock()
-	begin := !n.serving && !n.closed
-	n.serving = true
-	if begin {
-		n.running.Go(n.accept)
-	}
-	n.mu.Unlock()
+	n.serving.Do(func() { n.tasks.Go(n.accept) })
 }
 
 // Close ends all connections, calls and streams and waits for all goroutines. Handlers and the Read
@@ -81,8 +76,7 @@ func (n *Network) Serve(h raftgroup.NetworkHandler) {
 // them.
 func (n *Network) Close() error {
 	err := n.stop()
-	n.cancel()
-	n.running.Wait()
+	n.tasks.Stop()
 	return err
 }
 
@@ -98,17 +92,6 @@ func (n *Network) stop() error {
 		_ = c.Close() // Data in flight is lost either way.
 	}
 	return err
-}
-
-// goRun starts a goroutine that Close waits for. It returns false if the network is closed.
-func (n *Network) goRun(f func()) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.closed {
-		return false
-	}
-	n.running.Go(f)
-	return true
 }
 
 // track registers a connection for Close. If the network is already closed, it closes c and returns
@@ -149,44 +132,29 @@ func (n *Network) Call(ctx context.Context, addr string, request []byte) ([]byte
 		return nil, unreachable(addr, err) // Nothing was sent.
 	}
 	if addr == n.cfg.Advertise {
-		h, err := n.localHandler()
-		if err != nil {
-			return nil, err
-		}
-		return h.HandleCall(ctx, append([]byte(nil), request...))
+		return n.callSelf(ctx, request)
 	}
 	p, err := n.peer(addr)
 	if err != nil {
 		return nil, err
 	}
-	response, err := p.laneFor(request).call(ctx, request)
-	p.count(&p.counters.calls, err)
-	return response, err
+	return p.laneFor(request).call(ctx, request)
 }
 
-// Stream sends a request and body over a dedicated connection.
+// Stream sends a request and body to another node, over a dedicated connection.
 func (n *Network) Stream(ctx context.Context, addr string, request []byte, body io.Reader) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if addr == n.cfg.Advertise {
-		h, err := n.localHandler()
-		if err != nil {
-			return nil, err
-		}
-		return h.HandleStream(ctx, append([]byte(nil), request...), localBody{ctx, body})
-	}
 	p, err := n.peer(addr)
 	if err != nil {
 		return nil, err
 	}
-	response, err := p.stream(ctx, request, body)
-	p.count(&p.counters.streamsOut, err)
-	return response, err
+	return p.stream(ctx, request, body)
 }
 
-// localHandler returns the handler for calls to this node's own address.
-func (n *Network) localHandler() (raftgroup.NetworkHandler, error) {
+// callSelf handles a call to this node's own address.
+func (n *Network) callSelf(ctx context.Context, request []byte) ([]byte, error) {
 	h := n.handler.Load()
 	switch {
 	case n.ctx.Err() != nil:
@@ -194,7 +162,7 @@ func (n *Network) localHandler() (raftgroup.NetworkHandler, error) {
 	case h == nil:
 		return nil, unreachable(n.cfg.Advertise, errors.New("the node is not serving peers yet"))
 	}
-	return *h, nil
+	return (*h).HandleCall(ctx, bytes.Clone(request))
 }
 
 // peer returns the peer for an address, creating it if necessary.
@@ -224,19 +192,6 @@ func (n *Network) forgetPeer() bool {
 		}
 	}
 	return false
-}
-
-// localBody fails once its context has ended.
-type localBody struct {
-	ctx context.Context
-	r   io.Reader
-}
-
-func (b localBody) Read(p []byte) (int, error) {
-	if err := b.ctx.Err(); err != nil {
-		return 0, err
-	}
-	return b.r.Read(p)
 }
 
 // throttle allows one log message per minute and key.

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +23,7 @@ import (
 // testHandler executes a request: a class byte, then a verb and an argument.
 type testHandler struct {
 	running atomic.Int64
+	handled atomic.Int64
 	ended   atomic.Int64  // handlers whose context ended
 	gate    chan struct{} // "wait" waits for it
 	stream  func(ctx context.Context, request []byte, body io.Reader) ([]byte, error)
@@ -29,6 +32,7 @@ type testHandler struct {
 func newHandler() *testHandler { return &testHandler{gate: make(chan struct{})} }
 
 func (h *testHandler) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
+	h.handled.Add(1)
 	h.running.Add(1)
 	defer h.running.Add(-1)
 	word, argument, _ := strings.Cut(string(request[1:]), " ")
@@ -116,6 +120,20 @@ func mustCall(t testing.TB, from *Network, addr, request, want string) {
 	}
 }
 
+// stats is what a Network holds at one moment.
+type stats struct {
+	Connections     int // in both directions, including handshakes
+	Unauthenticated int
+	Refused         uint64
+	Peers           []string
+}
+
+func (n *Network) stats() stats {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return stats{len(n.conns), n.unauthenticated, n.refused.Load(), slices.Collect(maps.Keys(n.peers))}
+}
+
 // until waits for a condition.
 func until(t testing.TB, what string, condition func() bool) {
 	t.Helper()
@@ -129,7 +147,13 @@ func until(t testing.TB, what string, condition func() bool) {
 }
 
 func TestCalls(t *testing.T) {
-	a, b, _ := pair(t)
+	var dials atomic.Int64
+	a, b, _ := pair(t, func(c *Config) {
+		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			dials.Add(1)
+			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		}
+	})
 	mustCall(t, a, b.LocalAddr(), raftKind+"echo hello", "hello")
 	mustCall(t, a, b.LocalAddr(), otherKind+"echo ", "")
 	mustCall(t, b, a.LocalAddr(), otherKind+"echo back", "back")
@@ -142,10 +166,8 @@ func TestCalls(t *testing.T) {
 	if remote := (RemoteError{}); !errors.As(err, &remote) || remote.Text != "for a reason" || errors.Is(err, raftgroup.ErrUnreachable) {
 		t.Fatal(err)
 	}
-	s := a.Stats()
-	if len(s.Peers) != 1 || s.Peers[0].Addr != b.LocalAddr() || s.Peers[0].NodeID != "b" || !s.Peers[0].Connected ||
-		s.Peers[0].Calls != 8 || s.Peers[0].Handled != 1 || s.Peers[0].Errors != 0 || s.Peers[0].BytesIn < 3<<20 || s.Peers[0].Dials != 2 || s.Connections != 3 {
-		t.Fatalf("%+v", s)
+	if s := a.stats(); !slices.Equal(s.Peers, []string{b.LocalAddr()}) || s.Connections != 3 || dials.Load() != 3 {
+		t.Fatalf("%+v after %d dials", s, dials.Load())
 	}
 }
 
@@ -170,7 +192,7 @@ func TestAnswersComeInAnyOrder(t *testing.T) {
 }
 
 func TestManyCallersAtATime(t *testing.T) {
-	a, b, _ := pair(t)
+	a, b, h := pair(t)
 	var wg sync.WaitGroup
 	for c := range 32 {
 		wg.Go(func() {
@@ -185,8 +207,8 @@ func TestManyCallersAtATime(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if s := b.Stats(); s.Peers[0].Handled != 6400 || s.Connections != 1 {
-		t.Fatalf("%+v", s)
+	if s := b.stats(); h.handled.Load() != 6400 || s.Connections != 1 {
+		t.Fatalf("%+v after %d calls", s, h.handled.Load())
 	}
 }
 
@@ -274,8 +296,8 @@ func TestLimitsOfCalls(t *testing.T) {
 	if _, err := a.Call(t.Context(), b.LocalAddr(), []byte(otherKind+"big")); !errors.As(err, new(RemoteError)) {
 		t.Fatal(err)
 	}
-	if s := b.Stats(); s.Peers[0].Busy != 1 {
-		t.Fatalf("%+v", s)
+	if n := h.handled.Load(); n != 7 {
+		t.Fatalf("%d calls were handled, want all but the busy and the oversized one", n)
 	}
 }
 
@@ -355,7 +377,7 @@ func TestStrayBytesFromAnAuthenticatedNode(t *testing.T) {
 		if _, err := io.Copy(io.Discard, conn); err != nil && !errors.Is(err, net.ErrClosed) && !strings.Contains(err.Error(), "reset") {
 			t.Fatal(name, err)
 		}
-		until(t, "it is forgotten", func() bool { return b.Stats().Connections == 0 })
+		until(t, "it is forgotten", func() bool { return b.stats().Connections == 0 })
 	}
 }
 
@@ -408,7 +430,7 @@ func (s stuckConn) Write([]byte) (int, error) {
 
 func TestWriteBufferIsLimited(t *testing.T) {
 	conn := stuckConn{began: make(chan struct{}), free: make(chan struct{})}
-	w := newWriter(secured{conn: conn}, Limits{WriteBufferBytesMax: 1000}.withDefaults(), new(counters))
+	w := newWriter(secured{conn: conn}, Limits{WriteBufferBytesMax: 1000}.withDefaults())
 	ended := make(chan error, 1)
 	go func() { ended <- w.run() }()
 	if err := w.send(kindCancel, 1, nil, nil, false); err != nil {

@@ -15,13 +15,11 @@ import (
 
 // peer is the state for one remote address.
 type peer struct {
-	n        *Network
-	addr     string
-	counters counters
-	nodeID   atomic.Pointer[string]
-	inbound  atomic.Int64 // connections that the peer has opened
-	streams  atomic.Int64 // outgoing streams
-	lanes    [lanes]lane
+	n       *Network
+	addr    string
+	inbound atomic.Int64 // connections that the peer has opened
+	streams atomic.Int64 // outgoing streams
+	lanes   [lanes]lane
 }
 
 func newPeer(n *Network, addr string) *peer {
@@ -44,7 +42,7 @@ func (p *peer) checkDown() {
 	if !ok {
 		return
 	}
-	p.n.goRun(func() {
+	p.n.tasks.Go(func() {
 		if _, err := p.lanes[laneControl].connected(p.n.ctx); refusesConnections(err) && p.inbound.Load() == 0 {
 			h.HandlePeerDown(p.addr)
 		}
@@ -61,7 +59,6 @@ func refusesConnections(err error) bool {
 // open dials the peer and performs the handshake. The caller must drop the connection when it is
 // done.
 func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (s secured, err error) {
-	p.counters.dials.Add(1)
 	raw, err := p.dial(ctx)
 	if err != nil {
 		return s, unreachable(p.addr, err)
@@ -80,8 +77,6 @@ func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (s
 		p.n.drop(raw)
 		return s, unreachable(p.addr, fmt.Errorf("handshake: %w", err))
 	}
-	p.nodeID.Store(&s.ident.node)
-	s.conn = countedConn{s.conn, &p.counters}
 	return s, nil
 }
 
@@ -95,30 +90,9 @@ func (p *peer) dial(ctx context.Context) (net.Conn, error) {
 // idle reports whether the peer has no connection, dial or stream.
 func (p *peer) idle() bool {
 	for i := range p.lanes {
-		if connected, dialing := p.lanes[i].state(); connected || dialing {
+		if p.lanes[i].active() {
 			return false
 		}
 	}
 	return p.inbound.Load() == 0 && p.streams.Load() == 0
-}
-
-// count counts a call or stream, and its error unless the peer's handler returned it.
-func (p *peer) count(kind *atomic.Uint64, err error) {
-	kind.Add(1)
-	if err != nil && !errors.As(err, new(RemoteError)) {
-		p.counters.errors.Add(1)
-	}
-}
-
-func (p *peer) stats() PeerStats {
-	s := PeerStats{Addr: p.addr, Counters: p.counters.read()}
-	if id := p.nodeID.Load(); id != nil {
-		s.NodeID = *id
-	}
-	s.Connected = p.inbound.Load() > 0
-	for i := range p.lanes {
-		connected, _ := p.lanes[i].state()
-		s.Connected = s.Connected || connected
-	}
-	return s
 }

@@ -19,7 +19,6 @@ import (
 type serverConn struct {
 	n *Network
 	s secured
-	c *counters
 	w *writer
 
 	ctx     context.Context // parent of all requests; ends with the connection
@@ -40,11 +39,8 @@ type job struct {
 	request []byte
 }
 
-func newServerConn(n *Network, s secured, c *counters) *serverConn {
-	ss := &serverConn{
-		n: n, s: s, c: c, w: newWriter(s, n.cfg.Limits, c),
-		running: map[uint64]context.CancelFunc{},
-	}
+func newServerConn(n *Network, s secured) *serverConn {
+	ss := &serverConn{n: n, s: s, w: newWriter(s, n.cfg.Limits), running: map[uint64]context.CancelFunc{}}
 	ss.ctx, ss.cancel = context.WithCancel(n.ctx)
 	ss.workers = workerpool.New(ss.ctx.Done(), ss.handle)
 	return ss
@@ -104,7 +100,6 @@ func (s *serverConn) take(f frame) error {
 		return err
 	}
 	if !admitted {
-		s.c.busy.Add(1)
 		return s.answer(f.id, statusBusy, nil, false)
 	}
 	s.workers.Go(j)
@@ -142,7 +137,6 @@ func contextFor(parent context.Context, remainingMillis uint32) (context.Context
 func (s *serverConn) handle(j job) {
 	size := len(j.request)
 	response, err := (*s.n.handler.Load()).HandleCall(j.ctx, j.request)
-	s.c.handled.Add(1)
 	last := s.finish(j.id, j.class, size)
 	status, body := toResponse(response, err, s.n.cfg.Limits.FrameBytesMax)
 	_ = s.answer(j.id, status, body, last) // An error closes the connection, which fails the call.

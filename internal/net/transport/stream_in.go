@@ -16,7 +16,6 @@ import (
 type inStream struct {
 	n *Network
 	s secured
-	c *counters
 	r frameReader
 	// ctx is the handler's context. It ends with the connection, and its cause gives the reason.
 	ctx    context.Context
@@ -25,8 +24,8 @@ type inStream struct {
 }
 
 // serveStream serves a stream connection until it ends.
-func (n *Network) serveStream(s secured, c *counters) {
-	in := &inStream{n: n, s: s, c: c}
+func (n *Network) serveStream(s secured) {
+	in := &inStream{n: n, s: s}
 	in.r = frameReader{src: bufio.NewReaderSize(s.conn, readBufferBytes), max: n.cfg.Limits.FrameBytesMax}
 	if err := in.serve(); err != nil && n.ctx.Err() == nil {
 		n.log.Warn().Err(err).Str("node", s.ident.node).Str("peer", s.ident.addr).Msg("incoming peer stream failed")
@@ -42,7 +41,6 @@ func (in *inStream) serve() error {
 	if in.n.streamsIn.Add(1) > int64(in.n.cfg.Limits.StreamsMax) {
 		return in.reject(statusBusy)
 	}
-	in.c.streamsIn.Add(1)
 	ctx, stop := contextFor(in.n.ctx, remaining)
 	defer stop()
 	in.ctx, in.cancel = context.WithCancelCause(ctx)
@@ -86,7 +84,6 @@ func (in *inStream) protocolError() error {
 
 // reject responds without running the handler.
 func (in *inStream) reject(status byte) error {
-	in.c.busy.Add(1)
 	if err := in.write(kindResponse, []byte{status}, nil); err != nil {
 		return err
 	}

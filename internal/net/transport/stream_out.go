@@ -28,11 +28,13 @@ func (p *peer) stream(ctx context.Context, request []byte, body io.Reader) ([]by
 	}
 	p.streams.Add(1)
 	defer p.streams.Add(-1)
-	ctx, leave := p.n.join(ctx)
-	if leave == nil {
+	if !p.n.tasks.Enter() {
 		return nil, ErrClosed
 	}
-	defer leave()
+	defer p.n.tasks.Leave()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(p.n.ctx, func() { cancel(errClosing) })()
 	s, err := p.open(ctx, purposeStream, l.StreamStallTimeout)
 	if err != nil {
 		return nil, err
@@ -42,24 +44,6 @@ func (p *peer) stream(ctx context.Context, request []byte, body io.Reader) ([]by
 	out := &outStream{p: p, s: s, done: make(chan answer, 1)}
 	go out.await()
 	return out.send(ctx, request, body)
-}
-
-// join returns a context that also ends with the network, and makes Close wait until leave is
-// called. It returns a nil leave if the network is closed.
-func (n *Network) join(ctx context.Context) (joined context.Context, leave func()) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.closed {
-		return nil, nil
-	}
-	n.running.Add(1)
-	joined, cancel := context.WithCancelCause(ctx)
-	unlink := context.AfterFunc(n.ctx, func() { cancel(errClosing) })
-	return joined, func() {
-		unlink()
-		cancel(nil)
-		n.running.Done()
-	}
 }
 
 // errClosing fails a stream in flight when the network closes. The peer may have handled it.

@@ -39,16 +39,7 @@ func TestStreams(t *testing.T) {
 			t.Fatalf("%q %v, want %q", got, err, want)
 		}
 	}
-	until(t, "connections are closed", func() bool { return b.Stats().Connections == 0 && a.Stats().Connections == 0 })
-	if s := b.Stats().Peers[0]; s.StreamsIn != 5 || s.BytesIn < 3<<20 {
-		t.Fatalf("%+v", s)
-	}
-	own := newHandler()
-	own.stream = summing
-	c := node(t, "c", own)
-	if got, err := c.Stream(t.Context(), c.LocalAddr(), []byte("own"), strings.NewReader("abc")); err != nil || string(got) != "own 3 352441c2" {
-		t.Fatalf("%q %v", got, err)
-	}
+	until(t, "connections are closed", func() bool { return b.stats().Connections == 0 && a.stats().Connections == 0 })
 }
 
 // gated returns data and then the result of end.

@@ -14,11 +14,10 @@ import (
 // It uses no timer. The sender of a connection's only call writes its frame itself, which saves
 // waking the writer's goroutine.
 type writer struct {
-	conn     net.Conn
-	direct   *socket.Conn  // the socket under conn, if frames may be written to it; else nil
-	timeout  time.Duration // for a write without progress
-	maximum  int           // limit on queued bytes
-	counters *counters
+	conn    net.Conn
+	direct  *socket.Conn  // the socket under conn, if frames may be written to it; else nil
+	timeout time.Duration // for a write without progress
+	maximum int           // limit on queued bytes
 
 	mu      sync.Mutex
 	work    sync.Cond // signals queued bytes or an error
@@ -34,8 +33,8 @@ const (
 	directBytesMax = 64 << 10
 )
 
-func newWriter(s secured, l Limits, c *counters) *writer {
-	w := &writer{conn: s.conn, direct: s.direct, timeout: l.WriteTimeout, maximum: l.WriteBufferBytesMax, counters: c}
+func newWriter(s secured, l Limits) *writer {
+	w := &writer{conn: s.conn, direct: s.direct, timeout: l.WriteTimeout, maximum: l.WriteBufferBytesMax}
 	w.work.L = &w.mu
 	return w
 }
@@ -73,8 +72,6 @@ func (w *writer) writeDirectly() {
 	b, _ := w.takeLocked()
 	w.mu.Unlock()
 	n, _ := w.direct.TryWrite(b)
-	w.counters.writes.Add(1)
-	w.counters.bytesOut.Add(uint64(n))
 	w.mu.Lock()
 	if n < len(b) {
 		w.buf, b = append(b[n:], w.buf...), nil
@@ -93,7 +90,6 @@ func (w *writer) run() error {
 			return err
 		}
 		batcher.Record(count)
-		w.counters.writes.Add(1)
 		if err := writeAll(w.conn, b, w.timeout); err != nil {
 			w.fail(err)
 		}

@@ -28,7 +28,7 @@ func TestDirectWritesKeepFramesInOrder(t *testing.T) {
 	defer in.Close()
 	out.(*net.TCPConn).SetWriteBuffer(64 << 10)
 	limits, direct := Limits{}.withDefaults(), socket.Wrap(out).(*socket.Conn)
-	w := newWriter(secured{conn: direct, direct: direct}, limits, new(counters))
+	w := newWriter(secured{conn: direct, direct: direct}, limits)
 	body := func(id uint64) []byte { return bytes.Repeat([]byte{byte(id)}, 30_001) }
 	// Until run starts, only direct writes reach the socket.
 	const frames = 100
@@ -37,7 +37,7 @@ func TestDirectWritesKeepFramesInOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if written := w.counters.bytesOut.Load(); written == 0 || len(w.buf) == 0 {
+	if written := frames*(overheadBytes+len(body(0))) - len(w.buf); written == 0 || len(w.buf) == 0 {
 		t.Fatalf("%d bytes were written directly and %d are queued", written, len(w.buf))
 	}
 	ended := make(chan error)

@@ -12,12 +12,7 @@ type digest [sha256.Size]byte
 
 // parseDigest reads 64 lower case hexadecimal digits.
 func parseDigest(text string) (d digest, ok bool) {
-	for i := range len(text) {
-		if c := text[i]; (c < '0' || c > '9') && (c < 'a' || c > 'f') {
-			return d, false
-		}
-	}
-	if len(text) != 2*len(d) {
+	if len(text) != 2*len(d) || text != lower(text) {
 		return d, false
 	}
 	_, err := hex.Decode(d[:], []byte(text))

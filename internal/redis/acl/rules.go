@@ -26,12 +26,12 @@ const RulesBytesMax = 64 << 10
 
 // RuleError reports an invalid rule. Its text is the reply to ACL SETUSER, without the ERR prefix.
 type RuleError struct {
-	Rule string
+	Rule string // without any password
 	Err  error
 }
 
 func (e *RuleError) Error() string {
-	return fmt.Sprintf("Error in ACL SETUSER modifier '%s': %v", hidePassword(e.Rule), e.Err)
+	return fmt.Sprintf("Error in ACL SETUSER modifier '%s': %v", e.Rule, e.Err)
 }
 
 // hidePassword cuts a rule or selector off where a password begins.
@@ -60,7 +60,7 @@ func (u *User) apply(rules []string, lenient bool) (*User, error) {
 	next := u.clone()
 	for _, rule := range merged {
 		if err := next.rule(rule, lenient); err != nil {
-			return nil, &RuleError{redactRule(rule), err}
+			return nil, &RuleError{hidePassword(rule), err}
 		}
 	}
 	next.rules = next.describe()
@@ -68,14 +68,6 @@ func (u *User) apply(rules []string, lenient bool) (*User, error) {
 		return nil, fmt.Errorf("the user's rules are too large (limit %d bytes)", RulesBytesMax)
 	}
 	return next, nil
-}
-
-// redactRule hides the password in a rule for an error message.
-func redactRule(rule string) string {
-	if rule != "" && (rule[0] == '>' || rule[0] == '<') && len(rule) > 1 {
-		return rule[:1] + "(redacted)"
-	}
-	return rule
 }
 
 // mergeSelectors joins a selector that was split across arguments, such as "(~a*" "+get)".

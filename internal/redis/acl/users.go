@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // Default is the name of the user of a new connection.
@@ -19,7 +21,7 @@ type Users struct {
 
 	mu       sync.Mutex // serializes Replace and guards the fields below
 	fallback *User      // the default user until one is stored
-	changed  chan struct{}
+	changed  notify.Broadcast
 }
 
 // Entry refers to one user across changes of its rules. Once the user is deleted, the entry stays
@@ -48,7 +50,7 @@ type Record struct {
 
 // NewUsers returns a table that contains only the default user.
 func NewUsers(fallback *User) *Users {
-	u := &Users{catalog: fallback.catalog, def: &Entry{name: Default}, fallback: fallback, changed: make(chan struct{})}
+	u := &Users{catalog: fallback.catalog, def: &Entry{name: Default}, fallback: fallback}
 	u.def.user.Store(fallback)
 	u.byName.Store(&map[string]*Entry{Default: u.def})
 	return u
@@ -71,7 +73,7 @@ func (u *Users) Version(name string) (version uint64, changed <-chan struct{}) {
 	if e := u.Get(name); e != nil {
 		version = e.version
 	}
-	return version, u.changed
+	return version, u.changed.Next()
 }
 
 // Replace makes the table match records. It returns the entries of deleted users and the errors of
@@ -103,8 +105,7 @@ func (u *Users) Replace(records []Record) (deleted []*Entry, errs []error) {
 			deleted = append(deleted, e)
 		}
 	}
-	close(u.changed)
-	u.changed = make(chan struct{})
+	u.changed.Notify()
 	return deleted, errs
 }
 

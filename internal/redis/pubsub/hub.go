@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -109,18 +110,11 @@ func (h *Hub) each(m *Message, fn func(s *Subscriber, pattern []byte)) (n int) {
 	return n
 }
 
-// Listening reports whether this node has any subscription. It may miss one that is added
-// concurrently.
-func (h *Hub) Listening() bool { return h.subscriptions.Load() > 0 }
-
 // Names returns the sorted names of a kind that have subscribers and match a glob. A nil glob
 // matches all names.
 func (h *Hub) Names(k Kind, match []byte) []string {
 	h.mu.RLock()
-	names := make([]string, 0, len(h.members[k]))
-	for name := range h.members[k] {
-		names = append(names, name)
-	}
+	names := slices.Collect(maps.Keys(h.members[k]))
 	h.mu.RUnlock()
 	names = slices.DeleteFunc(names, func(name string) bool { return match != nil && !glob.Match(match, []byte(name)) })
 	slices.Sort(names)

@@ -63,7 +63,7 @@ func TestDelivery(t *testing.T) {
 		t.Errorf("%d receivers after the others left", n)
 	}
 	one.Close()
-	if h.Listening() || len(h.Names(Pattern, nil)) != 0 || h.Count(Channel) != 0 {
+	if h.subscriptions.Load() != 0 || len(h.Names(Pattern, nil)) != 0 || h.Count(Channel) != 0 {
 		t.Error("something is left after all were closed")
 	}
 }

@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"maps"
 	"slices"
 	"sync/atomic"
 )
@@ -72,14 +73,7 @@ func (s *Subscriber) Has(k Kind, name []byte) bool {
 }
 
 // Names returns the sorted subscriptions of a kind.
-func (s *Subscriber) Names(k Kind) []string {
-	names := make([]string, 0, len(s.names[k]))
-	for n := range s.names[k] {
-		names = append(names, n)
-	}
-	slices.Sort(names)
-	return names
-}
+func (s *Subscriber) Names(k Kind) []string { return slices.Sorted(maps.Keys(s.names[k])) }
 
 // Count returns the number of subscriptions of a kind.
 func (s *Subscriber) Count(k Kind) int { return len(s.names[k]) }

@@ -1,8 +1,9 @@
 package stats
 
 import (
+	"encoding/hex"
 	"fmt"
-	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,27 +57,13 @@ func (m *Monitors) Feed(now time.Time, db int, from string, args [][]byte) {
 func appendQuoted(dst, text []byte) []byte {
 	dst = append(dst, '"')
 	for _, b := range text {
-		switch {
-		case b == '"' || b == '\\':
-			dst = append(dst, '\\', b)
-		case b == '\n':
-			dst = append(dst, '\\', 'n')
-		case b == '\r':
-			dst = append(dst, '\\', 'r')
-		case b == '\t':
-			dst = append(dst, '\\', 't')
-		case b == '\a':
-			dst = append(dst, '\\', 'a')
-		case b == '\b':
-			dst = append(dst, '\\', 'b')
+		switch escape := strings.IndexByte("\"\\\n\r\t\a\b", b); {
+		case escape >= 0:
+			dst = append(dst, '\\', `"\nrtab`[escape])
 		case b >= ' ' && b <= '~':
 			dst = append(dst, b)
 		default:
-			dst = append(dst, '\\', 'x')
-			if b < 16 {
-				dst = append(dst, '0')
-			}
-			dst = strconv.AppendUint(dst, uint64(b), 16)
+			dst = hex.AppendEncode(append(dst, `\x`...), []byte{b})
 		}
 	}
 	return append(dst, '"')

@@ -201,12 +201,9 @@ func (t *Table) Changed(keys []string) {
 // changed calls note for each client that tracks a key, and stops tracking it. t.mu must be held.
 func (t *Table) changed(key string, note func(*Client, string)) {
 	for c := range t.keys[key] {
-		delete(c.keys, key)
-		t.entries--
-		t.bytes -= len(key)
+		t.forget(key, c)
 		note(c, key)
 	}
-	delete(t.keys, key)
 }
 
 // forget stops tracking a key for one client. t.mu must be held.

@@ -4,6 +4,7 @@ package fsync
 import (
 	"errors"
 	"os"
+	"path/filepath"
 )
 
 // Sync makes the contents of a file or the entries of a directory durable.
@@ -13,4 +14,33 @@ func Sync(path string) error {
 		return err
 	}
 	return errors.Join(f.Sync(), f.Close())
+}
+
+// TempSuffix ends the name of a file that is not complete yet.
+const TempSuffix = ".tmp"
+
+// WriteFile replaces the content of a file atomically and durably.
+func WriteFile(path string, content []byte) error {
+	f, err := os.OpenFile(path+TempSuffix, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	return Publish(f, err, path)
+}
+
+// Publish syncs and closes the temporary file f and durably renames it to path. If err is not nil,
+// it removes the file instead.
+func Publish(f *os.File, err error, path string) error {
+	if err == nil {
+		err = f.Sync()
+	}
+	err = errors.Join(err, f.Close())
+	if err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return Sync(filepath.Dir(path))
 }

@@ -5,6 +5,7 @@ import (
 	"sort"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -49,12 +50,7 @@ type group struct {
 	dirty    bool // The group was notified while it had no watchers.
 }
 
-func (g *group) signal() {
-	select {
-	case g.wake <- struct{}{}:
-	default:
-	}
-}
+func (g *group) signal() { notify.Send(g.wake) }
 
 // leave ends the wait of a watcher whose context is done.
 func (g *group) leave(ctx context.Context, w *watcher) {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
@@ -45,20 +44,14 @@ type Service struct {
 	running sync.WaitGroup
 }
 
-var summaryRPC = rpc.NewMethod[summaryRequest, summary](rpc.NodeSummary)
+var summaryRPC = rpc.NewJSONMethod[summaryRequest, summary](rpc.NodeSummary)
 
 type summaryRequest struct{ Traffic bool }
-
-func (m *summaryRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *summaryRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 type summary struct {
 	Resources Resources
 	Traffic   []Sample
 }
-
-func (m *summary) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
-func (m *summary) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
 // Only Start may be called next.

@@ -3,6 +3,7 @@ package rpctest
 
 import (
 	"encoding/hex"
+	"encoding/json"
 	"reflect"
 	"strings"
 	"testing"
@@ -25,10 +26,16 @@ func Golden[T any, P rpc.Message[T]](t *testing.T, m T, golden string) {
 	}
 }
 
-// GoldenJSON is Golden for a message that is encoded as JSON.
-func GoldenJSON[T any, P rpc.Message[T]](t *testing.T, m T, golden string) {
+// GoldenJSON checks that m encodes to the given JSON, and that the JSON decodes to m.
+func GoldenJSON[T any](t *testing.T, m T, golden string) {
 	t.Helper()
-	Golden[T, P](t, m, hex.EncodeToString([]byte(golden)))
+	if b, err := json.Marshal(&m); err != nil || string(b) != golden {
+		t.Errorf("%T encodes to %s, %v; want %s", m, b, err, golden)
+	}
+	var got T
+	if err := json.Unmarshal([]byte(golden), &got); err != nil || !reflect.DeepEqual(got, m) {
+		t.Errorf("%T decodes to %+v, %v; want %+v", m, got, err, m)
+	}
 }
 
 // GoldenUnframed is Golden for a message whose last field has no length, so that a truncation of it
