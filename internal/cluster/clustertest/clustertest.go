@@ -11,6 +11,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/raftgroup"
 )
 
@@ -32,7 +33,7 @@ func Config(dir string, partitions int) node.Config {
 	s.Store.MemTableBytes, s.Log.SegmentBytes, s.DiskReserveBytes = 4<<20, 8<<20, 0
 	s.Timing = raftgroup.Timing{HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond}
 	s.Consistency.Interval = 0
-	return node.Config{Settings: s, Clock: Clock(), Network: raftgroup.NewLoopback("node:1"), BootID: "boot",
+	return node.Config{Settings: s, Clock: Clock(), Network: rpctest.Loopback("node:1"), BootID: "boot",
 		RandomID: func() string { return fmt.Sprintf("%040x", 1) }, Logger: zerolog.Nop()}
 }
 

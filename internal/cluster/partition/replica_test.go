@@ -15,6 +15,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition/proposal"
+	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -65,7 +66,7 @@ func onReplicaOf(t *testing.T, tune func(cfg *Config), test func(t *testing.T, r
 			t.Fatal(err)
 		}
 		defer log.Close()
-		net := raftgroup.NewLoopback("n:1")
+		net := rpctest.Loopback("n:1")
 		host := raftgroup.NewHost(raftgroup.HostConfig{NodeID: "n", Network: net, Logger: zerolog.Nop(),
 			Logs: func(id uint32) raftgroup.LogStore { return log.Group(id) }})
 		defer host.Close()

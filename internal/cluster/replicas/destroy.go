@@ -80,14 +80,20 @@ func (m *Manager) destroy(ctx context.Context, r *partition.Replica) error {
 		return m.Open(r.ID())
 	}
 	r.Machine().InvalidateReads() // A read that was confirmed while this node led must not see cleared data.
-	if err := fsm.Destroy(m.deps.Store, r.ID()); err != nil {
+	return m.erase(r.ID(), "the replica was removed from this node")
+}
+
+// erase makes the tombstone of a closed replica durable, logs message, and then removes the
+// replica's log and data.
+func (m *Manager) erase(id uint32, message string) error {
+	if err := fsm.Destroy(m.deps.Store, id); err != nil {
 		return err
 	}
 	if err := m.deps.Store.Checkpoint(nil); err != nil {
 		return err
 	}
-	m.cfg.Logger.Info().Uint32("partition", r.ID()).Msg("the replica was removed from this node")
-	return m.clearTombstone(r.ID())
+	m.cfg.Logger.Info().Uint32("partition", id).Msg(message)
+	return m.clearTombstone(id)
 }
 
 // clearTombstones finishes the removals that a restart interrupted.
@@ -214,14 +220,7 @@ func (m *Manager) destroyMerged(id uint32) error {
 	if r != nil {
 		r.Machine().InvalidateReads()
 	}
-	if err := fsm.Destroy(m.deps.Store, id); err != nil {
-		return err
-	}
-	if err := m.deps.Store.Checkpoint(nil); err != nil {
-		return err
-	}
-	m.cfg.Logger.Info().Uint32("partition", id).Msg("removed the local replica of a merged partition")
-	return m.clearTombstone(id)
+	return m.erase(id, "removed the local replica of a merged partition")
 }
 
 // awaitsMerge reports whether r is frozen for a merge that the local left replica has not yet

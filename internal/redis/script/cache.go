@@ -5,7 +5,8 @@ import (
 	"container/list"
 	"context"
 	"sync"
-	"time"
+
+	"golang.org/x/time/rate"
 
 	"kahuna/internal/redis/resp"
 )
@@ -37,8 +38,7 @@ type Cache struct {
 	used       list.List                // most recently used first
 	bytes      int
 	generation uint64
-	tokens     float64 // token bucket for the saves of EVAL
-	refilled   time.Time
+	saves      *rate.Limiter // for the saves of EVAL
 	maxBytes   int
 }
 
@@ -53,8 +53,7 @@ func NewCache(engine *Engine, store Store, maxBytes int) *Cache {
 		store:    store,
 		bySHA:    map[string]*list.Element{},
 		maxBytes: cmp.Or(maxBytes, 16<<20),
-		tokens:   savesPerSecond,
-		refilled: engine.now(),
+		saves:    rate.NewLimiter(savesPerSecond, savesPerSecond),
 	}
 }
 
@@ -177,16 +176,9 @@ func (c *Cache) reserveSave(sha string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.bySHA[sha]
-	if e == nil || e.Value.(*cached).saved {
+	if e == nil || e.Value.(*cached).saved || !c.saves.AllowN(c.engine.now(), 1) {
 		return false
 	}
-	now := c.engine.now()
-	c.tokens = min(c.tokens+now.Sub(c.refilled).Seconds()*savesPerSecond, savesPerSecond)
-	c.refilled = now
-	if c.tokens < 1 {
-		return false
-	}
-	c.tokens--
 	e.Value.(*cached).saved = true
 	return true
 }

@@ -39,6 +39,9 @@ func (n *Network) Start(id string) rpc.Peers {
 // Freeze makes calls to a node block until their context ends.
 func (n *Network) Freeze(id string) { n.handlers.Store(id, nil) }
 
+// Loopback returns the network of a single node. Calls to any other address fail.
+func Loopback(addr string) raftgroup.Network { return port{new(Network), addr} }
+
 type port struct {
 	net *Network
 	id  string
