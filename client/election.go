@@ -11,8 +11,8 @@ import (
 // Election elects one leader among its candidates, in arrival order. It uses the lock and the key
 // with its name. The leader holds the lock and publishes its value in the key. Both are attached to
 // the leader's lease, so they disappear together. If the key is deleted or overwritten, the leader
-// publishes it again, and its term ends if that fails for a TTL. An Election is safe for concurrent
-// use.
+// publishes it again, and its leadership ends if that fails for a TTL. An Election is safe for
+// concurrent use.
 type Election struct {
 	pool *Pool
 	name string
@@ -23,7 +23,7 @@ type Election struct {
 // TTLDefault.
 func (p *Pool) Election(name string, ttl time.Duration) *Election { return &Election{p, name, ttl} }
 
-// Leadership is one term of a leader. Resign must be called even if the term has ended.
+// Leadership is the time for which one candidate leads. Resign must be called even after its end.
 type Leadership struct {
 	e     *Election
 	lease *Lease
@@ -68,13 +68,13 @@ func (e *Election) campaign(ctx context.Context, value string) (*Leadership, err
 	return l, nil
 }
 
-// keepPublished restores the key until the term ends. It ends the term if it cannot confirm the key
-// for a TTL.
+// keepPublished restores the key until the leadership ends. It ends the leadership if it cannot
+// confirm the key for a TTL.
 func (l *Leadership) keepPublished() {
-	term, ttl := l.Context(), l.lease.ttl
+	leading, ttl := l.Context(), l.lease.ttl
 	deadline := time.Now().Add(ttl)
-	for sleep(term, min(ttl/6, keyCheckInterval)) {
-		ctx, cancel := context.WithDeadline(term, deadline)
+	for sleep(leading, min(ttl/6, keyCheckInterval)) {
+		ctx, cancel := context.WithDeadline(leading, deadline)
 		err := l.restoreKey(ctx)
 		cancel()
 		switch {
@@ -97,7 +97,7 @@ func (l *Leadership) restoreKey(ctx context.Context) error {
 	return l.publish(ctx)
 }
 
-// send sends a command of the term, which can be repeated, over the reserved connection.
+// send sends a command of the leadership, which can be repeated, over the reserved connection.
 func (l *Leadership) send(ctx context.Context, _ bool, args ...string) (r Reply, err error) {
 	policy := Policy{Attempt: min(l.lease.ttl/3, callTimeout), Unreachable: reachTimeout, Repeatable: true}
 	err = l.e.pool.tryReserved(ctx, policy, func(ctx context.Context, c *Client) (err error) {
@@ -138,18 +138,18 @@ func (l *Leadership) write(ctx context.Context, keys keyspace, value *string) er
 // Hold.Context.
 func (l *Leadership) Context() context.Context { return l.hold.Context() }
 
-// Token returns the fencing token of this term. Every later term has a larger one.
+// Token returns the fencing token of this leadership. Every later leadership has a larger one.
 func (l *Leadership) Token() int64 { return l.hold.Token() }
 
-// Fence returns the condition that this term has not ended.
+// Fence returns the condition that this leadership has not ended.
 func (l *Leadership) Fence() WriteOption { return IfHeld(l.e.name, l.Token()) }
 
-// Proclaim publishes a new value. Its error matches ErrLost if the term has ended.
+// Proclaim publishes a new value. Its error matches ErrLost if the leadership has ended.
 func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	return l.write(ctx, l.e.pool.keyspace, &value)
 }
 
-// Resign ends the term, so that the next candidate is elected. See Lease.Revoke.
+// Resign ends the leadership, so that the next candidate is elected. See Lease.Revoke.
 func (l *Leadership) Resign(ctx context.Context) error { return l.lease.Revoke(ctx) }
 
 // Leader is the state of an election.

@@ -105,7 +105,7 @@ func ExampleElection() {
 	defer pool.Close()
 
 	election := pool.Election("scheduler", 0)
-	term, err := election.Campaign(ctx, "machine-1")
+	leadership, err := election.Campaign(ctx, "machine-1")
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -117,7 +117,7 @@ func ExampleElection() {
 		if !leader.Elected {
 			break
 		}
-		term.Resign(ctx)
+		leadership.Resign(ctx)
 	}
 	// Output:
 	// {Elected:true Value:machine-1}

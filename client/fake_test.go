@@ -223,7 +223,7 @@ func (f *fake) lock(args []string, gone <-chan struct{}) string {
 	}
 	f.mu.Unlock()
 	for {
-		token := f.turn(name, owner, ttl(args[3]))
+		token := f.awaitLock(name, owner, ttl(args[3]))
 		if token > 0 {
 			return fmt.Sprintf(":%d\r\n", token)
 		}
@@ -242,8 +242,8 @@ func (f *fake) lock(args []string, gone <-chan struct{}) string {
 	}
 }
 
-// turn returns a token if the owner is first in the queue, and 0 otherwise.
-func (f *fake) turn(name, owner string, ttl time.Duration) int64 {
+// awaitLock returns a token if the owner is first in the queue, and 0 otherwise.
+func (f *fake) awaitLock(name, owner string, ttl time.Duration) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l := f.at(name)

@@ -72,9 +72,9 @@ func (h *holder) releaseLate() {
 		ctx, cancel = context.WithTimeout(ctx, callTimeout+h.lock.TTL)
 		defer cancel()
 	}
-	settled := time.Now().Add(callTimeout)
+	timedOut := time.Now().Add(callTimeout)
 	for pause := releaseLeast; sleep(ctx, pause); pause = min(2*pause, callTimeout) {
-		if last := time.Until(settled) <= 0; h.release(ctx) == nil && last {
+		if last := time.Until(timedOut) <= 0; h.release(ctx) == nil && last {
 			return
 		}
 	}

@@ -107,18 +107,18 @@ func TestLeaderStaysVisibleOrStepsDown(t *testing.T) {
 			}
 			f.script(map[string][]string{"LEASE GRANT": {":7\r\n"}, "LEASE RENEW": {ok}, "LOCK ": {ok}, "LOCKINFO": {ok},
 				"KGET": reads, "KSET": {ok, ok, c.write}})
-			term, err := p.Election("e", 0).Campaign(t.Context(), "first")
+			leadership, err := p.Election("e", 0).Campaign(t.Context(), "first")
 			if err == nil {
-				err = term.Proclaim(t.Context(), "second")
+				err = leadership.Proclaim(t.Context(), "second")
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(TTLDefault + 3*keyCheckInterval)
-			writes, cause := f.called("KSET"), context.Cause(term.Context())
+			writes, cause := f.called("KSET"), context.Cause(leadership.Context())
 			last := writes[len(writes)-1]
 			if !errors.Is(cause, c.cause) || c.writes > 0 && len(writes) != c.writes || !strings.HasPrefix(last, "KSET e second LEASE 7 IFHELD e 1") {
-				t.Errorf("%s: the term ended with %v after %q", name, cause, writes)
+				t.Errorf("%s: the leadership ended with %v after %q", name, cause, writes)
 			}
 		})
 	}

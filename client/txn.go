@@ -64,7 +64,7 @@ func (p *Pool) attempt(ctx context.Context, fn func(tx *Tx) error) (again bool, 
 	case !committing:
 		return false, result
 	case Uncertain(result):
-		return p.settle(ctx, tx.start, result)
+		return p.awaitOutcome(ctx, tx.start, result)
 	}
 	return aborted(result), result
 }
@@ -86,7 +86,8 @@ func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, 
 	if err == nil {
 		err = ctx.Err()
 	}
-	if committing = err == nil && tx.failed == nil; committing {
+	committing = err == nil && tx.failed == nil
+	if committing {
 		_, err = tx.pool.doWhileAlive(ctx, tx.c, "COMMIT")
 		ended = err == nil || conflict(err)
 	} else if tx.c.conn != nil && ctx.Err() == nil {
@@ -104,8 +105,8 @@ func conflict(err error) bool {
 // aborted reports whether err ends a transaction that may succeed if it runs again.
 func aborted(err error) bool { return conflict(err) || Unchanged(err) }
 
-// settle waits for the outcome of a transaction whose COMMIT returned the Uncertain error unknown.
-func (p *Pool) settle(ctx context.Context, start int64, unknown error) (again bool, err error) {
+// awaitOutcome waits for the outcome of a transaction whose COMMIT returned the Uncertain error unknown.
+func (p *Pool) awaitOutcome(ctx context.Context, start int64, unknown error) (again bool, err error) {
 	for pause := pauseFirst; ; pause = min(2*pause, pauseMax) {
 		r, err := p.call(ctx, true, "TXNSTATUS", decimal(start))
 		status := ""

@@ -169,7 +169,8 @@ func decodeAppend(d *codec.Decoder) *raft.AppendEntriesRequest {
 	index := m.PrevLogEntry
 	for i := range entries {
 		decodeEntry(d, &entries[i])
-		if index++; entries[i].Index != index || index == 0 || !validEntry(&entries[i]) {
+		index++
+		if entries[i].Index != index || index == 0 || !validEntry(&entries[i]) {
 			d.Fail()
 			return m
 		}

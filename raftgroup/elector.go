@@ -96,7 +96,7 @@ func (e *elector) untilGone() (leader raft.ServerAddress, left time.Duration) {
 func (e *elector) run() {
 	timer := time.NewTimer(e.timeout)
 	defer timer.Stop()
-	// retry is the pause after the next failed campaign, or 0 before this replica's turn.
+	// retry is the pause after the next failed campaign, or 0 before this replica's delay.
 	var retry time.Duration
 	for {
 		select {
@@ -110,7 +110,7 @@ func (e *elector) run() {
 		case wait > 0:
 			retry = 0
 		case retry == 0:
-			wait, retry = e.turn(leader), preVoteRetry
+			wait, retry = e.delay(leader), preVoteRetry
 		default:
 			e.campaign(leader)
 			wait, retry = retry, min(2*retry, e.timeout/8)
@@ -119,8 +119,8 @@ func (e *elector) run() {
 	}
 }
 
-// turn returns how long this replica lets other followers and groups go first.
-func (e *elector) turn(leader raft.ServerAddress) (wait time.Duration) {
+// delay returns how long this replica lets other followers and groups go first.
+func (e *elector) delay(leader raft.ServerAddress) (wait time.Duration) {
 	g := e.inst.group
 	if g.cfg.ID != 0 {
 		wait = firstGroupLead

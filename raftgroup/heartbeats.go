@@ -193,7 +193,8 @@ func (m *mux) dispatchHeartbeat(from raft.RPCHeader, q termQuery) heartbeatRespo
 }
 
 func appendHeartbeatResponse(b []byte, a heartbeatResponse) []byte {
-	if b = append(b, a.status); a.status != heartbeatHandled {
+	b = append(b, a.status)
+	if a.status != heartbeatHandled {
 		return b
 	}
 	return codec.AppendUint(codec.AppendBool(b, a.success), a.term, a.last, a.commit)
@@ -208,7 +209,8 @@ func decodeHeartbeatResponses(response []byte, n int) ([]heartbeatResponse, erro
 	answers := make([]heartbeatResponse, n)
 	for i := range answers {
 		a := &answers[i]
-		if a.status = d.Byte(); a.status == heartbeatHandled {
+		a.status = d.Byte()
+		if a.status == heartbeatHandled {
 			a.success, a.term, a.last, a.commit = d.Bool(), d.Uint(), d.Uint(), d.Uint()
 		}
 	}

@@ -27,8 +27,8 @@ type HostConfig struct {
 	// AdmitSpool is called with the size of a received snapshot's spool file whenever that grows.
 	// An error rejects the snapshot. It may be nil.
 	AdmitSpool func(group uint32, bytes int64) error
-	// Marks adds two numbers to the leadership checks of one group.
-	Marks Marks
+	// Piggyback adds two numbers to the leadership checks of one group.
+	Piggyback Piggyback
 	// OnLeaderChange is called when the result of Group.Leader may have changed, and when a local
 	// leader has become ready. It must not block or call the group. It may be nil.
 	OnLeaderChange func(group uint32)
@@ -104,7 +104,7 @@ func (h *Host) forget(g *Group) {
 // persists a new term before it votes, so true proves that it has not voted for a newer leader so
 // far. It promises nothing about the future.
 func (h *Host) confirmTerms(queries []termQuery) []bool {
-	h.cfg.Marks.storeFrom(queries)
+	h.cfg.Piggyback.storeFrom(queries)
 	out := make([]bool, len(queries))
 	h.mu.RLock()
 	defer h.mu.RUnlock()

@@ -110,7 +110,8 @@ func (m *mux) addSending(to raft.ServerAddress, bytes int) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	sum := m.sending[to] + bytes
-	if m.sending[to] = sum; sum == 0 {
+	m.sending[to] = sum
+	if sum == 0 {
 		delete(m.sending, to)
 	}
 	return sum
@@ -236,7 +237,8 @@ func (m *mux) route(request []byte, stream bool) (t *transport, command any, err
 	if err != nil || stream != (kind == kindInstall) {
 		return nil, nil, codec.ErrMalformed
 	}
-	if command, err = decodeRequest(kind, payload); err != nil {
+	command, err = decodeRequest(kind, payload)
+	if err != nil {
 		return nil, nil, err
 	}
 	t = m.find(group)

@@ -102,7 +102,8 @@ func (t *groupTransport) sendAhead(
 		flights = t.launchUntil(first.done, to, flights)
 	}
 	<-first.done
-	if *resp = first.resp; first.err != nil || !resp.Success {
+	*resp = first.resp
+	if first.err != nil || !resp.Success {
 		if own || resp.Term > req.Term {
 			return first.err
 		}
@@ -124,7 +125,8 @@ func (t *groupTransport) launchUntil(done <-chan struct{}, to raft.ServerAddress
 		}
 		added, last, next := t.log.unstable.nextAdd(), lastOf(prev), *prev
 		next.PrevLogTerm, next.PrevLogEntry, next.Entries = last.term, last.index, nil
-		if t.extend(&next); len(next.Entries) > 0 {
+		t.extend(&next)
+		if len(next.Entries) > 0 {
 			flights = append(flights, t.launch(to, next))
 		}
 		select {

@@ -195,7 +195,8 @@ func (k *sink) open() (err error) {
 	if k.spool != nil {
 		return nil
 	}
-	if k.spool, err = createSpool(k.snapshots.spoolPath(), k.snapMeta); err == nil {
+	k.spool, err = createSpool(k.snapshots.spoolPath(), k.snapMeta)
+	if err == nil {
 		k.ingestion = k.snapshots.startIngest(writerFunc(k.writeSpool))
 	}
 	return err

@@ -46,7 +46,7 @@ func (r *register) Snapshot() (raft.FSMSnapshot, error) {
 	b := binary.LittleEndian.AppendUint64(nil, r.applied)
 	b = binary.LittleEndian.AppendUint64(b, r.sum)
 	b = binary.LittleEndian.AppendUint64(b, r.n)
-	return image(append(b, make([]byte, 256<<10)...)), nil // long enough to be cut
+	return stateSnapshot(append(b, make([]byte, 256<<10)...)), nil // long enough to be cut
 }
 
 func (r *register) Restore(rc io.ReadCloser) error {
@@ -71,15 +71,15 @@ func (r *register) state() (sum, n uint64) {
 	return r.sum, r.n
 }
 
-type image []byte
+type stateSnapshot []byte
 
-func (i image) Persist(sink raft.SnapshotSink) error {
+func (i stateSnapshot) Persist(sink raft.SnapshotSink) error {
 	if _, err := sink.Write(i); err != nil {
 		return err
 	}
 	return sink.Close()
 }
-func (image) Release() {}
+func (stateSnapshot) Release() {}
 
 // shelf keeps the last complete snapshot. raft.InmemSnapshotStore would also keep canceled ones.
 type shelf struct {

@@ -10,9 +10,9 @@ import (
 // These exports serve the external tests, which may import simnet.
 
 type (
-	Guard     = replicaState
-	TermQuery = termQuery
-	Place     = logPosition
+	ReplicaState = replicaState
+	TermQuery    = termQuery
+	Place        = logPosition
 )
 
 var SilentLeader = silentLeader

@@ -16,9 +16,9 @@ import (
 // transportFixture is a node that sends to itself, with a script in place of Raft.
 type transportFixture struct {
 	*transport
-	t     *testing.T
-	mux   *mux
-	guard *fakeState
+	t       *testing.T
+	mux     *mux
+	replica *fakeState
 }
 
 const self = raft.ServerAddress("a")
@@ -34,7 +34,7 @@ func withTransport(t *testing.T, f func(t *testing.T, r *transportFixture)) {
 			return answers
 		})
 		g := &fakeState{terms: repeat(2, 20), first: 10, applied: 15}
-		f(t, &transportFixture{transport: m.open(1, g), t: t, mux: m, guard: g})
+		f(t, &transportFixture{transport: m.open(1, g), t: t, mux: m, replica: g})
 		m.Close()
 	})
 }
@@ -67,7 +67,7 @@ func (r *transportFixture) expect(answer any) <-chan any {
 func TestEveryCallReachesRaftAndComesBack(t *testing.T) {
 	withTransport(t, func(t *testing.T, r *transportFixture) {
 		all := requests()
-		r.guard.terms, r.guard.first, r.guard.applied = repeat(2, 300), 1, 0
+		r.replica.terms, r.replica.first, r.replica.applied = repeat(2, 300), 1, 0
 		appended := all[kindAppend].(*raft.AppendEntriesRequest)
 		appended.LeaderCommitIndex = 302
 		for _, c := range []struct {
@@ -115,7 +115,7 @@ func TestHeartbeatPassesARaftThatIsBusy(t *testing.T) {
 			t.Errorf("the first of a term must go through the main loop: %v, %d", err, beats)
 		}
 		<-seen
-		r.guard.term = 5
+		r.replica.term = 5
 		// never answered
 		go func() { _ = r.TimeoutNow("a", self, &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{}) }()
 		synctest.Wait()
@@ -137,7 +137,7 @@ func TestHeartbeatPassesARaftThatIsBusy(t *testing.T) {
 func TestHeartbeatThatRaftIgnoresIsAnError(t *testing.T) {
 	withTransport(t, func(t *testing.T, r *transportFixture) {
 		r.SetHeartbeatHandler(func(raft.RPC) {})
-		r.guard.term = 5
+		r.replica.term = 5
 		if err := r.AppendEntries("a", self, beat(5), &raft.AppendEntriesResponse{}); !errors.Is(err, ErrRemote) {
 			t.Error(err)
 		}
@@ -157,7 +157,7 @@ func TestFullQueueAnswersAtOnceAndHoldsUpNoOtherGroup(t *testing.T) {
 		if err := vote(r.transport); !errors.Is(err, ErrRemote) || time.Since(start) != 0 {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
-		other := &transportFixture{transport: r.mux.open(2, r.guard), t: t}
+		other := &transportFixture{transport: r.mux.open(2, r.replica), t: t}
 		other.expect(&raft.RequestVoteResponse{})
 		if err := vote(other.transport); err != nil || time.Since(start) != 0 {
 			t.Errorf("the other group: %v after %v", err, time.Since(start))
@@ -213,7 +213,7 @@ func TestAbstainingReplicaStaysOutOfElections(t *testing.T) {
 			}
 			rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
 		})
-		r.guard.refuses = true
+		r.replica.refuses = true
 		handle := func(kind byte, command, resp any) error {
 			response, err := r.mux.HandleCall(t.Context(), encodeRequest(putRequest(nil, kind, 1), command))
 			return errors.Join(err, decodeResponse(response, resp))
@@ -237,7 +237,7 @@ func TestAbstainingReplicaStaysOutOfElections(t *testing.T) {
 		if len(seen) != 0 {
 			t.Errorf("Raft saw %+v", seen)
 		}
-		if err := r.AppendEntries("a", self, request(r.guard.terms, 15, 17, 0), &raft.AppendEntriesResponse{}); err != nil || len(seen) != 1 {
+		if err := r.AppendEntries("a", self, request(r.replica.terms, 15, 17, 0), &raft.AppendEntriesResponse{}); err != nil || len(seen) != 1 {
 			t.Error("entries do not pass: ", err)
 		}
 		if err := install(r, 100, 2, []byte("x"), &raft.InstallSnapshotResponse{}); err != nil || len(seen) != 2 {
@@ -350,7 +350,7 @@ func TestCloseEndsEverythingAndTheGroupMayBeOpenedAgain(t *testing.T) {
 		if time.Since(start) != 0 {
 			t.Errorf("took %v", time.Since(start))
 		}
-		again := &transportFixture{transport: r.mux.open(1, r.guard), t: t}
+		again := &transportFixture{transport: r.mux.open(1, r.replica), t: t}
 		again.expect(&raft.AppendEntriesResponse{Success: true})
 		if err := again.AppendEntries("a", self, beat(1), &raft.AppendEntriesResponse{}); err != nil {
 			t.Error(err)
@@ -362,7 +362,7 @@ func TestCloseWaitsForRunningHeartbeat(t *testing.T) {
 	withTransport(t, func(t *testing.T, r *transportFixture) {
 		release, closed := make(chan struct{}), make(chan struct{})
 		r.SetHeartbeatHandler(func(raft.RPC) { <-release })
-		r.guard.term = 5
+		r.replica.term = 5
 		go func() { _ = r.AppendEntries("a", self, beat(5), &raft.AppendEntriesResponse{}) }()
 		synctest.Wait()
 		go func() { _ = r.Close(); close(closed) }()
@@ -385,10 +385,10 @@ func TestOpenAfterCloseAndTwice(t *testing.T) {
 					t.Error("opened twice")
 				}
 			}()
-			r.mux.open(1, r.guard)
+			r.mux.open(1, r.replica)
 		}()
 		r.mux.Close()
-		late := r.mux.open(1, r.guard)
+		late := r.mux.open(1, r.replica)
 		if err := late.AppendEntries("a", self, beat(1), &raft.AppendEntriesResponse{}); err == nil {
 			t.Error("a call succeeded")
 		}

@@ -125,7 +125,7 @@ func TestAdjustAppend(t *testing.T) {
 		return &fakeState{terms: terms[:last+1], first: first, applied: applied}
 	}
 	for name, c := range map[string]struct {
-		guard      *fakeState
+		replica    *fakeState
 		prev, to   uint64 // of the request
 		commit     uint64
 		wantPrev   uint64
@@ -159,7 +159,7 @@ func TestAdjustAppend(t *testing.T) {
 		"not in health: applied beyond the log":    {follower(10, 12, 14), 5, 18, 17, 0, 10, 18, 17},
 	} {
 		req := request(terms, c.prev, c.to, c.commit)
-		adjustAppend(c.guard, req)
+		adjustAppend(c.replica, req)
 		want := request(terms, c.wantPrev, c.wantPrev, c.wantCommit)
 		if c.wantFirst > 0 {
 			want.Entries = entriesOf(terms, c.wantFirst, c.wantLast)

@@ -56,7 +56,8 @@ const appendBytesMax = 1 << 20
 func limitAppendSize(req *raft.AppendEntriesRequest) {
 	size := 0
 	for i, e := range req.Entries {
-		if size += len(e.Data) + len(e.Extensions); size > appendBytesMax && i > 0 {
+		size += len(e.Data) + len(e.Extensions)
+		if size > appendBytesMax && i > 0 {
 			req.Entries = req.Entries[:i]
 			req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.Entries[i-1].Index)
 			return

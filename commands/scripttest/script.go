@@ -46,8 +46,8 @@ func Load(t testing.TB, path string) []Step {
 			continue
 		}
 		s := Step{Line: i + 1, Args: words}
-		if mark, ok := strings.CutPrefix(words[0], "@"); ok {
-			s.Mark, s.Args = mark, words[1:]
+		if modifier, ok := strings.CutPrefix(words[0], "@"); ok {
+			s.Mark, s.Args = modifier, words[1:]
 		}
 		steps = append(steps, s)
 	}

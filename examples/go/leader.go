@@ -15,28 +15,28 @@ func runLeader(ctx context.Context, pool *client.Pool, args []string) error {
 	name, machine := args[0], args[1]
 	election := pool.Election("leader:"+name, 10*time.Second)
 	for {
-		term, err := election.Campaign(ctx, machine)
+		leadership, err := election.Campaign(ctx, machine)
 		if err != nil {
 			return err
 		}
 		fmt.Println("leading")
-		err = lead(ctx, pool, term, "heartbeat/"+name, machine)
-		term.Resign(ctx) // after an error the lease expires
+		err = lead(ctx, pool, leadership, "heartbeat/"+name, machine)
+		leadership.Resign(ctx) // after an error the lease expires
 		fmt.Println("stopped leading:", err)
 	}
 }
 
-// lead writes key every second until the term ends. The server rejects a write after that, even if
-// this process was paused and has not noticed. Give any other resource term.Token().
-func lead(ctx context.Context, pool *client.Pool, term *client.Leadership, key, value string) error {
+// lead writes key every second until the leadership ends. The server rejects a write after that, even if
+// this process was paused and has not noticed. Give any other resource leadership.Token().
+func lead(ctx context.Context, pool *client.Pool, leadership *client.Leadership, key, value string) error {
 	for tick := time.Tick(time.Second); ; {
-		if _, err := pool.Set(term.Context(), key, value, term.Fence()); errors.Is(err, client.ErrCondition) {
+		if _, err := pool.Set(leadership.Context(), key, value, leadership.Fence()); errors.Is(err, client.ErrCondition) {
 			return err
 		}
 		select {
 		case <-tick:
-		case <-term.Context().Done():
-			return context.Cause(term.Context())
+		case <-leadership.Context().Done():
+			return context.Cause(leadership.Context())
 		case <-ctx.Done():
 			return ctx.Err()
 		}

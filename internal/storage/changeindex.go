@@ -45,7 +45,7 @@ var changeSpaces = [...]op.Space{op.SpaceKey, op.SpaceLock}
 // ChangeIndexed reports whether a space is in the change index.
 func ChangeIndexed(sp op.Space) bool { return slices.Contains(changeSpaces[:], sp) }
 
-// ChangeIndex controls a store's change index. To build it, call Start, wait until Settled, add all
+// ChangeIndex controls a store's change index. To build it, call Start, wait until Drained, add all
 // stored versions with a ChangeWriter, and call Complete. Only one goroutine may do that or Trim.
 type ChangeIndex struct {
 	store *Store
@@ -104,8 +104,8 @@ func (x *ChangeIndex) Start(floor op.Timestamp) bool {
 	return !x.Completed()
 }
 
-// Settled reports whether all writers that began before Start have ended.
-func (x *ChangeIndex) Settled() bool { return x.unrecorded.Load() == 0 }
+// Drained reports whether all writers that began before Start have ended.
+func (x *ChangeIndex) Drained() bool { return x.unrecorded.Load() == 0 }
 
 // Complete lets readers use the index.
 func (x *ChangeIndex) Complete() error { return x.setFloor(op.Timestamp(x.floor.Load())) }
@@ -133,7 +133,8 @@ func (x *ChangeIndex) Trim(below op.Timestamp) (freed int64, err error) {
 		rows, reached := 0, below
 		lo, hi := appendChangeHead(nil, sp, x.trimmed[i]), appendChangeHead(nil, sp, below)
 		err := b.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
-			if rows++; rows > trimRowsMax {
+			rows++
+			if rows > trimRowsMax {
 				reached = ChangeTime(key)
 				return false, nil
 			}
@@ -218,12 +219,14 @@ func (e *changeEntry) head() uint64 { return uint64(e.space)<<48 | uint64(e.ts>>
 func (w *ChangeWriter) Begin(s *Store) {
 	x := &s.changes
 	w.index, w.entries, w.keys = x, w.entries[:0], w.keys[:0]
-	if w.recording = x.started.Load(); w.recording {
+	w.recording = x.started.Load()
+	if w.recording {
 		return
 	}
-	// Either this writer sees Start, or Settled sees this writer.
+	// Either this writer sees Start, or Drained sees this writer.
 	x.unrecorded.Add(1)
-	if w.recording = x.started.Load(); w.recording {
+	w.recording = x.started.Load()
+	if w.recording {
 		x.unrecorded.Add(-1)
 	}
 }

@@ -63,11 +63,11 @@ func (c *checkpointer) run(capture func()) error {
 	if _, err := c.readMems(false); err != nil {
 		return err
 	}
-	marks, size, err := c.capture()
+	extents, size, err := c.capture()
 	if err != nil {
 		return err
 	}
-	for _, m := range marks {
+	for _, m := range extents {
 		// A missing file was flushed to a table, which is durable.
 		if err := fsync.Sync(filepath.Join(c.dir, badgerx.MemName(m.ID))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -84,7 +84,7 @@ func (c *checkpointer) run(capture func()) error {
 		return err
 	}
 	stopped := c.space.retry("checkpoint", func() bool {
-		err = writeCheckpoint(c.dir, &checkpoint{boot: c.boot, manifest: size, mems: marks})
+		err = writeCheckpoint(c.dir, &checkpoint{boot: c.boot, manifest: size, mems: extents})
 		return !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT)
 	})
 	return cmp.Or(stopped, err)
@@ -92,20 +92,20 @@ func (c *checkpointer) run(capture func()) error {
 
 // capture returns the lengths of the memtable logs and of MANIFEST at one moment between Badger
 // commits.
-func (c *checkpointer) capture() ([]badgerx.MemMark, int64, error) {
+func (c *checkpointer) capture() ([]badgerx.MemExtent, int64, error) {
 	c.commits.shut()
 	defer c.commits.open()
 	size, err := badgerx.ManifestBytes(c.dir)
 	if err != nil {
 		return nil, 0, err
 	}
-	marks, err := c.readMems(true)
-	return marks, size, err
+	extents, err := c.readMems(true)
+	return extents, size, err
 }
 
 // readMems continues reading all memtable logs. If quiescent is set, no write is in progress, so
 // each log must end with a complete transaction.
-func (c *checkpointer) readMems(quiescent bool) ([]badgerx.MemMark, error) {
+func (c *checkpointer) readMems(quiescent bool) ([]badgerx.MemExtent, error) {
 	files, _, err := badgerx.ListFiles(c.dir)
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (c *checkpointer) readMems(quiescent bool) ([]badgerx.MemMark, error) {
 			delete(c.mems, id)
 		}
 	}
-	var marks []badgerx.MemMark
+	var extents []badgerx.MemExtent
 	for _, m := range files {
 		log := c.mems[m.ID]
 		if log == nil {
@@ -127,10 +127,10 @@ func (c *checkpointer) readMems(quiescent bool) ([]badgerx.MemMark, error) {
 			return nil, err
 		}
 		if there && log.First != 0 {
-			marks = append(marks, badgerx.MemMark{ID: m.ID, End: log.End, First: log.First})
+			extents = append(extents, badgerx.MemExtent{ID: m.ID, End: log.End, First: log.First})
 		}
 	}
-	return marks, nil
+	return extents, nil
 }
 
 func writeCheckpoint(dir string, c *checkpoint) error {

@@ -178,7 +178,8 @@ func (r *compactor) rotateMemtable() error {
 		if err := r.writePadding(&write{key: paddingKey, value: make([]byte, r.limits.valueBytes)}); err != nil {
 			return err
 		}
-		if now, err = r.newestMem(); err != nil {
+		now, err = r.newestMem()
+		if err != nil {
 			return err
 		}
 	}

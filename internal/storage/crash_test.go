@@ -1,7 +1,5 @@
 package storage
 
-import "kahuna/internal/storage/badgerx"
-
 import (
 	"bufio"
 	"bytes"
@@ -16,6 +14,7 @@ import (
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/storage/badgerx"
 )
 
 // crashHistory fills a test memtable with a few thousand batches.
@@ -177,7 +176,7 @@ func loseUnsynced(t *testing.T, dir string, rnd *rand.Rand) {
 	must(t, err)
 	for _, m := range mems {
 		path := filepath.Join(dir, m.Name)
-		mark, listed := last.find(m.ID)
+		extent, listed := last.find(m.ID)
 		b, err := os.ReadFile(path)
 		must(t, err)
 		if !listed && rnd.IntN(6) == 0 {
@@ -185,13 +184,13 @@ func loseUnsynced(t *testing.T, dir string, rnd *rand.Rand) {
 			continue
 		}
 		const page = 4096
-		for at := (mark.End + page - 1) / page * page; at < int64(len(b)); at += page {
+		for at := (extent.End + page - 1) / page * page; at < int64(len(b)); at += page {
 			if rnd.IntN(4) == 0 {
 				clear(b[at:min(at+page, int64(len(b)))])
 			}
 		}
 		if rnd.IntN(4) == 0 { // the rest of the last synced page may be lost too
-			clear(b[mark.End:min(int64(len(b)), (mark.End+page-1)/page*page)])
+			clear(b[extent.End:min(int64(len(b)), (extent.End+page-1)/page*page)])
 		}
 		must(t, os.WriteFile(path, b, 0o600))
 	}
@@ -276,14 +275,14 @@ func TestPowerCutDropsFlushedMemtable(t *testing.T) {
 	}
 	early, err := os.ReadFile(filepath.Join(dir, mems[0].Name))
 	must(t, err)
-	mark, err := os.ReadFile(filepath.Join(dir, checkpointFile))
+	saved, err := os.ReadFile(filepath.Join(dir, checkpointFile))
 	must(t, err)
 	b := s.NewBatch()
 	b.Delete([]byte("victim"))
 	must(t, b.Commit())
 	must(t, s.Close()) // flushes; compaction may now drop the key and its tombstone
 	must(t, os.WriteFile(filepath.Join(dir, mems[0].Name), early, 0o600))
-	must(t, os.WriteFile(filepath.Join(dir, checkpointFile), mark, 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, checkpointFile), saved, 0o600))
 	o := testOptions(dir)
 	o.BootID = "boot-2"
 	p, err := planRecovery(dir, o.BootID)

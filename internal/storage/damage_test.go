@@ -2,12 +2,6 @@ package storage
 
 import (
 	"bytes"
-
-	"kahuna/internal/base/codec"
-	"kahuna/internal/storage/badgerx"
-)
-
-import (
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -21,8 +15,10 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/storage/badgerx"
 )
 
 // runDir returns the directory of a killed store that has tables and a memtable, and its progress.
@@ -365,10 +361,10 @@ func TestManifestTail(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			to := copyDir(t, dir)
-			mark, err := readCheckpoint(to)
+			last, err := readCheckpoint(to)
 			must(t, err)
-			mark.manifest = c.durable
-			must(t, writeCheckpoint(to, mark))
+			last.manifest = c.durable
+			must(t, writeCheckpoint(to, last))
 			must(t, os.WriteFile(filepath.Join(to, badger.ManifestFilename), c.content, 0o600))
 			s, err := Open(testOptions(to))
 			if (err == nil) != c.ok {

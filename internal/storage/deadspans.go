@@ -105,7 +105,8 @@ func (l deadList) after(key []byte) deadList {
 	if len(l) == 0 || bytes.Compare(l[0].hi, key) > 0 {
 		return l
 	}
-	if l = l[1:]; len(l) == 0 || bytes.Compare(l[0].hi, key) > 0 {
+	l = l[1:]
+	if len(l) == 0 || bytes.Compare(l[0].hi, key) > 0 {
 		return l // the usual case in a scan
 	}
 	return l[sort.Search(len(l), func(i int) bool { return bytes.Compare(l[i].hi, key) > 0 }):]
@@ -113,7 +114,8 @@ func (l deadList) after(key []byte) deadList {
 
 // holding returns the span that contains a key, or nil.
 func (l deadList) holding(key []byte) *deadSpan {
-	if l = l.after(key); len(l) > 0 && bytes.Compare(l[0].lo, key) <= 0 {
+	l = l.after(key)
+	if len(l) > 0 && bytes.Compare(l[0].lo, key) <= 0 {
 		return l[0]
 	}
 	return nil
@@ -127,7 +129,8 @@ func (l deadList) replace(lo, hi []byte, spans deadList) deadList {
 		all = append(all, rest[0].part(rest[0].lo, lo))
 	}
 	all = append(all, spans...)
-	if rest = rest.after(hi); len(rest) > 0 && bytes.Compare(rest[0].lo, hi) < 0 {
+	rest = rest.after(hi)
+	if len(rest) > 0 && bytes.Compare(rest[0].lo, hi) < 0 {
 		all, rest = append(all, rest[0].part(hi, rest[0].hi)), rest[1:]
 	}
 	return append(all, rest...)

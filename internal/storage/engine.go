@@ -1,15 +1,15 @@
 package storage
 
-import "kahuna/internal/storage/badgerx"
-
 import (
 	"bytes"
 	"errors"
 
 	badger "github.com/dgraph-io/badger/v4"
+
+	"kahuna/internal/storage/badgerx"
 )
 
-// engine is the Badger database with the guards that every call into it passes.
+// engine is the Badger database with the checks that every call into it passes.
 type engine struct {
 	dir    string
 	limits limits
@@ -17,7 +17,7 @@ type engine struct {
 	// badgerOptions are those with which db was opened.
 	badgerOptions badger.Options
 	fatal         *fatalState
-	space         *spaceGuard
+	space         *spaceBudget
 	pacer         pacer
 	// mismatchesAtOpen is the process's count of checksum mismatches when Badger was opened.
 	mismatchesAtOpen uint64

@@ -1,10 +1,10 @@
 package storage
 
-import "kahuna/internal/storage/badgerx"
-
 import (
 	"errors"
 	"fmt"
+
+	"kahuna/internal/storage/badgerx"
 )
 
 var (

@@ -12,13 +12,13 @@ import (
 
 // fatalState holds the first fatal error of a store.
 type fatalState struct {
-	first  atomic.Pointer[FatalError]
-	once   sync.Once
-	raised chan struct{} // closed at the first fatal error
-	armed  atomic.Bool   // false while Badger opens, when Open returns the error instead of reporting it
-	log    zerolog.Logger
-	notify func(error)
-	mark   func(*DamagedError) // records damage on disk for the next Open
+	first        atomic.Pointer[FatalError]
+	once         sync.Once
+	raised       chan struct{} // closed at the first fatal error
+	armed        atomic.Bool   // false while Badger opens, when Open returns the error instead of reporting it
+	log          zerolog.Logger
+	notify       func(error)
+	recordDamage func(*DamagedError) // records damage on disk for the next Open
 }
 
 // raise records err if it is the first fatal error, and returns the first one.
@@ -29,8 +29,8 @@ func (f *fatalState) raise(err error) error {
 		if armed {
 			f.log.Error().Err(err).Msg("fatal storage error; stopping the store")
 		}
-		if damage, ok := err.(*DamagedError); ok && f.mark != nil {
-			f.mark(damage)
+		if damage, ok := err.(*DamagedError); ok && f.recordDamage != nil {
+			f.recordDamage(damage)
 		}
 		close(f.raised)
 		if armed && f.notify != nil {

@@ -31,16 +31,16 @@ type checkpoint struct {
 	boot     string // kernel boot ID when it was written
 	clean    bool   // the store was closed, so all data is in tables
 	manifest int64  // durable length of MANIFEST
-	mems     []badgerx.MemMark
+	mems     []badgerx.MemExtent
 }
 
-func (c *checkpoint) find(id uint64) (badgerx.MemMark, bool) {
+func (c *checkpoint) find(id uint64) (badgerx.MemExtent, bool) {
 	for _, m := range c.mems {
 		if m.ID == id {
 			return m, true
 		}
 	}
-	return badgerx.MemMark{}, false
+	return badgerx.MemExtent{}, false
 }
 
 func (c *checkpoint) encode() []byte {
@@ -64,7 +64,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 		return nil, bad
 	}
 	for r.Len() > 0 {
-		var m badgerx.MemMark
+		var m badgerx.MemExtent
 		if _, err := fmt.Fscanf(r, "mem %d %d %d\n", &m.ID, &m.End, &m.First); err != nil {
 			return nil, bad
 		}

@@ -1,11 +1,11 @@
 package storage
 
-import "kahuna/internal/storage/badgerx"
-
 import (
 	badger "github.com/dgraph-io/badger/v4"
 	badgeroptions "github.com/dgraph-io/badger/v4/options"
 	"github.com/rs/zerolog"
+
+	"kahuna/internal/storage/badgerx"
 )
 
 // Options configure a store.

@@ -17,9 +17,9 @@ import (
 // recoveryPlan lists the changes that the directory needs before Badger opens it. Planning modifies
 // nothing, so a store that turns out to be damaged stays as it was found.
 type recoveryPlan struct {
-	remove   []string          // file names
-	truncate map[string]int64  // new length by file name
-	keep     []badgerx.MemMark // the remaining memtable logs, after truncation
+	remove   []string            // file names
+	truncate map[string]int64    // new length by file name
+	keep     []badgerx.MemExtent // the remaining memtable logs, after truncation
 	// manifest is the valid length of MANIFEST, or 0 if it does not exist yet.
 	manifest int64
 	// aborted is the record to remove from MANIFEST, or nil.
@@ -99,7 +99,7 @@ func (p *recoveryPlan) verifyTables(dir string, last *checkpoint) (ids []uint64,
 	}
 	// checkMissing finds a lost log of a flush that followed the checkpoint. For an earlier flush, a
 	// checkpointed log must continue the tables without a gap.
-	continues := func(m badgerx.MemMark) bool { return m.First == flushed+1 }
+	continues := func(m badgerx.MemExtent) bool { return m.First == flushed+1 }
 	if aborted.Flush && aborted.Offset < last.manifest && !slices.ContainsFunc(last.mems, continues) {
 		return nil, 0, failure
 	}
@@ -123,10 +123,10 @@ func checkNeverWritten(last *checkpoint, mems []badgerx.MemFile, rest badgerx.Ot
 
 // checkMissing returns an error if a checkpointed log is missing and was not flushed to a table.
 func checkMissing(last *checkpoint, mems []badgerx.MemFile, flushed uint64) error {
-	for _, mark := range last.mems {
-		there := slices.ContainsFunc(mems, func(m badgerx.MemFile) bool { return m.ID == mark.ID && m.Size > 0 })
-		if !there && mark.First > flushed {
-			return &DamagedError{File: badgerx.MemName(mark.ID), Reason: "the file is missing and was not flushed to a table"}
+	for _, extent := range last.mems {
+		there := slices.ContainsFunc(mems, func(m badgerx.MemFile) bool { return m.ID == extent.ID && m.Size > 0 })
+		if !there && extent.First > flushed {
+			return &DamagedError{File: badgerx.MemName(extent.ID), Reason: "the file is missing and was not flushed to a table"}
 		}
 	}
 	return nil
@@ -148,14 +148,14 @@ func (p *recoveryPlan) afterKill(dir string, last *checkpoint, mems []badgerx.Me
 			p.remove = append(p.remove, m.Name)
 			continue
 		}
-		mark, err := badgerx.CheckMem(dir, m, m.ID == newest)
+		extent, err := badgerx.CheckMem(dir, m, m.ID == newest)
 		if err != nil {
 			return err
 		}
-		if old, ok := last.find(m.ID); ok && mark.End < old.End {
-			return shortLogError(m.Name, mark.End, old.End)
+		if old, ok := last.find(m.ID); ok && extent.End < old.End {
+			return shortLogError(m.Name, extent.End, old.End)
 		}
-		p.retain(m, mark)
+		p.retain(m, extent)
 	}
 	return nil
 }
@@ -168,28 +168,28 @@ func (p *recoveryPlan) afterPowerLoss(dir string, last *checkpoint, mems []badge
 			p.remove = append(p.remove, m.Name)
 			continue
 		}
-		mark, err := badgerx.ScanMem(dir, m, old.End)
+		extent, err := badgerx.ScanMem(dir, m, old.End)
 		if err != nil {
 			return err
 		}
-		if mark.End != old.End || mark.First != old.First {
-			return shortLogError(m.Name, mark.End, old.End)
+		if extent.End != old.End || extent.First != old.First {
+			return shortLogError(m.Name, extent.End, old.End)
 		}
-		p.retain(m, mark)
+		p.retain(m, extent)
 	}
 	return nil
 }
 
-// retain keeps a memtable log up to mark.
-func (p *recoveryPlan) retain(m badgerx.MemFile, mark badgerx.MemMark) {
-	if mark.First == 0 {
+// retain keeps a memtable log up to extent.
+func (p *recoveryPlan) retain(m badgerx.MemFile, extent badgerx.MemExtent) {
+	if extent.First == 0 {
 		p.remove = append(p.remove, m.Name)
 		return
 	}
-	if mark.End < m.Size {
-		p.truncate[m.Name] = mark.End
+	if extent.End < m.Size {
+		p.truncate[m.Name] = extent.End
 	}
-	p.keep = append(p.keep, mark)
+	p.keep = append(p.keep, extent)
 }
 
 // apply executes the plan durably.

@@ -9,7 +9,7 @@ import (
 	"kahuna/internal/storage/badgerx"
 )
 
-// spaceGuard keeps Badger from writing to a full disk. Badger writes memtable logs and tables
+// spaceBudget keeps Badger from writing to a full disk. Badger writes memtable logs and tables
 // through sparse memory-mapped files, so the kernel reports a full disk with SIGBUS, which kills
 // the process.
 //
@@ -22,7 +22,7 @@ import (
 //
 // Waiting is the last resort, because commits block once the write buffer is full. The owner of the
 // store should stop accepting data while less than Store.Headroom is free.
-type spaceGuard struct {
+type spaceBudget struct {
 	*engine
 	// free measures the free space. If it is nil, nothing ever waits.
 	free          func() (uint64, error)
@@ -56,32 +56,32 @@ const (
 
 // tableBytes bounds the table that one memtable becomes. The last transaction may exceed the
 // memtable's size by 15%, and a table has an index.
-func (g *spaceGuard) tableBytes() int64 { return g.memtableBytes / 4 * 5 }
+func (b *spaceBudget) tableBytes() int64 { return b.memtableBytes / 4 * 5 }
 
 // margin is left free by every claim. It covers one transaction and the small files.
-func (g *spaceGuard) margin() int64 { return g.memtableBytes / 4 }
+func (b *spaceBudget) margin() int64 { return b.memtableBytes / 4 }
 
 // memtables returns the ID of the active memtable, and the space for the tables of the full ones.
-func (g *spaceGuard) memtables() (active uint64, flushBytes int64) {
-	mems, _, err := badgerx.ListFiles(g.dir)
+func (b *spaceBudget) memtables() (active uint64, flushBytes int64) {
+	mems, _, err := badgerx.ListFiles(b.dir)
 	if err != nil || len(mems) == 0 {
-		return g.active, memTablesMax * g.tableBytes()
+		return b.active, memTablesMax * b.tableBytes()
 	}
-	return mems[len(mems)-1].ID, int64(len(mems)-1) * g.tableBytes()
+	return mems[len(mems)-1].ID, int64(len(mems)-1) * b.tableBytes()
 }
 
 // has reports whether the disk has n bytes free. A disk that cannot be measured counts as empty.
-func (g *spaceGuard) has(n int64) bool {
-	if g.free == nil {
+func (b *spaceBudget) has(n int64) bool {
+	if b.free == nil {
 		return true
 	}
-	free, err := g.free()
+	free, err := b.free()
 	return err != nil || free >= uint64(n)
 }
 
 // claimed returns the sum of the claims of the running compactions. The caller holds mu.
-func (g *spaceGuard) claimed() (n int64) {
-	for _, claim := range g.compactions {
+func (b *spaceBudget) claimed() (n int64) {
+	for _, claim := range b.compactions {
 		n += claim
 	}
 	return n
@@ -89,30 +89,30 @@ func (g *spaceGuard) claimed() (n int64) {
 
 // fits reports whether n bytes and the margin are free in addition to the pending flushes and the
 // running compactions. The caller holds mu.
-func (g *spaceGuard) fits(n int64) bool {
-	_, flushes := g.memtables()
-	return g.has(n + g.margin() + flushes + g.claimed())
+func (b *spaceBudget) fits(n int64) bool {
+	_, flushes := b.memtables()
+	return b.has(n + b.margin() + flushes + b.claimed())
 }
 
 // retry calls try until it returns true. After Store.StopWaiting it stops the store instead of
 // waiting.
-func (g *spaceGuard) retry(work string, try func() bool) error {
+func (b *spaceBudget) retry(work string, try func() bool) error {
 	for waited := false; ; waited = true {
 		if try() {
 			if waited {
-				g.fatal.log.Info().Str("work", work).Msg("the store has disk space again")
+				b.fatal.log.Info().Str("work", work).Msg("the store has disk space again")
 			}
 			return nil
 		}
 		if !waited {
-			g.fatal.log.Warn().Str("work", work).Msg("the store is waiting for disk space; free space on the disk of the data directory")
+			b.fatal.log.Warn().Str("work", work).Msg("the store is waiting for disk space; free space on the disk of the data directory")
 		}
 		select {
 		case <-time.After(spaceRetryInterval):
-		case <-g.interrupted:
-			return g.fatal.halt(ErrNoSpace)
-		case <-g.fatal.raised:
-			return g.fatal.check()
+		case <-b.interrupted:
+			return b.fatal.halt(ErrNoSpace)
+		case <-b.fatal.raised:
+			return b.fatal.check()
 		}
 	}
 }
@@ -120,63 +120,64 @@ func (g *spaceGuard) retry(work string, try func() bool) error {
 // beginWrite claims the space for a Badger transaction. If it returns nil, the caller must call
 // endWrite. A transaction that cannot cause a flush needs only its own size, so that a node on a
 // nearly full disk can still take the checkpoint that it needs to start.
-func (g *spaceGuard) beginWrite(writes run) error {
-	if g.free == nil {
+func (b *spaceBudget) beginWrite(writes run) error {
+	if b.free == nil {
 		return nil
 	}
 	size := int64(memtableEntryOverhead) * 2 // the witness key and the commit marker
 	for _, w := range writes {
 		size += int64(len(w.key) + len(w.value) + memtableEntryOverhead)
 	}
-	return g.retry("write", func() bool {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		active, flushes := g.memtables()
-		if active != g.active {
-			g.active, g.filled = active, g.recent
+	return b.retry("write", func() bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		active, flushes := b.memtables()
+		if active != b.active {
+			b.active, b.filled = active, b.recent
 		}
 		need := size + smallFilesBytes
-		if g.filled+size >= g.flushAt {
-			need = g.tableBytes() + g.margin()
+		if b.filled+size >= b.flushAt {
+			need = b.tableBytes() + b.margin()
 		}
-		if !g.has(need + flushes + g.claimed()) {
+		if !b.has(need + flushes + b.claimed()) {
 			return false
 		}
-		if g.writers++; g.writers == 1 {
-			g.recent = 0
+		b.writers++
+		if b.writers == 1 {
+			b.recent = 0
 		}
-		g.filled, g.recent = g.filled+size, g.recent+size
+		b.filled, b.recent = b.filled+size, b.recent+size
 		return true
 	})
 }
 
-func (g *spaceGuard) endWrite() {
-	if g.free != nil {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.writers--
+func (b *spaceBudget) endWrite() {
+	if b.free != nil {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.writers--
 	}
 }
 
 // beforeTable blocks a compaction until it may write its next table. The first call claims the
 // space for all tables, so a waiting compaction normally occupies none. Later calls wait only if
 // another program has taken the claimed space.
-func (g *spaceGuard) beforeTable(worker int) {
-	<-g.opened
+func (b *spaceBudget) beforeTable(worker int) {
+	<-b.opened
 	try := func() bool {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if _, running := g.compactions[worker]; running {
-			return g.has(g.margin())
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if _, running := b.compactions[worker]; running {
+			return b.has(b.margin())
 		}
-		claim := g.inputs.Largest(g.db, 0)
-		ok := g.fits(claim + int64(min(g.writers, 1))*g.tableBytes())
+		claim := b.inputs.Largest(b.db, 0)
+		ok := b.fits(claim + int64(min(b.writers, 1))*b.tableBytes())
 		if ok {
-			g.compactions[worker] = claim
+			b.compactions[worker] = claim
 		}
 		return ok
 	}
-	if g.retry("compaction", try) == nil {
+	if b.retry("compaction", try) == nil {
 		return
 	}
 	// The store has stopped. A compaction cannot be cancelled, so it ends only if there is space.
@@ -186,45 +187,45 @@ func (g *spaceGuard) beforeTable(worker int) {
 }
 
 // compactionDone releases the claim of a compaction.
-func (g *spaceGuard) compactionDone(worker int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	delete(g.compactions, worker)
+func (b *spaceBudget) compactionDone(worker int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.compactions, worker)
 }
 
 // canFlush reports whether there is space to flush all memtables, as Badger does when it closes.
-func (g *spaceGuard) canFlush() bool {
-	return g.leavesMargin(g.tableBytes())
+func (b *spaceBudget) canFlush() bool {
+	return b.leavesMargin(b.tableBytes())
 }
 
-func (g *spaceGuard) headroom() int64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	_, flushes := g.memtables()
-	return g.margin() + flushes + g.tableBytes() + g.inputs.Largest(g.db, g.memtableBytes)
+func (b *spaceBudget) headroom() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	_, flushes := b.memtables()
+	return b.margin() + flushes + b.tableBytes() + b.inputs.Largest(b.db, b.memtableBytes)
 }
 
 // leavesHeadroom reports whether the headroom is still free after allocating n bytes.
-func (g *spaceGuard) leavesHeadroom(n int64) bool { return g.has(n + g.headroom()) }
+func (b *spaceBudget) leavesHeadroom(n int64) bool { return b.has(n + b.headroom()) }
 
 // leavesMargin reports whether the work in progress still fits after allocating n bytes.
-func (g *spaceGuard) leavesMargin(n int64) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.fits(n + int64(min(g.writers, 1))*g.tableBytes())
+func (b *spaceBudget) leavesMargin(n int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.fits(n + int64(min(b.writers, 1))*b.tableBytes())
 }
 
 // canCompact reports whether the largest compaction could start now.
-func (g *spaceGuard) canCompact() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.fits(g.inputs.Largest(g.db, 0))
+func (b *spaceBudget) canCompact() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.fits(b.inputs.Largest(b.db, 0))
 }
 
 // checkOpen returns ErrNoSpace unless Badger can create its files and flush the memtable logs that
 // it finds. It flushes them one at a time and deletes each afterwards.
-func (g *spaceGuard) checkOpen() error {
-	mems, _, err := badgerx.ListFiles(g.dir)
+func (b *spaceBudget) checkOpen() error {
+	mems, _, err := badgerx.ListFiles(b.dir)
 	if err != nil {
 		return err
 	}
@@ -232,8 +233,8 @@ func (g *spaceGuard) checkOpen() error {
 	for _, m := range mems {
 		need = max(need, smallFilesBytes+m.Size+m.Size/10)
 	}
-	if !g.has(need) {
-		return fmt.Errorf("%w: opening %s needs %d free bytes; free that much and start again", ErrNoSpace, g.dir, need)
+	if !b.has(need) {
+		return fmt.Errorf("%w: opening %s needs %d free bytes; free that much and start again", ErrNoSpace, b.dir, need)
 	}
 	return nil
 }

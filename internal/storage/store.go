@@ -116,7 +116,7 @@ func newStore(o Options) *Store {
 		commits: newGate(),
 		ended:   make(chan struct{}),
 	}
-	e.space = &spaceGuard{
+	e.space = &spaceBudget{
 		engine: e, free: o.DiskFree, memtableBytes: o.MemTableBytes, flushAt: o.FlushBytes,
 		opened: make(chan struct{}), interrupted: make(chan struct{}), compactions: map[int]int64{},
 	}
@@ -131,7 +131,7 @@ func newStore(o Options) *Store {
 	s.compactor.checkpointer = s.checkpointer
 	s.checkpointer.idle <- struct{}{}
 	s.writeSets.New = func() any { return new(writeSet) }
-	s.fatal.mark = func(e *DamagedError) {
+	s.fatal.recordDamage = func(e *DamagedError) {
 		if err := fsync.WriteFile(filepath.Join(o.Dir, damagedFile), []byte(e.Error()+"\n")); err != nil {
 			o.Logger.Error().Err(err).Msg("failed to write the DAMAGED marker file")
 		}

@@ -1,11 +1,11 @@
 package storage
 
-import "kahuna/internal/storage/badgerx"
-
 import (
 	"bytes"
 	"hash/maphash"
 	"slices"
+
+	"kahuna/internal/storage/badgerx"
 )
 
 // write sets or deletes one key.

@@ -149,7 +149,7 @@ func TestCrashBetweenWriteAndSync(t *testing.T) {
 		c.before, c.after = before, models
 		l.mu.Unlock()
 		check(t, models[r.Intn(3)].step(r, l))
-		settle(l)
+		awaitIdle(l)
 	}
 	c.before = nil
 	check(t, l.Close())
@@ -395,7 +395,7 @@ func TestMissingFiles(t *testing.T) {
 	reset(t, from, dir)
 	check(t, os.Remove(filepath.Join(dir, watermarkName)))
 	if got := outcome(t, dir); got != "corrupt" {
-		t.Errorf("without mark: %s", got)
+		t.Errorf("without the watermark: %s", got)
 	}
 	reset(t, from, dir)
 	numbers, _, _ := list(dir)
@@ -474,8 +474,8 @@ func TestReadDetectsCorruption(t *testing.T) {
 
 func crcOf(seed uint32, b []byte) uint32 { return crc32.Update(seed, castagnoli, b) }
 
-// settle returns when the writer has nothing left to collect.
-func settle(l *Log) {
+// awaitIdle returns when the writer has nothing left to collect.
+func awaitIdle(l *Log) {
 	for {
 		l.mu.Lock()
 		idle := !l.mayCollect && len(l.queue) == 0 || l.fatal != nil

@@ -304,23 +304,23 @@ func TestBatchesAreSplit(t *testing.T) {
 // The watermark is written within a second after a batch, not with each batch and not when idle.
 func TestWatermarkAdvancesLazily(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		marks := atomic.Int32{}
+		watermarks := atomic.Int32{}
 		o := options(t.TempDir())
 		o.SegmentBytes = 1 << 20
 		o.Sync = func(f *os.File) error {
 			if strings.HasSuffix(f.Name(), watermarkName) {
-				marks.Add(1)
+				watermarks.Add(1)
 			}
 			return nil
 		}
 		l := open(t, o)
 		synctest.Wait()
-		marks.Store(0)
+		watermarks.Store(0)
 		for i := uint64(1); i <= 300; i++ {
 			check(t, l.Group(1).StoreLogs(run(i, i, 1, 50)))
 			time.Sleep(10 * time.Millisecond)
 		}
-		if n := marks.Load(); n < 2 || n > 4 {
+		if n := watermarks.Load(); n < 2 || n > 4 {
 			t.Errorf("%d watermark writes in 3 s of writing", n)
 		}
 		time.Sleep(10 * time.Second)
@@ -328,11 +328,11 @@ func TestWatermarkAdvancesLazily(t *testing.T) {
 		m, err := openWatermark(o)
 		check(t, err)
 		if m.current.seq != l.Stats().Sequence || m.current.clean {
-			t.Errorf("mark %+v at batch %d", m.current, l.Stats().Sequence)
+			t.Errorf("watermark %+v at batch %d", m.current, l.Stats().Sequence)
 		}
 		check(t, m.f.Close())
-		if n := marks.Load(); n > 5 {
-			t.Errorf("%d marks", n)
+		if n := watermarks.Load(); n > 5 {
+			t.Errorf("%d watermarks", n)
 		}
 		check(t, l.Close())
 		m, err = openWatermark(o)

@@ -143,7 +143,8 @@ func (l *Log) segmentFor(need int64, urgent, wait bool) (*segment, error) {
 	}
 	if next == nil && wait {
 		var err error
-		if next, err = l.awaitNext(); err != nil {
+		next, err = l.awaitNext()
+		if err != nil {
 			return nil, err
 		}
 	}

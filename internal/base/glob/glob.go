@@ -18,10 +18,10 @@ func Match(pattern, text []byte) bool {
 // product of the lengths.
 func greedy(pattern, text []byte) bool {
 	p, t := 0, 0
-	star, mark := -1, 0
+	star, resume := -1, 0
 	for t < len(text) {
 		if p < len(pattern) && pattern[p] == '*' {
-			star, mark = p, t
+			star, resume = p, t
 			p++
 			continue
 		}
@@ -32,8 +32,8 @@ func greedy(pattern, text []byte) bool {
 		if star < 0 {
 			return false
 		}
-		mark++
-		p, t = star+1, mark
+		resume++
+		p, t = star+1, resume
 	}
 	for p < len(pattern) && pattern[p] == '*' {
 		p++

@@ -49,7 +49,7 @@ func TestExhaustedPoolDelaysThenRefuses(t *testing.T) {
 func TestWaitLastsWhileTheQueueAdvances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := testPool()
-		const turn = 300 * time.Millisecond
+		const held = 300 * time.Millisecond
 		var served, refused atomic.Int64
 		for range 30 { // Each needs the overdraft, so they run one at a time.
 			go func() {
@@ -60,11 +60,11 @@ func TestWaitLastsWhileTheQueueAdvances(t *testing.T) {
 					return
 				}
 				served.Add(1)
-				time.Sleep(turn)
+				time.Sleep(held)
 			}()
 		}
-		time.Sleep(timeoutsPerWait*time.Second + turn)
-		if want := int64(timeoutsPerWait*time.Second/turn) + 1; served.Load() != want || refused.Load() != 30-want {
+		time.Sleep(timeoutsPerWait*time.Second + held)
+		if want := int64(timeoutsPerWait*time.Second/held) + 1; served.Load() != want || refused.Load() != 30-want {
 			t.Errorf("%d accounts were served and %d refused, want %d and %d", served.Load(), refused.Load(), want, 30-want)
 		}
 	})

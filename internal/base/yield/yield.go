@@ -22,20 +22,21 @@ var skipping atomic.Int64
 // Once yields unconditionally. It is for a loop that waits for another goroutine.
 func Once() { runtime.Gosched() }
 
-// Times yields up to turns times.
-func Times(turns int) { TimesWithin(turns, slowYield) }
+// Times yields up to n times.
+func Times(n int) { TimesWithin(n, slowYield) }
 
 // TimesWithin is like Times, but does not yield again after limit has passed.
-func TimesWithin(turns int, limit time.Duration) {
+func TimesWithin(n int, limit time.Duration) {
 	if skipping.Load() > 0 {
 		skipping.Add(-1)
 		return
 	}
 	began := time.Now()
-	for took := time.Duration(0); turns > 0 && took < limit; turns-- {
+	for took := time.Duration(0); n > 0 && took < limit; n-- {
 		runtime.Gosched()
 		before := took
-		if took = time.Since(began); took-before >= slowYield {
+		took = time.Since(began)
+		if took-before >= slowYield {
 			skipping.Store(skipCalls)
 			return
 		}
@@ -49,9 +50,9 @@ type Batcher struct{ alone int }
 const aloneMax = 16 // consecutive single-item batches that disable yielding
 
 // Yield calls Times if a recent batch had more than one item.
-func (c *Batcher) Yield(turns int) {
+func (c *Batcher) Yield(n int) {
 	if c.alone < aloneMax {
-		Times(turns)
+		Times(n)
 	}
 }
 

@@ -3,8 +3,8 @@
 //
 // Any node can coordinate a check:
 //
-//  1. The leader proposes an op.Checksum. Each replica that applies it pins an image of its state.
-//  2. The coordinator requests each member's digest of that image. Members hash in the background.
+//  1. The leader proposes an op.Checksum. Each replica that applies it pins a storage snapshot of its state.
+//  2. The coordinator requests each member's digest of that snapshot. Members hash in the background.
 //  3. If the digests differ and a majority of the voters agrees, the coordinator asks the leader to
 //     repair. The leader verifies the digests again and makes the other replicas discard their
 //     state. They then receive a snapshot like any replica without state.
@@ -68,16 +68,16 @@ type Deps struct {
 
 // Checker coordinates checks, and takes part in those of other nodes.
 type Checker struct {
-	cfg    Config
-	deps   Deps
-	images *images
+	cfg       Config
+	deps      Deps
+	snapshots *snapshots
 
 	checks, mismatches, incomplete, rebuilds atomic.Uint64
 }
 
 // New returns a Checker and registers its RPC handlers.
 func New(cfg Config, deps Deps) *Checker {
-	c := &Checker{cfg: cfg, deps: deps, images: newImages(cfg.Clock, cfg.BytesPerSec)}
+	c := &Checker{cfg: cfg, deps: deps, snapshots: newSnapshots(cfg.Clock, cfg.BytesPerSec)}
 	proposeRPC.Handle(deps.Endpoint, c.handlePropose)
 	digestRPC.Handle(deps.Endpoint, c.handleDigest)
 	repairRPC.Handle(deps.Endpoint, c.handleRepair)
@@ -85,11 +85,11 @@ func New(cfg Config, deps Deps) *Checker {
 	return c
 }
 
-// Observe takes ownership of an image of a local replica. It does not block.
-func (c *Checker) Observe(id uint32, image *fsm.Image) { c.images.add(id, image) }
+// Observe takes ownership of a storage snapshot of a local replica. It does not block.
+func (c *Checker) Observe(id uint32, snap *fsm.ChecksumSnapshot) { c.snapshots.add(id, snap) }
 
-// Close stops all hashing and releases the images. The replicas must be closed.
-func (c *Checker) Close() { c.images.close() }
+// Close stops all hashing and releases the snapshots. The replicas must be closed.
+func (c *Checker) Close() { c.snapshots.close() }
 
 // Stats counts the checks that this node has coordinated, and the local replicas that it has
 // discarded.

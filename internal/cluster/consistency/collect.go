@@ -28,7 +28,8 @@ func (c *Checker) collect(ctx context.Context, id checkID, members []raftgroup.P
 	for i, p := range members {
 		wg.Go(func() {
 			digest, err := c.awaitDigest(ctx, p.ID, id)
-			if replicas[i] = (Replica{Node: p.ID, Voter: p.Voter, Digest: digest}); err != nil {
+			replicas[i] = Replica{Node: p.ID, Voter: p.Voter, Digest: digest}
+			if err != nil {
 				replicas[i].Error = err.Error()
 			}
 		})
@@ -62,7 +63,7 @@ func (c *Checker) handleDigest(ctx context.Context, req checkID) (resp digestRes
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, digestWait)
 		defer cancel()
-		resp.Digest, err = c.images.digest(ctx, req)
+		resp.Digest, err = c.snapshots.digest(ctx, req)
 	}
 	if err != nil {
 		resp.Error = err.Error()

@@ -57,12 +57,12 @@ func (c *Checker) repair(ctx context.Context, r *partition.Replica, id checkID) 
 
 // handleDiscard discards the local replica, which the leader has found to differ in a check.
 func (c *Checker) handleDiscard(ctx context.Context, req checkID) (rpc.Empty, error) {
-	im := c.images.find(req)
-	if im == nil {
+	snap := c.snapshots.find(req)
+	if snap == nil {
 		return rpc.Empty{}, fmt.Errorf("the replica has no checksum for index %d", req.Index)
 	}
-	err := c.deps.Discard(req.Partition, im.Epoch, func() error {
-		if c.images.last(req.Partition) != im || !im.Current() {
+	err := c.deps.Discard(req.Partition, snap.Epoch, func() error {
+		if c.snapshots.last(req.Partition) != snap || !snap.Current() {
 			return fmt.Errorf("a later check or a snapshot has superseded the check at index %d", req.Index)
 		}
 		return ctx.Err() // The leader's confirmation of the majority has expired.

@@ -61,7 +61,8 @@ func callLeader[Resp any](ctx context.Context, c *Checker, m rpc.Method[checkID,
 			node = c.deps.Router.RemoteLeader(id.Partition)
 		}
 		if node != "" {
-			if resp, err = call(ctx, c, m, local, node, id); err == nil {
+			resp, err = call(ctx, c, m, local, node, id)
+			if err == nil {
 				return resp, nil
 			}
 			if ctx.Err() == nil && !errors.Is(err, raftgroup.ErrUnreachable) {

@@ -23,7 +23,7 @@ func (c *Checker) Run(ctx context.Context) {
 		pause = min(pause, c.cfg.Interval)
 	}
 	for clock.Pause(ctx, pause) {
-		c.images.retain(func(id uint32) bool { return c.deps.Replicas.Get(id) != nil })
+		c.snapshots.retain(func(id uint32) bool { return c.deps.Replicas.Get(id) != nil })
 		if c.cfg.Interval > 0 {
 			c.checkDue(ctx, began)
 		}
@@ -34,8 +34,8 @@ func (c *Checker) Run(ctx context.Context) {
 func (c *Checker) checkDue(ctx context.Context, began time.Time) {
 	for _, r := range c.deps.Replicas.All() {
 		last := began
-		if im := c.images.last(r.ID()); im != nil {
-			last = im.taken
+		if snap := c.snapshots.last(r.ID()); snap != nil {
+			last = snap.taken
 		}
 		due := period(r.ID(), c.cfg.Clock.Wall(), c.cfg.Interval) != period(r.ID(), last, c.cfg.Interval)
 		if due && r.Leads() && len(r.Group().Status().Peers) > 1 && ctx.Err() == nil {

@@ -44,14 +44,16 @@ func (c *Collector) buildChangeIndex(ctx context.Context) error {
 	}
 	var builder mvcc.IndexBuilder
 	for pause := time.Duration(0); pause == 0 || clock.Pause(ctx, pause); {
-		if pause = indexRetry; !index.Settled() || c.deps.Disk.Low() {
+		pause = indexRetry
+		if !index.Drained() || c.deps.Disk.Low() {
 			continue
 		}
 		more, err := builder.Next(c.deps.Store, indexPageRows)
 		if err != nil {
 			return err
 		}
-		if pause = indexPause; !more {
+		pause = indexPause
+		if !more {
 			return index.Complete()
 		}
 	}

@@ -130,7 +130,7 @@ func (c *Collector) Run(ctx context.Context) {
 	loops.Wait()
 }
 
-// Disk returns the guard of this node's disk.
+// Disk returns the monitor of this node's disk.
 func (c *Collector) Disk() *Disk { return c.deps.Disk }
 
 // History returns the cluster's safe point and holds.

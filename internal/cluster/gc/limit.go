@@ -50,7 +50,8 @@ func (c *Collector) limitHistory(ctx context.Context) {
 		}
 		urgent := c.mayExceedLimit()
 		if !urgent {
-			if c.limit.excess.Store(0); time.Now().Before(nextReport) {
+			c.limit.excess.Store(0)
+			if time.Now().Before(nextReport) {
 				continue
 			}
 		}
@@ -63,7 +64,8 @@ func (c *Collector) limitHistory(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			c.deps.Logger.Warn().Err(err).Msg("cannot enforce history-bytes-max; retrying")
 		}
-		if measured, written, wait = err == nil, now, measureInterval; urgent && c.mayExceedLimit() { // Otherwise it was slowed.
+		measured, written, wait = err == nil, now, measureInterval
+		if urgent && c.mayExceedLimit() { // Otherwise it was slowed.
 			wait = max(wait, measurePauseFactor*time.Since(began))
 		}
 		nextReport = time.Now().Add(max(reportInterval, reportPauseFactor*time.Since(began)))
@@ -86,7 +88,8 @@ func (c *Collector) enforceLimit(ctx context.Context) error {
 	limit := c.cfg.HistoryBytesMax
 	safe := c.history.local().Safe
 	found := ages.bytesAfter(safe)
-	if c.limit.bytes.Store(found); found <= limit {
+	c.limit.bytes.Store(found)
+	if found <= limit {
 		c.limit.excess.Store(0)
 		return nil
 	}
@@ -95,7 +98,8 @@ func (c *Collector) enforceLimit(ctx context.Context) error {
 	moved := false
 	err = c.history.update(attempt, func(s *historyState, now op.Timestamp) error {
 		moved = s.raise(min(ages.cutoff(limit-limit/10), now.Add(-MinRetention.Milliseconds())))
-		if safe = s.Safe; !moved {
+		safe = s.Safe
+		if !moved {
 			return errUnchanged
 		}
 		return nil
@@ -178,7 +182,8 @@ func (h *ageHistogram) bytesAfter(safe op.Timestamp) (bytes int64) {
 // cutoff returns the lowest safe point that keeps at most the given bytes.
 func (h *ageHistogram) cutoff(bytes int64) op.Timestamp {
 	for i, n := range h.buckets {
-		if bytes -= n; bytes < 0 {
+		bytes -= n
+		if bytes < 0 {
 			return h.newest(i)
 		}
 	}

@@ -79,7 +79,8 @@ func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, 
 			if g.Versions > 0 && !c.collectSpan(ctx, r, op.Collect{Space: space, From: g.From, To: g.To}, g.FromSub, safe) {
 				return
 			}
-			if next, sub = g.Next, g.NextSub; !c.throttle(ctx, float64(g.Rows)*scanCost) || !r.Leads() {
+			next, sub = g.Next, g.NextSub
+			if !c.throttle(ctx, float64(g.Rows)*scanCost) || !r.Leads() {
 				return
 			}
 		}

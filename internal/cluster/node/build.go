@@ -54,13 +54,13 @@ func (n *Node) buildRouting(ctx context.Context) {
 }
 
 func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
-	marks := raftgroup.Marks{Group: fsm.Meta, Load: n.tso.LoadMarks, Store: n.tso.StoreMarks}
+	piggyback := raftgroup.Piggyback{Group: fsm.Meta, Load: n.tso.LoadMarks, Store: n.tso.StoreMarks}
 	if n.cfg.Groups != nil {
-		return n.cfg.Groups(id, marks)
+		return n.cfg.Groups(id, piggyback)
 	}
 	n.cfg.Timing.MaxAppendEntries = n.cfg.appendEntriesMax()
 	return partition.Raft(raftgroup.NewHost(raftgroup.HostConfig{
-		NodeID: id, Network: n.endpoint.Raft(), Logger: n.cfg.Logger, Timing: n.cfg.Timing, Marks: marks,
+		NodeID: id, Network: n.endpoint.Raft(), Logger: n.cfg.Logger, Timing: n.cfg.Timing, Piggyback: piggyback,
 		SnapshotBytesPerSec: n.cfg.Limits.CopyBytesPerSec,
 		Logs:                func(id uint32) raftgroup.LogStore { return n.log.Group(id) },
 		// The meta group is small, and a node needs it to serve even reads.

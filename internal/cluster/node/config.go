@@ -80,8 +80,8 @@ type Config struct {
 	Resolve       func(ctx context.Context, addr string) ([][]string, error)
 	MemberCallers func() []string
 
-	// Groups, if set, replaces Raft in simulations. It receives the node's ID and raftgroup.HostConfig.Marks.
-	Groups func(node string, marks raftgroup.Marks) partition.Groups
+	// Groups, if set, replaces Raft in simulations. It receives the node's ID and raftgroup.HostConfig.Piggyback.
+	Groups func(node string, piggyback raftgroup.Piggyback) partition.Groups
 	// KeepLeaders disables automatic leadership transfers, for simulations with faults. An
 	// interrupted transfer leaks two goroutines in hashicorp/raft, and a synctest bubble cannot end
 	// with them.

@@ -90,7 +90,9 @@ func (h replicaHost) RangeChanged(id uint32, c fsm.RangeChange) {
 	h.n.waits.Keys().PartitionChanged(id)
 }
 
-func (h replicaHost) MetaChanged()                           { h.n.meta.Notify() }
-func (h replicaHost) ImageTaken(id uint32, image *fsm.Image) { h.n.checker.Observe(id, image) }
-func (h replicaHost) SnapshotApplied(id uint32)              { h.n.replicas.SnapshotApplied(id) }
-func (h replicaHost) SnapshotSent(id uint32, to string)      { h.n.status.Invalidate(to, id) }
+func (h replicaHost) MetaChanged() { h.n.meta.Notify() }
+func (h replicaHost) ChecksumRequested(id uint32, snap *fsm.ChecksumSnapshot) {
+	h.n.checker.Observe(id, snap)
+}
+func (h replicaHost) SnapshotApplied(id uint32)         { h.n.replicas.SnapshotApplied(id) }
+func (h replicaHost) SnapshotSent(id uint32, to string) { h.n.status.Invalidate(to, id) }

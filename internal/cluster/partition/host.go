@@ -49,8 +49,8 @@ type Observer interface {
 	MetaChanged()
 	// RangeChanged is called after a split, merge, freeze, unfreeze or snapshot.
 	RangeChanged(id uint32, c fsm.RangeChange)
-	// ImageTaken is called when the replica has applied an op.Checksum. It must close the image.
-	ImageTaken(id uint32, image *fsm.Image)
+	// ChecksumRequested is called when the replica has applied an op.Checksum. It must close snap.
+	ChecksumRequested(id uint32, snap *fsm.ChecksumSnapshot)
 	// SnapshotApplied is called after the replica has applied a snapshot.
 	SnapshotApplied(id uint32)
 	// SnapshotSent is called after the leader has sent a snapshot to a node.
@@ -61,20 +61,20 @@ type Observer interface {
 // implement only some of the methods.
 type Nop struct{}
 
-func (Nop) LocalTimestamps(LeaderEpoch, int) (op.Timestamp, bool) { return 0, false }
-func (Nop) OracleIsNear() bool                                    { return true }
-func (Nop) AdmitSnapshot(uint32, *fsm.State) error                { return nil }
-func (Nop) PrepareSnapshot(*fsm.State) error                      { return nil }
-func (Nop) CheckDiskSpace() error                                 { return nil }
-func (Nop) Reroute([]op.Op)                                       {}
-func (Nop) Fatal(error)                                           {}
-func (Nop) LeadershipGained(uint32, uint64)                       {}
-func (Nop) Serving(uint32)                                        {}
-func (Nop) LeadershipLost(uint32)                                 {}
-func (Nop) KeysChanged([]mvcc.Change)                             {}
-func (Nop) LeaseDue(op.LeaseID, locktable.LeaseTask)              {}
-func (Nop) MetaChanged()                                          {}
-func (Nop) RangeChanged(uint32, fsm.RangeChange)                  {}
-func (Nop) ImageTaken(_ uint32, image *fsm.Image)                 { image.Close() }
-func (Nop) SnapshotApplied(uint32)                                {}
-func (Nop) SnapshotSent(uint32, string)                           {}
+func (Nop) LocalTimestamps(LeaderEpoch, int) (op.Timestamp, bool)  { return 0, false }
+func (Nop) OracleIsNear() bool                                     { return true }
+func (Nop) AdmitSnapshot(uint32, *fsm.State) error                 { return nil }
+func (Nop) PrepareSnapshot(*fsm.State) error                       { return nil }
+func (Nop) CheckDiskSpace() error                                  { return nil }
+func (Nop) Reroute([]op.Op)                                        {}
+func (Nop) Fatal(error)                                            {}
+func (Nop) LeadershipGained(uint32, uint64)                        {}
+func (Nop) Serving(uint32)                                         {}
+func (Nop) LeadershipLost(uint32)                                  {}
+func (Nop) KeysChanged([]mvcc.Change)                              {}
+func (Nop) LeaseDue(op.LeaseID, locktable.LeaseTask)               {}
+func (Nop) MetaChanged()                                           {}
+func (Nop) RangeChanged(uint32, fsm.RangeChange)                   {}
+func (Nop) ChecksumRequested(_ uint32, snap *fsm.ChecksumSnapshot) { snap.Close() }
+func (Nop) SnapshotApplied(uint32)                                 {}
+func (Nop) SnapshotSent(uint32, string)                            {}

@@ -35,7 +35,7 @@ func (m *Manager) Discard(id uint32, epoch uint64, confirm func() error) error {
 	refusal := allowed()
 	r.Machine().InvalidateReads()
 	if err == nil && refusal == nil {
-		// The mark must be durable before the replica is opened, like a tombstone.
+		// The loss of the state must be durable before the replica is opened, like a tombstone.
 		err = errors.Join(r.Machine().Discard(), m.deps.Store.Checkpoint(nil))
 	}
 	if err == nil {

@@ -129,7 +129,8 @@ func (m *Manager) campaign(ctx context.Context, parent *partition.Replica, child
 		if !p.Voter {
 			continue
 		}
-		if voters++; p.ID == m.cfg.NodeID {
+		voters++
+		if p.ID == m.cfg.NodeID {
 			opened <- struct{}{}
 			continue
 		}

@@ -21,7 +21,7 @@ import (
 // one, and has then confirmed the leader's term. A new leader asks a majority that knows its own term.
 // One voter is in both majorities, and it witnessed the timestamp before it learned the new term.
 //
-//   - The leader's ReadIndex carries the timestamp to the voters (raftgroup.Marks).
+//   - The leader's ReadIndex carries the timestamp to the voters (raftgroup.Piggyback).
 //   - A caller that confirms the term itself witnesses the response first (fetchOnce).
 //   - A caller that asks the voters does not know the timestamp yet. The leader serves it only from a
 //     range that a majority has witnessed in advance (reserveAhead).

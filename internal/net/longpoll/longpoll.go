@@ -91,14 +91,16 @@ type response[T any, P rpc.Message[T]] struct {
 }
 
 func (m *response[T, P]) Append(b []byte) []byte {
-	if b = codec.AppendBool(b, m.unknown); m.unknown {
+	b = codec.AppendBool(b, m.unknown)
+	if m.unknown {
 		return b
 	}
 	return P(&m.payload).Append(b)
 }
 
 func (m *response[T, P]) Decode(d *codec.Decoder) {
-	if m.unknown = d.Bool(); !m.unknown {
+	m.unknown = d.Bool()
+	if !m.unknown {
 		P(&m.payload).Decode(d)
 	}
 }

@@ -73,7 +73,8 @@ func (n *Network) endHandshake(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.unauthenticated--
-	if n.byHost[host]--; n.byHost[host] == 0 {
+	n.byHost[host]--
+	if n.byHost[host] == 0 {
 		delete(n.byHost, host)
 	}
 }

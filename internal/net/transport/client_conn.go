@@ -240,7 +240,8 @@ func (l *clientConn) begin(class int) (uint64, *call, error) {
 
 // abandon unregisters a call. It returns the response if one has arrived meanwhile.
 func (l *clientConn) abandon(id uint64, c *call) (a answer, answered bool) {
-	if answered = l.remove(id) == nil; answered {
+	answered = l.remove(id) == nil
+	if answered {
 		a = <-c.done // The goroutine that removed the call sends at once.
 	}
 	l.recycle(c)

@@ -105,7 +105,8 @@ func (l *lane) connOrAttempt() (*clientConn, *attempt, error) {
 // try performs a dial attempt.
 func (l *lane) try(a *attempt) {
 	var s secured
-	if s, a.err = l.p.open(l.p.n.ctx, purposeCalls, l.limits().UnackedTimeout); a.err == nil {
+	s, a.err = l.p.open(l.p.n.ctx, purposeCalls, l.limits().UnackedTimeout)
+	if a.err == nil {
 		a.conn = newClientConn(l, s)
 	}
 	l.recordAttempt(a)
@@ -125,7 +126,8 @@ func (l *lane) recordAttempt(a *attempt) {
 		l.p.n.log.Info().Str("peer", l.p.addr).Str("lane", laneNames[l.kind]).Str("node", a.conn.s.ident.node).Msg("connected to peer")
 		return
 	}
-	if l.failed(); IsSelf(a.err) {
+	l.failed()
+	if IsSelf(a.err) {
 		return
 	}
 	if l.failures == 1 || errors.As(a.err, new(ErrRefused)) && l.p.n.warned.allow("dial "+l.p.addr) {

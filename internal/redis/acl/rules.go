@@ -206,7 +206,8 @@ func (s *selector) keyRule(rule string) error {
 	may, glob := Read|Write, rule[1:]
 	if rule[0] == '%' {
 		var ok bool
-		if may, glob, ok = splitPermission(glob); !ok {
+		may, glob, ok = splitPermission(glob)
+		if !ok {
 			return errSyntax
 		}
 	}
@@ -218,7 +219,8 @@ func (s *selector) keyRule(rule string) error {
 		s.keys = append(s.keys, keyPattern{glob: []byte(glob)})
 		have = &s.keys[len(s.keys)-1]
 	}
-	if have.perm |= may; have.perm == Read|Write && glob == "*" {
+	have.perm |= may
+	if have.perm == Read|Write && glob == "*" {
 		s.allKeys, s.keys = true, nil
 	}
 	return nil

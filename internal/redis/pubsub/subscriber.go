@@ -60,7 +60,8 @@ func (s *Subscriber) Unsubscribe(k Kind, name []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	members := h.members[k][n]
-	if delete(members, s); len(members) == 0 {
+	delete(members, s)
+	if len(members) == 0 {
 		delete(h.members[k], n)
 	}
 	h.subscriptions.Add(-1)

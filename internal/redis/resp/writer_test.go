@@ -96,10 +96,10 @@ func TestWriterBuffer(t *testing.T) {
 	}
 	w.SetProto(RESP3)
 	w.SimpleString("OK")
-	mark := w.Len()
+	start := w.Len()
 	w.Array(2)
 	w.Int(1)
-	w.Truncate(mark)
+	w.Truncate(start)
 	w.Error("ERR half-way")
 	if got := string(w.Bytes()); got != "+OK\r\n-ERR half-way\r\n" {
 		t.Fatalf("after Truncate: %q", got)

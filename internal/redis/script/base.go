@@ -35,8 +35,8 @@ func baseGetMetatable(th *lua.Thread) int {
 	if meta == nil {
 		return push(th, nil)
 	}
-	if guard := meta.Field("__metatable"); guard != nil {
-		return push(th, guard)
+	if protected := meta.Field("__metatable"); protected != nil {
+		return push(th, protected)
 	}
 	return push(th, meta)
 }

@@ -78,13 +78,13 @@ func (e *Engine) Run(ctx context.Context, s *Script, host Host, keys, args [][]b
 	m := e.pool.Get().(*machine)
 	e.running.Add(1)
 	defer e.running.Add(-1)
-	mark, proto := w.Len(), w.Proto()
+	start, proto := w.Len(), w.Proto()
 	m.begin(ctx, host)
 	err := m.run(s, keys, args, w)
 	m.end()
 	e.pool.Put(m)
 	if err != nil {
-		w.Truncate(mark)
+		w.Truncate(start)
 		w.SetProto(proto)
 	}
 	return err

@@ -106,7 +106,8 @@ func (t *Table) Remove(c *Client) {
 		delete(t.prefixes[prefix], c)
 		if len(t.prefixes[prefix]) == 0 {
 			delete(t.prefixes, prefix)
-			if t.lengths[len(prefix)]--; t.lengths[len(prefix)] == 0 {
+			t.lengths[len(prefix)]--
+			if t.lengths[len(prefix)] == 0 {
 				delete(t.lengths, len(prefix))
 			}
 		}

@@ -44,8 +44,8 @@ type effects struct {
 	rangeChanged bool
 	children     []uint32 // the partitions that the batch splits off
 	subsumed     []uint32 // the partitions that the batch subsumes
-	// imageWanted is set if the last entry contains a Checksum, which ends the batch.
-	imageWanted bool
+	// checksumWanted is set if the last entry contains a Checksum, which ends the batch.
+	checksumWanted bool
 }
 
 func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error) {

@@ -12,9 +12,9 @@ import (
 // Digest is the checksum of a replica's state.
 type Digest [sha256.Size]byte
 
-// Image is a replica's state as of the end of an entry that contains an op.Checksum. It pins a
+// ChecksumSnapshot is a replica's state as of the end of an entry that contains an op.Checksum. It pins a
 // storage snapshot, so hashing it does not delay the log.
-type Image struct {
+type ChecksumSnapshot struct {
 	Index, Epoch uint64
 
 	machine  *Machine
@@ -22,34 +22,34 @@ type Image struct {
 	snap     *storage.Snapshot
 }
 
-// ObserveImages sets a function that is called like an Observer with each Image. It must close the
-// image.
-func (m *Machine) ObserveImages(f func(*Image)) { m.imageObserver.Store(&f) }
+// ObserveChecksums sets a function that is called like an Observer with each ChecksumSnapshot. It
+// must close the snapshot.
+func (m *Machine) ObserveChecksums(f func(*ChecksumSnapshot)) { m.checksumObserver.Store(&f) }
 
-// captureImage passes the state that was just committed to the observer. It must run before the
+// captureChecksumSnapshot passes the state that was just committed to the observer. It must run before the
 // state is published: once a freeze is visible, the neighbour may take over the data.
-func (m *Machine) captureImage(s *State) {
-	if f := m.imageObserver.Load(); f != nil && !s.Empty {
-		(*f)(&Image{Index: s.Index, Epoch: s.Epoch, machine: m, restores: m.Restores(), snap: m.store.Snapshot()})
+func (m *Machine) captureChecksumSnapshot(s *State) {
+	if f := m.checksumObserver.Load(); f != nil && !s.Empty {
+		(*f)(&ChecksumSnapshot{Index: s.Index, Epoch: s.Epoch, machine: m, restores: m.Restores(), snap: m.store.Snapshot()})
 	}
 }
 
-// checksum ends the storage batch after the current entry, and requests an image of it.
+// checksum ends the storage batch after the current entry, and requests a storage snapshot of it.
 func (a *applier) checksum() op.Result {
-	a.imageWanted = true
+	a.checksumWanted = true
 	return op.Result{Done: true, Rev: a.entry.Index}
 }
 
-// Digest hashes what a snapshot of the image would contain: the partition's record and every pair
+// Digest hashes what a Raft snapshot of the state would contain: the partition's record and every pair
 // in its key ranges. It calls pace with the size of each pair, and stops if that fails.
-func (im *Image) Digest(pace func(bytes int) error) (d Digest, err error) {
-	id := im.machine.id
-	s, found, err := LoadState(im.snap, id)
+func (cs *ChecksumSnapshot) Digest(pace func(bytes int) error) (d Digest, err error) {
+	id := cs.machine.id
+	s, found, err := LoadState(cs.snap, id)
 	if err != nil {
 		return d, err
 	}
-	if !found || s.Index != im.Index {
-		return d, fmt.Errorf("the store does not hold partition %d at index %d", id, im.Index)
+	if !found || s.Index != cs.Index {
+		return d, fmt.Errorf("the store does not hold partition %d at index %d", id, cs.Index)
 	}
 	h := sha256.New()
 	var length [binary.MaxVarintLen64]byte
@@ -59,7 +59,7 @@ func (im *Image) Digest(pace func(bytes int) error) (d Digest, err error) {
 	}
 	add(s.encode())
 	for _, r := range ranges(id, &s) {
-		err := im.snap.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
+		err := cs.snap.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
 			add(key)
 			add(value)
 			err := pace(len(key) + len(value))
@@ -72,12 +72,12 @@ func (im *Image) Digest(pace func(bytes int) error) (d Digest, err error) {
 	return Digest(h.Sum(nil)), nil
 }
 
-// Current reports whether the replica's state still derives from the image, which it does until a
-// snapshot replaces it or it is discarded or destroyed. It may be called after Close.
-func (im *Image) Current() bool { return im.machine.Restores() == im.restores }
+// Current reports whether the replica's state still derives from this one, which it does until a
+// Raft snapshot replaces it or it is discarded or destroyed. It may be called after Close.
+func (cs *ChecksumSnapshot) Current() bool { return cs.machine.Restores() == cs.restores }
 
 // Close releases the storage snapshot.
-func (im *Image) Close() { im.snap.Close() }
+func (cs *ChecksumSnapshot) Close() { cs.snap.Close() }
 
 // Discard marks a stopped replica as uninitialised, so that it serves nothing and waits for a
 // snapshot when it is opened again. Its data stays until that snapshot replaces it. The replica must

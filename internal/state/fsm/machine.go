@@ -31,16 +31,16 @@ type Observer func(changes []mvcc.Change)
 // Machine is the state machine of one replica. Only one goroutine may call Apply. Any goroutine may
 // call Read and the getters.
 type Machine struct {
-	store         *storage.Store
-	id            uint32
-	state         atomic.Pointer[State]
-	notified      atomic.Pointer[State] // the state as of the last batch reported to the observers
-	observer      atomic.Pointer[Observer]
-	restores      atomic.Uint64 // restores started
-	restored      atomic.Uint64 // the value of restores when the last one finished
-	metaObserver  atomic.Pointer[func()]
-	rangeObserver atomic.Pointer[func(RangeChange)]
-	imageObserver atomic.Pointer[func(*Image)]
+	store            *storage.Store
+	id               uint32
+	state            atomic.Pointer[State]
+	notified         atomic.Pointer[State] // the state as of the last batch reported to the observers
+	observer         atomic.Pointer[Observer]
+	restores         atomic.Uint64 // restores started
+	restored         atomic.Uint64 // the value of restores when the last one finished
+	metaObserver     atomic.Pointer[func()]
+	rangeObserver    atomic.Pointer[func(RangeChange)]
+	checksumObserver atomic.Pointer[func(*ChecksumSnapshot)]
 
 	safe     atomic.Uint64 // see Safe
 	version  atomic.Uint32 // see Version
@@ -211,7 +211,7 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 	defer b.Discard()
 	before := m.State()
 	a.effects = effects{next: before, changes: a.changes[:0]}
-	for n < len(entries) && !a.imageWanted && (n == 0 || joinsBatch(b, &entries[n])) {
+	for n < len(entries) && !a.checksumWanted && (n == 0 || joinsBatch(b, &entries[n])) {
 		e := entries[n]
 		if e.Index > a.next.Index {
 			results[n], err = a.applyEntry(b, e)
@@ -229,8 +229,8 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 		return 0, err
 	}
 	m.expiries.record(&a.effects)
-	if a.imageWanted {
-		m.captureImage(&a.next)
+	if a.checksumWanted {
+		m.captureChecksumSnapshot(&a.next)
 	}
 	published := a.next
 	m.state.Store(&published)

@@ -96,9 +96,9 @@ func TestMemLogFormat(t *testing.T) {
 	if len(mems) != 1 || mems[0].Name != MemName(mems[0].ID) || !rest.Manifest || len(rest.Disposable) != 3 {
 		t.Fatalf("unexpected files: %v, %+v", mems, rest)
 	}
-	mark, err := CheckMem(dir, mems[0], false) // fails unless the parser understands every entry
-	if err != nil || mark.First != first || mark.End < 2*testKeys*100 {
-		t.Errorf("got %+v, %v; want both transactions, the first at version %d", mark, err, first)
+	extent, err := CheckMem(dir, mems[0], false) // fails unless the parser understands every entry
+	if err != nil || extent.First != first || extent.End < 2*testKeys*100 {
+		t.Errorf("got %+v, %v; want both transactions, the first at version %d", extent, err, first)
 	}
 }
 

@@ -210,8 +210,8 @@ func lastData(r io.ReaderAt, from, size int64) (int64, error) {
 	return end, nil
 }
 
-// MemMark describes the valid part of one memtable log.
-type MemMark struct {
+// MemExtent describes the valid part of one memtable log.
+type MemExtent struct {
 	ID    uint64
 	End   int64  // offset after the last complete transaction
 	First uint64 // version of the first transaction; 0 if there is none
@@ -247,55 +247,55 @@ func ReadMem(path string, m MemFile, log *MemLog, quiescent bool) (there bool, e
 }
 
 // ScanMem validates a memtable log up to limit and returns its valid part.
-func ScanMem(dir string, m MemFile, limit int64) (MemMark, error) {
+func ScanMem(dir string, m MemFile, limit int64) (MemExtent, error) {
 	f, err := os.Open(filepath.Join(dir, m.Name))
 	if err != nil {
-		return MemMark{}, err
+		return MemExtent{}, err
 	}
 	defer f.Close()
 	if err := checkMemHeader(f, m.Name); err != nil {
-		return MemMark{}, err
+		return MemExtent{}, err
 	}
 	var log MemLog
 	if _, err := log.advance(f, min(limit, m.Size)); err != nil {
-		return MemMark{}, err
+		return MemExtent{}, err
 	}
-	return MemMark{ID: m.ID, End: log.End, First: log.First}, nil
+	return MemExtent{ID: m.ID, End: log.End, First: log.First}, nil
 }
 
 // CheckMem validates a whole memtable log, which must consist of valid entries followed by zeros.
 // The newest log may end with an incomplete transaction and one torn entry.
-func CheckMem(dir string, m MemFile, newest bool) (MemMark, error) {
+func CheckMem(dir string, m MemFile, newest bool) (MemExtent, error) {
 	f, err := os.Open(filepath.Join(dir, m.Name))
 	if err != nil {
-		return MemMark{}, err
+		return MemExtent{}, err
 	}
 	defer f.Close()
 	if m.Size >= memHeaderBytes || !newest {
 		if err := checkMemHeader(f, m.Name); err != nil {
-			return MemMark{}, err
+			return MemExtent{}, err
 		}
 	}
 	var log MemLog
 	stop, err := log.advance(f, m.Size)
 	if err != nil {
-		return MemMark{}, err
+		return MemExtent{}, err
 	}
 	data, err := lastData(f, stop.at, m.Size)
 	if err != nil {
-		return MemMark{}, err
+		return MemExtent{}, err
 	}
 	allowed := stop.at
 	if newest {
 		allowed += cmp.Or(stop.extent, memRecordMax) // a torn entry may lack its start
 	}
 	if data > allowed {
-		return MemMark{}, &DamagedError{File: m.Name, Offset: stop.at, Reason: "an invalid entry is followed by more data"}
+		return MemExtent{}, &DamagedError{File: m.Name, Offset: stop.at, Reason: "an invalid entry is followed by more data"}
 	}
 	if stop.inTxn && !newest {
-		return MemMark{}, &DamagedError{File: m.Name, Offset: stop.at, Reason: "a transaction has no commit marker"}
+		return MemExtent{}, &DamagedError{File: m.Name, Offset: stop.at, Reason: "a transaction has no commit marker"}
 	}
-	return MemMark{ID: m.ID, End: log.End, First: log.First}, nil
+	return MemExtent{ID: m.ID, End: log.End, First: log.First}, nil
 }
 
 // checkMemHeader verifies that the log is not encrypted, in which case the rest of the header is

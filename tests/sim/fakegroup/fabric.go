@@ -26,18 +26,18 @@ type Fabric struct {
 	stop    chan struct{}
 	running sync.WaitGroup
 
-	mu    sync.Mutex // guards the following fields and all groups; never held across a wait
-	rng   *rand.Rand
-	logs  map[uint32]*log
-	cut   map[string]bool            // isolated nodes
-	marks map[string]raftgroup.Marks // by node
+	mu         sync.Mutex // guards the following fields and all groups; never held across a wait
+	rng        *rand.Rand
+	logs       map[uint32]*log
+	cut        map[string]bool                // isolated nodes
+	piggybacks map[string]raftgroup.Piggyback // by node
 }
 
 // New returns a fabric. Call Close after closing all replicas.
 func New(seed uint64, o Options) *Fabric {
 	return &Fabric{
 		o: o, stop: make(chan struct{}), rng: rand.New(rand.NewPCG(seed, 23)),
-		logs: map[uint32]*log{}, cut: map[string]bool{}, marks: map[string]raftgroup.Marks{},
+		logs: map[uint32]*log{}, cut: map[string]bool{}, piggybacks: map[string]raftgroup.Piggyback{},
 	}
 }
 
@@ -108,10 +108,10 @@ func (f *Fabric) delay() time.Duration {
 func (f *Fabric) draw() time.Duration { return time.Duration(f.rng.Int64N(int64(f.o.Delay))) }
 
 // Groups opens the groups of a node.
-func (f *Fabric) Groups(node string, marks raftgroup.Marks) partition.Groups {
+func (f *Fabric) Groups(node string, piggyback raftgroup.Piggyback) partition.Groups {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.marks[node] = marks
+	f.piggybacks[node] = piggyback
 	return groups{f, node}
 }
 

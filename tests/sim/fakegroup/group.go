@@ -34,7 +34,7 @@ func (r *replica) ReadIndex(ctx context.Context) error {
 	r.f.mu.Lock()
 	leads := r.l.leader == r && r.l.term == term && r.l.quorum()
 	if leads {
-		r.l.sendMarks()
+		r.l.sendPiggyback()
 	}
 	r.f.mu.Unlock()
 	if !leads {

@@ -71,9 +71,9 @@ func (l *log) quorum() bool {
 	return up > voters/2
 }
 
-// sendMarks stores the leader's marks on just enough voters to form a majority with it.
-func (l *log) sendMarks() {
-	from := l.f.marks[l.leader.node]
+// sendPiggyback stores the leader's piggybacked numbers on just enough voters to form a majority with it.
+func (l *log) sendPiggyback() {
+	from := l.f.piggybacks[l.leader.node]
 	if from.Load == nil || from.Group != l.id {
 		return
 	}
@@ -81,7 +81,7 @@ func (l *log) sendMarks() {
 	missing := len(voters) / 2
 	for _, p := range voters {
 		if r := l.up(p.ID); missing > 0 && r != nil && r != l.leader && r.filled() {
-			l.f.marks[p.ID].Store(from.Load())
+			l.f.piggybacks[p.ID].Store(from.Load())
 			missing--
 		}
 	}

@@ -14,15 +14,15 @@ func TestJobsRunConcurrently(t *testing.T) {
 		var under sync.WaitGroup
 		under.Add(jobs)
 		done := 0
-		turn := make(chan struct{}, 1)
+		slot := make(chan struct{}, 1)
 		c := New(ended, func(meets bool) {
 			if meets {
 				under.Done()
 				under.Wait() // for all others
 			}
-			turn <- struct{}{}
+			slot <- struct{}{}
 			done++
-			<-turn
+			<-slot
 		})
 		for range jobs {
 			c.Go(true)

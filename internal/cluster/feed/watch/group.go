@@ -105,7 +105,8 @@ func (g *group) removeIfIdle() bool {
 	if len(g.watchers) > 0 {
 		return false
 	}
-	if delete(g.s.groups, g.query); len(g.s.groups) == 0 {
+	delete(g.s.groups, g.query)
+	if len(g.s.groups) == 0 {
 		g.s.stopOutages()
 	}
 	return true

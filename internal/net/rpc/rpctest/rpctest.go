@@ -20,7 +20,8 @@ func Golden[T any, P rpc.Message[T]](t *testing.T, m T, golden string) {
 	b := P(&m).Append(nil)
 	for n := range b {
 		d := codec.NewDecoder(b[:n])
-		if P(new(T)).Decode(d); d.End() == nil {
+		P(new(T)).Decode(d)
+		if d.End() == nil {
 			t.Errorf("%T decodes from %d of its %d bytes", m, n, len(b))
 		}
 	}

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// imagesMax is the number of recent checks kept for a partition, since several may overlap.
-	imagesMax = 8
-	// abandonAfter is how long an image is pinned or hashed without a request for its digest. A
+	// snapshotsMax is the number of recent checks kept for a partition, since several may overlap.
+	snapshotsMax = 8
+	// abandonAfter is how long a snapshot is pinned or hashed without a request for its digest. A
 	// replica that replays an old entry therefore hashes nothing.
 	abandonAfter = 15 * time.Second
 
@@ -27,8 +27,8 @@ const (
 	burstBytes   = 64 << 10
 )
 
-// images holds the images of this node's replicas, and computes their digests on request.
-type images struct {
+// snapshots holds the pinned states of this node's replicas, and computes their digests on request.
+type snapshots struct {
 	clock   clock.Clock
 	limiter *rate.Limiter
 	ctx     context.Context
@@ -36,12 +36,12 @@ type images struct {
 	running sync.WaitGroup
 
 	mu sync.Mutex
-	by map[uint32][]*image // oldest first
+	by map[uint32][]*snapshot // oldest first
 }
 
-// image is the local part of one check. It has a goroutine until done is closed.
-type image struct {
-	*fsm.Image
+// snapshot is the local part of one check. It has a goroutine until done is closed.
+type snapshot struct {
+	*fsm.ChecksumSnapshot
 	taken     time.Time
 	cancel    context.CancelFunc
 	idle      *time.Timer // calls cancel
@@ -52,8 +52,8 @@ type image struct {
 	err    error
 }
 
-func newImages(clk clock.Clock, bytesPerSec int64) *images {
-	s := &images{clock: clk, limiter: rate.NewLimiter(rate.Inf, 0), by: map[uint32][]*image{}}
+func newSnapshots(clk clock.Clock, bytesPerSec int64) *snapshots {
+	s := &snapshots{clock: clk, limiter: rate.NewLimiter(rate.Inf, 0), by: map[uint32][]*snapshot{}}
 	if bytesPerSec > 0 {
 		s.limiter = rate.NewLimiter(rate.Limit(bytesPerSec), burstBytes)
 	}
@@ -61,26 +61,26 @@ func newImages(clk clock.Clock, bytesPerSec int64) *images {
 	return s
 }
 
-func (s *images) close() {
+func (s *snapshots) close() {
 	s.cancel()
 	s.running.Wait()
 }
 
-func (s *images) add(id uint32, from *fsm.Image) {
+func (s *snapshots) add(id uint32, from *fsm.ChecksumSnapshot) {
 	ctx, cancel := context.WithCancel(s.ctx)
-	im := &image{Image: from, taken: s.clock.Wall(), cancel: cancel, idle: time.AfterFunc(abandonAfter, cancel),
+	snap := &snapshot{ChecksumSnapshot: from, taken: s.clock.Wall(), cancel: cancel, idle: time.AfterFunc(abandonAfter, cancel),
 		requested: make(chan struct{}, 1), done: make(chan struct{})}
 	s.running.Go(func() {
-		im.digest, im.err = s.hash(ctx, im)
-		im.Close()
-		im.idle.Stop()
+		snap.digest, snap.err = s.hash(ctx, snap)
+		snap.Close()
+		snap.idle.Stop()
 		cancel()
-		close(im.done)
+		close(snap.done)
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := append(s.by[id], im)
-	if len(all) > imagesMax {
+	all := append(s.by[id], snap)
+	if len(all) > snapshotsMax {
 		all[0].cancel()
 		all = all[1:]
 	}
@@ -90,14 +90,14 @@ func (s *images) add(id uint32, from *fsm.Image) {
 var errAbandoned = errors.New("the replica abandoned the check")
 
 // hash waits for the first request, and then computes the digest at the node's rate.
-func (s *images) hash(ctx context.Context, im *image) (string, error) {
+func (s *snapshots) hash(ctx context.Context, snap *snapshot) (string, error) {
 	select {
-	case <-im.requested:
+	case <-snap.requested:
 	case <-ctx.Done():
 		return "", errAbandoned
 	}
 	owed := 0
-	digest, err := im.Digest(func(bytes int) error {
+	digest, err := snap.Digest(func(bytes int) error {
 		for owed += bytes + pairOverhead; owed >= burstBytes; owed -= burstBytes {
 			if s.limiter.WaitN(ctx, burstBytes) != nil {
 				return errAbandoned
@@ -113,39 +113,39 @@ func (s *images) hash(ctx context.Context, im *image) (string, error) {
 
 // digest returns the digest of a check whose entry the replica has applied, or "" if ctx ends before
 // it is ready. It fails if the replica's state has been replaced since the check.
-func (s *images) digest(ctx context.Context, id checkID) (string, error) {
-	im := s.find(id)
-	if im == nil || !im.Current() {
+func (s *snapshots) digest(ctx context.Context, id checkID) (string, error) {
+	snap := s.find(id)
+	if snap == nil || !snap.Current() {
 		return "", fmt.Errorf("the replica has restarted or installed a snapshot since index %d", id.Index)
 	}
 	select {
-	case <-im.done:
-		return im.digest, im.err
-	case im.requested <- struct{}{}:
+	case <-snap.done:
+		return snap.digest, snap.err
+	case snap.requested <- struct{}{}:
 	default:
 	}
-	im.idle.Reset(abandonAfter)
+	snap.idle.Reset(abandonAfter)
 	select {
-	case <-im.done:
-		return im.digest, im.err
+	case <-snap.done:
+		return snap.digest, snap.err
 	case <-ctx.Done():
 		return "", nil
 	}
 }
 
-func (s *images) find(id checkID) (found *image) {
+func (s *snapshots) find(id checkID) (found *snapshot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, im := range s.by[id.Partition] {
-		if im.Index == id.Index {
-			found = im
+	for _, snap := range s.by[id.Partition] {
+		if snap.Index == id.Index {
+			found = snap
 		}
 	}
 	return found
 }
 
-// last returns the image of the last check that a replica has applied, or nil.
-func (s *images) last(id uint32) *image {
+// last returns the snapshot of the last check that a replica has applied, or nil.
+func (s *snapshots) last(id uint32) *snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if all := s.by[id]; len(all) > 0 {
@@ -154,9 +154,9 @@ func (s *images) last(id uint32) *image {
 	return nil
 }
 
-// retain forgets the images of the partitions for which keep returns false.
-func (s *images) retain(keep func(id uint32) bool) {
+// retain forgets the snapshots of the partitions for which keep returns false.
+func (s *snapshots) retain(keep func(id uint32) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.by, func(id uint32, _ []*image) bool { return !keep(id) })
+	maps.DeleteFunc(s.by, func(id uint32, _ []*snapshot) bool { return !keep(id) })
 }
