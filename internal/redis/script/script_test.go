@@ -177,7 +177,7 @@ func TestLargeChunks(t *testing.T) {
 		{numbered(61, "local a%d ") + "return function() return {" + numbered(61, "a%d,") + "} end", "more than 60 upvalues"},
 		{"local a " + strings.Repeat("a,", 1000) + "a=1", "more than 200 variables in assignment"},
 	} {
-		if reply, err := run(t, engine(Limits{}), &echo{}, c.body); err != nil || !strings.Contains(reply, c.want) {
+		if reply, err := run(t, engine(Limits{ScriptBytes: 1 << 20}), &echo{}, c.body); err != nil || !strings.Contains(reply, c.want) {
 			t.Errorf("%.40s...: %.200q, %v; want %q", c.body, reply, err, c.want)
 		}
 	}
