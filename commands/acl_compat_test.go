@@ -23,7 +23,7 @@ func TestUsersLikeRedis(t *testing.T) {
 			docs.add(h)
 			c := &client{s: h.Open(command.Conn{ID: 1})}
 			if proto == "3" {
-				steps = append([]scripttest.Step{{Args: []string{"HELLO", "3"}, Mark: "any"}}, steps...)
+				steps = append([]scripttest.Step{{Args: []string{"HELLO", "3"}, Modifier: "any"}}, steps...)
 			}
 			if n := scripttest.Compare(t, steps, redis, c.call); n < 150 {
 				t.Errorf("only %d commands were compared", n)

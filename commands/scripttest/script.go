@@ -24,9 +24,9 @@ import (
 
 // Step is one command of a script.
 type Step struct {
-	Line int
-	Mark string // "", any, kind, near, sorted
-	Args []string
+	Line     int
+	Modifier string // "", any, kind, near, sorted
+	Args     []string
 }
 
 // Load reads a script.
@@ -47,7 +47,7 @@ func Load(t testing.TB, path string) []Step {
 		}
 		s := Step{Line: i + 1, Args: words}
 		if modifier, ok := strings.CutPrefix(words[0], "@"); ok {
-			s.Mark, s.Args = modifier, words[1:]
+			s.Modifier, s.Args = modifier, words[1:]
 		}
 		steps = append(steps, s)
 	}
@@ -114,7 +114,7 @@ func differAt(a, b string) int {
 }
 
 func (s Step) same(want, got string) bool {
-	switch s.Mark {
+	switch s.Modifier {
 	case "any":
 		return got != ""
 	case "kind":
