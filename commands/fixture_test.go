@@ -131,7 +131,7 @@ func wellFormed(text string, n int) bool {
 // TestLikeRedis checks that shared commands return the same bytes as a real Redis.
 func TestLikeRedis(t *testing.T) {
 	addr := scripttest.Redis(t)
-	for _, name := range []string{"redis", "hashes", "lists", "lockpatterns"} {
+	for _, name := range []string{"redis", "bitmaps", "hashes", "lists", "lockpatterns"} {
 		t.Run(name, func(t *testing.T) { likeRedis(t, addr, scripttest.Load(t, "testdata/"+name+".script")) })
 	}
 }

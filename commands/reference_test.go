@@ -51,7 +51,7 @@ func commandsPage() string {
 	families := []struct{ group, title string }{
 		{"locks", "Locks"}, {"leases", "Leases"}, {"keys", "Versioned keys"}, {"sequences", "Sequences and timestamps"},
 		{"transactions", "Transactions"}, {"scripting", "Scripts"},
-		{"strings", "Strings"}, {"hash", "Hashes"}, {"list", "Lists"}, {"set", "Sets"}, {"sorted-set", "Sorted sets"},
+		{"strings", "Strings"}, {"bitmap", "Bitmaps"}, {"hash", "Hashes"}, {"list", "Lists"}, {"set", "Sets"}, {"sorted-set", "Sorted sets"},
 		{"generic", "Key space"},
 		{"pubsub", "Publish and subscribe"}, {"connection", "Connection"}, {"server", "Server"}, {"cluster", "Cluster"},
 	}

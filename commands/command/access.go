@@ -18,6 +18,7 @@ type Access struct {
 	Always bool             // needs no permission: AUTH, HELLO, QUIT, RESET
 	needs  []acl.Permission // per key; the last element also covers all further keys
 	reads  *readOptions     // from readingOptions, or nil
+	plain  acl.Permission   // the need without the options of reads
 	fenced bool             // has the option IFHELD
 	span   int              // from rangeCommands
 	use    channelUse       // from channelUses; first is 0 if there are no channels
@@ -42,20 +43,20 @@ var channelUses = map[string]channelUse{
 // and, as in Redis, are restricted by category instead.
 var rangeCommands = map[string]int{"kprefix": 1, "kchanges": 1, "krange": 2}
 
-// readOptions describes the options that make a write command also read its key.
+// readOptions describes the options without which a command needs less access to its key.
 type readOptions struct {
 	words  []string
 	from   int    // index of the first option
 	access string // the command's access without these options
 }
 
-// readingOptions lists the commands with such options. Without the options, write permission is
-// enough.
+// readingOptions lists the commands with such options.
 var readingOptions = map[string]*readOptions{
-	"set":   {[]string{"GET", "IFEQ", "IFNE"}, 3, "OW update"},
-	"kset":  {[]string{"IFEQ"}, 3, "OW update"},
-	"delex": {[]string{"IFEQ", "IFNE"}, 2, "RM delete"},
-	"kdel":  {[]string{"IFEQ"}, 2, "RM delete"},
+	"set":      {[]string{"GET", "IFEQ", "IFNE"}, 3, "OW update"},
+	"kset":     {[]string{"IFEQ"}, 3, "OW update"},
+	"delex":    {[]string{"IFEQ", "IFNE"}, 2, "RM delete"},
+	"kdel":     {[]string{"IFEQ"}, 2, "RM delete"},
+	"bitfield": {[]string{"SET", "INCRBY"}, 2, "RO access"},
 }
 
 // Catalog builds the ACL catalog and fills in the access field of every row.
@@ -85,6 +86,9 @@ func (c *Row) prepare(catalog *acl.Catalog) {
 	c.ACL.Always = c.Has("no_auth")
 	c.ACL.reads, c.ACL.span, c.ACL.use = readingOptions[c.FullName()], rangeCommands[c.FullName()], channelUses[c.FullName()]
 	c.ACL.fenced, c.ACL.needs = strings.Contains(c.Syntax, "IFHELD"), nil
+	if c.ACL.reads != nil {
+		c.ACL.plain = permission(c.ACL.reads.access)
+	}
 	for _, spec := range strings.Split(c.Access, ";") {
 		c.ACL.needs = append(c.ACL.needs, permission(spec))
 	}
@@ -123,7 +127,7 @@ func (c *Row) aclKeys(args [][]byte, keys []acl.Key) []acl.Key {
 	for _, i := range c.appendKeyIndexes(room[:0], args) {
 		need := c.ACL.needs[min(len(keys), len(c.ACL.needs)-1)]
 		if c.ACL.reads != nil && !c.ACL.reads.presentIn(args) {
-			need = acl.Write
+			need = c.ACL.plain
 		}
 		keys = append(keys, acl.Key{Name: args[i], Need: need, At: i})
 	}

@@ -9,6 +9,6 @@ import (
 
 // Rows returns the rows of the package's commands.
 func Rows() []command.Row {
-	return slices.Concat(stringRows(), counterRows(), hashRows(), listRows(), setRows(), sortedSetRows(), sortRows(),
+	return slices.Concat(stringRows(), counterRows(), bitmapRows(), hashRows(), listRows(), setRows(), sortedSetRows(), sortRows(),
 		genericRows(), keyspaceRows(), scanRows(), expiryRows(), objectRows(), databaseRows())
 }

@@ -38,6 +38,14 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 		res, err = AppendTo(v, o)
 	case *op.SetRange:
 		res, err = SetRange(v, o)
+	case *op.BitField:
+		res, err = BitField(v, o)
+	case *op.BitFieldRead:
+		res, err = BitFieldRead(v, o)
+	case *op.BitCount:
+		res, err = BitCount(v, o)
+	case *op.BitPos:
+		res, err = BitPos(v, o)
 	case *op.Get:
 		if o.AtRev != 0 {
 			return op.Result{}, false, nil
