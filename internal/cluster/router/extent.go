@@ -1,7 +1,6 @@
 package router
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -116,75 +115,35 @@ func (e *extent) parts(known []placement.Range) (parts []placement.Range, replac
 // was changed, and the caller must build the operation again.
 var ErrParted = fmt.Errorf("%w: the partition was split during the request", ErrTryAgain)
 
-var errSpans = errors.New("the operation spans several partitions")
-
 // spans reports whether the keys and ranges of an operation lie in more than one partition.
 func (r *Routes) spans(o op.Op) bool {
-	at := r.Find(o)
-	return eachName(o, func(n op.Name) error {
-		if r.State.Find(n.Key).ID != at {
-			return errSpans
-		}
-		return nil
-	}, func(from, to op.Position) error {
-		if p := r.State.FindAt(from); p.ID != at || !fsm.IsEnd(p.To) && (fsm.IsEnd(to) || fsm.Compare(to, p.To) > 0) {
-			return errSpans
-		}
-		return nil
-	}) != nil
-}
-
-// eachName calls name for each key and span for each range of an operation that can cover several
-// partitions. It stops at the first error.
-func eachName(o op.Op, name func(op.Name) error, span func(from, to op.Position) error) (err error) {
-	names := func(ns []op.Name) {
-		for i := 0; i < len(ns) && err == nil; i++ {
-			err = name(ns[i])
-		}
-	}
-	scans := func(all []op.ScannedRange) {
-		for i := 0; i < len(all) && err == nil; i++ {
-			err = span(all[i].From, all[i].To)
-		}
-	}
-	seen := func(all []op.ReadVersion) {
-		for i := 0; i < len(all) && err == nil; i++ {
-			err = name(all[i].Name)
-		}
-	}
-	if multi := op.MultiOf(o); multi != nil {
-		for i := 0; i < len(multi.Ops) && err == nil; i++ {
-			err = name(multi.Ops[i].Target())
-		}
-		seen(multi.Watches)
+	id := r.Find(o)
+	name := func(n op.Name) bool { return r.State.Find(n.Key).ID != id }
+	read := func(v op.ReadVersion) bool { return name(v.Name) }
+	scan := func(s op.ScannedRange) bool {
+		p := r.State.FindAt(s.From)
+		return p.ID != id || !fsm.IsEnd(p.To) && (fsm.IsEnd(s.To) || fsm.Compare(s.To, p.To) > 0)
 	}
 	switch o := o.(type) {
+	case *op.Multi:
+		return slices.ContainsFunc(o.Ops, func(sub op.Op) bool { return name(sub.Target()) }) || slices.ContainsFunc(o.Watches, read)
+	case *op.Prepare:
+		return r.spans(&o.Multi)
 	case *op.CommitMulti:
-		if err == nil {
-			err = name(o.Primary)
-		}
-	case *op.PrewriteSince:
-		return eachName(&o.Prewrite, name, span)
-	case *op.ValidateReadsSince:
-		return eachName(&o.ValidateReads, name, span)
+		return r.Find(&o.Multi) != id || r.spans(&o.Multi)
 	case *op.Prewrite:
-		if o.AtPrimary {
-			err = name(o.Primary)
-		}
-		for i := 0; i < len(o.Writes) && err == nil; i++ {
-			err = name(o.Writes[i].Name)
-		}
+		return o.AtPrimary && name(o.Primary) || slices.ContainsFunc(o.Writes, func(w op.Write) bool { return name(w.Name) })
+	case *op.PrewriteSince:
+		return r.spans(&o.Prewrite)
 	case *op.ValidateReads:
-		seen(o.Reads)
-		scans(o.Scans)
+		return slices.ContainsFunc(o.Reads, read) || slices.ContainsFunc(o.Scans, scan)
+	case *op.ValidateReadsSince:
+		return r.spans(&o.ValidateReads)
 	case *op.Resolve:
-		names(o.Names)
+		return slices.ContainsFunc(o.Names, name)
 	case *op.PessimisticLock:
-		names(o.Names)
-		scans(o.Scans)
+		return slices.ContainsFunc(o.Names, name) || slices.ContainsFunc(o.Scans, scan)
 	}
-	if from, to, ok := op.Span(o); ok {
-		return span(from, to)
-	}
-	return err
+	from, to, ok := op.Span(o)
+	return ok && scan(op.ScannedRange{From: from, To: to})
 }

@@ -11,9 +11,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// nextOwnerTurns is how many times a caller yields after releasing a contended lock. This lets the
+// nextOwnerYields is how many times a caller yields after releasing a contended lock. This lets the
 // next owner, for which all waiters are waiting, run first.
-const nextOwnerTurns = 3
+const nextOwnerYields = 3
 
 // tryFastPath runs a single operation without the bookkeeping of a task. It handles the common case
 // in which the leader is known and nothing blocks the operation. If it returns false, the operation
@@ -29,13 +29,10 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 	var s pendingBatch
 	switch {
 	case replica == nil || !replica.Leads() || needsRequestID(id, o.ReadOnly()):
-		kind := queueWrites
-		if o.ReadOnly() {
-			if kind = readQueueKind(at); !op.All(ops, op.PointRead) {
-				return false
-			}
+		if o.ReadOnly() && !op.Is(o, op.PointRead) {
+			return false
 		}
-		s = r.queue(id, kind).put(at, ops, until)
+		s = r.queue(id, queueKindFor(o.ReadOnly(), at)).put(at, ops, until)
 	case o.ReadOnly():
 		return r.tryLocalRead(ctx, replica, at, ops, out)
 	default:
@@ -47,7 +44,7 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 	}
 	results, err := r.await(ctx, s, size)
 	if release, is := o.(*op.LockRelease); is && replica != nil && replica.Locks().WaitersFor(release.Name) > 0 {
-		yield.Times(nextOwnerTurns)
+		yield.Times(nextOwnerYields)
 	}
 	switch {
 	case errors.Is(err, partition.ErrUncertain) && !o.ReadOnly():
@@ -56,7 +53,7 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 	case err != nil || mustResend(results[0].Status):
 		return false
 	}
-	out.Result = results[0]
+	*out = op.Outcome{Result: results[0]}
 	return true
 }
 
@@ -67,7 +64,7 @@ func (r *Router) tryLocalRead(ctx context.Context, replica *partition.Replica, a
 	if err != nil || mustResend(results[0].Status) {
 		return false
 	}
-	out.Result = results[0]
+	*out = op.Outcome{Result: results[0]}
 	return true
 }
 

@@ -25,11 +25,8 @@ type pendingBatch interface {
 // forward sends a batch to the leader of its partition.
 func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwarded {
 	until, _ := ctx.Deadline()
-	switch {
-	case !b.reads:
-		return r.queue(b.id, queueWrites).put(0, b.ops, until)
-	case op.All(b.ops, op.PointRead):
-		return r.queue(b.id, readQueueKind(at)).put(at, b.ops, until)
+	if !b.reads || op.All(b.ops, op.PointRead) {
+		return r.queue(b.id, queueKindFor(b.reads, at)).put(at, b.ops, until)
 	}
 	f := &forwarded{done: make(chan struct{})}
 	f.lateAt.Store(&until)
@@ -66,27 +63,46 @@ func (r *Router) afterDeadline(ctx context.Context, s pendingBatch, bytes int) (
 	return nil, proposal.Abandon(s)
 }
 
-// readQueueKind returns the kind of forward queue for reads at a timestamp.
-func readQueueKind(at op.Timestamp) queueKind {
-	if at == mvcc.Latest {
+// queueKindFor returns the kind of forward queue for writes, or for reads at a timestamp.
+func queueKindFor(reads bool, at op.Timestamp) queueKind {
+	switch {
+	case !reads:
+		return queueWrites
+	case at == mvcc.Latest:
 		return queueReads
 	}
 	return queueSnapshotReads
 }
 
-// callLeader sends a request that holds ops reads to the leader of a partition. It gives up when
-// another node leads.
+// callLeader sends a request with ops operations to the leader of a partition, if that is another
+// node.
 func callLeader[Req any](ctx context.Context, r *Router, id uint32, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
 	node := r.RemoteLeader(id)
 	if node == "" {
 		return nil, partition.ErrNotLeader
 	}
-	ctx, cancel := r.leaders.whileLeader(ctx, id, node)
-	defer cancel()
+	return callNode(ctx, r, id, node, m, req, ops)
+}
+
+// callNode is callLeader for a given node. It gives up when another node leads. The error is
+// partition.ErrUncertain if the request may have run.
+func callNode[Req any](ctx context.Context, r *Router, id uint32, node string, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, errors.Join(partition.ErrNotLeader, err)
+	}
+	ctx, stop := r.leaders.whileLeader(ctx, id, node)
+	defer stop()
 	response, err := m.Call(ctx, r.endpoint, node, req)
 	if err != nil {
 		r.hints.forget(id, node)
-		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
+		if errors.Is(err, raftgroup.ErrUnreachable) {
+			return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
+		}
+		return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
 	}
-	return r.DecodeResponse(id, node, response, ops)
+	results, err := r.DecodeResponse(id, node, response, ops)
+	if errors.Is(err, rpc.ErrBadResponse) {
+		err = errors.Join(partition.ErrUncertain, err)
+	}
+	return results, err
 }

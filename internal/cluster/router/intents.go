@@ -32,10 +32,12 @@ func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Inte
 			t.withoutRecord = append(t.withoutRecord, intent)
 			return false, nil
 		}
-		if pending, err = mayCreateRecord(ctx, r, intent); pending || err != nil {
+		pending, err = mayCreateRecord(ctx, r, intent)
+		if pending || err != nil {
 			return pending, err
 		}
-		if state, err = pushTxn(ctx, r, intent); err != nil {
+		state, err = pushTxn(ctx, r, intent)
+		if err != nil {
 			return false, err
 		}
 	}

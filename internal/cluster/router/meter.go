@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"kahuna/internal/base/memory"
-	"kahuna/internal/op"
 )
 
 // Meter charges the results of a client's operations to its memory account. The router finds it in
@@ -50,76 +50,46 @@ func MemoryError(err error) error {
 	return fmt.Errorf("%w: %w", ErrTryAgain, err)
 }
 
-func outcomeBytes(out []op.Outcome) (n int) {
-	for i := range out {
-		n += out[i].DataBytes()
-	}
-	return n
-}
+// bill counts the results of one request, in bytes.
+type bill struct{ total, charged int }
 
-// run runs operations and charges large results to the context's meter.
-func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
-	out := r.runStep(ctx, at, ops, how)
-	if outcomeBytes(out)*resultCopies <= memory.FreeBytes {
-		return out
+// charge charges the results of a step to the context's meter, once those of the request are large.
+// It reports whether the request has reached Meter.StopBytes.
+//
+// If there is no memory for the results of reads, charge drops them, waits, and repeats the step. The
+// results of writes cannot be repeated, so they are charged in any case.
+func (b *bill) charge(ctx context.Context, q *request, step []int) (stop bool) {
+	earlier := b.total
+	b.total += q.resultBytes(step)
+	if b.total*resultCopies <= memory.FreeBytes {
+		return false
 	}
 	m := meterOf(ctx)
 	if m == nil {
-		return out
+		return false
 	}
-	step := func(ops []op.Op) []op.Outcome { return r.runStep(ctx, at, ops, how) }
-	total := m.charge(ctx, ops, out, step)
-	for m.StopBytes <= 0 || total < m.StopBytes {
-		var index []int
-		var rest []op.Op
-		for i := range out {
-			if out[i].Err == ErrDeferred {
-				index, rest = append(index, i), append(rest, ops[i])
-			}
+	held := m.Account.Held(memory.Reply)
+	need := func() int { return held + (b.total-b.charged)*resultCopies }
+	writes := slices.ContainsFunc(step, func(i int) bool { return !q.ops[i].ReadOnly() })
+	if !m.Account.Try(memory.Reply, need()) && !writes {
+		q.reset(step, ErrDeferred)
+		if err := m.Account.Wait(ctx, memory.Reply, need()); err != nil {
+			q.reset(step, MemoryError(err))
+			return true
 		}
-		if len(rest) == 0 {
-			break
-		}
-		more := step(rest)
-		total += m.charge(ctx, rest, more, step)
-		for k, i := range index {
-			out[i] = more[k]
-		}
+		q.step(ctx, step)
+		b.total = earlier + q.resultBytes(step)
 	}
-	return out
+	m.Account.Set(memory.Reply, need())
+	b.charged = b.total
+	return m.StopBytes > 0 && b.total >= m.StopBytes
 }
 
-// charge charges the results in out and returns their size. If there is no memory for the results
-// of reads, it drops them, waits, and replaces them by reading again. The results of writes cannot
-// be repeated, so they are charged in any case.
-func (m *Meter) charge(ctx context.Context, ops []op.Op, out []op.Outcome, step func([]op.Op) []op.Outcome) int {
-	before := m.Account.Held(memory.Reply)
-	size := outcomeBytes(out)
-	if m.Account.Try(memory.Reply, before+size*resultCopies) {
-		return size
+func (q *request) resultBytes(indexes []int) (n int) {
+	for _, i := range indexes {
+		n += q.out[i].DataBytes()
 	}
-	if readsOnly(ops) {
-		clear(out)
-		if err := m.Account.Wait(ctx, memory.Reply, before+size*resultCopies); err != nil {
-			for i := range out {
-				out[i].Err = MemoryError(err)
-			}
-			return 0
-		}
-		copy(out, step(ops))
-		size = outcomeBytes(out)
-	}
-	m.Account.Set(memory.Reply, before+size*resultCopies)
-	return size
-}
-
-func readsOnly(ops []op.Op) bool {
-	for _, o := range ops {
-		if !o.ReadOnly() {
-			return false
-		}
-	}
-	return true
+	return n
 }
 
 // stepFull reports whether a call with results of this size must defer its other operations.

@@ -12,7 +12,6 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/partition"
-	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
@@ -51,7 +50,6 @@ const (
 	queueWrites        queueKind = iota
 	queueReads                   // Reads of the current state.
 	queueSnapshotReads           // Snapshot reads, each at its own timestamp.
-	queueKinds
 )
 
 // queueYields is how many times a sender yields before it takes the waiting requests, so that
@@ -99,32 +97,23 @@ func (f *forwarded) Withdraw() bool {
 	return at >= 0
 }
 
-// forwardQueues holds a router's queues by kind and partition.
-type forwardQueues struct {
-	mu  sync.RWMutex
-	all [queueKinds]map[uint32]*forwardQueue
+// queueKey identifies one of a router's forward queues.
+type queueKey struct {
+	partition uint32
+	kind      queueKind
 }
 
+// queue returns a forward queue, which it creates on first use.
 func (r *Router) queue(id uint32, kind queueKind) *forwardQueue {
-	r.queues.mu.RLock()
-	q := r.queues.all[kind][id]
-	r.queues.mu.RUnlock()
-	if q != nil {
-		return q
-	}
-	r.queues.mu.Lock()
-	defer r.queues.mu.Unlock()
-	if r.queues.all[kind] == nil {
-		r.queues.all[kind] = map[uint32]*forwardQueue{}
-	}
-	if q = r.queues.all[kind][id]; q == nil {
-		q = &forwardQueue{r: r, id: id, kind: kind}
+	q, ok := r.queues.Load(queueKey{id, kind})
+	if !ok {
+		fresh := &forwardQueue{r: r, id: id, kind: kind}
 		for i := range windowSize {
-			q.free = append(q.free, &windowSlot{queue: q, index: byte(i)})
+			fresh.free = append(fresh.free, &windowSlot{queue: fresh, index: byte(i)})
 		}
-		r.queues.all[kind][id] = q
+		q, _ = r.queues.LoadOrStore(queueKey{id, kind}, fresh)
 	}
-	return q
+	return q.(*forwardQueue)
 }
 
 // put enqueues a batch. until is the caller's deadline, or zero.
@@ -153,7 +142,8 @@ func (s *windowSlot) run() {
 		results, err := q.send(s, batches)
 		again = q.finish(s, time.Since(began))
 		for _, f := range batches {
-			if f.err = err; err == nil {
+			f.err = err
+			if err == nil {
 				f.results, results = results[:len(f.ops):len(f.ops)], results[len(f.ops):]
 			}
 			close(f.done)
@@ -177,10 +167,8 @@ func (q *forwardQueue) take(s *windowSlot) []*forwarded {
 		return nil
 	}
 	q.sentAt[s.index] = time.Now()
-	taken := append([]*forwarded(nil), q.waiting[:n]...)
-	rest := copy(q.waiting, q.waiting[n:])
-	clear(q.waiting[rest:])
-	q.waiting = q.waiting[:rest]
+	taken := slices.Clone(q.waiting[:n])
+	q.waiting = slices.Delete(q.waiting, 0, n)
 	return taken
 }
 
@@ -281,7 +269,8 @@ func (q *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMes
 			// The partition has evicted this incarnation and rejects all its request IDs.
 			again, cancel := m.attemptContext(ctx, false)
 			incarnation, err = q.r.incarnation(again, incarnation)
-			if cancel(); err != nil {
+			cancel()
+			if err != nil {
 				return nil, errors.Join(partition.ErrNoTimestamp, err)
 			}
 			continue
@@ -331,25 +320,7 @@ func (r *Router) attemptWrite(ctx context.Context, m *writeMessage) ([]op.Result
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.AttemptTimeout()+m.transfer)
 	defer cancel()
-	ctx, stop := r.leaders.whileLeader(ctx, m.partition, node)
-	defer stop()
-	if err := ctx.Err(); err != nil {
-		return nil, errors.Join(partition.ErrNotLeader, err)
-	}
-	response, err := writeMethod.Call(ctx, r.endpoint, node, m.writeRequest)
-	if errors.Is(err, raftgroup.ErrUnreachable) {
-		r.hints.forget(m.partition, node)
-		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
-	}
-	if err != nil {
-		r.hints.forget(m.partition, node)
-		return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
-	}
-	results, err := r.DecodeResponse(m.partition, node, response, m.ops)
-	if errors.Is(err, rpc.ErrBadResponse) {
-		err = errors.Join(partition.ErrUncertain, err)
-	}
-	return results, err
+	return callNode(ctx, r, m.partition, node, writeMethod, m.writeRequest, m.ops)
 }
 
 func (r *Router) writeLocal(ctx context.Context, m *writeMessage) ([]op.Result, error) {

@@ -52,10 +52,10 @@ func (r *Router) runPart(ctx context.Context, at op.Timestamp, o op.Op, how mode
 }
 
 func (r *Router) runTask(ctx context.Context, at op.Timestamp, o op.Op, how mode) op.Outcome {
-	var out [1]op.Outcome
-	t := task{r: r, ctx: ctx, at: at, ops: []op.Op{o}, out: out[:], how: how}
+	q := request{r: r, at: at, how: how, ops: []op.Op{o}, out: make([]op.Outcome, 1)}
+	t := task{request: q, ctx: ctx, remaining: []int{0}}
 	t.run()
-	return out[0]
+	return q.out[0]
 }
 
 // forEachPart calls fn in order for each part of a range that lies in one partition, until fn
@@ -63,7 +63,8 @@ func (r *Router) runTask(ctx context.Context, at op.Timestamp, o op.Op, how mode
 func (r *Router) forEachPart(ctx context.Context, from, to op.Position, fn func(from, to op.Position) (out op.Outcome, more bool)) (last op.Outcome) {
 	for more := true; more; {
 		p := r.State().Parts(from, to)[0]
-		if last, more = fn(from, p.To); errors.Is(last.Err, ErrParted) && ctx.Err() == nil {
+		last, more = fn(from, p.To)
+		if errors.Is(last.Err, ErrParted) && ctx.Err() == nil {
 			more = true
 			continue
 		}
@@ -86,7 +87,8 @@ func (r *Router) scan(ctx context.Context, at op.Timestamp, o *op.Scan, how mode
 		if o.MaxBytes > 0 {
 			s.MaxBytes = o.MaxBytes - uint32(size)
 		}
-		if out = r.runPart(ctx, at, &s, how); !succeeded(&out) {
+		out = r.runPart(ctx, at, &s, how)
+		if !succeeded(&out) {
 			return out, false
 		}
 		for i := range out.Items {

@@ -16,18 +16,18 @@ import (
 
 // The first byte of the response to a forwarded batch. 6 is not used.
 const (
-	codeResults     byte = 0 // The results follow.
-	codeNotLeader   byte = 1 // The leader's node ID follows, if it is known.
-	codeQueueFull   byte = 2
-	codeStopped     byte = 3
-	codeNoTimestamp byte = 4
-	codeUncertain   byte = 5
-	codeDamaged     byte = 7 // The text of the error follows.
-	codeDiskLow     byte = 8
-	codeWaiters     byte = 9
-	codeMoved       byte = 10 // A length-prefixed extent follows, then results that include op.Moved.
-	codeSubsumed    byte = 11 // Nothing was done. The extent of the subsuming partition follows.
-	codeTurnTimeout byte = 20
+	codeResults      byte = 0 // The results follow.
+	codeNotLeader    byte = 1 // The leader's node ID follows, if it is known.
+	codeQueueFull    byte = 2
+	codeStopped      byte = 3
+	codeNoTimestamp  byte = 4
+	codeUncertain    byte = 5
+	codeDamaged      byte = 7 // The text of the error follows.
+	codeDiskLow      byte = 8
+	codeWaiters      byte = 9
+	codeMoved        byte = 10 // A length-prefixed extent follows, then results that include op.Moved.
+	codeSubsumed     byte = 11 // Nothing was done. The extent of the subsuming partition follows.
+	codeLatchTimeout byte = 20
 )
 
 // errDiskLow reports that the leader's disk is nearly full. Nothing was changed.
@@ -104,7 +104,7 @@ func (r *Router) DecodeResponse(id uint32, node string, response []byte, ops int
 		return nil, fmt.Errorf("%w: %s", mvcc.ErrDamaged, rest)
 	case codeWaiters:
 		return nil, locktable.ErrTooManyWaiters
-	case codeTurnTimeout:
+	case codeLatchTimeout:
 		return nil, keyqueue.ErrTimeout
 	case codeDiskLow:
 		return nil, errDiskLow
@@ -117,7 +117,8 @@ func (r *Router) decodeResults(b []byte, n int, moved bool) (results []op.Result
 	d := codec.NewDecoder(b)
 	var e *extent
 	if moved {
-		if e, err = decodeExtent(d.Bytes()); err != nil {
+		e, err = decodeExtent(d.Bytes())
+		if err != nil {
 			return nil, err
 		}
 	}

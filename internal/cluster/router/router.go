@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -55,7 +55,7 @@ type Router struct {
 	checkDisk  func(op.Op) error
 	timeout    time.Duration
 	running    taskgroup.Group
-	queues     forwardQueues
+	queues     sync.Map // The *forwardQueue of each queueKey.
 	senders    *workerpool.Pool[*windowSlot]
 	senderID   atomic.Uint64
 	timers     timerPool
@@ -105,11 +105,11 @@ const EntryBytesMax = 4<<20 + 64<<10
 // operation covers all partitions of its range, and runs after the operations before it and before
 // those after it.
 func (r *Router) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	return r.runChecked(ctx, mvcc.Latest, ops, waitForIntents)
+	return r.run(ctx, mvcc.Latest, ops, waitForIntents)
 }
 
 // DoFirstRun runs operations in order for as long as they are in one partition, and returns their
-// outcomes, at least one. The others have not run. A split, a failure or Meter.StopBytes can end the
+// outcomes, at least one. The others have not run. A split, a failure or large results can end the
 // run early. A range operation is a run of its own.
 func (r *Router) DoFirstRun(ctx context.Context, ops []op.Op) []op.Outcome {
 	routes := r.routes.Load()
@@ -117,39 +117,28 @@ func (r *Router) DoFirstRun(ctx context.Context, ops []op.Op) []op.Outcome {
 	for n < len(ops) && !op.Is(ops[0], op.FanOut) && !op.Is(ops[n], op.FanOut) && routes.Find(ops[n]) == id {
 		n++
 	}
-	out := r.runChecked(ctx, mvcc.Latest, ops[:n], inOrder)
+	out := r.run(ctx, mvcc.Latest, ops[:n], inOrder)
 	for i := range out {
-		if out[i].Err == ErrDeferred || out[i].Err == errPostponed {
+		if out[i].Err == ErrDeferred {
 			return out[:i]
 		}
 	}
 	return out
 }
 
-// mode selects how a call treats intents and changes of the layout.
-type mode byte
-
-const (
-	waitForIntents mode = iota
-	failOnIntents
-	// inOrder is waitForIntents for the operations of one partition. Those that cannot follow the
-	// earlier ones in the same log end with errPostponed.
-	inOrder
-)
-
 // Try is like Do, but an operation that finds the intent of a running transaction returns
 // op.Conflict instead of waiting.
 func (r *Router) Try(ctx context.Context, ops []op.Op) []op.Outcome {
-	return r.runChecked(ctx, mvcc.Latest, ops, failOnIntents)
+	return r.run(ctx, mvcc.Latest, ops, failOnIntents)
 }
 
 // ReadAt runs read-only operations at a timestamp that the TSO has allocated. If a transaction
 // might commit at or below it, the read waits, or returns op.Conflict if wait is false.
 func (r *Router) ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
 	if wait {
-		return r.runChecked(ctx, at, ops, waitForIntents)
+		return r.run(ctx, at, ops, waitForIntents)
 	}
-	return r.runChecked(ctx, at, ops, failOnIntents)
+	return r.run(ctx, at, ops, failOnIntents)
 }
 
 // Now allocates n consecutive timestamps and returns the first. It retries until the timeout.
@@ -172,92 +161,6 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 
 // Next is Now. It makes the Router a timestamp source that waits out a change of the TSO leader.
 func (r *Router) Next(ctx context.Context, n int) (op.Timestamp, error) { return r.Now(ctx, n) }
-
-func (r *Router) runChecked(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
-	if v := r.version.Get(); v < op.Newest {
-		if out := refuseNewer(v, ops); out != nil {
-			return out
-		}
-	}
-	for _, o := range ops {
-		if r.checkDisk(o) != nil {
-			return r.runOnLowDisk(ctx, at, ops, how)
-		}
-	}
-	return r.run(ctx, at, ops, how)
-}
-
-// runOnLowDisk fails the operations for which the disk is too full, and runs the others.
-func (r *Router) runOnLowDisk(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
-	out := make([]op.Outcome, len(ops))
-	var rest []op.Op
-	var index []int
-	for i, o := range ops {
-		if out[i].Err = r.checkDisk(o); out[i].Err == nil {
-			rest, index = append(rest, o), append(index, i)
-		}
-	}
-	if len(rest) == 0 {
-		return out
-	}
-	for k, end := range r.run(ctx, at, rest, how) {
-		out[index[k]] = end
-	}
-	return out
-}
-
-// refuseNewer fails all operations if one of them does not exist at version v. Otherwise it returns
-// nil. Commands check the version themselves; this keeps a missed check from reaching an older node.
-func refuseNewer(v op.ClusterVersion, ops []op.Op) []op.Outcome {
-	for _, o := range ops {
-		if err := v.Require(op.MinVersion(o), "this operation"); err != nil {
-			return slices.Repeat([]op.Outcome{{Err: err}}, len(ops))
-		}
-	}
-	return nil
-}
-
-// runInPartitions is runStep, except that it stops at oversized operations.
-func (r *Router) runInPartitions(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
-	out := make([]op.Outcome, len(ops))
-	until := time.Now().Add(r.timeout)
-	if len(ops) == 1 && r.tryFastPath(ctx, until, at, ops[0], &out[0]) {
-		return out
-	}
-	// The fast path used up the time, and its operation is in no log.
-	if !time.Now().Before(until) {
-		out[0].Err = r.timeoutError(r.Routes().Find(ops[0]), partition.ErrNotLeader)
-		return out
-	}
-	ctx, cancel := context.WithDeadline(ctx, until)
-	defer cancel()
-	for from, size := 0, 0; from < len(ops); {
-		if stepFull(ctx, size) {
-			out[from].Err = ErrDeferred
-			from++
-			continue
-		}
-		if op.Is(ops[from], op.FanOut) {
-			out[from] = r.runRange(ctx, at, ops[from], how)
-			size += out[from].DataBytes()
-			from++
-			continue
-		}
-		end := from
-		for end < len(ops) && !op.Is(ops[end], op.FanOut) {
-			end++
-		}
-		t := task{r: r, ctx: ctx, at: at, ops: ops[from:end], out: out[from:end], how: how}
-		if t.run(); t.oversized {
-			for i := end; i < len(ops); i++ {
-				out[i].Err = errPostponed
-			}
-			break
-		}
-		from, size = end, size+t.resultBytes
-	}
-	return out
-}
 
 // DoAsync runs operations in the background and discards their outcomes.
 func (r *Router) DoAsync(ops []op.Op) {

@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -60,7 +59,8 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 		id, began := r.Partition(op.Key(key)), time.Now()
 		res, err := op.Result{Status: op.Unsupported}, error(nil)
 		if replica := r.replica(id); replica != nil && replica.Leads() {
-			if res, err = local(replica); res.Status == op.Moved {
+			res, err = local(replica)
+			if res.Status == op.Moved {
 				r.Learn(replica)
 			}
 		} else if b := body(); b != nil {
@@ -85,13 +85,13 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 	}
 }
 
-// Commit submits the effects of a turn and waits for their result. It ends the turn.
-func (s *Shipper) Commit(ctx context.Context, turn *keyqueue.Latch, o *op.Effects, records []mvcc.Record) (op.Result, error) {
-	defer turn.Release()
+// Commit submits the effects of a transaction and waits for their result. It releases the latch.
+func (s *Shipper) Commit(ctx context.Context, latch *keyqueue.Latch, o *op.Effects, records []mvcc.Record) (op.Result, error) {
+	defer latch.Release()
 	if s.r.checkDisk(o) != nil {
 		return op.Result{}, errDiskLow
 	}
-	p, err := turn.Submit(o, records)
+	p, err := latch.Submit(o, records)
 	if err != nil {
 		return op.Result{}, err
 	}
@@ -126,23 +126,9 @@ func (s *Shipper) ship(ctx context.Context, id uint32, body []byte, until time.T
 }
 
 func (s *Shipper) call(ctx context.Context, node string, req shipRequest) (op.Result, error) {
-	r := s.r
-	ctx, cancel := context.WithTimeout(ctx, keyqueue.WaitMax+r.timeout)
+	ctx, cancel := context.WithTimeout(ctx, keyqueue.WaitMax+s.r.timeout)
 	defer cancel()
-	ctx, stop := r.leaders.whileLeader(ctx, req.partition, node)
-	defer stop()
-	response, err := shipMethod.Call(ctx, r.endpoint, node, req)
-	if err != nil {
-		r.hints.forget(req.partition, node)
-		if errors.Is(err, raftgroup.ErrUnreachable) {
-			return op.Result{}, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
-		}
-		return op.Result{}, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
-	}
-	results, err := r.DecodeResponse(req.partition, node, response, 1)
-	if errors.Is(err, rpc.ErrBadResponse) {
-		err = errors.Join(partition.ErrUncertain, err)
-	}
+	results, err := callNode(ctx, s.r, req.partition, node, shipMethod, req, 1)
 	if err != nil {
 		return op.Result{}, err
 	}
@@ -216,7 +202,7 @@ func (s *Shipper) handle(ctx context.Context, req shipRequest) (rpc.Raw, error) 
 	case errors.Is(err, errDiskLow):
 		return []byte{codeDiskLow}, nil
 	case errors.Is(err, keyqueue.ErrTimeout):
-		return []byte{codeTurnTimeout}, nil
+		return []byte{codeLatchTimeout}, nil
 	}
 	return EncodeResponse(replica, []op.Result{res}, err), nil
 }
@@ -254,7 +240,8 @@ func (m *shipRequest) Append(b []byte) []byte {
 
 func (m *shipRequest) Decode(d *codec.Decoder) {
 	m.partition, m.id.Incarnation, m.id.Seq, m.id.Slot = d.Uint32(), op.Timestamp(d.Uint()), d.Uint(), d.Byte()
-	if m.body = d.Take(len(d.Rest())); m.id.Incarnation == 0 || m.id.Seq == 0 {
+	m.body = d.Take(len(d.Rest()))
+	if m.id.Incarnation == 0 || m.id.Seq == 0 {
 		d.Fail()
 	}
 }

@@ -148,7 +148,7 @@ func (t *Table) RemoteLeader(id uint32) string {
 	}
 	members := t.routes.Load().Members(id)
 	for range members {
-		if node := members[t.turn.Add(1)%uint64(len(members))]; node != t.self {
+		if node := members[t.rotation.Add(1)%uint64(len(members))]; node != t.self {
 			return node
 		}
 	}
@@ -175,11 +175,11 @@ type Table struct {
 	replica func(id uint32) *partition.Replica
 	mono    func() time.Duration
 
-	routes atomic.Pointer[Routes] // Never nil.
-	hints  hints                  // Leaders as other nodes reported them.
-	last   hints                  // The most recent result of LastLeader for each partition.
-	turn   atomic.Uint64          // Rotates through the members of a group without a known leader.
-	events leaderEvents
+	routes   atomic.Pointer[Routes] // Never nil.
+	hints    hints                  // Leaders as other nodes reported them.
+	last     hints                  // The most recent result of LastLeader for each partition.
+	rotation atomic.Uint64          // Rotates through the members of a group without a known leader.
+	events   leaderEvents
 }
 
 // NewTable returns an empty routing table. replica returns the local replica of a partition, or
@@ -209,7 +209,8 @@ func (t *Table) SetHint(id uint32, node string) { t.hints.set(id, node) }
 // LastLeader returns the known leader of a partition and true. While no leader is known, it
 // returns the last leader that it reported, or "", and false.
 func (t *Table) LastLeader(id uint32) (node string, current bool) {
-	if node = t.KnownLeader(id); node == "" {
+	node = t.KnownLeader(id)
+	if node == "" {
 		return t.last.get(id), false
 	}
 	t.last.set(id, node)

@@ -12,14 +12,10 @@ import (
 	"kahuna/mvcc"
 )
 
-// task runs a sequence of single-partition operations to completion.
+// task runs some single-partition operations of a request.
 type task struct {
-	r         *Router
+	request
 	ctx       context.Context
-	at        op.Timestamp
-	ops       []op.Op
-	out       []op.Outcome
-	how       mode
 	remaining []int // The indexes of the operations without an outcome, in order.
 	cause     error // Why the last round left some operations without an outcome.
 	freed     bool  // Whether the last round resolved an intent.
@@ -30,29 +26,17 @@ type task struct {
 	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
 	// See coalesce.go.
 	batchLimit int
-	// resultBytes is the size of the results so far. See meter.go.
-	resultBytes int
+	// size is the size of the results so far, in bytes. See meter.go.
+	size int
 }
 
-// run retries until every operation has an outcome.
+// run retries until every operation has an outcome, or the step of the request must end.
 func (t *task) run() {
-	t.remaining = make([]int, len(t.ops))
-	for i := range t.remaining {
-		t.remaining[i] = i
-	}
 	var backoff Backoff
 	for {
 		before := len(t.remaining)
 		t.round()
-		if len(t.remaining) == 0 {
-			return
-		}
-		if t.oversized || t.how == inOrder && t.failed {
-			t.failRemaining(errPostponed)
-			return
-		}
-		if stepFull(t.ctx, t.resultBytes) {
-			t.failRemaining(ErrDeferred)
+		if len(t.remaining) == 0 || t.oversized || t.how == inOrder && t.failed || stepFull(t.ctx, t.size) {
 			return
 		}
 		if (len(t.remaining) < before || t.freed) && t.cause == nil {
@@ -63,12 +47,6 @@ func (t *task) run() {
 			t.giveUp()
 			return
 		}
-	}
-}
-
-func (t *task) failRemaining(err error) {
-	for _, i := range t.remaining {
-		t.out[i].Err = err
 	}
 }
 
@@ -89,7 +67,7 @@ const noLeader = "no leader is reachable from this node"
 // timeoutError returns the error for an operation on a partition that is in no log at its deadline.
 func (r *Router) timeoutError(id uint32, cause error) error {
 	switch {
-	case cause == nil, cause == partition.ErrNotLeader && r.leadsWithTurns(id):
+	case cause == nil, cause == partition.ErrNotLeader && r.leadsWithLatches(id):
 		return fmt.Errorf("%w: the operation was not applied within %v; nothing was changed", ErrTryAgain, r.timeout)
 	case errors.Is(cause, ErrTryAgain):
 		return cause
@@ -102,8 +80,8 @@ func (r *Router) timeoutError(id uint32, cause error) error {
 	return fmt.Errorf("%w: partition %d did not respond within %v: %v", ErrClusterDown, id, r.timeout, cause)
 }
 
-// leadsWithTurns reports whether a write to a partition may be waiting for transactions on this node.
-func (r *Router) leadsWithTurns(id uint32) bool {
+// leadsWithLatches reports whether a write to a partition may be waiting for transactions on this node.
+func (r *Router) leadsWithLatches(id uint32) bool {
 	replica := r.replica(id)
 	return replica != nil && replica.Leads() && replica.Latches().InUse()
 }
@@ -128,11 +106,11 @@ func (t *task) round() {
 	t.cause, t.freed = nil, false
 	batches, rest := t.buildBatches()
 	for _, b := range batches {
-		t.send(b)
+		t.submit(b)
 	}
 	for _, b := range batches {
 		if b.err == nil && b.pending == nil {
-			if stepFull(t.ctx, t.resultBytes) {
+			if stepFull(t.ctx, t.size) {
 				rest = append(rest, b.index...)
 				continue
 			}
@@ -158,7 +136,7 @@ func (t *task) buildBatches() (batches []*batch, rest []int) {
 	if t.batchLimit > 0 {
 		most = min(most, t.batchLimit)
 	}
-	for k, i := range t.remaining {
+	for _, i := range t.remaining {
 		o := t.ops[i]
 		if t.moved && routes.spans(o) {
 			t.out[i].Err = ErrParted
@@ -166,10 +144,7 @@ func (t *task) buildBatches() (batches []*batch, rest []int) {
 		}
 		id := routes.Find(o)
 		b := findBatch(batches, id)
-		if b == nil && t.how == inOrder && len(batches) > 0 { // The partition has been split.
-			for _, i := range t.remaining[k:] {
-				t.out[i].Err = errPostponed
-			}
+		if b == nil && t.how == inOrder && len(batches) > 0 { // The partition has been split, so the others stay deferred.
 			break
 		}
 		if b == nil {
@@ -201,7 +176,7 @@ func findBatch(batches []*batch, id uint32) *batch {
 	return nil
 }
 
-func (t *task) send(b *batch) {
+func (t *task) submit(b *batch) {
 	if b.bytes > EntryBytesMax {
 		b.err = fmt.Errorf("%w: the request is too large (limit %d bytes)", ErrTooLarge, EntryBytesMax)
 		return
@@ -212,7 +187,8 @@ func (t *task) send(b *batch) {
 		b.pending = t.r.forward(t.ctx, t.at, b)
 	case !b.reads:
 		p, err := b.replica.Submit(fsm.RequestBatch(b.ops))
-		if b.err = err; err == nil {
+		b.err = err
+		if err == nil {
 			b.pending = p
 		}
 	}
@@ -240,9 +216,11 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 	for k, i := range b.index {
 		res := results[k]
 		if res.Status == op.Blocked {
-			if end, ok := t.unblock(res.Intent); ok {
-				t.out[i].Result = end
-				continue
+			running := t.unblock(res.Intent)
+			if running && t.how == failOnIntents {
+				res = op.Result{Status: op.Conflict}
+			} else if running {
+				t.cause = fmt.Errorf("%w: a running transaction has written the key", ErrTryAgain)
 			}
 		}
 		if res.Status == op.Moved {
@@ -252,35 +230,29 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 			}
 		}
 		if res.Status == op.Oversized {
-			t.out[i].Result, t.oversized = res, true
+			t.out[i] = op.Outcome{Result: res}
+			t.oversized = true
 			return append(rest, b.index[k+1:]...)
 		}
 		if res.Status.Retryable() {
 			// The later writes were rejected too, and the later reads run again to keep the order.
 			return append(rest, b.index[k:]...)
 		}
-		t.out[i].Result = res
-		t.resultBytes += res.DataBytes()
+		t.out[i] = op.Outcome{Result: res}
+		t.size += res.DataBytes()
 	}
 	return rest
 }
 
-// unblock tries to resolve the intent that blocked an operation. It returns op.Conflict and true if
-// the transaction is still running and the task must not wait.
-func (t *task) unblock(intent *op.Intent) (end op.Result, ok bool) {
-	pending, err := t.intents.Resolve(t.ctx, t.r, intent)
+// unblock resolves the intent that blocked an operation, unless its transaction is still running.
+func (t *task) unblock(intent *op.Intent) (running bool) {
+	running, err := t.intents.Resolve(t.ctx, t.r, intent)
 	if err != nil {
 		t.cause = err
-		return end, false
+		return false
 	}
-	t.freed = t.freed || !pending
-	if pending && t.how == failOnIntents {
-		return op.Result{Status: op.Conflict}, true
-	}
-	if pending {
-		t.cause = fmt.Errorf("%w: a running transaction has written the key", ErrTryAgain)
-	}
-	return end, false
+	t.freed = t.freed || !running
+	return running
 }
 
 // failBatch handles the error of a whole batch. It appends the operations to rest if they can be
@@ -292,9 +264,7 @@ func (t *task) failBatch(b *batch, err error, rest []int) []int {
 		return append(rest, b.index...)
 	}
 	t.failed = true
-	for _, i := range b.index {
-		t.out[i].Err = end
-	}
+	t.reset(b.index, end)
 	return rest
 }
 
