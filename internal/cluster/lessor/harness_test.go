@@ -97,12 +97,12 @@ func lockOps(id op.LeaseID, name, owner string) []op.Op {
 		&op.LockAcquire{Name: []byte(name), Owner: []byte(owner), Shared: true, Lease: id}}
 }
 
-// write runs a guarded write that must succeed, and returns its result.
+// write runs a conditional write that must succeed, and returns its result.
 func (w *world) write(ops []op.Op) op.Result {
 	w.t.Helper()
 	results, done, err := w.lessor().Write(w.t.Context(), ops)
 	if err != nil || !done {
-		w.t.Fatalf("guarded write: done %v, %v, %+v", done, err, results)
+		w.t.Fatalf("conditional write: done %v, %v, %+v", done, err, results)
 	}
 	return results[len(results)-1]
 }

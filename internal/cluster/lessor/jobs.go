@@ -39,9 +39,6 @@ func (j *jobs) get(key jobKey) (_ *job, created bool) {
 	if e := j.byKey[key]; e != nil {
 		return e, false
 	}
-	if j.byKey == nil {
-		j.byKey = map[jobKey]*job{}
-	}
 	e := &job{jobKey: key, done: make(chan struct{})}
 	j.byKey[key] = e
 	return e, true
@@ -55,7 +52,8 @@ func (j *jobs) enqueue(key jobKey) {
 	if !created {
 		return
 	}
-	if j.queue = append(j.queue, e); j.workers < workersMax {
+	j.queue = append(j.queue, e)
+	if j.workers < workersMax {
 		j.workers++
 		j.s.running.Go(func() {
 			for e := j.next(); e != nil; e = j.next() {
@@ -71,7 +69,9 @@ func (j *jobs) next() *job {
 	defer j.mu.Unlock()
 	for len(j.queue) > 0 {
 		e := j.queue[0]
-		if j.queue[0], j.queue = nil, j.queue[1:]; !e.started {
+		j.queue[0] = nil
+		j.queue = j.queue[1:]
+		if !e.started {
 			e.started = true
 			return e
 		}

@@ -1,7 +1,6 @@
 package lessor
 
 import (
-	"container/heap"
 	"fmt"
 	"math/bits"
 	"slices"
@@ -40,19 +39,18 @@ type Connection struct {
 type kept struct {
 	id       op.LeaseID
 	ttlMilli int64
-	conn     *Connection // nil once it has closed: the next renewal is the last
-	due      int64       // in nanoseconds since keeper.epoch
-	index    int         // the position in the heap, or -1 while a renewal is in flight
+	conn     *Connection   // nil once it has closed: the next renewal is the last
+	due      time.Duration // the time of the next renewal, since keeper.epoch
 }
 
 // keeper renews the leases of connections. A lease has at most one renewal in flight.
 type keeper struct {
-	s *Service
-
-	mu    sync.Mutex
+	s     *Service
 	epoch time.Time
-	timer *time.Timer // calls renewDue; nil before the first lease
-	due   keptHeap
+
+	mu sync.Mutex
+	// due holds the leases without a renewal in flight, by kept.due. Each set has a timer.
+	due   map[time.Duration]map[*kept]struct{}
 	count int
 }
 
@@ -63,9 +61,6 @@ func (s *Service) Bind(c *Connection, id op.LeaseID, ttlMilli int64) error {
 	defer k.mu.Unlock()
 	if k.count == KeptMax {
 		return fmt.Errorf("%w: this node already renews %d leases; use another node", router.ErrTryAgain, KeptMax)
-	}
-	if k.timer == nil {
-		k.epoch, k.timer = time.Now(), time.AfterFunc(intervalMax, k.renewDue)
 	}
 	if c.leases == nil {
 		c.leases = map[*kept]struct{}{}
@@ -90,8 +85,9 @@ func (s *Service) Unbind(c *Connection) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for e := range c.leases {
-		if e.conn = nil; e.index >= 0 {
-			heap.Remove(&k.due, e.index)
+		e.conn = nil
+		if _, scheduled := k.due[e.due][e]; scheduled {
+			delete(k.due[e.due], e)
 			k.schedule(e, 0)
 		}
 	}
@@ -101,38 +97,31 @@ func (s *Service) Unbind(c *Connection) {
 // schedule queues the next renewal. It rounds the time down by up to an eighth of the delay, so that
 // renewals share log entries. The caller holds k.mu.
 func (k *keeper) schedule(e *kept, delay time.Duration) {
-	grid := int64(1) << bits.Len64(uint64(delay/16))
-	e.due = int64(time.Since(k.epoch)+delay) / grid * grid
-	if heap.Push(&k.due, e); e.index == 0 {
-		k.resetTimer()
+	grid := max(time.Duration(1)<<bits.Len64(uint64(delay/16)), time.Millisecond)
+	now := time.Since(k.epoch)
+	due := (now + delay).Truncate(grid)
+	if k.due[due] == nil {
+		k.due[due] = map[*kept]struct{}{}
+		time.AfterFunc(due-now, func() { k.renewDue(due) })
 	}
+	e.due = due
+	k.due[due][e] = struct{}{}
 }
 
-func (k *keeper) resetTimer() {
-	if len(k.due) > 0 && k.s.ctx.Err() == nil {
-		k.timer.Reset(time.Duration(k.due[0].due) - time.Since(k.epoch))
-	}
-}
-
-func (k *keeper) stop() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.timer != nil {
-		k.timer.Stop()
-	}
-}
-
-// renewDue sends the renewals that are due. Each partition gets its own requests, so that one
+// renewDue sends the renewals that are due at a time. Each partition gets its own requests, so that one
 // without a leader does not delay the others.
-func (k *keeper) renewDue() {
+func (k *keeper) renewDue(due time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if k.s.ctx.Err() != nil {
+		return
+	}
 	byPartition := map[uint32][]*kept{}
-	for now := int64(time.Since(k.epoch)); len(k.due) > 0 && k.due[0].due <= now && k.s.ctx.Err() == nil; {
-		e := heap.Pop(&k.due).(*kept)
+	for e := range k.due[due] {
 		id := k.s.router.Partition(e.id.Name())
 		byPartition[id] = append(byPartition[id], e)
 	}
+	delete(k.due, due)
 	for _, all := range byPartition {
 		k.s.running.Go(func() {
 			for batch := range slices.Chunk(all, router.BatchOpsMax) {
@@ -140,7 +129,6 @@ func (k *keeper) renewDue() {
 			}
 		})
 	}
-	k.resetTimer()
 }
 
 // renew does not wait for intents, because the rest of the batch would wait too.
@@ -149,7 +137,9 @@ func (k *keeper) renew(batch []*kept) {
 	k.mu.Lock()
 	for i, e := range batch {
 		o := &op.LeaseRenew{ID: e.id, Caller: admin, SetSlack: true}
-		if ops[i], last[i] = o, e.conn == nil; !last[i] {
+		ops[i] = o
+		last[i] = e.conn == nil
+		if !last[i] {
 			o.SlackMilli = SlackMilli(e.ttlMilli)
 		}
 	}
@@ -175,28 +165,8 @@ func (k *keeper) renew(batch []*kept) {
 }
 
 func (k *keeper) drop(e *kept) {
-	if k.count--; e.conn != nil {
+	k.count--
+	if e.conn != nil {
 		delete(e.conn.leases, e)
 	}
-}
-
-// keptHeap orders leases by their next renewal.
-type keptHeap []*kept
-
-func (h keptHeap) Len() int           { return len(h) }
-func (h keptHeap) Less(i, j int) bool { return h[i].due < h[j].due }
-func (h keptHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].index, h[j].index = i, j
-}
-func (h *keptHeap) Push(x any) {
-	e := x.(*kept)
-	e.index = len(*h)
-	*h = append(*h, e)
-}
-func (h *keptHeap) Pop() any {
-	n := len(*h) - 1
-	last := (*h)[n]
-	(*h)[n], *h, last.index = nil, (*h)[:n], -1
-	return last
 }

@@ -16,6 +16,7 @@ package lessor
 import (
 	"context"
 	"errors"
+	"time"
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/partition/locktable"
@@ -59,14 +60,15 @@ func New(r Router, c Coordinator, waits *Waits) *Service {
 	s := &Service{router: r, coord: c, waits: waits}
 	s.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.jobs.s, s.keeper.s, waits.s = s, s, s
+	s.jobs = jobs{s: s, byKey: map[jobKey]*job{}}
+	s.keeper = keeper{s: s, epoch: time.Now(), due: map[time.Duration]map[*kept]struct{}{}}
+	waits.s = s
 	return s
 }
 
 // Close stops the background work and waits for it. Other nodes finish what it leaves.
 func (s *Service) Close() {
 	s.cancel()
-	s.keeper.stop()
 	s.running.Wait()
 }
 
@@ -101,10 +103,10 @@ func (s *Service) NewID(ctx context.Context) (op.LeaseID, error) {
 // conflicts for a few seconds.
 const conflictAttempts = 3
 
-// Write runs guards (op.Guard) and a final write atomically, with the results of
+// Write runs preconditions (op.Precondition) and a final write atomically, with the results of
 // Coordinator.Atomic.
 //
-// The first guard is evaluated at the commit point and needs no intent, so any number of writes can
+// The first precondition is evaluated at the commit point and needs no intent, so any number of writes can
 // share it. If the other operations are in another partition, they need intents. This node then runs
 // one such write per name at a time, because they would only abort each other.
 func (s *Service) Write(ctx context.Context, ops []op.Op) (results []op.Result, done bool, err error) {

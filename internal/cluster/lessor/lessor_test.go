@@ -215,7 +215,7 @@ func TestLeaderFinishesAnAbandonedRevocation(t *testing.T) {
 	})
 }
 
-// The coordinator of a write with IFHELD and LEASE fails, and leaves a guard intent on the lease.
+// The coordinator of a write with IFHELD and LEASE fails, and leaves a read intent on the lease.
 func TestAbandonedAttachmentDoesNotProlongALease(t *testing.T) {
 	run(t, 1, 1, func(t *testing.T, w *world) {
 		id := w.grant(3*time.Second, 0)

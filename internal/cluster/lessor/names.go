@@ -24,7 +24,8 @@ func do(ctx context.Context, d coord.Doer, ops ...op.Op) ([]op.Result, error) {
 		if out.Err != nil {
 			return nil, out.Err
 		}
-		if results[i] = out.Result; out.Status != op.OK {
+		results[i] = out.Result
+		if out.Status != op.OK {
 			return nil, fmt.Errorf("%w: an operation on a lease ended with status %d", router.ErrTryAgain, out.Status)
 		}
 	}
@@ -75,9 +76,10 @@ func eachPage(ctx context.Context, d coord.Doer, id op.LeaseID, fn func(*Page) e
 		if err == nil {
 			err = fn(&p)
 		}
-		if after = p.Next; err != nil || after == nil {
+		if err != nil || p.Next == nil {
 			return err
 		}
+		after = p.Next
 	}
 }
 

@@ -29,7 +29,8 @@ func (s *Service) Revoke(ctx context.Context, id op.LeaseID, caller op.Caller) o
 	if err == nil && released < 0 {
 		released, err = s.countReleased(ctx, id)
 	}
-	if out.Int = released; err != nil {
+	out.Int = released
+	if err != nil {
 		out.Err = fmt.Errorf("%w: lease %d is revoked, but its names may not be released yet; repeat LEASE REVOKE until it returns nil",
 			router.ErrUncertain, id)
 	}
@@ -66,7 +67,8 @@ func unchanged(id op.LeaseID, err error) error {
 // transaction has released them.
 func (s *Service) finish(ctx context.Context, id op.LeaseID) (released int64, err error) {
 	for range conflictAttempts {
-		if released, err = s.tryFinish(ctx, id); !errors.Is(err, coord.ErrConflict) && !errors.Is(err, router.ErrUncertain) {
+		released, err = s.tryFinish(ctx, id)
+		if !errors.Is(err, coord.ErrConflict) && !errors.Is(err, router.ErrUncertain) {
 			break
 		}
 	}
@@ -81,7 +83,7 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 		return -1, err
 	}
 	if lease[0].Done {
-		// A guard intent blocks the seal but not a read. This write resolves the intent and seals
+		// A read intent blocks the seal but not a read. This write resolves the intent and seals
 		// nothing, because no renewal has this timestamp. The leader then proposes its seal again.
 		_, err := do(ctx, s.router, &op.LeaseSeal{ID: id, Caller: admin, Renewed: op.MaxTimestamp})
 		return -1, cmp.Or(err, errNotSealed)

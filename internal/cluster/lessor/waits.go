@@ -85,7 +85,8 @@ func (s *Service) Watch(id op.LeaseID) (ended context.Context, stop func()) {
 	return e.ctx, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if e.waiters--; e.waiters == 0 {
+		e.waiters--
+		if e.waiters == 0 {
 			e.recheck.Stop()
 			delete(w.byID, id)
 		}
@@ -123,7 +124,8 @@ func (w *Waits) ended(ids ...op.LeaseID) {
 func (w *Waits) announce(id op.LeaseID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.pending = append(w.pending, id); len(w.pending) == 1 {
+	w.pending = append(w.pending, id)
+	if len(w.pending) == 1 {
 		w.s.running.Go(w.broadcast)
 	}
 }
