@@ -107,14 +107,16 @@ type timestampsResponse struct {
 }
 
 func (m *timestampsResponse) Append(b []byte) []byte {
-	if b = codec.AppendUint(b, uint64(m.first)); m.term != 0 {
+	b = codec.AppendUint(b, uint64(m.first))
+	if m.term != 0 {
 		b = codec.AppendUint(b, m.term)
 	}
 	return b
 }
 
 func (m *timestampsResponse) Decode(d *codec.Decoder) {
-	if m.first = op.Timestamp(d.Uint()); d.More() {
+	m.first = op.Timestamp(d.Uint())
+	if d.More() {
 		m.term = d.Uint()
 	}
 }
@@ -138,12 +140,11 @@ func (s *Service) fetchFromLeader(n int) (op.Timestamp, error) {
 }
 
 // fetch requests n timestamps from a node. It first offers to confirm the leader's term itself. If
-// it cannot confirm the term, or the leader's version rejects the offer, it repeats the request
-// without the offer, and the leader then contacts a quorum.
+// it cannot confirm the term, it repeats the request without the offer, and the leader then contacts
+// a quorum.
 func (s *Service) fetch(ctx context.Context, node string, n int) (op.Timestamp, error) {
 	resp, err := s.fetchOnce(ctx, node, timestampsRequest{uint64(n), s.cfg.NodeID})
-	var remote *rpc.RemoteError
-	if errors.As(err, &remote) || errors.Is(err, errStaleTerm) {
+	if errors.Is(err, errStaleTerm) {
 		resp, err = s.fetchOnce(ctx, node, timestampsRequest{count: uint64(n)})
 	}
 	if err == nil {

@@ -3,7 +3,6 @@ package tso_test
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -45,24 +44,11 @@ func TestTimestampsOfADeposedLeader(t *testing.T) {
 	})
 }
 
-// A leader of an older version rejects the voter field, and the client repeats the request without
-// it. A caller that is not a voter gets timestamps that a quorum has confirmed.
-func TestTimestampsBetweenVersions(t *testing.T) {
+// A caller that is not a voter gets timestamps that a quorum has confirmed.
+func TestOnlyAVoterConfirmsTheTerm(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		meta := c.AwaitLeader(fsm.Meta)
 		asking := c.Nodes[(meta+1)%3]
-		old := rpc.New(c.Net.Node("elsewhere"), "old")
-		rpctest.Handle(old, rpc.Timestamps, func(_ context.Context, body []byte) ([]byte, error) {
-			if _, n := binary.Uvarint(body); n != len(body) {
-				return nil, errors.New("malformed request")
-			}
-			return binary.AppendUvarint(nil, 88), nil
-		})
-		old.Serve()
-		defer old.Close()
-		if ts, err := asking.TSO().Fetch(t.Context(), "old", "elsewhere", 1); err != nil || ts != 88 {
-			t.Fatal(ts, err)
-		}
 		for voter, more := range map[string]int{"": 0, "unknown": 0, asking.Stats().NodeID: 1} {
 			answer, err := asking.TSO().Call(t.Context(), c.Nodes[meta].Stats().NodeID, append(binary.AppendUvarint(nil, 1), voter...))
 			if err != nil {
