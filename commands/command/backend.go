@@ -13,9 +13,7 @@ import (
 // Doer executes operations and returns one outcome for each, in order. Operations on a single key
 // go to its partition and keep their order only within that partition. Scan, Count and DeleteRange span
 // all partitions of their range. An outcome's Err wraps one of the errors in errorPrefix.
-type Doer interface {
-	Do(ctx context.Context, ops []op.Op) []op.Outcome
-}
+type Doer = coord.Doer
 
 // Backend executes commands on the cluster.
 type Backend interface {

@@ -25,16 +25,12 @@ func (b backend) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, e
 	return b.Coordinator.Run(ctx, job)
 }
 
-func (b backend) Snapshot(ctx context.Context, at op.Timestamp) (command.Doer, op.Timestamp, error) {
-	return b.Coordinator.Snapshot(ctx, at)
-}
-
 func (b backend) Begin(ctx context.Context, o coord.BeginOptions) (command.Txn, error) {
 	tx, err := b.Coordinator.Begin(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	return interactive{tx}, nil
+	return tx, nil
 }
 
 func (b backend) TxnStatus(ctx context.Context, start op.Timestamp) (coord.Status, error) {
@@ -59,10 +55,3 @@ func (b backend) Keyspace(ledOnly bool) keyspace.Totals {
 }
 
 func (b backend) Info() command.NodeInfo { return b.info() }
-
-// interactive adapts an interactive transaction to command.Txn.
-type interactive struct{ *coord.Tx }
-
-func (x interactive) Step(ctx context.Context, fn func(command.Doer) error) error {
-	return x.Tx.Step(ctx, func(d coord.Doer) error { return fn(d) })
-}
