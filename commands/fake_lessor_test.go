@@ -41,7 +41,7 @@ func (b fakeLeaseBackend) Atomic(_ context.Context, ops []op.Op, _ []op.ReadVers
 	}
 	next, now := b.state.clone(), b.tick()
 	for i, o := range ops {
-		if results = append(results, next.run(o, now)); !results[i].Done && op.Is(o, op.Guard) {
+		if results = append(results, next.run(o, now)); !results[i].Done && op.Is(o, op.Precondition) {
 			return results, false, nil
 		}
 	}

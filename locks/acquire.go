@@ -46,42 +46,43 @@ func acquire(v mvcc.View, o *op.LockAcquire, mayEnter bool) (op.Result, error) {
 	case l.capacity() != requested.capacity():
 		return op.Result{Status: op.Mismatch}, nil
 	case h != nil:
-		return l.reacquire(h, &requested, termAfter(h, o))
+		return l.reacquire(h, &requested, expiryAfter(h, o))
 	}
 	if mayEnter && l.admits(&requested) {
-		return l.grant(o.Owner, term{o.TTLMilli, o.Lease})
+		return l.grant(o.Owner, expiry{o.TTLMilli, o.Lease})
 	}
 	return op.Result{}, nil
 }
 
-// term says what ends a hold: its own time, the end of a lease, or whichever comes first.
-type term struct {
+// expiry says what ends a hold: its own time, the end of a lease, or whichever comes first.
+type expiry struct {
 	ttlMilli int64
 	lease    op.LeaseID
 }
 
-// termAfter returns the term of a hold after its owner's request o.
-func termAfter(h *foundHold, o *op.LockAcquire) term {
+// expiryAfter returns the expiry of a hold after its owner's request o.
+func expiryAfter(h *foundHold, o *op.LockAcquire) expiry {
 	switch {
 	case o.Lease == 0:
-		return term{ttlMilli: max(h.TTLMilli, o.TTLMilli)}
+		return expiry{ttlMilli: max(h.TTLMilli, o.TTLMilli)}
 	case o.TTLMilli == 0:
-		return term{lease: o.Lease}
+		return expiry{lease: o.Lease}
 	case h.TTLMilli == 0: // A provisional request must not give an attached hold a time limit.
-		return term{lease: h.Lease}
+		return expiry{lease: h.Lease}
 	}
-	return term{max(h.TTLMilli, o.TTLMilli), h.Lease}
+	return expiry{max(h.TTLMilli, o.TTLMilli), h.Lease}
 }
 
 // reacquire handles a request by the owner of h.
-func (l *lock) reacquire(h *foundHold, requested *State, t term) (res op.Result, err error) {
+func (l *lock) reacquire(h *foundHold, requested *State, e expiry) (res op.Result, err error) {
 	switch {
 	case l.Shared == requested.Shared:
-		res, err = l.restartLease(h, t)
+		res, err = l.restartLease(h, e)
 	case l.Holders() == 1:
-		if err = l.remove(h); err == nil {
+		err = l.remove(h)
+		if err == nil {
 			l.State = *requested
-			res, err = l.grant(h.Owner, t)
+			res, err = l.grant(h.Owner, e)
 		}
 	}
 	res.Found = err == nil && res.Status == op.OK
@@ -101,9 +102,9 @@ func (s *State) admits(requested *State) bool {
 }
 
 // grant adds an owner to the holders.
-func (l *lock) grant(owner []byte, t term) (op.Result, error) {
+func (l *lock) grant(owner []byte, e expiry) (op.Result, error) {
 	now := l.v.Now()
-	if err := l.add(op.Hold{Owner: owner, Token: now, Granted: now, TTLMilli: t.ttlMilli, Lease: t.lease}); err != nil {
+	if err := l.add(op.Hold{Owner: owner, Token: now, Granted: now, TTLMilli: e.ttlMilli, Lease: e.lease}); err != nil {
 		return op.Result{}, err
 	}
 	if l.tooLargeV1() {
@@ -113,8 +114,8 @@ func (l *lock) grant(owner []byte, t term) (op.Result, error) {
 }
 
 // restartLease gives a hold a new lease.
-func (l *lock) restartLease(h *foundHold, t term) (op.Result, error) {
-	h.Granted, h.TTLMilli, h.Lease, h.Started = l.v.Now(), t.ttlMilli, t.lease, 0
+func (l *lock) restartLease(h *foundHold, e expiry) (op.Result, error) {
+	h.Granted, h.TTLMilli, h.Lease, h.Started = l.v.Now(), e.ttlMilli, e.lease, 0
 	if err := l.update(h); err != nil {
 		return op.Result{}, err
 	}

@@ -24,7 +24,7 @@ func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 	if h == nil {
 		return op.Result{}, err
 	}
-	return l.restartLease(h, term{ttlMilli: o.TTLMilli})
+	return l.restartLease(h, expiry{ttlMilli: o.TTLMilli})
 }
 
 // Break forcibly removes one holder or all holders.

@@ -15,7 +15,7 @@ import (
 // encodes it. Until the intent is resolved, the chunks of a large value are stored under the
 // prewrite timestamp, which no version of the name has.
 //
-// A guard intent writes nothing. It blocks other writers of a name that its transaction only read,
+// A read intent writes nothing. It blocks other writers of a name that its transaction only read,
 // and does not block readers.
 type intent struct {
 	op.Intent
@@ -26,7 +26,7 @@ type intent struct {
 
 // The format bytes of intents, besides recordFormat for a single write.
 const (
-	guardFormat     = 2
+	readFormat      = 2
 	pipelinedFormat = 3 // the value is a list of op.PipelinedWrite
 )
 
@@ -77,7 +77,7 @@ func blocked(r Reader, n op.Name) error {
 // commit below a timestamp. An intent always commits above its prewrite timestamp.
 func checkIntent(r Reader, n op.Name, txn op.TxnID, below op.Timestamp) error {
 	i, err := loadIntent(r, n)
-	if err != nil || i.format == guardFormat || i.Txn == txn || i.Prewritten >= below {
+	if err != nil || i.format == readFormat || i.Txn == txn || i.Prewritten >= below {
 		return err
 	}
 	return &IntentError{Intent: i.Intent}
@@ -127,11 +127,6 @@ func resolveBytes(n op.Name, cur *stored, valueBytes int) int {
 // timestamp, which must stay below a commit timestamp that may have been allocated since.
 func (w Writer) PutIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write op.Write) error {
 	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: write, format: recordFormat})
-}
-
-// Guard writes a guard intent on a name that has no intent.
-func (w Writer) Guard(now op.Timestamp, txn op.TxnID, primary, n op.Name) error {
-	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: op.Write{Name: n}, format: guardFormat})
 }
 
 func (w Writer) putIntent(i *intent) error {
@@ -187,7 +182,7 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	w.dropIntent(&i)
 	cur.intent = false
 	firstTombstone := i.write.Deleted && cur.TS == 0
-	if committed && i.format != guardFormat && (!firstTombstone || keepsFirstTombstone(w.Version, n)) {
+	if committed && i.format != readFormat && (!firstTombstone || keepsFirstTombstone(w.Version, n)) {
 		return true, w.replace(n, cur, nil, true, version(&i.write, cur, at), i.write.Events)
 	}
 	if cur.TS == 0 {

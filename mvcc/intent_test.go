@@ -16,7 +16,7 @@ func TestIntentsAreListedAndCounted(t *testing.T) {
 	f, count := newFixture(t), 0
 	w := mvcc.Writer{Batch: f.memory, Count: func(n int) { count += n }}
 	for _, name := range []string{"{k}a", "{k}b", "{k}b", "{k}c"} {
-		f.check(w.Guard(2, 1, key(name), key(name)))
+		f.check(w.PutIntent(2, 1, key(name), op.Write{Name: key(name)}))
 	}
 	_, err := w.Resolve(key("{k}a"), 1, false, 0)
 	f.check(err)

@@ -6,7 +6,7 @@ import (
 )
 
 // readPage reads a page of a collection without adding it to the operation's rows. The key's own
-// record guards its pages, so a page that is only read needs no intent.
+// record protects its pages, so a page that is only read needs no intent.
 func (w *Working) readPage(n op.Name) (Record, bool, error) {
 	s, _, err := load(w.r, n)
 	switch {

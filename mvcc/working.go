@@ -147,7 +147,7 @@ func (w *Working) Get(n op.Name) (Record, bool, error) {
 	return r.old.Record, true, nil
 }
 
-// Peek is Get for a name that the caller protects through another one. PutIntents does not guard it.
+// Peek is Get for a name that the caller protects through another one. It gets no read intent.
 func (w *Working) Peek(n op.Name) (Record, bool, error) {
 	known := len(w.rows)
 	rec, live, err := w.Get(n)
@@ -255,7 +255,7 @@ func (w *Working) Flush(to Writer) error {
 	return nil
 }
 
-// PutIntents writes the operation's writes as intents of a transaction, and guard intents on the names
+// PutIntents writes the operation's writes as intents of a transaction, and read intents on the names
 // that it only read. It returns all these names. After ErrNoRoom it has written nothing.
 func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) (names []op.Name, err error) {
 	intents := make([]intent, len(w.rows))
@@ -296,7 +296,7 @@ func (r *row) intent() (format byte, write op.Write, resolved int) {
 	if r.written {
 		return recordFormat, r.write(), resolved
 	}
-	return guardFormat, op.Write{Name: r.name}, resolved
+	return readFormat, op.Write{Name: r.name}, resolved
 }
 
 func (r *row) write() op.Write {

@@ -83,8 +83,8 @@ func TestDeleteExpired(t *testing.T) {
 	}
 }
 
-// PutIntents guards what the operation has read with Get, except pages.
-func TestPutIntentsGuardsReads(t *testing.T) {
+// PutIntents writes read intents on what the operation has read with Get, except pages.
+func TestReadIntents(t *testing.T) {
 	for _, others := range []int{0, 20} { // Many rows have an index.
 		f, page := newFixture(t).write(1, "read=1 peeked=1"), op.Name{Space: op.SpacePage, Key: []byte("p")}
 		var w mvcc.Working
@@ -107,7 +107,7 @@ func TestPutIntentsGuardsReads(t *testing.T) {
 		names, err := w.PutIntents(f.writer(), 9, key("written"))
 		f.check(err)
 		f.equal("intents", fmt.Sprintf("%d %s %s", len(names)-others, names[others].Key, names[others+1].Key), "2 written read")
-		f.equal("a guarded key", f.get("read", 20), "1@1#1")
+		f.equal("a key with a read intent", f.get("read", 20), "1@1#1")
 		w.Reset(f.memory, 20)
 		_, _, err = w.Get(key("read"))
 		f.equal("a writer", failure(err), "intent on read")

@@ -73,7 +73,7 @@ func (w *world) step() {
 	case len(w.open) < 2 || len(w.open) < 6 && w.r.IntN(3) == 0:
 		w.begin()
 	case w.r.IntN(6) == 0: // push any transaction, finished or not
-		w.settle(w.all[w.r.IntN(len(w.all))])
+		w.push(w.all[w.r.IntN(len(w.all))])
 	default:
 		i := w.r.IntN(len(w.open))
 		if x := w.open[i]; w.r.IntN(30) > 0 {
@@ -134,7 +134,7 @@ func (w *world) meets(err error) bool {
 	w.met++
 	for _, x := range w.all {
 		if x.start == met.Intent.Txn {
-			w.settle(x)
+			w.push(x)
 			return true
 		}
 	}
@@ -158,7 +158,7 @@ func (w *world) entry(f func(wr mvcc.Writer) (op.Result, error)) op.Result {
 	return res
 }
 
-func (w *world) settle(x *transaction) {
+func (w *world) push(x *transaction) {
 	if len(x.writes) == 0 {
 		return
 	}
@@ -317,7 +317,7 @@ func (w *world) finish() {
 	for range 20 { // a resolution skips names at random
 		w.now += 1000
 		for _, x := range w.all {
-			w.settle(x)
+			w.push(x)
 		}
 	}
 	w.verify()

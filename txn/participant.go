@@ -25,7 +25,8 @@ func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 		if found || now > o.Deadline {
 			return op.Result{Status: op.Aborted}, nil
 		}
-		if bytes = len(encode(&record)); bytes > RecordBytesMax {
+		bytes = len(encode(&record))
+		if bytes > RecordBytesMax {
 			return op.Result{Status: op.TooLarge}, nil
 		}
 	}

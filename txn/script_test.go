@@ -27,7 +27,7 @@ func TestScripts(t *testing.T) {
 //	put NAME VALUE                                    a plain write
 //	prewrite TXN [home DEADLINE] NAME=VALUE...        NAME= deletes
 //	check TXN NAME@SEEN... [range PREFIX]             at the latest state
-//	decide TXN AT     settle TXN [abort]     resolve TXN AT|aborted NAME...     forget TXN
+//	decide TXN AT     push TXN [abort]     resolve TXN AT|aborted NAME...     forget TXN
 type player struct {
 	t     *testing.T
 	store *storage.Store
@@ -70,7 +70,7 @@ func (p *player) apply(w mvcc.Writer, command string, a *viewtest.Args) (op.Resu
 		return txn.ValidateReads(w.Batch, check(id, a), id)
 	case "decide":
 		return txn.CommitRecord(w, p.now, &op.CommitRecord{Txn: id, Primary: home, At: timeOf(a.Word())})
-	case "settle":
+	case "push":
 		return txn.Push(w, p.now, &op.PushTxn{Txn: id, Primary: home, Abort: a.Is("abort")})
 	case "forget":
 		return txn.DeleteRecord(w.Batch, &op.DeleteRecord{Txn: id, Primary: home})

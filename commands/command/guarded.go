@@ -95,7 +95,7 @@ func (c *Call) runGuarded(ctx context.Context, ops []op.Op) (at op.Op, res op.Re
 		return ops[len(ops)-1], lastOf(results), err
 	}
 	for i := range results {
-		if op.Is(ops[i], op.Guard) && results[i].Status != op.OK {
+		if op.Is(ops[i], op.Precondition) && results[i].Status != op.OK {
 			return ops[i], results[i], nil
 		}
 	}

@@ -19,15 +19,15 @@ func init() {
 	register[LeaseGrant](Info{Name: "LeaseGrant", MinVersion: V2})
 	register[LeaseRenew](Info{Name: "LeaseRenew", Flags: WhenDiskFull, MinVersion: V2})
 	register[LeaseSeal](Info{Name: "LeaseSeal", Flags: WhenDiskFull, MinVersion: V2})
-	register[LeaseDelete](Info{Name: "LeaseDelete", Flags: Deletes | Guard, MinVersion: V2})
+	register[LeaseDelete](Info{Name: "LeaseDelete", Flags: Deletes | Precondition, MinVersion: V2})
 	register[LeaseGet](Info{Name: "LeaseGet", Flags: PointRead, MinVersion: V2})
-	register[LeaseAttach](Info{Name: "LeaseAttach", Flags: Guard, MinVersion: V2})
+	register[LeaseAttach](Info{Name: "LeaseAttach", Flags: Precondition, MinVersion: V2})
 	register[LeaseDetach](Info{Name: "LeaseDetach", Flags: Deletes, MinVersion: V2})
 	register[LeaseNames](Info{Name: "LeaseNames", Flags: Standalone, MinVersion: V2})
 	register[LeaseRelease](Info{Name: "LeaseRelease", Flags: Deletes, MinVersion: V2})
 	register[LeaseAttached](Info{Name: "LeaseAttached", Flags: PointRead, MinVersion: V2})
-	register[LeaseUnattached](Info{Name: "LeaseUnattached", Flags: Deletes | Guard, MinVersion: V2})
-	register[LockHeld](Info{Name: "LockHeld", Flags: Deletes | Guard, MinVersion: V2})
+	register[LeaseUnattached](Info{Name: "LeaseUnattached", Flags: Deletes | Precondition, MinVersion: V2})
+	register[LockHeld](Info{Name: "LockHeld", Flags: Deletes | Precondition, MinVersion: V2})
 }
 
 // Caller is the user on whose behalf a lease operation runs. Unless Admin is set, the status is

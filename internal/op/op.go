@@ -83,8 +83,8 @@ const (
 	// Paged operations access a collection, and possibly more of its pages than a log entry or a
 	// reply between nodes can hold. They then run in a transaction instead.
 	Paged
-	// Guard operations are conditions of a Multi. If one is not Done, the Multi changes nothing.
-	Guard
+	// Precondition operations must be Done, or else their Multi changes nothing.
+	Precondition
 )
 
 // Info holds the properties of one kind of operation.

@@ -101,7 +101,7 @@ func (w *wire) write(o *Write) {
 }
 
 // Multi runs Ops atomically in one partition, provided that no watched key has changed. Result:
-// Done unless a watch or a Guard failed, and Sub has one result per operation. After a failed Guard,
+// Done unless a watch or a Precondition failed, and Sub has one result per operation. After a failed Precondition,
 // Sub has only the result of that operation, at its index.
 type Multi struct {
 	write

@@ -159,7 +159,7 @@ type Doer interface {
 // partition, else a direct commit. It falls back to a snapshot transaction for range operations,
 // and when the writes or results are too large for a log entry.
 //
-// If a watched name has changed or an op.Guard has failed, done is false and nothing was changed.
+// If a watched name has changed or an op.Precondition has failed, done is false and nothing was changed.
 // The result of that precondition is then at its index, and the other results are meaningless.
 func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
 	small := c.withinLimits(ops)
@@ -182,7 +182,7 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Read
 				return out.Err
 			}
 			results = append(results, out.Result)
-			if !out.Done && op.Is(ops[i], op.Guard) {
+			if !out.Done && op.Is(ops[i], op.Precondition) {
 				return errPreconditionFailed
 			}
 		}

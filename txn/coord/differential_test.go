@@ -80,8 +80,8 @@ func (w *world) anyKind(rng *rand.Rand, id string) []phaseError {
 	if rng.IntN(3) == 0 {
 		names = []string{names[0], names[4]} // of one partition
 	}
-	mark := "{" + names[0] + "}" + id // its version gives the commit timestamp
-	ops := []op.Op{set(mark, "x")}
+	probe := "{" + names[0] + "}" + id // its version gives the commit timestamp
+	ops := []op.Op{set(probe, "x")}
 	for range 1 + rng.IntN(5) {
 		ops = append(ops, anyOp(rng, []byte(names[rng.IntN(len(names))])))
 	}
@@ -117,7 +117,7 @@ func (w *world) anyKind(rng *rand.Rand, id string) []phaseError {
 		}
 		return nil
 	}
-	e.at = w.must(get(mark))[0].TS
+	e.at = w.must(get(probe))[0].TS
 	return []phaseError{e}
 }
 

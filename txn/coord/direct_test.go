@@ -28,7 +28,7 @@ func (w *world) tried(o op.Op) op.Outcome {
 }
 
 // A key that a part has read cannot be written until the transaction commits, but can be read.
-func TestDirectGuardsWhatItRead(t *testing.T) {
+func TestDirectProtectsWhatItRead(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, "0"))

@@ -92,7 +92,7 @@ func faultAtEveryStep(t *testing.T, way, partitions int) {
 		w := newWorld(t, n)
 		defer w.other.Close()
 		hit := 0
-		for _, step := range []string{"now", "run", "lock", "confirm", "prepare", "commit", "prewrite", "check", "decide", "settle", "resolve", "forget", "release"} {
+		for _, step := range []string{"now", "run", "lock", "confirm", "prepare", "commit", "prewrite", "check", "decide", "push", "resolve", "forget", "release"} {
 			for _, f := range faults {
 				for nth := 1; nth <= 2; nth++ {
 					if w.withFault(way, step, f, nth) {
@@ -132,7 +132,7 @@ func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 		}
 	}
 	w.steps.set(hook(false), hook(true))
-	if step == "settle" { // reached only when another step fails
+	if step == "push" { // reached only when another step fails
 		w.failFirst(map[bool]string{true: "commit", false: "prewrite"}[way == 0], hook)
 	}
 	tc := coord.New(w.steps, options())

@@ -41,7 +41,7 @@ func stepOf(ops []op.Op) string {
 	case *op.CommitRecord:
 		return "decide"
 	case *op.PushTxn:
-		return "settle"
+		return "push"
 	case *op.Resolve:
 		return "resolve"
 	case *op.DeleteRecord:

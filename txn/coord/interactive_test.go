@@ -383,7 +383,7 @@ func TestUncertainCommit(t *testing.T) {
 			x := w.begin(w.c, o)
 			x.do(set(a, "1"), set(b, "1"))
 			lost := func(step string, _ []op.Op) error {
-				if step == "decide" || step == "settle" {
+				if step == "decide" || step == "push" {
 					return fmt.Errorf("%w: injected", router.ErrUncertain)
 				}
 				return nil

@@ -256,35 +256,35 @@ func TestAnomaliesBetweenInteractive(t *testing.T) {
 // may is set, at most one of them may commit.
 type interleaving struct {
 	name   string
-	steps  []turn
+	steps  []action
 	may    bool   // both may commit
 	blocks bool   // one locks what the other needs, so pessimistic mode cannot run it
 	end    string // allowed final values of the first two keys
 }
 
-type turn struct {
+type action struct {
 	txn int
 	ops []op.Op // on the keys "0" and "1"
 }
 
 var interleavings = []interleaving{
-	{"lost update", []turn{{0, []op.Op{incr("0")}}, {1, []op.Op{incr("0")}}}, false, true, "10"},
-	{"write skew", []turn{{0, []op.Op{get("0"), get("1")}}, {1, []op.Op{get("0"), get("1")}}, {0, []op.Op{incr("0")}}, {1, []op.Op{incr("1")}}}, false, true, "10 01"},
-	{"write skew on a range", []turn{{0, []op.Op{scanOf("")}}, {1, []op.Op{scanOf("")}}, {0, []op.Op{incr("0")}}, {1, []op.Op{incr("1")}}}, false, true, "10 01"},
-	{"disjoint", []turn{{0, []op.Op{incr("0")}}, {1, []op.Op{incr("1")}}}, true, false, "11"},
-	{"dirty read", []turn{{0, []op.Op{incr("0")}}, {1, []op.Op{get("0"), incr("1")}}}, false, true, "10 01"},
+	{"lost update", []action{{0, []op.Op{incr("0")}}, {1, []op.Op{incr("0")}}}, false, true, "10"},
+	{"write skew", []action{{0, []op.Op{get("0"), get("1")}}, {1, []op.Op{get("0"), get("1")}}, {0, []op.Op{incr("0")}}, {1, []op.Op{incr("1")}}}, false, true, "10 01"},
+	{"write skew on a range", []action{{0, []op.Op{scanOf("")}}, {1, []op.Op{scanOf("")}}, {0, []op.Op{incr("0")}}, {1, []op.Op{incr("1")}}}, false, true, "10 01"},
+	{"disjoint", []action{{0, []op.Op{incr("0")}}, {1, []op.Op{incr("1")}}}, true, false, "11"},
+	{"dirty read", []action{{0, []op.Op{incr("0")}}, {1, []op.Op{get("0"), incr("1")}}}, false, true, "10 01"},
 }
 
 func (w *world) interleave(a interleaving, o, p coord.BeginOptions) {
 	w.must(set(w.keys[0], "0"), set(w.keys[1], "0"))
 	both := []session{w.begin(w.c, o), w.begin(w.other, p)}
 	var errs []error
-	for _, turn := range a.steps {
-		ops := make([]op.Op, len(turn.ops))
-		for i, o := range turn.ops {
+	for _, action := range a.steps {
+		ops := make([]op.Op, len(action.ops))
+		for i, o := range action.ops {
 			ops[i] = w.onKeys(o)
 		}
-		if _, err := both[turn.txn].try(ops...); err != nil {
+		if _, err := both[action.txn].try(ops...); err != nil {
 			errs = append(errs, err)
 		}
 	}

@@ -115,7 +115,7 @@ func (c *Coordinator) firstGroup(p *Pipeline, ops []op.Op) (group []op.Op) {
 	for i, o := range ops[:min(len(ops), most)] {
 		id := c.router.Partition(o.Target())
 		bytes += op.Size(o)
-		if op.Is(o, op.Standalone|op.Guard) || reads && !o.ReadOnly() || bytes > router.BatchBytesMax || p.down[id] != nil {
+		if op.Is(o, op.Standalone|op.Precondition) || reads && !o.ReadOnly() || bytes > router.BatchBytesMax || p.down[id] != nil {
 			break
 		}
 		if id != current {

@@ -54,7 +54,7 @@ func (n *Node) buildRouting(ctx context.Context) {
 }
 
 func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
-	piggyback := raftgroup.Piggyback{Group: fsm.Meta, Load: n.tso.LoadMarks, Store: n.tso.StoreMarks}
+	piggyback := raftgroup.Piggyback{Group: fsm.Meta, Load: n.tso.LoadWatermarks, Store: n.tso.StoreWatermarks}
 	if n.cfg.Groups != nil {
 		return n.cfg.Groups(id, piggyback)
 	}

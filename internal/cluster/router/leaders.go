@@ -126,7 +126,8 @@ func (m *LeaderMonitor) OnOutage(f func(id uint32, err error)) (stop func()) {
 
 func (p *monitored) remove(node string, w *leaderWait) bool {
 	_, found := p.waits[node][w]
-	if delete(p.waits[node], w); len(p.waits[node]) == 0 {
+	delete(p.waits[node], w)
+	if len(p.waits[node]) == 0 {
 		delete(p.waits, node)
 	}
 	return found
@@ -206,7 +207,8 @@ func (m *LeaderMonitor) checkAll() (calls []func(), next time.Duration) {
 		}
 		calls = m.check(calls, id, p, now)
 	}
-	if m.running = len(m.partitions) > 0; !m.running {
+	m.running = len(m.partitions) > 0
+	if !m.running {
 		return calls, 0
 	}
 	return calls, next
@@ -306,7 +308,8 @@ func (m *LeaderMonitor) probe(id uint32, p *monitored, node string, interval tim
 		defer m.mu.Unlock()
 		delete(p.probing, node)
 		if leads {
-			if p.confirmed, p.confirmedAt = node, time.Now(); !p.lostAt.IsZero() {
+			p.confirmed, p.confirmedAt = node, time.Now()
+			if !p.lostAt.IsZero() {
 				m.signal()
 			}
 		}

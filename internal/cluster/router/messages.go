@@ -44,7 +44,8 @@ func (m *writeRequest) Decode(d *codec.Decoder) {
 	m.id = fsm.RequestID{Incarnation: op.Timestamp(d.Uint()), Slot: byte(d.Uint()), Seq: d.Uint()}
 	count := int(d.UintMax(BatchOpsMax))
 	m.encoded = d.Rest()
-	if m.batches = decodeBatches(d, count); count == 0 || m.id.Incarnation == 0 || m.id.Seq == 0 {
+	m.batches = decodeBatches(d, count)
+	if count == 0 || m.id.Incarnation == 0 || m.id.Seq == 0 {
 		d.Fail()
 	}
 }
@@ -80,12 +81,14 @@ func (m *readSnapshotsRequest) Append(b []byte) []byte {
 
 func (m *readSnapshotsRequest) Decode(d *codec.Decoder) {
 	m.partition = d.Uint32()
-	if m.reads = make([]partition.SnapshotRead, d.UintMax(BatchOpsMax)); len(m.reads) == 0 {
+	m.reads = make([]partition.SnapshotRead, d.UintMax(BatchOpsMax))
+	if len(m.reads) == 0 {
 		d.Fail()
 	}
 	for i := range m.reads {
 		read := &m.reads[i]
-		if read.At, read.Ops = op.Timestamp(d.Uint()), decodeReads(d); read.At == 0 || len(read.Ops) == 0 {
+		read.At, read.Ops = op.Timestamp(d.Uint()), decodeReads(d)
+		if read.At == 0 || len(read.Ops) == 0 {
 			d.Fail()
 		}
 	}
@@ -134,7 +137,8 @@ func (m *scanResponse) Append(b []byte) []byte {
 }
 
 func (m *scanResponse) Decode(d *codec.Decoder) {
-	if m.ok = d.More(); m.ok {
+	m.ok = d.More()
+	if m.ok {
 		m.result = decodeWith(d, op.DecodeResult)
 	}
 }
@@ -188,7 +192,8 @@ func decodeWith[T any](d *codec.Decoder, decode func([]byte) (T, []byte, error))
 func decodeBatches(d *codec.Decoder, count int) []fsm.RequestBatch {
 	batches := make([]fsm.RequestBatch, count)
 	for i := range batches {
-		if batches[i] = decodeWith(d, fsm.DecodeBatch); len(batches[i]) == 0 {
+		batches[i] = decodeWith(d, fsm.DecodeBatch)
+		if len(batches[i]) == 0 {
 			d.Fail()
 		}
 	}

@@ -51,7 +51,8 @@ func (r *Router) scanPartitions(ctx context.Context, node string, at op.Timestam
 	if node == r.self {
 		led := make([]partition.Part, len(parts))
 		for i := range parts {
-			if led[i] = (partition.Part{Replica: r.replica(parts[i].ID), From: parts[i].From, To: parts[i].To}); led[i].Replica == nil {
+			led[i] = partition.Part{Replica: r.replica(parts[i].ID), From: parts[i].From, To: parts[i].To}
+			if led[i].Replica == nil {
 				return res, false
 			}
 		}

@@ -263,7 +263,8 @@ func (c *ReplicaReader) ReplicaState(id uint32) (s ReplicaState) {
 	}
 	s.Leads = r.Leads()
 	asOf, known := r.ClosedAsOf()
-	if s.Known = known; known {
+	s.Known = known
+	if known {
 		s.Age = c.r.mono() - asOf
 	}
 	return s

@@ -67,7 +67,8 @@ func (q *forwardQueue) finish(s *windowSlot, took time.Duration) (again bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.latency += (took - q.latency) / 8
-	if q.sentAt[s.index] = (time.Time{}); q.holdTime() <= 0 {
+	q.sentAt[s.index] = time.Time{}
+	if q.holdTime() <= 0 {
 		q.sentAt[s.index] = time.Now()
 		return true
 	}

@@ -86,7 +86,8 @@ func (s *Service) followPartitionLeader(ctx context.Context, state *placement.St
 		s.roundsApart = 0
 		return
 	}
-	if s.roundsApart++; s.roundsApart < roundsApartMax {
+	s.roundsApart++
+	if s.roundsApart < roundsApartMax {
 		return
 	}
 	s.roundsApart = 0

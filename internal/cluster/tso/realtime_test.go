@@ -50,13 +50,13 @@ func inWorld(t *testing.T, l layout, test func(w *world)) {
 			}
 			return nil
 		})
-		w.settle()
+		w.awaitReady()
 		test(w)
 	})
 }
 
-// settle waits until the cluster has all its replicas and witnesses.
-func (w *world) settle() {
+// awaitReady waits until the cluster has all its replicas and witnesses.
+func (w *world) awaitReady() {
 	w.WaitPlaced()
 	w.Wait(func() error {
 		for i, n := range w.Nodes {
@@ -190,7 +190,7 @@ func TestLeaderChangesKeepRealTime(t *testing.T) {
 					if took := time.Since(began); took > tc.takeMax {
 						w.t.Errorf("there were no timestamps for %v, want at most %v", took, tc.takeMax)
 					}
-					w.settle()
+					w.awaitReady()
 					w.expectOffset(0)
 				}
 			})
@@ -226,7 +226,7 @@ func TestWitnessesKnowEveryPath(t *testing.T) {
 					w.Stop(caller)
 					w.Open(caller)
 					w.WaitReady(caller)
-					w.settle()
+					w.awaitReady()
 				}
 				w.setClocks(-time.Hour)
 				for range 10 {
@@ -322,7 +322,7 @@ func TestWrongClockIsOutvoted(t *testing.T) {
 			w.crash(other)
 			w.expectOffset(0)
 			w.Open(other)
-			w.settle()
+			w.awaitReady()
 			w.transferTo(node)
 			w.expectOffset(0)
 		}

@@ -212,7 +212,8 @@ func (s *Service) metaVoters() (ids []string) {
 func (s *Service) readMeta() (bound op.Timestamp, state *placement.State, err error) {
 	snap := s.deps.Store.Snapshot()
 	defer snap.Close()
-	if bound, err = fsm.TimestampBound(snap); err != nil {
+	bound, err = fsm.TimestampBound(snap)
+	if err != nil {
 		return 0, nil, err
 	}
 	res, err := fsm.Read(snap, mvcc.Latest, &op.MetaGet{Key: []byte(s.cfg.StateKey)})

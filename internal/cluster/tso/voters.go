@@ -184,7 +184,8 @@ func (s *Service) fetchAskingVoters(ctx context.Context, leader string, n int) (
 	}
 	if err == nil {
 		calls.Wait()
-		if confirmed = append(confirmed, leader); s.confirmsTerm(term) {
+		confirmed = append(confirmed, leader)
+		if s.confirmsTerm(term) {
 			confirmed = append(confirmed, s.cfg.NodeID)
 		}
 		if isMajority(confirmed, resp.voters) {

@@ -32,7 +32,7 @@ import (
 //     before each change of the meta group's voters.
 //   - A crash erases the record. A witness counts only once it is complete: it has received a timestamp
 //     that was allocated after its process started, or it has loaded the record of a clean stop.
-//   - Release 1.1.0 sends no marks, so no witness becomes complete before cluster version 3.
+//   - Release 1.1.0 sends no watermarks, so no witness becomes complete before cluster version 3.
 
 // record is what a witness knows.
 type record struct {
@@ -104,15 +104,15 @@ func (s *Service) record() record {
 	return s.witness.get()
 }
 
-// LoadMarks returns the marks that the meta group's ReadIndex sends to the voters.
-func (s *Service) LoadMarks() [2]uint64 {
+// LoadWatermarks returns the watermarks that the meta group's ReadIndex sends to the voters.
+func (s *Service) LoadWatermarks() [2]uint64 {
 	r := s.record()
 	return [2]uint64{uint64(r.seen), uint64(r.reserved)}
 }
 
-// StoreMarks witnesses the marks of the meta group's leader.
-func (s *Service) StoreMarks(marks [2]uint64) {
-	s.witness.observe(op.Timestamp(marks[0]), op.Timestamp(marks[1]))
+// StoreWatermarks witnesses the watermarks of the meta group's leader.
+func (s *Service) StoreWatermarks(watermarks [2]uint64) {
+	s.witness.observe(op.Timestamp(watermarks[0]), op.Timestamp(watermarks[1]))
 }
 
 var (

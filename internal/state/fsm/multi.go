@@ -85,7 +85,7 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, count int,
 		if resultBytes += op.ResultSize(&r); resultBytes > resultBytesMax || a.work.Held() > heldBytesMax {
 			return op.Result{}, mvcc.ErrNoRoom
 		}
-		if !r.Done && op.Is(sub, op.Guard) {
+		if !r.Done && op.Is(sub, op.Precondition) {
 			clear(res.Sub)
 			res.Sub[i] = r
 			return op.Result{Sub: res.Sub}, nil
