@@ -1,9 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -32,7 +36,7 @@ func ParseSchedule(text string) (Schedule, error) {
 		}
 		return Schedule{text, interval(every)}, nil
 	}
-	parsed, err := cron.ParseStandard(spec)
+	parsed, err := cron.ParseStandard(withSundayAsZero(spec))
 	if err != nil {
 		return Schedule{}, fmt.Errorf(`%w; use a cron line such as "0 3 * * *", an interval such as "1h", or "off"`, err)
 	}
@@ -40,6 +44,36 @@ func ParseSchedule(text string) (Schedule, error) {
 		return Schedule{}, errors.New("no date matches this cron line")
 	}
 	return Schedule{text, parsed}, nil
+}
+
+// untilDaySeven matches an item of the weekday field that ends with day 7, and captures its first day
+// and its step.
+var untilDaySeven = regexp.MustCompile(`^(?:([0-7]|sun|mon|tue|wed|thu|fri|sat)-)?7(?:/([1-9]))?$`)
+
+// withSundayAsZero replaces day 7 in a cron line. It means Sunday, which package cron knows only as 0.
+func withSundayAsZero(spec string) string {
+	fields := strings.Fields(spec)
+	if len(fields) != 5 {
+		return spec
+	}
+	var days []string
+	for item := range strings.SplitSeq(fields[4], ",") {
+		m := untilDaySeven.FindStringSubmatch(item)
+		if m == nil {
+			days = append(days, item)
+			continue
+		}
+		first, err := strconv.Atoi(cmp.Or(m[1], "7"))
+		if err != nil {
+			first = slices.Index([]string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}, m[1])
+		}
+		step, _ := strconv.Atoi(cmp.Or(m[2], "1"))
+		for day := first; day <= 7; day += step {
+			days = append(days, strconv.Itoa(day%7))
+		}
+	}
+	fields[4] = strings.Join(days, ",")
+	return strings.Join(fields, " ")
 }
 
 // interval is a cron.Schedule that, unlike cron's own, does not round to seconds.
