@@ -103,17 +103,20 @@ func s3Flags(endpoint, secret string) []string {
 	return []string{"--backup-s3-endpoint", endpoint, "--backup-s3-access-key", s3server.AccessKey, "--backup-s3-secret-key", secret}
 }
 
-// failingProxy forwards to an S3 server. From the middle of the second part of an upload until
-// repaired is set, it drops all connections, as a crashed server would.
+// failingProxy forwards to an S3 server. It drops the connection in the middle of the second part of
+// an upload, and then denies all requests until repaired is set.
 func failingProxy(t *testing.T, s3 *s3server.Server, repaired *atomic.Bool) (endpoint string) {
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s3.Addr})
 	var crashed atomic.Bool
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("partNumber") == "2" && !crashed.Swap(true) {
 			io.CopyN(io.Discard, r.Body, r.ContentLength/2)
+			panic(http.ErrAbortHandler)
 		}
 		if crashed.Load() && !repaired.Load() {
-			panic(http.ErrAbortHandler)
+			io.Copy(io.Discard, r.Body)
+			w.WriteHeader(http.StatusForbidden)
+			return
 		}
 		forward.ServeHTTP(w, r)
 	}))

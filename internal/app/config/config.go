@@ -95,6 +95,7 @@ func Default() *Config {
 		ShutdownTimeout: 10 * time.Second, PipelineCommandsMax: server.DefaultPipelineCommands, ScriptsCacheBytesMax: 16 * mib,
 		UpgradeFinalize: "auto", BusyPoll: true, ChangesRecentBytes: mib,
 		BackupFullSchedule: "@daily", BackupIncrementalSchedule: "@hourly", BackupKeepChains: 7,
+		BackupS3: target.S3Options{Addressing: target.AddressingAuto},
 	}
 }
 

@@ -183,11 +183,11 @@ type stallingTarget struct {
 	started *atomic.Int32
 }
 
-func (s stallingTarget) Put(ctx context.Context, name string, write func(io.Writer) error) error {
+func (s stallingTarget) Put(ctx context.Context, name string, bytes int64, write func(io.Writer) error) error {
 	if _, isBackup := target.ParseName(name); !isBackup || s.started.Add(1) > 1 {
-		return s.Target.Put(ctx, name, write)
+		return s.Target.Put(ctx, name, bytes, write)
 	}
-	return s.Target.Put(ctx, name, func(w io.Writer) error {
+	return s.Target.Put(ctx, name, bytes, func(w io.Writer) error {
 		fmt.Fprint(w, "the start")
 		<-ctx.Done()
 		return ctx.Err()

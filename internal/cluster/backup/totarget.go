@@ -39,13 +39,13 @@ func (s *Scheduler) saveToTarget(ctx context.Context, full bool) (done Info, err
 	// A full backup first ends the previous chain at the same timestamp. Otherwise no backup would
 	// cover the time between the two chains.
 	if base > 0 && (!full || s.plan.Incremental.on()) {
-		if err = s.put(ctx, j, base); errors.Is(err, gc.ErrCollected) {
+		if err = s.put(ctx, j, base, existing.LargestBytes()); errors.Is(err, gc.ErrCollected) {
 			s.o.Logger.Warn().Uint64("since", uint64(base)).Msg("the history no longer reaches the last backup; starting a new chain")
 			full, err = true, nil
 		}
 	}
 	if err == nil && (full || base == 0) {
-		err = s.put(ctx, j, 0)
+		err = s.put(ctx, j, 0, existing.LargestBytes())
 	}
 	if err != nil {
 		return done, err
@@ -108,13 +108,15 @@ func (s *Scheduler) checkKey(in io.Reader, name string) error {
 }
 
 // put writes one file to the target.
-func (s *Scheduler) put(ctx context.Context, j *job, since op.Timestamp) error {
+func (s *Scheduler) put(ctx context.Context, j *job, since op.Timestamp, expectedBytes int64) error {
 	t, name := s.plan.Target, target.FileName(s.o.Node.Identity().Cluster(), j.ID(), since)
 	j.update(func(i *Info) { i.Path = target.Path(t, name) })
-	err := j.startFile(ctx, since)
-	if err == nil {
-		err = t.Put(ctx, name, func(w io.Writer) error { return j.writeTo(ctx, w, t.String()) })
-	}
+	err := t.Put(ctx, name, expectedBytes, func(w io.Writer) error {
+		if err := j.startFile(ctx, since); err != nil {
+			return err
+		}
+		return j.writeTo(ctx, w, t.String())
+	})
 	if err != nil {
 		return fmt.Errorf("cannot write %s: %w", target.Path(t, name), err)
 	}

@@ -52,7 +52,7 @@ func newDirectory(path, writer string) (Target, error) {
 func (d *directory) String() string { return d.path }
 
 // Put creates the directory but not its parents, whose absence suggests a missing mount.
-func (d *directory) Put(_ context.Context, name string, write func(io.Writer) error) error {
+func (d *directory) Put(_ context.Context, name string, _ int64, write func(io.Writer) error) error {
 	switch err := os.Mkdir(d.path, 0o700); {
 	case err == nil:
 		if err := fsync.Sync(filepath.Dir(d.path)); err != nil {

@@ -97,6 +97,14 @@ func (all Backups) Covering(ts op.Timestamp) Backups {
 	return nil
 }
 
+// LargestBytes returns the size of the largest file, or 0.
+func (all Backups) LargestBytes() (largest int64) {
+	for _, b := range all {
+		largest = max(largest, b.Bytes)
+	}
+	return largest
+}
+
 // Expired returns the backups that are older than the newest keep full backups.
 func (all Backups) Expired(keep int) Backups {
 	for i, b := range slices.Backward(all) {

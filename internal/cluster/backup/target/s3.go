@@ -20,16 +20,27 @@ import (
 )
 
 const (
-	s3Attempts    = 4 // The number of attempts for each request.
+	s3Attempts    = 4 // The S3 client's own attempts for each request; see also retry.
 	s3DialTimeout = 5 * time.Second
 	s3IdleTimeout = time.Minute // A request fails if its connection makes no progress for this long.
 )
+
+// Values of S3Options.Addressing, which says where the name of the bucket goes in a request.
+const (
+	AddressingAuto = "auto" // AddressingHost for the services that the S3 client knows to need it
+	AddressingPath = "path"
+	AddressingHost = "host"
+)
+
+var bucketLookups = map[string]minio.BucketLookupType{AddressingPath: minio.BucketLookupPath, AddressingHost: minio.BucketLookupDNS}
 
 // S3Options say how to reach object storage.
 type S3Options struct {
 	Endpoint             string // An http or https URL.
 	Region               string // If it is empty, the client asks the server.
 	AccessKey, SecretKey string
+	SessionToken         string // It is set if the keys are temporary.
+	Addressing           string // AddressingAuto, AddressingPath or AddressingHost. Empty means AddressingAuto.
 	// InstanceCredentials selects the credentials of the machine or pod instead of static keys.
 	InstanceCredentials bool
 	CAFile              string // CA certificates to trust instead of the system's.
@@ -44,11 +55,11 @@ func Validate(location string, o S3Options) error {
 		return err
 	}
 	_, err := o.endpoint()
-	switch static := o.AccessKey != "" || o.SecretKey != ""; {
+	switch static := o.AccessKey != "" || o.SecretKey != "" || o.SessionToken != ""; {
 	case err != nil:
 		return err
 	case o.InstanceCredentials && static:
-		return errors.New("backup-s3-instance-credentials cannot be combined with backup-s3-access-key or backup-s3-secret-key")
+		return errors.New("backup-s3-instance-credentials cannot be combined with backup-s3-access-key, backup-s3-secret-key or backup-s3-session-token")
 	case !o.InstanceCredentials && (o.AccessKey == "" || o.SecretKey == ""):
 		return fmt.Errorf("%s needs backup-s3-access-key and backup-s3-secret-key, or backup-s3-instance-credentials", location)
 	}
@@ -101,7 +112,8 @@ func (o *S3Options) transport(secure bool) (*http.Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("backup-s3-ca-file: %w", err)
 	}
-	if t.TLSClientConfig.RootCAs = x509.NewCertPool(); !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
+	t.TLSClientConfig.RootCAs = x509.NewCertPool()
+	if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("backup-s3-ca-file: %s contains no PEM certificate", o.CAFile)
 	}
 	return t, nil
@@ -126,25 +138,30 @@ type bucket struct {
 	api    *minio.Core
 	name   string
 	prefix string // It is empty or ends in a slash.
+
+	retryFor               time.Duration // How long a failing request is repeated.
+	partBytesMin, partsMax int
 }
 
-func newBucket(location string, o S3Options) (Target, error) {
+// newBucket uses transport for its requests, or, if that is nil, the network.
+func newBucket(location string, o S3Options, transport http.RoundTripper) (b *bucket, err error) {
 	if err := Validate(location, o); err != nil {
 		return nil, err
 	}
-	b := new(bucket)
+	b = &bucket{retryFor: s3RetryFor, partBytesMin: s3PartBytesMin, partsMax: s3PartsMax}
 	b.name, b.prefix, _ = parseBucket(location)
 	endpoint, _ := o.endpoint()
 	options := minio.Options{
-		Creds: credentials.NewStaticV4(o.AccessKey, o.SecretKey, ""), Secure: endpoint.Scheme == "https",
-		Region: o.Region, MaxRetries: s3Attempts,
+		Creds: credentials.NewStaticV4(o.AccessKey, o.SecretKey, o.SessionToken), Secure: endpoint.Scheme == "https",
+		Region: o.Region, BucketLookup: bucketLookups[o.Addressing], MaxRetries: s3Attempts, Transport: transport,
 	}
 	if o.InstanceCredentials {
 		options.Creds = credentials.NewIAM("")
 	}
-	var err error
-	if options.Transport, err = o.transport(options.Secure); err != nil {
-		return nil, err
+	if transport == nil {
+		if options.Transport, err = o.transport(options.Secure); err != nil {
+			return nil, err
+		}
 	}
 	if b.api, err = minio.NewCore(endpoint.Host, &options); err != nil {
 		return nil, fmt.Errorf("backup-s3-endpoint: %w", err)
@@ -154,45 +171,28 @@ func newBucket(location string, o S3Options) (Target, error) {
 
 func (b *bucket) String() string { return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/") }
 
-func (b *bucket) Put(ctx context.Context, name string, write func(io.Writer) error) error {
-	u := upload{ctx: ctx, bucket: b, key: b.prefix + name}
-	err := write(&u)
-	if err == nil {
-		err = u.complete()
-	}
-	if err != nil {
-		u.abort()
-	}
-	return err
-}
-
 func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	body, _, _, err := b.api.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
-	if err != nil {
+	d := &download{ctx: ctx, bucket: b, key: b.prefix + name}
+	if err := b.retry(ctx, interrupted, d.request); err != nil {
 		return nil, fmt.Errorf("%s: %w", Path(b, name), err)
 	}
-	return download{body}, nil
+	return d, nil
 }
 
-// download distinguishes a broken connection from the end of a truncated object.
-type download struct{ io.ReadCloser }
-
-func (d download) Read(b []byte) (int, error) {
-	n, err := d.ReadCloser.Read(b)
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errors.New("the S3 server closed the connection during the download; try again")
-	}
-	return n, err
-}
-
+// List does not wait for a server that it cannot reach. It precedes every transfer, so a wrong endpoint
+// or a dead server is reported at once, and no work is lost.
 func (b *bucket) List(ctx context.Context) (all []Object, err error) {
-	for o := range b.api.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
-		if o.Err != nil {
-			return nil, o.Err
+	err = b.retry(ctx, overloaded, func() error {
+		all = nil
+		for o := range b.api.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
+			if o.Err != nil {
+				return o.Err
+			}
+			all = append(all, Object{strings.TrimPrefix(o.Key, b.prefix), o.Size})
 		}
-		all = append(all, Object{strings.TrimPrefix(o.Key, b.prefix), o.Size})
-	}
-	return all, ctx.Err() // The iterator ends without an error if ctx does.
+		return ctx.Err() // The iterator ends without an error if ctx does.
+	})
+	return all, err
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {

@@ -15,8 +15,9 @@ type Target interface {
 	// String returns the directory or URL, which has no credentials.
 	String() string
 	// Put creates a file from what write writes. The file is durable when Put returns, and is never
-	// visible incomplete. An error from write is returned as it is.
-	Put(ctx context.Context, name string, write func(io.Writer) error) error
+	// visible incomplete. An error from write is returned as it is. If the file gets far larger than
+	// expectedBytes, Put may call write again, which must then start from the beginning.
+	Put(ctx context.Context, name string, expectedBytes int64, write func(io.Writer) error) error
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 	// List returns the files in any order.
 	List(ctx context.Context) ([]Object, error)
@@ -40,17 +41,26 @@ func IsURL(location string) bool {
 // New returns the target at a location, which is a directory or s3://BUCKET/PREFIX. It does not
 // access it. writer identifies the caller among all that write to a shared directory.
 func New(location, writer string, s3 S3Options) (Target, error) {
-	if IsURL(location) {
-		return newBucket(location, s3)
+	if !IsURL(location) {
+		return newDirectory(location, writer)
 	}
-	return newDirectory(location, writer)
+	b, err := newBucket(location, s3, nil)
+	if err != nil {
+		return nil, err
+	}
+	return b, nil
 }
 
 // Check verifies that a target can be written, read and listed. It returns a failure to delete only
 // if mustDelete is set, because a target from which nothing is pruned may forbid deletions.
 func Check(ctx context.Context, t Target, mustDelete bool) error {
+	if b, isBucket := t.(*bucket); isBucket { // A check reports the present state.
+		once := *b
+		once.retryFor = 0
+		t = &once
+	}
 	name := ".kahuna-check-" + rand.Text()
-	err := t.Put(ctx, name, func(w io.Writer) error {
+	err := t.Put(ctx, name, 0, func(w io.Writer) error {
 		_, err := io.WriteString(w, "This file tests the backup target and can be deleted.\n")
 		return err
 	})
