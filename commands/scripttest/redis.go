@@ -15,8 +15,9 @@ import (
 )
 
 // Redis starts a redis-server on a free loopback port for the duration of the test. If redis-server
-// is not installed, it skips the test, or fails it when REQUIRE_RIG is 1.
-func Redis(t testing.TB) (addr string) {
+// is not installed, it skips the test, or fails it when REQUIRE_RIG is 1. flags are added to its
+// command line.
+func Redis(t testing.TB, flags ...string) (addr string) {
 	t.Helper()
 	longtest.MarkServer(t)
 	path, err := exec.LookPath("redis-server")
@@ -26,9 +27,9 @@ func Redis(t testing.TB) (addr string) {
 		}
 		t.Skip("redis-server is not installed")
 	}
-	port := freePort(t)
-	cmd := exec.Command(path, "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", t.TempDir(),
-		"--daemonize", "no")
+	port := FreePort(t)
+	cmd := exec.Command(path, append([]string{"--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", t.TempDir(),
+		"--daemonize", "no"}, flags...)...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +42,8 @@ func Redis(t testing.TB) (addr string) {
 	return addr
 }
 
-func freePort(t testing.TB) string {
+// FreePort returns a loopback port that is not in use.
+func FreePort(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

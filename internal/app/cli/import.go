@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,15 +24,22 @@ import (
 	"kahuna/internal/base/text"
 )
 
-const importDescription = `Copies strings, hashes, lists, sets and sorted sets with their expiry times from the Redis server at
-the URL into the Kahuna server at --addr. Each key replaces the key of the same name, so an interrupted
-import can be run again. Keys of other types are skipped and counted.
+const importDescription = `Copies strings, hashes, lists, sets and sorted sets with their expiry times from the Redis or Valkey
+server at the URL into the Kahuna server at --addr. Given a node of a cluster, it copies all masters. Each
+key replaces the key of the same name, so an import can be run again. Keys that Kahuna cannot hold, such
+as those of other types, are skipped and counted.
 
 Without /DB, every database is copied into the one with the same number. With /DB, only that one is
 copied, into --db if given.
 
-Exit codes: 0 finished, even if keys were skipped; 1 interrupted; 64 invalid command line; 65 rejected by
-a server; 69 or 74 a server did not respond; 77 permission denied.`
+Exit codes: 0 every key that Kahuna can hold was copied; 1 interrupted or incomplete, or the source is a
+Sentinel or a stale replica; 64 invalid command line; 65 rejected by a server; 69 or 74 a server did not
+respond; 77 permission denied.`
+
+const rdbAdvice = `%s is an RDB file, and the import reads only from a running server. Load the file into a temporary one:
+redis-server --bind 127.0.0.1 --port 6390 --save '' --dir %s --dbfilename %s
+Then run this in another terminal, and stop redis-server with Ctrl-C:
+kahuna import redis://127.0.0.1:6390`
 
 func importSourceFlags() []cli.Flag {
 	return []cli.Flag{
@@ -44,6 +53,7 @@ func importSourceFlags() []cli.Flag {
 
 func importCommand() *cli.Command {
 	flags := slices.Concat(importSourceFlags(), []cli.Flag{
+		&cli.BoolFlag{Name: "one-shard", Usage: "copy only the given master of a cluster, for example if the addresses that the others announce are not reachable"},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to retry one request", Value: time.Minute}, jsonFlag(),
 	}, clientFlags())
 	command := clientCommand("import", "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]", "copy the keys of a running Redis server", flags,
@@ -59,7 +69,7 @@ func importOptions(c *invocation, url string) (o importer.Options, err error) {
 	if o.Target, err = c.clientOptions(); err != nil {
 		return o, err
 	}
-	o.Timeout = c.Duration("timeout")
+	o.Timeout, o.OneShard = c.Duration("timeout"), c.Bool("one-shard")
 	_, target, _ := parseAddresses(c.option("addr")) // clientOptions has reported any error
 	targetNamed := c.option("db") != "" || target.db != ""
 	switch {
@@ -75,6 +85,9 @@ func importOptions(c *invocation, url string) (o importer.Options, err error) {
 
 // sourceOptions also reports whether the URL names a database.
 func sourceOptions(c *invocation, url string) (o client.Options, named bool, err error) {
+	if path := strings.TrimPrefix(url, "file://"); isRDB(path) {
+		return o, false, fmt.Errorf(rdbAdvice, text.Escape(path), shellWord(filepath.Dir(path)), shellWord(filepath.Base(path)))
+	}
 	var a access
 	if o.Addrs, a, err = parseAddresses(url); err != nil {
 		return o, false, fmt.Errorf("the source: %w", err)
@@ -98,6 +111,26 @@ func sourceOptions(c *invocation, url string) (o client.Options, named bool, err
 	return o, a.db != "", err
 }
 
+// isRDB reports whether the source argument names a snapshot file of Redis or Valkey.
+func isRDB(path string) bool {
+	if strings.Contains(path, "://") {
+		return false
+	}
+	if strings.EqualFold(filepath.Ext(path), ".rdb") {
+		return true
+	}
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	magic, _ := io.ReadAll(io.LimitReader(f, 5))
+	return string(magic) == "REDIS" || string(magic) == "VALKE"
+}
+
 func importKeys(c *invocation) error {
 	o, err := importOptions(c, c.args[0])
 	if err != nil {
@@ -110,6 +143,7 @@ func importKeys(c *invocation) error {
 			fmt.Fprintf(c.log, "importing: %d of about %d keys, %d skipped, %d elements\n", copied+skipped, max(r.Total, copied+skipped), skipped, r.Elements)
 		}
 	}
+	o.Restarting = func(why error) { c.warn("%s; starting the import again", text.Escape(why.Error())) }
 	ctx, release := signal.NotifyContext(c.ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer release()
 	r, err := importer.Run(ctx, o)
@@ -117,17 +151,17 @@ func importKeys(c *invocation) error {
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted after %d keys; run the import again to finish it", copied)
+	case err == nil || errors.Is(err, importer.ErrIncomplete):
+		return cmp.Or(c.print(importSummary(r), map[string]any{"copied": r.Copied, "elements": r.Elements, "skipped": r.Skipped,
+			"failed": r.Failed, "unstable": r.Unstable, "warnings": r.Warnings, "cluster-node": r.ClusterNode}), err)
 	case errors.Is(err, importer.ErrSameServer):
 		return usage(err)
-	case err != nil && copied+skipped > 0:
+	case copied+skipped > 0:
 		return clientFailure(fmt.Errorf("%w; %d keys were copied, run the import again to finish it", err, copied))
 	case errors.As(err, new(*client.BrokenError)):
 		return exit.With(exit.Unavailable, fmt.Errorf("%w (a server that requires TLS needs rediss://)", err))
-	case err != nil:
-		return clientFailure(err)
 	}
-	return c.print(importSummary(r), map[string]any{"copied": r.Copied, "elements": r.Elements, "skipped": r.Skipped,
-		"unstable": r.Unstable, "cluster-node": r.ClusterNode})
+	return clientFailure(err)
 }
 
 func importSummary(r *importer.Report) string {
@@ -140,9 +174,11 @@ func importSummary(r *importer.Report) string {
 	fmt.Fprintf(&b, "\nskipped %d keys", skipped)
 	for _, reason := range slices.Sorted(maps.Keys(r.Skipped)) {
 		keys := r.Skipped[reason]
-		if fmt.Fprintf(&b, "\n  %d: %s", keys.Count, text.Escape(reason)); keys.Example != "" {
-			fmt.Fprintf(&b, " (first: %q)", keys.Example)
-		}
+		fmt.Fprintf(&b, "\n  %d: %s%s", keys.Count, text.Escape(reason), firstKey(keys))
+	}
+	for _, warning := range slices.Sorted(maps.Keys(r.Warnings)) {
+		keys := r.Warnings[warning]
+		fmt.Fprintf(&b, "\nwarning: %d %s%s", keys.Count, warning, firstKey(keys))
 	}
 	if r.Unstable.Count > 0 {
 		fmt.Fprintf(&b, "\nwarning: %d collections changed while they were copied and may be inexact (first: %q); "+
@@ -152,4 +188,11 @@ func importSummary(r *importer.Report) string {
 		b.WriteString("\nwarning: the source is one node of a Redis Cluster; import from each of its masters")
 	}
 	return b.String()
+}
+
+func firstKey(keys *importer.Keys) string {
+	if keys.Example == "" {
+		return ""
+	}
+	return fmt.Sprintf(" (first: %q)", keys.Example)
 }

@@ -1,32 +1,16 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"kahuna/client"
 )
-
-// kind holds the commands for one type of value.
-type kind struct {
-	whole   []string // reads the value; the key goes after the first word
-	write   string
-	scan    string // reads a page by cursor; if empty, whole takes a range of indexes instead
-	perItem int    // strings per element
-}
-
-var kinds = map[string]kind{
-	"string": {whole: []string{"GET"}, write: "SET"},
-	"hash":   {whole: []string{"HGETALL"}, write: "HSET", scan: "HSCAN", perItem: 2},
-	"set":    {whole: []string{"SMEMBERS"}, write: "SADD", scan: "SSCAN", perItem: 1},
-	"list":   {whole: []string{"LRANGE", "0", "-1"}, write: "RPUSH", perItem: 1},
-	"zset":   {whole: []string{"ZRANGE", "0", "-1", "WITHSCORES"}, write: "ZADD", perItem: 2},
-}
 
 const (
 	scanCount = "500"
@@ -34,29 +18,41 @@ const (
 	smallBytes = 32 << 10
 	groupBytes = 512 << 10
 	groupKeys  = 250
-	// stringBytesMax is the largest value-bytes-max.
+	// nameBytesMax and stringBytesMax are the largest name-bytes-max and value-bytes-max.
+	nameBytesMax   = 8 << 10
 	stringBytesMax = 4 << 20
-)
-
-const (
-	reasonGone     = "expired, deleted or replaced during the import"
-	reasonTooLarge = "a value is larger than value-bytes-max"
 )
 
 // key is a key of the source.
 type key struct {
 	name     string
-	kind     string
-	expireAt int64 // Unix milliseconds; 0 means never
-	bytes    int64 // memory at the source; 0 if unknown
-	items    []string
+	typeName string    // the reply to TYPE
+	dataType *dataType // nil if the type is not supported
+	expireAt int64     // Unix milliseconds; 0 means never
+	bytes    int64     // memory at the source; 0 if unknown
+	refusal  string    // the error reply that left the fields above unknown, or ""
 }
+
+// typeNone is the type of a key that does not exist.
+const typeNone = "none"
+
+// value is a key with all its items.
+type value struct {
+	*key
+	items []string
+}
+
+// refusedError is an error reply that concerns one key.
+type refusedError struct{ role, text string }
+
+func (e *refusedError) Error() string { return e.role + ": " + e.text }
 
 // copier copies one database.
 type copier struct {
-	source, target *server
-	report         *Report
-	progress       func()
+	source   *source
+	target   *target
+	report   *Report
+	progress func()
 }
 
 func (c *copier) run(ctx context.Context) error {
@@ -105,13 +101,13 @@ func (c *copier) describe(ctx context.Context, names ...string) ([]*key, error) 
 	}
 	keys, now := make([]*key, len(names)), time.Now().UnixMilli()
 	for i, name := range names {
-		kind, ttl, at, memory := replies[4*i], replies[4*i+1], replies[4*i+2], replies[4*i+3]
-		k := &key{name: name, kind: kind.Text, bytes: memory.Int}
-		switch {
-		case kind.Err() != nil || ttl.Err() != nil:
-			k.kind = "-" + errors.Join(kind.Err(), ttl.Err()).Error()
+		typeName, ttl, at, memory := replies[4*i], replies[4*i+1], replies[4*i+2], replies[4*i+3]
+		k := &key{name: name, typeName: typeName.Text, dataType: dataTypes[typeName.Text], bytes: memory.Int}
+		switch refused := cmp.Or(typeName.Err(), ttl.Err()); {
+		case refused != nil:
+			k.refusal = refused.Error()
 		case ttl.Int == -2 || at.Int == -2:
-			k.kind = "none"
+			k.typeName = typeNone
 		case at.Err() == nil:
 			k.expireAt = max(at.Int, 0)
 		case ttl.Int >= 0: // Redis before version 7 has no PEXPIRETIME.
@@ -124,31 +120,28 @@ func (c *copier) describe(ctx context.Context, names ...string) ([]*key, error) 
 
 // supported reports whether a key can be copied, and otherwise counts it as skipped.
 func (c *copier) supported(k *key) bool {
-	_, ok := kinds[k.kind]
 	switch {
-	case k.kind == "none":
-		c.report.skip(reasonGone, 1, k.name)
-	case strings.HasPrefix(k.kind, "-"):
-		c.refused("source", k.kind[1:], k)
-	case !ok:
-		c.report.skip(fmt.Sprintf("the type %s is not supported", k.kind), 1, k.name)
+	case k.refusal != "":
+		c.refused(k, &refusedError{"source", k.refusal})
+	case k.typeName == typeNone:
+		c.report.skip(reasonGone, k.name)
+	case k.dataType == nil:
+		c.report.skip(fmt.Sprintf("the type %.50s is not supported", k.typeName), k.name)
+	case k.name == "" || len(k.name) > nameBytesMax:
+		c.report.skip(reasonName, k.name)
+	default:
+		return true
 	}
-	return ok
+	return false
 }
 
-// reasonsMax limits the reasons in a report, because an error reply may quote a name.
-const reasonsMax = 50
-
-func (c *copier) refused(role, text string, k *key) {
-	text, _, _ = strings.Cut(text, "\n")
-	reason := fmt.Sprintf("the %s replied: %.200s", role, text)
-	switch {
-	case role == "source" && strings.HasPrefix(text, "WRONGTYPE"):
-		reason = reasonGone
-	case len(c.report.Skipped) >= reasonsMax && c.report.Skipped[reason] == nil:
-		reason = "other errors"
+// refused counts a key that was not copied because of an error reply.
+func (c *copier) refused(k *key, e *refusedError) {
+	if e.role == "source" && strings.HasPrefix(e.text, "WRONGTYPE") {
+		c.report.skip(reasonGone, k.name)
+		return
 	}
-	c.report.skip(reason, 1, k.name)
+	c.report.fail(fmt.Sprintf("the %s replied: %.200s", e.role, e.text), 1, k.name)
 }
 
 func (c *copier) copyKeys(ctx context.Context, names []string) error {
@@ -162,12 +155,10 @@ func (c *copier) copyKeys(ctx context.Context, names []string) error {
 		k := keys[i]
 		switch {
 		case !c.supported(k):
-		case k.bytes > 0 && k.bytes <= smallBytes:
+		case k.dataType.read != nil && k.bytes > 0 && k.bytes <= smallBytes:
 			group, size = append(group, k), size+k.bytes
-		case k.kind == "string":
-			err = c.copyString(ctx, k)
 		default:
-			err = c.copyPaged(ctx, k)
+			err = k.dataType.copyAlone(c, ctx, k)
 		}
 		if err == nil && len(group) > 0 && (size >= groupBytes || len(group) == groupKeys || i == len(keys)-1) {
 			err = c.copyWhole(ctx, group)
@@ -185,7 +176,7 @@ func (c *copier) copyString(ctx context.Context, k *key) error {
 		return err
 	}
 	if replies[0].Int > stringBytesMax {
-		c.report.skip(reasonTooLarge, 1, k.name)
+		c.report.skip(reasonTooLarge, k.name)
 		return nil
 	}
 	return c.copyWhole(ctx, []*key{k})
@@ -195,104 +186,67 @@ func (c *copier) copyString(ctx context.Context, k *key) error {
 func (c *copier) copyWhole(ctx context.Context, keys []*key) error {
 	reads := make([][]string, len(keys))
 	for i, k := range keys {
-		reads[i] = slices.Insert(slices.Clone(kinds[k.kind].whole), 1, k.name)
+		reads[i] = slices.Insert(slices.Clone(k.dataType.read), 1, k.name)
 	}
 	replies, err := c.source.send(ctx, reads...)
 	if err != nil {
 		return err
 	}
-	var found []*key
+	var found []value
 	for i, k := range keys {
-		if err := replies[i].Err(); err != nil {
-			c.refused("source", err.Error(), k)
-		} else if k.items = texts(replies[i]); len(k.items) == 0 {
-			c.report.skip(reasonGone, 1, k.name)
-		} else {
-			found = append(found, k)
+		switch items := texts(replies[i]); {
+		case replies[i].Err() != nil:
+			c.refused(k, &refusedError{"source", replies[i].Text})
+		case len(items) == 0:
+			c.report.skip(reasonGone, k.name)
+		default:
+			found = append(found, value{k, items})
 		}
 	}
-	err = c.writeWhole(ctx, found)
-	for _, k := range keys {
-		k.items = nil
-	}
-	return err
+	return c.writeWhole(ctx, found)
 }
 
 // writeWhole replaces keys in one transaction. If the target refuses a command, it writes each key
 // by itself to find out which.
-func (c *copier) writeWhole(ctx context.Context, keys []*key) error {
-	var commands [][]string
-	for _, k := range keys {
-		commands = append(commands, k.writes(k.items, true)...)
-	}
-	if len(commands) == 0 {
+func (c *copier) writeWhole(ctx context.Context, values []value) error {
+	if len(values) == 0 {
 		return nil
 	}
-	_, refusal, err := c.transact(ctx, commands)
+	var commands [][]string
+	for _, v := range values {
+		commands = append(commands, v.dataType.write(v.key, v.items, true)...)
+	}
+	_, err := c.target.transact(ctx, commands...)
+	refused, isRefused := errors.AsType[*refusedError](err)
 	switch {
-	case err != nil:
+	case err == nil:
+		for _, v := range values {
+			c.copied(v.key, len(v.items), v.items)
+		}
+	case !isRefused:
 		return err
-	case refusal == "":
-		for _, k := range keys {
-			c.copied(k, len(k.items))
-		}
-	case len(keys) == 1:
-		c.refused("target", refusal, keys[0])
+	case len(values) == 1:
+		c.refused(values[0].key, refused)
 	default:
-		for i := 0; i < len(keys) && err == nil; i++ {
-			err = c.writeWhole(ctx, keys[i:i+1])
+		for one := range slices.Chunk(values, 1) {
+			if err := c.writeWhole(ctx, one); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
-func (c *copier) copied(k *key, items int) {
-	c.report.Copied[k.kind]++
-	if per := kinds[k.kind].perItem; per > 0 {
-		c.report.Elements += int64(items / per)
+// copied counts a key with a number of items, of which sample holds the first.
+func (c *copier) copied(k *key, items int, sample []string) {
+	c.report.Copied[k.typeName]++
+	if k.dataType.perElement > 0 {
+		c.report.Elements += int64(items / k.dataType.perElement)
 	}
-}
-
-// writes returns the commands that add items to the key. With replace, they first delete it. They
-// always set the expiry time, so that an interrupted copy expires too.
-func (k *key) writes(items []string, replace bool) (commands [][]string) {
-	write := append([]string{kinds[k.kind].write, k.name}, items...)
-	if k.kind == "string" {
-		if k.expireAt > 0 {
-			write = append(write, "PXAT", strconv.FormatInt(k.expireAt, 10))
-		}
-		return [][]string{write}
+	if k.dataType.warning == nil {
+		return
 	}
-	for i := 2; k.kind == "zset" && i+1 < len(write); i += 2 {
-		write[i], write[i+1] = write[i+1], write[i] // ZADD takes the score first.
+	if warning := k.dataType.warning(sample); warning != "" {
+		c.report.warn(warning, 1, k.name)
 	}
-	if replace {
-		commands = append(commands, []string{"DEL", k.name})
-	}
-	commands = append(commands, write)
-	if k.expireAt > 0 {
-		commands = append(commands, []string{"PEXPIREAT", k.name, strconv.FormatInt(k.expireAt, 10)})
-	}
-	return commands
-}
-
-// transact runs commands in a MULTI on the target. refusal is the first error reply that concerns a
-// key. A missing permission or the cluster port would refuse every key, so these are errors.
-func (c *copier) transact(ctx context.Context, commands [][]string) (results []client.Reply, refusal string, err error) {
-	replies, err := c.target.send(ctx, slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})...)
-	if err != nil {
-		return nil, "", err
-	}
-	results = replies[len(replies)-1].Parts
-	for _, r := range slices.Concat(replies, results) {
-		var refused *client.ServerError
-		switch {
-		case !errors.As(r.Err(), &refused):
-		case slices.Contains([]string{"NOAUTH", "NOPERM", "MOVED"}, refused.Prefix()):
-			return nil, "", c.target.failed(refused)
-		default:
-			return nil, refused.Text, nil
-		}
-	}
-	return results, "", nil
 }

@@ -1,9 +1,12 @@
-// Package importer copies the keys of a running Redis server into Kahuna.
+// Package importer copies the keys of a running Redis server or Redis Cluster into Kahuna.
 //
 // It lists the keys with SCAN and reads them with ordinary commands, so it needs no replication
 // rights and works with hosted services. Each key replaces the key of the same name, which makes an
 // import safe to repeat. Small keys are copied in groups, each key atomically. A large collection is
 // copied in pages, so memory use does not depend on its size.
+//
+// A scan returns every key only if one process holds the keys from its start to its end. The import
+// therefore starts again when a server restarts, or when a slot of a cluster changes its master.
 package importer
 
 import (
@@ -12,12 +15,19 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
+)
+
+const (
+	// passesMax is how often an import starts, and passPause is the time between two starts.
+	passesMax = 5
+	passPause = time.Second
+	// unreachableTimeout is how long the first request waits for a server that refuses connections.
+	unreachableTimeout = 3 * time.Second
 )
 
 // Options configures an import.
@@ -26,187 +36,159 @@ type Options struct {
 	// OneDatabase copies only Source.DB, into Target.DB. Otherwise each database is copied into the
 	// one with the same number.
 	OneDatabase bool
+	// OneShard copies only the keys of the given master of a cluster.
+	OneShard bool
 	// Timeout is how long one request is retried.
 	Timeout time.Duration
 	// Progress is called often, with the report so far.
 	Progress func(*Report)
+	// Restarting is called with the reason before the import starts again.
+	Restarting func(error)
 }
 
-// Report is the result of an import.
-type Report struct {
-	// Total is the number of keys that the source had at the start, or 0 if it does not say.
-	Total int64 `json:"total"`
-	// Copied counts the copied keys by type, and Elements the elements of the collections among them.
-	Copied   map[string]int64 `json:"copied"`
-	Elements int64            `json:"elements"`
-	// Skipped holds the keys that were not copied, by reason.
-	Skipped map[string]*Keys `json:"skipped"`
-	// Unstable are copied collections that changed during every attempt to read them.
-	Unstable Keys `json:"unstable"`
-	// ClusterNode is set if the source is a node of a Redis Cluster, which has only some of the keys.
-	ClusterNode bool `json:"cluster_node"`
-}
+var (
+	// ErrSameServer is returned if an import would replace the keys that it reads.
+	ErrSameServer = errors.New("the source and the target are the same database; check the URL and --addr")
+	// ErrIncomplete is returned if an import has reached its end without some keys that Kahuna can
+	// hold. The report has the reasons.
+	ErrIncomplete = errors.New("the import is incomplete")
+	// errSourceChanged means that the scans so far may have missed keys.
+	errSourceChanged = errors.New("the source has changed")
+)
 
-// Keys is a number of keys, and the name of the first.
-type Keys struct {
-	Count   int64  `json:"count"`
-	Example string `json:"example,omitempty"`
-}
-
-func (k *Keys) add(n int64, name string) {
-	if k.Count == 0 {
-		k.Example = name[:min(len(name), 100)]
-	}
-	k.Count += n
-}
-
-// Counts returns the numbers of keys that were copied and skipped.
-func (r *Report) Counts() (copied, skipped int64) {
-	for _, n := range r.Copied {
-		copied += n
-	}
-	for _, keys := range r.Skipped {
-		skipped += keys.Count
-	}
-	return copied, skipped
-}
-
-func (r *Report) skip(reason string, n int64, name string) {
-	if r.Skipped[reason] == nil {
-		r.Skipped[reason] = &Keys{}
-	}
-	r.Skipped[reason].add(n, name)
-}
-
-// ErrSameServer is returned if an import would replace the keys that it reads.
-var ErrSameServer = errors.New("the source and the target are the same database; check the URL and --addr")
-
-// server is a connection to the source or the target.
-type server struct {
-	role    string
-	client  *client.Client
-	timeout time.Duration
-}
-
-// unreachableTimeout is how long a request waits for a server that refuses connections.
-const unreachableTimeout = 3 * time.Second
-
-// send runs commands that may be repeated, until none fails for a temporary reason. Other error
-// replies are returned among the replies.
-func (s *server) send(ctx context.Context, commands ...[]string) (replies []client.Reply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
-	defer cancel()
-	err = s.client.Try(ctx, client.Policy{Repeatable: true, Unreachable: unreachableTimeout}, func(ctx context.Context) (err error) {
-		replies, err = s.client.Pipeline(ctx, commands...)
-		for i := 0; err == nil && i < len(replies); i++ {
-			if e := replies[i].Err(); client.Unchanged(e) || client.Uncertain(e) {
-				err = e
-			}
-		}
-		return err
-	})
-	return replies, s.failed(err)
-}
-
-// failed names the server in an error, which may be nil.
-func (s *server) failed(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%s: %w", s.role, err)
-}
-
-// do is send for one command, whose error reply is an error.
-func (s *server) do(ctx context.Context, args ...string) (client.Reply, error) {
-	replies, err := s.send(ctx, args)
-	if err != nil {
-		return client.Reply{}, err
-	}
-	return replies[0], s.failed(replies[0].Err())
-}
-
-// info returns the fields of INFO, which are none if the user may not run it.
-func (s *server) info(ctx context.Context) (map[string]string, error) {
-	replies, err := s.send(ctx, []string{"INFO"})
-	if err != nil {
-		return nil, err
-	}
-	if strings.HasPrefix(replies[0].Text, "NOAUTH") {
-		return nil, s.failed(replies[0].Err())
-	}
-	fields := map[string]string{}
-	for line := range strings.Lines(replies[0].Text) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok && replies[0].Err() == nil {
-			fields[name] = value
-		}
-	}
-	return fields, nil
-}
-
-func (o *Options) connect(sourceDB, targetDB int) (source, target *server) {
-	s, t := o.Source, o.Target
-	s.DB, t.DB = sourceDB, targetDB
-	return &server{"source", client.New(s), o.Timeout}, &server{"target", client.New(t), o.Timeout}
-}
-
-// Run copies the keys. It returns the report also after an error.
+// Run copies the keys. It returns the report of its last pass, also after an error.
 func Run(ctx context.Context, o Options) (*Report, error) {
-	r := &Report{Copied: map[string]int64{}, Skipped: map[string]*Keys{}}
-	sizes, err := o.survey(ctx, r)
-	if err != nil {
-		return r, err
-	}
-	for _, db := range slices.Sorted(maps.Keys(sizes)) {
-		into := db
-		if o.OneDatabase {
-			into = o.Target.DB
-		} else if db >= op.Databases {
-			r.skip(fmt.Sprintf("database %d does not exist here; import it by itself with --db", db), sizes[db], "")
-			continue
+	var before keyspace
+	for number := 1; ; number++ {
+		p := &pass{o: o, report: newReport(), before: before}
+		err := p.run(ctx)
+		switch {
+		case err == nil && p.report.Failed > 0:
+			return p.report, fmt.Errorf("%w: %d keys are missing or inexact; remove the causes in the report and run it again", ErrIncomplete, p.report.Failed)
+		case !errors.Is(err, errSourceChanged):
+			return p.report, err
+		case number == passesMax:
+			return p.report, fmt.Errorf("giving up after %d attempts: %w", passesMax, err)
 		}
-		c := &copier{report: r, progress: func() { o.Progress(r) }}
-		c.source, c.target = o.connect(db, into)
-		err := c.run(ctx)
-		c.source.client.Close()
-		if c.target.client.Close(); err != nil {
-			return r, fmt.Errorf("database %d: %w", db, err)
+		o.Restarting(err)
+		if !clock.Pause(ctx, passPause) {
+			return p.report, ctx.Err()
 		}
+		before = p.before
 	}
-	return r, nil
 }
 
-// survey checks both servers and returns the number of keys in each database to copy.
-func (o *Options) survey(ctx context.Context, r *Report) (map[int]int64, error) {
-	source, target := o.connect(o.Source.DB, o.Target.DB)
-	defer source.client.Close()
-	defer target.client.Close()
-	from, err := source.info(ctx)
-	if err != nil {
-		return nil, err
+// pass is one attempt to copy all keys.
+type pass struct {
+	o      Options
+	report *Report
+	// before is the size of the source in the first pass that counted it.
+	before keyspace
+	// shards are the servers to scan: the source, or the masters of its cluster.
+	shards []*source
+}
+
+func (p *pass) run(ctx context.Context) error {
+	seed := newSource("source", p.o.Source, p.o.Timeout)
+	defer seed.close()
+	if err := p.checkServers(ctx, seed); err != nil {
+		return err
 	}
+	if seed.info.mode() == modeCluster && !p.o.OneShard {
+		return p.copyCluster(ctx, seed)
+	}
+	p.shards = []*source{seed}
+	p.report.ClusterNode = seed.info.mode() == modeCluster
+	return p.copyShards(ctx)
+}
+
+// checkServers connects to the source and the target, and checks that they suit the options.
+func (p *pass) checkServers(ctx context.Context, seed *source) error {
+	if _, err := seed.send(ctx); err != nil {
+		return err
+	}
+	target := newTarget(p.o.Target, p.o.Target.DB, p.o.Timeout)
+	defer target.client.Close()
 	to, err := target.info(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	same := func(field string) bool { return from[field] != "" && from[field] == to[field] }
-	if (same("run_id") || same("cluster_id") || source.client.Addr() == target.client.Addr()) && o.Source.DB == o.Target.DB {
-		return nil, ErrSameServer
+	same := func(field string) bool { return to[field] != "" && to[field] == seed.info[field] }
+	if (same("run_id") || same("cluster_id") || seed.client.Addr() == target.client.Addr()) && p.o.Source.DB == p.o.Target.DB {
+		return ErrSameServer
 	}
-	if len(from) == 0 && !o.OneDatabase {
-		return nil, errors.New("source: INFO is not allowed, so the databases cannot be listed; name one in the URL, as in redis://HOST/0")
+	if seed.info.denied() && !p.o.OneDatabase {
+		return errors.New("source: INFO is not allowed, so the databases cannot be listed; name one in the URL, as in redis://HOST/0")
 	}
-	r.ClusterNode = from["redis_mode"] == "cluster"
-	sizes := map[int]int64{}
-	if o.OneDatabase {
-		sizes[o.Source.DB] = 0
+	return nil
+}
+
+// databases returns the databases of a shard that are copied.
+func (p *pass) databases(s *source) map[int]keyspace {
+	all := s.info.databases()
+	named := map[int]keyspace{p.o.Source.DB: all[p.o.Source.DB]} // A proxy may list none.
+	if !p.o.OneDatabase {
+		maps.Copy(named, all)
 	}
-	for name, value := range from {
-		var keys int64
-		db, err := strconv.Atoi(strings.TrimPrefix(name, "db"))
-		if _, noCount := fmt.Sscanf(value, "keys=%d", &keys); err == nil && noCount == nil && (!o.OneDatabase || db == o.Source.DB) {
-			sizes[db] = keys
-			r.Total += keys
+	return named
+}
+
+// survey checks that the shards have their data, and reports what INFO shows about it.
+func (p *pass) survey() error {
+	var now keyspace
+	libraries := int64(0)
+	for _, s := range p.shards {
+		if err := s.info.checkCurrent(); err != nil {
+			return s.failed(err)
+		}
+		for _, db := range p.databases(s) {
+			now.add(db)
+		}
+		libraries = max(libraries, s.info.number("number_of_libraries"))
+	}
+	// A source without persistence comes back empty, and a scan of it would succeed.
+	if now.persistent < p.before.persistent || now.keys == 0 && p.before.keys > 0 {
+		return fmt.Errorf("the source has %d keys, but had %d when the import began; check that it has not lost data", now.keys, p.before.keys)
+	}
+	if p.before.keys == 0 {
+		p.before = now
+	}
+	p.report.Total = now.keys
+	p.report.warn(warningFieldExpiry, now.withFieldExpiry, "")
+	p.report.warn(warningFunctions, libraries, "")
+	return nil
+}
+
+// copyShards copies the databases of all shards, which are connected.
+func (p *pass) copyShards(ctx context.Context) error {
+	if err := p.survey(); err != nil {
+		return err
+	}
+	for _, s := range p.shards {
+		databases := p.databases(s)
+		for _, db := range slices.Sorted(maps.Keys(databases)) {
+			if err := p.copyDatabase(ctx, s, db, databases[db].keys); err != nil {
+				return fmt.Errorf("database %d: %w", db, err)
+			}
+		}
+		if err := s.checkCurrent(ctx); err != nil {
+			return err
 		}
 	}
-	return sizes, nil
+	return nil
+}
+
+func (p *pass) copyDatabase(ctx context.Context, s *source, db int, keys int64) error {
+	into := db
+	if p.o.OneDatabase {
+		into = p.o.Target.DB
+	} else if db >= op.Databases {
+		p.report.fail(fmt.Sprintf("database %d does not exist here; import it by itself with --db", db), keys, "")
+		return nil
+	}
+	s.use(db)
+	c := &copier{source: s, target: newTarget(p.o.Target, into, p.o.Timeout), report: p.report}
+	c.progress = func() { p.o.Progress(p.report) }
+	defer c.target.client.Close()
+	return c.run(ctx)
 }

@@ -1,11 +1,13 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -21,52 +23,40 @@ const (
 
 var (
 	// errChanged means that a collection changed at the source while it was read.
-	errChanged = errors.New("the source changed")
+	errChanged = errors.New("the collection changed")
 	// errListLength means that a list at the target does not have the pushed elements, because a
 	// page was applied twice after a lost reply, or another client wrote it.
 	errListLength = errors.New("target: the list changed while it was written; stop its other writers and run the import again")
 )
 
-// refusedError is an error reply that concerns one key.
-type refusedError struct{ role, text string }
-
-func (e *refusedError) Error() string { return e.text }
-
 // copyPaged copies a large collection. It leaves no part of one that it skips.
 func (c *copier) copyPaged(ctx context.Context, k *key) error {
-	p := &pager{c: c}
-	for attempt := 1; ; attempt++ {
-		p.k = k
-		items, err := p.copy(ctx)
-		var refused *refusedError
-		switch {
-		case errors.As(err, &refused):
-			c.refused(refused.role, refused.text, k)
-			return p.discard(ctx)
-		case err != nil && err != errChanged && err != errListLength:
-			return err
-		case err == errListLength && attempt == pagedAttempts:
-			return fmt.Errorf("%.100q: %w", k.name, err)
-		case err == nil || attempt == pagedAttempts:
-			if items == 0 || k.expired() {
-				c.report.skip(reasonGone, 1, k.name)
-				return p.discard(ctx)
-			}
-			if c.copied(k, items); err != nil {
-				c.report.Unstable.add(1, k.name)
-			}
-			return nil
-		}
-		now, err := c.describe(ctx, k.name)
-		if err != nil {
-			return err
-		}
-		if now[0].kind != k.kind {
-			c.report.skip(reasonGone, 1, k.name)
-			return p.discard(ctx)
-		}
-		k = now[0]
+	p := &pager{c: c, k: k}
+	err := p.copy(ctx)
+	for attempt := 1; attempt < pagedAttempts && (err == errChanged || err == errListLength); attempt++ {
+		err = p.copyAgain(ctx)
 	}
+	refused, isRefused := errors.AsType[*refusedError](err)
+	switch {
+	case isRefused:
+		c.refused(k, refused)
+		return p.discard(ctx)
+	case errors.Is(err, errSourceChanged): // The next pass may no longer find the key.
+		return cmp.Or(p.discard(ctx), err)
+	case err != nil && err != errChanged:
+		return fmt.Errorf("key %.100q: %w", k.name, err)
+	case p.items == 0 || p.k.expired():
+		c.report.skip(reasonGone, k.name)
+		return p.discard(ctx)
+	}
+	c.copied(k, p.items, p.sample)
+	if err == errChanged {
+		c.report.Unstable.add(1, k.name)
+		if k.dataType.scan == "" {
+			c.report.Failed++
+		}
+	}
+	return nil
 }
 
 func (k *key) expired() bool { return k.expireAt > 0 && k.expireAt <= time.Now().UnixMilli() }
@@ -75,53 +65,82 @@ func (k *key) expired() bool { return k.expireAt > 0 && k.expireAt <= time.Now()
 type pager struct {
 	c       *copier
 	k       *key
-	written bool // the target has part of the collection
+	written bool     // the target has part of the collection
+	items   int      // how many the current attempt has written
+	sample  []string // the first of them
 }
 
 // discard deletes what the target has of the collection.
-func (p *pager) discard(ctx context.Context) (err error) {
-	if p.written {
-		_, err = p.c.target.do(ctx, "DEL", p.k.name)
+func (p *pager) discard(ctx context.Context) error {
+	if !p.written {
+		return nil
+	}
+	_, err := p.c.target.transact(ctx, []string{"DEL", p.k.name})
+	if _, refused := errors.AsType[*refusedError](err); refused && p.sample == nil {
+		return nil // The target has refused the first write too, for example for the name.
 	}
 	return err
 }
 
-// copy makes one attempt and returns the number of strings written. WATCH detects a change at the
-// source; if the source does not allow it, changes go unnoticed.
-func (p *pager) copy(ctx context.Context) (copied int, err error) {
+// copy makes one attempt. WATCH detects a change at the source; if the source does not allow it,
+// changes go unnoticed.
+func (p *pager) copy(ctx context.Context) (err error) {
 	source := p.c.source
 	if _, err := source.send(ctx, []string{"UNWATCH"}, []string{"WATCH", p.k.name}); err != nil {
-		return 0, err
+		return err
 	}
+	watching := source.connections
 	for cursor, count := "0", firstPageElements; cursor != "" && !p.k.expired(); p.c.progress() {
 		var items []string
 		if items, cursor, err = p.read(ctx, cursor, count); err != nil {
-			return 0, err
+			return err
 		}
 		size := 1
 		for len(items) > 0 {
 			n, bytes := p.fitting(items)
-			if err := p.write(ctx, items[:n], copied); err != nil {
-				return 0, err
+			if err := p.write(ctx, items[:n]); err != nil {
+				return err
 			}
-			items, copied, size = items[n:], copied+n, size+bytes
+			items = items[n:]
+			size += bytes
 		}
 		count = max(min(count*pageBytes/size, 8*count, pageElementsMax), 1)
 	}
 	replies, err := source.send(ctx, []string{"MULTI"}, []string{"EXEC"})
-	if err == nil && replies[1].Nil() {
-		err = errChanged
+	if err != nil {
+		return err
 	}
-	return copied, err
+	// A busy server aborts the transaction without looking at the watched key.
+	aborted := hasPrefix(replies[1].Err(), "EXECABORT") && replies[0].Err() == nil && !strings.Contains(replies[1].Text, "NOPERM")
+	if replies[1].Nil() || aborted || source.connections != watching {
+		return errChanged
+	}
+	return nil
+}
+
+// copyAgain makes another attempt, unless the key is gone or has another type.
+func (p *pager) copyAgain(ctx context.Context) error {
+	p.items = 0
+	now, err := p.c.describe(ctx, p.k.name)
+	switch {
+	case err != nil:
+		return err
+	case now[0].refusal != "":
+		return &refusedError{"source", now[0].refusal}
+	case now[0].typeName != p.k.typeName:
+		return nil
+	}
+	p.k = now[0]
+	return p.copy(ctx)
 }
 
 // read returns a page and the cursor of the next one, which is "" after the last.
 func (p *pager) read(ctx context.Context, cursor string, count int) (items []string, next string, err error) {
-	kind := kinds[p.k.kind]
-	command := []string{kind.scan, p.k.name, cursor, "COUNT", strconv.Itoa(count)}
+	t := p.k.dataType
+	command := []string{t.scan, p.k.name, cursor, "COUNT", strconv.Itoa(count)}
 	first, _ := strconv.Atoi(cursor)
-	if kind.scan == "" {
-		command = slices.Concat(kind.whole[:1], []string{p.k.name, cursor, strconv.Itoa(first + count - 1)}, kind.whole[3:])
+	if t.scan == "" {
+		command = slices.Concat(t.read[:1], []string{p.k.name, cursor, strconv.Itoa(first + count - 1)}, t.read[3:])
 	}
 	replies, err := p.c.source.send(ctx, command)
 	switch {
@@ -129,13 +148,15 @@ func (p *pager) read(ctx context.Context, cursor string, count int) (items []str
 		return nil, "", err
 	case replies[0].Err() != nil:
 		return nil, "", &refusedError{"source", replies[0].Text}
-	case kind.scan != "":
-		if next, items, err = scanPage(replies[0]); next == "0" {
+	case t.scan != "":
+		next, items, err = scanPage(replies[0])
+		if next == "0" {
 			next = ""
 		}
 		return items, next, err
 	}
-	if items = texts(replies[0]); len(items) == count*kind.perItem {
+	items = texts(replies[0])
+	if len(items) == count*t.perElement {
 		next = strconv.Itoa(first + count)
 	}
 	return items, next, nil
@@ -144,7 +165,7 @@ func (p *pager) read(ctx context.Context, cursor string, count int) (items []str
 // fitting returns how many of the strings go into one command, and their size. That is at least one
 // element. A scan may return more than it was asked for.
 func (p *pager) fitting(items []string) (n, bytes int) {
-	per := kinds[p.k.kind].perItem
+	per := p.k.dataType.perElement
 	for ; n+per <= len(items) && n < per*pageElementsMax; n += per {
 		size := len(items[n]) + (per-1)*len(items[n+per-1])
 		if n > 0 && bytes+size > 2*pageBytes {
@@ -155,20 +176,19 @@ func (p *pager) fitting(items []string) (n, bytes int) {
 	return max(n, 1), bytes
 }
 
-// write adds items to the target's collection, which has received before strings so far. Only a push
-// is not safe to repeat, so the length of a list is checked.
-func (p *pager) write(ctx context.Context, items []string, before int) error {
-	commands := p.k.writes(items, before == 0)
+// write adds items to the target's collection. If a repeated write would add them twice, it checks
+// the length.
+func (p *pager) write(ctx context.Context, items []string) error {
+	first := p.items == 0
+	results, err := p.c.target.transact(ctx, p.k.dataType.write(p.k, items, first)...)
 	p.written = true
-	results, refusal, err := p.c.transact(ctx, commands)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case refusal != "":
-		return &refusedError{"target", refusal}
 	}
-	push := slices.IndexFunc(commands, func(args []string) bool { return args[0] == "RPUSH" })
-	if push >= 0 && !p.k.expired() && (push >= len(results) || results[push].Int != int64(before+len(items))) {
+	p.items += len(items)
+	if first { // It has replaced the value, so it was safe to repeat.
+		p.sample = items
+	} else if p.k.dataType.appends && !p.k.expired() && results[0].Int != int64(p.items) {
 		return errListLength
 	}
 	return nil

@@ -1,0 +1,159 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"kahuna/client"
+	"kahuna/internal/base/clock"
+)
+
+// Bounds of the pause before a request to the source is repeated. It doubles each time.
+const (
+	retryPauseMin = 20 * time.Millisecond
+	retryPauseMax = time.Second
+)
+
+// source is a connection to one process of the source. If it finds another process at the address,
+// its requests fail with errSourceChanged.
+type source struct {
+	name    string // for errors
+	options client.Options
+	timeout time.Duration
+	client  *client.Client
+	info    info // as of the first connection; nil before it
+	// connections counts the connections since use. A WATCH does not outlive its connection.
+	connections int
+	connected   bool // the current connection has passed identify
+}
+
+func newSource(name string, o client.Options, timeout time.Duration) *source {
+	return &source{name: name, options: o, timeout: timeout, client: client.New(o)}
+}
+
+func (s *source) close() { s.client.Close() }
+
+// use makes the next request open a new connection, to a database.
+func (s *source) use(db int) {
+	s.close()
+	s.options.DB = db
+	s.client = client.New(s.options)
+	s.connections, s.connected = 0, false
+}
+
+// failed names the server in an error, which may be nil.
+func (s *source) failed(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", s.name, err)
+}
+
+// send runs read-only commands until none fails for a temporary reason. Other error replies are
+// returned among the replies. Without commands, it only connects.
+func (s *source) send(ctx context.Context, commands ...[]string) ([]client.Reply, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	began := time.Now()
+	for pause := retryPauseMin; ; pause = min(2*pause, retryPauseMax) {
+		replies, err := s.attempt(ctx, commands)
+		_, replied := errors.AsType[*client.ServerError](err)
+		wrongAddress := s.info == nil && !replied && time.Since(began) >= unreachableTimeout
+		if !temporary(err) || wrongAddress || !clock.Pause(ctx, pause) {
+			return replies, s.failed(err)
+		}
+	}
+}
+
+// do is send for one command, whose error reply is an error.
+func (s *source) do(ctx context.Context, args ...string) (client.Reply, error) {
+	replies, err := s.send(ctx, args)
+	if err != nil {
+		return client.Reply{}, err
+	}
+	return replies[0], s.failed(replies[0].Err())
+}
+
+// temporary reports whether a request that has failed with err may succeed later.
+func temporary(err error) bool {
+	return hasPrefix(err, "BUSY") || client.Unchanged(err) || client.Uncertain(err)
+}
+
+func (s *source) attempt(ctx context.Context, commands [][]string) ([]client.Reply, error) {
+	if !s.connected {
+		if err := s.identify(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if len(commands) == 0 {
+		return nil, nil
+	}
+	return s.pipeline(ctx, commands...)
+}
+
+// pipeline sends commands once. An error reply is an error unless it concerns only its command.
+func (s *source) pipeline(ctx context.Context, commands ...[]string) ([]client.Reply, error) {
+	replies, err := s.client.Pipeline(ctx, commands...)
+	if err != nil {
+		s.connected = false
+		return nil, err
+	}
+	for i := range replies {
+		switch refused := replies[i].Err(); {
+		case hasPrefix(refused, "MOVED", "ASK"):
+			return nil, fmt.Errorf("%w: a key is on another node of the cluster (%.100s)", errSourceChanged, replies[i].Text)
+		case hasPrefix(refused, "NOAUTH") || temporary(refused):
+			return nil, refused
+		}
+	}
+	return replies, nil
+}
+
+// identify connects, and checks that the process is the one of the earlier connections. A SCAN cursor
+// means nothing to another process, which hashes names differently.
+func (s *source) identify(ctx context.Context) error {
+	now, err := s.readInfo(ctx)
+	switch {
+	case err != nil:
+		return err
+	case s.info == nil:
+		s.info = now
+	case now["run_id"] != s.info["run_id"]:
+		return fmt.Errorf("%w: the server was restarted or replaced", errSourceChanged)
+	case now["run_id"] == "" && s.connections > 0:
+		return fmt.Errorf("%w: the connection broke, and INFO does not show whether the server was restarted", errSourceChanged)
+	}
+	s.connected = true
+	s.connections++
+	return nil
+}
+
+func (s *source) readInfo(ctx context.Context) (info, error) {
+	replies, err := s.pipeline(ctx, []string{"INFO"})
+	if err != nil {
+		return nil, err
+	}
+	fields := parseInfo(replies[0])
+	if fields["loading"] == "1" { // INFO would list only the keys that are loaded so far.
+		return nil, &client.ServerError{Text: "LOADING the server is loading its data; wait for it, or raise --timeout"}
+	}
+	if len(fields) > 0 {
+		return fields, nil
+	}
+	if replies, err = s.pipeline(ctx, []string{"HELLO", "2"}); err != nil {
+		return nil, err
+	}
+	return parseHello(replies[0]), nil
+}
+
+// checkCurrent returns an error if the server no longer has current data. A replica can lose its
+// master during a scan.
+func (s *source) checkCurrent(ctx context.Context) error {
+	replies, err := s.send(ctx, []string{"INFO"})
+	if err != nil {
+		return err
+	}
+	return s.failed(parseInfo(replies[0]).checkCurrent())
+}

@@ -1,0 +1,79 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"kahuna/client"
+)
+
+// target is a connection to one database of Kahuna.
+type target struct {
+	client  *client.Client
+	timeout time.Duration
+}
+
+func newTarget(o client.Options, db int, timeout time.Duration) *target {
+	o.DB = db
+	return &target{client.New(o), timeout}
+}
+
+// send runs commands that may be repeated, until none fails for a temporary reason. Other error
+// replies, except NOAUTH, are returned among the replies.
+func (t *target) send(ctx context.Context, commands ...[]string) (replies []client.Reply, err error) {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
+	err = t.client.Try(ctx, client.Policy{Repeatable: true, Unreachable: unreachableTimeout}, func(ctx context.Context) (err error) {
+		replies, err = t.client.Pipeline(ctx, commands...)
+		for i := 0; err == nil && i < len(replies); i++ {
+			if e := replies[i].Err(); client.Unchanged(e) || client.Uncertain(e) || hasPrefix(e, "NOAUTH") {
+				err = e
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("target: %w", err)
+	}
+	return replies, nil
+}
+
+// hasPrefix reports whether err is an error reply with one of the prefixes.
+func hasPrefix(err error, prefixes ...string) bool {
+	refused, replied := errors.AsType[*client.ServerError](err)
+	return replied && slices.Contains(prefixes, refused.Prefix())
+}
+
+// info returns the fields of INFO, which are none if the user may not run it.
+func (t *target) info(ctx context.Context) (info, error) {
+	replies, err := t.send(ctx, []string{"INFO"})
+	if err != nil {
+		return nil, err
+	}
+	return parseInfo(replies[0]), nil
+}
+
+// transact runs commands in a MULTI and returns their replies. The first error reply becomes a
+// *refusedError. A missing permission or the cluster port would refuse every key, so these do not.
+func (t *target) transact(ctx context.Context, commands ...[]string) ([]client.Reply, error) {
+	replies, err := t.send(ctx, slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})...)
+	if err != nil {
+		return nil, err
+	}
+	results := replies[len(replies)-1].Parts
+	for _, r := range slices.Concat(replies, results) {
+		switch err := r.Err(); {
+		case hasPrefix(err, "NOPERM", "MOVED"):
+			return nil, fmt.Errorf("target: %w", err)
+		case err != nil:
+			return nil, &refusedError{"target", r.Text}
+		}
+	}
+	if len(results) != len(commands) {
+		return nil, fmt.Errorf("target: EXEC returned %d replies for %d commands; check that --addr names a Kahuna server", len(results), len(commands))
+	}
+	return results, nil
+}

@@ -1,0 +1,99 @@
+package importer
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// dataType says how the keys of one type are copied. An item is one string of a value, as read
+// returns it.
+type dataType struct {
+	// read is the command that returns all items; the key goes after its first word. A small key is
+	// read with it, in a group. If it is nil, every key goes to copyAlone.
+	read []string
+	// write returns the commands that add items to a key and set its expiry time. With replace, they
+	// first remove the key's value.
+	write func(k *key, items []string, replace bool) [][]string
+	// copyAlone copies a key that is large or of unknown size, and counts it in the report.
+	copyAlone func(*copier, context.Context, *key) error
+	// warning returns the warning that some items of a key deserve, or "". It may be nil.
+	warning func(items []string) string
+
+	// The other fields describe collections.
+
+	perElement int // items per element
+	// scan is the command that reads a page by cursor. If it is empty, read takes a range of indexes as
+	// its first two arguments, and a concurrent change can make it miss elements.
+	scan string
+	// appends is set if a repeated write adds its items again. The write then returns the length.
+	appends bool
+}
+
+// dataTypes has the supported types by their name in the reply to TYPE.
+var dataTypes map[string]*dataType
+
+func init() { // An initializer cannot refer to functions that read the variable.
+	paged := (*copier).copyPaged
+	dataTypes = map[string]*dataType{
+		"string": {read: []string{"GET"}, write: setString, copyAlone: (*copier).copyString, warning: hyperLogLogWarning},
+		"hash":   {read: []string{"HGETALL"}, write: addWith("HSET"), copyAlone: paged, perElement: 2, scan: "HSCAN"},
+		"set":    {read: []string{"SMEMBERS"}, write: addWith("SADD"), copyAlone: paged, perElement: 1, scan: "SSCAN"},
+		"list":   {read: []string{"LRANGE", "0", "-1"}, write: addWith("RPUSH"), copyAlone: paged, perElement: 1, appends: true},
+		"zset":   {read: []string{"ZRANGE", "0", "-1", "WITHSCORES"}, write: addScored, copyAlone: paged, perElement: 2, warning: geoWarning},
+	}
+}
+
+func setString(k *key, items []string, _ bool) [][]string {
+	set := []string{"SET", k.name, items[0]}
+	if k.expireAt > 0 {
+		set = append(set, "PXAT", strconv.FormatInt(k.expireAt, 10))
+	}
+	return [][]string{set}
+}
+
+// addWith returns the write function for a command that takes a key and items. Every write sets the
+// expiry time, so that an interrupted copy expires too.
+func addWith(command string) func(*key, []string, bool) [][]string {
+	return func(k *key, items []string, replace bool) (commands [][]string) {
+		if replace {
+			commands = append(commands, []string{"DEL", k.name})
+		}
+		commands = append(commands, append([]string{command, k.name}, items...))
+		if k.expireAt > 0 {
+			commands = append(commands, []string{"PEXPIREAT", k.name, strconv.FormatInt(k.expireAt, 10)})
+		}
+		return commands
+	}
+}
+
+// addScored writes pairs of a member and a score. ZADD takes the score first.
+func addScored(k *key, items []string, replace bool) [][]string {
+	items = slices.Clone(items)
+	for pair := range slices.Chunk(items, 2) {
+		slices.Reverse(pair)
+	}
+	return addWith("ZADD")(k, items, replace)
+}
+
+// hyperLogLogWarning recognizes a HyperLogLog by its header of 16 bytes, whose fifth is the encoding.
+func hyperLogLogWarning(items []string) string {
+	if value := items[0]; len(value) >= 16 && strings.HasPrefix(value, "HYLL") && value[4] <= 1 {
+		return warningHyperLogLog
+	}
+	return ""
+}
+
+// geoWarning recognizes the scores of GEOADD, which are integers of 52 bits. Those below 2^46 lie in
+// one corner of Antarctica, and are far more likely to be counts or times.
+func geoWarning(items []string) string {
+	for i := 1; i < len(items); i += 2 {
+		score, _ := strconv.ParseFloat(items[i], 64)
+		if score < 1<<46 || score >= 1<<52 || score != math.Trunc(score) {
+			return ""
+		}
+	}
+	return warningGeo
+}
