@@ -33,7 +33,8 @@ func clientVariable(name string) bool {
 	if strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || name == "KAHUNA_LEASE_ID" || name == "KAHUNA_LEASE_TTL_MS" {
 		return true
 	}
-	return slices.ContainsFunc(flagNames(append(clientFlags(), importSourceFlags()...)), func(flag string) bool {
+	flags := append(flagNames(append(clientFlags(), importSourceFlags()...)), "allow-unencrypted")
+	return slices.ContainsFunc(flags, func(flag string) bool {
 		return config.EnvName(flag) == name
 	})
 }

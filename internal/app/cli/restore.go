@@ -55,7 +55,7 @@ func sourceFlags() []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{Name: "to-time", Usage: "the `TIME` whose state is wanted: " + config.TimeForms, DefaultText: "that of the last backup"},
 		&cli.StringFlag{Name: "cluster", Usage: "the `ID` of the cluster, if a target has backups of several", DefaultText: "the only one"},
-		&cli.BoolFlag{Name: "allow-unencrypted", Usage: "accept a file without encryption although backup-encryption-key is set"},
+		&cli.BoolFlag{Name: "allow-unencrypted", Usage: "accept a file without encryption although backup-encryption-key is set [$KAHUNA_ALLOW_UNENCRYPTED=1]"},
 	}, settingFlags("backup-encryption-", "backup-s3-")...)
 }
 
@@ -90,7 +90,9 @@ func recoverCommand() *cli.Command {
 // offline runs a command that has the server's settings but no server, until it ends or a signal
 // arrives.
 func offline(c *invocation, run func(context.Context, *config.Config, daemon.Logger) error) error {
-	cfg, err := c.loadConfig()
+	sources := c.configSources()
+	sources.Ignore = func(s config.Setting) bool { return !neededOffline(c, s) }
+	cfg, err := config.Load(sources)
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
@@ -102,6 +104,18 @@ func offline(c *invocation, run func(context.Context, *config.Config, daemon.Log
 	ctx, release := untilSignal(c.ctx, log.Logger, c.exit)
 	defer release()
 	return run(ctx, cfg, log)
+}
+
+// neededOffline reports whether restore, recover or backup verify needs a setting. They run on any
+// machine with the settings file of a lost node, but without the files of its other secrets.
+func neededOffline(c *invocation, s config.Setting) bool {
+	switch {
+	case strings.HasPrefix(s.Key, "backup-s3-"):
+		return slices.ContainsFunc(slices.Concat(c.args, c.rest), target.IsURL)
+	case s.Key == "backup-encryption-key":
+		return c.Command.Name != "recover"
+	}
+	return !s.Secret() && s.Key != "backup-target" && !strings.HasPrefix(s.Key, "cluster-secret")
 }
 
 // toTime returns the timestamp of --to-time, or 0.
@@ -143,14 +157,31 @@ func openChain(ctx context.Context, c *invocation, cfg *config.Config) (chain ar
 		chain.Close()
 		return nil, 0, fmt.Errorf("--to-time: %w", err)
 	}
-	for _, f := range chain {
-		if cfg.BackupEncryptionKey != "" && !f.Encrypted() && !c.Bool("allow-unencrypted") {
-			chain.Close()
-			return nil, 0, fmt.Errorf("%s is not encrypted, so backup-encryption-key does not prove where it comes from; "+
-				"pass --allow-unencrypted if you trust the file", f.Name)
-		}
+	if err := checkEncrypted(c, cfg, chain); err != nil {
+		chain.Close()
+		return nil, 0, err
 	}
 	return chain, at, nil
+}
+
+// checkEncrypted rejects an unencrypted file if a key is set, because anyone who can write to the
+// backup target could have made it. If the user allows such files, it warns of each.
+func checkEncrypted(c *invocation, cfg *config.Config, chain archive.Chain) error {
+	allowed, _ := config.ParseBool(c.variable("allow-unencrypted"))
+	if c.IsSet("allow-unencrypted") {
+		allowed = c.Bool("allow-unencrypted")
+	}
+	for _, f := range chain {
+		if cfg.BackupEncryptionKey == "" || f.Encrypted() {
+			continue
+		}
+		problem := text.Escape(f.Name) + " is not encrypted, so backup-encryption-key does not prove where it comes from"
+		if !allowed {
+			return errors.New(problem + "; pass --allow-unencrypted if you trust the file")
+		}
+		c.warn("%s", problem)
+	}
+	return nil
 }
 
 func (c *invocation) warn(format string, args ...any) {
@@ -277,8 +308,11 @@ func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored, is
 	if done.Exhausted > 0 {
 		c.warn("--sequence-skip has exhausted %d sequences; SEQSET ... FORCE moves one back", done.Exhausted)
 	}
-	dir := text.Escape(filepath.Clean(cfg.DataDir))
-	_, err := fmt.Fprintf(c.out, "%d keys, %d sequences and %d locks are in %s. Start it with: kahuna server --data-dir %s\n",
-		done.Keys, done.Sequences, done.Locks, dir, dir)
+	dir, start := filepath.Clean(cfg.DataDir), "kahuna server"
+	if cfg.File != "" { // It has the passwords and the settings for joining other nodes.
+		start += " --config " + shellWord(cfg.File)
+	}
+	_, err := fmt.Fprintf(c.out, "%d keys, %d sequences and %d locks are in %s. Start it with: %s --data-dir %s\n",
+		done.Keys, done.Sequences, done.Locks, text.Escape(dir), start, shellWord(dir))
 	return err
 }

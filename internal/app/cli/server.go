@@ -34,10 +34,11 @@ func serverCommand() *cli.Command {
 	}
 }
 
-func (c *invocation) loadConfig() (*config.Config, error) {
-	return config.Load(config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: os.ReadFile,
-		MemoryBytes: memory.DefaultBudget(os.DirFS("/"))})
+func (c *invocation) configSources() config.Sources {
+	return config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: os.ReadFile, MemoryBytes: memory.DefaultBudget(os.DirFS("/"))}
 }
+
+func (c *invocation) loadConfig() (*config.Config, error) { return config.Load(c.configSources()) }
 
 // runServer runs a server until it receives a signal.
 func runServer(c *invocation) error {

@@ -21,6 +21,8 @@ type Sources struct {
 	// Partial is set by a client that needs only the server's addresses, and lacks some of its flags
 	// and variables. Load then reads no secrets and does not check the settings against each other.
 	Partial bool
+	// Ignore selects settings that keep their defaults, so that their files are not read. It may be nil.
+	Ignore func(Setting) bool
 }
 
 // Load reads, merges and validates the settings. Its error is one or more joined *Error values,
@@ -70,9 +72,10 @@ func (c *Config) read(settings []Setting, from Sources) error {
 		file, wrong = parseFile(known, c.File, data)
 	}
 	for _, source := range [][]assignment{file, env, flags} {
-		if from.Partial {
-			source = slices.DeleteFunc(source, func(a assignment) bool { return known[a.key].Secret() })
-		}
+		source = slices.DeleteFunc(source, func(a assignment) bool {
+			s := known[a.key]
+			return from.Partial && s.Secret() || from.Ignore != nil && from.Ignore(s)
+		})
 		wrong = append(wrong, apply(known, source, from.ReadFile)...)
 		for _, a := range source {
 			c.given = append(c.given, known[a.key].Key)

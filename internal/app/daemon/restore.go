@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -73,6 +74,7 @@ func requireEmpty(dir string) error {
 // isolate changes cfg to that of a single node on unpublished loopback ports.
 func isolate(cfg *config.Config) {
 	cfg.Join, cfg.ListenTLS, cfg.ClusterTLS, cfg.AdminTLS = nil, false, false, false
+	cfg.PeerTLSCertFile, cfg.PeerTLSKeyFile, cfg.PeerTLSCAFile = "", "", ""
 	// No client waits for this node, so a stalled disk must not fail the restore. Splits are left to
 	// the restored cluster.
 	cfg.Router.Timeout, cfg.Limits.SplitBytes, cfg.Limits.SplitLoad = max(cfg.Router.Timeout, 10*time.Minute), 0, 0
@@ -120,6 +122,12 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 		return done, err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
+	// The node has no peers. A secret of its own keeps the machine's other users off its peer port.
+	cfg.ClusterSecretFile = filepath.Join(cfg.DataDir, "cluster-secret")
+	if err := os.WriteFile(cfg.ClusterSecretFile, []byte(rand.Text()), 0o600); err != nil {
+		return done, err
+	}
+	defer func() { err = errors.Join(err, os.Remove(cfg.ClusterSecretFile)) }()
 	ports, err := bind(ctx, cfg)
 	if err != nil {
 		return done, err
