@@ -13,17 +13,19 @@ import (
 // abandonedInterval is the time between searches for abandoned transactions.
 const abandonedInterval = 5 * time.Second
 
-// finishAbandoned periodically finishes transactions whose coordinators died, until the Coordinator
-// is closed.
-func (c *Coordinator) finishAbandoned() {
-	for clock.Pause(c.ctx, abandonedInterval) {
-		ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
-		abandoned, err := c.o.Abandoned(ctx)
+// recovery finishes the transactions whose coordinators have died.
+type recovery struct{ c *Coordinator }
+
+// run searches for abandoned transactions until the Coordinator is closed.
+func (v recovery) run() {
+	for clock.Pause(v.c.ctx, abandonedInterval) {
+		ctx, cancel := context.WithTimeout(v.c.ctx, resolveTimeout)
+		abandoned, err := v.c.o.Abandoned(ctx)
 		cancel()
 		if err != nil {
 			continue // the oracle is unavailable, or the store has failed and reports that itself
 		}
-		c.finishAll(abandoned)
+		v.finishAll(abandoned)
 	}
 }
 
@@ -31,14 +33,14 @@ func (c *Coordinator) finishAbandoned() {
 // without a quorum takes the whole resolveTimeout, and must not hold up the others.
 const finishConcurrency = 64
 
-func (c *Coordinator) finishAll(abandoned []gc.Transaction) {
+func (v recovery) finishAll(abandoned []gc.Transaction) {
 	var running sync.WaitGroup
 	slots := make(chan struct{}, finishConcurrency)
 	for _, t := range mergeIntents(abandoned) {
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()
-			c.finish(t)
+			v.finish(t)
 		})
 	}
 	running.Wait()
@@ -62,10 +64,10 @@ func mergeIntents(abandoned []gc.Transaction) (merged []gc.Transaction) {
 }
 
 // finish resolves a transaction according to its record, or aborts it if it has none.
-func (c *Coordinator) finish(t gc.Transaction) {
-	ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
+func (v recovery) finish(t gc.Transaction) {
+	ctx, cancel := context.WithTimeout(v.c.ctx, resolveTimeout)
 	defer cancel()
-	r := txnRecord{c: c, id: t.ID, primary: t.Primary}
+	r := txnRecord{c: v.c, id: t.ID, primary: t.Primary}
 	state, err := r.push(ctx, ifOverdue)
 	if err != nil || state.Status == op.TxnPending {
 		return

@@ -105,7 +105,7 @@ func New(r Router, o Options) *Coordinator {
 	c.groups.c = c
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	if o.Abandoned != nil {
-		c.running.Go(c.finishAbandoned)
+		c.running.Go(recovery{c}.run)
 	}
 	return c
 }

@@ -28,14 +28,15 @@ func statusOf(record *op.TxnState) Status { return Status{record.Status, record.
 // died or restarted, or is unreachable, and then its COMMIT finds the record and fails. Such a
 // transaction is reported as unknown once it is older than the minimum record retention.
 func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, error) {
+	q := statusQuery{txnRecord{c: c, id: start, primary: op.TxnPrimary(start)}}
 	local := c.txns.lookup(start)
 	if local.State == op.TxnCommitted && !local.wrote {
-		return c.recordCommitted(ctx, start, local.Status)
+		return q.recordCommitted(ctx, local.Status)
 	}
 	if local.State != 0 {
 		return local.Status, nil
 	}
-	out := c.do(ctx, &op.TxnRead{Txn: start, Primary: op.TxnPrimary(start)})
+	out := c.do(ctx, &op.TxnRead{Txn: start, Primary: q.primary})
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
@@ -44,7 +45,7 @@ func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, e
 		return Status{}, err
 	}
 	if !out.Found {
-		s := c.withoutRecord(start, now)
+		s := q.withoutRecord(now)
 		if s.State == 0 || c.o.RemoteStatus == nil {
 			return s, nil
 		}
@@ -54,66 +55,69 @@ func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, e
 		case err == nil && remote.State == 0 && now > start.Add(gc.MinRecordRetention.Milliseconds()):
 			return Status{}, nil // a node with a shorter retention may have deleted its record
 		case err == nil && remote.State == 0:
-			return c.push(ctx, start)
+			return q.decide(ctx)
 		case err == nil && remote.State == op.TxnCommitted:
-			return c.recordCommitted(ctx, start, remote)
+			return q.recordCommitted(ctx, remote)
 		}
 		return cmp.Or(remote, Status{State: op.TxnPending}), nil
 	}
 	if out.Txn.Status == op.TxnPending && now > out.Txn.Deadline {
-		return c.push(ctx, start)
+		return q.decide(ctx)
 	}
 	return statusOf(out.Txn), nil
 }
 
+// LocalStatus returns what this node knows of an interactive transaction. State is 0 if it knows nothing.
+func (c *Coordinator) LocalStatus(start op.Timestamp) Status { return c.txns.lookup(start).Status }
+
+// lastDeadline returns the timestamp after which no node can commit an interactive transaction that
+// started at start.
+func (c *Coordinator) lastDeadline(start op.Timestamp) op.Timestamp {
+	return start.Add((TimeoutLimit + c.o.Deadline).Milliseconds())
+}
+
+// statusQuery determines the status of one interactive transaction.
+type statusQuery struct{ txnRecord }
+
 // recordCommitted writes a committed record for a transaction that had no writes, and whose outcome
 // only its node knows. The answer then survives that node. A node that could not reach it may have
 // aborted the transaction first.
-func (c *Coordinator) recordCommitted(ctx context.Context, start op.TxnID, s Status) (Status, error) {
-	now, err := c.router.Now(ctx, 1)
-	if err != nil || c.withoutRecord(start, now).State == 0 {
+func (q statusQuery) recordCommitted(ctx context.Context, s Status) (Status, error) {
+	now, err := q.c.router.Now(ctx, 1)
+	if err != nil || q.withoutRecord(now).State == 0 {
 		return s, err // too old: other nodes report it as unknown
 	}
-	// The prewrite has no writes, so it can use now as its snapshot; start may be below the safe
+	// The prewrite has no writes, so it can use now as its snapshot; the ID may be below the safe
 	// point.
-	record := op.Prewrite{Txn: start, Primary: op.TxnPrimary(start), AtPrimary: true, Deadline: now.Add(c.o.Deadline.Milliseconds())}
-	out := c.do(ctx, &op.PrewriteSince{Prewrite: record, Snapshot: now})
+	record := op.Prewrite{Txn: q.id, Primary: q.primary, AtPrimary: true, Deadline: now.Add(q.c.o.Deadline.Milliseconds())}
+	out := q.c.do(ctx, &op.PrewriteSince{Prewrite: record, Snapshot: now})
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
-	out = c.do(ctx, &op.CommitRecord{Txn: start, Primary: record.Primary, At: s.At})
+	out = q.c.do(ctx, &op.CommitRecord{Txn: q.id, Primary: q.primary, At: s.At})
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
-	return c.push(ctx, start)
+	return q.decide(ctx)
 }
 
-// push returns the state in a transaction's record, after aborting the transaction if it has no
-// record or is overdue.
-func (c *Coordinator) push(ctx context.Context, start op.TxnID) (Status, error) {
-	state, err := txnRecord{c: c, id: start, primary: op.TxnPrimary(start)}.push(ctx, ifOverdue)
+// decide returns the state in the record, after aborting the transaction if it has no record or is
+// overdue.
+func (q statusQuery) decide(ctx context.Context) (Status, error) {
+	state, err := q.push(ctx, ifOverdue)
 	if err != nil {
 		return Status{}, err
 	}
 	return statusOf(state), nil
 }
 
-// LocalStatus returns what this node knows of an interactive transaction. State is 0 if it knows nothing.
-func (c *Coordinator) LocalStatus(start op.Timestamp) Status { return c.txns.lookup(start).Status }
-
 // withoutRecord infers the state of a transaction without a record from its age.
-func (c *Coordinator) withoutRecord(start, now op.Timestamp) Status {
+func (q statusQuery) withoutRecord(now op.Timestamp) Status {
 	switch {
-	case start == 0 || start > now || now > start.Add(c.o.RecordsKept.Milliseconds()):
+	case q.id == 0 || q.id > now || now > q.id.Add(q.c.o.RecordsKept.Milliseconds()):
 		return Status{}
-	case now <= c.lastDeadline(start):
+	case now <= q.c.lastDeadline(q.id):
 		return Status{State: op.TxnPending}
 	}
 	return aborted
-}
-
-// lastDeadline returns the timestamp after which no node can commit an interactive transaction that
-// started at start.
-func (c *Coordinator) lastDeadline(start op.Timestamp) op.Timestamp {
-	return start.Add((TimeoutLimit + c.o.Deadline).Milliseconds())
 }
