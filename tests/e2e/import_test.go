@@ -67,6 +67,8 @@ func TestImport(t *testing.T) {
 			}
 		}
 	}
+	do(t, redis, "ACL", "SETUSER", "limited", "on", ">s3cret", "~other:*", "+@all")
+	run(1, "skipped 1 keys\n  1: the source replied: NOPERM", "redis://limited:s3cret@"+source+"/7")
 	run(0, "copied 1 keys", url+"/7", "--db", "3")
 	for _, db := range []string{"3", "7"} {
 		do(t, target, "SELECT", db)

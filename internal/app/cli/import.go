@@ -178,7 +178,7 @@ func importSummary(r *importer.Report) string {
 	}
 	for _, warning := range slices.Sorted(maps.Keys(r.Warnings)) {
 		keys := r.Warnings[warning]
-		fmt.Fprintf(&b, "\nwarning: %d %s%s", keys.Count, warning, firstKey(keys))
+		fmt.Fprintf(&b, "\nwarning: %s: %d%s", warning, keys.Count, firstKey(keys))
 	}
 	if r.Unstable.Count > 0 {
 		fmt.Fprintf(&b, "\nwarning: %d collections changed while they were copied and may be inexact (first: %q); "+

@@ -14,8 +14,7 @@ type Report struct {
 	// Failed counts the skipped keys that Kahuna could hold, and the unstable collections that may
 	// lack elements. It is 0 after a complete import.
 	Failed int64
-	// Warnings counts what does not work in Kahuna as it did at the source. Each text follows its count
-	// in a sentence.
+	// Warnings counts what does not work in Kahuna as it did at the source.
 	Warnings map[string]*Keys
 	// ClusterNode is set if only one master of a cluster was copied.
 	ClusterNode bool
@@ -29,10 +28,10 @@ const (
 )
 
 const (
-	warningFieldExpiry = "hashes have fields with expiry times; in Kahuna these fields do not expire"
-	warningFunctions   = "function libraries were not copied; Kahuna has EVAL, but no FCALL"
-	warningHyperLogLog = "HyperLogLogs were copied as strings; Kahuna has no PFADD or PFCOUNT"
-	warningGeo         = "sorted sets have scores that look like GEO positions; Kahuna has no GEO commands"
+	warningFieldExpiry = "hashes whose fields have lost their expiry times"
+	warningFunctions   = "function libraries that were not copied, because Kahuna has no FCALL"
+	warningHyperLogLog = "HyperLogLogs that are now plain strings, because Kahuna has no PFADD or PFCOUNT"
+	warningGeo         = "sorted sets whose scores look like GEO positions, for which Kahuna has no commands"
 )
 
 // reasonsMax limits the reasons in a report, because an error reply may quote a name.

@@ -19,7 +19,7 @@ type dataType struct {
 	write func(k *key, items []string, replace bool) [][]string
 	// copyAlone copies a key that is large or of unknown size, and counts it in the report.
 	copyAlone func(*copier, context.Context, *key) error
-	// warning returns the warning that some items of a key deserve, or "". It may be nil.
+	// warning returns a warning about a key, given its first items, or "". It may be nil.
 	warning func(items []string) string
 
 	// The other fields describe collections.
