@@ -51,7 +51,6 @@ func measureAll(ctx context.Context, o options, args []string, progress io.Write
 		}
 		run.Reports = append(run.Reports, reports...)
 	}
-	run.Goals = run.Evaluate()
 	b.say("done")
 	return run, nil
 }

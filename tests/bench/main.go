@@ -5,7 +5,7 @@
 //	go run -C tests/bench . [--parts all] [flags]
 //
 // The exit code is 1 if a cell failed (more than 0.1% errors, a lost connection or no operations),
-// 2 for invalid flags and 130 after an interrupt. A missed goal does not fail the run.
+// 2 for invalid flags and 130 after an interrupt.
 package main
 
 import (

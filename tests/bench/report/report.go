@@ -1,5 +1,5 @@
-// Package report holds what a run of the bench found: rounds of cells and their medians, a table of
-// them, and how they compare with the goals. All of it goes into the JSON file.
+// Package report holds what a run of the bench found: rounds of cells, their medians and a table of
+// them. All of it goes into the JSON file.
 package report
 
 import (

@@ -99,7 +99,6 @@ func TestTable(t *testing.T) {
 			Systems: []*System{{Name: "kahuna", Version: "kahuna 1 | dev", ReadyMs: 620, IdleKnown: true, IdleRSSMiB: 23.2, IdleCPUPercent: 0.4},
 				{Name: "etcd", Skipped: "not found in PATH"}, {Name: "redis", Version: "v7", Failure: "it ended"}},
 			Cells: []*Cell{cell(system.Kahuna, "set", 30_000), cell(system.Redis, "set", 60_000), failed}}},
-		Goals: []Goal{{"fast", "at least 0.5", "0.50", Reached}},
 	}
 	var b strings.Builder
 	if err := r.Write(&b); err != nil {
@@ -116,7 +115,6 @@ func TestTable(t *testing.T) {
 		"| SET c=50 | kahuna | 30,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | - | 0.500 | - | - |\n",
 		"| SET c=50 | redis | 60,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | - | 1.00 | - | - |\n",
 		"| GET c=50 | kahuna | FAILED | - | - | - | - | - | - | - | - | - | - |\n",
-		"| fast | at least 0.5 | 0.50 | reached |\n",
 		", kahuna, GET c=50: too many errors, the first: ERR x\n",
 	} {
 		if !strings.Contains(b.String(), want) {

@@ -56,7 +56,6 @@ type Run struct {
 	Command []string     `json:"command"`
 	Floor   floor.Result `json:"floor"`
 	Reports []*Report    `json:"reports"`
-	Goals   []Goal       `json:"goals"`
 }
 
 // Part returns the reports of a part. Reports with the same setup are merged into one.

@@ -105,15 +105,6 @@ func (r *Run) writeSummary(b *strings.Builder) {
 	if one := r.Sustained(); one != nil && one.Sustained.OK() {
 		writeSustained(b, one)
 	}
-	if len(r.Goals) > 0 {
-		b.WriteString("### Goals\n\n")
-		row(b, "Goal", "Aim", "Measured", "State")
-		row(b, "---", "---", "--:", "---")
-		for _, g := range r.Goals {
-			row(b, g.Text, g.Aim, g.Measured, g.State)
-		}
-		b.WriteByte('\n')
-	}
 }
 
 // varied returns the title and the value of the setting that a part varies.

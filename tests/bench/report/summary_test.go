@@ -19,13 +19,12 @@ func withPartitions(c *Cell, counts ...int) *Cell {
 }
 
 func TestSummary(t *testing.T) {
-	r := goalRun()
+	r := sampleRun()
 	withPartitions(r.Reports[6].Cell(system.Kahuna, "get"), 3, 4)
 	r.Reports[6].Cell(system.Kahuna, "get").Rounds[1].LayoutChange = "a split"
 	r.Reports = append(r.Reports,
 		&Report{Part: Scale, Setup: Setup{Nodes: 9}, Cells: []*Cell{withPartitions(cell(system.Baseline, "set", 7), 9)}},
 		&Report{Part: Delay, Setup: Setup{Nodes: 3, RoundTrip: 20 * time.Millisecond}, Cells: []*Cell{cell(system.EtcdLeader, "set-c1", 48)}})
-	r.Goals = r.Evaluate()
 	var b strings.Builder
 	if err := r.Write(&b); err != nil {
 		t.Fatal(err)
@@ -39,7 +38,6 @@ func TestSummary(t *testing.T) {
 		"| 10,000,000 | 3 to 4 | `get` | 50 | 50.0 (16.2) | 0.500 | 1.25 |\n",
 		"| 20 ms |  | `set-c1` | 1 at the leader | 48.0 (16.2) |  |  |\n",
 		"| 100 | 50 (at 2 s) | 0.50 | 0 | 16.2 |",
-		"| 3 nodes: GET, relative to the baseline | at least 1.5 | 1.50 (1,500 / 1,000) | reached |\n",
 		"kahuna, GET c=50, round 2: a split\n",
 	} {
 		if !strings.Contains(b.String(), want) {
@@ -57,4 +55,39 @@ func TestSummarize(t *testing.T) {
 	if got := Summarize(nil); got != (Summary{}) {
 		t.Errorf("no seconds: %+v", got)
 	}
+}
+
+func withMedian(c *Cell, m Metric, v float64) *Cell {
+	c.Median[m] = v
+	return c
+}
+
+// sampleRun returns a run with every part but the delay.
+func sampleRun() *Run {
+	const k, kl, bl, el, k2 = system.Kahuna, system.KahunaLeader, system.BaselineLeader, system.EtcdLeader, system.KahunaTwo
+	sustained := cell(kl, "set-p16", 100)
+	sustained.Rounds[0].Series = []uint64{125, 50, 125}
+	scale := func(nodes int, cpu float64) *Report {
+		return &Report{Part: Scale, Setup: Setup{Nodes: nodes},
+			Cells: []*Cell{withMedian(cell(k, "set", 1), ServerCPU, cpu), withMedian(cell(k, "get", 1), ServerCPU, cpu)}}
+	}
+	return &Run{Reports: []*Report{
+		{Part: Compare, Setup: Setup{Nodes: 1},
+			Systems: []*System{{Name: k, ReadyMs: 1999, IdleKnown: true, IdleRSSMiB: 149.9, IdleCPUPercent: 2.99}},
+			Cells: []*Cell{cell(system.Redis, "set", 1000), cell(system.Redis, "get", 1000), cell(k, "set", 850), cell(k, "get", 900),
+				cell(k, "lock", 425), cell(k, "seq", 850)}},
+		{Part: Compare, Setup: Setup{Nodes: 3}, Cells: []*Cell{
+			cell(bl, "set", 1000), cell(bl, "txn-1slot", 1000), cell(bl, "get", 1000),
+			cell(kl, "set", 1400), cell(kl, "txn-1slot", 1400), cell(kl, "get", 1500),
+			cell(el, "lock", 100), cell(el, "lock-hot", 100), cell(el, "seq", 100),
+			cell(kl, "lock", 400), cell(kl, "lock-hot", 1000), cell(kl, "seq", 2000),
+			cell(k, "get", 1000), cell(k, "snapshot", 770), cell(k, "set", 1000), cell(k, "set-scan", 800),
+			cell(system.Etcd, "txn-2slots", 100), cell(k2, "set", 1), cell(k2, "set-c1", 1),
+			withMedian(cell(k2, "txn-2slots", 100), P50Ms, 1.25), withMedian(cell(k2, "txn-2slots-c1", 1), P50Ms, 1.25)}},
+		{Part: Large, Setup: Setup{Nodes: 3, Keys: 1_000_000}, Sustained: sustained,
+			Cells: []*Cell{cell(kl, "set-p16", 200), cell(bl, "set-p16", 100)}},
+		scale(3, 100), scale(9, 140),
+		{Part: Keys, Setup: Setup{Nodes: 1, Keys: 10_000}, Cells: []*Cell{cell(k, "get", 100), cell(k, "scan", 100)}},
+		{Part: Keys, Setup: Setup{Nodes: 1, Keys: 10_000_000}, Cells: []*Cell{cell(k, "get", 50), cell(k, "scan", 50)}},
+	}}
 }

@@ -51,7 +51,7 @@ func (w Workload) valueBytes() int {
 	return ValueBytes
 }
 
-// IDs of the workloads that the goals refer to.
+// IDs of the workloads.
 const (
 	IDSet        = "set"
 	IDSetOne     = "set-c1"
