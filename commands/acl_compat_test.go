@@ -20,6 +20,7 @@ func TestUsersLikeRedis(t *testing.T) {
 			o := realTimeOptions(f, f)
 			o.Auth.Store = docs
 			h := NewHandler(o)
+			h.share = h.setShared
 			docs.add(h)
 			c := &client{s: h.Open(command.Conn{ID: 1})}
 			if proto == "3" {

@@ -3,15 +3,16 @@ package commands
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/base/glob"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/stats"
@@ -20,18 +21,18 @@ import (
 func configRow() command.Row {
 	const flags = "admin noscript loading stale"
 	return command.Row{Name: "config", Arity: -2, Flags: flags, Since: "2.0.0",
-		Summary: "Read and change the settings of this node.", Sub: []command.Row{
+		Summary: "Read and change settings.", Sub: []command.Row{
 			{Name: "get", Arity: -3, Syntax: "parameter [parameter ...]", Since: "2.0.0",
 				Complexity: command.Linear("settings"), Parse: parseConfigGet,
 				Summary: "Return the settings that match the patterns, as a map. Includes the Redis settings that common tools query."},
 			{Name: "set", Arity: -4, Audit: auditSettings, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
 				Complexity: command.Linear("settings"), Parse: parseConfigSet,
-				Summary: "Change settings on this node until it restarts: timeout, maxclients, tcp-keepalive, loglevel, " +
-					"notify-keyspace-events (set it on every node), slowlog-log-slower-than, slowlog-max-len, " +
-					"latency-tracking, latency-tracking-info-percentiles, acllog-max-len, protected-mode, " +
-					"tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass or history-retention-ms is " +
-					"permanent and applies to all nodes. " +
-					"Redis's encoding settings, such as list-max-listpack-size, are accepted and have no effect. On an error no setting changes."},
+				Summary: "Change settings. requirepass, notify-keyspace-events, replication-factor and history-retention-ms change " +
+					"permanently for the whole cluster. These change on this node until it restarts: timeout, maxclients, " +
+					"tcp-keepalive, loglevel, slowlog-log-slower-than, slowlog-max-len, latency-tracking, " +
+					"latency-tracking-info-percentiles, acllog-max-len, protected-mode, tracking-table-max-keys, " +
+					"output-buffer-bytes-max and push-buffer-bytes-max. Redis's encoding settings, such as " +
+					"list-max-listpack-size, are accepted and have no effect. No setting changes on an error other than UNCERTAIN."},
 			{Name: "resetstat", Arity: 2, Since: "2.0.0", Parse: parseConfigResetStat,
 				Summary: "Reset the connection, error, command and key counters."},
 			{Name: "rewrite", Arity: 2, Since: "2.8.0", Parse: parseConfigRewrite,
@@ -40,22 +41,14 @@ func configRow() command.Row {
 		}}
 }
 
-// passwordSetting is the CONFIG name of the default user's password.
-const passwordSetting = "requirepass"
-
 // builtinTunables returns the settings of this package that CONFIG SET can change.
 func builtinTunables(h *Handler) []Tunable {
 	slow, log := &h.Stats.SlowLog, &h.auth.Log
 	return append(encodingTunables(), []Tunable{
 		boolTunable("protected-mode", &h.auth.Protected),
 		WholeNumber{"slowlog-log-slower-than", -1, 1 << 62, slow.Threshold.Load, slow.Threshold.Store}.Tunable(),
-		{"notify-keyspace-events", func() string { return eventsText(h.events.classes.Load()) }, func(value string) (func(), string) {
-			classes, ok := parseEvents(value)
-			if !ok {
-				return nil, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
-			}
-			return func() { h.events.classes.Store(classes) }, ""
-		}},
+		passwordTunable(h.auth),
+		eventsTunable(&h.events),
 		intTunable("acllog-max-len", 0, auth.MaxLogLen, log.MaxLen, log.SetMaxLen),
 		intTunable("tracking-table-max-keys", 1, 100_000_000, h.tracking.Limit, h.tracking.SetLimit),
 		boolTunable("latency-tracking", &h.Stats.LatencyTracking),
@@ -86,12 +79,32 @@ func encodingTunables() (all []Tunable) {
 	return all
 }
 
+func passwordTunable(users *auth.Service) Tunable {
+	get := func() string {
+		if users.Users.Default().User().NoPassword() {
+			return ""
+		}
+		return "(hidden)"
+	}
+	return Tunable{Name: "requirepass", Shared: true, Get: get, Check: func(string) (func(), string) { return nil, "" }}
+}
+
+func eventsTunable(events *notifications) Tunable {
+	get := func() string { return eventsText(events.classes.Load()) }
+	return Tunable{Name: "notify-keyspace-events", Shared: true, Get: get, Canonical: CanonicalEvents, Check: func(value string) (func(), string) {
+		if _, ok := parseEvents(value); !ok {
+			return nil, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
+		}
+		return nil, ""
+	}}
+}
+
 func intTunable(name string, least, most int64, get func() int, set func(int)) Tunable {
 	return WholeNumber{name, least, most, func() int64 { return int64(get()) }, func(v int64) { set(int(v)) }}.Tunable()
 }
 
 func boolTunable(name string, setting *atomic.Bool) Tunable {
-	return Tunable{name, func() string { return command.YesNo(setting.Load()) }, func(value string) (func(), string) {
+	return Tunable{Name: name, Get: func() string { return command.YesNo(setting.Load()) }, Check: func(value string) (func(), string) {
 		on, ok := map[string]bool{"yes": true, "true": true, "no": false, "false": false}[strings.ToLower(value)]
 		if !ok {
 			return nil, "argument must be 'yes' or 'no'"
@@ -108,7 +121,7 @@ func percentilesTunable(s *stats.Stats) Tunable {
 		}
 		return strings.Join(words, " ")
 	}
-	return Tunable{"latency-tracking-info-percentiles", get, func(value string) (func(), string) {
+	return Tunable{Name: "latency-tracking-info-percentiles", Get: get, Check: func(value string) (func(), string) {
 		var all []float64
 		for _, word := range strings.Fields(value) {
 			p, err := strconv.ParseFloat(word, 64)
@@ -128,6 +141,10 @@ type Tunable struct {
 	// Check validates value. It returns a function that applies it, or the reason why it is
 	// invalid.
 	Check func(value string) (apply func(), reason string)
+	// Shared means that the setting holds for the whole cluster. Options.Share then applies a value,
+	// after Canonical, if it is not nil, has converted it to its usual form.
+	Shared    bool
+	Canonical func(value string) string
 }
 
 // WholeNumber describes an integer setting with inclusive bounds.
@@ -140,7 +157,7 @@ type WholeNumber struct {
 
 // Tunable returns n as a Tunable.
 func (n WholeNumber) Tunable() Tunable {
-	return Tunable{n.Name, func() string { return command.Itoa(n.Get()) }, func(value string) (func(), string) {
+	return Tunable{Name: n.Name, Get: func() string { return command.Itoa(n.Get()) }, Check: func(value string) (func(), string) {
 		v, reason := integerSetting([]byte(value), n.Least, n.Most)
 		return func() { n.Set(v) }, reason
 	}}
@@ -174,15 +191,8 @@ func (h *Handler) redisSettings() []command.Setting {
 // allSettings returns the tunables, the server's settings and the Redis settings, without duplicate
 // names.
 func (h *Handler) allSettings() []command.Setting {
-	known := map[string]bool{passwordSetting: true}
-	all := []command.Setting{{passwordSetting, "(hidden)"}}
-	if h.auth.Users.Default().User().NoPassword() {
-		all[0].Value = ""
-	}
-	if h.retention != nil {
-		known[retentionSetting] = true
-		all = append(all, command.Setting{retentionSetting, command.Itoa(h.retention.Retention().Milliseconds())})
-	}
+	known := map[string]bool{}
+	var all []command.Setting
 	for _, t := range h.tunables {
 		known[t.Name] = true
 		all = append(all, command.Setting{t.Name, t.Get()})
@@ -226,9 +236,6 @@ func parseConfigSet(p *command.Parser) command.Request {
 		p.Fail(command.ErrSyntax)
 		return command.Request{}
 	}
-	var apply []func()
-	var password *string
-	var retention *time.Duration
 	seen := map[string]bool{}
 	for i := 0; i < len(words); i += 2 {
 		name := command.Lower(words[i])
@@ -237,67 +244,73 @@ func parseConfigSet(p *command.Parser) command.Request {
 		}
 		seen[name] = true
 	}
+	var change settingsChange
 	for i := 0; i < len(words); i += 2 {
-		name := command.Lower(words[i])
-		if name == passwordSetting {
-			text := string(words[i+1])
-			password = &text
-			continue
-		}
-		if name == retentionSetting && handlerOf(p.Host).retention != nil {
-			d := parseRetention(p, words[i+1])
-			retention = &d
-			continue
-		}
-		apply = append(apply, checkSetting(p, name, words[i], words[i+1]))
+		change.add(p, words[i], words[i+1])
 	}
-	if password != nil && retention != nil { // The second could fail after the first has changed.
-		failSetting(p, retentionSetting, "cannot be set in the same command as "+passwordSetting)
-	}
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		if password != nil {
-			if err := handlerOf(c.Host).auth.SetPassword(ctx, *password); err != nil {
-				return err
-			}
-		}
-		if retention != nil {
-			if err := handlerOf(c.Host).retention.SetRetention(ctx, *retention); err != nil {
-				return err
-			}
-		}
-		for _, f := range apply {
-			f()
-		}
-		c.W.SimpleString("OK")
-		return nil
-	}}
+	return command.Request{Run: change.run}
 }
 
-// checkSetting validates value and returns the function that applies it. An immutable setting
-// accepts only its current value.
-func checkSetting(p *command.Parser, name string, shownName, value []byte) (apply func()) {
-	for _, t := range handlerOf(p.Host).tunables {
-		if t.Name == name {
-			apply, reason := t.Check(string(value))
-			if reason != "" {
-				failSetting(p, name, reason)
-			}
-			return apply
+// settingsChange holds the validated arguments of CONFIG SET.
+type settingsChange struct {
+	shared []command.Setting
+	local  []func()
+}
+
+// run applies the shared settings first, because only they can fail.
+func (s *settingsChange) run(ctx context.Context, c *command.Call) error {
+	for i, setting := range s.shared {
+		err := handlerOf(c.Host).share(ctx, setting.Name, setting.Value)
+		if err != nil && i > 0 {
+			// The cause is not wrapped, because it may say that nothing was changed.
+			return fmt.Errorf("%w: %s was changed, but %s failed: %v", router.ErrUncertain, s.shared[i-1].Name, setting.Name, err)
+		}
+		if err != nil {
+			return err
 		}
 	}
+	for _, apply := range s.local {
+		apply()
+	}
+	c.W.SimpleString("OK")
+	return nil
+}
+
+// add validates one parameter and its value.
+func (s *settingsChange) add(p *command.Parser, shownName, value []byte) {
+	name, tunables := command.Lower(shownName), handlerOf(p.Host).tunables
+	i := slices.IndexFunc(tunables, func(t Tunable) bool { return t.Name == name })
+	if i < 0 {
+		checkImmutable(p, name, shownName, value)
+		return
+	}
+	t := &tunables[i]
+	switch apply, reason := t.Check(string(value)); {
+	case reason != "":
+		failSetting(p, name, reason)
+	case !t.Shared:
+		s.local = append(s.local, apply)
+	case t.Canonical != nil:
+		s.shared = append(s.shared, command.Setting{Name: name, Value: t.Canonical(string(value))})
+	default:
+		s.shared = append(s.shared, command.Setting{Name: name, Value: string(value)})
+	}
+}
+
+// checkImmutable accepts only the current value of a setting that cannot change.
+func checkImmutable(p *command.Parser, name string, shownName, value []byte) {
 	if name == "maxmemory" && string(value) == "0" { // 0 turns eviction off, and nothing is evicted.
-		return func() {}
+		return
 	}
 	for _, s := range handlerOf(p.Host).allSettings() {
 		if strings.ToLower(s.Name) == name {
 			if s.Value != string(value) {
 				failSetting(p, name, "can't set immutable config")
 			}
-			return func() {}
+			return
 		}
 	}
 	p.Fail("ERR Unknown option or number of arguments for CONFIG SET - '" + command.QuoteArg(shownName, 128) + "'")
-	return func() {}
 }
 
 func failSetting(p *command.Parser, name, reason string) {
@@ -317,10 +330,10 @@ func parseConfigRewrite(p *command.Parser) command.Request {
 	return command.Request{}
 }
 
-// SetConfig changes a setting of this node, like CONFIG SET. It returns false if the setting cannot
-// change at run time.
+// SetConfig changes a setting of this node, like CONFIG SET. It returns false if the setting is shared
+// or cannot change at run time.
 func (h *Handler) SetConfig(name, value string) (bool, error) {
-	i := slices.IndexFunc(h.tunables, func(t Tunable) bool { return t.Name == name })
+	i := slices.IndexFunc(h.tunables, func(t Tunable) bool { return t.Name == name && !t.Shared })
 	if i < 0 {
 		return false, nil
 	}

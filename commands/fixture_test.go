@@ -40,9 +40,19 @@ func newFixture(limits command.Limits) *fixture {
 		Settings: func() []command.Setting {
 			return []command.Setting{{"maxclients", "100"}, {"save", ""}, {"appendonly", "yes"}, {"peer-listen", "10.0.0.1:6381"}, {"cluster-secret-file", "/secret"}, {"peer-tls-ca-file", ""}}
 		}}
+	r.options.Share = func(ctx context.Context, name, value string) error { return r.setShared(ctx, name, value) }
 	r.Handler = NewHandler(r.options)
 	r.docs.add(r.Handler)
 	return r
+}
+
+// setShared is Options.Share for a cluster of one node.
+func (h *Handler) setShared(ctx context.Context, name, value string) error {
+	if name == "requirepass" {
+		return h.auth.SetPassword(ctx, value)
+	}
+	h.SetEvents(value)
+	return nil
 }
 
 // realTimeOptions returns a fixture's options with the backend b and the real clock.
@@ -142,6 +152,7 @@ func likeRedis(t *testing.T, addr string, steps []scripttest.Step) {
 			redis := scripttest.Dial(t, addr)
 			f := newFake(time.Now)
 			h := NewHandler(realTimeOptions(f, f))
+			h.share = h.setShared
 			c := &client{s: h.Open(command.Conn{ID: 1, Remote: "127.0.0.1:1000", Local: "127.0.0.1:6379"})}
 			if proto == "3" {
 				redis([]string{"HELLO", "3"})

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,24 +21,24 @@ import (
 )
 
 // Options configures a Handler. Backend, Now, Rand, After, Hub, Cursors, Cluster and Auth.Store
-// are required. History, Feed, KeyWaits, Leases, Settings, Follow, Operators, Backups and Health may
+// are required. History, Feed, KeyWaits, Leases, Settings, Share, Follow, Operators, Backups and Health may
 // be nil only if no client sends the commands that use them.
 type Options struct {
-	Backend   command.Backend
-	History   command.History  // for SNAPSHOT
-	Retention Retention        // for CONFIG; nil makes history-retention-ms immutable
-	Feed      command.Feed     // for KCHANGES
-	KeyWaits  command.KeyWaits // for the blocking commands of lists and sorted sets
-	Leases    *lessor.Service
-	Limits    command.Limits
-	Now       func() time.Time                     // wall clock, for TIME, connection ages and expiry checks
-	Rand      func() uint64                        // for RANDOMKEY and scripts
-	Settings  func() []command.Setting             // for CONFIG GET
-	Tunables  []Tunable                            // for CONFIG SET, in addition to the built-in ones
-	After     func(time.Duration) <-chan time.Time // like time.After
-	Events    string                               // notify-keyspace-events; an invalid value disables events
-	Hub       *pubsub.Hub
-	Cursors   *cursor.Table
+	Backend  command.Backend
+	History  command.History  // for SNAPSHOT
+	Feed     command.Feed     // for KCHANGES
+	KeyWaits command.KeyWaits // for the blocking commands of lists and sorted sets
+	Leases   *lessor.Service
+	Limits   command.Limits
+	Now      func() time.Time                     // wall clock, for TIME, connection ages and expiry checks
+	Rand     func() uint64                        // for RANDOMKEY and scripts
+	Settings func() []command.Setting             // for CONFIG GET
+	Tunables []Tunable                            // for CONFIG SET, in addition to the built-in ones
+	After    func(time.Duration) <-chan time.Time // like time.After
+	Hub      *pubsub.Hub
+	Cursors  *cursor.Table
+	// Share changes a shared setting on all nodes, including this one; see Tunable.
+	Share func(ctx context.Context, name, value string) error
 	// Follow reports key changes on all nodes to l until stop is called. CLIENT TRACKING uses it.
 	Follow  func(l invalidation.Listener) (stop func())
 	Scripts ScriptOptions
@@ -54,10 +55,10 @@ type Options struct {
 // services. It is safe for concurrent use.
 type Handler struct {
 	*command.Env
-	retention Retention
-	settings  func() []command.Setting
-	tunables  []Tunable
-	after     func(time.Duration) <-chan time.Time
+	share    func(ctx context.Context, name, value string) error
+	settings func() []command.Setting
+	tunables []Tunable
+	after    func(time.Duration) <-chan time.Time
 
 	clients  clientList
 	auth     *auth.Service
@@ -81,7 +82,7 @@ func NewHandler(o Options) *Handler {
 			Cluster: o.Cluster, Operators: o.Operators, Backups: o.Backups, Health: o.Health,
 			Limits: o.Limits.WithDefaults(), Table: command.NewTable(Rows()), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
 		},
-		retention: o.Retention, hub: o.Hub, after: o.After, audit: o.Audit, settings: o.Settings, scriptLog: o.Scripts.Log,
+		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, settings: o.Settings, scriptLog: o.Scripts.Log,
 		clients: clientList{byID: map[int64]*Session{}},
 	}
 	h.Config = h.allSettings
@@ -92,8 +93,6 @@ func NewHandler(o Options) *Handler {
 	h.lua = script.New(script.Options{Limits: o.Scripts.Limits, Now: o.Now, Rand: o.Rand, Version: o.Scripts.Version})
 	h.scripts = script.NewCache(h.lua, o.Scripts.Store, o.Scripts.CacheBytes)
 	h.tunables = append(builtinTunables(h), o.Tunables...)
-	classes, _ := parseEvents(o.Events)
-	h.events.classes.Store(classes)
 	return h
 }
 

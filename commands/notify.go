@@ -73,6 +73,18 @@ func eventsText(classes uint32) string {
 	return strings.Replace(text, allClasses, "A", 1)
 }
 
+// CanonicalEvents returns a valid value of notify-keyspace-events as CONFIG GET shows it.
+func CanonicalEvents(text string) string {
+	classes, _ := parseEvents(text)
+	return eventsText(classes)
+}
+
+// SetEvents applies a value of notify-keyspace-events on this node. An invalid one disables events.
+func (h *Handler) SetEvents(text string) {
+	classes, _ := parseEvents(text)
+	h.events.classes.Store(classes)
+}
+
 // Changed counts expired keys and publishes keyspace events for changes applied in partitions that
 // this node leads. It does not block.
 func (h *Handler) Changed(changes []mvcc.Change) {

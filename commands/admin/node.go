@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -99,7 +100,7 @@ func parseNodeJoin(p *command.Parser) command.Request {
 
 // joinFlags returns the flags that a new node needs in addition to its data directory. If all peers
 // use loopback addresses, the node runs on the same host and needs its own ports. Otherwise it
-// needs an advertised address. It also needs the same peer credentials.
+// needs an advertised address. It also needs the same passwords, keys and TLS files.
 func joinFlags(settings []command.Setting, peers []string) (flags string) {
 	isRemote := func(addr string) bool {
 		host, _, _ := net.SplitHostPort(addr)
@@ -116,13 +117,34 @@ func joinFlags(settings []command.Setting, peers []string) (flags string) {
 			if _, port, _ := net.SplitHostPort(s.Value); !sameHost {
 				flags += " --" + s.Name + " :" + port
 			}
-		case "cluster-secret-file", "peer-tls-cert-file", "peer-tls-key-file", "peer-tls-ca-file":
-			if s.Value != "" {
+		case "requirepass-file", "backup-encryption-key-file": // The value is empty if the secret was given directly.
+			flags += " --" + s.Name + " " + shellWord(cmp.Or(s.Value, "SECRET-FILE"))
+		case "listen-tls", "cluster-listen-tls", "admin-listen-tls":
+			if s.Value == "true" {
+				flags += " --" + s.Name
+			}
+		case "tls-auth-clients":
+			if s.Value != "no" {
 				flags += " --" + s.Name + " " + s.Value
+			}
+		case "tls-cert-file", "tls-key-file", "tls-ca-cert-file",
+			"cluster-secret-file", "cluster-secret-alternate-file", "peer-tls-cert-file", "peer-tls-key-file", "peer-tls-ca-file":
+			if s.Value != "" {
+				flags += " --" + s.Name + " " + shellWord(s.Value)
 			}
 		}
 	}
 	return flags
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:@+-]+$`)
+
+// shellWord quotes s if a shell would not read it as one word.
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 func parseNodeList(p *command.Parser) command.Request {

@@ -118,6 +118,13 @@ groups:
         annotations:
           summary: A Kahuna certificate expires within two weeks.
           runbook: docs/operations/runbook.md#kahunacertificateexpiring
+      - alert: KahunaForeignCluster
+        expr: max by (job) (kahuna_foreign_nodes) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Two Kahuna clusters share addresses, and both grant the same locks.
+          runbook: docs/operations/runbook.md#kahunaforeigncluster
       - alert: KahunaPanics
         expr: increase(kahuna_panics_total[1h]) > 0
         labels: {severity: warning}

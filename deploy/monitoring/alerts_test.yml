@@ -233,3 +233,16 @@ tests:
             exp_annotations:
               summary: A bug in Kahuna has closed a connection.
               runbook: docs/operations/runbook.md#kahunapanics
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_foreign_nodes{job="bad",instance="n1"}', values: 0x90}
+      - {series: 'kahuna_foreign_nodes{job="bad",instance="n2"}', values: 0x87 2 2 2}
+      - {series: 'kahuna_foreign_nodes{job="good",instance="n1"}', values: 0x90}
+    alert_rule_test:
+      - alertname: KahunaForeignCluster
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: Two Kahuna clusters share addresses, and both grant the same locks.
+              runbook: docs/operations/runbook.md#kahunaforeigncluster

@@ -22,11 +22,10 @@ func newSite(t *testing.T, machines int) *site {
 	docrun.Need(t, "openssl")
 	steps := docrun.Blocks(t, page("deploy.md"), "Three nodes", 4)
 	s := &site{network: newNetwork(t), start: steps[2], check: steps[3]}
-	etc := t.TempDir()
 	for i := range machines {
 		sh := docrun.NewShell(t, program)
 		sh.Env = []string{smallLog, "KAHUNA_ADMIN_LISTEN=" + s.addr(i, "6382")}
-		sh.Replace = []string{"/etc/kahuna/kahuna.toml", filepath.Join(sh.Dir, "kahuna.toml"), "/etc/kahuna", etc,
+		sh.Replace = []string{"/etc/kahuna", sh.Dir,
 			"/var/lib/kahuna", filepath.Join(sh.Dir, "data"), "--addr 10.0.0.1", "--addr " + s.addr(i, "6379"),
 			"n1 --advertise-host 10.0.0.1", fmt.Sprintf("n%d --advertise-host %s", i+1, s.host(i)), "10.0.0.", s.prefix, "sleep 1", "sleep 0.2"}
 		for port, free := range s.ports {
@@ -36,7 +35,9 @@ func newSite(t *testing.T, machines int) *site {
 		s.shells = append(s.shells, sh)
 	}
 	s.shells[0].Run(steps[0])
-	s.password = strings.TrimSpace(read(t, etc, "password"))
+	s.password = strings.TrimSpace(read(t, s.shells[0].Dir, "password"))
+	s.distribute(t, "password", s.password)
+	s.distribute(t, "secret", read(t, s.shells[0].Dir, "secret"))
 	return s
 }
 

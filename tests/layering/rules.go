@@ -54,7 +54,7 @@ var layers = []layer{
 	{packages: in(cluster, "backup/archive")},
 	{packages: in(cluster, "controller", "consistency")},
 	{packages: in(cluster, "replicas")},
-	{packages: in(cluster, "gc", "feed/watch", "feed/invalidation", "wait", "upgrade", "status/keyspace")},
+	{packages: in(cluster, "gc", "settings", "feed/watch", "feed/invalidation", "wait", "upgrade", "status/keyspace")},
 	{packages: in(cluster, "membership")},
 	{packages: in(cluster, "status/nodestatus")},
 	{packages: in(cluster, "meta")},

@@ -70,7 +70,7 @@ func (c *invocation) clientOptions() (o client.Options, err error) {
 	if len(o.Addrs) > 0 {
 		return o, nil
 	}
-	own, err := c.ownServer()
+	own, err := c.ownServer(false)
 	if err != nil {
 		return o, usage(err)
 	}
@@ -148,17 +148,21 @@ func (c *invocation) loadTLS(prefix string, on bool) (*tls.Config, error) {
 // ownServer returns the listeners' settings of the server that shares this environment. It ignores
 // the other variables, so that an invalid one does not affect a client. Only commands with a --config
 // flag read the settings file.
-func (c *invocation) ownServer() (*config.Config, error) {
+func (c *invocation) ownServer(withPassword bool) (*config.Config, error) {
 	keys := []string{"listen", "admin-listen", "listen-tls", "admin-listen-tls", "tls-cert-file", "tls-key-file", "tls-ca-cert-file"}
 	if slices.Contains(flagNames(c.Command.Flags), "config") {
 		keys = append(keys, "config")
+	}
+	if withPassword {
+		keys = append(keys, "requirepass", "requirepass-file")
 	}
 	environ := slices.DeleteFunc(slices.Clone(c.environ), func(entry string) bool {
 		name, _, _ := strings.Cut(strings.ToUpper(entry), "=")
 		return !slices.ContainsFunc(keys, func(key string) bool { return config.EnvName(key) == name })
 	})
 	flag := func(key string) (string, bool) { return c.String(key), slices.Contains(keys, key) && c.IsSet(key) }
-	return config.Load(config.Sources{Flag: flag, Environ: environ, ReadFile: os.ReadFile, Partial: true})
+	otherSecret := func(s config.Setting) bool { return s.Secret() && !slices.Contains(keys, s.Key) }
+	return config.Load(config.Sources{Flag: flag, Environ: environ, ReadFile: os.ReadFile, Partial: true, Ignore: otherSecret})
 }
 
 // ownTLS returns the TLS configuration for reaching the server with the settings own, as a health

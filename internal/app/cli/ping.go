@@ -58,7 +58,7 @@ func sendPing(c *session) error {
 
 // pingReady exits with 0 only if the server can serve commands.
 func pingReady(c *invocation) error {
-	own, err := c.ownServer()
+	own, err := c.ownServer(false)
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}

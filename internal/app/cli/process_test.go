@@ -178,10 +178,15 @@ func TestHangupReloadsSettings(t *testing.T) {
 
 	write("clients-max = 60\nprotected-mode = false\nzone = \"east\"\nrequirepass = \"hunter2\"\n")
 	p.signal(syscall.SIGHUP)
-	if got := fmt.Sprint(p.await("some changed settings take effect only after a restart")["settings"]); got != "[requirepass zone]" {
+	if got := fmt.Sprint(p.await("some changed settings take effect only after a restart")["settings"]); got != "[zone]" {
 		t.Errorf("settings that need a restart: %s", got)
 	}
 	p.await("reloaded the settings")
+	fresh := client.New(client.Options{Addrs: []string{c.Addr()}})
+	defer fresh.Close()
+	if _, err := fresh.Do(t.Context(), "GET", "k"); err == nil || !strings.Contains(err.Error(), "NOAUTH") {
+		t.Errorf("a new connection without the reloaded password: %v", err)
+	}
 	expect("clients-max", "60")
 	expect("protected-mode", "no")
 	expect("idle-timeout-ms", "900000")
@@ -194,5 +199,32 @@ func TestHangupReloadsSettings(t *testing.T) {
 	p.signal(syscall.SIGTERM)
 	if code, log := p.exit(); code != 0 || strings.Contains(log, "hunter2") {
 		t.Errorf("exit code %d:\n%s", code, log)
+	}
+}
+
+func TestCheckStartsNothing(t *testing.T) {
+	longtest.MarkServer(t)
+	dir := filepath.Join(t.TempDir(), "data")
+	for _, c := range []struct {
+		args, env, want string
+		code            int
+	}{
+		{"", "GOMEMLIMIT=200MiB", "valid; the memory budget is 200 MiB", 0},
+		{"--memory-bytes-max 1GiB", "GOMEMLIMIT=200MiB", "budget is 1.0 GiB", 0},
+		{"--peer-listen :6381", "", "set cluster-secret-file", exit.Config},
+		{"--cluster-secret-file " + dir, "", "cluster-secret-file: open", exit.Config},
+		{"--listen-tls --tls-cert-file " + dir + " --tls-key-file " + dir, "", "cannot load the TLS files", exit.Config},
+		{"--listen 127.0.0.1:6380", "", "each needs a port of its own", exit.Config},
+		{"--partitions 0", "", "not allowed", exit.Config},
+	} {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], append([]string{"server", "--check", "--data-dir", dir}, strings.Fields(c.args)...)...)
+		cmd.Env = append(append(os.Environ(), asProgram+"=1"), strings.Fields(c.env)...)
+		out, _ := cmd.CombinedOutput()
+		if code := cmd.ProcessState.ExitCode(); code != c.code || !strings.Contains(string(out), c.want) {
+			t.Errorf("%s %s: exit code %d, want %d and %q:\n%s", c.env, c.args, code, c.code, c.want, out)
+		}
+	}
+	if _, err := os.Stat(dir); err == nil {
+		t.Error("--check created the data directory")
 	}
 }

@@ -150,7 +150,7 @@ func openChain(ctx context.Context, c *invocation, cfg *config.Config) (chain ar
 	if err != nil {
 		return nil, 0, err
 	}
-	if chain, err = archive.OpenChain(sources, cfg.BackupEncryptionKey); err != nil {
+	if chain, err = archive.OpenChain(sources, cfg.BackupEncryptionKey, cfg.BackupAlternateKey); err != nil {
 		return nil, 0, err
 	}
 	if _, err := chain.Covering(cmp.Or(at, chain.Last().ID)); err != nil {

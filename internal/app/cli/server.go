@@ -3,8 +3,10 @@ package cli
 import (
 	"fmt"
 	"os"
+	"runtime/debug"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
 	"kahuna/internal/app/config"
@@ -19,23 +21,37 @@ const serverHelp = `NAME:
 USAGE:
    {{.HelpName}} [options]
 
-Every flag is also an environment variable and a key in the settings file (--config). Flags
-override the environment, which overrides the file. SIGHUP reloads the file.
-`
+Every setting is a flag, an environment variable and a key in the settings file (--config). Flags
+override the environment, which overrides the file. SIGHUP reloads the file and the secrets.
+
+   --check
+       ` + checkUsage + "\n"
+
+const checkUsage = "Validate the settings and the files that they name, and exit with 0 or 78 without starting."
 
 func serverCommand() *cli.Command {
 	return &cli.Command{
 		Name:               "server",
 		Usage:              "run a server until SIGTERM or SIGINT",
 		CustomHelpTemplate: serverHelp + config.FlagHelp(),
-		Flags:              flags(),
+		Flags:              append(flags(), &cli.BoolFlag{Name: "check", Usage: checkUsage}),
 		OnUsageError:       usageError,
 		Action:             func(c *cli.Context) error { return runServer(newInvocation(c)) },
 	}
 }
 
 func (c *invocation) configSources() config.Sources {
-	return config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: os.ReadFile, MemoryBytes: memory.DefaultBudget(os.DirFS("/"))}
+	return config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: os.ReadFile, MemoryBytes: defaultBudget()}
+}
+
+// defaultBudget returns the memory budget of a server without memory-bytes-max.
+func defaultBudget() int64 {
+	budget := memory.DefaultBudget(os.DirFS("/"))
+	if os.Getenv("GOMEMLIMIT") == "" {
+		return budget
+	}
+	// The server leaves the runtime's limit alone if the variable is set.
+	return min(budget, max(debug.SetMemoryLimit(-1), config.MemoryBytesMin))
 }
 
 func (c *invocation) loadConfig() (*config.Config, error) { return config.Load(c.configSources()) }
@@ -65,9 +81,20 @@ func runServer(c *invocation) error {
 		}
 		log.Warn().Str("variable", name).Msg(message)
 	}
+	if c.Bool("check") {
+		return checkSettings(c, cfg)
+	}
 	reloads, stop := reloadOnHangup(c.loadConfig, log.Logger)
 	defer stop()
 	return c.serve(ctx, cfg, log, reloads)
+}
+
+func checkSettings(c *invocation, cfg *config.Config) error {
+	if err := daemon.Check(cfg); err != nil {
+		return exit.With(exit.Config, err)
+	}
+	_, err := fmt.Fprintf(c.out, "the settings are valid; the memory budget is %s\n", humanize.IBytes(uint64(cfg.MemoryBytes)))
+	return err
 }
 
 // flags returns one flag per setting.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/status/health"
 )
@@ -28,8 +30,10 @@ const (
 func statusCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.BoolFlag{Name: "watch", Usage: "repeat until interrupted; with --json, print one line per report"},
-		&cli.DurationFlag{Name: "interval", Usage: "time between the reports of --watch", Value: statusIntervalDefault},
+		&cli.BoolFlag{Name: "wait", Usage: "wait until two reports in a row are healthy, and print the second"},
+		&cli.DurationFlag{Name: "interval", Usage: "time between the reports of --watch and --wait", Value: statusIntervalDefault},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for each server", Value: statusTimeoutDefault}, jsonFlag(),
+		&cli.StringFlag{Name: "config", Usage: "the server's settings file, for its address, TLS files and password [$KAHUNA_CONFIG]", DefaultText: "none"},
 	}, clientFlags()...)
 	command := clientCommand("status", "", "show the health of the cluster", flags, counted(0, 0, status))
 	command.Description = "Exit codes: 0 healthy; 1 degraded; 2 something is unavailable, or no server responds;\n" +
@@ -40,19 +44,47 @@ func statusCommand() *cli.Command {
 var verdictCodes = map[health.Verdict]int{health.Degraded: exit.Degraded, health.Unavailable: exit.Down}
 
 func status(c *invocation) error {
-	o, err := c.clientOptions()
-	if err != nil {
+	o, err := statusOptions(c)
+	switch {
+	case err != nil:
 		return err
-	}
-	if c.Duration("interval") < statusIntervalMin {
+	case c.Duration("interval") < statusIntervalMin:
 		return usage(fmt.Errorf("--interval is %v, must be at least %v", c.Duration("interval"), statusIntervalMin))
+	case c.Bool("watch") && c.Bool("wait"):
+		return usage(errors.New("--watch and --wait exclude each other"))
+	case c.Bool("watch"):
+		return watchStatus(c, o)
+	case c.Bool("wait"):
+		return awaitHealthy(c, o)
 	}
-	ctx := c.ctx
-	if c.Bool("watch") {
-		var release context.CancelFunc
-		ctx, release = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-		defer release()
+	report, err := fetchStatus(c.ctx, o, c.Duration("timeout"))
+	if err == nil {
+		err = printStatus(c, report)
 	}
+	if err == nil && report.Verdict != health.Healthy {
+		err = exit.With(verdictCodes[report.Verdict], nil)
+	}
+	return err
+}
+
+// statusOptions is clientOptions with the server's own password, if the command line has none. That
+// goes to an address of --addr only if --config is given too.
+func statusOptions(c *invocation) (client.Options, error) {
+	o, err := c.clientOptions()
+	if err != nil || o.Password != "" || c.option("addr") != "" && !c.IsSet("config") {
+		return o, err
+	}
+	own, err := c.ownServer(true)
+	if err != nil {
+		return o, usage(err)
+	}
+	o.Password = own.RequirePass
+	return o, nil
+}
+
+func watchStatus(c *invocation, o client.Options) error {
+	ctx, release := signal.NotifyContext(c.ctx, os.Interrupt, syscall.SIGTERM)
+	defer release()
 	for {
 		report, err := fetchStatus(ctx, o, c.Duration("timeout"))
 		if ctx.Err() != nil {
@@ -61,51 +93,100 @@ func status(c *invocation) error {
 		if err == nil {
 			err = printStatus(c, report)
 		}
-		if err != nil {
+		if err != nil || !clock.Pause(ctx, c.Duration("interval")) {
 			return err
 		}
-		if !c.Bool("watch") {
-			return verdictError(report.Verdict)
-		}
-		select {
-		case <-time.After(c.Duration("interval")):
-		case <-ctx.Done():
-			return nil
-		}
 	}
 }
 
-func verdictError(v health.Verdict) error {
-	if code := verdictCodes[v]; code != 0 {
-		return exit.With(code, nil)
-	}
-	return nil
-}
-
-// fetchStatus returns the report of the first server that reaches a majority, or else of the first
-// that responds. If none responds, the report says so.
-func fetchStatus(ctx context.Context, o client.Options, timeout time.Duration) (*health.Report, error) {
-	var stale *health.Report
-	var failure error
-	for _, addr := range o.Addrs {
-		one := o
-		one.Addrs = []string{addr}
-		report, err := askStatus(ctx, one, timeout)
-		switch _, rejected := errors.AsType[*client.ServerError](err); {
-		case rejected && !client.Unchanged(err) && !client.Uncertain(err):
-			return nil, clientFailure(fmt.Errorf("CLUSTER STATUS at %s failed: %w", addr, err))
+// awaitHealthy logs each new reason for waiting. One healthy report is not enough, because it can rest
+// on polls from before a restart.
+func awaitHealthy(c *invocation, o client.Options) error {
+	var last health.Report
+	for {
+		report, err := fetchStatus(c.ctx, o, c.Duration("timeout"))
+		switch {
 		case err != nil:
-			failure = hintTLS(&one, err)
-		case !report.Stale:
-			return report, nil
-		case stale == nil:
-			stale = report
+			return err
+		case report.Verdict == health.Healthy && last.Verdict == health.Healthy:
+			return printStatus(c, report)
+		case report.Verdict != health.Healthy && report.Reason != last.Reason:
+			fmt.Fprintf(c.log, "waiting: %s: %s\n", report.Verdict, text.Escape(report.Reason))
+		}
+		last = *report
+		if !clock.Pause(c.ctx, c.Duration("interval")) {
+			return c.ctx.Err()
 		}
 	}
-	if stale != nil {
-		return stale, nil
+}
+
+// answer is what one server returned: a report, a rejection, or a failure to respond.
+type answer struct {
+	addr              string
+	report            *health.Report
+	rejected, failure error
+}
+
+// fetchStatus asks all servers at once and combines their answers.
+func fetchStatus(ctx context.Context, o client.Options, timeout time.Duration) (*health.Report, error) {
+	answers := make([]answer, len(o.Addrs))
+	var wg sync.WaitGroup
+	for i, addr := range o.Addrs {
+		wg.Go(func() {
+			one := o
+			one.Addrs = []string{addr}
+			report, err := askStatus(ctx, one, timeout)
+			answers[i] = answer{addr: addr, report: report}
+			if _, replied := errors.AsType[*client.ServerError](err); replied && !client.Unchanged(err) && !client.Uncertain(err) {
+				answers[i].rejected = fmt.Errorf("CLUSTER STATUS at %s failed: %w", addr, err)
+			} else if err != nil {
+				answers[i].failure = hintTLS(&one, err)
+			}
+		})
 	}
-	return &health.Report{Verdict: health.Unavailable, Reason: "no server returned a report: " + failure.Error(), Time: time.Now().UnixMilli()}, nil
+	wg.Wait()
+	return combineAnswers(answers)
+}
+
+// combineAnswers returns the report of the first server that reaches a majority, or else of the first
+// that has one. The report is degraded unless all servers that respond belong to its cluster. Without
+// any report, a rejection is an error.
+func combineAnswers(answers []answer) (*health.Report, error) {
+	var best *answer
+	for i := range answers {
+		if a := &answers[i]; a.report != nil && (best == nil || !current(best.report) && current(a.report)) {
+			best = a
+		}
+	}
+	if best == nil {
+		return withoutReport(answers)
+	}
+	r := best.report
+	for _, a := range answers {
+		switch {
+		case a.rejected != nil:
+			r.Degrade(a.rejected.Error())
+		case a.failure != nil:
+			r.Warnings = append(r.Warnings, fmt.Sprintf("%s returned no report: %v", a.addr, a.failure))
+		case a.report.ClusterID != "" && r.ClusterID != "" && a.report.ClusterID != r.ClusterID:
+			r.Degrade(fmt.Sprintf("%s belongs to cluster %s, but %s to cluster %s; both grant the same locks",
+				a.addr, a.report.ClusterID, best.addr, r.ClusterID))
+		}
+	}
+	return r, nil
+}
+
+// current reports whether the node that made a report reaches a majority.
+func current(r *health.Report) bool { return r.ClusterID != "" && !r.Stale }
+
+func withoutReport(answers []answer) (*health.Report, error) {
+	for _, a := range answers {
+		if a.rejected != nil {
+			return nil, clientFailure(a.rejected)
+		}
+	}
+	reason := "no server returned a report: " + answers[len(answers)-1].failure.Error()
+	return &health.Report{Verdict: health.Unavailable, Reason: reason, Time: time.Now().UnixMilli()}, nil
 }
 
 func askStatus(ctx context.Context, o client.Options, timeout time.Duration) (*health.Report, error) {

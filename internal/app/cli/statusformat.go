@@ -42,6 +42,7 @@ func formatStatus(r *health.Report) string {
 	writeList(&b, "Operations in progress", r.Operations)
 	fmt.Fprintf(&b, "Clock offset: %s\n", clockOffset(r.Nodes))
 	fmt.Fprintf(&b, "Last backup: %s\n", lastBackup(r))
+	fmt.Fprintf(&b, "Cluster ID: %s\n", text.Escape(r.ClusterID))
 	fmt.Fprintf(&b, "Seen by %s at %s; cluster version %d\n", text.Escape(r.SeenBy), formatUnixMilli(r.Time), r.ClusterVersion)
 	return b.String()
 }

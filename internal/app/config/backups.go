@@ -27,6 +27,8 @@ func backups(c *Config) []Setting {
 		{Key: "backup-encryption-key", value: secret(&c.BackupEncryptionKey),
 			Help: "Random secret of at least 16 bytes. If it is set, the node encrypts and authenticates every backup " +
 				"that it makes, and restoring needs the same secret."},
+		{Key: "backup-encryption-key-alternate", value: secret(&c.BackupAlternateKey),
+			Help: "Previous backup-encryption-key, with which restore and backup verify also decrypt."},
 		{Key: "backup-s3-endpoint", value: plainText(&c.BackupS3.Endpoint, "an http or https URL, or empty"),
 			Help: "URL of the S3-compatible server, such as https://s3.eu-west-1.amazonaws.com. Required for S3."},
 		{Key: "backup-s3-region", value: plainText(&c.BackupS3.Region, "a region, or empty"),

@@ -9,7 +9,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"kahuna/commands/command"
@@ -68,19 +67,21 @@ type Config struct {
 	AdvertiseClusterPort int
 	AdvertisePeerPort    int
 
-	ClusterSecretFile string
-	PeerTLSCertFile   string
-	PeerTLSKeyFile    string
-	PeerTLSCAFile     string
+	ClusterSecretFile          string
+	ClusterSecretAlternateFile string
+	PeerTLSCertFile            string
+	PeerTLSKeyFile             string
+	PeerTLSCAFile              string
 
 	BackupTarget              string
 	BackupFullSchedule        string
 	BackupIncrementalSchedule string
 	BackupKeepChains          int
 	BackupEncryptionKey       string
+	BackupAlternateKey        string
 
-	given   []string // the keys that a flag, a variable or the file has set
-	lowered []Value  // the defaults that the memory budget has lowered
+	given   map[string]string // the settings that a source has set, each with the file of its secret or ""
+	lowered []Value           // the defaults that the memory budget has lowered
 }
 
 // Default returns the default configuration.
@@ -100,7 +101,13 @@ func Default() *Config {
 }
 
 // Given reports whether a flag, a variable or the file has set the setting with this key.
-func (c *Config) Given(key string) bool { return slices.Contains(c.given, key) }
+func (c *Config) Given(key string) bool {
+	_, given := c.given[key]
+	return given
+}
+
+// SecretFile returns the file from which a secret setting was read, or "".
+func (c *Config) SecretFile(key string) string { return c.given[key] }
 
 // requestOverheadBytes covers a command's name, options and framing in addition to one key and one
 // value.

@@ -19,7 +19,7 @@ type Sources struct {
 	// MemoryBytes is the memory budget if memory-bytes-max is not set. 0 means none.
 	MemoryBytes int64
 	// Partial is set by a client that needs only the server's addresses, and lacks some of its flags
-	// and variables. Load then reads no secrets and does not check the settings against each other.
+	// and variables. Load then does not check the settings against each other.
 	Partial bool
 	// Ignore selects settings that keep their defaults, so that their files are not read. It may be nil.
 	Ignore func(Setting) bool
@@ -72,16 +72,25 @@ func (c *Config) read(settings []Setting, from Sources) error {
 		file, wrong = parseFile(known, c.File, data)
 	}
 	for _, source := range [][]assignment{file, env, flags} {
-		source = slices.DeleteFunc(source, func(a assignment) bool {
-			s := known[a.key]
-			return from.Partial && s.Secret() || from.Ignore != nil && from.Ignore(s)
-		})
+		if from.Ignore != nil {
+			source = slices.DeleteFunc(source, func(a assignment) bool { return from.Ignore(known[a.key]) })
+		}
 		wrong = append(wrong, apply(known, source, from.ReadFile)...)
 		for _, a := range source {
-			c.given = append(c.given, known[a.key].Key)
+			c.noteGiven(known[a.key].Key, a)
 		}
 	}
 	return errors.Join(wrong...)
+}
+
+func (c *Config) noteGiven(key string, a assignment) {
+	if c.given == nil {
+		c.given = map[string]string{}
+	}
+	c.given[key] = ""
+	if a.key != key {
+		c.given[key], _ = CleanPath(a.text) // apply has reported an error.
+	}
 }
 
 // apply applies the assignments of one source, which must not set a setting under two spellings.

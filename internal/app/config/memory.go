@@ -1,5 +1,8 @@
 package config
 
+// MemoryBytesMin is the smallest memory budget.
+const MemoryBytesMin = 128 * mib
+
 // Between these budgets, the default of a setting grows linearly from Setting.small to its full value.
 const (
 	smallBudget = 256 * mib

@@ -40,12 +40,23 @@ func (s Setting) Repeats() bool { _, is := s.value.(list); return is }
 // Value is the effective value of a setting, as text.
 type Value struct{ Key, Text string }
 
-// Values returns the value of every setting in c, in the order of Settings.
+// Values returns the value of every setting in c, in the order of Settings. It hides secrets.
 func (c *Config) Values() (values []Value) {
 	for _, s := range flatten(table(c)) {
 		values = append(values, Value{s.Key, s.value.plain()})
 	}
 	return values
+}
+
+// Secrets returns the values that Values hides, by key.
+func (c *Config) Secrets() map[string]string {
+	secrets := map[string]string{}
+	for _, s := range flatten(table(c)) {
+		if s.Secret() {
+			secrets[s.Key] = *s.value.(stringValue).p
+		}
+	}
+	return secrets
 }
 
 // Settings returns all settings in documentation order.

@@ -64,9 +64,9 @@ func nodeSettings(c *Config) []Setting {
 			Help: "Number of nodes that create a new cluster together. They do so once at least this many, and every " +
 				"address in join, report an empty data directory. Members ignore it. 0 means that a node with join " +
 				"never creates a cluster."},
-		{Key: "memory-bytes-max", value: sizeOrAuto(&c.MemoryBytes, 128*mib, 4096*gib),
+		{Key: "memory-bytes-max", value: sizeOrAuto(&c.MemoryBytes, MemoryBytesMin, 4096*gib),
 			Help: "Bound on the memory of the process, without the page cache. 0 selects 80% of the cgroup's limit " +
-				"or, without one, 25% of the machine. At the bound, commands wait and then reply TRYAGAIN. Below " +
+				"or, without one, 25% of the machine, but at most GOMEMLIMIT. At the bound, commands wait and then reply TRYAGAIN. Below " +
 				"2 GiB, the defaults of buffers, caches and size limits shrink; see docs/operations/sizing.md."},
 	}
 }
@@ -164,8 +164,7 @@ func clients(c *Config) []Setting {
 		{Key: "notify-keyspace-events", value: eventClasses(&c.NotifyKeyspaceEvents),
 			Help: "Keyspace events to publish, in Redis's notation: K (__keyspace@0__), E (__keyevent@0__), g (del, " +
 				"expire), $ (set), x (expired), h (hashes), l (lists), s (sets), z (sorted sets), " +
-				"A (all). The key's leader publishes each event, " +
-				"so set this on every node. Empty disables."},
+				"A (all). Empty disables. A new value takes effect once all nodes have it, or at once with CONFIG SET."},
 		{Key: "subscriptions-max", value: integer(&c.Commands.Subscriptions, 1, 1000000),
 			Help: "Maximum number of channels, patterns and CLIENT TRACKING prefixes per connection. Every message " +
 				"is matched against every pattern."},
@@ -288,8 +287,8 @@ func clusterSettings(c *Config) []Setting {
 			Help: "Failure domain of this node, such as a rack or data center. Replicas of a partition are placed " +
 				"in different zones where possible."},
 		{Key: "replication-factor", value: integer(&c.Replication, 1, placement.MaxReplicas),
-			Help: "Number of replicas per partition in a new cluster. A majority must be up: 3 replicas tolerate " +
-				"one failure, 5 tolerate two. Each replica adds CPU, network and disk cost to every write."},
+			Help: "Number of replicas per partition in a new cluster; CONFIG SET changes it later. A majority must be " +
+				"up: 3 replicas tolerate one failure, 5 tolerate two. Each replica adds CPU, network and disk cost to every write."},
 		{Key: "node-dead-after-ms", value: milliseconds(&c.Limits.DeadAfter, 5*time.Second, 30*day),
 			Help: "Time after which the replicas of an unreachable node are recreated on other nodes. Lower values " +
 				"restore redundancy sooner; higher values avoid copying during restarts."},
@@ -318,6 +317,9 @@ func clusterSettings(c *Config) []Setting {
 			Help: "File with the secret that all nodes share, at least 16 bytes. Required if peer-listen is not on " +
 				"loopback and peer TLS is off. Authenticates nodes but does not encrypt or sign traffic: on " +
 				"untrusted networks use peer TLS."},
+		{Key: "cluster-secret-alternate-file", value: filePath(&c.ClusterSecretAlternateFile),
+			Help: "File with a second secret that other nodes may use while the secret is rotated. A missing file " +
+				"counts as none. SIGHUP reloads both files."},
 		{Key: "peer-tls-cert-file", value: filePath(&c.PeerTLSCertFile),
 			Help: "This node's certificate for connections between nodes (PEM). Every node needs one that is signed " +
 				"by peer-tls-ca-file, matches its advertised host, and is valid for server and client use. A " +
@@ -335,8 +337,8 @@ func history(c *Config) []Setting {
 		{Key: "history-retention-ms", value: milliseconds(&c.GC.Retention, gc.MinRetention, gc.MaxRetention),
 			Help: "Time for which old versions and deletions stay readable with ASOF. Every overwritten value uses " +
 				"disk space this long. The minimum exceeds the lifetime of any transaction. SNAPSHOT HOLD keeps " +
-				"history longer. CONFIG SET overrides this for the whole cluster, also across restarts, until it is " +
-				"set to 0."},
+				"history longer. A new value takes effect once all nodes have it. CONFIG SET overrides it for the whole " +
+				"cluster, also across restarts, until it is set to 0."},
 		{Key: "history-bytes-max", value: integer(&c.GC.HistoryBytesMax, 0, 1<<50),
 			Help: "Limit for the old versions on this node. Beyond it the cluster's safe point advances early, but " +
 				"never past a snapshot hold or into the last ten minutes. 0 means a quarter of the disk of data-dir."},

@@ -238,9 +238,12 @@ func (v stringValue) parse(typed string) (err error) {
 	return nil
 }
 
+// Hidden is the text of a secret that is set.
+const Hidden = "(hidden)"
+
 func (v stringValue) plain() string {
 	if v.quiet && *v.p != "" {
-		return "(hidden)"
+		return Hidden
 	}
 	return *v.p
 }

@@ -19,6 +19,10 @@ func (r *request) admit(public bool) error {
 		return &problem{Status: http.StatusServiceUnavailable, Title: "This node has not joined a cluster yet",
 			Hint: "Its log and /readyz say what it is waiting for."}
 	}
+	if users.CheckPassword() != nil {
+		return &problem{Status: http.StatusForbidden, Title: "This node has no password, but its cluster has one",
+			Hint: "Set requirepass or requirepass-file as on the other nodes."}
+	}
 	open := users.Users.Default().User().Open()
 	if open && !isLocal(r.http) {
 		return &problem{Status: http.StatusForbidden, Title: "The console is available only on this node's host",

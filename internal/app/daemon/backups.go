@@ -1,16 +1,12 @@
 package daemon
 
 import (
-	"context"
-	"sync"
-
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/rs/zerolog"
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/target"
-	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/settings"
 	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/redis/auth"
 )
@@ -18,12 +14,8 @@ import (
 // backupMetaPrefixes selects the entries of the meta store that backups and recovery carry.
 var backupMetaPrefixes = []string{auth.KeyPrefix}
 
-// backups runs a node's backup scheduler and exports its metrics.
-type backups struct {
-	*backup.Scheduler
-	stop    context.CancelFunc
-	running sync.WaitGroup
-}
+// backups is a node's backup scheduler with its metrics.
+type backups struct{ *backup.Scheduler }
 
 func backupPlan(cfg *config.Config, nodeID string) (plan backup.Plan, err error) {
 	plan.KeepChains = cfg.BackupKeepChains
@@ -35,21 +27,34 @@ func backupPlan(cfg *config.Config, nodeID string) (plan backup.Plan, err error)
 	return plan, err
 }
 
-// startBackups runs the scheduler until close.
-func startBackups(cfg *config.Config, plan backup.Plan, n *node.Node, log zerolog.Logger) *backups {
-	options := backup.Options{
-		Node: n, NodeName: nodeName(cfg), DataDir: cfg.DataDir, MetaPrefixes: backupMetaPrefixes,
-		EncryptionKey: cfg.BackupEncryptionKey, Logger: log,
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	b := &backups{Scheduler: backup.NewScheduler(options, plan), stop: cancel}
-	b.running.Go(func() { b.Run(ctx) })
-	return b
+func (k *kahunaNode) newBackups(plan backup.Plan) *backups {
+	scheduler := backup.NewScheduler(backup.Options{
+		Node: k.node, NodeName: nodeName(k.cfg), DataDir: k.cfg.DataDir, MetaPrefixes: backupMetaPrefixes,
+		EncryptionKey: k.cfg.BackupEncryptionKey, Logger: k.log,
+	}, plan)
+	scheduler.Remote = k.remoteBackupPlan
+	return &backups{scheduler}
 }
 
-func (b *backups) close() {
-	b.stop()
-	b.running.Wait()
+// remoteBackupPlan returns the plan of another member that has a target, preferably a reachable one.
+func (k *kahunaNode) remoteBackupPlan() (plan backup.RemotePlan, found bool) {
+	declared, state := k.settings.Declared(), k.node.Router().State()
+	for _, id := range k.node.Status().Peers() {
+		values, known := declared[id]
+		if !known && id == k.backups.LastNode() { // A node of release 1.1.0 declares nothing.
+			values = settings.Values{targetSetting: "(on " + state.DisplayName(id) + ")", backupKeySetting: fingerprint("")}
+		}
+		if values[targetSetting] == "" || plan.Reachable {
+			continue
+		}
+		plan = backup.RemotePlan{
+			Node: state.DisplayName(id), Target: values[targetSetting], Encrypted: values[backupKeySetting] != fingerprint(""),
+			Reachable: !k.node.Status().Unreachable(id),
+		}
+		plan.Full, _ = backup.ParseSchedule(values[fullSetting]) // The other node has validated them.
+		plan.Incremental, _ = backup.ParseSchedule(values[incrementalSetting])
+	}
+	return plan, plan.Target != ""
 }
 
 // health returns the part of kahuna status that is about backups.

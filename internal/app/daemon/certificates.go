@@ -13,18 +13,17 @@ import (
 
 // certificateExpiries exports the expiry of the configured certificates. It reads the files on
 // every scrape, so replaced certificates show without a restart.
-type certificateExpiries map[string]string // file name by setting
+type certificateExpiries map[string]string // file name by setting; empty if it is not set
 
 var certificateExpiry = prometheus.NewDesc("kahuna_certificate_expiry_timestamp_seconds",
-	"Unix time at which the first certificate in the setting's file expires.", []string{"setting"}, nil)
+	"Unix time at which the first of the certificates in the setting's file expires, including CA files.", []string{"setting"}, nil)
 
 func newCertificateExpiries(cfg *config.Config) certificateExpiries {
-	files := certificateExpiries{}
-	if cfg.ServesTLS() {
-		files["tls-cert-file"] = cfg.TLSCertFile
+	files := certificateExpiries{
+		"peer-tls-cert-file": cfg.PeerTLSCertFile, "peer-tls-ca-file": cfg.PeerTLSCAFile, "backup-s3-ca-file": cfg.BackupS3.CAFile,
 	}
-	if cfg.PeerTLSCertFile != "" {
-		files["peer-tls-cert-file"] = cfg.PeerTLSCertFile
+	if cfg.ServesTLS() {
+		files["tls-cert-file"], files["tls-ca-cert-file"] = cfg.TLSCertFile, cfg.TLSCACertFile
 	}
 	return files
 }
@@ -45,7 +44,8 @@ func firstExpiry(file string) (first time.Time) {
 	rest, _ := os.ReadFile(file) // an unreadable file yields no sample
 	for {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			return first
 		}
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && (first.IsZero() || cert.NotAfter.Before(first)) {

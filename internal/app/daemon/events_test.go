@@ -42,13 +42,14 @@ func TestTransactionEvents(t *testing.T) {
 				defer co.Close()
 				hub := pubsub.New(nil)
 				h := commands.NewHandler(commands.Options{
-					Backend: backend{co, n, func() command.NodeInfo { return command.NodeInfo{} }}, Events: "KAn",
-					Now: time.Now, Rand: rand.Uint64, After: time.After, Hub: hub, Cursors: cursor.New(cursor.DefaultLimit),
+					Backend: backend{co, n, func() command.NodeInfo { return command.NodeInfo{} }},
+					Now:     time.Now, Rand: rand.Uint64, After: time.After, Hub: hub, Cursors: cursor.New(cursor.DefaultLimit),
 					Auth: auth.Options{Store: n.Meta(), Secret: secureRandom, Member: n.Meta().HasState},
 				})
 				if c.shipped {
 					co.Serve(h.Execute)
 				}
+				h.SetEvents("KAn")
 				k.handler.Store(h)
 				testTransactionEvents(t, converse(t, h), hub, c.partitions == 1)
 			})

@@ -2,15 +2,14 @@ package daemon
 
 import (
 	"kahuna/commands"
-	"kahuna/internal/app/config"
 	"kahuna/internal/app/version"
 	"kahuna/internal/base/clock"
-	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/status/health"
 )
 
 // healthDeps connects the health service to the node and the command statistics.
-func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler, b *backups) health.Deps {
+func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
+	cfg, n := k.cfg, k.node
 	window, build := h.Stats.NewWindow(), version.Get().Name()
 	return health.Deps{
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
@@ -27,6 +26,6 @@ func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler, b *backup
 			c := window.Advance()
 			return health.Traffic{Commands: c.Calls, Errors: c.Failed, P50Micro: c.Percentile(50), P99Micro: c.Percentile(99)}
 		},
-		Backup: b.health,
+		Backup: k.backups.health, Foreign: n.Membership().Foreign, Settings: k.findings,
 	}
 }

@@ -65,6 +65,8 @@ var metrics = []metric{
 	gauge("cluster_version", "Cluster version as this node knows it.",
 		func(s *sample) float64 { return float64(s.ClusterVersion) }),
 	gauge("fault_tolerance", "How many more nodes may be lost now before a partition or the meta group loses its majority.", func(s *sample) float64 { return float64(s.FaultTolerance) }),
+	gauge("foreign_nodes", "Addresses of join or of members at which this node has found a node of another cluster.",
+		func(s *sample) float64 { return float64(len(s.node.Membership().Foreign())) }),
 	gauge("clock_offset_seconds", "How far cluster time is ahead of this node's wall clock. NaN while the node has no contact with the timestamp oracle.",
 		clockOffset),
 	counter("consistency_checks_total", "Comparisons of a partition's replicas that this node has coordinated.", func(s *sample) float64 { return float64(s.Consistency.Checks) }),

@@ -23,39 +23,48 @@ import (
 
 // openNetwork creates the peer transport, which takes ownership of the peer listener.
 func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity, clusterVersion func() int, log zerolog.Logger) (*transport.Network, error) {
-	secret, err := clusterSecret(cfg)
-	if set := cfg.PeerTLSCertFile != ""; set != (cfg.PeerTLSKeyFile != "") || set != (cfg.PeerTLSCAFile != "") {
-		err = errors.Join(err, errors.New("peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file: set all three, or none"))
-	}
+	c, err := peerConfig(cfg, ports.peer.Addr())
 	if err != nil {
 		return nil, exit.With(exit.Config, errors.Join(err, ports.peer.Close()))
 	}
-	settings := transport.Config{Listener: ports.peer, Advertise: advertised(cfg, ports.peer, cfg.AdvertisePeerPort), Secret: secret, ClusterID: identity.Cluster,
-		ClusterVersion: clusterVersion, IsControl: rpc.IsControl, NodeID: identity.Node(), Logger: log}
-	if cfg.PeerTLSCertFile != "" {
-		settings.TLS = func() (*tls.Config, error) { return peerTLS(cfg) }
-	} else if secret == nil && !membership.Loopback(ports.peer.Addr().String()) {
-		return nil, exit.With(exit.Config, errors.Join(fmt.Errorf("peer-listen = %q is reachable from other machines: set cluster-secret-file, "+
-			"or peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file, to authenticate nodes", cfg.PeerListen), ports.peer.Close()))
-	}
-	if settings.Advertise == "" {
-		return nil, exit.With(exit.Config, errors.Join(fmt.Errorf("peer-listen = %q is a wildcard address: set advertise-host to "+
-			"the address at which other nodes reach this one", cfg.PeerListen), ports.peer.Close()))
-	}
-	network, err := transport.New(settings)
+	c.Listener, c.IsControl, c.Logger = ports.peer, rpc.IsControl, log
+	c.NodeID, c.ClusterID, c.ClusterVersion = identity.Node(), identity.Cluster, clusterVersion
+	network, err := transport.New(c)
 	if err != nil {
 		return nil, exit.With(exit.Config, err)
 	}
 	return network, nil
 }
 
-// advertised returns the address at which others reach l, or "" if it is unknown. A port other than
-// 0 replaces that of l.
-func advertised(cfg *config.Config, l net.Listener, port int) string {
-	host, listening, err := net.SplitHostPort(l.Addr().String())
+// peerConfig checks and returns the address and the credentials of a node that listens on addr.
+func peerConfig(cfg *config.Config, addr net.Addr) (c transport.Config, err error) {
+	c.Secret, c.AlternateSecret, err = clusterSecrets(cfg)
+	usesTLS := cfg.PeerTLSCertFile != ""
+	c.Advertise = advertised(cfg, addr, cfg.AdvertisePeerPort)
 	switch {
 	case err != nil:
-		return l.Addr().String()
+	case usesTLS != (cfg.PeerTLSKeyFile != "") || usesTLS != (cfg.PeerTLSCAFile != ""):
+		err = errors.New("peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file: set all three, or none")
+	case !usesTLS && c.Secret == nil && !membership.Loopback(addr.String()):
+		err = fmt.Errorf("peer-listen = %q is reachable from other machines: set cluster-secret-file, "+
+			"or peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file, to authenticate nodes", cfg.PeerListen)
+	case c.Advertise == "":
+		err = fmt.Errorf("peer-listen = %q is a wildcard address: set advertise-host to "+
+			"the address at which other nodes reach this one", cfg.PeerListen)
+	case usesTLS:
+		c.TLS = func() (*tls.Config, error) { return peerTLS(cfg) }
+		_, err = c.TLS()
+	}
+	return c, err
+}
+
+// advertised returns the address at which others reach a listener, or "" if it is unknown. A port
+// other than 0 replaces that of the listener.
+func advertised(cfg *config.Config, addr net.Addr, port int) string {
+	host, listening, err := net.SplitHostPort(addr.String())
+	switch {
+	case err != nil:
+		return addr.String()
 	case cfg.AdvertiseHost == "" && net.ParseIP(host).IsUnspecified():
 		return ""
 	case port != 0:
@@ -64,17 +73,36 @@ func advertised(cfg *config.Config, l net.Listener, port int) string {
 	return net.JoinHostPort(cmp.Or(cfg.AdvertiseHost, host), listening)
 }
 
-// clusterSecret reads the nodes' shared secret. It returns nil if none is configured.
-func clusterSecret(cfg *config.Config) ([]byte, error) {
-	if cfg.ClusterSecretFile == "" {
+// Keys of the settings that name the nodes' shared secrets.
+const (
+	secretSetting          = "cluster-secret-file"
+	alternateSecretSetting = "cluster-secret-alternate-file"
+)
+
+// clusterSecrets reads the nodes' shared secrets. Each is nil if there is none.
+func clusterSecrets(cfg *config.Config) (secret, alternate []byte, err error) {
+	secret, err = readClusterSecret(secretSetting, cfg.ClusterSecretFile)
+	if secret == nil {
+		return nil, nil, err
+	}
+	alternate, err = readClusterSecret(alternateSecretSetting, cfg.ClusterSecretAlternateFile)
+	if errors.Is(err, os.ErrNotExist) {
+		return secret, nil, nil
+	}
+	return secret, alternate, err
+}
+
+func readClusterSecret(key, file string) ([]byte, error) {
+	if file == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(cfg.ClusterSecretFile)
+	b, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("cluster-secret-file: %w", err)
+		return nil, fmt.Errorf("%s: %w", key, err)
 	}
-	if b = bytes.TrimSpace(text.DecodeFile(b)); len(b) < 16 {
-		return nil, fmt.Errorf("cluster-secret-file = %q has %d bytes, at least 16 are needed (openssl rand -hex 32 makes a good one)", cfg.ClusterSecretFile, len(b))
+	b = bytes.TrimSpace(text.DecodeFile(b))
+	if len(b) < 16 {
+		return nil, fmt.Errorf("%s = %q has %d bytes, at least 16 are needed (openssl rand -hex 32 makes a good one)", key, file, len(b))
 	}
 	return b, nil
 }

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"runtime/debug"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/console"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/lessor"
@@ -25,6 +27,7 @@ import (
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/settings"
 	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/net/rpc"
@@ -42,7 +45,7 @@ import (
 // openNode constructs the node, the transaction coordinator, the command handler and the client
 // server, and connects them.
 func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
-	k := &kahunaNode{cfg: cfg, memory: pool, failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
+	k := &kahunaNode{cfg: cfg, log: log, memory: pool, failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
 	k.audit = audit.New(log.Sample(nil)) // The log level does not apply to the audit log.
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
@@ -55,19 +58,25 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	if err := k.openCluster(cfg, ports, identity, log); err != nil {
 		return nil, err
 	}
-	k.startServices(cfg, ports, plan, log, level)
+	k.startServices(ports, plan, level)
 	return k, nil
 }
 
 // startServices constructs the components on top of the open node.
-func (k *kahunaNode) startServices(cfg *config.Config, ports *ports, plan backup.Plan, log zerolog.Logger, level *logLevel) {
-	n := k.node
+func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLevel) {
+	n, cfg, log := k.node, k.cfg, k.log
+	k.loops = taskgroup.NewStopper(context.Background())
 	k.startCoordinator(cfg)
-	k.backups = startBackups(cfg, plan, n, log)
+	k.backups = k.newBackups(plan)
 	handler := commands.NewHandler(k.handlerOptions(cfg, ports, log, level))
+	k.startSettings(handler)
 	k.handler.Store(handler)
-	k.users = followUsers(handler, log)
-	k.health.Start(healthDeps(cfg, n, handler, k.backups))
+	k.background(func(ctx context.Context) {
+		handler.Auth().Follow(ctx, func(err error) { log.Error().Err(err).Msg("failed to load ACL users; keeping the previous rules") })
+	})
+	k.background(k.backups.Run)
+	k.background(n.Membership().WatchForeign)
+	k.health.Start(k.healthDeps(handler))
 	k.console = console.New(console.Options{Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log})
 	serving := cfg.Server
 	serving.Logger = log
@@ -95,7 +104,8 @@ func (k *kahunaNode) openCluster(cfg *config.Config, ports *ports, identity *mem
 		}
 		return max(identity.Pinned(), op.Oldest).Number()
 	}
-	if k.network, err = openNetwork(cfg, ports, identity, clusterVersion, log); err != nil {
+	k.network, err = openNetwork(cfg, ports, identity, clusterVersion, log)
+	if err != nil {
 		return err
 	}
 	n, err := node.Open(clusterConfig(cfg, ports, identity, k, log))
@@ -130,7 +140,6 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 	return commands.Options{
 		Backend:   backend{k.coord, n, info(cfg, ports, k, time.Now())},
 		History:   n.GC().History(),
-		Retention: n.GC().History(),
 		Leases:    k.lessor.Load(),
 		Feed:      n.Watch(),
 		KeyWaits:  n.Waits(),
@@ -138,15 +147,15 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 		Limits:    limits,
 		Now:       time.Now,
 		Rand:      rand.Uint64,
-		Settings:  settings(cfg),
-		Tunables:  tunables(func() *server.Server { return k.server }, level),
+		Settings:  k.listSettings,
+		Tunables:  append(tunables(func() *server.Server { return k.server }, level), k.sharedTunables()...),
 		After:     time.After,
 		Hub:       k.hub,
 		Cursors:   k.cursors,
 		Scripts:   scriptOptions(cfg, n, log),
 		Auth:      auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: k.knowsCluster},
 		Audit:     k.audit,
-		Events:    cfg.NotifyKeyspaceEvents,
+		Share:     k.settings.Set,
 		Health:    k.health,
 		Cluster:   clusterView{n.Operator(), n.Router().ReplicaReader()},
 		Operators: n.Operator(),
@@ -157,10 +166,11 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 // knowsCluster reports whether the node may admit clients: its meta replica has the users, and its
 // router has a cluster state that lists this node. A new replica replays the meta log, so an earlier
 // state can have an outdated cluster version and outdated users. A new cluster must also have
-// its replicas.
+// its replicas. The cluster's settings are in effect when it returns true.
 func (k *kahunaNode) knowsCluster() bool {
 	n := k.node
-	return n.Upgrading() == nil && n.Meta().HasState() && n.Router().State().Node(n.Identity().Node()) != nil && !n.Membership().Forming()
+	return n.Upgrading() == nil && n.Meta().HasState() && n.Router().State().Node(n.Identity().Node()) != nil &&
+		!n.Membership().Forming() && k.settings.Refresh() == nil
 }
 
 // clusterView implements command.Cluster.
@@ -189,12 +199,14 @@ type kahunaNode struct {
 	handler atomic.Pointer[commands.Handler]
 	lessor  atomic.Pointer[lessor.Service]
 	failed  chan error
-	users   *users
+	log     zerolog.Logger
 	audit   *audit.Log
 	backups *backups
 	memory  *memory.Pool // nil without a budget
 
 	certificates certificateExpiries
+	reloaded     sync.Map           // a reloadedSetting for each key that SIGHUP has changed
+	loops        *taskgroup.Stopper // see background
 
 	// These serve RPCs and are set by register.
 	hub        *pubsub.Hub
@@ -203,6 +215,12 @@ type kahunaNode struct {
 	txnStatus  *coord.PeerStatus
 	health     *health.Service
 	leaseWaits *lessor.Waits
+	settings   *settings.Service
+}
+
+// background runs a loop until the services stop.
+func (k *kahunaNode) background(run func(context.Context)) {
+	k.loops.Go(func() { run(k.loops.Context()) })
 }
 
 // register creates the components above the node that serve RPCs.
@@ -213,6 +231,7 @@ func (k *kahunaNode) register(peers rpc.Peers) {
 	k.txnStatus = coord.NewPeerStatus(peers)
 	k.health = health.New(peers.Endpoint)
 	k.leaseWaits = lessor.NewWaits(peers)
+	k.settings = settings.New(peers)
 }
 
 // changed forwards applied changes to the command handler. Replicas start before the handler
@@ -238,7 +257,16 @@ func (k *kahunaNode) fail(err error) {
 	}
 }
 
-func (k *kahunaNode) Ready() error { return k.node.Ready() }
+func (k *kahunaNode) Ready() error {
+	if err := k.node.Ready(); err != nil {
+		return err
+	}
+	users := k.handler.Load().Auth()
+	if !users.KnowsUsers() {
+		return errors.New("the node has not loaded the users and settings of its cluster yet")
+	}
+	return users.CheckPassword()
+}
 
 func (k *kahunaNode) Failed() <-chan error { return k.failed }
 
@@ -258,8 +286,7 @@ func (k *kahunaNode) stopServices() {
 	k.console.Close()
 	k.audit.Flush()
 	k.health.Close()
-	k.backups.close()
-	k.users.close()
+	k.loops.Stop()
 	k.lessor.Load().Close()
 	k.coord.Close()
 	k.relay.Close()

@@ -34,7 +34,7 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) },
 		Resolve:  transport.Resolve, MemberCallers: k.network.MemberCallers,
 		Register: k.register, OnChanges: k.changed, OnLease: k.leaseDue, OnFatal: k.fail, OnJoined: k.network.Reconnect,
-		ClientAddr: advertised(cfg, ports.client, cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster, cfg.AdvertiseClusterPort),
+		ClientAddr: advertised(cfg, ports.client.Addr(), cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster.Addr(), cfg.AdvertiseClusterPort),
 		Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",
 	}
 }
@@ -74,11 +74,18 @@ func nodeName(cfg *config.Config) string {
 	return name
 }
 
-func settings(cfg *config.Config) func() []command.Setting {
-	return func() (all []command.Setting) {
-		for _, v := range cfg.Values() {
-			all = append(all, command.Setting{Name: v.Key, Value: v.Text})
+// listSettings returns the configured settings for CONFIG GET. Each secret that is set is followed by
+// the file that holds it, which NODE JOIN prints.
+func (k *kahunaNode) listSettings() (all []command.Setting) {
+	for _, v := range k.cfg.Values() {
+		file := k.cfg.SecretFile(v.Key)
+		if last, ok := k.reloaded.Load(v.Key); ok {
+			v.Text, file = last.(reloadedSetting).text, last.(reloadedSetting).file
 		}
-		return all
+		all = append(all, command.Setting{Name: v.Key, Value: v.Text})
+		if v.Text == config.Hidden {
+			all = append(all, command.Setting{Name: v.Key + config.FileSuffix, Value: file})
+		}
 	}
+	return all
 }

@@ -22,29 +22,34 @@ type ports struct {
 	adminTLS *tls.Config // nil without TLS
 }
 
+// listenAddresses returns the settings of the client, cluster, peer and admin listeners, in this order.
+func listenAddresses(cfg *config.Config) []config.Value {
+	return []config.Value{
+		{Key: "listen", Text: cfg.Listen}, {Key: "cluster-listen", Text: cfg.ClusterListen},
+		{Key: "peer-listen", Text: cfg.PeerListen}, {Key: "admin-listen", Text: cfg.AdminListen},
+	}
+}
+
 // bind opens all listeners or none, so that a port conflict is reported before anything starts.
 func bind(ctx context.Context, cfg *config.Config) (*ports, error) {
 	p, bound := new(ports), map[string]string{}
-	for _, l := range []struct {
-		to           *net.Listener
-		key, address string
-	}{
-		{&p.client, "listen", cfg.Listen},
-		{&p.cluster, "cluster-listen", cfg.ClusterListen},
-		{&p.peer, "peer-listen", cfg.PeerListen},
-		{&p.admin, "admin-listen", cfg.AdminListen},
-	} {
-		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", l.address)
+	listeners := []*net.Listener{&p.client, &p.cluster, &p.peer, &p.admin}
+	for i, l := range listenAddresses(cfg) {
+		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", l.Text)
 		if err != nil {
 			p.close()
-			if other := bound[l.address]; other != "" {
-				return nil, exit.With(exit.Config, fmt.Errorf("%s and %s are both %q: each needs a port of its own", other, l.key, l.address))
+			if other := bound[l.Text]; other != "" {
+				return nil, samePortError(other, l)
 			}
-			return nil, bindError(l.key, l.address, err)
+			return nil, bindError(l.Key, l.Text, err)
 		}
-		*l.to, bound[l.address] = listener, l.key
+		*listeners[i], bound[l.Text] = listener, l.Key
 	}
 	return p, nil
+}
+
+func samePortError(other string, l config.Value) error {
+	return exit.With(exit.Config, fmt.Errorf("%s and %s are both %q: each needs a port of its own", other, l.Key, l.Text))
 }
 
 func bindError(key, address string, err error) error {
@@ -55,15 +60,24 @@ func bindError(key, address string, err error) error {
 	return exit.With(exit.Config, fmt.Errorf("%s = %q: %w", key, address, err))
 }
 
-// secure sets up TLS for the listeners that are configured for it.
-func (p *ports) secure(cfg *config.Config, log zerolog.Logger) error {
+// loadServerTLS loads the TLS files for clients. It returns nil if no listener uses them.
+func loadServerTLS(cfg *config.Config, log zerolog.Logger) (*certs.Source, error) {
 	if !cfg.ServesTLS() {
-		return nil
+		return nil, nil
 	}
 	files := certs.Files{Cert: cfg.TLSCertFile, Key: cfg.TLSKeyFile, CA: cfg.TLSCACertFile, Clients: clientCertificates[cfg.TLSAuthClients]}
 	source, err := certs.Load(files, func(err error) { log.Error().Err(err).Msg("failed to reload the TLS files") })
 	if err != nil {
-		return fmt.Errorf("cannot load the TLS files: %w", err)
+		return nil, fmt.Errorf("cannot load the TLS files: %w", err)
+	}
+	return source, nil
+}
+
+// secure sets up TLS for the listeners that are configured for it.
+func (p *ports) secure(cfg *config.Config, log zerolog.Logger) error {
+	source, err := loadServerTLS(cfg, log)
+	if err != nil {
+		return err
 	}
 	if cfg.ListenTLS {
 		p.client = tls.NewListener(p.client, source.Config())

@@ -2,30 +2,37 @@ package daemon
 
 import (
 	"context"
+	"maps"
+	"strings"
 
-	"github.com/rs/zerolog"
-
+	"kahuna/commands/command"
 	"kahuna/internal/app/config"
+	"kahuna/internal/cluster/settings"
 )
 
 // reloader applies changed settings to a running server.
 type reloader struct {
+	*kahunaNode
 	// applied has the value of each setting as it was last loaded and applied. Comparing with it, and
 	// not with the live value, keeps a CONFIG SET in effect until the same setting changes in the file.
 	applied map[string]string
-	// set changes a setting, and reports false if that needs a restart.
-	set func(name, value string) (bool, error)
-	log zerolog.Logger
 }
 
-// reloadable returns the settings of cfg in the form that CONFIG SET takes.
+// reloadedSetting is a value that a reload has applied, as config.Values and SecretFile show it.
+type reloadedSetting struct{ text, file string }
+
+// reloadable returns the settings of cfg in the form that CONFIG SET takes. A setting that names a
+// cluster secret includes the file's content.
 func reloadable(cfg *config.Config) map[string]string {
 	values := map[string]string{}
 	for _, v := range cfg.Values() {
 		values[v.Key] = v.Text
 	}
-	values["protected-mode"] = map[bool]string{true: "yes", false: "no"}[cfg.ProtectedMode]
-	values["requirepass"] = cfg.RequirePass // Values hides it
+	maps.Copy(values, cfg.Secrets())
+	values["protected-mode"] = command.YesNo(cfg.ProtectedMode)
+	secret, alternate, _ := clusterSecrets(cfg) // An error counts as a change, and set reports it.
+	values[secretSetting] += string(secret)
+	values[alternateSecretSetting] += string(alternate)
 	return values
 }
 
@@ -44,22 +51,68 @@ func (r *reloader) run(ctx context.Context, reloads <-chan *config.Config) {
 func (r *reloader) apply(cfg *config.Config) {
 	var changed, pending []string
 	values := reloadable(cfg)
-	for _, setting := range config.Settings() {
-		name := setting.Key
-		if values[name] == r.applied[name] {
+	for _, v := range cfg.Values() {
+		if values[v.Key] == r.applied[v.Key] {
 			continue
 		}
-		switch live, err := r.set(name, values[name]); {
+		switch live, err := r.set(v.Key, values[v.Key], cfg); {
 		case err != nil:
-			r.log.Error().Err(err).Str("setting", name).Msg("cannot apply a reloaded setting; keeping its previous value")
+			r.log.Error().Err(err).Str("setting", v.Key).Msg("cannot apply a reloaded setting; keeping its previous value")
 		case live:
-			r.applied[name], changed = values[name], append(changed, name)
+			r.applied[v.Key] = values[v.Key]
+			r.reloaded.Store(v.Key, reloadedSetting{v.Text, cfg.SecretFile(v.Key)})
+			changed = append(changed, v.Key)
 		default:
-			pending = append(pending, name)
+			pending = append(pending, v.Key)
 		}
 	}
+	own := declaredValues(cfg)
+	own[electionSetting] = declaredValues(r.cfg)[electionSetting] // It needs a restart.
+	if password := r.applied[settings.Password]; password != "" {
+		own[settings.Password] = fingerprint(password)
+	}
+	r.settings.Configure(own)
 	if len(pending) > 0 {
 		r.log.Warn().Strs("settings", pending).Msg("some changed settings take effect only after a restart")
 	}
 	r.log.Info().Strs("changed", changed).Msg("reloaded the settings")
+}
+
+// set applies one changed setting of cfg. It reports false if that needs a restart.
+func (r *reloader) set(key, value string, cfg *config.Config) (live bool, err error) {
+	handler := r.handler.Load()
+	switch {
+	case key == settings.Password && value == "":
+		return false, nil // A template that lost the line must not open a running node.
+	case key == settings.Password:
+		handler.Auth().Configure(value)
+	case key == eventsSetting || key == retentionSetting || key == replicationSetting:
+		// apply declares them to the cluster.
+	case key == secretSetting || key == alternateSecretSetting:
+		return r.setSecrets(cfg)
+	case strings.HasPrefix(key, "backup-"):
+		return true, r.setBackups(cfg)
+	default:
+		return handler.SetConfig(key, value)
+	}
+	return true, nil
+}
+
+func (r *reloader) setSecrets(cfg *config.Config) (live bool, err error) {
+	secret, alternate, err := clusterSecrets(cfg)
+	if err != nil || secret == nil || r.cfg.ClusterSecretFile == "" {
+		return false, err
+	}
+	r.network.SetSecrets(secret, alternate)
+	return true, nil
+}
+
+func (r *reloader) setBackups(cfg *config.Config) error {
+	plan, err := backupPlan(cfg, r.node.Identity().Node())
+	if err != nil {
+		return err
+	}
+	r.backups.SetEncryptionKey(cfg.BackupEncryptionKey)
+	r.backups.SetPlan(plan)
+	return nil
 }

@@ -31,7 +31,7 @@ const readyPoll = 10 * time.Millisecond
 // It applies each configuration that arrives on reloads, as far as that needs no restart. Errors
 // carry an exit code (see package exit).
 func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *config.Config) error {
-	r := &reloader{applied: reloadable(cfg), log: log.Logger}
+	r := &reloader{applied: reloadable(cfg)}
 	warnOfExposure(cfg, log.Logger)
 	logLoweredLimits(cfg, log.Logger)
 	fitClients(cfg, openFileLimit(), log.Logger)
@@ -46,7 +46,7 @@ func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *co
 		if err != nil {
 			return nil, err
 		}
-		r.set = n.handler.Load().SetConfig
+		r.kahunaNode = n
 		reloading.Go(func() { r.run(ctx, reloads) })
 		return n, nil
 	})

@@ -14,7 +14,7 @@ import (
 	"kahuna/commands/scripttest"
 	"kahuna/internal/app/config"
 	"kahuna/internal/base/testutil/disktest"
-	"kahuna/internal/cluster/backup"
+	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/resp"
@@ -28,6 +28,7 @@ type simulated struct {
 	cfg     *config.Config
 	servers []*simulatedServer // nil while a node is not running
 	lastID  int
+	log     logtest.Buffer // of the servers, without that of their nodes
 }
 
 type simulatedServer struct {
@@ -36,9 +37,9 @@ type simulatedServer struct {
 	stopClients func()
 }
 
-// simulate runs test on a cluster with room for five nodes, of which the first nodes are running.
+// simulate runs test on a cluster with room for seven nodes, of which the first nodes are running.
 func simulate(t *testing.T, cfg *config.Config, nodes int, test func(s *simulated)) {
-	const room = 5
+	const room = 7
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := &simulated{Cluster: clustertest.New(t, dir, room, 1, 1), t: t, cfg: cfg, servers: make([]*simulatedServer, room)}
@@ -54,18 +55,23 @@ func simulate(t *testing.T, cfg *config.Config, nodes int, test func(s *simulate
 
 // start starts node i as openNode and run do. It does not wait until the node is ready.
 func (s *simulated) start(i int) {
-	base, cfg, log := s.Config(i), *s.cfg, zerolog.Nop()
+	base, cfg, log := s.Config(i), *s.cfg, zerolog.New(&s.log)
 	cfg.DataDir, cfg.Name, cfg.Join = base.DataDir, base.Name, base.Join
-	k := &kahunaNode{cfg: &cfg, memory: newClientPool(&cfg)}
+	k := &kahunaNode{cfg: &cfg, log: log, memory: newClientPool(&cfg)}
 	k.audit = audit.New(log)
 	clients := newPipeListener(10 * i)
 	ports := &ports{client: clients, cluster: newPipeListener(10*i + 1), peer: clients, admin: clients}
 	c := clusterConfig(&cfg, ports, nil, k, log)
 	c.Clock, c.Network, c.RandomID, c.BootID, c.OnFatal = base.Clock, base.Network, base.RandomID, base.BootID, base.OnFatal
 	c.OnJoined, c.Resolve, c.MemberCallers = nil, nil, nil
+	c.Logger, c.VersionsBehind, c.ManualFinalize = zerolog.Nop(), base.VersionsBehind, base.ManualFinalize
+	plan, err := backupPlan(&cfg, "test")
+	if err != nil {
+		s.t.Fatal(err)
+	}
 	s.OpenWith(i, c)
 	k.node = s.Nodes[i]
-	k.startServices(&cfg, ports, backup.Plan{}, log, &logLevel{})
+	k.startServices(ports, plan, &logLevel{})
 	r := &running{cfg: &cfg, ports: ports, log: log, ended: make(chan error, listeners)}
 	s.servers[i] = &simulatedServer{k, clients, r.startClients(k)}
 }

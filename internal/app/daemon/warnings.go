@@ -12,10 +12,7 @@ func warnOfExposure(cfg *config.Config, log zerolog.Logger) {
 	if cfg.ProtectedMode || cfg.RequirePass != "" {
 		return
 	}
-	for _, l := range []config.Value{
-		{Key: "listen", Text: cfg.Listen},
-		{Key: "cluster-listen", Text: cfg.ClusterListen},
-	} {
+	for _, l := range listenAddresses(cfg)[:2] {
 		if !membership.Loopback(l.Text) {
 			log.Warn().Str(l.Key, l.Text).Msg("listening beyond loopback without a password: any client that can connect has full access; set requirepass")
 		}

@@ -43,6 +43,7 @@ var jobsMax = [...]int{toFile: 1, toClient: 4, toTarget: 1}
 type job struct {
 	saver *Saver
 	kind  jobKind
+	key   string // encrypts the files, unless it is empty
 	began time.Time
 	snap  *snapshot
 	info  Info // Other goroutines read it under saver.mu; see update.
@@ -67,7 +68,7 @@ func (j *job) startFile(ctx context.Context, since op.Timestamp) (err error) {
 		ID: j.ID(), Since: since, Cluster: o.Node.Identity().Cluster(), WallMilli: time.Now().UnixMilli(),
 		ClusterVersion: o.Node.Router().Version().Get(), Versions: since > 0,
 	}
-	if j.encoder, err = archive.NewEncoder(header, o.EncryptionKey); err != nil {
+	if j.encoder, err = archive.NewEncoder(header, j.key); err != nil {
 		return err
 	}
 	for _, prefix := range o.MetaPrefixes {

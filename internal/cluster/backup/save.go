@@ -52,14 +52,29 @@ type Saver struct {
 	o    Options
 	mu   sync.Mutex
 	jobs []*job // The backups in progress.
+	key  string // The current Options.EncryptionKey.
 }
 
 // NewSaver returns a Saver.
-func NewSaver(o Options) *Saver { return &Saver{o: o} }
+func NewSaver(o Options) *Saver { return &Saver{o: o, key: o.EncryptionKey} }
+
+// SetEncryptionKey replaces Options.EncryptionKey for the backups that start later.
+func (s *Saver) SetEncryptionKey(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.key = key
+}
+
+func (s *Saver) encryptionKey() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.key
+}
 
 // begin registers a backup and takes its snapshot. The caller must close the job.
 func (s *Saver) begin(ctx context.Context, kind jobKind, path string, since op.Timestamp) (j *job, err error) {
 	j = &job{saver: s, kind: kind, began: time.Now(), info: Info{Since: since, Path: path, Node: s.o.NodeName, Running: true, Scheduled: kind == toTarget}}
+	j.key = s.encryptionKey()
 	if err := s.addJob(j); err != nil {
 		return nil, err
 	}

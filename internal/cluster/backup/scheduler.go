@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/backup/target"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -43,24 +45,64 @@ type Plan struct {
 // completes its file, the chain forks, and the newest backup selects a branch.
 type Scheduler struct {
 	*Saver
-	plan Plan
-	// seen is the last claim of another node, and seenAt is when this node first saw it.
+	// Remote, if set before the first use, describes the plan of another member that has a target.
+	Remote func() (RemotePlan, bool)
+
+	latest    atomic.Pointer[Plan] // The plan of the last SetPlan.
+	replanned chan struct{}
+
+	// These fields belong to Run. seen is the last claim of another node, and seenAt is when this node
+	// first saw it.
+	plan   *Plan
 	seen   run
 	seenAt time.Time
 }
 
+// RemotePlan describes the plan of another node.
+type RemotePlan struct {
+	Node, Target      string
+	Full, Incremental Schedule
+	Encrypted         bool
+	Reachable         bool
+}
+
 // NewScheduler returns a Scheduler, which does nothing by itself until Run is called.
-func NewScheduler(o Options, p Plan) *Scheduler { return &Scheduler{Saver: NewSaver(o), plan: p} }
+func NewScheduler(o Options, p Plan) *Scheduler {
+	s := &Scheduler{Saver: NewSaver(o), replanned: make(chan struct{}, 1)}
+	s.latest.Store(&p)
+	return s
+}
+
+// SetPlan replaces the plan. A running backup ends under the old one.
+func (s *Scheduler) SetPlan(p Plan) {
+	s.latest.Store(&p)
+	select {
+	case s.replanned <- struct{}{}:
+	default:
+	}
+}
 
 // Run checks the target and then makes backups when they are due, until ctx ends.
 func (s *Scheduler) Run(ctx context.Context) {
-	if s.plan.Target == nil {
-		return
+	for ctx.Err() == nil {
+		s.plan = s.latest.Load()
+		if s.plan.Target != nil {
+			s.followPlan(ctx)
+			continue
+		}
+		select {
+		case <-s.replanned:
+		case <-ctx.Done():
+		}
 	}
-	broken := s.checkTarget(ctx)
+}
+
+// followPlan is Run until the plan is replaced.
+func (s *Scheduler) followPlan(ctx context.Context) {
+	broken := s.checkTarget(ctx, s.plan)
 	for broken != nil && s.recordFailure(ctx, broken) != nil && clock.Pause(ctx, unavailableWait) {
 	}
-	for ctx.Err() == nil {
+	for ctx.Err() == nil && s.plan == s.latest.Load() {
 		changed := s.o.Node.Meta().Changed()
 		wait, err := s.step(ctx)
 		if err != nil {
@@ -69,6 +111,7 @@ func (s *Scheduler) Run(ctx context.Context) {
 		timer := time.NewTimer(wait)
 		select {
 		case <-changed:
+		case <-s.replanned:
 		case <-timer.C:
 		case <-ctx.Done():
 		}
@@ -94,7 +137,7 @@ func (s *Scheduler) step(ctx context.Context) (wait time.Duration, err error) {
 	if wait := s.untilClaim(&state, now.UnixMilli()); wait > 0 {
 		return wait, nil
 	}
-	claim := run{Token: now, Node: s.o.Node.Identity().Node(), Name: s.o.NodeName, Full: state.fullAt(&s.plan, now.UnixMilli())}
+	claim := run{Token: now, Node: s.o.Node.Identity().Node(), Name: s.o.NodeName, Full: state.fullAt(s.plan, now.UnixMilli())}
 	state.Run, state.RequestedMilli = &claim, 0
 	value, err := json.Marshal(state)
 	if err == nil {
@@ -119,7 +162,7 @@ func (s *Scheduler) untilClaim(state *scheduleState, nowMilli int64) time.Durati
 		}
 		return claimTimeout - time.Since(s.seenAt)
 	}
-	due := state.due(&s.plan, nowMilli)
+	due := state.due(s.plan, nowMilli)
 	if state.yields(self) {
 		due += headStart.Milliseconds()
 	}
@@ -150,7 +193,8 @@ func (s *Scheduler) runClaimed(ctx context.Context, claim run) {
 	}
 	// If this fails, the claim stays and the backup is repeated.
 	_ = s.updateClaimed(ctx, claim, func(state *scheduleState, nowMilli int64) {
-		if state.Run = nil; err != nil {
+		state.Run = nil
+		if err != nil {
 			state.fail(&s.o, err, nowMilli)
 			return
 		}
@@ -199,30 +243,61 @@ func (s *Scheduler) recordFailure(ctx context.Context, failure error) error {
 }
 
 // checkTarget tests the target and logs a failure.
-func (s *Scheduler) checkTarget(ctx context.Context) error {
+func (s *Scheduler) checkTarget(ctx context.Context, plan *Plan) error {
 	limited, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	err := target.Check(limited, s.plan.Target, s.plan.KeepChains > 0)
+	err := target.Check(limited, plan.Target, plan.KeepChains > 0)
 	if err != nil && ctx.Err() == nil {
 		s.o.Logger.Error().Err(err).Msg("the backup target does not work; check backup-target and its credentials")
 	}
 	return err
 }
 
-// RunNow checks the target and asks the cluster to start a backup to it. It does not wait for the
-// backup. That is an incremental one if possible, unless full is set.
+// RunNow asks the cluster to start a backup to the target, after a check of the target if this node
+// has one. It does not wait for the backup. That is an incremental one if possible, unless full is set.
 func (s *Scheduler) RunNow(ctx context.Context, full bool) error {
-	if s.plan.Target == nil {
-		return fmt.Errorf("%w: no backup target is set; set backup-target and restart, or use kahuna backup FILE", ErrFile)
-	}
-	if err := s.checkTarget(ctx); err != nil {
-		_ = s.recordFailure(ctx, err) // The caller gets the failure in any case.
-		return fmt.Errorf("%w: %w", ErrFile, err)
+	if err := s.checkRunnable(ctx); err != nil {
+		return err
 	}
 	return s.update(ctx, func(state *scheduleState, nowMilli int64) error {
 		state.RequestedMilli, state.FullWanted = cmp.Or(state.RequestedMilli, nowMilli), state.FullWanted || full
 		return nil
 	})
+}
+
+// checkRunnable returns an error unless this node's target works, or another node has one.
+func (s *Scheduler) checkRunnable(ctx context.Context) error {
+	if plan := s.latest.Load(); plan.Target != nil {
+		err := s.checkTarget(ctx, plan)
+		if err == nil {
+			return nil
+		}
+		_ = s.recordFailure(ctx, err) // The caller gets the failure in any case.
+		return fmt.Errorf("%w: %w", ErrFile, err)
+	}
+	switch remote, found := s.remotePlan(); {
+	case !found:
+		return fmt.Errorf("%w: no backup target is set; set backup-target and send SIGHUP, or use kahuna backup FILE", ErrFile)
+	case !remote.Reachable:
+		return fmt.Errorf("%w: node %s has the backup target and is unreachable; start it, or use kahuna backup FILE",
+			router.ErrTryAgain, remote.Node)
+	}
+	return nil
+}
+
+func (s *Scheduler) remotePlan() (RemotePlan, bool) {
+	if s.Remote == nil {
+		return RemotePlan{}, false
+	}
+	return s.Remote()
+}
+
+// LastNode returns the ID of the node that made the last scheduled backup or failed to, or "". It does
+// not block.
+func (s *Scheduler) LastNode() string {
+	entry, _, _ := s.o.Node.Meta().LocalGet(scheduleKey)
+	state, _ := decodeSchedule(entry.Value)
+	return state.Node
 }
 
 // Status is the state of the backups to the target. Times are in Unix milliseconds, or 0.
@@ -244,7 +319,7 @@ type Status struct {
 	Recent []Info // The newest backups of all kinds, newest first.
 }
 
-// Status returns this node's plan and the cluster's progress with it.
+// Status returns the plan of this node, or else of another, and the cluster's progress with it.
 func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 	entry, _, err := s.o.Node.Meta().Get(ctx, scheduleKey)
 	if err != nil {
@@ -274,18 +349,28 @@ func (s *Scheduler) LocalStatus() Status {
 
 func (s *Scheduler) status(value []byte, nowMilli int64) (Status, error) {
 	state, err := decodeSchedule(value)
-	status := Status{Encrypted: s.o.EncryptionKey != "", LastSuccessMilli: state.SuccessMilli, LastSuccessID: state.Last}
-	if err != nil || s.plan.Target == nil {
+	status := Status{Encrypted: s.encryptionKey() != "", LastSuccessMilli: state.SuccessMilli, LastSuccessID: state.Last}
+	if err != nil {
 		return status, err
 	}
-	status.Target, status.FullSchedule, status.IncrementalSchedule = s.plan.Target.String(), s.plan.Full.String(), s.plan.Incremental.String()
+	plan := s.latest.Load()
+	if plan.Target != nil {
+		status.Target = plan.Target.String()
+	} else if remote, found := s.remotePlan(); found {
+		status.Target, status.Encrypted = remote.Target, remote.Encrypted
+		plan = &Plan{Full: remote.Full, Incremental: remote.Incremental}
+	} else {
+		return status, nil
+	}
+	status.FullSchedule, status.IncrementalSchedule = plan.Full.String(), plan.Incremental.String()
 	status.LastError, status.LastErrorMilli = state.Error, state.ErrorMilli
-	if status.Running = state.Run != nil || state.RequestedMilli > 0; state.Run != nil {
+	status.Running = state.Run != nil || state.RequestedMilli > 0
+	if state.Run != nil {
 		status.RunningNode = state.Run.Name
 	}
-	if due := state.due(&s.plan, nowMilli); due != never {
+	if due := state.due(plan, nowMilli); due != never {
 		status.NextRunMilli, status.NextRunKind = due, "incremental"
-		if state.fullAt(&s.plan, due) {
+		if state.fullAt(plan, due) {
 			status.NextRunKind = "full"
 		}
 	}

@@ -27,7 +27,8 @@ func (s *Scheduler) saveToTarget(ctx context.Context, full bool) (done Info, err
 	if err != nil {
 		return done, err
 	}
-	base, err := s.base(ctx, existing)
+	key := s.encryptionKey()
+	base, err := s.base(ctx, existing, key)
 	if err != nil && !full {
 		return done, err
 	}
@@ -36,6 +37,7 @@ func (s *Scheduler) saveToTarget(ctx context.Context, full bool) (done Info, err
 		return done, err
 	}
 	defer j.Close()
+	j.key = key // A chain has one key, even if it was replaced after the check of the base.
 	// A full backup first ends the previous chain at the same timestamp. Otherwise no backup would
 	// cover the time between the two chains.
 	if base > 0 && (!full || s.plan.Incremental.on()) {
@@ -75,11 +77,11 @@ func (s *Scheduler) ownBackups(ctx context.Context) (target.Backups, error) {
 }
 
 // base returns the ID of the newest backup if an incremental one can follow it, and otherwise 0.
-// Its chain must be complete, and encrypted with the current key.
+// Its chain must be complete, and encrypted with key.
 //
 // It returns an error if the target refuses to open that backup. Starting a new chain at each such
 // run would soon displace all the chains that Plan.KeepChains is meant to keep.
-func (s *Scheduler) base(ctx context.Context, existing target.Backups) (op.Timestamp, error) {
+func (s *Scheduler) base(ctx context.Context, existing target.Backups, key string) (op.Timestamp, error) {
 	if len(existing) == 0 {
 		return 0, nil
 	}
@@ -90,7 +92,7 @@ func (s *Scheduler) base(ctx context.Context, existing target.Backups) (op.Times
 	}
 	defer in.Close()
 	if _, err = existing.Chain(len(existing) - 1); err == nil {
-		err = s.checkKey(in, last.Name)
+		err = checkKey(in, last.Name, key)
 	}
 	if err != nil {
 		s.o.Logger.Warn().Err(err).Msg("cannot continue the last chain of backups; starting a new one")
@@ -99,9 +101,9 @@ func (s *Scheduler) base(ctx context.Context, existing target.Backups) (op.Times
 	return last.ID, nil
 }
 
-func (s *Scheduler) checkKey(in io.Reader, name string) error {
-	r, err := archive.NewReader(in, name, s.o.EncryptionKey)
-	if err == nil && s.o.EncryptionKey != "" && !r.Encrypted() {
+func checkKey(in io.Reader, name, key string) error {
+	r, err := archive.NewReader(in, name, key)
+	if err == nil && key != "" && !r.Encrypted() {
 		return fmt.Errorf("%s is not encrypted", name)
 	}
 	return err

@@ -18,8 +18,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// historyKey is the meta store entry that holds historyState.
-const historyKey = "history"
+// HistoryKey is the meta store entry that holds historyState.
+const HistoryKey = "history"
 
 // Errors of the operations on holds. Nothing was changed.
 var (
@@ -62,6 +62,8 @@ type History struct {
 	replicas func() []*partition.Replica
 	// lastSet is the latest override that was set through this node, or nil.
 	lastSet atomic.Pointer[retentionOverride]
+	// agreed is the argument of SetDefaultRetention, or 0.
+	agreed atomic.Int64
 }
 
 // historyState is the stored form of History.
@@ -75,7 +77,7 @@ type historyState struct {
 func decodeHistory(value []byte) (s historyState, err error) {
 	if len(value) > 0 {
 		if err = json.Unmarshal(value, &s); err != nil {
-			err = fmt.Errorf("%w: cannot decode the metadata entry %q: %w", router.ErrFault, historyKey, err)
+			err = fmt.Errorf("%w: cannot decode the metadata entry %q: %w", router.ErrFault, HistoryKey, err)
 		}
 	}
 	return s, err
@@ -83,7 +85,7 @@ func decodeHistory(value []byte) (s historyState, err error) {
 
 // ReadSafePoint returns the cluster's safe point as it is in a snapshot of the local store.
 func ReadSafePoint(r mvcc.Reader) (op.Timestamp, error) {
-	res, err := fsm.Read(r, mvcc.Latest, &op.MetaGet{Key: []byte(historyKey)})
+	res, err := fsm.Read(r, mvcc.Latest, &op.MetaGet{Key: []byte(HistoryKey)})
 	if err != nil {
 		return 0, err
 	}
@@ -99,7 +101,7 @@ func (h *History) Local() (safePoint op.Timestamp, holds int) {
 }
 
 func (h *History) local() (s historyState) {
-	if entry, found, err := h.meta.LocalGet(historyKey); err == nil && found {
+	if entry, found, err := h.meta.LocalGet(HistoryKey); err == nil && found {
 		s, _ = decodeHistory(entry.Value)
 	}
 	return s
@@ -107,7 +109,7 @@ func (h *History) local() (s historyState) {
 
 // read returns the state by a linearizable read.
 func (h *History) read(ctx context.Context) (historyState, error) {
-	entry, found, err := h.meta.Get(ctx, historyKey)
+	entry, found, err := h.meta.Get(ctx, HistoryKey)
 	if err != nil || !found {
 		return historyState{}, err
 	}
@@ -116,7 +118,7 @@ func (h *History) read(ctx context.Context) (historyState, error) {
 
 // update applies fn to the state with a fresh timestamp, and retries on a concurrent update.
 func (h *History) update(ctx context.Context, fn func(s *historyState, now op.Timestamp) error) error {
-	err := h.meta.Change(ctx, historyKey, func(value []byte) ([]byte, error) {
+	err := h.meta.Change(ctx, HistoryKey, func(value []byte) ([]byte, error) {
 		s, err := decodeHistory(value)
 		if err != nil {
 			return nil, err

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -24,18 +25,32 @@ type retentionOverride struct {
 // retentionOf returns the retention that applies with an override, which may be nil.
 func (h *History) retentionOf(o *retentionOverride) time.Duration {
 	if o == nil || o.Milli == 0 {
-		return h.cfg.Retention
+		return cmp.Or(time.Duration(h.agreed.Load()), h.cfg.Retention)
 	}
 	return time.Duration(o.Milli) * time.Millisecond
 }
 
 // Retention returns the retention as this node knows it. It does not block.
-func (h *History) Retention() time.Duration {
+func (h *History) Retention() time.Duration { return h.retentionOf(h.override()) }
+
+// RetentionOverride returns the retention that SetRetention has stored, or 0. It does not block.
+func (h *History) RetentionOverride() time.Duration {
+	if o := h.override(); o != nil {
+		return time.Duration(o.Milli) * time.Millisecond
+	}
+	return 0
+}
+
+// SetDefaultRetention replaces Config.Retention with the value of the cluster, so that the safe point
+// does not depend on which node leads the meta group.
+func (h *History) SetDefaultRetention(d time.Duration) { h.agreed.Store(int64(d)) }
+
+func (h *History) override() *retentionOverride {
 	o := h.local().Retention
 	if own := h.lastSet.Load(); own != nil && (o == nil || own.SetAt > o.SetAt) {
 		o = own // The local meta replica has not applied it yet.
 	}
-	return h.retentionOf(o)
+	return o
 }
 
 // SetRetention durably sets the retention of the whole cluster, and raises the safe point

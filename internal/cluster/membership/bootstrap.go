@@ -222,6 +222,7 @@ func (b *bootstrapper) vote(req voteRequest) (int, error) {
 	}
 	b.votes++
 	b.m.forming.Store(true)
+	b.m.founding.Store(true)
 	return b.votes, b.m.deps.Identity.addCandidate(req.Candidate)
 }
 

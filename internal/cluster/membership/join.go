@@ -134,6 +134,7 @@ func (m *Manager) createCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	m.founding.Store(true)
 	s.Version = op.Newest - op.ClusterVersion(m.cfg.VersionsBehind)
 	if err := m.deps.Identity.Pin(s.Version); err != nil {
 		return err

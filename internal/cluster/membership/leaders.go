@@ -9,7 +9,7 @@ import (
 )
 
 // handleLeaders lists the partitions that this node leads. Only release 1.1.0 reads the list, for
-// its leader hints; this build calls the method in AcceptsLeadership.
+// its leader hints; this build calls the method only to see whether a node responds.
 func (m *Manager) handleLeaders(_ context.Context, req leadersRequest) (ids leadersResponse, err error) {
 	if req.transferee && m.stopping.Load() {
 		return nil, rpc.Refuse(partition.ErrStopped)

@@ -92,13 +92,15 @@ type Manager struct {
 	started    time.Duration     // on the monotonic clock
 	stopping   atomic.Bool
 	forming    atomic.Bool // see Forming
+	founding   atomic.Bool // see Founding
 	// announced is set once this process has written its address to the cluster state. If the state
 	// has another address after that, a second process uses this node's ID.
 	announced atomic.Bool
 	served    atomic.Int64 // when the node could last serve, on the monotonic clock; 0 if never
 
 	mu      sync.Mutex
-	unready error // why the node has not joined yet, or nil
+	unready error    // why the node has not joined yet, or nil
+	foreign []string // see Foreign
 }
 
 // New returns a Manager and registers its RPC handlers.

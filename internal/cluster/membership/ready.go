@@ -45,6 +45,9 @@ func (m *Manager) Ready() error {
 // It must admit no clients then, because their writes would be on one disk only.
 func (m *Manager) Forming() bool { return m.forming.Load() }
 
+// Founding reports whether this process has created its cluster, or voted for the node that did.
+func (m *Manager) Founding() bool { return m.founding.Load() }
+
 const (
 	formingPoll = 50 * time.Millisecond
 	// formingMax bounds the wait for replicas, which a node with a nearly full disk never gets.

@@ -222,6 +222,18 @@ func (s *Service) SetReplication(ctx context.Context, id uint32, replicas int) e
 	})
 }
 
+// SetReplicationFactor sets the number of replicas of every partition that has none of its own, and
+// of the meta group if it is above five.
+func (s *Service) SetReplicationFactor(ctx context.Context, replicas int) error {
+	return s.deps.Meta.UpdateState(ctx, func(state *placement.State) error {
+		if state.Replication == replicas {
+			return meta.ErrNoChange
+		}
+		state.Replication = replicas
+		return nil
+	})
+}
+
 // checkMove returns the reason why a replica cannot move, or nil.
 func (o *Overview) checkMove(id uint32, from, to *placement.Node) error {
 	r := o.State.FindRange(id)

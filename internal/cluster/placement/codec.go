@@ -165,7 +165,7 @@ func (r *reader) state() *State {
 	for range r.List() {
 		s.Nodes = append(s.Nodes, r.node())
 	}
-	s.MetaVoters = r.refs(MaxMetaVoters)
+	s.MetaVoters = r.refs(MaxReplicas)
 	for i := range r.List() {
 		s.Ranges = append(s.Ranges, r.oneRange())
 		if i > 0 {

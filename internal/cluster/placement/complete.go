@@ -10,13 +10,8 @@ import (
 // Otherwise the error describes one incomplete group. Unreachable nodes count as able to hold
 // replicas; CheckReachable reports them.
 func (s *State) Complete() error {
-	active := 0
-	for i := range s.Nodes {
-		if s.Nodes[i].Status == Active {
-			active++
-		}
-	}
-	if len(s.MetaVoters) < odd(min(MaxMetaVoters, max(active, 1))) {
+	active := s.ActiveNodes()
+	if len(s.MetaVoters) < s.metaVotersFor(active) {
 		return fmt.Errorf("the meta group has only %d voters with %d active nodes", len(s.MetaVoters), active)
 	}
 	for i := range s.Ranges {

@@ -274,7 +274,7 @@ func (c *cluster) checkEnd() {
 			c.t.Fatalf("%s is %s and wanted by %d groups", n.ID, n.Status, c.s.groupsOf(n.ID))
 		}
 	}
-	if want := odd(min(active, MaxMetaVoters)); len(c.s.MetaVoters) != want {
+	if want := odd(min(active, metaVotersBase)); len(c.s.MetaVoters) != want {
 		c.t.Fatalf("%d meta voters, and not %d", len(c.s.MetaVoters), want)
 	}
 	for i := range c.s.Ranges {

@@ -12,8 +12,7 @@ const (
 	MaxNodes      = 4096 // Including tombstones.
 	MaxTombstones = 1024 // The oldest are dropped.
 	MaxRanges     = 1 << 20
-	MaxReplicas   = 9 // Per range.
-	MaxMetaVoters = 5
+	MaxReplicas   = 9   // Per group.
 	MaxTextBytes  = 512 // The length of an ID, name, address or zone.
 )
 
@@ -122,4 +121,25 @@ func (s *State) Members() (ids []string) {
 		}
 	}
 	return ids
+}
+
+// ActiveNodes returns the number of nodes that accept replicas.
+func (s *State) ActiveNodes() (n int) {
+	for i := range s.Nodes {
+		n += boolToInt(s.Nodes[i].Status == Active)
+	}
+	return n
+}
+
+// metaVotersBase is the size of the meta group, given enough nodes, unless the replication factor is
+// higher. Release 1.1.0 accepts no larger one.
+const metaVotersBase = 5
+
+// metaVotersFor returns how many voters the meta group should have if this many nodes can vote.
+func (s *State) metaVotersFor(nodes int) int {
+	most := metaVotersBase
+	if s.Version >= op.V3 {
+		most = max(most, s.Replication)
+	}
+	return odd(min(most, max(nodes, 1)))
 }

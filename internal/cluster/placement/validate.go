@@ -27,6 +27,9 @@ func (s *State) check() error {
 	if s.MinRanges < 0 || s.MinRanges > MaxRanges {
 		return fmt.Errorf("the minimum number of ranges is %d, want 0 to %d", s.MinRanges, MaxRanges)
 	}
+	if s.Version < op.V3 && len(s.MetaVoters) > metaVotersBase {
+		return fmt.Errorf("the meta group has %d voters, want at most %d before cluster version 3", len(s.MetaVoters), metaVotersBase)
+	}
 	if err := s.checkNodes(); err != nil {
 		return err
 	}
@@ -34,7 +37,7 @@ func (s *State) check() error {
 	for i := range s.Nodes {
 		members[s.Nodes[i].ID] = s.Nodes[i].Status != Left
 	}
-	if err := checkMembers("the meta group", s.MetaVoters, MaxMetaVoters, members); err != nil {
+	if err := checkMembers("the meta group", s.MetaVoters, members); err != nil {
 		return err
 	}
 	if err := s.checkRanges(members); err != nil {
@@ -71,9 +74,9 @@ func (s *State) checkNodes() error {
 }
 
 // checkMembers checks that the voters of a group are distinct members of the cluster.
-func checkMembers(group string, ids []string, most int, members map[string]bool) error {
-	if len(ids) == 0 || len(ids) > most {
-		return fmt.Errorf("%s has %d voters, want 1 to %d", group, len(ids), most)
+func checkMembers(group string, ids []string, members map[string]bool) error {
+	if len(ids) == 0 || len(ids) > MaxReplicas {
+		return fmt.Errorf("%s has %d voters, want 1 to %d", group, len(ids), MaxReplicas)
 	}
 	for i, id := range ids {
 		if !members[id] {
@@ -117,7 +120,7 @@ func (s *State) checkRanges(members map[string]bool) error {
 
 func checkRange(r *Range, members map[string]bool) error {
 	// Format the name only after an error, because there may be very many ranges.
-	err := checkMembers("", r.Replicas, MaxReplicas, members)
+	err := checkMembers("", r.Replicas, members)
 	switch {
 	case err != nil:
 		return fmt.Errorf("range %d:%w", r.ID, err)

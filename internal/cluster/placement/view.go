@@ -136,7 +136,7 @@ func (v *view) addGroups(reports map[uint32]*source) {
 		want := v.s.Wanted(r)
 		add(&v.groups[i], r.ID, min(want, takers), min(want, alive), r.Replicas)
 	}
-	add(v.meta(), fsm.Meta, odd(min(MaxMetaVoters, max(takers, 1))), odd(min(MaxMetaVoters, max(alive, 1))), v.s.MetaVoters)
+	add(v.meta(), fsm.Meta, v.s.metaVotersFor(takers), v.s.metaVotersFor(alive), v.s.MetaVoters)
 }
 
 func (v *view) indexOf(id string) int {

@@ -54,6 +54,8 @@ const (
 
 	NodeSummary Kind = 0xb8 // Return the node's resources and recent traffic (health).
 
+	AwaitSettings Kind = 0xb9 // Wait until the node has applied a change of the cluster's settings (settings).
+
 	ChecksumPropose Kind = 0x7a // Start a comparison of replicas at the leader (consistency).
 	ChecksumGet     Kind = 0x7b // Return a replica's checksum (consistency).
 	ChecksumRepair  Kind = 0x7c // Make the leader rebuild the replicas that differ (consistency).

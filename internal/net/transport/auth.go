@@ -53,7 +53,7 @@ type secured struct {
 
 // secureDialed performs the handshake on an outgoing connection. It fails when raw is closed or
 // after HandshakeTimeout. It does not close raw.
-func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, purpose byte) (s secured, err error) {
+func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, secret []byte, purpose byte) (s secured, err error) {
 	conn, metered, err := n.encrypt(ctx, raw, func(c net.Conn, settings *tls.Config) *tls.Conn {
 		if settings.ServerName == "" {
 			_, settings.ServerName = splitPinned(addr)
@@ -63,7 +63,9 @@ func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, p
 	if err != nil {
 		return s, err
 	}
-	ident, err := n.handshaker().dialHandshake(conn, purpose)
+	h := n.handshaker()
+	h.secret = secret
+	ident, err := h.dialHandshake(conn, purpose)
 	if err != nil {
 		return s, tlsRefusal(err)
 	}

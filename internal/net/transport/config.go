@@ -31,6 +31,8 @@ type Config struct {
 	TLS func() (*tls.Config, error)
 	// Secret is shared by all nodes and has at least 16 bytes. It is ignored with TLS.
 	Secret []byte
+	// AlternateSecret, if not empty, is a second secret that peers may use during a rotation.
+	AlternateSecret []byte
 	// ClusterID is called for each connection. It returns the empty string until the node has
 	// joined a cluster. Nil means always empty.
 	ClusterID func() string

@@ -17,17 +17,19 @@ import (
 // handshaker holds the local node's side of a handshake.
 type handshaker struct {
 	identity
-	mode   mode
-	secret []byte
-	random io.Reader // for nonces
+	mode      mode
+	secret    []byte
+	alternate []byte    // a listener also accepts it, unless it is empty
+	random    io.Reader // for nonces
 
 	clusterVersion func() int // see Config.ClusterVersion
 }
 
 func (n *Network) handshaker() handshaker {
+	current := n.secrets.Load()
 	return handshaker{
 		identity: identity{cluster: n.cfg.ClusterID(), node: n.cfg.NodeID, addr: n.cfg.Advertise},
-		mode:     n.mode, secret: n.cfg.Secret, random: rand.Reader, clusterVersion: n.cfg.ClusterVersion,
+		mode:     n.mode, secret: current.own, alternate: current.alternate, random: rand.Reader, clusterVersion: n.cfg.ClusterVersion,
 	}
 }
 
@@ -50,6 +52,18 @@ const (
 	roleDialer   = "dialer"
 	roleListener = "listener"
 )
+
+// Reasons for a refusal that the dialer recognizes. Release 1.1.0 sends them too.
+const (
+	wrongSecret       = "wrong cluster secret"
+	differentClusters = "the nodes belong to different clusters"
+)
+
+// IsForeign reports whether a call failed because its address leads to a node of another cluster.
+func IsForeign(err error) bool {
+	refusal, refused := errors.AsType[ErrRefused](err)
+	return refused && strings.HasPrefix(refusal.Reason, differentClusters)
+}
 
 // dialHandshake performs the dialer's side of the handshake and returns the listener's identity.
 func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, error) {
@@ -134,8 +148,11 @@ func (s handshaker) acceptHandshake(c io.ReadWriter) (hello, error) {
 		return h, err
 	}
 	transcript = append(transcript, challenge...)
+	if len(s.alternate) > 0 && !s.verifyProof(roleDialer, transcript, proofIn(proof[1:])) {
+		s.secret = s.alternate // The welcome must prove the secret that the dialer used.
+	}
 	if !s.verifyProof(roleDialer, transcript, proofIn(proof[1:])) {
-		return h, refuse(c, "wrong cluster secret")
+		return h, refuse(c, wrongSecret)
 	}
 	if h.ident.node == s.node && h.ident.addr == s.addr {
 		return h, errors.Join(errOwnConnection, refuse(c, errOwnConnection.Error()))
@@ -174,7 +191,8 @@ func (s handshaker) incompatibility(h hello) string {
 func (s handshaker) mismatch(ident identity) string {
 	switch {
 	case s.cluster != "" && ident.cluster != "" && s.cluster != ident.cluster:
-		return "the nodes belong to different clusters; a node that starts with an empty data directory and no --join creates its own"
+		return fmt.Sprintf("%s (%.40s and %.40s); a node that starts with an empty data directory and no --join creates its own",
+			differentClusters, s.cluster, ident.cluster)
 	case ident.node == "":
 		return "no node id"
 	case ident.node == s.node:

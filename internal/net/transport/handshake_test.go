@@ -66,6 +66,31 @@ func TestRefusalStatesReason(t *testing.T) {
 	}
 }
 
+func TestOnlyAnotherClusterIsForeign(t *testing.T) {
+	b := node(t, "b", newHandler(), cluster("one"))
+	if err := refusal(t, b, cluster("two")); !IsForeign(err) || !strings.Contains(err.Error(), "(one and two)") {
+		t.Errorf("another cluster: %v", err)
+	}
+	if err := refusal(t, b, cluster("one"), id("b")); IsForeign(err) {
+		t.Errorf("the same cluster: %v", err)
+	}
+}
+
+// Two nodes connect if either knows the other's secret, and no longer once it is withdrawn.
+func TestAlternateSecret(t *testing.T) {
+	const next = "the next secret of the cluster"
+	rotating := func(c *Config) { c.Secret, c.AlternateSecret = []byte(next), testSecret }
+	old, both, fresh := node(t, "old", newHandler()), node(t, "both", newHandler(), rotating), node(t, "fresh", newHandler(), secret(next))
+	for _, other := range []*Network{old, fresh} {
+		mustCall(t, both, other.LocalAddr(), otherKind+"echo out", "out")
+		mustCall(t, other, both.LocalAddr(), otherKind+"echo in", "in")
+	}
+	refusal(t, both, secret("neither of the two secrets"))
+	refusal(t, fresh)
+	both.SetSecrets([]byte(next), nil)
+	refusal(t, both)
+}
+
 func TestJoiningNodeIsAccepted(t *testing.T) {
 	member, joining := node(t, "b", newHandler(), cluster("one")), node(t, "c", newHandler(), cluster(""))
 	mustCall(t, joining, member.LocalAddr(), otherKind+"echo in", "in")

@@ -27,6 +27,7 @@ type Network struct {
 	tasks   *taskgroup.Stopper // all goroutines and outgoing streams
 	ctx     context.Context    // the context of tasks
 	handler atomic.Pointer[raftgroup.NetworkHandler]
+	secrets atomic.Pointer[secrets]
 	refused atomic.Uint64 // incoming connections that were rejected
 	serving sync.Once
 	warned  throttle
@@ -59,8 +60,16 @@ func New(cfg Config) (*Network, error) {
 	}
 	n.tasks = taskgroup.NewStopper(context.Background())
 	n.ctx = n.tasks.Context()
+	n.SetSecrets(cfg.Secret, cfg.AlternateSecret)
 	return n, nil
 }
+
+// secrets are the current values of Config.Secret and Config.AlternateSecret.
+type secrets struct{ own, alternate []byte }
+
+// SetSecrets replaces the secrets for new connections. It does not change how nodes authenticate, so
+// secret must not be empty if Config.Secret is not.
+func (n *Network) SetSecrets(secret, alternate []byte) { n.secrets.Store(&secrets{secret, alternate}) }
 
 // LocalAddr returns the address at which peers reach this node.
 func (n *Network) LocalAddr() string { return n.cfg.Advertise }

@@ -57,8 +57,17 @@ func refusesConnections(err error) bool {
 }
 
 // open dials the peer and performs the handshake. The caller must drop the connection when it is
-// done.
-func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (s secured, err error) {
+// done. If the peer rejects the secret, open tries the alternate one.
+func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (secured, error) {
+	current := p.n.secrets.Load()
+	s, err := p.openWith(ctx, current.own, purpose, unacked)
+	if len(current.alternate) > 0 && errors.Is(err, ErrRefused{Reason: wrongSecret}) {
+		return p.openWith(ctx, current.alternate, purpose, unacked)
+	}
+	return s, err
+}
+
+func (p *peer) openWith(ctx context.Context, secret []byte, purpose byte, unacked time.Duration) (s secured, err error) {
 	raw, err := p.dial(ctx)
 	if err != nil {
 		return s, unreachable(p.addr, err)
@@ -68,7 +77,7 @@ func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (s
 	}
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	if err = setTimeouts(raw, unacked); err == nil {
-		s, err = p.n.secureDialed(ctx, raw, p.addr, purpose)
+		s, err = p.n.secureDialed(ctx, raw, p.addr, secret, purpose)
 	}
 	if err == nil {
 		err = ctx.Err()

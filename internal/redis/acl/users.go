@@ -56,6 +56,23 @@ func NewUsers(fallback *User) *Users {
 	return u
 }
 
+// Fallback returns the default user that applies until one is stored.
+func (u *Users) Fallback() *User {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.fallback
+}
+
+// SetFallback replaces the result of Fallback.
+func (u *Users) SetFallback(fallback *User) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.fallback = fallback
+	if u.def.version == 0 {
+		u.def.user.Store(fallback)
+	}
+}
+
 // Default returns the entry of the default user, which is never empty.
 func (u *Users) Default() *Entry { return u.def }
 

@@ -74,18 +74,16 @@ type Service struct {
 
 	opts     Options
 	deps     Deps
-	fallback *acl.User // the default user until one is stored
+	fallback fallback
 	throttle throttle
 	loaded   atomic.Bool // Options.Member has returned true, and the users were loaded
 }
 
 // New returns a Service that knows only the default user. Call Load and then Follow.
 func New(opts Options, deps Deps) *Service {
-	s := &Service{Catalog: deps.Catalog, opts: opts, deps: deps, fallback: acl.NewUnrestricted(deps.Catalog, acl.Default)}
-	if opts.Password != "" {
-		s.fallback, _ = s.fallback.Apply([]string{acl.HashPassword(opts.Password)}) // a hash is always valid
-	}
-	s.Users = acl.NewUsers(s.fallback)
+	s := &Service{Catalog: deps.Catalog, opts: opts, deps: deps}
+	s.Users = acl.NewUsers(acl.NewUnrestricted(deps.Catalog, acl.Default))
+	s.Configure(opts.Password)
 	s.Protected.Store(opts.Protected)
 	s.Log.SetMaxLen(defaultLogLen)
 	return s
@@ -234,7 +232,7 @@ func (s *Service) stored(name string, entry meta.Entry, found bool) (user *acl.U
 		user, err = acl.Parse(s.Catalog, name, d.Rules)
 		return user, d.ID, err
 	case name == acl.Default:
-		return s.fallback, s.deps.Rand(), nil
+		return s.Users.Fallback(), s.deps.Rand(), nil
 	case len(s.Users.Names()) >= maxUsers:
 		return nil, 0, resp.Error(fmt.Sprintf("ERR too many users (limit %d)", maxUsers))
 	}

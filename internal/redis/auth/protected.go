@@ -22,6 +22,9 @@ func (s *Service) Refusal(remote string) string {
 	if !s.KnowsUsers() {
 		return errNoUsers
 	}
+	if err := s.CheckPassword(); err != nil {
+		return "DENIED " + err.Error()
+	}
 	if !s.Protected.Load() || !s.Users.Default().User().Open() || isLocal(remote) {
 		return ""
 	}

@@ -13,7 +13,7 @@ func TestUpgradeProcedure(t *testing.T) {
 	if *record != "" {
 		t.Skip("nothing to record")
 	}
-	docrun.Need(t, "redis-cli", "install")
+	docrun.Need(t, "install")
 	steps := docrun.Blocks(t, "../../../docs/operations/upgrade.md", "Upgrade a cluster", 2)
 	old, nodes := releasedBinary(t), newMembers(t, 3)
 	for _, m := range nodes {
@@ -24,12 +24,12 @@ func TestUpgradeProcedure(t *testing.T) {
 	for _, m := range nodes {
 		sh := docrun.NewShell(t, binary)
 		installed, settings := filepath.Join(sh.Dir, "installed"), filepath.Join(sh.Dir, "kahuna.toml")
-		if err := os.WriteFile(settings, []byte(`admin-listen = "`+m.admin+`"`), 0o600); err != nil {
+		if err := os.WriteFile(settings, []byte(`listen = "`+m.client+`"`), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		sh.Replace = []string{
 			"sudo install kahuna", "install " + binary, "/usr/local/bin/kahuna", installed, "sudo systemctl restart kahuna", "",
-			"/etc/kahuna/kahuna.toml", settings, "redis-cli", "redis-cli -u redis://" + m.client, "sleep 1", "sleep 0.2",
+			"/etc/kahuna/kahuna.toml", settings, "sudo kahuna", "kahuna", "--wait", "--wait --interval 300ms",
 		}
 		sh.Run(steps[0])
 		m.spawn(installed)

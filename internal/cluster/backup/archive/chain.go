@@ -21,7 +21,7 @@ type Source struct {
 type File struct {
 	Header
 	Source
-	secret string
+	secrets []string
 	// in and reader are set while the file is open.
 	in     io.Closer
 	reader *Reader
@@ -33,10 +33,10 @@ type Chain []*File
 
 // OpenChain reads the headers of the sources, of which there is at least one, and checks that each
 // backup is based on the previous one. The caller must close the chain.
-func OpenChain(sources []Source, secret string) (c Chain, err error) {
+func OpenChain(sources []Source, secrets ...string) (c Chain, err error) {
 	var last Header
 	for _, s := range sources {
-		f := &File{Source: s, secret: secret}
+		f := &File{Source: s, secrets: secrets}
 		if err = f.open(); err == nil {
 			f.Header = f.reader.Header
 			if c = append(c, f); !f.Once {
@@ -72,7 +72,7 @@ func (f *File) open() error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}
-	if f.reader, err = NewReader(in, f.Name, f.secret); err != nil {
+	if f.reader, err = NewReader(in, f.Name, f.secrets...); err != nil {
 		in.Close()
 		return err
 	}

@@ -28,8 +28,8 @@ type Reader struct {
 }
 
 // NewReader reads the header of a backup. name appears in errors, all of which match ErrFile.
-// secret is needed only for an encrypted file.
-func NewReader(in io.Reader, name, secret string) (*Reader, error) {
+// An encrypted file needs its key among secrets.
+func NewReader(in io.Reader, name string, secrets ...string) (*Reader, error) {
 	r := &Reader{name: name, in: bufio.NewReader(in), offset: int64(len(magic))}
 	if err := r.readMagic(); err != nil {
 		return nil, err
@@ -47,18 +47,31 @@ func NewReader(in io.Reader, name, secret string) (*Reader, error) {
 	if r.legacy { // The frames of format 1 would be read without authentication.
 		return nil, r.errorf("the file was modified: its header says that it is encrypted, but its format has no encryption")
 	}
-	if secret == "" {
-		return nil, r.errorf("the file is encrypted; set backup-encryption-key to the key that it was written with")
-	}
-	var check []byte
-	if r.sealer, check, err = newSealer(secret, r.Salt); err != nil {
-		return nil, r.errorf("%w", err)
-	}
-	if !bytes.Equal(check, r.KeyCheck) {
-		return nil, r.errorf("the file was encrypted with another key; set backup-encryption-key to that one")
+	if err := r.findKey(secrets); err != nil {
+		return nil, err
 	}
 	r.sealer.header = header
 	return r, nil
+}
+
+// findKey sets r.sealer for the secret that the file was written with. It skips empty secrets.
+func (r *Reader) findKey(secrets []string) error {
+	problem := "the file is encrypted; set backup-encryption-key to the key that it was written with"
+	for _, secret := range secrets {
+		if secret == "" {
+			continue
+		}
+		sealer, check, err := newSealer(secret, r.Salt)
+		if err != nil {
+			return r.errorf("%w", err)
+		}
+		if bytes.Equal(check, r.KeyCheck) {
+			r.sealer = sealer
+			return nil
+		}
+		problem = "the file was encrypted with another key; set backup-encryption-key or backup-encryption-key-alternate to that one"
+	}
+	return r.errorf("%s", problem)
 }
 
 func (r *Reader) readMagic() error {

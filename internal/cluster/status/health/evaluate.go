@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
@@ -144,7 +143,7 @@ func (v *view) diagnose(i int) (Verdict, string) {
 	case len(down) > 0:
 		return Degraded, "is under-replicated: " + v.reachability(len(g.Voters), down)
 	case len(behind) > 0:
-		return Degraded, "has a replica that is catching up on " + list(v.names(behind))
+		return Degraded, "has a replica that is catching up on " + text.List(v.names(behind))
 	case len(g.Voters) < wanted && len(v.nodes) > 1:
 		return Degraded, fmt.Sprintf("is under-replicated: it has %d of %d replicas", len(g.Voters), wanted)
 	}
@@ -156,7 +155,7 @@ func (v *view) up(id string) bool { return v.nodes[id] != nil && v.nodes[id].Up 
 func (v *view) reachability(replicas int, down []string) string {
 	s := fmt.Sprintf("%d of %d replicas reachable", replicas-len(down), replicas)
 	if len(down) > 0 {
-		s += " (" + list(v.names(down)) + " down)"
+		s += " (" + text.List(v.names(down)) + " down)"
 	}
 	return s
 }
@@ -169,15 +168,6 @@ func (v *view) names(ids []string) []string {
 	}
 	slices.Sort(names)
 	return names
-}
-
-// list joins up to five names.
-func list(names []string) string {
-	const shown = 5
-	if len(names) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-	}
-	return strings.Join(names, ", ")
 }
 
 // Name returns how messages refer to the partition.
@@ -201,9 +191,9 @@ func (v *view) verdict(r *Report) (Verdict, string) {
 	degraded := r.PartitionsWith(Degraded)
 	switch {
 	case len(down) > 0:
-		return Degraded, fmt.Sprintf("%d of %d nodes down: %s", len(down), len(r.Nodes), list(down))
+		return Degraded, fmt.Sprintf("%d of %d nodes down: %s", len(down), len(r.Nodes), text.List(down))
 	case len(full) > 0:
-		return Degraded, "the disk is nearly full on " + list(full)
+		return Degraded, "the disk is nearly full on " + text.List(full)
 	case len(degraded) > 0:
 		return Degraded, describe(degraded, Degraded)
 	}
@@ -261,6 +251,11 @@ func (v *view) warn(r *Report) {
 	case r.Verdict == Healthy && r.FaultTolerance == 0:
 		add("some partitions have fewer than three replicas and do not survive the loss of a node")
 	}
+	if active := v.state.ActiveNodes(); (min(active, 5)-1)/2 > (v.state.Replication-1)/2 {
+		factor := min(active-1+active%2, 5)
+		add("%d nodes could tolerate the loss of %d, but replication-factor is %d; run CONFIG SET replication-factor %d",
+			active, factor/2, v.state.Replication, factor)
+	}
 	var builds []string
 	for i, n := range r.Nodes {
 		if i > 0 && n.Name == r.Nodes[i-1].Name && (i == 1 || n.Name != r.Nodes[i-2].Name) {
@@ -271,10 +266,10 @@ func (v *view) warn(r *Report) {
 		}
 	}
 	if len(builds) > 1 {
-		add("the nodes run different builds: %s", list(builds))
+		add("the nodes run different builds: %s", text.List(builds))
 	}
 	if offsets := describeClockOffsets(r.Nodes); len(offsets) > 0 {
-		add("cluster time differs from the wall clocks: it is %s; check that the clocks are synchronized", list(offsets))
+		add("cluster time differs from the wall clocks: it is %s; check that the clocks are synchronized", text.List(offsets))
 	}
 	if v.state.Version < op.Newest {
 		add("the upgrade to cluster version %s is not finalized, so newer features are off", op.Newest)

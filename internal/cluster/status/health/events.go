@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/state/fsm"
@@ -117,7 +118,7 @@ func (l *eventLog) compareLeaders(groups []nodestatus.Group) {
 		if ids := won[id]; len(ids) == 1 {
 			l.add("election", "%s became the leader of partition %s", l.state.DisplayName(id), ids[0])
 		} else if len(ids) > 1 {
-			l.add("election", "%s became the leader of partitions %s", l.state.DisplayName(id), list(ids))
+			l.add("election", "%s became the leader of partitions %s", l.state.DisplayName(id), text.List(ids))
 		}
 	}
 }

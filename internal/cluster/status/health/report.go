@@ -8,7 +8,7 @@ type Verdict string
 const (
 	// Healthy means that all nodes are up and all replicas are in place and caught up.
 	Healthy Verdict = "healthy"
-	// Degraded means that everything is served, but with less redundancy than configured.
+	// Degraded means that everything is served, but with less redundancy or protection than configured.
 	Degraded Verdict = "degraded"
 	// Unavailable means that some reads or writes fail.
 	Unavailable Verdict = "unavailable"
@@ -121,6 +121,16 @@ type Sample struct {
 	ErrorsPerSec   float64 `json:"errors_per_second"`
 	P50Micro       int64   `json:"p50_us"`
 	P99Micro       int64   `json:"p99_us"`
+}
+
+// Degrade records a problem that fails no request. It becomes the reason of a healthy report, and a
+// warning in any other.
+func (r *Report) Degrade(problem string) {
+	if r.Verdict == Healthy {
+		r.Verdict, r.Reason = Degraded, problem
+	} else {
+		r.Warnings = append(r.Warnings, problem)
+	}
 }
 
 // NodesDown returns the names of the nodes that are down.

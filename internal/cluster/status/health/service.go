@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
@@ -27,6 +28,10 @@ type Deps struct {
 	// Traffic returns the client commands since its previous call.
 	Traffic func() Traffic
 	Backup  func() Backup
+	// Foreign returns the addresses at which this node has found nodes of other clusters.
+	Foreign func() []string
+	// Settings describes the differences between the members' settings. Problems degrade the cluster.
+	Settings func() (problems, warnings []string)
 }
 
 // Service builds reports. It is safe for concurrent use.
@@ -51,6 +56,7 @@ type summaryRequest struct{ Traffic bool }
 type summary struct {
 	Resources Resources
 	Traffic   []Sample
+	Foreign   []string `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -112,7 +118,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 	}
 	s.mu.Unlock()
 	if deps != nil {
-		own.Resources = deps.Resources()
+		own.Resources, own.Foreign = deps.Resources(), deps.Foreign()
 	}
 	return own
 }
@@ -140,7 +146,7 @@ func (s *Service) view(up func(node string) bool) *view {
 
 // Cached returns a report from the periodic polls, which notice a failure within a few seconds. It
 // does not block.
-func (s *Service) Cached() *Report { return s.report(s.view(s.reachable)) }
+func (s *Service) Cached() *Report { return s.report(s.view(s.reachable), s.deps.Foreign()) }
 
 // Elections returns how many elections in the cluster this node has observed. Several in one group
 // within a SampleInterval count as one.
@@ -154,7 +160,8 @@ func (s *Service) Elections() uint64 {
 // does not respond delays it by up to nodestatus.PollTimeout.
 func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	began, req := s.deps.Clock.Wall(), summaryRequest{Traffic: traffic}
-	samples := [][]Sample{s.summary(req).Traffic}
+	own := s.summary(req)
+	samples, foreign := [][]Sample{own.Traffic}, slices.Clone(own.Foreign)
 	silent := nodestatus.CallEach(ctx, s.deps.Status.Peers(), func(ctx context.Context, id string) bool {
 		if !s.deps.Status.Poll(ctx, id) {
 			return false
@@ -165,22 +172,24 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 			defer s.mu.Unlock()
 			s.resources[id] = other.Resources
 			samples = append(samples, other.Traffic)
+			foreign = append(foreign, other.Foreign...)
 		}
 		return true
 	})
-	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }))
+	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }), foreign)
 	if traffic {
 		r.Traffic = combine(samples, began.Add(-SampleInterval/4).UnixMilli())
 	}
 	return r
 }
 
-func (s *Service) report(v *view) *Report {
+func (s *Service) report(v *view, foreign []string) *Report {
 	now := s.deps.Clock.Wall()
 	if v == nil {
 		return &Report{Verdict: Unavailable, Reason: "this node has not joined a cluster yet", Time: now.UnixMilli()}
 	}
 	own, backup := s.deps.Resources(), s.deps.Backup()
+	problems, warnings := s.deps.Settings()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, resources := range s.resources {
@@ -195,7 +204,16 @@ func (s *Service) report(v *view) *Report {
 	}
 	r := v.evaluate()
 	r.SeenBy, r.Time, r.Events, r.Backup = v.state.DisplayName(s.deps.NodeID), now.UnixMilli(), s.events.newestFirst(), backup
-	if s.noteQuorum(v, now); r.Stale && !s.quorumAt.IsZero() {
+	if len(foreign) > 0 {
+		addrs := slices.Compact(slices.Sorted(slices.Values(foreign)))
+		r.Degrade("another cluster runs at " + text.List(addrs) + " and grants the same locks; see KahunaForeignCluster in the runbook")
+	}
+	for _, problem := range problems {
+		r.Degrade(problem)
+	}
+	r.Warnings = append(r.Warnings, warnings...)
+	s.noteQuorum(v, now)
+	if r.Stale && !s.quorumAt.IsZero() {
 		r.StaleMilli = max(1, now.Sub(s.quorumAt).Milliseconds())
 	}
 	if backup.Running {

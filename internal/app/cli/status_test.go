@@ -1,0 +1,35 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"kahuna/internal/cluster/status/health"
+)
+
+func TestStatusComparesAllAddresses(t *testing.T) {
+	of := func(addr, cluster string, stale bool) answer {
+		return answer{addr: addr, report: &health.Report{Verdict: health.Healthy, Reason: "seen by " + addr, ClusterID: cluster, Stale: stale}}
+	}
+	for _, c := range []struct {
+		answers []answer
+		want    string
+	}{
+		{[]answer{of("a", "one", false), of("b", "one", false)}, "healthy: seen by a []"},
+		{[]answer{of("a", "one", true), of("b", "one", false)}, "healthy: seen by b []"},
+		{[]answer{of("a", "", false), of("b", "one", false)}, "healthy: seen by b []"},
+		{[]answer{of("a", "one", false), of("b", "one", false), of("c", "two", false)}, "degraded: c belongs to cluster two, but a to cluster one"},
+		{[]answer{of("a", "one", false), {addr: "b", rejected: errors.New("b: WRONGPASS")}}, "degraded: b: WRONGPASS"},
+		{[]answer{{addr: "a", failure: errors.New("refused")}, of("b", "one", false)}, "healthy: seen by b [a returned no report: refused]"},
+	} {
+		r, err := combineAnswers(c.answers)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprintf("%s: %s %v", r.Verdict, r.Reason, r.Warnings); !strings.HasPrefix(got, c.want) {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}

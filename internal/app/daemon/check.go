@@ -1,0 +1,55 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"syscall"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/app/config"
+)
+
+// Check returns the errors in cfg, and in the files that it names, that would keep a server from
+// starting. It writes nothing and binds no port, so it can run beside the server.
+func Check(cfg *config.Config) error {
+	_, tlsErr := loadServerTLS(cfg, zerolog.Nop())
+	_, backupErr := backupPlan(cfg, "")
+	return errors.Join(checkDataDir(cfg.DataDir), checkListeners(cfg), tlsErr, backupErr)
+}
+
+func checkDataDir(dir string) error {
+	info, err := os.Stat(dir)
+	if err == nil && !info.IsDir() {
+		err = syscall.ENOTDIR
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("data-dir = %q cannot be used: %w", dir, err)
+	}
+	return nil
+}
+
+func checkListeners(cfg *config.Config) error {
+	taken := map[string]string{}
+	for _, l := range listenAddresses(cfg) {
+		addr, err := net.ResolveTCPAddr("tcp", l.Text)
+		if err != nil {
+			return bindError(l.Key, l.Text, err)
+		}
+		if addr.IP == nil {
+			addr.IP = net.IPv6unspecified
+		}
+		if other := taken[addr.String()]; other != "" && addr.Port != 0 {
+			return samePortError(other, l)
+		}
+		taken[addr.String()] = l.Key
+		if l.Key == "peer-listen" {
+			if _, err := peerConfig(cfg, addr); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

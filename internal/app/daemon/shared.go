@@ -1,0 +1,177 @@
+package daemon
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"time"
+
+	"kahuna/commands"
+	"kahuna/internal/app/config"
+	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/settings"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/auth"
+	"kahuna/internal/state/fsm"
+)
+
+// The settings that must be the same on all nodes, besides settings.Password.
+const (
+	eventsSetting      = "notify-keyspace-events"
+	retentionSetting   = "history-retention-ms"
+	replicationSetting = "replication-factor"
+	electionSetting    = "election-timeout-ms"
+	backupKeySetting   = "backup-encryption-key"
+	targetSetting      = "backup-target"
+	fullSetting        = "backup-full-schedule"
+	incrementalSetting = "backup-incremental-schedule"
+)
+
+// declaredValues returns what a node with the configuration cfg declares to its cluster.
+func declaredValues(cfg *config.Config) settings.Values {
+	own := settings.Values{
+		electionSetting:  milliseconds(cfg.Timing.HeartbeatTimeout),
+		backupKeySetting: fingerprint(cfg.BackupEncryptionKey),
+	}
+	if cfg.RequirePass != "" {
+		own[settings.Password] = fingerprint(cfg.RequirePass)
+	}
+	if cfg.Given(eventsSetting) {
+		own[eventsSetting] = commands.CanonicalEvents(cfg.NotifyKeyspaceEvents)
+	}
+	if cfg.Given(retentionSetting) {
+		own[retentionSetting] = milliseconds(cfg.GC.Retention)
+	}
+	if cfg.Given(replicationSetting) {
+		own[replicationSetting] = strconv.Itoa(cfg.Replication)
+	}
+	if cfg.BackupTarget != "" {
+		own[targetSetting] = cfg.BackupTarget
+		own[fullSetting] = cfg.BackupFullSchedule
+		own[incrementalSetting] = cfg.BackupIncrementalSchedule
+	}
+	return own
+}
+
+// fingerprint returns the first 24 bits of a secret's hash, in the form of an ACL rule. They show that
+// two secrets differ, but are too few to confirm a guess.
+func fingerprint(secret string) string { return acl.HashPassword(secret)[:len("#")+6] }
+
+func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+
+func parseMilliseconds(text string) time.Duration {
+	n, _ := strconv.ParseInt(text, 10, 64) // Only valid values are declared and stored.
+	return time.Duration(n) * time.Millisecond
+}
+
+// sharedSettings connects the settings that must be the same on all nodes to their subsystems.
+func (k *kahunaNode) sharedSettings(h *commands.Handler) []settings.Setting {
+	history := k.node.GC().History()
+	return []settings.Setting{
+		{Name: settings.Password, Local: true, Storage: k.defaultUserStorage(h.Auth()),
+			Apply: func(string) { _ = h.Auth().Load() }}, // Follow reports the errors.
+		{Name: eventsSetting, Apply: h.SetEvents},
+		{Name: retentionSetting, Default: milliseconds(gc.DefaultConfig().Retention), Storage: retentionStorage(history),
+			Apply: func(value string) { history.SetDefaultRetention(parseMilliseconds(value)) }},
+		{Name: replicationSetting, Default: strconv.Itoa(k.cfg.Replication), Local: true, Storage: k.replicationStorage()},
+		{Name: electionSetting, Local: true},
+		{Name: backupKeySetting, Local: true},
+		{Name: targetSetting, Local: true},
+		{Name: fullSetting, Local: true},
+		{Name: incrementalSetting, Local: true},
+	}
+}
+
+func (k *kahunaNode) defaultUserStorage(users *auth.Service) *settings.Storage {
+	const key = auth.KeyPrefix + acl.Default
+	return &settings.Storage{Key: key, Store: users.SetPassword, Load: func() (string, bool) {
+		entry, found, _ := k.node.Meta().LocalGet(key)
+		return string(entry.Value), found
+	}}
+}
+
+func retentionStorage(history *gc.History) *settings.Storage {
+	return &settings.Storage{
+		Key: gc.HistoryKey,
+		Load: func() (string, bool) {
+			override := history.RetentionOverride()
+			return milliseconds(override), override > 0
+		},
+		Store: func(ctx context.Context, value string) error {
+			return history.SetRetention(ctx, parseMilliseconds(value))
+		},
+	}
+}
+
+func (k *kahunaNode) replicationStorage() *settings.Storage {
+	return &settings.Storage{
+		Key: meta.StateKey,
+		Load: func() (string, bool) {
+			state, _, _ := k.node.Meta().LocalState()
+			if state == nil {
+				return "", false
+			}
+			return strconv.Itoa(state.Replication), true
+		},
+		Store: func(ctx context.Context, value string) error {
+			factor, _ := strconv.Atoi(value) // CONFIG SET has checked it.
+			return k.node.Operator().SetReplicationFactor(ctx, factor)
+		},
+	}
+}
+
+// sharedTunables returns the CONFIG parameters of the shared settings that package commands does not
+// know.
+func (k *kahunaNode) sharedTunables() []commands.Tunable {
+	shared := func(name string, least, most int64) commands.Tunable {
+		t := commands.WholeNumber{Name: name, Least: least, Most: most}.Tunable()
+		t.Get = func() string { return k.settings.Get(name) }
+		t.Shared = true
+		return t
+	}
+	retention := shared(retentionSetting, gc.MinRetention.Milliseconds(), gc.MaxRetention.Milliseconds())
+	checkRange := retention.Check
+	retention.Check = func(value string) (func(), string) {
+		if value == "0" { // It ends the override.
+			return nil, ""
+		}
+		return checkRange(value)
+	}
+	return []commands.Tunable{retention, shared(replicationSetting, 1, placement.MaxReplicas)}
+}
+
+// startSettings applies the cluster's settings and keeps following them.
+func (k *kahunaNode) startSettings(h *commands.Handler) {
+	n := k.node
+	k.settings.Start(settings.Deps{
+		NodeID: n.Identity().Node(), Meta: n.Meta(), Settings: k.sharedSettings(h), Timeout: k.cfg.Router.Timeout, Logger: k.log,
+		Serving: n.Upgrading, Founding: n.Membership().Founding, Unreachable: n.Status().Unreachable, Leads: k.leads,
+		RequirePassword: h.Auth().RequirePassword,
+		PushCommit: func() {
+			if r := n.Replica(fsm.Meta); r != nil {
+				r.ProposeEmpty()
+			}
+		},
+	}, declaredValues(k.cfg))
+	k.background(k.settings.Run)
+}
+
+// leads reports whether a node is known to lead a partition.
+func (k *kahunaNode) leads(node string) bool {
+	router := k.node.Router()
+	return slices.ContainsFunc(router.State().Ranges, func(r placement.Range) bool { return router.KnownLeader(r.ID) == node })
+}
+
+// findings returns the differences between the nodes' settings, for kahuna status.
+func (k *kahunaNode) findings() (problems, warnings []string) {
+	for _, d := range k.settings.Differences() {
+		if d.Severe {
+			problems = append(problems, d.Text)
+		} else {
+			warnings = append(warnings, d.Text)
+		}
+	}
+	return problems, warnings
+}

@@ -1,0 +1,90 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/transport"
+)
+
+const (
+	// foreignInterval is the time between two checks of the join addresses.
+	foreignInterval = 5 * time.Second
+	// foreignLogInterval is how often a node repeats the error about one address.
+	foreignLogInterval = time.Minute
+)
+
+// WatchForeign looks for nodes of other clusters at the join addresses, and at the addresses of
+// unreachable members, until ctx is done. Each such cluster grants the same locks as this one to
+// clients that take them for one cluster.
+func (m *Manager) WatchForeign(ctx context.Context) {
+	logged := map[string]time.Duration{}
+	for pause := joinPauseMax; clock.Pause(ctx, pause); {
+		if m.deps.Identity.Cluster() == "" {
+			continue
+		}
+		pause = foreignInterval
+		addrs := m.suspectAddresses(ctx)
+		errs := m.callEach(ctx, addrs)
+		var found []string
+		for i, addr := range addrs {
+			if !transport.IsForeign(errs[i]) {
+				delete(logged, addr)
+				continue
+			}
+			found = append(found, addr)
+			now := m.cfg.Clock.Mono()
+			if at, known := logged[addr]; !known || now-at >= foreignLogInterval {
+				logged[addr] = now
+				m.cfg.Logger.Error().Err(errs[i]).Str("peer", addr).Str("cluster", m.deps.Identity.Cluster()).
+					Msg("a node of another cluster has an address of this one, and both grant the same locks; " +
+						"start the node of the unwanted cluster with an empty data directory, or correct join")
+			}
+		}
+		m.mu.Lock()
+		m.foreign = found
+		m.mu.Unlock()
+	}
+}
+
+// callEach sends a request without effect to each address, and returns the errors in the same order.
+func (m *Manager) callEach(ctx context.Context, addrs []string) []error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	errs := make([]error, len(addrs))
+	var wg sync.WaitGroup
+	for i, addr := range addrs {
+		wg.Go(func() { _, errs[i] = leadersRPC.CallAddress(ctx, m.deps.Endpoint, addr, leadersRequest{}) })
+	}
+	wg.Wait()
+	return errs
+}
+
+// suspectAddresses returns the addresses of the join list and of the members, except those at which a
+// member responds.
+func (m *Manager) suspectAddresses(ctx context.Context) []string {
+	addrs := addressesOf(m.resolveJoin(ctx))
+	responding := []string{m.cfg.Self.PeerAddr}
+	for _, node := range m.deps.Router.State().Nodes {
+		switch {
+		case node.Status == placement.Left:
+		case m.deps.Status.Unreachable(node.ID):
+			addrs = append(addrs, node.PeerAddr)
+		default:
+			responding = append(responding, node.PeerAddr)
+		}
+	}
+	slices.Sort(addrs)
+	return slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return slices.Contains(responding, addr) })
+}
+
+// Foreign returns the addresses at which the last check found a node of another cluster.
+func (m *Manager) Foreign() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.foreign
+}
