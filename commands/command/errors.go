@@ -159,8 +159,8 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 			QuoteArg(lock.Name, 128), max(lock.Permits, 1)))
 	}
 	if dump, ok := o.(*op.Dump); ok && s == op.ReadLimit {
-		return resp.Error(fmt.Sprintf("ERR collection '%s' is too large to copy or rename (limit %d bytes; see transaction-bytes-max)",
-			QuoteArg(op.ClientName(dump.Key), 128), min(dump.MaxBytes, collection.ReadBytesMax)))
+		return resp.Error(fmt.Sprintf("ERR collection '%s' is too large to copy or rename until the upgrade is finalized "+
+			"(limit %d bytes; see transaction-bytes-max)", QuoteArg(op.ClientName(dump.Key), 128), dump.MaxBytes))
 	}
 	if k := o.Kind(); (k == op.KindHistory || k == op.KindHistoryBefore) && s == op.TooLarge {
 		return resp.Error("ERR the key's history is too large for one reply (use COUNT)")
@@ -168,7 +168,7 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {
 		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", QuoteArg(next.Name, 128), next.Count))
 	}
-	if text := cmp.Or(hashText(s, o, l.ValueBytes), collectionText(s, o)); text != "" {
+	if text := cmp.Or(hashText(s, o), collectionText(s, o)); text != "" {
 		return resp.Error(text)
 	}
 	text, ok := StatusText[s]
@@ -183,8 +183,8 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 }
 
 // hashText returns the reply for a status that hash operations word differently, or "".
-func hashText(s op.Status, o op.Op, limit int) string {
-	switch o.(type) {
+func hashText(s op.Status, o op.Op) string {
+	switch o := o.(type) {
 	case *op.HashIncr, *op.HashIncrFloat:
 		switch s {
 		case op.NotInteger:
@@ -194,7 +194,7 @@ func hashText(s op.Status, o op.Op, limit int) string {
 		}
 	case *op.HashGet:
 		if s == op.TooLarge {
-			return "ERR " + TooLarge("reply", limit)
+			return "ERR " + TooLarge("reply", int(o.MaxBytes))
 		}
 	}
 	return ""

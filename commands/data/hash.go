@@ -60,13 +60,6 @@ func hashRows() []command.Row {
 
 func valueLimit(p *command.Parser) uint64 { return uint64(p.Limits.ValueBytes) }
 
-// checkHashBytes limits the total size of the fields and values in one command.
-func checkHashBytes(p *command.Parser, bytes int) {
-	if bytes > p.Limits.ValueBytes {
-		p.Fail("ERR " + command.TooLarge("value", p.Limits.ValueBytes))
-	}
-}
-
 func parseHSet(reply command.ReplyFunc) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		if len(p.Args)%2 == 0 {
@@ -75,32 +68,25 @@ func parseHSet(reply command.ReplyFunc) func(p *command.Parser) command.Request 
 		}
 		o := &op.HashSet{Key: p.Name(), MaxBytes: valueLimit(p)}
 		o.Fields = make([]op.Field, 0, len(p.Args)/2)
-		size := 0
 		for p.More() {
-			f := op.Field{Name: p.Next(), Value: p.Next()}
-			size += len(f.Name) + len(f.Value)
-			o.Fields = append(o.Fields, f)
+			o.Fields = append(o.Fields, op.Field{Name: p.Value(), Value: p.Value()})
 		}
-		checkHashBytes(p, size)
 		return command.One(o, reply)
 	}
 }
 
 func parseHSetNX(p *command.Parser) command.Request {
-	o := &op.HashSet{Key: p.Name(), Fields: []op.Field{{Name: p.Next(), Value: p.Next()}}, IfNone: true, MaxBytes: valueLimit(p)}
-	checkHashBytes(p, len(o.Fields[0].Name)+len(o.Fields[0].Value))
+	o := &op.HashSet{Key: p.Name(), Fields: []op.Field{{Name: p.Value(), Value: p.Value()}}, IfNone: true, MaxBytes: valueLimit(p)}
 	return command.One(o, command.ReplyDone)
 }
 
 func parseHIncrBy(p *command.Parser) command.Request {
-	o := &op.HashIncr{Key: p.Name(), Field: p.Next(), Delta: p.Int(), MaxBytes: valueLimit(p)}
-	checkHashBytes(p, len(o.Field))
+	o := &op.HashIncr{Key: p.Name(), Field: p.Value(), Delta: p.Int(), MaxBytes: valueLimit(p)}
 	return command.One(o, command.ReplyInt)
 }
 
 func parseHIncrByFloat(p *command.Parser) command.Request {
-	o := &op.HashIncrFloat{Key: p.Name(), Field: p.Next(), MaxBytes: valueLimit(p)}
-	checkHashBytes(p, len(o.Field))
+	o := &op.HashIncrFloat{Key: p.Name(), Field: p.Value(), MaxBytes: valueLimit(p)}
 	text := p.Next()
 	by, ok := command.ParseFloat(text)
 	switch {
@@ -147,7 +133,7 @@ func parseHStrlen(p *command.Parser) command.Request {
 }
 
 func parseHMGet(p *command.Parser) command.Request {
-	o := &op.HashGet{Key: p.Lookup(), Fields: p.Words(), MaxBytes: valueLimit(p)}
+	o := &op.HashGet{Key: p.Lookup(), Fields: p.Words(), MaxBytes: uint64(p.Limits.ReplyBytes)}
 	return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
 		items := a.First().Items
 		w.Array(len(items))

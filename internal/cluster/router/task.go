@@ -176,7 +176,14 @@ func findBatch(batches []*batch, id uint32) *batch {
 	return nil
 }
 
+// errOversized is the interim error of a batch whose only operation must run in a transaction.
+var errOversized = errors.New("the operation on a collection exceeds a log entry")
+
 func (t *task) submit(b *batch) {
+	if b.bytes > EntryBytesMax && op.Is(b.ops[0], op.Paged) {
+		b.err = errOversized
+		return
+	}
 	if b.bytes > EntryBytesMax {
 		b.err = fmt.Errorf("%w: the request is too large (limit %d bytes)", ErrTooLarge, EntryBytesMax)
 		return
@@ -195,6 +202,9 @@ func (t *task) submit(b *batch) {
 }
 
 func (t *task) await(b *batch) ([]op.Result, error) {
+	if b.err == errOversized {
+		return []op.Result{{Status: op.Oversized}}, nil
+	}
 	if b.err != nil {
 		return nil, b.err
 	}
