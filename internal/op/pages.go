@@ -4,16 +4,18 @@ const (
 	KindDump       Kind = 100
 	KindRestore    Kind = 101
 	KindSweepPages Kind = 102
+	KindStagePages Kind = 103
 )
 
 func init() {
 	register[Dump](Info{Name: "Dump", Flags: Paged, MinVersion: V2})
 	register[Restore](Info{Name: "Restore", Flags: Paged, MinVersion: V2})
 	register[SweepPages](Info{Name: "SweepPages", Flags: Deletes | Unsampled, MinVersion: V2})
+	register[StagePages](Info{Name: "StagePages", Flags: Unsampled, MinVersion: V3})
 }
 
-// Dump reads a key of any type with all its pages. Result: Found, ExpireAt, Key,
-// and Value is the input for Restore; or ReadLimit for a collection that is larger than MaxBytes.
+// Dump reads a key of any type in a transaction. Result: Found, ExpireAt, Key, and Value is the input
+// for Restore; or ReadLimit for a collection that is larger than MaxBytes and cannot be staged.
 type Dump struct {
 	read
 	Key      []byte
@@ -28,7 +30,7 @@ func (o *Dump) wire(w *wire) {
 	w.uint(&o.MaxBytes)
 }
 
-// Restore is PutRaw for a value that Dump returned.
+// Restore is PutRaw for a value that Dump has returned in the same transaction.
 type Restore struct{ PutRaw }
 
 func (*Restore) Kind() Kind { return KindRestore }
@@ -47,4 +49,26 @@ func (o *SweepPages) size() int    { return headBytes + len(o.Key) + fieldsSize(
 func (o *SweepPages) wire(w *wire) {
 	w.bytes(&o.Key)
 	list(w, &o.Subs, w.bytes)
+}
+
+// StagePages writes pages of a generation that no head refers to yet. Result: Done, and TS is their
+// timestamp.
+type StagePages struct {
+	write
+	Key   []byte
+	Pages []Field // the Name.Sub and the content of each page
+}
+
+func (*StagePages) Kind() Kind     { return KindStagePages }
+func (o *StagePages) Target() Name { return Name{Space: SpacePage, Key: o.Key} }
+func (o *StagePages) size() int {
+	n := headBytes + len(o.Key)
+	for i := range o.Pages {
+		n += fieldBytes + len(o.Pages[i].Name) + len(o.Pages[i].Value)
+	}
+	return n
+}
+func (o *StagePages) wire(w *wire) {
+	w.bytes(&o.Key)
+	list(w, &o.Pages, w.field)
 }

@@ -12,8 +12,10 @@ import (
 // A transaction may be larger than a log entry. The coordinator sends its prewrites, validations
 // and resolutions in chunks, one chunk after the other. A chunk would fit into one entry even if
 // all its names were in one partition, so the limits of a transaction do not depend on the layout.
+// A chunk of writes or resolutions has at most about 500 names, because the other writes of a
+// partition wait while it is applied.
 const (
-	writesChunkBytes = 2 << 20   // by writeWeight
+	writesChunkBytes = 1 << 20   // by writeWeight
 	namesChunkBytes  = 256 << 10 // by nameWeight
 	// chunkTime is what each writesChunkBytes adds to the deadline of a commit.
 	chunkTime = 250 * time.Millisecond

@@ -24,7 +24,7 @@ func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
 	if err := t.locks.confirm(ctx); err != nil {
 		return 0, err
 	}
-	p := newCommit(ctx, t, swept)
+	p := newCommit(ctx, t, max(swept, t.set.pages.stagedAt))
 	at, err := p.prepare()
 	if err != nil {
 		p.record.abort()
@@ -44,9 +44,10 @@ type commit struct {
 	extra  time.Duration // added to Options.Deadline for a large transaction
 }
 
-// newCommit collects the writes and reads of t. swept is the result of deleteExpired.
-func newCommit(ctx context.Context, t *tx, swept op.Timestamp) *commit {
-	p := &commit{t: t, ctx: ctx, record: txnRecord{c: t.c, id: t.start}, since: max(t.snap, swept)}
+// newCommit collects the writes and reads of t. If t has written versions before its commit, which are
+// staged pages and the tombstones of expired names, then none is newer than early. Otherwise early is 0.
+func newCommit(ctx context.Context, t *tx, early op.Timestamp) *commit {
+	p := &commit{t: t, ctx: ctx, record: txnRecord{c: t.c, id: t.start}, since: max(t.snap, early)}
 	for _, n := range t.set.order {
 		if n.written {
 			p.writes = append(p.writes, n.write())
@@ -54,10 +55,10 @@ func newCommit(ctx context.Context, t *tx, swept op.Timestamp) *commit {
 		}
 		// A prewrite detects newer versions, but not that a tombstone was collected. Revisions then
 		// restart, and the client was given a wrong one. So validate tombstones that are
-		// overwritten too. If the prewrite must accept the tombstones of expired names, it misses
-		// versions between the snapshot and these, so validate all names.
+		// overwritten too. If the prewrite must accept early versions, it misses others
+		// between the snapshot and these, so validate all names.
 		deleted := n.seen.TS > 0 && !n.seen.Live
-		if !n.isPage() && (!n.written || deleted || swept > 0) {
+		if !n.isPage() && (!n.written || deleted || early > 0) {
 			p.reads = append(p.reads, n.seen)
 		}
 	}

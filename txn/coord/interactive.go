@@ -138,6 +138,9 @@ func (x *Tx) run(ctx context.Context, fn func(d Doer) error) error {
 	if err == nil {
 		err = x.tx.err
 	}
+	if err == nil {
+		err = x.tx.flushBuffer(ctx)
+	}
 	if err != nil {
 		x.tx.set.undoStep(errors.Is(err, errTooLarge))
 		x.tx.err = nil

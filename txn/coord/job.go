@@ -96,5 +96,8 @@ func (t *tx) run(ctx context.Context, j *Job) (done bool, err error) {
 	if err := j.Run(t); err != nil {
 		return false, err
 	}
+	if t.err == nil {
+		t.err = t.flushBuffer(ctx)
+	}
 	return t.err == nil, t.err
 }

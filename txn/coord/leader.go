@@ -9,6 +9,7 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
 )
 
@@ -139,7 +140,8 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 			o.Reply = l.reply
 		}
 	}
-	if op.Size(o) > l.c.o.BytesMax {
+	withinBudget := len(records) == 0 || collection.WithinBudget(t.set.pages.reads, t.set.pageWrites)
+	if op.Size(o) > l.c.o.BytesMax || !withinBudget {
 		return op.Result{}, errDeclined
 	}
 	res, err := l.commit(ctx, latch, o, records)
@@ -251,6 +253,7 @@ func (a *atLeader) readPages(ctx context.Context, ids []op.Name) error {
 		if err != nil {
 			return err
 		}
+		a.t.set.pages.reads++
 		a.t.set.pages.put(id, n.record.Value)
 	}
 	return nil
@@ -315,7 +318,7 @@ func (a *atLeader) admit(o op.Op) error {
 			return a.t.NeedTimestamps()
 		}
 	}
-	if op.Is(o, op.Standalone) {
+	if op.Is(o, op.Standalone) || op.Size(o) > a.t.c.o.BytesMax {
 		return errDeclined
 	}
 	return nil

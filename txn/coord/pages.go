@@ -16,7 +16,8 @@ import (
 // Every change of a collection writes its key, and a transaction reads the key before any page. The
 // key therefore stands for the pages: the transaction reads them from its snapshot without locking
 // or validating them, and writes them without reading them first. Only written pages are in the
-// working set, and they do not count as keys.
+// working set, and they do not count as keys. They get there from the collection.Buffer: at the end of
+// a step or of the transaction, and when the buffer is full.
 
 func (n *name) isPage() bool { return n.id.Space == op.SpacePage }
 
@@ -29,6 +30,8 @@ type pageCache struct {
 	bytes       int
 	reads       int    // requests for pages
 	generations uint64 // generations that the transaction has started
+	buffer      collection.Buffer
+	stagedAt    op.Timestamp // timestamp of the last pages that the transaction has staged, or 0
 }
 
 func (c *pageCache) clear() { c.values, c.bytes = nil, 0 }
@@ -42,7 +45,7 @@ func (c *pageCache) put(id op.Name, value []byte) {
 	c.bytes += len(key) + len(value)
 }
 
-// readPages adds pages to the cache.
+// readPages adds pages of one generation to the cache.
 func (t *tx) readPages(ctx context.Context, ids []op.Name) error {
 	if t.leader != nil {
 		return t.leader.readPages(ctx, ids)
@@ -52,7 +55,11 @@ func (t *tx) readPages(ctx context.Context, ids []op.Name) error {
 	if c.bytes > t.c.o.WorkingBytesMax/2 {
 		c.clear()
 	}
-	out, err := t.readVersions(ctx, t.snap, ids)
+	at := t.snap
+	if collection.StagedAt(ids[0].Sub) > at { // Only the transaction's own copy can be that new.
+		at = c.stagedAt
+	}
+	out, err := t.readVersions(ctx, at, ids)
 	for i := range out {
 		if out[i].Status != op.OK {
 			return fmt.Errorf("%w: reading a page of key %q failed with status %d", router.ErrFault, ids[i].Key, out[i].Status)
@@ -113,6 +120,60 @@ func (v view) NewGeneration() uint64 {
 	return uint64(v.t.start) + v.t.set.pages.generations - 1
 }
 
+// Buffer implements collection.Remote.
+func (v view) Buffer() *collection.Buffer { return &v.t.set.pages.buffer }
+
+// bufferBytesMax is the size at which the buffer is flushed, unless the transaction's limit is small.
+const bufferBytesMax = 8 << 20
+
+// flushFullBuffer calls flushBuffer if the buffer is full.
+func (t *tx) flushFullBuffer(ctx context.Context) error {
+	limit := min(bufferBytesMax, t.c.o.WorkingBytesMax/8)
+	if t.leader != nil {
+		limit = min(limit, t.c.o.BytesMax)
+	}
+	if t.set.pages.buffer.Bytes() <= limit {
+		return nil
+	}
+	return t.flushBuffer(ctx)
+}
+
+// flushBuffer moves the changed pages from the buffer to the working set.
+func (t *tx) flushBuffer(ctx context.Context) error {
+	if t.set.pages.buffer.Bytes() == 0 {
+		return nil
+	}
+	err := t.set.pages.buffer.Flush(view{t: t, ctx: ctx, now: t.start})
+	if t.leader != nil && (err != nil || !collection.WithinBudget(0, t.set.pageWrites)) {
+		return errDeclined
+	}
+	return err
+}
+
+// BeginStaging implements collection.Remote.
+func (v view) BeginStaging() (op.Timestamp, error) {
+	if v.t.leader != nil {
+		return 0, errDeclined
+	}
+	now, err := v.t.c.router.Now(v.ctx, 1)
+	if err != nil {
+		return 0, err
+	}
+	v.t.set.expireAt(now.Add(collection.StagingMilli))
+	return now, nil
+}
+
+// Stage implements collection.Remote. After an error the generation is never used, so it does not
+// matter whether the pages were written.
+func (v view) Stage(o *op.StagePages) error {
+	out := []op.Outcome{v.t.c.do(v.ctx, o)}
+	if err := phaseError(out); err != nil {
+		return err
+	}
+	v.t.set.pages.stagedAt = out[0].TS
+	return nil
+}
+
 // flattenOwnWrites replaces the heads that the transaction has added to a page of a scan.
 func (t *tx) flattenOwnWrites(ctx context.Context, items []op.Item) (err error) {
 	for i := range items {
@@ -127,15 +188,21 @@ func (t *tx) flattenOwnWrites(ctx context.Context, items []op.Item) (err error) 
 	return nil
 }
 
+// requestCopies bounds the pages that hold the elements of an operation, as a multiple of its size. A
+// sorted set stores a member twice, and a page has an overhead. RunOversized allows that much beyond
+// Options.WorkingBytesMax, so that the size of a request is limited only by request-bytes-max.
+const requestCopies = 4
+
 // RunOversized runs one operation that its partition has rejected as op.Oversized. A read runs on
 // the snapshot at the timestamp, or on a fresh one for mvcc.Latest. A write runs as a transaction,
 // and its result has Txn to show that.
 func (c *Coordinator) RunOversized(ctx context.Context, at op.Timestamp, o op.Op) (out op.Outcome) {
 	if !o.ReadOnly() {
-		_, err := c.Transact(ctx, nil, func(tx Doer) error {
-			out = tx.Do(ctx, []op.Op{o})[0]
+		_, err := c.Run(ctx, &Job{Keys: [][]byte{o.Target().Key}, Run: func(d Doer) error {
+			d.(*tx).set.allowed = requestCopies * op.Size(o)
+			out = d.Do(ctx, []op.Op{o})[0]
 			return out.Err
-		})
+		}})
 		if err != nil {
 			return op.Outcome{Err: err}
 		}

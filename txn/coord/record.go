@@ -111,7 +111,13 @@ func (r txnRecord) resolve(ctx context.Context, end Status) bool {
 	if op.Unlisted(r.names) {
 		return r.resolveUnlisted(ctx, end)
 	}
-	for chunk := range chunks(r.names, namesChunkBytes, nameWeight) {
+	return r.resolveNames(ctx, r.names, end)
+}
+
+// resolveNames is resolve for a list of names.
+func (r txnRecord) resolveNames(ctx context.Context, names []op.Name, end Status) bool {
+	weight := func(n op.Name) int { return max(nameWeight(n), namesChunkBytes/router.ResolveNamesMax) }
+	for chunk := range chunks(names, namesChunkBytes, weight) {
 		if !r.resolveChunk(ctx, chunk, end) {
 			return false
 		}
@@ -131,7 +137,7 @@ func (r txnRecord) resolveUnlisted(ctx context.Context, end Status) bool {
 				return false
 			}
 		case len(out.Txn.Names) > 0:
-			if !r.resolveChunk(ctx, out.Txn.Names, end) {
+			if !r.resolveNames(ctx, out.Txn.Names, end) {
 				return false
 			}
 		case fsm.IsEnd(to):

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -58,6 +59,9 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 			out[i].Result, t.err = t.one(ctx, o)
 			resultBytes += op.ResultSize(&out[i].Result)
 		}
+		if t.err == nil {
+			t.err = t.flushFullBuffer(ctx)
+		}
 		if t.err == nil && resultBytes > t.c.o.WorkingBytesMax {
 			t.err = fmt.Errorf("%w: the transaction is too large (its replies exceed %d bytes)", errTooLarge, t.c.o.WorkingBytesMax)
 		}
@@ -83,6 +87,8 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		return t.count(ctx, &o.Count, o.DB)
 	case *op.DeleteRange:
 		return t.deleteRange(ctx, o)
+	case *op.Restore: // The pages that it reads are not part of a reply, and the cache is bounded.
+		ctx = router.WithMeter(ctx, nil)
 	case *op.Version:
 		return t.version(ctx, o)
 	case *op.Get:

@@ -14,14 +14,16 @@ type workingSet struct {
 	names          map[string]*name // by keyOf
 	order          []*name          // in order of first use
 	scans          []op.ScannedRange
-	earliestExpiry op.Timestamp // earliest expiry that a scan returned, or 0
+	earliestExpiry op.Timestamp // the transaction must commit before it, unless it is 0
 
-	cache     valueCache
-	pages     pageCache
-	bytes     int         // approximate memory use, without the caches
-	writes    int         // number of names written, without pages
-	undoLog   []undoEntry // changes of the current step, oldest first
-	stepStart savepoint   // reads before the current step
+	cache      valueCache
+	pages      pageCache
+	bytes      int         // approximate memory use, without the caches
+	writes     int         // number of names written, without pages
+	pageWrites int         // number of pages written
+	allowed    int         // bytes by which the transaction may exceed Options.WorkingBytesMax
+	undoLog    []undoEntry // changes of the current step, oldest first
+	stepStart  savepoint   // reads before the current step
 }
 
 func newWorkingSet(limits *Options) workingSet {
@@ -109,12 +111,20 @@ func (s *workingSet) logUndo(n *name) {
 // write sets the pending write of a name.
 func (s *workingSet) write(n *name, r mvcc.Record) error {
 	s.logUndo(n)
-	if !n.written && !n.isPage() {
-		s.writes++
+	if !n.written {
+		s.countWrite(n, 1)
 	}
 	s.bytes += len(r.Value) - len(n.next.Value)
 	n.next, n.written = r, true
 	return s.checkLimits()
+}
+
+func (s *workingSet) countWrite(n *name, delta int) {
+	if n.isPage() {
+		s.pageWrites += delta
+	} else {
+		s.writes += delta
+	}
 }
 
 func (s *workingSet) unwrite(n *name) {
@@ -130,7 +140,7 @@ type savepoint struct {
 	earliestExpiry      op.Timestamp
 }
 
-// beginStep starts a step that undoStep can revert.
+// beginStep starts a step that undoStep can revert. The buffer of pages must have been flushed.
 func (s *workingSet) beginStep() {
 	for _, was := range s.undoLog {
 		was.n.undoable = false
@@ -144,15 +154,15 @@ func (s *workingSet) beginStep() {
 // error may reveal them. With unread they are dropped too, for a step that exceeded the memory
 // limit and so revealed nothing.
 func (s *workingSet) undoStep(unread bool) {
+	s.pages.buffer.Clear()
 	for i := len(s.undoLog) - 1; i >= 0; i-- {
 		was := &s.undoLog[i]
 		s.bytes += len(was.next.Value) + len(was.events) - len(was.n.next.Value) - len(was.n.events)
 		switch {
-		case was.n.isPage():
 		case was.n.written && !was.written:
-			s.writes--
+			s.countWrite(was.n, -1)
 		case was.written && !was.n.written:
-			s.writes++
+			s.countWrite(was.n, 1)
 		}
 		was.n.next, was.n.written, was.n.events = was.next, was.written, was.events
 	}
@@ -179,7 +189,7 @@ func (s *workingSet) checkLimits() error {
 	switch o := s.limits; {
 	case s.writes > o.NamesMax:
 		return fmt.Errorf("%w: the transaction is too large (it writes more than %d keys); split it", errTooLarge, o.NamesMax)
-	case s.bytes > o.WorkingBytesMax:
+	case s.bytes > o.WorkingBytesMax+s.allowed:
 		return fmt.Errorf("%w: the transaction is too large (its keys and new values need more than %d bytes; see transaction-bytes-max)",
 			errTooLarge, o.WorkingBytesMax)
 	}
@@ -193,11 +203,16 @@ func (s *workingSet) recordScan(r op.ScannedRange, items []op.Item) error {
 		s.bytes += nameBytes + len(r.Prefix) + len(r.Start) + len(r.End)
 	}
 	for i := range items {
-		if e := items[i].ExpireAt; e > 0 && (s.earliestExpiry == 0 || e < s.earliestExpiry) {
-			s.earliestExpiry = e
-		}
+		s.expireAt(items[i].ExpireAt)
 	}
 	return s.checkLimits()
+}
+
+// expireAt makes a commit at or after a timestamp conflict. It ignores 0.
+func (s *workingSet) expireAt(at op.Timestamp) {
+	if at > 0 && (s.earliestExpiry == 0 || at < s.earliestExpiry) {
+		s.earliestExpiry = at
+	}
 }
 
 // keys returns the keys of the names in the working set.

@@ -48,7 +48,7 @@ func (c *Collector) sweepPages(ctx context.Context, r *partition.Replica) {
 }
 
 // pageFinder finds the next abandoned pages of one key. It seeks past the pages of a live
-// collection, and past those of a key that a transaction is writing.
+// collection, and past those that a transaction is writing or staging.
 type pageFinder struct {
 	view  *mvcc.At
 	end   []byte // the storage key at which the partition's pages end
@@ -91,13 +91,21 @@ func (f *pageFinder) skip(n op.Name) (to []byte) {
 			return f.end
 		}
 	}
+	staging := collection.StagingPrefix(n.Sub, f.view.Now())
 	switch {
 	case f.blocked:
 		return afterPages(f.key)
 	case f.live != nil && bytes.HasPrefix(n.Sub, f.live):
-		return storage.AppendCurrent(nil, op.Name{Space: op.SpacePage, Key: f.key, Sub: storage.PrefixEnd(nil, f.live)})
+		return afterGeneration(f.key, f.live)
+	case staging != nil:
+		return afterGeneration(f.key, staging)
 	}
 	return nil
+}
+
+// afterGeneration returns the first storage key after the pages of a key whose Name.Sub has a prefix.
+func afterGeneration(key, prefix []byte) []byte {
+	return storage.AppendCurrent(nil, op.Name{Space: op.SpacePage, Key: key, Sub: storage.PrefixEnd(nil, prefix)})
 }
 
 // afterPages returns the first storage key after the pages of a key.

@@ -81,8 +81,11 @@ func pushTxn(ctx context.Context, r *Router, intent *op.Intent) (*op.TxnState, e
 	return out.Txn, out.Err
 }
 
-// resolveIntents resolves an intent, together with the other intents in its partition that the
-// record lists. If the record lists none, it resolves a page of those that follow the intent.
+// ResolveNamesMax limits the names of one op.Resolve, which delays the other writes of its partition.
+const ResolveNamesMax = 500
+
+// resolveIntents resolves an intent, together with the next intents in its partition that the record
+// lists. If the record lists none, it searches the partition for them.
 func resolveIntents(ctx context.Context, r *Router, intent *op.Intent, state *op.TxnState) error {
 	names := []op.Name{intent.Name}
 	id := r.Partition(intent.Name)
@@ -95,8 +98,9 @@ func resolveIntents(ctx context.Context, r *Router, intent *op.Intent, state *op
 			others = out.Txn.Names
 		}
 	}
-	for _, n := range others {
-		if !n.Equal(intent.Name) && r.Partition(n) == id {
+	next := slices.IndexFunc(others, intent.Name.Equal) + 1
+	for _, n := range slices.Concat(others[next:], others[:max(next-1, 0)]) {
+		if len(names) < ResolveNamesMax && r.Partition(n) == id {
 			names = append(names, n)
 		}
 	}

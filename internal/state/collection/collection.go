@@ -114,6 +114,8 @@ func (c *base) grow(bytes int) { c.bytes, c.changed = c.bytes+bytes, true }
 // open decodes a key's record. An empty value is an empty collection.
 func open(v mvcc.View, key []byte, kind op.Type, value []byte) *base {
 	c := &base{kind: kind, pages: newPager(v, key)}
+	c.pages.sizes = sizesOf(kind, v.Version())
+	c.pages.spend(decodeWork)
 	if !IsHead(kind, value) {
 		c.reset()
 		c.loadFlat(value)
@@ -121,7 +123,7 @@ func open(v mvcc.View, key []byte, kind op.Type, value []byte) *base {
 	}
 	h, err := decodeHead(value)
 	check(err)
-	c.pages.generation, c.pages.lastPage, c.pages.lastStored = h.generation, h.lastPage, h.lastPage
+	c.pages.resume(h.generation, h.lastPage)
 	c.bytes, c.lastOrder = int(h.bytes), h.lastOrder
 	c.makeTrees()
 	if len(h.roots) != len(c.trees) {
@@ -149,8 +151,13 @@ func use(v mvcc.View, key []byte, kind op.Type, fn func(*base) op.Result) (res o
 	}
 	return guarded(func() op.Result {
 		c := open(v, key, kind, rec.Value)
+		defer c.pages.rollBack()
 		c.record, c.found = rec, found
+		opened := c.pages.generation
 		res := fn(c)
+		if res.Status == op.OK && !c.changed && IsHead(kind, rec.Value) && c.pages.generation == opened {
+			c.pages.retain()
+		}
 		if res.Status != op.OK || !c.changed || !found && c.Len() == 0 {
 			return res
 		}
@@ -188,7 +195,7 @@ func (c *base) checkSize() op.Status {
 func (c *base) save() uint64 {
 	v, name := c.pages.view, op.Key(c.pages.key)
 	if c.Len() == 0 {
-		c.pages.flush()
+		c.pages.save()
 		rev, err := v.Delete(name)
 		check(err)
 		return rev
@@ -204,13 +211,13 @@ func (c *base) save() uint64 {
 	return rec.Rev
 }
 
-// flush writes the pages and returns the head.
+// flush saves the pages and returns the head.
 func (c *base) flush() []byte {
 	h := head{generation: c.pages.generation, lastPage: c.pages.lastPage, bytes: uint64(c.bytes), lastOrder: c.lastOrder}
 	for i := range c.trees {
 		h.roots = append(h.roots, c.trees[i].root.encode())
 	}
-	c.pages.flush()
+	c.pages.save()
 	return h.encode()
 }
 

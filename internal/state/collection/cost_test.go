@@ -1,6 +1,8 @@
 package collection
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"math/rand/v2"
 	"testing"
 
@@ -96,5 +98,58 @@ func BenchmarkChange(b *testing.B) {
 				change(b, v, op.TypeSortedSet, func(c *base) { add(c, 2*r.IntN(n), r.IntN(2*n)) })
 			}
 		})
+	}
+}
+
+// queueBytes returns the bytes that one job writes when it passes through a queue with a backlog.
+// Every version that it writes ends up in the history.
+func queueBytes(t *testing.T, kind op.Type, backlog int, push func(c *base, i int), pop func(*base)) int {
+	const jobs = 2000
+	v := newView()
+	change(t, v, kind, func(c *base) {
+		for i := range backlog {
+			push(c, i)
+		}
+	})
+	v.work = work{}
+	for i := backlog; i < backlog+jobs; i++ {
+		change(t, v, kind, func(c *base) { push(c, i) })
+		change(t, v, kind, pop)
+	}
+	return (v.work.writtenBytes + recordBytes*v.work.writes) / jobs
+}
+
+// The figures in docs/operations/sizing.md come from this test.
+func TestBytesPerJob(t *testing.T) {
+	job := long(200)
+	rpush := func(c *base, _ int) { (&List{c}).Insert(c.Len(), job) }
+	lpush := func(c *base, _ int) { (&List{c}).Insert(0, job) }
+	lpop := func(c *base) { (&List{c}).RemoveRange(0, 1) }
+	rpop := func(c *base) { (&List{c}).RemoveRange(c.Len()-1, c.Len()) }
+	zadd := func(c *base, i int) {
+		(&SortedSet{c}).Set(fmt.Appendf(nil, "%x", sha256.Sum256(element(i)))[:36], 1.7e12+float64(i))
+	}
+	zaddInOrder := func(c *base, i int) { (&SortedSet{c}).Set(fmt.Appendf(nil, "%036d", i), float64(i)) }
+	zpop := func(c *base) { (&SortedSet{c}).RemoveRange(0, 1) }
+	for _, c := range []struct {
+		name    string
+		kind    op.Type
+		push    func(*base, int)
+		pop     func(*base)
+		backlog int
+		want    int
+	}{
+		{"RPUSH, LPOP", op.TypeList, rpush, lpop, 10, 943},
+		{"RPUSH, LPOP", op.TypeList, rpush, lpop, 1000, 1264},
+		{"RPUSH, LPOP", op.TypeList, rpush, lpop, 100_000, 1780},
+		{"LPUSH, RPOP", op.TypeList, lpush, rpop, 100_000, 1771},
+		{"ZADD, ZPOPMIN", op.TypeSortedSet, zadd, zpop, 100, 2032},
+		{"ZADD, ZPOPMIN", op.TypeSortedSet, zadd, zpop, 100_000, 4467},
+		{"ZADD in order, ZPOPMIN", op.TypeSortedSet, zaddInOrder, zpop, 100, 1964},
+		{"ZADD in order, ZPOPMIN", op.TypeSortedSet, zaddInOrder, zpop, 100_000, 3231},
+	} {
+		if got := queueBytes(t, c.kind, c.backlog, c.push, c.pop); got != c.want {
+			t.Errorf("%s behind %d: %d bytes, want %d", c.name, c.backlog, got, c.want)
+		}
 	}
 }

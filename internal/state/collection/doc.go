@@ -15,6 +15,8 @@
 //  3. Deleting or replacing the head abandons the pages of its generation. Sweep deletes them later.
 //  4. A collection has at least one element. Removing the last one deletes the key.
 //  5. The stored bytes depend only on the operations, so they are the same on every replica.
+//  6. A page may still hold elements that were removed from an end of the tree. Its parent says how
+//     many (trim.go).
 //
 // Cluster version 1 stores a hash or list as one flat value (flat.go). Such a value is read as it
 // is and converted by its first change at version 2.

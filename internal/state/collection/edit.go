@@ -40,6 +40,11 @@ func (t *tree) remove(p path, n int) {
 		t.pages.free(it.key().page)
 		t.pages.free(it.value().page)
 	}
+	cut := t.trimFor(p, n)
+	if cut != (trim{}) {
+		t.trim(p, cut)
+		return
+	}
 	at.node.splice(at.index, at.index+n)
 	t.repair(p, -n, fillEvenly)
 }
@@ -60,15 +65,16 @@ func (t *tree) removeRange(from, to int) {
 // repair restores the counts and node sizes along a path whose leaf has gained added items.
 func (t *tree) repair(p path, added int, how fill) {
 	t.count += added
+	t.pages.spend(len(p) * editWork)
 	for depth := len(p) - 1; depth > 0; depth-- {
 		n, parent, i := p[depth].node, p[depth-1].node, p[depth-1].index
-		if added != 0 {
+		if added != 0 || n.dirty && parent.items[i].trim() != (trim{}) {
 			parent.setCount(i, parent.items[i].count()+added)
 		}
-		switch limit, _ := n.limits(); {
+		switch limit, _ := t.pages.sizes.limits(n); {
 		case len(n.items) == 0:
 			t.removeChild(parent, i)
-		case n.overfull():
+		case t.pages.sizes.overfull(n):
 			t.split(parent, i, how)
 		case added < 0 && n.bytes < limit/4:
 			if !t.merge(parent, i-1) {
@@ -89,9 +95,9 @@ func (t *tree) repairRoot(how fill) {
 		t.root = t.pages.child(t.root, 0)
 		t.pages.free(page)
 	}
-	for t.root.overfull() {
+	for t.pages.sizes.overfull(t.root) {
 		root := &node{height: t.root.height + 1}
-		root.splice(0, 0, childItem(t.count, text{}, t.pages.addNode(t.root)))
+		root.splice(0, 0, childItem(t.count, text{}, t.pages.addNode(t.root), trim{}))
 		t.split(root, 0, how)
 		t.root = root
 	}
@@ -114,7 +120,7 @@ func (t *tree) merge(parent *node, i int) bool {
 		return false
 	}
 	left, right := t.pages.child(parent, i), t.pages.child(parent, i+1)
-	if limit, _ := left.limits(); left.bytes+right.bytes > limit*3/4 {
+	if limit, _ := t.pages.sizes.limits(left); left.bytes+right.bytes > limit*3/4 {
 		return false
 	}
 	gone := parent.items[i+1]
@@ -145,7 +151,7 @@ func (t *tree) split(parent *node, i int, how fill) {
 		} else if t.keyed {
 			key = t.separator(n.items[bounds[k]-1].key(), part.items[0].key())
 		}
-		added[k] = childItem(part.count(), key, t.pages.addNode(part))
+		added[k] = childItem(part.count(), key, t.pages.addNode(part), trim{})
 	}
 	n.splice(bounds[0], len(n.items))
 	parent.setCount(i, n.count())
@@ -154,7 +160,7 @@ func (t *tree) split(parent *node, i int, how fill) {
 
 // cuts returns the ascending indexes at which the later parts of an overfull node start.
 func (t *tree) cuts(n *node, how fill) (at []int) {
-	limit, fewest := n.limits()
+	limit, fewest := t.pages.sizes.limits(n)
 	target := limit
 	if how == fillEvenly {
 		target = n.bytes/((n.bytes+limit-1)/limit) + 1

@@ -116,6 +116,7 @@ func (c *base) flat() []byte {
 func (c *base) loadFlat(value []byte) {
 	all, err := FlatStrings(value)
 	check(err)
+	c.pages.spend(len(all) / itemsPerWork)
 	switch t := &c.trees[0]; {
 	case len(all) == 0:
 		return

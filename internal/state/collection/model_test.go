@@ -59,8 +59,12 @@ func (m *modelRun) name() string {
 
 func (m *modelRun) adds() bool { return m.growing == (m.r.IntN(10) > 0) }
 
+// span returns a short range. From version 3 on, it often lies at an end, where removals are trims.
 func (m *modelRun) span() (from, to int) {
 	from = m.r.IntN(len(m.model) + 1)
+	if m.v.rules >= op.V3 {
+		from = []int{from, 0, max(len(m.model)-m.r.IntN(4), 0)}[m.r.IntN(3)]
+	}
 	return from, min(len(m.model), from+m.r.IntN(12))
 }
 
@@ -168,8 +172,12 @@ func (m *modelRun) sortedSet(z *SortedSet) {
 }
 
 // step runs one operation with several changes.
-func (m *modelRun) step() {
-	res, err := use(m.v.next(), key, m.kind, func(c *base) op.Result {
+func (m *modelRun) step() { m.stepOn(m.v.next(), op.OK) }
+
+// stepOn is step on a view of m.v, for an operation that ends with a status.
+func (m *modelRun) stepOn(v mvcc.View, status op.Status) {
+	before := slices.Clone(m.model)
+	res, err := use(v, key, m.kind, func(c *base) op.Result {
 		for range 1 + m.r.IntN(12) {
 			switch m.kind {
 			case op.TypeHash:
@@ -184,10 +192,13 @@ func (m *modelRun) step() {
 			m.equal("Len", c.Len(), len(m.model))
 		}
 		m.height = max(m.height, int(c.trees[0].root.height))
-		return op.Result{}
+		return op.Result{Status: status}
 	})
-	if err != nil || res.Status != op.OK {
+	if err != nil || res.Status != status {
 		m.t.Fatalf("status %d, error %v", res.Status, err)
+	}
+	if status != op.OK {
+		m.model = before
 	}
 }
 
@@ -274,11 +285,12 @@ func TestConversion(t *testing.T) {
 	}
 }
 
+func putRaw(v mvcc.View, o *op.PutRaw) (op.Result, error) {
+	_, err := v.Put(op.Key(o.Key), mvcc.Record{Type: o.Type, Value: o.Value})
+	return op.Result{Done: true}, err
+}
+
 func TestDumpAndRestore(t *testing.T) {
-	put := func(v mvcc.View, o *op.PutRaw) (op.Result, error) {
-		_, err := v.Put(op.Key(o.Key), mvcc.Record{Type: o.Type, Value: o.Value})
-		return op.Result{Done: true}, err
-	}
 	for _, kind := range kinds {
 		m := newRun(t, kind, 3, 50)
 		m.cycle(400, func() {
@@ -287,7 +299,7 @@ func TestDumpAndRestore(t *testing.T) {
 			res, err := Dump(m.v, &op.Dump{Key: key, MaxBytes: BytesMax})
 			m.equal("the error of Dump", err, nil)
 			pages := len(m.v.rows) - 1
-			_, err = Restore(m.v.next(), &op.PutRaw{Key: key, Type: kind, Value: res.Value}, put)
+			_, err = Restore(m.v.next(), &op.PutRaw{Key: key, Type: kind, Value: res.Value}, putRaw)
 			m.equal("the error of Restore", err, nil)
 			m.equal("the number of abandoned pages", m.v.unreachable(), pages)
 			m.v.sweep(t)
@@ -299,17 +311,37 @@ func TestDumpAndRestore(t *testing.T) {
 // Replicas must store the same bytes, also if they run different builds. A change of this digest
 // needs a new cluster version.
 func TestEncodingIsPinned(t *testing.T) {
-	sum := sha256.New()
-	for _, kind := range kinds {
-		m := newRun(t, kind, 4, 40)
-		m.cycle(500, func() {
-			for _, sub := range slices.Sorted(maps.Keys(m.v.rows)) {
-				fmt.Fprintf(sum, "%x %x\n", sub, m.v.rows[sub].Value)
-			}
-		})
+	for rules, want := range map[op.ClusterVersion]string{op.V2: "4d7cce9b9160a108a015cdfe", op.V3: "328a69345ff0398fe26cdba2"} {
+		sum := sha256.New()
+		for _, kind := range kinds {
+			m := newRun(t, kind, 4, 40)
+			m.v.rules = rules
+			m.cycle(500, func() {
+				for _, sub := range slices.Sorted(maps.Keys(m.v.rows)) {
+					fmt.Fprintf(sum, "%x %x\n", sub, m.v.rows[sub].Value)
+				}
+			})
+		}
+		if got := fmt.Sprintf("%x", sum.Sum(nil)[:12]); got != want {
+			t.Errorf("version %d: the digest of the stored records is %s, want %s", rules.Number(), got, want)
+		}
 	}
-	const want = "4d7cce9b9160a108a015cdfe"
-	if got := fmt.Sprintf("%x", sum.Sum(nil)[:12]); got != want {
-		t.Errorf("the digest of the stored records is %s, want %s", got, want)
+}
+
+// The pages of version 2 are larger and have no trims. Version 3 reads and changes them, and a
+// transaction that began at version 2 may then meet its pages.
+func TestPagesOfBothVersionsMix(t *testing.T) {
+	for _, kind := range kinds {
+		m := newRun(t, kind, 6, 10)
+		m.v.rules = op.V2
+		m.cycle(800, func() {
+			for i := range 300 {
+				m.v.rules = []op.ClusterVersion{op.V3, op.V3, op.V2}[i%3]
+				m.growing = i/20%2 == 1
+				m.step()
+			}
+			m.compare()
+			m.v.rules = op.V3
+		})
 	}
 }

@@ -6,7 +6,24 @@ import (
 	"slices"
 
 	"kahuna/internal/base/codec"
+	"kahuna/internal/op"
 )
+
+// nodeSizes are the sizes in bytes above which nodes split.
+type nodeSizes struct{ leaf, inner int }
+
+// sizesOf returns the node sizes of a type. Lists and sorted sets serve as queues, where every
+// change leaves the old versions of a path in the history, so they have small nodes. Such a leaf
+// also fits into its record, which saves the store a row.
+func sizesOf(kind op.Type, rules op.ClusterVersion) nodeSizes {
+	switch {
+	case rules >= op.V3 && kind == op.TypeList:
+		return nodeSizes{leaf: 1000, inner: 350}
+	case rules >= op.V3 && kind == op.TypeSortedSet:
+		return nodeSizes{leaf: 750, inner: 350}
+	}
+	return nodeSizes{leaf: leafBytesMax, inner: innerBytesMax}
+}
 
 // These sizes trade the bytes that one change writes against the number of pages. They shape the
 // stored trees, so changing one needs a new cluster version.
@@ -63,9 +80,9 @@ func cutText(b []byte) (t text, rest []byte, ok bool) {
 // item is an encoded entry of a node: a number, a key and a value. It is immutable.
 //
 // In a leaf their meaning depends on the type of the collection. In an inner node, the number
-// counts the elements below a child, the value is the child's page number, and the key is a lower
-// bound of the child's keys. The key of an inner node's first item is empty, as are all keys of a
-// list.
+// counts the elements below a child, the value is the child's page number followed by its trim if it
+// has one, and the key is a lower bound of the child's keys. The key of an inner node's first item is
+// empty, as are all keys of a list.
 type item []byte
 
 func newItem(number uint64, key, value text) item {
@@ -73,9 +90,13 @@ func newItem(number uint64, key, value text) item {
 	return appendText(appendText(binary.AppendUvarint(b, number), key), value)
 }
 
-func childItem(count int, key text, page uint64) item {
-	var b [binary.MaxVarintLen64]byte
-	return newItem(uint64(count), key, text{inline: binary.AppendUvarint(b[:0], page)})
+func childItem(count int, key text, page uint64, cut trim) item {
+	var b [3 * binary.MaxVarintLen64]byte
+	value := binary.AppendUvarint(b[:0], page)
+	if cut != (trim{}) {
+		value = binary.AppendUvarint(binary.AppendUvarint(value, uint64(cut.front)), uint64(cut.back))
+	}
+	return newItem(uint64(count), key, text{inline: value})
 }
 
 func (it item) number() uint64 {
@@ -122,9 +143,11 @@ func prefixedBytes(n int) int { return n + (bits.Len(uint(n)|1)+6)/7 }
 type node struct {
 	height     byte // 0 for a leaf
 	items      []item
-	bytes      int // encoded size of the items
-	dirty      bool
+	bytes      int  // encoded size of the items
+	dirty      bool // the node differs from its page by more than a trim
 	prefetched bool
+	rewritten  bool   // the page is a pending write of the same log operation
+	usedBy     uint64 // the last operation of a Buffer that has used the node
 }
 
 func decodeNode(b []byte) (n *node, ok bool) {
@@ -181,23 +204,23 @@ func (n *node) splice(from, to int, items ...item) {
 
 // setKey replaces the key of an inner node's item.
 func (n *node) setKey(i int, key text) {
-	n.splice(i, i+1, childItem(n.items[i].count(), key, n.items[i].child()))
+	n.splice(i, i+1, childItem(n.items[i].count(), key, n.items[i].child(), n.items[i].trim()))
 }
 
-// setCount replaces the count of an inner node's item.
+// setCount replaces the count of an inner node's item. The child must be dirty, so it has no trim.
 func (n *node) setCount(i, count int) {
-	n.splice(i, i+1, childItem(count, n.items[i].key(), n.items[i].child()))
+	n.splice(i, i+1, childItem(count, n.items[i].key(), n.items[i].child(), trim{}))
 }
 
-// limits returns the size above which the node splits, and the fewest items of a full part.
-func (n *node) limits() (bytes, items int) {
+// limits returns the size above which a node splits, and the fewest items of a full part.
+func (s nodeSizes) limits(n *node) (bytes, items int) {
 	if n.height == 0 {
-		return leafBytesMax, 1
+		return s.leaf, 1
 	}
-	return innerBytesMax, innerItemsMin
+	return s.inner, innerItemsMin
 }
 
-func (n *node) overfull() bool {
-	bytes, items := n.limits()
+func (s nodeSizes) overfull(n *node) bool {
+	bytes, items := s.limits(n)
 	return n.bytes > bytes && len(n.items) >= 2*items
 }

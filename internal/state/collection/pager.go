@@ -22,11 +22,18 @@ type Remote interface {
 	// NewGeneration returns a number that it has not returned before. Other Views use Now, which
 	// differs for each of their operations.
 	NewGeneration() uint64
+	// Buffer returns the pages that the view's earlier operations have left decoded.
+	Buffer() *Buffer
+	// BeginStaging returns a fresh timestamp. The transaction must not commit later than
+	// StagingMilli after it.
+	BeginStaging() (op.Timestamp, error)
+	// Stage writes pages at once, outside the transaction. The view's later reads see them.
+	Stage(*op.StagePages) error
 }
 
 const (
-	// localReadBytesMax limits the pages that a write reads in the state machine, where it delays
-	// others. Beyond it the operation fails with mvcc.ErrNoRoom and must run on a Remote.
+	// localReadBytesMax limits the pages that a write without a Budget reads in the state machine.
+	// Beyond it the operation fails with mvcc.ErrNoRoom and must run on a Remote.
 	localReadBytesMax = 32 << 20
 	// replyReadBytesMax is the same limit for a read, whose result must fit into one response.
 	replyReadBytesMax = 8 << 20
@@ -71,17 +78,26 @@ func pageName(key []byte, generation, page uint64) op.Name {
 
 // pager reads the pages of one collection and buffers changes to them until flush.
 type pager struct {
-	view       mvcc.View
-	remote     Remote // nil unless view is one
-	key        []byte
-	generation uint64
-	lastPage   uint64 // the highest page number in use; numbers are not reused
-	lastStored uint64 // lastPage before the operation
+	view     mvcc.View
+	remote   Remote  // nil unless view is one
+	budget   *Budget // nil unless view is a Budgeted
+	key      []byte
+	sizes    nodeSizes
+	lastPage uint64 // the highest page number in use; numbers are not reused
+	readRoom int    // bytes that the operation may still read
 
-	nodes    map[uint64]*node  // read or created
-	texts    map[uint64][]byte // new long keys and values
-	freed    []uint64          // stored pages to delete
-	readRoom int               // bytes that the operation may still read
+	pageSet
+	undo undoLog
+}
+
+// pageSet holds the pages of one generation that are in memory.
+type pageSet struct {
+	generation uint64
+	lastStored uint64            // the highest page number that the view may have
+	nodes      map[uint64]*node  // read or created
+	texts      map[uint64][]byte // new long keys and values
+	textBytes  int               // size of texts
+	freed      []uint64          // stored pages to delete
 }
 
 func newPager(v mvcc.View, key []byte) pager {
@@ -89,6 +105,8 @@ func newPager(v mvcc.View, key []byte) pager {
 	switch v := v.(type) {
 	case Remote:
 		p.remote, p.readRoom = v, ReadBytesMax
+	case *Budgeted:
+		p.budget = v.Budget
 	case *mvcc.At:
 		p.readRoom = replyReadBytesMax
 	}
@@ -106,43 +124,52 @@ func (p *pager) restart() {
 	if next == p.generation {
 		next++
 	}
-	p.generation, p.lastPage, p.lastStored = next, 0, 0
-	p.nodes, p.texts, p.freed = nil, nil, nil
+	p.rollBack()
+	p.pageSet, p.lastPage = pageSet{generation: next}, 0
 }
 
 func (p *pager) damaged(page uint64, why string) {
 	check(fmt.Errorf("%w: page %d of generation %d of key %q %s", ErrDamaged, page, p.generation, p.key, why))
 }
 
-func (p *pager) read(page uint64) []byte {
+// read returns a stored page. rewritten reports whether it is a pending write of the same log
+// operation, which the store has no part in.
+func (p *pager) read(page uint64) (content []byte, rewritten bool) {
 	rec, found, err := p.view.Get(p.name(page))
 	check(err)
 	if !found {
 		p.damaged(page, "is missing")
 	}
-	if p.readRoom -= len(rec.Value); p.readRoom < 0 {
-		if p.remote != nil {
-			check(errReadLimit)
-		}
+	rewritten = rec.TS >= p.view.Now()
+	p.spendOnPage(pageReadWork, len(rec.Value), rewritten)
+	p.readRoom -= len(rec.Value)
+	if p.readRoom < 0 && p.remote != nil {
+		check(errReadLimit)
+	}
+	if p.readRoom < 0 {
 		check(mvcc.ErrNoRoom)
 	}
-	return rec.Value
+	return rec.Value, rewritten
 }
 
 // child returns the child of an inner node.
 func (p *pager) child(parent *node, i int) *node {
-	page := parent.items[i].child()
+	it := parent.items[i]
+	page := it.child()
 	if n := p.nodes[page]; n != nil {
 		if n.height != parent.height-1 {
 			p.damaged(page, "has two parents")
 		}
+		p.undo.saveNode(page, n)
 		return n
 	}
 	p.prefetch(parent)
-	n, ok := decodeNode(p.read(page))
-	if !ok || n.height != parent.height-1 || n.count() != parent.items[i].count() {
+	content, rewritten := p.read(page)
+	n, ok := decodeNode(content)
+	if !ok || n.height != parent.height-1 || !n.applyTrim(it.trim()) || n.count() != it.count() {
 		p.damaged(page, "does not match its parent")
 	}
+	n.rewritten = rewritten
 	p.cache(page, n)
 	return n
 }
@@ -151,6 +178,7 @@ func (p *pager) cache(page uint64, n *node) {
 	if p.nodes == nil {
 		p.nodes = map[uint64]*node{}
 	}
+	n.usedBy = p.undo.operation
 	p.nodes[page] = n
 }
 
@@ -207,6 +235,8 @@ func (p *pager) newText(b []byte, limit, prefix int) text {
 	}
 	p.lastPage++
 	p.texts[p.lastPage] = b
+	p.textBytes += len(b)
+	p.spend(len(b) / bytesPerWork)
 	return text{inline: b[:prefix], page: p.lastPage, size: len(b)}
 }
 
@@ -218,7 +248,7 @@ func (p *pager) load(t text) []byte {
 	if b, ok := p.texts[t.page]; ok {
 		return b
 	}
-	b := p.read(t.page)
+	b, _ := p.read(t.page)
 	if len(b) != t.size {
 		p.damaged(t.page, "has the wrong length")
 	}
@@ -227,9 +257,20 @@ func (p *pager) load(t text) []byte {
 
 // free deletes a page. It ignores page 0, which an inline text has.
 func (p *pager) free(page uint64) {
-	delete(p.nodes, page)
-	delete(p.texts, page)
-	if page != 0 && page <= p.lastStored {
+	if page == 0 {
+		return
+	}
+	if n := p.nodes[page]; n != nil {
+		p.undo.saveNode(page, n)
+		delete(p.nodes, page)
+	}
+	if b, ok := p.texts[page]; ok {
+		p.undo.saveText(page, b)
+		p.textBytes -= len(b)
+		delete(p.texts, page)
+	}
+	if page <= p.lastStored {
+		p.spend(pageWriteWork)
 		p.freed = append(p.freed, page)
 	}
 }
@@ -245,11 +286,13 @@ func (p *pager) flush() {
 		_, err := p.view.Delete(p.name(page))
 		check(err)
 	}
+	p.spend(len(p.texts) * pageWriteWork)
 	for _, page := range slices.Sorted(maps.Keys(p.texts)) {
 		p.write(page, p.texts[page])
 	}
 	for _, page := range slices.Sorted(maps.Keys(p.nodes)) {
 		if n := p.nodes[page]; n.dirty {
+			p.spendOnPage(pageWriteWork, n.bytes, n.rewritten)
 			p.write(page, n.encode())
 		}
 	}

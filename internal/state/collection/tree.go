@@ -50,6 +50,7 @@ func (p path) atEdges() (first, last bool) {
 
 // seekRank returns the path to a rank. For t.count, that is the position after the last item.
 func (t *tree) seekRank(rank int) path {
+	t.pages.spend(seekWork)
 	p, n := make(path, 0, int(t.root.height)+1), t.root
 	for n.height > 0 {
 		i := 0
@@ -63,6 +64,7 @@ func (t *tree) seekRank(rank int) path {
 
 // seekKey returns the path to a key, or to the position at which it would be inserted.
 func (t *tree) seekKey(key []byte) (p path, found bool) {
+	t.pages.spend(seekWork)
 	p, n := make(path, 0, int(t.root.height)+1), t.root
 	for n.height > 0 {
 		i := sort.Search(len(n.items)-1, func(i int) bool { return t.compare(key, n.items[i+1].key()) < 0 })
@@ -103,6 +105,7 @@ func (t *tree) walk(from, to int, reverse, loads bool) iter.Seq[item] {
 		for from <= rank && rank < to {
 			p := t.seekRank(rank)
 			leaf := p.leaf().node
+			t.pages.spend(min(len(leaf.items), to-from) / itemsPerWork)
 			if loads {
 				t.pages.prefetch(leaf)
 			}

@@ -24,7 +24,7 @@ type memView struct {
 
 type work struct{ reads, writes, writtenBytes int }
 
-func newView() *memView { return &memView{rules: op.V2, rows: map[string]mvcc.Record{}} }
+func newView() *memView { return &memView{rules: op.V3, rows: map[string]mvcc.Record{}} }
 
 // next starts an operation.
 func (v *memView) next() *memView {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/internal/state/datatypes"
 	"kahuna/internal/state/hashes"
 	"kahuna/internal/state/keys"
@@ -26,6 +27,8 @@ type applier struct {
 	mergeLocks mergeLocks
 	dedup      dedupTable
 	work       mvcc.Working
+	budget     collection.Budget   // of the entry being applied
+	budgeted   collection.Budgeted // reused by runBudgeted
 
 	entry        *LogEntry         // the entry being applied
 	entryVersion op.ClusterVersion // its version, or op.V1 if it is from another term
@@ -59,7 +62,7 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 	}
 	done := 0
 	results := make([]op.Result, 0, total)
-	a.entry = &le
+	a.entry, a.budget = &le, collection.Budget{}
 	own := a.entryBatch(b)
 	ts := e.First
 	a.work.SetVersion(a.next.Version)
@@ -160,7 +163,11 @@ func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, err
 	}
 	b.writer.Version = a.next.Version
 	before := len(a.changes)
+	a.budget.BeginOperation()
 	r, err := b.bounded(a.execute(b, o, ts))
+	if errors.Is(err, collection.ErrOverBudget) {
+		r, err = op.Result{Status: a.overBudget(o)}, nil
+	}
 	if err == nil {
 		err = leases.Count(b.writer, a.changes[before:])
 	}
@@ -254,7 +261,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 // executeRule runs a read, or a rule on the working set.
 func (a *applier) executeRule(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
 	if o.ReadOnly() {
-		r, err := read(b, ts, a.next.Safe, a.next.Version, o)
+		r, err := a.read(b, o, ts)
 		if err != nil {
 			return r, err
 		}

@@ -12,6 +12,9 @@ func (a *applier) run(o op.Op) (op.Result, error) {
 	if a.next.Version >= op.V2 && isTimed(o.Target().Space) {
 		return runOn(leaseView{&a.work, a}, o)
 	}
+	if a.isBudgeted(o) {
+		return a.runBudgeted(&a.work, o)
+	}
 	return runOn(&a.work, o)
 }
 

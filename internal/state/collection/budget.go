@@ -1,0 +1,75 @@
+package collection
+
+import (
+	"errors"
+
+	"kahuna/mvcc"
+)
+
+// The state machine applies one entry at a time, so work on a collection delays all other writes of
+// the partition. From cluster version 3 on, the pager counts that work and interrupts an operation
+// that does too much. The count depends only on the stored pages and the operation, and not on
+// caches, so every replica interrupts the same operations. Changing these numbers needs a new cluster
+// version.
+//
+// A unit of work is roughly a microsecond.
+const (
+	operationWorkMax = 20_000
+	entryWorkMax     = 2 * operationWorkMax
+
+	pageReadWork  = 10
+	pageWriteWork = 20
+	decodeWork    = 2 // decoding or encoding a node
+	seekWork      = 1
+	editWork      = 1 // for each level of the tree
+	itemsPerWork  = 4 // that an iterator passes
+	bytesPerWork  = 512
+)
+
+// ErrOverBudget is returned by an operation that exceeds its Budget. It has changed nothing.
+var ErrOverBudget = errors.New("the operation does too much work on collections for a log entry")
+
+// Budget limits the work on collections in one log entry. The zero value is that of a new entry.
+type Budget struct {
+	spent int // by the entry
+	start int // spent when the operation began
+}
+
+// BeginOperation starts the next operation of the entry.
+func (b *Budget) BeginOperation() { b.start = b.spent }
+
+// Reduced reports whether earlier operations of the entry have left the current one less than it
+// would have alone.
+func (b *Budget) Reduced() bool { return b.start > entryWorkMax-operationWorkMax }
+
+// Budgeted is a View whose operations on collections are charged to a Budget.
+type Budgeted struct {
+	mvcc.View
+	Budget *Budget
+}
+
+// WithinBudget reports whether one log operation may validate and write these numbers of pages.
+func WithinBudget(read, written int) bool {
+	return read*pageReadWork+written*pageWriteWork <= operationWorkMax
+}
+
+// spend charges work to the budget, if there is one.
+func (p *pager) spend(work int) {
+	b := p.budget
+	if b == nil {
+		return
+	}
+	b.spent += work
+	if b.spent > min(b.start+operationWorkMax, entryWorkMax) {
+		b.spent = min(b.start+operationWorkMax, entryWorkMax)
+		check(ErrOverBudget)
+	}
+}
+
+// spendOnPage charges an access to a page. The store has no part in that if the page is rewritten.
+func (p *pager) spendOnPage(storeWork, bytes int, rewritten bool) {
+	if rewritten {
+		storeWork = decodeWork
+	}
+	p.spend(storeWork + bytes/bytesPerWork)
+}

@@ -1,0 +1,54 @@
+package collection
+
+import (
+	"errors"
+	"testing"
+
+	"kahuna/internal/op"
+)
+
+// Each kind of large operation is interrupted after a number of pages that does not depend on its size.
+func TestBudgetInterruptsLargeOperations(t *testing.T) {
+	const n = 120_000
+	list, set, sorted := filled(t, op.TypeList, n), filled(t, op.TypeSet, n), filled(t, op.TypeSortedSet, n)
+	for name, c := range map[string]struct {
+		v  *memView
+		fn func(*base)
+	}{
+		"search": {list, func(c *base) {
+			for range (&List{c}).Range(0, n, false) {
+			}
+		}},
+		"list range": {list, func(c *base) { (&List{c}).RemoveRange(10, n/2) }},
+		"rebuild":    {list, func(c *base) { (&List{c}).Keep(0, n/4) }},
+		"pushes": {list, func(c *base) {
+			for i := range n {
+				add(c, i, i)
+			}
+		}},
+		"members": {set, func(c *base) {
+			for i := range n / 2 {
+				(&Set{c}).Remove(element(4 * i))
+			}
+		}},
+		"score range": {sorted, func(c *base) { (&SortedSet{c}).RemoveRange(0, n/2) }},
+	} {
+		run := func(b *Budget, fn func(*base)) error {
+			b.BeginOperation()
+			_, err := use(&Budgeted{c.v.next(), b}, key, c.v.head().Type, func(c *base) op.Result { fn(c); return op.Result{} })
+			return err
+		}
+		var b Budget
+		c.v.work = work{}
+		err := run(&b, c.fn)
+		if !errors.Is(err, ErrOverBudget) || b.Reduced() || c.v.work.reads > operationWorkMax/pageReadWork || c.v.work.writes > 0 {
+			t.Errorf("%s: error %v after %+v", name, err, c.v.work)
+		}
+		if err := run(&b, func(c *base) { c.trees[0].seekRank(n / 2) }); err != nil {
+			t.Errorf("%s: a small operation after the large one failed: %v", name, err)
+		}
+		if err := run(&b, c.fn); !errors.Is(err, ErrOverBudget) || !b.Reduced() {
+			t.Errorf("%s: the entry's second large operation returned %v, with Reduced %v", name, err, b.Reduced())
+		}
+	}
+}
