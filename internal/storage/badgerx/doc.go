@@ -2,7 +2,8 @@
 // Badger's public API would lose safety or cost more than a tenth of a node's write throughput.
 //
 //   - checksum.go replaces y.ErrChecksumMismatch. Badger otherwise treats a damaged block as the
-//     end of its table and returns no error (TestChecksumMismatchIsCounted).
+//     end of its table and returns no error. The count of mismatches is per process
+//     (TestChecksumMismatchIsCounted).
 //   - memlog.go and files.go know Badger's file names and parse its memtable logs. DB.Sync does not
 //     sync immutable memtables, and Badger silently truncates a log at a damaged entry, so neither
 //     a checkpoint nor recovery can rely on it (TestMemLogFormat).
@@ -15,6 +16,10 @@
 //     (TestMissingTableAbortsCompaction).
 //   - logger.go recognises a failed compaction by its log text. Badger reports it in no other way
 //     (TestFailedCompactionIsReported).
+//   - logger.go also blocks a compaction at its debug message before each table. Badger has no API
+//     to pause or pace compactions (TestCompactionProgressIsReported).
+//   - memory.go drains the private pool of table builder buffers, and lowers MemTableSize after Badger
+//     has derived its transaction limit from it (TestMemoryTuningFindsItsFields).
 //   - txn.go sets the private field Txn.duplicateWrites, the only way to write a transaction in key
 //     order (TestSetInOrder), and repeats Badger's size rules (TestTxnLimits).
 //
