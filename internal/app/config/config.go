@@ -9,6 +9,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kahuna/commands/command"
@@ -80,8 +81,9 @@ type Config struct {
 	BackupEncryptionKey       string
 	BackupAlternateKey        string
 
-	given   map[string]string // the settings that a source has set, each with the file of its secret or ""
-	lowered []Value           // the defaults that the memory budget has lowered
+	given      map[string]string // the settings that a source has set, each with the file of its secret or ""
+	lowered    []Value           // the defaults that the memory budget has lowered
+	overridden []string          // see Overridden
 }
 
 // Default returns the default configuration.
@@ -104,6 +106,14 @@ func Default() *Config {
 func (c *Config) Given(key string) bool {
 	_, given := c.given[key]
 	return given
+}
+
+// Overridden describes each file of a secret that is set but not used.
+func (c *Config) Overridden() []string {
+	if c.ClusterSecretFile != "" && c.PeerTLSCertFile != "" {
+		return append(slices.Clone(c.overridden), "cluster-secret-file is overridden by peer TLS")
+	}
+	return c.overridden
 }
 
 // SecretFile returns the file from which a secret setting was read, or "".

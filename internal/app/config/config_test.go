@@ -47,6 +47,21 @@ func TestPrecedence(t *testing.T) {
 	}
 }
 
+func TestOverriddenSecretFile(t *testing.T) {
+	for flag, want := range map[string]string{
+		"requirepass":      `requirepass-file = "k.toml" is overridden by flag --requirepass`,
+		"requirepass-file": "", // the same file
+	} {
+		c, err := Load(given(map[string]string{flag: "k.toml"}, []string{"KAHUNA_REQUIREPASS_FILE=k.toml"}, "password"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(c.Overridden(), "; "); got != want {
+			t.Errorf("with --%s: got %q, want %q", flag, got, want)
+		}
+	}
+}
+
 func TestNothingSetIsTheDefault(t *testing.T) {
 	c, err := Load(given(nil, nil, ""))
 	if err != nil {

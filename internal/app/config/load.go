@@ -87,10 +87,14 @@ func (c *Config) noteGiven(key string, a assignment) {
 	if c.given == nil {
 		c.given = map[string]string{}
 	}
-	c.given[key] = ""
+	var file string
 	if a.key != key {
-		c.given[key], _ = CleanPath(a.text) // apply has reported an error.
+		file, _ = CleanPath(a.text) // apply has reported an error.
 	}
+	if earlier := c.given[key]; earlier != "" && earlier != file {
+		c.overridden = append(c.overridden, fmt.Sprintf("%s%s = %q is overridden by %s", key, FileSuffix, earlier, a.where))
+	}
+	c.given[key] = file
 }
 
 // apply applies the assignments of one source, which must not set a setting under two spellings.

@@ -66,9 +66,9 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLevel) {
 	n, cfg, log := k.node, k.cfg, k.log
 	k.loops = taskgroup.NewStopper(context.Background())
-	k.startCoordinator(cfg)
+	k.startCoordinator()
 	k.backups = k.newBackups(plan)
-	handler := commands.NewHandler(k.handlerOptions(cfg, ports, log, level))
+	handler := commands.NewHandler(k.handlerOptions(ports, level))
 	k.startSettings(handler)
 	k.handler.Store(handler)
 	k.background(func(ctx context.Context) {
@@ -120,8 +120,8 @@ func (k *kahunaNode) openCluster(cfg *config.Config, ports *ports, identity *mem
 }
 
 // startCoordinator starts the transaction coordinator and the lessor, which depends on it.
-func (k *kahunaNode) startCoordinator(cfg *config.Config) {
-	n := k.node
+func (k *kahunaNode) startCoordinator() {
+	n, cfg := k.node, k.cfg
 	options := cfg.Transactions
 	options.RecordsKept = cfg.GC.RecordRetention
 	options.Abandoned = n.GC().AbandonedTransactions
@@ -134,8 +134,9 @@ func (k *kahunaNode) startCoordinator(cfg *config.Config) {
 	k.lessor.Store(lessor.New(n.Router(), coordinator, k.leaseWaits))
 }
 
-func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLevel) commands.Options {
-	n, limits := k.node, cfg.Commands
+func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Options {
+	n, cfg := k.node, k.cfg
+	limits := cfg.Commands
 	limits.TransactionBytes = cfg.Transactions.WorkingBytesMax
 	return commands.Options{
 		Backend:   backend{k.coord, n, info(cfg, ports, k, time.Now())},
@@ -152,7 +153,7 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 		After:     time.After,
 		Hub:       k.hub,
 		Cursors:   k.cursors,
-		Scripts:   scriptOptions(cfg, n, log),
+		Scripts:   scriptOptions(cfg, n, k.log),
 		Auth:      auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: k.knowsCluster},
 		Audit:     k.audit,
 		Share:     k.settings.Set,

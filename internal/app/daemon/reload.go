@@ -50,6 +50,7 @@ func (r *reloader) run(ctx context.Context, reloads <-chan *config.Config) {
 // apply logs only the names of settings, because a value can be a password.
 func (r *reloader) apply(cfg *config.Config) {
 	var changed, pending []string
+	warnOfOverriddenFiles(cfg, r.log)
 	values := reloadable(cfg)
 	for _, v := range cfg.Values() {
 		if values[v.Key] == r.applied[v.Key] {

@@ -33,6 +33,7 @@ const readyPoll = 10 * time.Millisecond
 func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *config.Config) error {
 	r := &reloader{applied: reloadable(cfg)}
 	warnOfExposure(cfg, log.Logger)
+	warnOfOverriddenFiles(cfg, log.Logger)
 	logLoweredLimits(cfg, log.Logger)
 	fitClients(cfg, openFileLimit(), log.Logger)
 	ctx, cancel := context.WithCancel(ctx)

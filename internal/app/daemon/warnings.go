@@ -18,3 +18,10 @@ func warnOfExposure(cfg *config.Config, log zerolog.Logger) {
 		}
 	}
 }
+
+// warnOfOverriddenFiles warns about files that an operator would rotate in vain.
+func warnOfOverriddenFiles(cfg *config.Config, log zerolog.Logger) {
+	for _, text := range cfg.Overridden() {
+		log.Warn().Msg(text + ", so a change of the file has no effect; remove one of the two")
+	}
+}

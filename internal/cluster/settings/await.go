@@ -63,6 +63,10 @@ func (s *Service) awaitNode(ctx context.Context, node string, req awaitRequest) 
 	}
 	for {
 		_, err := awaitRPC.CallWithin(ctx, s.peers.Endpoint, node, awaitTimeout, req)
+		if rpc.IsUnknownKind(err) && req.key == recordKey {
+			s.deps.Logger.Warn().Str("node", node).
+				Msg("a node of release 1.1.0 ignores the settings of the cluster; send it the same CONFIG SET, or upgrade it")
+		}
 		if err == nil || rpc.IsUnknownKind(err) || !s.deps.Leads(node) {
 			return nil
 		}

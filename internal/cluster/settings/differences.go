@@ -46,7 +46,7 @@ func (s *Service) compare(state *placement.State) (all []Difference) {
 			c.report(c.declaring(func(own string) bool { return own != value }),
 				"on %s has no effect, because the cluster uses %q; correct it there, or change it with CONFIG SET", value)
 		case from == fromAgreement:
-			c.report(c.nodes(func(id string) bool { return c.valueIn(c.record.Nodes[id]) != value }),
+			c.report(c.nodes(func(id string) bool { return c.valueOf(id) != value }),
 				"on %s has no effect, because the cluster uses %q; set it on all nodes, or change it with CONFIG SET", value)
 		default:
 			c.withEachOther()
@@ -55,6 +55,8 @@ func (s *Service) compare(state *placement.State) (all []Difference) {
 	}
 	return all
 }
+
+func (c *comparison) valueOf(node string) string { return c.valueIn(c.record.Nodes[node]) }
 
 // nodes returns the members that have a declaration and match.
 func (c *comparison) nodes(match func(id string) bool) []string {
@@ -98,13 +100,13 @@ func (c *comparison) withEachOther() {
 	byValue := map[string][]string{}
 	var most []string
 	for _, id := range compared {
-		value := c.valueIn(c.record.Nodes[id])
+		value := c.valueOf(id)
 		byValue[value] = append(byValue[value], id)
 		if len(byValue[value]) > len(most) {
 			most = byValue[value]
 		}
 	}
-	others := slices.DeleteFunc(compared, func(id string) bool { return slices.Contains(most, id) })
+	others := slices.DeleteFunc(compared, func(id string) bool { return c.valueOf(id) == c.valueOf(most[0]) })
 	c.report(others, "on %s differs from that on %s; give all nodes the same value", c.names(most))
 }
 

@@ -87,6 +87,7 @@ type Service struct {
 	declared    bool   // the local replica's record equals view
 	values      Values // the current value of each setting
 	differences []Difference
+	logged      []Difference // since the last Configure
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -105,10 +106,10 @@ func (s *Service) Start(deps Deps, own Values) {
 	s.Configure(own)
 }
 
-// Configure replaces this node's configured values.
+// Configure replaces this node's configured values, and logs the differences again.
 func (s *Service) Configure(own Values) {
 	s.mu.Lock()
-	s.own = own
+	s.own, s.logged = own, nil
 	s.mu.Unlock()
 	_ = s.Refresh() // Run repeats it after the next change.
 	select {
@@ -228,11 +229,11 @@ func (s *Service) Refresh() error {
 	s.deps.RequirePassword(s.view.requiresPassword(s.deps.NodeID))
 	found := s.compare(state)
 	for _, d := range found {
-		if !slices.Contains(s.differences, d) {
+		if !slices.Contains(s.logged, d) {
 			s.deps.Logger.Warn().Str("setting", d.Setting).Msg(d.Text)
 		}
 	}
-	s.differences = found
+	s.differences, s.logged = found, found
 	return nil
 }
 
