@@ -77,6 +77,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	k.background(k.backups.Run)
 	k.background(n.Membership().WatchForeign)
 	k.health.Start(k.healthDeps(handler))
+	k.background(k.health.Run)
 	k.console = console.New(console.Options{Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log})
 	serving := cfg.Server
 	serving.Logger = log
@@ -286,7 +287,6 @@ func (k *kahunaNode) Close() error {
 func (k *kahunaNode) stopServices() {
 	k.console.Close()
 	k.audit.Flush()
-	k.health.Close()
 	k.loops.Stop()
 	k.lessor.Load().Close()
 	k.coord.Close()

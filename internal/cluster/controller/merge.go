@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/partition"
@@ -116,16 +116,12 @@ func (c *Controller) prepareMerge(ctx context.Context, members []string, req *me
 
 // callMembers sends a merge request to all members concurrently.
 func (c *Controller) callMembers(ctx context.Context, members []string, act mergeAction, req *mergeRequest) error {
-	errs := make([]error, len(members))
-	var wg sync.WaitGroup
-	for i, node := range members {
-		wg.Go(func() {
-			if _, err := c.callMember(ctx, node, act, req); err != nil {
-				errs[i] = fmt.Errorf("%s: %w", node, err)
-			}
-		})
-	}
-	wg.Wait()
+	errs := taskgroup.Map(members, func(node string) error {
+		if _, err := c.callMember(ctx, node, act, req); err != nil {
+			return fmt.Errorf("%s: %w", node, err)
+		}
+		return nil
+	})
 	return errors.Join(errs...)
 }
 

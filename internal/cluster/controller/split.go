@@ -80,7 +80,7 @@ func (c *Controller) executeSplit(ctx context.Context, r *partition.Replica, cha
 	} else {
 		// The child's log may start only after a checkpoint, and writes stall until then. A
 		// checkpoint now shortens that one. It is only an optimization, so errors are ignored.
-		_ = c.checkpointMembers(ctx, r)
+		c.checkpointMembers(ctx, r)
 	}
 	results, err := r.Write(ctx, fsm.RequestBatch{o})
 	if err != nil {
@@ -165,21 +165,15 @@ func (c *Controller) commitSplit(ctx context.Context, r *partition.Replica, chil
 	})
 }
 
-// checkpointMembers checkpoints the store of every member of a group.
-func (c *Controller) checkpointMembers(ctx context.Context, r *partition.Replica) error {
-	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
-	defer cancel()
-	var wg sync.WaitGroup
-	peers := r.Group().Status().Peers
-	errs := make([]error, len(peers))
-	for i, p := range peers {
-		if p.ID != c.cfg.NodeID {
-			wg.Go(func() { _, errs[i] = checkpointRPC.Call(ctx, c.deps.Endpoint, p.ID, rpc.Empty{}) })
+// checkpointMembers tries to checkpoint the store of every member of a group.
+func (c *Controller) checkpointMembers(ctx context.Context, r *partition.Replica) {
+	nodestatus.CallEach(ctx, memberIDs(r), func(ctx context.Context, node string) bool {
+		if node == c.cfg.NodeID {
+			return c.deps.Store.Checkpoint(nil) == nil
 		}
-	}
-	err := c.deps.Store.Checkpoint(nil)
-	wg.Wait()
-	return errors.Join(append(errs, err)...)
+		_, err := checkpointRPC.Call(ctx, c.deps.Endpoint, node, rpc.Empty{})
+		return err == nil
+	})
 }
 
 func (c *Controller) handleCheckpoint(context.Context, rpc.Empty) (rpc.Empty, error) {

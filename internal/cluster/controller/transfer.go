@@ -3,9 +3,11 @@ package controller
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
 )
 
@@ -56,31 +58,24 @@ func (c *Controller) DrainLeaders(ctx context.Context) {
 	wg.Wait()
 }
 
-// transferees returns the set of other voters of the groups that accept a leadership.
-func (c *Controller) transferees(ctx context.Context, led []*partition.Replica) *sync.Map {
-	asked, transferees := map[string]bool{c.cfg.NodeID: true}, new(sync.Map)
-	var wg sync.WaitGroup
+// transferees returns the other voters of the groups that accept a leadership.
+func (c *Controller) transferees(ctx context.Context, led []*partition.Replica) []string {
+	var voters []string
 	for _, r := range led {
 		for _, p := range r.Group().Status().Peers {
-			if !p.Voter || asked[p.ID] {
-				continue
+			if p.Voter && p.ID != c.cfg.NodeID && !slices.Contains(voters, p.ID) {
+				voters = append(voters, p.ID)
 			}
-			asked[p.ID] = true
-			wg.Go(func() {
-				if c.deps.Membership.AcceptsLeadership(ctx, p.ID) {
-					transferees.Store(p.ID, nil)
-				}
-			})
 		}
 	}
-	wg.Wait()
-	return transferees
+	refusing := nodestatus.CallEach(ctx, voters, c.deps.Membership.AcceptsLeadership)
+	return slices.DeleteFunc(voters, func(node string) bool { return slices.Contains(refusing, node) })
 }
 
 // transferAway tries each transferee in turn until one takes the leadership.
-func (c *Controller) transferAway(ctx context.Context, r *partition.Replica, transferees *sync.Map) {
+func (c *Controller) transferAway(ctx context.Context, r *partition.Replica, transferees []string) {
 	for _, p := range r.Group().Status().Peers {
-		if _, ok := transferees.Load(p.ID); !ok || !p.Voter {
+		if !p.Voter || !slices.Contains(transferees, p.ID) {
 			continue
 		}
 		err := r.TransferLeadership(ctx, p.ID)

@@ -3,9 +3,9 @@ package membership
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/transport"
@@ -55,13 +55,10 @@ func (m *Manager) WatchForeign(ctx context.Context) {
 func (m *Manager) callEach(ctx context.Context, addrs []string) []error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	errs := make([]error, len(addrs))
-	var wg sync.WaitGroup
-	for i, addr := range addrs {
-		wg.Go(func() { _, errs[i] = leadersRPC.CallAddress(ctx, m.deps.Endpoint, addr, leadersRequest{}) })
-	}
-	wg.Wait()
-	return errs
+	return taskgroup.Map(addrs, func(addr string) error {
+		_, err := leadersRPC.CallAddress(ctx, m.deps.Endpoint, addr, leadersRequest{})
+		return err
+	})
 }
 
 // suspectAddresses returns the addresses of the join list and of the members, except those at which a

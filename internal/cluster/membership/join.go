@@ -7,7 +7,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"kahuna/internal/base/clock"
@@ -155,19 +154,11 @@ func (m *Manager) announce(ctx context.Context) error {
 	if m.register(ctx) == nil {
 		return nil
 	}
-	m.announceToPeers(ctx)
-	return m.joinListed(ctx)
-}
-
-// announceToPeers sends a join request to every other member.
-func (m *Manager) announceToPeers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
-	defer cancel()
-	var wg sync.WaitGroup
-	for _, id := range m.deps.Status.Peers() {
-		wg.Go(func() { _, _ = joinRPC.Call(ctx, m.deps.Endpoint, id, m.request()) })
+	peers := rpc.Peers{Endpoint: m.deps.Endpoint, IDs: m.deps.Status.Peers}
+	for range joinRPC.Broadcast(ctx, peers, nodestatus.PollTimeout, m.request()) {
+		// A member records the address even if it cannot commit it.
 	}
-	wg.Wait()
+	return m.joinListed(ctx)
 }
 
 // request returns the join request of this node.

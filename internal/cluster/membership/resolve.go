@@ -3,7 +3,8 @@ package membership
 import (
 	"context"
 	"slices"
-	"sync"
+
+	"kahuna/internal/base/async/taskgroup"
 )
 
 // joinEntry is one item of the join list with its current addresses.
@@ -18,16 +19,13 @@ type joinEntry struct {
 func (m *Manager) resolveJoin(ctx context.Context) []joinEntry {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
 	defer cancel()
-	entries := make([]joinEntry, len(m.cfg.Join))
-	var wg sync.WaitGroup
-	for i, addr := range m.cfg.Join {
-		entries[i] = joinEntry{typed: addr, families: [][]string{{addr}}}
+	return taskgroup.Map(m.cfg.Join, func(addr string) joinEntry {
+		entry := joinEntry{typed: addr, families: [][]string{{addr}}}
 		if m.cfg.Resolve != nil && addr != m.cfg.Self.PeerAddr {
-			wg.Go(func() { entries[i].families, entries[i].err = m.cfg.Resolve(ctx, addr) })
+			entry.families, entry.err = m.cfg.Resolve(ctx, addr)
 		}
-	}
-	wg.Wait()
-	return entries
+		return entry
+	})
 }
 
 func addressesOf(entries []joinEntry) (addrs []string) {

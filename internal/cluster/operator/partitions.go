@@ -40,7 +40,7 @@ func (s *Service) Split(ctx context.Context, id uint32, at *op.Position) (child 
 		if err != nil {
 			return nil, err
 		}
-		if fsm.Compare(where, r.From) <= 0 || !fsm.IsEnd(r.To) && fsm.Compare(where, r.To) >= 0 {
+		if !r.SplitsAt(where) {
 			return nil, refused("the split point is not inside partition %d; PARTITION INFO %d shows its range", id, id)
 		}
 		child = o.State.NextID

@@ -363,10 +363,10 @@ func (c *cluster) checkSplit() {
 		r := &c.s.Ranges[i]
 		w := c.world
 		from, to := w.cell(r.From, false), w.cell(r.To, true)
-		if load := w.load[to] - w.load[from]; load > c.limits.SplitLoad*103/100 && inside(r, w.half(w.load, from, to)) && len(c.takers()) > 1 {
+		if load := w.load[to] - w.load[from]; load > c.limits.SplitLoad*103/100 && r.SplitsAt(w.half(w.load, from, to)) && len(c.takers()) > 1 {
 			c.t.Errorf("range %d has the load %d", r.ID, load)
 		}
-		if bytes := w.bytes[to] - w.bytes[from]; bytes > c.limits.SplitBytes && inside(r, w.half(w.bytes, from, to)) {
+		if bytes := w.bytes[to] - w.bytes[from]; bytes > c.limits.SplitBytes && r.SplitsAt(w.half(w.bytes, from, to)) {
 			c.t.Errorf("range %d has %d bytes", r.ID, bytes)
 		}
 	}

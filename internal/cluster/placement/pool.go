@@ -123,8 +123,8 @@ func (p *pool) firstEligible(zone []int, g *group, from int) int {
 	return -1
 }
 
-// clashes reports whether node n has the address of a target node other than without. Raft rejects
-// two members with one address.
+// clashes reports whether node n has the address of a target node other than without. At most one
+// of the two can be running.
 func (v *view) clashes(g *group, n, without int) bool {
 	for _, m := range g.wanted {
 		if m != without && v.nodes[m].addr == v.nodes[n].addr {

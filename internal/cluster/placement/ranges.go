@@ -31,6 +31,11 @@ func (s *State) Wanted(r *Range) int {
 	return r.Replication
 }
 
+// SplitsAt reports whether a split at a position leaves two ranges that are not empty.
+func (r *Range) SplitsAt(at op.Position) bool {
+	return fsm.Compare(at, r.From) > 0 && (fsm.IsEnd(r.To) || fsm.Compare(at, r.To) < 0) && at.Slot < op.Slots
+}
+
 // Find returns the range that contains a key. The result points into s.
 func (s *State) Find(name []byte) *Range {
 	return s.FindAt(op.Position{Slot: op.Slot(name), Name: name})

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"kahuna/internal/op"
-	"kahuna/internal/state/fsm"
 )
 
 // split splits ranges that are too large or have been too busy for SplitAfter, those furthest over
@@ -44,10 +43,10 @@ func (p *planner) excess(i int) (e excess, ok bool) {
 		return e, false
 	}
 	l := p.limits
-	if l.SplitBytes > 0 && g.load.Bytes >= l.SplitBytes && inside(r, g.load.HalfSize) {
+	if l.SplitBytes > 0 && g.load.Bytes >= l.SplitBytes && r.SplitsAt(g.load.HalfSize) {
 		return excess{g, g.load.HalfSize, g.load.Bytes * 100 / l.SplitBytes, "size is over the limit"}, true
 	}
-	if l.SplitLoad > 0 && g.load.OpsPerSec >= l.SplitLoad && g.load.Measured >= l.SplitAfter && inside(r, g.load.HalfLoad) && p.worthSplitting() {
+	if l.SplitLoad > 0 && g.load.OpsPerSec >= l.SplitLoad && g.load.Measured >= l.SplitAfter && r.SplitsAt(g.load.HalfLoad) && p.worthSplitting() {
 		return excess{g, g.load.HalfLoad, g.load.OpsPerSec * 100 / l.SplitLoad, "load is over the limit"}, true
 	}
 	return e, false
@@ -58,8 +57,4 @@ func (p *planner) excess(i int) (e excess, ok bool) {
 func (p *planner) worthSplitting() bool {
 	takers := p.count(func(n *node) bool { return n.live && n.active })
 	return takers > 1 && len(p.ranges())+p.changing < takers*p.limits.RangesPerNode
-}
-
-func inside(r *Range, at op.Position) bool {
-	return fsm.Compare(at, r.From) > 0 && (fsm.IsEnd(r.To) || fsm.Compare(at, r.To) < 0)
 }

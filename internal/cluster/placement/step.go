@@ -168,7 +168,7 @@ func (e *editor) split(step Step) error {
 	switch {
 	case err != nil:
 		return err
-	case fsm.Compare(step.At, r.From) <= 0 || !fsm.IsEnd(r.To) && fsm.Compare(step.At, r.To) >= 0 || step.At.Slot >= op.Slots:
+	case !r.SplitsAt(step.At):
 		return errors.New("the split point is not inside the partition's range")
 	case len(e.Ranges)+len(e.Changes) >= MaxRanges:
 		return fmt.Errorf("the limit of %d partitions is reached", len(e.Ranges))

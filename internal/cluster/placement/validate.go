@@ -191,8 +191,7 @@ func (s *State) checkChange(c *Change, at int, indexes map[uint32]int) error {
 		return nil
 	case c.Kind == Split:
 		_, taken := indexes[c.Other]
-		inside := fsm.Compare(c.At, r.From) > 0 && (fsm.IsEnd(r.To) || fsm.Compare(c.At, r.To) < 0) && c.At.Slot < op.Slots
-		if taken || c.Other == fsm.Meta || c.Other >= s.NextID || !inside {
+		if taken || c.Other == fsm.Meta || c.Other >= s.NextID || !r.SplitsAt(c.At) {
 			return fmt.Errorf("child %d exists, has an unallocated ID, or does not begin inside its parent", c.Other)
 		}
 		return nil

@@ -44,9 +44,6 @@ type Service struct {
 	traffic   trafficLog
 	resources map[string]Resources // the last that each other member has reported
 	quorumAt  time.Time            // when the meta group was last seen with a quorum
-
-	stop    context.CancelFunc
-	running sync.WaitGroup
 }
 
 var summaryRPC = rpc.NewJSONMethod[summaryRequest, summary](rpc.NodeSummary)
@@ -67,28 +64,18 @@ func New(endpoint *rpc.Endpoint) *Service {
 	return s
 }
 
-// Start begins to record traffic and events. The caller must call Close.
+// Start connects the service to its node. The caller must call Run.
 func (s *Service) Start(deps Deps) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var ctx context.Context
-	ctx, s.stop = context.WithCancel(context.Background())
 	s.deps = &deps
-	s.running.Go(func() { s.run(ctx) })
 }
 
-// Close stops recording.
-func (s *Service) Close() {
-	s.stop()
-	s.running.Wait()
-}
-
-func (s *Service) run(ctx context.Context) {
+// Run records traffic and events until ctx is done.
+func (s *Service) Run(ctx context.Context) {
 	for {
 		now := s.deps.Clock.Wall()
-		select {
-		case <-time.After(now.Truncate(SampleInterval).Add(SampleInterval).Sub(now)):
-		case <-ctx.Done():
+		if !clock.Pause(ctx, now.Truncate(SampleInterval).Add(SampleInterval).Sub(now)) {
 			return
 		}
 		traffic, v := s.deps.Traffic(), s.view(s.reachable)

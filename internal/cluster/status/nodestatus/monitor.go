@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
@@ -134,12 +135,7 @@ func (m *Monitor) PollMembers(ctx context.Context) {
 func CallEach(ctx context.Context, nodes []string, call func(ctx context.Context, node string) bool) (silent []string) {
 	ctx, cancel := context.WithTimeout(ctx, PollTimeout)
 	defer cancel()
-	responded := make([]bool, len(nodes))
-	var wg sync.WaitGroup
-	for i, node := range nodes {
-		wg.Go(func() { responded[i] = call(ctx, node) })
-	}
-	wg.Wait()
+	responded := taskgroup.Map(nodes, func(node string) bool { return call(ctx, node) })
 	for i, node := range nodes {
 		if !responded[i] {
 			silent = append(silent, node)

@@ -1,0 +1,14 @@
+package taskgroup
+
+import "sync"
+
+// Map calls f for all items concurrently, and returns the results in the order of the items.
+func Map[T, R any](items []T, f func(T) R) []R {
+	results := make([]R, len(items))
+	var running sync.WaitGroup
+	for i, item := range items {
+		running.Go(func() { results[i] = f(item) })
+	}
+	running.Wait()
+	return results
+}
