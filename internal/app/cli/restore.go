@@ -112,7 +112,7 @@ func neededOffline(c *invocation, s config.Setting) bool {
 	switch {
 	case strings.HasPrefix(s.Key, "backup-s3-"):
 		return slices.ContainsFunc(slices.Concat(c.args, c.rest), target.IsURL)
-	case s.Key == "backup-encryption-key":
+	case strings.HasPrefix(s.Key, "backup-encryption-key"):
 		return c.Command.Name != "recover"
 	}
 	return !s.Secret() && s.Key != "backup-target" && !strings.HasPrefix(s.Key, "cluster-secret")

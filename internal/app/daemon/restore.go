@@ -123,7 +123,7 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
 	// The node has no peers. A secret of its own keeps the machine's other users off its peer port.
-	cfg.ClusterSecretFile, cfg.ClusterSecretAlternateFile = filepath.Join(cfg.DataDir, "cluster-secret"), ""
+	cfg.ClusterSecretFile = filepath.Join(cfg.DataDir, "cluster-secret")
 	if err := os.WriteFile(cfg.ClusterSecretFile, []byte(rand.Text()), 0o600); err != nil {
 		return done, err
 	}
