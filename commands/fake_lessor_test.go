@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kahuna/internal/cluster/lessor"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -20,6 +21,10 @@ func newFakeLessor(f *fake) *lessor.Service {
 
 func (b fakeLeaseBackend) Try(ctx context.Context, ops []op.Op) []op.Outcome { return b.Do(ctx, ops) }
 func (b fakeLeaseBackend) Partition(op.Name) uint32                          { return 1 }
+
+func (b fakeLeaseBackend) Version() *clusterversion.Tracker {
+	return clusterversion.New(b.ClusterVersion())
+}
 
 func (b fakeLeaseBackend) Now(ctx context.Context, n int) (op.Timestamp, error) {
 	return b.Timestamps(ctx, n)

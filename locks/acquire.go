@@ -79,7 +79,7 @@ func (l *lock) reacquire(h *foundHold, requested *State, e expiry) (res op.Resul
 	case l.Shared == requested.Shared:
 		res, err = l.restartLease(h, e)
 	case l.Holders() == 1:
-		err = l.remove(h)
+		err = l.remove(h, op.EndUnlock)
 		if err == nil {
 			l.State = *requested
 			res, err = l.grant(h.Owner, e)

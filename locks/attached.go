@@ -13,13 +13,14 @@ func Attached(v mvcc.View, name, owner []byte, id op.LeaseID) (bool, error) {
 
 // ReleaseAttached removes an owner's hold if it is attached to a lease, and reports whether it was.
 // It also deletes a stale holder record of that lease.
-func ReleaseAttached(v mvcc.View, name, owner []byte, id op.LeaseID) (released bool, err error) {
+func ReleaseAttached(v mvcc.View, name, owner []byte, id op.LeaseID, cause op.EndCause) (released bool, err error) {
 	l, h, err := loadHold(v, name, owner)
 	if err != nil {
 		return false, err
 	}
-	if released = h != nil && h.Lease == id; released {
-		_, err = l.release(h)
+	released = h != nil && h.Lease == id
+	if released {
+		_, err = l.release(h, cause)
 	}
 	if err != nil || h != nil && h.index < 0 {
 		return released, err

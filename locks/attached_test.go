@@ -84,7 +84,7 @@ func TestReleaseAttached(t *testing.T) {
 			if got := f.ask(Attached, i, 7); got != want {
 				f.Errorf("owner %d is attached: %v", i, got)
 			}
-			if got := f.ask(ReleaseAttached, i, 7); got != want {
+			if got := f.ask(releaseRevoked, i, 7); got != want {
 				f.Errorf("owner %d was released: %v", i, got)
 			}
 		}
@@ -101,11 +101,11 @@ func TestReleaseAttachedDeletesStaleRecord(t *testing.T) {
 	}
 	f.run(&op.LockBreak{Name: name, AnyOwner: true})
 	f.share(0, 50, 0)
-	if f.ask(ReleaseAttached, 2, 8) || !f.hasRecord(2) {
+	if f.ask(releaseRevoked, 2, 8) || !f.hasRecord(2) {
 		t.Error("another lease ended the hold or deleted its record")
 	}
 	for i := range 2 {
-		if f.ask(ReleaseAttached, i, 7) || f.hasRecord(i) {
+		if f.ask(releaseRevoked, i, 7) || f.hasRecord(i) {
 			t.Errorf("the stale hold of owner %d counts as released, or its record is left", i)
 		}
 	}
@@ -120,7 +120,7 @@ func (undeletable) Delete(op.Name) (uint64, error) { return 0, mvcc.ErrNoRoom }
 func TestReleaseAttachedReportsFailure(t *testing.T) {
 	f := listed(t)
 	f.share(0, 0, 7)
-	if _, err := ReleaseAttached(undeletable{f.v}, name, f.owner(0), 7); !errors.Is(err, mvcc.ErrNoRoom) {
+	if _, err := releaseRevoked(undeletable{f.v}, name, f.owner(0), 7); !errors.Is(err, mvcc.ErrNoRoom) {
 		t.Errorf("got %v, want the View's error", err)
 	}
 }
@@ -177,4 +177,8 @@ func TestHolderRecordsStayOutOfReadSet(t *testing.T) {
 			t.Errorf("%T: %d gets and %d peeks, want 1 and %d (%v)", o, r.gets, r.peeks, peeks, err)
 		}
 	}
+}
+
+func releaseRevoked(v mvcc.View, name, owner []byte, id op.LeaseID) (bool, error) {
+	return ReleaseAttached(v, name, owner, id, op.EndRevoke)
 }

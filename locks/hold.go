@@ -1,17 +1,23 @@
 package locks
 
 import (
+	"cmp"
+
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
 
 // Release removes an owner's hold. Removing the last hold frees the lock.
 func Release(v mvcc.View, o *op.LockRelease) (op.Result, error) {
-	l, h, err := loadHold(v, o.Name, o.Owner)
+	return releaseOwner(v, o.Name, o.Owner, op.EndUnlock)
+}
+
+func releaseOwner(v mvcc.View, name, owner []byte, cause op.EndCause) (op.Result, error) {
+	l, h, err := loadHold(v, name, owner)
 	if h == nil {
 		return op.Result{}, err
 	}
-	return l.release(h)
+	return l.release(h, cause)
 }
 
 // Extend sets an owner's lease to end TTLMilli from now, which may shorten it. It detaches the
@@ -30,7 +36,7 @@ func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 // Break forcibly removes one holder or all holders.
 func Break(v mvcc.View, o *op.LockBreak) (op.Result, error) {
 	if !o.AnyOwner {
-		res, err := Release(v, &op.LockRelease{Name: o.Name, Owner: o.Owner})
+		res, err := releaseOwner(v, o.Name, o.Owner, op.EndBreak)
 		if res.Done {
 			res.Int = 1
 		}
@@ -42,6 +48,7 @@ func Break(v mvcc.View, o *op.LockBreak) (op.Result, error) {
 		return op.Result{}, err
 	}
 	l.State = State{}
+	l.endings.addRest(op.EndBreak)
 	return op.Result{Done: true, Int: int64(holders)}, l.save()
 }
 
@@ -52,7 +59,7 @@ func Expire(v mvcc.View, o *op.LockExpire) (op.Result, error) {
 	l, h, err := loadHold(v, o.Name, o.Owner)
 	switch {
 	case h != nil && h.Granted == o.Granted:
-		return l.release(h)
+		return l.release(h, cmp.Or(o.Cause, op.EndExpiry))
 	case err != nil || l.usesV1():
 		return op.Result{}, err
 	}
@@ -63,8 +70,8 @@ func Expire(v mvcc.View, o *op.LockExpire) (op.Result, error) {
 	return op.Result{}, err
 }
 
-func (l *lock) release(h *foundHold) (op.Result, error) {
-	if err := l.remove(h); err != nil {
+func (l *lock) release(h *foundHold, cause op.EndCause) (op.Result, error) {
+	if err := l.remove(h, cause); err != nil {
 		return op.Result{}, err
 	}
 	return op.Result{Done: true}, l.save()

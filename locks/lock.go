@@ -17,8 +17,9 @@ const inlineBytesMax = 4 << 10
 // must end with save.
 type lock struct {
 	State
-	v    mvcc.View
-	name []byte
+	v       mvcc.View
+	name    []byte
+	endings Endings // of the version that is being written
 }
 
 // foundHold is an owner's hold and the place where it is stored.
@@ -30,6 +31,9 @@ type foundHold struct {
 func load(v mvcc.View, name []byte) (lock, error) {
 	l := lock{v: v, name: name}
 	rec, held, err := v.Get(op.Lock(name))
+	if err == nil {
+		err = l.loadEndings()
+	}
 	if err != nil || !held {
 		return l, err
 	}
@@ -81,7 +85,9 @@ func (l *lock) update(h *foundHold) error {
 	return nil
 }
 
-func (l *lock) remove(h *foundHold) error {
+// remove ends a hold.
+func (l *lock) remove(h *foundHold, cause op.EndCause) error {
+	l.endings.add(&h.Hold.Hold, cause)
 	if h.index < 0 {
 		return l.unlink(&h.holder)
 	}
@@ -91,7 +97,12 @@ func (l *lock) remove(h *foundHold) error {
 
 // save writes the lock's record, or deletes it if no holder is left.
 func (l *lock) save() error {
-	if l.Holders() == 0 {
+	annotator := l.annotator()
+	switch {
+	case l.Holders() > 0:
+	case annotator != nil:
+		return annotator.DeleteWithValue(op.Lock(l.name), l.endings.prepend(nil))
+	default:
 		_, err := l.v.Delete(op.Lock(l.name))
 		return err
 	}
@@ -105,6 +116,9 @@ func (l *lock) save() error {
 		}
 	}
 	rec.Value = l.encode()
+	if annotator != nil {
+		rec.Value = l.endings.prepend(rec.Value)
+	}
 	_, err := l.v.Put(op.Lock(l.name), rec)
 	return err
 }

@@ -11,10 +11,11 @@ import (
 )
 
 // The first byte of a stored value. A state without start times and without a holder list is stored
-// as an op.LockState, whose first byte is neither of these. Cluster version 1 has only that format.
+// as an op.LockState, whose first byte is none of these. Cluster version 1 has only that format.
 const (
-	formatState  = 2
-	formatHolder = 3
+	formatState   = 2
+	formatHolder  = 3
+	formatEndings = 6 // 4 and 5 begin an op.LockState with leases
 )
 
 // Hold is a stored hold.
@@ -73,7 +74,11 @@ func (s *State) encode() []byte {
 
 // Decode decodes the record of a held lock. The owners alias the record's value.
 func Decode(rec mvcc.Record) (State, error) {
-	s, err := decodeState(rec.Value)
+	_, value, err := cutEndings(rec.Value)
+	if err != nil {
+		return State{}, err
+	}
+	s, err := decodeState(value)
 	if err != nil || rec.Type != op.TypeString || !s.valid() {
 		return State{}, ErrDamaged
 	}
@@ -157,9 +162,14 @@ func StartLeases(n op.Name, value []byte, since op.Timestamp, now int64) ([]byte
 		start(&h.Hold)
 		return h.encode(), err
 	}
+	endings, state, err := cutEndings(value)
+	if err != nil || len(state) == 0 {
+		return value, err // a tombstone
+	}
+	rec.Value = state
 	s, err := Decode(rec)
 	for i := range s.Holds {
 		start(&s.Holds[i])
 	}
-	return s.encode(), err
+	return endings.prepend(s.encode()), err
 }

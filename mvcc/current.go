@@ -1,10 +1,12 @@
 package mvcc
 
 import (
+	"bytes"
 	"crypto/sha256"
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // Current returns the newest version of a name, even if it is a tombstone or has expired. Its TS is
@@ -16,6 +18,24 @@ func Current(r Reader, n op.Name) (Record, error) {
 	}
 	if s.intent {
 		return Record{}, blocked(r, n)
+	}
+	err = s.loadValue(r, n)
+	return s.Record, err
+}
+
+// Successor returns the version of a name that replaced the one written at ts. It may be a tombstone.
+func Successor(r Reader, n op.Name, ts op.Timestamp) (Record, error) {
+	s, _, err := load(r, n)
+	if err != nil {
+		return Record{}, err
+	}
+	lo, hi := storage.AppendHistoryPrefix(nil, n), storage.AppendHistory(nil, n, ts)
+	err = r.Scan(lo, hi, true, false, func(_, value []byte) (_ bool, err error) {
+		s, err = decode(bytes.Clone(value))
+		return false, err
+	})
+	if err != nil {
+		return Record{}, err
 	}
 	err = s.loadValue(r, n)
 	return s.Record, err

@@ -44,6 +44,16 @@ type Peeker interface {
 	Peek(op.Name) (Record, bool, error)
 }
 
+// Annotator is a View whose tombstones can have a value, which says how the name was deleted. Only
+// Successor, Current and the lists of versions return that value.
+type Annotator interface {
+	// Pending returns the version that the operation or its transaction has written to a name, which
+	// may be a tombstone. It returns the zero Record if there is none.
+	Pending(op.Name) Record
+	// DeleteWithValue is Delete with a value for the tombstone.
+	DeleteWithValue(n op.Name, value []byte) error
+}
+
 // IntentError is returned when an operation meets another transaction's intent, which must be
 // resolved first.
 type IntentError struct{ Intent op.Intent }

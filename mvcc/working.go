@@ -207,7 +207,24 @@ func (w *Working) PutExpiry(n op.Name, at op.Timestamp) error {
 
 // Delete writes a tombstone. A key that the operation itself created gets one too, because the
 // client may have been given its revision. Any other name without a record leaves nothing.
-func (w *Working) Delete(n op.Name) (uint64, error) {
+func (w *Working) Delete(n op.Name) (uint64, error) { return w.delete(n, nil) }
+
+// DeleteWithValue implements Annotator.
+func (w *Working) DeleteWithValue(n op.Name, value []byte) error {
+	_, err := w.delete(n, value)
+	return err
+}
+
+// Pending implements Annotator.
+func (w *Working) Pending(n op.Name) Record {
+	r := w.find(n)
+	if r == nil || !r.written {
+		return Record{}
+	}
+	return r.next
+}
+
+func (w *Working) delete(n op.Name, value []byte) (uint64, error) {
 	r, err := w.row(n)
 	if err != nil {
 		return 0, err
@@ -216,7 +233,7 @@ func (w *Working) Delete(n op.Name) (uint64, error) {
 		r.written = false
 		return 0, nil
 	}
-	w.write(r, Record{TS: w.end, Rev: r.old.Rev + 1, Deleted: true, Type: r.old.Type})
+	w.write(r, Record{TS: w.end, Rev: r.old.Rev + 1, Deleted: true, Type: r.old.Type, Value: value})
 	return r.next.Rev, nil
 }
 

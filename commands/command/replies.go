@@ -112,6 +112,8 @@ func WriteEntries(w *resp.Writer, some []MapEntry) {
 	for _, d := range some {
 		w.BulkString(d.Name)
 		switch v := d.Value.(type) {
+		case nil:
+			w.Null()
 		case string:
 			w.BulkString(v)
 		case int:

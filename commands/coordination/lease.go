@@ -98,9 +98,14 @@ func revokeLease(ctx context.Context, c *command.Call, get *op.LeaseGet) (*op.Re
 		return &out[0].Result, c.Limits.FirstError([]op.Op{get}, out)
 	}
 	res, err := c.One(ctx, get)
-	if err == nil && res.Found {
-		res.Int, err = lessor.RevokeIn(ctx, c.Doer, get.ID)
+	if err != nil || !res.Found {
+		return res, err
 	}
+	cause := op.EndRevoke
+	if !res.Done {
+		cause = res.EndCause()
+	}
+	res.Int, err = lessor.RevokeIn(ctx, c.Doer, get.ID, cause.At(c.Backend.ClusterVersion()))
 	return res, err
 }
 

@@ -216,6 +216,6 @@ func awaitLock(ctx context.Context, c *command.Call, o *op.LockAcquire, timeout 
 // had. If that fails, the hold's time runs out.
 func releaseGrant(ctx context.Context, c *command.Call, o *op.LockAcquire, grant *op.Result) {
 	if !grant.Found {
-		c.Backend.Do(ctx, []op.Op{&op.LockExpire{Name: o.Name, Owner: o.Owner, Granted: op.Timestamp(grant.Int)}})
+		c.Backend.Do(ctx, []op.Op{op.ReleaseGrant(o, grant, c.Backend.ClusterVersion())})
 	}
 }

@@ -22,7 +22,8 @@ func lockViewRows() []command.Row {
 		command.Row{Name: "lockhistory", Arity: -2, Flags: "readonly noscript", Syntax: "name [ASOF time] [COUNT count]",
 			Complexity: command.Linear("versions examined"), Parse: parseLockHistory,
 			Summary: "List the holds of a lock that have ended, latest first. The reply holds the timestamp for the next ASOF " +
-				"(nil on the last page) and, for each hold, a map of owner, token, mode, acquired-ms and released-ms (Unix times)."},
+				"(nil on the last page) and, for each hold, a map of owner, token, mode, acquired-ms, released-ms (Unix times) " +
+				"and ended-by (unlock, expiry, break or revoke; nil if unknown)."},
 	)
 }
 
@@ -89,9 +90,13 @@ func writeLockHistory(c *command.Call, next op.Timestamp, releases []op.Result) 
 	c.W.Array(holds)
 	for _, release := range releases {
 		mode, _ := lockMode(release.Lock)
+		var endedBy any
+		if release.EndCause() != op.EndUnknown {
+			endedBy = release.EndCause().String()
+		}
 		for _, h := range release.Lock.Holds {
 			c.WriteMap([]command.MapEntry{{"owner", string(h.Owner)}, {"token", uint64(h.Token)}, {"mode", mode},
-				{"acquired-ms", h.Token.UnixMilli()}, {"released-ms", release.TS.UnixMilli()}})
+				{"acquired-ms", h.Token.UnixMilli()}, {"released-ms", release.TS.UnixMilli()}, {"ended-by", endedBy}})
 		}
 	}
 }

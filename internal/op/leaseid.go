@@ -66,6 +66,8 @@ type LeaseState struct {
 	Started int64
 	// Sealed is set once the lease has run out or was revoked. It is never cleared.
 	Sealed bool
+	// Cause says why the lease is sealed.
+	Cause EndCause
 	// Waited is set once a client has waited for a lock with this lease.
 	Waited bool
 }
@@ -76,7 +78,9 @@ func (w *wire) leaseState(s *LeaseState) {
 	w.int(&s.SlackMilli)
 	w.time(&s.Renewed)
 	w.int(&s.Started)
-	w.bool(&s.Sealed)
+	if w.markedBool(&s.Sealed, s.Cause != EndUnknown) {
+		w.byte((*byte)(&s.Cause))
+	}
 	w.bool(&s.Waited)
 }
 

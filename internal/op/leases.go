@@ -109,7 +109,8 @@ type LeaseSeal struct {
 	write
 	ID     LeaseID
 	Caller Caller
-	// Renewed, unless it is 0, must still be the timestamp of the latest grant or renewal.
+	// Renewed is 0 for a revocation. For an expiry, it must still be the timestamp of the latest grant
+	// or renewal.
 	Renewed Timestamp
 }
 
@@ -138,7 +139,7 @@ func (o *LeaseDelete) wire(w *wire) {
 
 // LeaseGet reads a lease. Result: Found if its record exists, and Done unless it is sealed. TS is the
 // timestamp of the latest renewal. Int is the length, which the leader replaces with the remaining
-// time.
+// time. The result for a sealed lease has only an EndCause.
 type LeaseGet struct {
 	read
 	ID     LeaseID
@@ -204,10 +205,12 @@ func (o *LeaseNames) wire(w *wire) {
 type LeaseRelease struct {
 	write
 	Member
+	Cause EndCause `op:"optional"` // how the lease ended, for the history of a lock
 }
 
-func (*LeaseRelease) Kind() Kind     { return KindLeaseRelease }
-func (o *LeaseRelease) Target() Name { return o.record() }
+func (*LeaseRelease) Kind() Kind        { return KindLeaseRelease }
+func (o *LeaseRelease) Target() Name    { return o.record() }
+func (o *LeaseRelease) options(w *wire) { w.endCause(&o.Cause) }
 
 // LeaseAttached reads whether a key or a hold is attached to the lease. Result: Found.
 type LeaseAttached struct {

@@ -119,6 +119,14 @@ type LockExpire struct {
 	Name    []byte
 	Owner   []byte
 	Granted Timestamp
+	// Cause, if set, replaces EndExpiry in the lock's history.
+	Cause EndCause `op:"optional"`
+}
+
+// ReleaseGrant returns the operation that ends a new hold of which its client will not learn. It
+// names the grant, so it cannot end a later hold of the same owner.
+func ReleaseGrant(request *LockAcquire, grant *Result, v ClusterVersion) *LockExpire {
+	return &LockExpire{Name: request.Name, Owner: request.Owner, Granted: Timestamp(grant.Int), Cause: EndUnlock.At(v)}
 }
 
 func (*LockExpire) Kind() Kind     { return KindLockExpire }
@@ -129,6 +137,7 @@ func (o *LockExpire) wire(w *wire) {
 	w.bytes(&o.Owner)
 	w.time(&o.Granted)
 }
+func (o *LockExpire) options(w *wire) { w.endCause(&o.Cause) }
 
 // LockInfo reads a lock. Result: Found, Lock, and Int is the number of waiters. The status is
 // TooLarge if the holders do not fit into a result.

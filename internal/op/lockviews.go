@@ -30,8 +30,9 @@ func (o *LockQueue) wire(w *wire) {
 // LockHistory lists the holds of a lock that have ended, latest first. It stops at Limit holds, but
 // never separates holds that ended together.
 //
-// Result: Sub has one element for each timestamp TS at which holds ended, whose Lock has the mode
-// and those holds. If the list may be incomplete, TS is the timestamp at which to read the rest.
+// Result: each element of Sub has holds that ended at one timestamp TS and with one EndCause. Its
+// Lock has the mode and those holds. If the list may be incomplete, TS is the timestamp at which to
+// read the rest.
 type LockHistory struct {
 	read
 	Name  []byte

@@ -77,7 +77,24 @@ func (v view) PutExpiry(id op.Name, at op.Timestamp) error {
 	return v.t.set.write(n, r)
 }
 
-func (v view) Delete(id op.Name) (uint64, error) {
+func (v view) Delete(id op.Name) (uint64, error) { return v.delete(id, nil) }
+
+// DeleteWithValue implements mvcc.Annotator.
+func (v view) DeleteWithValue(id op.Name, value []byte) error {
+	_, err := v.delete(id, value)
+	return err
+}
+
+// Pending implements mvcc.Annotator.
+func (v view) Pending(id op.Name) mvcc.Record {
+	n := v.t.set.names[keyOf(id)]
+	if n == nil || !n.written {
+		return mvcc.Record{}
+	}
+	return n.next
+}
+
+func (v view) delete(id op.Name, value []byte) (uint64, error) {
 	if id.Space == op.SpacePage {
 		return 0, v.writePage(id, mvcc.Record{Deleted: true})
 	}
@@ -89,6 +106,6 @@ func (v view) Delete(id op.Name) (uint64, error) {
 		v.t.set.unwrite(n)
 		return 0, nil
 	}
-	next := mvcc.Record{TS: v.t.start, Rev: n.record.Rev + 1, Deleted: true, Type: n.record.Type}
+	next := mvcc.Record{TS: v.t.start, Rev: n.record.Rev + 1, Deleted: true, Type: n.record.Type, Value: value}
 	return next.Rev, v.t.set.write(n, next)
 }

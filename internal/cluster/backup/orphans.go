@@ -10,7 +10,7 @@ import (
 )
 
 // An orphan is a key or a hold whose lease is missing, as after a recovery that lacks the lease's
-// range. Nothing would ever remove it, so the restore treats the lease as ended.
+// range. Nothing would ever remove it, so the restore treats the lease as revoked.
 
 func (l *loader) hasLease(id op.LeaseID) bool {
 	_, found := l.leases[string(id.Name().Key)]
@@ -70,5 +70,5 @@ func (l *loader) releaseOrphanedKeys(ctx context.Context) error {
 
 func (l *loader) release(id op.LeaseID, n op.Name) op.Op {
 	l.restored.Released++
-	return &op.LeaseRelease{Member: op.Member{ID: id, Name: n}}
+	return &op.LeaseRelease{Member: op.Member{ID: id, Name: n}, Cause: op.EndRevoke.At(l.n.Router().Version().Get())}
 }

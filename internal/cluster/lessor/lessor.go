@@ -21,6 +21,7 @@ import (
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/tso"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -31,6 +32,7 @@ type Router interface {
 	Try(ctx context.Context, ops []op.Op) []op.Outcome
 	Now(ctx context.Context, n int) (op.Timestamp, error)
 	Partition(n op.Name) uint32
+	Version() *clusterversion.Tracker
 }
 
 // Coordinator runs transactions. *coord.Coordinator implements it.

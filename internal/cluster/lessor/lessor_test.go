@@ -147,7 +147,7 @@ func TestTransactionsAndRenewalsDoNotConflict(t *testing.T) {
 			return step(func(d coord.Doer) error { return d.Do(t.Context(), keyOps(id, key))[1].Err })
 		}
 		a, b := attach("a"), attach("b")
-		revoking := step(func(d coord.Doer) error { _, err := lessor.RevokeIn(t.Context(), d, id); return err })
+		revoking := step(func(d coord.Doer) error { _, err := lessor.RevokeIn(t.Context(), d, id, op.EndRevoke); return err })
 		w.write(keyOps(id, "c"))
 		for range 10 {
 			w.Do(0, &op.LeaseRenew{ID: id})

@@ -92,7 +92,7 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 	if err != nil {
 		return -1, err
 	}
-	ops := releaseOps(id, &list)
+	ops := releaseOps(id, &list, lease[0].EndCause().At(s.router.Version().Get()))
 	results, done, err := s.coord.AtomicDisjoint(ctx, ops)
 	if err != nil || !done {
 		return -1, err
@@ -102,12 +102,12 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 
 // RevokeIn revokes a lease in a transaction and returns the number of keys and holds released. The
 // lease needs no seal, because the commit fails if a name is attached meanwhile.
-func RevokeIn(ctx context.Context, tx coord.Doer, id op.LeaseID) (int64, error) {
+func RevokeIn(ctx context.Context, tx coord.Doer, id op.LeaseID, cause op.EndCause) (int64, error) {
 	list, err := readAll(ctx, tx, id)
 	if err != nil {
 		return 0, err
 	}
-	ops := releaseOps(id, &list)
+	ops := releaseOps(id, &list, cause)
 	results, err := do(ctx, tx, ops...)
 	return countDone(ops, results), err
 }
@@ -115,7 +115,7 @@ func RevokeIn(ctx context.Context, tx coord.Doer, id op.LeaseID) (int64, error) 
 // releaseOps returns the operations that delete a lease. The names come last, so that their intents
 // block clients for the shortest time. A stale hold is released too: its owner may get a provisional
 // grant until the commit, or have left a holder record.
-func releaseOps(id op.LeaseID, list *Page) []op.Op {
+func releaseOps(id op.LeaseID, list *Page, cause op.EndCause) []op.Op {
 	ops, release := []op.Op{&op.LeaseDelete{ID: id}}, slices.Clone(list.Attached)
 	for _, n := range slices.Concat(list.Attached, list.Stale) {
 		ops = append(ops, &op.LeaseDetach{Member: op.Member{ID: id, Name: n}})
@@ -132,7 +132,7 @@ func releaseOps(id op.LeaseID, list *Page) []op.Op {
 		return bytes.Compare(a.Key, b.Key)
 	})
 	for _, n := range release {
-		ops = append(ops, &op.LeaseRelease{Member: op.Member{ID: id, Name: n}})
+		ops = append(ops, &op.LeaseRelease{Member: op.Member{ID: id, Name: n}, Cause: cause})
 	}
 	return ops
 }

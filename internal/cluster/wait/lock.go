@@ -63,7 +63,7 @@ func (c lockCondition) leave(_ *Service, at *partition.Replica) {
 // release leaves the lock alone if the owner held it before, or has asked for it again since.
 func (c lockCondition) release(s *Service, res *op.Result) {
 	if !res.Found {
-		s.router.DoAsync([]op.Op{&op.LockExpire{Name: c.acquire.Name, Owner: c.acquire.Owner, Granted: op.Timestamp(res.Int)}})
+		s.router.DoAsync([]op.Op{op.ReleaseGrant(c.acquire, res, s.router.Version().Get())})
 	}
 }
 

@@ -68,7 +68,7 @@ func (a *applier) replay(w *op.Write) error {
 	r := mvcc.Record{Type: w.Type, Value: w.Value, NoRev: w.NoRev, ExpireAt: w.ExpireAt, Lease: w.Lease}
 	_, err := a.work.Put(w.Name, r)
 	if err == nil && w.Deleted {
-		_, err = a.work.Delete(w.Name)
+		err = a.work.DeleteWithValue(w.Name, w.Value)
 	}
 	return err
 }

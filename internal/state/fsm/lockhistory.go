@@ -51,6 +51,29 @@ func (v *lockVersion) without(newer *lockVersion) (ended []op.Hold) {
 	return ended
 }
 
+// endingsAfter returns the Endings of the version that replaced the one at ts.
+func endingsAfter(r mvcc.Reader, name []byte, ts op.Timestamp) (locks.Endings, error) {
+	next, err := mvcc.Successor(r, op.Lock(name), ts)
+	if err != nil {
+		return locks.Endings{}, err
+	}
+	return locks.DecodeEndings(next)
+}
+
+// appendEnded appends holds of v that ended at a timestamp to the result of a LockHistory. Adjacent
+// holds with the same cause share an element.
+func (v *lockVersion) appendEnded(to []op.Result, ended []op.Hold, at op.Timestamp, endings *locks.Endings) []op.Result {
+	for i := range ended {
+		cause := endings.Cause(&ended[i])
+		if i == 0 || to[len(to)-1].EndCause() != cause {
+			to = append(to, op.Result{TS: at, Int: int64(cause), Lock: &op.LockState{Shared: v.Shared, Permits: v.Permits}})
+		}
+		last := to[len(to)-1].Lock
+		last.Holds = append(last.Holds, ended[i])
+	}
+	return to
+}
+
 // lockHistory compares successive versions of a lock, from the one at a timestamp back to the safe
 // point. Older versions may be partly collected.
 func (m *Machine) lockHistory(r mvcc.Reader, at op.Timestamp, o *op.LockHistory) (op.Result, error) {
@@ -68,8 +91,11 @@ func (m *Machine) lockHistory(r mvcc.Reader, at op.Timestamp, o *op.LockHistory)
 		}
 		var older lockVersion
 		older, status, err = readLockVersion(view(end-1), o.Name)
-		if ended := older.without(&newer); len(ended) > 0 {
-			res.Sub = append(res.Sub, op.Result{TS: end, Lock: &op.LockState{Shared: older.Shared, Permits: older.Permits, Holds: ended}})
+		ended := older.without(&newer)
+		if len(ended) > 0 {
+			var endings locks.Endings
+			endings, err = endingsAfter(r, o.Name, older.ts)
+			res.Sub = older.appendEnded(res.Sub, ended, end, &endings)
 			holds += len(ended)
 		}
 		work += 1 + len(older.Holds)

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -64,5 +65,82 @@ func TestLockHistory(t *testing.T) {
 	}
 	if got, _ := r.lockHistoryOf([]byte("never held"), 100); len(got) > 0 {
 		t.Errorf("a lock that was never held has the history %q", got)
+	}
+}
+
+// endCauses returns how each past hold of a lock ended, by owner.
+func (r *replica) endCauses(name []byte) map[string]op.EndCause {
+	snap := r.store.Snapshot()
+	defer snap.Close()
+	res, err := r.Read(snap, r.now, &op.LockHistory{Name: name, Limit: 1000})
+	if err != nil || res.Status != op.OK {
+		r.t.Fatalf("status %d, error %v", res.Status, err)
+	}
+	causes := map[string]op.EndCause{}
+	for _, ended := range res.Sub {
+		for _, h := range ended.Lock.Holds {
+			causes[string(h.Owner)] = ended.EndCause()
+		}
+	}
+	return causes
+}
+
+func TestLockHistoryHasCausesFromVersion3(t *testing.T) {
+	for _, version := range []op.ClusterVersion{op.V2, op.V3} {
+		r, name := newReplica(t, op.Position{}, op.Position{}), []byte("lock")
+		r.rules = version
+		acquire := func(owner string) (*op.LockAcquire, *op.Result) {
+			o := &op.LockAcquire{Name: name, Owner: []byte(owner), TTLMilli: 1000}
+			return o, new(r.one(o))
+		}
+		acquire("unlocks")
+		r.one(&op.LockRelease{Name: name, Owner: []byte("unlocks")})
+		_, grant := acquire("expires")
+		r.one(&op.LockExpire{Name: name, Owner: []byte("expires"), Granted: op.Timestamp(grant.Int)})
+		request, grant := acquire("left")
+		r.one(op.ReleaseGrant(request, grant, version))
+		acquire("broken")
+		// The next grant is in the same version as the break, and renewals follow.
+		r.one(&op.Multi{Ops: []op.Op{&op.LockBreak{Name: name, AnyOwner: true},
+			&op.LockAcquire{Name: name, Owner: []byte("current"), TTLMilli: 1000}, &op.LockInfo{Name: name}}})
+		acquire("current")
+		acquire("current")
+
+		want := map[string]op.EndCause{"unlocks": op.EndUnlock.At(version), "expires": op.EndExpiry.At(version),
+			"left": op.EndUnlock.At(version), "broken": op.EndBreak.At(version)}
+		if got := r.endCauses(name); !maps.Equal(got, want) {
+			t.Errorf("at version %s the causes are %v, want %v", version, got, want)
+		}
+	}
+}
+
+// A transaction that ends more holds than a version lists reports the right cause or none.
+func TestLockHistoryOfManyHoldsInOneTransaction(t *testing.T) {
+	const holders, listed = 200, 64
+	for _, c := range []struct {
+		unlocks int
+		rest    op.EndCause
+	}{{0, op.EndBreak}, {listed, op.EndBreak}, {listed + 1, op.EndUnknown}, {holders, op.EndUnlock}} {
+		r, name := newReplica(t, op.Position{}, op.Position{}), []byte("lock")
+		r.rules = op.V3
+		var grants RequestBatch
+		var ends []op.Op
+		want := map[string]op.EndCause{}
+		for i := range holders {
+			owner := fmt.Sprintf("%036d", i)
+			grants = append(grants, &op.LockAcquire{Name: name, Owner: []byte(owner), TTLMilli: 1000, Shared: true})
+			want[owner] = c.rest
+			if i < c.unlocks {
+				ends = append(ends, &op.LockRelease{Name: name, Owner: []byte(owner)})
+			}
+			if i < min(c.unlocks, listed) {
+				want[owner] = op.EndUnlock
+			}
+		}
+		r.do(grants)
+		r.one(&op.Multi{Ops: append(ends, &op.LockBreak{Name: name, AnyOwner: true})})
+		if got := r.endCauses(name); !maps.Equal(got, want) {
+			t.Errorf("after %d unlocks and a break, the causes are %v", c.unlocks, got)
+		}
 	}
 }

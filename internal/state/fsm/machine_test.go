@@ -20,6 +20,7 @@ type replica struct {
 	dir   string
 	index uint64
 	now   op.Timestamp
+	rules op.ClusterVersion // of the entries
 }
 
 const testTerm = 3
@@ -56,7 +57,7 @@ func (r *replica) restart() {
 
 // entry builds the next log entry.
 func (r *replica) entry(batches ...RequestBatch) LogEntry {
-	e := Entry{Term: testTerm, First: r.now + 1, Batches: batches}
+	e := Entry{Version: r.rules, Term: testTerm, First: r.now + 1, Batches: batches}
 	for _, u := range batches {
 		for _, o := range u {
 			r.now += op.Timestamp(op.Timestamps(o))

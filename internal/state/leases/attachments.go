@@ -89,13 +89,13 @@ func unattached(v mvcc.View, m *op.Member) (bool, error) {
 	if is, err := attached(v, m); is || err != nil {
 		return false, err
 	}
-	_, err := release(v, m) // It can only find a stale holder record.
+	_, err := release(v, m, op.EndUnknown) // It can only find a stale holder record.
 	return true, err
 }
 
-func release(v mvcc.View, m *op.Member) (bool, error) {
+func release(v mvcc.View, m *op.Member, cause op.EndCause) (bool, error) {
 	if m.Name.Space == op.SpaceHold {
-		return locks.ReleaseAttached(v, m.Name.Key, m.Name.Sub, m.ID)
+		return locks.ReleaseAttached(v, m.Name.Key, m.Name.Sub, m.ID, cause)
 	}
 	is, err := attached(v, m)
 	if is {

@@ -47,7 +47,7 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	case *op.LeaseUnattached:
 		res.Done, err = unattached(v, &o.Member)
 	case *op.LeaseRelease:
-		res.Done, err = release(v, &o.Member)
+		res.Done, err = release(v, &o.Member, o.Cause)
 	default:
 		return op.Result{}, false, nil
 	}
@@ -126,10 +126,15 @@ func renew(v mvcc.View, o *op.LeaseRenew) (op.Result, error) {
 
 func seal(v mvcc.View, o *op.LeaseSeal) (op.Result, error) {
 	l, res, err := load(v, o.ID, &o.Caller)
-	if res.Done = res.Done && (o.Renewed == 0 || o.Renewed == l.Renewed); !res.Done {
+	res.Done = res.Done && (o.Renewed == 0 || o.Renewed == l.Renewed)
+	if !res.Done {
 		return res, err
 	}
-	l.Sealed = true
+	cause := op.EndExpiry
+	if o.Renewed == 0 {
+		cause = op.EndRevoke
+	}
+	l.Sealed, l.Cause = true, cause.At(v.Version())
 	return res, l.put()
 }
 
@@ -137,6 +142,8 @@ func get(v mvcc.View, o *op.LeaseGet) (op.Result, error) {
 	l, res, err := load(v, o.ID, &o.Caller)
 	if res.Done {
 		res.TS, res.Int = l.Renewed, l.TTLMilli
+	} else if res.Found {
+		res.Int = int64(l.Cause)
 	}
 	return res, err
 }

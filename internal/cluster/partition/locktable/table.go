@@ -75,6 +75,7 @@ func New(deps Deps) *Table {
 	s.waiters = &waitTable{
 		waits:    &deps.Metrics.LockWait,
 		mono:     deps.Clock.Mono,
+		version:  deps.Machine.Version,
 		after:    func(d time.Duration, f func()) { time.AfterFunc(d, f) },
 		owns:     deps.Machine.Owns,
 		held:     s.leases.mode,
@@ -279,7 +280,7 @@ func (s *Table) finish(ctx context.Context, c *caller, e waitResult) (op.Result,
 	if e.alone && e.result.Done && !e.result.Found {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endWait)
 		defer cancel()
-		u := fsm.RequestBatch{expireGrant(&c.waiter.request, &e.result)}
+		u := fsm.RequestBatch{op.ReleaseGrant(&c.waiter.request, &e.result, s.deps.Machine.Version())}
 		var results []op.Result
 		p := proposal.New(u)
 		err := s.Submit(p)

@@ -41,6 +41,7 @@ type waitTable struct {
 	// must not block or call ended synchronously
 	submit   func(u fsm.RequestBatch, ended func([]op.Result, error)) error
 	mono     func() time.Duration
+	version  func() op.ClusterVersion
 	after    func(d time.Duration, f func())     // calls f later, on another goroutine
 	owns     func(name []byte) bool              // whether the partition owns the lock, as applied
 	held     func(name []byte) lockMode          // how the lock is held, as applied
@@ -322,15 +323,11 @@ func (w *waitTable) retryLateCallers(p *waiter, asked time.Duration) {
 // it cannot end a later hold of the same owner. If it never reaches the log, the hold ends with its
 // lease.
 func (w *waitTable) releaseUndelivered(p *waiter, r *op.Result) {
-	_ = w.submit(fsm.RequestBatch{expireGrant(&p.request, r)}, nil)
+	_ = w.submit(fsm.RequestBatch{op.ReleaseGrant(&p.request, r, w.version())}, nil)
 }
 
 func asRenew(o *op.LockAcquire) *op.LockRenew {
 	return new(op.LockRenew(*o))
-}
-
-func expireGrant(request *op.LockAcquire, r *op.Result) *op.LockExpire {
-	return &op.LockExpire{Name: request.Name, Owner: request.Owner, Granted: op.Timestamp(r.Int)}
 }
 
 // remove finishes a waiter.

@@ -50,7 +50,7 @@ var testLock = []byte("l")
 func newHarness(t *testing.T) *harness {
 	r := &harness{t: t, view: viewtest.New(), grants: map[string]op.Timestamp{}}
 	r.w = &waitTable{waits: new(histogram.Durations), mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &WaiterQuota{Max: 1000}, batchOps: 3,
-		queues: map[string]*waitQueue{}}
+		version: r.view.Version, queues: map[string]*waitQueue{}}
 	r.w.after = func(d time.Duration, f func()) { r.timers = append(r.timers, timer{r.clock.mono + d, f}) }
 	r.w.lead()
 	return r

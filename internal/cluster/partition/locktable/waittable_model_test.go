@@ -206,7 +206,7 @@ func (g *game) collect() {
 				g.unknown[k.owner] = true
 			} else if e.alone {
 				g.returned++
-				g.log = append(g.log, loggedBatch{ops: fsm.RequestBatch{expireGrant(&c.waiter.request, &e.result)}, plain: true})
+				g.log = append(g.log, loggedBatch{ops: fsm.RequestBatch{op.ReleaseGrant(&c.waiter.request, &e.result, op.Newest)}, plain: true})
 			}
 		default:
 		}

@@ -359,9 +359,9 @@ func TestGrantToCancelledCallIsReleased(t *testing.T) {
 	if !e.alone || !e.result.Done || e.result.Found {
 		t.Fatalf("%+v", e)
 	}
-	r.run(expireGrant(&w.waiter.request, &e.result)) // as Wait does
+	r.run(op.ReleaseGrant(&w.waiter.request, &e.result, op.Newest)) // as Wait does
 	r.want(v, "token")
-	r.run(expireGrant(&w.waiter.request, &e.result))
+	r.run(op.ReleaseGrant(&w.waiter.request, &e.result, op.Newest))
 	r.wantHolders("v ")
 }
 
