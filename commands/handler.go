@@ -133,6 +133,21 @@ func (h *Handler) OpenLocal(conn command.Conn, user *acl.Entry) *Session {
 	return s
 }
 
+// Permits reports whether a user's rules allow a command line. It does not log a denial.
+func (h *Handler) Permits(entry *acl.Entry, line []string) bool {
+	args := make([][]byte, len(line))
+	for i, arg := range line {
+		args[i] = []byte(arg)
+	}
+	user := entry.User()
+	row, _, _ := h.Table.Resolve(args)
+	if user == nil || row == nil {
+		return false
+	}
+	why, _ := checkACL(user, row, args)
+	return why == acl.Allowed
+}
+
 func (h *Handler) newSession(conn command.Conn) *Session {
 	s := &Session{h: h}
 	s.Client = command.Client{Env: h.Env, Host: host{s}, Conn: conn}

@@ -101,6 +101,9 @@ func (s *Session) complete(x *execution, r *command.Request, mark int, err error
 // recordCalls updates the statistics and the slow log for requests that ran since x.began. first is
 // the command line of the first request.
 func (s *Session) recordCalls(x *execution, first [][]byte, requests ...command.Request) {
+	if s.Conn.Unmetered {
+		return
+	}
 	now := s.h.Now()
 	took := now.Sub(x.began)
 	s.h.countCalls(requests, took)

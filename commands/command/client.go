@@ -88,6 +88,8 @@ type Conn struct {
 	Local  string
 	// Cluster is true on the cluster port, where clients can be redirected with MOVED.
 	Cluster bool
+	// Unmetered keeps the commands out of the command statistics and the slow log.
+	Unmetered bool
 	// Memory is the account for results, replies and transactions. It may be nil.
 	Memory *memory.Account
 	// Kill, if not nil, closes the connection from another goroutine. It must not block.

@@ -57,6 +57,9 @@ const steps = {
     await page.getByRole("link", { name: "Break…" }).click();
     await page.getByRole("button", { name: "Break the lock" }).click();
     await see(page, "#holders", "The lock is free");
+    await see(page, "#history tbody tr", /second.*broken/s);
+    await see(page, "#history tbody tr", /first.*released/s);
+    assert.equal(await page.locator(".timeline rect.broken").count(), 1);
     await page.getByLabel("As of").fill(token);
     await page.keyboard.press("Enter");
     await see(page, "#holders tr", "first");
@@ -101,6 +104,14 @@ const steps = {
       await page.goto(`${origin}/ui/${path}`);
       assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360, path);
     }
+    await redis("LOCK", "narrow", "worker-7.build.example:6f1c2a9e-4b7d-4c1e-9a55-0d3e8f2b7c41", "600000");
+    for (const path of ["locks", "locks/lock?name=narrow", "locks/lock?name=deploy"]) {
+      await page.goto(`${origin}/ui/${path}`);
+      const cut = await page.locator(".scroll, .one-line").evaluateAll((all) => all.filter((e) => e.scrollWidth > e.clientWidth).length);
+      assert.equal(cut, 0, path);
+    }
+    await page.goto(`${origin}/ui/`);
+    assert.ok((await page.locator("#nodes tbody tr").first().boundingBox()).y < 700, "the nodes are below the first screen");
     await page.setViewportSize({ width: 1280, height: 720 });
   },
 
@@ -110,7 +121,7 @@ const steps = {
     await other.goto(`${origin}/ui/keys?prefix=config/`);
     await logIn(other, "reader", "reader-secret");
     await see(other, "#keys", "color");
-    for (const path of ["", "keys/key?name=secret", "keys/changes"]) {
+    for (const path of ["partitions", "keys/key?name=secret", "keys/changes"]) {
       await other.goto(`${origin}/ui/${path}`);
       await see(other, ".problem", "do not have permission");
     }
@@ -119,12 +130,24 @@ const steps = {
     await other.getByRole("button", { name: "Log in" }).waitFor();
   },
 
+  async "drain a node and cancel that"(page) {
+    await page.goto(`${origin}/ui/operations`);
+    await page.locator("#upgrade tr", { hasText: "n3" }).getByRole("link", { name: "Drain…" }).click();
+    await page.getByRole("button", { name: "Drain the node" }).click();
+    await page.getByRole("link", { name: "Cancel drain…" }).click();
+    await page.getByRole("button", { name: "Cancel the drain" }).click();
+    await see(page, ".notice", "The drain was cancelled");
+    await page.locator("#upgrade tr", { hasText: "n3" }).getByRole("link", { name: "Drain…", exact: true }).waitFor();
+  },
+
   async "kill a node and see it"(page) {
     await page.goto(`${origin}/ui/`);
     await see(page, ".verdict h1", "healthy");
     process.kill(nodes[2].pid, "SIGKILL");
     await see(page, ".verdict", "1 of 3 nodes down: n3");
     await see(page, "#nodes tr", /n3.*down/s);
+    await see(page, ".next-step", "Restart n3");
+    await see(page, ".legend", "load (degraded)");
     await see(page, ".events li", "n3 stopped responding");
   },
 
@@ -132,6 +155,9 @@ const steps = {
     process.kill(nodes[1].pid, "SIGKILL");
     await see(page, ".verdict h1", "unavailable");
     await see(page, ".stale-report", "n1 cannot reach a majority");
+    await see(page, ".next-step", "Start n2, n3");
+    await see(page, ".chart.latency strong", /^(–|\d[\d.]*s)$/);
+    assert.equal(await page.locator("#nodes tbody tr:last-child td.number").last().innerText(), "–");
     await other.goto(`${origin}/ui/`);
     await logIn(other, "default", "root-secret");
     await see(other, ".verdict h1", "unavailable");

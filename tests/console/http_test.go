@@ -108,9 +108,9 @@ func (v *visitor) allPages(path, label, pattern string) (found []string) {
 func TestWithoutAPasswordOnlyLocalRequestsAreServed(t *testing.T) {
 	t.Parallel()
 	v := start(t, "--protected-mode=false").visit()
-	v.expect("/ui/", 200, "healthy")
+	v.expect("/", 200, "healthy")
 	for _, header := range [][]string{{"Host", "kahuna.example"}, {"Host", "localhost.example"}, {"X-Forwarded-For", "192.0.2.1"}} {
-		for _, path := range []string{"/ui/", "/ui/keys", "/ui/login"} {
+		for _, path := range []string{"/ui/", "/ui/keys", "/ui/login", "/debug/pprof/", "/debug/pprof/cmdline"} {
 			if status, body := v.send(path, nil, header...); status != 403 || strings.Contains(body, "csrf") {
 				t.Errorf("%s with %q has status %d", path, header, status)
 			}
@@ -156,10 +156,10 @@ func TestActionsNeedConfirmationAndPermission(t *testing.T) {
 	ops, reader := n.visit().logIn("ops", "pw"), n.visit().logIn("reader", "pw")
 	for what, send := range map[string]func() (int, string){
 		"no token":           func() (int, string) { return ops.send(path, url.Values{}) },
-		"another's token":    func() (int, string) { return ops.send(path, reader.form(path)) },
+		"another's token":    func() (int, string) { return ops.send(path, reader.form("/ui/keys")) },
 		"another site":       func() (int, string) { return ops.send(path, ops.form(path), "Sec-Fetch-Site", "same-site") },
 		"another origin":     func() (int, string) { return ops.send(path, ops.form(path), "Origin", "http://elsewhere.example") },
-		"a user who may not": func() (int, string) { return reader.send(path, reader.form(path)) },
+		"a user who may not": func() (int, string) { return reader.send(path, reader.form("/ui/keys")) },
 	} {
 		if status, _ := send(); status != 403 || n.do("LOCKINFO", "job").Nil() {
 			t.Fatalf("a request with %s has status %d or broke the lock", what, status)
@@ -183,6 +183,51 @@ func TestActionsNeedConfirmationAndPermission(t *testing.T) {
 		if !slices.ContainsFunc(strings.Split(n.Log(), "\n"), audited) {
 			t.Errorf("the log has no audit line for %s:\n%s", command, n.Log())
 		}
+	}
+}
+
+func TestOnlyPermittedActionsAreOffered(t *testing.T) {
+	t.Parallel()
+	n := start(t, "--backup-target", t.TempDir())
+	n.do("ACL", "SETUSER", "viewer", "on", ">pw", "%R~*", "+@read", "+cluster|status", "+backup|status")
+	n.do("ACL", "SETUSER", "team", "on", ">pw", "%R~*", "~team:*", "+@read", "+lockbreak")
+	for _, name := range []string{"job", "team:job"} {
+		n.do("LOCK", name, "a", "600000", "SHARED")
+		n.do("LOCK", name, "b", "600000", "SHARED")
+	}
+	admin, viewer, team := n.visit(), n.visit().logIn("viewer", "pw"), n.visit().logIn("team", "pw")
+	admin.expect("/ui/locks/lock?name=job", 200, "Break…", "Break all…")
+	admin.expect("/ui/operations", 200, "Drain…", "Start a backup…")
+	viewer.expect("/ui/locks/lock?name=job", 200, "!Break")
+	viewer.expect("/ui/operations", 200, "!Drain…", "!Start a backup…", ">Overview<")
+	viewer.expect("/ui/operations/backup", 403, "!<button class=\"danger\"")
+	team.expect("/ui/locks/lock?name=job", 200, "!Break")
+	team.expect("/ui/locks/lock?name=team:job", 200, "Break…")
+	team.expect("/ui/", 200, "team:job", "!>Overview<", "!>Operations<")
+}
+
+func TestConsoleStaysOutOfTheSlowLog(t *testing.T) {
+	t.Parallel()
+	v := start(t).visit()
+	v.do("CONFIG", "SET", "slowlog-log-slower-than", "0")
+	v.do("SET", "from-a-client", "v")
+	v.expect("/ui/locks", 200)
+	v.expect("/ui/operations", 200, "from-a-client", "!LOCKSCAN", "!CLUSTER STATUS")
+}
+
+func TestNoRouteShowsASecret(t *testing.T) {
+	t.Parallel()
+	const secret = "only-for-this-test"
+	n := start(t, "--requirepass", secret+"-1", "--backup-encryption-key="+secret+"-2-of-sufficient-length",
+		"--backup-s3-access-key", "id", "--backup-s3-secret-key", secret+"-3", "--backup-target", t.TempDir())
+	n.do("AUTH", secret+"-1")
+	n.do("CONFIG", "SET", "slowlog-log-slower-than", "0")
+	n.do("AUTH", secret+"-1")
+	n.do("ACL", "SETUSER", "other", "on", ">"+secret+"-4")
+	v := n.visit().logIn("", secret+"-1")
+	for _, path := range []string{"/readyz", "/metrics", "/ui/", "/ui/operations", "/ui/operations/backup", "/debug/pprof/", "/debug/pprof/cmdline",
+		"/debug/pprof/goroutine?debug=2", "/debug/pprof/heap?debug=1"} {
+		v.expect(path, 200, "!"+secret)
 	}
 }
 
@@ -235,11 +280,11 @@ func TestPageContents(t *testing.T) {
 	v.expect("/ui/keys/key?name=a%00%FF%E2%80%AE", 200, `&lt;b&gt;<span class="escape">\x1b</span>`)
 	v.expect("/ui/keys/changes?since=0", 200, escaped)
 	v.expect("/ui/locks/leases", 200, lease)
-	v.expect("/ui/locks/lease?id="+lease, 200, escaped, "leader")
+	v.expect("/ui/locks/lease?id="+lease, 200, escaped, "leader", "1 key · 1 lock<")
 	v.expect("/ui/locks", 200, "Lease "+lease)
 	v.expect("/ui/sequences", 200, "25.0%")
 	v.expect("/ui/operations", 200, "asof="+hold, "No backups are scheduled", "!problem")
-	v.expect("/ui/partitions", 200, "0–16383")
+	v.expect("/ui/partitions", 200, "0–16383", "!Size")
 	v.expect("/ui/keys?asof=-1h", 200, "had no keys")
 	v.expect("/ui/keys?asof=yesterday", 400, "is not a time", `name="asof"`)
 	v.expect("/ui/keys?db=16", 400, "is not a database")

@@ -4,8 +4,8 @@
 //	/livez          200 while the process serves HTTP
 //	/readyz         200, or 503 with one reason per line
 //	/metrics        Prometheus text format
-//	/debug/pprof/   Go profiles; loopback only by default
-//	/ui/            the web console
+//	/debug/pprof/   Go profiles; only for local requests by default
+//	/ui/            the web console, to which / redirects
 package admin
 
 import (
@@ -16,7 +16,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"net/netip"
 	"net/url"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -103,11 +106,12 @@ func (s *Server) handler(loopback bool) http.Handler {
 	}))
 	if s.options.Console != nil {
 		mux.Handle("/ui/", s.options.Console)
+		mux.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
 	}
 	profiles := profiles()
 	mux.HandleFunc("/debug/pprof/", func(w http.ResponseWriter, r *http.Request) {
-		if !s.options.PprofRemote && !(loopback && namesLoopback(r.Host)) {
-			text(w, http.StatusForbidden, "profiles are served only on loopback, to requests for localhost or a loopback address; set pprof-remote to allow others")
+		if !s.options.PprofRemote && !(loopback && IsLocal(r)) {
+			text(w, http.StatusForbidden, "profiles are served only on loopback, to direct requests for localhost or a loopback address; set pprof-remote to allow others")
 			return
 		}
 		profiles.ServeHTTP(w, r)
@@ -131,13 +135,16 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 func profiles() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
-	mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("GET /debug/pprof/cmdline", programName)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("POST /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	return mux
 }
+
+// programName replaces pprof.Cmdline. It omits all arguments, because any of them may be a secret.
+func programName(w http.ResponseWriter, _ *http.Request) { text(w, http.StatusOK, os.Args[0]) }
 
 // text writes a plain text response that must not be cached.
 func text(w http.ResponseWriter, status int, lines string) {
@@ -152,10 +159,15 @@ func onLoopback(a net.Addr) bool {
 	return ok && tcp.IP.IsLoopback()
 }
 
-// namesLoopback reports whether a request's Host is localhost or a loopback address. This stops DNS
-// rebinding, by which a web page could read profiles, and a password on the command line, through
-// an operator's browser.
-func namesLoopback(host string) bool {
-	name := (&url.URL{Host: host}).Hostname()
-	return name == "localhost" || net.ParseIP(name).IsLoopback()
+// IsLocal reports whether a request comes directly from this host and names it. The Host check stops
+// DNS rebinding, and the header check stops proxies that declare themselves.
+func IsLocal(r *http.Request) bool {
+	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"} {
+		if r.Header.Get(name) != "" {
+			return false
+		}
+	}
+	remote, err := netip.ParseAddrPort(r.RemoteAddr)
+	host := (&url.URL{Host: r.Host}).Hostname()
+	return err == nil && remote.Addr().IsLoopback() && (strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback())
 }

@@ -151,6 +151,20 @@ func TestProfilesByForeignNames(t *testing.T) {
 	}
 }
 
+func TestIsLocal(t *testing.T) {
+	for _, c := range []struct {
+		remote, host string
+		want         bool
+	}{
+		{"127.0.0.1:1", "localhost:6382", true}, {"[::1]:1", "[::1]:6382", true}, {"127.0.0.1:1", "127.0.0.1", true},
+		{"192.0.2.1:1", "localhost:6382", false}, {"127.0.0.1:1", "192.0.2.1:6382", false}, {"127.0.0.1:1", "", false}, {"", "localhost", false},
+	} {
+		if got := IsLocal(&http.Request{RemoteAddr: c.remote, Host: c.host}); got != c.want {
+			t.Errorf("a request from %q for %q is local: %v", c.remote, c.host, got)
+		}
+	}
+}
+
 func TestUnknownPathsAndMethods(t *testing.T) {
 	url, _ := start(t, Options{}, nil)
 	expect(t, url+"/", 404, "")

@@ -2,12 +2,12 @@ package console
 
 import (
 	"crypto/hmac"
-	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 
+	"kahuna/internal/app/admin"
 	"kahuna/internal/redis/acl"
 )
 
@@ -24,7 +24,7 @@ func (r *request) admit(public bool) error {
 			Hint: "Set requirepass or requirepass-file as on the other nodes."}
 	}
 	open := users.Users.Default().User().Open()
-	if open && !isLocal(r.http) {
+	if open && !admin.IsLocal(r.http) {
 		return &problem{Status: http.StatusForbidden, Title: "The console is available only on this node's host",
 			Hint: "The default user has no password, so the console serves only direct requests from a loopback address to " +
 				"localhost. Set requirepass, or create users and disable the default user, to allow other clients."}
@@ -46,17 +46,38 @@ func (r *request) admit(public bool) error {
 	return nil
 }
 
-// isLocal reports whether a request comes directly from this host and names it. The Host check stops
-// DNS rebinding, and the header check stops proxies that declare themselves.
-func isLocal(r *http.Request) bool {
-	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"} {
-		if r.Header.Get(name) != "" {
-			return false
-		}
+// May reports whether the user has permission for a command.
+func (r *request) May(args ...string) bool {
+	commands := r.console.options.Commands
+	user := commands.Auth().Users.Default()
+	if r.login != nil {
+		user = r.login.user
 	}
-	remote, err := netip.ParseAddrPort(r.RemoteAddr)
-	host := (&url.URL{Host: r.Host}).Hostname()
-	return err == nil && remote.Addr().IsLoopback() && (strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback())
+	return commands.Permits(user, args)
+}
+
+// navItem is a link of the navigation.
+type navItem struct {
+	Section, Label, Path string
+	// needs has the commands of which the user must be permitted one. The first page of the section
+	// shows nothing without them. It is empty if the rights depend on the names.
+	needs []string
+}
+
+var navItems = []navItem{
+	{"overview", "Overview", "/ui/", []string{"CLUSTER STATUS"}},
+	{"locks", "Locks", "/ui/locks", nil},
+	{"keys", "Keys", "/ui/keys", nil},
+	{"sequences", "Sequences", "/ui/sequences", nil},
+	{"operations", "Operations", "/ui/operations", []string{"CLUSTER STATUS", "BACKUP STATUS", "SNAPSHOT LIST", "SLOWLOG GET", "CLIENT LIST"}},
+}
+
+// Navigation returns the sections that have something to show to the user.
+func (r *request) Navigation() []navItem {
+	permitted := func(command string) bool { return r.May(strings.Fields(command)...) }
+	return slices.DeleteFunc(slices.Clone(navItems), func(item navItem) bool {
+		return len(item.needs) > 0 && !slices.ContainsFunc(item.needs, permitted)
+	})
 }
 
 type loginForm struct {
@@ -65,7 +86,7 @@ type loginForm struct {
 }
 
 func newLoginForm(r *request) *loginForm {
-	f := &loginForm{Name: r.http.PostForm.Get("user"), Next: r.Param("next"), Plaintext: !r.secure() && !isLocal(r.http)}
+	f := &loginForm{Name: r.http.PostForm.Get("user"), Next: r.Param("next"), Plaintext: !r.secure() && !admin.IsLocal(r.http)}
 	// Browsers treat a backslash as a slash, and net/http would resolve "/ui/../".
 	if path, _, _ := strings.Cut(f.Next, "?"); !strings.HasPrefix(path, "/ui/") || strings.ContainsAny(path, `\.`) {
 		f.Next = "/ui/"

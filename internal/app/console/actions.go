@@ -22,7 +22,8 @@ type action struct {
 var notices = map[string]string{
 	"broken":   "The lock was broken.",
 	"not-held": "The hold had already ended. Nothing was changed.",
-	"draining": "The node is being drained. NODE DRAIN with OFF cancels this.",
+	"draining": "The node is being drained.",
+	"active":   "The drain was cancelled.",
 	"backup":   "The backup was started.",
 }
 
@@ -55,13 +56,20 @@ func drainNode(r *request) (*action, error) {
 		return nil, err
 	}
 	for _, n := range report.Nodes {
-		if n.ID == r.Param("node") {
-			return &action{
-				Title: "Drain this node?", Facts: [][2]string{{"Node", n.Name}, {"Address", n.Address}, {"ID", n.ID}}, Button: "Drain the node",
-				Effect: "The cluster moves the node's leaderships and then its replicas to other nodes, so that it can be stopped.",
-				Back:   "/ui/operations", command: []string{"NODE", "DRAIN", n.ID}, done: func(reply) string { return "draining" },
-			}, nil
+		if n.ID != r.Param("node") {
+			continue
 		}
+		a := &action{
+			Title: "Drain this node?", Facts: [][2]string{{"Node", n.Name}, {"Address", n.Address}, {"ID", n.ID}}, Button: "Drain the node",
+			Effect: "The cluster moves the node's leaderships and then its replicas to other nodes, so that it can be stopped.",
+			Back:   "/ui/operations", command: []string{"NODE", "DRAIN", n.ID}, done: func(reply) string { return "draining" },
+		}
+		if r.query.Has("off") {
+			a.Title, a.Button = "Cancel the drain of this node?", "Cancel the drain"
+			a.Effect = "The cluster moves replicas and leaderships back to the node."
+			a.command, a.done = append(a.command, "OFF"), func(reply) string { return "active" }
+		}
+		return a, nil
 	}
 	return nil, &problem{Status: http.StatusNotFound, Title: "There is no such node", Hint: "The operations page lists the nodes."}
 }
@@ -80,6 +88,9 @@ func confirm(describe func(*request) (*action, error)) func(*request) (any, erro
 		a, err := describe(r)
 		if err != nil {
 			return nil, err
+		}
+		if !r.May(a.command...) {
+			return nil, &problem{Status: http.StatusForbidden, Title: problems["NOPERM"].Title, Hint: "An administrator can grant it with ACL SETUSER."}
 		}
 		r.Title, r.refresh = a.Title, 0
 		return a, nil

@@ -67,7 +67,7 @@ func (r *request) pipeline(cmds ...[]string) ([]reply, error) {
 		}
 		o := &r.console.options
 		r.conn = &conn{memory: o.Memory.NewAccount()}
-		r.conn.session = o.Commands.OpenLocal(command.Conn{Remote: r.http.RemoteAddr, Memory: r.conn.memory}, user)
+		r.conn.session = o.Commands.OpenLocal(command.Conn{Remote: r.http.RemoteAddr, Unmetered: true, Memory: r.conn.memory}, user)
 		if r.DB != 0 {
 			if _, r.scopeErr = r.do("SELECT", strconv.Itoa(r.DB)); r.scopeErr != nil {
 				return nil, r.scopeErr

@@ -2,22 +2,39 @@ package console
 
 import (
 	"math"
-	"net/http"
+	"slices"
 	"testing"
 	"time"
+
+	"kahuna/internal/cluster/status/health"
 )
 
-func TestIsLocal(t *testing.T) {
+func TestLatencyTile(t *testing.T) {
+	busy := health.Sample{Time: 2000, CommandsPerSec: 5, P50Micro: 300, P99Micro: 900}
+	stalled, idle := health.Sample{Time: 2000, CommandsPerSec: 1, P99Micro: 5e6}, health.Sample{Time: 4000}
 	for _, c := range []struct {
-		remote, host string
-		want         bool
+		verdict health.Verdict
+		samples []health.Sample
+		want    string
 	}{
-		{"127.0.0.1:1", "localhost:6382", true}, {"[::1]:1", "[::1]:6382", true}, {"127.0.0.1:1", "127.0.0.1", true},
-		{"192.0.2.1:1", "localhost:6382", false}, {"127.0.0.1:1", "192.0.2.1:6382", false}, {"127.0.0.1:1", "", false}, {"", "localhost", false},
+		{health.Healthy, []health.Sample{busy}, formatMicros(900)},
+		{health.Healthy, []health.Sample{busy, idle}, "–"},
+		{health.Unavailable, []health.Sample{busy}, "–"},
+		{health.Unavailable, []health.Sample{stalled, idle}, "5s"},
 	} {
-		if got := isLocal(&http.Request{RemoteAddr: c.remote, Host: c.host}); got != c.want {
-			t.Errorf("a request from %q for %q is local: %v", c.remote, c.host, got)
+		if got := latencyChart(c.samples, c.verdict).Value; got != c.want {
+			t.Errorf("%s with %v shows %q, want %q", c.verdict, c.samples, got, c.want)
 		}
+	}
+}
+
+func TestPartitionTableShowsAProblemOnce(t *testing.T) {
+	var got []string
+	for _, p := range newPartitionTable([]health.Partition{{Problem: "a"}, {}, {Problem: "b"}, {Problem: "a"}, {}}).Rows {
+		got = append(got, p.Problem)
+	}
+	if want := []string{"a. The same applies to 1 partition below", "", "b", "", ""}; !slices.Equal(got, want) {
+		t.Errorf("the problems are %q, want %q", got, want)
 	}
 }
 

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -25,12 +26,18 @@ type hold struct {
 	Acquired    time.Time
 	Released    time.Time // for a current hold, the time that the page shows
 	Current     bool
-	TTLMilli    int64 // what remains of a current hold
-	Lease       int64 // the lease that a current hold is attached to, or 0
+	EndedBy     string // of a past hold; "" if unknown
+	TTLMilli    int64  // what remains of a current hold
+	Lease       int64  // the lease that a current hold is attached to, or 0
 }
 
 // HeldMilli returns how long the lock was held.
 func (h hold) HeldMilli() int64 { return h.Released.Sub(h.Acquired).Milliseconds() }
+
+var endings = map[string]string{"unlock": "released", "expiry": "expired", "break": "broken", "revoke": "revoked"}
+
+// Ending says how a past hold ended. It is also the CSS class of the hold.
+func (h hold) Ending() string { return cmp.Or(endings[h.EndedBy], "unknown") }
 
 // Hidden returns the number of holders that are not in Holds.
 func (l *lock) Hidden() int { return l.Holders - len(l.Holds) }
@@ -122,7 +129,8 @@ func lockPage(r *request) (any, error) {
 func parseHistory(holds reply) (all []hold) {
 	for _, h := range holds.list() {
 		all = append(all, hold{Owner: h.field("owner").Text, Mode: h.field("mode").Text, Token: h.field("token").Int,
-			Acquired: time.UnixMilli(h.field("acquired-ms").Int), Released: time.UnixMilli(h.field("released-ms").Int)})
+			Acquired: time.UnixMilli(h.field("acquired-ms").Int), Released: time.UnixMilli(h.field("released-ms").Int),
+			EndedBy: h.field("ended-by").Text})
 	}
 	return all
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 
+	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/status/health"
 )
 
@@ -34,11 +36,15 @@ type overview struct {
 	PartitionCount int // without the meta group
 	Charts         []chart
 	Map            partitionMap
-	Top            []health.Partition
+	NextStep       string
+	Top            partitionTable
 	Recent         []health.Event
 }
 
 func overviewPage(r *request) (any, error) {
+	if !r.May("CLUSTER", "STATUS") {
+		return nil, redirect(firstDataPage(r))
+	}
 	r.Title = "Overview"
 	report, err := r.status("TRAFFIC")
 	if err != nil {
@@ -46,10 +52,67 @@ func overviewPage(r *request) (any, error) {
 	}
 	o := &overview{
 		Report: report, NodesUp: len(report.Nodes) - len(report.NodesDown()), PartitionCount: max(0, len(report.Partitions)-1),
-		Charts: trafficCharts(report.Traffic), Map: newPartitionMap(report),
-		Top: firstN(byImportance(report.Partitions), overviewRows), Recent: firstN(report.Events, overviewRows),
+		Charts: trafficCharts(report.Traffic, report.Verdict), Map: newPartitionMap(report), NextStep: nextStep(report),
+		Top: newPartitionTable(firstN(byImportance(report.Partitions), overviewRows)), Recent: firstN(report.Events, overviewRows),
 	}
 	return o, nil
+}
+
+// firstDataPage returns the page on which a user who may not see the overview starts.
+func firstDataPage(r *request) string {
+	if r.May("LOCKSCAN", "0") {
+		return "/ui/locks"
+	}
+	return "/ui/keys"
+}
+
+// nextStep says what an operator should do about the verdict. It follows docs/operations/runbook.md.
+func nextStep(r *health.Report) string {
+	down := strings.Join(r.NodesDown(), ", ")
+	switch {
+	case r.Verdict == health.Healthy:
+		return ""
+	case r.Verdict == health.Unavailable && down != "":
+		return "Start " + down + ", or repair the network; no data is lost while the disks survive. " +
+			"If they are gone, use kahuna recover or restore a backup (runbook: KahunaUnavailable)."
+	case slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.Up && n.WritesRefused }):
+		return "Free disk space or enlarge the disk; writes then resume (runbook: KahunaWritesRefused)."
+	case r.Verdict == health.Unavailable:
+		return "An election takes a few seconds. If this lasts, read the logs of the nodes and check the network between them " +
+			"(runbook: KahunaUnavailable)."
+	case down != "":
+		return "Restart " + down + ", or replace what will not return. Do not stop another node meanwhile (runbook: KahunaNodeDown)."
+	case len(r.PartitionsWith(health.Degraded)) > 0:
+		return "Wait for the replicas to catch up before you stop a node. If the lag does not fall, check that node's disk and network " +
+			"(runbook: KahunaUnderReplicated)."
+	}
+	return "Correct the cause above. The nodes' logs have the details."
+}
+
+// partitionTable is the data of the template "partition-rows".
+type partitionTable struct {
+	Rows []health.Partition
+	// Sized is false if no row has a size. The estimate omits data that is still in memory.
+	Sized bool
+}
+
+// newPartitionTable keeps each problem only in the first row that has it.
+func newPartitionTable(partitions []health.Partition) partitionTable {
+	t, unshown := partitionTable{Rows: slices.Clone(partitions)}, map[string]int{}
+	for _, p := range partitions {
+		unshown[p.Problem]++
+	}
+	for i, p := range partitions {
+		switch rows := unshown[p.Problem]; {
+		case rows == 0:
+			t.Rows[i].Problem = ""
+		case rows > 1 && p.Problem != "":
+			t.Rows[i].Problem += ". The same applies to " + text.Count(rows-1, "partition") + " below"
+		}
+		delete(unshown, p.Problem)
+		t.Sized = t.Sized || p.Bytes > 0
+	}
+	return t
 }
 
 // byImportance returns the partitions with the worst verdict first, and then the busiest.
@@ -63,8 +126,8 @@ func firstN[T any](all []T, n int) []T { return all[:min(len(all), n)] }
 
 type partitionList struct {
 	*health.Report
-	Rows []health.Partition
-	Next int // the offset of the next page, or 0
+	Table partitionTable
+	Next  int // the offset of the next page, or 0
 }
 
 func partitionsPage(r *request) (any, error) {
@@ -74,7 +137,7 @@ func partitionsPage(r *request) (any, error) {
 		return nil, err
 	}
 	rest := report.Partitions[min(r.number("skip"), len(report.Partitions)):]
-	list := &partitionList{Report: report, Rows: firstN(rest, pageRows)}
+	list := &partitionList{Report: report, Table: newPartitionTable(firstN(rest, pageRows))}
 	if len(rest) > pageRows {
 		list.Next = r.number("skip") + pageRows
 	}

@@ -42,7 +42,7 @@ var functions = template.FuncMap{
 	"bytes":   func(n any) string { return humanize.IBytes(uint64(toInt(n))) },
 	"millis":  text.Millis,
 	"micros":  formatMicros,
-	"count":   text.Count,
+	"count":   func(n any, noun string) string { return text.Count(int(toInt(n)), noun) },
 	"join":    strings.Join,
 	"unix":    time.UnixMilli,
 	"tsTime":  timeOf,
