@@ -2,6 +2,46 @@
 # In each test, the job "bad" must fire the alert and the job "good" must not.
 rule_files: [alerts.yml]
 tests:
+  # The targets vanish from service discovery, as deleted pods do.
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_build_info{job="bad",instance="n1"}', values: 1x5 stale}
+      - {series: 'kahuna_build_info{job="good",instance="n1"}', values: 1x5 stale}
+      - {series: 'kahuna_build_info{job="good",instance="n2"}', values: 1x200}
+    external_labels: {runbook_base: 'https://git.example/kahuna/'}
+    alert_rule_test:
+      - alertname: KahunaDown
+        eval_time: 3h
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: No node of the Kahuna cluster reports metrics.
+              runbook: https://git.example/kahuna/docs/operations/runbook.md#kahunadown
+  # Prometheus has no sample left of any node.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="bad",instance="n1"}', values: 0x10}
+    alert_rule_test:
+      - alertname: KahunaDown
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: No node of the Kahuna cluster reports metrics.
+              runbook: docs/operations/runbook.md#kahunadown
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_nodes_down{job="bad",instance="n1"}', values: 1x10}
+      - {series: 'kahuna_node_down{job="bad",instance="n1",node="n2"}', values: 0x10}
+      - {series: 'kahuna_node_down{job="bad",instance="n1",node="n3"}', values: 1x10}
+    alert_rule_test:
+      - alertname: KahunaNodeDown
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, node: n3}
+            exp_annotations:
+              summary: 'A Kahuna node is unreachable: n3.'
+              runbook: docs/operations/runbook.md#kahunanodedown
   - interval: 1m
     input_series:
       - {series: 'kahuna_cluster_health{job="bad",instance="n1"}', values: 2x90}
@@ -28,9 +68,9 @@ tests:
               runbook: docs/operations/runbook.md#kahunanodedown
   - interval: 1m
     input_series:
-      - {series: 'up{job="bad",instance="n1"}', values: 1x60 0x29}
-      - {series: 'kahuna_build_info{job="bad",instance="n1"}', values: 1x60}
-      - {series: 'up{job="good",instance="n1"}', values: 1x60 0x29}
+      - {series: 'up{job="bad",instance="n1"}', values: 1x10 0x79}
+      - {series: 'kahuna_build_info{job="bad",instance="n1"}', values: 1x10}
+      - {series: 'up{job="good",instance="n1"}', values: 1x10 0x79}
     alert_rule_test:
       - alertname: KahunaNoMetrics
         eval_time: 90m

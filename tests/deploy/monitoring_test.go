@@ -44,6 +44,10 @@ func TestAlertRules(t *testing.T) {
 		if name := alert[1]; !strings.Contains(tests, "alertname: "+name+"\n") || !strings.Contains(runbook, "## "+name+"\n") {
 			t.Errorf("%s lacks a test or a runbook entry", name)
 		}
+		link := "'{{ $externalLabels.runbook_base }}docs/operations/runbook.md#" + strings.ToLower(alert[1]) + "'"
+		if !strings.Contains(readMonitoring(t, "alerts.yml"), "runbook: "+link) {
+			t.Errorf("the runbook annotation of %s is not %s", alert[1], link)
+		}
 	}
 	promtool(t, "", "test", "rules", monitoringDir+"alerts_test.yml")
 }
@@ -106,7 +110,7 @@ func TestMetricsFollowTheCluster(t *testing.T) {
 		nodes = append(nodes, s)
 		return s
 	}
-	first := join()
+	first := join("--node-name", "first")
 	conn, err := wire.Dial(first.Listen, time.Minute)
 	if err != nil {
 		t.Fatal(err)
@@ -135,9 +139,9 @@ func TestMetricsFollowTheCluster(t *testing.T) {
 
 	join("--join", first.Peer)
 	join("--join", first.Peer)
-	awaitMetrics(t, nodes[1], "nodes 3", "nodes_down 0", "cluster_health 0", "fault_tolerance 1")
+	awaitMetrics(t, nodes[1], "nodes 3", "nodes_down 0", `node_down{node="first"} 0`, "cluster_health 0", "fault_tolerance 1")
 	first.Kill()
-	awaitMetrics(t, nodes[1], "nodes_down 1", "cluster_health 1", "partitions_leaderless 0", "partitions_under_replicated 2")
+	awaitMetrics(t, nodes[1], "nodes_down 1", `node_down{node="first"} 1`, "cluster_health 1", "partitions_leaderless 0", "partitions_under_replicated 2")
 	nodes[2].Kill()
 	awaitMetrics(t, nodes[1], "nodes_down 2", "cluster_health 2", "partitions_leaderless 2")
 	promtool(t, scrape, "check", "metrics")

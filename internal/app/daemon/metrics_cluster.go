@@ -35,6 +35,7 @@ func countPartitions(match func(health.Partition) bool) func(*health.Report) int
 
 var (
 	replicaLag    = describe("replica_lag_entries", "Log entries by which the slowest replica of a node is behind; 0 while all are caught up.", "node")
+	nodeDown      = describe("node_down", "1 if this node cannot reach the member.", "node")
 	leaderChanges = describe("leader_changes_total", "Elections in the cluster that this node has observed, including leadership transfers.")
 )
 
@@ -47,6 +48,7 @@ func (clusterCollector) Describe(to chan<- *prometheus.Desc) {
 		to <- g.desc
 	}
 	to <- replicaLag
+	to <- nodeDown
 	to <- leaderChanges
 }
 
@@ -56,13 +58,17 @@ func (c clusterCollector) Collect(to chan<- prometheus.Metric) {
 	for _, g := range clusterGauges {
 		to <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, float64(g.value(r)))
 	}
-	lag := map[string]uint64{} // Names need not be unique.
+	lag, down := map[string]uint64{}, map[string]float64{} // Names need not be unique.
 	for _, n := range r.Nodes {
 		name := text.Escape(n.Name)
 		lag[name] = max(lag[name], n.Lag)
+		if !n.Up {
+			down[name] = 1
+		}
 	}
 	for name, entries := range lag {
 		to <- prometheus.MustNewConstMetric(replicaLag, prometheus.GaugeValue, float64(entries), name)
+		to <- prometheus.MustNewConstMetric(nodeDown, prometheus.GaugeValue, down[name], name)
 	}
 	to <- prometheus.MustNewConstMetric(leaderChanges, prometheus.CounterValue, float64(c.health.Elections()))
 }
