@@ -9,12 +9,19 @@ RUN go mod download
 COPY . .
 ARG COMMIT=""
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X kahuna/internal/app/version.commit=${COMMIT}" -o /out/kahuna . \
+ && CGO_ENABLED=0 bash deploy/notices > /out/THIRD-PARTY-NOTICES \
+ && cat /etc/ssl/certs/ca-certificates.crt > /out/ca-certificates.crt \
+ && cat /usr/share/doc/ca-certificates/copyright > /out/ca-certificates.copyright \
  && mkdir /out/data \
  && echo 'kahuna:x:65532:65532::/data:/nonexistent' > /out/passwd \
  && echo 'kahuna:x:65532:' > /out/group
 
 FROM scratch
 COPY --from=build /out/passwd /out/group /etc/
+# Backups verify an S3 server with these certificates.
+COPY --from=build /out/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /out/THIRD-PARTY-NOTICES /out/ca-certificates.copyright /usr/share/doc/kahuna/
+COPY LICENSE /usr/share/doc/kahuna/
 COPY --from=build /out/kahuna /kahuna
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532

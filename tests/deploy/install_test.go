@@ -1,8 +1,10 @@
 package deploy
 
 import (
+	"debug/buildinfo"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -36,8 +38,20 @@ func TestInstallFromDeb(t *testing.T) {
 	sh.Run(docrun.Blocks(t, page("install.md"), "Build packages", 1)[0])
 	expect(t, sh, "tar -xzf dist/*.tar.gz && kahuna_*/kahuna version", "kahuna "+version.Number+"\n")
 
+	checkNotices(t, sh, "cat kahuna_*/THIRD-PARTY-NOTICES")
+	t.Run("lintian", func(t *testing.T) {
+		optional(t, "lintian")
+		// The binary is static only without cgo, and hardening flags apply only with it.
+		out, err := sh.Try("lintian --fail-on error,warning --suppress-tags hardening-no-pie,hardening-no-relro,missing-dependency-on-libc," +
+			"undeclared-elf-prerequisites dist/*.deb")
+		if err != nil {
+			t.Errorf("%v\n%s", err, out)
+		}
+	})
+
 	install, use, _ := strings.Cut(docrun.Blocks(t, page("install.md"), "From a deb", 1)[0], "sudo systemctl enable --now kahuna")
 	sh.Run("mkdir -p ROOT/var/lib/dpkg/{info,updates} && touch ROOT/var/lib/dpkg/status\n" + install)
+	checkNotices(t, sh, "gzip -dc ROOT/usr/share/doc/kahuna/THIRD-PARTY-NOTICES.gz")
 	expect(t, sh, "gzip -dc ROOT/usr/share/man/man1/kahuna.1.gz", `\-\-bootstrap\-expect`)
 	expect(t, sh, `. ROOT/usr/share/bash-completion/completions/kahuna
 		COMP_WORDS=(kahuna kv get k --as) COMP_CWORD=4; _kahuna; echo "${COMPREPLY[*]}"
@@ -66,6 +80,57 @@ func TestInstallFromDeb(t *testing.T) {
 		t.Fatal(err)
 	}
 	sh.Run("sudo dpkg --purge kahuna && test ! -e ROOT/usr/bin/kahuna && test -e ROOT/var/lib/kahuna/node.json")
+}
+
+// checkNotices checks that a command prints a license for each module in the unpacked archive's binary.
+func checkNotices(t *testing.T, sh *docrun.Shell, command string) {
+	t.Helper()
+	binary, err := buildinfo.ReadFile(filepath.Join(sh.Dir, strings.TrimSpace(sh.Run("echo kahuna_*/kahuna"))))
+	if err != nil || len(binary.Deps) == 0 {
+		t.Fatalf("cannot read the modules of the binary: %v", err)
+	}
+	notices, want := sh.Run(command), []string{"The Go standard library", "Mozilla Public License"}
+	for _, module := range binary.Deps {
+		want = append(want, "\n"+module.Path+" "+module.Version+": ")
+	}
+	for _, text := range want {
+		if !strings.Contains(notices, text) {
+			t.Errorf("%s lacks %q", command, text)
+		}
+	}
+}
+
+// optional skips a test if a program is missing, even in CI, which does not install it.
+func optional(t *testing.T, program string) {
+	t.Helper()
+	if _, err := exec.LookPath(program); err != nil {
+		t.Skip(err)
+	}
+}
+
+func TestUnitIsConfined(t *testing.T) {
+	t.Parallel()
+	optional(t, "systemd-analyze")
+	sh := docrun.NewShell(t, program)
+	unit := read(t, root, "deploy/kahuna.service")
+	unconfined, _, _ := strings.Cut(unit, "\nNoNewPrivileges=")
+	for content, passes := range map[string]bool{unit: true, unconfined: false} {
+		write(t, filepath.Join(sh.Dir, "kahuna.service"), content)
+		// The threshold is in tenths.
+		if out, err := sh.Try("systemd-analyze security --offline=true --threshold=30 ./kahuna.service"); (err == nil) != passes {
+			t.Errorf("error %v, want success: %v\n%s", err, passes, out)
+		}
+	}
+}
+
+// A target waits for the units that it wants, unless they have no default dependencies.
+func TestBootDoesNotWaitForTheNode(t *testing.T) {
+	unit := read(t, root, "deploy/kahuna.service")
+	for _, line := range []string{"DefaultDependencies=no", "Conflicts=shutdown.target", "Before=shutdown.target"} {
+		if !strings.Contains(unit, "\n"+line+"\n") {
+			t.Errorf("the unit lacks %s", line)
+		}
+	}
 }
 
 func awaitNotification(t *testing.T, systemd net.PacketConn, prefix string) {
