@@ -1,5 +1,5 @@
-# Three nodes on one machine, on the ports 6379, 6479 and 6579 of 127.0.0.1. Keep both secrets for
-# later starts, for example in deploy/.env.
+# Three nodes on one machine, on the ports 6379, 6479 and 6579 of 127.0.0.1, with consoles on 6382,
+# 6482 and 6582. Keep both secrets for later starts, for example in deploy/.env.
 #
 #   export KAHUNA_PASSWORD=$(openssl rand -hex 16) CLUSTER_SECRET=$(openssl rand -hex 32)
 #   docker compose -f deploy/compose.yaml up --build --wait
@@ -14,7 +14,7 @@ x-environment: &environment
 
 x-node: &node
   build: ..
-  restart: on-failure
+  restart: unless-stopped
   mem_limit: 1g
   stop_grace_period: 30s
   secrets: [password, cluster-secret]
@@ -31,7 +31,7 @@ services:
       <<: *environment
       KAHUNA_NODE_NAME: n1
       KAHUNA_ADVERTISE_HOST: n1
-    ports: ["127.0.0.1:6379:6379"]
+    ports: ["127.0.0.1:6379:6379", "127.0.0.1:6382:6382"]
     volumes: ["n1:/data"]
   n2:
     <<: *node
@@ -39,7 +39,7 @@ services:
       <<: *environment
       KAHUNA_NODE_NAME: n2
       KAHUNA_ADVERTISE_HOST: n2
-    ports: ["127.0.0.1:6479:6379"]
+    ports: ["127.0.0.1:6479:6379", "127.0.0.1:6482:6382"]
     volumes: ["n2:/data"]
   n3:
     <<: *node
@@ -47,7 +47,7 @@ services:
       <<: *environment
       KAHUNA_NODE_NAME: n3
       KAHUNA_ADVERTISE_HOST: n3
-    ports: ["127.0.0.1:6579:6379"]
+    ports: ["127.0.0.1:6579:6379", "127.0.0.1:6582:6382"]
     volumes: ["n3:/data"]
 
 secrets:

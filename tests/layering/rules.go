@@ -36,7 +36,7 @@ var layers = []layer{
 	{packages: []string{""}},
 	{packages: in(app, "cli")},
 	{packages: in(app, "daemon")},
-	{packages: in(app, "console")},
+	{packages: in(app, "console", "rollout")},
 	{packages: in(app, "admin", "certs", "config", "demo", "importer", "lockrun", "version")},
 	{packages: in(app, "exit")},
 	{packages: []string{"server", "commands", "client"}},

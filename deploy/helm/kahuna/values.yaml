@@ -15,7 +15,7 @@ auth:
 
 # Each value names a Secret with the keys tls.crt and tls.key. Empty turns that TLS off.
 tls:
-  # For both client ports.
+  # For both client ports, and for the admin port with settings.admin-listen-tls.
   clientSecret: ""
   # For connections between nodes. It also needs ca.crt, and the certificate must be valid for
   # *.FULLNAME-peers.NAMESPACE.svc.CLUSTER_DOMAIN, for server and client use.
@@ -30,14 +30,56 @@ resources:
     memory: 1Gi
 
 persistence:
+  name: data # the claims are named NAME-FULLNAME-ORDINAL
   size: 10Gi
   storageClass: "" # the cluster's default
 
-# Further server settings by name, for example history-retention-ms: 12h.
+# Further server settings by name, for example history-retention-ms: 12h. Pass secret ones in extraEnv.
 settings: {}
+
+# Additions to the server's container, in the forms of the Kubernetes API. For example:
+#   extraEnv:
+#     - name: KAHUNA_BACKUP_S3_SECRET_KEY
+#       valueFrom: {secretKeyRef: {name: s3, key: secret-key}}
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The identity of the nodes, for example for a cloud role. They do not use the Kubernetes API.
+serviceAccount:
+  create: true
+  name: "" # FULLNAME if it is created, else the namespace's default
+  annotations: {}
+
+zones:
+  # The machines' label over whose values the pods are spread. Each node takes its zone setting from its
+  # pod's label of this name, if the pod has one. Empty turns both off.
+  label: topology.kubernetes.io/zone
+  whenUnsatisfiable: ScheduleAnyway # or DoNotSchedule
+topologySpreadConstraints: [] # replaces the constraint that zones defines
+
+# Needs the Prometheus operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
+  interval: 15s
+  tlsConfig: {} # with settings.admin-listen-tls
+
+# The Job that replaces the pods after each upgrade of the release.
+rollout:
+  imageTag: "" # image.tag by default; it must be 1.2.0 or later
+
+# A Job that fills the first claim of a new release. No node runs while it is set.
+bootstrap:
+  job: "" # restore or recover
+  args: [] # for kahuna restore or kahuna recover
+  claims: [] # mounted read-only at /claims/NAME; recover reads them all
 
 clusterDomain: cluster.local
 nodeSelector: {}
 tolerations: []
 affinity: {} # by default, pods prefer different machines
+priorityClassName: ""
 podAnnotations: {}
+podLabels: {}

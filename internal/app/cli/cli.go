@@ -70,7 +70,7 @@ func (p program) app() *cli.App {
 		Metadata:       map[string]any{"program": p},
 		Commands: []*cli.Command{serverCommand(), lockCommand(), locksCommand(), leaseCommand(),
 			seqCommand(), kvCommand(), pingCommand(), statusCommand(),
-			backupCommand(), restoreCommand(), recoverCommand(), importCommand(), demoCommand(),
+			backupCommand(), restoreCommand(), recoverCommand(), importCommand(), rolloutCommand(), demoCommand(),
 			completionCommand(), manCommand(), versionCommand()},
 	}
 }

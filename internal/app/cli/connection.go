@@ -18,9 +18,12 @@ import (
 )
 
 // variable returns the environment's value for a flag, or "".
-func (c *invocation) variable(flag string) string {
+func (c *invocation) variable(flag string) string { return c.getenv(config.EnvName(flag)) }
+
+// getenv returns the value of an environment variable, or "".
+func (c *invocation) getenv(name string) string {
 	for _, entry := range slices.Backward(c.environ) {
-		if value, ok := strings.CutPrefix(entry, config.EnvName(flag)+"="); ok {
+		if value, ok := strings.CutPrefix(entry, name+"="); ok {
 			return strings.TrimRight(value, "\r\n")
 		}
 	}

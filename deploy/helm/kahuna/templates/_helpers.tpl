@@ -32,3 +32,50 @@ must wait for those, because they may hold data.
 {{ if $i }},{{ end }}{{ include "kahuna.fullname" $ }}-{{ $i }}.{{ include "kahuna.domain" $ }}:6381
 {{- end -}}
 {{- end -}}
+
+{{/* The server's settings as YAML. Each becomes an environment variable. */}}
+{{- define "kahuna.settings" -}}
+{{- $settings := dict
+  "data-dir" "/data"
+  "listen" ":6379"
+  "cluster-listen" ":6380"
+  "peer-listen" ":6381"
+  "admin-listen" ":6382"
+  "node-name" "$(POD_NAME)"
+  "advertise-host" (printf "$(POD_NAME).%s" (include "kahuna.domain" .))
+  "join" (include "kahuna.join" .)
+  "bootstrap-expect" .Values.replicas
+  "requirepass-file" "/secrets/auth/password" }}
+{{- if .Values.zones.label }}
+{{- $settings = set $settings "zone" "$(POD_ZONE)" }}
+{{- end }}
+{{- if .Values.tls.peerSecret }}
+{{- $settings = merge $settings (dict
+  "peer-tls-cert-file" "/secrets/peer-tls/tls.crt"
+  "peer-tls-key-file" "/secrets/peer-tls/tls.key"
+  "peer-tls-ca-file" "/secrets/peer-tls/ca.crt") }}
+{{- else }}
+{{- $settings = set $settings "cluster-secret-file" "/secrets/auth/cluster-secret" }}
+{{- end }}
+{{- if .Values.tls.clientSecret }}
+{{- $settings = merge $settings (dict
+  "listen-tls" true
+  "cluster-listen-tls" true
+  "tls-cert-file" "/secrets/client-tls/tls.crt"
+  "tls-key-file" "/secrets/client-tls/tls.key") }}
+{{- end }}
+{{- range $key, $value := .Values.settings }}
+{{- $settings = set $settings ($key | lower | replace "_" "-") $value }}
+{{- end }}
+{{- toYaml $settings }}
+{{- end -}}
+
+{{/* Takes the root context and the name of a setting. The result is empty unless the setting is true. */}}
+{{- define "kahuna.isOn" -}}
+{{- $value := get (include "kahuna.settings" (first .) | fromYaml) (last .) | toString | trim | lower }}
+{{- if has $value (list "true" "t" "yes" "on" "1") }}true{{ end }}
+{{- end -}}
+
+{{- define "kahuna.serviceAccount" -}}
+{{ .Values.serviceAccount.name | default (ternary (include "kahuna.fullname" .) "default" .Values.serviceAccount.create) }}
+{{- end -}}

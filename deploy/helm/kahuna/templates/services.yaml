@@ -26,3 +26,20 @@ spec:
   ports:
     - {name: peer, port: 6381, targetPort: peer}
     - {name: admin, port: 6382, targetPort: admin}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "kahuna.fullname" . }}-console
+  labels:
+    {{- include "kahuna.labels" . | nindent 4 }}
+    app.kubernetes.io/component: console
+spec:
+  # The console and the metrics must work during an outage, when no pod is ready.
+  publishNotReadyAddresses: true
+  # A login is valid on one node.
+  sessionAffinity: ClientIP
+  selector:
+    {{- include "kahuna.selector" . | nindent 4 }}
+  ports:
+    - {name: admin, port: 6382, targetPort: admin}
