@@ -47,6 +47,7 @@ func (s *Session) performBlocking(x *execution, r command.Request, received time
 		s.AdvanceReplicaSession()
 		x.began = s.h.Now() // The wait is not part of the command's latency.
 		s.complete(x, &r, mark, err)
+		s.tracking.confirmBlocked(r.Row, x.args)
 	}})
 }
 

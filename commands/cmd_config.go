@@ -76,6 +76,8 @@ func encodingTunables() (all []Tunable) {
 	add(64, 0, "set-max-listpack-value")
 	add(128, 0, "zset-max-listpack-entries", "zset-max-ziplist-entries")
 	add(64, 0, "zset-max-listpack-value", "zset-max-ziplist-value")
+	add(100, 0, "stream-node-max-entries")
+	add(4096, 0, "stream-node-max-bytes")
 	return all
 }
 

@@ -200,6 +200,10 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 	if h.request = h.s.parse(commandLine{row, args, h.db}); h.request.Selects != nil {
 		h.db = *h.request.Selects
 	}
+	if row.StreamsAt > 0 && h.request.Block != nil {
+		reply.Error("ERR " + row.Name + " command is not allowed with BLOCK option from scripts")
+		return nil
+	}
 	if row.Has("write") && len(args) > skip {
 		h.noteWrite(args[skip])
 	}

@@ -18,6 +18,7 @@ func TestEmptyNameIsMissing(t *testing.T) {
 		"HGET @ f", "HMGET @ f g", "HEXISTS @ f", "HSTRLEN @ f", "HLEN @", "HGETALL @", "HDEL @ f", "HSCAN @ 0", "HRANDFIELD @",
 		"LPUSHX @ a", "LLEN @", "LPOP @", "RPOP @ 2", "LINDEX @ 0", "LRANGE @ 0 -1", "BLPOP @ l 1",
 		"LINSERT @ BEFORE a b", "LSET @ 0 v", "LREM @ 0 v", "LTRIM @ 0 1", "LPOS @ v", "RPOPLPUSH @ l", "LMPOP 2 @ l LEFT",
+		"XLEN @", "XRANGE @ - +", "XDEL @ 1", "XTRIM @ MAXLEN 0", "XACK @ g 1", "XSETID @ 1", "XINFO STREAM @", "XREAD STREAMS @ 0",
 		"KGET @", "KGET @ META", "KGET @ REV 1", "KGET @ ASOF -1", "KEXISTS @", "KHISTORY @", "KDEL @ IFREV 0",
 		"UNLOCK @ me", "LOCKEXTEND @ me 9", "LOCKBREAK @", "LOCKINFO @", "LOCKINFO @ ASOF -1", "SEQGET @", "SEQDEL @",
 	} {
@@ -42,7 +43,7 @@ func TestEmptyNameCannotBeWritten(t *testing.T) {
 	c := newFixture(command.Limits{}).client(1, 3)
 	for _, line := range []string{
 		"SET @ v", "KSET @ v", "MSET k v @ v", "INCR @", "APPEND @ v", "HSET @ f v", "LPUSH @ v", "RENAME k @", "COPY k @",
-		"LOCK @ me 9", "SEQCREATE @", "SEQNEXT @", "SEQSET @ 1",
+		"XADD @ * f v", "XGROUP CREATE @ g 0 MKSTREAM", "LOCK @ me 9", "SEQCREATE @", "SEQNEXT @", "SEQSET @ 1",
 	} {
 		if got := c.do(t, strings.ReplaceAll(line, "@", `""`)); got != "-ERR name is empty\r\n" {
 			t.Errorf("%s: %q", line, got)

@@ -94,6 +94,25 @@ func (f fakeKeyWaits) TryKeys(_ context.Context, c wait.KeyCommand) (wait.Block,
 	}, nil
 }
 
+func (f fakeKeyWaits) AwaitEntries(ctx context.Context, reads []wait.EntryRead, done func([]op.Outcome, error)) {
+	var ops []op.Op
+	var out []op.Outcome
+	c := wait.KeyCommand{Type: op.TypeStream, Try: func([]bool) wait.TryResult {
+		if got := f.fake.Do(ctx, ops); slices.ContainsFunc(got, wait.HasEntries) {
+			out = got
+			return wait.Complete
+		}
+		return wait.Empty
+	}}
+	for _, read := range reads {
+		c.Keys, ops = append(c.Keys, read.Range.Key), append(ops, read.Range)
+	}
+	go func() {
+		err := f.wait(ctx, c)
+		done(out, err)
+	}()
+}
+
 func (f fakeKeyWaits) wait(ctx context.Context, c wait.KeyCommand) error {
 	for {
 		f.fake.mu.Lock()

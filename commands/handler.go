@@ -27,7 +27,7 @@ type Options struct {
 	Backend  command.Backend
 	History  command.History  // for SNAPSHOT
 	Feed     command.Feed     // for KCHANGES
-	KeyWaits command.KeyWaits // for the blocking commands of lists and sorted sets
+	KeyWaits command.KeyWaits // for the blocking commands of lists, sorted sets and streams
 	Leases   *lessor.Service
 	Limits   command.Limits
 	Now      func() time.Time                     // wall clock, for TIME, connection ages and expiry checks

@@ -33,6 +33,7 @@ func (b interfering) Transact(ctx context.Context, job *coord.Job) (coord.Outcom
 
 // scriptedWaits is a KeyWaits whose attempts the test makes.
 type scriptedWaits struct {
+	fakeKeyWaits
 	reserved []bool // for the first attempt
 	first    wait.TryResult
 	try      func(reserved []bool) wait.TryResult

@@ -52,7 +52,7 @@ func commandsPage() string {
 		{"locks", "Locks"}, {"leases", "Leases"}, {"keys", "Versioned keys"}, {"sequences", "Sequences and timestamps"},
 		{"transactions", "Transactions"}, {"scripting", "Scripts"},
 		{"strings", "Strings"}, {"bitmap", "Bitmaps"}, {"hash", "Hashes"}, {"list", "Lists"}, {"set", "Sets"}, {"sorted-set", "Sorted sets"},
-		{"generic", "Key space"},
+		{"stream", "Streams"}, {"generic", "Key space"},
 		{"pubsub", "Publish and subscribe"}, {"connection", "Connection"}, {"server", "Server"}, {"cluster", "Cluster"},
 	}
 	page := generatedNote + prose(`# Commands
@@ -128,8 +128,8 @@ that breaks before the reply arrives in the same way.
 		prose(`
 ## Invalid requests
 
-Other ´ERR´ replies, ´WRONGTYPE´, ´NOPROTO´, ´NOTBUSY´ and ´UNBLOCKED´ mean the same as in Redis, and
-repeating the command unchanged usually fails again. An error that contains "was collected" refers
+Other ´ERR´ replies, ´WRONGTYPE´, ´NOPROTO´, ´NOTBUSY´, ´UNBLOCKED´, ´NOGROUP´ and ´BUSYGROUP´ mean
+the same as in Redis, and repeating the command unchanged usually fails again. An error that contains "was collected" refers
 to history that is no longer retained: read a more recent state, or keep history with ´SNAPSHOT HOLD´.
 
 These replies depend on the stored state of a key, lock or sequence:

@@ -3,6 +3,7 @@ package commands
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"kahuna/commands/command"
@@ -181,6 +182,21 @@ func (t *sessionTracking) confirm(requests ...command.Request) {
 			t.invalidate(keys)
 		default:
 			t.s.h.tracking.Confirm(k.client, c.Keys)
+		}
+	}
+}
+
+// confirmBlocked follows the reply of a command that has blocked. In broadcast mode, a change that
+// the reply does not reflect may have been reported during the wait, so its keys are reported again.
+func (t *sessionTracking) confirmBlocked(row *command.Row, args [][]byte) {
+	k := t.state.Load()
+	if k == nil || !k.Broadcast || !row.Has("readonly") {
+		return
+	}
+	for _, at := range row.KeyIndexes(args) {
+		key := string(args[at])
+		if slices.ContainsFunc(k.Prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) }) {
+			t.invalidate([]string{key})
 		}
 	}
 }

@@ -267,7 +267,7 @@ func TestWorkingEvents(t *testing.T) {
 	f := newFixture(t).write(1, "old=1")
 	var w mvcc.Working
 	w.Reset(f.memory, 10)
-	w.AddEvents(&op.Set{Key: []byte("unwritten")}, 0)
+	w.AddEvents(&op.Set{Key: []byte("unwritten")}, op.Event{}, 0)
 	w.SetEvents(key("unwritten"), nil)
 	for i, change := range []string{"old=2", "old=", "old=3", "new=1", "new=2"} {
 		f.change(&w, change)
@@ -276,7 +276,7 @@ func TestWorkingEvents(t *testing.T) {
 		if value == "" {
 			o = &op.Delete{Key: []byte(name)}
 		}
-		w.AddEvents(o, uint64(i))
+		w.AddEvents(o, op.Event{}, uint64(i))
 	}
 	f.change(&w, "replaced=1")
 	w.SetEvents(key("replaced"), op.Events{}.Append(op.KeyChange{Op: &op.Set{}, Existed: true, Exists: true}))

@@ -88,6 +88,15 @@ func (c *Row) describeKeys(w *resp.Writer) {
 			c.describeSpec(w, strings.Fields(access), c.NumKeysAt)
 			writeSpec(w, "keynum", []MapEntry{{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}})
 			return
+		case c.StreamsAt > 0:
+			w.Map(3)
+			w.BulkString("flags")
+			writeWords(w, strings.Fields(access))
+			w.BulkString("begin_search")
+			writeSpec(w, "keyword", []MapEntry{{"keyword", "STREAMS"}, {"startfrom", c.StreamsAt}})
+			w.BulkString("find_keys")
+			writeSpec(w, "range", []MapEntry{{"lastkey", -1}, {"keystep", 1}, {"limit", 2}})
+			return
 		case c.OptionKey != nil:
 			w.Map(3)
 			w.BulkString("flags")
@@ -354,7 +363,7 @@ func parseGetKeys(withFlags bool) func(p *Parser) Request {
 		case row == nil:
 			p.Fail(errKeysCommand)
 			return Request{}
-		case row.FirstKey == 0 && row.NumKeysAt == 0:
+		case !row.HasKeys:
 			p.Fail(errKeysNone)
 		case !row.AcceptsArgCount(len(line)):
 			p.Fail(errKeysArity)

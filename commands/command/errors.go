@@ -168,7 +168,7 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {
 		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", QuoteArg(next.Name, 128), next.Count))
 	}
-	if text := cmp.Or(hashText(s, o), collectionText(s, o)); text != "" {
+	if text := cmp.Or(hashText(s, o), collectionText(s, o), streamText(s, o)); text != "" {
 		return resp.Error(text)
 	}
 	text, ok := StatusText[s]

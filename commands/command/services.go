@@ -41,6 +41,7 @@ type Feed interface {
 // KeyWaits runs the commands that block on keys. See wait.Service.
 type KeyWaits interface {
 	TryKeys(ctx context.Context, c wait.KeyCommand) (wait.Block, error)
+	AwaitEntries(ctx context.Context, reads []wait.EntryRead, done func([]op.Outcome, error))
 }
 
 // Cluster provides the topology and reads from local replicas.

@@ -38,7 +38,7 @@ func CheckRow(t *testing.T, c *Row) {
 	if len(c.Sub) == 0 && c.Arity != want && !loose[c.FullName()] && !(c.Arity < 0 && -c.Arity == least) {
 		t.Errorf("%s: arity %d, but its syntax says %d", c.FullName(), c.Arity, want)
 	}
-	if (c.FirstKey > 0 || c.NumKeysAt > 0) != (c.Access != "") {
+	if (c.FirstKey > 0 || c.NumKeysAt > 0 || c.StreamsAt > 0) != (c.Access != "") {
 		t.Errorf("%s: key positions and access do not agree", c.FullName())
 	}
 }

@@ -22,6 +22,7 @@ type Row struct {
 	LastKey    int
 	Step       int
 	NumKeysAt  int      // position of the numkeys argument, or 0; FirstKey is then 0 or a destination
+	StreamsAt  int      // first possible position of the keyword STREAMS, which the keys follow; or 0
 	KeySpace   op.Space // the namespace of the command's keys; 0 means op.SpaceKey
 	Access     string   // the flags of the key specifications, as in COMMAND
 	Categories string   // ACL categories that do not follow from Flags
@@ -85,7 +86,7 @@ func (t *Table) add(c *Row) {
 		c.Complexity = "That of the subcommand"
 	}
 	c.Complexity = cmp.Or(c.Complexity, "O(1)")
-	c.HasKeys = c.FirstKey > 0 || c.NumKeysAt > 0
+	c.HasKeys = c.FirstKey > 0 || c.NumKeysAt > 0 || c.StreamsAt > 0
 	t.byName[c.Name] = c
 	t.Rows = append(t.Rows, c)
 }
@@ -164,6 +165,9 @@ func (c *Row) KeyPositions(args [][]byte) (first, last, step int) {
 	case c.NumKeysAt > 0:
 		n, _ := KeyCount(args[c.NumKeysAt], len(args)-c.NumKeysAt-1)
 		return c.NumKeysAt + 1, c.NumKeysAt + n, 1
+	case c.StreamsAt > 0:
+		first, last = streamKeys(args)
+		return first, last, 1
 	case c.FirstKey == 0:
 		return 1, 0, 1
 	}

@@ -20,8 +20,8 @@ func OmittedText(r *op.Result) string {
 }
 
 // WriteTyped writes a whole value as the K commands return it: a string as is, a hash as by
-// HGETALL, a list as by LRANGE, a set as by SMEMBERS, and a sorted set as a map from member to
-// score in rank order. An omitted value is nil.
+// HGETALL, a list as by LRANGE, a set as by SMEMBERS, a stream as by XRANGE, and a sorted set as a map
+// from member to score in rank order. An omitted value is nil.
 func WriteTyped(w *resp.Writer, kind op.Type, value []byte) error {
 	switch {
 	case kind == 0 || kind == op.TypeString:
@@ -42,6 +42,8 @@ func WriteTyped(w *resp.Writer, kind op.Type, value []byte) error {
 		return CorruptValue(err)
 	}
 	switch shape {
+	case op.ShapeEntries:
+		return writeFlatStream(w, all)
 	case op.ShapeList:
 		w.Array(len(all))
 	case op.ShapeSet:

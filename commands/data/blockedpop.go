@@ -203,14 +203,18 @@ func (p *blockedPop) decodeReply(reply command.LeaderReply) (popped, error) {
 
 // abandonIfGone reports whether the client has gone, and then puts back what was taken for it.
 func (p *blockedPop) abandonIfGone() bool {
-	gone := p.client.Conn.Gone
-	if p.conn.Err() != nil || gone != nil && time.Since(p.began) > promptPop && gone() {
+	if clientGone(p.conn, p.client, p.began) {
 		if len(p.got.elements) > 0 {
 			_ = p.putBack(context.WithoutCancel(p.conn), p.client.Host.Background()) // there is no client to report a failure to
 		}
 		p.state, p.got = popAbandoned, popped{}
 	}
 	return p.state == popAbandoned
+}
+
+// clientGone reports whether the client of a command that began at the given time has gone.
+func clientGone(conn context.Context, c *command.Client, began time.Time) bool {
+	return conn.Err() != nil || c.Conn.Gone != nil && time.Since(began) > promptPop && c.Conn.Gone()
 }
 
 // putBack returns the popped elements to the end that they came from. A moved element returns only

@@ -10,5 +10,5 @@ import (
 // Rows returns the rows of the package's commands.
 func Rows() []command.Row {
 	return slices.Concat(stringRows(), counterRows(), bitmapRows(), hashRows(), listRows(), setRows(), sortedSetRows(), sortRows(),
-		genericRows(), keyspaceRows(), scanRows(), expiryRows(), objectRows(), databaseRows())
+		streamRows(), genericRows(), keyspaceRows(), scanRows(), expiryRows(), objectRows(), databaseRows())
 }

@@ -35,7 +35,7 @@ func genericRows() []command.Row {
 		),
 		command.Keyed(1, 1, 1, "RO",
 			command.Row{Name: "type", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Parse: parseType,
-				Summary: "Return a key's type: string, hash, list, set or zset, or none if the key does not exist."}),
+				Summary: "Return a key's type: string, hash, list, set, zset or stream, or none if the key does not exist."}),
 		command.Keyed(1, 2, 1, "RW access delete; OW update",
 			command.Row{Name: "rename", Arity: 3, Flags: "write", Syntax: "key newkey", Since: "1.0.0", Parse: parseRename(true),
 				Summary: "Rename a key, overwriting newkey if it exists."},

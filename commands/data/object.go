@@ -89,6 +89,8 @@ func collectionEncoding(kind op.Type, flat []byte) string {
 			return "intset"
 		}
 		compact = short && len(all) <= listpackMembers
+	case op.TypeStream:
+		return "stream"
 	case op.TypeSortedSet:
 		compact, large = short && len(all)/2 <= listpackMembers, "skiplist"
 	}

@@ -10,17 +10,19 @@ const (
 	TypeList      Type = 3
 	TypeSet       Type = 4
 	TypeSortedSet Type = 5
+	TypeStream    Type = 6
 )
 
 // Shape says how a whole value is made of strings, in its flat encoding and in replies.
 type Shape byte
 
 const (
-	ShapeString Shape = iota // one string
-	ShapeList                // a sequence of elements
-	ShapeSet                 // distinct members
-	ShapeFields              // each field is followed by its value
-	ShapeScores              // each member is followed by its score, in rank order
+	ShapeString  Shape = iota // one string
+	ShapeList                 // a sequence of elements
+	ShapeSet                  // distinct members
+	ShapeFields               // each field is followed by its value
+	ShapeScores               // each member is followed by its score, in rank order
+	ShapeEntries              // each ID is followed by the flat encoding of its fields and values
 )
 
 // TypeInfo holds the properties of a data type.
@@ -33,7 +35,7 @@ type TypeInfo struct {
 	Class byte
 	// OwnEvents is set if the keyspace events come from the operations, and not from the new value.
 	OwnEvents bool
-	// Awaited is set if a command can block on keys of the type.
+	// Awaited is set if a command can block until a key of the type exists.
 	Awaited bool
 }
 
@@ -44,6 +46,7 @@ var types = [...]TypeInfo{
 	TypeList:      {Name: "list", Shape: ShapeList, ReadInParts: "LRANGE", Class: 'l', OwnEvents: true, Awaited: true},
 	TypeSet:       {Name: "set", Shape: ShapeSet, ReadInParts: "SSCAN", Class: 's', OwnEvents: true},
 	TypeSortedSet: {Name: "zset", Shape: ShapeScores, ReadInParts: "ZRANGE", Class: 'z', OwnEvents: true, Awaited: true},
+	TypeStream:    {Name: "stream", Shape: ShapeEntries, ReadInParts: "XRANGE", Class: 't', OwnEvents: true},
 }
 
 // Info returns the properties of the type. It returns those of a string for 0, which an Item uses

@@ -65,6 +65,8 @@ type KeyChange struct {
 	// As, if it has a name, replaces the operation's own event. A command that consists of several
 	// operations sets it.
 	As Event
+	// Extra is the ExtraEvent of the operation.
+	Extra Event
 }
 
 // Append appends the events that Redis publishes for a change.
@@ -89,6 +91,7 @@ func (e Events) Append(c KeyChange) Events {
 		own = c.replaced(Event{"restore", 'g'})
 	default:
 		own.Name, own.Class = EventOf(o)
+		next = c.Extra
 		if !c.Exists {
 			next = EventDel
 		}

@@ -73,7 +73,7 @@ var layers = []layer{
 	{packages: in(state, "fsm"), deterministic: true},
 	{packages: in(state, "recordcache"), deterministic: true},
 	{packages: []string{"txn"}, deterministic: true},
-	{packages: in(state, "datatypes", "hashes", "leases"), deterministic: true},
+	{packages: in(state, "datatypes", "hashes", "leases", "streams"), deterministic: true},
 	{packages: []string{"locks", "sequencer", state + "/keys"}, deterministic: true},
 	{packages: in(state, "collection"), deterministic: true},
 	{packages: []string{"mvcc"}, deterministic: true},

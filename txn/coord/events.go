@@ -26,7 +26,8 @@ func (t *tx) runRule(v view, n *name, o op.Op) (op.Result, error) {
 	t.set.logUndo(n)
 	t.changes++
 	before := len(n.events)
-	n.events = n.events.Append(op.KeyChange{Op: o, Position: t.changes, Existed: existed, Exists: n.live(), As: as})
+	n.events = n.events.Append(op.KeyChange{Op: o, Position: t.changes, Existed: existed, Exists: n.live(), As: as,
+		Extra: op.ExtraEvent(o, &res)})
 	t.set.bytes += len(n.events) - before
 	return res, nil
 }

@@ -17,6 +17,9 @@ import (
 type KeyCommand struct {
 	Keys [][]byte // Distinct, in order of priority.
 	Type op.Type
+	// Group is the consumer group of a command on streams. Their elements are the entries that the
+	// group has not delivered, and every attempt is on all keys.
+	Group []byte
 	// Try makes one atomic attempt on the first len(reserved) keys. The elements of a reserved key
 	// belong to earlier waiters. Calls do not overlap, and the wait does not end during one.
 	Try func(reserved []bool) TryResult
@@ -105,7 +108,7 @@ func (w *keyWait) block(ctx context.Context, done func(error)) {
 }
 
 func (w *keyWait) newRequest(i int) *request {
-	c := &keyCondition{queueID{string(w.Keys[i]), w.Type}, w.s.self, w.ticket}
+	c := &keyCondition{queueID{string(w.Keys[i]), w.Type, string(w.Group)}, w.s.self, w.ticket}
 	return w.s.newRequest(w.requestCtx, c, func(out op.Outcome) { w.notify(i, out) })
 }
 
@@ -144,6 +147,8 @@ func (w *keyWait) run() {
 		complete := false
 		switch {
 		case err != nil || w.ctx.Err() != nil:
+		case w.Type == op.TypeStream && len(w.Keys) > 1:
+			complete, err = w.attempt(w.ctx)
 		case slices.Contains(woken, 0): // No other key has priority, and no waiter is ahead.
 			complete = w.Try([]bool{false}) == Complete
 		default:
@@ -228,7 +233,7 @@ func (w *keyWait) admit(ctx context.Context) (flags []byte, unanswered []op.Op) 
 	}
 	flags = make([]byte, len(w.Keys))
 	for node, indexes := range byNode {
-		req := admitRequest{typ: w.Type, ticket: w.ticket}
+		req := admitRequest{typ: w.Type, group: string(w.Group), ticket: w.ticket}
 		for _, i := range indexes {
 			req.keys = append(req.keys, string(w.Keys[i]))
 		}

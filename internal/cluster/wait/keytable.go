@@ -36,10 +36,11 @@ var waitedTypes = slices.DeleteFunc(op.Types(), func(t op.Type) bool { return !t
 // decides only the order: it changes no key.
 type KeyTable struct {
 	s    *Service
-	size atomic.Int64 // len(queues), so that the apply path takes no lock while nothing waits.
+	size atomic.Int64 // len(queues) + len(streams), so that the apply path takes no lock while nothing waits.
 
-	mu     sync.Mutex // Guards the fields below and those of the queues and waiters.
-	queues map[queueID]*keyQueue
+	mu      sync.Mutex // Guards the fields below and those of the queues and waiters.
+	queues  map[queueID]*keyQueue
+	streams map[string]*streamWaits // By key; see entrytable.go.
 	// graceEnd is when the waiters of a previous leader have had time to return. A queue that is
 	// created earlier wakes no waiter until then.
 	graceEnd time.Time
@@ -47,8 +48,9 @@ type KeyTable struct {
 
 // queueID identifies the waiters for one type of collection under one key.
 type queueID struct {
-	key string
-	typ op.Type
+	key   string
+	typ   op.Type
+	group string // The consumer group, if typ is op.TypeStream.
 }
 
 // keyQueue is the queue of one key. It exists while it has waiters.
@@ -62,7 +64,8 @@ type keyQueue struct {
 	admissions []admission
 	graceEnd   time.Time
 	contents   contents
-	updates    uint64 // Counts the assignments to contents, so that an outdated read is ignored.
+	mark       op.StreamMark // Of a stream, in the version that contents describes.
+	updates    uint64        // Counts the assignments to contents, so that an outdated read is ignored.
 }
 
 // contents is what a queue knows about its key.
@@ -165,6 +168,9 @@ func (t *KeyTable) leave(c *keyCondition) {
 		return
 	}
 	if _, w := q.find(c.ticket); w != nil && w.state != called {
+		if w.state == woken && q.id.typ == op.TypeStream && len(q.waiters) > 1 { // Observe cannot see what it has left.
+			t.read(q)
+		}
 		q.remove(w, nil)
 		t.advance(q)
 	}
@@ -198,7 +204,7 @@ func (t *KeyTable) admit(ctx context.Context, req admitRequest) (rpc.Raw, error)
 	flags := make([]byte, len(req.keys))
 	for i, key := range req.keys {
 		t.mu.Lock()
-		q := t.queues[queueID{key, req.typ}]
+		q := t.queues[queueID{key, req.typ, req.group}]
 		if q == nil {
 			t.mu.Unlock()
 			continue
@@ -217,7 +223,7 @@ func (t *KeyTable) admit(ctx context.Context, req admitRequest) (rpc.Raw, error)
 			return nil, ctx.Err()
 		}
 	}
-	if slices.Contains(flags, keyFree) {
+	if slices.Contains(flags, keyFree) || req.typ == op.TypeStream { // A consumer must register itself.
 		return flags, nil
 	}
 	reads := make([]op.Op, len(req.keys)) // The command could only read, which costs less here.
@@ -244,8 +250,9 @@ func (t *KeyTable) Observe(changes []mvcc.Change) {
 		if c.Name.Space != op.SpaceKey || len(c.Name.Sub) > 0 {
 			continue
 		}
+		t.observeStream(c)
 		for _, typ := range waitedTypes {
-			if q := t.queues[queueID{string(c.Name.Key), typ}]; q != nil {
+			if q := t.queues[queueID{key: string(c.Name.Key), typ: typ}]; q != nil {
 				t.update(q, c.Record.Type == typ && !c.Record.Deleted)
 			}
 		}
@@ -258,6 +265,7 @@ func (t *KeyTable) PartitionChanged(id uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.graceEnd = time.Now().Add(locktable.FailoverGrace)
+	t.evictReaders(id)
 	for _, q := range t.queues {
 		r := q.replica
 		if r != nil && r.ID() == id && (!r.Leads() || !r.Machine().Owns([]byte(q.id.key))) {
@@ -272,6 +280,9 @@ func (t *KeyTable) addQueue(id queueID) *keyQueue {
 	q.ctx, q.cancel = context.WithCancel(t.s.ctx)
 	t.queues[id] = q
 	t.size.Add(1)
+	if id.typ == op.TypeStream {
+		t.waitsFor(id.key).groups[q] = struct{}{}
+	}
 	if grace := time.Until(q.graceEnd); grace > 0 {
 		time.AfterFunc(grace, func() {
 			t.mu.Lock()
@@ -290,14 +301,15 @@ func (t *KeyTable) read(q *keyQueue) {
 	updates := q.updates
 	t.s.running.Go(func() {
 		for q.ctx.Err() == nil {
-			out := t.s.router.Do(q.ctx, []op.Op{&op.GetRaw{Key: []byte(q.id.key)}})[0]
-			if out.Err != nil || out.Status != op.OK {
+			found, ok := t.inspect(q)
+			if !ok {
 				clock.Pause(q.ctx, readRetryInterval)
 				continue
 			}
 			t.mu.Lock()
 			if q.updates == updates {
-				t.update(q, out.Found && out.Key().Type == q.id.typ)
+				q.mark = found.mark
+				t.update(q, found.filled)
 			}
 			t.mu.Unlock()
 			return
@@ -323,6 +335,10 @@ func (t *KeyTable) advance(q *keyQueue) {
 	case len(q.waiters) == 0:
 		delete(t.queues, q.id)
 		t.size.Add(-1)
+		if q.id.typ == op.TypeStream {
+			delete(t.streams[q.id.key].groups, q)
+			t.dropIfUnused(q.id.key)
+		}
 		q.cancel()
 	case q.contents == filled && q.waiters[0].state == called && !time.Now().Before(q.graceEnd):
 		t.endCall(q, q.waiters[0], woken)

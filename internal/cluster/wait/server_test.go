@@ -22,8 +22,13 @@ func TestWireFormat(t *testing.T) {
 		"0161ac02 01 01 05 03 80dddb01 c0c407 090a016c016fd00f0000 0202c801")
 	rpctest.Golden(t, pollRequest{id, 9, waitSlice}, "0161ac02 09 8827")
 	rpctest.Golden(t, pollResponse{{200, []byte{1}}}, "01 c801 0101")
-	key := keyCondition{queueID{"k", op.TypeList}, "a", 300}
+	key := keyCondition{queueID{key: "k", typ: op.TypeList}, "a", 300}
 	rpctest.Golden(t, waitRequest{3, waitSlice, &key}, "03 8827 00 03 016b 0161 ac02")
+	group := keyCondition{queueID{"k", op.TypeStream, "g"}, "a", 300}
+	rpctest.Golden(t, waitRequest{3, waitSlice, &group}, "03 8827 00 06 016b 0161 ac02 0167")
+	rpctest.Golden(t, admitRequest{op.TypeStream, []string{"k"}, 300, "g"}, "06 01 016b ac02 0167")
+	entries := entryCondition{"k", entryPosition{op.StreamID{Milli: 5, Seq: 1}, 300}}
+	rpctest.Golden(t, waitRequest{3, waitSlice, &entries}, "03 8827 00 00 016b 05 01 ac02")
 	rpctest.Golden(t, registration(key), "03 016b 0161 ac02")
 }
 

@@ -1,9 +1,9 @@
-// Package wait runs the blocking commands across the cluster: LOCK ... WAIT and the blocked pops.
+// Package wait runs the blocking commands across the cluster: LOCK ... WAIT, pops and stream reads.
 //
 // Every wait queue is in the memory of a partition's leader. A request waits there for one
-// condition: the grant of a lock (lock.go), or elements in a key (keys.go). This package queues the
-// request, and queues it again after a leader change, a split, a merge or a broken connection. A
-// request reaches the leader in one of three ways:
+// condition: the grant of a lock (lock.go), elements in a key (keys.go), or new entries of a stream
+// (entries.go). This package queues the request, and queues it again after a leader change, a split,
+// a merge or a broken connection. A request reaches the leader in one of three ways:
 //
 //   - Locally, if this node is the leader.
 //   - By a direct call, which blocks at the leader for at most one slice. It needs the fewest
@@ -91,6 +91,7 @@ type Service struct {
 	client      *client
 	server      *server
 	keys        *KeyTable
+	tails       *tails
 	directCalls atomic.Int64
 	keyWaiters  atomic.Int64
 }
@@ -100,7 +101,8 @@ type Service struct {
 func New(ctx context.Context, self string, deps Deps) *Service {
 	s := &Service{self: self, deps: deps, router: deps.Router, ctx: ctx}
 	s.client = &client{s: s, longpoll: longpoll.NewClient(self), byNode: map[string]*subscription{}}
-	s.keys = &KeyTable{s: s, queues: map[queueID]*keyQueue{}}
+	s.keys = &KeyTable{s: s, queues: map[queueID]*keyQueue{}, streams: map[string]*streamWaits{}}
+	s.tails = &tails{s: s, byKey: map[string]*tail{}}
 	s.server = newServer(s)
 	registerMethod.Handle(deps.Endpoint, s.handleRegister)
 	return s

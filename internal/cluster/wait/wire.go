@@ -32,18 +32,34 @@ func (c *keyCondition) Append(b []byte) []byte { return c.appendFields(append(b,
 
 func (c *keyCondition) appendFields(b []byte) []byte {
 	b = codec.AppendBytes(append(b, byte(c.id.typ)), c.id.key)
-	return codec.AppendUint(codec.AppendBytes(b, c.node), uint64(c.ticket))
+	return appendGroup(codec.AppendUint(codec.AppendBytes(b, c.node), uint64(c.ticket)), c.id.typ, c.id.group)
+}
+
+// appendGroup appends the consumer group, which only a wait for streams has.
+func appendGroup(b []byte, typ op.Type, group string) []byte {
+	if typ != op.TypeStream {
+		return b
+	}
+	return codec.AppendBytes(b, group)
+}
+
+func decodeGroup(d *codec.Decoder, typ op.Type) string {
+	if typ != op.TypeStream {
+		return ""
+	}
+	return d.Text()
 }
 
 func (c *keyCondition) decodeFields(d *codec.Decoder) {
 	*c = keyCondition{id: queueID{typ: op.Type(d.Byte()), key: d.Text()}, node: d.Text(), ticket: op.Timestamp(d.Uint())}
+	c.id.group = decodeGroup(d, c.id.typ)
 }
 
 // decodeCondition decodes b, which must be exactly one condition, or else fails d.
 func decodeCondition(d *codec.Decoder, b []byte) condition {
 	if len(b) > 0 && b[0] == keyConditionTag {
-		c, fields := &keyCondition{}, codec.NewDecoder(b[1:])
-		c.decodeFields(fields)
+		fields := codec.NewDecoder(b[1:])
+		c := decodeOnKey(fields)
 		if fields.End() != nil {
 			d.Fail()
 		}
@@ -57,11 +73,23 @@ func decodeCondition(d *codec.Decoder, b []byte) condition {
 	return lockCondition{acquire}
 }
 
+// decodeOnKey decodes what follows keyConditionTag.
+func decodeOnKey(d *codec.Decoder) condition {
+	if bytes.HasPrefix(d.Rest(), []byte{entryConditionTag}) {
+		d.Byte()
+		return decodeEntryCondition(d)
+	}
+	c := &keyCondition{}
+	c.decodeFields(d)
+	return c
+}
+
 // admitRequest asks which keys have waiters below a ticket. Release 1.1.0 sends no ticket.
 type admitRequest struct {
 	typ    op.Type
 	keys   []string
 	ticket op.Timestamp
+	group  string
 }
 
 func (m *admitRequest) Append(b []byte) []byte {
@@ -69,7 +97,7 @@ func (m *admitRequest) Append(b []byte) []byte {
 	for _, key := range m.keys {
 		b = codec.AppendBytes(b, key)
 	}
-	return codec.AppendUint(b, uint64(m.ticket))
+	return appendGroup(codec.AppendUint(b, uint64(m.ticket)), m.typ, m.group)
 }
 
 func (m *admitRequest) Decode(d *codec.Decoder) {
@@ -80,6 +108,7 @@ func (m *admitRequest) Decode(d *codec.Decoder) {
 	if d.More() {
 		m.ticket = op.Timestamp(d.Uint())
 	}
+	m.group = decodeGroup(d, m.typ)
 }
 
 // waitRequest waits for a condition for at most timeout. The leader then keeps the queue position

@@ -26,7 +26,7 @@ type head struct {
 	lastPage   uint64
 	bytes      uint64   // size of the flat encoding
 	lastOrder  uint64   // of a hash: the position of the newest field in insertion order
-	roots      [][]byte // encoded nodes; a sorted set has two
+	roots      [][]byte // encoded nodes; a sorted set has two, and a stream three
 }
 
 // IsHead reports whether a record's value is the head of a collection, and not a whole value.
@@ -79,6 +79,9 @@ type base struct {
 // Len returns the number of elements. It is 0 for a missing key.
 func (c *base) Len() int { return c.trees[0].count }
 
+// exists reports whether the collection needs its key.
+func (c *base) exists() bool { return c.Len() > 0 || c.kind == op.TypeStream }
+
 // Bytes returns the size of the flat encoding.
 func (c *base) Bytes() int { return c.bytes }
 
@@ -99,9 +102,13 @@ func (c *base) reset() {
 }
 
 func (c *base) makeTrees() {
-	c.trees = make([]tree, 1, 2)
-	if c.kind == op.TypeSortedSet {
-		c.trees = c.trees[:2]
+	switch c.kind {
+	case op.TypeSortedSet:
+		c.trees = make([]tree, 2)
+	case op.TypeStream:
+		c.trees = make([]tree, streamTrees)
+	default:
+		c.trees = make([]tree, 1)
 	}
 	for i := range c.trees {
 		c.trees[i] = tree{pages: &c.pages, root: &node{}, keyed: c.kind != op.TypeList}
@@ -130,6 +137,9 @@ func open(v mvcc.View, key []byte, kind op.Type, value []byte) *base {
 		c.pages.damaged(0, "has the wrong number of roots")
 	}
 	for i := range c.trees {
+		if kind == op.TypeStream && len(h.roots[i]) == 1 { // an empty leaf
+			continue
+		}
 		root, ok := decodeNode(h.roots[i])
 		if !ok {
 			c.pages.damaged(0, "has a malformed root")
@@ -158,7 +168,7 @@ func use(v mvcc.View, key []byte, kind op.Type, fn func(*base) op.Result) (res o
 		if res.Status == op.OK && !c.changed && IsHead(kind, rec.Value) && c.pages.generation == opened {
 			c.pages.retain()
 		}
-		if res.Status != op.OK || !c.changed || !found && c.Len() == 0 {
+		if res.Status != op.OK || !c.changed || !found && !c.exists() {
 			return res
 		}
 		if status := c.checkSize(); status != op.OK {
@@ -194,7 +204,7 @@ func (c *base) checkSize() op.Status {
 // save writes the collection, keeps its expiry time and returns its new revision.
 func (c *base) save() uint64 {
 	v, name := c.pages.view, op.Key(c.pages.key)
-	if c.Len() == 0 {
+	if !c.exists() {
 		c.pages.save()
 		rev, err := v.Delete(name)
 		check(err)

@@ -1,4 +1,4 @@
-// Package collection stores hashes, lists, sets and sorted sets in an mvcc.View.
+// Package collection stores hashes, lists, sets, sorted sets and streams in an mvcc.View.
 //
 // The key's own record is the head of the collection. It holds the root of a B+tree whose inner
 // nodes count the elements below them, so that access by key and by rank both take O(log n). A
@@ -13,7 +13,7 @@
 //  2. Pages are reached only by point reads that start at the head, so no read passes over deleted
 //     records, and a page that no head refers to is never visible.
 //  3. Deleting or replacing the head abandons the pages of its generation. Sweep deletes them later.
-//  4. A collection has at least one element. Removing the last one deletes the key.
+//  4. Removing the last element deletes the key, except that of a stream.
 //  5. The stored bytes depend only on the operations, so they are the same on every replica.
 //  6. A page may still hold elements that were removed from an end of the tree. Its parent says how
 //     many (trim.go).

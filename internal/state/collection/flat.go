@@ -18,6 +18,7 @@ import (
 //	list        elements, from head to tail
 //	set         members, in byte order
 //	sorted set  member and score (see FlatScore), by rank
+//	stream      key and value of each row of Stream.Entries
 //
 // Cluster version 1 stores hashes and lists in it. Reads of a whole value of any type return it.
 
@@ -106,6 +107,11 @@ func (c *base) flat() []byte {
 	case op.TypeSortedSet:
 		for member, score := range (&SortedSet{c}).Range(0, c.Len(), false) {
 			b = binary.BigEndian.AppendUint64(append(codec.AppendBytes(b, member), scoreBytes), math.Float64bits(score))
+		}
+	case op.TypeStream:
+		entries := (&Stream{c}).Entries()
+		for row := range entries.Range(0, entries.Len(), false) {
+			b = codec.AppendBytes(codec.AppendBytes(b, row.Key), row.Value())
 		}
 	}
 	return b

@@ -12,13 +12,15 @@ import (
 // nodeSizes are the sizes in bytes above which nodes split.
 type nodeSizes struct{ leaf, inner int }
 
-// sizesOf returns the node sizes of a type. Lists and sorted sets serve as queues, where every
-// change leaves the old versions of a path in the history, so they have small nodes. Such a leaf
+// sizesOf returns the node sizes of a type. Lists, sorted sets and streams serve as queues, where
+// every change leaves the old versions of a path in the history, so they have small nodes. Such a leaf
 // also fits into its record, which saves the store a row.
 func sizesOf(kind op.Type, rules op.ClusterVersion) nodeSizes {
 	switch {
 	case rules >= op.V3 && kind == op.TypeList:
 		return nodeSizes{leaf: 1000, inner: 350}
+	case kind == op.TypeStream:
+		return nodeSizes{leaf: 1000, inner: innerBytesMax}
 	case rules >= op.V3 && kind == op.TypeSortedSet:
 		return nodeSizes{leaf: 750, inner: 350}
 	}

@@ -10,6 +10,7 @@ import (
 	"kahuna/internal/state/hashes"
 	"kahuna/internal/state/keys"
 	"kahuna/internal/state/leases"
+	"kahuna/internal/state/streams"
 	"kahuna/internal/storage"
 	"kahuna/locks"
 	"kahuna/mvcc"
@@ -278,6 +279,9 @@ func (a *applier) executeRule(b *entryBatch, o op.Op, ts op.Timestamp) (op.Resul
 	if err := b.checkResultRoom(op.ResultSize(&r)); err != nil {
 		return r, err
 	}
+	if extra := op.ExtraEvent(o, &r); extra.Name != "" {
+		a.work.AddEvents(o, extra, 0)
+	}
 	return r, a.work.Flush(b.writer)
 }
 
@@ -306,6 +310,9 @@ func runOn(v mvcc.View, o op.Op) (op.Result, error) {
 		return r, err
 	}
 	if r, ok, err := datatypes.Run(v, o); ok {
+		return r, err
+	}
+	if r, ok, err := streams.Run(v, o); ok {
 		return r, err
 	}
 	if r, ok, err := sequencer.Run(v, o); ok {

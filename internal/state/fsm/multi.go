@@ -91,7 +91,7 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, count int,
 			return op.Result{Sub: res.Sub}, nil
 		}
 		if a.next.Version >= op.V3 && op.ChangesKey(sub, &r) {
-			a.work.AddEvents(sub, uint64(i))
+			a.work.AddEvents(sub, op.ExtraEvent(sub, &r), uint64(i))
 		}
 		res.Sub[i] = r
 		if behind != nil {

@@ -1,0 +1,154 @@
+package data
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"kahuna/commands/command"
+	"kahuna/internal/cluster/wait"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+)
+
+// blockedRead is an XREAD with BLOCK outside a transaction.
+type blockedRead struct {
+	*streamRead
+	ops []op.Op // for the first read
+}
+
+func (b *blockedRead) readOrWait(ctx context.Context, c *command.Call, _ time.Time) (*command.Wait, error) {
+	first, err := b.readFirst(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(first, wait.HasEntries) {
+		return nil, writeStreams(c.W, b.ops, first)
+	}
+	var reads []wait.EntryRead
+	var ops []op.Op
+	for i, o := range b.ops {
+		read := o.(*op.StreamRange)
+		if string(b.ids[i]) == "$" {
+			view, err := first[i].Stream()
+			if err != nil {
+				return nil, command.CorruptValue(err)
+			}
+			read = rangeAfter(read.Key, view.ID, b.count)
+		}
+		if len(read.Key) > 0 {
+			reads, ops = append(reads, wait.EntryRead{Range: read, Seen: first[i].TS}), append(ops, read)
+		}
+	}
+	var out []op.Outcome
+	begin := func(ctx context.Context, done func(op.Outcome)) {
+		c.KeyWaits.AwaitEntries(ctx, reads, func(got []op.Outcome, err error) {
+			out = got
+			done(op.Outcome{Err: err})
+		})
+	}
+	finish := func(ctx context.Context, c *command.Call, waited op.Outcome) error {
+		if err := cmp.Or(waited.Err, c.Limits.FirstError(ops, out), checkLateReply(ctx, c, out)); err != nil {
+			return err
+		}
+		return writeStreams(c.W, ops, out)
+	}
+	return &command.Wait{Timeout: b.wait, Begin: begin, Finish: finish}, nil
+}
+
+func (b *blockedRead) readFirst(ctx context.Context, c *command.Call) (out []op.Outcome, err error) {
+	if len(b.ops) == 1 {
+		return c.All(ctx, b.ops)
+	}
+	err = c.ReadTogether(ctx, func(at *command.Call) error {
+		out, err = at.All(ctx, b.ops)
+		return err
+	})
+	return out, err
+}
+
+// checkLateReply returns an error if the client may no longer read the results, or if they are too
+// large.
+func checkLateReply(ctx context.Context, c *command.Call, out []op.Outcome) error {
+	size := 0
+	for i := range out {
+		size += len(out[i].Value)
+	}
+	if size == 0 {
+		return nil
+	}
+	return cmp.Or(c.Host.Reauthorize(), c.GrowReply(ctx, size))
+}
+
+// blockedGroupRead is an XREADGROUP with BLOCK outside a transaction. Entries that are delivered
+// while the client disconnects stay pending, as those of a lost reply do.
+type blockedGroupRead struct {
+	*streamRead
+	ops    []op.Op
+	client *command.Client
+	conn   context.Context // ends with the connection
+	names  [][]byte        // the keys, without repetitions
+	began  time.Time       // zero once the command has blocked
+
+	out []op.Outcome
+	err error
+}
+
+func (b *blockedGroupRead) readOrWait(ctx context.Context, c *command.Call, received time.Time) (*command.Wait, error) {
+	b.client, b.conn, b.names, b.began = c.Client, ctx, distinctNames(b.keys), received
+	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: b.names, Type: op.TypeStream, Group: b.group, Try: b.attempt})
+	if block == nil {
+		return nil, b.finish(ctx, c, op.Outcome{Err: err})
+	}
+	b.began = time.Time{}
+	begin := func(ctx context.Context, done func(op.Outcome)) {
+		block(ctx, func(err error) { done(op.Outcome{Err: err}) })
+	}
+	return &command.Wait{Timeout: b.wait, Begin: begin, Finish: b.finish}, nil
+}
+
+func (b *blockedGroupRead) finish(_ context.Context, c *command.Call, waited op.Outcome) error {
+	if err := cmp.Or(b.err, waited.Err); err != nil {
+		return err
+	}
+	return writeStreams(c.W, b.ops, b.out)
+}
+
+// attempt implements wait.KeyCommand.Try. It takes nothing from a reserved stream, but still creates
+// the consumer there.
+func (b *blockedGroupRead) attempt(reserved []bool) wait.TryResult {
+	if clientGone(b.conn, b.client, b.began) {
+		b.err = command.ErrClientGone
+		return wait.Complete
+	}
+	c := b.client.NewCall(&resp.Writer{})
+	if b.began.IsZero() {
+		c = b.client.Host.Background()
+		b.err = c.Host.Reauthorize()
+	}
+	if b.err == nil {
+		b.out, b.err = deliver(context.WithoutCancel(b.conn), c, b.opsFor(reserved)) // a cancelled write has an unknown outcome
+	}
+	switch {
+	case b.err != nil || slices.ContainsFunc(b.out, wait.HasEntries):
+		return wait.Complete
+	case slices.ContainsFunc(b.out, func(out op.Outcome) bool { return out.Int > 0 }):
+		return wait.Reserved
+	}
+	return wait.Empty
+}
+
+func (b *blockedGroupRead) opsFor(reserved []bool) []op.Op {
+	isReserved := map[string]bool{}
+	for i, name := range b.names {
+		isReserved[string(name)] = reserved[i]
+	}
+	ops := slices.Clone(b.ops)
+	for i, key := range b.keys {
+		if isReserved[string(key)] {
+			ops[i] = &op.GroupRead{Key: key, Group: b.group, Consumer: b.consumer}
+		}
+	}
+	return ops
+}

@@ -1,0 +1,143 @@
+package op
+
+// StreamResult holds what an operation on a stream returns. Times are Unix milliseconds.
+type StreamResult struct {
+	ID      StreamID
+	Now     int64 // the time of the operation, from which idle times follow
+	Entries []StreamEntry
+	Deleted []StreamID // pending entries that were dropped because the stream no longer has them
+	Pending []PendingEntry
+	Groups  []GroupInfo // in the order of their names
+	Info    *StreamCounters
+	Mark    *StreamMark
+}
+
+// StreamEntry is an entry of a stream.
+type StreamEntry struct {
+	ID StreamID
+	// Fields is the flat encoding of the fields and values. It is empty if the entry was deleted, or
+	// if only IDs were requested.
+	Fields []byte
+}
+
+// PendingEntry is an entry that a group has delivered and that is not acknowledged.
+type PendingEntry struct {
+	ID          StreamID
+	Consumer    []byte
+	DeliveredAt int64
+	Deliveries  int64
+}
+
+// GroupInfo describes a consumer group.
+type GroupInfo struct {
+	Name          []byte
+	LastID        StreamID // the last delivered ID
+	EntriesRead   int64    // or UnknownCount
+	Lag           int64    // valid if HasLag is set
+	HasLag        bool
+	PendingCount  int64
+	ConsumerCount int64
+	Pending       []PendingEntry
+	Consumers     []ConsumerInfo // in the order of their names
+}
+
+// ConsumerInfo describes a consumer.
+type ConsumerInfo struct {
+	Name         []byte
+	SeenAt       int64 // its last attempt to read or claim
+	ActiveAt     int64 // its last successful attempt, or -1
+	PendingCount int64
+	Pending      []PendingEntry
+}
+
+// StreamCounters describes a stream.
+type StreamCounters struct {
+	FirstID      StreamID // of the first entry, or zero
+	MaxDeleted   StreamID // the highest ID that StreamDelete has removed
+	EntriesAdded int64
+	Blocks       int64 // an upper bound for the number of blocks; see Trim
+	Groups       int64
+}
+
+// StreamMark changes whenever a group of the stream may have got entries to deliver, or has been
+// destroyed.
+type StreamMark struct{ Generation, Signals uint64 }
+
+// Stream returns the view for operations on streams. Its slices alias r.Value.
+func (r *Result) Stream() (StreamResult, error) {
+	if len(r.Value) == 0 {
+		return StreamResult{}, nil
+	}
+	return decodeOne(r.Value, (*wire).streamResult)
+}
+
+// SetStream stores a copy of what Stream returns.
+func (r *Result) SetStream(s StreamResult) { r.Value = appendOne(nil, &s, (*wire).streamResult) }
+
+// SetSideEffect records that a StreamAdd has trimmed the stream, or that an operation has created its
+// consumer.
+func (r *Result) SetSideEffect() { r.third = 1 }
+
+// ExtraEvent returns the keyspace event of an operation's side effect. It has no name if there is
+// none.
+func ExtraEvent(o Op, res *Result) Event {
+	if res.third == 0 || !res.Done {
+		return Event{}
+	}
+	var like Kind
+	switch o.Kind() {
+	case KindStreamAdd:
+		like = KindStreamTrim
+	case KindGroupRead, KindGroupClaim, KindGroupAutoClaim:
+		like = KindConsumerCreate
+	}
+	return Event{table[like].Event, table[like].Class}
+}
+
+func (w *wire) streamResult(s *StreamResult) {
+	w.streamID(&s.ID)
+	w.int(&s.Now)
+	list(w, &s.Entries, func(e *StreamEntry) {
+		w.streamID(&e.ID)
+		w.bytes(&e.Fields)
+	})
+	list(w, &s.Deleted, w.streamID)
+	list(w, &s.Pending, w.pendingEntry)
+	list(w, &s.Groups, w.groupInfo)
+	optional(w, &s.Info, func(c *StreamCounters) {
+		w.streamID(&c.FirstID)
+		w.streamID(&c.MaxDeleted)
+		w.int(&c.EntriesAdded)
+		w.int(&c.Blocks)
+		w.int(&c.Groups)
+	})
+	optional(w, &s.Mark, func(m *StreamMark) {
+		w.uint(&m.Generation)
+		w.uint(&m.Signals)
+	})
+}
+
+func (w *wire) pendingEntry(p *PendingEntry) {
+	w.streamID(&p.ID)
+	w.bytes(&p.Consumer)
+	w.int(&p.DeliveredAt)
+	w.int(&p.Deliveries)
+}
+
+func (w *wire) groupInfo(g *GroupInfo) {
+	w.bytes(&g.Name)
+	w.streamID(&g.LastID)
+	w.int(&g.EntriesRead)
+	w.int(&g.Lag)
+	w.bool(&g.HasLag)
+	w.int(&g.PendingCount)
+	w.int(&g.ConsumerCount)
+	list(w, &g.Pending, w.pendingEntry)
+	list(w, &g.Consumers, func(c *ConsumerInfo) {
+		w.bytes(&c.Name)
+		w.int(&c.SeenAt)
+		w.int(&c.ActiveAt)
+		w.int(&c.PendingCount)
+		list(w, &c.Pending, w.pendingEntry)
+	})
+}
