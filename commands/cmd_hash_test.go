@@ -19,12 +19,14 @@ func TestHashLimits(t *testing.T) {
 	const tooLarge = "-ERR value too large (limit 100 bytes)\r\n"
 	for _, step := range []struct{ line, want string }{
 		{"HSET h a " + large, ":1\r\n"},
-		{"HSET h a 1 b 2 c " + strings.Repeat("x", 100), tooLarge},
+		{"HSET h a 1 b 2 c " + strings.Repeat("x", 101), tooLarge},
 		{"HSETNX h b " + large + large, tooLarge},
 		{"HINCRBY h " + large + large + " 1", tooLarge},
 		{"HINCRBYFLOAT h " + large + large + " 1", tooLarge},
 		{"HLEN h", ":1\r\n"},
-		{"HMGET h a a", "-ERR reply too large (limit 100 bytes)\r\n"},
+		{"HSET other a " + large + " b " + large, ":2\r\n"},
+		{"HMGET other a b", "*2\r\n" + strings.Repeat("$60\r\n"+large+"\r\n", 2)},
+		{"HMGET h a a a a a a", "-ERR reply too large (limit 300 bytes)\r\n"},
 		{"HMGET h a nosuch", "*2\r\n$60\r\n" + large + "\r\n$-1\r\n"},
 		{"HRANDFIELD h -9223372036854775807", "-ERR reply too large (limit 300 bytes)\r\n"},
 		{"HRANDFIELD h -5 WITHVALUES", "-ERR reply too large (limit 300 bytes)\r\n"},

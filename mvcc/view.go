@@ -54,6 +54,11 @@ type Annotator interface {
 	DeleteWithValue(n op.Name, value []byte) error
 }
 
+// Stater is a View that can read a record without assembling a large value, which it then omits.
+type Stater interface {
+	Stat(op.Name) (Record, bool, error)
+}
+
 // IntentError is returned when an operation meets another transaction's intent, which must be
 // resolved first.
 type IntentError struct{ Intent op.Intent }

@@ -147,6 +147,18 @@ func (w *Working) Get(n op.Name) (Record, bool, error) {
 	return r.old.Record, true, nil
 }
 
+// Stat implements Stater. Below cluster version 3 it is Get, because Bytes counts a loaded value.
+func (w *Working) Stat(n op.Name) (Record, bool, error) {
+	r, err := w.row(n)
+	if err != nil {
+		return Record{}, false, err
+	}
+	if w.version >= op.V3 && !r.written && r.old.liveAt(w.end) {
+		return r.old.Record, true, nil
+	}
+	return w.Get(n)
+}
+
 // Peek is Get for a name that the caller protects through another one. It gets no read intent.
 func (w *Working) Peek(n op.Name) (Record, bool, error) {
 	known := len(w.rows)

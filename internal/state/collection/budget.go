@@ -14,16 +14,17 @@ import (
 //
 // A unit of work is roughly a microsecond.
 const (
-	operationWorkMax = 20_000
-	entryWorkMax     = 2 * operationWorkMax
+	entryWorkMax = 40_000
 
-	pageReadWork  = 10
-	pageWriteWork = 20
+	pageReadWork  = 8
+	pageWriteWork = 15
+	chunkWork     = 6 // for a page above chunkedBytes, which the store keeps in two rows
 	decodeWork    = 2 // decoding or encoding a node
 	seekWork      = 1
-	editWork      = 1 // for each level of the tree
+	editWork      = 3 // changing the nodes of a path
 	itemsPerWork  = 4 // that an iterator passes
 	bytesPerWork  = 512
+	chunkedBytes  = 1 << 10
 )
 
 // ErrOverBudget is returned by an operation that exceeds its Budget. It has changed nothing.
@@ -38,9 +39,9 @@ type Budget struct {
 // BeginOperation starts the next operation of the entry.
 func (b *Budget) BeginOperation() { b.start = b.spent }
 
-// Reduced reports whether earlier operations of the entry have left the current one less than it
-// would have alone.
-func (b *Budget) Reduced() bool { return b.start > entryWorkMax-operationWorkMax }
+// Reduced reports whether earlier operations of the entry have left the current one less than half of
+// the budget. If it exceeds the rest, it may still fit into another entry.
+func (b *Budget) Reduced() bool { return b.start > entryWorkMax/2 }
 
 // Budgeted is a View whose operations on collections are charged to a Budget.
 type Budgeted struct {
@@ -50,7 +51,7 @@ type Budgeted struct {
 
 // WithinBudget reports whether one log operation may validate and write these numbers of pages.
 func WithinBudget(read, written int) bool {
-	return read*pageReadWork+written*pageWriteWork <= operationWorkMax
+	return read*pageReadWork+written*pageWriteWork <= entryWorkMax
 }
 
 // spend charges work to the budget, if there is one.
@@ -60,8 +61,7 @@ func (p *pager) spend(work int) {
 		return
 	}
 	b.spent += work
-	if b.spent > min(b.start+operationWorkMax, entryWorkMax) {
-		b.spent = min(b.start+operationWorkMax, entryWorkMax)
+	if b.spent > entryWorkMax {
 		check(ErrOverBudget)
 	}
 }
@@ -70,6 +70,8 @@ func (p *pager) spend(work int) {
 func (p *pager) spendOnPage(storeWork, bytes int, rewritten bool) {
 	if rewritten {
 		storeWork = decodeWork
+	} else if bytes > chunkedBytes {
+		storeWork += chunkWork
 	}
 	p.spend(storeWork + bytes/bytesPerWork)
 }

@@ -20,7 +20,7 @@ func TestBudgetInterruptsLargeOperations(t *testing.T) {
 			}
 		}},
 		"list range": {list, func(c *base) { (&List{c}).RemoveRange(10, n/2) }},
-		"rebuild":    {list, func(c *base) { (&List{c}).Keep(0, n/4) }},
+		"rebuild":    {list, func(c *base) { (&List{c}).Keep(0, n/3-1) }},
 		"pushes": {list, func(c *base) {
 			for i := range n {
 				add(c, i, i)
@@ -41,14 +41,15 @@ func TestBudgetInterruptsLargeOperations(t *testing.T) {
 		var b Budget
 		c.v.work = work{}
 		err := run(&b, c.fn)
-		if !errors.Is(err, ErrOverBudget) || b.Reduced() || c.v.work.reads > operationWorkMax/pageReadWork || c.v.work.writes > 0 {
+		if !errors.Is(err, ErrOverBudget) || b.Reduced() || c.v.work.reads > entryWorkMax/pageReadWork || c.v.work.writes > 0 {
 			t.Errorf("%s: error %v after %+v", name, err, c.v.work)
 		}
-		if err := run(&b, func(c *base) { c.trees[0].seekRank(n / 2) }); err != nil {
-			t.Errorf("%s: a small operation after the large one failed: %v", name, err)
+		small := func(c *base) { c.trees[0].seekRank(n / 2) }
+		if err := run(&b, small); !errors.Is(err, ErrOverBudget) || !b.Reduced() {
+			t.Errorf("%s: the entry's next operation returned %v, with Reduced %v", name, err, b.Reduced())
 		}
-		if err := run(&b, c.fn); !errors.Is(err, ErrOverBudget) || !b.Reduced() {
-			t.Errorf("%s: the entry's second large operation returned %v, with Reduced %v", name, err, b.Reduced())
+		if err := run(&Budget{}, small); err != nil {
+			t.Errorf("%s: a small operation in the next entry failed: %v", name, err)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func (t *tree) removeRange(from, to int) {
 // repair restores the counts and node sizes along a path whose leaf has gained added items.
 func (t *tree) repair(p path, added int, how fill) {
 	t.count += added
-	t.pages.spend(len(p) * editWork)
+	t.pages.spend(editWork)
 	for depth := len(p) - 1; depth > 0; depth-- {
 		n, parent, i := p[depth].node, p[depth-1].node, p[depth-1].index
 		if added != 0 || n.dirty && parent.items[i].trim() != (trim{}) {

@@ -82,7 +82,7 @@ func (t *tree) trimFor(p path, n int) trim {
 func (t *tree) trim(p path, cut trim) {
 	removed := cut.front + cut.back
 	t.count -= removed
-	t.pages.spend(len(p) * editWork)
+	t.pages.spend(editWork)
 	p.leaf().node.applyTrim(cut)
 	for depth := len(p) - 1; depth > 0; depth-- {
 		parent, i := p[depth-1].node, p[depth-1].index

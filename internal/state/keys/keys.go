@@ -103,11 +103,15 @@ func GetRaw(v mvcc.View, o *op.GetRaw) (op.Result, error) {
 // fails, Rev is the current revision.
 func Delete(v mvcc.View, o *op.Delete) (op.Result, error) {
 	n := op.Key(o.Key)
-	cur, found, err := v.Get(n)
+	c := condition{o.Cond, o.CondValue, o.CondRev}
+	get := v.Get
+	if s, ok := v.(mvcc.Stater); ok && !o.WantOld && !c.readsValue() {
+		get = s.Stat
+	}
+	cur, found, err := get(n)
 	if err != nil || !found {
 		return op.Result{}, err
 	}
-	c := condition{o.Cond, o.CondValue, o.CondRev}
 	if cur.Type != op.TypeString && (o.WantOld || c.readsValue()) {
 		return op.Result{Status: op.WrongType}, nil
 	}
