@@ -156,12 +156,13 @@ func decodeNode(b []byte) (n *node, ok bool) {
 	if len(b) < 2 {
 		return nil, false
 	}
-	n = &node{height: b[0], bytes: len(b) - 1, items: make([]item, 0, len(b)/16+1)}
+	count, ok := countItems(b[1:])
+	if !ok {
+		return nil, false
+	}
+	n = &node{height: b[0], bytes: len(b) - 1, items: make([]item, 0, count+1)} // room for an insertion
 	for b = b[1:]; len(b) > 0; {
 		size, start := binary.Uvarint(b)
-		if start <= 0 || size > uint64(len(b)-start) {
-			return nil, false
-		}
 		it := item(b[start : start+int(size)])
 		if !it.valid() || n.height > 0 && (it.number() == 0 || it.number() > BytesMax) {
 			return nil, false
@@ -169,6 +170,18 @@ func decodeNode(b []byte) (n *node, ok bool) {
 		n.items, b = append(n.items, it), b[start+len(it):]
 	}
 	return n, true
+}
+
+// countItems counts the length-prefixed items in b. ok is false if a length is malformed.
+func countItems(b []byte) (count int, ok bool) {
+	for ; len(b) > 0; count++ {
+		size, start := binary.Uvarint(b)
+		if start <= 0 || size > uint64(len(b)-start) {
+			return 0, false
+		}
+		b = b[start+int(size):]
+	}
+	return count, true
 }
 
 func (n *node) encode() []byte {
