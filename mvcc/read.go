@@ -10,7 +10,8 @@ import (
 
 var (
 	// ErrNeedsTime is returned when a read at Latest meets a version with an expiry, which can only
-	// be evaluated against a timestamp. The caller repeats the read at a fresh timestamp.
+	// be evaluated against a timestamp. The caller repeats the read at a fresh timestamp. See also
+	// Provisional.
 	ErrNeedsTime = errors.New("mvcc: the read needs a timestamp")
 	// ErrCollected is returned when the value of the version that a read selects is no longer
 	// stored.
@@ -71,7 +72,11 @@ func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
 		return Record{Rev: s.Rev, TS: s.TS}, false, nil
 	}
 	if s.ExpireAt > 0 && a.at == Latest {
-		return Record{}, false, ErrNeedsTime
+		p, ok := a.r.(*Provisional)
+		if !ok {
+			return Record{}, false, ErrNeedsTime
+		}
+		p.noteExpiry(s.ExpireAt)
 	}
 	if !s.liveAt(a.at) {
 		return Record{Rev: s.Rev, TS: s.TS}, false, nil

@@ -135,6 +135,9 @@ func (r *Request) Succeed(ctx context.Context, c *Call, outcomes []op.Outcome, n
 			c.Stats.Misses.Add(1)
 		}
 	}
+	if len(outcomes) == 1 && outcomes[0].ReadAt != 0 {
+		now = outcomes[0].ReadAt
+	}
 	r.Reply(c.W, ReplyInput{Results: outcomes, Now: now, Guard: c.replyGuard(ctx)})
 }
 
@@ -393,9 +396,9 @@ func (c *Call) readFromReplica(ctx context.Context, ops []op.Op) ([]op.Outcome, 
 	return out, true
 }
 
-// NowFor returns a current timestamp if the reply of r needs one, and 0 otherwise.
+// NowFor returns a current timestamp if the reply of r needs one that its result lacks, and 0 otherwise.
 func (c *Call) NowFor(ctx context.Context, r *Request, out []op.Outcome) (op.Timestamp, error) {
-	if !r.NeedsNow {
+	if !r.NeedsNow || len(out) == 1 && out[0].ReadAt != 0 {
 		return 0, nil
 	}
 	for i := range out {

@@ -76,14 +76,17 @@ type Result struct {
 	Rev      uint64
 	TS       Timestamp
 	ExpireAt Timestamp
-	Value    []byte
-	Items    []Item
-	Next     *Position // where a paged operation resumes; nil when it is complete
-	Sub      []Result
-	Lock     *LockState
-	Seq      *SeqState
-	Intent   *Intent
-	Txn      *TxnState
+	// ReadAt is the time at which a GetRaw or Version of the current state found its key live. It is 0
+	// if the read needed no timestamp, and before cluster version 3.
+	ReadAt Timestamp `op:"optional"`
+	Value  []byte
+	Items  []Item
+	Next   *Position // where a paged operation resumes; nil when it is complete
+	Sub    []Result
+	Lock   *LockState
+	Seq    *SeqState
+	Intent *Intent
+	Txn    *TxnState
 }
 
 // Item is one key of a scan, or one version of a history.

@@ -9,7 +9,9 @@ import (
 func (r *Result) wire(w *wire) {
 	w.byte((*byte)(&r.Status))
 	w.bool(&r.Done)
-	w.bool(&r.Found)
+	if w.markedBool(&r.Found, r.ReadAt != 0) {
+		w.time(&r.ReadAt)
+	}
 	w.int(&r.Int)
 	w.int(&r.second)
 	w.int(&r.third)

@@ -85,9 +85,10 @@ type Coordinator struct {
 }
 
 // The IDs of direct commits and of transactions at the leader are allocated in advance. Nothing is
-// read or written at such an ID, so an older one only shortens the time until the deadline.
+// read or written at such an ID. For a direct commit, an older one only shortens the time until the
+// deadline. A transaction at the leader has no deadline, and uses older IDs too; see leader.go.
 const (
-	idsAhead = 16
+	idsAhead = 256
 	idsAge   = 50 * time.Millisecond
 )
 
@@ -100,7 +101,7 @@ const TimeoutLimit = 5 * time.Minute
 func New(r Router, o Options) *Coordinator {
 	o.TimeoutMax = min(o.TimeoutMax, TimeoutLimit)
 	c := &Coordinator{router: r, o: o}
-	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge}
+	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge, Go: c.start}
 	c.txns = registry{open: map[op.TxnID]*Tx{}, outcomes: map[op.TxnID]outcome{}}
 	c.groups.c = c
 	c.ctx, c.cancel = context.WithCancel(context.Background())

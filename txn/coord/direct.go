@@ -56,8 +56,7 @@ func (c *Coordinator) directID(ctx context.Context, retry bool) (op.TxnID, error
 	if retry {
 		return c.router.Now(ctx, 1)
 	}
-	id, _, err := c.ids.Next(ctx)
-	return id, err
+	return c.ids.Next(ctx)
 }
 
 // directOpTime is what each operation adds to the deadline of a direct commit.

@@ -29,20 +29,23 @@ type crowd struct {
 }
 
 func withCrowd(t *testing.T, partitions int, test func(w *crowd)) {
-	clustertest.Run(t, 3, partitions, func(t *testing.T, c *clustertest.Cluster) {
-		w := &crowd{t: t, c: c}
-		for _, n := range c.Nodes {
-			o := coord.DefaultOptions()
-			o.Shipper = n.Router().Shipper()
-			co := coord.New(n.Router(), o)
-			defer co.Close()
-			co.Serve(func(_ context.Context, key []byte) func(coord.Doer) ([]byte, error) {
-				return func(tx coord.Doer) ([]byte, error) { return w.add(tx, string(key)) }
-			})
-			w.coords = append(w.coords, co)
-		}
-		test(w)
-	})
+	clustertest.Run(t, 3, partitions, func(t *testing.T, c *clustertest.Cluster) { onCrowd(t, c, test) })
+}
+
+// onCrowd runs a test with a coordinator on each node of a cluster.
+func onCrowd(t *testing.T, c *clustertest.Cluster, test func(w *crowd)) {
+	w := &crowd{t: t, c: c}
+	for _, n := range c.Nodes {
+		o := coord.DefaultOptions()
+		o.Shipper = n.Router().Shipper()
+		co := coord.New(n.Router(), o)
+		defer co.Close()
+		co.Serve(func(_ context.Context, key []byte) func(coord.Doer) ([]byte, error) {
+			return func(tx coord.Doer) ([]byte, error) { return w.add(tx, string(key)) }
+		})
+		w.coords = append(w.coords, co)
+	}
+	test(w)
 }
 
 func (w *crowd) add(tx coord.Doer, keys ...string) (last []byte, err error) {

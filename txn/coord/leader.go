@@ -8,6 +8,8 @@ import (
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/keyqueue"
+	"kahuna/internal/cluster/partition/proposal"
+	"kahuna/internal/cluster/tso"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
@@ -17,6 +19,12 @@ import (
 // the keys, reads the leader's state including the writes in flight, queues its writes for the log
 // as an op.Effects, and releases the latch without waiting for the log. Applying the effects
 // validates every read, and the transaction takes effect at that entry's timestamp.
+//
+// The transaction estimates the time from its ID, which may be up to a minute old. The validation
+// covers whether each key was live, but not the times that the transaction has written or returned.
+// If the ID is not recent, the estimate is therefore compared with a fresh timestamp: that of the log
+// entry before it is proposed, or one that is requested during the validating read. If cluster time
+// has stepped or drifted, the attempt is repeated.
 
 var (
 	// errDeclined means that a transaction needs a snapshot and a two-phase commit: it uses another
@@ -32,11 +40,12 @@ const leaderNamesMax = 4096
 
 // atLeader is the state of a tx that runs at the leader.
 type atLeader struct {
-	t       *tx
-	latch   *keyqueue.Latch
-	applied bool       // no write is in flight on the latch's keys
-	busy    []byte     // the key for which Latch.Read returned ErrKeyBusy
-	reads   op.Effects // what the transaction has read
+	t        *tx
+	latch    *keyqueue.Latch
+	applied  bool       // no write is in flight on the latch's keys
+	busy     []byte     // the key for which Latch.Read returned ErrKeyBusy
+	reads    op.Effects // what the transaction has read
+	expiring bool       // it has read a live key with an expiry time
 }
 
 // runsAtLeader reports whether a transaction on the keys should be tried at their leader.
@@ -79,7 +88,9 @@ type leaderRun struct {
 	reply   []byte       // of a shipped job, set by its Run
 	applied bool         // attempts wait until the writes in flight on their keys are applied
 	retried bool
-	failure error // the error of the last Job.Run
+	// unchecked is the ID of this attempt if its estimate of the time must be checked, and else nil.
+	unchecked *tso.ID
+	failure   error // the error of the last Job.Run
 }
 
 // recordedReplyBytes is the size of the largest reply that is recorded with a shipped transaction.
@@ -106,7 +117,7 @@ func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 }
 
 func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
-	start, began, err := l.c.ids.Next(ctx)
+	id, recent, err := l.c.ids.Stocked(ctx)
 	if err != nil {
 		return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
 	}
@@ -115,7 +126,12 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 		return op.Result{}, err
 	}
 	defer latch.Release()
-	if l.retried { // The last attempt may have misjudged an expiry.
+	start, began := id.TS, id.Asked
+	l.unchecked = nil
+	if !recent && !l.retried {
+		l.unchecked = &id
+	}
+	if l.retried { // The last attempt may have misjudged the time.
 		start, err = l.c.router.Now(ctx, 1)
 		if err != nil {
 			return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
@@ -144,7 +160,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	if op.Size(o) > l.c.o.BytesMax || !withinBudget {
 		return op.Result{}, errDeclined
 	}
-	res, err := l.commit(ctx, latch, o, records)
+	res, err := l.commit(ctx, t.leader, o, records)
 	res.Done = done || failure != nil
 	return res, err
 }
@@ -169,13 +185,20 @@ func (l *leaderRun) interruption(t *tx) error {
 // commit validates the reads of an attempt and applies its writes. It returns ErrConflict if the
 // attempt must be repeated. An attempt that failed is validated too, because its error may reveal
 // what it has read.
-func (l *leaderRun) commit(ctx context.Context, latch *keyqueue.Latch, o *op.Effects, records []mvcc.Record) (op.Result, error) {
+func (l *leaderRun) commit(ctx context.Context, a *atLeader, o *op.Effects, records []mvcc.Record) (op.Result, error) {
+	latch := a.latch
 	if len(o.Digests) == 0 && (len(o.Versions) == 0 || len(o.Writes) == 0 && !l.retried) {
 		latch.Release()
-		return op.Result{}, l.validate(ctx, o.Versions)
+		return op.Result{}, l.validateWithTime(ctx, a)
+	}
+	if id := l.unchecked; id != nil {
+		latch.AcceptsTimestamp = id.Predicts
 	}
 	res, err := l.c.o.Shipper.Commit(ctx, latch, o, records)
 	switch {
+	case errors.Is(err, proposal.ErrTimestampRefused):
+		l.c.ids.Refill()
+		return op.Result{}, ErrConflict
 	case errors.Is(err, partition.ErrUncertain) && len(o.Writes) == 0:
 		return op.Result{}, partition.ErrNotLeader
 	case err != nil || slices.Contains([]op.Status{op.Moved, op.TooLarge, op.Oversized, op.Unknown}, res.Status):
@@ -188,10 +211,39 @@ func (l *leaderRun) commit(ctx context.Context, latch *keyqueue.Latch, o *op.Eff
 	return op.Result{}, nil
 }
 
+// validateWithTime is validate, but also checks the attempt's estimate of the time if necessary.
+func (l *leaderRun) validateWithTime(ctx context.Context, a *atLeader) error {
+	var refill *tso.Refill
+	if l.unchecked != nil && !a.expiring { // Otherwise the read requests a timestamp.
+		refill = l.c.ids.Refill()
+	}
+	asked := time.Now()
+	readAt, err := l.validate(ctx, a.reads.Versions)
+	if err != nil || l.unchecked == nil {
+		return err
+	}
+	fresh := tso.ID{TS: readAt, Asked: asked, Received: time.Now()}
+	if readAt == 0 {
+		if refill == nil {
+			refill = l.c.ids.Refill()
+		}
+		fresh, err = refill.Await(ctx)
+		if err != nil {
+			return errors.Join(partition.ErrNoTimestamp, err)
+		}
+	}
+	if !l.unchecked.Predicts(fresh.TS, fresh.Asked, fresh.Received) {
+		l.c.ids.Refill()
+		return ErrConflict
+	}
+	return nil
+}
+
 // validate checks with a linearizable read that the versions are current. That needs no log entry.
-func (l *leaderRun) validate(ctx context.Context, seen []op.ReadVersion) error {
+// readAt is the timestamp of the read, or 0 if it has none.
+func (l *leaderRun) validate(ctx context.Context, seen []op.ReadVersion) (readAt op.Timestamp, err error) {
 	if len(seen) == 0 {
-		return nil
+		return 0, nil
 	}
 	ops := make([]op.Op, len(seen))
 	for i := range seen {
@@ -201,14 +253,15 @@ func (l *leaderRun) validate(ctx context.Context, seen []op.ReadVersion) error {
 	defer cancel()
 	results, err := l.replica.Read(ctx, mvcc.Latest, ops)
 	if err != nil {
-		return errors.Join(partition.ErrNotLeader, ctx.Err())
+		return 0, errors.Join(partition.ErrNotLeader, ctx.Err())
 	}
 	for i, r := range results {
 		if r.Status != op.OK || r.TS != seen[i].TS || r.Found != seen[i].Live {
-			return ErrConflict
+			return 0, ErrConflict
 		}
+		readAt = max(readAt, r.ReadAt)
 	}
-	return nil
+	return readAt, nil
 }
 
 // effects returns the reads of the transaction and, if it commits, its writes together with the
@@ -273,6 +326,7 @@ func (a *atLeader) read(ctx context.Context, id op.Name) (*name, error) {
 	n := &name{id: id, seen: op.ReadVersion{Name: id, TS: r.TS, Live: r.LiveAt(t.clock())}, record: mvcc.Record{Rev: r.Rev}}
 	if n.seen.Live {
 		n.record = r
+		a.expiring = a.expiring || r.ExpireAt != 0
 	}
 	if inFlight {
 		reads.Digests = append(reads.Digests, op.ReadDigest{Name: id, Digest: mvcc.Digest(id, n.record, n.seen.Live)})

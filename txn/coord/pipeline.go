@@ -179,7 +179,7 @@ func (c *Coordinator) readGroup(ctx context.Context, group []op.Op) ([]op.Outcom
 func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Result, error) {
 	brief, cancel := context.WithTimeout(ctx, groupTimeout)
 	defer cancel()
-	start, _, err := c.ids.Next(brief)
+	start, err := c.ids.Next(brief)
 	if err != nil {
 		return nil, errNoTimestamp
 	}

@@ -91,13 +91,12 @@ const idsAhead = 1024
 
 // CachedID returns an unused lease ID, or 0 if that would need a request to the oracle.
 func (s *Service) CachedID() op.LeaseID {
-	id, _ := s.ids.Cached()
-	return op.LeaseID(id)
+	return op.LeaseID(s.ids.Cached())
 }
 
 // NewID returns an unused lease ID.
 func (s *Service) NewID(ctx context.Context) (op.LeaseID, error) {
-	id, _, err := s.ids.Next(ctx)
+	id, err := s.ids.Next(ctx)
 	return op.LeaseID(id), err
 }
 

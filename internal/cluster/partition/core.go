@@ -43,6 +43,11 @@ func (c *core) countReads(ops []op.Op) {
 	c.load.sample(total-uint64(len(ops)), total, ops)
 }
 
+// leaderEpoch returns the leader epoch of a term and the current range.
+func (c *core) leaderEpoch(term uint64) LeaderEpoch {
+	return LeaderEpoch{c.cfg.ID, term, c.machine.Epoch()}
+}
+
 // confirmLeadership returns when a quorum has confirmed that this replica was the leader after the
 // call began, and the replica has applied everything committed by then.
 func (c *core) confirmLeadership(ctx context.Context) error {

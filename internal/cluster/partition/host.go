@@ -9,8 +9,8 @@ import (
 
 // Host is what a replica needs from its node. Any goroutine may call its methods.
 type Host interface {
-	// LocalTimestamps allocates n timestamps for a log entry through the co-located TSO fast path.
-	// If ok is false, the replica uses its TimestampSource.
+	// LocalTimestamps allocates n timestamps for a log entry or a read through the co-located TSO fast
+	// path. If ok is false, the replica uses its TimestampSource.
 	LocalTimestamps(epoch LeaderEpoch, n int) (first op.Timestamp, ok bool)
 	// OracleIsNear reports whether timestamps need no round trip over a slow link.
 	OracleIsNear() bool

@@ -104,6 +104,7 @@ func (pr *proposer) proposeEntry(batches []*proposal.Pending) (entry, error) {
 	for _, p := range batches {
 		timestamps += p.Timestamps()
 	}
+	asked := time.Now()
 	first, err := pr.allocateTimestamps(term, timestamps)
 	if err != nil {
 		pr.oracleFailed = true
@@ -111,6 +112,7 @@ func (pr *proposer) proposeEntry(batches []*proposal.Pending) (entry, error) {
 	}
 	pr.deferExpiries(batches)
 	batches = proposal.DropWithdrawn(batches)
+	batches = proposal.DropRefusing(batches, first, asked, time.Now())
 	ops, bytes, count := 0, 32, 0
 	var requestIDs []fsm.RequestID
 	for _, p := range batches {
@@ -171,8 +173,7 @@ func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error)
 	if pr.cfg.Timestamps == nil {
 		return 0, nil
 	}
-	t := LeaderEpoch{pr.cfg.ID, term, pr.machine.State().Epoch}
-	first, ok := pr.cfg.Host.LocalTimestamps(t, n)
+	first, ok := pr.cfg.Host.LocalTimestamps(pr.leaderEpoch(term), n)
 	pr.distantOracle = !ok && !pr.cfg.Host.OracleIsNear()
 	if ok && pr.maxRead.admit(first) {
 		return first, nil

@@ -3,6 +3,7 @@ package partition
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
@@ -17,6 +18,10 @@ type reader struct {
 	queue *proposal.Queue
 	// annotate adds what only the leader knows to results.
 	annotate func(ops []op.Op, results []op.Result)
+	fetcher  *timestampFetcher
+	// uncachedExpire is set if the last read that missed the cache met an expiry time. The next one
+	// then requests a timestamp in advance.
+	uncachedExpire atomic.Bool
 }
 
 // Read runs read-only operations on one state. With mvcc.Latest, it reads the current state and is
@@ -35,16 +40,21 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 		res, err := r.proposer.latches.RunRemote(ctx, o)
 		return []op.Result{res}, err
 	}
-	results, err := r.reader.read(ctx, at, ops)
+	if at != mvcc.Latest {
+		return r.reader.readAt(ctx, at, ops)
+	}
+	results, at, err := r.reader.readLatest(ctx, ops)
 	if !errors.Is(err, mvcc.ErrNeedsTime) {
 		return results, err
 	}
-	for {
-		at, err = r.cfg.Timestamps.Next(ctx, 1)
-		if err != nil {
-			return nil, errors.Join(ErrNoTimestamp, err)
+	for ; ; at = 0 {
+		if at == 0 {
+			at, err = r.cfg.Timestamps.Next(ctx, 1)
+			if err != nil {
+				return nil, errors.Join(ErrNoTimestamp, err)
+			}
 		}
-		results, err = r.reader.read(ctx, at, ops)
+		results, err = r.reader.readAt(ctx, at, ops)
 		if err != nil || !anySuperseded(ops, results) || ctx.Err() != nil {
 			return results, err
 		}
@@ -60,24 +70,24 @@ func anySuperseded(ops []op.Op, results []op.Result) bool {
 	return false
 }
 
-func (r *reader) read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
+// readAt serves reads at a timestamp.
+func (r *reader) readAt(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
 	restores := r.machine.Restores()
-	if at != mvcc.Latest {
-		if err := r.maxRead.raise(ctx, at); err != nil {
-			return nil, err
-		}
+	if err := r.maxRead.raise(ctx, at); err != nil {
+		return nil, err
 	}
 	if err := r.confirmLeadership(ctx); err != nil {
 		return nil, err
 	}
-	if at == mvcc.Latest {
-		if results, ok := r.machine.ReadCached(ops); ok {
-			r.annotate(ops, results)
-			return results, nil
-		}
-	} else if results, ok := r.readCachedAt(at, ops, restores); ok {
+	if results, ok := r.readCachedAt(at, ops, restores); ok {
 		return results, nil
 	}
+	results, _, err := r.readThrottled(ctx, at, ops, restores)
+	return results, err
+}
+
+// readThrottled is readStore, but delays the results of a scan while there are writes.
+func (r *reader) readThrottled(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, op.Timestamp, error) {
 	if _, ok := ops[0].(*op.Scan); ok {
 		b := beginScan(&r.stats)
 		defer b.delay(ctx)
@@ -112,53 +122,58 @@ func estimateRemaining(at op.Timestamp, ops []op.Op, results []op.Result) {
 }
 
 // readStore serves reads from a storage snapshot. restores is the value of Machine.Restores from
-// before the leadership was confirmed.
-func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, error) {
+// before the leadership was confirmed. The outcome is valid only before expiry, unless that is 0.
+func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) (_ []op.Result, expiry op.Timestamp, _ error) {
 	slot, err := r.cfg.Limits.Reads.acquire(ctx, ops)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer slot.release()
 	if ops[0].Kind() == op.KindChanges {
 		r.stats.changePages.Add(1)
 	}
-	ticket, epoch := r.machine.CacheTicket(), r.machine.State().Epoch
+	ticket, epoch := r.machine.CacheTicket(), r.machine.Epoch()
 	snap := r.cfg.Store.Snapshot()
 	defer snap.Close()
 	if r.machine.Restores() != restores {
 		// The replica has lost the leadership since, and the store may hold part of the new
 		// leader's snapshot.
-		return nil, ErrNotLeader
+		return nil, 0, ErrNotLeader
 	}
 	results := make([]op.Result, len(ops))
 	size, unread := 0, 0
+	caching := fsm.Caching(snap, ticket)
+	points := &mvcc.Provisional{Reader: caching}
 	for i, o := range ops {
 		if size >= readBytesMax {
 			ops, results, unread = ops[:i], results[:i], len(ops)-i
 			break
 		}
 		if i > 0 && ctx.Err() != nil {
-			return nil, ctx.Err() // each operation may scan a whole range, and the caller has gone
+			return nil, 0, ctx.Err() // each operation may scan a whole range, and the caller has gone
 		}
 		var store mvcc.Reader = snap
-		if op.Is(o, op.PointRead) || o.Kind() == op.KindScan {
-			store = fsm.Caching(snap, ticket)
+		switch {
+		case op.Is(o, op.PointRead):
+			store = points
+		case o.Kind() == op.KindScan:
+			store = caching
 		}
 		results[i], err = r.machine.Read(store, at, o)
 		if err != nil {
-			return nil, err
+			return nil, points.Expiry, err
 		}
 		size += results[i].DataBytes()
 	}
-	if r.machine.State().Epoch != epoch {
+	if r.machine.Epoch() != epoch {
 		// After a merge, the partition owns keys for which the snapshot may hold the stale data of
 		// a lagging replica of the neighbour.
-		return nil, ErrNotLeader
+		return nil, 0, ErrNotLeader
 	}
 	estimateRemaining(at, ops, results)
 	r.annotate(ops, results)
 	r.queue.NoticeIntents(results)
-	return appendAgain(results, unread), nil
+	return appendAgain(results, unread), points.Expiry, nil
 }
 
 // SnapshotRead is a set of reads at one timestamp, which the oracle must have allocated already.
@@ -191,7 +206,7 @@ func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.
 		}
 		results, ok := r.reader.readCachedAt(p.At, p.Ops, restores)
 		if !ok {
-			results, err = r.reader.readStore(ctx, p.At, p.Ops, restores)
+			results, _, err = r.reader.readStore(ctx, p.At, p.Ops, restores)
 			if err != nil {
 				return nil, err
 			}

@@ -80,7 +80,7 @@ func (c *overtakenClock) Next(ctx context.Context, n int) (op.Timestamp, error) 
 	return at, err
 }
 
-// A read of an expiring NOREV value needs a timestamp. If the value is replaced after that, the
+// A read that meets an expired key runs at a timestamp. If a NOREV value is replaced after that, the
 // read retries and returns the new one.
 func TestReadOfSupersededNoRevValue(t *testing.T) {
 	c := &overtakenClock{}
@@ -93,9 +93,14 @@ func TestReadOfSupersededNoRevValue(t *testing.T) {
 			}
 		}
 		write("1")
+		expired := &op.Set{Key: []byte("expired"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1}}
+		if _, err := r.Write(t.Context(), fsm.RequestBatch{expired}); err != nil {
+			t.Fatal(err)
+		}
+		c.last.Add(uint64(op.Timestamp(0).Add(2)))
 		overtake := func() { write("2") }
 		c.then.Store(&overtake)
-		results, err := r.Read(t.Context(), mvcc.Latest, []op.Op{&op.Get{Key: []byte("k")}})
+		results, err := r.Read(t.Context(), mvcc.Latest, getsOf("k", "expired"))
 		if err != nil || results[0].Status != op.OK || string(results[0].Value) != "2" {
 			t.Errorf("%+v, %v", results, err)
 		}
@@ -151,7 +156,7 @@ func TestReadAcrossAMerge(t *testing.T) {
 			order(&op.Merge{Right: 2, Epoch: epoch, Members: [][]byte{[]byte("n")}})
 		}
 		ops := []op.Op{&askedOp{&op.Get{Key: []byte(left)}, merge}, &op.Get{Key: []byte(right)}}
-		results, err := r.reader.readStore(t.Context(), mvcc.Latest, ops, r.machine.Restores())
+		results, _, err := r.reader.readStore(t.Context(), mvcc.Latest, ops, r.machine.Restores())
 		if err == nil && results[1].Status == op.OK && string(results[1].Value) != "new" {
 			t.Errorf("it reads %q", results[1].Value)
 		}
@@ -169,7 +174,7 @@ func TestReadsStopOnCancel(t *testing.T) {
 		ran := false
 		get := &op.Get{Key: []byte("a")}
 		ops := []op.Op{&askedOp{get, giveUp}, &askedOp{get, func() { ran = true }}}
-		if _, err := r.reader.readStore(ctx, mvcc.Latest, ops, r.machine.Restores()); !errors.Is(err, context.Canceled) || ran {
+		if _, _, err := r.reader.readStore(ctx, mvcc.Latest, ops, r.machine.Restores()); !errors.Is(err, context.Canceled) || ran {
 			t.Errorf("it ends with %v, and went on: %t", err, ran)
 		}
 	})

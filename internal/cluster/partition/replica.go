@@ -128,7 +128,7 @@ func Open(cfg Config) (*Replica, error) {
 		entries:   make(chan entry, raftgroup.InFlightMax),
 		annotate:  r.locks.Annotate,
 	}
-	r.reader = reader{core: &r.core, queue: queue, annotate: r.locks.Annotate}
+	r.reader = reader{core: &r.core, queue: queue, annotate: r.locks.Annotate, fetcher: newTimestampFetcher(r.ctx, cfg.Timestamps)}
 	r.pessimistic = keyqueue.NewPessimisticLocks(r.ctx, cfg.Clock)
 	machine.Observe(r.observe)
 	machine.ObserveRange(r.rangeChanged)
@@ -207,6 +207,7 @@ func (r *Replica) close(reason error) error {
 	r.locks.Follow(reason)
 	err := r.group.Close()
 	r.running.Wait()
+	r.reader.fetcher.workers.Wait()
 	return err
 }
 

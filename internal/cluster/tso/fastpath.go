@@ -16,6 +16,7 @@ import (
 // leader, that partition takes timestamps for its log entries without a meta quorum. This saves one
 // network round trip per write. It is limited to one partition because a new TSO leader must reach
 // the partition's leader, so with several, one leaderless partition would block all the others.
+// Reads of keys with an expiry time use it too; see partition/expiringread.go.
 //
 // Invariant: no committed entry has a timestamp below one that was returned before the entry's
 // operations arrived. A deposed TSO leader that still used the fast path would violate it. A new

@@ -8,47 +8,147 @@ import (
 	"kahuna/internal/op"
 )
 
+const (
+	// stockAgeMax is the age up to which Stocked returns IDs.
+	stockAgeMax = time.Minute
+	// estimateSlack is how far an estimate of cluster time may be off, besides the duration of the requests.
+	estimateSlack = burstMilli * time.Millisecond
+	// requestTimeMax is the duration from which a request says too little about cluster time.
+	requestTimeMax = time.Second
+)
+
+// ID is a timestamp that the oracle has allocated between two local times.
+type ID struct {
+	TS              op.Timestamp
+	Asked, Received time.Time
+}
+
+// Predicts reports whether the estimate of cluster time that counts from id.Asked agrees with a later
+// timestamp, which was allocated between asked and received.
+func (id ID) Predicts(ts op.Timestamp, asked, received time.Time) bool {
+	elapsed := timeOf(ts) - timeOf(id.TS)
+	least, most := asked.Sub(id.Received), received.Sub(id.Asked)
+	return received.Sub(asked) < requestTimeMax && elapsed >= least-estimateSlack && elapsed <= most+estimateSlack
+}
+
 // IDCache allocates timestamps in blocks, for callers that need them to be unique but not fresh. It
-// is safe for concurrent use.
+// asks the oracle only on behalf of a call, so it does no work while it is unused. It is safe for
+// concurrent use.
 type IDCache struct {
 	// Allocate allocates n consecutive timestamps and returns the first.
 	Allocate func(ctx context.Context, n int) (op.Timestamp, error)
 	// BlockSize is the number of IDs that the cache allocates at a time.
 	BlockSize int
-	// MaxAge is the age at which the cache drops its IDs, or 0 if it keeps them.
+	// MaxAge is the age up to which an ID is recent, or 0 if all are.
 	MaxAge time.Duration
+	// Go runs a function in the background and reports whether it did. Only Stocked and Refill use it.
+	Go func(f func(ctx context.Context)) bool
 
 	mu        sync.Mutex
-	next, end op.Timestamp // The unused IDs are [next, end).
-	asked     time.Time
+	next      ID           // The unused IDs are [next.TS, end).
+	end       op.Timestamp // See next.
+	refilling *Refill      // The latest refill while it is in flight, or nil.
 }
 
-// Next returns an unused ID, and the time at which the oracle was asked for it.
-func (c *IDCache) Next(ctx context.Context) (id op.Timestamp, asked time.Time, err error) {
-	id, asked = c.Cached()
-	if id != 0 {
-		return id, asked, nil
+// Next returns an unused, recent ID.
+func (c *IDCache) Next(ctx context.Context) (op.Timestamp, error) {
+	if id := c.Cached(); id != 0 {
+		return id, nil
 	}
-	asked = time.Now()
-	id, err = c.Allocate(ctx, c.BlockSize)
-	if err != nil {
-		return 0, asked, err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if id >= c.next { // A concurrent call may have stored a later block.
-		c.next, c.end, c.asked = id+1, id+op.Timestamp(c.BlockSize), asked
-	}
-	return id, asked, nil
+	id, err := c.allocate(ctx, time.Now())
+	return id.TS, err
 }
 
 // Cached is like Next, but returns 0 instead of asking the oracle.
-func (c *IDCache) Cached() (id op.Timestamp, asked time.Time) {
+func (c *IDCache) Cached() op.Timestamp {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.next == c.end || c.MaxAge > 0 && time.Since(c.asked) > c.MaxAge {
-		return 0, asked
+	if c.next.TS == c.end || !c.recent(c.next.Asked) {
+		return 0
 	}
-	c.next++
-	return c.next - 1, c.asked
+	c.next.TS++
+	return c.next.TS - 1
+}
+
+func (c *IDCache) recent(asked time.Time) bool { return c.MaxAge == 0 || time.Since(asked) <= c.MaxAge }
+
+// Stocked returns an unused ID that need not be recent. It refills the cache in the background before
+// that runs out or becomes too old, so a caller waits only after a long pause.
+func (c *IDCache) Stocked(ctx context.Context) (id ID, recent bool, err error) {
+	c.mu.Lock()
+	id = c.next
+	left, age := int(c.end-id.TS), time.Since(id.Asked)
+	if left == 0 || age > stockAgeMax || id.Received.Sub(id.Asked) >= requestTimeMax {
+		c.mu.Unlock()
+		id, err = c.allocate(ctx, time.Now())
+		return id, true, err
+	}
+	c.next.TS++
+	low := c.refilling == nil && (left <= c.BlockSize/2 || age > stockAgeMax/2)
+	c.mu.Unlock()
+	if low {
+		c.Refill()
+	}
+	return id, c.recent(id.Asked), nil
+}
+
+// allocate replaces the cached IDs by a new block, and returns the block's first ID.
+func (c *IDCache) allocate(ctx context.Context, asked time.Time) (ID, error) {
+	first, err := c.Allocate(ctx, c.BlockSize)
+	if err != nil {
+		return ID{}, err
+	}
+	id := ID{TS: first, Asked: asked, Received: time.Now()}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if first >= c.next.TS { // A concurrent call may have stored a later block.
+		c.next, c.end = id, first+op.Timestamp(c.BlockSize)
+		c.next.TS++
+	}
+	return id, nil
+}
+
+// Refill is a request for a block of IDs that runs in the background.
+type Refill struct {
+	asked time.Time
+	first ID
+	err   error
+	done  chan struct{} // Closed when first and err are set.
+}
+
+// Refill starts a refill, unless a recent one is in flight, and returns it.
+func (c *IDCache) Refill() *Refill {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r := c.refilling; r != nil && c.recent(r.asked) {
+		return r
+	}
+	r := &Refill{asked: time.Now(), done: make(chan struct{})}
+	if !c.Go(func(ctx context.Context) { c.runRefill(ctx, r) }) {
+		r.err = context.Canceled
+		close(r.done)
+		return r
+	}
+	c.refilling = r
+	return r
+}
+
+func (c *IDCache) runRefill(ctx context.Context, r *Refill) {
+	r.first, r.err = c.allocate(ctx, r.asked)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.refilling == r {
+		c.refilling = nil
+	}
+	close(r.done)
+}
+
+// Await returns the first timestamp of the block. Several callers may get the same one.
+func (r *Refill) Await(ctx context.Context) (ID, error) {
+	select {
+	case <-r.done:
+		return r.first, r.err
+	case <-ctx.Done():
+		return ID{}, ctx.Err()
+	}
 }

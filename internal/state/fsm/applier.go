@@ -24,7 +24,9 @@ type applier struct {
 	id    uint32
 	cache *recordCache
 	// freed counts the bytes that GC and clearing have deleted. Any goroutine may read it.
-	freed      atomic.Int64
+	freed atomic.Int64
+	// newest is the last timestamp of the latest operation that has begun. Any goroutine may read it.
+	newest     atomic.Uint64
 	mergeLocks mergeLocks
 	dedup      dedupTable
 	work       mvcc.Working
@@ -113,7 +115,9 @@ func (a *applier) applyBatches(
 		rejected := staleTerm
 		for _, o := range u {
 			r := op.Result{Status: op.Again}
+			next := ts + op.Timestamp(op.Timestamps(o))
 			if !rejected {
+				a.newest.Store(uint64(next - 1))
 				var err error
 				r, err = a.apply(b, o, ts)
 				if err != nil {
@@ -122,7 +126,7 @@ func (a *applier) applyBatches(
 				rejected = r.Status.Retryable()
 			}
 			results = append(results, r)
-			ts += op.Timestamp(op.Timestamps(o))
+			ts = next
 		}
 	}
 	if requestID != nil {

@@ -45,28 +45,67 @@ func (r cacheReader) unchanged() bool {
 // caller must have waited until all previously committed entries are applied. Reads of several
 // records see one state, between two batches. A read of a single record may see a write that is
 // committed but not yet in the store.
-func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
+//
+// The results are valid only before expiry, unless that is 0. See mvcc.Provisional.
+func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, expiry op.Timestamp, ok bool) {
 	generation := m.cache.generation.Load()
 	if len(ops) > 1 && generation%2 != 0 {
-		return nil, false
+		return nil, 0, false
 	}
 	results = make([]op.Result, len(ops))
 	size := 0
+	r := &mvcc.Provisional{Reader: cacheReader{c: m.cache, generation: generation}}
 	for i, o := range ops {
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) {
-			return nil, false
+			return nil, 0, false
 		}
-		res, err := read(cacheReader{c: m.cache, generation: generation}, mvcc.Latest, m.Safe(), m.Version(), o)
+		res, err := read(r, mvcc.Latest, m.Safe(), m.Version(), o)
 		if err != nil || size > cachedReadBytesMax {
-			return nil, false
+			return nil, 0, false
 		}
 		size += res.DataBytes()
 		results[i] = res
 	}
 	if len(ops) == 1 && !mayListHolders(&results[0]) {
-		return results, true
+		return results, r.Expiry, true
 	}
-	return results, generation%2 == 0 && m.cache.generation.Load() == generation
+	return results, r.Expiry, generation%2 == 0 && m.cache.generation.Load() == generation
+}
+
+// ExpiryHint predicts whether reads will meet an expiry time.
+type ExpiryHint int
+
+// The values of ExpiryHint.
+const (
+	NoneExpire ExpiryHint = iota
+	SomeExpire
+	NotCached // none of the cached records has an expiry time, but some records are not cached
+)
+
+// ExpiryHint looks up the keys of the point reads among ops in the cache. It copies no record.
+func (m *Machine) ExpiryHint(ops []op.Op) ExpiryHint {
+	hint := NoneExpire
+	var buf [128]byte
+	for _, o := range ops {
+		name := o.Target()
+		if name.Space != op.SpaceKey || !op.Is(o, op.PointRead) {
+			continue
+		}
+		expires, ok := m.cache.records.Matches(storage.AppendCurrent(buf[:0], name), mvcc.HasExpiry)
+		if expires {
+			return SomeExpire
+		}
+		if !ok {
+			hint = NotCached
+		}
+	}
+	return hint
+}
+
+// Newest returns a timestamp at or above that of every write that a finished read can have seen,
+// including those of the batch that is being applied.
+func (m *Machine) Newest() op.Timestamp {
+	return max(op.Timestamp(m.applier.newest.Load()), m.state.Load().Last)
 }
 
 // mayListHolders reports whether a result may combine several holder records of a lock.

@@ -156,6 +156,9 @@ func (m *Machine) ID() uint32 { return m.id }
 // State returns the partition's record as of the last batch.
 func (m *Machine) State() State { return *m.state.Load() }
 
+// Epoch returns State().Epoch.
+func (m *Machine) Epoch() uint64 { return m.state.Load().Epoch }
+
 // Initialized reports whether the replica has a state to which the log can be applied.
 func (m *Machine) Initialized() bool { return !m.state.Load().Empty }
 

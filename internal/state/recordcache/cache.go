@@ -152,6 +152,15 @@ func (v *View) Has(key []byte) bool {
 	return e != nil
 }
 
+// Matches reports whether a key is cached and, if so, whether it has a record for which test returns
+// true. test must not keep the value or use the cache. Matches does not count as a use.
+func (v *View) Matches(key []byte, test func(value []byte) bool) (matches, ok bool) {
+	s, n := v.cache.lock(v.Owner(), key)
+	defer s.mu.Unlock()
+	_, e := s.find(n)
+	return e != nil && e.has(flagExists) && test(e.value()), e != nil
+}
+
 // Put caches a copy of a record that the open batch has written or read.
 func (v *View) Put(key []byte, r Record) {
 	s, n := v.cache.lock(v.Owner(), key)

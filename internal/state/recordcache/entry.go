@@ -53,8 +53,10 @@ func (e entry) record() Record {
 	if !e.has(flagExists) {
 		return Record{}
 	}
-	return Record{bytes.Clone(e[e.keyEnd():][:binary.LittleEndian.Uint16(e[20:])]), true}
+	return Record{bytes.Clone(e.value()), true}
 }
+
+func (e entry) value() []byte { return e[e.keyEnd():][:binary.LittleEndian.Uint16(e[20:])] }
 
 // setName starts an entry of the given size.
 func (e entry) setName(n name, size int) {

@@ -32,6 +32,9 @@ const (
 // Latch is the right to run a transaction on some keys at the leader. One goroutine uses it, and
 // must call Release.
 type Latch struct {
+	// AcceptsTimestamp, if set before Submit, becomes that of the proposal.Pending.
+	AcceptsTimestamp proposal.TimestampCheck
+
 	table *Latches
 	latch *latch
 	drain bool
@@ -156,6 +159,7 @@ func (u *Latch) include(ctx context.Context, key []byte) (*keyQueue, error) {
 // read every key of o.
 func (u *Latch) Submit(o *op.Effects, records []mvcc.Record) (*proposal.Pending, error) {
 	t, p := u.table, proposal.New(fsm.RequestBatch{o})
+	p.AcceptsTimestamp = u.AcceptsTimestamp
 	err := proposal.ErrNotLeader
 	if t.deps.Leads() && t.deps.Machine.FrozenFor().By == 0 {
 		err = t.deps.Queue.Put(p)

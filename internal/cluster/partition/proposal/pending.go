@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -19,6 +20,12 @@ var (
 	ErrUncertain = errors.New("the outcome of the write is unknown")
 )
 
+// ErrTimestampRefused means that Pending.AcceptsTimestamp returned false. Nothing was changed.
+var ErrTimestampRefused = errors.New("the write has refused the timestamp of its log entry")
+
+// TimestampCheck tests a timestamp that the oracle has allocated between two local times.
+type TimestampCheck func(ts op.Timestamp, asked, received time.Time) bool
+
 // Pending is a submitted request batch, or several that share a request id. The submitter may set
 // the exported fields before it queues the request. Afterwards they belong to the proposer.
 type Pending struct {
@@ -28,6 +35,8 @@ type Pending struct {
 	RequestID  *fsm.RequestID // nil for a local write
 	WhenFrozen bool           // accepted even if the partition is frozen
 	Expiry     bool           // ends a lease that has run out
+	// AcceptsTimestamp, unless it is nil, must accept the first timestamp of the request's log entry.
+	AcceptsTimestamp TimestampCheck
 	// OnDone is called by Finish. Only the replica's own requests have it.
 	OnDone func([]op.Result, error)
 
@@ -95,6 +104,17 @@ func (p *Pending) Rejecting(status op.Status, selected func(op.Op) bool) *Pendin
 // Withdraw cancels the request if it has not been proposed, and reports whether it did. A withdrawn
 // request changes nothing, and Done may never be closed.
 func (p *Pending) Withdraw() bool { return p.stage.CompareAndSwap(stageQueued, stageWithdrawn) }
+
+// DropRefusing ends the requests that do not accept a timestamp, and returns the others.
+func DropRefusing(batches []*Pending, ts op.Timestamp, asked, received time.Time) []*Pending {
+	return slices.DeleteFunc(batches, func(p *Pending) bool {
+		refuses := p.AcceptsTimestamp != nil && !p.AcceptsTimestamp(ts, asked, received)
+		if refuses {
+			p.Finish(nil, ErrTimestampRefused)
+		}
+		return refuses
+	})
+}
 
 // DropWithdrawn returns the requests that have not been withdrawn, and prevents their withdrawal.
 func DropWithdrawn(batches []*Pending) []*Pending {

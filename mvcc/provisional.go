@@ -1,0 +1,31 @@
+package mvcc
+
+import (
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+)
+
+// Provisional is a Reader on which a read at Latest takes the versions with an expiry time to be
+// live, instead of failing with ErrNeedsTime. The results are valid only before Expiry, which the
+// caller must check.
+type Provisional struct {
+	Reader
+	// Expiry is the earliest expiry time of those versions, or 0 if there were none.
+	Expiry op.Timestamp
+}
+
+func (p *Provisional) noteExpiry(at op.Timestamp) {
+	if p.Expiry == 0 || at < p.Expiry {
+		p.Expiry = at
+	}
+}
+
+// WalkLive lets scans skip deleted names if the other reader can.
+func (p *Provisional) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+	return WalkLive(p.Reader, lo, hi, at, fn)
+}
+
+// HasExpiry reports whether an encoded current record has an expiry time.
+func HasExpiry(value []byte) bool {
+	return len(value) > 1 && value[0] == recordFormat && value[1]&flagExpires != 0
+}

@@ -1,0 +1,157 @@
+package coord_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/raftgroup/simnet"
+	"kahuna/txn/coord"
+)
+
+const roundTrip = 20 * time.Millisecond
+
+// withDistantCrowd is withCrowd on nodes that are roundTrip apart.
+func withDistantCrowd(t *testing.T, partitions int, test func(w *crowd)) {
+	t.Helper()
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, partitions, 1)
+		defer c.Close()
+		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
+		c.OpenAll()
+		time.Sleep(15 * time.Second) // The leaders settle.
+		onCrowd(t, c, test)
+	})
+}
+
+// roundTrips returns the round trips of the fastest of a few calls, each after a pause. Background
+// requests can delay a single call.
+func roundTrips(call func()) float64 {
+	call()
+	fastest := time.Hour
+	for range 3 {
+		time.Sleep(330 * time.Millisecond)
+		began := time.Now()
+		call()
+		fastest = min(fastest, time.Since(began))
+	}
+	return float64(fastest) / float64(roundTrip)
+}
+
+// run runs one operation as a job, as a script would.
+func (w *crowd) run(through int, o op.Op) (res op.Result) {
+	w.t.Helper()
+	_, err := w.coords[through].Run(w.t.Context(), &coord.Job{Keys: [][]byte{o.Target().Key}, Run: func(tx coord.Doer) error {
+		out := tx.Do(context.Background(), []op.Op{o})[0]
+		res = out.Result
+		return out.Err
+	}})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return res
+}
+
+func expiring(key string, ttl time.Duration, value []byte) *op.Set {
+	return &op.Set{Key: []byte(key), Value: value, Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: ttl.Milliseconds()}}
+}
+
+// keyOfEachPartition returns one key per partition.
+func (w *crowd) keyOfEachPartition(partitions int) map[uint32]string {
+	keys := map[uint32]string{}
+	for i := 0; len(keys) < partitions; i++ {
+		key := fmt.Sprint("{", i, "}")
+		keys[w.c.Nodes[0].Router().Partition(op.Key([]byte(key)))] = key
+	}
+	return keys
+}
+
+// A read of an expiring key takes the round trips of a plain read, and a job on one key those of a
+// plain write. Two probes of one peer are a quarter of a round trip apart.
+func TestRoundTrips(t *testing.T) {
+	for _, partitions := range []int{1, 3} {
+		withDistantCrowd(t, partitions, func(w *crowd) {
+			for id, key := range w.keyOfEachPartition(partitions) {
+				w.c.Do(0, set(key+"plain", "v"), expiring(key+"small", time.Hour, []byte("v")), expiring(key+"large", time.Hour, make([]byte, 4096)))
+				leader := w.c.AwaitLeader(id)
+				for forwards := range 2 {
+					through := (leader + forwards) % 3
+					expect := func(what string, want float64, call func()) {
+						if got := roundTrips(call); got > want+0.3 {
+							t.Errorf("partition %d of %d, %d forwards: %s takes %.2f round trips, want %.2f", id, partitions, forwards, what, got, want)
+						}
+					}
+					for _, name := range []string{"plain", "small", "large"} {
+						expect("a read of the "+name+" key", float64(1+forwards), func() {
+							if !w.c.Do(through, get(key+name))[0].Found {
+								t.Errorf("the %s key is missing", name)
+							}
+						})
+					}
+					// TTL computes its reply from ReadAt.
+					res := w.c.Do(through, &op.GetRaw{Key: []byte(key + "small")})[0]
+					if res.ReadAt < res.TS || res.ReadAt > clustertest.Now(w.t, w.c.Nodes[through]) {
+						t.Errorf("a key from %d was read at %d", res.TS, res.ReadAt)
+					}
+					write := roundTrips(func() { w.c.Do(through, set(key+"plain", "v")) })
+					expect("a job", write, func() {
+						if _, err := w.increment(through, key+"counter"); err != nil {
+							t.Error(err)
+						}
+					})
+					if through == leader {
+						expect("a job that sets an expiry time", write, func() { w.run(leader, expiring(key+"small", time.Hour, nil)) })
+						expect("a job that reads an expiring key", 1, func() { w.run(leader, get(key+"small")) })
+						expect("a job that reads a plain key", 1, func() { w.run(leader, get(key+"plain")) })
+					}
+				}
+			}
+		})
+	}
+}
+
+// Cluster time steps forward while the node has IDs in stock. A job must not use the time from before
+// the step. The negative control has no step, and shows that the job does use an old ID.
+func TestJobAfterAStepOfClusterTime(t *testing.T) {
+	for _, step := range []time.Duration{time.Hour, 0} {
+		for _, writes := range []bool{true, false} {
+			dir := disktest.Dir(t)
+			synctest.Test(t, func(t *testing.T) {
+				wall := clustertest.Clock()
+				c := clustertest.New(t, dir, 1, 1, 1)
+				defer c.Close()
+				c.Tune = func(_ int, cfg *node.Config) { cfg.Clock = wall }
+				c.OpenAll()
+				onCrowd(t, c, func(w *crowd) { testJobAfterAStep(w, wall, step, writes) })
+			})
+		}
+	}
+}
+
+func testJobAfterAStep(w *crowd, wall *clock.Skewed, step time.Duration, writes bool) {
+	w.run(0, set("k", "v"))
+	wall.Set(clustertest.Epoch + step)
+	time.Sleep(10 * time.Second)
+	var estimate op.Timestamp
+	runs := 0
+	_, err := w.coords[0].Run(w.t.Context(), &coord.Job{Keys: [][]byte{[]byte("k")}, Run: func(tx coord.Doer) error {
+		runs++
+		estimate, _ = tx.(interface{ LocalTime() (op.Timestamp, bool) }).LocalTime()
+		if writes {
+			return tx.Do(context.Background(), []op.Op{expiring("k", time.Minute, nil)})[0].Err
+		}
+		return tx.Do(context.Background(), []op.Op{get("k")})[0].Err
+	}})
+	behind := clustertest.Now(w.t, w.c.Nodes[0]).UnixMilli() - estimate.UnixMilli()
+	if err != nil || behind > 10 || (runs > 1) != (step > 0) || !w.c.Do(0, get("k"))[0].Found {
+		w.t.Errorf("step %v, writes %t: after %d runs the job is %d ms behind, or its key has expired: %v", step, writes, runs, behind, err)
+	}
+}
