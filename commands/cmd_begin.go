@@ -93,7 +93,7 @@ func directCommit(s *Session, x *execution) {
 		return
 	}
 	at, err := txn.Commit(x.ctx)
-	s.audit.settle(0, err == nil, err)
+	s.audit.recordPending(0, err == nil, err)
 	if err != nil {
 		s.pubsub.outbox = nil
 		x.w.Error(command.ErrorText(err))

@@ -17,7 +17,7 @@ import (
 // Every command of the golden files and comparison scripts, and so of the table, must reply in
 // database 5 as it does in database 0, and must write nothing outside it.
 func TestCommandsStayInTheirDatabase(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	golden, _ := filepath.Glob("testdata/*.golden")
 	scripts, _ := filepath.Glob("testdata/*.script")
 	for _, path := range append(golden, scripts...) {

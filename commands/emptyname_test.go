@@ -10,7 +10,7 @@ import (
 
 // A command that cannot create a name treats the empty one like any that does not exist.
 func TestEmptyNameIsMissing(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for _, line := range []string{
 		"GET @", "MGET @ k @", "STRLEN @", "GETRANGE @ 0 1", "GETDEL @", "GETEX @", "GETEX @ EX 9", "LCS @ k",
 		"DEL @ k", "UNLINK @", "DELEX @ IFNE v", "DELIFEQ @ v", "EXISTS k @", "TOUCH @", "TYPE @", "RENAME @ b", "COPY @ b",

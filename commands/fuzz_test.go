@@ -13,7 +13,7 @@ import (
 // FuzzCommand runs arbitrary commands, alone and inside MULTI, and checks that each gets exactly
 // one well-formed reply. Spaces separate words, and newlines separate commands.
 func FuzzCommand(f *testing.F) {
-	longtest.Mark(f)
+	longtest.SkipIfShort(f)
 	for _, row := range command.NewTable(Rows()).Rows {
 		f.Add(row.Name)
 		f.Add(row.Name + " a 1 2 3")

@@ -112,9 +112,9 @@ func (a *sessionAudit) hold(row *command.Row, e audit.Event) {
 // discard drops the entries of a transaction's attempt that is repeated.
 func (a *sessionAudit) discard() { a.pending = nil }
 
-// settle records the held entries from index from on. Their writes were committed, or failed with
+// recordPending records the held entries from index from on. Their writes were committed, or failed with
 // err, or else were rolled back.
-func (a *sessionAudit) settle(from int, committed bool, err error) {
+func (a *sessionAudit) recordPending(from int, committed bool, err error) {
 	if len(a.pending) <= from {
 		return
 	}
@@ -126,7 +126,7 @@ func (a *sessionAudit) settle(from int, committed bool, err error) {
 		p.event.Outcome = outcome
 		a.s.h.audit.Record(p.event)
 	}
-	a.pending = slices.Clone(a.pending[:from]) // frees the settled entries
+	a.pending = slices.Clone(a.pending[:from]) // frees the recorded entries
 }
 
 // denied records that the user lacks the permission for a command.

@@ -29,7 +29,7 @@ func (b retrying) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, 
 }
 
 func TestAuditLog(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	var out logtest.Buffer
 	r := newFixture(command.Limits{})
 	r.options.Audit, r.options.Backend = audit.New(zerolog.New(&out)), retrying{r.fake}

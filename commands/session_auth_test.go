@@ -211,7 +211,7 @@ func TestDeniedNamesAreNotRetained(t *testing.T) {
 
 // A script can return errors of any length, so they must not be retained.
 func TestErrorsAreNotRetained(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	r := newFixture(command.Limits{})
 	before := heap()
 	for i := range 32 {

@@ -222,7 +222,7 @@ func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (done bool, e
 		return run(tx)
 	}
 	out, err := t.s.h.Backend.Transact(ctx, job)
-	t.s.audit.settle(0, out.Done && err == nil, err)
+	t.s.audit.recordPending(0, out.Done && err == nil, err)
 	if out.Done && err == nil {
 		if out.Reply != nil {
 			err, t.s.pubsub.outbox = decodeLeaderReply(out.Reply)
@@ -260,7 +260,7 @@ func (t *sessionTxn) takeInteractive(x *execution, none string) command.Txn {
 func (t *sessionTxn) rollback() {
 	if t.interactive != nil {
 		t.interactive.Rollback()
-		t.s.audit.settle(0, false, nil)
+		t.s.audit.recordPending(0, false, nil)
 		t.interactive, t.s.pubsub.outbox = nil, nil
 	}
 }
@@ -277,7 +277,7 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 	}
 	if err != nil {
 		t.s.pubsub.truncateOutbox(sent)
-		t.s.audit.settle(audited, false, nil)
+		t.s.audit.recordPending(audited, false, nil)
 		x.w.Truncate(mark)
 		x.w.SetProto(proto)
 		x.w.Error(command.ErrorText(err))
@@ -325,7 +325,7 @@ func (t *sessionTxn) noteRefusal(text string) {
 func (t *sessionTxn) releaseEnded() {
 	if t.multi == nil && t.interactive == nil {
 		t.refused = ""
-		t.s.audit.settle(0, false, nil) // COMMIT has settled what it committed
+		t.s.audit.recordPending(0, false, nil) // COMMIT has recorded what it committed
 		t.s.Memory.Account.Set(memory.Transaction, 0)
 	}
 }

@@ -20,7 +20,7 @@ var healSeeds = flag.Int("heal-seeds", 10, "how many seeds TestAGroupHeals runs"
 // Within a minute after any faults end, a group has a leader, accepts writes, confirms reads and
 // converges. It also does so without any one replica.
 func TestGroupRecoversFromFaults(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for seed := range uint64(*healSeeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { testHealing(t, rand.New(rand.NewPCG(seed, 1))) })
 	}

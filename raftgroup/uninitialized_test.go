@@ -15,7 +15,7 @@ import (
 // An uninitialized replica accepts no entries, even from a complete log. It receives a snapshot
 // once the leader has compacted the entries that it must not see.
 func TestEmptyReplicaTakesASnapshotOnly(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	inCluster(t, 2, 1, Timing{}, func(t *testing.T, c *cluster) {
 		late := c.nodes[2]
 		late.stop()

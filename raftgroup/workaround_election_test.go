@@ -15,7 +15,7 @@ import (
 // After the leader fails, the first follower that campaigns gets a leader elected at once: itself,
 // or the other follower if that has a longer log.
 func TestFirstCandidateEndsElectionDelay(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for _, c := range []struct {
 		name   string
 		writes int

@@ -12,7 +12,7 @@ import (
 
 // A bufferTable holds the last write of each key, and runs handed to readers never change.
 func TestBufferTable(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		var table bufferTable

@@ -115,7 +115,7 @@ func runChild(t *testing.T, dir, boot string, batches, every uint64, env ...stri
 
 // kill -9 leaves a prefix of the batches that includes the last checkpoint.
 func TestKillLeavesPrefix(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	lost := 0
 	for _, every := range []uint64{0, 37, 900} {
 		t.Run(fmt.Sprint("checkpoint every ", every), func(t *testing.T) {
@@ -143,7 +143,7 @@ func TestKillLeavesPrefix(t *testing.T) {
 
 // kill -9 loses no flushed batch, with or without checkpoints.
 func TestKillLosesNothing(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for _, every := range []uint64{0, 37} {
 		t.Run(fmt.Sprint("checkpoint every ", every), func(t *testing.T) {
 			dir, rnd := disktest.Dir(t), rand.New(rand.NewPCG(every, 1))
@@ -198,7 +198,7 @@ func loseUnsynced(t *testing.T, dir string, rnd *rand.Rand) {
 
 // A power cut leaves a prefix, at or after the last checkpoint.
 func TestPowerCutLeavesPrefix(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir, rnd := disktest.Dir(t), rand.New(rand.NewPCG(7, 7))
 	floor, lost := uint64(0), 0
 	for i := range 9 {

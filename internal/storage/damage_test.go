@@ -47,7 +47,7 @@ func flip(t *testing.T, dir, name string, rnd *rand.Rand) (copied string, at int
 
 // A flipped bit in any file causes an error or is harmless. It never causes a wrong or missing key.
 func TestFlippedBits(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir, p := runDir(t)
 	rnd := rand.New(rand.NewPCG(5, 5))
 	files := map[string][]string{}
@@ -189,7 +189,7 @@ func TestMissingFiles(t *testing.T) {
 // A kill between creating and sizing a log leaves an empty file, which Badger refuses to open
 // (badger#2207).
 func TestEmptyMemFile(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir, p := runDir(t)
 	mems, _, err := badgerx.ListFiles(dir)
 	must(t, err)
@@ -283,7 +283,7 @@ func TestBrokenEntry(t *testing.T) {
 // A torn write is truncated from the newest log, and in any other takes the store back to its
 // checkpoint.
 func TestTornTail(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir, p := oneMemtable(t)
 	path, starts, end := tail(t, dir)
 	b, err := os.ReadFile(path)
@@ -325,7 +325,7 @@ func TestTornTail(t *testing.T) {
 
 // A MANIFEST record with a damaged length is distinguished from a torn write.
 func TestManifestTail(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir, p := runDir(t)
 	path := filepath.Join(dir, badger.ManifestFilename)
 	b, err := os.ReadFile(path)

@@ -76,7 +76,7 @@ func compareNames(a, b op.Name) int {
 }
 
 func TestKeysOrderAndRoundTrip(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 200_000 {
 		a, b := someName(r), someName(r)

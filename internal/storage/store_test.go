@@ -23,7 +23,7 @@ import (
 
 // Random writes, reads, scans, commits, discards and restarts are compared with a map.
 func TestBatchAgainstModel(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runModel(t, seed) })
 	}

@@ -282,7 +282,7 @@ func flipBits(t testing.TB, path string, at int64, mask byte) {
 }
 
 func TestAnyFlipAfterCleanCloseIsDetected(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	from, frames := smallLog(t)
 	if len(frames) < 2 {
 		t.Fatalf("vacuous: %d segments", len(frames))
@@ -313,7 +313,7 @@ func TestAnyFlipAfterCleanCloseIsDetected(t *testing.T) {
 
 // The watermark does not cover the last batch, but all of its sectors were written.
 func TestBitFlipAboveWatermark(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	from, frames := smallLog(t)
 	setMark(t, from, func(m *watermark) { m.clean, m.seq = false, m.seq-1 })
 	dir := filepath.Join(t.TempDir(), "d")
@@ -331,7 +331,7 @@ func TestBitFlipAboveWatermark(t *testing.T) {
 }
 
 func TestTruncatedOrZeroedTail(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	from, seg, last := longTail(t)
 	unmarked := filepath.Join(t.TempDir(), "unmarked")
 	copyDir(t, from, unmarked)

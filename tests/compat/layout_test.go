@@ -18,7 +18,7 @@ import (
 // TestRandomCommandsWhilePartitionsChange runs the comparisons with Redis through a follower, while
 // partitions split and merge.
 func TestRandomCommandsWhilePartitionsChange(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	redis := scripttest.Redis(t)
 	nodes := startCluster(t, 3)
 	admin := scripttest.Dial(t, nodes[0].Listen)

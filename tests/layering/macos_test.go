@@ -12,7 +12,7 @@ import (
 // Linux-only code must be in Linux-only files. Type checking takes a tenth of the time of a
 // cross-compilation.
 func TestTheProgramCompilesForMacOS(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	all, err := packages.Load(&packages.Config{
 		Mode: packages.NeedName | packages.NeedImports | packages.NeedDeps | packages.NeedSyntax | packages.NeedTypes,
 		Env:  append(os.Environ(), "GOOS=darwin", "GOARCH=arm64", "CGO_ENABLED=0"),

@@ -393,7 +393,7 @@ func TestReaderOfAnOldTransactionWaits(t *testing.T) {
 // An operation that meets intents of several transactions without records waits for all of them,
 // and aborts all in time.
 func TestSeveralIntentsWithoutRecords(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	scripted(t, func(w *world) {
 		ctx := context.Background()
 		for _, key := range w.keys[:2] {

@@ -39,7 +39,7 @@ func scriptedLarge(t *testing.T, script func(w *world)) {
 		defer w.c.Close()
 		script(w)
 		w.steps.set(nil, nil)
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 	})
 }
 
@@ -51,7 +51,7 @@ func (w *world) wantKeys(n int) {
 }
 
 func TestTwentyThousandKeys(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	scriptedLarge(t, func(w *world) {
 		ops := make([]op.Op, 20_000)
 		for i := range ops {
@@ -116,7 +116,7 @@ func TestUnlistedIntentsAreResolved(t *testing.T) {
 
 // Zero bytes double the size of a stored key, and replacing a NOREV value deletes its chunks.
 func TestLargestValueUnderLongestKey(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	scriptedLarge(t, func(w *world) {
 		key := make([]byte, 8<<10)
 		put := &op.Set{Key: key, Value: make([]byte, 4<<20), NoRev: true, Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1e6}}

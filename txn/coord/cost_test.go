@@ -21,7 +21,7 @@ import (
 // nothing else takes time, so the result does not depend on the machine. Run it with: go test
 // ./txn/coord -run TestCost -v
 func TestCost(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	if !testing.Verbose() {
 		t.Skip("with -v only")
 	}

@@ -22,7 +22,7 @@ import (
 // Concurrent transactions of all kinds, on keys, locks and sequences in several partitions, return
 // the same results as single-entry transactions run in commit order on a separate node.
 func TestTransactionsMatchSerialExecution(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for seed := range uint64(8) {
 		dir, alone := disktest.Dir(t), disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {

@@ -104,7 +104,7 @@ func faultAtEveryStep(t *testing.T, way, partitions int) {
 		if hit < 30 {
 			t.Errorf("only %d faults were met", hit)
 		}
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 	})
 }
 

@@ -156,7 +156,7 @@ func scriptedOn(t *testing.T, numbers []int, script func(w *world)) {
 				defer w.c.Close()
 				script(w)
 				w.steps.set(nil, nil)
-				clustertest.Settled(t, n)
+				clustertest.AwaitIdle(t, n)
 			})
 		})
 	}

@@ -127,7 +127,7 @@ func TestInteractiveSeesItsWrites(t *testing.T) {
 
 // A step that exceeds the memory limit fails, and its reads do not count against later steps.
 func TestOversizedStepDropsItsReads(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		opts := options()
 		opts.WorkingBytesMax = 1 << 20

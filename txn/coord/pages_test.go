@@ -251,7 +251,7 @@ func TestCollectionsAgainstModel(t *testing.T) {
 
 // onLargeStore runs a test on a node whose store has room for full log entries.
 func onLargeStore(t *testing.T, v1 bool, test func(t *testing.T, n *node.Node, c *coord.Coordinator)) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 2)
@@ -264,7 +264,7 @@ func onLargeStore(t *testing.T, v1 bool, test func(t *testing.T, n *node.Node, c
 		c := withOversized(n)
 		defer c.Close()
 		test(t, n, c)
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 	})
 }
 

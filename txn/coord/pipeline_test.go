@@ -136,7 +136,7 @@ func observe(t *testing.T, partitions int, ops []op.Op) (o observed, groups int)
 				res.Int = 0 // the token
 			}
 		}
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 	})
 	return o, groups
 }

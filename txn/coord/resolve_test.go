@@ -64,7 +64,7 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 				t.Errorf("%s is %q after a committed transaction has written 1", w.keys[i], out.Value)
 			}
 		}
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 	})
 }
 
@@ -111,7 +111,7 @@ func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 			t.Errorf("the rest of an aborted transaction was taken: %+v", out)
 		}
 		time.Sleep(10 * time.Minute)
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 	})
 }
 

@@ -46,7 +46,7 @@ func withLeastHistory(t *testing.T, fn func(t *testing.T, n *node.Node, w *world
 // With the shortest retention, the longest possible transaction can still read its snapshot after
 // everything was overwritten. Open transactions therefore need no GC holds.
 func TestCollectionOfVersionThatALiveSnapshotNeeds(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	withLeastHistory(t, func(t *testing.T, n *node.Node, w *world, kept time.Duration) {
 		a, gone := w.keys[0], w.keys[1]
 		w.must(set(a, "before"), set(gone, "before"))

@@ -179,7 +179,7 @@ func TestCloseDuringCommit(t *testing.T) {
 // The status of a transaction without writes is the same on every node and at any time, until it
 // becomes unknown.
 func TestStatusWithoutWritesLongAgo(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	withLeastHistory(t, func(t *testing.T, n *node.Node, w *world, kept time.Duration) {
 		reached := true
 		elsewhere := coord.New(n.Router(), asking(w.c, &reached))

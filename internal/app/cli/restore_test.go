@@ -43,7 +43,7 @@ func TestKeyRejectsAnUnencryptedBackup(t *testing.T) {
 }
 
 func TestRestoreNeedsNoFilesOfTheLostNode(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir := t.TempDir()
 	settings := "listen-tls = true\nbackup-target = 's3://backups'\nbackup-s3-endpoint = 'http://127.0.0.1:1'\nbackup-s3-access-key = 'a'\n"
 	for _, key := range []string{"peer-tls-cert", "peer-tls-key", "peer-tls-ca", "tls-cert", "tls-key", "cluster-secret", "requirepass", "backup-s3-secret-key"} {

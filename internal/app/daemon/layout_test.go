@@ -71,7 +71,7 @@ var layoutChanges = map[string]func(s *simulated, l *load){
 
 // No change to the layout gives a client an error or changes a reply.
 func TestLayoutChangesAreInvisible(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for name, change := range layoutChanges {
 		t.Run(name, func(t *testing.T) {
 			cfg := config.Default()

@@ -40,7 +40,7 @@ func onNodes(t *testing.T, test func(t *testing.T, old *node.Node, fresh func(pa
 			cfg.RandomID = func() string { return id }
 			cfg.Store.MemTableBytes = 32 << 20 // The smallest allowed setting, which fits large values.
 			n := clustertest.Open(t, cfg)
-			t.Cleanup(func() { clustertest.Settled(t, n); clustertest.Close(t, n) })
+			t.Cleanup(func() { clustertest.AwaitIdle(t, n); clustertest.Close(t, n) })
 			return n
 		}
 		test(t, open(4), open)
@@ -315,7 +315,7 @@ func TestBackupIsConsistent(t *testing.T) {
 		}
 		close(stop)
 		working.Wait()
-		clustertest.Settled(t, old)
+		clustertest.AwaitIdle(t, old)
 		c.Close()
 		if moved[0] < 10 {
 			t.Errorf("only %d transactions ran meanwhile", moved[0])

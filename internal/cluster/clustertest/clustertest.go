@@ -63,9 +63,9 @@ func Close(t *testing.T, n *node.Node) {
 	}
 }
 
-// Settled waits until the node has no intents, pessimistic locks or unfinished transaction records,
+// AwaitIdle waits until the node has no intents, pessimistic locks or unfinished transaction records,
 // and checks that its store is consistent. There must be no concurrent writes.
-func Settled(t *testing.T, n *node.Node) Inspection {
+func AwaitIdle(t *testing.T, n *node.Node) Inspection {
 	t.Helper()
 	var found Inspection
 	var err error
@@ -76,6 +76,6 @@ func Settled(t *testing.T, n *node.Node) Inspection {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	t.Errorf("the store did not settle: %+v, %v", found, err)
+	t.Errorf("the node did not become idle: %+v, %v", found, err)
 	return found
 }

@@ -20,7 +20,7 @@ func Run(t *testing.T, nodes, partitions int, test func(t *testing.T, c *Cluster
 	})
 }
 
-// RunNode starts a single node in a synctest bubble, runs test on it, and checks it with Settled.
+// RunNode starts a single node in a synctest bubble, runs test on it, and checks it with AwaitIdle.
 func RunNode(t *testing.T, partitions int, test func(t *testing.T, n *node.Node)) {
 	t.Helper()
 	dir := disktest.Dir(t)
@@ -28,7 +28,7 @@ func RunNode(t *testing.T, partitions int, test func(t *testing.T, n *node.Node)
 		n := Open(t, Config(dir, partitions))
 		defer Close(t, n)
 		test(t, n)
-		Settled(t, n)
+		AwaitIdle(t, n)
 	})
 }
 

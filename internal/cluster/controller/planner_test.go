@@ -16,7 +16,7 @@ import (
 // The cluster merges small, idle neighbors down to one partition per node and keeps every key. With
 // merging disabled, the partitions stay.
 func TestAutomaticMerge(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for _, after := range []time.Duration{30 * time.Second, 0} {
 		dir := disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestAutomaticMerge(t *testing.T) {
 // The cluster splits a partition under sustained load, gives the halves different leaders, and
 // keeps every key.
 func TestAutomaticSplit(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, disktest.Dir(t), 3, 1, 1)
 		c.Tune = func(_ int, cfg *node.Config) {

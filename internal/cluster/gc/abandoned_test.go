@@ -103,7 +103,7 @@ func TestAbandonedScanContinuesWithinKey(t *testing.T) {
 
 // Expired keys with intents, which cannot be deleted, do not starve the others.
 func TestExpirySkipsIntents(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Open(t, clustertest.Config(dir, 1))

@@ -27,7 +27,7 @@ func withHistory(t *testing.T, test func(t *testing.T, n *node.Node)) {
 		n := openHistory(t, dir)
 		defer func() { clustertest.Close(t, n) }()
 		test(t, n)
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 	})
 }
 
@@ -55,7 +55,7 @@ func readAt(t *testing.T, n *node.Node, key string, at op.Timestamp) string {
 // A held version outlives the retention. The oldest of several holds determines the safe point, and
 // each hold still works after the others are released.
 func TestHeldVersionsAreKept(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	withHistory(t, func(t *testing.T, n *node.Node) {
 		h, ctx := n.GC().History(), t.Context()
 		moments := make([]op.Timestamp, 4)
@@ -106,7 +106,7 @@ func TestHeldVersionsAreKept(t *testing.T) {
 
 // Holds survive a restart, last for their whole TTL, can be renewed, and expire.
 func TestHolds(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := openHistory(t, dir)
@@ -154,7 +154,7 @@ func TestHolds(t *testing.T) {
 
 // Deleted keys, locks and sequences eventually leave nothing in the store.
 func TestDeletedKeysLeaveNothing(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	withHistory(t, func(t *testing.T, n *node.Node) {
 		const names = 3000
 		for i := 0; i < names; i += 500 {

@@ -14,7 +14,7 @@ import (
 // GC pages through one lock whose holders have more versions than a step examines. The records that
 // a break leaves behind go too.
 func TestHolderRecordsAreCollected(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	withHistory(t, func(t *testing.T, n *node.Node) {
 		const holders = 4500
 		name := []byte("l")

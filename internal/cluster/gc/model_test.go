@@ -49,7 +49,7 @@ func (k *versionModel) at(key string, at op.Timestamp) string {
 // The test writes, deletes and holds at random for much longer than the retention. A historical
 // read must be correct or report "collected", and the latter never within the retention or a hold.
 func TestHistoricalReadsAgainstModel(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withHistory(t, func(t *testing.T, n *node.Node) {
@@ -117,7 +117,7 @@ func historicalReadsAgainstModel(t *testing.T, n *node.Node, rnd *rand.Rand) {
 
 // Holds race with the safe point. Every hold that is granted must keep its history.
 func TestHoldsAgainstTheSafePoint(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 2)

@@ -247,7 +247,7 @@ func TestStaleAttachmentsArePruned(t *testing.T) {
 }
 
 func TestLimitOfNames(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	run(t, 1, 1, func(t *testing.T, w *world) {
 		w.idle.Store(true)
 		id := w.grant(time.Hour, 0)

@@ -110,7 +110,7 @@ func TestAllNodesChangeAddress(t *testing.T) {
 
 // Nodes that restart with each other's addresses keep their identities, and none is removed.
 func TestNodesSwapAddresses(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, clustertest.Set("a", "1"))
 		for i := range c.Nodes {
@@ -149,7 +149,7 @@ func TestNodesSwapAddresses(t *testing.T) {
 // A new node may take the address of a member that has not announced its new one yet. That member
 // stays.
 func TestNewNodeAtOldAddressOfMember(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		moved := c.Nodes[1].Stats().NodeID
 		c.Stop(1)

@@ -64,7 +64,7 @@ func closeUnderLoad(t *testing.T, after time.Duration) {
 				t.Errorf("write %d was applied, but its client got %v", i, err)
 			}
 		}
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 	})
 }
 
@@ -126,7 +126,7 @@ func TestRestartsWithWallClockJumps(t *testing.T) {
 				t.Errorf("round %d: %d after %d", round, got[1].Int, seq)
 			}
 			token, seq = got[0].Int, got[1].Range().Last
-			clustertest.Settled(t, n)
+			clustertest.AwaitIdle(t, n)
 		})
 	}
 }

@@ -201,7 +201,7 @@ func TestMoveAndLead(t *testing.T) {
 // A partition's replication factor can be raised and lowered. A split child inherits it, and every
 // replica has the data.
 func TestSetReplication(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		n, ctx := c.Nodes[0], t.Context()
 		refuses(t, n.Operator().SetReplication(ctx, 0, 3), "the meta group")

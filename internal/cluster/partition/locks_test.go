@@ -157,7 +157,7 @@ func TestWaitInSlices(t *testing.T) {
 
 // A client that leaves at any stage of its grant does not leave the lock held.
 func TestCancelDuringGrant(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for after := range 8 {
 		onLeader(t, func(t *testing.T, r *Replica) {
 			r.mustWrite(t, withTTL(exclusive("o"), 60_000))

@@ -134,7 +134,7 @@ func TestWipedNodeReplacesItself(t *testing.T) {
 // A node whose replicas were re-created elsewhere while it was down is still a member. On its
 // return it destroys those replicas and receives its share again.
 func TestDeadNodeReturns(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 4, 4, func(t *testing.T, c *clustertest.Cluster) {
 		for i := range 10 {
 			c.Do(i%4, clustertest.Set(fmt.Sprint("k", i), fmt.Sprint(i)))

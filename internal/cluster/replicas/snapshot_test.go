@@ -97,7 +97,7 @@ func TestNextLeaderResendsInterruptedSnapshot(t *testing.T) {
 
 // Moving a replica away frees its disk space.
 func TestDestroyedReplicaFreesDiskSpace(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 2, 1, 1)

@@ -32,7 +32,7 @@ func largeHash(key, field string, value []byte) *op.HashSet {
 
 // A pipeline of small updates to a large value rewrites it a few times, not once per update.
 func TestManyChangesOfOneLargeValue(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	onRoomyNode(t, func(t *testing.T, n *node.Node) {
 		key := []byte("k")
 		clustertest.Do(t, n, &op.Set{Key: key, Value: make([]byte, largeBytes)})
@@ -60,7 +60,7 @@ func TestManyChangesOfOneLargeValue(t *testing.T) {
 // Operations that did not fit into an entry are not all resent each time, because those in a log at
 // the deadline end as uncertain.
 func TestManyLargeValues(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	onRoomyNode(t, func(t *testing.T, n *node.Node) {
 		const values = 12
 		var ops []op.Op

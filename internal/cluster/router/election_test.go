@@ -72,7 +72,7 @@ func TestFailoverTime(t *testing.T) {
 	for _, partitions := range []int{1, 64} {
 		t.Run(fmt.Sprint(partitions, " partitions"), func(t *testing.T) {
 			if partitions > 1 {
-				longtest.Mark(t)
+				longtest.SkipIfShort(t)
 			}
 			withDefaultTiming(t, partitions, nil, func(t *testing.T, c *clustertest.Cluster) {
 				for _, loaded := range []bool{false, true} {

@@ -85,7 +85,7 @@ func changeLeaders(t *testing.T, c *clustertest.Cluster, cut bool) {
 // A write that reached no node is not uncertain, however long dialing blocks, and it returns within
 // the timeout.
 func TestUnsentWriteIsNotUncertain(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 4, 4, 3)

@@ -46,7 +46,7 @@ func fillKeys(t *testing.T, n *node.Node, rng *rand.Rand) (model map[string]stri
 
 // Paged scans of every kind over any number of partitions match a map.
 func TestScansAgainstModel(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for _, partitions := range []int{1, 4, 16} {
 		t.Run(fmt.Sprint(partitions), func(t *testing.T) {
 			clustertest.RunNode(t, partitions, func(t *testing.T, n *node.Node) {
@@ -184,7 +184,7 @@ func TestDeleteRangeStopsBetweenPartitions(t *testing.T) {
 
 // An ordered scan over partitions that three nodes lead calls each node once per page.
 func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	const partitions = 24
 	clustertest.Run(t, 3, partitions, func(t *testing.T, c *clustertest.Cluster) {
 		rng := rand.New(rand.NewPCG(1, 6))

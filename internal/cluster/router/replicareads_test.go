@@ -174,7 +174,7 @@ func (r *replicaReadsWorkload) read(node int, seed uint64) (seen []observation) 
 
 // All nodes serve reads during writes, network partitions and changes of leader.
 func TestReplicaReads(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	const bound = 400 * time.Millisecond
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {

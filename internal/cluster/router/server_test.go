@@ -44,7 +44,7 @@ func overFrames(t *testing.T, fn func(t *testing.T, c *clustertest.Cluster, lead
 
 // Any node can read large values, many per call or from many callers that share messages.
 func TestLargeReadsThroughAnotherNode(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	overFrames(t, func(t *testing.T, c *clustertest.Cluster, leader int) {
 		var reads []op.Op
 		for i := range 8 {
@@ -85,7 +85,7 @@ func TestLargeReadsThroughAnotherNode(t *testing.T) {
 
 // A history that is too large for a response is reported as such, and can be read in parts.
 func TestLargeHistoryThroughAnotherNode(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	overFrames(t, func(t *testing.T, c *clustertest.Cluster, leader int) {
 		for range 6 {
 			c.Do(leader, &op.Set{Key: []byte("k"), Value: make([]byte, largeBytes)})

@@ -84,7 +84,7 @@ func TestDeposedLeaderCannotEnableFastPath(t *testing.T) {
 // leaders believe that they still lead. Allocated timestamps and those of log entries must stay in
 // one order.
 func TestFastPathKeepsOrderAcrossLeaderChanges(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	overFakes(t, func(t *testing.T, c *clustertest.Cluster, lead func(uint32, int)) {
 		began := time.Now()
 		stop := make(chan struct{})
@@ -206,7 +206,7 @@ func TestTakeoverOverSlowNetwork(t *testing.T) {
 
 // The fast path is restored after a node without a replica of the partition led the TSO.
 func TestFastPathAfterLeaderWithoutReplica(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		without := slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n.Replica(1) == nil })
 		c.Wait(func() error {
@@ -238,7 +238,7 @@ func TestOverviewWithoutPartitionQuorum(t *testing.T) {
 // with a shorter log than the surviving replica. The survivor must learn that address although the
 // cluster state cannot change without timestamps.
 func TestRecoveryWhenNodeChangesAddress(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(fsm.Meta)
 		moved := slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil })

@@ -189,7 +189,7 @@ func TestWaitWithoutQuorumEnds(t *testing.T) {
 // Idle remote waiters cost no messages. They get the lock in order, and leave the queue when their
 // clients or their node go away.
 func TestManyRemoteWaiters(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		near, far := (at+1)%3, (at+2)%3

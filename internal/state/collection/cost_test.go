@@ -59,7 +59,7 @@ func costOfChanges(t testing.TB, kind op.Type, n int) (reads, bytes float64) {
 }
 
 func TestCostAtAMillion(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for _, kind := range []op.Type{op.TypeList, op.TypeSortedSet} { // hashes and sets use the tree as the latter does
 		fewReads, fewBytes := costOfChanges(t, kind, 1000)
 		reads, bytes := costOfChanges(t, kind, 1_000_000)

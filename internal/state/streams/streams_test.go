@@ -217,7 +217,7 @@ func costs(t *testing.T, n int) map[string]float64 {
 
 // A thousand times the rows add two or three levels to each tree, and nothing else.
 func TestCostAtAMillion(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	few := costs(t, 1000)
 	for name, cost := range costs(t, 1_000_000) {
 		t.Logf("%s: %.1f records at a thousand, %.1f at a million", name, few[name], cost)

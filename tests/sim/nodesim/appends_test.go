@@ -50,7 +50,7 @@ func appendsOf(t *testing.T, seed uint64) {
 			t.Fatal(err)
 		}
 		for _, n := range w.Nodes {
-			clustertest.Settled(t, n)
+			clustertest.AwaitIdle(t, n)
 		}
 		c := load.NewClient(w.targets(nil)...)
 		if err := await(2*recoverMax, func() error { return appends.Finish(c) }); err != nil {

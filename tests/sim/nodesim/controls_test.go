@@ -87,7 +87,7 @@ func (b *buggy) Atomic(ops []op.Op) ([]op.Result, workload.Outcome) {
 
 // The checkers find each planted bug in an ordinary run.
 func TestBugsAreCaught(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for bug, sign := range map[string]string{
 		"TSO client serves prefetched timestamps": "timestamps: a later request received smaller numbers",
 		"router resends without a request id":     "counters: ",

@@ -34,7 +34,7 @@ func simulateFakes(t *testing.T, seed uint64, o fakegroup.Options) run {
 
 // TestNodesOverFakeGroups runs many seeds in parallel.
 func TestNodesOverFakeGroups(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	if *seedFlag > 0 {
 		fakeSeed(t, *seedFlag)
 		return
@@ -76,7 +76,7 @@ func fakeSeed(t *testing.T, seed uint64) run {
 // The checkers catch a leader that serves reads without confirming its leadership. This also shows
 // that the fake groups depose leaders without telling them.
 func TestFakeGroupsFindLocalReads(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for seed := range uint64(60) { // The old leader learns of its successor after a random time.
 		var load *workload.Workload
 		dir := disktest.Dir(t)

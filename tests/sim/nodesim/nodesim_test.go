@@ -58,7 +58,7 @@ func (w *world) finish() error {
 	}
 	w.WaitPlaced()
 	for _, n := range w.Nodes {
-		clustertest.Settled(w.t, n)
+		clustertest.AwaitIdle(w.t, n)
 	}
 	if err := w.converge(); err != nil {
 		return err

@@ -23,7 +23,7 @@ import (
 // Concurrent transactions of every mode and plain operations on one node are strictly serializable,
 // for each partition count and each setting of the coordinator's fast paths.
 func TestNodeIsStrictlySerializable(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for _, way := range []struct {
 		partitions int
 		single     bool
@@ -42,7 +42,7 @@ func TestNodeIsStrictlySerializable(t *testing.T) {
 				defer c.Close()
 				load = workload.New("", 7)
 				appends = runAppends(load, n.Router(), c)
-				clustertest.Settled(t, n)
+				clustertest.AwaitIdle(t, n)
 			})
 			checkAppends(t, load, appends)
 		})
@@ -155,7 +155,7 @@ func TestBank(t *testing.T) {
 		movers.Wait()
 		close(stop)
 		readers.Wait()
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 		if got := sum(n.Router().Do(ctx, gets)); got != total || moved.Load() < 100 {
 			t.Errorf("sum %d after %d transfers and %d snapshots", got, moved.Load(), looked.Load())
 		}

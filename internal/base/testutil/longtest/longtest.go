@@ -1,4 +1,4 @@
-// Package longtest marks the tests that go test -short skips.
+// Package longtest skips slow tests under go test -short.
 package longtest
 
 import (
@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Mark skips the test under go test -short.
-func Mark(t testing.TB) {
+// SkipIfShort skips the test under go test -short.
+func SkipIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("slow test; skipped with -short")
@@ -25,8 +25,8 @@ func SkipServers() bool {
 	return testing.Short() && os.Getenv("REQUIRE_RIG") != "1"
 }
 
-// MarkServer skips a test that starts a server process if SkipServers says so.
-func MarkServer(t testing.TB) {
+// SkipWithoutServers skips a test that starts a server process if SkipServers says so.
+func SkipWithoutServers(t testing.TB) {
 	t.Helper()
 	if SkipServers() {
 		t.Skip("starts a server process; skipped with -short")

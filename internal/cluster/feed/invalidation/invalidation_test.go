@@ -177,7 +177,7 @@ func (w *keyWorld) run(lasts time.Duration, faults func()) (stale string) {
 
 // Without faults, no cached value is staler than the bound, and Lost is rare.
 func TestStalenessBound(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		w := newKeyWorld(t, c)
 		if stale := w.run(20*time.Second, func() {}); stale != "" {
@@ -193,7 +193,7 @@ func TestStalenessBound(t *testing.T) {
 
 // The bound also holds under network partitions, including one-way cuts.
 func TestStalenessBoundUnderPartitions(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for seed := range 2 {
 		clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 			w := newKeyWorld(t, c)
@@ -225,7 +225,7 @@ func cuts(c *clustertest.Cluster, seed uint64, times int) {
 
 // The checker detects a cache that ignores Changed, and one that ignores Lost.
 func TestCheckerDetectsIgnoredInvalidations(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	for _, control := range []func(c *keyCache){func(c *keyCache) { c.ignoreChanged = true }, func(c *keyCache) { c.ignoreLost = true }} {
 		clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 			w := newKeyWorld(t, c)

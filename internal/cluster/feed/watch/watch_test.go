@@ -211,7 +211,7 @@ func TestChangesOfOneSlot(t *testing.T) {
 // A read from below the safe point is refused, and a read from above it returns all changes,
 // including deletions. The revisions of a key restart after its deletion is collected.
 func TestChangesBelowSafePoint(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	const retention = time.Minute
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -252,13 +252,13 @@ func TestChangesBelowSafePoint(t *testing.T) {
 			t.Errorf("from the future: %+v", out)
 		}
 		synctest.Wait()
-		clustertest.Settled(t, n)
+		clustertest.AwaitIdle(t, n)
 	})
 }
 
 // A reader continues through the remaining nodes after a leader is lost.
 func TestChangesAcrossFailover(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
 		begin := clustertest.Now(t, c.Nodes[0])
@@ -385,7 +385,7 @@ func TestCatchUpSurvivesTimeoutAndFailover(t *testing.T) {
 
 // Watchers that continue from the end of each page receive the whole history.
 func TestWatchersReceiveHistory(t *testing.T) {
-	longtest.Mark(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
 		begin := clustertest.Now(t, c.Nodes[0])
