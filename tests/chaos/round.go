@@ -26,6 +26,7 @@ type round struct {
 	appends    *workload.Appends
 	bank       *workload.Bank
 	queue      *workload.Queue
+	stream     *workload.Stream
 	pipelines  *workload.Pipelines
 	historical *workload.Historical
 	replicas   *workload.ReplicaReads
@@ -59,6 +60,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 		appends:    workload.NewAppends(w),
 		bank:       workload.NewBank(w),
 		queue:      workload.NewQueue(w),
+		stream:     workload.NewStream(w),
 		pipelines:  workload.NewPipelines(w),
 		historical: workload.NewHistorical(w),
 		replicas:   workload.NewReplicaReads(w),
@@ -103,7 +105,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 	r.counts.Add(w.Counts())
 	checked := w.Checked()
 	for _, what := range []string{"append transactions", "bank reads", "historical reads", "replica reads", "cache hits", "feed changes",
-		"lease reads", "fenced writes", "pipelined writes"} {
+		"lease reads", "fenced writes", "pipelined writes", "stream entries added"} {
 		checked += w.Seen(what)
 	}
 	r.checked += checked
@@ -183,6 +185,7 @@ func (rd *round) start(k int) error {
 	run(2, 100, rd.bank.Transfer)
 	run(2, 120, rd.bank.Read)
 	run(3, 80, rd.queue.Step)
+	run(3, 80, rd.stream.Step)
 	run(2, 150, rd.pipelines.Step)
 	run(1, 100, rd.historical.Step)
 	run(1, 80, rd.expiry.Step)
@@ -221,6 +224,7 @@ func (rd *round) finish() (err error) {
 		rd.appends.Finish,
 		rd.bank.Finish,
 		rd.queue.Finish,
+		rd.stream.Finish,
 		rd.expiry.Finish,
 		rd.leases.Finish,
 		func(c *workload.Client) (err error) { now, err = c.Timestamp(); return err },
@@ -289,7 +293,7 @@ func (rd *round) writeEverywhere(ask workload.Ask) error {
 func (rd *round) check() error {
 	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.queue.Check(),
 		rd.pipelines.Check(), rd.historical.Check(), rd.replicas.Check(),
-		rd.leases.Check())
+		rd.leases.Check(), rd.stream.Check())
 	found = append(found, rd.ttlLocks.Check()...)
 	for _, cache := range rd.caches {
 		found = append(found, cache.Check(rd.versions)...)

@@ -40,6 +40,8 @@ func TestFaults(t *testing.T) {
 		w.Run(1, n.targets, n.leases.Read)
 		n.queue = workload.NewQueue(w)
 		w.Run(2, n.targets, n.queue.Step)
+		n.stream = workload.NewStream(w)
+		w.Run(2, n.targets, n.stream.Step)
 		n.pipelines = workload.NewPipelines(w)
 		w.Run(1, n.targets, n.pipelines.Step)
 		n.ttlLocks = workload.NewTTLLocks(w)
@@ -67,6 +69,7 @@ type rounds struct {
 	load      *workload.Workload
 	leases    *workload.Leases    // nil if the round has no lease workload
 	queue     *workload.Queue     // may be nil
+	stream    *workload.Stream    // may be nil
 	pipelines *workload.Pipelines // may be nil
 	ttlLocks  *workload.TTLLocks  // may be nil
 	minimums  workload.Counts
@@ -130,6 +133,9 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	if err == nil && n.queue != nil {
 		found = append(found, n.queue.Check()...)
 	}
+	if err == nil && n.stream != nil {
+		found = append(found, n.stream.Check()...)
+	}
 	if err == nil && n.pipelines != nil {
 		found = append(found, n.pipelines.Check()...)
 	}
@@ -167,6 +173,11 @@ func (n *rounds) finish() error {
 	}
 	if n.queue != nil {
 		if err := n.Await(nemesis.RecoverMax, func() error { return n.queue.Finish(c) }); err != nil {
+			return err
+		}
+	}
+	if n.stream != nil {
+		if err := n.Await(nemesis.RecoverMax, func() error { return n.stream.Finish(c) }); err != nil {
 			return err
 		}
 	}
