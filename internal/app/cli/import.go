@@ -24,10 +24,10 @@ import (
 	"kahuna/internal/base/text"
 )
 
-const importDescription = `Copies strings, hashes, lists, sets and sorted sets with their expiry times from the Redis or Valkey
-server at the URL into the Kahuna server at --addr. Given a node of a cluster, it copies all masters. Each
-key replaces the key of the same name, so an import can be run again. Keys that Kahuna cannot hold, such
-as those of other types, are skipped and counted.
+const importDescription = `Copies strings, hashes, lists, sets, sorted sets and streams with their expiry times from the Redis or
+Valkey server at the URL into the Kahuna server at --addr. Given a node of a cluster, it copies all masters.
+Each key replaces the key of the same name, so an import can be run again. Keys that Kahuna cannot hold,
+such as those of other types, are skipped and counted.
 
 Without /DB, every database is copied into the one with the same number. With /DB, only that one is
 copied, into --db if given.

@@ -36,10 +36,12 @@ type key struct {
 // typeNone is the type of a key that does not exist.
 const typeNone = "none"
 
-// value is a key with all its items.
+// value is a whole key, ready to be written.
 type value struct {
 	*key
-	items []string
+	commands [][]string // they replace the key at the target; none if it has gone at the source
+	items    int
+	sample   []string // the first items
 }
 
 // refusedError is an error reply that concerns one key.
@@ -137,7 +139,7 @@ func (c *copier) supported(k *key) bool {
 
 // refused counts a key that was not copied because of an error reply.
 func (c *copier) refused(k *key, e *refusedError) {
-	if e.role == "source" && strings.HasPrefix(e.text, "WRONGTYPE") {
+	if e.role == "source" && (strings.HasPrefix(e.text, "WRONGTYPE") || strings.HasPrefix(e.text, "ERR no such key")) {
 		c.report.skip(reasonGone, k.name)
 		return
 	}
@@ -155,7 +157,7 @@ func (c *copier) copyKeys(ctx context.Context, names []string) error {
 		k := keys[i]
 		switch {
 		case !c.supported(k):
-		case k.dataType.read != nil && k.bytes > 0 && k.bytes <= smallBytes:
+		case k.bytes > 0 && k.bytes <= smallBytes:
 			group, size = append(group, k), size+k.bytes
 		default:
 			err = k.dataType.copyAlone(c, ctx, k)
@@ -186,7 +188,7 @@ func (c *copier) copyString(ctx context.Context, k *key) error {
 func (c *copier) copyWhole(ctx context.Context, keys []*key) error {
 	reads := make([][]string, len(keys))
 	for i, k := range keys {
-		reads[i] = slices.Insert(slices.Clone(k.dataType.read), 1, k.name)
+		reads[i] = k.dataType.readCommand(k.name)
 	}
 	replies, err := c.source.send(ctx, reads...)
 	if err != nil {
@@ -194,14 +196,16 @@ func (c *copier) copyWhole(ctx context.Context, keys []*key) error {
 	}
 	var found []value
 	for i, k := range keys {
-		switch items := texts(replies[i]); {
-		case replies[i].Err() != nil:
+		if replies[i].Err() != nil {
 			c.refused(k, &refusedError{"source", replies[i].Text})
-		case len(items) == 0:
-			c.report.skip(reasonGone, k.name)
-		default:
-			found = append(found, value{k, items})
+			continue
 		}
+		v := k.dataType.valueOf(k, replies[i])
+		if len(v.commands) == 0 {
+			c.report.skip(reasonGone, k.name)
+			continue
+		}
+		found = append(found, v)
 	}
 	return c.writeWhole(ctx, found)
 }
@@ -214,14 +218,14 @@ func (c *copier) writeWhole(ctx context.Context, values []value) error {
 	}
 	var commands [][]string
 	for _, v := range values {
-		commands = append(commands, v.dataType.write(v.key, v.items, true)...)
+		commands = append(commands, v.commands...)
 	}
 	_, err := c.target.transact(ctx, commands...)
 	refused, isRefused := errors.AsType[*refusedError](err)
 	switch {
 	case err == nil:
 		for _, v := range values {
-			c.copied(v.key, len(v.items), v.items)
+			c.copied(v.key, v.items, v.sample)
 		}
 	case !isRefused:
 		return err

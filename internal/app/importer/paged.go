@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kahuna/client"
 )
 
 const (
@@ -24,16 +26,16 @@ const (
 var (
 	// errChanged means that a collection changed at the source while it was read.
 	errChanged = errors.New("the collection changed")
-	// errListLength means that a list at the target does not have the pushed elements, because a
+	// errTargetChanged means that a list or stream at the target has unexpected elements, because a
 	// page was applied twice after a lost reply, or another client wrote it.
-	errListLength = errors.New("target: the list changed while it was written; stop its other writers and run the import again")
+	errTargetChanged = errors.New("target: the key changed while it was written; stop its other writers and run the import again")
 )
 
 // copyPaged copies a large collection. It leaves no part of one that it skips.
 func (c *copier) copyPaged(ctx context.Context, k *key) error {
 	p := &pager{c: c, k: k}
 	err := p.copy(ctx)
-	for attempt := 1; attempt < pagedAttempts && (err == errChanged || err == errListLength); attempt++ {
+	for attempt := 1; attempt < pagedAttempts && (err == errChanged || err == errTargetChanged); attempt++ {
 		err = p.copyAgain(ctx)
 	}
 	refused, isRefused := errors.AsType[*refusedError](err)
@@ -45,7 +47,7 @@ func (c *copier) copyPaged(ctx context.Context, k *key) error {
 		return cmp.Or(p.discard(ctx), err)
 	case err != nil && err != errChanged:
 		return fmt.Errorf("key %.100q: %w", k.name, err)
-	case p.items == 0 || p.k.expired():
+	case p.pages == 0 || p.k.expired():
 		c.report.skip(reasonGone, k.name)
 		return p.discard(ctx)
 	}
@@ -63,20 +65,30 @@ func (k *key) expired() bool { return k.expireAt > 0 && k.expireAt <= time.Now()
 
 // pager copies one collection page by page.
 type pager struct {
-	c       *copier
-	k       *key
-	written bool     // the target has part of the collection
-	items   int      // how many the current attempt has written
-	sample  []string // the first of them
+	c      *copier
+	k      *key
+	target targetState
+	// The current attempt has written so many pages and items. sample holds the first items.
+	pages, items int
+	sample       []string
 }
+
+// targetState says what the target has of a collection.
+type targetState int
+
+const (
+	untouched    targetState = iota
+	maybeWritten             // every write has failed, possibly in part
+	written
+)
 
 // discard deletes what the target has of the collection.
 func (p *pager) discard(ctx context.Context) error {
-	if !p.written {
+	if p.target == untouched {
 		return nil
 	}
 	_, err := p.c.target.transact(ctx, []string{"DEL", p.k.name})
-	if _, refused := errors.AsType[*refusedError](err); refused && p.sample == nil {
+	if _, refused := errors.AsType[*refusedError](err); refused && p.target == maybeWritten {
 		return nil // The target has refused the first write too, for example for the name.
 	}
 	return err
@@ -84,27 +96,14 @@ func (p *pager) discard(ctx context.Context) error {
 
 // copy makes one attempt. WATCH detects a change at the source; if the source does not allow it,
 // changes go unnoticed.
-func (p *pager) copy(ctx context.Context) (err error) {
+func (p *pager) copy(ctx context.Context) error {
 	source := p.c.source
 	if _, err := source.send(ctx, []string{"UNWATCH"}, []string{"WATCH", p.k.name}); err != nil {
 		return err
 	}
 	watching := source.connections
-	for cursor, count := "0", firstPageElements; cursor != "" && !p.k.expired(); p.c.progress() {
-		var items []string
-		if items, cursor, err = p.read(ctx, cursor, count); err != nil {
-			return err
-		}
-		size := 1
-		for len(items) > 0 {
-			n, bytes := p.fitting(items)
-			if err := p.write(ctx, items[:n]); err != nil {
-				return err
-			}
-			items = items[n:]
-			size += bytes
-		}
-		count = max(min(count*pageBytes/size, 8*count, pageElementsMax), 1)
+	if err := p.k.dataType.copyPages(p, ctx); err != nil {
+		return err
 	}
 	replies, err := source.send(ctx, []string{"MULTI"}, []string{"EXEC"})
 	if err != nil {
@@ -120,7 +119,7 @@ func (p *pager) copy(ctx context.Context) (err error) {
 
 // copyAgain makes another attempt, unless the key is gone or has another type.
 func (p *pager) copyAgain(ctx context.Context) error {
-	p.items = 0
+	p.pages, p.items = 0, 0
 	now, err := p.c.describe(ctx, p.k.name)
 	switch {
 	case err != nil:
@@ -134,28 +133,76 @@ func (p *pager) copyAgain(ctx context.Context) error {
 	return p.copy(ctx)
 }
 
+// copyElements is the copyPages function of the types that have a write function.
+func (p *pager) copyElements(ctx context.Context) (err error) {
+	for cursor, count := "0", firstPageElements; cursor != "" && !p.k.expired(); p.c.progress() {
+		var items []string
+		items, cursor, err = p.read(ctx, cursor, count)
+		if err != nil {
+			return err
+		}
+		size := 0
+		for len(items) > 0 {
+			n, bytes := p.fitting(items)
+			if err := p.write(ctx, items[:n]); err != nil {
+				return err
+			}
+			items = items[n:]
+			size += bytes
+		}
+		count = nextPageElements(count, size)
+	}
+	return nil
+}
+
+// nextPageElements returns the number of elements to ask for after a page with a count and size.
+func nextPageElements(count, bytes int) int {
+	return max(min(count*pageBytes/(bytes+1), 8*count, pageElementsMax), 1)
+}
+
+// ask runs a command at the source. An error reply becomes a *refusedError.
+func (p *pager) ask(ctx context.Context, command ...string) (client.Reply, error) {
+	replies, err := p.c.source.send(ctx, command)
+	switch {
+	case err != nil:
+		return client.Reply{}, err
+	case replies[0].Err() != nil:
+		return client.Reply{}, &refusedError{"source", replies[0].Text}
+	}
+	return replies[0], nil
+}
+
+// transact writes a page.
+func (p *pager) transact(ctx context.Context, commands [][]string) ([]client.Reply, error) {
+	p.target = max(p.target, maybeWritten)
+	results, err := p.c.target.transact(ctx, commands...)
+	if err == nil {
+		p.target = written
+		p.pages++
+	}
+	return results, err
+}
+
 // read returns a page and the cursor of the next one, which is "" after the last.
 func (p *pager) read(ctx context.Context, cursor string, count int) (items []string, next string, err error) {
 	t := p.k.dataType
 	command := []string{t.scan, p.k.name, cursor, "COUNT", strconv.Itoa(count)}
 	first, _ := strconv.Atoi(cursor)
 	if t.scan == "" {
-		command = slices.Concat(t.read[:1], []string{p.k.name, cursor, strconv.Itoa(first + count - 1)}, t.read[3:])
+		command = slices.Concat(t.read[:1], []string{p.k.name, cursor, strconv.Itoa(first + count - 1)}, t.read[4:])
 	}
-	replies, err := p.c.source.send(ctx, command)
+	page, err := p.ask(ctx, command...)
 	switch {
 	case err != nil:
 		return nil, "", err
-	case replies[0].Err() != nil:
-		return nil, "", &refusedError{"source", replies[0].Text}
 	case t.scan != "":
-		next, items, err = scanPage(replies[0])
+		next, items, err = scanPage(page)
 		if next == "0" {
 			next = ""
 		}
 		return items, next, err
 	}
-	items = texts(replies[0])
+	items = texts(page)
 	if len(items) == count*t.perElement {
 		next = strconv.Itoa(first + count)
 	}
@@ -179,9 +226,8 @@ func (p *pager) fitting(items []string) (n, bytes int) {
 // write adds items to the target's collection. If a repeated write would add them twice, it checks
 // the length.
 func (p *pager) write(ctx context.Context, items []string) error {
-	first := p.items == 0
-	results, err := p.c.target.transact(ctx, p.k.dataType.write(p.k, items, first)...)
-	p.written = true
+	first := p.pages == 0
+	results, err := p.transact(ctx, p.k.dataType.write(p.k, items, first))
 	if err != nil {
 		return err
 	}
@@ -189,7 +235,7 @@ func (p *pager) write(ctx context.Context, items []string) error {
 	if first { // It has replaced the value, so it was safe to repeat.
 		p.sample = items
 	} else if p.k.dataType.appends && !p.k.expired() && results[0].Int != int64(p.items) {
-		return errListLength
+		return errTargetChanged
 	}
 	return nil
 }

@@ -52,7 +52,10 @@ func (r redis) await(want string, args ...string) {
 
 func (r redis) importFrom(source redis, o Options) (*Report, error) {
 	o.Source.Addrs, o.Target.Addrs = []string{source.addr}, []string{r.addr}
-	o.Timeout, o.Progress, o.Restarting = time.Minute, func(*Report) {}, func(error) {}
+	o.Timeout, o.Restarting = time.Minute, func(error) {}
+	if o.Progress == nil {
+		o.Progress = func(*Report) {}
+	}
 	return Run(r.t.Context(), o)
 }
 

@@ -6,14 +6,19 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"kahuna/client"
 )
 
 // dataType says how the keys of one type are copied. An item is one string of a value, as read
 // returns it.
 type dataType struct {
-	// read is the command that returns all items; the key goes after its first word. A small key is
-	// read with it, in a group. If it is nil, every key goes to copyAlone.
+	// read is the command that returns all items; the key replaces its empty word. A small key is
+	// read with it, in a group.
 	read []string
+	// rebuild converts the reply to read, for a type whose value is not a list of strings. Such a type
+	// has no write function, and its items are its elements.
+	rebuild func(k *key, whole client.Reply) value
 	// write returns the commands that add items to a key and set its expiry time. With replace, they
 	// first remove the key's value.
 	write func(k *key, items []string, replace bool) [][]string
@@ -25,8 +30,10 @@ type dataType struct {
 	// The other fields describe collections.
 
 	perElement int // items per element
+	// copyPages makes one attempt to copy a large key.
+	copyPages func(*pager, context.Context) error
 	// scan is the command that reads a page by cursor. If it is empty, read takes a range of indexes as
-	// its first two arguments, and a concurrent change can make it miss elements.
+	// the two arguments after the key, and a concurrent change can make it miss elements.
 	scan string
 	// appends is set if a repeated write adds its items again. The write then returns the length.
 	appends bool
@@ -36,14 +43,35 @@ type dataType struct {
 var dataTypes map[string]*dataType
 
 func init() { // An initializer cannot refer to functions that read the variable.
-	paged := (*copier).copyPaged
+	paged, elements := (*copier).copyPaged, (*pager).copyElements
 	dataTypes = map[string]*dataType{
-		"string": {read: []string{"GET"}, write: setString, copyAlone: (*copier).copyString, warning: hyperLogLogWarning},
-		"hash":   {read: []string{"HGETALL"}, write: addWith("HSET"), copyAlone: paged, perElement: 2, scan: "HSCAN"},
-		"set":    {read: []string{"SMEMBERS"}, write: addWith("SADD"), copyAlone: paged, perElement: 1, scan: "SSCAN"},
-		"list":   {read: []string{"LRANGE", "0", "-1"}, write: addWith("RPUSH"), copyAlone: paged, perElement: 1, appends: true},
-		"zset":   {read: []string{"ZRANGE", "0", "-1", "WITHSCORES"}, write: addScored, copyAlone: paged, perElement: 2, warning: geoWarning},
+		"string": {read: []string{"GET", ""}, write: setString, copyAlone: (*copier).copyString, warning: hyperLogLogWarning},
+		"hash":   {read: []string{"HGETALL", ""}, write: addWith("HSET"), copyAlone: paged, copyPages: elements, perElement: 2, scan: "HSCAN"},
+		"set":    {read: []string{"SMEMBERS", ""}, write: addWith("SADD"), copyAlone: paged, copyPages: elements, perElement: 1, scan: "SSCAN"},
+		"list":   {read: []string{"LRANGE", "", "0", "-1"}, write: addWith("RPUSH"), copyAlone: paged, copyPages: elements, perElement: 1, appends: true},
+		"zset": {read: []string{"ZRANGE", "", "0", "-1", "WITHSCORES"}, write: addScored, copyAlone: paged, copyPages: elements,
+			perElement: 2, warning: geoWarning},
+		"stream": {read: []string{"XINFO", "STREAM", "", "FULL", "COUNT", "0"}, rebuild: rebuildStream, copyAlone: paged,
+			copyPages: (*pager).copyStream, perElement: 1, scan: "XRANGE"},
 	}
+}
+
+func (t *dataType) readCommand(name string) []string {
+	command := slices.Clone(t.read)
+	command[slices.Index(command, "")] = name
+	return command
+}
+
+// valueOf converts the reply to readCommand.
+func (t *dataType) valueOf(k *key, whole client.Reply) value {
+	if t.rebuild != nil {
+		return t.rebuild(k, whole)
+	}
+	items := texts(whole)
+	if len(items) == 0 {
+		return value{key: k}
+	}
+	return value{k, t.write(k, items, true), len(items), items}
 }
 
 func setString(k *key, items []string, _ bool) [][]string {
@@ -54,18 +82,22 @@ func setString(k *key, items []string, _ bool) [][]string {
 	return [][]string{set}
 }
 
-// addWith returns the write function for a command that takes a key and items. Every write sets the
-// expiry time, so that an interrupted copy expires too.
+// withExpiry appends the command that sets the key's expiry time, if it has one. Every write does
+// that, so that an interrupted copy expires too.
+func (k *key) withExpiry(commands [][]string) [][]string {
+	if k.expireAt == 0 {
+		return commands
+	}
+	return append(commands, []string{"PEXPIREAT", k.name, strconv.FormatInt(k.expireAt, 10)})
+}
+
+// addWith returns the write function for a command that takes a key and items.
 func addWith(command string) func(*key, []string, bool) [][]string {
 	return func(k *key, items []string, replace bool) (commands [][]string) {
 		if replace {
 			commands = append(commands, []string{"DEL", k.name})
 		}
-		commands = append(commands, append([]string{command, k.name}, items...))
-		if k.expireAt > 0 {
-			commands = append(commands, []string{"PEXPIREAT", k.name, strconv.FormatInt(k.expireAt, 10)})
-		}
-		return commands
+		return k.withExpiry(append(commands, append([]string{command, k.name}, items...)))
 	}
 }
 
