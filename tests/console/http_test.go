@@ -242,7 +242,8 @@ func TestPagesShowEveryElementOnce(t *testing.T) {
 		v.do("EVAL", `local n = ARGV[1]
 			redis.call('HSET', 'hash', n, 'v') redis.call('RPUSH', 'list', n) redis.call('SADD', 'set', n) redis.call('ZADD', 'zset', 1, n)
 			redis.call('SET', 'flat/' .. n, 'v') redis.call('SET', 'tree/' .. n .. ':a', 'v') redis.call('SET', 'tree/' .. n .. ':b', 'v')
-			redis.call('SET', 'versions', n) redis.call('SEQNEXT', n)`, "0", name)
+			redis.call('SET', 'versions', n) redis.call('SEQNEXT', n)
+			redis.call('XADD', 'stream', '*', 'f', n) redis.call('XGROUP', 'CREATE', 'stream', n, '$')`, "0", name)
 		v.do("LOCK", name, "owner", "600000")
 	}
 	const element = `>(e\d{3}):?</`
@@ -250,11 +251,14 @@ func TestPagesShowEveryElementOnce(t *testing.T) {
 		"/ui/keys/key?name=hash": `<td class="name">(e\d{3})<`, "/ui/keys/key?name=list": `<td class="name">(e\d{3})<`,
 		"/ui/keys/key?name=set": `<td class="name">(e\d{3})<`, "/ui/keys/key?name=zset": `<td class="name">(e\d{3})<`,
 		"/ui/keys?prefix=flat/": element, "/ui/keys?prefix=tree/": element, "/ui/keys?q=e*:b": `>tree/(e\d{3}):b<`,
-		"/ui/locks": element, "/ui/sequences": element,
+		"/ui/keys/key?name=stream": `<dd class="name">(e\d{3})<`, "/ui/locks": element, "/ui/sequences": element,
 	} {
 		if got := slices.Sorted(slices.Values(v.allPages(path, "Next page", pattern))); !slices.Equal(got, want) {
 			t.Errorf("%s shows %q", path, got)
 		}
+	}
+	if got := v.allPages("/ui/keys/key?name=stream", "More groups", `<th class="name">(e\d{3})<`); !slices.Equal(got, want) {
+		t.Errorf("the groups are %q", got)
 	}
 	got := v.allPages("/ui/keys/key?name=versions", "Older versions", `class="added">(e\d{3})<`)
 	if slices.Reverse(got); !slices.Equal(got, want) {
@@ -290,4 +294,24 @@ func TestPageContents(t *testing.T) {
 	v.expect("/ui/keys?db=16", 400, "is not a database")
 	v.expect("/ui/locks/lease?id=1", 404, "has ended")
 	v.expect("/ui/nothing", 404, "no such page")
+}
+
+func TestStreamPage(t *testing.T) {
+	t.Parallel()
+	v := start(t).visit()
+	const path = "/ui/keys/key?name=events"
+	v.do("XGROUP", "CREATE", "events", "<i>", "0", "MKSTREAM")
+	v.expect(path, 200, "0 entries", "There are no entries")
+	for _, id := range []string{"1-1", "1-2", "1767225600123-0"} {
+		v.do("XADD", "events", id, "<b>", "\x1b")
+	}
+	v.do("XREADGROUP", "GROUP", "<i>", "worker", "COUNT", "2", "STREAMS", "events", ">")
+	before := v.do("TIMESTAMP").Text
+	const counts = `&lt;i&gt;</th><td class="number">1</td><td class="number">2</td>`
+	v.expect(path, 200, "3 entries", counts, `<td class="number">1</td>`+"\n", "2026-01-01 00:00:00.123", "!1970-", "!<b>", "!<i>",
+		`1-2 &lt;b&gt;=<span class="escape">\x1b</span>`)
+	v.do("XDEL", "events", "1767225600123-0")
+	v.expect(path, 200, "2 entries", counts, ">unknown<")
+	v.expect(path+"&asof="+before, 200, "3 entries", "!>unknown<")
+	v.expect(path+"&cursor=nonsense", 400)
 }

@@ -43,7 +43,7 @@ func (k keyInfo) Size() string {
 	if k.Length == 1 {
 		return "1 " + t.unit
 	}
-	return formatNumber(k.Length) + " " + t.unit + "s"
+	return formatNumber(k.Length) + " " + t.units
 }
 
 func keysPage(r *request) (any, error) {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -14,25 +15,27 @@ const stringPageBytes = 32 << 10
 
 // valueType describes how to read the keys of one type.
 type valueType struct {
-	length  string // the command that returns the length
-	unit    string
-	columns []string
-	read    func(r *request, key *keyRow, v *value) error
+	length      string // the command that returns the length
+	unit, units string
+	columns     []string
+	read        func(r *request, key *keyRow, v *value) error
 }
 
 var valueTypes = map[string]valueType{
-	"string": {"STRLEN", "byte", nil, readString},
-	"hash":   {"HLEN", "field", []string{"Field", "Value"}, scanElements("HSCAN", 2)},
-	"list":   {"LLEN", "element", []string{"Index", "Element"}, readList},
-	"set":    {"SCARD", "member", []string{"Member"}, scanElements("SSCAN", 1)},
-	"zset":   {"ZCARD", "member", []string{"Member", "Score"}, readSortedSet},
+	"string": {"STRLEN", "byte", "bytes", nil, readString},
+	"hash":   {"HLEN", "field", "fields", []string{"Field", "Value"}, scanElements("HSCAN", 2)},
+	"list":   {"LLEN", "element", "elements", []string{"Index", "Element"}, readList},
+	"set":    {"SCARD", "member", "members", []string{"Member"}, scanElements("SSCAN", 1)},
+	"zset":   {"ZCARD", "member", "members", []string{"Member", "Score"}, readSortedSet},
+	"stream": {"XLEN", "entry", "entries", nil, readStream},
 }
 
-// value is one page of a key's value: lines of text, or the rows of a table.
+// value is one page of a key's value: lines of text, the rows of a table, or a stream.
 type value struct {
 	Lines   []string
 	Columns []string
 	Rows    [][]string
+	Stream  *stream
 	More    bool
 	// The parameters of the next page.
 	Cursor string
@@ -109,10 +112,23 @@ func wholeLines(whole reply) (lines []string) {
 		}
 	case '*', '~':
 		for _, e := range whole.list() {
-			lines = append(lines, e.Text+strings.Join(e.texts(), ": "))
+			lines = append(lines, elementLine(e))
 		}
 	default:
 		return textLines(whole.Text)
 	}
 	return lines
+}
+
+// elementLine formats a string, a member with its score, or an entry of a stream.
+func elementLine(e reply) string {
+	fields := e.at(1).texts()
+	if len(fields) == 0 {
+		return e.Text + strings.Join(e.texts(), ": ")
+	}
+	line := []string{e.at(0).Text}
+	for pair := range slices.Chunk(fields, 2) {
+		line = append(line, strings.Join(pair, "="))
+	}
+	return strings.Join(line, " ")
 }
