@@ -84,11 +84,15 @@ func TestLibraries(t *testing.T) {
 
 // TestNodeLibraries runs redis-semaphore and rate-limiter-flexible.
 func TestNodeLibraries(t *testing.T) {
+	program(t, []string{"NODE_PATH=" + nodeLibraries(t)}, "node", "testdata/clients/node_libraries.js", addr)
+}
+
+func nodeLibraries(t *testing.T) string {
 	modules := os.Getenv("TEST_NODE_LIBRARIES")
 	if modules == "" {
-		t.Skip("TEST_NODE_LIBRARIES names no node_modules directory with ioredis, redis-semaphore and rate-limiter-flexible")
+		t.Skip("TEST_NODE_LIBRARIES names no node_modules directory with ioredis, bullmq, redis-semaphore and rate-limiter-flexible")
 	}
-	program(t, []string{"NODE_PATH=" + modules}, "node", "testdata/clients/node_libraries.js", addr)
+	return modules
 }
 
 // program runs a client program, which exits with an error if a check fails.
