@@ -225,6 +225,10 @@ func TestCollectionEvents(t *testing.T) {
 	lines := strings.Split(`RPUSH l a b c d;LPUSH l e;LSET l 0 f;LINSERT l AFTER a g;LREM l 0 g;LTRIM l 1 -1;RPOP l;LPOP l 2;`+
 		`LMOVE l m LEFT RIGHT;LMPOP 2 l m LEFT;SADD s a b;SMOVE s t a;SUNIONSTORE u s t;SPOP s;SREM t a;SINTERSTORE u s t;`+
 		`ZADD z 1 a 2 b 3 c 4 d;ZINCRBY z 1 a;ZRANGESTORE y z 0 -1;SORT z ALPHA STORE l;ZPOPMAX z;ZREMRANGEBYSCORE z 3 3;ZREM z a b;`+
+		`XADD x 1 f v;XADD x MAXLEN 1 2 f v;XADD x MAXLEN 9 3 f v;XGROUP CREATE x g 0;XREADGROUP GROUP g a COUNT 1 STREAMS x >;`+
+		`XREADGROUP GROUP g a STREAMS x >;XCLAIM x g b 0 2;XACK x g 2;XGROUP CREATECONSUMER x g c;XGROUP DELCONSUMER x g c;XGROUP SETID x g 0;`+
+		`MULTI;XREADGROUP GROUP g d STREAMS x >;XACK x g 2;XADD x MINID 3 4 f v;EXEC;MULTI;XACK x g 3;EXEC;`+
+		`XDEL x 3;XDEL x 3;XTRIM x MAXLEN 0;XTRIM x MAXLEN 0;XSETID x 9;XGROUP DESTROY x g;RENAME x w;DEL w;`+
 		`MULTI;ZPOPMIN y;RPUSH l x;DEL y;EXEC;DEL l`, ";")
 	events := func(addr string) (all []string) {
 		changer, listener := scripttest.Dial(t, addr), scripttest.Dial(t, addr)

@@ -38,6 +38,11 @@ func TestRandomCommandsWhilePartitionsChange(t *testing.T) {
 		if i%20 == 10 {
 			compareCollections(t, redis, nodes[2].Listen, collectionScript(r, 2))
 		}
+		if i%20 == 5 {
+			if difference := compareStreams(t, redis, nodes[2].Listen, (&streamScript{r: r, last: 1}).lines(2), nil); difference != "" {
+				t.Error(difference)
+			}
+		}
 	}
 	t.Logf("%d cycles of two splits and two merges", cycles.Load())
 }

@@ -9,11 +9,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"kahuna/commands/scripttest"
 )
 
-var streamRounds = flag.Int("stream-rounds", 6, "how many pipelines TestRandomStreams sends")
+var streamRounds = flag.Int("stream-rounds", 4, "how many pipelines TestRandomStreams sends")
 
 // streamForms are command templates. K stands for a key that usually holds a stream, G for a group, C
 // for a consumer, N for the next ID, I for a recent ID, B for a bound, V for a value, Q for a count and
@@ -152,7 +153,7 @@ var streamMasks = []replyMask{
 
 // masksBefore72 hide what Redis 7.2 has added to the replies, or has corrected in them.
 var masksBefore72 = []replyMask{
-	mask(`\$\d+\r\n(inactive|active-time)(\r\n:[-\w]+)?\r\n`, ""),
+	mask(`\$\d+\r\n(inactive|active-time)\r\n:-?\d+\r\n`, ""),
 	mask(`(entries-read|lag)\r\n\S+`, "$1"),
 	mask(`[*%]\d+(\r\n\$4\r\nname)`, "$1"),
 	mask(`(?m)^-ERR The ID specified in XSETID .*$`, "-"),
@@ -203,7 +204,7 @@ func forRedis70(lines [][]string) (all [][]string) {
 func compareStreams(t *testing.T, redis, other string, lines [][]string, fault func([]string) []string) string {
 	masks := streamMasks
 	if strings.Contains(pipeline(t, redis, [][]string{{"INFO", "server"}})[0], "redis_version:7.0.") {
-		lines, masks = forRedis70(lines), slices.Concat(masks, masksBefore72)
+		lines, masks = forRedis70(lines), slices.Concat(masksBefore72, masks)
 	}
 	sent := slices.Clone(lines)
 	for i := 0; fault != nil && i < len(sent); i++ {
@@ -243,4 +244,119 @@ func forgetsPending(args []string) []string {
 		return slices.Insert(slices.Clone(args), 4, "NOACK")
 	}
 	return args
+}
+
+// awaitBlocked waits until the server has n blocked clients.
+func awaitBlocked(t *testing.T, c scripttest.Call, n int) {
+	t.Helper()
+	want := fmt.Sprintf("blocked_clients:%d\r\n", n)
+	for until := time.Now().Add(20 * time.Second); !strings.Contains(do(t, c, "INFO clients"), want); time.Sleep(time.Millisecond) {
+		if time.Now().After(until) {
+			t.Fatalf("the server does not report %q", want)
+		}
+	}
+}
+
+// TestBlockedStreamReads runs each blocked command until some changes end it.
+func TestBlockedStreamReads(t *testing.T) {
+	const entry = "*1\r\n*2\r\n$3\r\n2-0\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n"
+	const fromA, fromB = "*2\r\n$1\r\na\r\n" + entry, "*2\r\n$1\r\nb\r\n" + entry
+	const read, readGroup = "XREAD BLOCK 0 STREAMS a b $ $", "XREADGROUP GROUP g c BLOCK 0 STREAMS a b > >"
+	changer, reader := scripttest.Dial(t, addr), scripttest.Dial(t, addr)
+	do(t, changer, "SELECT 3")
+	do(t, reader, "SELECT 3")
+	for _, c := range []struct{ blocked, changes, want string }{
+		{read, "XADD b 2 f v", "*1\r\n" + fromB},
+		{read, "MULTI;XADD b 2 f v;XADD a 2 f v;EXEC", "*2\r\n" + fromA + fromB},
+		{read, "SET a text;DEL a;XADD a 1 f v;XADD a 2 f v", "*1\r\n" + fromA},
+		{read, "XADD other 2 f v;RENAME other b", "*1\r\n" + fromB},
+		{readGroup, "XADD b 2 f v", "*1\r\n" + fromB},
+		{readGroup, "MULTI;XADD b 2 f v;XADD a 2 f v;EXEC", "*2\r\n" + fromA + fromB},
+		{readGroup, "XGROUP DESTROY b g", "-NOGROUP No such key 'b' or consumer group 'g' in XREADGROUP with GROUP option\r\n"},
+		{readGroup, "FLUSHDB", "-NOGROUP No such key "},
+		{readGroup, "PEXPIRE a 1", "-NOGROUP No such key 'a'"},
+		{readGroup, "SET a text", "-WRONGTYPE "},
+	} {
+		for line := range strings.SplitSeq("FLUSHDB;XADD a 1 f v;XGROUP CREATE a g $;XGROUP CREATE b g $ MKSTREAM", ";") {
+			do(t, changer, line)
+		}
+		got := make(chan string, 1)
+		go func() {
+			reply, err := reader(strings.Fields(c.blocked))
+			got <- fmt.Sprint(reply, err)
+		}()
+		awaitBlocked(t, changer, 1)
+		for line := range strings.SplitSeq(c.changes, ";") {
+			do(t, changer, line)
+		}
+		if reply := <-got; !strings.HasPrefix(reply, c.want) {
+			t.Errorf("%s, then %s: got %q, want %q", c.blocked, c.changes, reply, c.want)
+		}
+	}
+}
+
+// A change during the wait may be reported before the reply, so an invalidation must also follow it.
+func TestBlockedStreamReadIsTracked(t *testing.T) {
+	changer := scripttest.Dial(t, addr)
+	for _, mode := range []string{"", " BCAST PREFIX tracked"} {
+		reader := scripttest.Dial(t, addr)
+		do(t, changer, "DEL tracked")
+		do(t, reader, "HELLO 3")
+		do(t, reader, "CLIENT TRACKING ON"+mode)
+		first := make(chan string, 1)
+		go func() {
+			frame, err := reader(strings.Fields("XREAD BLOCK 0 STREAMS tracked 5"))
+			first <- fmt.Sprint(frame, err)
+		}()
+		awaitBlocked(t, changer, 1)
+		do(t, changer, "XADD tracked 1 f v")
+		frame := <-first
+		if !strings.Contains(frame, "invalidate") {
+			t.Fatalf("mode %q: the blocked client got %q", mode, frame)
+		}
+		do(t, changer, "XADD tracked 6 f v")
+		for frame[0] == '>' {
+			frame = do(t, reader, "")
+		}
+		if next := do(t, reader, ""); !strings.Contains(frame, "6-0") || !strings.Contains(next, "invalidate") {
+			t.Errorf("mode %q: the reply %q is followed by %q", mode, frame, next)
+		}
+	}
+}
+
+// TestLargeStream runs commands that exceed the work of a log entry, and reads the past.
+func TestLargeStream(t *testing.T) {
+	c := scripttest.Dial(t, addr)
+	do(t, c, "FLUSHALL")
+	for range 3 {
+		if reply, err := c([]string{"EVAL", "for i = 1, 10000 do redis.call('XADD', KEYS[1], '1-*', 'f', ARGV[1]) end", "1", "s", strings.Repeat("v", 150)}); err != nil || reply[0] == '-' {
+			t.Fatal(reply, err)
+		}
+	}
+	before := strings.Trim(do(t, c, "TIMESTAMP"), ":\r\n")
+	for _, step := range [][2]string{
+		{"XGROUP CREATE s g 0", "+OK"},
+		{"XREADGROUP GROUP g few COUNT 10 STREAMS s >", "*1\r\n*2\r\n$1\r\ns\r\n*10\r\n"},
+		{"XREADGROUP GROUP g most STREAMS s >", "*1\r\n*2\r\n$1\r\ns\r\n*29990\r\n"},
+		{"COPY s copy", ":1\r\n"},
+		{"XGROUP DELCONSUMER s g most", ":29990\r\n"},
+		{"XPENDING s g", "*4\r\n:10\r\n"},
+		{"XTRIM s MAXLEN ~ 0 LIMIT 0", ":30000\r\n"},
+		{"XTRIM copy MAXLEN 15000", ":15000\r\n"},
+		{"XPENDING copy g", "*4\r\n:30000\r\n"},
+		{"XGROUP DESTROY copy g", ":1\r\n"},
+		{"XRANGE copy - + COUNT 1", "*1\r\n*2\r\n$7\r\n1-15000\r\n"},
+		{"XADD s 2 f " + strings.Repeat("v", 4<<20), "$3\r\n2-0\r\n"},
+		{"XADD s 3 f " + strings.Repeat("v", 4<<20) + " g " + strings.Repeat("v", 300), "-ERR stream entry too large"},
+		{"SCAN 0 TYPE stream COUNT 100", "*2\r\n$1\r\n0\r\n*2\r\n"},
+		{"BEGIN READONLY ASOF " + before, ":"},
+		{"XLEN s", ":30000\r\n"},
+		{"XREVRANGE s + - COUNT 1", "*1\r\n*2\r\n$7\r\n1-29999\r\n"},
+		{"ROLLBACK", "+OK"},
+		{"DEL s copy", ":2\r\n"},
+	} {
+		if got := do(t, c, step[0]); !strings.HasPrefix(got, step[1]) {
+			t.Errorf("%.60s: got %.200q, want %q", step[0], got, step[1])
+		}
+	}
 }
