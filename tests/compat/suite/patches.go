@@ -30,6 +30,17 @@ var patches = []patch{
 		"a client that is connected when a password is set stays logged in; these tests want one that is not"},
 	{"unit/scripting.tcl", `foreach is_eval {0 1}`, `foreach is_eval {1}`, 1,
 		"the unit runs twice, by EVAL and as functions (FUNCTION LOAD), which are not supported"},
+	unblockedWith("r DEL mystream", "NOGROUP"),
+	unblockedWith("r FLUSHALL", "NOGROUP"),
+	unblockedWith("r SET mystream val1", "WRONGTYPE"),
+	unblockedWith("r EXEC", "WRONGTYPE"),
+}
+
+// unblockedWith returns the patch that expects an error of a blocked XREADGROUP after a line.
+func unblockedWith(line, prefix string) patch {
+	const expect = "\n        assert_error "
+	return patch{"unit/type/stream-cgroups.tcl", line + expect + `"*no longer exists*"`, line + expect + `"` + prefix + `*"`, 1,
+		"since Redis 7.2, the error is the one that the command gives without BLOCK"}
 }
 
 func (p *patch) apply(root string) error {
