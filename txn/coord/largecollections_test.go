@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/txn/coord"
 )
 
@@ -73,6 +74,42 @@ func copyKey(ctx context.Context, tx coord.Doer, from, to string) error {
 		return err
 	}
 	return firstError(tx.Do(ctx, []op.Op{&op.Restore{PutRaw: op.PutRaw{Key: []byte(to), Type: src[0].Key().Type, Value: src[0].Value}}}))
+}
+
+// Once the sweep may delete the staged pages, the transaction must not commit their head.
+func TestStagedCopyMustCommitInTime(t *testing.T) {
+	onLargeStore(t, false, func(t *testing.T, n *node.Node, _ *coord.Coordinator) {
+		large := setField("h", "f", string(make([]byte, 1<<20)))
+		clustertest.Do(t, n, large)
+		r := &slowStaging{Router: n.Router()}
+		c := coord.New(r, coord.DefaultOptions())
+		defer c.Close()
+		attempts := 0
+		_, err := c.Transact(t.Context(), nil, func(tx coord.Doer) error {
+			attempts++
+			src := tx.Do(t.Context(), []op.Op{&op.Dump{Key: large.Key}})[0]
+			r.late = attempts == 1
+			return firstError(tx.Do(t.Context(), []op.Op{&op.Restore{PutRaw: op.PutRaw{Key: []byte("copy"), Type: op.TypeHash, Value: src.Value}}}))
+		})
+		got := clustertest.Do(t, n, wholeHash("copy"))[0].Value
+		if err != nil || attempts != 2 || !bytes.Equal(got, flatHash(large.Fields)) {
+			t.Errorf("%d attempts, error %v, a copy of %d bytes", attempts, err, len(got))
+		}
+	})
+}
+
+// slowStaging makes it seem that a staging began collection.StagingMilli ago.
+type slowStaging struct {
+	*router.Router
+	late bool // applies to the next timestamp
+}
+
+func (r *slowStaging) Now(ctx context.Context, n int) (op.Timestamp, error) {
+	now, err := r.Router.Now(ctx, n)
+	if r.late {
+		r.late, now = false, now.Add(-collection.StagingMilli)
+	}
+	return now, err
 }
 
 func TestStagedCopy(t *testing.T) {

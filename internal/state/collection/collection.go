@@ -231,11 +231,26 @@ func (c *base) flush() []byte {
 	return h.encode()
 }
 
-// rebuildMin is the number of removed elements from which rebuilding is considered.
-const rebuildMin = 1024
+const (
+	// rebuildMin is the number of removed elements from which rebuilding is considered.
+	rebuildMin = 1024
+	// removalBytes is about what the removal of a long element writes, however long it is.
+	removalBytes = 512
+)
 
 // cheaperToRebuild reports whether copying the elements that remain to a new generation writes
 // less than removing the others. Sweep then deletes the old pages in the background.
 func (c *base) cheaperToRebuild(removed int) bool {
-	return removed >= rebuildMin && c.Len()-removed < removed/2
+	elements := c.Len()
+	if c.kind == op.TypeStream {
+		elements += c.trees[groupTree].count
+	}
+	if removed < rebuildMin {
+		return false
+	}
+	copies := elements - removed
+	if c.pages.view.Version() >= op.V3 {
+		copies *= max(c.bytes/elements/removalBytes, 1)
+	}
+	return copies < removed/2
 }

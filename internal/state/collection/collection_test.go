@@ -128,6 +128,21 @@ func TestLargeRemovalsWriteLittle(t *testing.T) {
 	})
 }
 
+// Copying long elements would cost more than deleting the pages of the others.
+func TestLongElementsAreNotRebuilt(t *testing.T) {
+	v := newView()
+	do(t, v, UseList, func(l *List) {
+		for e := long(5000); l.Len() < 2000; {
+			l.Insert(0, e)
+		}
+	})
+	v.work = work{}
+	do(t, v, UseList, func(l *List) { l.Keep(0, 500) })
+	if v.work.reads > 50 || v.work.writtenBytes > 5000 || v.unreachable() > 0 {
+		t.Errorf("the removal did %+v and abandoned %d pages", v.work, v.unreachable())
+	}
+}
+
 // A corrupt record gives an error or some value, but never a panic or an endless loop.
 func FuzzCorruptRecord(f *testing.F) {
 	m := newRun(f, op.TypeSortedSet, 5, 40)

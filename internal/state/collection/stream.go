@@ -143,8 +143,7 @@ func (t Table) Delete(key []byte) bool {
 
 // RemoveRange removes the ranks in [from, to).
 func (t Table) RemoveRange(from, to int) {
-	kept := t.c.trees[entryTree].count + t.c.trees[groupTree].count - (to - from)
-	if to-from >= rebuildMin && kept < (to-from)/2 {
+	if t.c.cheaperToRebuild(to - from) {
 		t.rebuildWithout(from, to)
 		return
 	}
