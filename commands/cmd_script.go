@@ -201,7 +201,7 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 		h.db = *h.request.Selects
 	}
 	if row.StreamsAt > 0 && h.request.Block != nil {
-		reply.Error("ERR " + row.Name + " command is not allowed with BLOCK option from scripts")
+		reply.Error("ERR " + string(args[0]) + " command is not allowed with BLOCK option from scripts")
 		return nil
 	}
 	if row.Has("write") && len(args) > skip {

@@ -328,8 +328,8 @@ func TestBlockedStreamReadIsTracked(t *testing.T) {
 func TestLargeStream(t *testing.T) {
 	c := scripttest.Dial(t, addr)
 	do(t, c, "FLUSHALL")
-	for range 3 {
-		if reply, err := c([]string{"EVAL", "for i = 1, 10000 do redis.call('XADD', KEYS[1], '1-*', 'f', ARGV[1]) end", "1", "s", strings.Repeat("v", 150)}); err != nil || reply[0] == '-' {
+	for range 60 {
+		if reply, err := c([]string{"EVAL", "for i = 1, 500 do redis.call('XADD', KEYS[1], '1-*', 'f', ARGV[1]) end", "1", "s", strings.Repeat("v", 150)}); err != nil || reply[0] == '-' {
 			t.Fatal(reply, err)
 		}
 	}
