@@ -150,6 +150,7 @@ func (h *Handler) Permits(entry *acl.Entry, line []string) bool {
 
 func (h *Handler) newSession(conn command.Conn) *Session {
 	s := &Session{h: h}
+	s.onError = s.noteError
 	s.Client = command.Client{Env: h.Env, Host: host{s}, Conn: conn}
 	s.auth.s, s.txn.s, s.pubsub.s, s.tracking.s, s.info.s = s, s, s, s, s
 	s.audit.s = s

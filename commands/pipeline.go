@@ -21,6 +21,7 @@ type batch struct {
 	// guarded is set if the requests are guarded writes. They have no ops.
 	guarded *guardedBatch
 	order   coord.Pipeline
+	call    *command.Call // writes the replies; it is kept for the next batch
 }
 
 // add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
@@ -142,7 +143,10 @@ func (s *Session) runBatch(x *execution, requests []command.Request, ops []op.Op
 	if s.tracking.state.Load() != nil {
 		stopBytes = 0 // sending could put an invalidation before the reply that it invalidates
 	}
-	c := s.NewCall(x.w)
+	if s.batch.call == nil || s.batch.call.W != x.w {
+		s.batch.call = s.NewCall(x.w)
+	}
+	c := s.batch.call
 	for len(ops) > 0 && !s.inDoubt {
 		out := s.runFirst(s.Memory.Context(x.ctx, stopBytes), ops)
 		n := 0

@@ -27,6 +27,8 @@ type Session struct {
 	tracking sessionTracking
 	info     clientInfo
 
+	execution execution         // of the current call of Serve
+	onError   func(text string) // noteError, which would otherwise be allocated for each call of Serve
 	batch     batch
 	suspended *blockedCommand                // the blocked command that Resume continues
 	blocked   atomic.Pointer[blockedCommand] // the blocked command, for other goroutines; nil if none
@@ -58,11 +60,14 @@ type Request struct {
 // The session keeps the arguments but not the slice cmds. Serve returns false if the connection
 // must close after the replies are sent.
 func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) bool {
-	x := &execution{ctx: ctx, w: w, began: s.h.Now()}
-	w.OnError(s.noteError)
+	x := &s.execution
+	*x = execution{ctx: ctx, w: w, began: s.h.Now()}
+	w.OnError(s.onError)
 	s.inDoubt = false
 	s.info.seen.Store(x.began.UnixMilli())
-	return s.serve(x, cmds)
+	keep := s.serve(x, cmds)
+	x.args = nil // An idle session must not keep its last command in memory.
+	return keep
 }
 
 // serve executes commands until one closes the session or suspends it.

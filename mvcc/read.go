@@ -23,12 +23,14 @@ var (
 const Latest op.Timestamp = 0
 
 // At is the read-only View of the state at a timestamp, or of the current state for Latest. Its
-// Reader must contain every write at or below the timestamp, except for unresolved intents.
+// Reader must contain every write at or below the timestamp, except for unresolved intents. It is
+// not safe for concurrent use.
 type At struct {
 	r          Reader
 	at         op.Timestamp
 	omitValues bool // omit values
 	rules      op.ClusterVersion
+	key        [64]byte // holds the storage key of a short name during a lookup
 }
 
 // NewAt returns the view of r at a timestamp.
@@ -96,7 +98,7 @@ func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
 
 // version returns the newest version at or below the read timestamp.
 func (a *At) version(n op.Name) (stored, error) {
-	s, ok, err := load(a.r, n)
+	s, ok, err := loadKey(a.r, storage.AppendCurrent(a.key[:0], n))
 	if err != nil || !ok {
 		return stored{}, err
 	}

@@ -141,7 +141,12 @@ func readChunks(r Reader, n op.Name, ts op.Timestamp, length uint64) ([]byte, er
 
 // load reads the current record of a name, without the value if that is chunked.
 func load(r Reader, n op.Name) (s stored, ok bool, err error) {
-	b, ok, err := r.Get(storage.AppendCurrent(nil, n))
+	return loadKey(r, storage.AppendCurrent(nil, n))
+}
+
+// loadKey is load for a storage key.
+func loadKey(r Reader, key []byte) (s stored, ok bool, err error) {
+	b, ok, err := r.Get(key)
 	if err != nil || !ok {
 		return stored{}, false, err
 	}

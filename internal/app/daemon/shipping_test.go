@@ -14,6 +14,7 @@ import (
 	"kahuna/commands/scripttest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
@@ -27,27 +28,35 @@ func withHandlers(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, 
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var all []*commands.Handler
 		for _, n := range c.Nodes {
-			o := coord.DefaultOptions()
-			o.Shipper = n.Router().Shipper()
-			co := coord.New(n.Router(), o)
-			defer co.Close()
-			h := commands.NewHandler(commands.Options{
-				Backend: backend{co, n, func() command.NodeInfo { return command.NodeInfo{} }}, Feed: n.Watch(),
-				Now: time.Now, Rand: rand.Uint64, After: time.After, Hub: pubsub.New(nil), Cursors: cursor.New(cursor.DefaultLimit),
-				Scripts: commands.ScriptOptions{Store: meta.NewScripts(n.Meta())},
-				Auth:    auth.Options{Store: n.Meta(), Secret: secureRandom, Member: n.Meta().HasState},
-			})
-			var following sync.WaitGroup
-			defer following.Wait()
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			following.Go(func() { h.Auth().Follow(ctx, func(error) {}) })
-			co.Serve(h.Execute)
+			h, stop := startHandler(t, n)
+			defer stop()
 			all = append(all, h)
 		}
 		leader := c.AwaitLeader(1)
 		test(t, c, all[leader], all[(leader+1)%3])
 	})
+}
+
+// startHandler returns a command handler for a simulated node, and the function that stops it.
+func startHandler(t *testing.T, n *node.Node) (_ *commands.Handler, stop func()) {
+	o := coord.DefaultOptions()
+	o.Shipper = n.Router().Shipper()
+	co := coord.New(n.Router(), o)
+	h := commands.NewHandler(commands.Options{
+		Backend: backend{co, n, func() command.NodeInfo { return command.NodeInfo{} }}, Feed: n.Watch(),
+		Now: time.Now, Rand: rand.Uint64, After: time.After, Hub: pubsub.New(nil), Cursors: cursor.New(cursor.DefaultLimit),
+		Scripts: commands.ScriptOptions{Store: meta.NewScripts(n.Meta())},
+		Auth:    auth.Options{Store: n.Meta(), Secret: secureRandom, Member: n.Meta().HasState},
+	})
+	var following sync.WaitGroup
+	ctx, cancel := context.WithCancel(t.Context())
+	following.Go(func() { h.Auth().Follow(ctx, func(error) {}) })
+	co.Serve(h.Execute)
+	return h, func() {
+		cancel()
+		following.Wait()
+		co.Close()
+	}
 }
 
 // conversation is a session that takes command lines and returns replies with spaces for line ends.

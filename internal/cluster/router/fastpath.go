@@ -15,28 +15,30 @@ import (
 // next owner, for which all waiters are waiting, run first.
 const nextOwnerYields = 3
 
-// tryFastPath runs a single operation without the bookkeeping of a task. It handles the common case
+// tryFastPath runs the only one of ops without the bookkeeping of a task. It handles the common case
 // in which the leader is known and nothing blocks the operation. If it returns false, the operation
 // is in no log and the caller must run it as a task. It returns by until.
-func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timestamp, o op.Op, out *op.Outcome) (ended bool) {
+//
+// The caller may reuse ops. A queue may keep a batch after its deadline, so it gets a copy.
+func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timestamp, ops []op.Op, out *op.Outcome) (ended bool) {
+	o := ops[0]
 	size := op.Size(o)
 	if op.Is(o, op.FanOut) || size > BatchBytesMax {
 		return false
 	}
 	id := r.routes.Load().Find(o)
 	replica := r.replica(id)
-	ops := []op.Op{o}
 	var s pendingBatch
 	switch {
 	case replica == nil || !replica.Leads() || needsRequestID(id, o.ReadOnly()):
 		if o.ReadOnly() && !op.Is(o, op.PointRead) {
 			return false
 		}
-		s = r.queue(id, queueKindFor(o.ReadOnly(), at)).put(at, ops, until)
+		s = r.queue(id, queueKindFor(o.ReadOnly(), at)).put(at, []op.Op{o}, until)
 	case o.ReadOnly():
 		return r.tryLocalRead(ctx, replica, at, ops, out)
 	default:
-		pending, err := replica.Submit(ops)
+		pending, err := replica.Submit([]op.Op{o})
 		if err != nil {
 			return false
 		}

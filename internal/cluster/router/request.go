@@ -83,7 +83,7 @@ func (q *request) step(ctx context.Context, todo []int) {
 	until := time.Now().Add(q.r.timeout)
 	first := todo[0]
 	switch {
-	case len(todo) == 1 && q.r.tryFastPath(ctx, until, q.at, q.ops[first], &q.out[first]):
+	case len(todo) == 1 && q.r.tryFastPath(ctx, until, q.at, q.ops[first:first+1], &q.out[first]):
 	case len(todo) == 1 && !time.Now().Before(until): // The fast path used up the time, and the operation is in no log.
 		q.out[first].Err = q.r.timeoutError(q.r.Routes().Find(q.ops[first]), partition.ErrNotLeader)
 	default:

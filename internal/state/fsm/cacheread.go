@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"errors"
+	"sync"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -41,6 +42,19 @@ func (r cacheReader) unchanged() bool {
 	return r.generation%2 == 0 && r.c.generation.Load() == r.generation
 }
 
+// provisionalReader holds the readers of one ReadCached. No result refers to them, so they are reused.
+type provisionalReader struct {
+	mvcc.Provisional
+	cache cacheReader
+}
+
+var provisionalReaders = sync.Pool{New: func() any { return new(provisionalReader) }}
+
+func (r *provisionalReader) release() {
+	*r = provisionalReader{}
+	provisionalReaders.Put(r)
+}
+
 // ReadCached serves reads of the current state if the cache alone can answer all of them. The
 // caller must have waited until all previously committed entries are applied. Reads of several
 // records see one state, between two batches. A read of a single record may see a write that is
@@ -54,12 +68,15 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, expiry op.Timest
 	}
 	results = make([]op.Result, len(ops))
 	size := 0
-	r := &mvcc.Provisional{Reader: cacheReader{c: m.cache, generation: generation}}
+	r := provisionalReaders.Get().(*provisionalReader)
+	defer r.release()
+	r.cache = cacheReader{c: m.cache, generation: generation}
+	r.Provisional = mvcc.Provisional{Reader: &r.cache}
 	for i, o := range ops {
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) {
 			return nil, 0, false
 		}
-		res, err := read(r, mvcc.Latest, m.Safe(), m.Version(), o)
+		res, err := read(&r.Provisional, mvcc.Latest, m.Safe(), m.Version(), o)
 		if err != nil || size > cachedReadBytesMax {
 			return nil, 0, false
 		}
