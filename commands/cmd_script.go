@@ -149,7 +149,6 @@ type scriptHost struct {
 	readOnly bool
 	call     command.Call // reused for each command
 	request  command.Request
-	writeAllowance
 }
 
 // Redis's replies for commands that a script may not call.
@@ -161,11 +160,10 @@ const (
 )
 
 // resolve finds the row for a script's call. It alone decides whether scripts may call the command.
-func (h *scriptHost) resolve(args [][]byte) (row *command.Row, skip int, err string) {
+func (h *scriptHost) resolve(args [][]byte) (row *command.Row, err string) {
 	row = h.s.h.Table.Find(args[0])
-	skip = 1
 	if row != nil && len(row.Sub) > 0 && len(args) > 1 {
-		row, skip = row.FindSub(args[1]), 2
+		row = row.FindSub(args[1])
 	}
 	switch {
 	case row == nil:
@@ -177,12 +175,12 @@ func (h *scriptHost) resolve(args [][]byte) (row *command.Row, skip int, err str
 	case h.readOnly && (row.Has("write") || row.Publishes()):
 		err = errScriptWrites
 	}
-	return row, skip, err
+	return row, err
 }
 
 // Call executes one command.
 func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
-	row, skip, problem := h.resolve(args)
+	row, problem := h.resolve(args)
 	if problem != "" {
 		reply.Error(problem)
 		return nil
@@ -197,15 +195,13 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 	if !row.RunsAnywhere() && !row.Publishes() && h.s.decline() {
 		return errDeclined
 	}
-	if h.request = h.s.parse(commandLine{row, args, h.db}); h.request.Selects != nil {
+	h.request = h.s.parse(commandLine{row, args, h.db})
+	if h.request.Selects != nil {
 		h.db = *h.request.Selects
 	}
 	if row.StreamsAt > 0 && h.request.Block != nil {
 		reply.Error("ERR " + string(args[0]) + " command is not allowed with BLOCK option from scripts")
 		return nil
-	}
-	if row.Has("write") && len(args) > skip {
-		h.noteWrite(args[skip])
 	}
 	h.call = *h.tx.TxnCall(reply, h.tx.Doer)
 	began := h.s.h.Now()
@@ -222,7 +218,7 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 
 // Allowed reports whether the user may execute a command, and whether the command exists.
 func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
-	row, _, err := h.resolve(args)
+	row, err := h.resolve(args)
 	if err == errScriptUnknown || err == errScriptArity {
 		return false, false
 	}

@@ -238,13 +238,13 @@ func scripts(c *Config) []Setting {
 		{Key: "script-bytes-max", value: integer(&c.Scripts.ScriptBytes, 1*kib, 1000*kib),
 			Help: "Maximum size of a Lua script (EVAL, SCRIPT LOAD)."},
 		{Key: "script-steps-max", value: integer(&c.Scripts.Steps, 1000, 10_000_000_000),
-			Help: "Maximum number of steps per script: about 1 per Lua operation and 100 per command. A script that " +
-				"exceeds a limit is aborted and has no effect."},
+			Help: "Maximum number of steps per script: about 1 per Lua operation, and for a command 1 per microsecond " +
+				"but at least 100. A script that exceeds a limit is aborted and has no effect."},
 		{Key: "script-time-ms-max", value: milliseconds(&c.Scripts.Time, time.Millisecond, time.Minute),
-			Help: "Maximum run time of a script. After its first 128 writes, each key that it writes adds 1 ms. " +
+			Help: "Maximum run time of a script, without the time inside its commands. " +
 				"Long scripts occupy a core and delay the other writers of their keys."},
 		{Key: "script-memory-bytes-max", value: integer(&c.Scripts.MemoryBytes, 1*mib, 4*gib), small: 24 * mib,
-			Help: "Maximum number of bytes that one script can allocate over its whole run."},
+			Help: "Maximum size of all Lua values that one script creates during its run."},
 		{Key: "scripts-memory-bytes-max", value: integer(&c.Scripts.TotalBytes, 1*mib, 64*gib), small: 32 * mib,
 			Help: "Maximum number of bytes allocated by all running scripts. A script that needs more is aborted."},
 		{Key: "scripts-cache-bytes-max", value: integer(&c.ScriptsCacheBytesMax, 1*mib, 4*gib), small: 4 * mib,

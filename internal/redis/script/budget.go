@@ -10,12 +10,11 @@ type budget struct {
 	engine   *Engine
 	ctx      context.Context // the caller's context
 	steps    int64
-	left     int64 // steps until the next check of the limits
-	bytes    int64 // bytes allocated
-	granted  int64 // reserved from the engine; at least bytes - freeBytes
-	deadline time.Time
-	granter  TimeGranter // extends the deadline; may be nil
-	kills    uint64      // the engine's kill count at the start of the run
+	left     int64     // steps until the next check of the limits
+	bytes    int64     // bytes allocated
+	granted  int64     // reserved from the engine; at least bytes - freeBytes
+	deadline time.Time // later by the duration of each command
+	kills    uint64    // the engine's kill count at the start of the run
 }
 
 const (
@@ -35,17 +34,12 @@ func (m *budget) Spend(n int) error {
 	return m.check()
 }
 
-func (m *budget) overdue() bool {
-	late := m.engine.now().Sub(m.deadline)
-	return late > 0 && (m.granter == nil || late > m.granter.ExtraTime())
-}
-
 func (m *budget) check() error {
 	limits := &m.engine.limits
 	switch {
 	case m.steps > limits.Steps:
 		return limitError("it exceeded script-steps-max (%d steps)", limits.Steps)
-	case m.overdue():
+	case m.engine.now().After(m.deadline):
 		return limitError("it exceeded script-time-ms-max (%d milliseconds)", limits.Time.Milliseconds())
 	case m.engine.kills.Load() != m.kills:
 		return errKilled

@@ -6,8 +6,9 @@
 //   - A script cannot reach files, processes or state that outlives it. Tables that scripts share
 //     (_G and the libraries) are read-only.
 //   - A script has a budget of steps, time and memory. Steps are the interpreter's operations plus
-//     the work of library functions. Memory counts all allocations, including garbage, and is
-//     charged before the allocation. The scripts of an Engine also share a total memory limit.
+//     the work of library functions and commands. Time excludes commands. Memory counts all Lua
+//     values, including garbage, and is charged before the allocation. The scripts of an Engine also
+//     share a total memory limit.
 //   - pcall cannot catch an exceeded limit or an error of the Host.
 //
 // Where C leaves a result to the platform, such as the conversion of a huge number to an integer,

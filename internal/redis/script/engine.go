@@ -20,12 +20,6 @@ type Host interface {
 	Log(level int, line string)
 }
 
-// TimeGranter is a Host that extends the time limit of a run.
-type TimeGranter interface {
-	// ExtraTime returns the time that the run may take in addition to Limits.Time.
-	ExtraTime() time.Duration
-}
-
 // Options configures an Engine. Now is required.
 type Options struct {
 	Limits  Limits

@@ -11,8 +11,8 @@ import (
 type Limits struct {
 	ScriptBytes int           // source size of one script
 	Steps       int64         // Lua operations and equivalent work per run
-	Time        time.Duration // duration of one run
-	MemoryBytes int64         // allocations per run, including garbage
+	Time        time.Duration // duration of one run, without its commands
+	MemoryBytes int64         // allocations per run, including garbage of Lua values
 	TotalBytes  int64         // allocations of all running scripts
 	ReplyBytes  int           // size of one script's reply
 }

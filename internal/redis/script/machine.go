@@ -80,7 +80,6 @@ func missingGlobal(th *lua.Thread) int {
 func (m *machine) begin(ctx context.Context, host Host) {
 	e := m.engine
 	m.ctx, m.host = ctx, host
-	m.granter, _ = host.(TimeGranter)
 	m.steps, m.left, m.bytes = 0, checkSteps, 0
 	m.deadline, m.kills = e.now().Add(e.limits.Time), e.kills.Load()
 	m.proto, m.random, m.json = resp.RESP2, rand48(e.rand()), defaultJSONSettings
@@ -88,7 +87,7 @@ func (m *machine) begin(ctx context.Context, host Host) {
 
 func (m *machine) end() {
 	m.release()
-	m.ctx, m.host, m.granter = nil, nil, nil
+	m.ctx, m.host = nil, nil
 	if m.reply.Cap() > 64<<10 {
 		m.reply.Release()
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
+	"time"
 
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script/lua"
@@ -145,7 +146,7 @@ func redisSetRepl(th *lua.Thread) int {
 }
 
 func (m redisLib) redisACLCheck(th *lua.Thread) int {
-	args, problem := commandArguments(th)
+	args, _, problem := commandArguments(th)
 	if problem != "" {
 		return failCall(th, true, problem)
 	}
@@ -162,28 +163,38 @@ const (
 	errArgumentType = "Lua redis lib command arguments must be strings or integers"
 )
 
-// commandArguments returns a copy of the arguments of a call.
-func commandArguments(th *lua.Thread) (args [][]byte, problem string) {
+const (
+	numberBytes = 24 // an upper bound of a number as an argument
+	// sharedBytesMax limits a buffer that several arguments share. The Host may keep one of them, and
+	// does not count the others.
+	sharedBytesMax = 256
+)
+
+// commandArguments returns a copy of the arguments of a call, and the bytes that it has charged.
+func commandArguments(th *lua.Thread) (args [][]byte, charged int, problem string) {
 	n := th.Top()
 	if n == 0 {
-		return nil, errNoArguments
+		return nil, 0, errNoArguments
 	}
 	size := 0
 	for i := 1; i <= n; i++ {
-		switch v := th.Arg(i).(type) {
-		case lua.String:
-			size += len(v)
-		case lua.Number:
-			size += 24
-		default:
-			return nil, errArgumentType
+		bytes, ok := argumentBytes(th.Arg(i))
+		if !ok {
+			return nil, 0, errArgumentType
 		}
+		size += bytes
 	}
-	th.Charge(size + n*24)
+	charged = size + n*24
+	th.Charge(charged)
 	th.Step(n + size/64)
-	buf := make([]byte, 0, size)
+	buf := []byte{}
 	args = make([][]byte, n)
 	for i := range args {
+		bytes, _ := argumentBytes(th.Arg(i + 1))
+		if bytes > cap(buf)-len(buf) {
+			buf = make([]byte, 0, max(bytes, min(size, sharedBytesMax)))
+		}
+		size -= bytes
 		from := len(buf)
 		switch v := th.Arg(i + 1).(type) {
 		case lua.String:
@@ -193,30 +204,56 @@ func commandArguments(th *lua.Thread) (args [][]byte, problem string) {
 		}
 		args[i] = buf[from:len(buf):len(buf)]
 	}
-	return args, ""
+	return args, charged, ""
 }
 
-// callSteps is the cost of one command.
-const callSteps = 100
+// argumentBytes returns an upper bound of the size of an argument. ok is false if v cannot be one.
+func argumentBytes(v lua.Value) (bytes int, ok bool) {
+	switch v := v.(type) {
+	case lua.String:
+		return len(v), true
+	case lua.Number:
+		return numberBytes, true
+	}
+	return 0, false
+}
+
+// A command costs one step for each stepTime that it takes, and at least callSteps. Only its duration
+// covers all that it can do, such as a search, a scan or a request to another node. A loop of
+// expensive commands therefore ends, although the time limit does not count them.
+const (
+	callSteps = 100
+	stepTime  = time.Microsecond
+)
+
+// callHost executes a command, leaves its reply in m.reply, and charges it.
+func (m redisLib) callHost(th *lua.Thread, args [][]byte) {
+	m.reply.Reset()
+	m.reply.SetProto(m.proto)
+	began := m.engine.now()
+	err := m.host.Call(args, &m.reply)
+	if err != nil {
+		th.Abort(err)
+	}
+	took := m.engine.now().Sub(began)
+	m.deadline = m.deadline.Add(took)
+	th.Step(max(callSteps, int(took/stepTime)))
+}
 
 // redisCall returns redis.call if raise is true, and redis.pcall otherwise.
 func (m redisLib) redisCall(raise bool) lua.Native {
 	return func(th *lua.Thread) int {
-		args, problem := commandArguments(th)
+		args, charged, problem := commandArguments(th)
 		if problem != "" {
 			return failCall(th, raise, problem)
 		}
-		th.Step(callSteps)
-		m.reply.Reset()
-		m.reply.SetProto(m.proto)
-		if err := m.host.Call(args, &m.reply); err != nil {
-			th.Abort(err)
-		}
+		m.callHost(th, args)
+		m.bytes -= int64(charged) // What the Host keeps counts against its own limits.
 		reply := m.reply.Bytes()
-		th.Charge(len(reply) + lua.StringBytes)
 		if len(reply) > 0 && reply[0] == '-' {
 			return failCall(th, raise, string(reply))
 		}
+		th.Charge(len(reply) + lua.StringBytes)
 		v, err := (&reader{th: th, d: resp.NewDecoder(reply)}).value()
 		if err != nil {
 			th.Abort(err)

@@ -255,6 +255,45 @@ func (n *nested) Call(args [][]byte, reply *resp.Writer) error {
 	return n.echo.Call(args, reply)
 }
 
+// slow is a Host whose commands advance a clock.
+type slow struct {
+	echo
+	clock time.Time
+	each  time.Duration
+}
+
+func (s *slow) Call(args [][]byte, reply *resp.Writer) error {
+	s.clock = s.clock.Add(s.each)
+	return s.echo.Call(args, reply)
+}
+
+func TestCommandsUseStepsInsteadOfTime(t *testing.T) {
+	h := &slow{each: 200 * time.Microsecond}
+	e := New(Options{Now: func() time.Time { return h.clock }})
+	got, err := run(t, e, h, "for i = 1, 100000 do redis.call('x') end return 1")
+	if got != ":1\r\n" {
+		t.Errorf("20 seconds of commands: %q, %v", got, err)
+	}
+	h.each, h.calls = time.Second, 0
+	_, err = run(t, e, h, "while true do redis.pcall('x') end")
+	if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "script-steps-max") || h.calls > 51 {
+		t.Errorf("a loop of expensive commands ended after %d calls with %v", h.calls, err)
+	}
+}
+
+func TestArgumentsAreChargedOnlyDuringTheirCall(t *testing.T) {
+	e := New(Options{Limits: Limits{MemoryBytes: 1 << 20}, Now: func() time.Time { return time.Time{} }})
+	const job = "local job = ('x'):rep(300000) "
+	got, err := run(t, e, &echo{}, job+"for i = 1, 100 do redis.call('x', job) end return 1")
+	if got != ":1\r\n" {
+		t.Errorf("many calls: %q, %v", got, err)
+	}
+	_, err = run(t, e, &echo{}, job+"redis.call('x', job, job, job)")
+	if !errors.Is(err, ErrLimit) {
+		t.Errorf("one large call ended with %v", err)
+	}
+}
+
 func TestTimeAndKill(t *testing.T) {
 	clock := time.Unix(0, 0)
 	e := New(Options{Limits: Limits{Time: time.Second}, Now: func() time.Time {
