@@ -26,10 +26,10 @@ func TestHashLimits(t *testing.T) {
 		{"HLEN h", ":1\r\n"},
 		{"HSET other a " + large + " b " + large, ":2\r\n"},
 		{"HMGET other a b", "*2\r\n" + strings.Repeat("$60\r\n"+large+"\r\n", 2)},
-		{"HMGET h a a a a a a", "-ERR reply too large (limit 300 bytes)\r\n"},
+		{"HMGET h a a a a a a", "-ERR reply too large (limit 300 bytes); read less at once or raise reply-bytes-max\r\n"},
 		{"HMGET h a nosuch", "*2\r\n$60\r\n" + large + "\r\n$-1\r\n"},
-		{"HRANDFIELD h -9223372036854775807", "-ERR reply too large (limit 300 bytes)\r\n"},
-		{"HRANDFIELD h -5 WITHVALUES", "-ERR reply too large (limit 300 bytes)\r\n"},
+		{"HRANDFIELD h -9223372036854775807", "-ERR reply too large (limit 300 bytes); read less at once or raise reply-bytes-max\r\n"},
+		{"HRANDFIELD h -5 WITHVALUES", "-ERR reply too large (limit 300 bytes); read less at once or raise reply-bytes-max\r\n"},
 		{"HRANDFIELD h -2", "*2\r\n$1\r\na\r\n$1\r\na\r\n"},
 	} {
 		if got := c.do(t, step.line); got != step.want {

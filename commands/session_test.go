@@ -114,7 +114,7 @@ func TestExecReplyIsBounded(t *testing.T) {
 	c.send([]string{"SET", "big", strings.Repeat("x", 500)}, []string{"HSET", "hash", "f", strings.Repeat("x", 500)})
 	for _, exec := range []string{"GET big;GET big;GET big", "HGETALL hash;HGETALL hash;HGETALL hash", "DBSIZE;GET big;GET big;GET big"} {
 		got := c.send(lines("MULTI;" + exec + ";EXEC;PING")...)
-		if !strings.HasSuffix(got, "+QUEUED\r\n-ERR reply too large (limit 1024 bytes)\r\n+PONG\r\n") {
+		if !strings.HasSuffix(got, "+QUEUED\r\n-ERR reply too large (limit 1024 bytes); read less at once or raise reply-bytes-max\r\n+PONG\r\n") {
 			t.Errorf("%s: %q", exec, got)
 		}
 	}
@@ -205,7 +205,7 @@ func TestLimits(t *testing.T) {
 	if got := c.do(t, "GET b"); got != "$8\r\n12345678\r\n" {
 		t.Errorf("the refused APPEND changed something: %q", got)
 	}
-	if got := c.do(t, "MGET a b d"); got != "-ERR reply too large (limit 16 bytes)\r\n" {
+	if got := c.do(t, "MGET a b d"); got != "-ERR reply too large (limit 16 bytes); read less at once or raise reply-bytes-max\r\n" {
 		t.Errorf("MGET: %q", got)
 	}
 	c.send(lines("KSET h 1;KSET h 2;KSET h 3")...)

@@ -14,7 +14,7 @@ func TestDescriptionsAreBounded(t *testing.T) {
 		if got := r.send(t, line+" get"); got[0] == '-' {
 			t.Errorf("%s: %q", line, got)
 		}
-		if got := r.send(t, line+strings.Repeat(" get", 1000)); got != "-ERR reply too large (limit 10000 bytes)\r\n" {
+		if got := r.send(t, line+strings.Repeat(" get", 1000)); got != "-ERR reply too large (limit 10000 bytes); read less at once or raise reply-bytes-max\r\n" {
 			t.Errorf("%s of many: %.100q", line, got)
 		}
 	}

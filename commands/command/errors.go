@@ -162,6 +162,9 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 		return resp.Error(fmt.Sprintf("ERR collection '%s' is too large to copy or rename until the upgrade is finalized "+
 			"(limit %d bytes; see transaction-bytes-max)", QuoteArg(op.ClientName(dump.Key), 128), dump.MaxBytes))
 	}
+	if s == op.ReadLimit && o.ReadOnly() && l.ReplyBytes < collection.ReadBytesMax {
+		return ReplyTooLarge(l.ReplyBytes)
+	}
 	if k := o.Kind(); (k == op.KindHistory || k == op.KindHistoryBefore) && s == op.TooLarge {
 		return resp.Error("ERR the key's history is too large for one reply (use COUNT)")
 	}
@@ -194,7 +197,7 @@ func hashText(s op.Status, o op.Op) string {
 		}
 	case *op.HashGet:
 		if s == op.TooLarge {
-			return "ERR " + TooLarge("reply", int(o.MaxBytes))
+			return string(ReplyTooLarge(int(o.MaxBytes)))
 		}
 	}
 	return ""
@@ -203,6 +206,11 @@ func hashText(s op.Status, o op.Op) string {
 // TooLarge returns the error text, without a prefix, for something that exceeds its size limit.
 func TooLarge(what string, limitBytes int) string {
 	return what + " too large (limit " + strconv.Itoa(limitBytes) + " bytes)"
+}
+
+// ReplyTooLarge returns the error for a reply that exceeds Limits.ReplyBytes.
+func ReplyTooLarge(limitBytes int) resp.Error {
+	return resp.Error("ERR " + TooLarge("reply", limitBytes) + "; read less at once or raise reply-bytes-max")
 }
 
 func wrongArity(name string) string {

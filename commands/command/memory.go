@@ -6,7 +6,6 @@ import (
 	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/resp"
 )
 
 // Memory charges a session's results and replies to its account. Only the connection's
@@ -52,7 +51,7 @@ func (m *Memory) Reserve(ctx context.Context, u memory.Use, bytes int) error {
 // reply is too large or the node has no memory for it.
 func (c *Client) GrowReply(ctx context.Context, bytes int) error {
 	if limit := c.Limits.ReplyBytes; bytes > limit {
-		return resp.Error("ERR " + TooLarge("reply", limit))
+		return ReplyTooLarge(limit)
 	}
 	// A buffer that grows is in memory twice. Rounding keeps most calls from taking a lock.
 	const step = memory.FreeBytes

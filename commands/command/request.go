@@ -192,7 +192,7 @@ func (c *Call) Gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []o
 			replyBytes += valueBytes(&got[i].Result)
 		}
 		if replyBytes > l.ReplyBytes || FirstDeferred(got) < n {
-			return nil, resp.Error("ERR " + TooLarge("reply", l.ReplyBytes))
+			return nil, ReplyTooLarge(l.ReplyBytes)
 		}
 		if err := failed(ops[:n], got); err != nil {
 			return nil, err

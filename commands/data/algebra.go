@@ -3,6 +3,7 @@ package data
 import (
 	"bytes"
 	"cmp"
+	"container/heap"
 	"context"
 	"math"
 	"slices"
@@ -23,17 +24,25 @@ const (
 )
 
 // computation reads collections and returns the elements of a new one.
-type computation func(ctx context.Context, c *command.Call) ([]op.Scored, error)
+type computation func(ctx context.Context, w *workspace) ([]op.Scored, error)
 
 // computeRequest returns a request that runs compute on a snapshot and replies with write.
 func computeRequest(compute computation, write func(*resp.Writer, []op.Scored)) command.Request {
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		return c.ReadTogether(ctx, func(at *command.Call) error {
-			elements, err := compute(ctx, at)
-			if err == nil {
-				write(c.W, elements)
+			elements, err := compute(ctx, newWorkspace(at))
+			if err != nil {
+				return err
 			}
-			return err
+			size := 0
+			for _, e := range elements {
+				size += len(e.Member)
+			}
+			if err := c.GrowReply(ctx, size); err != nil {
+				return err
+			}
+			write(c.W, elements)
+			return nil
 		})
 	}}
 }
@@ -47,8 +56,9 @@ func storeRequest(p *command.Parser, key []byte, typ op.Type, compute computatio
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		var n int
 		err := c.Transact(ctx, func(tx *command.Call) error {
-			elements, err := compute(ctx, tx)
-			if n = len(elements); err == nil {
+			elements, err := compute(ctx, newWorkspace(tx))
+			n = len(elements)
+			if err == nil {
 				_, err = tx.One(ctx, &op.Store{Key: key, Type: typ, Elements: elements, Event: event})
 			}
 			return err
@@ -69,9 +79,15 @@ func interCardRequest(p *command.Parser, a *algebra) command.Request {
 		}
 		limit = p.AtLeast(0, "ERR LIMIT can't be negative")
 	}
-	return computeRequest(a.compute, func(w *resp.Writer, members []op.Scored) {
-		w.Int(min(int64(len(members)), cmp.Or(limit, math.MaxInt64)))
-	})
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		return c.ReadTogether(ctx, func(at *command.Call) error {
+			n, err := a.count(ctx, newWorkspace(at), cmp.Or(limit, math.MaxInt64))
+			if err == nil {
+				c.W.Int(n)
+			}
+			return err
+		})
+	}}
 }
 
 // algebra is a parsed union, intersection or difference.
@@ -92,33 +108,53 @@ type operand struct {
 	weight float64
 }
 
-// memberBytes estimates the memory of a member in a computation, apart from its own bytes.
-const memberBytes = 96
-
-func (a *algebra) compute(ctx context.Context, c *command.Call) ([]op.Scored, error) {
-	operands, err := a.operands(ctx, c)
+// compute returns the members of the result, in byte order or by score.
+func (a *algebra) compute(ctx context.Context, w *workspace) (members []op.Scored, err error) {
+	operands, err := a.operands(ctx, w.call)
 	if err != nil {
 		return nil, err
 	}
-	if a.operator != difference { // the order of Redis, which matters for the rounding of sums
-		slices.SortStableFunc(operands, func(x, y operand) int { return cmp.Compare(x.length, y.length) })
+	keep := func(m op.Scored) bool {
+		members = append(members, w.keep(m))
+		return true
 	}
-	var members []op.Scored
 	if a.operator == union {
-		members, err = a.unite(ctx, c, operands)
+		err = a.unite(ctx, w, operands, keep)
 	} else {
-		members, err = a.filter(ctx, c, operands)
+		err = a.filter(ctx, w, operands, chunkElementsMax, keep)
 	}
-	slices.SortFunc(members, func(x, y op.Scored) int {
-		if a.sorted && x.Score != y.Score {
-			return cmp.Compare(x.Score, y.Score)
-		}
-		return bytes.Compare(x.Member, y.Member)
-	})
-	return members, err
+	if err != nil {
+		return nil, err
+	}
+	if a.sorted {
+		slices.SortFunc(members, func(x, y op.Scored) int {
+			if x.Score != y.Score {
+				return cmp.Compare(x.Score, y.Score)
+			}
+			return compareMembers(x, y)
+		})
+	}
+	return members, w.settle(ctx)
 }
 
-// operands reads the type and length of each key.
+// count returns the size of an intersection, or limit if that is smaller.
+func (a *algebra) count(ctx context.Context, w *workspace, limit int64) (n int64, err error) {
+	operands, err := a.operands(ctx, w.call)
+	if err != nil {
+		return 0, err
+	}
+	if len(operands) == 1 {
+		return min(operands[0].length, limit), nil
+	}
+	err = a.filter(ctx, w, operands, int(min(limit, chunkElementsMax)), func(op.Scored) bool {
+		n++
+		return n < limit
+	})
+	return n, err
+}
+
+// operands reads the type and length of each key. It returns them in the order in which Redis combines
+// them, which matters for the rounding of sums.
 func (a *algebra) operands(ctx context.Context, c *command.Call) ([]operand, error) {
 	operands, ops := make([]operand, len(a.keys)), make([]op.Op, len(a.keys))
 	for i, key := range a.keys {
@@ -145,6 +181,9 @@ func (a *algebra) operands(ctx context.Context, c *command.Call) ([]operand, err
 	for i := range lengths {
 		operands[i].length = lengths[i].Collection().Len
 	}
+	if a.operator != difference {
+		slices.SortStableFunc(operands, func(x, y operand) int { return cmp.Compare(x.length, y.length) })
+	}
 	return operands, err
 }
 
@@ -162,33 +201,121 @@ func zeroIfNaN(score float64) float64 {
 	return score
 }
 
-func (a *algebra) unite(ctx context.Context, c *command.Call, operands []operand) (members []op.Scored, err error) {
-	index, size := map[string]int{}, 0
-	for _, o := range operands {
-		more, err := o.read(ctx, c, &size)
-		if err != nil {
-			return nil, err
-		}
-		for _, m := range more {
-			if i, known := index[string(m.Member)]; known {
-				members[i].Score = a.combine(members[i].Score, m.Score)
-			} else {
-				index[string(m.Member)], members = len(members), append(members, m)
-			}
-		}
-	}
-	return members, nil
+// source is an operand of a union, with the members that were read but not merged yet.
+type source struct {
+	reader   *memberReader
+	position int // among the operands
+	weight   float64
+	members  []op.Scored
 }
 
-// filter reads the first operand and looks its members up in the others.
-func (a *algebra) filter(ctx context.Context, c *command.Call, operands []operand) ([]op.Scored, error) {
-	members, err := operands[0].read(ctx, c, new(int))
+// sources is a heap of the sources that have members, ordered by their first member and their position.
+type sources []*source
+
+func (s sources) Len() int      { return len(s) }
+func (s sources) Swap(i, j int) { s[i], s[j] = s[j], s[i] }
+func (s *sources) Push(x any)   { *s = append(*s, x.(*source)) }
+
+func (s sources) Less(i, j int) bool {
+	return cmp.Or(compareMembers(s[i].members[0], s[j].members[0]), s[i].position-s[j].position) < 0
+}
+
+func (s *sources) Pop() any {
+	last := (*s)[len(*s)-1]
+	*s = (*s)[:len(*s)-1]
+	return last
+}
+
+// unionChunkMin is the fewest members that a union reads from an operand at once.
+const unionChunkMin = 128
+
+// unite merges the operands and passes the members of their union to yield, in byte order.
+func (a *algebra) unite(ctx context.Context, w *workspace, operands []operand, yield func(op.Scored) bool) error {
+	var pending sources
+	count := max(chunkElementsMax/len(operands), unionChunkMin)
+	for i, o := range operands {
+		s := &source{reader: o.reader(count), position: i, weight: o.weight}
+		if err := s.fill(ctx, w); err != nil {
+			return err
+		}
+		if len(s.members) > 0 {
+			heap.Push(&pending, s)
+		}
+	}
+	for len(pending) > 0 {
+		m, err := pending.take(ctx, w)
+		for err == nil && len(pending) > 0 && bytes.Equal(pending[0].members[0].Member, m.Member) {
+			var same op.Scored
+			same, err = pending.take(ctx, w)
+			m.Score = a.combine(m.Score, same.Score)
+		}
+		if err != nil || !yield(m) {
+			return err
+		}
+	}
+	return nil
+}
+
+// take removes the lowest member from the sources and returns it with its weighted score.
+func (s *sources) take(ctx context.Context, w *workspace) (m op.Scored, err error) {
+	first := (*s)[0]
+	m, first.members = first.members[0], first.members[1:]
+	w.bytes -= scoredBytes + len(m.Member)
+	m.Score = zeroIfNaN(m.Score * first.weight)
+	if len(first.members) == 0 {
+		err = first.fill(ctx, w)
+	}
+	if len(first.members) == 0 {
+		heap.Pop(s)
+	} else {
+		heap.Fix(s, 0)
+	}
+	return m, err
+}
+
+// fill reads the next chunk. Its members count as kept until they are taken.
+func (s *source) fill(ctx context.Context, w *workspace) (err error) {
+	s.members, err = s.reader.next(ctx, w)
+	for _, m := range s.members {
+		w.bytes += scoredBytes + len(m.Member)
+	}
+	return err
+}
+
+// filter reads the first operand and looks its members up in the others. It passes the members of the
+// result to yield, in byte order, until that returns false. The first chunk has count members, and
+// each further one twice as many.
+func (a *algebra) filter(ctx context.Context, w *workspace, operands []operand, count int, yield func(op.Scored) bool) error {
+	reader := operands[0].reader(count)
+	for !reader.done {
+		members, err := reader.next(ctx, w)
+		if err == nil {
+			members, err = a.filterChunk(ctx, w.call, operands, members)
+		}
+		if err != nil {
+			return err
+		}
+		for _, m := range members {
+			if !yield(m) {
+				return nil
+			}
+		}
+		reader.scan.Count = min(2*reader.scan.Count, chunkElementsMax)
+	}
+	return nil
+}
+
+// filterChunk returns those members of the first operand that are in the result, with their scores there.
+func (a *algebra) filterChunk(ctx context.Context, c *command.Call, operands []operand, members []op.Scored) ([]op.Scored, error) {
+	for i := range members {
+		members[i].Score = zeroIfNaN(members[i].Score * operands[0].weight)
+	}
 	for _, o := range operands[1:] {
-		if err != nil || o.length == 0 && a.operator == difference {
+		if o.length == 0 && a.operator == difference {
 			continue
 		}
 		kept := members[:0]
-		err = o.lookUp(ctx, c, members, func(m op.Scored, score float64, found bool) {
+		err := o.lookUp(ctx, c, members, func(m op.Scored, score float64, found bool) {
 			if found {
 				m.Score = a.combine(m.Score, score*o.weight)
 			}
@@ -196,41 +323,18 @@ func (a *algebra) filter(ctx context.Context, c *command.Call, operands []operan
 				kept = append(kept, m)
 			}
 		})
+		if err != nil {
+			return nil, err
+		}
 		members = kept
 	}
-	return members, err
+	return members, nil
 }
 
-// read returns all members with their weighted scores. It adds their memory to size, which the reply
-// limit bounds.
-func (o operand) read(ctx context.Context, c *command.Call, size *int) ([]op.Scored, error) {
-	if o.length == 0 {
-		return nil, nil
-	}
-	var read op.Op = &op.SetMembers{Key: o.key}
-	if o.typ == op.TypeSortedSet {
-		read = &op.SortedRange{Key: o.key, Range: op.Range{Max: op.Bound{Rank: -1}}}
-	}
-	*size += int(o.length) * memberBytes
-	if err := c.GrowReply(ctx, *size); err != nil {
-		return nil, err
-	}
-	res, err := c.One(ctx, read)
-	if err != nil {
-		return nil, err
-	}
-	*size += len(res.Value)
-	all, err := elementsOf(res)
-	var members []op.Scored
-	if o.typ == op.TypeSortedSet {
-		members = scoredOf(all)
-	} else {
-		members = unscored(all)
-	}
-	for i := range members {
-		members[i].Score = zeroIfNaN(members[i].Score * o.weight)
-	}
-	return members, err
+func (o operand) reader(count int) *memberReader {
+	r := newMemberReader(o.key, o.typ, count)
+	r.done = o.length == 0
+	return r
 }
 
 // Limits of one lookup operation.
@@ -242,7 +346,8 @@ func (o operand) lookUp(ctx context.Context, c *command.Call, members []op.Score
 		var names [][]byte
 		for size := 0; len(names) < min(len(members), lookupMembers); {
 			next := members[len(names)].Member
-			if size += len(next); size > lookupBytes && len(names) > 0 {
+			size += len(next)
+			if size > lookupBytes && len(names) > 0 {
 				break
 			}
 			names = append(names, next)

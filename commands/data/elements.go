@@ -3,6 +3,7 @@ package data
 import (
 	"context"
 	"math"
+	"slices"
 	"strconv"
 
 	"kahuna/commands/command"
@@ -128,6 +129,7 @@ func (l layout) write(w *resp.Writer, _ *op.Result, all [][]byte) {
 func parseSample(typ op.Type, option string) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		o, l := &op.Sample{Key: p.Lookup(), Type: typ, Count: 1, Seed: p.Rand()}, layout{typ: typ}
+		o.NoValues = typ == op.TypeHash && len(p.Args) < 2 && mayOmitValues(p)
 		if !p.More() {
 			return command.One(o, replyElement)
 		}
@@ -137,7 +139,8 @@ func parseSample(typ op.Type, option string) func(p *command.Parser) command.Req
 		count := p.SignedCount()
 		l.values = option != "" && p.Is(option)
 		p.End()
-		if o.Count, o.Repeat = max(count, -count), count < 0; l.values && o.Count > math.MaxInt64/2 {
+		o.Count, o.Repeat = max(count, -count), count < 0
+		if l.values && o.Count > math.MaxInt64/2 {
 			p.Fail(command.ErrOutOfRange)
 		}
 		random := p.Rand
@@ -156,7 +159,7 @@ func parseSample(typ op.Type, option string) func(p *command.Parser) command.Req
 
 // writeRepeated writes count random elements of all, which can make a reply of any size.
 func (l layout) writeRepeated(w *resp.Writer, all [][]byte, count int64, random func() uint64, guard command.ReplyGuard) error {
-	const least = len("$0\r\n\r\n") // a lower bound refuses most oversized replies at no cost
+	least := l.shortest(all) // A lower bound refuses most oversized replies at no cost.
 	if err := guard.Grow(int(min(count, int64(math.MaxInt/4/least))) * least); err != nil {
 		return err
 	}
@@ -169,6 +172,19 @@ func (l layout) writeRepeated(w *resp.Writer, all [][]byte, count int64, random 
 		}
 	}
 	return nil
+}
+
+// shortest returns a lower bound of the size of any element in a reply.
+func (l layout) shortest(all [][]byte) int {
+	least := math.MaxInt
+	for e := range slices.Chunk(all, l.stride()) {
+		size := len("$0\r\n\r\n") + len(e[0])
+		if l.values && l.typ == op.TypeHash {
+			size += len(e[1])
+		}
+		least = min(least, size)
+	}
+	return least
 }
 
 // elementScan is a parsed HSCAN, SSCAN or ZSCAN. A cursor stands for the member at which the scan
@@ -191,7 +207,7 @@ func parseElementScan(typ op.Type) func(p *command.Parser) command.Request {
 			case p.Is("COUNT"):
 				o.Count = int64(takeScanCount(p))
 			case typ == op.TypeHash && p.Is("NOVALUES"):
-				s.values = false
+				s.values, o.NoValues = false, mayOmitValues(p)
 			default:
 				p.Fail(command.ErrSyntax)
 			}

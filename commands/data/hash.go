@@ -36,11 +36,11 @@ func hashRows() []command.Row {
 			Summary: "Return the value of a field, or nil."},
 		command.Row{Name: "hmget", Arity: -3, Flags: "readonly fast", Syntax: "key field [field ...]", Since: "2.0.0", Parse: parseHMGet,
 			Summary: "Return the values of fields, with nil for missing ones."},
-		command.Row{Name: "hgetall", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeMap),
+		command.Row{Name: "hgetall", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeMap, true),
 			Summary: "Return all fields and values as a map, in insertion order."},
-		command.Row{Name: "hkeys", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeNames),
+		command.Row{Name: "hkeys", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeNames, false),
 			Summary: "Return all field names of a hash."},
-		command.Row{Name: "hvals", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeValues),
+		command.Row{Name: "hvals", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeValues, true),
 			Summary: "Return all values of a hash."},
 		command.Row{Name: "hscan", Arity: -3, Flags: "readonly", Syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
 			Since: "2.8.0", Parse: parseElementScan(op.TypeHash),
@@ -59,6 +59,9 @@ func hashRows() []command.Row {
 }
 
 func valueLimit(p *command.Parser) uint64 { return uint64(p.Limits.ValueBytes) }
+
+// mayOmitValues reports whether all nodes can read a hash without its values.
+func mayOmitValues(p *command.Parser) bool { return p.Backend.ClusterVersion() >= op.V3 }
 
 func parseHSet(reply command.ReplyFunc) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
@@ -108,13 +111,10 @@ func parseHDel(p *command.Parser) command.Request {
 	return command.One(&op.HashDelete{Key: p.Lookup(), Fields: p.Words()}, command.ReplyInt)
 }
 
-// fieldRequest returns a request that reads one field and passes it to reply.
-func fieldRequest(p *command.Parser, reply func(w *resp.Writer, it *op.Item)) command.Request {
+func parseHGet(p *command.Parser) command.Request {
 	o := &op.HashGet{Key: p.Lookup(), Fields: p.Words(), MaxBytes: valueLimit(p)}
-	return command.One(o, func(w *resp.Writer, a command.ReplyInput) { reply(w, &a.First().Items[0]) })
+	return command.One(o, func(w *resp.Writer, a command.ReplyInput) { writeField(w, &a.First().Items[0]) })
 }
-
-func parseHGet(p *command.Parser) command.Request { return fieldRequest(p, writeField) }
 
 func writeField(w *resp.Writer, it *op.Item) {
 	if it.Deleted {
@@ -124,12 +124,25 @@ func writeField(w *resp.Writer, it *op.Item) {
 	w.Bulk(it.Value)
 }
 
+// lengthRequest returns a request that reads the length of a field's value and passes it to reply.
+func lengthRequest(p *command.Parser, reply func(w *resp.Writer, length int64, found bool)) command.Request {
+	o := &op.HashGet{Key: p.Lookup(), Fields: p.Words(), MaxBytes: valueLimit(p), NoValues: mayOmitValues(p)}
+	return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
+		it := &a.First().Items[0]
+		length := int64(len(it.Value))
+		if o.NoValues {
+			length, _ = command.ParseInt(it.Value)
+		}
+		reply(w, length, !it.Deleted)
+	})
+}
+
 func parseHExists(p *command.Parser) command.Request {
-	return fieldRequest(p, func(w *resp.Writer, it *op.Item) { command.WriteFlag(w, !it.Deleted) })
+	return lengthRequest(p, func(w *resp.Writer, _ int64, found bool) { command.WriteFlag(w, found) })
 }
 
 func parseHStrlen(p *command.Parser) command.Request {
-	return fieldRequest(p, func(w *resp.Writer, it *op.Item) { w.Int(int64(len(it.Value))) })
+	return lengthRequest(p, func(w *resp.Writer, length int64, _ bool) { w.Int(length) })
 }
 
 func parseHMGet(p *command.Parser) command.Request {
@@ -148,9 +161,10 @@ func parseHLen(p *command.Parser) command.Request {
 }
 
 // parseWhole returns a parser for commands that read a whole hash.
-func parseWhole(write func(w *resp.Writer, hash []byte) error) func(p *command.Parser) command.Request {
+func parseWhole(write func(w *resp.Writer, hash []byte) error, values bool) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		return command.One(&op.HashGet{Key: p.Lookup(), Whole: true}, func(w *resp.Writer, a command.ReplyInput) {
+		o := &op.HashGet{Key: p.Lookup(), Whole: true, NoValues: !values && mayOmitValues(p)}
+		return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
 			command.OrError(w, func() error { return write(w, a.First().Value) })
 		})
 	}

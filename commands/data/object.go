@@ -44,7 +44,7 @@ func objectRows() []command.Row {
 // parseObject returns a parser that calls reply for an existing key and writes nil otherwise.
 func parseObject(reply command.ReplyFunc) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		return command.One(&op.GetRaw{Key: p.Lookup(), Values: true}, func(w *resp.Writer, a command.ReplyInput) {
+		return command.One(p.ReadValue(p.Lookup(), compactBytesMax), func(w *resp.Writer, a command.ReplyInput) {
 			if !a.First().Found {
 				w.Null()
 				return
@@ -72,6 +72,8 @@ const (
 	listpackElementBytes = 64
 	listpackListBytes    = 8 << 10
 	intsetMembers        = 512
+	// compactBytesMax is the size of the largest collection within these limits.
+	compactBytesMax = 1 + 2*listpackFields*(1+listpackElementBytes)
 )
 
 // collectionEncoding returns the encoding that Redis would use for a newly created collection.
@@ -122,7 +124,7 @@ func parseMemoryUsage(p *command.Parser) command.Request {
 		p.Fail(command.ErrSyntax)
 	}
 	p.End()
-	return command.One(&op.GetRaw{Key: key, Values: true}, func(w *resp.Writer, a command.ReplyInput) {
+	return command.One(p.ReadString(key), func(w *resp.Writer, a command.ReplyInput) {
 		if !a.First().Found {
 			w.Null()
 			return

@@ -93,41 +93,52 @@ func parseSort(p *command.Parser) command.Request {
 }
 
 // compute returns the elements of the reply. A missing value of GET has a nil Member.
-func (s *sorting) compute(ctx context.Context, c *command.Call) ([]op.Scored, error) {
-	if err := s.authorizePatterns(c.Host.User()); err != nil {
+func (s *sorting) compute(ctx context.Context, w *workspace) (elements []op.Scored, err error) {
+	if err := s.authorizePatterns(w.call.Host.User()); err != nil {
 		return nil, err
 	}
-	elements, typ, err := s.read(ctx, c)
-	switch {
-	case err != nil:
+	in, err := openSortInput(ctx, w, s.key)
+	if err != nil {
 		return nil, err
-	case !s.unsorted:
-		if elements, err = s.sort(ctx, c, elements); err != nil {
-			return nil, err
-		}
-	case s.descending && (typ != op.TypeSet || s.to != nil):
-		slices.Reverse(elements)
 	}
-	elements = elements[min(max(s.offset, 0), int64(len(elements))):]
+	from := int(min(max(s.offset, 0), int64(in.length)))
+	to := in.length
 	if s.count >= 0 {
-		elements = elements[:min(s.count, int64(len(elements)))]
+		to = from + int(min(s.count, int64(in.length-from)))
 	}
-	if len(s.gets) == 0 {
-		return unscored(elements), nil
+	if s.unsorted {
+		elements, err = s.slice(ctx, w, in, from, to)
+	} else {
+		elements, err = s.sort(ctx, w, in, from, to)
 	}
-	size := len(elements) * len(s.gets) * memberBytes
-	if err := c.GrowReply(ctx, size); err != nil {
+	if err == nil && len(s.gets) > 0 {
+		elements, err = s.get(ctx, w, elements)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return elements, w.settle(ctx)
+}
+
+// get returns the values of the GET patterns for each element.
+func (s *sorting) get(ctx context.Context, w *workspace, elements []op.Scored) ([]op.Scored, error) {
+	w.bytes += len(elements) * len(s.gets) * scoredBytes
+	if err := w.settle(ctx); err != nil {
 		return nil, err
 	}
 	result := make([]op.Scored, len(elements)*len(s.gets))
 	for k, pattern := range s.gets {
-		values, err := s.lookUp(ctx, c, pattern, elements)
-		for i, value := range values {
-			result[i*len(s.gets)+k].Member = value
-			size += len(value)
-		}
-		if err = cmp.Or(err, c.GrowReply(ctx, size)); err != nil {
-			return nil, err
+		at := k
+		for chunk := range slices.Chunk(elements, chunkElementsMax) {
+			values, err := s.lookUp(ctx, w.call, pattern, chunk)
+			for _, value := range values {
+				result[at].Member = value
+				w.bytes += len(value)
+				at += len(s.gets)
+			}
+			if err = cmp.Or(err, w.settle(ctx)); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return result, nil
@@ -150,75 +161,115 @@ func (s *sorting) authorizePatterns(user *acl.User) error {
 	return resp.Error("ERR " + option + " option of SORT denied due to insufficient ACL permissions.")
 }
 
-// read returns the elements of the key in their own order.
-func (s *sorting) read(ctx context.Context, c *command.Call) (elements [][]byte, typ op.Type, err error) {
-	res, err := c.One(ctx, &op.GetRaw{Key: s.key})
-	if err != nil || !res.Found {
-		return nil, 0, err
+// slice returns the elements at the positions in [from, to) of an unsorted result.
+func (s *sorting) slice(ctx context.Context, w *workspace, in *sortInput, from, to int) (elements []op.Scored, err error) {
+	reverse := s.descending && (in.typ != op.TypeSet || s.to != nil)
+	if reverse {
+		from, to = in.length-to, in.length-from
 	}
-	var read op.Op = &op.ListRange{Key: s.key, Stop: -1}
-	switch typ = res.Key().Type; typ {
-	case op.TypeSet:
-		read = &op.SetMembers{Key: s.key}
-	case op.TypeSortedSet:
-		read = &op.SortedRange{Key: s.key, Range: op.Range{Max: op.Bound{Rank: -1}}}
-	}
-	if res, err = c.One(ctx, read); err != nil {
-		return nil, 0, err
-	}
-	if err := c.GrowReply(ctx, len(res.Value)+int(res.Collection().Len)*memberBytes); err != nil {
-		return nil, 0, err
-	}
-	if elements, err = elementsOf(res); typ == op.TypeSortedSet {
-		for i := range len(elements) / 2 {
-			elements[i] = elements[2*i]
+	err = in.each(ctx, w, from, to, func(chunk []op.Scored) error {
+		for _, e := range chunk {
+			elements = append(elements, w.keep(e))
 		}
-		elements = elements[:len(elements)/2]
+		return nil
+	})
+	if reverse {
+		slices.Reverse(elements)
 	}
-	return elements, typ, err
+	return elements, err
 }
 
-func (s *sorting) sort(ctx context.Context, c *command.Call, elements [][]byte) (_ [][]byte, err error) {
-	weights := elements
-	if s.by != nil {
-		if weights, err = s.lookUp(ctx, c, s.by, elements); err != nil {
-			return nil, err
+// weighted is an element with the weight by which it is sorted: its Score, or text with ALPHA and BY.
+type weighted struct {
+	op.Scored
+	text []byte
+}
+
+// bytes returns the memory of the element while it is sorted and then in the result.
+func (e *weighted) bytes() int { return 3*scoredBytes + len(e.Member) + len(e.text) }
+
+func (s *sorting) compare(a, b weighted) int {
+	if s.descending {
+		a, b = b, a
+	}
+	return cmp.Or(cmp.Compare(a.Score, b.Score), bytes.Compare(a.text, b.text), bytes.Compare(a.Member, b.Member))
+}
+
+// sort returns the elements at the positions in [from, to) of the sorted result. It keeps at most twice
+// as many candidates as there are positions below to.
+func (s *sorting) sort(ctx context.Context, w *workspace, in *sortInput, from, to int) ([]op.Scored, error) {
+	var first []weighted
+	pruned := false
+	prune := func() {
+		slices.SortFunc(first, s.compare)
+		for i := to; i < len(first); i++ {
+			w.bytes -= first[i].bytes()
 		}
+		first, pruned = slices.Delete(first, min(to, len(first)), len(first)), true
 	}
-	type weighted struct {
-		element, text []byte
-		number        float64
-	}
-	all := make([]weighted, len(elements))
-	for i, weight := range weights {
-		if all[i].element = elements[i]; s.alpha {
-			all[i].text = weight
-		} else if len(weight) > 0 {
-			var ok bool
-			if all[i].number, ok = parseScore(bytes.TrimLeft(weight, " \t\n\v\f\r")); !ok {
-				return nil, resp.Error("ERR One or more scores can't be converted into double")
+	err := in.each(ctx, w, 0, in.length, func(chunk []op.Scored) error {
+		all, err := s.weigh(ctx, w.call, chunk)
+		for _, e := range all {
+			if to == 0 || pruned && s.compare(e, first[to-1]) >= 0 {
+				continue
+			}
+			e.Member = bytes.Clone(e.Member)
+			w.bytes += e.bytes()
+			first = append(first, e)
+			if len(first) == 2*to {
+				prune()
 			}
 		}
-	}
-	slices.SortFunc(all, func(a, b weighted) int {
-		return cmp.Or(cmp.Compare(a.number, b.number), bytes.Compare(a.text, b.text), bytes.Compare(a.element, b.element))
+		return err
 	})
-	if s.descending {
-		slices.Reverse(all)
+	if err != nil {
+		return nil, err
 	}
-	for i := range all {
-		elements[i] = all[i].element
+	prune()
+	elements := make([]op.Scored, 0, to-from)
+	for _, e := range first[min(from, len(first)):] {
+		elements = append(elements, e.Scored)
 	}
 	return elements, nil
 }
 
+// weigh returns the elements with their weights.
+func (s *sorting) weigh(ctx context.Context, c *command.Call, elements []op.Scored) ([]weighted, error) {
+	pattern := s.by
+	if pattern == nil {
+		pattern = []byte("#")
+	}
+	weights, err := s.lookUp(ctx, c, pattern, elements)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]weighted, len(elements))
+	for i, weight := range weights {
+		all[i].Member = elements[i].Member
+		switch {
+		case s.alpha && s.by != nil:
+			all[i].text = weight
+		case !s.alpha && len(weight) > 0:
+			score, ok := parseScore(bytes.TrimLeft(weight, " \t\n\v\f\r"))
+			if !ok {
+				return nil, resp.Error("ERR One or more scores can't be converted into double")
+			}
+			all[i].Score = score
+		}
+	}
+	return all, nil
+}
+
 // lookUp returns the value that a BY or GET pattern gives for each element, or nil if there is none.
 // The element replaces the first asterisk, and a suffix "->field" selects a field of a hash.
-func (s *sorting) lookUp(ctx context.Context, c *command.Call, pattern []byte, elements [][]byte) ([][]byte, error) {
-	if string(pattern) == "#" {
-		return elements, nil
-	}
+func (s *sorting) lookUp(ctx context.Context, c *command.Call, pattern []byte, elements []op.Scored) ([][]byte, error) {
 	values := make([][]byte, len(elements))
+	if string(pattern) == "#" {
+		for i := range elements {
+			values[i] = elements[i].Member
+		}
+		return values, nil
+	}
 	before, after, found := bytes.Cut(pattern, []byte("*"))
 	if !found {
 		return values, nil
@@ -230,10 +281,11 @@ func (s *sorting) lookUp(ctx context.Context, c *command.Call, pattern []byte, e
 	ops, limits := make([]op.Op, len(elements)), &c.Limits
 	for i, element := range elements {
 		var key []byte // the empty name does not exist
-		if n := len(before) + len(element) + len(suffix); n > 0 && n <= limits.NameBytes {
-			key = s.db.Qualify(slices.Concat(before, element, suffix))
+		if n := len(before) + len(element.Member) + len(suffix); n > 0 && n <= limits.NameBytes {
+			key = s.db.Qualify(slices.Concat(before, element.Member, suffix))
 		}
-		if ops[i] = (&op.Get{Key: key}); len(field) > 0 {
+		ops[i] = &op.Get{Key: key}
+		if len(field) > 0 {
 			ops[i] = &op.HashGet{Key: key, Fields: [][]byte{field}, MaxBytes: uint64(limits.ValueBytes)}
 		}
 	}

@@ -63,13 +63,9 @@ func (f rangeForm) parse(p *command.Parser) command.Request {
 func parseZRangeStore(p *command.Parser) command.Request {
 	to := p.Name()
 	o, _ := rangeForm{open: true, store: true}.take(p)
-	return storeRequest(p, to, op.TypeSortedSet, func(ctx context.Context, c *command.Call) ([]op.Scored, error) {
-		res, err := c.One(ctx, o)
-		if err != nil {
-			return nil, err
-		}
-		all, err := elementsOf(res)
-		return scoredOf(all), err
+	return storeRequest(p, to, op.TypeSortedSet, func(ctx context.Context, w *workspace) ([]op.Scored, error) {
+		members, _, err := w.read(ctx, o, op.TypeSortedSet)
+		return members, err
 	})
 }
 

@@ -111,7 +111,7 @@ func subrange(v []byte, start, end int64) []byte {
 func parseMGet(p *command.Parser) command.Request {
 	r := command.Request{Reply: command.ReplyStrings}
 	for _, k := range p.Lookups() {
-		r.Ops = append(r.Ops, &op.GetRaw{Key: k, Values: true})
+		r.Ops = append(r.Ops, p.ReadString(k))
 	}
 	return r
 }

@@ -78,6 +78,8 @@ type Sample struct {
 	Count  int64
 	Repeat bool
 	Seed   uint64
+	// NoValues returns the fields of a hash with empty values.
+	NoValues bool `op:"optional"`
 }
 
 func (*Sample) Kind() Kind     { return KindSample }
@@ -90,6 +92,7 @@ func (o *Sample) wire(w *wire) {
 	w.bool(&o.Repeat)
 	w.uint(&o.Seed)
 }
+func (o *Sample) options(w *wire) { w.flag(1, V3, &o.NoValues) }
 
 // ScanElements reads about Count elements of a hash, set or sorted set in byte order, starting at
 // From. It reads a small collection whole. Result: Value, and Next.Name is the next From.
@@ -99,6 +102,8 @@ type ScanElements struct {
 	Type  Type
 	From  []byte
 	Count int64
+	// NoValues returns the fields of a hash with empty values.
+	NoValues bool `op:"optional"`
 }
 
 func (*ScanElements) Kind() Kind     { return KindScanElements }
@@ -110,6 +115,7 @@ func (o *ScanElements) wire(w *wire) {
 	w.bytes(&o.From)
 	w.int(&o.Count)
 }
+func (o *ScanElements) options(w *wire) { w.flag(1, V3, &o.NoValues) }
 
 // Store replaces a key of any type with a list, set or sorted set without an expiry time, or
 // deletes the key if there are no elements. Event is its keyspace notification. Result: Collection.

@@ -118,6 +118,8 @@ type HashGet struct {
 	Fields   [][]byte
 	Whole    bool
 	MaxBytes uint64
+	// NoValues reads no values. Items then have their lengths in decimal, and Value has empty ones.
+	NoValues bool `op:"optional"`
 }
 
 func (*HashGet) Kind() Kind     { return KindHashGet }
@@ -129,6 +131,7 @@ func (o *HashGet) wire(w *wire) {
 	w.bool(&o.Whole)
 	w.uint(&o.MaxBytes)
 }
+func (o *HashGet) options(w *wire) { w.flag(1, V3, &o.NoValues) }
 
 // fieldBytes is an upper bound for the two length prefixes of a field.
 const fieldBytes = 20

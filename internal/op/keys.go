@@ -282,6 +282,8 @@ type GetRaw struct {
 	Key    []byte
 	AtRev  uint64
 	Values bool
+	// FlatBytesMax, if not 0, lowers the size above which the current value of a collection is omitted.
+	FlatBytesMax uint32 `op:"optional"`
 }
 
 func (*GetRaw) Kind() Kind     { return KindGetRaw }
@@ -291,6 +293,11 @@ func (o *GetRaw) wire(w *wire) {
 	w.bytes(&o.Key)
 	w.uint(&o.AtRev)
 	w.bool(&o.Values)
+}
+func (o *GetRaw) options(w *wire) {
+	if w.option(1, V3, o.FlatBytesMax != 0) {
+		w.uint32(&o.FlatBytesMax)
+	}
 }
 
 // History lists the revisions of a key, newest first. Result: Items, where a deletion has Deleted

@@ -35,6 +35,13 @@ func (w *wire) option(tag byte, since ClusterVersion, set bool) bool {
 	return set
 }
 
+// flag visits an optional boolean, which its tag alone encodes.
+func (w *wire) flag(tag byte, since ClusterVersion, set *bool) {
+	if w.option(tag, since, *set) && w.dec {
+		*set = true
+	}
+}
+
 // optionsVersion returns the cluster version that the optional fields of o require, or V1 if none is
 // set.
 func optionsVersion(o Op) ClusterVersion {

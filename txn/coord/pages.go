@@ -31,7 +31,8 @@ type pageCache struct {
 	reads       int    // requests for pages
 	generations uint64 // generations that the transaction has started
 	buffer      collection.Buffer
-	stagedAt    op.Timestamp // timestamp of the last pages that the transaction has staged, or 0
+	result      pendingResult // of the running operation
+	stagedAt    op.Timestamp  // timestamp of the last pages that the transaction has staged, or 0
 }
 
 func (c *pageCache) clear() { c.values, c.bytes = nil, 0 }
@@ -52,6 +53,9 @@ func (t *tx) readPages(ctx context.Context, ids []op.Name) error {
 	}
 	c := &t.set.pages
 	c.reads++
+	if err := c.dropPassed(ctx); err != nil {
+		return err
+	}
 	if c.bytes > t.c.o.WorkingBytesMax/2 {
 		c.clear()
 	}
@@ -66,7 +70,7 @@ func (t *tx) readPages(ctx context.Context, ids []op.Name) error {
 		}
 		c.put(ids[i], out[i].Value)
 	}
-	return err
+	return c.result.explain(err)
 }
 
 // getPage is Get for a page.

@@ -2,7 +2,6 @@ package coord
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -26,6 +25,9 @@ type tx struct {
 	changes uint64       // number of operations that have changed a key
 	err     error        // first failure; later operations return it
 
+	// resultBytesMax limits the results of one call of Do. It is 0 for a read outside a transaction.
+	resultBytesMax int
+
 	interactive bool // the record is at op.TxnPrimary instead of the first written name
 	prewritten  bool // intents may have been written
 }
@@ -39,7 +41,8 @@ func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
 }
 
 func (c *Coordinator) newTx(start op.Timestamp, began time.Time) *tx {
-	return &tx{c: c, start: start, snap: start, began: began, beganAt: start, rules: c.router.Version().Get(), set: newWorkingSet(&c.o)}
+	return &tx{c: c, start: start, snap: start, began: began, beganAt: start, rules: c.router.Version().Get(), set: newWorkingSet(&c.o),
+		resultBytesMax: c.o.WorkingBytesMax}
 }
 
 // clock estimates the current timestamp from the local clock.
@@ -62,8 +65,8 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 		if t.err == nil {
 			t.err = t.flushFullBuffer(ctx)
 		}
-		if t.err == nil && resultBytes > t.c.o.WorkingBytesMax {
-			t.err = fmt.Errorf("%w: the transaction is too large (its replies exceed %d bytes)", errTooLarge, t.c.o.WorkingBytesMax)
+		if t.err == nil && resultBytes > t.resultBytesMax {
+			t.err = t.resultsTooLarge()
 		}
 		out[i].Err = t.err
 	}
@@ -112,6 +115,7 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		return op.Result{}, err
 	}
 	res, err := t.runRule(view{t, ctx, now, ignoresValue(o)}, n, o)
+	t.set.pages.result = pendingResult{}
 	if err == nil && o.Kind() == op.KindLockInfo && res.Lock != nil {
 		err = t.completeLockInfo(ctx, o, &res)
 	}

@@ -50,6 +50,30 @@ func MemoryError(err error) error {
 	return fmt.Errorf("%w: %w", ErrTryAgain, err)
 }
 
+// Reservation is the part of a Meter's charge that was added after Reserve.
+type Reservation struct {
+	account *memory.Account
+	earlier int
+}
+
+// Reserve starts a Reservation on the context's meter. Without a meter, it has no limit.
+func Reserve(ctx context.Context) *Reservation {
+	m := meterOf(ctx)
+	if m == nil {
+		return &Reservation{}
+	}
+	return &Reservation{m.Account, m.Account.Held(memory.Reply)}
+}
+
+// Resize replaces the reserved charge with that of a result of a size, and waits for the memory if
+// necessary.
+func (r *Reservation) Resize(ctx context.Context, bytes int) error {
+	if err := r.account.Wait(ctx, memory.Reply, r.earlier+bytes*resultCopies); err != nil {
+		return MemoryError(err)
+	}
+	return nil
+}
+
 // bill counts the results of one request, in bytes.
 type bill struct{ total, charged int }
 

@@ -16,6 +16,7 @@ type txView struct {
 }
 
 func (v *txView) Prefetch(iter.Seq[op.Name]) error    { return nil }
+func (v *txView) Expect(int) error                    { return nil }
 func (v *txView) NewGeneration() uint64               { return uint64(v.next().now) }
 func (v *txView) Buffer() *Buffer                     { return &v.buffer }
 func (v *txView) BeginStaging() (op.Timestamp, error) { return v.next().now, nil }

@@ -185,7 +185,7 @@ func guarded(fn func() op.Result) (res op.Result, err error) {
 		defer catch(&err)
 		res = fn()
 	}()
-	if errors.Is(err, errReadLimit) {
+	if errors.Is(err, ErrReadLimit) {
 		return op.Result{Status: op.ReadLimit}, nil
 	}
 	return res, err

@@ -85,7 +85,7 @@ func (h *Hash) Fields() iter.Seq[[]byte] {
 	}
 }
 
-// inOrder iterates in insertion order. With values, the caller is going to load the long values.
+// inOrder iterates in insertion order. Without values, those that it yields may be empty.
 func (h *Hash) inOrder(values bool) iter.Seq2[text, text] {
 	return func(yield func(field, value text) bool) {
 		if h.unsorted != nil {
@@ -96,12 +96,10 @@ func (h *Hash) inOrder(values bool) iter.Seq2[text, text] {
 			}
 			return
 		}
-		items := slices.Collect(h.tree().walk(0, h.Len(), false, false))
+		items := h.collect(values)
 		slices.SortFunc(items, func(a, b item) int { return cmp.Compare(a.number(), b.number()) })
 		for run := range slices.Chunk(items, prefetchItems) {
-			if values {
-				h.pages.prefetch(&node{items: run})
-			}
+			h.pages.prefetch(&node{items: run})
 			for _, it := range run {
 				if !yield(it.key(), it.value()) {
 					return
@@ -109,6 +107,21 @@ func (h *Hash) inOrder(values bool) iter.Seq2[text, text] {
 			}
 		}
 	}
+}
+
+// collect returns all items. Without values it returns copies that have none, so that the pages
+// need not stay in memory.
+func (h *Hash) collect(values bool) (items []item) {
+	bytes := 0
+	for it := range h.tree().walk(0, h.Len(), false, false) {
+		if !values {
+			it = newItem(it.number(), it.key(), text{})
+			bytes += prefixedBytes(it.key().size)
+			h.Expect(bytes)
+		}
+		items = append(items, it)
+	}
+	return items
 }
 
 // prefetchItems is the number of fields whose long values are announced together.
@@ -122,6 +135,17 @@ func (h *Hash) Range(from, to int) iter.Seq2[[]byte, []byte] {
 	return func(yield func(field, value []byte) bool) {
 		for it := range h.tree().items(from, to, false) {
 			if !yield(h.pages.load(it.key()), h.pages.load(it.value())) {
+				return
+			}
+		}
+	}
+}
+
+// FieldRange is Range without the values.
+func (h *Hash) FieldRange(from, to int) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for it := range h.tree().walk(from, to, false, false) {
+			if !yield(h.pages.load(it.key())) {
 				return
 			}
 		}

@@ -1,6 +1,7 @@
 package collection
 
 import (
+	"bytes"
 	"iter"
 	"slices"
 
@@ -26,6 +27,34 @@ func (l *List) Range(from, to int, reverse bool) iter.Seq[[]byte] {
 			if !yield(l.pages.load(it.value())) {
 				return
 			}
+		}
+	}
+}
+
+// loadsBeforePrefetch is the number of long elements that a search reads before it announces them.
+const loadsBeforePrefetch = 16
+
+// Find iterates over the indexes in [from, to) that hold an element, from the highest if reverse is
+// set. It reads a long element only if it has the right length.
+func (l *List) Find(element []byte, from, to int, reverse bool) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		i, step := from, 1
+		if reverse {
+			i, step = to-1, -1
+		}
+		skip, loads := l.pages.maySkip(), 0
+		prefetches := func() bool { return loads >= loadsBeforePrefetch }
+		for it := range l.trees[0].walkWith(from, to, reverse, prefetches) {
+			if t := it.value(); t.size == len(element) || !skip {
+				if t.page != 0 {
+					loads++
+				}
+				if bytes.Equal(l.pages.load(t), element) && !yield(i) {
+					return
+				}
+			}
+			l.Expect(0)
+			i += step
 		}
 	}
 }

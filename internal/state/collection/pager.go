@@ -19,6 +19,9 @@ var ErrDamaged = errors.New("stored collection is corrupt")
 type Remote interface {
 	// Prefetch announces pages that will probably be read, so that one request can fetch them.
 	Prefetch(pages iter.Seq[op.Name]) error
+	// Expect announces that the operation keeps only a result of at least bytes, and not the pages that
+	// it reads. An error, such as ErrReadLimit, interrupts the operation.
+	Expect(bytes int) error
 	// NewGeneration returns a number that it has not returned before. Other Views use Now, which
 	// differs for each of their operations.
 	NewGeneration() uint64
@@ -37,14 +40,15 @@ const (
 	localReadBytesMax = 32 << 20
 	// replyReadBytesMax is the same limit for a read, whose result must fit into one response.
 	replyReadBytesMax = 8 << 20
-	// ReadBytesMax limits the pages that one operation reads from a Remote.
+	// ReadBytesMax limits the pages that one operation reads from a Remote or, after Expect, its result.
 	ReadBytesMax = 256 << 20
 	// prefetchBytesMax limits the long elements in one Prefetch.
 	prefetchBytesMax = 2 << 20
 )
 
-// errReadLimit is returned when an operation exceeds ReadBytesMax.
-var errReadLimit = errors.New("the operation reads too much of a collection")
+// ErrReadLimit interrupts an operation that exceeds ReadBytesMax or a limit of its Remote. Its status is
+// op.ReadLimit.
+var ErrReadLimit = errors.New("the operation reads too much of a collection")
 
 // failure carries an error from a page access to the function that opened the collection. It lets
 // the tree and the rules of the commands be written without error checks, and never leaves the
@@ -144,7 +148,7 @@ func (p *pager) read(page uint64) (content []byte, rewritten bool) {
 	p.spendOnPage(pageReadWork, len(rec.Value), rewritten)
 	p.readRoom -= len(rec.Value)
 	if p.readRoom < 0 && p.remote != nil {
-		check(errReadLimit)
+		check(ErrReadLimit)
 	}
 	if p.readRoom < 0 {
 		check(mvcc.ErrNoRoom)

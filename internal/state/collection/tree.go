@@ -97,6 +97,11 @@ func (t *tree) items(from, to int, reverse bool) iter.Seq[item] {
 
 // walk is items. If loads is false, the caller does not read long elements as it meets them.
 func (t *tree) walk(from, to int, reverse, loads bool) iter.Seq[item] {
+	return t.walkWith(from, to, reverse, func() bool { return loads })
+}
+
+// walkWith is walk for a caller that decides at each leaf whether it will read the long elements.
+func (t *tree) walkWith(from, to int, reverse bool, loads func() bool) iter.Seq[item] {
 	return func(yield func(item) bool) {
 		rank, direction := from, 1
 		if reverse {
@@ -106,7 +111,7 @@ func (t *tree) walk(from, to int, reverse, loads bool) iter.Seq[item] {
 			p := t.seekRank(rank)
 			leaf := p.leaf().node
 			t.pages.spend(min(len(leaf.items), to-from) / itemsPerWork)
-			if loads {
+			if loads() {
 				t.pages.prefetch(leaf)
 			}
 			for i := p.leaf().index; 0 <= i && i < len(leaf.items) && from <= rank && rank < to; i += direction {

@@ -39,6 +39,8 @@ type sized interface {
 	Len() int
 	Bytes() int
 	Record() (mvcc.Record, bool)
+	Expect(bytes int)
+	ExpectRange(from, to int)
 }
 
 // described returns rule with Found and the length added to its result.
@@ -86,6 +88,26 @@ func pack(elements iter.Seq[[]byte]) (p packed) {
 
 func packScored(members iter.Seq2[[]byte, float64]) (p packed) {
 	for member, score := range members {
+		p.addScored(member, score)
+	}
+	return p
+}
+
+// readRange packs the elements of a read, which have the ranks in [from, to) of a collection.
+func readRange(c sized, from, to int, elements iter.Seq[[]byte]) (p packed) {
+	c.ExpectRange(from, to)
+	for e := range elements {
+		c.Expect(len(p) + len(e))
+		p.add(e)
+	}
+	return p
+}
+
+// readScored is readRange for a sorted set.
+func readScored(z *collection.SortedSet, from, to int, reverse bool) (p packed) {
+	z.ExpectRange(from, to)
+	for member, score := range z.Range(from, to, reverse) {
+		z.Expect(len(p) + len(member))
 		p.addScored(member, score)
 	}
 	return p

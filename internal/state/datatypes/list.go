@@ -1,7 +1,6 @@
 package datatypes
 
 import (
-	"bytes"
 	"iter"
 	"slices"
 	"strconv"
@@ -36,7 +35,7 @@ func listRule(o op.Op) func(*collection.List) op.Result {
 	case *op.ListRange:
 		return func(l *collection.List) op.Result {
 			from, to := Span(o.Start, o.Stop, l.Len())
-			return op.Result{Value: pack(l.Range(from, to, false))}
+			return op.Result{Value: readRange(l, from, to, l.Range(from, to, false))}
 		}
 	case *op.ListFind:
 		return func(l *collection.List) op.Result { return find(l, o) }
@@ -75,19 +74,8 @@ func setElement(l *collection.List, o *op.ListSet) op.Result {
 
 // matches yields the indexes of an element among the first n elements from the head or the tail.
 func matches(l *collection.List, element []byte, n int64, fromTail bool) iter.Seq[int] {
-	return func(yield func(int) bool) {
-		from, to := end(n, l.Len(), !fromTail)
-		i, step := from, 1
-		if fromTail {
-			i, step = to-1, -1
-		}
-		for e := range l.Range(from, to, fromTail) {
-			if bytes.Equal(e, element) && !yield(i) {
-				return
-			}
-			i += step
-		}
-	}
+	from, to := end(n, l.Len(), !fromTail)
+	return l.Find(element, from, to, fromTail)
 }
 
 func insert(l *collection.List, o *op.ListInsert) op.Result {
@@ -132,11 +120,14 @@ func find(l *collection.List, o *op.ListFind) op.Result {
 	var found packed
 	count := int64(0)
 	for i := range matches(l, o.Element, n, o.Rank < 0) {
-		if skip--; skip >= 0 {
+		skip--
+		if skip >= 0 {
 			continue
 		}
 		found.add(strconv.AppendInt(nil, int64(i), 10))
-		if count++; count == o.Count {
+		l.Expect(len(found))
+		count++
+		if count == o.Count {
 			break
 		}
 	}

@@ -27,7 +27,8 @@ func setRule(o op.Op) func(*collection.Set) op.Result {
 		}
 	case *op.SetMembers:
 		return func(s *collection.Set) op.Result {
-			return op.Result{Value: pack(s.Range(0, atMost(cmp.Or(o.Limit, int64(s.Len())), s.Len())))}
+			n := atMost(cmp.Or(o.Limit, int64(s.Len())), s.Len())
+			return op.Result{Value: readRange(s, 0, n, s.Range(0, n))}
 		}
 	}
 	return nil

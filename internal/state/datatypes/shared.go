@@ -12,11 +12,11 @@ import (
 func runShared(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	switch o := o.(type) {
 	case *op.Length:
-		res, err = read(v, o.Key, o.Type, func(members) op.Result { return op.Result{} })
+		res, err = read(v, o.Key, o.Type, false, func(members) op.Result { return op.Result{} })
 	case *op.Sample:
-		res, err = read(v, o.Key, o.Type, func(m members) op.Result { return sample(m, o) })
+		res, err = read(v, o.Key, o.Type, o.NoValues, func(m members) op.Result { return sample(m, o) })
 	case *op.ScanElements:
-		res, err = read(v, o.Key, o.Type, func(m members) op.Result { return scan(m, o) })
+		res, err = read(v, o.Key, o.Type, o.NoValues, func(m members) op.Result { return scan(m, o, v.Version()) })
 	case *op.Store:
 		res, err = store(v, o)
 	default:
@@ -57,12 +57,35 @@ func (h hashMembers) pack(p *packed, from, to int) {
 }
 
 func (h hashMembers) packAll(p *packed) {
+	h.Expect(h.Bytes())
 	for field, value := range h.All() {
 		p.addField(field, value)
 	}
 }
 
 func (h hashMembers) small() bool { return h.Bytes() <= collection.FlatBytesMax }
+
+// fieldMembers is a hash whose values read as empty.
+type fieldMembers struct{ hashMembers }
+
+func (h fieldMembers) member(rank int) (field []byte) {
+	for field = range h.FieldRange(rank, rank+1) {
+		break
+	}
+	return field
+}
+
+func (h fieldMembers) pack(p *packed, from, to int) {
+	for field := range h.FieldRange(from, to) {
+		p.addField(field, nil)
+	}
+}
+
+func (h fieldMembers) packAll(p *packed) {
+	for field := range h.Fields() {
+		p.addField(field, nil)
+	}
+}
 
 type setMembers struct{ *collection.Set }
 
@@ -74,7 +97,7 @@ func (s setMembers) pack(p *packed, from, to int) {
 	}
 }
 
-func (s setMembers) packAll(p *packed) { s.pack(p, 0, s.Len()) }
+func (s setMembers) packAll(p *packed) { *p = readRange(s, 0, s.Len(), s.Range(0, s.Len())) }
 func (s setMembers) small() bool       { return s.Len() <= smallLen && s.Bytes() <= scanBytes }
 
 type sortedMembers struct{ *collection.SortedSet }
@@ -94,15 +117,20 @@ func (z sortedMembers) pack(p *packed, from, to int) {
 	}
 }
 
-func (z sortedMembers) packAll(p *packed) { *p = packScored(z.Range(0, z.Len(), false)) }
+func (z sortedMembers) packAll(p *packed) { *p = readScored(z.SortedSet, 0, z.Len(), false) }
 func (z sortedMembers) small() bool       { return z.Len() <= smallLen && z.Bytes() <= scanBytes }
 
 // read calls rule with the collection at a key. A list has no members, so only its length is read.
-func read(v mvcc.View, key []byte, typ op.Type, rule func(members) op.Result) (op.Result, error) {
+func read(v mvcc.View, key []byte, typ op.Type, noValues bool, rule func(members) op.Result) (op.Result, error) {
 	rule = described(rule)
 	switch typ {
 	case op.TypeHash:
-		return collection.UseHash(v, key, func(h *collection.Hash) op.Result { return rule(hashMembers{h}) })
+		return collection.UseHash(v, key, func(h *collection.Hash) op.Result {
+			if noValues {
+				return rule(fieldMembers{hashMembers{h}})
+			}
+			return rule(hashMembers{h})
+		})
 	case op.TypeSet:
 		return collection.UseSet(v, key, func(s *collection.Set) op.Result { return rule(setMembers{s}) })
 	case op.TypeSortedSet:
@@ -118,25 +146,30 @@ func sample(m members, o *op.Sample) op.Result {
 		return op.Result{Value: p}
 	}
 	for rank := range random(o.Seed).ranks(atMost(o.Count, m.Len()), m.Len(), o.Repeat) {
-		if m.pack(&p, rank, rank+1); len(p) > collection.ReadBytesMax {
+		m.pack(&p, rank, rank+1)
+		if len(p) > collection.ReadBytesMax {
 			return op.Result{Status: op.ReadLimit}
 		}
 	}
 	return op.Result{Value: p}
 }
 
-// A scan reads scanStep elements at a time, and stops early once it has scanBytes.
-const scanStep, scanBytes = 16, 1 << 20
+// A scan stops early once it has scanBytes. It reads scanStep elements at a time, or one if their
+// average size exceeds longElementBytes.
+const scanStep, scanBytes, longElementBytes = 16, 1 << 20, 512
 
-func scan(m members, o *op.ScanElements) op.Result {
+func scan(m members, o *op.ScanElements, rules op.ClusterVersion) op.Result {
 	var p packed
 	if len(o.From) == 0 && m.small() {
 		m.packAll(&p)
 		return op.Result{Value: p}
 	}
-	at := m.Seek(o.From)
+	at, step := m.Seek(o.From), scanStep
+	if rules >= op.V3 && m.Bytes() > m.Len()*longElementBytes {
+		step = 1
+	}
 	for stop := at + atMost(max(o.Count, 1), m.Len()-at); at < stop && len(p) < scanBytes; {
-		next := min(at+scanStep, stop)
+		next := min(at+step, stop)
 		m.pack(&p, at, next)
 		at = next
 	}

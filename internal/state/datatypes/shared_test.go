@@ -34,7 +34,7 @@ func TestScanPages(t *testing.T) {
 	}{
 		{smallLen, 3, 50, []int{smallLen}},
 		{smallLen + 1, 3, 50, []int{50, 50, 29}},
-		{40, 40 << 10, 100, []int{2 * scanStep, 8}},
+		{40, 40 << 10, 100, []int{26, 14}}, // the 26th member passes scanBytes
 	} {
 		for _, key := range []string{"s", "z"} {
 			v, want := filled(t, key, c.members, c.length)

@@ -30,8 +30,9 @@ func sortedRule(o op.Op) func(*collection.SortedSet) op.Result {
 	case *op.SortedRange:
 		return func(z *collection.SortedSet) (res op.Result) {
 			from, to := ranks(z, &o.Range)
-			if res.Int = int64(to - from); !o.CountOnly {
-				res.Value = packScored(z.Range(from, to, o.Range.Reverse))
+			res.Int = int64(to - from)
+			if !o.CountOnly {
+				res.Value = readScored(z, from, to, o.Range.Reverse)
 			}
 			return res
 		}

@@ -17,8 +17,9 @@ func runOnAnyType(v mvcc.View, o op.Op) (res op.Result, handled bool, err error)
 		if !o.Values || o.AtRev > 0 {
 			return op.Result{}, false, nil
 		}
-		if res, err = keys.GetRaw(v, o); err == nil {
-			err = flattenResult(v, o.Key, &res)
+		res, err = keys.GetRaw(v, o)
+		if err == nil {
+			err = flattenResult(v, o.Key, &res, int(o.FlatBytesMax))
 		}
 	case *op.Dump:
 		res, err = collection.Dump(v, o)
@@ -34,11 +35,17 @@ func runOnAnyType(v mvcc.View, o op.Op) (res op.Result, handled bool, err error)
 	return res, true, err
 }
 
-// flattenResult replaces the head of a collection in the result of GetRaw.
-func flattenResult(v mvcc.View, key []byte, res *op.Result) (err error) {
+// flattenResult replaces the head of a collection in the result of GetRaw. bytesMax is
+// op.GetRaw.FlatBytesMax.
+func flattenResult(v mvcc.View, key []byte, res *op.Result, bytesMax int) (err error) {
 	t := res.Key().Type
-	if size := collection.Size(t, res.Value); t.IsCollection() && size > collection.FlatBytesMax {
+	size := collection.Size(t, res.Value)
+	if t.IsCollection() && (size > collection.FlatBytesMax || bytesMax > 0 && size > bytesMax) {
 		res.SetKey(op.KeyResult{Type: t, Lease: res.Key().Lease, OmittedBytes: int64(size)})
+	}
+	if bytesMax > 0 && res.Key().OmittedBytes > 0 {
+		res.Value = nil
+		return nil
 	}
 	res.Value, err = collection.Flatten(v, key, t, res.Value)
 	return err
@@ -170,14 +177,14 @@ func (f *flattener) item(key []byte, it *op.Item) (err error) {
 func (f *flattener) revision(key []byte, res *op.Result) error {
 	t := res.Key().Type
 	if !collection.HasPages(t, res.Value) {
-		return flattenResult(mvcc.NewAt(f.r, f.at), key, res)
+		return flattenResult(mvcc.NewAt(f.r, f.at), key, res, 0)
 	}
 	v, err := f.view(key, res.TS, res.ExpireAt)
 	if err != nil || v == nil {
 		*res = op.Result{Status: op.Collected}
 		return err
 	}
-	return flattenResult(v, key, res)
+	return flattenResult(v, key, res, 0)
 }
 
 func (f *flattener) history(key []byte, res *op.Result) error {

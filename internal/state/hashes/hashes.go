@@ -15,6 +15,7 @@ package hashes
 import (
 	"bytes"
 	"errors"
+	"strconv"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
@@ -108,18 +109,35 @@ func get(h *collection.Hash, o *op.HashGet) op.Result {
 	}
 	size := uint64(0)
 	for i, field := range o.Fields {
-		value, found := h.Get(field)
-		if size += uint64(len(value)); size > o.MaxBytes {
+		value, found := valueOf(h, field, o.NoValues)
+		size += uint64(len(value))
+		if size > o.MaxBytes {
 			return op.Result{Status: op.TooLarge}
 		}
-		if res.Items[i].Deleted = !found; len(value) > 0 {
+		res.Items[i].Deleted = !found
+		if len(value) > 0 {
 			res.Items[i].Value = bytes.Clone(value)
 		}
 	}
-	if o.Whole {
+	switch {
+	case o.Whole && o.NoValues:
+		for field := range h.Fields() {
+			res.Value = AppendField(res.Value, field, nil)
+		}
+	case o.Whole:
+		h.Expect(h.Bytes())
 		for field, value := range h.All() {
 			res.Value = AppendField(res.Value, field, value)
 		}
 	}
 	return res
+}
+
+// valueOf returns the value of a field or, with length, its length in decimal.
+func valueOf(h *collection.Hash, field []byte, length bool) (value []byte, found bool) {
+	if !length {
+		return h.Get(field)
+	}
+	n, found := h.ValueLen(field)
+	return strconv.AppendInt(nil, int64(n), 10), found
 }

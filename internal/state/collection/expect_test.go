@@ -1,0 +1,75 @@
+package collection
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// longElements is the number of elements in these tests. Together they exceed replyReadBytesMax.
+const longElements = 20
+
+func longElement(i int) []byte { return long(500_000 + i) }
+
+func longList(t *testing.T) *memView {
+	v := newView()
+	do(t, v, UseList, func(l *List) {
+		for i := range longElements {
+			l.Insert(i, longElement(i))
+		}
+	})
+	return v
+}
+
+// Replicas of an older release read every element, and that decides whether an entry has room.
+func TestFindReadsOnlyElementsOfTheRightLength(t *testing.T) {
+	v := longList(t)
+	for rules, want := range map[op.ClusterVersion]int{op.V2: 1 + longElements, op.V3: 2} {
+		v.rules, v.work = rules, work{}
+		var found []int
+		do(t, v, UseList, func(l *List) { found = slices.Collect(l.Find(longElement(7), 0, l.Len(), true)) })
+		if !slices.Equal(found, []int{7}) || v.work.reads != want {
+			t.Errorf("version %s: found %v with %d reads, want %d reads", rules, found, v.work.reads, want)
+		}
+	}
+}
+
+func TestFieldsReadNoValues(t *testing.T) {
+	v := newView()
+	want := [][]byte{element(2), element(1), element(3)}
+	do(t, v, UseHash, func(h *Hash) {
+		for _, field := range want {
+			h.Set(field, longElement(0))
+		}
+	})
+	v.work = work{}
+	do(t, v, UseHash, func(h *Hash) {
+		if got := slices.Collect(h.Fields()); !slices.EqualFunc(got, want, bytes.Equal) {
+			t.Errorf("Fields: %q", got)
+		}
+		if got := slices.Collect(h.FieldRange(0, 1)); !slices.EqualFunc(got, want[1:2], bytes.Equal) {
+			t.Errorf("FieldRange: %q", got)
+		}
+	})
+	if v.work.reads != 1 {
+		t.Errorf("%d reads, want only that of the head", v.work.reads)
+	}
+}
+
+func TestLargeRangeIsRefusedFromTheStoredSize(t *testing.T) {
+	v := longList(t)
+	for from, want := range map[int]error{0: mvcc.ErrNoRoom, 1: mvcc.ErrNoRoom, 5: nil, longElements - 1: nil} {
+		v.work = work{}
+		_, err := UseList(v.next(), key, func(l *List) op.Result {
+			l.ExpectRange(from, l.Len())
+			return op.Result{}
+		})
+		if !errors.Is(err, want) || v.work.reads != 1 {
+			t.Errorf("from %d: %v after %d reads, want %v after 1", from, err, v.work.reads, want)
+		}
+	}
+}
