@@ -17,8 +17,7 @@ func directMulti(s *Session, x *execution) {
 		x.w.Error(errMultiInBegin)
 		return
 	}
-	s.txn.multi = &multiQueue{user: s.auth.entry.Load().User(), db: s.database()}
-	s.info.queued.Store(0)
+	s.txn.startMulti()
 	x.w.SimpleString("OK")
 }
 
@@ -76,14 +75,18 @@ func directExec(s *Session, x *execution) {
 		x.w.Error(errExecAbort)
 		return
 	}
+	if s.txn.replyExec(x, q, watched) {
+		s.info.db.Store(uint32(q.db))
+	}
+}
+
+// replyExec runs a queue, writes the reply of EXEC, and reports whether the queue has run.
+func (t *sessionTxn) replyExec(x *execution, q *multiQueue, watched []op.ReadVersion) bool {
+	s := t.s
 	mark, proto := x.w.Len(), x.w.Proto()
 	s.tracking.remember(q.requests...)
 	defer s.tracking.confirm(q.requests...)
-	done, err := s.txn.exec(x, q, watched)
-	if err == nil && done {
-		s.info.db.Store(uint32(q.db))
-		s.h.countQueued(q, s.h.Now().Sub(x.began))
-	}
+	done, err := t.exec(x, q, watched)
 	switch {
 	case err != nil:
 		x.w.Truncate(mark)
@@ -92,7 +95,10 @@ func directExec(s *Session, x *execution) {
 	case !done:
 		x.w.Truncate(mark)
 		x.w.NullArray()
+	default:
+		s.h.countQueued(q, s.h.Now().Sub(x.began))
 	}
+	return err == nil && done
 }
 
 // performQueued executes one request of a MULTI. A resp.Error becomes that request's reply.

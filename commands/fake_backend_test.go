@@ -104,6 +104,11 @@ func (f *fake) RunPipelined(ctx context.Context, _ *coord.Pipeline, ops []op.Op,
 	return f.Do(ctx, ops)
 }
 
+// RunSteps leaves every step to run alone.
+func (f *fake) RunSteps(context.Context, *coord.Pipeline, []coord.Step, bool) ([][]byte, error) {
+	return nil, nil
+}
+
 // Wait retries after every call of Do.
 func (f *fake) Wait(ctx context.Context, o *op.LockAcquire, done func(op.Outcome)) {
 	go func() { done(f.wait(ctx, o)) }()

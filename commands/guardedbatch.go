@@ -51,11 +51,11 @@ func (s *Session) addGuarded(x *execution, r *command.Request) bool {
 		return false
 	}
 	if b.guarded == nil {
-		b.first, b.guarded = x.args, &guardedBatch{guards: w.Guards, keys: map[string]bool{}}
+		b.guarded = &guardedBatch{guards: w.Guards, keys: map[string]bool{}}
 	}
 	b.guarded.keys[string(w.Write.Target().Key)] = true
 	b.guarded.bytes += op.Size(w.Write)
-	b.requests = append(b.requests, *r)
+	b.requests, b.lines = append(b.requests, *r), append(b.lines, batchedLine{commandLine: s.txn.command})
 	return true
 }
 

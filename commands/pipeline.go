@@ -14,10 +14,12 @@ import (
 // batch holds pipelined requests that will be executed in one Backend call.
 type batch struct {
 	requests []command.Request
-	first    [][]byte // the command line of the first request, for the slow log
+	lines    []batchedLine // of each request
 	ops      []op.Op
 	reads    int  // read operations in ops; each can return a whole value
 	closed   bool // a later operation must wait for a local request in the batch
+	// transactions counts the requests that need more than one operation. See pipeline_steps.go.
+	transactions int
 	// guarded is set if the requests are guarded writes. They have no ops.
 	guarded *guardedBatch
 	order   coord.Pipeline
@@ -30,12 +32,13 @@ func (s *Session) add(x *execution, r command.Request) {
 	if (r.Lease != nil || s.batch.guarded != nil) && s.addGuarded(x, &r) {
 		return
 	}
-	alone := r.Block != nil || r.Run != nil || len(r.Ops) > 1
+	transaction := runsAlone(&r) && s.joinsBatch(&r)
+	alone := runsAlone(&r) && !transaction
 	var received time.Time // The client may also leave during a slow earlier command.
 	if r.Block != nil {
 		received = time.Now()
 	}
-	if alone || len(r.Ops) > 0 && s.batch.closed {
+	if alone || (transaction || len(r.Ops) > 0) && s.batch.closed {
 		s.flush(x)
 	}
 	if alone && s.inDoubt {
@@ -49,11 +52,16 @@ func (s *Session) add(x *execution, r command.Request) {
 		s.perform(x, &r)
 		return
 	}
+	s.append(x, batchedLine{commandLine{r.Row, x.args, s.txn.command.db}, nil}, r)
+}
+
+// append adds a request to the batch, and flushes the batch if nothing may follow.
+func (s *Session) append(x *execution, line batchedLine, r command.Request) {
 	b, l := &s.batch, &s.h.Limits
-	if len(b.requests) == 0 {
-		b.first = x.args
+	b.requests, b.lines = append(b.requests, r), append(b.lines, line)
+	if runsAlone(&r) {
+		b.transactions++
 	}
-	b.requests = append(b.requests, r)
 	for _, o := range r.Ops {
 		b.ops = append(b.ops, o)
 		if o.ReadOnly() {
@@ -120,20 +128,32 @@ func (s *Session) flush(x *execution) {
 	if len(b.requests) == 0 {
 		return
 	}
-	s.tracking.remember(b.requests...)
-	if b.guarded != nil && !s.inDoubt {
-		s.runGuardedBatch(x, b.requests)
+	if b.transactions > 0 {
+		s.runTransactions(x)
 	} else {
-		s.runBatch(x, b.requests, b.ops)
+		s.runPlain(x, b.lines[0].args, b.requests, b.ops)
 	}
-	s.tracking.confirm(b.requests...)
-	s.recordCalls(x, b.first, b.requests...)
 	b.order.EndBatch()
 	b.closed = false
 	clear(b.requests)
+	clear(b.lines)
 	clear(b.ops)
-	b.requests, b.first, b.ops, b.reads, b.guarded = b.requests[:0], nil, b.ops[:0], 0, nil
+	b.requests, b.lines, b.ops = b.requests[:0], b.lines[:0], b.ops[:0]
+	b.reads, b.transactions, b.guarded = 0, 0, nil
 	s.sendIfLarge(x)
+}
+
+// runPlain executes requests of the batch that are not transactions. first is the command line of the
+// first one.
+func (s *Session) runPlain(x *execution, first [][]byte, requests []command.Request, ops []op.Op) {
+	s.tracking.remember(requests...)
+	if s.batch.guarded != nil && !s.inDoubt {
+		s.runGuardedBatch(x, requests)
+	} else {
+		s.runBatch(x, requests, ops)
+	}
+	s.tracking.confirm(requests...)
+	s.recordCalls(x, first, requests...)
 }
 
 // runBatch executes requests of at most one operation each and writes their replies. The backend runs

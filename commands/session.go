@@ -35,7 +35,7 @@ type Session struct {
 
 	directExecution *execution  // set while a direct command runs
 	replyMode       *replyMode  // non-nil after CLIENT REPLY OFF or SKIP
-	shipped         *shippedRun // non-nil if the session only executes a command of another node
+	shipped         *shippedRun // non-nil during a command of another node, or a step
 	monitoring      bool        // in MONITOR mode
 	inDoubt         bool        // a command among those that Serve received has ended with UNCERTAIN
 	closing         bool        // the connection closes after the pending replies
@@ -167,6 +167,9 @@ func (s *Session) dispatch(x *execution) {
 // the interactive transaction or the batch.
 func (s *Session) execute(x *execution, row *command.Row) {
 	s.txn.command = commandLine{row, x.args, s.database()}
+	if row.Direct != nil && s.batchDirect(x, row) {
+		return
+	}
 	if row.Direct != nil {
 		s.flush(x)
 		if s.inDoubt && row.Name == "exec" {
@@ -216,9 +219,14 @@ func (s *Session) reject(x *execution, err string) {
 		s.flush(x)
 		s.txn.discardMulti()
 		s.txn.releaseEnded()
-		err = "EXECABORT Transaction discarded because of: " + strings.TrimPrefix(err, "ERR ")
+		err = discardedBecause(err)
 	}
 	s.add(x, command.Request{Err: err})
+}
+
+// discardedBecause returns the reply to an EXEC that was refused with an error.
+func discardedBecause(err string) string {
+	return "EXECABORT Transaction discarded because of: " + strings.TrimPrefix(err, "ERR ")
 }
 
 func (s *Session) parse(line commandLine) command.Request {

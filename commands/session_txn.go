@@ -84,6 +84,11 @@ func (t *sessionTxn) abortQueue(x *execution, text string) {
 	t.s.add(x, command.Request{Err: text})
 }
 
+func (t *sessionTxn) startMulti() {
+	t.multi = &multiQueue{user: t.s.auth.entry.Load().User(), db: t.s.database()}
+	t.s.info.queued.Store(0)
+}
+
 func (t *sessionTxn) discardMulti() {
 	t.multi, t.watched = nil, nil
 	t.s.info.queued.Store(-1)

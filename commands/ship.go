@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script"
 	"kahuna/txn/coord"
 )
 
@@ -108,10 +109,12 @@ func (h *Handler) decodeShipment(b []byte) (m shipment, ok bool) {
 	return m, d.End() == nil && len(m.lines) > 0 && (m.proto == resp.RESP2 || m.proto == resp.RESP3)
 }
 
-// shippedRun is the state of a session that executes a shipment.
+// shippedRun is the state of a session that executes a shipment. A step of the session's own pipeline runs
+// in the same way, and runs alone if it is declined.
 type shippedRun struct {
 	shipment
 	requests []command.Request
+	local    bool // it is such a step
 	declined bool
 }
 
@@ -138,14 +141,12 @@ func (h *Handler) Execute(ctx context.Context, encoded []byte) func(tx coord.Doe
 		run.requests = append(run.requests, s.parse(l))
 	}
 	s.shipped = run
-	return func(tx coord.Doer) ([]byte, error) {
-		ctx, cancel := context.WithTimeout(ctx, shippedRunMax)
-		defer cancel()
-		return run.attempt(ctx, s, tx)
-	}
+	return func(tx coord.Doer) ([]byte, error) { return run.attempt(ctx, s, tx) }
 }
 
 func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (reply []byte, err error) {
+	ctx, cancel := context.WithTimeout(ctx, shippedRunMax)
+	defer cancel()
 	w := &resp.Writer{}
 	w.SetProto(r.proto)
 	c := s.TxnCall(w, tx)
@@ -153,10 +154,15 @@ func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (
 	if r.multi {
 		w.Array(len(r.requests))
 		for i := 0; i < len(r.requests) && err == nil && w.Len() <= shippedReplyBytesMax; i++ {
+			mark := w.Len()
 			err = performQueued(ctx, c, &r.requests[i])
+			r.requests[i].Failed = command.IsError(w, mark)
 		}
 	} else {
 		err = c.Perform(ctx, &r.requests[0])
+	}
+	if r.local && errors.Is(err, script.ErrLimit) { // A script that was killed must not run again.
+		err = resp.Error(command.ErrorText(err))
 	}
 	user, refused := err.(resp.Error)
 	if refused {

@@ -78,6 +78,26 @@ func (w Writer) replaceAll(n op.Name, p *pipelined, last op.Timestamp) (err erro
 	return nil
 }
 
+// PipelinedResolveBytes replaces the last result of Admit if the value of a write holds the encoded writes
+// of a pipeline. It returns op.ErrMalformed if it does not.
+func PipelinedResolveBytes(r Reader, write *op.Write) (int, error) {
+	cur, _, err := load(r, write.Name)
+	if err != nil {
+		return 0, err
+	}
+	writes, err := op.DecodePipelinedWrites(write.Value)
+	if err != nil || len(writes) == 0 {
+		return 0, op.ErrMalformed
+	}
+	p := pipelined{base: cur, writes: writes}
+	return p.resolveBytes(write.Name, len(write.Value)), nil
+}
+
+// PutPipelinedIntent is PutIntent for such a write.
+func (w Writer) PutPipelinedIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write op.Write) error {
+	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: write, format: pipelinedFormat})
+}
+
 // resolvePipelined commits the intent of a pipeline. cur is the current record of its name.
 func (w Writer) resolvePipelined(i *intent, cur stored, at op.Timestamp) (err error) {
 	encoded := i.write.Value

@@ -32,7 +32,10 @@ func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 	}
 	for i := range o.Writes {
 		prewriteBytes, resolved, err := mvcc.Admit(w.Batch, o.Txn, since, o.Primary, &o.Writes[i])
-		if errors.Is(err, mvcc.ErrConflict) {
+		if err == nil && o.Pipelined {
+			resolved, err = mvcc.PipelinedResolveBytes(w.Batch, &o.Writes[i])
+		}
+		if errors.Is(err, mvcc.ErrConflict) || err == op.ErrMalformed {
 			return op.Result{Status: op.Conflict}, nil
 		}
 		if err != nil {
@@ -43,8 +46,12 @@ func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 	if w.Fits != nil && !w.Fits(max(bytes, largest)) {
 		return op.Result{}, mvcc.ErrNoRoom
 	}
+	put := w.PutIntent
+	if o.Pipelined {
+		put = w.PutPipelinedIntent
+	}
 	for _, write := range o.Writes {
-		if err := w.PutIntent(now, o.Txn, o.Primary, write); err != nil {
+		if err := put(now, o.Txn, o.Primary, write); err != nil {
 			return op.Result{}, err
 		}
 	}

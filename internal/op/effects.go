@@ -48,6 +48,11 @@ type Effects struct {
 	Writes   []Write
 	Request  RequestID
 	Reply    []byte
+	// Steps, if set, divides Writes among separate commands of a pipeline, by their number of writes. Each
+	// gets its own timestamp and versions. Nothing is applied unless all timestamps are below Before, if
+	// that is not 0.
+	Steps  []uint32  `op:"optional"`
+	Before Timestamp `op:"optional"`
 }
 
 func (*Effects) Kind() Kind { return KindEffects }
@@ -58,7 +63,7 @@ func (o *Effects) Target() Name {
 	return firstSeen(o.Versions)
 }
 func (o *Effects) size() int {
-	n := headBytes + seenSize(o.Versions) + len(o.Reply)
+	n := headBytes + seenSize(o.Versions) + len(o.Reply) + 5*len(o.Steps)
 	for i := range o.Digests {
 		n += nameSize(o.Digests[i].Name) + len(o.Digests[i].Digest)
 	}
@@ -76,6 +81,14 @@ func (o *Effects) wire(w *wire) {
 	list(w, &o.Writes, w.write)
 	w.requestID(&o.Request)
 	w.bytes(&o.Reply)
+}
+func (o *Effects) options(w *wire) {
+	if w.option(1, V3, len(o.Steps) > 0) {
+		list(w, &o.Steps, w.uint32)
+	}
+	if w.option(2, V3, o.Before != 0) {
+		w.time(&o.Before)
+	}
 }
 
 // CancelRequest makes sure that the Effects of a request are not applied from now on. It is sent to

@@ -144,6 +144,9 @@ func MultiOf(o Op) *Multi {
 // Timestamps returns the number of timestamps that o needs. A Multi needs one per operation, and the
 // commit of a pipeline one per command in all partitions.
 func Timestamps(o Op) int {
+	if e, ok := o.(*Effects); ok {
+		return max(1, len(e.Steps))
+	}
 	m := MultiOf(o)
 	if m == nil {
 		return 1
@@ -216,6 +219,8 @@ type Prewrite struct {
 	AtPrimary bool
 	Deadline  Timestamp
 	Names     []Name // with AtPrimary, all written keys in all partitions, or UnlistedIntents
+	// Pipelined means that each Value holds the result of EncodePipelinedWrites.
+	Pipelined bool `op:"optional"`
 }
 
 func (*Prewrite) Kind() Kind { return KindPrewrite }
@@ -241,6 +246,7 @@ func (o *Prewrite) wire(w *wire) {
 	w.time(&o.Deadline)
 	list(w, &o.Names, w.name)
 }
+func (o *Prewrite) options(w *wire) { w.flag(1, V3, &o.Pipelined) }
 
 // PrewriteSince is the Prewrite of a transaction whose snapshot has advanced since its start. A
 // version conflicts if it is newer than Snapshot, rather than newer than Txn.

@@ -3,15 +3,16 @@ package workload
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"kahuna/internal/op"
 	"kahuna/tests/checker"
 )
 
-// Pipelines sends pipelined writes of keys in any partitions, while a connection to another node reads
-// them in reverse. It needs Conns. Nodes of cluster versions below 3 do not keep the order, so it
-// does nothing there.
+// Pipelines sends pipelined writes of keys in any partitions, some as scripts and MULTI blocks, while a
+// connection to another node reads them in reverse. It needs Conns. Nodes of cluster versions below 3
+// do not keep the order, so it does nothing there.
 type Pipelines struct {
 	w *Workload
 
@@ -33,11 +34,14 @@ func (x *Pipelines) Step(c *Client) {
 	}
 	var p checker.Pipeline
 	var writes, reads, versions [][]string
+	var ends []int // the index of the last command of each write
+	forms := 1 + 2*c.Rng.IntN(2)
 	prefix := c.Unique("order." + x.w.prefix) // outside the prefix of the workload's change feed
 	for i := range 2 + c.Rng.IntN(10) {
 		key := fmt.Sprintf("%s.%d", prefix, i)
 		p.Writes = append(p.Writes, checker.PipelinedWrite{Key: key})
-		writes = append(writes, command("SET", key, "v", "PX", 600_000))
+		writes = append(writes, pipelinedWrite(key, c.Rng.IntN(forms))...)
+		ends = append(ends, len(writes)-1)
 		reads = append(reads, command("EXISTS", key))
 		versions = append(versions, command("KGET", key, "META"))
 	}
@@ -49,8 +53,14 @@ func (x *Pipelines) Step(c *Client) {
 	replies, end := c.conn().send(writes...)
 	close(written)
 	reading.Wait()
-	for i, r := range replies {
-		outcome := c.conn().classify("SET", r)
+	for i, at := range ends {
+		if at >= len(replies) {
+			break
+		}
+		outcome := Rejected // EXEC behind an uncertain command
+		if !strings.HasPrefix(replies[at].Err(), "EXECABORT Transaction discarded because of: TRYAGAIN") {
+			outcome = c.conn().classify("SET", replies[at])
+		}
 		p.Writes[i].Acked, p.Writes[i].Rejected = outcome == Acked, outcome == Rejected
 		if outcome != Acked {
 			end = outcome
@@ -67,6 +77,18 @@ func (x *Pipelines) Step(c *Client) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.found = append(x.found, checker.Order(p)...)
+}
+
+// pipelinedWrite returns the commands that create a key in one of three forms.
+func pipelinedWrite(key string, form int) [][]string {
+	set := command("SET", key, "v", "PX", 600_000)
+	switch form {
+	case 1:
+		return [][]string{command("EVAL", "return redis.call('SET', KEYS[1], 'v', 'PX', 600000)", 1, key)}
+	case 2:
+		return [][]string{{"MULTI"}, set, {"EXEC"}}
+	}
+	return [][]string{set}
 }
 
 // readUntil repeats a pipeline of EXISTS until stop is closed, and returns the results in reverse.

@@ -48,9 +48,14 @@ type commit struct {
 // staged pages and the tombstones of expired names, then none is newer than early. Otherwise early is 0.
 func newCommit(ctx context.Context, t *tx, early op.Timestamp) *commit {
 	p := &commit{t: t, ctx: ctx, record: txnRecord{c: t.c, id: t.start}, since: max(t.snap, early)}
+	intent := (*name).write
+	if t.steps != nil {
+		intents := t.steps.intents()
+		intent = func(n *name) op.Write { return intents[n] }
+	}
 	for _, n := range t.set.order {
 		if n.written {
-			p.writes = append(p.writes, n.write())
+			p.writes = append(p.writes, intent(n))
 			p.record.names = append(p.record.names, n.id)
 		}
 		// A prewrite detects newer versions, but not that a tombstone was collected. Revisions then
@@ -80,10 +85,12 @@ func (p *commit) prepare() (op.Timestamp, error) {
 	if err := p.prewrite(); err != nil {
 		return 0, err
 	}
-	at, err := p.t.c.router.Now(p.ctx, 1)
+	count := p.t.steps.timestamps()
+	first, err := p.t.c.router.Now(p.ctx, count)
 	if err != nil {
 		return 0, err
 	}
+	at := first + op.Timestamp(count) - 1
 	if p.t.set.expiresBy(at) {
 		return 0, ErrConflict
 	}
@@ -168,7 +175,7 @@ func (p *commit) prewriteOps(writes []op.Write, record *op.Prewrite) (ops []op.O
 }
 
 func (p *commit) prewriteOp(o op.Prewrite) op.Op {
-	o.Txn, o.Primary = p.t.start, p.record.primary
+	o.Txn, o.Primary, o.Pipelined = p.t.start, p.record.primary, p.t.steps != nil
 	if p.since != p.t.start {
 		return &op.PrewriteSince{Prewrite: o, Snapshot: p.since}
 	}

@@ -25,6 +25,8 @@
 // Transactions whose operations are known in advance (EXEC) need neither a snapshot nor validation:
 // see direct.go.
 //
+// The transactions of one pipeline share a commit: see steps.go.
+//
 // Interactive transactions (Tx) use the protocol above, one step at a time. A pessimistic one also
 // takes advisory locks on what it touches, and may advance its snapshot. S is then the timestamp of
 // the last advance, at which all its reads were validated.

@@ -19,6 +19,8 @@ type Job struct {
 	// Encode, if not nil, describes the transaction to the Executor of another node. It returns nil
 	// if the transaction can only run here.
 	Encode func() []byte
+
+	ofSteps bool // Run and Encode are those of a stepGroup
 }
 
 // Outcome is how a Job ended.

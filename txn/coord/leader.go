@@ -152,7 +152,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	o, records := t.leader.effects(done)
 	if len(records) > 0 {
 		o.Request = l.request
-		if len(l.reply) <= recordedReplyBytes {
+		if len(l.reply) <= recordedReplyBytes || l.job.ofSteps && len(l.reply) <= shippedGroupBytesMax {
 			o.Reply = l.reply
 		}
 	}
@@ -267,20 +267,31 @@ func (l *leaderRun) validate(ctx context.Context, seen []op.ReadVersion) (readAt
 // effects returns the reads of the transaction and, if it commits, its writes together with the
 // versions that they create.
 func (a *atLeader) effects(commits bool) (o *op.Effects, records []mvcc.Record) {
-	o = &a.reads
-	now := a.t.clock()
-	for _, n := range a.t.set.order {
-		if !n.written || !commits {
-			continue
+	t, o := a.t, &a.reads
+	now := t.clock()
+	if !commits {
+		return o, nil
+	}
+	if t.steps != nil && t.steps.writes > 0 {
+		o.Before = t.set.firstExpiry()
+		return o, t.steps.effects(o, now)
+	}
+	for _, n := range t.set.order {
+		if n.written {
+			records = appendEffect(o, records, n.write(), n.next, now)
 		}
-		w, r := n.write(), n.next
-		r.TS = now
-		if w.KeepRev {
-			w.Value = nil
-		}
-		o.Writes, records = append(o.Writes, w), append(records, r)
 	}
 	return o, records
+}
+
+// appendEffect adds a write to o, and the version that it creates to records.
+func appendEffect(o *op.Effects, records []mvcc.Record, w op.Write, r mvcc.Record, now op.Timestamp) []mvcc.Record {
+	r.TS = now
+	if w.KeepRev {
+		w.Value = nil
+	}
+	o.Writes = append(o.Writes, w)
+	return append(records, r)
 }
 
 // readNames reads names into the working set.
@@ -358,35 +369,21 @@ func (a *atLeader) readCurrent(ctx context.Context, id op.Name) (mvcc.Record, bo
 	}
 }
 
-// admit returns an error if an operation cannot run on the leader's state as it is.
-func (a *atLeader) admit(o op.Op) error {
-	switch o := o.(type) {
-	case *op.Version:
-		return a.t.NeedTimestamps()
-	case *op.Set:
-		if o.Cond == op.IfTimestamp {
-			return a.t.NeedTimestamps()
-		}
-	case *op.Delete:
-		if o.Cond == op.IfTimestamp {
-			return a.t.NeedTimestamps()
-		}
-	}
-	if op.Is(o, op.Standalone) || op.Size(o) > a.t.c.o.BytesMax {
-		return errDeclined
-	}
-	return nil
-}
-
 // NeedTimestamps must be called before a read whose commit timestamp matters to the caller. Its
 // error must end the attempt.
 func (t *tx) NeedTimestamps() error {
-	if t.err == nil && t.leader != nil && !t.leader.applied {
+	switch {
+	case t.err != nil:
+	case t.steps != nil && t.steps.writes > 0:
+		t.err = errEndsGroup
+	case t.leader != nil && !t.leader.applied:
 		t.err = errNeedsApplied
 	}
 	return t.err
 }
 
-// LocalTime returns the transaction's estimate of the current timestamp, if it runs at the leader.
-// Other transactions wait for it there, so it should not ask the oracle.
-func (t *tx) LocalTime() (now op.Timestamp, ok bool) { return t.clock(), t.leader != nil }
+// LocalTime returns the transaction's estimate of the current timestamp, if it runs at the leader or is
+// a group. Other commands wait for it then, so it should not ask the oracle.
+func (t *tx) LocalTime() (now op.Timestamp, ok bool) {
+	return t.clock(), t.leader != nil || t.steps != nil
+}

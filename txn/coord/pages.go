@@ -156,6 +156,9 @@ func (t *tx) flushBuffer(ctx context.Context) error {
 
 // BeginStaging implements collection.Remote.
 func (v view) BeginStaging() (op.Timestamp, error) {
+	if v.t.steps != nil {
+		return 0, errEndsGroup
+	}
 	if v.t.leader != nil {
 		return 0, errDeclined
 	}

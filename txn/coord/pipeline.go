@@ -30,6 +30,10 @@ type Pipeline struct {
 	// down has the errors of the partitions that did not respond during the current batch. An entry
 	// for the meta group means that the oracle did not, which prevents groups.
 	down map[uint32]error
+	// stepLimit is limit for the groups of RunSteps.
+	stepLimit float64
+	// separateSteps is set after such a group has failed during the current batch.
+	separateSteps bool
 }
 
 const (
@@ -44,7 +48,7 @@ const (
 )
 
 // EndBatch forgets which partitions were unavailable.
-func (p *Pipeline) EndBatch() { p.down = nil }
+func (p *Pipeline) EndBatch() { p.down, p.separateSteps = nil, false }
 
 func (p *Pipeline) markDown(id uint32, err error) {
 	if p.down == nil {

@@ -25,7 +25,7 @@ func (c *Coordinator) Serve(execute Executor) {
 		if err != nil {
 			return declined, nil
 		}
-		run := execute(ctx, command)
+		run := j.shipped(ctx, execute, command)
 		if run == nil {
 			return declined, nil
 		}
@@ -53,10 +53,19 @@ func (c *Coordinator) Serve(execute Executor) {
 	})
 }
 
+// shipped returns the function that makes one attempt at a decoded job, or nil.
+func (j *Job) shipped(ctx context.Context, execute Executor, command []byte) func(Doer) ([]byte, error) {
+	if j.ofSteps {
+		return executeSteps(ctx, execute, command)
+	}
+	return execute(ctx, command)
+}
+
 // ShippedBytesMax is the size of the largest job that is sent to another node.
 const ShippedBytesMax = 1 << 20
 
-// encodeJob returns nil for a job that cannot be shipped.
+// encodeJob returns the keys, an op.Multi with the watches, and the command. A group of steps has an
+// op.Pipeline in place of the op.Multi. The result is nil for a job that cannot be shipped.
 func encodeJob(j *Job, keys [][]byte) []byte {
 	if j.Encode == nil {
 		return nil
@@ -69,7 +78,11 @@ func encodeJob(j *Job, keys [][]byte) []byte {
 	for _, key := range keys {
 		b = codec.AppendBytes(b, key)
 	}
-	b = append(op.Append(b, &op.Multi{Watches: j.Watches}), command...)
+	var header op.Op = &op.Multi{Watches: j.Watches}
+	if j.ofSteps {
+		header = &op.Pipeline{}
+	}
+	b = append(op.Append(b, header), command...)
 	if len(b) > ShippedBytesMax {
 		return nil
 	}
@@ -83,10 +96,13 @@ func decodeJob(b []byte) (j *Job, command []byte, err error) {
 		j.Keys = append(j.Keys, d.Bytes())
 	}
 	o, command, err := op.Decode(d.Rest())
-	watches, ok := o.(*op.Multi)
-	if !ok {
+	switch header := o.(type) {
+	case *op.Multi:
+		j.Watches = header.Watches
+	case *op.Pipeline:
+		j.ofSteps = true
+	default:
 		return nil, nil, errors.Join(op.ErrMalformed, err)
 	}
-	j.Watches = watches.Watches
 	return j, command, nil
 }

@@ -20,6 +20,7 @@ type tx struct {
 	rules   op.ClusterVersion // the cluster version when the transaction began
 	set     workingSet
 	leader  *atLeader    // nil unless the transaction runs at the leader
+	steps   *stepLog     // nil unless the transaction is a group of steps
 	locks   *lockSet     // nil unless pessimistic
 	token   op.Timestamp // timestamp of the last write to a lock or sequence, or 0
 	changes uint64       // number of operations that have changed a key
@@ -73,11 +74,37 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
+// admit returns an error if an operation cannot run at the leader or in a group, and t does.
+func (t *tx) admit(o op.Op) error {
+	switch {
+	case t.leader == nil && t.steps == nil:
+		return nil
+	case needsTimestamps(o):
+		return t.NeedTimestamps()
+	case t.steps != nil && op.Is(o, op.Standalone):
+		return errEndsGroup
+	case t.leader != nil && (op.Is(o, op.Standalone) || op.Size(o) > t.c.o.BytesMax):
+		return errDeclined
+	}
+	return nil
+}
+
+// needsTimestamps reports whether the result of an operation depends on the commit timestamp of its key.
+func needsTimestamps(o op.Op) bool {
+	switch o := o.(type) {
+	case *op.Version:
+		return true
+	case *op.Set:
+		return o.Cond == op.IfTimestamp
+	case *op.Delete:
+		return o.Cond == op.IfTimestamp
+	}
+	return false
+}
+
 func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
-	if t.leader != nil {
-		if err := t.leader.admit(o); err != nil {
-			return op.Result{}, err
-		}
+	if err := t.admit(o); err != nil {
+		return op.Result{}, err
 	}
 	switch o := o.(type) {
 	case *op.Scan:
@@ -238,6 +265,9 @@ func (t *tx) touchAll(ctx context.Context, ids []op.Name) error {
 
 // readNames reads names into the working set with one request.
 func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
+	if t.steps != nil && slices.ContainsFunc(fresh, func(id op.Name) bool { return !writtenAsEffects(id.Space) }) {
+		return errEndsGroup
+	}
 	if t.leader != nil {
 		return t.leader.readNames(ctx, fresh)
 	}

@@ -30,6 +30,9 @@ func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
 	if err != nil {
 		return mvcc.Record{}, false, err
 	}
+	if n.written && !n.changed() {
+		v.t.set.expireAt(n.next.ExpireAt) // The version of an earlier step must be live for this one.
+	}
 	if n.written {
 		if n.next.Deleted {
 			return mvcc.Record{Rev: n.next.Rev}, false, nil
@@ -60,7 +63,7 @@ func (v view) Put(id op.Name, r mvcc.Record) (mvcc.Record, error) {
 	if err != nil {
 		return mvcc.Record{}, err
 	}
-	r.TS, r.Rev, r.Deleted = v.t.start, n.record.Rev+1, false
+	r.TS, r.Rev, r.Deleted = v.t.start, n.base().Rev+1, false
 	return r, v.t.set.write(n, r)
 }
 
@@ -88,7 +91,7 @@ func (v view) DeleteWithValue(id op.Name, value []byte) error {
 // Pending implements mvcc.Annotator.
 func (v view) Pending(id op.Name) mvcc.Record {
 	n := v.t.set.names[keyOf(id)]
-	if n == nil || !n.written {
+	if n == nil || !n.changed() {
 		return mvcc.Record{}
 	}
 	return n.next
@@ -102,10 +105,10 @@ func (v view) delete(id op.Name, value []byte) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if n.written && n.seen.TS == 0 && id.Space != op.SpaceKey {
+	if n.written && n.sealed == nil && n.seen.TS == 0 && id.Space != op.SpaceKey {
 		v.t.set.unwrite(n)
 		return 0, nil
 	}
-	next := mvcc.Record{TS: v.t.start, Rev: n.record.Rev + 1, Deleted: true, Type: n.record.Type, Value: value}
+	next := mvcc.Record{TS: v.t.start, Rev: n.base().Rev + 1, Deleted: true, Type: n.base().Type, Value: value}
 	return next.Rev, v.t.set.write(n, next)
 }

@@ -41,7 +41,21 @@ type name struct {
 	undoable bool        // the undo log of the current step has it
 	next     mvcc.Record // pending write
 	events   op.Events   // keyspace events of the pending write
+	// sealed is the version that an earlier step of a group has written, or nil. next equals it until the
+	// running step writes the name.
+	sealed *mvcc.Record
 }
+
+// base returns the version that the pending write replaces.
+func (n *name) base() *mvcc.Record {
+	if n.sealed != nil {
+		return n.sealed
+	}
+	return &n.record
+}
+
+// changed reports whether the name has a pending write that is not sealed.
+func (n *name) changed() bool { return n.written && (n.sealed == nil || n.undoable) }
 
 // nameBytes is the approximate memory overhead of a name or a range.
 const nameBytes = 256
@@ -49,7 +63,7 @@ const nameBytes = 256
 // write returns the content of the name's intent.
 func (n *name) write() op.Write {
 	return op.Write{Name: n.id, Type: n.next.Type, Value: n.next.Value, Deleted: n.next.Deleted, NoRev: n.next.NoRev,
-		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.record.Rev, Lease: n.next.Lease, Events: n.events}
+		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.base().Rev, Lease: n.next.Lease, Events: n.events}
 }
 
 func keyOf(id op.Name) string { return string(storage.AppendCurrent(nil, id)) }
@@ -229,13 +243,17 @@ func (s *workingSet) keys() [][]byte {
 // expiresBy reports whether something that the transaction read expires at or before the commit
 // timestamp.
 func (s *workingSet) expiresBy(commit op.Timestamp) bool {
-	if s.earliestExpiry > 0 && s.earliestExpiry <= commit {
-		return true
-	}
+	at := s.firstExpiry()
+	return at > 0 && at <= commit
+}
+
+// firstExpiry returns the first timestamp at which something that the transaction read expires, or 0.
+func (s *workingSet) firstExpiry() op.Timestamp {
+	first := s.earliestExpiry
 	for _, n := range s.order {
-		if n.seen.Live && n.record.ExpireAt > 0 && n.record.ExpireAt <= commit {
-			return true
+		if at := n.record.ExpireAt; n.seen.Live && at > 0 && (first == 0 || at < first) {
+			first = at
 		}
 	}
-	return false
+	return first
 }

@@ -183,6 +183,17 @@ func (c *Cache) reserveSave(sha string) bool {
 	return true
 }
 
+// Saved reports whether a script is cached on this node and needs no save to the store.
+func (c *Cache) Saved(sha string) bool {
+	if c.Get(sha) == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.bySHA[sha]
+	return e != nil && (c.store == nil || e.Value.(*cached).saved)
+}
+
 // markUnsaved records that a save failed.
 func (c *Cache) markUnsaved(sha string) {
 	c.mu.Lock()

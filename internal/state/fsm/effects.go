@@ -27,15 +27,16 @@ func (a *applier) applyEffects(b *entryBatch, o *op.Effects, ts op.Timestamp) (o
 	if known, is, err := a.recorded(b, o.Request); err != nil || is {
 		return known, err
 	}
+	last := ts + op.Timestamp(op.Timestamps(o)) - 1
+	if o.Before != 0 && last >= o.Before {
+		return op.Result{}, nil
+	}
 	a.work.Reset(b, ts)
 	if same, err := a.unchanged(o); err != nil || !same {
 		return op.Result{}, err
 	}
-	for i := range o.Writes {
-		if err := a.replay(&o.Writes[i]); err != nil {
-			return op.Result{}, err
-		}
-		a.work.SetEvents(o.Writes[i].Name, o.Writes[i].Events)
+	if err := a.replaySteps(o, last); err != nil {
+		return op.Result{}, err
 	}
 	if err := a.work.Flush(b.writer); err != nil {
 		return op.Result{}, err
@@ -58,6 +59,35 @@ func (a *applier) unchanged(o *op.Effects) (bool, error) {
 		}
 	}
 	return true, nil
+}
+
+// replaySteps writes the versions of o, of which the last ones get the timestamp last.
+func (a *applier) replaySteps(o *op.Effects, last op.Timestamp) error {
+	if len(o.Steps) == 0 {
+		return a.replayAll(o.Writes)
+	}
+	writes := o.Writes
+	for i, count := range o.Steps {
+		behind, n := len(o.Steps)-1-i, min(int(count), len(writes))
+		a.work.BeginCommand(last - op.Timestamp(behind))
+		if err := a.replayAll(writes[:n]); err != nil {
+			return err
+		}
+		a.work.EndCommand(uint32(behind))
+		writes = writes[n:]
+	}
+	a.work.EndPipeline(last)
+	return nil
+}
+
+func (a *applier) replayAll(writes []op.Write) error {
+	for i := range writes {
+		if err := a.replay(&writes[i]); err != nil {
+			return err
+		}
+		a.work.SetEvents(writes[i].Name, writes[i].Events)
+	}
+	return nil
 }
 
 func (a *applier) replay(w *op.Write) error {

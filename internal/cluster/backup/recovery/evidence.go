@@ -22,8 +22,8 @@ type transaction struct {
 	primary    op.Name   // It is zero if it is not known.
 	names      []op.Name // The keys that got intents, if they are known. See op.Unlisted.
 	hasRecord  bool
-	// pipelined is set if the transaction is an op.Pipeline, which has versions below its commit
-	// timestamp too.
+	// pipelined is set if the transaction commits several commands of a pipeline. It has versions below
+	// its commit timestamp too.
 	pipelined bool
 	intents   []op.Intent // Those that are unresolved.
 }
@@ -146,9 +146,9 @@ func (ev *evidence) addLog(ctx context.Context, r mvcc.Reader, rep *replica) err
 func (ev *evidence) addOp(r mvcc.Reader, o op.Op, ts op.Timestamp) {
 	switch o := o.(type) {
 	case *op.Prewrite:
-		ev.describe(o.Txn, o.Primary, o.Names)
+		ev.describe(o.Txn, o.Primary, o.Names).pipelined = o.Pipelined
 	case *op.PrewriteSince:
-		ev.describe(o.Txn, o.Primary, o.Names)
+		ev.describe(o.Txn, o.Primary, o.Names).pipelined = o.Pipelined
 	case *op.Prepare:
 		ev.describe(o.Txn, o.Primary, nil).pipelined = o.Behind() != nil
 	case *op.CommitMulti:
