@@ -5,11 +5,11 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"regexp"
 	"slices"
 	"strings"
 
 	"kahuna/commands/command"
+	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -118,7 +118,7 @@ func joinFlags(settings []command.Setting, peers []string) (flags string) {
 				flags += " --" + s.Name + " :" + port
 			}
 		case "requirepass-file", "backup-encryption-key-file": // The value is empty if the secret was given directly.
-			flags += " --" + s.Name + " " + shellWord(cmp.Or(s.Value, "SECRET-FILE"))
+			flags += " --" + s.Name + " " + text.ShellWord(cmp.Or(s.Value, "SECRET-FILE"))
 		case "listen-tls", "cluster-listen-tls", "admin-listen-tls":
 			if s.Value == "true" {
 				flags += " --" + s.Name
@@ -130,21 +130,11 @@ func joinFlags(settings []command.Setting, peers []string) (flags string) {
 		case "tls-cert-file", "tls-key-file", "tls-ca-cert-file",
 			"cluster-secret-file", "cluster-secret-alternate-file", "peer-tls-cert-file", "peer-tls-key-file", "peer-tls-ca-file":
 			if s.Value != "" {
-				flags += " --" + s.Name + " " + shellWord(s.Value)
+				flags += " --" + s.Name + " " + text.ShellWord(s.Value)
 			}
 		}
 	}
 	return flags
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:@+-]+$`)
-
-// shellWord quotes s if a shell would not read it as one word.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 func parseNodeList(p *command.Parser) command.Request {

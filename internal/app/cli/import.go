@@ -86,7 +86,7 @@ func importOptions(c *invocation, url string) (o importer.Options, err error) {
 // sourceOptions also reports whether the URL names a database.
 func sourceOptions(c *invocation, url string) (o client.Options, named bool, err error) {
 	if path := strings.TrimPrefix(url, "file://"); isRDB(path) {
-		return o, false, fmt.Errorf(rdbAdvice, text.Escape(path), shellWord(filepath.Dir(path)), shellWord(filepath.Base(path)))
+		return o, false, fmt.Errorf(rdbAdvice, text.Escape(path), text.ShellWord(filepath.Dir(path)), text.ShellWord(filepath.Base(path)))
 	}
 	var a access
 	if o.Addrs, a, err = parseAddresses(url); err != nil {

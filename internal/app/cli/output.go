@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -85,14 +84,4 @@ func (c *invocation) no(why error) error {
 		return exit.With(exit.No, nil)
 	}
 	return exit.With(exit.No, why)
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// shellWord returns s as one word of a command line that is printed for the user to run.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(text.Escape(s), "'", `'\''`) + "'"
 }

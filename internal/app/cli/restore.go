@@ -59,8 +59,7 @@ func sourceFlags() []cli.Flag {
 	}, settingFlags("backup-encryption-", "backup-s3-")...)
 }
 
-// newClusterFlags returns the flags of the commands that create a data directory. The number of
-// partitions and the replication factor cannot be set later.
+// newClusterFlags returns the flags of the commands that create a data directory.
 func newClusterFlags() []cli.Flag {
 	return append(settingFlags("config", "data-dir", "node-name", "partitions", "replication-factor", "memory-bytes-max"),
 		&cli.StringFlag{Name: "sequence-skip", DefaultText: "none, with a warning",
@@ -310,9 +309,9 @@ func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored, is
 	}
 	dir, start := filepath.Clean(cfg.DataDir), "kahuna server"
 	if cfg.File != "" { // It has the passwords and the settings for joining other nodes.
-		start += " --config " + shellWord(cfg.File)
+		start += " --config " + text.ShellWord(cfg.File)
 	}
 	_, err := fmt.Fprintf(c.out, "%d keys, %d sequences and %d locks are in %s. Start it with: %s --data-dir %s\n",
-		done.Keys, done.Sequences, done.Locks, text.Escape(dir), start, shellWord(dir))
+		done.Keys, done.Sequences, done.Locks, text.Escape(dir), start, text.ShellWord(dir))
 	return err
 }
