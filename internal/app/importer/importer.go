@@ -6,7 +6,8 @@
 // copied in pages, so memory use does not depend on its size.
 //
 // A scan returns every key only if one process holds the keys from its start to its end. The import
-// therefore starts again when a server restarts, or when a slot of a cluster changes its master.
+// therefore starts again when a server restarts, fails over or is flushed, or when a slot of a cluster
+// changes its master.
 package importer
 
 import (
@@ -171,7 +172,7 @@ func (p *pass) copyShards(ctx context.Context) error {
 				return fmt.Errorf("database %d: %w", db, err)
 			}
 		}
-		if err := s.checkCurrent(ctx); err != nil {
+		if err := s.checkScanned(ctx, databases); err != nil {
 			return err
 		}
 	}

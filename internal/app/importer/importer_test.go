@@ -46,6 +46,19 @@ func on(s *fakeServer, words, reply string) {
 	}
 }
 
+// inScan changes a server between two pages of a scan, and leaves its connections open.
+func inScan(s *fakeServer, change func()) {
+	s.at("SCAN", 2, func() string {
+		change()
+		return noFault
+	})
+}
+
+// counted returns the lines of INFO commandstats after a scan and one other command.
+func counted(command string) string {
+	return "cmdstat_scan:calls=1\r\ncmdstat_" + command + ":calls=1,usec=9\r\n"
+}
+
 func TestImportOutlastsFaults(t *testing.T) {
 	for name, test := range map[string]struct {
 		prepare  func(from, to *fakeServer)
@@ -59,6 +72,10 @@ func TestImportOutlastsFaults(t *testing.T) {
 			s.at("SCAN", 2, func() string { return s.restart(0) })
 			denyInfo(s)
 		}, 1},
+		"failover behind a proxy":  {func(s, _ *fakeServer) { inScan(s, func() { s.runID++ }) }, 1},
+		"new master of the source": {func(s, _ *fakeServer) { inScan(s, func() { s.info = "master_replid:new\r\n" }) }, 1},
+		"SWAPDB":                   {func(s, _ *fakeServer) { inScan(s, func() { s.info = counted("swapdb") }) }, 1},
+		"FLUSHDB of another":       {func(s, _ *fakeServer) { inScan(s, func() { s.info = counted("flushdb") }) }, 0},
 		"change while the watch is lost": {func(s, _ *fakeServer) {
 			s.at("LRANGE", 2, func() string {
 				s.lists["list"] = s.lists["list"][1:]
@@ -106,12 +123,7 @@ func TestImportFails(t *testing.T) {
 			s.info = "server_mode:sentinel\r\nmaster0:name=m,status=ok,address=10.0.0.1:6379,slaves=0\r\n"
 		},
 		"not connected to its master": func(s, _ *fakeServer) { s.info = linkDown },
-		"so it may lack keys": func(s, _ *fakeServer) {
-			s.at("SCAN", 2, func() string {
-				s.info = linkDown
-				return noFault
-			})
-		},
+		"so it may lack keys":         func(s, _ *fakeServer) { inScan(s, func() { s.info = linkDown }) },
 		"only INFO shows": func(s, _ *fakeServer) {
 			on(s, "HELLO", bulks("role", "replica"))
 			denyInfo(s)
@@ -121,6 +133,12 @@ func TestImportFails(t *testing.T) {
 				clear(s.strings)
 				return s.restart(0)
 			})
+		},
+		"has 0 keys, but had 21": func(s, _ *fakeServer) {
+			inScan(s, func() { s.strings, s.lists = nil, nil })
+		},
+		"has 20 keys, but had 21": func(s, _ *fakeServer) {
+			inScan(s, func() { s.lists, s.info = nil, counted("flushdb") })
 		},
 		"connection refused":      func(s, _ *fakeServer) { s.at("SCAN", 2, func() string { return s.restart(time.Hour) }) },
 		"source: BUSY":            func(s, _ *fakeServer) { on(s, "LRANGE", "-BUSY script\r\n") },

@@ -20,15 +20,20 @@ const (
 	modeSentinel = "sentinel"
 )
 
-// parseInfo parses a reply to INFO. An error reply has no fields.
-func parseInfo(reply client.Reply) info {
+// infoCommands return the fields of a source.
+var infoCommands = [][]string{{"INFO"}, {"INFO", "commandstats"}}
+
+// parseInfo parses replies to INFO. An error reply has no fields.
+func parseInfo(replies ...client.Reply) info {
 	fields := info{}
-	if reply.Err() != nil {
-		return fields
-	}
-	for line := range strings.Lines(reply.Text) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
-			fields[name] = value
+	for _, reply := range replies {
+		if reply.Err() != nil {
+			continue
+		}
+		for line := range strings.Lines(reply.Text) {
+			if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+				fields[name] = value
+			}
 		}
 	}
 	return fields
@@ -75,6 +80,30 @@ func (i info) checkCurrent() error {
 	case i["master_link_status"] != "up":
 		return fmt.Errorf("this replica is not connected to its master %s:%s, so it may lack keys; import from the master, or, "+
 			"if that is lost, send the replica REPLICAOF NO ONE", i["master_host"], i["master_port"])
+	}
+	return nil
+}
+
+// checkSameData returns errSourceChanged if the databases dbs, whose sizes are those of an earlier INFO,
+// may have been replaced or flushed since.
+func (i info) checkSameData(earlier info, dbs map[int]keyspace) error {
+	if i["run_id"] != earlier["run_id"] || i["master_replid"] != earlier["master_replid"] {
+		return fmt.Errorf("%w: the server or its master was replaced", errSourceChanged)
+	}
+	called := func(command string) bool {
+		return subfields(i["cmdstat_"+command])["calls"] != subfields(earlier["cmdstat_"+command])["calls"]
+	}
+	flushed, now := called("flushall") || called("swapdb"), i.databases()
+	for db, before := range dbs {
+		switch {
+		case i["cmdstat_scan"] == "": // The server does not count commands.
+			flushed = flushed || now[db].keys == 0 && before.persistent > 0
+		case called("flushdb"): // It may have concerned a database that is not copied.
+			flushed = flushed || now[db].keys < before.keys
+		}
+	}
+	if flushed {
+		return fmt.Errorf("%w: a database was flushed or swapped", errSourceChanged)
 	}
 	return nil
 }

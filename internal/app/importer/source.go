@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -131,11 +132,11 @@ func (s *source) identify(ctx context.Context) error {
 }
 
 func (s *source) readInfo(ctx context.Context) (info, error) {
-	replies, err := s.pipeline(ctx, []string{"INFO"})
+	replies, err := s.pipeline(ctx, infoCommands...)
 	if err != nil {
 		return nil, err
 	}
-	fields := parseInfo(replies[0])
+	fields := parseInfo(replies...)
 	if fields["loading"] == "1" { // INFO would list only the keys that are loaded so far.
 		return nil, &client.ServerError{Text: "LOADING the server is loading its data; wait for it, or raise --timeout"}
 	}
@@ -148,12 +149,13 @@ func (s *source) readInfo(ctx context.Context) (info, error) {
 	return parseHello(replies[0]), nil
 }
 
-// checkCurrent returns an error if the server no longer has current data. A replica can lose its
-// master during a scan.
-func (s *source) checkCurrent(ctx context.Context) error {
-	replies, err := s.send(ctx, []string{"INFO"})
+// checkScanned returns an error if the scans of the databases dbs may have missed keys, because of an
+// event that leaves the connection open.
+func (s *source) checkScanned(ctx context.Context, dbs map[int]keyspace) error {
+	replies, err := s.send(ctx, infoCommands...)
 	if err != nil {
 		return err
 	}
-	return s.failed(parseInfo(replies[0]).checkCurrent())
+	now := parseInfo(replies...)
+	return s.failed(cmp.Or(now.checkCurrent(), now.checkSameData(s.info, dbs)))
 }
