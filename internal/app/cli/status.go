@@ -30,7 +30,7 @@ const (
 func statusCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.BoolFlag{Name: "watch", Usage: "repeat until interrupted; with --json, print one line per report"},
-		&cli.BoolFlag{Name: "wait", Usage: "wait until two reports in a row are healthy, and print the second"},
+		&cli.BoolFlag{Name: "wait", Usage: "wait until all nodes are up and all replicas have caught up"},
 		&cli.DurationFlag{Name: "interval", Usage: "time between the reports of --watch and --wait", Value: statusIntervalDefault},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for each server", Value: statusTimeoutDefault}, jsonFlag(),
 		&cli.StringFlag{Name: "config", Usage: "the server's settings file, for its address, TLS files and password [$KAHUNA_CONFIG]", DefaultText: "none"},
@@ -54,10 +54,14 @@ func status(c *invocation) error {
 		return usage(errors.New("--watch and --wait exclude each other"))
 	case c.Bool("watch"):
 		return watchStatus(c, o)
-	case c.Bool("wait"):
-		return awaitHealthy(c, o)
 	}
-	report, err := fetchStatus(c.ctx, o, c.Duration("timeout"))
+	fetch := func() (*health.Report, error) { return fetchStatus(c.ctx, o, c.Duration("timeout")) }
+	var report *health.Report
+	if c.Bool("wait") {
+		report, err = awaitSettled(c.ctx, fetch, c.Duration("interval"), c.log)
+	} else {
+		report, err = fetch()
+	}
 	if err == nil {
 		err = printStatus(c, report)
 	}
@@ -99,23 +103,22 @@ func watchStatus(c *invocation, o client.Options) error {
 	}
 }
 
-// awaitHealthy logs each new reason for waiting. One healthy report is not enough, because it can rest
-// on polls from before a restart.
-func awaitHealthy(c *invocation, o client.Options) error {
-	var last health.Report
-	for {
-		report, err := fetchStatus(c.ctx, o, c.Duration("timeout"))
+// awaitSettled returns the second of two settled reports in a row, and logs each new reason for waiting.
+// One report is not enough, because it can rest on polls from before a restart.
+func awaitSettled(ctx context.Context, fetch func() (*health.Report, error), interval time.Duration, log io.Writer) (*health.Report, error) {
+	// Release 1.1.0 does not send Settled.
+	settled := func(r *health.Report) bool { return r.Settled || r.Verdict == health.Healthy }
+	for last := new(health.Report); ; {
+		report, err := fetch()
 		switch {
-		case err != nil:
-			return err
-		case report.Verdict == health.Healthy && last.Verdict == health.Healthy:
-			return printStatus(c, report)
-		case report.Verdict != health.Healthy && report.Reason != last.Reason:
-			fmt.Fprintf(c.log, "waiting: %s: %s\n", report.Verdict, text.Escape(report.Reason))
+		case err != nil || settled(report) && settled(last):
+			return report, err
+		case !settled(report) && report.Reason != last.Reason:
+			fmt.Fprintf(log, "waiting: %s: %s\n", report.Verdict, text.Escape(report.Reason))
 		}
-		last = *report
-		if !clock.Pause(c.ctx, c.Duration("interval")) {
-			return c.ctx.Err()
+		last = report
+		if !clock.Pause(ctx, interval) {
+			return nil, ctx.Err()
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"kahuna/internal/cluster/status/health"
 )
@@ -30,6 +31,27 @@ func TestStatusComparesAllAddresses(t *testing.T) {
 		}
 		if got := fmt.Sprintf("%s: %s %v", r.Verdict, r.Reason, r.Warnings); !strings.HasPrefix(got, c.want) {
 			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}
+
+func TestWaitEndsWhenSettled(t *testing.T) {
+	healthy, waiting := health.Report{Verdict: health.Healthy}, health.Report{Verdict: health.Degraded, Reason: "n1 is down"}
+	twoNodes := health.Report{Verdict: health.Degraded, Settled: true}
+	for _, reports := range [][]health.Report{{healthy, waiting, waiting, healthy, healthy}, {waiting, twoNodes, twoNodes}} {
+		left := reports
+		fetch := func() (*health.Report, error) {
+			if len(left) == 0 {
+				return nil, errors.New("no report is left")
+			}
+			next := &left[0]
+			left = left[1:]
+			return next, nil
+		}
+		var log strings.Builder
+		_, err := awaitSettled(t.Context(), fetch, time.Nanosecond, &log)
+		if err != nil || len(left) > 0 || log.String() != "waiting: degraded: n1 is down\n" {
+			t.Errorf("%d of %d reports are left: %v; the log is %q", len(left), len(reports), err, &log)
 		}
 	}
 }

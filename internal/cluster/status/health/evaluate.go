@@ -38,6 +38,7 @@ func (v *view) evaluate() *Report {
 	}
 	slices.SortFunc(r.Nodes, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	r.Verdict, r.Reason = v.verdict(r)
+	r.Settled = r.Verdict == Healthy || r.Verdict == Degraded && v.lacksOnlyNodes()
 	v.warn(r)
 	return r
 }
@@ -199,6 +200,25 @@ func (v *view) verdict(r *Report) (Verdict, string) {
 	}
 	up := len(r.Nodes) - len(r.NodesDown())
 	return Healthy, fmt.Sprintf("%s up, %s available", text.Count(up, "node"), text.Count(len(r.Partitions)-1, "partition"))
+}
+
+// lacksOnlyNodes reports whether all nodes work, and every group has as many caught-up replicas as the
+// number of nodes allows.
+func (v *view) lacksOnlyNodes() bool {
+	for id, n := range v.nodes {
+		if n.WritesRefused || !n.Up && !v.drained(id) {
+			return false
+		}
+	}
+	for i := range v.groups {
+		_, wanted := v.assigned(i)
+		voters := v.groups[i].Voters
+		if len(voters) < min(wanted, v.state.ActiveNodes()) ||
+			slices.ContainsFunc(voters, func(voter nodestatus.Voter) bool { return !voter.Reachable || !voter.CaughtUp }) {
+			return false
+		}
+	}
+	return true
 }
 
 // describe names the problem of the first partition and counts the others.

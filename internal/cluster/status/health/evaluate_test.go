@@ -165,3 +165,24 @@ func TestTrafficIsBoundedAndCombined(t *testing.T) {
 		t.Errorf("the last sample is %+v, want %+v", got, want)
 	}
 }
+
+func TestSettled(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		nodes  int
+		change func(v *view)
+		want   bool
+	}{
+		{"healthy", 3, func(*view) {}, true},
+		{"too few nodes", 2, func(*view) {}, true},
+		{"too few nodes, one behind", 2, func(v *view) { v.groups[1].Voters[1].CaughtUp = false }, false},
+		{"node down", 3, func(v *view) { v.stop("n3") }, false},
+		{"replicas to add", 4, func(v *view) { v.state.Replication = 5 }, false},
+	} {
+		v := healthyView(t, c.nodes)
+		c.change(v)
+		if r := v.evaluate(); r.Settled != c.want {
+			t.Errorf("%s: Settled is %v for %q", c.name, r.Settled, r.Reason)
+		}
+	}
+}
