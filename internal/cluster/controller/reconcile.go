@@ -95,6 +95,13 @@ func (c *Controller) changeConfig(ctx context.Context, r *partition.Replica, kin
 			return err
 		}
 	}
+	if kind == placement.Demote || kind == placement.Remove {
+		// A voter that has just failed still counts as live. A group that needed its vote could not even
+		// undo the change.
+		if err := r.Group().ConfirmWithout(ctx, peer.ID); err != nil {
+			return fmt.Errorf("the remaining voters may have no quorum: %w", err)
+		}
+	}
 	switch kind {
 	case placement.AddNonvoter:
 		if err = truncateForNewReplica(r, skipReplay(r)); err == nil {

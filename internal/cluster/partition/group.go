@@ -18,6 +18,7 @@ type Group interface {
 	CommittedMembers(ctx context.Context) ([]raftgroup.Peer, error)
 	QuorumWith(voter string) (term uint64, quorum bool, err error)
 	ConfirmsTerm(term uint64) bool
+	ConfirmWithout(ctx context.Context, voter string) error
 	Leader() (id, addr string)
 	Status() raftgroup.Status
 	Campaign()

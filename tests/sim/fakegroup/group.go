@@ -86,6 +86,22 @@ func (r *replica) ConfirmsTerm(term uint64) bool {
 	return !r.gone && r.filled() && r.l.term <= term
 }
 
+func (r *replica) ConfirmWithout(_ context.Context, voter string) error {
+	r.f.mu.Lock()
+	defer r.f.mu.Unlock()
+	voters, up := 0, 0
+	for _, p := range r.l.members {
+		if p.Voter && p.ID != voter {
+			voters++
+			up += number(r.l.up(p.ID) != nil)
+		}
+	}
+	if r.l.leader != r || up <= voters/2 {
+		return raftgroup.ErrNotLeader
+	}
+	return nil
+}
+
 func (r *replica) Leader() (id, addr string) {
 	s := r.Status()
 	return s.LeaderID, s.LeaderAddr
