@@ -222,14 +222,17 @@ func (s *Service) SetReplication(ctx context.Context, id uint32, replicas int) e
 	})
 }
 
-// SetReplicationFactor sets the number of replicas of every partition that has none of its own, and
-// of the meta group if it is above five.
+// SetReplicationFactor sets the number of replicas of every partition, and of the meta group if it is
+// above five. A new factor replaces the counts of SetReplication.
 func (s *Service) SetReplicationFactor(ctx context.Context, replicas int) error {
 	return s.deps.Meta.UpdateState(ctx, func(state *placement.State) error {
 		if state.Replication == replicas {
 			return meta.ErrNoChange
 		}
 		state.Replication = replicas
+		for i := range state.Ranges {
+			state.Ranges[i].Replication = 0
+		}
 		return nil
 	})
 }
