@@ -22,8 +22,8 @@ const (
 	s3RetryPauseMax = 10 * time.Second
 )
 
-// retry calls request until it succeeds or fails for good, or b.retryFor has passed. It returns the
-// last error of request.
+// retry calls request until it succeeds, its error is not temporary, or b.retryFor has passed. It
+// returns the last error of request.
 func (b *bucket) retry(ctx context.Context, temporary func(error) bool, request func() error) error {
 	began := time.Now()
 	for pause := s3RetryPauseMin; ; pause = min(2*pause, s3RetryPauseMax) {
