@@ -116,6 +116,13 @@ func (h *Handler) closeUnauthorized(deleted bool) {
 	})
 }
 
+// CloseConnections closes all clients' connections.
+func (h *Handler) CloseConnections() {
+	for _, s := range h.clients.all() {
+		s.kill()
+	}
+}
+
 // Open returns the session for a new connection. The caller must close it.
 func (h *Handler) Open(conn command.Conn) *Session {
 	s := h.newSession(conn)

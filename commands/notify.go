@@ -85,6 +85,10 @@ func (h *Handler) SetEvents(text string) {
 	h.events.classes.Store(classes)
 }
 
+// LoseEvents tells the subscribers on all nodes that they have missed keyspace events, by
+// disconnecting them.
+func (h *Handler) LoseEvents() { h.events.lose(h.hub, eventChannelPrefix) }
+
 // Changed counts expired keys and publishes keyspace events for changes applied in partitions that
 // this node leads. It does not block.
 func (h *Handler) Changed(changes []mvcc.Change) {
@@ -143,7 +147,7 @@ func (h *Handler) committed(classes uint32, changes []mvcc.Change) {
 	slices.SortStableFunc(events, func(a, b keyEvent) int { return cmp.Compare(a.position, b.position) })
 	for _, e := range events {
 		if e.Event == op.EventsLost {
-			h.events.lose(h.hub, eventChannelPrefix)
+			h.LoseEvents()
 			return
 		}
 		h.notify(classes, e.Class, e.Name, e.key)

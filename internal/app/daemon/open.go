@@ -88,6 +88,9 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 		if err := n.Upgrading(); err != nil {
 			return "LOADING " + err.Error()
 		}
+		if !handler.Auth().KnowsUsers() && k.knowsCluster() {
+			k.catchUp.wait()
+		}
 		return handler.Auth().Refusal(remote)
 	}
 	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
@@ -139,6 +142,10 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 	n, cfg := k.node, k.cfg
 	limits := cfg.Commands
 	limits.TransactionBytes = cfg.Transactions.WorkingBytesMax
+	users := auth.Options{
+		Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode,
+		Member: k.mayAdmit, AwaitPeers: k.settings.AwaitUser,
+	}
 	return commands.Options{
 		Backend:   backend{k.coord, n, info(cfg, ports, k, time.Now())},
 		History:   n.GC().History(),
@@ -155,7 +162,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Hub:       k.hub,
 		Cursors:   k.cursors,
 		Scripts:   scriptOptions(cfg, n, k.log),
-		Auth:      auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: k.knowsCluster},
+		Auth:      users,
 		Audit:     k.audit,
 		Share:     k.settings.Set,
 		Health:    k.health,
@@ -165,7 +172,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 	}
 }
 
-// knowsCluster reports whether the node may admit clients: its meta replica has the users, and its
+// knowsCluster reports whether the node is a member: its meta replica has the users, and its
 // router has a cluster state that lists this node. A new replica replays the meta log, so an earlier
 // state can have an outdated cluster version and outdated users. A new cluster must also have
 // its replicas. The cluster's settings are in effect when it returns true.
@@ -206,6 +213,7 @@ type kahunaNode struct {
 	backups *backups
 	memory  *memory.Pool // nil without a budget
 
+	catchUp      catchUp
 	certificates certificateExpiries
 	reloaded     sync.Map           // a reloadedSetting for each key that SIGHUP has changed
 	loops        *taskgroup.Stopper // see background
@@ -239,6 +247,7 @@ func (k *kahunaNode) register(peers rpc.Peers) {
 // changed forwards applied changes to the command handler. Replicas start before the handler
 // exists, but then there are no clients to notify.
 func (k *kahunaNode) changed(changes []mvcc.Change) {
+	k.catchUp.noteChange()
 	if h := k.handler.Load(); h != nil {
 		h.Changed(changes)
 	}

@@ -30,7 +30,10 @@ func reloadable(cfg *config.Config) map[string]string {
 	}
 	maps.Copy(values, cfg.Secrets())
 	values["protected-mode"] = command.YesNo(cfg.ProtectedMode)
-	secret, alternate, _ := clusterSecrets(cfg) // An error counts as a change, and set reports it.
+	secret, alternate, err := clusterSecrets(cfg)
+	if err != nil { // It counts as a change, so that set reports it.
+		alternate = []byte(err.Error())
+	}
 	values[secretSetting] += string(secret)
 	values[alternateSecretSetting] += string(alternate)
 	return values

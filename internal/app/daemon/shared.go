@@ -70,8 +70,7 @@ func parseMilliseconds(text string) time.Duration {
 func (k *kahunaNode) sharedSettings(h *commands.Handler) []settings.Setting {
 	history := k.node.GC().History()
 	return []settings.Setting{
-		{Name: settings.Password, Local: true, Storage: k.defaultUserStorage(h.Auth()),
-			Apply: func(string) { _ = h.Auth().Load() }}, // Follow reports the errors.
+		{Name: settings.Password, Local: true, Storage: k.defaultUserStorage(h.Auth())},
 		{Name: eventsSetting, Apply: h.SetEvents},
 		{Name: retentionSetting, Default: milliseconds(gc.DefaultConfig().Retention), Storage: retentionStorage(history),
 			Apply: func(value string) { history.SetDefaultRetention(parseMilliseconds(value)) }},
@@ -148,13 +147,15 @@ func (k *kahunaNode) startSettings(h *commands.Handler) {
 	k.settings.Start(settings.Deps{
 		NodeID: n.Identity().Node(), Meta: n.Meta(), Settings: k.sharedSettings(h), Timeout: k.cfg.Router.Timeout, Logger: k.log,
 		Serving: n.Upgrading, Founding: n.Membership().Founding, Unreachable: n.Status().Unreachable, Leads: k.leads,
-		RequirePassword: h.Auth().RequirePassword,
+		RequirePassword: h.Auth().RequirePassword, UsersPrefix: auth.KeyPrefix,
+		LoadUsers: func() { _ = h.Auth().Load() }, // Follow reports the errors.
 		PushCommit: func() {
 			if r := n.Replica(fsm.Meta); r != nil {
 				r.ProposeEmpty()
 			}
 		},
 	}, declaredValues(k.cfg))
+	k.startCatchUp(h)
 	k.background(k.settings.Run)
 }
 

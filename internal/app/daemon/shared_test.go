@@ -2,8 +2,11 @@ package daemon
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -65,6 +68,14 @@ func (s *simulated) expectStatus(i int, verdict health.Verdict, want string) {
 	}
 }
 
+// consoleStatus returns the HTTP status of the console's first page, for a local request to node i.
+func (s *simulated) consoleStatus(i int) int {
+	request, response := httptest.NewRequest("GET", "http://localhost/ui/", nil), httptest.NewRecorder()
+	request.RemoteAddr = "127.0.0.1:1"
+	s.servers[i].Console().ServeHTTP(response, request)
+	return response.Code
+}
+
 func TestNodeWithoutPasswordServesNobody(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pass word")
 	if err := os.WriteFile(file, []byte("secret"), 0o600); err != nil {
@@ -75,6 +86,9 @@ func TestNodeWithoutPasswordServesNobody(t *testing.T) {
 		for range 2 { // A restart does not make it an old member.
 			s.startWith(2)
 			s.expect(2, "DENIED this node serves no clients", "GET k")
+			if code := s.consoleStatus(2); code != http.StatusForbidden {
+				t.Errorf("the console of the node without a password returned %d", code)
+			}
 			if s.servers[2].Ready() == nil {
 				t.Error("the node without a password is ready")
 			}
@@ -84,6 +98,8 @@ func TestNodeWithoutPasswordServesNobody(t *testing.T) {
 		s.expect(2, "NOAUTH", "GET k")
 		s.expect(2, "nil", "AUTH other", "GET k")
 		s.expectStatus(2, health.Healthy, "requirepass on n0, n1 is overridden")
+		s.expect(2, "OK", "AUTH other", "ACL SETUSER default nopass")
+		s.expectStatus(2, health.Degraded, "requirepass on n0, n1 is overridden by a stored default user without a password")
 		if log := s.log.String(); !strings.Contains(log, "is overridden") || strings.Contains(log, "secret") {
 			t.Errorf("the log is:\n%s", log)
 		}
@@ -152,6 +168,7 @@ func TestReplicationFactorChanges(t *testing.T) {
 		s.expectStatus(0, health.Healthy, "run CONFIG SET replication-factor 5")
 		s.expect(0, "must be between 1 and 9", "CONFIG SET replication-factor 10")
 		for _, factor := range []int{7, 5} {
+			s.expect(0, "OK", "PARTITION REPLICAS 2 3")
 			s.expect(1, "OK", fmt.Sprint("CONFIG SET replication-factor ", factor))
 			s.expect(6, fmt.Sprint(" ", factor), "CONFIG GET replication-factor")
 			s.Wait(func() error {
@@ -166,6 +183,27 @@ func TestReplicationFactorChanges(t *testing.T) {
 		s.startWith(3, "replication-factor", "3")
 		s.expect(3, " 5", "CONFIG GET replication-factor")
 		s.expectStatus(0, health.Healthy, `replication-factor on n3 has no effect, because the cluster uses "5"`)
+	})
+}
+
+// The node that has just stopped still counts as live, so the planner may choose to keep its replicas.
+func TestReplicationFactorIsLoweredWithNodeDown(t *testing.T) {
+	simulate(t, configWith(t, "partitions", "3"), 3, func(s *simulated) {
+		s.expect(2, "OK", "MSET a 1 b 2 c 3")
+		s.stop(1)
+		s.expect(2, "OK", "CONFIG SET replication-factor 1")
+		for range 10 {
+			time.Sleep(time.Second)
+			s.expect(2, "1 2 3", "MGET a b c")
+		}
+		s.startWith(1, "partitions", "3")
+		s.Wait(func() error {
+			if r := s.servers[0].health.Report(s.t.Context(), false); slices.ContainsFunc(r.Partitions[1:],
+				func(p health.Partition) bool { return len(p.Replicas) > 1 }) {
+				return fmt.Errorf("the partitions are %+v", r.Partitions)
+			}
+			return nil
+		})
 	})
 }
 
@@ -212,5 +250,26 @@ func TestEveryNodeReportsBackups(t *testing.T) {
 		s.expect(0, "TRYAGAIN", "BACKUP NOW")
 		s.startWith(2)
 		s.expectStatus(0, health.Healthy, "")
+	})
+}
+
+func TestReloadAppliesSecretFiles(t *testing.T) {
+	dir := t.TempDir()
+	write := func(name, content string) string {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	pairs := []string{"backup-s3-session-token-file", write("token", "first"),
+		secretSetting, write("secret", "0123456789abcdef"), alternateSecretSetting, filepath.Join(dir, "alternate")}
+	simulate(t, configWith(t, pairs...), 1, func(s *simulated) {
+		r := &reloader{s.servers[0].kahunaNode, reloadable(s.cfg)}
+		write("token", "second")
+		write("alternate", "short")
+		r.apply(configWith(t, pairs...))
+		if log := s.log.String(); !strings.Contains(log, `"changed":["backup-s3-session-token"]`) || !strings.Contains(log, "has 5 bytes") {
+			t.Errorf("the log is:\n%s", log)
+		}
 	})
 }

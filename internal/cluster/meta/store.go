@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -174,6 +175,33 @@ func (s *Store) LocalGet(key string) (entry Entry, found bool, err error) {
 	defer snap.Close()
 	res, err := fsm.Read(snap, mvcc.Latest, &op.MetaGet{Key: []byte(key)})
 	return Entry{key, res.Value, res.Rev}, res.Found, err
+}
+
+// CatchUp waits until the local replica has every change of the entries with a prefix that was
+// committed before the call.
+func (s *Store) CatchUp(ctx context.Context, prefix string) error {
+	for {
+		changed := s.Changed()
+		current, err := s.List(ctx, prefix)
+		if err != nil || s.hasApplied(prefix, current) {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if s.hasApplied(prefix, current) { // A newer list could stay ahead of the replica indefinitely.
+			return nil
+		}
+	}
+}
+
+// hasApplied reports whether the local replica has exactly the listed keys under a prefix, with the
+// listed versions or later ones.
+func (s *Store) hasApplied(prefix string, listed []Entry) bool {
+	local, err := s.Local(prefix)
+	return err == nil && slices.EqualFunc(local, listed, func(a, b Entry) bool { return a.Key == b.Key && a.Version >= b.Version })
 }
 
 // Changed returns a channel that is closed at the next change of the local replica. To miss no

@@ -14,16 +14,11 @@ import (
 
 var awaitRPC = rpc.NewMethod[awaitRequest, rpc.Empty](rpc.AwaitSettings)
 
-// awaitRequest asks a node to respond once it has applied a version of a meta store entry.
-type awaitRequest struct {
-	key     string
-	version uint64
-}
+// awaitRequest asks a node to respond once it has applied the committed changes of a meta store entry.
+type awaitRequest struct{ key string }
 
-func (m *awaitRequest) Append(b []byte) []byte {
-	return codec.AppendUint(codec.AppendBytes(b, m.key), m.version)
-}
-func (m *awaitRequest) Decode(d *codec.Decoder) { m.key, m.version = d.Text(), d.Uint() }
+func (m *awaitRequest) Append(b []byte) []byte  { return codec.AppendBytes(b, m.key) }
+func (m *awaitRequest) Decode(d *codec.Decoder) { m.key = d.Text() }
 
 const (
 	// awaitTimeout bounds one call. An idle follower can learn of a commit a second late.
@@ -31,24 +26,52 @@ const (
 	awaitPause   = 100 * time.Millisecond
 )
 
-// awaitAll waits until the members have applied the current version of the entry that holds a setting.
-func (s *Service) awaitAll(ctx context.Context, name, key string) error {
+// CatchUp waits until the users, and the settings without a Storage, are on this node at least as new as
+// the cluster's were at the call.
+func (s *Service) CatchUp(ctx context.Context) error {
+	return s.catchUp(ctx, s.deps.UsersPrefix, recordKey)
+}
+
+func (s *Service) catchUp(ctx context.Context, prefixes ...string) error {
+	if err := s.deps.Serving(); err != nil {
+		return err
+	}
+	for _, prefix := range prefixes {
+		if err := s.deps.Meta.CatchUp(ctx, prefix); err != nil {
+			return err
+		}
+	}
+	s.deps.LoadUsers()
+	return s.Refresh()
+}
+
+// AwaitUser waits until the other nodes have applied the changes of the user with a meta store key.
+// It gives up on nodes that do not respond in time or run release 1.1.0.
+func (s *Service) AwaitUser(ctx context.Context, key string) {
+	s.deps.PushCommit()
+	await := func(ctx context.Context, node string) (rpc.Empty, error) {
+		if s.deps.Unreachable(node) {
+			return rpc.Empty{}, nil
+		}
+		return awaitRPC.CallWithin(ctx, s.peers.Endpoint, node, awaitTimeout, awaitRequest{key})
+	}
+	for range rpc.Gather(ctx, s.peers, await) {
+		// A node that has failed applies the change when its meta replica catches up.
+	}
+}
+
+// awaitAll waits until the members have applied the changes of the entry that holds a setting.
+func (s *Service) awaitAll(ctx context.Context, name, key string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, max(s.deps.Timeout, awaitTimeout))
 	defer cancel()
-	entry, _, err := s.deps.Meta.Get(ctx, key)
-	if err == nil {
-		s.deps.PushCommit()
-		req := awaitRequest{key, entry.Version}
-		await := func(ctx context.Context, node string) (rpc.Empty, error) {
-			return rpc.Empty{}, s.awaitNode(ctx, node, req)
-		}
-		for _, failure := range rpc.Gather(ctx, s.peers, await) {
-			err = errors.Join(err, failure)
-		}
-		_, own := s.handleAwait(ctx, req)
-		err = errors.Join(err, own)
+	s.deps.PushCommit()
+	await := func(ctx context.Context, node string) (rpc.Empty, error) {
+		return rpc.Empty{}, s.awaitNode(ctx, node, awaitRequest{key})
 	}
-	if err != nil {
+	for _, failure := range rpc.Gather(ctx, s.peers, await) {
+		err = errors.Join(err, failure)
+	}
+	if err = errors.Join(err, s.catchUp(ctx, key)); err != nil {
 		// The cause is not wrapped, because it may say that nothing was changed.
 		return fmt.Errorf("%w: %s is stored, but may not be in effect on all nodes yet; repeat the command: %v", router.ErrUncertain, name, err)
 	}
@@ -56,17 +79,13 @@ func (s *Service) awaitAll(ctx context.Context, name, key string) error {
 }
 
 // awaitNode waits for another node. It gives up on one that fails and leads no partition, which
-// applies the change when its meta replica catches up.
+// applies the change when its meta replica catches up. Differences reports a node of release 1.1.0.
 func (s *Service) awaitNode(ctx context.Context, node string, req awaitRequest) error {
 	if s.deps.Unreachable(node) && !s.deps.Leads(node) {
 		return nil
 	}
 	for {
 		_, err := awaitRPC.CallWithin(ctx, s.peers.Endpoint, node, awaitTimeout, req)
-		if rpc.IsUnknownKind(err) && req.key == recordKey {
-			s.deps.Logger.Warn().Str("node", node).
-				Msg("a node of release 1.1.0 ignores the settings of the cluster; send it the same CONFIG SET, or upgrade it")
-		}
 		if err == nil || rpc.IsUnknownKind(err) || !s.deps.Leads(node) {
 			return nil
 		}
@@ -78,21 +97,11 @@ func (s *Service) awaitNode(ctx context.Context, node string, req awaitRequest) 
 
 func (s *Service) handleAwait(ctx context.Context, req awaitRequest) (rpc.Empty, error) {
 	s.mu.Lock()
-	deps := s.deps
+	started := s.deps != nil
 	s.mu.Unlock()
-	if deps == nil {
+	if !started {
 		return rpc.Empty{}, rpc.Refuse(errNotMember)
 	}
-	deps.PushCommit()
-	for {
-		changed := deps.Meta.Changed()
-		if entry, _, err := deps.Meta.LocalGet(req.key); err == nil && entry.Version >= req.version {
-			return rpc.Empty{}, s.Refresh()
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return rpc.Empty{}, ctx.Err()
-		}
-	}
+	s.deps.PushCommit()
+	return rpc.Empty{}, s.catchUp(ctx, req.key)
 }

@@ -7,6 +7,7 @@ import (
 
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
 )
 
 // Difference describes nodes whose configured value of a setting is not that of the cluster.
@@ -38,13 +39,13 @@ func (s *Service) compare(state *placement.State) (all []Difference) {
 		c := comparison{Setting: &s.deps.Settings[i], record: &s.view, state: state}
 		switch value, from := s.resolve(c.Setting); {
 		case c.Name == Password && from == fromSet:
-			c.report(c.declaring(func(hash string) bool { return !strings.Contains(value, hash) }),
-				"on %s is overridden by the default user that ACL SETUSER or CONFIG SET has stored; update or remove it there")
+			c.passwordsWith(value)
 		case c.Name == Password:
 			c.passwords()
 		case from == fromSet:
 			c.report(c.declaring(func(own string) bool { return own != value }),
 				"on %s has no effect, because the cluster uses %q; correct it there, or change it with CONFIG SET", value)
+			c.oldNodes()
 		case from == fromAgreement:
 			c.report(c.nodes(func(id string) bool { return c.valueOf(id) != value }),
 				"on %s has no effect, because the cluster uses %q; set it on all nodes, or change it with CONFIG SET", value)
@@ -110,6 +111,28 @@ func (c *comparison) withEachOther() {
 	c.report(others, "on %s differs from that on %s; give all nodes the same value", c.names(most))
 }
 
+// oldNodes reports the nodes of release 1.1.0, which ignore a value in the record.
+func (c *comparison) oldNodes() {
+	if c.Storage != nil || c.state.Version >= op.V3 {
+		return
+	}
+	old := slices.DeleteFunc(c.state.Members(), func(id string) bool { return c.record.Nodes[id] != nil })
+	c.report(old, "does not reach %s, because release 1.1.0 ignores the settings of the cluster; "+
+		"send the same CONFIG SET there, or finish the upgrade")
+}
+
+// passwordsWith compares the passwords with the rules of the stored default user.
+func (c *comparison) passwordsWith(rules string) {
+	overridden := c.declaring(func(hash string) bool { return !strings.Contains(rules, hash) })
+	if !strings.Contains(rules, "on nopass") {
+		c.report(overridden, "on %s is overridden by the default user that ACL SETUSER or CONFIG SET has stored; update or remove it there")
+		return
+	}
+	c.report(overridden, "on %s is overridden by a stored default user without a password, so clients need none on any node; "+
+		"run CONFIG SET requirepass, or remove the setting")
+	c.markSevere()
+}
+
 // passwords compares the passwords of a cluster that has no stored default user.
 func (c *comparison) passwords() {
 	lacks := func(id string) bool { return c.record.Protected && c.record.Nodes[id][Password] == "" }
@@ -118,6 +141,10 @@ func (c *comparison) passwords() {
 	c.report(c.nodes(func(id string) bool { return lacks(id) && c.record.requiresPassword(id) }),
 		"is missing on %s, so clients are refused there; set it as on the other nodes")
 	c.withEachOther()
+	c.markSevere()
+}
+
+func (c *comparison) markSevere() {
 	for i := range c.found {
 		c.found[i].Severe = true
 	}

@@ -62,7 +62,8 @@ func TestSharedValue(t *testing.T) {
 		{"so does the removal of the last", "+b b!=1 +a a=2 -b a=2", "2"},
 		{"a node of release 1.1.0 prevents an agreement", "+a +b +c a=1 b=2 a=3", "3 [s on b differs from that on a"},
 		{"Set overrides it", "+a a!= +b b=1 set=2", `2 [s on b has no effect, because the cluster uses "2"`},
-		{"also after restarts", "+a +b a= set=2 b= a=", "2"},
+		{"but not on release 1.1.0", "+a +b a= set=2", "2 [s does not reach b"},
+		{"Set outlasts restarts", "+a +b a= set=2 b= a=", "2"},
 		{"until all nodes get another value", "+a +b a= b= set=2 a=3 b=3", "3"},
 	} {
 		r, state := play(t, setting, c.steps)

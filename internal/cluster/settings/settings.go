@@ -68,6 +68,10 @@ type Deps struct {
 	Leads, Unreachable func(node string) bool
 	// PushCommit makes the local meta replica, if it leads, send its commit index at once.
 	PushCommit func()
+	// UsersPrefix starts the keys of the users in the meta store. LoadUsers applies those of the local
+	// replica.
+	UsersPrefix string
+	LoadUsers   func()
 	// RequirePassword is called with whether this node must have a password to serve clients.
 	RequirePassword func(required bool)
 	// Timeout bounds the wait of Set for the other nodes.

@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -52,6 +53,8 @@ type Options struct {
 	// their keys sort before the state's key and a snapshot is applied in key order. Until then no
 	// client is served. A nil Member is always true.
 	Member func() bool
+	// AwaitPeers, if not nil, waits for the other nodes to apply a change of the user with this key.
+	AwaitPeers func(ctx context.Context, key string)
 }
 
 // Deps is what a Service needs from the command layer.
@@ -76,6 +79,7 @@ type Service struct {
 	deps     Deps
 	fallback fallback
 	throttle throttle
+	loading  sync.Mutex  // keeps Load from replacing newer users with older ones
 	loaded   atomic.Bool // Options.Member has returned true, and the users were loaded
 }
 
@@ -153,6 +157,8 @@ func encodeUser(id uint64, rules string) []byte {
 // Load reads the users from this node's copy of the meta store. A user that cannot be decoded keeps
 // its previous permissions and is reported in the error.
 func (s *Service) Load() error {
+	s.loading.Lock()
+	defer s.loading.Unlock()
 	found, err := s.opts.Store.Local(KeyPrefix)
 	if err != nil {
 		return err
@@ -185,7 +191,7 @@ func (s *Service) Follow(ctx context.Context, report func(error)) {
 }
 
 // SetUser applies rules to a user, creating it if necessary. It returns once the change is visible
-// on this node. Other nodes follow when they apply it.
+// on this node and on the others that respond.
 func (s *Service) SetUser(ctx context.Context, name string, rules []string) error {
 	for {
 		entry, found, err := s.opts.Store.Get(ctx, KeyPrefix+name)
@@ -258,9 +264,12 @@ func (s *Service) DeleteUser(ctx context.Context, name string) (bool, error) {
 	}
 }
 
-// awaitUser waits until this node has loaded a committed change of a user. It gives up after
-// localApplyTimeout, because the node may be partitioned from the others.
+// awaitUser waits until the other nodes and this one have loaded a committed change of a user. It gives
+// up on this one after localApplyTimeout, because the node may be partitioned from the others.
 func (s *Service) awaitUser(ctx context.Context, name string, applied func(version uint64) bool) {
+	if s.opts.AwaitPeers != nil {
+		s.opts.AwaitPeers(ctx, KeyPrefix+name)
+	}
 	timeout := s.deps.After(localApplyTimeout)
 	for {
 		version, changed := s.Users.Version(name)

@@ -1,0 +1,77 @@
+package daemon
+
+import (
+	"context"
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	"kahuna/commands"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/redis/auth"
+	"kahuna/internal/state/fsm"
+)
+
+// A node starts with the users and settings of its meta replica, which lacks the changes made while the
+// node was down. It therefore admits no client until it has caught up. A node without a majority cannot
+// catch up, and operators need its status, so it admits clients after catchUpGrace.
+const (
+	catchUpGrace = 2 * time.Second
+	catchUpPause = 20 * time.Millisecond // after a failed attempt
+)
+
+// catchUp is the progress of a starting node toward the users and settings of its cluster.
+type catchUp struct {
+	graceEnd time.Time
+	done     chan struct{}
+	led      atomic.Bool // the node has applied a change as a leader
+}
+
+func (c *catchUp) noteChange() {
+	if !c.led.Load() { // Partitions call this concurrently, and a load does not contend.
+		c.led.Store(true)
+	}
+}
+
+// wait blocks until the node has caught up, for at most catchUpGrace.
+func (c *catchUp) wait() {
+	timer := time.NewTimer(catchUpGrace)
+	defer timer.Stop()
+	select {
+	case <-c.done:
+	case <-timer.C:
+	}
+}
+
+// mayAdmit reports whether the node may admit clients.
+func (k *kahunaNode) mayAdmit() bool {
+	select {
+	case <-k.catchUp.done:
+		return k.knowsCluster()
+	default:
+		return !time.Now().Before(k.catchUp.graceEnd) && k.node.Router().KnownLeader(fsm.Meta) == "" && k.knowsCluster()
+	}
+}
+
+// startCatchUp catches up in the background. It then disconnects the clients that were admitted under
+// outdated users, and the subscribers that have missed events because of an outdated setting.
+func (k *kahunaNode) startCatchUp(h *commands.Handler) {
+	k.catchUp.graceEnd, k.catchUp.done = time.Now().Add(catchUpGrace), make(chan struct{})
+	users, _ := k.node.Meta().Local(auth.KeyPrefix) // An error counts as a change.
+	events := k.settings.Get(eventsSetting)
+	k.background(func(ctx context.Context) {
+		for !k.node.Meta().HasState() || k.settings.CatchUp(ctx) != nil {
+			if !clock.Pause(ctx, catchUpPause) {
+				return
+			}
+		}
+		current, _ := k.node.Meta().Local(auth.KeyPrefix)
+		if !reflect.DeepEqual(users, current) || h.Auth().CheckPassword() != nil {
+			h.CloseConnections()
+		}
+		if k.catchUp.led.Load() && k.settings.Get(eventsSetting) != events {
+			h.LoseEvents()
+		}
+		close(k.catchUp.done)
+	})
+}
