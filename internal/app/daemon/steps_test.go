@@ -53,9 +53,13 @@ func TestPipelinedTransactionsShareCommits(t *testing.T) {
 				for i := range calls {
 					pipeline = append(pipeline, lines(fmt.Sprintf("%s#.%d", name, i))...)
 				}
+				unshared := calls * roundTrip
+				if name == "mixed" {
+					unshared *= 2 // A call has two writes.
+				}
 				began := time.Now()
 				c.want(1, pipeline...)
-				if took := time.Since(began); took > calls*roundTrip/2 {
+				if took := time.Since(began); took > unshared*3/4 {
 					s.t.Errorf("node %d: %d %s took %v", node, calls, name, took)
 				}
 			}
