@@ -83,7 +83,7 @@ func (x *Leases) Step(c *Client) {
 func (x *Leases) attach(c *Client, l *checker.Lease, args []string) *wire.Reply {
 	began := x.w.Now()
 	replies, end := c.conn().send(args)
-	if end == Acked && strings.Contains(replies[0].Err(), " has ended") {
+	if end == Acked && strings.HasPrefix(replies[0].Err(), fmt.Sprintf("ERR lease %d has ended", l.ID)) {
 		x.ended(l)
 		return nil
 	}
