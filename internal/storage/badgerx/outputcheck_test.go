@@ -152,8 +152,10 @@ func TestCompactionReadsAllEntries(t *testing.T) {
 		}
 		db = open(t, o.WithLogger(logger))
 		must(t, db.Flatten(1))
-		if read != stored || read != 2*testKeys {
-			t.Errorf("round %d: the compaction read %d of %d entries, want %d", round, read, stored, 2*testKeys)
+		// The second round can find more entries: the first drops replaced versions only if Badger's
+		// read watermark has advanced, which happens in the background after Open.
+		if read != stored || read < 2*testKeys {
+			t.Errorf("round %d: the compaction read %d of %d entries, want at least %d", round, read, stored, 2*testKeys)
 		}
 		commit(t, db)
 		must(t, db.Close())
