@@ -29,10 +29,10 @@ func aclRow() command.Row {
 				Complexity: command.Linear("connections"), Parse: parseACLDelUser,
 				Summary: "Delete users and close their connections. Returns the number of users deleted."},
 			{Name: "list", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: command.Linear("users"),
-				Parse: parseACLList, Summary: "List all users with their rules, one line per user."},
+				Parse: command.NoArgs(runACLList), Summary: "List all users with their rules, one line per user."},
 			{Name: "users", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: command.Linear("users"),
-				Parse: parseACLUsers, Summary: "List the names of all users."},
-			{Name: "whoami", Arity: 2, Flags: any, Since: "6.0.0", Parse: parseACLWhoAmI,
+				Parse: command.NoArgs(runACLUsers), Summary: "List the names of all users."},
+			{Name: "whoami", Arity: 2, Flags: any, Since: "6.0.0", Parse: command.NoArgs(runACLWhoAmI),
 				Summary: "Return the name of this connection's user."},
 			{Name: "cat", Arity: -2, Flags: any, Syntax: "[category]", Since: "6.0.0",
 				Complexity: command.Linear("commands"), Parse: parseACLCat,
@@ -136,27 +136,21 @@ func writeRights(w *resp.Writer, r acl.Rights) {
 	command.WriteEntries(w, []command.MapEntry{{"commands", r.Commands}, {"keys", r.Keys}, {"channels", r.Channels}})
 }
 
-func parseACLList(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		var lines []string
-		for _, name := range handlerOf(c.Host).auth.Users.Names() {
-			if e := handlerOf(c.Host).auth.Users.Get(name); e != nil {
-				if u := e.User(); u != nil {
-					lines = append(lines, "user "+name+" "+u.Rules())
-				}
+func runACLList(c *command.Call) {
+	var lines []string
+	for _, name := range handlerOf(c.Host).auth.Users.Names() {
+		if e := handlerOf(c.Host).auth.Users.Get(name); e != nil {
+			if u := e.User(); u != nil {
+				lines = append(lines, "user "+name+" "+u.Rules())
 			}
 		}
-		command.WriteStrings(c.W, lines)
-	}}
+	}
+	command.WriteStrings(c.W, lines)
 }
 
-func parseACLUsers(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) { command.WriteStrings(c.W, handlerOf(c.Host).auth.Users.Names()) }}
-}
+func runACLUsers(c *command.Call) { command.WriteStrings(c.W, handlerOf(c.Host).auth.Users.Names()) }
 
-func parseACLWhoAmI(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) { c.W.BulkString(sessionOf(c.Host).auth.userName()) }}
-}
+func runACLWhoAmI(c *command.Call) { c.W.BulkString(sessionOf(c.Host).auth.userName()) }
 
 func parseACLCat(p *command.Parser) command.Request {
 	if len(p.Args) > 1 {

@@ -12,14 +12,14 @@ func clientRow() command.Row {
 		Name: "client", Arity: -2, Flags: flags, Since: "2.4.0", Group: "connection", Categories: "connection",
 		Summary: "Inspect and manage client connections.",
 		Sub: []command.Row{
-			{Name: "id", Arity: 2, Since: "5.0.0", Parse: parseClientID, Summary: "Return the ID of this connection."},
-			{Name: "getname", Arity: 2, Since: "2.6.9", Parse: parseClientGetName,
+			{Name: "id", Arity: 2, Since: "5.0.0", Parse: command.NoArgs(runClientID), Summary: "Return the ID of this connection."},
+			{Name: "getname", Arity: 2, Since: "2.6.9", Parse: command.NoArgs(runClientGetName),
 				Summary: "Return the name of this connection, or nil."},
 			{Name: "setname", Arity: 3, Syntax: "connection-name", Since: "2.6.9", Parse: parseClientSetName,
 				Summary: "Set the name of this connection."},
 			{Name: "setinfo", Arity: 4, Flags: flags + " fast", Syntax: "LIB-NAME libname | LIB-VER libver", Since: "7.2.0",
 				Parse: parseClientSetInfo, Summary: "Record the name or version of the client library."},
-			{Name: "info", Arity: 2, Since: "6.2.0", Parse: parseClientInfo,
+			{Name: "info", Arity: 2, Since: "6.2.0", Parse: command.NoArgs(runClientInfo),
 				Summary: "Describe this connection in the format of CLIENT LIST."},
 			{Name: "list", Arity: -2, Flags: flags + " admin", Syntax: "[TYPE type] [ID client-id [client-id ...]]", Since: "2.4.0",
 				Complexity: command.Linear("client connections"), Parse: parseClientList,
@@ -37,7 +37,7 @@ func clientRow() command.Row {
 				Summary: "Suspend all commands, or only writes, of this node's clients for timeout milliseconds. Leases " +
 					"and keys still expire."},
 			{Name: "unpause", Arity: 2, Flags: flags + " admin", Since: "6.2.0",
-				Complexity: command.Linear("paused clients"), Parse: parseClientUnpause, Summary: "End CLIENT PAUSE."},
+				Complexity: command.Linear("paused clients"), Parse: command.NoArgs(runClientUnpause), Summary: "End CLIENT PAUSE."},
 			{Name: "no-evict", Arity: 3, Flags: flags + " admin", Syntax: "ON | OFF", Since: "7.0.0", Parse: parseOnOff,
 				Summary: "Accepted and ignored: connections are never evicted."},
 			{Name: "no-touch", Arity: 3, Syntax: "ON | OFF", Since: "7.2.0", Parse: parseOnOff,
@@ -51,19 +51,15 @@ func clientRow() command.Row {
 	return row
 }
 
-func parseClientID(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) { c.W.Int(c.Conn.ID) }}
-}
+func runClientID(c *command.Call) { c.W.Int(c.Conn.ID) }
 
-func parseClientGetName(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		name := sessionOf(c.Host).info.getName()
-		if name == "" {
-			c.W.Null()
-			return
-		}
-		c.W.BulkString(name)
-	}}
+func runClientGetName(c *command.Call) {
+	name := sessionOf(c.Host).info.getName()
+	if name == "" {
+		c.W.Null()
+		return
+	}
+	c.W.BulkString(name)
 }
 
 func parseClientSetName(p *command.Parser) command.Request {
@@ -101,12 +97,10 @@ func parseClientSetInfo(p *command.Parser) command.Request {
 	}}
 }
 
-func parseClientInfo(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		s := sessionOf(c.Host)
-		s.info.proto.Store(int32(c.W.Proto()))
-		c.W.Verbatim("txt", s.info.line())
-	}}
+func runClientInfo(c *command.Call) {
+	s := sessionOf(c.Host)
+	s.info.proto.Store(int32(c.W.Proto()))
+	c.W.Verbatim("txt", s.info.line())
 }
 
 func parseClientList(p *command.Parser) command.Request {

@@ -33,7 +33,7 @@ func configRow() command.Row {
 					"latency-tracking-info-percentiles, acllog-max-len, protected-mode, tracking-table-max-keys, " +
 					"output-buffer-bytes-max and push-buffer-bytes-max. Redis's encoding settings, such as " +
 					"list-max-listpack-size, are accepted and have no effect. No setting changes on an error other than UNCERTAIN."},
-			{Name: "resetstat", Arity: 2, Since: "2.0.0", Parse: parseConfigResetStat,
+			{Name: "resetstat", Arity: 2, Since: "2.0.0", Parse: command.NoArgs(runConfigResetStat),
 				Summary: "Reset the connection, error, command and key counters."},
 			{Name: "rewrite", Arity: 2, Since: "2.8.0", Parse: parseConfigRewrite,
 				Summary: "Not supported: edit the configuration file instead."},
@@ -319,12 +319,10 @@ func failSetting(p *command.Parser, name, reason string) {
 	p.Fail("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + reason)
 }
 
-func parseConfigResetStat(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		handlerOf(c.Host).clients.opened.Store(0)
-		c.Stats.Reset()
-		c.W.SimpleString("OK")
-	}}
+func runConfigResetStat(c *command.Call) {
+	handlerOf(c.Host).clients.opened.Store(0)
+	c.Stats.Reset()
+	c.W.SimpleString("OK")
 }
 
 func parseConfigRewrite(p *command.Parser) command.Request {

@@ -125,7 +125,7 @@ func transactionRows() []command.Row {
 		{Name: "discard", Arity: 1, Flags: flags,
 			Summary: "Discard the queued commands.", Since: "2.0.0", Complexity: command.Linear("queued commands"),
 			Direct: direct(directDiscard)},
-		{Name: "unwatch", Arity: 1, Flags: flags, Summary: "Stop watching all keys.", Since: "2.2.0", Parse: parseUnwatch},
+		{Name: "unwatch", Arity: 1, Flags: flags, Summary: "Stop watching all keys.", Since: "2.2.0", Parse: command.NoArgs(runUnwatch)},
 	}
 	rows = append(rows, command.Keyed(1, -1, 1, "RO",
 		command.Row{Name: "watch", Arity: -2, Flags: flags, Since: "2.2.0", Complexity: command.Linear("keys"),
@@ -135,10 +135,8 @@ func transactionRows() []command.Row {
 	return command.Grouped("transactions", "transaction", rows)
 }
 
-// parseUnwatch is not a direct command, because inside MULTI it is queued, and then has no effect.
-func parseUnwatch(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		sessionOf(c.Host).txn.watched = nil
-		c.W.SimpleString("OK")
-	}}
+// runUnwatch is not a direct command, because inside MULTI it is queued, and then has no effect.
+func runUnwatch(c *command.Call) {
+	sessionOf(c.Host).txn.watched = nil
+	c.W.SimpleString("OK")
 }

@@ -62,7 +62,7 @@ func scriptingRows() []command.Row {
 				{Name: "flush", Arity: -2, Flags: "noscript", Syntax: "[ASYNC | SYNC]", Since: "2.6.0",
 					Complexity: command.Linear("scripts"), Parse: parseScriptFlush,
 					Summary: "Remove all stored scripts on all nodes."},
-				{Name: "kill", Arity: 2, Flags: "noscript allow_busy", Since: "2.6.0", Parse: parseScriptKill,
+				{Name: "kill", Arity: 2, Flags: "noscript allow_busy", Since: "2.6.0", Parse: command.NoArgs(runScriptKill),
 					Summary: "Stop the scripts running on this node and discard their writes."},
 				command.HelpRow("5.0.0"),
 			}},
@@ -275,14 +275,12 @@ func parseScriptFlush(p *command.Parser) command.Request {
 	}}
 }
 
-func parseScriptKill(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		if !handlerOf(c.Host).lua.Kill() {
-			c.W.Error(errNotBusy)
-			return
-		}
-		c.W.SimpleString("OK")
-	}}
+func runScriptKill(c *command.Call) {
+	if !handlerOf(c.Host).lua.Kill() {
+		c.W.Error(errNotBusy)
+		return
+	}
+	c.W.SimpleString("OK")
 }
 
 // functionRow returns FUNCTION. Functions are not supported, but tools send FUNCTION FLUSH to clean

@@ -15,15 +15,15 @@ func serverRows() []command.Row {
 		{Name: "info", Arity: -1, Flags: "loading stale dangerous", Syntax: "[section [section ...]]", Since: "1.0.0",
 			Parse: parseInfo, Summary: "Return server information and statistics, by section."},
 		configRow(),
-		{Name: "time", Arity: 1, Flags: "loading stale fast", Since: "2.6.0", Parse: parseTime,
+		{Name: "time", Arity: 1, Flags: "loading stale fast", Since: "2.6.0", Parse: command.NoArgs(runTime),
 			Summary: "Return this node's wall clock as seconds and microseconds. Use TIMESTAMP to order events."},
-		{Name: "role", Arity: 1, Flags: "noscript loading stale fast admin", Since: "2.8.12", Parse: parseRole,
+		{Name: "role", Arity: 1, Flags: "noscript loading stale fast admin", Since: "2.8.12", Parse: command.NoArgs(runRole),
 			Summary: "Report a master without replicas: every node accepts writes."},
 		{Name: "wait", Arity: 3, Flags: "noscript", Categories: "connection", Syntax: "numreplicas timeout", Since: "3.0.0",
 			Parse: parseWait, Summary: "Return how many other nodes are guaranteed to hold every acknowledged write. Never blocks."},
 		{Name: "waitaof", Arity: 4, Flags: "noscript", Syntax: "numlocal numreplicas timeout", Since: "7.2.0", Parse: parseWaitAOF,
 			Summary: "Return 1 and how many other nodes are guaranteed to have synced every acknowledged write to disk. Never blocks."},
-		{Name: "lastsave", Arity: 1, Flags: "loading stale fast admin", Since: "1.0.0", Parse: parseLastSave,
+		{Name: "lastsave", Arity: 1, Flags: "loading stale fast admin", Since: "1.0.0", Parse: command.NoArgs(runLastSave),
 			Summary: "Return the current Unix time, because every acknowledged write is already on disk."},
 		{Name: "save", Arity: 1, Flags: admin.OperatorFlags, Since: "1.0.0", Parse: parseSave,
 			Summary: "Flush this node's store to disk, so that it has no log to replay after a crash. Acknowledged writes " +
@@ -36,7 +36,7 @@ func serverRows() []command.Row {
 		}},
 		slowlogRow(),
 		latencyRow(),
-		{Name: "lolwut", Arity: -1, Flags: "readonly fast", Syntax: "[VERSION version]", Since: "5.0.0", Parse: parseLolwut,
+		{Name: "lolwut", Arity: -1, Flags: "readonly fast", Syntax: "[VERSION version]", Since: "5.0.0", Parse: command.NoArgs(runLolwut),
 			Summary: "Print the server version."},
 		{Name: "debug", Arity: -2, Flags: "admin noscript loading stale", Since: "1.0.0", Summary: "Commands for testing.", Sub: []command.Row{
 			{Name: "sleep", Arity: 3, Flags: "admin noscript loading stale", Syntax: "seconds", Parse: parseDebugSleep,
@@ -47,22 +47,18 @@ func serverRows() []command.Row {
 	return command.Grouped("server", "", rows)
 }
 
-func parseTime(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		now := c.Now()
-		c.W.Array(2)
-		c.W.BulkString(command.Itoa(now.Unix()))
-		c.W.BulkString(command.Itoa(int64(now.Nanosecond() / 1000)))
-	}}
+func runTime(c *command.Call) {
+	now := c.Now()
+	c.W.Array(2)
+	c.W.BulkString(command.Itoa(now.Unix()))
+	c.W.BulkString(command.Itoa(int64(now.Nanosecond() / 1000)))
 }
 
-func parseRole(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		c.W.Array(3)
-		c.W.BulkString("master")
-		c.W.Int(0)
-		c.W.Array(0)
-	}}
+func runRole(c *command.Call) {
+	c.W.Array(3)
+	c.W.BulkString("master")
+	c.W.Int(0)
+	c.W.Array(0)
 }
 
 // parseWait replies with the size of a quorum minus one.
@@ -92,9 +88,7 @@ func parseWaitAOF(p *command.Parser) command.Request {
 	}}
 }
 
-func parseLastSave(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) { c.W.Int(c.Now().Unix()) }}
-}
+func runLastSave(c *command.Call) { c.W.Int(c.Now().Unix()) }
 
 func parseSave(p *command.Parser) command.Request {
 	return admin.OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
@@ -102,11 +96,9 @@ func parseSave(p *command.Parser) command.Request {
 	})
 }
 
-func parseLolwut(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		info := c.Backend.Info()
-		c.W.Verbatim("txt", "~~~~~ /|\\ ~~~~~ locks hold, waves break ~~~~~\n"+info.Program+" ver. "+info.Version+"\n")
-	}}
+func runLolwut(c *command.Call) {
+	info := c.Backend.Info()
+	c.W.Verbatim("txt", "~~~~~ /|\\ ~~~~~ locks hold, waves break ~~~~~\n"+info.Program+" ver. "+info.Version+"\n")
 }
 
 // sleepMax limits DEBUG SLEEP.

@@ -27,9 +27,7 @@ func latencyRow() command.Row {
 			{Name: "history", Arity: 3, Syntax: "event", Since: "2.8.13", Parse: command.ParseEmptyArray,
 				Summary: "Return an empty list: latency events are not recorded."},
 			{Name: "reset", Arity: -2, Syntax: "[event [event ...]]", Since: "2.8.13",
-				Summary: "Return 0: latency events are not recorded.", Parse: func(p *command.Parser) command.Request {
-					return command.Request{Local: func(c *command.Call) { c.W.Int(0) }}
-				}},
+				Summary: "Return 0: latency events are not recorded.", Parse: command.NoArgs(func(c *command.Call) { c.W.Int(0) })},
 			{Name: "histogram", Arity: -2, Syntax: "[command [command ...]]", Since: "7.0.0",
 				Complexity: command.Linear("commands"), Parse: parseLatencyHistogram,
 				Summary: "Return, for all or the given commands, the call count and a cumulative latency histogram with " +
@@ -40,12 +38,10 @@ func latencyRow() command.Row {
 					return command.Request{}
 				}},
 			{Name: "doctor", Arity: 2, Since: "2.8.13",
-				Summary: "Point to the latency statistics.", Parse: func(p *command.Parser) command.Request {
-					return command.Request{Local: func(c *command.Call) {
-						c.W.Verbatim("txt",
-							"For command latency see LATENCY HISTOGRAM, INFO latencystats, or /metrics on the admin port. For slow commands see SLOWLOG.\n")
-					}}
-				}},
+				Summary: "Point to the latency statistics.", Parse: command.NoArgs(func(c *command.Call) {
+					c.W.Verbatim("txt",
+						"For command latency see LATENCY HISTOGRAM, INFO latencystats, or /metrics on the admin port. For slow commands see SLOWLOG.\n")
+				})},
 			command.HelpRow("2.8.13"),
 		}}
 }
@@ -140,9 +136,9 @@ func slowlogRow() command.Row {
 				Complexity: command.Linear("entries"), Parse: parseSlowlogGet,
 				Summary: "Return the newest count entries (default 10, -1 for all), each as ID, Unix time, microseconds, " +
 					"command, client address and client name."},
-			{Name: "len", Arity: 2, Since: "2.2.12", Parse: parseSlowlogLen, Summary: "Return the number of entries."},
+			{Name: "len", Arity: 2, Since: "2.2.12", Parse: command.NoArgs(runSlowlogLen), Summary: "Return the number of entries."},
 			{Name: "reset", Arity: 2, Since: "2.2.12", Complexity: command.Linear("entries"),
-				Parse: parseSlowlogReset, Summary: "Delete all entries."},
+				Parse: command.NoArgs(runSlowlogReset), Summary: "Delete all entries."},
 			command.HelpRow("6.2.0"),
 		}}
 }
@@ -176,15 +172,11 @@ func parseSlowlogGet(p *command.Parser) command.Request {
 	}}
 }
 
-func parseSlowlogLen(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) { c.W.Int(int64(c.Stats.SlowLog.Len())) }}
-}
+func runSlowlogLen(c *command.Call) { c.W.Int(int64(c.Stats.SlowLog.Len())) }
 
-func parseSlowlogReset(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		c.Stats.SlowLog.Reset()
-		c.W.SimpleString("OK")
-	}}
+func runSlowlogReset(c *command.Call) {
+	c.Stats.SlowLog.Reset()
+	c.W.SimpleString("OK")
 }
 
 func directMonitor(s *Session, x *execution) {

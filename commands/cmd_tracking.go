@@ -15,11 +15,11 @@ func trackingRows(flags string) []command.Row {
 			Since:  "6.0.0", Complexity: command.Linear("prefixes"), Direct: direct(directClientTracking),
 			Summary: "Turn client-side caching on or off. This client, or the REDIRECT client on the same node, is " +
 				"notified when a key it has read changes on any node."},
-		{Name: "trackinginfo", Arity: 2, Flags: flags, Since: "6.2.0", Parse: parseTrackingInfo,
+		{Name: "trackinginfo", Arity: 2, Flags: flags, Since: "6.2.0", Parse: command.NoArgs(runTrackingInfo),
 			Summary: "Return the tracking options of this connection."},
 		{Name: "caching", Arity: 3, Flags: flags, Syntax: "YES | NO", Since: "6.0.0", Direct: direct(directClientCaching),
 			Summary: "In OPTIN or OPTOUT mode, choose whether the next command or transaction is tracked."},
-		{Name: "getredir", Arity: 2, Flags: flags, Since: "6.0.0", Parse: parseGetRedir,
+		{Name: "getredir", Arity: 2, Flags: flags, Since: "6.0.0", Parse: command.NoArgs(runGetRedir),
 			Summary: "Return the ID of the client that receives invalidations: 0 for this one, -1 if tracking is off."},
 	}
 }
@@ -101,25 +101,23 @@ func (k *trackingState) expireCaching(s *Session, row *command.Row) {
 	}
 }
 
-func parseTrackingInfo(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		k := sessionOf(c.Host).tracking.state.Load()
-		flags, redirect := []string{"off"}, int64(-1)
-		var prefixes []string
-		if k != nil {
-			flags, redirect, prefixes = k.flags(), k.Redirect, k.Prefixes
-		}
-		c.W.Map(3)
-		c.W.BulkString("flags")
-		c.W.Set(len(flags))
-		for _, f := range flags {
-			c.W.BulkString(f)
-		}
-		c.W.BulkString("redirect")
-		c.W.Int(redirect)
-		c.W.BulkString("prefixes")
-		command.WriteStrings(c.W, prefixes)
-	}}
+func runTrackingInfo(c *command.Call) {
+	k := sessionOf(c.Host).tracking.state.Load()
+	flags, redirect := []string{"off"}, int64(-1)
+	var prefixes []string
+	if k != nil {
+		flags, redirect, prefixes = k.flags(), k.Redirect, k.Prefixes
+	}
+	c.W.Map(3)
+	c.W.BulkString("flags")
+	c.W.Set(len(flags))
+	for _, f := range flags {
+		c.W.BulkString(f)
+	}
+	c.W.BulkString("redirect")
+	c.W.Int(redirect)
+	c.W.BulkString("prefixes")
+	command.WriteStrings(c.W, prefixes)
 }
 
 func (k *trackingState) flags() []string {
@@ -139,6 +137,4 @@ func (k *trackingState) flags() []string {
 	return flags
 }
 
-func parseGetRedir(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) { c.W.Int(sessionOf(c.Host).tracking.redirectID()) }}
-}
+func runGetRedir(c *command.Call) { c.W.Int(sessionOf(c.Host).tracking.redirectID()) }

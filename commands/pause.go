@@ -171,9 +171,7 @@ func parseClientPause(p *command.Parser) command.Request {
 	}}
 }
 
-func parseClientUnpause(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		handlerOf(c.Host).pause.end()
-		c.W.SimpleString("OK")
-	}}
+func runClientUnpause(c *command.Call) {
+	handlerOf(c.Host).pause.end()
+	c.W.SimpleString("OK")
 }

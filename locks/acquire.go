@@ -24,8 +24,7 @@ func Acquire(v mvcc.View, o *op.LockAcquire) (op.Result, error) { return acquire
 // Renew is Acquire restricted to current holders. It is used while the lock has waiters, whom a new
 // owner must not overtake.
 func Renew(v mvcc.View, o *op.LockRenew) (op.Result, error) {
-	return acquire(v, &op.LockAcquire{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits,
-		Lease: o.Lease}, false)
+	return acquire(v, (*op.LockAcquire)(o), false)
 }
 
 // acquire adds a new holder only if mayEnter is set.

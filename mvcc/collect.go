@@ -36,14 +36,9 @@ type Collected struct {
 	NextSub  []byte       // the Name.Sub at Next
 }
 
-// Collect deletes the garbage of a space in [from, to), in order, until it reaches the limits.
-// After ErrNoRoom it has deleted nothing.
-func (w Writer) Collect(sp op.Space, from, to op.Position, safe op.Timestamp, limits CollectLimits) (Collected, error) {
-	return w.CollectFrom(sp, from, nil, to, safe, limits)
-}
-
-// CollectFrom is Collect that starts at a Name.Sub of the key at from.
-func (w Writer) CollectFrom(
+// Collect deletes the garbage of a space in [from, to), in order, until it reaches the limits. It starts
+// at the Name.Sub sub of the key at from. After ErrNoRoom it has deleted nothing.
+func (w Writer) Collect(
 	sp op.Space, from op.Position, sub []byte, to op.Position, safe op.Timestamp, limits CollectLimits,
 ) (Collected, error) {
 	c := collection{w: w, safe: safe, limits: limits}

@@ -52,7 +52,7 @@ func (r *run) collect(safe op.Timestamp, bytes, rows int) (removed int) {
 	find := mvcc.GarbageLimits{Versions: 1 + r.r.IntN(4), Span: r.r.IntN(8), Rows: rows}
 	for from := new(op.Position); from != nil; {
 		snap := r.store.Snapshot()
-		g, err := mvcc.FindGarbage(snap, op.SpaceKey, *from, op.Position{}, safe, find)
+		g, err := mvcc.FindGarbage(snap, op.SpaceKey, *from, nil, op.Position{}, safe, find)
 		snap.Close()
 		if err != nil {
 			r.t.Fatal(err)
@@ -60,7 +60,7 @@ func (r *run) collect(safe op.Timestamp, bytes, rows int) (removed int) {
 		for part := &g.From; g.Versions > 0 && part != nil; {
 			var done mvcc.Collected
 			err := r.batch(func(w mvcc.Writer) (err error) {
-				done, err = w.Collect(op.SpaceKey, *part, g.To, safe, mvcc.CollectLimits{Bytes: bytes, Rows: rows})
+				done, err = w.Collect(op.SpaceKey, *part, nil, g.To, safe, mvcc.CollectLimits{Bytes: bytes, Rows: rows})
 				return err
 			})
 			if err != nil {
@@ -139,7 +139,7 @@ func TestCollectHotName(t *testing.T) {
 	pages := 0
 	for from := new(op.Position); from != nil; pages++ {
 		err := r.batch(func(w mvcc.Writer) error {
-			done, err := w.Collect(op.SpaceKey, *from, op.Position{}, safe, mvcc.CollectLimits{Bytes: 20_000, Rows: 100})
+			done, err := w.Collect(op.SpaceKey, *from, nil, op.Position{}, safe, mvcc.CollectLimits{Bytes: 20_000, Rows: 100})
 			from = done.Next
 			if done.Versions > 200 {
 				t.Errorf("a page of %d", done.Versions)
@@ -159,11 +159,11 @@ func TestCollectHotName(t *testing.T) {
 	}
 	snap := r.store.Snapshot()
 	defer snap.Close()
-	g, err := mvcc.FindGarbage(snap, op.SpaceKey, op.Position{}, op.Position{}, safe, mvcc.GarbageLimits{Versions: 1, Rows: 1 << 20})
+	g, err := mvcc.FindGarbage(snap, op.SpaceKey, op.Position{}, nil, op.Position{}, safe, mvcc.GarbageLimits{Versions: 1, Rows: 1 << 20})
 	if err != nil || g.Versions != 0 || g.Rows > 100 {
 		t.Errorf("after it: %+v, %v", g, err)
 	}
-	if g, err = mvcc.FindGarbage(snap, op.SpaceKey, op.Position{}, op.Position{}, r.now, mvcc.GarbageLimits{Versions: 1, Rows: 1 << 20}); err != nil || g.Versions == 0 || g.Rows > 2*256 {
+	if g, err = mvcc.FindGarbage(snap, op.SpaceKey, op.Position{}, nil, op.Position{}, r.now, mvcc.GarbageLimits{Versions: 1, Rows: 1 << 20}); err != nil || g.Versions == 0 || g.Rows > 2*256 {
 		t.Errorf("later: %+v, %v", g, err)
 	}
 }
@@ -191,7 +191,7 @@ func TestCollectLimits(t *testing.T) {
 	} {
 		f := hasGarbage(t)
 		size := len(storage.AppendHistory(nil, key("{k}a"), 1)) + len(f.memory[string(storage.AppendHistory(nil, key("{k}a"), 1))]) + len(large)
-		done, err := f.writer().Collect(op.SpaceKey, everywhere, everywhere, 9, limits)
+		done, err := f.writer().Collect(op.SpaceKey, everywhere, nil, everywhere, 9, limits)
 		f.check(err)
 		got := fmt.Sprint(done.Versions)
 		if done.Next != nil {
@@ -203,7 +203,7 @@ func TestCollectLimits(t *testing.T) {
 	// The batch must also have room for the name's current record and index entry.
 	w := hasGarbage(t).writer()
 	w.Fits = func(bytes int) bool { return bytes <= version }
-	if _, err := w.Collect(op.SpaceKey, everywhere, everywhere, 9, mvcc.CollectLimits{Rows: 9}); !errors.Is(err, mvcc.ErrNoRoom) {
+	if _, err := w.Collect(op.SpaceKey, everywhere, nil, everywhere, 9, mvcc.CollectLimits{Rows: 9}); !errors.Is(err, mvcc.ErrNoRoom) {
 		t.Errorf("with room for one version only: %v", err)
 	}
 }
@@ -217,7 +217,7 @@ func TestFindGarbageLimits(t *testing.T) {
 		{Versions: 5, Span: 4, Rows: 4}: "4 of 5 {k}b",
 	} {
 		f.equal(fmt.Sprintf("%+v", limits), f.read(func(r mvcc.Reader, c *collector) error {
-			g, err := mvcc.FindGarbage(r, op.SpaceKey, everywhere, everywhere, 9, limits)
+			g, err := mvcc.FindGarbage(r, op.SpaceKey, everywhere, nil, everywhere, 9, limits)
 			c.add(g.Versions, " of ", g.Rows)
 			if g.Next != nil {
 				c.add(string(g.Next.Name))
@@ -234,7 +234,7 @@ func TestFindGarbageKeepsVisibleVersions(t *testing.T) {
 	for name, want := range map[string]int{"a": 0, "b": 1, "c": 1, "d": 0} {
 		slot := key(name).Slot()
 		limits := mvcc.GarbageLimits{Versions: 9, Span: 9, Rows: 9}
-		g, err := mvcc.FindGarbage(f.memory, op.SpaceKey, op.Position{Slot: slot}, op.Position{Slot: slot + 1}, 5, limits)
+		g, err := mvcc.FindGarbage(f.memory, op.SpaceKey, op.Position{Slot: slot}, nil, op.Position{Slot: slot + 1}, 5, limits)
 		if err != nil || g.Versions != want {
 			t.Errorf("%s has %d versions of garbage, want %d (%v)", name, g.Versions, want, err)
 		}
@@ -254,8 +254,8 @@ func TestCollectResumesWithinKey(t *testing.T) {
 		f.check(w.Flush(f.writer()))
 	}
 	from := op.Position{Slot: op.Slot(lock), Name: lock}
-	g, err := mvcc.FindGarbageFrom(f.memory, op.SpaceHold, from, []byte("y"), everywhere, 9, mvcc.GarbageLimits{Versions: 9, Span: 9, Rows: 1})
+	g, err := mvcc.FindGarbage(f.memory, op.SpaceHold, from, []byte("y"), everywhere, 9, mvcc.GarbageLimits{Versions: 9, Span: 9, Rows: 1})
 	f.equal("found", fmt.Sprintf("%s %s %v", g.FromSub, g.NextSub, err), "y z <nil>")
-	done, err := f.writer().CollectFrom(op.SpaceHold, from, []byte("y"), everywhere, 9, mvcc.CollectLimits{Rows: 1})
+	done, err := f.writer().Collect(op.SpaceHold, from, []byte("y"), everywhere, 9, mvcc.CollectLimits{Rows: 1})
 	f.equal("collected", fmt.Sprintf("%d %s %v", done.Versions, done.NextSub, err), "1 z <nil>")
 }

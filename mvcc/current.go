@@ -25,20 +25,34 @@ func Current(r Reader, n op.Name) (Record, error) {
 
 // Successor returns the version of a name that replaced the one written at ts. It may be a tombstone.
 func Successor(r Reader, n op.Name, ts op.Timestamp) (Record, error) {
+	s, err := successor(r, n, ts)
+	if err == nil {
+		err = s.loadValue(r, n)
+	}
+	return s.Record, err
+}
+
+// ReplacedAt returns the timestamp of the Successor, or 0 if there is none.
+func ReplacedAt(r Reader, n op.Name, ts op.Timestamp) (op.Timestamp, error) {
+	s, err := successor(r, n, ts)
+	if err != nil || s.TS <= ts {
+		return 0, err
+	}
+	return s.TS, nil
+}
+
+// successor returns the oldest version above ts, or the current one if there is none.
+func successor(r Reader, n op.Name, ts op.Timestamp) (stored, error) {
 	s, _, err := load(r, n)
-	if err != nil {
-		return Record{}, err
+	if err != nil || s.TS <= ts {
+		return s, err
 	}
 	lo, hi := storage.AppendHistoryPrefix(nil, n), storage.AppendHistory(nil, n, ts)
 	err = r.Scan(lo, hi, true, false, func(_, value []byte) (_ bool, err error) {
 		s, err = decode(bytes.Clone(value))
 		return false, err
 	})
-	if err != nil {
-		return Record{}, err
-	}
-	err = s.loadValue(r, n)
-	return s.Record, err
+	return s, err
 }
 
 // LiveAt reports whether a version that Current returned is present at a timestamp.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -190,10 +191,11 @@ func (f *fixture) get(name string, at op.Timestamp) string {
 
 func (f *fixture) versions(name string, at op.Timestamp) string {
 	return "[" + f.read(func(r mvcc.Reader, c *collector) error {
-		return mvcc.NewAt(r, at).Versions(key(name), func(rec mvcc.Record, lost bool) (bool, error) {
+		_, err := mvcc.NewAt(r, at).VersionsFrom(key(name), math.MaxUint64, func(rec mvcc.Record, lost bool) (bool, error) {
 			c.add(text(rec, lost))
 			return true, nil
 		})
+		return err
 	}) + "]"
 }
 

@@ -25,12 +25,7 @@ type GarbageLimits struct {
 const versionsCounted = 256
 
 // FindGarbage finds the versions that Writer.Collect would delete.
-func FindGarbage(r Reader, sp op.Space, from, to op.Position, safe op.Timestamp, limits GarbageLimits) (Garbage, error) {
-	return FindGarbageFrom(r, sp, from, nil, to, safe, limits)
-}
-
-// FindGarbageFrom is FindGarbage that starts at a Name.Sub of the key at from.
-func FindGarbageFrom(
+func FindGarbage(
 	r Reader, sp op.Space, from op.Position, sub []byte, to op.Position, safe op.Timestamp, limits GarbageLimits,
 ) (Garbage, error) {
 	lo, hi := historyBounds(sp, from, sub, to)

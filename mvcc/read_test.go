@@ -183,7 +183,7 @@ func TestVersionsFrom(t *testing.T) {
 		}
 		newest[rev] = 3 * at
 	}
-	_, err := f.writer().Collect(op.SpaceKey, everywhere, everywhere, newest[3], mvcc.CollectLimits{Bytes: 1 << 20, Rows: 1000})
+	_, err := f.writer().Collect(op.SpaceKey, everywhere, nil, everywhere, newest[3], mvcc.CollectLimits{Bytes: 1 << 20, Rows: 1000})
 	f.check(err)
 	for from := uint64(1); from <= rev; from++ {
 		want := fmt.Sprint(newest[from], " false")
@@ -335,8 +335,8 @@ func TestTruncatedRecordIsDamage(t *testing.T) {
 	_, errs["CountDatabases"] = mvcc.CountDatabases(r, everywhere, everywhere)
 	_, errs["UnchangedRange"] = mvcc.UnchangedRange(r, &op.ScannedRange{Space: op.SpaceKey}, 1, 5, 6)
 	_, errs["Resolve"] = f.writer().Resolve(n, 1, true, 5)
-	_, errs["Collect"] = f.writer().Collect(op.SpaceKey, everywhere, everywhere, 5, mvcc.CollectLimits{Rows: 9})
-	_, errs["FindGarbage"] = mvcc.FindGarbage(r, op.SpaceKey, everywhere, everywhere, 5, mvcc.GarbageLimits{Versions: 9, Rows: 9})
+	_, errs["Collect"] = f.writer().Collect(op.SpaceKey, everywhere, nil, everywhere, 5, mvcc.CollectLimits{Rows: 9})
+	_, errs["FindGarbage"] = mvcc.FindGarbage(r, op.SpaceKey, everywhere, nil, everywhere, 5, mvcc.GarbageLimits{Versions: 9, Rows: 9})
 	for read, err := range errs {
 		f.equal(read, strings.Contains(fmt.Sprint(err), mvcc.ErrDamaged.Error()), "true")
 	}

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"math"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -12,15 +11,9 @@ import (
 // as a few dozen steps.
 const nearRevisions = 32
 
-// Versions calls fn for each version of a name at or below the read timestamp, newest first. lost
-// is set if the version's value was not retained (NOREV).
-func (a *At) Versions(n op.Name, fn func(r Record, lost bool) (more bool, err error)) error {
-	_, err := a.VersionsFrom(n, math.MaxUint64, fn)
-	return err
-}
-
-// VersionsFrom is Versions for the versions whose revision is at most rev. collected is set if the
-// name has versions, but only of higher revisions.
+// VersionsFrom calls fn for each version of a name at or below the read timestamp whose revision is at
+// most rev, newest first. lost is set if the version's value was not retained (NOREV). collected is set
+// if the name has versions, but only of higher revisions.
 func (a *At) VersionsFrom(n op.Name, rev uint64, fn func(r Record, lost bool) (more bool, err error)) (collected bool, err error) {
 	s, err := a.version(n)
 	if err != nil || s.TS == 0 {
@@ -35,14 +28,8 @@ func (a *At) VersionsFrom(n op.Name, rev uint64, fn func(r Record, lost bool) (m
 	if err != nil || !more {
 		return false, err
 	}
-	lo, hi := storage.AppendHistory(nil, n, s.TS-1), historyEnd(n)
-	return false, a.r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
-		s, err := decode(value)
-		if err != nil || s.TS == 0 {
-			return false, err
-		}
-		return a.visit(n, s, fn)
-	})
+	_, err = a.visitHistory(n, 0, s.TS-1, fn)
+	return false, err
 }
 
 func (a *At) visit(n op.Name, s stored, fn func(Record, bool) (bool, error)) (bool, error) {

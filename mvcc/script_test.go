@@ -3,6 +3,7 @@ package mvcc_test
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"testing"
@@ -176,7 +177,7 @@ func (p *player) collect(a *viewtest.Args) (text string) {
 	a.End()
 	for from := new(op.Position); from != nil; {
 		text += p.write(func(w mvcc.Writer) (string, error) {
-			done, err := w.Collect(op.SpaceKey, *from, op.Position{}, safe, limits)
+			done, err := w.Collect(op.SpaceKey, *from, nil, op.Position{}, safe, limits)
 			from = done.Next
 			return fmt.Sprintf("collected %d. ", done.Versions), err
 		})
@@ -205,7 +206,7 @@ func (p *player) read(r mvcc.Reader, command string, a *viewtest.Args) string {
 		return answer(recordText(rec, live), err)
 	}
 	var all []string
-	err := v.Versions(n, func(rec mvcc.Record, lost bool) (bool, error) {
+	_, err := v.VersionsFrom(n, math.MaxUint64, func(rec mvcc.Record, lost bool) (bool, error) {
 		text := recordText(rec, !rec.Deleted)
 		if lost {
 			text += " lost"

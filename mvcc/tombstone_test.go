@@ -27,7 +27,7 @@ func TestFirstTombstoneIsCollected(t *testing.T) {
 		t.Errorf("an earlier read sees %+v: %v", seen, err)
 	}
 	for _, c := range []struct{ safe, want op.Timestamp }{{99, 100}, {100, 0}} {
-		if _, err := w.Collect(op.SpaceKey, op.Position{}, op.Position{}, c.safe, mvcc.CollectLimits{Bytes: 1 << 20, Rows: 100}); err != nil {
+		if _, err := w.Collect(op.SpaceKey, op.Position{}, nil, op.Position{}, c.safe, mvcc.CollectLimits{Bytes: 1 << 20, Rows: 100}); err != nil {
 			t.Fatal(err)
 		}
 		if ts, err := mvcc.CurrentTimestamp(b, n); err != nil || ts != c.want {

@@ -17,21 +17,21 @@ import (
 func clusterRow() command.Row {
 	const flags = "loading stale"
 	sub := []command.Row{
-		{Name: "slots", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: parseClusterSlots,
+		{Name: "slots", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterSlots),
 			Summary: "Return the slot ranges with the host, port and ID of their leaders. The reply always covers all slots. " +
 				"After READONLY it also lists the followers."},
-		{Name: "shards", Arity: 2, Since: "7.0.0", Complexity: command.Linear("partitions"), Parse: parseClusterShards,
+		{Name: "shards", Arity: 2, Since: "7.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterShards),
 			Summary: "Return the slots of each node, as one map of slots and nodes per node."},
-		{Name: "nodes", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: parseClusterNodes,
+		{Name: "nodes", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterNodes),
 			Summary: "List the nodes in the text format of Redis Cluster. NODE LIST shows more."},
-		{Name: "info", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: parseClusterInfo,
+		{Name: "info", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterInfo),
 			Summary: "Return the cluster's state in the format of Redis Cluster. cluster_state is ok while this node knows a " +
 				"leader for every slot."},
 		{Name: "status", Arity: -2, Flags: OperatorFlags, Syntax: "[TRAFFIC]", Complexity: command.Linear("replicas"), Parse: parseClusterStatus,
 			Summary: "Return the report of kahuna status as JSON: the verdict, nodes, partitions, operations in progress and " +
 				"recent events. It needs no majority. TRAFFIC adds five minutes of command rates and latencies."},
-		{Name: "myid", Arity: 2, Since: "3.0.0", Parse: parseClusterMyID, Summary: "Return the ID of this node."},
-		{Name: "myshardid", Arity: 2, Since: "7.2.0", Parse: parseClusterMyID, Summary: "Same as CLUSTER MYID."},
+		{Name: "myid", Arity: 2, Since: "3.0.0", Parse: command.NoArgs(runClusterMyID), Summary: "Return the ID of this node."},
+		{Name: "myshardid", Arity: 2, Since: "7.2.0", Parse: command.NoArgs(runClusterMyID), Summary: "Same as CLUSTER MYID."},
 		{Name: "keyslot", Arity: 3, Syntax: "key", Since: "3.0.0", Complexity: command.Linear("bytes in the key"),
 			Parse:   parseClusterKeySlot,
 			Summary: "Return the hash slot of a key."},
@@ -74,23 +74,21 @@ func endpoint(c *command.Call, t *operator.Topology, index int) (host string, po
 	return host, port
 }
 
-func parseClusterSlots(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		t := c.Cluster.Topology()
-		c.W.Array(len(t.Slots))
-		for _, r := range t.Slots {
-			nodes := []int{r.Node}
-			if c.Replicas != nil {
-				nodes = append(nodes, r.Replicas...)
-			}
-			c.W.Array(2 + len(nodes))
-			c.W.Int(int64(r.From))
-			c.W.Int(int64(r.To))
-			for _, index := range nodes {
-				slotNode(c, &t, index)
-			}
+func runClusterSlots(c *command.Call) {
+	t := c.Cluster.Topology()
+	c.W.Array(len(t.Slots))
+	for _, r := range t.Slots {
+		nodes := []int{r.Node}
+		if c.Replicas != nil {
+			nodes = append(nodes, r.Replicas...)
 		}
-	}}
+		c.W.Array(2 + len(nodes))
+		c.W.Int(int64(r.From))
+		c.W.Int(int64(r.To))
+		for _, index := range nodes {
+			slotNode(c, &t, index)
+		}
+	}
 }
 
 func slotNode(c *command.Call, t *operator.Topology, index int) {
@@ -102,24 +100,22 @@ func slotNode(c *command.Call, t *operator.Topology, index int) {
 	c.W.Map(0)
 }
 
-func parseClusterShards(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		t := c.Cluster.Topology()
-		of := data.SlotsOf(&t)
-		c.W.Array(len(t.Nodes))
-		for index, slots := range of {
-			c.W.Map(2)
-			c.W.BulkString("slots")
-			c.W.Array(2 * len(slots))
-			for _, r := range slots {
-				c.W.Int(int64(r.From))
-				c.W.Int(int64(r.To))
-			}
-			c.W.BulkString("nodes")
-			c.W.Array(1)
-			shardNode(c, &t, index)
+func runClusterShards(c *command.Call) {
+	t := c.Cluster.Topology()
+	of := data.SlotsOf(&t)
+	c.W.Array(len(t.Nodes))
+	for index, slots := range of {
+		c.W.Map(2)
+		c.W.BulkString("slots")
+		c.W.Array(2 * len(slots))
+		for _, r := range slots {
+			c.W.Int(int64(r.From))
+			c.W.Int(int64(r.To))
 		}
-	}}
+		c.W.BulkString("nodes")
+		c.W.Array(1)
+		shardNode(c, &t, index)
+	}
 }
 
 func shardNode(c *command.Call, t *operator.Topology, index int) {
@@ -138,16 +134,14 @@ func unreachable(t *operator.Topology, index int) bool {
 	return index < len(t.Unreachable) && t.Unreachable[index]
 }
 
-func parseClusterNodes(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		t := c.Cluster.Topology()
-		of := data.SlotsOf(&t)
-		var b strings.Builder
-		for index := range t.Nodes {
-			nodeLine(c, &b, &t, index, of[index])
-		}
-		c.W.Verbatim("txt", b.String())
-	}}
+func runClusterNodes(c *command.Call) {
+	t := c.Cluster.Topology()
+	of := data.SlotsOf(&t)
+	var b strings.Builder
+	for index := range t.Nodes {
+		nodeLine(c, &b, &t, index, of[index])
+	}
+	c.W.Verbatim("txt", b.String())
 }
 
 func nodeLine(c *command.Call, b *strings.Builder, t *operator.Topology, index int, slots []operator.SlotRange) {
@@ -176,42 +170,38 @@ func nodeLine(c *command.Call, b *strings.Builder, t *operator.Topology, index i
 	b.WriteString("\n")
 }
 
-func parseClusterInfo(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		t := c.Cluster.Topology()
-		led, size := 0, 0
-		for _, r := range t.Slots {
-			if r.Led {
-				led += int(r.To) - int(r.From) + 1
-			}
+func runClusterInfo(c *command.Call) {
+	t := c.Cluster.Topology()
+	led, size := 0, 0
+	for _, r := range t.Slots {
+		if r.Led {
+			led += int(r.To) - int(r.From) + 1
 		}
-		for _, slots := range data.SlotsOf(&t) {
-			if len(slots) > 0 {
-				size++
-			}
+	}
+	for _, slots := range data.SlotsOf(&t) {
+		if len(slots) > 0 {
+			size++
 		}
-		state := "ok"
-		if led < op.Slots {
-			state = "fail"
-		}
-		var b strings.Builder
-		for _, f := range []command.Field{{"cluster_state", state}, command.IntField("cluster_slots_assigned", op.Slots), command.IntField("cluster_slots_ok", led),
-			command.IntField("cluster_slots_pfail", 0), command.IntField("cluster_slots_fail", op.Slots-led),
-			command.IntField("cluster_known_nodes", len(t.Nodes)), command.IntField("cluster_size", size),
-			{"replica_staleness_ms_max",
-				strconv.FormatInt(c.Cluster.Staleness().Milliseconds(),
-					10)}, {"cluster_current_epoch", strconv.FormatUint(t.Epoch, 10)}, {"cluster_my_epoch", strconv.FormatUint(t.Epoch, 10)}} {
-			b.WriteString(f.Name + ":" + f.Value + "\r\n")
-		}
-		c.W.Verbatim("txt", b.String())
-	}}
+	}
+	state := "ok"
+	if led < op.Slots {
+		state = "fail"
+	}
+	var b strings.Builder
+	for _, f := range []command.Field{{"cluster_state", state}, command.IntField("cluster_slots_assigned", op.Slots), command.IntField("cluster_slots_ok", led),
+		command.IntField("cluster_slots_pfail", 0), command.IntField("cluster_slots_fail", op.Slots-led),
+		command.IntField("cluster_known_nodes", len(t.Nodes)), command.IntField("cluster_size", size),
+		{"replica_staleness_ms_max",
+			strconv.FormatInt(c.Cluster.Staleness().Milliseconds(),
+				10)}, {"cluster_current_epoch", strconv.FormatUint(t.Epoch, 10)}, {"cluster_my_epoch", strconv.FormatUint(t.Epoch, 10)}} {
+		b.WriteString(f.Name + ":" + f.Value + "\r\n")
+	}
+	c.W.Verbatim("txt", b.String())
 }
 
-func parseClusterMyID(*command.Parser) command.Request {
-	return command.Request{Local: func(c *command.Call) {
-		t := c.Cluster.Topology()
-		c.W.BulkString(t.Nodes[t.Self].ID)
-	}}
+func runClusterMyID(c *command.Call) {
+	t := c.Cluster.Topology()
+	c.W.BulkString(t.Nodes[t.Self].ID)
 }
 
 func parseClusterKeySlot(p *command.Parser) command.Request {

@@ -55,6 +55,17 @@ func OperatorRequest(p *command.Parser, run func(ctx context.Context, c *command
 	}}
 }
 
+// overviewRequest is OperatorRequest for a command that reports on the cluster's overview.
+func overviewRequest(p *command.Parser, run func(ctx context.Context, c *command.Call, all *operator.Overview) error) command.Request {
+	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
+		all, err := o.Overview(ctx)
+		if err != nil {
+			return err
+		}
+		return run(ctx, c, all)
+	})
+}
+
 func parseNodeDrain(p *command.Parser) command.Request {
 	node := string(p.Next())
 	off := p.Is("OFF")
@@ -79,11 +90,7 @@ func parseNodeFinalize(p *command.Parser) command.Request {
 // parseNodeJoin lists every reachable member, because any of them may be down when the new node
 // starts.
 func parseNodeJoin(p *command.Parser) command.Request {
-	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
-		all, err := o.Overview(ctx)
-		if err != nil {
-			return err
-		}
+	return overviewRequest(p, func(ctx context.Context, c *command.Call, all *operator.Overview) error {
 		var peers []string
 		for i := range all.State.Nodes {
 			if n := &all.State.Nodes[i]; n.Status == placement.Active && all.Live(n.ID) {
@@ -138,12 +145,8 @@ func joinFlags(settings []command.Setting, peers []string) (flags string) {
 }
 
 func parseNodeList(p *command.Parser) command.Request {
-	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
-		all, err := o.Overview(ctx)
-		if err != nil {
-			return err
-		}
-		nodes, builds := all.State.Nodes, o.Builds(ctx, all)
+	return overviewRequest(p, func(ctx context.Context, c *command.Call, all *operator.Overview) error {
+		nodes, builds := all.State.Nodes, c.Operators.Builds(ctx, all)
 		c.W.Array(len(nodes))
 		for _, left := range []bool{false, true} {
 			for i := range nodes {
@@ -206,11 +209,7 @@ func metaRole(all *operator.Overview, node string) string {
 
 func parseNodeInfo(p *command.Parser) command.Request {
 	name := string(p.Next())
-	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
-		all, err := o.Overview(ctx)
-		if err != nil {
-			return err
-		}
+	return overviewRequest(p, func(ctx context.Context, c *command.Call, all *operator.Overview) error {
 		n, err := all.Find(name)
 		if err != nil {
 			return err
@@ -222,7 +221,7 @@ func parseNodeInfo(p *command.Parser) command.Request {
 			more = append(more, command.MapEntry{"drained", fmt.Sprintf("%d of %d", done, total)},
 				command.MapEntry{"waits-for", drainBlocker(all, n.ID, done < total)})
 		}
-		nodeMap(c, all, n, append(more, buildFields(o.Builds(ctx, all), n.ID)...))
+		nodeMap(c, all, n, append(more, buildFields(c.Operators.Builds(ctx, all), n.ID)...))
 		return nil
 	})
 }

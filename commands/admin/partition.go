@@ -153,11 +153,7 @@ func takeAfter(p *command.Parser, before string) string {
 }
 
 func parsePartitionList(p *command.Parser) command.Request {
-	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
-		all, err := o.Overview(ctx)
-		if err != nil {
-			return err
-		}
+	return overviewRequest(p, func(ctx context.Context, c *command.Call, all *operator.Overview) error {
 		c.W.Array(len(all.State.Ranges) + 1)
 		c.WriteMap(metaEntries(all))
 		for i := range all.State.Ranges {
@@ -202,11 +198,7 @@ func nodeNames(all *operator.Overview, ids []string) (names []string) {
 
 func parsePartitionInfo(p *command.Parser) command.Request {
 	id := takePartition(p)
-	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
-		all, err := o.Overview(ctx)
-		if err != nil {
-			return err
-		}
+	return overviewRequest(p, func(ctx context.Context, c *command.Call, all *operator.Overview) error {
 		fields := metaEntries(all)
 		if id != fsm.Meta {
 			r := all.State.FindRange(id)

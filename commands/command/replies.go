@@ -205,8 +205,11 @@ func YesNo(yes bool) string {
 
 var ReplyLocalOK = Request{Effect: AffectsNothing, Local: func(c *Call) { c.W.SimpleString("OK") }}
 
-func ParseEmptyArray(*Parser) Request {
-	return Request{Local: func(c *Call) { c.W.Array(0) }}
+// NoArgs returns the parser of a Local command that reads no arguments.
+func NoArgs(run func(c *Call)) func(*Parser) Request {
+	return func(*Parser) Request { return Request{Local: run} }
 }
+
+var ParseEmptyArray = NoArgs(func(c *Call) { c.W.Array(0) })
 
 func ParseOK(*Parser) Request { return ReplyLocalOK }

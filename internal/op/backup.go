@@ -99,24 +99,10 @@ const rowBytes = 32
 func RowSize(r *Row) int { return rowBytes + nameSize(r.Name) + len(r.Value) }
 
 // AppendRow appends the encoding of r. Backup files use the same encoding.
-func AppendRow(dst []byte, r *Row) []byte {
-	w := wire{b: dst}
-	w.row(r)
-	return w.b
-}
+func AppendRow(dst []byte, r *Row) []byte { return appendOne(dst, r, (*wire).row) }
 
 // DecodeRows decodes a sequence of rows. The rows alias b.
-func DecodeRows(b []byte) (rows []Row, err error) {
-	w := decoding(b)
-	for w.d.More() {
-		var r Row
-		if w.row(&r); w.d.Bad() {
-			return nil, ErrMalformed
-		}
-		rows = append(rows, r)
-	}
-	return rows, nil
-}
+func DecodeRows(b []byte) ([]Row, error) { return decodeAll(b, (*wire).row) }
 
 // RowVersion is a Row with the timestamp at which it was written.
 type RowVersion struct {
@@ -133,21 +119,21 @@ func (w *wire) rowVersion(r *RowVersion) {
 }
 
 // AppendRowVersion appends the encoding of r. Backup files use the same encoding.
-func AppendRowVersion(dst []byte, r *RowVersion) []byte {
-	w := wire{b: dst}
-	w.rowVersion(r)
-	return w.b
-}
+func AppendRowVersion(dst []byte, r *RowVersion) []byte { return appendOne(dst, r, (*wire).rowVersion) }
 
 // DecodeRowVersions decodes a sequence of RowVersions, which alias b.
-func DecodeRowVersions(b []byte) (rows []RowVersion, err error) {
+func DecodeRowVersions(b []byte) ([]RowVersion, error) { return decodeAll(b, (*wire).rowVersion) }
+
+// decodeAll decodes a concatenation of values.
+func decodeAll[T any](b []byte, fields func(*wire, *T)) (all []T, err error) {
 	w := decoding(b)
+	var zero T
 	for w.d.More() {
-		var r RowVersion
-		if w.rowVersion(&r); w.d.Bad() {
+		all = append(all, zero)
+		fields(&w, &all[len(all)-1])
+		if w.d.Bad() {
 			return nil, ErrMalformed
 		}
-		rows = append(rows, r)
 	}
-	return rows, nil
+	return all, nil
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/backup/target"
 	"kahuna/internal/cluster/router"
@@ -76,10 +77,7 @@ func NewScheduler(o Options, p Plan) *Scheduler {
 // SetPlan replaces the plan. A running backup ends under the old one.
 func (s *Scheduler) SetPlan(p Plan) {
 	s.latest.Store(&p)
-	select {
-	case s.replanned <- struct{}{}:
-	default:
-	}
+	notify.Send(s.replanned)
 }
 
 // Run checks the target and then makes backups when they are due, until ctx ends.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/partition"
@@ -101,7 +102,7 @@ func (c *Controller) Run(ctx context.Context) {
 }
 
 // Wake makes the executor look for splits and merges before its next interval.
-func (c *Controller) Wake() { wake(c.changePlanned) }
+func (c *Controller) Wake() { notify.Send(c.changePlanned) }
 
 // runPlanner plans once per interval while this node leads the meta group.
 func (c *Controller) runPlanner(ctx context.Context) {
@@ -177,12 +178,4 @@ func (c *Controller) plan(ctx context.Context, extra bool) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// wake signals a channel with a buffer of one, without blocking.
-func wake(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

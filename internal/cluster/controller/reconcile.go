@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -197,7 +198,7 @@ func (c *Controller) notifyConfigApplied(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
 	defer cancel()
 	if c.deps.Replicas.Leads(fsm.Meta) {
-		wake(c.configApplied)
+		notify.Send(c.configApplied)
 	} else if leader := c.deps.Router.KnownLeader(fsm.Meta); leader != "" {
 		_, _ = configAppliedRPC.Call(ctx, c.deps.Endpoint, leader, configAppliedRequest{c.cfg.NodeID})
 	}
@@ -206,6 +207,6 @@ func (c *Controller) notifyConfigApplied(ctx context.Context) {
 // handleConfigApplied polls the node that changed a group's members and wakes the planner.
 func (c *Controller) handleConfigApplied(ctx context.Context, req configAppliedRequest) (rpc.Empty, error) {
 	c.deps.Status.Poll(ctx, req.node)
-	wake(c.configApplied)
+	notify.Send(c.configApplied)
 	return rpc.Empty{}, nil
 }

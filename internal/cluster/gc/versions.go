@@ -70,7 +70,7 @@ func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, 
 		from, sub := r.Machine().State().From, []byte(nil)
 		for next := &from; next != nil; {
 			snap := c.deps.Store.Snapshot()
-			g, err := mvcc.FindGarbageFrom(snap, space, *next, sub, r.Machine().State().To, safe, pageLimits)
+			g, err := mvcc.FindGarbage(snap, space, *next, sub, r.Machine().State().To, safe, pageLimits)
 			snap.Close()
 			if err != nil {
 				c.deps.OnFatal(err)

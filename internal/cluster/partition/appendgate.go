@@ -1,6 +1,10 @@
 package partition
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"kahuna/internal/base/async/notify"
+)
 
 // appendGate delays building the next entry, so that batches that arrive in the meantime can join
 // it. Every entry costs messages and an fsync on each node. The gate normally opens when the previous
@@ -38,7 +42,7 @@ func (w appendGate) stored(data []byte) {
 // end opens the gate. It ignores all entries but the current one.
 func (w appendGate) end(data []byte) {
 	if len(data) > 0 && w.data.CompareAndSwap(&data[0], nil) {
-		w.notify()
+		notify.Send(w.ended)
 	}
 }
 
@@ -47,14 +51,7 @@ func (w appendGate) completed(data []byte) {
 	w.entries.Add(-1)
 	w.bytes.Add(-int64(len(data)))
 	w.data.CompareAndSwap(&data[0], nil)
-	w.notify()
-}
-
-func (w appendGate) notify() {
-	select {
-	case w.ended <- struct{}{}:
-	default:
-	}
+	notify.Send(w.ended)
 }
 
 // wait waits until the gate is open.

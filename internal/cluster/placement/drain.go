@@ -3,6 +3,7 @@ package placement
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"kahuna/internal/state/fsm"
 )
@@ -23,24 +24,15 @@ func CanLeave(s *State, r Reports, limits Limits, id string) error {
 		return nil
 	}
 	others := v.count(func(n *node) bool { return n.active && n.live }) - boolToInt(v.nodes[at].active && v.nodes[at].live)
-	if drained := s.otherDraining(id); drained != nil && others == 1 && v.nodes[at].active && s.Replication > 1 {
+	drained := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Status == Draining && n.ID != id })
+	if drained >= 0 && others == 1 && v.nodes[at].active && s.Replication > 1 {
 		return fmt.Errorf("%w: %s is also drained, so one node would hold all data; "+
 			"run NODE DRAIN %[2]s OFF first, or NODE LEAVE %[2]s if it will not return",
-			ErrQuorum, s.DisplayName(drained.ID))
+			ErrQuorum, s.DisplayName(s.Nodes[drained].ID))
 	}
 	for i := range v.groups {
 		if err := v.canLeave(&v.groups[i], at, others); err != nil {
 			return fmt.Errorf("%w: %w", ErrQuorum, err)
-		}
-	}
-	return nil
-}
-
-// otherDraining returns a draining node other than id, or nil.
-func (s *State) otherDraining(id string) *Node {
-	for i := range s.Nodes {
-		if n := &s.Nodes[i]; n.Status == Draining && n.ID != id {
-			return n
 		}
 	}
 	return nil

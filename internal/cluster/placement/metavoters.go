@@ -13,32 +13,15 @@ func (p *planner) metaVoters() {
 	switch {
 	case !g.movable():
 	case !g.converged():
-		if from, to, ok := p.redirect(g, p.pickVoter); ok {
-			p.exchange(SetMetaVoters, g, from, to, whyRedirect)
-		}
-	case p.replaceVoter(g, dead, "node is dead"), p.replaceVoter(g, draining, "node is draining"):
+		p.redirect(g)
+	case p.replace(g, dead, "node is dead"), p.replace(g, draining, "node is draining"):
 	case len(g.wanted) > g.least && p.first(g.wanted, draining) >= 0:
 		p.dropVoter(g, draining)
 	case len(g.wanted) < g.want:
-		if to := p.pickVoter(g, -1); to >= 0 && g.survives(-1, to) {
-			p.exchange(SetMetaVoters, g, -1, to, "too few voters")
-		}
+		p.reassign(g, -1, "too few voters")
 	case len(g.wanted) > g.want:
 		p.dropVoter(g, func(*node) bool { return true })
 	}
-}
-
-func (p *planner) replaceVoter(g *group, is func(*node) bool, why string) bool {
-	for _, from := range g.leaderLast() {
-		if !is(&p.nodes[from]) {
-			continue
-		}
-		if to := p.pickVoter(g, from); to >= 0 && g.survives(from, to) {
-			p.exchange(SetMetaVoters, g, from, to, why)
-			return true
-		}
-	}
-	return false
 }
 
 // dropVoter removes a voter that matches is. It prefers draining nodes, then unreachable ones, and
@@ -51,7 +34,7 @@ func (p *planner) dropVoter(g *group, is func(*node) bool) {
 	})
 	for _, from := range order {
 		if is(&p.nodes[from]) && g.survives(from, -1) {
-			p.exchange(SetMetaVoters, g, from, -1, "too many voters")
+			p.move(g, from, -1, "too many voters")
 			return
 		}
 	}

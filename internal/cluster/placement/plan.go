@@ -43,29 +43,24 @@ type planner struct {
 	pool     pool
 }
 
-// exchange plans to move a replica or a meta vote between two nodes. Either may be -1 for none.
-func (p *planner) exchange(kind StepKind, g *group, from, to int, why string) {
-	step := Step{Kind: kind, Range: g.id, From: p.name(from), To: p.name(to), Why: why}
+// move plans to move a replica or a meta vote between two nodes, and updates their weights. Either
+// may be -1 for none.
+func (p *planner) move(g *group, from, to int, why string) {
+	step := Step{Kind: SetReplicas, Range: g.id, From: p.name(from), To: p.name(to), Why: why}
 	if why == whyStuck {
 		step.Until = p.now.Add(p.limits.AvoidFor.Milliseconds())
 	}
-	p.steps = append(p.steps, step)
 	g.touched = true
-	next := make([]int, 0, len(g.wanted)+1)
-	for _, n := range g.wanted {
-		if n != from {
-			next = append(next, n)
-		}
-	}
+	g.wanted = slices.DeleteFunc(slices.Clone(g.wanted), func(n int) bool { return n == from })
 	if to >= 0 {
-		next = append(next, to)
+		g.wanted = append(g.wanted, to)
 	}
-	g.wanted = next
-}
-
-// move plans to move a replica of a range, and updates the nodes' weights.
-func (p *planner) move(g *group, from, to int, why string) {
-	p.exchange(SetReplicas, g, from, to, why)
+	if g == p.meta() { // A vote has no weight and needs no copy.
+		step.Kind = SetMetaVoters
+		p.steps = append(p.steps, step)
+		return
+	}
+	p.steps = append(p.steps, step)
 	if from >= 0 {
 		p.nodes[from].weight -= g.weight
 		p.pool.update(from)
@@ -77,6 +72,15 @@ func (p *planner) move(g *group, from, to int, why string) {
 		p.pool.copying += g.bytes()
 		p.pool.update(to)
 	}
+}
+
+// pick chooses the node to replace from in a group, or to add if from is -1. It returns -1 if there is
+// none.
+func (p *planner) pick(g *group, from int) int {
+	if g == p.meta() {
+		return p.pickVoter(g, from)
+	}
+	return p.pool.pick(g, from)
 }
 
 func (p *planner) name(n int) string {

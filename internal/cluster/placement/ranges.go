@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"fmt"
 	"sort"
 
@@ -24,12 +25,7 @@ func (s *State) SetReplication(id uint32, n int) error {
 }
 
 // Wanted returns how many replicas a range should have, given enough nodes.
-func (s *State) Wanted(r *Range) int {
-	if r.Replication == 0 {
-		return s.Replication
-	}
-	return r.Replication
-}
+func (s *State) Wanted(r *Range) int { return cmp.Or(r.Replication, s.Replication) }
 
 // SplitsAt reports whether a split at a position leaves two ranges that are not empty.
 func (r *Range) SplitsAt(at op.Position) bool {

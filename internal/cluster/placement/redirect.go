@@ -7,23 +7,30 @@ const (
 
 // redirect retargets a membership change that cannot finish. In order of preference, it goes back
 // to the outgoing node if that is active, goes to a node that pick chooses, abandons the new
-// replica (to is -1) if the others suffice, or goes back to any live outgoing voter.
-func (p *planner) redirect(g *group, pick func(g *group, from int) int) (from, to int, ok bool) {
-	from = p.awaited(g)
+// replica if the others suffice, or goes back to any live outgoing voter.
+func (p *planner) redirect(g *group) {
+	from := p.awaited(g)
 	if from < 0 {
-		return -1, -1, false
+		return
 	}
-	to = p.outgoing(g, func(n *node) bool { return n.active })
+	why := whyRedirect
+	if g.stuck {
+		why = whyStuck
+	}
+	to := p.outgoing(g, func(n *node) bool { return n.active })
 	if to < 0 {
-		to = pick(g, from)
+		to = p.pick(g, from)
 	}
 	if to < 0 && (g.stuck || draining(&p.nodes[from])) && len(g.wanted) > g.least && g.survives(from, -1) {
-		return from, -1, true
+		p.move(g, from, -1, why)
+		return
 	}
 	if to < 0 {
 		to = p.outgoing(g, func(*node) bool { return true })
 	}
-	return from, to, to >= 0 && g.survives(from, to)
+	if to >= 0 && g.survives(from, to) {
+		p.move(g, from, to, why)
+	}
 }
 
 // awaited returns the node for which a change waits in vain, or -1. That is a new member that is

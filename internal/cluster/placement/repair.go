@@ -27,13 +27,7 @@ func (p *planner) repair() {
 		g := &ranges[i]
 		if g.inFlight() {
 			p.budget--
-			if from, to, ok := p.redirect(g, p.pool.pick); ok {
-				why := whyRedirect
-				if g.stuck {
-					why = whyStuck
-				}
-				p.move(g, from, to, why)
-			}
+			p.redirect(g)
 		} else if problem := p.problem(g); problem < healthy && g.movable() {
 			queues[problem] = append(queues[problem], g)
 		}
@@ -89,10 +83,7 @@ func (p *planner) fix(g *group, problem int) bool {
 	case hasDraining:
 		return p.evacuate(g)
 	case hasFew:
-		if to := p.pool.pick(g, -1); to >= 0 && g.survives(-1, to) {
-			p.move(g, -1, to, "too few replicas")
-			return true
-		}
+		return p.reassign(g, -1, "too few replicas")
 	case hasMany:
 		return p.drop(g)
 	case sharesZone:
@@ -104,15 +95,21 @@ func (p *planner) fix(g *group, problem int) bool {
 // replace replaces the first replica whose node matches is and for which there is a target.
 func (p *planner) replace(g *group, is func(*node) bool, why string) bool {
 	for _, from := range g.leaderLast() {
-		if !is(&p.nodes[from]) {
-			continue
-		}
-		if to := p.pool.pick(g, from); to >= 0 && g.survives(from, to) {
-			p.move(g, from, to, why)
+		if is(&p.nodes[from]) && p.reassign(g, from, why) {
 			return true
 		}
 	}
 	return false
+}
+
+// reassign moves the replica on from, or adds one if from is -1, and reports whether it found a target.
+func (p *planner) reassign(g *group, from int, why string) bool {
+	to := p.pick(g, from)
+	if to < 0 || !g.survives(from, to) {
+		return false
+	}
+	p.move(g, from, to, why)
+	return true
 }
 
 // evacuate moves a replica off a draining node, or drops it if no other node exists to take it.

@@ -217,12 +217,7 @@ func swap(ids []string, from, to string) ([]string, error) {
 	if from != "" && !slices.Contains(ids, from) || to != "" && slices.Contains(ids, to) {
 		return ids, fmt.Errorf("the voters %v have changed since the step was planned", ids)
 	}
-	next := make([]string, 0, len(ids)+1)
-	for _, id := range ids {
-		if id != from {
-			next = append(next, id)
-		}
-	}
+	next := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == from })
 	if to != "" {
 		next = append(next, to)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"kahuna/internal/base/async/notify"
 )
 
 // leaderEvents wakes the requests that wait for the leader of a partition.
@@ -35,10 +37,7 @@ func (t *Table) LeaderChanged(id uint32) {
 	if e, ok := t.events.next.LoadAndDelete(id); ok {
 		e.(*leaderEvent).cancel()
 	}
-	select {
-	case t.events.monitor <- struct{}{}:
-	default:
-	}
+	notify.Send(t.events.monitor)
 }
 
 // AwaitElection holds another node's request while the local replica knows no leader, or was

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -133,12 +134,7 @@ func (p *monitored) remove(node string, w *leaderWait) bool {
 	return found
 }
 
-func (m *LeaderMonitor) signal() {
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
-}
+func (m *LeaderMonitor) signal() { notify.Send(m.wake) }
 
 // partition returns the state of a partition, which it creates if necessary. This and the following
 // methods require m.mu unless they lock it.

@@ -24,6 +24,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
@@ -116,10 +117,7 @@ func (s *Service) Configure(own Values) {
 	s.own, s.logged = own, nil
 	s.mu.Unlock()
 	_ = s.Refresh() // Run repeats it after the next change.
-	select {
-	case s.configured <- struct{}{}:
-	default:
-	}
+	notify.Send(s.configured)
 }
 
 // Run follows the local meta replica and keeps this node's declaration current until ctx is done.

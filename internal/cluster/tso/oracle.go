@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
@@ -259,17 +260,9 @@ func (o *oracle) takeLocked(n int) (g grant, wait *obstacle, err error) {
 func (o *oracle) requestPoll() *obstacle {
 	if o.poll == nil {
 		o.poll = newObstacle()
-		notify(o.pollWanted)
+		notify.Send(o.pollWanted)
 	}
 	return o.poll
-}
-
-// notify signals a channel of capacity 1 without blocking.
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // keepBoundAhead starts raising the bound if it is too close to now. The caller must hold mu.

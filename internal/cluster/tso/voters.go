@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
@@ -101,7 +102,7 @@ func (r *reservation) use(mono time.Duration, end op.Timestamp) bool {
 	if uint64(end) <= r.end.Load() {
 		return true
 	}
-	notify(r.wanted)
+	notify.Send(r.wanted)
 	return false
 }
 

@@ -32,10 +32,7 @@ func checkBits(th *lua.Thread, i int) uint32 {
 	return uint32(math.Float64bits(checkNumber(th, i) + 3<<51))
 }
 
-func pushBits(th *lua.Thread, v uint32) int {
-	th.Push(lua.Number(int32(v)))
-	return 1
-}
+func pushBits(th *lua.Thread, v uint32) int { return push(th, lua.Number(int32(v))) }
 
 func bitFold(f func(a, b uint32) uint32) lua.Native {
 	return func(th *lua.Thread) int {

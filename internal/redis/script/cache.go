@@ -139,7 +139,7 @@ func (c *Cache) Compile(body string) (*Script, error) {
 	}
 	s, err := c.engine.Compile(body)
 	if err != nil {
-		return nil, resp.Error(err.Error())
+		return nil, err
 	}
 	c.put(s, false)
 	return s, nil
@@ -162,7 +162,7 @@ func (c *Cache) Find(ctx context.Context, sha string) (*Script, error) {
 	}
 	s, err := c.engine.Compile(body)
 	if err != nil {
-		return nil, resp.Error(err.Error())
+		return nil, err
 	}
 	c.put(s, true)
 	return s, nil

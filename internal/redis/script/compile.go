@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script/lua"
 )
 
@@ -31,15 +32,10 @@ func SHA(body string) string {
 // chunkName is the name of a script in errors, as in Redis.
 const chunkName = "user_script"
 
-// CompileError reports an invalid script. Its text is the complete error reply.
-type CompileError string
-
-func (e CompileError) Error() string { return string(e) }
-
-// Compile compiles a script. Any error is a CompileError.
+// Compile compiles a script. Any error is a resp.Error with the complete reply.
 func (e *Engine) Compile(body string) (*Script, error) {
 	if n := e.limits.ScriptBytes; len(body) > n {
-		return nil, CompileError(fmt.Sprintf("ERR script too large (limit %d bytes)", n))
+		return nil, resp.Error(fmt.Sprintf("ERR script too large (limit %d bytes)", n))
 	}
 	s := &Script{SHA: SHA(body), Body: body}
 	code := body
@@ -52,7 +48,7 @@ func (e *Engine) Compile(body string) (*Script, error) {
 	}
 	proto, err := lua.Compile(code, chunkName)
 	if err != nil {
-		return nil, CompileError("ERR Error compiling script (new function): " + err.Error())
+		return nil, resp.Error("ERR Error compiling script (new function): " + err.Error())
 	}
 	s.proto = proto
 	return s, nil
@@ -62,19 +58,19 @@ func (e *Engine) Compile(body string) (*Script, error) {
 func (s *Script) shebang(line string) error {
 	words := strings.Fields(line[2:])
 	if len(words) == 0 {
-		return CompileError("ERR Invalid script shebang")
+		return resp.Error("ERR Invalid script shebang")
 	}
 	if words[0] != "lua" {
-		return CompileError(fmt.Sprintf("ERR Unexpected engine in script shebang: #!%s", words[0]))
+		return resp.Error(fmt.Sprintf("ERR Unexpected engine in script shebang: #!%s", words[0]))
 	}
 	for _, w := range words[1:] {
 		flags, ok := strings.CutPrefix(w, "flags=")
 		if !ok {
-			return CompileError(fmt.Sprintf("ERR Unknown lua shebang option: %s", w))
+			return resp.Error(fmt.Sprintf("ERR Unknown lua shebang option: %s", w))
 		}
 		for f := range strings.SplitSeq(flags, ",") {
 			if !slices.Contains([]string{"", "no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}, f) {
-				return CompileError(fmt.Sprintf("ERR Unexpected flag in script shebang: %s", f))
+				return resp.Error(fmt.Sprintf("ERR Unexpected flag in script shebang: %s", f))
 			}
 			s.NoWrite = s.NoWrite || f == "no-writes"
 		}

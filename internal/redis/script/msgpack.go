@@ -185,19 +185,15 @@ func unpackFrom(th *lua.Thread, limit, offset int, all bool) int {
 		th.Charge(valueBytes)
 		values = append(values, u.value(0))
 	}
-	results := len(values)
-	if !all {
-		results++
-		next := -1
-		if u.at < len(s) {
-			next = u.at
-		}
-		th.Push(lua.Number(next))
+	if all {
+		return push(th, values...)
 	}
-	for _, v := range values {
-		th.Push(v)
+	next := -1
+	if u.at < len(s) {
+		next = u.at
 	}
-	return results
+	th.Push(lua.Number(next))
+	return 1 + push(th, values...)
 }
 
 type unpacker struct {

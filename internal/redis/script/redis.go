@@ -1,8 +1,6 @@
 package script
 
 import (
-	"crypto/sha1"
-	"encoding/hex"
 	"fmt"
 	"strings"
 	"time"
@@ -88,8 +86,7 @@ func redisSHA1Hex(th *lua.Thread) int {
 	s, _ := lua.ToString(th.Arg(1))
 	th.Step(len(s) / 16)
 	th.Charge(40 + lua.StringBytes)
-	sum := sha1.Sum([]byte(s))
-	return pushString(th, hex.EncodeToString(sum[:]))
+	return pushString(th, SHA(s))
 }
 
 // logBytesMax limits the length of a logged line.

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"sync"
 	"sync/atomic"
 
@@ -23,13 +24,8 @@ const defaultCacheBytes = 8 << 20
 
 // NewCaches returns caches of about the given sizes in bytes. A size of 0 selects a default.
 func NewCaches(recordBytes, pageBytes int) *Caches {
-	if recordBytes == 0 {
-		recordBytes = defaultCacheBytes
-	}
-	if pageBytes == 0 {
-		pageBytes = defaultCacheBytes
-	}
-	return &Caches{records: recordcache.New(recordBytes), pages: newPageCache(pageBytes)}
+	records := recordcache.New(cmp.Or(recordBytes, defaultCacheBytes))
+	return &Caches{records: records, pages: newPageCache(cmp.Or(pageBytes, defaultCacheBytes))}
 }
 
 // RecordStats describes the use of the record cache.

@@ -27,7 +27,7 @@ func (a *applier) collect(b *entryBatch, o *op.Collect, sub []byte) (op.Result, 
 	w := b.writer
 	w.Batch = bypassCache{b}
 	limits := mvcc.CollectLimits{Bytes: collectBytesMax, Rows: collectRowsMax}
-	done, err := w.CollectFrom(o.Space, o.From, sub, o.To, a.next.Safe, limits)
+	done, err := w.Collect(o.Space, o.From, sub, o.To, a.next.Safe, limits)
 	a.freed.Add(done.Bytes)
 	return op.Result{Done: err == nil, Int: int64(done.Versions), Next: done.Next, Value: done.NextSub}, err
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -42,7 +43,7 @@ type leases struct {
 	nextRecord time.Duration
 	nextCheck  time.Duration // when Table.Run next examines due, unless it is woken
 	loads      []*leaseLoad
-	wake       chan struct{}
+	wake       chan struct{} // makes Table.Run look at the deadlines again
 }
 
 // leaseLoad is a running load of leases from the store.
@@ -91,14 +92,6 @@ func newLeases(c clock.Clock, state func() fsm.State, m *Metrics, notify func(op
 	return &leases{
 		clock: c, metrics: m, state: state, notify: notify,
 		byLock: map[string]heldLock{}, byHold: map[holdKey]*lease{}, wake: make(chan struct{}, 1),
-	}
-}
-
-// reschedule makes Table.Run look at the deadlines again.
-func (l *leases) reschedule() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
 	}
 }
 
@@ -161,7 +154,7 @@ func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) 
 		l.nextRecord = l.clock.Mono() + recordInterval
 	}
 	if l.nextDeadline() < l.nextCheck {
-		l.reschedule()
+		notify.Send(l.wake)
 	}
 	return err
 }
@@ -275,7 +268,7 @@ func (l *leases) resume() {
 		e.ends += pause
 	}
 	l.paused = false
-	l.reschedule()
+	notify.Send(l.wake)
 }
 
 func (l *leases) leads() bool {

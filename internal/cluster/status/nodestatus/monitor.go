@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
@@ -106,12 +107,7 @@ func (m *Monitor) Run(ctx context.Context) {
 
 // RequestPoll asks for a poll before the next interval. A new leader needs one, because its members
 // count as down until they have been polled.
-func (m *Monitor) RequestPoll() {
-	select {
-	case m.pollRequested <- struct{}{}:
-	default:
-	}
-}
+func (m *Monitor) RequestPoll() { notify.Send(m.pollRequested) }
 
 // PollRequested returns the channel that RequestPoll signals. The caller of PollMembers waits on
 // it.
