@@ -66,7 +66,8 @@ func takeBeginOptions(p *command.Parser) (o coord.BeginOptions, at command.AsOfT
 		case !mode && p.Is("PESSIMISTIC"):
 			mode, o.Pessimistic = true, true
 		case !o.ReadOnly && p.Is("READONLY"):
-			if o.ReadOnly = true; p.Is("ASOF") {
+			o.ReadOnly = true
+			if p.Is("ASOF") {
 				at = p.AsOf()
 			}
 		case o.Timeout == 0 && p.Is("TIMEOUT"):

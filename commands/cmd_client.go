@@ -187,11 +187,13 @@ func parseClientKill(p *command.Parser) command.Request {
 		case p.Is("LADDR"):
 			f.laddr = takeAddress(p)
 		case p.Is("USER"):
-			if f.user = string(p.Next()); handlerOf(p.Host).auth.Users.Get(f.user) == nil {
+			f.user = string(p.Next())
+			if handlerOf(p.Host).auth.Users.Get(f.user) == nil {
 				p.Fail("ERR No such user '" + command.QuoteArg([]byte(f.user), 128) + "'")
 			}
 		case p.Is("MAXAGE"):
-			if f.olderThan = p.Int(); f.olderThan < 1 {
+			f.olderThan = p.Int()
+			if f.olderThan < 1 {
 				p.Fail(errMaxAge)
 			}
 		case p.Is("SKIPME"):

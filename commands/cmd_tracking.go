@@ -51,7 +51,8 @@ func takeTrackingOptions(p *command.Parser) *trackingState {
 			if k.Redirect != 0 {
 				p.Fail(errManyRedirects)
 			}
-			if k.Redirect = p.Int(); p.Err == "" && handlerOf(p.Host).clients.get(k.Redirect) == nil {
+			k.Redirect = p.Int()
+			if p.Err == "" && handlerOf(p.Host).clients.get(k.Redirect) == nil {
 				p.Fail(errNoRedirect)
 			}
 		case len(p.Args) > 1 && p.Is("PREFIX"):

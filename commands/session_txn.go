@@ -109,7 +109,8 @@ func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 			continue // it can never change
 		}
 		k = p.Qualify(k)
-		if p.CheckName(k); p.Err != "" {
+		p.CheckName(k)
+		if p.Err != "" {
 			return resp.Error(p.Err)
 		}
 		if !known[string(k)] {
@@ -240,7 +241,8 @@ func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (done bool, e
 
 func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at command.AsOfTime) (txn command.Txn, err error) {
 	if at.Given {
-		if o.AsOf, err = t.s.h.ResolveAsOf(ctx, at); err != nil {
+		o.AsOf, err = t.s.h.ResolveAsOf(ctx, at)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -252,7 +254,8 @@ func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at command
 // error none and returns nil.
 func (t *sessionTxn) takeInteractive(x *execution, none string) command.Txn {
 	txn := t.interactive
-	if t.interactive = nil; txn == nil {
+	t.interactive = nil
+	if txn == nil {
 		if t.multi != nil {
 			t.multi.broken = true
 		}

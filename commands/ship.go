@@ -82,7 +82,8 @@ func (s *Session) encodeShipment(proto int, multi bool, lines ...commandLine) []
 		}
 		b = codec.AppendUint(b, uint64(l.db), uint64(len(l.args)))
 		for _, a := range l.args {
-			if b = codec.AppendBytes(b, a); len(b) > coord.ShippedBytesMax {
+			b = codec.AppendBytes(b, a)
+			if len(b) > coord.ShippedBytesMax {
 				return nil
 			}
 		}
@@ -101,7 +102,8 @@ func (h *Handler) decodeShipment(b []byte) (m shipment, ok bool) {
 		if len(l.args) == 0 {
 			return m, false
 		}
-		if l.row, _, _ = h.Table.Resolve(l.args); l.row == nil || !l.row.RunsAnywhere() {
+		l.row, _, _ = h.Table.Resolve(l.args)
+		if l.row == nil || !l.row.RunsAnywhere() {
 			return m, false
 		}
 		m.lines = append(m.lines, l)

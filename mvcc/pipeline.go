@@ -108,7 +108,8 @@ func (w Writer) resolvePipelined(i *intent, cur stored, at op.Timestamp) (err er
 	}
 	cur.intent = false
 	p := pipelined{base: cur, had: true}
-	if p.writes, err = op.DecodePipelinedWrites(encoded); err != nil {
+	p.writes, err = op.DecodePipelinedWrites(encoded)
+	if err != nil {
 		return ErrDamaged
 	}
 	if err := w.checkRoom(p.resolveBytes(i.Name, len(encoded))); err != nil {

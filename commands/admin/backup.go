@@ -40,7 +40,8 @@ func backupRow() command.Row {
 // backupBase consumes an optional SINCE and the end of the arguments.
 func backupBase(p *command.Parser) (since op.Timestamp) {
 	if p.Is("SINCE") {
-		if since = op.Timestamp(max(p.Int(), 0)); since == 0 {
+		since = op.Timestamp(max(p.Int(), 0))
+		if since == 0 {
 			p.Fail("ERR SINCE requires a backup ID; see BACKUP LIST")
 		}
 	}
@@ -67,7 +68,8 @@ func parseBackupOpen(p *command.Parser) command.Request {
 	since := backupBase(p)
 	return command.Request{Run: func(ctx context.Context, c *command.Call) (err error) {
 		c.CloseBackup()
-		if c.Backup, err = c.Backups.Open(ctx, "client "+c.Conn.Remote, since); err == nil {
+		c.Backup, err = c.Backups.Open(ctx, "client "+c.Conn.Remote, since)
+		if err == nil {
 			c.W.Uint(uint64(c.Backup.ID()))
 		}
 		return err

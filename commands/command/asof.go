@@ -40,7 +40,8 @@ func (p *Parser) pointInTime(option string, beginning int64) AsOfTime {
 	case v <= beginning:
 		a.at = 1
 	default:
-		if a.at, ok = op.AbsoluteTime(v); !ok {
+		a.at, ok = op.AbsoluteTime(v)
+		if !ok {
 			p.Fail(fmt.Sprintf("ERR %s is not a time: %s", a.Typed, forms))
 		}
 	}

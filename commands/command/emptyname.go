@@ -70,7 +70,8 @@ func (r *Request) AnswerEmptyNames() {
 		return
 	}
 	all, reply := r.Ops, r.Reply
-	if r.Ops = withoutEmptyNames(all); len(r.Ops) == 0 {
+	r.Ops = withoutEmptyNames(all)
+	if len(r.Ops) == 0 {
 		r.Reply, r.Local = nil, func(c *Call) { reply(c.W, ReplyInput{Results: addAbsent(all, nil)}) }
 		return
 	}

@@ -63,7 +63,8 @@ func takeBlockTime(p *command.Parser) time.Duration {
 // run reads the changes, and returns a wait for the next ones if there are none.
 func (w *changesRequest) run(ctx context.Context, c *command.Call, _ time.Time) (*command.Wait, error) {
 	var err error
-	if w.query.Since, err = c.ResolveAsOf(ctx, w.since); err != nil {
+	w.query.Since, err = c.ResolveAsOf(ctx, w.since)
+	if err != nil {
 		return nil, w.since.Explain(err)
 	}
 	feed := c.Feed

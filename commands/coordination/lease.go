@@ -53,14 +53,17 @@ func parseLeaseGrant(p *command.Parser) command.Request {
 			return c.Lessor.Bind(c.Leases, o.ID, o.TTLMilli)
 		}}
 	}
-	if p.End(); p.Err != "" {
+	p.End()
+	if p.Err != "" {
 		return r
 	}
-	if o.ID = p.Lessor.CachedID(); o.ID != 0 {
+	o.ID = p.Lessor.CachedID()
+	if o.ID != 0 {
 		return r
 	}
 	return command.Request{Run: func(ctx context.Context, c *command.Call) (err error) {
-		if o.ID, err = c.Lessor.NewID(ctx); err != nil {
+		o.ID, err = c.Lessor.NewID(ctx)
+		if err != nil {
 			return err
 		}
 		return c.Perform(ctx, &r)
@@ -172,7 +175,8 @@ func parseLeaseNames(p *command.Parser) command.Request {
 }
 
 func writeLeaseNames(w *resp.Writer, page *lessor.Page) {
-	if w.Array(2); page.Next == nil {
+	w.Array(2)
+	if page.Next == nil {
 		w.Null()
 	} else {
 		w.BulkString(hex.EncodeToString(page.Next))

@@ -55,7 +55,8 @@ func (w *leasedWait) finish(ctx context.Context, c *command.Call, out op.Outcome
 	o := &w.acquire
 	if out.Err != nil || !out.Done {
 		if w.ended.Err() != nil && !isUncertain(out.Err) {
-			if out.Err = c.Lessor.Finish(ctx, o.Lease); out.Err == nil {
+			out.Err = c.Lessor.Finish(ctx, o.Lease)
+			if out.Err == nil {
 				out.Err = c.Limits.StatusError(op.LeaseEnded, &w.attach)
 			}
 		}

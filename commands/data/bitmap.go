@@ -64,7 +64,8 @@ func parseSetBit(p *command.Parser) command.Request {
 	key, a := p.Name(), op.BitAccess{Action: op.BitSet, Width: 1}
 	a.Offset = toBitOffset(p, p.Next(), 1)
 	var ok bool
-	if a.Operand, ok = command.ParseInt(p.Next()); !ok || a.Operand&^1 != 0 {
+	a.Operand, ok = command.ParseInt(p.Next())
+	if !ok || a.Operand&^1 != 0 {
 		p.Fail("ERR bit is not an integer or out of range")
 	}
 	return bitWrite(p, key, []op.BitAccess{a}, replyBitValues(1, false))

@@ -31,7 +31,8 @@ func ParseSelect(p *command.Parser) command.Request {
 func parseMove(p *command.Parser) command.Request {
 	m := transfer{from: p.Lookup(), remove: true, verb: "move"}
 	db := p.Database()
-	if m.to = db.Qualify(op.ClientName(m.from)); db == p.DB {
+	m.to = db.Qualify(op.ClientName(m.from))
+	if db == p.DB {
 		p.Fail(errSameObject)
 	}
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
@@ -44,7 +45,8 @@ func parseSwapDB(p *command.Parser) command.Request {
 	var dbs [2]int64
 	for i, text := range []string{"ERR invalid first DB index", "ERR invalid second DB index"} {
 		var ok bool
-		if dbs[i], ok = command.ParseInt(p.Next()); !ok {
+		dbs[i], ok = command.ParseInt(p.Next())
+		if !ok {
 			p.Fail(text)
 		}
 	}

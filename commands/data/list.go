@@ -150,7 +150,8 @@ func parseLPos(p *command.Parser) command.Request {
 		case len(p.Args) < 2:
 			p.Fail(command.ErrSyntax)
 		case p.Is("RANK"):
-			if o.Rank = p.SignedCount(); o.Rank == 0 {
+			o.Rank = p.SignedCount()
+			if o.Rank == 0 {
 				p.Fail("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... " +
 					"or use negative to start from the end of the list")
 			}

@@ -76,7 +76,8 @@ func takeScanCount(p *command.Parser) uint32 {
 
 // scan writes the page that starts at the cursor from. A non-empty kind filters by value type.
 func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind string) (err error) {
-	if o.From, err = positionOf(ctx, c, o.Space, o.Prefix, from); err != nil {
+	o.From, err = positionOf(ctx, c, o.Space, o.Prefix, from)
+	if err != nil {
 		return err
 	}
 	first := o
@@ -98,7 +99,8 @@ func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind str
 			return err
 		}
 		items = append(items, r.Items...)
-		if next = r.Next; next == nil && rest.To.Slot != 0 {
+		next = r.Next
+		if next == nil && rest.To.Slot != 0 {
 			next = &rest.To
 		}
 	}

@@ -159,7 +159,8 @@ func takeList[T any](w *wire, p *[]T, each func(*T)) {
 	for range n {
 		var zero T
 		all = append(all, zero)
-		if each(&all[len(all)-1]); w.d.Bad() {
+		each(&all[len(all)-1])
+		if w.d.Bad() {
 			return
 		}
 	}
@@ -168,7 +169,8 @@ func takeList[T any](w *wire, p *[]T, each func(*T)) {
 
 func optional[T any](w *wire, p **T, each func(*T)) {
 	has := *p != nil
-	if w.bool(&has); !has || w.d.Bad() {
+	w.bool(&has)
+	if !has || w.d.Bad() {
 		if w.dec {
 			*p = nil
 		}
@@ -191,7 +193,8 @@ func (w *wire) ops(p *[]Op) {
 // enter descends one nesting level. Encoding too deeply panics, because an entry that cannot be
 // decoded would stop every replica.
 func (w *wire) enter() bool {
-	if w.nested++; w.nested <= maxNesting {
+	w.nested++
+	if w.nested <= maxNesting {
 		return true
 	}
 	if !w.dec {
@@ -252,7 +255,8 @@ func Decode(b []byte) (Op, []byte, error) {
 	defer w.release()
 	*w = decoding(b)
 	var o Op
-	if w.op(&o); w.d.Bad() {
+	w.op(&o)
+	if w.d.Bad() {
 		return nil, nil, ErrMalformed
 	}
 	return o, w.d.Rest(), nil
@@ -282,7 +286,8 @@ const itemHeadBytes = 20
 // DecodeResult decodes one result from the front of b and returns the remaining bytes.
 func DecodeResult(b []byte) (r Result, rest []byte, err error) {
 	w := decoding(b)
-	if r.wire(&w); w.d.Bad() {
+	r.wire(&w)
+	if w.d.Bad() {
 		return Result{}, nil, ErrMalformed
 	}
 	return r, w.d.Rest(), nil

@@ -66,7 +66,8 @@ func (w *wire) lockState(l *LockState) {
 		w.bytes(&h.Owner)
 		w.time(&h.Token)
 		w.time(&h.Granted)
-		if w.int(&h.TTLMilli); leased {
+		w.int(&h.TTLMilli)
+		if leased {
 			w.lease(&h.Lease)
 		}
 	})
@@ -121,7 +122,8 @@ func appendOne[T any](dst []byte, v *T, fields func(*wire, *T)) []byte {
 
 func decodeOne[T any](b []byte, fields func(*wire, *T)) (v T, err error) {
 	w := decoding(b)
-	if fields(&w, &v); w.d.End() != nil {
+	fields(&w, &v)
+	if w.d.End() != nil {
 		return v, ErrMalformed
 	}
 	return v, nil

@@ -54,20 +54,24 @@ func (c *invocation) option(flag string) string {
 // variables. Without an address, the client connects to the server that shares its environment.
 func (c *invocation) clientOptions() (o client.Options, err error) {
 	var url access
-	if o.Addrs, url, err = parseAddresses(c.option("addr")); err != nil {
+	o.Addrs, url, err = parseAddresses(c.option("addr"))
+	if err != nil {
 		return o, usage(fmt.Errorf("--addr: %w", err))
 	}
-	if o.User, o.Password, err = c.credentials(url); err != nil {
+	o.User, o.Password, err = c.credentials(url)
+	if err != nil {
 		return o, usage(err)
 	}
 	db := strings.TrimSpace(c.option("db"))
 	if !c.IsSet("db") {
 		db = cmp.Or(url.db, db)
 	}
-	if o.DB, err = strconv.Atoi(cmp.Or(db, "0")); err != nil || o.DB < 0 {
+	o.DB, err = strconv.Atoi(cmp.Or(db, "0"))
+	if err != nil || o.DB < 0 {
 		return o, usage(fmt.Errorf("--db: %q is not a database number", db))
 	}
-	if o.TLS, err = c.tlsConfig(url.tls); err != nil {
+	o.TLS, err = c.tlsConfig(url.tls)
+	if err != nil {
 		return o, usage(err)
 	}
 	if len(o.Addrs) > 0 {
@@ -79,7 +83,8 @@ func (c *invocation) clientOptions() (o client.Options, err error) {
 	}
 	o.Addrs = []string{reachable(own.Listen)}
 	if own.ListenTLS && o.TLS == nil && !c.IsSet("tls") {
-		if o.TLS, err = ownTLS(own); err != nil {
+		o.TLS, err = ownTLS(own)
+		if err != nil {
 			return o, usage(err)
 		}
 	}

@@ -63,10 +63,12 @@ func importCommand() *cli.Command {
 }
 
 func importOptions(c *invocation, url string) (o importer.Options, err error) {
-	if o.Source, o.OneDatabase, err = sourceOptions(c, url); err != nil {
+	o.Source, o.OneDatabase, err = sourceOptions(c, url)
+	if err != nil {
 		return o, usage(err)
 	}
-	if o.Target, err = c.clientOptions(); err != nil {
+	o.Target, err = c.clientOptions()
+	if err != nil {
 		return o, err
 	}
 	o.Timeout, o.OneShard = c.Duration("timeout"), c.Bool("one-shard")
@@ -89,7 +91,8 @@ func sourceOptions(c *invocation, url string) (o client.Options, named bool, err
 		return o, false, fmt.Errorf(rdbAdvice, text.Escape(path), text.ShellWord(filepath.Dir(path)), text.ShellWord(filepath.Base(path)))
 	}
 	var a access
-	if o.Addrs, a, err = parseAddresses(url); err != nil {
+	o.Addrs, a, err = parseAddresses(url)
+	if err != nil {
 		return o, false, fmt.Errorf("the source: %w", err)
 	}
 	if len(o.Addrs) != 1 {
@@ -101,10 +104,12 @@ func sourceOptions(c *invocation, url string) (o client.Options, named bool, err
 			return o, false, fmt.Errorf("--source-password-file: %w", err)
 		}
 	}
-	if o.DB, err = strconv.Atoi(cmp.Or(a.db, "0")); err != nil {
+	o.DB, err = strconv.Atoi(cmp.Or(a.db, "0"))
+	if err != nil {
 		return o, false, fmt.Errorf("the source: %q is not a database number", a.db)
 	}
-	if o.User, o.Password = a.user, cmp.Or(a.password, password); o.Password == "" {
+	o.User, o.Password = a.user, cmp.Or(a.password, password)
+	if o.Password == "" {
 		o.User, o.Password = "", a.user // as in redis-cli, redis://WORD@HOST gives a password
 	}
 	o.TLS, err = c.loadTLS("source-", a.tls)

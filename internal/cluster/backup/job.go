@@ -68,7 +68,8 @@ func (j *job) startFile(ctx context.Context, since op.Timestamp) (err error) {
 		ID: j.ID(), Since: since, Cluster: o.Node.Identity().Cluster(), WallMilli: time.Now().UnixMilli(),
 		ClusterVersion: o.Node.Router().Version().Get(), Versions: since > 0,
 	}
-	if j.encoder, err = archive.NewEncoder(header, j.key); err != nil {
+	j.encoder, err = archive.NewEncoder(header, j.key)
+	if err != nil {
 		return err
 	}
 	for _, prefix := range o.MetaPrefixes {

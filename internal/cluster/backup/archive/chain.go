@@ -39,7 +39,8 @@ func OpenChain(sources []Source, secrets ...string) (c Chain, err error) {
 		f := &File{Source: s, secrets: secrets}
 		if err = f.open(); err == nil {
 			f.Header = f.reader.Header
-			if c = append(c, f); !f.Once {
+			c = append(c, f)
+			if !f.Once {
 				f.close()
 			}
 			err = f.checkFollows(&last)
@@ -72,7 +73,8 @@ func (f *File) open() error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}
-	if f.reader, err = NewReader(in, f.Name, f.secrets...); err != nil {
+	f.reader, err = NewReader(in, f.Name, f.secrets...)
+	if err != nil {
 		in.Close()
 		return err
 	}

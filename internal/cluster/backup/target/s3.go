@@ -78,7 +78,8 @@ func parseBucket(location string) (name, prefix string, err error) {
 	if err := s3utils.CheckValidBucketName(name); err != nil {
 		return "", "", fmt.Errorf("%q is not a valid bucket name (%v); set the server's address with backup-s3-endpoint", name, err)
 	}
-	if prefix = strings.Trim(prefix, "/"); prefix != "" {
+	prefix = strings.Trim(prefix, "/")
+	if prefix != "" {
 		prefix += "/"
 	}
 	return name, prefix, nil
@@ -159,11 +160,13 @@ func newBucket(location string, o S3Options, transport http.RoundTripper) (b *bu
 		options.Creds = credentials.NewIAM("")
 	}
 	if transport == nil {
-		if options.Transport, err = o.transport(options.Secure); err != nil {
+		options.Transport, err = o.transport(options.Secure)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if b.api, err = minio.NewCore(endpoint.Host, &options); err != nil {
+	b.api, err = minio.NewCore(endpoint.Host, &options)
+	if err != nil {
 		return nil, fmt.Errorf("backup-s3-endpoint: %w", err)
 	}
 	return b, nil

@@ -89,7 +89,8 @@ func (u *upload) sendPart() error {
 	options := minio.PutObjectPartOptions{Md5Base64: u.checksum(), DisableContentSha256: true}
 	err := b.retry(u.ctx, interrupted, func() (err error) {
 		if u.id == "" {
-			if u.id, err = b.api.NewMultipartUpload(u.ctx, b.name, u.key, minio.PutObjectOptions{}); err != nil {
+			u.id, err = b.api.NewMultipartUpload(u.ctx, b.name, u.key, minio.PutObjectOptions{})
+			if err != nil {
 				return err
 			}
 		}
