@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"kahuna/commands/command"
@@ -30,60 +31,67 @@ type blockedCommand struct {
 	rest   []Request // the remaining commands of the pipeline
 }
 
-// performBlocking executes a request that may wait.
-func (s *Session) performBlocking(x *execution, r command.Request, received time.Time) {
+// sessionBlock suspends a session while one of its commands waits.
+type sessionBlock struct {
+	s         *Session
+	suspended *blockedCommand                // the blocked command that Resume continues
+	blocked   atomic.Pointer[blockedCommand] // the blocked command, for other goroutines; nil if none
+}
+
+// perform executes a request that may wait.
+func (sb *sessionBlock) perform(x *execution, r command.Request, received time.Time) {
 	mark := x.w.Len()
-	s.tracking.remember(r)
-	wait, err := r.Block(x.ctx, s.NewCall(x.w), received)
-	s.AdvanceReplicaSession()
+	sb.s.tracking.remember(r)
+	wait, err := r.Block(x.ctx, sb.s.NewCall(x.w), received)
+	sb.s.AdvanceReplicaSession()
 	if wait == nil {
-		s.complete(x, &r, mark, err)
-		s.sendIfLarge(x)
+		sb.s.complete(x, &r, mark, err)
+		sb.s.sendIfLarge(x)
 		return
 	}
-	s.suspend(x, wait.Timeout, wait.Begin, &blockedCommand{grants: wait.Grants, write: func(x *execution, out op.Outcome) {
+	sb.suspend(x, wait.Timeout, wait.Begin, &blockedCommand{grants: wait.Grants, write: func(x *execution, out op.Outcome) {
 		mark := x.w.Len()
-		err := wait.Finish(x.ctx, s.NewCall(x.w), out)
-		s.AdvanceReplicaSession()
-		x.began = s.h.Now() // The wait is not part of the command's latency.
-		s.complete(x, &r, mark, err)
-		s.tracking.confirmBlocked(r.Row, x.args)
+		err := wait.Finish(x.ctx, sb.s.NewCall(x.w), out)
+		sb.s.AdvanceReplicaSession()
+		x.began = sb.s.h.Now() // The wait is not part of the command's latency.
+		sb.s.complete(x, &r, mark, err)
+		sb.s.tracking.confirmBlocked(r.Row, x.args)
 	}})
 }
 
-// block suspends the session for at most d. begin is as in command.Wait, and write writes the reply.
-func (s *Session) block(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)),
+// wait suspends the session for at most d. begin is as in command.Wait, and write writes the reply.
+func (sb *sessionBlock) wait(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)),
 	write func(x *execution, out op.Outcome)) {
-	s.suspend(x, d, begin, &blockedCommand{write: write})
+	sb.suspend(x, d, begin, &blockedCommand{write: write})
 }
 
-// suspend is block for a command whose write and grants fields are set.
-func (s *Session) suspend(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)), b *blockedCommand) {
-	s.flush(x)
-	b.ctx, b.args, b.began, b.muted = newWaitContext(d), x.args, x.began, s.replyMode != nil
-	s.blocked.Store(b)
-	if s.Conn.Suspend == nil {
+// suspend is wait for a command whose write and grants fields are set.
+func (sb *sessionBlock) suspend(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)), b *blockedCommand) {
+	sb.s.flush(x)
+	b.ctx, b.args, b.began, b.muted = newWaitContext(d), x.args, x.began, sb.s.replyMode != nil
+	sb.blocked.Store(b)
+	if sb.s.Conn.Suspend == nil {
 		stop := context.AfterFunc(x.ctx, func() { b.ctx.cancel(nil) })
 		defer stop()
 		got := make(chan op.Outcome, 1)
 		begin(b.ctx, func(out op.Outcome) { got <- out })
 		b.out = <-got
-		s.finishBlocked(x, b)
+		sb.finish(x, b)
 		return
 	}
-	s.suspended = b
-	resume := s.Conn.Suspend(b.ctx.cancel)
+	sb.suspended = b
+	resume := sb.s.Conn.Suspend(b.ctx.cancel)
 	begin(b.ctx, func(out op.Outcome) {
 		b.out = out
 		resume()
 	})
 }
 
-// finishBlocked writes the reply of a blocked command. If the wait has failed because the client
+// finish writes the reply of a blocked command. If the wait has failed because the client
 // has gone or the server stops, it closes the connection instead, as Redis does. Client libraries
 // reconnect after that, but some treat an error reply as fatal.
-func (s *Session) finishBlocked(x *execution, b *blockedCommand) {
-	s.blocked.Store(nil)
+func (sb *sessionBlock) finish(x *execution, b *blockedCommand) {
+	sb.blocked.Store(nil)
 	why := b.ctx.cancelCause()
 	b.ctx.cancel(nil)
 	refused := b.grants && b.out.Err == nil && b.out.Status == op.OK && !b.out.Done
@@ -99,34 +107,20 @@ func (s *Session) finishBlocked(x *execution, b *blockedCommand) {
 	interrupted := why != nil && why != errUnblockTimeout && why != errUnblockError
 	if interrupted && command.IsError(x.w, mark) {
 		x.w.Truncate(mark)
-		s.closing = true
+		sb.s.closing = true
 	}
 	if b.muted {
 		x.w.Truncate(mark)
 	}
-	s.sendIfLarge(x)
+	sb.s.sendIfLarge(x)
 }
 
-// Resume writes the reply of the blocked command and serves the rest of its pipeline. See
-// server.Session.
-func (s *Session) Resume(ctx context.Context, w *resp.Writer) bool {
-	b := s.suspended
-	s.suspended = nil
-	x := &execution{ctx: ctx, w: w, began: b.began, args: b.args}
-	s.finishBlocked(x, b)
-	if s.suspended != nil { // the command blocked again
-		s.suspended.rest = b.rest
-		return true
-	}
-	return s.serve(x, b.rest)
-}
+// active reports whether the session has a blocked command.
+func (sb *sessionBlock) active() bool { return sb.blocked.Load() != nil }
 
-// isBlocked reports whether the session has a blocked command.
-func (s *Session) isBlocked() bool { return s.blocked.Load() != nil }
-
-// unblock cancels the blocked command and reports whether there was one.
-func (s *Session) unblock(why error) bool {
-	b := s.blocked.Swap(nil)
+// cancel ends the wait of the blocked command and reports whether there was one.
+func (sb *sessionBlock) cancel(why error) bool {
+	b := sb.blocked.Swap(nil)
 	if b == nil {
 		return false
 	}
@@ -136,4 +130,18 @@ func (s *Session) unblock(why error) bool {
 		b.ctx.cancel(why)
 	}
 	return true
+}
+
+// Resume writes the reply of the blocked command and serves the rest of its pipeline. See
+// server.Session.
+func (s *Session) Resume(ctx context.Context, w *resp.Writer) bool {
+	b := s.block.suspended
+	s.block.suspended = nil
+	x := &execution{ctx: ctx, w: w, began: b.began, args: b.args}
+	s.block.finish(x, b)
+	if s.block.suspended != nil { // the command blocked again
+		s.block.suspended.rest = b.rest
+		return true
+	}
+	return s.serve(x, b.rest)
 }

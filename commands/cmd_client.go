@@ -313,7 +313,7 @@ func parseClientUnblock(p *command.Parser) command.Request {
 		p.End()
 	}
 	return command.Request{Local: func(c *command.Call) {
-		if s := handlerOf(c.Host).clients.get(id); s != nil && s.unblock(why) {
+		if s := handlerOf(c.Host).clients.get(id); s != nil && s.block.cancel(why) {
 			c.W.Int(1)
 			return
 		}

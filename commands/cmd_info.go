@@ -146,7 +146,7 @@ func (l *clientList) count() (c clientCounts, ever int64) {
 		if s.info.watches.Load() > 0 {
 			c.watching++
 		}
-		if s.isBlocked() {
+		if s.block.active() {
 			c.blocked++
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"kahuna/commands/command"
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/redis/pubsub"
 )
 
@@ -167,41 +166,13 @@ func parsePubsubChannels(kind pubsub.Kind) func(p *command.Parser) command.Reque
 		}
 		rejectExtraArgs(p, "pubsub")
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-			names, err := sessionOf(c.Host).subscribedNames(ctx, kind, pattern)
+			names, err := sessionOf(c.Host).pubsub.subscribedNames(ctx, kind, pattern)
 			if err == nil {
 				command.WriteStrings(c.W, names)
 			}
 			return err
 		}}
 	}
-}
-
-// subscribedNames returns the channels or patterns that have subscribers. Cluster clients combine
-// the replies of all nodes, so on the cluster port a node reports only its own.
-func (s *Session) subscribedNames(ctx context.Context, kind pubsub.Kind, match []byte) ([]string, error) {
-	if s.Conn.Cluster {
-		return s.h.hub.Names(kind, match), nil
-	}
-	names, err := s.h.hub.ClusterNames(ctx, kind, match)
-	return names, interruptedQuery(err)
-}
-
-// subscriberCounts returns the number of subscribers of each channel, on the same nodes as
-// subscribedNames.
-func (s *Session) subscriberCounts(ctx context.Context, kind pubsub.Kind, names [][]byte) ([]int, error) {
-	if s.Conn.Cluster {
-		return s.h.hub.MembersOf(kind, names), nil
-	}
-	counts, err := s.h.hub.ClusterMembers(ctx, kind, names)
-	return counts, interruptedQuery(err)
-}
-
-// interruptedQuery converts the context error of a query, which changes nothing, to TRYAGAIN.
-func interruptedQuery(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%w: the request ended before all nodes had replied: %v", router.ErrTryAgain, err)
 }
 
 // rejectExtraArgs fails if arguments remain that the subcommand's arity allowed.
@@ -216,7 +187,7 @@ func parsePubsubNumsub(kind pubsub.Kind) func(p *command.Parser) command.Request
 	return func(p *command.Parser) command.Request {
 		names := p.Words()
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-			counts, err := sessionOf(c.Host).subscriberCounts(ctx, kind, names)
+			counts, err := sessionOf(c.Host).pubsub.subscriberCounts(ctx, kind, names)
 			if err != nil {
 				return err
 			}
@@ -232,7 +203,7 @@ func parsePubsubNumsub(kind pubsub.Kind) func(p *command.Parser) command.Request
 
 func parsePubsubNumpat(*command.Parser) command.Request {
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		patterns, err := sessionOf(c.Host).subscribedNames(ctx, pubsub.Pattern, nil)
+		patterns, err := sessionOf(c.Host).pubsub.subscribedNames(ctx, pubsub.Pattern, nil)
 		if err == nil {
 			c.W.Int(int64(len(patterns)))
 		}

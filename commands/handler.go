@@ -160,7 +160,7 @@ func (h *Handler) newSession(conn command.Conn) *Session {
 	s.onError = s.noteError
 	s.Client = command.Client{Env: h.Env, Host: host{s}, Conn: conn}
 	s.auth.s, s.txn.s, s.pubsub.s, s.tracking.s, s.info.s = s, s, s, s, s
-	s.audit.s = s
+	s.audit.s, s.block.s = s, s
 	s.Memory.Account = conn.Memory
 	s.info.since = h.Now()
 	s.info.seen.Store(s.info.since.UnixMilli())

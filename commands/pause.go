@@ -114,7 +114,7 @@ func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 	if left <= 0 {
 		return false
 	}
-	s.block(x, left, func(ctx context.Context, done func(op.Outcome)) {
+	s.block.wait(x, left, func(ctx context.Context, done func(op.Outcome)) {
 		p.wait(ctx, func() {
 			if ctx.Err() == context.Canceled {
 				done(op.Outcome{Err: errPauseCancelled})

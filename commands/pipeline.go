@@ -20,16 +20,16 @@ type batch struct {
 	closed   bool // a later operation must wait for a local request in the batch
 	// transactions counts the requests that need more than one operation. See pipeline_steps.go.
 	transactions int
-	// guarded is set if the requests are guarded writes. They have no ops.
-	guarded *guardedBatch
-	order   coord.Pipeline
-	call    *command.Call // writes the replies; it is kept for the next batch
+	// conditional is set if the requests are conditional writes. They have no ops.
+	conditional *conditionalBatch
+	order       coord.Pipeline
+	call        *command.Call // writes the replies; it is kept for the next batch
 }
 
 // add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
 // keep the order of the commands.
 func (s *Session) add(x *execution, r command.Request) {
-	if (r.Lease != nil || s.batch.guarded != nil) && s.addGuarded(x, &r) {
+	if (r.Lease != nil || s.batch.conditional != nil) && s.addConditional(x, &r) {
 		return
 	}
 	transaction := runsAlone(&r) && s.joinsBatch(&r)
@@ -45,7 +45,7 @@ func (s *Session) add(x *execution, r command.Request) {
 		r, alone = command.Request{Err: errAfterUncertain, Row: r.Row}, false
 	}
 	if r.Block != nil {
-		s.performBlocking(x, r, received)
+		s.block.perform(x, r, received)
 		return
 	}
 	if alone {
@@ -139,7 +139,7 @@ func (s *Session) flush(x *execution) {
 	clear(b.lines)
 	clear(b.ops)
 	b.requests, b.lines, b.ops = b.requests[:0], b.lines[:0], b.ops[:0]
-	b.reads, b.transactions, b.guarded = 0, 0, nil
+	b.reads, b.transactions, b.conditional = 0, 0, nil
 	s.sendIfLarge(x)
 }
 
@@ -147,8 +147,8 @@ func (s *Session) flush(x *execution) {
 // first one.
 func (s *Session) runPlain(x *execution, first [][]byte, requests []command.Request, ops []op.Op) {
 	s.tracking.remember(requests...)
-	if s.batch.guarded != nil && !s.inDoubt {
-		s.runGuardedBatch(x, requests)
+	if s.batch.conditional != nil && !s.inDoubt {
+		s.runConditionalBatch(x, requests)
 	} else {
 		s.runBatch(x, requests, ops)
 	}

@@ -70,7 +70,7 @@ func (s *Session) batchDirect(x *execution, row *command.Row) bool {
 	case row.Name == "exec" && s.queueJoinsBatch(q):
 		s.txn.discardMulti()
 		s.txn.releaseEnded()
-		if s.batch.closed || s.batch.guarded != nil {
+		if s.batch.closed || s.batch.conditional != nil {
 			s.flush(x)
 		}
 		s.append(x, batchedLine{s.txn.command, q}, command.Request{Row: row, Run: func(context.Context, *command.Call) error {

@@ -113,7 +113,7 @@ func TestBlockedCommandAtStop(t *testing.T) {
 			r.send(t, "LOCK l o 60000")
 			b := r.blocking(2)
 			b.serve(line + ";PING")
-			b.s.suspended.ctx.cancel(errors.New("the server is closed"))
+			b.s.block.suspended.ctx.cancel(errors.New("the server is closed"))
 			<-b.busy
 			if b.sent != "" || !b.s.closing {
 				t.Errorf("%s: sent %q, closing %v", line, b.sent, b.s.closing)

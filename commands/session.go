@@ -22,6 +22,7 @@ type Session struct {
 
 	auth     sessionAuth
 	audit    sessionAudit
+	block    sessionBlock
 	txn      sessionTxn
 	pubsub   sessionPubSub
 	tracking sessionTracking
@@ -30,8 +31,6 @@ type Session struct {
 	execution execution         // of the current call of Serve
 	onError   func(text string) // noteError, which would otherwise be allocated for each call of Serve
 	batch     batch
-	suspended *blockedCommand                // the blocked command that Resume continues
-	blocked   atomic.Pointer[blockedCommand] // the blocked command, for other goroutines; nil if none
 
 	directExecution *execution  // set while a direct command runs
 	replyMode       *replyMode  // non-nil after CLIENT REPLY OFF or SKIP
@@ -86,8 +85,8 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 			s.reject(x, cmds[i].Refused)
 			s.txn.noteRefusal(cmds[i].Refused)
 		}
-		if s.suspended != nil {
-			s.suspended.rest = slices.Clone(cmds[i+1:])
+		if s.block.suspended != nil {
+			s.block.suspended.rest = slices.Clone(cmds[i+1:])
 			return true
 		}
 	}

@@ -250,7 +250,7 @@ func TestPermissionLostWhileBlocked(t *testing.T) {
 		ann.do(t, "AUTH ann x")
 		got := make(chan string, 1)
 		go func() { got <- ann.do(t, line) }()
-		for !ann.s.isBlocked() && len(got) == 0 {
+		for !ann.s.block.active() && len(got) == 0 {
 			time.Sleep(time.Millisecond)
 		}
 		r.send(t, "ACL SETUSER ann resetkeys ~b*")

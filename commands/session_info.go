@@ -53,7 +53,7 @@ func (ci *clientInfo) line() string {
 	if sub+psub+ssub > 0 {
 		flags = "P" + flags
 	}
-	if ci.s.isBlocked() {
+	if ci.s.block.active() {
 		flags = "b"
 	}
 	if flags += ci.s.tracking.flags(); flags == "" {

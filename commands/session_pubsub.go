@@ -1,9 +1,11 @@
 package commands
 
 import (
+	"context"
 	"fmt"
 	"sync/atomic"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
 )
@@ -157,4 +159,32 @@ func (ps *sessionPubSub) publishOutbox() {
 		ps.s.h.hub.Publish(m)
 	}
 	ps.outbox = nil
+}
+
+// subscribedNames returns the channels or patterns that have subscribers. Cluster clients combine
+// the replies of all nodes, so on the cluster port a node reports only its own.
+func (ps *sessionPubSub) subscribedNames(ctx context.Context, kind pubsub.Kind, match []byte) ([]string, error) {
+	if ps.s.Conn.Cluster {
+		return ps.s.h.hub.Names(kind, match), nil
+	}
+	names, err := ps.s.h.hub.ClusterNames(ctx, kind, match)
+	return names, interruptedQuery(err)
+}
+
+// subscriberCounts returns the number of subscribers of each channel, on the same nodes as
+// subscribedNames.
+func (ps *sessionPubSub) subscriberCounts(ctx context.Context, kind pubsub.Kind, names [][]byte) ([]int, error) {
+	if ps.s.Conn.Cluster {
+		return ps.s.h.hub.MembersOf(kind, names), nil
+	}
+	counts, err := ps.s.h.hub.ClusterMembers(ctx, kind, names)
+	return counts, interruptedQuery(err)
+}
+
+// interruptedQuery converts the context error of a query, which changes nothing, to TRYAGAIN.
+func interruptedQuery(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: the request ended before all nodes had replied: %v", router.ErrTryAgain, err)
 }

@@ -58,16 +58,16 @@ func (c *Client) GrowReply(ctx context.Context, bytes int) error {
 	return c.Memory.Reserve(ctx, memory.Reply, (2*bytes+step-1)/step*step)
 }
 
-// replyGuard returns GrowReply for a ReplyFunc, which has no context.
-func (c *Client) replyGuard(ctx context.Context) ReplyGuard { return ReplyGuard{c, ctx} }
+// replyLimiter returns GrowReply for a ReplyFunc, which has no context.
+func (c *Client) replyLimiter(ctx context.Context) ReplyLimiter { return ReplyLimiter{c, ctx} }
 
-// ReplyGuard limits a reply that is much larger than the results it is made from.
-type ReplyGuard struct {
+// ReplyLimiter limits a reply that is much larger than the results it is made from.
+type ReplyLimiter struct {
 	client *Client
 	ctx    context.Context
 }
 
-func (g ReplyGuard) Grow(bytes int) error { return g.client.GrowReply(g.ctx, bytes) }
+func (l ReplyLimiter) Grow(bytes int) error { return l.client.GrowReply(l.ctx, bytes) }
 
 // doMetered executes ops and charges their results to the session. See router.Meter.StopBytes for
 // stopBytes, which has no effect in a transaction.

@@ -14,7 +14,7 @@ import (
 type ReplyInput struct {
 	Results []op.Outcome // one per operation, all with status OK
 	Now     op.Timestamp // the current timestamp, if Request.NeedsNow is set
-	Guard   ReplyGuard
+	Limiter ReplyLimiter
 }
 
 // First returns the result of the request's first operation.
@@ -138,7 +138,7 @@ func (r *Request) Succeed(ctx context.Context, c *Call, outcomes []op.Outcome, n
 	if len(outcomes) == 1 && outcomes[0].ReadAt != 0 {
 		now = outcomes[0].ReadAt
 	}
-	r.Reply(c.W, ReplyInput{Results: outcomes, Now: now, Guard: c.replyGuard(ctx)})
+	r.Reply(c.W, ReplyInput{Results: outcomes, Now: now, Limiter: c.replyLimiter(ctx)})
 }
 
 // FirstError returns the error of the first operation that failed.
@@ -422,7 +422,7 @@ type TrackedReads struct {
 }
 
 func (c *Call) ReplyTo(ctx context.Context, res *op.Result, reply ReplyFunc) {
-	reply(c.W, ReplyInput{Results: []op.Outcome{{Result: *res}}, Guard: c.replyGuard(ctx)})
+	reply(c.W, ReplyInput{Results: []op.Outcome{{Result: *res}}, Limiter: c.replyLimiter(ctx)})
 }
 
 // ReadTogether runs fn on one consistent state.

@@ -172,10 +172,10 @@ func parseKExists(p *command.Parser) command.Request {
 }
 
 func parseKDel(p *command.Parser) command.Request {
-	o, g := &op.Delete{Key: p.Lookup()}, command.Guards{}
+	o, pre := &op.Delete{Key: p.Lookup()}, command.Preconditions{}
 	for p.More() {
 		switch {
-		case g.TakeIfHeld(p):
+		case pre.TakeIfHeld(p):
 		case o.Cond != op.Always:
 			p.Fail(command.ErrSyntax)
 		case p.Is("IFEQ"):
@@ -188,8 +188,8 @@ func parseKDel(p *command.Parser) command.Request {
 			p.Fail(command.ErrSyntax)
 		}
 	}
-	if g.Any() && len(o.Key) > 0 {
-		return g.Request(o, command.ReplyDone)
+	if pre.Any() && len(o.Key) > 0 {
+		return pre.Request(o, command.ReplyDone)
 	}
 	return command.One(o, command.ReplyDone)
 }

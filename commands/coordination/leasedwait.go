@@ -31,7 +31,7 @@ func beginLeasedWait(ctx context.Context, c *command.Call, o *op.LockAcquire) (*
 	w.acquire.TTLMilli = provisionalTTL.Milliseconds()
 	w.attach = op.LeaseAttach{Member: op.Member{ID: o.Lease, Name: op.Holder(o.Name, o.Owner)}, Caller: c.Host.Caller(), Waits: true}
 	w.ended, w.stop = c.Lessor.Watch(o.Lease)
-	if _, err := (command.Guards{Attach: &w.attach}).Run(ctx, c, nil); err != nil {
+	if _, err := (command.Preconditions{Attach: &w.attach}).Run(ctx, c, nil); err != nil {
 		w.stop()
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (w *leasedWait) finish(ctx context.Context, c *command.Call, out op.Outcome
 	}
 	renew := new(op.LockRenew(*o))
 	renew.TTLMilli = 0
-	res, err := command.Guards{Attach: &w.attach}.Run(ctx, c, renew)
+	res, err := command.Preconditions{Attach: &w.attach}.Run(ctx, c, renew)
 	if err == nil && !res.Done {
 		err = fmt.Errorf("%w: the lock was granted, but lost before it was attached to lease %d", router.ErrTryAgain, o.Lease)
 	}

@@ -50,7 +50,7 @@ func parseLock(p *command.Parser) command.Request {
 	} else if p.Int() != 0 {
 		p.Fail(errLeaseTTL)
 	}
-	wait, mode, g := int64(-1), false, command.Guards{}
+	wait, mode, pre := int64(-1), false, command.Preconditions{}
 	for p.More() {
 		switch {
 		case wait < 0 && p.Is("WAIT"):
@@ -59,15 +59,15 @@ func parseLock(p *command.Parser) command.Request {
 			mode, o.Shared = true, true
 		case !mode && p.Is("PERMITS"):
 			mode, o.Permits = true, uint32(p.Positive(permitsMax))
-		case g.TakeLease(p, op.Holder(o.Name, o.Owner)):
-			o.Lease = g.Attach.ID
+		case pre.TakeLease(p, op.Holder(o.Name, o.Owner)):
+			o.Lease = pre.Attach.ID
 		default:
 			p.Fail(command.ErrSyntax)
 		}
 	}
 	r := command.One(o, command.ReplyIntOrNil)
-	if g.Any() {
-		r = command.Request{Run: g.Request(o, command.ReplyIntOrNil).Run}
+	if pre.Any() {
+		r = command.Request{Run: pre.Request(o, command.ReplyIntOrNil).Run}
 	}
 	if wait > 0 {
 		r.Block = func(ctx context.Context, c *command.Call, _ time.Time) (*command.Wait, error) {

@@ -134,7 +134,7 @@ func (a *algebra) compute(ctx context.Context, w *workspace) (members []op.Score
 			return compareMembers(x, y)
 		})
 	}
-	return members, w.settle(ctx)
+	return members, w.charge(ctx)
 }
 
 // count returns the size of an intersection, or limit if that is smaller.

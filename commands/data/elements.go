@@ -148,7 +148,7 @@ func parseSample(typ op.Type, option string) func(p *command.Parser) command.Req
 			command.OrError(w, func() error {
 				all, err := elementsOf(&a.First().Result)
 				if err == nil && o.Repeat && len(all) > 0 && o.Count >= a.First().Collection().Len {
-					return l.writeRepeated(w, all, o.Count, random, a.Guard)
+					return l.writeRepeated(w, all, o.Count, random, a.Limiter)
 				}
 				l.write(w, nil, all)
 				return err
@@ -158,16 +158,16 @@ func parseSample(typ op.Type, option string) func(p *command.Parser) command.Req
 }
 
 // writeRepeated writes count random elements of all, which can make a reply of any size.
-func (l layout) writeRepeated(w *resp.Writer, all [][]byte, count int64, random func() uint64, guard command.ReplyGuard) error {
+func (l layout) writeRepeated(w *resp.Writer, all [][]byte, count int64, random func() uint64, limiter command.ReplyLimiter) error {
 	least := l.shortest(all) // A lower bound refuses most oversized replies at no cost.
-	if err := guard.Grow(int(min(count, int64(math.MaxInt/4/least))) * least); err != nil {
+	if err := limiter.Grow(int(min(count, int64(math.MaxInt/4/least))) * least); err != nil {
 		return err
 	}
 	from, n := w.Len(), uint64(len(all)/l.stride())
 	l.header(w, int(count))
 	for range count {
 		l.element(w, all[int(random()%n)*l.stride():])
-		if err := guard.Grow(w.Len() - from); err != nil {
+		if err := limiter.Grow(w.Len() - from); err != nil {
 			return err
 		}
 	}

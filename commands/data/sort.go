@@ -117,13 +117,13 @@ func (s *sorting) compute(ctx context.Context, w *workspace) (elements []op.Scor
 	if err != nil {
 		return nil, err
 	}
-	return elements, w.settle(ctx)
+	return elements, w.charge(ctx)
 }
 
 // get returns the values of the GET patterns for each element.
 func (s *sorting) get(ctx context.Context, w *workspace, elements []op.Scored) ([]op.Scored, error) {
 	w.bytes += len(elements) * len(s.gets) * scoredBytes
-	if err := w.settle(ctx); err != nil {
+	if err := w.charge(ctx); err != nil {
 		return nil, err
 	}
 	result := make([]op.Scored, len(elements)*len(s.gets))
@@ -136,7 +136,7 @@ func (s *sorting) get(ctx context.Context, w *workspace, elements []op.Scored) (
 				w.bytes += len(value)
 				at += len(s.gets)
 			}
-			if err = cmp.Or(err, w.settle(ctx)); err != nil {
+			if err = cmp.Or(err, w.charge(ctx)); err != nil {
 				return nil, err
 			}
 		}

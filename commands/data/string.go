@@ -225,12 +225,12 @@ type setDialect struct {
 
 // setOptions collects the options of SET and KSET into an op.Set.
 type setOptions struct {
-	set       *op.Set
-	cond      bool
-	expiry    command.ExpiryOption
-	revArg    []byte
-	returnOld bool
-	guards    command.Guards
+	set           *op.Set
+	cond          bool
+	expiry        command.ExpiryOption
+	revArg        []byte
+	returnOld     bool
+	preconditions command.Preconditions
 }
 
 func parseSet(p *command.Parser) command.Request {
@@ -257,8 +257,8 @@ func setRequest(p *command.Parser, d setDialect) command.Request {
 	if o.returnOld {
 		o.set.WantOld, d.reply = true, command.ReplyValue // whether or not the condition held
 	}
-	if o.guards.Any() {
-		return o.guards.Request(o.set, d.reply)
+	if o.preconditions.Any() {
+		return o.preconditions.Request(o.set, d.reply)
 	}
 	if op.Size(o.set) > router.EntryBytesMax {
 		return largeSetRequest(o.set, d.reply)
@@ -313,9 +313,9 @@ func takeSetFlag(p *command.Parser, o *setOptions, d setDialect) bool {
 		o.returnOld = true
 	case d.revs && p.Is("NOREV"):
 		o.set.NoRev = true
-	case d.revs && o.guards.TakeIfHeld(p):
-	case d.revs && o.guards.TakeLease(p, op.Key(o.set.Key)):
-		o.set.Lease = o.guards.Attach.ID
+	case d.revs && o.preconditions.TakeIfHeld(p):
+	case d.revs && o.preconditions.TakeLease(p, op.Key(o.set.Key)):
+		o.set.Lease = o.preconditions.Attach.ID
 	default:
 		return false
 	}

@@ -35,8 +35,8 @@ func (w *workspace) keep(m op.Scored) op.Scored {
 	return m
 }
 
-// settle charges what the command keeps, and releases the results that it has read so far.
-func (w *workspace) settle(ctx context.Context) error {
+// charge accounts for what the command keeps, and releases the results that it has read so far.
+func (w *workspace) charge(ctx context.Context) error {
 	c := w.call
 	limit := 2 * c.Limits.ReplyBytes
 	if w.bytes > limit {
@@ -52,7 +52,7 @@ func (w *workspace) settle(ctx context.Context) error {
 
 // read returns the elements that an operation reads from a collection of a type.
 func (w *workspace) read(ctx context.Context, o op.Op, typ op.Type) ([]op.Scored, *op.Result, error) {
-	if err := w.settle(ctx); err != nil {
+	if err := w.charge(ctx); err != nil {
 		return nil, nil, err
 	}
 	res, err := w.call.One(ctx, o)

@@ -15,22 +15,22 @@ var ErrMalformed = codec.ErrMalformed
 // maxNesting limits how deeply a Multi may contain another. Nothing needs more than one level.
 const maxNesting = 2
 
-// wire visits the fields of a value and either appends them to b or decodes them from d. One list
-// of fields serves both directions, so the two cannot drift apart. Decoded slices alias the input.
+// wire visits the fields of a value and either encodes or decodes them. One list of fields serves
+// both directions, so the two cannot drift apart. Decoded slices alias the input.
 //
 // Encoding never writes to the value, because an operation may be resent while an abandoned request
 // still reads it.
 type wire struct {
-	b      []byte
-	dec    bool
-	d      codec.Decoder
+	scalars
 	nested int
 	// probing makes option record in needs the version that the fields require.
 	probing bool
 	needs   ClusterVersion
 }
 
-func decoding(b []byte) wire { return wire{d: *codec.NewDecoder(b), dec: true} }
+func encoding(dst []byte) wire { return wire{scalars: scalars{b: dst}} }
+
+func decoding(b []byte) wire { return wire{scalars: scalars{d: *codec.NewDecoder(b), dec: true}} }
 
 // wires recycles the state of Append and Decode, which escapes to the heap through Op.wire.
 var wires = sync.Pool{New: func() any { return new(wire) }}
@@ -40,63 +40,7 @@ func (w *wire) release() {
 	wires.Put(w)
 }
 
-func (w *wire) byte(p *byte) {
-	if w.dec {
-		*p = w.d.Byte()
-	} else {
-		w.b = append(w.b, *p)
-	}
-}
-
-func (w *wire) bool(p *bool) {
-	if w.dec {
-		*p = w.d.Bool()
-	} else {
-		w.b = codec.AppendBool(w.b, *p)
-	}
-}
-
-func (w *wire) uint(p *uint64) {
-	if w.dec {
-		*p = w.d.Uint()
-	} else {
-		w.b = binary.AppendUvarint(w.b, *p)
-	}
-}
-
-func (w *wire) uint32(p *uint32) {
-	if w.dec {
-		*p = w.d.Uint32()
-	} else {
-		w.b = binary.AppendUvarint(w.b, uint64(*p))
-	}
-}
-
 func (w *wire) time(p *Timestamp) { w.uint((*uint64)(p)) }
-
-func (w *wire) int(p *int64) {
-	if w.dec {
-		*p = w.d.Int()
-	} else {
-		w.b = binary.AppendVarint(w.b, *p)
-	}
-}
-
-func (w *wire) float(p *float64) {
-	if w.dec {
-		*p = math.Float64frombits(w.d.Uint())
-	} else {
-		w.b = binary.AppendUvarint(w.b, math.Float64bits(*p))
-	}
-}
-
-func (w *wire) bytes(p *[]byte) {
-	if w.dec {
-		*p = w.d.Bytes()
-	} else {
-		w.b = codec.AppendBytes(w.b, *p)
-	}
-}
 
 func (w *wire) name(p *Name) {
 	w.byte((*byte)(&p.Space))
@@ -264,7 +208,7 @@ func Decode(b []byte) (Op, []byte, error) {
 
 // AppendResult appends the encoding of r.
 func AppendResult(dst []byte, r *Result) []byte {
-	w := wire{b: dst}
+	w := encoding(dst)
 	if len(r.Items) > 0 {
 		w.b = slices.Grow(dst, itemsBytes(r.Items)) // avoids copying a scan page several times
 	}

@@ -244,7 +244,7 @@ func (o *GroupAutoClaim) wire(w *wire) {
 	w.bool(&o.JustID)
 }
 
-// GroupProbe tells whether a GroupRead would deliver. Result: Int as for GroupRead, and Stream: Mark.
+// GroupProbe tells whether a GroupRead would deliver. Result: Int as for GroupRead, and Stream: Delivery.
 type GroupProbe struct {
 	read
 	Key   []byte

@@ -69,7 +69,7 @@ func EncodePipelinedWrites(writes []PipelinedWrite) []byte {
 	for i := range writes {
 		bytes += headBytes + len(writes[i].Value)
 	}
-	w := wire{b: make([]byte, 0, bytes)}
+	w := encoding(make([]byte, 0, bytes))
 	list(&w, &writes, w.pipelinedWrite)
 	return w.b
 }

@@ -115,7 +115,7 @@ func AppendTxn(dst []byte, t *TxnState) []byte { return appendOne(dst, t, (*wire
 func DecodeTxn(b []byte) (TxnState, error) { return decodeOne(b, (*wire).txnState) }
 
 func appendOne[T any](dst []byte, v *T, fields func(*wire, *T)) []byte {
-	w := wire{b: dst}
+	w := encoding(dst)
 	fields(&w, v)
 	return w.b
 }
@@ -131,7 +131,7 @@ func decodeOne[T any](b []byte, fields func(*wire, *T)) (v T, err error) {
 
 // AppendWrite appends the encoding of an intent's primary key and write.
 func AppendWrite(dst []byte, home Name, v *Write) []byte {
-	w := wire{b: dst}
+	w := encoding(dst)
 	w.name(&home)
 	w.write(v)
 	return w.b

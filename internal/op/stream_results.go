@@ -2,14 +2,14 @@ package op
 
 // StreamResult holds what an operation on a stream returns. Times are Unix milliseconds.
 type StreamResult struct {
-	ID      StreamID
-	Now     int64 // the time of the operation, from which idle times follow
-	Entries []StreamEntry
-	Deleted []StreamID // pending entries that were dropped because the stream no longer has them
-	Pending []PendingEntry
-	Groups  []GroupInfo // in the order of their names
-	Info    *StreamCounters
-	Mark    *StreamMark
+	ID       StreamID
+	Now      int64 // the time of the operation, from which idle times follow
+	Entries  []StreamEntry
+	Deleted  []StreamID // pending entries that were dropped because the stream no longer has them
+	Pending  []PendingEntry
+	Groups   []GroupInfo // in the order of their names
+	Info     *StreamCounters
+	Delivery *DeliveryState
 }
 
 // StreamEntry is an entry of a stream.
@@ -59,9 +59,9 @@ type StreamCounters struct {
 	Groups       int64
 }
 
-// StreamMark changes whenever a group of the stream may have got entries to deliver, or has been
+// DeliveryState changes whenever a group of the stream may have got entries to deliver, or has been
 // destroyed.
-type StreamMark struct{ Generation, Signals uint64 }
+type DeliveryState struct{ Generation, Signals uint64 }
 
 // Stream returns the view for operations on streams. Its slices alias r.Value.
 func (r *Result) Stream() (StreamResult, error) {
@@ -111,7 +111,7 @@ func (w *wire) streamResult(s *StreamResult) {
 		w.int(&c.Blocks)
 		w.int(&c.Groups)
 	})
-	optional(w, &s.Mark, func(m *StreamMark) {
+	optional(w, &s.Delivery, func(m *DeliveryState) {
 		w.uint(&m.Generation)
 		w.uint(&m.Signals)
 	})

@@ -177,8 +177,8 @@ func (t *KeyTable) observeStream(c *mvcc.Change) {
 		}
 	}
 	for q := range s.groups {
-		if !isStream || !decoded || q.mark != tail.Mark {
-			q.mark = tail.Mark
+		if !isStream || !decoded || q.delivery != tail.Delivery {
+			q.delivery = tail.Delivery
 			t.update(q, true)
 		}
 	}
@@ -197,8 +197,8 @@ func (t *KeyTable) evictReaders(id uint32) {
 
 // inspection is what a read has found out for a queue.
 type inspection struct {
-	filled bool
-	mark   op.StreamMark
+	filled   bool
+	delivery op.DeliveryState
 }
 
 // inspect reads whether the waiters of a queue can complete. A consumer also completes, with an
@@ -211,8 +211,8 @@ func (t *KeyTable) inspect(q *keyQueue) (found inspection, ok bool) {
 	}
 	out := t.s.router.Do(q.ctx, []op.Op{&op.GroupProbe{Key: key, Group: []byte(q.id.group)}})[0]
 	view, err := out.Stream()
-	if err != nil || view.Mark == nil {
+	if err != nil || view.Delivery == nil {
 		return inspection{filled: true}, out.Err == nil
 	}
-	return inspection{out.Int > 0, *view.Mark}, true
+	return inspection{out.Int > 0, *view.Delivery}, true
 }

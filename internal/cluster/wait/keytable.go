@@ -64,8 +64,8 @@ type keyQueue struct {
 	admissions []admission
 	graceEnd   time.Time
 	contents   contents
-	mark       op.StreamMark // Of a stream, in the version that contents describes.
-	updates    uint64        // Counts the assignments to contents, so that an outdated read is ignored.
+	delivery   op.DeliveryState // Of a stream, in the version that contents describes.
+	updates    uint64           // Counts the assignments to contents, so that an outdated read is ignored.
 }
 
 // contents is what a queue knows about its key.
@@ -308,7 +308,7 @@ func (t *KeyTable) read(q *keyQueue) {
 			}
 			t.mu.Lock()
 			if q.updates == updates {
-				q.mark = found.mark
+				q.delivery = found.delivery
 				t.update(q, found.filled)
 			}
 			t.mu.Unlock()

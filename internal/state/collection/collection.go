@@ -159,7 +159,7 @@ func use(v mvcc.View, key []byte, kind op.Type, fn func(*base) op.Result) (res o
 	if found && rec.Type != kind {
 		return op.Result{Status: op.WrongType}, nil
 	}
-	return guarded(func() op.Result {
+	return catchPageError(func() op.Result {
 		c := open(v, key, kind, rec.Value)
 		defer c.pages.rollBack()
 		c.record, c.found = rec, found
@@ -179,8 +179,8 @@ func use(v mvcc.View, key []byte, kind op.Type, fn func(*base) op.Result) (res o
 	})
 }
 
-// guarded runs a function that accesses pages, and returns the error that interrupts it.
-func guarded(fn func() op.Result) (res op.Result, err error) {
+// catchPageError runs a function that accesses pages, and returns the error that interrupts it.
+func catchPageError(fn func() op.Result) (res op.Result, err error) {
 	func() {
 		defer catch(&err)
 		res = fn()

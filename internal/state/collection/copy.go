@@ -89,7 +89,7 @@ func Restore(v mvcc.View, o *op.PutRaw, put func(mvcc.View, *op.PutRaw) (op.Resu
 	if err != nil {
 		return op.Result{}, fmt.Errorf("the dump for key %q: %w", o.Key, err)
 	}
-	return guarded(func() op.Result {
+	return catchPageError(func() op.Result {
 		source := open(v, key, o.Type, stored)
 		source.pages.readRoom = math.MaxInt
 		c := copier{from: &source.pages, to: newPager(v, o.Key)}

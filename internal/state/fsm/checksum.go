@@ -91,39 +91,5 @@ func (m *Machine) Discard() error {
 	if err := b.Commit(); err != nil {
 		return err
 	}
-	return m.clear(ranges(m.id, &s)[0]) // Open would fail on a damaged deduplication table.
-}
-
-// clearIndexes deletes the index entries that remain for a range whose data has been cleared. A
-// discarded replica has some if its records were missing or damaged.
-func (m *Machine) clearIndexes(s *State) error {
-	snap := m.store.Snapshot()
-	defer snap.Close()
-	for _, kind := range []storage.Kind{storage.KindExpiry, storage.KindName} {
-		lo := []byte{byte(kind)}
-		err := snap.Scan(lo, storage.PrefixEnd(nil, lo), false, true, func(key, _ []byte) (bool, error) {
-			n, err := indexedName(key)
-			if err != nil || !InRange(n.Key, s.From, s.To) {
-				return true, nil
-			}
-			b := m.store.NewBatch()
-			defer b.Discard()
-			b.Delete(clip(key))
-			err = b.Commit()
-			return err == nil, err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// indexedName returns the name in a key of the expiry index or the key index.
-func indexedName(key []byte) (op.Name, error) {
-	if storage.Kind(key[0]) == storage.KindName {
-		return storage.ParseName(key)
-	}
-	_, n, err := storage.ParseExpiry(key)
-	return n, err
+	return m.loader().clear(ranges(m.id, &s)[0]) // Open would fail on a damaged deduplication table.
 }

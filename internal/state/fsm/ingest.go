@@ -4,23 +4,32 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
 
+// rangeLoader clears and fills whole key ranges of the store, together with their index entries.
+type rangeLoader struct {
+	store *storage.Store
+	freed *atomic.Int64 // counts the deleted bytes; see Machine.Freed
+}
+
+func (m *Machine) loader() rangeLoader { return rangeLoader{m.store, &m.applier.freed} }
+
 // ingestRanges clears the first wanted of a snapshot's key ranges and writes the stream's pairs
 // into them. It reads the stream to its end. Corruption is detected only then, so it must not write
 // outside those ranges.
-func (m *Machine) ingestRanges(in *streamReader, all []keyRange, wanted int) error {
-	if err := m.clearAll(all[:wanted]); err != nil {
+func (l rangeLoader) ingestRanges(in *streamReader, all []keyRange, wanted int) error {
+	if err := l.clearAll(all[:wanted]); err != nil {
 		return err
 	}
-	load := m.store.NewLoad()
+	load := l.store.NewLoad()
 	defer load.Close()
 	var indexer storage.ChangeWriter
-	indexer.Begin(m.store)
+	indexer.Begin(l.store)
 	defer indexer.End()
 	key, value := in.pair()
 	for i, r := range all {
@@ -35,7 +44,7 @@ func (m *Machine) ingestRanges(in *streamReader, all []keyRange, wanted int) err
 				return err
 			}
 			if _, dead := mvcc.Tombstone(value); dead && isCurrent(key) {
-				m.store.DeadSpans().CountDeletion(op.Space(key[1]))
+				l.store.DeadSpans().CountDeletion(op.Space(key[1]))
 			}
 		}
 		if in.err != nil {
@@ -99,19 +108,19 @@ func indexKeys(key, value []byte) (keys [2][]byte, err error) {
 	return keys, err
 }
 
-func (m *Machine) clearAll(all []keyRange) error {
+func (l rangeLoader) clearAll(all []keyRange) error {
 	for _, r := range all {
-		if err := m.clear(r); err != nil {
+		if err := l.clear(r); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// clear deletes a range, some keys at a time. The deleted bytes count as Freed.
-func (m *Machine) clear(r keyRange) (err error) {
+// clear deletes a range, some keys at a time.
+func (l rangeLoader) clear(r keyRange) (err error) {
 	for rest := r; rest.lo != nil; {
-		if rest.lo, err = m.clearSome(rest); err != nil {
+		if rest.lo, err = l.clearSome(rest); err != nil {
 			return err
 		}
 	}
@@ -120,8 +129,8 @@ func (m *Machine) clear(r keyRange) (err error) {
 
 // clearSome deletes one batch of keys from the start of a range. It returns the next key, or nil at
 // the end. Restarting at the beginning instead would step over all earlier deletions each time.
-func (m *Machine) clearSome(r keyRange) (next []byte, err error) {
-	b := m.store.NewBatch()
+func (l rangeLoader) clearSome(r keyRange) (next []byte, err error) {
+	b := l.store.NewBatch()
 	defer b.Discard()
 	err = b.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
 		if b.Len() >= batchKeysMax || b.Bytes() >= batchBytesMax {
@@ -135,11 +144,45 @@ func (m *Machine) clearSome(r keyRange) (next []byte, err error) {
 			}
 		}
 		b.Delete(clip(key))
-		m.applier.freed.Add(int64(len(key) + len(value)))
+		l.freed.Add(int64(len(key) + len(value)))
 		return true, nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	return next, b.Commit()
+}
+
+// clearIndexes deletes the index entries that remain for a range whose data has been cleared. A
+// discarded replica has some if its records were missing or damaged.
+func (l rangeLoader) clearIndexes(s *State) error {
+	snap := l.store.Snapshot()
+	defer snap.Close()
+	for _, kind := range []storage.Kind{storage.KindExpiry, storage.KindName} {
+		lo := []byte{byte(kind)}
+		err := snap.Scan(lo, storage.PrefixEnd(nil, lo), false, true, func(key, _ []byte) (bool, error) {
+			n, err := indexedName(key)
+			if err != nil || !InRange(n.Key, s.From, s.To) {
+				return true, nil
+			}
+			b := l.store.NewBatch()
+			defer b.Discard()
+			b.Delete(clip(key))
+			err = b.Commit()
+			return err == nil, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// indexedName returns the name in a key of the expiry index or the key index.
+func indexedName(key []byte) (op.Name, error) {
+	if storage.Kind(key[0]) == storage.KindName {
+		return storage.ParseName(key)
+	}
+	_, n, err := storage.ParseExpiry(key)
+	return n, err
 }

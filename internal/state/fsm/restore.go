@@ -48,15 +48,15 @@ func (m *Machine) Restore(r io.Reader) error {
 	m.raiseVersion(s.Version)
 	m.cache.clear()
 	if !in.ingested {
-		if err := m.clearAll(former); err != nil {
+		if err := m.loader().clearAll(former); err != nil {
 			return err
 		}
 		if before.Empty && before.Index > 0 && m.id != Meta {
-			if err := m.clearIndexes(&before); err != nil {
+			if err := m.loader().clearIndexes(&before); err != nil {
 				return err
 			}
 		}
-		if err := m.ingestRanges(in, all, wanted); err != nil {
+		if err := m.loader().ingestRanges(in, all, wanted); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
@@ -55,19 +56,19 @@ func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 	if err != nil || !ok || g.Cleared {
 		return 0, err
 	}
-	m := &Machine{store: store, id: id}
+	loader := rangeLoader{store, new(atomic.Int64)}
 	all := ranges(id, &State{From: g.From, To: g.To})
 	if g.Subsumed {
 		all = all[:1] // only the deduplication table
 	}
-	if err := m.clearAll(all); err != nil {
+	if err := loader.clearAll(all); err != nil {
 		return 0, err
 	}
 	g.Cleared = true
 	b := store.NewBatch()
 	defer b.Discard()
 	saveTombstone(b, &g)
-	return m.Freed(), b.Commit()
+	return loader.freed.Load(), b.Commit()
 }
 
 // Tombstones lists the replica tombstones in a store.

@@ -104,7 +104,7 @@ type state struct {
 	block struct{ number, entries, bytes uint64 }
 	// lastNumber is the newest number of a group or consumer.
 	lastNumber uint64
-	// signals counts the changes that can end the wait of a consumer. See op.StreamMark.
+	// signals counts the changes that can end the wait of a consumer. See op.DeliveryState.
 	signals uint64
 }
 

@@ -162,8 +162,8 @@ func atMost(count int64, n int) int { return int(max(min(count, int64(n)), 0)) }
 
 // Tail is what blocked readers need to know about a version of a stream.
 type Tail struct {
-	LastID op.StreamID
-	Mark   op.StreamMark
+	LastID   op.StreamID
+	Delivery op.DeliveryState
 }
 
 // TailOf decodes the record of a stream without its pages.
@@ -173,5 +173,5 @@ func TailOf(value []byte) (tail Tail, ok bool) {
 		return Tail{}, false
 	}
 	st, ok := decodeState(encoded)
-	return Tail{st.lastID, op.StreamMark{Generation: generation, Signals: st.signals}}, ok
+	return Tail{st.lastID, op.DeliveryState{Generation: generation, Signals: st.signals}}, ok
 }

@@ -114,7 +114,7 @@ func TestIdleTimesNeedATimestamp(t *testing.T) {
 	}
 }
 
-// Only changes that can give a blocked consumer its reply change the mark.
+// Only changes that can give a blocked consumer its reply change the delivery state.
 func TestMark(t *testing.T) {
 	v := newView(t).fill(1)
 	for _, c := range []struct {
@@ -129,8 +129,8 @@ func TestMark(t *testing.T) {
 	} {
 		before, _ := TailOf(v.rows[""].Value)
 		v.do(c.o)
-		if after, _ := TailOf(v.rows[""].Value); (after.Mark != before.Mark) != c.changes {
-			t.Errorf("%T changes the mark from %v to %v", c.o, before.Mark, after.Mark)
+		if after, _ := TailOf(v.rows[""].Value); (after.Delivery != before.Delivery) != c.changes {
+			t.Errorf("%T changes the delivery state from %v to %v", c.o, before.Delivery, after.Delivery)
 		}
 	}
 }

@@ -8,36 +8,36 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Guards are the options IFHELD and LEASE of a write. Each is nil if it was not given.
-type Guards struct {
+// Preconditions are the options IFHELD and LEASE of a write. Each is nil if it was not given.
+type Preconditions struct {
 	Held   *op.LockHeld
 	Attach *op.LeaseAttach
 }
 
-func (g *Guards) Any() bool { return g.Held != nil || g.Attach != nil }
+func (pre *Preconditions) Any() bool { return pre.Held != nil || pre.Attach != nil }
 
 // TakeIfHeld consumes the option IFHELD and reports whether it was next.
-func (g *Guards) TakeIfHeld(p *Parser) bool {
-	if g.Held != nil || !p.Is("IFHELD") {
+func (pre *Preconditions) TakeIfHeld(p *Parser) bool {
+	if pre.Held != nil || !p.Is("IFHELD") {
 		return false
 	}
-	g.Held = &op.LockHeld{Name: p.Qualify(p.Name()), Token: op.Timestamp(p.Positive(math.MaxInt64))}
+	pre.Held = &op.LockHeld{Name: p.Qualify(p.Name()), Token: op.Timestamp(p.Positive(math.MaxInt64))}
 	return true
 }
 
 // TakeLease consumes the option LEASE, which attaches n, and reports whether it was next.
-func (g *Guards) TakeLease(p *Parser, n op.Name) bool {
-	if g.Attach != nil || !p.Is("LEASE") {
+func (pre *Preconditions) TakeLease(p *Parser, n op.Name) bool {
+	if pre.Attach != nil || !p.Is("LEASE") {
 		return false
 	}
-	g.Attach = &op.LeaseAttach{Member: op.Member{ID: TakeLeaseID(p), Name: n}, Caller: p.Host.Caller()}
+	pre.Attach = &op.LeaseAttach{Member: op.Member{ID: TakeLeaseID(p), Name: n}, Caller: p.Host.Caller()}
 	return true
 }
 
-// Request returns the request for a write under the guards.
-func (g Guards) Request(write op.Op, reply ReplyFunc) Request {
-	return Request{Lease: &LeaseHooks{guarded: &GuardedWrite{g, write, reply}}, Run: func(ctx context.Context, c *Call) error {
-		res, err := g.Run(ctx, c, write)
+// Request returns the request for a write under the preconditions.
+func (pre Preconditions) Request(write op.Op, reply ReplyFunc) Request {
+	return Request{Lease: &LeaseHooks{conditional: &ConditionalWrite{pre, write, reply}}, Run: func(ctx context.Context, c *Call) error {
+		res, err := pre.Run(ctx, c, write)
 		if err == nil {
 			reply(c.W, ReplyInput{Results: []op.Outcome{{Result: res}}})
 		}
@@ -45,13 +45,13 @@ func (g Guards) Request(write op.Op, reply ReplyFunc) Request {
 	}}
 }
 
-// AppendOps appends the guards and, unless it is nil, the write.
-func (g Guards) AppendOps(ops []op.Op, write op.Op) []op.Op {
-	if g.Held != nil {
-		ops = append(ops, g.Held)
+// AppendOps appends the preconditions and, unless it is nil, the write.
+func (pre Preconditions) AppendOps(ops []op.Op, write op.Op) []op.Op {
+	if pre.Held != nil {
+		ops = append(ops, pre.Held)
 	}
-	if g.Attach != nil {
-		ops = append(ops, g.Attach)
+	if pre.Attach != nil {
+		ops = append(ops, pre.Attach)
 	}
 	if write != nil {
 		ops = append(ops, write)
@@ -61,16 +61,16 @@ func (g Guards) AppendOps(ops []op.Op, write op.Op) []op.Op {
 
 // Run runs the operations of AppendOps atomically. If the lock is not held, the result is that of a
 // failed condition.
-func (g Guards) Run(ctx context.Context, c *Call, write op.Op) (op.Result, error) {
-	ops := g.AppendOps(nil, write)
-	at, res, err := c.runGuarded(ctx, ops)
+func (pre Preconditions) Run(ctx context.Context, c *Call, write op.Op) (op.Result, error) {
+	ops := pre.AppendOps(nil, write)
+	at, res, err := c.runConditional(ctx, ops)
 	if err == nil && res.Status == op.LeaseFull { // Stale attachments may fill the lease.
-		if err = c.Lessor.Prune(ctx, g.Attach.ID); err == nil {
-			at, res, err = c.runGuarded(ctx, ops)
+		if err = c.Lessor.Prune(ctx, pre.Attach.ID); err == nil {
+			at, res, err = c.runConditional(ctx, ops)
 		}
 	}
 	if err == nil && res.Status == op.LeaseEnded {
-		err = c.AwaitLeaseEnd(ctx, g.Attach.ID, &res)
+		err = c.AwaitLeaseEnd(ctx, pre.Attach.ID, &res)
 	}
 	if err == nil && res.Status != op.OK {
 		err = c.Limits.StatusError(res.Status, at)
@@ -78,9 +78,9 @@ func (g Guards) Run(ctx context.Context, c *Call, write op.Op) (op.Result, error
 	return res, err
 }
 
-// runGuarded runs operations atomically. It returns the guard that failed, or else the last
+// runConditional runs operations atomically. It returns the precondition that failed, or else the last
 // operation, and its result.
-func (c *Call) runGuarded(ctx context.Context, ops []op.Op) (at op.Op, res op.Result, err error) {
+func (c *Call) runConditional(ctx context.Context, ops []op.Op) (at op.Op, res op.Result, err error) {
 	if c.InTxn {
 		for _, at = range ops {
 			out := c.doMetered(ctx, []op.Op{at}, 0)[0]
@@ -113,8 +113,8 @@ func TakeLeaseID(p *Parser) op.LeaseID { return op.LeaseID(p.Positive(math.MaxIn
 
 // LeaseHooks let a command share a batch with others, although it needs more than one operation.
 type LeaseHooks struct {
-	// guarded is set, together with Request.Run, for a write of a key with LEASE or IFHELD.
-	guarded *GuardedWrite
+	// conditional is set, together with Request.Run, for a write of a key with LEASE or IFHELD.
+	conditional *ConditionalWrite
 	// Applied runs between the operation and the reply. Its error replaces the reply.
 	Applied func(ctx context.Context, c *Call, res *op.Result) error
 	// refusedInTxn, if set, is the reply in a transaction.
@@ -133,16 +133,16 @@ func (c *Call) AwaitLeaseEnd(ctx context.Context, id op.LeaseID, res *op.Result)
 	return c.Lessor.Finish(ctx, id)
 }
 
-// GuardedWrite is a write of a key with LEASE or IFHELD.
-type GuardedWrite struct {
-	Guards
+// ConditionalWrite is a write of a key with LEASE or IFHELD.
+type ConditionalWrite struct {
+	Preconditions
 	Write op.Op
 	Reply ReplyFunc
 }
 
-func (r *Request) GuardedWrite() *GuardedWrite {
+func (r *Request) ConditionalWrite() *ConditionalWrite {
 	if r.Lease == nil {
 		return nil
 	}
-	return r.Lease.guarded
+	return r.Lease.conditional
 }
