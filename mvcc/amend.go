@@ -31,8 +31,8 @@ func (w *Working) Amend(n op.Name, value []byte) error {
 func (r *row) amended() bool { return r.next.TS == r.old.TS }
 
 // overwrite stores the current record of a name and leaves the history and the indexes alone.
-func (w Writer) overwrite(n op.Name, rec Record) {
-	s := stored{Record: rec}
+func (w Writer) overwrite(n op.Name, old *stored, rec Record) {
+	s := stored{Record: rec, early: old.early}
 	w.Batch.Set(storage.AppendCurrent(nil, n), s.encode(make([]byte, 0, s.encodedBytes())))
 	if w.Notify != nil {
 		w.Notify(Change{Name: n, Record: rec, WasLive: true, SameRev: true})
@@ -55,7 +55,7 @@ func (w Writer) AddToCounter(n op.Name, delta int64, ts op.Timestamp) error {
 		return nil
 	}
 	s.Value = binary.AppendVarint(nil, sum)
-	w.overwrite(n, s.Record)
+	w.overwrite(n, &s, s.Record)
 	return nil
 }
 

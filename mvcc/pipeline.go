@@ -68,7 +68,7 @@ func (w Writer) replaceAll(n op.Name, p *pipelined, last op.Timestamp) (err erro
 		}
 		write := &p.writes[i]
 		if write.Amend {
-			w.overwrite(n, version(&write.Write, cur, cur.TS))
+			w.overwrite(n, &cur, version(&write.Write, cur, cur.TS))
 			continue
 		}
 		if err := w.replace(n, cur, nil, had, version(&write.Write, cur, last-op.Timestamp(write.Behind)), write.Events); err != nil {

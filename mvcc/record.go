@@ -30,6 +30,7 @@ const (
 	flagExpires
 	flagLost // a NOREV version in the history, without its value
 	flagLease
+	flagEarly // from cluster version 3 on
 )
 
 // ErrDamaged is returned for a stored record that cannot be decoded. It is a fatal error, never a
@@ -50,6 +51,9 @@ type stored struct {
 	intent bool
 	lost   bool
 	chunks uint64 // length of a chunked value; the chunks are stored under TS
+	// early is by how much the entry in the expiry index precedes ExpireAt. It means nothing in the
+	// history.
+	early op.Timestamp
 }
 
 func (s *stored) encode(dst []byte) []byte {
@@ -66,6 +70,7 @@ func (s *stored) encode(dst []byte) []byte {
 	set(s.ExpireAt > 0, flagExpires)
 	set(s.lost, flagLost)
 	set(s.Lease != 0, flagLease)
+	set(s.early > 0, flagEarly)
 	dst = append(dst, recordFormat, flags, byte(s.Type))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.TS))
 	dst = binary.AppendUvarint(dst, s.Rev)
@@ -74,6 +79,9 @@ func (s *stored) encode(dst []byte) []byte {
 	}
 	if s.Lease != 0 {
 		dst = binary.AppendUvarint(dst, uint64(s.Lease))
+	}
+	if s.early > 0 {
+		dst = binary.AppendUvarint(dst, uint64(s.early))
 	}
 	if s.chunks > 0 {
 		return binary.AppendUvarint(dst, s.chunks)
@@ -95,6 +103,12 @@ func decode(b []byte) (s stored, err error) {
 	}
 	if flags&flagLease != 0 {
 		s.Lease = op.LeaseID(d.Uint())
+	}
+	if flags&flagEarly != 0 {
+		s.early = op.Timestamp(d.Uint())
+		if s.early == 0 || s.early >= s.ExpireAt {
+			d.Fail()
+		}
 	}
 	if flags&flagChunks == 0 {
 		s.Value = d.Rest()

@@ -273,7 +273,7 @@ func (w *Working) Flush(to Writer) error {
 		case r.pipelined != nil:
 			err = to.replaceAll(r.name, r.pipelined, w.end)
 		case r.written && r.amended():
-			to.overwrite(r.name, r.next)
+			to.overwrite(r.name, &r.old, r.next)
 		case r.written:
 			err = to.replace(r.name, r.old, r.raw, r.had, r.next, r.events)
 		}

@@ -40,7 +40,7 @@ type Writer struct {
 	Notify func(Change)         // receives each new version
 	Count  func(intents int)    // receives each change in the number of intents
 	Fits   func(bytes int) bool // reports whether the batch has room
-	// Version selects the rules by which intents are resolved.
+	// Version selects the rules by which intents are resolved and expiry times are indexed.
 	Version op.ClusterVersion
 }
 
@@ -73,10 +73,8 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 	} else if next.Deleted && n.Space == op.SpaceKey {
 		w.archive(n, stored{}, nil) // see invariant 3 in collect.go
 	}
-	if old.ExpireAt != next.ExpireAt || next.Deleted {
-		w.indexExpiry(n, old.ExpireAt, next.ExpireAt)
-	}
 	s := stored{Record: next}
+	s.early = w.indexExpiry(n, &old, &next)
 	if n.Space == op.SpaceIdem && next.Deleted {
 		w.Batch.Delete(storage.AppendCurrent(nil, n))
 	} else {
@@ -149,31 +147,4 @@ func (w Writer) dropChunks(n op.Name, ts op.Timestamp, length uint64) {
 	for i := range chunkCount(length) {
 		w.Batch.Delete(storage.AppendChunk(nil, n, ts, i))
 	}
-}
-
-// indexExpiry moves a name's entry in the expiry index. A zero time means no entry.
-func (w Writer) indexExpiry(n op.Name, was, is op.Timestamp) {
-	if was == is {
-		return
-	}
-	if was > 0 {
-		w.Batch.Delete(storage.AppendExpiry(nil, was, n))
-	}
-	if is > 0 {
-		w.Batch.Set(storage.AppendExpiry(nil, is, n), []byte{recordFormat})
-	}
-}
-
-// ExpiryOf returns the expiry index entry that belongs to a raw key and value. The time is 0 if there
-// is none.
-func ExpiryOf(key, value []byte) (due op.Timestamp, n op.Name, err error) {
-	if len(key) == 0 || key[0] != byte(storage.KindCurrent) {
-		return 0, n, nil
-	}
-	s, err := decode(value)
-	if err != nil || s.ExpireAt == 0 {
-		return 0, n, err
-	}
-	n, err = storage.ParseCurrent(key)
-	return s.ExpireAt, n, err
 }

@@ -348,8 +348,9 @@ func (o *Version) wire(w *wire) {
 	w.bool(&o.Full)
 }
 
-// DeleteExpired replaces an expired version with a deletion. It is a no-op unless TS is still the
-// key's current version. Result: Done.
+// DeleteExpired replaces an expired version with a deletion, if TS is still the key's current
+// version. Otherwise it moves an early entry of the expiry index that is due. Result: Done for a
+// deletion, Found for a move.
 type DeleteExpired struct {
 	write
 	Name Name

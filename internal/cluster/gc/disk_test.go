@@ -110,6 +110,30 @@ func TestExpiry(t *testing.T) {
 	})
 }
 
+// Renewed keys are deleted on time, although their index entries become due before they expire.
+func TestExpiryAfterRenewal(t *testing.T) {
+	clustertest.RunNode(t, 2, func(t *testing.T, n *node.Node) {
+		const keys = 1200
+		for _, ttl := range []int64{10_000, 14_000} {
+			var ops []op.Op
+			for i := range keys {
+				ops = append(ops, &op.Set{Key: fmt.Append(nil, "k", i), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: ttl}})
+			}
+			clustertest.Do(t, n, ops...)
+		}
+		for _, step := range []struct {
+			pause   time.Duration
+			entries int
+		}{{13 * time.Second, keys}, {2 * time.Second, 0}} {
+			time.Sleep(step.pause)
+			found, err := clustertest.Inspect(n)
+			if err != nil || found.ExpiryEntries != step.entries || len(found.Problems) > 0 {
+				t.Fatalf("got %+v, %v, want %d entries in the expiry index", found, err, step.entries)
+			}
+		}
+	})
+}
+
 // Expiry follows the TSO. A jump of the wall clock neither delays it nor makes it propose keys that
 // are not due.
 func TestExpiryIgnoresWallClock(t *testing.T) {

@@ -48,7 +48,8 @@ func (c *Collector) expireKeys(ctx context.Context) {
 			return
 		}
 		start.observe(first, now)
-		if from = next; c.deleteExpired(ctx, ops) > 0 && next != nil {
+		from = next
+		if c.deleteExpired(ctx, ops) > 0 && next != nil {
 			pause = time.Millisecond
 		}
 	}
@@ -83,21 +84,21 @@ func (s *expiryStart) observe(first []byte, now op.Timestamp) {
 	}
 }
 
-// deleteExpired runs the deletions and returns how many took effect. It does not wait for
-// conflicting transactions. It continues while the disk is nearly full, because a disk that is full
-// of expired keys would otherwise stay full.
-func (c *Collector) deleteExpired(ctx context.Context, ops []op.Op) (deleted int) {
+// deleteExpired runs the deletions and returns how many have deleted a key or moved its index
+// entry. It does not wait for conflicting transactions. It continues while the disk is nearly full,
+// because a disk that is full of expired keys would otherwise stay full.
+func (c *Collector) deleteExpired(ctx context.Context, ops []op.Op) (changed int) {
 	if len(ops) == 0 || c.deps.Disk.reached(diskVeryLow) {
 		return 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()
 	for _, out := range c.deps.Router.Try(ctx, ops) {
-		if out.Err == nil && out.Done {
-			deleted++
+		if out.Err == nil && (out.Done || out.Found) {
+			changed++
 		}
 	}
-	return deleted
+	return changed
 }
 
 // findExpired scans one page of the expiry index and returns deletions for the keys led here. first

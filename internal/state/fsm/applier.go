@@ -335,8 +335,12 @@ func RunOn(v mvcc.View, o op.Op) (op.Result, error) { return outcome(runOn(v, o)
 func (a *applier) deleteExpired(w mvcc.Writer, o *op.DeleteExpired, ts op.Timestamp) (op.Result, error) {
 	a.work.Reset(w.Batch, ts)
 	done, err := a.work.DeleteExpired(o.Name, o.TS)
-	if err != nil || !done {
+	if err != nil {
 		return op.Result{}, err
+	}
+	if !done {
+		moved, err := w.MoveExpiryEntry(o.Name, ts)
+		return op.Result{Found: moved}, err
 	}
 	return op.Result{Done: true}, a.work.Flush(w)
 }

@@ -183,14 +183,9 @@ func ExpiriesCounted(m *Machine) bool {
 	return valid
 }
 
-// CountExpiries completes the key counts of the given replicas of a store in one pass over its
+// CountExpiries completes the key counts of the given replicas of a store, starting from its
 // expiry index. It may run concurrently with Apply, but not with itself.
 func CountExpiries(ctx context.Context, store *storage.Store, machines []*Machine) error {
-	type count struct {
-		m     *Machine
-		state State
-		sum   expirySums
-	}
 	machines = slices.DeleteFunc(slices.Clone(machines), func(m *Machine) bool {
 		_, whole := m.Stable()
 		return !whole || ExpiriesCounted(m)
@@ -201,14 +196,14 @@ func CountExpiries(ctx context.Context, store *storage.Store, machines []*Machin
 	}
 	snap := store.Snapshot()
 	defer snap.Close()
-	var counts []count
+	var counts []expiryCount
 	for _, m := range machines {
 		s, found, err := LoadState(snap, m.id)
 		if err != nil {
 			return err
 		}
 		if found && !s.Empty {
-			counts = append(counts, count{m: m, state: s})
+			counts = append(counts, expiryCount{m: m, state: s})
 		}
 	}
 	if len(counts) == 0 {
@@ -216,25 +211,70 @@ func CountExpiries(ctx context.Context, store *storage.Store, machines []*Machin
 	}
 	// The ranges in one snapshot are disjoint, so the last one that starts at or before a key is
 	// the only one that can contain it.
-	slices.SortFunc(counts, func(a, b count) int { return Compare(a.state.From, b.state.From) })
+	slices.SortFunc(counts, func(a, b expiryCount) int { return Compare(a.state.From, b.state.From) })
 	lo := []byte{byte(storage.KindExpiry)}
 	err := snap.Scan(lo, storage.PrefixEnd(nil, lo), false, true, func(key, _ []byte) (bool, error) {
-		expiry, n, err := storage.ParseExpiry(key)
+		_, n, err := storage.ParseExpiry(key)
 		if err != nil || n.Space != op.SpaceKey {
 			return err == nil, err
 		}
 		at := op.Position{Slot: n.Slot(), Name: n.Key}
 		i := sort.Search(len(counts), func(i int) bool { return Compare(counts[i].state.From, at) > 0 }) - 1
-		if i >= 0 && (IsEnd(counts[i].state.To) || Compare(at, counts[i].state.To) < 0) {
-			counts[i].sum[op.DatabaseOf(n.Key)].add(expiry, 1)
+		if i < 0 || !InRange(n.Key, counts[i].state.From, counts[i].state.To) {
+			return true, ctx.Err()
+		}
+		if err := counts[i].addEntry(snap, n); err != nil {
+			return false, err
 		}
 		return true, ctx.Err()
 	})
 	if err != nil {
 		return err
 	}
-	for _, c := range counts {
-		c.m.expiries.finish(c.state.Index, c.sum)
+	for i := range counts {
+		if err := counts[i].finish(ctx, snap); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// keysPerLookup is how many records a scan reads in the time of one point read.
+const keysPerLookup = 32
+
+// expiryCount is one replica's part of CountExpiries. An entry of the index may precede its key's
+// expiry time, so the times come from the records: by point reads if few keys expire, and otherwise
+// by a scan of the range.
+type expiryCount struct {
+	m       *Machine
+	state   State
+	entries int64
+	sum     expirySums
+}
+
+func (c *expiryCount) needsScan() bool { return c.entries*keysPerLookup > c.state.Live[op.SpaceKey] }
+
+func (c *expiryCount) addEntry(r mvcc.Reader, n op.Name) error {
+	c.entries++
+	if c.needsScan() {
+		return nil
+	}
+	expiry, err := mvcc.CurrentExpiry(r, n)
+	c.sum[op.DatabaseOf(n.Key)].add(expiry, 1)
+	return err
+}
+
+func (c *expiryCount) finish(ctx context.Context, r mvcc.Reader) error {
+	if c.needsScan() {
+		c.sum = expirySums{}
+		err := mvcc.ScanExpiries(r, op.SpaceKey, c.state.From, c.state.To, func(n op.Name, expiry op.Timestamp) error {
+			c.sum[op.DatabaseOf(n.Key)].add(expiry, 1)
+			return ctx.Err()
+		})
+		if err != nil {
+			return err
+		}
+	}
+	c.m.expiries.finish(c.state.Index, c.sum)
 	return nil
 }
