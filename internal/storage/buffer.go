@@ -115,15 +115,19 @@ func (p *writeBuffer) sortTails() {
 	}
 }
 
-func (p *writeBuffer) sorted() bool {
-	return len(p.active.tail) == 0 && (p.frozen == nil || len(p.frozen.tail) == 0)
+// searchedTailMax is the length up to which a point read searches a tail instead of sorting it. That
+// needs no exclusive lock, and keeps small commits from each becoming a run.
+const searchedTailMax = 256
+
+func (p *writeBuffer) tailsAreShort() bool {
+	return len(p.active.tail) <= searchedTailMax && (p.frozen == nil || len(p.frozen.tail) <= searchedTailMax)
 }
 
 // find returns the newest buffered write of a key. If there is none it returns the base, which the
 // caller must release.
 func (p *writeBuffer) find(key []byte) (*write, *base) {
 	p.mu.RLock()
-	if p.sorted() {
+	if p.tailsAreShort() {
 		defer p.mu.RUnlock()
 		return p.newest(key)
 	}
@@ -135,11 +139,11 @@ func (p *writeBuffer) find(key []byte) (*write, *base) {
 }
 
 func (p *writeBuffer) newest(key []byte) (*write, *base) {
-	if w := find(p.active.runs, key); w != nil {
+	if w := p.active.find(key); w != nil {
 		return w, nil
 	}
 	if p.frozen != nil {
-		if w := find(p.frozen.runs, key); w != nil {
+		if w := p.frozen.find(key); w != nil {
 			return w, nil
 		}
 	}

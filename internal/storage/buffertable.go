@@ -115,6 +115,17 @@ func (t *bufferTable) merge(newer, older run) run {
 	return append(append(all, newer...), older...)
 }
 
+// find returns the newest write of a key, or nil. It searches the tail linearly.
+func (t *bufferTable) find(key []byte) *write {
+	head := searchEntry(key).head
+	for _, e := range slices.Backward(t.tail) {
+		if e.head == head && bytes.Equal(e.key, key) {
+			return e.write
+		}
+	}
+	return find(t.runs, key)
+}
+
 // find returns the newest write of a key in runs, which are ordered newest first, or nil.
 func find(runs []run, key []byte) *write {
 	p := searchEntry(key)

@@ -30,6 +30,10 @@ func TestBufferTable(t *testing.T) {
 				model[key] = value
 			}
 			table.put(writes)
+			key := fmt.Sprint(r.IntN(200))
+			if w := table.find([]byte(key)); w == nil && model[key] != "" || w != nil && string(w.value) != model[key] {
+				t.Fatalf("seed %d: found %v for key %s, want %q", seed, w, key, model[key])
+			}
 			switch r.IntN(10) {
 			case 0:
 				table.compact()

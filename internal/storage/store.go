@@ -151,6 +151,9 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
+// Get returns the latest committed value of a key. The caller must not modify it.
+func (s *Store) Get(key []byte) (value []byte, ok bool, err error) { return s.buffer.get(key) }
+
 // Fail stops the store with err as its fatal error.
 func (s *Store) Fail(err error) { _ = s.fatal.raise(err) }
 

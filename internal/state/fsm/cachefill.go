@@ -100,12 +100,6 @@ func (p *Prefetch) Len() int { return len(p.keys) }
 // Run reads missing records until none is left. Concurrent calls share the work. They start at the
 // end of the entry, so that they do not repeat the reads of an Apply that has already begun.
 func (p *Prefetch) Run() {
-	snap := p.m.store.Snapshot()
-	defer snap.Close()
-	if p.m.Restores() != p.restores { // The store may hold part of a Raft snapshot.
-		return
-	}
-	r := cachingReader{snap, p.ticket}
 	for p.m.Applied() < p.index {
 		i := len(p.keys) - int(p.taken.Add(1))
 		if i < 0 {
@@ -114,8 +108,13 @@ func (p *Prefetch) Run() {
 		if p.m.cache.records.Has(p.keys[i]) {
 			continue
 		}
-		if _, _, err := r.Get(p.keys[i]); err != nil {
+		value, exists, err := p.m.store.Get(p.keys[i])
+		if err != nil {
 			return // The store is closed, or has reported a fatal error.
 		}
+		if p.m.Restores() != p.restores {
+			return // The value may come from part of a Raft snapshot.
+		}
+		p.ticket.Fill(p.keys[i], cached{Value: value, Exists: exists})
 	}
 }
