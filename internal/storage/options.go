@@ -46,7 +46,7 @@ const (
 	DefaultMemTableBytes = 32 << 20
 
 	memTableBytesMin = 1 << 20
-	blockBytes       = 4 << 10
+	blockBytes       = 4 << 10 // larger blocks cost an uncached read more than they save a write
 	tableBytes       = 8 << 20 // larger tables mean fewer open files
 	memTablesMax     = 2       // full memtables that may wait for a flush
 )
@@ -94,6 +94,22 @@ func smallTableBytes(flushBytes int64) int64 {
 	return 5 << 19
 }
 
+// level0Tables returns the number of tables from which level 0 is compacted. Twice Badger's default
+// rewrites the base level half as often. But level 0 then takes twice the disk space, and so does the
+// headroom for its compaction, so a store with little memory or disk space keeps the default.
+func (o *Options) level0Tables() int {
+	const few, many = 5, 10
+	const freeMemTablesMin = 128
+	if o.FlushBytes < max(o.MemTableBytes, DefaultMemTableBytes) || o.DiskFree == nil {
+		return few
+	}
+	free, err := o.DiskFree()
+	if err != nil || free < freeMemTablesMin*uint64(o.MemTableBytes) {
+		return few
+	}
+	return many
+}
+
 func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 	b := badger.DefaultOptions(o.Dir).
 		WithLogger(logger).
@@ -102,6 +118,7 @@ func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 		WithBaseTableSize(min(tableBytes, o.MemTableBytes)).
 		WithBaseLevelSize(2 * o.MemTableBytes).
 		WithBlockSize(blockBytes).
+		WithNumLevelZeroTables(o.level0Tables()).
 		WithValueThreshold(l.threshold).
 		WithValueLogFileSize(badgerx.ValueThresholdMax). // the log stays empty; this is Badger's minimum
 		WithCompression(badgeroptions.None).
