@@ -76,7 +76,12 @@ func stringRows() []command.Row {
 }
 
 func parseGet(p *command.Parser) command.Request {
-	return command.One(&op.Get{Key: p.Lookup()}, command.ReplyValue)
+	get := &struct { // one allocation for both
+		op  op.Get
+		ops [1]op.Op
+	}{op: op.Get{Key: p.Lookup()}}
+	get.ops[0] = &get.op
+	return command.Request{Ops: get.ops[:], Reply: command.ReplyValue}
 }
 
 func parseStrlen(p *command.Parser) command.Request {

@@ -20,7 +20,7 @@ import (
 // Router sends operations to their partitions. *router.Router implements it.
 type Router interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
-	DoFirstRun(ctx context.Context, ops []op.Op) []op.Outcome
+	DoFirstRun(ctx context.Context, ops []op.Op, buf []op.Outcome) []op.Outcome
 	Try(ctx context.Context, ops []op.Op) []op.Outcome
 	ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome
 	Now(ctx context.Context, n int) (op.Timestamp, error)

@@ -34,6 +34,8 @@ type Pipeline struct {
 	stepLimit float64
 	// separateSteps is set after such a group has failed during the current batch.
 	separateSteps bool
+	// single holds the outcome of a run of one command, which is the usual case.
+	single [1]op.Outcome
 }
 
 const (
@@ -59,7 +61,8 @@ func (p *Pipeline) markDown(id uint32, err error) {
 
 // RunPipelined runs the first of a batch of operations and returns their outcomes, at least one. The
 // caller continues with the others. An operation that fails does not fail the others, but the caller
-// must not continue after router.ErrUncertain, because that write may yet take effect.
+// must not continue after router.ErrUncertain, because that write may yet take effect. The outcomes are
+// valid until the next call with p.
 //
 // If separateWrites is true, writes to different partitions do not share a commit.
 func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op, separateWrites bool) []op.Outcome {
@@ -97,7 +100,7 @@ func (c *Coordinator) runFirst(ctx context.Context, p *Pipeline, ops []op.Op, se
 			return []op.Outcome{{Err: err}}
 		}
 	}
-	out := c.router.DoFirstRun(ctx, ops)
+	out := c.router.DoFirstRun(ctx, ops, p.single[:])
 	if err := out[len(out)-1].Err; errors.Is(err, router.ErrClusterDown) && len(out) < len(ops) {
 		c.probe(ctx, p, ops[len(out):])
 		p.markDown(c.router.Partition(ops[0].Target()), err)

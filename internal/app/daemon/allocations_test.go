@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,26 +16,48 @@ import (
 	"kahuna/internal/cluster/node"
 )
 
-// allocations returns the allocations of a pipeline, from its parsed arguments to its replies. It
-// takes the fewest of many runs, because background work and emptied pools can only add some.
-func (c *conversation) allocations(lines ...string) float64 {
+// allocations returns the allocations for each command, from its parsed arguments to its reply, while
+// each of some clients sends a pipeline. It takes the fewest of many runs, because background work
+// and emptied pools can only add some.
+func allocations(t *testing.T, h *commands.Handler, clients int, lines []string) float64 {
 	requests := make([]commands.Request, len(lines))
 	for i, line := range lines {
 		for word := range strings.FieldsSeq(line) {
 			requests[i].Args = append(requests[i].Args, []byte(word))
 		}
 	}
+	var running, round sync.WaitGroup
+	starts := make([]chan struct{}, clients)
+	for i := range starts {
+		c := converse(t, h)
+		starts[i] = make(chan struct{})
+		running.Go(func() {
+			defer c.s.Close()
+			for range starts[i] {
+				c.w.Reset()
+				c.s.Serve(t.Context(), requests, &c.w)
+				if bytes.ContainsRune(c.w.Bytes(), '-') {
+					t.Errorf("%s: got %q", lines[0], c.w.Bytes())
+				}
+				round.Done()
+			}
+		})
+	}
 	fewest := math.Inf(1)
 	for range 30 {
 		fewest = min(fewest, testing.AllocsPerRun(1, func() {
-			c.w.Reset()
-			c.s.Serve(c.t.Context(), requests, &c.w)
+			round.Add(clients)
+			for _, start := range starts {
+				start <- struct{}{}
+			}
+			round.Wait()
 		}))
 	}
-	if replies := string(c.w.Bytes()); strings.ContainsRune(replies, '-') {
-		c.t.Errorf("%s: got %q", lines[0], replies)
+	for _, start := range starts {
+		close(start)
 	}
-	return fewest
+	running.Wait()
+	return fewest / float64(clients*len(lines))
 }
 
 // instrumented reports whether the build has instrumentation, which changes what the compiler keeps on the stack.
@@ -58,17 +82,21 @@ func TestAllocations(t *testing.T) {
 			sets = append(sets, fmt.Sprintf("SET key:%d value", i))
 		}
 		for _, tc := range []struct {
-			name  string
-			lines []string
-			most  int // for each command, rounded down
+			name    string
+			clients int
+			lines   []string
+			most    int // for each command, rounded down
 		}{
-			{"GET", []string{"GET plain"}, 9},
-			{"GET of an expiring key", []string{"GET session"}, 9},
-			// A pipeline shares the allocations of a log entry, as concurrent clients do.
-			{"pipelined SET", sets, 9},
+			{"GET", 1, []string{"GET plain"}, 5},
+			{"GET of an expiring key", 1, []string{"GET session"}, 5},
+			// Concurrent clients and pipelines share a log entry, which takes about 55 allocations.
+			{"SET", 50, []string{"SET plain value"}, 20},
+			{"pipelined SET", 1, sets, 9},
 		} {
-			if got := c.allocations(tc.lines...); int(got)/len(tc.lines) > tc.most {
-				t.Errorf("%s allocates %.2f times, want at most %d", tc.name, got/float64(len(tc.lines)), tc.most)
+			got := allocations(t, h, tc.clients, tc.lines)
+			t.Logf("%s allocates %.2f times", tc.name, got)
+			if int(got) > tc.most {
+				t.Errorf("%s allocates more than %d times", tc.name, tc.most)
 			}
 		}
 	})

@@ -60,9 +60,13 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 }
 
 func (r *Router) tryLocalRead(ctx context.Context, replica *partition.Replica, at op.Timestamp, ops []op.Op, out *op.Outcome) (ended bool) {
-	within := lazyTimeout{parent: ctx, timeout: r.timeout}
-	defer within.end()
-	results, err := replica.Read(&within, at, ops)
+	within := newLazyTimeout(ctx, r.timeout)
+	results, err := replica.Read(within, at, ops)
+	if op.Is(ops[0], op.PointRead) { // It leaves nothing behind that could use the context.
+		within.recycle()
+	} else {
+		within.end()
+	}
 	if err != nil || mustResend(results[0].Status) {
 		return false
 	}

@@ -16,6 +16,14 @@ type lazyTimeout struct {
 	cancel  context.CancelFunc
 }
 
+var lazyTimeouts = sync.Pool{New: func() any { return new(lazyTimeout) }}
+
+func newLazyTimeout(parent context.Context, timeout time.Duration) *lazyTimeout {
+	l := lazyTimeouts.Get().(*lazyTimeout)
+	l.parent, l.timeout = parent, timeout
+	return l
+}
+
 // canceledContext stands in for a lazyTimeout that was canceled before its first use.
 var canceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -32,6 +40,16 @@ func (l *lazyTimeout) get() context.Context {
 func (l *lazyTimeout) end() {
 	l.once.Do(func() { l.made, l.cancel = canceledContext, func() {} })
 	l.cancel()
+}
+
+// recycle is end for a context that nobody has kept. It reuses the memory only if the context was
+// never used, because a derived context may still refer to it otherwise.
+func (l *lazyTimeout) recycle() {
+	l.end()
+	if l.made == canceledContext {
+		*l = lazyTimeout{}
+		lazyTimeouts.Put(l)
+	}
 }
 
 func (l *lazyTimeout) Deadline() (time.Time, bool) { return l.get().Deadline() }

@@ -34,3 +34,15 @@ func TestLazyTimeout(t *testing.T) {
 		orphan.end()
 	})
 }
+
+// A goroutine that has used the context may still hold it, and must find it canceled.
+func TestUsedLazyTimeoutIsNotReused(t *testing.T) {
+	used := newLazyTimeout(t.Context(), time.Hour)
+	used.Done()
+	used.recycle()
+	next := newLazyTimeout(t.Context(), time.Hour)
+	defer next.end()
+	if next == used || used.Err() == nil || next.Err() != nil {
+		t.Errorf("the used context has the error %v, and the next one %v", used.Err(), next.Err())
+	}
+}

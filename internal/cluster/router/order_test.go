@@ -16,7 +16,7 @@ func TestSplitEndsARun(t *testing.T) {
 		c.Do(0, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("a", "0")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
 		done := make(chan []op.Outcome, 1)
 		go func() {
-			done <- n.Router().DoFirstRun(t.Context(), []op.Op{clustertest.Set("a", "1"), clustertest.Set("b", "1"), clustertest.Set("a", "2")})
+			done <- n.Router().DoFirstRun(t.Context(), []op.Op{clustertest.Set("a", "1"), clustertest.Set("b", "1"), clustertest.Set("a", "2")}, nil)
 		}()
 		time.Sleep(time.Millisecond)
 		c.Split(0, 1, clustertest.Position("a"))

@@ -39,10 +39,16 @@ type request struct {
 
 // run runs operations and returns their outcomes.
 func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
+	return r.runInto(ctx, at, ops, how, make([]op.Outcome, len(ops)))
+}
+
+// runInto is run with the memory for the outcomes, which must be zero. Only the calling goroutine
+// writes to it, so a result that arrives after a timeout cannot reach it.
+func (r *Router) runInto(ctx context.Context, at op.Timestamp, ops []op.Op, how mode, out []op.Outcome) []op.Outcome {
 	if err := r.checkVersion(ops); err != nil {
 		return slices.Repeat([]op.Outcome{{Err: err}}, len(ops))
 	}
-	q := request{r: r, at: at, how: how, ops: ops, out: make([]op.Outcome, len(ops))}
+	q := request{r: r, at: at, how: how, ops: ops, out: out}
 	todo := make([]int, 0, len(ops))
 	for i, o := range ops {
 		q.out[i].Err = r.checkDisk(o)

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"math"
+	"sync"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/leases"
@@ -64,9 +65,19 @@ func read(r mvcc.Reader, at, safe op.Timestamp, rules op.ClusterVersion, o op.Op
 	return flattenVersions(r, at, safe, o, res)
 }
 
+// readViews holds the views of finished reads. No result refers to its view.
+var readViews = sync.Pool{New: func() any { return new(mvcc.At) }}
+
+func releaseView(v *mvcc.At) {
+	*v = mvcc.At{}
+	readViews.Put(v)
+}
+
 // readRecords is read without the whole values of the collections that an operation lists.
 func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.Op) (op.Result, error) {
-	v := mvcc.NewAt(r, at).WithVersion(rules)
+	v := readViews.Get().(*mvcc.At)
+	defer releaseView(v)
+	*v = *mvcc.NewAt(r, at).WithVersion(rules)
 	switch o := o.(type) {
 	case *op.Get:
 		if o.AtRev > 0 {
