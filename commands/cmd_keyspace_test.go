@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,16 +13,17 @@ import (
 	"kahuna/internal/op"
 )
 
-// full accepts a number of range deletions and rejects the rest.
+// full accepts a number of pages of deletions and rejects the rest.
 type full struct {
 	*fake
 	left int
 }
 
 func (f *full) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	if _, ok := ops[0].(*op.DeleteRange); ok {
+	if _, ok := ops[0].(*op.Delete); ok {
 		if f.left--; f.left < 0 {
-			return []op.Outcome{{Err: fmt.Errorf("%w: the disk is nearly full; nothing was changed", router.ErrTryAgain)}}
+			err := fmt.Errorf("%w: the disk is nearly full; nothing was changed", router.ErrTryAgain)
+			return slices.Repeat([]op.Outcome{{Err: err}}, len(ops))
 		}
 	}
 	return f.fake.Do(ctx, ops)
@@ -39,6 +41,25 @@ func TestInterruptedFlushIsUncertain(t *testing.T) {
 		got := c.do(t, "FLUSHALL")
 		if !strings.HasPrefix(got, want) || strings.Contains(got, "nothing was changed") != (left == 0) {
 			t.Errorf("after %d pages: %q", left, got)
+		}
+	}
+}
+
+// An asynchronous flush deletes one page, and hides the other keys of its databases.
+func TestAsynchronousFlushDeletesOnePage(t *testing.T) {
+	for line, other := range map[string]string{"FLUSHDB ASYNC": ":1", "FLUSHALL ASYNC": ":0"} {
+		r := newFixture(command.Limits{})
+		r.Handler.Backend = &full{r.fake, 1}
+		c := r.client(1, 2)
+		c.do(t, "SELECT 3")
+		c.do(t, "SET other 1")
+		c.do(t, "SELECT 0")
+		for i := range 1200 {
+			c.do(t, fmt.Sprint("SET k", i, " 1"))
+		}
+		got := c.do(t, line) + c.do(t, "DBSIZE") + c.do(t, "SELECT 3") + c.do(t, "DBSIZE")
+		if got, want := strings.ReplaceAll(got, "\r\n", ""), "+OK:0+OK"+other; got != want {
+			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
 	}
 }

@@ -303,8 +303,8 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 		return op.Result{Int: int64(len(s.scan(&op.Scan{Space: o.Space, From: o.From, To: o.To, Limit: 1 << 30}, now).Items))}
 	case *op.CountDatabase:
 		return op.Result{Int: int64(len(s.scan(&op.Scan{Space: o.Space, Prefix: o.DB.Prefix(), From: o.From, To: o.To, Limit: 1 << 30}, now).Items))}
-	case *op.DeleteRange:
-		return s.deleteRange(o, now)
+	case *op.BeginFlush:
+		return s.flush(o, now)
 	case *op.History:
 		return s.list(o, now)
 	case *op.HistoryBefore:
@@ -465,20 +465,17 @@ func inScan(o *op.Scan, n op.Name) bool {
 	return !before(o.From) && (o.To.Slot == 0 && o.To.Name == nil || before(o.To))
 }
 
-func (s *state) deleteRange(o *op.DeleteRange, now op.Timestamp) op.Result {
-	var res op.Result
+func (s *state) flush(o *op.BeginFlush, now op.Timestamp) op.Result {
 	v := &fakeView{s, now}
 	for db := range op.DB(op.Databases) {
-		page := s.scan(&op.Scan{Space: o.Space, Prefix: db.Prefix(), From: o.From, To: o.To, Limit: o.Limit}, now)
-		res.Next = cmp.Or(res.Next, page.Next) // The tests fill more than a page only in one database.
-		for _, it := range page.Items {
-			if it.TS <= o.UpTo {
-				v.Delete(op.Key(it.Key))
-				res.Int++
-			}
+		if !o.Databases.Has(db) {
+			continue
+		}
+		for _, it := range s.scan(&op.Scan{Space: op.SpaceKey, Prefix: db.Prefix(), Limit: 1 << 30}, now).Items {
+			v.Delete(op.Key(it.Key))
 		}
 	}
-	return res
+	return op.Result{Done: true}
 }
 
 // fakeInteractive is an interactive transaction on a copy of the state. It conflicts with any

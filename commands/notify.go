@@ -163,7 +163,7 @@ func (h *Handler) keyChanged(classes uint32, c mvcc.Change) {
 		}
 		c.WasLive = false
 	}
-	if !c.WasLive && !c.Record.Deleted {
+	if (!c.WasLive || c.WasFlushed) && !c.Record.Deleted {
 		h.notify(classes, 'n', "new", c.Name.Key)
 	}
 	if c.Record.Type.Info().OwnEvents && !c.SameRev {
@@ -184,7 +184,7 @@ func (h *Handler) collectionChanged(classes uint32, c *mvcc.Change) {
 	if c.Event != "" {
 		h.notify(classes, c.Cause.Info().Class, c.Event, c.Name.Key)
 	}
-	direct := c.Event != "" || c.Cause == op.KindDelete || c.Cause == op.KindExpire || c.Cause == op.KindDeleteRange
+	direct := c.Event != "" || c.Cause == op.KindDelete || c.Cause == op.KindExpire || c.Cause == op.KindDeleteRange || c.WasFlushed
 	if c.Record.Deleted && direct {
 		h.notify(classes, 'g', "del", c.Name.Key)
 	}

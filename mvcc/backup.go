@@ -36,6 +36,9 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 		if err != nil {
 			return false, err
 		}
+		if s.flushedBy(a.at) {
+			s = s.flushTombstone()
+		}
 		if s.lost {
 			s = substitute(s, current)
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // Current returns the newest version of a name, even if it is a tombstone or has expired. Its TS is
-// 0 if there is none. An intent on the name is an *IntentError.
+// 0 if there is none. A flushed version is a tombstone. An intent on the name is an *IntentError.
 func Current(r Reader, n op.Name) (Record, error) {
 	s, _, err := load(r, n)
 	if err != nil {
@@ -18,6 +18,9 @@ func Current(r Reader, n op.Name) (Record, error) {
 	}
 	if s.intent {
 		return Record{}, blocked(r, n)
+	}
+	if s.flushedAt != 0 {
+		return Record{TS: s.TS, Rev: s.Rev, Type: s.Type, Deleted: true}, nil
 	}
 	err = s.loadValue(r, n)
 	return s.Record, err

@@ -11,7 +11,7 @@
 //  3. A name has at most one intent. While it exists, other writers, and readers that might have to
 //     see it, fail with an IntentError. A flag in the current record marks it, so a read that meets
 //     no intent costs one Get.
-//  4. A version whose expiry is at or below the read timestamp is absent.
+//  4. A version whose expiry is at or below the read timestamp is absent. So is one that a Flush hides.
 //
 // The revision counts a name's writes, including deletions. Changing only the expiry creates a
 // version with the same revision. The design follows Percolator (Peng and Dabek, 2010), but stores

@@ -12,7 +12,7 @@ import (
 // true. The arguments of both callbacks are valid only during the call.
 //
 // If a name's newest such version has lost its value (NOREV), fn first gets the current version, as
-// in Export.
+// in Export. If it is flushed, fn first gets a tombstone with the timestamp of the flush.
 func (a *At) ExportVersions(o *op.ExportVersions, stop func(next op.Name) bool,
 	fn func(n op.Name, r Record, lost bool) (more bool, err error),
 ) error {
@@ -28,12 +28,12 @@ func (a *At) ExportVersions(o *op.ExportVersions, stop func(next op.Name) bool,
 			return false, err
 		}
 		visit := func(r Record, lost bool) (bool, error) { return fn(n, r, lost) }
-		if n.Equal(o.After) {
-			return a.visitHistory(n, o.Since, min(o.Below-1, a.at), visit)
-		}
 		current, err := decode(value)
 		if err != nil {
 			return false, err
+		}
+		if n.Equal(o.After) {
+			return a.visitRest(n, current, o.Since, min(o.Below-1, a.at), visit)
 		}
 		return a.visitSince(n, current, o.Since, visit)
 	})
@@ -42,8 +42,18 @@ func (a *At) ExportVersions(o *op.ExportVersions, stop func(next op.Name) bool,
 // visitSince calls fn for the versions of a name after since, given its current record.
 func (a *At) visitSince(n op.Name, current stored, since op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
 	newest, err := a.selectVersion(n, current)
-	if err != nil || newest.TS <= since {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if newest.flushedBy(a.at) && newest.flushedAt > since {
+		more, err = fn(newest.flushTombstone().Record, false)
+		if err != nil || !more {
+			return false, err
+		}
+		return a.visitRest(n, current, since, newest.TS, fn)
+	}
+	if newest.TS <= since {
+		return true, nil
 	}
 	if newest.lost {
 		newest = substitute(newest, current)
@@ -52,6 +62,20 @@ func (a *At) visitSince(n op.Name, current stored, since op.Timestamp, fn func(R
 		return false, err
 	}
 	return a.visitHistory(n, since, min(newest.TS-1, a.at), fn)
+}
+
+// visitRest is visitHistory, but also visits the current version if it is in (since, upTo].
+func (a *At) visitRest(n op.Name, current stored, since, upTo op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
+	if upTo <= since {
+		return true, nil
+	}
+	if since < current.TS && current.TS <= upTo {
+		more, err = a.visit(n, current, fn)
+		if err != nil || !more {
+			return false, err
+		}
+	}
+	return a.visitHistory(n, since, upTo, fn)
 }
 
 // visitHistory calls fn for the replaced versions of a name in (since, upTo], newest first.

@@ -104,7 +104,7 @@ func Admit(r Reader, txn op.TxnID, since op.Timestamp, primary op.Name, write *o
 		if was.Txn != txn {
 			return 0, 0, &IntentError{Intent: was.Intent}
 		}
-	} else if cur.TS > since {
+	} else if max(cur.TS, cur.flushedAt) > since {
 		return 0, 0, ErrConflict
 	}
 	keys := 2 + int(chunkCount(uint64(len(write.Value)))) + int(chunkCount(was.chunks))
@@ -223,8 +223,11 @@ func Unchanged(r Reader, seen op.ReadVersion, txn op.TxnID) (bool, error) {
 			return false, err
 		}
 	}
-	if cur.TS == seen.TS || seen.Live {
-		return cur.TS == seen.TS, nil
+	if seen.Live {
+		return cur.TS == seen.TS && cur.flushedAt == 0, nil
+	}
+	if cur.TS == seen.TS {
+		return true, nil
 	}
 	if seen.Name.Space == op.SpaceIdem { // its deletion leaves no tombstone
 		return cur.TS == 0, nil
@@ -233,14 +236,14 @@ func Unchanged(r Reader, seen op.ReadVersion, txn op.TxnID) (bool, error) {
 	return ok && was.TS == seen.TS, err
 }
 
-// deletedVersion returns the version with an expiry that the tombstone cur replaced. ok is false if
-// cur is not a tombstone or replaced anything else.
+// deletedVersion returns the expiring or flushed version that the tombstone cur replaced. ok is false
+// if cur is not a tombstone or replaced anything else.
 func deletedVersion(r Reader, n op.Name, cur *stored) (was stored, ok bool, err error) {
 	if !cur.Deleted {
 		return was, false, nil
 	}
 	was, err = older(r, n, cur.TS-1)
-	return was, err == nil && was.ExpireAt > 0, err
+	return was, err == nil && (was.ExpireAt > 0 || was.flushedAt > 0), err
 }
 
 // Intents calls fn for the intents of a space, starting at a position.

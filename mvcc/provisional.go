@@ -14,6 +14,16 @@ type Provisional struct {
 	Expiry op.Timestamp
 }
 
+// provisionalOf returns the Provisional that r is or wraps.
+func provisionalOf(r Reader) (p *Provisional, ok bool) {
+	f, wraps := r.(*flushReader)
+	if wraps {
+		r = f.r
+	}
+	p, ok = r.(*Provisional)
+	return p, ok
+}
+
 func (p *Provisional) noteExpiry(at op.Timestamp) {
 	if p.Expiry == 0 || at < p.Expiry {
 		p.Expiry = at

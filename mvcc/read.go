@@ -70,11 +70,11 @@ func (a *At) Get(n op.Name) (Record, bool, error) {
 
 // evaluate converts the version that a read selected to the read's result.
 func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
-	if s.TS == 0 || s.Deleted {
+	if s.TS == 0 || s.Deleted || s.flushedBy(a.at) {
 		return Record{Rev: s.Rev, TS: s.TS}, false, nil
 	}
 	if s.ExpireAt > 0 && a.at == Latest {
-		p, ok := a.r.(*Provisional)
+		p, ok := provisionalOf(a.r)
 		if !ok {
 			return Record{}, false, ErrNeedsTime
 		}
@@ -129,8 +129,8 @@ func older(r Reader, n op.Name, at op.Timestamp) (s stored, err error) {
 	return s, err
 }
 
-// Seen returns the version of a name that the read selects, live or not. An expired version has its
-// ExpireAt but no value. It returns ErrCollected if the value was not retained.
+// Seen returns the version of a name that the read selects, live or not. An expired or flushed version has
+// that time as ExpireAt, and no value. It returns ErrCollected if the value was not retained.
 func (a *At) Seen(n op.Name) (op.ReadVersion, Record, error) {
 	s, err := a.version(n)
 	if err != nil {
@@ -142,6 +142,9 @@ func (a *At) Seen(n op.Name) (op.ReadVersion, Record, error) {
 	}
 	if !live && !s.Deleted {
 		rec.ExpireAt = s.ExpireAt
+	}
+	if s.flushedBy(a.at) {
+		rec.ExpireAt = s.flushedAt
 	}
 	return op.ReadVersion{Name: n, TS: s.TS, Live: live}, rec, nil
 }

@@ -33,6 +33,9 @@ const (
 	flagEarly // from cluster version 3 on
 )
 
+// typeFlushed is a flag in the byte of the type, from cluster version 3 on.
+const typeFlushed = 1 << 7
+
 // ErrDamaged is returned for a stored record that cannot be decoded. It is a fatal error, never a
 // result.
 var ErrDamaged = errors.New("mvcc: a stored record is damaged")
@@ -54,6 +57,8 @@ type stored struct {
 	// early is by how much the entry in the expiry index precedes ExpireAt. It means nothing in the
 	// history.
 	early op.Timestamp
+	// flushedAt is the timestamp of the Flush that hides the version, or 0.
+	flushedAt op.Timestamp
 }
 
 func (s *stored) encode(dst []byte) []byte {
@@ -71,7 +76,11 @@ func (s *stored) encode(dst []byte) []byte {
 	set(s.lost, flagLost)
 	set(s.Lease != 0, flagLease)
 	set(s.early > 0, flagEarly)
-	dst = append(dst, recordFormat, flags, byte(s.Type))
+	kind := byte(s.Type)
+	if s.flushedAt != 0 {
+		kind |= typeFlushed
+	}
+	dst = append(dst, recordFormat, flags, kind)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.TS))
 	dst = binary.AppendUvarint(dst, s.Rev)
 	if s.ExpireAt > 0 {
@@ -82,6 +91,9 @@ func (s *stored) encode(dst []byte) []byte {
 	}
 	if s.early > 0 {
 		dst = binary.AppendUvarint(dst, uint64(s.early))
+	}
+	if s.flushedAt != 0 {
+		dst = binary.BigEndian.AppendUint64(dst, uint64(s.flushedAt))
 	}
 	if s.chunks > 0 {
 		return binary.AppendUvarint(dst, s.chunks)
@@ -94,10 +106,10 @@ func (s *stored) encodedBytes() int { return 32 + len(s.Value) }
 // decode decodes a record. Value aliases b, or is nil if the value is chunked.
 func decode(b []byte) (s stored, err error) {
 	d := codec.NewDecoder(b)
-	format, flags := d.Byte(), d.Byte()
+	format, flags, kind := d.Byte(), d.Byte(), d.Byte()
 	s.Deleted, s.NoRev = flags&flagDeleted != 0, flags&flagNoRev != 0
 	s.intent, s.lost = flags&flagIntent != 0, flags&flagLost != 0
-	s.Type, s.TS, s.Rev = op.Type(d.Byte()), op.Timestamp(d.BigEndian64()), d.Uint()
+	s.Type, s.TS, s.Rev = op.Type(kind&^typeFlushed), op.Timestamp(d.BigEndian64()), d.Uint()
 	if flags&flagExpires != 0 {
 		s.ExpireAt = op.Timestamp(d.BigEndian64())
 	}
@@ -107,6 +119,12 @@ func decode(b []byte) (s stored, err error) {
 	if flags&flagEarly != 0 {
 		s.early = op.Timestamp(d.Uint())
 		if s.early == 0 || s.early >= s.ExpireAt {
+			d.Fail()
+		}
+	}
+	if kind&typeFlushed != 0 {
+		s.flushedAt = op.Timestamp(d.BigEndian64())
+		if s.flushedAt == 0 {
 			d.Fail()
 		}
 	}
@@ -169,5 +187,5 @@ func loadKey(r Reader, key []byte) (s stored, ok bool, err error) {
 }
 
 func (s *stored) liveAt(t op.Timestamp) bool {
-	return s.TS > 0 && !s.Deleted && (s.ExpireAt == 0 || s.ExpireAt > t)
+	return s.TS > 0 && !s.Deleted && (s.ExpireAt == 0 || s.ExpireAt > t) && !s.flushedBy(t)
 }

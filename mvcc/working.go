@@ -354,7 +354,7 @@ func (w *Working) Seen(n op.Name) (op.ReadVersion, error) {
 	return op.ReadVersion{Name: n, TS: r.old.TS, Live: r.old.liveAt(w.end)}, nil
 }
 
-// DeleteExpired deletes a name if its current version was written at ts and has expired.
+// DeleteExpired deletes a name if its current version was written at ts and has expired or is flushed.
 func (w *Working) DeleteExpired(n op.Name, ts op.Timestamp) (bool, error) {
 	r, err := w.row(n)
 	if err != nil {

@@ -20,6 +20,8 @@ type Change struct {
 	Record  Record // the new current version, possibly a tombstone
 	WasLive bool   // the previous version was not a tombstone; it may have expired
 	SameRev bool   // only the expiry changed
+	// WasFlushed is set if a Flush had hidden the previous version.
+	WasFlushed bool
 	// WasExpireAt is the expiry time of the previous version, or 0.
 	WasExpireAt op.Timestamp
 	// Cause is the kind of the operation that the state machine applied. A Multi or Resolve may
@@ -87,7 +89,7 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 	}
 	if w.Notify != nil {
 		w.Notify(Change{Name: n, Record: next, WasLive: had && old.TS > 0 && !old.Deleted,
-			SameRev: had && old.TS > 0 && old.Rev == next.Rev, WasExpireAt: old.ExpireAt, Events: events})
+			SameRev: had && old.TS > 0 && old.Rev == next.Rev, WasFlushed: old.flushedAt != 0, WasExpireAt: old.ExpireAt, Events: events})
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Doer executes operations and returns one outcome for each, in order. Operations on a single key
-// go to its partition and keep their order only within that partition. Scan, Count and DeleteRange span
+// go to its partition and keep their order only within that partition. Scan, Count and BeginFlush span
 // all partitions of their range. An outcome's Err wraps one of the errors in errorPrefix.
 type Doer = coord.Doer
 

@@ -2,12 +2,9 @@ package data
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/operator"
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
@@ -25,8 +22,8 @@ func keyspaceRows() []command.Row {
 			Complexity: command.Linear("keys"), Parse: parseFlush(false), Summary: "Like FLUSHALL, for the selected database only."},
 		{Name: "flushall", Arity: -1, Audit: command.AuditArgs, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
 			Complexity: command.Linear("keys"), Parse: parseFlush(true),
-			Summary: "Delete the keys of all databases, but not locks or sequences. It works in pages, so other clients can see partial " +
-				"progress. Keys written after it starts are kept."},
+			Summary: "Delete the keys of all databases, but not locks or sequences. Other clients can see partial progress, and their " +
+				"writes meanwhile may be kept. ASYNC hides the keys at once and deletes them in the background."},
 	})
 }
 
@@ -100,114 +97,6 @@ func countedSlots(c *command.Call) []operator.SlotRange {
 	}
 	t := c.Cluster.Topology()
 	return SlotsOf(&t)[t.Self]
-}
-
-// flushPageItems limits the deletions in one log entry of FLUSHALL.
-const flushPageItems = 512
-
-func parseFlush(all bool) func(p *command.Parser) command.Request {
-	return func(p *command.Parser) command.Request {
-		if !p.Is("ASYNC") {
-			p.Is("SYNC")
-		}
-		p.End()
-		db := p.DB
-		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-			switch {
-			case !c.InTxn:
-				return c.ReplyOKUnless(flush(ctx, c, db, all))
-			case !all:
-				return c.ReplyOKUnless(flushInTxn(ctx, c, db))
-			}
-			for db := range op.DB(op.Databases) {
-				if err := flushInTxn(ctx, c, db); err != nil {
-					return err
-				}
-			}
-			return c.ReplyOKUnless(nil)
-		}}
-	}
-}
-
-// flushPage deletes the first keys from a position on that are not newer than upTo. It returns how
-// many, even with an error, and the position of the next page, which is nil at the end.
-type flushPage func(ctx context.Context, from op.Position, upTo op.Timestamp) (deleted int64, next *op.Position, err error)
-
-// flush deletes, page by page, the keys of db, or of all databases, that were written before it
-// started.
-func flush(ctx context.Context, c *command.Call, db op.DB, all bool) error {
-	now, err := c.Backend.Timestamps(ctx, 1)
-	if err != nil {
-		return err
-	}
-	page := deleteRangePage(c)
-	if !all {
-		page = databasePage(c, db)
-	}
-	from, deleted := op.Position{}, int64(0)
-	for held := c.Memory.Held(); ; c.Memory.ReleaseTo(held) {
-		n, next, err := page(ctx, from, now)
-		switch deleted += n; {
-		case err != nil && deleted > 0: // err may wrongly claim that nothing was changed
-			return fmt.Errorf("%w: the flush was interrupted after deleting %d keys; run it again to delete the rest",
-				router.ErrUncertain, deleted)
-		case err != nil || next == nil:
-			return err
-		}
-		from = *next
-	}
-}
-
-// deleteRangePage returns the flushPage for all databases.
-func deleteRangePage(c *command.Call) flushPage {
-	return func(ctx context.Context, from op.Position, upTo op.Timestamp) (int64, *op.Position, error) {
-		r, err := c.One(ctx, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: upTo, Limit: flushPageItems})
-		if err != nil {
-			return 0, nil, err
-		}
-		return r.Int, r.Next, nil
-	}
-}
-
-// databasePage returns the flushPage for one database. It finds the keys with a read, so that
-// applying the log does not have to pass over the other databases.
-func databasePage(c *command.Call, db op.DB) flushPage {
-	return func(ctx context.Context, from op.Position, upTo op.Timestamp) (deleted int64, next *op.Position, err error) {
-		r, err := c.One(ctx, &op.Scan{Space: op.SpaceKey, Prefix: db.Prefix(), From: from, Limit: flushPageItems, MaxBytes: command.PageBytesMax})
-		if err != nil {
-			return 0, nil, err
-		}
-		var deletes []op.Op
-		for _, it := range r.Items {
-			if it.TS <= upTo {
-				deletes = append(deletes, &op.Delete{Key: it.Key, Cond: op.IfTimestamp, CondRev: uint64(it.TS)})
-			}
-		}
-		if len(deletes) == 0 {
-			return 0, r.Next, nil
-		}
-		out := c.Doer.Do(ctx, deletes)
-		for i := range out {
-			if out[i].Done || errors.Is(out[i].Err, router.ErrUncertain) {
-				deleted++
-			}
-		}
-		return deleted, r.Next, c.Limits.FirstError(deletes, out)
-	}
-}
-
-// flushInTxn deletes keys individually, so the flush is atomic and subject to the transaction's
-// limits. It deletes each page before it reads the next, so an oversized flush fails before all
-// keys are in memory.
-func flushInTxn(ctx context.Context, c *command.Call, db op.DB) error {
-	return eachPage(ctx, c, op.Scan{Space: op.SpaceKey, Prefix: db.Prefix(), Limit: flushPageItems}, func(items []op.Item) error {
-		deletes := make([]op.Op, len(items))
-		for i := range items {
-			deletes[i] = &op.Delete{Key: items[i].Key}
-		}
-		_, err := c.All(ctx, deletes)
-		return err
-	})
 }
 
 // SlotsOf returns the slot ranges of each node, in order.

@@ -79,3 +79,12 @@ func Selects(prefix, stored []byte) bool {
 // AfterDatabases returns the smallest name above all names of databases 1 and higher. These are
 // adjacent in key order, so a scan of database 0 that meets one of them can continue here.
 func AfterDatabases() []byte { return DB(Databases).Prefix() }
+
+// DatabaseSet has one bit for each database.
+type DatabaseSet uint32
+
+// AllDatabases contains every database.
+const AllDatabases DatabaseSet = 1<<Databases - 1
+
+// Has reports whether the set contains a database.
+func (s DatabaseSet) Has(db DB) bool { return s&(1<<db) != 0 }

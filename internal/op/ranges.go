@@ -8,13 +8,17 @@ const (
 	KindCollectFrom   Kind = 92
 	KindChanges       Kind = 75
 	KindCountDatabase Kind = 143
+	KindBeginFlush    Kind = 200
+	KindEndFlush      Kind = 201
 )
 
 func init() {
 	register[Scan](Info{Name: "Scan", Flags: Standalone | FanOut})
 	register[Count](Info{Name: "Count", Flags: Standalone | FanOut | Unsampled})
 	register[CountDatabase](Info{Name: "CountDatabase", Flags: Standalone | FanOut | Unsampled, MinVersion: V2})
-	register[DeleteRange](Info{Name: "DeleteRange", Flags: Deletes | Standalone | FanOut | Unsampled})
+	register[DeleteRange](Info{Name: "DeleteRange", Flags: Deletes | Standalone | Unsampled})
+	register[BeginFlush](Info{Name: "BeginFlush", Flags: Deletes | Standalone | FanOut | Unsampled, MinVersion: V3})
+	register[EndFlush](Info{Name: "EndFlush", Flags: Admin | Deletes, MinVersion: V3})
 	register[Changes](Info{Name: "Changes", Flags: Unsampled})
 	register[Collect](Info{Name: "Collect", Flags: Unsampled})
 	register[CollectFrom](Info{Name: "CollectFrom", Flags: Unsampled, MinVersion: V2})
@@ -90,8 +94,8 @@ func (o *CountDatabase) wire(w *wire) {
 	w.byte((*byte)(&o.DB))
 }
 
-// DeleteRange deletes up to Limit keys in a range whose version is not newer than UpTo. FLUSHALL
-// repeats it until the range is done. Result: Int is the number of keys deleted. Next is the
+// DeleteRange deletes up to Limit keys in a range whose version is not newer than UpTo. Only nodes of
+// release 1.1.0 send it, for FLUSHALL. Result: Int is the number of keys deleted. Next is the
 // position to resume from, or nil when the range is done.
 type DeleteRange struct {
 	write
@@ -113,6 +117,36 @@ func (o *DeleteRange) wire(w *wire) {
 	w.time(&o.UpTo)
 	w.uint32(&o.Limit)
 }
+
+// BeginFlush hides the keys of some databases in all partitions that overlap a range. Their leaders then
+// delete the keys. Result: Done, unless a partition has too many pending flushes.
+type BeginFlush struct {
+	write
+	From      Position
+	To        Position
+	Databases DatabaseSet
+}
+
+func (*BeginFlush) Kind() Kind                  { return KindBeginFlush }
+func (*BeginFlush) Target() Name                { return Name{Space: SpaceKey} }
+func (o *BeginFlush) span() (from, to Position) { return o.From, o.To }
+func (o *BeginFlush) size() int                 { return headBytes + spanSize(o.From, o.To) }
+func (o *BeginFlush) wire(w *wire) {
+	w.position(&o.From)
+	w.position(&o.To)
+	w.uint32((*uint32)(&o.Databases))
+}
+
+// EndFlush drops a partition's flushes up to a timestamp. All keys that they hide must have been deleted.
+type EndFlush struct {
+	write
+	UpTo Timestamp
+}
+
+func (*EndFlush) Kind() Kind     { return KindEndFlush }
+func (*EndFlush) Target() Name   { return Name{} }
+func (o *EndFlush) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *EndFlush) wire(w *wire) { w.time(&o.UpTo) }
 
 // Changes lists the versions written after Since and up to the timestamp of the read. It must run
 // as a snapshot read. If the limits cut the list, the oldest versions are returned. Versions with

@@ -131,22 +131,3 @@ func (t *tx) count(ctx context.Context, o *op.Count, db op.DB) (op.Result, error
 	}
 	return res, nil
 }
-
-// deleteRange deletes one page of names.
-func (t *tx) deleteRange(ctx context.Context, o *op.DeleteRange) (op.Result, error) {
-	page, err := t.scan(ctx, &op.Scan{Space: o.Space, From: o.From, To: o.To, Limit: o.Limit})
-	if err != nil || page.Status != op.OK {
-		return page, err
-	}
-	res := op.Result{Done: true, Next: page.Next}
-	for i := range page.Items {
-		if page.Items[i].TS > o.UpTo {
-			continue
-		}
-		if _, err := (view{t: t, ctx: ctx, now: t.start}).Delete(op.Name{Space: o.Space, Key: page.Items[i].Key}); err != nil {
-			return op.Result{}, err
-		}
-		res.Int++
-	}
-	return res, nil
-}

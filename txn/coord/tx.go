@@ -115,8 +115,6 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		return t.count(ctx, o, 0)
 	case *op.CountDatabase:
 		return t.count(ctx, &o.Count, o.DB)
-	case *op.DeleteRange:
-		return t.deleteRange(ctx, o)
 	case *op.Restore: // The pages that it reads are not part of a reply, and the cache is bounded.
 		ctx = router.WithMeter(ctx, nil)
 	case *op.Version:

@@ -86,7 +86,7 @@ func (c *Controller) merge(ctx context.Context, r *partition.Replica, change *pl
 	}
 	results, err := r.Write(ctx, fsm.RequestBatch{o})
 	if err == nil && !results[0].Done {
-		err = fmt.Errorf("partition %d is at epoch %d, not %d, or has other members", r.ID(), results[0].Rev, s.Epoch)
+		err = fmt.Errorf("partition %d is at epoch %d, not %d, has other members, or is deleting flushed keys", r.ID(), results[0].Rev, s.Epoch)
 	}
 	return err
 }

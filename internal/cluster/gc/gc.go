@@ -119,7 +119,7 @@ func (c *Collector) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	all := []func(context.Context){
 		c.advanceSafePoint, c.collectVersions, c.expireKeys, c.collectRecords, c.truncateLogs, c.monitorDisk, c.limitHistory,
-		c.learnDeadSpans, c.maintainChangeIndex,
+		c.finishFlushes, c.learnDeadSpans, c.maintainChangeIndex,
 	}
 	if c.cfg.Restoring {
 		all = []func(context.Context){c.truncateLogs, c.monitorDisk}

@@ -70,6 +70,8 @@ func (h replicaHost) Serving(id uint32) {
 	h.n.status.RequestPoll()
 }
 
+func (h replicaHost) Flushed() { h.n.invalidation.InvalidateAll() }
+
 func (h replicaHost) KeysChanged(changes []mvcc.Change) {
 	h.n.watch.Observe(changes)
 	h.n.waits.Keys().Observe(changes)

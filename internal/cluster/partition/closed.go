@@ -93,5 +93,5 @@ func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Res
 		}
 		results[i] = res
 	}
-	return results, r.machine.State().Epoch == state.Epoch // see readStore
+	return results, r.machine.ReadEpoch() == state.ReadEpoch() // see readStore
 }

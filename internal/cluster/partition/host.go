@@ -43,6 +43,8 @@ type Observer interface {
 	// KeysChanged is called on the leader's apply goroutine after changes have reached the store. A
 	// former leader reports the changes that it has proposed.
 	KeysChanged(changes []mvcc.Change)
+	// Flushed is called on every replica after a flush has hidden keys. KeysChanged reports their deletion later.
+	Flushed()
 	// LeaseDue is called on the leader when a lease needs work.
 	LeaseDue(id op.LeaseID, task locktable.LeaseTask)
 	// MetaChanged is called when the meta group's metadata entries may have changed.
@@ -72,6 +74,7 @@ func (Nop) LeadershipGained(uint32, uint64)                        {}
 func (Nop) Serving(uint32)                                         {}
 func (Nop) LeadershipLost(uint32)                                  {}
 func (Nop) KeysChanged([]mvcc.Change)                              {}
+func (Nop) Flushed()                                               {}
 func (Nop) LeaseDue(op.LeaseID, locktable.LeaseTask)               {}
 func (Nop) MetaChanged()                                           {}
 func (Nop) RangeChanged(uint32, fsm.RangeChange)                   {}

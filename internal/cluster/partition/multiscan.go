@@ -23,7 +23,7 @@ func ScanPartitions(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Pa
 	var unsure atomic.Bool
 	var asking sync.WaitGroup // concurrently, so that the leadership checks share messages
 	for i, p := range parts {
-		restores[i], epochs[i] = p.Replica.machine.Restores(), p.Replica.machine.State().Epoch
+		restores[i], epochs[i] = p.Replica.machine.Restores(), p.Replica.machine.ReadEpoch()
 		stats[i] = &p.Replica.stats
 		asking.Go(func() {
 			if p.Replica.prepareRead(ctx, at) != nil {
@@ -51,7 +51,7 @@ func ScanPartitions(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Pa
 	}
 	res, err := fsm.ScanPartitions(snap, at, o, all)
 	for i, p := range parts {
-		if p.Replica.machine.State().Epoch != epochs[i] {
+		if p.Replica.machine.ReadEpoch() != epochs[i] {
 			return res, false // see readStore
 		}
 	}

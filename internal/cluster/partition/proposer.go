@@ -249,6 +249,9 @@ func (pr *proposer) writeWhenFrozen(ctx context.Context, o op.Op) error {
 	results, err := p.Await(ctx)
 	if err == nil && !results[0].Done {
 		err = fmt.Errorf("partition %d rejected %s at epoch %d", pr.cfg.ID, o.Kind().Info().Name, results[0].Rev)
+		if pr.machine.Flushing() {
+			err = fmt.Errorf("%w: it is deleting flushed keys; try again later", err)
+		}
 	}
 	return err
 }

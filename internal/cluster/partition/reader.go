@@ -132,7 +132,7 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 	if ops[0].Kind() == op.KindChanges {
 		r.stats.changePages.Add(1)
 	}
-	ticket, epoch := r.machine.CacheTicket(), r.machine.Epoch()
+	ticket, epoch := r.machine.CacheTicket(), r.machine.ReadEpoch()
 	snap := r.cfg.Store.Snapshot()
 	defer snap.Close()
 	if r.machine.Restores() != restores {
@@ -165,9 +165,9 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 		}
 		size += results[i].DataBytes()
 	}
-	if r.machine.Epoch() != epoch {
+	if r.machine.ReadEpoch() != epoch {
 		// After a merge, the partition owns keys for which the snapshot may hold the stale data of
-		// a lagging replica of the neighbour.
+		// a lagging replica of the neighbour. After a flush has ended, nothing hides its keys in the snapshot.
 		return nil, 0, ErrNotLeader
 	}
 	estimateRemaining(at, ops, results)

@@ -132,6 +132,7 @@ func Open(cfg Config) (*Replica, error) {
 	r.pessimistic = keyqueue.NewPessimisticLocks(r.ctx, cfg.Clock)
 	machine.Observe(r.observe)
 	machine.ObserveRange(r.rangeChanged)
+	machine.ObserveFlush(cfg.Observer.Flushed)
 	machine.ObserveChecksums(func(snap *fsm.ChecksumSnapshot) { cfg.Observer.ChecksumRequested(cfg.ID, snap) })
 	if cfg.ID == fsm.Meta {
 		machine.ObserveMeta(cfg.Observer.MetaChanged)

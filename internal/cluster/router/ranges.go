@@ -26,7 +26,7 @@ func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, how mod
 	case *op.ExportVersions:
 		return r.export(ctx, at, &o.Export, how, func(part op.Export) op.Op { return &op.ExportVersions{Export: part, Below: o.Below} })
 	default:
-		return r.deleteRange(ctx, o.(*op.DeleteRange), how)
+		return r.beginFlush(ctx, o.(*op.BeginFlush), how)
 	}
 }
 
@@ -136,27 +136,10 @@ func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, how 
 	})
 }
 
-func (r *Router) deleteRange(ctx context.Context, o *op.DeleteRange, how mode) (all op.Outcome) {
-	all.Done = true
-	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (out op.Outcome, more bool) {
-		if all.Int >= int64(o.Limit) {
-			all.Next = &from
-			return out, false
-		}
-		d := *o
-		d.From, d.To, d.Limit = from, to, o.Limit-uint32(all.Int)
-		out = r.runPart(ctx, 0, &d, how)
-		if out.Err != nil && !errors.Is(out.Err, ErrUncertain) && !errors.Is(out.Err, ErrParted) && all.Int > 0 {
-			// The error says that nothing was changed, which holds only for this part. Return the
-			// progress so far; the caller gets the error when it continues from Next.
-			all.Next = &from
-			return op.Outcome{}, false
-		}
-		if !succeeded(&out) {
-			return out, false
-		}
-		all.Int, all.Next = all.Int+out.Int, out.Next
-		return out, out.Next == nil
+// beginFlush stops at the first partition that fails or refuses. The earlier ones stay flushed.
+func (r *Router) beginFlush(ctx context.Context, o *op.BeginFlush, how mode) op.Outcome {
+	return r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
+		out := r.runPart(ctx, 0, &op.BeginFlush{From: from, To: to, Databases: o.Databases}, how)
+		return out, succeeded(&out) && out.Done
 	})
-	return orFailed(all, failed)
 }

@@ -132,52 +132,25 @@ func scanAt(t *testing.T, n *node.Node, at op.Timestamp, first *op.Scan, model m
 	}
 }
 
-// flush deletes, page by page, all keys that are not newer than its start.
+// flush hides all keys, of which there must be some, and checks that a newer one is kept.
 func flush(t *testing.T, n *node.Node, there int) {
 	t.Helper()
-	upTo, err := n.Router().Now(t.Context(), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	clustertest.Do(t, n, clustertest.Set("newer", "1"))
-	deleted, from := 0, op.Position{}
-	for {
-		out := clustertest.Do(t, n, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: upTo, Limit: 17})[0]
-		if deleted += int(out.Int); out.Int > 17 {
-			t.Fatalf("%d in a page of 17", out.Int)
-		}
-		if out.Next == nil {
-			break
-		}
-		from = *out.Next
-	}
-	if left := clustertest.Do(t, n, &op.Count{Space: op.SpaceKey})[0].Int; deleted != there || left != 1 {
-		t.Errorf("%d of %d were deleted, %d are left", deleted, there, left)
+	count := &op.Count{Space: op.SpaceKey}
+	out := clustertest.Do(t, n, count, &op.BeginFlush{Databases: op.AllDatabases}, clustertest.Set("newer", "1"), count)
+	if out[0].Int != int64(there) || !out[1].Done || out[3].Int != 1 {
+		t.Errorf("%d of %d keys before the flush and %d after it, want 1", out[0].Int, there, out[3].Int)
 	}
 }
 
-// A range deletion that fails in a later partition returns its progress. The error says that
-// nothing was changed, so it goes to the request that continues there.
-func TestDeleteRangeStopsBetweenPartitions(t *testing.T) {
+// A flush that fails in a later partition reports the error.
+func TestFlushFailsWithAPartition(t *testing.T) {
 	clustertest.RunNode(t, 4, func(t *testing.T, n *node.Node) {
-		first := 0
-		for i := range 40 {
-			key := fmt.Sprint("k", i)
-			if clustertest.Do(t, n, clustertest.Set(key, "1")); n.Router().Partition(op.Key([]byte(key))) == 1 {
-				first++
-			}
-		}
 		if err := n.Replica(2).Group().Close(); err != nil {
 			t.Fatal(err)
 		}
-		all := &op.DeleteRange{Space: op.SpaceKey, UpTo: op.MaxTimestamp, Limit: 1000}
-		out := n.Router().Do(t.Context(), []op.Op{all})[0]
-		if out.Err != nil || out.Int != int64(first) || first == 0 || out.Next == nil {
-			t.Fatalf("%d of %d were deleted, next is %v, and the error is %v", out.Int, first, out.Next, out.Err)
-		}
-		all.From = *out.Next
-		if out = n.Router().Do(t.Context(), []op.Op{all})[0]; !errors.Is(out.Err, router.ErrClusterDown) {
-			t.Errorf("from %v on it ends with %+v", all.From, out)
+		out := n.Router().Do(t.Context(), []op.Op{&op.BeginFlush{Databases: op.AllDatabases}})[0]
+		if !errors.Is(out.Err, router.ErrClusterDown) {
+			t.Errorf("the flush ends with %+v", out)
 		}
 	})
 }

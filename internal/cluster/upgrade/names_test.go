@@ -127,13 +127,14 @@ func TestLegacyNamesDisturbNoScan(t *testing.T) {
 			}
 			return nil
 		})
-		deleted, now := int64(0), clustertest.Now(t, c.Nodes[0])
-		for from := new(op.Position); from != nil; {
-			out := c.Do(0, &op.DeleteRange{Space: op.SpaceKey, From: *from, UpTo: now, Limit: 1})[0]
-			deleted, from = deleted+out.Int, out.Next
-		}
-		if left := c.Do(0, &op.Count{Space: op.SpaceKey})[0].Int; deleted != keys || left != 0 {
-			t.Errorf("deleted %d of %d keys, and %d are left", deleted, keys, left)
-		}
+		c.Do(0, &op.BeginFlush{Databases: op.AllDatabases})
+		c.Wait(func() error {
+			for _, r := range c.Nodes[0].Replicas() {
+				if s := r.Machine().State(); s.Live[op.SpaceKey] != 0 || r.Machine().Flushing() {
+					return fmt.Errorf("after a flush, partition %d has the state %+v", r.ID(), s)
+				}
+			}
+			return nil
+		})
 	})
 }

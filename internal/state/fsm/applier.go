@@ -50,6 +50,8 @@ type effects struct {
 	rangeChanged bool
 	children     []uint32 // the partitions that the batch splits off
 	subsumed     []uint32 // the partitions that the batch subsumes
+	// flushed is set if the batch begins a flush.
+	flushed bool
 	// checksumWanted is set if the last entry contains a Checksum, which ends the batch.
 	checksumWanted bool
 }
@@ -146,6 +148,7 @@ func (a *applier) recordChange(c mvcc.Change) {
 	case !c.WasLive && !c.Record.Deleted:
 		a.next.countLive(c.Name, 1)
 	}
+	a.next.Flushes.countChange(&c)
 	if a.cause != nil {
 		c.Cause = a.cause.Kind()
 		if c.Record.Type.IsCollection() && op.Is(a.cause, op.Paged) {
@@ -230,6 +233,10 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return txn.DeleteOldRecords(w, o)
 	case *op.DeleteRange:
 		return a.deleteRange(w, o, ts)
+	case *op.BeginFlush:
+		return a.beginFlush(o, ts), nil
+	case *op.EndFlush:
+		return a.endFlush(o), nil
 	case *op.DeleteExpired:
 		return a.deleteExpired(w, o, ts)
 	case *op.Import:

@@ -71,7 +71,7 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, expiry op.Timest
 	r := provisionalReaders.Get().(*provisionalReader)
 	defer r.release()
 	r.cache = cacheReader{c: m.cache, generation: generation}
-	r.Provisional = mvcc.Provisional{Reader: &r.cache}
+	r.Provisional = mvcc.Provisional{Reader: m.state.Load().Flushes.Pending.Reader(&r.cache)}
 	for i, o := range ops {
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) {
 			return nil, 0, false
@@ -176,7 +176,7 @@ func (noFallback) Walk(_, _ []byte, _ func(key, value []byte) ([]byte, bool, err
 func (m *Machine) ReadCachedAt(at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
 	results = make([]op.Result, len(ops))
 	size := 0
-	r := timestampReader{noFallback{}, m.cache, at}
+	r := m.state.Load().Flushes.Pending.Reader(timestampReader{noFallback{}, m.cache, at})
 	for i, o := range ops {
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) || m.collected(at, o) {
 			return nil, false

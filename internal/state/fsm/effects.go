@@ -11,13 +11,14 @@ import (
 // Current returns the newest applied version of a name, as mvcc.Current does. The caller must
 // validate what it has read: nothing confirms that this replica is up to date.
 func (m *Machine) Current(n op.Name) (mvcc.Record, error) {
-	r, err := mvcc.Current(cacheReader{c: m.cache, validated: true}, n)
+	flushes := m.state.Load().Flushes.Pending
+	r, err := mvcc.Current(flushes.Reader(cacheReader{c: m.cache, validated: true}), n)
 	if !errors.Is(err, errNotCached) {
 		return r, err
 	}
 	snap := m.store.Snapshot()
 	defer snap.Close()
-	r, err = mvcc.Current(snap, n)
+	r, err = mvcc.Current(flushes.Reader(snap), n)
 	r.Value = clip(r.Value)
 	return r, err
 }

@@ -160,7 +160,7 @@ func (c *expiryCounter) get(restores uint64) (sum expirySums, valid bool) {
 func CountKeys(m *Machine) (c KeyCounts, err error) {
 	s := m.State()
 	c = KeyCounts{From: s.From, To: s.To, Epoch: s.Epoch, Index: s.Index}
-	keys := s.keysByDatabase()
+	keys := s.visibleKeys()
 	if s.Uncounted {
 		snap := m.store.Snapshot()
 		defer snap.Close()

@@ -51,14 +51,15 @@ const heldBytesMax = 32 << 20
 type entryBatch struct {
 	*storage.Batch
 	cache       *recordCache
-	long        bool // see longEntryBytes
+	flushes     *mvcc.Flushes // the partition's pending ones, which Get applies
+	long        bool          // see longEntryBytes
 	bytes       int
 	resultBytes int         // size of the results so far
 	writer      mvcc.Writer // writes to this batch
 }
 
 func (a *applier) entryBatch(b *storage.Batch) *entryBatch {
-	own := &entryBatch{Batch: b, cache: a.cache, long: isLong(a.entry)}
+	own := &entryBatch{Batch: b, cache: a.cache, flushes: &a.next.Flushes.Pending, long: isLong(a.entry)}
 	own.writer = mvcc.Writer{Batch: own, Notify: a.recordChange, Count: a.countIntents, Fits: own.fits}
 	return own
 }
@@ -66,7 +67,8 @@ func (a *applier) entryBatch(b *storage.Batch) *entryBatch {
 func (b *entryBatch) Get(key []byte) ([]byte, bool, error) {
 	switch storage.Kind(key[0]) {
 	case storage.KindCurrent:
-		return b.cache.read(b.Batch, key)
+		value, ok, err := b.cache.read(b.Batch, key)
+		return b.flushes.Mark(key, value), ok, err
 	case storage.KindChunk:
 		if isPage(key) {
 			return b.cache.readChunk(b.Batch, key)

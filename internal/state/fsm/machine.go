@@ -39,6 +39,7 @@ type Machine struct {
 	restores         atomic.Uint64 // restores started
 	restored         atomic.Uint64 // the value of restores when the last one finished
 	metaObserver     atomic.Pointer[func()]
+	flushObserver    atomic.Pointer[func()]
 	rangeObserver    atomic.Pointer[func(RangeChange)]
 	checksumObserver atomic.Pointer[func(*ChecksumSnapshot)]
 
@@ -275,6 +276,9 @@ func (m *Machine) notify(before *State) {
 	clear(a.changes)
 	if f := m.rangeObserver.Load(); f != nil && a.rangeChanged {
 		(*f)(RangeChange{*before, a.children, a.subsumed})
+	}
+	if f := m.flushObserver.Load(); f != nil && a.flushed {
+		(*f)()
 	}
 	if a.metaChanged {
 		m.notifyMeta()

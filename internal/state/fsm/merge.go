@@ -55,7 +55,7 @@ func (a *applier) freeze(o *op.Freeze) op.Result {
 	switch {
 	case s.Frozen == attempt && o.By != Meta:
 		return op.Result{Done: true, Rev: s.Epoch}
-	case o.Epoch != s.Epoch, o.By == Meta, o.By == a.id, Compare(o.From, s.From) != 0,
+	case o.Epoch != s.Epoch, o.By == Meta, o.By == a.id, Compare(o.From, s.From) != 0, s.flushing(),
 		s.Frozen.By != 0 && (s.Frozen.By != o.By || s.Frozen.Epoch > o.Left):
 		return op.Result{Rev: s.Epoch}
 	}
@@ -80,7 +80,7 @@ func (a *applier) unfreeze(o *op.Unfreeze) op.Result {
 // merge subsumes the right neighbour.
 func (a *applier) merge(b *entryBatch, o *op.Merge, ts op.Timestamp) (op.Result, error) {
 	s, le := &a.next, a.entry
-	if o.Epoch != s.Epoch || IsEnd(s.To) || !sameMembers(o.Members, le.Members) {
+	if o.Epoch != s.Epoch || IsEnd(s.To) || s.flushing() || !sameMembers(o.Members, le.Members) {
 		return op.Result{Rev: s.Epoch}, nil
 	}
 	a.mergeLocks.lock(o.Right)

@@ -24,6 +24,8 @@ func ScanPartitions(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (o
 		switch {
 		case !p.Machine.state.Load().covers(p.From, p.To):
 			return op.Result{Status: op.Moved}, nil
+		case p.Machine.Flushing(): // Only Machine.Read hides the keys.
+			return op.Result{Status: op.Again}, nil
 		case p.Machine.collected(at, o):
 			return op.Result{Status: op.Collected}, nil
 		}

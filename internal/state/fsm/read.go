@@ -20,14 +20,11 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	if m.collected(at, o) {
 		return op.Result{Status: op.Collected}, nil
 	}
-	if c, ok := o.(*op.Count); ok && at == mvcc.Latest && m.countsWholeSpace(c) {
-		return op.Result{Int: m.state.Load().Live[c.Space]}, nil
+	if n, ok := m.countedKeys(at, o); ok {
+		return op.Result{Int: n}, nil
 	}
 	if h, ok := o.(*op.LockHistory); ok {
 		return outcome(m.lockHistory(r, at, h))
-	}
-	if c, ok := o.(*op.CountDatabase); ok && at == mvcc.Latest && c.Space == op.SpaceKey && m.countsWholeSpace(&c.Count) {
-		return op.Result{Int: m.state.Load().keysByDatabase()[c.DB%op.Databases]}, nil
 	}
 	if _, ok := o.(*op.Scan); ok && at != mvcc.Latest {
 		r = timestampReader{r, m.cache, at}
@@ -37,14 +34,37 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 			return outcome(res, err)
 		}
 	}
-	res, err := read(r, at, m.Safe(), m.Version(), o)
+	res, err := read(m.state.Load().Flushes.Pending.Reader(r), at, m.Safe(), m.Version(), o)
 	return outcome(res, err)
 }
 
-// countsWholeSpace reports whether the partition's live key counter can answer c without a scan.
-func (m *Machine) countsWholeSpace(c *op.Count) bool {
+// countedKeys answers a Count or CountDatabase from the partition's live key counters, if they are exact.
+func (m *Machine) countedKeys(at op.Timestamp, o op.Op) (n int64, ok bool) {
 	s := m.state.Load()
-	return int(c.Space) < spaces && s.Intents == 0 && !s.Uncounted && Compare(c.From, s.From) == 0 && Compare(c.To, s.To) == 0
+	switch o := o.(type) {
+	case *op.CountDatabase:
+		if at == mvcc.Latest && o.Space == op.SpaceKey && s.countsWholeSpace(&o.Count) {
+			return s.visibleKeys()[o.DB%op.Databases], true
+		}
+	case *op.Count:
+		if at != mvcc.Latest || !s.countsWholeSpace(o) {
+			break
+		}
+		if o.Space != op.SpaceKey {
+			return s.Live[o.Space], true
+		}
+		for _, keys := range s.visibleKeys() {
+			n += keys
+		}
+		return n, true
+	}
+	return 0, false
+}
+
+// countsWholeSpace reports whether the live key counters can answer c without a scan.
+func (s *State) countsWholeSpace(c *op.Count) bool {
+	exact := s.Intents == 0 && !s.Uncounted && !s.Flushes.Uncounted
+	return exact && int(c.Space) < spaces && Compare(c.From, s.From) == 0 && Compare(c.To, s.To) == 0
 }
 
 // Read runs a read-only operation without checking which partition owns its keys. It uses the

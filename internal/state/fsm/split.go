@@ -16,7 +16,7 @@ import (
 // State that does not belong to a key is handled as follows:
 //
 //   - The safe point is copied, because GC has run on both sides.
-//   - The version is copied. Each side keeps the lease clock of its keys.
+//   - The version and the pending flushes are copied. Each side keeps the lease clock of its keys.
 //   - The live key counters restart at 0 until a Recount supplies their base. Counting takes too
 //     long to do in the log. Intents are few and are counted at once.
 //   - The deduplication table stays with the parent. Request ids are per partition, and a retry
@@ -45,6 +45,8 @@ func (a *applier) split(b *entryBatch, o *op.Split) (op.Result, error) {
 	}
 	child := State{Index: ChildIndex, Term: ChildTerm, Epoch: s.Epoch + 1, From: at, To: s.To, Last: s.Last, Safe: s.Safe,
 		Intents: intents, Uncounted: true, Version: s.Version}
+	s.Flushes.Uncounted = s.flushing()
+	child.Flushes = s.Flushes
 	child.Leases = s.Leases.split(at)
 	given := Child{ID: o.Child, From: at, To: s.To, Epoch: child.Epoch}
 	s.To, s.Epoch, s.RangeIndex = at, child.Epoch, a.entry.Index

@@ -14,11 +14,13 @@ import (
 const stateFormat = 1
 
 // Formats of a partition's record. Format 2 ends after Children and is written unless the partition
-// has taken part in a merge. Format 4 is written from cluster version 2 on.
+// has taken part in a merge. Format 4 is written from cluster version 2 on, and format 5 after the first
+// op.BeginFlush.
 const (
-	recordFormat       = 2
-	recordFormatMerged = 3
-	recordFormatV2     = 4
+	recordFormat        = 2
+	recordFormatMerged  = 3
+	recordFormatV2      = 4
+	recordFormatFlushed = 5
 )
 
 // spaces is the number of live key counters, indexed by op.SpaceKey to op.SpaceIdem.
@@ -64,6 +66,7 @@ type State struct {
 	Leases LeaseClock
 	// DatabaseKeys is the part of Live[op.SpaceKey] that is in each database from 1 on.
 	DatabaseKeys [op.Databases - 1]int64
+	Flushes      FlushState
 }
 
 // keysByDatabase divides Live[op.SpaceKey] among the databases.
@@ -118,6 +121,9 @@ func (s *State) encode() []byte {
 	if s.Version >= op.V2 {
 		format = recordFormatV2
 	}
+	if s.Flushes.Changes > 0 {
+		format = recordFormatFlushed
+	}
 	b := codec.AppendUint([]byte{format}, s.Index, s.Term, s.Epoch, uint64(s.Last))
 	b = op.AppendPosition(op.AppendPosition(b, s.From), s.To)
 	for _, n := range s.Live {
@@ -138,6 +144,9 @@ func (s *State) encode() []byte {
 	}
 	if format >= recordFormatV2 {
 		b = s.appendV2(b)
+	}
+	if format >= recordFormatFlushed {
+		b = s.Flushes.append(b)
 	}
 	return b
 }
@@ -171,7 +180,7 @@ func flags(bits ...bool) (n uint64) {
 }
 
 func decodeState(b []byte) (s State, err error) {
-	if len(b) == 0 || b[0] < recordFormat || b[0] > recordFormatV2 {
+	if len(b) == 0 || b[0] < recordFormat || b[0] > recordFormatFlushed {
 		return s, mvcc.ErrDamaged
 	}
 	r := codec.NewDecoder(bytes.Clone(b[1:]))
@@ -187,6 +196,9 @@ func decodeState(b []byte) (s State, err error) {
 	}
 	if b[0] >= recordFormatV2 {
 		s.decodeV2(r)
+	}
+	if b[0] >= recordFormatFlushed {
+		s.Flushes.decode(r)
 	}
 	if r.End() != nil {
 		return s, mvcc.ErrDamaged

@@ -163,7 +163,7 @@ func (r *recovery) read(rg *keyRange, o op.Op) (op.Result, error) {
 	if space := o.Target().Space; space == op.SpaceSeq || space == op.SpaceIdem {
 		at = r.end
 	}
-	return rg.replica.survivor.read(at, o)
+	return rg.replica.survivor.read(at, rg.replica.state.Flushes.Pending, o)
 }
 
 func (r *recovery) addMeta(e *archive.Encoder) error {
@@ -172,7 +172,7 @@ func (r *recovery) addMeta(e *archive.Encoder) error {
 	}
 	for _, prefix := range r.o.MetaPrefixes {
 		for list, done := (&op.MetaList{Prefix: []byte(prefix), Limit: 1000}), false; !done; {
-			res, err := r.meta.survivor.read(mvcc.Latest, list)
+			res, err := r.meta.survivor.read(mvcc.Latest, nil, list)
 			if err != nil {
 				return err
 			}

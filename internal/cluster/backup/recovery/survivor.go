@@ -98,10 +98,11 @@ func (s *survivor) close() (err error) {
 	return err
 }
 
-func (s *survivor) read(at op.Timestamp, o op.Op) (op.Result, error) {
+// read runs an operation on a partition that has these pending flushes.
+func (s *survivor) read(at op.Timestamp, flushes mvcc.Flushes, o op.Op) (op.Result, error) {
 	snap := s.store.Snapshot()
 	defer snap.Close()
-	return fsm.Read(snap, at, o)
+	return fsm.Read(flushes.Reader(snap), at, o)
 }
 
 // replayAll brings all replicas to the end of their logs. Splits add replicas and merges remove
@@ -140,7 +141,7 @@ func (s *survivor) replayAll(ctx context.Context) error {
 
 // clusterState returns the cluster state in the replica of the meta group, or nil.
 func (s *survivor) clusterState() *placement.State {
-	res, _ := s.read(mvcc.Latest, &op.MetaGet{Key: []byte(meta.StateKey)})
+	res, _ := s.read(mvcc.Latest, nil, &op.MetaGet{Key: []byte(meta.StateKey)})
 	state, err := placement.Decode(res.Value)
 	if err != nil {
 		return nil

@@ -56,6 +56,16 @@ func (s *Service) Observe(changes []mvcc.Change) {
 	}
 }
 
+// InvalidateAll tells all subscribers that any key may have changed. It does not block.
+func (s *Service) InvalidateAll() {
+	for session := range s.sessions.All() {
+		session.mu.Lock()
+		session.overflowLocked()
+		session.mu.Unlock()
+		session.wake()
+	}
+}
+
 // BecameLeader makes the service prove its leaderships to all subscribers without delay.
 func (s *Service) BecameLeader() {
 	for session := range s.sessions.All() {

@@ -1,0 +1,118 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+)
+
+// Flush hides all keys of some databases in constant time. A version that is older than the flush is
+// absent from the flush's timestamp on, like one that expires then. It stays the current version until
+// it is overwritten or the leader deletes it.
+//
+// A reader adds the timestamp to the current records that it returns. The version keeps it when it
+// moves to the history, so the Flush can be dropped when no hidden version is current any more.
+type Flush struct {
+	At        op.Timestamp
+	Databases op.DatabaseSet
+}
+
+// Flushes lists the flushes of a partition whose keys are not all deleted yet, oldest first.
+type Flushes []Flush
+
+// HiddenAt returns the timestamp of the first flush that hides a version, or 0 if none does.
+func (all Flushes) HiddenAt(n op.Name, written op.Timestamp) op.Timestamp {
+	for _, f := range all {
+		if n.Space == op.SpaceKey && written < f.At && f.Databases.Has(op.DatabaseOf(n.Key)) {
+			return f.At
+		}
+	}
+	return 0
+}
+
+// Mark returns a raw value with the timestamp of the flush that hides it. Any other value is unchanged.
+func (all Flushes) Mark(key, value []byte) []byte {
+	if len(all) == 0 || len(value) == 0 || storage.Kind(key[0]) != storage.KindCurrent {
+		return value
+	}
+	n, nameErr := storage.ParseCurrent(key)
+	s, err := decode(value)
+	if nameErr != nil || err != nil || s.TS == 0 || s.Deleted || s.flushedAt != 0 {
+		return value // The caller reports damage.
+	}
+	s.flushedAt = all.HiddenAt(n, s.TS)
+	if s.flushedAt == 0 {
+		return value
+	}
+	return s.encode(make([]byte, 0, s.encodedBytes()))
+}
+
+// Reader returns a reader that applies Mark to the values of r.
+func (all Flushes) Reader(r Reader) Reader {
+	if len(all) == 0 {
+		return r
+	}
+	return &flushReader{r, all}
+}
+
+type flushReader struct {
+	r       Reader
+	flushes Flushes
+}
+
+func (f *flushReader) Get(key []byte) ([]byte, bool, error) {
+	value, ok, err := f.r.Get(key)
+	return f.flushes.Mark(key, value), ok, err
+}
+
+func (f *flushReader) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (bool, error)) error {
+	return f.r.Scan(lo, hi, reverse, keysOnly, func(key, value []byte) (bool, error) { return fn(key, f.flushes.Mark(key, value)) })
+}
+
+func (f *flushReader) Walk(lo, hi []byte, fn func(key, value []byte) ([]byte, bool, error)) error {
+	return f.r.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) { return fn(key, f.flushes.Mark(key, value)) })
+}
+
+func (f *flushReader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+	return WalkLive(f.r, lo, hi, at, func(key, value []byte) (storage.Step, error) { return fn(key, f.flushes.Mark(key, value)) })
+}
+
+// flushedBy reports whether a flush hides the version at a timestamp, which may be Latest.
+func (s *stored) flushedBy(t op.Timestamp) bool {
+	return s.flushedAt != 0 && (t == Latest || t >= s.flushedAt)
+}
+
+// flushTombstone returns the deletion that the version's flush stands for.
+func (s *stored) flushTombstone() stored {
+	return stored{Record: Record{TS: s.flushedAt, Rev: s.Rev, Type: s.Type, Deleted: true}}
+}
+
+// FindHidden calls fn for the keys from lo to hi whose current version is hidden, and for those with an
+// intent that may still become such a version. It calls stop before each key and ends if stop returns
+// true. The arguments of both callbacks are valid only during the call.
+func (all Flushes) FindHidden(r Reader, lo, hi []byte, stop func(key []byte) bool, fn func(n op.Name, current op.Timestamp)) error {
+	return scanCurrent(r, lo, hi, op.MaxTimestamp, func(key, value []byte) (bool, error) {
+		if stop(key) {
+			return false, nil
+		}
+		n, nameErr := storage.ParseCurrent(key)
+		s, err := decode(value)
+		if nameErr != nil || err != nil {
+			return false, errors.Join(nameErr, err)
+		}
+		hidden := s.TS > 0 && !s.Deleted && all.HiddenAt(n, s.TS) != 0
+		if !hidden && s.intent {
+			i, err := loadIntent(r, n)
+			if err != nil {
+				return false, err
+			}
+			hidden = all.HiddenAt(n, i.Prewritten) != 0
+		}
+		if hidden {
+			fn(op.Key(bytes.Clone(n.Key)), s.TS)
+		}
+		return true, nil
+	})
+}
