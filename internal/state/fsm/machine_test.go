@@ -21,6 +21,8 @@ type replica struct {
 	index uint64
 	now   op.Timestamp
 	rules op.ClusterVersion // of the entries
+	// served is the ServedMilli of the entries.
+	served int64
 }
 
 const testTerm = 3
@@ -57,7 +59,7 @@ func (r *replica) restart() {
 
 // entry builds the next log entry.
 func (r *replica) entry(batches ...RequestBatch) LogEntry {
-	e := Entry{Version: r.rules, Term: testTerm, First: r.now + 1, Batches: batches}
+	e := Entry{Version: r.rules, Term: testTerm, First: r.now + 1, ServedMilli: r.served, Batches: batches}
 	for _, u := range batches {
 		for _, o := range u {
 			r.now += op.Timestamp(op.Timestamps(o))
