@@ -5,11 +5,14 @@ import (
 	"encoding/hex"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"strings"
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/mvcc"
+	"kahuna/mvcc/viewtest"
 )
 
 var rewrite = flag.Lookup("rewrite") // registered by the scripted tests
@@ -31,6 +34,40 @@ func fields(words ...string) (all []op.Field) {
 		all = append(all, op.Field{Name: []byte(words[i]), Value: []byte(words[i+1])})
 	}
 	return all
+}
+
+var testKey = []byte("h")
+
+// runOnFlat runs an operation at version 1 on a stored value, and returns the value afterwards.
+func runOnFlat(stored []byte, o op.Op) (after []byte, res op.Result, err error) {
+	v := viewtest.New()
+	v.Rules = op.V1
+	if _, err := v.Put(op.Key(testKey), mvcc.Record{Type: op.TypeHash, Value: stored}); err != nil {
+		return nil, res, err
+	}
+	v.Begin(v.Now() + 1)
+	res, _, err = Run(v, o)
+	if err != nil {
+		return nil, res, err
+	}
+	rec, _, err := v.Get(op.Key(testKey))
+	return bytes.Clone(rec.Value), res, err
+}
+
+func set(stored []byte, fields []op.Field) ([]byte, op.Result, error) {
+	return runOnFlat(stored, &op.HashSet{Key: testKey, Fields: fields, MaxBytes: math.MaxUint64})
+}
+
+func remove(stored, name []byte) ([]byte, op.Result, error) {
+	return runOnFlat(stored, &op.HashDelete{Key: testKey, Fields: [][]byte{name}})
+}
+
+func find(stored, name []byte) (value []byte, found bool, err error) {
+	_, res, err := runOnFlat(stored, &op.HashGet{Key: testKey, Fields: [][]byte{name}, MaxBytes: math.MaxUint64})
+	if err != nil {
+		return nil, false, err
+	}
+	return res.Items[0].Value, !res.Items[0].Deleted, nil
 }
 
 // TestGolden pins the stored encoding. A change needs a new format number.
@@ -73,14 +110,11 @@ func TestDamaged(t *testing.T) {
 		if _, _, err := set(b, fields("a", "1")); err == nil {
 			t.Errorf("%q is set", bad)
 		}
-		if _, _, err := remove(b, [][]byte{[]byte("a")}); err == nil {
+		if _, _, err := remove(b, []byte("a")); err == nil {
 			t.Errorf("%q is removed from", bad)
 		}
 		if _, _, err := find(b, []byte("a")); err == nil {
 			t.Errorf("%q is searched", bad)
-		}
-		if _, _, err := pick(b, [][]byte{[]byte("a")}, 100); err == nil {
-			t.Errorf("%q is picked from", bad)
 		}
 	}
 }
@@ -109,17 +143,31 @@ func FuzzRead(f *testing.F) {
 				t.Fatalf("put together again it has %d fields (%v) instead of %d", more, err, n)
 			}
 		}
+		if err != nil || hasDuplicates(b) { // No operation stores such a value.
+			return
+		}
 		next, _, err := set(b, []op.Field{{Name: name, Value: []byte("new")}})
 		if err != nil {
-			return
+			t.Fatal(err)
 		}
 		if value, found, err := find(next, name); !found || string(value) != "new" || err != nil {
 			t.Fatalf("%q is set to %q, %v, %v", name, value, found, err)
 		}
-		if left, _, err := remove(next, [][]byte{name}); err != nil {
+		if left, _, err := remove(next, name); err != nil {
 			t.Fatal(err)
 		} else if _, found, _ := find(left, name); found {
 			t.Fatalf("%q is still there", name)
 		}
 	})
+}
+
+func hasDuplicates(b []byte) bool {
+	seen, r := map[string]bool{}, Read(b)
+	for name, _, ok := r.Next(); ok; name, _, ok = r.Next() {
+		if seen[string(name)] {
+			return true
+		}
+		seen[string(name)] = true
+	}
+	return false
 }

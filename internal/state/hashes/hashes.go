@@ -14,7 +14,6 @@ package hashes
 
 import (
 	"bytes"
-	"errors"
 	"strconv"
 
 	"kahuna/internal/op"
@@ -25,22 +24,16 @@ import (
 
 // Run runs an operation on a hash. handled is false for any other operation.
 func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
-	if v.Version() < op.V2 {
-		// A coordinator that has not learned of version 2 yet can meet a hash in the newer format.
-		if res, handled, err = runV1(v, o); !errors.Is(err, ErrDamaged) {
-			return res, handled, err
-		}
-	}
 	var rule func(*collection.Hash) op.Result
 	switch o := o.(type) {
 	case *op.HashSet:
-		rule = func(h *collection.Hash) op.Result { return setFields(h, o) }
+		rule = limitedV1(v, o.MaxBytes, func(h *collection.Hash) op.Result { return setFields(h, o) })
 	case *op.HashDelete:
 		rule = func(h *collection.Hash) op.Result { return deleteFields(h, o) }
 	case *op.HashIncr:
-		rule = func(h *collection.Hash) op.Result { return incr(h, o) }
+		rule = limitedV1(v, o.MaxBytes, func(h *collection.Hash) op.Result { return incr(h, o) })
 	case *op.HashIncrFloat:
-		rule = func(h *collection.Hash) op.Result { return incrFloat(h, o) }
+		rule = limitedV1(v, o.MaxBytes, func(h *collection.Hash) op.Result { return incrFloat(h, o) })
 	case *op.HashGet:
 		rule = func(h *collection.Hash) op.Result { return get(h, o) }
 	default:
@@ -53,12 +46,13 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 // setFields sets fields. If a field is listed twice, the last value wins.
 func setFields(h *collection.Hash, o *op.HashSet) (res op.Result) {
 	if o.IfNone {
-		var listed names
+		listed := map[string]bool{}
 		for _, f := range o.Fields {
 			_, exists := h.ValueLen(f.Name)
-			if _, fresh := listed.add(f.Name); exists || !fresh {
+			if exists || listed[string(f.Name)] {
 				return op.Result{}
 			}
+			listed[string(f.Name)] = true
 		}
 	}
 	for _, f := range o.Fields {

@@ -31,14 +31,3 @@ func TestIncrementsInBothFormats(t *testing.T) {
 		}
 	}
 }
-
-// A few names are searched, and more than fewNames are indexed.
-func TestNamesAreIndexed(t *testing.T) {
-	var s names
-	for i := range 2 * fewNames {
-		at, fresh := s.add([]byte{byte(i)})
-		if at != i || !fresh || (s.many != nil) != (i >= fewNames) {
-			t.Errorf("name %d: index %d, fresh %v, %d indexed", i, at, fresh, len(s.many))
-		}
-	}
-}

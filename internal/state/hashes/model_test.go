@@ -35,13 +35,15 @@ func (m *model) remove(name string) bool {
 	return true
 }
 
-// TestModel compares random operations with the model. Some have enough fields to use the map
-// lookup.
+// TestModel compares random operations with the model. Odd seeds use the format of version 1.
 func TestModel(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range uint64(120) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		v, m := viewtest.New(), &model{values: map[string]string{}}
-		name := func() []byte { return []byte("f" + strconv.Itoa(r.IntN(1+int(seed)))) }
+		if seed%2 == 1 {
+			v.Rules = op.V1
+		}
+		name := func() []byte { return []byte("f" + strconv.Itoa(r.IntN(1+int(seed/2)))) }
 		for range 60 {
 			step(t, r, v, m, name)
 			v.Begin(v.Now() + 1)
@@ -113,21 +115,6 @@ func compare(t *testing.T, v *viewtest.View, m *model) {
 		name, value, ok := r.Next()
 		if !ok || string(name) != want || string(value) != m.values[want] || string(res.Items[i].Value) != m.values[want] {
 			t.Fatalf("field %d is %q=%q, asked for %q; want %q=%q", i, name, value, res.Items[i].Value, want, m.values[want])
-		}
-	}
-}
-
-// BenchmarkSet sets a field of a hash of 16.
-func BenchmarkSet(b *testing.B) {
-	var old []byte
-	for i := range 16 {
-		old = AppendField(old, []byte("field"+strconv.Itoa(i)), []byte("0123456789"))
-	}
-	change := []op.Field{{Name: []byte("field9"), Value: []byte("9876543210")}}
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, _, err := set(old, change); err != nil {
-			b.Fatal(err)
 		}
 	}
 }
