@@ -115,7 +115,7 @@ func TestIdleTimesNeedATimestamp(t *testing.T) {
 }
 
 // Only changes that can give a blocked consumer its reply change the delivery state.
-func TestMark(t *testing.T) {
+func TestDeliveryState(t *testing.T) {
 	v := newView(t).fill(1)
 	for _, c := range []struct {
 		o       op.Op
