@@ -1,0 +1,83 @@
+package model
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"kahuna/internal/base/testutil/longtest"
+)
+
+var (
+	guardPattern     = regexp.MustCompile(`(?m)^#define GUARD_(\w+) +(\d+)`)
+	violationPattern = regexp.MustCompile(`assertion violated .*`)
+)
+
+// The model has no violation, and has one without any single guard.
+func TestParallelCommit(t *testing.T) {
+	longtest.SkipIfShort(t)
+	source, err := os.ReadFile("parallel_commit.pml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := buildVerifier(t, source)
+	report := verify(t, dir, "0")
+	incomplete := strings.Contains(report, "Search not completed") || strings.Contains(report, "depth too small")
+	if incomplete || !strings.Contains(report, "errors: 0") {
+		t.Errorf("the model with all guards does not verify:\n%s", report)
+	}
+	guards := guardPattern.FindAllStringSubmatch(string(source), -1)
+	if len(guards) == 0 {
+		t.Fatal("the model has no guards")
+	}
+	for _, guard := range guards {
+		report := verify(t, dir, guard[2])
+		violation := violationPattern.FindString(report)
+		if violation == "" {
+			t.Errorf("the model has no violation without the guard %s:\n%s", guard[1], report)
+		}
+		t.Logf("without %s: %s", guard[1], violation)
+	}
+}
+
+// buildVerifier compiles a model and returns the directory of its verifier.
+func buildVerifier(t *testing.T, source []byte) string {
+	t.Helper()
+	for _, tool := range []string{"spin", "gcc"} {
+		_, err := exec.LookPath(tool)
+		if err != nil && os.Getenv("REQUIRE_RIG") == "1" {
+			t.Fatal(err)
+		}
+		if err != nil {
+			t.Skip(err)
+		}
+	}
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "model.pml"), source, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	run(t, dir, exec.Command("spin", "-a", "model.pml"))
+	run(t, dir, exec.Command("gcc", "-O1", "-w", "-DSAFETY", "-o", "pan", "pan.c"))
+	return dir
+}
+
+// verify searches all states of the model without a guard, and returns the verifier's report.
+func verify(t *testing.T, dir, without string) string {
+	t.Helper()
+	cmd := exec.Command(filepath.Join(dir, "pan"), "-n", "-w22")
+	cmd.Env = append(os.Environ(), "WITHOUT="+without)
+	return run(t, dir, cmd)
+}
+
+func run(t *testing.T, dir string, cmd *exec.Cmd) string {
+	t.Helper()
+	cmd.Dir = dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return string(out)
+}
