@@ -81,8 +81,6 @@ type Deps struct {
 	// Joined reports whether the node is a member and knows the range map. The node need not be
 	// ready: a partition without a quorum must not stop collection in the others.
 	Joined func() bool
-	// Now returns a recent timestamp without blocking.
-	Now func() op.Timestamp
 	// OnFatal is called with an error after which the node must stop.
 	OnFatal func(error)
 	Logger  zerolog.Logger

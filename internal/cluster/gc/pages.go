@@ -29,8 +29,13 @@ func (c *Collector) sweepPages(ctx context.Context, r *partition.Replica) {
 	from, end := storage.Bounds(storage.KindCurrent, op.SpacePage, state.From, state.To)
 	for from != nil && r.Leads() && !c.deps.Disk.reached(diskFull) {
 		snap := c.deps.Store.Snapshot()
-		f := pageFinder{view: mvcc.NewAt(snap, c.deps.Now()), end: end}
-		err := f.run(mvcc.NewAt(snap, c.deps.Now()).WithoutValues(), from)
+		now, err := c.deps.Router.Now(ctx, 1) // It is above all versions in the snapshot.
+		if err != nil {
+			snap.Close()
+			return
+		}
+		f := pageFinder{view: mvcc.NewAt(snap, now), end: end}
+		err = f.run(mvcc.NewAt(snap, now).WithoutValues(), from)
 		snap.Close()
 		if err != nil {
 			c.deps.OnFatal(err)

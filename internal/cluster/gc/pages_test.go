@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 func pagedHash(key string) *op.HashSet {
@@ -58,6 +61,32 @@ func TestAbandonedPagesAreCollected(t *testing.T) {
 			if !bytes.Equal(out.Value, want) {
 				t.Errorf("a live hash has %d bytes, want %d", len(out.Value), len(want))
 			}
+		}
+	})
+}
+
+// Only the TSO leader knows the time without a request, and the sweep needs it for keys that expire.
+func TestSweepOnAnotherNodeThanTheTSOLeader(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 2, 1)
+		defer c.Close()
+		c.Tune = func(_ int, cfg *node.Config) { cfg.GC.Retention, cfg.KeepLeaders = testRetention, true }
+		c.OpenAll()
+		n, other := c.Nodes[0], fmt.Sprint("n", (c.AwaitLeader(fsm.Meta)+1)%3)
+		c.Wait(func() error {
+			return n.Operator().Lead(t.Context(), n.Router().Partition(op.Key([]byte("{k}"))), other)
+		})
+		expire := func(key string, milli int64) op.Op {
+			return &op.Expire{Key: []byte(key), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: milli}}
+		}
+		clustertest.Do(t, n, pagedHash("{k}kept"), expire("{k}kept", time.Hour.Milliseconds()))
+		pages := livePages(t, n)
+		clustertest.Do(t, n, pagedHash("{k}expired"), expire("{k}expired", 100))
+
+		time.Sleep(testRetention / 2)
+		if got := livePages(t, n); got != pages {
+			t.Errorf("%d pages are live, want the %d of one hash", got, pages)
 		}
 	})
 }

@@ -37,11 +37,7 @@ func (c *Collector) collectVersions(ctx context.Context) {
 		// A round is also due when the safe point has jumped, after a lower retention or because
 		// of HistoryBytesMax.
 		safe, _ := c.history.Local()
-		kept := time.Duration(c.deps.Now().UnixMilli()-safe.UnixMilli()) * time.Millisecond
-		if c.deps.Disk.Low() {
-			kept = 0 // Repeat soon what a full disk has interrupted.
-		}
-		interval := roundInterval(min(c.history.Retention(), max(kept, MinRetention)))
+		interval := roundInterval(min(c.history.Retention(), max(c.keptHistory(ctx, safe), MinRetention)))
 		if time.Since(last) < interval && safe.UnixMilli()-collected.UnixMilli() < interval.Milliseconds() {
 			c.maybeCompact()
 			continue
@@ -57,6 +53,18 @@ func (c *Collector) collectVersions(ctx context.Context) {
 		}
 		c.maybeCompact()
 	}
+}
+
+// keptHistory returns the age of a safe point, or 0 if the next round should follow soon.
+func (c *Collector) keptHistory(ctx context.Context, safe op.Timestamp) time.Duration {
+	if c.deps.Disk.Low() {
+		return 0 // A full disk may have interrupted the last round.
+	}
+	now, err := c.deps.Router.Now(ctx, 1)
+	if err != nil {
+		return 0
+	}
+	return time.Duration(now.UnixMilli()-safe.UnixMilli()) * time.Millisecond
 }
 
 // roundInterval returns the time between two rounds of collection for the history that is kept.

@@ -134,7 +134,7 @@ func (n *Node) buildServices(ctx context.Context) {
 	cfg.GC.RequestTimeout, cfg.GC.TimestampJump = cfg.Router.Timeout, cfg.TSO.BoundAhead
 	n.gc = gc.New(cfg.GC, gc.Deps{
 		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
-		Now: n.tso.Approximate, OnFatal: n.fatal, Logger: cfg.Logger,
+		OnFatal: n.fatal, Logger: cfg.Logger,
 		Joined: func() bool { return n.failed.Load() == nil && n.membership.Joined() },
 	})
 }
