@@ -101,6 +101,7 @@ func (h *Handler) Changed(changes []mvcc.Change) {
 	if classes&(class('K')|class('E')) == 0 {
 		return
 	}
+	changes = inTimestampOrder(changes)
 	for len(changes) > 0 {
 		n := 1
 		for n < len(changes) && changes[n].Record.TS == changes[0].Record.TS {
@@ -109,6 +110,16 @@ func (h *Handler) Changed(changes []mvcc.Change) {
 		h.committed(classes, changes[:n])
 		changes = changes[n:]
 	}
+}
+
+// inTimestampOrder sorts changes without modifying its argument. The state machine applies a group of
+// steps key by key, and only their timestamps tell their order.
+func inTimestampOrder(changes []mvcc.Change) []mvcc.Change {
+	compare := func(a, b mvcc.Change) int { return cmp.Compare(a.Record.TS, b.Record.TS) }
+	if slices.IsSortedFunc(changes, compare) {
+		return changes
+	}
+	return slices.SortedStableFunc(slices.Values(changes), compare)
 }
 
 // replacesExpired reports whether the previous version of a key had expired. That is so for TTL

@@ -36,37 +36,70 @@ func (c *pipeClient) loadScript(body string) string {
 	return "EVALSHA " + c.do(`SCRIPT LOAD "`+body+`"`).Text
 }
 
-// A commit takes at least a round trip of 10 ms, so the virtual time bounds the number of commits.
-func TestPipelinedTransactionsShareCommits(t *testing.T) {
-	const calls, roundTrip = 120, 10 * time.Millisecond
+// The parts share their clusters, which cost more to start than to test.
+func TestPipelinedTransactions(t *testing.T) {
 	onLayouts(t, func(s *simulated) {
-		s.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
-		for node := range 2 {
-			c := s.dial(node)
-			incr := c.loadScript("return redis.call('incr', KEYS[1])") + " 1 "
-			for name, lines := range map[string]func(key string) []string{
-				"scripts": func(key string) []string { return []string{incr + key} },
-				"blocks":  func(key string) []string { return []string{"MULTI", "INCR " + key, "EXEC"} },
-				"mixed":   func(key string) []string { return []string{incr + "hot#", "GET " + key, "INCR " + key} },
-			} {
-				var pipeline []string
-				for i := range calls {
-					pipeline = append(pipeline, lines(fmt.Sprintf("%s#.%d", name, i))...)
-				}
-				unshared := calls * roundTrip
-				if name == "mixed" {
-					unshared *= 2 // A call has two writes.
-				}
-				began := time.Now()
-				c.want(1, pipeline...)
-				if took := time.Since(began); took > unshared*3/4 {
-					s.t.Errorf("node %d: %d %s took %v", node, calls, name, took)
-				}
-			}
-			c.want(calls, "GET hot#")
-			c.Close()
-		}
+		testSharedCommits(s)
+		testSameAsSeparateCommands(s)
+		testExpiryOfEarlierStep(s)
+		testOrderOfEvents(s) // It enables notifications, which end groups at each change of partition.
 	})
+}
+
+// logEntries returns the number of entries that the data partitions have proposed.
+func (s *simulated) logEntries() (sum uint64) {
+	for _, n := range s.Nodes[:3] {
+		for _, r := range n.Router().State().Ranges {
+			_, _, entries := n.Replica(r.ID).Stats()
+			sum += entries
+		}
+	}
+	return sum
+}
+
+// No key occurs twice, so that no conflict makes the groups smaller.
+func testSharedCommits(s *simulated) {
+	const calls = 100
+	for node := range 2 {
+		c := s.dial(node)
+		incr := c.loadScript("return redis.call('incr', KEYS[1])") + " 1 "
+		for _, form := range []string{incr + "a@", "MULTI; INCR b@; EXEC", incr + "c@; GET d@; INCR e@"} {
+			var pipeline []string
+			for i := range calls {
+				pipeline = append(pipeline, strings.Split(strings.ReplaceAll(form, "@", fmt.Sprint("#.", i)), "; ")...)
+			}
+			before := s.logEntries()
+			c.want(1, pipeline...)
+			entries := s.logEntries() - before
+			if entries == 0 || entries >= calls {
+				s.t.Errorf("node %d: %d calls of %q needed %d log entries", node, calls, form, entries)
+			}
+		}
+		c.Close()
+	}
+}
+
+func testOrderOfEvents(s *simulated) {
+	c, subscriber := s.dial(1), s.dial(2)
+	defer c.Close()
+	defer subscriber.Close()
+	both := c.loadScript("redis.call('incr', KEYS[1]) return redis.call('incr', KEYS[2])") + " 2 "
+	c.do("CONFIG SET notify-keyspace-events E$")
+	subscriber.do("SUBSCRIBE __keyevent@0__:incrby")
+	c.do(both+"{t}a {t}b", "INCR {t}c", both+"{t}b {t}a", "MULTI", "INCR {t}c", "INCR {t}a", "EXEC")
+	_ = subscriber.SetReadDeadline(time.Now().Add(time.Minute))
+	const want = "abcbaca"
+	got := ""
+	for range want {
+		message, err := resp.ReadReply(subscriber.in)
+		if err != nil {
+			s.t.Fatalf("after the events of %q: %v", got, err)
+		}
+		got += strings.TrimPrefix(message.Parts[2].Text, "{t}")
+	}
+	if got != want {
+		s.t.Errorf("the events are in the order %s, want %s", got, want)
+	}
 }
 
 // mixedPipeline has steps that fail, see each other's writes, or cannot share a commit.
@@ -107,53 +140,49 @@ func histories(c *pipeClient) (all []string) {
 	return all
 }
 
-func TestPipelinedTransactionsActAsSeparateOnes(t *testing.T) {
-	onLayouts(t, func(s *simulated) {
-		alone := s.dial(0)
-		defer alone.Close()
-		var want []*resp.Reply
-		for _, line := range mixedPipeline(alone) {
-			want = append(want, alone.try(line)[0])
-		}
-		wantHistories := histories(alone)
-		for node := range 2 {
-			c := s.dial(node)
-			lines := mixedPipeline(c)
-			for i, got := range c.try(lines...) {
-				if plain(got) != plain(want[i]) {
-					s.t.Fatalf("node %d: command %d, %.70s: got %.100s, want %.100s", node, i, lines[i], plain(got), plain(want[i]))
-				}
+func testSameAsSeparateCommands(s *simulated) {
+	alone := s.dial(0)
+	defer alone.Close()
+	var want []*resp.Reply
+	for _, line := range mixedPipeline(alone) {
+		want = append(want, alone.try(line)[0])
+	}
+	wantHistories := histories(alone)
+	for node := range 2 {
+		c := s.dial(node)
+		lines := mixedPipeline(c)
+		for i, got := range c.try(lines...) {
+			if plain(got) != plain(want[i]) {
+				s.t.Fatalf("node %d: command %d, %.70s: got %.100s, want %.100s", node, i, lines[i], plain(got), plain(want[i]))
 			}
-			if got := histories(c); !slices.Equal(got, wantHistories) {
-				s.t.Errorf("node %d: the histories are\n%.30q\nand not\n%.30q", node, got, wantHistories)
-			}
-			c.Close()
 		}
-	})
+		if got := histories(c); !slices.Equal(got, wantHistories) {
+			s.t.Errorf("node %d: the histories are\n%.30q\nand not\n%.30q", node, got, wantHistories)
+		}
+		c.Close()
+	}
 }
 
 // A step must not extend a key that an earlier step has written and that expires before the commit.
-func TestStepSeesExpiryOfEarlierStep(t *testing.T) {
-	onLayouts(t, func(s *simulated) {
-		s.Net.SetFaults(simnet.Faults{Latency: 5 * time.Millisecond})
-		c := s.dial(1)
-		defer c.Close()
-		persist := c.loadScript("return redis.call('persist', KEYS[1])") + " 1 "
-		var lines []string
-		for i := range 8 {
-			lines = append(lines, fmt.Sprintf("SET k%d v PX 1", i), fmt.Sprint(persist, "k", i))
-		}
-		replies := c.try(lines...)
-		for i := range 8 {
-			c.want(plain(replies[2*i+1]), fmt.Sprint("EXISTS k", i))
-		}
-	})
+func testExpiryOfEarlierStep(s *simulated) {
+	s.Net.SetFaults(simnet.Faults{Latency: 5 * time.Millisecond})
+	c := s.dial(1)
+	defer c.Close()
+	persist := c.loadScript("return redis.call('persist', KEYS[1])") + " 1 "
+	var lines []string
+	for i := range 8 {
+		lines = append(lines, fmt.Sprintf("SET k%d v PX 1", i), fmt.Sprint(persist, "k", i))
+	}
+	replies := c.try(lines...)
+	for i := range 8 {
+		c.want(plain(replies[2*i+1]), fmt.Sprint("EXISTS k", i))
+	}
 }
 
 // orderedPipeline sends scripts, blocks and commands that each increment a new key, while another node
-// reads the keys in reverse. during runs at the same time.
-func (s *simulated) orderedPipeline(writer, reader *pipeClient, during func()) (p checker.Pipeline) {
-	incr, id := writer.loadScript("return redis.call('incr', KEYS[1])")+" 1 ", s.newID()
+// reads the keys in reverse. incr starts the call of such a script. during runs at the same time.
+func (s *simulated) orderedPipeline(writer, reader *pipeClient, incr string, during func()) (p checker.Pipeline) {
+	id := s.newID()
 	var lines, reads []string
 	var ends []int
 	for i := range 30 {
@@ -186,7 +215,7 @@ func (s *simulated) orderedPipeline(writer, reader *pipeClient, during func()) (
 			s.t.Errorf("%s was written behind an uncertain command", w.Key)
 		}
 		uncertain = uncertain || !w.Acked && !w.Rejected
-		version := reader.do("KGET " + w.Key + " META")
+		version := s.awaitReply(reader, "KGET "+w.Key+" META")
 		if version.Nil() && w.Acked || !version.Nil() && version.Parts[1].Text != "1" {
 			s.t.Errorf("%s is %s after the reply %s", w.Key, plain(version), plain(replies[ends[i]]))
 		}
@@ -198,13 +227,26 @@ func (s *simulated) orderedPipeline(writer, reader *pipeClient, during func()) (
 	return p
 }
 
+// awaitReply repeats a read until it succeeds, which may take several elections.
+func (s *simulated) awaitReply(c *pipeClient, line string) (reply *resp.Reply) {
+	s.Wait(func() error {
+		reply = c.try(line)[0]
+		if text := reply.Err(); text != "" {
+			return resp.Error(text)
+		}
+		return nil
+	})
+	return reply
+}
+
 func TestPipelinedTransactionsKeepTheirOrder(t *testing.T) {
 	onLayouts(t, func(s *simulated) {
 		s.Net.SetFaults(simnet.Faults{Latency: 2 * time.Millisecond, DelayMax: 3 * time.Millisecond})
 		writer, reader := s.dial(1), s.dial(2)
 		defer writer.Close()
 		defer reader.Close()
-		p := s.orderedPipeline(writer, reader, func() {})
+		incr := writer.loadScript("return redis.call('incr', KEYS[1])") + " 1 "
+		p := s.orderedPipeline(writer, reader, incr, func() {})
 		found := checker.Order(p)
 		slices.Reverse(p.Writes)
 		if len(checker.Order(p)) == 0 {
@@ -212,7 +254,7 @@ func TestPipelinedTransactionsKeepTheirOrder(t *testing.T) {
 		}
 		for _, delay := range []time.Duration{3, 7, 12} {
 			s.lead(1, 0)
-			found = append(found, checker.Order(s.orderedPipeline(writer, reader, func() {
+			found = append(found, checker.Order(s.orderedPipeline(writer, reader, incr, func() {
 				time.Sleep(delay * time.Millisecond)
 				s.stop(0)
 			}))...)
