@@ -43,6 +43,9 @@ const (
 	// deduplication table, from which its sender gets them if the response is lost.
 	groupReplyBytesMax   = 1 << 20
 	shippedGroupBytesMax = 15 << 10
+	// groupCacheBytesMax is the size of the values and pages read at which a group starts no more steps.
+	// The client's connection is charged for them only while the step that has read them runs.
+	groupCacheBytesMax = 4 << 20
 	// longRunSteps is the length from which a run commits in its partition instead of joining others.
 	longRunSteps = 32
 	// prefetchSteps is the number of steps whose keys a snapshot reads together.
@@ -158,7 +161,7 @@ func (g *stepGroup) attempt(ctx context.Context, t *tx) (replies []byte, err err
 	}
 	t.steps, g.ran = &stepLog{}, 0
 	began := time.Now()
-	for g.ran < len(g.steps) && time.Since(began) < groupTime+t.steps.prefetchTime {
+	for g.ran < len(g.steps) && time.Since(began) < groupTime+t.steps.prefetchTime && t.set.cache.bytes+t.set.pages.bytes < groupCacheBytesMax {
 		reply, ok := g.runNext(ctx, t, g.replyBytesMax-len(replies))
 		if !ok {
 			break
