@@ -44,6 +44,8 @@ type Options struct {
 	Scripts ScriptOptions
 	Auth    auth.Options
 	Audit   *audit.Log // nil disables the audit log
+	// UsersTimeout, if not 0, makes sessions provisional until ConfirmUsers. It limits their wait for that.
+	UsersTimeout time.Duration
 
 	Cluster   command.Cluster
 	Operators command.Operators // for NODE and PARTITION
@@ -70,6 +72,8 @@ type Handler struct {
 	events   notifications
 	pause    pause
 
+	usersCheck usersCheck
+
 	scriptLog   func(level int, line string)
 	recordError func(text string) // stats.Errors.Record, bound once so that Serve does not allocate
 }
@@ -83,7 +87,7 @@ func NewHandler(o Options) *Handler {
 			Limits: o.Limits.WithDefaults(), Table: command.NewTable(Rows()), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
 		},
 		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, settings: o.Settings, scriptLog: o.Scripts.Log,
-		clients: clientList{byID: map[int64]*Session{}},
+		clients: clientList{byID: map[int64]*Session{}}, usersCheck: newUsersCheck(o.UsersTimeout),
 	}
 	h.Config = h.allSettings
 	h.Table.Each(func(row *command.Row) { row.Stats = h.Stats.Register(row.FullName()) })
@@ -114,13 +118,6 @@ func (h *Handler) closeUnauthorized(deleted bool) {
 			s.kill()
 		}
 	})
-}
-
-// CloseConnections closes all clients' connections.
-func (h *Handler) CloseConnections() {
-	for _, s := range h.clients.all() {
-		s.kill()
-	}
 }
 
 // Open returns the session for a new connection. The caller must close it.
@@ -165,6 +162,7 @@ func (h *Handler) newSession(conn command.Conn) *Session {
 	s.info.since = h.Now()
 	s.info.seen.Store(s.info.since.UnixMilli())
 	s.info.queued.Store(-1)
+	s.auth.provisional = h.usersCheck.pending()
 	s.auth.resetUser()
 	return s
 }

@@ -47,6 +47,8 @@ type execution struct {
 	w     *resp.Writer
 	args  [][]byte  // the current command
 	began time.Time // the start of the next latency measurement
+
+	waitedForUsers bool // a command has waited for Handler.ConfirmUsers
 }
 
 // Request is a command as received from the client.
@@ -149,6 +151,9 @@ func (s *Session) dispatch(x *execution) {
 			s.reject(x, to)
 			return
 		}
+	}
+	if s.auth.provisional && !s.confirmProvisional(x, row) {
+		return
 	}
 	if monitors := &s.h.Stats.Monitors; monitors.Active() && !row.Has("admin") {
 		if row.Name == "reset" {

@@ -14,7 +14,8 @@ import (
 
 // A node starts with the users and settings of its meta replica, which lacks the changes made while the
 // node was down. It therefore admits no client until it has caught up. A node without a majority cannot
-// catch up, and operators need its status, so it admits clients after catchUpGrace.
+// catch up, and operators need its status, so it admits clients after catchUpGrace. They reach no data
+// before it has caught up.
 const (
 	catchUpGrace = 2 * time.Second
 	catchUpPause = 20 * time.Millisecond // after a failed attempt
@@ -66,9 +67,7 @@ func (k *kahunaNode) startCatchUp(h *commands.Handler) {
 			}
 		}
 		current, _ := k.node.Meta().Local(auth.KeyPrefix)
-		if !reflect.DeepEqual(users, current) || h.Auth().CheckPassword() != nil {
-			h.CloseConnections()
-		}
+		h.ConfirmUsers(!reflect.DeepEqual(users, current) || h.Auth().CheckPassword() != nil)
 		if k.catchUp.led.Load() && k.settings.Get(eventsSetting) != events {
 			h.LoseEvents()
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -77,11 +78,60 @@ func TestNodeWithoutMajorityAdmitsClients(t *testing.T) {
 	})
 }
 
+// pendingReply sends commands, and heals the network while the first one waits.
+func (s *simulated) pendingReply(c *pipeClient, lines ...string) string {
+	time.AfterFunc(10*time.Millisecond, s.Net.Heal)
+	defer s.WaitReady(c.node)
+	return plain(c.try(lines...)[0])
+}
+
+func TestWaitingCommandNeedsCurrentUsers(t *testing.T) {
+	simulate(t, configWith(t, "request-timeout-ms", "60000"), 3, func(s *simulated) {
+		s.missChange("SET k old")
+		c := s.dial(2)
+		defer c.Close()
+		c.want("PONG", "PING")
+		if got := s.pendingReply(c, "GET k"); got != "old" {
+			s.t.Errorf("with unchanged users, GET returned %s", got)
+		}
+
+		s.missChange("CONFIG SET requirepass secret")
+		c = s.dial(2)
+		defer c.Close()
+		c.want("PONG", "PING")
+		if got := s.pendingReply(c, "SET k new", "ACL SETUSER intruder on nopass"); got == "OK" {
+			s.t.Error("SET succeeded without the password")
+		}
+		s.expect(0, "old", "AUTH secret", "GET k")
+		s.expect(0, "nil", "AUTH secret", "ACL GETUSER intruder")
+	})
+}
+
+func TestUnconfirmedUsersReachNoData(t *testing.T) {
+	simulate(t, configWith(t), 3, func(s *simulated) {
+		s.missChange("SET k v")
+		c := s.dial(2)
+		defer c.Close()
+		c.do("SELECT 1", "INFO server", "CLUSTER STATUS", "CLIENT LIST", "MULTI", "INCR k")
+		lines := []string{"EXEC", "GET k", "SUBSCRIBE news", "PUBLISH news v", "CLIENT TRACKING ON BCAST", "ACL LIST", "MONITOR"}
+		began := time.Now()
+		for i, reply := range c.try(lines...) {
+			if text := reply.Err(); !strings.HasPrefix(text, "CLUSTERDOWN") || !strings.Contains(text, "cannot confirm its users") {
+				s.t.Errorf("%s returned %s", lines[i], plain(reply))
+			}
+		}
+		if took := time.Since(began); took >= 2*s.cfg.Router.Timeout {
+			s.t.Errorf("the pipeline took %v, more than one timeout", took)
+		}
+		c.want("PONG", "PING") // EXEC has ended the transaction.
+	})
+}
+
 func TestEventsLostBeforeCatchUpAreReported(t *testing.T) {
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		for i, led := range []bool{false, true} {
 			s.missChange(fmt.Sprint("CONFIG SET notify-keyspace-events E", "$g"[:i+1]))
-			subscriber := s.dial(2)
+			subscriber := s.dial(0)
 			defer subscriber.Close()
 			subscriber.do("SUBSCRIBE __keyevent@0__:del")
 			if led {

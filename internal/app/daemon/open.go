@@ -169,6 +169,8 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Cluster:   clusterView{n.Operator(), n.Router().ReplicaReader()},
 		Operators: n.Operator(),
 		Backups:   k.backups,
+
+		UsersTimeout: cfg.Router.Timeout,
 	}
 }
 
