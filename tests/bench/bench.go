@@ -44,15 +44,42 @@ func measureAll(ctx context.Context, o options, args []string, progress io.Write
 	if run.Floor, err = floor.Measure(ctx, b.dir, b.floorTime()); err != nil {
 		return nil, err
 	}
-	for _, s := range o.stages() {
+	run.Reports, err = b.runStages(ctx)
+	if err != nil {
+		return nil, err
+	}
+	b.say("done")
+	return run, nil
+}
+
+// runStages runs the stages in turn, and then the second pass of each sustained stage.
+func (b *bench) runStages(ctx context.Context) (all []*report.Report, err error) {
+	var aging []*sustainedRun
+	defer func() {
+		for _, r := range aging {
+			err = errors.Join(err, r.stop())
+		}
+	}()
+	for _, s := range b.options.stages() {
+		if s.sustained() {
+			aging = append(aging, b.beginSustained(ctx, s))
+			continue
+		}
 		reports, err := b.runStage(ctx, s)
 		if err != nil {
 			return nil, err
 		}
-		run.Reports = append(run.Reports, reports...)
+		all = append(all, reports...)
 	}
-	b.say("done")
-	return run, nil
+	for _, r := range aging {
+		r.collect(ctx)
+		r.measureEnd()
+		if err := r.stop(); err != nil {
+			return nil, err
+		}
+		all = append(all, r.report)
+	}
+	return all, ctx.Err()
 }
 
 // say writes a line of progress, with the time since the run began.

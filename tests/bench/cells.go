@@ -26,9 +26,6 @@ type job struct {
 // runRounds runs every cell once per round. The systems run a workload back to back, and a
 // different one goes first in each round, so that background noise affects them equally.
 func (r *stageRun) runRounds(ctx context.Context) {
-	if r.rounds == 0 {
-		return
-	}
 	rows, cells := r.jobs()
 	done := 0
 	for round := range r.rounds {
@@ -75,7 +72,10 @@ func (r *stageRun) runJob(ctx context.Context, j job, round int, position string
 		if attempt > 0 {
 			r.say("%s: repeating the round: %s", j.cell.System, result.LayoutChange)
 		}
-		r.rest(ctx)
+		if r.busy {
+			r.rest(ctx)
+		}
+		r.busy = j.target.inst.HasLayout()
 		result = r.measureCell(ctx, j, plan, fmt.Sprint("round", round+1))
 		if ctx.Err() != nil {
 			return // discard the interrupted cell

@@ -1,8 +1,8 @@
-// Command bench measures Kahuna beside an earlier build, etcd, and a Redis that syncs its log before
+// Command bench measures Kahuna beside etcd, an earlier build, and a Redis that syncs its log before
 // each reply. It starts clusters on this machine, runs the same workloads on every system in
 // interleaved rounds, and prints the medians as Markdown. See docs/benchmarks.md.
 //
-//	go run -C tests/bench . [--parts all] [flags]
+//	go run -C tests/bench . [flags]
 //
 // The exit code is 1 if a cell failed (more than 0.1% errors, a lost connection or no operations),
 // 2 for invalid flags and 130 after an interrupt.

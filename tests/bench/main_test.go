@@ -88,7 +88,7 @@ func TestARunFromStartToReport(t *testing.T) {
 	onlyFakeRedis(t, "")
 	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "out.json")
 	var out, progress bytes.Buffer
-	code := run(t.Context(), []string{"--quick", "--nodes", "1", "--systems", "redis,etcd", "--workloads", "^(set-c1|get)$", "--clients", "3",
+	code := run(t.Context(), []string{"--quick", "--parts", "compare", "--nodes", "1", "--systems", "redis,etcd", "--workloads", "^(set-c1|get)$", "--clients", "3",
 		"--dir", dir, "--json", file, "--plots", filepath.Dir(file)}, &out, &progress)
 	if code != exitOK {
 		t.Fatalf("exit code %d\n%s%s", code, &out, &progress)
@@ -122,7 +122,7 @@ func TestARunFromStartToReport(t *testing.T) {
 func TestWrongRepliesFailTheRun(t *testing.T) {
 	onlyFakeRedis(t, "GET")
 	var out bytes.Buffer
-	code := run(t.Context(), []string{"--quick", "--nodes", "1", "--systems", "redis", "--workloads", "^get$", "--dir", t.TempDir()}, &out, io.Discard)
+	code := run(t.Context(), []string{"--quick", "--parts", "compare", "--nodes", "1", "--systems", "redis", "--workloads", "^get$", "--dir", t.TempDir()}, &out, io.Discard)
 	if code != exitFailed || !strings.Contains(out.String(), "| FAILED |") || !strings.Contains(out.String(), "ERR broken") {
 		t.Errorf("exit code %d\n%s", code, &out)
 	}
@@ -146,7 +146,7 @@ func TestAnInterruptCleansUp(t *testing.T) {
 		onlyFakeRedis(t, "")
 		ctx, cancel := context.WithCancel(t.Context())
 		dir := t.TempDir()
-		args := []string{"--quick", "--nodes", "1", "--systems", "redis", "--workloads", "^(set|get)$", "--dir", dir}
+		args := []string{"--quick", "--parts", "compare", "--nodes", "1", "--systems", "redis", "--workloads", "^(set|get)$", "--dir", dir}
 		if code := run(ctx, args, io.Discard, &cancelOn{at, cancel}); code != exitInterrupted {
 			t.Errorf("at %q: exit code %d", at, code)
 		}
@@ -158,7 +158,7 @@ func TestAnInterruptCleansUp(t *testing.T) {
 func TestNothingInstalledIsAFailure(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	var out bytes.Buffer
-	code := run(t.Context(), []string{"--quick", "--nodes", "1", "--systems", "redis,etcd", "--dir", t.TempDir()}, &out, io.Discard)
+	code := run(t.Context(), []string{"--quick", "--parts", "compare", "--nodes", "1", "--systems", "redis,etcd", "--dir", t.TempDir()}, &out, io.Discard)
 	if code != exitFailed || !strings.Contains(out.String(), "no cell was run") {
 		t.Errorf("exit code %d\n%s", code, &out)
 	}
@@ -168,7 +168,7 @@ func TestWrongFlags(t *testing.T) {
 	for _, args := range [][]string{{"--systems", "mysql"}, {"--systems", ""}, {"--workloads", "("}, {"--workloads", "nothing"},
 		{"--rounds", "-1"}, {"--seconds", "NaN"}, {"--seconds", "1e9"}, {"--clients", "0"}, {"--clients", "99999"}, {"--rate", "-1"}, {"--nodes", "0"}, {"--nodes", "1,1"}, {"--nodes", "x"},
 		{"--parts", "x"}, {"--parts", "keys", "--systems", "redis"}, {"--scale-nodes", "10"}, {"--round-trips", "1"}, {"--round-trips", "1s"},
-		{"--many-keys", "10000"}, {"--large-keys", "0"}, {"--sustain", "1500ms"}, {"--nope"}, {"x"}} {
+		{"--many-keys", "10000"}, {"--large-keys", "0"}, {"--sustain", "1500ms"}, {"--baseline-parts", "x"}, {"--nope"}, {"x"}} {
 		var progress bytes.Buffer
 		if code := run(t.Context(), args, io.Discard, &progress); code != exitUsage || progress.Len() == 0 {
 			t.Errorf("%q: exit code %d, said %q", args, code, &progress)

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
 )
@@ -29,33 +28,36 @@ const (
 
 // options holds the flags.
 type options struct {
-	parts      []string
-	systems    []string
-	workloads  *regexp.Regexp // nil: the defaults of each part
-	measure    time.Duration  // measured time of a cell in one round; 0: the default of each part
-	rounds     int            // 0: the default of each part
-	clients    int
-	nodes      []int // cluster sizes of the part "compare"
-	scaleNodes []int
-	roundTrips []time.Duration
-	manyKeys   int
-	largeKeys  int
-	sustain    time.Duration
-	rate       float64
-	quick      bool
-	noIdle     bool
-	kahuna     string // path of a built binary; empty: build it
-	etcd       string // path of a built binary; empty: build it
-	baseline   string // path of a second Kahuna binary; empty: none
-	dir        string
-	json       string
-	plots      string
-	profiles   string
+	parts         []string
+	systems       []string
+	workloads     *regexp.Regexp // nil: the defaults of each part
+	measure       time.Duration  // measured time of a cell in one round; 0: the default of each part
+	rounds        int            // 0: the default of each part
+	clients       int
+	nodes         []int // cluster sizes of the part "compare"
+	scaleNodes    []int
+	roundTrips    []time.Duration
+	manyKeys      int
+	largeKeys     int
+	sustain       time.Duration
+	rate          float64
+	quick         bool
+	noIdle        bool
+	kahuna        string // path of a built binary; empty: build it
+	etcd          string // path of a built binary; empty: build it
+	baseline      string // path of a second Kahuna binary; empty: none
+	baselineParts []string
+	noCollection  bool
+	dir           string
+	json          string
+	plots         string
+	profiles      string
 }
 
 // rawOptions holds the flags that parseOptions converts.
 type rawOptions struct {
-	parts, systems, workloads     string
+	parts, baselineParts          string
+	systems, workloads            string
 	nodes, scaleNodes, roundTrips string
 	seconds                       float64
 }
@@ -65,11 +67,12 @@ var allSystems = []string{system.Kahuna, system.KahunaLeader, system.KahunaTwo, 
 
 const partsHelp = `comma-separated parts to run, or "all":
 compare:   the systems side by side, at the sizes of --nodes
-scale:     CPU per SET and GET at the sizes of --scale-nodes, with a partition and --clients clients per node
+scale:     CPU per SET and GET at the sizes of --scale-nodes, with a partition and --clients clients per node,
+           and pipelines across the partitions of the first size
 delay:     3 nodes with the delays of --round-trips between them
 keys:      GET and scans of one node with 10,000 keys and with --many-keys
-large:     pipelined SET on 3 nodes with --large-keys
-sustained: the workload of "large" for the time of --sustain, with the rate of every second`
+sustained: pipelined SET on 3 nodes with --large-keys for the time of --sustain, and again ten minutes later
+           while the cluster collects those versions; the other parts run in between`
 
 // parseOptions parses the flags and prints any error to out.
 func parseOptions(args []string, out io.Writer) (options, error) {
@@ -77,25 +80,27 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	var raw rawOptions
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
 	fs.SetOutput(out)
-	fs.StringVar(&raw.parts, "parts", report.Compare, partsHelp)
+	fs.StringVar(&raw.parts, "parts", strings.Join(defaultParts, ","), partsHelp)
 	fs.StringVar(&raw.systems, "systems", "kahuna-leader,redis,etcd-leader", "comma-separated systems of the part compare: "+
 		strings.Join(allSystems, ", ")+"; the other parts use the same programs")
 	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
 		strings.Join(workload.IDs(), " "))
-	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 3, by part)")
-	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 7, by part)")
+	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 or 1.5, by part)")
+	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 5, by part)")
 	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")
 	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the part compare; Redis runs only with 1")
 	fs.StringVar(&raw.scaleNodes, "scale-nodes", "3,9", "comma-separated cluster sizes of the part scale")
-	fs.StringVar(&raw.roundTrips, "round-trips", "1ms,20ms", "comma-separated round-trip times between the nodes in the part delay")
+	fs.StringVar(&raw.roundTrips, "round-trips", "20ms", "comma-separated round-trip times between the nodes in the part delay")
 	fs.IntVar(&o.manyKeys, "many-keys", 10_000_000, "number of keys in the part keys")
-	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the parts large and sustained")
-	fs.DurationVar(&o.sustain, "sustain", 5*time.Minute, "duration of the part sustained, in whole seconds")
+	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the part sustained")
+	fs.DurationVar(&o.sustain, "sustain", time.Minute, "duration of each pass of the part sustained, in whole seconds")
+	fs.BoolVar(&o.noCollection, "no-collection", false, "skip the second pass of the part sustained")
 	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop")
-	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell")
-	fs.BoolVar(&o.noIdle, "no-idle", false, "do not measure the idle servers in the part compare")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s and --no-collection")
+	fs.BoolVar(&o.noIdle, "no-idle", false, "do not measure an idle node in the part compare")
 	fs.StringVar(&o.kahuna, "kahuna", "", "path of a kahuna binary (default: build this module)")
 	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary; each kahuna system gets a counterpart that runs it in the same rounds")
+	fs.StringVar(&raw.baselineParts, "baseline-parts", strings.Join(allParts, ","), "comma-separated parts in which --baseline runs")
 	fs.StringVar(&o.etcd, "etcd", "", "path of an etcd binary (default: build the one of tests/bench/etcd, or else the one in PATH)")
 	fs.StringVar(&o.dir, "dir", ".", "directory for the data of all servers, on the disk to be measured")
 	fs.StringVar(&o.json, "json", "", "write all measurements to this JSON file")
@@ -142,17 +147,19 @@ func (o *options) checkNumbers(seconds float64) error {
 func (o *options) convert(raw rawOptions) error {
 	if o.quick {
 		raw.seconds, o.rounds = 0.5, 1
+		o.sustain, o.noCollection = 2*time.Second, true
 	}
 	o.measure = time.Duration(raw.seconds * float64(time.Second))
 	if raw.parts == "all" {
 		raw.parts = strings.Join(allParts, ",")
 	}
-	var errs [6]error
+	var errs [7]error
 	o.parts, errs[0] = parseList("--parts", raw.parts, oneOf(allParts))
 	o.systems, errs[1] = parseList("--systems", raw.systems, oneOf(allSystems))
 	o.nodes, errs[2] = parseList("--nodes", raw.nodes, parseNodes)
 	o.scaleNodes, errs[3] = parseList("--scale-nodes", raw.scaleNodes, parseNodes)
 	o.roundTrips, errs[4] = parseList("--round-trips", raw.roundTrips, parseRoundTrip)
+	o.baselineParts, errs[6] = parseList("--baseline-parts", raw.baselineParts, oneOf(allParts))
 	if raw.workloads != "" {
 		if o.workloads, errs[5] = regexp.Compile(raw.workloads); errs[5] != nil {
 			errs[5] = fmt.Errorf("--workloads: %w", errs[5])

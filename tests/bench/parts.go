@@ -25,27 +25,42 @@ type group struct {
 	setup     report.Setup
 	systems   []string
 	workloads []workload.Workload
-	// sustain is the duration of a final run of the first workload on the first system, or 0.
-	sustain time.Duration
 }
 
-// allParts are the parts in the order in which they run.
-var allParts = []string{report.Compare, report.Scale, report.Delay, report.Keys, report.Large, report.Sustained}
+var (
+	allParts = []string{report.Compare, report.Scale, report.Delay, report.Keys, report.Sustained}
+	// defaultParts fit between the two passes of the part "sustained" on two cores.
+	defaultParts = []string{report.Compare, report.Scale, report.Delay, report.Sustained}
+)
 
-// compareWorkloads are the workloads of the part "compare" unless --workloads selects others.
-var compareWorkloads = []string{workload.IDSet, workload.IDSetOne, workload.IDSetPiped, workload.IDGet, workload.IDLock,
-	workload.IDSequence, workload.IDOneSlot}
+// The workloads of the part "compare" unless --workloads selects others. One node is compared with
+// Redis, and a cluster with etcd.
+var (
+	nodeWorkloads = []string{workload.IDSet, workload.IDSetOne, workload.IDSetPiped, workload.IDSetExpiring, workload.IDGet,
+		workload.IDGetExpiring, workload.IDLock, workload.IDLimiter, workload.IDQueue, workload.IDStream, workload.IDScan}
+	clusterWorkloads = []string{workload.IDSet, workload.IDSetOne, workload.IDSetPiped, workload.IDGet, workload.IDGetExpiring,
+		workload.IDLock, workload.IDSequence, workload.IDOneSlot, workload.IDLimiter}
+)
+
+// sustained reports whether the stage belongs to the part "sustained". It then has one system and no
+// rounds.
+func (s stage) sustained() bool { return s.groups[0].part == report.Sustained }
 
 // stages returns the stages of the selected parts.
 func (o *options) stages() (stages []stage) {
-	for _, s := range slices.Concat(o.compareStages(), o.scaleStages(), o.delayStages(), o.keysStages(), o.largeStages()) {
+	for _, s := range slices.Concat(o.sustainedStages(), o.compareStages(), o.scaleStages(), o.delayStages(), o.keysStages()) {
+		for i := range s.groups {
+			if g := &s.groups[i]; !slices.Contains(o.baselineParts, g.part) {
+				g.systems = slices.DeleteFunc(g.systems, func(name string) bool { return system.Program(name) == system.Baseline })
+			}
+		}
 		s.groups = slices.DeleteFunc(s.groups, func(g group) bool {
 			return !slices.Contains(o.parts, g.part) || len(g.systems) == 0 || len(g.workloads) == 0
 		})
 		if o.rounds > 0 && s.rounds > 0 {
 			s.rounds = o.rounds
 		}
-		if o.measure > 0 {
+		if o.measure > 0 && s.rounds > 0 {
 			s.measure = o.measure
 		}
 		if len(s.groups) > 0 {
@@ -57,13 +72,16 @@ func (o *options) stages() (stages []stage) {
 
 // compareStages compares the systems at each cluster size.
 func (o *options) compareStages() (stages []stage) {
-	ids := compareWorkloads
-	if o.workloads != nil {
-		ids = workload.IDs()
-	}
 	for _, nodes := range o.nodes {
+		ids := clusterWorkloads
+		switch {
+		case o.workloads != nil:
+			ids = workload.IDs()
+		case nodes == 1:
+			ids = nodeWorkloads
+		}
 		g := group{part: report.Compare, setup: smallSetup(nodes, 1), systems: o.systemsOf(nodes), workloads: o.selected(o.clients, ids...)}
-		stages = append(stages, stage{groups: []group{g}, rounds: 7, measure: time.Second, idle: !o.noIdle})
+		stages = append(stages, stage{groups: []group{g}, rounds: 5, measure: time.Second, idle: !o.noIdle && nodes == 1})
 	}
 	return stages
 }
@@ -72,10 +90,13 @@ func (o *options) compareStages() (stages []stage) {
 // its own stage, because the idle nodes of the other would take a good part of a small machine.
 func (o *options) scaleStages() (stages []stage) {
 	for _, name := range o.included(system.Kahuna, system.Baseline) {
-		s := stage{rounds: 7, measure: 1500 * time.Millisecond}
-		for _, nodes := range o.scaleNodes {
-			s.groups = append(s.groups, group{part: report.Scale, setup: smallSetup(nodes, nodes), systems: []string{name},
-				workloads: o.selected(o.clients*nodes, workload.IDSet, workload.IDGet)})
+		s := stage{rounds: 3, measure: 1500 * time.Millisecond}
+		for i, nodes := range o.scaleNodes {
+			workloads := o.selected(o.clients*nodes, workload.IDSet, workload.IDGet)
+			if i == 0 { // Each pipeline spans the partitions.
+				workloads = append(workloads, o.selected(o.clients, workload.IDSetPiped)...)
+			}
+			s.groups = append(s.groups, group{part: report.Scale, setup: smallSetup(nodes, nodes), systems: []string{name}, workloads: workloads})
 		}
 		stages = append(stages, s)
 	}
@@ -90,7 +111,7 @@ func (o *options) delayStages() (stages []stage) {
 		one.RoundTrip, two.RoundTrip = roundTrip, roundTrip
 		stages = append(stages, stage{rounds: 1, measure: 1500 * time.Millisecond, groups: []group{
 			{part: report.Delay, setup: one, systems: o.included(system.KahunaLeader, system.BaselineLeader, system.EtcdLeader),
-				workloads: o.selected(o.clients, workload.IDSet, workload.IDSetOne, workload.IDGet, workload.IDLock)},
+				workloads: o.selected(o.clients, workload.IDSet, workload.IDGet, workload.IDGetExpiring, workload.IDLock, workload.IDLimiter)},
 			{part: report.Delay, setup: two, systems: o.included(system.Kahuna, system.Baseline, system.Etcd),
 				workloads: o.selected(o.clients, workload.IDTwoSlots)},
 		}})
@@ -109,20 +130,14 @@ func (o *options) keysStages() []stage {
 	return []stage{s}
 }
 
-// largeStages measures pipelined writes to many keys. The sustained run follows on the same
-// cluster, which saves loading the keys again.
-func (o *options) largeStages() []stage {
-	g := group{part: report.Large, setup: report.Setup{Nodes: 3, Partitions: 1, Keys: o.largeKeys},
-		systems: o.included(system.KahunaLeader, system.BaselineLeader), workloads: o.selected(o.clients, workload.IDSetPiped)}
-	s := stage{rounds: 7, measure: 3 * time.Second}
-	if slices.Contains(o.parts, report.Sustained) {
-		g.sustain = o.sustain
+// sustainedStages measures pipelined writes to many keys, with a cluster for each build.
+func (o *options) sustainedStages() (stages []stage) {
+	for _, name := range o.included(system.KahunaLeader, system.BaselineLeader) {
+		g := group{part: report.Sustained, setup: report.Setup{Nodes: 3, Partitions: 1, Keys: o.largeKeys},
+			systems: []string{name}, workloads: o.selected(o.clients, workload.IDSetPiped)}
+		stages = append(stages, stage{groups: []group{g}, measure: o.sustain})
 	}
-	if !slices.Contains(o.parts, report.Large) {
-		g.part, g.systems, s.rounds = report.Sustained, o.included(system.KahunaLeader), 0
-	}
-	s.groups = []group{g}
-	return []stage{s}
+	return stages
 }
 
 func smallSetup(nodes, partitions int) report.Setup {
@@ -144,11 +159,15 @@ func (o *options) included(names ...string) []string {
 }
 
 // systemsOf returns the systems to compare at a cluster size. Redis replication is not comparable
-// with consensus, and the clients of a single node are always at the leader.
+// with consensus, and the clients of a single node are always at the leader. etcd runs as one node
+// only if that is the only size.
 func (o *options) systemsOf(nodes int) (names []string) {
 	for _, name := range o.systems {
 		if nodes == 1 && system.AtLeader(name) {
 			name = system.Servers(name)
+		}
+		if nodes == 1 && len(o.nodes) > 1 && system.Program(name) == system.Etcd {
+			continue
 		}
 		if (nodes == 1 || name != system.Redis) && !slices.Contains(names, name) {
 			names = append(names, name)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kahuna/tests/bench/system"
 )
@@ -25,9 +26,6 @@ func describeStages(t *testing.T, flags string) (lines []string) {
 			for _, w := range g.workloads {
 				line += fmt.Sprintf(" %s/%d", w.ID, w.Clients)
 			}
-			if g.sustain > 0 {
-				line += fmt.Sprint(" for ", g.sustain)
-			}
 		}
 		lines = append(lines, line)
 	}
@@ -36,24 +34,25 @@ func describeStages(t *testing.T, flags string) (lines []string) {
 
 func TestStages(t *testing.T) {
 	for flags, want := range map[string][]string{
-		"--baseline old --workloads ^get$": {
-			"7x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline redis etcd] get/50",
-			"7x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna-leader baseline-leader etcd-leader] get/50"},
+		"--baseline old --parts compare --workloads ^get$": {
+			"5x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline redis] get/50",
+			"5x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna-leader baseline-leader etcd-leader] get/50"},
 		"--baseline old --parts scale --workloads set --seconds 1 --rounds 2": {
-			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [kahuna] set/150; 9 nodes, 9 partitions, 10,000 keys: [kahuna] set/450",
-			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [baseline] set/150; 9 nodes, 9 partitions, 10,000 keys: [baseline] set/450"},
-		"--parts delay --systems kahuna --round-trips 5ms --workloads c1|txn": {
-			"1x1.5s; 3 nodes, 1 partition, 10,000 keys, 5 ms round trip: [kahuna-leader] set-c1/1" +
+			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [kahuna] set/150 set-p16/50; 9 nodes, 9 partitions, 10,000 keys: [kahuna] set/450",
+			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [baseline] set/150 set-p16/50; 9 nodes, 9 partitions, 10,000 keys: [baseline] set/450"},
+		"--parts delay --systems kahuna --round-trips 5ms --workloads limiter|txn": {
+			"1x1.5s; 3 nodes, 1 partition, 10,000 keys, 5 ms round trip: [kahuna-leader] limiter/50" +
 				"; 3 nodes, 2 partitions, 10,000 keys, 5 ms round trip: [kahuna] txn-2slots/50"},
 		"--baseline old --parts keys --many-keys 20000": {
 			"3x1.5s; 1 node, 1 partition at the start, 10,000 keys: [kahuna] get/50 scan/50" +
 				"; 1 node, 1 partition at the start, 20,000 keys: [kahuna] get/50 scan/50"},
-		"--baseline old --parts large": {
-			"7x3s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader baseline-leader] set-p16/50"},
-		"--baseline old --parts sustained,large": {
-			"7x3s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader baseline-leader] set-p16/50 for 5m0s"},
-		"--baseline old --parts sustained --rounds 2 --sustain 20s --large-keys 5": {
-			"0x3s; 3 nodes, 1 partition, 5 keys: [kahuna-leader] set-p16/50 for 20s"},
+		"--baseline old --parts sustained --rounds 2 --seconds 1 --sustain 20s --large-keys 5": {
+			"0x20s; 3 nodes, 1 partition, 5 keys: [kahuna-leader] set-p16/50",
+			"0x20s; 3 nodes, 1 partition, 5 keys: [baseline-leader] set-p16/50"},
+		"--baseline old --baseline-parts sustained --parts compare,sustained --nodes 1 --workloads ^set-p16$": {
+			"0x1m0s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader] set-p16/50",
+			"0x1m0s; 3 nodes, 1 partition, 1,000,000 keys: [baseline-leader] set-p16/50",
+			"5x1s; 1 node, 1 partition, 10,000 keys: [kahuna redis etcd] set-p16/50"},
 	} {
 		if got := describeStages(t, flags); !slices.Equal(got, want) {
 			t.Errorf("%s:\ngot  %q\nwant %q", flags, got, want)
@@ -61,6 +60,18 @@ func TestStages(t *testing.T) {
 	}
 	if got := describeStages(t, "--baseline old --parts all"); len(got) != 8 {
 		t.Errorf("all parts have %d stages, want 8: %q", len(got), got)
+	}
+}
+
+// The second pass begins when the collection of the first one does, however long the other parts took.
+func TestPlanCollection(t *testing.T) {
+	first := time.Unix(0, 0)
+	for _, elapsed := range []time.Duration{time.Minute, 9 * time.Minute, 10 * time.Minute, time.Hour} {
+		now := first.Add(elapsed)
+		start, retention := planCollection(first, now)
+		if retention < retentionMin || start.Sub(now) < retentionDelay || start.Sub(first) != retention+collectionLag {
+			t.Errorf("after %v: the pass starts at %v with a retention of %v", elapsed, start.Sub(first), retention)
+		}
 	}
 }
 

@@ -28,6 +28,8 @@ type stageRun struct {
 	targets []*target
 	// idleShare is the share of one core that all servers use before the first cell.
 	idleShare float64
+	// busy is set if the latest load may have left background work, which only Kahuna has much of.
+	busy bool
 }
 
 // serversKey identifies the servers that several targets of a stage may share.
@@ -49,17 +51,28 @@ type target struct {
 
 // runStage returns a report for each group of the stage. It stops the stage's servers.
 func (b *bench) runStage(ctx context.Context, s stage) (reports []*report.Report, err error) {
-	r := &stageRun{bench: b, stage: s, running: map[serversKey]*system.Instance{}}
-	defer func() { err = errors.Join(err, r.stop(nil)) }()
-	for i := range s.groups {
-		reports = append(reports, r.start(ctx, &s.groups[i]))
+	r := b.newStageRun(s)
+	defer func() { err = errors.Join(err, r.stop()) }()
+	reports = r.setUp(ctx)
+	r.runRounds(ctx)
+	r.measureEnd()
+	return reports, ctx.Err()
+}
+
+func (b *bench) newStageRun(s stage) *stageRun {
+	return &stageRun{bench: b, stage: s, running: map[serversKey]*system.Instance{}}
+}
+
+// setUp starts the servers and loads their keys. It returns an empty report for each group.
+func (r *stageRun) setUp(ctx context.Context) (reports []*report.Report) {
+	for i := range r.groups {
+		reports = append(reports, r.start(ctx, &r.groups[i]))
 	}
 	r.settle(ctx)
 	r.measureIdle(ctx)
 	r.prepare(ctx)
-	r.runRounds(ctx)
-	r.measureEnd()
-	return reports, errors.Join(r.sustain(ctx), ctx.Err())
+	r.busy = true
+	return reports
 }
 
 // start starts the installed systems one at a time, so that their start-up times are comparable.
@@ -152,24 +165,17 @@ func (r *stageRun) settle(ctx context.Context) {
 	}
 }
 
-// stop stops all systems except that of keep, which may be nil, even if one fails to stop.
-func (r *stageRun) stop(keep *target) error {
-	var left []*target
+// stop stops all systems, even if one fails to stop. It may be called again.
+func (r *stageRun) stop() error {
 	for _, t := range r.targets {
-		if t == keep {
-			left = append(left, t)
-		} else {
-			_ = t.driver.Close() // its connections end with the server anyway
-		}
+		_ = t.driver.Close() // its connections end with the server anyway
 	}
-	r.targets = left
+	r.targets = nil
 	var errs []error
-	for key, inst := range r.running {
-		if keep == nil || inst != keep.inst {
-			errs = append(errs, inst.Stop())
-			delete(r.running, key)
-		}
+	for _, inst := range r.running {
+		errs = append(errs, inst.Stop())
 	}
+	clear(r.running)
 	return errors.Join(errs...)
 }
 

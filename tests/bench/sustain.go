@@ -2,36 +2,98 @@ package main
 
 import (
 	"context"
-	"slices"
+	"fmt"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/tests/bench/load"
 	"kahuna/tests/bench/report"
 )
 
-// sustainWarmup lets the clients connect and fill their pipelines before the first second.
-const sustainWarmup = time.Second
+// A cluster collects a version no sooner than ten minutes after its replacement. The part "sustained"
+// therefore runs its load twice: before all other parts, and after them with a retention equal to the
+// time in between. During the second pass the cluster collects what the first one has replaced, at
+// the rate at which it was written.
 
-// sustain performs the stage's sustained run, if it has one. It stops the other systems first, so
-// that their compactions do not cause a slow second.
-func (r *stageRun) sustain(ctx context.Context) error {
-	at := slices.IndexFunc(r.targets, func(t *target) bool { return t.group.sustain > 0 && t.found.Name == t.group.systems[0] })
-	if at < 0 || r.targets[at].lost || ctx.Err() != nil {
+const (
+	// sustainWarmup lets the clients connect and fill their pipelines before the first second.
+	sustainWarmup = time.Second
+	// retentionMin is the least value of history-retention-ms.
+	retentionMin = 10 * time.Minute
+	// retentionDelay is how long a cluster may take to act on a lower retention.
+	retentionDelay = 62 * time.Second
+	// collectionLag is the mean time from the end of a version's retention to its collection.
+	collectionLag = 15 * time.Second
+)
+
+// sustainedRun is the cluster of a sustained stage between its two passes.
+type sustainedRun struct {
+	*stageRun
+	report *report.Report
+	began  time.Time // of the first pass
+}
+
+// beginSustained starts the stage's cluster and runs the first pass. The caller must stop the run.
+func (b *bench) beginSustained(ctx context.Context, s stage) *sustainedRun {
+	r := &sustainedRun{stageRun: b.newStageRun(s)}
+	r.report = r.setUp(ctx)[0]
+	if t := r.target(ctx); t != nil {
+		r.rest(ctx)
+		r.began = time.Now()
+		r.report.Sustained = r.pass(ctx, t, "sustained")
+		r.rest(ctx)
+	}
+	return r
+}
+
+// target returns the system of the run, or nil if it cannot run another pass.
+func (r *sustainedRun) target(ctx context.Context) *target {
+	if len(r.targets) == 0 || r.targets[0].lost || ctx.Err() != nil {
 		return nil
 	}
-	t := r.targets[at]
-	if err := r.stop(t); err != nil {
-		return err
+	return r.targets[0]
+}
+
+// planCollection returns the start of the second pass and the retention that it needs.
+func planCollection(firstPass, now time.Time) (start time.Time, retention time.Duration) {
+	retention = max(retentionMin, now.Add(retentionDelay).Sub(firstPass)-collectionLag)
+	return firstPass.Add(retention + collectionLag), retention
+}
+
+// collect runs the second pass.
+func (r *sustainedRun) collect(ctx context.Context) {
+	t := r.target(ctx)
+	if t == nil || r.options.noCollection {
+		return
 	}
-	r.rest(ctx)
+	start, retention := planCollection(r.began, time.Now())
+	if err := t.inst.SetRetention(retention); err != nil {
+		r.lose(t, fmt.Errorf("set the history retention to %v: %w", retention, err))
+		return
+	}
+	r.say("collecting: waiting %v for the history of %s to age", time.Until(start).Round(time.Second), t.found.Name)
+	if !clock.Pause(ctx, time.Until(start)) {
+		return
+	}
+	age, err := t.inst.SafePointAge(ctx)
+	if err == nil && age > retention+collectionLag {
+		err = fmt.Errorf("the safe point is %v old with a retention of %v", age, retention)
+	}
+	if err != nil {
+		r.lose(t, fmt.Errorf("check that collection has begun: %w", err))
+		return
+	}
+	r.report.Collecting = r.pass(ctx, t, "collecting")
+}
+
+func (r *sustainedRun) pass(ctx context.Context, t *target, label string) *report.Cell {
 	cell := report.NewCell(t.found.Name, t.group.workloads[0])
-	r.say("sustained: %s on %s for %v", cell.Title, cell.System, t.group.sustain)
-	plan := load.Plan{Warmup: sustainWarmup, Measure: t.group.sustain, Grace: grace, Rate: r.options.rate, Interval: time.Second}
-	round := cell.Add(r.measureCell(ctx, job{t, cell}, plan, report.Sustained))
-	t.report.Sustained = cell
-	r.say("sustained: %s", round.Line())
+	r.say("%s: %s on %s for %v", label, cell.Title, cell.System, r.measure)
+	plan := load.Plan{Warmup: sustainWarmup, Measure: r.measure, Grace: grace, Rate: r.options.rate, Interval: time.Second}
+	round := cell.Add(r.measureCell(ctx, job{t, cell}, plan, label))
+	r.say("%s: %s", label, round.Line())
 	if err := t.inst.Exited(); err != nil {
 		r.lose(t, err)
 	}
-	return nil
+	return cell
 }

@@ -26,10 +26,9 @@ const (
 // colors are those of the programs. They differ in lightness, so that they remain distinct without
 // color vision.
 var colors = map[string]color.Color{
-	system.Kahuna:   color.RGBA{R: 0x00, G: 0x5a, B: 0x9c, A: 0xff},
-	system.Baseline: color.RGBA{R: 0x9e, G: 0xca, B: 0xe8, A: 0xff},
-	system.Redis:    color.RGBA{R: 0xd5, G: 0x5e, B: 0x00, A: 0xff},
-	system.Etcd:     color.RGBA{R: 0x99, G: 0x99, B: 0x99, A: 0xff},
+	system.Kahuna: color.RGBA{R: 0x00, G: 0x5a, B: 0x9c, A: 0xff},
+	system.Redis:  color.RGBA{R: 0xd5, G: 0x5e, B: 0x00, A: 0xff},
+	system.Etcd:   color.RGBA{R: 0x99, G: 0x99, B: 0x99, A: 0xff},
 }
 
 // figure is one file, with its panels side by side.

@@ -12,14 +12,18 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-// sustainedFigure shows the rate of every second, its mean, and half of the mean.
+// sustainedFigure shows the rate of every second, its mean, and half of the mean. It prefers the pass
+// with collection.
 func sustainedFigure(r *report.Run) (figure, error) {
 	f := figure{name: "sustained", height: 3.2 * vg.Inch}
 	one := r.Sustained()
 	if one == nil || !one.Sustained.OK() {
 		return f, nil
 	}
-	series := one.Sustained.Rounds[0].Series
+	title, series := "SET in pipelines of 16: ", one.Sustained.Rounds[0].Series
+	if one.Collecting.OK() {
+		title, series = "SET in pipelines of 16, with collection: ", one.Collecting.Rounds[0].Series
+	}
 	points := make(plotter.XYs, len(series))
 	for i, n := range series {
 		points[i] = plotter.XY{X: float64(i + 1), Y: float64(n) / 1000}
@@ -29,7 +33,7 @@ func sustainedFigure(r *report.Run) (figure, error) {
 		return f, err
 	}
 	line.Color, line.Width = colors[system.Kahuna], 1.2
-	p := newPanel("SET in pipelines of 16: "+one.Setup.String(), "seconds")
+	p := newPanel(title+one.Setup.String(), "seconds")
 	p.Y.Label.Text = "thousand operations per second"
 	p.Add(line)
 	mean := report.Summarize(series).Mean / 1000

@@ -139,11 +139,13 @@ type Machine struct {
 type Report struct {
 	Part string `json:"part"`
 	Setup
-	Rounds    int       `json:"rounds"`
-	SecondsS  float64   `json:"seconds_per_cell"`
-	Systems   []*System `json:"systems"`
-	Cells     []*Cell   `json:"cells"`
-	Sustained *Cell     `json:"sustained,omitempty"` // has one round, with a series
+	Rounds   int       `json:"rounds"`
+	SecondsS float64   `json:"seconds_per_cell"`
+	Systems  []*System `json:"systems"`
+	Cells    []*Cell   `json:"cells"`
+	// The passes of a sustained run, before and during collection. Each has one round, with a series.
+	Sustained  *Cell `json:"sustained,omitempty"`
+	Collecting *Cell `json:"collecting,omitempty"`
 }
 
 // Cell finds a cell; nil when it was not run.
@@ -175,10 +177,8 @@ func (r *Report) Median(system, id string, what Metric) float64 {
 
 func (r *Report) ops(system, id string) float64 { return r.Median(system, id, OpsPerSecond) }
 
-// allCells returns the cells and the sustained run.
+// allCells returns the cells and the passes of a sustained run.
 func (r *Report) allCells() []*Cell {
-	if r.Sustained == nil {
-		return r.Cells
-	}
-	return append(slices.Clone(r.Cells), r.Sustained)
+	all := append(slices.Clone(r.Cells), r.Sustained, r.Collecting)
+	return slices.DeleteFunc(all, func(c *Cell) bool { return c == nil })
 }

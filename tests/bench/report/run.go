@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kahuna/tests/bench/floor"
+	"kahuna/tests/bench/system"
 )
 
 // The parts of a run, as named in --parts.
@@ -13,7 +14,6 @@ const (
 	Scale     = "scale"
 	Delay     = "delay"
 	Keys      = "keys"
-	Large     = "large"
 	Sustained = "sustained"
 )
 
@@ -76,10 +76,12 @@ func (r *Run) Part(part string) (reports []*Report) {
 	return reports
 }
 
-// Sustained returns the report that has a sustained run, or nil.
-func (r *Run) Sustained() *Report {
+// Sustained returns the report of Kahuna's sustained run, or nil.
+func (r *Run) Sustained() *Report { return r.sustained(system.Kahuna) }
+
+func (r *Run) sustained(program string) *Report {
 	for _, one := range r.Reports {
-		if one.Sustained != nil {
+		if one.Sustained != nil && system.Program(one.Sustained.System) == program {
 			return one
 		}
 	}

@@ -9,16 +9,14 @@ import (
 )
 
 // partTitles are the headings of the parts that have a table of cells, in order.
-var partTitles = [][2]string{{Compare, "Comparison"}, {Large, "Pipelined writes to many keys"}, {Scale, "Scale-out"},
-	{Keys, "Reads of many keys"}, {Delay, "Delay between nodes"}}
+var partTitles = [][2]string{{Compare, "One and three nodes"}, {Scale, "Scale-out"}, {Keys, "Many keys"}, {Delay, "Delay between nodes"}}
 
-// programs are the columns of a summary table, in order.
-var programs = []string{system.Kahuna, system.Baseline, system.Redis, system.Etcd}
+// programs are the columns of a summary table, in order. A baseline appears only in the details.
+var programs = []string{system.Kahuna, system.Redis, system.Etcd}
 
 // ProgramTitle returns the name of a system's program for tables and plots.
 func ProgramTitle(name string) string {
-	return map[string]string{system.Kahuna: "Kahuna", system.Baseline: "Baseline", system.Redis: "Redis",
-		system.Etcd: "etcd"}[system.Program(name)]
+	return map[string]string{system.Kahuna: "Kahuna", system.Redis: "Redis", system.Etcd: "etcd"}[system.Program(name)]
 }
 
 // Row holds the cells of one workload whose systems have their clients set up the same way.
@@ -32,6 +30,9 @@ func Rows(reports ...*Report) (rows []Row) {
 	for _, r := range reports {
 		index := map[[2]string]int{}
 		for _, c := range r.Cells {
+			if system.Program(c.System) == system.Baseline {
+				continue
+			}
 			key := [2]string{c.ID, system.Counterpart(c.System, "")}
 			if _, ok := index[key]; !ok {
 				index[key], rows = len(rows), append(rows, Row{Setup: r.Setup})
@@ -94,12 +95,13 @@ func (r Row) partitions() string {
 // writeSummary writes the tables for the documentation.
 func (r *Run) writeSummary(b *strings.Builder) {
 	b.WriteString("Each system's column has operations per second and, in brackets, the CPU time of all its servers per\n" +
-		"operation in microseconds. The latencies are Kahuna's.\n\n")
+		"operation in microseconds. The disk bytes and latencies are Kahuna's.\n\n")
 	for _, part := range partTitles {
 		reports := r.Part(part[0])
 		if rows := Rows(reports...); len(rows) > 0 {
 			fmt.Fprintf(b, "### %s\n\nMedian of %s of %g s.\n\n", part[1], count(reports[0].Rounds, "round"), reports[0].SecondsS)
 			writeRows(b, part[0], rows)
+			writeIdle(b, reports[0].System(system.Kahuna))
 		}
 	}
 	if one := r.Sustained(); one != nil && one.Sustained.OK() {
@@ -110,7 +112,7 @@ func (r *Run) writeSummary(b *strings.Builder) {
 // varied returns the title and the value of the setting that a part varies.
 func varied(part string, s Setup) (title, value string) {
 	switch part {
-	case Keys, Large:
+	case Keys:
 		return "Keys", thousands(int64(s.Keys))
 	case Delay:
 		return "Round trip", s.roundTrip()
@@ -125,19 +127,19 @@ func writeRows(b *strings.Builder, part string, rows []Row) {
 	for _, program := range columns {
 		header = append(header, ProgramTitle(program))
 	}
-	row(b, append(header, "Median ms", "p99 ms")...)
-	row(b, append([]string{"--:", "--:", "---", "---"}, slices.Repeat([]string{"--:"}, len(columns)+2)...)...)
+	row(b, append(header, "Disk bytes", "Median ms", "p99 ms")...)
+	row(b, append([]string{"--:", "--:", "---", "---"}, slices.Repeat([]string{"--:"}, len(columns)+3)...)...)
 	for _, r := range rows {
 		_, value := varied(part, r.Setup)
 		line := []string{value, r.partitions(), "`" + r.Cells[0].ID + "`", r.clients()}
 		for _, program := range columns {
 			line = append(line, r.Cell(program).rateAndCPU())
 		}
-		p50, p99 := "", ""
+		disk, p50, p99 := "", "", ""
 		if c := r.Cell(system.Kahuna); c.OK() {
-			p50, p99 = c.show(P50Ms), c.show(P99Ms)
+			disk, p50, p99 = c.diskBytes(), c.show(P50Ms), c.show(P99Ms)
 		}
-		row(b, append(line, p50, p99)...)
+		row(b, append(line, disk, p50, p99)...)
 	}
 	b.WriteByte('\n')
 }
@@ -152,13 +154,35 @@ func (c *Cell) rateAndCPU() string {
 	return fmt.Sprintf("%s (%s)", c.show(OpsPerSecond), c.show(ServerCPU))
 }
 
+// diskBytes returns the bytes that an operation has written, as a whole number.
+func (c *Cell) diskBytes() string {
+	v, ok := c.Median[WrittenBytes]
+	if !ok {
+		return "-"
+	}
+	return thousands(int64(v + 0.5))
+}
+
+func writeIdle(b *strings.Builder, s *System) {
+	if s != nil && s.IdleKnown {
+		fmt.Fprintf(b, "An idle node uses %.0f MiB of memory and %.1f%% of a core.\n\n", s.IdleRSSMiB, s.IdleCPUPercent)
+	}
+}
+
 func writeSustained(b *strings.Builder, r *Report) {
 	c := r.Sustained
-	s, line := Summarize(c.Rounds[0].Series), Row{Setup: r.Setup, Cells: []*Cell{c}}
-	fmt.Fprintf(b, "### Sustained writes\n\n`%s` for %d s: %s; clients: %s.\n\n", c.ID, s.Seconds, r.Setup, line.clients())
-	row(b, "Mean", "Slowest second", "Ratio", "Seconds below half the mean", "Server CPU us", "Median ms", "p99 ms", "Max ms")
-	row(b, slices.Repeat([]string{"--:"}, 8)...)
-	row(b, number(s.Mean), fmt.Sprintf("%s (at %d s)", thousands(int64(s.Slowest)), s.SlowestAt), fmt.Sprintf("%.2f", s.Slowest/s.Mean),
-		fmt.Sprint(s.BelowHalf), c.show(ServerCPU), c.show(P50Ms), c.show(P99Ms), c.show(MaxMs))
+	line := Row{Setup: r.Setup, Cells: []*Cell{c}}
+	fmt.Fprintf(b, "### Sustained writes\n\n`%s` for %d s: %s; clients: %s.\n\n", c.ID, len(c.Rounds[0].Series), r.Setup, line.clients())
+	row(b, "Old versions", "Kahuna", "Disk bytes", "Slowest second", "Median ms", "p99 ms", "Max ms")
+	row(b, append([]string{"---"}, slices.Repeat([]string{"--:"}, 6)...)...)
+	writePass(b, "accumulate", r.Sustained)
+	writePass(b, "are collected", r.Collecting)
 	b.WriteByte('\n')
+}
+
+func writePass(b *strings.Builder, title string, c *Cell) {
+	if c.OK() {
+		slowest := thousands(int64(Summarize(c.Rounds[0].Series).Slowest))
+		row(b, title, c.rateAndCPU(), c.diskBytes(), slowest, c.show(P50Ms), c.show(P99Ms), c.show(MaxMs))
+	}
 }

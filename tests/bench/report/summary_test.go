@@ -30,14 +30,19 @@ func TestSummary(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"| Nodes | Partitions | Workload | Clients | Kahuna | Baseline | Redis | etcd | Median ms | p99 ms |\n",
-		"| 1 |  | `set` | 50 | 850 (16.2) |  | 1,000 (16.2) |  | 0.500 | 1.25 |\n",
-		"| 3 |  | `set` | 50 at the leader | 1,400 (16.2) | 1,000 (16.2) |  |  | 0.500 | 1.25 |\n",
-		"| 3 |  | `set` | 50 spread | 1,000 (16.2) |  |  |  | 0.500 | 1.25 |\n",
-		"| 9 | 9 | `set` | 50 spread | 1.00 (140) | 7.00 (16.2) | 0.500 | 1.25 |\n", // two stages in one row
-		"| 10,000,000 | 3 to 4 | `get` | 50 | 50.0 (16.2) | 0.500 | 1.25 |\n",
-		"| 20 ms |  | `set-c1` | 1 at the leader | 48.0 (16.2) |  |  |\n",
-		"| 100 | 50 (at 2 s) | 0.50 | 0 | 16.2 |",
+		"| Nodes | Partitions | Workload | Clients | Kahuna | Redis | etcd | Disk bytes | Median ms | p99 ms |\n",
+		"| 1 |  | `set` | 50 | 850 (16.2) | 1,000 (16.2) |  | - | 0.500 | 1.25 |\n",
+		"| 3 |  | `set` | 50 at the leader | 1,400 (16.2) |  |  | - | 0.500 | 1.25 |\n",
+		"| 3 |  | `set` | 50 spread | 1,000 (16.2) |  |  | - | 0.500 | 1.25 |\n",
+		"An idle node uses 150 MiB of memory and 3.0% of a core.\n",
+		"| 9 |  | `set` | 50 spread | 1.00 (140) | - | 0.500 | 1.25 |\n",
+		"| 10,000,000 | 3 to 4 | `get` | 50 | 50.0 (16.2) | - | 0.500 | 1.25 |\n",
+		"| 20 ms |  | `set-c1` | 1 at the leader | 48.0 (16.2) |  |  |  |\n",
+		"| accumulate | 100 (16.2) | 1,200 | 50 |",
+		"| are collected | 80.0 (16.2) | 1,500 | 50 |",
+		"| `set` | 1.40 | 1.00 | - | 1.00 |\n",
+		"| `set` | 0.143 | 8.64 | - | 1.00 |\n", // from two stages
+		"| collecting | 2.00 | 1.00 | 0.250 | 1.00 |\n",
 		"kahuna, GET c=50, round 2: a split\n",
 	} {
 		if !strings.Contains(b.String(), want) {
@@ -48,7 +53,7 @@ func TestSummary(t *testing.T) {
 }
 
 func TestSummarize(t *testing.T) {
-	want := Summary{Seconds: 5, Mean: 60, Slowest: 0, SlowestAt: 4, BelowHalf: 2}
+	want := Summary{Mean: 60, Slowest: 0}
 	if got := Summarize([]uint64{141, 29, 30, 0, 100}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -65,8 +70,11 @@ func withMedian(c *Cell, m Metric, v float64) *Cell {
 // sampleRun returns a run with every part but the delay.
 func sampleRun() *Run {
 	const k, kl, bl, el, k2 = system.Kahuna, system.KahunaLeader, system.BaselineLeader, system.EtcdLeader, system.KahunaTwo
-	sustained := cell(kl, "set-p16", 100)
-	sustained.Rounds[0].Series = []uint64{125, 50, 125}
+	pass := func(name string, ops, bytes float64) *Cell {
+		c := withMedian(cell(name, "set-p16", ops), WrittenBytes, bytes)
+		c.Rounds[0].Series = []uint64{125, 50, 125}
+		return c
+	}
 	scale := func(nodes int, cpu float64) *Report {
 		return &Report{Part: Scale, Setup: Setup{Nodes: nodes},
 			Cells: []*Cell{withMedian(cell(k, "set", 1), ServerCPU, cpu), withMedian(cell(k, "get", 1), ServerCPU, cpu)}}
@@ -84,10 +92,10 @@ func sampleRun() *Run {
 			cell(k, "get", 1000), cell(k, "snapshot", 770), cell(k, "set", 1000), cell(k, "set-scan", 800),
 			cell(system.Etcd, "txn-2slots", 100), cell(k2, "set", 1), cell(k2, "set-c1", 1),
 			withMedian(cell(k2, "txn-2slots", 100), P50Ms, 1.25), withMedian(cell(k2, "txn-2slots-c1", 1), P50Ms, 1.25)}},
-		{Part: Large, Setup: Setup{Nodes: 3, Keys: 1_000_000}, Sustained: sustained,
-			Cells: []*Cell{cell(kl, "set-p16", 200), cell(bl, "set-p16", 100)}},
+		{Part: Sustained, Sustained: pass(bl, 50, 3000), Collecting: pass(bl, 40, 6000)},
 		scale(3, 100), scale(9, 140),
 		{Part: Keys, Setup: Setup{Nodes: 1, Keys: 10_000}, Cells: []*Cell{cell(k, "get", 100), cell(k, "scan", 100)}},
 		{Part: Keys, Setup: Setup{Nodes: 1, Keys: 10_000_000}, Cells: []*Cell{cell(k, "get", 50), cell(k, "scan", 50)}},
+		{Part: Sustained, Sustained: pass(kl, 100, 1200), Collecting: pass(kl, 80, 1500)},
 	}}
 }

@@ -18,6 +18,7 @@ func (r *Run) Write(w io.Writer) error {
 	fmt.Fprintf(&b, "## Results\n\n%s, %d CPUs (%s), kernel %s, %s, %s\n\n", m.OS, m.CPUs, m.CPU, m.Kernel, m.Go, m.Began)
 	r.writeSummary(&b)
 	b.WriteString("## Details\n\n")
+	r.writeBaseline(&b)
 	r.writeFloor(&b)
 	for _, one := range r.Reports {
 		fmt.Fprintf(&b, "### %s: %s\n\n", one.Part, one.Setup)
@@ -69,20 +70,19 @@ func (r *Report) writeSystems(b *strings.Builder) {
 
 func (r *Report) writeCells(b *strings.Builder) {
 	row(b, "workload", "system", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "server CPU us/op", "client CPU us/op", "written B/op",
-		"fsyncs/op", "x Redis", "x etcd", "x baseline")
-	row(b, append([]string{"---", "---"}, slices.Repeat([]string{"--:"}, 11)...)...)
-	for _, c := range r.Cells {
+		"fsyncs/op", "x Redis", "x etcd")
+	row(b, append([]string{"---", "---"}, slices.Repeat([]string{"--:"}, 10)...)...)
+	for _, c := range r.allCells() {
+		title := c.Title
+		if c == r.Collecting {
+			title += ", collecting"
+		}
 		if !c.OK() {
-			row(b, append([]string{c.Title, c.System, "FAILED"}, slices.Repeat([]string{"-"}, 10)...)...)
+			row(b, append([]string{title, c.System, "FAILED"}, slices.Repeat([]string{"-"}, 9)...)...)
 			continue
 		}
-		row(b, c.Title, c.System, c.show(OpsPerSecond), c.show(P50Ms), c.show(P99Ms), c.show(P999Ms), c.show(ServerCPU),
-			c.show(ClientCPU), c.show(WrittenBytes), c.show(Syncs), r.ratio(c, system.Redis), r.ratio(c, system.Etcd),
-			r.ratio(c, system.Baseline))
-	}
-	if c := r.Sustained; c.OK() {
-		row(b, c.Title+", sustained", c.System, c.show(OpsPerSecond), c.show(P50Ms), c.show(P99Ms), c.show(P999Ms), c.show(ServerCPU),
-			c.show(ClientCPU), c.show(WrittenBytes), c.show(Syncs), "-", "-", "-")
+		row(b, title, c.System, c.show(OpsPerSecond), c.show(P50Ms), c.show(P99Ms), c.show(P999Ms), c.show(ServerCPU),
+			c.show(ClientCPU), c.show(WrittenBytes), c.show(Syncs), r.ratio(c, system.Redis), r.ratio(c, system.Etcd))
 	}
 	b.WriteByte('\n')
 }

@@ -80,8 +80,14 @@ func (d *etcdDriver) Close() error {
 	return errors.Join(errs...)
 }
 
-// Supports is false for pipelines, which etcd's protocol does not have.
-func (d *etcdDriver) Supports(w Workload) bool { return w.Pipeline == 1 }
+// Supports is false for what etcd lacks: pipelines, scripts, lists, streams and expiry without a lease.
+func (d *etcdDriver) Supports(w Workload) bool {
+	switch w.Kind {
+	case GetExpiring, Limiter, Queue, BlockedPop, Stream:
+		return false
+	}
+	return w.Pipeline == 1
+}
 
 func (d *etcdDriver) Prepare(ctx context.Context) error {
 	rng := newRand(0)

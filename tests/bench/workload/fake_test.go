@@ -19,6 +19,7 @@ type fakeServer struct {
 	revs    map[string]int64
 	numbers map[string]int64
 	scripts map[string]string
+	lists   map[string][]string // a stream is the list of its undelivered values
 	broken  string
 }
 
@@ -29,7 +30,7 @@ type session struct{ queued [][]string }
 func startFake(t *testing.T, broken string) string {
 	t.Helper()
 	f := &fakeServer{values: map[string]string{}, revs: map[string]int64{}, numbers: map[string]int64{},
-		scripts: map[string]string{}, broken: broken}
+		scripts: map[string]string{}, lists: map[string][]string{}, broken: broken}
 	return serve(t, f.handle)
 }
 
@@ -114,8 +115,46 @@ func (f *fakeServer) do(c redcon.Conn, a []string) {
 	case "UNLOCK":
 		c.WriteInt64(f.remove(a[1], a[2]))
 	default:
+		f.doOnList(c, a)
+	}
+}
+
+// doOnList answers the commands of lists and streams. It keeps a pending entry as a value under its ID.
+func (f *fakeServer) doOnList(c redcon.Conn, a []string) {
+	switch a[0] {
+	case "DEL":
+		delete(f.lists, a[1])
+		c.WriteInt(1)
+	case "RPUSH":
+		f.lists[a[1]] = append(f.lists[a[1]], a[2:]...)
+		c.WriteInt(len(f.lists[a[1]]))
+	case "LPOP":
+		c.WriteBulkString(f.pop(a[1]))
+	case "BLPOP":
+		c.WriteAny([]string{a[1], f.pop(a[1])})
+	case "XLEN":
+		c.WriteInt(len(f.lists[a[1]]))
+	case "XGROUP":
+		c.WriteString("OK")
+	case "XADD":
+		f.lists[a[1]] = append(f.lists[a[1]], a[len(a)-1])
+		c.WriteBulkString("0-1")
+	case "XREADGROUP":
+		f.numbers["entry"]++
+		key, id := a[len(a)-2], strconv.FormatInt(f.numbers["entry"], 10)+"-0"
+		f.values[id] = a[2]
+		c.WriteAny([]any{[]any{key, []any{[]any{id, []string{"data", f.pop(key)}}}}})
+	case "XACK":
+		c.WriteInt64(f.remove(a[3], a[2]))
+	default:
 		c.WriteError("ERR unknown command")
 	}
+}
+
+func (f *fakeServer) pop(key string) string {
+	first := f.lists[key][0]
+	f.lists[key] = f.lists[key][1:]
+	return first
 }
 
 // page answers a page of keys with their values and revisions: KRANGE start end LIMIT n, KPREFIX
@@ -147,8 +186,12 @@ func (f *fakeServer) page(c redcon.Conn, a []string) {
 	}
 }
 
-// eval does what the two scripts do.
+// eval does what the three scripts do.
 func (f *fakeServer) eval(a []string) int64 {
+	if strings.Contains(f.scripts[a[1]], "INCR") {
+		f.numbers[a[3]]++
+		return f.numbers[a[3]]
+	}
 	if strings.Contains(f.scripts[a[1]], "DEL") {
 		return f.remove(a[3], a[4])
 	}

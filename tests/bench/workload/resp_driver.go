@@ -53,13 +53,16 @@ func newRESPDriver(c Cluster, dialect dialect) *respDriver {
 	return d
 }
 
-// Supports is false for blocking locks, scans and historical reads if the dialect lacks them.
+// Supports is false for blocking locks, scans and historical reads if the dialect lacks them, and for
+// streams if the server does.
 func (d *respDriver) Supports(w Workload) bool {
 	switch w.Kind {
 	case LockHot:
 		return d.dialect.lockHot(nil, 0) != nil
 	case Snapshot, Scan, SetAndScan:
 		return d.dialect.ordered()
+	case Stream:
+		return d.hasStreams()
 	}
 	return true
 }
@@ -118,6 +121,18 @@ func (d *respDriver) newWorker(c *resp.Conn, w Workload, n int) (load.Worker, er
 		fallthrough
 	case Set:
 		return &setWorker{client: client{Conn: c}, rng: rng, keys: w.keysFor(d.keys), value: valueOf(rng, nil, w.valueBytes()), pipeline: w.Pipeline}, nil
+	case SetExpiring:
+		return &setWorker{client: client{Conn: c}, rng: rng, keys: expiringKeys(n), value: newValue(rng, nil), pipeline: w.Pipeline, options: expiryOption}, nil
+	case GetExpiring:
+		return newExpiringGetWorker(c, rng, n)
+	case Limiter:
+		return newLimiterWorker(c, rng)
+	case Queue:
+		return newQueueWorker(c, rng, n)
+	case BlockedPop:
+		return newBlockedPopWorker(c, rng, n)
+	case Stream:
+		return newStreamWorker(c, rng, n)
 	case Snapshot:
 		return d.dialect.snapshot(c, rng, d.keys)
 	case Scan:

@@ -14,10 +14,21 @@ type client struct {
 	reply resp.Reply
 }
 
+type replyCheck = func(r *resp.Reply) bool
+
 // step is one command and the check of its reply.
 type step struct {
 	command [][]byte
-	right   func(r *resp.Reply) bool
+	right   replyCheck
+	nested  []replyCheck // of the elements of an array, depth first
+}
+
+// accepts checks the part of a reply that is at a position in depth-first order.
+func (s *step) accepts(at int, r *resp.Reply) bool {
+	if at == 0 {
+		return s.right(r)
+	}
+	return at <= len(s.nested) && s.nested[at-1](r)
 }
 
 func command(args ...string) [][]byte {
@@ -42,12 +53,17 @@ func (w *stepWorker) Do(t *load.Tally) error {
 		if err := w.Flush(); err != nil {
 			return err
 		}
-		if err := w.Read(&w.reply); err != nil {
-			return err
-		}
-		if right && !s.right(&w.reply) {
-			right = false
-			t.Wrong("%s answered %s", s.command[0], &w.reply)
+		for unread, at := int64(1), 0; unread > 0; unread, at = unread-1, at+1 {
+			if err := w.Read(&w.reply); err != nil {
+				return err
+			}
+			if w.reply.Kind == resp.Array {
+				unread += w.reply.Int
+			}
+			if right && !s.accepts(at, &w.reply) {
+				right = false
+				t.Wrong("%s answered %s", s.command[0], &w.reply)
+			}
 		}
 	}
 	if right {

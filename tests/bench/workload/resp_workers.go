@@ -23,13 +23,16 @@ type setWorker struct {
 	key      []byte
 	value    []byte
 	pipeline int
+	options  [][]byte // follow the value
+	args     [][]byte
 }
 
 func (w *setWorker) Do(t *load.Tally) error {
 	for range w.pipeline {
 		w.key = w.keys.random(w.key, w.rng)
 		copy(w.value, w.key)
-		w.Append(wordSet, w.key, w.value)
+		w.args = append(append(w.args[:0], wordSet, w.key, w.value), w.options...)
+		w.Append(w.args...)
 	}
 	if err := w.Flush(); err != nil {
 		return err

@@ -24,6 +24,12 @@ const (
 	Snapshot                // read one of Keys keys as of a timestamp that is past
 	Scan                    // read ScanKeys keys in key order
 	SetAndScan              // Set, while the first worker goes through all keys at one timestamp, again and again
+	SetExpiring             // Set that renews the expiry time of a key of the worker
+	GetExpiring             // Get of a key of the worker that has an expiry time
+	Limiter                 // a script that counts a request for one of Keys keys
+	Queue                   // push to a shared list, and pop from it
+	BlockedPop              // wait for the element that all workers share, and put it back
+	Stream                  // add to a shared stream, read in a consumer group, and acknowledge
 )
 
 // Keys is how many keys Set and Get use by default; ValueBytes is the size of every value but where a
@@ -53,19 +59,24 @@ func (w Workload) valueBytes() int {
 
 // IDs of the workloads.
 const (
-	IDSet        = "set"
-	IDSetOne     = "set-c1"
-	IDSetPiped   = "set-p16"
-	IDGet        = "get"
-	IDLock       = "lock"
-	IDSequence   = "seq"
-	IDTwoSlots   = "txn-2slots"
-	IDTwoOne     = "txn-2slots-c1"
-	IDOneSlot    = "txn-1slot"
-	IDLockHot    = "lock-hot"
-	IDScan       = "scan"
-	IDSnapshot   = "snapshot"
-	IDSetAndScan = "set-scan"
+	IDSet         = "set"
+	IDSetOne      = "set-c1"
+	IDSetPiped    = "set-p16"
+	IDGet         = "get"
+	IDLock        = "lock"
+	IDSequence    = "seq"
+	IDTwoSlots    = "txn-2slots"
+	IDTwoOne      = "txn-2slots-c1"
+	IDOneSlot     = "txn-1slot"
+	IDLockHot     = "lock-hot"
+	IDScan        = "scan"
+	IDSnapshot    = "snapshot"
+	IDSetAndScan  = "set-scan"
+	IDSetExpiring = "set-ex-p16"
+	IDGetExpiring = "get-ex"
+	IDLimiter     = "limiter"
+	IDQueue       = "queue"
+	IDStream      = "stream"
 )
 
 // All returns all workloads. clients is the number of connections unless a workload fixes it.
@@ -76,10 +87,12 @@ func All(clients int) []Workload {
 		{ID: "set-c200", Kind: Set, Clients: 200, Pipeline: 1},
 		{ID: "set-c500", Kind: Set, Clients: 500, Pipeline: 1},
 		{ID: IDSetPiped, Kind: Set, Clients: clients, Pipeline: 16},
+		{ID: IDSetExpiring, Kind: SetExpiring, Clients: clients, Pipeline: 16},
 		{ID: "set-p64", Kind: Set, Clients: clients, Pipeline: 64},
 		{ID: "set-4k", Kind: Set, Clients: clients, Pipeline: 1, Value: 4 << 10},
 		{ID: "set-64k", Kind: Set, Clients: clients, Pipeline: 1, Value: 64 << 10},
 		{ID: IDGet, Kind: Get, Clients: clients, Pipeline: 1},
+		{ID: IDGetExpiring, Kind: GetExpiring, Clients: clients, Pipeline: 1},
 		{ID: "get-c1", Kind: Get, Clients: 1, Pipeline: 1},
 		{ID: "get-c500", Kind: Get, Clients: 500, Pipeline: 1},
 		{ID: "get-p16", Kind: Get, Clients: clients, Pipeline: 16},
@@ -90,6 +103,10 @@ func All(clients int) []Workload {
 		{ID: IDOneSlot, Kind: TxnOneSlot, Clients: clients, Pipeline: 1},
 		{ID: IDTwoSlots, Kind: TxnTwoSlots, Clients: clients, Pipeline: 1},
 		{ID: IDTwoOne, Kind: TxnTwoSlots, Clients: 1, Pipeline: 1},
+		{ID: IDLimiter, Kind: Limiter, Clients: clients, Pipeline: 1},
+		{ID: IDQueue, Kind: Queue, Clients: clients, Pipeline: 1},
+		{ID: "pop-blocked", Kind: BlockedPop, Clients: clients, Pipeline: 1},
+		{ID: IDStream, Kind: Stream, Clients: clients, Pipeline: 1},
 		{ID: IDSnapshot, Kind: Snapshot, Clients: clients, Pipeline: 1},
 		{ID: IDScan, Kind: Scan, Clients: clients, Pipeline: 1},
 		{ID: IDSetAndScan, Kind: SetAndScan, Clients: clients + 1, Pipeline: 1},
@@ -108,6 +125,8 @@ var titles = map[Kind]string{
 	Set: "SET", Get: "GET", CAS: "compare-and-set", Lock: "LOCK+UNLOCK pair", LockHot: "contended lock", Sequence: "next of a shared sequence",
 	TxnOneSlot: "2 keys, one slot", TxnTwoSlots: "2 keys, two slots",
 	Snapshot: "historical GET", Scan: "scan of 100 keys", SetAndScan: "SET during a full scan",
+	SetExpiring: "SET EX", GetExpiring: "GET of an expiring key", Limiter: "limiter script",
+	Queue: "RPUSH+LPOP pair", BlockedPop: "blocked pop", Stream: "XADD+XREADGROUP+XACK",
 }
 
 // Title names the workload in a table.

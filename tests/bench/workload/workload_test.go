@@ -40,11 +40,11 @@ func TestEveryRESPWorkloadDoesRightOperations(t *testing.T) {
 			if w.Clients > 4 {
 				w.Clients = 8 // the many connections are not the point here
 			}
-			if name == system.Redis && (w.Kind == LockHot || w.Kind >= Snapshot) {
+			if name == system.Redis && (w.Kind == LockHot || w.Kind >= Snapshot && w.Kind <= SetAndScan) {
 				continue
 			}
-			if w.Kind == LockHot {
-				w.Clients = 1 // the fake server has no blocking lock
+			if w.Kind == LockHot || w.Kind == BlockedPop {
+				w.Clients = 1 // the fake server does not block
 			}
 			t.Run(name+"/"+w.ID, func(t *testing.T) {
 				t.Parallel()
@@ -64,6 +64,8 @@ func TestErrorRepliesAreCounted(t *testing.T) {
 		{system.Redis, "cas", "EVALSHA"}, {system.Redis, "lock", "EVALSHA"}, {system.Redis, "seq", "INCR"},
 		{system.Redis, "txn-1slot", "EXEC"}, {system.Kahuna, "txn-2slots", "MULTI"},
 		{system.Kahuna, "lock", "UNLOCK"}, {system.Kahuna, "lock", "LOCK"}, {system.Kahuna, "seq", "SEQNEXT"},
+		{system.Redis, "get-ex", "GET"}, {system.Redis, "limiter", "EVALSHA"}, {system.Redis, "queue", "LPOP"},
+		{system.Redis, "pop-blocked", "BLPOP"}, {system.Redis, "stream", "XREADGROUP"}, {system.Redis, "stream", "XACK"},
 	}
 	all := All(2)
 	for _, c := range cases {
@@ -87,6 +89,15 @@ func TestSetUpFailsWithAReason(t *testing.T) {
 		if _, err := Workers(context.Background(), d, Workload{ID: "cas", Kind: CAS, Clients: 1}); err == nil ||
 			!strings.Contains(err.Error(), "ERR broken") {
 			t.Errorf("%s: %v", c.system, err)
+		}
+	}
+}
+
+func TestStreamsAreSkippedWhereUnknown(t *testing.T) {
+	for broken, want := range map[string]bool{"": true, "XLEN": false} {
+		d := NewKahunaDriver([]string{startFake(t, broken)}, Keys, nil)
+		if got := d.Supports(Workload{Kind: Stream}); got != want {
+			t.Errorf("with %q refused, Supports returns %v", broken, got)
 		}
 	}
 }

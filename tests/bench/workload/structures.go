@@ -1,0 +1,134 @@
+package workload
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+
+	"kahuna/tests/bench/load"
+	"kahuna/tests/bench/resp"
+)
+
+// The workloads of this file send the same commands to Kahuna and Redis. Worker 0 resets what the
+// workers share, because it is set up first.
+
+const (
+	// expiringKeysPerWorker gives 50 workers as many keys as the other workloads have.
+	expiringKeysPerWorker = Keys / 50
+	// backlog is the number of elements that the queue and the stream hold.
+	backlog = 5000
+
+	scriptLimiter = `local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], 3600) end return n`
+)
+
+// expiryOption outlasts a run, so that no deletions fall into the cells of other workloads.
+var expiryOption = command("EX", "3600")
+
+func expiringKeys(worker int) keySpace {
+	return keySpace{fmt.Sprintf("expiring:%d:", worker), expiringKeysPerWorker}
+}
+
+// newExpiringGetWorker writes the keys that the worker then reads.
+func newExpiringGetWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker, error) {
+	keys := expiringKeys(worker)
+	for n := range keys.count {
+		key := keys.key(nil, n)
+		c.Append(append([][]byte{wordSet, key, newValue(rng, key)}, expiryOption...)...)
+	}
+	return &getWorker{client: client{Conn: c}, rng: rng, keys: keys, asked: make([][]byte, 1)}, flushOK(c, keys.count)
+}
+
+// limiterWorker counts a request in the window of a random key.
+type limiterWorker struct {
+	stepWorker
+	rng *rand.Rand
+}
+
+func newLimiterWorker(c *resp.Conn, rng *rand.Rand) (load.Worker, error) {
+	sha, err := loadScript(c, scriptLimiter)
+	steps := []step{{command: command("EVALSHA", sha, "1", ""), right: isPositive}}
+	return &limiterWorker{stepWorker{client: client{Conn: c}, steps: steps}, rng}, err
+}
+
+func (w *limiterWorker) Do(t *load.Tally) error {
+	key := &w.steps[0].command[3]
+	*key = keySpace{"limit:", Keys}.random(*key, w.rng)
+	return w.stepWorker.Do(t)
+}
+
+// newQueueWorker returns a worker that pushes to one end of a shared list and pops from the other.
+func newQueueWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker, error) {
+	value := string(newValue(rng, nil))
+	w := &stepWorker{client: client{Conn: c}, steps: []step{
+		{command: command("RPUSH", "queue", value), right: func(r *resp.Reply) bool { return r.Kind == resp.Integer && r.Int > backlog }},
+		{command: command("LPOP", "queue"), right: isValue},
+	}}
+	fill := append([]string{"RPUSH", "queue"}, slices.Repeat([]string{value}, backlog/10)...)
+	return w, reset(c, worker, "queue", slices.Repeat([][]string{fill}, 10)...)
+}
+
+// newBlockedPopWorker returns a worker that waits for the only element of a shared list and puts it
+// back, so that all other workers are blocked.
+func newBlockedPopWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker, error) {
+	push := []string{"RPUSH", "token", string(newValue(rng, nil))}
+	w := &stepWorker{client: client{Conn: c}, steps: []step{
+		{command: command("BLPOP", "token", "30"), right: isArray(2), nested: []replyCheck{isBulk, isValue}},
+		{command: command(push...), right: isOne},
+	}}
+	return w, reset(c, worker, "token", push)
+}
+
+// newStreamWorker returns a worker that adds an entry to a shared stream, reads one in a consumer
+// group, and acknowledges it.
+func newStreamWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker, error) {
+	ack := command("XACK", "stream", "group", "")
+	keepID := func(r *resp.Reply) bool {
+		ack[3] = append(ack[3][:0], r.Bytes...)
+		return isBulk(r)
+	}
+	w := &stepWorker{client: client{Conn: c}, steps: []step{
+		{command: command("XADD", "stream", "MAXLEN", "~", strconv.Itoa(backlog), "*", "data", string(newValue(rng, nil))), right: isBulk},
+		{command: command("XREADGROUP", "GROUP", "group", lockOwner(worker), "COUNT", "1", "STREAMS", "stream", ">"), right: isArray(1),
+			nested: []replyCheck{isArray(2), isBulk, isArray(1), isArray(2), keepID, isArray(2), isBulk, isValue}},
+		{command: ack, right: isOne},
+	}}
+	return w, reset(c, worker, "stream", []string{"XGROUP", "CREATE", "stream", "group", "$", "MKSTREAM"})
+}
+
+// reset deletes a key and creates it again with some commands, if worker is 0.
+func reset(c *resp.Conn, worker int, key string, commands ...[]string) error {
+	if worker != 0 {
+		return nil
+	}
+	var r resp.Reply
+	for _, args := range append([][]string{{"DEL", key}}, commands...) {
+		if err := c.Call(&r, args...); err != nil {
+			return err
+		}
+		if r.Kind == resp.Error {
+			return fmt.Errorf("%s answered %s", args[0], &r)
+		}
+	}
+	return nil
+}
+
+// hasStreams reports false for a server that does not know them, such as an earlier Kahuna.
+func (d *respDriver) hasStreams() bool {
+	c, err := d.dial(0)
+	if err != nil {
+		return true // The cell reports the error.
+	}
+	defer c.Close()
+	var r resp.Reply
+	err = c.Call(&r, "XLEN", "stream")
+	return err != nil || !r.IsError("ERR")
+}
+
+func isPositive(r *resp.Reply) bool { return r.Kind == resp.Integer && r.Int > 0 }
+func isBulk(r *resp.Reply) bool     { return r.Kind == resp.Bulk }
+func isValue(r *resp.Reply) bool    { return isBulk(r) && len(r.Bytes) == ValueBytes }
+
+func isArray(length int64) replyCheck {
+	return func(r *resp.Reply) bool { return r.Kind == resp.Array && r.Int == length }
+}
