@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/rs/zerolog"
+	"golang.org/x/net/netutil"
 )
 
 // Limits of the listener, sized for a few operators and scrapers.
@@ -78,7 +79,7 @@ func New(o Options) *Server {
 // Serve takes ownership of l and serves it. It returns nil after Shutdown. Call it once.
 func (s *Server) Serve(l net.Listener) error {
 	s.http.Handler = s.handler(onLoopback(l.Addr()))
-	accepted := limit(l, connectionsMax)
+	accepted := netutil.LimitListener(l, connectionsMax) // further clients wait in the kernel's accept queue
 	if s.options.TLS != nil {
 		accepted = tls.NewListener(accepted, s.options.TLS) // outermost, so that requests know of it
 	}

@@ -4,6 +4,8 @@ import (
 	"net"
 	"testing"
 	"testing/synctest"
+
+	"golang.org/x/net/netutil"
 )
 
 // With one slot, the second connection is accepted only after the first is closed. Closing twice
@@ -16,7 +18,7 @@ func TestLimit(t *testing.T) {
 			defer there.Close()
 			inner.conns <- here
 		}
-		l := limit(inner, 1)
+		l := netutil.LimitListener(inner, 1)
 		accepted := make(chan net.Conn, 3)
 		go func() {
 			defer close(accepted)

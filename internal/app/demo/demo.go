@@ -17,15 +17,14 @@ import (
 
 // Options configures the demo.
 type Options struct {
-	Binary   string   // run as `Binary server ...`
-	Environ  []string // the nodes' environment
-	Nodes    int      // 1 to NodesMax; 0 means the number in Dir, or NodesDefault
-	Dir      string   // empty means a temporary directory
-	Port     int      // first port, with 4 per node; 0 picks free ports
-	Settings []string // additional flags for every node
-	Load     bool     // run a small workload
-	Out      io.Writer
-	Notices  io.Writer // gets a line when a node dies or restarts
+	Binary  string   // run as `Binary server ...`
+	Environ []string // the nodes' environment
+	Nodes   int      // 1 to NodesMax; 0 means the number in Dir, or NodesDefault
+	Dir     string   // empty means a temporary directory
+	Port    int      // first port, with 4 per node; 0 picks free ports
+	Load    bool     // run a small workload
+	Out     io.Writer
+	Notices io.Writer // gets a line when a node dies or restarts
 }
 
 // Limits and timeouts.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/base/clock"
 )
 
 // loadPartitions is the number of partitions of a new cluster with a workload, so that every node
@@ -67,10 +68,7 @@ func (a actor) do(args ...string) (reply client.Reply) {
 
 // pause waits for a random time with the given mean.
 func (a actor) pause(mean time.Duration) {
-	select {
-	case <-time.After(mean/2 + rand.N(mean)):
-	case <-a.ctx.Done():
-	}
+	clock.Pause(a.ctx, mean/2+rand.N(mean))
 }
 
 // hold waits for a lock, keeps it for a while and releases it.

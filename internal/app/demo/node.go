@@ -59,7 +59,7 @@ func (c *cluster) launch(n *node) error {
 	if c.o.Load {
 		args = append(args, "--partitions", strconv.Itoa(loadPartitions))
 	}
-	cmd := exec.Command(c.o.Binary, append(args, c.o.Settings...)...)
+	cmd := exec.Command(c.o.Binary, args...)
 	cmd.Env, cmd.Stderr, cmd.SysProcAttr = c.o.Environ, log, ownGroup()
 	if err := cmd.Start(); err != nil {
 		return err

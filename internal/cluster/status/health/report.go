@@ -137,13 +137,8 @@ func (r *Report) Degrade(problem string) {
 }
 
 // NodesDown returns the names of the nodes that are down.
-func (r *Report) NodesDown() (names []string) {
-	for i := range r.Nodes {
-		if !r.Nodes[i].Up {
-			names = append(names, r.Nodes[i].Name)
-		}
-	}
-	return names
+func (r *Report) NodesDown() []string {
+	return nodesWhere(r, func(n *Node) bool { return !n.Up })
 }
 
 // PartitionsWith returns the partitions, including the meta group, that have the verdict v.
