@@ -1,8 +1,10 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -57,8 +59,9 @@ func (d *respDriver) prepareShare(ctx context.Context, n int, written func(keys 
 	value := make([]byte, ValueBytes)
 	for from := n * preparePipeline; from < d.keys.count; from += prepareConnections * preparePipeline {
 		count := min(preparePipeline, d.keys.count-from)
+		numbers := d.keys.bySlot(from, count)
 		err := writeWithRetries(c, count, func(i int) {
-			key = d.keys.key(key, from+i)
+			key = d.keys.key(key, numbers[i])
 			fillValue(value, rng, key)
 			c.Append(wordSet, key, value)
 		})
@@ -68,6 +71,19 @@ func (d *respDriver) prepareShare(ctx context.Context, n int, written func(keys 
 		written(count)
 	}
 	return nil
+}
+
+// bySlot returns count key numbers that start at from, ordered by the slots of their keys. A server
+// keeps the order of a pipeline, which costs less if it changes the partition rarely.
+func (k keySpace) bySlot(from, count int) []int {
+	numbers, slotOf := make([]int, count), make([]uint16, count)
+	var key []byte
+	for i := range numbers {
+		key = k.key(key, from+i)
+		numbers[i], slotOf[i] = from+i, slot(string(key))
+	}
+	slices.SortFunc(numbers, func(a, b int) int { return cmp.Compare(slotOf[a-from], slotOf[b-from]) })
+	return numbers
 }
 
 // writeWithRetries sends a pipeline of count SETs, and repeats those that fail with a transient
