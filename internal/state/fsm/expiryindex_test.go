@@ -94,6 +94,20 @@ func TestSweepMovesAnEarlyEntry(t *testing.T) {
 	r.expectExpiryEntries()
 }
 
+func TestTransactionKeepsAnEarlyEntry(t *testing.T) {
+	for _, committed := range []bool{false, true} {
+		r := renewedReplica(t, op.V3)
+		id, k := r.now, op.Key([]byte("k"))
+		expect(t, r.do(RequestBatch{&op.Prepare{Multi: op.Multi{Ops: []op.Op{setUntil("k", 1200)}}, Txn: id, Primary: op.Key([]byte("p"))}}), op.OK)
+		r.expectExpiryEntries(1000)
+		r.one(&op.Resolve{Txn: id, Names: []op.Name{k}, Committed: committed, At: r.now + 1})
+		r.expectExpiryEntries(1000)
+		if renewed := r.read(get("k")).ExpireAt.UnixMilli() == op.EpochUnixMilli+1200; renewed != committed {
+			t.Errorf("committed: %v, renewed: %v", committed, renewed)
+		}
+	}
+}
+
 func TestSnapshotKeepsAnEarlyEntry(t *testing.T) {
 	leader, r := renewedReplica(t, op.V3), renewedReplica(t, op.V3)
 	leader.do(RequestBatch{setUntil("k", 5000), setUntil("k", 5100)})
