@@ -3,6 +3,8 @@ package command
 import (
 	"context"
 	"errors"
+	"math"
+	"slices"
 	"time"
 
 	"kahuna/internal/op"
@@ -179,19 +181,23 @@ func (c *Call) All(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
 	return c.Gather(ctx, ops, c.Limits.FirstError)
 }
 
-// Gather executes ops in chunks. It stops when failed returns an error or the results exceed the
-// reply limit.
+// Gather executes ops in chunks. It stops when failed returns an error or the results of reads exceed
+// the reply limit. That limit does not apply to writes: their error would leave them in effect, also in
+// MULTI and scripts, and the client would never see what they have removed.
 func (c *Call) Gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []op.Outcome) error) ([]op.Outcome, error) {
 	l := &c.Limits
 	var out []op.Outcome
-	replyBytes := 0
+	replyBytes, limit := 0, l.ReplyBytes
+	if slices.ContainsFunc(ops, func(o op.Op) bool { return !o.ReadOnly() }) {
+		limit = math.MaxInt - 1
+	}
 	for len(ops) > 0 {
 		n := l.batchLen(ops)
-		got := c.doMetered(ctx, ops[:n], l.ReplyBytes-replyBytes+1)
+		got := c.doMetered(ctx, ops[:n], limit-replyBytes+1)
 		for i := range got {
 			replyBytes += valueBytes(&got[i].Result)
 		}
-		if replyBytes > l.ReplyBytes || FirstDeferred(got) < n {
+		if replyBytes > limit || FirstDeferred(got) < n {
 			return nil, ReplyTooLarge(l.ReplyBytes)
 		}
 		if err := failed(ops[:n], got); err != nil {
@@ -199,7 +205,7 @@ func (c *Call) Gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []o
 		}
 		// Writes have been applied unless they are part of a transaction, so they must not fail here.
 		if c.InTxn || len(ops) > n {
-			if err := c.GrowReply(ctx, replyBytes); err != nil {
+			if err := c.GrowReply(ctx, min(replyBytes, l.ReplyBytes)); err != nil {
 				return nil, err
 			}
 		}
