@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 )
@@ -10,8 +11,10 @@ type consumer struct {
 	g        *group
 	name     []byte
 	number   uint64
-	seenAt   int64
+	seenAt   int64 // may be in the future; see recordAttempt
 	activeAt int64 // -1 until it has got a pending entry
+	polls    int64 // the stored attempts since the last one that got an entry
+	served   bool  // the current attempt has got an entry
 }
 
 // consumer returns the consumer with a name, or nil.
@@ -24,8 +27,10 @@ func (g *group) consumer(name []byte) *consumer {
 }
 
 func (g *group) decodeConsumer(row collection.Row) *consumer {
-	seenAt, activeAt := g.s.readPair(row)
-	return &consumer{g, row.Key[len(g.rows(consumerByName)):], row.Number, seenAt, activeAt}
+	d := codec.NewDecoder(row.Value())
+	c := &consumer{g: g, name: row.Key[len(g.rows(consumerByName)):], number: row.Number, seenAt: d.Int(), activeAt: d.Int(), polls: d.Int()}
+	g.s.checkRow(d.End() == nil)
+	return c
 }
 
 func (g *group) consumerName(number uint64) []byte {
@@ -35,7 +40,42 @@ func (g *group) consumerName(number uint64) []byte {
 }
 
 func (c *consumer) save() {
-	c.g.s.groups.Put(c.g.rows(consumerByName).name(c.name), c.number, appendPair(c.seenAt, c.activeAt))
+	c.g.s.groups.Put(c.g.rows(consumerByName).name(c.name), c.number, encodeInts(c.seenAt, c.activeAt, c.polls))
+}
+
+// These values, in milliseconds, determine how often a consumer that finds nothing changes its stream.
+const (
+	// seenResolution is the age below which the time of the last attempt is not replaced.
+	seenResolution = 50
+	// seenAheadMin and seenAheadMax bound how far a stored time is in the future.
+	seenAheadMin, seenAheadMax = 250, 30_000
+)
+
+// exactPolls is the number of consecutive attempts without an entry that store their exact time.
+const exactPolls = 4
+
+// recordAttempt stores the time of an attempt. Each stored time is a version of the key, so a consumer
+// that keeps finding nothing stores a time in the future, twice as far each time, which covers its
+// attempts until then. A consumer that stops therefore appears idle up to seenAheadMax late. The
+// opposite error would let clients take a live consumer for dead.
+func (c *consumer) recordAttempt() {
+	now := c.g.s.now
+	switch {
+	case c.served:
+		c.seenAt, c.polls = now, 0
+	case now-c.seenAt < seenResolution:
+		return
+	case c.polls < exactPolls:
+		c.seenAt = now
+		c.polls++
+	default:
+		ahead := min(int64(seenAheadMin)<<(c.polls-exactPolls), seenAheadMax)
+		c.seenAt = now + ahead
+		if ahead < seenAheadMax {
+			c.polls++
+		}
+	}
+	c.save()
 }
 
 func (g *group) findOrAddConsumer(name []byte) (c *consumer, created bool) {
@@ -81,7 +121,7 @@ func (g *group) deleteConsumer(name []byte) op.Result {
 // take makes the consumer the owner of a pending entry.
 func (c *consumer) take(p pending) {
 	c.g.assign(p, c.number)
-	c.activeAt = c.g.s.now
+	c.activeAt, c.served = c.g.s.now, true
 }
 
 func (c *consumer) read(o *op.GroupRead) op.Result {
@@ -93,6 +133,7 @@ func (c *consumer) read(o *op.GroupRead) op.Result {
 	entries := g.s.entriesIn(from, from+atMost(o.Count, to-from), false)
 	for _, e := range entries {
 		g.advance(e.ID)
+		c.served = true
 		if !o.NoAck {
 			p, _ := g.findPending(e.ID) // It is pending if the position was moved back.
 			p.deliveredAt, p.deliveries = g.s.now, 1
@@ -116,6 +157,7 @@ func (c *consumer) readAgain(o *op.GroupRead) op.Result {
 			p.deliveredAt = g.s.now
 			p.deliveries++
 			g.assign(p, c.number)
+			c.served = true
 		}
 	}
 	return resultOf(op.StreamResult{Entries: entries})

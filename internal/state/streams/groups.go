@@ -142,8 +142,10 @@ func (g *group) findPending(id op.StreamID) (p pending, found bool) {
 }
 
 func (g *group) decodePending(id op.StreamID, row collection.Row) pending {
-	deliveredAt, deliveries := g.s.readPair(row)
-	return pending{id, row.Number, deliveredAt, deliveries}
+	d := codec.NewDecoder(row.Value())
+	p := pending{id, row.Number, d.Int(), d.Int()}
+	g.s.checkRow(d.End() == nil)
+	return p
 }
 
 // assign stores a pending entry under a new or the same owner.
@@ -154,7 +156,7 @@ func (g *group) assign(p pending, owner uint64) {
 		}
 		g.s.groups.Put(g.ownedBy(owner).id(p.id), 0, nil)
 	}
-	g.s.groups.Put(g.rows(pendingByID).id(p.id), owner, appendPair(p.deliveredAt, p.deliveries))
+	g.s.groups.Put(g.rows(pendingByID).id(p.id), owner, encodeInts(p.deliveredAt, p.deliveries))
 }
 
 func (g *group) drop(p pending) {

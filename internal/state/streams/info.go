@@ -62,7 +62,7 @@ func (g *group) describeConsumers(count int64) (all []op.ConsumerInfo) {
 	for row := range g.s.groups.Range(from, to, false) {
 		c := g.decodeConsumer(row)
 		owned := g.ownedBy(c.number)
-		all = append(all, op.ConsumerInfo{Name: c.name, SeenAt: c.seenAt, ActiveAt: c.activeAt,
+		all = append(all, op.ConsumerInfo{Name: c.name, SeenAt: min(c.seenAt, g.s.now), ActiveAt: c.activeAt,
 			PendingCount: owned.count(g.s.groups), Pending: g.firstPending(owned, count)})
 	}
 	return all

@@ -15,7 +15,7 @@ import (
 //
 //	key                       number  value
 //	0, name                   G       last delivered ID, entries read
-//	G, consumerByName, name   C       times of the last attempt and the last success
+//	G, consumerByName, name   C       times of the last attempt and the last success, polls
 //	G, consumerByNumber, C            name
 //	G, pendingByID, ID        C       delivery time, delivery count
 //	G, pendingByOwner, C, ID
@@ -122,14 +122,12 @@ func decodeState(b []byte) (st state, ok bool) {
 	return st, d.End() == nil
 }
 
-// appendPair encodes the two numbers in the value of a consumer or a pending entry.
-func appendPair(a, b int64) []byte { return binary.AppendVarint(binary.AppendVarint(nil, a), b) }
-
-func (s *stream) readPair(row collection.Row) (a, b int64) {
-	d := codec.NewDecoder(row.Value())
-	a, b = d.Int(), d.Int()
-	s.checkRow(d.End() == nil)
-	return a, b
+// encodeInts returns the value of a consumer or a pending entry.
+func encodeInts(all ...int64) (b []byte) {
+	for _, n := range all {
+		b = binary.AppendVarint(b, n)
+	}
+	return b
 }
 
 // idAfter decodes the ID at the end of a key.

@@ -45,6 +45,9 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 }
 
 func showsIdleTimes(o op.Op) bool {
+	if info, ok := o.(*op.StreamInfo); ok {
+		return info.Full
+	}
 	return o.Kind() == op.KindGroupPending || o.Kind() == op.KindConsumerList
 }
 
@@ -130,20 +133,12 @@ func inGroup(name []byte, then func(*group) op.Result) rule {
 	})
 }
 
-// seenResolution is how old, in milliseconds, a consumer's time of its last attempt may be before an
-// attempt that finds nothing stores a new one. Polling therefore rarely writes.
-const seenResolution = 50
-
 // asConsumer returns a rule that loads or creates a consumer, calls then, and records the attempt.
 func asConsumer(groupName, name []byte, then func(*consumer) op.Result) rule {
 	return inGroup(groupName, func(g *group) op.Result {
 		c, created := g.findOrAddConsumer(name)
-		activeAt := c.activeAt
 		res := then(c)
-		if c.activeAt != activeAt || g.s.now-c.seenAt >= seenResolution {
-			c.seenAt = g.s.now
-			c.save()
-		}
+		c.recordAttempt()
 		if created {
 			res.SetSideEffect()
 		}

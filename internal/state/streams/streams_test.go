@@ -89,25 +89,62 @@ func TestApproximateTrim(t *testing.T) {
 	}
 }
 
-// A consumer that polls writes only often enough to show that it is alive.
-func TestEmptyReadRarelyWrites(t *testing.T) {
-	v := newView(t).fill(0)
-	v.do(readOp("worker", 1))
-	v.writes = 0
-	for range 10 * seenResolution {
-		v.now = v.now.Add(1)
-		v.do(readOp("worker", 1))
-	}
+func (v *memView) idle() int64 {
 	_, view := v.do(&op.ConsumerList{Key: key, Group: groupName})
-	if c := view.Groups[0].Consumers[0]; v.writes != 10 || view.Now-c.SeenAt >= seenResolution || c.ActiveAt != -1 {
-		t.Errorf("%d writes, and at %d the consumer is %+v", v.writes, view.Now, c)
+	return view.Now - view.Groups[0].Consumers[0].SeenAt
+}
+
+// A consumer that polls rarely writes, and never appears idle until it stops.
+func TestPollingRarelyWrites(t *testing.T) {
+	const duration = 10 * seenAheadMax
+	for _, interval := range []int64{20, 100, 5000} {
+		v := newView(t).fill(0)
+		v.writes = 0
+		for range duration / interval {
+			v.now = v.now.Add(interval)
+			v.do(readOp("worker", 1))
+			if idle := v.idle(); idle < 0 || idle >= seenResolution {
+				t.Fatalf("polling every %d ms, the consumer is idle for %d ms after an attempt", interval, idle)
+			}
+		}
+		if v.writes > 25 {
+			t.Errorf("polling every %d ms for %d ms wrote %d versions", interval, duration, v.writes)
+		}
+		v.now = v.now.Add(seenAheadMax + 1000)
+		if idle := v.idle(); idle < 1000 {
+			t.Errorf("after polling every %d ms and stopping, the consumer is idle for %d ms", interval, idle)
+		}
+	}
+}
+
+// Any delivery ends the polling, and the first attempts after it have exact times.
+func TestIdleTimeIsExactAfterADelivery(t *testing.T) {
+	noAck, again := readOp("worker", 1), readOp("worker", 1)
+	noAck.NoAck, again.History = true, true
+	v := newView(t).fill(0)
+	for _, delivery := range []*op.GroupRead{readOp("worker", 1), noAck, again} {
+		for range 100 {
+			v.now = v.now.Add(1000)
+			v.do(readOp("worker", 0))
+		}
+		v.do(addOp("x"))
+		v.do(delivery)
+		for attempt := range 1 + exactPolls {
+			v.now = v.now.Add(100)
+			if idle := v.idle(); idle != 100 {
+				t.Errorf("%d attempts after %+v, the consumer is idle for %d ms, want 100", attempt, delivery, idle)
+			}
+			v.do(readOp("worker", 0))
+		}
 	}
 }
 
 func TestIdleTimesNeedATimestamp(t *testing.T) {
 	v := newView(t).fill(1)
 	v.now = op.MaxTimestamp
-	for _, o := range []op.Op{&op.GroupPending{Key: key, Group: groupName}, &op.ConsumerList{Key: key, Group: groupName}} {
+	for _, o := range []op.Op{
+		&op.GroupPending{Key: key, Group: groupName}, &op.ConsumerList{Key: key, Group: groupName}, &op.StreamInfo{Key: key, Full: true},
+	} {
 		if _, _, err := Run(v, o); !errors.Is(err, mvcc.ErrNeedsTime) {
 			t.Errorf("%T returned %v", o, err)
 		}
