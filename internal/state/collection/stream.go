@@ -60,6 +60,16 @@ func (s *Stream) SetState(state []byte) { Table{s.base, stateTree}.Put(nil, 0, s
 // Damaged ends the operation with ErrDamaged.
 func (s *Stream) Damaged(why string) { s.pages.damaged(0, why) }
 
+// ExpectEntries is ExpectRange for the entries of a stream.
+func (s *Stream) ExpectEntries(from, to int) {
+	entries, groups := s.Entries(), s.Groups()
+	excluded := entries.Len() - (to - from) + groups.Len()
+	if s.bytes <= replyReadBytesMax || excluded > min(excludedMax, to-from) {
+		return
+	}
+	s.Expect(s.bytes - len(s.State()) - groups.bytesIn(0, groups.Len()) - entries.bytesIn(0, from) - entries.bytesIn(to, entries.Len()))
+}
+
 // Table is an ordered map within a stream.
 type Table struct {
 	c     *base
@@ -84,6 +94,14 @@ func (t Table) row(it item) Row {
 }
 
 func rowBytes(it item) int { return prefixedBytes(it.key().size) + prefixedBytes(it.value().size) }
+
+// bytesIn returns the size of the ranks in [from, to). It reads no long key or value.
+func (t Table) bytesIn(from, to int) (n int) {
+	for it := range t.tree().walk(from, to, false, false) {
+		n += rowBytes(it)
+	}
+	return n
+}
 
 // Len returns the number of rows.
 func (t Table) Len() int { return t.tree().count }
@@ -147,10 +165,10 @@ func (t Table) RemoveRange(from, to int) {
 		t.rebuildWithout(from, to)
 		return
 	}
-	for it := range t.tree().walk(from, to, false, false) {
-		t.c.grow(-rowBytes(it))
+	if from < to {
+		t.c.grow(-t.bytesIn(from, to))
+		t.tree().removeRange(from, to)
 	}
-	t.tree().removeRange(from, to)
 }
 
 // rebuildWithout copies all other rows of the stream to a new generation.

@@ -130,7 +130,7 @@ func (c *consumer) read(o *op.GroupRead) op.Result {
 	}
 	g := c.g
 	from, to := g.undelivered()
-	entries := g.s.entriesIn(from, from+atMost(o.Count, to-from), false)
+	entries := g.s.entriesIn(from, from+atMost(o.Count, to-from))
 	for _, e := range entries {
 		g.advance(e.ID)
 		c.served = true

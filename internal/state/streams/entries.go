@@ -177,7 +177,7 @@ func (s *stream) readRange(o *op.StreamRange) op.Result {
 		} else {
 			to = from + n
 		}
-		view.Entries = s.entriesIn(from, to, o.Reverse)
+		view.Entries = s.readEntries(from, to, o.Reverse)
 	}
 	res := resultOf(view)
 	res.SetCollection(op.CollectionResult{Len: int64(s.entries.Len())})
@@ -186,10 +186,27 @@ func (s *stream) readRange(o *op.StreamRange) op.Result {
 	return res
 }
 
-// entriesIn returns the entries with ranks in [from, to).
-func (s *stream) entriesIn(from, to int, reverse bool) (all []op.StreamEntry) {
+// readEntries is entriesIn for a read. It stops as soon as it knows that the result cannot fit.
+func (s *stream) readEntries(from, to int, reverse bool) (all []op.StreamEntry) {
+	s.stored.ExpectEntries(from, to)
+	bytes := 0
 	for row := range s.entries.Range(from, to, reverse) {
-		all = append(all, op.StreamEntry{ID: s.idAfter(entryKeys, row.Key), Fields: row.Value()})
+		e := s.decodeEntry(row)
+		bytes += len(row.Key) + len(e.Fields)
+		s.stored.Expect(bytes)
+		all = append(all, e)
+	}
+	return all
+}
+
+func (s *stream) decodeEntry(row collection.Row) op.StreamEntry {
+	return op.StreamEntry{ID: s.idAfter(entryKeys, row.Key), Fields: row.Value()}
+}
+
+// entriesIn returns the entries with ranks in [from, to).
+func (s *stream) entriesIn(from, to int) (all []op.StreamEntry) {
+	for row := range s.entries.Range(from, to, false) {
+		all = append(all, s.decodeEntry(row))
 	}
 	return all
 }

@@ -18,7 +18,7 @@ func (s *stream) describe(o *op.StreamInfo) op.Result {
 	}
 	switch {
 	case o.Full:
-		view.Entries = s.entriesIn(0, atMost(o.Count, n), false)
+		view.Entries = s.entriesIn(0, atMost(o.Count, n))
 		for _, g := range s.allGroups() {
 			info := g.info()
 			info.Pending = g.firstPending(g.rows(pendingByID), o.Count)
@@ -26,7 +26,7 @@ func (s *stream) describe(o *op.StreamInfo) op.Result {
 			view.Groups = append(view.Groups, info)
 		}
 	case n > 0:
-		view.Entries = append(s.entriesIn(0, 1, false), s.entriesIn(n-1, n, false)...)
+		view.Entries = append(s.entriesIn(0, 1), s.entriesIn(n-1, n)...)
 	}
 	res := resultOf(view)
 	res.SetCollection(op.CollectionResult{Len: int64(n)})

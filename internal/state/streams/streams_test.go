@@ -214,14 +214,33 @@ func TestLargeTrimWritesLittle(t *testing.T) {
 	v := newView(t).fill(50_000)
 	v.reads, v.writes = 0, 0
 	v.do(&op.StreamTrim{Key: key, Trim: op.Trim{By: op.TrimByID, MinID: id(49_901)}})
-	if cost := v.reads + v.writes; cost > 30 || v.length() != 100 {
-		t.Errorf("the trim accessed %d records and left %d entries", cost, v.length())
+	if records := v.reads + v.writes; records > 30 || v.length() != 100 {
+		t.Errorf("the trim accessed %d records and left %d entries", records, v.length())
 	}
 }
 
-// costs returns the records that each operation reads and writes on average, in a stream that has n
-// pending entries and a consumer for every hundred of them.
-func costs(t *testing.T, n int) map[string]float64 {
+func TestLargeRangeIsRefusedFromTheStoredSize(t *testing.T) {
+	const n = 20
+	v := newView(t).fill(0)
+	for range n {
+		v.do(addOp(strings.Repeat("x", 500_000)))
+	}
+	v.do(readOp("worker", 2))
+	v.reads = 0
+	if _, _, err := Run(v, &op.StreamRange{Key: key, Last: op.MaxStreamID, Count: n - 1}); !errors.Is(err, mvcc.ErrNoRoom) || v.reads > 1 {
+		t.Errorf("a range of 9.5 MB returned %v after %d reads", err, v.reads)
+	}
+	if _, view := v.do(&op.StreamRange{Key: key, Last: op.MaxStreamID, Count: n - 4}); len(view.Entries) != n-4 {
+		t.Errorf("a range of 8 MB has %d entries", len(view.Entries))
+	}
+}
+
+// cost counts the records that an operation reads and writes, and the bytes that it writes.
+type cost struct{ records, bytes float64 }
+
+// costs returns the average cost of each operation, in a stream that has n pending entries and a
+// consumer for every hundred of them.
+func costs(t *testing.T, n int) map[string]cost {
 	const rounds = 200
 	v := newView(t).fill(n)
 	v.inBulk(n/100, func(s *stream, i int) {
@@ -233,7 +252,7 @@ func costs(t *testing.T, n int) map[string]float64 {
 	})
 	capped := addOp("a job of some bytes")
 	capped.Trim = op.Trim{By: op.TrimByLength, MaxLen: int64(n), Approximate: true, Limit: 10_000}
-	all := map[string]float64{}
+	all := map[string]cost{}
 	for i := range rounds {
 		somewhere := id(n/2 + i*(n/2/rounds))
 		for _, o := range []op.Op{
@@ -244,9 +263,10 @@ func costs(t *testing.T, n int) map[string]float64 {
 			&op.GroupAutoClaim{Key: key, Group: groupName, Consumer: []byte("other"), First: somewhere, Count: 1},
 			&op.GroupList{Key: key}, &op.StreamInfo{Key: key},
 		} {
-			v.reads, v.writes = 0, 0
+			v.reads, v.writes, v.writtenBytes = 0, 0, 0
 			v.do(o)
-			all[o.Kind().Info().Name] += float64(v.reads+v.writes) / rounds
+			name := o.Kind().Info().Name
+			all[name] = cost{all[name].records + float64(v.reads+v.writes)/rounds, all[name].bytes + float64(v.writtenBytes)/rounds}
 		}
 	}
 	return all
@@ -256,9 +276,9 @@ func costs(t *testing.T, n int) map[string]float64 {
 func TestCostAtAMillion(t *testing.T) {
 	longtest.SkipIfShort(t)
 	few := costs(t, 1000)
-	for name, cost := range costs(t, 1_000_000) {
-		t.Logf("%s: %.1f records at a thousand, %.1f at a million", name, few[name], cost)
-		if cost > 3.5*few[name] {
+	for name, many := range costs(t, 1_000_000) {
+		t.Logf("%s: %.1f at a thousand, %.1f at a million", name, few[name], many)
+		if many.records > 3.5*few[name].records || many.bytes > 3.5*few[name].bytes {
 			t.Errorf("%s costs more than 3.5 times as much at a million", name)
 		}
 	}

@@ -18,6 +18,7 @@ type memView struct {
 	now           op.Timestamp
 	rows          map[string]mvcc.Record // by Name.Sub, which is empty for the key
 	reads, writes int
+	writtenBytes  int
 }
 
 func newView(t *testing.T) *memView {
@@ -36,6 +37,7 @@ func (v *memView) Get(n op.Name) (mvcc.Record, bool, error) {
 
 func (v *memView) Put(n op.Name, r mvcc.Record) (mvcc.Record, error) {
 	v.writes++
+	v.writtenBytes += len(r.Value)
 	r.Value = bytes.Clone(r.Value)
 	v.rows[string(n.Sub)] = r
 	return r, nil
