@@ -141,11 +141,11 @@ func (t *tails) wake(tl *tail, c *entryCondition, out op.Outcome) {
 // serve runs the reads of the readers at a timestamp, and finishes those that find entries.
 func (t *tails) serve(readers []*entryReader, at op.Timestamp) error {
 	type arguments struct {
-		key   string
-		first op.StreamID
-		count int64
+		key         string
+		first, last op.StreamID
+		count       int64
 	}
-	argumentsOf := func(o *op.StreamRange) arguments { return arguments{string(o.Key), o.First, o.Count} }
+	argumentsOf := func(o *op.StreamRange) arguments { return arguments{string(o.Key), o.First, o.Last, o.Count} }
 	index := map[arguments]int{}
 	var ops []op.Op
 	for _, r := range readers {

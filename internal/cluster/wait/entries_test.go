@@ -127,6 +127,20 @@ func TestReaders(t *testing.T) {
 	})
 }
 
+// The reads after the last two IDs start at the same ID, but one of them is empty.
+func TestReadersAtTheHighestID(t *testing.T) {
+	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
+		key, highest := []byte(jobs), op.MaxStreamID
+		before := await(t.Context(), c, 0, wait.EntryRead{Range: &op.StreamRange{Key: key, First: highest, Last: highest, Count: 1}})
+		after := await(t.Context(), c, 0, wait.EntryRead{Range: &op.StreamRange{Key: key, First: highest, Count: 1}})
+		add := addEntry(jobs, 0)
+		add.ID = highest
+		c.Do(0, add)
+		before.want(t, fmt.Sprint([]uint64{highest.Milli}), promptly)
+		after.wantNone(t)
+	})
+}
+
 // groupConsumer is a blocking command that takes one entry of jobs.
 type groupConsumer struct {
 	reply
