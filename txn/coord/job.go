@@ -49,6 +49,9 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) 
 		}
 		if latches != nil {
 			t.start = latches.id
+			if err := t.touchAll(ctx, latches.namesToPrefetch()); err != nil {
+				return nil, err
+			}
 		}
 		out.Done, err = t.run(ctx, j)
 		if err == nil && out.Done {

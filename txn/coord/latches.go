@@ -101,11 +101,7 @@ func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte) (*latch
 	l.mu.Lock()
 	l.renewal = time.AfterFunc(latchRenewal, l.renew)
 	l.mu.Unlock()
-	names := make([]op.Name, len(l.keys))
-	for i, key := range l.keys {
-		names[i] = op.Key(key)
-	}
-	if err := l.acquireAll(ctx, group(names, c.router.Partition)); err != nil {
+	if err := l.acquireAll(ctx, group(l.names(), c.router.Partition)); err != nil {
 		l.release()
 		return nil, err
 	}
@@ -143,6 +139,26 @@ func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name) error {
 		}
 	}
 	return nil
+}
+
+// prefetchKeysMax limits the keys that the holder of latches reads in advance. It may not need them all.
+const prefetchKeysMax = 32
+
+// namesToPrefetch returns the keys that an attempt should read together. A script would read them one
+// by one, while every transaction in their queues waits.
+func (l *latchSet) namesToPrefetch() []op.Name {
+	if len(l.keys) > prefetchKeysMax {
+		return nil
+	}
+	return l.names()
+}
+
+func (l *latchSet) names() []op.Name {
+	names := make([]op.Name, len(l.keys))
+	for i, key := range l.keys {
+		names[i] = op.Key(key)
+	}
+	return names
 }
 
 // poll waits about a second for the latch on names of one partition.

@@ -237,6 +237,64 @@ func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
 	}
 }
 
+// A job queue's script that extends a lock declares only a key that all other scripts use. It queues at
+// that key's leader, again for a snapshot, and once more after a conflict.
+func TestJobWithUndeclaredKeysDoesNotStarve(t *testing.T) {
+	withCrowd(t, 4, func(w *crowd) {
+		const contenders = 12
+		w.work = 10 * time.Millisecond
+		var commits atomic.Int64
+		var finished atomic.Bool
+		w.each(1+contenders, 1, func(i int) (err error) {
+			if i > 0 {
+				for err == nil && !finished.Load() && commits.Load() < 100*contenders {
+					_, err = w.increment(i, "a", "b")
+					commits.Add(1)
+				}
+				return err
+			}
+			defer finished.Store(true)
+			time.Sleep(time.Second)
+			before := commits.Load()
+			_, err = w.increment(i, "a", "c", "b")
+			if passed := commits.Load() - before; passed > 4*contenders {
+				w.t.Errorf("%d commits of %d contenders have passed the job", passed, contenders)
+			}
+			return err
+		})
+	})
+}
+
+// Each holder of a latch delays all later ones, so it reads its keys together.
+func TestLatchedKeysAreReadTogether(t *testing.T) {
+	withDistantCrowd(t, 2, func(w *crowd) {
+		const keyCount = 16
+		var keys []string
+		job := &coord.Job{}
+		for i := range keyCount {
+			keys = append(keys, fmt.Sprint([]string{"{a}", "{b}"}[i%2], i))
+			job.Keys = append(job.Keys, []byte(keys[i]))
+		}
+		var attempts []time.Duration
+		job.Run = func(tx coord.Doer) error {
+			began := time.Now()
+			_, err := w.add(tx, keys...)
+			attempts = append(attempts, time.Since(began))
+			if len(attempts) == 1 { // The conflict makes the job queue for latches.
+				w.c.Do(0, set(keys[0], "5"))
+			}
+			return err
+		}
+		if _, err := w.coords[0].Run(w.t.Context(), job); err != nil {
+			w.t.Fatal(err)
+		}
+		w.expect(keys[0], 6)
+		if len(attempts) != 2 || attempts[1] >= roundTrip {
+			w.t.Errorf("the attempts took %v, want two, and the second without a round trip of %v", attempts, roundTrip)
+		}
+	})
+}
+
 // Plain writes do not wait for the whole queue, neither on the hot keys nor on the other keys of the
 // transactions in it.
 func TestPlainWritesOutlastALongQueue(t *testing.T) {
