@@ -44,7 +44,7 @@ type Options struct {
 	Scripts ScriptOptions
 	Auth    auth.Options
 	Audit   *audit.Log // nil disables the audit log
-	// UsersTimeout, if not 0, makes sessions provisional until ConfirmUsers. It limits their wait for that.
+	// UsersTimeout, if not 0, makes sessions unconfirmed until ConfirmUsers. It limits their wait for that.
 	UsersTimeout time.Duration
 
 	Cluster   command.Cluster
@@ -162,7 +162,7 @@ func (h *Handler) newSession(conn command.Conn) *Session {
 	s.info.since = h.Now()
 	s.info.seen.Store(s.info.since.UnixMilli())
 	s.info.queued.Store(-1)
-	s.auth.provisional = h.usersCheck.pending()
+	s.auth.unconfirmed = h.usersCheck.pending()
 	s.auth.resetUser()
 	return s
 }

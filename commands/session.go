@@ -152,7 +152,7 @@ func (s *Session) dispatch(x *execution) {
 			return
 		}
 	}
-	if s.auth.provisional && !s.confirmProvisional(x, row) {
+	if s.auth.unconfirmed && !s.awaitConfirmation(x, row) {
 		return
 	}
 	if monitors := &s.h.Stats.Monitors; monitors.Active() && !row.Has("admin") {

@@ -19,8 +19,8 @@ type sessionAuth struct {
 	entry atomic.Pointer[acl.Entry]
 	// loggedIn is true if the client gave the user's password, or needed none.
 	loggedIn bool
-	// provisional is true if the session was opened under users that may be outdated; see provisional.go.
-	provisional bool
+	// unconfirmed is true if the session was opened under users that may be outdated; see session_unconfirmed.go.
+	unconfirmed bool
 	// deletingUsers is set during ACL DELUSER. It keeps this connection open until the reply is
 	// sent, even if the session's own user is deleted.
 	deletingUsers atomic.Bool

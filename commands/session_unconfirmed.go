@@ -10,7 +10,7 @@ import (
 )
 
 // A node that starts without a majority admits clients under the users that it last knew, which the
-// cluster may have replaced. Such a session is provisional. It can inspect the node, but its other
+// cluster may have replaced. Such a session is unconfirmed. It can inspect the node, but its other
 // commands wait until the node has compared its users with the cluster's.
 
 // usersCheck is the comparison of the users with which the node started and those of its cluster.
@@ -53,9 +53,9 @@ var errUsersUnconfirmed = fmt.Errorf("%w: this node has not reached a majority s
 
 const errUsersOutdated = "NOAUTH the users changed while this node was down; connect again"
 
-// confirmProvisional reports whether a provisional session may execute a command. Otherwise it has
+// awaitConfirmation reports whether an unconfirmed session may execute a command. Otherwise it has
 // replied with an error.
-func (s *Session) confirmProvisional(x *execution, row *command.Row) bool {
+func (s *Session) awaitConfirmation(x *execution, row *command.Row) bool {
 	queued := s.txn.multi != nil && row.Direct == nil
 	if queued || reachesNoData(row) {
 		return true
@@ -76,7 +76,7 @@ func (s *Session) confirmProvisional(x *execution, row *command.Row) bool {
 	case check.outdated:
 		refusal, s.closing = errUsersOutdated, true
 	default:
-		s.auth.provisional = false
+		s.auth.unconfirmed = false
 		return true
 	}
 	if row.Name == "exec" {
