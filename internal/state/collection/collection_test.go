@@ -143,6 +143,33 @@ func TestLongElementsAreNotRebuilt(t *testing.T) {
 	}
 }
 
+func TestRemovalReadsNoLongMemberWithAUniquePrefix(t *testing.T) {
+	const members = 600
+	member := func(i int) []byte { return append(element(i*7%members), long(1000)...) }
+	v := newView()
+	do(t, v, UseSortedSet, func(z *SortedSet) {
+		for i := range members {
+			z.Set(member(i), float64(i))
+		}
+		z.Set(append(member(1), "twin"...), members)
+	})
+	v.work = work{}
+	do(t, v, UseSortedSet, func(z *SortedSet) { z.RemoveRange(0, members/2) })
+	if v.work.reads > members/2 || v.unreachable() > 0 {
+		t.Errorf("the removal did %+v and abandoned %d pages", v.work, v.unreachable())
+	}
+	do(t, v, UseSortedSet, func(z *SortedSet) {
+		for i := range members {
+			if _, found := z.Score(member(i)); found != (i >= members/2) {
+				t.Errorf("member %d: found is %t", i, found)
+			}
+		}
+		if _, found := z.Score(append(member(1), "twin"...)); !found {
+			t.Error("the member with the same prefix is gone")
+		}
+	})
+}
+
 // A corrupt record gives an error or some value, but never a panic or an endless loop.
 func FuzzCorruptRecord(f *testing.F) {
 	m := newRun(f, op.TypeSortedSet, 5, 40)

@@ -106,23 +106,56 @@ func (it item) number() uint64 {
 	return v
 }
 
+// texts returns the item without its number.
+func (it item) texts() []byte {
+	for i, b := range it {
+		if b < 0x80 {
+			return it[i+1:]
+		}
+	}
+	return nil
+}
+
+// cutShort is cutText for the common text, which is inline and has a header of one byte.
+func cutShort(b []byte) (inline, rest []byte, ok bool) {
+	if len(b) == 0 || b[0]&0x81 != 0 || int(b[0]>>1) >= len(b) {
+		return nil, nil, false
+	}
+	end := 1 + int(b[0]>>1)
+	return b[1:end:end], b[end:], true
+}
+
+// afterText returns what follows the text at the start of b. ok is false if that is malformed.
+func afterText(b []byte) (rest []byte, ok bool) {
+	_, rest, ok = cutShort(b)
+	if !ok {
+		_, rest, ok = cutText(b)
+	}
+	return rest, ok
+}
+
 func (it item) key() text {
-	_, n := binary.Uvarint(it)
-	key, _, _ := cutText(it[n:])
+	key, _, _ := cutText(it.texts())
 	return key
 }
 
 func (it item) value() text {
-	_, n := binary.Uvarint(it)
-	_, rest, _ := cutText(it[n:])
+	rest, _ := afterText(it.texts())
 	value, _, _ := cutText(rest)
+	return value
+}
+
+// reference returns the value of an inner node's item.
+func (it item) reference() []byte {
+	rest, _ := afterText(it.texts())
+	value, _, _ := cutShort(rest)
 	return value
 }
 
 func (it item) count() int { return int(it.number()) }
 
 func (it item) child() uint64 {
-	page, _ := binary.Uvarint(it.value().inline)
+	page, _ := binary.Uvarint(it.reference())
 	return page
 }
 
@@ -131,9 +164,9 @@ func (it item) valid() bool {
 	if n <= 0 {
 		return false
 	}
-	_, rest, ok := cutText(it[n:])
+	rest, ok := afterText(it[n:])
 	if ok {
-		_, rest, ok = cutText(rest)
+		rest, ok = afterText(rest)
 	}
 	return ok && len(rest) == 0
 }
@@ -217,14 +250,26 @@ func (n *node) splice(from, to int, items ...item) {
 	n.items, n.dirty = slices.Replace(n.items, from, to, items...), true
 }
 
+// replace is splice for one item.
+func (n *node) replace(i int, it item) {
+	n.bytes += prefixedBytes(len(it)) - prefixedBytes(len(n.items[i]))
+	n.items[i], n.dirty = it, true
+}
+
 // setKey replaces the key of an inner node's item.
 func (n *node) setKey(i int, key text) {
-	n.splice(i, i+1, childItem(n.items[i].count(), key, n.items[i].child(), n.items[i].trim()))
+	n.replace(i, childItem(n.items[i].count(), key, n.items[i].child(), n.items[i].trim()))
 }
 
 // setCount replaces the count of an inner node's item. The child must be dirty, so it has no trim.
 func (n *node) setCount(i, count int) {
-	n.splice(i, i+1, childItem(count, n.items[i].key(), n.items[i].child(), trim{}))
+	old := n.items[i]
+	if old.trim() != (trim{}) {
+		n.replace(i, childItem(count, old.key(), old.child(), trim{}))
+		return
+	}
+	counted := binary.AppendUvarint(make([]byte, 0, len(old)+1), uint64(count))
+	n.replace(i, append(counted, old.texts()...))
 }
 
 // limits returns the size above which a node splits, and the fewest items of a full part.

@@ -1,6 +1,7 @@
 package collection
 
 import (
+	"bytes"
 	"encoding/binary"
 	"iter"
 	"math"
@@ -47,7 +48,7 @@ func scoreKey(sortable uint64, member []byte) []byte {
 func packScore(score float64) uint64 { return bits.ReverseBytes64(math.Float64bits(score)) }
 func unpackScore(n uint64) float64   { return math.Float64frombits(bits.ReverseBytes64(n)) }
 
-func memberBytes(member []byte) int { return prefixedBytes(len(member)) + prefixedBytes(scoreBytes) }
+func memberBytes(length int) int { return prefixedBytes(length) + prefixedBytes(scoreBytes) }
 
 // decode returns the member and score of an item of the first tree.
 func (z *SortedSet) decode(it item) (member []byte, score float64) {
@@ -65,29 +66,57 @@ func (z *SortedSet) decode(it item) (member []byte, score float64) {
 	return key[scoreBytes:], math.Float64frombits(n)
 }
 
+// Slot is the place of a member in a sorted set, whether or not it exists. A change of the set
+// invalidates it.
+type Slot struct {
+	Score float64
+	Found bool
+
+	member []byte
+	at     path
+}
+
+// Find returns the Slot of a member.
+func (z *SortedSet) Find(member []byte) Slot {
+	p, found := z.byMember().seekKey(member)
+	s := Slot{Found: found, member: member, at: p}
+	if found {
+		s.Score = unpackScore(p.item().number())
+	}
+	return s
+}
+
 // Score returns the score of a member.
 func (z *SortedSet) Score(member []byte) (score float64, found bool) {
-	p, found := z.byMember().seekKey(member)
-	if !found {
-		return 0, false
-	}
-	return unpackScore(p.item().number()), true
+	s := z.Find(member)
+	return s.Score, s.Found
 }
 
 // Set adds a member or changes its score, and reports whether it is new. Setting an equal score is
 // not a change.
 func (z *SortedSet) Set(member []byte, score float64) (added bool) {
-	p, found := z.byMember().seekKey(member)
-	if found {
-		old := unpackScore(p.item().number())
-		if old == score {
+	return z.set(z.Find(member), score)
+}
+
+// SetAt is Set for a member that Find has looked up.
+func (z *SortedSet) SetAt(s Slot, score float64) {
+	if !z.pages.maySkip() {
+		s = z.Find(s.member)
+	}
+	z.set(s, score)
+}
+
+func (z *SortedSet) set(s Slot, score float64) (added bool) {
+	member, p := s.member, s.at
+	if s.Found {
+		if s.Score == score {
 			return false
 		}
 		z.grow(0)
 		z.byMember().update(p, packScore(score), text{})
-		z.byScore().remove(z.mustSeek(z.byScore(), scoreKey(sortable(old), member)), 1)
+		z.byScore().remove(z.mustSeek(z.byScore(), scoreKey(sortable(s.Score), member)), 1)
 	} else {
-		z.grow(memberBytes(member))
+		z.grow(memberBytes(len(member)))
 		z.byMember().insert(p, newItem(packScore(score), z.pages.newKey(member), text{}))
 	}
 	key, negativeZero := scoreKey(sortable(score), member), uint64(0)
@@ -96,7 +125,7 @@ func (z *SortedSet) Set(member []byte, score float64) (added bool) {
 	}
 	p, _ = z.byScore().seekKey(key)
 	z.byScore().insert(p, newItem(negativeZero, z.pages.newKey(key), text{}))
-	return !found
+	return !s.Found
 }
 
 // mustSeek finds a key whose member the other tree has.
@@ -113,7 +142,7 @@ func (z *SortedSet) Remove(member []byte) bool {
 	p, found := z.byMember().seekKey(member)
 	if found {
 		key := scoreKey(sortable(unpackScore(p.item().number())), member)
-		z.grow(-memberBytes(member))
+		z.grow(-memberBytes(len(member)))
 		z.byMember().remove(p, 1)
 		z.byScore().remove(z.mustSeek(z.byScore(), key), 1)
 	}
@@ -126,11 +155,36 @@ func (z *SortedSet) RemoveRange(from, to int) {
 		z.rebuildWithout(from, to)
 		return
 	}
-	for member := range z.Range(from, to, false) {
-		z.grow(-memberBytes(member))
-		z.byMember().remove(z.mustSeek(z.byMember(), member), 1)
+	loads := 0
+	prefetches := func() bool { return loads >= loadsBeforePrefetch }
+	for it := range z.byScore().walkWith(from, to, false, prefetches) {
+		p, found := z.seekByPrefix(it.key())
+		if !found {
+			loads++
+			member, _ := z.decode(it)
+			p = z.mustSeek(z.byMember(), member)
+		}
+		z.grow(-memberBytes(it.key().size - scoreBytes))
+		z.byMember().remove(p, 1)
 	}
 	z.byScore().removeRange(from, to)
+}
+
+// seekByPrefix finds the member of a long key of the first tree without reading its page. That fails if
+// another member has the same prefix.
+func (z *SortedSet) seekByPrefix(key text) (p path, found bool) {
+	if key.page == 0 || len(key.inline) < scoreBytes || !z.pages.maySkip() {
+		return nil, false
+	}
+	t, prefix := z.byMember(), key.inline[scoreBytes:]
+	hasPrefix := func(rank int) bool {
+		return rank < t.count && bytes.HasPrefix(t.seekRank(rank).item().key().inline, prefix)
+	}
+	rank := t.rankOf(prefix)
+	if hasPrefix(rank+1) || !hasPrefix(rank) {
+		return nil, false
+	}
+	return t.seekRank(rank), true
 }
 
 func (z *SortedSet) rebuildWithout(from, to int) {

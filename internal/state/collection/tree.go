@@ -66,12 +66,25 @@ func (t *tree) seekRank(rank int) path {
 func (t *tree) seekKey(key []byte) (p path, found bool) {
 	t.pages.spend(seekWork)
 	p, n := make(path, 0, int(t.root.height)+1), t.root
+	atEnd := t.pages.maySkip() // Keys often arrive in order, so the last item is tried first.
 	for n.height > 0 {
-		i := sort.Search(len(n.items)-1, func(i int) bool { return t.compare(key, n.items[i+1].key()) < 0 })
+		i := len(n.items) - 1
+		atEnd = atEnd && t.follows(key, n)
+		if !atEnd {
+			i = sort.Search(i, func(i int) bool { return t.compare(key, n.items[i+1]) < 0 })
+		}
 		p, n = append(p, step{n, i}), t.pages.child(n, i)
 	}
-	i, found := sort.Find(len(n.items), func(i int) int { return t.compare(key, n.items[i].key()) })
+	if atEnd && t.follows(key, n) {
+		return append(p, step{n, len(n.items)}), false
+	}
+	i, found := sort.Find(len(n.items), func(i int) int { return t.compare(key, n.items[i]) })
 	return append(p, step{n, i}), found
+}
+
+// follows reports whether key is above the keys of all items of a node.
+func (t *tree) follows(key []byte, n *node) bool {
+	return len(n.items) == 0 || t.compare(key, n.items[len(n.items)-1]) > 0
 }
 
 // rankOf returns the number of keys below key.
@@ -80,8 +93,14 @@ func (t *tree) rankOf(key []byte) int {
 	return p.rank()
 }
 
-// compare reads the page of a long key only if its prefix does not decide.
-func (t *tree) compare(key []byte, with text) int {
+// compare compares key with that of an item. It reads the page of a long key only if its prefix does
+// not decide.
+func (t *tree) compare(key []byte, it item) int {
+	short, _, ok := cutShort(it.texts())
+	if ok {
+		return bytes.Compare(key, short)
+	}
+	with := it.key()
 	if with.page != 0 {
 		if c := bytes.Compare(key[:min(len(key), len(with.inline))], with.inline); c != 0 {
 			return c

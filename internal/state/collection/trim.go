@@ -16,7 +16,7 @@ type trim struct{ front, back int }
 
 // trim returns the trim of an inner node's item. It is negative if it is malformed.
 func (it item) trim() trim {
-	value := it.value().inline
+	value := it.reference()
 	_, n := binary.Uvarint(value)
 	if n <= 0 || n == len(value) {
 		return trim{}
@@ -57,7 +57,7 @@ func (n *node) trimChild(i int, cut trim) bool {
 		return false
 	}
 	if count < it.count() {
-		n.splice(i, i+1, childItem(count, it.key(), it.child(), trim{was.front + cut.front, was.back + cut.back}))
+		n.replace(i, childItem(count, it.key(), it.child(), trim{was.front + cut.front, was.back + cut.back}))
 	}
 	return true
 }

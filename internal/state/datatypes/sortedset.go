@@ -47,7 +47,8 @@ func sortedRule(o op.Op) func(*collection.SortedSet) op.Result {
 func addScored(z *collection.SortedSet, o *op.SortedAdd) (res op.Result) {
 	for _, m := range o.Members {
 		score := m.Score
-		old, found := z.Score(m.Member)
+		slot := z.Find(m.Member)
+		old, found := slot.Score, slot.Found
 		if found && o.IfMissing || !found && o.IfExists {
 			continue
 		}
@@ -64,7 +65,7 @@ func addScored(z *collection.SortedSet, o *op.SortedAdd) (res op.Result) {
 		case score != old:
 			res.SetCollection(op.CollectionResult{Updated: res.Collection().Updated + 1})
 		}
-		z.Set(m.Member, score)
+		z.SetAt(slot, score)
 		if o.Increment {
 			(*packed)(&res.Value).addScored(m.Member, score)
 		}
