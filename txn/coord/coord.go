@@ -72,16 +72,17 @@ func DefaultOptions() Options {
 
 // Coordinator runs transactions. It is safe for concurrent use.
 type Coordinator struct {
-	router   Router
-	o        Options
-	ctx      context.Context // ends when the Coordinator is closed
-	cancel   context.CancelFunc
-	running  taskgroup.Group
-	ids      tso.IDCache
-	latched  keyCounts
-	groups   groupQueue
-	txns     registry
-	observed atomic.Uint64 // largest oracle timestamp that Snapshot has seen
+	router    Router
+	o         Options
+	ctx       context.Context // ends when the Coordinator is closed
+	cancel    context.CancelFunc
+	running   taskgroup.Group
+	ids       tso.IDCache
+	latched   keyCounts
+	groups    groupQueue
+	txns      registry
+	overdraft chan struct{} // full while a transaction has the overdraft
+	observed  atomic.Uint64 // largest oracle timestamp that Snapshot has seen
 }
 
 // The IDs of direct commits and of transactions at the leader are allocated in advance. Nothing is
@@ -100,7 +101,7 @@ const TimeoutLimit = 5 * time.Minute
 // New returns a Coordinator, which the caller must close.
 func New(r Router, o Options) *Coordinator {
 	o.TimeoutMax = min(o.TimeoutMax, TimeoutLimit)
-	c := &Coordinator{router: r, o: o}
+	c := &Coordinator{router: r, o: o, overdraft: make(chan struct{}, 1)}
 	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge, Go: c.start}
 	c.txns = registry{open: map[op.TxnID]*Tx{}, outcomes: map[op.TxnID]outcome{}}
 	c.groups.c = c

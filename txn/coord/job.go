@@ -53,6 +53,8 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) 
 				return nil, err
 			}
 		}
+		t.set.overdraft = overdraftAllowed
+		defer t.releaseOverdraft()
 		out.Done, err = t.run(ctx, j)
 		if err == nil && out.Done {
 			_, err = t.commit(ctx)
@@ -78,9 +80,10 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) 
 	}
 	if c.runsAtLeader(keys) {
 		out, err = c.runAtLeader(ctx, j, keys)
-		if err != errDeclined {
+		if err != errDeclined && err != errManyPages {
 			return out, err
 		}
+		contended = contended || err == errManyPages
 	}
 	err = c.contend(ctx, keys, contended, attempt)
 	return out, err

@@ -84,6 +84,7 @@ func TestStagedCopyMustCommitInTime(t *testing.T) {
 		r := &slowStaging{Router: n.Router()}
 		c := coord.New(r, coord.DefaultOptions())
 		defer c.Close()
+		defer clustertest.AwaitIdle(t, n) // Close would interrupt the clean-up.
 		attempts := 0
 		_, err := c.Transact(t.Context(), nil, func(tx coord.Doer) error {
 			attempts++
@@ -118,6 +119,7 @@ func TestStagedCopy(t *testing.T) {
 		o.WorkingBytesMax = 256 << 10 // a tenth of the hash
 		c := coord.New(n.Router(), o)
 		defer c.Close()
+		defer clustertest.AwaitIdle(t, n) // Close would interrupt the clean-up.
 		ctx, model := t.Context(), hashModel{}
 		clustertest.Do(t, n, manyFields("h", "a"))
 		model.apply(manyFields("h", "a"))

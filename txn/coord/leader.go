@@ -30,6 +30,9 @@ var (
 	// errDeclined means that a transaction needs a snapshot and a two-phase commit: it uses another
 	// partition, a lock, a range or the history, or it is too large. Nothing was changed.
 	errDeclined = errors.New("the transaction cannot run at the leader")
+	// errManyPages is errDeclined for a transaction that has used many pages. It waits for its latches before
+	// it runs again, so that it does not do all its work only to conflict.
+	errManyPages = errors.New("the transaction uses too many pages to run at the leader")
 	// errNeedsApplied means that a transaction needs the timestamp of a write that is in flight.
 	errNeedsApplied = errors.New("the transaction needs the timestamps of writes in flight")
 )
@@ -37,6 +40,9 @@ var (
 // leaderNamesMax is the most names that a transaction at the leader may read. It keeps large read
 // sets out of the log.
 const leaderNamesMax = 4096
+
+// manyPages is the number of pages, read or written, from which a declined transaction ends with errManyPages.
+const manyPages = 1024
 
 // atLeader is the state of a tx that runs at the leader.
 type atLeader struct {
@@ -70,6 +76,8 @@ func (c *Coordinator) runAtLeader(ctx context.Context, j *Job, keys [][]byte) (o
 	switch {
 	case err != nil:
 		return out, err
+	case res.Status == op.Unsupported && res.Int >= manyPages:
+		return out, errManyPages
 	case res.Status != op.OK:
 		return out, errDeclined
 	case local != nil:
@@ -91,20 +99,21 @@ type leaderRun struct {
 	// unchecked is the ID of this attempt if its estimate of the time must be checked, and else nil.
 	unchecked *tso.ID
 	failure   error // the error of the last Job.Run
+	pages     int   // that it has read and written
 }
 
 // recordedReplyBytes is the size of the largest reply that is recorded with a shipped transaction.
 const recordedReplyBytes = 1 << 10
 
 // run makes attempts until one is valid. The result is Done unless a watch failed. Its status is
-// op.Unsupported if the transaction cannot run here.
+// op.Unsupported if the transaction cannot run here, and Int then counts the pages that it has used.
 func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 	l.applied = len(l.job.Watches) > 0
 	for until := time.Now().Add(l.c.o.Retry); ; l.retried = true {
 		res, err := l.attempt(ctx)
 		switch {
 		case err == errDeclined || res.Status == op.TooLarge || res.Status == op.Oversized:
-			return op.Result{Status: op.Unsupported}, nil
+			return op.Result{Status: op.Unsupported, Int: int64(l.pages)}, nil
 		case err == errNeedsApplied || errors.Is(err, partition.ErrQueueFull) && !l.applied:
 			l.applied = true
 		case err == keyqueue.ErrKeyBusy:
@@ -142,6 +151,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	t := l.c.newTx(start, began)
 	t.leader = &atLeader{t: t, latch: latch, applied: l.applied}
 	done, failure := t.run(ctx, l.job)
+	l.pages = t.set.pages.reads + t.set.pageWrites
 	if err := l.interruption(t); err != nil {
 		return op.Result{}, err
 	}

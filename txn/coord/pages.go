@@ -91,13 +91,18 @@ func (v view) getPage(id op.Name) (mvcc.Record, bool, error) {
 // writePage is Put or Delete for a page.
 func (v view) writePage(id op.Name, r mvcc.Record) error {
 	key := keyOf(id)
-	n := v.t.set.names[key]
+	s := &v.t.set
+	n, before := s.names[key], s.bytes
 	if n == nil {
-		v.t.set.add(id, &op.Outcome{})
-		n = v.t.set.names[key]
+		s.add(id, &op.Outcome{})
+		n = s.names[key]
+	}
+	s.pageBytes += s.bytes - before + len(r.Value) - len(n.next.Value)
+	if err := v.t.acquireOverdraft(v.ctx); err != nil {
+		return err
 	}
 	r.TS, r.Rev = v.t.start, 1
-	return v.t.set.write(n, r)
+	return s.write(n, r)
 }
 
 // Prefetch implements collection.Remote.

@@ -42,8 +42,7 @@ func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
 }
 
 func (c *Coordinator) newTx(start op.Timestamp, began time.Time) *tx {
-	return &tx{c: c, start: start, snap: start, began: began, beganAt: start, rules: c.router.Version().Get(), set: newWorkingSet(&c.o),
-		resultBytesMax: c.o.WorkingBytesMax}
+	return &tx{c: c, start: start, snap: start, began: began, beganAt: start, rules: c.router.Version().Get(), set: newWorkingSet(&c.o)}
 }
 
 // clock estimates the current timestamp from the local clock.
@@ -57,6 +56,7 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	if t.err == nil && len(ops) > 1 {
 		t.err = t.touchAll(ctx, targets(ops))
 	}
+	t.resultBytesMax = t.resultLimit(ops)
 	resultBytes := 0
 	for i, o := range ops {
 		if t.err == nil {

@@ -18,9 +18,11 @@ type workingSet struct {
 
 	cache      valueCache
 	pages      pageCache
-	bytes      int         // approximate memory use, without the caches
-	writes     int         // number of names written, without pages
-	pageWrites int         // number of pages written
+	bytes      int // approximate memory use, without the caches
+	writes     int // number of names written, without pages
+	pageWrites int // number of pages written
+	pageBytes  int // their part of bytes; undoStep does not lower it
+	overdraft  overdraftState
 	allowed    int         // bytes by which the transaction may exceed Options.WorkingBytesMax
 	undoLog    []undoEntry // changes of the current step, oldest first
 	stepStart  savepoint   // reads before the current step
@@ -203,9 +205,9 @@ func (s *workingSet) checkLimits() error {
 	switch o := s.limits; {
 	case s.writes > o.NamesMax:
 		return fmt.Errorf("%w: the transaction is too large (it writes more than %d keys); split it", errTooLarge, o.NamesMax)
-	case s.bytes > o.WorkingBytesMax+s.allowed:
+	case s.bytes > o.WorkingBytesMax+s.allowed+s.overdraftBytes():
 		return fmt.Errorf("%w: the transaction is too large (its keys and new values need more than %d bytes; see transaction-bytes-max)",
-			errTooLarge, o.WorkingBytesMax)
+			errTooLarge, o.WorkingBytesMax+s.overdraftBytes())
 	}
 	return nil
 }

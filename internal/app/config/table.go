@@ -202,7 +202,7 @@ func transactions(c *Config) []Setting {
 				"PESSIMISTIC transactions this long."},
 		{Key: "transaction-bytes-max", value: integer(&c.Transactions.WorkingBytesMax, 64*kib, 2*gib), small: 16 * mib,
 			Help: "Maximum memory for one transaction. Each key that it reads or writes counts 256 bytes plus twice " +
-				"its length, and each new value counts its size."},
+				"its length, and each new value counts its size. Outside BEGIN, collections may add four times as much."},
 		{Key: "transaction-record-ms", value: milliseconds(&c.GC.RecordRetention, 10*time.Minute, day),
 			Help: "Time after BEGIN during which TXNSTATUS reports a transaction's outcome. Its record stays on " +
 				"disk this long."},
@@ -239,12 +239,12 @@ func scripts(c *Config) []Setting {
 			Help: "Maximum size of a Lua script (EVAL, SCRIPT LOAD)."},
 		{Key: "script-steps-max", value: integer(&c.Scripts.Steps, 1000, 10_000_000_000),
 			Help: "Maximum number of steps per script: about 1 per Lua operation, and for a command 1 per microsecond " +
-				"but at least 100. A script that exceeds a limit is aborted and has no effect."},
+				"but at least 100. Large replies earn time for commands. A script that exceeds a limit is aborted and has no effect."},
 		{Key: "script-time-ms-max", value: milliseconds(&c.Scripts.Time, time.Millisecond, time.Minute),
 			Help: "Maximum run time of a script, without the time inside its commands. " +
 				"Long scripts occupy a core and delay the other writers of their keys."},
 		{Key: "script-memory-bytes-max", value: integer(&c.Scripts.MemoryBytes, 1*mib, 4*gib), small: 24 * mib,
-			Help: "Maximum size of all Lua values that one script creates during its run."},
+			Help: "Maximum size of all Lua values that one script creates during its run. Replies of commands may add four times as much."},
 		{Key: "scripts-memory-bytes-max", value: integer(&c.Scripts.TotalBytes, 1*mib, 64*gib), small: 32 * mib,
 			Help: "Maximum number of bytes allocated by all running scripts. A script that needs more is aborted."},
 		{Key: "scripts-cache-bytes-max", value: integer(&c.ScriptsCacheBytesMax, 1*mib, 4*gib), small: 4 * mib,

@@ -12,8 +12,10 @@ type budget struct {
 	steps    int64
 	left     int64     // steps until the next check of the limits
 	bytes    int64     // bytes allocated
+	replies  int64     // the part of bytes that does not count against Limits.MemoryBytes
+	credit   int64     // steps that only the duration of commands may use
 	granted  int64     // reserved from the engine; at least bytes - freeBytes
-	deadline time.Time // later by the duration of each command
+	deadline time.Time // later by the duration of each command; zero during one
 	kills    uint64    // the engine's kill count at the start of the run
 }
 
@@ -39,7 +41,7 @@ func (m *budget) check() error {
 	switch {
 	case m.steps > limits.Steps:
 		return limitError("it exceeded script-steps-max (%d steps)", limits.Steps)
-	case m.engine.now().After(m.deadline):
+	case !m.deadline.IsZero() && m.engine.now().After(m.deadline):
 		return limitError("it exceeded script-time-ms-max (%d milliseconds)", limits.Time.Milliseconds())
 	case m.engine.kills.Load() != m.kills:
 		return errKilled
@@ -56,12 +58,39 @@ var errKilled = limitError("killed by SCRIPT KILL")
 func (m *budget) Allocate(n int) error {
 	m.bytes += int64(n)
 	switch limit := m.engine.limits.MemoryBytes; {
-	case m.bytes > limit:
+	case m.bytes > limit+m.replies:
 		return limitError("it exceeded script-memory-bytes-max (%d bytes)", limit)
 	case m.bytes > m.granted+freeBytes:
 		return m.reserve(max(int64(n), grantBytes))
 	}
 	return nil
+}
+
+// exemptReply must precede the charge for a command's reply. A queue's script reads its whole backlog, so
+// replies have an allowance of their own. It leaves half of the engine's other memory to other scripts.
+func (m *budget) exemptReply(bytes int) {
+	limits := &m.engine.limits
+	allowance := min(4*limits.MemoryBytes, max(limits.TotalBytes-limits.MemoryBytes, 0)/2)
+	exempt := min(int64(bytes), allowance-m.replies)
+	m.replies += exempt
+	if bytes >= largeReplyBytes {
+		m.credit += exempt * creditPerByte
+	}
+}
+
+// Moving a backlog takes time in proportion to its size, however slow the machine is. A large reply therefore
+// pays for the duration of its own and later commands.
+const (
+	largeReplyBytes = 64 << 10
+	creditPerByte   = 2
+)
+
+// commandSteps returns the steps that a command costs.
+func (m *budget) commandSteps(took time.Duration) int {
+	steps := int64(took / stepTime)
+	paid := min(steps, m.credit)
+	m.credit -= paid
+	return max(callSteps, int(steps-paid))
 }
 
 // reserve takes memory from the total of all running scripts.

@@ -81,6 +81,7 @@ func (m *machine) begin(ctx context.Context, host Host) {
 	e := m.engine
 	m.ctx, m.host = ctx, host
 	m.steps, m.left, m.bytes = 0, checkSteps, 0
+	m.replies, m.credit = 0, 0
 	m.deadline, m.kills = e.now().Add(e.limits.Time), e.kills.Load()
 	m.proto, m.random, m.json = resp.RESP2, rand48(e.rand()), defaultJSONSettings
 }

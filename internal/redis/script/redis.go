@@ -223,42 +223,49 @@ const (
 	stepTime  = time.Microsecond
 )
 
-// callHost executes a command, leaves its reply in m.reply, and charges it.
-func (m redisLib) callHost(th *lua.Thread, args [][]byte) {
+// redisCall returns redis.call if raise is true, and redis.pcall otherwise. The conversion of the
+// arguments and the reply is part of the command's time.
+func (m redisLib) redisCall(raise bool) lua.Native {
+	return func(th *lua.Thread) int {
+		began, deadline := m.engine.now(), m.deadline
+		m.deadline = time.Time{}
+		v, problem := m.callHost(th)
+		took := m.engine.now().Sub(began)
+		m.deadline = deadline.Add(took)
+		th.Step(m.commandSteps(took))
+		if problem != "" {
+			return failCall(th, raise, problem)
+		}
+		return push(th, v)
+	}
+}
+
+// callHost executes a command and returns its reply, or the text of its error. It raises no error that
+// the script can catch.
+func (m redisLib) callHost(th *lua.Thread) (v lua.Value, problem string) {
+	args, charged, problem := commandArguments(th)
+	if problem != "" {
+		return nil, problem
+	}
 	m.reply.Reset()
 	m.reply.SetProto(m.proto)
-	began := m.engine.now()
 	err := m.host.Call(args, &m.reply)
 	if err != nil {
 		th.Abort(err)
 	}
-	took := m.engine.now().Sub(began)
-	m.deadline = m.deadline.Add(took)
-	th.Step(max(callSteps, int(took/stepTime)))
-}
-
-// redisCall returns redis.call if raise is true, and redis.pcall otherwise.
-func (m redisLib) redisCall(raise bool) lua.Native {
-	return func(th *lua.Thread) int {
-		args, charged, problem := commandArguments(th)
-		if problem != "" {
-			return failCall(th, raise, problem)
-		}
-		m.callHost(th, args)
-		m.bytes -= int64(charged) // What the Host keeps counts against its own limits.
-		reply := m.reply.Bytes()
-		if len(reply) > 0 && reply[0] == '-' {
-			return failCall(th, raise, string(reply))
-		}
-		th.Charge(len(reply) + lua.StringBytes)
-		v, err := (&reader{th: th, d: resp.NewDecoder(reply)}).value()
-		if err != nil {
-			th.Abort(err)
-		}
-		if m.reply.Cap() > 1<<20 {
-			m.reply.Release()
-		}
-		th.Push(v)
-		return 1
+	m.bytes -= int64(charged) // What the Host keeps counts against its own limits.
+	reply := m.reply.Bytes()
+	if len(reply) > 0 && reply[0] == '-' {
+		return nil, string(reply)
 	}
+	m.exemptReply(len(reply) + lua.StringBytes)
+	th.Charge(len(reply) + lua.StringBytes)
+	v, err = (&reader{th: th, d: resp.NewDecoder(reply)}).value()
+	if err != nil {
+		th.Abort(err)
+	}
+	if m.reply.Cap() > 1<<20 {
+		m.reply.Release()
+	}
+	return v, ""
 }

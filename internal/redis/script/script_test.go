@@ -281,6 +281,20 @@ func TestCommandsUseStepsInsteadOfTime(t *testing.T) {
 	}
 }
 
+func TestLargeReplyPaysForSlowCommands(t *testing.T) {
+	h := &slow{each: time.Second}
+	h.reply = "$1000000\r\n" + strings.Repeat("x", 1e6) + "\r\n"
+	e := New(Options{Limits: Limits{Steps: 500_000, MemoryBytes: 1 << 20}, Now: func() time.Time { return h.clock }})
+	_, err := run(t, e, h, "for i = 1, 4 do redis.call('x') end")
+	if err != nil {
+		t.Errorf("four seconds for four megabytes: %v", err)
+	}
+	_, err = run(t, e, h, "redis.call('x') while true do end")
+	if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "script-steps-max") {
+		t.Errorf("an endless loop after a large reply ended with %v", err)
+	}
+}
+
 func TestArgumentsAreChargedOnlyDuringTheirCall(t *testing.T) {
 	e := New(Options{Limits: Limits{MemoryBytes: 1 << 20}, Now: func() time.Time { return time.Time{} }})
 	const job = "local job = ('x'):rep(300000) "
@@ -291,6 +305,21 @@ func TestArgumentsAreChargedOnlyDuringTheirCall(t *testing.T) {
 	_, err = run(t, e, &echo{}, job+"redis.call('x', job, job, job)")
 	if !errors.Is(err, ErrLimit) {
 		t.Errorf("one large call ended with %v", err)
+	}
+}
+
+func TestRepliesHaveAnAllowanceOfTheirOwn(t *testing.T) {
+	e := New(Options{Limits: Limits{MemoryBytes: 1 << 20}, Now: func() time.Time { return time.Time{} }})
+	h := &echo{reply: "$1000000\r\n" + strings.Repeat("x", 1e6) + "\r\n"}
+	for source, fits := range map[string]bool{
+		"for i = 1, 4 do redis.call('x') end return #('x'):rep(500000)": true,
+		"for i = 1, 6 do redis.call('x') end":                           false,
+		"redis.call('x') return #('x'):rep(1100000)":                    false,
+	} {
+		_, err := run(t, e, h, source)
+		if errors.Is(err, ErrLimit) == fits {
+			t.Errorf("%s: %v", source, err)
+		}
 	}
 }
 
