@@ -118,11 +118,13 @@ func (l rangeLoader) clearAll(all []keyRange) error {
 }
 
 // clear deletes a range, some keys at a time.
-func (l rangeLoader) clear(r keyRange) (err error) {
-	for rest := r; rest.lo != nil; {
-		if rest.lo, err = l.clearSome(rest); err != nil {
+func (l rangeLoader) clear(r keyRange) error {
+	for r.lo != nil {
+		next, err := l.clearSome(r)
+		if err != nil {
 			return err
 		}
+		r.lo = next
 	}
 	return nil
 }
