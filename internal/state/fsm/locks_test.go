@@ -236,3 +236,17 @@ func TestLockHistoryBoundsItsWork(t *testing.T) {
 		r.do(extend)
 	}
 }
+
+// A history with a version that has too many holders to return fails. It does not skip the version.
+func TestLockHistoryOfTooManyHolders(t *testing.T) {
+	const ownerBytes = 16 << 10
+	r := replicaAt(t, op.V3)
+	for i := range locks.InfoBytesMax/ownerBytes + 1 {
+		owner := fmt.Appendf(nil, "%0*d", ownerBytes, i)
+		expect(t, r.do(RequestBatch{&op.LockAcquire{Name: testLock, Owner: owner, TTLMilli: 100, Shared: true}}), op.OK)
+	}
+	r.one(&op.LockBreak{Name: testLock, AnyOwner: true})
+	if res := r.read(&op.LockHistory{Name: testLock, Limit: 10}); res.Status != op.TooLarge {
+		t.Errorf("the history has status %d and %d releases, want TooLarge", res.Status, len(res.Sub))
+	}
+}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -185,6 +186,14 @@ func TestVersion3CountsExistingKeysAgain(t *testing.T) {
 		r.do()
 		if got := r.State().Uncounted; got != (keys > 0) {
 			t.Errorf("with %d keys, a count is due: %v", keys, got)
+		}
+	}
+}
+
+func TestMetaEntryMustHaveItsFormatAndVersion(t *testing.T) {
+	for _, v := range [][]byte{{metaFormat, 0, 0, 0, 0, 0, 0, 0}, {metaFormat + 1, 0, 0, 0, 0, 0, 0, 0, 1}} {
+		if _, _, err := parseMetaEntry(v); !errors.Is(err, mvcc.ErrDamaged) {
+			t.Errorf("%x: %v, want %v", v, err, mvcc.ErrDamaged)
 		}
 	}
 }

@@ -120,6 +120,17 @@ func TestRangeBounds(t *testing.T) {
 	}
 }
 
+func TestBlockTakesEntriesUpToItsSize(t *testing.T) {
+	const overhead = 5 // of an entry with the field f and a value of 128 bytes or more
+	for extra, blocks := range []int{1, 2} {
+		v := newView(t)
+		v.do(addOp(strings.Repeat("x", blockBytesMax/2-overhead)))
+		v.do(addOp(strings.Repeat("x", blockBytesMax/2-overhead+extra)))
+		_, view := v.do(&op.StreamInfo{Key: key})
+		v.expect(extra, fmt.Sprint(blocks), view.Info.Blocks)
+	}
+}
+
 func TestStreamCounters(t *testing.T) {
 	v := newView(t).fill(2*blockEntriesMax + 2)
 	for _, step := range []struct {
@@ -263,6 +274,7 @@ func TestLag(t *testing.T) {
 		{1, 3, 5, 5, 1, "6 4"},
 		{5, 0, 2, 2, 0, "2 6"},
 		{5, 0, 2, 2, 1, "5 5"},
+		{5, 0, 2, unknown, 0, "-1 6"},
 		{5, 7, 2, 2, 0, "2 unknown"},
 		{11, 0, 2, 2, 0, "2 0"},
 	} {
