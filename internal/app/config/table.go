@@ -241,7 +241,7 @@ func scripts(c *Config) []Setting {
 			Help: "Maximum number of steps per script: about 1 per Lua operation, and for a command 1 per microsecond " +
 				"but at least 100. Large replies earn time for commands. A script that exceeds a limit is aborted and has no effect."},
 		{Key: "script-time-ms-max", value: milliseconds(&c.Scripts.Time, time.Millisecond, time.Minute),
-			Help: "Maximum run time of a script, without the time inside its commands. " +
+			Help: "Maximum run time of a script, without its commands and 0.1 ms for each. " +
 				"Long scripts occupy a core and delay the other writers of their keys."},
 		{Key: "script-memory-bytes-max", value: integer(&c.Scripts.MemoryBytes, 1*mib, 4*gib), small: 24 * mib,
 			Help: "Maximum size of all Lua values that one script creates during its run. Replies of commands may add four times as much."},

@@ -29,7 +29,7 @@ var errReplyDepth = limitError("its reply is nested too deeply")
 
 // charge applies the run's limits before v is written, because a small table with shared references
 // can expand to a huge reply. Each value costs a step, and the reply may take as much memory as the
-// run itself.
+// run itself, including the replies of its commands.
 func (c *converter) charge(v lua.Value) error {
 	m, size := c.m, c.w.Len()-c.start
 	if s, ok := v.(lua.String); ok {
@@ -39,7 +39,7 @@ func (c *converter) charge(v lua.Value) error {
 	switch {
 	case size > limits.ReplyBytes:
 		return limitError("its reply is too large (limit %d bytes)", limits.ReplyBytes)
-	case int64(size) > limits.MemoryBytes:
+	case int64(size) > limits.MemoryBytes+m.replies:
 		return limitError("its reply is too large (script-memory-bytes-max is %d bytes)", limits.MemoryBytes)
 	case size > c.granted+freeBytes:
 		more := max(size-c.granted, grantBytes)

@@ -224,14 +224,15 @@ const (
 )
 
 // redisCall returns redis.call if raise is true, and redis.pcall otherwise. The conversion of the
-// arguments and the reply is part of the command's time.
+// arguments and the reply is part of the command's time. The steps of a call also pay for the Lua code
+// around it, so that a long loop of commands does not exceed the time limit on a busy machine.
 func (m redisLib) redisCall(raise bool) lua.Native {
 	return func(th *lua.Thread) int {
 		began, deadline := m.engine.now(), m.deadline
 		m.deadline = time.Time{}
 		v, problem := m.callHost(th)
 		took := m.engine.now().Sub(began)
-		m.deadline = deadline.Add(took)
+		m.deadline = deadline.Add(took + callSteps*stepTime)
 		th.Step(m.commandSteps(took))
 		if problem != "" {
 			return failCall(th, raise, problem)

@@ -281,6 +281,19 @@ func TestCommandsUseStepsInsteadOfTime(t *testing.T) {
 	}
 }
 
+// On a busy machine, the Lua code between 100,000 commands takes more than the time limit in all.
+func TestLoopOfCommandsOnABusyMachine(t *testing.T) {
+	clock := time.Unix(0, 0)
+	e := New(Options{Now: func() time.Time {
+		clock = clock.Add(30 * time.Microsecond)
+		return clock
+	}})
+	_, err := run(t, e, &echo{}, "for i = 1, 100000 do redis.call('x') end")
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 func TestLargeReplyPaysForSlowCommands(t *testing.T) {
 	h := &slow{each: time.Second}
 	h.reply = "$1000000\r\n" + strings.Repeat("x", 1e6) + "\r\n"
@@ -313,6 +326,7 @@ func TestRepliesHaveAnAllowanceOfTheirOwn(t *testing.T) {
 	h := &echo{reply: "$1000000\r\n" + strings.Repeat("x", 1e6) + "\r\n"}
 	for source, fits := range map[string]bool{
 		"for i = 1, 4 do redis.call('x') end return #('x'):rep(500000)": true,
+		"return {redis.call('x'), redis.call('x'), redis.call('x')}":    true,
 		"for i = 1, 6 do redis.call('x') end":                           false,
 		"redis.call('x') return #('x'):rep(1100000)":                    false,
 	} {
