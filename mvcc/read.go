@@ -30,7 +30,8 @@ type At struct {
 	at         op.Timestamp
 	omitValues bool // omit values
 	rules      op.ClusterVersion
-	key        [64]byte // holds the storage key of a short name during a lookup
+	onHidden   func(op.Name) (more bool) // may be nil
+	key        [64]byte                  // holds the storage key of a short name during a lookup
 }
 
 // NewAt returns the view of r at a timestamp.
@@ -41,6 +42,10 @@ func (a *At) WithoutValues() *At {
 	a.omitValues = true
 	return a
 }
+
+// OnHidden makes scans call fn for each name that they omit because a Flush hides it. A scan ends if fn
+// returns false.
+func (a *At) OnHidden(fn func(op.Name) (more bool)) { a.onHidden = fn }
 
 // WithVersion sets what Version returns.
 func (a *At) WithVersion(v op.ClusterVersion) *At {
@@ -186,6 +191,9 @@ func (a *At) visitCurrent(n op.Name, value []byte, fn func(op.Name, Record) (mor
 	}
 	if s, err = a.selectVersion(n, s); err != nil {
 		return false, err
+	}
+	if a.onHidden != nil && s.flushedBy(a.at) {
+		return a.onHidden(n), nil
 	}
 	r, live, err := a.evaluate(n, s)
 	if err != nil || !live {

@@ -59,14 +59,17 @@ func parseRandomKey(p *command.Parser) command.Request {
 	prefix := p.DB.Prefix()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		slot := uint16(c.Rand() % op.Slots)
-		for _, from := range []op.Position{{Slot: slot}, {}} {
-			r, err := c.One(ctx, &op.Scan{Space: op.SpaceKey, Prefix: prefix, From: from, Limit: 16})
-			if err != nil {
-				return err
-			}
-			if n := len(r.Items); n > 0 {
-				c.W.Bulk(op.ClientName(r.Items[c.Rand()%uint64(n)].Key))
-				return nil
+		for _, from := range []*op.Position{{Slot: slot}, {}} {
+			for from != nil { // During a flush, a page can be empty.
+				r, err := c.One(ctx, &op.Scan{Space: op.SpaceKey, Prefix: prefix, From: *from, Limit: 16})
+				if err != nil {
+					return err
+				}
+				if n := len(r.Items); n > 0 {
+					c.W.Bulk(op.ClientName(r.Items[c.Rand()%uint64(n)].Key))
+					return nil
+				}
+				from = r.Next
 			}
 		}
 		c.W.Null()

@@ -107,6 +107,27 @@ func TestFlushHidesKeysAtOnce(t *testing.T) {
 	}
 }
 
+func TestScanOfHiddenKeysIsBounded(t *testing.T) {
+	r := filledReplica(t)
+	for first := 0; first < scanSeenMax; first += 1000 {
+		var writes RequestBatch
+		for i := range 1000 {
+			writes = append(writes, set(fmt.Sprint("more", first+i), ""))
+		}
+		r.do(writes)
+	}
+	r.flushDatabase0()
+	r.one(set("new", ""))
+	first := r.read(&op.Scan{Space: op.SpaceKey, Limit: 100})
+	if first.Next == nil {
+		t.Fatalf("one page has passed more than %d hidden keys", scanSeenMax)
+	}
+	second := r.read(&op.Scan{Space: op.SpaceKey, From: *first.Next, Limit: 100})
+	if len(first.Items)+len(second.Items) != 1 || second.Next != nil {
+		t.Errorf("the pages are %+v and %+v, want one key", first, second)
+	}
+}
+
 func TestEachFlushHidesFromItsOwnTimestamp(t *testing.T) {
 	r := filledReplica(t)
 	var written []op.Timestamp

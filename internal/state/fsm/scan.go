@@ -11,13 +11,20 @@ import (
 )
 
 // scanSeenMax limits the number of keys that one Scan examines, so that a pattern without matches
-// cannot make it slow.
+// or a pending flush cannot make it slow.
 const scanSeenMax = 10_000
 
 // scan lists keys in slot order. Next is the position of the first key that it did not examine.
 func scan(v *mvcc.At, o *op.Scan) (res op.Result, err error) {
 	size, seen, limit := 0, 0, max(int(o.Limit), 1)
 	matches := matcher(o)
+	v.OnHidden(func(n op.Name) bool {
+		seen++
+		if seen > scanSeenMax {
+			res.Next = &op.Position{Slot: n.Slot(), Name: clip(n.Key)}
+		}
+		return res.Next == nil
+	})
 	err = v.ScanDatabase(op.DatabaseOf(o.Prefix), o.Space, o.From, o.To, func(n op.Name, r mvcc.Record) (bool, error) {
 		if seen++; len(res.Items) >= limit || seen > scanSeenMax || o.MaxBytes > 0 && size >= int(o.MaxBytes) {
 			res.Next = &op.Position{Slot: n.Slot(), Name: clip(n.Key)}
