@@ -45,6 +45,26 @@ func TestInterruptedFlushIsUncertain(t *testing.T) {
 	}
 }
 
+// busy appends to the list l before each request of a command.
+type busy struct{ *fake }
+
+func (b busy) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	b.fake.Do(ctx, []op.Op{&op.ListPush{Key: []byte("l"), Elements: [][]byte{[]byte("new")}}})
+	return b.fake.Do(ctx, ops)
+}
+
+func TestFlushDeletesAKeyThatChangesMeanwhile(t *testing.T) {
+	for _, line := range []string{"FLUSHDB", "FLUSHALL", "FLUSHALL ASYNC"} {
+		r := newFixture(command.Limits{})
+		r.Handler.Backend = busy{r.fake}
+		c := r.client(1, 2)
+		c.do(t, "RPUSH l old")
+		if got := c.do(t, line) + c.do(t, "LRANGE l 0 -1"); !strings.HasPrefix(got, "+OK") || strings.Contains(got, "old") {
+			t.Errorf("%s and LRANGE returned %q", line, got)
+		}
+	}
+}
+
 // An asynchronous flush deletes one page, and hides the other keys of its databases.
 func TestAsynchronousFlushDeletesOnePage(t *testing.T) {
 	for line, other := range map[string]string{"FLUSHDB ASYNC": ":1", "FLUSHALL ASYNC": ":0"} {

@@ -17,8 +17,7 @@ const flushPageItems = 512
 type flush struct {
 	call      *command.Call
 	databases op.DatabaseSet
-	async     bool         // the keys after the first page are only hidden
-	upTo      op.Timestamp // newer keys are kept
+	async     bool // the keys after the first page are only hidden
 	deleted   int
 }
 
@@ -48,14 +47,11 @@ func parseFlush(all bool) func(p *command.Parser) command.Request {
 	}
 }
 
-// run deletes, page by page, the keys that were written before it started. If a partition has too many
-// pending flushes to hide them, an asynchronous flush deletes them too.
+// run deletes the keys page by page. It does not spare a key that has changed since the start, because
+// that may still hold its older contents. If a partition has too many pending flushes to hide the keys,
+// an asynchronous flush deletes them too.
 func (f *flush) run(ctx context.Context) (err error) {
 	c := f.call
-	f.upTo, err = c.Backend.Timestamps(ctx, 1)
-	if err != nil {
-		return err
-	}
 	held := c.Memory.Held()
 	for db := range op.DB(op.Databases) {
 		for from := (&op.Position{}); from != nil && f.databases.Has(db); c.Memory.ReleaseTo(held) {
@@ -86,9 +82,7 @@ func (f *flush) deletePage(ctx context.Context, db op.DB, from op.Position) (nex
 	}
 	var deletes []op.Op
 	for _, it := range r.Items {
-		if it.TS <= f.upTo {
-			deletes = append(deletes, &op.Delete{Key: it.Key, Cond: op.IfTimestamp, CondRev: uint64(it.TS)})
-		}
+		deletes = append(deletes, &op.Delete{Key: it.Key})
 	}
 	if len(deletes) == 0 {
 		return r.Next, nil
