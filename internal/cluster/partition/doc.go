@@ -12,7 +12,7 @@
 //  1. Every write has a timestamp above the max read timestamp, the highest at which the replica
 //     has served a read. A new leader initialises it with a fresh timestamp.
 //  2. A read at S sees every write at or below S. The reader raises the max read timestamp, then
-//     waits for the entries in flight, and then confirms the leadership.
+//     waits for the entries in flight that may be at or below S, and then confirms the leadership.
 //  3. The operations of a request batch enter the log together and in order, or not at all. If one
 //     gets a retryable rejection, so do all that follow it.
 //  4. A write ends in exactly one of three ways: with results, with ErrUncertain, or with another

@@ -2,59 +2,116 @@ package partition
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/op"
 )
 
-// maxReadTimestamp keeps the timestamps of writes above those of the reads already served. admit
-// checks a write and registers it as in flight atomically. raise raises the timestamp and notes the
-// entries in flight atomically.
+// maxReadTimestamp keeps the timestamps of writes above those of the reads already served.
 //
-// raise then waits for those entries. Afterwards no entry at or below the timestamp is in flight or
-// can be admitted, so later reads at or below it need not wait.
+// An entry registers before it requests its timestamps. A read that raised the max read timestamp
+// earlier is below them, and a later one waits until the entry has ended or has turned out to be
+// above it. A read overtakes an entry, which may then have to request timestamps again, only if the
+// oracle does not respond.
+//
+// After raise, no entry at or below the timestamp is in flight or can be admitted, so later reads at
+// or below it need not wait.
 type maxReadTimestamp struct {
 	complete atomic.Uint64 // the highest timestamp for which raise has finished
 	mu       sync.Mutex
 	at       op.Timestamp
-	admitted uint64        // number of entries admitted so far
-	done     uint64        // number of those that have ended, which they do in order
-	changed  chan struct{} // closed when done increases; nil if there are no waiters
+	last     op.Timestamp // the last timestamp of the latest admitted entry
+	issued   entryTicket
+	inFlight []registeredEntry // in log order
+	changed  chan struct{}     // closed when inFlight changes; nil if there are no waiters
 }
 
-// admit registers an entry as in flight if its first timestamp is above the max read timestamp.
-func (f *maxReadTimestamp) admit(first op.Timestamp) bool {
+// entryTicket identifies a registered entry. It is not 0.
+type entryTicket uint64
+
+// registeredEntry is an entry in flight. Its timestamps, and those of all later ones, are above floor.
+type registeredEntry struct {
+	ticket   entryTicket
+	floor    op.Timestamp
+	admitted bool
+}
+
+// overtakeAfter is how long a read waits for an entry's timestamps.
+const overtakeAfter = 250 * time.Millisecond
+
+// register registers the next entry of the log as in flight.
+func (f *maxReadTimestamp) register() entryTicket {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if first <= f.at {
+	f.issued++
+	f.inFlight = append(f.inFlight, registeredEntry{ticket: f.issued, floor: max(f.at, f.last)})
+	return f.issued
+}
+
+// admit reports whether an entry may use n timestamps from first on. They must be above those of the
+// earlier entries, which must all have been admitted or have ended.
+func (f *maxReadTimestamp) admit(ticket entryTicket, first op.Timestamp, n int) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	e := &f.inFlight[f.index(ticket)]
+	if first <= max(e.floor, f.last) {
 		return false
 	}
-	f.admitted++
+	e.floor, e.admitted = first-1, true
+	f.last = first + op.Timestamp(n) - 1
+	f.notify()
 	return true
 }
 
-// end records that the oldest entry in flight has ended.
-func (f *maxReadTimestamp) end() {
+// end records that an entry is no longer in flight. It ignores the ticket 0.
+func (f *maxReadTimestamp) end(ticket entryTicket) {
 	f.mu.Lock()
-	f.done++
-	changed := f.changed
-	f.changed = nil
-	f.mu.Unlock()
-	if changed != nil {
-		close(changed)
+	defer f.mu.Unlock()
+	if i := f.index(ticket); i >= 0 {
+		f.inFlight = slices.Delete(f.inFlight, i, i+1)
+		f.notify()
 	}
 }
 
-// raise raises the max read timestamp to at least at, and waits for the entries in flight.
+func (f *maxReadTimestamp) index(ticket entryTicket) int {
+	return slices.IndexFunc(f.inFlight, func(e registeredEntry) bool { return e.ticket == ticket })
+}
+
+func (f *maxReadTimestamp) notify() {
+	if f.changed != nil {
+		close(f.changed)
+		f.changed = nil
+	}
+}
+
+// overtake makes the entries that have no timestamps yet accept only those above at.
+func (f *maxReadTimestamp) overtake(at op.Timestamp) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i := range f.inFlight {
+		if e := &f.inFlight[i]; !e.admitted {
+			e.floor = max(e.floor, at)
+		}
+	}
+	f.notify()
+}
+
+// raise raises the max read timestamp to at least at, and waits for the entries in flight that may
+// have a timestamp at or below it.
 func (f *maxReadTimestamp) raise(ctx context.Context, at op.Timestamp) error {
 	if uint64(at) <= f.complete.Load() {
 		return nil
 	}
 	f.mu.Lock()
 	f.at = max(f.at, at)
-	until := f.admitted
-	for f.done < until {
+	var overtake <-chan time.Time
+	for len(f.inFlight) > 0 && f.inFlight[0].floor < at {
+		if overtake == nil && !f.inFlight[0].admitted {
+			overtake = time.After(overtakeAfter)
+		}
 		if f.changed == nil {
 			f.changed = make(chan struct{})
 		}
@@ -62,6 +119,8 @@ func (f *maxReadTimestamp) raise(ctx context.Context, at op.Timestamp) error {
 		f.mu.Unlock()
 		select {
 		case <-changed:
+		case <-overtake:
+			f.overtake(at)
 		case <-ctx.Done():
 			return ctx.Err()
 		}

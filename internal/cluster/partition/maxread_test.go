@@ -11,19 +11,28 @@ import (
 	"kahuna/internal/op"
 )
 
+// admitNext registers an entry with one timestamp. It returns 0 if the entry is not admitted.
+func (f *maxReadTimestamp) admitNext(ts op.Timestamp) entryTicket {
+	ticket := f.register()
+	if !f.admit(ticket, ts, 1) {
+		f.end(ticket)
+		return 0
+	}
+	return ticket
+}
+
 func TestMaxReadRefusesOlderWrites(t *testing.T) {
 	var f maxReadTimestamp
 	if err := f.raise(t.Context(), 10); err != nil {
 		t.Fatal(err)
 	}
-	for ts, want := range map[op.Timestamp]bool{9: false, 10: false, 11: true} {
-		if got := f.admit(ts); got != want {
+	if err := f.raise(t.Context(), 5); err != nil {
+		t.Fatal(err)
+	}
+	for ts := op.Timestamp(6); ts <= 11; ts++ {
+		if got := f.admitNext(ts) != 0; got != (ts > 10) {
 			t.Fatalf("admit(%d) is %v with a max read timestamp of 10", ts, got)
 		}
-	}
-	f.end()
-	if err := f.raise(t.Context(), 5); err == nil && f.admit(6) {
-		t.Error("the max read timestamp decreased")
 	}
 }
 
@@ -31,18 +40,17 @@ func TestMaxReadRefusesOlderWrites(t *testing.T) {
 func TestMaxReadWaitsForEntriesInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f maxReadTimestamp
-		f.admit(1)
-		f.admit(2)
+		first, second := f.admitNext(1), f.admitNext(2)
 		raised := make(chan error, 1)
 		go func() { raised <- f.raise(context.Background(), 2) }()
 		synctest.Wait()
-		f.admit(3)
-		f.end()
+		third := f.admitNext(3)
+		f.end(first)
 		synctest.Wait()
 		if len(raised) > 0 {
 			t.Fatal("raised while an entry at or below was in flight")
 		}
-		f.end()
+		f.end(second)
 		if err := <-raised; err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +59,7 @@ func TestMaxReadWaitsForEntriesInFlight(t *testing.T) {
 		if err := f.raise(ctx, 3); !errors.Is(err, context.Canceled) {
 			t.Errorf("a caller that is gone gets %v", err)
 		}
-		f.end()
+		f.end(third)
 	})
 }
 
@@ -79,23 +87,27 @@ func floorModel(t *testing.T, seed uint64) {
 		}
 		return n
 	}
-	flight, done := make(chan op.Timestamp, 4), make(chan struct{})
+	type write struct {
+		ticket entryTicket
+		ts     op.Timestamp
+	}
+	flight, done := make(chan write, 4), make(chan struct{})
 	go func() { // the proposer
 		for range 300 {
-			ts := tick()
-			for !f.admit(ts) {
-				ts = tick()
+			w := write{f.register(), tick()}
+			if !f.admit(w.ticket, w.ts, 1) {
+				t.Errorf("a read has overtaken the entry at %d", w.ts)
 			}
-			flight <- ts
+			flight <- w
 		}
 		close(flight)
 	}()
 	go func() { // the log
-		for ts := range flight {
+		for w := range flight {
 			mu.Lock()
-			written = append(written, ts)
+			written = append(written, w.ts)
 			mu.Unlock()
-			f.end()
+			f.end(w.ticket)
 		}
 		close(done)
 	}()
@@ -128,7 +140,7 @@ func floorModel(t *testing.T, seed uint64) {
 func TestMaxReadFastPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f maxReadTimestamp
-		f.admit(10)
+		ticket := f.admitNext(10)
 		first, second := make(chan error, 1), make(chan error, 1)
 		go func() { first <- f.raise(context.Background(), 20) }()
 		synctest.Wait()
@@ -137,11 +149,11 @@ func TestMaxReadFastPath(t *testing.T) {
 		if len(first)+len(second) > 0 {
 			t.Fatal("raised while an entry at or below was in flight")
 		}
-		f.end()
+		f.end(ticket)
 		if err := errors.Join(<-first, <-second); err != nil {
 			t.Fatal(err)
 		}
-		f.admit(21)
+		ticket = f.admitNext(21)
 		for _, at := range []op.Timestamp{20, 15, 1} {
 			if err := f.raise(t.Context(), at); err != nil {
 				t.Fatal(err)
@@ -153,7 +165,7 @@ func TestMaxReadFastPath(t *testing.T) {
 		if len(above) > 0 {
 			t.Error("a timestamp above the complete one was taken for complete")
 		}
-		f.end()
+		f.end(ticket)
 		if err := <-above; err != nil {
 			t.Error(err)
 		}

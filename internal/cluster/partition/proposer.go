@@ -30,11 +30,25 @@ type proposer struct {
 	// annotate adds what only the leader knows to the results of a request batch.
 	annotate func(ops []op.Op, results []op.Result)
 
-	// distantOracle is set if the latest timestamps took a slow link. Only the propose goroutine uses it.
-	distantOracle bool
-	// Only the propose goroutine uses these; see deferExpiries.
+	overlap requestOverlap
+	// Only proposeDraft uses these, for one entry at a time; see deferExpiries.
 	oracleFailed bool
 	expiriesFrom time.Duration
+}
+
+// draft is a log entry that has its place in the log but is not proposed yet.
+type draft struct {
+	taken  []*proposal.Pending // as Queue.Take returned them
+	bytes  int
+	term   uint64
+	ticket entryTicket // 0 if the entry gets no timestamps
+	count  int         // how many timestamps it needs
+	// distant is set if the timestamps take a slow link.
+	distant bool
+	// first is the first timestamp, which was allocated between asked and received, or 0.
+	first           op.Timestamp
+	asked, received time.Time
+	err             error
 }
 
 // entry is a log entry in flight, with its request batches.
@@ -43,9 +57,8 @@ type entry struct {
 	taken    []*proposal.Pending // as Queue.Take returned them
 	raft     raftgroup.Proposal
 	data     []byte
-	admitted bool
+	ticket   entryTicket
 	proposed time.Duration // on the monotonic clock
-	spacing  time.Duration // how long the next entry waits at least
 	tracked  *trackedEntry // nil if the entry has no timestamps
 }
 
@@ -60,25 +73,85 @@ func (pr *proposer) submit(p *proposal.Pending) error {
 // propose turns queued batches into log entries until the queue is stopped.
 func (pr *proposer) propose() {
 	defer close(pr.entries)
+	defer pr.overlap.drain()
 	for {
 		pr.appending.wait()
 		taken := pr.queue.Take()
 		if len(taken) == 0 {
 			return
 		}
-		batches := slices.Clone(taken)
-		e, err := pr.proposeEntry(batches)
-		if err != nil {
-			pr.queue.Forget(taken)
-			fail(batches, err)
+		d := pr.newDraft(taken)
+		if d.distant {
+			pr.proposeOverlapping(d)
 			continue
 		}
-		e.taken = taken
-		pr.entries <- e
-		if e.spacing > 0 {
-			clock.Pause(pr.ctx, e.spacing)
+		pr.overlap.drain()
+		if d.ticket != 0 && d.first == 0 {
+			pr.requestTimestamps(&d)
+		}
+		if spacing := pr.proposeDraft(&d); spacing > 0 {
+			clock.Pause(pr.ctx, spacing)
 		}
 	}
+}
+
+func (pr *proposer) proposeOverlapping(d draft) {
+	pr.overlap.run(d.bytes, func() { pr.requestTimestamps(&d) }, func() { pr.proposeDraft(&d) })
+}
+
+// newDraft registers an entry as in flight, and takes its timestamps if the fast path has them.
+func (pr *proposer) newDraft(taken []*proposal.Pending) draft {
+	d := draft{taken: taken, term: pr.term.Load(), asked: time.Now()}
+	d.received = d.asked
+	if d.term == 0 {
+		d.err = ErrNotLeader
+	}
+	if d.err != nil || pr.cfg.Timestamps == nil {
+		return d
+	}
+	for _, p := range taken {
+		d.count += p.Timestamps()
+		d.bytes += len(p.Encoded)
+	}
+	d.ticket = pr.maxRead.register()
+	first, ok := pr.cfg.Host.LocalTimestamps(pr.leaderEpoch(d.term), d.count)
+	if ok {
+		d.first, d.received = first, time.Now()
+	}
+	d.distant = !ok && !pr.cfg.Host.OracleIsNear()
+	return d
+}
+
+func (pr *proposer) requestTimestamps(d *draft) {
+	first, err := pr.cfg.Timestamps.Next(pr.ctx, d.count)
+	d.first, d.received = first, time.Now()
+	if err != nil {
+		d.err = errors.Join(ErrNoTimestamp, err)
+	}
+}
+
+// proposeDraft proposes an entry or fails its batches. All earlier drafts must be done. It returns how
+// long the next entry waits at least.
+func (pr *proposer) proposeDraft(d *draft) (spacing time.Duration) {
+	for d.err == nil && d.ticket != 0 && !pr.maxRead.admit(d.ticket, d.first, d.count) {
+		pr.overlap.reordered.Store(true)
+		pr.requestTimestamps(d)
+	}
+	if d.err != nil {
+		pr.oracleFailed = pr.oracleFailed || errors.Is(d.err, ErrNoTimestamp)
+		pr.maxRead.end(d.ticket)
+		pr.queue.Forget(d.taken)
+		fail(d.taken, d.err)
+		return 0
+	}
+	e := pr.buildEntry(d)
+	if !d.distant { // Otherwise the requests for timestamps space the entries.
+		spacing = pr.group.ProposalSpacing()
+	}
+	pr.appending.begin(e.data, d.distant || spacing > 0)
+	e.raft = pr.group.Propose(e.data)
+	pr.entries <- e
+	return spacing
 }
 
 // overlapOps is the backlog from which the next entry is replicated while the previous one is
@@ -95,24 +168,12 @@ func (pr *proposer) committed(data []byte) {
 // requestIDBytes is the approximate encoded size of a request id.
 const requestIDBytes = 20
 
-func (pr *proposer) proposeEntry(batches []*proposal.Pending) (entry, error) {
-	term := pr.term.Load()
-	if term == 0 {
-		return entry{}, ErrNotLeader
-	}
-	timestamps := 0
-	for _, p := range batches {
-		timestamps += p.Timestamps()
-	}
-	asked := time.Now()
-	first, err := pr.allocateTimestamps(term, timestamps)
-	if err != nil {
-		pr.oracleFailed = true
-		return entry{}, err
-	}
+// buildEntry encodes the batches of a draft that have not been withdrawn.
+func (pr *proposer) buildEntry(d *draft) entry {
+	term, first, batches := d.term, d.first, slices.Clone(d.taken)
 	pr.deferExpiries(batches)
 	batches = proposal.DropWithdrawn(batches)
-	batches = proposal.DropRefusing(batches, first, asked, time.Now())
+	batches = proposal.DropRefusing(batches, first, d.asked, d.received)
 	ops, bytes, count := 0, 32, 0
 	var requestIDs []fsm.RequestID
 	for _, p := range batches {
@@ -137,13 +198,7 @@ func (pr *proposer) proposeEntry(batches []*proposal.Pending) (entry, error) {
 		pr.load.sample(all-uint64(ops), all, batches[all%uint64(len(batches))].Ops)
 	}
 	tracked := pr.inDoubt.begin(first, term, pr.machine.Restores())
-	e := entry{batches: batches, data: data, admitted: first > 0, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
-	if !pr.distantOracle { // Otherwise the requests for timestamps space the entries.
-		e.spacing = pr.group.ProposalSpacing()
-	}
-	pr.appending.begin(data, pr.distantOracle || e.spacing > 0)
-	e.raft = pr.group.Propose(data)
-	return e, nil
+	return entry{batches: batches, taken: d.taken, data: data, ticket: d.ticket, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
 }
 
 // renewalGrace is how long clients have to renew their leases after an outage of the oracle.
@@ -167,37 +222,13 @@ func (pr *proposer) deferExpiries(batches []*proposal.Pending) {
 	}
 }
 
-// allocateTimestamps allocates n timestamps above the max read timestamp and registers the entry as
-// in flight.
-func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error) {
-	if pr.cfg.Timestamps == nil {
-		return 0, nil
-	}
-	first, ok := pr.cfg.Host.LocalTimestamps(pr.leaderEpoch(term), n)
-	pr.distantOracle = !ok && !pr.cfg.Host.OracleIsNear()
-	if ok && pr.maxRead.admit(first) {
-		return first, nil
-	}
-	for {
-		first, err := pr.cfg.Timestamps.Next(pr.ctx, n)
-		if err != nil {
-			return 0, errors.Join(ErrNoTimestamp, err)
-		}
-		if pr.maxRead.admit(first) {
-			return first, nil
-		}
-	}
-}
-
 // complete waits for the entries in flight, in order, and delivers their results.
 func (pr *proposer) complete() {
 	for e := range pr.entries {
 		_, result, err := e.raft.Wait(context.Background())
 		pr.appending.completed(e.data)
 		pr.queue.Forget(e.taken)
-		if e.admitted {
-			pr.maxRead.end()
-		}
+		pr.maxRead.end(e.ticket)
 		switch {
 		case err == nil:
 			pr.inDoubt.end(e.tracked)

@@ -24,7 +24,7 @@ func TestReadAcrossARestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		at, _ := c.Next(t.Context(), 2)
-		r.maxRead.admit(at + 1) // holds the read until it ends
+		ticket := r.maxRead.register() // holds the read until it ends
 		read := make(chan error)
 		go func() {
 			_, err := r.Read(context.Background(), at, []op.Op{&op.Get{Key: []byte("a")}})
@@ -38,7 +38,7 @@ func TestReadAcrossARestore(t *testing.T) {
 		if err := r.machine.Restore(&stream); err != nil {
 			t.Fatal(err)
 		}
-		r.maxRead.end()
+		r.maxRead.end(ticket)
 		if err := <-read; !errors.Is(err, ErrNotLeader) {
 			t.Errorf("the read ends with %v", err)
 		}
@@ -51,7 +51,7 @@ func TestReadAcrossARemoval(t *testing.T) {
 	onReplica(t, c, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		at, _ := c.Next(t.Context(), 2)
-		r.maxRead.admit(at + 1) // holds the read until it ends
+		ticket := r.maxRead.register() // holds the read until it ends
 		read := make(chan error)
 		go func() {
 			_, err := r.Read(context.Background(), at, []op.Op{&op.Get{Key: []byte("a")}})
@@ -59,7 +59,7 @@ func TestReadAcrossARemoval(t *testing.T) {
 		}()
 		synctest.Wait()
 		r.machine.InvalidateReads()
-		r.maxRead.end()
+		r.maxRead.end(ticket)
 		if err := <-read; !errors.Is(err, ErrNotLeader) {
 			t.Errorf("the read ends with %v", err)
 		}

@@ -19,13 +19,22 @@ const (
 	fetchTimeoutMax = 2 * time.Second
 	// countMax is the most timestamps that one RPC may request.
 	countMax = 1 << 24
+	// RPCs to a distant leader are a round trip divided by fetchesPerRoundTrip apart. fetchesMax
+	// limits them while the leader does not respond.
+	fetchesPerRoundTrip = 4
+	fetchesMax          = 2 * fetchesPerRoundTrip
 )
 
-// client batches the timestamp requests of a node that is not the TSO leader. One RPC is in flight
-// at a time, and callers that arrive meanwhile share the next. A caller never joins an RPC that
-// was already sent, so its timestamp is greater than that of any write acknowledged before it asked.
+// client batches the timestamp requests of a node that is not the TSO leader. One RPC to a near
+// leader is in flight at a time, and callers that arrive meanwhile share the next. RPCs to a distant
+// one overlap. A caller never joins an RPC that was already sent, so its timestamp is greater than that
+// of any write acknowledged before it asked.
 type client struct {
 	fetch func(n int) (op.Timestamp, error)
+	// spacing returns the time between two RPCs, or 0 if they must not overlap.
+	spacing func() time.Duration
+	// slots has an element for each RPC in flight. Its capacity is fetchesMax.
+	slots chan struct{}
 
 	mu      sync.Mutex
 	pending *batch // The batch to send next, or nil.
@@ -69,17 +78,42 @@ func (c *client) join(n int) (b *batch, offset int) {
 // run sends batches until none is pending.
 func (c *client) run() {
 	for {
+		c.slots <- struct{}{}
 		c.mu.Lock()
 		b := c.pending
 		c.pending = nil
 		c.busy = b != nil
 		c.mu.Unlock()
 		if b == nil {
+			<-c.slots
 			return
 		}
-		b.first, b.err = c.fetch(b.n)
-		close(b.done)
+		spacing := c.spacing()
+		if spacing == 0 {
+			c.send(b)
+			continue
+		}
+		c.running.Go(func() { c.send(b) })
+		select {
+		case <-b.done:
+		case <-time.After(spacing):
+		}
 	}
+}
+
+func (c *client) send(b *batch) {
+	b.first, b.err = c.fetch(b.n)
+	close(b.done)
+	<-c.slots
+}
+
+// fetchSpacing is client.spacing.
+func (s *Service) fetchSpacing() time.Duration {
+	roundTrip := s.deps.Endpoint.RoundTrip(s.deps.Routes.KnownLeader(fsm.Meta))
+	if roundTrip < distantRoundTrip {
+		return 0
+	}
+	return roundTrip / fetchesPerRoundTrip
 }
 
 var timestampsMethod = rpc.NewMethod[timestampsRequest, timestampsResponse](rpc.Timestamps)
@@ -132,10 +166,10 @@ func (s *Service) fetchFromLeader(n int) (op.Timestamp, error) {
 	if first, ok := s.fetchAskingVoters(ctx, node, n); ok {
 		return first, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(max(2*s.lastFetch, fetchTimeoutMin), fetchTimeoutMax))
+	ctx, cancel := context.WithTimeout(ctx, min(max(2*time.Duration(s.lastFetch.Load()), fetchTimeoutMin), fetchTimeoutMax))
 	defer cancel()
 	began := time.Now()
-	defer func() { s.lastFetch = time.Since(began) }()
+	defer func() { s.lastFetch.Store(int64(time.Since(began))) }()
 	return s.fetch(ctx, node, n)
 }
 
@@ -148,7 +182,7 @@ func (s *Service) fetch(ctx context.Context, node string, n int) (op.Timestamp, 
 		resp, err = s.fetchOnce(ctx, node, timestampsRequest{count: uint64(n)})
 	}
 	if err == nil {
-		s.voters.needed = resp.term == 0
+		s.voters.update(func(v *voterState) { v.needed = resp.term == 0 })
 	}
 	return resp.first, err
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -137,6 +139,29 @@ func TestDistantCallerRejectsADeposedLeader(t *testing.T) {
 			if ts, ok := asking.TSO().FetchAskingVoters(t.Context(), "deposed", "elsewhere"); ok != (said == current) {
 				t.Errorf("in term %d, a leader of term %d returned timestamp %d; accepted: %v", current, said, ts, ok)
 			}
+		}
+	})
+}
+
+// A caller does not wait for the request in flight to a distant leader, which would add half a round trip
+// to the median. Some requests take longer, because the leader confirms them while it has no reservation.
+func TestRequestsToADistantLeaderOverlap(t *testing.T) {
+	distant(t, func(t *testing.T, c *clustertest.Cluster, _, caller int) {
+		fastestTimestamp(t, c.Nodes[caller])
+		took := make([]time.Duration, 200)
+		var callers sync.WaitGroup
+		for i := range took {
+			callers.Go(func() {
+				began := time.Now()
+				clustertest.Now(t, c.Nodes[caller])
+				took[i] = time.Since(began)
+			})
+			time.Sleep(distantRoundTrip / 10)
+		}
+		callers.Wait()
+		slices.Sort(took)
+		if median := took[len(took)/2]; median > distantRoundTrip*13/10 {
+			t.Errorf("the median request takes %v, want about %v", median, distantRoundTrip*9/8)
 		}
 	})
 }

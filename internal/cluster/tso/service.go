@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -102,9 +103,9 @@ type Service struct {
 	// stopLeading cancels the goroutines that OnLeader starts and waits for them.
 	stopLeading func()
 
-	// lastFetch is how long the last request to the leader took. Only fetchFromLeader uses it.
-	lastFetch time.Duration
-	voters    voterState
+	// lastFetch is how long the last request to the leader took.
+	lastFetch atomic.Int64
+	voters    voterMemory
 
 	// roundsApart counts consecutive rounds in which another node led the only partition. Only
 	// MaintainFastPath uses it.
@@ -123,7 +124,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Service {
 		clock: deps.Clock, jump: cfg.MaxJump, confirm: s.confirmLeadership, raise: s.raiseBound,
 		witness: s.witness, pollWanted: make(chan struct{}, 1),
 	}
-	s.client.fetch = s.fetchFromLeader
+	s.client = client{fetch: s.fetchFromLeader, spacing: s.fetchSpacing, slots: make(chan struct{}, fetchesMax)}
 	timestampsMethod.Handle(deps.Endpoint, s.handleTimestamps)
 	unconfirmedMethod.Handle(deps.Endpoint, s.handleUnconfirmed)
 	confirmTermMethod.Handle(deps.Endpoint, s.handleConfirmTerm)

@@ -145,7 +145,7 @@ func (s *Service) confirmsTerm(term uint64) bool {
 	return r != nil && r.Group().ConfirmsTerm(term)
 }
 
-// voterState is what a caller remembers between requests. Only fetchFromLeader uses it.
+// voterState is what a caller remembers between requests.
 type voterState struct {
 	// needed is set if the leader had to contact a quorum for the last request that it confirmed.
 	needed      bool
@@ -157,10 +157,28 @@ type voterState struct {
 	failures int
 }
 
+// voterMemory holds the voterState that overlapping requests share.
+type voterMemory struct {
+	mu    sync.Mutex
+	state voterState
+}
+
+func (m *voterMemory) load() voterState {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state
+}
+
+func (m *voterMemory) update(change func(*voterState)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	change(&m.state)
+}
+
 // fetchAskingVoters requests n timestamps from a distant leader in one round trip. If it returns
 // false, the caller must make an ordinary request.
 func (s *Service) fetchAskingVoters(ctx context.Context, leader string, n int) (first op.Timestamp, ok bool) {
-	v, roundTrip := &s.voters, s.deps.Endpoint.RoundTrip(leader)
+	v, roundTrip := s.voters.load(), s.deps.Endpoint.RoundTrip(leader)
 	if !v.needed || roundTrip < distantRoundTrip || time.Now().Before(v.pausedUntil) {
 		return 0, false
 	}
@@ -180,7 +198,7 @@ func (s *Service) fetchAskingVoters(ctx context.Context, leader string, n int) (
 	}
 	resp, err := unconfirmedMethod.Call(ctx, s.deps.Endpoint, leader, rpc.Uint(n))
 	if err == nil && (resp.term != term || !slices.Equal(resp.voters, v.voters)) {
-		v.term, v.voters = resp.term, resp.voters
+		s.voters.update(func(next *voterState) { next.term, next.voters = resp.term, resp.voters })
 		return 0, false
 	}
 	if err == nil {
@@ -193,8 +211,8 @@ func (s *Service) fetchAskingVoters(ctx context.Context, leader string, n int) (
 			return resp.first, true
 		}
 	}
-	v.failures++
-	v.pausedUntil = time.Now().Add(askVotersPause)
+	// Requests that have asked the same voters count as one failure.
+	s.voters.update(func(next *voterState) { next.failures, next.pausedUntil = v.failures+1, time.Now().Add(askVotersPause) })
 	return 0, false
 }
 
