@@ -284,9 +284,17 @@ func (w *Working) Flush(to Writer) error {
 	return nil
 }
 
+// Names returns the names that the operation has read or written.
+func (w *Working) Names() (names []op.Name) {
+	for i := range w.rows {
+		names = append(names, w.rows[i].name)
+	}
+	return names
+}
+
 // PutIntents writes the operation's writes as intents of a transaction, and read intents on the names
-// that it only read. It returns all these names. After ErrNoRoom it has written nothing.
-func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) (names []op.Name, err error) {
+// that it only read. After ErrNoRoom it has written nothing.
+func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) error {
 	intents := make([]intent, len(w.rows))
 	bytes, largest := 0, 0
 	for k := range w.rows {
@@ -303,15 +311,14 @@ func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) (names []
 		largest = max(largest, resolved)
 	}
 	if err := to.checkRoom(max(bytes, largest)); err != nil {
-		return nil, err
+		return err
 	}
 	for k := range intents {
 		if err := to.putIntent(&intents[k]); err != nil {
-			return nil, err
+			return err
 		}
-		names = append(names, w.rows[k].name)
 	}
-	return names, nil
+	return nil
 }
 
 // intent returns the format and the write of the row's intent, and the batch bytes that its

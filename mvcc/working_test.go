@@ -104,8 +104,8 @@ func TestReadIntents(t *testing.T) {
 				t.Fatalf("%s is absent: %v", read.n.Key, err)
 			}
 		}
-		names, err := w.PutIntents(f.writer(), 9, key("written"))
-		f.check(err)
+		f.check(w.PutIntents(f.writer(), 9, key("written")))
+		names := w.Names()
 		f.equal("intents", fmt.Sprintf("%d %s %s", len(names)-others, names[others].Key, names[others+1].Key), "2 written read")
 		f.equal("a key with a read intent", f.get("read", 20), "1@1#1")
 		w.Reset(f.memory, 20)
@@ -172,9 +172,8 @@ func TestPipeline(t *testing.T) {
 			}
 			f.equal("earliest expiry", w.EarliestExpiry(), "50")
 			if viaIntent {
-				names, err := w.PutIntents(f.writer(), 9, key("a"))
-				f.check(err)
-				for _, n := range names {
+				f.check(w.PutIntents(f.writer(), 9, key("a")))
+				for _, n := range w.Names() {
 					found, err := f.writer().Resolve(n, 9, true, 22)
 					f.equal("resolved", fmt.Sprint(found, err), "true <nil>")
 				}
@@ -247,7 +246,7 @@ func checkRoom(f *fixture, path []string, name, value string) {
 		covered("the flush", asked, err)
 		return
 	case slices.Contains(path, "intents"):
-		_, err = w.PutIntents(to, 9, key(name))
+		err = w.PutIntents(to, 9, key(name))
 		covered("the intent", asked, err)
 	default:
 		write := op.Write{Name: key(name), Type: op.TypeString, Value: []byte(value), ExpireAt: 60}

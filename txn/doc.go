@@ -13,7 +13,11 @@
 //     met an intent before the record was written has aborted the transaction.
 //  3. Intents become versions only if the record is committed, and are removed only if it is
 //     aborted.
+//  4. A parallel commit (parallel.go) has a staging record instead of a pending one, and a record
+//     for each other part. A part is rejected after the deadline. Only Decide and the coordinator's
+//     Push end the staging. As an exception to rule 3, the coordinator may resolve intents once the
+//     parts have determined the outcome, because their records stay until all are resolved.
 //
 // The design follows Percolator (Peng and Dabek, 2010), with deadlines in oracle timestamps instead
-// of lock timeouts.
+// of lock timeouts, and the parallel commits of CockroachDB (Taft et al., 2020).
 package txn

@@ -11,10 +11,25 @@ import (
 // stored value.
 const RecordBytesMax = 512 << 10
 
-// Prewrite writes a transaction's intents and, at the primary, its record. Unless the result is
-// Done, it writes nothing. The names must be unchanged since the snapshot timestamp, since, which
-// equals o.Txn unless the transaction has advanced its snapshot.
+// Prewrite writes a transaction's intents and, at the primary or in a parallel commit, its record. Unless
+// the result is Done, it writes nothing. The names must be unchanged since the snapshot timestamp, since,
+// which equals o.Txn unless the transaction has advanced its snapshot.
 func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestamp) (op.Result, error) {
+	res, err := ValidateReads(w.Batch, &op.ValidateReads{Txn: o.Txn, Reads: o.Reads}, since)
+	if err != nil || !res.Done {
+		return res, err
+	}
+	if o.Part == nil {
+		return prewrite(w, now, o, since)
+	}
+	part := Part{Part: *o.Part, Txn: o.Txn, Primary: o.Primary, Anchor: o.Target(), At: now + op.Timestamp(op.Timestamps(o)) - 1}
+	for i := range o.Writes {
+		part.Names = append(part.Names, o.Writes[i].Name)
+	}
+	return part.Apply(w, func(w mvcc.Writer) (op.Result, error) { return prewrite(w, now, o, since) })
+}
+
+func prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestamp) (op.Result, error) {
 	record := op.TxnState{Status: op.TxnPending, Deadline: o.Deadline, Names: o.Names}
 	bytes, largest := 0, 0
 	if o.AtPrimary {

@@ -101,15 +101,15 @@ func committed(at op.Timestamp, o *op.CommitMulti) *op.TxnState {
 	return &op.TxnState{Status: op.TxnCommitted, At: at, Deadline: o.Deadline, Names: o.Names}
 }
 
-// Push returns the status of a transaction. It first aborts one that has no record, or that is
-// pending and either past its deadline or given up by its coordinator.
+// Push returns the status of a transaction. It first aborts one that has no record, that is pending
+// past its deadline, or that is undecided and given up by its coordinator.
 func Push(w mvcc.Writer, now op.Timestamp, o *op.PushTxn) (op.Result, error) {
 	state, found, err := Load(w.Batch, o.Primary, o.Txn)
 	if err != nil {
 		return op.Result{}, err
 	}
-	if !found || state.Status == op.TxnPending && (o.Abort || now > state.Deadline) {
-		state.Status = op.TxnAborted
+	if !found || o.Abort && !state.Status.Final() || state.Status == op.TxnPending && now > state.Deadline {
+		state.Status, state.At = op.TxnAborted, 0
 		if err := update(w, o.Primary, o.Txn, state); err != nil {
 			return op.Result{}, err
 		}
@@ -135,7 +135,7 @@ func DeleteRecord(b mvcc.Batch, o *op.DeleteRecord) (op.Result, error) {
 
 // Retained reports whether a record is retained only for TXNSTATUS, with nothing left to resolve.
 func Retained(primary op.Name, state *op.TxnState) bool {
-	return primary.Space == op.SpaceTxn && state.Status != op.TxnPending && len(state.Names) == 0
+	return primary.Space == op.SpaceTxn && state.Status.Final() && len(state.Names) == 0
 }
 
 // DeleteOldRecords deletes retained records, oldest first. The caller must ensure that no prewrite of

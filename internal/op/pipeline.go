@@ -9,12 +9,12 @@ func init() {
 // PipelineOpsMax limits the commands of a pipeline that commit together.
 const PipelineOpsMax = 512
 
-// Pipeline, as the last operation of a Prepare or CommitMulti, marks the others as separate commands
+// Pipeline, as the last operation of a Prepare, marks the others as separate commands
 // of a pipeline. They commit atomically, but each writes its own versions and revisions at its own
 // timestamp: the last command of the pipeline at the commit timestamp C, the one before it at C-1,
-// and so on. The CommitMulti has the first command, and takes all these timestamps.
+// and so on. The Part that proposes C has taken all these timestamps.
 //
-// Result: in a Prepare, TS is the provisional timestamp of the first operation, and the others follow
+// Result: TS is the provisional timestamp of the first operation, and the others follow
 // it. A read of a version that the same Prepare wrote reports such a timestamp.
 type Pipeline struct {
 	write

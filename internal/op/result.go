@@ -140,14 +140,26 @@ const (
 	TxnPending   TxnStatus = 1
 	TxnCommitted TxnStatus = 2
 	TxnAborted   TxnStatus = 3
+	// TxnStaging is the status of a parallel commit whose outcome follows from the records of its parts.
+	TxnStaging TxnStatus = 4
+	// TxnPrepared marks the record of a part other than the primary's. It never changes.
+	TxnPrepared TxnStatus = 5
 )
+
+// Final reports whether the status is committed or aborted.
+func (s TxnStatus) Final() bool { return s == TxnCommitted || s == TxnAborted }
 
 // TxnState is a transaction's record.
 type TxnState struct {
 	Status   TxnStatus
-	At       Timestamp // the commit timestamp, if committed
+	At       Timestamp // the commit timestamp, or the one that a part proposes
 	Deadline Timestamp
-	Names    []Name
+	Names    []Name // the names with intents; only the part's own while staging or prepared
+	// Anchors is empty unless the commit is parallel. It begins with the primary key, and the record
+	// there lists the anchors of the other parts too.
+	Anchors []Name `op:"optional"`
+	// Expiry is the earliest expiry time of what a part has read, or 0.
+	Expiry Timestamp `op:"optional"`
 }
 
 // Outcome is the final Result of an operation, never a retryable rejection, or the error that

@@ -87,8 +87,23 @@ func (w *wire) intent(i *Intent) {
 	w.time(&i.Prewritten)
 }
 
+// txnExtended takes the place of the status in a record with optional fields. They follow it, and
+// then the status.
+const txnExtended = 255
+
 func (w *wire) txnState(t *TxnState) {
-	w.byte((*byte)(&t.Status))
+	first := byte(t.Status)
+	if len(t.Anchors) > 0 || t.Expiry != 0 {
+		first = txnExtended
+	}
+	w.byte(&first)
+	if first == txnExtended {
+		list(w, &t.Anchors, w.name)
+		w.time(&t.Expiry)
+		w.byte((*byte)(&t.Status))
+	} else if w.dec {
+		t.Status = TxnStatus(first)
+	}
 	w.time(&t.At)
 	w.time(&t.Deadline)
 	list(w, &t.Names, w.name)

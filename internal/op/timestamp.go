@@ -80,3 +80,11 @@ func AbsoluteTime(v int64) (ts Timestamp, ok bool) {
 	}
 	return 0, false
 }
+
+// EarlierExpiry returns the earlier of two expiry times, where 0 means none.
+func EarlierExpiry(a, b Timestamp) Timestamp {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}

@@ -141,26 +141,29 @@ func MultiOf(o Op) *Multi {
 	return nil
 }
 
-// Timestamps returns the number of timestamps that o needs. A Multi needs one per operation, and the
-// commit of a pipeline one per command in all partitions.
+// Timestamps returns the number of timestamps that o needs. A Multi needs one per operation, and a Part
+// adds those of the commit.
 func Timestamps(o Op) int {
-	if e, ok := o.(*Effects); ok {
-		return max(1, len(e.Steps))
+	switch o := o.(type) {
+	case *Effects:
+		return max(1, len(o.Steps))
+	case *Multi:
+		return max(1, len(o.Ops))
+	case *CommitMulti:
+		return Timestamps(&o.Multi)
+	case *Prepare:
+		return Timestamps(&o.Multi) + o.Part.timestamps()
+	case *Prewrite:
+		return 1 + o.Part.timestamps()
+	case *PrewriteSince:
+		return Timestamps(&o.Prewrite)
 	}
-	m := MultiOf(o)
-	if m == nil {
-		return 1
-	}
-	if behind := m.Behind(); behind != nil && o.Kind() != KindPrepare {
-		return int(behind[0]) + 1
-	}
-	return max(1, len(m.Ops))
+	return 1
 }
 
-// Prepare runs the part of a transaction that lies outside the partition of its primary key, when
-// all operations are known in advance. It runs Multi on the current state and stores the writes as
-// intents. Keys that were only read or watched also get an intent, which blocks other writers until
-// the transaction ends.
+// Prepare runs one partition's part of a transaction whose operations are known in advance. It runs
+// Multi on the current state and stores the writes as intents. Keys that were only read or watched
+// also get an intent, which blocks other writers until the transaction ends.
 //
 // Result: as for Multi. If Done, ExpireAt is the earliest expiry time of any key read (0 if none),
 // and Txn.Names lists the intents.
@@ -168,15 +171,17 @@ type Prepare struct {
 	Multi
 	Txn     TxnID
 	Primary Name
+	Part    *Part `op:"optional"`
 }
 
 func (*Prepare) Kind() Kind  { return KindPrepare }
-func (o *Prepare) size() int { return headBytes + o.Multi.size() + nameSize(o.Primary) }
+func (o *Prepare) size() int { return headBytes + o.Multi.size() + nameSize(o.Primary) + o.Part.size() }
 func (o *Prepare) wire(w *wire) {
 	o.Multi.wire(w)
 	w.time(&o.Txn)
 	w.name(&o.Primary)
 }
+func (o *Prepare) options(w *wire) { w.part(1, &o.Part) }
 
 // CommitMulti runs the part of such a transaction in the partition of its primary key, after all
 // other parts are prepared. It is the commit point: one entry applies Multi and writes a committed
@@ -220,7 +225,10 @@ type Prewrite struct {
 	Deadline  Timestamp
 	Names     []Name // with AtPrimary, all written keys in all partitions, or UnlistedIntents
 	// Pipelined means that each Value holds the result of EncodePipelinedWrites.
-	Pipelined bool `op:"optional"`
+	Pipelined bool  `op:"optional"`
+	Part      *Part `op:"optional"` // excludes AtPrimary
+	// Reads are validated as by ValidateReads. They must be among the written keys.
+	Reads []ReadVersion `op:"optional"`
 }
 
 func (*Prewrite) Kind() Kind { return KindPrewrite }
@@ -236,7 +244,7 @@ func (o *Prewrite) size() int {
 	for i := range o.Writes {
 		n += writeBytes + nameSize(o.Writes[i].Name) + len(o.Writes[i].Value) + len(o.Writes[i].Events)
 	}
-	return n + nameSize(o.Primary) + namesSize(o.Names)
+	return n + nameSize(o.Primary) + namesSize(o.Names) + o.Part.size() + seenSize(o.Reads)
 }
 func (o *Prewrite) wire(w *wire) {
 	w.time(&o.Txn)
@@ -246,7 +254,13 @@ func (o *Prewrite) wire(w *wire) {
 	w.time(&o.Deadline)
 	list(w, &o.Names, w.name)
 }
-func (o *Prewrite) options(w *wire) { w.flag(1, V3, &o.Pipelined) }
+func (o *Prewrite) options(w *wire) {
+	w.flag(1, V3, &o.Pipelined)
+	w.part(2, &o.Part)
+	if w.option(3, V3, len(o.Reads) > 0) {
+		list(w, &o.Reads, w.seen)
+	}
+}
 
 // PrewriteSince is the Prewrite of a transaction whose snapshot has advanced since its start. A
 // version conflicts if it is newer than Snapshot, rather than newer than Txn.
@@ -315,7 +329,8 @@ func (o *CommitRecord) wire(w *wire) {
 }
 
 // PushTxn returns the status of a transaction from its record. It aborts the transaction first if
-// the deadline has passed, if there is no record, or if the coordinator has set Abort. Result: Txn.
+// there is no record, if a pending one has passed its deadline, or if the coordinator has set Abort.
+// Result: Txn.
 type PushTxn struct {
 	write
 	Txn     TxnID

@@ -7,6 +7,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -67,18 +68,38 @@ func mergeIntents(abandoned []gc.Transaction) (merged []gc.Transaction) {
 func (v recovery) finish(t gc.Transaction) {
 	ctx, cancel := context.WithTimeout(v.c.ctx, resolveTimeout)
 	defer cancel()
+	if t.State.Status == op.TxnPrepared {
+		v.deletePart(ctx, t)
+		return
+	}
 	r := txnRecord{c: v.c, id: t.ID, primary: t.Primary}
 	state, err := r.push(ctx, ifOverdue)
-	if err != nil || state.Status == op.TxnPending {
+	if err == nil && state.Status == op.TxnStaging {
+		state, err = router.RecoverStaging(ctx, v.c.router, t.ID, state)
+	}
+	if err != nil || state == nil || !state.Status.Final() {
 		return
 	}
-	if len(state.Names) == 0 && t.State.Status == 0 {
-		// There was no record, so the transaction is aborted. The new aborted record must stay to
-		// reject prewrites that are still in flight. A later search finds it once none can be.
-		r.names = t.State.Names
+	r.names = state.Names
+	switch {
+	case t.State.Status == 0:
+		// The record stays until it is abandoned itself. Until then it rejects prewrites that are
+		// still in flight, and the coordinator can learn the outcome from it.
+		if state.Status == op.TxnAborted {
+			r.resolveNames(ctx, t.State.Names, aborted) // An aborted record need not list them.
+		}
 		r.resolve(ctx, statusOf(state))
-		return
+	case len(state.Anchors) > 0:
+		r.finishAt(ctx, statusOf(state), state.Anchors)
+	default:
+		r.finish(ctx, statusOf(state))
 	}
-	r.names = state.Names // all of them; t may have been found through a single intent
-	r.finish(ctx, statusOf(state))
+}
+
+// deletePart deletes the abandoned record of a part, unless the primary's record still depends on it.
+func (v recovery) deletePart(ctx context.Context, t gc.Transaction) {
+	records, _, err := router.ReadParts(ctx, v.c.router, t.ID, t.State.Anchors)
+	if err == nil && (records[0] == nil || records[0].Status.Final()) {
+		v.c.do(ctx, &op.DeleteRecord{Txn: t.ID, Primary: t.Primary})
+	}
 }

@@ -19,6 +19,7 @@ import (
 
 func TestDirtyWrite(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
 		finish := w.begun(set(b, "2"), set(a, "2"))
 		w.steps.once("decide", func() error {
@@ -40,6 +41,7 @@ func TestDirtyWrite(t *testing.T) {
 
 func TestDirtyRead(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
 		read := make(chan op.Outcome, 1)
 		decided := false
@@ -66,6 +68,7 @@ func TestDirtyRead(t *testing.T) {
 
 func TestAbortedRead(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, "0"))
 		read := make(chan op.Outcome, 1)
@@ -301,6 +304,7 @@ func TestCountSeesWhatIsCommitted(t *testing.T) {
 // A commit after the deadline finds that a reader has aborted the transaction.
 func TestPushBeatsCommit(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
 		w.steps.once("decide", func() error {
 			time.Sleep(options().Deadline + time.Second)
@@ -315,6 +319,7 @@ func TestPushBeatsCommit(t *testing.T) {
 // A commit after the deadline fails even if no operation has met the intents.
 func TestCommitAfterDeadline(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
 		w.steps.once("decide", func() error { time.Sleep(options().Deadline + time.Millisecond); return nil })
 		w.conflict(set(a, "1"), set(b, "1"))
@@ -325,6 +330,7 @@ func TestCommitAfterDeadline(t *testing.T) {
 // An attempt to abort a committed transaction reports that it is committed.
 func TestCommitBeatsPush(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
 		w.steps.set(nil, func(step string, ops []op.Op) error {
 			if step != "decide" {
@@ -347,6 +353,7 @@ func TestCommitBeatsPush(t *testing.T) {
 // The prewrite at the primary arrives after another operation has aborted the transaction.
 func TestLatePrewriteAfterAbort(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		w.steps.set(func(step string, ops []op.Op) error {
 			if step != "prewrite" {

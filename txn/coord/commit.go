@@ -25,6 +25,9 @@ func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
 		return 0, err
 	}
 	p := newCommit(ctx, t, max(swept, t.set.pages.stagedAt))
+	if p.canBeParallel() {
+		return p.parallel()
+	}
 	at, err := p.prepare()
 	if err != nil {
 		p.record.abort()
@@ -78,6 +81,50 @@ func newCommit(ctx context.Context, t *tx, early op.Timestamp) *commit {
 }
 
 func (p *commit) weight(w op.Write) int { return writeWeight(&w, p.record.primary) }
+
+// canBeParallel reports whether the transaction is small and has written all that it has read. Its
+// intents then protect its reads, so it needs no validation at the commit timestamp.
+func (p *commit) canBeParallel() bool {
+	t := p.t
+	onlyRead := func(n *name) bool { return !n.written && !n.isPage() }
+	return t.c.o.Direct && t.rules >= op.V3 && !t.interactive && t.set.pages.stagedAt == 0 && len(t.set.scans) == 0 &&
+		!slices.ContainsFunc(t.set.order, onlyRead) && totalWeight(p.writes, p.weight) <= writesChunkBytes
+}
+
+// parallel commits the transaction as a parallelCommit of its prewrites.
+func (p *commit) parallel() (op.Timestamp, error) {
+	deadline, err := p.deadline()
+	if err != nil {
+		return 0, err
+	}
+	state := p.t.c.router.State() // One range map keeps the anchors distinct.
+	parts := group(p.writes, func(w op.Write) uint32 { return state.Find(w.Name.Key).ID })
+	reads := map[uint32][]op.ReadVersion{}
+	for _, r := range p.reads {
+		id := state.Find(r.Name.Key).ID
+		reads[id] = append(reads[id], r)
+	}
+	shared := op.Part{Deadline: deadline, Expiry: p.t.set.firstExpiry(), Commands: uint32(p.t.steps.timestamps())}
+	for _, writes := range parts {
+		shared.Anchors = append(shared.Anchors, writes[0].Name)
+	}
+	parallel := p.t.c.newParallelCommit(p.t.start, shared)
+	ops := make([]op.Op, len(parts))
+	for i, writes := range parts {
+		ops[i] = p.prewriteOp(op.Prewrite{Writes: writes, Reads: reads[state.Find(writes[0].Name.Key).ID], Part: parallel.part(i)})
+	}
+	at, err := parallel.conclude(p.t.c.router.Try(p.ctx, ops), func(i int) (names []op.Name) {
+		for _, w := range parts[i] {
+			names = append(names, w.Name)
+		}
+		return names
+	})
+	if at > 0 || errors.Is(err, router.ErrUncertain) {
+		return at, err
+	}
+	parallel.abort(p.ctx, 0)
+	return 0, cmp.Or(err, ErrConflict)
+}
 
 // prepare writes the intents, allocates the commit timestamp and validates the reads. After an
 // error the caller must abort, to remove the intents.

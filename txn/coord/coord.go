@@ -42,7 +42,7 @@ type Options struct {
 	TimeoutMax      time.Duration // capped at TimeoutLimit
 	RecordsKept     time.Duration // retention of interactive transactions' records
 	SingleEntry     bool          // commit on one partition with one log entry
-	Direct          bool          // use direct commit where possible (direct.go)
+	Direct          bool          // use direct and parallel commits where possible
 	// Shipper runs transactions at the leaders of their partitions. If it is nil, all run on snapshots.
 	Shipper *router.Shipper
 	// Abandoned lists abandoned transactions, whose coordinators appear to be gone, for this coordinator
@@ -78,16 +78,21 @@ type Coordinator struct {
 	cancel    context.CancelFunc
 	running   taskgroup.Group
 	ids       tso.IDCache
-	latched   keyCounts
 	groups    groupQueue
 	txns      registry
 	overdraft chan struct{} // full while a transaction has the overdraft
 	observed  atomic.Uint64 // largest oracle timestamp that Snapshot has seen
+
+	// latched counts the transactions that have or await a latch. Another one on such a key skips the
+	// attempt without a latch, which would fail.
+	latched keyCounts
+	// firstWrites counts the running direct commits by the key of their first write. Those that find
+	// another one there would conflict with it if they committed in parallel.
+	firstWrites keyCounts
 }
 
 // The IDs of direct commits and of transactions at the leader are allocated in advance. Nothing is
-// read or written at such an ID. For a direct commit, an older one only shortens the time until the
-// deadline. A transaction at the leader has no deadline, and uses older IDs too; see leader.go.
+// read or written at such an ID. Both estimate the time from it; see directID and leader.go.
 const (
 	idsAhead = 256
 	idsAge   = 50 * time.Millisecond

@@ -179,6 +179,7 @@ func TestLeasesExpireDuringTransaction(t *testing.T) {
 			w.must(locks[i])
 		}
 		held := locks[0]
+		w.primaryLast()
 		w.steps.once("commit", func() error {
 			time.Sleep(1500 * time.Millisecond)
 			for _, l := range locks[1:] {

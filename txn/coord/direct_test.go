@@ -30,6 +30,7 @@ func (w *world) tried(o op.Op) op.Outcome {
 // A key that a part has read cannot be written until the transaction commits, but can be read.
 func TestDirectProtectsWhatItRead(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, "0"))
 		w.steps.once("commit", func() error {
@@ -52,6 +53,7 @@ func TestDirectProtectsWhatItRead(t *testing.T) {
 // before.
 func TestDirectIsSeenWhole(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
 		before := func(step string, _ []op.Op) error {
 			if step == "commit" {
@@ -77,6 +79,7 @@ func TestDirectIsSeenWhole(t *testing.T) {
 // The commit fails if a waiting reader has aborted the transaction, or after the deadline.
 func TestDirectTooLate(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
 		for _, late := range []time.Duration{time.Millisecond, time.Second} {
 			w.steps.once("commit", func() error {
@@ -97,6 +100,7 @@ func TestDirectTooLate(t *testing.T) {
 // An uncertain commit that was then aborted does not take effect later.
 func TestDirectAbortAfterUncertainCommit(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
 		var late []op.Op
 		w.steps.set(func(step string, ops []op.Op) error {
@@ -122,6 +126,7 @@ func TestDirectAbortAfterUncertainCommit(t *testing.T) {
 // uncertain.
 func TestDirectRecordDeletedBeforeRecovery(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
 		w.steps.set(nil, func(step string, ops []op.Op) error {
 			if step != "commit" {
@@ -141,6 +146,7 @@ func TestDirectRecordDeletedBeforeRecovery(t *testing.T) {
 // A key that a part has read expires before the commit.
 func TestDirectExpiry(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.primaryLast()
 		short := w.keys[1]
 		w.must(&op.Set{Key: []byte(short), Value: []byte("1"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 100}})
 		w.steps.once("commit", func() error { time.Sleep(150 * time.Millisecond); return nil })
@@ -154,6 +160,7 @@ func TestDirectExpiry(t *testing.T) {
 // A watch in any partition must hold from its part's entry until the commit.
 func TestDirectWatches(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.primaryLast()
 		a, b, c := w.keys[0], w.keys[1], w.keys[2]
 		for i, watched := range []string{a, b, c} {
 			for _, step := range []string{"prepare", "commit"} {
@@ -235,6 +242,7 @@ func TestAtomicReadsOfLargeValues(t *testing.T) {
 // An aborted transaction leaves no intents, including on idempotency keys.
 func TestDirectLeavesNoIntents(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.primaryLast()
 		next := &op.SeqNext{Name: []byte(w.keys[1]), Count: 1, Idem: []byte("once"), IdemMilli: 60000}
 		for _, why := range []error{router.ErrTryAgain, coord.ErrConflict} {
 			w.steps.once("commit", func() error { return why })

@@ -23,7 +23,8 @@
 // see latches.go.
 //
 // Transactions whose operations are known in advance (EXEC) need neither a snapshot nor validation:
-// see direct.go.
+// see direct.go. They commit with one round of log entries, and so does a transaction that has written
+// all that it has read: see parallel.go.
 //
 // The transactions of one pipeline share a commit: see steps.go.
 //
@@ -31,6 +32,6 @@
 // takes advisory locks on what it touches, and may advance its snapshot. S is then the timestamp of
 // the last advance, at which all its reads were validated.
 //
-// The outcome can be uncertain only after step 5 was sent. Every earlier error means that nothing
-// was changed.
+// The outcome can be uncertain only after step 5, or the parts of a parallel commit, were sent. Every
+// earlier error means that nothing was changed.
 package coord

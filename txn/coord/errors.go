@@ -30,5 +30,6 @@ var (
 	errNotPrepared   = fmt.Errorf("%w: a partition did not confirm the prewrite, and the transaction was aborted", router.ErrTryAgain)
 	errAborted       = fmt.Errorf("%w: the transaction was aborted", router.ErrTryAgain)
 	errCommitInDoubt = fmt.Errorf("%w: the commit was proposed but not confirmed; it may or may not take effect", router.ErrUncertain)
+	errRepliesLost   = fmt.Errorf("%w: the transaction committed, but its replies were lost", router.ErrUncertain)
 	errOutcomeLost   = fmt.Errorf("%w: the transaction has ended, but its outcome is no longer recorded", router.ErrUncertain)
 )

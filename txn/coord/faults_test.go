@@ -38,22 +38,34 @@ var faults = []fault{
 // ways lists the ways to run the transaction. start is 0 if it has no status.
 var ways = []struct {
 	name string
-	run  func(w *world, c *coord.Coordinator) (start op.Timestamp, err error)
+	// commit is the step that commits the transaction, and push follows if pushAfter is uncertain.
+	commit, pushAfter string
+	run               func(w *world, c *coord.Coordinator) (start op.Timestamp, err error)
 }{
-	{"EXEC", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
-		_, _, err := c.Atomic(context.Background(), []op.Op{get(w.keys[2]), set(w.keys[0], "1"), set(w.keys[1], "1")}, nil)
+	{"EXEC", "prepare", "prepare", (*world).exec},
+	{"EXEC with the primary last", "commit", "commit", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
+		c.ShareFirstWrites(w.keys[0])
+		return w.exec(c)
+	}},
+	{"parallel script", "prewrite", "prewrite", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
+		_, err := transact(c, get(w.keys[1]), set(w.keys[0], "1"), set(w.keys[1], "1"))
 		return 0, err
 	}},
-	{"script", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
+	{"script", "decide", "prewrite", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
 		_, err := transact(c, get(w.keys[2]), set(w.keys[0], "1"), set(w.keys[1], "1"))
 		return 0, err
 	}},
-	{"optimistic", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
+	{"optimistic", "decide", "prewrite", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
 		return w.stepByStep(c, coord.BeginOptions{})
 	}},
-	{"pessimistic", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
+	{"pessimistic", "decide", "prewrite", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
 		return w.stepByStep(c, coord.BeginOptions{Pessimistic: true})
 	}},
+}
+
+func (w *world) exec(c *coord.Coordinator) (op.Timestamp, error) {
+	_, _, err := c.Atomic(context.Background(), []op.Op{get(w.keys[2]), set(w.keys[0], "1"), set(w.keys[1], "1")}, nil)
+	return 0, err
 }
 
 func (w *world) stepByStep(c *coord.Coordinator, o coord.BeginOptions) (op.Timestamp, error) {
@@ -124,7 +136,7 @@ func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 			if at == step && after == f.after {
 				if seen++; seen == nth {
 					met, dead = true, f.dead
-					done = after && (at == "decide" || at == "commit")
+					done = after && at == ways[way].commit
 					return f.err
 				}
 			}
@@ -133,7 +145,7 @@ func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 	}
 	w.steps.set(hook(false), hook(true))
 	if step == "push" { // reached only when another step fails
-		w.failFirst(map[bool]string{true: "commit", false: "prewrite"}[way == 0], hook)
+		w.failFirst(ways[way].pushAfter, hook)
 	}
 	tc := coord.New(w.steps, options())
 	start, err := ways[way].run(w, tc)

@@ -38,7 +38,7 @@ func stepOf(ops []op.Op) string {
 		return "check"
 	case *op.PessimisticLock:
 		return []string{"lock", "confirm", "release"}[o.Act]
-	case *op.CommitRecord:
+	case *op.CommitRecord, *op.DecideTxn:
 		return "decide"
 	case *op.PushTxn:
 		return "push"
@@ -153,7 +153,7 @@ func scriptedOn(t *testing.T, numbers []int, script func(w *world)) {
 				defer clustertest.Close(t, n)
 				w := newWorld(t, n)
 				defer w.other.Close()
-				defer w.c.Close()
+				defer func() { w.c.Close() }()
 				script(w)
 				w.steps.set(nil, nil)
 				clustertest.AwaitIdle(t, n)
@@ -176,6 +176,20 @@ func newWorld(t *testing.T, n *node.Node) *world {
 	}
 	return w
 }
+
+// reconfigure replaces the coordinator under test.
+func (w *world) reconfigure(change func(*coord.Options)) {
+	o := options()
+	change(&o)
+	w.c.Close()
+	w.c = coord.New(w.steps, o)
+}
+
+// twoPhase makes the coordinator under test commit every snapshot transaction in two phases.
+func (w *world) twoPhase() { w.reconfigure(func(o *coord.Options) { o.Direct = false }) }
+
+// primaryLast makes its direct commits run the primary's part last.
+func (w *world) primaryLast() { w.c.ShareFirstWrites(w.keys...) }
 
 func set(key, value string) op.Op { return &op.Set{Key: []byte(key), Value: []byte(value)} }
 func get(key string) op.Op        { return &op.Get{Key: []byte(key)} }

@@ -413,6 +413,7 @@ func TestUncertainCommit(t *testing.T) {
 // If the record is already deleted, an uncertain commit stays uncertain: it may have committed.
 func TestRecordDeletedBeforeRecovery(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
 		w.steps.set(nil, func(step string, ops []op.Op) error {
 			if step != "decide" {

@@ -204,14 +204,14 @@ func (l *latchSet) release() {
 	l.send(op.LatchRelease, l.taken)
 }
 
-// keyCounts counts the transactions of this node that have or await a latch, by key. A transaction on
-// such a key skips the attempt without a latch, which would fail.
+// keyCounts counts some transactions of this node by key.
 type keyCounts struct {
 	mu     sync.Mutex
 	counts map[string]int
 }
 
-func (k *keyCounts) add(keys [][]byte, n int) {
+// add adds n to the counts of keys, and returns the highest of them.
+func (k *keyCounts) add(keys [][]byte, n int) (highest int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.counts == nil {
@@ -219,10 +219,12 @@ func (k *keyCounts) add(keys [][]byte, n int) {
 	}
 	for _, key := range keys {
 		k.counts[string(key)] += n
+		highest = max(highest, k.counts[string(key)])
 		if k.counts[string(key)] == 0 {
 			delete(k.counts, string(key))
 		}
 	}
+	return highest
 }
 
 func (k *keyCounts) any(keys [][]byte) bool {

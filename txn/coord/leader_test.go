@@ -55,6 +55,9 @@ func TestFracturedExec(t *testing.T) {
 				if s.set(hook, nil); after {
 					s.set(nil, hook)
 				}
+				if step == "commit" {
+					tc.ShareFirstWrites(a)
+				}
 				var err error
 				if ops := []op.Op{get("other"), set(a, v), set(b, v)}; step == "prepare" || step == "commit" {
 					_, _, err = tc.Atomic(context.Background(), ops, nil)

@@ -24,6 +24,7 @@ import (
 // the current one.
 func TestLongFork(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		x, y, u, v := w.keys[0], w.keys[1], w.keys[2], w.keys[3]
 		w.must(set(x, "0"), set(y, "0"))
 		ctx := context.Background()
@@ -192,6 +193,7 @@ func TestSnapshotThatChanges(t *testing.T) {
 // and the coordinator's repeated resolution race.
 func TestResolutionRacingRecovery(t *testing.T) {
 	scripted(t, func(w *world) {
+		w.twoPhase()
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		w.must(set(a, "0"), set(b, "0"))
 		var id op.TxnID

@@ -186,25 +186,21 @@ func (c *Coordinator) readGroup(ctx context.Context, group []op.Op) ([]op.Outcom
 func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Result, error) {
 	brief, cancel := context.WithTimeout(ctx, groupTimeout)
 	defer cancel()
-	start, err := c.ids.Next(brief)
+	id, now, err := c.directID(brief, false)
 	if err != nil {
 		return nil, errNoTimestamp
 	}
-	d := c.newDirect(ctx, start, c.o.Deadline)
+	d := c.newDirect(ctx, id, now.Add(c.o.Deadline.Milliseconds()))
 	d.split(ops, nil)
-	d.primary.markPipelined(len(ops))
 	for i := range d.parts {
 		d.parts[i].markPipelined(len(ops))
 	}
 	results := make([]op.Result, len(ops))
-	var at op.Timestamp
-	_, err = d.prepare(brief, results)
-	if err == nil {
-		at, _, err = d.commit(results)
-	}
-	if err != nil {
+	p := d.newParallelCommit(len(ops))
+	at, err := d.prepareAll(brief, p, results)
+	if at == 0 {
 		if !errors.Is(err, router.ErrUncertain) {
-			d.abortPipelined()
+			p.abort(ctx, groupTimeout) // The commands run again at once, and must not meet the intents.
 		}
 		return nil, err
 	}
@@ -212,19 +208,6 @@ func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Re
 		d.parts[i].commitTimestamps(results, at)
 	}
 	return results, nil
-}
-
-// abortPipelined is abort for commands that run again at once, and so must not meet the intents. It
-// does not wait for a part whose outcome is unknown, because that partition may be unavailable.
-func (d *direct) abortPipelined() {
-	for _, p := range d.parts {
-		if p.uncertain {
-			txnRecord{c: d.c, id: d.record.id, names: p.names()}.removeIntentsAsync()
-		}
-	}
-	ctx, cancel := context.WithTimeout(d.ctx, groupTimeout)
-	defer cancel()
-	d.record.resolve(ctx, aborted)
 }
 
 // markPipelined appends the op.Pipeline for a group of count commands.

@@ -108,7 +108,7 @@ func observe(t *testing.T, partitions int, ops []op.Op) (o observed, groups int)
 				o.results = append(o.results, out.Result)
 			}
 		}
-		groups = counted("commit")
+		groups = counted("prepare")
 		var times []op.Timestamp
 		for i := range 24 {
 			key := fmt.Append(nil, "key", i/2, "l"[:i%2])
@@ -201,7 +201,7 @@ func TestPipelinesShareACommit(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		commits, proceed := 0, make(chan struct{})
 		w.steps.set(func(step string, _ []op.Op) error {
-			if step == "commit" {
+			if step == "prepare" {
 				commits++
 				<-proceed
 			}
@@ -225,7 +225,7 @@ func TestPipelinesShareACommit(t *testing.T) {
 }
 
 func TestPipelineSurvivesFailedGroups(t *testing.T) {
-	for _, step := range []string{"now", "prepare", "commit"} {
+	for _, step := range []string{"now", "prepare"} {
 		scriptedOn(t, []int{4}, func(w *world) {
 			attempts := 0
 			w.steps.set(func(at string, _ []op.Op) error {
@@ -247,7 +247,8 @@ func TestPipelineSurvivesFailedGroups(t *testing.T) {
 func TestUncertainGroupIsNotRepeated(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		w.steps.set(nil, func(step string, _ []op.Op) error {
-			if step == "commit" {
+			if step == "prepare" {
+				w.values(w.keys[0]) // The read commits the group before its coordinator can abort it.
 				return router.ErrUncertain
 			}
 			return nil
@@ -328,7 +329,7 @@ func TestPipelinedLeaseRenewals(t *testing.T) {
 				}
 			}
 		}
-		if got := counted("commit"); got != 5 {
+		if got := counted("prepare"); got != 5 {
 			w.t.Errorf("5 pipelines took %d commits", got)
 		}
 	})

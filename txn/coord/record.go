@@ -18,9 +18,11 @@ type txnRecord struct {
 	id      op.TxnID
 	primary op.Name
 	names   []op.Name // the names with intents, or op.UnlistedIntents
+	// decision, unless it is nil, is sent with each resolution, whose log entry it can share.
+	decision *op.DecideTxn
 }
 
-// The values of op.PushTxn.Abort: when a push aborts a pending transaction.
+// The values of op.PushTxn.Abort: when a push aborts an undecided transaction.
 const (
 	ifOverdue = false
 	always    = true
@@ -92,9 +94,19 @@ func (r txnRecord) abort() {
 
 // finish resolves all intents, then deletes the record. It retries until ctx ends.
 func (r txnRecord) finish(ctx context.Context, end Status) {
-	if r.resolve(ctx, end) {
-		r.c.do(ctx, &op.DeleteRecord{Txn: r.id, Primary: r.primary})
+	r.finishAt(ctx, end, []op.Name{r.primary})
+}
+
+// finishAt is finish for the records at several anchors.
+func (r txnRecord) finishAt(ctx context.Context, end Status, anchors []op.Name) {
+	if !r.resolve(ctx, end) {
+		return
 	}
+	ops := make([]op.Op, len(anchors))
+	for i, anchor := range anchors {
+		ops[i] = &op.DeleteRecord{Txn: r.id, Primary: anchor}
+	}
+	r.c.router.Do(ctx, ops)
 }
 
 func (r txnRecord) finishAsync(end Status) {
@@ -156,13 +168,16 @@ const resolvePause = 20 * time.Millisecond
 func (r txnRecord) resolveChunk(ctx context.Context, names []op.Name, end Status) bool {
 	for wait := resolvePause; len(names) > 0; {
 		parts := group(names, r.c.router.Partition)
-		ops := make([]op.Op, len(parts))
+		ops := make([]op.Op, len(parts), len(parts)+1)
 		for i, part := range parts {
 			ops[i] = &op.Resolve{Txn: r.id, Names: part, Committed: end.State == op.TxnCommitted, At: end.At}
 		}
+		if r.decision != nil {
+			ops = append(ops, r.decision)
+		}
 		names = nil
 		progress := false
-		for i, out := range r.c.router.Do(ctx, ops) {
+		for i, out := range r.c.router.Do(ctx, ops)[:len(parts)] {
 			if out.Err != nil || !out.Done {
 				names = append(names, parts[i]...)
 			}

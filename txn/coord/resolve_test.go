@@ -23,6 +23,7 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 		defer clustertest.Close(t, n)
 		w := newWorld(t, n)
 		defer w.other.Close()
+		w.twoPhase()
 		defer w.c.Close()
 		a, b, c := w.keys[0], w.keys[1], w.keys[2]
 		w.must(set(a, "0"), set(b, "0"), set(c, "0"))

@@ -3,6 +3,7 @@ package coord_test
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -116,6 +117,64 @@ func TestRoundTrips(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A commit across partitions takes one round trip each to forward, for a timestamp and to replicate. A
+// script first needs a snapshot and its reads.
+func TestRoundTripsAcrossPartitions(t *testing.T) {
+	withDistantCrowd(t, 2, func(w *crowd) {
+		keys := w.keyOfEachPartition(2)
+		a, b := keys[1], keys[2]
+		for through, c := range w.coords {
+			expect := func(what string, want float64, call func() error) {
+				got := roundTrips(func() {
+					if err := call(); err != nil {
+						t.Error(err)
+					}
+				})
+				if got > want+0.3 {
+					t.Errorf("through node %d, %s takes %.2f round trips, want %.0f", through, what, got, want)
+				}
+			}
+			expect("EXEC", 3, func() error {
+				_, _, err := c.Atomic(w.t.Context(), []op.Op{set(a, "1"), set(b, "1")}, nil)
+				return err
+			})
+			expect("a pipeline", 3, func() error { return pipelined(c, new(coord.Pipeline), increments(4, a, b)...)[0].Err })
+			expect("a script", 6, func() error {
+				_, err := transact(c, increments(1, a, b)...)
+				return err
+			})
+		}
+	})
+}
+
+// Fifty clients run EXEC over two partitions. Those whose first write is to one key take two rounds of
+// entries, and do not queue for that key.
+func TestRoundTripsUnderLoad(t *testing.T) {
+	const clients, rounds = 50, 8
+	withDistantCrowd(t, 2, func(w *crowd) {
+		keys := w.keyOfEachPartition(2)
+		for _, load := range []struct {
+			firstKeys int
+			want      float64
+		}{{clients * rounds, 5}, {1, 10}} {
+			var next, spent atomic.Int64
+			w.each(clients, rounds, func(client int) error {
+				n, began := int(next.Add(1)), time.Now()
+				ops := []op.Op{set(fmt.Sprint(keys[1], n%load.firstKeys), "1"), set(fmt.Sprint(keys[2], n), "1")}
+				_, _, err := w.coords[client%3].Atomic(w.t.Context(), ops, nil)
+				spent.Add(int64(time.Since(began)))
+				return err
+			})
+			got := float64(spent.Load()) / float64(clients*rounds*roundTrip)
+			t.Logf("%d first keys: %.2f round trips", load.firstKeys, got)
+			if got > load.want {
+				t.Errorf("with %d first keys, EXEC takes %.2f round trips on average, want %.0f", load.firstKeys, got, load.want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
 }
 
 // Cluster time steps forward while the node has IDs in stock. A job must not use the time from before

@@ -64,7 +64,7 @@ func (c *Coordinator) commitStaged(ctx context.Context, stages [][]op.Op, result
 	if err != nil {
 		return false, err
 	}
-	d := c.newDirect(ctx, id, c.o.Deadline+extra)
+	d := c.newDirect(ctx, id, id.Add((c.o.Deadline + extra).Milliseconds()))
 	d.record.primary = stages[0][0].Target()
 	done, err = d.prepareStages(stages, results)
 	var at op.Timestamp
@@ -88,8 +88,7 @@ func (d *direct) prepareStages(stages [][]op.Op, results []op.Result) (held bool
 		return false, err
 	}
 	for _, ops := range stages {
-		d.parts = d.divide(ops, nil)
-		held, err = d.prepare(d.ctx, results)
+		held, err = d.prepare(d.divide(ops, nil), results)
 		if !held {
 			return false, err
 		}

@@ -74,7 +74,7 @@ func (i *inspector) records() error {
 			return nil
 		}
 		switch state.Status {
-		case op.TxnPending:
+		case op.TxnPending, op.TxnStaging, op.TxnPrepared:
 			i.found.Pending++
 		case op.TxnCommitted:
 			i.found.Committed++

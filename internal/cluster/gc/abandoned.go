@@ -16,12 +16,12 @@ import (
 type Transaction struct {
 	ID      op.TxnID
 	Primary op.Name
-	// State is the transaction's record. If the transaction was found by an intent, Status is 0 and
-	// Names holds only the key of that intent.
+	// State is the record at Primary, which is the anchor of a part if Status is op.TxnPrepared. If the
+	// transaction was found by an intent, Status is 0 and Names holds only the key of that intent.
 	State op.TxnState
 }
 
-// A record is abandoned if its coordinator has not deleted it recordGrace after the deadline. An
+// A record is abandoned if its coordinator has not deleted it RecordGrace after the deadline. An
 // aborted record that a reader wrote for an intent without a record has no deadline. It stays for
 // txnLifetimeMax, after which no prewrite of its transaction can arrive.
 //
@@ -29,8 +29,8 @@ type Transaction struct {
 // record is written within router.RecordDelay of the intent or not at all. If it comes later all
 // the same, it finds an aborted record and is refused.
 const (
-	recordGrace    = 5 * time.Second
-	intentGrace    = router.RecordDelay + recordGrace
+	RecordGrace    = 5 * time.Second
+	intentGrace    = router.RecordDelay + RecordGrace
 	txnLifetimeMax = 10 * time.Minute
 
 	abandonedBatch   = 256     // The results per call, for records and for each space of intents.
@@ -113,7 +113,7 @@ func (c *Collector) abandonedRecords(r mvcc.Reader, now op.Timestamp) (found []T
 		if err != nil {
 			return false, err
 		}
-		until := state.Deadline.Add(recordGrace.Milliseconds())
+		until := state.Deadline.Add(RecordGrace.Milliseconds())
 		if state.Deadline == 0 {
 			until = id.Add(txnLifetimeMax.Milliseconds())
 		}

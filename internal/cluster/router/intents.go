@@ -10,8 +10,8 @@ import (
 
 // IntentResolver resolves the intents that block one request. The zero value is ready to use.
 type IntentResolver struct {
-	// withoutRecord lists the intents that were found without a record.
-	withoutRecord []*op.Intent
+	// The intents that were found without a record, and with a staging one.
+	withoutRecord, staging intentSet
 }
 
 // Resolve resolves an intent according to its transaction's record, and aborts the transaction if
@@ -22,14 +22,13 @@ func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Inte
 	if err != nil {
 		return false, err
 	}
-	if state == nil {
+	switch {
+	case state == nil:
 		// A record is deleted after its last intent has been resolved, so a missing record usually
 		// means that the intent is gone too. The transaction has no record only if the intent is
 		// found again after this check. Without the second look, every late reader would leave an
 		// aborted record behind.
-		same := func(i *op.Intent) bool { return i.Txn == intent.Txn && i.Name.Equal(intent.Name) }
-		if !slices.ContainsFunc(t.withoutRecord, same) {
-			t.withoutRecord = append(t.withoutRecord, intent)
+		if t.withoutRecord.add(intent) {
 			return false, nil
 		}
 		pending, err = mayCreateRecord(ctx, r, intent)
@@ -37,14 +36,34 @@ func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Inte
 			return pending, err
 		}
 		state, err = pushTxn(ctx, r, intent)
-		if err != nil {
-			return false, err
+	case state.Status == op.TxnStaging:
+		if t.staging.add(intent) { // The coordinator is usually about to resolve it.
+			return false, nil
 		}
+		// While a part's partition is unavailable, the coordinator may still abort the transaction.
+		attempt, cancel := context.WithTimeout(ctx, r.AttemptTimeout())
+		defer cancel()
+		state, err = RecoverStaging(attempt, r, intent.Txn, state)
 	}
-	if state.Status == op.TxnPending {
+	switch {
+	case err != nil || state == nil:
+		return false, err
+	case !state.Status.Final():
 		return true, nil
 	}
 	return false, resolveIntents(ctx, r, intent, state)
+}
+
+type intentSet []*op.Intent
+
+// add adds an intent, and reports whether it is new.
+func (s *intentSet) add(intent *op.Intent) bool {
+	same := func(i *op.Intent) bool { return i.Txn == intent.Txn && i.Name.Equal(intent.Name) }
+	if slices.ContainsFunc(*s, same) {
+		return false
+	}
+	*s = append(*s, intent)
+	return true
 }
 
 // readRecord returns the record of an intent's transaction, or nil if there is none. It first

@@ -223,6 +223,8 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return a.prewrite(w, &o.Prewrite, o.Snapshot, ts)
 	case *op.CommitRecord:
 		return txn.CommitRecord(w, ts, o)
+	case *op.DecideTxn:
+		return txn.Decide(w, o)
 	case *op.PushTxn:
 		return txn.Push(w, ts, o)
 	case *op.Resolve:

@@ -11,7 +11,7 @@ import (
 // multi runs operations atomically. Each written key gets one new version, at the last of their
 // timestamps.
 func (a *applier) multi(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result, error) {
-	res, err := a.runAll(b, o, ts, op.Timestamps(o), false)
+	res, err := a.runAll(b, o, ts, nil)
 	if err != nil || !res.Done {
 		return res, err
 	}
@@ -20,19 +20,26 @@ func (a *applier) multi(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result,
 
 // prepare runs this partition's part of a transaction and stores the writes as intents.
 func (a *applier) prepare(b *entryBatch, o *op.Prepare, ts op.Timestamp) (op.Result, error) {
-	res, err := a.runAll(b, &o.Multi, ts, op.Timestamps(o), true)
+	res, err := a.runAll(b, &o.Multi, ts, o.Behind())
 	if err != nil || !res.Done {
 		return res, err
 	}
-	names, err := a.work.PutIntents(b.writer, o.Txn, o.Primary)
-	res.ExpireAt, res.Txn = a.work.EarliestExpiry(), &op.TxnState{Status: op.TxnPending, Names: names}
-	return res, err
+	res.ExpireAt = a.work.EarliestExpiry()
+	putIntents := func(w mvcc.Writer) (op.Result, error) { return res, a.work.PutIntents(w, o.Txn, o.Primary) }
+	if o.Part == nil {
+		res.Txn = &op.TxnState{Status: op.TxnPending, Names: a.work.Names()}
+		return putIntents(b.writer)
+	}
+	part := txn.Part{Part: *o.Part, Txn: o.Txn, Primary: o.Primary, Anchor: o.Target(),
+		At: ts + op.Timestamp(op.Timestamps(o)) - 1, Names: a.work.Names()}
+	part.Expiry = op.EarlierExpiry(part.Expiry, res.ExpireAt)
+	return part.Apply(b.writer, putIntents)
 }
 
 // commitMulti runs the primary partition's part of a transaction, which commits it.
 func (a *applier) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp) (op.Result, error) {
 	w := b.writer
-	res, err := a.runAll(b, &o.Multi, ts, op.Timestamps(o), false)
+	res, err := a.runAll(b, &o.Multi, ts, nil)
 	if err != nil || !res.Done {
 		return res, err
 	}
@@ -48,10 +55,10 @@ func (a *applier) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp)
 	return res, nil
 }
 
-// runAll checks the watches of a Multi and runs its operations, which have count timestamps from ts
-// on. They are provisional if the writes become intents. The writes stay in a.work.
-func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, count int, provisional bool) (op.Result, error) {
-	a.work.ResetRange(b, ts, count)
+// runAll checks the watches of a Multi and runs its operations, whose timestamps begin at ts. behind is
+// nil unless they are the commands of a pipeline. The writes stay in a.work.
+func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, behind []uint32) (op.Result, error) {
+	a.work.ResetRange(b, ts, op.Timestamps(o))
 	for _, seen := range o.Watches {
 		is, err := a.work.Seen(seen.Name)
 		if err != nil {
@@ -62,18 +69,15 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, count int,
 		}
 	}
 	res, resultBytes := op.Result{Done: true, Sub: make([]op.Result, len(o.Ops))}, 0
-	behind, last := o.Behind(), ts+op.Timestamp(count)-1
 	for i, sub := range o.Ops {
 		switch {
 		case behind == nil:
 		case i == len(behind): // the op.Pipeline
 			res.Sub[i].TS = ts
-			a.work.EndPipeline(last)
+			a.work.EndPipeline(ts + op.Timestamp(i))
 			continue
-		case provisional:
-			a.work.BeginCommand(ts + op.Timestamp(i))
 		default:
-			a.work.BeginCommand(last - op.Timestamp(behind[i]))
+			a.work.BeginCommand(ts + op.Timestamp(i))
 		}
 		r, err := a.run(sub)
 		if errors.Is(err, mvcc.ErrCollected) {

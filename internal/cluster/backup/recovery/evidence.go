@@ -26,6 +26,37 @@ type transaction struct {
 	// its commit timestamp too.
 	pipelined bool
 	intents   []op.Intent // Those that are unresolved.
+
+	// anchors are those of a parallel commit, if they are known.
+	anchors []op.Name
+	// staging is the primary's record while a parallel commit is undecided, and prepared has the
+	// records of the other parts.
+	staging  *op.TxnState
+	prepared []*op.TxnState
+}
+
+// decideParallel completes the evidence of a parallel commit whose decision is not known.
+func (t *transaction) decideParallel(id op.TxnID) {
+	if len(t.anchors) == 0 || len(t.names) > 0 {
+		return
+	}
+	parts := t.prepared
+	if t.staging != nil {
+		parts = append([]*op.TxnState{t.staging}, parts...)
+	}
+	for _, p := range parts {
+		t.names = append(t.names, p.Names...)
+	}
+	if len(parts) < len(t.anchors) {
+		t.names = append(t.names, t.anchors...) // An anchor stands for the names of a missing part.
+		return
+	}
+	if t.staging != nil && t.committed == 0 && !t.rolledBack {
+		t.committed = txn.Decision(id, parts).At
+		// The client may have been told of the commit. But the coordinator may also have aborted the
+		// transaction, so an intent that is gone may have been removed.
+		t.rolledBack = len(t.intents) < len(t.names)
+	}
 }
 
 // before returns a timestamp below all versions of a committed transaction.
@@ -56,6 +87,9 @@ func collectEvidence(ctx context.Context, all ranges) (*evidence, error) {
 		if snap.Close(); err != nil {
 			return nil, fmt.Errorf("%s: partition %d: %w", rg.replica.survivor.dir, rg.replica.id, err)
 		}
+	}
+	for id, t := range ev.transactions {
+		t.decideParallel(id)
 	}
 	return ev, nil
 }
@@ -90,12 +124,39 @@ func (ev *evidence) addRecords(r mvcc.Reader, rg *keyRange) error {
 			return false, err
 		}
 		state, err := txn.Decode(value)
-		t := ev.describe(id, primary, state.Names)
-		if t.hasRecord = true; state.Status == op.TxnCommitted {
-			t.committed = state.At
+		if err == nil {
+			ev.addRecord(id, primary, &state)
 		}
 		return true, err
 	})
+}
+
+func (ev *evidence) addRecord(id op.TxnID, anchor op.Name, state *op.TxnState) {
+	if state.Status == op.TxnPrepared {
+		t := ev.describe(id, state.Anchors[0], nil)
+		t.prepared = append(t.prepared, state)
+		return
+	}
+	t := ev.describe(id, anchor, nil)
+	t.hasRecord = true
+	switch state.Status {
+	case op.TxnStaging:
+		t.staging, t.anchors = state, state.Anchors
+		return
+	case op.TxnCommitted:
+		t.committed = state.At
+	}
+	ev.describe(id, anchor, state.Names)
+}
+
+// addPart records what a logged Prepare or Prewrite shows. part may be nil.
+func (t *transaction) addPart(part *op.Part, pipelined bool) {
+	t.pipelined = pipelined
+	if part != nil && len(t.anchors) == 0 {
+		for _, anchor := range part.Anchors {
+			t.anchors = append(t.anchors, cloneName(anchor))
+		}
+	}
 }
 
 func (ev *evidence) addIntents(r mvcc.Reader, rg *keyRange) error {
@@ -146,22 +207,20 @@ func (ev *evidence) addLog(ctx context.Context, r mvcc.Reader, rep *replica) err
 func (ev *evidence) addOp(r mvcc.Reader, o op.Op, ts op.Timestamp) {
 	switch o := o.(type) {
 	case *op.Prewrite:
-		ev.describe(o.Txn, o.Primary, o.Names).pipelined = o.Pipelined
+		ev.describe(o.Txn, o.Primary, o.Names).addPart(o.Part, o.Pipelined)
 	case *op.PrewriteSince:
-		ev.describe(o.Txn, o.Primary, o.Names).pipelined = o.Pipelined
+		ev.describe(o.Txn, o.Primary, o.Names).addPart(o.Part, o.Pipelined)
 	case *op.Prepare:
-		ev.describe(o.Txn, o.Primary, nil).pipelined = o.Behind() != nil
+		ev.describe(o.Txn, o.Primary, nil).addPart(o.Part, o.Behind() != nil)
+	case *op.DecideTxn:
+		if o.At > 0 {
+			ev.describe(o.Txn, o.Primary, o.Names) // The record may have been aborted first.
+		}
 	case *op.CommitMulti:
 		// The log does not have the result, but only a commit leaves a version at its timestamp.
 		t := ev.describe(o.Txn, o.Primary, o.Names)
-		behind := o.Behind()
-		t.pipelined = behind != nil
-		for i, sub := range o.Ops {
-			at := ts
-			if i < len(behind) {
-				at -= op.Timestamp(behind[i])
-			}
-			if seen, _, err := mvcc.NewAt(r, at).WithoutValues().Seen(sub.Target()); err == nil && seen.TS == at {
+		for _, sub := range o.Ops {
+			if seen, _, err := mvcc.NewAt(r, ts).WithoutValues().Seen(sub.Target()); err == nil && seen.TS == ts {
 				t.committed = ts
 			}
 		}

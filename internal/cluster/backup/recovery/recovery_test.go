@@ -269,3 +269,35 @@ func TestRangeThatMayLagIsReported(t *testing.T) {
 		}
 	})
 }
+
+// The coordinators of three parallel commits have died. One may have replied, one lacks a part, and the
+// third has removed an intent after an abort of which the survivors have no other trace.
+func TestRecoverStagingTransactions(t *testing.T) {
+	withCluster(t, 1, 1, func(f fixture) {
+		n := f.Nodes[0]
+		stage := func(name string, parts int) (id op.TxnID, anchors []op.Name) {
+			id, anchors = clustertest.Now(f.t, n), []op.Name{op.Key([]byte("{a}" + name)), op.Key([]byte("{b}" + name))}
+			for i, listed := range [][]op.Name{anchors, nil}[:parts] {
+				f.Do(0, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set(string(anchors[i].Key), "v")}}, Txn: id, Primary: anchors[0],
+					Part: &op.Part{Anchors: listed, Deadline: id.Add(2000)}})
+			}
+			return id, anchors
+		}
+		stage("whole", 2)
+		stage("partial", 1)
+		id, anchors := stage("aborted", 2)
+		f.Do(0, &op.Resolve{Txn: id, Names: anchors[1:]})
+		for _, r := range n.Replicas() {
+			f.Do(0, clustertest.Set("{b}later", "v"))
+			if err := errors.Join(r.Group().Compact(), r.Group().CompactPast(r.Group().Status().SnapshotIndex-1)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		f.Stop(0)
+		got, err := f.recover(false, f.dataDir(0))
+		delete(got.values, "{b}later")
+		if err != nil || fmt.Sprint(got.values) != "map[{a}whole:v {b}whole:v]" {
+			t.Errorf("recovered %v, %v with the report:\n%s", got.values, err, got.report)
+		}
+	})
+}

@@ -145,12 +145,22 @@ func (r *recovery) mayLackUnlisted(t *transaction) bool {
 }
 
 // checkUndecided calls lags for each intent of a transaction that may have committed without
-// leaving evidence: its record is gone, and the primary's log does not reach back to the intent.
+// leaving evidence: one of its records is gone, and the log there does not reach back to the intent.
 func (r *recovery) checkUndecided(ev *evidence, t *transaction, lags func(*replica, op.Timestamp)) {
-	for _, i := range t.intents {
-		rep, primary := r.ranges.owner(i.Name), r.ranges.owner(i.Primary)
-		if !t.hasRecord && !t.rolledBack && !rep.complete && primary != nil && ev.logFrom[primary] > i.Prewritten {
-			lags(rep, i.Prewritten)
+	var anchors []op.Name
+	switch {
+	case t.rolledBack:
+	case t.staging != nil:
+		anchors = t.anchors[1:]
+	case !t.hasRecord:
+		anchors = []op.Name{t.primary}
+	}
+	for _, anchor := range anchors {
+		for _, i := range t.intents {
+			rep, other := r.ranges.owner(i.Name), r.ranges.owner(anchor)
+			if !rep.complete && other != nil && ev.logFrom[other] > i.Prewritten {
+				lags(rep, i.Prewritten)
+			}
 		}
 	}
 }

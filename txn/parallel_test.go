@@ -1,0 +1,67 @@
+package txn_test
+
+import (
+	"errors"
+	"testing"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+	"kahuna/txn"
+)
+
+func TestDecision(t *testing.T) {
+	a, b := op.Key([]byte("a")), op.Key([]byte("b"))
+	part := func(at, expiry op.Timestamp) *op.TxnState {
+		return &op.TxnState{At: at, Expiry: expiry, Anchors: []op.Name{a, b}, Names: []op.Name{a}}
+	}
+	for name, c := range map[string]struct {
+		parts []*op.TxnState
+		want  op.Timestamp
+	}{
+		"the primary is later": {[]*op.TxnState{part(9, 0), part(5, 0)}, 9},
+		"the other is later":   {[]*op.TxnState{part(5, 0), part(9, 0)}, 9},
+		"a part is missing":    {[]*op.TxnState{part(5, 0)}, 0},
+		"before an expiry":     {[]*op.TxnState{part(5, 10), part(9, 0)}, 9},
+		"at an expiry":         {[]*op.TxnState{part(5, 9), part(9, 20)}, 0},
+	} {
+		if o := txn.Decision(1, c.parts); o.At != c.want || len(o.Names) != len(c.parts) || !o.Primary.Equal(a) {
+			t.Errorf("%s: %+v, want the timestamp %d", name, o, c.want)
+		}
+	}
+	large := part(5, 0)
+	large.Names = []op.Name{op.Key(make([]byte, txn.RecordBytesMax/2))}
+	if o := txn.Decision(1, []*op.TxnState{large, large}); !op.Unlisted(o.Names) {
+		t.Errorf("a decision lists %d bytes", op.Size(o))
+	}
+}
+
+// A part writes its intents and its record together, or nothing.
+func TestPartIsAtomic(t *testing.T) {
+	a := op.Key([]byte("a"))
+	prewrite := func(deadline op.Timestamp, reads ...op.ReadVersion) *op.Prewrite {
+		return &op.Prewrite{Txn: 1, Primary: a, Writes: []op.Write{{Name: a, Type: op.TypeString}}, Reads: reads,
+			Part: &op.Part{Anchors: []op.Name{a}, Deadline: deadline}}
+	}
+	w := newWriter(t)
+	if res, err := txn.Prewrite(w, 10, prewrite(10), 1); err != nil || res.Status != op.Aborted {
+		t.Errorf("a proposal after the deadline: %+v, %v", res, err)
+	}
+	if res, err := txn.Prewrite(w, 10, prewrite(11, op.ReadVersion{Name: a, TS: 1}), 1); err != nil || res.Status != op.Conflict {
+		t.Errorf("a tombstone that has been collected: %+v, %v", res, err)
+	}
+	intentBytes, resolved, err := mvcc.Admit(w.Batch, 1, 1, a, &prewrite(11).Writes[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := txn.Prewrite(withRoom(w, max(intentBytes, resolved)), 10, prewrite(11), 1); !errors.Is(err, mvcc.ErrNoRoom) {
+		t.Errorf("without room for the record: %v", err)
+	}
+	_, found, _ := txn.Load(w.Batch, a, 1)
+	if _, _, err := mvcc.NewAt(w.Batch, 20).Get(a); err != nil || found {
+		t.Fatalf("the refused parts have left a record (%v) or an intent (%v)", found, err)
+	}
+	done(t)(txn.Prewrite(w, 10, prewrite(11), 1))
+	if state, _, err := txn.Load(w.Batch, a, 1); err != nil || state.Status != op.TxnStaging || state.At != 11 {
+		t.Errorf("the record is %+v, %v", state, err)
+	}
+}
