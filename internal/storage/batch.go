@@ -30,6 +30,9 @@ func (b *Batch) Get(key []byte) (value []byte, ok bool, err error) {
 	if b.done {
 		return nil, false, b.ended()
 	}
+	if isHistory(key) {
+		return b.s.buffer.getHistory(b.own, key)
+	}
 	if pos, _ := b.own.find(key); pos >= 0 {
 		w := &b.own.writes[pos]
 		return w.value, !w.deleted, nil
@@ -77,7 +80,7 @@ func (b *Batch) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value [
 		return b.ended()
 	}
 	v := b.s.buffer.newView()
-	defer b.s.release(v.base)
+	defer b.s.releaseView(v)
 	return b.s.scan(v, b.own, span{lo: lo, hi: hi, reverse: reverse, keysOnly: keysOnly}, fn)
 }
 
@@ -88,7 +91,7 @@ func (b *Batch) Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, more 
 		return b.ended()
 	}
 	v := b.s.buffer.newView()
-	defer b.s.release(v.base)
+	defer b.s.releaseView(v)
 	return b.s.walk(v, b.own, span{lo: lo, hi: hi}, fn)
 }
 
@@ -119,7 +122,7 @@ func (b *Batch) Commit() error {
 	switch {
 	case b.err != nil:
 		return b.err
-	case len(b.own.writes) == 0:
+	case len(b.own.writes) == 0 && len(b.own.edits) == 0:
 		return nil
 	}
 	bytes, keys := b.own.bytes, len(b.own.writes)

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	badger "github.com/dgraph-io/badger/v4"
+
+	"kahuna/internal/storage/history"
 )
 
 // writeBuffer holds the commits that are not in Badger yet. Commits go to the active table. When
@@ -14,14 +16,15 @@ import (
 // of the commits of all partitions.
 //
 // Readers see active on top of frozen on top of base, a Badger transaction that sees everything
-// flushed and dropped from the buffer. The three change together under mu, so a view of them is a
-// consistent snapshot.
+// flushed and dropped from the buffer, apart from the filed versions in files. They all change
+// together under mu, so a view of them is a consistent snapshot.
 //
 // Each table holds at most MaxBatchBytes. A commit that does not fit in active waits until frozen
 // has been flushed.
 type writeBuffer struct {
 	*engine
-	dead *DeadSpans
+	dead    *DeadSpans
+	history *historyFiles
 
 	mu           sync.RWMutex
 	active       *bufferTable
@@ -29,6 +32,8 @@ type writeBuffer struct {
 	frozenCount  uint64       // number of tables ever frozen
 	flushedCount uint64       // number of tables ever flushed
 	base         *base
+	files        *history.Set
+	floors       history.Floors
 
 	flushSignal chan struct{} // wakes flushLoop when a table is frozen
 	flushed     chan struct{} // closed when frozen has been flushed
@@ -43,40 +48,44 @@ type base struct {
 	refs atomic.Int64
 }
 
-// view is a consistent state of the store. Its base must be released.
+// view is a consistent state of the store. It must be released.
 type view struct {
 	runs []run // newest first
 	base *base
 	dead deadList
+	// files holds the filed versions that are not in runs. floors applies to both.
+	files  *history.Set
+	floors history.Floors
 }
 
 func (p *writeBuffer) startFlusher() error {
 	p.active = &bufferTable{}
 	p.flushSignal, p.stop, p.stopped = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
-	if err := p.renewBase(nil); err != nil {
+	if err := p.renewBase(); err != nil {
 		return err
 	}
 	go p.flushLoop()
 	return nil
 }
 
-// renewBase replaces the base by a transaction that sees everything flushed. A non-nil done means
-// that the frozen table has been flushed: renewBase drops the table and closes done.
-func (p *writeBuffer) renewBase(done chan struct{}) error {
+// renewBase replaces the base by a transaction that sees everything flushed.
+func (p *writeBuffer) renewBase() error {
 	txn, err := p.readTxn()
-	if err == nil {
-		p.adopt(txn, done)
+	if err != nil {
+		return err
 	}
-	return err
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.adopt(txn)
+	return nil
 }
 
 // adopt makes txn the base unless the current base is newer, because an older transaction may not
-// see what was since dropped from the buffer. It releases the other transaction before it signals
-// the end of a flush: while that is open, compaction cannot drop keys deleted after it started.
-func (p *writeBuffer) adopt(txn *badger.Txn, done chan struct{}) {
+// see what was since dropped from the buffer. It releases the other transaction at once: while that is
+// open, compaction cannot drop keys deleted after it started. The caller holds mu.
+func (p *writeBuffer) adopt(txn *badger.Txn) {
 	next := &base{txn: txn}
 	next.refs.Store(1)
-	p.mu.Lock()
 	old := p.base
 	if old == nil || old.txn.ReadTs() <= txn.ReadTs() {
 		p.base = next
@@ -86,12 +95,6 @@ func (p *writeBuffer) adopt(txn *badger.Txn, done chan struct{}) {
 	if old != nil {
 		p.release(old)
 	}
-	if done != nil {
-		p.frozen = nil
-		p.flushedCount++
-		close(done)
-	}
-	p.mu.Unlock()
 }
 
 // newView returns a view of everything committed so far.
@@ -99,11 +102,12 @@ func (p *writeBuffer) newView() view {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sortTails()
-	v := view{runs: p.active.runs, base: p.base, dead: p.dead.current()}
+	v := view{runs: p.active.runs, base: p.base, dead: p.dead.current(), files: p.files, floors: p.floors}
 	if p.frozen != nil {
 		v.runs = slices.Concat(v.runs, p.frozen.runs)
 	}
 	v.base.refs.Add(1)
+	v.files.Acquire()
 	return v
 }
 
@@ -174,17 +178,16 @@ func (p *writeBuffer) commit(own *writeSet) error {
 	writes := slices.Clone(own.writes)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for !p.active.fits(own.bytes, len(writes), p.limits) {
-		if p.frozen == nil {
-			p.freeze()
-			break
-		}
-		if err := p.awaitFlush(p.flushed); err != nil {
-			return err
-		}
+	catalog, floors, err := p.makeRoom(own)
+	if err != nil {
+		return err
+	}
+	if len(catalog) > 0 {
+		p.active.put(catalog)
+		p.floors = floors
+		p.changeFiles(own.files)
 	}
 	p.dead.committing(writes)
-	p.pacer.noteCommit()
 	p.active.put(writes)
 	if p.active.shouldFlush(p.limits) {
 		p.active.sortTail() // this may shrink the table: intents and transaction records are soon deleted
@@ -193,6 +196,46 @@ func (p *writeBuffer) commit(own *writeSet) error {
 		p.freeze()
 	}
 	return nil
+}
+
+// makeRoom waits until the active table can take a batch. It returns the batch's writes to the catalog
+// of the history files, and the floors after them. Both depend on the commits before it. The caller
+// holds mu.
+func (p *writeBuffer) makeRoom(own *writeSet) (catalog []write, floors history.Floors, err error) {
+	for {
+		floors = view{files: p.files, floors: p.floors}.withEdits(own).floors
+		catalog = catalogWrites(own.files.Records())
+		if len(own.edits) > 0 {
+			catalog = append(catalog, catalogWrites(floors.Records(p.floors))...)
+		}
+		bytes, keys := own.bytes, len(own.writes)+len(catalog)
+		for i := range catalog {
+			bytes += catalog[i].size()
+		}
+		switch {
+		case len(catalog) > 0 && (bytes+witnessBytes > p.limits.batchBytes || keys+1 > p.limits.batchKeys):
+			return nil, nil, ErrTooBig
+		case p.active.fits(bytes, keys, p.limits):
+			return catalog, floors, nil
+		case p.frozen == nil:
+			p.freeze()
+		default:
+			if err := p.awaitFlush(p.flushed); err != nil {
+				return nil, nil, err
+			}
+		}
+	}
+}
+
+// changeFiles shows a change of the history files to readers, and wakes their compactor. The caller
+// holds mu.
+func (p *writeBuffer) changeFiles(c history.Change) {
+	if !c.Empty() {
+		old := p.files
+		p.files = old.Apply(c)
+		old.Release()
+	}
+	p.history.wake()
 }
 
 // fits reports whether the table, a batch and the witness key fit in one Badger transaction.
@@ -257,18 +300,36 @@ func (p *writeBuffer) flushLoop() {
 		case <-p.flushSignal:
 		}
 		p.mu.RLock()
-		t, done, bytes := p.frozen, p.flushed, p.frozen.bytes
+		t := p.frozen
 		p.mu.RUnlock()
-		err := p.writeThrough(p.compacted(t))
-		if err == nil {
-			p.noteFlush(bytes)
-			err = p.renewBase(done)
-		}
-		if err != nil {
+		if err := p.flushTable(t); err != nil {
 			_ = p.fatal.raise(err)
 			return
 		}
 	}
+}
+
+// flushTable writes the frozen table to the history files and Badger, and drops it.
+func (p *writeBuffer) flushTable(t *bufferTable) error {
+	writes, files, err := p.history.flush(p.compacted(t))
+	if err != nil {
+		return err
+	}
+	if err := p.writeThrough(writes); err != nil {
+		return err
+	}
+	txn, err := p.readTxn()
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.adopt(txn)
+	p.changeFiles(files)
+	p.frozen = nil
+	p.flushedCount++
+	close(p.flushed)
+	return nil
 }
 
 // awaitFlusher waits for the stopped flushLoop to exit and releases the base.
@@ -279,10 +340,21 @@ func (p *writeBuffer) awaitFlusher() {
 
 // get returns the latest committed value of a key.
 func (p *writeBuffer) get(key []byte) (value []byte, ok bool, err error) {
+	if isHistory(key) {
+		return p.getHistory(nil, key)
+	}
 	w, b := p.find(key)
 	if w != nil {
 		return p.bufferedValue(w)
 	}
 	defer p.release(b)
 	return p.getBase(b, key)
+}
+
+// getHistory returns the latest committed value of a KindHistory key, with the writes of own on top.
+// own may be nil.
+func (p *writeBuffer) getHistory(own *writeSet, key []byte) (value []byte, ok bool, err error) {
+	v := p.newView()
+	defer p.releaseView(v)
+	return p.engine.getHistory(v, own, key)
 }

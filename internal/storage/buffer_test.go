@@ -116,7 +116,7 @@ func TestCommitsWaitForTheFlush(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := mustOpen(t, testOptions(dir))
 			resume := holdFlush(t, s)
-			h, committed, ended := history{keys: 1000, valueBytes: 1000}, 0, make(chan error)
+			h, committed, ended := workload{keys: 1000, valueBytes: 1000}, 0, make(chan error)
 			go func() {
 				var err error
 				for committed < 5000 && err == nil {
@@ -154,7 +154,7 @@ func TestFlushIsInOrder(t *testing.T) {
 	dir := disktest.Dir(t)
 	s := mustOpen(t, testOptions(dir))
 	for n := range uint64(30) {
-		must(t, crashHistory.commit(s, n+1))
+		must(t, crashWorkload.commit(s, n+1))
 	}
 	must(t, s.buffer.flush())
 	live := copyDir(t, dir)
@@ -202,7 +202,9 @@ func TestBaseNeverRegresses(t *testing.T) {
 	must(t, err)
 	set(t, s, "a", "2")
 	must(t, s.buffer.flush())
-	s.buffer.adopt(early, nil)
+	s.buffer.mu.Lock()
+	s.buffer.adopt(early)
+	s.buffer.mu.Unlock()
 	if got := get(t, s, "a"); got != "2" {
 		t.Error(got)
 	}

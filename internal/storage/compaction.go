@@ -78,7 +78,7 @@ func (r *compactor) flatten(done chan struct{}) {
 	defer close(done)
 	var err error
 	defer r.recoverPanic(nil, &err)
-	before, _ := r.Size()
+	before, _ := r.treeBytes()
 	if !r.space.leavesHeadroom(0) { // Make room for the memtables first.
 		err = r.db.Flatten(1)
 	}
@@ -92,7 +92,7 @@ func (r *compactor) flatten(done chan struct{}) {
 		// data is lost.
 		r.fatal.log.Debug().Err(err).Msg("forced compaction did not complete")
 	}
-	after, _ := r.Size()
+	after, _ := r.treeBytes()
 	r.fatal.log.Info().Int64("before_bytes", before).Int64("after_bytes", after).Msg("forced compaction finished")
 }
 
@@ -147,10 +147,10 @@ func (r *compactor) compactLevel0() error {
 		return err
 	}
 	// DropPrefix does nothing unless a key has the prefix. The witness outlives it; see doc.go.
-	if err := r.writePadding(&write{key: witnessKey, value: []byte{storedFormat}}, &write{key: paddingKey}); err != nil {
+	if err := r.writePadding(&write{key: witnessKey, value: witnessValue}, &write{key: paddingKey}); err != nil {
 		return err
 	}
-	if err := r.buffer.renewBase(nil); err != nil {
+	if err := r.buffer.renewBase(); err != nil {
 		return err
 	}
 	select {
@@ -187,7 +187,7 @@ func (r *compactor) rotateMemtable() error {
 		return err
 	}
 	// Compaction keeps what an open transaction can see, and the base predates these writes.
-	if err := r.buffer.renewBase(nil); err != nil {
+	if err := r.buffer.renewBase(); err != nil {
 		return err
 	}
 	return r.awaitTable(full)

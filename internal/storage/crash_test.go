@@ -17,13 +17,16 @@ import (
 	"kahuna/internal/storage/badgerx"
 )
 
-// crashHistory fills a test memtable with a few thousand batches.
-var crashHistory = history{keys: 400, valueBytes: 120}
+// crashWorkload fills a test memtable with a few thousand batches.
+var crashWorkload = workload{keys: 400, valueBytes: 120}
 
 // TestMain doubles as the process that the crash tests kill.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("STORAGE_TEST_CHILD"); dir != "" {
 		every, _ := strconv.Atoi(os.Getenv("STORAGE_TEST_CHECKPOINT_EVERY"))
+		if os.Getenv("STORAGE_TEST_FILED") != "" {
+			crashWorkload = filedWorkload
+		}
 		child(dir, os.Getenv("STORAGE_TEST_BOOT"), uint64(every), os.Getenv("STORAGE_TEST_THROUGH") != "")
 	}
 	os.Exit(m.Run())
@@ -38,15 +41,15 @@ func child(dir, boot string, every uint64, through bool) {
 	if err != nil {
 		panic(err)
 	}
-	n, err := crashHistory.check(s)
+	n, err := crashWorkload.check(s)
 	if err != nil {
 		panic(err)
 	}
 	fmt.Println("open", n)
 	for n++; ; n++ {
-		commit := crashHistory.commit
+		commit := crashWorkload.commit
 		if through {
-			commit = crashHistory.commitThrough
+			commit = crashWorkload.commitThrough
 		}
 		if err := commit(s, n); err != nil {
 			panic(err)
@@ -124,7 +127,7 @@ func TestKillLeavesPrefix(t *testing.T) {
 			for i := range 4 {
 				p := runPending(t, dir, "boot-1", 1+rnd.Uint64N(4000), every)
 				s := mustOpen(t, testOptions(dir))
-				n, err := crashHistory.check(s)
+				n, err := crashWorkload.check(s)
 				if err != nil || n < max(floor, p.checkpointed) || n > p.committed+1 {
 					t.Fatalf("kill %d: at batch %d of %d, %d was durable: %v", i, n, p.committed, max(floor, p.checkpointed), err)
 				}
@@ -156,7 +159,7 @@ func TestKillLosesNothing(t *testing.T) {
 				last = p
 			}
 			s := openTest(t, dir)
-			if n, err := crashHistory.check(s); err != nil || n < last.committed {
+			if n, err := crashWorkload.check(s); err != nil || n < last.committed {
 				t.Fatalf("%d batches were committed, %d are there: %v", last.committed, n, err)
 			}
 		})
@@ -218,7 +221,7 @@ func TestPowerCutLeavesPrefix(t *testing.T) {
 		if err != nil {
 			t.Fatalf("cut %d: %v", i, err)
 		}
-		n, err := crashHistory.check(s)
+		n, err := crashWorkload.check(s)
 		if err != nil || n < floor {
 			t.Fatalf("cut %d: at batch %d, %d was durable, %d committed: %v (files in %s)", i, n, floor, p.committed, err, before)
 		}
@@ -253,7 +256,7 @@ func TestPowerCutNegativeControl(t *testing.T) {
 		if err != nil {
 			return // detected
 		}
-		_, err = crashHistory.check(s)
+		_, err = crashWorkload.check(s)
 		_ = s.Close()
 		if err != nil {
 			return // detected
@@ -315,16 +318,16 @@ func TestDeletingBatchWritesWitness(t *testing.T) {
 func TestBootIDDecidesTrust(t *testing.T) {
 	dir := disktest.Dir(t)
 	s := mustOpen(t, testOptions(dir))
-	must(t, crashHistory.commit(s, 1))
+	must(t, crashWorkload.commit(s, 1))
 	must(t, s.Checkpoint(nil))
-	must(t, crashHistory.commitThrough(s, 2))
+	must(t, crashWorkload.commitThrough(s, 2))
 	live := copyDir(t, dir)
 	must(t, s.Close())
 	for boot, want := range map[string]uint64{"boot-1": 2, "boot-2": 1} {
 		o := testOptions(copyDir(t, live))
 		o.BootID = boot
 		s := mustOpen(t, o)
-		if n, err := crashHistory.check(s); n != want || err != nil {
+		if n, err := crashWorkload.check(s); n != want || err != nil {
 			t.Errorf("%s: batch %d, %v", boot, n, err)
 		}
 		must(t, s.Close())
@@ -333,7 +336,7 @@ func TestBootIDDecidesTrust(t *testing.T) {
 	o.BootID = "boot-3"
 	s = mustOpen(t, o)
 	defer s.Close()
-	if n, err := crashHistory.check(s); n != 2 || err != nil {
+	if n, err := crashWorkload.check(s); n != 2 || err != nil {
 		t.Errorf("clean: batch %d, %v", n, err)
 	}
 }
@@ -342,7 +345,7 @@ func TestBootIDDecidesTrust(t *testing.T) {
 func TestCheckpointIsOneMoment(t *testing.T) {
 	dir := disktest.Dir(t)
 	s := mustOpen(t, testOptions(dir))
-	h, more, done := crashHistory, make(chan struct{}, 10), make(chan struct{})
+	h, more, done := crashWorkload, make(chan struct{}, 10), make(chan struct{})
 	go func() {
 		defer close(done)
 		n := uint64(0)

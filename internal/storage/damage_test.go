@@ -96,7 +96,7 @@ func flippedBitIsFound(t *testing.T, dir, name string, p progress, rnd *rand.Ran
 		}
 		return true
 	}
-	n, err := crashHistory.check(s)
+	n, err := crashWorkload.check(s)
 	if err != nil || n < p.checkpointed {
 		t.Errorf("%s, byte %d: at batch %d of %d, %d were durable: %v", name, at, n, p.committed, p.checkpointed, err)
 	}
@@ -112,7 +112,7 @@ func TestDamageWhileOpen(t *testing.T) {
 			o := testOptions(disktest.Dir(t))
 			s := mustOpen(t, o)
 			for n := range uint64(300) {
-				must(t, crashHistory.commit(s, n+1))
+				must(t, crashWorkload.commit(s, n+1))
 			}
 			must(t, s.Close())
 			s = mustOpen(t, o)
@@ -122,8 +122,8 @@ func TestDamageWhileOpen(t *testing.T) {
 			v := s.Snapshot()
 			switch how {
 			case "get":
-				for i := range crashHistory.keys {
-					if _, _, err = v.Get(crashHistory.key(uint64(i))); err != nil {
+				for i := range crashWorkload.keys {
+					if _, _, err = v.Get(crashWorkload.key(uint64(i))); err != nil {
 						break
 					}
 				}
@@ -195,7 +195,7 @@ func TestEmptyMemFile(t *testing.T) {
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(dir, badgerx.MemName(mems[len(mems)-1].ID+1)), nil, 0o600))
 	s := openTest(t, dir)
-	if n, err := crashHistory.check(s); n < p.committed || err != nil {
+	if n, err := crashWorkload.check(s); n < p.committed || err != nil {
 		t.Fatal(n, p, err)
 	}
 }
@@ -226,7 +226,7 @@ func oneMemtable(t *testing.T) (string, progress) {
 	s := mustOpen(t, o)
 	p := progress{checkpointed: 30, committed: 100}
 	for n := range p.committed {
-		must(t, crashHistory.commitThrough(s, n+1))
+		must(t, crashWorkload.commitThrough(s, n+1))
 		if n+1 == p.checkpointed {
 			must(t, s.Checkpoint(nil))
 		}
@@ -271,7 +271,7 @@ func TestBrokenEntry(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err == nil {
-				if n, err := crashHistory.check(s); n != p.checkpointed || err != nil {
+				if n, err := crashWorkload.check(s); n != p.checkpointed || err != nil {
 					t.Error(n, err)
 				}
 				must(t, s.Close())
@@ -304,7 +304,7 @@ func TestTornTail(t *testing.T) {
 			}
 			must(t, os.WriteFile(filepath.Join(to, filepath.Base(path)), torn, 0o600))
 			s := mustOpen(t, testOptions(to))
-			if n, err := crashHistory.check(s); err != nil || n < p.committed-1 || n < p.checkpointed {
+			if n, err := crashWorkload.check(s); err != nil || n < p.committed-1 || n < p.checkpointed {
 				t.Error(n, p, err)
 			}
 			must(t, s.Close())
@@ -315,7 +315,7 @@ func TestTornTail(t *testing.T) {
 			_, _ = fmt.Sscanf(filepath.Base(path), "%d.mem", &id)
 			must(t, os.WriteFile(filepath.Join(to, badgerx.MemName(id+1)), make([]byte, 100), 0o600))
 			s = mustOpen(t, testOptions(to))
-			if n, err := crashHistory.check(s); err != nil || n != p.checkpointed {
+			if n, err := crashWorkload.check(s); err != nil || n != p.checkpointed {
 				t.Error("not the newest:", n, p, err)
 			}
 			must(t, s.Close())
@@ -371,7 +371,7 @@ func TestManifestTail(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err == nil {
-				if n, err := crashHistory.check(s); n < p.committed || err != nil {
+				if n, err := crashWorkload.check(s); n < p.committed || err != nil {
 					t.Error(n, p, err)
 				}
 				must(t, s.Close())

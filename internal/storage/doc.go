@@ -1,6 +1,6 @@
 // Package storage holds a node's data in one Badger database. It provides atomic batches,
-// consistent snapshots, checkpoints and the key schema. Only this package and its subpackage
-// badgerx import Badger.
+// consistent snapshots, checkpoints and the key schema. Only this package and its subpackages
+// import Badger.
 //
 // # Writing
 //
@@ -10,6 +10,9 @@
 // no Badger transaction, and skip list inserts of adjacent keys hit the CPU cache. Badger always
 // holds a prefix of the committed batches. The Raft log is the source of truth, and the store may
 // lag behind it.
+//
+// A flush writes filed versions (historyrows.go) to a history file instead, and lists that file in its
+// transaction. Package history explains why the files follow Badger through a crash.
 //
 // # Recovery
 //

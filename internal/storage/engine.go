@@ -14,11 +14,8 @@ type engine struct {
 	dir    string
 	limits limits
 	db     *badger.DB
-	// badgerOptions are those with which db was opened.
-	badgerOptions badger.Options
-	fatal         *fatalState
-	space         *spaceBudget
-	pacer         pacer
+	fatal  *fatalState
+	space  *spaceBudget
 	// mismatchesAtOpen is the process's count of checksum mismatches when Badger was opened.
 	mismatchesAtOpen uint64
 	// reads counts the calls that read. They never block in Badger.
@@ -105,6 +102,8 @@ type span struct {
 	markers bool
 	// legacy includes the keys of legacy names; see isLegacy.
 	legacy bool
+	// unfiled omits filed versions.
+	unfiled bool
 }
 
 func (p span) holds(key []byte) bool {
@@ -151,7 +150,7 @@ func (e *engine) walkRows(v view, own *writeSet, p span, fn rowFunc) (err error)
 	defer e.end()
 	calling := false
 	defer e.recoverPanic(&calling, &err)
-	m := newMergeIterator(v.base.txn, v.cursors(own, p), p)
+	m := newMergeIterator(v.withEdits(own), own, p)
 	defer m.close()
 	for m.next() {
 		if !p.legacy && isLegacy(m.key) {
@@ -198,7 +197,6 @@ func (e *engine) openBadger(o badger.Options) (err error) {
 			err = badgerx.PanicError("", r)
 		}
 	}()
-	e.badgerOptions = o
 	e.db, err = badger.Open(o)
 	return err
 }
@@ -251,7 +249,7 @@ func fillTxn(txn *badger.Txn, writes run) error {
 		sets = append(sets, &entries[len(entries)-1])
 	}
 	if len(sets) == 0 { // see "Recovery" in doc.go
-		sets = append(sets, &badger.Entry{Key: witnessKey, Value: []byte{storedFormat}})
+		sets = append(sets, &badger.Entry{Key: witnessKey, Value: witnessValue})
 	}
 	return badgerx.SetInOrder(txn, sets)
 }
@@ -260,6 +258,11 @@ func fillTxn(txn *badger.Txn, writes run) error {
 func (e *engine) readTxn() (txn *badger.Txn, err error) {
 	defer e.recoverPanic(nil, &err)
 	return e.db.NewTransaction(false), nil
+}
+
+func (e *engine) releaseView(v view) {
+	e.release(v.base)
+	v.files.Release()
 }
 
 // release drops a reference to a base. After Close it leaves the transaction alone.

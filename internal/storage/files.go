@@ -14,7 +14,7 @@ import (
 	"kahuna/internal/storage/badgerx"
 )
 
-// The store's own files. All other files in the directory are Badger's.
+// The store's own files. All other files in the directory are Badger's, or history files.
 const (
 	formatFile     = "FORMAT"
 	checkpointFile = "CHECKPOINT"
@@ -23,8 +23,12 @@ const (
 	lockFile       = "STORE-LOCK"
 )
 
-// storedFormat is the format that this version writes, and the newest that it reads.
-const storedFormat = 2
+// A store has baseFormat until it first writes the catalog of the history files. historyFormat is the
+// newest that this version reads.
+const (
+	baseFormat    = 2
+	historyFormat = 3
+)
 
 // checkpoint is the content of the CHECKPOINT file: how much of the store is durable.
 type checkpoint struct {
@@ -98,14 +102,14 @@ func readFormat(dir string) (int, error) {
 	if _, err := fmt.Sscanf(string(b), "store-format %d\n", &found); err != nil || found < 1 {
 		return 0, &DamagedError{File: formatFile, Reason: "invalid format number"}
 	}
-	if found > storedFormat {
-		return found, ErrNewerFormat{Found: found, Known: storedFormat}
+	if found > historyFormat {
+		return found, ErrNewerFormat{Found: found, Known: historyFormat}
 	}
 	return found, nil
 }
 
-func writeFormat(dir string) error {
-	return fsync.WriteFile(filepath.Join(dir, formatFile), fmt.Appendf(nil, "store-format %d\n", storedFormat))
+func writeFormat(dir string, format int) error {
+	return fsync.WriteFile(filepath.Join(dir, formatFile), fmt.Appendf(nil, "store-format %d\n", format))
 }
 
 // readDamaged returns the damage that an earlier process recorded, if any.

@@ -104,14 +104,18 @@ func copySparse(t testing.TB, from, to string) {
 
 func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// history is a sequence of batches in which every prefix has a recognisable state. Batch n sets
+// workload is a sequence of batches in which every prefix has a recognisable state. Batch n sets
 // "seq" to n, writes a few keys with n in their values, and deletes some.
-type history struct{ keys, valueBytes int }
+type workload struct {
+	keys, valueBytes int
+	// filed adds the writes of writeFiled.
+	filed bool
+}
 
-func (h history) key(i uint64) []byte { return fmt.Appendf(nil, "k%06d", i%uint64(h.keys)) }
+func (h workload) key(i uint64) []byte { return fmt.Appendf(nil, "k%06d", i%uint64(h.keys)) }
 
 // writes returns the keys that batch n sets and deletes.
-func (h history) writes(n uint64) (sets, deletes [][]byte) {
+func (h workload) writes(n uint64) (sets, deletes [][]byte) {
 	x := n * 0x9E3779B97F4A7C15
 	for i := range uint64(6) {
 		sets = append(sets, h.key(x>>(i*8)))
@@ -119,7 +123,7 @@ func (h history) writes(n uint64) (sets, deletes [][]byte) {
 	return sets, [][]byte{h.key(x>>13 + 1), h.key(x>>29 + 3)}
 }
 
-func (h history) value(n uint64) []byte {
+func (h workload) value(n uint64) []byte {
 	v := make([]byte, max(8, h.valueBytes))
 	binary.BigEndian.PutUint64(v, n)
 	for i := 8; i < len(v); i++ {
@@ -128,7 +132,7 @@ func (h history) value(n uint64) []byte {
 	return v
 }
 
-func (h history) commit(s *Store, n uint64) error {
+func (h workload) commit(s *Store, n uint64) error {
 	b := s.NewBatch()
 	defer b.Discard()
 	sets, deletes := h.writes(n)
@@ -139,11 +143,14 @@ func (h history) commit(s *Store, n uint64) error {
 		b.Set(k, h.value(n))
 	}
 	b.Set([]byte("seq"), number(n))
+	if h.filed {
+		writeFiled(b, n)
+	}
 	return b.Commit()
 }
 
 // commitThrough commits a batch and flushes it to Badger.
-func (h history) commitThrough(s *Store, n uint64) error {
+func (h workload) commitThrough(s *Store, n uint64) error {
 	return errors.Join(h.commit(s, n), s.buffer.flush())
 }
 
@@ -151,12 +158,12 @@ func (h history) commitThrough(s *Store, n uint64) error {
 var states sync.Map
 
 type stateOf struct {
-	history
+	workload
 	n uint64
 }
 
 // state returns the content after batches 1 to n. The caller must not modify it.
-func (h history) state(n uint64) map[string]uint64 {
+func (h workload) state(n uint64) map[string]uint64 {
 	if m, ok := states.Load(stateOf{h, n}); ok {
 		return m.(map[string]uint64)
 	}
@@ -176,7 +183,7 @@ func (h history) state(n uint64) map[string]uint64 {
 
 // check returns the number of batches that a store holds, or an error if its content is not a
 // prefix.
-func (h history) check(s *Store) (uint64, error) {
+func (h workload) check(s *Store) (uint64, error) {
 	v := s.Snapshot()
 	defer v.Close()
 	var n uint64
@@ -186,6 +193,11 @@ func (h history) check(s *Store) (uint64, error) {
 	}
 	if ok {
 		n = binary.BigEndian.Uint64(value)
+	}
+	if h.filed {
+		if err := checkFiled(v, n); err != nil {
+			return n, err
+		}
 	}
 	want, found := h.state(n), 0
 	err = v.Scan([]byte("k"), []byte("l"), false, false, func(k, value []byte) (bool, error) {

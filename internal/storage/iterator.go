@@ -6,13 +6,15 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 )
 
-// mergeIterator iterates over a span of Badger's keys merged with cursors of buffered writes. A
-// cursor shadows later cursors and Badger.
+// mergeIterator iterates over a span of Badger's keys merged with cursors of buffered writes. The
+// history files are the last cursor. A cursor shadows later cursors and Badger.
 type mergeIterator struct {
 	it      *badger.Iterator
+	view    view
 	span    span
 	cursors []cursor
-	moved   bool // the Badger iterator is still on the key returned last
+	files   *fileCursor // nil if the span does not include them
+	moved   bool        // the Badger iterator is still on the key returned last
 
 	key, value []byte
 	marker     bool   // key is deleted; see span.markers
@@ -21,16 +23,25 @@ type mergeIterator struct {
 	keep       func([]byte) error
 }
 
-func newMergeIterator(txn *badger.Txn, cursors []cursor, p span) *mergeIterator {
-	m := &mergeIterator{span: p, cursors: cursors}
+func newMergeIterator(v view, own *writeSet, p span) *mergeIterator {
+	m := &mergeIterator{view: v, span: p, cursors: v.cursors(own, p)}
+	if p.readsFiles() && v.files.Bytes() > 0 {
+		m.files = &fileCursor{it: v.files.NewIterator(v.floors, p.lo, p.hi, p.reverse)}
+		m.cursors = append(m.cursors, m.files)
+	}
 	m.keep = func(v []byte) error { m.value = v; return nil }
 	// PrefetchValues would start a goroutine per value, and gain nothing because values are inline.
-	m.it = txn.NewIterator(badger.IteratorOptions{Reverse: p.reverse, Prefix: p.prefix(), AllVersions: p.markers})
+	m.it = v.base.txn.NewIterator(badger.IteratorOptions{Reverse: p.reverse, Prefix: p.prefix(), AllVersions: p.markers})
 	m.seek()
 	return m
 }
 
-func (m *mergeIterator) close() { m.it.Close() }
+func (m *mergeIterator) close() {
+	m.it.Close()
+	if m.files != nil {
+		m.files.it.Close()
+	}
+}
 
 func (m *mergeIterator) seek() {
 	switch {
@@ -59,6 +70,10 @@ func (m *mergeIterator) next() bool {
 		}
 		stored := m.it.Valid() && m.span.holds(m.it.Item().Key())
 		w := m.first()
+		if m.files != nil && m.files.err != nil {
+			m.err = m.files.err
+			return false
+		}
 		order := m.compare(stored, w)
 		if order < 0 {
 			return m.takeStored()
@@ -68,11 +83,24 @@ func (m *mergeIterator) next() bool {
 		}
 		m.pass(w.key)
 		m.moved = order == 0 // the write shadows the stored key
-		if !w.deleted || m.span.markers {
+		if m.wants(w) {
 			m.key, m.value, m.marker = w.key, w.value, w.deleted
 			return true
 		}
 	}
+}
+
+// wants reports whether the scan returns a write.
+func (m *mergeIterator) wants(w *write) bool {
+	switch {
+	case w.deleted:
+		return m.span.markers
+	case m.files != nil && w == &m.files.row:
+		return true
+	case m.span.unfiled:
+		return !w.filed()
+	}
+	return !m.view.hides(w)
 }
 
 // nearVersions is how many versions of one key step passes before it seeks.

@@ -24,7 +24,7 @@ type Kind byte
 //	c [space 1][millisecond 6][hash 8]                             change index (changeindex.go)
 //	p [partition 4][what 1]...                                     replica state
 //	m [what 1]...                                                  meta group state
-//	f ...                                                          format, witness, padding
+//	f ...                                                          format, witness, padding, history catalog
 //
 // Numbers are big endian. The space precedes the slot, so that the keys of one space in a range of
 // slots are contiguous.
@@ -44,8 +44,9 @@ const (
 
 // The store's own keys.
 var (
-	formatKey  = []byte{byte(KindFormat)}
-	witnessKey = []byte{byte(KindFormat), 1} // set by a transaction that would otherwise only delete
+	formatKey    = []byte{byte(KindFormat)}
+	witnessKey   = []byte{byte(KindFormat), 1} // set by a transaction that would otherwise only delete
+	witnessValue = []byte{baseFormat}
 )
 
 // ErrBadKey is returned for bytes that are not a key of the expected kind. For a key read from the

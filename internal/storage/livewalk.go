@@ -34,7 +34,7 @@ func (b *Batch) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []by
 		return b.ended()
 	}
 	v := b.s.buffer.newView()
-	defer b.s.release(v.base)
+	defer b.s.releaseView(v)
 	w := skipper{own: b.own, hi: hi, at: at}
 	// The batch may have revived a name without writing to the name index.
 	if len(lo) > 0 && Kind(lo[0]) == KindCurrent {

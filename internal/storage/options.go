@@ -77,6 +77,7 @@ func (o *Options) setDefaults() {
 func (o *Options) limits() limits {
 	bytes, keys := badgerx.TxnLimits(o.MemTableBytes)
 	threshold := min(badgerx.ValueThresholdMax, bytes)
+	bytes -= fileRecordBytes
 	return limits{
 		batchBytes: bytes,
 		batchKeys:  keys,
@@ -110,6 +111,15 @@ func (o *Options) level0Tables() int {
 	return many
 }
 
+// historyFileBytes returns the size of a merged history file. Building one takes three times as much
+// memory.
+func (o *Options) historyFileBytes() int64 {
+	if o.FlushBytes == o.MemTableBytes {
+		return o.MemTableBytes
+	}
+	return 2 * smallTableBytes(o.FlushBytes)
+}
+
 func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 	b := badger.DefaultOptions(o.Dir).
 		WithLogger(logger).
@@ -131,7 +141,7 @@ func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 		WithMetricsEnabled(false).
 		WithCompactL0OnClose(false)
 	if o.FlushBytes == o.MemTableBytes {
-		// A larger base level saves one level of rewriting. A paced compaction of level 0 takes longer.
+		// A larger base level saves one level of rewriting.
 		b = b.WithBaseLevelSize(8 * o.MemTableBytes).WithNumLevelZeroTablesStall(25)
 	} else {
 		// A compaction builds several tables at once, each in a buffer of up to three times its

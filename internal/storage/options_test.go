@@ -18,8 +18,8 @@ func TestLevel0IsLargeOnlyWithMemoryAndDiskSpace(t *testing.T) {
 		if b.NumLevelZeroTables != c.want {
 			t.Errorf("%s: level 0 has %d tables, want %d", name, b.NumLevelZeroTables, c.want)
 		}
-		if paced := b.NumLevelZeroTablesStall - stallMargin; paced < 2*b.NumLevelZeroTables {
-			t.Errorf("%s: pacing ends at %d tables, too soon after the compaction begins", name, paced)
+		if b.NumLevelZeroTablesStall < 2*b.NumLevelZeroTables {
+			t.Errorf("%s: writes stall at %d tables, too soon after the compaction begins", name, b.NumLevelZeroTablesStall)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"kahuna/internal/base/fs/fsync"
 	"kahuna/internal/storage/badgerx"
+	"kahuna/internal/storage/history"
 )
 
 // recoveryPlan lists the changes that the directory needs before Badger opens it. Planning modifies
@@ -235,7 +236,7 @@ func recoverDir(dir, boot string) error {
 		if err := checkEmpty(dir); err != nil {
 			return err
 		}
-		if err := writeFormat(dir); err != nil {
+		if err := writeFormat(dir, baseFormat); err != nil {
 			return err
 		}
 	}
@@ -244,6 +245,9 @@ func recoverDir(dir, boot string) error {
 	}
 	p, err := planRecovery(dir, boot)
 	if err != nil {
+		return err
+	}
+	if err := history.Verify(dir); err != nil {
 		return err
 	}
 	if err := p.apply(dir); err != nil {

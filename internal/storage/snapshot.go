@@ -27,6 +27,9 @@ func (v *Snapshot) Get(key []byte) (value []byte, ok bool, err error) {
 	if v.err != nil {
 		return nil, false, v.err
 	}
+	if isHistory(key) {
+		return v.s.getHistory(v.view, nil, key)
+	}
 	if w := find(v.view.runs, key); w != nil {
 		return v.s.bufferedValue(w)
 	}
@@ -52,6 +55,6 @@ func (v *Snapshot) Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, mo
 // Close releases the snapshot.
 func (v *Snapshot) Close() {
 	if v.view.base != nil {
-		v.once.Do(func() { v.s.release(v.view.base) })
+		v.once.Do(func() { v.s.releaseView(v.view) })
 	}
 }

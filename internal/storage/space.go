@@ -1,9 +1,11 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 	"time"
 
 	"kahuna/internal/storage/badgerx"
@@ -19,6 +21,8 @@ import (
 //   - A Badger transaction claims one table if it may fill the memtable.
 //   - A compaction claims the largest input that any compaction could have. Badger removes the
 //     input only after it has written all output.
+//
+// A history file is not written through a mapping. It needs no claim, and leaves those of others free.
 //
 // Waiting is the last resort, because commits block once the write buffer is full. The owner of the
 // store should stop accepting data while less than Store.Headroom is free.
@@ -115,6 +119,27 @@ func (b *spaceBudget) retry(work string, try func() bool) error {
 			return b.fatal.check()
 		}
 	}
+}
+
+// writeFile calls write once the disk has n bytes that no other work has claimed, and again while it
+// fails for lack of space.
+func (b *spaceBudget) writeFile(work string, n int64, write func() error) (err error) {
+	stopped := b.retry(work, func() bool {
+		if !b.hasUnclaimed(n + smallFilesBytes) {
+			return false
+		}
+		err = write()
+		return !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT)
+	})
+	return cmp.Or(stopped, err)
+}
+
+// hasUnclaimed reports whether n bytes are free in addition to the pending flushes and the running
+// compactions.
+func (b *spaceBudget) hasUnclaimed(n int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.fits(n - b.margin())
 }
 
 // beginWrite claims the space for a Badger transaction. If it returns nil, the caller must call

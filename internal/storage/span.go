@@ -15,8 +15,17 @@ type Span struct {
 	Bytes       int64
 }
 
-// Size returns the total size of the tables. Data that is only in memory is not counted.
-func (e *engine) Size() (bytes int64, err error) {
+// Size returns the total size of the tables and history files. Data that is only in memory is not
+// counted.
+func (s *Store) Size() (int64, error) {
+	files, _ := s.history.Current()
+	defer files.Release()
+	bytes, err := s.treeBytes()
+	return bytes + files.Bytes(), err
+}
+
+// treeBytes returns the total size of Badger's tables.
+func (e *engine) treeBytes() (bytes int64, err error) {
 	if err := e.begin(); err != nil {
 		return 0, err
 	}
@@ -27,16 +36,20 @@ func (e *engine) Size() (bytes int64, err error) {
 	return bytes, nil
 }
 
-// Spans returns the spans of all tables. Data that is only in memory is not included.
+// Spans returns the spans of all tables and history files. Data that is only in memory is not included.
 func (s *Store) Spans() ([]Span, error) {
 	if err := s.begin(); err != nil {
 		return nil, err
 	}
 	defer s.end()
-	tables := s.db.Tables()
-	spans := make([]Span, len(tables))
-	for i, t := range tables {
-		spans[i] = Span{y.ParseKey(t.Left), y.ParseKey(t.Right), int64(t.OnDiskSize)}
+	var spans []Span
+	for _, t := range s.db.Tables() {
+		spans = append(spans, Span{y.ParseKey(t.Left), y.ParseKey(t.Right), int64(t.OnDiskSize)})
+	}
+	files, _ := s.history.Current()
+	defer files.Release()
+	for f := range files.Extents() {
+		spans = append(spans, Span(f))
 	}
 	return spans, nil
 }

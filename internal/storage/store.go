@@ -22,6 +22,7 @@ type Store struct {
 	buffer       *writeBuffer
 	checkpointer *checkpointer
 	compactor    *compactor
+	history      *historyFiles
 	changes      ChangeIndex
 	mergeLocks   mergeLocks
 	writeSets    sync.Pool
@@ -69,7 +70,7 @@ func open(o Options) (*Store, error) {
 	}
 	logger := s.badgerLogger()
 	if o.DiskFree != nil {
-		logger.BeforeTable, logger.OnCompacted = s.beforeTable, s.space.compactionDone
+		logger.BeforeTable, logger.OnCompacted = s.space.beforeTable, s.space.compactionDone
 	}
 	replayBytes, err := badgerx.ReplayMemTableBytes(o.Dir)
 	if err != nil {
@@ -90,20 +91,35 @@ func open(o Options) (*Store, error) {
 	close(s.space.opened)
 	s.fatal.armed.Store(true)
 	s.buffer.dead.load(s.db.MaxVersion())
-	err = s.buffer.startFlusher()
+	if err := s.start(); err != nil {
+		_ = s.await(s.closeBadger)
+		return nil, err
+	}
+	return s, nil
+}
+
+// start loads the store's own state from Badger and starts its goroutines.
+func (s *Store) start() error {
+	if err := s.history.open(); err != nil {
+		return err
+	}
+	err := s.buffer.startFlusher()
+	if err != nil {
+		s.history.fileDir.Close()
+		return err
+	}
+	s.history.format, err = ensureFormat(s)
 	if err == nil {
-		if err = ensureFormat(s); err == nil {
-			err = s.changes.open(s)
-		}
-		if err == nil {
-			return s, nil
-		}
+		err = s.changes.open(s)
+	}
+	if err != nil {
 		close(s.buffer.stop)
 		s.buffer.awaitFlusher()
+		s.history.fileDir.Close()
+		return err
 	}
-	close(s.ended) // ends the pacing of compactions
-	_ = s.await(s.closeBadger)
-	return nil, err
+	go s.history.compactLoop()
+	return nil
 }
 
 func newStore(o Options) *Store {
@@ -127,7 +143,11 @@ func newStore(o Options) *Store {
 		checkpointer: &checkpointer{engine: e, buffer: buffer, boot: o.BootID, idle: make(chan struct{}, 1), mems: map[uint64]*badgerx.MemLog{}},
 		compactor:    &compactor{engine: e, buffer: buffer},
 	}
-	buffer.dead = newDeadSpans(s)
+	s.history = &historyFiles{
+		engine: e, store: s, buffer: buffer, fileBytes: o.historyFileBytes(),
+		changed: make(chan struct{}, 1), stopped: make(chan struct{}),
+	}
+	buffer.dead, buffer.history = newDeadSpans(s), s.history
 	s.compactor.checkpointer = s.checkpointer
 	s.checkpointer.idle <- struct{}{}
 	s.writeSets.New = func() any { return new(writeSet) }
@@ -188,8 +208,13 @@ func (s *Store) Close() error {
 func (s *Store) close() error {
 	s.StopWaiting()
 	close(s.ended)
+	_ = s.await(func() error {
+		<-s.history.stopped
+		return nil
+	})
 	<-s.reads.finish()
 	err := s.await(s.shutDown)
+	s.history.close()
 	if s.Halted() {
 		s.leaveUnflushed()
 		return nil

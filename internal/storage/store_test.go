@@ -325,7 +325,7 @@ func TestCloseWithFailingDisk(t *testing.T) {
 	o.OnFatal = func(error) { close(faulted) }
 	s := mustOpen(t, o)
 	must(t, os.Rename(dir, dir+"-gone")) // no file can be created any more
-	h := history{keys: 1000, valueBytes: 1000}
+	h := workload{keys: 1000, valueBytes: 1000}
 	failed := make(chan struct{})
 	go func() {
 		defer close(failed)
@@ -379,7 +379,7 @@ func TestAfterClose(t *testing.T) {
 func TestCloseWithOpenSnapshotIsClean(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpen(t, testOptions(dir))
-	h := history{keys: 100, valueBytes: 500}
+	h := workload{keys: 100, valueBytes: 500}
 	for n := range uint64(1000) {
 		must(t, h.commit(s, n+1))
 	}
@@ -407,10 +407,10 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	t.Run("file", func(t *testing.T) {
 		dir := t.TempDir()
 		must(t, mustOpen(t, testOptions(dir)).Close())
-		must(t, os.WriteFile(filepath.Join(dir, formatFile), []byte("store-format 3\n"), 0o600))
+		must(t, os.WriteFile(filepath.Join(dir, formatFile), []byte("store-format 4\n"), 0o600))
 		before := fingerprint(t, dir)
 		_, err := Open(testOptions(dir))
-		if want := (ErrNewerFormat{Found: 3, Known: storedFormat}); !errors.Is(err, want) {
+		if want := (ErrNewerFormat{Found: 4, Known: historyFormat}); !errors.Is(err, want) {
 			t.Fatal(err)
 		}
 		if fingerprint(t, dir) != before {
@@ -424,7 +424,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 		b.Set(formatKey, []byte{7})
 		must(t, b.Commit())
 		must(t, s.Close())
-		if _, err := Open(testOptions(dir)); !errors.Is(err, ErrNewerFormat{Found: 7, Known: storedFormat}) {
+		if _, err := Open(testOptions(dir)); !errors.Is(err, ErrNewerFormat{Found: 7, Known: historyFormat}) {
 			t.Fatal(err)
 		}
 	})
@@ -469,7 +469,7 @@ var fingerprintSeed = maphash.MakeSeed()
 func TestInBubble(t *testing.T) {
 	dir, failing := disktest.Dir(t), disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
-		h := history{keys: 200, valueBytes: 400}
+		h := workload{keys: 200, valueBytes: 400}
 		s := mustOpen(t, testOptions(dir))
 		done := make(chan struct{})
 		go func() {

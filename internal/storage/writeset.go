@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kahuna/internal/storage/badgerx"
+	"kahuna/internal/storage/history"
 )
 
 // write sets or deletes one key.
@@ -26,6 +27,9 @@ type writeSet struct {
 	order  []uint32 // indexes of the first len(order) writes, sorted by key
 	bytes  int
 	sets   int // number of writes that are not deletions
+	// edits and files change the history files. The commit adds their writes to the catalog.
+	edits []history.Edit
+	files history.Change
 }
 
 const (

@@ -69,7 +69,7 @@ func (r *stageRun) measureEnd() {
 }
 
 const (
-	restLook  = 500 * time.Millisecond // a paced compaction writes a table at least this often
+	restLook  = 500 * time.Millisecond
 	restLooks = 20
 	restShare = 0.15 // of one core, by all servers, above their idle use
 )

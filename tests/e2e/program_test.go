@@ -130,12 +130,12 @@ func TestNewerFormatIsRefused(t *testing.T) {
 		newer string // the unknown format
 		renew func(t *testing.T, dir string)
 	}{
-		{"store", "3", func(t *testing.T, dir string) {
+		{"store", "4", func(t *testing.T, dir string) {
 			path := filepath.Join(dir, "store", "FORMAT")
-			if b, err := os.ReadFile(path); err != nil || string(b) != "store-format 2\n" {
+			if b, err := os.ReadFile(path); err != nil || !strings.HasPrefix(string(b), "store-format ") {
 				t.Fatalf("the store's format is %q, %v", b, err)
 			}
-			writeFile(t, path, "store-format 3\n")
+			writeFile(t, path, "store-format 4\n")
 		}},
 		{"node", "4", func(t *testing.T, dir string) {
 			path := filepath.Join(dir, "node.json")

@@ -96,7 +96,7 @@ func TestAllowed(t *testing.T) {
 		"internal/cluster/node/x.go":       {Data: []byte(source("cluster", "var x = time.Now(); func f() { go f() }", "m/internal/cluster/partition", "m/internal/op", "time", "net", "os"))},
 		"raftgroup/x.go":                   {Data: []byte(source("raftgroup", "", "m/raftgroup/wal", "m/internal/base/clock", "github.com/hashicorp/raft", "math/rand"))},
 		"raftgroup/wal/x.go":               {Data: []byte(source("wal", "", "os", "m/internal/op"))},
-		"internal/storage/x.go":            {Data: []byte(source("storage", "var d = time.NewTimer(time.Second); func f() { go f() }", "os", "time", "github.com/dgraph-io/badger/v4"))},
+		"internal/storage/x.go":            {Data: []byte(source("storage", "var d = time.After(time.Second); func f() { go f() }", "os", "time", "github.com/dgraph-io/badger/v4"))},
 		"txn/coord/x.go":                   {Data: []byte(source("coord", "var x = time.Now()", "m/txn", "m/internal/cluster/node", "time"))},
 		"internal/state/fsm/x.go":          {Data: []byte(source("fsm", "var x = clock.Now()", "m/txn", "m/internal/storage", `clock "example.org/other"`))},
 		"internal/state/fsm/x_test.go":     {Data: []byte(source("fsm", "var x = time.Now()", "m/internal/cluster/node", "time", "os"))},

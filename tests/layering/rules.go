@@ -142,9 +142,8 @@ const goReason = "goroutines make the order of events differ between replicas; c
 
 // exceptions lists uses that are allowed because they do not affect the result of a log entry.
 var exceptions = []struct{ pkg, what, reason string }{
-	{storage, "go", "verifies and writes tables in parallel, and waits for Badger's Close, which hangs on a broken disk"},
-	{storage, "time.NewTimer", "bounds that wait, and paces compactions"},
-	{storage, "time.After", "waits for disk space"},
+	{storage, "go", "verifies and writes tables and history files in parallel, and waits for Badger's Close, which hangs on a broken disk"},
+	{storage, "time.After", "waits for disk space, and bounds the wait for Close"},
 	{storage, "time.Sleep", "waits for disk space"},
 }
 

@@ -17,7 +17,7 @@
 //   - logger.go recognises a failed compaction by its log text. Badger reports it in no other way
 //     (TestFailedCompactionIsReported).
 //   - logger.go also blocks a compaction at its debug message before each table. Badger has no API
-//     to pause or pace compactions (TestCompactionProgressIsReported).
+//     to pause compactions (TestCompactionProgressIsReported).
 //   - memory.go drains the private pool of table builder buffers, and lowers MemTableSize after Badger
 //     has derived its transaction limit from it (TestMemoryTuningFindsItsFields).
 //   - txn.go sets the private field Txn.duplicateWrites, the only way to write a transaction in key

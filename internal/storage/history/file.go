@@ -1,0 +1,209 @@
+package history
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+
+	"github.com/dgraph-io/badger/v4/options"
+	"github.com/dgraph-io/badger/v4/table"
+	"github.com/dgraph-io/badger/v4/y"
+	"golang.org/x/sys/unix"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage/badgerx"
+)
+
+const (
+	// Suffix ends the name of every history file.
+	Suffix = ".hist"
+	// nameFormat holds a file's ID and the CRC-32C of its content.
+	nameFormat = "%08d-%08x" + Suffix
+
+	blockBytes = 4 << 10
+	// samplesPerFile is about how many rows stand for a file in estimates.
+	samplesPerFile = 16
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// fileInfo is what the catalog says about a file.
+type fileInfo struct {
+	id       uint64
+	checksum uint32
+	// runID is the ID of the newest flushed file whose rows the run holds.
+	runID uint64
+	// level counts the merges that the run's rows have passed.
+	level uint64
+	rows  uint64
+	// oldest and newest bound the timestamps at which the rows were replaced.
+	oldest, newest op.Timestamp
+}
+
+func (f *fileInfo) name() string { return fmt.Sprintf(nameFormat, f.id, f.checksum) }
+
+func (f *fileInfo) damaged(reason string) error {
+	return &badgerx.DamagedError{File: f.name(), Reason: reason}
+}
+
+// file is a mapped file. It needs no file descriptor.
+type file struct {
+	fileInfo
+	data  []byte
+	table *table.Table
+	// samples are rows at equal distances.
+	samples []sample
+	// sets counts the sets that contain the file.
+	sets atomic.Int32
+}
+
+type sample struct {
+	key      []byte
+	replaced op.Timestamp
+}
+
+func (f *file) bytes() int64 { return int64(len(f.data)) }
+
+// sampleBytes returns the part of the file for which one sample stands.
+func (f *file) sampleBytes() int64 { return f.bytes() / int64(len(f.samples)) }
+
+// openFile maps a file whose content has been verified or was just written.
+func openFile(dir string, info fileInfo) (*file, error) {
+	in, err := os.Open(filepath.Join(dir, info.name()))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, info.damaged("the history file is missing")
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	stat, err := in.Stat()
+	if err != nil {
+		return nil, err
+	}
+	f := &file{fileInfo: info}
+	f.data, err = unix.Mmap(int(in.Fd()), 0, int(stat.Size()), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return nil, fmt.Errorf("storage: cannot map %s: %w", info.name(), err)
+	}
+	if err := f.readIndex(); err != nil {
+		return nil, errors.Join(err, unix.Munmap(f.data))
+	}
+	return f, nil
+}
+
+// readIndex opens the table and takes the samples.
+func (f *file) readIndex() (err error) {
+	f.table, err = table.OpenInMemoryTable(f.data, f.id, &table.Options{ChkMode: options.OnBlockRead})
+	if err != nil {
+		return f.damaged(err.Error())
+	}
+	c := cursor{run: newRun([]*file{f})}
+	defer c.close()
+	splits := f.table.KeySplits(samplesPerFile, nil)
+	// The first rows of a few blocks would be too few samples.
+	perSplit := (samplesPerFile + len(splits) - 1) / len(splits)
+	stride := max(int(f.rows)/samplesPerFile, 1)
+	for _, split := range splits {
+		err = c.seek([]byte(split))
+		for i := 0; err == nil && c.key != nil && i <= (perSplit-1)*stride; i++ {
+			if i%stride == 0 {
+				f.samples = append(f.samples, sample{bytes.Clone(c.key), Replaced(c.value)})
+			}
+			err = c.step()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Verify checks the content of all history files in a directory, and modifies nothing.
+func Verify(dir string) error {
+	all, err := listFiles(dir)
+	if err != nil {
+		return err
+	}
+	buffer := make([]byte, 256<<10)
+	for _, info := range all {
+		if err := verifyFile(dir, info, buffer); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func verifyFile(dir string, info fileInfo, buffer []byte) error {
+	in, err := os.Open(filepath.Join(dir, info.name()))
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	sum := crc32.New(castagnoli)
+	// The wrapper hides File.WriteTo, which would not use the buffer.
+	if _, err := io.CopyBuffer(sum, struct{ io.Reader }{in}, buffer); err != nil {
+		return err
+	}
+	if sum.Sum32() != info.checksum {
+		return info.damaged("the content does not match the checksum in the file's name")
+	}
+	return nil
+}
+
+// listFiles returns the IDs and checksums of the history files in a directory.
+func listFiles(dir string) (all []fileInfo, err error) {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		var info fileInfo
+		if _, err := fmt.Sscanf(e.Name(), "%d-%x", &info.id, &info.checksum); err == nil && info.name() == e.Name() {
+			all = append(all, info)
+		}
+	}
+	return all, err
+}
+
+// builder builds the content of one file in memory.
+type builder struct {
+	info  fileInfo
+	table *table.Builder
+}
+
+// newBuilder starts a file, and allocates twice the size at which it is full. The caller must call
+// finish or discard.
+func newBuilder(runID, level uint64, size int64) *builder {
+	o := table.Options{TableSize: uint64(size), BlockSize: blockBytes, BloomFalsePositive: 0.01}
+	return &builder{info: fileInfo{runID: runID, level: level, oldest: op.MaxTimestamp}, table: table.NewTableBuilder(o)}
+}
+
+// add adds a row whose key is above all earlier ones.
+func (b *builder) add(key, value []byte) {
+	b.table.Add(key, y.ValueStruct{Value: value}, 0)
+	replaced := Replaced(value)
+	b.info.oldest, b.info.newest = min(b.info.oldest, replaced), max(b.info.newest, replaced)
+	b.info.rows++
+}
+
+func (b *builder) full() bool { return b.info.rows > 0 && b.table.ReachedCapacity() }
+
+func (b *builder) discard() { b.table.Close() }
+
+// finish returns the content of the file, which must have a row.
+func (b *builder) finish() []byte {
+	defer b.discard()
+	content := b.table.Finish()
+	b.info.checksum = crc32.Checksum(content, castagnoli)
+	return content
+}
+
+// endsBefore reports whether all rows of the file are below a key.
+func (f *file) endsBefore(key []byte) bool { return bytes.Compare(f.table.Biggest(), key) < 0 }
+
+// startsAfter reports whether all rows of the file are above a key.
+func (f *file) startsAfter(key []byte) bool { return bytes.Compare(f.table.Smallest(), key) > 0 }

@@ -1,0 +1,197 @@
+package storage
+
+import (
+	"errors"
+	"slices"
+
+	"kahuna/internal/base/async/notify"
+	"kahuna/internal/storage/badgerx"
+	"kahuna/internal/storage/history"
+)
+
+// catalogPrefix precedes the keys of the catalog of the history files.
+var catalogPrefix = []byte{byte(KindFormat), 3}
+
+// fileRecordBytes is the room that a flush needs in its transaction to list its history file.
+const fileRecordBytes = 2 + history.FileRecordBytesMax + badgerx.EntryOverhead
+
+// historyFiles connects package history to the store. It writes the file of each flush, and runs the
+// compactor in the background. It implements history.Store.
+type historyFiles struct {
+	*engine
+	store     *Store
+	buffer    *writeBuffer
+	fileBytes int64
+	fileDir   *history.Dir
+	compactor *history.Compactor
+	// format is the store's format. After Open, only flushLoop uses it.
+	format int
+
+	changed chan struct{} // wakes compactLoop
+	stopped chan struct{} // closed when compactLoop has exited
+}
+
+// open reads the catalog and maps the files. It precedes all commits and views.
+func (h *historyFiles) open() error {
+	txn, err := h.readTxn()
+	if err != nil {
+		return err
+	}
+	defer txn.Discard()
+	var catalog history.Catalog
+	records := span{lo: catalogPrefix, hi: PrefixEnd(nil, catalogPrefix)}
+	err = h.scan(view{base: &base{txn: txn}}, nil, records, func(key, value []byte) (bool, error) {
+		err := catalog.Add(history.Record{Key: key[len(catalogPrefix):], Value: value})
+		return err == nil, err
+	})
+	if err != nil {
+		return err
+	}
+	h.fileDir, h.buffer.files, err = history.Open(h.dir, &catalog)
+	h.buffer.floors, h.compactor = catalog.Floors, history.NewCompactor(h, h.fileDir, h.fileBytes)
+	return err
+}
+
+// close unmaps the files, unless a goroutine that a failed disk has blocked may still read them.
+func (h *historyFiles) close() {
+	if isClosed(h.stopped) && isClosed(h.buffer.stopped) {
+		h.fileDir.Close()
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// catalogWrites converts records of the catalog to writes.
+func catalogWrites(records []history.Record) (all []write) {
+	for _, r := range records {
+		all = append(all, write{key: slices.Concat(catalogPrefix, r.Key), value: r.Value, deleted: r.Value == nil})
+	}
+	return all
+}
+
+// flush durably writes the filed versions of a flush to a file. It returns the writes for Badger, which
+// list that file in the catalog.
+func (h *historyFiles) flush(all run) (rest run, change history.Change, err error) {
+	var filed run
+	var bytes int64
+	rest = make(run, 0, len(all))
+	for _, w := range all {
+		if w.filed() {
+			filed = append(filed, w)
+			bytes += int64(w.size())
+		} else {
+			rest = append(rest, w)
+		}
+	}
+	if len(filed) > 0 || len(all.withPrefix(catalogPrefix)) > 0 {
+		err = h.raiseFormat()
+	}
+	if err != nil || len(filed) == 0 {
+		return rest, change, err
+	}
+	rows := func(yield func(key, value []byte) bool) {
+		for _, w := range filed {
+			if !yield(w.key, w.value) {
+				return
+			}
+		}
+	}
+	// The index of a table repeats up to all keys.
+	err = h.space.writeFile("history file", 2*bytes, func() (err error) {
+		change, err = h.fileDir.Flush(rows, bytes)
+		return err
+	})
+	for _, w := range catalogWrites(change.Records()) {
+		rest = append(rest, newRunEntry(&w))
+	}
+	return rest, change, err
+}
+
+// raiseFormat keeps builds that do not know the history files from opening the store.
+func (h *historyFiles) raiseFormat() error {
+	if h.format == historyFormat {
+		return nil
+	}
+	if err := h.space.writeFile("format", 0, func() error { return writeFormat(h.dir, historyFormat) }); err != nil {
+		return err
+	}
+	h.format = historyFormat
+	return h.writeFormatKey(historyFormat)
+}
+
+// wake tells the compactor that the files or floors have changed.
+func (h *historyFiles) wake() { notify.Send(h.changed) }
+
+// compactLoop runs the compactor until the store is closed or fails.
+func (h *historyFiles) compactLoop() {
+	defer close(h.stopped)
+	for h.Err() == nil {
+		worked, err := h.step()
+		if err != nil && !errors.Is(err, ErrClosed) {
+			if damage, ok := errors.AsType[*DamagedError](err); ok {
+				err = damage
+			}
+			_ = h.fatal.raise(err)
+		}
+		if worked {
+			continue
+		}
+		select {
+		case <-h.changed:
+		case <-h.ended:
+		case <-h.fatal.raised:
+		}
+	}
+}
+
+func (h *historyFiles) step() (worked bool, err error) {
+	defer h.recoverPanic(nil, &err)
+	return h.compactor.Step()
+}
+
+// Current implements history.Store.
+func (h *historyFiles) Current() (*history.Set, history.Floors) {
+	h.buffer.mu.RLock()
+	defer h.buffer.mu.RUnlock()
+	h.buffer.files.Acquire()
+	return h.buffer.files, h.buffer.floors
+}
+
+// Commit implements history.Store. The change passes the write buffer, so it reaches Badger after the
+// floors on which it is based.
+func (h *historyFiles) Commit(c history.Change) error {
+	if err := h.buffer.commit(&writeSet{files: c}); err != nil {
+		return err
+	}
+	return h.store.Checkpoint(nil)
+}
+
+// HasRoom implements history.Store.
+func (h *historyFiles) HasRoom(bytes int64) bool { return h.space.leavesMargin(bytes) }
+
+// spareMemtables is the free space, in memtables, that a merge of history files leaves above the
+// headroom. By default that is the node's reserve, so a merge does not make the node refuse writes.
+const spareMemtables = 8
+
+// HasSpareRoom implements history.Store.
+func (h *historyFiles) HasSpareRoom(bytes int64) bool {
+	return h.space.leavesHeadroom(2*bytes + spareMemtables*h.space.memtableBytes)
+}
+
+// Err implements history.Store.
+func (h *historyFiles) Err() error {
+	if isClosed(h.ended) {
+		return ErrClosed
+	}
+	return h.fatal.check()
+}
+
+// FiledDeleted returns how many filed versions the store has deleted from its files since Open.
+func (s *Store) FiledDeleted() uint64 { return s.history.compactor.Deleted() }

@@ -1,0 +1,375 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/op"
+	"kahuna/internal/storage/history"
+)
+
+// filedWorkload also keeps a history. A few thousand batches flush, merge and delete its files.
+var filedWorkload = workload{keys: 400, valueBytes: 120, filed: true}
+
+// Batch n files a version that lasts from n to n+filedNames, under one of filedNames names. Every
+// dropEvery batches it drops what was replaced filedKept batches ago.
+const (
+	filedNames = 10
+	dropEvery  = 200
+	filedKept  = 1500
+)
+
+func filedName(n uint64) op.Name { return op.Key(fmt.Append(nil, "name", n%filedNames)) }
+
+func filedVersion(n uint64) (key, value []byte) {
+	return FiledVersion(filedName(n), op.Timestamp(n), op.Timestamp(n+filedNames), bytes.Repeat(number(n), 100))
+}
+
+// filedFloor returns the timestamp up to which the first n batches drop the history.
+func filedFloor(n uint64) uint64 { return max(n-n%dropEvery, filedKept) - filedKept }
+
+func writeFiled(b *Batch, n uint64) {
+	b.Set(filedVersion(n))
+	if n%dropEvery == 0 {
+		b.DropHistory(op.Position{}, op.Position{}, op.Timestamp(filedFloor(n)))
+	}
+}
+
+type reader interface {
+	Get(key []byte) ([]byte, bool, error)
+	Scan(lo, hi []byte, reverse, keysOnly bool, fn scanFunc) error
+}
+
+// checkFiled returns an error unless r has exactly the history of the first n batches.
+func checkFiled(r reader, n uint64) error {
+	first := max(filedFloor(n), filedNames) - filedNames + 1
+	var rows uint64
+	var last []byte
+	err := r.Scan(historyPrefix, PrefixEnd(nil, historyPrefix), false, false, func(key, value []byte) (bool, error) {
+		_, ts, err := ParseHistory(key)
+		wantKey, want := filedVersion(uint64(ts))
+		if uint64(ts) < first || uint64(ts) > n || !bytes.Equal(key, wantKey) || !bytes.Equal(value, want) || bytes.Compare(key, last) <= 0 {
+			return false, &wrongError{fmt.Sprintf("at batch %d: the version of batch %d is wrong or out of place", n, ts)}
+		}
+		rows, last = rows+1, wantKey
+		return true, err
+	})
+	if err == nil && rows != n+1-first {
+		err = &wrongError{fmt.Sprintf("at batch %d: %d versions, wanted %d", n, rows, n+1-first)}
+	}
+	for _, i := range []uint64{first - 1, first, (first + n) / 2, n, n + 1} {
+		if err != nil {
+			break
+		}
+		key, want := filedVersion(i)
+		var value []byte
+		value, _, err = r.Get(key)
+		if exists := i >= first && i <= n; err == nil && bytes.Equal(value, want) != exists {
+			err = &wrongError{fmt.Sprintf("at batch %d: reading the version of batch %d gives %d bytes", n, i, len(value))}
+		}
+	}
+	return err
+}
+
+func commitFiled(t *testing.T, s *Store, from, to uint64) {
+	t.Helper()
+	for n := from; n <= to; n++ {
+		must(t, filedWorkload.commit(s, n))
+	}
+}
+
+func requireFiled(t *testing.T, s *Store, want uint64) {
+	t.Helper()
+	if n, err := filedWorkload.check(s); n != want || err != nil {
+		t.Fatalf("at batch %d, want %d: %v", n, want, err)
+	}
+}
+
+func historyFilesIn(t *testing.T, dir string) []string {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(dir, "*"+history.Suffix))
+	must(t, err)
+	return names
+}
+
+// filedDir returns the directory of a closed store with 300 batches, none of which drops a version.
+func filedDir(t *testing.T) string {
+	dir := disktest.Dir(t)
+	s := mustOpen(t, testOptions(dir))
+	commitFiled(t, s, 1, 300)
+	must(t, s.Close())
+	return dir
+}
+
+// After kill -9 or a power cut, the files hold the history of exactly the batches in the store.
+func TestCrashLeavesHistoryOfPrefix(t *testing.T) {
+	longtest.SkipIfShort(t)
+	dir, rnd := disktest.Dir(t), rand.New(rand.NewPCG(3, 4))
+	o := testOptions(dir)
+	var floor uint64
+	for i := range 10 {
+		p := runChild(t, dir, o.BootID, 1+rnd.Uint64N(2000), []uint64{0, 50, 700}[i%3], "STORAGE_TEST_FILED=1")
+		if i%2 == 1 {
+			loseUnsynced(t, dir, rnd)
+			o.BootID += "-after"
+		}
+		s := mustOpen(t, o)
+		n, err := filedWorkload.check(s)
+		if err != nil || n < max(floor, p.checkpointed) || n > p.committed+1 {
+			t.Fatalf("crash %d: at batch %d of %d, %d was durable: %v", i, n, p.committed, max(floor, p.checkpointed), err)
+		}
+		floor = n
+		must(t, s.Close())
+	}
+}
+
+// The owner takes no checkpoint here, so only the compactor's own protect the files that it removes.
+func TestPowerCutAfterHistoryCompaction(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := mustOpen(t, testOptions(dir))
+		defer s.Close()
+		commitFiled(t, s, 1, 100)
+		must(t, s.Checkpoint(nil))
+		early := s.Snapshot()
+		defer early.Close()
+		first := historyFilesIn(t, dir)[0]
+		for n := uint64(500); n <= 3000; n += 500 {
+			commitFiled(t, s, max(n-499, 101), n)
+			synctest.Wait()
+			o := testOptions(copyDir(t, dir))
+			o.BootID = "boot-2"
+			cut := mustOpen(t, o)
+			if at, err := filedWorkload.check(cut); at < 100 || err != nil {
+				t.Errorf("after %d batches, the cut leaves %d: %v", n, at, err)
+			}
+			must(t, cut.Close())
+		}
+		requireFiled(t, s, 3000)
+		if _, err := os.Stat(first); err == nil || s.FiledDeleted() == 0 {
+			t.Errorf("%d versions were deleted, and the first file gives %v", s.FiledDeleted(), err)
+		}
+		must(t, checkFiled(early, 100))
+		if checkFiled(early, 99) == nil || checkFiled(early, 101) == nil {
+			t.Error("the check accepts the history of another batch")
+		}
+	})
+}
+
+func TestDamagedHistoryFile(t *testing.T) {
+	dir, rnd := filedDir(t), rand.New(rand.NewPCG(5, 6))
+	name := filepath.Base(historyFilesIn(t, dir)[1])
+	t.Run("flipped bit", func(t *testing.T) {
+		for range 10 {
+			flipped, _ := flip(t, dir, name, rnd)
+			requireDamage(t, flipped)
+		}
+	})
+	t.Run("truncated", func(t *testing.T) {
+		to := copyDir(t, dir)
+		must(t, os.Truncate(filepath.Join(to, name), 0))
+		requireDamage(t, to)
+	})
+	t.Run("missing", func(t *testing.T) {
+		to := copyDir(t, dir)
+		must(t, os.Remove(filepath.Join(to, name)))
+		_, err := Open(testOptions(to))
+		if damage, ok := errors.AsType[*DamagedError](err); !ok || damage.File != name {
+			t.Fatalf("Open returned %v", err)
+		}
+		copySparse(t, filepath.Join(dir, name), filepath.Join(to, name))
+		requireFiled(t, openTest(t, to), 300)
+	})
+	for how, read := range map[string]func(v *Snapshot) error{
+		"scan while open": func(v *Snapshot) error { return checkFiled(v, 300) },
+		"get while open": func(v *Snapshot) (err error) {
+			for n, ok := uint64(1), true; n <= 300 && ok; n++ {
+				key, _ := filedVersion(n)
+				_, ok, err = v.Get(key)
+			}
+			return err
+		},
+	} {
+		t.Run(how, func(t *testing.T) {
+			to := copyDir(t, dir)
+			s := openTest(t, to)
+			damageInPlace(t, filepath.Join(to, name), 6000)
+			v := s.Snapshot()
+			defer v.Close()
+			if _, ok := errors.AsType[*DamagedError](read(v)); !ok || readDamaged(to) == nil {
+				t.Errorf("the fatal error is %v, and the directory records %v", s.FatalError(), readDamaged(to))
+			}
+		})
+	}
+}
+
+// A flush waits for the space of its file and loses nothing. Expired files are deleted on a disk that
+// has no room for a merge.
+func TestHistoryOnFullDisk(t *testing.T) {
+	d := &fakeDisk{dir: disktest.Dir(t)}
+	synctest.Test(t, func(t *testing.T) {
+		d.size.Store(100 * testMemTable)
+		s := mustOpen(t, d.options())
+		commitFiled(t, s, 1, 100)
+		must(t, s.Checkpoint(nil))
+		d.size.Store(d.used())
+		files := len(historyFilesIn(t, d.dir))
+		commitFiled(t, s, 101, 180)
+		time.Sleep(5 * time.Second)
+		if now := len(historyFilesIn(t, d.dir)); now != files {
+			t.Errorf("%d files were written to a full disk", now-files)
+		}
+		requireFiled(t, s, 180)
+
+		d.size.Store(8 * testMemTable)
+		for n := uint64(200); n <= 1400; n += 50 {
+			commitFiled(t, s, max(n-49, 181), n)
+			must(t, s.Checkpoint(nil))
+		}
+		synctest.Wait()
+		if len(historyFilesIn(t, d.dir)) < 25 {
+			t.Error("files were merged without spare room")
+		}
+		crashed := mustOpen(t, testOptions(copyDir(t, d.dir)))
+		requireFiled(t, crashed, 1400)
+		must(t, crashed.Close())
+
+		b := s.NewBatch()
+		b.DropHistory(op.Position{}, op.Position{}, op.MaxTimestamp)
+		must(t, b.Commit())
+		time.Sleep(5 * time.Second)
+		if left := historyFilesIn(t, d.dir); len(left) > 0 {
+			t.Errorf("%d expired files are left", len(left))
+		}
+		d.size.Store(100 * testMemTable)
+		must(t, s.Close())
+	})
+}
+
+// A batch sees its own DropHistory, wherever the versions are. Others see it after the commit.
+func TestDropHistoryInBatch(t *testing.T) {
+	s := openTest(t, disktest.Dir(t))
+	commitFiled(t, s, 1, 1599)
+	b := s.NewBatch()
+	writeFiled(b, 1600)
+	must(t, checkFiled(b, 1600))
+	requireFiled(t, s, 1599)
+	b.DropHistory(op.Position{}, op.Position{}, 1600+filedNames)
+	for _, n := range []uint64{200, 1599, 1600} { // in a file, the write buffer and the batch
+		key, _ := filedVersion(n)
+		if _, ok, err := b.Get(key); ok || err != nil {
+			t.Errorf("the version of batch %d is left: %v", n, err)
+		}
+	}
+	must(t, b.Commit())
+	if left := filedKeys(t, s); left != 0 {
+		t.Errorf("%d versions are left", left)
+	}
+}
+
+func filedKeys(t *testing.T, s *Store) (n int) {
+	t.Helper()
+	v := s.Snapshot()
+	defer v.Close()
+	must(t, v.Scan(nil, nil, true, true, func(key, _ []byte) (bool, error) {
+		if isHistory(key) {
+			n++
+		}
+		return true, nil
+	}))
+	return n
+}
+
+// ClearHistory deletes one range, which can then be loaded again with versions below its old floor.
+func TestClearHistory(t *testing.T) {
+	dir := disktest.Dir(t)
+	s := mustOpen(t, testOptions(dir))
+	commitFiled(t, s, 1, 1610)
+	all := filedKeys(t, s)
+	name := filedName(3)
+	must(t, s.ClearHistory(op.Position{Slot: name.Slot(), Name: name.Key}, op.Position{Slot: name.Slot() + 1}))
+	b := s.NewBatch()
+	b.Set(filedVersion(3))
+	must(t, b.Commit())
+	for range 2 {
+		if got, want := filedKeys(t, s), all-all/filedNames+1; got != want {
+			t.Errorf("%d versions are left, want %d", got, want)
+		}
+		must(t, s.Close())
+		s = mustOpen(t, testOptions(dir))
+	}
+	must(t, s.Close())
+}
+
+// The format rises only when the store first needs the catalog, so that older builds can open it until then.
+func TestFormatRisesWithHistoryFiles(t *testing.T) {
+	for name, write := range map[string]func(*Batch){
+		"version": func(b *Batch) { b.Set(filedVersion(1)) },
+		"floor":   func(b *Batch) { b.DropHistory(op.Position{}, op.Position{}, 1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := openTest(t, disktest.Dir(t))
+			requireFormat := func(want int) {
+				t.Helper()
+				must(t, s.Checkpoint(nil))
+				if file, err := readFormat(s.dir); file != want || get(t, s, string(formatKey)) != string(rune(want)) {
+					t.Errorf("the file has format %d and the key %q, want %d: %v", file, get(t, s, string(formatKey)), want, err)
+				}
+			}
+			set(t, s, string(AppendHistory(nil, filedName(1), 7)), "an unfiled version")
+			must(t, s.ClearHistory(op.Position{}, op.Position{}))
+			requireFormat(baseFormat)
+			b := s.NewBatch()
+			write(b)
+			must(t, b.Commit())
+			requireFormat(historyFormat)
+		})
+	}
+}
+
+// The largest batch still fits in Badger together with the record of its file.
+func TestLargestBatchWithFiledVersion(t *testing.T) {
+	s := openTest(t, disktest.Dir(t))
+	b := s.NewBatch()
+	b.Set(FiledVersion(op.Key(nil), 1, op.MaxTimestamp, nil))
+	b.Set([]byte("a"), make([]byte, s.MaxValueBytes()))
+	b.Set([]byte("b"), nil)
+	b.Set([]byte("b"), []byte(strings.Repeat("v", s.MaxBatchBytes()-b.Bytes())))
+	must(t, b.Commit())
+	must(t, s.Checkpoint(nil))
+}
+
+// Sizes include the files.
+func TestHistoryFilesAreCounted(t *testing.T) {
+	s := openTest(t, filedDir(t))
+	tree, err := s.treeBytes()
+	must(t, err)
+	size, err := s.Size()
+	must(t, err)
+	spans, err := s.Spans()
+	must(t, err)
+	var inSpans, measured int64
+	for _, span := range spans {
+		if isHistory(span.First) && isHistory(span.Last) {
+			inSpans += span.Bytes
+		}
+	}
+	v := s.Snapshot()
+	defer v.Close()
+	must(t, v.MeasureFiled(func(_ op.Timestamp, bytes int64) { measured += bytes }))
+	for _, got := range []int64{size - tree, inSpans, measured} {
+		if got < 300*800 || got > 300*900 {
+			t.Errorf("got %d, %d and %d bytes for 300 versions of 800", size-tree, inSpans, measured)
+		}
+	}
+}

@@ -1,0 +1,201 @@
+package storage
+
+import (
+	"bytes"
+	"slices"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage/history"
+)
+
+// A filed version is a KindHistory key that a flush moves to the history files instead of Badger. The
+// header of its value marks it, so it stays filed when it is copied to another store. Readers find it
+// like any other key, but Delete does not remove it. DropHistory and ClearHistory do. A key must not be
+// filed while Badger has it.
+
+// FiledVersion returns the key and value of a filed version that was current from ts until replaced.
+// The lifetimes of a name's filed versions must not overlap. Builds of cluster version 2 cannot open a
+// store that has had one.
+func FiledVersion(n op.Name, ts, replaced op.Timestamp, version []byte) (key, value []byte) {
+	pair := AppendHistory(make([]byte, 0, namedBytes+len(n.Key)+len(n.Sub)+history.HeaderBytes+len(version)), n, ts)
+	end := len(pair)
+	pair = append(history.AppendHeader(pair, replaced), version...)
+	return pair[:end:end], pair[end:]
+}
+
+// TrimFiled returns a value without the header that FiledVersion adds, if it has one.
+func TrimFiled(value []byte) []byte {
+	if history.HasHeader(value) {
+		return value[history.HeaderBytes:]
+	}
+	return value
+}
+
+func isHistory(key []byte) bool { return len(key) > 0 && Kind(key[0]) == KindHistory }
+
+func (w *write) filed() bool { return isHistory(w.key) && history.IsRow(w.key, w.value) }
+
+// historyEdit returns an edit of the positions [from, to).
+func historyEdit(from, to op.Position) history.Edit {
+	e := history.Edit{Lo: appendPosition(nil, from)}
+	if to.Slot > 0 || len(to.Name) > 0 {
+		e.Hi = appendPosition(nil, to)
+	}
+	return e
+}
+
+// DropHistory deletes the filed versions in [from, to) that were replaced at or below a timestamp. Its
+// cost does not depend on their number. No such version may be written afterwards, until ClearHistory.
+func (b *Batch) DropHistory(from, to op.Position, upTo op.Timestamp) {
+	if b.done {
+		return
+	}
+	e := historyEdit(from, to)
+	e.Floor = upTo
+	b.own.edits = append(b.own.edits, e)
+}
+
+// ClearHistory deletes all filed versions in [from, to). Nothing may write that range meanwhile.
+func (s *Store) ClearHistory(from, to op.Position) error {
+	if err := s.admit(s.writes); err != nil {
+		return err
+	}
+	err := s.buffer.flush() // An edit clears only files.
+	s.writes.end()
+	if err != nil {
+		return err
+	}
+	e := historyEdit(from, to)
+	e.Clear = true
+	return s.buffer.commit(&writeSet{edits: []history.Edit{e}})
+}
+
+// ScanUnfiled is a forward Scan that omits filed versions. It does not read the history files.
+func (b *Batch) ScanUnfiled(lo, hi []byte, fn func(key, value []byte) (more bool, err error)) error {
+	if b.done {
+		return b.ended()
+	}
+	v := b.s.buffer.newView()
+	defer b.s.releaseView(v)
+	return b.s.scan(v, b.own, span{lo: lo, hi: hi, unfiled: true}, fn)
+}
+
+// ScanUnfiled is a forward Scan that omits filed versions. It does not read the history files.
+func (v *Snapshot) ScanUnfiled(lo, hi []byte, fn func(key, value []byte) (more bool, err error)) error {
+	if v.err != nil {
+		return v.err
+	}
+	return v.s.scan(v.view, nil, span{lo: lo, hi: hi, unfiled: true}, fn)
+}
+
+// MeasureFiled estimates the filed versions without reading the files. It calls fn with shares of their
+// size, and the timestamp at which each share was replaced.
+func (v *Snapshot) MeasureFiled(fn func(replaced op.Timestamp, bytes int64)) error {
+	if v.err != nil {
+		return v.err
+	}
+	v.view.files.Measure(v.view.floors, fn)
+	for _, r := range v.view.runs {
+		for _, w := range r.withPrefix(historyPrefix) {
+			if w.filed() && !v.view.hides(w.write) {
+				fn(history.Replaced(w.value), int64(len(w.key)+len(w.value)))
+			}
+		}
+	}
+	return nil
+}
+
+var historyPrefix = []byte{byte(KindHistory)}
+
+// withPrefix returns the writes whose keys have a prefix.
+func (r run) withPrefix(prefix []byte) run {
+	return newRunCursor(r, span{lo: prefix, hi: PrefixEnd(nil, prefix)}).rest
+}
+
+// withEdits returns the view with the floors that a batch sees. own may be nil.
+func (v view) withEdits(own *writeSet) view {
+	if own != nil {
+		for _, e := range own.edits {
+			v.floors = v.floors.Apply(e, v.files)
+		}
+	}
+	return v
+}
+
+// hides reports whether a buffered write is a filed version that has been dropped.
+func (v view) hides(w *write) bool { return w.filed() && v.floors.Hides(w.key, w.value) }
+
+// getHistory returns the value of a KindHistory key in a view with the writes of own on top. own may
+// be nil.
+func (e *engine) getHistory(v view, own *writeSet, key []byte) (value []byte, ok bool, err error) {
+	v = v.withEdits(own)
+	w := find(v.runs, key)
+	if own != nil {
+		if pos, _ := own.find(key); pos >= 0 {
+			w = &own.writes[pos]
+		}
+	}
+	if w != nil && v.hides(w) {
+		w = &write{deleted: true}
+	}
+	if w != nil {
+		return e.bufferedValue(w)
+	}
+	value, err = e.getFiled(v, key)
+	if err != nil || value != nil {
+		return value, err == nil, err
+	}
+	return e.getBase(v.base, key)
+}
+
+// getFiled returns a copy of a value in the history files, or nil.
+func (e *engine) getFiled(v view, key []byte) (value []byte, err error) {
+	if err := e.begin(); err != nil {
+		return nil, err
+	}
+	defer e.end()
+	defer e.recoverPanic(nil, &err)
+	it := v.files.NewIterator(v.floors, key, slices.Concat(key, []byte{0}), false)
+	defer it.Close()
+	_, value, err = it.Peek()
+	if err != nil {
+		return nil, e.fatal.raise(err)
+	}
+	return bytes.Clone(value), nil
+}
+
+// readsFiles reports whether a scan must include the history files.
+func (p span) readsFiles() bool {
+	below := len(p.hi) > 0 && bytes.Compare(p.hi, historyPrefix) <= 0
+	above := len(p.lo) > 0 && Kind(p.lo[0]) > KindHistory
+	return !p.unfiled && !below && !above
+}
+
+// fileCursor is a cursor over the history files. It ends early at an error.
+type fileCursor struct {
+	it     *history.Iterator
+	row    write
+	peeked bool
+	err    error
+}
+
+func (c *fileCursor) peek() *write {
+	if !c.peeked && c.err == nil {
+		c.row.key, c.row.value, c.err = c.it.Peek()
+		c.peeked = true
+	}
+	if c.row.key == nil {
+		return nil
+	}
+	return &c.row
+}
+
+func (c *fileCursor) next() {
+	c.it.Next()
+	c.peeked = false
+}
+
+func (c *fileCursor) skip(to []byte) {
+	c.it.Skip(to)
+	c.peeked = false
+}
