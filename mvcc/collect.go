@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 
 	"kahuna/internal/op"
 )
@@ -15,10 +16,12 @@ import (
 //     exists, older versions may be deleted in any order.
 //  2. A tombstone is deleted in the same batch as the last older version, which would otherwise
 //     become visible again.
-//  3. A current record that is a tombstone always has a version in the history. A scan of the
-//     history therefore finds all garbage, and names written only once cost nothing. If a key's
-//     first version is a tombstone, its history gets a placeholder at timestamp 0, which reads
+//  3. A current record that is a tombstone always has an unfiled version in the history. A scan of
+//     those therefore finds all garbage, and names written only once cost nothing. If the tombstone
+//     replaces no version or a filed one, the history gets a placeholder at timestamp 0, which reads
 //     treat as no version.
+//  4. The store has no filed version that was replaced at or below P. The caller drops them when it
+//     raises P, so invariant 2 holds for them without Collect.
 //
 // Names with an intent are skipped until it is resolved.
 
@@ -74,7 +77,7 @@ type collection struct {
 
 	name op.Name     // being collected; zero before the first
 	cur  stored      // its current version
-	kept *historyRow // its newest version at or below the safe point, unless that is cur
+	kept *historyRow // its newest unfiled version at or below the safe point, unless that is cur
 }
 
 func (c *collection) version(n op.Name, v historyRow) (step, error) {
@@ -110,10 +113,14 @@ func (c *collection) enter(n op.Name) (ok bool, err error) {
 
 // leave finishes a name whose older versions have all been deleted.
 func (c *collection) leave() error {
-	switch {
-	case c.kept != nil && droppable(c.kept, &c.cur, c.safe):
+	if c.kept != nil {
+		drop, err := droppable(c.w.Batch, c.name, c.kept, &c.cur, c.safe)
+		if !drop {
+			return err
+		}
 		return c.remove(c.kept)
-	case c.kept == nil && c.cur.Deleted:
+	}
+	if c.cur.Deleted {
 		c.w.remove(c.name) // reserve has counted this deletion
 		c.versions++
 		c.freed += int64(len(c.name.Key) + c.cur.encodedBytes())
@@ -121,11 +128,19 @@ func (c *collection) leave() error {
 	return nil
 }
 
-// droppable reports whether kept, the newest version at or below the safe point, can be deleted
-// although it is not current. That is so if it is not live. It stays while the current version is a
-// tombstone, so that a later scan of the history finds the tombstone.
-func droppable(kept *historyRow, cur *stored, safe op.Timestamp) bool {
-	return !cur.Deleted && !kept.liveAt(safe)
+// droppable reports whether kept, the newest unfiled version at or below the safe point, can be
+// deleted although the current one is above it. That is so if kept is not live, or if a filed version
+// has replaced it by then. It stays while the current version is a tombstone, so that a later scan of
+// the history finds the tombstone.
+func droppable(r Reader, n op.Name, kept *historyRow, cur *stored, safe op.Timestamp) (bool, error) {
+	if cur.Deleted || !kept.liveAt(safe) {
+		return !cur.Deleted, nil
+	}
+	if cmp.Or(kept.newerRev, cur.Rev) <= kept.Rev+1 {
+		return false, nil // No revision lies between, so the search is not worth its cost.
+	}
+	visible, err := older(r, n, safe)
+	return err == nil && visible.TS > kept.TS, err
 }
 
 // remove deletes a version if it fits in the page.

@@ -217,7 +217,7 @@ func TestFindGarbageLimits(t *testing.T) {
 		{Versions: 5, Span: 4, Rows: 4}: "4 of 5 {k}b",
 	} {
 		f.equal(fmt.Sprintf("%+v", limits), f.read(func(r mvcc.Reader, c *collector) error {
-			g, err := mvcc.FindGarbage(r, op.SpaceKey, everywhere, nil, everywhere, 9, limits)
+			g, err := mvcc.FindGarbage(r.(mvcc.UnfiledReader), op.SpaceKey, everywhere, nil, everywhere, 9, limits)
 			c.add(g.Versions, " of ", g.Rows)
 			if g.Next != nil {
 				c.add(string(g.Next.Name))

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
 
@@ -54,6 +55,18 @@ func (m memory) Walk(lo, hi []byte, fn func(key, value []byte) ([]byte, bool, er
 	})
 }
 
+func (m memory) ScanUnfiled(lo, hi []byte, fn func(key, value []byte) (bool, error)) error {
+	return m.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+		if len(storage.TrimFiled(value)) < len(value) {
+			return true, nil
+		}
+		return fn(key, value)
+	})
+}
+
+// MeasureFiled reports nothing, because the fixture writes no filed versions.
+func (memory) MeasureFiled(func(op.Timestamp, int64)) error { return nil }
+
 var errInjected = errors.New("injected failure")
 
 // faulty is a Reader whose nth call fails.
@@ -79,6 +92,13 @@ func (f *faulty) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value 
 		return errInjected
 	}
 	return f.memory.Scan(lo, hi, reverse, keysOnly, fn)
+}
+
+func (f *faulty) ScanUnfiled(lo, hi []byte, fn func(key, value []byte) (bool, error)) error {
+	if f.fails() {
+		return errInjected
+	}
+	return f.memory.ScanUnfiled(lo, hi, fn)
 }
 
 // fixture builds versions in memory and compares reads with text.

@@ -26,7 +26,7 @@ const versionsCounted = 256
 
 // FindGarbage finds the versions that Writer.Collect would delete.
 func FindGarbage(
-	r Reader, sp op.Space, from op.Position, sub []byte, to op.Position, safe op.Timestamp, limits GarbageLimits,
+	r UnfiledReader, sp op.Space, from op.Position, sub []byte, to op.Position, safe op.Timestamp, limits GarbageLimits,
 ) (Garbage, error) {
 	lo, hi := historyBounds(sp, from, sub, to)
 	f := finder{scanner: historyScanner{r: r, safe: safe, max: limits.Rows}, limits: limits}
@@ -36,8 +36,8 @@ func FindGarbage(
 	}
 	if f.stopped {
 		next = positionOf(f.scanner.name)
-	} else {
-		f.leave()
+	} else if err := f.leave(); err != nil {
+		return Garbage{}, err
 	}
 	f.found.Next, f.found.Rows = next, f.scanner.rows
 	if next != nil {
@@ -60,7 +60,9 @@ type finder struct {
 
 func (f *finder) version(n op.Name, v historyRow) (step, error) {
 	if v.first {
-		f.leave()
+		if err := f.leave(); err != nil {
+			return stop, err
+		}
 		if f.found.Versions >= f.limits.Versions || f.found.Versions > 0 && f.scanner.rows-f.since > f.limits.Span {
 			f.stopped = true
 			return stop, nil
@@ -82,11 +84,16 @@ func (f *finder) version(n op.Name, v historyRow) (step, error) {
 	return nextVersion, nil
 }
 
-func (f *finder) leave() {
-	if f.kept != nil && droppable(f.kept, &f.cur, f.scanner.safe) {
+func (f *finder) leave() error {
+	if f.kept == nil {
+		return nil
+	}
+	drop, err := droppable(f.scanner.r, f.name, f.kept, &f.cur, f.scanner.safe)
+	if drop {
 		f.addGarbage()
 	}
 	f.kept = nil
+	return err
 }
 
 func (f *finder) addGarbage() {

@@ -8,10 +8,10 @@ import (
 	"kahuna/internal/storage"
 )
 
-// historyScanner scans the history versions at or below the safe point, name by name and newest
+// historyScanner scans the unfiled versions at or below the safe point, name by name and newest
 // first. It seeks past versions that it does not need.
 type historyScanner struct {
-	r    Reader
+	r    UnfiledReader
 	safe op.Timestamp
 	rows int // versions scanned so far
 	max  int // limit for rows; the scan ends at the next name after that
@@ -20,13 +20,16 @@ type historyScanner struct {
 	name   op.Name
 	newer  int // its versions above the safe point scanned so far
 	older  int // its versions at or below the safe point scanned so far
+	// newerRev is the revision of the last one scanned above the safe point, or 0.
+	newerRev uint64
 }
 
 // historyRow is a version in the history. key and Value are valid only during the callback.
 type historyRow struct {
 	stored
-	key   []byte
-	first bool // the first version visited for this name
+	key      []byte
+	first    bool   // the first version visited for this name
+	newerRev uint64 // see historyScanner
 }
 
 type step int
@@ -47,7 +50,7 @@ func (w *historyScanner) run(lo, hi []byte, fn func(n op.Name, v historyRow) (st
 	for lo != nil {
 		from := lo
 		lo = nil
-		err = w.r.Scan(from, hi, false, false, func(key, value []byte) (bool, error) {
+		err = w.r.ScanUnfiled(from, hi, func(key, value []byte) (bool, error) {
 			w.rows++
 			enter, err := w.enter(key)
 			if err != nil {
@@ -57,18 +60,19 @@ func (w *historyScanner) run(lo, hi []byte, fn func(n op.Name, v historyRow) (st
 				next = positionOf(w.name)
 				return false, nil
 			}
-			if w.versionOf(key) > w.safe {
-				if w.newer++; w.newer > newerMax {
-					lo = binary.BigEndian.AppendUint64(bytes.Clone(w.prefix), ^uint64(w.safe))
-				}
-				return lo == nil, nil
-			}
 			s, err := decode(value)
 			if err != nil {
 				return false, err
 			}
+			if w.versionOf(key) > w.safe {
+				lo = w.passNewer(&s)
+				return lo == nil, nil
+			}
+			if s.awaits(w.safe) {
+				return true, nil
+			}
 			w.older++
-			then, err := fn(w.name, historyRow{stored: s, key: key, first: w.older == 1})
+			then, err := fn(w.name, historyRow{stored: s, key: key, first: w.older == 1, newerRev: w.newerRev})
 			if then == nextName {
 				lo = storage.PrefixEnd(nil, w.prefix)
 			}
@@ -81,6 +85,16 @@ func (w *historyScanner) run(lo, hi []byte, fn func(n op.Name, v historyRow) (st
 	return next, nil
 }
 
+// passNewer counts a version above the safe point. It returns a key if the scan should seek to it.
+func (w *historyScanner) passNewer(s *stored) (to []byte) {
+	w.newer++
+	w.newerRev = s.Rev
+	if w.newer <= newerMax {
+		return nil
+	}
+	return binary.BigEndian.AppendUint64(bytes.Clone(w.prefix), ^uint64(w.safe))
+}
+
 // enter records the name of a history key and reports whether it differs from the previous one.
 func (w *historyScanner) enter(key []byte) (bool, error) {
 	if len(key) > 8 && bytes.Equal(key[:len(key)-8], w.prefix) {
@@ -91,7 +105,7 @@ func (w *historyScanner) enter(key []byte) (bool, error) {
 		return false, err
 	}
 	w.name = op.Name{Space: n.Space, Key: bytes.Clone(n.Key), Sub: bytes.Clone(n.Sub)}
-	w.prefix, w.newer, w.older = append(w.prefix[:0], key[:len(key)-8]...), 0, 0
+	w.prefix, w.newer, w.older, w.newerRev = append(w.prefix[:0], key[:len(key)-8]...), 0, 0, 0
 	return true, nil
 }
 

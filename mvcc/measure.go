@@ -8,6 +8,12 @@ import (
 	"kahuna/internal/storage"
 )
 
+// MeasuredReader is what a HistoryMeter reads. storage.Snapshot implements it.
+type MeasuredReader interface {
+	UnfiledReader
+	MeasureFiled(fn func(replaced op.Timestamp, bytes int64)) error
+}
+
 // HistoryMeter visits the change index and all old versions in a store, a page at a time. The zero
 // value starts at the first one. Each page may be read from another snapshot.
 type HistoryMeter struct {
@@ -18,8 +24,8 @@ type HistoryMeter struct {
 // Next calls fn, in no particular order, for up to limit versions, with the size of each and the
 // timestamp of the version that replaced it. MVCC GC can remove the version once the safe point has
 // reached that timestamp. A row of the change index counts as a version that was replaced at once.
-// Next returns false after the last version.
-func (m *HistoryMeter) Next(r Reader, limit int, fn func(replaced op.Timestamp, bytes int64)) (more bool, err error) {
+// The last page adds estimates for all filed versions, and returns false.
+func (m *HistoryMeter) Next(r MeasuredReader, limit int, fn func(replaced op.Timestamp, bytes int64)) (more bool, err error) {
 	var newest []newestVersion
 	visit := func(key, value []byte) (bool, error) {
 		if more = limit == 0; more {
@@ -51,11 +57,16 @@ func (m *HistoryMeter) Next(r Reader, limit int, fn func(replaced op.Timestamp, 
 		if bytes.Compare(m.last, lo) > 0 {
 			lo = append(bytes.Clone(m.last), 0)
 		}
-		if err := r.Scan(lo, hi, false, false, visit); err != nil {
+		if err := r.ScanUnfiled(lo, hi, visit); err != nil {
 			return false, err
 		}
 		if more {
 			break
+		}
+	}
+	if !more {
+		if err := r.MeasureFiled(fn); err != nil {
+			return false, err
 		}
 	}
 	return more, measureNewest(r, newest, fn)

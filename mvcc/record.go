@@ -48,6 +48,12 @@ type Reader interface {
 	Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, more bool, err error)) error
 }
 
+// UnfiledReader is a Reader that can scan without the filed versions, which need no collection.
+type UnfiledReader interface {
+	Reader
+	ScanUnfiled(lo, hi []byte, fn func(key, value []byte) (more bool, err error)) error
+}
+
 // stored is a decoded record. A name that has an intent but no version has a record with TS 0.
 type stored struct {
 	Record
@@ -101,11 +107,18 @@ func (s *stored) encode(dst []byte) []byte {
 	return append(dst, s.Value...)
 }
 
+func (s *stored) inlineBytes() int {
+	if s.chunks > 0 {
+		return 0
+	}
+	return len(s.Value)
+}
+
 func (s *stored) encodedBytes() int { return 32 + len(s.Value) }
 
 // decode decodes a record. Value aliases b, or is nil if the value is chunked.
 func decode(b []byte) (s stored, err error) {
-	d := codec.NewDecoder(b)
+	d := codec.NewDecoder(storage.TrimFiled(b))
 	format, flags, kind := d.Byte(), d.Byte(), d.Byte()
 	s.Deleted, s.NoRev = flags&flagDeleted != 0, flags&flagNoRev != 0
 	s.intent, s.lost = flags&flagIntent != 0, flags&flagLost != 0

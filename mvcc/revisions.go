@@ -13,14 +13,15 @@ const nearRevisions = 32
 
 // VersionsFrom calls fn for each version of a name at or below the read timestamp whose revision is at
 // most rev, newest first. lost is set if the version's value was not retained (NOREV). collected is set
-// if the name has versions, but only of higher revisions.
+// if the name has higher revisions, and rev is no longer stored.
 func (a *At) VersionsFrom(n op.Name, rev uint64, fn func(r Record, lost bool) (more bool, err error)) (collected bool, err error) {
 	s, err := a.version(n)
 	if err != nil || s.TS == 0 {
 		return false, err
 	}
 	if s.Rev > rev {
-		if s, err = searchRevision(a.r, n, s, rev); err != nil || s.TS == 0 {
+		s, err = searchRevision(a.r, n, s, rev)
+		if err != nil || s.TS == 0 || a.skipsRevision(rev+1, s.Rev) {
 			return err == nil, err
 		}
 	}
@@ -28,9 +29,20 @@ func (a *At) VersionsFrom(n op.Name, rev uint64, fn func(r Record, lost bool) (m
 	if err != nil || !more {
 		return false, err
 	}
-	_, err = a.visitHistory(n, 0, s.TS-1, fn)
+	newer := s.Rev
+	_, err = a.visitHistory(n, 0, s.TS-1, func(r Record, lost bool) (bool, error) {
+		if a.skipsRevision(newer, r.Rev) {
+			return false, nil
+		}
+		newer = r.Rev
+		return fn(r, lost)
+	})
 	return false, err
 }
+
+// skipsRevision reports whether a revision between two others was collected. The older one is then
+// garbage too, but waits for Collect because it is not filed.
+func (a *At) skipsRevision(newer, older uint64) bool { return a.rules >= op.V3 && older+1 < newer }
 
 func (a *At) visit(n op.Name, s stored, fn func(Record, bool) (bool, error)) (bool, error) {
 	if err := s.loadValue(a.r, n); err != nil {

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"encoding/binary"
 	"errors"
 
 	"kahuna/internal/op"
@@ -9,7 +10,7 @@ import (
 
 // Batch receives raw writes. storage.Batch implements it.
 type Batch interface {
-	Reader
+	UnfiledReader
 	Set(key, value []byte)
 	Delete(key []byte)
 }
@@ -24,6 +25,8 @@ type Change struct {
 	WasFlushed bool
 	// WasExpireAt is the expiry time of the previous version, or 0.
 	WasExpireAt op.Timestamp
+	// WasBytes is the size of the previous version's value, unless that is stored in chunks.
+	WasBytes int
 	// Cause is the kind of the operation that the state machine applied. A Multi or Resolve may
 	// stand for several operations.
 	Cause op.Kind
@@ -42,8 +45,11 @@ type Writer struct {
 	Notify func(Change)         // receives each new version
 	Count  func(intents int)    // receives each change in the number of intents
 	Fits   func(bytes int) bool // reports whether the batch has room
-	// Version selects the rules by which intents are resolved and expiry times are indexed.
+	// Version selects the rules by which intents are resolved, expiry times are indexed and old
+	// versions are stored.
 	Version op.ClusterVersion
+	// Safe is the safe point, up to which the caller has dropped the filed versions.
+	Safe op.Timestamp
 }
 
 // ErrNoRoom is returned when the writes of an operation do not fit in the batch. Nothing was
@@ -71,9 +77,9 @@ func rowBytes(n op.Name, keys int) int { return keys * (2*(len(n.Key)+len(n.Sub)
 // whether the name had a current record. raw is the encoding of old, or nil. The batch may keep it.
 func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record, events op.Events) error {
 	if had && old.TS > 0 {
-		w.archive(n, old, raw)
+		w.archive(n, old, raw, &next)
 	} else if next.Deleted && n.Space == op.SpaceKey {
-		w.archive(n, stored{}, nil) // see invariant 3 in collect.go
+		w.putPlaceholder(n, nil)
 	}
 	s := stored{Record: next}
 	s.early = w.indexExpiry(n, &old, &next)
@@ -89,7 +95,8 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 	}
 	if w.Notify != nil {
 		w.Notify(Change{Name: n, Record: next, WasLive: had && old.TS > 0 && !old.Deleted,
-			SameRev: had && old.TS > 0 && old.Rev == next.Rev, WasFlushed: old.flushedAt != 0, WasExpireAt: old.ExpireAt, Events: events})
+			SameRev: had && old.TS > 0 && old.Rev == next.Rev, WasFlushed: old.flushedAt != 0, WasExpireAt: old.ExpireAt,
+			WasBytes: old.inlineBytes(), Events: events})
 	}
 	return nil
 }
@@ -119,7 +126,10 @@ func (w Writer) remove(n op.Name) {
 
 // archive moves a version that is being replaced to the history. It drops the value of a NOREV
 // version, and the whole version of an idempotency record.
-func (w Writer) archive(n op.Name, old stored, raw []byte) {
+//
+// From cluster version 3 on, a version is filed (see storage.FiledVersion), so it leaves with the
+// safe point and needs no Collect. One with chunks is not, because Collect must delete those.
+func (w Writer) archive(n op.Name, old stored, raw []byte, next *Record) {
 	if n.Space == op.SpaceIdem {
 		w.dropChunks(n, old.TS, old.chunks)
 		return
@@ -134,7 +144,26 @@ func (w Writer) archive(n op.Name, old stored, raw []byte) {
 	if raw == nil {
 		raw = old.encode(make([]byte, 0, old.encodedBytes()))
 	}
-	w.Batch.Set(storage.AppendHistory(nil, n, old.TS), raw)
+	if w.Version < op.V3 || old.chunks > 0 || next.TS <= w.Safe {
+		w.Batch.Set(storage.AppendHistory(nil, n, old.TS), raw)
+		return
+	}
+	w.Batch.Set(storage.FiledVersion(n, old.TS, next.TS, raw))
+	if next.Deleted {
+		w.putPlaceholder(n, binary.BigEndian.AppendUint64(nil, uint64(next.TS)))
+	}
+}
+
+// putPlaceholder lets Collect find the tombstone of a name; see invariant 3 in collect.go. due is
+// empty, or the tombstone's timestamp, which spares the scan a lookup of the name in every round.
+func (w Writer) putPlaceholder(n op.Name, due []byte) {
+	s := stored{Record: Record{Value: due}}
+	w.Batch.Set(storage.AppendHistory(nil, n, 0), s.encode(make([]byte, 0, s.encodedBytes())))
+}
+
+// awaits reports whether s is the placeholder of a tombstone above the safe point.
+func (s *stored) awaits(safe op.Timestamp) bool {
+	return s.TS == 0 && len(s.Value) == 8 && op.Timestamp(binary.BigEndian.Uint64(s.Value)) > safe
 }
 
 func (w Writer) putChunks(n op.Name, ts op.Timestamp, value []byte) {

@@ -35,7 +35,7 @@ func describe(p Pair) string {
 		return text(err, "%s %s", Name(n), version(p.Value))
 	case storage.KindHistory:
 		n, _, err = storage.ParseHistory(p.Key)
-		return text(err, "%s older %s", Name(n), version(p.Value))
+		return text(err, "%s older %s", Name(n), version(storage.TrimFiled(p.Value)))
 	case storage.KindIntent:
 		n, err = storage.ParseIntent(p.Key)
 		return text(err, "%s intent %s", Name(n), intent(p.Value))

@@ -343,8 +343,8 @@ func history(c *Config) []Setting {
 			Help: "Limit for the old versions on this node. Beyond it the cluster's safe point advances early, but " +
 				"never past a snapshot hold or into the last ten minutes. 0 means a quarter of the disk of data-dir."},
 		{Key: "history-collect-versions-per-second", value: integer(&c.GC.CollectRate, 100, 10000000),
-			Help: "Rate limit per node for garbage collection of old versions. Keep it well above the average rate " +
-				"of overwrites and deletions, or the store grows. Higher values compete more with client writes."},
+			Help: "Rate limit per node for collecting tombstones and old values above 1 KiB. Keep it well above the " +
+				"rate at which they arise, or the store grows. Higher values compete more with client writes."},
 		{Key: "history-holds-max", value: integer(&c.GC.HoldsMax, 1, 5000),
 			Help: "Maximum number of snapshot holds in the cluster, not counting backups. Changing one hold rewrites all of them."},
 		{Key: "history-holds-per-user-max", value: integer(&c.GC.UserHoldsMax, 1, 5000),

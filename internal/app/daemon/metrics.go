@@ -118,7 +118,7 @@ var metrics = []metric{
 		func(s *sample) float64 { return s.SafeAge.Seconds() }),
 	gauge("history_holds", "Snapshot holds in the cluster.",
 		func(s *sample) float64 { return float64(s.GC.Holds) }),
-	counter("history_versions_collected_total", "Old versions and tombstones collected by the partitions that this node leads.",
+	counter("history_versions_collected_total", "Old versions and tombstones collected by the partitions that this node leads, or from its history files.",
 		func(s *sample) float64 { return float64(s.GC.Collected) }),
 	gauge("history_bytes", "Size of the readable old versions on this node, at the last periodic measurement.",
 		func(s *sample) float64 { return float64(s.GC.HistoryBytes) }),

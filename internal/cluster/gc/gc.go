@@ -2,8 +2,9 @@
 // finished transactions, and applied log entries. It also maintains the cluster's safe point, finds
 // abandoned transactions, and guards the disk against filling up.
 //
-// Replicas must stay identical, so nothing replicated is deleted locally. Each leader scans its own
-// store for garbage and proposes an operation, and the state machine decides again what to remove.
+// Replicas must stay identical, so nothing replicated is deleted locally. Most old versions go when a
+// leader raises its partition's safe point. For other garbage it scans its own store and proposes an
+// operation, and the state machine decides again what to remove.
 package gc
 
 import (
@@ -138,7 +139,7 @@ func (c *Collector) History() *History { return c.history }
 type Stats struct {
 	SafePoint       op.Timestamp // 0 if there is none yet
 	Holds           int          // in the cluster
-	Collected       uint64       // versions that this node's proposals have removed
+	Collected       uint64       // versions that this node has removed by its proposals or from its history files
 	HistoryBytes    int64        // old versions above the safe point, at the last measurement
 	HistoryBytesMax int64        // 0 if there is no limit
 	HistoryExcess   int64        // bytes above the limit that a hold or the minimum retention keeps
@@ -149,8 +150,9 @@ type Stats struct {
 func (c *Collector) Stats() Stats {
 	safePoint, holds := c.history.Local()
 	return Stats{
-		SafePoint: safePoint, Holds: holds, Collected: c.collected.Load(), HistoryBytes: c.limit.bytes.Load(),
-		HistoryBytesMax: c.cfg.HistoryBytesMax, HistoryExcess: c.limit.excess.Load(), EarlyAdvances: c.limit.advances.Load(),
+		SafePoint: safePoint, Holds: holds, Collected: c.collected.Load() + c.deps.Store.FiledDeleted(),
+		HistoryBytes: c.limit.bytes.Load(), HistoryBytesMax: c.cfg.HistoryBytesMax,
+		HistoryExcess: c.limit.excess.Load(), EarlyAdvances: c.limit.advances.Load(),
 	}
 }
 

@@ -44,6 +44,7 @@ func (c *Collector) collectVersions(ctx context.Context) {
 		}
 		if history, err := c.history.read(ctx); err == nil && history.Safe > 0 {
 			last, collected = time.Now(), history.Safe
+			c.raiseSafePoints(ctx, history.Safe)
 			for _, r := range c.deps.Replicas() {
 				if r.ID() != fsm.Meta && r.Leads() {
 					c.sweepPages(ctx, r)
@@ -70,6 +71,21 @@ func (c *Collector) keptHistory(ctx context.Context, safe op.Timestamp) time.Dur
 // roundInterval returns the time between two rounds of collection for the history that is kept.
 func roundInterval(kept time.Duration) time.Duration {
 	return clamp(kept/24, 100*time.Millisecond, time.Hour)
+}
+
+// raiseSafePoints raises the safe points of the partitions that this node leads, which drops their
+// filed versions. The partitions share the history files, so none waits for the scan of another. After
+// a failure it leaves the partition to the next round.
+func (c *Collector) raiseSafePoints(ctx context.Context, safe op.Timestamp) {
+	for _, r := range c.deps.Replicas() {
+		m := r.Machine()
+		if r.ID() == fsm.Meta || !r.Leads() || m.Version() < op.V3 || m.Safe() >= safe || c.deps.Disk.reached(diskFull) {
+			continue
+		}
+		attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
+		_, _ = r.Write(attempt, fsm.RequestBatch{&op.SafePoint{At: safe}})
+		cancel()
+	}
 }
 
 // collectPartition collects one partition. After a failure it leaves the rest to the next round.

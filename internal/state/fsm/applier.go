@@ -23,7 +23,7 @@ import (
 type applier struct {
 	id    uint32
 	cache *recordCache
-	// freed counts the bytes that GC and clearing have deleted. Any goroutine may read it.
+	// freed counts the bytes that deletions, GC and clearing have freed in Badger. Any goroutine may read it.
 	freed atomic.Int64
 	// newest is the last timestamp of the latest operation that has begun. Any goroutine may read it.
 	newest     atomic.Uint64
@@ -139,6 +139,9 @@ func (a *applier) applyBatches(
 
 // recordChange updates the live key counts and keeps the change for the observer.
 func (a *applier) recordChange(c mvcc.Change) {
+	if c.Record.Deleted && a.next.Version >= op.V3 {
+		a.freed.Add(int64(c.WasBytes)) // The value is filed, so no Collect counts its stale copy in Badger.
+	}
 	if c.Name.Space == op.SpacePage {
 		return // the change of the collection's key stands for its pages
 	}
@@ -169,7 +172,7 @@ func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, err
 	if !owns(a.id, &a.next, o) {
 		return op.Result{Status: op.Moved}, nil
 	}
-	b.writer.Version = a.next.Version
+	b.writer.Version, b.writer.Safe = a.next.Version, a.next.Safe
 	before := len(a.changes)
 	a.budget.BeginOperation()
 	r, err := b.bounded(a.execute(b, o, ts))
@@ -244,7 +247,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	case *op.Import:
 		return a.importRow(w, o, ts)
 	case *op.SafePoint:
-		return a.safePoint(o, ts), nil
+		return a.safePoint(b, o, ts), nil
 	case *op.Split:
 		return a.split(b, o)
 	case *op.Recount:

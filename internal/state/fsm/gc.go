@@ -14,15 +14,24 @@ const (
 
 // safePoint raises the safe point. It ignores a timestamp that is not before the entry's own,
 // because the meta group cannot have agreed on it.
-func (a *applier) safePoint(o *op.SafePoint, ts op.Timestamp) op.Result {
+func (a *applier) safePoint(b *entryBatch, o *op.SafePoint, ts op.Timestamp) op.Result {
 	if o.At < ts {
 		a.next.Safe = max(a.next.Safe, o.At)
+		a.dropHistory(b)
 	}
 	return op.Result{Done: true, TS: a.next.Safe}
 }
 
-// collect deletes old versions. Its effect depends only on the safe point and the versions at this
-// position in the log, so it is the same on every replica.
+// dropHistory deletes the filed versions that the safe point has passed. It must follow every change
+// that raises the safe point of a key: a version that outlived its tombstone would be read again.
+func (a *applier) dropHistory(b *entryBatch) {
+	if s := &a.next; s.Version >= op.V3 && a.id != Meta {
+		b.DropHistory(s.From, s.To, s.Safe)
+	}
+}
+
+// collect deletes tombstones and the old versions that are not filed. Its effect depends only on the
+// safe point and the versions at this position in the log, so it is the same on every replica.
 func (a *applier) collect(b *entryBatch, o *op.Collect, sub []byte) (op.Result, error) {
 	w := b.writer
 	w.Batch = bypassCache{b}
@@ -32,8 +41,8 @@ func (a *applier) collect(b *entryBatch, o *op.Collect, sub []byte) (op.Result, 
 	return op.Result{Done: err == nil, Int: int64(done.Versions), Next: done.Next, Value: done.NextSub}, err
 }
 
-// Freed returns approximately how many bytes GC and clearing have deleted from this replica since
-// it was opened.
+// Freed returns approximately how many bytes deletions, GC and clearing have freed in Badger since the
+// replica was opened. A compaction returns them.
 func (m *Machine) Freed() int64 { return m.applier.freed.Load() }
 
 // bypassCache keeps GC from filling the record cache with keys that are unlikely to be read. It

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"kahuna/internal/op"
@@ -19,11 +20,11 @@ type rangeLoader struct {
 
 func (m *Machine) loader() rangeLoader { return rangeLoader{m.store, &m.applier.freed} }
 
-// ingestRanges clears the first wanted of a snapshot's key ranges and writes the stream's pairs
-// into them. It reads the stream to its end. Corruption is detected only then, so it must not write
-// outside those ranges.
-func (l rangeLoader) ingestRanges(in *streamReader, all []keyRange, wanted int) error {
-	if err := l.clearAll(all[:wanted]); err != nil {
+// ingestRanges clears the first wanted of the key ranges of a snapshot with the state s, and writes the
+// stream's pairs into them. It reads the stream to its end. Corruption is detected only then, so it must
+// not write outside those ranges, or anything that the snapshot's cluster version lacks.
+func (l rangeLoader) ingestRanges(in *streamReader, s *State, all []keyRange, wanted int) error {
+	if err := l.clearAll(s, all[:wanted]); err != nil {
 		return err
 	}
 	load := l.store.NewLoad()
@@ -36,6 +37,9 @@ func (l rangeLoader) ingestRanges(in *streamReader, all []keyRange, wanted int) 
 		for ; r.holds(key); key, value = in.pair() {
 			if i >= wanted {
 				continue
+			}
+			if s.Version < op.V3 && r.isHistory() && len(storage.TrimFiled(value)) < len(value) {
+				return ErrSnapshot
 			}
 			if err := loadPair(load, key, value); err != nil {
 				return err
@@ -108,16 +112,20 @@ func indexKeys(key, value []byte) (keys [2][]byte, err error) {
 	return keys, err
 }
 
-func (l rangeLoader) clearAll(all []keyRange) error {
+// clearAll deletes key ranges of a partition with the state s. They include all of its history or none.
+func (l rangeLoader) clearAll(s *State, all []keyRange) error {
 	for _, r := range all {
 		if err := l.clear(r); err != nil {
 			return err
 		}
 	}
-	return nil
+	if !slices.ContainsFunc(all, keyRange.isHistory) {
+		return nil
+	}
+	return l.store.ClearHistory(s.From, s.To)
 }
 
-// clear deletes a range, some keys at a time.
+// clear deletes a range, some keys at a time, apart from its filed versions.
 func (l rangeLoader) clear(r keyRange) error {
 	for r.lo != nil {
 		next, err := l.clearSome(r)
@@ -134,7 +142,7 @@ func (l rangeLoader) clear(r keyRange) error {
 func (l rangeLoader) clearSome(r keyRange) (next []byte, err error) {
 	b := l.store.NewBatch()
 	defer b.Discard()
-	err = b.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
+	err = b.ScanUnfiled(r.lo, r.hi, func(key, value []byte) (bool, error) {
 		if b.Len() >= batchKeysMax || b.Bytes() >= batchBytesMax {
 			next = clip(key)
 			return false, nil

@@ -126,6 +126,7 @@ func (a *applier) subsume(b *entryBatch, id uint32, right *State) {
 	b.Delete(storage.AppendPartition(nil, id, whatState))
 	b.Delete(storage.AppendPartition(nil, id, whatSplitRecord))
 	saveTombstone(b, &Tombstone{ID: id, From: right.From, To: right.To, Subsumed: true})
+	a.dropHistory(b)
 	a.cache.clear() // it may hold stale records of keys that a split once gave away
 	a.subsumed = append(a.subsumed, id)
 }

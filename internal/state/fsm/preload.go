@@ -35,8 +35,8 @@ func (m *Machine) Ingest(stream io.Reader, rest io.Writer) error {
 		return err
 	}
 	all := ranges(m.id, &s)
-	if err := m.loader().ingestRanges(in, all, len(all)); err != nil {
-		return errors.Join(err, m.loader().clearAll(all)) // the disk may be full
+	if err := m.loader().ingestRanges(in, &s, all, len(all)); err != nil {
+		return errors.Join(err, m.loader().clearAll(&s, all)) // the disk may be full
 	}
 	if err := m.store.Checkpoint(nil); err != nil {
 		return err

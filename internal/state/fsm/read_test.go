@@ -20,8 +20,9 @@ func pushPaged(key string) *op.ListPush {
 // pagedBytes is the size that pushPaged adds to the flat encoding.
 const pagedBytes = 1002
 
+// The replaced head is not filed at version 2, so it outlasts the safe point.
 func TestPastCollectionsNeedTheirPages(t *testing.T) {
-	r, key := replicaAt(t, op.V3), []byte("list")
+	r, key := replicaAt(t, op.V2), []byte("list")
 	r.one(pushPaged("list"))
 	r.one(set("other", ""))
 	r.one(&op.ListSet{Key: key, Element: bytes.Repeat([]byte{1}, 1000)})

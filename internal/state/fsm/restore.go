@@ -48,7 +48,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	m.raiseVersion(s.Version)
 	m.cache.clear()
 	if !in.ingested {
-		if err := m.loader().clearAll(former); err != nil {
+		if err := m.loader().clearAll(&before, former); err != nil {
 			return err
 		}
 		if before.Empty && before.Index > 0 && m.id != Meta {
@@ -56,7 +56,7 @@ func (m *Machine) Restore(r io.Reader) error {
 				return err
 			}
 		}
-		if err := m.loader().ingestRanges(in, all, wanted); err != nil {
+		if err := m.loader().ingestRanges(in, &s, all, wanted); err != nil {
 			return err
 		}
 	}

@@ -33,6 +33,8 @@ func (r keyRange) holds(key []byte) bool {
 	return bytes.Compare(key, r.lo) >= 0 && bytes.Compare(key, r.hi) < 0
 }
 
+func (r keyRange) isHistory() bool { return storage.Kind(r.lo[0]) == storage.KindHistory }
+
 // ranges returns the storage key ranges of a partition or the meta group. The first is the
 // deduplication table. Snapshots copy them and checksums cover them, so they must hold no node-local
 // data.

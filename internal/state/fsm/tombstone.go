@@ -57,11 +57,12 @@ func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 		return 0, err
 	}
 	loader := rangeLoader{store, new(atomic.Int64)}
-	all := ranges(id, &State{From: g.From, To: g.To})
+	s := &State{From: g.From, To: g.To}
+	all := ranges(id, s)
 	if g.Subsumed {
 		all = all[:1] // only the deduplication table
 	}
-	if err := loader.clearAll(all); err != nil {
+	if err := loader.clearAll(s, all); err != nil {
 		return 0, err
 	}
 	g.Cleared = true
