@@ -54,7 +54,7 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) 
 			}
 		}
 		t.set.overdraft = overdraftAllowed
-		defer t.releaseOverdraft()
+		defer t.releaseMemory()
 		out.Done, err = t.run(ctx, j)
 		if err == nil && out.Done {
 			_, err = t.commit(ctx)

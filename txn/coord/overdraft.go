@@ -3,6 +3,8 @@ package coord
 import (
 	"context"
 
+	"kahuna/internal/base/memory"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -29,11 +31,51 @@ func (s *workingSet) overdraftBytes() int {
 	return min(s.pageBytes, overdraftFactor*s.limits.WorkingBytesMax)
 }
 
-// acquireOverdraft waits for the overdraft if the pages take half of the limit.
-func (t *tx) acquireOverdraft(ctx context.Context) error {
+// chargeStepBytes is the unit in which a Job's working set is charged. A smaller one is free.
+const chargeStepBytes = 128 << 10
+
+// charge is the part of a client's memory account that covers the working set of its Job. It makes
+// concurrent large Jobs wait while they are still small.
+type charge struct {
+	account *memory.Account // nil until the first charge
+	earlier int             // what the account held for a transaction before it
+}
+
+// reserve waits until the client's account covers bytes of a Job's working set, up to the limit.
+func (t *tx) reserve(ctx context.Context, bytes int) error {
+	bytes = min(bytes/chargeStepBytes*chargeStepBytes, t.c.o.WorkingBytesMax)
+	if bytes == 0 || t.set.overdraft == overdraftDenied {
+		return nil
+	}
+	c := &t.set.charge
+	if c.account == nil {
+		c.account = router.AccountOf(ctx)
+		c.earlier = c.account.Held(memory.Transaction)
+	}
+	if bytes <= c.account.Held(memory.Transaction) {
+		return nil
+	}
+	err := c.account.Wait(ctx, memory.Transaction, bytes)
+	if err != nil {
+		return router.MemoryError(err)
+	}
+	return nil
+}
+
+// reserveWorkingSet is reserve for the present size.
+func (t *tx) reserveWorkingSet(ctx context.Context) error {
+	return t.reserve(ctx, t.set.bytes+t.set.pages.buffer.Bytes())
+}
+
+// reservePages charges the written pages, and waits for the overdraft if the pages take half of the limit.
+func (t *tx) reservePages(ctx context.Context) error {
 	s := &t.set
 	if s.overdraft != overdraftAllowed || t.steps != nil || s.pageBytes <= (s.limits.WorkingBytesMax+s.allowed)/2 {
-		return nil
+		return t.reserve(ctx, s.bytes)
+	}
+	// The holder of the overdraft must not wait for the memory of a Job that waits for the overdraft.
+	if err := t.reserve(ctx, s.limits.WorkingBytesMax); err != nil {
+		return err
 	}
 	select {
 	case t.c.overdraft <- struct{}{}:
@@ -44,7 +86,9 @@ func (t *tx) acquireOverdraft(ctx context.Context) error {
 	}
 }
 
-func (t *tx) releaseOverdraft() {
+// releaseMemory returns the charge and the overdraft.
+func (t *tx) releaseMemory() {
+	t.set.charge.account.Set(memory.Transaction, t.set.charge.earlier)
 	if t.set.overdraft == overdraftHeld {
 		<-t.c.overdraft
 	}

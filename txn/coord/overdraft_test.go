@@ -9,9 +9,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -89,6 +92,35 @@ func TestJobsWithManyPagesTakeTurns(t *testing.T) {
 		workers.Wait()
 		if completed.Load() != 1 {
 			t.Errorf("the work was done %d times", completed.Load())
+		}
+	})
+}
+
+func TestJobWaitsForTheMemoryOfItsWrites(t *testing.T) {
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
+		c := coord.New(n.Router(), coord.DefaultOptions())
+		defer c.Close()
+		defer clustertest.AwaitIdle(t, n) // Close would interrupt the clean-up.
+		pool := memory.NewPool(memory.PoolConfig{Bytes: 64 << 10, AccountBytes: 64 << 20, Timeout: 10 * time.Millisecond})
+		ctx := router.WithMeter(t.Context(), &router.Meter{Account: pool.NewAccount()})
+		for _, o := range []op.Op{pushJobs("list", 30, 10_000), clustertest.Set("string", strings.Repeat("x", 300_000))} {
+			run := func() error {
+				_, err := c.Transact(ctx, nil, func(tx coord.Doer) error { return tx.Do(ctx, []op.Op{o})[0].Err })
+				return err
+			}
+			other := pool.NewAccount()
+			if !other.Try(memory.Reply, 1<<20) {
+				t.Fatal("the pool is still in use")
+			}
+			err := run()
+			if !errors.Is(err, memory.ErrExhausted) || !errors.Is(err, router.ErrTryAgain) {
+				t.Errorf("%T without free memory: %v", o, err)
+			}
+			other.Close()
+			err = run()
+			if err != nil || pool.Stats().UsedBytes != 0 {
+				t.Errorf("%T with free memory: %v, and the pool is left with %+v", o, err, pool.Stats())
+			}
 		}
 	})
 }

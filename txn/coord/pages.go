@@ -98,7 +98,7 @@ func (v view) writePage(id op.Name, r mvcc.Record) error {
 		n = s.names[key]
 	}
 	s.pageBytes += s.bytes - before + len(r.Value) - len(n.next.Value)
-	if err := v.t.acquireOverdraft(v.ctx); err != nil {
+	if err := v.t.reservePages(v.ctx); err != nil {
 		return err
 	}
 	r.TS, r.Rev = v.t.start, 1

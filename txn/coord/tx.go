@@ -66,6 +66,9 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 		if t.err == nil {
 			t.err = t.flushFullBuffer(ctx)
 		}
+		if t.err == nil {
+			t.err = t.reserveWorkingSet(ctx)
+		}
 		if t.err == nil && resultBytes > t.resultBytesMax {
 			t.err = t.resultsTooLarge()
 		}

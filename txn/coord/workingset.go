@@ -23,6 +23,7 @@ type workingSet struct {
 	pageWrites int // number of pages written
 	pageBytes  int // their part of bytes; undoStep does not lower it
 	overdraft  overdraftState
+	charge     charge
 	allowed    int         // bytes by which the transaction may exceed Options.WorkingBytesMax
 	undoLog    []undoEntry // changes of the current step, oldest first
 	stepStart  savepoint   // reads before the current step

@@ -31,6 +31,15 @@ func meterOf(ctx context.Context) *Meter {
 	return m
 }
 
+// AccountOf returns the account of the context's meter, or nil.
+func AccountOf(ctx context.Context) *memory.Account {
+	m := meterOf(ctx)
+	if m == nil {
+		return nil
+	}
+	return m.Account
+}
+
 // ErrDeferred is the outcome of an operation that did not run because of Meter.StopBytes. No later
 // operation on its partition has run either.
 var ErrDeferred = fmt.Errorf("%w: earlier replies must be read first; nothing was changed", ErrTryAgain)
