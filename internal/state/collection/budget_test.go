@@ -53,3 +53,14 @@ func TestBudgetInterruptsLargeOperations(t *testing.T) {
 		}
 	}
 }
+
+func TestBudgetCountsTheChunkOfALongElement(t *testing.T) {
+	work := func(bytes int) int {
+		p := pager{budget: &Budget{}}
+		p.newValue(make([]byte, bytes))
+		return p.budget.spent
+	}
+	if inline, chunked := work(chunkedBytes), work(chunkedBytes+1); chunked != inline+chunkWork {
+		t.Errorf("a page in two rows costs %d, and one in a single row %d", chunked, inline)
+	}
+}

@@ -240,7 +240,7 @@ func (p *pager) newText(b []byte, limit, prefix int) text {
 	p.lastPage++
 	p.texts[p.lastPage] = b
 	p.textBytes += len(b)
-	p.spend(len(b) / bytesPerWork)
+	p.spendOnPage(0, len(b), false) // flush charges pageWriteWork
 	return text{inline: b[:prefix], page: p.lastPage, size: len(b)}
 }
 
