@@ -123,9 +123,9 @@ func inTimestampOrder(changes []mvcc.Change) []mvcc.Change {
 }
 
 // replacesExpired reports whether the previous version of a key had expired. That is so for TTL
-// expiry, and for a write that came before it.
+// expiry, and for a write that came before it. A flushed key does not expire.
 func replacesExpired(c *mvcc.Change) bool {
-	return c.Name.Space == op.SpaceKey && c.WasExpireAt != 0 && c.WasExpireAt <= c.Record.TS
+	return c.Name.Space == op.SpaceKey && !c.WasFlushed && c.WasExpireAt != 0 && c.WasExpireAt <= c.Record.TS
 }
 
 // keyEvent is an event of a transaction.

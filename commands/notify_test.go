@@ -56,6 +56,7 @@ func testEvents(t *testing.T) {
 		{"K$", mvcc.Change{Record: hash, Cause: op.KindResolve}, ""},
 		{"KA", mvcc.Change{Record: goneHash, Cause: op.KindDelete}, "keyspace@0__:k del"},
 		{"KA", mvcc.Change{Record: sweptHash, WasExpireAt: 5, Cause: op.KindDeleteExpired}, "keyspace@0__:k expired"},
+		{"KA", mvcc.Change{Record: swept, WasExpireAt: 5, WasFlushed: true, Cause: op.KindDeleteExpired}, "keyspace@0__:k del"},
 		{"K$g", mvcc.Change{Record: due, WasLive: true, WasExpireAt: 5, Cause: op.KindSet}, "keyspace@0__:k set"},
 		{"KAn", mvcc.Change{Record: late, WasLive: true, WasExpireAt: 5, Cause: op.KindSet}, "keyspace@0__:k expired, keyspace@0__:k new, keyspace@0__:k set"},
 		{"KA", mvcc.Change{Record: late, WasLive: true, WasExpireAt: 10, Cause: op.KindSet}, "keyspace@0__:k set"},

@@ -81,7 +81,12 @@ func NameRanges(sp op.Space, prefix, start, end []byte) func(yield func(lo, hi [
 }
 
 // CountDatabases is CountCurrent for keys, by database.
-func CountDatabases(r Reader, from, to op.Position) (keys [op.Databases]int64, err error) {
+func CountDatabases(r Reader, from, to op.Position) ([op.Databases]int64, error) {
+	return Flushes(nil).CountVisible(r, from, to)
+}
+
+// CountVisible is CountDatabases without the keys that the flushes hide.
+func (all Flushes) CountVisible(r Reader, from, to op.Position) (keys [op.Databases]int64, err error) {
 	lo, hi := storage.Bounds(storage.KindCurrent, op.SpaceKey, from, to)
 	err = r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
 		s, err := decode(value)
@@ -89,7 +94,9 @@ func CountDatabases(r Reader, from, to op.Position) (keys [op.Databases]int64, e
 			return err == nil, err
 		}
 		n, err := storage.ParseCurrent(key)
-		keys[op.DatabaseOf(n.Key)]++
+		if err == nil && all.HiddenAt(n, s.TS) == 0 {
+			keys[op.DatabaseOf(n.Key)]++
+		}
 		return err == nil, err
 	})
 	return keys, err

@@ -12,7 +12,7 @@ import (
 // true. The arguments of both callbacks are valid only during the call.
 //
 // If a name's newest such version has lost its value (NOREV), fn first gets the current version, as
-// in Export. If it is flushed, fn first gets a tombstone with the timestamp of the flush.
+// in Export. Before a flushed version, fn gets a tombstone with the timestamp of the flush.
 func (a *At) ExportVersions(o *op.ExportVersions, stop func(next op.Name) bool,
 	fn func(n op.Name, r Record, lost bool) (more bool, err error),
 ) error {
@@ -45,12 +45,8 @@ func (a *At) visitSince(n op.Name, current stored, since op.Timestamp, fn func(R
 	if err != nil {
 		return false, err
 	}
-	if newest.flushedBy(a.at) && newest.flushedAt > since {
-		more, err = fn(newest.flushTombstone().Record, false)
-		if err != nil || !more {
-			return false, err
-		}
-		return a.visitRest(n, current, since, newest.TS, fn)
+	if newest.flushedBy(a.at) {
+		return a.visitRest(n, current, since, a.at, fn)
 	}
 	if newest.TS <= since {
 		return true, nil
@@ -58,24 +54,42 @@ func (a *At) visitSince(n op.Name, current stored, since op.Timestamp, fn func(R
 	if newest.lost {
 		newest = substitute(newest, current)
 	}
-	if more, err = a.visit(n, newest, fn); err != nil || !more {
+	more, err = a.visit(n, newest, fn)
+	if err != nil || !more {
 		return false, err
 	}
-	return a.visitHistory(n, since, min(newest.TS-1, a.at), fn)
+	return a.visitRest(n, current, since, min(newest.TS-1, a.at), fn)
 }
 
-// visitRest is visitHistory, but also visits the current version if it is in (since, upTo].
+// visitRest calls fn for the versions and flushes of a name in (since, upTo], newest first. A flush is
+// recorded in the version that it hides, so the scan includes the newest version at or below since.
 func (a *At) visitRest(n op.Name, current stored, since, upTo op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
-	if upTo <= since {
-		return true, nil
-	}
-	if since < current.TS && current.TS <= upTo {
-		more, err = a.visit(n, current, fn)
-		if err != nil || !more {
+	more = true
+	step := func(s stored) (next bool, err error) {
+		if since < s.flushedAt && s.flushedAt <= upTo {
+			more, err = fn(s.flushTombstone().Record, false)
+		}
+		if err != nil || !more || s.TS <= since {
 			return false, err
 		}
+		upTo = s.TS - 1
+		more, err = a.visit(n, s, fn)
+		return more, err
 	}
-	return a.visitHistory(n, since, upTo, fn)
+	if current.TS <= upTo {
+		next, err := step(current)
+		if err != nil || !next {
+			return more, err
+		}
+	}
+	err = a.r.Scan(storage.AppendHistory(nil, n, upTo), historyEnd(n), false, false, func(_, value []byte) (bool, error) {
+		s, err := decode(value)
+		if err != nil {
+			return false, err
+		}
+		return step(s)
+	})
+	return more, err
 }
 
 // visitHistory calls fn for the replaced versions of a name in (since, upTo], newest first.

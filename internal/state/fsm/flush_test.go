@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"kahuna/internal/op"
@@ -187,6 +188,10 @@ func TestFlushSurvivesASplitAndDelaysAMerge(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.expectKeys(mvcc.Latest, 0)
+		counts, err := CountKeys(r.Machine)
+		if err != nil || counts.Databases[0].Keys != 0 {
+			t.Errorf("the counts are %+v, %v", counts.Databases[0], err)
+		}
 	}
 	if right.freeze(left).Done {
 		t.Fatal("a partition with a pending flush was frozen")
@@ -233,5 +238,95 @@ func TestBackupDuringAFlush(t *testing.T) {
 	}
 	if err != nil || deleted[true] != flushedKeys || deleted[false] != 1 {
 		t.Errorf("ExportVersions: rows by deletion: %v, %v", deleted, err)
+	}
+}
+
+// A restore to a time between a flush and the deletion of a key needs the flush's own timestamp.
+func TestBackupKeepsTheTimeOfAFinishedFlush(t *testing.T) {
+	r := filledReplica(t)
+	since := r.now
+	r.one(set("k0", "6"))
+	written := r.now
+	r.flushDatabase0()
+	flushed := r.now
+	r.one(set("k1", "new"))
+	rewritten := r.now
+	r.finishFlushes()
+	snap := r.store.Snapshot()
+	defer snap.Close()
+	view := mvcc.NewAt(snap, r.now)
+	never := func(op.Name) bool { return false }
+	for _, paged := range []bool{false, true} {
+		got := map[string][]op.Timestamp{}
+		o := &op.ExportVersions{Export: op.Export{Space: op.SpaceKey, Since: since}}
+		for more := true; more; {
+			more = false
+			err := view.ExportVersions(o, never, func(n op.Name, rec mvcc.Record, _ bool) (bool, error) {
+				if rec.Deleted != (rec.TS != written && rec.TS != rewritten) {
+					t.Errorf("%s has the version %+v", n.Key, rec)
+				}
+				got[string(n.Key)] = append(got[string(n.Key)], rec.TS)
+				o.After, o.Below, more = clone(n), rec.TS, paged
+				return !paged, nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		for key, want := range map[string][]op.Timestamp{"k0": {flushed, written}, "k1": {flushed}, "k2": {flushed}} {
+			if len(got[key]) == 0 || !slices.Equal(got[key][1:], want) {
+				t.Errorf("paged %t: %s has versions at %v, want the newest and %v", paged, key, got[key], want)
+			}
+		}
+	}
+}
+
+func TestOrderedScanOfHiddenKeysIsBounded(t *testing.T) {
+	r := filledReplica(t)
+	const keyBytes = 1000
+	const keys = 3 * hiddenBytesMax / keyBytes
+	name := func(i int) string { return fmt.Sprintf("{tag}%04d%s", i, strings.Repeat("x", keyBytes)) }
+	var writes RequestBatch
+	for i := range keys {
+		writes = append(writes, set(name(i), ""))
+	}
+	for part := range slices.Chunk(writes, 100) {
+		r.do(part)
+	}
+	r.flushDatabase0()
+	want := []string{name(1), name(keys / 2), name(keys - 1)}
+	for _, key := range want {
+		r.one(set(key, "new"))
+	}
+	slot := op.Slot([]byte("tag"))
+	for _, limit := range []uint32{1, 100} {
+		o := &op.Scan{Space: op.SpaceKey, ByName: true, From: op.Position{Slot: slot}, To: op.Position{Slot: slot + 1}, Limit: limit}
+		var got []string
+		pages := 0
+		for more := true; more; pages++ {
+			page := r.read(o)
+			for _, it := range page.Items {
+				got = append(got, string(it.Key))
+			}
+			more = page.Next != nil
+			if more {
+				o.Start, o.After = page.Next.Name, true
+			}
+		}
+		if pages < 3 || !slices.Equal(got, want) {
+			t.Errorf("limit %d: %d pages have %d keys, want at least 3 pages with %d", limit, pages, len(got), len(want))
+		}
+	}
+}
+
+func TestKeyCountsOmitHiddenExpiries(t *testing.T) {
+	r := renewedReplica(t, op.V3)
+	if err := CountExpiries(t.Context(), r.store, []*Machine{r.Machine}); err != nil {
+		t.Fatal(err)
+	}
+	r.flushDatabase0()
+	counts, err := CountKeys(r.Machine)
+	if err != nil || counts.Databases[0].Expiring != 0 {
+		t.Errorf("the counts are %+v, %v", counts.Databases[0], err)
 	}
 }

@@ -156,22 +156,26 @@ func (c *expiryCounter) get(restores uint64) (sum expirySums, valid bool) {
 }
 
 // CountKeys returns the key counts of an initialised replica. It reads only counters, except that
-// it scans the range between a split and the following Recount.
+// it scans the range between a split and the following Recount, or the end of a pending flush.
 func CountKeys(m *Machine) (c KeyCounts, err error) {
 	s := m.State()
 	c = KeyCounts{From: s.From, To: s.To, Epoch: s.Epoch, Index: s.Index}
 	keys := s.visibleKeys()
-	if s.Uncounted {
+	if s.Uncounted || s.Flushes.Uncounted {
 		snap := m.store.Snapshot()
 		defer snap.Close()
-		keys, err = mvcc.CountDatabases(snap, s.From, s.To)
+		keys, err = s.Flushes.Pending.CountVisible(snap, s.From, s.To)
 	}
 	sums, valid := m.expiries.get(m.Restores())
 	c.Complete = valid
 	for db := range c.Databases {
 		d := &c.Databases[db]
-		if d.Keys = keys[db]; valid {
+		d.Keys = keys[db]
+		if valid {
 			d.Expiring, d.MeanExpiry = sums[db].keys, sums[db].mean()
+		}
+		if s.flushing() { // The sums include hidden keys.
+			d.Expiring = min(d.Expiring, d.Keys)
 		}
 	}
 	return c, err

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"container/heap"
+	"slices"
 
 	"kahuna/internal/base/glob"
 	"kahuna/internal/op"
@@ -59,9 +60,16 @@ func item(o *op.Scan, key []byte, r mvcc.Record) op.Item {
 }
 
 // scanSlots serves an ordered scan by seeking to the first candidate in each slot and keeping the
-// smallest keys.
+// smallest keys. The page ends early if a pending flush hides many keys before its end.
 func scanSlots(v *mvcc.At, o *op.Scan) (op.Result, error) {
+	hidden := &page{limit: listSeenMax, bytesMax: hiddenBytesMax}
 	page := &page{limit: max(int(o.Limit), 1), bytesMax: int(o.MaxBytes)}
+	v.OnHidden(func(n op.Name) bool {
+		if !o.After || !bytes.Equal(n.Key, o.Start) {
+			hidden.add(op.Item{Key: clip(n.Key)})
+		}
+		return true
+	})
 	lo, hi := storage.Bounds(storage.KindCurrent, o.Space, o.From, o.To)
 	start := o.Start
 	if bytes.Compare(o.Prefix, start) > 0 {
@@ -71,7 +79,7 @@ func scanSlots(v *mvcc.At, o *op.Scan) (op.Result, error) {
 		switch {
 		case bytes.Compare(n.Key, start) < 0:
 			to, _ = storage.Bounds(storage.KindCurrent, o.Space, op.Position{Slot: n.Slot(), Name: start}, op.Position{})
-		case len(o.End) > 0 && bytes.Compare(n.Key, o.End) >= 0 || !bytes.HasPrefix(n.Key, o.Prefix) || page.past(n.Key):
+		case len(o.End) > 0 && bytes.Compare(n.Key, o.End) >= 0 || !bytes.HasPrefix(n.Key, o.Prefix) || page.past(n.Key) || hidden.past(n.Key):
 			to = afterSlot(o.Space, n.Slot())
 		case !op.Selects(o.Prefix, n.Key):
 			to, _ = storage.Bounds(storage.KindCurrent, o.Space, op.Position{Slot: n.Slot(), Name: op.AfterDatabases()}, op.Position{})
@@ -88,7 +96,12 @@ func scanSlots(v *mvcc.At, o *op.Scan) (op.Result, error) {
 	if err != nil {
 		return op.Result{}, err
 	}
-	return page.result(), nil
+	res := page.result()
+	if hidden.more && (res.Next == nil || hidden.past(res.Next.Name)) {
+		res.Items = slices.DeleteFunc(res.Items, func(it op.Item) bool { return hidden.past(it.Key) })
+		res.Next = &op.Position{Name: hidden.items[0].Key}
+	}
+	return res, nil
 }
 
 // nextSlot finds the first slot at or after a position that has a key in the range.
