@@ -247,8 +247,11 @@ func TestLeasesOfTransactions(t *testing.T) {
 // The lease clock writes one entry in five seconds for any number of locks, and none without locks.
 func TestLeaseClockEntries(t *testing.T) {
 	runTuned(t, 1, false, nil, func(t *testing.T, c *clustertest.Cluster) {
+		m := c.Nodes[0].Replica(1).Machine()
+		for m.Safe() == 0 { // The first round of garbage collection writes an entry too.
+			time.Sleep(time.Second)
+		}
 		entriesIn := func(d time.Duration) uint64 {
-			m := c.Nodes[0].Replica(1).Machine()
 			before := m.Applied()
 			time.Sleep(d)
 			return m.Applied() - before
