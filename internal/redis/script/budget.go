@@ -40,7 +40,7 @@ func (m *budget) check() error {
 	limits := &m.engine.limits
 	switch {
 	case m.steps > limits.Steps:
-		return limitError("it exceeded script-steps-max (%d steps)", limits.Steps)
+		return limitError("it exceeded script-steps-max (%d steps), which includes the microseconds that its commands run or wait", limits.Steps)
 	case !m.deadline.IsZero() && m.engine.now().After(m.deadline):
 		return limitError("it exceeded script-time-ms-max (%d milliseconds)", limits.Time.Milliseconds())
 	case m.engine.kills.Load() != m.kills:
