@@ -56,6 +56,8 @@ type view struct {
 	// files holds the filed versions that are not in runs. floors applies to both.
 	files  *history.Set
 	floors history.Floors
+	// idle, if it is not nil, keeps the iterator of the last forward scan of files for the next one.
+	idle *atomic.Pointer[history.Iterator]
 }
 
 func (p *writeBuffer) startFlusher() error {

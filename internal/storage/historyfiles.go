@@ -185,6 +185,11 @@ func (h *historyFiles) HasSpareRoom(bytes int64) bool {
 	return h.space.leavesHeadroom(2*bytes + spareMemtables*h.space.memtableBytes)
 }
 
+// Claim implements history.Store.
+func (h *historyFiles) Claim(bytes int64) (release func(), ok bool) {
+	return h.space.claimFile(bytes, h.space.margin())
+}
+
 // Err implements history.Store.
 func (h *historyFiles) Err() error {
 	if isClosed(h.ended) {

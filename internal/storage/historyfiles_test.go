@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -254,6 +255,74 @@ func TestHistoryOnFullDisk(t *testing.T) {
 		d.size.Store(100 * testMemTable)
 		must(t, s.Close())
 	})
+}
+
+// Other work cannot claim the space of a history file that is still being written.
+func TestHistoryFileClaimsItsSpace(t *testing.T) {
+	const free, fileBytes = 100 * testMemTable, 60 * testMemTable
+	o := testOptions(disktest.Dir(t))
+	o.DiskFree = func() (uint64, error) { return free, nil }
+	s := mustOpen(t, o)
+	defer s.Close()
+	requireRoom := func(when string, want bool) {
+		t.Helper()
+		if got := s.space.leavesMargin(fileBytes); got != want {
+			t.Errorf("%s: room for other work is %t", when, got)
+		}
+	}
+	must(t, s.space.writeFile("test", fileBytes, func() error {
+		requireRoom("during a flush", false)
+		return nil
+	}))
+	release, ok := s.history.Claim(fileBytes)
+	if !ok {
+		t.Fatal("the flush has kept its claim")
+	}
+	requireRoom("during a merge", false)
+	release()
+	requireRoom("afterwards", true)
+}
+
+// A backup scans the versions of one name after another. On one snapshot, each scan continues in the
+// files where the last one stopped, instead of seeking in each of them.
+func TestScansInNameOrderReuseCursors(t *testing.T) {
+	const names, files = 200, 10
+	s := openTest(t, disktest.Dir(t))
+	var prefixes [][]byte
+	for ts := range op.Timestamp(files) {
+		b := s.NewBatch()
+		prefixes = nil
+		for i := range names {
+			name := op.Key(fmt.Append(nil, "name", i))
+			b.Set(FiledVersion(name, ts+1, ts+2, nil))
+			prefixes = append(prefixes, AppendHistoryPrefix(nil, name))
+		}
+		must(t, b.Commit())
+		must(t, s.Checkpoint(nil))
+	}
+	allocations := func() float64 {
+		return testing.AllocsPerRun(1, func() {
+			v := s.Snapshot()
+			defer v.Close()
+			rows := 0
+			for _, prefix := range prefixes {
+				must(t, v.Scan(prefix, PrefixEnd(nil, prefix), false, false, func(key, _ []byte) (bool, error) {
+					rows++
+					return bytes.HasPrefix(key, prefix), nil
+				}))
+			}
+			if rows != names*files {
+				t.Errorf("read %d versions, want %d", rows, names*files)
+			}
+		})
+	}
+	slices.SortFunc(prefixes, bytes.Compare)
+	ascending := allocations()
+	slices.Reverse(prefixes)
+	// Every seek allocates at least an iterator and a block.
+	if descending := allocations(); descending-ascending < 2*names*files {
+		t.Errorf("%.0f allocations in ascending order, and %.0f in descending order", ascending, descending)
+	}
 }
 
 // A batch sees its own DropHistory, wherever the versions are. Others see it after the commit.

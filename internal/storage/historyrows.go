@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"slices"
+	"sync/atomic"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage/history"
@@ -174,9 +175,31 @@ func (p span) readsFiles() bool {
 // fileCursor is a cursor over the history files. It ends early at an error.
 type fileCursor struct {
 	it     *history.Iterator
+	idle   *atomic.Pointer[history.Iterator] // takes the iterator afterwards; may be nil
 	row    write
 	peeked bool
 	err    error
+}
+
+// openFiles returns a cursor over a span of the view's files. The caller must close it.
+func (v view) openFiles(p span) *fileCursor {
+	c := &fileCursor{}
+	if v.idle != nil && !p.reverse {
+		c.idle = v.idle
+		c.it = v.idle.Swap(nil)
+	}
+	if c.it == nil {
+		c.it = v.files.NewIterator(v.floors, p.lo, p.hi, p.reverse)
+	} else {
+		c.it.Reset(p.lo, p.hi)
+	}
+	return c
+}
+
+func (c *fileCursor) close() {
+	if c.idle == nil || c.err != nil || !c.idle.CompareAndSwap(nil, c.it) {
+		c.it.Close()
+	}
 }
 
 func (c *fileCursor) peek() *write {

@@ -26,7 +26,7 @@ type mergeIterator struct {
 func newMergeIterator(v view, own *writeSet, p span) *mergeIterator {
 	m := &mergeIterator{view: v, span: p, cursors: v.cursors(own, p)}
 	if p.readsFiles() && v.files.Bytes() > 0 {
-		m.files = &fileCursor{it: v.files.NewIterator(v.floors, p.lo, p.hi, p.reverse)}
+		m.files = v.openFiles(p)
 		m.cursors = append(m.cursors, m.files)
 	}
 	m.keep = func(v []byte) error { m.value = v; return nil }
@@ -39,7 +39,7 @@ func newMergeIterator(v view, own *writeSet, p span) *mergeIterator {
 func (m *mergeIterator) close() {
 	m.it.Close()
 	if m.files != nil {
-		m.files.it.Close()
+		m.files.close()
 	}
 }
 

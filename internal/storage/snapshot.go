@@ -1,6 +1,11 @@
 package storage
 
-import "sync"
+import (
+	"sync"
+	"sync/atomic"
+
+	"kahuna/internal/storage/history"
+)
 
 // Snapshot is a consistent read-only view of the store. It is safe for concurrent use. While it is
 // open, compaction cannot free the data that it sees.
@@ -9,6 +14,7 @@ type Snapshot struct {
 	view view
 	err  error
 	once sync.Once
+	idle atomic.Pointer[history.Iterator] // see view.idle
 }
 
 // Snapshot returns a view of everything committed so far. The caller must close it after all calls
@@ -17,6 +23,7 @@ func (s *Store) Snapshot() *Snapshot {
 	v := &Snapshot{s: s}
 	if v.err = s.begin(); v.err == nil {
 		v.view = s.buffer.newView()
+		v.view.idle = &v.idle
 		s.end()
 	}
 	return v
@@ -55,6 +62,13 @@ func (v *Snapshot) Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, mo
 // Close releases the snapshot.
 func (v *Snapshot) Close() {
 	if v.view.base != nil {
-		v.once.Do(func() { v.s.releaseView(v.view) })
+		v.once.Do(v.release)
 	}
+}
+
+func (v *Snapshot) release() {
+	if it := v.idle.Swap(nil); it != nil {
+		it.Close()
+	}
+	v.s.releaseView(v.view)
 }

@@ -21,8 +21,8 @@ import (
 //   - A Badger transaction claims one table if it may fill the memtable.
 //   - A compaction claims the largest input that any compaction could have. Badger removes the
 //     input only after it has written all output.
-//
-// A history file is not written through a mapping. It needs no claim, and leaves those of others free.
+//   - A history file claims its size. It is not written through a mapping, but it must not take the
+//     space that a later claim counts on.
 //
 // Waiting is the last resort, because commits block once the write buffer is full. The owner of the
 // store should stop accepting data while less than Store.Headroom is free.
@@ -47,6 +47,8 @@ type spaceBudget struct {
 	// compactions holds the claim of each running compaction, by the ID of its worker.
 	compactions map[int]int64
 	inputs      badgerx.CompactionInputs
+	// files is the sum of the claims of the files that are being written.
+	files int64
 }
 
 const (
@@ -83,8 +85,9 @@ func (b *spaceBudget) has(n int64) bool {
 	return err != nil || free >= uint64(n)
 }
 
-// claimed returns the sum of the claims of the running compactions. The caller holds mu.
-func (b *spaceBudget) claimed() (n int64) {
+// claimed returns the sum of the claims of the running compactions and files. The caller holds mu.
+func (b *spaceBudget) claimed() int64 {
+	n := b.files
 	for _, claim := range b.compactions {
 		n += claim
 	}
@@ -92,7 +95,7 @@ func (b *spaceBudget) claimed() (n int64) {
 }
 
 // fits reports whether n bytes and the margin are free in addition to the pending flushes and the
-// running compactions. The caller holds mu.
+// claims. The caller holds mu.
 func (b *spaceBudget) fits(n int64) bool {
 	_, flushes := b.memtables()
 	return b.has(n + b.margin() + flushes + b.claimed())
@@ -125,22 +128,35 @@ func (b *spaceBudget) retry(work string, try func() bool) error {
 // fails for lack of space.
 func (b *spaceBudget) writeFile(work string, n int64, write func() error) (err error) {
 	stopped := b.retry(work, func() bool {
-		if !b.hasUnclaimed(n + smallFilesBytes) {
+		release, ok := b.claimFile(n, smallFilesBytes)
+		if !ok {
 			return false
 		}
+		defer release()
 		err = write()
 		return !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT)
 	})
 	return cmp.Or(stopped, err)
 }
 
-// hasUnclaimed reports whether n bytes are free in addition to the pending flushes and the running
-// compactions.
-func (b *spaceBudget) hasUnclaimed(n int64) bool {
+// claimFile claims n bytes for a file, if that leaves spare bytes free in addition to the work in
+// progress. The caller must then call release once it has written the file.
+func (b *spaceBudget) claimFile(n, spare int64) (release func(), ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.fits(n - b.margin())
+	if !b.fits(n + spare - b.margin() + b.writeClaim()) {
+		return nil, false
+	}
+	b.files += n
+	return func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.files -= n
+	}, true
 }
+
+// writeClaim returns the claim that the Badger transactions in flight share. The caller holds mu.
+func (b *spaceBudget) writeClaim() int64 { return int64(min(b.writers, 1)) * b.tableBytes() }
 
 // beginWrite claims the space for a Badger transaction. If it returns nil, the caller must call
 // endWrite. A transaction that cannot cause a flush needs only its own size, so that a node on a
@@ -196,7 +212,7 @@ func (b *spaceBudget) beforeTable(worker int) {
 			return b.has(b.margin())
 		}
 		claim := b.inputs.Largest(b.db, 0)
-		ok := b.fits(claim + int64(min(b.writers, 1))*b.tableBytes())
+		ok := b.fits(claim + b.writeClaim())
 		if ok {
 			b.compactions[worker] = claim
 		}
@@ -237,7 +253,7 @@ func (b *spaceBudget) leavesHeadroom(n int64) bool { return b.has(n + b.headroom
 func (b *spaceBudget) leavesMargin(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.fits(n + int64(min(b.writers, 1))*b.tableBytes())
+	return b.fits(n + b.writeClaim())
 }
 
 // canCompact reports whether the largest compaction could start now.

@@ -17,8 +17,12 @@ const (
 	runShare    = 8
 	runFilesMax = 400
 	// Files are rewritten while hidden rows take 1/garbageShare of the history. In a steady state the
-	// files expire whole before that.
-	garbageShare = 4
+	// files expire whole before that. A disk without spare room tolerates only 1/lowDiskGarbageShare.
+	garbageShare        = 4
+	lowDiskGarbageShare = 16
+	// A merge of at most 1/smallMergeShare of the file size needs no spare room. Every checkpoint adds a
+	// file, also on a nearly full disk, and a process can map only so many.
+	smallMergeShare = 4
 )
 
 // Store is what a Compactor needs from the store.
@@ -31,6 +35,8 @@ type Store interface {
 	HasRoom(bytes int64) bool
 	// HasSpareRoom is HasRoom for files that free no space.
 	HasSpareRoom(bytes int64) bool
+	// Claim is HasRoom, but keeps other work from taking the room until the caller calls release.
+	Claim(bytes int64) (release func(), ok bool)
 	// Err returns an error once the store is closing or has failed.
 	Err() error
 }
@@ -76,18 +82,40 @@ func (c *Compactor) compact(set *Set, floors Floors, below uint64) (Change, erro
 	if err != nil || len(g.dead) > 0 {
 		return Change{removed: g.dead}, err
 	}
-	if g.worst != nil && g.bytes >= set.bytes/garbageShare && c.store.HasRoom(g.worst.bytes()) {
+	if g.worst != nil && c.exceedsShare(g.bytes, set.bytes) && c.store.HasRoom(g.worst.bytes()) {
 		r := newRun([]*file{g.worst})
 		return c.rewrite([]*run{r}, floors, r.level)
 	}
-	limit := max(set.bytes/runShare, c.fileBytes)
+	runs := c.pickMerge(set, below)
+	if len(runs) == 0 {
+		return Change{}, nil
+	}
+	return c.rewrite(runs, floors, runs[0].level+1)
+}
+
+// exceedsShare reports whether hidden rows take enough of the history for a rewrite.
+func (c *Compactor) exceedsShare(hidden, total int64) bool {
+	return hidden >= total/garbageShare || hidden >= total/lowDiskGarbageShare && !c.store.HasSpareRoom(0)
+}
+
+// pickMerge returns the oldest runs below a level that should be merged and that the disk has room for.
+// The store reads its directory to measure the room, so after a refusal only much smaller merges ask again.
+func (c *Compactor) pickMerge(set *Set, below uint64) []*run {
+	limit, small := max(set.bytes/runShare, c.fileBytes), c.fileBytes/smallMergeShare
+	askBelow := int64(math.MaxInt64)
 	for i := range set.runs {
 		runs, bytes := mergeable(set.runs[i:], limit)
-		if len(runs) > 0 && runs[0].level < below && c.store.HasSpareRoom(bytes) {
-			return c.rewrite(runs, floors, runs[0].level+1)
+		switch {
+		case len(runs) == 0 || runs[0].level >= below || bytes >= askBelow:
+		case bytes > small && !c.store.HasSpareRoom(bytes):
+			askBelow = max(bytes/2, small+1)
+		case bytes <= small && !c.store.HasRoom(bytes):
+			askBelow = bytes / 2
+		default:
+			return runs
 		}
 	}
-	return Change{}, nil
+	return nil
 }
 
 // garbage describes the hidden rows of a set.
@@ -202,9 +230,11 @@ func (c *Compactor) writeFile(it *Iterator, b *builder) (*file, error) {
 		return nil, err
 	}
 	content := b.finish()
-	if !c.store.HasRoom(int64(len(content))) {
+	release, ok := c.store.Claim(int64(len(content)))
+	if !ok {
 		return nil, errNoRoom
 	}
+	defer release()
 	return c.dir.create(c.dir.lastID.Add(1), b.info, content)
 }
 

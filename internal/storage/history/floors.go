@@ -26,6 +26,9 @@ type limits struct {
 	cleared uint64
 }
 
+// hidesAll reports whether the limits hide every row of a run.
+func (l limits) hidesAll(r *run) bool { return r.id <= l.cleared || r.newest <= l.floor }
+
 // Edit changes the floors of a range.
 type Edit struct {
 	// Lo and Hi are encoded positions. An empty Hi means the end.
@@ -61,7 +64,7 @@ func (f Floors) hidesIn(runID uint64, key []byte, replaced op.Timestamp) bool {
 func (f Floors) hiddenUntil(r *run, key []byte) []byte {
 	l, next := f.at(key[positionOffset:])
 	switch {
-	case r.id > l.cleared && r.newest > l.floor:
+	case !l.hidesAll(r):
 		return afterName(key[:len(key)-timestampBytes])
 	case next < len(f):
 		return slices.Concat(key[:positionOffset], f[next].start)

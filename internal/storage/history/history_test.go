@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -32,8 +33,11 @@ type testStore struct {
 	// current holds the timestamp of each name's current version.
 	current map[string]op.Timestamp
 	now     op.Timestamp
-	// onRoom, if set, answers HasRoom. The compactor calls it between two files.
+	// onRoom, if set, answers HasRoom and Claim. The compactor calls it between two files.
 	onRoom func() bool
+	// lowDisk makes HasSpareRoom refuse, and refusals counts how often.
+	lowDisk  bool
+	refusals int
 }
 
 func newTestStore(t *testing.T) *testStore {
@@ -87,9 +91,16 @@ func (s *testStore) Commit(c Change) error {
 	return nil
 }
 
-func (s *testStore) HasRoom(int64) bool      { return s.onRoom == nil || s.onRoom() }
-func (s *testStore) HasSpareRoom(int64) bool { return true }
-func (s *testStore) Err() error              { return nil }
+func (s *testStore) HasRoom(int64) bool           { return s.onRoom == nil || s.onRoom() }
+func (s *testStore) Claim(n int64) (func(), bool) { return func() {}, s.HasRoom(n) }
+func (s *testStore) Err() error                   { return nil }
+
+func (s *testStore) HasSpareRoom(int64) bool {
+	if s.lowDisk {
+		s.refusals++
+	}
+	return !s.lowDisk
+}
 
 func (s *testStore) record(all []Record) {
 	for _, r := range all {
@@ -175,7 +186,11 @@ func (s *testStore) compact() {
 
 func read(it *Iterator) (all []string, err error) {
 	defer it.Close()
-	for {
+	return readSome(it, math.MaxInt)
+}
+
+func readSome(it *Iterator, limit int) (all []string, err error) {
+	for len(all) < limit {
 		key, value, err := it.Peek()
 		if key == nil {
 			return all, err
@@ -183,17 +198,48 @@ func read(it *Iterator) (all []string, err error) {
 		all = append(all, string(key)+string(value))
 		it.Next()
 	}
+	return all, nil
 }
 
-// check compares a range with the model. sorted holds the model's keys.
-func (s *testStore) check(sorted []string, lo, hi []byte, reverse bool) {
+// modelRows returns a range of the model. sorted holds the model's keys.
+func (s *testStore) modelRows(sorted []string, lo, hi []byte) (all []string) {
+	first, _ := slices.BinarySearch(sorted, string(lo))
+	for _, key := range sorted[first:] {
+		if len(hi) > 0 && key >= string(hi) {
+			break
+		}
+		all = append(all, key+string(s.rows[key]))
+	}
+	return all
+}
+
+// checkReset compares one iterator with the model over many ranges, most of which ascend. It leaves
+// some of them unfinished.
+func (s *testStore) checkReset(sorted []string, names int, rnd *rand.Rand) {
 	s.t.Helper()
-	var want []string
-	for _, key := range sorted {
-		if key >= string(lo) && (len(hi) == 0 || key < string(hi)) {
-			want = append(want, key+string(s.rows[key]))
+	var all [][]byte
+	for range 20 {
+		all = append(all, testName(rnd.IntN(names)))
+	}
+	slices.SortFunc(all[2:], bytes.Compare)
+	it := s.set.NewIterator(s.floors, nil, nil, false)
+	defer it.Close()
+	for i, name := range all {
+		last := all[min(i+rnd.IntN(8)/7, len(all)-1)]
+		lo, hi, limit := randomBound(rnd, name, s.now), randomBound(rnd, last, s.now), 1<<rnd.IntN(10)
+		it.Reset(lo, hi)
+		want := s.modelRows(sorted, lo, hi)
+		got, err := readSome(it, limit)
+		if err != nil || !slices.Equal(got, want[:min(limit, len(want))]) {
+			s.t.Fatalf("[%q, %q) after a reset: got %d rows, want up to %d of %d: %v", lo, hi, len(got), limit, len(want), err)
 		}
 	}
+}
+
+// check compares a range with the model.
+func (s *testStore) check(sorted []string, lo, hi []byte, reverse bool) {
+	s.t.Helper()
+	want := s.modelRows(sorted, lo, hi)
 	if reverse {
 		slices.Reverse(want)
 	}
@@ -231,7 +277,7 @@ func randomBound(rnd *rand.Rand, name []byte, now op.Timestamp) []byte {
 // Whatever is flushed, hidden, compacted and reopened, every range has exactly the visible rows.
 func TestAgainstModel(t *testing.T) {
 	const names = 60
-	s, rnd := newTestStore(t), rand.New(rand.NewPCG(1, 2))
+	s, rnd, resets := newTestStore(t), rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
 	randomEdit := func() {
 		from := byte(rnd.IntN(testSlots))
 		s.edit(from, from+1+byte(rnd.IntN(testSlots)), Edit{Floor: s.now - min(s.now, 2500), Clear: rnd.IntN(12) == 0})
@@ -279,6 +325,7 @@ func TestAgainstModel(t *testing.T) {
 			}
 			s.check(sorted, randomBound(rnd, name, s.now), randomBound(rnd, other, s.now), rnd.IntN(2) == 0)
 		}
+		s.checkReset(sorted, names, resets)
 		for _, r := range s.set.runs {
 			level, files = max(level, r.level), max(files, len(r.files))
 		}

@@ -19,6 +19,7 @@ const nearRows = 8
 // If the range lies within one name, the iterator opens a run only when the run may hold the next row.
 // A read of one version then seeks in one or two files, however often the name was written.
 type Iterator struct {
+	runs   []*run // oldest first
 	floors Floors
 	// lo and hi bound the rows that have not been passed.
 	lo, hi  []byte
@@ -26,9 +27,13 @@ type Iterator struct {
 	// name is nil unless the range lies within it.
 	name []byte
 	hash uint32
-	// unopened holds the runs that may have rows in the range, oldest first. An opened one is nil.
+	// unopened is runs, with nil for each run that is open or has no row in the range.
 	unopened []*run
-	cursors  cursorHeap
+	// cursors holds the cursors that are within the range.
+	cursors cursorHeap
+	// kept holds a cursor or nil for each run. A cursor has moved only over passed and hidden rows, so it
+	// also serves a later range.
+	kept []*cursor
 }
 
 // NewIterator returns an iterator over [lo, hi). An empty hi means no upper bound. The caller must
@@ -38,24 +43,41 @@ func (s *Set) NewIterator(floors Floors, lo, hi []byte, reverse bool) *Iterator 
 }
 
 func newIterator(runs []*run, floors Floors, lo, hi []byte, reverse bool) *Iterator {
+	it := &Iterator{runs: runs, floors: floors, reverse: reverse, kept: make([]*cursor, len(runs))}
+	it.Reset(lo, hi)
+	return it
+}
+
+// Reset starts on another range. If a forward iterator has not passed lo, it continues from its
+// positions in the runs. Reading one name after another then needs few seeks.
+func (it *Iterator) Reset(lo, hi []byte) {
 	if len(lo) == 0 {
 		lo = []byte{0}
 	}
 	if len(hi) == 0 {
 		hi = []byte{0xFF}
 	}
-	it := &Iterator{floors: floors, lo: bytes.Clone(lo), hi: bytes.Clone(hi), reverse: reverse, unopened: slices.Clone(runs)}
+	if it.reverse || it.passed(lo) {
+		it.Close()
+	}
+	it.lo, it.hi = append(it.lo[:0], lo...), append(it.hi[:0], hi...)
+	it.unopened = append(it.unopened[:0], it.runs...)
+	it.cursors, it.name = it.cursors[:0], nil
 	name := lo[:nameBytes(lo)]
 	if len(name) == 0 || bytes.Compare(hi, afterName(name)) > 0 {
-		return it
+		return
 	}
 	it.name, it.hash = bytes.Clone(name), y.Hash(name)
+	l, _ := it.floors.at(name[positionOffset:])
 	if bytes.HasPrefix(hi, name) {
 		// The rows in the range were written at or after this, and replaced later.
-		oldest := timestampOf(tableKey(hi))
-		it.unopened = slices.DeleteFunc(it.unopened, func(r *run) bool { return r.newest <= oldest })
+		l.floor = max(l.floor, timestampOf(tableKey(hi)))
 	}
-	return it
+	for i, r := range it.runs {
+		if l.hidesAll(r) {
+			it.unopened[i] = nil
+		}
+	}
 }
 
 // Peek returns the next row, or a nil key at the end. The row is valid until the next call of Peek.
@@ -66,7 +88,7 @@ func (it *Iterator) Peek() (key, value []byte, err error) {
 		if err := it.advance(c); err != nil {
 			return nil, nil, err
 		}
-		if c.key == nil {
+		if it.ended(c) {
 			heap.Pop(&it.cursors)
 		} else {
 			heap.Fix(&it.cursors, 0)
@@ -96,9 +118,12 @@ func (it *Iterator) Skip(to []byte) {
 
 // Close ends the iteration.
 func (it *Iterator) Close() {
-	for _, c := range it.cursors {
-		c.close()
+	for _, c := range it.kept {
+		if c != nil {
+			c.close()
+		}
 	}
+	clear(it.kept)
 }
 
 // passed reports whether a key precedes the remaining range in the direction of iteration.
@@ -109,21 +134,22 @@ func (it *Iterator) passed(key []byte) bool {
 	return bytes.Compare(key, it.lo) < 0
 }
 
-// beyond reports whether a key follows the range in the direction of iteration.
-func (it *Iterator) beyond(key []byte) bool {
-	if it.reverse {
-		return bytes.Compare(key, it.lo) < 0
+// ended reports whether a cursor has left the range in the direction of iteration.
+func (it *Iterator) ended(c *cursor) bool {
+	switch {
+	case c.key == nil:
+		return true
+	case it.reverse:
+		return bytes.Compare(c.key, it.lo) < 0
 	}
-	return bytes.Compare(key, it.hi) >= 0
+	return bytes.Compare(c.key, it.hi) >= 0
 }
 
-// advance moves a cursor to its first visible row in the remaining range, or closes it.
+// advance moves a cursor to its first visible row in the remaining range, or until it has ended.
 func (it *Iterator) advance(c *cursor) (err error) {
-	for steps := 1; err == nil && c.key != nil; steps++ {
+	for steps := 1; err == nil && !it.ended(c); steps++ {
 		passed := it.passed(c.key)
 		switch {
-		case it.beyond(c.key):
-			c.close()
 		case !passed && !it.floors.hidesIn(c.run.id, c.key, Replaced(c.value)):
 			return nil
 		case it.reverse || steps%nearRows != 0:
@@ -142,7 +168,7 @@ func (it *Iterator) openRuns() error {
 	switch {
 	case it.name == nil:
 		err := it.openAll(slices.All(it.unopened), func(*run) bool { return true })
-		it.unopened = nil
+		it.unopened = it.unopened[:0]
 		return err
 	case it.reverse:
 		return it.openAll(slices.All(it.unopened), it.mayHoldOlder)
@@ -194,28 +220,33 @@ func (it *Iterator) openAll(unopened iter.Seq2[int, *run], wanted func(*run) boo
 			continue
 		}
 		it.unopened[i] = nil
-		if it.name != nil && !r.mayHold(it.name, it.hash) {
-			continue
-		}
-		if err := it.open(r); err != nil {
+		if err := it.open(i); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (it *Iterator) open(r *run) error {
-	start := it.lo
-	if it.reverse {
-		start = it.hi
+// open adds the cursor of a run to the heap, if the run has a row in the range.
+func (it *Iterator) open(index int) (err error) {
+	r, c := it.runs[index], it.kept[index]
+	positioned := c != nil && (c.key == nil || !it.passed(c.key))
+	if !positioned && it.name != nil && !r.mayHold(it.name, it.hash) {
+		return nil
 	}
-	c := &cursor{run: r, reverse: it.reverse}
-	err := c.seek(tableKey(start))
+	if c == nil {
+		start := it.lo
+		if it.reverse {
+			start = it.hi
+		}
+		c = &cursor{run: r, reverse: it.reverse}
+		it.kept[index] = c
+		err = c.seek(tableKey(start))
+	}
 	if err == nil {
 		err = it.advance(c)
 	}
-	if err != nil || c.key == nil {
-		c.close()
+	if err != nil || it.ended(c) {
 		return err
 	}
 	heap.Push(&it.cursors, c)
