@@ -70,6 +70,17 @@ func (c *core) prepareRead(ctx context.Context, at op.Timestamp) error {
 	return c.confirmLeadership(ctx)
 }
 
+// prepareLatest returns when this replica has confirmed its leadership and has applied the writes that
+// reads of the current state must see. See writeset.go.
+func (c *core) prepareLatest(ctx context.Context, reads []op.Op) error {
+	since := c.maxRead.arrive()
+	err := c.confirmLeadership(ctx)
+	if err != nil || c.machine.Whole() { // Only now is an earlier split certain to be applied.
+		return err
+	}
+	return c.maxRead.awaitWrites(ctx, since, reads)
+}
+
 // fatal reports an error after which the replica would keep the leadership without serving, so that
 // the node must stop.
 func (c *core) fatal(err error) {

@@ -13,6 +13,8 @@
 //     has served a read. A new leader initialises it with a fresh timestamp.
 //  2. A read at S sees every write at or below S. The reader raises the max read timestamp, then
 //     waits for the entries in flight that may be at or below S, and then confirms the leadership.
+//     A read of the current state sees every write whose timestamp was allocated before it arrived,
+//     unless the partition covers all keys.
 //  3. The operations of a request batch enter the log together and in order, or not at all. If one
 //     gets a retryable rejection, so do all that follow it.
 //  4. A write ends in exactly one of three ways: with results, with ErrUncertain, or with another

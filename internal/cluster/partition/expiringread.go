@@ -33,8 +33,8 @@ import (
 // A transaction that commits meanwhile has an intent on each key that it writes, from before its
 // commit until a Resolve. An intent blocks this read as it blocks a plain one. If there is none yet,
 // the read precedes the commit. If it is resolved, H is above the commit timestamp, so the read cannot
-// combine the transaction's writes with a key that had expired for it. A write in flight follows the
-// read, even if its timestamp is below T: the key was live for that write too.
+// combine the transaction's writes with a key that had expired for it. A write that is still in flight
+// follows the read, even if its timestamp is below T: the key was live for that write too.
 //
 // The converse does not hold. A write in flight may renew a key that has expired at T, so "expired"
 // needs a read at a timestamp, which raises the max read timestamp and waits for such writes.
@@ -53,7 +53,7 @@ func (r *reader) readLatest(ctx context.Context, ops []op.Op) (results []op.Resu
 	if hint == fsm.SomeExpire || hint == fsm.NotCached && r.uncachedExpire.Load() {
 		clock = r.startClock(term)
 	}
-	if err := r.confirmLeadership(ctx); err != nil {
+	if err := r.prepareLatest(ctx, ops); err != nil {
 		return nil, 0, err
 	}
 	results, expiry, ok := r.machine.ReadCached(ops)

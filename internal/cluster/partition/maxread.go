@@ -21,10 +21,11 @@ import (
 // or below it need not wait.
 type maxReadTimestamp struct {
 	complete atomic.Uint64 // the highest timestamp for which raise has finished
+	requests atomic.Uint64 // counts the requests of entries for timestamps
+	inDoubt  atomic.Uint64 // counts the entries that Raft has lost track of
 	mu       sync.Mutex
 	at       op.Timestamp
-	last     op.Timestamp // the last timestamp of the latest admitted entry
-	issued   entryTicket
+	last     op.Timestamp      // the last timestamp of the latest admitted entry
 	inFlight []registeredEntry // in log order
 	changed  chan struct{}     // closed when inFlight changes; nil if there are no waiters
 }
@@ -37,27 +38,32 @@ type registeredEntry struct {
 	ticket   entryTicket
 	floor    op.Timestamp
 	admitted bool
+	writes   writeSet
+	request  uint64 // the number of its latest request for timestamps, or voidRequest
+	voided   int    // how many of its requests were voided
 }
 
 // overtakeAfter is how long a read waits for an entry's timestamps.
 const overtakeAfter = 250 * time.Millisecond
 
 // register registers the next entry of the log as in flight.
-func (f *maxReadTimestamp) register() entryTicket {
+func (f *maxReadTimestamp) register(writes writeSet) entryTicket {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.issued++
-	f.inFlight = append(f.inFlight, registeredEntry{ticket: f.issued, floor: max(f.at, f.last)})
-	return f.issued
+	request := f.requests.Add(1)
+	f.inFlight = append(f.inFlight, registeredEntry{ticket: entryTicket(request), floor: max(f.at, f.last), writes: writes, request: request})
+	return entryTicket(request)
 }
 
 // admit reports whether an entry may use n timestamps from first on. They must be above those of the
-// earlier entries, which must all have been admitted or have ended.
+// earlier entries, which must all have been admitted or have ended. A refused entry must request
+// timestamps again.
 func (f *maxReadTimestamp) admit(ticket entryTicket, first op.Timestamp, n int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	e := &f.inFlight[f.index(ticket)]
-	if first <= max(e.floor, f.last) {
+	if first <= max(e.floor, f.last) || e.request == voidRequest {
+		e.request = f.requests.Add(1)
 		return false
 	}
 	e.floor, e.admitted = first-1, true
@@ -87,10 +93,26 @@ func (f *maxReadTimestamp) notify() {
 	}
 }
 
-// overtake makes the entries that have no timestamps yet accept only those above at.
+// awaitChange releases f.mu until inFlight changes, the timeout passes or ctx ends.
+func (f *maxReadTimestamp) awaitChange(ctx context.Context, timeout <-chan time.Time) (timedOut bool, err error) {
+	if f.changed == nil {
+		f.changed = make(chan struct{})
+	}
+	changed := f.changed
+	f.mu.Unlock()
+	defer f.mu.Lock()
+	select {
+	case <-changed:
+		return false, nil
+	case <-timeout:
+		return true, nil
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
+}
+
+// overtake makes the entries that have no timestamps yet accept only those above at. It requires f.mu.
 func (f *maxReadTimestamp) overtake(at op.Timestamp) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	for i := range f.inFlight {
 		if e := &f.inFlight[i]; !e.admitted {
 			e.floor = max(e.floor, at)
@@ -106,27 +128,21 @@ func (f *maxReadTimestamp) raise(ctx context.Context, at op.Timestamp) error {
 		return nil
 	}
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.at = max(f.at, at)
 	var overtake <-chan time.Time
 	for len(f.inFlight) > 0 && f.inFlight[0].floor < at {
 		if overtake == nil && !f.inFlight[0].admitted {
 			overtake = time.After(overtakeAfter)
 		}
-		if f.changed == nil {
-			f.changed = make(chan struct{})
+		timedOut, err := f.awaitChange(ctx, overtake)
+		if err != nil {
+			return err
 		}
-		changed := f.changed
-		f.mu.Unlock()
-		select {
-		case <-changed:
-		case <-overtake:
+		if timedOut {
 			f.overtake(at)
-		case <-ctx.Done():
-			return ctx.Err()
 		}
-		f.mu.Lock()
 	}
 	f.complete.Store(max(f.complete.Load(), uint64(at)))
-	f.mu.Unlock()
 	return nil
 }

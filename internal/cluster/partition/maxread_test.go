@@ -13,7 +13,7 @@ import (
 
 // admitNext registers an entry with one timestamp. It returns 0 if the entry is not admitted.
 func (f *maxReadTimestamp) admitNext(ts op.Timestamp) entryTicket {
-	ticket := f.register()
+	ticket := f.register(writeSet{})
 	if !f.admit(ticket, ts, 1) {
 		f.end(ticket)
 		return 0
@@ -94,7 +94,7 @@ func floorModel(t *testing.T, seed uint64) {
 	flight, done := make(chan write, 4), make(chan struct{})
 	go func() { // the proposer
 		for range 300 {
-			w := write{f.register(), tick()}
+			w := write{f.register(writeSet{}), tick()}
 			if !f.admit(w.ticket, w.ts, 1) {
 				t.Errorf("a read has overtaken the entry at %d", w.ts)
 			}

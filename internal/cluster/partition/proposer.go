@@ -113,7 +113,11 @@ func (pr *proposer) newDraft(taken []*proposal.Pending) draft {
 		d.count += p.Timestamps()
 		d.bytes += len(p.Encoded)
 	}
-	d.ticket = pr.maxRead.register()
+	writes := writeSet{all: true} // Reads use it only if the partition splits meanwhile.
+	if !pr.machine.Whole() {
+		writes = newWriteSet(taken)
+	}
+	d.ticket = pr.maxRead.register(writes)
 	first, ok := pr.cfg.Host.LocalTimestamps(pr.leaderEpoch(d.term), d.count)
 	if ok {
 		d.first, d.received = first, time.Now()
@@ -228,6 +232,9 @@ func (pr *proposer) complete() {
 		_, result, err := e.raft.Wait(context.Background())
 		pr.appending.completed(e.data)
 		pr.queue.Forget(e.taken)
+		if err != nil && !errors.Is(err, raftgroup.ErrNotProposed) {
+			pr.maxRead.inDoubt.Add(1) // before the reads that wait for the entry continue
+		}
 		pr.maxRead.end(e.ticket)
 		switch {
 		case err == nil:

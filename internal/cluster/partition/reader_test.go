@@ -24,7 +24,7 @@ func TestReadAcrossARestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		at, _ := c.Next(t.Context(), 2)
-		ticket := r.maxRead.register() // holds the read until it ends
+		ticket := r.maxRead.register(writeSet{}) // holds the read until it ends
 		read := make(chan error)
 		go func() {
 			_, err := r.Read(context.Background(), at, []op.Op{&op.Get{Key: []byte("a")}})
@@ -51,7 +51,7 @@ func TestReadAcrossARemoval(t *testing.T) {
 	onReplica(t, c, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		at, _ := c.Next(t.Context(), 2)
-		ticket := r.maxRead.register() // holds the read until it ends
+		ticket := r.maxRead.register(writeSet{}) // holds the read until it ends
 		read := make(chan error)
 		go func() {
 			_, err := r.Read(context.Background(), at, []op.Op{&op.Get{Key: []byte("a")}})

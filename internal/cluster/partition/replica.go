@@ -328,7 +328,7 @@ type LeaderEpoch struct {
 // space.
 func (r *Replica) LeaderEpoch() (t LeaderEpoch, whole bool) {
 	s := r.machine.State()
-	return LeaderEpoch{r.cfg.ID, r.term.Load(), s.Epoch}, fsm.Compare(s.From, op.Position{}) == 0 && fsm.IsEnd(s.To)
+	return LeaderEpoch{r.cfg.ID, r.term.Load(), s.Epoch}, s.Whole()
 }
 
 // Leads reports whether this replica believes that it is the leader and ready to serve. It is a

@@ -54,6 +54,12 @@ func (h fatalHost) Fatal(err error) { h.errs <- err }
 // onReplicaOf is onReplica with a function that adjusts the Config.
 func onReplicaOf(t *testing.T, tune func(cfg *Config), test func(t *testing.T, r *Replica)) {
 	t.Helper()
+	onReplicaUpTo(t, op.Position{}, tune, test)
+}
+
+// onReplicaUpTo is onReplicaOf for a partition that ends at a position.
+func onReplicaUpTo(t *testing.T, to op.Position, tune func(cfg *Config), test func(t *testing.T, r *Replica)) {
+	t.Helper()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		store, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "store"), MemTableBytes: 4 << 20, BootID: "boot", Logger: zerolog.Nop()})
@@ -70,7 +76,7 @@ func onReplicaOf(t *testing.T, tune func(cfg *Config), test func(t *testing.T, r
 		host := raftgroup.NewHost(raftgroup.HostConfig{NodeID: "n", Network: net, Logger: zerolog.Nop(),
 			Logs: func(id uint32) raftgroup.LogStore { return log.Group(id) }})
 		defer host.Close()
-		if err := fsm.Create(store, 1, op.Position{}, op.Position{}); err != nil {
+		if err := fsm.Create(store, 1, op.Position{}, to); err != nil {
 			t.Fatal(err)
 		}
 		cfg := Config{ID: 1, Groups: Raft(host), Store: store, Clock: clock.Real(), Logger: zerolog.Nop(),

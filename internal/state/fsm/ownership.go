@@ -48,6 +48,12 @@ func ownsAll(s *State, o op.Op) bool {
 	return s.Owns(o.Target().Key)
 }
 
+// Whole reports whether the partition's range is the whole key space.
+func (s *State) Whole() bool { return Compare(s.From, op.Position{}) == 0 && IsEnd(s.To) }
+
+// Whole returns State().Whole().
+func (m *Machine) Whole() bool { return m.state.Load().Whole() }
+
 // covers reports whether the partition serves the whole range [from, to).
 func (s *State) covers(from, to op.Position) bool {
 	return s.serves() && Compare(from, s.From) >= 0 && (IsEnd(s.To) || !IsEnd(to) && Compare(to, s.To) <= 0)
