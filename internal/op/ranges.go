@@ -119,7 +119,8 @@ func (o *DeleteRange) wire(w *wire) {
 }
 
 // BeginFlush hides the keys of some databases in all partitions that overlap a range. Their leaders then
-// delete the keys. Result: Done, unless a partition has too many pending flushes.
+// delete the keys. Result: Done, unless a partition has too many pending flushes or intents. A partition
+// returns its keys with intents in Items.
 type BeginFlush struct {
 	write
 	From      Position

@@ -377,6 +377,23 @@ func TestParallelCommitProtectsWhatItRead(t *testing.T) {
 	})
 }
 
+// A part has read a key before a flush, and commits above it. The old value does not survive in the new one.
+func TestFlushBetweenTheParts(t *testing.T) {
+	eachParallelCommit(t, func(w *committer) {
+		flushed := make(chan op.Outcome, 1)
+		err := w.run(func(p *parts) {
+			p.deliver(0)
+			go func() { flushed <- w.n.Router().Do(w.t.Context(), []op.Op{&op.BeginFlush{Databases: 1}})[0] }()
+			time.Sleep(100 * time.Millisecond)
+			p.deliver(1)
+		}, &op.Incr{Key: []byte(w.a), Delta: 1}, set(w.b, "1"))
+		if out := <-flushed; err != nil || out.Err != nil || !out.Done {
+			w.t.Fatalf("the transaction ends with %v, and the flush with %+v", err, out)
+		}
+		w.want(w.values(w.a), "-")
+	})
+}
+
 // The coordinator dies after its reply, and then both partitions split. The keys are readable at once.
 func TestRecoveryAfterSplits(t *testing.T) {
 	clustertest.Run(t, 1, 2, func(t *testing.T, c *clustertest.Cluster) {

@@ -140,6 +140,24 @@ func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, how 
 func (r *Router) beginFlush(ctx context.Context, o *op.BeginFlush, how mode) op.Outcome {
 	return r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
 		out := r.runPart(ctx, 0, &op.BeginFlush{From: from, To: to, Databases: o.Databases}, how)
+		if succeeded(&out) && out.Done {
+			out = r.deleteAll(ctx, out.Items)
+		}
 		return out, succeeded(&out) && out.Done
 	})
+}
+
+// deleteAll deletes the keys that had intents at a flush, once their transactions have ended. These may
+// commit above the flush, which then does not hide what they have derived from the older versions.
+func (r *Router) deleteAll(ctx context.Context, keys []op.Item) op.Outcome {
+	deletes := make([]op.Op, len(keys))
+	for i := range keys {
+		deletes[i] = &op.Delete{Key: keys[i].Key}
+	}
+	for _, out := range r.Do(ctx, deletes) {
+		if !succeeded(&out) {
+			return out
+		}
+	}
+	return op.Outcome{Result: op.Result{Done: true}}
 }

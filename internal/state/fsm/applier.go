@@ -239,7 +239,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	case *op.DeleteRange:
 		return a.deleteRange(w, o, ts)
 	case *op.BeginFlush:
-		return a.beginFlush(o, ts), nil
+		return a.beginFlush(b, o, ts)
 	case *op.EndFlush:
 		return a.endFlush(o), nil
 	case *op.DeleteExpired:

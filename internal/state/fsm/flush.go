@@ -65,10 +65,17 @@ func (f *FlushState) countChange(c *mvcc.Change) {
 	}
 }
 
-func (a *applier) beginFlush(o *op.BeginFlush, ts op.Timestamp) op.Result {
+func (a *applier) beginFlush(b *entryBatch, o *op.BeginFlush, ts op.Timestamp) (op.Result, error) {
 	s, f := &a.next, &a.next.Flushes
 	if len(f.Pending) >= flushesMax {
-		return op.Result{}
+		return op.Result{}, nil
+	}
+	res, err := keysWithIntents(b, s, o.Databases)
+	if err != nil || !res.Done {
+		return op.Result{}, err
+	}
+	if err := b.checkResultRoom(op.ResultSize(&res)); err != nil {
+		return op.Result{}, err
 	}
 	f.Pending = append(slices.Clip(f.Pending), mvcc.Flush{At: ts, Databases: o.Databases})
 	f.Changes++
@@ -79,7 +86,25 @@ func (a *applier) beginFlush(o *op.BeginFlush, ts op.Timestamp) op.Result {
 		}
 	}
 	a.flushed = true
-	return op.Result{Done: true}
+	return res, nil
+}
+
+// keysWithIntents lists the keys of some databases that have intents. The result is Done unless there
+// are too many.
+func keysWithIntents(r mvcc.Reader, s *State, databases op.DatabaseSet) (res op.Result, err error) {
+	size := 0
+	err = mvcc.Intents(r, op.SpaceKey, s.From, func(i op.Intent) (bool, error) {
+		if !InRange(i.Name.Key, s.From, s.To) {
+			return false, nil
+		}
+		if databases.Has(op.DatabaseOf(i.Name.Key)) {
+			res.Items = append(res.Items, op.Item{Key: i.Name.Key})
+			size += mvcc.RowBytes + len(i.Name.Key)
+		}
+		return size <= foundBytesMax, nil
+	})
+	res.Done = size <= foundBytesMax
+	return res, err
 }
 
 func (a *applier) endFlush(o *op.EndFlush) op.Result {

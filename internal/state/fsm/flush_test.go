@@ -177,6 +177,26 @@ func TestFlushAndTransactions(t *testing.T) {
 	r.expectKeys(mvcc.Latest, 0)
 }
 
+func TestFlushListsKeysWithIntents(t *testing.T) {
+	r := filledReplica(t)
+	prewrite := func(key string) {
+		n := op.Key([]byte(key))
+		r.one(&op.Prewrite{Txn: r.now, Primary: n, Writes: []op.Write{{Name: n, Type: op.TypeString}}})
+	}
+	prewrite("k1")
+	prewrite(otherDatabase)
+	if res := r.one(&op.BeginFlush{Databases: 1}); !res.Done || len(res.Items) != 1 || string(res.Items[0].Key) != "k1" {
+		t.Errorf("the flush returns %+v", res)
+	}
+	const keyBytes = 8000
+	for i := range foundBytesMax/keyBytes + 1 {
+		prewrite(fmt.Sprintf("%0*d", keyBytes, i))
+	}
+	if r.one(&op.BeginFlush{Databases: 1}).Done || len(r.State().Flushes.Pending) != 1 {
+		t.Error("the partition accepts a flush whose intents it cannot list")
+	}
+}
+
 func TestFlushSurvivesASplitAndDelaysAMerge(t *testing.T) {
 	left := filledReplica(t)
 	left.flushDatabase0()

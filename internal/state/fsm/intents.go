@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// foundBytesMax limits the result of FindIntents, in which a name counts as a row.
+	// foundBytesMax limits the results of FindIntents and BeginFlush, in which a name counts as a row.
 	foundBytesMax = 512 << 10
 	// intentSpacesMax is above the number of every name space.
 	intentSpacesMax = 16
