@@ -3,7 +3,9 @@ package partition
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
@@ -124,6 +126,42 @@ func estimateRemaining(at op.Timestamp, ops []op.Op, results []op.Result) {
 // readStore serves reads from a storage snapshot. restores is the value of Machine.Restores from
 // before the leadership was confirmed. The outcome is valid only before expiry, unless that is 0.
 func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) (_ []op.Result, expiry op.Timestamp, _ error) {
+	results, expiry, err := r.readSnapshot(ctx, at, ops, restores)
+	if err != nil || !r.awaitResolution(ctx, results) {
+		return results, expiry, err
+	}
+	return r.readSnapshot(ctx, at, ops, restores)
+}
+
+// resolutionWait limits how long a read waits for an op.Resolve that is queued or in flight.
+const resolutionWait = 250 * time.Millisecond
+
+// awaitResolution waits for the resolution of the first intent in results if it is queued or in flight,
+// and reports whether it has finished. The router would need several round trips to resolve the intent.
+func (r *reader) awaitResolution(ctx context.Context, results []op.Result) bool {
+	i := slices.IndexFunc(results, func(res op.Result) bool { return res.Status == op.Blocked })
+	if i < 0 {
+		return false
+	}
+	intent := results[i].Intent
+	pending := r.queue.Unfinished(func(o op.Op) bool {
+		resolve, ok := o.(*op.Resolve)
+		return ok && resolve.Txn == intent.Txn && slices.ContainsFunc(resolve.Names, intent.Name.Equal)
+	})
+	if len(pending) == 0 {
+		return false
+	}
+	select {
+	case <-pending[0].Done():
+		return true
+	case <-time.After(resolutionWait):
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// readSnapshot is one attempt of readStore.
+func (r *reader) readSnapshot(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) (_ []op.Result, expiry op.Timestamp, _ error) {
 	slot, err := r.cfg.Limits.Reads.acquire(ctx, ops)
 	if err != nil {
 		return nil, 0, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
@@ -111,4 +112,32 @@ func TestSnapshotReadWaitsForWriteInFlight(t *testing.T) {
 			t.Errorf("the snapshot has %q; it was answered before the write: %v", got, early)
 		}
 	})
+}
+
+// A read that meets an intent waits for a resolution in flight, but not for long.
+func TestReadWaitsForAResolutionInFlight(t *testing.T) {
+	for delay, want := range map[time.Duration]op.Status{0: op.OK, 2 * resolutionWait: op.Blocked} {
+		c, gate := &counterClock{}, (chan struct{})(nil)
+		onReplicaOf(t, func(cfg *Config) { cfg.Timestamps, cfg.Groups = c, gated{cfg.Groups, &gate} }, func(t *testing.T, r *Replica) {
+			r.awaitLead(t)
+			x := op.Key([]byte("x"))
+			id, _ := c.Next(t.Context(), 1)
+			prewrite := &op.Prewrite{Txn: id, Primary: x, Writes: []op.Write{{Name: x, Type: op.TypeString}}}
+			if _, err := r.Write(t.Context(), []op.Op{prewrite}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			gate = make(chan struct{})
+			at, _ := c.Next(t.Context(), 1)
+			if _, err := r.Submit([]op.Op{&op.Resolve{Txn: id, Names: []op.Name{x}, Committed: true, At: at}}); err != nil {
+				t.Fatal(err)
+			}
+			read := r.startRead(getsOf("x")[0])
+			time.Sleep(delay)
+			close(gate)
+			if out := <-read; out.Err != nil || out.Status != want || out.Found != (want == op.OK) {
+				t.Errorf("with a delay of %v the read returns %+v", delay, out)
+			}
+		})
+	}
 }
