@@ -58,13 +58,7 @@ func (r *compactor) tryStart() (done chan struct{}, ok bool) {
 	return r.done, true
 }
 
-// running reports whether a forced compaction is in progress.
-func (r *compactor) running() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.runningLocked()
-}
-
+// runningLocked reports whether a forced compaction is in progress.
 func (r *compactor) runningLocked() bool {
 	select {
 	case <-r.done:
