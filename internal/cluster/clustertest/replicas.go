@@ -82,25 +82,12 @@ func (c *Cluster) CompareReplicas() (behind map[uint32]uint64) {
 		})
 	}
 	time.Sleep(5 * time.Second) // Let every replica apply its whole log.
-	streams := map[uint32][]byte{}
 	for i, n := range c.Nodes {
 		if found, err := Inspect(n); err != nil || len(found.Problems) > 0 {
 			c.t.Errorf("node %d: %v, %v", i, found.Problems, err)
 		}
-		for _, r := range n.Replicas() {
-			if r.ID() == fsm.Meta {
-				continue // The TSO keeps writing to it.
-			}
-			var b bytes.Buffer
-			if _, err := r.Machine().Snapshot(&b); err != nil {
-				c.t.Fatal(err)
-			}
-			if other, ok := streams[r.ID()]; ok && !bytes.Equal(other, b.Bytes()) {
-				c.t.Errorf("partition %d differs on node %d", r.ID(), i)
-			}
-			streams[r.ID()] = b.Bytes()
-		}
 	}
+	c.Wait(c.compareSnapshots)
 	s := c.Nodes[0].Router().State()
 	if err := s.Validate(); err != nil {
 		c.t.Error(err)
@@ -121,6 +108,38 @@ func (c *Cluster) CompareReplicas() (behind map[uint32]uint64) {
 		}
 	}
 	return behind
+}
+
+// compareSnapshots fails the test if two replicas differ at one applied index. It returns an error if
+// their indexes differ, because even the leader of an idle partition raises its safe point.
+func (c *Cluster) compareSnapshots() error {
+	c.t.Helper()
+	type snapshot struct {
+		index  uint64
+		stream []byte
+	}
+	first := map[uint32]snapshot{}
+	for i, n := range c.Nodes {
+		for _, r := range n.Replicas() {
+			if r.ID() == fsm.Meta {
+				continue // The TSO keeps writing to it.
+			}
+			var b bytes.Buffer
+			index, err := r.Machine().Snapshot(&b)
+			other, seen := first[r.ID()]
+			switch {
+			case err != nil:
+				c.t.Fatal(err)
+			case !seen:
+				first[r.ID()] = snapshot{index, b.Bytes()}
+			case index != other.index:
+				return fmt.Errorf("partition %d is at index %d on node %d, and at %d on another", r.ID(), index, i, other.index)
+			case !bytes.Equal(other.stream, b.Bytes()):
+				c.t.Errorf("partition %d differs on node %d at index %d", r.ID(), i, index)
+			}
+		}
+	}
+	return nil
 }
 
 // EditReplicas changes the planned replicas of a partition.
