@@ -32,6 +32,7 @@ func (w *Working) EndCommand(behind uint32) {
 		write := op.PipelinedWrite{Write: r.write(), Behind: behind, Amend: r.amended()}
 		write.Name = op.Name{}
 		r.pipelined.writes = append(r.pipelined.writes, write)
+		r.next.Editable = false
 		r.old, r.raw, r.had = stored{Record: r.next}, nil, true
 		r.next, r.written, r.events = Record{}, false, nil
 	}

@@ -73,6 +73,21 @@ func (a *At) Get(n op.Name) (Record, bool, error) {
 	return a.evaluate(n, s)
 }
 
+// GetPart is Get for a caller that needs only the bytes first to last of the value. If one chunk holds
+// them, the Value is that chunk, which begins at offset.
+func (a *At) GetPart(n op.Name, first, last uint64) (_ Record, offset uint64, live bool, err error) {
+	s, err := a.version(n)
+	if err == nil && first < s.chunks && first/chunkBytes == last/chunkBytes {
+		offset = first - first%chunkBytes
+		s.Value, err = readChunk(a.r, n, s.TS, uint16(first/chunkBytes))
+	}
+	if err != nil {
+		return Record{}, 0, false, err
+	}
+	rec, live, err := a.evaluate(n, s)
+	return rec, offset, live, err
+}
+
 // evaluate converts the version that a read selected to the read's result.
 func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
 	if s.TS == 0 || s.Deleted || s.flushedBy(a.at) {

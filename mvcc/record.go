@@ -166,22 +166,30 @@ func (s *stored) loadValue(r Reader, n op.Name) (err error) {
 func readChunks(r Reader, n op.Name, ts op.Timestamp, length uint64) ([]byte, error) {
 	var value []byte
 	for i := range chunkCount(length) {
-		b, ok, err := r.Get(storage.AppendChunk(nil, n, ts, i))
+		b, err := readChunk(r, n, ts, i)
 		if err != nil {
 			return nil, err
-		}
-		if !ok || len(b) == 0 || b[0] != recordFormat {
-			return nil, fmt.Errorf("%w: chunk %d of a value is missing", ErrDamaged, i)
 		}
 		if i == 0 {
 			value = make([]byte, 0, min(length, uint64(chunkCount(length))*chunkBytes))
 		}
-		value = append(value, b[1:]...)
+		value = append(value, b...)
 	}
 	if uint64(len(value)) != length {
 		return nil, fmt.Errorf("%w: a value has %d bytes instead of %d", ErrDamaged, len(value), length)
 	}
 	return value, nil
+}
+
+func readChunk(r Reader, n op.Name, ts op.Timestamp, i uint16) ([]byte, error) {
+	b, ok, err := r.Get(storage.AppendChunk(nil, n, ts, i))
+	if err != nil {
+		return nil, err
+	}
+	if !ok || len(b) == 0 || b[0] != recordFormat {
+		return nil, fmt.Errorf("%w: chunk %d of a value is missing", ErrDamaged, i)
+	}
+	return b[1:], nil
 }
 
 // load reads the current record of a name, without the value if that is chunked.

@@ -9,6 +9,7 @@ type Record struct {
 	Type     op.Type
 	Deleted  bool
 	NoRev    bool         // the value is not retained in the history
+	Editable bool         // see View; it is not stored
 	ExpireAt op.Timestamp // absent from this time on; 0 means never
 	Lease    op.LeaseID   // the lease whose end deletes the key; only strings have one
 	Value    []byte
@@ -21,6 +22,10 @@ type Record struct {
 // Any error ends the operation and discards all its writes. An *IntentError is a retryable
 // rejection; other errors are fatal. The caller must not modify a Value that Get returns, which is
 // valid until the operation ends.
+//
+// The exception is an Editable record, whose Value the caller may modify if it then calls Put. The
+// caller of Put sets Editable if nothing else refers to the Value. Get may report it until the version is
+// complete, so that many small changes of a large string in one transaction copy it once.
 type View interface {
 	// Now returns the operation's timestamp, which is above that of every visible version. A
 	// version whose ExpireAt is at or below it is absent.

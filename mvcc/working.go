@@ -159,6 +159,22 @@ func (w *Working) Stat(n op.Name) (Record, bool, error) {
 	return w.Get(n)
 }
 
+// ValueSize returns the size of the value that Get would return, and whether Get has that in memory.
+func (w *Working) ValueSize(n op.Name) (size int, loaded bool, err error) {
+	r, err := w.row(n)
+	switch {
+	case err != nil:
+		return 0, false, err
+	case r.written:
+		return len(r.next.Value), true, nil
+	case !r.old.liveAt(w.end):
+		return 0, true, nil
+	case r.old.chunks > 0 && r.old.Value == nil:
+		return int(r.old.chunks), false, nil
+	}
+	return len(r.old.Value), true, nil
+}
+
 // Peek is Get for a name that the caller protects through another one. It gets no read intent.
 func (w *Working) Peek(n op.Name) (Record, bool, error) {
 	known := len(w.rows)

@@ -8,10 +8,10 @@ const (
 )
 
 func init() {
-	register[BitField](Info{Name: "BitField", Flags: InPlace, MinVersion: V3, Event: "setbit", Class: '$'})
-	register[BitFieldRead](Info{Name: "BitFieldRead", Flags: PointRead | ReplicaRead, MinVersion: V3})
-	register[BitCount](Info{Name: "BitCount", Flags: PointRead | ReplicaRead, MinVersion: V3})
-	register[BitPos](Info{Name: "BitPos", Flags: PointRead | ReplicaRead, MinVersion: V3})
+	register[BitField](Info{Name: "BitField", Flags: InPlace | Substring, MinVersion: V3, Event: "setbit", Class: '$'})
+	register[BitFieldRead](Info{Name: "BitFieldRead", Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
+	register[BitCount](Info{Name: "BitCount", Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
+	register[BitPos](Info{Name: "BitPos", Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
 }
 
 // The operations of this file treat a string as a bitmap. Bit 0 is the most significant bit of the

@@ -19,7 +19,7 @@ var (
 	EventExpire  = Event{"expire", 'g'}
 	EventPersist = Event{"persist", 'g'}
 	EventExpired = Event{"expired", 'x'}
-	// EventsLost stands for the events of a key beyond eventsBytesMax.
+	// EventsLost stands for the events of a key that its write has no room for.
 	EventsLost = Event{}
 )
 
@@ -39,6 +39,17 @@ func (e Events) Each(fn func(position uint64, event Event)) {
 		}
 		fn(position, Event{name, class})
 	}
+}
+
+// writeBytesMax limits the value and the events of a write together, so that they fit into an operation.
+const writeBytesMax = 4<<20 + 4<<10
+
+// Beside returns the events for the write of a value: e, or only EventsLost if there is no room for e.
+func (e Events) Beside(value []byte) Events {
+	if len(e) == 0 || len(e)+len(value) <= writeBytesMax {
+		return e
+	}
+	return appendEvent(nil, 0, EventsLost)
 }
 
 func (e Events) add(position uint64, event Event) Events {

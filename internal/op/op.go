@@ -85,6 +85,8 @@ const (
 	Paged
 	// Precondition operations must be Done, or else their Multi changes nothing.
 	Precondition
+	// Substring operations read or change a part of a possibly large string.
+	Substring
 )
 
 // Info holds the properties of one kind of operation.

@@ -94,7 +94,7 @@ func (v *View) Get(n op.Name) (mvcc.Record, bool, error) {
 		return mvcc.Record{Rev: r.cur.Rev}, false, nil
 	}
 	rec := r.cur
-	rec.Value = bytes.Clone(rec.Value)
+	rec.Value, rec.Editable = bytes.Clone(rec.Value), false
 	v.lent = append(v.lent, loan{given: rec.Value, want: r.cur.Value})
 	return rec, true, nil
 }

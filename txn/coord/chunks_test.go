@@ -148,3 +148,20 @@ func TestReadValuesAreEvicted(t *testing.T) {
 		w.wantKeys(1)
 	})
 }
+
+// The keyspace events of many changes must not make the write of the largest value too large.
+func TestManyChangesOfTheLargestValue(t *testing.T) {
+	scriptedLarge(t, func(w *world) {
+		const size, changes = 4 << 20, 10_000
+		ops := make([]op.Op, changes)
+		for i := range ops {
+			ops[i] = &op.SetRange{Key: []byte("k"), Offset: uint64(size - 1 - i), Value: []byte("x"), MaxBytes: size}
+		}
+		if _, err := transact(w.c, ops...); err != nil {
+			w.t.Fatal(err)
+		}
+		if got := text(w.must(get("k"))[0]); len(got) != size || strings.Count(got, "x") != changes {
+			w.t.Errorf("the value has %d bytes and %d changes", len(got), strings.Count(got, "x"))
+		}
+	})
+}

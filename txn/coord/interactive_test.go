@@ -432,3 +432,25 @@ func TestRecordDeletedBeforeRecovery(t *testing.T) {
 		w.want(w.values(a, b), "1", "1")
 	})
 }
+
+// A step changes its copy of a string in place. That must alter neither the value that a rollback
+// restores nor an earlier result.
+func TestChangesInPlaceStayWithinTheirStep(t *testing.T) {
+	eachMode(t, func(w *world, o coord.BeginOptions) {
+		s := w.begin(w.c, o)
+		defer s.Rollback()
+		write := func(text string) op.Op { return &op.SetRange{Key: []byte("k"), Value: []byte(text), MaxBytes: 100} }
+		out := s.do(write("a"), &op.Scan{Space: op.SpaceKey, Prefix: []byte("k"), Limit: 1, Values: true}, write("b"))
+		if got := string(out[1].Items[0].Value); got != "a" {
+			w.t.Errorf("the scan returned %q, want a", got)
+		}
+		failure := errors.New("the step fails")
+		err := s.Step(context.Background(), func(d coord.Doer) error {
+			d.Do(context.Background(), []op.Op{write("c")})
+			return failure
+		})
+		if got := string(s.do(clustertest.Get("k"))[0].Value); !errors.Is(err, failure) || got != "b" {
+			w.t.Errorf("the value is %q after the error %v, want b", got, err)
+		}
+	})
+}

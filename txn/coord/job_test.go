@@ -9,8 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/raftgroup/simnet"
 	"kahuna/txn/coord"
 )
 
@@ -205,6 +207,48 @@ func TestRevisionOfExpiredKey(t *testing.T) {
 		}
 		if after := w.must(set(a, "3"))[0].Rev; after <= rev {
 			w.t.Errorf("revision %d was answered, and %d after it", rev, after)
+		}
+	})
+}
+
+// A job at the leader reads the value that its predecessor has queued for the log, and must not change
+// that in place. If it did and then failed, the next job would read the discarded change.
+func TestJobsCopyAValueInFlight(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(1)
+		c.Net.SetFaults(simnet.Faults{Latency: 5 * time.Millisecond})
+		o := coord.DefaultOptions()
+		o.Shipper = c.Nodes[leader].Router().Shipper()
+		tc := coord.New(c.Nodes[leader].Router(), o)
+		defer tc.Close()
+		const jobs = 20
+		key := []byte("k")
+		incr := &op.BitField{Key: key, Accesses: []op.BitAccess{{Action: op.BitIncr, Width: 32, Operand: 1}}, MaxBytes: 4}
+		var all sync.WaitGroup
+		for range jobs {
+			all.Go(func() {
+				_, err := tc.Run(t.Context(), &coord.Job{Keys: [][]byte{key}, Run: func(tx coord.Doer) error {
+					out := tx.Do(t.Context(), []op.Op{incr, get("k")})[1]
+					if out.Err == nil && out.Value[0] != 0 {
+						t.Errorf("a job has read %q", out.Value)
+					}
+					return out.Err
+				}})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+			all.Go(func() {
+				_, _ = tc.Run(t.Context(), &coord.Job{Keys: [][]byte{key}, Run: func(tx coord.Doer) error {
+					tx.Do(t.Context(), []op.Op{&op.SetRange{Key: key, Value: []byte("x"), MaxBytes: 4}})
+					return errors.New("the job fails")
+				}})
+			})
+			time.Sleep(100 * time.Microsecond)
+		}
+		all.Wait()
+		if got := text(c.Do(leader, get("k"))[0]); got != string([]byte{0, 0, 0, jobs}) {
+			t.Errorf("the counter is %x after %d increments", got, jobs)
 		}
 	})
 }

@@ -297,6 +297,7 @@ func (a *atLeader) effects(commits bool) (o *op.Effects, records []mvcc.Record) 
 // appendEffect adds a write to o, and the version that it creates to records.
 func appendEffect(o *op.Effects, records []mvcc.Record, w op.Write, r mvcc.Record, now op.Timestamp) []mvcc.Record {
 	r.TS = now
+	r.Editable = false // Later transactions read the record while it is in flight.
 	if w.KeepRev {
 		w.Value = nil
 	}

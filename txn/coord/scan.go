@@ -97,7 +97,7 @@ func overlay(items []op.Item, o *op.Scan, n *name) []op.Item {
 	}
 	it := op.Item{Key: n.id.Key, Rev: n.next.Rev, TS: n.next.TS, ExpireAt: n.next.ExpireAt, Type: fsm.ItemType(n.next.Type)}
 	if o.Values {
-		it.Value = n.next.Value
+		it.Value = bytes.Clone(n.next.Value)
 	}
 	if found {
 		items[at] = it

@@ -37,7 +37,9 @@ func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
 		if n.next.Deleted {
 			return mvcc.Record{Rev: n.next.Rev}, false, nil
 		}
-		return n.next, true, nil
+		r := n.next
+		r.Editable = r.Editable && n.undoable // The value of an earlier step may be restored or committed.
+		return r, true, nil
 	}
 	if n.evicted && !v.blind {
 		r, err := v.t.reload(v.ctx, n)

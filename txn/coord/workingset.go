@@ -66,7 +66,7 @@ const nameBytes = 256
 // write returns the content of the name's intent.
 func (n *name) write() op.Write {
 	return op.Write{Name: n.id, Type: n.next.Type, Value: n.next.Value, Deleted: n.next.Deleted, NoRev: n.next.NoRev,
-		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.base().Rev, Lease: n.next.Lease, Events: n.events}
+		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.base().Rev, Lease: n.next.Lease, Events: n.events.Beside(n.next.Value)}
 }
 
 func keyOf(id op.Name) string { return string(storage.AppendCurrent(nil, id)) }

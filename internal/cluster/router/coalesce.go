@@ -4,7 +4,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// An in-place update of a large value, such as HSET or APPEND, takes few bytes of log but rewrites
+// An in-place update of a large value, such as SETBIT or APPEND, takes few bytes of log but rewrites
 // the whole value. A log entry has room for only a few such writes and rejects the rest with
 // op.Again. Once that has happened to a task, the task changes how it batches:
 //
@@ -12,9 +12,8 @@ import (
 //   - A batch holds twice as many operations as fitted into the last entry. Operations that are
 //     still unsent at the deadline are then known to have changed nothing.
 
-// coalescedMax limits the operations in one op.Multi. Each copies the value in memory while the
-// partition's other writes wait.
-const coalescedMax = 64
+// coalescedMax limits the operations in one op.Multi.
+const coalescedMax = 512
 
 // coalesce merges o into the last operation of the batch if both update the same key in place, and
 // reports whether it did. An operation on a collection does not rewrite its whole value, and it must

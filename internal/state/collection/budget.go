@@ -28,9 +28,9 @@ const (
 )
 
 // ErrOverBudget is returned by an operation that exceeds its Budget. It has changed nothing.
-var ErrOverBudget = errors.New("the operation does too much work on collections for a log entry")
+var ErrOverBudget = errors.New("the operation does too much work for a log entry")
 
-// Budget limits the work on collections in one log entry. The zero value is that of a new entry.
+// Budget limits the work on collections and large strings in one log entry. The zero value is that of a new entry.
 type Budget struct {
 	spent int // by the entry
 	start int // spent when the operation began
@@ -42,6 +42,22 @@ func (b *Budget) BeginOperation() { b.start = b.spent }
 // Reduced reports whether earlier operations of the entry have left the current one less than half of
 // the budget. If it exceeds the rest, it may still fit into another entry.
 func (b *Budget) Reduced() bool { return b.start > entryWorkMax/2 }
+
+// SpendOnString charges one pass over a string. It returns ErrOverBudget or nil.
+func (b *Budget) SpendOnString(bytes int) error {
+	if bytes <= chunkedBytes {
+		return nil
+	}
+	return b.spend(bytes / bytesPerWork)
+}
+
+func (b *Budget) spend(work int) error {
+	b.spent += work
+	if b.spent > entryWorkMax {
+		return ErrOverBudget
+	}
+	return nil
+}
 
 // Budgeted is a View whose operations on collections are charged to a Budget.
 type Budgeted struct {
@@ -56,13 +72,8 @@ func WithinBudget(read, written int) bool {
 
 // spend charges work to the budget, if there is one.
 func (p *pager) spend(work int) {
-	b := p.budget
-	if b == nil {
-		return
-	}
-	b.spent += work
-	if b.spent > entryWorkMax {
-		check(ErrOverBudget)
+	if p.budget != nil {
+		check(p.budget.spend(work))
 	}
 }
 

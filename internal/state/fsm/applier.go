@@ -277,7 +277,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 
 // executeRule runs a read, or a rule on the working set.
 func (a *applier) executeRule(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
-	if o.ReadOnly() {
+	if o.ReadOnly() && !op.Is(o, op.Substring) {
 		r, err := a.read(b, o, ts)
 		if err != nil {
 			return r, err

@@ -15,6 +15,9 @@ func (a *applier) run(o op.Op) (op.Result, error) {
 	if a.isBudgeted(o) {
 		return a.runBudgeted(&a.work, o)
 	}
+	if err := a.chargeString(o); err != nil {
+		return op.Result{}, err
+	}
 	return runOn(&a.work, o)
 }
 

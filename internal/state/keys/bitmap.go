@@ -1,7 +1,7 @@
 package keys
 
 import (
-	"bytes"
+	"encoding/binary"
 	"math"
 	"math/bits"
 
@@ -9,33 +9,44 @@ import (
 	"kahuna/mvcc"
 )
 
-// BitField reads and writes fields of a bitmap. It creates no revision if the string stays the same.
+// BitField reads and writes fields of a bitmap. It creates no revision if no access changes the string.
 func BitField(v mvcc.View, o *op.BitField) (op.Result, error) {
-	return modify(v, o.Key, func(old []byte, found bool) ([]byte, bool, op.Result) {
-		size := uint64(len(old))
+	return modify(v, o.Key, func(cur mvcc.Record, found bool) ([]byte, bool, op.Result) {
+		size := uint64(len(cur.Value))
 		for _, a := range o.Accesses {
 			if a.Action == op.BitGet {
 				continue
 			}
 			end := a.Offset/8 + (a.Offset%8+uint64(a.Width)+7)/8
-			if end > max(o.MaxBytes, uint64(len(old))) {
+			if end > max(o.MaxBytes, uint64(len(cur.Value))) {
 				return refuse(op.TooLarge)
 			}
 			size = max(size, end)
 		}
-		next := make(bitmap, size)
-		copy(next, old)
+		b, changed := bitmap(cur.Value), int(size) > len(cur.Value)
+		if changed {
+			b = editable(cur, int(size))
+		}
 		values := make([]op.BitValue, len(o.Accesses))
 		for i, a := range o.Accesses {
-			values[i] = next.access(a)
+			old := b.get(a)
+			var next int64
+			next, values[i] = access(a, old)
+			if next == old {
+				continue
+			}
+			if !changed {
+				b, changed = editable(cur, 0), true
+			}
+			b.set(a, next)
 		}
-		return next, !bytes.Equal(next, old), op.Result{Found: found, Value: op.EncodeBitValues(values)}
+		return b, changed, op.Result{Found: found, Value: op.EncodeBitValues(values)}
 	})
 }
 
 // readBitmap passes the string under a key to rule. A missing key is an empty bitmap.
-func readBitmap(v mvcc.View, key []byte, rule func(bitmap) op.Result) (op.Result, error) {
-	cur, found, err := v.Get(op.Key(key))
+func readBitmap(get func(op.Name) (mvcc.Record, bool, error), key []byte, rule func(bitmap) op.Result) (op.Result, error) {
+	cur, found, err := get(op.Key(key))
 	switch {
 	case err != nil:
 		return op.Result{}, err
@@ -51,9 +62,21 @@ func readBitmap(v mvcc.View, key []byte, rule func(bitmap) op.Result) (op.Result
 
 // BitFieldRead reads fields of a bitmap.
 func BitFieldRead(v mvcc.View, o *op.BitFieldRead) (op.Result, error) {
-	return readBitmap(v, o.Key, func(b bitmap) op.Result {
+	get, skipped := v.Get, uint64(0)
+	if at, ok := v.(*mvcc.At); ok {
+		first, last := uint64(math.MaxUint64), uint64(0)
+		for _, a := range o.Accesses {
+			first, last = min(first, a.Offset/8), max(last, (a.Offset+uint64(a.Width)-1)/8)
+		}
+		get = func(n op.Name) (cur mvcc.Record, found bool, err error) {
+			cur, skipped, found, err = at.GetPart(n, first, last)
+			return cur, found, err
+		}
+	}
+	return readBitmap(get, o.Key, func(b bitmap) op.Result {
 		values := make([]op.BitValue, len(o.Accesses))
 		for i, a := range o.Accesses {
+			a.Offset -= 8 * skipped
 			values[i].Value = b.get(a)
 		}
 		return op.Result{Value: op.EncodeBitValues(values)}
@@ -62,21 +85,17 @@ func BitFieldRead(v mvcc.View, o *op.BitFieldRead) (op.Result, error) {
 
 // BitCount counts the bits of a range that are 1.
 func BitCount(v mvcc.View, o *op.BitCount) (op.Result, error) {
-	return readBitmap(v, o.Key, func(b bitmap) op.Result {
+	return readBitmap(v.Get, o.Key, func(b bitmap) op.Result {
 		if r := o.Range; r.End < r.Start && r.Start < 0 { // Clamping could make this range non-empty.
 			return op.Result{}
 		}
-		s, n := b.span(o.Range), 0
-		for i := s.from / 8; s.from < s.to && i*8 < s.to; i++ {
-			n += bits.OnesCount8(b[i] & s.mask(i))
-		}
-		return op.Result{Int: int64(n)}
+		return op.Result{Int: int64(b.count(b.span(o.Range)))}
 	})
 }
 
 // BitPos finds the first bit of a range that has a value.
 func BitPos(v mvcc.View, o *op.BitPos) (op.Result, error) {
-	return readBitmap(v, o.Key, func(b bitmap) op.Result {
+	return readBitmap(v.Get, o.Key, func(b bitmap) op.Result {
 		s := b.span(o.Range)
 		if s.from >= s.to {
 			return op.Result{Int: -1}
@@ -123,6 +142,20 @@ func (s bitSpan) mask(i int64) byte {
 	return byte(0xff) >> before & (byte(0xff) << after)
 }
 
+// count returns the number of bits within a span that are 1.
+func (b bitmap) count(s bitSpan) (n int) {
+	for i := s.from / 8; s.from < s.to && i*8 < s.to; {
+		if i*8 >= s.from && i*8+64 <= s.to {
+			n += bits.OnesCount64(binary.LittleEndian.Uint64(b[i:]))
+			i += 8
+			continue
+		}
+		n += bits.OnesCount8(b[i] & s.mask(i))
+		i++
+	}
+	return n
+}
+
 // get returns the value of a field.
 func (b bitmap) get(a op.BitAccess) int64 {
 	var raw uint64
@@ -144,20 +177,19 @@ func (b bitmap) set(a op.BitAccess, value int64) {
 	}
 }
 
-func (b bitmap) access(a op.BitAccess) op.BitValue {
-	old := b.get(a)
+// access returns the new value of a field, and the result of the access.
+func access(a op.BitAccess, old int64) (next int64, result op.BitValue) {
 	if a.Action == op.BitGet {
-		return op.BitValue{Value: old}
+		return old, op.BitValue{Value: old}
 	}
 	next, ok := nextField(a, old)
-	if !ok {
-		return op.BitValue{Failed: true}
+	switch {
+	case !ok:
+		return old, op.BitValue{Failed: true}
+	case a.Action == op.BitSet:
+		return next, op.BitValue{Value: old}
 	}
-	b.set(a, next)
-	if a.Action == op.BitSet {
-		return op.BitValue{Value: old}
-	}
-	return op.BitValue{Value: next}
+	return next, op.BitValue{Value: next}
 }
 
 // nextField returns the value that a write gives to a field. ok is false if the write fails.

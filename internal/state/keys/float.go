@@ -24,8 +24,8 @@ const (
 
 // IncrFloat adds to a number.
 func IncrFloat(v mvcc.View, o *op.IncrFloat) (op.Result, error) {
-	return modify(v, o.Key, func(old []byte, found bool) ([]byte, bool, op.Result) {
-		text, status := AddFloat(old, found, o.Delta)
+	return modify(v, o.Key, func(cur mvcc.Record, found bool) ([]byte, bool, op.Result) {
+		text, status := AddFloat(cur.Value, found, o.Delta)
 		if status != op.OK {
 			return refuse(status)
 		}

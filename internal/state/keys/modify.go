@@ -2,16 +2,26 @@ package keys
 
 import (
 	"math"
-	"slices"
 	"strconv"
 
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
 
-// change computes a key's new value from the old one, which is nil for a missing key and must not
-// be modified. If write is false, the key is left alone.
-type change func(old []byte, found bool) (next []byte, write bool, res op.Result)
+// change computes a key's new value from its record, whose value is nil for a missing key. Nothing else
+// may refer to next. If write is false, the key is left alone.
+type change func(cur mvcc.Record, found bool) (next []byte, write bool, res op.Result)
+
+// editable returns the value of a record for a change, padded with zeros to at least size bytes.
+func editable(cur mvcc.Record, size int) []byte {
+	size = max(size, len(cur.Value))
+	if cur.Editable {
+		return append(cur.Value, make([]byte, size-len(cur.Value))...)
+	}
+	next := make([]byte, size)
+	copy(next, cur.Value)
+	return next
+}
 
 // modify changes a string and keeps its expiry time and lease.
 func modify(v mvcc.View, key []byte, f change) (op.Result, error) {
@@ -23,11 +33,11 @@ func modify(v mvcc.View, key []byte, f change) (op.Result, error) {
 	if found && cur.Type != op.TypeString {
 		return op.Result{Status: op.WrongType}, nil
 	}
-	next, write, res := f(cur.Value, found)
+	next, write, res := f(cur, found)
 	if !write {
 		return res, nil
 	}
-	rec, err := v.Put(n, mvcc.Record{Type: op.TypeString, Value: next, ExpireAt: cur.ExpireAt, Lease: cur.Lease})
+	rec, err := v.Put(n, mvcc.Record{Type: op.TypeString, Value: next, Editable: true, ExpireAt: cur.ExpireAt, Lease: cur.Lease})
 	res.Done, res.Rev = true, rec.Rev
 	return res, err
 }
@@ -36,8 +46,8 @@ func refuse(s op.Status) ([]byte, bool, op.Result) { return nil, false, op.Resul
 
 // Incr adds to an integer.
 func Incr(v mvcc.View, o *op.Incr) (op.Result, error) {
-	return modify(v, o.Key, func(old []byte, found bool) ([]byte, bool, op.Result) {
-		text, sum, status := AddInt(old, found, o.Delta)
+	return modify(v, o.Key, func(cur mvcc.Record, found bool) ([]byte, bool, op.Result) {
+		text, sum, status := AddInt(cur.Value, found, o.Delta)
 		if status != op.OK {
 			return refuse(status)
 		}
@@ -78,11 +88,12 @@ func parseInt(b []byte) (int64, bool) {
 
 // AppendTo appends to a string. It creates a missing key even if there is nothing to append.
 func AppendTo(v mvcc.View, o *op.AppendTo) (op.Result, error) {
-	return modify(v, o.Key, func(old []byte, _ bool) ([]byte, bool, op.Result) {
-		if !fits(uint64(len(old)), uint64(len(o.Value)), o.MaxBytes) {
+	return modify(v, o.Key, func(cur mvcc.Record, _ bool) ([]byte, bool, op.Result) {
+		if !fits(uint64(len(cur.Value)), uint64(len(o.Value)), o.MaxBytes) {
 			return refuse(op.TooLarge)
 		}
-		next := slices.Concat(old, o.Value)
+		next := editable(cur, len(cur.Value)+len(o.Value))
+		copy(next[len(cur.Value):], o.Value)
 		return next, true, op.Result{Int: int64(len(next))}
 	})
 }
@@ -90,16 +101,14 @@ func AppendTo(v mvcc.View, o *op.AppendTo) (op.Result, error) {
 // SetRange overwrites part of a string. With an empty Value it only returns the length and does not
 // create the key.
 func SetRange(v mvcc.View, o *op.SetRange) (op.Result, error) {
-	return modify(v, o.Key, func(old []byte, _ bool) ([]byte, bool, op.Result) {
+	return modify(v, o.Key, func(cur mvcc.Record, _ bool) ([]byte, bool, op.Result) {
 		if len(o.Value) == 0 {
-			return nil, false, op.Result{Int: int64(len(old))}
+			return nil, false, op.Result{Int: int64(len(cur.Value))}
 		}
 		if !fits(o.Offset, uint64(len(o.Value)), o.MaxBytes) {
 			return refuse(op.TooLarge)
 		}
-		end := int(o.Offset) + len(o.Value)
-		next := make([]byte, max(len(old), end))
-		copy(next, old)
+		next := editable(cur, int(o.Offset)+len(o.Value))
 		copy(next[o.Offset:], o.Value)
 		return next, true, op.Result{Int: int64(len(next))}
 	})
