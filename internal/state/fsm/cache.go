@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"cmp"
 	"sync"
 	"sync/atomic"
@@ -14,7 +13,8 @@ import (
 // Caches is the memory for current records and pages that the replicas of a node share.
 type Caches struct {
 	records *recordcache.Cache
-	pages   *pageCache
+	// pages is separate, so that a busy collection does not evict the records of other keys.
+	pages *recordcache.Cache
 	// children maps the IDs of split children that are not open yet to their *recordcache.View.
 	children sync.Map
 }
@@ -25,7 +25,7 @@ const defaultCacheBytes = 8 << 20
 // NewCaches returns caches of about the given sizes in bytes. A size of 0 selects a default.
 func NewCaches(recordBytes, pageBytes int) *Caches {
 	records := recordcache.New(cmp.Or(recordBytes, defaultCacheBytes))
-	return &Caches{records: records, pages: newPageCache(cmp.Or(pageBytes, defaultCacheBytes))}
+	return &Caches{records: records, pages: recordcache.New(cmp.Or(pageBytes, defaultCacheBytes))}
 }
 
 // RecordStats describes the use of the record cache.
@@ -37,7 +37,7 @@ func (m *Machine) UseCaches(shared *Caches) {
 	if shared == nil {
 		return
 	}
-	m.cache.shared, m.cache.records, m.cache.pages = shared, shared.records.NewView(), shared.pages
+	m.cache.shared, m.cache.records, m.cache.pages = shared, shared.records.NewView(), shared.pages.NewView()
 	if view, ok := shared.children.LoadAndDelete(m.id); ok && m.Initialized() && m.Applied() == ChildIndex {
 		m.cache.records = view.(*recordcache.View)
 	}
@@ -53,7 +53,7 @@ type cached = recordcache.Record
 type recordCache struct {
 	shared  *Caches
 	records *recordcache.View
-	pages   *pageCache
+	pages   *recordcache.View
 	// generation is incremented at the start and at the end of each batch, so it is odd while a
 	// batch is being applied.
 	generation atomic.Uint64
@@ -63,7 +63,7 @@ type recordCache struct {
 
 func newRecordCache() *recordCache {
 	own := NewCaches(0, 0)
-	return &recordCache{shared: own, records: own.records.NewView(), pages: own.pages}
+	return &recordCache{shared: own, records: own.records.NewView(), pages: own.pages.NewView()}
 }
 
 func (c *recordCache) beginBatch() {
@@ -79,18 +79,22 @@ func (c *recordCache) endBatch() {
 func (c *recordCache) clear() {
 	c.generation.Add(2)
 	c.records.Clear()
+	c.pages.Clear()
 }
 
 // passOn lets a split child start with the cached records of its range.
 func (c *recordCache) passOn(child uint32) { c.shared.children.Store(child, c.records.Share()) }
 
-// peek looks up a record. Any goroutine may call it.
-func (c *recordCache) peek(key []byte) (cached, bool) {
+// viewFor returns the view that caches a key.
+func (c *recordCache) viewFor(key []byte) *recordcache.View {
 	if isPage(key) {
-		return c.pages.get(c.records.Owner(), key)
+		return c.pages
 	}
-	return c.records.Get(key)
+	return c.records
 }
+
+// peek looks up a record. Any goroutine may call it.
+func (c *recordCache) peek(key []byte) (cached, bool) { return c.viewFor(key).Get(key) }
 
 func isCurrent(key []byte) bool { return key[0] == byte(storage.KindCurrent) }
 
@@ -99,40 +103,24 @@ func isPage(key []byte) bool { return op.Space(key[1]) == op.SpacePage }
 
 // read returns a current record from the cache or else from the batch, and caches it.
 func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, exists bool, err error) {
-	r, ok := c.peek(key)
-	if ok && !isPage(key) {
+	if r, ok := c.peek(key); ok {
 		return r.Value, r.Exists, nil
 	}
-	if !ok {
-		value, exists, err = b.Get(key)
-		if err != nil {
-			return nil, false, err
-		}
-		r = cached{Value: value, Exists: exists}
-		if isPage(key) {
-			r.Value = bytes.Clone(value)
-		} else {
-			c.cold.Store(coldEntries)
-		}
+	value, exists, err = b.Get(key)
+	if err != nil {
+		return nil, false, err
 	}
-	c.wrote(key, r.Value, r.Exists) // A page moves to the young map.
-	return r.Value, r.Exists, nil
+	if !isPage(key) {
+		c.cold.Store(coldEntries)
+	}
+	c.wrote(key, value, exists)
+	return value, exists, nil
 }
 
 // wrote records a write of the batch.
 func (c *recordCache) wrote(key, value []byte, exists bool) {
-	if r := (cached{Value: value, Exists: exists}); isPage(key) {
-		c.pages.put(c.records.Owner(), key, r)
-	} else {
-		c.records.Put(key, r)
-	}
+	c.viewFor(key).Put(key, cached{Value: value, Exists: exists})
 }
 
 // deleted records a deletion of a key that is unlikely to be read again.
-func (c *recordCache) deleted(key []byte) {
-	if !isPage(key) {
-		c.records.Forget(key)
-	} else if _, known := c.peek(key); known {
-		c.wrote(key, nil, false)
-	}
-}
+func (c *recordCache) deleted(key []byte) { c.viewFor(key).Forget(key) }

@@ -38,7 +38,7 @@ func TestPageCacheIsSharedButKeepsOwnersApart(t *testing.T) {
 	expect("a page after clear", a, page(0), false)
 	expect("a page after another partition's clear", b, page(0), true)
 
-	for i := range capacity / pageBytes {
+	for i := range 3 * capacity / pageBytes { // A page that was read survives one pass.
 		a.cache.wrote(page(i), value, true)
 	}
 	expect("an old page in a full cache", b, page(0), false)

@@ -20,7 +20,7 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	if m.collected(at, o) {
 		return op.Result{Status: op.Collected}, nil
 	}
-	if n, ok := m.countedKeys(at, o); ok {
+	if n, ok := m.state.Load().countedKeys(at, o); ok {
 		return op.Result{Int: n}, nil
 	}
 	if h, ok := o.(*op.LockHistory); ok {
@@ -39,8 +39,7 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 }
 
 // countedKeys answers a Count or CountDatabase from the partition's live key counters, if they are exact.
-func (m *Machine) countedKeys(at op.Timestamp, o op.Op) (n int64, ok bool) {
-	s := m.state.Load()
+func (s *State) countedKeys(at op.Timestamp, o op.Op) (n int64, ok bool) {
 	switch o := o.(type) {
 	case *op.CountDatabase:
 		if at == mvcc.Latest && o.Space == op.SpaceKey && s.countsWholeSpace(&o.Count) {

@@ -73,7 +73,7 @@ func (c *Cache) lock(owner uint32, key []byte) (*shard, name) {
 // call Begin, End, Put, Forget and Clear. Any goroutine may call the other methods.
 type View struct {
 	cache *Cache
-	owner atomic.Uint32
+	owner atomic.Uint32 // identifies the view's entries until the next Clear
 
 	mu    sync.Mutex
 	stamp uint64 // of the open batch, or 0
@@ -92,12 +92,9 @@ func (c *Cache) NewView() *View {
 // on. Either can be cleared without affecting the other.
 func (v *View) Share() *View {
 	other := &View{cache: v.cache}
-	other.owner.Store(v.Owner())
+	other.owner.Store(v.owner.Load())
 	return other
 }
-
-// Owner returns a number that identifies the view's entries within its cache until the next Clear.
-func (v *View) Owner() uint32 { return v.owner.Load() }
 
 // Clear empties the view. The entries keep their memory until they are evicted.
 func (v *View) Clear() {
@@ -129,14 +126,14 @@ type Record struct {
 
 // Get returns a copy of the record of a key. ok is false if it is not cached.
 func (v *View) Get(key []byte) (r Record, ok bool) {
-	s, n := v.cache.lock(v.Owner(), key)
+	s, n := v.cache.lock(v.owner.Load(), key)
 	defer s.mu.Unlock()
 	return s.get(n)
 }
 
 // Peek is like Get, but does not count as a use.
 func (v *View) Peek(key []byte) (r Record, ok bool) {
-	s, n := v.cache.lock(v.Owner(), key)
+	s, n := v.cache.lock(v.owner.Load(), key)
 	defer s.mu.Unlock()
 	if _, e := s.find(n); e != nil {
 		return e.record(), true
@@ -146,7 +143,7 @@ func (v *View) Peek(key []byte) (r Record, ok bool) {
 
 // Has reports whether a key is cached. It does not count as a use.
 func (v *View) Has(key []byte) bool {
-	s, n := v.cache.lock(v.Owner(), key)
+	s, n := v.cache.lock(v.owner.Load(), key)
 	defer s.mu.Unlock()
 	_, e := s.find(n)
 	return e != nil
@@ -155,7 +152,7 @@ func (v *View) Has(key []byte) bool {
 // Matches reports whether a key is cached and, if so, whether it has a record for which test returns
 // true. test must not keep the value or use the cache. Matches does not count as a use.
 func (v *View) Matches(key []byte, test func(value []byte) bool) (matches, ok bool) {
-	s, n := v.cache.lock(v.Owner(), key)
+	s, n := v.cache.lock(v.owner.Load(), key)
 	defer s.mu.Unlock()
 	_, e := s.find(n)
 	return e != nil && e.has(flagExists) && test(e.value()), e != nil
@@ -163,14 +160,14 @@ func (v *View) Matches(key []byte, test func(value []byte) bool) (matches, ok bo
 
 // Put caches a copy of a record that the open batch has written or read.
 func (v *View) Put(key []byte, r Record) {
-	s, n := v.cache.lock(v.Owner(), key)
+	s, n := v.cache.lock(v.owner.Load(), key)
 	defer s.mu.Unlock()
 	s.put(n, r, v.stamp)
 }
 
 // Forget removes a key that the open batch has written.
 func (v *View) Forget(key []byte) {
-	s, n := v.cache.lock(v.Owner(), key)
+	s, n := v.cache.lock(v.owner.Load(), key)
 	defer s.mu.Unlock()
 	s.forget(n, v.stamp)
 }
@@ -191,9 +188,9 @@ func (v *View) Ticket() Ticket {
 	case v.cleared:
 		return Ticket{}
 	case v.stamp != 0:
-		return Ticket{v.cache, v.Owner(), v.stamp}
+		return Ticket{v.cache, v.owner.Load(), v.stamp}
 	}
-	return Ticket{v.cache, v.Owner(), v.cache.stamps.Load() + 1}
+	return Ticket{v.cache, v.owner.Load(), v.cache.stamps.Load() + 1}
 }
 
 // Fill caches a copy of a record, unless it may be out of date.
