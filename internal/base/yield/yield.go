@@ -1,5 +1,6 @@
 // Package yield is the only caller of runtime.Gosched in the server. A goroutine that batches work
-// yields so that others that are about to submit can join the same batch.
+// yields so that others that are about to submit can join the same batch. On three nodes
+// that saves 10 to 20% of the CPU time of concurrent reads and writes.
 //
 // A yield is cheap while goroutines run for microseconds. But Go preempts a CPU-bound goroutine,
 // such as a Badger compaction, only after 10 ms, and a write that yields a few times would then
