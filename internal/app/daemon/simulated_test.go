@@ -18,6 +18,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/resp"
+	"kahuna/raftgroup/wal"
 )
 
 // simulated is a cluster of whole servers in virtual time. Nodes talk over a simulated network, and
@@ -65,6 +66,9 @@ func (s *simulated) start(i int) {
 	c.Clock, c.Network, c.RandomID, c.BootID, c.OnFatal = base.Clock, base.Network, base.RandomID, base.BootID, base.OnFatal
 	c.OnJoined, c.Resolve, c.MemberCallers = nil, nil, nil
 	c.Logger, c.VersionsBehind, c.ManualFinalize = zerolog.Nop(), base.VersionsBehind, base.ManualFinalize
+	if c.Log.SegmentBytes == wal.DefaultSegmentBytes {
+		c.Log.SegmentBytes = base.Log.SegmentBytes // A node fills two segments with zeros when it starts.
+	}
 	plan, err := backupPlan(&cfg, "test")
 	if err != nil {
 		s.t.Fatal(err)

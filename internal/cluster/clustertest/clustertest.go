@@ -30,7 +30,7 @@ func Clock() *clock.Skewed {
 func Config(dir string, partitions int) node.Config {
 	s := node.DefaultSettings()
 	s.DataDir, s.Partitions = dir, partitions
-	s.Store.MemTableBytes, s.Log.SegmentBytes, s.DiskReserveBytes = 4<<20, 8<<20, 0
+	s.Store.MemTableBytes, s.Log.SegmentBytes, s.DiskReserveBytes = 4<<20, 1<<20, 0
 	s.Timing = raftgroup.Timing{HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond}
 	s.Consistency.Interval = 0
 	return node.Config{Settings: s, Clock: Clock(), Network: rpctest.Loopback("node:1"), BootID: "boot",

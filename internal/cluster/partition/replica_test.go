@@ -67,7 +67,7 @@ func onReplicaUpTo(t *testing.T, to op.Position, tune func(cfg *Config), test fu
 			t.Fatal(err)
 		}
 		defer store.Close()
-		log, err := wal.Open(wal.Options{Dir: filepath.Join(dir, "log"), Logger: zerolog.Nop()})
+		log, err := wal.Open(wal.Options{Dir: filepath.Join(dir, "log"), SegmentBytes: 1 << 20, Logger: zerolog.Nop()})
 		if err != nil {
 			t.Fatal(err)
 		}
