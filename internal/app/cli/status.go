@@ -58,7 +58,7 @@ func status(c *invocation) error {
 	fetch := func() (*health.Report, error) { return fetchStatus(c.ctx, o, c.Duration("timeout")) }
 	var report *health.Report
 	if c.Bool("wait") {
-		report, err = awaitSettled(c.ctx, fetch, c.Duration("interval"), c.log)
+		report, err = awaitCaughtUp(c.ctx, fetch, c.Duration("interval"), c.log)
 	} else {
 		report, err = fetch()
 	}
@@ -103,17 +103,17 @@ func watchStatus(c *invocation, o client.Options) error {
 	}
 }
 
-// awaitSettled returns the second of two settled reports in a row, and logs each new reason for waiting.
+// awaitCaughtUp returns the second of two caught-up reports in a row, and logs each new reason for waiting.
 // One report is not enough, because it can rest on polls from before a restart.
-func awaitSettled(ctx context.Context, fetch func() (*health.Report, error), interval time.Duration, log io.Writer) (*health.Report, error) {
-	// Release 1.1.0 does not send Settled.
-	settled := func(r *health.Report) bool { return r.Settled || r.Verdict == health.Healthy }
+func awaitCaughtUp(ctx context.Context, fetch func() (*health.Report, error), interval time.Duration, log io.Writer) (*health.Report, error) {
+	// Release 1.1.0 does not send CaughtUp.
+	caughtUp := func(r *health.Report) bool { return r.CaughtUp || r.Verdict == health.Healthy }
 	for last := new(health.Report); ; {
 		report, err := fetch()
 		switch {
-		case err != nil || settled(report) && settled(last):
+		case err != nil || caughtUp(report) && caughtUp(last):
 			return report, err
-		case !settled(report) && report.Reason != last.Reason:
+		case !caughtUp(report) && report.Reason != last.Reason:
 			fmt.Fprintf(log, "waiting: %s: %s\n", report.Verdict, text.Escape(report.Reason))
 		}
 		last = report

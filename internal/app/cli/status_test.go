@@ -35,9 +35,9 @@ func TestStatusComparesAllAddresses(t *testing.T) {
 	}
 }
 
-func TestWaitEndsWhenSettled(t *testing.T) {
+func TestWaitEndsWhenCaughtUp(t *testing.T) {
 	healthy, waiting := health.Report{Verdict: health.Healthy}, health.Report{Verdict: health.Degraded, Reason: "n1 is down"}
-	twoNodes := health.Report{Verdict: health.Degraded, Settled: true}
+	twoNodes := health.Report{Verdict: health.Degraded, CaughtUp: true}
 	for _, reports := range [][]health.Report{{healthy, waiting, waiting, healthy, healthy}, {waiting, twoNodes, twoNodes}} {
 		left := reports
 		fetch := func() (*health.Report, error) {
@@ -49,7 +49,7 @@ func TestWaitEndsWhenSettled(t *testing.T) {
 			return next, nil
 		}
 		var log strings.Builder
-		_, err := awaitSettled(t.Context(), fetch, time.Nanosecond, &log)
+		_, err := awaitCaughtUp(t.Context(), fetch, time.Nanosecond, &log)
 		if err != nil || len(left) > 0 || log.String() != "waiting: degraded: n1 is down\n" {
 			t.Errorf("%d of %d reports are left: %v; the log is %q", len(left), len(reports), err, &log)
 		}

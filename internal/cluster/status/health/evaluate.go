@@ -38,7 +38,7 @@ func (v *view) evaluate() *Report {
 	}
 	slices.SortFunc(r.Nodes, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	r.Verdict, r.Reason = v.verdict(r)
-	r.Settled = r.Verdict == Healthy || r.Verdict == Degraded && v.lacksOnlyNodes()
+	r.CaughtUp = r.Verdict == Healthy || r.Verdict == Degraded && v.lacksOnlyNodes()
 	v.warn(r)
 	return r
 }

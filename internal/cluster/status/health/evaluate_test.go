@@ -166,7 +166,7 @@ func TestTrafficIsBoundedAndCombined(t *testing.T) {
 	}
 }
 
-func TestSettled(t *testing.T) {
+func TestCaughtUp(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		nodes  int
@@ -181,8 +181,8 @@ func TestSettled(t *testing.T) {
 	} {
 		v := healthyView(t, c.nodes)
 		c.change(v)
-		if r := v.evaluate(); r.Settled != c.want {
-			t.Errorf("%s: Settled is %v for %q", c.name, r.Settled, r.Reason)
+		if r := v.evaluate(); r.CaughtUp != c.want {
+			t.Errorf("%s: CaughtUp is %v for %q", c.name, r.CaughtUp, r.Reason)
 		}
 	}
 }

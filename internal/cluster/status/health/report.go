@@ -34,9 +34,9 @@ type Report struct {
 	Warnings []string `json:"warnings"`
 	// FaultTolerance is how many more nodes may be lost.
 	FaultTolerance int `json:"fault_tolerance"`
-	// Settled is set if all nodes are up, and all replicas for which there are nodes have caught up. If
+	// CaughtUp is set if all nodes are up, and all replicas for which there are nodes have caught up. If
 	// such a cluster is degraded, it stays so until an operator acts.
-	Settled bool `json:"settled"`
+	CaughtUp bool `json:"caught_up"`
 
 	SeenBy string `json:"seen_by"`
 	Time   int64  `json:"time_ms"`
