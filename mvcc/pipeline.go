@@ -1,6 +1,11 @@
 package mvcc
 
-import "kahuna/internal/op"
+import (
+	"bytes"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+)
 
 // The commands of a pipeline that commit together (see op.Pipeline) share a working set, but each
 // sees the writes of the earlier ones as stored versions. A name can therefore get several versions
@@ -58,8 +63,52 @@ func (p *pipelined) resolveBytes(n op.Name, encodedBytes int) int {
 	return max(committed, resolveBytes(n, &p.base, encodedBytes))
 }
 
+// deferredKey is a Batch that holds back the writes of one key until flush. Scans do not see them.
+type deferredKey struct {
+	Batch
+	key     []byte
+	value   []byte // nil after a deletion
+	written bool
+}
+
+func (d *deferredKey) Get(key []byte) ([]byte, bool, error) {
+	if d.written && bytes.Equal(key, d.key) {
+		return d.value, d.value != nil, nil
+	}
+	return d.Batch.Get(key)
+}
+
+func (d *deferredKey) Set(key, value []byte) {
+	if !bytes.Equal(key, d.key) {
+		d.Batch.Set(key, value)
+		return
+	}
+	d.value, d.written = value, true
+}
+
+func (d *deferredKey) Delete(key []byte) {
+	if !bytes.Equal(key, d.key) {
+		d.Batch.Delete(key)
+		return
+	}
+	d.value, d.written = nil, true
+}
+
+func (d *deferredKey) flush() {
+	if d.value != nil {
+		d.Batch.Set(d.key, d.value)
+	} else if d.written {
+		d.Batch.Delete(d.key)
+	}
+}
+
 // replaceAll writes the versions of a pipeline whose last command has the timestamp last.
+//
+// Only the last version reaches the batch as the current record. The record cache shows each write of
+// that record to readers at once, and they take one without an intent for the newest committed version.
 func (w Writer) replaceAll(n op.Name, p *pipelined, last op.Timestamp) (err error) {
+	current := &deferredKey{Batch: w.Batch, key: storage.AppendCurrent(nil, n)}
+	w.Batch = current
 	cur, had := p.base, p.had
 	for i := range p.writes {
 		if i > 0 {
@@ -76,6 +125,7 @@ func (w Writer) replaceAll(n op.Name, p *pipelined, last op.Timestamp) (err erro
 			return err
 		}
 	}
+	current.flush()
 	return nil
 }
 

@@ -133,6 +133,7 @@ func mayListHolders(r *op.Result) bool { return r.Lock != nil && len(r.Lock.Hold
 // not newer than S and has no intent, it is the version visible at S, no matter when it is looked
 // up. Versions of a key only increase, so a version between the record and S could come only from a
 // later write at or below S, which is excluded, or from an intent, which would be present.
+// A resolution must therefore write the current record only once, even if it creates several versions.
 //
 // In every other case the read must use the store. That includes a cached "no record": the storage
 // snapshot may predate the GC of a deletion. Reads at a timestamp therefore need no generation
