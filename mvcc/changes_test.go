@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -84,7 +85,7 @@ func TestHistoryMeter(t *testing.T) {
 }
 
 func TestIndexBuilder(t *testing.T) {
-	f, s := exported(t), storetest.Open(t, t.TempDir())
+	f, s := exported(t), storetest.Open(t, disktest.Dir(t))
 	b := s.NewBatch()
 	defer b.Discard()
 	for k, v := range f.memory {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -64,7 +65,7 @@ type seenAt struct {
 }
 
 func newRun(t *testing.T, seed uint64) *run {
-	dir := t.TempDir()
+	dir := disktest.Dir(t)
 	return &run{t: t, r: rand.New(rand.NewPCG(seed, 9)), dir: dir, store: storetest.Open(t, dir), model: newModel(testNames), now: 10,
 		seen: map[seenAt]string{}}
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -34,7 +35,7 @@ func (c counted) Walk(lo, hi []byte, fn func(key, value []byte) ([]byte, bool, e
 // Validating a range visits only its own names and one or two more per slot. Otherwise a
 // transaction that read by prefix could not commit in time in a large partition.
 func TestUnchangedRangeSkipsOtherNames(t *testing.T) {
-	s := storetest.Open(t, t.TempDir())
+	s := storetest.Open(t, disktest.Dir(t))
 	written := map[string]op.Timestamp{}
 	slots := map[uint16]bool{}
 	b := s.NewBatch()

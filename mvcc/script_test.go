@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/steptest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -17,8 +18,9 @@ import (
 )
 
 func TestScripts(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	steptest.Files(t, "testdata/*.txt", func(t *testing.T) steptest.Player {
-		return &player{t: t, store: storetest.Open(t, t.TempDir())}
+		return &player{t: t, store: storetest.Open(t, disktest.Dir(t))}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -12,7 +13,7 @@ import (
 
 // The tombstone of a key that never had a value is invisible to earlier reads, and is collected.
 func TestFirstTombstoneIsCollected(t *testing.T) {
-	b := storetest.Open(t, t.TempDir()).NewBatch()
+	b := storetest.Open(t, disktest.Dir(t)).NewBatch()
 	defer b.Discard()
 	w, n := mvcc.Writer{Batch: b, Version: op.V2}, op.Key([]byte("k"))
 	var work mvcc.Working

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -64,7 +65,7 @@ type transaction struct {
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
-	return &world{t: t, r: rand.New(rand.NewPCG(seed, 3)), store: storetest.Open(t, t.TempDir()), now: 1, history: map[string][]version{}}
+	return &world{t: t, r: rand.New(rand.NewPCG(seed, 3)), store: storetest.Open(t, disktest.Dir(t)), now: 1, history: map[string][]version{}}
 }
 
 func (w *world) step() {

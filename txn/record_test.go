@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -14,7 +15,7 @@ import (
 
 // newWriter returns a Writer on an empty store.
 func newWriter(t *testing.T) mvcc.Writer {
-	b := storetest.Open(t, t.TempDir()).NewBatch()
+	b := storetest.Open(t, disktest.Dir(t)).NewBatch()
 	t.Cleanup(b.Discard)
 	return mvcc.Writer{Batch: b}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/steptest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -17,7 +18,7 @@ import (
 
 func TestScripts(t *testing.T) {
 	steptest.Files(t, "testdata/*.txt", func(t *testing.T) steptest.Player {
-		return &player{t: t, store: storetest.Open(t, t.TempDir())}
+		return &player{t: t, store: storetest.Open(t, disktest.Dir(t))}
 	})
 }
 

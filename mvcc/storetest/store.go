@@ -12,11 +12,27 @@ import (
 	"kahuna/internal/storage"
 )
 
+// shortMemTableBytes is the size of memtables under -short. Allocating one of the default size takes
+// longer than most tests. A batch must still hold one chunk of a value.
+var shortMemTableBytes int64 = 5 << 20
+
+// AllowLargeBatches makes Open use memtables of the default size until the test ends, even under
+// -short. A batch may take 15% of a memtable. The test must not be parallel.
+func AllowLargeBatches(t testing.TB) {
+	before := shortMemTableBytes
+	shortMemTableBytes = storage.DefaultMemTableBytes
+	t.Cleanup(func() { shortMemTableBytes = before })
+}
+
 // Open opens a store in a directory and closes it at the end of the test.
 func Open(t testing.TB, dir string) *storage.Store {
 	t.Helper()
 	fault := func(err error) { t.Errorf("the store has a fault: %v", err) }
-	s, err := storage.Open(storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault})
+	options := storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault}
+	if testing.Short() {
+		options.MemTableBytes = shortMemTableBytes
+	}
+	s, err := storage.Open(options)
 	if err != nil {
 		t.Fatal(err)
 	}

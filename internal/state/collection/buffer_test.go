@@ -36,7 +36,7 @@ func (v *txView) flush(t *testing.T) {
 
 // A third of the operations fail after their changes, and must leave the buffered pages as they were.
 func TestBufferAgainstModel(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range uint64(scaled(12, 4)) {
 		m := newRun(t, kinds[seed%4], seed, int(seed*6))
 		v := &txView{memView: m.v}
 		for i := range 600 {

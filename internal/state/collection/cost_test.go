@@ -72,7 +72,8 @@ func TestCostAtAMillion(t *testing.T) {
 
 // A sorted set that serves as a queue does not slow down and leaves no pages behind.
 func TestQueueCostIsConstant(t *testing.T) {
-	const size, round, rounds = 500, 2000, 6
+	const size, round = 500, 2000
+	rounds := scaled(6, 2)
 	v := filled(t, op.TypeSortedSet, size)
 	var first work
 	for k := range rounds {
@@ -148,6 +149,9 @@ func TestBytesPerJob(t *testing.T) {
 		{"ZADD in order, ZPOPMIN", op.TypeSortedSet, zaddInOrder, zpop, 100, 1964},
 		{"ZADD in order, ZPOPMIN", op.TypeSortedSet, zaddInOrder, zpop, 100_000, 3231},
 	} {
+		if testing.Short() && c.backlog > 1000 {
+			continue
+		}
 		if got := queueBytes(t, c.kind, c.backlog, c.push, c.pop); got != c.want {
 			t.Errorf("%s behind %d: %d bytes, want %d", c.name, c.backlog, got, c.want)
 		}

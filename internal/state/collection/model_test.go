@@ -256,7 +256,7 @@ func TestModel(t *testing.T) {
 		for _, longPct := range []int{3, 90} {
 			t.Run(fmt.Sprintf("type %d, %d%% long", kind, longPct), func(t *testing.T) {
 				m := newRun(t, kind, 1, longPct)
-				m.cycle(2500, func() {})
+				m.cycle(scaled(2500, 800), func() {})
 				if longPct > 50 && m.height < 2 {
 					t.Errorf("the tree reached only height %d", m.height)
 				}
@@ -266,7 +266,7 @@ func TestModel(t *testing.T) {
 }
 
 func TestModelWithLongElements(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range uint64(scaled(20, 8)) {
 		newRun(t, kinds[seed%4], seed, int(seed*5)).cycle(400, func() {})
 	}
 }
@@ -344,4 +344,12 @@ func TestPagesOfBothVersionsMix(t *testing.T) {
 			m.v.rules = op.V3
 		})
 	}
+}
+
+// scaled returns the size of a test, which is smaller under -short.
+func scaled(full, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
 }

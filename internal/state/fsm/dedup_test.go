@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/mvcc/storetest"
 )
 
 // numbered applies an entry whose batches share one request id.
@@ -161,6 +162,7 @@ func TestRequestIDEncoding(t *testing.T) {
 
 // Stored results must fit into the entry's write limit. Exceeding it would stop every replica.
 func TestKeptResultsAreBounded(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(&op.Set{Key: []byte("big"), Value: big[:4<<20-4<<10]})
 	r.one(&op.Set{Key: []byte("a"), Value: big[:keptResultsBytes-100]})

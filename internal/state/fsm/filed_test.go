@@ -37,7 +37,7 @@ func (r *replica) oldVersions() int { return len(storetest.Pairs(r.t, r.store, s
 // Replicas have the same bytes and results wherever their filed versions are: in the write buffer, in
 // files, or in files that a snapshot has replaced.
 func TestFiledVersionsAreDeterministic(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range seeds(3) {
 		rnd := rand.New(rand.NewPCG(seed, 34))
 		buffered, flushed := replicaAt(t, op.V3), replicaAt(t, op.V3)
 		l := &load{r: rnd, now: func() op.Timestamp { return buffered.now }}

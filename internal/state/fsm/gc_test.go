@@ -170,6 +170,7 @@ func TestDeletedKeysLeaveNothing(t *testing.T) {
 
 // One Collect writes little and leaves room for other operations in its entry.
 func TestCollectIsBounded(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	for range 100 {
 		var unit RequestBatch

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc/storetest"
@@ -34,6 +35,7 @@ func (r *replica) until(ops ...op.Op) (entries int, last op.Result) {
 // A small entry can cause large writes. Writes that exceed a storage batch would stop every
 // replica.
 func TestSmallEntriesWithLargeWrites(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	var expire, app []op.Op
 	for i := range 3 {
@@ -73,6 +75,7 @@ func TestSmallEntriesWithLargeWrites(t *testing.T) {
 
 // The write limit counts each entry alone, so batch boundaries do not affect results.
 func TestBudgetDoesNotDependOnBatches(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	batches := []RequestBatch{{&op.Set{Key: []byte("a"), Value: big[:3<<20]}}}
 	for i := range 4 {
 		batches = append(batches, RequestBatch{&op.Set{Key: fmt.Appendf(nil, "b%d", i), Value: big[:400<<10]}})
@@ -103,6 +106,7 @@ func TestBudgetDoesNotDependOnBatches(t *testing.T) {
 
 // Transactions with large values, and with too many intents to resolve in one entry.
 func TestLargeTransactions(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	home := op.Key([]byte("home"))
 	o := &op.Prewrite{Txn: r.now, Primary: home, AtPrimary: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: home, Type: 1, Value: big}}}
@@ -187,6 +191,7 @@ func TestDeleteRangeIsBounded(t *testing.T) {
 // A small operation can rewrite a large transaction record. Many of them in one entry exceed its
 // write limit.
 func TestManyLargeRecords(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	home, deadline := op.Key([]byte("home")), op.Timestamp(1<<30)
 	var decide, push, abort []op.Op
@@ -218,6 +223,7 @@ func TestManyLargeRecords(t *testing.T) {
 // An intent that is too large to resolve in an entry of its own must be refused. It would block its
 // key permanently.
 func TestEveryIntentCanBeResolved(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	laid := 0
 	for _, bytes := range []int{1 << 10, 4 << 10, 8 << 10} {
 		n := op.Key(big[:bytes])
@@ -248,6 +254,7 @@ func TestEveryIntentCanBeResolved(t *testing.T) {
 // A small entry can read more than fits into memory, so its results are limited. Later operations
 // get Again, and a Multi that is too large by itself is refused.
 func TestResultsOfAnEntryAreBounded(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(&op.Set{Key: []byte("big"), Value: big[:3<<20]})
 	ops := []op.Op{set("x", "1")}
@@ -273,6 +280,7 @@ func TestResultsOfAnEntryAreBounded(t *testing.T) {
 
 // A Multi that changes many large values is refused before all of them are in memory.
 func TestChangedValuesAreNotAllHeld(t *testing.T) {
+	longtest.SkipIfShort(t)
 	const values = 24
 	r := newReplica(t, op.Position{}, op.Position{})
 	var expire, app []op.Op
@@ -295,6 +303,7 @@ func TestChangedValuesAreNotAllHeld(t *testing.T) {
 
 // A prepared part has room for large values that it only reads, replaces or deletes.
 func TestPreparedLargeValues(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	for _, ops := range [][]op.Op{
 		{&op.Get{Key: []byte("a")}, &op.Get{Key: []byte("b")}},

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -32,7 +33,7 @@ func newReplica(t testing.TB, from, to op.Position) *replica { return newReplica
 
 func newReplicaOf(t testing.TB, id uint32, from, to op.Position) *replica {
 	t.Helper()
-	r := &replica{t: t, dir: t.TempDir(), now: 1000}
+	r := &replica{t: t, dir: disktest.Dir(t), now: 1000}
 	r.store = storetest.Open(t, r.dir)
 	if err := Create(r.store, id, from, to); err != nil {
 		t.Fatal(err)
@@ -411,4 +412,12 @@ func AppendEntry(dst []byte, e *Entry) []byte {
 		dst = AppendBatch(dst, u)
 	}
 	return AppendRequestIDs(dst, e.RequestIDs)
+}
+
+// seeds returns how many seeds a randomized test runs: all, or a sixth of them under -short.
+func seeds(all uint64) uint64 {
+	if testing.Short() {
+		return (all + 5) / 6
+	}
+	return all
 }

@@ -56,7 +56,7 @@ func pair(t *testing.T, where op.Position) (left, right *replica) {
 // After any history, a merge leaves the stored keys unchanged. The left partition owns them all and
 // has the sum of both counters.
 func TestMergeKeepsEverything(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range seeds(12) {
 		rnd := rand.New(rand.NewPCG(seed, 62))
 		left := newReplica(t, op.Position{}, op.Position{})
 		l := &load{r: rnd, now: func() op.Timestamp { return left.now }}
@@ -111,7 +111,7 @@ func TestMergeKeepsEverything(t *testing.T) {
 
 // A partition that was split and merged again returns the same results as one that never was.
 func TestMergeChangesNoResult(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range seeds(12) {
 		rnd := rand.New(rand.NewPCG(seed, 63))
 		whole, left := newReplica(t, op.Position{}, op.Position{}), newReplica(t, op.Position{}, op.Position{})
 		l := &load{r: rnd, now: func() op.Timestamp { return whole.now }}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -39,7 +40,7 @@ type open struct {
 func newHistory(t *testing.T, seed uint64) *listHistory {
 	h := &listHistory{t: t, r: rand.New(rand.NewPCG(seed, 77)), open: map[string]open{}}
 	h.parts = []*replica{newReplica(t, op.Position{}, op.Position{})}
-	h.other = storetest.Open(t, t.TempDir())
+	h.other = storetest.Open(t, disktest.Dir(t))
 	h.now = h.parts[0].now
 	return h
 }
@@ -312,7 +313,7 @@ func (h *listHistory) behind() {
 // The key index and the slots yield the same page at every timestamp. The index lists exactly the
 // stored keys, also after a snapshot.
 func TestKeyIndexAgainstSlots(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range seeds(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, seed)
 			for step := range 1200 {

@@ -23,6 +23,7 @@ func (r *replica) preload(stream []byte) []byte {
 
 // A new replica stays uninitialised until Restore, also after a broken stream and across restarts.
 func TestIngest(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	a, b := full(t, 21), newReplica(t, op.Position{}, loadEnd)
 	other := full(t, 23).snapshot()
 	var nothing bytes.Buffer
@@ -48,6 +49,7 @@ func TestIngest(t *testing.T) {
 }
 
 func TestIngestFallsBackToSpool(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	stream := full(t, 21).snapshot()
 	for name, r := range map[string]*replica{"has a state": old(t), "claims less": newReplica(t, op.Position{Slot: 1}, loadEnd)} {
 		before := storetest.Pairs(t, r.store)

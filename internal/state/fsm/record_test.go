@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/mvcc/storetest"
 )
 
 // The partition's record is written in every batch, in addition to the entries' writes. The bounds
 // of its children can make it large.
 func TestLargeRecordFitsFullBatch(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	for i := range childrenMax {
 		where := op.Position{Slot: op.Slots - 1 - uint16(i), Name: bytes.Repeat([]byte("n"), 8<<10)}

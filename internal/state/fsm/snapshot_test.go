@@ -50,6 +50,7 @@ func full(t testing.TB, seed uint64) *replica {
 // A snapshot reproduces the same bytes in another store, whatever that held before, and both
 // replicas then apply entries identically.
 func TestSnapshotRestore(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	a := full(t, 21)
 	stream := a.snapshot()
 	if !bytes.Equal(stream, a.snapshot()) {
@@ -82,6 +83,7 @@ func old(t testing.TB) *replica {
 
 // A neighbour in the same store is left alone.
 func TestRestoreLeavesNeighboursAlone(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	a, b := full(t, 23), old(t)
 	if err := Create(b.store, 2, loadEnd, op.Position{}); err != nil {
 		t.Fatal(err)
@@ -142,6 +144,7 @@ func (m *midway) Read(b []byte) (int, error) {
 
 // A deposed leader does not send a snapshot of a state that the new leader's snapshot is replacing.
 func TestNoSnapshotOfHalfAState(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	a, b := full(t, 24), old(t)
 	half := func() {
 		if index, err := b.Snapshot(io.Discard); err == nil {

@@ -67,7 +67,7 @@ func bits(t testing.TB, store *storage.Store) (all []string) {
 // After any history, a split leaves the stored keys unchanged. Each key belongs to one half, and
 // the counters add up to the parent's.
 func TestSplitKeepsEverything(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range seeds(40) {
 		rnd := rand.New(rand.NewPCG(seed, 60))
 		r := newReplica(t, op.Position{}, op.Position{})
 		l := &load{r: rnd, now: func() op.Timestamp { return r.now }}
@@ -138,7 +138,7 @@ func (r *replica) check(seed uint64) {
 // The same operations return the same results whether or not the partition is split halfway
 // through.
 func TestSplitChangesNoResult(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range seeds(30) {
 		rnd := rand.New(rand.NewPCG(seed, 61))
 		whole, left := newReplica(t, op.Position{}, op.Position{}), newReplica(t, op.Position{}, op.Position{})
 		l := &load{r: rnd, now: func() op.Timestamp { return whole.now }}

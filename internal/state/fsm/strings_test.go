@@ -7,10 +7,12 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/mvcc/storetest"
 )
 
 // Small operations on a large string must not load it any number of times in one entry.
 func TestWorkBudgetOfStrings(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	r := replicaAt(t, op.V3)
 	key, other := []byte("bits"), []byte("other bits")
 	for _, k := range [][]byte{key, other} {
@@ -60,6 +62,7 @@ func TestStringIsCopiedOncePerVersion(t *testing.T) {
 }
 
 func TestBitFieldReadLoadsOneChunk(t *testing.T) {
+	storetest.AllowLargeBatches(t)
 	const chunk, size = 512 << 10, 2<<20 - 100
 	r := replicaAt(t, op.V3)
 	padded := make([]byte, size+10)

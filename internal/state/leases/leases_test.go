@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
@@ -21,7 +22,7 @@ type partition struct {
 }
 
 func newPartition(t *testing.T) *partition {
-	b := storetest.Open(t, t.TempDir()).NewBatch()
+	b := storetest.Open(t, disktest.Dir(t)).NewBatch()
 	t.Cleanup(b.Discard)
 	return &partition{T: t, batch: b}
 }
