@@ -33,7 +33,7 @@ func (r *row) amended() bool { return r.next.TS == r.old.TS }
 // overwrite stores the current record of a name and leaves the history and the indexes alone.
 func (w Writer) overwrite(n op.Name, old *stored, rec Record) {
 	s := stored{Record: rec, early: old.early}
-	w.Batch.Set(storage.AppendCurrent(nil, n), s.encode(make([]byte, 0, s.encodedBytes())))
+	w.Batch.Set(storage.AppendCurrent(nil, n), s.encode())
 	if w.Notify != nil {
 		w.Notify(Change{Name: n, Record: rec, WasLive: true, SameRev: true})
 	}

@@ -23,15 +23,7 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 			lo = next
 		}
 	}
-	return a.r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
-		n, err := storage.ParseCurrent(key)
-		if err != nil || stop(n) {
-			return false, err
-		}
-		current, err := decode(value)
-		if err != nil {
-			return false, err
-		}
+	return scanCurrent(a.r, lo, hi, stop, func(n op.Name, current stored) (bool, error) {
 		s, err := a.selectVersion(n, current)
 		if err != nil {
 			return false, err

@@ -84,7 +84,7 @@ func VersionAt(r Reader, n op.Name, ts op.Timestamp) (v Version, found bool, err
 // commit at or below a timestamp.
 func CheckIntents(r Reader, sp op.Space, from, to op.Position, prefix []byte, upTo op.Timestamp) error {
 	lo, hi := storage.Bounds(storage.KindIntent, sp, from, to)
-	return WalkLive(r, lo, hi, 0, func(key, _ []byte) (step storage.Step, err error) {
+	return r.WalkLive(lo, hi, 0, func(key, _ []byte) (step storage.Step, err error) {
 		n, err := storage.ParseIntent(key)
 		if err == nil && op.Selects(prefix, n.Key) {
 			err = checkIntent(r, n, 0, upTo)

@@ -7,7 +7,7 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Version is a version of a name in the change feed. Its value may still need a Fetch.
+// Version is a version of a name. Its value may still need a Fetch.
 type Version struct {
 	stored
 	Name op.Name
@@ -22,9 +22,10 @@ func (v *Version) ValueBytes() int { return len(v.Value) + int(v.chunks) }
 // Fetch reads the value if it is stored in chunks.
 func (v *Version) Fetch(r Reader) error { return v.loadValue(r, v.Name) }
 
-// Window selects the versions with timestamps in (Since, UpTo]. A callback may lower UpTo during
-// the scan.
+// Window selects the versions with timestamps in (Since, UpTo] of the names that Prefix selects (see
+// op.Selects). A callback may lower UpTo during the scan.
 type Window struct {
+	Prefix      []byte
 	Since, UpTo op.Timestamp
 }
 
@@ -37,16 +38,15 @@ type Window struct {
 // window, so it ends the scan with an IntentError. An intent prewritten at or above UpTo commits
 // above it.
 func Changes(r Reader, lo, hi []byte, w *Window, stop func(next op.Name) bool, fn func(Version) error) error {
-	return r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
-		n, err := storage.ParseCurrent(key)
-		if err != nil || stop(n) {
-			return false, err
-		}
+	return walkCurrent(r, lo, hi, w.Since, func(n op.Name, value []byte) ([]byte, bool, error) {
 		s, err := decode(value)
-		if err != nil {
-			return false, err
+		if err != nil || stop(n) {
+			return nil, false, err
 		}
-		return true, changesOf(r, n, s, w, fn)
+		if !op.Selects(w.Prefix, n.Key) {
+			return NextInRange(&op.ScannedRange{Space: n.Space, Prefix: w.Prefix}, n), true, nil
+		}
+		return nil, true, changesOf(r, n, s, w, fn)
 	})
 }
 
@@ -59,7 +59,7 @@ func changesOf(r Reader, n op.Name, s stored, w *Window, fn func(Version) error)
 	if s.TS <= w.Since {
 		return nil
 	}
-	own := op.Name{Space: n.Space, Key: bytes.Clone(n.Key), Sub: bytes.Clone(n.Sub)}
+	own := n.Clone()
 	if err := olderChanges(r, own, min(s.TS-1, w.UpTo), w, fn); err != nil || s.TS > w.UpTo {
 		return err
 	}

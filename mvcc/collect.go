@@ -160,7 +160,7 @@ func (c *collection) remove(v *historyRow) error {
 // name index entry, which may have to go in the same batch.
 func (c *collection) reserve(bytes int) (ok bool, err error) {
 	first := c.versions == 0
-	fits := c.w.checkRoom(bytes+rowBytes(c.name, 2)) == nil
+	fits := c.w.CheckRoom(bytes+rowBytes(c.name, 2)) == nil
 	if first && !fits {
 		return false, ErrNoRoom
 	}

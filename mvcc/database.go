@@ -80,24 +80,13 @@ func NameRanges(sp op.Space, prefix, start, end []byte) func(yield func(lo, hi [
 	}
 }
 
-// CountDatabases is CountCurrent for keys, by database.
-func CountDatabases(r Reader, from, to op.Position) ([op.Databases]int64, error) {
-	return Flushes(nil).CountVisible(r, from, to)
-}
-
-// CountVisible is CountDatabases without the keys that the flushes hide.
-func (all Flushes) CountVisible(r Reader, from, to op.Position) (keys [op.Databases]int64, err error) {
-	lo, hi := storage.Bounds(storage.KindCurrent, op.SpaceKey, from, to)
-	err = r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
-		s, err := decode(value)
-		if err != nil || s.TS == 0 || s.Deleted {
-			return err == nil, err
+// CountDatabases is CountCurrent for keys, by database. It omits the keys that the flushes hide.
+func CountDatabases(r Reader, from, to op.Position, flushes ...Flush) (keys [op.Databases]int64, err error) {
+	err = ScanVersions(r, op.SpaceKey, from, to, func(v Version) error {
+		if Flushes(flushes).HiddenAt(v.Name, v.TS) == 0 {
+			keys[op.DatabaseOf(v.Name.Key)]++
 		}
-		n, err := storage.ParseCurrent(key)
-		if err == nil && all.HiddenAt(n, s.TS) == 0 {
-			keys[op.DatabaseOf(n.Key)]++
-		}
-		return err == nil, err
+		return nil
 	})
 	return keys, err
 }

@@ -48,12 +48,12 @@ func (w Writer) MoveExpiryEntry(n op.Name, now op.Timestamp) (moved bool, err er
 	if err != nil || s.early == 0 || s.entryTime() > now {
 		return false, err
 	}
-	if err := w.checkRoom(len(s.Value) + rowBytes(n, 3)); err != nil {
+	if err := w.CheckRoom(len(s.Value) + rowBytes(n, 3)); err != nil {
 		return false, err
 	}
 	w.moveEntry(n, s.entryTime(), s.ExpireAt)
 	s.early = 0
-	w.Batch.Set(storage.AppendCurrent(nil, n), s.encode(make([]byte, 0, s.encodedBytes())))
+	w.Batch.Set(storage.AppendCurrent(nil, n), s.encode())
 	return true, nil
 }
 
@@ -63,11 +63,10 @@ func ExpiryOf(key, value []byte) (due op.Timestamp, n op.Name, err error) {
 	if len(key) == 0 || key[0] != byte(storage.KindCurrent) {
 		return 0, n, nil
 	}
-	s, err := decode(value)
-	if err != nil || s.ExpireAt == 0 {
-		return 0, n, err
+	n, s, err := decodeCurrent(key, value)
+	if s.ExpireAt == 0 {
+		return 0, op.Name{}, err
 	}
-	n, err = storage.ParseCurrent(key)
 	return s.entryTime(), n, err
 }
 
@@ -75,21 +74,4 @@ func ExpiryOf(key, value []byte) (due op.Timestamp, n op.Name, err error) {
 func CurrentExpiry(r Reader, n op.Name) (op.Timestamp, error) {
 	s, _, err := load(r, n)
 	return s.ExpireAt, err
-}
-
-// ScanExpiries calls fn for each current version of a space in [from, to) that has an expiry time.
-// It ignores intents. The name is valid only during the call.
-func ScanExpiries(r Reader, sp op.Space, from, to op.Position, fn func(op.Name, op.Timestamp) error) error {
-	lo, hi := storage.Bounds(storage.KindCurrent, sp, from, to)
-	return scanCurrent(r, lo, hi, op.MaxTimestamp, func(key, value []byte) (bool, error) {
-		s, err := decode(value)
-		if err != nil || s.ExpireAt == 0 {
-			return err == nil, err
-		}
-		n, err := storage.ParseCurrent(key)
-		if err != nil {
-			return false, err
-		}
-		return true, fn(n, s.ExpireAt)
-	})
 }

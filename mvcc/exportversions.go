@@ -22,16 +22,8 @@ func (a *At) ExportVersions(o *op.ExportVersions, stop func(next op.Name) bool,
 			lo = resume
 		}
 	}
-	return a.r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
-		n, err := storage.ParseCurrent(key)
-		if err != nil || stop(n) {
-			return false, err
-		}
+	return scanCurrent(a.r, lo, hi, stop, func(n op.Name, current stored) (bool, error) {
 		visit := func(r Record, lost bool) (bool, error) { return fn(n, r, lost) }
-		current, err := decode(value)
-		if err != nil {
-			return false, err
-		}
 		if n.Equal(o.After) {
 			return a.visitRest(n, current, o.Since, min(o.Below-1, a.at), visit)
 		}
@@ -82,27 +74,6 @@ func (a *At) visitRest(n op.Name, current stored, since, upTo op.Timestamp, fn f
 			return more, err
 		}
 	}
-	err = a.r.Scan(storage.AppendHistory(nil, n, upTo), historyEnd(n), false, false, func(_, value []byte) (bool, error) {
-		s, err := decode(value)
-		if err != nil {
-			return false, err
-		}
-		return step(s)
-	})
-	return more, err
-}
-
-// visitHistory calls fn for the replaced versions of a name in (since, upTo], newest first.
-func (a *At) visitHistory(n op.Name, since, upTo op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
-	more = true
-	lo, hi := storage.AppendHistory(nil, n, upTo), storage.AppendHistory(nil, n, since)
-	err = a.r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
-		s, err := decode(value)
-		if err != nil {
-			return false, err
-		}
-		more, err = a.visit(n, s, fn)
-		return more, err
-	})
+	err = scanHistory(a.r, n, upTo, step)
 	return more, err
 }

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"errors"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -32,24 +31,23 @@ func (all Flushes) HiddenAt(n op.Name, written op.Timestamp) op.Timestamp {
 	return 0
 }
 
-// Mark returns a raw value with the timestamp of the flush that hides it. Any other value is unchanged.
-func (all Flushes) Mark(key, value []byte) []byte {
+// WithFlushTime returns a raw value with the timestamp of the flush that hides it. Any other value is unchanged.
+func (all Flushes) WithFlushTime(key, value []byte) []byte {
 	if len(all) == 0 || len(value) == 0 || storage.Kind(key[0]) != storage.KindCurrent {
 		return value
 	}
-	n, nameErr := storage.ParseCurrent(key)
-	s, err := decode(value)
-	if nameErr != nil || err != nil || s.TS == 0 || s.Deleted || s.flushedAt != 0 {
+	n, s, err := decodeCurrent(key, value)
+	if err != nil || s.TS == 0 || s.Deleted || s.flushedAt != 0 {
 		return value // The caller reports damage.
 	}
 	s.flushedAt = all.HiddenAt(n, s.TS)
 	if s.flushedAt == 0 {
 		return value
 	}
-	return s.encode(make([]byte, 0, s.encodedBytes()))
+	return s.encode()
 }
 
-// Reader returns a reader that applies Mark to the values of r.
+// Reader returns a reader that applies WithFlushTime to the values of r.
 func (all Flushes) Reader(r Reader) Reader {
 	if len(all) == 0 {
 		return r
@@ -64,19 +62,15 @@ type flushReader struct {
 
 func (f *flushReader) Get(key []byte) ([]byte, bool, error) {
 	value, ok, err := f.r.Get(key)
-	return f.flushes.Mark(key, value), ok, err
+	return f.flushes.WithFlushTime(key, value), ok, err
 }
 
 func (f *flushReader) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (bool, error)) error {
-	return f.r.Scan(lo, hi, reverse, keysOnly, func(key, value []byte) (bool, error) { return fn(key, f.flushes.Mark(key, value)) })
-}
-
-func (f *flushReader) Walk(lo, hi []byte, fn func(key, value []byte) ([]byte, bool, error)) error {
-	return f.r.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) { return fn(key, f.flushes.Mark(key, value)) })
+	return f.r.Scan(lo, hi, reverse, keysOnly, func(key, value []byte) (bool, error) { return fn(key, f.flushes.WithFlushTime(key, value)) })
 }
 
 func (f *flushReader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
-	return WalkLive(f.r, lo, hi, at, func(key, value []byte) (storage.Step, error) { return fn(key, f.flushes.Mark(key, value)) })
+	return f.r.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) { return fn(key, f.flushes.WithFlushTime(key, value)) })
 }
 
 // flushedBy reports whether a flush hides the version at a timestamp, which may be Latest.
@@ -92,27 +86,23 @@ func (s *stored) flushTombstone() stored {
 // FindHidden calls fn for the keys from lo to hi whose current version is hidden, and for those with an
 // intent that may still become such a version. It calls stop before each key and ends if stop returns
 // true. The arguments of both callbacks are valid only during the call.
-func (all Flushes) FindHidden(r Reader, lo, hi []byte, stop func(key []byte) bool, fn func(n op.Name, current op.Timestamp)) error {
-	return scanCurrent(r, lo, hi, op.MaxTimestamp, func(key, value []byte) (bool, error) {
-		if stop(key) {
-			return false, nil
-		}
-		n, nameErr := storage.ParseCurrent(key)
+func (all Flushes) FindHidden(r Reader, lo, hi []byte, stop func(op.Name) bool, fn func(n op.Name, current op.Timestamp)) error {
+	return walkCurrent(r, lo, hi, op.MaxTimestamp, func(n op.Name, value []byte) ([]byte, bool, error) {
 		s, err := decode(value)
-		if nameErr != nil || err != nil {
-			return false, errors.Join(nameErr, err)
+		if err != nil || stop(n) {
+			return nil, false, err
 		}
 		hidden := s.TS > 0 && !s.Deleted && all.HiddenAt(n, s.TS) != 0
 		if !hidden && s.intent {
 			i, err := loadIntent(r, n)
 			if err != nil {
-				return false, err
+				return nil, false, err
 			}
 			hidden = all.HiddenAt(n, i.Prewritten) != 0
 		}
 		if hidden {
 			fn(op.Key(bytes.Clone(n.Key)), s.TS)
 		}
-		return true, nil
+		return nil, true, nil
 	})
 }

@@ -104,7 +104,7 @@ func (w *historyScanner) enter(key []byte) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	w.name = op.Name{Space: n.Space, Key: bytes.Clone(n.Key), Sub: bytes.Clone(n.Sub)}
+	w.name = n.Clone()
 	w.prefix, w.newer, w.older, w.newerRev = append(w.prefix[:0], key[:len(key)-8]...), 0, 0, 0
 	return true, nil
 }

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 
@@ -46,7 +45,7 @@ func decodeIntent(n op.Name, b []byte) (i intent, err error) {
 	if d.Bad() || i.format < recordFormat || i.format > pipelinedFormat {
 		return i, ErrDamaged
 	}
-	i.Name = op.Name{Space: n.Space, Key: bytes.Clone(n.Key), Sub: bytes.Clone(n.Sub)}
+	i.Name = n.Clone()
 	if i.Primary, i.write, err = op.DecodeWrite(d.Rest()); err != nil {
 		return i, ErrDamaged
 	}
@@ -151,7 +150,7 @@ func (w Writer) putIntent(i *intent) error {
 	}
 	w.Batch.Set(storage.AppendIntent(nil, n), i.encode())
 	cur.intent = true
-	w.Batch.Set(storage.AppendCurrent(nil, n), cur.encode(make([]byte, 0, cur.encodedBytes())))
+	w.Batch.Set(storage.AppendCurrent(nil, n), cur.encode())
 	w.indexName(n, had)
 	return nil
 }
@@ -171,7 +170,7 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 		err := w.resolvePipelined(&i, cur, at)
 		return err == nil, err
 	}
-	if err := w.checkRoom(resolveBytes(n, &cur, len(i.write.Value)+int(i.chunks))); err != nil {
+	if err := w.CheckRoom(resolveBytes(n, &cur, len(i.write.Value)+int(i.chunks))); err != nil {
 		return false, err
 	}
 	if committed && i.chunks > 0 {
@@ -183,13 +182,14 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	cur.intent = false
 	firstTombstone := i.write.Deleted && cur.TS == 0
 	if committed && i.format != readFormat && (!firstTombstone || keepsFirstTombstone(w.Version, n)) {
-		return true, w.replace(n, cur, nil, true, version(&i.write, cur, at), i.write.Events)
+		w.replace(n, cur, nil, true, version(&i.write, cur, at), i.write.Events)
+		return true, nil
 	}
 	if cur.TS == 0 {
 		w.remove(n)
 		return true, nil
 	}
-	w.Batch.Set(storage.AppendCurrent(nil, n), cur.encode(make([]byte, 0, cur.encodedBytes())))
+	w.Batch.Set(storage.AppendCurrent(nil, n), cur.encode())
 	return true, nil
 }
 

@@ -7,36 +7,27 @@ import (
 	"kahuna/internal/storage"
 )
 
-// liveWalker is a Reader that can skip deleted names. See storage.DeadSpans.
-type liveWalker interface {
-	WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error
-}
-
-// WalkLive walks a range of storage keys. If r can, it omits the names that were deleted at or below
-// a timestamp.
-func WalkLive(r Reader, lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
-	if w, ok := r.(liveWalker); ok && len(hi) > 0 {
-		return w.WalkLive(lo, hi, at, fn)
-	}
-	return r.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) {
-		step, err := fn(key, value)
-		return step.To, !step.Stop, err
-	})
-}
-
-// walkCurrent is WalkLive over current records, with the callback of Reader.Walk.
-func walkCurrent(r Reader, lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (to []byte, more bool, err error)) error {
-	return WalkLive(r, lo, hi, at, func(key, value []byte) (storage.Step, error) {
-		to, more, err := fn(key, value)
+// walkCurrent is Reader.WalkLive over current records. If fn returns a key, the walk skips to it.
+func walkCurrent(r Reader, lo, hi []byte, at op.Timestamp, fn func(n op.Name, value []byte) (to []byte, more bool, err error)) error {
+	return r.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) {
+		n, err := storage.ParseCurrent(key)
+		if err != nil {
+			return storage.Step{}, err
+		}
+		to, more, err := fn(n, value)
 		return stepAfter(value, to, more), err
 	})
 }
 
-// scanCurrent is WalkLive over current records, with the callback of Reader.Scan.
-func scanCurrent(r Reader, lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (more bool, err error)) error {
-	return WalkLive(r, lo, hi, at, func(key, value []byte) (storage.Step, error) {
-		more, err := fn(key, value)
-		return stepAfter(value, nil, more), err
+// scanCurrent calls fn for the current records in [lo, hi), including all tombstones. It calls stop
+// before each name and ends if stop returns true.
+func scanCurrent(r Reader, lo, hi []byte, stop func(next op.Name) bool, fn func(op.Name, stored) (more bool, err error)) error {
+	return r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+		n, s, err := decodeCurrent(key, value)
+		if err != nil || stop(n) {
+			return false, err
+		}
+		return fn(n, s)
 	})
 }
 

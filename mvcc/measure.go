@@ -11,6 +11,7 @@ import (
 // MeasuredReader is what a HistoryMeter reads. storage.Snapshot implements it.
 type MeasuredReader interface {
 	UnfiledReader
+	Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, more bool, err error)) error
 	MeasureFiled(fn func(replaced op.Timestamp, bytes int64)) error
 }
 
@@ -80,7 +81,7 @@ type newestVersion struct {
 
 // measureNewest calls fn for versions that are in the order of their names. One walk over the current
 // records costs a fraction of a lookup for each.
-func measureNewest(r Reader, versions []newestVersion, fn func(replaced op.Timestamp, bytes int64)) error {
+func measureNewest(r MeasuredReader, versions []newestVersion, fn func(replaced op.Timestamp, bytes int64)) error {
 	if len(versions) == 0 {
 		return nil
 	}

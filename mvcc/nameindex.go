@@ -12,7 +12,7 @@ import (
 // the call.
 func (a *At) ScanNames(lo, hi []byte, want func(op.Name) (yes, more bool), fn func(op.Name, Record) (more bool, err error)) error {
 	var current []byte
-	return WalkLive(a.r, lo, hi, a.Now(), func(key, _ []byte) (step storage.Step, err error) {
+	return a.r.WalkLive(lo, hi, a.Now(), func(key, _ []byte) (step storage.Step, err error) {
 		n, err := storage.ParseName(key)
 		if err != nil {
 			return step, err

@@ -112,7 +112,8 @@ func (w Writer) replaceAll(n op.Name, p *pipelined, last op.Timestamp) (err erro
 	cur, had := p.base, p.had
 	for i := range p.writes {
 		if i > 0 {
-			if cur, had, err = load(w.Batch, n); err != nil {
+			cur, had, err = load(w.Batch, n)
+			if err != nil {
 				return err
 			}
 		}
@@ -121,9 +122,7 @@ func (w Writer) replaceAll(n op.Name, p *pipelined, last op.Timestamp) (err erro
 			w.overwrite(n, &cur, version(&write.Write, cur, cur.TS))
 			continue
 		}
-		if err := w.replace(n, cur, nil, had, version(&write.Write, cur, last-op.Timestamp(write.Behind)), write.Events); err != nil {
-			return err
-		}
+		w.replace(n, cur, nil, had, version(&write.Write, cur, last-op.Timestamp(write.Behind)), write.Events)
 	}
 	current.flush()
 	return nil
@@ -163,7 +162,7 @@ func (w Writer) resolvePipelined(i *intent, cur stored, at op.Timestamp) (err er
 	if err != nil {
 		return ErrDamaged
 	}
-	if err := w.checkRoom(p.resolveBytes(i.Name, len(encoded))); err != nil {
+	if err := w.CheckRoom(p.resolveBytes(i.Name, len(encoded))); err != nil {
 		return err
 	}
 	w.dropIntent(i)

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"kahuna/internal/op"
-	"kahuna/internal/storage"
 )
 
 // Provisional is a Reader on which a read at Latest takes the versions with an expiry time to be
@@ -22,17 +21,6 @@ func provisionalOf(r Reader) (p *Provisional, ok bool) {
 	}
 	p, ok = r.(*Provisional)
 	return p, ok
-}
-
-func (p *Provisional) noteExpiry(at op.Timestamp) {
-	if p.Expiry == 0 || at < p.Expiry {
-		p.Expiry = at
-	}
-}
-
-// WalkLive lets scans skip deleted names if the other reader can.
-func (p *Provisional) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
-	return WalkLive(p.Reader, lo, hi, at, fn)
 }
 
 // HasExpiry reports whether an encoded current record has an expiry time.

@@ -20,13 +20,9 @@ func InRange(s *op.ScannedRange, n op.Name) bool {
 func UnchangedRange(r Reader, s *op.ScannedRange, txn op.TxnID, since, at op.Timestamp) (same bool, err error) {
 	same = true
 	lo, hi := storage.Bounds(storage.KindCurrent, s.Space, s.From, s.To)
-	err = walkCurrent(r, lo, hi, since, func(key, value []byte) (to []byte, more bool, err error) {
-		n, err := storage.ParseCurrent(key)
-		if err != nil {
-			return nil, false, err
-		}
+	err = walkCurrent(r, lo, hi, since, func(n op.Name, value []byte) (to []byte, more bool, err error) {
 		if !InRange(s, n) {
-			return nextInRange(s, n), true, nil
+			return NextInRange(s, n), true, nil
 		}
 		cur, err := decode(value)
 		if err != nil {
@@ -48,9 +44,9 @@ func UnchangedRange(r Reader, s *op.ScannedRange, txn op.TxnID, since, at op.Tim
 	return same, err
 }
 
-// nextInRange returns the storage key at which the range may continue after n, which lies outside
+// NextInRange returns the storage key at which the range may continue after n, which lies outside
 // it. That is later in n's slot or at the start of the next slot.
-func nextInRange(s *op.ScannedRange, n op.Name) []byte {
+func NextInRange(s *op.ScannedRange, n op.Name) []byte {
 	first := s.Start
 	if bytes.Compare(s.Prefix, first) > 0 {
 		first = s.Prefix

@@ -25,8 +25,8 @@ func (c counted) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value 
 	})
 }
 
-func (c counted) Walk(lo, hi []byte, fn func(key, value []byte) ([]byte, bool, error)) error {
-	return c.Snapshot.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) {
+func (c counted) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+	return c.Snapshot.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) {
 		*c.keys++
 		return fn(key, value)
 	})

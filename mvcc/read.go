@@ -98,7 +98,7 @@ func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
 		if !ok {
 			return Record{}, false, ErrNeedsTime
 		}
-		p.noteExpiry(s.ExpireAt)
+		p.Expiry = op.EarlierExpiry(p.Expiry, s.ExpireAt)
 	}
 	if !s.liveAt(a.at) {
 		return Record{Rev: s.Rev, TS: s.TS}, false, nil
@@ -141,12 +141,25 @@ func (a *At) selectVersion(n op.Name, s stored) (stored, error) {
 
 // older returns the newest version in the history at or below a timestamp.
 func older(r Reader, n op.Name, at op.Timestamp) (s stored, err error) {
-	lo, hi := storage.AppendHistory(nil, n, at), historyEnd(n)
-	err = r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
-		s, err = decode(bytes.Clone(value))
-		return false, err
+	err = scanHistory(r, n, at, func(newest stored) (bool, error) {
+		s = newest
+		s.Value = bytes.Clone(s.Value)
+		return false, nil
 	})
 	return s, err
+}
+
+// scanHistory calls fn for the replaced versions of a name at or below a timestamp, newest first. A
+// value is valid only during the call.
+func scanHistory(r Reader, n op.Name, upTo op.Timestamp, fn func(stored) (more bool, err error)) error {
+	end := storage.PrefixEnd(nil, storage.AppendHistoryPrefix(nil, n))
+	return r.Scan(storage.AppendHistory(nil, n, upTo), end, false, false, func(_, value []byte) (bool, error) {
+		s, err := decode(value)
+		if err != nil {
+			return false, err
+		}
+		return fn(s)
+	})
 }
 
 // Seen returns the version of a name that the read selects, live or not. An expired or flushed version has
@@ -184,11 +197,7 @@ func (a *At) ScanKeys(lo, hi []byte, fn func(op.Name, Record) (more bool, err er
 // WalkKeys is ScanKeys with a filter. If skip returns a storage key for a name, the scan omits the
 // name and continues at that key. It need not call skip for deleted names.
 func (a *At) WalkKeys(lo, hi []byte, skip func(op.Name) (to []byte), fn func(op.Name, Record) (more bool, err error)) error {
-	return walkCurrent(a.r, lo, hi, a.Now(), func(key, value []byte) ([]byte, bool, error) {
-		n, err := storage.ParseCurrent(key)
-		if err != nil {
-			return nil, false, err
-		}
+	return walkCurrent(a.r, lo, hi, a.Now(), func(n op.Name, value []byte) ([]byte, bool, error) {
 		if to := skip(n); to != nil {
 			return to, true, nil
 		}
@@ -217,35 +226,34 @@ func (a *At) visitCurrent(n op.Name, value []byte, fn func(op.Name, Record) (mor
 	return fn(n, r)
 }
 
-// ScanCurrent calls fn for the current versions of a space that are not tombstones. It ignores
-// expiry and intents. The arguments are valid only during the call.
-func ScanCurrent(r Reader, sp op.Space, from, to op.Position, fn func(op.Name, Record) error) error {
+// ScanVersions calls fn for the current versions of a space that are not tombstones. It ignores
+// expiry and intents. The argument is valid only during the call.
+func ScanVersions(r Reader, sp op.Space, from, to op.Position, fn func(Version) error) error {
 	lo, hi := storage.Bounds(storage.KindCurrent, sp, from, to)
-	return scanCurrent(r, lo, hi, op.MaxTimestamp, func(key, value []byte) (bool, error) {
-		n, err := storage.ParseCurrent(key)
-		if err != nil {
-			return false, err
-		}
+	return walkCurrent(r, lo, hi, op.MaxTimestamp, func(n op.Name, value []byte) ([]byte, bool, error) {
 		s, err := decode(value)
-		if err != nil || s.TS == 0 || s.Deleted {
-			return err == nil, err
+		if err == nil && s.TS > 0 && !s.Deleted {
+			err = fn(Version{s, n})
 		}
-		if err := s.loadValue(r, n); err != nil {
-			return false, err
+		return nil, err == nil, err
+	})
+}
+
+// ScanCurrent is ScanVersions with whole values.
+func ScanCurrent(r Reader, sp op.Space, from, to op.Position, fn func(op.Name, Record) error) error {
+	return ScanVersions(r, sp, from, to, func(v Version) error {
+		if err := v.Fetch(r); err != nil {
+			return err
 		}
-		return true, fn(n, s.Record)
+		return fn(v.Name, v.Record)
 	})
 }
 
 // CountCurrent returns the number of versions that ScanCurrent would visit.
 func CountCurrent(r Reader, sp op.Space, from, to op.Position) (n int64, err error) {
-	lo, hi := storage.Bounds(storage.KindCurrent, sp, from, to)
-	err = scanCurrent(r, lo, hi, op.MaxTimestamp, func(_, value []byte) (bool, error) {
-		s, err := decode(value)
-		if err == nil && s.TS != 0 && !s.Deleted {
-			n++
-		}
-		return err == nil, err
+	err = ScanVersions(r, sp, from, to, func(Version) error {
+		n++
+		return nil
 	})
 	return n, err
 }
@@ -254,8 +262,6 @@ func CountCurrent(r Reader, sp op.Space, from, to op.Position) (n int64, err err
 func (a *At) Put(op.Name, Record) (Record, error)    { return Record{}, errReadOnly }
 func (a *At) PutExpiry(op.Name, op.Timestamp) error  { return errReadOnly }
 func (a *At) Delete(op.Name) (rev uint64, err error) { return 0, errReadOnly }
-
-func historyEnd(n op.Name) []byte { return storage.PrefixEnd(nil, storage.AppendHistoryPrefix(nil, n)) }
 
 // CurrentTimestamp returns the timestamp of a name's current version, or 0 if there is none.
 func CurrentTimestamp(r Reader, n op.Name) (op.Timestamp, error) {

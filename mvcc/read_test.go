@@ -237,8 +237,8 @@ type visits struct {
 	keys int
 }
 
-func (v *visits) Walk(lo, hi []byte, fn func(key, value []byte) ([]byte, bool, error)) error {
-	return v.memory.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) {
+func (v *visits) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+	return v.memory.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) {
 		v.keys++
 		return fn(key, value)
 	})

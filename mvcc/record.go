@@ -44,8 +44,9 @@ var ErrDamaged = errors.New("mvcc: a stored record is damaged")
 type Reader interface {
 	Get(key []byte) (value []byte, ok bool, err error)
 	Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (more bool, err error)) error
-	// Walk is a forward Scan that skips to the first key at or after to, if fn returns one.
-	Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, more bool, err error)) error
+	// WalkLive is a forward Scan in which fn may skip ahead. It may omit the names that were deleted at
+	// or below a timestamp (see storage.DeadSpans). hi must not be empty.
+	WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error
 }
 
 // UnfiledReader is a Reader that can scan without the filed versions, which need no collection.
@@ -67,7 +68,7 @@ type stored struct {
 	flushedAt op.Timestamp
 }
 
-func (s *stored) encode(dst []byte) []byte {
+func (s *stored) encode() []byte {
 	var flags byte
 	set := func(on bool, f byte) {
 		if on {
@@ -86,7 +87,7 @@ func (s *stored) encode(dst []byte) []byte {
 	if s.flushedAt != 0 {
 		kind |= typeFlushed
 	}
-	dst = append(dst, recordFormat, flags, kind)
+	dst := append(make([]byte, 0, s.encodedBytes()), recordFormat, flags, kind)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.TS))
 	dst = binary.AppendUvarint(dst, s.Rev)
 	if s.ExpireAt > 0 {
@@ -152,6 +153,15 @@ func decode(b []byte) (s stored, err error) {
 	return s, nil
 }
 
+// decodeCurrent decodes the raw key and value of a current record. The results alias them.
+func decodeCurrent(key, value []byte) (n op.Name, s stored, err error) {
+	n, err = storage.ParseCurrent(key)
+	if err == nil {
+		s, err = decode(value)
+	}
+	return n, s, err
+}
+
 func chunkCount(bytes uint64) uint16 { return uint16((bytes + chunkBytes - 1) / chunkBytes) }
 
 // loadValue reads the value if it is chunked.
@@ -207,6 +217,4 @@ func loadKey(r Reader, key []byte) (s stored, ok bool, err error) {
 	return s, true, err
 }
 
-func (s *stored) liveAt(t op.Timestamp) bool {
-	return s.TS > 0 && !s.Deleted && (s.ExpireAt == 0 || s.ExpireAt > t) && !s.flushedBy(t)
-}
+func (s *stored) liveAt(t op.Timestamp) bool { return s.LiveAt(t) && !s.flushedBy(t) }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 
 	"kahuna/internal/op"
-	"kahuna/internal/storage"
 )
 
 // nearRevisions is the distance within which a search steps through the history. A seek costs as much
@@ -30,12 +29,12 @@ func (a *At) VersionsFrom(n op.Name, rev uint64, fn func(r Record, lost bool) (m
 		return false, err
 	}
 	newer := s.Rev
-	_, err = a.visitHistory(n, 0, s.TS-1, func(r Record, lost bool) (bool, error) {
-		if a.skipsRevision(newer, r.Rev) {
+	err = scanHistory(a.r, n, s.TS-1, func(s stored) (bool, error) {
+		if s.TS == 0 || a.skipsRevision(newer, s.Rev) { // TS is 0 in the placeholder of a tombstone.
 			return false, nil
 		}
-		newer = r.Rev
-		return fn(r, lost)
+		newer = s.Rev
+		return a.visit(n, s, fn)
 	})
 	return false, err
 }
@@ -82,11 +81,10 @@ func searchRevision(r Reader, n op.Name, above stored, rev uint64) (best stored,
 // expiry time have left many versions per revision, and then returns the last one that it has seen.
 func stepToRevision(r Reader, n op.Name, from op.Timestamp, rev uint64) (s stored, found bool, err error) {
 	steps := 0
-	err = r.Scan(storage.AppendHistory(nil, n, from), historyEnd(n), false, false, func(_, value []byte) (bool, error) {
-		if s, err = decode(value); err != nil {
-			return false, err
-		}
-		if found = s.Rev <= rev; found {
+	err = scanHistory(r, n, from, func(next stored) (bool, error) {
+		s = next
+		found = s.Rev <= rev
+		if found {
 			s.Value = bytes.Clone(s.Value)
 		}
 		steps++

@@ -76,26 +76,44 @@ func (w *Working) row(n op.Name) (*row, error) {
 	if r := w.find(n); r != nil {
 		return r, nil
 	}
-	w.key = storage.AppendCurrent(w.key[:0], n)
-	raw, had, err := w.r.Get(w.key)
-	var old stored
-	if err == nil && had {
-		old, err = decode(raw)
-	}
-	if err != nil {
+	r := row{name: n}
+	if err := w.load(&r); err != nil {
 		return nil, err
 	}
-	if old.intent {
-		return nil, blocked(w.r, n)
-	}
-	if old.TS >= w.now {
-		return nil, ErrOrder
-	}
-	w.rows = append(w.rows, row{name: n, old: old, raw: raw, had: had})
+	w.rows = append(w.rows, r)
 	if w.at != nil {
 		w.at[string(storage.AppendCurrent(nil, n))] = len(w.rows) - 1
 	}
 	return &w.rows[len(w.rows)-1], nil
+}
+
+// load reads the current record of a new row, and checks that the operation may use it.
+func (w *Working) load(r *row) (err error) {
+	w.key = storage.AppendCurrent(w.key[:0], r.name)
+	r.raw, r.had, err = w.r.Get(w.key)
+	if err == nil && r.had {
+		r.old, err = decode(r.raw)
+	}
+	switch {
+	case err != nil:
+		return err
+	case r.old.intent:
+		return blocked(w.r, r.name)
+	case r.old.TS >= w.now:
+		return ErrOrder
+	}
+	return nil
+}
+
+// readPage reads a page of a collection without adding it to the operation's rows. The key's own
+// record protects its pages, so a page that is only read needs no intent.
+func (w *Working) readPage(n op.Name) (Record, bool, error) {
+	r := row{name: n}
+	if err := w.load(&r); err != nil || !r.old.liveAt(w.end) {
+		return Record{Rev: r.old.Rev}, false, err
+	}
+	err := r.old.loadValue(w.r, n)
+	return r.old.Record, err == nil, err
 }
 
 func (w *Working) find(n op.Name) *row {
@@ -280,21 +298,19 @@ func (w *Working) Bytes() (n int) {
 
 // Flush writes all versions to the batch. After ErrNoRoom it has written nothing.
 func (w *Working) Flush(to Writer) error {
-	if err := to.checkRoom(w.Bytes()); err != nil {
+	if err := to.CheckRoom(w.Bytes()); err != nil {
 		return err
 	}
 	for i := range w.rows {
-		var err error
 		switch r := &w.rows[i]; {
 		case r.pipelined != nil:
-			err = to.replaceAll(r.name, r.pipelined, w.end)
+			if err := to.replaceAll(r.name, r.pipelined, w.end); err != nil {
+				return err
+			}
 		case r.written && r.amended():
 			to.overwrite(r.name, &r.old, r.next)
 		case r.written:
-			err = to.replace(r.name, r.old, r.raw, r.had, r.next, r.events)
-		}
-		if err != nil {
-			return err
+			to.replace(r.name, r.old, r.raw, r.had, r.next, r.events)
 		}
 	}
 	return nil
@@ -326,7 +342,7 @@ func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) error {
 			rowBytes(r.name, 3+int(chunkCount(uint64(len(i.write.Value))))) + rowBytes(primary, 1)
 		largest = max(largest, resolved)
 	}
-	if err := to.checkRoom(max(bytes, largest)); err != nil {
+	if err := to.CheckRoom(max(bytes, largest)); err != nil {
 		return err
 	}
 	for k := range intents {
@@ -361,8 +377,8 @@ func (r *row) write() op.Write {
 func (w *Working) EarliestExpiry() op.Timestamp {
 	at := w.expiry
 	for i := range w.rows {
-		if r := &w.rows[i].old; r.liveAt(w.end) && r.ExpireAt > 0 && (at == 0 || r.ExpireAt < at) {
-			at = r.ExpireAt
+		if r := &w.rows[i].old; r.liveAt(w.end) {
+			at = op.EarlierExpiry(at, r.ExpireAt)
 		}
 	}
 	return at

@@ -212,13 +212,13 @@ func TestRoomCoversWrites(t *testing.T) {
 			before, after := strings.Repeat("x", lengths[i/len(lengths)]), strings.Repeat("y", lengths[i%len(lengths)])
 			for _, path := range []string{"flush", "intents", "admit", "pipeline flush", "pipeline intents"} {
 				f := newFixture(t).write(1, name+"="+before+"/50/norev")
-				checkRoom(f, strings.Fields(path), name, after)
+				CheckRoom(f, strings.Fields(path), name, after)
 			}
 		}
 	}
 }
 
-func checkRoom(f *fixture, path []string, name, value string) {
+func CheckRoom(f *fixture, path []string, name, value string) {
 	var asked, used int
 	to := mvcc.Writer{Batch: metered{f.memory, &used}, Fits: func(bytes int) bool {
 		asked = bytes

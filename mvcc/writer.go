@@ -62,7 +62,8 @@ func (w Writer) countIntents(n int) {
 	}
 }
 
-func (w Writer) checkRoom(bytes int) error {
+// CheckRoom returns ErrNoRoom unless the batch has room for the given bytes.
+func (w Writer) CheckRoom(bytes int) error {
 	if w.Fits != nil && !w.Fits(bytes) {
 		return ErrNoRoom
 	}
@@ -75,7 +76,7 @@ func rowBytes(n op.Name, keys int) int { return keys * (2*(len(n.Key)+len(n.Sub)
 
 // replace makes next the current version of a name and moves old to the history. had reports
 // whether the name had a current record. raw is the encoding of old, or nil. The batch may keep it.
-func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record, events op.Events) error {
+func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record, events op.Events) {
 	if had && old.TS > 0 {
 		w.archive(n, old, raw, &next)
 	} else if next.Deleted && n.Space == op.SpaceKey {
@@ -90,7 +91,7 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 			w.putChunks(n, next.TS, next.Value)
 			s.chunks, s.Value = uint64(len(next.Value)), nil
 		}
-		w.Batch.Set(storage.AppendCurrent(nil, n), s.encode(make([]byte, 0, s.encodedBytes())))
+		w.Batch.Set(storage.AppendCurrent(nil, n), s.encode())
 		w.indexName(n, had)
 	}
 	if w.Notify != nil {
@@ -98,7 +99,6 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 			SameRev: had && old.TS > 0 && old.Rev == next.Rev, WasFlushed: old.flushedAt != 0, WasExpireAt: old.ExpireAt,
 			WasBytes: old.inlineBytes(), Events: events})
 	}
-	return nil
 }
 
 // replaceBytes returns an upper bound of the batch bytes that replace needs.
@@ -142,7 +142,7 @@ func (w Writer) archive(n op.Name, old stored, raw []byte, next *Record) {
 		old.Value, old.chunks, old.lost, raw = nil, 0, true, nil
 	}
 	if raw == nil {
-		raw = old.encode(make([]byte, 0, old.encodedBytes()))
+		raw = old.encode()
 	}
 	if w.Version < op.V3 || old.chunks > 0 || next.TS <= w.Safe {
 		w.Batch.Set(storage.AppendHistory(nil, n, old.TS), raw)
@@ -158,7 +158,7 @@ func (w Writer) archive(n op.Name, old stored, raw []byte, next *Record) {
 // empty, or the tombstone's timestamp, which spares the scan a lookup of the name in every round.
 func (w Writer) putPlaceholder(n op.Name, due []byte) {
 	s := stored{Record: Record{Value: due}}
-	w.Batch.Set(storage.AppendHistory(nil, n, 0), s.encode(make([]byte, 0, s.encodedBytes())))
+	w.Batch.Set(storage.AppendHistory(nil, n, 0), s.encode())
 }
 
 // awaits reports whether s is the placeholder of a tombstone above the safe point.

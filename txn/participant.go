@@ -58,8 +58,8 @@ func prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 		}
 		bytes, largest = bytes+prewriteBytes, max(largest, resolved)
 	}
-	if w.Fits != nil && !w.Fits(max(bytes, largest)) {
-		return op.Result{}, mvcc.ErrNoRoom
+	if err := w.CheckRoom(max(bytes, largest)); err != nil {
+		return op.Result{}, err
 	}
 	put := w.PutIntent
 	if o.Pipelined {

@@ -40,8 +40,8 @@ func save(b mvcc.Batch, primary op.Name, id op.TxnID, state op.TxnState) {
 // that changes it.
 func update(w mvcc.Writer, primary op.Name, id op.TxnID, state op.TxnState) error {
 	key, value := storage.AppendRecord(nil, primary, id), encode(&state)
-	if w.Fits != nil && !w.Fits(len(key)+len(value)+mvcc.RowBytes) {
-		return mvcc.ErrNoRoom
+	if err := w.CheckRoom(len(key) + len(value) + mvcc.RowBytes); err != nil {
+		return err
 	}
 	w.Batch.Set(key, value)
 	return nil
@@ -83,13 +83,10 @@ func CheckCommit(w mvcc.Writer, at op.Timestamp, o *op.CommitMulti, bytes int) (
 		return op.Conflict, nil
 	}
 	record := len(encode(committed(at, o)))
-	switch {
-	case record > RecordBytesMax:
+	if record > RecordBytesMax {
 		return op.TooLarge, nil
-	case w.Fits != nil && !w.Fits(bytes+record+mvcc.RowBytes):
-		return 0, mvcc.ErrNoRoom
 	}
-	return op.OK, nil
+	return op.OK, w.CheckRoom(bytes + record + mvcc.RowBytes)
 }
 
 // Commit writes the committed record of a CommitMulti that was not refused.
@@ -161,8 +158,8 @@ func DeleteOldRecords(w mvcc.Writer, o *op.DeleteOldRecords) (op.Result, error) 
 	if err != nil {
 		return op.Result{}, err
 	}
-	if w.Fits != nil && !w.Fits(bytes) {
-		return op.Result{}, mvcc.ErrNoRoom
+	if err := w.CheckRoom(bytes); err != nil {
+		return op.Result{}, err
 	}
 	for _, key := range old {
 		b.Delete(key)

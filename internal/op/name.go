@@ -44,6 +44,9 @@ func Holder(lock, owner []byte) Name { return Name{Space: SpaceHold, Key: lock, 
 // Slot returns the hash slot of n.Key.
 func (n Name) Slot() uint16 { return Slot(n.Key) }
 
+// Clone returns a copy that shares no memory with n.
+func (n Name) Clone() Name { return Name{n.Space, bytes.Clone(n.Key), bytes.Clone(n.Sub)} }
+
 // Equal reports whether n and m are the same name.
 func (n Name) Equal(m Name) bool {
 	return n.Space == m.Space && bytes.Equal(n.Key, m.Key) && bytes.Equal(n.Sub, m.Sub)

@@ -31,6 +31,7 @@ func Open(t testing.TB, dir string) *storage.Store {
 	options := storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault}
 	if testing.Short() {
 		options.MemTableBytes = shortMemTableBytes
+		options.FlushBytes = shortMemTableBytes / 2 // Close then builds its table in a smaller buffer.
 	}
 	s, err := storage.Open(options)
 	if err != nil {

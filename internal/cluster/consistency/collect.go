@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/partition"
 	"kahuna/raftgroup"
 )
@@ -23,38 +23,25 @@ const (
 
 // collect returns the digests of all members, however long they take to compute.
 func (c *Checker) collect(ctx context.Context, id checkID, members []raftgroup.Peer) []Replica {
-	replicas := make([]Replica, len(members))
-	var wg sync.WaitGroup
-	for i, p := range members {
-		wg.Go(func() {
-			digest, err := c.awaitDigest(ctx, p.ID, id)
-			replicas[i] = Replica{Node: p.ID, Voter: p.Voter, Digest: digest}
-			if err != nil {
-				replicas[i].Error = err.Error()
-			}
-		})
-	}
-	wg.Wait()
-	return replicas
+	return taskgroup.Map(members, func(p raftgroup.Peer) Replica {
+		resp := c.awaitDigest(ctx, p.ID, id)
+		return Replica{Node: p.ID, Voter: p.Voter, Digest: resp.Digest, Error: resp.Error}
+	})
 }
 
-var errUnreachable = errors.New("the node is unreachable")
-
-func (c *Checker) awaitDigest(ctx context.Context, node string, id checkID) (string, error) {
+func (c *Checker) awaitDigest(ctx context.Context, node string, id checkID) digestResponse {
 	for ctx.Err() == nil {
 		callCtx, cancel := context.WithTimeout(ctx, digestTimeout)
 		resp, err := call(callCtx, c, digestRPC, c.handleDigest, node, id)
 		cancel()
-		switch {
-		case err != nil:
-			return "", errUnreachable
-		case resp.Error != "":
-			return "", errors.New(resp.Error)
-		case resp.Digest != "":
-			return resp.Digest, nil
+		if err != nil {
+			return digestResponse{Error: "the node is unreachable"}
+		}
+		if resp != (digestResponse{}) {
+			return resp
 		}
 	}
-	return "", ctx.Err()
+	return digestResponse{Error: ctx.Err().Error()}
 }
 
 // handleDigest returns the local digest of a check, or an empty response while it is computed.

@@ -87,7 +87,7 @@ func (c *Collector) abandonedIntents(r mvcc.Reader, space op.Space, now op.Times
 			c.abandoned.intent[space] = i.Name
 			return false, nil
 		}
-		found = append(found, Transaction{ID: i.Txn, Primary: cloneName(i.Primary), State: op.TxnState{Names: []op.Name{cloneName(i.Name)}}})
+		found = append(found, Transaction{ID: i.Txn, Primary: i.Primary.Clone(), State: op.TxnState{Names: []op.Name{i.Name.Clone()}}})
 		return true, nil
 	})
 	return found, err
@@ -118,7 +118,7 @@ func (c *Collector) abandonedRecords(r mvcc.Reader, now op.Timestamp) (found []T
 			until = id.Add(txnLifetimeMax.Milliseconds())
 		}
 		if !txn.Retained(primary, &state) && now > until && c.leadsKey(primary) {
-			found = append(found, Transaction{ID: id, Primary: cloneName(primary), State: state})
+			found = append(found, Transaction{ID: id, Primary: primary.Clone(), State: state})
 		}
 		return true, nil
 	})

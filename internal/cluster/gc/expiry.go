@@ -123,7 +123,7 @@ func (c *Collector) findExpired(from []byte, now op.Timestamp) (ops []op.Op, fir
 		if err != nil {
 			return false, err
 		}
-		ops = append(ops, &op.DeleteExpired{Name: cloneName(name), TS: ts})
+		ops = append(ops, &op.DeleteExpired{Name: name.Clone(), TS: ts})
 		return true, nil
 	})
 	return ops, first, next, err

@@ -51,9 +51,7 @@ func (c *Collector) finishFlush(ctx context.Context, r *partition.Replica) {
 		case next != nil:
 			from = next
 		default:
-			attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
-			_, _ = r.Write(attempt, fsm.RequestBatch{&op.EndFlush{UpTo: pending[len(pending)-1].At}})
-			cancel()
+			_, _ = c.write(ctx, r, &op.EndFlush{UpTo: pending[len(pending)-1].At})
 			return
 		}
 	}

@@ -167,8 +167,11 @@ func (c *Collector) leads(id uint32) bool {
 
 func (c *Collector) leadsKey(name op.Name) bool { return c.leads(c.deps.Router.Partition(name)) }
 
-func cloneName(n op.Name) op.Name {
-	return op.Name{Space: n.Space, Key: append([]byte(nil), n.Key...), Sub: append([]byte(nil), n.Sub...)}
+// write proposes operations at a local replica, and waits at most for the request timeout.
+func (c *Collector) write(ctx context.Context, r *partition.Replica, ops ...op.Op) ([]op.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
+	defer cancel()
+	return r.Write(ctx, ops)
 }
 
 func clamp(d, lo, hi time.Duration) time.Duration { return min(max(d, lo), hi) }

@@ -8,7 +8,6 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
-	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
@@ -42,11 +41,10 @@ func (c *Collector) sweepPages(ctx context.Context, r *partition.Replica) {
 			return
 		}
 		if len(f.found.Subs) > 0 {
-			attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
-			_, err = r.Write(attempt, fsm.RequestBatch{&f.found})
-			cancel()
+			_, err = c.write(ctx, r, &f.found)
 		}
-		if from = f.next; err != nil || !c.throttle(ctx, float64(len(f.found.Subs))+float64(f.rows)*scanCost) {
+		from = f.next
+		if err != nil || !c.throttle(ctx, float64(len(f.found.Subs))+float64(f.rows)*scanCost) {
 			return
 		}
 	}

@@ -62,28 +62,19 @@ func (c *Collector) findOldRecords(before op.Timestamp) (primaries []op.Name, er
 	snap := c.deps.Store.Snapshot()
 	defer snap.Close()
 	lo, hi := storage.Bounds(storage.KindRecord, 0, op.Position{}, op.Position{})
-	for lo != nil {
-		from := lo
-		lo = nil
-		err = snap.Scan(from, hi, false, false, func(key, value []byte) (bool, error) {
-			primary, id, err := storage.ParseRecord(key)
-			if err != nil || primary.Space != op.SpaceTxn {
-				return err == nil, err
-			}
-			state, err := txn.Decode(value)
-			if err != nil || id < before && !txn.Retained(primary, &state) {
-				return err == nil, err // The transaction has not finished yet.
-			}
-			primary = cloneName(primary)
-			if id < before && c.leadsKey(primary) {
-				primaries = append(primaries, primary)
-			}
-			lo = storage.AppendRecord(nil, primary, op.MaxTimestamp) // Skip the key's other records.
-			return false, nil
-		})
-		if err != nil {
-			return nil, err
+	err = snap.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) {
+		primary, id, err := storage.ParseRecord(key)
+		if err != nil || primary.Space != op.SpaceTxn {
+			return nil, true, err
 		}
-	}
-	return primaries, nil
+		state, err := txn.Decode(value)
+		if err != nil || id < before && !txn.Retained(primary, &state) {
+			return nil, true, err // The transaction has not finished yet.
+		}
+		if id < before && c.leadsKey(primary) {
+			primaries = append(primaries, primary.Clone())
+		}
+		return storage.AppendRecord(nil, primary, op.MaxTimestamp), true, nil // Skip the key's other records.
+	})
+	return primaries, err
 }

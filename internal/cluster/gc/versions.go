@@ -82,9 +82,7 @@ func (c *Collector) raiseSafePoints(ctx context.Context, safe op.Timestamp) {
 		if r.ID() == fsm.Meta || !r.Leads() || m.Version() < op.V3 || m.Safe() >= safe || c.deps.Disk.reached(diskFull) {
 			continue
 		}
-		attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
-		_, _ = r.Write(attempt, fsm.RequestBatch{&op.SafePoint{At: safe}})
-		cancel()
+		_, _ = c.write(ctx, r, &op.SafePoint{At: safe})
 	}
 }
 
@@ -124,9 +122,7 @@ func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span 
 		if r.Machine().Safe() < safe {
 			batch = fsm.RequestBatch{&op.SafePoint{At: safe}, page}
 		}
-		attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
-		results, err := r.Write(attempt, batch)
-		cancel()
+		results, err := c.write(ctx, r, batch...)
 		if err != nil {
 			return false
 		}

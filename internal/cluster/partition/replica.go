@@ -131,11 +131,11 @@ func Open(cfg Config) (*Replica, error) {
 	r.reader = reader{core: &r.core, queue: queue, annotate: r.locks.Annotate, fetcher: newTimestampFetcher(r.ctx, cfg.Timestamps)}
 	r.pessimistic = keyqueue.NewPessimisticLocks(r.ctx, cfg.Clock)
 	machine.Observe(r.observe)
-	machine.ObserveRange(r.rangeChanged)
-	machine.ObserveFlush(cfg.Observer.Flushed)
-	machine.ObserveChecksums(func(snap *fsm.ChecksumSnapshot) { cfg.Observer.ChecksumRequested(cfg.ID, snap) })
+	machine.OnRange = r.rangeChanged
+	machine.OnFlush = cfg.Observer.Flushed
+	machine.OnChecksum = func(snap *fsm.ChecksumSnapshot) { cfg.Observer.ChecksumRequested(cfg.ID, snap) }
 	if cfg.ID == fsm.Meta {
-		machine.ObserveMeta(cfg.Observer.MetaChanged)
+		machine.OnMeta = cfg.Observer.MetaChanged
 	}
 	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg, committed: r.proposer.committed}
 	group := raftgroup.GroupConfig{

@@ -53,9 +53,7 @@ func (h *head) encode() []byte {
 		size += prefixedBytes(len(root))
 	}
 	b := append(make([]byte, 0, size), formatHead)
-	for _, v := range [...]uint64{h.generation, h.lastPage, h.bytes, h.lastOrder} {
-		b = binary.AppendUvarint(b, v)
-	}
+	b = codec.AppendUint(b, h.generation, h.lastPage, h.bytes, h.lastOrder)
 	for _, root := range h.roots {
 		b = codec.AppendBytes(b, root)
 	}

@@ -201,3 +201,17 @@ func FuzzCorruptRecord(f *testing.F) {
 		}
 	})
 }
+
+func (l *List) At(i int) []byte { return slices.Collect(l.Range(i, i+1, false))[0] }
+
+func (z *SortedSet) At(rank int) (member []byte, score float64) {
+	for member, score = range z.Range(rank, rank+1, false) {
+	}
+	return member, score
+}
+
+func (h *Hash) At(rank int) (field, value []byte) {
+	for field, value = range h.Range(rank, rank+1, true) {
+	}
+	return field, value
+}

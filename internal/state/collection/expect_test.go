@@ -3,6 +3,7 @@ package collection
 import (
 	"bytes"
 	"errors"
+	"iter"
 	"slices"
 	"testing"
 
@@ -48,10 +49,10 @@ func TestFieldsReadNoValues(t *testing.T) {
 	})
 	v.work = work{}
 	do(t, v, UseHash, func(h *Hash) {
-		if got := slices.Collect(h.Fields()); !slices.EqualFunc(got, want, bytes.Equal) {
+		if got := fieldsOf(h.All(false)); !slices.EqualFunc(got, want, bytes.Equal) {
 			t.Errorf("Fields: %q", got)
 		}
-		if got := slices.Collect(h.FieldRange(0, 1)); !slices.EqualFunc(got, want[1:2], bytes.Equal) {
+		if got := fieldsOf(h.Range(0, 1, false)); !slices.EqualFunc(got, want[1:2], bytes.Equal) {
 			t.Errorf("FieldRange: %q", got)
 		}
 	})
@@ -72,4 +73,11 @@ func TestLargeRangeIsRefusedFromTheStoredSize(t *testing.T) {
 			t.Errorf("from %d: %v after %d reads, want %v after 1", from, err, v.work.reads, want)
 		}
 	}
+}
+
+func fieldsOf(pairs iter.Seq2[[]byte, []byte]) (fields [][]byte) {
+	for field := range pairs {
+		fields = append(fields, field)
+	}
+	return fields
 }

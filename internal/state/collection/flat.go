@@ -93,7 +93,7 @@ func (c *base) flat() []byte {
 	b := append(make([]byte, 0, c.bytes), formatFlat)
 	switch c.kind {
 	case op.TypeHash:
-		for field, value := range (&Hash{base: c}).All() {
+		for field, value := range (&Hash{base: c}).All(true) {
 			b = codec.AppendBytes(codec.AppendBytes(b, field), value)
 		}
 	case op.TypeList:
@@ -176,4 +176,27 @@ func (h *Hash) lookup(field []byte) (value text, found bool) {
 		value = p.item().value()
 	}
 	return value, found
+}
+
+// Flat returns the flat encoding of a hash, or nil if it is empty. Unless values is set, all values are
+// empty.
+func (h *Hash) Flat(values bool) (b []byte) {
+	if values {
+		h.Expect(h.Bytes())
+	}
+	for field, value := range h.All(values) {
+		b = AppendFlat(b, field, value)
+	}
+	return b
+}
+
+// AppendFlat appends strings to a flat encoding, which may be nil.
+func AppendFlat(b []byte, all ...[]byte) []byte {
+	if len(b) == 0 {
+		b = append(b, formatFlat)
+	}
+	for _, s := range all {
+		b = codec.AppendBytes(b, s)
+	}
+	return b
 }

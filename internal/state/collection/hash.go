@@ -63,34 +63,12 @@ func (h *Hash) Delete(field []byte) bool {
 	return found
 }
 
-// All iterates over the fields and values in insertion order.
-func (h *Hash) All() iter.Seq2[[]byte, []byte] {
+// All iterates over the fields in insertion order. It reads their values only if values is set.
+func (h *Hash) All(values bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(field, value []byte) bool) {
-		for field, value := range h.inOrder(true) {
-			if !yield(h.pages.load(field), h.pages.load(value)) {
-				return
-			}
-		}
-	}
-}
-
-// Fields iterates over the fields in insertion order.
-func (h *Hash) Fields() iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for field := range h.inOrder(false) {
-			if !yield(h.pages.load(field)) {
-				return
-			}
-		}
-	}
-}
-
-// inOrder iterates in insertion order. Without values, those that it yields may be empty.
-func (h *Hash) inOrder(values bool) iter.Seq2[text, text] {
-	return func(yield func(field, value text) bool) {
 		if h.unsorted != nil {
 			for pair := range slices.Chunk(h.unsorted, 2) {
-				if !yield(text{inline: pair[0]}, text{inline: pair[1]}) {
+				if !yield(h.decode(text{inline: pair[0]}, text{inline: pair[1]}, values)) {
 					return
 				}
 			}
@@ -101,7 +79,7 @@ func (h *Hash) inOrder(values bool) iter.Seq2[text, text] {
 		for run := range slices.Chunk(items, prefetchItems) {
 			h.pages.prefetch(&node{items: run})
 			for _, it := range run {
-				if !yield(it.key(), it.value()) {
+				if !yield(h.decode(it.key(), it.value(), values)) {
 					return
 				}
 			}
@@ -130,30 +108,17 @@ const prefetchItems = 256
 // Seek returns the number of fields below field in byte order.
 func (h *Hash) Seek(field []byte) int { return h.tree().rankOf(field) }
 
-// Range iterates over the fields and values with ranks in [from, to), in byte order of the fields.
-func (h *Hash) Range(from, to int) iter.Seq2[[]byte, []byte] {
-	return func(yield func(field, value []byte) bool) {
-		for it := range h.tree().items(from, to, false) {
-			if !yield(h.pages.load(it.key()), h.pages.load(it.value())) {
-				return
-			}
-		}
-	}
+// Range is All for the ranks in [from, to), in byte order of the fields.
+func (h *Hash) Range(from, to int, values bool) iter.Seq2[[]byte, []byte] {
+	return decodedPairs(h.tree().walk(from, to, false, values), func(it item) ([]byte, []byte) {
+		return h.decode(it.key(), it.value(), values)
+	})
 }
 
-// FieldRange is Range without the values.
-func (h *Hash) FieldRange(from, to int) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for it := range h.tree().walk(from, to, false, false) {
-			if !yield(h.pages.load(it.key())) {
-				return
-			}
-		}
+// decode returns a field and, if values is set, its value.
+func (h *Hash) decode(field, value text, values bool) ([]byte, []byte) {
+	if !values {
+		value = text{}
 	}
-}
-
-// At returns the field with a rank in byte order, and its value.
-func (h *Hash) At(rank int) (field, value []byte) {
-	it := h.tree().seekRank(rank).item()
-	return h.pages.load(it.key()), h.pages.load(it.value())
+	return h.pages.load(field), h.pages.load(value)
 }

@@ -17,18 +17,9 @@ func UseList(v mvcc.View, key []byte, fn func(*List) op.Result) (op.Result, erro
 	return use(v, key, op.TypeList, func(c *base) op.Result { return fn(&List{c}) })
 }
 
-// At returns the element at an index.
-func (l *List) At(i int) []byte { return l.pages.load(l.trees[0].seekRank(i).item().value()) }
-
 // Range iterates over the indexes in [from, to), from the highest if reverse is set.
 func (l *List) Range(from, to int, reverse bool) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for it := range l.trees[0].items(from, to, reverse) {
-			if !yield(l.pages.load(it.value())) {
-				return
-			}
-		}
-	}
+	return decoded(l.trees[0].items(from, to, reverse), l.pages.loadValue)
 }
 
 // loadsBeforePrefetch is the number of long elements that a search reads before it announces them.

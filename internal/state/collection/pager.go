@@ -259,6 +259,9 @@ func (p *pager) load(t text) []byte {
 	return b
 }
 
+func (p *pager) loadKey(it item) []byte   { return p.load(it.key()) }
+func (p *pager) loadValue(it item) []byte { return p.load(it.value()) }
+
 // free deletes a page. It ignores page 0, which an inline text has.
 func (p *pager) free(page uint64) {
 	if page == 0 {

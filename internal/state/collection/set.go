@@ -49,11 +49,5 @@ func (s *Set) At(rank int) []byte { return s.pages.load(s.trees[0].seekRank(rank
 
 // Range iterates over the members with ranks in [from, to).
 func (s *Set) Range(from, to int) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for it := range s.trees[0].items(from, to, false) {
-			if !yield(s.pages.load(it.key())) {
-				return
-			}
-		}
-	}
+	return decoded(s.trees[0].items(from, to, false), s.pages.loadKey)
 }

@@ -139,14 +139,13 @@ func (z *SortedSet) mustSeek(t *tree, key []byte) path {
 
 // Remove removes a member and reports whether it existed.
 func (z *SortedSet) Remove(member []byte) bool {
-	p, found := z.byMember().seekKey(member)
-	if found {
-		key := scoreKey(sortable(unpackScore(p.item().number())), member)
+	s := z.Find(member)
+	if s.Found {
 		z.grow(-memberBytes(len(member)))
-		z.byMember().remove(p, 1)
-		z.byScore().remove(z.mustSeek(z.byScore(), key), 1)
+		z.byMember().remove(s.at, 1)
+		z.byScore().remove(z.mustSeek(z.byScore(), scoreKey(sortable(s.Score), member)), 1)
 	}
-	return found
+	return s.Found
 }
 
 // RemoveRange removes the ranks in [from, to).
@@ -228,30 +227,15 @@ func (z *SortedSet) SeekMember(member []byte, after bool) int {
 	return p.rank()
 }
 
-// At returns the member with a rank, and its score.
-func (z *SortedSet) At(rank int) (member []byte, score float64) {
-	return z.decode(z.byScore().seekRank(rank).item())
-}
-
 // Range iterates over the members and scores with ranks in [from, to), from the highest if reverse
 // is set.
 func (z *SortedSet) Range(from, to int, reverse bool) iter.Seq2[[]byte, float64] {
-	return func(yield func([]byte, float64) bool) {
-		for it := range z.byScore().items(from, to, reverse) {
-			if !yield(z.decode(it)) {
-				return
-			}
-		}
-	}
+	return decodedPairs(z.byScore().items(from, to, reverse), z.decode)
 }
 
 // RangeByMember is Range in byte order of the members.
 func (z *SortedSet) RangeByMember(from, to int) iter.Seq2[[]byte, float64] {
-	return func(yield func([]byte, float64) bool) {
-		for it := range z.byMember().items(from, to, false) {
-			if !yield(z.pages.load(it.key()), unpackScore(it.number())) {
-				return
-			}
-		}
-	}
+	return decodedPairs(z.byMember().items(from, to, false), func(it item) ([]byte, float64) {
+		return z.pages.loadKey(it), unpackScore(it.number())
+	})
 }

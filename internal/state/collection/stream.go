@@ -123,13 +123,7 @@ func (t Table) Get(key []byte) (row Row, found bool) {
 
 // Range iterates over the ranks in [from, to), from the highest if reverse is set.
 func (t Table) Range(from, to int, reverse bool) iter.Seq[Row] {
-	return func(yield func(Row) bool) {
-		for it := range t.tree().items(from, to, reverse) {
-			if !yield(t.row(it)) {
-				return
-			}
-		}
-	}
+	return decoded(t.tree().items(from, to, reverse), t.row)
 }
 
 // Put adds or replaces a row. Storing what the row already has is not a change.

@@ -149,3 +149,17 @@ func (t *tree) walkWith(from, to int, reverse bool, loads func() bool) iter.Seq[
 		}
 	}
 }
+
+// decoded returns an iterator that applies decode to each item.
+func decoded[V any](all iter.Seq[item], decode func(item) V) iter.Seq[V] {
+	return func(yield func(V) bool) {
+		all(func(it item) bool { return yield(decode(it)) })
+	}
+}
+
+// decodedPairs is decoded for a function with two results.
+func decodedPairs[V any](all iter.Seq[item], decode func(item) ([]byte, V)) iter.Seq2[[]byte, V] {
+	return func(yield func([]byte, V) bool) {
+		all(func(it item) bool { return yield(decode(it)) })
+	}
+}

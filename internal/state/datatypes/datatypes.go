@@ -10,7 +10,6 @@ import (
 	"iter"
 	"math"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
@@ -58,21 +57,11 @@ func described[C sized](rule func(C) op.Result) func(C) op.Result {
 // packed builds the flat encoding of some elements.
 type packed []byte
 
-func (p *packed) add(s []byte) {
-	if len(*p) == 0 {
-		*p = append(*p, collection.FlatFormat)
-	}
-	*p = codec.AppendBytes(*p, s)
-}
-
-func (p *packed) addField(field, value []byte) {
-	p.add(field)
-	p.add(value)
-}
+func (p *packed) add(all ...[]byte) { *p = collection.AppendFlat(*p, all...) }
 
 func (p *packed) addScored(member []byte, score float64) {
 	var b [8]byte
-	p.addField(member, appendScore(b[:0], score))
+	p.add(member, appendScore(b[:0], score))
 }
 
 func appendScore(b []byte, score float64) []byte {

@@ -3,6 +3,7 @@ package datatypes
 import (
 	"bytes"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
@@ -30,12 +31,10 @@ type members interface {
 	sized
 	// Seek returns the number of members below member.
 	Seek(member []byte) int
-	// member returns the member with a rank.
-	member(rank int) []byte
 	// pack adds the ranks in [from, to) to p.
 	pack(p *packed, from, to int)
-	// packAll adds all elements in the usual order of the type.
-	packAll(p *packed)
+	// packAll returns all elements in the usual order of the type.
+	packAll() packed
 	// small reports whether a scan returns the whole collection in one call.
 	small() bool
 }
@@ -43,53 +42,23 @@ type members interface {
 // smallLen is the length up to which Redis returns a whole set or sorted set from one scan call.
 const smallLen = 128
 
-type hashMembers struct{ *collection.Hash }
-
-func (h hashMembers) member(rank int) []byte {
-	field, _ := h.At(rank)
-	return field
+// hashMembers is a hash. Its values read as empty unless values is set.
+type hashMembers struct {
+	*collection.Hash
+	values bool
 }
 
 func (h hashMembers) pack(p *packed, from, to int) {
-	for field, value := range h.Range(from, to) {
-		p.addField(field, value)
+	for field, value := range h.Range(from, to, h.values) {
+		p.add(field, value)
 	}
 }
 
-func (h hashMembers) packAll(p *packed) {
-	h.Expect(h.Bytes())
-	for field, value := range h.All() {
-		p.addField(field, value)
-	}
-}
+func (h hashMembers) packAll() packed { return h.Flat(h.values) }
 
 func (h hashMembers) small() bool { return h.Bytes() <= collection.FlatBytesMax }
 
-// fieldMembers is a hash whose values read as empty.
-type fieldMembers struct{ hashMembers }
-
-func (h fieldMembers) member(rank int) (field []byte) {
-	for field = range h.FieldRange(rank, rank+1) {
-		break
-	}
-	return field
-}
-
-func (h fieldMembers) pack(p *packed, from, to int) {
-	for field := range h.FieldRange(from, to) {
-		p.addField(field, nil)
-	}
-}
-
-func (h fieldMembers) packAll(p *packed) {
-	for field := range h.Fields() {
-		p.addField(field, nil)
-	}
-}
-
 type setMembers struct{ *collection.Set }
-
-func (s setMembers) member(rank int) []byte { return s.At(rank) }
 
 func (s setMembers) pack(p *packed, from, to int) {
 	for member := range s.Range(from, to) {
@@ -97,19 +66,12 @@ func (s setMembers) pack(p *packed, from, to int) {
 	}
 }
 
-func (s setMembers) packAll(p *packed) { *p = readRange(s, 0, s.Len(), s.Range(0, s.Len())) }
-func (s setMembers) small() bool       { return s.Len() <= smallLen && s.Bytes() <= scanBytes }
+func (s setMembers) packAll() packed { return readRange(s, 0, s.Len(), s.Range(0, s.Len())) }
+func (s setMembers) small() bool     { return s.Len() <= smallLen && s.Bytes() <= scanBytes }
 
 type sortedMembers struct{ *collection.SortedSet }
 
 func (z sortedMembers) Seek(member []byte) int { return z.SeekMember(member, false) }
-
-func (z sortedMembers) member(rank int) (member []byte) {
-	for member = range z.RangeByMember(rank, rank+1) {
-		break
-	}
-	return member
-}
 
 func (z sortedMembers) pack(p *packed, from, to int) {
 	for member, score := range z.RangeByMember(from, to) {
@@ -117,20 +79,15 @@ func (z sortedMembers) pack(p *packed, from, to int) {
 	}
 }
 
-func (z sortedMembers) packAll(p *packed) { *p = readScored(z.SortedSet, 0, z.Len(), false) }
-func (z sortedMembers) small() bool       { return z.Len() <= smallLen && z.Bytes() <= scanBytes }
+func (z sortedMembers) packAll() packed { return readScored(z.SortedSet, 0, z.Len(), false) }
+func (z sortedMembers) small() bool     { return z.Len() <= smallLen && z.Bytes() <= scanBytes }
 
 // read calls rule with the collection at a key. A list has no members, so only its length is read.
 func read(v mvcc.View, key []byte, typ op.Type, noValues bool, rule func(members) op.Result) (op.Result, error) {
 	rule = described(rule)
 	switch typ {
 	case op.TypeHash:
-		return collection.UseHash(v, key, func(h *collection.Hash) op.Result {
-			if noValues {
-				return rule(fieldMembers{hashMembers{h}})
-			}
-			return rule(hashMembers{h})
-		})
+		return collection.UseHash(v, key, func(h *collection.Hash) op.Result { return rule(hashMembers{h, !noValues}) })
 	case op.TypeSet:
 		return collection.UseSet(v, key, func(s *collection.Set) op.Result { return rule(setMembers{s}) })
 	case op.TypeSortedSet:
@@ -140,11 +97,10 @@ func read(v mvcc.View, key []byte, typ op.Type, noValues bool, rule func(members
 }
 
 func sample(m members, o *op.Sample) op.Result {
-	var p packed
 	if o.Count >= int64(m.Len()) {
-		m.packAll(&p)
-		return op.Result{Value: p}
+		return op.Result{Value: m.packAll()}
 	}
+	var p packed
 	for rank := range random(o.Seed).ranks(atMost(o.Count, m.Len()), m.Len(), o.Repeat) {
 		m.pack(&p, rank, rank+1)
 		if len(p) > collection.ReadBytesMax {
@@ -159,11 +115,10 @@ func sample(m members, o *op.Sample) op.Result {
 const scanStep, scanBytes, longElementBytes = 16, 1 << 20, 512
 
 func scan(m members, o *op.ScanElements, rules op.ClusterVersion) op.Result {
-	var p packed
 	if len(o.From) == 0 && m.small() {
-		m.packAll(&p)
-		return op.Result{Value: p}
+		return op.Result{Value: m.packAll()}
 	}
+	var p packed
 	at, step := m.Seek(o.From), scanStep
 	if rules >= op.V3 && m.Bytes() > m.Len()*longElementBytes {
 		step = 1
@@ -176,7 +131,14 @@ func scan(m members, o *op.ScanElements, rules op.ClusterVersion) op.Result {
 	if at == m.Len() {
 		return op.Result{Value: p}
 	}
-	return op.Result{Value: p, Next: &op.Position{Name: separator(m.member(at-1), m.member(at))}}
+	return op.Result{Value: p, Next: &op.Position{Name: separator(memberAt(m, at-1), memberAt(m, at))}}
+}
+
+// memberAt returns the member with a rank.
+func memberAt(m members, rank int) []byte {
+	var p packed
+	m.pack(&p, rank, rank+1)
+	return codec.NewDecoder(p[1:]).Bytes()
 }
 
 // separator returns the shortest prefix of next that is above last.

@@ -152,14 +152,10 @@ func (a *applier) recordChange(c mvcc.Change) {
 		a.next.countLive(c.Name, 1)
 	}
 	a.next.Flushes.countChange(&c)
-	if a.cause != nil {
-		c.Cause = a.cause.Kind()
-		if c.Record.Type.IsCollection() && op.Is(a.cause, op.Paged) {
-			c.Event, _ = op.EventOf(a.cause)
-		}
-	}
-	if a.entry != nil {
-		c.Term = a.entry.Term
+	c.Cause = a.cause.Kind()
+	c.Term = a.entry.Term
+	if c.Record.Type.IsCollection() && op.Is(a.cause, op.Paged) {
+		c.Event, _ = op.EventOf(a.cause)
 	}
 	a.changes = append(a.changes, c)
 }
@@ -189,12 +185,11 @@ func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, err
 // outcome converts the errors that describe how an operation ended to a status. Any other error is
 // fatal.
 func outcome(r op.Result, err error) (op.Result, error) {
-	if err == nil {
-		return r, nil // return before the variable below is allocated
-	}
-	var intent *mvcc.IntentError
+	intent, blocked := errors.AsType[*mvcc.IntentError](err)
 	switch {
-	case errors.As(err, &intent):
+	case err == nil:
+		return r, nil
+	case blocked:
 		return op.Result{Status: op.Blocked, Intent: &intent.Intent}, nil
 	case errors.Is(err, mvcc.ErrOrder):
 		return op.Result{Status: op.Again}, nil
@@ -311,31 +306,18 @@ func (a *applier) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timest
 	return txn.Prewrite(w, ts, o, snapshot)
 }
 
+// ruleSets holds the Run functions of the rule packages. The first that handles an operation decides.
+var ruleSets = [...]func(mvcc.View, op.Op) (op.Result, bool, error){
+	runOnAnyType, keys.Run, locks.Run, hashes.Run, datatypes.Run, streams.Run, sequencer.Run, leases.Run,
+}
+
 // runOn runs an operation on a key, collection, lock or sequence against a View.
 func runOn(v mvcc.View, o op.Op) (op.Result, error) {
-	if r, ok, err := runOnAnyType(v, o); ok {
-		return r, err
-	}
-	if r, ok, err := keys.Run(v, o); ok {
-		return r, err
-	}
-	if r, ok, err := locks.Run(v, o); ok {
-		return r, err
-	}
-	if r, ok, err := hashes.Run(v, o); ok {
-		return r, err
-	}
-	if r, ok, err := datatypes.Run(v, o); ok {
-		return r, err
-	}
-	if r, ok, err := streams.Run(v, o); ok {
-		return r, err
-	}
-	if r, ok, err := sequencer.Run(v, o); ok {
-		return r, err
-	}
-	if r, ok, err := leases.Run(v, o); ok {
-		return r, err
+	for _, run := range ruleSets {
+		res, handled, err := run(v, o)
+		if handled {
+			return res, err
+		}
 	}
 	return op.Result{Status: op.Unsupported}, nil
 }
@@ -369,7 +351,7 @@ func (a *applier) deleteRange(w mvcc.Writer, o *op.DeleteRange, ts op.Timestamp)
 		if r.TS > o.UpTo {
 			return true, nil
 		}
-		n = clone(n)
+		n = n.Clone()
 		if res.Int >= limit || bytes >= deleteBytesMax {
 			res.Next = &op.Position{Slot: n.Slot(), Name: n.Key}
 			return false, nil

@@ -38,7 +38,7 @@ func (p *exportPage) admit(n op.Name, r mvcc.Record, at op.Timestamp) (bool, err
 		p.res.Next = &op.Position{Slot: p.last.Slot(), Name: p.last.Key}
 		return false, nil
 	}
-	p.last = clone(n)
+	p.last = n.Clone()
 	err := checkExportedLock(n, r, at)
 	return err == nil, err
 }

@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"bytes"
 	"cmp"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -93,15 +95,25 @@ func (c *recordCache) viewFor(key []byte) *recordcache.View {
 	return c.records
 }
 
-// peek looks up a record. Any goroutine may call it.
-func (c *recordCache) peek(key []byte) (cached, bool) { return c.viewFor(key).Get(key) }
+// peek looks up a current record or a chunk of a page. Any goroutine may call it.
+func (c *recordCache) peek(key []byte) (r cached, ok bool) {
+	if isCurrent(key) {
+		return c.viewFor(key).Get(key)
+	}
+	if isPageChunk(key) {
+		page, suffix := cutChunkSuffix(key)
+		r, _ = c.pages.Get(page)
+		r.Value, ok = bytes.CutPrefix(r.Value, suffix)
+	}
+	return r, ok
+}
 
 func isCurrent(key []byte) bool { return key[0] == byte(storage.KindCurrent) }
 
 // isPage reports whether the key of a current record or a chunk belongs to a collection's page.
 func isPage(key []byte) bool { return op.Space(key[1]) == op.SpacePage }
 
-// read returns a current record from the cache or else from the batch, and caches it.
+// read returns the value of a key from the cache or else from the batch, and caches it.
 func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, exists bool, err error) {
 	if r, ok := c.peek(key); ok {
 		return r.Value, r.Exists, nil
@@ -110,17 +122,44 @@ func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, exists b
 	if err != nil {
 		return nil, false, err
 	}
-	if !isPage(key) {
+	if isCurrent(key) && !isPage(key) {
 		c.cold.Store(coldEntries)
 	}
 	c.wrote(key, value, exists)
 	return value, exists, nil
 }
 
-// wrote records a write of the batch.
+// wrote records a write of the batch. It ignores the kinds of keys that are not cached.
 func (c *recordCache) wrote(key, value []byte, exists bool) {
-	c.viewFor(key).Put(key, cached{Value: value, Exists: exists})
+	if isCurrent(key) {
+		c.viewFor(key).Put(key, cached{Value: value, Exists: exists})
+	}
+	if !isPageChunk(key) {
+		return
+	}
+	page, suffix := cutChunkSuffix(key)
+	if exists && len(value) <= cachedChunkBytesMax {
+		c.pages.Put(page, cached{Value: slices.Concat(suffix, value), Exists: true})
+	} else if _, known := c.peek(key); known {
+		c.pages.Forget(page)
+	}
 }
 
 // deleted records a deletion of a key that is unlikely to be read again.
 func (c *recordCache) deleted(key []byte) { c.viewFor(key).Forget(key) }
+
+// Most pages are too long for their record and are stored as one chunk. The cache keeps one chunk
+// for each page, so a new version replaces the old one. The entry's key is the chunk's key without
+// the timestamp and the chunk number, and these precede its value.
+const (
+	chunkSuffixBytes = 8 + 2
+	// cachedChunkBytesMax admits the nodes of a tree, but not long elements.
+	cachedChunkBytesMax = 4 << 10
+)
+
+func isPageChunk(key []byte) bool { return key[0] == byte(storage.KindChunk) && isPage(key) }
+
+func cutChunkSuffix(key []byte) (page, suffix []byte) {
+	n := len(key) - chunkSuffixBytes
+	return key[:n], key[n:]
+}

@@ -34,11 +34,6 @@ func (r *cachingReader) Get(key []byte) ([]byte, bool, error) {
 	return value, exists, err
 }
 
-// WalkLive lets scans skip deleted names if the other reader can.
-func (r *cachingReader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
-	return mvcc.WalkLive(r.Reader, lo, hi, at, fn)
-}
-
 // coldEntries is for how many entries after a cache miss the replica prefetches. Prefetching decodes
 // an entry a second time, which is wasted while all records are cached.
 const coldEntries = 16

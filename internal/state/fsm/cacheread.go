@@ -24,16 +24,11 @@ type cacheReader struct {
 }
 
 func (r cacheReader) Get(key []byte) ([]byte, bool, error) {
-	if isCurrent(key) {
-		if e, ok := r.c.peek(key); ok && (!isPage(key) || r.validated || r.unchanged()) {
-			return e.Value, e.Exists, nil
-		}
-	} else if isPageChunk(key) {
-		if value, ok := r.c.peekChunk(key); ok {
-			return value, true, nil
-		}
+	e, ok := r.c.peek(key)
+	if !ok || isCurrent(key) && isPage(key) && !r.validated && !r.unchanged() {
+		return nil, false, errNotCached
 	}
-	return nil, false, errNotCached
+	return e.Value, e.Exists, nil
 }
 
 // unchanged reports whether no batch has run since the read began. Only then does a page belong to
@@ -66,22 +61,13 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, expiry op.Timest
 	if len(ops) > 1 && generation%2 != 0 {
 		return nil, 0, false
 	}
-	results = make([]op.Result, len(ops))
-	size := 0
 	r := provisionalReaders.Get().(*provisionalReader)
 	defer r.release()
 	r.cache = cacheReader{c: m.cache, generation: generation}
 	r.Provisional = mvcc.Provisional{Reader: m.state.Load().Flushes.Pending.Reader(&r.cache)}
-	for i, o := range ops {
-		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) {
-			return nil, 0, false
-		}
-		res, err := read(&r.Provisional, mvcc.Latest, m.Safe(), m.Version(), o)
-		if err != nil || size > cachedReadBytesMax {
-			return nil, 0, false
-		}
-		size += res.DataBytes()
-		results[i] = res
+	results, ok = m.readAll(&r.Provisional, mvcc.Latest, ops)
+	if !ok {
+		return nil, 0, false
 	}
 	if len(ops) == 1 && !mayListHolders(&results[0]) {
 		return results, r.Expiry, true
@@ -156,11 +142,6 @@ func (r timestampReader) Get(key []byte) ([]byte, bool, error) {
 	return r.Reader.Get(key)
 }
 
-// WalkLive lets scans skip deleted names if the other reader can.
-func (r timestampReader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
-	return mvcc.WalkLive(r.Reader, lo, hi, at, fn)
-}
-
 // noFallback is a reader that always fails with errNotCached.
 type noFallback struct{}
 
@@ -168,16 +149,21 @@ func (noFallback) Get([]byte) ([]byte, bool, error) { return nil, false, errNotC
 func (noFallback) Scan(_, _ []byte, _, _ bool, _ func(key, value []byte) (bool, error)) error {
 	return errNotCached
 }
-func (noFallback) Walk(_, _ []byte, _ func(key, value []byte) ([]byte, bool, error)) error {
+func (noFallback) WalkLive(_, _ []byte, _ op.Timestamp, _ func(key, value []byte) (storage.Step, error)) error {
 	return errNotCached
 }
 
 // ReadCachedAt serves reads at a timestamp if the cache alone can answer all of them. The caller
 // must ensure that all writes at or below the timestamp are applied and that no more can follow.
 func (m *Machine) ReadCachedAt(at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
+	r := m.state.Load().Flushes.Pending.Reader(timestampReader{noFallback{}, m.cache, at})
+	return m.readAll(r, at, ops)
+}
+
+// readAll runs point reads on a reader of the cache. ok is false if any of them needs the store.
+func (m *Machine) readAll(r mvcc.Reader, at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
 	results = make([]op.Result, len(ops))
 	size := 0
-	r := m.state.Load().Flushes.Pending.Reader(timestampReader{noFallback{}, m.cache, at})
 	for i, o := range ops {
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) || m.collected(at, o) {
 			return nil, false

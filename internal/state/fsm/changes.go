@@ -11,10 +11,9 @@ import (
 )
 
 // changeRowsMax limits the number of keys that one Changes examines, so that a prefix with many
-// keys and few changes cannot make it slow. Seeking to a slot counts as slotRows keys.
+// keys and few changes cannot make it slow.
 const (
 	changeRowsMax = 100_000
-	slotRows      = 4
 	// fewNames is the largest number of keys that are looked up one by one instead of slot by slot.
 	fewNames = op.Slots / 8
 )
@@ -24,36 +23,36 @@ const (
 func changes(r mvcc.Reader, at op.Timestamp, o *op.Changes) (op.Result, error) {
 	l := newLister(r, at, o)
 	if storage.NameIndexed(o.Space) && slotsOf(o.From, o.To) > FewSlots {
-		all, few, err := listed(r, o)
+		spans, few, err := listed(r, o)
 		if err != nil {
 			return op.Result{}, err
 		}
 		if few {
-			return l.names(all)
+			return l.visit(spans...)
 		}
 	}
-	return l.slots()
+	return l.visit(rangeOf(storage.KindCurrent, o.Space, o.From, o.To))
 }
 
-// listed returns the keys with the prefix from the key index, including those of other partitions.
-// few is false if there are more than fewNames.
-func listed(r mvcc.Reader, o *op.Changes) (all []op.Name, few bool, err error) {
-	few = true
+// listed returns one span for each key with the prefix in the range. few is false if the key index has
+// more than fewNames keys with the prefix, including those of other partitions.
+func listed(r mvcc.Reader, o *op.Changes) (spans []keyRange, few bool, err error) {
+	names := 0
 	add := func(key, _ []byte) (bool, error) {
 		n, err := storage.ParseName(key)
-		few = len(all) < fewNames
-		if !few || err != nil {
-			return false, err
+		if err == nil && InRange(n.Key, o.From, o.To) {
+			current := storage.AppendCurrent(nil, n)
+			spans = append(spans, keyRange{current, append(current, 0)})
 		}
-		all = append(all, op.Name{Space: n.Space, Key: bytes.Clone(n.Key)})
-		return true, nil
+		names++
+		return names <= fewNames, err
 	}
 	for lo, hi := range mvcc.NameRanges(o.Space, o.Prefix, nil, nil) {
-		if err = r.Scan(lo, hi, false, true, add); err != nil || !few {
-			break
+		if err := r.Scan(lo, hi, false, true, add); err != nil || names > fewNames {
+			return nil, false, err
 		}
 	}
-	return all, few, err
+	return spans, true, nil
 }
 
 func newLister(r mvcc.Reader, at op.Timestamp, o *op.Changes) *lister {
@@ -62,7 +61,7 @@ func newLister(r mvcc.Reader, at op.Timestamp, o *op.Changes) *lister {
 		upTo = min(at, o.UpTo)
 	}
 	page := NewOldest(int(o.Limit), int(o.MaxBytes), upTo, measure, order)
-	return &lister{r: r, o: o, page: page, w: mvcc.Window{Since: o.Since, UpTo: upTo}}
+	return &lister{r: r, o: o, page: page, w: mvcc.Window{Prefix: o.Prefix, Since: o.Since, UpTo: upTo}}
 }
 
 // lister holds the state of one Changes operation.
@@ -75,72 +74,28 @@ type lister struct {
 	next *op.Position // where to resume, if the row limit was reached
 }
 
-// slots visits all keys of the range, slot by slot.
-func (l *lister) slots() (op.Result, error) {
-	names := &op.Scan{Space: l.o.Space, To: l.o.To}
-	pos, ok, err := nextSlot(l.r, names, l.o.From)
-	for ok && err == nil && l.next == nil {
-		if err = l.slot(pos); err != nil || pos.Slot == op.Slots-1 {
-			break
-		}
-		pos, ok, err = nextSlot(l.r, names, op.Position{Slot: pos.Slot + 1})
+// visit returns the changes of the names whose current records lie in spans.
+func (l *lister) visit(spans ...keyRange) (op.Result, error) {
+	stop := l.stop
+	if len(spans) > 1 { // They are not in slot order, so no position could resume them.
+		stop = func(op.Name) bool { return false }
 	}
-	if err != nil {
-		return op.Result{}, err
-	}
-	return l.result()
-}
-
-// slot visits the keys of one slot, starting at a position.
-func (l *lister) slot(at op.Position) error {
-	l.rows += slotRows
-	if l.rows > changeRowsMax {
-		l.next = &at
-		return nil
-	}
-	start := at.Name
-	if bytes.Compare(l.o.Prefix, start) > 0 {
-		start = l.o.Prefix
-	}
-	lo, _ := storage.Bounds(storage.KindCurrent, l.o.Space, op.Position{Slot: at.Slot, Name: start}, op.Position{})
-	_, hi := storage.Bounds(storage.KindCurrent, l.o.Space, op.Position{}, slotEnd(at.Slot, l.o.To))
-	return mvcc.Changes(l.r, lo, hi, &l.w, l.stop, l.add)
-}
-
-// names visits those of the given keys that lie in the range.
-func (l *lister) names(all []op.Name) (op.Result, error) {
-	for _, n := range all {
-		if !InRange(n.Key, l.o.From, l.o.To) {
-			continue
-		}
-		if err := l.name(n); err != nil {
+	for _, span := range spans {
+		if err := mvcc.Changes(l.r, span.lo, span.hi, &l.w, stop, l.add); err != nil {
 			return op.Result{}, err
 		}
 	}
 	return l.result()
 }
 
-func (l *lister) name(n op.Name) error {
-	at := op.Position{Slot: n.Slot(), Name: n.Key}
-	next := op.Position{Slot: at.Slot, Name: append(bytes.Clone(n.Key), 0)}
-	lo, hi := storage.Bounds(storage.KindCurrent, l.o.Space, at, next)
-	return mvcc.Changes(l.r, lo, hi, &l.w, func(op.Name) bool { return false }, l.add)
-}
-
 func (l *lister) add(v mvcc.Version) error {
 	l.rows++
-	if !op.Selects(l.o.Prefix, v.Name.Key) {
-		return nil
-	}
 	l.page.Add(v)
 	l.w.UpTo = l.page.UpTo
 	return nil
 }
 
 func (l *lister) stop(n op.Name) bool {
-	if !bytes.HasPrefix(n.Key, l.o.Prefix) {
-		return true
-	}
 	l.rows++
 	if l.rows > changeRowsMax {
 		l.next = &op.Position{Slot: n.Slot(), Name: clip(n.Key)}

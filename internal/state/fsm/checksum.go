@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
 
 	"kahuna/internal/op"
@@ -22,15 +21,11 @@ type ChecksumSnapshot struct {
 	snap     *storage.Snapshot
 }
 
-// ObserveChecksums sets a function that is called like an Observer with each ChecksumSnapshot. It
-// must close the snapshot.
-func (m *Machine) ObserveChecksums(f func(*ChecksumSnapshot)) { m.checksumObserver.Store(&f) }
-
 // captureChecksumSnapshot passes the state that was just committed to the observer. It must run before the
 // state is published: once a freeze is visible, the neighbour may take over the data.
 func (m *Machine) captureChecksumSnapshot(s *State) {
-	if f := m.checksumObserver.Load(); f != nil && !s.Empty {
-		(*f)(&ChecksumSnapshot{Index: s.Index, Epoch: s.Epoch, machine: m, restores: m.Restores(), snap: m.store.Snapshot()})
+	if m.OnChecksum != nil && !s.Empty {
+		m.OnChecksum(&ChecksumSnapshot{Index: s.Index, Epoch: s.Epoch, machine: m, restores: m.Restores(), snap: m.store.Snapshot()})
 	}
 }
 
@@ -52,24 +47,13 @@ func (cs *ChecksumSnapshot) Digest(pace func(bytes int) error) (d Digest, err er
 		return d, fmt.Errorf("the store does not hold partition %d at index %d", id, cs.Index)
 	}
 	h := sha256.New()
-	var length [binary.MaxVarintLen64]byte
-	add := func(b []byte) {
-		h.Write(binary.AppendUvarint(length[:0], uint64(len(b))))
-		h.Write(b)
+	out := newStreamWriter(h)
+	out.bytes(s.encode())
+	if err := writePairs(out, cs.snap, id, &s, pace); err != nil {
+		return d, err
 	}
-	add(s.encode())
-	for _, r := range ranges(id, &s) {
-		err := cs.snap.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
-			add(key)
-			add(value)
-			err := pace(len(key) + len(value))
-			return err == nil, err
-		})
-		if err != nil {
-			return d, err
-		}
-	}
-	return Digest(h.Sum(nil)), nil
+	err = out.w.Flush()
+	return Digest(h.Sum(nil)), err
 }
 
 // Current reports whether the replica's state still derives from this one, which it does until a

@@ -12,7 +12,7 @@ import (
 
 // checksumSnapshot applies a Checksum and returns its snapshot.
 func (r *replica) checksumSnapshot() (cs *ChecksumSnapshot) {
-	r.ObserveChecksums(func(taken *ChecksumSnapshot) { cs = taken })
+	r.OnChecksum = func(taken *ChecksumSnapshot) { cs = taken }
 	r.one(&op.Checksum{})
 	r.t.Cleanup(cs.Close)
 	return cs

@@ -3,6 +3,8 @@ package fsm
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
+	"slices"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -93,10 +95,7 @@ func (n *dedupTable) lookup(b mvcc.Reader, at *RequestID, count int) (results []
 	if at.Incarnation > n.evicted && at.Seq > last {
 		return nil, false, nil
 	}
-	results = make([]op.Result, count)
-	for i := range results {
-		results[i].Status = op.Unknown
-	}
+	results = slices.Repeat([]op.Result{{Status: op.Unknown}}, count)
 	if at.Seq != last {
 		return results, true, nil
 	}
@@ -138,10 +137,7 @@ func (n *dedupTable) record(b *entryBatch, at *RequestID, results []op.Result) {
 }
 
 func (n *dedupTable) evictOldest(b mvcc.Batch) {
-	smallest := op.MaxTimestamp
-	for incarnation := range n.last {
-		smallest = min(smallest, incarnation)
-	}
+	smallest := slices.Min(slices.Collect(maps.Keys(n.last)))
 	for slot := range n.last[smallest] {
 		b.Delete(dedupKey(n.id, smallest, slot))
 	}

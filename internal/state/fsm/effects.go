@@ -33,7 +33,7 @@ func (a *applier) applyEffects(b *entryBatch, o *op.Effects, ts op.Timestamp) (o
 		return op.Result{}, nil
 	}
 	a.work.Reset(b, ts)
-	if same, err := a.unchanged(o); err != nil || !same {
+	if same, err := a.unchanged(o.Versions, o.Digests); err != nil || !same {
 		return op.Result{}, err
 	}
 	if err := a.replaySteps(o, last); err != nil {
@@ -46,14 +46,15 @@ func (a *applier) applyEffects(b *entryBatch, o *op.Effects, ts op.Timestamp) (o
 	return op.Result{Done: true}, nil
 }
 
-func (a *applier) unchanged(o *op.Effects) (bool, error) {
-	for _, seen := range o.Versions {
+// unchanged reports whether a.work still shows what a transaction has read or watched.
+func (a *applier) unchanged(versions []op.ReadVersion, digests []op.ReadDigest) (bool, error) {
+	for _, seen := range versions {
 		is, err := a.work.Seen(seen.Name)
 		if err != nil || is.TS != seen.TS || is.Live != seen.Live {
 			return false, err
 		}
 	}
-	for _, seen := range o.Digests {
+	for _, seen := range digests {
 		r, live, err := a.work.Get(seen.Name)
 		if err != nil || !bytes.Equal(mvcc.Digest(seen.Name, r, live), seen.Digest) {
 			return false, err

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"encoding/binary"
 	"slices"
 
@@ -33,9 +32,6 @@ func (s *State) ReadEpoch() uint64 { return s.Epoch + s.Flushes.Changes }
 
 // ReadEpoch returns State().ReadEpoch().
 func (m *Machine) ReadEpoch() uint64 { return m.state.Load().ReadEpoch() }
-
-// ObserveFlush sets a function that is called like an Observer after a flush has hidden keys.
-func (m *Machine) ObserveFlush(f func()) { m.flushObserver.Store(&f) }
 
 // Flushing reports whether the partition has pending flushes.
 func (m *Machine) Flushing() bool { return m.state.Load().flushing() }
@@ -133,10 +129,10 @@ func HiddenKeys(r mvcc.Reader, s *State, from []byte) (deletes []op.Op, next []b
 		lo = from
 	}
 	rows, size := 0, 0
-	stop := func(key []byte) bool {
+	stop := func(n op.Name) bool {
 		rows++
 		if rows > hiddenRowsMax || len(deletes) == hiddenKeysMax || size >= hiddenBytesMax {
-			next = bytes.Clone(key)
+			next = storage.AppendCurrent(nil, n)
 		}
 		return next != nil
 	}

@@ -252,7 +252,7 @@ func TestBackupDuringAFlush(t *testing.T) {
 		more = false
 		err = view.ExportVersions(versions, never, func(n op.Name, rec mvcc.Record, _ bool) (bool, error) {
 			deleted[rec.Deleted]++
-			versions.After, versions.Below, more = clone(n), rec.TS, true
+			versions.After, versions.Below, more = n.Clone(), rec.TS, true
 			return false, nil
 		})
 	}
@@ -286,7 +286,7 @@ func TestBackupKeepsTheTimeOfAFinishedFlush(t *testing.T) {
 					t.Errorf("%s has the version %+v", n.Key, rec)
 				}
 				got[string(n.Key)] = append(got[string(n.Key)], rec.TS)
-				o.After, o.Below, more = clone(n), rec.TS, paged
+				o.After, o.Below, more = n.Clone(), rec.TS, paged
 				return !paged, nil
 			})
 			if err != nil {

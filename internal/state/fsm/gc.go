@@ -61,8 +61,8 @@ func (b bypassCache) Get(key []byte) ([]byte, bool, error) {
 func (b bypassCache) Delete(key []byte) {
 	if isCurrent(key) {
 		b.cache.deleted(key)
-	} else if isPageChunk(key) {
-		b.cache.wroteChunk(key, nil, false)
+	} else {
+		b.cache.wrote(key, nil, false)
 	}
 	b.bytes += len(key) + mvcc.RowBytes
 	b.Batch.Delete(key)

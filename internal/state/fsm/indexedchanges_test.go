@@ -2,8 +2,11 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
+	"slices"
 	"testing"
 
 	"kahuna/internal/op"
@@ -131,6 +134,14 @@ func (c rowCounter) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, val
 	})
 }
 
+func (c rowCounter) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+	*c.rows++
+	return c.Reader.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) {
+		*c.rows++
+		return fn(key, value)
+	})
+}
+
 func (r *replica) readCounted(o op.Op) (res op.Result, rows int) {
 	r.t.Helper()
 	snap := r.store.Snapshot()
@@ -238,6 +249,37 @@ func BenchmarkChangeIndex(b *testing.B) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// Without the change index, a read that reaches its row limit resumes without a gap, and omits the
+// other prefixes and databases in its slots.
+func TestChangesResumeAfterTheRowLimit(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	prefixes := []string{"a", "b", "\xff\xff", string(op.DB(1).Prefix()), string(op.DB(2).Prefix()) + "b"}
+	for _, prefix := range prefixes {
+		for i := range 6 {
+			r.one(set(fmt.Sprintf("%s{%d}%d", prefix, i%3, i), "v"))
+		}
+	}
+	snap := r.store.Snapshot()
+	defer snap.Close()
+	for _, prefix := range append(prefixes, "") {
+		o := &op.Changes{Space: op.SpaceKey, Prefix: []byte(prefix), Limit: 100}
+		var got []op.Item
+		pages := 0
+		for from := new(op.Position); from != nil; pages++ {
+			l := newLister(snap, r.now, o)
+			l.rows = changeRowsMax - 2
+			res, err := l.visit(rangeOf(storage.KindCurrent, o.Space, *from, o.To))
+			r.must(err)
+			got = append(got, res.Items...)
+			from = res.Next
+		}
+		slices.SortFunc(got, func(a, b op.Item) int { return cmp.Compare(a.TS, b.TS) })
+		if want := r.read(o).Items; len(want) < 6 || pages < 6 || !reflect.DeepEqual(got, want) {
+			t.Errorf("prefix %q: %d pages have %v, want %v", prefix, pages, got, want)
 		}
 	}
 }

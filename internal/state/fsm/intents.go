@@ -17,7 +17,7 @@ func findIntents(r mvcc.Reader, o *op.FindIntents) (op.Result, error) {
 	found, bytes := &op.TxnState{Status: op.TxnPending}, 0
 	for space := op.SpaceKey; space < intentSpacesMax && bytes < foundBytesMax; space++ {
 		err := mvcc.Intents(r, space, o.From, func(i op.Intent) (bool, error) {
-			if !IsEnd(o.To) && Compare(op.Position{Slot: i.Name.Slot(), Name: i.Name.Key}, o.To) >= 0 {
+			if !InRange(i.Name.Key, o.From, o.To) {
 				return false, nil
 			}
 			if i.Txn == o.Txn {

@@ -164,7 +164,7 @@ func CountKeys(m *Machine) (c KeyCounts, err error) {
 	if s.Uncounted || s.Flushes.Uncounted {
 		snap := m.store.Snapshot()
 		defer snap.Close()
-		keys, err = s.Flushes.Pending.CountVisible(snap, s.From, s.To)
+		keys, err = mvcc.CountDatabases(snap, s.From, s.To, s.Flushes.Pending...)
 	}
 	sums, valid := m.expiries.get(m.Restores())
 	c.Complete = valid
@@ -271,8 +271,8 @@ func (c *expiryCount) addEntry(r mvcc.Reader, n op.Name) error {
 func (c *expiryCount) finish(ctx context.Context, r mvcc.Reader) error {
 	if c.needsScan() {
 		c.sum = expirySums{}
-		err := mvcc.ScanExpiries(r, op.SpaceKey, c.state.From, c.state.To, func(n op.Name, expiry op.Timestamp) error {
-			c.sum[op.DatabaseOf(n.Key)].add(expiry, 1)
+		err := mvcc.ScanVersions(r, op.SpaceKey, c.state.From, c.state.To, func(v mvcc.Version) error {
+			c.sum[op.DatabaseOf(v.Name.Key)].add(v.ExpireAt, 1)
 			return ctx.Err()
 		})
 		if err != nil {

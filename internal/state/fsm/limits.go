@@ -65,40 +65,20 @@ func (a *applier) entryBatch(b *storage.Batch) *entryBatch {
 }
 
 func (b *entryBatch) Get(key []byte) ([]byte, bool, error) {
-	switch storage.Kind(key[0]) {
-	case storage.KindCurrent:
-		value, ok, err := b.cache.read(b.Batch, key)
-		return b.flushes.Mark(key, value), ok, err
-	case storage.KindChunk:
-		if isPage(key) {
-			return b.cache.readChunk(b.Batch, key)
-		}
-	}
-	return b.Batch.Get(key)
+	value, ok, err := b.cache.read(b.Batch, key)
+	return b.flushes.WithFlushTime(key, value), ok, err
 }
 
 func (b *entryBatch) Set(key, value []byte) {
-	b.wrote(key, value, true)
+	b.cache.wrote(key, value, true)
 	b.bytes += len(key) + len(value) + mvcc.RowBytes
 	b.Batch.Set(key, value)
 }
 
 func (b *entryBatch) Delete(key []byte) {
-	b.wrote(key, nil, false)
+	b.cache.wrote(key, nil, false)
 	b.bytes += len(key) + mvcc.RowBytes
 	b.Batch.Delete(key)
-}
-
-// wrote records a write in the cache that serves reads of this kind of key.
-func (b *entryBatch) wrote(key, value []byte, exists bool) {
-	switch storage.Kind(key[0]) {
-	case storage.KindCurrent:
-		b.cache.wrote(key, value, exists)
-	case storage.KindChunk:
-		if isPage(key) {
-			b.cache.wroteChunk(key, value, exists)
-		}
-	}
 }
 
 func (b *entryBatch) fits(bytes int) bool {

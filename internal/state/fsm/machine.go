@@ -31,18 +31,20 @@ type Observer func(changes []mvcc.Change)
 // Machine is the state machine of one replica. Only one goroutine may call Apply. Any goroutine may
 // call Read and the getters.
 type Machine struct {
-	store            *storage.Store
-	id               uint32
-	state            atomic.Pointer[State]
-	notified         atomic.Pointer[State] // the state as of the last batch reported to the observers
-	observer         atomic.Pointer[Observer]
-	restores         atomic.Uint64 // restores started
-	restored         atomic.Uint64 // the value of restores when the last one finished
-	metaObserver     atomic.Pointer[func()]
-	flushObserver    atomic.Pointer[func()]
-	rangeObserver    atomic.Pointer[func(RangeChange)]
-	checksumObserver atomic.Pointer[func(*ChecksumSnapshot)]
+	// These functions may be nil. They are called like an Observer, and must be set before the machine
+	// is used.
+	OnRange    func(RangeChange)       // the range has changed, or the partition was frozen or unfrozen
+	OnFlush    func()                  // a flush has hidden keys
+	OnMeta     func()                  // a batch or Restore may have changed metadata entries
+	OnChecksum func(*ChecksumSnapshot) // must close the snapshot
 
+	store    *storage.Store
+	id       uint32
+	state    atomic.Pointer[State]
+	notified atomic.Pointer[State] // the state as of the last batch reported to the observers
+	observer atomic.Pointer[Observer]
+	restores atomic.Uint64 // restores started
+	restored atomic.Uint64 // the value of restores when the last one finished
 	safe     atomic.Uint64 // see Safe
 	version  atomic.Uint32 // see Version
 	cache    *recordCache
@@ -176,14 +178,6 @@ func (m *Machine) Applied() uint64 { return m.state.Load().Index }
 // Observe sets the observer of changed keys.
 func (m *Machine) Observe(o Observer) { m.observer.Store(&o) }
 
-// ObserveRange sets a function that is called like an Observer when the range changes, or the
-// partition is frozen or unfrozen.
-func (m *Machine) ObserveRange(f func(RangeChange)) { m.rangeObserver.Store(&f) }
-
-// ObserveMeta sets a function that is called like an Observer, and after Restore, when metadata
-// entries may have changed.
-func (m *Machine) ObserveMeta(f func()) { m.metaObserver.Store(&f) }
-
 // Apply applies entries in log order and returns one result per operation for each. Entries at or
 // below the applied index change nothing and have no results. An error is fatal: nothing of the
 // current batch is in the store, and the machine must not be used again.
@@ -274,11 +268,11 @@ func (m *Machine) notify(before *State) {
 		(*o)(a.changes)
 	}
 	clear(a.changes)
-	if f := m.rangeObserver.Load(); f != nil && a.rangeChanged {
-		(*f)(RangeChange{*before, a.children, a.subsumed})
+	if m.OnRange != nil && a.rangeChanged {
+		m.OnRange(RangeChange{*before, a.children, a.subsumed})
 	}
-	if f := m.flushObserver.Load(); f != nil && a.flushed {
-		(*f)()
+	if m.OnFlush != nil && a.flushed {
+		m.OnFlush()
 	}
 	if a.metaChanged {
 		m.notifyMeta()
@@ -286,7 +280,7 @@ func (m *Machine) notify(before *State) {
 }
 
 func (m *Machine) notifyMeta() {
-	if f := m.metaObserver.Load(); f != nil {
-		(*f)()
+	if m.OnMeta != nil {
+		m.OnMeta()
 	}
 }

@@ -132,15 +132,10 @@ func (a *applier) subsume(b *entryBatch, id uint32, right *State) {
 }
 
 func sameMembers(ids [][]byte, members []Member) bool {
-	if len(ids) != len(members) {
-		return false
+	listed := func(m Member) bool {
+		return slices.ContainsFunc(ids, func(id []byte) bool { return string(id) == m.ID })
 	}
-	for _, member := range members {
-		if !slices.ContainsFunc(ids, func(id []byte) bool { return string(id) == member.ID }) {
-			return false
-		}
-	}
-	return true
+	return len(ids) == len(members) && every(members, listed)
 }
 
 // mergeLocks is the set of merge locks that a Machine holds. The merge lock of a frozen partition

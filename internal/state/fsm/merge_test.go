@@ -364,12 +364,12 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 	right.one(set("hello", "x"))
 	right.freeze(left)
 	var subsumed []uint32
-	left.ObserveRange(func(c RangeChange) {
+	left.OnRange = func(c RangeChange) {
 		subsumed = append(subsumed, c.Subsumed...)
 		if Compare(c.Before.To, at("hello")) != 0 {
 			t.Errorf("%+v", c.Before)
 		}
-	})
+	}
 	left.merge(right, three)
 	if fmt.Sprint(subsumed) != "[2]" {
 		t.Errorf("%v", subsumed)

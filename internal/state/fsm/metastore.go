@@ -26,14 +26,11 @@ func metaPut(b mvcc.Batch, o *op.MetaPut) (op.Result, error) {
 	if o.Delete && !found {
 		return op.Result{Done: true}, nil
 	}
-	last, _, err := loadMeta(b, metaVersion)
+	last, err := loadMetaNumber(b, metaVersion)
 	if err != nil {
 		return op.Result{}, err
 	}
-	next := uint64(1)
-	if len(last) == 8 {
-		next = binary.BigEndian.Uint64(last) + 1
-	}
+	next := last + 1
 	b.Set(storage.AppendMeta(nil, metaVersion), binary.BigEndian.AppendUint64([]byte{metaFormat}, next))
 	if o.Delete {
 		b.Delete(key)
@@ -91,4 +88,43 @@ func metaList(r mvcc.Reader, o *op.MetaList) (res op.Result, err error) {
 		return true, nil
 	})
 	return res, err
+}
+
+// Key prefixes of the meta group's data.
+const (
+	metaTimestampBound byte = 1 // the timestamp oracle's upper bound
+	// metaVersion holds the last version given to a metadata entry, and metaEntry prefixes the
+	// entries. 2 and 3 are retired.
+	metaVersion byte = 4
+	metaEntry   byte = 5
+)
+
+const metaFormat = 1
+
+// raiseTimestampBound raises the bound. It never lowers it.
+func raiseTimestampBound(b mvcc.Batch, o *op.TimestampBound) (op.Result, error) {
+	bound, err := TimestampBound(b)
+	if err != nil {
+		return op.Result{}, err
+	}
+	if o.Until > bound {
+		bound = o.Until
+		b.Set(storage.AppendMeta(nil, metaTimestampBound), binary.BigEndian.AppendUint64([]byte{metaFormat}, uint64(bound)))
+	}
+	return op.Result{Done: true, TS: bound}, nil
+}
+
+// TimestampBound reads the timestamp oracle's upper bound, or 0 if none was ever set.
+func TimestampBound(r mvcc.Reader) (op.Timestamp, error) {
+	bound, err := loadMetaNumber(r, metaTimestampBound)
+	return op.Timestamp(bound), err
+}
+
+// loadMetaNumber reads a row that has the format of an entry without a value, or 0 if it is absent.
+func loadMetaNumber(r mvcc.Reader, what byte) (uint64, error) {
+	rest, n, _, err := loadMetaEntry(r, storage.AppendMeta(nil, what))
+	if len(rest) > 0 {
+		return 0, mvcc.ErrDamaged
+	}
+	return n, err
 }

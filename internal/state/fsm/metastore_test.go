@@ -9,7 +9,7 @@ import (
 func TestMetaEntries(t *testing.T) {
 	r := newReplicaOf(t, Meta, op.Position{}, op.Position{})
 	notified := 0
-	r.ObserveMeta(func() { notified++ })
+	r.OnMeta = func() { notified++ }
 	put := func(key, value string, version uint64) op.Result {
 		return r.one(&op.MetaPut{Key: []byte(key), Value: []byte(value), IfVersion: version})
 	}

@@ -59,14 +59,9 @@ func (a *applier) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp)
 // nil unless they are the commands of a pipeline. The writes stay in a.work.
 func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, behind []uint32) (op.Result, error) {
 	a.work.ResetRange(b, ts, op.Timestamps(o))
-	for _, seen := range o.Watches {
-		is, err := a.work.Seen(seen.Name)
-		if err != nil {
-			return op.Result{}, err
-		}
-		if is.TS != seen.TS || is.Live != seen.Live {
-			return op.Result{}, nil
-		}
+	same, err := a.unchanged(o.Watches, nil)
+	if err != nil || !same {
+		return op.Result{}, err
 	}
 	res, resultBytes := op.Result{Done: true, Sub: make([]op.Result, len(o.Ops))}, 0
 	for i, sub := range o.Ops {
@@ -86,7 +81,8 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, behind []u
 		if err != nil {
 			return op.Result{}, err
 		}
-		if resultBytes += op.ResultSize(&r); resultBytes > resultBytesMax || a.work.Held() > heldBytesMax {
+		resultBytes += op.ResultSize(&r)
+		if resultBytes > resultBytesMax || a.work.Held() > heldBytesMax {
 			return op.Result{}, mvcc.ErrNoRoom
 		}
 		if !r.Done && op.Is(sub, op.Precondition) {

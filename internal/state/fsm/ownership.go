@@ -1,6 +1,10 @@
 package fsm
 
-import "kahuna/internal/op"
+import (
+	"slices"
+
+	"kahuna/internal/op"
+)
 
 // owns reports whether everything that an operation touches lies in the range of partition id. The
 // meta group owns no keys.
@@ -62,10 +66,5 @@ func (s *State) covers(from, to op.Position) bool {
 func (s *State) coversScan(r op.ScannedRange) bool { return s.covers(r.From, r.To) }
 
 func every[T any](s []T, ok func(T) bool) bool {
-	for _, v := range s {
-		if !ok(v) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(s, func(v T) bool { return !ok(v) })
 }

@@ -55,16 +55,16 @@ func TestCacheKeepsTheLastChunkOfAPage(t *testing.T) {
 			t.Errorf("the chunk of version %d is %.10q, want %q", ts, got, want)
 		}
 	}
-	c.wroteChunk(chunk(1), []byte("first"), true)
+	c.wrote(chunk(1), []byte("first"), true)
 	expect(1, "first")
 	expect(2, "")
-	c.wroteChunk(chunk(2), []byte("second"), true)
+	c.wrote(chunk(2), []byte("second"), true)
 	expect(1, "")
-	c.wroteChunk(chunk(1), nil, false)
+	c.wrote(chunk(1), nil, false)
 	expect(2, "second")
-	c.wroteChunk(chunk(2), nil, false)
+	c.wrote(chunk(2), nil, false)
 	expect(2, "")
-	c.wroteChunk(chunk(3), []byte("third"), true)
-	c.wroteChunk(chunk(3), make([]byte, cachedChunkBytesMax+1), true)
+	c.wrote(chunk(3), []byte("third"), true)
+	c.wrote(chunk(3), make([]byte, cachedChunkBytesMax+1), true)
 	expect(3, "")
 }

@@ -138,9 +138,13 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 	case *op.Changes:
 		return changes(r, at, o)
 	case *op.Count:
-		return count(v.WithoutValues(), o)
+		var n int64
+		err := v.WithoutValues().Scan(o.Space, o.From, o.To, countIn(&n))
+		return op.Result{Int: n}, err
 	case *op.CountDatabase:
-		return countDatabase(v.WithoutValues(), o)
+		var n int64
+		err := v.WithoutValues().ScanDatabase(o.DB, o.Space, o.From, o.To, countIn(&n))
+		return op.Result{Int: n}, err
 	case *op.Export:
 		return export(v, o)
 	case *op.ExportVersions:
@@ -239,7 +243,3 @@ func ItemType(t op.Type) op.Type {
 
 // clip copies borrowed bytes.
 func clip(b []byte) []byte { return append([]byte(nil), b...) }
-
-func clone(n op.Name) op.Name {
-	return op.Name{Space: n.Space, Key: clip(n.Key), Sub: clip(n.Sub)}
-}

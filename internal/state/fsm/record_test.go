@@ -2,10 +2,14 @@ package fsm
 
 import (
 	"bytes"
+	"encoding/hex"
 	"fmt"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
+	"kahuna/internal/storage"
+	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
 )
 
@@ -47,5 +51,41 @@ func TestVersionOfExpiredKey(t *testing.T) {
 	}
 	if swept := r.read(version); swept.Found || swept.ExpireAt != 0 || swept.TS == seen.TS {
 		t.Errorf("%+v", swept)
+	}
+}
+
+func TestPartitionRowsArePinned(t *testing.T) {
+	from, to := op.Position{Slot: 300, Name: []byte("f")}, op.Position{Slot: 400, Name: []byte("t")}
+	state := State{
+		Index: 1, Term: 2, Epoch: 3, From: from, To: to, Last: 4, Live: [spaces]int64{1: -5}, Intents: 6, Safe: 7, RangeIndex: 8,
+		Empty: true, Children: []Child{{ID: 9, From: from, To: to, Epoch: 10}},
+		Frozen: Frozen{By: 11, Epoch: 12}, Subsumed: []Subsumed{{ID: 13, Epoch: 14}}, Version: op.V3,
+		Leases:  LeaseClock{term: 15, served: servedUnknown, segments: []leaseSegment{{from: to, now: 16, origin: 17}}, permanent: true},
+		Flushes: FlushState{Pending: mvcc.Flushes{{At: 18, Databases: 1 << 15}}, Changes: 19, Uncounted: true},
+	}
+	state.DatabaseKeys[2] = 20
+	state.Flushes.Hidden[3] = 21
+	tombstone := Tombstone{ID: 2, From: from, To: to, Subsumed: true}
+	split := SplitRecord{ID: 2, Parent: 200, Members: []Member{{ID: "a", Voter: true}, {ID: "b"}}}
+	b := storetest.Open(t, disktest.Dir(t)).NewBatch()
+	defer b.Discard()
+	saveState(b, 2, &state)
+	saveTombstone(b, &tombstone)
+	saveSplitRecord(b, &split)
+	for what, want := range map[byte]string{
+		whatState: "0501020304ac0201669003017400090000000c07080201090aac020166900301740b0c010d0e020000280000000000000000" +
+			"000000000fffffffffffffffff7f0190030174202201130101128080020000002a000000000000000000000000",
+		whatTombstone:   "0102ac02016690030174",
+		whatSplitRecord: "01c80102016101016200",
+	} {
+		got, _, err := b.Get(storage.AppendPartition(nil, 2, what))
+		if err != nil || hex.EncodeToString(got) != want {
+			t.Errorf("row %d is %x (%v), want %s", what, got, err, want)
+		}
+	}
+	got := fmt.Sprint(LoadState(b, 2)) + fmt.Sprint(LoadTombstone(b, 2)) + fmt.Sprint(LoadSplitRecord(b, 2))
+	want := fmt.Sprint(state, true, nil) + fmt.Sprint(tombstone, true, nil) + fmt.Sprint(split, true, nil)
+	if got != want {
+		t.Errorf("the rows decode to %s, want %s", got, want)
 	}
 }

@@ -64,8 +64,8 @@ func (m *Machine) Restore(r io.Reader) error {
 		return err
 	}
 	m.restored.Store(m.restores.Load()) // this also covers earlier restores that failed
-	if f := m.rangeObserver.Load(); f != nil {
-		(*f)(RangeChange{Before: before})
+	if m.OnRange != nil {
+		m.OnRange(RangeChange{Before: before})
 	}
 	m.notifyMeta()
 	return nil

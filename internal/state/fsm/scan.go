@@ -71,18 +71,13 @@ func scanSlots(v *mvcc.At, o *op.Scan) (op.Result, error) {
 		return true
 	})
 	lo, hi := storage.Bounds(storage.KindCurrent, o.Space, o.From, o.To)
-	start := o.Start
-	if bytes.Compare(o.Prefix, start) > 0 {
-		start = o.Prefix
-	}
+	selected := &op.ScannedRange{Space: o.Space, Prefix: o.Prefix, Start: o.Start, End: o.End}
 	skip := func(n op.Name) (to []byte) {
 		switch {
-		case bytes.Compare(n.Key, start) < 0:
-			to, _ = storage.Bounds(storage.KindCurrent, o.Space, op.Position{Slot: n.Slot(), Name: start}, op.Position{})
-		case len(o.End) > 0 && bytes.Compare(n.Key, o.End) >= 0 || !bytes.HasPrefix(n.Key, o.Prefix) || page.past(n.Key) || hidden.past(n.Key):
-			to = afterSlot(o.Space, n.Slot())
-		case !op.Selects(o.Prefix, n.Key):
-			to, _ = storage.Bounds(storage.KindCurrent, o.Space, op.Position{Slot: n.Slot(), Name: op.AfterDatabases()}, op.Position{})
+		case page.past(n.Key) || hidden.past(n.Key):
+			to, _ = storage.Bounds(storage.KindCurrent, o.Space, op.Position{Slot: n.Slot() + 1}, op.Position{})
+		case !mvcc.InRange(selected, n):
+			to = mvcc.NextInRange(selected, n)
 		}
 		return to
 	}
@@ -102,40 +97,6 @@ func scanSlots(v *mvcc.At, o *op.Scan) (op.Result, error) {
 		res.Next = &op.Position{Name: hidden.items[0].Key}
 	}
 	return res, nil
-}
-
-// nextSlot finds the first slot at or after a position that has a key in the range.
-func nextSlot(r mvcc.Reader, o *op.Scan, from op.Position) (pos op.Position, ok bool, err error) {
-	lo, hi := storage.Bounds(storage.KindCurrent, o.Space, from, o.To)
-	err = r.Scan(lo, hi, false, true, func(key, _ []byte) (bool, error) {
-		n, err := storage.ParseCurrent(key)
-		if err != nil {
-			return false, err
-		}
-		if pos, ok = (op.Position{Slot: n.Slot()}), true; pos.Slot == from.Slot {
-			pos.Name = from.Name
-		}
-		return false, nil
-	})
-	return pos, ok, err
-}
-
-// slotEnd returns the end of a slot, or to if that comes first.
-func slotEnd(slot uint16, to op.Position) op.Position {
-	end := op.Position{Slot: slot + 1}
-	if slot == op.Slots-1 {
-		end = op.Position{}
-	}
-	if !IsEnd(to) && (IsEnd(end) || Compare(to, end) < 0) {
-		return to
-	}
-	return end
-}
-
-// afterSlot returns the first storage key after a slot of a name space.
-func afterSlot(sp op.Space, slot uint16) []byte {
-	_, hi := storage.Bounds(storage.KindCurrent, sp, op.Position{}, slotEnd(slot, op.Position{}))
-	return hi
 }
 
 // page keeps the smallest keys up to its limits, in a max-heap.
@@ -190,18 +151,10 @@ func (p *page) result() op.Result {
 	return res
 }
 
-func countDatabase(v *mvcc.At, o *op.CountDatabase) (res op.Result, err error) {
-	err = v.ScanDatabase(o.DB, o.Space, o.From, o.To, func(op.Name, mvcc.Record) (bool, error) {
-		res.Int++
+// countIn returns the callback of a scan that counts the names in n.
+func countIn(n *int64) func(op.Name, mvcc.Record) (bool, error) {
+	return func(op.Name, mvcc.Record) (bool, error) {
+		*n++
 		return true, nil
-	})
-	return res, err
-}
-
-func count(v *mvcc.At, o *op.Count) (res op.Result, err error) {
-	err = v.Scan(o.Space, o.From, o.To, func(op.Name, mvcc.Record) (bool, error) {
-		res.Int++
-		return true, nil
-	})
-	return res, err
+	}
 }

@@ -2,12 +2,14 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
+	"kahuna/mvcc"
 )
 
 // A snapshot stream consists of the magic with the format, the partition's State, a CRC-32C of
@@ -29,6 +31,11 @@ var ErrSnapshot = errors.New("snapshot stream is truncated or corrupt")
 // keyRange is the range [lo, hi) of storage keys.
 type keyRange struct{ lo, hi []byte }
 
+func rangeOf(k storage.Kind, sp op.Space, from, to op.Position) keyRange {
+	lo, hi := storage.Bounds(k, sp, from, to)
+	return keyRange{lo, hi}
+}
+
 func (r keyRange) holds(key []byte) bool {
 	return bytes.Compare(key, r.lo) >= 0 && bytes.Compare(key, r.hi) < 0
 }
@@ -47,12 +54,26 @@ func ranges(id uint32, s *State) (all []keyRange) {
 	}
 	for _, k := range []storage.Kind{storage.KindCurrent, storage.KindHistory, storage.KindIntent, storage.KindChunk} {
 		for _, sp := range op.DataSpaces {
-			lo, hi := storage.Bounds(k, sp, s.From, s.To)
-			all = append(all, keyRange{lo, hi})
+			all = append(all, rangeOf(k, sp, s.From, s.To))
 		}
 	}
-	lo, hi := storage.Bounds(storage.KindRecord, 0, s.From, s.To)
-	return append(all, keyRange{lo, hi})
+	return append(all, rangeOf(storage.KindRecord, 0, s.From, s.To))
+}
+
+// writePairs writes the keys and values in the ranges of a partition. It calls pace with the size of
+// each pair, and stops if that fails.
+func writePairs(out *streamWriter, r mvcc.Reader, id uint32, s *State, pace func(bytes int) error) error {
+	for _, span := range ranges(id, s) {
+		err := r.Scan(span.lo, span.hi, false, false, func(key, value []byte) (bool, error) {
+			out.bytes(key)
+			out.bytes(value)
+			return true, cmp.Or(out.err, pace(len(key)+len(value)))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // errReplaced means that a snapshot is being applied, so there is no consistent state to send. The
@@ -76,15 +97,8 @@ func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
 	}
 	out := newStreamWriter(w)
 	out.header(snapshotMagic, &s)
-	for _, r := range ranges(m.id, &s) {
-		err := snap.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
-			out.bytes(key)
-			out.bytes(value)
-			return out.err == nil, out.err
-		})
-		if err != nil {
-			return 0, err
-		}
+	if err := writePairs(out, snap, m.id, &s, func(int) error { return nil }); err != nil {
+		return 0, err
 	}
 	out.bytes(nil)
 	return s.Index, out.end()

@@ -263,7 +263,7 @@ func TestSplitSurvivesARestart(t *testing.T) {
 func TestSplitReplayedByNonMember(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	var children []uint32
-	r.ObserveRange(func(c RangeChange) { children = append(children, c.Children...) })
+	r.OnRange = func(c RangeChange) { children = append(children, c.Children...) }
 	r.one(set("hello", "x"))
 	e := r.entry(RequestBatch{&op.Split{Child: 2, At: at("hello"), Epoch: 1}})
 	if _, err := r.Apply([]LogEntry{e}); err != nil {

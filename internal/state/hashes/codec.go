@@ -61,12 +61,3 @@ func Count(b []byte) (n int, err error) {
 	}
 	return n, r.Err()
 }
-
-// AppendField appends a field to an encoded hash, which may be empty and must not contain the
-// field.
-func AppendField(b, name, value []byte) []byte {
-	if len(b) == 0 {
-		b = append(b, collection.FlatFormat)
-	}
-	return codec.AppendBytes(codec.AppendBytes(b, name), value)
-}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
 	"kahuna/mvcc/viewtest"
 )
@@ -132,7 +133,7 @@ func FuzzRead(f *testing.F) {
 		count := 0
 		r := Read(b)
 		for name, value, ok := r.Next(); ok; name, value, ok = r.Next() {
-			again = AppendField(again, name, value)
+			again = collection.AppendFlat(again, name, value)
 			count++
 		}
 		if count != n && err == nil || (err == nil) != (r.Err() == nil) {

@@ -113,16 +113,8 @@ func get(h *collection.Hash, o *op.HashGet) op.Result {
 			res.Items[i].Value = bytes.Clone(value)
 		}
 	}
-	switch {
-	case o.Whole && o.NoValues:
-		for field := range h.Fields() {
-			res.Value = AppendField(res.Value, field, nil)
-		}
-	case o.Whole:
-		h.Expect(h.Bytes())
-		for field, value := range h.All() {
-			res.Value = AppendField(res.Value, field, value)
-		}
+	if o.Whole {
+		res.Value = h.Flat(!o.NoValues)
 	}
 	return res
 }

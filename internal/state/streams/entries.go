@@ -3,7 +3,6 @@ package streams
 import (
 	"math"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 )
@@ -47,10 +46,7 @@ func (s *stream) add(o *op.StreamAdd) op.Result {
 	if status != op.OK {
 		return op.Result{Status: status}
 	}
-	fields := []byte{collection.FlatFormat}
-	for _, f := range o.Fields {
-		fields = codec.AppendBytes(fields, f)
-	}
+	fields := collection.AppendFlat(nil, o.Fields...)
 	b, size := &s.block, uint64(len(fields))
 	if s.entries.Len() == 0 || b.entries >= blockEntriesMax || b.bytes+size > blockBytesMax {
 		b.number, b.entries, b.bytes = b.number+1, 0, 0

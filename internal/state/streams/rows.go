@@ -7,6 +7,7 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
+	"kahuna/internal/storage"
 )
 
 // A row of the entry table has the ID as its key, the number of its block, and the flat encoding of
@@ -55,14 +56,7 @@ func (p prefix) id(id op.StreamID) []byte {
 }
 
 // end returns the lowest key above all keys with the prefix, which starts with a length.
-func (p prefix) end() []byte {
-	b := p.extended(0)
-	for b[len(b)-1] == 0xff {
-		b = b[:len(b)-1]
-	}
-	b[len(b)-1]++
-	return b
-}
+func (p prefix) end() []byte { return storage.PrefixEnd(nil, p) }
 
 // groupsByName is the prefix of the groups' own rows.
 var groupsByName = prefix(nil).number(0)
