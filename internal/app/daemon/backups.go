@@ -1,8 +1,6 @@
 package daemon
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
 	"kahuna/internal/app/config"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/target"
@@ -14,9 +12,6 @@ import (
 // backupMetaPrefixes selects the entries of the meta store that backups and recovery carry.
 var backupMetaPrefixes = []string{auth.KeyPrefix}
 
-// backups is a node's backup scheduler with its metrics.
-type backups struct{ *backup.Scheduler }
-
 func backupPlan(cfg *config.Config, nodeID string) (plan backup.Plan, err error) {
 	plan.KeepChains = cfg.BackupKeepChains
 	plan.Full, _ = backup.ParseSchedule(cfg.BackupFullSchedule) // The settings were validated.
@@ -25,15 +20,6 @@ func backupPlan(cfg *config.Config, nodeID string) (plan backup.Plan, err error)
 		plan.Target, err = target.New(cfg.BackupTarget, nodeID+"-target", cfg.BackupS3)
 	}
 	return plan, err
-}
-
-func (k *kahunaNode) newBackups(plan backup.Plan) *backups {
-	scheduler := backup.NewScheduler(backup.Options{
-		Node: k.node, NodeName: nodeName(k.cfg), DataDir: k.cfg.DataDir, MetaPrefixes: backupMetaPrefixes,
-		EncryptionKey: k.cfg.BackupEncryptionKey, Logger: k.log,
-	}, plan)
-	scheduler.Remote = k.remoteBackupPlan
-	return &backups{scheduler}
 }
 
 // remoteBackupPlan returns the plan of another member that has a target, preferably a reachable one.
@@ -57,32 +43,20 @@ func (k *kahunaNode) remoteBackupPlan() (plan backup.RemotePlan, found bool) {
 	return plan, plan.Target != ""
 }
 
-// health returns the part of kahuna status that is about backups.
-func (b *backups) health() health.Backup {
-	status := b.LocalStatus()
+// backupHealth returns the part of kahuna status that is about backups.
+func (k *kahunaNode) backupHealth() health.Backup {
+	status := k.backups.LocalStatus()
 	h := health.Backup{Scheduled: status.Target != "", Running: status.Running, Error: status.LastError}
-	if id := b.LocalNewest(); id > 0 {
+	if id := k.backups.LocalNewest(); id > 0 {
 		h.LastID, h.LastTime = uint64(id), id.UnixMilli()
 	}
 	return h
 }
 
-var (
-	backupSuccess = prometheus.NewDesc("kahuna_backup_last_success_timestamp_seconds",
-		"Unix time at which the cluster last completed a backup to backup-target; 0 if it never has.", nil, nil)
-	backupFailing = prometheus.NewDesc("kahuna_backup_failing",
-		"1 from a failed backup or check of backup-target until the next successful backup.", nil, nil)
-)
-
-// Describe implements prometheus.Collector.
-func (*backups) Describe(to chan<- *prometheus.Desc) {
-	to <- backupSuccess
-	to <- backupFailing
-}
-
-// Collect implements prometheus.Collector.
-func (b *backups) Collect(to chan<- prometheus.Metric) {
-	status := b.LocalStatus()
-	to <- prometheus.MustNewConstMetric(backupSuccess, prometheus.GaugeValue, float64(status.LastSuccessMilli)/1000)
-	to <- prometheus.MustNewConstMetric(backupFailing, prometheus.GaugeValue, oneIf(status.LastError != ""))
+func (k *kahunaNode) backupMetrics(e *scrape) {
+	status := k.backups.LocalStatus()
+	e.gauge("backup_last_success_timestamp_seconds", "Unix time at which the cluster last completed a backup to backup-target; 0 if it never has.",
+		float64(status.LastSuccessMilli)/1000)
+	e.gauge("backup_failing", "1 from a failed backup or check of backup-target until the next successful backup.",
+		oneIf(status.LastError != ""))
 }

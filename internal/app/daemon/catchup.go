@@ -36,11 +36,9 @@ func (c *catchUp) noteChange() {
 
 // wait blocks until the node has caught up, for at most catchUpGrace.
 func (c *catchUp) wait() {
-	timer := time.NewTimer(catchUpGrace)
-	defer timer.Stop()
 	select {
 	case <-c.done:
-	case <-timer.C:
+	case <-time.After(catchUpGrace):
 	}
 }
 

@@ -23,14 +23,14 @@ type fakeNode struct {
 	closed     bool
 	failed     chan error
 	clients    *fakeClients
-	collectors []prometheus.Collector
+	collector  prometheus.Collector
 	closeError error
 	handedOver atomic.Bool // while clients were still served
 	leftOver   atomic.Bool // after the clients were shut down
 }
 
 func newFakeNode() *fakeNode {
-	return &fakeNode{failed: make(chan error, 1), clients: newFakeClients()}
+	return &fakeNode{failed: make(chan error, 1), clients: newFakeClients(), collector: prometheus.NewRegistry()}
 }
 
 func (n *fakeNode) set(notReady error) {
@@ -64,8 +64,8 @@ func (n *fakeNode) isClosed() bool {
 func (n *fakeNode) Failed() <-chan error  { return n.failed }
 func (n *fakeNode) Console() http.Handler { return http.NotFoundHandler() }
 
-func (n *fakeNode) Collectors() []prometheus.Collector { return n.collectors }
-func (n *fakeNode) Clients() clients                   { return n.clients }
+func (n *fakeNode) Collector() prometheus.Collector { return n.collector }
+func (n *fakeNode) Clients() clients                { return n.clients }
 
 func (n *fakeNode) DrainLeaders(context.Context) {
 	select {

@@ -26,6 +26,6 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 			c := window.Advance()
 			return health.Traffic{Commands: c.Calls, Errors: c.Failed, P50Micro: c.Percentile(50), P99Micro: c.Percentile(99)}
 		},
-		Backup: k.backups.health, Foreign: n.Membership().Foreign, Settings: k.findings,
+		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings,
 	}
 }

@@ -10,39 +10,34 @@ import (
 	"time"
 
 	"kahuna/commands/command"
-	"kahuna/internal/app/config"
 	"kahuna/internal/app/version"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
 )
 
 // info returns the source of the node's INFO fields.
-func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) func() command.NodeInfo {
-	name, runID := nodeName(cfg), randomID()
-	port := func(l net.Listener) int {
-		if a, ok := l.Addr().(*net.TCPAddr); ok {
-			return a.Port
-		}
-		return 0
-	}
+func (k *kahunaNode) info(ports *ports) func() command.NodeInfo {
+	name, runID, started := nodeName(k.cfg), randomID(), time.Now()
+	port := func(l net.Listener) int { return l.Addr().(*net.TCPAddr).Port }
 	return func() command.NodeInfo {
-		s := k.sample()
+		s, state, clients := k.node.Stats(), k.node.Router().State(), k.server.Stats()
 		user, system := cpuTime()
 		return command.NodeInfo{
 			Program: "kahuna", Version: version.Get().Version, RedisVersion: redisVersion, OS: runtime.GOOS + " " + runtime.GOARCH,
 			NodeID: s.NodeID, NodeName: name, ClusterID: s.ClusterID, RunID: runID, ProcessID: os.Getpid(), Started: started,
 			Port: port(ports.client), ClusterPort: port(ports.cluster), PeerPort: port(ports.peer), AdminPort: port(ports.admin),
-			Nodes: s.Nodes, Partitions: len(s.state.Ranges), Leaders: s.Leaders, Replicas: min(s.state.Replication, s.Nodes),
+			Nodes: s.Nodes, Partitions: len(state.Ranges), Leaders: s.Leaders, Replicas: min(state.Replication, s.Nodes),
 			StoreBytes: s.StoreBytes, LogBytes: int64(s.Log.DiskBytes),
-			Memory: memoryInfo(), MemoryMax: cfg.MemoryBytes, CPUUser: user, CPUSystem: system,
+			Memory: memoryInfo(), MemoryMax: k.cfg.MemoryBytes, CPUUser: user, CPUSystem: system,
 			ClientsMax: int(k.server.MaxClients()), IdleSeconds: int64(k.server.IdleTimeout().Seconds()),
-			Commands: s.server.Commands, BytesIn: s.server.BytesIn, BytesOut: s.server.BytesOut, Rejected: s.server.Rejected,
-			Extra: k.clusterFields(s),
+			Commands: clients.Commands, BytesIn: clients.BytesIn, BytesOut: clients.BytesOut, Rejected: clients.Rejected,
+			Extra: k.clusterFields(&s, state),
 		}
 	}
 }
 
 // clusterFields returns the INFO fields that Redis does not have.
-func (k *kahunaNode) clusterFields(s *sample) (all []command.Field) {
+func (k *kahunaNode) clusterFields(s *node.Stats, state *placement.State) (all []command.Field) {
 	add := func(name string, value any) { all = append(all, command.Field{Name: name, Value: fmt.Sprint(value)}) }
 	add("leads", strings.ReplaceAll(strings.Trim(fmt.Sprint(s.Led), "[]"), " ", ","))
 	if s.Placement == nil {
@@ -52,9 +47,9 @@ func (k *kahunaNode) clusterFields(s *sample) (all []command.Field) {
 	}
 	add("cluster_version", s.ClusterVersion)
 	add("fault_tolerance", s.FaultTolerance)
-	add("replica_changes_in_flight", s.state.InFlight(placement.SetReplicas))
-	add("splits_in_flight", s.state.InFlight(placement.Split))
-	add("merges_in_flight", s.state.InFlight(placement.Merge))
+	add("replica_changes_in_flight", state.InFlight(placement.SetReplicas))
+	add("splits_in_flight", state.InFlight(placement.Split))
+	add("merges_in_flight", state.InFlight(placement.Merge))
 	add("operations_per_second_led_here", s.OpsPerSec)
 	add("bytes_led_here", s.LedBytes)
 	served, forwarded := k.node.Router().ReplicaReader().Stats()

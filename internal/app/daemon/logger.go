@@ -18,9 +18,6 @@ type logLevel struct{ atomic.Int32 }
 // Sample implements zerolog.Sampler.
 func (l *logLevel) Sample(of zerolog.Level) bool { return int32(of) >= l.Load() }
 
-// String returns the name of the level.
-func (l *logLevel) String() string { return zerolog.Level(l.Load()).String() }
-
 // Logger is a server's logger. CONFIG SET can change its level at run time.
 type Logger struct {
 	zerolog.Logger

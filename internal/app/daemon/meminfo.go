@@ -21,19 +21,10 @@ func memoryInfo() command.MemoryInfo {
 	// The runtime maps memory only when it has none to reuse, and keeps the mappings. Their size is
 	// therefore a high-water mark that needs no sampling.
 	m := command.MemoryInfo{Used: mapped - released - free, Peak: mapped, Resident: mapped - released}
-	if resident, ok := residentBytes(); ok {
-		m.Resident = resident
+	statm, _ := os.ReadFile("/proc/self/statm") // A system without /proc keeps the estimate.
+	var size, resident int64
+	if _, err := fmt.Sscan(string(statm), &size, &resident); err == nil {
+		m.Resident = resident * int64(os.Getpagesize())
 	}
 	return m
-}
-
-// residentBytes returns the resident set size. ok is false on a system without /proc.
-func residentBytes() (bytes int64, ok bool) {
-	text, err := os.ReadFile("/proc/self/statm")
-	if err != nil {
-		return 0, false
-	}
-	var size, resident int64
-	_, err = fmt.Sscan(string(text), &size, &resident)
-	return resident * int64(os.Getpagesize()), err == nil
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/app/config"
+
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -28,18 +30,20 @@ and the rest are gauges.
 // The reference page lists every metric.
 func TestMetricsReference(t *testing.T) {
 	const page = "../../../docs/reference/metrics.md"
-	descs := make(chan *prometheus.Desc, 1000)
-	for _, c := range new(kahunaNode).Collectors() {
-		c.Describe(descs)
+	var all scrape
+	simulate(t, config.Default(), 1, func(s *simulated) { all = s.servers[0].scrape() })
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collector(func() scrape { return all }))
+	if _, err := registry.Gather(); err != nil {
+		t.Error(err)
 	}
-	close(descs)
 	var want strings.Builder
 	want.WriteString(metricsHead)
 	fields := regexp.MustCompile(`fqName: "(.*)", help: "(.*?)", .*variableLabels: \{(.*)\}\}`)
-	for desc := range descs {
-		m := fields.FindStringSubmatch(desc.String())
+	for _, f := range all {
+		m := fields.FindStringSubmatch(f.desc.String())
 		if m == nil {
-			t.Fatalf("cannot parse %v", desc)
+			t.Fatalf("cannot parse %v", f.desc)
 		}
 		fmt.Fprintf(&want, "| `%s` | %s | %s |\n", m[1], m[3], m[2])
 	}

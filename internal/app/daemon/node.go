@@ -29,7 +29,7 @@ type runningNode interface {
 	Ready() error
 	// Failed delivers the node's fatal error, if any. The channel is never closed.
 	Failed() <-chan error
-	Collectors() []prometheus.Collector
+	Collector() prometheus.Collector
 	Clients() clients
 	Console() http.Handler
 	// DrainLeaders transfers this node's leaderships to other nodes until ctx ends. Clients are

@@ -45,7 +45,7 @@ import (
 // openNode constructs the node, the transaction coordinator, the command handler and the client
 // server, and connects them.
 func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
-	k := &kahunaNode{cfg: cfg, log: log, memory: pool, failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
+	k := &kahunaNode{cfg: cfg, log: log, memory: pool, failed: make(chan error, 1)}
 	k.audit = audit.New(log.Sample(nil)) // The log level does not apply to the audit log.
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
@@ -67,7 +67,11 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	n, cfg, log := k.node, k.cfg, k.log
 	k.loops = taskgroup.NewStopper(context.Background())
 	k.startCoordinator()
-	k.backups = k.newBackups(plan)
+	k.backups = backup.NewScheduler(backup.Options{
+		Node: n, NodeName: nodeName(cfg), DataDir: cfg.DataDir, MetaPrefixes: backupMetaPrefixes,
+		EncryptionKey: cfg.BackupEncryptionKey, Logger: log,
+	}, plan)
+	k.backups.Remote = k.remoteBackupPlan
 	handler := commands.NewHandler(k.handlerOptions(ports, level))
 	k.startSettings(handler)
 	k.handler.Store(handler)
@@ -147,7 +151,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Member: k.mayAdmit, AwaitPeers: k.settings.AwaitUser,
 	}
 	return commands.Options{
-		Backend:   backend{k.coord, n, info(cfg, ports, k, time.Now())},
+		Backend:   backend{k.coord, n, k.info(ports)},
 		History:   n.GC().History(),
 		Leases:    k.lessor.Load(),
 		Feed:      n.Watch(),
@@ -157,7 +161,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Now:       time.Now,
 		Rand:      rand.Uint64,
 		Settings:  k.listSettings,
-		Tunables:  append(tunables(func() *server.Server { return k.server }, level), k.sharedTunables()...),
+		Tunables:  append(k.tunables(level), k.sharedTunables()...),
 		After:     time.After,
 		Hub:       k.hub,
 		Cursors:   k.cursors,
@@ -212,13 +216,12 @@ type kahunaNode struct {
 	failed  chan error
 	log     zerolog.Logger
 	audit   *audit.Log
-	backups *backups
+	backups *backup.Scheduler
 	memory  *memory.Pool // nil without a budget
 
-	catchUp      catchUp
-	certificates certificateExpiries
-	reloaded     sync.Map           // a reloadedSetting for each key that SIGHUP has changed
-	loops        *taskgroup.Stopper // see background
+	catchUp  catchUp
+	reloaded sync.Map           // a reloadedSetting for each key that SIGHUP has changed
+	loops    *taskgroup.Stopper // see background
 
 	// These serve RPCs and are set by register.
 	hub        *pubsub.Hub

@@ -36,10 +36,6 @@ func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *co
 	warnOfOverriddenFiles(cfg, log.Logger)
 	logLoweredLimits(cfg, log.Logger)
 	fitClients(cfg, openFileLimit(), log.Logger)
-	ctx, cancel := context.WithCancel(ctx)
-	var reloading sync.WaitGroup
-	defer reloading.Wait()
-	defer cancel()
 	pool := newClientPool(cfg)
 	defer governMemory(cfg, pool, log.Logger)()
 	return run(ctx, cfg, log.Logger, func(_ context.Context, cfg *config.Config, ports *ports, _ zerolog.Logger) (runningNode, error) {
@@ -48,7 +44,7 @@ func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *co
 			return nil, err
 		}
 		r.kahunaNode = n
-		reloading.Go(func() { r.run(ctx, reloads) })
+		n.background(func(ctx context.Context) { r.run(ctx, reloads) })
 		return n, nil
 	})
 }
@@ -80,25 +76,24 @@ func run(ctx context.Context, cfg *config.Config, log zerolog.Logger, open opene
 	stopAdmin := r.startAdmin()
 	defer func() { err = errors.Join(err, stopAdmin()) }()
 	n, err := open(ctx, cfg, ports, log)
-	if err != nil {
-		return openError(ctx, err)
+	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return nil // Opening failed only because the server is shutting down.
 	}
-	defer func() { err = errors.Join(err, r.closeNode(n)) }()
-	if err := register(r.registry, n.Collectors()); err != nil {
-		return err
+	if err != nil {
+		return fmt.Errorf("cannot open the node: %w", err)
+	}
+	defer func() {
+		if failed := n.Close(); failed != nil {
+			err = errors.Join(err, fmt.Errorf("closing the node: %w", failed))
+		}
+	}()
+	if err := r.registry.Register(n.Collector()); err != nil {
+		return fmt.Errorf("cannot register a metric: %w", err)
 	}
 	r.node.Store(&n)
 	stopClients := r.startClients(n)
 	defer stopClients()
 	return r.untilStopped(ctx, n, started)
-}
-
-// openError returns nil if opening failed only because the server is shutting down.
-func openError(ctx context.Context, err error) error {
-	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		return nil
-	}
-	return fmt.Errorf("cannot open the node: %w", err)
 }
 
 // listeners is the number of listeners that run serves itself: client, cluster and admin.
@@ -211,14 +206,6 @@ func drainLeaders(ctx context.Context, n runningNode) {
 	n.DrainLeaders(ctx)
 }
 
-func (r *running) closeNode(n runningNode) error {
-	r.draining.Store(true)
-	if err := n.Close(); err != nil {
-		return fmt.Errorf("closing the node: %w", err)
-	}
-	return nil
-}
-
 // untilStopped blocks until ctx ends or a fatal error occurs, and reports when the node is ready.
 // It logs a fatal error immediately, because the caller prints it only after shutdown.
 func (r *running) untilStopped(ctx context.Context, n runningNode, started time.Time) error {
@@ -264,13 +251,4 @@ func (r *running) logReady(took time.Duration) {
 		Str("version", version.Get().Version).
 		Int64("took-ms", took.Milliseconds()).
 		Msg("ready")
-}
-
-func register(registry *prometheus.Registry, all []prometheus.Collector) error {
-	for _, c := range all {
-		if err := registry.Register(c); err != nil {
-			return fmt.Errorf("cannot register a metric: %w", err)
-		}
-	}
-	return nil
 }

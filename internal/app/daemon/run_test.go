@@ -107,7 +107,7 @@ func TestLifeOfAServer(t *testing.T) {
 	n := newFakeNode()
 	n.set(errors.Join(errors.New("no leader of 1"), errors.New("no leader of 2")))
 	n.clients.hold = make(chan struct{})
-	n.collectors = []prometheus.Collector{prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "kahuna_fake"}, func() float64 { return 1 })}
+	n.collector = prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "kahuna_fake"}, func() float64 { return 1 })
 	l := begin(t, anyPorts(t), n, open)
 	l.awaitReadyz(503, "the server is starting")
 	close(open)
@@ -159,7 +159,7 @@ func TestFatalErrors(t *testing.T) {
 		"the node fails":        func(n *fakeNode) { n.failed <- boom },
 		"a listener fails":      func(n *fakeNode) { n.clients.broken[server.PortMain] = boom },
 		"the other one fails":   func(n *fakeNode) { n.clients.broken[server.PortCluster] = boom },
-		"a metric is no metric": func(n *fakeNode) { n.collectors = []prometheus.Collector{badCollector{boom}} },
+		"a metric is no metric": func(n *fakeNode) { n.collector = badCollector{boom} },
 	}
 	for name, breakIt := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -10,50 +10,43 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/commands"
-	"kahuna/server"
 )
 
-// logLevels maps Redis's log level names to ours, in ascending order.
-var logLevels = []struct {
-	redis, own string
-	level      zerolog.Level
-}{
-	{"debug", "debug", zerolog.DebugLevel},
-	{"verbose", "debug", zerolog.DebugLevel},
-	{"notice", "info", zerolog.InfoLevel},
-	{"warning", "warn", zerolog.WarnLevel},
-	{"", "error", zerolog.ErrorLevel},
+// logLevels maps our names of the log levels, and Redis's.
+var logLevels = map[string]zerolog.Level{
+	"debug": zerolog.DebugLevel, "info": zerolog.InfoLevel, "warn": zerolog.WarnLevel, "error": zerolog.ErrorLevel,
+	"verbose": zerolog.DebugLevel, "notice": zerolog.InfoLevel, "warning": zerolog.WarnLevel,
 }
 
 // tunables returns the connection and logging settings that CONFIG SET can change, under both
-// Redis's names and ours. serving is called only on behalf of a client, when the server exists.
-func tunables(serving func() *server.Server, level *logLevel) []commands.Tunable {
+// Redis's names and ours. They run only on behalf of a client, when k.server exists.
+func (k *kahunaNode) tunables(level *logLevel) []commands.Tunable {
 	type whole = commands.WholeNumber
 	seconds := func(d time.Duration) int64 { return int64(d / time.Second) }
 	return []commands.Tunable{
-		whole{Name: "timeout", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(serving().IdleTimeout()) },
-			Set: func(v int64) { serving().SetIdleTimeout(time.Duration(v) * time.Second) }}.Tunable(),
-		whole{Name: "idle-timeout-ms", Least: 0, Most: 1 << 40, Get: func() int64 { return serving().IdleTimeout().Milliseconds() },
-			Set: func(v int64) { serving().SetIdleTimeout(time.Duration(v) * time.Millisecond) }}.Tunable(),
-		clientsTunable("maxclients", 1<<32-1, serving),
-		clientsTunable("clients-max", 1_000_000, serving),
-		whole{Name: "tcp-keepalive", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(serving().KeepAlive()) },
-			Set: func(v int64) { serving().SetKeepAlive(time.Duration(v) * time.Second) }}.Tunable(),
-		whole{Name: "output-buffer-bytes-max", Least: 64 << 10, Most: 4 << 30, Get: func() int64 { return serving().OutputBufferBytes() },
-			Set: func(v int64) { serving().SetOutputBufferBytes(v) }}.Tunable(),
-		whole{Name: "push-buffer-bytes-max", Least: 64 << 10, Most: 4 << 30, Get: func() int64 { return serving().PushBufferBytes() },
-			Set: func(v int64) { serving().SetPushBufferBytes(v) }}.Tunable(),
-		logLevelTunable("loglevel", level, func(i int) string { return logLevels[i].redis }),
-		logLevelTunable("log-level", level, func(i int) string { return logLevels[i].own }),
+		whole{Name: "timeout", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(k.server.IdleTimeout()) },
+			Set: func(v int64) { k.server.SetIdleTimeout(time.Duration(v) * time.Second) }}.Tunable(),
+		whole{Name: "idle-timeout-ms", Least: 0, Most: 1 << 40, Get: func() int64 { return k.server.IdleTimeout().Milliseconds() },
+			Set: func(v int64) { k.server.SetIdleTimeout(time.Duration(v) * time.Millisecond) }}.Tunable(),
+		k.clientsTunable("maxclients", 1<<32-1),
+		k.clientsTunable("clients-max", 1_000_000),
+		whole{Name: "tcp-keepalive", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(k.server.KeepAlive()) },
+			Set: func(v int64) { k.server.SetKeepAlive(time.Duration(v) * time.Second) }}.Tunable(),
+		whole{Name: "output-buffer-bytes-max", Least: 64 << 10, Most: 4 << 30, Get: func() int64 { return k.server.OutputBufferBytes() },
+			Set: func(v int64) { k.server.SetOutputBufferBytes(v) }}.Tunable(),
+		whole{Name: "push-buffer-bytes-max", Least: 64 << 10, Most: 4 << 30, Get: func() int64 { return k.server.PushBufferBytes() },
+			Set: func(v int64) { k.server.SetPushBufferBytes(v) }}.Tunable(),
+		logLevelTunable("loglevel", level, "debug", "verbose", "notice", "warning"),
+		logLevelTunable("log-level", level, "debug", "info", "warn", "error"),
 	}
 }
 
 // clientsTunable exposes the connection limit. It rejects a value that the open file limit does not
 // allow.
-func clientsTunable(name string, most int64, serving func() *server.Server) commands.Tunable {
+func (k *kahunaNode) clientsTunable(name string, most int64) commands.Tunable {
 	t := commands.WholeNumber{Name: name, Least: 1, Most: most,
-		Get: func() int64 { return serving().MaxClients() },
-		Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable()
+		Get: func() int64 { return k.server.MaxClients() },
+		Set: func(v int64) { k.server.SetMaxClients(v) }}.Tunable()
 	checkRange := t.Check
 	t.Check = func(value string) (func(), string) {
 		apply, reason := checkRange(value)
@@ -66,33 +59,25 @@ func clientsTunable(name string, most int64, serving func() *server.Server) comm
 	return t
 }
 
-// logLevelTunable exposes the log level under one naming scheme. A level without a name in that
-// scheme is shown as the next lower one.
-func logLevelTunable(setting string, level *logLevel, name func(i int) string) commands.Tunable {
-	var names []string
-	for i := range logLevels {
-		if n := name(i); n != "" && !slices.Contains(names, n) {
-			names = append(names, n)
-		}
-	}
+// logLevelTunable exposes the log level under some of its names, in ascending order. A level above
+// them is shown as the last.
+func logLevelTunable(setting string, level *logLevel, names ...string) commands.Tunable {
 	return commands.Tunable{
 		Name: setting,
 		Get: func() string {
-			shown := ""
-			for i, l := range logLevels {
-				if n := name(i); n != "" && int32(l.level) <= level.Load() && (shown == "" || n != "verbose") {
-					shown = n
+			for _, name := range names {
+				if level.Sample(logLevels[name]) {
+					return name
 				}
 			}
-			return shown
+			return names[len(names)-1]
 		},
 		Check: func(value string) (apply func(), reason string) {
-			for i, l := range logLevels {
-				if n := name(i); n != "" && n == strings.ToLower(value) {
-					return func() { level.Store(int32(l.level)) }, ""
-				}
+			name := strings.ToLower(value)
+			if !slices.Contains(names, name) {
+				return nil, "argument(s) must be one of the following: " + strings.Join(names, ", ")
 			}
-			return nil, "argument(s) must be one of the following: " + strings.Join(names, ", ")
+			return func() { level.Store(int32(logLevels[name])) }, ""
 		},
 	}
 }
