@@ -11,8 +11,11 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
+
+	"kahuna/internal/base/async/taskgroup"
 )
 
 // Options configures the demo.
@@ -45,11 +48,20 @@ var ErrOptions = errors.New("cannot start the demo")
 func Run(ctx context.Context, o Options) (err error) {
 	runtime.LockOSThread() // Pdeathsig fires when the starting thread exits
 	defer runtime.UnlockOSThread()
-	c, err := open(o)
-	if err != nil {
-		return err
+	if o.Nodes < 0 || o.Nodes > NodesMax {
+		return fmt.Errorf("%w: --nodes is %d, must be 1 to %d", ErrOptions, o.Nodes, NodesMax)
 	}
-	defer func() { err = errors.Join(err, c.close()) }()
+	c := &cluster{o: o, dir: o.Dir, processes: taskgroup.NewStopper(context.Background())}
+	if c.dir == "" {
+		c.dir, err = os.MkdirTemp("", "kahuna-demo-")
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(c.dir)) }()
+	} else if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		return fmt.Errorf("%w: %w", ErrOptions, err)
+	}
+	defer c.processes.Stop()
 	if err := c.start(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -68,40 +80,23 @@ func Run(ctx context.Context, o Options) (err error) {
 
 // cluster is the set of nodes. It is used by one goroutine.
 type cluster struct {
-	o       Options
-	dir     string
-	made    bool // dir is temporary
-	nodes   []*node
-	died    chan *node // nodes whose process has exited
-	leaving chan struct{}
-}
-
-func open(o Options) (*cluster, error) {
-	if o.Nodes < 0 || o.Nodes > NodesMax {
-		return nil, fmt.Errorf("%w: --nodes is %d, must be 1 to %d", ErrOptions, o.Nodes, NodesMax)
-	}
-	c := &cluster{o: o, dir: o.Dir, died: make(chan *node), leaving: make(chan struct{})}
-	if c.dir == "" {
-		dir, err := os.MkdirTemp("", "kahuna-demo-")
-		if err != nil {
-			return nil, err
-		}
-		c.dir, c.made = dir, true
-	} else if err := os.MkdirAll(c.dir, 0o700); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrOptions, err)
-	}
-	all, err := c.ports()
-	if err != nil {
-		return nil, errors.Join(err, c.remove())
-	}
-	for i := range all {
-		c.nodes = append(c.nodes, &node{number: i + 1, dir: filepath.Join(c.dir, fmt.Sprintf("node%d", i+1)), ports: all[i]})
-	}
-	return c, nil
+	o         Options
+	dir       string
+	nodes     []*node
+	died      chan *node // nodes whose process has exited; buffered for all of them
+	processes *taskgroup.Stopper
 }
 
 // start launches all nodes and waits until they are ready and all replicas are placed.
 func (c *cluster) start(ctx context.Context) error {
+	all, err := c.ports()
+	if err != nil {
+		return err
+	}
+	for i := range all {
+		c.nodes = append(c.nodes, &node{number: i + 1, dir: filepath.Join(c.dir, fmt.Sprintf("node%d", i+1)), ports: all[i]})
+	}
+	c.died = make(chan *node, len(c.nodes))
 	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, fmt.Errorf("the cluster is not ready after %v; the nodes' logs are in %s", startTimeout, c.dir))
 	defer cancel()
 	for _, n := range c.nodes {
@@ -109,24 +104,17 @@ func (c *cluster) start(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, n := range c.nodes {
-		if err := c.await(ctx, n.ready); err != nil {
-			return err
-		}
-	}
-	return c.await(ctx, c.placed)
+	return c.awaitPlaced(ctx)
 }
 
-// await polls until ask returns true. It fails if a node dies, unless that node had left the
-// cluster in an earlier run, in which case it is replaced.
-func (c *cluster) await(ctx context.Context, ask func(context.Context) bool) error {
-	again := time.NewTicker(poll)
-	defer again.Stop()
-	for !ask(ctx) {
+// awaitPlaced polls the nodes. It fails if one dies, unless that node had left the cluster in an
+// earlier run, in which case it is replaced.
+func (c *cluster) awaitPlaced(ctx context.Context) error {
+	pending := func(n *node) bool { return !n.ready() || !n.placed(ctx, len(c.nodes)) }
+	for slices.ContainsFunc(c.nodes, pending) {
 		select {
-		case <-again.C:
+		case <-time.After(poll):
 		case n := <-c.died:
-			n.running = nil
 			if !n.left {
 				return fmt.Errorf("node %d ended: %s", n.number, n.exitSummary())
 			}
@@ -140,80 +128,28 @@ func (c *cluster) await(ctx context.Context, ask func(context.Context) bool) err
 	return nil
 }
 
-func (c *cluster) placed(ctx context.Context) bool {
-	for _, n := range c.nodes {
-		if !n.placed(ctx, len(c.nodes)) {
-			return false
-		}
-	}
-	return true
-}
-
 // watch restarts nodes that die, until ctx ends.
 func (c *cluster) watch(ctx context.Context) {
-	again := time.NewTimer(0)
-	defer again.Stop()
+	due := make(chan *node, len(c.nodes))
+	restartLater := func(n *node) { time.AfterFunc(restartAfter, func() { due <- n }) }
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case n := <-c.died:
-			n.running = nil
-			n.restart = time.Now().Add(restartAfter)
 			if n.left {
 				fmt.Fprintf(c.o.Notices, "node %d (process %d) has left the cluster; a new one takes its place in %v\n", n.number, n.pid, restartAfter)
 			} else {
 				fmt.Fprintf(c.o.Notices, "node %d (process %d) ended: %s; restarting it in %v\n", n.number, n.pid, n.end, restartAfter)
 			}
-			again.Reset(restartAfter)
-		case <-again.C:
-			if next := c.restart(); next > 0 {
-				again.Reset(next)
-			}
-		}
-	}
-}
-
-// restart restarts the nodes that are due. It returns the time until the next one is due, or 0.
-func (c *cluster) restart() (next time.Duration) {
-	for _, n := range c.nodes {
-		if n.running != nil {
-			continue
-		}
-		wait := time.Until(n.restart)
-		if wait <= 0 {
+			restartLater(n)
+		case n := <-due:
 			if err := c.launch(n); err != nil {
 				fmt.Fprintf(c.o.Notices, "node %d: %v\n", n.number, err)
-				wait, n.restart = restartAfter, time.Now().Add(restartAfter)
-			} else {
-				fmt.Fprintf(c.o.Notices, "node %d restarted as process %d\n", n.number, n.pid)
+				restartLater(n)
 				continue
 			}
-		}
-		if next == 0 || wait < next {
-			next = wait
+			fmt.Fprintf(c.o.Notices, "node %d restarted as process %d\n", n.number, n.pid)
 		}
 	}
-	return next
-}
-
-// close stops all nodes, waits for them, and removes a temporary directory.
-func (c *cluster) close() error {
-	close(c.leaving)
-	for _, n := range c.nodes {
-		n.terminate()
-	}
-	timeout := time.NewTimer(stopTimeout)
-	defer timeout.Stop()
-	for _, n := range c.nodes {
-		n.join(timeout.C, c.nodes)
-	}
-	return c.remove()
-}
-
-func (c *cluster) remove() error {
-	if !c.made {
-		return nil
-	}
-	return os.RemoveAll(c.dir)
 }

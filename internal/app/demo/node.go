@@ -20,16 +20,13 @@ import (
 
 // node is one cluster member across restarts.
 type node struct {
-	number  int // starting at 1
-	dir     string
-	ports   nodePorts
-	running *exec.Cmd // nil while the node is down
-	ended   chan struct{}
-	pid     int
-	logged  int64     // size of the log when the current process started
-	end     string    // how the last process ended
-	restart time.Time // when to restart it
-	left    bool      // the node left the cluster, so its data is obsolete
+	number int // starting at 1
+	dir    string
+	ports  nodePorts
+	pid    int
+	logged int64  // size of the log when the current process started
+	end    string // how the last process ended
+	left   bool   // the node left the cluster, so its data is obsolete
 }
 
 func (n *node) log() string { return n.dir + ".log" }
@@ -46,7 +43,8 @@ func (c *cluster) launch(n *node) error {
 		return err
 	}
 	defer log.Close() // the child has its own descriptor
-	if n.logged, err = log.Seek(0, io.SeekEnd); err != nil {
+	n.logged, err = log.Seek(0, io.SeekEnd)
+	if err != nil {
 		return err
 	}
 	args := []string{"server", "--data-dir", n.dir, "--node-name", fmt.Sprint("node", n.number), "--listen", n.ports.address(0),
@@ -59,65 +57,30 @@ func (c *cluster) launch(n *node) error {
 	if c.o.Load {
 		args = append(args, "--partitions", strconv.Itoa(loadPartitions))
 	}
-	cmd := exec.Command(c.o.Binary, args...)
+	cmd := exec.CommandContext(c.processes.Context(), c.o.Binary, args...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = stopTimeout
 	cmd.Env, cmd.Stderr, cmd.SysProcAttr = c.o.Environ, log, ownGroup()
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	n.running, n.pid, n.ended = cmd, cmd.Process.Pid, make(chan struct{})
-	go c.wait(n, cmd, n.ended)
+	n.pid = cmd.Process.Pid
+	c.processes.Go(func() {
+		cmd.Wait() // ProcessState has the result
+		n.end = cmd.ProcessState.String()
+		n.left = strings.Contains(n.output(), placement.ErrRemoved.Error())
+		c.died <- n
+	})
 	return nil
-}
-
-// wait records the exit of a node's process.
-func (c *cluster) wait(n *node, cmd *exec.Cmd, ended chan struct{}) {
-	cmd.Wait() // ProcessState has the result
-	n.end = cmd.ProcessState.String()
-	n.left = strings.Contains(n.output(), placement.ErrRemoved.Error())
-	close(ended)
-	select {
-	case c.died <- n:
-	case <-c.leaving:
-	}
-}
-
-// terminate sends SIGTERM.
-func (n *node) terminate() {
-	if n.running != nil {
-		n.running.Process.Signal(syscall.SIGTERM) // fails only if the process has exited
-	}
-}
-
-// join waits for the process to exit. When timeout fires, it kills all nodes.
-func (n *node) join(timeout <-chan time.Time, all []*node) {
-	if n.running == nil {
-		return
-	}
-	select {
-	case <-n.ended:
-		return
-	case <-timeout:
-	}
-	for _, other := range all {
-		if other.running != nil {
-			other.running.Process.Kill() // fails only if the process has exited
-		}
-	}
-	<-n.ended
 }
 
 // requestTimeout bounds one request to a node.
 const requestTimeout = 2 * time.Second
 
 // ready reports whether the node's /readyz returns 200.
-func (n *node) ready(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.ports.address(3)+"/readyz", nil)
-	if err != nil {
-		return false
-	}
-	answer, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
+func (n *node) ready() bool {
+	direct := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: requestTimeout}
+	answer, err := direct.Get("http://" + n.ports.address(3) + "/readyz")
 	if err != nil {
 		return false
 	}

@@ -1,13 +1,13 @@
 package demo
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 )
 
@@ -24,17 +24,7 @@ func (c *cluster) ports() ([]nodePorts, error) {
 	path := filepath.Join(c.dir, portsName)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		all, err := c.newPorts()
-		if err != nil {
-			return nil, err
-		}
-		if err := unused(all); err != nil {
-			return nil, err
-		}
-		if b, err = json.Marshal(all); err != nil {
-			return nil, err
-		}
-		return all, os.WriteFile(path, b, 0o600)
+		return c.newPorts(path)
 	}
 	if err != nil {
 		return nil, err
@@ -43,66 +33,52 @@ func (c *cluster) ports() ([]nodePorts, error) {
 	if err := json.Unmarshal(b, &kept); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrOptions, path, err)
 	}
+	if len(kept) == 0 {
+		return nil, fmt.Errorf("%w: %s lists no node; choose another --dir", ErrOptions, path)
+	}
 	if c.o.Nodes != 0 && len(kept) != c.o.Nodes || c.o.Port != 0 && kept[0][0] != c.o.Port {
 		return nil, fmt.Errorf("%w: %s has a cluster of %d nodes starting at port %d: pass the same values, or choose another --dir", ErrOptions, c.dir, len(kept), kept[0][0])
 	}
-	return kept, unused(kept)
+	return kept, probe(kept)
 }
 
-func (c *cluster) newPorts() (all []nodePorts, err error) {
-	if c.o.Nodes == 0 {
-		c.o.Nodes = NodesDefault
+// newPorts chooses the ports of a new cluster and records them at path.
+func (c *cluster) newPorts(path string) ([]nodePorts, error) {
+	all := make([]nodePorts, cmp.Or(c.o.Nodes, NodesDefault))
+	count := portsOfNode * len(all)
+	if last := c.o.Port + count - 1; c.o.Port < 0 || last > 65535 {
+		return nil, fmt.Errorf("%w: %d nodes need the ports %d to %d", ErrOptions, len(all), c.o.Port, last)
 	}
-	if c.o.Port == 0 {
-		return freePorts(c.o.Nodes)
-	}
-	if last := c.o.Port + portsOfNode*c.o.Nodes - 1; c.o.Port < 1 || last > 65535 {
-		return nil, fmt.Errorf("%w: %d nodes need the ports %d to %d", ErrOptions, c.o.Nodes, c.o.Port, last)
-	}
-	for i := range c.o.Nodes {
-		var p nodePorts
-		for k := range p {
-			p[k] = c.o.Port + portsOfNode*i + k
+	if c.o.Port != 0 {
+		for i := range count {
+			all[i/portsOfNode][i%portsOfNode] = c.o.Port + i
 		}
-		all = append(all, p)
 	}
-	return all, nil
+	if err := probe(all); err != nil {
+		return nil, err
+	}
+	b, err := json.Marshal(all)
+	if err != nil {
+		return nil, err
+	}
+	return all, os.WriteFile(path, b, 0o600)
 }
 
-// unused returns an error if a port is in use. Another cluster on it would be mistaken for this
-// one.
-func unused(all []nodePorts) error {
-	for _, p := range all {
-		for i := range p {
-			l, err := net.Listen("tcp", p.address(i))
-			if err != nil {
-				return fmt.Errorf("%w: port %d is in use by another program: stop that one, or choose another --port or --dir", ErrOptions, p[i])
+// probe replaces each port 0 with one that is free at this moment. It returns an error if another
+// port is in use, because a cluster on it would be mistaken for this one.
+func probe(all []nodePorts) error {
+	for i := range all {
+		for k, port := range all[i] {
+			l, err := net.Listen("tcp", all[i].address(k))
+			if err != nil && port != 0 {
+				return fmt.Errorf("%w: port %d is in use by another program: stop that one, or choose another --port or --dir", ErrOptions, port)
 			}
-			l.Close()
+			if err != nil {
+				return err
+			}
+			defer l.Close() // Until then, the kernel does not choose the port again.
+			all[i][k] = l.Addr().(*net.TCPAddr).Port
 		}
 	}
 	return nil
-}
-
-// freePorts returns ports that are free at this moment.
-func freePorts(nodes int) (all []nodePorts, err error) {
-	var held []net.Listener
-	defer func() {
-		for _, l := range slices.Backward(held) {
-			l.Close()
-		}
-	}()
-	for range nodes {
-		var p nodePorts
-		for k := range p {
-			l, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				return nil, err
-			}
-			held = append(held, l)
-			p[k] = l.Addr().(*net.TCPAddr).Port
-		}
-		all = append(all, p)
-	}
-	return all, nil
 }

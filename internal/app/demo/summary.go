@@ -23,7 +23,7 @@ func (c *cluster) printSummary(w io.Writer) {
 		fmt.Fprintf(&b, "Lose a node:                kill -9 %d    # the others keep serving; it restarts after %v\n", c.nodes[0].pid, restartAfter)
 	}
 	stays := "removed on exit"
-	if !c.made {
+	if c.o.Dir != "" {
 		stays = "kept on exit"
 	}
 	fmt.Fprintf(&b, "\nData and logs: %s (%s). Press Ctrl-C to stop.\n", c.dir, stays)
