@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"net/http"
 	"net/url"
@@ -102,10 +103,7 @@ func loginPage(r *request) (any, error) {
 func logIn(r *request) (any, error) {
 	r.Title = "Log in"
 	f := newLoginForm(r)
-	name := strings.TrimSpace(f.Name)
-	if name == "" {
-		name = acl.Default
-	}
+	name := cmp.Or(strings.TrimSpace(f.Name), acl.Default)
 	// The passwords are noted before AUTH, so that a concurrent change ends the login.
 	l := newLogin(r.console.options.Commands.Auth().Users.Get(name), r.Now)
 	r.console.logins.remove(r.login)

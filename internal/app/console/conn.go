@@ -23,12 +23,6 @@ type conn struct {
 	busy    time.Duration // spent in commands
 }
 
-func (c *conn) close() {
-	c.session.Close()
-	c.w.Release()
-	c.memory.Close()
-}
-
 // run executes commands as one pipeline and returns their replies, which may be errors.
 func (c *conn) run(ctx context.Context, cmds [][]string) ([]reply, error) {
 	requests := make([]commands.Request, len(cmds))
@@ -86,26 +80,6 @@ func (r *request) do(args ...string) (reply, error) {
 	return replies[0], replies[0].err()
 }
 
-// each runs command for every name, and calls fn for the replies that are not nil. It skips the
-// names that the user may not read.
-func (r *request) each(names []string, command func(name string) []string, fn func(name string, r reply)) error {
-	cmds := make([][]string, len(names))
-	for i, name := range names {
-		cmds[i] = command(name)
-	}
-	replies, err := r.pipeline(cmds...)
-	for i, one := range replies {
-		switch err := one.err(); {
-		case deniesName(err):
-		case err != nil:
-			return err
-		case !one.Nil():
-			fn(names[i], one)
-		}
-	}
-	return err
-}
-
 // deniesName reports whether an error refuses a key or lease rather than a command.
 func deniesName(err error) bool {
 	return hasPrefix(err, "NOPERM") && !strings.HasSuffix(err.Error(), "' command")
@@ -133,6 +107,12 @@ func (r reply) field(name string) reply {
 	}
 	return nilReply
 }
+
+// IntOf returns an integer field of a map, or 0.
+func (r reply) IntOf(name string) int64 { return r.field(name).Int }
+
+// TextOf returns a text field of a map, or "".
+func (r reply) TextOf(name string) string { return r.field(name).Text }
 
 func (r reply) at(i int) reply {
 	if i < len(r.Parts) {

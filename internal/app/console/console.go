@@ -141,7 +141,8 @@ func (c *Console) handler(p page) http.HandlerFunc {
 		ctx, cancel := context.WithCancel(req.Context())
 		defer cancel()
 		defer context.AfterFunc(c.closed, cancel)()
-		r := newRequest(c, w, req.WithContext(ctx), p.section)
+		r := &request{console: c, w: w, http: req.WithContext(ctx), query: req.URL.Query(),
+			Section: p.section, Node: c.options.NodeName, Now: time.Now()}
 		data, err := c.build(r, p)
 		r.render(p.template, data, err)
 	}

@@ -3,6 +3,7 @@ package console
 import (
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,5 +82,12 @@ func TestRates(t *testing.T) {
 		if rate != step.rate || known != step.known {
 			t.Errorf("at second %d the rate is %v, %v", step.second, rate, known)
 		}
+	}
+}
+
+func TestLinesAreCutWithinBinaryData(t *testing.T) {
+	got := showLines([]string{strings.Repeat("x", 2*stringPageBytes-2), "\x80\x80\x80"})
+	if !strings.HasSuffix(string(got), "x\n…\n(The rest is not shown.)") {
+		t.Errorf("the lines end with %q", got[len(got)-50:])
 	}
 }

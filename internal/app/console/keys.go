@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,18 +25,13 @@ type folder struct{ Label, Prefix string }
 type keyRow struct {
 	Name, Label string
 	Folder      bool
-	keyInfo
-}
-
-// keyInfo is what lists show of a key. Type is "" if it is unknown.
-type keyInfo struct {
-	Type     string
-	Length   int64
-	TTLMilli int64
+	Type        string // "" if it is unknown
+	Length      int64
+	TTLMilli    int64
 }
 
 // Size formats the length in the unit of the key's type.
-func (k keyInfo) Size() string {
+func (k *keyRow) Size() string {
 	t, known := valueTypes[k.Type]
 	if !known {
 		return ""
@@ -129,10 +125,7 @@ func (l *keyList) add(name string) {
 		return
 	}
 	// A prefix that ends within a name, as a user may type it, stays part of the label.
-	row.Label = row.Name[strings.LastIndexAny(l.Prefix, separators)+1:]
-	if row.Label == "" {
-		row.Label = row.Name
-	}
+	row.Label = cmp.Or(row.Name[strings.LastIndexAny(l.Prefix, separators)+1:], row.Name)
 	l.Rows = append(l.Rows, row)
 }
 

@@ -5,41 +5,15 @@ import (
 	"strconv"
 )
 
-// lease is a reply of LEASE INFO.
-type lease struct{ ID, TTLMilli, Keys, Locks int64 }
-
-func parseLease(info reply) lease {
-	return lease{info.field("id").Int, info.field("ttl-ms").Int, info.field("keys").Int, info.field("locks").Int}
-}
-
-type leaseList struct {
-	Leases []lease
-	Next   string
-}
-
 func leasesPage(r *request) (any, error) {
-	r.Title, r.AsOf = "Leases", ""
-	list := &leaseList{}
-	ids, next, err := r.scan("", "LEASE", "SCAN")
-	if list.Next = next; err != nil {
-		return list, err
-	}
-	defer r.live()
-	return list, r.each(ids, func(id string) []string { return []string{"LEASE", "INFO", id} }, func(_ string, info reply) {
-		list.Leases = append(list.Leases, parseLease(info))
-	})
+	r.Title = "Leases"
+	return listPage(r, "LEASE SCAN", "", "LEASE INFO", func(_ string, info reply) reply { return info })
 }
 
 type leaseDetail struct {
-	lease
-	Names []leaseName
+	reply // of LEASE INFO
+	Names []reply
 	Next  string
-}
-
-// leaseName is a key or a hold that is attached to a lease.
-type leaseName struct {
-	Type, Name, Owner string
-	DB                int64
 }
 
 func leasePage(r *request) (any, error) {
@@ -61,10 +35,6 @@ func leasePage(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &leaseDetail{lease: parseLease(info), Next: names.at(0).Text}
-	for _, n := range names.at(1).list() {
-		d.Names = append(d.Names, leaseName{n.field("type").Text, n.field("name").Text, n.field("owner").Text, n.field("db").Int})
-	}
 	r.live()
-	return d, nil
+	return &leaseDetail{info, names.at(1).list(), names.at(0).Text}, nil
 }

@@ -44,12 +44,12 @@ func (l *lock) Hidden() int { return l.Holders - len(l.Holds) }
 
 func (r *request) parseLock(name string, info reply, holds int) *lock {
 	holders := info.field("holders").list()
-	l := &lock{Name: name, Mode: info.field("mode").Text, Permits: info.field("permits").Int, Holders: len(holders),
-		Waiting: info.field("waiting").Int}
+	l := &lock{Name: name, Mode: info.TextOf("mode"), Permits: info.IntOf("permits"), Holders: len(holders),
+		Waiting: info.IntOf("waiting")}
 	for _, h := range firstN(holders, holds) {
-		token := h.field("token").Int
-		l.Holds = append(l.Holds, hold{Owner: h.field("owner").Text, Mode: l.Mode, Token: token, Acquired: timeOf(token),
-			Released: r.shownTime(), Current: true, TTLMilli: h.field("ttl-ms").Int, Lease: h.field("lease").Int})
+		token := h.IntOf("token")
+		l.Holds = append(l.Holds, hold{Owner: h.TextOf("owner"), Mode: l.Mode, Token: token, Acquired: timeOf(token),
+			Released: r.shownTime(), Current: true, TTLMilli: h.IntOf("ttl-ms"), Lease: h.IntOf("lease")})
 	}
 	return l
 }
@@ -62,37 +62,20 @@ func (r *request) shownTime() time.Time {
 	return time.Now()
 }
 
-type lockList struct {
-	Locks []*lock
-	Next  string
-}
-
 func locksPage(r *request) (any, error) {
-	r.Title, r.AsOf = "Locks", ""
-	list := &lockList{}
-	names, next, err := r.scan(searchPattern("", r.Param("q")), "LOCKSCAN")
-	if list.Next = next; err != nil {
-		return list, err
-	}
-	defer r.live()
-	return list, r.each(names, func(name string) []string { return []string{"LOCKINFO", name} }, func(name string, info reply) {
-		list.Locks = append(list.Locks, r.parseLock(name, info, holdersShown))
+	r.Title = "Locks"
+	return listPage(r, "LOCKSCAN", searchPattern("", r.Param("q")), "LOCKINFO", func(name string, info reply) *lock {
+		return r.parseLock(name, info, holdersShown)
 	})
 }
 
 type lockDetail struct {
 	*lock
-	Queue          []waiter
-	QueueProblem   *problem
+	Queue          section[[]reply]
 	History        []hold
 	HistoryProblem *problem
 	Older          string // the ASOF of the next page of the history
 	Timeline       *timeline
-}
-
-type waiter struct {
-	Owner, Mode string
-	WaitedMilli int64
 }
 
 func lockPage(r *request) (any, error) {
@@ -101,7 +84,8 @@ func lockPage(r *request) (any, error) {
 	d := &lockDetail{lock: &lock{Name: name}}
 	// The history is read first, so that a hold that ends meanwhile does not appear twice.
 	history, err := r.do(r.withAsOf("LOCKHISTORY", name, "COUNT", rows)...)
-	if d.HistoryProblem = problemOf(err); err == nil {
+	d.HistoryProblem = problemOf(err)
+	if err == nil {
 		d.History, d.Older = parseHistory(history.at(1)), history.at(0).Text
 	} else if d.HistoryProblem.Status == unavailable.Status {
 		return d, err
@@ -112,15 +96,11 @@ func lockPage(r *request) (any, error) {
 	}
 	d.lock = r.parseLock(name, info, pageRows)
 	if d.Waiting > 0 {
-		queue, err := r.do("LOCKQUEUE", name, "COUNT", rows)
-		if d.QueueProblem = problemOf(err); err == nil {
-			for _, w := range queue.list() {
-				d.Queue = append(d.Queue, waiter{w.field("owner").Text, w.field("mode").Text, w.field("waited-ms").Int})
-			}
-		}
+		d.Queue = load(r, reply.list, "LOCKQUEUE", name, "COUNT", rows)
 	}
 	d.Timeline = newTimeline(slices.Concat(d.Holds, d.History), r.shownTime(), d.Older != "")
-	if r.live(); d.Holders <= pageRows {
+	r.live()
+	if d.Holders <= pageRows {
 		r.refresh = min(r.refresh, 2*refreshMin) // The commands' time was mostly spent waiting.
 	}
 	return d, nil
@@ -128,9 +108,9 @@ func lockPage(r *request) (any, error) {
 
 func parseHistory(holds reply) (all []hold) {
 	for _, h := range holds.list() {
-		all = append(all, hold{Owner: h.field("owner").Text, Mode: h.field("mode").Text, Token: h.field("token").Int,
-			Acquired: time.UnixMilli(h.field("acquired-ms").Int), Released: time.UnixMilli(h.field("released-ms").Int),
-			EndedBy: h.field("ended-by").Text})
+		all = append(all, hold{Owner: h.TextOf("owner"), Mode: h.TextOf("mode"), Token: h.IntOf("token"),
+			Acquired: time.UnixMilli(h.IntOf("acquired-ms")), Released: time.UnixMilli(h.IntOf("released-ms")),
+			EndedBy: h.TextOf("ended-by")})
 	}
 	return all
 }

@@ -22,7 +22,8 @@ type section[T any] struct {
 // load runs a command and converts its reply.
 func load[T any](r *request, parse func(reply) T, args ...string) (s section[T]) {
 	result, err := r.do(args...)
-	if s.Problem = problemOf(err); err == nil {
+	s.Problem = problemOf(err)
+	if err == nil {
 		s.Value = parse(result)
 	}
 	return s
@@ -32,7 +33,7 @@ type operations struct {
 	Cluster       section[*health.Report]
 	NewestVersion int
 	Backups       section[backups]
-	Holds         section[[]snapshotHold]
+	Holds         section[[]reply]
 	Slow          section[[]slowCommand]
 	Clients       section[clientList]
 }
@@ -51,7 +52,7 @@ func operationsPage(r *request) (any, error) {
 		noMajority := &problem{Title: "Not available without a majority"}
 		o.Backups.Problem, o.Holds.Problem = noMajority, noMajority
 	} else {
-		o.Backups, o.Holds = load(r, parseBackups, "BACKUP", "STATUS"), load(r, parseSnapshotHolds, "SNAPSHOT", "LIST")
+		o.Backups, o.Holds = load(r, parseBackups, "BACKUP", "STATUS"), load(r, firstRows, "SNAPSHOT", "LIST")
 	}
 	o.Slow, o.Clients = load(r, parseSlowLog, "SLOWLOG", "GET", strconv.Itoa(operationsRows)), load(r, parseClients, "CLIENT", "LIST")
 	forStatus := r.refresh
@@ -60,44 +61,16 @@ func operationsPage(r *request) (any, error) {
 	return o, nil
 }
 
+// backups is a reply of BACKUP STATUS.
 type backups struct {
-	Target, Full, Incremental string
-	Encrypted, Running        bool
-	LastSuccess, NextRun      int64 // Unix milliseconds, or 0
-	LastError, NextKind       string
-	Recent                    []backup
+	reply
+	Target string
+	Recent []reply
 }
 
-type backup struct {
-	ID, Since, Names, Bytes int64
-	State, Node, Path       string
-}
+func parseBackups(r reply) backups { return backups{r, r.TextOf("target"), r.field("recent").list()} }
 
-func parseBackups(r reply) backups {
-	b := backups{
-		Target: r.field("target").Text, Full: r.field("full-schedule").Text, Incremental: r.field("incremental-schedule").Text,
-		Encrypted: r.field("encrypted").Int != 0, Running: r.field("running").Int != 0,
-		LastSuccess: r.field("last-success-ms").Int, NextRun: r.field("next-run-ms").Int,
-		LastError: r.field("last-error").Text, NextKind: r.field("next-run-kind").Text,
-	}
-	for _, one := range r.field("recent").list() {
-		b.Recent = append(b.Recent, backup{one.field("id").Int, one.field("since").Int, one.field("names").Int, one.field("bytes").Int,
-			one.field("state").Text, one.field("node").Text, one.field("path").Text})
-	}
-	return b
-}
-
-type snapshotHold struct {
-	ID                  string
-	Timestamp, TTLMilli int64
-}
-
-func parseSnapshotHolds(r reply) (all []snapshotHold) {
-	for _, h := range firstN(r.list(), pageRows) {
-		all = append(all, snapshotHold{h.field("id").Text, h.field("timestamp").Int, h.field("ttl-ms").Int})
-	}
-	return all
-}
+func firstRows(r reply) []reply { return firstN(r.list(), pageRows) }
 
 type slowCommand struct {
 	At              time.Time

@@ -148,7 +148,7 @@ func shorten(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}
-	for i := 1; i < utf8.UTFMax && !utf8.RuneStart(s[n]); i++ {
+	for i := 1; i < utf8.UTFMax && n > 0 && !utf8.RuneStart(s[n]); i++ {
 		n--
 	}
 	return s[:n] + "…"

@@ -41,13 +41,11 @@ type request struct {
 	Problem *problem
 }
 
-func newRequest(c *Console, w http.ResponseWriter, r *http.Request, section string) *request {
-	return &request{console: c, w: w, http: r, query: r.URL.Query(), Section: section, Node: c.options.NodeName, Now: time.Now()}
-}
-
 func (r *request) close() {
 	if r.conn != nil {
-		r.conn.close()
+		r.conn.session.Close()
+		r.conn.w.Release()
+		r.conn.memory.Close()
 	}
 }
 

@@ -38,6 +38,39 @@ func (r *request) scan(pattern string, command ...string) (names []string, next 
 	return slices.Compact(names), next, nil
 }
 
+// listing is one page of locks, leases or sequences.
+type listing[T any] struct {
+	Rows []T
+	Next string
+}
+
+// listPage finds names with scanCommand, and makes a row of each one's reply to infoCommand. It skips
+// the names that have gone or that the user may not read.
+func listPage[T any](r *request, scanCommand, pattern, infoCommand string, row func(name string, info reply) T) (*listing[T], error) {
+	r.AsOf = ""
+	names, next, err := r.scan(pattern, strings.Fields(scanCommand)...)
+	list := &listing[T]{Next: next}
+	if err != nil {
+		return list, err
+	}
+	cmds := make([][]string, len(names))
+	for i, name := range names {
+		cmds[i] = append(strings.Fields(infoCommand), name)
+	}
+	replies, err := r.pipeline(cmds...)
+	for i, info := range replies {
+		switch err := info.err(); {
+		case deniesName(err):
+		case err != nil:
+			return list, err
+		case !info.Nil():
+			list.Rows = append(list.Rows, row(names[i], info))
+		}
+	}
+	r.live()
+	return list, err
+}
+
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
 // searchPattern returns the pattern for names that begin with prefix and then contain search, in

@@ -62,26 +62,15 @@ func (s *sequence) Outlook() string {
 	return verb + " in " + text.Duration(time.Duration(max(seconds, 1))*time.Second)
 }
 
-type sequenceList struct {
-	Sequences []*sequence
-	Next      string
-}
-
 func sequencesPage(r *request) (any, error) {
-	r.Title, r.AsOf = "Sequences", ""
-	list := &sequenceList{}
-	names, next, err := r.scan(searchPattern("", r.Param("q")), "SEQSCAN")
-	if list.Next = next; err != nil {
-		return list, err
-	}
-	defer r.live()
-	return list, r.each(names, func(name string) []string { return []string{"SEQGET", name} }, func(name string, info reply) {
+	r.Title = "Sequences"
+	return listPage(r, "SEQSCAN", searchPattern("", r.Param("q")), "SEQGET", func(name string, info reply) *sequence {
 		s := &sequence{
-			Name: name, Start: info.field("start").Int, Step: info.field("step").Int, Min: info.field("min").Int, Max: info.field("max").Int,
-			Last: info.field("last").Int, Created: info.field("created").Int, Started: !info.field("last").Nil(), Cycle: info.field("cycle").Int != 0,
+			Name: name, Start: info.IntOf("start"), Step: info.IntOf("step"), Min: info.IntOf("min"), Max: info.IntOf("max"),
+			Last: info.IntOf("last"), Created: info.IntOf("created"), Started: !info.field("last").Nil(), Cycle: info.IntOf("cycle") != 0,
 		}
 		s.Rate, s.RateIsKnown = r.console.rates.observe(sequenceID{r.DB, name, s.Created}, s.remaining(), time.Now())
-		list.Sequences = append(list.Sequences, s)
+		return s
 	})
 }
 

@@ -14,7 +14,7 @@ const entryFieldsShown = 30
 // stream is one page of a stream's entries and one of its consumer groups.
 type stream struct {
 	Entries    []streamEntry // newest first
-	Groups     section[[]consumerGroup]
+	Groups     section[[]reply]
 	MoreGroups int // the parameter "groups" of the next page of groups, or 0
 }
 
@@ -23,12 +23,6 @@ type streamEntry struct {
 	Time   time.Time  // zero if the ID does not look like a time
 	Fields [][]string // pairs of a field and its value
 	Hidden int        // the number of further fields
-}
-
-type consumerGroup struct {
-	Name, LastDelivered     string
-	Consumers, Pending, Lag int64
-	LagIsKnown              bool
 }
 
 // readStream reads the entries from the ID in the parameter "cursor" downwards.
@@ -42,7 +36,7 @@ func readStream(r *request, key *keyRow, v *value) error {
 	v.Cursor = page.at(pageRows).at(0).Text
 	v.More = v.Cursor != ""
 
-	s.Groups = load(r, parseGroups, "XINFO", "GROUPS", key.Name)
+	s.Groups = load(r, reply.list, "XINFO", "GROUPS", key.Name)
 	all := s.Groups.Value
 	skip := min(r.number("groups"), len(all))
 	s.Groups.Value = firstN(all[skip:], pageRows)
@@ -61,15 +55,4 @@ func newStreamEntry(r reply) streamEntry {
 		e.Time = time.UnixMilli(milli)
 	}
 	return e
-}
-
-func parseGroups(list reply) (all []consumerGroup) {
-	for _, g := range list.list() {
-		all = append(all, consumerGroup{
-			Name: g.field("name").Text, LastDelivered: g.field("last-delivered-id").Text,
-			Consumers: g.field("consumers").Int, Pending: g.field("pending").Int,
-			Lag: g.field("lag").Int, LagIsKnown: !g.field("lag").Nil(),
-		})
-	}
-	return all
 }
