@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -113,12 +114,9 @@ func (h *holder) acquireOnce(ctx context.Context, until time.Time) (held []strin
 	return held, err
 }
 
-// awaitFreed waits until no earlier UNLOCK can still be applied and release the next grant.
-func (h *holder) awaitFreed(ctx context.Context) { sleep(ctx, time.Until(h.freed)) }
-
 // inOrder waits for the locks one by one, sorted by name.
 func (h *holder) inOrder(ctx context.Context, until time.Time) (held []string, err error) {
-	h.awaitFreed(ctx)
+	sleep(ctx, time.Until(h.freed)) // An earlier UNLOCK could still be applied and release the next grant.
 	names := slices.Sorted(slices.Values(h.lock.Names))
 	for i, name := range names {
 		err = h.withKeepAlive(ctx, names[:i], func(ctx context.Context) error {
@@ -255,22 +253,13 @@ func (c *Client) transact(ctx context.Context, commands [][]string) ([]Reply, er
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range replies[1 : len(replies)-1] {
-		if err := r.Err(); err != nil {
-			return nil, err // more useful than the resulting EXECABORT
-		}
-	}
+	// The error of a queued command is more useful than the resulting EXECABORT.
 	exec := replies[len(replies)-1]
-	if err := exec.Err(); err != nil {
+	if err := cmp.Or(firstError(replies[1:]), firstError(exec.Parts)); err != nil {
 		return nil, err
 	}
 	if len(exec.Parts) != len(commands)-2 {
 		return nil, errors.New("EXEC returned an unexpected number of results")
-	}
-	for _, r := range exec.Parts {
-		if err := r.Err(); err != nil {
-			return nil, err
-		}
 	}
 	return exec.Parts, nil
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -48,7 +49,12 @@ func New(o Options) *Client {
 }
 
 // Close closes the connection.
-func (c *Client) Close() { c.drop() }
+func (c *Client) Close() {
+	if c.conn != nil {
+		c.conn.net.Close()
+		c.conn = nil
+	}
+}
 
 // Addr returns the address in use, or the one that is tried next.
 func (c *Client) Addr() string { return c.o.Addrs[c.next] }
@@ -79,15 +85,8 @@ func (c *Client) Pipeline(ctx context.Context, commands ...[]string) ([]Reply, e
 
 // leave closes the connection and advances to the next address.
 func (c *Client) leave() {
-	c.drop()
+	c.Close()
 	c.next = (c.next + 1) % len(c.o.Addrs)
-}
-
-func (c *Client) drop() {
-	if c.conn != nil {
-		c.conn.net.Close()
-		c.conn = nil
-	}
 }
 
 // connect tries each address once.
@@ -165,10 +164,7 @@ func (c *Client) authenticate(ctx context.Context) error {
 		return nil
 	}
 	replies, err := c.conn.exchange(ctx, setup)
-	for i := 0; err == nil && i < len(replies); i++ {
-		err = replies[i].Err()
-	}
-	return err
+	return cmp.Or(err, firstError(replies))
 }
 
 // encode returns the wire form of commands.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -76,4 +77,12 @@ func (r *Reply) checkPage(command string) error {
 		return fmt.Errorf("malformed reply to %s", command)
 	}
 	return nil
+}
+
+// firstError returns the first error reply, or nil.
+func firstError(replies []Reply) (err error) {
+	for i := range replies {
+		err = cmp.Or(err, replies[i].Err())
+	}
+	return err
 }

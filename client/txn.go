@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,11 +77,9 @@ func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, 
 		if unavailable := Unchanged(tx.failed) || committing && Unchanged(err); unavailable && tx.c.conn != nil {
 			tx.c.leave()
 		} else if !ended { // fn may have panicked; closing the connection rolls back
-			tx.c.drop()
+			tx.c.Close()
 		}
-		if tx.failed == nil {
-			tx.failed = errTxDone
-		}
+		tx.failed = cmp.Or(tx.failed, errTxDone)
 	}()
 	err = fn(tx)
 	if err == nil {

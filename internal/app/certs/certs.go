@@ -6,9 +6,9 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -28,86 +28,59 @@ type Files struct {
 
 // Source provides the current certificate. Create one with Load.
 type Source struct {
-	files     Files
-	onError   func(error)
-	current   atomic.Pointer[state]
-	reloading sync.Mutex // held while reloading; other handshakes use current
-}
+	files   Files
+	onError func(error)
 
-// state is a TLS configuration and the metadata of the files it was read from.
-type state struct {
-	config *tls.Config
-	seen   []os.FileInfo
-	failed []os.FileInfo // files that failed to load and were reported
+	current   atomic.Pointer[tls.Config]
+	reloading sync.Mutex    // held while reloading; other handshakes use current
+	seen      []os.FileInfo // the files at the last attempt to read them; nil if one was missing
 }
 
 // Load reads the files. If a later reload fails, onError is called from a handshake's goroutine.
 func Load(files Files, onError func(error)) (*Source, error) {
 	s := &Source{files: files, onError: onError}
-	seen, err := files.stat()
-	if err != nil {
+	if err := s.load(); err != nil {
 		return nil, err
 	}
-	config, err := files.read()
-	if err != nil {
-		return nil, err
-	}
-	s.current.Store(&state{config: config, seen: seen})
 	return s, nil
 }
 
 // Config returns a listener configuration whose handshakes use the current files.
 func (s *Source) Config() *tls.Config {
-	return &tls.Config{
-		MinVersion:         tls.VersionTLS12,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.present(), nil },
-	}
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: s.present}
 }
 
-// present returns the configuration for the current files.
-func (s *Source) present() *tls.Config {
-	if s.reloading.TryLock() {
-		defer s.reloading.Unlock()
-		s.refresh()
+// present returns the configuration for the current files. It reloads them if they have changed.
+func (s *Source) present(*tls.ClientHelloInfo) (*tls.Config, error) {
+	if !s.reloading.TryLock() {
+		return s.current.Load(), nil
 	}
-	return s.current.Load().config
-}
-
-// refresh reloads the files if they have changed.
-func (s *Source) refresh() {
-	old := s.current.Load()
-	seen, err := s.files.stat()
-	if err == nil && (same(seen, old.seen) || same(seen, old.failed)) {
-		return
-	}
-	var config *tls.Config
-	if err == nil {
-		config, err = s.files.read()
-	}
-	if err == nil {
-		s.current.Store(&state{config: config, seen: seen})
-		return
-	}
-	if old.failed == nil || seen != nil {
-		if seen == nil {
-			seen = []os.FileInfo{}
+	defer s.reloading.Unlock()
+	seen, _ := s.files.stat() // load reports the error.
+	if !same(seen, s.seen) {
+		if err := s.load(); err != nil {
+			s.onError(fmt.Errorf("the new TLS files are unusable, keeping the previous ones: %w", err))
 		}
-		s.current.Store(&state{config: old.config, seen: old.seen, failed: seen})
-		s.onError(fmt.Errorf("the new TLS files are unusable, keeping the previous ones: %w", err))
 	}
+	return s.current.Load(), nil
 }
 
-func (f *Files) names() []string {
-	if f.CA == "" {
-		return []string{f.Cert, f.Key}
+func (s *Source) load() (err error) {
+	s.seen, err = s.files.stat()
+	if err != nil {
+		return err
 	}
-	return []string{f.Cert, f.Key, f.CA}
+	config, err := s.files.read()
+	if err == nil {
+		s.current.Store(config)
+	}
+	return err
 }
 
 // stat returns the metadata of the files.
 func (f *Files) stat() ([]os.FileInfo, error) {
 	var all []os.FileInfo
-	for _, name := range f.names() {
+	for _, name := range []string{f.Cert, f.Key, cmp.Or(f.CA, f.Cert)} {
 		info, err := os.Stat(name)
 		if err != nil {
 			return nil, err
@@ -139,9 +112,7 @@ func (f *Files) read() (*tls.Config, error) {
 	}
 	c.ClientCAs = x509.NewCertPool()
 	if !c.ClientCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s: %w", f.CA, errNoCertificate)
+		return nil, fmt.Errorf("%s: the file contains no PEM certificate", f.CA)
 	}
 	return c, nil
 }
-
-var errNoCertificate = errors.New("the file contains no PEM certificate")

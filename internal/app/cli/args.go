@@ -40,12 +40,7 @@ func normalize(args []string) []string {
 // normalizeSettings gives each flag of a setting its usual spelling, and each boolean the form
 // --key=true or --key=false.
 func normalizeSettings(args []string) (out []string) {
-	known := map[string]config.Setting{}
-	for _, s := range config.Settings() {
-		for _, key := range s.Keys() {
-			known[key] = s
-		}
-	}
+	known := config.ByKey()
 	for i := 0; i < len(args); i++ {
 		name, value, hasValue := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
 		key := config.Canonical(name)

@@ -152,3 +152,16 @@ func (c *invocation) timeFlag(name string) (string, error) {
 	}
 	return at, nil
 }
+
+// appendOption appends a command's option with the value of a flag, if that is set. A boolean flag
+// that is true gives an option without a value.
+func (c *invocation) appendOption(args []string, option, flag string) []string {
+	switch value := c.Value(flag); {
+	case !c.IsSet(flag) || value == false:
+		return args
+	case value == true:
+		return append(args, option)
+	default:
+		return append(args, option, fmt.Sprint(value))
+	}
+}

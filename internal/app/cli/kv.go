@@ -41,9 +41,7 @@ func kvCommand() *cli.Command {
 
 func kvGet(c *session) error {
 	call := []string{"KGET", c.args[0]}
-	if c.IsSet("rev") {
-		call = append(call, "REV", strconv.FormatUint(c.Uint64("rev"), 10))
-	}
+	call = c.appendOption(call, "REV", "rev")
 	if c.IsSet("as-of") {
 		at, err := c.timeFlag("as-of")
 		if err != nil {
@@ -86,32 +84,24 @@ func texts(value *client.Reply) []string {
 // versionObject returns the JSON form of a key version. A value that is not valid UTF-8 is encoded
 // in base64.
 func versionObject(r *client.Reply, key string, value *client.Reply) map[string]any {
-	all := texts(value)
-	name, list := "value", make([]any, len(all))
-	for i, text := range all {
-		list[i] = text
-	}
+	name, all := "value", texts(value)
 	if slices.ContainsFunc(all, func(text string) bool { return !utf8.ValidString(text) }) {
 		name = "value-base64"
 		for i, text := range all {
-			list[i] = []byte(text)
+			all[i] = base64.StdEncoding.EncodeToString([]byte(text))
 		}
 	}
-	object := map[string]any{"key": key, name: list}
+	object := map[string]any{"key": key, name: all}
 	switch value.Kind {
 	case '*', '~':
 	case '%':
-		fields := map[string]any{}
-		for i := 0; i < len(list); i += 2 {
-			field := all[i]
-			if b, binary := list[i].([]byte); binary {
-				field = base64.StdEncoding.EncodeToString(b)
-			}
-			fields[field] = list[i+1]
+		fields := map[string]string{}
+		for pair := range slices.Chunk(all, 2) {
+			fields[pair[0]] = pair[1]
 		}
 		object[name] = fields
 	default:
-		object[name] = list[0]
+		object[name] = all[0]
 	}
 	for _, name := range []string{"revision", "timestamp", "ttl-ms"} {
 		if f := r.Field(name); f != nil {
@@ -123,21 +113,11 @@ func versionObject(r *client.Reply, key string, value *client.Reply) map[string]
 
 // conditions translates the --if- flags of kv set and kv del to command options.
 func conditions(c *invocation) (args []string, err error) {
-	if c.IsSet("if-rev") {
-		args = append(args, "IFREV", strconv.FormatUint(c.Uint64("if-rev"), 10))
-	}
-	if c.IsSet("if-ts") {
-		args = append(args, "IFTS", strconv.FormatUint(c.Uint64("if-ts"), 10))
-	}
-	if c.IsSet("if-value") {
-		args = append(args, "IFEQ", c.String("if-value"))
-	}
-	if c.Bool("if-missing") {
-		args = append(args, "NX")
-	}
-	if c.Bool("if-there") {
-		args = append(args, "XX")
-	}
+	args = c.appendOption(args, "IFREV", "if-rev")
+	args = c.appendOption(args, "IFTS", "if-ts")
+	args = c.appendOption(args, "IFEQ", "if-value")
+	args = c.appendOption(args, "NX", "if-missing")
+	args = c.appendOption(args, "XX", "if-there")
 	if len(args) > 2 || len(args) == 2 && (args[0] == "NX" || args[0] == "XX") {
 		return nil, usage(errors.New("only one of the --if- conditions can be given"))
 	}
@@ -162,9 +142,7 @@ func kvSet(c *session) error {
 		}
 		more = append(more, "PX", strconv.FormatInt(c.Duration("ttl").Milliseconds(), 10))
 	}
-	if c.Bool("keep-ttl") {
-		more = append(more, "KEEPTTL")
-	}
+	more = c.appendOption(more, "KEEPTTL", "keep-ttl")
 	r, err := c.call(false, append([]string{"KSET", c.args[0], value}, more...)...)
 	if err != nil {
 		return err

@@ -25,9 +25,7 @@ func kvList(c *session) error {
 		return err
 	}
 	call := []string{"KPREFIX", strings.Join(c.args, ""), "ASOF", at, "LIMIT", "1000"}
-	if c.Bool("keys-only") {
-		call = append(call, "KEYSONLY")
-	}
+	call = c.appendOption(call, "KEYSONLY", "keys-only")
 	out, escape := bufio.NewWriter(c.out), escaperFor(c.out)
 	c.out = out
 	for after := []string(nil); ; {

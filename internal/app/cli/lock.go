@@ -147,12 +147,10 @@ func checkRun(o lockrun.Options) error {
 
 // distinct removes duplicates from names and keeps their order.
 func distinct(names []string) (all []string) {
-	seen := map[string]bool{}
 	for _, name := range names {
-		if !seen[name] {
+		if !slices.Contains(all, name) {
 			all = append(all, name)
 		}
-		seen[name] = true
 	}
 	return all
 }

@@ -1,11 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"text/tabwriter"
-	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
 
@@ -42,7 +42,7 @@ func locks(c *session) error {
 			case !c.Bool("json"):
 				l.writeRows(table)
 			default:
-				if err := c.printJSON(l.object()); err != nil {
+				if err := c.encodeJSON(encodeBinary(l.object())); err != nil {
 					return err
 				}
 			}
@@ -102,10 +102,7 @@ func lockViews(c *session, names []string) ([]lockView, error) {
 
 // fieldOf returns a field of a map reply, or an empty reply if it is absent.
 func fieldOf(r *client.Reply, name string) *client.Reply {
-	if f := r.Field(name); f != nil {
-		return f
-	}
-	return &client.Reply{}
+	return cmp.Or(r.Field(name), &client.Reply{})
 }
 
 // writeRows writes one row for each holder and waiter.
@@ -136,19 +133,15 @@ func (l lockView) object() map[string]any {
 		"holders": ownerObjects(fieldOf(l.info, "holders").Parts), "waiting": fieldOf(l.info, "waiting").Int, "queue": ownerObjects(l.queue)}
 }
 
-// ownerObjects returns the JSON form of holders or waiters. An owner that is not valid UTF-8 is
-// encoded in base64.
+// ownerObjects returns the JSON form of holders or waiters.
 func ownerObjects(entries []client.Reply) []map[string]any {
 	objects := make([]map[string]any, len(entries))
 	for i, entry := range entries {
 		objects[i] = map[string]any{}
 		for j := 0; j+1 < len(entry.Parts); j += 2 {
-			if name, value := entry.Parts[j].Text, &entry.Parts[j+1]; utf8.ValidString(value.Text) {
-				objects[i][name] = plain(value)
-			} else {
-				objects[i][name+"-base64"] = []byte(value.Text)
-			}
+			objects[i][entry.Parts[j].Text] = plain(&entry.Parts[j+1])
 		}
+		encodeBinary(objects[i])
 	}
 	return objects
 }

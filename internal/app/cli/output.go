@@ -16,22 +16,22 @@ import (
 // in line.
 func (c *invocation) print(line any, object map[string]any) error {
 	if c.Bool("json") {
-		return c.printJSON(object)
+		return c.encodeJSON(encodeBinary(object))
 	}
 	_, err := fmt.Fprintln(c.out, line)
 	return err
 }
 
-// printJSON writes object on one line. JSON cannot hold arbitrary bytes, so a string field that is
-// not valid UTF-8 is encoded in base64 and its name gets the suffix -base64.
-func (c *invocation) printJSON(object map[string]any) error {
+// encodeBinary encodes each string field that is not valid UTF-8 in base64, because JSON cannot hold
+// arbitrary bytes. The field's name gets the suffix -base64. It changes and returns object.
+func encodeBinary(object map[string]any) map[string]any {
 	for name, value := range object {
 		if s, ok := value.(string); ok && !utf8.ValidString(s) {
 			delete(object, name)
 			object[name+"-base64"] = []byte(s)
 		}
 	}
-	return c.encodeJSON(object)
+	return object
 }
 
 // encodeJSON writes a value as JSON on one line, with all control characters escaped.
@@ -78,7 +78,7 @@ func (escape escaper) join(parts []string, separator string) string {
 // no ends a command with a negative result. It prints null with --json, and the reason otherwise.
 func (c *invocation) no(why error) error {
 	if c.Bool("json") {
-		if err := c.printJSON(nil); err != nil {
+		if err := c.encodeJSON(nil); err != nil {
 			return err
 		}
 		return exit.With(exit.No, nil)

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"strconv"
 
 	"github.com/urfave/cli/v2"
 
@@ -27,12 +26,8 @@ func number(name, text string) cli.Flag {
 
 func seqNext(c *session) error {
 	call := []string{"SEQNEXT", c.args[0]}
-	if c.IsSet("count") {
-		call = append(call, "COUNT", strconv.FormatInt(c.Int64("count"), 10))
-	}
-	if c.IsSet("idem") {
-		call = append(call, "IDEM", c.String("idem"))
-	}
+	call = c.appendOption(call, "COUNT", "count")
+	call = c.appendOption(call, "IDEM", "idem")
 	r, err := c.call(c.IsSet("idem"), call...)
 	if err != nil {
 		return err
@@ -83,13 +78,9 @@ func plain(r *client.Reply) any {
 func seqCreate(c *session) error {
 	call := []string{"SEQCREATE", c.args[0]}
 	for _, name := range []string{"start", "step", "min", "max"} {
-		if c.IsSet(name) {
-			call = append(call, name, strconv.FormatInt(c.Int64(name), 10))
-		}
+		call = c.appendOption(call, name, name)
 	}
-	if c.Bool("cycle") {
-		call = append(call, "CYCLE")
-	}
+	call = c.appendOption(call, "CYCLE", "cycle")
 	if _, err := c.call(true, call...); err != nil { // SEQCREATE is idempotent
 		return err
 	}

@@ -4,13 +4,13 @@ import (
 	"context"
 	"os"
 	"os/signal"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/async/taskgroup"
 )
 
 // signalDebounce is the period in which further signals count as the first. For example, timeout(1)
@@ -23,13 +23,11 @@ func untilSignal(parent context.Context, log zerolog.Logger, exit func(code int)
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
-	done := make(chan struct{})
-	var joined sync.WaitGroup
-	joined.Go(func() { watchSignals(signals, done, cancel, log, exit) })
+	watching := taskgroup.NewStopper(context.Background())
+	watching.Go(func() { watchSignals(signals, watching.Context().Done(), cancel, log, exit) })
 	return ctx, func() {
 		signal.Stop(signals)
-		close(done)
-		joined.Wait()
+		watching.Stop()
 		cancel()
 	}
 }
@@ -58,9 +56,9 @@ func watchSignals(signals <-chan os.Signal, done <-chan struct{}, cancel func(),
 // reloadOnHangup calls load at every SIGHUP and sends the result on reloads. It logs an invalid
 // configuration and sends nothing for it. stop ends the signal handling.
 func reloadOnHangup(load func() (*config.Config, error), log zerolog.Logger) (reloads <-chan *config.Config, stop func()) {
-	hangups, loaded, done := make(chan os.Signal, 1), make(chan *config.Config), make(chan struct{})
+	hangups, loaded := make(chan os.Signal, 1), make(chan *config.Config)
 	signal.Notify(hangups, syscall.SIGHUP)
-	var running sync.WaitGroup
+	running := taskgroup.NewStopper(context.Background())
 	running.Go(func() {
 		for range hangups {
 			cfg, err := load()
@@ -70,14 +68,13 @@ func reloadOnHangup(load func() (*config.Config, error), log zerolog.Logger) (re
 			}
 			select {
 			case loaded <- cfg:
-			case <-done:
+			case <-running.Context().Done():
 			}
 		}
 	})
 	return loaded, func() {
 		signal.Stop(hangups)
 		close(hangups)
-		close(done)
-		running.Wait()
+		running.Stop()
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"sync"
 	"syscall"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/status/health"
@@ -132,23 +132,16 @@ type answer struct {
 
 // fetchStatus asks all servers at once and combines their answers.
 func fetchStatus(ctx context.Context, o client.Options, timeout time.Duration) (*health.Report, error) {
-	answers := make([]answer, len(o.Addrs))
-	var wg sync.WaitGroup
-	for i, addr := range o.Addrs {
-		wg.Go(func() {
-			one := o
-			one.Addrs = []string{addr}
-			report, err := askStatus(ctx, one, timeout)
-			answers[i] = answer{addr: addr, report: report}
-			if _, replied := errors.AsType[*client.ServerError](err); replied && !client.Unchanged(err) && !client.Uncertain(err) {
-				answers[i].rejected = fmt.Errorf("CLUSTER STATUS at %s failed: %w", addr, err)
-			} else if err != nil {
-				answers[i].failure = hintTLS(&one, err)
-			}
-		})
-	}
-	wg.Wait()
-	return combineAnswers(answers)
+	return combineAnswers(taskgroup.Map(o.Addrs, func(addr string) answer {
+		one := o
+		one.Addrs = []string{addr}
+		report, err := askStatus(ctx, one, timeout)
+		_, replied := errors.AsType[*client.ServerError](err)
+		if replied && !client.Unchanged(err) && !client.Uncertain(err) {
+			return answer{addr: addr, rejected: fmt.Errorf("CLUSTER STATUS at %s failed: %w", addr, err)}
+		}
+		return answer{addr: addr, report: report, failure: hintTLS(&one, err)}
+	}))
 }
 
 // combineAnswers returns the report of the first server that reaches a majority, or else of the first

@@ -34,15 +34,15 @@ func parseFile(known index, name string, data []byte) (all []assignment, wrong [
 		switch {
 		case n.Kind != unstable.KeyValue:
 			inSection = true
-			wrong = append(wrong, &Error{where, key, fmt.Errorf("sections are not used; remove [%s]", typed)})
+			wrong = append(wrong, errorAt(where, fmt.Errorf("sections are not used; remove [%s]", typed)))
 		case inSection:
 		case s.Key == "" || s.NotFile:
-			wrong = append(wrong, &Error{where, key, known.unknown(typed)})
+			wrong = append(wrong, errorAt(where, known.unknown(typed)))
 		default:
 			if value, ok := valueText(s, n.Value(), values[typed]); ok {
 				all = append(all, assignment{where, key, value})
 			} else {
-				wrong = append(wrong, &Error{where, key, notAllowed{"this value", s.Allowed()}})
+				wrong = append(wrong, errorAt(where, notAllowed("this value", s.Allowed())))
 			}
 		}
 	}
@@ -132,14 +132,14 @@ func syntaxError(name, line string, at *toml.DecodeError) error {
 		return fmt.Errorf("%s: the line is not valid UTF-8; save the file as UTF-8", where)
 	}
 	if key := strings.Join(at.Key(), "."); key != "" && strings.Contains(at.Error(), "already") {
-		return &Error{where + ": " + key, key, at}
+		return errorAt(where+": "+key, at)
 	}
 	for _, mistake := range syntaxMistakes {
 		if !mistake.pattern.MatchString(line) {
 			continue
 		}
 		if m := leadingKey.FindStringSubmatch(line); m != nil {
-			return &Error{where + ": " + m[1], m[1], errors.New(mistake.advice)}
+			return errorAt(where+": "+m[1], errors.New(mistake.advice))
 		}
 		return fmt.Errorf("%s: %s", where, mistake.advice)
 	}

@@ -25,7 +25,7 @@ type Sources struct {
 	Ignore func(Setting) bool
 }
 
-// Load reads, merges and validates the settings. Its error is one or more joined *Error values,
+// Load reads, merges and validates the settings. Its error is one or more joined errors,
 // each with the setting, its source and the allowed values.
 func Load(from Sources) (*Config, error) {
 	c := Default()
@@ -56,7 +56,7 @@ func (c *Config) read(settings []Setting, from Sources) error {
 	for _, a := range slices.Concat(env, flags) { // These locate the file.
 		if s := known[a.key]; s.NotFile {
 			if err := s.value.parse(a.text); err != nil {
-				return errors.Join(&Error{a.where, s.Key, err})
+				return errors.Join(errorAt(a.where, err))
 			}
 		}
 	}
@@ -112,7 +112,7 @@ func apply(known index, source []assignment, read func(string) ([]byte, error)) 
 			err = s.value.parse(a.text)
 		}
 		if err != nil {
-			wrong = append(wrong, &Error{a.where, s.Key, err})
+			wrong = append(wrong, errorAt(a.where, err))
 		}
 		set[s.Key] = a.where
 	}
@@ -163,12 +163,5 @@ func fromFlags(settings []Setting, flag func(string) (string, bool)) (all []assi
 	return all
 }
 
-// Error describes one invalid setting.
-type Error struct {
-	Where string // the flag, the variable, or the file's line and key
-	Key   string
-	Err   error
-}
-
-func (e *Error) Error() string { return fmt.Sprintf("%s: %v", e.Where, e.Err) }
-func (e *Error) Unwrap() error { return e.Err }
+// errorAt names the source of an invalid setting: the flag, the variable, or the file's line and key.
+func errorAt(where string, err error) error { return fmt.Errorf("%s: %w", where, err) }

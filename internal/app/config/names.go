@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -44,15 +45,13 @@ func newIndex(settings []Setting) index {
 	return byKey
 }
 
+// ByKey returns all settings under each of their keys.
+func ByKey() map[string]Setting { return newIndex(Settings()) }
+
 func fold(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "-")) }
 
 // Canonical returns the usual spelling of a key: in lower case, with dashes, and not an alias.
-func Canonical(name string) string {
-	if key, ok := redisAliases[fold(name)]; ok {
-		return key
-	}
-	return fold(name)
-}
+func Canonical(name string) string { return cmp.Or(redisAliases[fold(name)], fold(name)) }
 
 // closest returns the key that an unknown name most likely stands for, or "".
 func (x index) closest(name string) string {
@@ -88,7 +87,7 @@ var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT(_\w+)?)=|_PORT=(tcp|ud
 // UnknownEnv returns the variables in environ that have EnvPrefix but are not settings. They are
 // often typos, but other programs also create such variables, so they are not errors.
 func UnknownEnv(environ []string) []string {
-	known := newIndex(Settings())
+	known := ByKey()
 	var unknown []string
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")

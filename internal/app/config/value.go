@@ -23,14 +23,12 @@ type value interface {
 	allowed() string // completes "must be ..."
 }
 
-// notAllowed is the error for an invalid value.
-type notAllowed struct{ value, allowed string }
-
-func (e notAllowed) Error() string {
-	return fmt.Sprintf("%s is not allowed, it must be %s", e.value, e.allowed)
+// notAllowed returns the error for an invalid value.
+func notAllowed(value, allowed string) error {
+	return fmt.Errorf("%s is not allowed, it must be %s", value, allowed)
 }
 
-func refuse(v value, got string) error { return notAllowed{quote(got), v.allowed()} }
+func refuse(v value, got string) error { return notAllowed(quote(got), v.allowed()) }
 
 func quote(got string) string { return strconv.Quote(text.HideCredentials(got)) }
 
@@ -174,12 +172,7 @@ func nodeName(p *string) value {
 	return stringValue{p: p, check: isNodeName, what: fmt.Sprintf("up to %d letters, digits, '.', '_' or '-'", nodeNameBytesMax)}
 }
 
-func isNodeName(s string) bool {
-	ok := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-", r)
-	}
-	return len(s) <= nodeNameBytesMax && strings.IndexFunc(s, func(r rune) bool { return !ok(r) }) < 0
-}
+var isNodeName = regexp.MustCompile(fmt.Sprintf(`^[\w.-]{0,%d}$`, nodeNameBytesMax)).MatchString
 
 func eventClasses(p *string) value {
 	return stringValue{p: p, check: func(s string) bool { return strings.Trim(s, "Ag$lshzxeKEtmdn") == "" }, what: "letters of Ag$lshzxeKEtmdn"}
@@ -232,7 +225,7 @@ func (v stringValue) parse(typed string) (err error) {
 		}
 	}
 	if !v.check(s) {
-		return notAllowed{shown, v.allowed()}
+		return notAllowed(shown, v.allowed())
 	}
 	*v.p = s
 	return nil

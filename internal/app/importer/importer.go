@@ -110,10 +110,11 @@ func (p *pass) checkServers(ctx context.Context, seed *source) error {
 	}
 	target := newTarget(p.o.Target, p.o.Target.DB, p.o.Timeout)
 	defer target.client.Close()
-	to, err := target.info(ctx)
+	replies, err := target.send(ctx, []string{"INFO"})
 	if err != nil {
 		return err
 	}
+	to := parseInfo(replies...) // It is empty if the user may not run INFO.
 	same := func(field string) bool { return to[field] != "" && to[field] == seed.info[field] }
 	if (same("run_id") || same("cluster_id") || seed.client.Addr() == target.client.Addr()) && p.o.Source.DB == p.o.Target.DB {
 		return ErrSameServer

@@ -47,15 +47,6 @@ func hasPrefix(err error, prefixes ...string) bool {
 	return replied && slices.Contains(prefixes, refused.Prefix())
 }
 
-// info returns the fields of INFO, which are none if the user may not run it.
-func (t *target) info(ctx context.Context) (info, error) {
-	replies, err := t.send(ctx, []string{"INFO"})
-	if err != nil {
-		return nil, err
-	}
-	return parseInfo(replies[0]), nil
-}
-
 // transact runs commands in a MULTI and returns their replies. The first error reply becomes a
 // *refusedError. A missing permission or the cluster port would refuse every key, so these do not.
 func (t *target) transact(ctx context.Context, commands ...[]string) ([]client.Reply, error) {

@@ -2,6 +2,7 @@
 package version
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -56,10 +57,7 @@ func (b Build) Name() string {
 
 // String formats the build on three lines.
 func (b Build) String() string {
-	commit := b.Commit
-	if commit == "" {
-		commit = "unknown"
-	}
+	commit := cmp.Or(b.Commit, "unknown")
 	if b.Modified {
 		commit += " with changes"
 	}

@@ -49,26 +49,26 @@ type Options struct {
 
 // Saver creates backups on this node.
 type Saver struct {
-	o    Options
+	o Options // mu guards EncryptionKey.
+
 	mu   sync.Mutex
 	jobs []*job // The backups in progress.
-	key  string // The current Options.EncryptionKey.
 }
 
 // NewSaver returns a Saver.
-func NewSaver(o Options) *Saver { return &Saver{o: o, key: o.EncryptionKey} }
+func NewSaver(o Options) *Saver { return &Saver{o: o} }
 
 // SetEncryptionKey replaces Options.EncryptionKey for the backups that start later.
 func (s *Saver) SetEncryptionKey(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.key = key
+	s.o.EncryptionKey = key
 }
 
 func (s *Saver) encryptionKey() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.key
+	return s.o.EncryptionKey
 }
 
 // begin registers a backup and takes its snapshot. The caller must close the job.

@@ -70,6 +70,7 @@ type RemotePlan struct {
 // NewScheduler returns a Scheduler, which does nothing by itself until Run is called.
 func NewScheduler(o Options, p Plan) *Scheduler {
 	s := &Scheduler{Saver: NewSaver(o), replanned: make(chan struct{}, 1)}
+	s.Remote = func() (RemotePlan, bool) { return RemotePlan{}, false }
 	s.latest.Store(&p)
 	return s
 }
@@ -106,14 +107,12 @@ func (s *Scheduler) followPlan(ctx context.Context) {
 		if err != nil {
 			wait = unavailableWait
 		}
-		timer := time.NewTimer(wait)
 		select {
 		case <-changed:
 		case <-s.replanned:
-		case <-timer.C:
+		case <-time.After(wait):
 		case <-ctx.Done():
 		}
-		timer.Stop()
 	}
 }
 
@@ -273,7 +272,7 @@ func (s *Scheduler) checkRunnable(ctx context.Context) error {
 		_ = s.recordFailure(ctx, err) // The caller gets the failure in any case.
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}
-	switch remote, found := s.remotePlan(); {
+	switch remote, found := s.Remote(); {
 	case !found:
 		return fmt.Errorf("%w: no backup target is set; set backup-target and send SIGHUP, or use kahuna backup FILE", ErrFile)
 	case !remote.Reachable:
@@ -281,13 +280,6 @@ func (s *Scheduler) checkRunnable(ctx context.Context) error {
 			router.ErrTryAgain, remote.Node)
 	}
 	return nil
-}
-
-func (s *Scheduler) remotePlan() (RemotePlan, bool) {
-	if s.Remote == nil {
-		return RemotePlan{}, false
-	}
-	return s.Remote()
 }
 
 // LastNode returns the ID of the node that made the last scheduled backup or failed to, or "". It does
@@ -354,7 +346,7 @@ func (s *Scheduler) status(value []byte, nowMilli int64) (Status, error) {
 	plan := s.latest.Load()
 	if plan.Target != nil {
 		status.Target = plan.Target.String()
-	} else if remote, found := s.remotePlan(); found {
+	} else if remote, found := s.Remote(); found {
 		status.Target, status.Encrypted = remote.Target, remote.Encrypted
 		plan = &Plan{Full: remote.Full, Incremental: remote.Incremental}
 	} else {

@@ -42,27 +42,17 @@ func (s *Service) Redirect(slot uint16) string {
 func (s *Service) Topology() Topology {
 	routes := s.deps.Router.Routes()
 	self := s.deps.Membership.Self()
-	t := Topology{Epoch: routes.Version, Self: -1}
-	indexes := map[string]int{}
-	for i := range routes.State.Nodes {
-		node := routes.State.Nodes[i]
-		if node.Status == placement.Left {
-			continue
-		}
-		if node.ID == self.ID {
-			t.Self = len(t.Nodes)
-		}
-		indexes[node.ID] = len(t.Nodes)
-		t.Nodes = append(t.Nodes, node)
-	}
-	if t.Self < 0 {
-		t.Self = len(t.Nodes)
-		indexes[self.ID] = t.Self
+	t := Topology{Epoch: routes.Version}
+	t.Nodes = slices.DeleteFunc(slices.Clone(routes.State.Nodes), func(n placement.Node) bool { return n.Status == placement.Left })
+	if !slices.ContainsFunc(t.Nodes, func(n placement.Node) bool { return n.ID == self.ID }) {
 		t.Nodes = append(t.Nodes, self)
 	}
-	for i := range t.Nodes {
-		t.Unreachable = append(t.Unreachable, i != t.Self && s.deps.Status.Unreachable(t.Nodes[i].ID))
+	indexes := map[string]int{}
+	for i, n := range t.Nodes {
+		indexes[n.ID] = i
+		t.Unreachable = append(t.Unreachable, n.ID != self.ID && s.deps.Status.Unreachable(n.ID))
 	}
+	t.Self = indexes[self.ID]
 	s.addSlots(&t, routes, indexes)
 	return t
 }

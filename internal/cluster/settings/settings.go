@@ -128,8 +128,8 @@ func (s *Service) Run(ctx context.Context) {
 	declaring.Go(func() { s.keepDeclared(ctx, outdated) })
 	for {
 		changed := s.deps.Meta.Changed()
-		if s.Refresh() == nil && !s.isDeclared() && len(outdated) == 0 {
-			outdated <- struct{}{}
+		if s.Refresh() == nil && !s.isDeclared() {
+			notify.Send(outdated)
 		}
 		select {
 		case <-changed:

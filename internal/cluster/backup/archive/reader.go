@@ -177,7 +177,11 @@ func (r *Reader) Contents(rows func([]op.RowVersion) error, entry func(MetaEntry
 				return r.errorf("%w", bad)
 			}
 			r.names += int64(len(all))
-			r.qualify(all)
+			if r.legacy { // The names of format 1 belong to database 0.
+				for i := range all {
+					all[i].Name.Key = op.DB(0).Qualify(all[i].Name.Key)
+				}
+			}
 			err = rows(all)
 		case frameMeta:
 			var e MetaEntry
@@ -193,16 +197,6 @@ func (r *Reader) Contents(rows func([]op.RowVersion) error, entry func(MetaEntry
 		if err != nil {
 			return err
 		}
-	}
-}
-
-// qualify converts the names of a format 1 file to stored names of database 0.
-func (r *Reader) qualify(rows []op.RowVersion) {
-	if !r.legacy {
-		return
-	}
-	for i := range rows {
-		rows[i].Name.Key = op.DB(0).Qualify(rows[i].Name.Key)
 	}
 }
 

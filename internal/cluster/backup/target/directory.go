@@ -44,11 +44,6 @@ type directory struct {
 	writing sync.Mutex // It is held by the Put that uses writer.
 }
 
-func newDirectory(path, writer string) (Target, error) {
-	path, err := filepath.Abs(path)
-	return &directory{path: path, writer: writer}, err
-}
-
 func (d *directory) String() string { return d.path }
 
 // Put creates the directory but not its parents, whose absence suggests a missing mount.

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 )
 
@@ -42,7 +43,8 @@ func IsURL(location string) bool {
 // access it. writer identifies the caller among all that write to a shared directory.
 func New(location, writer string, s3 S3Options) (Target, error) {
 	if !IsURL(location) {
-		return newDirectory(location, writer)
+		path, err := filepath.Abs(location)
+		return &directory{path: path, writer: writer}, err
 	}
 	b, err := newBucket(location, s3, nil)
 	if err != nil {
