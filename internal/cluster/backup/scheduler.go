@@ -131,6 +131,11 @@ func (s *Scheduler) step(ctx context.Context) (wait time.Duration, err error) {
 	if err != nil {
 		return 0, err
 	}
+	// A new cluster has timestamps before this node has recorded its ID. A restore would not find a
+	// file whose name lacks the ID.
+	if s.o.Node.Identity().Cluster() == "" {
+		return unavailableWait, nil
+	}
 	if wait := s.untilClaim(&state, now.UnixMilli()); wait > 0 {
 		return wait, nil
 	}

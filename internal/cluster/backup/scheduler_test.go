@@ -18,6 +18,7 @@ import (
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/target"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/node"
 )
 
@@ -35,7 +36,7 @@ func plan(t *testing.T, dir, full, incremental string, keep int) backup.Plan {
 }
 
 // schedule runs a Scheduler until stop is called.
-func schedule(t *testing.T, n *node.Node, name string, p backup.Plan) (s *backup.Scheduler, stop func()) {
+func schedule(t *testing.T, n backup.Node, name string, p backup.Plan) (s *backup.Scheduler, stop func()) {
 	s = backup.NewScheduler(backup.Options{Node: n, NodeName: name, Logger: zerolog.Nop()}, p)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -237,4 +238,34 @@ func TestParseSchedule(t *testing.T) {
 			t.Errorf("ParseSchedule(%q): %v", text, err)
 		}
 	}
+}
+
+// foundingNode has no cluster ID until a time, like a node that is creating its cluster.
+type foundingNode struct {
+	*node.Node
+	blank *membership.Identity
+	until time.Time
+}
+
+func (n foundingNode) Identity() *membership.Identity {
+	if time.Now().Before(n.until) {
+		return n.blank
+	}
+	return n.Node.Identity()
+}
+
+func TestFirstBackupWaitsForTheClusterID(t *testing.T) {
+	dir := t.TempDir()
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
+		blank, err := membership.OpenIdentity(t.TempDir(), n.Identity().Node)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, stop := schedule(t, foundingNode{n, blank, time.Now().Add(time.Second)}, "n1", plan(t, dir, "@daily", "off", 0))
+		defer stop()
+		time.Sleep(3 * time.Second)
+		if got := kinds(t, dir); got != "F" {
+			t.Errorf("the target has %q, want F; the status is %+v", got, status(t, s))
+		}
+	})
 }
