@@ -71,8 +71,12 @@ func TestSettingsAtTheirBounds(t *testing.T) {
 			t.Run(b.key+"="+value, func(t *testing.T) { trySettings(t, flags, nodes) })
 		}
 	}
-	t.Run("lower", func(t *testing.T) { trySettings(t, together["lower"], 3) })
-	t.Run("upper", func(t *testing.T) { trySettings(t, together["upper"], 3) })
+	nodes := 3
+	if testing.Short() {
+		nodes = 1
+	}
+	t.Run("lower", func(t *testing.T) { trySettings(t, together["lower"], nodes) })
+	t.Run("upper", func(t *testing.T) { trySettings(t, together["upper"], nodes) })
 }
 
 // trySettings runs the workload before and after a split, a merge and a restart.

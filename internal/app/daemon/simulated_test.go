@@ -69,6 +69,9 @@ func (s *simulated) start(i int) {
 	if c.Log.SegmentBytes == wal.DefaultSegmentBytes {
 		c.Log.SegmentBytes = base.Log.SegmentBytes // A node fills two segments with zeros when it starts.
 	}
+	if testing.Short() && !cfg.Given("value-bytes-max") && !cfg.Given("memtable-bytes") {
+		c.Store.MemTableBytes = base.Store.MemTableBytes // A node allocates each memtable in memory and on disk.
+	}
 	plan, err := backupPlan(&cfg, "test")
 	if err != nil {
 		s.t.Fatal(err)
