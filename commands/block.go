@@ -40,21 +40,21 @@ type sessionBlock struct {
 
 // perform executes a request that may wait.
 func (sb *sessionBlock) perform(x *execution, r command.Request, received time.Time) {
-	mark := x.w.Len()
+	offset := x.w.Len()
 	sb.s.tracking.remember(r)
 	wait, err := r.Block(x.ctx, sb.s.NewCall(x.w), received)
 	sb.s.AdvanceReplicaSession()
 	if wait == nil {
-		sb.s.complete(x, &r, mark, err)
+		sb.s.complete(x, &r, offset, err)
 		sb.s.sendIfLarge(x)
 		return
 	}
 	sb.suspend(x, wait.Timeout, wait.Begin, &blockedCommand{grants: wait.Grants, write: func(x *execution, out op.Outcome) {
-		mark := x.w.Len()
+		offset := x.w.Len()
 		err := wait.Finish(x.ctx, sb.s.NewCall(x.w), out)
 		sb.s.AdvanceReplicaSession()
 		x.began = sb.s.h.Now() // The wait is not part of the command's latency.
-		sb.s.complete(x, &r, mark, err)
+		sb.s.complete(x, &r, offset, err)
 		sb.s.tracking.confirmBlocked(r.Row, x.args)
 	}})
 }
@@ -102,15 +102,15 @@ func (sb *sessionBlock) finish(x *execution, b *blockedCommand) {
 	case why == errUnblockError:
 		b.out.Err = why
 	}
-	mark := x.w.Len()
+	offset := x.w.Len()
 	b.write(x, b.out)
 	interrupted := why != nil && why != errUnblockTimeout && why != errUnblockError
-	if interrupted && command.IsError(x.w, mark) {
-		x.w.Truncate(mark)
+	if interrupted && command.IsError(x.w, offset) {
+		x.w.Truncate(offset)
 		sb.s.closing = true
 	}
 	if b.muted {
-		x.w.Truncate(mark)
+		x.w.Truncate(offset)
 	}
 	sb.s.sendIfLarge(x)
 }

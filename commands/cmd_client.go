@@ -266,7 +266,7 @@ type replyMode struct {
 // serve executes one command and discards its reply. As in Redis, subscription confirmations are
 // still sent, because they are messages.
 func (m *replyMode) serve(s *Session, x *execution, refused string) {
-	mark, keep := x.w.Len(), false
+	offset, keep := x.w.Len(), false
 	if len(x.args) > 0 {
 		row := s.h.Table.Find(x.args[0])
 		keep = row != nil && row.Group == "pubsub" && allowedWhileSubscribed(row)
@@ -275,8 +275,8 @@ func (m *replyMode) serve(s *Session, x *execution, refused string) {
 		s.reject(x, refused)
 	}
 	s.flush(x)
-	if s.replyMode == m && (!keep || command.IsError(x.w, mark)) {
-		x.w.Truncate(mark)
+	if s.replyMode == m && (!keep || command.IsError(x.w, offset)) {
+		x.w.Truncate(offset)
 	}
 	if s.replyMode == m && m.skip {
 		s.replyMode = nil

@@ -83,17 +83,17 @@ func directExec(s *Session, x *execution) {
 // replyExec runs a queue, writes the reply of EXEC, and reports whether the queue has run.
 func (t *sessionTxn) replyExec(x *execution, q *multiQueue, watched []op.ReadVersion) bool {
 	s := t.s
-	mark, proto := x.w.Len(), x.w.Proto()
+	offset, proto := x.w.Len(), x.w.Proto()
 	s.tracking.remember(q.requests...)
 	defer s.tracking.confirm(q.requests...)
 	done, err := t.exec(x, q, watched)
 	switch {
 	case err != nil:
-		x.w.Truncate(mark)
+		x.w.Truncate(offset)
 		x.w.SetProto(proto)
 		x.w.Error(command.ErrorText(err))
 	case !done:
-		x.w.Truncate(mark)
+		x.w.Truncate(offset)
 		x.w.NullArray()
 	default:
 		s.h.countQueued(q, s.h.Now().Sub(x.began))
@@ -103,10 +103,10 @@ func (t *sessionTxn) replyExec(x *execution, q *multiQueue, watched []op.ReadVer
 
 // performQueued executes one request of a MULTI. A resp.Error becomes that request's reply.
 func performQueued(ctx context.Context, c *command.Call, r *command.Request) error {
-	mark := c.W.Len()
+	offset := c.W.Len()
 	err := c.Perform(ctx, r)
 	if user, ok := err.(resp.Error); ok {
-		c.W.Truncate(mark)
+		c.W.Truncate(offset)
 		c.W.Error(string(user))
 		return nil
 	}

@@ -122,9 +122,9 @@ func (e *evaluation) execute(ctx context.Context, c *command.Call, s *script.Scr
 	if e.readOnly && !c.InTxn {
 		return c.ReadLatest(ctx, func(at *command.Call) error { return e.once(ctx, at, s) })
 	}
-	mark, proto := c.W.Len(), c.W.Proto()
+	offset, proto := c.W.Len(), c.W.Proto()
 	return c.Transact(ctx, func(tx *command.Call) error {
-		c.W.Truncate(mark)
+		c.W.Truncate(offset)
 		c.W.SetProto(proto)
 		return e.once(ctx, tx, s)
 	})

@@ -85,24 +85,24 @@ func (s *Session) noteError(text string) {
 }
 
 func (s *Session) perform(x *execution, r *command.Request) {
-	mark := x.w.Len()
+	offset := x.w.Len()
 	s.tracking.remember(*r)
 	err := s.NewCall(x.w).Perform(x.ctx, r)
-	s.complete(x, r, mark, err)
+	s.complete(x, r, offset, err)
 	s.sendIfLarge(x)
 }
 
-// complete ends a request that ran on its own and whose reply starts at mark.
-func (s *Session) complete(x *execution, r *command.Request, mark int, err error) {
+// complete ends a request that ran on its own and whose reply starts at offset.
+func (s *Session) complete(x *execution, r *command.Request, offset int, err error) {
 	if err != nil {
-		x.w.Truncate(mark)
+		x.w.Truncate(offset)
 	}
 	if err == command.ErrClientGone {
 		s.closing = true
 	} else if err != nil {
 		x.w.Error(command.ErrorText(err))
 	}
-	r.Failed = command.IsError(x.w, mark)
+	r.Failed = command.IsError(x.w, offset)
 	s.tracking.confirm(*r)
 	s.recordCalls(x, x.args, *r)
 }
@@ -217,9 +217,9 @@ func (s *Session) writeReplies(ctx context.Context, c *command.Call, requests []
 				continue
 			}
 		}
-		mark := c.W.Len()
+		offset := c.W.Len()
 		r.Write(ctx, c, mine, now)
-		r.Failed = command.IsError(c.W, mark)
+		r.Failed = command.IsError(c.W, offset)
 	}
 }
 

@@ -72,7 +72,7 @@ func (s *Session) runConditionalBatch(x *execution, requests []command.Request) 
 	separately := !done && (err == nil || errors.Is(err, coord.ErrConflict) || errors.Is(err, router.ErrTooLarge))
 	c, each := s.NewCall(x.w), len(ops)/len(requests)
 	for i := range requests {
-		r, mark, failure := &requests[i], x.w.Len(), err
+		r, offset, failure := &requests[i], x.w.Len(), err
 		if separately {
 			failure = r.Run(x.ctx, c)
 		} else if last := (i+1)*each - 1; err == nil {
@@ -84,7 +84,7 @@ func (s *Session) runConditionalBatch(x *execution, requests []command.Request) 
 		if failure != nil {
 			x.w.Error(command.ErrorText(failure))
 		}
-		r.Failed = command.IsError(x.w, mark)
+		r.Failed = command.IsError(x.w, offset)
 	}
 }
 

@@ -264,13 +264,13 @@ func (s *Session) runSteps(x *execution, q *stepSequence) (next int) {
 		at := q.at[k]
 		s.writeReplies(x.ctx, c, b.requests[next:at], nil)
 		next = at + 1
-		mark := x.w.Len()
+		offset := x.w.Len()
 		if err != nil {
 			x.w.Error(command.ErrorText(err))
 		} else {
 			s.finishStep(x, encoded)
 		}
-		b.requests[at].Failed = command.IsError(x.w, mark)
+		b.requests[at].Failed = command.IsError(x.w, offset)
 		if queue := b.lines[at].queue; queue != nil && !b.requests[at].Failed {
 			s.h.countQueued(queue, s.h.Now().Sub(x.began))
 		}

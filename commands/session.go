@@ -180,13 +180,13 @@ func (s *Session) execute(x *execution, row *command.Row) {
 			s.reject(x, errAfterUncertain)
 			return
 		}
-		mark := x.w.Len()
+		offset := x.w.Len()
 		s.directExecution = x
 		row.Direct(s.Host)
 		s.directExecution = nil
 		s.txn.releaseEnded()
 		s.AdvanceReplicaSession()
-		s.recordCalls(x, x.args, command.Request{Row: row, Failed: command.IsError(x.w, mark)})
+		s.recordCalls(x, x.args, command.Request{Row: row, Failed: command.IsError(x.w, offset)})
 		if row.Name == "exec" {
 			s.sendIfLarge(x)
 		}

@@ -183,9 +183,9 @@ func (t *sessionTxn) execOps(ctx context.Context, all *command.Request, watched 
 
 // execSteps runs the requests in order in one transaction. Each attempt rewrites the replies.
 func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVersion) (bool, error) {
-	mark, proto := x.w.Len(), x.w.Proto()
+	offset, proto := x.w.Len(), x.w.Proto()
 	job := &coord.Job{Watches: watched, Run: func(tx coord.Doer) error {
-		x.w.Truncate(mark)
+		x.w.Truncate(offset)
 		x.w.SetProto(proto)
 		x.w.Array(len(q.requests))
 		c := t.s.TxnCall(x.w, tx)
@@ -195,7 +195,7 @@ func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVer
 			if err := performQueued(x.ctx, c, &r); err != nil {
 				return err
 			}
-			if err := t.s.GrowReply(x.ctx, x.w.Len()-mark); err != nil {
+			if err := t.s.GrowReply(x.ctx, x.w.Len()-offset); err != nil {
 				return err
 			}
 			q.requests[i].Failed = command.IsError(x.w, element)
@@ -210,7 +210,7 @@ func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVer
 	}
 	done, err := t.transact(x.ctx, job)
 	if reply, ok := err.(command.LeaderReply); ok {
-		x.w.Truncate(mark)
+		x.w.Truncate(offset)
 		reply.Write(x.w)
 		return true, nil
 	}
@@ -276,7 +276,7 @@ func (t *sessionTxn) rollback() {
 // runInteractive executes a request in the interactive transaction.
 func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 	t.s.flush(x)
-	mark, proto, sent := x.w.Len(), x.w.Proto(), len(t.s.pubsub.outbox)
+	offset, proto, sent := x.w.Len(), x.w.Proto(), len(t.s.pubsub.outbox)
 	held, audited := t.s.Memory.Held(), len(t.s.audit.pending)
 	err := t.reserveStep(x, r)
 	if err == nil {
@@ -286,11 +286,11 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 	if err != nil {
 		t.s.pubsub.truncateOutbox(sent)
 		t.s.audit.recordPending(audited, false, nil)
-		x.w.Truncate(mark)
+		x.w.Truncate(offset)
 		x.w.SetProto(proto)
 		x.w.Error(command.ErrorText(err))
 	}
-	r.Failed = command.IsError(x.w, mark)
+	r.Failed = command.IsError(x.w, offset)
 	t.s.tracking.confirm(*r)
 	t.s.recordCalls(x, x.args, *r)
 	t.s.sendIfLarge(x)

@@ -156,9 +156,9 @@ func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (
 	if r.multi {
 		w.Array(len(r.requests))
 		for i := 0; i < len(r.requests) && err == nil && w.Len() <= shippedReplyBytesMax; i++ {
-			mark := w.Len()
+			offset := w.Len()
 			err = performQueued(ctx, c, &r.requests[i])
-			r.requests[i].Failed = command.IsError(w, mark)
+			r.requests[i].Failed = command.IsError(w, offset)
 		}
 	} else {
 		err = c.Perform(ctx, &r.requests[0])

@@ -135,9 +135,9 @@ func WriteEntries(w *resp.Writer, some []MapEntry) {
 
 // OrError calls write. If write fails, orError replaces its output with the error.
 func OrError(w *resp.Writer, write func() error) {
-	mark := w.Len()
+	offset := w.Len()
 	if err := write(); err != nil {
-		w.Truncate(mark)
+		w.Truncate(offset)
 		w.Error(ErrorText(err))
 	}
 }
@@ -174,10 +174,10 @@ func writeWords(w *resp.Writer, words []string) {
 	}
 }
 
-// IsError reports whether the reply that starts at offset mark is an error.
-func IsError(w *resp.Writer, mark int) bool {
+// IsError reports whether the reply that starts at offset is an error.
+func IsError(w *resp.Writer, offset int) bool {
 	b := w.Bytes()
-	return len(b) > mark && b[mark] == '-'
+	return len(b) > offset && b[offset] == '-'
 }
 
 // ReplyOKUnless writes OK if err is nil, and returns err.

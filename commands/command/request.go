@@ -265,7 +265,7 @@ const readLatestAttempts = 16
 // ReadLatest runs fn on a current snapshot, outside any transaction. If a NOREV value that fn needs
 // was replaced after the snapshot was taken, it runs fn again on a newer one.
 func (c *Call) ReadLatest(ctx context.Context, fn func(at *Call) error) error {
-	mark, proto, held := c.W.Len(), c.W.Proto(), c.Memory.Held()
+	offset, proto, held := c.W.Len(), c.W.Proto(), c.Memory.Held()
 	for try := 1; ; try++ {
 		c.Memory.ReleaseTo(held)
 		at, err := c.Snapshot(ctx)
@@ -277,7 +277,7 @@ func (c *Call) ReadLatest(ctx context.Context, fn func(at *Call) error) error {
 		if err = fn(at); !reads.replaced || try == readLatestAttempts || ctx.Err() != nil {
 			return err
 		}
-		c.W.Truncate(mark)
+		c.W.Truncate(offset)
 		c.W.SetProto(proto)
 	}
 }
@@ -332,12 +332,12 @@ func (c *Call) Perform(ctx context.Context, r *Request) error {
 
 // run calls r.run, and writes the leader's reply if the command was shipped.
 func (c *Call) run(ctx context.Context, r *Request) error {
-	mark := c.W.Len()
+	offset := c.W.Len()
 	c.Ships = !c.InTxn
 	err := r.Run(ctx, c)
 	c.Ships = false
 	if reply, ok := err.(LeaderReply); ok {
-		c.W.Truncate(mark)
+		c.W.Truncate(offset)
 		reply.Write(c.W)
 		return nil
 	}
