@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"math"
 	"strings"
-	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/auth"
-	"kahuna/internal/redis/resp"
 )
 
 func aclRow() command.Row {
@@ -105,7 +103,7 @@ func parseACLGetUser(p *command.Parser) command.Request {
 	return command.Request{Local: func(c *command.Call) {
 		if e := handlerOf(c.Host).auth.Users.Get(name); e != nil {
 			if u := e.User(); u != nil {
-				writeUser(c.W, u)
+				c.Reply(describeUser(u))
 				return
 			}
 		}
@@ -113,27 +111,16 @@ func parseACLGetUser(p *command.Parser) command.Request {
 	}}
 }
 
-func writeUser(w *resp.Writer, u *acl.User) {
+func describeUser(u *acl.User) command.Map {
 	own, more := u.Rights()
-	w.Map(6)
-	w.BulkString("flags")
-	w.Set(len(u.Flags()))
-	for _, f := range u.Flags() {
-		w.BulkString(f)
-	}
-	w.BulkString("passwords")
-	command.WriteStrings(w, u.Passwords())
-	writeRights(w, own)
-	w.BulkString("selectors")
-	w.Array(len(more))
-	for _, r := range more {
-		w.Map(3)
-		writeRights(w, r)
-	}
+	fields := command.Map{{"flags", command.Set(u.Flags())}, {"passwords", u.Passwords()}}
+	fields = append(fields, describeRights(own)...)
+	selectors := command.ArrayOf(more, func(r acl.Rights) any { return describeRights(r) })
+	return append(fields, command.MapEntry{"selectors", selectors})
 }
 
-func writeRights(w *resp.Writer, r acl.Rights) {
-	command.WriteEntries(w, []command.MapEntry{{"commands", r.Commands}, {"keys", r.Keys}, {"channels", r.Channels}})
+func describeRights(r acl.Rights) command.Map {
+	return command.Map{{"commands", r.Commands}, {"keys", r.Keys}, {"channels", r.Channels}}
 }
 
 func runACLList(c *command.Call) {
@@ -145,10 +132,10 @@ func runACLList(c *command.Call) {
 			}
 		}
 	}
-	command.WriteStrings(c.W, lines)
+	c.Reply(lines)
 }
 
-func runACLUsers(c *command.Call) { command.WriteStrings(c.W, handlerOf(c.Host).auth.Users.Names()) }
+func runACLUsers(c *command.Call) { c.Reply(handlerOf(c.Host).auth.Users.Names()) }
 
 func runACLWhoAmI(c *command.Call) { c.W.BulkString(sessionOf(c.Host).auth.userName()) }
 
@@ -157,14 +144,14 @@ func parseACLCat(p *command.Parser) command.Request {
 		p.Fail(unknownACL("CAT"))
 	}
 	if !p.More() {
-		return command.Request{Local: func(c *command.Call) { command.WriteStrings(c.W, handlerOf(c.Host).auth.Catalog.Categories()) }}
+		return command.Request{Local: func(c *command.Call) { c.Reply(handlerOf(c.Host).auth.Catalog.Categories()) }}
 	}
 	category := string(p.Next())
 	if !handlerOf(p.Host).auth.Catalog.HasCategory(category) {
 		p.Fail("ERR Unknown category '" + command.QuoteArg([]byte(category), 128) + "'")
 	}
 	return command.Request{Local: func(c *command.Call) {
-		command.WriteStrings(c.W, handlerOf(c.Host).auth.Catalog.InCategory(category))
+		c.Reply(handlerOf(c.Host).auth.Catalog.InCategory(category))
 	}}
 }
 
@@ -237,21 +224,13 @@ func parseACLLog(p *command.Parser) command.Request {
 	}
 	return command.Request{Local: func(c *command.Call) {
 		lines := handlerOf(c.Host).auth.Log.Newest(int(min(n, math.MaxInt32)))
-		c.W.Array(len(lines))
-		for i := range lines {
-			writeDenial(c.W, &lines[i], c.Now())
-		}
+		c.Reply(command.ArrayOf(lines, func(d auth.Denial) any {
+			return command.Map{{"count", d.Count}, {"reason", d.Reason}, {"context", d.Context}, {"object", d.Object},
+				{"username", d.User}, {"age-seconds", max(c.Now().Sub(d.Last).Seconds(), 0)},
+				{"client-info", d.Client}, {"entry-id", d.ID},
+				{"timestamp-created", d.First.UnixMilli()}, {"timestamp-last-updated", d.Last.UnixMilli()}}
+		}))
 	}}
-}
-
-func writeDenial(w *resp.Writer, d *auth.Denial, now time.Time) {
-	w.Map(10)
-	command.WriteEntries(w, []command.MapEntry{{"count", d.Count}, {"reason", d.Reason}, {"context", d.Context}, {"object", d.Object},
-		{"username", d.User}})
-	w.BulkString("age-seconds")
-	w.Double(max(now.Sub(d.Last).Seconds(), 0))
-	command.WriteEntries(w, []command.MapEntry{{"client-info", d.Client}, {"entry-id", d.ID}, {"timestamp-created", d.First.UnixMilli()},
-		{"timestamp-last-updated", d.Last.UnixMilli()}})
 }
 
 func parseACLFile(p *command.Parser) command.Request {

@@ -1,13 +1,13 @@
 package commands
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"
 )
 
@@ -116,26 +116,9 @@ func parseTxnStatus(p *command.Parser) command.Request {
 	start := op.Timestamp(p.Positive(int64(op.MaxTimestamp)))
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		status, err := c.Backend.TxnStatus(ctx, start)
-		if err == nil {
-			writeTxnStatus(c.W, status)
-		}
-		return err
+		at := command.OrNil(status.At, status.State == op.TxnCommitted)
+		return c.ReplyUnless(command.Array{cmp.Or(txnStateNames[status.State], "unknown"), at}, err)
 	}}
 }
 
-func writeTxnStatus(w *resp.Writer, status coord.Status) {
-	w.Array(2)
-	switch status.State {
-	case op.TxnCommitted:
-		w.BulkString("committed")
-		w.Uint(uint64(status.At))
-		return
-	case op.TxnAborted:
-		w.BulkString("aborted")
-	case op.TxnPending:
-		w.BulkString("pending")
-	default:
-		w.BulkString("unknown")
-	}
-	w.Null()
-}
+var txnStateNames = map[op.TxnStatus]string{op.TxnCommitted: "committed", op.TxnAborted: "aborted", op.TxnPending: "pending"}

@@ -55,11 +55,7 @@ func runClientID(c *command.Call) { c.W.Int(c.Conn.ID) }
 
 func runClientGetName(c *command.Call) {
 	name := sessionOf(c.Host).info.getName()
-	if name == "" {
-		c.W.Null()
-		return
-	}
-	c.W.BulkString(name)
+	c.Reply(command.OrNil(name, name != ""))
 }
 
 func parseClientSetName(p *command.Parser) command.Request {
@@ -313,10 +309,7 @@ func parseClientUnblock(p *command.Parser) command.Request {
 		p.End()
 	}
 	return command.Request{Local: func(c *command.Call) {
-		if s := handlerOf(c.Host).clients.get(id); s != nil && s.block.cancel(why) {
-			c.W.Int(1)
-			return
-		}
-		c.W.Int(0)
+		s := handlerOf(c.Host).clients.get(id)
+		c.Reply(s != nil && s.block.cancel(why))
 	}}
 }

@@ -214,20 +214,16 @@ func parseConfigGet(p *command.Parser) command.Request {
 		patterns = append(patterns, []byte(command.Lower(p.Pattern())))
 	}
 	return command.Request{Local: func(c *command.Call) {
-		var found []command.Setting
+		var found command.Map
 		for _, s := range handlerOf(c.Host).allSettings() {
 			for _, pattern := range patterns {
 				if glob.Match(pattern, []byte(strings.ToLower(s.Name))) {
-					found = append(found, s)
+					found = append(found, command.MapEntry{s.Name, s.Value})
 					break
 				}
 			}
 		}
-		c.W.Map(len(found))
-		for _, s := range found {
-			c.W.BulkString(s.Name)
-			c.W.BulkString(s.Value)
-		}
+		c.Reply(found)
 	}}
 }
 

@@ -74,7 +74,8 @@ func hello(ctx context.Context, c *command.Call, a *helloOptions) error {
 	if a.named {
 		s.info.setName(a.name)
 	}
-	writeHello(c.W, s)
+	c.Reply(command.Map{{"server", "redis"}, {"version", c.Backend.Info().RedisVersion}, {"proto", c.W.Proto()},
+		{"id", s.Conn.ID}, {"mode", s.info.mode()}, {"role", "master"}, {"modules", command.Array{}}})
 	return nil
 }
 
@@ -87,14 +88,6 @@ func takeProtocol(p *command.Parser) int {
 		p.Fail(errNoProto)
 	}
 	return int(v)
-}
-
-func writeHello(w *resp.Writer, s *Session) {
-	info := s.h.Backend.Info()
-	w.Map(7)
-	command.WriteEntries(w, []command.MapEntry{{"server", "redis"}, {"version", info.RedisVersion}, {"proto", w.Proto()}, {"id", s.Conn.ID},
-		{"mode", s.info.mode()},
-		{"role", "master"}, {"modules", []string{}}})
 }
 
 func connectionRows() []command.Row {
@@ -125,28 +118,20 @@ func parsePing(p *command.Parser) command.Request {
 		return pong
 	}
 	text := p.Next()
-	return command.Request{Effect: command.AffectsNothing, Local: func(c *command.Call) {
-		if sessionOf(c.Host).pubsub.subscribedInRESP2(c.W) {
-			pongAsMessage(c, text)
-			return
-		}
-		c.W.Bulk(text)
-	}}
+	return pingRequest(text, text)
 }
 
-var pong = command.Request{Effect: command.AffectsNothing, Local: func(c *command.Call) {
-	if sessionOf(c.Host).pubsub.subscribedInRESP2(c.W) {
-		pongAsMessage(c, nil)
-		return
-	}
-	c.W.SimpleString("PONG")
-}}
+var pong = pingRequest(command.Status("PONG"), nil)
 
-// pongAsMessage answers PING in the form of a message, which a subscribed RESP2 client expects.
-func pongAsMessage(c *command.Call, text []byte) {
-	c.W.Array(2)
-	c.W.BulkString("pong")
-	c.W.Bulk(text)
+// pingRequest answers PING. A subscribed RESP2 client expects text in the form of a message instead.
+func pingRequest(reply any, text []byte) command.Request {
+	return command.Request{Effect: command.AffectsNothing, Local: func(c *command.Call) {
+		if sessionOf(c.Host).pubsub.subscribedInRESP2(c.W) {
+			c.Reply(command.Array{"pong", text})
+			return
+		}
+		c.Reply(reply)
+	}}
 }
 
 func parseEcho(p *command.Parser) command.Request {

@@ -119,11 +119,7 @@ func checkChannel(p *command.Parser, a []byte) {
 func confirmSubscription(c *command.Call, kind pubsub.Kind, verb string, name []byte) {
 	c.W.Push(3)
 	c.W.BulkString([...]string{"", "p", "s"}[kind] + verb)
-	if name == nil {
-		c.W.Null()
-	} else {
-		c.W.Bulk(name)
-	}
+	c.Reply(command.OrNil(name, name != nil))
 	c.W.Int(int64(sessionOf(c.Host).pubsub.confirmationCount(kind)))
 }
 
@@ -167,10 +163,7 @@ func parsePubsubChannels(kind pubsub.Kind) func(p *command.Parser) command.Reque
 		rejectExtraArgs(p, "pubsub")
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 			names, err := sessionOf(c.Host).pubsub.subscribedNames(ctx, kind, pattern)
-			if err == nil {
-				command.WriteStrings(c.W, names)
-			}
-			return err
+			return c.ReplyUnless(names, err)
 		}}
 	}
 }
@@ -204,10 +197,7 @@ func parsePubsubNumsub(kind pubsub.Kind) func(p *command.Parser) command.Request
 func parsePubsubNumpat(*command.Parser) command.Request {
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		patterns, err := sessionOf(c.Host).pubsub.subscribedNames(ctx, pubsub.Pattern, nil)
-		if err == nil {
-			c.W.Int(int64(len(patterns)))
-		}
-		return err
+		return c.ReplyUnless(len(patterns), err)
 	}}
 }
 

@@ -251,17 +251,15 @@ func parseScriptLoad(p *command.Parser) command.Request {
 func parseScriptExists(p *command.Parser) command.Request {
 	names := p.Words()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		known := make([]bool, len(names))
-		for i, name := range names {
-			var err error
-			if known[i], err = handlerOf(c.Host).scripts.Exists(ctx, command.Lower(name)); err != nil {
+		var all command.Array
+		for _, name := range names {
+			known, err := handlerOf(c.Host).scripts.Exists(ctx, command.Lower(name))
+			if err != nil {
 				return err
 			}
+			all = append(all, known)
 		}
-		c.W.Array(len(known))
-		for _, k := range known {
-			command.WriteFlag(c.W, k)
-		}
+		c.Reply(all)
 		return nil
 	}}
 }

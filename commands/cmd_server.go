@@ -54,12 +54,7 @@ func runTime(c *command.Call) {
 	c.W.BulkString(command.Itoa(int64(now.Nanosecond() / 1000)))
 }
 
-func runRole(c *command.Call) {
-	c.W.Array(3)
-	c.W.BulkString("master")
-	c.W.Int(0)
-	c.W.Array(0)
-}
+func runRole(c *command.Call) { c.Reply(command.Array{"master", 0, command.Array{}}) }
 
 // parseWait replies with the size of a quorum minus one.
 func parseWait(p *command.Parser) command.Request {

@@ -83,24 +83,21 @@ func parseLatencyHistogram(p *command.Parser) command.Request {
 		wanted[command.Lower(name)] = true
 	}
 	return command.Request{Local: func(c *command.Call) {
-		var shown []stats.Command
+		var shown command.Map
 		for _, f := range c.Stats.Commands() {
 			container, _, _ := strings.Cut(f.Name, "|")
 			if f.Timed() > 0 && (len(wanted) == 0 || wanted[f.Name] || wanted[container]) {
-				shown = append(shown, f)
+				histogram := command.Map{{"calls", f.Timed()}, {"histogram_usec", cumulativeCounts(&f)}}
+				shown = append(shown, command.MapEntry{f.Name, histogram})
 			}
 		}
-		c.W.Map(len(shown))
-		for i := range shown {
-			c.W.BulkString(shown[i].Name)
-			writeHistogram(c.W, &shown[i])
-		}
+		c.Reply(shown)
 	}}
 }
 
-// writeHistogram writes cumulative counts for the bounds 1, 2, 4, ... microseconds. It omits bounds
+// cumulativeCounts returns the calls for the bounds 1, 2, 4, ... microseconds. It omits bounds
 // that add no calls.
-func writeHistogram(w *resp.Writer, f *stats.Command) {
+func cumulativeCounts(f *stats.Command) command.WriterFunc {
 	var bounds []int64
 	before := uint64(0)
 	for bit := range stats.MaxLatencyBit + 2 {
@@ -108,13 +105,11 @@ func writeHistogram(w *resp.Writer, f *stats.Command) {
 			bounds, before = append(bounds, int64(1)<<bit, int64(n)), n
 		}
 	}
-	w.Map(2)
-	w.BulkString("calls")
-	w.Uint(f.Timed())
-	w.BulkString("histogram_usec")
-	w.Map(len(bounds) / 2)
-	for _, n := range bounds {
-		w.Int(n)
+	return func(w *resp.Writer) {
+		w.Map(len(bounds) / 2)
+		for _, n := range bounds {
+			w.Int(n)
+		}
 	}
 }
 
@@ -159,16 +154,10 @@ func parseSlowlogGet(p *command.Parser) command.Request {
 	}
 	return command.Request{Local: func(c *command.Call) {
 		entries := c.Stats.SlowLog.Newest(int(min(count, stats.MaxSlowLogLen)))
-		c.W.Array(len(entries))
-		for _, e := range entries {
-			c.W.Array(6)
-			c.W.Int(e.ID)
-			c.W.Int(e.At.Unix())
-			c.W.Int(e.Took.Microseconds())
-			command.WriteItems(c.W, e.Args)
-			c.W.BulkString(e.Addr)
-			c.W.BulkString(e.ClientName)
-		}
+		c.Reply(command.ArrayOf(entries, func(e stats.SlowEntry) any {
+			args := command.ArrayOf(e.Args, func(arg []byte) any { return arg })
+			return command.Array{e.ID, e.At.Unix(), e.Took.Microseconds(), args, e.Addr, e.ClientName}
+		}))
 	}}
 }
 

@@ -109,16 +109,7 @@ func runTrackingInfo(c *command.Call) {
 	if k != nil {
 		flags, redirect, prefixes = k.flags(), k.Redirect, k.Prefixes
 	}
-	c.W.Map(3)
-	c.W.BulkString("flags")
-	c.W.Set(len(flags))
-	for _, f := range flags {
-		c.W.BulkString(f)
-	}
-	c.W.BulkString("redirect")
-	c.W.Int(redirect)
-	c.W.BulkString("prefixes")
-	command.WriteStrings(c.W, prefixes)
+	c.Reply(command.Map{{"flags", command.Set(flags)}, {"redirect", redirect}, {"prefixes", prefixes}})
 }
 
 func (k *trackingState) flags() []string {

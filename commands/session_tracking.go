@@ -232,11 +232,7 @@ func (t *sessionTracking) invalidate(keys []string) {
 		default:
 			return // a RESP2 client would mistake it for a reply
 		}
-		if len(keys) == 0 {
-			w.Null()
-			return
-		}
-		command.WriteStrings(w, keys)
+		command.Write(w, command.OrNil(keys, len(keys) > 0))
 	})
 }
 

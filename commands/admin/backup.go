@@ -57,10 +57,7 @@ func parseBackupTo(p *command.Parser) command.Request {
 	since := backupBase(p)
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		done, err := c.Backups.Save(ctx, path, since)
-		if err == nil {
-			c.W.Uint(uint64(done.ID))
-		}
-		return err
+		return c.ReplyUnless(done.ID, err)
 	}}
 }
 
@@ -123,45 +120,32 @@ func parseBackupList(p *command.Parser) command.Request {
 	p.End()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		all, err := c.Backups.List(ctx)
-		if err == nil {
-			writeBackups(c, all)
-		}
-		return err
+		return c.ReplyUnless(command.ArrayOf(all, describeBackup), err)
 	}}
 }
 
-func writeBackups(c *command.Call, all []backup.Info) {
-	c.W.Array(len(all))
-	for _, b := range all {
-		state := "complete"
-		if b.Running {
-			state = "running"
-		}
-		c.WriteMap([]command.MapEntry{{"id", uint64(b.ID)}, {"since", uint64(b.Since)}, {"state", state}, {"node", b.Node}, {"path", b.Path},
-			{"names", uint64(b.Names)}, {"bytes", uint64(b.Bytes)}})
+func describeBackup(b backup.Info) any {
+	state := "complete"
+	if b.Running {
+		state = "running"
 	}
+	return command.Map{{"id", b.ID}, {"since", b.Since}, {"state", state}, {"node", b.Node}, {"path", b.Path},
+		{"names", b.Names}, {"bytes", b.Bytes}}
 }
 
 func parseBackupStatus(p *command.Parser) command.Request {
 	p.End()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		s, err := c.Backups.Status(ctx)
-		if err != nil {
-			return err
-		}
-		digit := map[bool]int{true: 1}
-		entries := []command.MapEntry{
-			{"target", s.Target}, {"encrypted", digit[s.Encrypted]},
+		status := command.Map{
+			{"target", s.Target}, {"encrypted", s.Encrypted},
 			{"full-schedule", s.FullSchedule}, {"incremental-schedule", s.IncrementalSchedule},
 			{"last-success-ms", s.LastSuccessMilli}, {"last-success-id", uint64(s.LastSuccessID)},
 			{"last-error", s.LastError}, {"last-error-ms", s.LastErrorMilli},
-			{"running", digit[s.Running]}, {"running-node", s.RunningNode},
+			{"running", s.Running}, {"running-node", s.RunningNode},
 			{"next-run-ms", s.NextRunMilli}, {"next-run-kind", s.NextRunKind},
+			{"recent", command.ArrayOf(s.Recent, describeBackup)},
 		}
-		c.W.Map(len(entries) + 1)
-		command.WriteEntries(c.W, entries)
-		c.W.BulkString("recent")
-		writeBackups(c, s.Recent)
-		return nil
+		return c.ReplyUnless(status, err)
 	}}
 }

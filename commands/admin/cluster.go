@@ -3,7 +3,10 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"fmt"
 	"net"
 	"strconv"
 	"strings"
@@ -86,18 +89,10 @@ func runClusterSlots(c *command.Call) {
 		c.W.Int(int64(r.From))
 		c.W.Int(int64(r.To))
 		for _, index := range nodes {
-			slotNode(c, &t, index)
+			host, port := endpoint(c, &t, index)
+			c.Reply(command.Array{host, port, t.Nodes[index].ID, command.Map{}})
 		}
 	}
-}
-
-func slotNode(c *command.Call, t *operator.Topology, index int) {
-	host, port := endpoint(c, t, index)
-	c.W.Array(4)
-	c.W.BulkString(host)
-	c.W.Int(int64(port))
-	c.W.BulkString(t.Nodes[index].ID)
-	c.W.Map(0)
 }
 
 func runClusterShards(c *command.Call) {
@@ -105,28 +100,23 @@ func runClusterShards(c *command.Call) {
 	of := data.SlotsOf(&t)
 	c.W.Array(len(t.Nodes))
 	for index, slots := range of {
-		c.W.Map(2)
-		c.W.BulkString("slots")
-		c.W.Array(2 * len(slots))
+		var bounds command.Array
 		for _, r := range slots {
-			c.W.Int(int64(r.From))
-			c.W.Int(int64(r.To))
+			bounds = append(bounds, r.From, r.To)
 		}
-		c.W.BulkString("nodes")
-		c.W.Array(1)
-		shardNode(c, &t, index)
+		c.Reply(command.Map{{"slots", bounds}, {"nodes", command.Array{shardNode(c, &t, index)}}})
 	}
 }
 
-func shardNode(c *command.Call, t *operator.Topology, index int) {
+func shardNode(c *command.Call, t *operator.Topology, index int) command.Map {
 	host, port := endpoint(c, t, index)
 	health := "online"
 	if unreachable(t, index) {
 		health = "fail"
 	}
-	c.WriteMap([]command.MapEntry{{"id", t.Nodes[index].ID}, {"port", port}, {"ip", host}, {"endpoint", host}, {"role", "master"},
+	return command.Map{{"id", t.Nodes[index].ID}, {"port", port}, {"ip", host}, {"endpoint", host}, {"role", "master"},
 		{"replication-offset", 0},
-		{"health", health}})
+		{"health", health}}
 }
 
 // unreachable reports whether a node has stopped responding to this one.
@@ -156,11 +146,7 @@ func nodeLine(c *command.Call, b *strings.Builder, t *operator.Topology, index i
 	case unreachable(t, index):
 		flags, link = "master,fail?", "disconnected"
 	}
-	if bus == "" {
-		bus = "0"
-	}
-	epoch := strconv.FormatUint(t.Epoch, 10)
-	b.WriteString(n.ID + " " + host + ":" + strconv.Itoa(port) + "@" + bus + " " + flags + " - 0 0 " + epoch + " " + link)
+	fmt.Fprintf(b, "%s %s:%d@%s %s - 0 0 %d %s", n.ID, host, port, cmp.Or(bus, "0"), flags, t.Epoch, link)
 	for _, r := range slots {
 		b.WriteString(" " + strconv.Itoa(int(r.From)))
 		if r.To > r.From {
@@ -259,4 +245,13 @@ func firstKeys(ctx context.Context, c *command.Call, o op.Scan) (keys [][]byte, 
 		o = next
 	}
 	return keys, nil
+}
+
+func parseClusterStatus(p *command.Parser) command.Request {
+	traffic := p.Is("TRAFFIC")
+	p.End()
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		report, err := json.Marshal(c.Health.Report(ctx, traffic))
+		return c.ReplyUnless(report, err)
+	}}
 }

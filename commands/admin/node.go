@@ -160,26 +160,28 @@ func parseNodeList(p *command.Parser) command.Request {
 }
 
 // nodeMap writes a node's entry of NODE LIST, followed by more.
-func nodeMap(c *command.Call, all *operator.Overview, n *placement.Node, more []command.MapEntry) {
+func nodeMap(c *command.Call, all *operator.Overview, n *placement.Node, more command.Map) {
 	leads, follows := partitionsOf(all, n.ID)
-	fields := []command.MapEntry{{"id", n.ID}, {"name", n.Name}, {"status", n.Status.String()}, {"answers", command.YesNo(all.Live(n.ID))},
+	r := all.Reports[n.ID] // zero if the node is unreachable
+	fields := command.Map{{"id", n.ID}, {"name", n.Name}, {"status", n.Status.String()}, {"answers", command.YesNo(all.Live(n.ID))},
 		{"zone", n.Zone},
 		{"client-address", n.ClientAddr}, {"cluster-address", n.ClusterAddr}, {"peer-address", n.PeerAddr}, {"meta", metaRole(all, n.ID)},
-		{"leads", len(leads)}, {"follows", len(follows)}}
-	c.WriteMap(append(append(fields, nodeStats(all, n.ID)...), more...))
+		{"leads", len(leads)}, {"follows", len(follows)},
+		{"operations-per-second", r.OpsPerSec}, {"disk-used-bytes", r.DiskUsed}, {"disk-free-bytes", r.DiskFree}}
+	c.Reply(append(fields, more...))
 }
 
 // buildFields describes the build of a node. The values are "" and 0 if it is unreachable.
-func buildFields(builds map[string]upgrade.Build, id string) []command.MapEntry {
+func buildFields(builds map[string]upgrade.Build, id string) command.Map {
 	b, ok := builds[id]
 	if !ok {
-		return []command.MapEntry{{"build", ""}, {"cluster-version-max", 0}}
+		return command.Map{{"build", ""}, {"cluster-version-max", 0}}
 	}
-	return []command.MapEntry{{"build", b.Name}, {"cluster-version-max", b.MaxVersion.Number()}}
+	return command.Map{{"build", b.Name}, {"cluster-version-max", b.MaxVersion.Number()}}
 }
 
 // partitionsOf returns the partitions that a node reports it leads and follows.
-func partitionsOf(all *operator.Overview, node string) (leads, follows []uint32) {
+func partitionsOf(all *operator.Overview, node string) (leads, follows command.Array) {
 	for i := range all.State.Ranges {
 		id := all.State.Ranges[i].ID
 		switch report := all.Replica(node, id); {
@@ -215,7 +217,7 @@ func parseNodeInfo(p *command.Parser) command.Request {
 			return err
 		}
 		leads, follows := partitionsOf(all, n.ID)
-		more := []command.MapEntry{{"partitions-led", leads}, {"partitions-followed", follows}}
+		more := command.Map{{"partitions-led", leads}, {"partitions-followed", follows}}
 		if n.Status == placement.Draining || n.Status == placement.Leaving {
 			done, total := all.Drained(n.ID)
 			more = append(more, command.MapEntry{"drained", fmt.Sprintf("%d of %d", done, total)},
@@ -235,20 +237,4 @@ func drainBlocker(all *operator.Overview, node string, more bool) string {
 		return err.Error()
 	}
 	return "its replicas are being moved"
-}
-
-// partitionStats returns the size and load that the partition's leader reports.
-func partitionStats(all *operator.Overview, r *placement.Range) []command.MapEntry {
-	_, report := all.Leader(r.ID)
-	if report == nil {
-		report = &placement.ReplicaReport{}
-	}
-	return []command.MapEntry{{"bytes", report.Bytes}, {"operations-per-second", report.OpsPerSec}, {"writes-per-second", report.WritesPerSec}}
-}
-
-// nodeStats returns the load and disk use that a node reports, or zeros if it is unreachable.
-func nodeStats(all *operator.Overview, id string) []command.MapEntry {
-	r := all.Reports[id]
-	return []command.MapEntry{{"operations-per-second", r.OpsPerSec}, {"disk-used-bytes", uint64(r.DiskUsed)},
-		{"disk-free-bytes", uint64(r.DiskFree)}}
 }

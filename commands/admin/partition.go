@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -84,22 +85,14 @@ func parsePartitionSplit(p *command.Parser) command.Request {
 		at = splitPosition(p, takeAfter(p, "AT"))
 	}
 	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
-		child, err := o.Split(ctx, id, at)
-		if err == nil {
-			c.W.Int(int64(child))
-		}
-		return err
+		return c.ReplyUnless(o.Split(ctx, id, at))
 	})
 }
 
 func parsePartitionMerge(p *command.Parser) command.Request {
 	id, other := takePartition(p), takePartition(p)
 	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
-		left, err := o.Merge(ctx, id, other)
-		if err == nil {
-			c.W.Int(int64(left))
-		}
-		return err
+		return c.ReplyUnless(o.Merge(ctx, id, other))
 	})
 }
 
@@ -110,26 +103,17 @@ func parsePartitionCheck(p *command.Parser) command.Request {
 	}
 	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
 		reports, err := o.Check(ctx, ids...)
-		if err != nil {
-			return err
-		}
-		c.W.Array(len(reports))
-		for i := range reports {
-			writeCheckReport(c, &reports[i])
-		}
-		return nil
+		return c.ReplyUnless(command.ArrayOf(reports, describeCheck), err)
 	})
 }
 
-func writeCheckReport(c *command.Call, r *consistency.Report) {
-	fields := []command.MapEntry{{"id", int(r.Partition)}, {"status", string(r.Status)}, {"detail", r.Detail}, {"index", r.Index}}
-	c.W.Map(len(fields) + 1)
-	command.WriteEntries(c.W, fields)
-	c.W.BulkString("replicas")
-	c.W.Array(len(r.Replicas))
+func describeCheck(r consistency.Report) any {
+	var replicas command.Array
 	for _, replica := range r.Replicas {
-		c.WriteMap([]command.MapEntry{{"name", replica.Node}, {"checksum", replica.Digest}, {"error", replica.Error}})
+		replicas = append(replicas, command.Map{{"name", replica.Node}, {"checksum", replica.Digest}, {"error", replica.Error}})
 	}
+	return command.Map{{"id", r.Partition}, {"status", string(r.Status)}, {"detail", r.Detail}, {"index", r.Index},
+		{"replicas", replicas}}
 }
 
 // splitPosition interprets a number as a slot and anything else as a key. A number outside the slot
@@ -155,29 +139,31 @@ func takeAfter(p *command.Parser, before string) string {
 func parsePartitionList(p *command.Parser) command.Request {
 	return overviewRequest(p, func(ctx context.Context, c *command.Call, all *operator.Overview) error {
 		c.W.Array(len(all.State.Ranges) + 1)
-		c.WriteMap(metaEntries(all))
+		c.Reply(metaEntries(all))
 		for i := range all.State.Ranges {
-			c.WriteMap(append(partitionEntries(all, &all.State.Ranges[i]), partitionStats(all, &all.State.Ranges[i])...))
+			c.Reply(partitionEntries(all, &all.State.Ranges[i]))
 		}
 		return nil
 	})
 }
 
-func metaEntries(all *operator.Overview) []command.MapEntry {
+func metaEntries(all *operator.Overview) command.Map {
 	leader, _ := all.Leader(fsm.Meta)
-	return []command.MapEntry{{"id", 0}, {"from", "meta"}, {"to", "meta"}, {"leader", all.DisplayName(leader)},
+	return command.Map{{"id", 0}, {"from", "meta"}, {"to", "meta"}, {"leader", all.DisplayName(leader)},
 		{"replicas", nodeNames(all, all.State.MetaVoters)}}
 }
 
-func partitionEntries(all *operator.Overview, r *placement.Range) []command.MapEntry {
-	leader, _ := all.Leader(r.ID)
+func partitionEntries(all *operator.Overview, r *placement.Range) command.Map {
+	leader, report := all.Leader(r.ID)
+	report = cmp.Or(report, &placement.ReplicaReport{})
 	to := "end"
 	if !fsm.IsEnd(r.To) {
 		to = formatBoundary(r.To)
 	}
-	return []command.MapEntry{{"id", int(r.ID)}, {"from", formatBoundary(r.From)}, {"to", to}, {"leader", all.DisplayName(leader)},
+	return command.Map{{"id", int(r.ID)}, {"from", formatBoundary(r.From)}, {"to", to}, {"leader", all.DisplayName(leader)},
 		{"replicas", nodeNames(all, r.Replicas)},
-		{"replication", all.State.Wanted(r)}, {"epoch", r.Epoch}, {"step", pendingChange(all, r.ID)}}
+		{"replication", all.State.Wanted(r)}, {"epoch", r.Epoch}, {"step", pendingChange(all, r.ID)},
+		{"bytes", report.Bytes}, {"operations-per-second", report.OpsPerSec}, {"writes-per-second", report.WritesPerSec}}
 }
 
 // formatBoundary formats a partition boundary: a slot, and a key if the boundary lies within the
@@ -205,10 +191,9 @@ func parsePartitionInfo(p *command.Parser) command.Request {
 			if r == nil {
 				return resp.Error("ERR there is no such partition; PARTITION LIST shows them")
 			}
-			fields = append(partitionEntries(all, r), partitionStats(all, r)...)
+			fields = partitionEntries(all, r)
 		}
-		_, report := all.Leader(id)
-		partitionInfo(c, all, id, fields, report)
+		c.Reply(append(fields, replicaEntries(c, all, id)...))
 		return nil
 	})
 }
@@ -249,26 +234,21 @@ func replicaAge(c *command.Call, id uint32) int {
 	return -1
 }
 
-// partitionInfo writes fields, followed by the leader's report on the replicas. report is nil if
-// there is no leader.
-func partitionInfo(c *command.Call, all *operator.Overview, id uint32, fields []command.MapEntry, report *placement.ReplicaReport) {
-	if report == nil {
-		report = &placement.ReplicaReport{}
-	}
-	fields = append(fields, command.MapEntry{"term", report.Term}, command.MapEntry{"applied", report.Applied},
-		command.MapEntry{"replica-read-age-ms", replicaAge(c, id)})
-	c.W.Map(len(fields) + 1)
-	command.WriteEntries(c.W, fields)
-	c.W.BulkString("members")
-	c.W.Array(len(report.Members))
+// replicaEntries returns the leader's report on the replicas, or zeros if there is no leader.
+func replicaEntries(c *command.Call, all *operator.Overview, id uint32) command.Map {
+	_, report := all.Leader(id)
+	report = cmp.Or(report, &placement.ReplicaReport{})
+	var members command.Array
 	for _, m := range report.Members {
 		applied := uint64(0)
 		if r := all.Replica(m.ID, id); r != nil {
 			applied = r.Applied
 		}
-		c.WriteMap([]command.MapEntry{{"id", m.ID}, {"name", all.DisplayName(m.ID)}, {"votes", command.YesNo(m.Voter)}, {"answers", command.YesNo(m.Live)},
-			{"caught-up", command.YesNo(m.CaughtUp)}, {"applied", applied}})
+		members = append(members, command.Map{{"id", m.ID}, {"name", all.DisplayName(m.ID)}, {"votes", command.YesNo(m.Voter)},
+			{"answers", command.YesNo(m.Live)}, {"caught-up", command.YesNo(m.CaughtUp)}, {"applied", applied}})
 	}
+	return command.Map{{"term", report.Term}, {"applied", report.Applied}, {"replica-read-age-ms", replicaAge(c, id)},
+		{"members", members}}
 }
 
 const (

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -14,7 +15,7 @@ import (
 var redisFlags = []string{"write", "readonly", "denyoom", "admin", "pubsub", "noscript", "blocking", "loading", "stale",
 	"skip_slowlog", "fast", "no_auth", "no_multi", "allow_busy", "movablekeys"}
 
-func (c *Row) flags() (shown []string) {
+func (c *Row) flags() (shown statusSet) {
 	for _, f := range redisFlags {
 		if c.Has(f) {
 			shown = append(shown, f)
@@ -47,27 +48,15 @@ func (c *Row) categories() []string {
 	return list
 }
 
-// describe writes the ten elements of the command's entry in COMMAND. It gives no tips: they
+// describe returns the ten elements of the command's entry in COMMAND. It gives no tips: they
 // instruct clients to split a command across shards, and here any node accepts any command whole.
-func (c *Row) describe(w *resp.Writer) {
-	w.Array(10)
-	w.BulkString(c.FullName())
-	w.Int(int64(c.Arity))
-	writeWords(w, c.flags())
-	w.Int(int64(c.FirstKey))
-	w.Int(int64(c.LastKey))
-	w.Int(int64(c.Step))
-	writeWords(w, c.categories())
-	w.Set(0)
-	c.describeKeys(w)
-	if len(c.Sub) == 0 {
-		w.Set(0)
-		return
+func (c *Row) describe() any {
+	var subcommands any = Set{}
+	if len(c.Sub) > 0 {
+		subcommands = ArrayOf(c.Sub, func(sub Row) any { return sub.describe() })
 	}
-	w.Array(len(c.Sub))
-	for i := range c.Sub {
-		c.Sub[i].describe(w)
-	}
+	return Array{c.FullName(), c.Arity, c.flags(), c.FirstKey, c.LastKey, c.Step,
+		statusSet(c.categories()), Set{}, WriterFunc(c.describeKeys), subcommands}
 }
 
 // describeKeys writes the key specifications. If Access has several, separated by semicolons, each
@@ -80,72 +69,40 @@ func (c *Row) describeKeys(w *resp.Writer) {
 	specs := strings.Split(c.Access, ";")
 	w.Set(len(specs))
 	for i, access := range specs {
-		first, last := c.FirstKey+i, c.LastKey
-		switch {
-		case i < len(specs)-1:
-			last = 0
-		case c.NumKeysAt > 0:
-			c.describeSpec(w, strings.Fields(access), c.NumKeysAt)
-			writeSpec(w, "keynum", []MapEntry{{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}})
-			return
-		case c.StreamsAt > 0:
-			w.Map(3)
-			w.BulkString("flags")
-			writeWords(w, strings.Fields(access))
-			w.BulkString("begin_search")
-			writeSpec(w, "keyword", []MapEntry{{"keyword", "STREAMS"}, {"startfrom", c.StreamsAt}})
-			w.BulkString("find_keys")
-			writeSpec(w, "range", []MapEntry{{"lastkey", -1}, {"keystep", 1}, {"limit", 2}})
-			return
-		case c.OptionKey != nil:
-			w.Map(3)
-			w.BulkString("flags")
-			writeWords(w, strings.Fields(access))
-			for _, part := range []string{"begin_search", "find_keys"} {
-				w.BulkString(part)
-				writeSpec(w, "unknown", nil)
-			}
-			return
-		case last > 0:
-			last -= first
-		}
-		c.describeSpec(w, strings.Fields(access), first)
-		writeSpec(w, "range", []MapEntry{{"lastkey", last}, {"keystep", c.Step}, {"limit", 0}})
+		begin, find := c.keySearch(c.FirstKey+i, i == len(specs)-1)
+		Write(w, Map{{"flags", statusSet(strings.Fields(access))}, {"begin_search", begin}, {"find_keys", find}})
 	}
 }
 
-// describeSpec writes the flags and the start of a key specification. The caller writes the value
-// of find_keys.
-func (c *Row) describeSpec(w *resp.Writer, access []string, first int) {
-	w.Map(3)
-	w.BulkString("flags")
-	writeWords(w, access)
-	w.BulkString("begin_search")
-	writeSpec(w, "index", []MapEntry{{"index", first}})
-	w.BulkString("find_keys")
+// keySearch returns the two steps that find the key at index first, or with rest all remaining keys.
+func (c *Row) keySearch(first int, rest bool) (begin, find Map) {
+	step := func(kind string, spec Map) Map { return Map{{"type", kind}, {"spec", spec}} }
+	last := c.LastKey
+	switch {
+	case !rest:
+		last = 0
+	case c.NumKeysAt > 0:
+		return step("index", Map{{"index", c.NumKeysAt}}),
+			step("keynum", Map{{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}})
+	case c.StreamsAt > 0:
+		return step("keyword", Map{{"keyword", "STREAMS"}, {"startfrom", c.StreamsAt}}),
+			step("range", Map{{"lastkey", -1}, {"keystep", 1}, {"limit", 2}})
+	case c.OptionKey != nil:
+		return step("unknown", nil), step("unknown", nil)
+	case last > 0:
+		last -= first
+	}
+	return step("index", Map{{"index", first}}),
+		step("range", Map{{"lastkey", last}, {"keystep", c.Step}, {"limit", 0}})
 }
 
-// accessOf returns the access flags of the i-th key.
-func (c *Row) accessOf(i int) []string {
+// accessIn returns the access flags of the i-th key of a command line.
+func (c *Row) accessIn(args [][]byte, i int) statusSet {
+	if c.ACL.reads != nil && !c.ACL.reads.presentIn(args) {
+		return strings.Fields(c.ACL.reads.access)
+	}
 	specs := strings.Split(c.Access, ";")
 	return strings.Fields(specs[min(i, len(specs)-1)])
-}
-
-// accessIn is accessOf for a specific command line. It takes readingOptions into account.
-func (c *Row) accessIn(args [][]byte, i int) []string {
-	if o := readingOptions[c.FullName()]; o != nil && !o.presentIn(args) {
-		return strings.Fields(o.access)
-	}
-	return c.accessOf(i)
-}
-
-func writeSpec(w *resp.Writer, kind string, fields []MapEntry) {
-	w.Map(2)
-	w.BulkString("type")
-	w.BulkString(kind)
-	w.BulkString("spec")
-	w.Map(len(fields))
-	WriteEntries(w, fields)
 }
 
 func parseCommandDocs(p *Parser) Request {
@@ -160,76 +117,45 @@ func parseCommandDocs(p *Parser) Request {
 				}
 			}
 		}
-		c.writeBounded(len(rows), c.W.Map, func(i int) { rows[i].document(c.W) })
+		c.writeBounded(len(rows), c.W.Map, func(i int) { WriteEntries(c.W, Map{rows[i].document()}) })
 	}}
 }
 
-// document writes the command's name and its entry in COMMAND DOCS.
-func (c *Row) document(w *resp.Writer) {
-	args := parseSyntax(c.Syntax)
-	since := c.Since
-	if since == "" {
-		since = "1.0.0"
-	}
-	fields := []MapEntry{{"summary", c.Summary}, {"since", since}, {"group", c.Group}, {"complexity", c.Complexity}}
-	w.BulkString(c.FullName())
-	n := len(fields)
-	if len(args) > 0 {
-		n++
+// document returns the command's entry in COMMAND DOCS.
+func (c *Row) document() MapEntry {
+	since := cmp.Or(c.Since, "1.0.0")
+	fields := Map{{"summary", c.Summary}, {"since", since}, {"group", c.Group}, {"complexity", c.Complexity}}
+	if c.Syntax != "" {
+		fields = append(fields, MapEntry{"arguments", ArrayOf(parseSyntax(c.Syntax), argument.document)})
 	}
 	if len(c.Sub) > 0 {
-		n++
-	}
-	w.Map(n)
-	WriteEntries(w, fields)
-	if len(args) > 0 {
-		w.BulkString("arguments")
-		writeArguments(w, args)
-	}
-	if len(c.Sub) > 0 {
-		w.BulkString("subcommands")
-		w.Map(len(c.Sub))
+		var subcommands Map
 		for i := range c.Sub {
-			c.Sub[i].document(w)
+			subcommands = append(subcommands, c.Sub[i].document())
 		}
+		fields = append(fields, MapEntry{"subcommands", subcommands})
 	}
+	return MapEntry{c.FullName(), fields}
 }
 
-func writeArguments(w *resp.Writer, args []argument) {
-	w.Array(len(args))
-	for i := range args {
-		args[i].write(w)
-	}
-}
-
-func (a *argument) write(w *resp.Writer) {
-	fields := []MapEntry{{"name", a.name}, {"type", a.kind}}
+func (a argument) document() any {
+	fields := Map{{"name", a.name}, {"type", a.kind}}
 	if a.kind != "oneof" && a.kind != "block" && a.kind != "pure-token" {
 		fields = append(fields, MapEntry{"display_text", a.name})
 	}
 	if a.token != "" {
 		fields = append(fields, MapEntry{"token", a.token})
 	}
-	n := len(fields)
-	for _, more := range []bool{len(a.flags) > 0, len(a.parts) > 0, a.kind == "key"} {
-		if more {
-			n++
-		}
-	}
-	w.Map(n)
-	WriteEntries(w, fields)
 	if a.kind == "key" {
-		w.BulkString("key_spec_index")
-		w.Int(0)
+		fields = append(fields, MapEntry{"key_spec_index", 0})
 	}
 	if len(a.flags) > 0 {
-		w.BulkString("flags")
-		writeWords(w, a.flags)
+		fields = append(fields, MapEntry{"flags", statusSet(a.flags)})
 	}
 	if len(a.parts) > 0 {
-		w.BulkString("arguments")
-		writeArguments(w, a.parts)
+		fields = append(fields, MapEntry{"arguments", ArrayOf(a.parts, argument.document)})
 	}
+	return fields
 }
 
 func CommandRow() Row {
@@ -261,13 +187,7 @@ func CommandRow() Row {
 
 func parseCommand(*Parser) Request { return describeAll }
 
-var describeAll = Request{Local: func(c *Call) {
-	rows := c.Table.Rows
-	c.W.Array(len(rows))
-	for _, row := range rows {
-		row.describe(c.W)
-	}
-}}
+var describeAll = Request{Local: func(c *Call) { c.Reply(ArrayOf(c.Table.Rows, (*Row).describe)) }}
 
 func parseCommandCount(*Parser) Request {
 	return Request{Local: func(c *Call) { c.W.Int(int64(len(c.Table.Rows))) }}
@@ -291,7 +211,7 @@ func parseCommandInfo(p *Parser) Request {
 	return Request{Local: func(c *Call) {
 		c.writeBounded(len(names), c.W.Array, func(i int) {
 			if row := c.Table.findFullName(names[i]); row != nil {
-				row.describe(c.W)
+				c.Reply(row.describe())
 			} else {
 				c.W.Null()
 			}
@@ -337,17 +257,12 @@ func parseCommandList(p *Parser) Request {
 	}
 	return Request{Local: func(c *Call) {
 		var names []string
-		for _, row := range c.Table.Rows {
+		c.Table.Each(func(row *Row) {
 			if keep(row) {
-				names = append(names, row.Name)
+				names = append(names, row.FullName())
 			}
-			for i := range row.Sub {
-				if keep(&row.Sub[i]) {
-					names = append(names, row.Sub[i].FullName())
-				}
-			}
-		}
-		WriteStrings(c.W, names)
+		})
+		c.Reply(names)
 	}}
 }
 
@@ -376,9 +291,7 @@ func parseGetKeys(withFlags bool) func(p *Parser) Request {
 			c.W.Array(len(at))
 			for nth, i := range at {
 				if withFlags {
-					c.W.Array(2)
-					c.W.Bulk(line[i])
-					writeWords(c.W, row.accessIn(line, nth))
+					c.Reply(Array{line[i], row.accessIn(line, nth)})
 					continue
 				}
 				c.W.Bulk(line[i])

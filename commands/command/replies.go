@@ -39,7 +39,24 @@ func ReplyRevOrNil(w *resp.Writer, a ReplyInput) {
 	w.Null()
 }
 
-func ReplyValue(w *resp.Writer, a ReplyInput) { writeValue(w, &a.First().Result) }
+func ReplyValue(w *resp.Writer, a ReplyInput) {
+	if a.First().Found {
+		w.Bulk(a.First().Value)
+		return
+	}
+	w.Null()
+}
+
+// IfFound returns a ReplyFunc that calls reply if the operation has found its name, and writes nil otherwise.
+func IfFound(reply ReplyFunc) ReplyFunc {
+	return func(w *resp.Writer, a ReplyInput) {
+		if !a.First().Found {
+			w.Null()
+			return
+		}
+		reply(w, a)
+	}
+}
 
 // ReplyStrings writes the reply of MGET, which treats a key of another type as missing.
 func ReplyStrings(w *resp.Writer, a ReplyInput) {
@@ -79,14 +96,6 @@ func WriteFlag(w *resp.Writer, yes bool) {
 	w.Int(0)
 }
 
-func writeValue(w *resp.Writer, r *op.Result) {
-	if r.Found {
-		w.Bulk(r.Value)
-		return
-	}
-	w.Null()
-}
-
 // Remaining returns the milliseconds until expireAt, or -1 if there is no expiry.
 func Remaining(expireAt, now op.Timestamp) int64 {
 	if expireAt == 0 {
@@ -95,45 +104,7 @@ func Remaining(expireAt, now op.Timestamp) int64 {
 	return max(expireAt.UnixMilli()-now.UnixMilli(), 0)
 }
 
-// MapEntry is an entry of a map reply. Its value is a string, an integer, or a list of strings or
-// partition IDs.
-type MapEntry = struct {
-	Name  string
-	Value any
-}
-
-func (c *Call) WriteMap(all []MapEntry) {
-	c.W.Map(len(all))
-	WriteEntries(c.W, all)
-}
-
-// WriteEntries writes map entries without the map header.
-func WriteEntries(w *resp.Writer, some []MapEntry) {
-	for _, d := range some {
-		w.BulkString(d.Name)
-		switch v := d.Value.(type) {
-		case nil:
-			w.Null()
-		case string:
-			w.BulkString(v)
-		case int:
-			w.Int(int64(v))
-		case int64:
-			w.Int(v)
-		case uint64:
-			w.Uint(v)
-		case []uint32:
-			w.Array(len(v))
-			for _, id := range v {
-				w.Int(int64(id))
-			}
-		case []string:
-			WriteStrings(w, v)
-		}
-	}
-}
-
-// OrError calls write. If write fails, orError replaces its output with the error.
+// OrError calls write. If write fails, OrError replaces its output with the error.
 func OrError(w *resp.Writer, write func() error) {
 	offset := w.Len()
 	if err := write(); err != nil {
@@ -159,41 +130,10 @@ func WriteItems(w *resp.Writer, items [][]byte) {
 	}
 }
 
-func WriteStrings(w *resp.Writer, list []string) {
-	w.Array(len(list))
-	for _, text := range list {
-		w.BulkString(text)
-	}
-}
-
-// writeWords writes a set of simple strings.
-func writeWords(w *resp.Writer, words []string) {
-	w.Set(len(words))
-	for _, f := range words {
-		w.SimpleString(f)
-	}
-}
-
 // IsError reports whether the reply that starts at offset is an error.
 func IsError(w *resp.Writer, offset int) bool {
 	b := w.Bytes()
 	return len(b) > offset && b[offset] == '-'
-}
-
-// ReplyOKUnless writes OK if err is nil, and returns err.
-func (c *Call) ReplyOKUnless(err error) error {
-	if err == nil {
-		c.W.SimpleString("OK")
-	}
-	return err
-}
-
-// ReplyFlagUnless writes 1 or 0 if err is nil, and returns err.
-func (c *Call) ReplyFlagUnless(yes bool, err error) error {
-	if err == nil {
-		WriteFlag(c.W, yes)
-	}
-	return err
 }
 
 func YesNo(yes bool) string {

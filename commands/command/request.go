@@ -76,6 +76,19 @@ const (
 // One returns the request for a single operation.
 func One(o op.Op, reply ReplyFunc) Request { return Request{Ops: []op.Op{o}, Reply: reply} }
 
+// Transaction returns the request that runs fn with Call.Transact and then writes the value of its last
+// attempt.
+func Transaction(fn func(ctx context.Context, tx *Call) (reply any, err error)) Request {
+	return Request{Run: func(ctx context.Context, c *Call) error {
+		var reply any
+		err := c.Transact(ctx, func(tx *Call) (err error) {
+			reply, err = fn(ctx, tx)
+			return err
+		})
+		return c.ReplyUnless(reply, err)
+	}}
+}
+
 // Batchable reports whether the request consists of operations that can share a log entry with
 // others. Range reads and history reads cannot.
 func (r *Request) Batchable() bool {

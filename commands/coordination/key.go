@@ -116,49 +116,30 @@ func historical(ctx context.Context, c *command.Call, at command.AsOfTime) (*com
 }
 
 // replyTyped writes a value of any type.
-func replyTyped(w *resp.Writer, a command.ReplyInput) {
+var replyTyped = command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
 	r := a.First()
-	if !r.Found {
-		w.Null()
-		return
-	}
 	if command.Omitted(r.Key().Type, r.Value) {
 		w.Error(command.OmittedText(&r.Result))
 		return
 	}
 	command.OrError(w, func() error { return command.WriteTyped(w, r.Key().Type, r.Value) })
-}
+})
 
-func replyMeta(w *resp.Writer, a command.ReplyInput) {
-	if !a.First().Found {
-		w.Null()
-		return
-	}
+var replyMeta = command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
 	command.OrError(w, func() error { return writeMeta(w, a) })
-}
+})
 
 func writeMeta(w *resp.Writer, a command.ReplyInput) error {
 	r := a.First()
+	fields := command.Map{{"revision", r.Rev}, {"timestamp", r.TS}, {"ttl-ms", command.Remaining(r.ExpireAt, a.Now)}}
 	if r.Key().Lease != 0 {
-		w.Map(5)
-	} else {
-		w.Map(4)
+		fields = append(fields, command.MapEntry{"lease", r.Key().Lease})
 	}
+	w.Map(1 + len(fields))
 	w.BulkString("value")
-	if err := command.WriteTyped(w, r.Key().Type, r.Value); err != nil {
-		return err
-	}
-	w.BulkString("revision")
-	w.Uint(r.Rev)
-	w.BulkString("timestamp")
-	w.Uint(uint64(r.TS))
-	w.BulkString("ttl-ms")
-	w.Int(command.Remaining(r.ExpireAt, a.Now))
-	if r.Key().Lease != 0 {
-		w.BulkString("lease")
-		w.Uint(uint64(r.Key().Lease))
-	}
-	return nil
+	err := command.WriteTyped(w, r.Key().Type, r.Value)
+	command.WriteEntries(w, fields)
+	return err
 }
 
 func parseKExists(p *command.Parser) command.Request {

@@ -8,7 +8,6 @@ import (
 	"kahuna/commands/data"
 	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/resp"
 )
 
 func leaseRows() []command.Row {
@@ -88,7 +87,7 @@ func parseLeaseRevoke(p *command.Parser) command.Request {
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		res, err := revokeLease(ctx, c, get)
 		if err == nil {
-			command.ReplyIntOrNil(c.W, command.ReplyInput{Results: []op.Outcome{{Result: *res}}})
+			c.ReplyTo(ctx, res, command.ReplyIntOrNil)
 		}
 		return err
 	}}
@@ -144,7 +143,7 @@ func parseLeaseInfo(p *command.Parser) command.Request {
 				lease.Int = now.Int
 			}
 		}
-		at.WriteMap([]command.MapEntry{{"id", uint64(get.ID)}, {"ttl-ms", lease.Int}, {"keys", keys}, {"locks", holds}})
+		at.Reply(command.Map{{"id", uint64(get.ID)}, {"ttl-ms", lease.Int}, {"keys", keys}, {"locks", holds}})
 		return nil
 	})
 }
@@ -167,36 +166,15 @@ func parseLeaseNames(p *command.Parser) command.Request {
 	}
 	return leaseRead(get, func(ctx context.Context, at *command.Call, _ *op.Result) error {
 		page, err := lessor.ReadPage(ctx, at.Doer, get.ID, after, int(limit))
-		if err == nil {
-			writeLeaseNames(at.W, &page)
-		}
-		return err
+		next := command.OrNil(hex.EncodeToString(page.Next), page.Next != nil)
+		return at.ReplyUnless(command.Array{next, command.ArrayOf(page.Attached, describeAttached)}, err)
 	})
 }
 
-func writeLeaseNames(w *resp.Writer, page *lessor.Page) {
-	w.Array(2)
-	if page.Next == nil {
-		w.Null()
-	} else {
-		w.BulkString(hex.EncodeToString(page.Next))
+func describeAttached(n op.Name) any {
+	name, db := op.ClientName(n.Key), op.DatabaseOf(n.Key)
+	if n.Space == op.SpaceHold {
+		return command.Map{{"type", "lock"}, {"name", name}, {"db", db}, {"owner", n.Sub}}
 	}
-	w.Array(len(page.Attached))
-	for _, n := range page.Attached {
-		kind, fields := "key", 3
-		if n.Space == op.SpaceHold {
-			kind, fields = "lock", 4
-		}
-		w.Map(fields)
-		w.BulkString("type")
-		w.BulkString(kind)
-		w.BulkString("name")
-		w.Bulk(op.ClientName(n.Key))
-		w.BulkString("db")
-		w.Int(int64(op.DatabaseOf(n.Key)))
-		if n.Space == op.SpaceHold {
-			w.BulkString("owner")
-			w.Bulk(n.Sub)
-		}
-	}
+	return command.Map{{"type", "key"}, {"name", name}, {"db", db}}
 }

@@ -118,18 +118,14 @@ func parseLockInfo(p *command.Parser) command.Request {
 // replyHistoricalLock writes a lock's state at an earlier time. The remaining leases are estimates
 // from timestamps; real leases run on the leader's monotonic clock.
 func replyHistoricalLock(name []byte) command.ReplyFunc {
-	return func(w *resp.Writer, a command.ReplyInput) {
-		if !a.First().Found {
-			w.Null()
-			return
-		}
+	return command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
 		l := a.First().Lock
 		for i := range l.Holds {
 			h := &l.Holds[i]
 			h.TTLMilli = max(0, h.TTLMilli-(a.Now.UnixMilli()-h.Granted.UnixMilli()))
 		}
 		writeLock(w, name, l, 0)
-	}
+	})
 }
 
 // lockMode returns the mode and the number of permits as replies show them.
@@ -145,40 +141,15 @@ func lockMode(l *op.LockState) (mode string, permits uint32) {
 
 func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
 	mode, permits := lockMode(l)
-	w.Map(5)
-	w.BulkString("name")
-	w.Bulk(op.ClientName(name))
-	w.BulkString("mode")
-	w.BulkString(mode)
-	w.BulkString("permits")
-	w.Int(int64(permits))
-	w.BulkString("holders")
-	w.Array(len(l.Holds))
-	for i := range l.Holds {
-		writeHold(w, &l.Holds[i])
-	}
-	w.BulkString("waiting")
-	w.Int(waiting)
+	command.Write(w, command.Map{{"name", op.ClientName(name)}, {"mode", mode}, {"permits", permits},
+		{"holders", command.ArrayOf(l.Holds, describeHold)}, {"waiting", waiting}})
 }
 
-func writeHold(w *resp.Writer, h *op.Hold) {
+func describeHold(h op.Hold) any {
 	if h.Lease != 0 {
-		w.Map(4)
-	} else {
-		w.Map(3)
+		return command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", -1}, {"lease", h.Lease}}
 	}
-	w.BulkString("owner")
-	w.Bulk(h.Owner)
-	w.BulkString("token")
-	w.Uint(uint64(h.Token))
-	w.BulkString("ttl-ms")
-	if h.Lease == 0 {
-		w.Int(h.TTLMilli)
-		return
-	}
-	w.Int(-1)
-	w.BulkString("lease")
-	w.Uint(uint64(h.Lease))
+	return command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", h.TTLMilli}}
 }
 
 // awaitLock executes LOCK ... WAIT.

@@ -1,6 +1,7 @@
 package coordination
 
 import (
+	"cmp"
 	"context"
 
 	"kahuna/commands/command"
@@ -42,7 +43,7 @@ func parseLockQueue(p *command.Parser) command.Request {
 		c.W.Array(len(r.Sub))
 		for _, waiter := range r.Sub {
 			mode, _ := lockMode(waiter.Lock)
-			c.WriteMap([]command.MapEntry{{"owner", string(waiter.Lock.Holds[0].Owner)}, {"mode", mode}, {"waited-ms", waiter.Int}})
+			c.Reply(command.Map{{"owner", string(waiter.Lock.Holds[0].Owner)}, {"mode", mode}, {"waited-ms", waiter.Int}})
 		}
 		return nil
 	}}
@@ -60,9 +61,7 @@ func parseLockHistory(p *command.Parser) command.Request {
 			p.Fail(command.ErrSyntax)
 		}
 	}
-	if o.Limit == 0 {
-		o.Limit = lockViewItems
-	}
+	o.Limit = cmp.Or(o.Limit, lockViewItems)
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		past, _, err := historical(ctx, c, at)
 		if err != nil {
@@ -78,11 +77,7 @@ func parseLockHistory(p *command.Parser) command.Request {
 
 func writeLockHistory(c *command.Call, next op.Timestamp, releases []op.Result) {
 	c.W.Array(2)
-	if next == 0 {
-		c.W.Null()
-	} else {
-		c.W.Uint(uint64(next))
-	}
+	c.Reply(command.OrNil(next, next != 0))
 	holds := 0
 	for i := range releases {
 		holds += len(releases[i].Lock.Holds)
@@ -90,12 +85,9 @@ func writeLockHistory(c *command.Call, next op.Timestamp, releases []op.Result) 
 	c.W.Array(holds)
 	for _, release := range releases {
 		mode, _ := lockMode(release.Lock)
-		var endedBy any
-		if release.EndCause() != op.EndUnknown {
-			endedBy = release.EndCause().String()
-		}
+		endedBy := command.OrNil(release.EndCause().String(), release.EndCause() != op.EndUnknown)
 		for _, h := range release.Lock.Holds {
-			c.WriteMap([]command.MapEntry{{"owner", string(h.Owner)}, {"token", uint64(h.Token)}, {"mode", mode},
+			c.Reply(command.Map{{"owner", h.Owner}, {"token", h.Token}, {"mode", mode},
 				{"acquired-ms", h.Token.UnixMilli()}, {"released-ms", release.TS.UnixMilli()}, {"ended-by", endedBy}})
 		}
 	}

@@ -121,20 +121,10 @@ func parseSeqGet(p *command.Parser) command.Request {
 }
 
 func writeSeq(w *resp.Writer, name []byte, s *op.SeqState) {
-	w.Map(8)
-	w.BulkString("name")
-	w.Bulk(op.ClientName(name))
-	command.WriteEntries(w, []command.MapEntry{{"start", s.Start}, {"step", s.Step}, {"min", s.Min}, {"max", s.Max}})
-	w.BulkString("cycle")
-	w.Bool(s.Cycle)
-	w.BulkString("last")
-	if s.Started {
-		w.Int(s.Last)
-	} else {
-		w.Null()
-	}
-	w.BulkString("created")
-	w.Uint(uint64(s.Created))
+	cycle := command.WriterFunc(func(w *resp.Writer) { w.Bool(s.Cycle) })
+	command.Write(w, command.Map{{"name", op.ClientName(name)},
+		{"start", s.Start}, {"step", s.Step}, {"min", s.Min}, {"max", s.Max}, {"cycle", cycle},
+		{"last", command.OrNil(s.Last, s.Started)}, {"created", s.Created}})
 }
 
 func parseTimestamp(p *command.Parser) command.Request {
@@ -146,11 +136,7 @@ func parseTimestamp(p *command.Parser) command.Request {
 	}
 	p.End()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		ts, err := c.Backend.Timestamps(ctx, int(n))
-		if err == nil {
-			c.W.Uint(uint64(ts))
-		}
-		return err
+		return c.ReplyUnless(c.Backend.Timestamps(ctx, int(n)))
 	}}
 }
 

@@ -17,15 +17,12 @@ func snapshotRows() []command.Row {
 		{Name: "renew", Arity: 4, Syntax: "id ttl-milliseconds", Parse: parseRenew,
 			Summary: "Reset a hold to expire ttl-milliseconds from now. Returns 1, or 0 if it has ended."},
 		{Name: "release", Arity: 3, Syntax: "id", Parse: parseRelease, Summary: "Release a hold. Returns 1, or 0 if it does not exist."},
-		{Name: "list", Arity: 2, Complexity: command.Linear("holds"), Parse: parseHolds,
+		{Name: "list", Arity: 2, Parse: parseHolds,
 			Summary: "List this user's holds with their id, timestamp and ttl-ms. Administrators see all holds."},
 		{Name: "help", Arity: 2, Summary: command.HelpSummary, Parse: command.ParseHelp},
 	}
 	for i := range sub {
-		sub[i].Flags = flags
-		if sub[i].Complexity == "" {
-			sub[i].Complexity = "O(N) where N is the number of holds"
-		}
+		sub[i].Complexity = command.Linear("holds")
 	}
 	return command.Grouped("transactions", "transaction", []command.Row{{Name: "snapshot", Arity: -2, Flags: flags,
 		Summary: "Protect history from garbage collection during long ASOF reads.", Sub: sub}})
@@ -38,21 +35,13 @@ func parseHold(p *command.Parser) command.Request {
 	}
 	ttl := takeHoldTTL(p)
 	p.End()
-	return command.Request{Run: func(ctx context.Context, c *command.Call) (err error) {
-		from := op.Timestamp(0)
-		if at.Given {
-			if from, err = c.ResolveAsOf(ctx, at); err != nil {
-				return err
-			}
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		from, err := c.ResolveAsOf(ctx, at)
+		if err != nil {
+			return err
 		}
 		hold, err := c.History.Hold(ctx, holderOf(c), from, ttl)
-		if err != nil {
-			return at.Explain(err)
-		}
-		c.W.Array(2)
-		c.W.Uint(uint64(hold.ID))
-		c.W.Uint(uint64(hold.At))
-		return nil
+		return c.ReplyUnless(command.Array{hold.ID, hold.At}, at.Explain(err))
 	}}
 }
 
@@ -60,29 +49,25 @@ func parseRenew(p *command.Parser) command.Request {
 	id := takeHoldID(p)
 	ttl := takeHoldTTL(p)
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		return c.ReplyFlagUnless(c.History.Renew(ctx, holderOf(c), id, ttl))
+		return c.ReplyUnless(c.History.Renew(ctx, holderOf(c), id, ttl))
 	}}
 }
 
 func parseRelease(p *command.Parser) command.Request {
 	id := takeHoldID(p)
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		return c.ReplyFlagUnless(c.History.Release(ctx, holderOf(c), id))
+		return c.ReplyUnless(c.History.Release(ctx, holderOf(c), id))
 	}}
 }
 
 func parseHolds(*command.Parser) command.Request {
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		holds, now, err := c.History.Holds(ctx, holderOf(c))
-		if err != nil {
-			return err
-		}
-		c.W.Array(len(holds))
-		for _, hold := range holds {
+		describe := func(hold gc.Hold) any {
 			left := max(0, hold.Until.UnixMilli()-now.UnixMilli())
-			c.WriteMap([]command.MapEntry{{"id", uint64(hold.ID)}, {"timestamp", uint64(hold.At)}, {"ttl-ms", int(left)}})
+			return command.Map{{"id", hold.ID}, {"timestamp", hold.At}, {"ttl-ms", left}}
 		}
-		return nil
+		return c.ReplyUnless(command.ArrayOf(holds, describe), err)
 	}}
 }
 

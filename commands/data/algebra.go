@@ -53,21 +53,13 @@ func storeRequest(p *command.Parser, key []byte, typ op.Type, compute computatio
 	if p.Row.Name == "sort" {
 		event = []byte("sortstore")
 	}
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		var n int
-		err := c.Transact(ctx, func(tx *command.Call) error {
-			elements, err := compute(ctx, newWorkspace(tx))
-			n = len(elements)
-			if err == nil {
-				_, err = tx.One(ctx, &op.Store{Key: key, Type: typ, Elements: elements, Event: event})
-			}
-			return err
-		})
+	return command.Transaction(func(ctx context.Context, tx *command.Call) (any, error) {
+		elements, err := compute(ctx, newWorkspace(tx))
 		if err == nil {
-			c.W.Int(int64(n))
+			_, err = tx.One(ctx, &op.Store{Key: key, Type: typ, Elements: elements, Event: event})
 		}
-		return err
-	}}
+		return len(elements), err
+	})
 }
 
 // interCardRequest consumes the options of SINTERCARD or ZINTERCARD and returns its request.
@@ -82,10 +74,7 @@ func interCardRequest(p *command.Parser, a *algebra) command.Request {
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		return c.ReadTogether(ctx, func(at *command.Call) error {
 			n, err := a.count(ctx, newWorkspace(at), cmp.Or(limit, math.MaxInt64))
-			if err == nil {
-				c.W.Int(n)
-			}
-			return err
+			return c.ReplyUnless(n, err)
 		})
 	}}
 }

@@ -172,11 +172,7 @@ func replyBitValues(n int, array bool) command.ReplyFunc {
 			w.Array(len(values))
 		}
 		for _, v := range values {
-			if v.Failed {
-				w.Null()
-			} else {
-				w.Int(v.Value)
-			}
+			command.Write(w, command.OrNil(v.Value, !v.Failed))
 		}
 	}
 }
@@ -237,26 +233,19 @@ func parseBitOp(p *command.Parser) command.Request {
 	if operator == "not" && len(reads) > 1 {
 		p.Fail("ERR BITOP NOT must be called with a single source key.")
 	}
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		var result []byte
-		err := c.Transact(ctx, func(tx *command.Call) error {
-			sources, err := tx.All(ctx, reads)
-			if err != nil {
-				return err
-			}
-			result = combine.apply(sources)
-			var write op.Op = &op.Set{Key: to, Value: result}
-			if len(result) == 0 {
-				write = &op.Delete{Key: to}
-			}
-			_, err = tx.One(ctx, write)
-			return err
-		})
-		if err == nil {
-			c.W.Int(int64(len(result)))
+	return command.Transaction(func(ctx context.Context, tx *command.Call) (any, error) {
+		sources, err := tx.All(ctx, reads)
+		if err != nil {
+			return nil, err
 		}
-		return err
-	}}
+		result := combine.apply(sources)
+		var write op.Op = &op.Set{Key: to, Value: result}
+		if len(result) == 0 {
+			write = &op.Delete{Key: to}
+		}
+		_, err = tx.One(ctx, write)
+		return len(result), err
+	})
 }
 
 // bitOperator folds the bytes of the sources into the result, each of whose bytes begins as initial.

@@ -1,8 +1,6 @@
 package data
 
 import (
-	"context"
-
 	"kahuna/commands/command"
 	"kahuna/internal/op"
 )
@@ -35,10 +33,7 @@ func parseMove(p *command.Parser) command.Request {
 	if db == p.DB {
 		p.Fail(errSameObject)
 	}
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		moved, _, err := m.run(ctx, c)
-		return c.ReplyFlagUnless(moved, err)
-	}}
+	return command.Request{Run: m.run}
 }
 
 func parseSwapDB(p *command.Parser) command.Request {

@@ -104,20 +104,7 @@ func parseType(p *command.Parser) command.Request {
 func parseRename(replace bool) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		m := transfer{from: p.Lookup(), to: p.Name(), replace: replace, remove: true, verb: "rename"}
-		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-			moved, found, err := m.run(ctx, c)
-			switch {
-			case err != nil:
-				return err
-			case !found:
-				return resp.Error(command.ErrNoSuchKey)
-			case replace:
-				c.W.SimpleString("OK")
-			default:
-				command.WriteFlag(c.W, moved)
-			}
-			return nil
-		}}
+		return command.Request{Run: m.run}
 	}
 }
 
@@ -136,10 +123,7 @@ func parseCopy(p *command.Parser) command.Request {
 	if string(m.from) == string(m.to) {
 		p.Fail(errSameObject)
 	}
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		moved, _, err := m.run(ctx, c)
-		return c.ReplyFlagUnless(moved, err)
-	}}
+	return command.Request{Run: m.run}
 }
 
 // transfer copies or moves a key with its expiry. The history stays with the source key.
@@ -149,12 +133,19 @@ type transfer struct {
 	verb            string // the keyspace events are verb_from and verb_to
 }
 
-func (m *transfer) run(ctx context.Context, c *command.Call) (moved, found bool, err error) {
-	err = c.Transact(ctx, func(tx *command.Call) (err error) {
+func (m *transfer) run(ctx context.Context, c *command.Call) error {
+	var moved, found bool
+	err := c.Transact(ctx, func(tx *command.Call) (err error) {
 		moved, found, err = m.step(ctx, tx)
 		return err
 	})
-	return moved, found, err
+	switch {
+	case err == nil && m.verb == "rename" && !found:
+		return resp.Error(command.ErrNoSuchKey)
+	case m.verb == "rename" && m.replace:
+		return c.ReplyOKUnless(err)
+	}
+	return c.ReplyUnless(moved, err)
 }
 
 func (m *transfer) step(ctx context.Context, tx *command.Call) (moved, found bool, err error) {

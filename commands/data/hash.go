@@ -36,11 +36,11 @@ func hashRows() []command.Row {
 			Summary: "Return the value of a field, or nil."},
 		command.Row{Name: "hmget", Arity: -3, Flags: "readonly fast", Syntax: "key field [field ...]", Since: "2.0.0", Parse: parseHMGet,
 			Summary: "Return the values of fields, with nil for missing ones."},
-		command.Row{Name: "hgetall", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeMap, true),
+		command.Row{Name: "hgetall", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(true, true),
 			Summary: "Return all fields and values as a map, in insertion order."},
-		command.Row{Name: "hkeys", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeNames, false),
+		command.Row{Name: "hkeys", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(true, false),
 			Summary: "Return all field names of a hash."},
-		command.Row{Name: "hvals", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(writeValues, true),
+		command.Row{Name: "hvals", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, Parse: parseWhole(false, true),
 			Summary: "Return all values of a hash."},
 		command.Row{Name: "hscan", Arity: -3, Flags: "readonly", Syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
 			Since: "2.8.0", Parse: parseElementScan(op.TypeHash),
@@ -161,40 +161,34 @@ func parseHLen(p *command.Parser) command.Request {
 }
 
 // parseWhole returns a parser for commands that read a whole hash.
-func parseWhole(write func(w *resp.Writer, hash []byte) error, values bool) func(p *command.Parser) command.Request {
+func parseWhole(names, values bool) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		o := &op.HashGet{Key: p.Lookup(), Whole: true, NoValues: !values && mayOmitValues(p)}
 		return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
-			command.OrError(w, func() error { return write(w, a.First().Value) })
+			command.OrError(w, func() error { return writeHash(w, a.First().Value, names, values) })
 		})
 	}
 }
 
-func writeMap(w *resp.Writer, hash []byte) error {
-	return writeEach(hash, w.Map, func(name, value []byte) {
-		w.Bulk(name)
-		w.Bulk(value)
-	})
-}
-
-func writeNames(w *resp.Writer, hash []byte) error {
-	return writeEach(hash, w.Array, func(name, _ []byte) { w.Bulk(name) })
-}
-
-func writeValues(w *resp.Writer, hash []byte) error {
-	return writeEach(hash, w.Array, func(_, value []byte) { w.Bulk(value) })
-}
-
-// writeEach calls head with the number of fields in a stored hash, and then each for every field.
-func writeEach(hash []byte, head func(n int), each func(name, value []byte)) error {
+// writeHash writes the names or the values of a stored hash, or both as a map.
+func writeHash(w *resp.Writer, hash []byte, names, values bool) error {
 	n, err := hashes.Count(hash)
 	if err != nil {
 		return command.CorruptValue(err)
 	}
-	head(n)
+	if names && values {
+		w.Map(n)
+	} else {
+		w.Array(n)
+	}
 	r := hashes.Read(hash)
 	for name, value, ok := r.Next(); ok; name, value, ok = r.Next() {
-		each(name, value)
+		if names {
+			w.Bulk(name)
+		}
+		if values {
+			w.Bulk(value)
+		}
 	}
 	return nil
 }

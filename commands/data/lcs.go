@@ -62,14 +62,7 @@ func (c lcs) write(w *resp.Writer, a, b []byte) {
 	switch {
 	case c.indexes:
 		matches := slices.DeleteFunc(t.matches(), func(m match) bool { return int64(m.length()) < c.least })
-		w.Map(2)
-		w.BulkString("matches")
-		w.Array(len(matches))
-		for _, m := range matches {
-			c.writeMatch(w, m)
-		}
-		w.BulkString("len")
-		w.Int(int64(t.length))
+		command.Write(w, command.Map{{"matches", command.ArrayOf(matches, c.describeMatch)}, {"len", t.length}})
 	case c.length:
 		w.Int(int64(t.length))
 	default:
@@ -77,20 +70,13 @@ func (c lcs) write(w *resp.Writer, a, b []byte) {
 	}
 }
 
-func (c lcs) writeMatch(w *resp.Writer, m match) {
-	parts := 2
+func (c lcs) describeMatch(m match) any {
+	last := m.length() - 1
+	parts := command.Array{command.Array{m.a, m.a + last}, command.Array{m.b, m.b + last}}
 	if c.lengths {
-		parts = 3
+		parts = append(parts, m.length())
 	}
-	w.Array(parts)
-	for _, first := range []int{m.a, m.b} {
-		w.Array(2)
-		w.Int(int64(first))
-		w.Int(int64(first + m.length() - 1))
-	}
-	if c.lengths {
-		w.Int(int64(m.length()))
-	}
+	return parts
 }
 
 // lcsTable holds the backtracking path through the table of common subsequence lengths of all

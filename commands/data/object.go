@@ -44,13 +44,7 @@ func objectRows() []command.Row {
 // parseObject returns a parser that calls reply for an existing key and writes nil otherwise.
 func parseObject(reply command.ReplyFunc) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		return command.One(p.ReadValue(p.Lookup(), compactBytesMax), func(w *resp.Writer, a command.ReplyInput) {
-			if !a.First().Found {
-				w.Null()
-				return
-			}
-			reply(w, a)
-		})
+		return command.One(p.ReadValue(p.Lookup(), compactBytesMax), command.IfFound(reply))
 	}
 }
 
@@ -124,30 +118,22 @@ func parseMemoryUsage(p *command.Parser) command.Request {
 		p.Fail(command.ErrSyntax)
 	}
 	p.End()
-	return command.One(p.ReadString(key), func(w *resp.Writer, a command.ReplyInput) {
-		if !a.First().Found {
-			w.Null()
-			return
-		}
+	return command.One(p.ReadString(key), command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
 		w.Int(int64(len(key)+len(a.First().Value)+nameOverheadBytes) + a.First().Key().OmittedBytes)
-	})
+	}))
 }
 
 func memoryDoctorRow() command.Row {
 	return command.Row{Name: "doctor", Arity: 2, Flags: "stale", Since: "4.0.0",
-		Summary: "Point to the memory statistics.", Parse: func(*command.Parser) command.Request {
-			return command.Request{Local: func(c *command.Call) {
-				c.W.Verbatim("txt", "For total memory use see INFO memory. For a breakdown see /metrics on the admin port.\n")
-			}}
-		}}
+		Summary: "Point to the memory statistics.", Parse: command.NoArgs(func(c *command.Call) {
+			c.W.Verbatim("txt", "For total memory use see INFO memory. For a breakdown see /metrics on the admin port.\n")
+		})}
 }
 
 func memoryPurgeRow() command.Row {
 	return command.Row{Name: "purge", Arity: 2, Flags: "stale", Since: "4.0.0", Complexity: "O(N) where N is the memory of the process",
-		Summary: "Return unused memory to the operating system.", Parse: func(*command.Parser) command.Request {
-			return command.Request{Local: func(c *command.Call) {
-				debug.FreeOSMemory()
-				c.W.SimpleString("OK")
-			}}
-		}}
+		Summary: "Return unused memory to the operating system.", Parse: command.NoArgs(func(c *command.Call) {
+			debug.FreeOSMemory()
+			c.W.SimpleString("OK")
+		})}
 }

@@ -98,14 +98,9 @@ func parseSIsMember(several bool) func(p *command.Parser) command.Request {
 
 func parseSMove(p *command.Parser) command.Request {
 	source, to, member := p.Lookup(), p.Name(), p.Elements()
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		var moved bool
-		err := c.Transact(ctx, func(tx *command.Call) (err error) {
-			moved, err = moveMember(ctx, tx, source, to, member)
-			return err
-		})
-		return c.ReplyFlagUnless(moved, err)
-	}}
+	return command.Transaction(func(ctx context.Context, tx *command.Call) (any, error) {
+		return moveMember(ctx, tx, source, to, member)
+	})
 }
 
 func moveMember(ctx context.Context, tx *command.Call, source, to []byte, member [][]byte) (moved bool, err error) {

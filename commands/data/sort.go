@@ -83,11 +83,7 @@ func parseSort(p *command.Parser) command.Request {
 	return computeRequest(s.compute, func(w *resp.Writer, elements []op.Scored) {
 		w.Array(len(elements))
 		for _, e := range elements {
-			if e.Member == nil {
-				w.Null()
-			} else {
-				w.Bulk(e.Member)
-			}
+			command.Write(w, command.OrNil(e.Member, e.Member != nil))
 		}
 	})
 }

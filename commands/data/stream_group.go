@@ -225,11 +225,7 @@ func parseXPending(p *command.Parser) command.Request {
 	return onExisting(p, o, withStream(func(w *resp.Writer, _ *op.Result, view *op.StreamResult) error {
 		w.Array(len(view.Pending))
 		for _, e := range view.Pending {
-			w.Array(4)
-			writeID(w, e.ID)
-			w.Bulk(e.Consumer)
-			w.Int(max(view.Now-e.DeliveredAt, 0))
-			w.Int(e.Deliveries)
+			command.Write(w, command.Array{e.ID.String(), e.Consumer, max(view.Now-e.DeliveredAt, 0), e.Deliveries})
 		}
 		return nil
 	}))
@@ -250,9 +246,7 @@ func writePendingSummary(w *resp.Writer, _ *op.Result, view *op.StreamResult) er
 	}
 	w.Array(len(g.Consumers))
 	for _, c := range g.Consumers {
-		w.Array(2)
-		w.Bulk(c.Name)
-		w.BulkString(command.Itoa(c.PendingCount))
+		command.Write(w, command.Array{c.Name, command.Itoa(c.PendingCount)})
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package data
 
 import (
 	"cmp"
+	"slices"
 
 	"kahuna/commands/command"
 	"kahuna/internal/op"
@@ -41,7 +42,7 @@ func parseStreamInfo(p *command.Parser) command.Request {
 // writeStreamCounters begins a map that has more entries after the counters. The figures for the
 // radix tree count blocks of entries.
 func writeStreamCounters(w *resp.Writer, res *op.Result, view *op.StreamResult, more int) {
-	counters := []command.MapEntry{
+	counters := command.Map{
 		{Name: "length", Value: res.Collection().Len},
 		{Name: "radix-tree-keys", Value: view.Info.Blocks},
 		{Name: "radix-tree-nodes", Value: view.Info.Blocks + 1},
@@ -54,19 +55,9 @@ func writeStreamCounters(w *resp.Writer, res *op.Result, view *op.StreamResult, 
 	command.WriteEntries(w, counters)
 }
 
-func writeNamedInt(w *resp.Writer, name string, n int64) {
-	w.BulkString(name)
-	w.Int(n)
-}
-
-func writeName(w *resp.Writer, name []byte) {
-	w.BulkString("name")
-	w.Bulk(name)
-}
-
 func writeStreamInfo(w *resp.Writer, res *op.Result, view *op.StreamResult) error {
 	writeStreamCounters(w, res, view, 3)
-	writeNamedInt(w, "groups", view.Info.Groups)
+	command.WriteEntries(w, command.Map{{"groups", view.Info.Groups}})
 	for i, name := range []string{"first-entry", "last-entry"} {
 		w.BulkString(name)
 		if len(view.Entries) == 0 {
@@ -82,72 +73,43 @@ func writeFullStreamInfo(w *resp.Writer, res *op.Result, view *op.StreamResult) 
 	writeStreamCounters(w, res, view, 2)
 	w.BulkString("entries")
 	err := writeEntries(w, view.Entries)
-	w.BulkString("groups")
-	w.Array(len(view.Groups))
-	for i := range view.Groups {
-		g := &view.Groups[i]
-		w.Map(7)
-		writeName(w, g.Name)
-		writePosition(w, g)
-		writePendingList(w, g.PendingCount, g.Pending, true)
-		w.BulkString("consumers")
-		w.Array(len(g.Consumers))
-		for _, c := range g.Consumers {
-			w.Map(5)
-			writeName(w, c.Name)
-			writeNamedInt(w, "seen-time", c.SeenAt)
-			writeNamedInt(w, "active-time", c.ActiveAt)
-			writePendingList(w, c.PendingCount, c.Pending, false)
-		}
-	}
+	command.WriteEntries(w, command.Map{{"groups", command.ArrayOf(view.Groups, describeGroup)}})
 	return err
 }
 
-// writePosition writes three map entries that tell how far a group has read.
-func writePosition(w *resp.Writer, g *op.GroupInfo) {
-	writeIfKnown := func(name string, n int64, known bool) {
-		w.BulkString(name)
-		if known {
-			w.Int(n)
-		} else {
-			w.Null()
-		}
-	}
-	w.BulkString("last-delivered-id")
-	writeID(w, g.LastID)
-	writeIfKnown("entries-read", g.EntriesRead, g.EntriesRead != op.UnknownCount)
-	writeIfKnown("lag", g.Lag, g.HasLag)
+// describeGroup returns a group as XINFO STREAM FULL shows it.
+func describeGroup(g op.GroupInfo) any {
+	pending := command.ArrayOf(g.Pending, func(e op.PendingEntry) any {
+		return command.Array{e.ID.String(), e.Consumer, e.DeliveredAt, e.Deliveries}
+	})
+	consumers := command.ArrayOf(g.Consumers, describeConsumer)
+	return slices.Concat(command.Map{{"name", g.Name}}, groupPosition(&g),
+		command.Map{{"pel-count", g.PendingCount}, {"pending", pending}, {"consumers", consumers}})
 }
 
-// writePendingList writes two map entries: the number of pending entries, and some of them.
-func writePendingList(w *resp.Writer, count int64, some []op.PendingEntry, withConsumer bool) {
-	writeNamedInt(w, "pel-count", count)
-	w.BulkString("pending")
-	w.Array(len(some))
-	for _, e := range some {
-		if withConsumer {
-			w.Array(4)
-			writeID(w, e.ID)
-			w.Bulk(e.Consumer)
-		} else {
-			w.Array(3)
-			writeID(w, e.ID)
-		}
-		w.Int(e.DeliveredAt)
-		w.Int(e.Deliveries)
+func describeConsumer(c op.ConsumerInfo) any {
+	pending := command.ArrayOf(c.Pending, func(e op.PendingEntry) any {
+		return command.Array{e.ID.String(), e.DeliveredAt, e.Deliveries}
+	})
+	return command.Map{{"name", c.Name}, {"seen-time", c.SeenAt}, {"active-time", c.ActiveAt},
+		{"pel-count", c.PendingCount}, {"pending", pending}}
+}
+
+// groupPosition returns the map entries that tell how far a group has read.
+func groupPosition(g *op.GroupInfo) command.Map {
+	return command.Map{
+		{"last-delivered-id", g.LastID.String()},
+		{"entries-read", command.OrNil(g.EntriesRead, g.EntriesRead != op.UnknownCount)},
+		{"lag", command.OrNil(g.Lag, g.HasLag)},
 	}
 }
 
 func parseGroupList(p *command.Parser) command.Request {
 	return onExisting(p, &op.GroupList{Key: p.Lookup()}, withStream(func(w *resp.Writer, _ *op.Result, view *op.StreamResult) error {
 		w.Array(len(view.Groups))
-		for i := range view.Groups {
-			g := &view.Groups[i]
-			w.Map(6)
-			writeName(w, g.Name)
-			writeNamedInt(w, "consumers", g.ConsumerCount)
-			writeNamedInt(w, "pending", g.PendingCount)
-			writePosition(w, g)
+		for _, g := range view.Groups {
+			fields := command.Map{{"name", g.Name}, {"consumers", g.ConsumerCount}, {"pending", g.PendingCount}}
+			command.Write(w, append(fields, groupPosition(&g)...))
 		}
 		return nil
 	}))
@@ -163,11 +125,8 @@ func parseConsumerList(p *command.Parser) command.Request {
 			if c.ActiveAt >= 0 {
 				inactive = max(view.Now-c.ActiveAt, 0)
 			}
-			w.Map(4)
-			writeName(w, c.Name)
-			writeNamedInt(w, "pending", c.PendingCount)
-			writeNamedInt(w, "idle", max(view.Now-c.SeenAt, 0))
-			writeNamedInt(w, "inactive", inactive)
+			command.Write(w, command.Map{{"name", c.Name}, {"pending", c.PendingCount},
+				{"idle", max(view.Now-c.SeenAt, 0)}, {"inactive", inactive}})
 		}
 		return nil
 	}))

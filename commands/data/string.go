@@ -175,32 +175,18 @@ func parseMSet(p *command.Parser) command.Request {
 // parseMSetNX reads before it writes, because the condition covers all keys together.
 func parseMSetNX(p *command.Parser) command.Request {
 	sets := takeSetPairs(p)
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		set := false
-		err := c.Transact(ctx, func(tx *command.Call) (err error) {
-			set, err = setIfNone(ctx, tx, sets)
-			return err
-		})
-		return c.ReplyFlagUnless(set, err)
-	}}
-}
-
-func setIfNone(ctx context.Context, c *command.Call, sets []op.Op) (bool, error) {
 	reads := make([]op.Op, len(sets))
 	for i, o := range sets {
 		reads[i] = &op.GetRaw{Key: o.Target().Key}
 	}
-	found, err := c.All(ctx, reads)
-	if err != nil {
-		return false, err
-	}
-	for i := range found {
-		if found[i].Found {
-			return false, nil
+	return command.Transaction(func(ctx context.Context, tx *command.Call) (any, error) {
+		old, err := tx.All(ctx, reads)
+		if err != nil || slices.ContainsFunc(old, func(out op.Outcome) bool { return out.Found }) {
+			return false, err
 		}
-	}
-	_, err = c.All(ctx, sets)
-	return err == nil, err
+		_, err = tx.All(ctx, sets)
+		return true, err
+	})
 }
 
 func parseAppend(p *command.Parser) command.Request {
@@ -274,17 +260,10 @@ func setRequest(p *command.Parser, d setDialect) command.Request {
 // largeSetRequest runs a Set whose value and comparison value do not fit into one log entry
 // together. A transaction compares on this node and logs only the new value.
 func largeSetRequest(o *op.Set, reply command.ReplyFunc) command.Request {
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		var out []op.Outcome
-		err := c.Transact(ctx, func(tx *command.Call) (err error) {
-			out, err = tx.All(ctx, []op.Op{o})
-			return err
-		})
-		if err == nil {
-			reply(c.W, command.ReplyInput{Results: out})
-		}
-		return err
-	}}
+	return command.Transaction(func(ctx context.Context, tx *command.Call) (any, error) {
+		out, err := tx.All(ctx, []op.Op{o})
+		return command.WriterFunc(func(w *resp.Writer) { reply(w, command.ReplyInput{Results: out}) }), err
+	})
 }
 
 func takeSetCondition(p *command.Parser, o *setOptions, d setDialect) bool {
@@ -381,28 +360,21 @@ func replyText(w *resp.Writer, a command.ReplyInput) { w.Bulk(a.First().Value) }
 // addDecimal implements o for an increment with more digits than a float64 holds. It reads, adds
 // and writes in a transaction.
 func addDecimal(o op.Op, by []byte, read op.Op, write func(sum []byte) op.Op) command.Request {
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		var sum []byte
-		err := c.Transact(ctx, func(tx *command.Call) error {
-			r, err := tx.One(ctx, read)
-			if err != nil {
-				return err
-			}
-			old, found := r.Value, r.Found
-			if len(r.Items) > 0 {
-				old, found = r.Items[0].Value, !r.Items[0].Deleted
-			}
-			var status op.Status
-			if sum, status = keys.AddDecimal(old, found, by); status != op.OK {
-				return c.Limits.StatusError(status, o)
-			}
-			name, class := op.EventOf(o)
-			_, err = tx.One(coord.WithEvent(ctx, op.Event{Name: name, Class: class}), write(sum))
-			return err
-		})
-		if err == nil {
-			c.W.Bulk(sum)
+	return command.Transaction(func(ctx context.Context, tx *command.Call) (any, error) {
+		r, err := tx.One(ctx, read)
+		if err != nil {
+			return nil, err
 		}
-		return err
-	}}
+		old, found := r.Value, r.Found
+		if len(r.Items) > 0 {
+			old, found = r.Items[0].Value, !r.Items[0].Deleted
+		}
+		sum, status := keys.AddDecimal(old, found, by)
+		if status != op.OK {
+			return nil, tx.Limits.StatusError(status, o)
+		}
+		name, class := op.EventOf(o)
+		_, err = tx.One(coord.WithEvent(ctx, op.Event{Name: name, Class: class}), write(sum))
+		return sum, err
+	})
 }
