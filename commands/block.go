@@ -59,13 +59,8 @@ func (sb *sessionBlock) perform(x *execution, r command.Request, received time.T
 	}})
 }
 
-// wait suspends the session for at most d. begin is as in command.Wait, and write writes the reply.
-func (sb *sessionBlock) wait(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)),
-	write func(x *execution, out op.Outcome)) {
-	sb.suspend(x, d, begin, &blockedCommand{write: write})
-}
-
-// suspend is wait for a command whose write and grants fields are set.
+// suspend suspends the session for at most d. begin is as in command.Wait. The caller sets b.write,
+// which writes the reply, and b.grants.
 func (sb *sessionBlock) suspend(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)), b *blockedCommand) {
 	sb.s.flush(x)
 	b.ctx, b.args, b.began, b.muted = newWaitContext(d), x.args, x.began, sb.s.replyMode != nil

@@ -101,13 +101,12 @@ func parseACLDelUser(p *command.Parser) command.Request {
 func parseACLGetUser(p *command.Parser) command.Request {
 	name := string(p.Next())
 	return command.Request{Local: func(c *command.Call) {
-		if e := handlerOf(c.Host).auth.Users.Get(name); e != nil {
-			if u := e.User(); u != nil {
-				c.Reply(describeUser(u))
-				return
-			}
+		u := handlerOf(c.Host).auth.Users.Get(name).User()
+		if u == nil {
+			c.W.Null()
+			return
 		}
-		c.W.Null()
+		c.Reply(describeUser(u))
 	}}
 }
 
@@ -126,10 +125,9 @@ func describeRights(r acl.Rights) command.Map {
 func runACLList(c *command.Call) {
 	var lines []string
 	for _, name := range handlerOf(c.Host).auth.Users.Names() {
-		if e := handlerOf(c.Host).auth.Users.Get(name); e != nil {
-			if u := e.User(); u != nil {
-				lines = append(lines, "user "+name+" "+u.Rules())
-			}
+		u := handlerOf(c.Host).auth.Users.Get(name).User()
+		if u != nil {
+			lines = append(lines, "user "+name+" "+u.Rules())
 		}
 	}
 	c.Reply(lines)
@@ -141,23 +139,17 @@ func runACLWhoAmI(c *command.Call) { c.W.BulkString(sessionOf(c.Host).auth.userN
 
 func parseACLCat(p *command.Parser) command.Request {
 	if len(p.Args) > 1 {
-		p.Fail(unknownACL("CAT"))
+		p.FailSubcommand()
 	}
+	catalog := handlerOf(p.Host).auth.Catalog
 	if !p.More() {
-		return command.Request{Local: func(c *command.Call) { c.Reply(handlerOf(c.Host).auth.Catalog.Categories()) }}
+		return command.Request{Local: func(c *command.Call) { c.Reply(catalog.Categories()) }}
 	}
 	category := string(p.Next())
-	if !handlerOf(p.Host).auth.Catalog.HasCategory(category) {
+	if !catalog.HasCategory(category) {
 		p.Fail("ERR Unknown category '" + command.QuoteArg([]byte(category), 128) + "'")
 	}
-	return command.Request{Local: func(c *command.Call) {
-		c.Reply(handlerOf(c.Host).auth.Catalog.InCategory(category))
-	}}
-}
-
-// unknownACL returns Redis's error for an ACL subcommand with too many arguments.
-func unknownACL(sub string) string {
-	return "ERR unknown subcommand or wrong number of arguments for '" + sub + "'. Try ACL HELP."
+	return command.Request{Local: func(c *command.Call) { c.Reply(catalog.InCategory(category)) }}
 }
 
 const genPassBitsMax = 4096
@@ -165,12 +157,11 @@ const genPassBitsMax = 4096
 func parseACLGenPass(p *command.Parser) command.Request {
 	bits := int64(256)
 	if len(p.Args) > 1 {
-		p.Fail(unknownACL("GENPASS"))
+		p.FailSubcommand()
 	}
 	if p.More() {
-		if bits = p.Int(); p.Err == "" && (bits <= 0 || bits > genPassBitsMax) {
-			p.Fail("ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096")
-		}
+		bits = p.Between(1, genPassBitsMax,
+			"ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096")
 	}
 	return command.Request{Local: func(c *command.Call) {
 		digits := (bits + 3) / 4
@@ -185,7 +176,7 @@ func parseACLDryRun(p *command.Parser) command.Request {
 		p.Fail("ERR User '" + command.QuoteArg([]byte(name), 128) + "' not found")
 		return command.Request{}
 	}
-	row, _, err := p.Table.Resolve(line)
+	row, err := p.Table.Resolve(line)
 	if row == nil {
 		if !strings.HasPrefix(err, "ERR wrong number") {
 			err = "ERR Command '" + command.QuoteArg(line[0], 128) + "' not found"
@@ -210,7 +201,7 @@ func parseACLDryRun(p *command.Parser) command.Request {
 
 func parseACLLog(p *command.Parser) command.Request {
 	if len(p.Args) > 1 {
-		p.Fail(unknownACL("LOG"))
+		p.FailSubcommand()
 	}
 	if p.Is("RESET") {
 		return command.Request{Local: func(c *command.Call) {

@@ -67,9 +67,7 @@ func takeBeginOptions(p *command.Parser) (o coord.BeginOptions, at command.AsOfT
 			mode, o.Pessimistic = true, true
 		case !o.ReadOnly && p.Is("READONLY"):
 			o.ReadOnly = true
-			if p.Is("ASOF") {
-				at = p.AsOf()
-			}
+			at = p.OptionalAsOf()
 		case o.Timeout == 0 && p.Is("TIMEOUT"):
 			o.Timeout = time.Duration(p.Positive(math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 		default:

@@ -1,6 +1,8 @@
 package commands
 
 import (
+	"math"
+	"strconv"
 	"strings"
 
 	"kahuna/commands/command"
@@ -68,10 +70,7 @@ func parseClientSetName(p *command.Parser) command.Request {
 
 func parseClientSetInfo(p *command.Parser) command.Request {
 	attribute := p.Next()
-	value := p.Next()
-	if len(value) > p.Limits.NameBytes {
-		p.Fail("ERR " + command.TooLarge("name", p.Limits.NameBytes))
-	}
+	value := p.Bounded("name", p.Limits.NameBytes)
 	var field func(i *clientInfo) *string
 	switch strings.ToLower(string(attribute)) {
 	case "lib-name":
@@ -109,11 +108,7 @@ func parseClientList(p *command.Parser) command.Request {
 		case len(p.Args) > 1 && p.Is("ID"):
 			ids = map[int64]bool{}
 			for p.More() {
-				id, ok := parseID(p.Next())
-				if !ok {
-					p.Fail("ERR Invalid client ID")
-				}
-				ids[id] = true
+				ids[takeClientID(p, "ERR Invalid client ID")] = true
 			}
 		default:
 			p.Fail(command.ErrSyntax)
@@ -131,6 +126,15 @@ func parseClientList(p *command.Parser) command.Request {
 	}}
 }
 
+// takeClientID consumes the ID of a connection, and fails with text if it is invalid.
+func takeClientID(p *command.Parser, text string) int64 {
+	id, err := strconv.ParseInt(string(p.Next()), 10, 64)
+	if err != nil || id <= 0 {
+		p.Fail(text)
+	}
+	return id
+}
+
 // takeClientType consumes a client type. Only normal and pubsub match any client.
 func takeClientType(p *command.Parser) string {
 	arg := p.Next()
@@ -145,9 +149,7 @@ func takeClientType(p *command.Parser) string {
 }
 
 func parseOnOff(p *command.Parser) command.Request {
-	if !p.Is("ON") && !p.Is("OFF") {
-		p.Fail(command.ErrSyntax)
-	}
+	p.Either("ON", "OFF")
 	return command.ReplyLocalOK
 }
 
@@ -171,11 +173,7 @@ func parseClientKill(p *command.Parser) command.Request {
 		case len(p.Args) < 2:
 			p.Fail(command.ErrSyntax)
 		case p.Is("ID"):
-			id, ok := parseID(p.Next())
-			if !ok {
-				p.Fail(errBadClientID)
-			}
-			f.id = id
+			f.id = takeClientID(p, errBadClientID)
 		case p.Is("TYPE"):
 			f.kind = takeClientType(p)
 		case p.Is("ADDR"):
@@ -188,12 +186,9 @@ func parseClientKill(p *command.Parser) command.Request {
 				p.Fail("ERR No such user '" + command.QuoteArg([]byte(f.user), 128) + "'")
 			}
 		case p.Is("MAXAGE"):
-			f.olderThan = p.Int()
-			if f.olderThan < 1 {
-				p.Fail(errMaxAge)
-			}
+			f.olderThan = p.Between(1, math.MaxInt64, errMaxAge)
 		case p.Is("SKIPME"):
-			f.includeCaller = takeSkipMe(p)
+			f.includeCaller = p.Either("NO", "YES")
 		default:
 			p.Fail(command.ErrSyntax)
 		}
@@ -204,18 +199,6 @@ func parseClientKill(p *command.Parser) command.Request {
 func takeAddress(p *command.Parser) *string {
 	s := string(p.Next())
 	return &s
-}
-
-// takeSkipMe consumes the argument of SKIPME and reports whether the caller may be closed too.
-func takeSkipMe(p *command.Parser) (include bool) {
-	switch {
-	case p.Is("NO"):
-		return true
-	case p.Is("YES"):
-	default:
-		p.Fail(command.ErrSyntax)
-	}
-	return false
 }
 
 func killOne(addr *string) command.Request {

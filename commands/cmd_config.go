@@ -53,7 +53,7 @@ func builtinTunables(h *Handler) []Tunable {
 		intTunable("tracking-table-max-keys", 1, 100_000_000, h.tracking.Limit, h.tracking.SetLimit),
 		boolTunable("latency-tracking", &h.Stats.LatencyTracking),
 		percentilesTunable(h.Stats),
-		WholeNumber{"slowlog-max-len", 0, stats.MaxSlowLogLen, slow.MaxLen, slow.SetMaxLen}.Tunable(),
+		intTunable("slowlog-max-len", 0, stats.MaxSlowLogLen, slow.MaxLen, slow.SetMaxLen),
 	}...)
 }
 
@@ -160,20 +160,15 @@ type WholeNumber struct {
 // Tunable returns n as a Tunable.
 func (n WholeNumber) Tunable() Tunable {
 	return Tunable{Name: n.Name, Get: func() string { return command.Itoa(n.Get()) }, Check: func(value string) (func(), string) {
-		v, reason := integerSetting([]byte(value), n.Least, n.Most)
-		return func() { n.Set(v) }, reason
+		v, ok := command.ParseInt([]byte(value))
+		switch {
+		case !ok:
+			return nil, "argument couldn't be parsed into an integer"
+		case v < n.Least || v > n.Most:
+			return nil, fmt.Sprintf("argument must be between %d and %d inclusive", n.Least, n.Most)
+		}
+		return func() { n.Set(v) }, ""
 	}}
-}
-
-func integerSetting(value []byte, least, most int64) (int64, string) {
-	v, ok := command.ParseInt(value)
-	switch {
-	case !ok:
-		return 0, "argument couldn't be parsed into an integer"
-	case v < least || v > most:
-		return 0, "argument must be between " + command.Itoa(least) + " and " + command.Itoa(most) + " inclusive"
-	}
-	return v, ""
 }
 
 // redisSettings returns the Redis settings that clients and tools query, with the values that apply

@@ -2,7 +2,8 @@ package commands
 
 import (
 	"context"
-	"strconv"
+	"math"
+	"slices"
 
 	"kahuna/commands/command"
 	"kahuna/commands/data"
@@ -39,7 +40,10 @@ type helloOptions struct {
 func parseHello(p *command.Parser) command.Request {
 	a := helloOptions{}
 	if p.More() {
-		a.proto = takeProtocol(p)
+		a.proto = int(p.AtLeast(math.MinInt64, "ERR Protocol version is not an integer or out of range"))
+		if a.proto != resp.RESP2 && a.proto != resp.RESP3 {
+			p.Fail(errNoProto)
+		}
 	}
 	for p.More() {
 		switch {
@@ -77,17 +81,6 @@ func hello(ctx context.Context, c *command.Call, a *helloOptions) error {
 	c.Reply(command.Map{{"server", "redis"}, {"version", c.Backend.Info().RedisVersion}, {"proto", c.W.Proto()},
 		{"id", s.Conn.ID}, {"mode", s.info.mode()}, {"role", "master"}, {"modules", command.Array{}}})
 	return nil
-}
-
-func takeProtocol(p *command.Parser) int {
-	v, ok := command.ParseInt(p.Next())
-	switch {
-	case !ok:
-		p.Fail("ERR Protocol version is not an integer or out of range")
-	case v != 2 && v != 3:
-		p.Fail(errNoProto)
-	}
-	return int(v)
 }
 
 func connectionRows() []command.Row {
@@ -161,10 +154,7 @@ func directReset(s *Session, x *execution) {
 
 // takeClientName consumes a name that is safe to show in CLIENT LIST.
 func takeClientName(p *command.Parser) string {
-	name := p.Next()
-	if len(name) > p.Limits.NameBytes {
-		p.Fail("ERR " + command.TooLarge("name", p.Limits.NameBytes))
-	}
+	name := p.Bounded("name", p.Limits.NameBytes)
 	if !printable(name) {
 		p.Fail(errClientName)
 	}
@@ -173,15 +163,5 @@ func takeClientName(p *command.Parser) string {
 
 // printable reports whether text consists of printable ASCII characters other than space.
 func printable(text []byte) bool {
-	for _, b := range text {
-		if b < '!' || b > '~' {
-			return false
-		}
-	}
-	return true
-}
-
-func parseID(b []byte) (int64, bool) {
-	v, err := strconv.ParseInt(string(b), 10, 64)
-	return v, err == nil && v > 0
+	return !slices.ContainsFunc(text, func(b byte) bool { return b < '!' || b > '~' })
 }

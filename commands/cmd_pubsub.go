@@ -2,7 +2,6 @@ package commands
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"kahuna/commands/command"
@@ -120,7 +119,7 @@ func confirmSubscription(c *command.Call, kind pubsub.Kind, verb string, name []
 	c.W.Push(3)
 	c.W.BulkString([...]string{"", "p", "s"}[kind] + verb)
 	c.Reply(command.OrNil(name, name != nil))
-	c.W.Int(int64(sessionOf(c.Host).pubsub.confirmationCount(kind)))
+	c.W.Int(int64(sessionOf(c.Host).pubsub.count(kind)))
 }
 
 func parsePublish(shard bool) func(p *command.Parser) command.Request {
@@ -160,19 +159,13 @@ func parsePubsubChannels(kind pubsub.Kind) func(p *command.Parser) command.Reque
 		if p.More() {
 			pattern = p.Pattern()
 		}
-		rejectExtraArgs(p, "pubsub")
+		if p.More() {
+			p.Fail("ERR unknown subcommand or wrong number of arguments for '" + p.Row.Name + "'. Try PUBSUB HELP.")
+		}
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 			names, err := sessionOf(c.Host).pubsub.subscribedNames(ctx, kind, pattern)
 			return c.ReplyUnless(names, err)
 		}}
-	}
-}
-
-// rejectExtraArgs fails if arguments remain that the subcommand's arity allowed.
-func rejectExtraArgs(p *command.Parser, container string) {
-	if p.More() {
-		p.Fail(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%s'. Try %s HELP.", p.Row.Name,
-			strings.ToUpper(container)))
 	}
 }
 

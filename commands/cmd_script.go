@@ -8,7 +8,6 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script"
 )
@@ -19,12 +18,12 @@ const (
 	errFlushOption = "ERR SCRIPT FLUSH only support SYNC|ASYNC option"
 )
 
-// ScriptOptions configures Lua scripting. The zero value uses the default limits and no store.
+// ScriptOptions configures Lua scripting.
 type ScriptOptions struct {
 	Limits script.Limits
 	// Version is the value of redis.REDIS_VERSION, such as "7.4.0".
 	Version string
-	// Store shares scripts between nodes. If it is nil, scripts are known to this node only.
+	// Store shares scripts between nodes.  It is required if any client sends a script.
 	Store script.Store
 	// CacheBytes limits the compiled scripts on this node. Zero means 16 MiB.
 	CacheBytes int
@@ -71,8 +70,7 @@ func scriptingRows() []command.Row {
 
 // evaluation is a parsed EVAL or EVALSHA.
 type evaluation struct {
-	body     string // set unless bySHA
-	sha      string // set if bySHA
+	script   []byte // the source, or with bySHA its digest
 	bySHA    bool
 	keys     [][]byte
 	args     [][]byte
@@ -88,12 +86,7 @@ func parseEval(readOnly, bySHA bool) func(p *command.Parser) command.Request {
 			p.Fail(err)
 			return command.Request{}
 		}
-		e := evaluation{keys: p.Args[:n], args: p.Args[n:], db: p.DB, readOnly: readOnly, bySHA: bySHA}
-		if bySHA {
-			e.sha = command.Lower(name)
-		} else {
-			e.body = string(name)
-		}
+		e := evaluation{script: name, keys: p.Args[:n], args: p.Args[n:], db: p.DB, readOnly: readOnly, bySHA: bySHA}
 		return command.Request{Run: e.run}
 	}
 }
@@ -103,9 +96,9 @@ func (e *evaluation) run(ctx context.Context, c *command.Call) error {
 	var s *script.Script
 	var err error
 	if e.bySHA {
-		s, err = all.Find(ctx, e.sha)
+		s, err = all.Find(ctx, command.Lower(e.script))
 	} else {
-		s, err = all.Compile(e.body)
+		s, err = all.Compile(string(e.script))
 	}
 	if err != nil {
 		sessionOf(c.Host).decline() // The client's node may know the script.
@@ -120,7 +113,7 @@ func (e *evaluation) run(ctx context.Context, c *command.Call) error {
 // execute runs s as one transaction, or within the surrounding one.
 func (e *evaluation) execute(ctx context.Context, c *command.Call, s *script.Script) error {
 	if e.readOnly && !c.InTxn {
-		return c.ReadLatest(ctx, func(at *command.Call) error { return e.once(ctx, at, s) })
+		return c.ReadTogether(ctx, func(at *command.Call) error { return e.once(ctx, at, s) })
 	}
 	offset, proto := c.W.Len(), c.W.Proto()
 	return c.Transact(ctx, func(tx *command.Call) error {
@@ -161,10 +154,7 @@ const (
 
 // resolve finds the row for a script's call. It alone decides whether scripts may call the command.
 func (h *scriptHost) resolve(args [][]byte) (row *command.Row, err string) {
-	row = h.s.h.Table.Find(args[0])
-	if row != nil && len(row.Sub) > 0 && len(args) > 1 {
-		row = row.FindSub(args[1])
-	}
+	row = h.s.h.Table.FindLine(args)
 	switch {
 	case row == nil:
 		err = errScriptUnknown
@@ -222,12 +212,8 @@ func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
 	if err == errScriptUnknown || err == errScriptArity {
 		return false, false
 	}
-	user := h.s.auth.entry.Load().User()
-	if user == nil {
-		return false, true
-	}
-	why, _ := checkACL(user, row, args)
-	return why == acl.Allowed, true
+	request := row.ACLRequest(args, nil)
+	return h.s.Host.User().Allows(&request), true
 }
 
 // Log handles redis.log.

@@ -57,10 +57,10 @@ func TestLockScripts(t *testing.T) {
 	}
 }
 
-// The script cache is bounded. Without a store, an evicted script is not found.
+// The script cache is bounded. An evicted script that the store lacks is not found.
 func TestScriptMemory(t *testing.T) {
 	r := newFixture(command.Limits{})
-	r.scripts = script.NewCache(r.lua, nil, 20_000)
+	r.scripts = script.NewCache(r.lua, emptyScriptStore{}, 20_000)
 	c := r.client(1, 2)
 	for i := range 100 {
 		c.send([]string{"SCRIPT", "LOAD", fmt.Sprint("return ", i)})

@@ -59,22 +59,13 @@ func runRole(c *command.Call) { c.Reply(command.Array{"master", 0, command.Array
 // parseWait replies with the size of a quorum minus one.
 func parseWait(p *command.Parser) command.Request {
 	p.Int()
-	timeout, ok := command.ParseInt(p.Next())
-	switch {
-	case !ok:
-		p.Fail("ERR timeout is not an integer or out of range")
-	case timeout < 0:
-		p.Fail(command.ErrTimeoutMinus)
-	}
+	p.ToTimeout(p.Next())
 	return command.Request{Local: func(c *command.Call) { c.W.Int(int64(c.Backend.Info().Replicas / 2)) }}
 }
 
 // parseWaitAOF is like WAIT but reports the local disk separately.
 func parseWaitAOF(p *command.Parser) command.Request {
-	local := p.Int()
-	if local < 0 || local > 1 {
-		p.Fail("ERR value is out of range, value must between 0 and 1")
-	}
+	p.Between(0, 1, "ERR value is out of range, value must between 0 and 1")
 	wait := parseWait(p)
 	return command.Request{Local: func(c *command.Call) {
 		c.W.Array(2)

@@ -141,10 +141,7 @@ func slowlogRow() command.Row {
 func parseSlowlogGet(p *command.Parser) command.Request {
 	count := int64(10)
 	if p.More() {
-		v, ok := command.ParseInt(p.Next())
-		if count = v; !ok || count < -1 {
-			p.Fail("ERR count should be greater than or equal to -1")
-		}
+		count = p.AtLeast(-1, "ERR count should be greater than or equal to -1")
 	}
 	if p.More() {
 		p.FailArity()

@@ -34,12 +34,12 @@ func directClientTracking(s *Session, x *execution) {
 		if s.txn.multi != nil {
 			s.txn.multi.tracking = true
 		}
-		s.runOrQueue(x, func(w *resp.Writer) { s.tracking.configure(w, command.EqualFold(on, "ON"), want) })
+		s.runOrQueue(x, func() error { return s.tracking.configure(command.EqualFold(on, "ON"), want) })
 		return
 	default:
 		p.Fail(command.ErrSyntax)
 	}
-	s.runOrQueue(x, func(w *resp.Writer) { w.Error(p.Err) })
+	s.runOrQueue(x, func() error { return resp.Error(p.Err) })
 }
 
 // takeTrackingOptions consumes the options after ON or OFF.
@@ -73,26 +73,21 @@ func takeTrackingOptions(p *command.Parser) *trackingState {
 }
 
 func directClientCaching(s *Session, x *execution) {
-	yes, k, err := command.EqualFold(x.args[2], "YES"), s.tracking.state.Load(), ""
+	var err error
+	yes, k := command.EqualFold(x.args[2], "YES"), s.tracking.state.Load()
 	switch {
 	case k == nil:
-		err = errNotTracking
+		err = resp.Error(errNotTracking)
 	case yes && !k.OptIn:
-		err = errCachingYes
+		err = resp.Error(errCachingYes)
 	case !yes && !command.EqualFold(x.args[2], "NO"):
-		err = command.ErrSyntax
+		err = resp.Error(command.ErrSyntax)
 	case !yes && !k.OptOut:
-		err = errCachingNo
+		err = resp.Error(errCachingNo)
 	default:
 		k.caching = command.Lower(x.args[2])[0]
 	}
-	s.runOrQueue(x, func(w *resp.Writer) {
-		if err != "" {
-			w.Error(err)
-			return
-		}
-		w.SimpleString("OK")
-	})
+	s.runOrQueue(x, func() error { return err })
 }
 
 // expireCaching clears CLIENT CACHING after the command or transaction to which it applied.

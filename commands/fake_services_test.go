@@ -319,3 +319,12 @@ func (f *fakeUserStore) Changed() <-chan struct{} { return nil }
 
 // add makes h reload its users after each change.
 func (f *fakeUserStore) add(h *Handler) { f.handlers = append(f.handlers, h) }
+
+// emptyScriptStore is a script.Store that keeps nothing.
+type emptyScriptStore struct{}
+
+func (emptyScriptStore) Save(context.Context, string, string) error         { return nil }
+func (emptyScriptStore) Pin(context.Context, string, string) error          { return nil }
+func (emptyScriptStore) Load(context.Context, string) (string, bool, error) { return "", false, nil }
+func (emptyScriptStore) Flush(context.Context) error                        { return nil }
+func (emptyScriptStore) Generation() uint64                                 { return 0 }

@@ -40,6 +40,7 @@ func newFixture(limits command.Limits) *fixture {
 		Settings: func() []command.Setting {
 			return []command.Setting{{"maxclients", "100"}, {"save", ""}, {"appendonly", "yes"}, {"peer-listen", "10.0.0.1:6381"}, {"cluster-secret-file", "/secret"}, {"peer-tls-ca-file", ""}}
 		}}
+	r.options.Scripts.Store = emptyScriptStore{}
 	r.options.Share = func(ctx context.Context, name, value string) error { return r.setShared(ctx, name, value) }
 	r.Handler = NewHandler(r.options)
 	r.docs.add(r.Handler)

@@ -74,8 +74,7 @@ type Handler struct {
 
 	usersCheck usersCheck
 
-	scriptLog   func(level int, line string)
-	recordError func(text string) // stats.Errors.Record, bound once so that Serve does not allocate
+	scriptLog func(level int, line string)
 }
 
 // NewHandler returns a Handler. It starts no goroutines and needs no closing.
@@ -91,7 +90,6 @@ func NewHandler(o Options) *Handler {
 	}
 	h.Config = h.allSettings
 	h.Table.Each(func(row *command.Row) { row.Stats = h.Stats.Register(row.FullName()) })
-	h.recordError = h.Stats.Errors.Record
 	h.auth = auth.New(o.Auth, auth.Deps{Catalog: h.Table.Catalog(), Now: o.Now, After: o.After, Rand: o.Rand, OnLoad: h.closeUnauthorized})
 	h.tracking = h.newTracking(o.Follow)
 	h.lua = script.New(script.Options{Limits: o.Scripts.Limits, Now: o.Now, Rand: o.Rand, Version: o.Scripts.Version})
@@ -143,13 +141,12 @@ func (h *Handler) Permits(entry *acl.Entry, line []string) bool {
 	for i, arg := range line {
 		args[i] = []byte(arg)
 	}
-	user := entry.User()
-	row, _, _ := h.Table.Resolve(args)
-	if user == nil || row == nil {
+	row, _ := h.Table.Resolve(args)
+	if row == nil {
 		return false
 	}
-	why, _ := checkACL(user, row, args)
-	return why == acl.Allowed
+	request := row.ACLRequest(args, nil)
+	return entry.User().Allows(&request)
 }
 
 func (h *Handler) newSession(conn command.Conn) *Session {

@@ -47,17 +47,11 @@ func class(letter byte) uint32 { return 1 << strings.IndexByte(eventClasses, let
 
 // parseEvents parses the setting notify-keyspace-events.
 func parseEvents(text string) (classes uint32, ok bool) {
-	for i := range len(text) {
-		switch c := text[i]; {
-		case c == 'A':
-			for j := range len(allClasses) {
-				classes |= class(allClasses[j])
-			}
-		case strings.IndexByte(eventClasses, c) < 0:
+	for _, letter := range []byte(strings.ReplaceAll(text, "A", allClasses)) {
+		if strings.IndexByte(eventClasses, letter) < 0 {
 			return 0, false
-		default:
-			classes |= class(c)
 		}
+		classes |= class(letter)
 	}
 	return classes, true
 }

@@ -32,10 +32,9 @@ type pause struct {
 	mu      sync.Mutex // guards the fields below
 	until   time.Time
 	all     bool
-	waiting []*pausedCommand
+	active  context.Context // ends at CLIENT UNPAUSE; nil after that and before the first pause
+	unpause context.CancelFunc
 }
-
-type pausedCommand struct{ resume func() }
 
 // begin starts a pause. As in Redis, an active pause can only become longer or broader.
 func (p *pause) begin(now, until time.Time, all bool) {
@@ -46,6 +45,9 @@ func (p *pause) begin(now, until time.Time, all bool) {
 		if p.until.After(until) {
 			until = p.until
 		}
+	}
+	if p.active == nil {
+		p.active, p.unpause = context.WithCancel(context.Background())
 	}
 	p.until, p.all = until, all
 	p.on.Store(true)
@@ -68,37 +70,27 @@ func (p *pause) remaining(now time.Time, writes bool) time.Duration {
 // end ends the pause and resumes all paused commands.
 func (p *pause) end() {
 	p.mu.Lock()
-	all := p.waiting
-	p.until, p.waiting = time.Time{}, nil
-	p.on.Store(false)
-	p.mu.Unlock()
-	for _, w := range all {
-		w.resume()
+	defer p.mu.Unlock()
+	if p.active != nil {
+		p.unpause()
 	}
+	p.until, p.active = time.Time{}, nil
+	p.on.Store(false)
 }
 
 // wait calls resume once, when end is called or ctx ends. If end was already called, it calls
 // resume immediately.
 func (p *pause) wait(ctx context.Context, resume func()) {
-	w := &pausedCommand{resume}
 	p.mu.Lock()
-	ended := p.until.IsZero()
-	if !ended {
-		p.waiting = append(p.waiting, w)
-	}
+	active := p.active
 	p.mu.Unlock()
-	if ended {
+	if active == nil {
 		resume()
 		return
 	}
+	stop := context.AfterFunc(active, resume)
 	context.AfterFunc(ctx, func() {
-		p.mu.Lock()
-		at := slices.Index(p.waiting, w)
-		if at >= 0 {
-			p.waiting = slices.Delete(p.waiting, at, at+1)
-		}
-		p.mu.Unlock()
-		if at >= 0 {
+		if stop() {
 			resume()
 		}
 	})
@@ -114,7 +106,7 @@ func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 	if left <= 0 {
 		return false
 	}
-	s.block.wait(x, left, func(ctx context.Context, done func(op.Outcome)) {
+	begin := func(ctx context.Context, done func(op.Outcome)) {
 		p.wait(ctx, func() {
 			if ctx.Err() == context.Canceled {
 				done(op.Outcome{Err: errPauseCancelled})
@@ -122,7 +114,8 @@ func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 			}
 			done(op.Outcome{})
 		})
-	}, func(x *execution, out op.Outcome) {
+	}
+	s.block.suspend(x, left, begin, &blockedCommand{write: func(x *execution, out op.Outcome) {
 		if out.Err != nil {
 			x.w.Error(command.ErrorText(out.Err))
 			return
@@ -130,7 +123,7 @@ func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 		x.began = s.h.Now() // exclude the pause from the command's latency
 		s.dispatch(x)
 		s.flush(x)
-	})
+	}})
 	return true
 }
 
@@ -151,18 +144,13 @@ func (s *Session) mayWrite(row *command.Row, args [][]byte) bool {
 func parseClientPause(p *command.Parser) command.Request {
 	timeout, mode := p.Next(), []byte("ALL")
 	if p.More() {
-		if mode = p.Next(); !command.EqualFold(mode, "ALL") && !command.EqualFold(mode, "WRITE") {
+		mode = p.Next()
+		if !command.EqualFold(mode, "ALL") && !command.EqualFold(mode, "WRITE") {
 			p.Fail(errPauseMode)
 		}
 	}
 	p.End()
-	ms, ok := command.ParseInt(timeout)
-	switch {
-	case !ok:
-		p.Fail("ERR timeout is not an integer or out of range")
-	case ms < 0:
-		p.Fail(command.ErrTimeoutMinus)
-	}
+	ms := p.ToTimeout(timeout)
 	d := time.Duration(min(ms, pauseMax.Milliseconds())) * time.Millisecond
 	return command.Request{Local: func(c *command.Call) {
 		now := c.Now()

@@ -52,8 +52,8 @@ func TestUnpause(t *testing.T) {
 		}
 		a.want(t, "+PONG\r\n")
 		b.want(t, ":1\r\n:2\r\n")
-		if n := len(r.pause.waiting); n > 0 || r.pause.on.Load() {
-			t.Errorf("%d are left", n)
+		if n, _ := r.clients.count(); n.blocked > 0 || r.pause.on.Load() {
+			t.Errorf("%d are left", n.blocked)
 		}
 	})
 }
@@ -146,8 +146,8 @@ func TestPausedTransactions(t *testing.T) {
 		c.serve("PUBLISH a b;INCR n")
 		c.disconnect()
 		synctest.Wait()
-		admin.do(t, "CLIENT UNPAUSE")
-		if len(r.pause.waiting) > 0 {
+		c.collect()
+		if c.s.block.active() {
 			t.Error("a disconnected client is still waiting")
 		}
 	})

@@ -80,7 +80,7 @@ const errAfterUncertain = "TRYAGAIN the outcome of an earlier command in the pip
 
 // noteError observes every error reply.
 func (s *Session) noteError(text string) {
-	s.h.recordError(text)
+	s.h.Stats.Errors.Record(text)
 	s.inDoubt = s.inDoubt || strings.HasPrefix(text, "UNCERTAIN ")
 }
 

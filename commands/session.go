@@ -116,7 +116,7 @@ func (s *Session) Close() {
 
 // dispatch resolves and authorizes the current command and passes it to execute.
 func (s *Session) dispatch(x *execution) {
-	row, _, err := s.h.Table.Resolve(x.args)
+	row, err := s.h.Table.Resolve(x.args)
 	if err != "" {
 		s.reject(x, err)
 		return
@@ -264,7 +264,7 @@ func (s *Session) drainPushes() {
 // Listening reports whether the client waits for messages or has bound leases to its connection,
 // and is therefore exempt from the idle timeout. Only the connection's goroutine may call it.
 func (s *Session) Listening() bool {
-	return s.monitoring || s.Leases != nil && s.h.Lessor.Binds(s.Leases) || s.pubsub.sub != nil && s.pubsub.total() > 0
+	return s.monitoring || s.Leases != nil && s.h.Lessor.Binds(s.Leases) || s.pubsub.total() > 0
 }
 
 // Unauthenticated reports whether the client still has to authenticate. Only the connection's
@@ -280,14 +280,16 @@ func (s *Session) kill() {
 	}
 }
 
-// runOrQueue runs a session command immediately, or queues it inside MULTI.
-func (s *Session) runOrQueue(x *execution, run func(w *resp.Writer)) {
+// runOrQueue runs a session command immediately, or queues it inside MULTI. Its reply is OK or the error.
+func (s *Session) runOrQueue(x *execution, run func() error) {
+	reply := func(c *command.Call) {
+		command.OrError(c.W, func() error { return c.ReplyOKUnless(run()) })
+	}
 	if s.txn.multi != nil {
-		row, _, _ := s.h.Table.Resolve(x.args)
-		s.txn.enqueue(x, row, command.Request{Local: func(c *command.Call) { run(c.W) }})
+		s.txn.enqueue(x, s.txn.command.row, command.Request{Local: reply})
 		return
 	}
-	run(x.w)
+	reply(s.NewCall(x.w))
 }
 
 func (s *Session) leaveMonitor() {

@@ -64,16 +64,16 @@ var changedReasons = [...]string{
 	acl.ByChannel: "no permission to access one of the channels used as arguments to the command",
 }
 
-// authenticate switches the session to user if password is correct. command names the command in
+// authenticate switches the session to user if password is correct. name names the command in
 // the ACL log.
-func (a *sessionAuth) authenticate(ctx context.Context, user string, password []byte, command string) error {
+func (a *sessionAuth) authenticate(ctx context.Context, user string, password []byte, name string) error {
 	e, err := a.s.h.auth.Authenticate(ctx, a.s.Conn.Remote, user, password)
 	switch err {
 	case nil:
 		a.setUser(e, true)
 	case auth.ErrWrongPass, auth.ErrThrottled:
-		a.logFailedAuth(user, command)
-		a.s.audit.failedLogin(user, command, err)
+		a.logDenial(auth.Denial{Reason: "auth", Context: a.logContext(), User: command.QuoteArg([]byte(user), 128), Object: name})
+		a.s.audit.failedLogin(user, name, err)
 	}
 	return err
 }
@@ -101,17 +101,12 @@ func (a *sessionAuth) userName() string { return a.entry.Load().Name() }
 // authorize returns the error reply if the session may not execute the command line, or "".
 func (a *sessionAuth) authorize(row *command.Row, args [][]byte) string {
 	user := a.entry.Load().User()
-	if a.loggedIn && user != nil && user.Unrestricted() {
-		return ""
-	}
-	return a.authorizeRestricted(user, row, args)
-}
-
-func (a *sessionAuth) authorizeRestricted(user *acl.User, row *command.Row, args [][]byte) string {
 	switch {
 	case user == nil: // the user was just deleted
 		a.s.closing = true
 		return errNoAuth
+	case a.loggedIn && user.Unrestricted():
+		return ""
 	case !row.ACL.Always && !a.authenticated():
 		return errNoAuth
 	}
@@ -119,11 +114,7 @@ func (a *sessionAuth) authorizeRestricted(user *acl.User, row *command.Row, args
 	if why == acl.Allowed {
 		return ""
 	}
-	context := "toplevel"
-	if a.s.txn.multi != nil {
-		context = "multi"
-	}
-	a.logPermissionDenied(why, context, row, args[at])
+	a.logPermissionDenied(why, a.logContext(), row, args[at])
 	return "NOPERM " + deniedText(user, row, why, args[at], false)
 }
 
@@ -167,37 +158,24 @@ func (a *sessionAuth) reauthorize(q *multiQueue, i int) command.Request {
 
 // mayRun reports whether the user may run a command that has no keys, given by its full name.
 func (a *sessionAuth) mayRun(command string) bool {
-	user := a.entry.Load().User()
-	if user == nil {
-		return false
-	}
 	number, _ := a.s.h.auth.Catalog.Number(command)
-	why, _ := user.Check(&acl.Request{Command: number})
-	return why == acl.Allowed
+	return a.entry.Load().User().Allows(&acl.Request{Command: number})
 }
 
 // maySubscribe reports whether the user may receive messages for a channel or pattern. Any
 // goroutine may call it.
 func (a *sessionAuth) maySubscribe(name []byte, pattern bool) bool {
-	user := a.entry.Load().User()
-	if user == nil || user.Unrestricted() {
-		return user != nil
-	}
-	why, _ := user.Check(&acl.Request{Always: true, Channels: []acl.Channel{{Name: name, Pattern: pattern}}})
-	return why == acl.Allowed
+	return a.entry.Load().User().Allows(&acl.Request{Always: true, Channels: []acl.Channel{{Name: name, Pattern: pattern}}})
 }
 
 // permittedKeys returns the keys for which the user has any permission. Any goroutine may call it.
 func (a *sessionAuth) permittedKeys(keys []string) (some []string) {
 	user := a.entry.Load().User()
-	switch {
-	case user == nil: // the user was just deleted
-		return nil
-	case user.Unrestricted():
+	if user != nil && user.Unrestricted() {
 		return keys
 	}
 	for _, key := range keys {
-		if why, _ := user.Check(&acl.Request{Always: true, Keys: []acl.Key{{Name: []byte(key)}}}); why == acl.Allowed {
+		if user.Allows(&acl.Request{Always: true, Keys: []acl.Key{{Name: []byte(key)}}}) {
 			some = append(some, key)
 		}
 	}
@@ -214,13 +192,12 @@ func (a *sessionAuth) logPermissionDenied(why acl.Verdict, context string, row *
 	a.s.audit.denied(row)
 }
 
-// logFailedAuth records a wrong password or an unknown user in the ACL log.
-func (a *sessionAuth) logFailedAuth(user, name string) {
-	context := "toplevel"
+// logContext returns the context in the ACL log of a command outside a script.
+func (a *sessionAuth) logContext() string {
 	if a.s.txn.multi != nil {
-		context = "multi"
+		return "multi"
 	}
-	a.logDenial(auth.Denial{Reason: "auth", Context: context, User: command.QuoteArg([]byte(user), 128), Object: name})
+	return "toplevel"
 }
 
 func (a *sessionAuth) logDenial(d auth.Denial) {

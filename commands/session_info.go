@@ -71,7 +71,7 @@ func (ci *clientInfo) line() string {
 
 // kind returns the client type.
 func (ci *clientInfo) kind() string {
-	if ci.s.pubsub.counts[pubsub.Channel].Load()+ci.s.pubsub.counts[pubsub.Pattern].Load()+ci.s.pubsub.counts[pubsub.Shard].Load() > 0 {
+	if ci.s.pubsub.total() > 0 {
 		return "pubsub"
 	}
 	return "normal"

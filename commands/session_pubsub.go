@@ -66,21 +66,16 @@ func (ps *sessionPubSub) names(kind pubsub.Kind) (names [][]byte) {
 	return names
 }
 
-// confirmationCount returns the count for a confirmation: channels plus patterns, or shard channels
-// alone.
-func (ps *sessionPubSub) confirmationCount(kind pubsub.Kind) int {
-	switch {
-	case ps.sub == nil:
-		return 0
-	case kind == pubsub.Shard:
-		return ps.sub.Count(kind)
+// count returns the number of channels plus patterns, or of shard channels alone, as a confirmation
+// shows it. Any goroutine may call count and total.
+func (ps *sessionPubSub) count(kind pubsub.Kind) int {
+	if kind == pubsub.Shard {
+		return int(ps.counts[kind].Load())
 	}
-	return ps.sub.Count(pubsub.Channel) + ps.sub.Count(pubsub.Pattern)
+	return int(ps.counts[pubsub.Channel].Load() + ps.counts[pubsub.Pattern].Load())
 }
 
-func (ps *sessionPubSub) total() int {
-	return ps.sub.Count(pubsub.Channel) + ps.sub.Count(pubsub.Pattern) + ps.sub.Count(pubsub.Shard)
-}
+func (ps *sessionPubSub) total() int { return ps.count(pubsub.Channel) + ps.count(pubsub.Shard) }
 
 // unsubscribeAll ends all subscriptions without confirmations.
 func (ps *sessionPubSub) unsubscribeAll() {

@@ -105,6 +105,10 @@ func TestReplacedNoRevReadIsRetried(t *testing.T) {
 			t.Errorf("%s: %q", cmd[0], got)
 		}
 	}
+	r.fake.late = 3
+	if got := c.send(lines("MULTI;GET a;GET b;EXEC")...); !strings.HasSuffix(got, "*2\r\n$1\r\n1\r\n$1\r\n2\r\n") {
+		t.Errorf("EXEC: %q", got)
+	}
 }
 
 // The total reply of EXEC is bounded, however small the commands are.

@@ -43,17 +43,15 @@ type trackingState struct {
 	broken atomic.Bool
 }
 
-// configure turns tracking on or off or changes its options, and writes the reply.
-func (t *sessionTracking) configure(w *resp.Writer, on bool, want *trackingState) {
+// configure turns tracking on or off or changes its options.
+func (t *sessionTracking) configure(on bool, want *trackingState) error {
 	if !on {
 		t.disable()
-		w.SimpleString("OK")
-		return
+		return nil
 	}
 	old := t.state.Load()
 	if old == want { // the surrounding transaction is being retried
-		w.SimpleString("OK")
-		return
+		return nil
 	}
 	all := len(want.Prefixes)
 	var current *tracking.Options
@@ -62,15 +60,13 @@ func (t *sessionTracking) configure(w *resp.Writer, on bool, want *trackingState
 		all += len(old.Prefixes)
 	}
 	if limit := t.s.h.Limits.Subscriptions; all > limit {
-		w.Error(fmt.Sprintf("ERR too many prefixes (limit %d)", limit))
-		return
+		return resp.Error(fmt.Sprintf("ERR too many prefixes (limit %d)", limit))
 	}
 	if reason := want.Conflict(current); reason != "" {
-		w.Error(reason)
-		return
+		return resp.Error(reason)
 	}
 	t.switchTo(want)
-	w.SimpleString("OK")
+	return nil
 }
 
 // switchTo replaces the tracking state with k. Registered keys stay registered, and no change is
@@ -220,7 +216,7 @@ func (t *sessionTracking) invalidate(keys []string) {
 	}
 	to.Conn.Push(func(w *resp.Writer) {
 		// checked here because it may just have unsubscribed; see drainPushes
-		listens := to.pubsub.counts[pubsub.Channel].Load()+to.pubsub.counts[pubsub.Pattern].Load() > 0
+		listens := to.pubsub.count(pubsub.Channel) > 0
 		switch {
 		case w.Proto() == resp.RESP3:
 			w.Push(2)

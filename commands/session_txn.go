@@ -147,7 +147,7 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion)
 	if !plain || len(all.Ops) == 0 && len(watched) > 0 {
 		return t.execSteps(x, q, watched)
 	}
-	out, done, err := t.execOps(x.ctx, &all, watched)
+	out, done, err := t.execOps(x, &all, watched)
 	if err != nil || !done {
 		return done, err
 	}
@@ -158,19 +158,15 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion)
 
 // execOps executes all operations atomically. A read-only transaction without watches uses a
 // snapshot.
-func (t *sessionTxn) execOps(ctx context.Context, all *command.Request, watched []op.ReadVersion) (out []op.Outcome, done bool, err error) {
+func (t *sessionTxn) execOps(x *execution, all *command.Request, watched []op.ReadVersion) (out []op.Outcome, done bool, err error) {
 	if len(watched) > 0 || !all.ReadOnly() {
-		results, done, err := t.s.h.atomic(ctx, all.Ops, watched)
+		results, done, err := t.s.h.atomic(x.ctx, all.Ops, watched)
 		return command.Outcomes(results), done, err
 	}
 	if len(all.Ops) == 0 {
 		return nil, true, nil
 	}
-	at, _, err := t.s.h.Backend.Snapshot(ctx, 0)
-	if err != nil {
-		return nil, false, err
-	}
-	out, err = (&command.Call{Client: &t.s.Client, Doer: at}).Gather(ctx, all.Ops, func(_ []op.Op, out []op.Outcome) error {
+	out, err = t.s.NewCall(x.w).ReadAll(x.ctx, all.Ops, func(_ []op.Op, out []op.Outcome) error {
 		for i := range out {
 			if out[i].Err != nil {
 				return out[i].Err
@@ -240,11 +236,9 @@ func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (done bool, e
 }
 
 func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at command.AsOfTime) (txn command.Txn, err error) {
-	if at.Given {
-		o.AsOf, err = t.s.h.ResolveAsOf(ctx, at)
-		if err != nil {
-			return nil, err
-		}
+	o.AsOf, err = t.s.h.ResolveAsOf(ctx, at)
+	if err != nil {
+		return nil, err
 	}
 	txn, err = t.s.h.Backend.Begin(ctx, o)
 	return txn, at.Explain(err)
@@ -286,13 +280,9 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 	if err != nil {
 		t.s.pubsub.truncateOutbox(sent)
 		t.s.audit.recordPending(audited, false, nil)
-		x.w.Truncate(offset)
 		x.w.SetProto(proto)
-		x.w.Error(command.ErrorText(err))
 	}
-	r.Failed = command.IsError(x.w, offset)
-	t.s.tracking.confirm(*r)
-	t.s.recordCalls(x, x.args, *r)
+	t.s.complete(x, r, offset, err)
 	t.s.sendIfLarge(x)
 }
 

@@ -102,7 +102,7 @@ func (h *Handler) decodeShipment(b []byte) (m shipment, ok bool) {
 		if len(l.args) == 0 {
 			return m, false
 		}
-		l.row, _, _ = h.Table.Resolve(l.args)
+		l.row, _ = h.Table.Resolve(l.args)
 		if l.row == nil || !l.row.RunsAnywhere() {
 			return m, false
 		}

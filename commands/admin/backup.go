@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/backup"
@@ -40,10 +41,7 @@ func backupRow() command.Row {
 // backupBase consumes an optional SINCE and the end of the arguments.
 func backupBase(p *command.Parser) (since op.Timestamp) {
 	if p.Is("SINCE") {
-		since = op.Timestamp(max(p.Int(), 0))
-		if since == 0 {
-			p.Fail("ERR SINCE requires a backup ID; see BACKUP LIST")
-		}
+		since = op.Timestamp(p.Between(1, math.MaxInt64, "ERR SINCE requires a backup ID; see BACKUP LIST"))
 	}
 	p.End()
 	return since
@@ -96,10 +94,7 @@ func parseBackupRead(p *command.Parser) command.Request {
 const backupPathBytesMax = 4096
 
 func parseBackupCommit(p *command.Parser) command.Request {
-	path := string(p.Next())
-	if len(path) > backupPathBytesMax {
-		p.Fail("ERR " + command.TooLarge("path", backupPathBytesMax))
-	}
+	path := string(p.Bounded("path", backupPathBytesMax))
 	p.End()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		if c.Backup == nil {

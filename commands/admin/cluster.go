@@ -197,11 +197,7 @@ func parseClusterKeySlot(p *command.Parser) command.Request {
 
 // takeSlotBounds consumes a slot number and returns its key range.
 func takeSlotBounds(p *command.Parser) (from, to op.Position) {
-	slot := p.Int()
-	if slot < 0 || slot >= op.Slots {
-		p.Fail("ERR Invalid slot")
-		return from, to
-	}
+	slot := p.Between(0, op.Slots-1, "ERR Invalid slot")
 	return data.BoundsOf(uint16(slot), uint16(slot))
 }
 
@@ -212,11 +208,7 @@ func parseCountKeysInSlot(p *command.Parser) command.Request {
 func parseGetKeysInSlot(p *command.Parser) command.Request {
 	o := op.Scan{Space: op.SpaceKey, Prefix: p.DB.Prefix(), MaxBytes: command.PageBytesMax}
 	o.From, o.To = takeSlotBounds(p)
-	n := p.Int()
-	if n < 0 || n > command.PageItemsMax {
-		p.Fail("ERR Invalid number of keys")
-	}
-	o.Limit = uint32(n)
+	o.Limit = uint32(p.Between(0, command.PageItemsMax, "ERR Invalid number of keys"))
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		keys, err := firstKeys(ctx, c, o)
 		if err != nil {

@@ -41,11 +41,7 @@ func partitionRow() command.Row {
 }
 
 func takePartition(p *command.Parser) uint32 {
-	id := p.Int()
-	if id < 0 || id > math.MaxUint32 {
-		p.Fail(command.ErrNotInteger)
-	}
-	return uint32(id)
+	return uint32(p.Between(0, math.MaxUint32, command.ErrNotInteger))
 }
 
 func parsePartitionLeader(p *command.Parser) command.Request {
@@ -67,11 +63,7 @@ func parsePartitionMove(p *command.Parser) command.Request {
 func parsePartitionReplicas(p *command.Parser) command.Request {
 	id, count := takePartition(p), 0
 	if !p.Is("DEFAULT") {
-		if n := p.Int(); n >= 1 && n <= placement.MaxReplicas {
-			count = int(n)
-		} else {
-			p.Fail(errReplicas)
-		}
+		count = int(p.Between(1, placement.MaxReplicas, errReplicas))
 	}
 	return OperatorRequest(p, func(ctx context.Context, c *command.Call, o command.Operators) error {
 		return c.ReplyOKUnless(o.SetReplication(ctx, id, count))

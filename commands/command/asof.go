@@ -23,6 +23,14 @@ type AsOfTime struct {
 // AsOf consumes the argument of ASOF.
 func (p *Parser) AsOf() AsOfTime { return p.pointInTime("ASOF", 0) }
 
+// OptionalAsOf consumes the option ASOF if it is next.
+func (p *Parser) OptionalAsOf() AsOfTime {
+	if !p.Is("ASOF") {
+		return AsOfTime{}
+	}
+	return p.AsOf()
+}
+
 // Since consumes the argument of SINCE. Since 1 is the first timestamp, it too means the beginning.
 func (p *Parser) Since() AsOfTime { return p.pointInTime("SINCE", 1) }
 

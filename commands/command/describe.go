@@ -180,7 +180,7 @@ func CommandRow() Row {
 			{Name: "getkeysandflags", Arity: -3, Syntax: "command [arg ...]", Since: "7.0.0",
 				Complexity: Linear("arguments"), Parse: parseGetKeys(true),
 				Summary: "Return the keys in a command line with their access flags."},
-			{Name: "help", Arity: 2, Since: "5.0.0", Summary: HelpSummary, Parse: ParseHelp},
+			HelpRow("5.0.0"),
 		},
 	}
 }
@@ -270,21 +270,14 @@ func parseCommandList(p *Parser) Request {
 func parseGetKeys(withFlags bool) func(p *Parser) Request {
 	return func(p *Parser) Request {
 		line := p.Words()
-		row := p.Table.Find(line[0])
-		if row != nil && len(row.Sub) > 0 && len(line) > 1 {
-			row = row.FindSub(line[1])
-		}
+		row := p.Table.FindLine(line)
 		switch {
 		case row == nil:
-			p.Fail(errKeysCommand)
-			return Request{}
+			return Request{Err: errKeysCommand}
 		case !row.HasKeys:
-			p.Fail(errKeysNone)
+			return Request{Err: errKeysNone}
 		case !row.AcceptsArgCount(len(line)):
-			p.Fail(errKeysArity)
-		}
-		if p.Err != "" {
-			return Request{}
+			return Request{Err: errKeysArity}
 		}
 		at := row.KeyIndexes(line)
 		return Request{Local: func(c *Call) {

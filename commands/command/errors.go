@@ -35,6 +35,7 @@ const (
 	errKeysNone     = "ERR The command has no key arguments"
 	errKeysArity    = "ERR Invalid number of arguments specified for command"
 	errKeysCommand  = "ERR Invalid command specified"
+	errHistoryLarge = "ERR the key's history is too large for one reply (use COUNT)"
 	ErrTimeoutFloat = "ERR timeout is not a float or out of range"
 	ErrTimeoutMinus = "ERR timeout is negative"
 	ErrOutOfRange   = "ERR value is out of range"
@@ -66,6 +67,28 @@ var StatusText = map[op.Status]string{
 		" bytes); remove elements or use several keys",
 	op.ReadLimit: "ERR the command reads too much of collection '{name}' (limit " + strconv.Itoa(collection.ReadBytesMax) +
 		" bytes); read it in parts",
+}
+
+type kindStatus struct {
+	kind   op.Kind
+	status op.Status
+}
+
+// kindStatusText overrides StatusText for some kinds of operation.
+var kindStatusText = map[kindStatus]string{
+	{op.KindHistory, op.TooLarge}:           errHistoryLarge,
+	{op.KindHistoryBefore, op.TooLarge}:     errHistoryLarge,
+	{op.KindHashIncr, op.NotInteger}:        "ERR hash value is not an integer",
+	{op.KindHashIncrFloat, op.NotFloat}:     "ERR hash value is not a float",
+	{op.KindListSet, op.NotFound}:           ErrNoSuchKey,
+	{op.KindListSet, op.OutOfBounds}:        "ERR index out of range",
+	{op.KindSortedAdd, op.NotFinite}:        "ERR resulting score is not a number (NaN)",
+	{op.KindStreamAdd, op.IDTooLow}:         "ERR The ID specified in XADD is equal or smaller than the target stream top item",
+	{op.KindStreamAdd, op.Exhausted}:        "ERR The stream has exhausted the last possible ID, unable to add more items",
+	{op.KindStreamSetID, op.IDTooLow}:       "ERR The ID specified in XSETID is smaller than the target stream top item",
+	{op.KindStreamSetID, op.IDBelowDeleted}: "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
+	{op.KindStreamSetID, op.OutOfBounds}:    "ERR The entries_added specified in XSETID is smaller than the target stream length",
+	{op.KindGroupCreate, op.Exists}:         "BUSYGROUP Consumer Group name already exists",
 }
 
 // statusCause maps the statuses that abort the surrounding transaction to errors. The Backend
@@ -165,13 +188,14 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 	if s == op.ReadLimit && o.ReadOnly() && l.ReplyBytes < collection.ReadBytesMax {
 		return ReplyTooLarge(l.ReplyBytes)
 	}
-	if k := o.Kind(); (k == op.KindHistory || k == op.KindHistoryBefore) && s == op.TooLarge {
-		return resp.Error("ERR the key's history is too large for one reply (use COUNT)")
+	if get, ok := o.(*op.HashGet); ok && s == op.TooLarge {
+		return ReplyTooLarge(int(get.MaxBytes))
 	}
 	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {
 		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", QuoteArg(next.Name, 128), next.Count))
 	}
-	if text := cmp.Or(hashText(s, o), collectionText(s, o), streamText(s, o)); text != "" {
+	text := cmp.Or(kindStatusText[kindStatus{o.Kind(), s}], missingStreamText(s, o))
+	if text != "" {
 		return resp.Error(text)
 	}
 	text, ok := StatusText[s]
@@ -183,24 +207,6 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 	}
 	r := strings.NewReplacer("{name}", QuoteArg(o.Target().Key, 128), "{limit}", strconv.Itoa(l.ValueBytes))
 	return resp.Error(r.Replace(text))
-}
-
-// hashText returns the reply for a status that hash operations word differently, or "".
-func hashText(s op.Status, o op.Op) string {
-	switch o := o.(type) {
-	case *op.HashIncr, *op.HashIncrFloat:
-		switch s {
-		case op.NotInteger:
-			return "ERR hash value is not an integer"
-		case op.NotFloat:
-			return "ERR hash value is not a float"
-		}
-	case *op.HashGet:
-		if s == op.TooLarge {
-			return string(ReplyTooLarge(int(o.MaxBytes)))
-		}
-	}
-	return ""
 }
 
 // TooLarge returns the error text, without a prefix, for something that exceeds its size limit.
@@ -240,22 +246,6 @@ func QuoteArg(b []byte, n int) string {
 }
 
 // OneLine replaces CR and LF with spaces.
-func OneLine(s string) string {
-	if strings.ContainsAny(s, "\r\n") {
-		return strings.NewReplacer("\r", " ", "\n", " ").Replace(s)
-	}
-	return s
-}
+func OneLine(s string) string { return lineEndsToSpaces.Replace(s) }
 
-// collectionText returns the reply for a status that a collection operation words differently, or "".
-func collectionText(s op.Status, o op.Op) string {
-	switch kind := o.Kind(); {
-	case kind == op.KindListSet && s == op.NotFound:
-		return ErrNoSuchKey
-	case kind == op.KindListSet && s == op.OutOfBounds:
-		return "ERR index out of range"
-	case kind == op.KindSortedAdd && s == op.NotFinite:
-		return "ERR resulting score is not a number (NaN)"
-	}
-	return ""
-}
+var lineEndsToSpaces = strings.NewReplacer("\r", " ", "\n", " ")

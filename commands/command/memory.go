@@ -58,9 +58,6 @@ func (c *Client) GrowReply(ctx context.Context, bytes int) error {
 	return c.Memory.Reserve(ctx, memory.Reply, (2*bytes+step-1)/step*step)
 }
 
-// replyLimiter returns GrowReply for a ReplyFunc, which has no context.
-func (c *Client) replyLimiter(ctx context.Context) ReplyLimiter { return ReplyLimiter{c, ctx} }
-
 // ReplyLimiter limits a reply that is much larger than the results it is made from.
 type ReplyLimiter struct {
 	client *Client

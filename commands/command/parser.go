@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"kahuna/internal/op"
 )
@@ -86,13 +87,16 @@ func (p *Parser) Lookup() []byte {
 	return a
 }
 
-// Lookups consumes all remaining arguments as lookup does.
-func (p *Parser) Lookups() [][]byte {
-	all := p.Args
-	for len(p.Args) > 0 {
+// Lookups consumes all remaining arguments as Lookup does.
+func (p *Parser) Lookups() [][]byte { return p.SomeLookups(int64(len(p.Args))) }
+
+// SomeLookups consumes n names. n must not exceed the number of remaining arguments.
+func (p *Parser) SomeLookups(n int64) [][]byte {
+	names := p.Args[:n]
+	for range n {
 		p.Lookup()
 	}
-	return all
+	return names
 }
 
 // Qualify returns the stored form of a name that is not at one of the row's key positions. The
@@ -115,13 +119,7 @@ func (p *Parser) CheckName(a []byte) {
 
 // Pattern consumes a glob pattern. It has the same size limit as a name, because matching time
 // grows with the product of the lengths.
-func (p *Parser) Pattern() []byte {
-	a := p.Next()
-	if len(a) > p.Limits.NameBytes {
-		p.Fail("ERR " + TooLarge("pattern", p.Limits.NameBytes))
-	}
-	return a
-}
+func (p *Parser) Pattern() []byte { return p.Bounded("pattern", p.Limits.NameBytes) }
 
 // NamePattern consumes a pattern for op.Scan. An empty pattern matches every key in op.Scan but
 // none in Redis, so it becomes one that matches nothing.
@@ -132,10 +130,13 @@ func (p *Parser) NamePattern() []byte {
 	return []byte("[]")
 }
 
-func (p *Parser) Value() []byte {
+func (p *Parser) Value() []byte { return p.Bounded("value", p.Limits.ValueBytes) }
+
+// Bounded consumes an argument of at most limitBytes. what names it in the error.
+func (p *Parser) Bounded(what string, limitBytes int) []byte {
 	a := p.Next()
-	if len(a) > p.Limits.ValueBytes {
-		p.Fail("ERR " + TooLarge("value", p.Limits.ValueBytes))
+	if len(a) > limitBytes {
+		p.Fail("ERR " + TooLarge(what, limitBytes))
 	}
 	return a
 }
@@ -148,6 +149,16 @@ func (p *Parser) ToInt(a []byte) int64 {
 		p.Fail(ErrNotInteger)
 	}
 	return v
+}
+
+// Between consumes an integer from least to most. For any other integer it fails with text and returns
+// the nearest bound.
+func (p *Parser) Between(least, most int64, text string) int64 {
+	v := p.Int()
+	if v < least || v > most {
+		p.Fail(text)
+	}
+	return min(max(v, least), most)
 }
 
 // Positive consumes an integer from 1 to limit.
@@ -247,6 +258,12 @@ func (p *Parser) TTL() int64 {
 // FailArity reports a wrong argument count that the row's arity cannot express.
 func (p *Parser) FailArity() { p.Fail(wrongArity(p.Row.FullName())) }
 
+// FailSubcommand is FailArity for the subcommands for which Redis has another error.
+func (p *Parser) FailSubcommand() {
+	p.Fail("ERR unknown subcommand or wrong number of arguments for '" + strings.ToUpper(p.Row.Name) +
+		"'. Try " + strings.ToUpper(p.Row.Parent) + " HELP.")
+}
+
 // Words consumes all remaining arguments.
 func (p *Parser) Words() [][]byte {
 	a := p.Args
@@ -276,45 +293,21 @@ func Itoa(n int64) string { return strconv.FormatInt(n, 10) }
 
 // ParseInt parses an integer as strictly as Redis: no plus sign, spaces or leading zeros.
 func ParseInt(b []byte) (int64, bool) {
-	if len(b) == 0 || len(b) > 20 {
+	digits := bytes.TrimPrefix(b, []byte("-"))
+	if len(digits) == 0 || len(b) > 20 || digits[0] == '+' || digits[0] == '0' && len(b) > 1 {
 		return 0, false
 	}
-	digits, negative := b, false
-	if b[0] == '-' {
-		digits, negative = b[1:], true
-	}
-	if len(digits) == 0 || digits[0] == '0' && (len(digits) > 1 || negative) {
+	v, err := strconv.ParseInt(string(b), 10, 64)
+	if err != nil {
 		return 0, false
 	}
-	var v uint64
-	for _, c := range digits {
-		if c < '0' || c > '9' || v > math.MaxUint64/10 {
-			return 0, false
-		}
-		d := uint64(c - '0')
-		if v *= 10; v > math.MaxUint64-d {
-			return 0, false
-		}
-		v += d
-	}
-	switch {
-	case negative && v <= 1<<63:
-		return -int64(v), true
-	case !negative && v <= math.MaxInt64:
-		return int64(v), true
-	}
-	return 0, false
+	return v, true
 }
 
 // ParseFloat parses a number as INCRBYFLOAT does: no spaces and no NaN.
 func ParseFloat(b []byte) (float64, bool) {
-	if len(b) == 0 || len(b) > 255 {
+	if len(b) == 0 || len(b) > 255 || bytes.Contains(b, []byte("_")) {
 		return 0, false
-	}
-	for _, c := range b {
-		if c == '_' {
-			return 0, false
-		}
 	}
 	f, err := strconv.ParseFloat(string(b), 64)
 	if err != nil && !math.IsInf(f, 0) || math.IsNaN(f) {
@@ -323,24 +316,13 @@ func ParseFloat(b []byte) (float64, bool) {
 	return f, err == nil
 }
 
-func ParseCursor(b []byte) (uint64, bool) {
-	if len(b) == 0 || len(b) > 20 {
-		return 0, false
-	}
-	v, err := strconv.ParseUint(string(b), 10, 63)
-	return v, err == nil && b[0] != '+'
-}
-
 // WaitMilli consumes the argument of WAIT or BLOCK.
 func (p *Parser) WaitMilli() int64 {
-	wait := p.Int()
-	if wait < 0 {
-		p.Fail(ErrTimeoutMinus)
-	}
+	wait := p.Between(0, math.MaxInt64, ErrTimeoutMinus)
 	if most := p.Limits.LockWaitMilli; wait > most {
 		p.Fail("ERR wait too long (limit " + Itoa(most) + " milliseconds)")
 	}
-	return max(wait, 0)
+	return wait
 }
 
 // QualifyKeys returns a command line with stored names at its key positions. A script gets its keys
@@ -360,14 +342,7 @@ func (p *Parser) QualifyKeys(args [][]byte) [][]byte {
 func (p *Parser) Prefix() []byte { return p.DB.Qualify(p.Lookup()) }
 
 // Database consumes the number of a database.
-func (p *Parser) Database() op.DB {
-	n := p.Int()
-	if n < 0 || n >= op.Databases {
-		p.Fail(ErrDBIndex)
-		return 0
-	}
-	return op.DB(n)
-}
+func (p *Parser) Database() op.DB { return op.DB(p.Between(0, op.Databases-1, ErrDBIndex)) }
 
 // Elements consumes all remaining arguments as values.
 func (p *Parser) Elements() [][]byte {
@@ -376,15 +351,6 @@ func (p *Parser) Elements() [][]byte {
 		p.Value()
 	}
 	return all
-}
-
-// SomeLookups consumes n names. n must not exceed the number of remaining arguments.
-func (p *Parser) SomeLookups(n int64) [][]byte {
-	names := p.Args[:n]
-	for range n {
-		p.Lookup()
-	}
-	return names
 }
 
 // AtLeast consumes an integer, and fails with text if it is malformed or below least.
@@ -397,12 +363,18 @@ func (p *Parser) AtLeast(least int64, text string) int64 {
 }
 
 // SignedCount consumes an integer that can be negated.
-func (p *Parser) SignedCount() int64 {
-	n := p.Int()
-	if n == math.MinInt64 {
-		p.Fail(errCountMin)
+func (p *Parser) SignedCount() int64 { return p.Between(-math.MaxInt64, math.MaxInt64, errCountMin) }
+
+// ToTimeout converts a timeout in milliseconds, with the errors of Redis.
+func (p *Parser) ToTimeout(a []byte) int64 {
+	millis, ok := ParseInt(a)
+	switch {
+	case !ok:
+		p.Fail("ERR timeout is not an integer or out of range")
+	case millis < 0:
+		p.Fail(ErrTimeoutMinus)
 	}
-	return n
+	return millis
 }
 
 // Either consumes one of two words and reports whether it was the first.

@@ -91,8 +91,11 @@ func (c *Call) runConditional(ctx context.Context, ops []op.Op) (at op.Op, res o
 		return at, res, err
 	}
 	results, done, err := c.Lessor.Write(ctx, ops)
-	if err != nil || done {
-		return ops[len(ops)-1], lastOf(results), err
+	if err != nil {
+		return nil, op.Result{}, err
+	}
+	if done {
+		return ops[len(ops)-1], results[len(results)-1], nil
 	}
 	for i := range results {
 		if op.Is(ops[i], op.Precondition) && results[i].Status != op.OK {
@@ -100,13 +103,6 @@ func (c *Call) runConditional(ctx context.Context, ops []op.Op) (at op.Op, res o
 		}
 	}
 	return ops[0], op.Result{}, nil
-}
-
-func lastOf(results []op.Result) op.Result {
-	if len(results) == 0 {
-		return op.Result{}
-	}
-	return results[len(results)-1]
 }
 
 func TakeLeaseID(p *Parser) op.LeaseID { return op.LeaseID(p.Positive(math.MaxInt64)) }
@@ -117,7 +113,7 @@ type LeaseHooks struct {
 	conditional *ConditionalWrite
 	// Applied runs between the operation and the reply. Its error replaces the reply.
 	Applied func(ctx context.Context, c *Call, res *op.Result) error
-	// refusedInTxn, if set, is the reply in a transaction.
+	// RefusedInTxn, if set, is the reply in a transaction.
 	RefusedInTxn string
 }
 

@@ -117,11 +117,11 @@ func (r *Request) Write(ctx context.Context, c *Call, outcomes []op.Outcome, now
 	case r.Local != nil:
 		r.Local(c)
 	default:
-		if err := c.Limits.FirstError(r.Ops, outcomes); err != nil {
-			c.W.Error(ErrorText(err))
-			return
+		err := c.Limits.FirstError(r.Ops, outcomes)
+		if err == nil {
+			err = r.applied(ctx, c, outcomes)
 		}
-		if err := r.applied(ctx, c, outcomes); err != nil {
+		if err != nil {
 			c.W.Error(ErrorText(err))
 			return
 		}
@@ -153,7 +153,7 @@ func (r *Request) Succeed(ctx context.Context, c *Call, outcomes []op.Outcome, n
 	if len(outcomes) == 1 && outcomes[0].ReadAt != 0 {
 		now = outcomes[0].ReadAt
 	}
-	r.Reply(c.W, ReplyInput{Results: outcomes, Now: now, Limiter: c.replyLimiter(ctx)})
+	r.Reply(c.W, ReplyInput{Results: outcomes, Now: now, Limiter: ReplyLimiter{c.Client, ctx}})
 }
 
 // FirstError returns the error of the first operation that failed.
@@ -273,11 +273,14 @@ func (c *Call) Snapshot(ctx context.Context) (*Call, error) {
 	return &Call{Client: c.Client, W: c.W, Doer: d}, nil
 }
 
-const readLatestAttempts = 16
+const snapshotAttempts = 16
 
-// ReadLatest runs fn on a current snapshot, outside any transaction. If a NOREV value that fn needs
-// was replaced after the snapshot was taken, it runs fn again on a newer one.
-func (c *Call) ReadLatest(ctx context.Context, fn func(at *Call) error) error {
+// ReadTogether runs fn on the state that Snapshot returns. Outside a transaction, it runs fn again on a
+// newer snapshot if a NOREV value that fn needs was replaced after the snapshot was taken.
+func (c *Call) ReadTogether(ctx context.Context, fn func(at *Call) error) error {
+	if c.InTxn {
+		return fn(c)
+	}
 	offset, proto, held := c.W.Len(), c.W.Proto(), c.Memory.Held()
 	for try := 1; ; try++ {
 		c.Memory.ReleaseTo(held)
@@ -287,12 +290,22 @@ func (c *Call) ReadLatest(ctx context.Context, fn func(at *Call) error) error {
 		}
 		reads := &replacedDetector{Doer: at.Doer}
 		at.Doer = reads
-		if err = fn(at); !reads.replaced || try == readLatestAttempts || ctx.Err() != nil {
+		err = fn(at)
+		if !reads.replaced || try == snapshotAttempts || ctx.Err() != nil {
 			return err
 		}
 		c.W.Truncate(offset)
 		c.W.SetProto(proto)
 	}
+}
+
+// ReadAll is Gather within ReadTogether.
+func (c *Call) ReadAll(ctx context.Context, ops []op.Op, failed func([]op.Op, []op.Outcome) error) (out []op.Outcome, err error) {
+	err = c.ReadTogether(ctx, func(at *Call) error {
+		out, err = at.Gather(ctx, ops, failed)
+		return err
+	})
+	return out, err
 }
 
 // replacedDetector records whether a read found its NOREV value already replaced.
@@ -375,11 +388,7 @@ func (c *Call) atomically(ctx context.Context, r *Request) (out []op.Outcome, er
 			return out, nil
 		}
 		c.AdvanceReplicaSession()
-		err = c.ReadLatest(ctx, func(at *Call) error {
-			out, err = at.All(ctx, r.Ops)
-			return err
-		})
-		return out, err
+		return c.ReadAll(ctx, r.Ops, c.Limits.FirstError)
 	}
 	c.AdvanceReplicaSession()
 	results, err := c.Host.Atomic(ctx, r.Ops)
@@ -441,15 +450,7 @@ type TrackedReads struct {
 }
 
 func (c *Call) ReplyTo(ctx context.Context, res *op.Result, reply ReplyFunc) {
-	reply(c.W, ReplyInput{Results: []op.Outcome{{Result: *res}}, Limiter: c.replyLimiter(ctx)})
-}
-
-// ReadTogether runs fn on one consistent state.
-func (c *Call) ReadTogether(ctx context.Context, fn func(at *Call) error) error {
-	if c.InTxn {
-		return fn(c)
-	}
-	return c.ReadLatest(ctx, fn)
+	reply(c.W, ReplyInput{Results: []op.Outcome{{Result: *res}}, Limiter: ReplyLimiter{c.Client, ctx}})
 }
 
 func (LeaderReply) Error() string { return "the command ran at the leader, but its reply was lost" }

@@ -56,29 +56,11 @@ func writeFlatStream(w *resp.Writer, all [][]byte) error {
 const errGroupNeedsKey = "ERR The XGROUP subcommand requires the key to exist. " +
 	"Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically."
 
-// streamText returns Redis's reply for the status of a stream operation, or "".
-func streamText(s op.Status, o op.Op) string {
-	switch kind := o.Kind(); {
-	case s == op.NotFound || s == op.NoGroup:
-		return missingStreamText(s, o)
-	case kind == op.KindStreamAdd && s == op.IDTooLow:
-		return "ERR The ID specified in XADD is equal or smaller than the target stream top item"
-	case kind == op.KindStreamAdd && s == op.Exhausted:
-		return "ERR The stream has exhausted the last possible ID, unable to add more items"
-	case kind == op.KindStreamSetID && s == op.IDTooLow:
-		return "ERR The ID specified in XSETID is smaller than the target stream top item"
-	case kind == op.KindStreamSetID && s == op.IDBelowDeleted:
-		return "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id"
-	case kind == op.KindStreamSetID && s == op.OutOfBounds:
-		return "ERR The entries_added specified in XSETID is smaller than the target stream length"
-	case kind == op.KindGroupCreate && s == op.Exists:
-		return "BUSYGROUP Consumer Group name already exists"
-	}
-	return ""
-}
-
-// missingStreamText is streamText for a missing key or group.
+// missingStreamText returns Redis's reply to a stream operation whose key or group is missing, or "".
 func missingStreamText(s op.Status, o op.Op) string {
+	if s != op.NotFound && s != op.NoGroup {
+		return ""
+	}
 	key := QuoteArg(o.Target().Key, quotedNameBytes)
 	either := func(group []byte) string {
 		return fmt.Sprintf("NOGROUP No such key '%s' or consumer group '%s'", key, quoteGroup(group))

@@ -157,9 +157,9 @@ func (c *Row) Has(flag string) bool {
 	return false
 }
 
-// KeyPositions returns the indexes of the keys in a command line of valid arity, apart from
-// otherKeys: every step-th from first to last. The range is empty if numkeys is invalid; the parser
-// rejects that command later.
+// KeyPositions returns the indexes of the keys in a command line of valid arity: every step-th from
+// first to last. It omits a destination before numkeys and the key of an option. The range is empty if
+// numkeys is invalid; the parser rejects that command later.
 func (c *Row) KeyPositions(args [][]byte) (first, last, step int) {
 	switch {
 	case c.NumKeysAt > 0:
@@ -178,64 +178,52 @@ func (c *Row) KeyPositions(args [][]byte) (first, last, step int) {
 	return c.FirstKey, min(last, len(args)-1), c.Step
 }
 
-// otherKeys returns the index of a key before those of KeyPositions and of one after them, or 0.
-func (c *Row) otherKeys(args [][]byte) (before, after int) {
-	if c.NumKeysAt > 0 {
-		return c.FirstKey, 0
-	}
-	if c.OptionKey != nil {
-		return 0, c.OptionKey(args)
-	}
-	return 0, 0
-}
-
 // KeyIndexes returns the indexes of the keys in args.
 func (c *Row) KeyIndexes(args [][]byte) []int { return c.appendKeyIndexes(nil, args) }
 
 func (c *Row) appendKeyIndexes(at []int, args [][]byte) []int {
-	before, after := c.otherKeys(args)
-	if before > 0 {
-		at = append(at, before)
+	if c.NumKeysAt > 0 && c.FirstKey > 0 {
+		at = append(at, c.FirstKey)
 	}
 	first, last, step := c.KeyPositions(args)
 	for i := first; i <= last; i += step {
 		at = append(at, i)
 	}
-	if after > 0 {
-		at = append(at, after)
+	if c.OptionKey != nil && c.OptionKey(args) > 0 {
+		at = append(at, c.OptionKey(args))
 	}
 	return at
 }
 
-// Resolve returns the row for a command line and the number of words in its name, or an error
-// reply.
-func (t *Table) Resolve(args [][]byte) (row *Row, skip int, err string) {
-	row = t.Find(args[0])
-	if row == nil {
-		return nil, 0, unknownCommand(args)
+// FindLine returns the row of the command or subcommand in a command line, or nil.
+func (t *Table) FindLine(args [][]byte) *Row {
+	row := t.Find(args[0])
+	if row != nil && len(row.Sub) > 0 && len(args) > 1 {
+		return row.FindSub(args[1])
 	}
-	skip = 1
-	if len(row.Sub) > 0 && len(args) > 1 {
-		sub := row.FindSub(args[1])
-		if sub == nil {
-			return nil, 0, unknownSubcommand(row.Name, args[1])
-		}
-		row, skip = sub, 2
-	}
-	if !row.AcceptsArgCount(len(args)) {
+	return row
+}
+
+// Resolve returns the row for a command line of valid arity, or an error reply.
+func (t *Table) Resolve(args [][]byte) (row *Row, err string) {
+	row = t.FindLine(args)
+	switch {
+	case row == nil && t.Find(args[0]) == nil:
+		return nil, unknownCommand(args)
+	case row == nil:
+		return nil, unknownSubcommand(string(args[0]), args[1])
+	case !row.AcceptsArgCount(len(args)):
 		row.Stats.Reject()
-		return nil, 0, wrongArity(row.FullName())
+		return nil, wrongArity(row.FullName())
 	}
-	return row, skip, ""
+	return row, ""
 }
 
 // Grouped sets the group of rows, and the ACL category of those that have none.
 func Grouped(group, category string, rows []Row) []Row {
 	for i := range rows {
 		rows[i].Group = group
-		if rows[i].Categories == "" {
-			rows[i].Categories = category
-		}
+		rows[i].Categories = cmp.Or(rows[i].Categories, category)
 	}
 	return rows
 }

@@ -144,10 +144,7 @@ func writeMeta(w *resp.Writer, a command.ReplyInput) error {
 
 func parseKExists(p *command.Parser) command.Request {
 	o := &op.GetRaw{Key: p.Lookup()}
-	at := command.AsOfTime{}
-	if p.Is("ASOF") {
-		at = p.AsOf()
-	}
+	at := p.OptionalAsOf()
 	p.End()
 	return historicalRequest(p, at, command.One(o, command.ReplyFoundCount))
 }

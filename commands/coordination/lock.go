@@ -98,10 +98,7 @@ func parseLockBreak(p *command.Parser) command.Request {
 }
 
 func parseLockInfo(p *command.Parser) command.Request {
-	name, at := p.Lookup(), command.AsOfTime{}
-	if p.Is("ASOF") {
-		at = p.AsOf()
-	}
+	name, at := p.Lookup(), p.OptionalAsOf()
 	p.End()
 	if at.Given {
 		return historicalRequest(p, at, command.One(&op.LockInfoAt{Name: name}, replyHistoricalLock(name)))

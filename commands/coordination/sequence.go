@@ -66,8 +66,7 @@ func parseSeqCreate(p *command.Parser) command.Request {
 			p.Fail(command.ErrSyntax)
 			break
 		}
-		v := p.Int()
-		*setting = &v
+		*setting = new(p.Int())
 	}
 	if req.Step != nil && *req.Step == 0 {
 		p.Fail(errStepZero)
@@ -130,9 +129,7 @@ func writeSeq(w *resp.Writer, name []byte, s *op.SeqState) {
 func parseTimestamp(p *command.Parser) command.Request {
 	n := int64(1)
 	if p.Is("COUNT") {
-		if n = p.Int(); n < 1 || n > timestampsMax {
-			p.Fail(errTimestamps)
-		}
+		n = p.Between(1, timestampsMax, errTimestamps)
 	}
 	p.End()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {

@@ -29,10 +29,7 @@ func snapshotRows() []command.Row {
 }
 
 func parseHold(p *command.Parser) command.Request {
-	at := command.AsOfTime{}
-	if p.Is("ASOF") {
-		at = p.AsOf()
-	}
+	at := p.OptionalAsOf()
 	ttl := takeHoldTTL(p)
 	p.End()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {

@@ -205,10 +205,7 @@ func parseBitCount(p *command.Parser) command.Request {
 }
 
 func parseBitPos(p *command.Parser) command.Request {
-	key, bit := p.Lookup(), p.Int()
-	if bit&^1 != 0 {
-		p.Fail("ERR The bit argument must be 1 or 0.")
-	}
+	key, bit := p.Lookup(), p.Between(0, 1, "ERR The bit argument must be 1 or 0.")
 	r, hasEnd := takeBitRange(p)
 	return command.One(&op.BitPos{Key: key, Range: r, One: bit == 1, Padded: !hasEnd}, func(w *resp.Writer, a command.ReplyInput) {
 		if !a.First().Found {

@@ -1,6 +1,8 @@
 package data
 
 import (
+	"math"
+
 	"kahuna/commands/command"
 	"kahuna/internal/op"
 )
@@ -37,18 +39,12 @@ func parseMove(p *command.Parser) command.Request {
 }
 
 func parseSwapDB(p *command.Parser) command.Request {
-	var dbs [2]int64
-	for i, text := range []string{"ERR invalid first DB index", "ERR invalid second DB index"} {
-		var ok bool
-		dbs[i], ok = command.ParseInt(p.Next())
-		if !ok {
-			p.Fail(text)
-		}
-	}
+	a := p.AtLeast(math.MinInt64, "ERR invalid first DB index")
+	b := p.AtLeast(math.MinInt64, "ERR invalid second DB index")
 	switch {
-	case min(dbs[0], dbs[1]) < 0 || max(dbs[0], dbs[1]) >= op.Databases:
+	case min(a, b) < 0 || max(a, b) >= op.Databases:
 		p.Fail(command.ErrDBIndex)
-	case dbs[0] != dbs[1]:
+	case a != b:
 		p.Fail("ERR SWAPDB is not supported; use MOVE, or let clients SELECT the other database")
 	}
 	return command.ReplyLocalOK

@@ -1,6 +1,8 @@
 package data
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -26,9 +28,7 @@ const (
 // collectionRows completes the rows of one type.
 func collectionRows(group, category string, rows []command.Row) []command.Row {
 	for i := range rows {
-		if rows[i].Complexity == "" {
-			rows[i].Complexity = logarithmic
-		}
+		rows[i].Complexity = cmp.Or(rows[i].Complexity, logarithmic)
 		if rows[i].Has("blocking") {
 			rows[i].Categories = category + " blocking"
 		}
@@ -199,7 +199,7 @@ func parseElementScan(typ op.Type) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		o := &op.ScanElements{Key: p.Lookup(), Type: typ, Count: 10}
 		s := elementScan{layout: layout{typ, typ != op.TypeSet}, cursors: p.Cursors}
-		from := takeElementCursor(p)
+		from := toCursor(p, bytes.TrimPrefix(p.Next(), []byte("-"))) // Redis parses it with strtoul
 		for p.More() {
 			switch {
 			case p.Is("MATCH"):
@@ -226,18 +226,6 @@ func parseElementScan(typ op.Type) func(p *command.Parser) command.Request {
 			return err
 		}}
 	}
-}
-
-func takeElementCursor(p *command.Parser) uint64 {
-	arg := p.Next()
-	if len(arg) > 0 && arg[0] == '-' { // Redis parses it with strtoul
-		arg = arg[1:]
-	}
-	cursor, ok := command.ParseCursor(arg)
-	if !ok {
-		p.Fail(command.ErrCursor)
-	}
-	return cursor
 }
 
 func (s elementScan) write(w *resp.Writer, res *op.Result, all [][]byte) {

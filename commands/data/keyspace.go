@@ -118,8 +118,5 @@ func SlotsOf(t *operator.Topology) [][]operator.SlotRange {
 // BoundsOf returns the key range of the slots first to last. A zero to means the end of the key
 // space.
 func BoundsOf(first, last uint16) (from, to op.Position) {
-	if last+1 < op.Slots {
-		to.Slot = last + 1
-	}
-	return op.Position{Slot: first}, to
+	return op.Position{Slot: first}, slotAfter(last)
 }

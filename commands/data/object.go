@@ -3,7 +3,6 @@ package data
 import (
 	"runtime/debug"
 	"slices"
-	"strconv"
 
 	"kahuna/commands/command"
 	"kahuna/internal/op"
@@ -98,7 +97,7 @@ func collectionEncoding(kind op.Type, flat []byte) string {
 
 // encoding returns the encoding that Redis would use for a string.
 func encoding(value []byte) string {
-	if n, err := strconv.ParseInt(string(value), 10, 64); err == nil && strconv.FormatInt(n, 10) == string(value) {
+	if _, isInt := command.ParseInt(value); isInt {
 		return "int"
 	}
 	if len(value) <= embeddedBytes {

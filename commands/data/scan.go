@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strconv"
 
@@ -36,10 +37,7 @@ func scanRows() []command.Row {
 // ParseScan returns the parser for SCAN, LOCKSCAN, SEQSCAN or LEASE SCAN.
 func ParseScan(space op.Space) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		cursor, ok := command.ParseCursor(p.Next())
-		if !ok {
-			p.Fail(command.ErrCursor)
-		}
+		cursor := toCursor(p, p.Next())
 		o, kind := op.Scan{Space: space, Prefix: p.DB.Prefix(), Limit: scanItems, MaxBytes: command.PageBytesMax, Values: space == op.SpaceLease}, ""
 		if space == op.SpaceLease {
 			o.Prefix = nil // A lease belongs to no database.
@@ -66,11 +64,17 @@ func ParseScan(space op.Space) func(p *command.Parser) command.Request {
 	}
 }
 
-func takeScanCount(p *command.Parser) uint32 {
-	n := p.Int()
-	if n < 1 {
-		p.Fail(command.ErrSyntax)
+func toCursor(p *command.Parser, arg []byte) uint64 {
+	const digitsMax = 20
+	cursor, err := strconv.ParseUint(string(arg[:min(len(arg), digitsMax)]), 10, 63)
+	if err != nil || len(arg) > digitsMax {
+		p.Fail(command.ErrCursor)
 	}
+	return cursor
+}
+
+func takeScanCount(p *command.Parser) uint32 {
+	n := p.Between(1, math.MaxInt64, command.ErrSyntax)
 	return uint32(min(n, command.PageItemsMax))
 }
 

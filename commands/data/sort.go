@@ -148,11 +148,8 @@ func (s *sorting) authorizePatterns(user *acl.User) error {
 	} else if len(s.gets) == 0 {
 		return nil
 	}
-	if user != nil {
-		all := acl.Request{Command: s.row.ACL.Number, Keys: []acl.Key{{Need: acl.Read, Span: true}}}
-		if why, _ := user.Check(&all); why == acl.Allowed {
-			return nil
-		}
+	if user.Allows(&acl.Request{Command: s.row.ACL.Number, Keys: []acl.Key{{Need: acl.Read, Span: true}}}) {
+		return nil
 	}
 	return resp.Error("ERR " + option + " option of SORT denied due to insufficient ACL permissions.")
 }

@@ -137,18 +137,13 @@ func (t *trimOptions) take(p *command.Parser) bool {
 	switch {
 	case isOption(p, "MAXLEN"):
 		t.begin(p, op.TrimByLength)
-		t.MaxLen = p.Int()
-		if t.MaxLen < 0 {
-			p.Fail("ERR The MAXLEN argument must be >= 0.")
-		}
+		t.MaxLen = p.Between(0, math.MaxInt64, "ERR The MAXLEN argument must be >= 0.")
 	case isOption(p, "MINID"):
 		t.begin(p, op.TrimByID)
 		t.MinID = takeID(p)
 	case isOption(p, "LIMIT"):
-		t.Limit, t.hasLimit = p.Int(), true
-		if t.Limit < 0 {
-			p.Fail("ERR The LIMIT argument must be >= 0.")
-		}
+		t.Limit = p.Between(0, math.MaxInt64, "ERR The LIMIT argument must be >= 0.")
+		t.hasLimit = true
 	default:
 		return false
 	}
@@ -259,10 +254,7 @@ func parseXSetID(p *command.Parser) command.Request {
 	for p.More() {
 		switch {
 		case isOption(p, "ENTRIESADDED"):
-			o.EntriesAdded = p.Int()
-			if o.EntriesAdded < 0 {
-				p.Fail("ERR entries_added must be positive")
-			}
+			o.EntriesAdded = p.Between(0, math.MaxInt64, "ERR entries_added must be positive")
 		case isOption(p, "MAXDELETEDID"):
 			o.MaxDeleted = takeID(p)
 			if o.ID.Less(o.MaxDeleted) {
@@ -276,7 +268,7 @@ func parseXSetID(p *command.Parser) command.Request {
 }
 
 func parseXLen(p *command.Parser) command.Request {
-	return command.One(&op.StreamRange{Key: p.Lookup()}, func(w *resp.Writer, a command.ReplyInput) { w.Int(a.First().Collection().Len) })
+	return command.One(&op.StreamRange{Key: p.Lookup()}, replyLength)
 }
 
 func parseXRange(reverse bool) func(p *command.Parser) command.Request {

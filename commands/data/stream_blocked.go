@@ -61,11 +61,7 @@ func (b *blockedRead) readFirst(ctx context.Context, c *command.Call) (out []op.
 	if len(b.ops) == 1 {
 		return c.All(ctx, b.ops)
 	}
-	err = c.ReadTogether(ctx, func(at *command.Call) error {
-		out, err = at.All(ctx, b.ops)
-		return err
-	})
-	return out, err
+	return c.ReadAll(ctx, b.ops, c.Limits.FirstError)
 }
 
 // checkLateReply returns an error if the client may no longer read the results, or if they are too

@@ -47,25 +47,10 @@ func streamGroupRows() []command.Row {
 }
 
 // takeMemberName consumes the name of a group or consumer. It may be empty.
-func takeMemberName(p *command.Parser) []byte {
-	name := p.Next()
-	if len(name) > p.Limits.NameBytes {
-		p.Fail("ERR " + command.TooLarge("name", p.Limits.NameBytes))
-	}
-	return name
-}
-
-func failSubcommand(p *command.Parser) {
-	p.Fail("ERR unknown subcommand or wrong number of arguments for '" + strings.ToUpper(p.Row.Name) +
-		"'. Try " + strings.ToUpper(p.Row.Parent) + " HELP.")
-}
+func takeMemberName(p *command.Parser) []byte { return p.Bounded("name", p.Limits.NameBytes) }
 
 func takeEntriesRead(p *command.Parser) int64 {
-	n := p.Int()
-	if n < op.UnknownCount {
-		p.Fail("ERR value for ENTRIESREAD must be positive or -1")
-	}
-	return n
+	return p.Between(op.UnknownCount, math.MaxInt64, "ERR value for ENTRIESREAD must be positive or -1")
 }
 
 func parseGroupCreate(p *command.Parser) command.Request {
@@ -79,11 +64,11 @@ func parseGroupCreate(p *command.Parser) command.Request {
 		case isOption(p, "ENTRIESREAD"):
 			o.EntriesRead = takeEntriesRead(p)
 		default:
-			failSubcommand(p)
+			p.FailSubcommand()
 		}
 	}
 	if options > 3 {
-		failSubcommand(p)
+		p.FailSubcommand()
 	}
 	o.AtEnd = string(id) == "$"
 	if !o.AtEnd {
@@ -99,7 +84,7 @@ func parseGroupSetID(p *command.Parser) command.Request {
 		o.EntriesRead = takeEntriesRead(p)
 	}
 	if p.More() {
-		failSubcommand(p)
+		p.FailSubcommand()
 	}
 	o.AtEnd = string(id) == "$"
 	if !o.AtEnd {

@@ -31,7 +31,7 @@ func parseStreamInfo(p *command.Parser) command.Request {
 		}
 	}
 	if p.More() {
-		failSubcommand(p)
+		p.FailSubcommand()
 	}
 	if o.Full {
 		return onExisting(p, o, withStream(writeFullStreamInfo))

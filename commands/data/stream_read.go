@@ -76,10 +76,8 @@ func takeStreamRead(p *command.Parser, newID string) *streamRead {
 }
 
 func takeBlockTimeout(p *command.Parser) time.Duration {
-	millis := p.AtLeast(math.MinInt64, "ERR timeout is not an integer or out of range")
+	millis := p.ToTimeout(p.Next())
 	switch {
-	case millis < 0:
-		p.Fail(command.ErrTimeoutMinus)
 	case millis > math.MaxInt64-p.Now().UnixMilli():
 		p.Fail("ERR timeout is out of range")
 	case millis > 0 && millis < forever.Milliseconds():

@@ -207,35 +207,27 @@ func parseSetRange(p *command.Parser) command.Request {
 	return command.One(&op.SetRange{Key: key, Offset: uint64(offset), Value: value, MaxBytes: uint64(limit)}, command.ReplyInt)
 }
 
-// setDialect holds the differences between SET and KSET.
-type setDialect struct {
-	get   bool // SET: GET, IFNE
-	revs  bool // KSET: IFREV, IFTS, NOREV, LEASE, IFHELD
-	reply command.ReplyFunc
-}
-
 // setOptions collects the options of SET and KSET into an op.Set.
 type setOptions struct {
 	set           *op.Set
-	cond          bool
+	kset          bool // KSET has IFREV, IFTS, NOREV, LEASE and IFHELD, and SET has GET and IFNE
 	expiry        command.ExpiryOption
 	revArg        []byte
-	returnOld     bool
 	preconditions command.Preconditions
 }
 
 func parseSet(p *command.Parser) command.Request {
-	return setRequest(p, setDialect{get: true, reply: command.ReplyOKOrNil})
+	return setRequest(p, false, command.ReplyOKOrNil)
 }
 
 func ParseKSet(p *command.Parser) command.Request {
-	return setRequest(p, setDialect{revs: true, reply: command.ReplyRevOrNil})
+	return setRequest(p, true, command.ReplyRevOrNil)
 }
 
-func setRequest(p *command.Parser, d setDialect) command.Request {
-	o := setOptions{set: &op.Set{Key: p.Name(), Value: p.Value()}}
+func setRequest(p *command.Parser, kset bool, reply command.ReplyFunc) command.Request {
+	o := setOptions{kset: kset, set: &op.Set{Key: p.Name(), Value: p.Value()}}
 	for p.More() {
-		if !takeSetCondition(p, &o, d) && !p.ExpiryOption(&o.expiry, "KEEPTTL", op.ExpiryKeep) && !takeSetFlag(p, &o, d) {
+		if !takeSetCondition(p, &o) && !p.ExpiryOption(&o.expiry, "KEEPTTL", op.ExpiryKeep) && !takeSetFlag(p, &o) {
 			p.Fail(command.ErrSyntax)
 		}
 	}
@@ -245,16 +237,16 @@ func setRequest(p *command.Parser, d setDialect) command.Request {
 	if o.expiry.Given {
 		o.set.Expiry = p.ResolveExpiry(o.expiry)
 	}
-	if o.returnOld {
-		o.set.WantOld, d.reply = true, command.ReplyValue // whether or not the condition held
+	if o.set.WantOld {
+		reply = command.ReplyValue // whether or not the condition held
 	}
 	if o.preconditions.Any() {
-		return o.preconditions.Request(o.set, d.reply)
+		return o.preconditions.Request(o.set, reply)
 	}
 	if op.Size(o.set) > router.EntryBytesMax {
-		return largeSetRequest(o.set, d.reply)
+		return largeSetRequest(o.set, reply)
 	}
-	return command.One(o.set, d.reply)
+	return command.One(o.set, reply)
 }
 
 // largeSetRequest runs a Set whose value and comparison value do not fit into one log entry
@@ -266,7 +258,7 @@ func largeSetRequest(o *op.Set, reply command.ReplyFunc) command.Request {
 	})
 }
 
-func takeSetCondition(p *command.Parser, o *setOptions, d setDialect) bool {
+func takeSetCondition(p *command.Parser, o *setOptions) bool {
 	cond := op.Always
 	switch {
 	case p.Is("NX"):
@@ -275,30 +267,30 @@ func takeSetCondition(p *command.Parser, o *setOptions, d setDialect) bool {
 		cond = op.IfAny
 	case p.Is("IFEQ"):
 		cond, o.set.CondValue = op.IfEqual, p.Value()
-	case d.get && p.Is("IFNE"):
+	case !o.kset && p.Is("IFNE"):
 		cond, o.set.CondValue = op.IfOther, p.Value()
-	case d.revs && p.Is("IFREV"):
+	case o.kset && p.Is("IFREV"):
 		cond, o.revArg = op.IfRev, p.Next()
-	case d.revs && p.Is("IFTS"):
+	case o.kset && p.Is("IFTS"):
 		cond, o.revArg = op.IfTimestamp, p.Next()
 	default:
 		return false
 	}
-	if o.cond && o.set.Cond != cond {
+	if o.set.Cond != op.Always && o.set.Cond != cond {
 		p.Fail(command.ErrSyntax)
 	}
-	o.cond, o.set.Cond = true, cond
+	o.set.Cond = cond
 	return true
 }
 
-func takeSetFlag(p *command.Parser, o *setOptions, d setDialect) bool {
+func takeSetFlag(p *command.Parser, o *setOptions) bool {
 	switch {
-	case d.get && p.Is("GET"):
-		o.returnOld = true
-	case d.revs && p.Is("NOREV"):
+	case !o.kset && p.Is("GET"):
+		o.set.WantOld = true
+	case o.kset && p.Is("NOREV"):
 		o.set.NoRev = true
-	case d.revs && o.preconditions.TakeIfHeld(p):
-	case d.revs && o.preconditions.TakeLease(p, op.Key(o.set.Key)):
+	case o.kset && o.preconditions.TakeIfHeld(p):
+	case o.kset && o.preconditions.TakeLease(p, op.Key(o.set.Key)):
 		o.set.Lease = o.preconditions.Attach.ID
 	default:
 		return false
@@ -333,10 +325,7 @@ func parseIncrBy(p *command.Parser) command.Request {
 }
 
 func parseDecrBy(p *command.Parser) command.Request {
-	key, by := p.Name(), p.Int()
-	if by == math.MinInt64 {
-		p.Fail(errDecrement)
-	}
+	key, by := p.Name(), p.Between(-math.MaxInt64, math.MaxInt64, errDecrement)
 	return command.One(&op.Incr{Key: key, Delta: -by}, command.ReplyInt)
 }
 

@@ -14,6 +14,7 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/pubsub"
@@ -44,7 +45,8 @@ func TestTransactionEvents(t *testing.T) {
 				h := commands.NewHandler(commands.Options{
 					Backend: backend{co, n, func() command.NodeInfo { return command.NodeInfo{} }},
 					Now:     time.Now, Rand: rand.Uint64, After: time.After, Hub: hub, Cursors: cursor.New(cursor.DefaultLimit),
-					Auth: auth.Options{Store: n.Meta(), Secret: secureRandom, Member: n.Meta().HasState},
+					Scripts: commands.ScriptOptions{Store: meta.NewScripts(n.Meta())},
+					Auth:    auth.Options{Store: n.Meta(), Secret: secureRandom, Member: n.Meta().HasState},
 				})
 				if c.shipped {
 					co.Serve(h.Execute)

@@ -9,7 +9,7 @@ type Command struct {
 	Sub        []Command
 }
 
-// Catalog lists the commands of this version. A command's number is its bit in a selector.
+// Catalog lists the commands of this version. A command's number is its index in selector.commands.
 type Catalog struct {
 	categories []string
 	all        []commandInfo
@@ -20,7 +20,7 @@ type commandInfo struct {
 	name       string // the full name, such as "config|get"
 	container  bool   // it has subcommands
 	parent     int    // number of the container, or -1
-	categories map[string]bool
+	categories []string
 }
 
 // NewCatalog returns a catalog of commands. categories lists all categories, including empty ones,
@@ -34,10 +34,7 @@ func NewCatalog(categories []string, commands []Command) *Catalog {
 }
 
 func (c *Catalog) add(cmd *Command, prefix string, parent int) {
-	k := commandInfo{name: prefix + cmd.Name, container: len(cmd.Sub) > 0, parent: parent, categories: map[string]bool{}}
-	for _, name := range cmd.Categories {
-		k.categories[name] = true
-	}
+	k := commandInfo{name: prefix + cmd.Name, container: len(cmd.Sub) > 0, parent: parent, categories: cmd.Categories}
 	id := len(c.all)
 	c.all = append(c.all, k)
 	c.byName[k.name] = id
@@ -52,9 +49,6 @@ func (c *Catalog) Number(name string) (number int, ok bool) {
 	return number, ok
 }
 
-// Name returns the full name of a command.
-func (c *Catalog) Name(number int) string { return c.all[number].name }
-
 // Categories returns all categories.
 func (c *Catalog) Categories() []string { return c.categories }
 
@@ -68,33 +62,9 @@ func (c *Catalog) InCategory(name string) []string {
 	name = lower(name)
 	var list []string
 	for i := range c.all {
-		if c.all[i].categories[name] {
+		if slices.Contains(c.all[i].categories, name) {
 			list = append(list, c.all[i].name)
 		}
 	}
 	return list
-}
-
-// bits is a set of command numbers.
-type bits []uint64
-
-func (c *Catalog) newBits() bits { return make(bits, (len(c.all)+63)/64) }
-
-func (b bits) has(n int) bool { return b[n/64]&(1<<(n%64)) != 0 }
-
-func (b bits) set(n int, in bool) {
-	if in {
-		b[n/64] |= 1 << (n % 64)
-	} else {
-		b[n/64] &^= 1 << (n % 64)
-	}
-}
-
-func (b bits) setAll(in bool) {
-	for i := range b {
-		b[i] = 0
-		if in {
-			b[i] = ^uint64(0)
-		}
-	}
 }

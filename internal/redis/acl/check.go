@@ -63,6 +63,15 @@ func (u *User) Check(r *Request) (why Verdict, at int) {
 	return why, at
 }
 
+// Allows reports whether Check allows r. u is nil for a deleted user, who has no permissions.
+func (u *User) Allows(r *Request) bool {
+	if u == nil {
+		return false
+	}
+	why, _ := u.Check(r)
+	return why == Allowed
+}
+
 func (s *selector) check(r *Request) (Verdict, int) {
 	if !r.Always && !s.allows(r.Command, r.First) {
 		return ByCommand, 0
@@ -81,7 +90,7 @@ func (s *selector) check(r *Request) (Verdict, int) {
 }
 
 func (s *selector) allows(command int, first []byte) bool {
-	if s.allCommands || s.commands.has(command) {
+	if s.allCommands || s.commands[command] {
 		return true
 	}
 	only, some := s.firstArgs[command]

@@ -8,7 +8,7 @@ import (
 // setAllCommands resets the selector to allow all commands or none.
 func (s *selector) setAllCommands(allowed bool) {
 	s.allCommands, s.fromAll = allowed, allowed
-	s.commands.setAll(allowed)
+	s.commands = slices.Repeat([]bool{allowed}, len(s.commands))
 	s.firstArgs, s.rules = nil, nil
 }
 
@@ -39,7 +39,7 @@ func (s *selector) category(c *Catalog, name string, allowed bool) error {
 		return errUnknown
 	}
 	for id := range c.all {
-		if c.all[id].categories[name] {
+		if slices.Contains(c.all[id].categories, name) {
 			s.set(id, allowed)
 		}
 	}
@@ -91,7 +91,7 @@ func cutLast(what string) (name, sub string, found bool) {
 
 // set allows or denies one command for every first argument.
 func (s *selector) set(id int, allowed bool) {
-	s.commands.set(id, allowed)
+	s.commands[id] = allowed
 	delete(s.firstArgs, id)
 	if !allowed {
 		s.allCommands = false
@@ -101,9 +101,6 @@ func (s *selector) set(id int, allowed bool) {
 // setWhole is like set but includes the subcommands.
 func (s *selector) setWhole(c *Catalog, id int, allowed bool) {
 	s.set(id, allowed)
-	if !c.all[id].container {
-		return
-	}
 	for i := range c.all {
 		if c.all[i].parent == id {
 			s.set(i, allowed)
@@ -112,7 +109,7 @@ func (s *selector) setWhole(c *Catalog, id int, allowed bool) {
 }
 
 func (s *selector) allowFirst(id int, arg string) {
-	if s.commands.has(id) || slices.Contains(s.firstArgs[id], arg) {
+	if s.commands[id] || slices.Contains(s.firstArgs[id], arg) {
 		return
 	}
 	if s.firstArgs == nil {

@@ -5,6 +5,7 @@ package acl
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -104,14 +105,12 @@ func (u *User) rule(rule string, lenient bool) error {
 		u.nopass, u.passwords = true, nil
 	case "resetpass":
 		u.nopass, u.passwords = false, nil
-	case "sanitize-payload":
-		u.sanitize = sanitizeYes
-	case "skip-sanitize-payload":
-		u.sanitize = sanitizeSkip
+	case "sanitize-payload", "skip-sanitize-payload":
+		u.sanitize = lower(rule)
 	case "clearselectors":
 		u.selectors = nil
 	case "reset":
-		*u = User{name: u.name, sanitize: sanitizeYes, root: newSelector(u.catalog), catalog: u.catalog}
+		*u = User{name: u.name, sanitize: "sanitize-payload", root: newSelector(u.catalog), catalog: u.catalog}
 	default:
 		return u.prefixedRule(rule, lenient)
 	}
@@ -121,17 +120,13 @@ func (u *User) rule(rule string, lenient bool) error {
 // prefixedRule applies a rule that is identified by its first byte.
 func (u *User) prefixedRule(rule string, lenient bool) error {
 	switch sign := rule[0]; sign {
-	case '>', '#':
-		d, ok := passwordDigest(sign, rule[1:])
-		if !ok {
-			return errDigest
-		}
-		u.addPassword(d)
-	case '<', '!':
+	case '>', '#', '<', '!':
 		d, ok := passwordDigest(sign, rule[1:])
 		switch {
 		case !ok:
 			return errDigest
+		case sign == '>' || sign == '#':
+			u.addPassword(d)
 		case !u.removePassword(d):
 			return errNoPassword
 		}
@@ -214,13 +209,13 @@ func (s *selector) keyRule(rule string) error {
 	if hasSpace(glob) {
 		return errSyntax
 	}
-	have := s.findKey([]byte(glob))
-	if have == nil {
+	i := slices.IndexFunc(s.keys, func(k keyPattern) bool { return string(k.glob) == glob })
+	if i < 0 {
+		i = len(s.keys)
 		s.keys = append(s.keys, keyPattern{glob: []byte(glob)})
-		have = &s.keys[len(s.keys)-1]
 	}
-	have.perm |= may
-	if have.perm == Read|Write && glob == "*" {
+	s.keys[i].perm |= may
+	if s.keys[i].perm == Read|Write && glob == "*" {
 		s.allKeys, s.keys = true, nil
 	}
 	return nil

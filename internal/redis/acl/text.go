@@ -40,11 +40,8 @@ func (u *User) Flags() []string {
 	if u.nopass {
 		flags = append(flags, "nopass")
 	}
-	switch u.sanitize {
-	case sanitizeYes:
-		flags = append(flags, "sanitize-payload")
-	case sanitizeSkip:
-		flags = append(flags, "skip-sanitize-payload")
+	if u.sanitize != "" {
+		flags = append(flags, u.sanitize)
 	}
 	return flags
 }

@@ -8,10 +8,12 @@ import (
 
 // User is a name with passwords and permissions. It is immutable and safe for concurrent use.
 type User struct {
-	name      string
-	enabled   bool
-	nopass    bool // any password is accepted
-	sanitize  sanitize
+	name    string
+	enabled bool
+	nopass  bool // any password is accepted
+	// sanitize is Redis's payload flag for RESTORE, or "". It is kept only so that a user is shown as it
+	// was defined.
+	sanitize  string
 	passwords []digest // in the order added
 	root      selector
 	selectors []selector // additional selectors, each checked on its own
@@ -19,24 +21,14 @@ type User struct {
 	rules     string // the result of Rules
 }
 
-// sanitize is Redis's payload flag for RESTORE. It is kept only so that a user is shown as it was
-// defined.
-type sanitize uint8
-
-const (
-	sanitizeUnset sanitize = iota
-	sanitizeYes
-	sanitizeSkip
-)
-
 // selector is a set of permissions: the commands allowed, and the keys and channels they may use.
 type selector struct {
 	allCommands bool // every command is allowed, without exceptions
 	allKeys     bool
 	allChannels bool
-	fromAll     bool     // the rules start from +@all instead of -@all
-	rules       []string // command rules, in lower case with their sign, in the order given
-	commands    bits
+	fromAll     bool             // the rules start from +@all instead of -@all
+	rules       []string         // command rules, in lower case with their sign, in the order given
+	commands    []bool           // whether each command of the catalog is allowed
 	firstArgs   map[int][]string // commands allowed only with these first arguments
 	keys        []keyPattern
 	channels    [][]byte
@@ -73,7 +65,7 @@ func NewUnrestricted(c *Catalog, name string) *User {
 	return u
 }
 
-func newSelector(c *Catalog) selector { return selector{commands: c.newBits()} }
+func newSelector(c *Catalog) selector { return selector{commands: make([]bool, len(c.all))} }
 
 // Name returns the user's name.
 func (u *User) Name() string { return u.name }
@@ -93,15 +85,12 @@ func (u *User) Unrestricted() bool {
 	return u.root.allCommands && u.root.allKeys && u.root.allChannels
 }
 
-// clone returns a deep copy for Apply to modify.
+// clone returns a copy for Apply to modify.
 func (u *User) clone() *User {
 	c := *u
 	c.passwords = slices.Clone(u.passwords)
 	c.root = u.root.clone()
-	c.selectors = make([]selector, len(u.selectors))
-	for i := range u.selectors {
-		c.selectors[i] = u.selectors[i].clone()
-	}
+	c.selectors = slices.Clone(u.selectors) // No rule changes an existing one.
 	return &c
 }
 
@@ -116,15 +105,6 @@ func (s *selector) clone() selector {
 	c.keys = slices.Clone(s.keys)
 	c.channels = slices.Clone(s.channels)
 	return c
-}
-
-func (s *selector) findKey(glob []byte) *keyPattern {
-	for i := range s.keys {
-		if bytes.Equal(s.keys[i].glob, glob) {
-			return &s.keys[i]
-		}
-	}
-	return nil
 }
 
 func (s *selector) hasChannel(glob []byte) bool {

@@ -33,8 +33,13 @@ type Entry struct {
 	user    atomic.Pointer[User]
 }
 
-// User returns the current state of the user, or nil if it was deleted.
-func (e *Entry) User() *User { return e.user.Load() }
+// User returns the current state of the user, or nil if it was deleted or e is nil.
+func (e *Entry) User() *User {
+	if e == nil {
+		return nil
+	}
+	return e.user.Load()
+}
 
 // Name returns the user's name, even after deletion.
 func (e *Entry) Name() string { return e.name }

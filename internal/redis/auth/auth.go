@@ -115,12 +115,8 @@ func (s *Service) Authenticate(ctx context.Context, remote, user string, passwor
 			return nil, ctx.Err()
 		}
 	}
-	var u *acl.User // stays nil for an unknown user, whose check takes the same time
 	e := s.Users.Get(user)
-	if e != nil {
-		u = e.User()
-	}
-	accepted := u.Authenticate(password)
+	accepted := e.User().Authenticate(password) // The check of an unknown user takes the same time.
 	s.throttle.end(src, wait > 0, accepted, s.deps.Now())
 	if !accepted {
 		return nil, ErrWrongPass

@@ -31,10 +31,10 @@ const maxCachedScripts = 10_000
 // the least recently used. It is safe for concurrent use and never blocks while holding its lock.
 type Cache struct {
 	engine *Engine
-	store  Store // may be nil
+	store  Store
 
 	mu         sync.Mutex
-	bySHA      map[string]*list.Element // of *cached
+	bySHA      map[string]*list.Element // of *Script
 	used       list.List                // most recently used first
 	bytes      int
 	generation uint64
@@ -45,8 +45,7 @@ type Cache struct {
 // ErrNoScript is the reply to EVALSHA for an unknown script.
 const ErrNoScript = resp.Error("NOSCRIPT No matching script. Please use EVAL.")
 
-// NewCache returns a Cache that holds up to maxBytes of compiled scripts (16 MiB if zero). If store
-// is nil, scripts are known to this node only.
+// NewCache returns a Cache that holds up to maxBytes of compiled scripts (16 MiB if zero).
 func NewCache(engine *Engine, store Store, maxBytes int) *Cache {
 	return &Cache{
 		engine:   engine,
@@ -67,22 +66,17 @@ func (c *Cache) Size() (scripts, bytes int) {
 // SaveDuring calls run and concurrently saves s to the store, unless s is already saved or the rate
 // limit is exceeded. If the save fails, the next call tries again.
 func (c *Cache) SaveDuring(ctx context.Context, s *Script, run func() error) error {
-	if !c.reserveSave(s.SHA) {
+	if s.saved.Load() || !c.saves.AllowN(c.engine.now(), 1) || s.saved.Swap(true) {
 		return run()
 	}
 	var saving sync.WaitGroup
 	defer saving.Wait()
 	saving.Go(func() {
 		if c.store.Save(ctx, s.SHA, s.Body) != nil {
-			c.markUnsaved(s.SHA)
+			s.saved.Store(false)
 		}
 	})
 	return run()
-}
-
-type cached struct {
-	script *Script
-	saved  bool // the store has the script, or a save is in flight
 }
 
 // savesPerSecond limits the store writes that EVAL causes, because some clients build a new script
@@ -92,10 +86,7 @@ const savesPerSecond = 20
 
 // Get returns the script if it is cached on this node, or nil.
 func (c *Cache) Get(sha string) *Script {
-	var generation uint64
-	if c.store != nil {
-		generation = c.store.Generation()
-	}
+	generation := c.store.Generation()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if generation > c.generation { // another node ran SCRIPT FLUSH
@@ -107,7 +98,7 @@ func (c *Cache) Get(sha string) *Script {
 		return nil
 	}
 	c.used.MoveToFront(e)
-	return e.Value.(*cached).script
+	return e.Value.(*Script)
 }
 
 func (c *Cache) drop() {
@@ -115,21 +106,25 @@ func (c *Cache) drop() {
 	c.used.Init()
 }
 
-func (c *Cache) put(s *Script, saved bool) {
+// add compiles and caches a script. If another goroutine was faster, it returns the script of that one.
+func (c *Cache) add(body string) (*Script, error) {
+	s, err := c.engine.Compile(body)
+	if err != nil {
+		return nil, err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e := c.bySHA[s.SHA]; e != nil {
-		e.Value.(*cached).saved = e.Value.(*cached).saved || saved
-		return
+	if e, found := c.bySHA[s.SHA]; found {
+		return e.Value.(*Script), nil
 	}
-	c.bySHA[s.SHA] = c.used.PushFront(&cached{s, saved})
+	c.bySHA[s.SHA] = c.used.PushFront(s)
 	c.bytes += s.Size()
 	for c.bytes > c.maxBytes && c.used.Len() > 1 || c.used.Len() > maxCachedScripts {
-		last := c.used.Back()
-		old := c.used.Remove(last).(*cached).script
+		old := c.used.Remove(c.used.Back()).(*Script)
 		delete(c.bySHA, old.SHA)
 		c.bytes -= old.Size()
 	}
+	return s, nil
 }
 
 // Compile returns the cached script for body, compiling it if necessary.
@@ -137,21 +132,13 @@ func (c *Cache) Compile(body string) (*Script, error) {
 	if s := c.Get(SHA(body)); s != nil {
 		return s, nil
 	}
-	s, err := c.engine.Compile(body)
-	if err != nil {
-		return nil, err
-	}
-	c.put(s, false)
-	return s, nil
+	return c.add(body)
 }
 
 // Find returns a script from this node or from the store, or ErrNoScript.
 func (c *Cache) Find(ctx context.Context, sha string) (*Script, error) {
 	if s := c.Get(sha); s != nil {
 		return s, nil
-	}
-	if c.store == nil {
-		return nil, ErrNoScript
 	}
 	body, found, err := c.store.Load(ctx, sha)
 	switch {
@@ -160,59 +147,30 @@ func (c *Cache) Find(ctx context.Context, sha string) (*Script, error) {
 	case !found || SHA(body) != sha:
 		return nil, ErrNoScript
 	}
-	s, err := c.engine.Compile(body)
+	s, err := c.add(body)
 	if err != nil {
 		return nil, err
 	}
-	c.put(s, true)
+	s.saved.Store(true)
 	return s, nil
-}
-
-// reserveSave reports whether the caller should save the script now, and if so marks it as saved.
-func (c *Cache) reserveSave(sha string) bool {
-	if c.store == nil {
-		return false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	e := c.bySHA[sha]
-	if e == nil || e.Value.(*cached).saved || !c.saves.AllowN(c.engine.now(), 1) {
-		return false
-	}
-	e.Value.(*cached).saved = true
-	return true
 }
 
 // Saved reports whether a script is cached on this node and needs no save to the store.
 func (c *Cache) Saved(sha string) bool {
-	if c.Get(sha) == nil {
-		return false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	e := c.bySHA[sha]
-	return e != nil && (c.store == nil || e.Value.(*cached).saved)
-}
-
-// markUnsaved records that a save failed.
-func (c *Cache) markUnsaved(sha string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if e := c.bySHA[sha]; e != nil {
-		e.Value.(*cached).saved = false
-	}
+	s := c.Get(sha)
+	return s != nil && s.saved.Load()
 }
 
 // Load compiles a script and pins it in the store.
 func (c *Cache) Load(ctx context.Context, body string) (*Script, error) {
 	s, err := c.Compile(body)
-	if err != nil || c.store == nil {
-		return s, err
+	if err != nil {
+		return nil, err
 	}
 	if err := c.store.Pin(ctx, s.SHA, body); err != nil {
 		return nil, err
 	}
-	c.put(s, true)
+	s.saved.Store(true)
 	return s, nil
 }
 
@@ -221,19 +179,14 @@ func (c *Cache) Exists(ctx context.Context, sha string) (bool, error) {
 	if c.Get(sha) != nil {
 		return true, nil
 	}
-	if c.store == nil {
-		return false, nil
-	}
 	_, found, err := c.store.Load(ctx, sha)
 	return found, err
 }
 
 // Flush removes all scripts from the store and from this node.
 func (c *Cache) Flush(ctx context.Context) error {
-	if c.store != nil {
-		if err := c.store.Flush(ctx); err != nil {
-			return err
-		}
+	if err := c.store.Flush(ctx); err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

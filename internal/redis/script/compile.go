@@ -6,18 +6,20 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script/lua"
 )
 
-// Script is a compiled script. It is immutable and safe for concurrent use.
+// Script is a compiled script. It is safe for concurrent use.
 type Script struct {
 	SHA     string // in lower-case hexadecimal
 	Body    string
 	NoWrite bool // the script declares flags=no-writes
 
 	proto *lua.Proto
+	saved atomic.Bool // the Store has the script, or a save is in flight
 }
 
 // Size estimates the memory of the script in bytes.

@@ -194,34 +194,35 @@ type reader struct {
 	d  resp.Decoder
 }
 
-// value reads one reply.
-func (r *reader) value() (lua.Value, error) {
+// value reads one reply. It aborts the run if that is malformed.
+func (r *reader) value() lua.Value {
 	t, err := r.d.Next()
 	if err != nil {
-		return nil, err
+		r.th.Abort(err)
 	}
 	switch t.Kind {
 	case '+':
-		return singleField(r.th, "ok", lua.String(t.Text)), nil
+		return singleField(r.th, "ok", lua.String(t.Text))
 	case '-', '!':
-		return singleField(r.th, "err", lua.String(t.Text)), nil
+		return singleField(r.th, "err", lua.String(t.Text))
 	case '_':
-		return nil, nil
+		return nil
 	case '#':
-		return lua.Bool(t.Int == 1), nil
+		return lua.Bool(t.Int == 1)
 	case ',':
-		n, err := strconv.ParseFloat(string(t.Text), 64)
-		return singleField(r.th, "double", lua.Number(n)), err
+		n, _ := strconv.ParseFloat(string(t.Text), 64) // The decoder has validated it.
+		return singleField(r.th, "double", lua.Number(n))
 	case '(':
-		return singleField(r.th, "big_number", lua.String(t.Text)), nil
+		return singleField(r.th, "big_number", lua.String(t.Text))
 	case ':':
-		return lua.Number(t.Int), nil
+		return lua.Number(t.Int)
 	case '$', '=':
-		return r.bulk(t), nil
+		return r.bulk(t)
 	case '*', '~', '%':
 		return r.aggregate(t.Kind, t.Int)
 	}
-	return nil, resp.ErrMalformed
+	r.th.Abort(resp.ErrMalformed)
+	return nil
 }
 
 // singleField returns a table with one field.
@@ -246,45 +247,31 @@ func (r *reader) bulk(token resp.Token) lua.Value {
 
 // aggregate reads an array, set or map. A set or map is wrapped in a table with the single field
 // "set" or "map".
-func (r *reader) aggregate(kind byte, n int64) (lua.Value, error) {
+func (r *reader) aggregate(kind byte, n int64) lua.Value {
 	if n < 0 {
-		return lua.Bool(false), nil
+		return lua.Bool(false)
 	}
 	r.th.Charge(int(n) * 8) // The table and the reply pay for the rest of each string.
 	if kind == '*' {
-		return r.array(int(n))
+		t := lua.NewSequence(r.th, int(n))
+		for i := range int(n) {
+			t.SetAt(r.th, i+1, r.value())
+		}
+		return t
 	}
 	t := lua.NewTable(r.th)
 	for range n {
-		k, err := r.value()
-		if err != nil {
-			return nil, err
-		}
+		k := r.value()
 		v := lua.Value(lua.Bool(true))
 		if kind == '%' {
-			v, err = r.value()
-		}
-		if err != nil {
-			return nil, err
+			v = r.value()
 		}
 		if k != nil {
 			t.Set(r.th, k, v)
 		}
 	}
 	if kind == '~' {
-		return singleField(r.th, "set", t), nil
+		return singleField(r.th, "set", t)
 	}
-	return singleField(r.th, "map", t), nil
-}
-
-func (r *reader) array(n int) (lua.Value, error) {
-	t := lua.NewSequence(r.th, n)
-	for i := range n {
-		v, err := r.value()
-		if err != nil {
-			return nil, err
-		}
-		t.SetAt(r.th, i+1, v)
-	}
-	return t, nil
+	return singleField(r.th, "map", t)
 }

@@ -3,6 +3,7 @@ package script
 import (
 	"encoding/binary"
 	"math"
+	"math/bits"
 
 	"kahuna/internal/redis/script/lua"
 )
@@ -91,25 +92,16 @@ func (p *packer) number(f float64) {
 
 // integer writes the shortest encoding of n.
 func (p *packer) integer(n int64) {
-	switch {
-	case n >= -32 && n <= math.MaxInt8:
+	if n >= -32 && n <= math.MaxInt8 {
 		p.add(string([]byte{byte(n)}))
-	case n >= 0:
-		p.sized(uint64(n), [4]byte{0xcc, 0xcd, 0xce, 0xcf}, [3]bool{n <= math.MaxUint8, n <= math.MaxUint16, n <= math.MaxUint32})
-	default:
-		p.sized(uint64(n), [4]byte{0xd0, 0xd1, 0xd2, 0xd3}, [3]bool{n >= math.MinInt8, n >= math.MinInt16, n >= math.MinInt32})
+		return
 	}
-}
-
-// sized writes n in the first size that fits: 1, 2, 4 or 8 bytes.
-func (p *packer) sized(n uint64, kinds [4]byte, fits [3]bool) {
-	for i, ok := range fits {
-		if ok {
-			p.head(kinds[i], 1<<i, n)
-			return
-		}
+	kind, width := byte(0xcc), bits.Len64(uint64(n))
+	if n < 0 {
+		kind, width = 0xd0, 1+bits.Len64(uint64(^n))
 	}
-	p.head(kinds[3], 8, n)
+	class := bits.Len(uint(width-1) / 8) // The types for 1, 2, 4 and 8 bytes are consecutive.
+	p.head(kind+byte(class), 1<<class, uint64(n))
 }
 
 // containerHead writes the header of an array or a map.

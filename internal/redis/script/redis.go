@@ -261,10 +261,7 @@ func (m redisLib) callHost(th *lua.Thread) (v lua.Value, problem string) {
 	}
 	m.exemptReply(len(reply) + lua.StringBytes)
 	th.Charge(len(reply) + lua.StringBytes)
-	v, err = (&reader{th: th, d: resp.NewDecoder(reply)}).value()
-	if err != nil {
-		th.Abort(err)
-	}
+	v = (&reader{th: th, d: resp.NewDecoder(reply)}).value()
 	if m.reply.Cap() > 1<<20 {
 		m.reply.Release()
 	}
