@@ -7,6 +7,7 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"
 )
 
@@ -73,11 +74,16 @@ func (s *Session) runConditionalBatch(x *execution, requests []command.Request) 
 	c, each := s.NewCall(x.w), len(ops)/len(requests)
 	for i := range requests {
 		r, offset, failure := &requests[i], x.w.Len(), err
-		if separately {
+		switch {
+		case separately && s.inDoubt:
+			failure = resp.Error(errAfterUncertain)
+		case separately:
 			failure = r.Run(x.ctx, c)
-		} else if last := (i+1)*each - 1; err == nil {
+		case err == nil:
+			last := (i+1)*each - 1
 			out := command.Outcomes(results[last : last+1])
-			if failure = s.h.Limits.FirstError(ops[last:], out); failure == nil {
+			failure = s.h.Limits.FirstError(ops[last:], out)
+			if failure == nil {
 				r.ConditionalWrite().Reply(x.w, command.ReplyInput{Results: out})
 			}
 		}

@@ -1,12 +1,15 @@
 package commands
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/txn/coord"
 )
 
 // A command that runs on the node itself ends the batch, unless nothing can tell when it runs.
@@ -63,5 +66,22 @@ func TestNothingFollowsAnUncertainWrite(t *testing.T) {
 		if got := c.do(t, "SET a 2"); got != "+OK\r\n" {
 			t.Errorf("%q: the next pipeline got %q", later, got)
 		}
+	}
+}
+
+// uncertainAlone is a Backend on which a batch of conditional writes conflicts, and all else is uncertain.
+type uncertainAlone struct{ *fake }
+
+func (b uncertainAlone) Atomic(context.Context, []op.Op, []op.ReadVersion) ([]op.Result, bool, error) {
+	b.fail = router.ErrUncertain
+	return nil, false, coord.ErrConflict
+}
+
+func TestNothingFollowsAnUncertainConditionalWrite(t *testing.T) {
+	r := newFixture(command.Limits{})
+	r.Backend = uncertainAlone{r.fake}
+	got := r.client(1, 2).send(lines("KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1")...)
+	if !strings.HasPrefix(got, "-UNCERTAIN") || !strings.HasSuffix(got, errAfterUncertain+"\r\n") {
+		t.Errorf("got %q", got)
 	}
 }
