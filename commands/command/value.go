@@ -26,7 +26,8 @@ type MapEntry = struct {
 	Value any
 }
 
-// Write writes a value as one reply. A bool becomes 1 or 0, and every integer type is accepted.
+// Write writes a value as one reply. A bool becomes 1 or 0, and every integer type is accepted. The value
+// does not escape, so a literal costs no allocation.
 func Write(w *resp.Writer, value any) {
 	switch v := value.(type) {
 	case nil:
@@ -44,11 +45,20 @@ func Write(w *resp.Writer, value any) {
 	case WriterFunc:
 		v(w)
 	case []string:
-		writeAll(v, w.Array, w.BulkString)
+		w.Array(len(v))
+		for _, text := range v {
+			w.BulkString(text)
+		}
 	case Set:
-		writeAll(v, w.Set, w.BulkString)
+		w.Set(len(v))
+		for _, text := range v {
+			w.BulkString(text)
+		}
 	case statusSet:
-		writeAll(v, w.Set, w.SimpleString)
+		w.Set(len(v))
+		for _, text := range v {
+			w.SimpleString(text)
+		}
 	case Array:
 		w.Array(len(v))
 		for _, element := range v {
@@ -69,14 +79,7 @@ func writeInteger(w *resp.Writer, v reflect.Value) {
 	case v.CanUint():
 		w.Uint(v.Uint())
 	default:
-		w.Error("ERR internal error: a reply cannot hold a value of type " + v.Type().String())
-	}
-}
-
-func writeAll(all []string, header func(n int), element func(string)) {
-	header(len(all))
-	for _, text := range all {
-		element(text)
+		w.Error("ERR internal error: a reply cannot hold a value of kind " + v.Kind().String())
 	}
 }
 

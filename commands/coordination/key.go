@@ -131,9 +131,10 @@ var replyMeta = command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
 
 func writeMeta(w *resp.Writer, a command.ReplyInput) error {
 	r := a.First()
-	fields := command.Map{{"revision", r.Rev}, {"timestamp", r.TS}, {"ttl-ms", command.Remaining(r.ExpireAt, a.Now)}}
-	if r.Key().Lease != 0 {
-		fields = append(fields, command.MapEntry{"lease", r.Key().Lease})
+	fields := command.Map{{"revision", r.Rev}, {"timestamp", r.TS}, {"ttl-ms", command.Remaining(r.ExpireAt, a.Now)},
+		{"lease", r.Key().Lease}}
+	if r.Key().Lease == 0 {
+		fields = fields[:len(fields)-1]
 	}
 	w.Map(1 + len(fields))
 	w.BulkString("value")

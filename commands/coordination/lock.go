@@ -138,15 +138,18 @@ func lockMode(l *op.LockState) (mode string, permits uint32) {
 
 func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
 	mode, permits := lockMode(l)
+	holders := command.WriterFunc(func(w *resp.Writer) {
+		w.Array(len(l.Holds))
+		for _, h := range l.Holds {
+			fields := command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", h.TTLMilli}}
+			if h.Lease != 0 {
+				fields = command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", -1}, {"lease", h.Lease}}
+			}
+			command.Write(w, fields)
+		}
+	})
 	command.Write(w, command.Map{{"name", op.ClientName(name)}, {"mode", mode}, {"permits", permits},
-		{"holders", command.ArrayOf(l.Holds, describeHold)}, {"waiting", waiting}})
-}
-
-func describeHold(h op.Hold) any {
-	if h.Lease != 0 {
-		return command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", -1}, {"lease", h.Lease}}
-	}
-	return command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", h.TTLMilli}}
+		{"holders", holders}, {"waiting", waiting}})
 }
 
 // awaitLock executes LOCK ... WAIT.
