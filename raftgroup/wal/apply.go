@@ -13,9 +13,7 @@ func (l *Log) apply(b *batch, seg *segment, base int64) error {
 		if err := o.g.apply(o, b.refs[o.from:o.to], seg, base); err != nil {
 			return err
 		}
-		if o.logs != nil {
-			l.cache.add(o.g, o.logs)
-		}
+		l.cache.add(o.g, o.logs)
 	}
 	return nil
 }
@@ -64,15 +62,16 @@ func (g *Group) putKey(key string, v value) {
 	if g.keys == nil {
 		g.keys = map[string]value{}
 	}
-	g.keys[key].release()
-	v.retain()
+	old := g.keys[key]
+	old.seg.addLive(-1, old.size)
+	v.seg.addLive(1, v.size)
 	g.keys[key] = v
 }
 
 func (g *Group) forget() {
-	g.entries.clear()
+	g.entries.deleteSuffix(0)
 	for _, v := range g.keys {
-		v.release()
+		v.seg.addLive(-1, v.size)
 	}
 	g.keys = nil
 }

@@ -1,6 +1,8 @@
 package wal
 
 import (
+	"slices"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -69,21 +71,22 @@ func (b *batch) addCopy(g *Group, e *raft.Log) {
 }
 
 func (b *batch) addDelete(g *Group, k kind, index uint64) {
-	start := len(b.buf)
-	b.buf = appendBound(b.buf, k, g.id, index)
-	b.addSingle(start, 0, op{kind: k, g: g, index: index})
+	b.addRecord(op{kind: k, g: g, index: index}, le.AppendUint64(nil, index))
 }
 
 func (b *batch) addSet(g *Group, key string, val []byte) {
-	start := len(b.buf)
-	b.buf = appendSet(b.buf, g.id, key, val)
-	b.addSingle(start, 0, op{kind: kindSet, g: g, key: key, val: val})
+	length := le.AppendUint16(nil, uint16(len(key)))
+	b.addRecord(op{kind: kindSet, g: g, key: key, val: val}, slices.Concat(length, []byte(key), val))
 }
 
-func (b *batch) addRemove(g *Group) {
+func (b *batch) addRemove(g *Group) { b.addRecord(op{kind: kindRemove, g: g}, nil) }
+
+// addRecord adds a call whose only record has the given payload.
+func (b *batch) addRecord(o op, payload []byte) {
 	start := len(b.buf)
-	b.buf = appendRemove(b.buf, g.id)
-	b.addSingle(start, 0, op{kind: kindRemove, g: g})
+	b.buf = append(openRecord(b.buf, o.kind, o.g.id), payload...)
+	closeRecord(b.buf, start)
+	b.addSingle(start, 0, o)
 }
 
 // addSingle completes a call that has one record.

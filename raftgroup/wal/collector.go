@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -37,7 +38,7 @@ func (c *collector) collect() error {
 	c.dropDead()
 	seg := c.victim()
 	if seg == nil || !c.canCopy(seg) {
-		c.setCollects(false)
+		c.suspend()
 		return nil
 	}
 	if c.pass.seg != seg {
@@ -70,7 +71,7 @@ func (c *collector) commitPass(b *batch) error {
 	seg, err := c.log.segmentFor(int64(len(b.buf)), c.mayReserve(c.pass.seg), false)
 	if errors.Is(err, ErrNoSpace) {
 		c.pass = pass{}
-		c.setCollects(false)
+		c.suspend()
 		return nil
 	}
 	if err != nil {
@@ -86,9 +87,9 @@ func (c *collector) commitPass(b *batch) error {
 	return nil
 }
 
-func (c *collector) setCollects(on bool) {
+func (c *collector) suspend() {
 	c.log.mu.Lock()
-	c.log.mayCollect = on
+	c.log.mayCollect = false
 	c.log.mu.Unlock()
 }
 
@@ -146,15 +147,10 @@ func (c *collector) findLive(seg *segment) []liveRef {
 
 // findLive needs no lock, because only the writer modifies groups.
 func (g *Group) findLive(seg *segment, todo []liveRef) []liveRef {
-	var keys []string
-	for key, v := range g.keys {
-		if v.seg == seg {
-			keys = append(keys, key)
+	for _, key := range slices.Sorted(maps.Keys(g.keys)) {
+		if g.keys[key].seg == seg {
+			todo = append(todo, liveRef{g: g, key: key})
 		}
-	}
-	slices.Sort(keys)
-	for _, key := range keys {
-		todo = append(todo, liveRef{g: g, key: key})
 	}
 	for i := range g.entries.slots {
 		if len(todo) == seg.live {

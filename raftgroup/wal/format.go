@@ -129,28 +129,24 @@ func decodeBody(h frame, body []byte, visit func(off int, r record) error) error
 		return errors.New("truncated frame body")
 	}
 	body = body[:h.body]
-	if err := walk(h, body, true, nil); err != nil {
-		return err
-	}
-	return walk(h, body, false, visit)
-}
-
-func walk(h frame, body []byte, verify bool, visit func(off int, r record) error) error {
-	off, n := 0, uint32(0)
-	for ; off < len(body); n++ {
-		r, err := decodeRecord(body[off:], verify)
+	var records []record
+	for len(body) > 0 {
+		r, err := decodeRecord(body)
 		if err != nil {
 			return err
 		}
-		if visit != nil {
-			if err := visit(off, r); err != nil {
-				return err
-			}
+		records = append(records, r)
+		body = body[r.size():]
+	}
+	if len(records) != int(h.records) {
+		return fmt.Errorf("found %d records, expected %d", len(records), h.records)
+	}
+	off := 0
+	for _, r := range records {
+		if err := visit(off, r); err != nil {
+			return err
 		}
 		off += r.size()
-	}
-	if n != h.records {
-		return fmt.Errorf("found %d records, expected %d", n, h.records)
 	}
 	return nil
 }

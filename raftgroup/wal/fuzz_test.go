@@ -69,7 +69,7 @@ func reencode(b *batch, r record) error {
 		}
 		b.addSet(g, key, val)
 	case kindRemove:
-		b.buf = appendRemove(b.buf, r.group)
+		b.addRemove(g)
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func reencode(b *batch, r record) error {
 func FuzzRecord(f *testing.F) {
 	body := someFrame(1)[frameHeaderBytes:]
 	for len(body) > 0 {
-		r, err := decodeRecord(body, true)
+		r, err := decodeRecord(body)
 		if err != nil {
 			f.Fatal(err)
 		}

@@ -43,18 +43,6 @@ type value struct {
 	size uint32
 }
 
-func (v value) retain() {
-	v.seg.live++
-	v.seg.liveBytes += int64(v.size)
-}
-
-func (v value) release() {
-	if v.seg != nil {
-		v.seg.live--
-		v.seg.liveBytes -= int64(v.size)
-	}
-}
-
 var (
 	_ raft.LogStore    = (*Group)(nil)
 	_ raft.StableStore = (*Group)(nil)
@@ -124,7 +112,7 @@ func (s slot) read(group uint32, index uint64, out *raft.Log) error {
 	if _, err := s.seg.f.ReadAt(b, int64(s.off)); err != nil {
 		return fmt.Errorf("reading log segment %d at byte %d: %w", s.seg.number, s.off, err)
 	}
-	r, err := decodeRecord(b, true)
+	r, err := decodeRecord(b)
 	if err == nil {
 		err = decodeEntry(r.payload, out)
 	}
@@ -187,10 +175,8 @@ func (g *Group) append(logs []*raft.Log, ended func(error)) (*batch, error) {
 		return nil, fmt.Errorf("%w: group %d: entry %d after entry %d", ErrNotContiguous, g.id, first, g.lastQueued)
 	}
 	b.addEntries(g, logs, cached)
-	o := &b.ops[len(b.ops)-1]
-	o.ended = ended
-	g.queued(o)
-	g.log.end()
+	b.ops[len(b.ops)-1].ended = ended
+	g.log.end(b)
 	return b, nil
 }
 
@@ -234,8 +220,7 @@ func (g *Group) DeleteRange(low, high uint64) error {
 		g.log.abandon()
 		return fmt.Errorf("%w: group %d: %d..%d of %d..%d", ErrMiddle, g.id, low, high, first, last)
 	}
-	g.queued(&b.ops[len(b.ops)-1])
-	g.log.end()
+	g.log.end(b)
 	return b.wait(true)
 }
 
@@ -249,7 +234,7 @@ func (g *Group) Set(key, val []byte) error {
 		return err
 	}
 	b.addSet(g, string(key), append([]byte(nil), val...))
-	g.log.end()
+	g.log.end(b)
 	return b.wait(true)
 }
 

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 )
@@ -15,16 +16,8 @@ type slot struct {
 	size uint32 // size of the whole record
 }
 
-func (s *slot) retain() {
-	s.seg.live++
-	s.seg.liveBytes += int64(s.size)
-}
-
 func (s *slot) release() {
-	if s.seg != nil {
-		s.seg.live--
-		s.seg.liveBytes -= int64(s.size)
-	}
+	s.seg.addLive(-1, s.size)
 	*s = slot{}
 }
 
@@ -63,90 +56,46 @@ func (e *entries) at(index uint64) *slot {
 
 // put sets a cell, leaving holes between it and the existing entries if necessary.
 func (e *entries) put(index uint64, s slot) error {
-	s.retain()
-	if e.empty() {
-		e.first, e.slots, e.spent = index, append(e.slots, s), 0
-		return nil
-	}
-	if index < e.first {
-		return e.putBefore(index, s)
-	}
-	at := index - e.first
-	if at > uint64(len(e.slots))+maxHoles {
+	switch {
+	case e.empty():
+		e.first, e.spent = index, 0
+	case index < e.first && e.first-index > maxHoles:
+		return fmt.Errorf("entry %d is too far before entry %d", index, e.first)
+	case index < e.first:
+		e.slots = slices.Concat(make([]slot, e.first-index), e.slots)
+		e.first, e.spent = index, 0
+	case index-e.first > uint64(len(e.slots))+maxHoles:
 		return fmt.Errorf("entry %d is too far after entry %d", index, e.first+uint64(len(e.slots)))
 	}
-	for at > uint64(len(e.slots)) {
+	at := index - e.first
+	for at >= uint64(len(e.slots)) {
 		e.slots = append(e.slots, slot{})
-	}
-	if at == uint64(len(e.slots)) {
-		e.slots = append(e.slots, s)
-		return nil
 	}
 	e.slots[at].release()
 	e.slots[at] = s
+	s.seg.addLive(1, s.size)
 	return nil
 }
 
-func (e *entries) putBefore(index uint64, s slot) error {
-	n := e.first - index
-	if n > maxHoles {
-		return fmt.Errorf("entry %d is too far before entry %d", index, e.first)
-	}
-	slots := make([]slot, n, n+uint64(len(e.slots)))
-	e.slots, e.first, e.spent = append(slots, e.slots...), index, 0
-	e.slots[0] = s
-	return nil
-}
-
-// deletePrefix clears all cells at or below index.
+// deletePrefix clears all cells at or below index, and drops the holes that follow them.
 func (e *entries) deletePrefix(index uint64) {
-	if e.empty() || index < e.first {
-		return
+	for !e.empty() && (e.first <= index || e.slots[0].seg == nil) {
+		e.slots[0].release()
+		e.slots, e.first, e.spent = e.slots[1:], e.first+1, e.spent+1
 	}
-	n := min(index-e.first, uint64(len(e.slots))-1) + 1
-	e.dropFront(int(n))
-	e.trim()
-}
-
-// deleteSuffix clears all cells at or above index.
-func (e *entries) deleteSuffix(index uint64) {
-	if _, last := e.bounds(); e.empty() || index > last {
-		return
-	}
-	keep := uint64(0)
-	if index > e.first {
-		keep = index - e.first
-	}
-	e.dropBack(int(keep))
-	e.trim()
-}
-
-func (e *entries) clear() { e.dropBack(0) }
-
-func (e *entries) dropFront(n int) {
-	for i := range e.slots[:n] {
-		e.slots[i].release()
-	}
-	e.slots, e.first, e.spent = e.slots[n:], e.first+uint64(n), e.spent+n
 	if e.spent > len(e.slots)+64 {
 		e.slots, e.spent = append([]slot(nil), e.slots...), 0
 	}
 }
 
-func (e *entries) dropBack(keep int) {
-	for i := range e.slots[keep:] {
-		e.slots[keep+i].release()
-	}
-	e.slots = e.slots[:keep]
-}
-
-// trim removes holes from both ends.
-func (e *entries) trim() {
-	for len(e.slots) > 0 && e.slots[0].seg == nil {
-		e.slots, e.first, e.spent = e.slots[1:], e.first+1, e.spent+1
-	}
-	for len(e.slots) > 0 && e.slots[len(e.slots)-1].seg == nil {
-		e.slots = e.slots[:len(e.slots)-1]
+// deleteSuffix clears all cells at or above index, and drops the holes that precede them.
+func (e *entries) deleteSuffix(index uint64) {
+	for i := range slices.Backward(e.slots) {
+		if e.first+uint64(i) < index && e.slots[i].seg != nil {
+			return
+		}
+		e.slots[i].release()
+		e.slots = e.slots[:i]
 	}
 }
 

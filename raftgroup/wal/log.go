@@ -69,7 +69,7 @@ func newLog(o Options, m *watermarkFile) *Log {
 		o:              o,
 		reserve:        min(o.SegmentBytes/8, reserveMaxBytes),
 		groups:         map[uint32]*Group{},
-		cache:          newCache(o.CacheBytes),
+		cache:          cache{maxBytes: o.CacheBytes},
 		watermark:      m,
 		kick:           make(chan struct{}, 1),
 		writerDone:     make(chan struct{}),
@@ -127,10 +127,8 @@ func (l *Log) RemoveGroup(id uint32) error {
 	if err != nil {
 		return err
 	}
-	g := l.group(id)
-	b.addRemove(g)
-	g.queued(&b.ops[len(b.ops)-1])
-	l.end()
+	b.addRemove(l.group(id))
+	l.end(b)
 	return b.wait(true)
 }
 
@@ -156,7 +154,10 @@ func (l *Log) begin(size int) (*batch, error) {
 	return b, nil
 }
 
-func (l *Log) end() {
+// end queues the call that was added to b last.
+func (l *Log) end(b *batch) {
+	o := &b.ops[len(b.ops)-1]
+	o.g.queued(o)
 	l.work.Signal()
 	l.mu.Unlock()
 }
@@ -170,18 +171,20 @@ func (l *Log) Stats() Stats {
 	defer l.mu.Unlock()
 	s := l.stats
 	s.Sequence = l.durable
-	count := func(segs ...*segment) {
-		for _, seg := range segs {
-			s.Segments++
-			s.DiskBytes += seg.size.Load()
-		}
-	}
-	count(l.segs...)
-	count(l.dead...)
-	if l.next != nil {
-		count(l.next)
+	for _, seg := range l.allSegments() {
+		s.Segments++
+		s.DiskBytes += seg.size.Load()
 	}
 	return s
+}
+
+// allSegments returns the segments that have an open file.
+func (l *Log) allSegments() []*segment {
+	all := slices.Concat(l.segs, l.dead)
+	if l.next != nil {
+		all = append(all, l.next)
+	}
+	return all
 }
 
 // failStop stops the log permanently. It returns the error that all waiting and later calls get.
@@ -245,11 +248,8 @@ func (l *Log) saveCleanWatermark() error {
 
 func (l *Log) closeFiles() error {
 	errs := []error{l.watermark.f.Close()}
-	for _, s := range slices.Concat(l.segs, l.dead) {
+	for _, s := range l.allSegments() {
 		errs = append(errs, s.f.Close())
-	}
-	if l.next != nil {
-		errs = append(errs, l.next.f.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"slices"
 	"time"
 )
 
@@ -15,85 +16,50 @@ type maintainer struct {
 	fullLogged bool
 }
 
-// job is the maintainer's next task.
-type job int
-
-const (
-	jobWait job = iota
-	jobSegment
-	jobRemove
-	jobWatermark
-	jobStop
-)
-
 // run performs jobs until the log closes or fails.
 func (m *maintainer) run() {
 	defer close(m.log.maintainerDone)
-	for {
-		j, wait := m.nextJob()
-		var err error
-		switch j {
-		case jobStop:
-			return
-		case jobSegment:
-			err = m.makeNext()
-		case jobRemove:
-			err = m.removeDead()
-		case jobWatermark:
-			err = m.saveWatermark(m.log.watermark.current.first)
-		case jobWait:
-			m.sleep(wait)
-		}
-		if err != nil {
+	for job := m.nextJob(); job != nil; job = m.nextJob() {
+		if err := job(); err != nil {
 			m.log.failStop(err)
 			return
 		}
 	}
 }
 
-// sleep returns after wait or when the maintainer is woken. A wait of 0 means no limit.
-func (m *maintainer) sleep(wait time.Duration) {
-	if wait == 0 {
-		<-m.log.kick
-		return
-	}
-	select {
-	case <-m.log.kick:
-	case <-time.After(wait):
-	}
-}
-
-// nextJob returns the next job. For jobWait it also returns the time until a job is due, or 0 if
-// none is pending.
-func (m *maintainer) nextJob() (job, time.Duration) {
-	if m.log.maintainerStop.Load() {
-		return jobStop, 0
-	}
+// nextJob returns the next job, or nil if the maintainer must stop. If no work is due, the job sleeps
+// until some is or the maintainer is woken.
+func (m *maintainer) nextJob() func() error {
 	m.log.mu.Lock()
 	defer m.log.mu.Unlock()
 	m.log.watermarkCurrent = m.log.durable == m.log.watermark.current.seq
-	now := time.Now()
-	var wait time.Duration
+	var waits []time.Duration
 	due := func(at time.Time) bool {
-		if d := at.Sub(now); d > 0 {
-			if wait == 0 || d < wait {
-				wait = d
-			}
-			return false
-		}
-		return true
+		wait := time.Until(at)
+		waits = append(waits, wait)
+		return wait <= 0
 	}
 	switch {
-	case m.log.fatal != nil:
-		return jobStop, 0
+	case m.log.maintainerStop.Load() || m.log.fatal != nil:
+		return nil
 	case len(m.log.dead) > 0 && due(m.dropAfter): // first, because it frees space
-		return jobRemove, 0
+		return m.removeDead
 	case m.log.next == nil && (m.log.tried < m.log.wanted || due(m.retryAfter)):
-		return jobSegment, 0
+		return m.makeNext
 	case m.log.durable > m.log.watermark.current.seq && due(m.watermarkAfter):
-		return jobWatermark, 0
+		return func() error { return m.saveWatermark(m.log.watermark.current.first) }
 	}
-	return jobWait, wait
+	var next <-chan time.Time
+	if len(waits) > 0 {
+		next = time.After(slices.Min(waits))
+	}
+	return func() error {
+		select {
+		case <-m.log.kick:
+		case <-next:
+		}
+		return nil
+	}
 }
 
 // makeNext preallocates the next segment. A full disk is not an error: the maintainer retries

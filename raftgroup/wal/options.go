@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -60,15 +61,11 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Dir == "" {
 		return o, errors.New("no log directory given")
 	}
-	if o.SegmentBytes == 0 {
-		o.SegmentBytes = DefaultSegmentBytes
-	}
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, DefaultSegmentBytes)
 	if o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes {
 		return o, fmt.Errorf("log segment size %d is not in %d..%d", o.SegmentBytes, int64(minSegmentBytes), int64(maxSegmentBytes))
 	}
-	if o.MaxBatchBytes == 0 {
-		o.MaxBatchBytes = defaultMaxBatchBytes
-	}
+	o.MaxBatchBytes = cmp.Or(o.MaxBatchBytes, defaultMaxBatchBytes)
 	if o.MaxBatchBytes < 0 || o.MaxBatchBytes > maxCallBytes {
 		return o, fmt.Errorf("log batch size %d is not in 1..%d", o.MaxBatchBytes, maxCallBytes)
 	}

@@ -42,7 +42,7 @@ type record struct {
 func (r record) size() int { return recordHeaderBytes + len(r.payload) }
 
 // decodeRecord decodes the record at the start of b. Its payload aliases b.
-func decodeRecord(b []byte, verify bool) (record, error) {
+func decodeRecord(b []byte) (record, error) {
 	if len(b) < recordHeaderBytes {
 		return record{}, errors.New("truncated record header")
 	}
@@ -51,7 +51,7 @@ func decodeRecord(b []byte, verify bool) (record, error) {
 		return record{}, errors.New("truncated record")
 	}
 	end := recordHeaderBytes + int(n)
-	if verify && le.Uint32(b) != crc32.Checksum(b[4:end], castagnoli) {
+	if le.Uint32(b) != crc32.Checksum(b[4:end], castagnoli) {
 		return record{}, errors.New("bad record checksum")
 	}
 	r := record{kind: kind(b[8]), group: le.Uint32(b[9:]), payload: b[recordHeaderBytes:end]}
@@ -118,29 +118,11 @@ func decodeEntry(p []byte, e *raft.Log) error {
 	return nil
 }
 
-func appendBound(b []byte, k kind, group uint32, index uint64) []byte {
-	start := len(b)
-	b = openRecord(b, k, group)
-	b = le.AppendUint64(b, index)
-	closeRecord(b, start)
-	return b
-}
-
 func decodeBound(p []byte) (uint64, error) {
 	if len(p) != 8 {
 		return 0, fmt.Errorf("deletion with %d bytes", len(p))
 	}
 	return le.Uint64(p), nil
-}
-
-func appendSet(b []byte, group uint32, key string, val []byte) []byte {
-	start := len(b)
-	b = openRecord(b, kindSet, group)
-	b = le.AppendUint16(b, uint16(len(key)))
-	b = append(b, key...)
-	b = append(b, val...)
-	closeRecord(b, start)
-	return b
 }
 
 // decodeSet returns a value that aliases p.
@@ -150,11 +132,4 @@ func decodeSet(p []byte) (key string, val []byte, err error) {
 	}
 	n := 2 + int(le.Uint16(p))
 	return string(p[2:n]), p[n:], nil
-}
-
-func appendRemove(b []byte, group uint32) []byte {
-	start := len(b)
-	b = openRecord(b, kindRemove, group)
-	closeRecord(b, start)
-	return b
 }

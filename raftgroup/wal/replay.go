@@ -191,10 +191,7 @@ func (r *replay) zeroTornWrite() error {
 	if t == nil {
 		return nil
 	}
-	if _, err := t.seg.f.WriteAt(make([]byte, t.end-t.off), t.off); err != nil {
-		return err
-	}
-	if err := r.log.o.Sync(t.seg.f); err != nil {
+	if err := writeSynced(t.seg.f, make([]byte, t.end-t.off), t.off, r.log.o.Sync); err != nil {
 		return err
 	}
 	r.log.o.Logger.Warn().Uint64("segment", t.seg.number).Int64("offset", t.off).Int64("bytes", t.end-t.off).
@@ -203,29 +200,20 @@ func (r *replay) zeroTornWrite() error {
 }
 
 // replay applies a record that is stored in seg at off.
-func (g *Group) replay(rec record, seg *segment, off int64) error {
-	var o op
-	at := ref{size: uint32(rec.size())}
-	switch o.kind = rec.kind; rec.kind {
+func (g *Group) replay(rec record, seg *segment, off int64) (err error) {
+	o := op{kind: rec.kind}
+	var e raft.Log
+	switch rec.kind {
 	case kindEntry, kindCopy:
-		var e raft.Log
-		if err := decodeEntry(rec.payload, &e); err != nil {
-			return err
-		}
-		o.index, at.term = e.Index, e.Term
+		err = decodeEntry(rec.payload, &e)
+		o.index = e.Index
 	case kindDeletePrefix, kindDeleteSuffix:
-		index, err := decodeBound(rec.payload)
-		if err != nil {
-			return err
-		}
-		o.index = index
+		o.index, err = decodeBound(rec.payload)
 	case kindSet:
-		key, val, err := decodeSet(rec.payload)
-		if err != nil {
-			return err
-		}
-		o.key, o.val = key, append([]byte(nil), val...)
-	case kindRemove:
+		o.key, o.val, err = decodeSet(bytes.Clone(rec.payload))
 	}
-	return g.apply(&o, []ref{at}, seg, off)
+	if err != nil {
+		return err
+	}
+	return g.apply(&o, []ref{{size: uint32(rec.size()), term: e.Term}}, seg, off)
 }

@@ -36,6 +36,14 @@ type segment struct {
 
 func (s *segment) room() int64 { return s.size.Load() - s.off }
 
+// addLive adds n live records of a size. s is nil for an empty cell.
+func (s *segment) addLive(n int, size uint32) {
+	if s != nil {
+		s.live += n
+		s.liveBytes += int64(n) * int64(size)
+	}
+}
+
 func segmentPath(dir string, number uint64) string {
 	return filepath.Join(dir, fmt.Sprintf("%016x%s", number, segmentSuffix))
 }
@@ -50,39 +58,45 @@ func parseSegmentName(name string) (uint64, bool) {
 	return n, err == nil && n > 0
 }
 
-// createSegment creates a zero-filled, synced segment. The file gets its final name only when it is
-// complete.
+// createSegment creates a zero-filled, synced segment.
 func createSegment(o Options, number uint64) (*segment, error) {
-	path := segmentPath(o.Dir, number)
-	temp := path + tempSuffix
-	f, err := os.OpenFile(temp, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
-	if err != nil {
-		return nil, err
-	}
 	h := segmentHeader{number: number, salt: rand.Uint64(), size: uint64(o.SegmentBytes)}
-	err = errors.Join(h.create(o, f), f.Close())
-	if err == nil {
-		err = os.Rename(temp, path)
-	}
-	if err != nil {
-		os.Remove(temp)
+	if err := o.createFile(segmentPath(o.Dir, number), h.encode(), o.SegmentBytes); err != nil {
 		return nil, fmt.Errorf("creating log segment %d: %w", number, err)
-	}
-	if err := o.syncDir(); err != nil {
-		return nil, err
 	}
 	return openSegment(o.Dir, number)
 }
 
-// create fills the file with zeros and writes the header.
-func (h segmentHeader) create(o Options, f *os.File) error {
-	if err := fill(f, 0, int64(h.size), o.Sync); err != nil {
+// createFile durably creates a file of zeros with a header on top. The file gets its final name only
+// when it is complete.
+func (o Options) createFile(path string, header []byte, zeros int64) error {
+	f, err := os.OpenFile(path+tempSuffix, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
+	if err != nil {
 		return err
 	}
-	if _, err := f.WriteAt(h.encode(), 0); err != nil {
+	if zeros > 0 {
+		err = fill(f, 0, zeros, o.Sync)
+	}
+	if err == nil {
+		err = writeSynced(f, header, 0, o.Sync)
+	}
+	err = errors.Join(err, f.Close())
+	if err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		os.Remove(f.Name())
 		return err
 	}
-	return o.Sync(f)
+	return o.syncDir()
+}
+
+// writeSynced durably writes b at an offset.
+func writeSynced(f *os.File, b []byte, off int64, sync func(*os.File) error) error {
+	if _, err := f.WriteAt(b, off); err != nil {
+		return err
+	}
+	return sync(f)
 }
 
 // fill writes zeros and syncs periodically, so that a batch's sync never waits for the whole

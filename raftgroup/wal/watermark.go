@@ -2,7 +2,6 @@ package wal
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -47,10 +46,7 @@ func (m *watermarkFile) save(to watermark) error {
 	if to == m.current {
 		return nil
 	}
-	if _, err := m.f.WriteAt(to.encode(), 0); err != nil {
-		return err
-	}
-	if err := m.sync(m.f); err != nil {
+	if err := writeSynced(m.f, to.encode(), 0, m.sync); err != nil {
 		return err
 	}
 	m.current = to
@@ -59,48 +55,28 @@ func (m *watermarkFile) save(to watermark) error {
 
 // openWatermark reads the watermark. It returns fs.ErrNotExist if the file is missing.
 func openWatermark(o Options) (*watermarkFile, error) {
-	f, err := os.OpenFile(filepath.Join(o.Dir, watermarkName), os.O_RDWR, 0)
+	path := filepath.Join(o.Dir, watermarkName)
+	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	b := make([]byte, watermarkBytes+1)
-	n, err := f.ReadAt(b, 0)
-	if err != nil && !errors.Is(err, io.EOF) {
-		f.Close()
-		return nil, err
-	}
-	got, err := decodeWatermark(b[:min(n, watermarkBytes)])
-	if err == nil && n != watermarkBytes {
+	got, err := decodeWatermark(b)
+	if err == nil && len(b) != watermarkBytes {
 		err = errors.New("wrong length")
 	}
+	if errors.Is(err, ErrNewerFormat) {
+		return nil, err
+	}
 	if err != nil {
-		f.Close()
-		if errors.Is(err, ErrNewerFormat) {
-			return nil, err
-		}
 		return nil, &CorruptError{Reason: `watermark file "mark": ` + err.Error()}
 	}
-	return &watermarkFile{f: f, sync: o.Sync, current: got}, nil
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	return &watermarkFile{f: f, sync: o.Sync, current: got}, err
 }
 
 // createWatermark creates the watermark of an empty log, before the first segment exists.
 func createWatermark(o Options) error {
-	path := filepath.Join(o.Dir, watermarkName)
-	f, err := os.OpenFile(path+tempSuffix, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if _, err := f.WriteAt(watermark{first: 1}.encode(), 0); err != nil {
-		return err
-	}
-	if err := o.Sync(f); err != nil {
-		return err
-	}
-	if err := os.Rename(path+tempSuffix, path); err != nil {
-		return err
-	}
-	return o.syncDir()
+	return o.createFile(filepath.Join(o.Dir, watermarkName), watermark{first: 1}.encode(), 0)
 }
 
 // openOrCreateWatermark rejects a directory with segments but no watermark, because data loss could
