@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/raftgroup/wal"
 )
 
@@ -55,7 +56,7 @@ func inCluster(t *testing.T, voters, others int, timing Timing, f func(*testing.
 		c := &cluster{t: t, wires: newWires(), timing: timing}
 		for i := range voters + others {
 			id := string(rune('a' + i))
-			c.nodes = append(c.nodes, &node{c: c, id: id, dir: t.TempDir(), machine: &memoryMachine{}})
+			c.nodes = append(c.nodes, &node{c: c, id: id, dir: disktest.Dir(t), machine: &memoryMachine{}})
 			if i < voters {
 				c.peers = append(c.peers, Peer{ID: id, Addr: id, Voter: true})
 			}

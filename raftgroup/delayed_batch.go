@@ -47,7 +47,7 @@ func (t *groupTransport) delayNonQuorum(to raft.ServerAddress, req *raft.AppendE
 		return
 	}
 	for range delayStepsMax {
-		if !t.speeds.mayDelay(string(to), t.voters.load()) || !clock.Pause(t.ctx, delayStep) {
+		if !t.speeds.mayDelay(string(to), t.g.voters.load()) || !clock.Pause(t.ctx, delayStep) {
 			return
 		}
 	}

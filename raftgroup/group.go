@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
@@ -15,12 +14,11 @@ import (
 
 // Group is one replica of a Raft group. It is safe for concurrent use.
 type Group struct {
-	host     *Host
-	cfg      GroupConfig
-	logger   zerolog.Logger
-	store    store
-	voters   *voters
-	watchdog watchdog
+	host   *Host
+	cfg    GroupConfig
+	logger zerolog.Logger
+	store  store
+	voters *voters
 
 	// instance is nil while Raft is stopped.
 	instance atomic.Pointer[instance]
@@ -30,13 +28,10 @@ type Group struct {
 	// confirms reads.
 	abstaining atomic.Bool
 	fatal      atomic.Pointer[error]
-	// toRestart is the instance that has requested a restart.
-	toRestart atomic.Pointer[instance]
 	// compactions counts the calls of Compact in progress.
 	compactions atomic.Int32
 
 	failed    chan struct{} // closed by fail
-	restarts  chan struct{} // signals that toRestart was set
 	replaced  chan struct{} // signals that instance has changed
 	closing   chan struct{} // closed by Close
 	stopped   chan struct{} // closed when Raft has stopped after Close
@@ -50,7 +45,6 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 		cfg:      cfg,
 		logger:   h.cfg.Logger.With().Uint32("group", cfg.ID).Logger(),
 		failed:   make(chan struct{}),
-		restarts: make(chan struct{}, 1),
 		replaced: make(chan struct{}, 1),
 		closing:  make(chan struct{}),
 		stopped:  make(chan struct{}),
@@ -70,14 +64,10 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 	if admit := h.cfg.AdmitEntries; admit != nil {
 		g.store.log.admit = func(bytes int) error { return admit(cfg.ID, bytes) }
 	}
-	g.watchdog.start = time.Now()
-	g.store.log.stall.start = g.watchdog.start
 	if err := g.store.open(); err != nil {
 		return nil, err
 	}
-	if admit := h.cfg.AdmitSpool; admit != nil {
-		g.store.snapshots.admitSpool = func(bytes int64) error { return admit(cfg.ID, bytes) }
-	}
+	g.store.snapshots.admitSpool = h.cfg.AdmitSpool
 	if err := g.start(); err != nil {
 		return nil, err
 	}

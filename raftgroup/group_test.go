@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/raftgroup/wal"
 )
 
@@ -35,7 +36,7 @@ type singleNode struct {
 }
 
 func newAlone(t testing.TB) *singleNode {
-	a := &singleNode{t: t, dir: t.TempDir(), machine: &memoryMachine{}, leads: make(chan uint64, 100), faults: make(chan error, 100)}
+	a := &singleNode{t: t, dir: disktest.Dir(t), machine: &memoryMachine{}, leads: make(chan uint64, 100), faults: make(chan error, 100)}
 	t.Cleanup(a.close)
 	return a
 }

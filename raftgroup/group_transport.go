@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,16 +12,11 @@ import (
 // batches, sending ahead, resending and waiting for the unstable log.
 type groupTransport struct {
 	*transport
-	stall    *stall
-	limit    time.Duration // longest tolerated stall
-	log      *groupLog
-	commitIn func(term uint64) uint64 // Group.commitIn
-
-	voters  *voters
+	g       *Group
 	speeds  followerSpeeds
 	flights flightTable
-	resend  resend
-	sent    func(to string) // GroupConfig.OnSnapshotSent
+	// resending is set while resend is scheduled or running.
+	resending atomic.Bool
 }
 
 // AppendEntries sends entries or a heartbeat, unless the local log has stalled. It withholds a
@@ -29,7 +25,7 @@ type groupTransport struct {
 func (t *groupTransport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	if t.stall.exceeds(t.limit) {
+	if t.g.store.log.stall.exceeds(stallLimit * t.g.host.cfg.Timing.HeartbeatTimeout) {
 		return errStalled
 	}
 	if isHeartbeat(req) {
@@ -49,12 +45,12 @@ func (t *groupTransport) AppendEntries(
 	err := t.appendWith(send, to, req, resp)
 	t.speeds.end(string(to), err == nil && resp.Success)
 	if err != nil {
-		t.resend.failed()
+		t.resend()
 	}
 	if err != nil || !resp.Success {
 		return err
 	}
-	return t.log.unstable.await(t.ctx, req.Entries[len(req.Entries)-1].Index)
+	return t.g.store.log.unstable.await(t.ctx, req.Entries[len(req.Entries)-1].Index)
 }
 
 // InstallSnapshot streams a snapshot and calls OnSnapshotSent once it is installed.
@@ -63,8 +59,8 @@ func (t *groupTransport) InstallSnapshot(
 ) error {
 	t.speeds.markLagging(string(to))
 	err := t.transport.InstallSnapshot(id, to, req, resp, data)
-	if err == nil && resp.Success && t.sent != nil {
-		t.sent(string(id))
+	if err == nil && resp.Success && t.g.cfg.OnSnapshotSent != nil {
+		t.g.cfg.OnSnapshotSent(string(id))
 	}
 	return err
 }

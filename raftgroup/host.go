@@ -59,7 +59,7 @@ func NewHost(cfg HostConfig) *Host {
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.confirmTerms)
 	h.mux.limiter = newLimiter(cfg.SnapshotBytesPerSec)
-	h.reads = newReadBatcher(h.ctx, cfg.Timing.ConfirmTimeout, h)
+	h.reads = &readBatcher{host: h, peers: map[string]*peerReads{}, slow: map[string]bool{}}
 	return h
 }
 
@@ -125,7 +125,7 @@ func (h *Host) Close() error {
 	}
 	h.cancel()
 	h.mux.Close()
-	h.reads.close()
+	h.reads.running.Wait()
 	return errors.Join(errs...)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,6 +23,9 @@ type instance struct {
 	ctx       context.Context
 	cancel    context.CancelFunc // called when dead is closed
 	transfers transfers
+	// refusingSince is the time of the first of consecutive rejections because of a transfer, or nil.
+	refusingSince atomic.Pointer[time.Time]
+	restart       chan struct{} // notified by requestRestart
 	// held is set while the replica must not campaign; see store.behindDiscardedLog. Once Raft
 	// runs, only the leaderWatcher uses it.
 	held bool
@@ -47,17 +51,8 @@ func (g *Group) raftConfig() *raft.Config {
 func (g *Group) start() error {
 	g.store.log.unstable.reset()
 	held := g.mustNotCampaign()
-	inst := &instance{group: g, dead: make(chan struct{}), held: held}
-	inst.transport = &groupTransport{
-		transport: g.host.mux.open(g.cfg.ID, groupState{g}),
-		stall:     &g.store.log.stall,
-		log:       g.store.log,
-		commitIn:  g.commitIn,
-		voters:    g.voters,
-		limit:     stallLimit * g.host.cfg.Timing.HeartbeatTimeout,
-		resend:    resend{group: g},
-		sent:      g.cfg.OnSnapshotSent,
-	}
+	inst := &instance{group: g, dead: make(chan struct{}), restart: make(chan struct{}, 1), held: held}
+	inst.transport = &groupTransport{transport: g.host.mux.open(g.cfg.ID, groupState{g}), g: g}
 	machine := &fsmAdapter{group: g, instance: inst}
 	machine.loadSnapshotMeta()
 	config := g.raftConfig()
@@ -174,32 +169,30 @@ func (g *Group) restartAfterLogError() {
 // supervise stops Raft when the group closes or fails, and restarts it on request.
 func (g *Group) supervise() {
 	defer close(g.stopped)
-	failed := g.failed
-	for {
-		select {
-		case <-g.restarts:
-			g.restart()
-		case <-failed:
-			failed = nil
-			g.stop()
-			g.reportFatal()
-		case <-g.closing:
-			g.stop()
-			if failed != nil && g.failure() != nil {
-				g.reportFatal()
-			}
-			return
-		}
+	for g.failure() == nil && g.awaitRestartRequest() {
+		g.restart()
 	}
+	g.stop()
+	if g.failure() != nil {
+		g.reportFatal()
+	}
+	<-g.closing
+}
+
+// awaitRestartRequest returns false if the group fails or closes first.
+func (g *Group) awaitRestartRequest() bool {
+	select {
+	case <-g.instance.Load().restart:
+		return g.failure() == nil
+	case <-g.failed:
+	case <-g.closing:
+	}
+	return false
 }
 
 func (g *Group) restart() {
-	if inst := g.instance.Load(); g.failure() != nil || inst == nil || inst != g.toRestart.Load() {
-		return
-	}
 	g.logger.Warn().Msg("restarting the replica from its on-disk state")
 	g.stop()
-	g.watchdog.clear()
 	g.store.log.unstable.reset()
 	err := g.store.finishInstall() // Raft may have stopped between receiving a snapshot and installing it.
 	if err == nil {
@@ -239,10 +232,7 @@ func (i *instance) releaseHold() (held bool) {
 
 // requestRestart asks the group to replace this instance. It has no effect if the instance was
 // already replaced.
-func (i *instance) requestRestart() {
-	i.group.toRestart.Store(i)
-	notify.Send(i.group.restarts)
-}
+func (i *instance) requestRestart() { notify.Send(i.restart) }
 
 // abort disconnects the instance and requests a restart, because the log does not hold what Raft
 // has appended.

@@ -96,7 +96,7 @@ func (w *leaderWatcher) becomeReady(inst *instance, term uint64) bool {
 	if w.group.failure() != nil || leads(inst) != term {
 		return false
 	}
-	w.group.watchdog.clear()
+	inst.refusingSince.Store(nil)
 	w.group.voters.reset(inst.configuration)
 	w.group.ready.Store(term)
 	w.group.leaderChanged()

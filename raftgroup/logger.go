@@ -13,7 +13,7 @@ import (
 
 // raftLogger forwards Raft's warnings and errors to zerolog and discards lower levels.
 type raftLogger struct {
-	hclog.Logger // a null logger for the methods that are not overridden
+	hclog.Logger // a null logger for the methods that Raft does not use for warnings or errors
 	to           zerolog.Logger
 	refusals     *rate.Sometimes
 }
@@ -84,20 +84,6 @@ func (b raftLogger) write(level zerolog.Level, msg string, args []any) {
 	}
 }
 
-func (b raftLogger) Log(level hclog.Level, msg string, args ...any) {
-	switch {
-	case level >= hclog.Error:
-		b.Error(msg, args...)
-	case level == hclog.Warn:
-		b.Warn(msg, args...)
-	}
-}
-
-func (b raftLogger) IsWarn() bool                   { return true }
-func (b raftLogger) IsError() bool                  { return true }
-func (b raftLogger) GetLevel() hclog.Level          { return hclog.Warn }
-func (b raftLogger) Named(string) hclog.Logger      { return b }
-func (b raftLogger) ResetNamed(string) hclog.Logger { return b }
 func (b raftLogger) With(args ...any) hclog.Logger {
 	return raftLogger{b.Logger, b.to.With().Fields(fields(args)).Logger(), b.refusals}
 }

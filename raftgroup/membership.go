@@ -48,7 +48,7 @@ func (g *Group) Remove(ctx context.Context, id string) error {
 
 // change proposes a membership change and waits for it to commit.
 func (g *Group) change(ctx context.Context, propose func(*raft.Raft, time.Duration) raft.IndexFuture) error {
-	inst, _, err := g.members()
+	inst, err := g.proposer()
 	if err != nil {
 		return err
 	}
@@ -83,25 +83,26 @@ func (g *Group) CommittedMembers(ctx context.Context) ([]Peer, error) {
 	return peers, nil
 }
 
-// members returns the leader's latest configuration, which may be uncommitted.
-func (g *Group) members() (*instance, []Peer, error) {
+// proposer returns the instance if it may take a proposal, and otherwise ErrNotProposed with the cause.
+func (g *Group) proposer() (*instance, error) {
 	inst := g.instance.Load()
 	switch {
 	case g.failure() != nil:
-		return nil, nil, fmt.Errorf("%w: %w", ErrNotProposed, g.failure())
+		return nil, fmt.Errorf("%w: %w", ErrNotProposed, g.failure())
 	case inst == nil || inst.raft.State() != raft.Leader:
-		return nil, nil, fmt.Errorf("%w: %w", ErrNotProposed, ErrNotLeader)
+		return nil, fmt.Errorf("%w: %w", ErrNotProposed, ErrNotLeader)
 	}
-	return inst, peersOf(inst.configuration()), nil
+	return inst, nil
 }
 
 // TransferLeadership transfers leadership to another voter. Proposals are rejected meanwhile, for
 // at most ElectionTimeout. After an error the transfer has not happened, but may still complete.
 func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
-	inst, peers, err := g.members()
+	inst, err := g.proposer()
 	if err != nil {
 		return err
 	}
+	peers := peersOf(inst.configuration())
 	i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == toID })
 	if i < 0 || !peers[i].Voter {
 		return fmt.Errorf("%q is not a voter of group %d", toID, g.cfg.ID)
@@ -115,7 +116,7 @@ func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
 	err = await(ctx, inst, inst.raft.LeadershipTransferToServer(raft.ServerID(toID), raft.ServerAddress(peers[i].Addr)))
 	inst.transfers.end(toID, err)
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		g.watchdog.clear() // This transfer explains the rejections during it.
+		inst.refusingSince.Store(nil) // This transfer explains the rejections during it.
 	}
 	return err
 }

@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"context"
 	"math"
 	"slices"
 )
@@ -39,13 +38,4 @@ func (p *Piggyback) storeFrom(queries []termQuery) {
 	if p.Store != nil && n >= 2 && queries[n-2].Group == firstNumberID && queries[n-1].Group == secondNumberID {
 		p.Store([2]uint64{queries[n-2].Term, queries[n-1].Term})
 	}
-}
-
-// askVoter sends term queries to a peer, and returns the answers in their order.
-func (h *Host) askVoter(ctx context.Context, addr string, queries []termQuery) ([]bool, error) {
-	answers, err := h.mux.confirm(ctx, addr, h.cfg.Piggyback.appendTo(queries))
-	if err != nil {
-		return nil, err
-	}
-	return answers[:len(queries)], nil
 }

@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -42,21 +43,16 @@ func (p *progress) stop(err error) {
 
 // wait blocks until index is reached. It takes no lock unless it has to block.
 func (p *progress) wait(ctx context.Context, index uint64) error {
+	if p.index.Load() >= index {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for p.index.Load() < index {
-		p.mu.Lock()
-		reached, changed, err := p.index.Load() >= index, p.changed.Next(), p.err
-		p.mu.Unlock()
-		switch {
-		case reached:
-			return nil
-		case err != nil:
+		if err := cmp.Or(p.err, ctx.Err()); err != nil {
 			return err
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+		p.changed.Wait(ctx, &p.mu)
 	}
 	return nil
 }

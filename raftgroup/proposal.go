@@ -10,7 +10,6 @@ import (
 
 // Proposal is a proposed entry. Wait may be called once.
 type Proposal struct {
-	group    *Group
 	instance *instance
 	future   raft.ApplyFuture
 	err      error
@@ -28,24 +27,16 @@ func ProposalFunc(wait func(ctx context.Context) (index uint64, result any, err 
 // Propose submits an entry and takes ownership of data. It may block until Raft accepts the entry.
 // Entries proposed by one goroutine are appended in order.
 func (g *Group) Propose(data []byte) Proposal {
-	if err := g.failure(); err != nil {
-		return Proposal{err: errors.Join(ErrNotProposed, err)}
-	}
-	inst := g.instance.Load()
-	if inst == nil || inst.raft.State() != raft.Leader {
-		return g.notProposed(ErrNotLeader)
+	inst, err := g.proposer()
+	if err != nil {
+		return Proposal{err: err}
 	}
 	f := inst.raft.Apply(data, 0)
 	if !enqueued(f) {
-		return g.notProposed(f.Error())
+		err = fmt.Errorf("%w: %w", ErrNotProposed, f.Error())
+		return Proposal{err: errors.Join(err, g.failure())} // The group may have failed meanwhile.
 	}
-	return Proposal{group: g, instance: inst, future: f}
-}
-
-// notProposed returns a proposal that Raft rejected. It includes the fatal error if the group has
-// failed meanwhile.
-func (g *Group) notProposed(why error) Proposal {
-	return Proposal{err: errors.Join(fmt.Errorf("%w: %w", ErrNotProposed, why), g.failure())}
+	return Proposal{instance: inst, future: f}
 }
 
 // Wait returns the entry's index and the state machine's result. An error is ErrNotProposed or
@@ -61,7 +52,7 @@ func (p Proposal) Wait(ctx context.Context) (index uint64, result any, err error
 	if err := await(ctx, p.instance, p.future); err != nil {
 		return 0, nil, p.failed(err)
 	}
-	p.group.watchdog.clear()
+	p.instance.refusingSince.Store(nil)
 	result = p.future.Response()
 	if f, failed := result.(failedResult); failed {
 		return 0, nil, errors.Join(ErrUncertain, f.err)
@@ -73,7 +64,7 @@ func (p Proposal) failed(err error) error {
 	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		p.instance.refusedByTransfer()
 	}
-	return errors.Join(proposalError(err), p.group.failure())
+	return errors.Join(proposalError(err), p.instance.group.failure())
 }
 
 // CommittedTerm returns the term of the last entry that this replica knows to be committed, after

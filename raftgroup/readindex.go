@@ -86,26 +86,32 @@ func (g *Group) confirm(ctx context.Context, inst *instance, term uint64) error 
 // confirmWith probes only as many voters as it needs, and the rest only if one of those is slow or
 // does not confirm.
 func (g *Group) confirmWith(ctx context.Context, others []string, q termQuery, need int) error {
-	b := quorumCheck{reads: g.host.reads, query: q, others: others, need: need, probes: make([]probe, len(others))}
-	b.askPrompt()
-	b.awaitPrompt()
-	if b.need == 0 {
-		return nil
-	}
-	b.askAll()
-	answered := make(chan int, len(others))
-	for i, p := range b.probes {
-		if !p.counted {
-			p.batch.notify(answered, i)
+	results := make(chan probeResult, 2*len(others))
+	open := len(others) // voters that have not answered
+	count := func(r probeResult) {
+		if r != probeLate {
+			open--
+		}
+		if r == probeConfirmed {
+			need--
 		}
 	}
-	for b.need > 0 {
-		if b.asked-b.answered < b.need {
+	rest := g.host.reads.askPrompt(others, need, q, results)
+	for need > 0 && len(rest) > 0 {
+		r := <-results // It arrives within promptTime.
+		count(r)
+		if r != probeConfirmed {
+			g.host.reads.askAll(rest, q, results)
+			break
+		}
+	}
+	for need > 0 {
+		if open < need {
 			return errNoQuorum
 		}
 		select {
-		case i := <-answered:
-			b.count(i)
+		case r := <-results:
+			count(r)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-g.stopped:
@@ -113,78 +119,6 @@ func (g *Group) confirmWith(ctx context.Context, others []string, q termQuery, n
 		}
 	}
 	return nil
-}
-
-// quorumCheck is the state of one confirmation.
-type quorumCheck struct {
-	reads           *readBatcher
-	query           termQuery
-	others          []string // addresses of the other voters
-	need            int      // confirmations still missing
-	asked, answered int
-	probes          []probe // in the order of others
-}
-
-// probe is the query to one voter.
-type probe struct {
-	batch   *readBatch // nil until the voter is asked
-	slot    int
-	counted bool
-}
-
-// askPrompt probes the needed number of responsive voters, or all voters if too few are responsive.
-func (b *quorumCheck) askPrompt() {
-	for i, addr := range b.others {
-		if b.asked < b.need && b.reads.prompt(addr) {
-			b.ask(i)
-		}
-	}
-	if b.asked < b.need {
-		b.askAll()
-	}
-}
-
-// awaitPrompt counts the responses that arrive within promptTime. It does nothing if more voters
-// were probed than needed, because then it need not wait for each.
-func (b *quorumCheck) awaitPrompt() {
-	if b.asked > b.need {
-		return
-	}
-	for i := range b.others {
-		q := &b.probes[i]
-		if q.batch == nil {
-			continue
-		}
-		<-q.batch.prompt
-		select {
-		case <-q.batch.done:
-			b.count(i)
-		default:
-		}
-	}
-}
-
-func (b *quorumCheck) askAll() {
-	for i := range b.others {
-		if b.probes[i].batch == nil {
-			b.ask(i)
-		}
-	}
-}
-
-func (b *quorumCheck) ask(i int) {
-	r, slot := b.reads.join(b.others[i], b.query)
-	b.probes[i] = probe{batch: r, slot: slot}
-	b.asked++
-}
-
-func (b *quorumCheck) count(i int) {
-	q := &b.probes[i]
-	q.counted = true
-	b.answered++
-	if q.batch.ok(q.slot) {
-		b.need--
-	}
 }
 
 // ConfirmsTerm reports whether this replica knows no term newer than term and has not voted in one.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/yield"
 )
@@ -16,16 +17,12 @@ const promptTime = 5 * time.Millisecond
 // a near peer, and all queries that arrive meanwhile share the next one. Messages to a distant peer
 // overlap. A query always joins an unsent batch, so its answer is computed after the read began.
 type readBatcher struct {
-	ctx     context.Context
-	timeout time.Duration
-	ask     func(ctx context.Context, addr string, queries []termQuery) ([]bool, error)
-	spacing func(addr string) time.Duration // see mux.spacing
-	running sync.WaitGroup
+	host    *Host
+	running taskgroup.Group
 
-	mu     sync.Mutex
-	peers  map[string]*peerReads
-	slow   map[string]bool // peers whose last response took longer than promptTime
-	closed bool
+	mu    sync.Mutex
+	peers map[string]*peerReads
+	slow  map[string]bool // peers whose last response took longer than promptTime
 }
 
 // peerReads is guarded by readBatcher.mu. It exists only while it has senders.
@@ -35,100 +32,98 @@ type peerReads struct {
 	senders int        // goroutines in run
 }
 
-// readBatch is one message. readBatcher.mu guards its queries until it is sent. The answers are set
-// before done is closed.
+// readBatch is one message. readBatcher.mu guards it. No probe joins it after it is sent.
 type readBatch struct {
 	queries []termQuery
 	slots   map[termQuery]int
-	joined  int
-	answers []bool // nil if the call failed
-	done    chan struct{}
-	// prompt is closed with done or after promptTime, whichever is first, so that readers need no
-	// timers of their own.
-	prompt     chan struct{}
-	late       *time.Timer // closes prompt
-	promptOnce sync.Once
-
-	mu        sync.Mutex // guards listeners and the closing of done
-	listeners []batchListener
+	probes  []probe
+	// timer sets late after promptTime, so that readers need no timers of their own.
+	timer *time.Timer
+	late  bool
 }
 
-// batchListener is a reader that waits for the first of several batches.
-type batchListener struct {
-	ended chan<- int
-	id    int
+// probe is a reader that waits for the answer to the query in a slot of a batch. It receives at most
+// one probeLate and exactly one other result. Its channel must have room for both.
+type probe struct {
+	slot    int
+	results chan<- probeResult
 }
 
-func newReadBatch() *readBatch {
-	r := &readBatch{slots: map[termQuery]int{}, done: make(chan struct{}), prompt: make(chan struct{})}
-	r.late = time.AfterFunc(promptTime, r.closePrompt)
-	return r
+type probeResult byte
+
+const (
+	probeFailed probeResult = iota // the voter did not confirm, or the call failed
+	probeConfirmed
+	probeLate // the voter has not answered within promptTime
+)
+
+// askPrompt probes the needed number of responsive voters and returns the others. It probes all voters
+// if too few are responsive.
+func (r *readBatcher) askPrompt(voters []string, need int, q termQuery, results chan<- probeResult) (rest []string) {
+	r.mu.Lock()
+	for _, addr := range voters {
+		if need > 0 && r.prompt(addr) {
+			r.join(addr, q, results)
+			need--
+		} else {
+			rest = append(rest, addr)
+		}
+	}
+	r.mu.Unlock()
+	if need > 0 {
+		r.askAll(rest, q, results)
+		return nil
+	}
+	return rest
 }
 
-func (r *readBatch) closePrompt() { r.promptOnce.Do(func() { close(r.prompt) }) }
-
-// end completes the batch, with or without answers.
-func (r *readBatch) end() {
+func (r *readBatcher) askAll(voters []string, q termQuery, results chan<- probeResult) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	close(r.done)
-	r.late.Stop()
-	r.closePrompt()
-	for _, l := range r.listeners {
-		l.ended <- l.id
+	for _, addr := range voters {
+		r.join(addr, q, results)
 	}
-}
-
-// notify sends id to ended when the batch is complete. The channel must have room for it.
-func (r *readBatch) notify(ended chan<- int, id int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	select {
-	case <-r.done:
-		ended <- id
-	default:
-		r.listeners = append(r.listeners, batchListener{ended, id})
-	}
-}
-
-func newReadBatcher(ctx context.Context, timeout time.Duration, h *Host) *readBatcher {
-	return &readBatcher{ctx: ctx, timeout: timeout, ask: h.askVoter, spacing: h.mux.spacing, peers: map[string]*peerReads{}, slow: map[string]bool{}}
 }
 
 // prompt reports whether a peer answered its last message promptly and is not late with the current
-// one.
+// one. It requires r.mu.
 func (r *readBatcher) prompt(addr string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	p := r.peers[addr]
 	return !r.slow[addr] && (p == nil || time.Since(p.sent) < promptTime)
 }
 
-// join adds a query to the next batch for a peer. It returns the batch and the query's slot.
-func (r *readBatcher) join(addr string, q termQuery) (*readBatch, int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+// join adds a probe to the next batch for a peer. It requires r.mu.
+func (r *readBatcher) join(addr string, q termQuery, results chan<- probeResult) {
 	p := r.peers[addr]
-	switch {
-	case r.closed:
-		p = &peerReads{next: newReadBatch()}
-		p.next.end()
-	case p == nil:
+	if p == nil {
 		p = &peerReads{sent: time.Now()}
 		r.peers[addr] = p
 	}
 	if p.next == nil {
-		p.next = newReadBatch()
+		b := &readBatch{slots: map[termQuery]int{}}
+		b.timer = time.AfterFunc(promptTime, func() { r.markLate(b) })
+		p.next = b
 		r.addSender(addr, p)
 	}
-	p.next.joined++
 	slot, ok := p.next.slots[q]
 	if !ok {
 		slot = len(p.next.queries)
 		p.next.queries = append(p.next.queries, q)
 		p.next.slots[q] = slot
 	}
-	return p.next, slot
+	p.next.probes = append(p.next.probes, probe{slot, results})
+	if p.next.late {
+		results <- probeLate
+	}
+}
+
+func (r *readBatcher) markLate(b *readBatch) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	b.late = true
+	for _, p := range b.probes {
+		p.results <- probeLate
+	}
 }
 
 // addSender starts a sender for a new batch, unless the batch must wait for a message in flight. It
@@ -136,7 +131,7 @@ func (r *readBatcher) join(addr string, q termQuery) (*readBatch, int) {
 func (r *readBatcher) addSender(addr string, p *peerReads) {
 	var wait time.Duration
 	if p.senders > 0 {
-		spacing := r.spacing(addr)
+		spacing := r.host.mux.spacing(addr)
 		if spacing == 0 || p.senders == InFlightMax {
 			return
 		}
@@ -145,7 +140,7 @@ func (r *readBatcher) addSender(addr string, p *peerReads) {
 	p.senders++
 	r.running.Go(func() {
 		if wait > 0 {
-			clock.Pause(r.ctx, wait)
+			clock.Pause(r.host.ctx, wait)
 		}
 		r.run(addr, p)
 	})
@@ -155,7 +150,7 @@ func (r *readBatcher) addSender(addr string, p *peerReads) {
 // next reads share the next batch. More than readYields yields save no further CPU. On a busy node
 // readYieldTime ends it early.
 func (r *readBatch) yieldToReaders() {
-	if r.joined < 2 {
+	if len(r.probes) < 2 {
 		return
 	}
 	yield.TimesWithin(readYields, readYieldTime)
@@ -169,10 +164,7 @@ const (
 // run sends batches to a peer until no query waits.
 func (r *readBatcher) run(addr string, p *peerReads) {
 	for next := r.take(addr, p); next != nil; next = r.take(addr, p) {
-		began := time.Now()
-		next.answers = r.send(addr, next.queries)
-		r.recordLatency(addr, next.answers != nil && time.Since(began) < promptTime)
-		next.end()
+		r.send(addr, next)
 		next.yieldToReaders()
 	}
 }
@@ -195,29 +187,28 @@ func (r *readBatcher) take(addr string, p *peerReads) *readBatch {
 	next := p.next
 	if next != nil {
 		p.next, p.sent = nil, time.Now()
-	} else if p.senders--; p.senders == 0 {
+		return next
+	}
+	p.senders--
+	if p.senders == 0 {
 		delete(r.peers, addr)
 	}
-	return next
+	return nil
 }
 
-func (r *readBatcher) send(addr string, queries []termQuery) []bool {
-	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
+// send sends a batch and passes each probe its result.
+func (r *readBatcher) send(addr string, b *readBatch) {
+	h, began := r.host, time.Now()
+	ctx, cancel := context.WithTimeout(h.ctx, h.cfg.Timing.ConfirmTimeout)
 	defer cancel()
-	answers, err := r.ask(ctx, addr, queries)
-	if err != nil || len(answers) != len(queries) {
-		return nil
+	answers, err := h.mux.confirm(ctx, addr, h.cfg.Piggyback.appendTo(b.queries))
+	b.timer.Stop()
+	r.recordLatency(addr, err == nil && time.Since(began) < promptTime)
+	for _, p := range b.probes {
+		if err == nil && answers[p.slot] {
+			p.results <- probeConfirmed
+		} else {
+			p.results <- probeFailed
+		}
 	}
-	return answers
-}
-
-// ok returns the answer in a slot of a completed batch.
-func (r *readBatch) ok(slot int) bool { return r.answers != nil && r.answers[slot] }
-
-// close waits for the goroutines. The context must have ended. Later batches get no answers.
-func (r *readBatcher) close() {
-	r.mu.Lock()
-	r.closed = true
-	r.mu.Unlock()
-	r.running.Wait()
 }

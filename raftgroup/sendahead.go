@@ -77,7 +77,7 @@ func (t *flightTable) keep(to raft.ServerAddress, flights []*flight) {
 // needed for a quorum.
 func (t *groupTransport) maySendAhead(to raft.ServerAddress, req *raft.AppendEntriesRequest) bool {
 	return t.mux.spacing(string(to)) > 0 && req.PrevLogEntry > 0 && t.followers.matched(to, req.Term) == req.PrevLogEntry &&
-		!t.speeds.mayDelay(string(to), t.voters.load())
+		!t.speeds.mayDelay(string(to), t.g.voters.load())
 }
 
 // sendAhead is transport.send for an append, given the flights that take has returned. Like
@@ -123,7 +123,7 @@ func (t *groupTransport) launchUntil(done <-chan struct{}, to raft.ServerAddress
 		if entryBytes(prev.Entries) > aheadBytesMax {
 			break
 		}
-		added, last, next := t.log.unstable.nextAdd(), lastOf(prev), *prev
+		added, last, next := t.g.store.log.unstable.nextAdd(), lastOf(prev), *prev
 		next.PrevLogTerm, next.PrevLogEntry, next.Entries = last.term, last.index, nil
 		t.extend(&next)
 		if len(next.Entries) > 0 {
@@ -147,12 +147,12 @@ func (t *groupTransport) extend(req *raft.AppendEntriesRequest) {
 	req.Entries = slices.Clip(req.Entries)
 	for size := entryBytes(req.Entries); size <= aheadBytesMax; {
 		e := new(raft.Log)
-		if t.log.GetLog(lastOf(req).index+1, e) != nil || e.Term != req.Term {
+		if t.g.store.log.GetLog(lastOf(req).index+1, e) != nil || e.Term != req.Term {
 			break
 		}
 		req.Entries, size = append(req.Entries, e), size+len(e.Data)
 	}
-	req.LeaderCommitIndex = min(max(req.LeaderCommitIndex, t.commitIn(req.Term)), lastOf(req).index)
+	req.LeaderCommitIndex = min(max(req.LeaderCommitIndex, t.g.commitIn(req.Term)), lastOf(req).index)
 	limitAppendSize(req)
 }
 

@@ -20,20 +20,20 @@ import (
 const spoolTrailerBytes = 12
 
 type spoolWriter struct {
-	path string
-	f    *os.File
-	w    *bufio.Writer
-	head int64 // offset of the stream
-	size uint64
-	crc  uint32
+	snapshots *snapshotStore
+	f         *os.File
+	w         *bufio.Writer
+	head      int64 // offset of the stream
+	size      uint64
+	crc       uint32
 }
 
-func createSpool(path string, m *snapshotMeta) (*spoolWriter, error) {
-	f, err := os.Create(path + fsync.TempSuffix)
+func createSpool(snapshots *snapshotStore, m *snapshotMeta) (*spoolWriter, error) {
+	f, err := os.Create(snapshots.spoolPath() + fsync.TempSuffix)
 	if err != nil {
 		return nil, err
 	}
-	s := &spoolWriter{path: path, f: f, w: bufio.NewWriterSize(f, 256<<10)}
+	s := &spoolWriter{snapshots: snapshots, f: f, w: bufio.NewWriterSize(f, 256<<10)}
 	head, err := s.w.Write(m.encode())
 	if err != nil {
 		s.cancel()
@@ -44,32 +44,29 @@ func createSpool(path string, m *snapshotMeta) (*spoolWriter, error) {
 }
 
 func (s *spoolWriter) Write(b []byte) (int, error) {
+	if s.snapshots.admitSpool != nil {
+		if err := s.snapshots.admitSpool(s.snapshots.cfg.ID, int64(s.size)+int64(len(b))); err != nil {
+			return 0, err
+		}
+	}
 	n, err := s.w.Write(b)
 	s.size += uint64(n)
 	s.crc = crc32.Update(s.crc, castagnoli, b[:n])
 	return n, err
 }
 
-// finish completes the spool and makes it durable, unless admit rejects the stream. admit may be
-// nil.
-func (s *spoolWriter) finish(admit func(io.Reader) error) error {
-	if admit != nil {
-		err := s.w.Flush()
-		if err == nil {
-			err = admit(io.NewSectionReader(s.f, s.head, int64(s.size)))
-		}
-		if err != nil {
-			s.cancel()
-			return err
-		}
-	}
+// finish completes the spool and makes it durable, unless GroupConfig.Admit rejects the stream.
+func (s *spoolWriter) finish() error {
 	trailer := binary.LittleEndian.AppendUint64(nil, s.size)
 	trailer = binary.LittleEndian.AppendUint32(trailer, s.crc)
 	_, err := s.w.Write(trailer)
 	if err == nil {
 		err = s.w.Flush()
 	}
-	return fsync.Publish(s.f, err, s.path)
+	if err == nil && s.snapshots.cfg.Admit != nil {
+		err = s.snapshots.cfg.Admit(io.NewSectionReader(s.f, s.head, int64(s.size)))
+	}
+	return fsync.Publish(s.f, err, s.snapshots.spoolPath())
 }
 
 func (s *spoolWriter) cancel() { _ = errors.Join(s.f.Close(), os.Remove(s.f.Name())) }

@@ -24,10 +24,8 @@ const (
 // snapshotStore implements raft.SnapshotStore. It holds one metadata file and, during an
 // installation, a spool.
 type snapshotStore struct {
-	admitSpool  func(bytes int64) error // HostConfig.AdmitSpool; may be nil
-	dir         string
-	machine     StateMachine
-	admit       func(io.Reader) error // may be nil
+	cfg         *GroupConfig
+	admitSpool  func(group uint32, bytes int64) error // HostConfig.AdmitSpool; may be nil
 	startIngest func(spool io.Writer) *ingestion
 	current     atomic.Pointer[snapshotMeta]
 
@@ -36,14 +34,14 @@ type snapshotStore struct {
 }
 
 // openSnapshots reads the snapshot metadata and removes incomplete files.
-func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error, ingest func(io.Writer) *ingestion) (*snapshotStore, error) {
-	if err := os.MkdirAll(dir, 0o750); err != nil {
+func openSnapshots(cfg *GroupConfig, ingest func(io.Writer) *ingestion) (*snapshotStore, error) {
+	if err := os.MkdirAll(cfg.Dir, 0o750); err != nil {
 		return nil, err
 	}
-	if err := fsync.Sync(filepath.Dir(dir)); err != nil { // The metadata is durable only if its directory is.
+	if err := fsync.Sync(filepath.Dir(cfg.Dir)); err != nil { // The metadata is durable only if its directory is.
 		return nil, err
 	}
-	s := &snapshotStore{dir: dir, machine: machine, admit: admit, startIngest: ingest}
+	s := &snapshotStore{cfg: cfg, startIngest: ingest}
 	for _, path := range []string{s.metaPath(), s.spoolPath()} {
 		if err := remove(path + fsync.TempSuffix); err != nil {
 			return nil, err
@@ -54,8 +52,8 @@ func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error
 	return s, err
 }
 
-func (s *snapshotStore) metaPath() string  { return filepath.Join(s.dir, metaFileName) }
-func (s *snapshotStore) spoolPath() string { return filepath.Join(s.dir, spoolName) }
+func (s *snapshotStore) metaPath() string  { return filepath.Join(s.cfg.Dir, metaFileName) }
+func (s *snapshotStore) spoolPath() string { return filepath.Join(s.cfg.Dir, spoolName) }
 
 // index returns the index of the snapshot, or 0 if there is none.
 func (s *snapshotStore) index() uint64 {
@@ -126,7 +124,7 @@ func (t *stream) Read(b []byte) (int, error) {
 		r, w := io.Pipe()
 		t.pipe = r
 		t.snapshots.streams.Go(func() {
-			_, err := t.snapshots.machine.Snapshot(w)
+			_, err := t.snapshots.cfg.Machine.Snapshot(w)
 			w.CloseWithError(err)
 		})
 	}
@@ -146,7 +144,6 @@ type sink struct {
 	snapMeta  *snapshotMeta
 	spool     *spoolWriter
 	ingestion *ingestion // nil if the stream goes straight to the spool
-	spooled   int64      // bytes written to the spool
 	done      bool
 }
 
@@ -171,22 +168,8 @@ func (k *sink) Write(b []byte) (int, error) {
 	if k.ingestion != nil {
 		return k.ingestion.Write(b)
 	}
-	return k.writeSpool(b)
-}
-
-func (k *sink) writeSpool(b []byte) (int, error) {
-	k.spooled += int64(len(b))
-	if admit := k.snapshots.admitSpool; admit != nil {
-		if err := admit(k.spooled); err != nil {
-			return 0, err
-		}
-	}
 	return k.spool.Write(b)
 }
-
-type writerFunc func([]byte) (int, error)
-
-func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 func (k *sink) open() (err error) {
 	if k.done {
@@ -195,9 +178,9 @@ func (k *sink) open() (err error) {
 	if k.spool != nil {
 		return nil
 	}
-	k.spool, err = createSpool(k.snapshots.spoolPath(), k.snapMeta)
+	k.spool, err = createSpool(k.snapshots, k.snapMeta)
 	if err == nil {
-		k.ingestion = k.snapshots.startIngest(writerFunc(k.writeSpool))
+		k.ingestion = k.snapshots.startIngest(k.spool)
 	}
 	return err
 }
@@ -214,7 +197,7 @@ func (k *sink) Close() error {
 		k.spool.cancel()
 		return err
 	}
-	return k.spool.finish(k.snapshots.admit)
+	return k.spool.finish()
 }
 
 func (k *sink) Cancel() error {

@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -155,26 +154,20 @@ func (s *sizedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// idleReader cancels a stalled transfer. It allows idle between two reads, and finish after the
-// last one for the receiver to install the snapshot.
+// idleReader cancels a stalled transfer. It allows idleTimeout between two reads, and installTimeout
+// after the last one for the receiver to install the snapshot.
 type idleReader struct {
-	src          io.Reader
-	timer        *time.Timer
-	idle, finish time.Duration
-}
-
-func newIdleReader(src io.Reader, idle, finish time.Duration, cancel context.CancelFunc) *idleReader {
-	return &idleReader{src: src, timer: time.AfterFunc(idle, cancel), idle: idle, finish: finish}
+	src   io.Reader
+	timer *time.Timer
+	mux   *mux
 }
 
 func (r *idleReader) Read(p []byte) (int, error) {
 	n, err := r.src.Read(p)
 	if err == io.EOF {
-		r.timer.Reset(r.finish)
+		r.timer.Reset(r.mux.installTimeout)
 	} else {
-		r.timer.Reset(r.idle)
+		r.timer.Reset(r.mux.idleTimeout)
 	}
 	return n, err
 }
-
-func (r *idleReader) stop() { r.timer.Stop() }

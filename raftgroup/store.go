@@ -23,9 +23,10 @@ type store struct {
 	discardedEnd atomic.Pointer[logPosition]
 }
 
-// open loads the state and repairs what a crash has interrupted.
+// open loads the state and repairs what a crash has interrupted, so that Raft can start from it.
 func (s *store) open() (err error) {
-	if s.snapshots, err = openSnapshots(s.cfg.Dir, s.cfg.Machine, s.cfg.Admit, s.startIngest); err != nil {
+	s.snapshots, err = openSnapshots(s.cfg, s.startIngest)
+	if err != nil {
 		return err
 	}
 	had, err := loadDiscardedEnd(s.log)
@@ -33,22 +34,11 @@ func (s *store) open() (err error) {
 		return err
 	}
 	s.discardedEnd.Store(&had)
-	return s.prepare()
-}
-
-// prepare brings the on-disk state into a form that Raft can start from, or returns an error.
-func (s *store) prepare() error {
 	if err := s.finishInstall(); err != nil {
 		return err
 	}
-	fresh, err := s.isNew()
-	if err != nil {
+	if err := s.create(); err != nil {
 		return err
-	}
-	if fresh {
-		if err := s.create(); err != nil {
-			return err
-		}
 	}
 	if err := s.check(); err != nil {
 		return err
@@ -57,18 +47,12 @@ func (s *store) prepare() error {
 	return nil
 }
 
-// isNew reports whether the replica has no log, no term and no snapshot.
-func (s *store) isNew() (bool, error) {
-	_, last, err := s.log.bounds()
-	if err != nil || last > 0 || s.snapshots.index() > 0 {
-		return false, err
-	}
-	term, err := s.log.currentTerm()
-	return term == 0, err
-}
-
-// create bootstraps a new group if Bootstrap is set.
+// create bootstraps the group if Bootstrap is set and the replica has no log, no term and no snapshot.
 func (s *store) create() error {
+	term, err := s.log.currentTerm()
+	if err != nil || term > 0 || !s.blank() {
+		return err
+	}
 	if applied := s.cfg.Machine.Applied(); applied > s.cfg.InitialIndex {
 		return fmt.Errorf("%w: the state machine is at index %d, but the Raft log is missing", ErrLostState, applied)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -148,8 +149,9 @@ func (t *transport) InstallSnapshot(
 ) error {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
-	body := newIdleReader(newFrameWriter(&limitedReader{data, t.mux.limiter, ctx}), t.mux.idleTimeout, t.mux.installTimeout, cancel)
-	defer body.stop()
+	idle := time.AfterFunc(t.mux.idleTimeout, cancel)
+	defer idle.Stop()
+	body := &idleReader{newFrameWriter(&limitedReader{data, t.mux.limiter, ctx}), idle, t.mux}
 	response, err := t.mux.net.Stream(ctx, string(to), encodeRequest(putRequest(nil, kindInstall, t.group), req), body)
 	if err != nil {
 		t.awaitFollower(to)

@@ -363,7 +363,11 @@ func TestStaleReplicaIsFilledByASnapshotOverACutStream(t *testing.T) {
 func TestClusterUnderFaults(t *testing.T) {
 	var total simnet.Counters
 	faults := simnet.Faults{Loss: 0.02, AnswerLoss: 0.05, Duplicate: 0.1, StreamCut: 0.3, DelayMax: 20 * time.Millisecond}
-	for seed := range uint64(20) {
+	seeds := uint64(20)
+	if testing.Short() {
+		seeds = 4
+	}
+	for seed := range seeds {
 		inEnsemble(t, seed, func(t *testing.T, c *ensemble) {
 			for round := range 12 {
 				c.net.Heal()

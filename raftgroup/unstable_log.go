@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -98,15 +99,13 @@ func (t *unstableLog) bounds() (first, last uint64) {
 // await waits until the log is durable up to index. It fails if an entry up to index is lost or ctx
 // ends.
 func (t *unstableLog) await(ctx context.Context, index uint64) error {
-	return t.wait(ctx, func() (bool, error) {
-		return len(t.entries) == 0 || t.entries[0].Index > index || t.lost != nil, t.lostAt(index)
-	})
-}
-
-// lostAt returns the write error if the entry at index is lost. It requires t.mu.
-func (t *unstableLog) lostAt(index uint64) error {
-	if t.lost != nil && len(t.entries) > 0 && t.entries[0].Index <= index {
-		return t.lost
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for len(t.entries) > 0 && t.entries[0].Index <= index {
+		if err := cmp.Or(t.lost, ctx.Err()); err != nil {
+			return err
+		}
+		t.ended.Wait(ctx, &t.mu)
 	}
 	return nil
 }
@@ -120,28 +119,10 @@ func (t *unstableLog) flush() error {
 // reset waits for all appends in flight and forgets lost entries. It must not run concurrently with
 // add.
 func (t *unstableLog) reset() {
-	_ = t.wait(context.Background(), func() (bool, error) { return t.calls == 0, nil })
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.entries, t.lost = nil, nil
-}
-
-// wait blocks until over, which it calls with t.mu held, returns true. It returns the error of
-// over.
-func (t *unstableLog) wait(ctx context.Context, over func() (bool, error)) error {
-	for {
-		t.mu.Lock()
-		done, err := over()
-		if done {
-			t.mu.Unlock()
-			return err
-		}
-		ended := t.ended.Next()
-		t.mu.Unlock()
-		select {
-		case <-ended:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	for t.calls > 0 {
+		t.ended.Wait(context.Background(), &t.mu)
 	}
+	t.entries, t.lost = nil, nil
 }

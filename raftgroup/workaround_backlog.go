@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -42,29 +43,21 @@ func (b *applyBacklog) read(index uint64, bytes int) {
 	if bytes < backlogEntryBytesMin {
 		return
 	}
-	if done := b.add(index, bytes); done != nil {
-		select {
-		case <-done:
-		case <-time.After(backlogWaitMax):
-		}
-	}
-}
-
-func (b *applyBacklog) add(index uint64, bytes int) (wait <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if index <= b.applied {
-		return nil
+		return
 	}
 	if b.sizes == nil {
 		b.sizes = map[uint64]int{}
 	}
 	b.bytes += bytes - b.sizes[index]
 	b.sizes[index] = bytes
-	if b.bytes <= backlogBytesMax || !b.applying {
-		return nil
+	if b.bytes > backlogBytesMax && b.applying {
+		ctx, cancel := context.WithTimeout(context.Background(), backlogWaitMax)
+		defer cancel()
+		b.done.Wait(ctx, &b.mu)
 	}
-	return b.done.Next()
 }
 
 // beginBatch is called before a batch is applied.

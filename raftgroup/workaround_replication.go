@@ -1,30 +1,23 @@
 package raftgroup
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
+const resendAfter = 10 * time.Millisecond
+
 // resend makes Raft retry entries after a lost message. Raft itself retries only with the next
 // entry or after CommitTimeout. A write that needs this follower, because another one is down,
 // would wait most of a second. So resend appends a barrier if entries are still uncommitted.
-type resend struct {
-	group *Group
-	armed atomic.Bool
-}
-
-const resendAfter = 10 * time.Millisecond
-
-// failed is called when an AppendEntries request or its response was lost.
-func (s *resend) failed() {
-	if !s.armed.CompareAndSwap(false, true) {
+func (t *groupTransport) resend() {
+	if !t.resending.CompareAndSwap(false, true) {
 		return
 	}
 	time.AfterFunc(resendAfter, func() {
-		defer s.armed.Store(false)
-		inst := s.group.instance.Load()
+		defer t.resending.Store(false)
+		inst := t.g.instance.Load()
 		if inst != nil && inst.raft.State() == raft.Leader && inst.raft.CommitIndex() < inst.raft.LastIndex() {
 			_ = inst.barrier()
 		}

@@ -3,7 +3,6 @@ package raftgroup
 import (
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -22,36 +21,29 @@ const stallLimit = 3
 //
 // If several writes are queued, each is timed from the end of the previous one.
 type stall struct {
-	start time.Time
-	// since is 1 plus the nanoseconds from start to the beginning of the current write, or 0 if
-	// there is none.
-	since atomic.Int64
-
 	mu       sync.Mutex
 	inFlight int
+	since    time.Time // when the current write began
 }
 
 func (s *stall) begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inFlight++; s.inFlight == 1 {
-		s.since.Store(s.now())
+	if s.inFlight == 0 {
+		s.since = time.Now()
 	}
+	s.inFlight++
 }
 
 func (s *stall) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inFlight--; s.inFlight == 0 {
-		s.since.Store(0)
-		return
-	}
-	s.since.Store(s.now())
+	s.inFlight--
+	s.since = time.Now()
 }
 
-func (s *stall) now() int64 { return int64(time.Since(s.start)) + 1 }
-
 func (s *stall) exceeds(limit time.Duration) bool {
-	since := s.since.Load()
-	return since != 0 && s.now()-since > int64(limit)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.inFlight > 0 && time.Since(s.since) > limit
 }

@@ -4,42 +4,18 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
-// watchdog detects a leader that rejects everything because a leadership transfer never ends. An
-// interrupted transfer leaves Raft's in-progress flag set, and the replica rejects every write when
-// it leads again (hashicorp/raft#696).
-type watchdog struct {
-	start time.Time
-	// since is 1 plus the nanoseconds from start to the first of consecutive rejections, or 0 if
-	// there is none.
-	since atomic.Int64
-}
-
-func (w *watchdog) clear() {
-	if w.since.Load() != 0 {
-		w.since.Store(0)
-	}
-}
-
-// refused records a rejection and reports whether consecutive rejections have lasted longer than
-// limit.
-func (w *watchdog) refused(limit time.Duration) bool {
-	now := int64(time.Since(w.start)) + 1
-	if w.since.CompareAndSwap(0, now) {
-		return false
-	}
-	first := w.since.Load()
-	return first != 0 && now-first > int64(limit)
-}
-
-// refusedByTransfer records a rejection and restarts the instance if the transfer is stuck.
+// refusedByTransfer records a rejection, and restarts a leader that rejects everything because a
+// leadership transfer never ends. An interrupted transfer leaves Raft's in-progress flag set, and the
+// replica rejects every write when it leads again (hashicorp/raft#696).
 func (i *instance) refusedByTransfer() {
-	if i.group.watchdog.refused(2 * i.group.host.cfg.Timing.ElectionTimeout) {
+	i.refusingSince.CompareAndSwap(nil, new(time.Now()))
+	first := i.refusingSince.Load()
+	if first != nil && time.Since(*first) > 2*i.group.host.cfg.Timing.ElectionTimeout {
 		i.requestRestart()
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/raftgroup"
 )
 
@@ -63,10 +64,10 @@ func (s *Node) Call(ctx context.Context, addr string, request []byte) ([]byte, e
 // handleAgain delivers a late duplicate of the request, even if the caller has stopped waiting.
 func (s *Node) handleAgain(addr string, request []byte, late time.Duration) {
 	request = clone(request)
-	s.net.goRun(func() {
-		ctx, cancel := context.WithTimeout(s.net.ctx, lateTimeout)
+	s.net.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(s.net.tasks.Context(), lateTimeout)
 		defer cancel()
-		if sleep(ctx, late) != nil || s.net.isCut(s.addr, addr) {
+		if !clock.Pause(ctx, late) || s.net.isCut(s.addr, addr) {
 			return
 		}
 		err := s.net.deliver(ctx, addr, make(chan result, 1), func(ctx context.Context, h raftgroup.NetworkHandler) ([]byte, error) {
@@ -124,7 +125,7 @@ func (n *Net) deliver(
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	unlink := context.AfterFunc(life, cancel)
-	started := n.goRun(func() {
+	started := n.tasks.Go(func() {
 		defer cancel()
 		defer unlink()
 		response, err := handle(ctx, h)
@@ -149,17 +150,6 @@ func (n *Net) receiver(addr string) (context.Context, raftgroup.NetworkHandler, 
 		return nil, nil, ErrDown
 	}
 	return node.life, node.handler, nil
-}
-
-// goRun returns false if the network is closed.
-func (n *Net) goRun(f func()) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.closed {
-		return false
-	}
-	n.running.Go(f)
-	return true
 }
 
 func clone(b []byte) []byte { return append([]byte(nil), b...) }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"kahuna/internal/base/clock"
 )
 
 var (
@@ -60,7 +62,7 @@ func (s *session) carry(lost bool, delay time.Duration) error {
 		<-s.ctx.Done()
 		return s.ended()
 	}
-	if sleep(s.ctx, delay) != nil {
+	if !clock.Pause(s.ctx, delay) {
 		return s.ended()
 	}
 	return nil
@@ -97,8 +99,12 @@ func (s *Node) pump(sess *session, addr string, w *io.PipeWriter, body io.Reader
 			return s.breakOff(w, buf[:f.cutAt-sent], f.asEnd)
 		}
 		sent += int64(n)
-		if _, werr := w.Write(buf[:n]); werr != nil {
-			return sess.broken(werr)
+		_, werr := w.Write(buf[:n])
+		if werr == errHandled {
+			return nil
+		}
+		if werr != nil {
+			return sess.ended()
 		}
 		if err == io.EOF {
 			return w.Close()
@@ -107,14 +113,6 @@ func (s *Node) pump(sess *session, addr string, w *io.PipeWriter, body io.Reader
 			return err
 		}
 	}
-}
-
-// broken converts an error of the pipe. It returns nil if the receiver has already responded.
-func (s *session) broken(err error) error {
-	if err == errHandled {
-		return nil
-	}
-	return s.ended()
 }
 
 // breakOff delivers the last bytes and interrupts the stream.
@@ -127,15 +125,4 @@ func (s *Node) breakOff(w *io.PipeWriter, last []byte, asEnd bool) error {
 		_ = w.CloseWithError(io.ErrUnexpectedEOF)
 	}
 	return errBroken
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -17,6 +17,8 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/clock"
 	"kahuna/raftgroup"
 )
 
@@ -61,8 +63,7 @@ type route struct{ from, to string }
 
 // Net is the simulated network. It is safe for concurrent use.
 type Net struct {
-	ctx    context.Context
-	cancel context.CancelFunc
+	tasks *taskgroup.Stopper // the running handlers
 
 	mu       sync.Mutex
 	rng      *rand.Rand
@@ -70,25 +71,17 @@ type Net struct {
 	cut      map[route]bool
 	faults   Faults
 	counters Counters
-	closed   bool
-	running  sync.WaitGroup // running handlers; Add requires mu
 }
 
 // New returns a network without nodes or faults.
 func New(seed uint64) *Net {
 	n := &Net{rng: rand.New(rand.NewPCG(seed, 0x6e6574)), nodes: map[string]*Node{}, cut: map[route]bool{}}
-	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.tasks = taskgroup.NewStopper(context.Background())
 	return n
 }
 
 // Close ends all calls and waits for all handlers. Handlers must return when their context ends.
-func (n *Net) Close() {
-	n.mu.Lock()
-	n.closed = true
-	n.mu.Unlock()
-	n.cancel()
-	n.running.Wait()
-}
+func (n *Net) Close() { n.tasks.Stop() }
 
 // Node adds a running node. It permanently stops any earlier node at that address, so a restarted
 // node needs a new Node.
@@ -99,7 +92,7 @@ func (n *Net) Node(addr string) *Node {
 		old.stop()
 	}
 	node := &Node{net: n, addr: addr}
-	node.life, node.stop = context.WithCancel(n.ctx)
+	node.life, node.stop = context.WithCancel(n.tasks.Context())
 	n.nodes[addr] = node
 	return node
 }
@@ -110,7 +103,7 @@ func (n *Net) Down(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	node := n.nodes[addr]
-	if node == nil || n.closed {
+	if node == nil {
 		return
 	}
 	node.stop()
@@ -134,12 +127,12 @@ func (n *Net) ReportDown(to, peer string) {
 func (n *Net) notifyDown(to, peer string) {
 	node := n.nodes[to]
 	h, ok := node.handler.(raftgroup.PeerDownHandler)
-	if !ok || n.closed {
+	if !ok {
 		return
 	}
 	life, delay := node.life, 3*(latency+n.faults.Latency)
-	n.running.Go(func() {
-		if sleep(life, delay) == nil {
+	n.tasks.Go(func() {
+		if clock.Pause(life, delay) {
 			h.HandlePeerDown(peer)
 		}
 	})
@@ -150,7 +143,7 @@ func (n *Net) Up(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if node := n.nodes[addr]; node != nil && node.life.Err() != nil {
-		node.life, node.stop = context.WithCancel(n.ctx)
+		node.life, node.stop = context.WithCancel(n.tasks.Context())
 	}
 }
 

@@ -1,6 +1,11 @@
 // Package notify wakes goroutines that wait on a channel.
 package notify
 
+import (
+	"context"
+	"sync"
+)
+
 // Send wakes the receiver of c without blocking. c must have a capacity of 1, so that the receiver
 // finds one notification for any number that were sent while it was busy.
 func Send(c chan<- struct{}) {
@@ -30,5 +35,16 @@ func (b *Broadcast) Notify() {
 	if b.next != nil {
 		close(b.next)
 		b.next = nil
+	}
+}
+
+// Wait releases mu until the next call of Notify or the end of ctx.
+func (b *Broadcast) Wait(ctx context.Context, mu sync.Locker) {
+	next := b.Next()
+	mu.Unlock()
+	defer mu.Lock()
+	select {
+	case <-next:
+	case <-ctx.Done():
 	}
 }
