@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"time"
@@ -61,17 +62,18 @@ func (n *Network) enter(raw net.Conn, host string) bool {
 	if n.closed || n.accepted >= l.ConnectionsMax || n.unauthenticated >= l.UnauthenticatedMax || n.byHost[host] >= perHost {
 		return false
 	}
-	n.conns[raw] = struct{}{}
+	n.conns[raw] = identity{}
 	n.accepted++
 	n.unauthenticated++
 	n.byHost[host]++
 	return true
 }
 
-// endHandshake removes a connection from the unauthenticated counts.
-func (n *Network) endHandshake(host string) {
+// endHandshake removes a connection from the unauthenticated counts. dialer is zero after a failure.
+func (n *Network) endHandshake(raw net.Conn, host string, dialer identity) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.conns[raw] = dialer
 	n.unauthenticated--
 	n.byHost[host]--
 	if n.byHost[host] == 0 {
@@ -88,13 +90,11 @@ func (n *Network) serve(raw net.Conn, host string) {
 		n.mu.Unlock()
 	}()
 	s, err := n.acceptHandshake(raw)
-	n.endHandshake(host)
+	n.endHandshake(raw, host, s.ident)
 	if err != nil {
 		n.refuse(host, err)
 		return
 	}
-	n.members.add(s.ident, 1)
-	defer n.members.add(s.ident, -1)
 	if p := n.caller(s.ident); p != nil {
 		defer p.checkDown()
 		defer p.inbound.Add(-1)
@@ -113,11 +113,14 @@ func (n *Network) acceptHandshake(raw net.Conn) (secured, error) {
 	if err := setTimeouts(raw, n.cfg.Limits.UnackedTimeout); err != nil {
 		return secured{}, err
 	}
-	s, err := n.secureAccepted(ctx, raw)
-	if err == nil && s.purpose == purposeStream {
-		err = setTimeouts(raw, n.cfg.Limits.StreamStallTimeout)
-	}
-	return s, err
+	return n.secure(ctx, raw, tls.Server, func(s *secured) error {
+		h, err := n.handshaker().acceptHandshake(s.conn)
+		s.ident, s.purpose, s.version = h.ident, h.purpose, h.version
+		if err == nil && s.purpose == purposeStream {
+			err = setTimeouts(raw, n.cfg.Limits.StreamStallTimeout)
+		}
+		return err
+	})
 }
 
 // caller returns the peer that opened a connection. That peer is evidently up, so its dial backoff

@@ -5,8 +5,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"math"
 	"net"
-	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/socket"
@@ -23,20 +23,15 @@ var errHandshakeTooLarge = errors.New("the handshake exceeds its size limit")
 // meteredConn fails a connection that sends too much before it is authenticated.
 type meteredConn struct {
 	net.Conn
-	left   atomic.Int64
-	opened atomic.Bool // set after authentication, which lifts the limit
+	left int64 // bytes that may still be read
 }
 
 func (m *meteredConn) Read(p []byte) (int, error) {
-	if m.opened.Load() {
-		return m.Conn.Read(p)
-	}
-	left := m.left.Load()
-	if left <= 0 {
+	if m.left <= 0 {
 		return 0, errHandshakeTooLarge
 	}
-	n, err := m.Conn.Read(p[:min(int64(len(p)), left)])
-	m.left.Add(-int64(n))
+	n, err := m.Conn.Read(p[:min(int64(len(p)), m.left)])
+	m.left -= int64(n)
 	return n, err
 }
 
@@ -47,29 +42,25 @@ type secured struct {
 	// direct is the socket under conn, or nil with TLS.
 	direct  *socket.Conn
 	ident   identity
-	purpose byte
+	purpose byte    // only on an incoming connection
 	version version // the dialer's; only on an incoming connection
 }
 
 // secureDialed performs the handshake on an outgoing connection. It fails when raw is closed or
 // after HandshakeTimeout. It does not close raw.
-func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, secret []byte, purpose byte) (s secured, err error) {
-	conn, metered, err := n.encrypt(ctx, raw, func(c net.Conn, settings *tls.Config) *tls.Conn {
+func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, secret []byte, purpose byte) (secured, error) {
+	client := func(c net.Conn, settings *tls.Config) *tls.Conn {
 		if settings.ServerName == "" {
 			_, settings.ServerName = splitPinned(addr)
 		}
 		return tls.Client(c, settings)
+	}
+	return n.secure(ctx, raw, client, func(s *secured) (err error) {
+		h := n.handshaker()
+		h.secret = secret
+		s.ident, err = h.dialHandshake(s.conn, purpose)
+		return tlsRefusal(err)
 	})
-	if err != nil {
-		return s, err
-	}
-	h := n.handshaker()
-	h.secret = secret
-	ident, err := h.dialHandshake(conn, purpose)
-	if err != nil {
-		return s, tlsRefusal(err)
-	}
-	return n.opened(secured{conn: conn, raw: raw, ident: ident, purpose: purpose}, metered)
 }
 
 // tlsRefusal converts the peer's TLS alert into ErrRefused. With TLS 1.3 a dialer learns only after
@@ -81,51 +72,36 @@ func tlsRefusal(err error) error {
 	return err
 }
 
-// secureAccepted is like secureDialed for an incoming connection.
-func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (s secured, err error) {
-	conn, metered, err := n.encrypt(ctx, raw, tls.Server)
-	if err != nil {
-		return s, err
-	}
-	h, err := n.handshaker().acceptHandshake(conn)
-	if err != nil {
-		return s, err
-	}
-	return n.opened(secured{conn: conn, raw: raw, ident: h.ident, purpose: h.purpose, version: h.version}, metered)
-}
-
-// encrypt meters a connection and, if the cluster uses TLS, performs one side of the TLS handshake.
-func (n *Network) encrypt(ctx context.Context, raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn) (net.Conn, *meteredConn, error) {
-	metered, err := n.meter(raw)
-	if err != nil || n.mode != modeTLS {
-		return metered, metered, err
-	}
-	settings, err := n.cfg.tlsConfig()
-	if err != nil {
-		return nil, nil, err
-	}
-	conn := side(metered, settings)
-	return conn, metered, conn.HandshakeContext(ctx)
-}
-
-// meter limits the size and the duration of a handshake.
-func (n *Network) meter(raw net.Conn) (*meteredConn, error) {
+// secure performs one side of the TLS handshake, if the cluster uses TLS, and then calls handshake. It
+// limits the size and the duration of both.
+func (n *Network) secure(
+	ctx context.Context, raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, handshake func(*secured) error,
+) (secured, error) {
 	if n.mode == modeOpen && !isLoopback(raw.RemoteAddr()) {
-		return nil, fmt.Errorf("%s is not loopback, and neither peer TLS nor a cluster secret is configured", raw.RemoteAddr())
+		return secured{}, fmt.Errorf("%s is not loopback, and neither peer TLS nor a cluster secret is configured", raw.RemoteAddr())
 	}
-	m := &meteredConn{Conn: socket.Wrap(raw)}
-	m.left.Store(handshakeBytesMax)
+	if err := raw.SetDeadline(time.Now().Add(n.cfg.Limits.HandshakeTimeout)); err != nil {
+		return secured{}, err
+	}
+	metered := &meteredConn{Conn: socket.Wrap(raw), left: handshakeBytesMax}
+	s := secured{conn: metered, raw: raw}
 	if n.mode == modeTLS {
-		m.left.Store(handshakeTLSBytesMax)
+		settings, err := n.cfg.tlsConfig()
+		if err != nil {
+			return secured{}, err
+		}
+		metered.left = handshakeTLSBytesMax
+		conn := side(metered, settings)
+		if err := conn.HandshakeContext(ctx); err != nil {
+			return secured{}, err
+		}
+		s.conn = conn
+	} else {
+		s.direct, _ = metered.Conn.(*socket.Conn)
 	}
-	return m, raw.SetDeadline(time.Now().Add(n.cfg.Limits.HandshakeTimeout))
-}
-
-// opened lifts the handshake limits.
-func (n *Network) opened(s secured, m *meteredConn) (secured, error) {
-	m.opened.Store(true)
-	if n.mode != modeTLS {
-		s.direct, _ = m.Conn.(*socket.Conn)
+	if err := handshake(&s); err != nil {
+		return secured{}, err
 	}
-	return s, s.raw.SetDeadline(time.Time{})
+	metered.left = math.MaxInt64
+	return s, raw.SetDeadline(time.Time{})
 }

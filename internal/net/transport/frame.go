@@ -108,18 +108,14 @@ func (r *frameReader) next(buf []byte) (frame, error) {
 
 // readSteps reads n bytes, into buf if they fit.
 func readSteps(src io.Reader, buf []byte, n int) ([]byte, error) {
-	if n > cap(buf) {
-		buf = make([]byte, min(n, stepBytes))
-	}
-	buf = buf[:min(n, cap(buf))]
-	if err := readWhole(src, buf); err != nil {
-		return nil, err
-	}
+	buf = buf[:0]
 	for len(buf) < n {
 		have := len(buf)
-		grown := make([]byte, min(n, 2*have))
-		copy(grown, buf)
-		buf = grown
+		size := min(n, max(stepBytes, 2*have))
+		if size > cap(buf) {
+			buf = append(make([]byte, 0, size), buf...)
+		}
+		buf = buf[:size]
 		if err := readWhole(src, buf[have:]); err != nil {
 			return nil, err
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,8 +20,6 @@ import (
 
 // Network is one node's endpoint. It is safe for concurrent use.
 type Network struct {
-	members memberCallers
-
 	cfg     Config
 	mode    mode
 	log     zerolog.Logger
@@ -36,7 +35,7 @@ type Network struct {
 
 	mu              sync.Mutex
 	closed          bool
-	conns           map[net.Conn]struct{} // all connections, for Close
+	conns           map[net.Conn]identity // all connections, each with the peer that dialed it, if known
 	accepted        int                   // incoming connections
 	unauthenticated int                   // incoming connections in their handshake
 	byHost          map[string]int        // unauthenticated, by host
@@ -56,7 +55,7 @@ func New(cfg Config) (*Network, error) {
 	}
 	n := &Network{
 		cfg: cfg, mode: cfg.mode(), log: cfg.Logger,
-		conns: map[net.Conn]struct{}{}, byHost: map[string]int{}, peers: map[string]*peer{},
+		conns: map[net.Conn]identity{}, byHost: map[string]int{}, peers: map[string]*peer{},
 	}
 	n.tasks = taskgroup.NewStopper(context.Background())
 	n.ctx = n.tasks.Context()
@@ -112,7 +111,7 @@ func (n *Network) track(c net.Conn) bool {
 		_ = c.Close()
 		return false
 	}
-	n.conns[c] = struct{}{}
+	n.conns[c] = identity{}
 	return true
 }
 
@@ -133,6 +132,20 @@ func (n *Network) Reconnect() {
 	for c := range n.conns {
 		_ = c.Close() // Data in flight is lost either way.
 	}
+}
+
+// MemberCallers returns the advertised addresses of the nodes that belong to a cluster and have a
+// connection to this node. For an empty node, they show that a member used to have its address.
+func (n *Network) MemberCallers() (addrs []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, dialer := range n.conns {
+		if dialer.cluster != "" {
+			addrs = append(addrs, dialer.addr)
+		}
+	}
+	slices.Sort(addrs)
+	return slices.Compact(addrs)
 }
 
 // Call sends a request and waits for the response.

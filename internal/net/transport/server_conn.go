@@ -48,19 +48,9 @@ func newServerConn(n *Network, s secured) *serverConn {
 
 // run serves the connection until it ends and then waits for all handlers.
 func (s *serverConn) run() {
-	var written error
-	var writing sync.WaitGroup
-	writing.Go(func() {
-		written = s.w.run()
-		_ = s.s.raw.Close() // stops the reader
-	})
-	err := s.read()
+	err := s.w.runWith(s.s.raw, s.read)
 	s.cancel()
-	s.w.fail(ErrConnectionLost)
-	_ = s.s.raw.Close()
 	s.workers.Wait()
-	writing.Wait()
-	err = closeCause(err, written)
 	// net.ErrClosed means a local close.
 	if err != io.EOF && !errors.Is(err, net.ErrClosed) && s.n.ctx.Err() == nil {
 		s.n.log.Warn().Err(err).Str("node", s.s.ident.node).Str("peer", s.s.ident.addr).Msg("incoming peer connection failed")

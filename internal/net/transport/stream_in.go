@@ -20,7 +20,10 @@ type inStream struct {
 	// ctx is the handler's context. It ends with the connection, and its cause gives the reason.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	body   *streamBody
+	// body feeds the handler. It ends with io.EOF only after the whole stream has arrived.
+	body    *io.PipeWriter
+	feeding sync.WaitGroup // the write to body, during which the next frame is read
+	end     error          // io.EOF, or why the stream ended early
 }
 
 // serveStream serves a stream connection until it ends.
@@ -45,7 +48,9 @@ func (in *inStream) serve() error {
 	defer stop()
 	in.ctx, in.cancel = context.WithCancelCause(ctx)
 	defer in.cancel(nil)
-	in.body = newStreamBody(in.ctx)
+	var handlerBody *io.PipeReader
+	handlerBody, in.body = io.Pipe()
+	context.AfterFunc(in.ctx, func() { _ = in.body.CloseWithError(context.Cause(in.ctx)) })
 
 	var reading sync.WaitGroup
 	defer reading.Wait()
@@ -53,41 +58,37 @@ func (in *inStream) serve() error {
 	reading.Go(in.read)
 	done := make(chan answer, 1)
 	reading.Go(func() {
-		response, err := (*in.n.handler.Load()).HandleStream(in.ctx, request, in.body)
+		response, err := (*in.n.handler.Load()).HandleStream(in.ctx, request, handlerBody)
 		done <- answer{response, err}
 	})
 	a := in.await(done)
-	close(in.body.gone)
+	_ = handlerBody.Close()
 	status, body := toResponse(a.body, a.err, in.n.cfg.Limits.FrameBytesMax)
-	if err := in.write(kindResponse, []byte{status}, body); err != nil {
+	if err := in.respond(status, body); err != nil {
 		return err
 	}
-	in.linger()
 	reading.Wait()
-	return in.protocolError()
-}
-
-const lingerTimeout = 5 * time.Second
-
-// linger gives the sender time to read the response and close first. Closing a socket with unread
-// data resets it, which can discard the response.
-func (in *inStream) linger() { _ = in.s.raw.SetReadDeadline(time.Now().Add(lingerTimeout)) }
-
-// protocolError returns the stream's error if the sender violated the protocol. An early end is
-// left to the handler.
-func (in *inStream) protocolError() error {
-	if errors.Is(in.body.end, errMalformed) {
-		return in.body.end
+	if errors.Is(in.end, errMalformed) { // An early end is left to the handler.
+		return in.end
 	}
 	return nil
 }
 
+const lingerTimeout = 5 * time.Second
+
+// respond sends the response, and gives the sender time to read it and close first. Closing a socket
+// with unread data resets it, which can discard the response.
+func (in *inStream) respond(status byte, body []byte) error {
+	err := in.write(kindResponse, []byte{status}, body)
+	_ = in.s.raw.SetReadDeadline(time.Now().Add(lingerTimeout))
+	return err
+}
+
 // reject responds without running the handler.
 func (in *inStream) reject(status byte) error {
-	if err := in.write(kindResponse, []byte{status}, nil); err != nil {
+	if err := in.respond(status, nil); err != nil {
 		return err
 	}
-	in.linger()
 	_, _ = io.Copy(io.Discard, in.s.conn) // until the sender closes or the linger timeout expires
 	return nil
 }
@@ -128,4 +129,45 @@ func (in *inStream) await(done <-chan answer) answer {
 
 func (in *inStream) write(kind byte, prefix, body []byte) error {
 	return writeAll(in.s.conn, appendFrame(nil, kind, streamID, prefix, body), in.n.cfg.Limits.WriteTimeout)
+}
+
+// read reads the body and then waits for the sender to disconnect, which cancels the handler's
+// context. It discards data that the handler does not read, so that the sender can see an early
+// response.
+func (in *inStream) read() {
+	defer in.feeding.Wait()
+	in.end = in.readBody()
+	if in.end != io.EOF {
+		in.cancel(in.end)
+		return
+	}
+	in.feeding.Wait()
+	_ = in.body.Close()
+	_, err := in.r.next(nil)
+	in.cancel(fmt.Errorf("%w: the sender disconnected: %w", ErrStreamCut, err))
+}
+
+// readBody returns io.EOF at the end of the body, and ErrStreamCut otherwise.
+func (in *inStream) readBody() error {
+	var free, fed []byte
+	for total := uint64(0); ; {
+		f, err := in.r.next(free)
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrStreamCut, noEOF(err))
+		}
+		switch {
+		case f.kind == kindData:
+			total += uint64(len(f.payload))
+			in.feeding.Wait()
+			free, fed = fed, f.payload
+			// The write fails once the handler has returned or its context has ended.
+			in.feeding.Go(func() { _, _ = in.body.Write(f.payload) })
+		case f.kind == kindEnd && len(f.payload) == 8 && binary.LittleEndian.Uint64(f.payload) == total:
+			return io.EOF
+		case f.kind == kindAbort:
+			return fmt.Errorf("%w: the sender aborted it: %s", ErrStreamCut, f.payload)
+		default:
+			return fmt.Errorf("%w: %w: kind %d, %d bytes, in a stream of %d", ErrStreamCut, errMalformed, f.kind, len(f.payload), total)
+		}
+	}
 }

@@ -42,7 +42,7 @@ func (p *peer) stream(ctx context.Context, request []byte, body io.Reader) ([]by
 	defer p.n.drop(s.raw)
 	defer context.AfterFunc(ctx, func() { _ = s.raw.Close() })()
 	out := &outStream{p: p, s: s, done: make(chan answer, 1)}
-	go out.await()
+	go func() { out.done <- out.await() }()
 	return out.send(ctx, request, body)
 }
 
@@ -126,22 +126,18 @@ func (o *outStream) write(kind byte, prefix, body []byte) error {
 }
 
 // await reads the response. It fails if the receiver stops sending keep-alive frames.
-func (o *outStream) await() {
+func (o *outStream) await() answer {
 	r := frameReader{src: bufio.NewReaderSize(o.s.conn, 4<<10), max: o.p.n.cfg.Limits.FrameBytesMax}
 	for {
 		f, err := o.nextFrame(&r)
-		if err != nil {
-			o.done <- answer{err: fmt.Errorf("%w: %s: %w", ErrConnectionLost, o.p.addr, err)}
-			return
-		}
 		switch {
+		case err != nil:
+			return answer{err: fmt.Errorf("%w: %s: %w", ErrConnectionLost, o.p.addr, err)}
 		case f.kind == kindAlive && len(f.payload) == 0:
 		case f.kind == kindResponse && len(f.payload) >= statusBytes:
-			o.done <- readResponse(f.payload)
-			return
+			return readResponse(f.payload)
 		default:
-			o.done <- answer{err: fmt.Errorf("%w: kind %d in a stream response", errMalformed, f.kind)}
-			return
+			return answer{err: fmt.Errorf("%w: kind %d in a stream response", errMalformed, f.kind)}
 		}
 	}
 }

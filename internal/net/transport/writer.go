@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"sync"
@@ -82,51 +83,32 @@ func (w *writer) writeDirectly() {
 // run writes until a write fails or fail is called, and returns the error.
 func (w *writer) run() error {
 	var batcher yield.Batcher
-	for {
-		w.await()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for w.err == nil {
+		if len(w.buf) == 0 || w.writing {
+			w.work.Wait()
+			continue
+		}
+		w.mu.Unlock()
 		batcher.Yield(1) // Goroutines that are about to send join this write.
-		b, count, err := w.take()
-		if err != nil {
-			return err
-		}
+		w.mu.Lock()
+		b, count := w.takeLocked()
+		w.mu.Unlock()
 		batcher.Record(count)
-		if err := writeAll(w.conn, b, w.timeout); err != nil {
-			w.fail(err)
-		}
-		w.recycle(b)
+		err := writeAll(w.conn, b, w.timeout)
+		w.mu.Lock()
+		w.err = cmp.Or(w.err, err)
+		w.recycleLocked(b)
 	}
+	return w.err
 }
 
-// await waits for queued bytes or an error.
-func (w *writer) await() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for (len(w.buf) == 0 || w.writing) && w.err == nil {
-		w.work.Wait()
-	}
-}
-
-// take returns the queued bytes and the number of frames in them.
-func (w *writer) take() (b []byte, frames int, err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.err != nil {
-		return nil, 0, w.err
-	}
-	b, frames = w.takeLocked()
-	return b, frames, nil
-}
-
+// takeLocked begins a write. It returns the queued bytes and the number of frames in them.
 func (w *writer) takeLocked() (b []byte, frames int) {
 	b, frames = w.buf, w.count
 	w.buf, w.spare, w.count, w.writing = w.spare[:0], nil, 0, true
 	return b, frames
-}
-
-func (w *writer) recycle(b []byte) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.recycleLocked(b)
 }
 
 // recycleLocked ends a write and keeps its buffer.
@@ -141,19 +123,27 @@ func (w *writer) recycleLocked(b []byte) {
 func (w *writer) fail(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.err == nil {
-		w.err = err
-	}
+	w.err = cmp.Or(w.err, err)
 	w.work.Signal()
 }
 
-// closeCause picks the error that ended a connection. A failed writer closes the connection, and
-// the reader then sees only net.ErrClosed.
-func closeCause(read, written error) error {
-	if errors.Is(read, net.ErrClosed) && !errors.Is(written, ErrConnectionLost) {
-		return written
+// runWith runs the writer beside the connection's reader until either fails. It closes raw and returns
+// the error that ended the connection.
+func (w *writer) runWith(raw net.Conn, read func() error) error {
+	written := make(chan error, 1)
+	go func() {
+		err := w.run()
+		_ = raw.Close() // stops the reader, which then sees only net.ErrClosed
+		written <- err
+	}()
+	readErr := read()
+	w.fail(ErrConnectionLost)
+	_ = raw.Close()
+	writeErr := <-written
+	if errors.Is(readErr, net.ErrClosed) && !errors.Is(writeErr, ErrConnectionLost) {
+		return writeErr
 	}
-	return read
+	return readErr
 }
 
 const pieceBytes = 256 << 10
