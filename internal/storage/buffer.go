@@ -177,7 +177,10 @@ func (p *writeBuffer) commit(own *writeSet) error {
 		return err
 	}
 	defer p.writes.end()
-	writes := slices.Clone(own.writes)
+	writes := make([]write, len(own.writes))
+	for i, w := range own.writes {
+		writes[i] = *w
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	catalog, floors, err := p.makeRoom(own)

@@ -131,7 +131,7 @@ func TestCommitsWaitForTheFlush(t *testing.T) {
 				t.Errorf("frozen %v, %d bytes wait, limit %d", p.frozen != nil, p.active.bytes, s.limits.batchBytes)
 			}
 			if fault {
-				s.Fail(errors.New("cause"))
+				_ = s.fatal.raise(errors.New("cause"))
 				if err := <-ended; err == nil {
 					t.Error("a commit was taken after the fault")
 				}

@@ -49,12 +49,15 @@ func (p runEntry) compare(o runEntry) int {
 // put adds writes. The caller must not modify them afterwards.
 func (t *bufferTable) put(writes []write) {
 	for i := range writes {
-		w := &writes[i]
-		w.seq = uint32(len(t.tail))
-		t.tail = append(t.tail, newRunEntry(w))
-		t.bytes += w.size()
+		t.add(&writes[i])
 	}
-	t.keys += len(writes)
+}
+
+func (t *bufferTable) add(w *write) {
+	w.seq = uint32(len(t.tail))
+	t.tail = append(t.tail, newRunEntry(w))
+	t.bytes += w.size()
+	t.keys++
 }
 
 // sortTail turns the tail into a run.
@@ -187,41 +190,4 @@ func (c *runCursor) skip(to []byte) {
 	}
 	at, _ := slices.BinarySearchFunc(c.rest, p, runEntry.compare)
 	c.rest = c.rest[at:]
-}
-
-// setCursor iterates over the writes that a batch had when the cursor was created. The batch may
-// continue to write.
-type setCursor struct {
-	own     *writeSet
-	pending []uint32 // remaining indexes into own.writes
-	reverse bool
-}
-
-func newSetCursor(own *writeSet, p span) *setCursor {
-	return &setCursor{own: own, pending: own.within(p.lo, p.hi), reverse: p.reverse}
-}
-
-func (c *setCursor) peek() *write {
-	switch n := len(c.pending); {
-	case n == 0:
-		return nil
-	case c.reverse:
-		return &c.own.writes[c.pending[n-1]]
-	default:
-		return &c.own.writes[c.pending[0]]
-	}
-}
-
-func (c *setCursor) next() {
-	if c.reverse {
-		c.pending = c.pending[:len(c.pending)-1]
-	} else {
-		c.pending = c.pending[1:]
-	}
-}
-
-func (c *setCursor) skip(to []byte) {
-	for len(c.pending) > 0 && bytes.Compare(c.peek().key, to) < 0 {
-		c.next()
-	}
 }

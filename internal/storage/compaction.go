@@ -51,21 +51,11 @@ func (s *Store) ForceCompaction() bool {
 func (r *compactor) tryStart() (done chan struct{}, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.stopped || r.runningLocked() {
+	if r.stopped || r.done != nil && !isClosed(r.done) {
 		return nil, false
 	}
 	r.done = make(chan struct{})
 	return r.done, true
-}
-
-// runningLocked reports whether a forced compaction is in progress.
-func (r *compactor) runningLocked() bool {
-	select {
-	case <-r.done:
-		return false
-	default:
-		return r.done != nil
-	}
 }
 
 func (r *compactor) flatten(done chan struct{}) {

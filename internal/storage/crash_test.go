@@ -356,7 +356,11 @@ func TestCheckpointIsOneMoment(t *testing.T) {
 			}
 		}
 	}()
-	for i := range 10 {
+	rounds := 10
+	if testing.Short() {
+		rounds = 3
+	}
+	for i := range rounds {
 		more <- struct{}{}
 		var at uint64
 		must(t, s.Checkpoint(func() { at, _ = h.check(s) }))

@@ -87,8 +87,8 @@ func (s *learnStep) set(key []byte) {
 
 // read builds the spans, and returns the first key that it has not examined.
 func (s *learnStep) read(snap *Snapshot) (next []byte, err error) {
-	if snap.err != nil {
-		return nil, snap.err
+	if snap.ended != nil {
+		return nil, snap.ended
 	}
 	w := skipper{hi: s.Hi, at: op.MaxTimestamp, skipped: s.add}
 	if !s.Afresh {

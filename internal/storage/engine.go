@@ -128,19 +128,8 @@ type walkFunc = func(key, value []byte) (to []byte, more bool, err error)
 // rowFunc is a walkFunc that also receives delete markers.
 type rowFunc = func(key, value []byte, marker bool) (to []byte, more bool, err error)
 
-// scan iterates over a view with the writes of own, which may be nil, on top.
-func (e *engine) scan(v view, own *writeSet, p span, fn scanFunc) error {
-	return e.walkRows(v, own, p, func(key, value []byte, _ bool) ([]byte, bool, error) {
-		more, err := fn(key, value)
-		return nil, more, err
-	})
-}
-
-func (e *engine) walk(v view, own *writeSet, p span, fn walkFunc) error {
-	return e.walkRows(v, own, p, func(key, value []byte, _ bool) ([]byte, bool, error) { return fn(key, value) })
-}
-
-func (e *engine) walkRows(v view, own *writeSet, p span, fn rowFunc) (err error) {
+// walkRows calls fn for the rows of a span of a view.
+func (e *engine) walkRows(v view, p span, fn rowFunc) (err error) {
 	if len(p.hi) > 0 && bytes.Compare(p.lo, p.hi) >= 0 {
 		return nil
 	}
@@ -150,7 +139,7 @@ func (e *engine) walkRows(v view, own *writeSet, p span, fn rowFunc) (err error)
 	defer e.end()
 	calling := false
 	defer e.recoverPanic(&calling, &err)
-	m := newMergeIterator(v.withEdits(own), own, p)
+	m := newMergeIterator(v, p)
 	defer m.close()
 	for m.next() {
 		if !p.legacy && isLegacy(m.key) {
@@ -179,24 +168,9 @@ func (e *engine) walkRows(v view, own *writeSet, p span, fn rowFunc) (err error)
 	return e.checkChecksums()
 }
 
-// cursors returns cursors for own, which may be nil, and the view's runs, newest first.
-func (v view) cursors(own *writeSet, p span) (all []cursor) {
-	if own != nil && len(own.writes) > 0 {
-		all = append(all, newSetCursor(own, p))
-	}
-	for _, r := range v.runs {
-		all = append(all, newRunCursor(r, p))
-	}
-	return all
-}
-
 // openBadger opens Badger and converts a panic to an error.
 func (e *engine) openBadger(o badger.Options) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = badgerx.PanicError("", r)
-		}
-	}()
+	defer badgerx.Recover("", &err)
 	e.db, err = badger.Open(o)
 	return err
 }
@@ -206,11 +180,7 @@ func (e *engine) closeBadger() (err error) {
 	if err := e.fatal.check(); errors.Is(err, badgerx.ErrManifest) {
 		return err
 	}
-	defer func() {
-		if r := recover(); r != nil {
-			err = badgerx.PanicError("", r)
-		}
-	}()
+	defer badgerx.Recover("", &err)
 	return e.db.Close()
 }
 

@@ -14,7 +14,7 @@ var (
 	// and the error is not fatal.
 	ErrTooBig = errors.New("storage: the batch exceeds the size of one transaction")
 	// ErrBadEntry is returned for a batch with an empty key, a key longer than KeyBytesMax or a
-	// value longer than MaxValueBytes. Nothing was written, and the error is not fatal.
+	// value above the size limit. Nothing was written, and the error is not fatal.
 	ErrBadEntry = errors.New("storage: a key is empty or out of order, or a key or value is too long")
 	// ErrNoSpace is returned if the disk is too full: by Open, by CheckSpace, and by all calls after
 	// StopWaiting has ended a wait for space.

@@ -40,7 +40,8 @@ func (h *historyFiles) open() error {
 	defer txn.Discard()
 	var catalog history.Catalog
 	records := span{lo: catalogPrefix, hi: PrefixEnd(nil, catalogPrefix)}
-	err = h.scan(view{base: &base{txn: txn}}, nil, records, func(key, value []byte) (bool, error) {
+	r := reader{s: h.store, view: view{base: &base{txn: txn}}}
+	err = r.scan(records, func(key, value []byte) (bool, error) {
 		err := catalog.Add(history.Record{Key: key[len(catalogPrefix):], Value: value})
 		return err == nil, err
 	})

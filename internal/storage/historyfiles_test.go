@@ -46,13 +46,13 @@ func writeFiled(b *Batch, n uint64) {
 	}
 }
 
-type reader interface {
+type keyReader interface {
 	Get(key []byte) ([]byte, bool, error)
 	Scan(lo, hi []byte, reverse, keysOnly bool, fn scanFunc) error
 }
 
 // checkFiled returns an error unless r has exactly the history of the first n batches.
-func checkFiled(r reader, n uint64) error {
+func checkFiled(r keyReader, n uint64) error {
 	first := max(filedFloor(n), filedNames) - filedNames + 1
 	var rows uint64
 	var last []byte
@@ -411,7 +411,7 @@ func TestLargestBatchWithFiledVersion(t *testing.T) {
 	s := openTest(t, disktest.Dir(t))
 	b := s.NewBatch()
 	b.Set(FiledVersion(op.Key(nil), 1, op.MaxTimestamp, nil))
-	b.Set([]byte("a"), make([]byte, s.MaxValueBytes()))
+	b.Set([]byte("a"), make([]byte, s.limits.valueBytes))
 	b.Set([]byte("b"), nil)
 	b.Set([]byte("b"), []byte(strings.Repeat("v", s.MaxBatchBytes()-b.Bytes())))
 	must(t, b.Commit())

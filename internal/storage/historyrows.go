@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"sync/atomic"
 
@@ -48,7 +49,7 @@ func historyEdit(from, to op.Position) history.Edit {
 // DropHistory deletes the filed versions in [from, to) that were replaced at or below a timestamp. Its
 // cost does not depend on their number. No such version may be written afterwards, until ClearHistory.
 func (b *Batch) DropHistory(from, to op.Position, upTo op.Timestamp) {
-	if b.done {
+	if b.ended != nil {
 		return
 	}
 	e := historyEdit(from, to)
@@ -71,29 +72,11 @@ func (s *Store) ClearHistory(from, to op.Position) error {
 	return s.buffer.commit(&writeSet{edits: []history.Edit{e}})
 }
 
-// ScanUnfiled is a forward Scan that omits filed versions. It does not read the history files.
-func (b *Batch) ScanUnfiled(lo, hi []byte, fn func(key, value []byte) (more bool, err error)) error {
-	if b.done {
-		return b.ended()
-	}
-	v := b.s.buffer.newView()
-	defer b.s.releaseView(v)
-	return b.s.scan(v, b.own, span{lo: lo, hi: hi, unfiled: true}, fn)
-}
-
-// ScanUnfiled is a forward Scan that omits filed versions. It does not read the history files.
-func (v *Snapshot) ScanUnfiled(lo, hi []byte, fn func(key, value []byte) (more bool, err error)) error {
-	if v.err != nil {
-		return v.err
-	}
-	return v.s.scan(v.view, nil, span{lo: lo, hi: hi, unfiled: true}, fn)
-}
-
 // MeasureFiled estimates the filed versions without reading the files. It calls fn with shares of their
 // size, and the timestamp at which each share was replaced.
 func (v *Snapshot) MeasureFiled(fn func(replaced op.Timestamp, bytes int64)) error {
-	if v.err != nil {
-		return v.err
+	if v.ended != nil {
+		return v.ended
 	}
 	v.view.files.Measure(v.view.floors, fn)
 	for _, r := range v.view.runs {
@@ -132,9 +115,7 @@ func (e *engine) getHistory(v view, own *writeSet, key []byte) (value []byte, ok
 	v = v.withEdits(own)
 	w := find(v.runs, key)
 	if own != nil {
-		if pos, _ := own.find(key); pos >= 0 {
-			w = &own.writes[pos]
-		}
+		w = cmp.Or(own.find(key), w)
 	}
 	if w != nil && v.hides(w) {
 		w = &write{deleted: true}

@@ -23,8 +23,11 @@ type mergeIterator struct {
 	keep       func([]byte) error
 }
 
-func newMergeIterator(v view, own *writeSet, p span) *mergeIterator {
-	m := &mergeIterator{view: v, span: p, cursors: v.cursors(own, p)}
+func newMergeIterator(v view, p span) *mergeIterator {
+	m := &mergeIterator{view: v, span: p}
+	for _, r := range v.runs {
+		m.cursors = append(m.cursors, newRunCursor(r, p))
+	}
 	if p.readsFiles() && v.files.Bytes() > 0 {
 		m.files = v.openFiles(p)
 		m.cursors = append(m.cursors, m.files)
@@ -43,21 +46,15 @@ func (m *mergeIterator) close() {
 	}
 }
 
+// seek moves the Badger iterator to the start of the span. Badger rewinds for an empty key.
 func (m *mergeIterator) seek() {
-	switch {
-	case !m.span.reverse:
-		if len(m.span.lo) == 0 {
-			m.it.Rewind()
-		} else {
-			m.it.Seek(m.span.lo)
-		}
-	case len(m.span.hi) == 0:
-		m.it.Rewind()
-	default:
-		m.it.Seek(m.span.hi)
-		if m.it.Valid() && bytes.Equal(m.it.Item().Key(), m.span.hi) {
-			m.it.Next()
-		}
+	if !m.span.reverse {
+		m.it.Seek(m.span.lo)
+		return
+	}
+	m.it.Seek(m.span.hi)
+	if m.it.Valid() && bytes.Equal(m.it.Item().Key(), m.span.hi) {
+		m.it.Next()
 	}
 }
 

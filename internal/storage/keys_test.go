@@ -144,7 +144,11 @@ func TestBounds(t *testing.T) {
 	below := func(n op.Name, p op.Position) bool {
 		return cmp.Or(cmp.Compare(n.Slot(), p.Slot), bytes.Compare(n.Key, p.Name)) < 0
 	}
-	for range 200_000 {
+	cases := 200_000
+	if testing.Short() {
+		cases = 20_000
+	}
+	for range cases {
 		n, from, to := someName(r), position(), position()
 		inside := !below(n, from) && (to.Slot == 0 && len(to.Name) == 0 || below(n, to))
 		for kind, key := range map[Kind][]byte{

@@ -40,12 +40,9 @@ func isLegacy(key []byte) bool {
 // including those of legacy names. It seeks past the other names, at most twice per slot. The
 // arguments of fn are valid only during the call.
 func (v *Snapshot) WalkTagged(sp op.Space, fn func(n op.Name, value []byte, legacy bool) (more bool)) error {
-	if v.err != nil {
-		return v.err
-	}
 	lo, hi := Bounds(KindCurrent, sp, op.Position{}, op.Position{})
 	tag := op.Tag()
-	return v.s.walk(v.view, nil, span{lo: lo, hi: hi, legacy: true}, func(key, value []byte) ([]byte, bool, error) {
+	return v.rows(span{lo: lo, hi: hi, legacy: true}, func(key, value []byte, _ bool) ([]byte, bool, error) {
 		n, err := ParseCurrent(key)
 		if err != nil {
 			return nil, false, err

@@ -21,26 +21,15 @@ type Step struct {
 
 // WalkLive is Walk for a caller that ignores the names which were deleted at or below a timestamp.
 // It may omit their current records and their entries in the name index. hi must not be empty.
-func (v *Snapshot) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Step, error)) error {
-	if v.err != nil {
-		return v.err
-	}
-	return v.s.walkLive(v.view, lo, &skipper{spans: v.view.dead, hi: hi, at: at}, fn)
-}
-
-// WalkLive is Snapshot.WalkLive on top of the batch's own writes.
-func (b *Batch) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Step, error)) error {
-	if b.done {
-		return b.ended()
-	}
-	v := b.s.buffer.newView()
-	defer b.s.releaseView(v)
-	w := skipper{own: b.own, hi: hi, at: at}
-	// The batch may have revived a name without writing to the name index.
-	if len(lo) > 0 && Kind(lo[0]) == KindCurrent {
-		w.spans = v.dead
-	}
-	return b.s.walkLive(v, lo, &w, fn)
+func (r *reader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Step, error)) error {
+	return r.withView(func(v view) error {
+		w := skipper{own: r.own, hi: hi, at: at}
+		// A batch may have revived a name without writing to the name index.
+		if r.own == nil || len(lo) > 0 && Kind(lo[0]) == KindCurrent {
+			w.spans = v.dead
+		}
+		return r.s.walkLive(v, lo, &w, fn)
+	})
 }
 
 // walkLive runs WalkLive, and reports long runs of deleted names that it could not skip.
@@ -77,11 +66,12 @@ func (w *skipper) resume(from []byte) (to []byte, moved bool) {
 		}
 		s := w.spans[0]
 		end, rows, ok := s.extent(from)
-		if !ok || s.newest > w.at || w.own != nil && len(w.own.within(s.lo, s.hi)) > 0 {
+		if !ok || s.newest > w.at || w.own != nil && w.own.writesIn(span{lo: s.lo, hi: s.hi}) {
 			w.spans = w.spans[1:]
 			return from, moved
 		}
-		if to = end; bytes.Equal(to, from) { // a hole
+		to = end
+		if bytes.Equal(to, from) { // a hole
 			return from, moved
 		}
 		if bytes.Compare(to, w.hi) > 0 {
@@ -95,7 +85,7 @@ func (w *skipper) resume(from []byte) (to []byte, moved bool) {
 func (e *engine) walkSkipping(v view, lo []byte, w *skipper, fn rowFunc) error {
 	lo, _ = w.resume(lo)
 	p := span{lo: lo, hi: w.hi, markers: true}
-	return e.walkRows(v, w.own, p, func(key, value []byte, marker bool) ([]byte, bool, error) {
+	return e.walkRows(v, p, func(key, value []byte, marker bool) ([]byte, bool, error) {
 		if to, moved := w.resume(key); moved {
 			return to, bytes.Compare(to, w.hi) < 0, nil
 		}

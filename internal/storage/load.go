@@ -6,8 +6,7 @@ import "bytes"
 // is not atomic: an error or a crash leaves a prefix of the writes. After an error the caller can
 // only close it. A Load is not safe for concurrent use.
 type Load struct {
-	s *Store
-	// batch is nil when no write is uncommitted.
+	s     *Store
 	batch *Batch
 	// last is the most recent key of the current run.
 	last []byte
@@ -17,7 +16,7 @@ type Load struct {
 const loadBatchBytes = 256 << 10
 
 // NewLoad starts a load. The caller must close it.
-func (s *Store) NewLoad() *Load { return &Load{s: s} }
+func (s *Store) NewLoad() *Load { return &Load{s: s, batch: s.NewBatch()} }
 
 // Append adds a copy of a key and its value to the current run of ascending keys. It returns
 // ErrBadEntry if either is too long or the key is not greater than the previous one.
@@ -32,13 +31,10 @@ func (l *Load) Append(key, value []byte) error {
 // Set writes a key that belongs to no run, such as an index entry. The load takes ownership of key
 // and value.
 func (l *Load) Set(key, value []byte) error {
-	if l.batch != nil && !l.fits(write{key: key, value: value}) {
+	if !l.fits(write{key: key, value: value}) {
 		if err := l.commit(); err != nil {
 			return err
 		}
-	}
-	if l.batch == nil {
-		l.batch = l.s.NewBatch()
 	}
 	l.batch.Set(key, value)
 	return l.batch.err
@@ -55,17 +51,10 @@ func (l *Load) EndRun() error {
 }
 
 func (l *Load) commit() error {
-	if l.batch == nil {
-		return nil
-	}
-	defer l.Close()
-	return l.batch.Commit()
+	err := l.batch.Commit()
+	l.batch = l.s.NewBatch()
+	return err
 }
 
 // Close discards the writes that are not committed.
-func (l *Load) Close() {
-	if l.batch != nil {
-		l.batch.Discard()
-		l.batch = nil
-	}
-}
+func (l *Load) Close() { l.batch.Discard() }

@@ -48,9 +48,9 @@ func (s *Store) Spans() ([]Span, error) {
 	}
 	files, _ := s.history.Current()
 	defer files.Release()
-	for f := range files.Extents() {
-		spans = append(spans, Span(f))
-	}
+	files.Extents(func(first, last []byte, bytes int64) {
+		spans = append(spans, Span{first, last, bytes})
+	})
 	return spans, nil
 }
 
@@ -85,10 +85,7 @@ func (s *Span) fraction(key []byte) float64 {
 	case bytes.Compare(key, s.Last) > 0:
 		return 1
 	}
-	common := 0
-	for common < len(s.First) && common < len(s.Last) && s.First[common] == s.Last[common] {
-		common++
-	}
+	common := len(span{lo: s.First, hi: s.Last}.prefix())
 	first, last := leadingBytes(s.First[common:]), leadingBytes(s.Last[common:])
 	if last <= first {
 		return 0.5

@@ -24,7 +24,7 @@ type Store struct {
 	compactor    *compactor
 	history      *historyFiles
 	changes      ChangeIndex
-	mergeLocks   mergeLocks
+	mergeLocks   sync.Map // of *sync.Mutex, by partition ID
 	writeSets    sync.Pool
 	lock         *os.File
 
@@ -174,20 +174,20 @@ func lockDir(dir string) (*os.File, error) {
 // Get returns the latest committed value of a key. The caller must not modify it.
 func (s *Store) Get(key []byte) (value []byte, ok bool, err error) { return s.buffer.get(key) }
 
-// Fail stops the store with err as its fatal error.
-func (s *Store) Fail(err error) { _ = s.fatal.raise(err) }
+// MergeLock returns the merge lock of a partition. The replica that subsumes the partition holds it
+// while it takes over the data. The partition's own replica holds it while it writes, if a merge is
+// possible. The lock is needed because batches do not detect conflicts. A batch that started before
+// the lock was acquired may have read stale data.
+func (s *Store) MergeLock(owner uint32) *sync.Mutex {
+	lock, _ := s.mergeLocks.LoadOrStore(owner, new(sync.Mutex))
+	return lock.(*sync.Mutex)
+}
 
 // FatalError returns the fatal error that stopped the store, or nil.
 func (s *Store) FatalError() error { return s.fatal.check() }
 
 // MaxBatchBytes returns the limit for Batch.Bytes.
 func (s *Store) MaxBatchBytes() int { return s.limits.batchBytes }
-
-// MaxBatchKeys returns the limit for Batch.Len.
-func (s *Store) MaxBatchKeys() int { return s.limits.batchKeys }
-
-// MaxValueBytes returns the length of the longest value.
-func (s *Store) MaxValueBytes() int { return s.limits.valueBytes }
 
 // Close waits for calls in progress, makes all data durable and marks the store as cleanly closed.
 // Open batches and snapshots fail from then on.

@@ -238,16 +238,16 @@ func TestLimits(t *testing.T) {
 	})
 	t.Run("largest", func(t *testing.T) {
 		b := s.NewBatch()
-		for i := 0; b.Len() < s.MaxBatchKeys(); i++ {
+		for i := 0; b.Len() < s.limits.batchKeys; i++ {
 			b.Set(number(uint64(i)), nil)
 		}
 		must(t, b.Commit())
 		b = s.NewBatch()
 		key := []byte("key")
-		b.Set([]byte("big"), make([]byte, s.MaxBatchBytes()-2*(badgerx.EntryOverhead+3)-s.MaxValueBytes()))
-		b.Set(key, make([]byte, s.MaxValueBytes()))
+		b.Set([]byte("big"), make([]byte, s.MaxBatchBytes()-2*(badgerx.EntryOverhead+3)-s.limits.valueBytes))
+		b.Set(key, make([]byte, s.limits.valueBytes))
 		must(t, b.Commit())
-		if n := len(get(t, s, "key")); n != s.MaxValueBytes() {
+		if n := len(get(t, s, "key")); n != s.limits.valueBytes {
 			t.Fatal(n)
 		}
 	})
@@ -259,7 +259,7 @@ func TestLimits(t *testing.T) {
 		must(t, b.Commit())
 	})
 	for name, fn := range map[string]func(b *Batch){
-		"value": func(b *Batch) { b.Set([]byte("k"), make([]byte, s.MaxValueBytes()+1)) },
+		"value": func(b *Batch) { b.Set([]byte("k"), make([]byte, s.limits.valueBytes+1)) },
 		"key":   func(b *Batch) { b.Set(make([]byte, KeyBytesMax+1), nil) },
 		"empty": func(b *Batch) { b.Delete(nil) },
 	} {
@@ -300,8 +300,8 @@ func TestFatalErrorStopsStore(t *testing.T) {
 	open, v := s.NewBatch(), s.Snapshot()
 	open.Set([]byte("b"), []byte("2"))
 	cause := errors.New("cause")
-	s.Fail(cause)
-	s.Fail(errors.New("another"))
+	_ = s.fatal.raise(cause)
+	_ = s.fatal.raise(errors.New("another"))
 	if len(reported) != 1 || reported[0] != cause {
 		t.Fatal(reported)
 	}
@@ -489,7 +489,7 @@ func TestInBubble(t *testing.T) {
 		must(t, s.Close())
 		s = mustOpen(t, testOptions(failing))
 		must(t, h.commit(s, 1))
-		s.Fail(errors.New("cause"))
+		_ = s.fatal.raise(errors.New("cause"))
 		if s.Close() == nil {
 			t.Error("closed without an error")
 		}

@@ -22,9 +22,9 @@ func (w *write) size() int { return len(w.key) + len(w.value) + badgerx.EntryOve
 // writeSet holds the last write per key of a batch. It is a slice with an open-addressing hash
 // table of indexes, which costs a third of a Go map because no key is copied to a string.
 type writeSet struct {
-	writes []write
-	table  []uint32 // index into writes plus 1, or 0 if free; the length is a power of two
-	order  []uint32 // indexes of the first len(order) writes, sorted by key
+	writes []*write    // the spare capacity holds writes for reuse
+	table  []uint32    // index into writes plus 1, or 0 if free; the length is a power of two
+	sorted bufferTable // orders the first sorted.keys writes for scans
 	bytes  int
 	sets   int // number of writes that are not deletions
 	// edits and files change the history files. The commit adds their writes to the catalog.
@@ -39,38 +39,51 @@ const (
 
 var hashSeed = maphash.MakeSeed()
 
-// find returns the index of a key in writes, or -1, and its slot in the hash table.
-func (s *writeSet) find(key []byte) (pos int, at uint32) {
-	if len(s.table) == 0 {
-		return -1, 0
+// slot returns the slot of the hash table that holds a key, or else the free slot for it.
+func (s *writeSet) slot(key []byte) int {
+	mask := len(s.table) - 1
+	at := int(maphash.Bytes(hashSeed, key)) & mask
+	for s.table[at] != 0 && !bytes.Equal(s.writes[s.table[at]-1].key, key) {
+		at = (at + 1) & mask
 	}
-	mask := uint32(len(s.table) - 1)
-	for at = uint32(maphash.Bytes(hashSeed, key)) & mask; ; at = (at + 1) & mask {
-		p := s.table[at]
-		if p == 0 {
-			return -1, at
-		}
-		if bytes.Equal(s.writes[p-1].key, key) {
-			return int(p - 1), at
-		}
-	}
+	return at
 }
 
-// put adds a write or replaces the write of the same key.
+// find returns the write of a key, or nil.
+func (s *writeSet) find(key []byte) *write {
+	if len(s.writes) == 0 {
+		return nil
+	}
+	n := s.table[s.slot(key)]
+	if n == 0 {
+		return nil
+	}
+	return s.writes[n-1]
+}
+
+// put adds a write. It replaces a write of the same key in place, so that the sorted runs stay valid.
 func (s *writeSet) put(w write) {
 	if len(s.table) < 2*(len(s.writes)+1) {
 		s.grow()
 	}
-	pos, at := s.find(w.key)
-	if pos < 0 {
-		s.writes = append(s.writes, w)
+	at := s.slot(w.key)
+	if s.table[at] == 0 {
+		s.extend()
 		s.table[at] = uint32(len(s.writes))
-		s.account(w, 1)
-		return
+	} else {
+		s.account(*s.writes[s.table[at]-1], -1)
 	}
-	s.account(s.writes[pos], -1)
-	s.writes[pos] = w
+	*s.writes[s.table[at]-1] = w
 	s.account(w, 1)
+}
+
+// extend appends an empty write.
+func (s *writeSet) extend() {
+	n := len(s.writes)
+	s.writes = slices.Grow(s.writes, 1)[:n+1]
+	if s.writes[n] == nil {
+		s.writes[n] = new(write)
+	}
 }
 
 func (s *writeSet) account(w write, sign int) {
@@ -82,53 +95,23 @@ func (s *writeSet) account(w write, sign int) {
 
 func (s *writeSet) grow() {
 	s.table = make([]uint32, max(tableMin, 2*len(s.table)))
-	for i := range s.writes {
-		_, at := s.find(s.writes[i].key)
-		s.table[at] = uint32(i + 1)
+	for i, w := range s.writes {
+		s.table[s.slot(w.key)] = uint32(i + 1)
 	}
 }
 
-// sorted returns the indexes of all writes in key order. The slice is immutable.
-func (s *writeSet) sorted() []uint32 {
-	if len(s.order) == len(s.writes) {
-		return s.order
+// runs returns the writes as sorted runs. Keys that are added later do not appear in them.
+func (s *writeSet) runs() []run {
+	for _, w := range s.writes[s.sorted.keys:] {
+		s.sorted.add(w)
 	}
-	tail := make([]uint32, 0, len(s.writes)-len(s.order))
-	for i := len(s.order); i < len(s.writes); i++ {
-		tail = append(tail, uint32(i))
-	}
-	slices.SortFunc(tail, func(a, b uint32) int { return bytes.Compare(s.writes[a].key, s.writes[b].key) })
-	s.order = s.merge(s.order, tail)
-	return s.order
+	s.sorted.sortTail()
+	return s.sorted.runs
 }
 
-func (s *writeSet) merge(a, b []uint32) []uint32 {
-	if len(a) == 0 {
-		return b
-	}
-	out := make([]uint32, 0, len(a)+len(b))
-	for len(a) > 0 && len(b) > 0 {
-		if bytes.Compare(s.writes[a[0]].key, s.writes[b[0]].key) < 0 {
-			out, a = append(out, a[0]), a[1:]
-		} else {
-			out, b = append(out, b[0]), b[1:]
-		}
-	}
-	return append(append(out, a...), b...)
-}
-
-// within returns the part of sorted with keys in [lo, hi). An empty hi means no upper bound.
-func (s *writeSet) within(lo, hi []byte) []uint32 {
-	all := s.sorted()
-	at := func(key []byte) int {
-		i, _ := slices.BinarySearchFunc(all, key, func(p uint32, k []byte) int { return bytes.Compare(s.writes[p].key, k) })
-		return i
-	}
-	from, to := at(lo), len(all)
-	if len(hi) > 0 {
-		to = max(from, at(hi))
-	}
-	return all[from:to]
+// writesIn reports whether the set writes a key of a span.
+func (s *writeSet) writesIn(p span) bool {
+	return slices.ContainsFunc(s.runs(), func(r run) bool { return newRunCursor(r, p).peek() != nil })
 }
 
 // reset empties the set. It keeps the memory unless that has grown large.
@@ -137,7 +120,9 @@ func (s *writeSet) reset() {
 		*s = writeSet{}
 		return
 	}
-	clear(s.writes)
+	for _, w := range s.writes {
+		*w = write{}
+	}
 	clear(s.table)
 	*s = writeSet{writes: s.writes[:0], table: s.table}
 }

@@ -31,6 +31,13 @@ func PanicError(file string, r any) error {
 	return readError(file, errors.New("Badger cannot read the data ("+text+")"))
 }
 
+// Recover, when deferred, sets *err to the PanicError of a panic.
+func Recover(file string, err *error) {
+	if r := recover(); r != nil {
+		*err = PanicError(file, r)
+	}
+}
+
 // systemErrors are the errors of system calls that say nothing about the content of a file.
 var systemErrors = []syscall.Errno{
 	syscall.EACCES, syscall.EPERM, syscall.EROFS, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN,

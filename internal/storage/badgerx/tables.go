@@ -2,14 +2,17 @@ package badgerx
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -52,11 +55,7 @@ func ReadManifest(dir string, durable int64, clean bool) (ids []uint64, end int6
 	if tail := all[end:]; len(tail) > 0 && (clean || wholeRecord(tail)) {
 		return nil, 0, damage(end, "invalid record")
 	}
-	ids = make([]uint64, 0, len(manifest.Tables))
-	for id := range manifest.Tables {
-		ids = append(ids, id)
-	}
-	return ids, end, nil
+	return slices.Collect(maps.Keys(manifest.Tables)), end, nil
 }
 
 // rewritten reports whether the valid part b belongs to a newer MANIFEST than the checkpointed one.
@@ -88,9 +87,7 @@ func VerifyTables(dir string, ids []uint64) (maxVersion uint64, err error) {
 			version, err := verifyTable(dir, ids[i])
 			mu.Lock()
 			maxVersion = max(maxVersion, version)
-			if first == nil {
-				first = err
-			}
+			first = cmp.Or(first, err)
 			mu.Unlock()
 			if err != nil {
 				return
@@ -107,11 +104,7 @@ func VerifyTables(dir string, ids []uint64) (maxVersion uint64, err error) {
 // verifyTable checks the index and every block of one table.
 func verifyTable(dir string, id uint64) (maxVersion uint64, err error) {
 	name := table.IDToFilename(id)
-	defer func() {
-		if r := recover(); r != nil {
-			err = PanicError(name, r)
-		}
-	}()
+	defer Recover(name, &err)
 	file, err := z.OpenMmapFile(filepath.Join(dir, name), os.O_RDONLY, 0)
 	if err != nil {
 		if errors.Is(err, fs.ErrNotExist) {

@@ -3,10 +3,9 @@ package badgerx
 import (
 	"errors"
 	"reflect"
-	"unsafe"
-)
 
-import badger "github.com/dgraph-io/badger/v4"
+	badger "github.com/dgraph-io/badger/v4"
+)
 
 // Size rules that Badger does not export.
 const (
@@ -30,9 +29,6 @@ func TxnLimits(memTableBytes int64) (bytes, keys int) {
 	return batch - commitOverhead, batch/nodeBytes - 3
 }
 
-// duplicates is the private field of a transaction that SetInOrder fills.
-var duplicates, hasDuplicates = reflect.TypeFor[badger.Txn]().FieldByName("duplicateWrites")
-
 // SetInOrder adds entries to a transaction so that Badger writes them in the given order. There
 // must be at least one entry, the keys must be distinct, and the total must be within TxnLimits.
 //
@@ -42,21 +38,14 @@ var duplicates, hasDuplicates = reflect.TypeFor[badger.Txn]().FieldByName("dupli
 // path (BenchmarkBatch in package storage exercises it). The transaction is the same either way, so
 // SetInOrder falls back to SetEntry if the field has changed.
 func SetInOrder(txn *badger.Txn, entries []*badger.Entry) error {
-	if !hasDuplicates || duplicates.Type != reflect.TypeFor[[]*badger.Entry]() {
-		return setAll(txn, entries)
+	list := private[[]*badger.Entry](reflect.ValueOf(txn), "duplicateWrites")
+	if list != nil {
+		if len(*list) > 0 {
+			return errors.New("badgerx: Txn.duplicateWrites is not empty")
+		}
+		*list = entries[1:]
+		entries = entries[:1] // Badger skips a transaction with an empty map.
 	}
-	if err := setAll(txn, entries[:1]); err != nil { // Badger skips a transaction with an empty map
-		return err
-	}
-	list := (*[]*badger.Entry)(unsafe.Pointer(reflect.ValueOf(txn).Elem().FieldByIndex(duplicates.Index).UnsafeAddr()))
-	if len(*list) > 0 {
-		return errors.New("badgerx: Txn.duplicateWrites is not empty")
-	}
-	*list = entries[1:]
-	return nil
-}
-
-func setAll(txn *badger.Txn, entries []*badger.Entry) error {
 	for _, e := range entries {
 		if err := txn.SetEntry(e); err != nil {
 			return err

@@ -290,7 +290,11 @@ func TestAgainstModel(t *testing.T) {
 	}
 	var level uint64
 	var files int
-	for step := range 300 {
+	steps := 300
+	if testing.Short() {
+		steps = 120
+	}
+	for step := range steps {
 		written := make([]int, 1+rnd.IntN(60))
 		for i := range written {
 			written[i] = rnd.IntN(1 + rnd.IntN(names))

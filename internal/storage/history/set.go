@@ -3,7 +3,6 @@ package history
 import (
 	"bytes"
 	"cmp"
-	"iter"
 	"slices"
 	"sort"
 	"sync/atomic"
@@ -94,20 +93,10 @@ func (s *Set) Release() {
 // Bytes returns the total size of the files.
 func (s *Set) Bytes() int64 { return s.bytes }
 
-// Extent is the inclusive key range and the size of one file.
-type Extent struct {
-	First, Last []byte
-	Bytes       int64
-}
-
-// Extents returns the extents of all files.
-func (s *Set) Extents() iter.Seq[Extent] {
-	return func(yield func(Extent) bool) {
-		for _, f := range s.files {
-			if !yield(Extent{f.table.Smallest(), f.table.Biggest(), f.bytes()}) {
-				return
-			}
-		}
+// Extents calls fn with the inclusive key range and the size of each file.
+func (s *Set) Extents(fn func(first, last []byte, bytes int64)) {
+	for _, f := range s.files {
+		fn(f.table.Smallest(), f.table.Biggest(), f.bytes())
 	}
 }
 

@@ -1,0 +1,58 @@
+package storage
+
+import "slices"
+
+// reader implements the scans of a Batch and of a Snapshot.
+type reader struct {
+	s *Store
+	// own holds the writes of a batch, which reads the latest commits. It is nil for a snapshot, which
+	// reads view.
+	own  *writeSet
+	view view
+	// ended is the error of all reads if the reader could not start or its batch has ended.
+	ended error
+}
+
+// withView calls fn with what the reader sees now.
+func (r *reader) withView(fn func(view) error) error {
+	switch {
+	case r.ended != nil:
+		return r.ended
+	case r.own == nil:
+		return fn(r.view)
+	}
+	v := r.s.buffer.newView().withEdits(r.own)
+	defer r.s.releaseView(v)
+	v.runs = slices.Concat(r.own.runs(), v.runs)
+	return fn(v)
+}
+
+// Scan calls fn for every key in [lo, hi) that the reader sees when Scan is called, in ascending or
+// reverse order. An empty hi means no upper bound. Key and value are valid only during the call,
+// and the value is nil with keysOnly. The scan stops when fn returns false or an error. fn may use
+// the batch or snapshot.
+func (r *reader) Scan(lo, hi []byte, reverse, keysOnly bool, fn scanFunc) error {
+	return r.scan(span{lo: lo, hi: hi, reverse: reverse, keysOnly: keysOnly}, fn)
+}
+
+// ScanUnfiled is a forward Scan that omits filed versions. It does not read the history files.
+func (r *reader) ScanUnfiled(lo, hi []byte, fn scanFunc) error {
+	return r.scan(span{lo: lo, hi: hi, unfiled: true}, fn)
+}
+
+// Walk is a forward Scan that can skip keys. If fn returns a key, which must be greater than the
+// current one, the scan continues at the first key at or after it.
+func (r *reader) Walk(lo, hi []byte, fn walkFunc) error {
+	return r.rows(span{lo: lo, hi: hi}, func(key, value []byte, _ bool) ([]byte, bool, error) { return fn(key, value) })
+}
+
+func (r *reader) scan(p span, fn scanFunc) error {
+	return r.rows(p, func(key, value []byte, _ bool) ([]byte, bool, error) {
+		more, err := fn(key, value)
+		return nil, more, err
+	})
+}
+
+func (r *reader) rows(p span, fn rowFunc) error {
+	return r.withView(func(v view) error { return r.s.walkRows(v, p, fn) })
+}
