@@ -1,7 +1,9 @@
 package server
 
 import (
+	"context"
 	"errors"
+	"io"
 	"net"
 	"time"
 
@@ -20,17 +22,17 @@ const (
 // listener. It retries failed accepts, such as those for lack of file descriptors, and returns
 // early only if other code closes the listener.
 func (s *Server) Serve(ln net.Listener, port PortKind) error {
-	if !s.begin(func() { s.listeners[ln] = struct{}{} }) {
-		ln.Close()
+	defer ln.Close()
+	if !s.tasks.Enter() {
 		return ErrClosed
 	}
-	defer s.running.Done()
-	defer s.unlisten(ln)
+	defer s.tasks.Leave()
+	defer context.AfterFunc(s.tasks.Context(), func() { ln.Close() })()
 	pause := acceptPauseMin
 	for {
 		nc, err := ln.Accept()
 		switch {
-		case s.draining.Load():
+		case s.draining():
 			if err == nil {
 				nc.Close()
 			}
@@ -40,20 +42,13 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 		case err != nil:
 			s.count.acceptErrors.Add(1)
 			s.sampled.Warn().Err(err).Dur("pause", pause).Msg("cannot accept connections; retrying")
-			clock.Pause(s.drain, pause)
+			clock.Pause(s.tasks.Context(), pause)
 			pause = min(2*pause, acceptPauseMax)
 		default:
 			pause = acceptPauseMin
 			s.admit(nc, port)
 		}
 	}
-}
-
-func (s *Server) unlisten(ln net.Listener) {
-	ln.Close()
-	s.mu.Lock()
-	delete(s.listeners, ln)
-	s.mu.Unlock()
 }
 
 // admit starts serving a connection, or rejects it if the server has MaxClients connections.
@@ -63,9 +58,12 @@ func (s *Server) admit(nc net.Conn, port PortKind) {
 		s.reject(nc)
 		return
 	}
-	s.tune(nc)
 	c := newConn(s, s.lastID.Add(1), nc, port)
-	if !s.begin(func() { s.conns[c.id] = c }) {
+	if tcp, ok := c.raw.(*net.TCPConn); ok {
+		tcp.SetNoDelay(true)
+		tcp.SetKeepAliveConfig(keepAlive(s.KeepAlive()))
+	}
+	if !s.register(c) {
 		s.open.Add(-1)
 		c.end(ErrClosed)
 		return
@@ -74,44 +72,25 @@ func (s *Server) admit(nc net.Conn, port PortKind) {
 	go c.work(c.begin)
 }
 
-// tune sets the TCP options. It does nothing for other kinds of connection.
-func (s *Server) tune(nc net.Conn) {
-	if layered, ok := nc.(interface{ NetConn() net.Conn }); ok {
-		nc = layered.NetConn()
-	}
-	tcp, ok := nc.(*net.TCPConn)
-	if !ok {
-		return
-	}
-	tcp.SetNoDelay(true)
-	tcp.SetKeepAliveConfig(keepAlive(s.KeepAlive()))
-}
-
 // reject sends the "max number of clients" error and closes the connection.
 func (s *Server) reject(nc net.Conn) {
 	s.count.rejected.Add(1)
 	s.sampled.Warn().Int64("max_clients", s.MaxClients()).Str("remote", address(nc.RemoteAddr())).
 		Msg("rejected a connection: too many clients; raise clients-max or close unused connections")
-	select {
-	case s.rejecting <- struct{}{}:
-	default:
+	end := func() {
 		nc.Close()
-		return
+		s.rejecting.Add(-1)
 	}
-	if !s.begin(func() {}) {
-		nc.Close()
-		<-s.rejecting
-		return
+	send := func() {
+		defer end()
+		sendMaxClientsError(nc)
 	}
-	go func() {
-		defer s.running.Done()
-		defer func() { <-s.rejecting }()
-		s.sendMaxClientsError(nc)
-	}()
+	if s.rejecting.Add(1) > rejectionsMax || !s.tasks.Go(send) {
+		end()
+	}
 }
 
-func (s *Server) sendMaxClientsError(nc net.Conn) {
-	defer nc.Close()
+func sendMaxClientsError(nc net.Conn) {
 	var w resp.Writer
 	w.Error("ERR max number of clients reached")
 	nc.SetDeadline(time.Now().Add(rejectTime))
@@ -119,11 +98,6 @@ func (s *Server) sendMaxClientsError(nc net.Conn) {
 		return
 	}
 	if half, ok := nc.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		var sink [512]byte
-		for {
-			if _, err := nc.Read(sink[:]); err != nil {
-				return
-			}
-		}
+		io.Copy(io.Discard, nc)
 	}
 }

@@ -65,12 +65,10 @@ func (b *batch) decode(buf []byte, run []frame) *protocolError {
 		b.cmds = append(b.cmds, Command{Refused: first.refused})
 		return nil
 	}
-	data, base := first.inline, 0
-	if data == nil {
-		data, base = bytes.Clone(buf[first.from:last.to]), first.from
-	} else {
-		first.from, first.to = 0, len(data)
+	if first.inline != nil {
+		return b.add(first.inline)
 	}
+	data, base := bytes.Clone(buf[first.from:last.to]), first.from
 	room := make([][]byte, argcSum(run))
 	for i := range run {
 		f := &run[i]
@@ -81,11 +79,9 @@ func (b *batch) decode(buf []byte, run []frame) *protocolError {
 			// The scanner and redcon disagree, so neither result can be trusted.
 			return errArgs
 		}
-		if crossProtocol(args[0]) {
-			return errCrossProtocol
+		if err := b.add(args); err != nil {
+			return err
 		}
-		clip(args)
-		b.cmds = append(b.cmds, Command{Args: args})
 	}
 	return nil
 }
@@ -97,11 +93,17 @@ func argcSum(run []frame) (n int) {
 	return n
 }
 
-// clip limits the capacity of each argument, so that an append cannot overwrite the next one.
-func clip(args [][]byte) {
+// add adds a command. It limits the capacity of each argument, so that an append cannot overwrite the
+// next one.
+func (b *batch) add(args [][]byte) *protocolError {
+	if crossProtocol(args[0]) {
+		return errCrossProtocol
+	}
 	for i, arg := range args {
 		args[i] = slices.Clip(arg)
 	}
+	b.cmds = append(b.cmds, Command{Args: args})
+	return nil
 }
 
 // crossProtocol reports whether a command name starts an HTTP request, which a malicious web page

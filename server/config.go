@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -50,20 +51,14 @@ type Config struct {
 func DefaultConfig() Config { return Config{}.withDefaults() }
 
 func (c Config) withDefaults() Config {
-	orDefault(&c.MaxClients, 10_000)
-	orDefault(&c.MaxRequestBytes, 16<<20)
-	orDefault(&c.InputBytesMax, 1<<30)
-	orDefault(&c.OutputBufferBytes, 256<<20)
-	orDefault(&c.PushBufferBytes, 32<<20)
-	orDefault(&c.AuthTimeout, 10*time.Second)
-	orDefault(&c.FrameTimeout, time.Minute)
-	orDefault(&c.WriteTimeout, time.Minute)
-	orDefault(&c.KeepAlive, 5*time.Minute)
+	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
+	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, 16<<20)
+	c.InputBytesMax = cmp.Or(c.InputBytesMax, 1<<30)
+	c.OutputBufferBytes = cmp.Or(c.OutputBufferBytes, 256<<20)
+	c.PushBufferBytes = cmp.Or(c.PushBufferBytes, 32<<20)
+	c.AuthTimeout = cmp.Or(c.AuthTimeout, 10*time.Second)
+	c.FrameTimeout = cmp.Or(c.FrameTimeout, time.Minute)
+	c.WriteTimeout = cmp.Or(c.WriteTimeout, time.Minute)
+	c.KeepAlive = cmp.Or(c.KeepAlive, 5*time.Minute)
 	return c
-}
-
-func orDefault[T int | int64 | time.Duration](field *T, value T) {
-	if *field == 0 {
-		*field = value
-	}
 }

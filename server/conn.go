@@ -190,7 +190,7 @@ func (c *conn) finishBatch(keep bool, commands int) error {
 	}
 	c.releaseBatch()
 	switch {
-	case !keep || c.srv.draining.Load():
+	case !keep || c.srv.draining():
 		return errDone
 	case c.ctx.Err() != nil: // The client disconnected during a blocked command, or was killed.
 		return c.ctx.Err()
@@ -214,8 +214,8 @@ func (c *conn) read() error {
 	c.scanner.releaseIdle()
 	for c.readErr == nil {
 		c.arm()
-		// Check after arm: Shutdown sets the flag first and then a deadline in the past.
-		if c.srv.draining.Load() {
+		// Check after arm: Shutdown starts draining first and then sets a deadline in the past.
+		if c.srv.draining() {
 			return ErrClosed
 		}
 		n, full, err := c.scanner.fill(&c.source)

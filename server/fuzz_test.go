@@ -135,3 +135,11 @@ func FuzzInline(f *testing.F) {
 		}
 	})
 }
+
+func encode(args [][]byte) []byte {
+	out := redcon.AppendArray(nil, len(args))
+	for _, arg := range args {
+		out = redcon.AppendBulk(out, arg)
+	}
+	return out
+}

@@ -2,18 +2,8 @@ package server
 
 import (
 	"encoding/hex"
-
-	"github.com/tidwall/redcon"
+	"strings"
 )
-
-// encode converts arguments to RESP, so that there is only one form to decode.
-func encode(args [][]byte) []byte {
-	out := redcon.AppendArray(nil, len(args))
-	for _, arg := range args {
-		out = redcon.AppendBulk(out, arg)
-	}
-	return out
-}
 
 // splitLine splits an inline command into arguments with the quoting rules of Redis. Double quotes
 // allow hexadecimal and C-style escapes, and single quotes allow only an escaped single quote. A
@@ -56,27 +46,28 @@ func (s *lineSplitter) word() ([]byte, *protocolError) {
 			return nil, errNul
 		case ' ', '\t', '\r':
 			return arg, nil
-		case '"':
-			return s.double(arg)
-		case '\'':
-			return s.single(arg)
+		case '"', '\'':
+			return s.quoted(arg, c)
 		}
 		arg = append(arg, c)
 	}
 	return arg, nil
 }
 
-// double reads to the closing double quote.
-func (s *lineSplitter) double(arg []byte) ([]byte, *protocolError) {
+// quoted reads to the closing quote.
+func (s *lineSplitter) quoted(arg []byte, quote byte) ([]byte, *protocolError) {
 	for s.at < len(s.line) {
 		c := s.line[s.at]
 		s.at++
-		switch c {
-		case 0:
+		more := s.at < len(s.line)
+		switch {
+		case c == 0:
 			return nil, errNul
-		case '"':
-			return arg, s.closed()
-		case '\\':
+		case c == quote && more && !isSpace(s.line[s.at]):
+			return nil, errQuotes
+		case c == quote:
+			return arg, nil
+		case c == '\\' && more && (quote == '"' || s.line[s.at] == quote):
 			c = s.escape()
 		}
 		arg = append(arg, c)
@@ -84,11 +75,8 @@ func (s *lineSplitter) double(arg []byte) ([]byte, *protocolError) {
 	return nil, errQuotes
 }
 
-// escape reads what follows a backslash inside double quotes.
+// escape reads what follows a backslash  inside quotes.
 func (s *lineSplitter) escape() byte {
-	if s.at == len(s.line) {
-		return '\\' // The quote is never closed, which the caller reports.
-	}
 	rest := s.line[s.at:]
 	if len(rest) >= 3 && rest[0] == 'x' {
 		if b, err := hex.AppendDecode(nil, rest[1:3]); err == nil {
@@ -97,46 +85,10 @@ func (s *lineSplitter) escape() byte {
 		}
 	}
 	s.at++
-	switch rest[0] {
-	case 'n':
-		return '\n'
-	case 'r':
-		return '\r'
-	case 't':
-		return '\t'
-	case 'b':
-		return '\b'
-	case 'a':
-		return '\a'
+	if i := strings.IndexByte("nrtba", rest[0]); i >= 0 {
+		return "\n\r\t\b\a"[i]
 	}
 	return rest[0]
-}
-
-// single reads to the closing single quote.
-func (s *lineSplitter) single(arg []byte) ([]byte, *protocolError) {
-	for s.at < len(s.line) {
-		c := s.line[s.at]
-		s.at++
-		switch {
-		case c == 0:
-			return nil, errNul
-		case c == '\'':
-			return arg, s.closed()
-		case c == '\\' && s.at < len(s.line) && s.line[s.at] == '\'':
-			c = '\''
-			s.at++
-		}
-		arg = append(arg, c)
-	}
-	return nil, errQuotes
-}
-
-// closed checks what follows a closing quote.
-func (s *lineSplitter) closed() *protocolError {
-	if s.at < len(s.line) && !isSpace(s.line[s.at]) {
-		return errQuotes
-	}
-	return nil
 }
 
 func isSpace(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }

@@ -25,9 +25,6 @@ type Limits struct {
 	Unauthenticated bool
 	// KeepIdle disables Config.IdleTimeout, for example for a subscriber.
 	KeepIdle bool
-	// Args is the maximum number of arguments of a command, including its name. The default is
-	// 1,048,576.
-	Args int
 	// BulkBytes is the maximum size of an argument. The default is 8 MiB and the upper bound 512
 	// MiB. A larger argument is read and discarded, and its command has Refused set.
 	BulkBytes int
@@ -44,7 +41,6 @@ type Limits struct {
 
 // withDefaults applies the defaults and the hard bounds.
 func (l Limits) withDefaults(requestBytes int) Limits {
-	l.Args = bounded(l.Args, argsMax, argsMax)
 	l.BulkBytes = bounded(l.BulkBytes, defaultBulkBytes, bulkBytesMax)
 	if l.BulkNamedBytes <= 0 {
 		l.BulkNamedBytes = l.BulkBytes

@@ -137,13 +137,11 @@ func (o *output) startPusher() {
 		return
 	}
 	o.writing = true
-	o.pushers.Add(1)
-	go o.pushLoop()
+	o.pushers.Go(o.pushLoop)
 }
 
 // pushLoop writes pushed data until none is left or a batch starts.
 func (o *output) pushLoop() {
-	defer o.pushers.Done()
 	var data []byte
 	for {
 		data = o.takePushed(data[:0])

@@ -9,11 +9,11 @@ import (
 
 // frame is one complete command in the scanner's buffer.
 type frame struct {
-	from, to int    // the offsets of its RESP form in the buffer
-	argc     int    // the number of arguments
-	size     int    // its size on the wire
-	inline   []byte // an inline command converted to RESP; from and to are then unused
-	refused  string // the error reply, if the command was discarded for its size
+	from, to int      // the offsets of its RESP form in the buffer
+	argc     int      // the number of arguments
+	size     int      // its size on the wire
+	inline   [][]byte // the arguments of an inline command; from and to are then unused
+	refused  string   // the error reply, if the command was discarded for its size
 }
 
 // scanner validates the bytes of one connection and finds the complete commands in them.
@@ -82,7 +82,7 @@ func (g *scanner) begin(l *Limits) bool {
 	}
 	count, ok := declaredLength(line)
 	switch {
-	case !ok || count > l.Args:
+	case !ok || count > argsMax:
 		return g.fail(errArgs)
 	case l.Unauthenticated && count > unauthArgsMax:
 		return g.fail(errUnauthArgs)
@@ -199,7 +199,7 @@ func (g *scanner) inline() bool {
 	}
 	g.advance(len(line) + 1)
 	if len(args) > 0 {
-		g.found(frame{inline: encode(args), argc: len(args), size: len(line) + 1})
+		g.found(frame{inline: args, argc: len(args), size: len(line) + 1})
 	}
 	return true
 }

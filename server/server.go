@@ -2,13 +2,15 @@ package server
 
 import (
 	"context"
-	"net"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/async/workerpool"
 )
 
@@ -26,18 +28,15 @@ type Server struct {
 	// sampled logs one line per second, so that clients cannot flood the log.
 	sampled zerolog.Logger
 
-	base       context.Context // cancelled when Shutdown times out
-	abort      context.CancelCauseFunc
-	wakers     *workerpool.Pool[*conn] // resumes parked connections
-	drain      context.Context         // cancelled when Shutdown begins
-	beginDrain context.CancelFunc
-	draining   atomic.Bool // mirrors drain and is cheaper to check
+	base   context.Context // cancelled when Shutdown times out
+	abort  context.CancelCauseFunc
+	wakers *workerpool.Pool[*conn] // resumes parked connections
+	// tasks holds the accept loops, connections and rejections. Its context ends when Shutdown begins.
+	tasks     *taskgroup.Stopper
+	rejecting atomic.Int64 // the rejections in progress
 
-	mu        sync.Mutex
-	listeners map[net.Listener]struct{}
-	conns     map[int64]*conn
-	running   sync.WaitGroup // accept loops, connections and rejections; no Add after draining is set
-	rejecting chan struct{}  // a semaphore for concurrent rejections
+	mu    sync.Mutex
+	conns map[int64]*conn
 
 	openPollerOnce  sync.Once
 	closePollerOnce sync.Once
@@ -53,16 +52,14 @@ const rejectionsMax = 64
 func New(cfg Config, handler Handler) *Server {
 	s := &Server{
 		cfg: cfg.withDefaults(), handler: handler,
-		listeners: map[net.Listener]struct{}{}, conns: map[int64]*conn{},
-		rejecting: make(chan struct{}, rejectionsMax),
+		conns: map[int64]*conn{}, tasks: taskgroup.NewStopper(context.Background()),
 	}
 	s.sampled = s.cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Second})
 	s.input.max = s.cfg.InputBytesMax
 	s.spare.max = s.cfg.InputBytesMax / 16
 	s.live.init(&s.cfg)
 	s.base, s.abort = context.WithCancelCause(context.Background())
-	s.drain, s.beginDrain = context.WithCancel(context.Background())
-	s.wakers = workerpool.New(s.drain.Done(), func(c *conn) { c.work(c.unpark) })
+	s.wakers = workerpool.New(s.tasks.Context().Done(), func(c *conn) { c.work(c.unpark) })
 	return s
 }
 
@@ -75,7 +72,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopAccepting()
 	done := make(chan struct{})
 	go func() {
-		s.running.Wait()
+		s.tasks.Stop()
 		s.openPollerOnce.Do(func() {})
 		if s.poller != nil {
 			s.closePollerOnce.Do(s.poller.close)
@@ -97,15 +94,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 
 // stopAccepting closes the listeners and wakes the connections that wait for a command.
 func (s *Server) stopAccepting() {
-	s.mu.Lock()
-	s.draining.Store(true)
-	listeners := s.listeners
-	s.listeners = map[net.Listener]struct{}{}
-	s.mu.Unlock()
-	s.beginDrain()
-	for ln := range listeners {
-		ln.Close()
-	}
+	s.tasks.Cancel()
 	for _, c := range s.connections() {
 		c.raw.SetReadDeadline(longAgo)
 		c.interruptSuspended(ErrClosed)
@@ -115,23 +104,20 @@ func (s *Server) stopAccepting() {
 func (s *Server) connections() []*conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make([]*conn, 0, len(s.conns))
-	for _, c := range s.conns {
-		all = append(all, c)
-	}
-	return all
+	return slices.Collect(maps.Values(s.conns))
 }
 
-// begin registers a task that Shutdown waits for, and calls register under the mutex. It returns
-// false if Shutdown has begun.
-func (s *Server) begin(register func()) bool {
+// draining reports whether Shutdown has begun.
+func (s *Server) draining() bool { return s.tasks.Context().Err() != nil }
+
+// register adds a connection that Shutdown waits for. It returns false if Shutdown has begun.
+func (s *Server) register(c *conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.draining.Load() {
+	if !s.tasks.Enter() {
 		return false
 	}
-	s.running.Add(1)
-	register()
+	s.conns[c.id] = c
 	return true
 }
 
@@ -146,5 +132,5 @@ func (s *Server) forget(c *conn) {
 	delete(s.conns, c.id)
 	s.mu.Unlock()
 	s.open.Add(-1)
-	s.running.Done()
+	s.tasks.Leave()
 }

@@ -44,7 +44,7 @@ func (c *conn) suspend(interrupt func(cause error)) (resume func()) {
 	switch {
 	case c.ctx.Err() != nil:
 		interrupt(ErrDisconnected)
-	case c.srv.draining.Load():
+	case c.srv.draining():
 		interrupt(ErrClosed)
 	}
 	return func() {
@@ -95,9 +95,7 @@ func (c *conn) park(p *suspension) bool {
 
 // unpark continues serving a parked connection.
 func (c *conn) unpark() error {
-	if h := c.srv.pollerFor(c); h != nil {
-		h.forget(c.socket)
-	}
+	c.srv.pollerFor(c).forget(c.socket)
 	c.disarm()
 	if err := c.finishBatch(c.resume(), 0); err != nil {
 		return err
@@ -109,8 +107,8 @@ func (c *conn) unpark() error {
 func (c *conn) readParked(p *suspension) error {
 	c.disarm()
 	c.readAhead(p)
-	if h := c.srv.pollerFor(c); h != nil && c.readErr == nil {
-		h.rearm(c.socket, c.id, false) // The input may not have fit into the buffer.
+	if c.readErr == nil {
+		c.srv.pollerFor(c).rearm(c.socket, c.id, false) // The input may not have fit into the buffer.
 	}
 	<-p.resumed
 	return c.unpark()
@@ -196,9 +194,7 @@ func (c *conn) onInput() {
 	case p.state.CompareAndSwap(parked, reading):
 		go c.work(func() error { return c.readParked(p) })
 	case p.state.Load() != resumedOnce: // The connection's goroutine is about to park it.
-		if h := c.srv.pollerFor(c); h != nil {
-			h.rearm(c.socket, c.id, true)
-		}
+		c.srv.pollerFor(c).rearm(c.socket, c.id, true)
 		yield.Once() // The event fires again immediately, and there may be only one processor.
 	}
 }
