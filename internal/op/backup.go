@@ -1,5 +1,7 @@
 package op
 
+import "kahuna/internal/base/codec"
+
 const (
 	KindExport Kind = 80
 	KindImport Kind = 81
@@ -8,9 +10,9 @@ const (
 )
 
 func init() {
-	register[Export](Info{Name: "Export", Flags: FanOut | Unsampled})
-	register[Import](Info{Name: "Import"})
-	register[ExportVersions](Info{Name: "ExportVersions", Flags: FanOut | Unsampled, MinVersion: V2})
+	register[Export](Info{Flags: FanOut | Unsampled})
+	register[Import](Info{})
+	register[ExportVersions](Info{Flags: FanOut | Unsampled, MinVersion: V2})
 }
 
 // Export returns the rows of one name space in a range, as of the timestamp of the read. With
@@ -32,14 +34,6 @@ func (*Export) Kind() Kind                  { return KindExport }
 func (o *Export) Target() Name              { return Name{Space: o.Space} }
 func (o *Export) span() (from, to Position) { return o.From, o.To }
 func (o *Export) size() int                 { return headBytes + spanSize(o.From, o.To) + nameSize(o.After) }
-func (o *Export) wire(w *wire) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-	w.name(&o.After)
-	w.time(&o.Since)
-	w.uint32(&o.MaxBytes)
-}
 
 // ExportVersions is an Export that returns every version after Since, key by key and newest first.
 // It resumes with the versions of the key After that are older than Below.
@@ -52,10 +46,6 @@ type ExportVersions struct {
 
 func (*ExportVersions) Kind() Kind  { return KindExportVersions }
 func (o *ExportVersions) size() int { return headBytes + o.Export.size() }
-func (o *ExportVersions) wire(w *wire) {
-	o.Export.wire(w)
-	w.time(&o.Below)
-}
 
 // Import writes a row from a backup. The key's revisions continue from the row's. Result: Done.
 type Import struct {
@@ -66,7 +56,6 @@ type Import struct {
 func (*Import) Kind() Kind     { return KindImport }
 func (o *Import) Target() Name { return o.Name }
 func (o *Import) size() int    { return headBytes + RowSize(&o.Row) }
-func (o *Import) wire(w *wire) { w.row(&o.Row) }
 
 // Row is one version of a key as stored in a backup. A Deleted row removes a key that an earlier
 // backup may contain.
@@ -82,14 +71,14 @@ type Row struct {
 	Lease    LeaseID
 }
 
-func (w *wire) row(r *Row) {
-	w.name(&r.Name)
-	w.dataType(&r.Type)
-	w.bytes(&r.Value)
-	w.uint(&r.Rev)
-	w.time(&r.ExpireAt)
-	w.bool(&r.Deleted)
-	w.boolAndLease(&r.NoRev, &r.Lease)
+func visitRow(w *codec.Wire, r *Row) {
+	visitName(w, &r.Name)
+	w.Byte((*byte)(&r.Type))
+	w.Bytes(&r.Value)
+	codec.Uint(w, &r.Rev)
+	codec.Uint(w, &r.ExpireAt)
+	w.Bool(&r.Deleted)
+	visitBoolAndLease(w, &r.NoRev, &r.Lease)
 }
 
 // rowBytes is an upper bound for the encoded size of a row without its name and value.
@@ -99,10 +88,10 @@ const rowBytes = 32
 func RowSize(r *Row) int { return rowBytes + nameSize(r.Name) + len(r.Value) }
 
 // AppendRow appends the encoding of r. Backup files use the same encoding.
-func AppendRow(dst []byte, r *Row) []byte { return appendOne(dst, r, (*wire).row) }
+func AppendRow(dst []byte, r *Row) []byte { return codec.Append(dst, r) }
 
 // DecodeRows decodes a sequence of rows. The rows alias b.
-func DecodeRows(b []byte) ([]Row, error) { return decodeAll(b, (*wire).row) }
+func DecodeRows(b []byte) ([]Row, error) { return codec.DecodeAll[Row](b) }
 
 // RowVersion is a Row with the timestamp at which it was written.
 type RowVersion struct {
@@ -112,28 +101,14 @@ type RowVersion struct {
 	Lost bool
 }
 
-func (w *wire) rowVersion(r *RowVersion) {
-	w.time(&r.TS)
-	w.bool(&r.Lost)
-	w.row(&r.Row)
+func visitRowVersion(w *codec.Wire, r *RowVersion) {
+	codec.Uint(w, &r.TS)
+	w.Bool(&r.Lost)
+	visitRow(w, &r.Row)
 }
 
 // AppendRowVersion appends the encoding of r. Backup files use the same encoding.
-func AppendRowVersion(dst []byte, r *RowVersion) []byte { return appendOne(dst, r, (*wire).rowVersion) }
+func AppendRowVersion(dst []byte, r *RowVersion) []byte { return codec.Append(dst, r) }
 
 // DecodeRowVersions decodes a sequence of RowVersions, which alias b.
-func DecodeRowVersions(b []byte) ([]RowVersion, error) { return decodeAll(b, (*wire).rowVersion) }
-
-// decodeAll decodes a concatenation of values.
-func decodeAll[T any](b []byte, fields func(*wire, *T)) (all []T, err error) {
-	w := decoding(b)
-	var zero T
-	for w.d.More() {
-		all = append(all, zero)
-		fields(&w, &all[len(all)-1])
-		if w.d.Bad() {
-			return nil, ErrMalformed
-		}
-	}
-	return all, nil
-}
+func DecodeRowVersions(b []byte) ([]RowVersion, error) { return codec.DecodeAll[RowVersion](b) }

@@ -1,5 +1,7 @@
 package op
 
+import "kahuna/internal/base/codec"
+
 const (
 	KindBitField     Kind = 250
 	KindBitFieldRead Kind = 251
@@ -8,10 +10,10 @@ const (
 )
 
 func init() {
-	register[BitField](Info{Name: "BitField", Flags: InPlace | Substring, MinVersion: V3, Event: "setbit", Class: '$'})
-	register[BitFieldRead](Info{Name: "BitFieldRead", Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
-	register[BitCount](Info{Name: "BitCount", Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
-	register[BitPos](Info{Name: "BitPos", Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
+	register[BitField](Info{Flags: InPlace | Substring, MinVersion: V3, Event: "setbit", Class: '$'})
+	register[BitFieldRead](Info{Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
+	register[BitCount](Info{Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
+	register[BitPos](Info{Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
 }
 
 // The operations of this file treat a string as a bitmap. Bit 0 is the most significant bit of the
@@ -48,15 +50,6 @@ type BitAccess struct {
 // bitAccessBytes bounds the encoded size of a BitAccess.
 const bitAccessBytes = 24
 
-func (w *wire) bitAccess(a *BitAccess) {
-	w.byte((*byte)(&a.Action))
-	w.byte((*byte)(&a.Overflow))
-	w.bool(&a.Signed)
-	w.byte(&a.Width)
-	w.uint(&a.Offset)
-	w.int(&a.Operand)
-}
-
 // BitField runs accesses in order. It first extends the string so that it holds every field that
 // may be written. Result: Value holds the BitValues, and Done reports a change; or TooLarge.
 type BitField struct {
@@ -69,11 +62,6 @@ type BitField struct {
 func (*BitField) Kind() Kind     { return KindBitField }
 func (o *BitField) Target() Name { return Key(o.Key) }
 func (o *BitField) size() int    { return headBytes + len(o.Key) + len(o.Accesses)*bitAccessBytes }
-func (o *BitField) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Accesses, w.bitAccess)
-	w.uint(&o.MaxBytes)
-}
 
 // BitFieldRead reads fields, whatever their Action. Result: Value holds the BitValues.
 type BitFieldRead struct {
@@ -85,10 +73,6 @@ type BitFieldRead struct {
 func (*BitFieldRead) Kind() Kind     { return KindBitFieldRead }
 func (o *BitFieldRead) Target() Name { return Key(o.Key) }
 func (o *BitFieldRead) size() int    { return headBytes + len(o.Key) + len(o.Accesses)*bitAccessBytes }
-func (o *BitFieldRead) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Accesses, w.bitAccess)
-}
 
 // BitValue is the result of a BitAccess.
 type BitValue struct {
@@ -96,29 +80,16 @@ type BitValue struct {
 	Failed bool // see OverflowFail
 }
 
-func (w *wire) bitValues(p *[]BitValue) {
-	list(w, p, func(v *BitValue) {
-		w.int(&v.Value)
-		w.bool(&v.Failed)
-	})
-}
-
 // EncodeBitValues returns the Value of a result.
-func EncodeBitValues(all []BitValue) []byte { return appendOne(nil, &all, (*wire).bitValues) }
+func EncodeBitValues(all []BitValue) []byte { return codec.Append(nil, &all) }
 
 // DecodeBitValues decodes what EncodeBitValues returned.
-func DecodeBitValues(b []byte) ([]BitValue, error) { return decodeOne(b, (*wire).bitValues) }
+func DecodeBitValues(b []byte) ([]BitValue, error) { return codec.Decode[[]BitValue](b) }
 
 // BitRange is an inclusive range of bytes or bits. A negative index counts from the end.
 type BitRange struct {
 	Start, End int64
 	InBits     bool
-}
-
-func (w *wire) bitRange(r *BitRange) {
-	w.int(&r.Start)
-	w.int(&r.End)
-	w.bool(&r.InBits)
 }
 
 // BitCount counts the bits of a range that are 1. Result: Int.
@@ -131,10 +102,6 @@ type BitCount struct {
 func (*BitCount) Kind() Kind     { return KindBitCount }
 func (o *BitCount) Target() Name { return Key(o.Key) }
 func (o *BitCount) size() int    { return headBytes + len(o.Key) }
-func (o *BitCount) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bitRange(&o.Range)
-}
 
 // BitPos finds the first bit of a range that has a value. Result: if Found, Int is its offset or -1.
 type BitPos struct {
@@ -149,9 +116,3 @@ type BitPos struct {
 func (*BitPos) Kind() Kind     { return KindBitPos }
 func (o *BitPos) Target() Name { return Key(o.Key) }
 func (o *BitPos) size() int    { return headBytes + len(o.Key) }
-func (o *BitPos) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bitRange(&o.Range)
-	w.bool(&o.One)
-	w.bool(&o.Padded)
-}

@@ -8,10 +8,10 @@ const (
 )
 
 func init() {
-	register[Length](Info{Name: "Length", Flags: Paged | PointRead | ReplicaRead, MinVersion: V2})
-	register[Sample](Info{Name: "Sample", Flags: Paged | PointRead, MinVersion: V2})
-	register[ScanElements](Info{Name: "ScanElements", Flags: Paged | PointRead, MinVersion: V2})
-	register[Store](Info{Name: "Store", Flags: Paged, MinVersion: V2})
+	register[Length](Info{Flags: Paged | PointRead | ReplicaRead, MinVersion: V2})
+	register[Sample](Info{Flags: Paged | PointRead, MinVersion: V2})
+	register[ScanElements](Info{Flags: Paged | PointRead, MinVersion: V2})
+	register[Store](Info{Flags: Paged, MinVersion: V2})
 }
 
 // The operations on lists, sets and sorted sets, and those of this file, share these conventions:
@@ -63,10 +63,6 @@ type Length struct {
 func (*Length) Kind() Kind     { return KindLength }
 func (o *Length) Target() Name { return Key(o.Key) }
 func (o *Length) size() int    { return headBytes + len(o.Key) }
-func (o *Length) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.dataType(&o.Type)
-}
 
 // Sample reads Count elements of a hash, set or sorted set, which Seed selects. They are distinct
 // unless Repeat is set. If Count is not below the number of elements, it reads each one once.
@@ -79,20 +75,12 @@ type Sample struct {
 	Repeat bool
 	Seed   uint64
 	// NoValues returns the fields of a hash with empty values.
-	NoValues bool `op:"optional"`
+	NoValues bool `codec:"-" since:"3"`
 }
 
 func (*Sample) Kind() Kind     { return KindSample }
 func (o *Sample) Target() Name { return Key(o.Key) }
 func (o *Sample) size() int    { return headBytes + len(o.Key) }
-func (o *Sample) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.dataType(&o.Type)
-	w.int(&o.Count)
-	w.bool(&o.Repeat)
-	w.uint(&o.Seed)
-}
-func (o *Sample) options(w *wire) { w.flag(1, V3, &o.NoValues) }
 
 // ScanElements reads about Count elements of a hash, set or sorted set in byte order, starting at
 // From. It reads a small collection whole. Result: Value, and Next.Name is the next From.
@@ -103,19 +91,12 @@ type ScanElements struct {
 	From  []byte
 	Count int64
 	// NoValues returns the fields of a hash with empty values.
-	NoValues bool `op:"optional"`
+	NoValues bool `codec:"-" since:"3"`
 }
 
 func (*ScanElements) Kind() Kind     { return KindScanElements }
 func (o *ScanElements) Target() Name { return Key(o.Key) }
 func (o *ScanElements) size() int    { return headBytes + len(o.Key) + len(o.From) }
-func (o *ScanElements) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.dataType(&o.Type)
-	w.bytes(&o.From)
-	w.int(&o.Count)
-}
-func (o *ScanElements) options(w *wire) { w.flag(1, V3, &o.NoValues) }
 
 // Store replaces a key of any type with a list, set or sorted set without an expiry time, or
 // deletes the key if there are no elements. Event is its keyspace notification. Result: Collection.
@@ -130,9 +111,3 @@ type Store struct {
 func (*Store) Kind() Kind     { return KindStore }
 func (o *Store) Target() Name { return Key(o.Key) }
 func (o *Store) size() int    { return headBytes + len(o.Key) + scoredSize(o.Elements) + len(o.Event) }
-func (o *Store) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.dataType(&o.Type)
-	list(w, &o.Elements, w.scored)
-	w.bytes(&o.Event)
-}

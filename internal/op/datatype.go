@@ -68,5 +68,3 @@ func Types() (all []Type) {
 	}
 	return all
 }
-
-func (w *wire) dataType(t *Type) { w.byte((*byte)(t)) }

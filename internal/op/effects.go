@@ -8,10 +8,10 @@ const (
 )
 
 func init() {
-	register[Effects](Info{Name: "Effects", MinVersion: V2})
-	register[CancelRequest](Info{Name: "CancelRequest", Flags: WhenDiskFull | Unsampled, MinVersion: V2})
-	register[Reject](Info{Name: "Reject", Flags: WhenDiskFull | Unsampled, MinVersion: V2})
-	register[KeyLatch](Info{Name: "KeyLatch", Flags: Unsampled, MinVersion: V2})
+	register[Effects](Info{MinVersion: V2})
+	register[CancelRequest](Info{Flags: WhenDiskFull | Unsampled, MinVersion: V2})
+	register[Reject](Info{Flags: WhenDiskFull | Unsampled, MinVersion: V2})
+	register[KeyLatch](Info{Flags: Unsampled, MinVersion: V2})
 }
 
 // RequestID identifies a command that a node has sent to a partition's leader, in that partition's
@@ -20,12 +20,6 @@ type RequestID struct {
 	Incarnation Timestamp
 	Slot        byte
 	Seq         uint64
-}
-
-func (w *wire) requestID(id *RequestID) {
-	w.time(&id.Incarnation)
-	w.byte(&id.Slot)
-	w.uint(&id.Seq)
 }
 
 // ReadDigest identifies what a transaction has read by its content. A write that is still in flight
@@ -51,8 +45,8 @@ type Effects struct {
 	// Steps, if set, divides Writes among separate commands of a pipeline, by their number of writes. Each
 	// gets its own timestamp and versions. Nothing is applied unless all timestamps are below Before, if
 	// that is not 0.
-	Steps  []uint32  `op:"optional"`
-	Before Timestamp `op:"optional"`
+	Steps  []uint32  `codec:"-" since:"3"`
+	Before Timestamp `codec:"-" since:"3"`
 }
 
 func (*Effects) Kind() Kind { return KindEffects }
@@ -72,24 +66,6 @@ func (o *Effects) size() int {
 	}
 	return n
 }
-func (o *Effects) wire(w *wire) {
-	list(w, &o.Versions, w.seen)
-	list(w, &o.Digests, func(d *ReadDigest) {
-		w.name(&d.Name)
-		w.bytes(&d.Digest)
-	})
-	list(w, &o.Writes, w.write)
-	w.requestID(&o.Request)
-	w.bytes(&o.Reply)
-}
-func (o *Effects) options(w *wire) {
-	if w.option(1, V3, len(o.Steps) > 0) {
-		list(w, &o.Steps, w.uint32)
-	}
-	if w.option(2, V3, o.Before != 0) {
-		w.time(&o.Before)
-	}
-}
 
 // CancelRequest makes sure that the Effects of a request are not applied from now on. It is sent to
 // the partition that received the request, whatever its range is now.
@@ -101,10 +77,9 @@ type CancelRequest struct {
 	Request RequestID
 }
 
-func (*CancelRequest) Kind() Kind     { return KindCancelRequest }
-func (*CancelRequest) Target() Name   { return Name{} }
-func (*CancelRequest) size() int      { return headBytes }
-func (o *CancelRequest) wire(w *wire) { w.requestID(&o.Request) }
+func (*CancelRequest) Kind() Kind   { return KindCancelRequest }
+func (*CancelRequest) Target() Name { return Name{} }
+func (*CancelRequest) size() int    { return headBytes }
 
 // Reject changes nothing and ends with Status. The leader puts it in the place of an operation that
 // it refuses, so that the other operations of a forwarded message can go on.
@@ -113,10 +88,9 @@ type Reject struct {
 	Status Status
 }
 
-func (*Reject) Kind() Kind     { return KindReject }
-func (*Reject) Target() Name   { return Name{} }
-func (*Reject) size() int      { return headBytes }
-func (o *Reject) wire(w *wire) { w.byte((*byte)(&o.Status)) }
+func (*Reject) Kind() Kind   { return KindReject }
+func (*Reject) Target() Name { return Name{} }
+func (*Reject) size() int    { return headBytes }
 
 // LatchAction selects what a KeyLatch does.
 type LatchAction byte
@@ -146,8 +120,3 @@ type KeyLatch struct {
 func (*KeyLatch) Kind() Kind     { return KindKeyLatch }
 func (o *KeyLatch) Target() Name { return first(o.Names) }
 func (o *KeyLatch) size() int    { return headBytes + namesSize(o.Names) }
-func (o *KeyLatch) wire(w *wire) {
-	w.byte((*byte)(&o.Act))
-	w.time(&o.Txn)
-	list(w, &o.Names, w.name)
-}

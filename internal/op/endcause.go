@@ -37,10 +37,3 @@ func (c EndCause) At(v ClusterVersion) EndCause {
 // EndCause returns the cause in an element of the result of LockHistory, or in the result of a
 // LeaseGet that is not Done.
 func (r *Result) EndCause() EndCause { return EndCause(r.Int) }
-
-// endCause visits the cause that is an operation's first optional field.
-func (w *wire) endCause(c *EndCause) {
-	if w.option(1, V3, *c != EndUnknown) {
-		w.byte((*byte)(c))
-	}
-}

@@ -137,14 +137,12 @@ func ChangesKey(o Op, res *Result) bool {
 	return res.Done && res.Status == OK && !o.ReadOnly() && o.Target().Space == SpaceKey
 }
 
-// boolAndEvents visits a boolean and optional events. Without events, the encoding is that of
+// visitBoolAndEvents visits a boolean and optional events. Without events, the encoding is that of
 // cluster version 2.
-func (w *wire) boolAndEvents(b *bool, events *Events) {
-	if !w.markedBool(b, len(*events) > 0) {
+func visitBoolAndEvents(w *codec.Wire, b *bool, events *Events) {
+	if !visitMarkedBool(w, b, len(*events) > 0) {
 		return
 	}
-	w.bytes((*[]byte)(events))
-	if len(*events) == 0 {
-		w.d.Fail()
-	}
+	w.Bytes((*[]byte)(events))
+	w.Require(len(*events) > 0)
 }

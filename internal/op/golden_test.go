@@ -4,13 +4,15 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "rewrite testdata/ops.golden")
+var rewrite = flag.Bool("rewrite", false, "rewrite ops.golden and fields.golden")
 
 // distinct fills every field with a different, repeatable value: 1, 2, 3 and so on.
 type distinct struct{ n uint64 }
@@ -38,7 +40,7 @@ func (d *distinct) fill(v reflect.Value) {
 			name := v.Type().Field(i).Name
 			optional := name == "Lease" || name == "Events" && v.Type() == reflect.TypeFor[Write]()
 			switch {
-			case optional || v.Type().Field(i).Tag.Get("op") == "optional":
+			case optional || v.Type().Field(i).Tag.Get("since") != "":
 			case v.Field(i).CanSet():
 				d.fill(v.Field(i))
 			case name == "second":
@@ -98,7 +100,47 @@ func TestGolden(t *testing.T) {
 	for _, l := range goldenLines() {
 		fmt.Fprintf(&out, "%-16s %x\n", l.what, l.bytes)
 	}
-	const golden = "testdata/ops.golden"
+	compareGolden(t, "testdata/ops.golden", &out)
+}
+
+// TestGolden fills fields in the order of their declaration, which is also that of their encoding. It
+// cannot notice that two fields of one type were swapped, so this test pins their names.
+func TestGoldenFields(t *testing.T) {
+	lines := map[string]string{}
+	var describe func(reflect.Type) string
+	describe = func(typ reflect.Type) string {
+		switch typ.Kind() {
+		case reflect.Slice:
+			return "[]" + describe(typ.Elem())
+		case reflect.Pointer:
+			return "*" + describe(typ.Elem())
+		case reflect.Struct:
+			var fields []string
+			for f := range typ.Fields() {
+				if f.Type.Size() > 0 {
+					fields = append(fields, strings.TrimSpace(f.Name+" "+describe(f.Type)+" "+string(f.Tag)))
+				}
+			}
+			lines[typ.Name()] = strings.Join(fields, ", ")
+			return typ.Name()
+		}
+		return typ.Kind().String()
+	}
+	for _, k := range kinds() {
+		describe(reflect.TypeOf(table[k].new()))
+	}
+	for _, v := range []any{SeqState{}, Intent{}, PipelinedWrite{}, StreamResult{}, BitValue{}} {
+		describe(reflect.TypeOf(v))
+	}
+	var out bytes.Buffer
+	for _, name := range slices.Sorted(maps.Keys(lines)) {
+		fmt.Fprintf(&out, "%s{%s}\n", name, lines[name])
+	}
+	compareGolden(t, "testdata/fields.golden", &out)
+}
+
+func compareGolden(t *testing.T, golden string, out *bytes.Buffer) {
+	t.Helper()
 	if *rewrite {
 		if err := os.WriteFile(golden, out.Bytes(), 0o644); err != nil {
 			t.Fatal(err)

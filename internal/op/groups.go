@@ -18,20 +18,20 @@ const (
 )
 
 func init() {
-	register[GroupCreate](Info{Name: "GroupCreate", Flags: Paged, MinVersion: V3, Event: "xgroup-create", Class: 't'})
-	register[GroupSetID](Info{Name: "GroupSetID", Flags: Paged, MinVersion: V3, Event: "xgroup-setid", Class: 't'})
-	register[GroupDestroy](Info{Name: "GroupDestroy", Flags: Paged | Deletes, MinVersion: V3, Event: "xgroup-destroy", Class: 't'})
-	register[ConsumerCreate](Info{Name: "ConsumerCreate", Flags: Paged, MinVersion: V3, Event: "xgroup-createconsumer", Class: 't'})
-	register[ConsumerDelete](Info{Name: "ConsumerDelete", Flags: Paged | Deletes, MinVersion: V3, Event: "xgroup-delconsumer", Class: 't'})
-	register[GroupRead](Info{Name: "GroupRead", Flags: Paged, MinVersion: V3})
-	register[GroupAck](Info{Name: "GroupAck", Flags: Paged | Deletes, MinVersion: V3})
-	register[GroupClaim](Info{Name: "GroupClaim", Flags: Paged, MinVersion: V3})
-	register[GroupAutoClaim](Info{Name: "GroupAutoClaim", Flags: Paged, MinVersion: V3})
-	register[GroupProbe](Info{Name: "GroupProbe", Flags: Paged | PointRead, MinVersion: V3})
-	register[GroupPending](Info{Name: "GroupPending", Flags: Paged, MinVersion: V3})
-	register[GroupSummary](Info{Name: "GroupSummary", Flags: Paged, MinVersion: V3})
-	register[GroupList](Info{Name: "GroupList", Flags: Paged, MinVersion: V3})
-	register[ConsumerList](Info{Name: "ConsumerList", Flags: Paged, MinVersion: V3})
+	register[GroupCreate](Info{Flags: Paged, MinVersion: V3, Event: "xgroup-create", Class: 't'})
+	register[GroupSetID](Info{Flags: Paged, MinVersion: V3, Event: "xgroup-setid", Class: 't'})
+	register[GroupDestroy](Info{Flags: Paged | Deletes, MinVersion: V3, Event: "xgroup-destroy", Class: 't'})
+	register[ConsumerCreate](Info{Flags: Paged, MinVersion: V3, Event: "xgroup-createconsumer", Class: 't'})
+	register[ConsumerDelete](Info{Flags: Paged | Deletes, MinVersion: V3, Event: "xgroup-delconsumer", Class: 't'})
+	register[GroupRead](Info{Flags: Paged, MinVersion: V3})
+	register[GroupAck](Info{Flags: Paged | Deletes, MinVersion: V3})
+	register[GroupClaim](Info{Flags: Paged, MinVersion: V3})
+	register[GroupAutoClaim](Info{Flags: Paged, MinVersion: V3})
+	register[GroupProbe](Info{Flags: Paged | PointRead, MinVersion: V3})
+	register[GroupPending](Info{Flags: Paged, MinVersion: V3})
+	register[GroupSummary](Info{Flags: Paged, MinVersion: V3})
+	register[GroupList](Info{Flags: Paged, MinVersion: V3})
+	register[ConsumerList](Info{Flags: Paged, MinVersion: V3})
 }
 
 // These operations act on the consumer groups of a stream; see streams.go for their results. Unless
@@ -55,14 +55,6 @@ type GroupCreate struct {
 func (*GroupCreate) Kind() Kind     { return KindGroupCreate }
 func (o *GroupCreate) Target() Name { return Key(o.Key) }
 func (o *GroupCreate) size() int    { return streamOpBytes + len(o.Key) + len(o.Group) }
-func (o *GroupCreate) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-	w.streamID(&o.ID)
-	w.bool(&o.AtEnd)
-	w.int(&o.EntriesRead)
-	w.bool(&o.MakeStream)
-}
 
 // GroupSetID sets the position of a group. Result: Done.
 type GroupSetID struct {
@@ -77,13 +69,6 @@ type GroupSetID struct {
 func (*GroupSetID) Kind() Kind     { return KindGroupSetID }
 func (o *GroupSetID) Target() Name { return Key(o.Key) }
 func (o *GroupSetID) size() int    { return streamOpBytes + len(o.Key) + len(o.Group) }
-func (o *GroupSetID) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-	w.streamID(&o.ID)
-	w.bool(&o.AtEnd)
-	w.int(&o.EntriesRead)
-}
 
 // GroupDestroy removes a group. Result: Done if it existed.
 type GroupDestroy struct {
@@ -95,10 +80,6 @@ type GroupDestroy struct {
 func (*GroupDestroy) Kind() Kind     { return KindGroupDestroy }
 func (o *GroupDestroy) Target() Name { return Key(o.Key) }
 func (o *GroupDestroy) size() int    { return headBytes + len(o.Key) + len(o.Group) }
-func (o *GroupDestroy) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-}
 
 // ConsumerCreate adds a consumer. Result: Done if it is new.
 type ConsumerCreate struct {
@@ -111,11 +92,6 @@ type ConsumerCreate struct {
 func (*ConsumerCreate) Kind() Kind     { return KindConsumerCreate }
 func (o *ConsumerCreate) Target() Name { return Key(o.Key) }
 func (o *ConsumerCreate) size() int    { return headBytes + len(o.Key) + len(o.Group) + len(o.Consumer) }
-func (o *ConsumerCreate) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-	w.bytes(&o.Consumer)
-}
 
 // ConsumerDelete removes a consumer and its pending entries. Result: Int is their number.
 type ConsumerDelete struct {
@@ -128,11 +104,6 @@ type ConsumerDelete struct {
 func (*ConsumerDelete) Kind() Kind     { return KindConsumerDelete }
 func (o *ConsumerDelete) Target() Name { return Key(o.Key) }
 func (o *ConsumerDelete) size() int    { return headBytes + len(o.Key) + len(o.Group) + len(o.Consumer) }
-func (o *ConsumerDelete) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-	w.bytes(&o.Consumer)
-}
 
 // GroupRead delivers the entries after the group's position to a consumer. They become pending unless
 // NoAck is set. With History it delivers the consumer's pending entries above After again.
@@ -151,15 +122,6 @@ type GroupRead struct {
 func (*GroupRead) Kind() Kind     { return KindGroupRead }
 func (o *GroupRead) Target() Name { return Key(o.Key) }
 func (o *GroupRead) size() int    { return streamOpBytes + len(o.Key) + len(o.Group) + len(o.Consumer) }
-func (o *GroupRead) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-	w.bytes(&o.Consumer)
-	w.int(&o.Count)
-	w.bool(&o.NoAck)
-	w.bool(&o.History)
-	w.streamID(&o.After)
-}
 
 // GroupAck removes pending entries. Result: Int is their number, and 0 for a missing key or group.
 type GroupAck struct {
@@ -173,11 +135,6 @@ func (*GroupAck) Kind() Kind     { return KindGroupAck }
 func (o *GroupAck) Target() Name { return Key(o.Key) }
 func (o *GroupAck) size() int {
 	return headBytes + len(o.Key) + len(o.Group) + len(o.IDs)*streamIDBytes
-}
-func (o *GroupAck) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-	list(w, &o.IDs, w.streamID)
 }
 
 // GroupClaim gives a consumer those of the listed pending entries that have been idle for MinIdle
@@ -202,19 +159,6 @@ func (o *GroupClaim) Target() Name { return Key(o.Key) }
 func (o *GroupClaim) size() int {
 	return streamOpBytes + len(o.Key) + len(o.Group) + len(o.Consumer) + len(o.IDs)*streamIDBytes
 }
-func (o *GroupClaim) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-	w.bytes(&o.Consumer)
-	w.int(&o.MinIdle)
-	list(w, &o.IDs, w.streamID)
-	w.bool(&o.JustID)
-	w.bool(&o.Force)
-	w.int(&o.Idle)
-	w.int(&o.DeliveredAt)
-	w.int(&o.Deliveries)
-	w.streamID(&o.LastID)
-}
 
 // GroupAutoClaim is GroupClaim for the pending entries from First on. It examines at most ten times
 // Count of them. Result: Stream: Entries, Deleted, and ID is the next First, or zero at the end.
@@ -234,15 +178,6 @@ func (o *GroupAutoClaim) Target() Name { return Key(o.Key) }
 func (o *GroupAutoClaim) size() int {
 	return streamOpBytes + len(o.Key) + len(o.Group) + len(o.Consumer)
 }
-func (o *GroupAutoClaim) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-	w.bytes(&o.Consumer)
-	w.int(&o.MinIdle)
-	w.streamID(&o.First)
-	w.int(&o.Count)
-	w.bool(&o.JustID)
-}
 
 // GroupProbe tells whether a GroupRead would deliver. Result: Int as for GroupRead, and Stream: Delivery.
 type GroupProbe struct {
@@ -254,10 +189,6 @@ type GroupProbe struct {
 func (*GroupProbe) Kind() Kind     { return KindGroupProbe }
 func (o *GroupProbe) Target() Name { return Key(o.Key) }
 func (o *GroupProbe) size() int    { return headBytes + len(o.Key) + len(o.Group) }
-func (o *GroupProbe) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-}
 
 // GroupPending lists the pending entries from First to Last that have been idle for MinIdle
 // milliseconds. Result: Stream: Pending and Now.
@@ -276,16 +207,6 @@ type GroupPending struct {
 func (*GroupPending) Kind() Kind     { return KindGroupPending }
 func (o *GroupPending) Target() Name { return Key(o.Key) }
 func (o *GroupPending) size() int    { return streamOpBytes + len(o.Key) + len(o.Group) + len(o.Consumer) }
-func (o *GroupPending) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-	w.streamID(&o.First)
-	w.streamID(&o.Last)
-	w.int(&o.Count)
-	w.int(&o.MinIdle)
-	w.bool(&o.OfConsumer)
-	w.bytes(&o.Consumer)
-}
 
 // GroupSummary counts pending entries. Result: Stream: Groups has the group, with its first and last
 // pending entry and the consumers that have any.
@@ -298,10 +219,6 @@ type GroupSummary struct {
 func (*GroupSummary) Kind() Kind     { return KindGroupSummary }
 func (o *GroupSummary) Target() Name { return Key(o.Key) }
 func (o *GroupSummary) size() int    { return headBytes + len(o.Key) + len(o.Group) }
-func (o *GroupSummary) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-}
 
 // GroupList describes all groups, without their consumers. Result: Stream: Groups.
 type GroupList struct {
@@ -312,7 +229,6 @@ type GroupList struct {
 func (*GroupList) Kind() Kind     { return KindGroupList }
 func (o *GroupList) Target() Name { return Key(o.Key) }
 func (o *GroupList) size() int    { return headBytes + len(o.Key) }
-func (o *GroupList) wire(w *wire) { w.bytes(&o.Key) }
 
 // ConsumerList describes the consumers of a group. Result: Stream: Now, and Groups has the group.
 type ConsumerList struct {
@@ -324,7 +240,3 @@ type ConsumerList struct {
 func (*ConsumerList) Kind() Kind     { return KindConsumerList }
 func (o *ConsumerList) Target() Name { return Key(o.Key) }
 func (o *ConsumerList) size() int    { return headBytes + len(o.Key) + len(o.Group) }
-func (o *ConsumerList) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Group)
-}

@@ -9,22 +9,17 @@ const (
 )
 
 func init() {
-	register[HashSet](Info{Name: "HashSet", Flags: InPlace | Paged, Event: "hset", Class: 'h'})
-	register[HashDelete](Info{Name: "HashDelete", Flags: InPlace | Paged, Event: "hdel", Class: 'h'})
-	register[HashIncr](Info{Name: "HashIncr", Flags: InPlace | Paged, Event: "hincrby", Class: 'h'})
-	register[HashIncrFloat](Info{Name: "HashIncrFloat", Flags: InPlace | Paged, Event: "hincrbyfloat", Class: 'h'})
-	register[HashGet](Info{Name: "HashGet", Flags: PointRead | Paged})
+	register[HashSet](Info{Flags: InPlace | Paged, Event: "hset", Class: 'h'})
+	register[HashDelete](Info{Flags: InPlace | Paged, Event: "hdel", Class: 'h'})
+	register[HashIncr](Info{Flags: InPlace | Paged, Event: "hincrby", Class: 'h'})
+	register[HashIncrFloat](Info{Flags: InPlace | Paged, Event: "hincrbyfloat", Class: 'h'})
+	register[HashGet](Info{Flags: PointRead | Paged})
 }
 
 // Field is a hash field and its value. Either may be empty.
 type Field struct {
 	Name  []byte
 	Value []byte
-}
-
-func (w *wire) field(f *Field) {
-	w.bytes(&f.Name)
-	w.bytes(&f.Value)
 }
 
 // HashSet sets fields of a hash and creates the hash if necessary. With IfNone, it sets nothing if
@@ -46,12 +41,6 @@ func (o *HashSet) size() int {
 	}
 	return n + len(o.Key)
 }
-func (o *HashSet) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Fields, w.field)
-	w.bool(&o.IfNone)
-	w.uint(&o.MaxBytes)
-}
 
 // HashDelete deletes fields of a hash. Deleting the last field deletes the key. Result: Done if any
 // field existed, and Int is the number of fields deleted.
@@ -64,10 +53,6 @@ type HashDelete struct {
 func (*HashDelete) Kind() Kind     { return KindHashDelete }
 func (o *HashDelete) Target() Name { return Key(o.Key) }
 func (o *HashDelete) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Fields) }
-func (o *HashDelete) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Fields, w.bytes)
-}
 
 // HashIncr adds Delta to the integer in a field. A missing field counts as 0. Result: Int is the
 // sum; or NotInteger, Overflow or TooLarge.
@@ -82,12 +67,6 @@ type HashIncr struct {
 func (*HashIncr) Kind() Kind     { return KindHashIncr }
 func (o *HashIncr) Target() Name { return Key(o.Key) }
 func (o *HashIncr) size() int    { return headBytes + len(o.Key) + len(o.Field) }
-func (o *HashIncr) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Field)
-	w.int(&o.Delta)
-	w.uint(&o.MaxBytes)
-}
 
 // HashIncrFloat adds Delta to the number in a field. Result: Value is the sum as text; or NotFloat,
 // NotFinite or TooLarge.
@@ -102,12 +81,6 @@ type HashIncrFloat struct {
 func (*HashIncrFloat) Kind() Kind     { return KindHashIncrFloat }
 func (o *HashIncrFloat) Target() Name { return Key(o.Key) }
 func (o *HashIncrFloat) size() int    { return headBytes + len(o.Key) + len(o.Field) }
-func (o *HashIncrFloat) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Field)
-	w.float(&o.Delta)
-	w.uint(&o.MaxBytes)
-}
 
 // HashGet reads a hash. Result: Found, and Int is the number of fields. Items has one entry for
 // each of Fields, in order, with Deleted set if the field does not exist. With Whole, Value is the
@@ -119,19 +92,12 @@ type HashGet struct {
 	Whole    bool
 	MaxBytes uint64
 	// NoValues reads no values. Items then have their lengths in decimal, and Value has empty ones.
-	NoValues bool `op:"optional"`
+	NoValues bool `codec:"-" since:"3"`
 }
 
 func (*HashGet) Kind() Kind     { return KindHashGet }
 func (o *HashGet) Target() Name { return Key(o.Key) }
 func (o *HashGet) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Fields) }
-func (o *HashGet) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Fields, w.bytes)
-	w.bool(&o.Whole)
-	w.uint(&o.MaxBytes)
-}
-func (o *HashGet) options(w *wire) { w.flag(1, V3, &o.NoValues) }
 
 // fieldBytes is an upper bound for the two length prefixes of a field.
 const fieldBytes = 20

@@ -1,5 +1,7 @@
 package op
 
+import "kahuna/internal/base/codec"
+
 const (
 	KindSet           Kind = 1
 	KindDelete        Kind = 2
@@ -18,20 +20,20 @@ const (
 )
 
 func init() {
-	register[Set](Info{Name: "Set", Event: "set", Class: '$'})
-	register[Delete](Info{Name: "Delete", Flags: Deletes})
-	register[Expire](Info{Name: "Expire"})
-	register[Incr](Info{Name: "Incr", Event: "incrby", Class: '$'})
-	register[IncrFloat](Info{Name: "IncrFloat", Event: "incrbyfloat", Class: '$'})
-	register[AppendTo](Info{Name: "AppendTo", Flags: InPlace | Substring, Event: "append", Class: '$'})
-	register[SetRange](Info{Name: "SetRange", Flags: InPlace | Substring, Event: "setrange", Class: '$'})
-	register[PutRaw](Info{Name: "PutRaw"})
-	register[Get](Info{Name: "Get", Flags: PointRead | ReplicaRead})
-	register[GetRaw](Info{Name: "GetRaw", Flags: PointRead})
-	register[History](Info{Name: "History", Flags: Standalone})
-	register[HistoryBefore](Info{Name: "HistoryBefore", Flags: Standalone, MinVersion: V2})
-	register[Version](Info{Name: "Version", Flags: PointRead | ReplicaRead | Standalone})
-	register[DeleteExpired](Info{Name: "DeleteExpired", Flags: Deletes})
+	register[Set](Info{Event: "set", Class: '$'})
+	register[Delete](Info{Flags: Deletes})
+	register[Expire](Info{})
+	register[Incr](Info{Event: "incrby", Class: '$'})
+	register[IncrFloat](Info{Event: "incrbyfloat", Class: '$'})
+	register[AppendTo](Info{Flags: InPlace | Substring, Event: "append", Class: '$'})
+	register[SetRange](Info{Flags: InPlace | Substring, Event: "setrange", Class: '$'})
+	register[PutRaw](Info{})
+	register[Get](Info{Flags: PointRead | ReplicaRead})
+	register[GetRaw](Info{Flags: PointRead})
+	register[History](Info{Flags: Standalone})
+	register[HistoryBefore](Info{Flags: Standalone, MinVersion: V2})
+	register[Version](Info{Flags: PointRead | ReplicaRead | Standalone})
+	register[DeleteExpired](Info{Flags: Deletes})
 }
 
 // Cond is a condition on the current version of a key.
@@ -97,15 +99,17 @@ type Set struct {
 func (*Set) Kind() Kind     { return KindSet }
 func (o *Set) Target() Name { return Key(o.Key) }
 func (o *Set) size() int    { return headBytes + len(o.Key) + len(o.Value) + len(o.CondValue) }
-func (o *Set) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Value)
-	w.byte((*byte)(&o.Cond))
-	w.bytes(&o.CondValue)
-	w.uint(&o.CondRev)
-	w.expiry(&o.Expiry)
-	w.bool(&o.NoRev)
-	w.boolAndLease(&o.WantOld, &o.Lease)
+
+func visitSet(w *codec.Wire, o *Set) {
+	w.Bytes(&o.Key)
+	w.Bytes(&o.Value)
+	w.Byte((*byte)(&o.Cond))
+	w.Bytes(&o.CondValue)
+	codec.Uint(w, &o.CondRev)
+	w.Byte((*byte)(&o.Expiry.Mode))
+	w.Int(&o.Expiry.Milli)
+	w.Bool(&o.NoRev)
+	visitBoolAndLease(w, &o.WantOld, &o.Lease)
 }
 
 // Delete deletes a key. Result: Done, and Rev is the revision of the deletion. With WantOld, Found
@@ -122,13 +126,6 @@ type Delete struct {
 func (*Delete) Kind() Kind     { return KindDelete }
 func (o *Delete) Target() Name { return Key(o.Key) }
 func (o *Delete) size() int    { return headBytes + len(o.Key) + len(o.CondValue) }
-func (o *Delete) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.byte((*byte)(&o.Cond))
-	w.bytes(&o.CondValue)
-	w.uint(&o.CondRev)
-	w.bool(&o.WantOld)
-}
 
 // ExpireCond is a set of the EXPIRE options NX, XX, GT and LT.
 type ExpireCond byte
@@ -157,12 +154,6 @@ type Expire struct {
 func (*Expire) Kind() Kind     { return KindExpire }
 func (o *Expire) Target() Name { return Key(o.Key) }
 func (o *Expire) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Expire) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.expiry(&o.Expiry)
-	w.byte((*byte)(&o.Conds))
-	w.bool(&o.WantOld)
-}
 
 // Incr adds Delta to the integer in a key. A missing key counts as 0. Result: Int is the sum; or
 // NotInteger or Overflow.
@@ -175,10 +166,6 @@ type Incr struct {
 func (*Incr) Kind() Kind     { return KindIncr }
 func (o *Incr) Target() Name { return Key(o.Key) }
 func (o *Incr) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Incr) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.int(&o.Delta)
-}
 
 // IncrFloat adds Delta to the number in a key. Result: Value is the sum as text; or NotFloat or
 // NotFinite.
@@ -191,10 +178,6 @@ type IncrFloat struct {
 func (*IncrFloat) Kind() Kind     { return KindIncrFloat }
 func (o *IncrFloat) Target() Name { return Key(o.Key) }
 func (o *IncrFloat) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *IncrFloat) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.float(&o.Delta)
-}
 
 // AppendTo appends to a string. Result: Int is the new length; or TooLarge.
 type AppendTo struct {
@@ -207,11 +190,6 @@ type AppendTo struct {
 func (*AppendTo) Kind() Kind     { return KindAppend }
 func (o *AppendTo) Target() Name { return Key(o.Key) }
 func (o *AppendTo) size() int    { return headBytes + len(o.Key) + len(o.Value) }
-func (o *AppendTo) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Value)
-	w.uint(&o.MaxBytes)
-}
 
 // SetRange overwrites part of a string, padding it with zero bytes. Result: Int is the new length;
 // or TooLarge.
@@ -226,12 +204,6 @@ type SetRange struct {
 func (*SetRange) Kind() Kind     { return KindSetRange }
 func (o *SetRange) Target() Name { return Key(o.Key) }
 func (o *SetRange) size() int    { return headBytes + len(o.Key) + len(o.Value) }
-func (o *SetRange) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.uint(&o.Offset)
-	w.bytes(&o.Value)
-	w.uint(&o.MaxBytes)
-}
 
 // PutRaw writes the encoded value of a record of any type, unchanged. Result: Rev, and Done unless
 // IfNone is set and the key exists.
@@ -249,14 +221,6 @@ type PutRaw struct {
 func (*PutRaw) Kind() Kind     { return KindPutRaw }
 func (o *PutRaw) Target() Name { return Key(o.Key) }
 func (o *PutRaw) size() int    { return headBytes + len(o.Key) + len(o.Value) }
-func (o *PutRaw) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.dataType(&o.Type)
-	w.bytes(&o.Value)
-	w.expiry(&o.Expiry)
-	w.bool(&o.IfNone)
-	w.bool(&o.NoRev)
-}
 
 // Get reads a string. Result: Found, Value, Rev, TS, ExpireAt. With AtRev, it reads that revision
 // from the history: Found is false if the revision does not exist, and the status is Collected if
@@ -270,10 +234,6 @@ type Get struct {
 func (*Get) Kind() Kind     { return KindGet }
 func (o *Get) Target() Name { return Key(o.Key) }
 func (o *Get) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Get) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.uint(&o.AtRev)
-}
 
 // GetRaw reads a key of any type. AtRev works as in Get. Result: Found, Rev, TS, ExpireAt and Key.
 // With Values, Value is the string or the flat encoding of the collection, unless that is too large.
@@ -283,22 +243,12 @@ type GetRaw struct {
 	AtRev  uint64
 	Values bool
 	// FlatBytesMax, if not 0, lowers the size above which the current value of a collection is omitted.
-	FlatBytesMax uint32 `op:"optional"`
+	FlatBytesMax uint32 `codec:"-" since:"3"`
 }
 
 func (*GetRaw) Kind() Kind     { return KindGetRaw }
 func (o *GetRaw) Target() Name { return Key(o.Key) }
 func (o *GetRaw) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *GetRaw) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.uint(&o.AtRev)
-	w.bool(&o.Values)
-}
-func (o *GetRaw) options(w *wire) {
-	if w.option(1, V3, o.FlatBytesMax != 0) {
-		w.uint32(&o.FlatBytesMax)
-	}
-}
 
 // History lists the revisions of a key, newest first. Result: Items, where a deletion has Deleted
 // set.
@@ -311,10 +261,6 @@ type History struct {
 func (*History) Kind() Kind     { return KindHistory }
 func (o *History) Target() Name { return Key(o.Key) }
 func (o *History) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *History) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.uint32(&o.Limit)
-}
 
 // HistoryBefore is a History that lists only the revisions below Before.
 type HistoryBefore struct {
@@ -324,10 +270,6 @@ type HistoryBefore struct {
 
 func (*HistoryBefore) Kind() Kind  { return KindHistoryBefore }
 func (o *HistoryBefore) size() int { return o.History.size() + headBytes }
-func (o *HistoryBefore) wire(w *wire) {
-	o.History.wire(w)
-	w.uint(&o.Before)
-}
 
 // Version reads the version metadata of a key, live or not, for WATCH and transactions.
 //
@@ -343,10 +285,6 @@ type Version struct {
 func (*Version) Kind() Kind     { return KindVersion }
 func (o *Version) Target() Name { return o.Name }
 func (o *Version) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Version) wire(w *wire) {
-	w.name(&o.Name)
-	w.bool(&o.Full)
-}
 
 // DeleteExpired replaces an expired version with a deletion, if TS is still the key's current
 // version. Otherwise it moves an early entry of the expiry index that is due. Result: Done for a
@@ -360,7 +298,3 @@ type DeleteExpired struct {
 func (*DeleteExpired) Kind() Kind     { return KindDeleteExpired }
 func (o *DeleteExpired) Target() Name { return o.Name }
 func (o *DeleteExpired) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *DeleteExpired) wire(w *wire) {
-	w.name(&o.Name)
-	w.time(&o.TS)
-}

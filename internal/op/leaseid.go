@@ -72,40 +72,39 @@ type LeaseState struct {
 	Waited bool
 }
 
-func (w *wire) leaseState(s *LeaseState) {
-	w.bytes(&s.User)
-	w.int(&s.TTLMilli)
-	w.int(&s.SlackMilli)
-	w.time(&s.Renewed)
-	w.int(&s.Started)
-	if w.markedBool(&s.Sealed, s.Cause != EndUnknown) {
-		w.byte((*byte)(&s.Cause))
+func visitLeaseState(w *codec.Wire, s *LeaseState) {
+	w.Bytes(&s.User)
+	w.Int(&s.TTLMilli)
+	w.Int(&s.SlackMilli)
+	codec.Uint(w, &s.Renewed)
+	w.Int(&s.Started)
+	if visitMarkedBool(w, &s.Sealed, s.Cause != EndUnknown) {
+		w.Byte((*byte)(&s.Cause))
 	}
-	w.bool(&s.Waited)
+	w.Bool(&s.Waited)
 }
 
 // AppendLease appends the encoding of a lease's state.
-func AppendLease(dst []byte, s *LeaseState) []byte { return appendOne(dst, s, (*wire).leaseState) }
+func AppendLease(dst []byte, s *LeaseState) []byte { return codec.Append(dst, s) }
 
 // DecodeLease decodes what AppendLease appended. User aliases b.
-func DecodeLease(b []byte) (LeaseState, error) { return decodeOne(b, (*wire).leaseState) }
+func DecodeLease(b []byte) (LeaseState, error) { return codec.Decode[LeaseState](b) }
 
 // fieldFollows marks a boolean byte that is followed by an optional field, such as a lease ID.
 // Without the field, the encoding is that of cluster version 1.
 const fieldFollows = 4
 
-// boolAndLease visits a boolean and an optional lease.
-func (w *wire) boolAndLease(b *bool, id *LeaseID) {
-	if w.markedBool(b, *id != 0) {
-		if w.lease(id); *id == 0 {
-			w.d.Fail()
-		}
+// visitBoolAndLease visits a boolean and an optional lease.
+func visitBoolAndLease(w *codec.Wire, b *bool, id *LeaseID) {
+	if visitMarkedBool(w, b, *id != 0) {
+		codec.Uint(w, id)
+		w.Require(*id != 0)
 	}
 }
 
-// markedBool visits a boolean and reports whether it has the fieldFollows mark. marked sets the mark
+// visitMarkedBool visits a boolean and reports whether it has the fieldFollows bit. marked sets the bit
 // when encoding.
-func (w *wire) markedBool(b *bool, marked bool) bool {
+func visitMarkedBool(w *codec.Wire, b *bool, marked bool) bool {
 	var v byte
 	if *b {
 		v = 1
@@ -113,15 +112,13 @@ func (w *wire) markedBool(b *bool, marked bool) bool {
 	if marked {
 		v |= fieldFollows
 	}
-	if w.byte(&v); w.dec {
-		if *b = v&1 != 0; v&^(1|fieldFollows) != 0 {
-			w.d.Fail()
-		}
+	w.Byte(&v)
+	w.Require(v&^(1|fieldFollows) == 0)
+	if w.Decoding {
+		*b = v&1 != 0
 	}
 	return v&fieldFollows != 0
 }
-
-func (w *wire) lease(id *LeaseID) { w.uint((*uint64)(id)) }
 
 // usesLease reports whether an operation of cluster version 1 names a lease.
 func usesLease(o Op) bool {

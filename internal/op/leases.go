@@ -16,18 +16,18 @@ const (
 )
 
 func init() {
-	register[LeaseGrant](Info{Name: "LeaseGrant", MinVersion: V2})
-	register[LeaseRenew](Info{Name: "LeaseRenew", Flags: WhenDiskFull, MinVersion: V2})
-	register[LeaseSeal](Info{Name: "LeaseSeal", Flags: WhenDiskFull, MinVersion: V2})
-	register[LeaseDelete](Info{Name: "LeaseDelete", Flags: Deletes | Precondition, MinVersion: V2})
-	register[LeaseGet](Info{Name: "LeaseGet", Flags: PointRead, MinVersion: V2})
-	register[LeaseAttach](Info{Name: "LeaseAttach", Flags: Precondition, MinVersion: V2})
-	register[LeaseDetach](Info{Name: "LeaseDetach", Flags: Deletes, MinVersion: V2})
-	register[LeaseNames](Info{Name: "LeaseNames", Flags: Standalone, MinVersion: V2})
-	register[LeaseRelease](Info{Name: "LeaseRelease", Flags: Deletes, MinVersion: V2})
-	register[LeaseAttached](Info{Name: "LeaseAttached", Flags: PointRead, MinVersion: V2})
-	register[LeaseUnattached](Info{Name: "LeaseUnattached", Flags: Deletes | Precondition, MinVersion: V2})
-	register[LockHeld](Info{Name: "LockHeld", Flags: Deletes | Precondition, MinVersion: V2})
+	register[LeaseGrant](Info{MinVersion: V2})
+	register[LeaseRenew](Info{Flags: WhenDiskFull, MinVersion: V2})
+	register[LeaseSeal](Info{Flags: WhenDiskFull, MinVersion: V2})
+	register[LeaseDelete](Info{Flags: Deletes | Precondition, MinVersion: V2})
+	register[LeaseGet](Info{Flags: PointRead, MinVersion: V2})
+	register[LeaseAttach](Info{Flags: Precondition, MinVersion: V2})
+	register[LeaseDetach](Info{Flags: Deletes, MinVersion: V2})
+	register[LeaseNames](Info{Flags: Standalone, MinVersion: V2})
+	register[LeaseRelease](Info{Flags: Deletes, MinVersion: V2})
+	register[LeaseAttached](Info{Flags: PointRead, MinVersion: V2})
+	register[LeaseUnattached](Info{Flags: Deletes | Precondition, MinVersion: V2})
+	register[LockHeld](Info{Flags: Deletes | Precondition, MinVersion: V2})
 }
 
 // Caller is the user on whose behalf a lease operation runs. Unless Admin is set, the status is
@@ -35,11 +35,6 @@ func init() {
 type Caller struct {
 	User  []byte
 	Admin bool
-}
-
-func (w *wire) caller(c *Caller) {
-	w.bytes(&c.User)
-	w.bool(&c.Admin)
 }
 
 // Member is a Key or a Holder together with a lease to which it may be attached.
@@ -57,10 +52,6 @@ func (m *Member) record() Name {
 }
 
 func (m *Member) size() int { return headBytes + nameSize(m.Name) }
-func (m *Member) wire(w *wire) {
-	w.lease(&m.ID)
-	w.name(&m.Name)
-}
 
 // LeaseGrant creates a lease. Result: Done, and Int is the ID.
 type LeaseGrant struct {
@@ -74,12 +65,6 @@ type LeaseGrant struct {
 func (*LeaseGrant) Kind() Kind     { return KindLeaseGrant }
 func (o *LeaseGrant) Target() Name { return o.ID.Name() }
 func (o *LeaseGrant) size() int    { return headBytes + len(o.User) }
-func (o *LeaseGrant) wire(w *wire) {
-	w.lease(&o.ID)
-	w.bytes(&o.User)
-	w.int(&o.TTLMilli)
-	w.int(&o.SlackMilli)
-}
 
 // LeaseRenew restarts a lease. Result: Found if its record exists. Done unless it is sealed, and
 // then Int is its length.
@@ -95,13 +80,6 @@ type LeaseRenew struct {
 func (*LeaseRenew) Kind() Kind     { return KindLeaseRenew }
 func (o *LeaseRenew) Target() Name { return o.ID.Name() }
 func (o *LeaseRenew) size() int    { return headBytes + len(o.Caller.User) }
-func (o *LeaseRenew) wire(w *wire) {
-	w.lease(&o.ID)
-	w.caller(&o.Caller)
-	w.int(&o.TTLMilli)
-	w.bool(&o.SetSlack)
-	w.int(&o.SlackMilli)
-}
 
 // LeaseSeal ends a lease, after which it can be neither renewed nor attached to. Result: Found if its
 // record exists, and Done if this operation sealed it.
@@ -117,11 +95,6 @@ type LeaseSeal struct {
 func (*LeaseSeal) Kind() Kind     { return KindLeaseSeal }
 func (o *LeaseSeal) Target() Name { return o.ID.Name() }
 func (o *LeaseSeal) size() int    { return headBytes + len(o.Caller.User) }
-func (o *LeaseSeal) wire(w *wire) {
-	w.lease(&o.ID)
-	w.caller(&o.Caller)
-	w.time(&o.Renewed)
-}
 
 // LeaseDelete deletes the record of a lease. The transaction must release all its names. Result:
 // Done if the record existed.
@@ -133,9 +106,6 @@ type LeaseDelete struct {
 func (*LeaseDelete) Kind() Kind     { return KindLeaseDelete }
 func (o *LeaseDelete) Target() Name { return o.ID.Name() }
 func (o *LeaseDelete) size() int    { return headBytes }
-func (o *LeaseDelete) wire(w *wire) {
-	w.lease(&o.ID)
-}
 
 // LeaseGet reads a lease. Result: Found if its record exists, and Done unless it is sealed. TS is the
 // timestamp of the latest renewal. Int is the length, which the leader replaces with the remaining
@@ -149,10 +119,6 @@ type LeaseGet struct {
 func (*LeaseGet) Kind() Kind     { return KindLeaseGet }
 func (o *LeaseGet) Target() Name { return o.ID.Name() }
 func (o *LeaseGet) size() int    { return headBytes + len(o.Caller.User) }
-func (o *LeaseGet) wire(w *wire) {
-	w.lease(&o.ID)
-	w.caller(&o.Caller)
-}
 
 // LeaseAttach lists a name under a lease. Result: Done; or LeaseEnded or LeaseFull.
 type LeaseAttach struct {
@@ -167,12 +133,6 @@ type LeaseAttach struct {
 func (*LeaseAttach) Kind() Kind     { return KindLeaseAttach }
 func (o *LeaseAttach) Target() Name { return o.ID.Name() }
 func (o *LeaseAttach) size() int    { return o.Member.size() + len(o.Caller.User) }
-func (o *LeaseAttach) wire(w *wire) {
-	o.Member.wire(w)
-	w.caller(&o.Caller)
-	w.bool(&o.Waits)
-	w.uint32(&o.Ahead)
-}
 
 // LeaseDetach removes a name from the list of a lease. Result: Done if it was listed.
 type LeaseDetach struct {
@@ -195,22 +155,16 @@ type LeaseNames struct {
 func (*LeaseNames) Kind() Kind     { return KindLeaseNames }
 func (o *LeaseNames) Target() Name { return o.ID.Name() }
 func (o *LeaseNames) size() int    { return headBytes + len(o.After) }
-func (o *LeaseNames) wire(w *wire) {
-	w.lease(&o.ID)
-	w.bytes(&o.After)
-	w.uint32(&o.Limit)
-}
 
 // LeaseRelease deletes a key or releases a hold if it is attached to the lease. Result: Done.
 type LeaseRelease struct {
 	write
 	Member
-	Cause EndCause `op:"optional"` // how the lease ended, for the history of a lock
+	Cause EndCause `codec:"-" since:"3"` // how the lease ended, for the history of a lock
 }
 
-func (*LeaseRelease) Kind() Kind        { return KindLeaseRelease }
-func (o *LeaseRelease) Target() Name    { return o.record() }
-func (o *LeaseRelease) options(w *wire) { w.endCause(&o.Cause) }
+func (*LeaseRelease) Kind() Kind     { return KindLeaseRelease }
+func (o *LeaseRelease) Target() Name { return o.record() }
 
 // LeaseAttached reads whether a key or a hold is attached to the lease. Result: Found.
 type LeaseAttached struct {
@@ -243,7 +197,3 @@ type LockHeld struct {
 func (*LockHeld) Kind() Kind     { return KindLockHeld }
 func (o *LockHeld) Target() Name { return Lock(o.Name) }
 func (o *LockHeld) size() int    { return headBytes + len(o.Name) }
-func (o *LockHeld) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.time(&o.Token)
-}

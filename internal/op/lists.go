@@ -12,14 +12,14 @@ const (
 )
 
 func init() {
-	register[ListPush](Info{Name: "ListPush", Flags: Paged, MinVersion: V2, Event: "rpush", Class: 'l'})
-	register[ListPop](Info{Name: "ListPop", Flags: Paged | Deletes, MinVersion: V2, Event: "rpop", Class: 'l'})
-	register[ListSet](Info{Name: "ListSet", Flags: Paged, MinVersion: V2, Event: "lset", Class: 'l'})
-	register[ListInsert](Info{Name: "ListInsert", Flags: Paged, MinVersion: V2, Event: "linsert", Class: 'l'})
-	register[ListRemove](Info{Name: "ListRemove", Flags: Paged | Deletes, MinVersion: V2, Event: "lrem", Class: 'l'})
-	register[ListTrim](Info{Name: "ListTrim", Flags: Paged | Deletes, MinVersion: V2, Event: "ltrim", Class: 'l'})
-	register[ListRange](Info{Name: "ListRange", Flags: Paged | PointRead | ReplicaRead, MinVersion: V2})
-	register[ListFind](Info{Name: "ListFind", Flags: Paged, MinVersion: V2})
+	register[ListPush](Info{Flags: Paged, MinVersion: V2, Event: "rpush", Class: 'l'})
+	register[ListPop](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "rpop", Class: 'l'})
+	register[ListSet](Info{Flags: Paged, MinVersion: V2, Event: "lset", Class: 'l'})
+	register[ListInsert](Info{Flags: Paged, MinVersion: V2, Event: "linsert", Class: 'l'})
+	register[ListRemove](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "lrem", Class: 'l'})
+	register[ListTrim](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "ltrim", Class: 'l'})
+	register[ListRange](Info{Flags: Paged | PointRead | ReplicaRead, MinVersion: V2})
+	register[ListFind](Info{Flags: Paged, MinVersion: V2})
 }
 
 // A negative list index counts from the tail. See collections.go for the results.
@@ -37,12 +37,6 @@ type ListPush struct {
 func (*ListPush) Kind() Kind     { return KindListPush }
 func (o *ListPush) Target() Name { return Key(o.Key) }
 func (o *ListPush) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Elements) }
-func (o *ListPush) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Elements, w.bytes)
-	w.bool(&o.Left)
-	w.bool(&o.IfExists)
-}
 
 // ListPop removes up to Count elements from one end of a list. Result: Value has them in the order
 // of their removal.
@@ -56,11 +50,6 @@ type ListPop struct {
 func (*ListPop) Kind() Kind     { return KindListPop }
 func (o *ListPop) Target() Name { return Key(o.Key) }
 func (o *ListPop) size() int    { return headBytes + len(o.Key) }
-func (o *ListPop) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bool(&o.Left)
-	w.int(&o.Count)
-}
 
 // ListSet replaces the element at an index. Result: Done; or NotFound or OutOfBounds.
 type ListSet struct {
@@ -73,11 +62,6 @@ type ListSet struct {
 func (*ListSet) Kind() Kind     { return KindListSet }
 func (o *ListSet) Target() Name { return Key(o.Key) }
 func (o *ListSet) size() int    { return headBytes + len(o.Key) + len(o.Element) }
-func (o *ListSet) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.int(&o.Index)
-	w.bytes(&o.Element)
-}
 
 // ListInsert adds an element next to the first one that equals Pivot. Result: Int is the new
 // length, 0 for a missing key, or -1 without such an element.
@@ -92,12 +76,6 @@ type ListInsert struct {
 func (*ListInsert) Kind() Kind     { return KindListInsert }
 func (o *ListInsert) Target() Name { return Key(o.Key) }
 func (o *ListInsert) size() int    { return headBytes + len(o.Key) + len(o.Pivot) + len(o.Element) }
-func (o *ListInsert) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Pivot)
-	w.bytes(&o.Element)
-	w.bool(&o.After)
-}
 
 // ListRemove removes the first Count occurrences of an element: the last ones if Count is negative,
 // and all if it is 0. Result: Int is the number removed.
@@ -111,11 +89,6 @@ type ListRemove struct {
 func (*ListRemove) Kind() Kind     { return KindListRemove }
 func (o *ListRemove) Target() Name { return Key(o.Key) }
 func (o *ListRemove) size() int    { return headBytes + len(o.Key) + len(o.Element) }
-func (o *ListRemove) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.int(&o.Count)
-	w.bytes(&o.Element)
-}
 
 // ListTrim keeps only the elements from Start to Stop, inclusive.
 type ListTrim struct {
@@ -128,11 +101,6 @@ type ListTrim struct {
 func (*ListTrim) Kind() Kind     { return KindListTrim }
 func (o *ListTrim) Target() Name { return Key(o.Key) }
 func (o *ListTrim) size() int    { return headBytes + len(o.Key) }
-func (o *ListTrim) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.int(&o.Start)
-	w.int(&o.Stop)
-}
 
 // ListRange reads the elements from Start to Stop, inclusive. Result: Value.
 type ListRange struct {
@@ -145,11 +113,6 @@ type ListRange struct {
 func (*ListRange) Kind() Kind     { return KindListRange }
 func (o *ListRange) Target() Name { return Key(o.Key) }
 func (o *ListRange) size() int    { return headBytes + len(o.Key) }
-func (o *ListRange) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.int(&o.Start)
-	w.int(&o.Stop)
-}
 
 // ListFind searches a list as LPOS does. A Count or MaxLen of 0 means no limit. Result: Value has
 // the indexes in decimal.
@@ -165,10 +128,3 @@ type ListFind struct {
 func (*ListFind) Kind() Kind     { return KindListFind }
 func (o *ListFind) Target() Name { return Key(o.Key) }
 func (o *ListFind) size() int    { return headBytes + len(o.Key) + len(o.Element) }
-func (o *ListFind) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Element)
-	w.int(&o.Rank)
-	w.int(&o.Count)
-	w.int(&o.MaxLen)
-}

@@ -1,5 +1,7 @@
 package op
 
+import "kahuna/internal/base/codec"
+
 const (
 	KindLock       Kind = 10
 	KindUnlock     Kind = 11
@@ -13,15 +15,15 @@ const (
 )
 
 func init() {
-	register[LockAcquire](Info{Name: "LockAcquire"})
-	register[LockRenew](Info{Name: "LockRenew"})
-	register[LockRelease](Info{Name: "LockRelease", Flags: WhenDiskFull})
-	register[LockExtend](Info{Name: "LockExtend"})
-	register[LockBreak](Info{Name: "LockBreak", Flags: Deletes})
-	register[LockExpire](Info{Name: "LockExpire", Flags: Deletes})
-	register[LockInfo](Info{Name: "LockInfo", Flags: PointRead})
-	register[LockInfoAt](Info{Name: "LockInfoAt", MinVersion: V2})
-	register[LockImport](Info{Name: "LockImport", MinVersion: V2})
+	register[LockAcquire](Info{})
+	register[LockRenew](Info{})
+	register[LockRelease](Info{Flags: WhenDiskFull})
+	register[LockExtend](Info{})
+	register[LockBreak](Info{Flags: Deletes})
+	register[LockExpire](Info{Flags: Deletes})
+	register[LockInfo](Info{Flags: PointRead})
+	register[LockInfoAt](Info{MinVersion: V2})
+	register[LockImport](Info{MinVersion: V2})
 }
 
 // LockAcquire tries to acquire a lock. Result: Done, and Int is the fencing token. Done is false if
@@ -43,12 +45,13 @@ type LockAcquire struct {
 func (*LockAcquire) Kind() Kind     { return KindLock }
 func (o *LockAcquire) Target() Name { return Lock(o.Name) }
 func (o *LockAcquire) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
-func (o *LockAcquire) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.int(&o.TTLMilli)
-	w.boolAndLease(&o.Shared, &o.Lease)
-	w.uint32(&o.Permits)
+
+func visitLockAcquire(w *codec.Wire, o *LockAcquire) {
+	w.Bytes(&o.Name)
+	w.Bytes(&o.Owner)
+	w.Int(&o.TTLMilli)
+	visitBoolAndLease(w, &o.Shared, &o.Lease)
+	codec.Uint(w, &o.Permits)
 }
 
 // LockRenew is a LockAcquire that succeeds only if the owner already holds the lock. The leader
@@ -58,7 +61,8 @@ type LockRenew LockAcquire
 func (*LockRenew) Kind() Kind     { return KindLockRenew }
 func (o *LockRenew) Target() Name { return Lock(o.Name) }
 func (o *LockRenew) size() int    { return (*LockAcquire)(o).size() }
-func (o *LockRenew) wire(w *wire) { (*LockAcquire)(o).wire(w) }
+
+func visitLockRenew(w *codec.Wire, o *LockRenew) { visitLockAcquire(w, (*LockAcquire)(o)) }
 
 // LockRelease releases an owner's hold on a lock. Result: Done.
 type LockRelease struct {
@@ -70,10 +74,6 @@ type LockRelease struct {
 func (*LockRelease) Kind() Kind     { return KindUnlock }
 func (o *LockRelease) Target() Name { return Lock(o.Name) }
 func (o *LockRelease) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
-func (o *LockRelease) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-}
 
 // LockExtend restarts an owner's lease with a length of TTLMilli. Result: Done, and Int is the
 // fencing token.
@@ -87,11 +87,6 @@ type LockExtend struct {
 func (*LockExtend) Kind() Kind     { return KindLockExtend }
 func (o *LockExtend) Target() Name { return Lock(o.Name) }
 func (o *LockExtend) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
-func (o *LockExtend) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.int(&o.TTLMilli)
-}
 
 // LockBreak removes one holder of a lock, or all holders with AnyOwner. Result: Int is the number
 // of holders removed.
@@ -105,11 +100,6 @@ type LockBreak struct {
 func (*LockBreak) Kind() Kind     { return KindLockBreak }
 func (o *LockBreak) Target() Name { return Lock(o.Name) }
 func (o *LockBreak) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
-func (o *LockBreak) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.bool(&o.AnyOwner)
-}
 
 // LockExpire ends a lease. The leader proposes it when the lease has run out on its monotonic
 // clock. It is a no-op unless Granted is still the timestamp of the owner's latest grant or
@@ -120,7 +110,7 @@ type LockExpire struct {
 	Owner   []byte
 	Granted Timestamp
 	// Cause, if set, replaces EndExpiry in the lock's history.
-	Cause EndCause `op:"optional"`
+	Cause EndCause `codec:"-" since:"3"`
 }
 
 // ReleaseGrant returns the operation that ends a new hold of which its client will not learn. It
@@ -132,12 +122,6 @@ func ReleaseGrant(request *LockAcquire, grant *Result, v ClusterVersion) *LockEx
 func (*LockExpire) Kind() Kind     { return KindLockExpire }
 func (o *LockExpire) Target() Name { return Lock(o.Name) }
 func (o *LockExpire) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
-func (o *LockExpire) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.time(&o.Granted)
-}
-func (o *LockExpire) options(w *wire) { w.endCause(&o.Cause) }
 
 // LockInfo reads a lock. Result: Found, Lock, and Int is the number of waiters. The status is
 // TooLarge if the holders do not fit into a result.
@@ -149,7 +133,6 @@ type LockInfo struct {
 func (*LockInfo) Kind() Kind     { return KindLockInfo }
 func (o *LockInfo) Target() Name { return Lock(o.Name) }
 func (o *LockInfo) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *LockInfo) wire(w *wire) { w.bytes(&o.Name) }
 
 // LockInfoAt is LockInfo for historical reads. The leader adds neither the waiters nor the
 // remaining times, so each hold has the full length of its lease.
@@ -161,7 +144,6 @@ type LockInfoAt struct {
 func (*LockInfoAt) Kind() Kind     { return KindLockInfoAt }
 func (o *LockInfoAt) Target() Name { return Lock(o.Name) }
 func (o *LockInfoAt) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *LockInfoAt) wire(w *wire) { w.bytes(&o.Name) }
 
 // LockImport adds a hold from a backup to a lock. The holds of a lock must be imported in token
 // order. Result: Done.
@@ -179,11 +161,12 @@ type LockImport struct {
 func (*LockImport) Kind() Kind     { return KindLockImport }
 func (o *LockImport) Target() Name { return Lock(o.Name) }
 func (o *LockImport) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
-func (o *LockImport) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.time(&o.Token)
-	w.int(&o.TTLMilli)
-	w.boolAndLease(&o.Shared, &o.Lease)
-	w.uint32(&o.Permits)
+
+func visitLockImport(w *codec.Wire, o *LockImport) {
+	w.Bytes(&o.Name)
+	w.Bytes(&o.Owner)
+	codec.Uint(w, &o.Token)
+	w.Int(&o.TTLMilli)
+	visitBoolAndLease(w, &o.Shared, &o.Lease)
+	codec.Uint(w, &o.Permits)
 }

@@ -6,8 +6,8 @@ const (
 )
 
 func init() {
-	register[LockQueue](Info{Name: "LockQueue", Flags: Standalone | Unsampled, MinVersion: V2})
-	register[LockHistory](Info{Name: "LockHistory", Flags: Standalone | Unsampled, MinVersion: V2})
+	register[LockQueue](Info{Flags: Standalone | Unsampled, MinVersion: V2})
+	register[LockHistory](Info{Flags: Standalone | Unsampled, MinVersion: V2})
 }
 
 // LockQueue lists the first Limit waiters of a lock, which only the leader knows. Result: Sub has
@@ -22,10 +22,6 @@ type LockQueue struct {
 func (*LockQueue) Kind() Kind     { return KindLockQueue }
 func (o *LockQueue) Target() Name { return Lock(o.Name) }
 func (o *LockQueue) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *LockQueue) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.uint32(&o.Limit)
-}
 
 // LockHistory lists the holds of a lock that have ended, latest first. It stops at Limit holds, but
 // never separates holds that ended together.
@@ -42,7 +38,3 @@ type LockHistory struct {
 func (*LockHistory) Kind() Kind     { return KindLockHistory }
 func (o *LockHistory) Target() Name { return Lock(o.Name) }
 func (o *LockHistory) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *LockHistory) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.uint32(&o.Limit)
-}

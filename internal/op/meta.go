@@ -12,10 +12,10 @@ const (
 )
 
 func init() {
-	register[MetaPut](Info{Name: "MetaPut", Flags: Meta | WhenDiskFull})
-	register[MetaGet](Info{Name: "MetaGet", Flags: Meta | PointRead})
-	register[MetaList](Info{Name: "MetaList", Flags: Meta})
-	register[TimestampBound](Info{Name: "TimestampBound", Flags: Meta})
+	register[MetaPut](Info{Flags: Meta | WhenDiskFull})
+	register[MetaGet](Info{Flags: Meta | PointRead})
+	register[MetaList](Info{Flags: Meta})
+	register[TimestampBound](Info{Flags: Meta})
 }
 
 // MetaPut writes or deletes a metadata entry. Result: Done, and Rev is the new version. If the
@@ -33,13 +33,6 @@ type MetaPut struct {
 func (*MetaPut) Kind() Kind   { return KindMetaPut }
 func (*MetaPut) Target() Name { return Name{} }
 func (o *MetaPut) size() int  { return headBytes + len(o.Key) + len(o.Value) }
-func (o *MetaPut) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Value)
-	w.bool(&o.Delete)
-	w.bool(&o.Any)
-	w.uint(&o.IfVersion)
-}
 
 // MetaGet reads a metadata entry. Result: Found, Value, Rev.
 type MetaGet struct {
@@ -47,10 +40,9 @@ type MetaGet struct {
 	Key []byte
 }
 
-func (*MetaGet) Kind() Kind     { return KindMetaGet }
-func (*MetaGet) Target() Name   { return Name{} }
-func (o *MetaGet) size() int    { return headBytes + len(o.Key) }
-func (o *MetaGet) wire(w *wire) { w.bytes(&o.Key) }
+func (*MetaGet) Kind() Kind   { return KindMetaGet }
+func (*MetaGet) Target() Name { return Name{} }
+func (o *MetaGet) size() int  { return headBytes + len(o.Key) }
 
 // MetaList lists, in key order, the metadata entries whose keys start with Prefix and sort after
 // After. Result: at most Limit Items (Key, Value, Rev), and Done if there are no more.
@@ -64,11 +56,6 @@ type MetaList struct {
 func (*MetaList) Kind() Kind   { return KindMetaList }
 func (*MetaList) Target() Name { return Name{} }
 func (o *MetaList) size() int  { return headBytes + len(o.Prefix) + len(o.After) }
-func (o *MetaList) wire(w *wire) {
-	w.bytes(&o.Prefix)
-	w.bytes(&o.After)
-	w.uint32(&o.Limit)
-}
 
 // TimestampBound raises the timestamp oracle's durable bound to Until. The oracle allocates only
 // timestamps below the bound. Result: TS is the bound now in force.
@@ -80,4 +67,3 @@ type TimestampBound struct {
 func (*TimestampBound) Kind() Kind     { return KindTimestampBound }
 func (o *TimestampBound) Target() Name { return Name{} }
 func (o *TimestampBound) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *TimestampBound) wire(w *wire) { w.time(&o.Until) }

@@ -6,11 +6,12 @@
 // Multi (EXEC on one partition), and on a transaction's working set.
 //
 // Each family of operations has one file, which holds everything about them: the kind numbers, a
-// register call per kind with its properties, the types, and their encodings. Other packages look
-// properties up with Is and Kind.Info instead of listing kinds.
+// register call per kind with its properties, and the types. Other packages look properties up with Is
+// and Kind.Info instead of listing kinds.
 //
-// New builds read old logs, so a field is never removed from or moved within a released encoding, and
-// a new field is optional (options.go). testdata/ops.golden pins the bytes.
+// The declaration of a type is its encoding (codec.Wire.Value). New builds read old logs, so a field of a
+// released type is never removed or moved, and a new field is optional (options.go).
+// testdata/fields.golden pins the declarations, and testdata/ops.golden the bytes.
 //
 // An Op owns its slices once it is submitted: the caller must not modify them afterwards.
 //
@@ -18,7 +19,10 @@
 // says otherwise. A Name is a key together with its name space.
 package op
 
-import "fmt"
+import (
+	"fmt"
+	"reflect"
+)
 
 // Op is one operation.
 type Op interface {
@@ -30,7 +34,6 @@ type Op interface {
 	ReadOnly() bool
 
 	size() int
-	wire(*wire)
 }
 
 // Every operation embeds read or write.
@@ -91,7 +94,7 @@ const (
 
 // Info holds the properties of one kind of operation.
 type Info struct {
-	// Name identifies the kind in messages and golden files.
+	// Name is that of the type. It identifies the kind in messages and golden files.
 	Name  string
 	Flags Flags
 	// MinVersion is the cluster version that introduced the kind.
@@ -101,7 +104,8 @@ type Info struct {
 	Event string
 	Class byte
 
-	new func() Op
+	new     func() Op
+	options []option
 }
 
 // table is indexed by Kind. The row of an unassigned number is zero.
@@ -112,6 +116,8 @@ func register[T any, P interface {
 	*T
 	Op
 }](row Info) {
+	row.Name = reflect.TypeFor[T]().Name()
+	row.options = optionsOf(reflect.TypeFor[T]())
 	row.new = func() Op { return P(new(T)) }
 	k := row.new().Kind()
 	if table[k].new != nil {

@@ -8,10 +8,10 @@ const (
 )
 
 func init() {
-	register[Dump](Info{Name: "Dump", Flags: Paged, MinVersion: V2})
-	register[Restore](Info{Name: "Restore", Flags: Paged, MinVersion: V2})
-	register[SweepPages](Info{Name: "SweepPages", Flags: Deletes | Unsampled, MinVersion: V2})
-	register[StagePages](Info{Name: "StagePages", Flags: Unsampled, MinVersion: V3})
+	register[Dump](Info{Flags: Paged, MinVersion: V2})
+	register[Restore](Info{Flags: Paged, MinVersion: V2})
+	register[SweepPages](Info{Flags: Deletes | Unsampled, MinVersion: V2})
+	register[StagePages](Info{Flags: Unsampled, MinVersion: V3})
 }
 
 // Dump reads a key of any type in a transaction. Result: Found, ExpireAt, Key, and Value is the input
@@ -25,10 +25,6 @@ type Dump struct {
 func (*Dump) Kind() Kind     { return KindDump }
 func (o *Dump) Target() Name { return Key(o.Key) }
 func (o *Dump) size() int    { return headBytes + len(o.Key) }
-func (o *Dump) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.uint(&o.MaxBytes)
-}
 
 // Restore is PutRaw for a value that Dump has returned in the same transaction.
 type Restore struct{ PutRaw }
@@ -46,10 +42,6 @@ type SweepPages struct {
 func (*SweepPages) Kind() Kind     { return KindSweepPages }
 func (o *SweepPages) Target() Name { return Key(o.Key) }
 func (o *SweepPages) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Subs) }
-func (o *SweepPages) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Subs, w.bytes)
-}
 
 // StagePages writes pages of a generation that no head refers to yet. Result: Done, and TS is their
 // timestamp.
@@ -67,8 +59,4 @@ func (o *StagePages) size() int {
 		n += fieldBytes + len(o.Pages[i].Name) + len(o.Pages[i].Value)
 	}
 	return n
-}
-func (o *StagePages) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Pages, w.field)
 }

@@ -3,7 +3,7 @@ package op
 const KindDecideTxn Kind = 74
 
 func init() {
-	register[DecideTxn](Info{Name: "DecideTxn", Flags: WhenDiskFull | Cleanup, MinVersion: V3})
+	register[DecideTxn](Info{Flags: WhenDiskFull | Cleanup, MinVersion: V3})
 }
 
 // Part makes a Prepare or Prewrite one part of a parallel commit. Together with its intents, the
@@ -39,20 +39,6 @@ func (p *Part) size() int {
 	return headBytes + namesSize(p.Anchors)
 }
 
-// part visits an optional Part.
-func (w *wire) part(tag byte, p **Part) {
-	if !w.option(tag, V3, *p != nil) {
-		return
-	}
-	if w.dec {
-		*p = new(Part)
-	}
-	list(w, &(*p).Anchors, w.name)
-	w.time(&(*p).Deadline)
-	w.time(&(*p).Expiry)
-	w.uint32(&(*p).Commands)
-}
-
 // DecideTxn changes the record of a parallel commit from TxnStaging to committed at At, or to aborted
 // if At is 0. Names replaces the record's list. Result: Found and Txn, as for TxnRead.
 type DecideTxn struct {
@@ -66,9 +52,3 @@ type DecideTxn struct {
 func (*DecideTxn) Kind() Kind     { return KindDecideTxn }
 func (o *DecideTxn) Target() Name { return o.Primary }
 func (o *DecideTxn) size() int    { return headBytes + nameSize(o.Primary) + namesSize(o.Names) }
-func (o *DecideTxn) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Primary)
-	w.time(&o.At)
-	list(w, &o.Names, w.name)
-}

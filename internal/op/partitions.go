@@ -17,14 +17,14 @@ const (
 )
 
 func init() {
-	register[SafePoint](Info{Name: "SafePoint", Flags: Admin})
-	register[Split](Info{Name: "Split", Flags: Admin})
-	register[Recount](Info{Name: "Recount", Flags: Admin})
-	register[Fence](Info{Name: "Fence", Flags: Admin})
-	register[Freeze](Info{Name: "Freeze", Flags: Admin | WhenFrozen})
-	register[Unfreeze](Info{Name: "Unfreeze", Flags: Admin | WhenFrozen})
-	register[Merge](Info{Name: "Merge", Flags: Admin})
-	register[Checksum](Info{Name: "Checksum", Flags: Admin | WhenDiskFull | Unsampled, MinVersion: V2})
+	register[SafePoint](Info{Flags: Admin})
+	register[Split](Info{Flags: Admin})
+	register[Recount](Info{Flags: Admin})
+	register[Fence](Info{Flags: Admin})
+	register[Freeze](Info{Flags: Admin | WhenFrozen})
+	register[Unfreeze](Info{Flags: Admin | WhenFrozen})
+	register[Merge](Info{Flags: Admin})
+	register[Checksum](Info{Flags: Admin | WhenDiskFull | Unsampled, MinVersion: V2})
 }
 
 // SafePoint raises the partition's safe point to At, a past timestamp that the meta group has
@@ -35,10 +35,9 @@ type SafePoint struct {
 	At Timestamp
 }
 
-func (*SafePoint) Kind() Kind     { return KindSafePoint }
-func (*SafePoint) Target() Name   { return Name{} }
-func (o *SafePoint) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *SafePoint) wire(w *wire) { w.time(&o.At) }
+func (*SafePoint) Kind() Kind   { return KindSafePoint }
+func (*SafePoint) Target() Name { return Name{} }
+func (o *SafePoint) size() int  { return headBytes + nameSize(o.Target()) }
 
 // Split gives the range from At onwards to a new partition, the child, in one entry of the parent's
 // log. It is a no-op unless the partition is at Epoch and At lies inside its range. Result: Done;
@@ -53,11 +52,6 @@ type Split struct {
 func (*Split) Kind() Kind   { return KindSplit }
 func (*Split) Target() Name { return Name{} }
 func (o *Split) size() int  { return headBytes + nameBytes + len(o.At.Name) }
-func (o *Split) wire(w *wire) {
-	w.uint32(&o.Child)
-	w.position(&o.At)
-	w.uint(&o.Epoch)
-}
 
 // Recount supplies the number of live keys that the partition had when a split reset its counters.
 // It is a no-op unless the partition is at Epoch and still lacks that number. Result: Done.
@@ -70,10 +64,6 @@ type Recount struct {
 func (*Recount) Kind() Kind   { return KindRecount }
 func (*Recount) Target() Name { return Name{} }
 func (o *Recount) size() int  { return headBytes + 10*len(o.Live) }
-func (o *Recount) wire(w *wire) {
-	w.uint(&o.Epoch)
-	list(w, &o.Live, w.int)
-}
 
 // Fence raises the partition's epoch, so that everything proposed for Epoch becomes a no-op.
 // Result: Done; Rev is the epoch afterwards.
@@ -82,10 +72,9 @@ type Fence struct {
 	Epoch uint64
 }
 
-func (*Fence) Kind() Kind     { return KindFence }
-func (*Fence) Target() Name   { return Name{} }
-func (o *Fence) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Fence) wire(w *wire) { w.uint(&o.Epoch) }
+func (*Fence) Kind() Kind   { return KindFence }
+func (*Fence) Target() Name { return Name{} }
+func (o *Fence) size() int  { return headBytes + nameSize(o.Target()) }
 
 // Freeze freezes the partition for a merge into its left neighbour By, whose epoch is Left. A
 // frozen partition serves no reads and applies no writes until Unfreeze. Freeze is a no-op unless
@@ -105,12 +94,6 @@ type Freeze struct {
 func (*Freeze) Kind() Kind   { return KindFreeze }
 func (*Freeze) Target() Name { return Name{} }
 func (o *Freeze) size() int  { return headBytes + nameBytes + len(o.From.Name) }
-func (o *Freeze) wire(w *wire) {
-	w.uint32(&o.By)
-	w.uint(&o.Left)
-	w.position(&o.From)
-	w.uint(&o.Epoch)
-}
 
 // Unfreeze ends a Freeze for the neighbour By at epoch Left or earlier. It raises the partition's
 // epoch even if the partition is not frozen, so that a Freeze still in flight becomes a no-op. It
@@ -126,11 +109,6 @@ type Unfreeze struct {
 func (*Unfreeze) Kind() Kind   { return KindUnfreeze }
 func (*Unfreeze) Target() Name { return Name{} }
 func (o *Unfreeze) size() int  { return headBytes + nameSize(o.Target()) }
-func (o *Unfreeze) wire(w *wire) {
-	w.uint32(&o.By)
-	w.uint(&o.Left)
-	w.uint(&o.Epoch)
-}
 
 // Merge makes the partition subsume its frozen right neighbour. It may be proposed only after every
 // node in Members has durably stored that the right partition is frozen for this partition at
@@ -152,11 +130,6 @@ func (o *Merge) size() int {
 	}
 	return n
 }
-func (o *Merge) wire(w *wire) {
-	w.uint32(&o.Right)
-	w.uint(&o.Epoch)
-	list(w, &o.Members, w.bytes)
-}
 
 // Checksum makes every replica of a partition or of the meta group capture its state as of the end
 // of the entry, so that their checksums can be compared. Result: Done; Rev is the entry's index.
@@ -165,4 +138,3 @@ type Checksum struct{ write }
 func (*Checksum) Kind() Kind   { return KindChecksum }
 func (*Checksum) Target() Name { return Name{} }
 func (o *Checksum) size() int  { return headBytes + nameSize(o.Target()) }
-func (*Checksum) wire(*wire)   {}

@@ -1,9 +1,11 @@
 package op
 
+import "kahuna/internal/base/codec"
+
 const KindPipeline Kind = 79
 
 func init() {
-	register[Pipeline](Info{Name: "Pipeline", Flags: Deletes | Unsampled, MinVersion: V3})
+	register[Pipeline](Info{Flags: Deletes | Unsampled, MinVersion: V3})
 }
 
 // PipelineOpsMax limits the commands of a pipeline that commit together.
@@ -26,10 +28,6 @@ type Pipeline struct {
 func (*Pipeline) Kind() Kind     { return KindPipeline }
 func (o *Pipeline) Target() Name { return o.Name }
 func (o *Pipeline) size() int    { return headBytes + nameSize(o.Name) + 5*len(o.Behind) }
-func (o *Pipeline) wire(w *wire) {
-	w.name(&o.Name)
-	list(w, &o.Behind, w.uint32)
-}
 
 // Behind returns Pipeline.Behind if the Multi ends with a valid Pipeline, and nil otherwise.
 func (o *Multi) Behind() []uint32 {
@@ -57,26 +55,16 @@ type PipelinedWrite struct {
 	Amend  bool // the value replaces that of the current version
 }
 
-func (w *wire) pipelinedWrite(o *PipelinedWrite) {
-	w.write(&o.Write)
-	w.uint32(&o.Behind)
-	w.bool(&o.Amend)
-}
-
 // EncodePipelinedWrites encodes the writes of a pipeline to one name.
 func EncodePipelinedWrites(writes []PipelinedWrite) []byte {
 	bytes := 0
 	for i := range writes {
 		bytes += headBytes + len(writes[i].Value)
 	}
-	w := encoding(make([]byte, 0, bytes))
-	list(&w, &writes, w.pipelinedWrite)
-	return w.b
+	return codec.Append(make([]byte, 0, bytes), &writes)
 }
 
 // DecodePipelinedWrites decodes the result of EncodePipelinedWrites. The writes alias b.
 func DecodePipelinedWrites(b []byte) (writes []PipelinedWrite, err error) {
-	w := decoding(b)
-	list(&w, &writes, w.pipelinedWrite)
-	return writes, w.d.End()
+	return codec.Decode[[]PipelinedWrite](b)
 }

@@ -13,15 +13,15 @@ const (
 )
 
 func init() {
-	register[Scan](Info{Name: "Scan", Flags: Standalone | FanOut})
-	register[Count](Info{Name: "Count", Flags: Standalone | FanOut | Unsampled})
-	register[CountDatabase](Info{Name: "CountDatabase", Flags: Standalone | FanOut | Unsampled, MinVersion: V2})
-	register[DeleteRange](Info{Name: "DeleteRange", Flags: Deletes | Standalone | Unsampled})
-	register[BeginFlush](Info{Name: "BeginFlush", Flags: Deletes | Standalone | FanOut | Unsampled, MinVersion: V3})
-	register[EndFlush](Info{Name: "EndFlush", Flags: Admin | Deletes, MinVersion: V3})
-	register[Changes](Info{Name: "Changes", Flags: Unsampled})
-	register[Collect](Info{Name: "Collect", Flags: Unsampled})
-	register[CollectFrom](Info{Name: "CollectFrom", Flags: Unsampled, MinVersion: V2})
+	register[Scan](Info{Flags: Standalone | FanOut})
+	register[Count](Info{Flags: Standalone | FanOut | Unsampled})
+	register[CountDatabase](Info{Flags: Standalone | FanOut | Unsampled, MinVersion: V2})
+	register[DeleteRange](Info{Flags: Deletes | Standalone | Unsampled})
+	register[BeginFlush](Info{Flags: Deletes | Standalone | FanOut | Unsampled, MinVersion: V3})
+	register[EndFlush](Info{Flags: Admin | Deletes, MinVersion: V3})
+	register[Changes](Info{Flags: Unsampled})
+	register[Collect](Info{Flags: Unsampled})
+	register[CollectFrom](Info{Flags: Unsampled, MinVersion: V2})
 }
 
 // Scan lists the keys in the range [From, To). By default it returns them in slot order. With
@@ -49,20 +49,6 @@ func (o *Scan) span() (from, to Position) { return o.From, o.To }
 func (o *Scan) size() int {
 	return 2*headBytes + spanSize(o.From, o.To) + len(o.Prefix) + len(o.Match) + len(o.Start) + len(o.End)
 }
-func (o *Scan) wire(w *wire) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-	w.bytes(&o.Prefix)
-	w.bytes(&o.Match)
-	w.bool(&o.ByName)
-	w.bytes(&o.Start)
-	w.bool(&o.After)
-	w.bytes(&o.End)
-	w.uint32(&o.Limit)
-	w.uint32(&o.MaxBytes)
-	w.bool(&o.Values)
-}
 
 // Count counts the live keys of one name space in a range, in all databases. Result: Int.
 type Count struct {
@@ -76,11 +62,6 @@ func (*Count) Kind() Kind                  { return KindCount }
 func (o *Count) Target() Name              { return Name{Space: o.Space} }
 func (o *Count) span() (from, to Position) { return o.From, o.To }
 func (o *Count) size() int                 { return headBytes + spanSize(o.From, o.To) }
-func (o *Count) wire(w *wire) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-}
 
 // CountDatabase is Count for one database.
 type CountDatabase struct {
@@ -89,10 +70,6 @@ type CountDatabase struct {
 }
 
 func (*CountDatabase) Kind() Kind { return KindCountDatabase }
-func (o *CountDatabase) wire(w *wire) {
-	o.Count.wire(w)
-	w.byte((*byte)(&o.DB))
-}
 
 // DeleteRange deletes up to Limit keys in a range whose version is not newer than UpTo. Only nodes of
 // release 1.1.0 send it, for FLUSHALL. Result: Int is the number of keys deleted. Next is the
@@ -110,13 +87,6 @@ func (*DeleteRange) Kind() Kind                  { return KindDeleteRange }
 func (o *DeleteRange) Target() Name              { return Name{Space: o.Space} }
 func (o *DeleteRange) span() (from, to Position) { return o.From, o.To }
 func (o *DeleteRange) size() int                 { return headBytes + spanSize(o.From, o.To) }
-func (o *DeleteRange) wire(w *wire) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-	w.time(&o.UpTo)
-	w.uint32(&o.Limit)
-}
 
 // BeginFlush hides the keys of some databases in all partitions that overlap a range. Their leaders then
 // delete the keys. Result: Done, unless a partition has too many pending flushes or intents. A partition
@@ -132,11 +102,6 @@ func (*BeginFlush) Kind() Kind                  { return KindBeginFlush }
 func (*BeginFlush) Target() Name                { return Name{Space: SpaceKey} }
 func (o *BeginFlush) span() (from, to Position) { return o.From, o.To }
 func (o *BeginFlush) size() int                 { return headBytes + spanSize(o.From, o.To) }
-func (o *BeginFlush) wire(w *wire) {
-	w.position(&o.From)
-	w.position(&o.To)
-	w.uint32((*uint32)(&o.Databases))
-}
 
 // EndFlush drops a partition's flushes up to a timestamp. All keys that they hide must have been deleted.
 type EndFlush struct {
@@ -144,10 +109,9 @@ type EndFlush struct {
 	UpTo Timestamp
 }
 
-func (*EndFlush) Kind() Kind     { return KindEndFlush }
-func (*EndFlush) Target() Name   { return Name{} }
-func (o *EndFlush) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *EndFlush) wire(w *wire) { w.time(&o.UpTo) }
+func (*EndFlush) Kind() Kind   { return KindEndFlush }
+func (*EndFlush) Target() Name { return Name{} }
+func (o *EndFlush) size() int  { return headBytes + nameSize(o.Target()) }
 
 // Changes lists the versions written after Since and up to the timestamp of the read. It must run
 // as a snapshot read. If the limits cut the list, the oldest versions are returned. Versions with
@@ -173,16 +137,6 @@ func (*Changes) Kind() Kind                  { return KindChanges }
 func (o *Changes) Target() Name              { return Name{Space: o.Space} }
 func (o *Changes) span() (from, to Position) { return o.From, o.To }
 func (o *Changes) size() int                 { return 2*headBytes + spanSize(o.From, o.To) + len(o.Prefix) }
-func (o *Changes) wire(w *wire) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-	w.bytes(&o.Prefix)
-	w.time(&o.Since)
-	w.time(&o.UpTo)
-	w.uint32(&o.Limit)
-	w.uint32(&o.MaxBytes)
-}
 
 // Collect runs one step of MVCC GC on a range: it deletes versions that no read at or above the
 // safe point can see. Result: Int is the number of versions deleted. Next is the position to resume
@@ -198,11 +152,6 @@ func (*Collect) Kind() Kind                  { return KindCollect }
 func (o *Collect) Target() Name              { return Name{Space: o.Space} }
 func (o *Collect) span() (from, to Position) { return o.From, o.To }
 func (o *Collect) size() int                 { return headBytes + spanSize(o.From, o.To) }
-func (o *Collect) wire(w *wire) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-}
 
 // CollectFrom is a Collect that starts at a Name.Sub of the key at From, for a key with more holder
 // records than one step can examine. Result: as for Collect, and Value is the Sub at which to resume.
@@ -213,7 +162,3 @@ type CollectFrom struct {
 
 func (*CollectFrom) Kind() Kind  { return KindCollectFrom }
 func (o *CollectFrom) size() int { return o.Collect.size() + nameSize(Name{Sub: o.Sub}) }
-func (o *CollectFrom) wire(w *wire) {
-	o.Collect.wire(w)
-	w.bytes(&o.Sub)
-}

@@ -78,7 +78,7 @@ type Result struct {
 	ExpireAt Timestamp
 	// ReadAt is the time at which a GetRaw or Version of the current state found its key live. It is 0
 	// if the read needed no timestamp, and before cluster version 3.
-	ReadAt Timestamp `op:"optional"`
+	ReadAt Timestamp `since:"3"`
 	Value  []byte
 	Items  []Item
 	Next   *Position // where a paged operation resumes; nil when it is complete
@@ -157,9 +157,9 @@ type TxnState struct {
 	Names    []Name // the names with intents; only the part's own while staging or prepared
 	// Anchors is empty unless the commit is parallel. It begins with the primary key, and the record
 	// there lists the anchors of the other parts too.
-	Anchors []Name `op:"optional"`
+	Anchors []Name `since:"3"`
 	// Expiry is the earliest expiry time of what a part has read, or 0.
-	Expiry Timestamp `op:"optional"`
+	Expiry Timestamp `since:"3"`
 }
 
 // Outcome is the final Result of an operation, never a retryable rejection, or the error that

@@ -3,162 +3,148 @@ package op
 import (
 	"math"
 	"slices"
+
+	"kahuna/internal/base/codec"
 )
 
-// wire lists the fields of a result in the order of their encoding.
-func (r *Result) wire(w *wire) {
-	w.byte((*byte)(&r.Status))
-	w.bool(&r.Done)
-	if w.markedBool(&r.Found, r.ReadAt != 0) {
-		w.time(&r.ReadAt)
-	}
-	w.int(&r.Int)
-	w.int(&r.second)
-	w.int(&r.third)
-	w.uint(&r.Rev)
-	w.time(&r.TS)
-	w.time(&r.ExpireAt)
-	w.bytes(&r.Value)
-	list(w, &r.Items, w.item)
-	optional(w, &r.Next, w.position)
-	if !w.enter() {
-		return
-	}
-	list(w, &r.Sub, func(s *Result) { s.wire(w) })
-	w.nested--
-	optional(w, &r.Lock, w.lockState)
-	optional(w, &r.Seq, w.seqState)
-	optional(w, &r.Intent, w.intent)
-	optional(w, &r.Txn, w.txnState)
+// AppendResult appends the encoding of r.
+func AppendResult(dst []byte, r *Result) []byte {
+	return codec.Append(slices.Grow(dst, itemsBytes(r.Items)), r) // Growing avoids copying a scan page several times.
 }
 
-func (w *wire) item(i *Item) {
-	w.bytes(&i.Key)
-	w.bytes(&i.Value)
-	w.uint(&i.Rev)
-	w.time(&i.TS)
-	w.time(&i.ExpireAt)
-	w.bool(&i.Deleted)
-	w.lostAndType(i)
+// itemsBytes estimates the encoded size of items, usually from above.
+func itemsBytes(items []Item) (n int) {
+	for i := range items {
+		n += len(items[i].Key) + len(items[i].Value) + itemHeadBytes
+	}
+	return n
 }
 
-// lostAndType packs Lost (bit 0) and Type into one varint, so that the encoding of a string item is
+// itemHeadBytes is the typical size of an item's lengths, revision, timestamps and flags.
+const itemHeadBytes = 20
+
+// DecodeResult decodes one result from the front of b and returns the remaining bytes.
+func DecodeResult(b []byte) (r Result, rest []byte, err error) {
+	end := codec.Run(codec.Decoding(b), func(w *codec.Wire) { visitResult(w, &r) })
+	if end.In.Bad() {
+		return Result{}, nil, ErrMalformed
+	}
+	return r, end.In.Rest(), nil
+}
+
+func visitResult(w *codec.Wire, r *Result) {
+	w.Byte((*byte)(&r.Status))
+	w.Bool(&r.Done)
+	if visitMarkedBool(w, &r.Found, r.ReadAt != 0) {
+		codec.Uint(w, &r.ReadAt)
+	}
+	w.Int(&r.Int)
+	w.Int(&r.second)
+	w.Int(&r.third)
+	codec.Uint(w, &r.Rev)
+	codec.Uint(w, &r.TS)
+	codec.Uint(w, &r.ExpireAt)
+	w.Bytes(&r.Value)
+	codec.List(w, &r.Items, func(i *Item) { visitItem(w, i) })
+	codec.Optional(w, &r.Next)
+	visitNested(w, &r.Sub, visitResult)
+	codec.Optional(w, &r.Lock)
+	codec.Optional(w, &r.Seq)
+	codec.Optional(w, &r.Intent)
+	codec.Optional(w, &r.Txn)
+}
+
+func visitItem(w *codec.Wire, i *Item) {
+	w.Bytes(&i.Key)
+	w.Bytes(&i.Value)
+	codec.Uint(w, &i.Rev)
+	codec.Uint(w, &i.TS)
+	codec.Uint(w, &i.ExpireAt)
+	w.Bool(&i.Deleted)
+	visitLostAndType(w, i)
+}
+
+// visitLostAndType packs Lost (bit 0) and Type into one varint, so that the encoding of a string item is
 // that of a bool.
-func (w *wire) lostAndType(i *Item) {
+func visitLostAndType(w *codec.Wire, i *Item) {
 	v := uint64(i.Type) << 1
 	if i.Lost {
 		v |= 1
 	}
-	w.uint(&v)
-	if !w.dec {
-		return
+	codec.UintMax(w, &v, 2*math.MaxUint8+1)
+	if w.Decoding {
+		i.Lost, i.Type = v&1 != 0, Type(v>>1)
 	}
-	if v > 2*math.MaxUint8+1 {
-		w.d.Fail()
-	}
-	i.Lost, i.Type = v&1 != 0, Type(v>>1)
 }
 
-func (w *wire) lockState(l *LockState) {
-	leased := w.markedBool(&l.Shared, slices.ContainsFunc(l.Holds, func(h Hold) bool { return h.Lease != 0 }))
-	w.uint32(&l.Permits)
-	list(w, &l.Holds, func(h *Hold) {
-		w.bytes(&h.Owner)
-		w.time(&h.Token)
-		w.time(&h.Granted)
-		w.int(&h.TTLMilli)
+func visitLockState(w *codec.Wire, l *LockState) {
+	leased := visitMarkedBool(w, &l.Shared, slices.ContainsFunc(l.Holds, func(h Hold) bool { return h.Lease != 0 }))
+	codec.Uint(w, &l.Permits)
+	codec.List(w, &l.Holds, func(h *Hold) {
+		w.Bytes(&h.Owner)
+		codec.Uint(w, &h.Token)
+		codec.Uint(w, &h.Granted)
+		w.Int(&h.TTLMilli)
 		if leased {
-			w.lease(&h.Lease)
+			codec.Uint(w, &h.Lease)
 		}
 	})
-}
-
-func (w *wire) seqState(s *SeqState) {
-	w.seqSettings(&s.SeqSettings)
-	w.int(&s.Last)
-	w.bool(&s.Started)
-	w.time(&s.Created)
-}
-
-func (w *wire) intent(i *Intent) {
-	w.time(&i.Txn)
-	w.name(&i.Primary)
-	w.name(&i.Name)
-	w.time(&i.Prewritten)
 }
 
 // txnExtended takes the place of the status in a record with optional fields. They follow it, and
 // then the status.
 const txnExtended = 255
 
-func (w *wire) txnState(t *TxnState) {
+func visitTxnState(w *codec.Wire, t *TxnState) {
 	first := byte(t.Status)
 	if len(t.Anchors) > 0 || t.Expiry != 0 {
 		first = txnExtended
 	}
-	w.byte(&first)
+	w.Byte(&first)
 	if first == txnExtended {
-		list(w, &t.Anchors, w.name)
-		w.time(&t.Expiry)
-		w.byte((*byte)(&t.Status))
-	} else if w.dec {
+		w.Value(&t.Anchors)
+		codec.Uint(w, &t.Expiry)
+		w.Byte((*byte)(&t.Status))
+	} else if w.Decoding {
 		t.Status = TxnStatus(first)
 	}
-	w.time(&t.At)
-	w.time(&t.Deadline)
-	list(w, &t.Names, w.name)
+	codec.Uint(w, &t.At)
+	codec.Uint(w, &t.Deadline)
+	w.Value(&t.Names)
 }
 
 // Locks, sequences and transaction records are stored in the encoding that results use for them.
 
 // AppendLock appends the encoding of a lock's state.
-func AppendLock(dst []byte, l *LockState) []byte { return appendOne(dst, l, (*wire).lockState) }
+func AppendLock(dst []byte, l *LockState) []byte { return codec.Append(dst, l) }
 
 // DecodeLock decodes what AppendLock appended.
-func DecodeLock(b []byte) (LockState, error) { return decodeOne(b, (*wire).lockState) }
+func DecodeLock(b []byte) (LockState, error) { return codec.Decode[LockState](b) }
 
 // AppendSeq appends the encoding of a sequence's state.
-func AppendSeq(dst []byte, s *SeqState) []byte { return appendOne(dst, s, (*wire).seqState) }
+func AppendSeq(dst []byte, s *SeqState) []byte { return codec.Append(dst, s) }
 
 // DecodeSeq decodes what AppendSeq appended.
-func DecodeSeq(b []byte) (SeqState, error) { return decodeOne(b, (*wire).seqState) }
+func DecodeSeq(b []byte) (SeqState, error) { return codec.Decode[SeqState](b) }
 
 // AppendTxn appends the encoding of a transaction record.
-func AppendTxn(dst []byte, t *TxnState) []byte { return appendOne(dst, t, (*wire).txnState) }
+func AppendTxn(dst []byte, t *TxnState) []byte { return codec.Append(dst, t) }
 
 // DecodeTxn decodes what AppendTxn appended.
-func DecodeTxn(b []byte) (TxnState, error) { return decodeOne(b, (*wire).txnState) }
-
-func appendOne[T any](dst []byte, v *T, fields func(*wire, *T)) []byte {
-	w := encoding(dst)
-	fields(&w, v)
-	return w.b
-}
-
-func decodeOne[T any](b []byte, fields func(*wire, *T)) (v T, err error) {
-	w := decoding(b)
-	fields(&w, &v)
-	if w.d.End() != nil {
-		return v, ErrMalformed
-	}
-	return v, nil
-}
+func DecodeTxn(b []byte) (TxnState, error) { return codec.Decode[TxnState](b) }
 
 // AppendWrite appends the encoding of an intent's primary key and write.
-func AppendWrite(dst []byte, home Name, v *Write) []byte {
-	w := encoding(dst)
-	w.name(&home)
-	w.write(v)
-	return w.b
+func AppendWrite(dst []byte, primary Name, v *Write) []byte {
+	w := codec.Wire{Out: dst}
+	visitName(&w, &primary)
+	visitWrite(&w, v)
+	return w.Out
 }
 
 // DecodeWrite decodes what AppendWrite appended.
-func DecodeWrite(b []byte) (home Name, v Write, err error) {
-	w := decoding(b)
-	w.name(&home)
-	w.write(&v)
-	if w.d.End() != nil {
-		return home, v, ErrMalformed
-	}
-	return home, v, nil
+func DecodeWrite(b []byte) (primary Name, v Write, err error) {
+	w := codec.Decoding(b)
+	visitName(&w, &primary)
+	visitWrite(&w, &v)
+	return primary, v, w.In.End()
 }

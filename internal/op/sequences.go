@@ -9,11 +9,11 @@ const (
 )
 
 func init() {
-	register[SeqCreate](Info{Name: "SeqCreate"})
-	register[SeqNext](Info{Name: "SeqNext"})
-	register[SeqSet](Info{Name: "SeqSet"})
-	register[SeqDelete](Info{Name: "SeqDelete", Flags: Deletes})
-	register[SeqGet](Info{Name: "SeqGet", Flags: PointRead | ReplicaRead})
+	register[SeqCreate](Info{})
+	register[SeqNext](Info{})
+	register[SeqSet](Info{})
+	register[SeqDelete](Info{Flags: Deletes})
+	register[SeqGet](Info{Flags: PointRead | ReplicaRead})
 }
 
 // SeqSettings are the settings of a sequence. Start is its first value.
@@ -23,14 +23,6 @@ type SeqSettings struct {
 	Min   int64
 	Max   int64
 	Cycle bool
-}
-
-func (w *wire) seqSettings(o *SeqSettings) {
-	w.int(&o.Start)
-	w.int(&o.Step)
-	w.int(&o.Min)
-	w.int(&o.Max)
-	w.bool(&o.Cycle)
 }
 
 // SeqCreate creates a sequence. Result: Done, also if it exists with the same settings. The status
@@ -44,10 +36,6 @@ type SeqCreate struct {
 func (*SeqCreate) Kind() Kind     { return KindSeqCreate }
 func (o *SeqCreate) Target() Name { return Seq(o.Name) }
 func (o *SeqCreate) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *SeqCreate) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.seqSettings(&o.SeqSettings)
-}
 
 // SeqNext allocates Count values and creates the sequence if necessary. Result: Range; or
 // Exhausted or IdemMismatch.
@@ -62,12 +50,6 @@ type SeqNext struct {
 func (*SeqNext) Kind() Kind     { return KindSeqNext }
 func (o *SeqNext) Target() Name { return Seq(o.Name) }
 func (o *SeqNext) size() int    { return headBytes + len(o.Name) + len(o.Idem) }
-func (o *SeqNext) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.uint32(&o.Count)
-	w.bytes(&o.Idem)
-	w.int(&o.IdemMilli)
-}
 
 // SeqSet sets the last allocated value of a sequence. Result: Done; or NotFound, OutOfBounds, or
 // WrongDirection unless Force is set.
@@ -81,11 +63,6 @@ type SeqSet struct {
 func (*SeqSet) Kind() Kind     { return KindSeqSet }
 func (o *SeqSet) Target() Name { return Seq(o.Name) }
 func (o *SeqSet) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *SeqSet) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.int(&o.Value)
-	w.bool(&o.Force)
-}
 
 // SeqDelete deletes a sequence. Result: Done.
 type SeqDelete struct {
@@ -96,7 +73,6 @@ type SeqDelete struct {
 func (*SeqDelete) Kind() Kind     { return KindSeqDelete }
 func (o *SeqDelete) Target() Name { return Seq(o.Name) }
 func (o *SeqDelete) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *SeqDelete) wire(w *wire) { w.bytes(&o.Name) }
 
 // SeqGet reads a sequence. Result: Found, Seq.
 type SeqGet struct {
@@ -107,4 +83,3 @@ type SeqGet struct {
 func (*SeqGet) Kind() Kind     { return KindSeqGet }
 func (o *SeqGet) Target() Name { return Seq(o.Name) }
 func (o *SeqGet) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *SeqGet) wire(w *wire) { w.bytes(&o.Name) }

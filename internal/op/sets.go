@@ -9,11 +9,11 @@ const (
 )
 
 func init() {
-	register[SetAdd](Info{Name: "SetAdd", Flags: Paged, MinVersion: V2, Event: "sadd", Class: 's'})
-	register[SetRemove](Info{Name: "SetRemove", Flags: Paged | Deletes, MinVersion: V2, Event: "srem", Class: 's'})
-	register[SetPop](Info{Name: "SetPop", Flags: Paged | Deletes, MinVersion: V2, Event: "spop", Class: 's'})
-	register[SetHas](Info{Name: "SetHas", Flags: Paged | PointRead, MinVersion: V2})
-	register[SetMembers](Info{Name: "SetMembers", Flags: Paged | PointRead, MinVersion: V2})
+	register[SetAdd](Info{Flags: Paged, MinVersion: V2, Event: "sadd", Class: 's'})
+	register[SetRemove](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "srem", Class: 's'})
+	register[SetPop](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "spop", Class: 's'})
+	register[SetHas](Info{Flags: Paged | PointRead, MinVersion: V2})
+	register[SetMembers](Info{Flags: Paged | PointRead, MinVersion: V2})
 }
 
 // SetAdd adds members to a set. Result: Int is the number of new members.
@@ -26,10 +26,6 @@ type SetAdd struct {
 func (*SetAdd) Kind() Kind     { return KindSetAdd }
 func (o *SetAdd) Target() Name { return Key(o.Key) }
 func (o *SetAdd) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Members) }
-func (o *SetAdd) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Members, w.bytes)
-}
 
 // SetRemove removes members from a set. Result: Int is the number removed.
 type SetRemove struct {
@@ -41,10 +37,6 @@ type SetRemove struct {
 func (*SetRemove) Kind() Kind     { return KindSetRemove }
 func (o *SetRemove) Target() Name { return Key(o.Key) }
 func (o *SetRemove) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Members) }
-func (o *SetRemove) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Members, w.bytes)
-}
 
 // SetPop removes up to Count members, which Seed selects. Result: Value.
 type SetPop struct {
@@ -57,11 +49,6 @@ type SetPop struct {
 func (*SetPop) Kind() Kind     { return KindSetPop }
 func (o *SetPop) Target() Name { return Key(o.Key) }
 func (o *SetPop) size() int    { return headBytes + len(o.Key) }
-func (o *SetPop) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.int(&o.Count)
-	w.uint(&o.Seed)
-}
 
 // SetHas looks up members. Result: Items has one entry for each, with Deleted set if it is missing.
 type SetHas struct {
@@ -73,10 +60,6 @@ type SetHas struct {
 func (*SetHas) Kind() Kind     { return KindSetHas }
 func (o *SetHas) Target() Name { return Key(o.Key) }
 func (o *SetHas) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Members) }
-func (o *SetHas) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Members, w.bytes)
-}
 
 // SetMembers reads the members of a set in byte order. Result: Value.
 type SetMembers struct {
@@ -88,7 +71,3 @@ type SetMembers struct {
 func (*SetMembers) Kind() Kind     { return KindSetMembers }
 func (o *SetMembers) Target() Name { return Key(o.Key) }
 func (o *SetMembers) size() int    { return headBytes + len(o.Key) }
-func (o *SetMembers) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.int(&o.Limit)
-}

@@ -11,24 +11,19 @@ const (
 )
 
 func init() {
-	register[SortedAdd](Info{Name: "SortedAdd", Flags: Paged, MinVersion: V2, Event: "zadd", Class: 'z'})
-	register[SortedRemove](Info{Name: "SortedRemove", Flags: Paged | Deletes, MinVersion: V2, Event: "zrem", Class: 'z'})
-	register[SortedRemoveRange](Info{Name: "SortedRemoveRange", Flags: Paged | Deletes, MinVersion: V2, Event: "zremrangebyrank", Class: 'z'})
-	register[SortedPop](Info{Name: "SortedPop", Flags: Paged | Deletes, MinVersion: V2, Event: "zpopmin", Class: 'z'})
-	register[SortedRange](Info{Name: "SortedRange", Flags: Paged | PointRead, MinVersion: V2})
-	register[SortedScores](Info{Name: "SortedScores", Flags: Paged | PointRead, MinVersion: V2})
-	register[SortedRank](Info{Name: "SortedRank", Flags: Paged | PointRead, MinVersion: V2})
+	register[SortedAdd](Info{Flags: Paged, MinVersion: V2, Event: "zadd", Class: 'z'})
+	register[SortedRemove](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "zrem", Class: 'z'})
+	register[SortedRemoveRange](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "zremrangebyrank", Class: 'z'})
+	register[SortedPop](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "zpopmin", Class: 'z'})
+	register[SortedRange](Info{Flags: Paged | PointRead, MinVersion: V2})
+	register[SortedScores](Info{Flags: Paged | PointRead, MinVersion: V2})
+	register[SortedRank](Info{Flags: Paged | PointRead, MinVersion: V2})
 }
 
 // Scored is a member of a sorted set with its score.
 type Scored struct {
 	Member []byte
 	Score  float64
-}
-
-func (w *wire) scored(s *Scored) {
-	w.bytes(&s.Member)
-	w.float(&s.Score)
 }
 
 func scoredSize(members []Scored) (n int) {
@@ -69,20 +64,6 @@ type Bound struct {
 
 func (r *Range) size() int { return 2*headBytes + len(r.Min.Member) + len(r.Max.Member) }
 
-func (w *wire) rangeOf(r *Range) {
-	w.byte((*byte)(&r.By))
-	for _, b := range [...]*Bound{&r.Min, &r.Max} {
-		w.int(&b.Rank)
-		w.float(&b.Score)
-		w.bytes(&b.Member)
-		w.bool(&b.Exclusive)
-	}
-	w.bool(&r.Reverse)
-	w.bool(&r.Limited)
-	w.int(&r.Offset)
-	w.int(&r.Count)
-}
-
 // SortedAdd adds members to a sorted set or changes their scores, as ZADD does. Result: Int is the
 // number of new members and Collection counts the changed scores. With Increment, Value has the
 // member with its new score unless a condition failed; or the status is NotFinite.
@@ -100,15 +81,6 @@ type SortedAdd struct {
 func (*SortedAdd) Kind() Kind     { return KindSortedAdd }
 func (o *SortedAdd) Target() Name { return Key(o.Key) }
 func (o *SortedAdd) size() int    { return headBytes + len(o.Key) + scoredSize(o.Members) }
-func (o *SortedAdd) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Members, w.scored)
-	w.bool(&o.IfMissing)
-	w.bool(&o.IfExists)
-	w.bool(&o.IfGreater)
-	w.bool(&o.IfLess)
-	w.bool(&o.Increment)
-}
 
 // SortedRemove removes members from a sorted set. Result: Int is the number removed.
 type SortedRemove struct {
@@ -120,10 +92,6 @@ type SortedRemove struct {
 func (*SortedRemove) Kind() Kind     { return KindSortedRemove }
 func (o *SortedRemove) Target() Name { return Key(o.Key) }
 func (o *SortedRemove) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Members) }
-func (o *SortedRemove) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Members, w.bytes)
-}
 
 // SortedRemoveRange removes a range of a sorted set. Result: Int is the number removed.
 type SortedRemoveRange struct {
@@ -135,10 +103,6 @@ type SortedRemoveRange struct {
 func (*SortedRemoveRange) Kind() Kind     { return KindSortedRemoveRange }
 func (o *SortedRemoveRange) Target() Name { return Key(o.Key) }
 func (o *SortedRemoveRange) size() int    { return headBytes + len(o.Key) + o.Range.size() }
-func (o *SortedRemoveRange) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.rangeOf(&o.Range)
-}
 
 // SortedPop removes up to Count members with the lowest or highest scores. Result: Value has them
 // in the order of their removal.
@@ -152,11 +116,6 @@ type SortedPop struct {
 func (*SortedPop) Kind() Kind     { return KindSortedPop }
 func (o *SortedPop) Target() Name { return Key(o.Key) }
 func (o *SortedPop) size() int    { return headBytes + len(o.Key) }
-func (o *SortedPop) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bool(&o.Highest)
-	w.int(&o.Count)
-}
 
 // SortedRange reads a range of a sorted set. Result: Int is the number of members in it and, unless
 // CountOnly is set, Value has them.
@@ -170,11 +129,6 @@ type SortedRange struct {
 func (*SortedRange) Kind() Kind     { return KindSortedRange }
 func (o *SortedRange) Target() Name { return Key(o.Key) }
 func (o *SortedRange) size() int    { return headBytes + len(o.Key) + o.Range.size() }
-func (o *SortedRange) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.rangeOf(&o.Range)
-	w.bool(&o.CountOnly)
-}
 
 // SortedScores looks up members. Result: Items has one entry for each, with the score in Value, or
 // with Deleted set if it is missing.
@@ -187,10 +141,6 @@ type SortedScores struct {
 func (*SortedScores) Kind() Kind     { return KindSortedScores }
 func (o *SortedScores) Target() Name { return Key(o.Key) }
 func (o *SortedScores) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Members) }
-func (o *SortedScores) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Members, w.bytes)
-}
 
 // SortedRank looks up a member. Result: if it exists, Int is its rank and Value has it with its
 // score.
@@ -204,8 +154,3 @@ type SortedRank struct {
 func (*SortedRank) Kind() Kind     { return KindSortedRank }
 func (o *SortedRank) Target() Name { return Key(o.Key) }
 func (o *SortedRank) size() int    { return headBytes + len(o.Key) + len(o.Member) }
-func (o *SortedRank) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Member)
-	w.bool(&o.Reverse)
-}

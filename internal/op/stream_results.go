@@ -1,5 +1,7 @@
 package op
 
+import "kahuna/internal/base/codec"
+
 // StreamResult holds what an operation on a stream returns. Times are Unix milliseconds.
 type StreamResult struct {
 	ID       StreamID
@@ -68,11 +70,11 @@ func (r *Result) Stream() (StreamResult, error) {
 	if len(r.Value) == 0 {
 		return StreamResult{}, nil
 	}
-	return decodeOne(r.Value, (*wire).streamResult)
+	return codec.Decode[StreamResult](r.Value)
 }
 
 // SetStream stores a copy of what Stream returns.
-func (r *Result) SetStream(s StreamResult) { r.Value = appendOne(nil, &s, (*wire).streamResult) }
+func (r *Result) SetStream(s StreamResult) { r.Value = codec.Append(nil, &s) }
 
 // SetSideEffect records that a StreamAdd has trimmed the stream, or that an operation has created its
 // consumer.
@@ -92,52 +94,4 @@ func ExtraEvent(o Op, res *Result) Event {
 		like = KindConsumerCreate
 	}
 	return Event{table[like].Event, table[like].Class}
-}
-
-func (w *wire) streamResult(s *StreamResult) {
-	w.streamID(&s.ID)
-	w.int(&s.Now)
-	list(w, &s.Entries, func(e *StreamEntry) {
-		w.streamID(&e.ID)
-		w.bytes(&e.Fields)
-	})
-	list(w, &s.Deleted, w.streamID)
-	list(w, &s.Pending, w.pendingEntry)
-	list(w, &s.Groups, w.groupInfo)
-	optional(w, &s.Info, func(c *StreamCounters) {
-		w.streamID(&c.FirstID)
-		w.streamID(&c.MaxDeleted)
-		w.int(&c.EntriesAdded)
-		w.int(&c.Blocks)
-		w.int(&c.Groups)
-	})
-	optional(w, &s.Delivery, func(m *DeliveryState) {
-		w.uint(&m.Generation)
-		w.uint(&m.Signals)
-	})
-}
-
-func (w *wire) pendingEntry(p *PendingEntry) {
-	w.streamID(&p.ID)
-	w.bytes(&p.Consumer)
-	w.int(&p.DeliveredAt)
-	w.int(&p.Deliveries)
-}
-
-func (w *wire) groupInfo(g *GroupInfo) {
-	w.bytes(&g.Name)
-	w.streamID(&g.LastID)
-	w.int(&g.EntriesRead)
-	w.int(&g.Lag)
-	w.bool(&g.HasLag)
-	w.int(&g.PendingCount)
-	w.int(&g.ConsumerCount)
-	list(w, &g.Pending, w.pendingEntry)
-	list(w, &g.Consumers, func(c *ConsumerInfo) {
-		w.bytes(&c.Name)
-		w.int(&c.SeenAt)
-		w.int(&c.ActiveAt)
-		w.int(&c.PendingCount)
-		list(w, &c.Pending, w.pendingEntry)
-	})
 }

@@ -45,8 +45,3 @@ func (id StreamID) String() string {
 
 // streamIDBytes is an upper bound for an encoded ID.
 const streamIDBytes = 20
-
-func (w *wire) streamID(id *StreamID) {
-	w.uint(&id.Milli)
-	w.uint(&id.Seq)
-}

@@ -10,12 +10,12 @@ const (
 )
 
 func init() {
-	register[StreamAdd](Info{Name: "StreamAdd", Flags: Paged, MinVersion: V3, Event: "xadd", Class: 't'})
-	register[StreamTrim](Info{Name: "StreamTrim", Flags: Paged | Deletes, MinVersion: V3, Event: "xtrim", Class: 't'})
-	register[StreamDelete](Info{Name: "StreamDelete", Flags: Paged | Deletes, MinVersion: V3, Event: "xdel", Class: 't'})
-	register[StreamSetID](Info{Name: "StreamSetID", Flags: Paged, MinVersion: V3, Event: "xsetid", Class: 't'})
-	register[StreamRange](Info{Name: "StreamRange", Flags: Paged | PointRead | ReplicaRead, MinVersion: V3})
-	register[StreamInfo](Info{Name: "StreamInfo", Flags: Paged, MinVersion: V3})
+	register[StreamAdd](Info{Flags: Paged, MinVersion: V3, Event: "xadd", Class: 't'})
+	register[StreamTrim](Info{Flags: Paged | Deletes, MinVersion: V3, Event: "xtrim", Class: 't'})
+	register[StreamDelete](Info{Flags: Paged | Deletes, MinVersion: V3, Event: "xdel", Class: 't'})
+	register[StreamSetID](Info{Flags: Paged, MinVersion: V3, Event: "xsetid", Class: 't'})
+	register[StreamRange](Info{Flags: Paged | PointRead | ReplicaRead, MinVersion: V3})
+	register[StreamInfo](Info{Flags: Paged, MinVersion: V3})
 }
 
 // The operations of this file and of groups.go share these conventions:
@@ -66,14 +66,6 @@ type Trim struct {
 	Limit       int64
 }
 
-func (w *wire) trim(t *Trim) {
-	w.byte((*byte)(&t.By))
-	w.int(&t.MaxLen)
-	w.streamID(&t.MinID)
-	w.bool(&t.Approximate)
-	w.int(&t.Limit)
-}
-
 // StreamAdd appends an entry and then trims the stream. With IfExists it does not create the stream.
 // Result: Done and Stream: ID; or IDTooLow, or Exhausted if the last ID is MaxStreamID.
 type StreamAdd struct {
@@ -89,14 +81,6 @@ type StreamAdd struct {
 func (*StreamAdd) Kind() Kind     { return KindStreamAdd }
 func (o *StreamAdd) Target() Name { return Key(o.Key) }
 func (o *StreamAdd) size() int    { return streamOpBytes + len(o.Key) + fieldsSize(o.Fields) }
-func (o *StreamAdd) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.byte((*byte)(&o.Mode))
-	w.streamID(&o.ID)
-	list(w, &o.Fields, w.bytes)
-	w.bool(&o.IfExists)
-	w.trim(&o.Trim)
-}
 
 // StreamTrim removes the oldest entries. Result: Int is the number removed.
 type StreamTrim struct {
@@ -108,10 +92,6 @@ type StreamTrim struct {
 func (*StreamTrim) Kind() Kind     { return KindStreamTrim }
 func (o *StreamTrim) Target() Name { return Key(o.Key) }
 func (o *StreamTrim) size() int    { return streamOpBytes + len(o.Key) }
-func (o *StreamTrim) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.trim(&o.Trim)
-}
 
 // StreamDelete removes entries. They stay pending in their groups. Result: Int is the number removed.
 type StreamDelete struct {
@@ -123,10 +103,6 @@ type StreamDelete struct {
 func (*StreamDelete) Kind() Kind     { return KindStreamDelete }
 func (o *StreamDelete) Target() Name { return Key(o.Key) }
 func (o *StreamDelete) size() int    { return headBytes + len(o.Key) + len(o.IDs)*streamIDBytes }
-func (o *StreamDelete) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.IDs, w.streamID)
-}
 
 // StreamSetID sets the last ID. Result: Done; or NotFound, IDTooLow, IDBelowDeleted, or OutOfBounds
 // if EntriesAdded is below the length.
@@ -141,12 +117,6 @@ type StreamSetID struct {
 func (*StreamSetID) Kind() Kind     { return KindStreamSetID }
 func (o *StreamSetID) Target() Name { return Key(o.Key) }
 func (o *StreamSetID) size() int    { return streamOpBytes + len(o.Key) }
-func (o *StreamSetID) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.streamID(&o.ID)
-	w.int(&o.EntriesAdded)
-	w.streamID(&o.MaxDeleted)
-}
 
 // StreamRange reads the entries from First to Last, inclusive, or from Last to First with Reverse.
 // Result: Collection, TS is the timestamp of the key's version, and Stream: Entries, and ID is the
@@ -163,13 +133,6 @@ type StreamRange struct {
 func (*StreamRange) Kind() Kind     { return KindStreamRange }
 func (o *StreamRange) Target() Name { return Key(o.Key) }
 func (o *StreamRange) size() int    { return streamOpBytes + len(o.Key) }
-func (o *StreamRange) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.streamID(&o.First)
-	w.streamID(&o.Last)
-	w.int(&o.Count)
-	w.bool(&o.Reverse)
-}
 
 // StreamInfo describes a stream. Result: Collection and Stream: ID, Info, and Entries has the first
 // and the last entry; or NotFound. With Full, Entries has the first Count entries, and Groups has
@@ -184,8 +147,3 @@ type StreamInfo struct {
 func (*StreamInfo) Kind() Kind     { return KindStreamInfo }
 func (o *StreamInfo) Target() Name { return Key(o.Key) }
 func (o *StreamInfo) size() int    { return headBytes + len(o.Key) }
-func (o *StreamInfo) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bool(&o.Full)
-	w.int(&o.Count)
-}

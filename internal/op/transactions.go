@@ -1,5 +1,7 @@
 package op
 
+import "kahuna/internal/base/codec"
+
 const (
 	KindMulti              Kind = 25
 	KindPrewrite           Kind = 26
@@ -19,21 +21,21 @@ const (
 )
 
 func init() {
-	register[Multi](Info{Name: "Multi"})
-	register[Prepare](Info{Name: "Prepare"})
-	register[CommitMulti](Info{Name: "CommitMulti"})
-	register[Prewrite](Info{Name: "Prewrite"})
-	register[PrewriteSince](Info{Name: "PrewriteSince"})
-	register[ValidateReads](Info{Name: "ValidateReads", Flags: Unsampled})
-	register[ValidateReadsSince](Info{Name: "ValidateReadsSince", Flags: Unsampled})
-	register[CommitRecord](Info{Name: "CommitRecord", Flags: WhenDiskFull})
-	register[PushTxn](Info{Name: "PushTxn", Flags: WhenDiskFull})
-	register[TxnRead](Info{Name: "TxnRead", Flags: PointRead})
-	register[FindIntents](Info{Name: "FindIntents", Flags: Unsampled, MinVersion: V2})
-	register[Resolve](Info{Name: "Resolve", Flags: WhenDiskFull | Cleanup})
-	register[DeleteRecord](Info{Name: "DeleteRecord", Flags: WhenDiskFull | Cleanup})
-	register[DeleteOldRecords](Info{Name: "DeleteOldRecords", Flags: Deletes})
-	register[PessimisticLock](Info{Name: "PessimisticLock", Flags: Unsampled})
+	register[Multi](Info{})
+	register[Prepare](Info{})
+	register[CommitMulti](Info{})
+	register[Prewrite](Info{})
+	register[PrewriteSince](Info{})
+	register[ValidateReads](Info{Flags: Unsampled})
+	register[ValidateReadsSince](Info{Flags: Unsampled})
+	register[CommitRecord](Info{Flags: WhenDiskFull})
+	register[PushTxn](Info{Flags: WhenDiskFull})
+	register[TxnRead](Info{Flags: PointRead})
+	register[FindIntents](Info{Flags: Unsampled, MinVersion: V2})
+	register[Resolve](Info{Flags: WhenDiskFull | Cleanup})
+	register[DeleteRecord](Info{Flags: WhenDiskFull | Cleanup})
+	register[DeleteOldRecords](Info{Flags: Deletes})
+	register[PessimisticLock](Info{Flags: Unsampled})
 }
 
 // TxnID identifies a transaction by its start timestamp, which is unique in the cluster.
@@ -67,15 +69,6 @@ type ScannedRange struct {
 	End    []byte
 }
 
-func (w *wire) scanSeen(o *ScannedRange) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-	w.bytes(&o.Prefix)
-	w.bytes(&o.Start)
-	w.bytes(&o.End)
-}
-
 // Write is a transaction's new version of one key, or a deletion.
 type Write struct {
 	Name Name
@@ -90,14 +83,14 @@ type Write struct {
 	Events   Events // empty before cluster version 3
 }
 
-func (w *wire) write(o *Write) {
-	w.name(&o.Name)
-	w.dataType(&o.Type)
-	w.bytes(&o.Value)
-	w.bool(&o.Deleted)
-	w.boolAndEvents(&o.NoRev, &o.Events)
-	w.time(&o.ExpireAt)
-	w.boolAndLease(&o.KeepRev, &o.Lease)
+func visitWrite(w *codec.Wire, o *Write) {
+	visitName(w, &o.Name)
+	w.Byte((*byte)(&o.Type))
+	w.Bytes(&o.Value)
+	w.Bool(&o.Deleted)
+	visitBoolAndEvents(w, &o.NoRev, &o.Events)
+	codec.Uint(w, &o.ExpireAt)
+	visitBoolAndLease(w, &o.KeepRev, &o.Lease)
 }
 
 // Multi runs Ops atomically in one partition, provided that no watched key has changed. Result:
@@ -123,9 +116,10 @@ func (o *Multi) size() int {
 	}
 	return n + seenSize(o.Watches)
 }
-func (o *Multi) wire(w *wire) {
-	w.ops(&o.Ops)
-	list(w, &o.Watches, w.seen)
+
+func visitMulti(w *codec.Wire, o *Multi) {
+	visitNested(w, &o.Ops, visitOp)
+	w.Value(&o.Watches)
 }
 
 // MultiOf returns the Multi that o is or embeds, or nil.
@@ -171,17 +165,11 @@ type Prepare struct {
 	Multi
 	Txn     TxnID
 	Primary Name
-	Part    *Part `op:"optional"`
+	Part    *Part `codec:"-" since:"3"`
 }
 
 func (*Prepare) Kind() Kind  { return KindPrepare }
 func (o *Prepare) size() int { return headBytes + o.Multi.size() + nameSize(o.Primary) + o.Part.size() }
-func (o *Prepare) wire(w *wire) {
-	o.Multi.wire(w)
-	w.time(&o.Txn)
-	w.name(&o.Primary)
-}
-func (o *Prepare) options(w *wire) { w.part(1, &o.Part) }
 
 // CommitMulti runs the part of such a transaction in the partition of its primary key, after all
 // other parts are prepared. It is the commit point: one entry applies Multi and writes a committed
@@ -204,14 +192,6 @@ func (o *CommitMulti) Target() Name { return o.Primary }
 func (o *CommitMulti) size() int {
 	return headBytes + o.Multi.size() + nameSize(o.Primary) + namesSize(o.Names)
 }
-func (o *CommitMulti) wire(w *wire) {
-	o.Multi.wire(w)
-	w.time(&o.Txn)
-	w.name(&o.Primary)
-	w.time(&o.Deadline)
-	w.time(&o.EarliestExpiry)
-	list(w, &o.Names, w.name)
-}
 
 // Prewrite writes a transaction's intents in one partition. In the partition of the primary key, it
 // also creates the pending record with the deadline and the participating keys. Result: Done; or
@@ -225,10 +205,10 @@ type Prewrite struct {
 	Deadline  Timestamp
 	Names     []Name // with AtPrimary, all written keys in all partitions, or UnlistedIntents
 	// Pipelined means that each Value holds the result of EncodePipelinedWrites.
-	Pipelined bool  `op:"optional"`
-	Part      *Part `op:"optional"` // excludes AtPrimary
+	Pipelined bool  `codec:"-" since:"3"`
+	Part      *Part `codec:"-" since:"3"` // excludes AtPrimary
 	// Reads are validated as by ValidateReads. They must be among the written keys.
-	Reads []ReadVersion `op:"optional"`
+	Reads []ReadVersion `codec:"-" since:"3"`
 }
 
 func (*Prewrite) Kind() Kind { return KindPrewrite }
@@ -246,21 +226,6 @@ func (o *Prewrite) size() int {
 	}
 	return n + nameSize(o.Primary) + namesSize(o.Names) + o.Part.size() + seenSize(o.Reads)
 }
-func (o *Prewrite) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Primary)
-	list(w, &o.Writes, w.write)
-	w.bool(&o.AtPrimary)
-	w.time(&o.Deadline)
-	list(w, &o.Names, w.name)
-}
-func (o *Prewrite) options(w *wire) {
-	w.flag(1, V3, &o.Pipelined)
-	w.part(2, &o.Part)
-	if w.option(3, V3, len(o.Reads) > 0) {
-		list(w, &o.Reads, w.seen)
-	}
-}
 
 // PrewriteSince is the Prewrite of a transaction whose snapshot has advanced since its start. A
 // version conflicts if it is newer than Snapshot, rather than newer than Txn.
@@ -271,10 +236,6 @@ type PrewriteSince struct {
 
 func (*PrewriteSince) Kind() Kind  { return KindPrewriteSince }
 func (o *PrewriteSince) size() int { return headBytes + o.Prewrite.size() }
-func (o *PrewriteSince) wire(w *wire) {
-	o.Prewrite.wire(w)
-	w.time(&o.Snapshot)
-}
 
 // ValidateReads checks that what a transaction read but did not write in one partition is unchanged
 // at the commit timestamp At. Result: Done; or Conflict.
@@ -289,12 +250,6 @@ type ValidateReads struct {
 func (*ValidateReads) Kind() Kind     { return KindValidateReads }
 func (o *ValidateReads) Target() Name { return firstSeen(o.Reads) }
 func (o *ValidateReads) size() int    { return headBytes + scansSize(o.Scans) + seenSize(o.Reads) }
-func (o *ValidateReads) wire(w *wire) {
-	w.time(&o.Txn)
-	list(w, &o.Reads, w.seen)
-	list(w, &o.Scans, w.scanSeen)
-	w.time(&o.At)
-}
 
 // ValidateReadsSince is the ValidateReads of a transaction whose snapshot has advanced: its Scans
 // were read at Snapshot.
@@ -305,10 +260,6 @@ type ValidateReadsSince struct {
 
 func (*ValidateReadsSince) Kind() Kind  { return KindValidateReadsSince }
 func (o *ValidateReadsSince) size() int { return headBytes + o.ValidateReads.size() }
-func (o *ValidateReadsSince) wire(w *wire) {
-	o.ValidateReads.wire(w)
-	w.time(&o.Snapshot)
-}
 
 // CommitRecord changes a transaction's record from pending to committed at At. It fails if the
 // record is no longer pending or its deadline has passed. Result: Done and TS; or Aborted.
@@ -322,11 +273,6 @@ type CommitRecord struct {
 func (*CommitRecord) Kind() Kind     { return KindCommitRecord }
 func (o *CommitRecord) Target() Name { return o.Primary }
 func (o *CommitRecord) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *CommitRecord) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Primary)
-	w.time(&o.At)
-}
 
 // PushTxn returns the status of a transaction from its record. It aborts the transaction first if
 // there is no record, if a pending one has passed its deadline, or if the coordinator has set Abort.
@@ -341,11 +287,6 @@ type PushTxn struct {
 func (*PushTxn) Kind() Kind     { return KindPushTxn }
 func (o *PushTxn) Target() Name { return o.Primary }
 func (o *PushTxn) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *PushTxn) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Primary)
-	w.bool(&o.Abort)
-}
 
 // TxnRead reads a transaction's record at its primary key. Result: Found, Txn.
 type TxnRead struct {
@@ -357,10 +298,6 @@ type TxnRead struct {
 func (*TxnRead) Kind() Kind     { return KindTxnRead }
 func (o *TxnRead) Target() Name { return o.Primary }
 func (o *TxnRead) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *TxnRead) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Primary)
-}
 
 // UnlistedIntents returns what the record of a transaction holds instead of its names if these are
 // too many. FindIntents finds the intents of such a transaction. It needs cluster version 2.
@@ -382,11 +319,6 @@ func (*FindIntents) Kind() Kind                  { return KindFindIntents }
 func (*FindIntents) Target() Name                { return Name{} }
 func (o *FindIntents) span() (from, to Position) { return o.From, o.To }
 func (o *FindIntents) size() int                 { return headBytes + spanSize(o.From, o.To) }
-func (o *FindIntents) wire(w *wire) {
-	w.time(&o.Txn)
-	w.position(&o.From)
-	w.position(&o.To)
-}
 
 // Resolve turns a transaction's intents on Names into versions at At, or removes them if it was
 // aborted. Result: Int is the number of intents resolved. Done is false if they did not all fit
@@ -402,12 +334,6 @@ type Resolve struct {
 func (*Resolve) Kind() Kind     { return KindResolve }
 func (o *Resolve) Target() Name { return first(o.Names) }
 func (o *Resolve) size() int    { return headBytes + namesSize(o.Names) }
-func (o *Resolve) wire(w *wire) {
-	w.time(&o.Txn)
-	list(w, &o.Names, w.name)
-	w.bool(&o.Committed)
-	w.time(&o.At)
-}
 
 // DeleteRecord deletes the record of a transaction whose intents are all resolved. Result: Done.
 type DeleteRecord struct {
@@ -419,10 +345,6 @@ type DeleteRecord struct {
 func (*DeleteRecord) Kind() Kind     { return KindDeleteRecord }
 func (o *DeleteRecord) Target() Name { return o.Primary }
 func (o *DeleteRecord) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *DeleteRecord) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Primary)
-}
 
 // DeleteOldRecords deletes up to Limit records under Primary, oldest first, of transactions that
 // started before Before and are finished and resolved. Result: Int is the number deleted, and Done
@@ -437,11 +359,6 @@ type DeleteOldRecords struct {
 func (*DeleteOldRecords) Kind() Kind     { return KindDeleteOldRecords }
 func (o *DeleteOldRecords) Target() Name { return o.Primary }
 func (o *DeleteOldRecords) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *DeleteOldRecords) wire(w *wire) {
-	w.name(&o.Primary)
-	w.time(&o.Before)
-	w.uint32(&o.Limit)
-}
 
 // PessimisticAction selects what a PessimisticLock does.
 type PessimisticAction byte
@@ -475,14 +392,6 @@ type PessimisticLock struct {
 func (*PessimisticLock) Kind() Kind     { return KindPessimisticLock }
 func (o *PessimisticLock) Target() Name { return first(o.Names) }
 func (o *PessimisticLock) size() int    { return headBytes + namesSize(o.Names) + scansSize(o.Scans) }
-func (o *PessimisticLock) wire(w *wire) {
-	w.byte((*byte)(&o.Act))
-	w.time(&o.Txn)
-	list(w, &o.Names, w.name)
-	list(w, &o.Scans, w.scanSeen)
-	w.int(&o.TTLMilli)
-	w.int(&o.WaitMilli)
-}
 
 func first(ns []Name) Name {
 	if len(ns) == 0 {

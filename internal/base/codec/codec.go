@@ -1,6 +1,7 @@
-// Package codec provides the bounds-checked decoder for all binary formats, on disk and on the
-// wire, and the functions that append the same encodings. Integers are varints unless a name says
-// Fixed, and byte strings are prefixed with their length as a uvarint.
+// Package codec encodes and decodes all binary formats, on disk and on the wire. Append and Decode
+// derive a format from the declaration of a type. A Wire describes one that differs from the
+// declaration, and a Decoder reads single fields. Integers are varints unless a name says Fixed, and
+// byte strings are prefixed with their length as a uvarint.
 package codec
 
 import (
