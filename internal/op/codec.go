@@ -61,7 +61,7 @@ func visitOp(w *codec.Wire, p *Op) {
 	if w.Decoding {
 		*p = table[kind].new()
 	}
-	w.Value(*p)
+	table[kind].visit(w, *p)
 	if extended {
 		visitOptions(w, *p)
 	}
@@ -86,17 +86,17 @@ func visitKind(w *codec.Wire, o Op) (k Kind, extended bool) {
 
 // Append appends the encoding of o. It panics if o is nested more deeply than Decode accepts.
 func Append(dst []byte, o Op) []byte {
-	return codec.Run(codec.Wire{Out: dst}, func(w *codec.Wire) { visitOp(w, &o) }).Out
+	return codec.Encode(dst, func(w *codec.Wire) { visitOp(w, &o) })
 }
 
 // Decode decodes one operation from the front of b and returns the remaining bytes. The operation
 // aliases b.
 func Decode(b []byte) (o Op, rest []byte, err error) {
-	end := codec.Run(codec.Decoding(b), func(w *codec.Wire) { visitOp(w, &o) })
-	if end.In.Bad() {
-		return nil, nil, ErrMalformed
+	rest, err = codec.DecodeFront(b, func(w *codec.Wire) { visitOp(w, &o) })
+	if err != nil {
+		return nil, nil, err
 	}
-	return o, end.In.Rest(), nil
+	return o, rest, nil
 }
 
 // visitName is Wire.Value for a name that must not escape to the heap.

@@ -22,6 +22,8 @@ package op
 import (
 	"fmt"
 	"reflect"
+
+	"kahuna/internal/base/codec"
 )
 
 // Op is one operation.
@@ -105,6 +107,7 @@ type Info struct {
 	Class byte
 
 	new     func() Op
+	visit   func(*codec.Wire, Op)
 	options []option
 }
 
@@ -118,6 +121,8 @@ func register[T any, P interface {
 }](row Info) {
 	row.Name = reflect.TypeFor[T]().Name()
 	row.options = optionsOf(reflect.TypeFor[T]())
+	visit := codec.VisitorOf[T]()
+	row.visit = func(w *codec.Wire, o Op) { visit(w, o.(P)) }
 	row.new = func() Op { return P(new(T)) }
 	k := row.new().Kind()
 	if table[k].new != nil {

@@ -9,7 +9,8 @@ import (
 
 // AppendResult appends the encoding of r.
 func AppendResult(dst []byte, r *Result) []byte {
-	return codec.Append(slices.Grow(dst, itemsBytes(r.Items)), r) // Growing avoids copying a scan page several times.
+	dst = slices.Grow(dst, itemsBytes(r.Items)) // avoids copying a scan page several times
+	return codec.Encode(dst, func(w *codec.Wire) { visitResult(w, r) })
 }
 
 // itemsBytes estimates the encoded size of items, usually from above.
@@ -25,11 +26,8 @@ const itemHeadBytes = 20
 
 // DecodeResult decodes one result from the front of b and returns the remaining bytes.
 func DecodeResult(b []byte) (r Result, rest []byte, err error) {
-	end := codec.Run(codec.Decoding(b), func(w *codec.Wire) { visitResult(w, &r) })
-	if end.In.Bad() {
-		return Result{}, nil, ErrMalformed
-	}
-	return r, end.In.Rest(), nil
+	rest, err = codec.DecodeFront(b, func(w *codec.Wire) { visitResult(w, &r) })
+	return r, rest, err
 }
 
 func visitResult(w *codec.Wire, r *Result) {

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
@@ -19,16 +18,7 @@ var statusRPC = rpc.NewMethod[rpc.Uint, statusResponse](rpc.TxnStatus)
 
 type statusResponse Status
 
-func (m *statusResponse) Append(b []byte) []byte {
-	return codec.AppendUint(append(b, byte(m.State)), uint64(m.At))
-}
-
-func (m *statusResponse) Decode(d *codec.Decoder) {
-	m.State, m.At = op.TxnStatus(d.Byte()), op.Timestamp(d.Uint())
-	if m.State > op.TxnAborted {
-		d.Fail()
-	}
-}
+func (m *statusResponse) Valid() bool { return m.State <= op.TxnAborted }
 
 // PeerStatus exchanges the status of interactive transactions between the coordinators of a
 // cluster. It exists before the local Coordinator does, because RPCs arrive while the node starts.

@@ -2,10 +2,10 @@ package coord
 
 import (
 	"context"
-	"errors"
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
@@ -64,8 +64,14 @@ func (j *Job) shipped(ctx context.Context, execute Executor, command []byte) fun
 // ShippedBytesMax is the size of the largest job that is sent to another node.
 const ShippedBytesMax = 1 << 20
 
-// encodeJob returns the keys, an op.Multi with the watches, and the command. A group of steps has an
-// op.Pipeline in place of the op.Multi. The result is nil for a job that cannot be shipped.
+// shippedJob is the encoding of a Job.
+type shippedJob struct {
+	keys    [][]byte
+	header  op.Op // an op.Multi with the watches, or an op.Pipeline for a group of steps
+	command rpc.Raw
+}
+
+// encodeJob returns nil for a job that cannot be shipped.
 func encodeJob(j *Job, keys [][]byte) []byte {
 	if j.Encode == nil {
 		return nil
@@ -74,15 +80,11 @@ func encodeJob(j *Job, keys [][]byte) []byte {
 	if command == nil {
 		return nil
 	}
-	b := codec.AppendUint(make([]byte, 0, 128+len(command)), uint64(len(keys)))
-	for _, key := range keys {
-		b = codec.AppendBytes(b, key)
-	}
 	var header op.Op = &op.Multi{Watches: j.Watches}
 	if j.ofSteps {
 		header = &op.Pipeline{}
 	}
-	b = append(op.Append(b, header), command...)
+	b := codec.Append(make([]byte, 0, 128+len(command)), &shippedJob{keys, header, command})
 	if len(b) > ShippedBytesMax {
 		return nil
 	}
@@ -90,19 +92,15 @@ func encodeJob(j *Job, keys [][]byte) []byte {
 }
 
 func decodeJob(b []byte) (j *Job, command []byte, err error) {
-	d := codec.NewDecoder(b)
-	j = &Job{}
-	for range d.List() {
-		j.Keys = append(j.Keys, d.Bytes())
-	}
-	o, command, err := op.Decode(d.Rest())
-	switch header := o.(type) {
+	m, err := codec.Decode[shippedJob](b)
+	j = &Job{Keys: m.keys}
+	switch header := m.header.(type) {
 	case *op.Multi:
 		j.Watches = header.Watches
 	case *op.Pipeline:
 		j.ofSteps = true
 	default:
-		return nil, nil, errors.Join(op.ErrMalformed, err)
+		return nil, nil, op.ErrMalformed
 	}
-	return j, command, nil
+	return j, m.command, err
 }

@@ -35,8 +35,14 @@ func (w *Wire) Value(p any) {
 	visitorOf(v.Type().Elem())(w, v.UnsafePointer())
 }
 
+// VisitorOf returns Wire.Value for one type. It saves the lookup of the type in each call.
+func VisitorOf[T any]() func(*Wire, *T) {
+	visit := sync.OnceValue(func() visitor { return visitorOf(reflect.TypeFor[T]()) })
+	return func(w *Wire, p *T) { visit()(w, unsafe.Pointer(p)) }
+}
+
 // Register sets the visitor of a type whose encoding does not follow from its declaration. It must
-// be called from an init function.
+// be called while the type's package is initialized.
 func Register[T any](visit func(*Wire, *T)) { visitors.Store(reflect.TypeFor[T](), as(visit)) }
 
 // RegisterPair is Register for a type whose encoder and decoder share no steps.
@@ -53,30 +59,44 @@ func RegisterPair[T any](encode func(*T, []byte) []byte, decode func(*T, *Decode
 // wires recycles the state of a call, which escapes to the heap through the visitors.
 var wires = sync.Pool{New: func() any { return new(Wire) }}
 
-// Run calls visit with a recycled copy of start, and returns the final state.
-func Run(start Wire, visit func(*Wire)) Wire {
+// Encode calls visit with a Wire that appends to dst, and returns the output.
+func Encode(dst []byte, visit func(*Wire)) []byte {
 	w := wires.Get().(*Wire)
-	*w = start
+	defer w.release()
+	w.Out = dst
 	visit(w)
-	end := *w
+	return w.Out
+}
+
+// DecodeFront calls visit with a Wire that decodes b, and returns the unread bytes.
+func DecodeFront(b []byte, visit func(*Wire)) (rest []byte, err error) {
+	w := wires.Get().(*Wire)
+	defer w.release()
+	w.Decoding, w.In.rest = true, b
+	visit(w)
+	if w.In.bad {
+		return nil, ErrMalformed
+	}
+	return w.In.rest, nil
+}
+
+func (w *Wire) release() {
 	*w = Wire{}
 	wires.Put(w)
-	return end
 }
 
 // Append appends the encoding of the value that p points to; see Wire.Value.
-func Append(dst []byte, p any) []byte {
-	return Run(Wire{Out: dst}, func(w *Wire) { w.Value(p) }).Out
-}
+func Append(dst []byte, p any) []byte { return Encode(dst, func(w *Wire) { w.Value(p) }) }
 
 // Decode decodes all of b. The byte slices of the result alias b. If *T has a method Valid, the
 // input is malformed unless that returns true.
 func Decode[T any](b []byte) (v T, err error) {
-	end := Run(Decoding(b), func(w *Wire) { w.Value(&v) })
-	if checked, ok := any(&v).(interface{ Valid() bool }); ok && !end.In.bad {
-		end.Require(checked.Valid())
+	rest, err := DecodeFront(b, func(w *Wire) { w.Value(&v) })
+	checked, hasCheck := any(&v).(interface{ Valid() bool })
+	if err != nil || len(rest) > 0 || hasCheck && !checked.Valid() {
+		return v, ErrMalformed
 	}
-	return v, end.In.End()
+	return v, nil
 }
 
 // Sequence is a list that has no length and extends to the end of the input.
@@ -93,8 +113,8 @@ func DecodeAll[T any](b []byte) ([]T, error) {
 	return all.Items, nil
 }
 
-// visitor encodes or decodes the value at an address, which must have the visitor's type. With a
-// reflect.Value instead, every operation would take twice as long to encode.
+// visitor encodes or decodes the value at an address, which must have the visitor's type. A
+// reflect.Value would be slower, and could not set unexported fields.
 type visitor func(*Wire, unsafe.Pointer)
 
 // visitors holds the visitor of each reflect.Type.

@@ -200,13 +200,13 @@ func (c *Controller) notifyConfigApplied(ctx context.Context) {
 	if c.deps.Replicas.Leads(fsm.Meta) {
 		notify.Send(c.configApplied)
 	} else if leader := c.deps.Router.KnownLeader(fsm.Meta); leader != "" {
-		_, _ = configAppliedRPC.Call(ctx, c.deps.Endpoint, leader, configAppliedRequest{c.cfg.NodeID})
+		_, _ = configAppliedRPC.Call(ctx, c.deps.Endpoint, leader, configAppliedRequest(c.cfg.NodeID))
 	}
 }
 
 // handleConfigApplied polls the node that changed a group's members and wakes the planner.
 func (c *Controller) handleConfigApplied(ctx context.Context, req configAppliedRequest) (rpc.Empty, error) {
-	c.deps.Status.Poll(ctx, req.node)
+	c.deps.Status.Poll(ctx, string(req))
 	notify.Send(c.configApplied)
 	return rpc.Empty{}, nil
 }

@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
@@ -20,10 +19,7 @@ type transferRequest struct {
 }
 
 // configAppliedRequest names the node that has changed the members of a group.
-type configAppliedRequest struct{ node string }
-
-func (m *configAppliedRequest) Append(b []byte) []byte  { return append(b, m.node...) }
-func (m *configAppliedRequest) Decode(d *codec.Decoder) { m.node = string(d.Take(len(d.Rest()))) }
+type configAppliedRequest = rpc.Raw
 
 // mergeRequest asks a node for one step of a merge. It is JSON.
 type mergeRequest struct {

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
@@ -22,20 +21,6 @@ const (
 var endedMethod = rpc.NewMethod[endedLeases, rpc.Empty](rpc.LeasesEnded)
 
 type endedLeases []op.LeaseID
-
-func (m *endedLeases) Append(b []byte) []byte {
-	b = codec.AppendUint(b, uint64(len(*m)))
-	for _, id := range *m {
-		b = codec.AppendUint(b, uint64(id))
-	}
-	return b
-}
-
-func (m *endedLeases) Decode(d *codec.Decoder) {
-	for range d.List() {
-		*m = append(*m, op.LeaseID(d.Uint()))
-	}
-}
 
 // Waits notifies this node's lock waiters of the end of their leases. The leader of a lease's
 // partition announces that end to all nodes.

@@ -229,7 +229,7 @@ func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
 	for _, addr := range addrs {
 		resp, err := m.askToJoin(ctx, addr)
 		if err == nil {
-			return m.acceptJoin(resp.state)
+			return m.acceptJoin(resp)
 		}
 		if isFatal(err) {
 			return err
@@ -335,7 +335,7 @@ func (m *Manager) handleJoin(ctx context.Context, req joinRequest) (resp joinRes
 		// If all nodes have new addresses, they must find each other before they can commit them.
 		m.deps.Endpoint.AddAddress(node.ID, node.PeerAddr)
 	}
-	resp.state, err = m.admit(ctx, req)
+	resp, err = m.admit(ctx, req)
 	return resp, err
 }
 

@@ -12,11 +12,11 @@ import (
 // its leader hints; this build calls the method only to see whether a node responds.
 func (m *Manager) handleLeaders(_ context.Context, req leadersRequest) (ids leadersResponse, err error) {
 	if req.transferee && m.stopping.Load() {
-		return nil, rpc.Refuse(partition.ErrStopped)
+		return ids, rpc.Refuse(partition.ErrStopped)
 	}
 	for _, r := range m.deps.Replicas.All() {
 		if r.Leads() {
-			ids = append(ids, r.ID())
+			ids.Items = append(ids.Items, r.ID())
 		}
 	}
 	return ids, nil

@@ -43,36 +43,13 @@ type joinRequest struct {
 }
 
 // joinResponse holds the encoded cluster state that includes the node.
-type joinResponse struct{ state []byte }
-
-func (m *joinResponse) Append(b []byte) []byte  { return append(b, m.state...) }
-func (m *joinResponse) Decode(d *codec.Decoder) { m.state = d.Take(len(d.Rest())) }
+type joinResponse = rpc.Raw
 
 // leadersRequest asks which partitions a node leads. If transferee is set, a node that is shutting
 // down refuses the request.
-type leadersRequest struct{ transferee bool }
-
-func (m *leadersRequest) Append(b []byte) []byte {
-	if m.transferee {
-		return append(b, 1)
-	}
-	return b
+type leadersRequest struct {
+	transferee bool `codec:"omitempty"`
 }
 
-func (m *leadersRequest) Decode(d *codec.Decoder) { m.transferee = len(d.Take(len(d.Rest()))) > 0 }
-
-// leadersResponse lists partition IDs, without a length prefix.
-type leadersResponse []uint32
-
-func (m *leadersResponse) Append(b []byte) []byte {
-	for _, id := range *m {
-		b = codec.AppendUint(b, uint64(id))
-	}
-	return b
-}
-
-func (m *leadersResponse) Decode(d *codec.Decoder) {
-	for d.More() {
-		*m = append(*m, d.Uint32())
-	}
-}
+// leadersResponse lists partition IDs.
+type leadersResponse = codec.Sequence[uint32]

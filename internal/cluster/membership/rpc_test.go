@@ -12,8 +12,8 @@ func TestWireFormat(t *testing.T) {
 	rpctest.GoldenJSON(t,
 		joinRequest{Node: placement.Node{ID: "a", Name: "n", PeerAddr: "p:1", ClientAddr: "c:1", ClusterAddr: "k:1", Zone: "z", Status: placement.Active}},
 		`{"ID":"a","Name":"n","PeerAddr":"p:1","ClientAddr":"c:1","ClusterAddr":"k:1","Zone":"z","Status":1,"Relieve":0,"Departed":0}`)
-	rpctest.GoldenUnframed(t, joinResponse{[]byte{1, 2}}, "0102")
+	rpctest.GoldenUnframed(t, joinResponse{1, 2}, "0102")
 	rpctest.GoldenUnframed(t, leadersRequest{}, "")
 	rpctest.GoldenUnframed(t, leadersRequest{transferee: true}, "01")
-	rpctest.GoldenUnframed(t, leadersResponse{0, 300}, "00 ac02")
+	rpctest.GoldenUnframed(t, leadersResponse{Items: []uint32{0, 300}}, "00 ac02")
 }

@@ -264,9 +264,9 @@ type LeadershipProof struct {
 	From, To  op.Position // the partition's range at that moment
 	// IntentKeys are the keys that had intents. Their transactions may already be acknowledged.
 	// KeysChanged reports the keys when the intents are resolved.
-	IntentKeys []string
+	IntentKeys []string `codec:"-"`
 	// Truncated is set if there were more such keys than requested.
-	Truncated bool
+	Truncated bool `codec:"-"`
 }
 
 // ProveLeadership confirms the leadership and lists up to most keys with intents. It returns the

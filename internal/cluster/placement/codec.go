@@ -23,110 +23,10 @@ var ErrFormat = errors.New("placement: cannot decode the cluster state")
 
 // Encode returns the stored form of s, which must be valid.
 func (s *State) Encode() []byte {
-	w := writer{b: make([]byte, 0, 64+64*len(s.Nodes)+16*len(s.Ranges)), indexes: make(map[string]int, len(s.Nodes))}
-	w.b = append(w.b, stateFormatV1)
-	w.text(s.ClusterID)
-	w.ids(s)
-	w.uint(uint64(s.Replication), uint64(s.NextID))
-	w.nodes(s)
-	w.refs(s.MetaVoters)
-	w.uint(uint64(len(s.Ranges)))
-	for i := range s.Ranges {
-		w.oneRange(&s.Ranges[i])
-	}
-	w.uint(uint64(s.MinRanges))
-	w.changes(s.Changes)
-	w.cooldowns(s.Cooldowns)
-	if s.Version >= op.V2 {
-		w.b[0] = stateFormat
-		w.uint(uint64(s.Version))
-	}
-	return w.b
-}
-
-type writer struct {
-	b       []byte
-	indexes map[string]int // Indexes in the table of node IDs.
-}
-
-func (w *writer) uint(values ...uint64) { w.b = codec.AppendUint(w.b, values...) }
-func (w *writer) text(t string)         { w.b = codec.AppendBytes(w.b, t) }
-
-// ids writes the table: the nodes, then the bootstrap peers that are no longer among them.
-func (w *writer) ids(s *State) {
-	var table []string
-	add := func(id string) {
-		if _, ok := w.indexes[id]; !ok {
-			w.indexes[id] = len(table)
-			table = append(table, id)
-		}
-	}
-	for i := range s.Nodes {
-		add(s.Nodes[i].ID)
-	}
-	for i := range s.Ranges {
-		for _, id := range s.Ranges[i].BootstrapPeers {
-			add(id)
-		}
-	}
-	w.uint(uint64(len(table)))
-	for _, id := range table {
-		w.text(id)
-	}
-}
-
-func (w *writer) nodes(s *State) {
-	w.uint(uint64(len(s.Nodes)))
-	for i := range s.Nodes {
-		n := &s.Nodes[i]
-		w.uint(uint64(w.indexes[n.ID]))
-		for _, t := range []string{n.Name, n.PeerAddr, n.ClientAddr, n.ClusterAddr, n.Zone} {
-			w.text(t)
-		}
-		w.uint(uint64(n.Status), uint64(n.DrainTotal), uint64(n.Departed))
-	}
-}
-
-func (w *writer) refs(ids []string) {
-	w.uint(uint64(len(ids)))
-	for _, id := range ids {
-		w.uint(uint64(w.indexes[id]))
-	}
-}
-
-func (w *writer) oneRange(r *Range) {
-	w.uint(uint64(r.ID), r.Epoch)
-	w.b = op.AppendPosition(w.b, r.From)
-	w.uint(uint64(r.Replication))
-	w.refs(r.Replicas)
-	w.refs(r.BootstrapPeers)
-}
-
-func (w *writer) changes(all []Change) {
-	w.uint(uint64(len(all)))
-	for _, c := range all {
-		w.uint(uint64(c.Kind), uint64(c.Range), uint64(c.Other), uint64(c.Began), uint64(boolToInt(c.Cancel)))
-		w.b = op.AppendPosition(w.b, c.At)
-		w.ref(c.From)
-		w.ref(c.To)
-	}
-}
-
-// ref writes an optional node.
-func (w *writer) ref(id string) {
-	if id == "" {
-		w.uint(0)
-		return
-	}
-	w.uint(uint64(w.indexes[id]) + 1)
-}
-
-func (w *writer) cooldowns(all []Cooldown) {
-	w.uint(uint64(len(all)))
-	for _, c := range all {
-		w.uint(uint64(c.Range), uint64(c.Until))
-		w.ref(c.Node)
-	}
+	w := stateWire{Wire: &codec.Wire{Out: make([]byte, 0, 64+64*len(s.Nodes)+16*len(s.Ranges))}}
+	w.fillTable(s)
+	w.state(s)
+	return w.Out
 }
 
 // Decode decodes and validates a State. It does not retain b.
@@ -137,91 +37,120 @@ func Decode(b []byte) (*State, error) {
 	if b[0] < stateFormatV1 || b[0] > stateFormat {
 		return nil, fmt.Errorf("%w: it has format %d and this version supports up to format %d; upgrade this node", ErrFormat, b[0], stateFormat)
 	}
-	r := reader{Decoder: codec.NewDecoder(bytes.Clone(b[1:]))}
-	s := r.state()
-	r.inFlight(s)
-	if b[0] > stateFormatV1 {
-		s.Version = op.ClusterVersion(r.small(int(op.Newest)))
-	}
-	if r.End() != nil {
+	s, w := &State{}, stateWire{Wire: new(codec.Decoding(bytes.Clone(b)))}
+	w.state(s)
+	if w.In.End() != nil {
 		return nil, ErrFormat
+	}
+	for i := 1; i < len(s.Ranges); i++ {
+		s.Ranges[i-1].To = s.Ranges[i].From
 	}
 	return s, s.Validate()
 }
 
-type reader struct {
-	*codec.Decoder
-	table []string
+// stateWire encodes or decodes a State.
+type stateWire struct {
+	*codec.Wire
+	table   []string       // The node IDs.
+	indexes map[string]int // Indexes in table, when encoding.
 }
 
-func (r *reader) small(limit int) int { return int(r.UintMax(uint64(limit))) }
-
-func (r *reader) state() *State {
-	s := &State{ClusterID: r.Text()}
-	for range r.List() {
-		r.table = append(r.table, r.Text())
-	}
-	s.Replication, s.NextID = r.small(MaxReplicas), r.Uint32()
-	for range r.List() {
-		s.Nodes = append(s.Nodes, r.node())
-	}
-	s.MetaVoters = r.refs(MaxReplicas)
-	for i := range r.List() {
-		s.Ranges = append(s.Ranges, r.oneRange())
-		if i > 0 {
-			s.Ranges[i-1].To = s.Ranges[i].From
+// fillTable lists the nodes, then the bootstrap peers that are no longer among them.
+func (w *stateWire) fillTable(s *State) {
+	w.indexes = make(map[string]int, len(s.Nodes))
+	add := func(id string) {
+		if _, ok := w.indexes[id]; !ok {
+			w.indexes[id] = len(w.table)
+			w.table = append(w.table, id)
 		}
 	}
-	return s
-}
-
-func (r *reader) inFlight(s *State) {
-	s.MinRanges = r.small(MaxRanges)
-	for range r.List() {
-		c := Change{Kind: StepKind(r.small(int(Cancel))), Range: r.Uint32(), Other: r.Uint32(), Began: op.Timestamp(r.Uint()), Cancel: r.small(1) == 1}
-		c.At, c.From, c.To = op.ReadPosition(r.Decoder), r.orNone(), r.orNone()
-		s.Changes = append(s.Changes, c)
+	for i := range s.Nodes {
+		add(s.Nodes[i].ID)
 	}
-	for range r.List() {
-		s.Cooldowns = append(s.Cooldowns, Cooldown{Range: r.Uint32(), Until: op.Timestamp(r.Uint()), Node: r.orNone()})
+	for i := range s.Ranges {
+		for _, id := range s.Ranges[i].BootstrapPeers {
+			add(id)
+		}
 	}
 }
 
-func (r *reader) node() Node {
-	return Node{ID: r.ref(), Name: r.Text(), PeerAddr: r.Text(), ClientAddr: r.Text(), ClusterAddr: r.Text(), Zone: r.Text(),
-		Status: NodeStatus(r.small(int(Left))), DrainTotal: r.small(MaxRanges + 1), Departed: r.Uint32()}
+func (w *stateWire) state(s *State) {
+	format := byte(stateFormat)
+	if s.Version < op.V2 {
+		format = stateFormatV1
+	}
+	w.Byte(&format)
+	w.Text(&s.ClusterID)
+	w.Value(&w.table)
+	codec.UintMax(w.Wire, &s.Replication, MaxReplicas)
+	codec.Uint(w.Wire, &s.NextID)
+	codec.List(w.Wire, &s.Nodes, w.node)
+	w.refs(&s.MetaVoters)
+	codec.List(w.Wire, &s.Ranges, w.oneRange)
+	codec.UintMax(w.Wire, &s.MinRanges, MaxRanges)
+	codec.List(w.Wire, &s.Changes, w.change)
+	codec.List(w.Wire, &s.Cooldowns, w.cooldown)
+	if format > stateFormatV1 {
+		codec.UintMax(w.Wire, &s.Version, uint64(op.Newest))
+	}
 }
 
-func (r *reader) ref() string { return r.entry(r.Uint()) }
-
-func (r *reader) entry(at uint64) string {
-	if at >= uint64(len(r.table)) {
-		r.Fail()
-		return ""
+func (w *stateWire) node(n *Node) {
+	w.ref(&n.ID, required)
+	for _, text := range []*string{&n.Name, &n.PeerAddr, &n.ClientAddr, &n.ClusterAddr, &n.Zone} {
+		w.Text(text)
 	}
-	return r.table[at]
+	codec.UintMax(w.Wire, &n.Status, uint64(Left))
+	codec.UintMax(w.Wire, &n.DrainTotal, MaxRanges+1)
+	codec.Uint(w.Wire, &n.Departed)
 }
 
-// orNone reads an optional node.
-func (r *reader) orNone() string {
-	if at := r.Uint(); at > 0 {
-		return r.entry(at - 1)
-	}
-	return ""
+func (w *stateWire) oneRange(r *Range) {
+	codec.Uint(w.Wire, &r.ID)
+	codec.Uint(w.Wire, &r.Epoch)
+	w.Value(&r.From)
+	codec.UintMax(w.Wire, &r.Replication, MaxReplicas)
+	w.refs(&r.Replicas)
+	w.refs(&r.BootstrapPeers)
 }
 
-func (r *reader) refs(most int) (ids []string) {
-	n := r.small(most)
-	if n > 0 {
-		ids = make([]string, 0, n)
-	}
-	for range n {
-		ids = append(ids, r.ref())
-	}
-	return ids
+func (w *stateWire) change(c *Change) {
+	codec.UintMax(w.Wire, &c.Kind, uint64(Cancel))
+	codec.Uint(w.Wire, &c.Range)
+	codec.Uint(w.Wire, &c.Other)
+	codec.Uint(w.Wire, &c.Began)
+	w.Bool(&c.Cancel)
+	w.Value(&c.At)
+	w.ref(&c.From, optional)
+	w.ref(&c.To, optional)
 }
 
-func (r *reader) oneRange() Range {
-	return Range{ID: r.Uint32(), Epoch: r.Uint(), From: op.ReadPosition(r.Decoder), Replication: r.small(MaxReplicas),
-		Replicas: r.refs(MaxReplicas), BootstrapPeers: r.refs(MaxReplicas)}
+func (w *stateWire) cooldown(c *Cooldown) {
+	codec.Uint(w.Wire, &c.Range)
+	codec.Uint(w.Wire, &c.Until)
+	w.ref(&c.Node, optional)
+}
+
+func (w *stateWire) refs(ids *[]string) {
+	codec.List(w.Wire, ids, func(id *string) { w.ref(id, required) })
+	w.Require(len(*ids) <= MaxReplicas)
+}
+
+// The number that refers to the first node of the table. An optional reference uses 0 for none.
+const (
+	required = 0
+	optional = 1
+)
+
+// ref visits a reference to a node.
+func (w *stateWire) ref(id *string, first int) {
+	number := 0
+	if *id != "" {
+		number = first + w.indexes[*id]
+	}
+	codec.UintMax(w.Wire, &number, uint64(len(w.table)))
+	w.Require(number-first < len(w.table))
+	if w.Decoding && !w.In.Bad() && number >= first {
+		*id = w.table[number-first]
+	}
 }

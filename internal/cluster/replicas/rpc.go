@@ -3,7 +3,6 @@ package replicas
 import (
 	"context"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
@@ -15,10 +14,7 @@ var (
 )
 
 // partitionRequest names a partition.
-type partitionRequest struct{ id uint32 }
-
-func (m *partitionRequest) Append(b []byte) []byte  { return codec.AppendUint(b, uint64(m.id)) }
-func (m *partitionRequest) Decode(d *codec.Decoder) { m.id = d.Uint32() }
+type partitionRequest = rpc.Uint
 
 // membersResponse lists node IDs.
 type membersResponse []string
@@ -26,14 +22,14 @@ type membersResponse []string
 // GroupMembers asks a node for the committed members of a group. It returns nil unless the node
 // leads the group.
 func GroupMembers(ctx context.Context, e *rpc.Endpoint, node string, id uint32) []string {
-	members, _ := groupMembersRPC.CallWithin(ctx, e, node, nodestatus.PollTimeout, partitionRequest{id})
+	members, _ := groupMembersRPC.CallWithin(ctx, e, node, nodestatus.PollTimeout, partitionRequest(id))
 	return members
 }
 
 // handleGroupMembers returns the committed members of a group that this node leads. The caller may
 // be a new TSO leader, so the handler first revokes the co-located TSO fast path.
 func (m *Manager) handleGroupMembers(ctx context.Context, req partitionRequest) (members membersResponse, err error) {
-	r := m.deps.Set.Get(req.id)
+	r := m.deps.Set.Get(uint32(req))
 	if r == nil {
 		return nil, rpc.Refuse(partition.ErrNotLeader)
 	}

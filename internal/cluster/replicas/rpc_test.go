@@ -8,6 +8,6 @@ import (
 
 // The expected bytes come from the encoders of the released build.
 func TestWireFormat(t *testing.T) {
-	rpctest.Golden(t, partitionRequest{300}, "ac02")
+	rpctest.Golden(t, partitionRequest(300), "ac02")
 	rpctest.GoldenJSON(t, membersResponse{"a", "b"}, `["a","b"]`)
 }

@@ -135,7 +135,7 @@ func (m *Manager) campaign(ctx context.Context, parent *partition.Replica, child
 			continue
 		}
 		m.campaigns.Go(func() {
-			if _, err := awaitReplicaRPC.Call(ctx, m.deps.Endpoint, p.ID, partitionRequest{child}); err == nil {
+			if _, err := awaitReplicaRPC.Call(ctx, m.deps.Endpoint, p.ID, partitionRequest(child)); err == nil {
 				opened <- struct{}{}
 			}
 		})
@@ -152,7 +152,7 @@ func (m *Manager) campaign(ctx context.Context, parent *partition.Replica, child
 
 // handleAwaitReplica returns once this node has opened a partition's replica.
 func (m *Manager) handleAwaitReplica(ctx context.Context, req partitionRequest) (rpc.Empty, error) {
-	for m.deps.Set.Get(req.id) == nil {
+	for m.deps.Set.Get(uint32(req)) == nil {
 		if !clock.Pause(ctx, time.Millisecond) {
 			return rpc.Empty{}, rpc.Refuse(partition.ErrNotLeader)
 		}

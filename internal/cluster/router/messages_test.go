@@ -9,22 +9,19 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
 
 // checkMessage checks that m encodes to the concatenation of want, and decodes back to itself.
-func checkMessage[T any, P rpc.Message[T]](t *testing.T, m T, want ...[]byte) {
+func checkMessage[T any](t *testing.T, m T, want ...[]byte) {
 	t.Helper()
-	b := P(&m).Append(nil)
+	b := codec.Append(nil, &m)
 	if !bytes.Equal(b, slices.Concat(want...)) {
 		t.Errorf("%T is encoded as % x, want % x", m, b, slices.Concat(want...))
 	}
-	var back T
-	d := codec.NewDecoder(b)
-	if P(&back).Decode(d); d.End() != nil || !reflect.DeepEqual(back, m) {
-		t.Errorf("%+v is decoded as %+v, %v", m, back, d.End())
+	if back, err := codec.Decode[T](b); err != nil || !reflect.DeepEqual(back, m) {
+		t.Errorf("%+v is decoded as %+v, %v", m, back, err)
 	}
 }
 
@@ -38,17 +35,17 @@ func TestMessageEncoding(t *testing.T) {
 	reads := []partition.SnapshotRead{{At: 5, Ops: ops}, {At: 6, Ops: ops}}
 	checkMessage(t, readSnapshotsRequest{7, reads}, []byte{7, 2, 5}, batch, []byte{6}, batch)
 	scan, part := &op.Scan{Space: op.SpaceKey, ByName: true, Limit: 3}, placement.Range{ID: 7, From: atSlot(1), To: atSlot(2)}
-	checkMessage(t, scanRequest{5, scan, []placement.Range{part}}, []byte{5}, fsm.AppendBatch(nil, fsm.RequestBatch{scan}),
+	checkMessage(t, scanRequest{5, []op.Op{scan}, []scanPart{{partition: part.ID, from: part.From, to: part.To}}}, []byte{5}, fsm.AppendBatch(nil, fsm.RequestBatch{scan}),
 		[]byte{7}, op.AppendPosition(nil, part.From), op.AppendPosition(nil, part.To))
 	checkMessage(t, scanResponse{})
-	checkMessage(t, closeRequest{7, 8}, []byte{7, 8})
+	checkMessage(t, shipRequest{7, op.RequestID{Incarnation: 5, Slot: 2, Seq: 9}, []byte("x")}, []byte{7, 5, 9, 2, 'x'})
+	checkMessage(t, closeRequest{[]uint32{7, 8}}, []byte{7, 8})
 	checkMessage(t, closeResponse{5, []uint64{0, 4}}, []byte{5, 0, 4})
 }
 
 func TestReadRequestRejectsWrites(t *testing.T) {
 	m := readRequest{7, 5, []op.Op{&op.Set{Key: []byte("k")}}}
-	d := codec.NewDecoder(m.Append(nil))
-	if m.Decode(d); d.End() == nil {
+	if _, err := codec.Decode[readRequest](codec.Append(nil, &m)); err == nil {
 		t.Error("a read request with a write was accepted")
 	}
 }

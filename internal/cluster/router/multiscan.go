@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"kahuna/internal/cluster/partition"
-	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -16,29 +15,29 @@ import (
 // router scans those partitions one by one. With 16 partitions that takes about eight times the CPU time.
 
 // scanByNode scans the partitions of the range node by node and passes each result to take. It
-// returns the parts that must be scanned individually.
-func (p *orderedScan) scanByNode(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []placement.Range) {
-	all := p.r.State().Parts(p.o.From, p.o.To)
+// returns the ranges that must be scanned partition by partition.
+func (p *orderedScan) scanByNode(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []scanPart) {
 	if p.at == mvcc.Latest || !storage.NameIndexed(s.Space) {
-		return all
+		return []scanPart{{from: p.o.From, to: p.o.To}}
 	}
-	byNode := map[string][]placement.Range{}
-	for _, part := range all {
+	byNode := map[string][]scanPart{}
+	for _, part := range p.r.State().Parts(p.o.From, p.o.To) {
 		node := p.r.KnownLeader(part.ID)
-		byNode[node] = append(byNode[node], part)
+		byNode[node] = append(byNode[node], scanPart{part.ID, part.From, part.To})
 	}
 	for node, parts := range byNode {
 		count := 0
 		for i := range parts {
-			count += slotCount(parts[i].From, parts[i].To)
+			count += slotCount(parts[i].from, parts[i].to)
 		}
 		if node == "" || len(parts) == 1 || count <= fsm.FewSlots {
 			left = append(left, parts...)
 			continue
 		}
 		s.Limit = uint32(p.share(count))
-		if res, ok := p.r.scanPartitions(ctx, node, p.at, s, parts); ok {
-			take(&res)
+		resp, err := p.r.scanPartitions(ctx, node, scanRequest{p.at, []op.Op{s}, parts})
+		if err == nil && len(resp.Items) == 1 {
+			take(&resp.Items[0])
 		} else {
 			left = append(left, parts...)
 		}
@@ -46,18 +45,24 @@ func (p *orderedScan) scanByNode(ctx context.Context, s *op.Scan, take func(*op.
 	return left
 }
 
-// scanPartitions scans partitions that one node leads. It returns false if the node cannot.
-func (r *Router) scanPartitions(ctx context.Context, node string, at op.Timestamp, s *op.Scan, parts []placement.Range) (res op.Result, ok bool) {
+// scanPartitions scans partitions that one node leads. The response is empty if the node cannot.
+func (r *Router) scanPartitions(ctx context.Context, node string, req scanRequest) (scanResponse, error) {
 	if node == r.self {
-		led := make([]partition.Part, len(parts))
-		for i := range parts {
-			led[i] = partition.Part{Replica: r.replica(parts[i].ID), From: parts[i].From, To: parts[i].To}
-			if led[i].Replica == nil {
-				return res, false
-			}
-		}
-		return partition.ScanPartitions(ctx, at, s, led)
+		return r.scanLocal(ctx, req)
 	}
-	resp, err := scanMethod.Call(ctx, r.endpoint, node, scanRequest{at, s, parts})
-	return resp.result, err == nil && resp.ok
+	return scanMethod.Call(ctx, r.endpoint, node, req)
+}
+
+func (r *Router) scanLocal(ctx context.Context, req scanRequest) (resp scanResponse, err error) {
+	led := make([]partition.Part, len(req.parts))
+	for i, p := range req.parts {
+		led[i] = partition.Part{Replica: r.replica(p.partition), From: p.from, To: p.to}
+		if led[i].Replica == nil {
+			return resp, nil
+		}
+	}
+	if res, ok := partition.ScanPartitions(ctx, req.at, req.scan[0].(*op.Scan), led); ok {
+		resp.Items = []op.Result{res}
+	}
+	return resp, nil
 }

@@ -56,7 +56,7 @@ func (p *orderedScan) round(ctx context.Context) (covered []byte, failed op.Outc
 		}
 	}
 	for _, left := range p.scanByNode(ctx, &s, take) {
-		failed = p.r.forEachPart(ctx, left.From, left.To, func(from, to op.Position) (op.Outcome, bool) {
+		failed = p.r.forEachPart(ctx, left.from, left.to, func(from, to op.Position) (op.Outcome, bool) {
 			s.From, s.To = from, to
 			s.Limit = uint32(p.share(slotCount(from, to)))
 			step := s

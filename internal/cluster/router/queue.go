@@ -330,7 +330,10 @@ func (r *Router) writeLocal(ctx context.Context, m *writeMessage) ([]op.Result, 
 	}
 	// The replica gets its own copy of the operations, because it may use them after the callers
 	// have timed out.
-	batches := decodeBatches(codec.NewDecoder(m.encoded), len(m.batches))
+	batches, err := codec.DecodeAll[fsm.RequestBatch](m.encoded)
+	if err != nil {
+		return nil, err
+	}
 	p, err := replica.SubmitForwarded(batches, m.encoded, m.id)
 	if err != nil {
 		return nil, err

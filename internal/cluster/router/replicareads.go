@@ -226,7 +226,7 @@ func (c *ReplicaReader) round(wanted map[uint32]bool) {
 
 func (c *ReplicaReader) requestClosed(ctx context.Context, node string, ids []uint32) {
 	asOf := c.r.mono()
-	resp, err := closeMethod.Call(ctx, c.r.endpoint, node, ids)
+	resp, err := closeMethod.Call(ctx, c.r.endpoint, node, closeRequest{ids})
 	if err != nil || len(resp.indexes) != len(ids) {
 		return
 	}

@@ -114,23 +114,21 @@ func (r *Router) DecodeResponse(id uint32, node string, response []byte, ops int
 
 // decodeResults decodes n results. If moved is true, it also learns the extent that precedes them.
 func (r *Router) decodeResults(b []byte, n int, moved bool) (results []op.Result, err error) {
-	d := codec.NewDecoder(b)
-	var e *extent
 	if moved {
-		e, err = decodeExtent(d.Bytes())
+		d := codec.NewDecoder(b)
+		e, err := decodeExtent(d.Bytes())
 		if err != nil {
 			return nil, err
 		}
+		r.learn(e)
+		b = d.Rest()
 	}
 	results = make([]op.Result, n)
-	for i := range results {
-		results[i] = decodeWith(d, op.DecodeResult)
+	for i := 0; i < n && err == nil; i++ {
+		results[i], b, err = op.DecodeResult(b)
 	}
-	if d.End() != nil {
+	if err != nil || len(b) > 0 {
 		return nil, rpc.ErrBadResponse
-	}
-	if moved {
-		r.learn(e)
 	}
 	return results, nil
 }

@@ -88,20 +88,15 @@ func limitSize(results []op.Result) []op.Result {
 	return results
 }
 
-func (s server) scanLocal(ctx context.Context, req scanRequest) (resp scanResponse, err error) {
-	resp.result, resp.ok = s.scanPartitions(ctx, s.self, req.at, req.scan, req.parts)
-	return resp, nil
-}
-
 // closeTimestamp closes a fresh timestamp in those of the partitions that this node leads.
-func (s server) closeTimestamp(ctx context.Context, ids closeRequest) (closeResponse, error) {
+func (s server) closeTimestamp(ctx context.Context, req closeRequest) (closeResponse, error) {
 	at, err := s.timestamps.Next(ctx, 1)
 	if err != nil {
 		return closeResponse{}, rpc.Refuse(err)
 	}
-	indexes := make([]uint64, len(ids))
+	indexes := make([]uint64, len(req.partitions))
 	var wg sync.WaitGroup
-	for i, id := range ids {
+	for i, id := range req.partitions {
 		if r := s.replica(id); r != nil && r.Leads() {
 			wg.Go(func() {
 				if index, err := r.CloseAt(ctx, at); err == nil {

@@ -233,15 +233,13 @@ type shipRequest struct {
 	body      []byte
 }
 
-func (m *shipRequest) Append(b []byte) []byte {
-	b = codec.AppendUint(b, uint64(m.partition), uint64(m.id.Incarnation), m.id.Seq)
-	return append(append(b, m.id.Slot), m.body...)
-}
+func init() { codec.Register(visitShipRequest) }
 
-func (m *shipRequest) Decode(d *codec.Decoder) {
-	m.partition, m.id.Incarnation, m.id.Seq, m.id.Slot = d.Uint32(), op.Timestamp(d.Uint()), d.Uint(), d.Byte()
-	m.body = d.Take(len(d.Rest()))
-	if m.id.Incarnation == 0 || m.id.Seq == 0 {
-		d.Fail()
-	}
+func visitShipRequest(w *codec.Wire, m *shipRequest) {
+	codec.Uint(w, &m.partition)
+	codec.Uint(w, &m.id.Incarnation)
+	codec.Uint(w, &m.id.Seq)
+	w.Byte(&m.id.Slot)
+	w.Rest(&m.body)
+	w.Require(m.id.Incarnation != 0 && m.id.Seq != 0)
 }

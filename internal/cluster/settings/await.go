@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 )
@@ -16,9 +15,6 @@ var awaitRPC = rpc.NewMethod[awaitRequest, rpc.Empty](rpc.AwaitSettings)
 
 // awaitRequest asks a node to respond once it has applied the committed changes of a meta store entry.
 type awaitRequest struct{ key string }
-
-func (m *awaitRequest) Append(b []byte) []byte  { return codec.AppendBytes(b, m.key) }
-func (m *awaitRequest) Decode(d *codec.Decoder) { m.key = d.Text() }
 
 const (
 	// awaitTimeout bounds one call. An idle follower can learn of a commit a second late.

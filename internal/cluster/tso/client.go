@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -121,38 +120,14 @@ var timestampsMethod = rpc.NewMethod[timestampsRequest, timestampsResponse](rpc.
 type timestampsRequest struct {
 	count uint64
 	// voter is the caller's node ID if it offers to confirm the leader's term itself.
-	voter string
-}
-
-func (m *timestampsRequest) Append(b []byte) []byte {
-	return append(codec.AppendUint(b, m.count), m.voter...)
-}
-
-func (m *timestampsRequest) Decode(d *codec.Decoder) {
-	m.count = d.Uint()
-	m.voter = string(d.Take(len(d.Rest())))
+	voter rpc.Raw
 }
 
 type timestampsResponse struct {
 	first op.Timestamp
 	// term is 0, and omitted, if a quorum has confirmed the leader. Otherwise the timestamps are
 	// valid only if the caller knows no newer term of the meta group.
-	term uint64
-}
-
-func (m *timestampsResponse) Append(b []byte) []byte {
-	b = codec.AppendUint(b, uint64(m.first))
-	if m.term != 0 {
-		b = codec.AppendUint(b, m.term)
-	}
-	return b
-}
-
-func (m *timestampsResponse) Decode(d *codec.Decoder) {
-	m.first = op.Timestamp(d.Uint())
-	if d.More() {
-		m.term = d.Uint()
-	}
+	term uint64 `codec:"omitempty"`
 }
 
 // fetchFromLeader requests n timestamps. It gives up when the leader changes, because the old one
@@ -177,7 +152,7 @@ func (s *Service) fetchFromLeader(n int) (op.Timestamp, error) {
 // it cannot confirm the term, it repeats the request without the offer, and the leader then contacts
 // a quorum.
 func (s *Service) fetch(ctx context.Context, node string, n int) (op.Timestamp, error) {
-	resp, err := s.fetchOnce(ctx, node, timestampsRequest{uint64(n), s.cfg.NodeID})
+	resp, err := s.fetchOnce(ctx, node, timestampsRequest{uint64(n), rpc.Raw(s.cfg.NodeID)})
 	if errors.Is(err, errStaleTerm) {
 		resp, err = s.fetchOnce(ctx, node, timestampsRequest{count: uint64(n)})
 	}
@@ -211,7 +186,7 @@ func (s *Service) handleTimestamps(ctx context.Context, req timestampsRequest) (
 	if err != nil {
 		return resp, refuseIfDeposed(err)
 	}
-	if s.termWithVoter(req.voter) == g.term {
+	if s.termWithVoter(string(req.voter)) == g.term {
 		return timestampsResponse(g), nil
 	}
 	return timestampsResponse{first: g.first}, refuseIfDeposed(s.oracle.confirmTerm(ctx, g.term))

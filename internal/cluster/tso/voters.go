@@ -9,7 +9,6 @@ import (
 
 	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -46,21 +45,7 @@ var (
 type unconfirmedResponse struct {
 	first  op.Timestamp
 	term   uint64
-	voters []string
-}
-
-func (m *unconfirmedResponse) Append(b []byte) []byte {
-	b = codec.AppendUint(b, uint64(m.first), m.term)
-	for _, id := range m.voters {
-		b = codec.AppendBytes(b, []byte(id))
-	}
-	return b
-}
-
-func (m *unconfirmedResponse) Decode(d *codec.Decoder) {
-	for m.first, m.term = op.Timestamp(d.Uint()), d.Uint(); d.More(); {
-		m.voters = append(m.voters, string(d.Bytes()))
-	}
+	voters []string `codec:"rest"`
 }
 
 func (s *Service) handleUnconfirmed(ctx context.Context, count rpc.Uint) (resp unconfirmedResponse, err error) {

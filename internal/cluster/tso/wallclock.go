@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
@@ -35,15 +34,7 @@ var wallClockMethod = rpc.NewMethod[wallClockRequest, rpc.Uint](rpc.WallClock)
 type wallClockRequest struct {
 	// now is the caller's current timestamp, or 0 before its oracle has started. Release 1.1.0 neither
 	// sends nor reads it.
-	now op.Timestamp
-}
-
-func (m *wallClockRequest) Append(b []byte) []byte { return codec.AppendUint(b, uint64(m.now)) }
-
-func (m *wallClockRequest) Decode(d *codec.Decoder) {
-	if d.More() {
-		m.now = op.Timestamp(d.Uint())
-	}
+	now op.Timestamp `codec:"omitempty"`
 }
 
 func (s *Service) handleWallClock(_ context.Context, req wallClockRequest) (rpc.Uint, error) {

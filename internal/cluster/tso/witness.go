@@ -48,18 +48,6 @@ type record struct {
 // unknownAge is the age of a timestamp that this process has not received from a running oracle.
 const unknownAge time.Duration = -1
 
-func (m *record) Append(b []byte) []byte {
-	b = codec.AppendUint(b, uint64(m.seen), uint64(m.age-unknownAge), uint64(m.reserved))
-	return codec.AppendBool(b, m.complete)
-}
-
-func (m *record) Decode(d *codec.Decoder) {
-	m.seen = op.Timestamp(d.Uint())
-	m.age = time.Duration(d.Uint()) + unknownAge
-	m.reserved = op.Timestamp(d.Uint())
-	m.complete = d.Bool()
-}
-
 // witness holds the record of this node.
 type witness struct {
 	clock clock.Clock
@@ -127,13 +115,6 @@ var (
 type witnessQuery struct {
 	group uint32
 	term  uint64 // The caller's term of the meta group.
-}
-
-func (m *witnessQuery) Append(b []byte) []byte { return codec.AppendUint(b, uint64(m.group), m.term) }
-
-func (m *witnessQuery) Decode(d *codec.Decoder) {
-	m.group = uint32(d.Uint())
-	m.term = d.Uint()
 }
 
 func (s *Service) handleQueryWitness(_ context.Context, q witnessQuery) (record, error) {
@@ -212,10 +193,7 @@ func (s *Service) Load() error {
 	if err := s.deps.Stable.Set(recordKey, nil); err != nil {
 		return fmt.Errorf("cannot erase the last timestamp of the previous run from the log: %w", err)
 	}
-	var r record
-	d := codec.NewDecoder(stored)
-	r.Decode(d)
-	if d.End() == nil {
+	if r, err := codec.Decode[record](stored); err == nil {
 		s.witness.merge(r)
 	}
 	return nil
@@ -228,7 +206,7 @@ func (s *Service) save() {
 		return
 	}
 	r.age = unknownAge
-	if err := s.deps.Stable.Set(recordKey, r.Append(nil)); err != nil {
+	if err := s.deps.Stable.Set(recordKey, codec.Append(nil, &r)); err != nil {
 		s.deps.Logger.Debug().Err(err).Msg("cannot store the last timestamp; the next start may wait for the timestamp bound")
 	}
 }

@@ -36,7 +36,7 @@ type subscription struct {
 	waiters    map[uint64]*remoteWaiter
 	unsent     []*remoteWaiter // In the order of their numbers.
 	cancelled  []uint64        // The numbers of cancelled waiters that the leader must remove.
-	left       []*keyCondition // The woken waiters that the leader must remove.
+	left       []keyCondition  // The woken waiters that the leader must remove.
 }
 
 // remoteWaiter is a local request that is queued at the partition's leader on another node.
@@ -107,7 +107,7 @@ func (c *client) withdraw(requests, woken []*request) (rest []*request) {
 		if r.remote == nil || !slices.Contains(updated, r.remote.sub) {
 			return false
 		}
-		r.remote.sub.left = append(r.remote.sub.left, r.condition.(*keyCondition))
+		r.remote.sub.left = append(r.remote.sub.left, *r.condition.(*keyCondition))
 		return true
 	})
 }
@@ -121,7 +121,7 @@ func (sub *subscription) Send(ctx context.Context, first bool) error {
 	}
 	for _, w := range batch {
 		r := w.request
-		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, r.remaining(), r.waited(), r.condition})
+		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, r.remaining(), r.waited(), framedCondition{r.condition}})
 	}
 	s := sub.c.s
 	_, err := updateMethod.Call(ctx, s.deps.Endpoint, sub.Server, s.router.AttemptTimeout(), req)

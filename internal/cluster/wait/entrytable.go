@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/state/streams"
@@ -47,18 +46,6 @@ type entryCondition struct {
 func (c *entryCondition) name() op.Name                      { return op.Key([]byte(c.key)) }
 func (c *entryCondition) leave(*Service, *partition.Replica) {}
 func (c *entryCondition) release(*Service, *op.Result)       {}
-
-// entryConditionTag follows keyConditionTag in the place of a keyCondition's type.
-const entryConditionTag = 0
-
-func (c *entryCondition) Append(b []byte) []byte {
-	b = codec.AppendBytes(append(b, keyConditionTag, entryConditionTag), c.key)
-	return codec.AppendUint(b, c.first.Milli, c.first.Seq, uint64(c.seen))
-}
-
-func decodeEntryCondition(d *codec.Decoder) *entryCondition {
-	return &entryCondition{d.Text(), entryPosition{op.StreamID{Milli: d.Uint(), Seq: d.Uint()}, op.Timestamp(d.Uint())}}
-}
 
 // entryWaiter is an entryCondition at the leader.
 type entryWaiter struct {

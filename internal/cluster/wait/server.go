@@ -122,7 +122,7 @@ func (s *server) handleUpdate(_ context.Context, req updateRequest) (rpc.Empty, 
 		session.State.cancel(number)
 	}
 	for _, c := range req.left {
-		s.keys.leave(c)
+		s.keys.leave(&c)
 	}
 	return rpc.Empty{}, nil
 }

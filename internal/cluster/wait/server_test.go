@@ -18,7 +18,7 @@ func TestWireFormat(t *testing.T) {
 	acquire := lockCondition{&op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}}
 	rpctest.Golden(t, waitRequest{3, waitSlice, acquire}, "03 8827 0a016c016fd00f0000")
 	rpctest.Golden(t, leaveRequest{3, acquire}, "03 0a016c016fd00f0000")
-	rpctest.Golden(t, updateRequest{id, true, []newWaiter{{5, 3, time.Hour, 123456, acquire}}, longpoll.Numbers{2, 200}, nil},
+	rpctest.Golden(t, updateRequest{id, true, []newWaiter{{5, 3, time.Hour, 123456, framedCondition{acquire}}}, []uint64{2, 200}, nil},
 		"0161ac02 01 01 05 03 80dddb01 c0c407 090a016c016fd00f0000 0202c801")
 	rpctest.Golden(t, pollRequest{id, 9, waitSlice}, "0161ac02 09 8827")
 	rpctest.Golden(t, pollResponse{{200, []byte{1}}}, "01 c801 0101")
@@ -29,7 +29,7 @@ func TestWireFormat(t *testing.T) {
 	rpctest.Golden(t, admitRequest{op.TypeStream, []string{"k"}, 300, "g"}, "06 01 016b ac02 0167")
 	entries := entryCondition{"k", entryPosition{op.StreamID{Milli: 5, Seq: 1}, 300}}
 	rpctest.Golden(t, waitRequest{3, waitSlice, &entries}, "03 8827 00 00 016b 05 01 ac02")
-	rpctest.Golden(t, registration(key), "03 016b 0161 ac02")
+	rpctest.Golden(t, key, "03 016b 0161 ac02")
 }
 
 // A repeated poll takes no results, because the client does not receive its response.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
@@ -17,15 +16,10 @@ import (
 const registrationInterval = 10 * time.Second
 
 var (
-	registerMethod = rpc.NewMethod[registration, rpc.Empty](rpc.PopRegister)
+	registerMethod = rpc.NewMethod[keyCondition, rpc.Empty](rpc.PopRegister)
 	// offerMethod makes the node's first waiter pop, and returns the next ticket or 0.
-	offerMethod = rpc.NewMethod[registration, rpc.Uint](rpc.PopOffer)
+	offerMethod = rpc.NewMethod[keyCondition, rpc.Uint](rpc.PopOffer)
 )
-
-type registration keyCondition
-
-func (m *registration) Append(b []byte) []byte  { return (*keyCondition)(m).appendFields(b) }
-func (m *registration) Decode(d *codec.Decoder) { (*keyCondition)(m).decodeFields(d) }
 
 func (s *Service) keyQueuesAreLocal() bool { return s.router.Version().Get() < op.V3 }
 
@@ -59,15 +53,15 @@ func (t *KeyTable) followChanges(q *keyQueue) {
 	t.evict(q, allWaiters)
 }
 
-func (s *Service) handleRegister(_ context.Context, m registration) (rpc.Empty, error) {
+func (s *Service) handleRegister(_ context.Context, m keyCondition) (rpc.Empty, error) {
 	s.register(m)
 	return rpc.Empty{}, nil
 }
 
 // register queues a waiter that stands for all waiters of another node.
-func (s *Service) register(m registration) {
+func (s *Service) register(m keyCondition) {
 	ctx, cancel := context.WithTimeout(s.ctx, 3*registrationInterval)
-	s.keys.enter(ctx, nil, (*keyCondition)(&m), func(res op.Result, _ error) {
+	s.keys.enter(ctx, nil, &m, func(res op.Result, _ error) {
 		cancel()
 		if res.Done {
 			s.running.Go(func() { s.offer(m) })
@@ -75,14 +69,14 @@ func (s *Service) register(m registration) {
 	})
 }
 
-func (s *Service) offer(m registration) {
+func (s *Service) offer(m keyCondition) {
 	ctx, cancel := context.WithTimeout(s.ctx, wakeTimeout)
 	defer cancel()
 	next, _ := offerMethod.Call(ctx, s.deps.Endpoint, m.node, m) // After an error, the node registers again.
 	if next != 0 {
-		s.register(registration{m.id, m.node, op.Timestamp(next)})
+		s.register(keyCondition{m.id, m.node, op.Timestamp(next)})
 	}
 	if op.Timestamp(next) != m.ticket {
-		s.keys.leave((*keyCondition)(&m))
+		s.keys.leave(&m)
 	}
 }

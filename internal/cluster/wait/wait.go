@@ -53,7 +53,7 @@ var (
 type condition interface {
 	// name returns the name whose partition has the queue.
 	name() op.Name
-	// Append appends the encoding that decodeCondition reads.
+	// Append appends the encoding that visitCondition reads.
 	Append(b []byte) []byte
 	// enter queues the waiter at a local leader, and calls then once. The result has Done set if the
 	// condition is met. If ctx ends with the cause context.DeadlineExceeded, the result is empty and

@@ -35,37 +35,20 @@ type ID struct {
 	Number uint64
 }
 
-// Append appends the encoding of the ID to b.
-func (id ID) Append(b []byte) []byte {
-	return codec.AppendUint(codec.AppendBytes(b, id.Node), id.Number)
-}
-
-// DecodeID reads an ID.
-func DecodeID(d *codec.Decoder) ID { return ID{Node: d.Text(), Number: d.Uint()} }
-
-// AppendTimeout appends a timeout in whole milliseconds.
-func AppendTimeout(b []byte, timeout time.Duration) []byte {
-	return codec.AppendUint(b, uint64(timeout.Milliseconds()))
-}
-
-// DecodeTimeout reads a timeout, which must not exceed limit.
-func DecodeTimeout(d *codec.Decoder, limit time.Duration) time.Duration {
-	return time.Duration(d.UintMax(uint64(limit.Milliseconds()))) * time.Millisecond
-}
-
 // Method is an RPC method of a subscription. It carries ErrUnknownSession from the handler to the
 // caller.
-type Method[Req, Resp any, PResp rpc.Message[Resp]] struct {
-	rpc rpc.Method[Req, response[Resp, PResp]]
+type Method[Req, Resp any] struct {
+	rpc rpc.Method[Req, response[Resp]]
 }
 
 // NewMethod is like rpc.NewMethod.
-func NewMethod[Req, Resp any, PReq rpc.Message[Req], PResp rpc.Message[Resp]](k rpc.Kind) Method[Req, Resp, PResp] {
-	return Method[Req, Resp, PResp]{rpc.NewMethod[Req, response[Resp, PResp], PReq](k)}
+func NewMethod[Req, Resp any](k rpc.Kind) Method[Req, Resp] {
+	codec.Register(visitResponse[Resp])
+	return Method[Req, Resp]{rpc.NewMethod[Req, response[Resp]](k)}
 }
 
 // Call calls the method on a node and waits at most timeout for the response.
-func (m Method[Req, Resp, PResp]) Call(ctx context.Context, e *rpc.Endpoint, node string, timeout time.Duration, req Req) (Resp, error) {
+func (m Method[Req, Resp]) Call(ctx context.Context, e *rpc.Endpoint, node string, timeout time.Duration, req Req) (Resp, error) {
 	resp, err := m.rpc.CallWithin(ctx, e, node, timeout, req)
 	if resp.unknown {
 		err = ErrUnknownSession
@@ -74,49 +57,25 @@ func (m Method[Req, Resp, PResp]) Call(ctx context.Context, e *rpc.Endpoint, nod
 }
 
 // Handle registers f as the method's handler.
-func (m Method[Req, Resp, PResp]) Handle(e *rpc.Endpoint, f func(context.Context, Req) (Resp, error)) {
-	m.rpc.Handle(e, func(ctx context.Context, req Req) (response[Resp, PResp], error) {
+func (m Method[Req, Resp]) Handle(e *rpc.Endpoint, f func(context.Context, Req) (Resp, error)) {
+	m.rpc.Handle(e, func(ctx context.Context, req Req) (response[Resp], error) {
 		payload, err := f(ctx, req)
 		if errors.Is(err, ErrUnknownSession) {
-			return response[Resp, PResp]{unknown: true}, nil
+			return response[Resp]{unknown: true}, nil
 		}
-		return response[Resp, PResp]{payload: payload}, err
+		return response[Resp]{payload: payload}, err
 	})
 }
 
 // response is encoded as 1 for an unknown session, or as 0 followed by the payload.
-type response[T any, P rpc.Message[T]] struct {
+type response[T any] struct {
 	unknown bool
 	payload T
 }
 
-func (m *response[T, P]) Append(b []byte) []byte {
-	b = codec.AppendBool(b, m.unknown)
-	if m.unknown {
-		return b
-	}
-	return P(&m.payload).Append(b)
-}
-
-func (m *response[T, P]) Decode(d *codec.Decoder) {
-	m.unknown = d.Bool()
+func visitResponse[T any](w *codec.Wire, m *response[T]) {
+	w.Bool(&m.unknown)
 	if !m.unknown {
-		P(&m.payload).Decode(d)
-	}
-}
-
-// Numbers is a list of numbers with its length in front. Payloads use it for the IDs of their
-// items.
-type Numbers []uint64
-
-// Append appends the encoding of the list to b.
-func (m *Numbers) Append(b []byte) []byte {
-	return codec.AppendUint(codec.AppendUint(b, uint64(len(*m))), *m...)
-}
-
-// Decode reads the list.
-func (m *Numbers) Decode(d *codec.Decoder) {
-	for range d.List() {
-		*m = append(*m, d.Uint())
+		w.Value(&m.payload)
 	}
 }

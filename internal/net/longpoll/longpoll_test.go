@@ -10,14 +10,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 )
 
 const testTTL = time.Minute
 
 func TestResponseFormat(t *testing.T) {
-	rpctest.Golden(t, response[Numbers, *Numbers]{payload: Numbers{200}}, "00 01 c801")
-	rpctest.Golden(t, response[Numbers, *Numbers]{unknown: true}, "01")
+	NewMethod[rpc.Empty, []uint64](rpc.WatchPoll)
+	rpctest.Golden(t, response[[]uint64]{payload: []uint64{200}}, "00 01 c801")
+	rpctest.Golden(t, response[[]uint64]{unknown: true}, "01")
 }
 
 type testState struct {

@@ -21,23 +21,34 @@ var (
 // caller receives an error that matches raftgroup.ErrUnreachable.
 func Refuse(err error) error { return fmt.Errorf("%w: %w", raftgroup.ErrUnreachable, err) }
 
-// Message is a pointer to a request or response type that has its own encoding.
-type Message[T any] interface {
-	*T
-	encoding
+// Method binds a Kind to its request and response types.
+type Method[Req, Resp any] struct {
+	kind Kind
+	json bool
 }
 
-type encoding interface {
-	// Append appends the encoding of the message to b.
-	Append(b []byte) []byte
-	// Decode reads the whole message from d, and calls d.Fail if a value is invalid.
-	Decode(d *codec.Decoder)
+// NewMethod returns the method with number k. Package codec derives the encoding of the messages from
+// their declarations, so those of a release must not change.
+func NewMethod[Req, Resp any](k Kind) Method[Req, Resp] { return Method[Req, Resp]{kind: k} }
+
+// NewJSONMethod is like NewMethod, but encodes all messages except Empty, Uint and Raw as JSON.
+func NewJSONMethod[Req, Resp any](k Kind) Method[Req, Resp] {
+	return Method[Req, Resp]{kind: k, json: true}
+}
+
+// alwaysBinary reports whether m points to one of this package's messages.
+func alwaysBinary(m any) bool {
+	switch m.(type) {
+	case *Empty, *Uint, *Raw:
+		return true
+	}
+	return false
 }
 
 // appendMessage appends the message that m points to. It panics if its type has no encoding.
-func appendMessage(b []byte, m any) []byte {
-	if own, ok := m.(encoding); ok {
-		return own.Append(b)
+func appendMessage(b []byte, m any, asJSON bool) []byte {
+	if !asJSON || alwaysBinary(m) {
+		return codec.Append(b, m)
 	}
 	body, err := json.Marshal(m)
 	if err != nil {
@@ -46,29 +57,14 @@ func appendMessage(b []byte, m any) []byte {
 	return append(b, body...)
 }
 
-// decodeMessage decodes all of body into the message that m points to.
-func decodeMessage(body []byte, m any) error {
-	own, ok := m.(encoding)
-	if !ok {
-		return json.Unmarshal(body, m)
+func decodeMessage[T any](body []byte, asJSON bool) (T, error) {
+	if !asJSON || alwaysBinary((*T)(nil)) {
+		return codec.Decode[T](body)
 	}
-	d := codec.NewDecoder(body)
-	own.Decode(d)
-	return d.End()
+	var m T
+	err := json.Unmarshal(body, &m)
+	return m, err
 }
-
-// Method binds a Kind to its request and response types.
-type Method[Req, Resp any] struct{ kind Kind }
-
-// NewMethod returns the method with number k. Callers name only the first two type parameters:
-//
-//	var wallClock = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.WallClock)
-func NewMethod[Req, Resp any, PReq Message[Req], PResp Message[Resp]](k Kind) Method[Req, Resp] {
-	return Method[Req, Resp]{k}
-}
-
-// NewJSONMethod is like NewMethod, but encodes a type that is not a Message as JSON.
-func NewJSONMethod[Req, Resp any](k Kind) Method[Req, Resp] { return Method[Req, Resp]{k} }
 
 // Call calls the method on a node. An error that matches raftgroup.ErrUnreachable proves that the
 // node changed nothing. A RemoteError comes from the handler. After any other error, the handler
@@ -87,12 +83,13 @@ func (m Method[Req, Resp]) CallAddress(ctx context.Context, e *Endpoint, addr st
 }
 
 func (m Method[Req, Resp]) call(ctx context.Context, e *Endpoint, addr, node string, req *Req) (Resp, error) {
-	var resp, zero Resp
-	body, err := e.send(ctx, addr, node, appendMessage(append(make([]byte, 0, 128), byte(m.kind)), req))
+	var zero Resp
+	body, err := e.send(ctx, addr, node, appendMessage(append(make([]byte, 0, 128), byte(m.kind)), req, m.json))
 	if err != nil {
 		return zero, err
 	}
-	if decodeMessage(body, &resp) != nil {
+	resp, err := decodeMessage[Resp](body, m.json)
+	if err != nil {
 		return zero, ErrBadResponse
 	}
 	return resp, nil
@@ -103,32 +100,28 @@ func (m Method[Req, Resp]) call(ctx context.Context, e *Endpoint, addr, node str
 // otherwise matches raftgroup.ErrUnreachable. Handle must be called before Endpoint.Serve.
 func (m Method[Req, Resp]) Handle(e *Endpoint, f func(context.Context, Req) (Resp, error)) {
 	e.register(m.kind, func(ctx context.Context, body []byte) ([]byte, error) {
-		var req Req
-		if decodeMessage(body, &req) != nil {
+		req, err := decodeMessage[Req](body, m.json)
+		if err != nil {
 			return nil, Refuse(ErrBadRequest)
 		}
 		resp, err := f(ctx, req)
 		if err != nil {
 			return nil, err
 		}
-		return appendMessage([]byte{statusOK}, &resp), nil
+		return appendMessage([]byte{statusOK}, &resp, m.json), nil
 	})
 }
 
 // Empty is a message without fields. Decoding ignores any bytes, so a later version can add fields.
 type Empty struct{}
 
-func (*Empty) Append(b []byte) []byte  { return b }
-func (*Empty) Decode(d *codec.Decoder) { d.Take(len(d.Rest())) }
-
 // Uint is a message that consists of one uvarint.
 type Uint uint64
-
-func (m *Uint) Append(b []byte) []byte  { return codec.AppendUint(b, uint64(*m)) }
-func (m *Uint) Decode(d *codec.Decoder) { *m = Uint(d.Uint()) }
 
 // Raw is a message that consists of uninterpreted bytes, without a length prefix.
 type Raw []byte
 
-func (m *Raw) Append(b []byte) []byte  { return append(b, *m...) }
-func (m *Raw) Decode(d *codec.Decoder) { *m = d.Take(len(d.Rest())) }
+func init() {
+	codec.Register(func(w *codec.Wire, _ *Empty) { w.Rest(new([]byte)) })
+	codec.Register(func(w *codec.Wire, m *Raw) { w.Rest((*[]byte)(m)) })
+}

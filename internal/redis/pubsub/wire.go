@@ -2,6 +2,7 @@ package pubsub
 
 import (
 	"fmt"
+	"math"
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
@@ -37,6 +38,11 @@ var (
 	receiversRPC = rpc.NewMethod[publishRequest, membersResponse](rpc.PubSubReceivers)
 )
 
+func init() {
+	codec.Register(visitPublishRequest)
+	codec.Register(visitMembersResponse)
+}
+
 // batch is the unit in which a Relay sends messages to one node.
 type batch struct {
 	stream   uint64
@@ -45,24 +51,13 @@ type batch struct {
 	messages publishRequest
 }
 
-func (m *batch) Append(b []byte) []byte {
-	b = codec.AppendBool(codec.AppendUint(b, m.stream, m.number), m.lost.any)
-	return m.messages.Append(codec.AppendBytes(b, m.lost.prefix))
-}
-
-func (m *batch) Decode(d *codec.Decoder) {
-	m.stream, m.number, m.lost.any, m.lost.prefix = d.Uint(), d.Uint(), d.Bool(), d.Bytes()
-	m.messages.Decode(d)
-}
-
 // publishRequest is a sequence of messages in the form of appendMessage.
 type publishRequest []byte
 
-func (m *publishRequest) Append(b []byte) []byte { return append(b, *m...) }
-
-func (m *publishRequest) Decode(d *codec.Decoder) {
-	if *m = d.Take(len(d.Rest())); decodeMessages(*m, func(Message) {}) != nil {
-		d.Fail()
+func visitPublishRequest(w *codec.Wire, m *publishRequest) {
+	w.Rest((*[]byte)(m))
+	if w.Decoding {
+		w.Require(decodeMessages(*m, func(Message) {}) == nil)
 	}
 }
 
@@ -74,39 +69,11 @@ type namesRequest struct {
 	from  string // the smallest name to return
 }
 
-func (m *namesRequest) Append(b []byte) []byte {
-	b = codec.AppendBool(codec.AppendUint(b, uint64(m.kind)), m.all)
-	return codec.AppendBytes(codec.AppendBytes(b, m.match), m.from)
-}
-
-func (m *namesRequest) Decode(d *codec.Decoder) {
-	m.kind, m.all, m.match, m.from = decodeKind(d), d.Bool(), d.Bytes(), d.Text()
-}
-
-func decodeKind(d *codec.Decoder) Kind { return Kind(d.UintMax(uint64(kinds - 1))) }
+func (m *namesRequest) Valid() bool { return m.kind < kinds }
 
 type namesResponse struct {
 	names []string
 	next  string // the first name of the next page; empty on the last page
-}
-
-func (m *namesResponse) Append(b []byte) []byte {
-	return codec.AppendBytes(appendNames(b, m.names), m.next)
-}
-
-func (m *namesResponse) Decode(d *codec.Decoder) {
-	for range d.List() {
-		m.names = append(m.names, d.Text())
-	}
-	m.next = d.Text()
-}
-
-func appendNames[T string | []byte](b []byte, names []T) []byte {
-	b = codec.AppendUint(b, uint64(len(names)))
-	for _, name := range names {
-		b = codec.AppendBytes(b, name)
-	}
-	return b
 }
 
 // membersRequest asks for the number of subscribers of each name.
@@ -115,30 +82,11 @@ type membersRequest struct {
 	names [][]byte
 }
 
-func (m *membersRequest) Append(b []byte) []byte {
-	return appendNames(codec.AppendUint(b, uint64(m.kind)), m.names)
-}
-
-func (m *membersRequest) Decode(d *codec.Decoder) {
-	m.kind = decodeKind(d)
-	for range d.List() {
-		m.names = append(m.names, d.Bytes())
-	}
-}
+func (m *membersRequest) Valid() bool { return m.kind < kinds }
 
 // membersResponse has one count for each name or message of the request.
 type membersResponse []int
 
-func (m *membersResponse) Append(b []byte) []byte {
-	b = codec.AppendUint(b, uint64(len(*m)))
-	for _, n := range *m {
-		b = codec.AppendUint(b, uint64(n))
-	}
-	return b
-}
-
-func (m *membersResponse) Decode(d *codec.Decoder) {
-	for range d.List() {
-		*m = append(*m, int(d.Uint32()))
-	}
+func visitMembersResponse(w *codec.Wire, m *membersResponse) {
+	codec.List(w, m, func(n *int) { codec.UintMax(w, n, math.MaxUint32) })
 }

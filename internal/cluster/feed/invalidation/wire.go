@@ -7,7 +7,6 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 )
 
 var pollMethod = longpoll.NewMethod[pollRequest, pollResponse](rpc.InvalidationPoll)
@@ -16,18 +15,11 @@ var pollMethod = longpoll.NewMethod[pollRequest, pollResponse](rpc.InvalidationP
 type pollRequest struct {
 	session longpoll.ID
 	first   bool
-	sentAt  time.Duration // On the client's monotonic clock.
-	timeout time.Duration
+	sentAt  time.Duration `codec:"uint"` // On the client's monotonic clock.
+	timeout time.Duration `codec:"ms"`
 }
 
-func (m *pollRequest) Append(b []byte) []byte {
-	b = codec.AppendUint(codec.AppendBool(m.session.Append(b), m.first), uint64(m.sentAt))
-	return longpoll.AppendTimeout(b, m.timeout)
-}
-
-func (m *pollRequest) Decode(d *codec.Decoder) {
-	*m = pollRequest{longpoll.DecodeID(d), d.Bool(), time.Duration(d.Uint()), longpoll.DecodeTimeout(d, time.Minute)}
-}
+func (m *pollRequest) Valid() bool { return m.timeout <= time.Minute }
 
 type pollResponse struct {
 	overflow bool // Keys were dropped.
@@ -39,32 +31,17 @@ type pollResponse struct {
 	proofs      []partition.LeadershipProof
 }
 
-func (m *pollResponse) Append(b []byte) []byte {
-	b = codec.AppendUint(codec.AppendBool(b, m.overflow), uint64(len(m.keys)))
-	for _, key := range m.keys {
-		b = append(codec.AppendBytes(b, key), 0) // An unused uvarint follows each key.
-	}
-	if b = codec.AppendBool(b, m.proved); !m.proved {
-		return b
-	}
-	b = codec.AppendUint(b, uint64(m.requestedAt), uint64(len(m.proofs)))
-	for _, p := range m.proofs {
-		b = op.AppendPosition(op.AppendPosition(codec.AppendUint(b, uint64(p.Partition), p.Term), p.From), p.To)
-	}
-	return b
-}
+func init() { codec.Register(visitPollResponse) }
 
-func (m *pollResponse) Decode(d *codec.Decoder) {
-	m.overflow = d.Bool()
-	for range d.List() {
-		m.keys = append(m.keys, d.Text())
-		d.Uint()
-	}
-	if m.proved = d.Bool(); !m.proved {
-		return
-	}
-	m.requestedAt = time.Duration(d.Uint())
-	for range d.List() {
-		m.proofs = append(m.proofs, partition.LeadershipProof{Partition: d.Uint32(), Term: d.Uint(), From: op.ReadPosition(d), To: op.ReadPosition(d)})
+func visitPollResponse(w *codec.Wire, m *pollResponse) {
+	w.Bool(&m.overflow)
+	codec.List(w, &m.keys, func(key *string) {
+		w.Text(key)
+		codec.Uint(w, new(uint64)) // It is unused.
+	})
+	w.Bool(&m.proved)
+	if m.proved {
+		codec.Uint(w, &m.requestedAt)
+		w.Value(&m.proofs)
 	}
 }

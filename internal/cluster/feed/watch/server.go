@@ -51,7 +51,7 @@ func (s *server) handleUpdate(_ context.Context, req updateRequest) (rpc.Empty, 
 
 // handlePoll waits until one of the session's prefixes has changed, and returns the IDs of those
 // that have.
-func (s *server) handlePoll(ctx context.Context, req pollRequest) (longpoll.Numbers, error) {
+func (s *server) handlePoll(ctx context.Context, req pollRequest) ([]uint64, error) {
 	session, err := s.sessions.Session(req.session, false)
 	if err != nil {
 		return nil, err

@@ -16,7 +16,7 @@ func TestWireFormat(t *testing.T) {
 	id := longpoll.ID{Node: "a", Number: 300}
 	prefixes := []watchedPrefix{{5, op.SpaceKey, "w/"}, {6, op.SpaceLock, ""}}
 	rpctest.Golden(t, updateRequest{id, true, prefixes}, "0161ac02 01 02 050102772f 060200")
-	rpctest.Golden(t, pollRequest{id, pollTimeout, longpoll.Numbers{2, 200}}, "0161ac02 904e 0202c801")
+	rpctest.Golden(t, pollRequest{id, pollTimeout, []uint64{2, 200}}, "0161ac02 904e 0202c801")
 }
 
 // A poll ends immediately when a first update replaces its session: one that was delayed in the

@@ -12,7 +12,9 @@ var countsRPC = rpc.NewMethod[rpc.Empty, countsResponse](rpc.KeyCounts)
 // countsResponse has one element for each initialised replica of a node.
 type countsResponse []fsm.KeyCounts
 
-func (m *countsResponse) Append(b []byte) []byte {
+func init() { codec.RegisterPair((*countsResponse).encode, (*countsResponse).decode) }
+
+func (m *countsResponse) encode(b []byte) []byte {
 	b = codec.AppendUint(b, uint64(len(*m)))
 	for _, c := range *m {
 		b = op.AppendPosition(op.AppendPosition(b, c.From), c.To)
@@ -25,7 +27,7 @@ func (m *countsResponse) Append(b []byte) []byte {
 	return b
 }
 
-func (m *countsResponse) Decode(d *codec.Decoder) {
+func (m *countsResponse) decode(d *codec.Decoder) {
 	for range d.List() {
 		c := fsm.KeyCounts{From: op.ReadPosition(d), To: op.ReadPosition(d), Epoch: d.Uint(), Index: d.Uint(), Complete: d.Bool()}
 		for db := range c.Databases {

@@ -29,13 +29,13 @@ func randomReport(rnd *rand.Rand, id uint32) placement.ReplicaReport {
 	return r
 }
 
-func encode(resp statusResponse) []byte { return resp.Append(nil) }
+func encode(resp statusResponse) []byte { return resp.encode(nil) }
 
 // receive decodes a response and applies it to s.
 func receive(s *peerStatus, body []byte, now time.Duration) error {
 	var resp statusResponse
 	d := codec.NewDecoder(body)
-	if resp.Decode(d); d.End() != nil {
+	if resp.decode(d); d.End() != nil {
 		return d.End()
 	}
 	s.apply(&resp, now)

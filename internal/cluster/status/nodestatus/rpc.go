@@ -15,11 +15,6 @@ var statusRPC = rpc.NewMethod[statusRequest, statusResponse](rpc.NodeStatus)
 // statusRequest asks for the changes of a node's status since a version.
 type statusRequest struct{ since version }
 
-func (m *statusRequest) Append(b []byte) []byte {
-	return codec.AppendUint(b, m.since.incarnation, m.since.seq)
-}
-func (m *statusRequest) Decode(d *codec.Decoder) { m.since = version{d.Uint(), d.Uint()} }
-
 // statusResponse holds the changes that lead from sequence number since to version. On the wire, a
 // table of node IDs precedes the reports, which refer to members by their index in it.
 type statusResponse struct {
@@ -53,7 +48,9 @@ func flagIf(set bool, flag uint64) uint64 {
 	return 0
 }
 
-func (m *statusResponse) Append(b []byte) []byte {
+func init() { codec.RegisterPair((*statusResponse).encode, (*statusResponse).decode) }
+
+func (m *statusResponse) encode(b []byte) []byte {
 	var table, reports []byte
 	index := map[string]uint64{}
 	for i := range m.changed {
@@ -84,7 +81,7 @@ func (m *statusResponse) Append(b []byte) []byte {
 	return b
 }
 
-func (m *statusResponse) Decode(d *codec.Decoder) {
+func (m *statusResponse) decode(d *codec.Decoder) {
 	m.version, m.full, m.since = version{d.Uint(), d.Uint()}, d.Bool(), d.Uint()
 	m.stats = nodeStats{d.Uint(), d.Uint(), d.Uint()}
 	var nodes []string

@@ -20,7 +20,9 @@ type summaryResponse struct {
 	changed []Group
 }
 
-func (m *summaryResponse) Append(b []byte) []byte {
+func init() { codec.RegisterPair((*summaryResponse).encode, (*summaryResponse).decode) }
+
+func (m *summaryResponse) encode(b []byte) []byte {
 	var table, groups []byte
 	indexes := map[string]uint64{}
 	index := func(node string) uint64 {
@@ -45,7 +47,7 @@ func (m *summaryResponse) Append(b []byte) []byte {
 	return append(codec.AppendUint(b, uint64(len(m.changed))), groups...)
 }
 
-func (m *summaryResponse) Decode(d *codec.Decoder) {
+func (m *summaryResponse) decode(d *codec.Decoder) {
 	m.version, m.full = version{d.Uint(), d.Uint()}, d.Bool()
 	for range d.List() {
 		m.silent = append(m.silent, d.Text())

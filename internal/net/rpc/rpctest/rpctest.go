@@ -9,19 +9,16 @@ import (
 	"testing"
 
 	"kahuna/internal/base/codec"
-	"kahuna/internal/net/rpc"
 )
 
 // Golden checks that m encodes to the given hexadecimal bytes, that they decode to m, and that no
 // truncation of them decodes. Spaces in golden are ignored.
-func Golden[T any, P rpc.Message[T]](t *testing.T, m T, golden string) {
+func Golden[T any](t *testing.T, m T, golden string) {
 	t.Helper()
-	GoldenUnframed[T, P](t, m, golden)
-	b := P(&m).Append(nil)
+	GoldenUnframed(t, m, golden)
+	b := codec.Append(nil, &m)
 	for n := range b {
-		d := codec.NewDecoder(b[:n])
-		P(new(T)).Decode(d)
-		if d.End() == nil {
+		if _, err := codec.Decode[T](b[:n]); err == nil {
 			t.Errorf("%T decodes from %d of its %d bytes", m, n, len(b))
 		}
 	}
@@ -41,16 +38,13 @@ func GoldenJSON[T any](t *testing.T, m T, golden string) {
 
 // GoldenUnframed is Golden for a message whose last field has no length, so that a truncation of it
 // is another valid message.
-func GoldenUnframed[T any, P rpc.Message[T]](t *testing.T, m T, golden string) {
+func GoldenUnframed[T any](t *testing.T, m T, golden string) {
 	t.Helper()
-	b := P(&m).Append(nil)
+	b := codec.Append(nil, &m)
 	if got := hex.EncodeToString(b); got != strings.ReplaceAll(golden, " ", "") {
 		t.Errorf("%T encodes to %s, want %s", m, got, golden)
 	}
-	var got T
-	d := codec.NewDecoder(b)
-	P(&got).Decode(d)
-	if err := d.End(); err != nil || !reflect.DeepEqual(got, m) {
+	if got, err := codec.Decode[T](b); err != nil || !reflect.DeepEqual(got, m) {
 		t.Errorf("%T decodes to %+v, %v; want %+v", m, got, err, m)
 	}
 }
