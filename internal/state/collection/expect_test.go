@@ -53,7 +53,7 @@ func TestFieldsReadNoValues(t *testing.T) {
 			t.Errorf("Fields: %q", got)
 		}
 		if got := fieldsOf(h.Range(0, 1, false)); !slices.EqualFunc(got, want[1:2], bytes.Equal) {
-			t.Errorf("FieldRange: %q", got)
+			t.Errorf("Range: %q", got)
 		}
 	})
 	if v.work.reads != 1 {

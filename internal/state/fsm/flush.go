@@ -1,10 +1,8 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"slices"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -141,26 +139,4 @@ func HiddenKeys(r mvcc.Reader, s *State, from []byte) (deletes []op.Op, next []b
 		size += len(n.Key)
 	})
 	return deletes, next, err
-}
-
-func (f *FlushState) append(b []byte) []byte {
-	b = codec.AppendUint(b, f.Changes, flags(f.Uncounted), uint64(len(f.Pending)))
-	for _, p := range f.Pending {
-		b = codec.AppendUint(b, uint64(p.At), uint64(p.Databases))
-	}
-	for _, n := range f.Hidden {
-		b = binary.AppendVarint(b, n)
-	}
-	return b
-}
-
-func (f *FlushState) decode(r *codec.Decoder) {
-	f.Changes = r.Uint()
-	f.Uncounted = r.Uint() != 0
-	for range r.List() {
-		f.Pending = append(f.Pending, mvcc.Flush{At: op.Timestamp(r.Uint()), Databases: op.DatabaseSet(r.Uint32())})
-	}
-	for i := range f.Hidden {
-		f.Hidden[i] = r.Int()
-	}
 }

@@ -1,11 +1,9 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"math"
 	"slices"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/locks"
 )
@@ -25,7 +23,7 @@ import (
 // no segments.
 type LeaseClock struct {
 	term   uint64 // the term of the last entry
-	served int64  // the highest Entry.ServedMilli in that term, or servedUnknown
+	served int64  `codec:"uint"` // the highest Entry.ServedMilli in that term, or servedUnknown
 	// segments is in key order. States share it, so it is replaced and never modified.
 	segments []leaseSegment
 	// permanent is set once the range has had a record in op.SpaceLease. These are not counted, so
@@ -174,21 +172,4 @@ func (c *LeaseClock) joinClosest() {
 	left, right := &c.segments[best-1], &c.segments[best]
 	left.now, left.origin = min(left.now, right.now), max(left.origin, right.origin)
 	c.segments = slices.Delete(c.segments, best, best+1)
-}
-
-func (c *LeaseClock) append(b []byte) []byte {
-	b = codec.AppendUint(b, c.term, uint64(c.served), uint64(len(c.segments)))
-	for i := range c.segments {
-		s := &c.segments[i]
-		b = binary.AppendVarint(binary.AppendVarint(op.AppendPosition(b, s.from), s.now), s.origin)
-	}
-	return codec.AppendBool(b, c.permanent)
-}
-
-func (c *LeaseClock) decode(r *codec.Decoder) {
-	c.term, c.served = r.Uint(), int64(r.UintMax(math.MaxInt64))
-	for range r.List() {
-		c.segments = append(c.segments, leaseSegment{from: op.ReadPosition(r), now: r.Int(), origin: r.Int()})
-	}
-	c.permanent = r.Bool()
 }

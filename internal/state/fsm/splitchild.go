@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 
 	"kahuna/internal/base/codec"
@@ -26,7 +27,7 @@ type Member struct {
 // SplitRecord holds the bootstrap peers of a split child: the members of the parent's group at the
 // time of the split.
 type SplitRecord struct {
-	ID      uint32
+	ID      uint32 `codec:"-"`
 	Parent  uint32
 	Members []Member
 }
@@ -38,24 +39,14 @@ func LoadSplitRecord(r mvcc.Reader, id uint32) (record SplitRecord, found bool, 
 	if err != nil || !found {
 		return record, false, err
 	}
-	if len(v) == 0 || v[0] != stateFormat {
+	record, err = codec.Decode[SplitRecord](bytes.TrimPrefix(v, []byte{stateFormat}))
+	if err != nil || v[0] != stateFormat {
 		return record, false, fmt.Errorf("the split record of partition %d: %w", id, mvcc.ErrDamaged)
 	}
-	in := codec.NewDecoder(clip(v[1:]))
-	record.ID, record.Parent = id, in.Uint32()
-	for range in.List() {
-		record.Members = append(record.Members, Member{ID: in.Text(), Voter: in.Uint() == 1})
-	}
-	if in.End() != nil {
-		return record, false, fmt.Errorf("the split record of partition %d: %w", id, mvcc.ErrDamaged)
-	}
+	record.ID = id
 	return record, true, nil
 }
 
 func saveSplitRecord(b mvcc.Batch, record *SplitRecord) {
-	v := codec.AppendUint([]byte{stateFormat}, uint64(record.Parent), uint64(len(record.Members)))
-	for _, member := range record.Members {
-		v = codec.AppendBool(codec.AppendBytes(v, member.ID), member.Voter)
-	}
-	b.Set(storage.AppendPartition(nil, record.ID, whatSplitRecord), v)
+	b.Set(storage.AppendPartition(nil, record.ID, whatSplitRecord), codec.Append([]byte{stateFormat}, record))
 }

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"bytes"
-	"encoding/binary"
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
@@ -113,7 +112,9 @@ func Compare(a, b op.Position) int {
 // IsEnd reports whether p, as the upper bound of a range, means unbounded.
 func IsEnd(p op.Position) bool { return p.Slot == 0 && len(p.Name) == 0 }
 
-func (s *State) encode() []byte {
+func (s *State) encode() []byte { return codec.Encode(make([]byte, 0, 128), s.visit) }
+
+func (s *State) visit(w *codec.Wire) {
 	format := byte(recordFormat)
 	if s.Frozen.By != 0 || len(s.Subsumed) > 0 {
 		format = recordFormatMerged
@@ -124,106 +125,70 @@ func (s *State) encode() []byte {
 	if s.Flushes.Changes > 0 {
 		format = recordFormatFlushed
 	}
-	b := codec.AppendUint([]byte{format}, s.Index, s.Term, s.Epoch, uint64(s.Last))
-	b = op.AppendPosition(op.AppendPosition(b, s.From), s.To)
-	for _, n := range s.Live {
-		b = binary.AppendVarint(b, n)
-	}
-	b = binary.AppendVarint(b, s.Intents)
-	b = codec.AppendUint(b, uint64(s.Safe), s.RangeIndex, flags(s.Uncounted, s.Empty), uint64(len(s.Children)))
-	for i := range s.Children {
-		c := &s.Children[i]
-		b = codec.AppendUint(b, uint64(c.ID), c.Epoch)
-		b = op.AppendPosition(op.AppendPosition(b, c.From), c.To)
-	}
+	w.Byte(&format)
+	w.Require(recordFormat <= format && format <= recordFormatFlushed)
+	visitAll(w, &s.Index, &s.Term, &s.Epoch, &s.Last, &s.From, &s.To)
+	visitCounters(w, s.Live[:])
+	visitAll(w, &s.Intents, &s.Safe, &s.RangeIndex)
+	visitFlags(w, &s.Uncounted, &s.Empty)
+	codec.List(w, &s.Children, func(c *Child) { visitAll(w, &c.ID, &c.Epoch, &c.From, &c.To) })
 	if format >= recordFormatMerged {
-		b = codec.AppendUint(b, uint64(s.Frozen.By), s.Frozen.Epoch, uint64(len(s.Subsumed)))
-		for _, a := range s.Subsumed {
-			b = codec.AppendUint(b, uint64(a.ID), a.Epoch)
-		}
+		visitAll(w, &s.Frozen, &s.Subsumed)
 	}
 	if format >= recordFormatV2 {
-		b = s.appendV2(b)
+		codec.UintMax(w, &s.Version, uint64(op.Newest))
+		visitCounters(w, s.DatabaseKeys[:])
+		w.Value(&s.Leases)
+		w.Require(s.Leases.served >= 0)
 	}
 	if format >= recordFormatFlushed {
-		b = s.Flushes.append(b)
+		visitAll(w, &s.Flushes.Changes, &s.Flushes.Uncounted, &s.Flushes.Pending)
+		visitCounters(w, s.Flushes.Hidden[:])
 	}
-	return b
 }
 
-// appendV2 appends the fields that format 4 added.
-func (s *State) appendV2(b []byte) []byte {
-	b = codec.AppendUint(b, uint64(s.Version))
-	for _, n := range s.DatabaseKeys {
-		b = binary.AppendVarint(b, n)
+// visitAll visits the values that fields point to. The declaration of a struct among them is part of
+// the stored format.
+func visitAll(w *codec.Wire, fields ...any) {
+	for _, p := range fields {
+		w.Value(p)
 	}
-	return s.Leases.append(b)
 }
 
-// decodeV2 decodes the fields that format 4 added.
-func (s *State) decodeV2(r *codec.Decoder) {
-	s.Version = op.ClusterVersion(r.UintMax(uint64(op.Newest)))
-	for i := range s.DatabaseKeys {
-		s.DatabaseKeys[i] = r.Int()
+// visitFlags visits two booleans that share one byte, the first in the lowest bit.
+func visitFlags(w *codec.Wire, first, second *bool) {
+	var bits byte
+	if *first {
+		bits |= 1
 	}
-	s.Leases.decode(r)
+	if *second {
+		bits |= 2
+	}
+	codec.UintMax(w, &bits, 3)
+	if w.Decoding {
+		*first, *second = bits&1 != 0, bits&2 != 0
+	}
 }
 
-// flags packs booleans into an integer, the first into the lowest bit.
-func flags(bits ...bool) (n uint64) {
-	for i, bit := range bits {
-		if bit {
-			n |= 1 << i
-		}
+// visitCounters visits the elements of an array.
+func visitCounters(w *codec.Wire, all []int64) {
+	for i := range all {
+		w.Int(&all[i])
 	}
-	return n
+}
+
+// decodeRow decodes a copy of one of a partition's rows. It returns mvcc.ErrDamaged or nil.
+func decodeRow(b []byte, visit func(*codec.Wire)) error {
+	rest, err := codec.DecodeFront(bytes.Clone(b), visit)
+	if err != nil || len(rest) > 0 {
+		return mvcc.ErrDamaged
+	}
+	return nil
 }
 
 func decodeState(b []byte) (s State, err error) {
-	if len(b) == 0 || b[0] < recordFormat || b[0] > recordFormatFlushed {
-		return s, mvcc.ErrDamaged
-	}
-	r := codec.NewDecoder(bytes.Clone(b[1:]))
-	s.Index, s.Term, s.Epoch, s.Last = r.Uint(), r.Uint(), r.Uint(), op.Timestamp(r.Uint())
-	s.From, s.To = op.ReadPosition(r), op.ReadPosition(r)
-	for i := range s.Live {
-		s.Live[i] = r.Int()
-	}
-	s.Intents, s.Safe = r.Int(), op.Timestamp(r.Uint())
-	s.decodeRanges(r)
-	if b[0] > recordFormat {
-		s.decodeMerges(r)
-	}
-	if b[0] >= recordFormatV2 {
-		s.decodeV2(r)
-	}
-	if b[0] >= recordFormatFlushed {
-		s.Flushes.decode(r)
-	}
-	if r.End() != nil {
-		return s, mvcc.ErrDamaged
-	}
-	return s, nil
-}
-
-// decodeRanges decodes the fields that describe splits.
-func (s *State) decodeRanges(r *codec.Decoder) {
-	s.RangeIndex = r.Uint()
-	bits := r.Uint()
-	s.Uncounted, s.Empty = bits&1 != 0, bits&2 != 0
-	for range r.List() {
-		c := Child{ID: r.Uint32(), Epoch: r.Uint()}
-		c.From, c.To = op.ReadPosition(r), op.ReadPosition(r)
-		s.Children = append(s.Children, c)
-	}
-}
-
-// decodeMerges decodes the fields that format 3 added.
-func (s *State) decodeMerges(r *codec.Decoder) {
-	s.Frozen = Frozen{By: r.Uint32(), Epoch: r.Uint()}
-	for range r.List() {
-		s.Subsumed = append(s.Subsumed, Subsumed{ID: r.Uint32(), Epoch: r.Uint()})
-	}
+	err = decodeRow(b, s.visit)
+	return s, err
 }
 
 // whatState is the key suffix of a partition's record.

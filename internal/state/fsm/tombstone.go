@@ -94,19 +94,22 @@ func LoadTombstone(r mvcc.Reader, id uint32) (g Tombstone, found bool, err error
 	return g, true, err
 }
 
+func (g *Tombstone) visit(w *codec.Wire) {
+	format := byte(stateFormat)
+	w.Byte(&format)
+	w.Require(format == stateFormat)
+	visitFlags(w, &g.Cleared, &g.Subsumed)
+	visitAll(w, &g.From, &g.To)
+}
+
 func saveTombstone(b mvcc.Batch, g *Tombstone) {
-	v := op.AppendPosition(op.AppendPosition([]byte{stateFormat, byte(flags(g.Cleared, g.Subsumed))}, g.From), g.To)
-	b.Set(storage.AppendPartition(nil, g.ID, whatTombstone), v)
+	b.Set(storage.AppendPartition(nil, g.ID, whatTombstone), codec.Encode(nil, g.visit))
 }
 
 func decodeTombstone(id uint32, v []byte) (Tombstone, error) {
-	if len(v) < 2 || v[0] != stateFormat || v[1] > 3 {
-		return Tombstone{}, fmt.Errorf("the replica tombstone of partition %d: %w", id, mvcc.ErrDamaged)
-	}
-	r := codec.NewDecoder(clip(v[2:]))
-	g := Tombstone{ID: id, Cleared: v[1]&1 != 0, Subsumed: v[1]&2 != 0, From: op.ReadPosition(r), To: op.ReadPosition(r)}
-	if r.End() != nil {
-		return Tombstone{}, fmt.Errorf("the replica tombstone of partition %d: %w", id, mvcc.ErrDamaged)
+	g := Tombstone{ID: id}
+	if err := decodeRow(v, g.visit); err != nil {
+		return Tombstone{}, fmt.Errorf("the replica tombstone of partition %d: %w", id, err)
 	}
 	return g, nil
 }
