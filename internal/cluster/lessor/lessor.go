@@ -109,7 +109,8 @@ const conflictAttempts = 3
 //
 // The first precondition is evaluated at the commit point and needs no intent, so any number of writes can
 // share it. If the other operations are in another partition, they need intents. This node then runs
-// one such write per name at a time, because they would only abort each other.
+// one such write per name at a time, because they would only abort each other. Leaving that to the
+// leaders' latches takes a quarter more CPU time, and would also latch the shared precondition.
 func (s *Service) Write(ctx context.Context, ops []op.Op) (results []op.Result, done bool, err error) {
 	primary := s.router.Partition(ops[0].Target())
 	for _, o := range ops[1:] {

@@ -386,3 +386,31 @@ func TestRestore(t *testing.T) {
 		w.expectNoLeases()
 	})
 }
+
+// The writes of many leases to one name wait for each other on every node. None of them fails.
+func TestContendedAttachments(t *testing.T) {
+	run(t, 3, 4, func(t *testing.T, w *world) {
+		const holders = 60
+		var ids []op.LeaseID
+		for range holders {
+			ids = append(ids, w.grant(time.Hour, 0))
+		}
+		var clients sync.WaitGroup
+		for c, id := range ids {
+			clients.Go(func() {
+				for _, ops := range [][]op.Op{keyOps(id, "hot"), lockOps(id, "shared", fmt.Sprint(c))} {
+					if _, done, err := w.lessors[c%3].Load().Write(t.Context(), ops); err != nil || !done {
+						t.Errorf("client %d: done %v, %v", c, done, err)
+					}
+				}
+			})
+		}
+		clients.Wait()
+		if got := w.Do(0, &op.Get{Key: []byte("hot")})[0].Rev; got != holders {
+			t.Errorf("the key has revision %d, want %d", got, holders)
+		}
+		if got := len(w.Do(0, &op.LockInfo{Name: []byte("shared")})[0].Lock.Holds); got != holders {
+			t.Errorf("the lock has %d holders, want %d", got, holders)
+		}
+	})
+}

@@ -150,8 +150,8 @@ func encodeUser(id uint64, rules string) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{userFormat}, id), rules...)
 }
 
-// Load reads the users from this node's copy of the meta store. A user that cannot be decoded keeps
-// its previous permissions and is reported in the error.
+// Load reads the users from this node's copy of the meta store. The error reports a user with a
+// corrupt entry, which loses its permissions, and one with invalid rules, which keeps its previous ones.
 func (s *Service) Load() error {
 	s.loading.Lock()
 	defer s.loading.Unlock()
