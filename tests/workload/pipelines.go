@@ -12,16 +12,19 @@ import (
 
 // Pipelines sends pipelined writes of keys in any partitions, some as scripts and MULTI blocks, while a
 // connection to another node reads them in reverse. It needs Conns. Nodes of cluster versions below 3
-// do not keep the order, so it does nothing there.
+// do not keep the order, so it does nothing there. Other pipelines increment counters that all clients share.
 type Pipelines struct {
 	w *Workload
 
-	mu    sync.Mutex
-	found []string
+	mu     sync.Mutex
+	found  []string
+	counts map[string][]checker.Range // the results of the increments, by key
 }
 
 // NewPipelines returns the pipeline workload.
-func NewPipelines(w *Workload) *Pipelines { return &Pipelines{w: w} }
+func NewPipelines(w *Workload) *Pipelines {
+	return &Pipelines{w: w, counts: map[string][]checker.Range{}}
+}
 
 // pipelineReadsMax limits how often the reader reads during one pipeline.
 const pipelineReadsMax = 20
@@ -74,9 +77,43 @@ func (x *Pipelines) Step(c *Client) {
 			x.w.Count("pipelined writes", 1)
 		}
 	}
+	if end == Acked {
+		x.increment(c)
+	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.found = append(x.found, checker.Order(p)...)
+}
+
+// sharedCounters is small, so that a pipeline writes several versions of a key.
+const sharedCounters = 4
+
+// increment sends one pipeline of increments, either as INCR or as a script that reads and then
+// writes. A lost update returns a number twice.
+func (x *Pipelines) increment(c *Client) {
+	const script = "local n = (redis.call('GET', KEYS[1]) or 0) + 1; redis.call('SET', KEYS[1], n); return n"
+	verb := []string{"INCR"}
+	if c.Rng.IntN(2) == 0 {
+		verb = command("EVAL", script, 1)
+	}
+	var commands [][]string
+	for range 1 + c.Rng.IntN(3*sharedCounters) {
+		key := fmt.Sprintf("count.%s%d", x.w.prefix, c.Rng.IntN(sharedCounters))
+		commands = append(commands, append(slices.Clip(verb), key))
+	}
+	call := x.w.Now()
+	replies, _ := c.conn().send(commands...)
+	returned := x.w.Now()
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for i, r := range replies {
+		key := commands[i][len(verb)]
+		if c.conn().classify(verb[0], r) == Acked {
+			x.counts[key] = append(x.counts[key], checker.Range{Call: call, Return: returned, First: r.Int, N: 1})
+			x.w.Count("pipelined increments", 1)
+		}
+	}
 }
 
 // pipelinedWrite returns the commands that create a key in one of three forms.
@@ -118,6 +155,9 @@ func readUntil(t *Conn, reads [][]string, stop <-chan struct{}) (all [][]checker
 func (x *Pipelines) Check() []string {
 	if !x.w.below(op.V3) && x.w.Seen("pipelined writes") == 0 {
 		return []string{"order: vacuous run: no pipelined write was checked"}
+	}
+	for key, results := range x.counts {
+		x.found = append(x.found, checker.Monotonic(key, results)...)
 	}
 	return x.found
 }
