@@ -8,13 +8,8 @@ func AddsNoData(o Op) bool {
 	if m := MultiOf(o); m != nil {
 		return !slices.ContainsFunc(m.Ops, func(sub Op) bool { return !AddsNoData(sub) })
 	}
-	switch o := o.(type) {
-	case *Prewrite:
-		return !slices.ContainsFunc(o.Writes, func(w Write) bool { return !w.Deleted })
-	case *Effects:
-		return !slices.ContainsFunc(o.Writes, func(w Write) bool { return !w.Deleted })
-	case *PrewriteSince:
-		return AddsNoData(&o.Prewrite)
+	if writes, ok := WritesOf(o); ok {
+		return !slices.ContainsFunc(writes, func(w Write) bool { return !w.Deleted })
 	}
 	return o.ReadOnly() || Is(o, Deletes|WhenDiskFull)
 }

@@ -135,6 +135,19 @@ func MultiOf(o Op) *Multi {
 	return nil
 }
 
+// WritesOf returns the versions that an operation carries. ok is false if it is of another kind.
+func WritesOf(o Op) (writes []Write, ok bool) {
+	switch o := o.(type) {
+	case *Prewrite:
+		return o.Writes, true
+	case *PrewriteSince:
+		return o.Writes, true
+	case *Effects:
+		return o.Writes, true
+	}
+	return nil, false
+}
+
 // Timestamps returns the number of timestamps that o needs. A Multi needs one per operation, and a Part
 // adds those of the commit.
 func Timestamps(o Op) int {

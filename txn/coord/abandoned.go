@@ -2,9 +2,9 @@ package coord
 
 import (
 	"context"
-	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
@@ -26,26 +26,13 @@ func (v recovery) run() {
 		if err != nil {
 			continue // the oracle is unavailable, or the store has failed and reports that itself
 		}
-		v.finishAll(abandoned)
+		taskgroup.Each(mergeIntents(abandoned), finishConcurrency, v.finish)
 	}
 }
 
 // finishConcurrency is how many transactions are finished concurrently. One that needs a partition
 // without a quorum takes the whole resolveTimeout, and must not hold up the others.
 const finishConcurrency = 64
-
-func (v recovery) finishAll(abandoned []gc.Transaction) {
-	var running sync.WaitGroup
-	slots := make(chan struct{}, finishConcurrency)
-	for _, t := range mergeIntents(abandoned) {
-		slots <- struct{}{}
-		running.Go(func() {
-			defer func() { <-slots }()
-			v.finish(t)
-		})
-	}
-	running.Wait()
-}
 
 // mergeIntents combines the entries that were found through intents of the same transaction, so
 // that a large one is finished once and not once per intent.

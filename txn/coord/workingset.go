@@ -227,9 +227,7 @@ func (s *workingSet) recordScan(r op.ScannedRange, items []op.Item) error {
 
 // expireAt makes a commit at or after a timestamp conflict. It ignores 0.
 func (s *workingSet) expireAt(at op.Timestamp) {
-	if at > 0 && (s.earliestExpiry == 0 || at < s.earliestExpiry) {
-		s.earliestExpiry = at
-	}
+	s.earliestExpiry = op.EarlierExpiry(s.earliestExpiry, at)
 }
 
 // keys returns the keys of the names in the working set.
@@ -254,8 +252,8 @@ func (s *workingSet) expiresBy(commit op.Timestamp) bool {
 func (s *workingSet) firstExpiry() op.Timestamp {
 	first := s.earliestExpiry
 	for _, n := range s.order {
-		if at := n.record.ExpireAt; n.seen.Live && at > 0 && (first == 0 || at < first) {
-			first = at
+		if n.seen.Live {
+			first = op.EarlierExpiry(first, n.record.ExpireAt)
 		}
 	}
 	return first

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
@@ -39,26 +39,19 @@ func (c *Controller) runExecutor(ctx context.Context) {
 }
 
 func (c *Controller) executeChanges(ctx context.Context) {
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, changesAtOnce)
-	for _, change := range c.deps.Router.Routes().State.Changes {
+	taskgroup.Each(c.deps.Router.Routes().State.Changes, changesAtOnce, func(change placement.Change) {
 		r := c.deps.Replicas.Get(change.Range)
 		execute := c.executeSplit
 		if change.Kind == placement.Merge {
 			execute = c.executeMerge
 		}
 		if change.Kind == placement.SetReplicas || r == nil || !r.Leads() {
-			continue
+			return
 		}
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			if err := execute(ctx, r, &change); err != nil && ctx.Err() == nil {
-				c.cfg.Logger.Warn().Err(err).Uint32("partition", change.Range).Msgf("the %s has not finished; retrying", change.Kind)
-			}
-		})
-	}
-	wg.Wait()
+		if err := execute(ctx, r, &change); err != nil && ctx.Err() == nil {
+			c.cfg.Logger.Warn().Err(err).Uint32("partition", change.Range).Msgf("the %s has not finished; retrying", change.Kind)
+		}
+	})
 	for _, r := range c.deps.Replicas.All() {
 		c.recount(ctx, r)
 	}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
@@ -45,17 +45,10 @@ func (c *Controller) DrainLeaders(ctx context.Context) {
 		}
 	}
 	transferees := c.transferees(ctx, led)
-	free := make(chan struct{}, transfersAtOnce)
-	var wg sync.WaitGroup
-	for _, r := range led {
-		free <- struct{}{}
-		wg.Go(func() {
-			c.transferAway(ctx, r, transferees)
-			r.RecordLeaseClock(ctx) // for a leadership that stays here
-			<-free
-		})
-	}
-	wg.Wait()
+	taskgroup.Each(led, transfersAtOnce, func(r *partition.Replica) {
+		c.transferAway(ctx, r, transferees)
+		r.RecordLeaseClock(ctx) // for a leadership that stays here
+	})
 }
 
 // transferees returns the other voters of the groups that accept a leadership.

@@ -28,9 +28,7 @@ const transfereeTimeout = 300 * time.Millisecond
 // AcceptsLeadership reports whether a node responds and is not shutting down. A transfer to any
 // other node would leave the group without a leader for an election timeout.
 func (m *Manager) AcceptsLeadership(ctx context.Context, node string) bool {
-	ctx, cancel := context.WithTimeout(ctx, transfereeTimeout)
-	defer cancel()
-	_, err := leadersRPC.Call(ctx, m.deps.Endpoint, node, leadersRequest{transferee: true})
+	_, err := leadersRPC.CallWithin(ctx, m.deps.Endpoint, node, transfereeTimeout, leadersRequest{transferee: true})
 	return err == nil
 }
 

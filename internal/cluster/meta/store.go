@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -41,7 +42,7 @@ type Store struct {
 	decoded atomic.Pointer[decodedState]
 
 	mu      sync.Mutex
-	changed chan struct{} // closed and replaced at each change
+	changed notify.Broadcast
 }
 
 // Deps is what a Store needs from the rest of the node.
@@ -55,7 +56,7 @@ type Deps struct {
 }
 
 // New returns the meta store of a node.
-func New(deps Deps) *Store { return &Store{deps: deps, changed: make(chan struct{})} }
+func New(deps Deps) *Store { return &Store{deps: deps} }
 
 // errRestoring means that the local meta replica is applying a snapshot. Notify is called when it
 // has finished.
@@ -209,13 +210,12 @@ func (s *Store) hasApplied(prefix string, listed []Entry) bool {
 func (s *Store) Changed() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.changed
+	return s.changed.Next()
 }
 
 // Notify closes the channel that Changed returned. The meta state machine calls it.
 func (s *Store) Notify() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	close(s.changed)
-	s.changed = make(chan struct{})
+	s.changed.Notify()
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/op"
 )
 
@@ -27,7 +28,7 @@ type maxReadTimestamp struct {
 	at       op.Timestamp
 	last     op.Timestamp      // the last timestamp of the latest admitted entry
 	inFlight []registeredEntry // in log order
-	changed  chan struct{}     // closed when inFlight changes; nil if there are no waiters
+	changed  notify.Broadcast  // notified when inFlight changes
 }
 
 // entryTicket identifies a registered entry. It is not 0.
@@ -68,7 +69,7 @@ func (f *maxReadTimestamp) admit(ticket entryTicket, first op.Timestamp, n int) 
 	}
 	e.floor, e.admitted = first-1, true
 	f.last = first + op.Timestamp(n) - 1
-	f.notify()
+	f.changed.Notify()
 	return true
 }
 
@@ -78,7 +79,7 @@ func (f *maxReadTimestamp) end(ticket entryTicket) {
 	defer f.mu.Unlock()
 	if i := f.index(ticket); i >= 0 {
 		f.inFlight = slices.Delete(f.inFlight, i, i+1)
-		f.notify()
+		f.changed.Notify()
 	}
 }
 
@@ -86,19 +87,9 @@ func (f *maxReadTimestamp) index(ticket entryTicket) int {
 	return slices.IndexFunc(f.inFlight, func(e registeredEntry) bool { return e.ticket == ticket })
 }
 
-func (f *maxReadTimestamp) notify() {
-	if f.changed != nil {
-		close(f.changed)
-		f.changed = nil
-	}
-}
-
 // awaitChange releases f.mu until inFlight changes, the timeout passes or ctx ends.
 func (f *maxReadTimestamp) awaitChange(ctx context.Context, timeout <-chan time.Time) (timedOut bool, err error) {
-	if f.changed == nil {
-		f.changed = make(chan struct{})
-	}
-	changed := f.changed
+	changed := f.changed.Next()
 	f.mu.Unlock()
 	defer f.mu.Lock()
 	select {
@@ -118,7 +109,7 @@ func (f *maxReadTimestamp) overtake(at op.Timestamp) {
 			e.floor = max(e.floor, at)
 		}
 	}
-	f.notify()
+	f.changed.Notify()
 }
 
 // raise raises the max read timestamp to at least at, and waits for the entries in flight that may

@@ -215,6 +215,7 @@ func (r *reader) readSnapshot(ctx context.Context, at op.Timestamp, ops []op.Op,
 }
 
 // SnapshotRead is a set of reads at one timestamp, which the oracle must have allocated already.
+// Nodes exchange it in the order of its fields.
 type SnapshotRead struct {
 	At  op.Timestamp
 	Ops []op.Op
@@ -257,7 +258,7 @@ func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.
 
 // LeadershipProof shows that a replica was the leader at some moment during ProveLeadership. At
 // that moment, it had applied every write acknowledged before the call, and Observer.KeysChanged
-// had received everything applied in the term.
+// had received everything applied in the term. Nodes exchange it in the order of its fields.
 type LeadershipProof struct {
 	Partition uint32
 	Term      uint64

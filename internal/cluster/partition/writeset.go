@@ -133,5 +133,5 @@ func (f *maxReadTimestamp) voidRequests(selected func(registeredEntry) bool) {
 			e.voided++
 		}
 	}
-	f.notify()
+	f.changed.Notify()
 }

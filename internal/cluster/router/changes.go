@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"sync"
 
+	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -50,19 +52,11 @@ func (r *Router) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 
 func (r *Router) ChangesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp) op.Outcome {
 	g := changePage{r: r, ctx: ctx, at: at, page: fsm.NewOldest(int(o.Limit), int(o.MaxBytes), at, changeSize, changeOrder)}
-	from, to := rangeOf(o)
-	var running sync.WaitGroup
-	places := make(chan struct{}, changesParallelism)
-	for _, p := range r.State().Parts(from, to) {
-		places <- struct{}{}
-		running.Go(func() {
-			part := *o
-			part.From, part.To = p.From, p.To
-			g.readPart(&part)
-			<-places
-		})
-	}
-	running.Wait()
+	taskgroup.Each(r.State().Parts(rangeOf(o)), changesParallelism, func(p placement.Range) {
+		part := *o
+		part.From, part.To = p.From, p.To
+		g.readPart(&part)
+	})
 	if g.failed != nil {
 		return *g.failed
 	}

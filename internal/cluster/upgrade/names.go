@@ -117,13 +117,7 @@ func (l *nameList) addWritten(o op.Op) {
 			l.add(sub.Target())
 		}
 	}
-	var writes []op.Write
-	switch o := o.(type) {
-	case *op.Prewrite:
-		writes = o.Writes
-	case *op.PrewriteSince:
-		writes = o.Writes
-	}
+	writes, _ := op.WritesOf(o)
 	for i := range writes {
 		l.add(writes[i].Name)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/async/notify"
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
@@ -216,11 +217,6 @@ func (s *Service) Builds(ctx context.Context, nodes []string) map[string]Build {
 func each(ctx context.Context, nodes []string, fn func(ctx context.Context, node string) error) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	errs := make([]error, len(nodes))
-	var wg sync.WaitGroup
-	for i, node := range nodes {
-		wg.Go(func() { errs[i] = fn(ctx, node) })
-	}
-	wg.Wait()
+	errs := taskgroup.Map(nodes, func(node string) error { return fn(ctx, node) })
 	return errors.Join(errs...)
 }

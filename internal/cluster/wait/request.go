@@ -199,18 +199,14 @@ func unanswered(node string, cause error, mayHaveArrived bool) *attempt {
 // cancelAt ends a direct call in the background.
 func (s *Service) cancelAt(node string, c condition) {
 	s.running.Go(func() {
-		ctx, cancel := context.WithTimeout(s.ctx, s.router.AttemptTimeout())
-		defer cancel()
-		_, _ = cancelMethod.Call(ctx, s.deps.Endpoint, node, c.Append(nil))
+		_, _ = cancelMethod.CallWithin(s.ctx, s.deps.Endpoint, node, s.router.AttemptTimeout(), c.Append(nil))
 	})
 }
 
 // leaveAt gives up a queue position, which delays the waiters behind it. If that fails, the leader
 // skips the waiter a little later.
 func (s *Service) leaveAt(node string, req leaveRequest) {
-	ctx, cancel := context.WithTimeout(s.ctx, leaveTimeout)
-	defer cancel()
-	_, _ = leaveMethod.Call(ctx, s.deps.Endpoint, node, req)
+	_, _ = leaveMethod.CallWithin(s.ctx, s.deps.Endpoint, node, leaveTimeout, req)
 }
 
 func (s *Service) decodeResult(id uint32, node string, encoded []byte) (op.Result, error) {

@@ -12,3 +12,17 @@ func Map[T, R any](items []T, f func(T) R) []R {
 	running.Wait()
 	return results
 }
+
+// Each calls f for all items, at most limit at a time, and waits for the calls.
+func Each[T any](items []T, limit int, f func(T)) {
+	var running sync.WaitGroup
+	slots := make(chan struct{}, limit)
+	for _, item := range items {
+		slots <- struct{}{}
+		running.Go(func() {
+			f(item)
+			<-slots
+		})
+	}
+	running.Wait()
+}

@@ -176,13 +176,8 @@ func anyKey(o op.Op, is func(key []byte) bool) bool {
 	if m := op.MultiOf(o); m != nil {
 		return slices.ContainsFunc(m.Ops, func(sub op.Op) bool { return is(sub.Target().Key) })
 	}
-	switch o := o.(type) {
-	case *op.PrewriteSince:
-		return anyKey(&o.Prewrite, is)
-	case *op.Prewrite:
-		return slices.ContainsFunc(o.Writes, func(w op.Write) bool { return is(w.Name.Key) })
-	case *op.Effects:
-		return slices.ContainsFunc(o.Writes, func(w op.Write) bool { return is(w.Name.Key) })
+	if writes, ok := op.WritesOf(o); ok {
+		return slices.ContainsFunc(writes, func(w op.Write) bool { return is(w.Name.Key) })
 	}
 	return !o.ReadOnly() && is(o.Target().Key)
 }

@@ -156,14 +156,9 @@ func (s *localStatus) since(known version, now time.Duration) statusResponse {
 }
 
 func (s *localStatus) report(now time.Duration) placement.NodeReport {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := s.stats.report()
-	for _, r := range s.replicas {
-		if !r.gone {
-			all.Replicas = append(all.Replicas, r.at(now))
-		}
-	}
+	full := s.since(version{}, now)
+	all := full.stats.report()
+	all.Replicas = full.changed
 	return all
 }
 
