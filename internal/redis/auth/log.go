@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kahuna/internal/redis/stats"
+	"kahuna/internal/base/recent"
 )
 
 const (
@@ -28,7 +28,7 @@ type Denial struct {
 
 // Log is the ACL log of this node. It is safe for concurrent use.
 type Log struct {
-	stats.Recent[Denial]
+	recent.Log[Denial]
 	next int64 // the next ID; used only within Update
 }
 

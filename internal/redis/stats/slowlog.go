@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"kahuna/internal/base/recent"
 )
 
 // Limits of the command line in an entry, as in Redis.
@@ -15,7 +17,7 @@ const (
 // SlowLog records slow commands. Pipelined commands that ran in one batch share one entry, under
 // the first command. It is safe for concurrent use.
 type SlowLog struct {
-	Recent[SlowEntry]
+	recent.Log[SlowEntry]
 	Threshold atomic.Int64 // in microseconds; a negative value disables the log
 	next      int64        // the next ID; used only within Update
 }

@@ -1,12 +1,13 @@
-package stats
+// Package recent provides a log of bounded length.
+package recent
 
 import (
 	"slices"
 	"sync"
 )
 
-// Recent keeps the newest entries of a log. It is safe for concurrent use.
-type Recent[T any] struct {
+// Log keeps the newest entries. It is safe for concurrent use.
+type Log[T any] struct {
 	mu      sync.Mutex // guards the fields below
 	entries []T        // oldest first
 	maxLen  int
@@ -14,7 +15,7 @@ type Recent[T any] struct {
 
 // Update replaces the entries, which are oldest first, with the result of fn, and drops those beyond
 // the limit. Calls of fn do not overlap.
-func (l *Recent[T]) Update(fn func(entries []T) []T) {
+func (l *Log[T]) Update(fn func(entries []T) []T) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.entries = fn(l.entries)
@@ -25,7 +26,7 @@ func (l *Recent[T]) Update(fn func(entries []T) []T) {
 }
 
 // SetMaxLen sets the number of entries that the log keeps.
-func (l *Recent[T]) SetMaxLen(maxLen int) {
+func (l *Log[T]) SetMaxLen(maxLen int) {
 	l.Update(func(entries []T) []T {
 		l.maxLen = maxLen
 		return entries
@@ -33,24 +34,24 @@ func (l *Recent[T]) SetMaxLen(maxLen int) {
 }
 
 // MaxLen returns the number of entries that the log keeps.
-func (l *Recent[T]) MaxLen() int {
+func (l *Log[T]) MaxLen() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.maxLen
 }
 
 // Len returns the number of entries.
-func (l *Recent[T]) Len() int {
+func (l *Log[T]) Len() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.entries)
 }
 
 // Reset drops all entries.
-func (l *Recent[T]) Reset() { l.Update(func([]T) []T { return nil }) }
+func (l *Log[T]) Reset() { l.Update(func([]T) []T { return nil }) }
 
 // Newest returns up to n entries, newest first. n must not be negative.
-func (l *Recent[T]) Newest(n int) []T {
+func (l *Log[T]) Newest(n int) []T {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	newest := slices.Clone(l.entries[max(len(l.entries)-n, 0):])
