@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 // run starts a server for the examples, unless -short skips them or -run selects only tests.
 func run(m *testing.M) (int, error) {
 	os.Unsetenv("KAHUNA_ADDR")
-	if longtest.SkipServers() {
+	if longtest.InnerLoop() {
 		err := flag.Set("test.skip", "^Example")
 		return m.Run(), err
 	}

@@ -19,7 +19,7 @@ import (
 // command line.
 func Redis(t testing.TB, flags ...string) (addr string) {
 	t.Helper()
-	longtest.SkipWithoutServers(t)
+	longtest.SkipInInnerLoop(t)
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
 		if os.Getenv("REQUIRE_RIG") == "1" {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // fillAndDelete writes values and then deletes nearly all, so that tombstones and values are in
@@ -31,6 +32,7 @@ func fillAndDelete(t *testing.T, s *Store, n int) {
 
 // A forced compaction frees the space of deleted keys and keeps the others.
 func TestForcedCompaction(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for name, memtable := range map[string]int64{"on several levels": testMemTable, "on the first level only": 8 * testMemTable} {
 		t.Run(name, func(t *testing.T) { reclaim(t, memtable) })
 	}
@@ -64,6 +66,7 @@ func reclaim(t *testing.T, memtable int64) {
 // Close does not wait for a long compaction. It makes all data durable and keeps the directory
 // locked.
 func TestCloseDuringCompaction(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	o := testOptions(disktest.Dir(t))
 	s := mustOpen(t, o)
 	fillAndDelete(t, s, 1000)

@@ -14,6 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/storage/badgerx"
 )
 
@@ -74,6 +75,7 @@ func requireDamage(t *testing.T, dir string) {
 
 // A compaction that cannot create a table stops the store, which then opens with all its keys.
 func TestCompactionCannotCreateTable(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	d := &fakeDisk{dir: disktest.Dir(t)}
 	synctest.Test(t, func(t *testing.T) {
 		s, keys := pendingCompaction(t, d)
@@ -96,6 +98,7 @@ func TestCompactionCannotCreateTable(t *testing.T) {
 // A compaction that has skipped a damaged block must not replace its input. After a crash, the next
 // Open would find no trace of the damage.
 func TestCompactionKeepsDamagedInput(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	// Each block holds one value and ends with the length of its checksum.
 	for name, afterValue := range map[string]func(tail []byte) int{
 		"in a value":                  func([]byte) int { return -100 },

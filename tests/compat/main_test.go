@@ -17,7 +17,7 @@ var addr, clusterAddr string
 var kahunaPath string
 
 func TestMain(m *testing.M) {
-	if longtest.SkipServers() {
+	if longtest.InnerLoop() {
 		return
 	}
 	code, err := runAll(m)

@@ -63,7 +63,7 @@ func GoBuild(ctx context.Context, src, out string, flags ...string) error {
 // Main builds the binary, stores its path in *program, runs the tests and returns the exit code.
 // Under go test -short it does none of that.
 func Main(tests interface{ Run() int }, root string, program *string) int {
-	if longtest.SkipServers() {
+	if longtest.InnerLoop() {
 		return 0
 	}
 	dir, err := os.MkdirTemp("", "kahuna-program-")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/workload"
 )
 
@@ -109,6 +110,7 @@ func (r *run) checkCoverage() error {
 
 // TestSim runs and checks several seeds, or one with -short.
 func TestSim(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	from, to, one := uint64(1), uint64(*seedsFlag), *seedFlag
 	if one == 0 && testing.Short() {
 		one = 1

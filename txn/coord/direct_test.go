@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -125,6 +126,7 @@ func TestDirectAbortAfterUncertainCommit(t *testing.T) {
 // If another node has finished the transaction and deleted its record, an uncertain commit stays
 // uncertain.
 func TestDirectRecordDeletedBeforeRecovery(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	scripted(t, func(w *world) {
 		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
@@ -210,6 +212,7 @@ func TestDirectLocksAndSequences(t *testing.T) {
 // Large reads do not make a transaction too large: results that do not fit in an entry's response
 // are read from a snapshot.
 func TestAtomicReadsOfLargeValues(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		var reads []op.Op

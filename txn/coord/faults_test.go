@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -86,6 +87,7 @@ func (w *world) stepByStep(c *coord.Coordinator, o coord.BeginOptions) (op.Times
 // For any fault at any step, the transaction is atomic, its result and status are true, and nothing
 // is left behind.
 func TestFaultAtEveryStep(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for way := range ways {
 		for _, partitions := range []int{4, 16} {
 			if way > 0 && partitions > 4 {

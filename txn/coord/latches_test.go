@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -218,6 +219,7 @@ func TestContendersAcrossPartitionsWaitForLatches(t *testing.T) {
 
 // The queue is longer than the commit deadline, the request timeout and keyqueue.WaitMax.
 func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for name, keys := range map[string][]string{"one partition": {"a"}, "two partitions": {"a", "b"}} {
 		t.Run(name, func(t *testing.T) {
 			withCrowd(t, 2, func(w *crowd) {
@@ -240,6 +242,7 @@ func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
 // A job queue's script that extends a lock declares only a key that all other scripts use. It queues at
 // that key's leader, again for a snapshot, and once more after a conflict.
 func TestJobWithUndeclaredKeysDoesNotStarve(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	withCrowd(t, 4, func(w *crowd) {
 		const contenders = 12
 		w.work = 10 * time.Millisecond

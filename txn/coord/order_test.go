@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -149,6 +150,7 @@ func TestCausalReverse(t *testing.T) {
 
 // A snapshot is repeatable while plain writes and commits are in flight.
 func TestSnapshotThatChanges(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		w.must(set(a, "0"), set(b, "0"))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
@@ -72,6 +73,7 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 // An intent whose coordinator died before writing a record is removed soon. The aborted record
 // stays and rejects late operations.
 func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Open(t, clustertest.Config(dir, 4))

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -18,6 +19,7 @@ import (
 
 // The leader commits a group of five increments, and its response to the sender is lost.
 func TestLostResponseOfAShippedGroup(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	withCrowd(t, 1, func(w *crowd) {
 		for _, c := range []struct {
 			key       string

@@ -18,6 +18,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // certificate writes a self-signed certificate without a host name and returns its files.
@@ -100,6 +101,7 @@ func TestClusterPort(t *testing.T) {
 
 // A read without a reply exits as unavailable, not uncertain, and reports the last server error.
 func TestReadWithoutAnswer(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

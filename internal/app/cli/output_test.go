@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kahuna/client"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/base/testutil/nettest"
 	"kahuna/internal/base/text"
 )
@@ -64,6 +65,7 @@ func TestTerminalGetsNoControlCharacters(t *testing.T) {
 }
 
 func TestPasswordsAreNotPrinted(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	url := "redis://ann:hunter2,hunter2@" + nettest.RefusingAddr(t)
 	for _, test := range []struct{ env, args []string }{
 		{[]string{"KAHUNA_ADDR=" + url}, []string{"kv", "get", "k"}},

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/redis/resp"
 )
@@ -47,6 +48,7 @@ func (c *pipeClient) expectClosed() {
 }
 
 func TestRestartedNodeWaitsForUsers(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for _, line := range []string{"CONFIG SET requirepass secret", "ACL SETUSER default off"} {
 		simulate(t, configWith(t), 3, func(s *simulated) {
 			s.missChange(line)
@@ -60,6 +62,7 @@ func TestRestartedNodeWaitsForUsers(t *testing.T) {
 }
 
 func TestNodeWithoutMajorityAdmitsClients(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		for i, line := range []string{"SET k v", "CONFIG SET requirepass secret"} {
 			s.missChange(line)

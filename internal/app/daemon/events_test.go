@@ -13,6 +13,7 @@ import (
 	"kahuna/commands"
 	"kahuna/commands/command"
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/redis/auth"
@@ -23,6 +24,7 @@ import (
 
 // Transactions and scripts publish Redis's events, however they are committed.
 func TestTransactionEvents(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for name, c := range map[string]struct {
 		partitions int
 		shipped    bool

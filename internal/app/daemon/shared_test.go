@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -107,6 +108,7 @@ func TestNodeWithoutPasswordServesNobody(t *testing.T) {
 }
 
 func TestMembersWithoutPasswordKeepServing(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		s.startWith(0, "requirepass", "secret")
 		s.startWith(1)
@@ -164,6 +166,7 @@ func TestRetentionIsTheClusters(t *testing.T) {
 }
 
 func TestReplicationFactorChanges(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	simulate(t, configWith(t, "partitions", "2"), 7, func(s *simulated) {
 		s.expectStatus(0, health.Healthy, "run CONFIG SET replication-factor 5")
 		s.expect(0, "must be between 1 and 9", "CONFIG SET replication-factor 10")
@@ -188,6 +191,7 @@ func TestReplicationFactorChanges(t *testing.T) {
 
 // The node that has just stopped still counts as live, so the planner may choose to keep its replicas.
 func TestReplicationFactorIsLoweredWithNodeDown(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	simulate(t, configWith(t, "partitions", "3"), 3, func(s *simulated) {
 		s.expect(2, "OK", "MSET a 1 b 2 c 3")
 		s.stop(1)
@@ -209,6 +213,7 @@ func TestReplicationFactorIsLoweredWithNodeDown(t *testing.T) {
 
 // Release 1.1.0 cannot read a cluster state with more than five meta voters.
 func TestMetaGroupGrowsOnlyAtVersion3(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	simulate(t, configWith(t), 0, func(s *simulated) {
 		s.Version = op.V2
 		for i := range s.servers {

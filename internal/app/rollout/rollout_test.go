@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // fakePod is a pod and its node. Times count from the start of the test.
@@ -107,6 +109,7 @@ func (c *fakeCluster) servePod(w http.ResponseWriter, r *http.Request, i int) {
 }
 
 func TestRollout(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	token := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(token, []byte("token"), 0o600); err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/backup/target"
@@ -286,6 +287,7 @@ func TestLeasesOutlastARestore(t *testing.T) {
 
 // A backup contains all of a transaction or none of it.
 func TestBackupIsConsistent(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
 		c := coord.New(old.Router(), coord.DefaultOptions())

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/node"
@@ -177,6 +178,7 @@ func TestDiscardedReplicaDoesNotLead(t *testing.T) {
 }
 
 func TestBackgroundCheck(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for interval, want := range map[time.Duration]uint64{4 * time.Second: 1, 0: 0} {
 		run(t, func(cfg *node.Config) { cfg.Consistency.Interval = interval }, func(t *testing.T, c *clustertest.Cluster) {
 			c.Do(0, clustertest.Set("k", "v"))
@@ -216,6 +218,7 @@ func TestSlowHashing(t *testing.T) {
 }
 
 func TestNoFalseAlarm(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	run(t, func(cfg *node.Config) { cfg.Consistency.Interval = time.Second }, func(t *testing.T, c *clustertest.Cluster) {
 		var stop atomic.Bool
 		var wg sync.WaitGroup

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/node"
@@ -34,6 +35,7 @@ func gone(t *testing.T, c *clustertest.Cluster, id uint32) {
 // Splits and merges, at slot boundaries and within a slot, keep all data on every node, also across
 // a restart. Partition IDs are not reused.
 func TestMerge(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for _, nodes := range []int{1, 3} {
 		clustertest.Run(t, nodes, 2, func(t *testing.T, c *clustertest.Cluster) {
 			n := c.NewKeys()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
@@ -56,6 +57,7 @@ func TestWritesRefusedOnLowDisk(t *testing.T) {
 // A disk that is nearly full of expired keys frees itself, as long as there is room to write the
 // deletions.
 func TestExpiryFreesFullDisk(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var free atomic.Uint64

@@ -168,6 +168,7 @@ func TestTransactionsAndRenewalsDoNotConflict(t *testing.T) {
 }
 
 func TestLeaseKeepsItsTimeThroughSplitsMergesAndRestarts(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	run(t, 3, 1, func(t *testing.T, w *world) {
 		const ttl = 40 * time.Second
 		began := time.Now()

@@ -17,6 +17,7 @@ import (
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/logtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 )
@@ -76,6 +77,7 @@ func stillWaiting(t *testing.T, c *clustertest.Cluster, reason string) {
 
 // Nodes start and restart in a random order, and always form exactly one cluster.
 func TestBootstrapInAnyOrder(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for name, lists := range map[string][][]int{
 		"same list":          {{0, 1, 2}, {0, 1, 2}, {0, 1, 2}},
 		"first node only":    {{0}, {0}, {0}},

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/node"
@@ -62,6 +63,7 @@ func testScripts(t *testing.T, n *node.Node) {
 
 // Only scripts that are not pinned are evicted, and Pin fails instead of evicting.
 func TestPinnedScripts(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
 		s, ctx := meta.NewScripts(n.Meta()), t.Context()
 		must := func(err error) {

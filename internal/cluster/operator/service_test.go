@@ -68,6 +68,7 @@ func TestFindByName(t *testing.T) {
 // A node is drained, reactivated, and then leaves and stops, without data loss. A request that
 // would lose a quorum is refused.
 func TestDrainAndLeave(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		for i := range 20 {
 			c.Do(0, clustertest.Set(fmt.Sprint("k", i), fmt.Sprint(i)))

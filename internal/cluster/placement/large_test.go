@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 )
 
@@ -44,6 +45,7 @@ func newLarge(t *testing.T) *cluster {
 //
 //	go test ./internal/cluster/placement -run TestLargeCluster -large-nodes 1000 -large-partitions 100000 -v
 func TestLargeCluster(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	c := newLarge(t)
 	c.limits.StepsAtOnce, c.limits.CopyBytesPerSec = *largeNodes, 1<<40 // Scaled to the cluster.
 	few := max(1, *largeNodes/100)

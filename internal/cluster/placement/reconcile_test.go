@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // someMembers parses a configuration. Each member is a name, in upper case for a voter, followed by
@@ -216,6 +218,7 @@ func (g *fakeGroup) disturb(rnd *rand.Rand) {
 
 // No action loses a live quorum, and the group reaches the goal once the disturbances end.
 func TestReconcileConverges(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for seed := range uint64(3000) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		g := &fakeGroup{leader: "a", conf: []Member{{ID: "a", Voter: true, CaughtUp: true, Live: true}}}

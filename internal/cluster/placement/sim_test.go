@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -370,6 +371,7 @@ var seeds = flag.Int("seeds", 50, "how many clusters are simulated")
 // Nodes die, return, lose their disks, join, drain and leave. No plan costs a quorum or exceeds a
 // limit, and the cluster converges when the failures end.
 func TestSimulation(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	made := map[string]int{}
 	for seed := range uint64(*seeds) {
 		rnd := rand.New(rand.NewPCG(seed, 3))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/net/transport"
 	"kahuna/raftgroup"
 	"kahuna/raftgroup/wal"
@@ -198,6 +199,7 @@ func (m *member) propose(from, to int) {
 // Three nodes elect a leader and replicate. The leader is killed and the others continue. It
 // returns far behind and catches up through a snapshot stream.
 func TestRaftOverTCP(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	members := startMembers(t, 3)
 	first := leaderOf(t, members...)
 	first.propose(0, 1000)

@@ -4,10 +4,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // The cost of adding an entry must not grow with the length of the log.
 func TestSlowLogDoesNotCopyItself(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	const kept = 10_000
 	var log SlowLog
 	log.SetMaxLen(kept)

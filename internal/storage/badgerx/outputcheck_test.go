@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
+
 	badger "github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 )
@@ -74,6 +76,7 @@ func TestBadgerAloneLosesTable(t *testing.T) {
 }
 
 func TestMissingTableAbortsCompaction(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for _, c := range []struct {
 		name    string
 		options func(badger.Options) badger.Options

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -61,6 +62,7 @@ func stopped(t *testing.T, and func(c *clustertest.Cluster)) []*Store {
 // Stores pass the audit after a merge, whether or not the subsumed partition's state is deleted
 // yet.
 func TestAuditOfAMerge(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for _, frozenOnly := range []bool{false, true} {
 		stores := stopped(t, func(c *clustertest.Cluster) {
 			if frozenOnly {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/tests/sim/fakegroup"
 	"kahuna/tests/workload"
@@ -79,6 +80,7 @@ var minimums = workload.Counts{"leader changes": 4, "Set": 100, "Get": 100, "Inc
 	"acked by n0": 100, "acked by n1": 100, "acked by n2": 100}
 
 func TestNodes(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	from, to := uint64(1), uint64(*seedsFlag)
 	if *seedFlag > 0 {
 		from, to = *seedFlag, *seedFlag

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // In both sizes, a node has too many peers to poll them all.
@@ -49,6 +51,7 @@ func (b bound) check(c cost) error {
 }
 
 func TestCostDoesNotGrow(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	const seconds = 5
 	var small cost
 	run(t, shape{nodes: smallNodes, partitions: smallNodes}, func(c *cluster) { small = c.idle(seconds) })

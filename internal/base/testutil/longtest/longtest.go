@@ -15,20 +15,20 @@ func SkipIfShort(t testing.TB) {
 	}
 }
 
-// SkipServers reports whether tests must not build a binary or start a server process. That holds
-// under go test -short, unless REQUIRE_RIG is 1: CI runs the race detector with both. TestMain may
-// call it.
-func SkipServers() bool {
+// InnerLoop reports whether the tests run under go test -short without REQUIRE_RIG=1. CI runs the race
+// detector with both. TestMain may call it.
+func InnerLoop() bool {
 	if !flag.Parsed() {
 		flag.Parse()
 	}
 	return testing.Short() && os.Getenv("REQUIRE_RIG") != "1"
 }
 
-// SkipWithoutServers skips a test that starts a server process if SkipServers says so.
-func SkipWithoutServers(t testing.TB) {
+// SkipInInnerLoop skips a test that starts a server process or takes half a second. Unlike with
+// SkipIfShort, the race detector in CI still runs it.
+func SkipInInnerLoop(t testing.TB) {
 	t.Helper()
-	if SkipServers() {
-		t.Skip("starts a server process; skipped with -short")
+	if InnerLoop() {
+		t.Skip("skipped with -short, unless REQUIRE_RIG is 1")
 	}
 }
