@@ -95,3 +95,20 @@ func TestDecode(t *testing.T) {
 		}
 	}
 }
+
+func TestAcquireReportsAnExistingHold(t *testing.T) {
+	v := viewtest.New()
+	for i, shared := range []bool{false, false, true} { // a grant, a retry and a conversion
+		res := step(t, v, &op.LockAcquire{Name: name, Owner: worker(0), TTLMilli: 9, Shared: shared})
+		if !res.Done || res.Found != (i > 0) {
+			t.Errorf("request %d: done %v, found %v", i, res.Done, res.Found)
+		}
+	}
+}
+
+func TestFreePermitAdmitsNoReader(t *testing.T) {
+	s := State{Permits: 2, Holds: make([]Hold, 1)}
+	if s.admits(&State{Shared: true}) {
+		t.Error("a semaphore admits a reader")
+	}
+}
