@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 	"kahuna/txn"
 )
@@ -63,5 +64,52 @@ func TestPartIsAtomic(t *testing.T) {
 	done(t)(txn.Prewrite(w, 10, prewrite(11), 1))
 	if state, _, err := txn.Load(w.Batch, a, 1); err != nil || state.Status != op.TxnStaging || state.At != 11 {
 		t.Errorf("the record is %+v, %v", state, err)
+	}
+}
+
+func noIntents(w mvcc.Writer) (op.Result, error) { return op.Result{Done: true}, w.CheckRoom(0) }
+
+func primaryPart(id op.TxnID) *txn.Part {
+	return &txn.Part{Part: op.Part{Anchors: []op.Name{home}, Deadline: 10}, Txn: id, Primary: home, Anchor: home, At: 10}
+}
+
+func TestPartLimits(t *testing.T) {
+	w, p := newWriter(t), primaryPart(1)
+	staging := op.TxnState{Status: op.TxnStaging, At: 10, Deadline: 10, Anchors: p.Anchors}
+	p.Names = namesOfSize(staging, txn.RecordBytesMax+1)
+	if res, err := p.Apply(w, noIntents); err != nil || res.Status != op.TooLarge {
+		t.Errorf("an oversized record: status %d, %v", res.Status, err)
+	}
+	p.Names = namesOfSize(staging, txn.RecordBytesMax)
+	need := len(storage.AppendRecord(nil, home, 1)) + txn.RecordBytesMax + mvcc.RowBytes
+	if _, err := p.Apply(withRoom(w, need-1), noIntents); !errors.Is(err, mvcc.ErrNoRoom) {
+		t.Errorf("without room: %v", err)
+	}
+	done(t)(p.Apply(withRoom(w, need), noIntents))
+}
+
+func TestFirstDecisionIsFinal(t *testing.T) {
+	w := newWriter(t)
+	committed := op.TxnState{Status: op.TxnCommitted, At: 10, Deadline: 10, Anchors: []op.Name{home}}
+	for _, c := range []struct {
+		first    op.DecideTxn
+		want     op.TxnStatus
+		unlisted bool
+	}{
+		{op.DecideTxn{Txn: 1, Names: []op.Name{home}}, op.TxnAborted, false},
+		{op.DecideTxn{Txn: 2, At: 10, Names: namesOfSize(committed, txn.RecordBytesMax)}, op.TxnCommitted, false},
+		{op.DecideTxn{Txn: 3, At: 10, Names: namesOfSize(committed, txn.RecordBytesMax+1)}, op.TxnCommitted, true},
+	} {
+		c.first.Primary = home
+		if res, err := txn.Decide(w, &c.first); err != nil || res.Found {
+			t.Errorf("without a record: found %v, %v", res.Found, err)
+		}
+		done(t)(primaryPart(c.first.Txn).Apply(w, noIntents))
+		for _, o := range []*op.DecideTxn{&c.first, {Txn: c.first.Txn, Primary: home, At: 99}} {
+			res, err := txn.Decide(w, o)
+			if s := res.Txn; err != nil || s.Status != c.want || s.At != c.first.At || op.Unlisted(s.Names) != c.unlisted {
+				t.Errorf("transaction %d: status %d at %d, unlisted %v, %v", o.Txn, s.Status, s.At, op.Unlisted(s.Names), err)
+			}
+		}
 	}
 }
