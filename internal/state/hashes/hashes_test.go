@@ -31,3 +31,24 @@ func TestIncrementsInBothFormats(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyVersion1LimitsTheSize(t *testing.T) {
+	key := []byte("h")
+	set := func(rules op.ClusterVersion, maxBytes int) (status op.Status, storedBytes int) {
+		v := viewtest.New()
+		v.Rules = rules
+		res := viewtest.Exec(t, v, &op.HashIncr{Key: key, Field: key, Delta: 1, MaxBytes: uint64(maxBytes)}, Run)
+		rec, _, _ := v.Get(op.Key(key))
+		return res.Status, len(rec.Value)
+	}
+	_, size := set(op.V1, 100)
+	for _, c := range []struct {
+		rules    op.ClusterVersion
+		maxBytes int
+		want     op.Status
+	}{{op.V1, size, op.OK}, {op.V1, size - 1, op.TooLarge}, {op.V2, 1, op.OK}} {
+		if got, _ := set(c.rules, c.maxBytes); got != c.want {
+			t.Errorf("%+v: status %d", c, got)
+		}
+	}
+}
