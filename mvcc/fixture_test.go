@@ -64,7 +64,7 @@ func (m memory) ScanUnfiled(lo, hi []byte, fn func(key, value []byte) (bool, err
 	})
 }
 
-// MeasureFiled reports nothing, because the fixture writes no filed versions.
+// MeasureFiled reports nothing, because no test measures filed versions in memory.
 func (memory) MeasureFiled(func(op.Timestamp, int64)) error { return nil }
 
 var errInjected = errors.New("injected failure")
@@ -105,13 +105,21 @@ func (f *faulty) ScanUnfiled(lo, hi []byte, fn func(key, value []byte) (bool, er
 type fixture struct {
 	*testing.T
 	memory memory
+	rules  op.ClusterVersion // of the Writer
+	safe   op.Timestamp
 }
 
-func newFixture(t *testing.T) *fixture { return &fixture{t, memory{}} }
+func newFixture(t *testing.T) *fixture { return newFixtureAt(t, op.V2) }
+
+func newFixtureAt(t *testing.T, rules op.ClusterVersion) *fixture {
+	return &fixture{T: t, memory: memory{}, rules: rules}
+}
 
 func key(name string) op.Name { return op.Key([]byte(name)) }
 
-func (f *fixture) writer() mvcc.Writer { return mvcc.Writer{Batch: f.memory, Version: op.V2} }
+func (f *fixture) writer() mvcc.Writer {
+	return mvcc.Writer{Batch: f.memory, Version: f.rules, Safe: f.safe}
+}
 
 func (f *fixture) check(err error) {
 	f.Helper()
@@ -269,4 +277,14 @@ func (f *faulty) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []b
 		return errInjected
 	}
 	return f.memory.WalkLive(lo, hi, at, fn)
+}
+
+// rows returns the keys of one kind.
+func (f *fixture) rows(kind storage.Kind) []string {
+	return f.memory.keys([]byte{byte(kind)}, []byte{byte(kind) + 1})
+}
+
+// current returns the encoded current record of a key.
+func (f *fixture) current(name string) []byte {
+	return f.memory[string(storage.AppendCurrent(nil, key(name)))]
 }

@@ -1,6 +1,7 @@
 package mvcc_test
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -339,5 +340,58 @@ func TestTruncatedRecordIsDamage(t *testing.T) {
 	_, errs["FindGarbage"] = mvcc.FindGarbage(r, op.SpaceKey, everywhere, nil, everywhere, 5, mvcc.GarbageLimits{Versions: 9, Rows: 9})
 	for read, err := range errs {
 		f.equal(read, strings.Contains(fmt.Sprint(err), mvcc.ErrDamaged.Error()), "true")
+	}
+}
+
+func TestGetPart(t *testing.T) {
+	const chunk = 512 << 10
+	value := strings.Repeat("x", chunk) + "second"
+	f := newFixture(t).write(10, "small=1 a="+value)
+	for _, c := range []struct {
+		name        string
+		first, last uint64
+		want        string
+	}{
+		{"a", 5, chunk - 1, "524288B from 0"},
+		{"a", chunk + 1, chunk + 9, "second from 524288"},
+		{"a", chunk - 1, chunk, "524294B from 0"},
+		{"small", 0, 0, "1 from 0"},
+	} {
+		f.equal(fmt.Sprint(c), f.read(func(r mvcc.Reader, got *collector) error {
+			rec, offset, _, err := mvcc.NewAt(r, 10).GetPart(key(c.name), c.first, c.last)
+			got.add(shorten(rec.Value), " from ", offset)
+			return err
+		}), c.want)
+	}
+}
+
+func TestSuccessor(t *testing.T) {
+	f := newFixture(t).write(10, "a=1").write(20, "a="+large).write(30, "a=")
+	for ts, want := range map[op.Timestamp]string{10: "2000B@20#2", 20: "deleted@30#3"} {
+		f.equal(fmt.Sprint("after ", ts), f.read(func(r mvcc.Reader, c *collector) error {
+			rec, err := mvcc.Successor(r, key("a"), ts)
+			c.add(text(rec, false))
+			return err
+		}), want)
+	}
+}
+
+func TestNextInRange(t *testing.T) {
+	slot, other := key("{s}").Slot(), op.DB(1).Qualify([]byte("{s}a"))
+	for _, c := range []struct {
+		scanned op.ScannedRange
+		name    []byte
+		want    op.Position
+	}{
+		{op.ScannedRange{Prefix: []byte("{s}b")}, []byte("{s}a"), op.Position{Slot: slot, Name: []byte("{s}b")}},
+		{op.ScannedRange{Prefix: []byte("{s}b")}, []byte("{s}c"), op.Position{Slot: slot + 1}},
+		{op.ScannedRange{Start: []byte("{s}b"), End: []byte("{s}b")}, []byte("{s}b"), op.Position{Slot: slot + 1}},
+		{op.ScannedRange{}, other, op.Position{Slot: op.Slot(other), Name: op.AfterDatabases()}},
+	} {
+		c.scanned.Space = op.SpaceKey
+		want, _ := storage.Bounds(storage.KindCurrent, op.SpaceKey, c.want, everywhere)
+		if got := mvcc.NextInRange(&c.scanned, op.Key(c.name)); !bytes.Equal(got, want) {
+			t.Errorf("after %q: got %q, want %q", c.name, got, want)
+		}
 	}
 }

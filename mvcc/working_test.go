@@ -298,3 +298,38 @@ func TestChangeReportsSameRevision(t *testing.T) {
 	f.check(w.Flush(mvcc.Writer{Batch: f.memory, Notify: func(c mvcc.Change) { got = append(got, c.SameRev) }}))
 	f.equal("same revision", got, "[true false false]")
 }
+
+func TestStatAndValueSize(t *testing.T) {
+	f := newFixture(t).write(10, "small=123 expired=1/15 written=1 large="+large)
+	for _, c := range []struct {
+		rules op.ClusterVersion
+		name  string
+		want  string // live, the length from Stat, the size, loaded
+	}{
+		{op.V3, "small", "true 3 3 true"},
+		{op.V3, "expired", "false 0 0 true"},
+		{op.V3, "written", "true 2 2 true"},
+		{op.V3, "large", "true 0 2000 false"},
+		{op.V2, "large", "true 2000 2000 true"},
+	} {
+		var w mvcc.Working
+		w.SetVersion(c.rules)
+		w.Reset(f.memory, 20)
+		f.change(&w, "written=22")
+		rec, live, err := w.Stat(key(c.name))
+		f.check(err)
+		size, loaded, err := w.ValueSize(key(c.name))
+		f.check(err)
+		f.equal(c.name, fmt.Sprint(live, len(rec.Value), size, loaded), c.want)
+	}
+}
+
+func TestPendingReturnsOwnTombstone(t *testing.T) {
+	f := newFixture(t).write(10, "a=1")
+	var w mvcc.Working
+	w.Reset(f.memory, 20)
+	f.equal("before a write", text(w.Pending(key("a")), false), "@0#0")
+	f.check(w.DeleteWithValue(key("a"), []byte("why")))
+	rec := w.Pending(key("a"))
+	f.equal("after a deletion", text(rec, false)+" "+string(rec.Value), "deleted@20#2 why")
+}
