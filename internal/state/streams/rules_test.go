@@ -291,3 +291,54 @@ func TestLag(t *testing.T) {
 		v.expect(c, c.want, g.EntriesRead, lag)
 	}
 }
+
+func TestChangesSignalBlockedConsumers(t *testing.T) {
+	v, other := newView(t).fill(3), []byte("other")
+	v.do(&op.GroupCreate{Key: key, Group: other})
+	for i, o := range []op.Op{
+		&op.StreamSetID{Key: key, ID: id(3), EntriesAdded: -1},
+		&op.GroupSetID{Key: key, Group: groupName},
+		&op.GroupDestroy{Key: key, Group: other},
+		addOp("x"),
+	} {
+		v.do(o)
+		_, view := v.do(&op.GroupProbe{Key: key, Group: groupName})
+		v.expect(o, fmt.Sprint(4+i), view.Delivery.Signals)
+	}
+}
+
+func TestDeleteCountsExistingEntries(t *testing.T) {
+	v := newView(t).fill(3)
+	res, _ := v.do(&op.StreamDelete{Key: key, IDs: ids(1, 3, 3, 9)})
+	v.expect("deleted and left", "2 1", res.Int, v.length())
+}
+
+func TestPollingConsumerStoresLaterTimes(t *testing.T) {
+	v := newView(t).fill(0)
+	v.do(readOp("a", 1))
+	var ahead []int64
+	var polls int64
+	for range 13 {
+		v.now = v.now.Add(2 * seenAheadMax)
+		v.do(readOp("a", 1))
+		v.inBulk(1, func(s *stream, _ int) {
+			c := s.group(groupName).consumer([]byte("a"))
+			ahead, polls = append(ahead, c.seenAt-s.now), c.polls
+		})
+	}
+	v.expect("milliseconds ahead, and polls", "[0 0 0 0 250 500 1000 2000 4000 8000 16000 30000 30000] 11", ahead, polls)
+}
+
+func TestPendingStopsAtItsCount(t *testing.T) {
+	const entries = 5000
+	v := newView(t).fill(entries)
+	v.do(readOp("a", entries))
+	reads := func(count int64) int {
+		v.reads = 0
+		v.do(&op.GroupPending{Key: key, Group: groupName, Last: op.MaxStreamID, Count: count})
+		return v.reads
+	}
+	if one, all := reads(1), reads(entries); 2*one > all {
+		t.Errorf("one pending entry took %d reads, and all took %d", one, all)
+	}
+}
