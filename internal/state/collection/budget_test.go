@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 )
 
 // Each kind of large operation is interrupted after a number of pages that does not depend on its size.
@@ -62,5 +63,42 @@ func TestBudgetCountsTheChunkOfALongElement(t *testing.T) {
 	}
 	if inline, chunked := work(chunkedBytes), work(chunkedBytes+1); chunked != inline+chunkWork {
 		t.Errorf("a page in two rows costs %d, and one in a single row %d", chunked, inline)
+	}
+}
+
+func TestOnlyChunkedStringsCostWork(t *testing.T) {
+	for bytes, want := range map[int]int{chunkedBytes: 0, chunkedBytes + 1: 2, 1 << 20: 2048} {
+		var b Budget
+		if err := b.SpendOnString(bytes); err != nil || b.spent != want {
+			t.Errorf("%d bytes cost %d, want %d (%v)", bytes, b.spent, want, err)
+		}
+	}
+}
+
+func TestReadOfAPendingPageCostsLess(t *testing.T) {
+	v := newView().next()
+	for written, want := range map[op.Timestamp]int{v.now - 1: pageReadWork, v.now: decodeWork} {
+		p := newPager(&Budgeted{v, &Budget{}}, key)
+		v.rows[string(p.name(1).Sub)] = mvcc.Record{TS: written}
+		p.read(1)
+		if p.budget.spent != want {
+			t.Errorf("a page of timestamp %d costs %d at %d, want %d", written, p.budget.spent, v.now, want)
+		}
+	}
+}
+
+// The first lookups in a flat hash search it in place, and cost nothing beyond its decoding.
+func TestWorkOnAFlatHash(t *testing.T) {
+	var b Budget
+	flat := AppendFlat(nil, element(1), nil, element(0), nil)
+	h := Hash{base: open(&Budgeted{newView(), &b}, key, op.TypeHash, flat)}
+	for i := 1; i <= unsortedLookupsMax+1; i++ {
+		want := decodeWork + 4/itemsPerWork + max(i-unsortedLookupsMax, 0)*seekWork
+		if _, found := h.Get(element(0)); !found || b.spent != want {
+			t.Fatalf("lookup %d: found %v, work %d, want %d", i, found, b.spent, want)
+		}
+	}
+	if err := attempt(func() { open(newView(), key, op.TypeHash, AppendFlat(flat, element(2))) }); !errors.Is(err, ErrDamaged) {
+		t.Errorf("a field without a value: %v", err)
 	}
 }

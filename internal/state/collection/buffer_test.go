@@ -126,3 +126,74 @@ func TestStagedCopy(t *testing.T) {
 	m.v.sweep(t)
 	m.equal("the number of records after the staging time", len(m.v.rows), 1)
 }
+
+func TestBufferKeepsThePagesOfSuccessfulOperations(t *testing.T) {
+	for what, c := range map[string]struct {
+		fn     func(*List)
+		status op.Status
+		want   int
+	}{
+		"a read":        {func(l *List) { l.At(0) }, op.OK, bufferedNodeBytes},
+		"a failed read": {func(l *List) { l.At(0) }, op.NotFound, 0},
+		"a write":       {func(l *List) { l.Set(399, long(700)) }, op.OK, bufferedNodeBytes + 2*bufferedNameBytes + 700},
+	} {
+		v := &txView{memView: listWith(t, 400, long(600))}
+		_, err := UseList(v, key, func(l *List) op.Result {
+			c.fn(l)
+			return op.Result{Status: c.status}
+		})
+		if err != nil || v.buffer.Bytes() != c.want {
+			t.Errorf("%s left %d bytes, want %d (%v)", what, v.buffer.Bytes(), c.want, err)
+		}
+	}
+}
+
+func TestBufferIgnoresAReplacedGeneration(t *testing.T) {
+	v := &txView{memView: listWith(t, 1, long(600))}
+	c := openHead(v)
+	(&List{c}).Set(0, long(700))
+	c.save()
+	do(t, v.memView, UseList, func(l *List) { l.rebuild([][]byte{long(800)}) })
+	if got := (&List{openHead(v)}).At(0); len(got) != 800 {
+		t.Errorf("the element has %d bytes, want 800", len(got))
+	}
+}
+
+// Only a copy that will be staged may exceed the limit of its Dump.
+func TestDumpLimit(t *testing.T) {
+	const overhead = 4 // of the flat encoding
+	for _, c := range []struct {
+		rules    op.ClusterVersion
+		size     int
+		maxBytes uint64
+		want     op.Status
+	}{
+		{op.V3, stagedBytesMin, 1, op.OK},
+		{op.V3, stagedBytesMin - 1, 1, op.ReadLimit},
+		{op.V2, stagedBytesMin, stagedBytesMin - 1, op.ReadLimit},
+		{op.V2, stagedBytesMin, stagedBytesMin, op.OK},
+	} {
+		v := &txView{memView: listWith(t, 1, long(c.size-overhead))}
+		v.rules = c.rules
+		if res, err := Dump(v, &op.Dump{Key: key, MaxBytes: c.maxBytes}); err != nil || res.Status != c.want {
+			t.Errorf("%+v: status %d, %v", c, res.Status, err)
+		}
+	}
+	if res, err := Dump(newView(), &op.Dump{Key: key}); err != nil || res.Found {
+		t.Errorf("a missing key: found %v, %v", res.Found, err)
+	}
+}
+
+func TestStagedPagesFillTheirRequests(t *testing.T) {
+	half := stageBytesMax/2 - stagedPageBytes - 10*len(key)
+	for extra, want := range []int{1, 2} {
+		v := &txView{memView: listWith(t, 2, long(half+extra))}
+		dump, err := Dump(v, &op.Dump{Key: key})
+		if err == nil {
+			_, err = Restore(v, &op.PutRaw{Key: key, Type: op.TypeList, Value: dump.Value}, putRaw)
+		}
+		if err != nil || v.staged != want {
+			t.Errorf("two pages of %d bytes took %d requests, want %d (%v)", half+extra, v.staged, want, err)
+		}
+	}
+}

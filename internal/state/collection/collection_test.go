@@ -215,3 +215,34 @@ func (h *Hash) At(rank int) (field, value []byte) {
 	}
 	return field, value
 }
+
+// A string may begin with any byte, including the formats of collections.
+func TestStringIsNeitherDumpNorHead(t *testing.T) {
+	for _, value := range [][]byte{{formatDump}, {formatHead}} {
+		v := newView()
+		_, err := Restore(v, &op.PutRaw{Key: key, Type: op.TypeString, Value: value}, putRaw)
+		if err != nil || !bytes.Equal(v.head().Value, value) {
+			t.Errorf("%x was restored as %x: %v", value, v.head().Value, err)
+		}
+		if prefix, err := LivePrefix(v, key); err != nil || prefix != nil {
+			t.Errorf("%x has the pages %x: %v", value, prefix, err)
+		}
+	}
+}
+
+func TestClearDeletesTheKey(t *testing.T) {
+	v := listOf(t, 3)
+	do(t, v, UseList, (*List).Clear)
+	if len(v.rows) > 0 {
+		t.Errorf("%d records are left", len(v.rows))
+	}
+}
+
+func TestSeekMember(t *testing.T) {
+	z := SortedSet{openHead(filled(t, op.TypeSortedSet, 3))}
+	for i, want := range [][2]int{{0, 1}, {1, 1}, {1, 2}} {
+		if got := [2]int{z.SeekMember(element(i), false), z.SeekMember(element(i), true)}; got != want {
+			t.Errorf("the ranks before and after member %d are %v, want %v", i, got, want)
+		}
+	}
+}

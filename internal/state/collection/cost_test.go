@@ -20,6 +20,8 @@ func add(c *base, i, n int) {
 		(&List{c}).Insert(c.Len(), element(i))
 	case op.TypeSet:
 		(&Set{c}).Add(element(i))
+	case op.TypeStream:
+		(&Stream{c}).Entries().Put(element(i), 0, nil)
 	default:
 		(&SortedSet{c}).Set(element(i), float64(n))
 	}

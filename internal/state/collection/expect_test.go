@@ -81,3 +81,43 @@ func fieldsOf(pairs iter.Seq2[[]byte, []byte]) (fields [][]byte) {
 	}
 	return fields
 }
+
+func TestLimitsOfExpect(t *testing.T) {
+	for _, c := range []struct {
+		v     mvcc.View
+		limit int
+		want  error
+	}{{newView(), replyReadBytesMax, mvcc.ErrNoRoom}, {recording(newView()), ReadBytesMax, ErrReadLimit}} {
+		for extra, want := range []error{nil, c.want} {
+			if err := attempt(func() { open(c.v, key, op.TypeList, nil).Expect(c.limit + extra) }); !errors.Is(err, want) {
+				t.Errorf("%T, %d bytes: %v, want %v", c.v, c.limit+extra, err, want)
+			}
+		}
+	}
+}
+
+// A large collection announces the size of a range that has at least half of its elements.
+func TestAnnouncedSizeOfARange(t *testing.T) {
+	const large = replyReadBytesMax + 1
+	// Each type has 20 elements or rows. The sizes are those of the 10 that are outside [3, 13).
+	for kind, outside := range map[op.Type]int{op.TypeList: 10 * 17, op.TypeSortedSet: 10 * 26, op.TypeStream: 10*18 + len("state")} {
+		v := recording(newView())
+		c := open(v, key, kind, nil)
+		expect, elements := c.ExpectRange, 20
+		if s := (&Stream{c}); kind == op.TypeStream {
+			s.SetState([]byte("state"))
+			s.Groups().Put(element(0), 0, nil)
+			expect, elements = s.ExpectEntries, 19
+		}
+		for i := range elements {
+			add(c, i, i)
+		}
+		for _, step := range []struct{ bytes, to, want int }{{large, 13, large - outside}, {large, 12, 0}, {large - 1, 13, 0}} {
+			c.bytes, v.expected = step.bytes, 0
+			expect(3, step.to)
+			if v.expected != step.want {
+				t.Errorf("type %d, %+v: announced %d bytes", kind, step, v.expected)
+			}
+		}
+	}
+}

@@ -118,3 +118,16 @@ func do[T any](t testing.TB, v *memView, use func(mvcc.View, []byte, func(T) op.
 func element(i int) []byte { return fmt.Appendf(nil, "element:%08d", i) }
 
 func long(n int) []byte { return []byte(strings.Repeat("x", n)) }
+
+// attempt calls fn and returns the error that interrupts it.
+func attempt(fn func()) (err error) {
+	defer catch(&err)
+	fn()
+	return nil
+}
+
+// openHead opens the stored collection of a view.
+func openHead(v mvcc.View) *base {
+	rec, _, _ := v.Get(op.Key(key))
+	return open(v, key, rec.Type, rec.Value)
+}
