@@ -128,3 +128,41 @@ func TestPrefetchStopsAtARaftSnapshot(t *testing.T) {
 		t.Errorf("a prefetch of %d records has continued after the snapshot", p.Len())
 	}
 }
+
+func TestMissesProlongPrefetching(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	prefetched := func() (entries int) {
+		for r.WantsPrefetch() {
+			entries++
+		}
+		return entries
+	}
+	r.one(pushPaged("list"))
+	expectEqual(t, "after a new key", prefetched(), coldEntries)
+	r.one(pushPaged("list"))
+	expectEqual(t, "after a new page", prefetched(), 0)
+	for _, c := range []struct {
+		what  string
+		index uint64
+		o     op.Op
+		want  int
+	}{
+		{"a cached key", r.index + 1, pushPaged("list"), 0},
+		{"no key", r.index + 1, &op.SafePoint{}, 0},
+		{"an applied entry", r.index, incr("a"), 0},
+		{"a missing key", r.index + 1, incr("a"), coldEntries},
+	} {
+		r.NewPrefetch(c.index, r.entry(RequestBatch{c.o}).Data)
+		expectEqual(t, c.what, prefetched(), c.want)
+	}
+}
+
+func TestReadsCacheOnlyCurrentRecords(t *testing.T) {
+	r, a := replicaAt(t, op.V3), op.Key([]byte("a"))
+	page := op.Name{Space: op.SpacePage, Key: a.Key, Sub: []byte{1}}
+	for i, key := range [][]byte{storage.AppendCurrent(nil, a), storage.AppendIntent(nil, a), storage.AppendCurrent(nil, page)} {
+		_, _, err := Caching(&rowList{}, r.CacheTicket()).Get(key)
+		r.must(err)
+		expectEqual(t, key, r.cache.records.Has(key), i == 0)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
 
@@ -42,4 +43,57 @@ func TestCachedReadDuringResolutionOfAPipeline(t *testing.T) {
 	if served := read(); served != 2 {
 		t.Errorf("the cache served %d of 2 reads after the resolution", served)
 	}
+}
+
+func TestCachedPagesAreReadOnlyBetweenBatches(t *testing.T) {
+	r, ops := replicaAt(t, op.V3), []op.Op{&op.GetRaw{Key: []byte("list"), Values: true}}
+	r.one(pushPaged("list"))
+	if res, _, ok := r.ReadCached(ops); !ok || len(res[0].Value) != 1+pagedBytes {
+		t.Errorf("between batches: %d results", len(res))
+	}
+	r.cache.beginBatch()
+	defer r.cache.endBatch()
+	_, _, ok := r.ReadCached(ops)
+	expectEqual(t, "served during a batch", ok, false)
+}
+
+func TestExpiryHint(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	r.do(RequestBatch{set("plain", ""), setUntil("expiring", 1000)})
+	for want, o := range map[ExpiryHint]op.Op{SomeExpire: get("expiring"), NotCached: get("other"), NoneExpire: incr("expiring")} {
+		expectEqual(t, o, r.ExpiryHint([]op.Op{get("plain"), o}), want)
+	}
+}
+
+func TestCachedReadAtATimestamp(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	served := func(ts op.Timestamp) bool {
+		_, ok := r.ReadCachedAt(ts, []op.Op{get("a")})
+		return ok
+	}
+	r.one(set("a", "1"))
+	written := r.now
+	expectEqual(t, "at the write", served(written), true)
+	expectEqual(t, "before it", served(written-1), false)
+	r.one(set("b", "1"))
+	r.safePoint(written + 1)
+	expectEqual(t, "below the safe point", served(written), false)
+	r.split(2, at("a"))
+	expectEqual(t, "after the key has moved", served(r.now), false)
+}
+
+// The cache may be ahead of a snapshot. A scan takes only the records that its timestamp selects.
+func TestScanIgnoresNewerCachedRecords(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	r.do(RequestBatch{set("a", "old"), set("b", "unchanged")})
+	snap, before := r.store.Snapshot(), r.now
+	defer snap.Close()
+	r.one(set("a", "new"))
+	reads := &countingReader{Reader: snap}
+	res, err := r.Read(reads, before, &op.Scan{Space: op.SpaceKey, ByName: true, Values: true, Limit: 9})
+	r.must(err)
+	expectEqual(t, "the first value", string(res.Items[0].Value), "old")
+	record, _, err := snap.Get(storage.AppendCurrent(nil, op.Key([]byte("a"))))
+	r.must(err)
+	expectEqual(t, "bytes from the store", reads.bytes, len(record))
 }

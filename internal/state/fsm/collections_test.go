@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
 )
 
@@ -85,4 +86,69 @@ func TestDeleteDoesNotReadTheValue(t *testing.T) {
 			t.Errorf("WantOld %v: Done %v after reading %d bytes, error %v", wantOld, res.Done, reads.bytes, err)
 		}
 	}
+}
+
+func TestWhichOperationsSpendBudget(t *testing.T) {
+	key := []byte("string")
+	for _, rules := range []op.ClusterVersion{op.V2, op.V3} {
+		r := replicaAt(t, rules)
+		r.one(&op.Set{Key: key, Value: make([]byte, 5000)})
+		for _, c := range []struct {
+			o      op.Op
+			spends bool
+		}{{pushPaged("list"), true}, {&op.BitCount{Key: key}, true}, {&op.Set{Key: key}, false}} {
+			r.one(c.o)
+			if spent := r.applier.budget != (collection.Budget{}); spent != (c.spends && rules == op.V3) {
+				t.Errorf("version %s: a %T left the budget at %+v", rules, c.o, r.applier.budget)
+			}
+		}
+	}
+}
+
+func TestOnlyPagedOperationsAreOversized(t *testing.T) {
+	value, push := make([]byte, resultBytesMax+1), pushPaged("list")
+	largest := resultBytesMax - op.ResultSize(&op.Result{})
+	for what, c := range map[string]struct {
+		rules           op.ClusterVersion
+		o               op.Op
+		result, written int
+		err             error
+		want            bool
+	}{
+		"no room":                 {op.V2, push, 0, 0, mvcc.ErrNoRoom, true},
+		"no room at version 1":    {op.V1, push, 0, 0, mvcc.ErrNoRoom, false},
+		"no room for a string":    {op.V2, set("a", ""), 0, 0, mvcc.ErrNoRoom, false},
+		"the largest result":      {op.V2, push, largest, 0, nil, false},
+		"a larger result":         {op.V2, push, largest + 1, 0, nil, true},
+		"large writes":            {op.V2, push, 0, entryWriteBytesMax, nil, true},
+		"large writes and damage": {op.V2, push, 0, entryWriteBytesMax, mvcc.ErrDamaged, false},
+	} {
+		var a applier
+		a.next.Version = c.rules
+		a.work.Reset(&rowList{}, 1)
+		if _, err := a.work.Put(c.o.Target(), mvcc.Record{Value: value[:c.written]}); err != nil {
+			t.Fatal(err)
+		}
+		expectEqual(t, what, a.oversized(c.o, &op.Result{Value: value[:c.result]}, c.err), c.want)
+	}
+}
+
+// Every read of a collection returns its elements and not its head, or no value if none is wanted.
+func TestReadsReturnWholeCollections(t *testing.T) {
+	r, key := replicaAt(t, op.V3), []byte("list")
+	r.buildChangeIndex(func() {})
+	r.one(pushPaged("list"))
+	r.one(pushPaged("list"))
+	expectEqual(t, "a revision", len(r.read(&op.GetRaw{Key: key, AtRev: 1, Values: true}).Value), 1+pagedBytes)
+	expectEqual(t, "no value", len(r.read(&op.GetRaw{Key: key}).Value), 0)
+	expectEqual(t, "a change", len(r.read(&op.Changes{Space: op.SpaceKey, Limit: 9}).Items[1].Value), 1+2*pagedBytes)
+	snap := r.store.Snapshot()
+	defer snap.Close()
+	res, err := ScanPartitions(snap, r.now, &op.Scan{Space: op.SpaceKey, ByName: true, Values: true}, []Part{{Machine: r.Machine}})
+	r.must(err)
+	expectEqual(t, "an ordered scan", len(res.Items[0].Value), 1+2*pagedBytes)
+
+	r.one(&op.ListSet{Key: key, Element: []byte("short")})
+	past := r.readAt(mvcc.Latest, &op.GetRaw{Key: key, AtRev: 1, Values: true})
+	expectEqual(t, "a revision whose page was deleted", len(past.Value), 1+pagedBytes)
 }

@@ -2,10 +2,12 @@ package fsm
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
 )
 
@@ -190,4 +192,39 @@ func TestKeptResultsAreBounded(t *testing.T) {
 	if bytes := kept * keptResultsBytes; kept == 0 || 4<<20+bytes > entryWriteBytesMax {
 		t.Errorf("%d of %d results are kept", kept, bundles)
 	}
+}
+
+func TestRequestIDCoversOnlyItsBatch(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	entry := func() []LogEntry {
+		e := r.entry(RequestBatch{incr("a")}, RequestBatch{incr("b")}, RequestBatch{incr("c")})
+		e.Data = AppendRequestIDs(e.Data, []RequestID{{First: 1, Batches: 1, Incarnation: 1, Seq: 1}})
+		return []LogEntry{e}
+	}
+	res, err := r.Apply(append(entry(), entry()...))
+	r.must(err)
+	expectEqual(t, "counters", [3]int64{res[1][0].Int, res[1][1].Int, res[1][2].Int}, [3]int64{2, 1, 2})
+	r.must(applySubsumed(entry(), res))
+	expect(t, res[0], op.Moved, op.Unknown, op.Moved)
+}
+
+func TestDamagedDedupRow(t *testing.T) {
+	key, value := dedupKey(1, 1, 0), []byte{stateFormat, 0, 0, 0, 0, 0, 0, 0, 1}
+	for _, row := range []storetest.Pair{
+		{Key: key[:len(key)-1], Value: value},
+		{Key: key, Value: value[:8]},
+		{Key: key, Value: make([]byte, 9)},
+	} {
+		if _, err := loadDedupTable(&rowList{rows: []storetest.Pair{row}}, 1); !errors.Is(err, mvcc.ErrDamaged) {
+			t.Errorf("%x = %x: %v", row.Key, row.Value, err)
+		}
+	}
+}
+
+func TestIncarnationsShareTheRoomForResults(t *testing.T) {
+	table := dedupTable{last: map[op.Timestamp]map[byte]uint64{}}
+	for i := range op.Timestamp(128) {
+		table.setLast(i+1, 0, 1)
+	}
+	expectEqual(t, "the limit", table.keptMax(), keptResultsBytes/2)
 }

@@ -92,3 +92,9 @@ func TestEffectsRaceWithTheirCancellation(t *testing.T) {
 		t.Errorf("the key has revision %d, want 1", rev)
 	}
 }
+
+func TestEffectsApplyAllWrites(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	r.one(&op.Effects{Versions: []op.ReadVersion{r.seen("a"), r.seen("b")}, Writes: []op.Write{writeOf("a", "1"), writeOf("b", "2")}})
+	expectEqual(t, "values", string(r.read(get("a")).Value)+string(r.read(get("b")).Value), "12")
+}

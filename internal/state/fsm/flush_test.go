@@ -350,3 +350,31 @@ func TestKeyCountsOmitHiddenExpiries(t *testing.T) {
 		t.Errorf("the counts are %+v, %v", counts.Databases[0], err)
 	}
 }
+
+func TestEndFlushEndsFlushesUpToItsTimestamp(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	first, epoch := r.now+1, r.ReadEpoch()
+	for _, step := range []struct {
+		o       op.Op
+		pending int
+	}{
+		{&op.BeginFlush{Databases: 1}, 1},
+		{&op.BeginFlush{Databases: 2}, 2},
+		{&op.EndFlush{UpTo: first}, 1},
+		{&op.EndFlush{UpTo: first + 1}, 0},
+	} {
+		r.one(step.o)
+		epoch++
+		expectEqual(t, "pending flushes", len(r.State().Flushes.Pending), step.pending)
+		expectEqual(t, "the read epoch", r.ReadEpoch(), epoch)
+	}
+}
+
+func TestFlushBeforeARecount(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	r.one(set("b", ""))
+	r.split(2, at("a"))
+	r.one(&op.BeginFlush{To: at("a"), Databases: 1})
+	r.completeCounts()
+	expectEqual(t, "keys", r.keyCounts()[0].Keys, 0)
+}

@@ -192,3 +192,11 @@ func TestCollectIsBounded(t *testing.T) {
 		t.Error("the current version is another one")
 	}
 }
+
+func TestSafePointAdmitsItsOwnSnapshot(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	r.safePoint(500)
+	for _, o := range []op.Op{&op.ValidateReads{Txn: 500}, &op.ValidateReadsSince{Snapshot: 500}, &op.Export{Space: op.SpaceKey}} {
+		expectEqual(t, o, r.readAt(500, o).Status, op.OK)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
+	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
 )
 
@@ -322,4 +323,70 @@ func TestPreparedLargeValues(t *testing.T) {
 			t.Errorf("%T: %+v", ops[0], res)
 		}
 	}
+}
+
+// emptyBatch returns the batch of an entry with the given length. It is never committed.
+func (r *replica) emptyBatch(entryBytes int) *entryBatch {
+	b := r.store.NewBatch()
+	r.t.Cleanup(b.Discard)
+	r.applier.entry = &LogEntry{Data: make([]byte, entryBytes)}
+	return r.applier.entryBatch(b)
+}
+
+// The limits of an entry decide its results, so all releases must agree on them to the byte.
+func TestExactWriteLimit(t *testing.T) {
+	r, key := replicaAt(t, op.V3), storage.AppendCurrent(nil, op.Key([]byte("a")))
+	for _, c := range []struct {
+		rules             op.ClusterVersion
+		entryBytes, limit int
+	}{
+		{op.V1, longEntryBytes, entryWriteBytesMax},
+		{op.V2, longEntryBytes - 1, entryWriteBytesMax},
+		{op.V2, longEntryBytes, entryWriteBytesMax + batchBytesMax},
+	} {
+		b := r.emptyBatch(c.entryBytes)
+		b.writer.Version = c.rules
+		b.Set(key, []byte("value"))
+		b.Delete(key)
+		bypassCache{b}.Delete(key)
+		room := c.limit - 3*(len(key)+mvcc.RowBytes) - len("value")
+		if !b.fits(room) || b.fits(room+1) {
+			t.Errorf("%+v: the room is not %d bytes", c, room)
+		}
+	}
+}
+
+func TestExactResultLimit(t *testing.T) {
+	for _, c := range []struct {
+		earlier, bytes int
+		want           op.Status
+	}{{0, resultBytesMax + 1, op.OK}, {1, resultBytesMax - 1, op.OK}, {1, resultBytesMax, op.Again}} {
+		b := entryBatch{resultBytes: c.earlier}
+		if res, err := b.bounded(op.Result{}, b.checkResultRoom(c.bytes)); err != nil || res.Status != c.want {
+			t.Errorf("%+v: status %d, %v", c, res.Status, err)
+		}
+	}
+}
+
+func TestWhichEntriesShareABatch(t *testing.T) {
+	r, short := replicaAt(t, op.V3), &LogEntry{}
+	b := r.emptyBatch(0).Batch
+	expectEqual(t, "a long entry", joinsBatch(b, &LogEntry{Data: make([]byte, longEntryBytes)}), false)
+	for i := range batchKeysMax {
+		if !joinsBatch(b, short) {
+			t.Fatalf("a batch is full with %d keys and %d bytes", b.Len(), b.Bytes())
+		}
+		b.Delete([]byte{byte(storage.KindMeta), byte(i >> 8), byte(i)})
+	}
+	expectEqual(t, "after many keys", joinsBatch(b, short), false)
+
+	batches := 0
+	r.Observe(func([]mvcc.Change) { batches++ })
+	var log []LogEntry
+	for _, valueBytes := range []int{1, 1, longEntryBytes, 1} {
+		log = append(log, r.entry(RequestBatch{&op.Set{Key: []byte("a"), Value: make([]byte, valueBytes)}}))
+	}
+	_, err := r.Apply(log)
+	r.must(err)
+	expectEqual(t, "batches", batches, 2)
 }

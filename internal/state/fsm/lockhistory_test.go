@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 )
 
@@ -141,6 +142,23 @@ func TestLockHistoryOfManyHoldsInOneTransaction(t *testing.T) {
 		r.one(&op.Multi{Ops: append(ends, &op.LockBreak{Name: name, AnyOwner: true})})
 		if got := r.endCauses(name); !maps.Equal(got, want) {
 			t.Errorf("after %d unlocks and a break, the causes are %v", c.unlocks, got)
+		}
+	}
+}
+
+// A history fails at a version whose holders it cannot list.
+func TestLockHistoryOfAnUnreadableVersion(t *testing.T) {
+	// The head of a shared lock whose list has a million holders. Their records are never read.
+	crowded := codec.AppendUint([]byte{2, 1, 0, 0}, 1e6, 1, 0, 0)
+	for want, grant := range map[op.Status]op.Op{
+		op.TooLarge: &op.Import{Row: op.Row{Name: op.Lock(testLock), Type: op.TypeString, Value: crowded, Rev: 1}},
+		// Version 1 does not retain a large state.
+		op.Collected: &op.LockAcquire{Name: testLock, Owner: make([]byte, 5000), TTLMilli: 100},
+	} {
+		r := replicaAt(t, op.V1)
+		expect(t, r.do(RequestBatch{grant, &op.LockBreak{Name: testLock, AnyOwner: true}}), op.OK, op.OK)
+		if got := r.read(&op.LockHistory{Name: testLock, Limit: 10}).Status; got != want {
+			t.Errorf("after a %T the history has status %d, want %d", grant, got, want)
 		}
 	}
 }

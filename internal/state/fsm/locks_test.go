@@ -212,16 +212,17 @@ func TestExportRefusesALaterHolderList(t *testing.T) {
 }
 
 func TestLockHistoryEndsAtTheSafePoint(t *testing.T) {
-	r := replicaAt(t, op.V3)
-	r.share(0)
-	r.one(&op.LockRelease{Name: testLock, Owner: ownerName(0)})
-	released := r.now
-	for i, want := range []int{1, 0} {
-		r.safePoint(released - 1 + op.Timestamp(i))
-		if got, _ := r.lockHistoryOf(testLock, 10); len(got) != want {
-			t.Errorf("with a release at %d and the safe point %d, the history is %q", released, r.Safe(), got)
+	withLeaseClock(t, func(t *testing.T, r *replica) {
+		r.share(0)
+		r.one(&op.LockRelease{Name: testLock, Owner: ownerName(0)})
+		released := r.now
+		for i, want := range []int{1, 0} {
+			r.safePoint(released - 1 + op.Timestamp(i))
+			if got, _ := r.lockHistoryOf(testLock, 10); len(got) != want {
+				t.Errorf("with a release at %d and the safe point %d, the history is %q", released, r.Safe(), got)
+			}
 		}
-	}
+	})
 }
 
 // Each extension of a shared hold costs one version and one hold.
@@ -251,4 +252,13 @@ func TestLockHistoryOfTooManyHolders(t *testing.T) {
 	if res := r.read(&op.LockHistory{Name: testLock, Limit: 10}); res.Status != op.TooLarge {
 		t.Errorf("the history has status %d and %d releases, want TooLarge", res.Status, len(res.Sub))
 	}
+}
+
+func TestUpgradeToVersion3KeepsTheLeaseClock(t *testing.T) {
+	r := replicaAt(t, op.V2)
+	r.rules = op.V2
+	token := r.share(0)
+	r.elapse(40)
+	r.rules = op.V3
+	r.expectEnd(token, 61)
 }

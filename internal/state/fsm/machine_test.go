@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"kahuna/internal/base/testutil/disktest"
@@ -420,4 +421,81 @@ func seeds(all uint64) uint64 {
 		return (all + 5) / 6
 	}
 	return all
+}
+
+// expectEqual reports a value that is not the wanted one.
+func expectEqual[T comparable](t testing.TB, what any, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%+v: got %v, want %v", what, got, want)
+	}
+}
+
+// observed returns the changes that one operation reports.
+func (r *replica) observed(o op.Op) (all []mvcc.Change) {
+	r.Observe(func(changes []mvcc.Change) {
+		if len(changes) == 0 {
+			r.t.Error("the observer was called without a change")
+		}
+		all = slices.Clone(changes)
+	})
+	r.one(o)
+	return all
+}
+
+func TestWhichChangesCarryEvents(t *testing.T) {
+	for _, rules := range []op.ClusterVersion{op.V2, op.V3} {
+		r := replicaAt(t, rules)
+		expectEqual(t, "changes of a read", len(r.observed(get("a"))), 0)
+		expectEqual(t, "events of a single write", len(r.observed(set("a", "1"))[0].Events), 0)
+		events := r.observed(&op.Multi{Ops: []op.Op{set("a", "2")}})[0].Events
+		expectEqual(t, "a transaction has events", len(events) > 0, rules == op.V3)
+	}
+}
+
+func TestNewestIsTheLastTimestamp(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	r.one(set("a", "1"))
+	last := r.now
+	r.now += 100
+	r.do() // An entry without operations uses no timestamp.
+	expectEqual(t, "Newest", r.Newest(), last)
+}
+
+func TestWholeRange(t *testing.T) {
+	left, right := pair(t, at("a"))
+	expectEqual(t, "either half", left.Whole() || right.Whole(), false)
+	right.freeze(left)
+	left.merge(right, three)
+	expectEqual(t, "after the merge", left.Whole(), true)
+}
+
+// Destroy and Clear are repeated after a crash, when another replica may own the range.
+func TestDestroyAndClearAreIdempotent(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	r.one(set("a", "1"))
+	var size int64
+	for _, p := range storetest.Pairs(t, r.store, storage.KindCurrent) {
+		size += int64(len(p.Key) + len(p.Value))
+	}
+	r.must(Destroy(r.store, 1))
+	if err := Create(r.store, 1, op.Position{}, op.Position{}); !errors.Is(err, ErrClearing) {
+		t.Errorf("creating the replica before it is cleared: %v", err)
+	}
+	ids, err := List(r.store)
+	r.must(err)
+	expectEqual(t, "listed replicas", len(ids), 0)
+	freed, err := Clear(r.store, 1)
+	r.must(err)
+	expectEqual(t, "freed bytes", freed, size)
+
+	r.must(Create(r.store, 2, op.Position{}, op.Position{}))
+	r.open(2)
+	r.one(set("a", "2"))
+	before := storetest.Pairs(t, r.store)
+	for _, id := range []uint32{1, 9} {
+		r.must(Destroy(r.store, id))
+		r.must(clearTombstone(r.store, id))
+	}
+	expectEqual(t, "changes of the store", storetest.Difference(before, storetest.Pairs(t, r.store)), "")
 }

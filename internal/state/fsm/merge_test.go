@@ -557,3 +557,14 @@ func TestMergeTakesTheLargerSafePoint(t *testing.T) {
 		t.Errorf("%d and %d", s.Safe, left.Safe())
 	}
 }
+
+func TestOnlyAFrozenPartitionReportsItsUnfreeze(t *testing.T) {
+	left, right := pair(t, at("a"))
+	right.freeze(left)
+	for _, want := range []bool{true, false} {
+		reported := false
+		right.OnRange = func(RangeChange) { reported = true }
+		right.one(&op.Unfreeze{By: left.ID(), Left: left.Epoch(), Epoch: right.Epoch()})
+		expectEqual(t, "reported", reported, want)
+	}
+}

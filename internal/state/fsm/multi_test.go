@@ -154,3 +154,58 @@ func TestMultiInRequestBatch(t *testing.T) {
 		t.Errorf("hello is %q at %d, the last timestamp %d", res[3].Value, res[3].TS, r.State().Last)
 	}
 }
+
+func TestCommitMulti(t *testing.T) {
+	r := newReplica(t, op.Position{}, op.Position{Slot: 8000})
+	r.rules = op.V3
+	for _, c := range []struct {
+		what      string
+		change    func(*op.CommitMulti)
+		status    op.Status
+		committed bool
+	}{
+		{"a changed watch", func(o *op.CommitMulti) { o.Watches = []op.ReadVersion{{Name: o.Primary, TS: 1}} }, op.OK, false},
+		{"a foreign primary", func(o *op.CommitMulti) { o.Primary = op.Key([]byte("foo")) }, op.Moved, false},
+		{"after the deadline", func(o *op.CommitMulti) { o.Deadline-- }, op.Aborted, false},
+		{"at the deadline", func(*op.CommitMulti) {}, op.OK, true},
+	} {
+		o := &op.CommitMulti{Multi: op.Multi{Ops: []op.Op{set("b", "1"), incr("b")}}, Txn: r.now, Primary: op.Key([]byte("b"))}
+		o.Deadline = r.now + op.Timestamp(op.Timestamps(o))
+		c.change(o)
+		res := r.one(o)
+		value, record := r.read(get("b")), r.read(&op.TxnRead{Primary: o.Primary, Txn: o.Txn})
+		if res.Status != c.status || res.Done != c.committed || value.Found != c.committed || record.Found != c.committed {
+			t.Fatalf("%s: status %d, done %v, written %v, recorded %v", c.what, res.Status, res.Done, value.Found, record.Found)
+		}
+		if c.committed && (value.TS != r.now || record.Txn.At != r.now) {
+			t.Errorf("written at %d and committed at %d, want %d", value.TS, record.Txn.At, r.now)
+		}
+	}
+}
+
+func TestFailedPreconditionDiscardsEarlierWrites(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	multi := op.Multi{Ops: []op.Op{set("b", "1"), &op.LockHeld{Name: testLock, Token: 1}}}
+	for _, o := range []op.Op{&multi, &op.Prepare{Multi: multi, Txn: r.now, Primary: op.Key([]byte("b"))}} {
+		if res := r.one(o); res.Done || len(storetest.Pairs(t, r.store, storage.KindCurrent)) > 0 {
+			t.Errorf("%T: done %v, and the store has\n%s", o, res.Done, storetest.Dump(t, r.store))
+		}
+	}
+}
+
+func TestPreparedPipeline(t *testing.T) {
+	r, b := replicaAt(t, op.V3), op.Key([]byte("b"))
+	r.rules = op.V3
+	r.one(set("b", "0"))
+	id, first := r.now, r.now+1
+	ops := []op.Op{incr("b"), incr("b"), &op.Pipeline{Name: b, Behind: []uint32{1, 0}}}
+	res := r.one(&op.Prepare{Multi: op.Multi{Ops: ops}, Txn: id, Primary: b, Part: &op.Part{Anchors: []op.Name{b}, Deadline: id + 9}})
+	if !res.Done || res.Sub[2].TS != first || res.Txn.At != r.now {
+		t.Fatalf("the commands from %d to %d returned %+v", first, r.now, res)
+	}
+	expectEqual(t, "a read before the pipeline", string(r.readAt(id, get("b")).Value), "0")
+	commit := r.now + 9
+	r.one(&op.Resolve{Txn: id, Names: []op.Name{b}, Committed: true, At: commit})
+	expectEqual(t, "after the first command", string(r.readAt(commit-1, get("b")).Value), "1")
+	expectEqual(t, "after the second", string(r.readAt(commit, get("b")).Value), "2")
+}

@@ -387,3 +387,22 @@ func TestKeyIndexPageIsBounded(t *testing.T) {
 		t.Errorf("%+v", res)
 	}
 }
+
+func TestSlotsOfARange(t *testing.T) {
+	from := op.Position{Slot: 3}
+	expectEqual(t, "to the start of a slot", slotsOf(from, op.Position{Slot: 5}), 2)
+	expectEqual(t, "into a slot", slotsOf(from, op.Position{Slot: 5, Name: []byte("a")}), 3)
+}
+
+func TestPartExcludesItsEnd(t *testing.T) {
+	expectEqual(t, "the part", partOf([]Part{{To: at("a")}}, at("a")), nil)
+}
+
+// The keys of database 0 lie on both sides of the other databases in the key index.
+func TestOrderedScanPassesOtherDatabases(t *testing.T) {
+	r, o := replicaAt(t, op.V3), &op.Scan{Space: op.SpaceKey, ByName: true, Limit: 9}
+	r.do(RequestBatch{set("a", ""), set(otherDatabase, ""), set(string(op.DB(0).Qualify(op.AfterDatabases())), "")})
+	expectEqual(t, "keys", len(r.read(o).Items), 2)
+	r.one(&op.Prewrite{Txn: r.now, Primary: op.Key([]byte("a")), Writes: []op.Write{writeOf("a", "")}})
+	expectEqual(t, "status with an intent", r.readAt(r.now+1, o).Status, op.Blocked)
+}

@@ -323,3 +323,11 @@ func FuzzRestore(f *testing.F) {
 		foreign(t, len(body))
 	})
 }
+
+func TestHeaderMustMatchItsChecksum(t *testing.T) {
+	stream := replicaAt(t, op.V3).snapshot()
+	stream[len(snapshotMagic)+2]++ // the applied index, after the length and the format
+	if s, err := ReadHeader(bytes.NewReader(stream)); !errors.Is(err, ErrSnapshot) {
+		t.Errorf("the header has the index %d (%v)", s.Index, err)
+	}
+}

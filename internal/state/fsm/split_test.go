@@ -10,6 +10,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
+	"kahuna/mvcc/storetest"
 )
 
 // split applies a Split in the next entry.
@@ -348,4 +349,38 @@ func TestRecordOfAnUnknownFormat(t *testing.T) {
 func clearTombstone(store *storage.Store, id uint32) error {
 	_, err := Clear(store, id)
 	return err
+}
+
+func TestRecordKeepsTheLatestChildren(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	expectEqual(t, "a split beyond the last slot", r.split(2, op.Position{Slot: op.Slots}).Done, false)
+	for i := range uint32(childrenMax + 1) {
+		r.split(2+i, op.Position{Slot: uint16(100 - i)})
+	}
+	if children := r.State().Children; len(children) != childrenMax || children[0].ID != 3 {
+		t.Errorf("the children are %v", children)
+	}
+	again := r.entry(RequestBatch{&op.Split{Child: 2, At: op.Position{Slot: 1}, Epoch: r.Epoch()}})
+	if _, err := r.Apply([]LogEntry{again}); err == nil {
+		t.Error("a split has replaced an existing partition")
+	}
+}
+
+func TestReservedByIgnoresMetaAndSubsumed(t *testing.T) {
+	r, _ := pair(t, at("a"))
+	r.must(Create(r.store, Meta, op.Position{}, op.Position{}))
+	for subsumed, want := range map[uint32]uint32{2: 1, 9: 2} {
+		by, err := ReservedBy(r.store, 1, op.Position{}, op.Position{}, Subsumed{ID: subsumed})
+		r.must(err)
+		expectEqual(t, subsumed, by, want)
+	}
+}
+
+func TestMissingOrDamagedSplitRecord(t *testing.T) {
+	rows := &rowList{rows: []storetest.Pair{{Key: storage.AppendPartition(nil, 2, whatSplitRecord), Value: []byte{stateFormat}}}}
+	for id, want := range map[uint32]error{1: nil, 2: mvcc.ErrDamaged} {
+		if _, found, err := LoadSplitRecord(rows, id); found || !errors.Is(err, want) {
+			t.Errorf("partition %d: found %v, error %v, want %v", id, found, err, want)
+		}
+	}
 }
