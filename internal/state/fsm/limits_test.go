@@ -281,7 +281,7 @@ func TestResultsOfAnEntryAreBounded(t *testing.T) {
 
 // A Multi that changes many large values is refused before all of them are in memory.
 func TestChangedValuesAreNotAllHeld(t *testing.T) {
-	longtest.SkipIfShort(t)
+	longtest.SkipInInnerLoop(t)
 	const values = 24
 	r := newReplica(t, op.Position{}, op.Position{})
 	var expire, app []op.Op
