@@ -135,20 +135,21 @@ func parsePublish(shard bool) func(p *command.Parser) command.Request {
 }
 
 // publish sends m, or defers it until the surrounding transaction commits. It replies with the
-// number of receivers. A transaction counts only those on this node, because it must not keep its keys
-// from others while it waits for every node.
+// number of receivers. A transaction holds its keys while the other nodes count, so a script that
+// ignores the reply does not ask them.
 func publish(c *command.Call, m pubsub.Message, remote func() int) {
-	if !c.InTxn {
-		receivers := remote() // first, because a receiver may unsubscribe as soon as it has the message
-		receivers += handlerOf(c.Host).hub.Publish(m)
-		c.W.Int(int64(receivers))
-		return
+	hub, receivers := handlerOf(c.Host).hub, 0
+	if !c.ReplyUnused {
+		receivers = remote() // first, because a receiver may unsubscribe as soon as it has the message
 	}
-	if !sessionOf(c.Host).pubsub.addToOutbox(m) {
+	switch {
+	case !c.InTxn:
+		c.W.Int(int64(receivers + hub.Publish(m)))
+	case sessionOf(c.Host).pubsub.addToOutbox(m):
+		c.W.Int(int64(receivers + hub.Receivers(m)))
+	default:
 		c.W.Error("ERR " + command.TooLarge("transaction's messages", c.Limits.QueuedBytes))
-		return
 	}
-	c.W.Int(int64(handlerOf(c.Host).hub.Receivers(m)))
 }
 
 func messageBytes(m *pubsub.Message) int { return 64 + len(m.Channel) + len(m.Payload) }

@@ -3,8 +3,12 @@ package commands
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"kahuna/commands/command"
+	"kahuna/internal/net/rpc/rpctest"
+	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
 )
 
@@ -225,4 +229,37 @@ func TestNotInMulti(t *testing.T) {
 	if want := "+OK\r\n-ERR Command not allowed inside a transaction\r\n-EXECABORT Transaction discarded because of previous errors.\r\n"; got != want {
 		t.Errorf("%q", got)
 	}
+}
+
+func TestTransactionsCountReceiversOnAllNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, net := newFixture(command.Limits{}), rpctest.NewNetwork("a", "b", "frozen")
+		start := func(id string) *client {
+			hub, relay := pubsub.Connect(net.Start(id))
+			t.Cleanup(relay.Close)
+			o := r.options
+			o.Hub = hub
+			r.Handler = NewHandler(o)
+			r.docs.add(r.Handler)
+			r.listener(1, 2).do(t, "SUBSCRIBE c")
+			return r.client(2, 2)
+		}
+		start("a")
+		b := start("b")
+		net.Freeze("frozen")
+		began := time.Now()
+		if got := b.do(t, "EVAL redis.call('publish','c','m') 0"); got != "$-1\r\n" || time.Since(began) > 0 {
+			t.Errorf("a script that ignores the count returned %q after %v", got, time.Since(began))
+		}
+		for _, commands := range []string{
+			"EVAL return(redis.call('publish','c','m')) 0",
+			"MULTI;SET k v;PUBLISH c m;EXEC",
+			"MULTI;MSETNX k1 v k2 v;PUBLISH c m;EXEC",
+			"BEGIN;PUBLISH c m",
+		} {
+			if got := b.send(lines(commands)...); !strings.HasSuffix(got, ":2\r\n") {
+				t.Errorf("%s: got %q, want 2 receivers", commands, got)
+			}
+		}
+	})
 }

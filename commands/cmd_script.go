@@ -169,7 +169,7 @@ func (h *scriptHost) resolve(args [][]byte) (row *command.Row, err string) {
 }
 
 // Call executes one command.
-func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
+func (h *scriptHost) Call(args [][]byte, reply *resp.Writer, unused bool) error {
 	row, problem := h.resolve(args)
 	if problem != "" {
 		reply.Error(problem)
@@ -194,6 +194,7 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 		return nil
 	}
 	h.call = *h.tx.TxnCall(reply, h.tx.Doer)
+	h.call.ReplyUnused = unused
 	began := h.s.h.Now()
 	err := h.call.Perform(h.ctx, &h.request)
 	var user resp.Error

@@ -177,6 +177,8 @@ type Call struct {
 	InTxn bool
 	// Ships is set while Perform runs a command, which can then write the reply of another node.
 	Ships bool
+	// ReplyUnused is set if a script ignores any reply but an error.
+	ReplyUnused bool
 }
 
 // One runs a single operation.

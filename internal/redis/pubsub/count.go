@@ -55,10 +55,16 @@ func (h *Hub) countRemote(messages publishRequest, counts []int) {
 		return
 	}
 	peers := rpc.Peers{Endpoint: h.peers.Endpoint, IDs: func() []string { return nodes }}
+	began := time.Now()
 	for remote := range receiversRPC.Broadcast(context.Background(), peers, countTimeout, messages) {
 		for i := range min(len(remote), len(counts)) {
 			counts[i] += remote[i]
 		}
+	}
+	// A leader that runs a script for another node sends no message, so an empty batch must show which
+	// node is stalled.
+	if time.Since(began) >= countTimeout {
+		h.relay.Lose(Loss{})
 	}
 }
 

@@ -43,3 +43,23 @@ func TestRemoteReceivers(t *testing.T) {
 		}
 	})
 }
+
+// A node that only counts also stops asking a frozen node.
+func TestCountWithoutMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := rpctest.NewNetwork("a", "b", "frozen")
+		a, b := connect(t, net, "a"), connect(t, net, "b")
+		net.Freeze("frozen")
+		subscribe(b, Channel, "news")
+		var counter RemoteCounter
+		began := time.Now()
+		for range 10 {
+			if got := counter.Prepare(a, message("news", ""))(); got != 1 {
+				t.Errorf("counted %d receivers, want 1", got)
+			}
+		}
+		if took := time.Since(began); took > 2*countTimeout || b.Disconnected() > 0 {
+			t.Errorf("the counts took %v and disconnected %d subscribers", took, b.Disconnected())
+		}
+	})
+}

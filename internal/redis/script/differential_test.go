@@ -87,7 +87,7 @@ func (c *comparison) ask(proto int, args ...string) string {
 }
 
 // Call passes a script's command on to Redis, so that both sides see the same data.
-func (c *comparison) Call(args [][]byte, reply *resp.Writer) error {
+func (c *comparison) Call(args [][]byte, reply *resp.Writer, unused bool) error {
 	var words []string
 	for _, arg := range args {
 		words = append(words, string(arg))

@@ -12,8 +12,9 @@ import (
 // Host executes a script's calls into the server.
 type Host interface {
 	// Call executes a command and appends exactly one reply, which may be an error reply. The Host
-	// may keep args. A returned error aborts the script and cannot be caught.
-	Call(args [][]byte, reply *resp.Writer) error
+	// may keep args. A returned error aborts the script and cannot be caught. If unused is set, the
+	// script ignores any reply but an error.
+	Call(args [][]byte, reply *resp.Writer, unused bool) error
 	// Allowed reports whether the user may run a command, and whether the command exists.
 	Allowed(args [][]byte) (allowed, known bool)
 	// Log handles redis.log. level ranges from 0 (debug) to 3 (warning).

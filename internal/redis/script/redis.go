@@ -250,7 +250,7 @@ func (m redisLib) callHost(th *lua.Thread) (v lua.Value, problem string) {
 	}
 	m.reply.Reset()
 	m.reply.SetProto(m.proto)
-	err := m.host.Call(args, &m.reply)
+	err := m.host.Call(args, &m.reply, th.ResultsUnused())
 	if err != nil {
 		th.Abort(err)
 	}

@@ -18,7 +18,7 @@ type echo struct {
 	calls int
 }
 
-func (e *echo) Call(args [][]byte, reply *resp.Writer) error {
+func (e *echo) Call(args [][]byte, reply *resp.Writer, unused bool) error {
 	if e.calls++; e.reply != "" {
 		reply.Raw([]byte(e.reply))
 	} else {
@@ -250,9 +250,9 @@ type nested struct {
 	err error
 }
 
-func (n *nested) Call(args [][]byte, reply *resp.Writer) error {
+func (n *nested) Call(args [][]byte, reply *resp.Writer, unused bool) error {
 	_, n.err = run(n.t, n.e, &n.echo, "return #('x'):rep(2e6)")
-	return n.echo.Call(args, reply)
+	return n.echo.Call(args, reply, unused)
 }
 
 // slow is a Host whose commands advance a clock.
@@ -262,9 +262,9 @@ type slow struct {
 	each  time.Duration
 }
 
-func (s *slow) Call(args [][]byte, reply *resp.Writer) error {
+func (s *slow) Call(args [][]byte, reply *resp.Writer, unused bool) error {
 	s.clock = s.clock.Add(s.each)
-	return s.echo.Call(args, reply)
+	return s.echo.Call(args, reply, unused)
 }
 
 func TestCommandsUseStepsInsteadOfTime(t *testing.T) {
@@ -431,6 +431,36 @@ func TestPackingIsBounded(t *testing.T) {
 	} {
 		if reply, err := run(t, engine(small()), &echo{}, body); errors.Is(err, ErrLimit) {
 			t.Errorf("%s: %s, %v", body, reply, err)
+		}
+	}
+}
+
+// useChecker is a Host whose commands are named "used" or "unused".
+type useChecker struct {
+	echo
+	wrong bool
+}
+
+func (u *useChecker) Call(args [][]byte, reply *resp.Writer, unused bool) error {
+	u.wrong = u.wrong || unused != (string(args[0]) == "unused")
+	return u.echo.Call(args, reply, unused)
+}
+
+func TestHostLearnsOfUnusedReplies(t *testing.T) {
+	for _, body := range []string{
+		"redis.call('unused') return redis.call('used')",
+		"redis.pcall('unused', redis.call('used'))",
+		"local call = redis.call call('unused') local n = call('used')",
+		"local function f() local n = redis.call('used') redis.call('unused') end f()",
+		"string.gsub('used used', '%a+', redis.call)",
+		"pcall(function() redis.call('unused') error('x') end) return redis.call('used')",
+		"local function f() redis.call('unused') return redis.call('used') end return f()",
+		"local f = coroutine.wrap(function() coroutine.yield() return redis.call('used') end) f() redis.call('unused', f())",
+	} {
+		h := &useChecker{}
+		got, err := run(t, engine(small()), h, body)
+		if err != nil || h.wrong || h.calls != 2 {
+			t.Errorf("%s: %q, %v, %+v", body, got, err, h)
 		}
 	}
 }

@@ -163,7 +163,10 @@ func (popExpr) eval(t *Thread) Value { return t.Pop() }
 type callStmt struct{ call *callExpr }
 
 func (s *callStmt) run(t *Thread) flow {
-	s.call.eval(t)
+	at := s.call.pushOperands(t)
+	t.discarding = true
+	t.invoke(at, s.call.callee)
+	t.discarding, t.top = false, at
 	return flowNext
 }
 

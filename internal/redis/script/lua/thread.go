@@ -46,12 +46,17 @@ type frame struct {
 	line int
 	// tailCalls is the number of functions that this one has replaced.
 	tailCalls int
+	// discarding is set while the function makes a call whose results it does not use.
+	discarding bool
 }
 
 func (f *frame) isLua() bool { return f.function != nil && !f.function.IsNative() }
 
 // Top returns the number of values on the running Native's stack, which starts with its arguments.
 func (t *Thread) Top() int { return t.top - t.base }
+
+// ResultsUnused reports whether the running Native was called as a statement.
+func (t *Thread) ResultsUnused() bool { return t.callers[len(t.callers)-1].discarding }
 
 // SetTop drops values or adds nils so that Top returns n.
 func (t *Thread) SetTop(n int) { t.setTop(t.base + n) }
