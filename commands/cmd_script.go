@@ -23,7 +23,7 @@ type ScriptOptions struct {
 	Limits script.Limits
 	// Version is the value of redis.REDIS_VERSION, such as "7.4.0".
 	Version string
-	// Store shares scripts between nodes.  It is required if any client sends a script.
+	// Store shares scripts between nodes. It is required if any client sends a script.
 	Store script.Store
 	// CacheBytes limits the compiled scripts on this node. Zero means 16 MiB.
 	CacheBytes int

@@ -17,7 +17,7 @@ const updateBatch = 256
 
 // client holds one subscription to each node at which this node has remote waiters.
 //
-// Invariant: the attempt of each remote waiter finishes exactly once, by the leader's result, by
+// Invariant: the attempt of each remote waiter is withdrawn or finishes once, by the leader's result, by
 // the request's context, by a change of leader, or by the loss of the subscription. Without the
 // leader's result the outcome is uncertain if the waiter was sent.
 type client struct {
@@ -90,8 +90,9 @@ func (c *client) enqueue(node string, id uint32, r *request) {
 	sub.Flush()
 }
 
-// withdraw abandons the remote waiters of one command, with one update for each node. That update
-// also removes the command's woken waiters. withdraw returns those for which there is no update.
+// withdraw abandons the remote waiters of a command that has ended, with one update for each node.
+// Their requests get no outcome. The update also removes the command's woken waiters. withdraw returns
+// those for which there is no update.
 func (c *client) withdraw(requests, woken []*request) (rest []*request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,7 +100,9 @@ func (c *client) withdraw(requests, woken []*request) (rest []*request) {
 	for _, r := range requests {
 		w := r.remote
 		if w != nil && w.sub.waiters[w.number] == w && w.state == sent {
-			w.sub.abandonLocked(w, context.Canceled)
+			w.stop()
+			w.state = abandoned
+			w.sub.cancelLocked(w)
 			updated = append(updated, w.sub)
 		}
 	}

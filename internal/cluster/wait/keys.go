@@ -66,12 +66,13 @@ type keyWait struct {
 	done       func(error)
 	unwatch    func() bool // Stops watching ctx.
 	requestCtx context.Context
-	cancel     context.CancelFunc
+	cancel     context.CancelCauseFunc
 	requests   []*request // The last request for each key. Only run changes it.
 
 	mu    sync.Mutex // Guards the fields below.
 	state keyWaitState
 	woken []int // The indexes of the keys with a wake-up that run has not taken.
+	first bool  // At the last wake-up, the command was the first waiter for all its keys.
 	err   error // The first error of a request.
 }
 
@@ -95,7 +96,7 @@ func (w *keyWait) block(ctx context.Context, done func(error)) {
 	w.s.keyWaiters.Add(int64(len(w.Keys)))
 	w.mu.Lock()
 	w.ctx, w.done = ctx, done
-	w.requestCtx, w.cancel = context.WithCancel(w.s.ctx)
+	w.requestCtx, w.cancel = context.WithCancelCause(w.s.ctx)
 	for i := range w.Keys {
 		w.requests = append(w.requests, w.newRequest(i))
 	}
@@ -125,6 +126,7 @@ func (w *keyWait) notify(i int, out op.Outcome) {
 	w.err = cmp.Or(w.err, out.Err)
 	if out.Done {
 		w.woken = append(w.woken, i)
+		w.first = out.Int == int64(len(w.Keys))
 	}
 	if w.state == blocked {
 		w.state = running
@@ -136,7 +138,7 @@ func (w *keyWait) notify(i int, out op.Outcome) {
 func (w *keyWait) run() {
 	for {
 		w.mu.Lock()
-		woken, err := w.woken, w.err
+		woken, first, err := w.woken, w.first, w.err
 		w.woken = nil
 		if len(woken) == 0 && err == nil && w.ctx.Err() == nil {
 			w.state = blocked
@@ -151,6 +153,8 @@ func (w *keyWait) run() {
 			complete, err = w.attempt(w.ctx)
 		case slices.Contains(woken, 0): // No other key has priority, and no waiter is ahead.
 			complete = w.Try([]bool{false}) == Complete
+		case first: // No key is reserved, so the attempt needs no admission.
+			complete = w.Try(make([]bool, len(w.Keys))) == Complete
 		default:
 			complete, err = w.attempt(w.ctx)
 		}
@@ -178,7 +182,7 @@ func (w *keyWait) end(woken []int, complete bool, err error) {
 	for _, r := range w.s.client.withdraw(w.requests, served) {
 		r.condition.release(w.s, nil)
 	}
-	w.cancel()
+	w.cancel(errWithdrawn)
 	w.s.keyWaiters.Add(-int64(len(w.Keys)))
 	switch {
 	case complete || errors.Is(w.ctx.Err(), context.DeadlineExceeded):
@@ -265,7 +269,8 @@ func (s *Service) keyNode(key []byte) string {
 }
 
 // keyCondition is met when a key holds elements and its queue has no lower ticket. The waiter then
-// keeps its position, so that the next one is not woken, until it leaves or enters again.
+// keeps its position, so that the next one is not woken, until it leaves or enters again. The result's
+// Int is the number of queues at that node in which the ticket is the lowest.
 type keyCondition struct {
 	id     queueID
 	node   string // The client's node.

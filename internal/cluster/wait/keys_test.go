@@ -20,6 +20,7 @@ import (
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
+	"kahuna/raftgroup/simnet"
 )
 
 const jobs = "{q}jobs"
@@ -212,6 +213,32 @@ func TestWaiterTakesFromFirstKey(t *testing.T) {
 			slow.want(t, "high 1", promptly)
 			second.want(t, "high 2", promptly)
 			third.want(t, "low", promptly)
+		}
+	})
+}
+
+// Workers that wait for the same keys begin their attempts without a further request to the leader.
+func TestFirstWaiterNeedsNoAdmission(t *testing.T) {
+	const roundTrip = 20 * time.Millisecond
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(jobsPartition(c))
+		follower := (leader + 1) % 3
+		var began time.Time
+		var workers []*popper
+		for range 3 {
+			p := newPopper(c, follower, "{q}high", jobs)
+			p.before = func() { began = time.Now() }
+			workers = append(workers, p.start(t, c.Nodes[follower].Waits()))
+		}
+		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
+		for i, p := range workers {
+			time.Sleep(promptly)
+			c.Do(leader, pushOp(jobs, "a"))
+			pushed := time.Now()
+			p.want(t, "a", promptly)
+			if delay := began.Sub(pushed); delay > roundTrip {
+				t.Errorf("worker %d began its attempt %v after the push", i, delay)
+			}
 		}
 	})
 }

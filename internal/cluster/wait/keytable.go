@@ -41,6 +41,8 @@ type KeyTable struct {
 	mu      sync.Mutex // Guards the fields below and those of the queues and waiters.
 	queues  map[queueID]*keyQueue
 	streams map[string]*streamWaits // By key; see entrytable.go.
+	// firstIn counts, by ticket, the queues in which a command is the first waiter.
+	firstIn map[op.Timestamp]int64
 	// graceEnd is when the waiters of a previous leader have had time to return. A queue that is
 	// created earlier wakes no waiter until then.
 	graceEnd time.Time
@@ -61,6 +63,7 @@ type keyQueue struct {
 	cancel  context.CancelFunc
 
 	waiters    []*keyWaiter // In ticket order.
+	first      op.Timestamp // The ticket for which firstIn counts the queue, or 0.
 	admissions []admission
 	graceEnd   time.Time
 	contents   contents
@@ -329,6 +332,7 @@ func (t *KeyTable) update(q *keyQueue, hasElements bool) {
 // advance follows every change of a queue. It answers the admissions that are due, and wakes the
 // first waiter or removes an empty queue.
 func (t *KeyTable) advance(q *keyQueue) {
+	t.countFirst(q)
 	q.admissions = slices.DeleteFunc(q.admissions, q.answer)
 	switch {
 	case t.queues[q.id] != q:
@@ -345,10 +349,23 @@ func (t *KeyTable) advance(q *keyQueue) {
 	}
 }
 
+// countFirst updates firstIn for a queue.
+func (t *KeyTable) countFirst(q *keyQueue) {
+	t.firstIn[q.first]--
+	if t.firstIn[q.first] <= 0 {
+		delete(t.firstIn, q.first)
+	}
+	q.first = 0
+	if len(q.waiters) > 0 {
+		q.first = q.waiters[0].ticket
+		t.firstIn[q.first]++
+	}
+}
+
 // endCall ends the call of a waiter, which keeps its position in the given state.
 func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState) {
 	w.stop()
-	w.then(op.Result{Done: state == woken}, nil)
+	w.then(op.Result{Done: state == woken, Int: t.firstIn[w.ticket]}, nil)
 	w.state, w.then = state, nil
 	w.stop = time.AfterFunc(wakeTimeout, func() { t.expire(q, w) }).Stop
 }

@@ -129,11 +129,12 @@ func (r *request) awaitLeader(id uint32) {
 
 func (r *request) enqueueLocal(replica *partition.Replica) {
 	r.condition.enter(r.ctx, r.s, replica, r.waited(), func(res op.Result, err error) {
-		if succeeded(&res, err) {
+		switch {
+		case succeeded(&res, err):
 			r.then(op.Outcome{Result: res})
-			return
+		case !errors.Is(err, errWithdrawn):
+			r.finishAsync(&attempt{res: res, err: err, dequeue: func() { r.condition.leave(r.s, replica) }})
 		}
-		r.finishAsync(&attempt{res: res, err: err, dequeue: func() { r.condition.leave(r.s, replica) }})
 	})
 }
 
