@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -164,6 +165,41 @@ func TestPopAttempt(t *testing.T) {
 			<-b.busy
 			if want := cmp.Or(test.reply, "*-1\r\n"); waits.first != test.result || b.sent != want {
 				t.Errorf("%+v: the attempt returned %d and sent %q", test, waits.first, b.sent)
+			}
+		})
+	}
+}
+
+// overtaken is a Backend that calls a function before an operation outside a transaction or snapshot.
+type overtaken struct {
+	*fake
+	before func()
+}
+
+func (b overtaken) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	b.before()
+	return b.fake.Do(ctx, ops)
+}
+
+// A woken command selects its key on a snapshot. It goes on waiting if the key loses its elements before
+// the pop.
+func TestKeyChangesBeforeWokenPop(t *testing.T) {
+	for change, want := range map[string]wait.TryResult{"LPOP low": wait.Empty, "SET low text": wait.Empty, "RPUSH high h": wait.Complete} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newFixture(command.Limits{})
+			c, b, waits := r.client(1, 2), r.blocking(2), &scriptedWaits{}
+			r.KeyWaits = waits
+			b.serve("BLPOP high low 0")
+			c.do(t, "RPUSH low l")
+			r.Backend = overtaken{r.fake, func() {
+				r.Backend = r.fake
+				c.do(t, change)
+			}}
+			got := waits.try([]bool{true, false})
+			waits.done(nil)
+			<-b.busy
+			if got != want || strings.Contains(b.sent, "low") != (want == wait.Complete) {
+				t.Errorf("after %s, the attempt returned %d and sent %q", change, got, b.sent)
 			}
 		})
 	}

@@ -75,7 +75,7 @@ func (s *lineSplitter) quoted(arg []byte, quote byte) ([]byte, *protocolError) {
 	return nil, errQuotes
 }
 
-// escape reads what follows a backslash  inside quotes.
+// escape reads what follows a backslash inside quotes.
 func (s *lineSplitter) escape() byte {
 	rest := s.line[s.at:]
 	if len(rest) >= 3 && rest[0] == 'x' {

@@ -124,7 +124,9 @@ func (p *blockedPop) take(ctx context.Context, c *command.Call, reserved []bool)
 			return wait.Complete, err
 		}
 	}
-	if !slices.Contains(reserved, false) { // nothing can be written
+	// Redis serves a blocked client as soon as one of its keys has elements. The key that a snapshot
+	// selects therefore stays the right one, even if a key before it gets elements before the pop.
+	if p.state == popBlocked && p.to == nil || !slices.Contains(reserved, false) {
 		return p.inspect(ctx, c, reserved)
 	}
 	err = c.Transact(ctx, func(tx *command.Call) (err error) {
@@ -156,7 +158,7 @@ func (p *blockedPop) inspect(ctx context.Context, c *command.Call, reserved []bo
 	for i := range reads {
 		reads[i] = &op.GetRaw{Key: p.names[i]}
 	}
-	out, err := c.All(ctx, reads)
+	out, err := c.ReadAll(ctx, reads, c.Limits.FirstError)
 	for i := range out {
 		switch {
 		case !out[i].Found:
@@ -168,6 +170,9 @@ func (p *blockedPop) inspect(ctx context.Context, c *command.Call, reserved []bo
 			return wait.Reserved, nil
 		default:
 			p.got, err = p.popFrom(ctx, c, p.names[i])
+			if !c.InTxn && (err == errWrongType || err == nil && len(p.got.elements) == 0) {
+				return wait.Empty, nil // The key has changed since the snapshot.
+			}
 			return wait.Complete, err
 		}
 	}

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
@@ -20,7 +22,7 @@ type KeyCommand struct {
 	// Group is the consumer group of a command on streams. Their elements are the entries that the
 	// group has not delivered, and every attempt is on all keys.
 	Group []byte
-	// Try makes one atomic attempt on the first len(reserved) keys. The elements of a reserved key
+	// Try makes one attempt on the first len(reserved) keys. The elements of a reserved key
 	// belong to earlier waiters. Calls do not overlap, and the wait does not end during one.
 	Try func(reserved []bool) TryResult
 }
@@ -147,16 +149,8 @@ func (w *keyWait) run() {
 		}
 		w.mu.Unlock()
 		complete := false
-		switch {
-		case err != nil || w.ctx.Err() != nil:
-		case w.Type == op.TypeStream && len(w.Keys) > 1:
-			complete, err = w.attempt(w.ctx)
-		case slices.Contains(woken, 0): // No other key has priority, and no waiter is ahead.
-			complete = w.Try([]bool{false}) == Complete
-		case first: // No key is reserved, so the attempt needs no admission.
-			complete = w.Try(make([]bool, len(w.Keys))) == Complete
-		default:
-			complete, err = w.attempt(w.ctx)
+		if err == nil && w.ctx.Err() == nil {
+			complete, err = w.attemptWoken(slices.Min(woken), first)
 		}
 		if complete || err != nil || w.ctx.Err() != nil {
 			w.end(woken, complete, err)
@@ -167,6 +161,27 @@ func (w *keyWait) run() {
 			w.requests[i].enqueue(len(w.Keys) == 1)
 		}
 	}
+}
+
+// attemptWoken is attempt for a command that was woken for the key with the given index. It needs no
+// admission for that key, nor for the keys before it if they are empty.
+func (w *keyWait) attemptWoken(index int, first bool) (complete bool, err error) {
+	reserved := append(slices.Repeat([]bool{true}, index), false)
+	switch {
+	case w.Type == op.TypeStream && len(w.Keys) > 1:
+		return w.attempt(w.ctx)
+	case index > 0 && first && w.inOnePartition(): // One request to the leader reads and pops.
+		reserved = make([]bool, len(w.Keys))
+	}
+	if result := w.Try(reserved); result != Reserved {
+		return result == Complete, nil
+	}
+	return w.attempt(w.ctx)
+}
+
+func (w *keyWait) inOnePartition() bool {
+	id := w.requests[0].partition()
+	return !slices.ContainsFunc(w.requests, func(r *request) bool { return r.partition() != id })
 }
 
 // end leaves all queues and reports the outcome.
@@ -236,20 +251,10 @@ func (w *keyWait) admit(ctx context.Context) (flags []byte, unanswered []op.Op) 
 		byNode[node] = append(byNode[node], i)
 	}
 	flags = make([]byte, len(w.Keys))
-	for node, indexes := range byNode {
-		req := admitRequest{typ: w.Type, group: string(w.Group), ticket: w.ticket}
-		for _, i := range indexes {
-			req.keys = append(req.keys, string(w.Keys[i]))
-		}
-		var got []byte // Empty after an error.
-		switch {
-		case node == "" || ctx.Err() != nil:
-		case node == w.s.self:
-			got, _ = w.s.keys.admit(ctx, req)
-		default:
-			got, _ = admitMethod.Call(ctx, w.s.deps.Endpoint, node, req)
-		}
-		for k, i := range indexes {
+	nodes := slices.Collect(maps.Keys(byNode))
+	answers := taskgroup.Map(nodes, func(node string) []byte { return w.admitAt(ctx, node, byNode[node]) })
+	for n, got := range answers {
+		for k, i := range byNode[nodes[n]] {
 			if k < len(got) {
 				flags[i] = got[k]
 			} else {
@@ -258,6 +263,22 @@ func (w *keyWait) admit(ctx context.Context) (flags []byte, unanswered []op.Op) 
 		}
 	}
 	return flags, unanswered
+}
+
+// admitAt returns one node's flags for the keys with the given indexes, or nothing after an error.
+func (w *keyWait) admitAt(ctx context.Context, node string, indexes []int) (flags []byte) {
+	req := admitRequest{typ: w.Type, group: string(w.Group), ticket: w.ticket}
+	for _, i := range indexes {
+		req.keys = append(req.keys, string(w.Keys[i]))
+	}
+	switch {
+	case node == "" || ctx.Err() != nil:
+	case node == w.s.self:
+		flags, _ = w.s.keys.admit(ctx, req)
+	default:
+		flags, _ = admitMethod.Call(ctx, w.s.deps.Endpoint, node, req)
+	}
+	return flags
 }
 
 // keyNode returns the node that has the queue of a key, or "" if it is not known.

@@ -31,11 +31,12 @@ type popper struct {
 	keys   [][]byte
 	cancel context.CancelFunc
 	// before runs at the start of each attempt after the command has blocked.
-	before  func()
-	blocked bool
-	wakeUps atomic.Int32 // attempts since it has blocked
-	got     string
-	done    chan error
+	before   func()
+	blocked  bool
+	wakeUps  atomic.Int32 // attempts since it has blocked
+	reserved []bool       // of the last attempt
+	got      string
+	done     chan error
 }
 
 func newPopper(c *clustertest.Cluster, node int, keys ...string) *popper {
@@ -62,6 +63,7 @@ func (p *popper) start(t *testing.T, s *wait.Service) *popper {
 }
 
 func (p *popper) try(reserved []bool) wait.TryResult {
+	p.reserved = reserved
 	if p.blocked {
 		p.wakeUps.Add(1)
 		p.before()
@@ -217,28 +219,60 @@ func TestWaiterTakesFromFirstKey(t *testing.T) {
 	})
 }
 
-// Workers that wait for the same keys begin their attempts without a further request to the leader.
-func TestFirstWaiterNeedsNoAdmission(t *testing.T) {
-	const roundTrip = 20 * time.Millisecond
+const roundTrip = 20 * time.Millisecond
+
+// A woken waiter begins its attempt without a further request to a leader. It may take from all its keys
+// only if they are in one partition. The tags a and b are in different ones.
+func TestWokenWaiterNeedsNoAdmission(t *testing.T) {
+	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		const low = "{a}low"
+		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
+		time.Sleep(15 * time.Second) // The leaders settle.
+		leader := c.AwaitLeader(c.Nodes[0].Router().Partition(op.Key([]byte(low))))
+		follower := (leader + 1) % 3
+		for high, reserved := range map[string][]bool{"{a}high": {false, false}, "{b}high": {true, false}} {
+			var began time.Time
+			var workers []*popper
+			for range 3 {
+				p := newPopper(c, follower, high, low)
+				p.before = func() { began = time.Now() }
+				workers = append(workers, p.start(t, c.Nodes[follower].Waits()))
+			}
+			for i, p := range workers {
+				time.Sleep(promptly)
+				c.Do(leader, pushOp(low, "a"))
+				pushed := time.Now()
+				p.want(t, "a", promptly)
+				if delay := began.Sub(pushed); delay > roundTrip || !slices.Equal(p.reserved, reserved) {
+					t.Errorf("%s: worker %d began its attempt %v after the push, with %v reserved", high, i, delay, p.reserved)
+				}
+			}
+		}
+	})
+}
+
+// If elements arrive while a command is admitted, it makes an attempt only if earlier waiters leave one.
+func TestPushDuringAdmission(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(jobsPartition(c))
-		follower := (leader + 1) % 3
-		var began time.Time
-		var workers []*popper
-		for range 3 {
-			p := newPopper(c, follower, "{q}high", jobs)
-			p.before = func() { began = time.Now() }
-			workers = append(workers, p.start(t, c.Nodes[follower].Waits()))
-		}
+		waiters := blockOn(t, c, leader, leader)
 		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
-		for i, p := range workers {
+		startDuringPush := func(elements ...string) *popper {
 			time.Sleep(promptly)
-			c.Do(leader, pushOp(jobs, "a"))
-			pushed := time.Now()
-			p.want(t, "a", promptly)
-			if delay := began.Sub(pushed); delay > roundTrip {
-				t.Errorf("worker %d began its attempt %v after the push", i, delay)
-			}
+			go c.Do(leader, pushOp(jobs, elements...))
+			time.Sleep(roundTrip / 2)
+			return newPopper(c, leader, jobs).start(t, c.Nodes[leader].Waits())
+		}
+		third := startDuringPush("a")
+		if !third.blocked || third.reserved != nil {
+			t.Errorf("behind a waiter: blocked is %v after an attempt with %v reserved", third.blocked, third.reserved)
+		}
+		fourth := startDuringPush("b", "c", "d")
+		if fourth.blocked {
+			t.Error("the command has blocked although an element was left")
+		}
+		for i, p := range append(waiters, third, fourth) {
+			p.want(t, "abcd"[i:i+1], promptly)
 		}
 	})
 }

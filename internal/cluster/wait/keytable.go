@@ -229,13 +229,28 @@ func (t *KeyTable) admit(ctx context.Context, req admitRequest) (rpc.Raw, error)
 	if slices.Contains(flags, keyFree) || req.typ == op.TypeStream { // A consumer must register itself.
 		return flags, nil
 	}
-	reads := make([]op.Op, len(req.keys)) // The command could only read, which costs less here.
+	return t.confirmAbsent(ctx, req, flags)
+}
+
+// confirmAbsent reads the keys of a request, which are all reserved, and updates their flags. The command
+// could only read them too, which costs less here.
+func (t *KeyTable) confirmAbsent(ctx context.Context, req admitRequest, flags []byte) (rpc.Raw, error) {
+	reads := make([]op.Op, len(req.keys))
 	for i, key := range req.keys {
 		reads[i] = &op.GetRaw{Key: []byte(key)}
 	}
 	for i, out := range t.s.router.Do(ctx, reads) {
-		if out.Err == nil && out.Status == op.OK && !out.Found {
+		switch {
+		case out.Err != nil || out.Status != op.OK:
+		case !out.Found:
 			flags[i] = keyAbsent
+		case out.Key().Type == req.typ: // Elements have arrived, so this key is admitted again.
+			clock.Pause(ctx, time.Millisecond) // The queue may not have seen them yet.
+			again, err := t.admit(ctx, admitRequest{typ: req.typ, keys: req.keys[i : i+1], ticket: req.ticket})
+			if err != nil {
+				return nil, err
+			}
+			flags[i] = again[0]
 		}
 	}
 	return flags, nil

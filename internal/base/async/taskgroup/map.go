@@ -4,6 +4,9 @@ import "sync"
 
 // Map calls f for all items concurrently, and returns the results in the order of the items.
 func Map[T, R any](items []T, f func(T) R) []R {
+	if len(items) == 1 {
+		return []R{f(items[0])}
+	}
 	results := make([]R, len(items))
 	var running sync.WaitGroup
 	for i, item := range items {
