@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
-	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
@@ -240,45 +238,6 @@ func (w *keyWait) attempt(ctx context.Context) (complete bool, err error) {
 		}
 		clock.Pause(admitCtx, time.Millisecond) // The leader may not have seen the elements yet.
 	}
-}
-
-// admit asks the leaders which keys have earlier waiters; see KeyTable.admit. It returns a read for
-// each key whose leader has not answered before ctx ended. Such a key is free.
-func (w *keyWait) admit(ctx context.Context) (flags []byte, unanswered []op.Op) {
-	byNode := map[string][]int{}
-	for i, key := range w.Keys {
-		node := w.s.keyNode(key)
-		byNode[node] = append(byNode[node], i)
-	}
-	flags = make([]byte, len(w.Keys))
-	nodes := slices.Collect(maps.Keys(byNode))
-	answers := taskgroup.Map(nodes, func(node string) []byte { return w.admitAt(ctx, node, byNode[node]) })
-	for n, got := range answers {
-		for k, i := range byNode[nodes[n]] {
-			if k < len(got) {
-				flags[i] = got[k]
-			} else {
-				unanswered = append(unanswered, &op.GetRaw{Key: w.Keys[i]})
-			}
-		}
-	}
-	return flags, unanswered
-}
-
-// admitAt returns one node's flags for the keys with the given indexes, or nothing after an error.
-func (w *keyWait) admitAt(ctx context.Context, node string, indexes []int) (flags []byte) {
-	req := admitRequest{typ: w.Type, group: string(w.Group), ticket: w.ticket}
-	for _, i := range indexes {
-		req.keys = append(req.keys, string(w.Keys[i]))
-	}
-	switch {
-	case node == "" || ctx.Err() != nil:
-	case node == w.s.self:
-		flags, _ = w.s.keys.admit(ctx, req)
-	default:
-		flags, _ = admitMethod.Call(ctx, w.s.deps.Endpoint, node, req)
-	}
-	return flags
 }
 
 // keyNode returns the node that has the queue of a key, or "" if it is not known.

@@ -13,7 +13,6 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/locktable"
-	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -105,12 +104,6 @@ const (
 	removed
 )
 
-// admission is a call of admit that waits for the waiters with lower tickets.
-type admission struct {
-	ticket   op.Timestamp
-	reserved chan bool // Buffered.
-}
-
 // enter implements condition.enter. at is nil for a waiter of v2.go.
 func (t *KeyTable) enter(ctx context.Context, at *partition.Replica, c *keyCondition, then func(op.Result, error)) {
 	t.mu.Lock()
@@ -191,69 +184,6 @@ func (t *KeyTable) expire(q *keyQueue, w *keyWaiter) {
 		q.remove(w, nil)
 		t.advance(q)
 	}
-}
-
-// The values of the bytes that admit returns.
-const (
-	keyFree     = iota // The key has no waiter with a lower ticket.
-	keyReserved        // It has one.
-	keyAbsent          // It has one, and a read has confirmed that the key does not exist.
-)
-
-// admit waits until the waiters with lower tickets have been served or the key is empty, and returns
-// one byte for each key. New commands do not join a queue while it is served, so the queue drains,
-// and a backlog is then consumed concurrently.
-func (t *KeyTable) admit(ctx context.Context, req admitRequest) (rpc.Raw, error) {
-	flags := make([]byte, len(req.keys))
-	for i, key := range req.keys {
-		t.mu.Lock()
-		q := t.queues[queueID{key, req.typ, req.group}]
-		if q == nil {
-			t.mu.Unlock()
-			continue
-		}
-		a := admission{req.ticket, make(chan bool, 1)}
-		if !q.answer(a) {
-			q.admissions = append(q.admissions, a)
-		}
-		t.mu.Unlock()
-		select {
-		case reserved := <-a.reserved:
-			if reserved {
-				flags[i] = keyReserved
-			}
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-	if slices.Contains(flags, keyFree) || req.typ == op.TypeStream { // A consumer must register itself.
-		return flags, nil
-	}
-	return t.confirmAbsent(ctx, req, flags)
-}
-
-// confirmAbsent reads the keys of a request, which are all reserved, and updates their flags. The command
-// could only read them too, which costs less here.
-func (t *KeyTable) confirmAbsent(ctx context.Context, req admitRequest, flags []byte) (rpc.Raw, error) {
-	reads := make([]op.Op, len(req.keys))
-	for i, key := range req.keys {
-		reads[i] = &op.GetRaw{Key: []byte(key)}
-	}
-	for i, out := range t.s.router.Do(ctx, reads) {
-		switch {
-		case out.Err != nil || out.Status != op.OK:
-		case !out.Found:
-			flags[i] = keyAbsent
-		case out.Key().Type == req.typ: // Elements have arrived, so this key is admitted again.
-			clock.Pause(ctx, time.Millisecond) // The queue may not have seen them yet.
-			again, err := t.admit(ctx, admitRequest{typ: req.typ, keys: req.keys[i : i+1], ticket: req.ticket})
-			if err != nil {
-				return nil, err
-			}
-			flags[i] = again[0]
-		}
-	}
-	return flags, nil
 }
 
 // Observe receives the changes that a local leader has applied. It does not block.
@@ -420,14 +350,4 @@ func (w *keyWaiter) end(err error) {
 		w.then(op.Result{Status: op.Again}, err)
 	}
 	w.state = removed
-}
-
-// answer answers an admission if that is due, and reports whether it did.
-func (q *keyQueue) answer(a admission) bool {
-	reserved := len(q.waiters) > 0 && q.waiters[0].ticket < a.ticket
-	if reserved && q.contents != empty {
-		return false
-	}
-	a.reserved <- reserved
-	return true
 }
