@@ -9,9 +9,9 @@ import (
 	"math/rand"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -43,41 +43,38 @@ func (m *model) clone() *model {
 	return &c
 }
 
-// crasher copies the directory between the write and the sync of a batch, and drops some sectors of
-// the batch.
+// crash is a copy of the directory, taken between the write and the sync of a batch.
+type crash struct {
+	dir   string
+	steps int // steps of the model that had returned
+}
+
+// crasher takes the copies and drops some sectors of each interrupted batch. It never reads the
+// model, because the collector also writes batches while the test prepares its next step.
 type crasher struct {
 	t       *testing.T
 	r       *rand.Rand
-	l       *Log
 	to      string
-	before  []*model
-	after   []*model
-	copies  int
-	torn    int
-	applied int
+	log     atomic.Pointer[Log]
+	steps   atomic.Int64
+	crashes []crash // belongs to the writer until the log is closed
 }
 
 func (c *crasher) sync(f *os.File) error {
-	if c.l != nil && strings.HasSuffix(f.Name(), segmentSuffix) && f == c.l.current().f && c.before != nil && c.r.Intn(8) == 0 {
-		c.crash()
+	l := c.log.Load()
+	if l == nil || !isSegment(f) || f != l.current().f || c.r.Intn(8) != 0 {
+		return nil
 	}
-	return nil
-}
-
-func (c *crasher) crash() {
-	seg := c.l.current()
-	dir := filepath.Join(c.to, fmt.Sprint(c.copies))
-	c.copies++
-	copyCrashed(c.t, c.l.o.Dir, dir)
-	path := segmentPath(dir, seg.number)
+	dir := filepath.Join(c.to, fmt.Sprint(len(c.crashes)))
+	c.crashes = append(c.crashes, crash{dir, int(c.steps.Load())})
+	copyCrashed(c.t, l.o.Dir, dir)
+	path := segmentPath(dir, l.current().number)
 	b, err := os.ReadFile(path)
-	check(c.t, err)
-	c.loseSectors(b, seg.off)
-	check(c.t, os.WriteFile(path, b, 0o600))
-	if err := c.reopen(dir); err != nil {
-		c.t.Errorf("crash %d: %v", c.copies, err)
+	if err != nil {
+		return err
 	}
-	check(c.t, os.RemoveAll(dir))
+	c.loseSectors(b, l.current().off)
+	return os.WriteFile(path, b, 0o600)
 }
 
 // loseSectors puts zeros where sectors of the last frame did not reach the disk.
@@ -91,34 +88,25 @@ func (c *crasher) loseSectors(b []byte, off int64) {
 	}
 }
 
-// reopen checks that the state is the one before or after the interrupted call, and that the log
-// still works. It runs on the writer goroutine, so it must not call t.Fatal.
-func (c *crasher) reopen(dir string) error {
+// reopen checks that the log in dir has the state before or after the interrupted step, and reports
+// whether the step took effect. If write is set, it also checks that the log accepts writes.
+func reopen(t *testing.T, dir string, before, after []*model, write bool) (applied bool) {
 	o := options(dir)
 	o.SegmentBytes = 4 << 10
-	for i := range 2 {
-		l, err := Open(o)
-		if err != nil {
-			return err
-		}
-		if err := c.same(l, c.before); err == nil {
-			c.torn++
-		} else if err2 := c.same(l, c.after); err2 == nil {
-			c.applied++
-		} else {
-			return fmt.Errorf("neither before (%v) nor after (%v)", err, err2)
-		}
-		if i == 1 || c.r.Intn(2) == 0 {
-			err = errors.Join(l.Group(77).Set([]byte("k"), []byte("v")), l.RemoveGroup(77))
-		}
-		if err := errors.Join(err, l.Close()); err != nil {
-			return err
-		}
+	l := open(t, o)
+	notBefore, notAfter := sameState(l, before), sameState(l, after)
+	if notBefore != nil && notAfter != nil {
+		t.Errorf("%s: neither before (%v) nor after (%v)", dir, notBefore, notAfter)
 	}
-	return nil
+	if write {
+		check(t, l.Group(77).Set([]byte("k"), []byte("v")))
+		check(t, l.RemoveGroup(77))
+	}
+	check(t, l.Close())
+	return notBefore != nil
 }
 
-func (c *crasher) same(l *Log, models []*model) error {
+func sameState(l *Log, models []*model) error {
 	for _, m := range models {
 		if err := m.verify(l.Group(m.id)); err != nil {
 			return err
@@ -129,6 +117,7 @@ func (c *crasher) same(l *Log, models []*model) error {
 
 // No acknowledged write is lost, whichever part of the last batch is missing.
 func TestCrashBetweenWriteAndSync(t *testing.T) {
+	const steps = 800
 	seed := time.Now().UnixNano()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewSource(seed))
@@ -136,27 +125,34 @@ func TestCrashBetweenWriteAndSync(t *testing.T) {
 	o := options(t.TempDir())
 	o.SegmentBytes, o.Sync = 4<<10, c.sync
 	l := open(t, o)
-	l.mu.Lock() // the writer reads c.l from its hook
-	c.l = l
-	l.mu.Unlock()
-	models := []*model{}
-	for i := range 3 {
-		models = append(models, &model{id: uint32(i), keys: map[string][]byte{}, term: 1})
+	c.log.Store(l)
+	var states [steps + 1][]*model // states[i] holds the groups after i steps
+	for id := range uint32(3) {
+		states[0] = append(states[0], &model{id: id, keys: map[string][]byte{}, term: 1})
 	}
-	for range 400 {
-		before := []*model{models[0].clone(), models[1].clone(), models[2].clone()}
-		l.mu.Lock()
-		c.before, c.after = before, models
-		l.mu.Unlock()
-		check(t, models[r.Intn(3)].step(r, l))
-		awaitIdle(l)
+	for i := range steps {
+		next, id := slices.Clone(states[i]), r.Intn(3)
+		next[id] = next[id].clone()
+		check(t, next[id].step(r, l))
+		states[i+1] = next
+		c.steps.Add(1)
 	}
-	c.before = nil
 	check(t, l.Close())
-	if c.copies < 20 || c.torn == 0 || c.applied == 0 {
-		t.Fatalf("vacuous: %d crashes, %d before, %d after", c.copies, c.torn, c.applied)
+
+	applied := 0
+	for _, crash := range c.crashes {
+		before, after := states[crash.steps], states[min(crash.steps+1, steps)]
+		first := reopen(t, crash.dir, before, after, r.Intn(2) == 0)
+		if reopen(t, crash.dir, before, after, true) != first {
+			t.Errorf("%s: the second start recovered another state than the first", crash.dir)
+		}
+		if first {
+			applied++
+		}
 	}
-	t.Logf("%d crashes, %d opens before, %d after", c.copies, c.torn, c.applied)
+	if len(c.crashes) < 20 || applied == 0 || applied == len(c.crashes) {
+		t.Fatalf("vacuous: the interrupted step took effect in %d of %d crashes", applied, len(c.crashes))
+	}
 }
 
 // smallLog makes a cleanly closed log of some segments and returns its directory and the bounds of each frame by segment.
@@ -473,19 +469,6 @@ func TestReadDetectsCorruption(t *testing.T) {
 }
 
 func crcOf(seed uint32, b []byte) uint32 { return crc32.Update(seed, castagnoli, b) }
-
-// awaitIdle returns when the writer has nothing left to collect.
-func awaitIdle(l *Log) {
-	for {
-		l.mu.Lock()
-		idle := !l.mayCollect && len(l.queue) == 0 || l.fatal != nil
-		l.mu.Unlock()
-		if idle {
-			return
-		}
-		runtime.Gosched()
-	}
-}
 
 // addFrame appends a batch to a closed log and advances the watermark to it.
 func addFrame(t testing.TB, dir string, b *batch) {
