@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -35,6 +36,7 @@ func (c counted) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []b
 // Validating a range visits only its own names and one or two more per slot. Otherwise a
 // transaction that read by prefix could not commit in time in a large partition.
 func TestUnchangedRangeSkipsOtherNames(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	s := storetest.Open(t, disktest.Dir(t))
 	written := map[string]op.Timestamp{}
 	slots := map[uint16]bool{}

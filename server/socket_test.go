@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/resp"
 )
 
@@ -124,6 +125,7 @@ func TestSocketBlocksAndResumes(t *testing.T) {
 }
 
 func TestSocketTimesOut(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	b := startSocketServer(t, Config{IdleTimeout: time.Second})
 	b.dial().expectClosed(t)
 	if n := b.Stats().TimedOut; n != 1 {

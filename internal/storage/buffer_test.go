@@ -12,6 +12,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // holdFlush flushes the buffer, then blocks further flushes until resume.
@@ -111,6 +112,7 @@ func TestReplacedWritesNeedNoFlush(t *testing.T) {
 // While a flush is blocked, commits continue until the active table is full, then wait for the
 // flush or a fatal error.
 func TestCommitsWaitForTheFlush(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for _, fault := range []bool{false, true} {
 		dir := disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {

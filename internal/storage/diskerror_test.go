@@ -140,6 +140,7 @@ func withFiles(t *testing.T, dir, other string, names ...string) string {
 
 // After a failed sync of MANIFEST, the file has a compaction's record and the directory has its input.
 func TestAbortedCompactionRecord(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	d := &fakeDisk{dir: disktest.Dir(t)}
 	synctest.Test(t, func(t *testing.T) {
 		s, keys := pendingCompaction(t, d)

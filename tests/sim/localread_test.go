@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
@@ -137,6 +138,7 @@ func (w *world) tryRead(n *node, key []byte, read reader) bool {
 // The checker catches reads based on local leadership, and the product's reads pass the same
 // schedule.
 func TestCatchesLocalReads(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	const seeds = 5
 	for seed := uint64(1); seed <= seeds; seed++ {
 		events, answers, err := deposed(t, seed, disktest.Dir(t), readLocally)

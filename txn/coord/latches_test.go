@@ -301,6 +301,7 @@ func TestLatchedKeysAreReadTogether(t *testing.T) {
 // Plain writes do not wait for the whole queue, neither on the hot keys nor on the other keys of the
 // transactions in it.
 func TestPlainWritesOutlastALongQueue(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	withCrowd(t, 2, func(w *crowd) {
 		w.work = 400 * time.Millisecond
 		incr := func(key string) op.Op { return &op.Incr{Key: []byte(key), Delta: 1} }

@@ -124,6 +124,7 @@ func TestRoundTrips(t *testing.T) {
 // A commit across partitions takes one round trip each to forward, for a timestamp and to replicate. A
 // script first needs a snapshot and its reads.
 func TestRoundTripsAcrossPartitions(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	withDistantCrowd(t, 2, func(w *crowd) {
 		keys := w.keyOfEachPartition(2)
 		a, b := keys[1], keys[2]

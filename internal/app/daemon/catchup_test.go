@@ -89,6 +89,7 @@ func (s *simulated) pendingReply(c *pipeClient, lines ...string) string {
 }
 
 func TestWaitingCommandNeedsCurrentUsers(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	simulate(t, configWith(t, "request-timeout-ms", "60000"), 3, func(s *simulated) {
 		s.missChange("SET k old")
 		c := s.dial(2)
@@ -131,6 +132,7 @@ func TestUnconfirmedUsersReachNoData(t *testing.T) {
 }
 
 func TestEventsLostBeforeCatchUpAreReported(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		for i, led := range []bool{false, true} {
 			s.missChange(fmt.Sprint("CONFIG SET notify-keyspace-events E", "$g"[:i+1]))

@@ -123,6 +123,7 @@ func TestMembersWithoutPasswordKeepServing(t *testing.T) {
 
 // CONFIG SET returns only when the leader has the value, whichever nodes take part.
 func TestEventsAreSetForTheCluster(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		subscriber := s.dial(0)
 		defer subscriber.Close()
@@ -230,6 +231,7 @@ func TestMetaGroupGrowsOnlyAtVersion3(t *testing.T) {
 }
 
 func TestEveryNodeReportsBackups(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	mount := filepath.Join(t.TempDir(), "mount")
 	if err := os.Mkdir(mount, 0o700); err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"kahuna/commands"
 	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/node"
@@ -146,6 +147,7 @@ func TestScriptsOnALargeHash(t *testing.T) {
 }
 
 func TestDatabasesAreSeparate(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	withHandlers(t, func(t *testing.T, cluster *clustertest.Cluster, _, follower *commands.Handler) {
 		zero, one := converse(t, follower), converse(t, follower)
 		var many strings.Builder

@@ -91,6 +91,7 @@ func rebuilds(c *clustertest.Cluster) (counts []uint64) {
 }
 
 func TestPlantedDifferenceIsRepaired(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	run(t, nil, func(t *testing.T, c *clustertest.Cluster) {
 		keys := c.NewKeys()
 		keys.Write(0, 50, "k%d")
@@ -150,6 +151,7 @@ func TestNothingIsDiscardedWithoutMajority(t *testing.T) {
 
 // A discarded replica has a complete log, but must not lead, also after a restart.
 func TestDiscardedReplicaDoesNotLead(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	run(t, nil, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, clustertest.Set("k", "v"))
 		leader := c.AwaitLeader(1)
@@ -194,6 +196,7 @@ func TestBackgroundCheck(t *testing.T) {
 
 // Hashing obeys the rate, may take longer than any timeout, and does not delay writes.
 func TestSlowHashing(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	slow := func(cfg *node.Config) {
 		cfg.Limits.CopyBytesPerSec = 32 << 10
 	}

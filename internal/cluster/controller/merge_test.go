@@ -327,6 +327,7 @@ func TestNodeThatMissedAMerge(t *testing.T) {
 // A leader is partitioned after its last write commits and before it learns that. When it returns,
 // the partition has moved away and been merged. The write must not run again.
 func TestInDoubtWriteBeforeMerge(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)

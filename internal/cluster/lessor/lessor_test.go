@@ -57,6 +57,7 @@ func TestRevocationReleasesOnlyWhatIsAttached(t *testing.T) {
 }
 
 func TestLargeRevocationIsOneCommitDespiteAHotKey(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	names := 2500
 	if !testing.Short() {
 		names = 10_000

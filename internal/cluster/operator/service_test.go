@@ -161,6 +161,7 @@ func TestDeadNodeLeaves(t *testing.T) {
 
 // An operator can move replicas and leaderships, and invalid requests are refused.
 func TestMoveAndLead(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	clustertest.Run(t, 4, 4, func(t *testing.T, c *clustertest.Cluster) {
 		n, ctx := c.Nodes[0], t.Context()
 		all := overview(t, n)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/node"
@@ -68,6 +69,7 @@ func (c *cluster) expectUnchanged(t *testing.T, i int) {
 }
 
 func TestVersion1WaitsForAllMembers(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for manual, want := range map[bool]op.ClusterVersion{false: op.Newest, true: op.Oldest} {
 		onVersion1(t, func(t *testing.T, c *cluster) {
 			c.stop(0, 1, 2)

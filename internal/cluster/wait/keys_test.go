@@ -12,6 +12,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
@@ -315,6 +316,7 @@ func TestKeyWaiterWakesAfterBrokenLink(t *testing.T) {
 
 // Changes of the layout give no error and keep the order, also for a push that follows at once.
 func TestKeyWaitersSurviveLayoutChanges(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var child uint32
 		transfer := func() {

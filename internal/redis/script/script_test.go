@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/resp"
 )
 
@@ -159,6 +160,7 @@ func TestCatchableLimits(t *testing.T) {
 
 // Large scripts run, and those beyond the limits of Lua are rejected.
 func TestLargeChunks(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	numbered := func(n int, format string) string {
 		var b strings.Builder
 		for i := range n {

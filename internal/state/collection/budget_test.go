@@ -4,12 +4,14 @@ import (
 	"errors"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
 
 // Each kind of large operation is interrupted after a number of pages that does not depend on its size.
 func TestBudgetInterruptsLargeOperations(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	const n = 120_000
 	list, set, sorted := filled(t, op.TypeList, n), filled(t, op.TypeSet, n), filled(t, op.TypeSortedSet, n)
 	for name, c := range map[string]struct {

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"kahuna/internal/base/codec"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -252,6 +253,7 @@ func newRun(t testing.TB, kind op.Type, seed uint64, longPct int) *modelRun {
 }
 
 func TestModel(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for _, kind := range kinds {
 		for _, longPct := range []int{3, 90} {
 			t.Run(fmt.Sprintf("type %d, %d%% long", kind, longPct), func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -33,6 +34,7 @@ func (r *replica) play(log []LogEntry, cut func() int) (all []string) {
 // The same log produces the same bytes and results, regardless of batching, restarts and replayed
 // entries.
 func TestSameLogSameBytes(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	seen := map[op.Status]int{}
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

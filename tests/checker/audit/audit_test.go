@@ -125,6 +125,7 @@ func TestAudit(t *testing.T) {
 
 // A store's counts and indexes must match its data.
 func TestCounts(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	good := stopped(t, func(*clustertest.Cluster) {})[1]
 	name := op.Name{Space: op.SpaceKey, Key: []byte("k1")}
 	home := partitionOf(good, name)

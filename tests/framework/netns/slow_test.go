@@ -9,11 +9,14 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // A slow node's packets arrive late. Other nodes are unaffected, and the delay can be removed. A
 // distance remains.
 func TestSlow(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	n, err := New(2)
 	if errors.Is(err, ErrNone) && os.Getenv("REQUIRE_RIG") != "1" {
 		t.Skip(err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/tests/sim/fakegroup"
 	"kahuna/tests/workload"
@@ -23,6 +24,7 @@ const clientsOfLists = 8
 // Transactions of every mode, mixed with plain writes, stay strictly serializable through node
 // failures, leader changes, splits and merges, and leave nothing behind.
 func TestAppendsOverFakeGroups(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	for seed := uint64(1); seed <= uint64(*appendSeeds); seed++ {
 		if *seedFlag > 0 && *seedFlag != seed {
 			continue
