@@ -17,17 +17,19 @@ import (
 // a terminal it shares this process's group. Otherwise it could not read from the terminal, and it
 // would not get signals together with the rest of the script or pipeline. To stop the command, its
 // descendants are therefore found in the process table, which also covers those that created their
-// own groups.
+// own groups. This process adopts their orphans and reaps all its children, so it can run only one
+// command at a time.
 type process struct {
-	cmd      *exec.Cmd
-	group    bool // the command leads its own process group
-	ended    chan struct{}
-	signaled []descendant // its descendants when terminate was called
+	cmd    *exec.Cmd
+	group  bool // the command leads its own process group
+	tree   tree
+	ended  chan struct{}
+	result syscall.WaitStatus // set before ended is closed
 }
 
 // start starts a command. Its error has the exit code that a shell would give.
 func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
-	p := &process{cmd: cmd, group: group, ended: make(chan struct{})}
+	p := &process{cmd: cmd, group: group, tree: newTree(), ended: make(chan struct{})}
 	cmd.SysProcAttr = attributes(group, orphan)
 	started := make(chan error)
 	go func() {
@@ -36,8 +38,7 @@ func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			cmd.Wait() // ProcessState has the result
-			close(p.ended)
+			p.reap()
 		}
 	}()
 	err := <-started
@@ -49,6 +50,20 @@ func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
 		code = exit.NotFound
 	}
 	return nil, exit.With(code, fmt.Errorf("cannot run the command: %w", err))
+}
+
+// reap collects exited children until the command is one of them.
+func (p *process) reap() {
+	for {
+		pid, err := syscall.Wait4(-1, &p.result, 0, nil)
+		if pid == p.cmd.Process.Pid {
+			close(p.ended)
+			return
+		}
+		if err != nil && err != syscall.EINTR {
+			panic(fmt.Errorf("cannot wait for the command: %w", err)) // Nothing else collects it.
+		}
+	}
 }
 
 // end returns a channel that is closed when the command has exited.
@@ -65,9 +80,8 @@ func (p *process) signal(s syscall.Signal) {
 
 // terminate sends SIGTERM to the command and its descendants, and resumes stopped ones.
 func (p *process) terminate() {
-	p.signaled = family(p.cmd.Process.Pid)
-	for _, r := range p.signaled {
-		if !p.group || !r.in(p.cmd.Process.Pid) { // group members are signalled once, below
+	for _, r := range p.tree.members(nil) {
+		if r.pid != p.cmd.Process.Pid && (!p.group || r.group != p.cmd.Process.Pid) { // the others follow
 			r.signal(syscall.SIGTERM)
 			r.signal(syscall.SIGCONT)
 		}
@@ -76,36 +90,32 @@ func (p *process) terminate() {
 	p.signal(syscall.SIGCONT)
 }
 
-// kill kills the command and its descendants, even if the command has already exited.
+// kill kills the command and its descendants, even if the command has already exited. It stops all of
+// them first, so that none reacts to the death of another. Only SIGKILL cancels a fork in progress.
 func (p *process) kill() {
-	for _, r := range freeze(p.stopped(), p.signaled) {
-		r.signal(syscall.SIGKILL)
-	}
+	p.signalAll(syscall.SIGSTOP)
+	p.signalAll(syscall.SIGKILL)
 	p.signal(syscall.SIGKILL)
 }
 
-// noProcess is a PID that matches no process.
-const noProcess = -1
-
-// stopped stops the command and returns its PID. After it has exited, the PID may have been reused,
-// so stopped returns noProcess.
-func (p *process) stopped() int {
-	select {
-	case <-p.ended:
-		return noProcess
-	default:
-		p.cmd.Process.Signal(syscall.SIGSTOP) // keeps it from forking
-		return p.cmd.Process.Pid
+// signalAll sends s to the members of the tree, until it finds no new one that accepts signals.
+func (p *process) signalAll(s syscall.Signal) {
+	var signaled []int
+	for more := true; more; {
+		more = false
+		for _, r := range p.tree.members(signaled) {
+			signaled = append(signaled, r.pid)
+			more = r.signal(s) != syscall.EPERM || more
+		}
 	}
 }
 
 // status returns the command's exit status as a shell reports it.
 func (p *process) status() int {
-	state := p.cmd.ProcessState
-	if w, ok := state.Sys().(syscall.WaitStatus); ok && w.Signaled() {
-		return 128 + int(w.Signal())
+	if p.result.Signaled() {
+		return 128 + int(p.result.Signal())
 	}
-	return state.ExitCode()
+	return p.result.ExitStatus()
 }
 
 // onTerminal reports whether this process has a controlling terminal.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // attributes optionally gives the command its own process group. Unless orphan is set, the command
@@ -25,25 +27,45 @@ type descendant struct {
 	began              string
 }
 
-// in reports whether the process was in the given group.
-func (r descendant) in(group int) bool { return r.group == group }
-
 // signal sends s if the process still exists.
-func (r descendant) signal(s syscall.Signal) {
-	if now, ok := lookUp(r.pid); ok && now.began == r.began {
-		syscall.Kill(r.pid, s)
+func (r descendant) signal(s syscall.Signal) error {
+	now, ok := lookUp(r.pid)
+	if !ok || now.began != r.began {
+		return syscall.ESRCH
 	}
+	return syscall.Kill(r.pid, s)
 }
 
-// family returns all descendants of pid.
-func family(pid int) []descendant { return descendants(children(), pid) }
+// tree is the set of this process's descendants, except those that it inherited through exec.
+type tree struct {
+	inherited map[int]string // start times by PID
+}
 
-func descendants(children map[int][]descendant, pid int) []descendant {
-	all := slices.Clone(children[pid])
-	for i := 0; i < len(all); i++ {
-		all = append(all, children[all[i].pid]...)
+// newTree makes this process the parent of its descendants' orphans, which keeps them in the tree.
+func newTree() tree {
+	unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // Linux has supported it since 3.4.
+	t := tree{inherited: map[int]string{}}
+	_, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
+	if err != syscall.ECHILD {
+		for _, r := range t.members(nil) {
+			t.inherited[r.pid] = r.began
+		}
 	}
-	return all
+	return t
+}
+
+// members returns the members whose PIDs are not in known. It also searches below the known ones,
+// which can leave the process table while it is read.
+func (t tree) members(known []int) (found []descendant) {
+	table, parents := children(), append([]int{os.Getpid()}, known...)
+	for i := 0; i < len(parents); i++ {
+		for _, r := range table[parents[i]] {
+			if t.inherited[r.pid] != r.began && !slices.Contains(parents, r.pid) {
+				found, parents = append(found, r), append(parents, r.pid)
+			}
+		}
+	}
+	return found
 }
 
 // children returns the process table, indexed by parent PID.
@@ -58,32 +80,6 @@ func children() map[int][]descendant {
 		}
 	}
 	return table
-}
-
-// freeze stops the descendants of pid, and others with their descendants, until none can fork. It
-// returns all of them.
-func freeze(pid int, others []descendant) []descendant {
-	stopped := map[descendant]bool{}
-	for {
-		table := children()
-		all := descendants(table, pid)
-		for _, o := range others {
-			if now, ok := lookUp(o.pid); ok && now.began == o.began {
-				all = append(append(all, now), descendants(table, o.pid)...)
-			}
-		}
-		more := false
-		for _, r := range all {
-			r.parent, r.group = 0, 0 // these can change
-			if !stopped[r] {
-				r.signal(syscall.SIGSTOP)
-				stopped[r], more = true, true
-			}
-		}
-		if !more {
-			return all
-		}
-	}
 }
 
 // Positions in /proc/PID/stat after the name of the command, which ends with the last parenthesis.

@@ -10,14 +10,14 @@ func attributes(group, _ bool) *syscall.SysProcAttr { return &syscall.SysProcAtt
 
 // descendant is a placeholder, because this platform offers no process table. On a terminal only
 // the command is stopped, and otherwise its process group.
-type descendant struct{}
+type descendant struct{ pid, group int }
 
-func (descendant) in(int) bool { return true }
+func (descendant) signal(syscall.Signal) error { return nil }
 
-func (descendant) signal(syscall.Signal) {}
+type tree struct{}
 
-func family(int) []descendant               { return nil }
-func freeze(int, []descendant) []descendant { return nil }
+func newTree() tree                     { return tree{} }
+func (tree) members([]int) []descendant { return nil }
 
 // foreground cannot be determined on this platform.
 func foreground() bool { return true }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"kahuna/internal/app/exit"
 )
@@ -28,6 +29,7 @@ func shell(t *testing.T, group bool, script string) (*process, *bufio.Reader) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	out.SetReadDeadline(time.Now().Add(30 * time.Second)) // A survivor keeps the pipe open.
 	t.Cleanup(func() { p.kill(); <-p.ended; out.Close() })
 	return p, bufio.NewReader(out)
 }

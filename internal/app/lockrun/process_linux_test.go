@@ -1,0 +1,71 @@
+package lockrun
+
+import (
+	"fmt"
+	"io"
+	"os/exec"
+	"testing"
+	"time"
+)
+
+// A descendant is killed although its parent has exited.
+func TestKillReachesOrphans(t *testing.T) {
+	for name, script := range map[string]string{
+		"subshell":    `(trap "" TERM; sleep 40 &); echo; sleep 40`,
+		"own session": `(trap "" TERM; setsid sh -c 'sleep 40 &'); echo; sleep 40`,
+		"trap":        `trap 'sleep 40 & exit' TERM; echo; while :; do sleep 0.01; done`,
+	} {
+		for _, group := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, ", group ", group), func(t *testing.T) {
+				p, out := shell(t, group, script)
+				out.ReadString('\n')
+				p.terminate()
+				<-p.ended
+				p.kill()
+				if _, err := io.ReadAll(out); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+	}
+}
+
+// SIGSTOP does not cancel a fork in progress, so a child can appear after its parent got the signal.
+func TestKillDuringForks(t *testing.T) {
+	p, out := shell(t, false, `for a in 1 2 3 4; do (echo; for b in 1 2 3 4 5 6 7 8; do sleep 40 & done; wait) & done; wait`)
+	out.ReadString('\n')
+	p.kill()
+	if _, err := io.ReadAll(out); err != nil {
+		t.Error(err)
+	}
+}
+
+// After `helper & exec kahuna lock`, the helper is a child of this process but no part of the command.
+func TestInheritedChildSurvives(t *testing.T) {
+	helper := exec.Command("cat")
+	in, _ := helper.StdinPipe()
+	if err := helper.Start(); err != nil {
+		t.Fatal(err)
+	}
+	p, _ := shell(t, false, `sleep 40`)
+	p.terminate()
+	p.kill()
+	<-p.ended
+	in.Close()
+	if err := helper.Wait(); err != nil {
+		t.Error(err)
+	}
+}
+
+// An orphan that exits leaves no zombie, and its status is not the command's.
+func TestOrphansAreReaped(t *testing.T) {
+	p, _ := shell(t, true, `pid=$(sh -c 'sleep 0.05; exit 3' & echo $!); while [ -e /proc/$pid ]; do sleep 0.01; done; exit 7`)
+	select {
+	case <-p.ended:
+	case <-time.After(30 * time.Second):
+		t.Fatal("the orphan is still in the process table")
+	}
+	if p.status() != 7 {
+		t.Errorf("status %d, want 7", p.status())
+	}
+}
