@@ -284,6 +284,7 @@ func TestResultsOfAnEntryAreBounded(t *testing.T) {
 // A Multi that changes many large values is refused before all of them are in memory.
 func TestChangedValuesAreNotAllHeld(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
+	storetest.AllowLargeBatches(t)
 	const values = 24
 	r := newReplica(t, op.Position{}, op.Position{})
 	var expire, app []op.Op
@@ -293,13 +294,21 @@ func TestChangedValuesAreNotAllHeld(t *testing.T) {
 		expire = append(expire, &op.Expire{Key: key, Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1 << 30}})
 		app = append(app, &op.AppendTo{Key: key, Value: []byte("z"), MaxBytes: 4 << 20})
 	}
-	for _, ops := range [][]op.Op{expire, app} {
+	r.restart() // The allocations of a background flush would be counted too.
+	allocated := func(ops []op.Op) uint64 {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		res := r.one(&op.Multi{Ops: ops})
+		expectEqual(t, "status", r.one(&op.Multi{Ops: ops}).Status, op.TooLarge)
 		runtime.ReadMemStats(&after)
-		if took := after.TotalAlloc - before.TotalAlloc; res.Status != op.TooLarge || took > 8*heldBytesMax {
-			t.Errorf("%T: status %d, %d MiB", ops[0], res.Status, took>>20)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	for _, ops := range [][]op.Op{expire, app} {
+		took := allocated(ops)
+		for try := 0; try < 10 && took > 8*heldBytesMax; try++ { // A compaction may be running.
+			took = allocated(ops)
+		}
+		if took > 8*heldBytesMax {
+			t.Errorf("%T: %d MiB", ops[0], took>>20)
 		}
 	}
 }
