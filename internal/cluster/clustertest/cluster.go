@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,6 +24,8 @@ type Cluster struct {
 	t       *testing.T
 	dir     string
 	parts   int
+
+	heartbeat atomic.Int64 // the heartbeat timeout of the node that was opened last
 
 	mu       sync.Mutex
 	expected map[int]chan error // fatal errors that the test expects, by node
@@ -110,6 +113,7 @@ func (c *Cluster) OpenWith(i int, cfg node.Config) {
 		c.t.Fatal(err)
 	}
 	c.Nodes[i] = n
+	c.heartbeat.Store(int64(cfg.Timing.HeartbeatTimeout))
 	c.Net.Up(Address(i))
 }
 
@@ -131,11 +135,13 @@ func (c *Cluster) Close() {
 	c.Net.Close()
 }
 
-// Wait waits up to a virtual minute until ok returns nil.
+// Wait waits until ok returns nil, for a virtual minute or ten heartbeat timeouts, whichever is longer.
+// Elections and new replicas wait for heartbeats.
 func (c *Cluster) Wait(ok func() error) {
 	c.t.Helper()
 	var err error
-	for range 6_000 {
+	limit := max(time.Minute, 10*time.Duration(c.heartbeat.Load()))
+	for range limit / (10 * time.Millisecond) {
 		if err = ok(); err == nil {
 			return
 		}
