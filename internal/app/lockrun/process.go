@@ -61,7 +61,7 @@ func (p *process) reap() {
 			return
 		}
 		if err != nil && err != syscall.EINTR {
-			panic(fmt.Errorf("cannot wait for the command: %w", err)) // Nothing else collects it.
+			panic(fmt.Errorf("cannot wait for the command: %w", err)) // Only reap waits for children.
 		}
 	}
 }
@@ -81,7 +81,8 @@ func (p *process) signal(s syscall.Signal) {
 // terminate sends SIGTERM to the command and its descendants, and resumes stopped ones.
 func (p *process) terminate() {
 	for _, r := range p.tree.members(nil) {
-		if r.pid != p.cmd.Process.Pid && (!p.group || r.group != p.cmd.Process.Pid) { // the others follow
+		signaledBelow := r.pid == p.cmd.Process.Pid || p.group && r.group == p.cmd.Process.Pid
+		if !signaledBelow {
 			r.signal(syscall.SIGTERM)
 			r.signal(syscall.SIGCONT)
 		}
@@ -100,11 +101,11 @@ func (p *process) kill() {
 
 // signalAll sends s to the members of the tree, until it finds no new one that accepts signals.
 func (p *process) signalAll(s syscall.Signal) {
-	var signaled []int
+	signaled := map[int]bool{}
 	for more := true; more; {
 		more = false
 		for _, r := range p.tree.members(signaled) {
-			signaled = append(signaled, r.pid)
+			signaled[r.pid] = true
 			more = r.signal(s) != syscall.EPERM || more
 		}
 	}

@@ -2,6 +2,7 @@ package lockrun
 
 import (
 	"bytes"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -46,7 +47,7 @@ func newTree() tree {
 	unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // Linux has supported it since 3.4.
 	t := tree{inherited: map[int]string{}}
 	_, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
-	if err != syscall.ECHILD {
+	if err != syscall.ECHILD { // Without children, there is no need to read the process table.
 		for _, r := range t.members(nil) {
 			t.inherited[r.pid] = r.began
 		}
@@ -56,11 +57,11 @@ func newTree() tree {
 
 // members returns the members whose PIDs are not in known. It also searches below the known ones,
 // which can leave the process table while it is read.
-func (t tree) members(known []int) (found []descendant) {
-	table, parents := children(), append([]int{os.Getpid()}, known...)
+func (t tree) members(known map[int]bool) (found []descendant) {
+	table, parents := children(), slices.AppendSeq([]int{os.Getpid()}, maps.Keys(known))
 	for i := 0; i < len(parents); i++ {
 		for _, r := range table[parents[i]] {
-			if t.inherited[r.pid] != r.began && !slices.Contains(parents, r.pid) {
+			if t.inherited[r.pid] != r.began && !known[r.pid] {
 				found, parents = append(found, r), append(parents, r.pid)
 			}
 		}

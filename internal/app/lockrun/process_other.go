@@ -16,8 +16,8 @@ func (descendant) signal(syscall.Signal) error { return nil }
 
 type tree struct{}
 
-func newTree() tree                     { return tree{} }
-func (tree) members([]int) []descendant { return nil }
+func newTree() tree                            { return tree{} }
+func (tree) members(map[int]bool) []descendant { return nil }
 
 // foreground cannot be determined on this platform.
 func foreground() bool { return true }
