@@ -20,16 +20,18 @@ import (
 // own groups. This process adopts their orphans and reaps all its children, so it can run only one
 // command at a time.
 type process struct {
-	cmd    *exec.Cmd
-	group  bool // the command leads its own process group
-	tree   tree
-	ended  chan struct{}
-	result syscall.WaitStatus // set before ended is closed
+	cmd      *exec.Cmd
+	group    bool // the command leads its own process group
+	tree     tree
+	ended    chan struct{}
+	result   syscall.WaitStatus // set before ended is closed
+	adoptErr error              // why this process cannot adopt orphans, or nil
 }
 
 // start starts a command. Its error has the exit code that a shell would give.
 func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
 	p := &process{cmd: cmd, group: group, tree: newTree(), ended: make(chan struct{})}
+	p.adoptErr = adoptOrphans()
 	cmd.SysProcAttr = attributes(group, orphan)
 	started := make(chan error)
 	go func() {

@@ -42,9 +42,11 @@ type tree struct {
 	inherited map[int]string // start times by PID
 }
 
-// newTree makes this process the parent of its descendants' orphans, which keeps them in the tree.
+// adoptOrphans makes this process the parent of its descendants' orphans, which keeps them in the tree.
+func adoptOrphans() error { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+
+// newTree returns an empty tree. The current descendants count as inherited.
 func newTree() tree {
-	unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // Linux has supported it since 3.4.
 	t := tree{inherited: map[int]string{}}
 	_, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
 	if err != syscall.ECHILD { // Without children, there is no need to read the process table.

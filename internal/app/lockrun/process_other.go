@@ -16,6 +16,7 @@ func (descendant) signal(syscall.Signal) error { return nil }
 
 type tree struct{}
 
+func adoptOrphans() error                      { return nil }
 func newTree() tree                            { return tree{} }
 func (tree) members(map[int]bool) []descendant { return nil }
 

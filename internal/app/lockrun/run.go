@@ -123,6 +123,9 @@ func runHeld(o Options, h *held, signals <-chan os.Signal, terminal bool) (int, 
 		return 0, err
 	}
 	w := newSupervisor(o, h.noun, h.Expiry(), p, func() bool { return terminal && foreground() })
+	if p.adoptErr != nil {
+		w.logf("cannot adopt orphaned processes: %v; they may outlive the %s, so end scripts with exec", p.adoptErr, h.noun)
+	}
 	w.renewed = h.Renewed()
 	defer context.AfterFunc(h.Context(), func() { w.taken <- context.Cause(h.Context()) })()
 	w.watch(signals)
