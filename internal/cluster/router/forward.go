@@ -94,7 +94,7 @@ func callNode[Req any](ctx context.Context, r *Router, id uint32, node string, m
 	defer stop()
 	response, err := m.Call(ctx, r.endpoint, node, req)
 	if err != nil {
-		r.hints.forget(id, node)
+		r.ForgetHint(id, node)
 		if errors.Is(err, raftgroup.ErrUnreachable) {
 			return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
 		}

@@ -98,9 +98,6 @@ func (h *hints) set(id uint32, node string) {
 	}
 }
 
-// forget removes the entry of a partition if it names a node at which a call has failed.
-func (h *hints) forget(id uint32, node string) { h.leaders.CompareAndDelete(id, node) }
-
 // slotPartitions returns the partition in which each slot begins.
 func slotPartitions(ranges []placement.Range) *[op.Slots]uint32 {
 	slots := new([op.Slots]uint32)
@@ -205,6 +202,10 @@ func (t *Table) Hint(id uint32) string { return t.hints.get(id) }
 
 // SetHint caches the leader of a partition. An empty node ID removes the entry.
 func (t *Table) SetHint(id uint32, node string) { t.hints.set(id, node) }
+
+// ForgetHint removes the cached leader of a partition if it is node. It keeps a leader that another
+// goroutine has set meanwhile.
+func (t *Table) ForgetHint(id uint32, node string) { t.hints.leaders.CompareAndDelete(id, node) }
 
 // LastLeader returns the known leader of a partition and true. While no leader is known, it
 // returns the last leader that it reported, or "", and false.

@@ -167,7 +167,7 @@ var errStaleTerm = errors.New("cannot confirm the term of the TSO leader")
 func (s *Service) fetchOnce(ctx context.Context, node string, req timestampsRequest) (timestampsResponse, error) {
 	resp, err := timestampsMethod.Call(ctx, s.deps.Endpoint, node, req)
 	if err != nil {
-		s.deps.Routes.SetHint(fsm.Meta, "")
+		s.deps.Routes.ForgetHint(fsm.Meta, node)
 		return resp, err
 	}
 	s.witness.observe(resp.first+op.Timestamp(req.count)-1, 0) // This must precede the confirmation.

@@ -54,7 +54,7 @@ type Routes interface {
 	Version() *clusterversion.Tracker
 	KnownLeader(id uint32) string
 	RemoteLeader(id uint32) string
-	SetHint(id uint32, node string)
+	ForgetHint(id uint32, node string)
 	LeaderChanged(id uint32)
 	UntilLeaderChange(id uint32) context.Context
 	AwaitElection(ctx context.Context, id uint32, serving func() bool)

@@ -272,7 +272,7 @@ func (sub *subscription) OnLost(err error, _ bool) {
 		if w.state == abandoned {
 			continue
 		}
-		sub.c.s.router.SetHint(w.partition, "")
+		sub.c.s.router.ForgetHint(w.partition, sub.Server)
 		w.request.finishAsync(unanswered(sub.Server, err, w.state == sent))
 	}
 }

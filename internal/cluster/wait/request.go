@@ -161,9 +161,7 @@ func (r *request) callLeader(node string, id uint32) *attempt {
 	})()
 	var a *attempt
 	if resp, err := waitMethod.Call(ctx, s.deps.Endpoint, node, req); err != nil {
-		if s.router.Hint(id) == node {
-			s.router.SetHint(id, "")
-		}
+		s.router.ForgetHint(id, node)
 		a = unanswered(node, cmp.Or(context.Cause(ctx), err), !errors.Is(err, raftgroup.ErrUnreachable))
 	} else {
 		a = r.answered(s.decodeResult(id, node, resp))

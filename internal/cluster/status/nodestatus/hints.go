@@ -23,11 +23,10 @@ func (m *Monitor) setHintsFromPoll(node string, ids []uint32, responded bool) {
 	status := m.cache.of(node)
 	for _, id := range ids {
 		report := status.replica(id)
-		switch {
-		case responded && report != nil && report.Leads:
+		if responded && report != nil && report.Leads {
 			m.deps.Router.SetHint(id, node)
-		case m.deps.Router.Hint(id) == node:
-			m.deps.Router.SetHint(id, "")
+		} else {
+			m.deps.Router.ForgetHint(id, node)
 		}
 	}
 }
