@@ -44,25 +44,26 @@ import (
 // at a newer leader of the partition, or before the partition has been split. Such a T may be above
 // later timestamps, so it proves only that a key is live.
 
+// startClockIfNeeded requests a timestamp for a read that will probably meet an expiry time.
+func (r *reader) startClockIfNeeded(p *PreparedRead) {
+	hint := r.machine.ExpiryHint(p.ops)
+	p.uncached = hint == fsm.NotCached
+	if hint == fsm.SomeExpire || p.uncached && r.uncachedExpire.Load() {
+		p.clock = r.startClock(p.term)
+	}
+}
+
 // readLatest serves reads of the current state. If the error is mvcc.ErrNeedsTime, the caller must
 // read at a fresh timestamp, which is at unless that is 0.
-func (r *reader) readLatest(ctx context.Context, ops []op.Op) (results []op.Result, at op.Timestamp, err error) {
-	restores, term := r.machine.Restores(), r.term.Load()
-	var clock readClock
-	hint := r.machine.ExpiryHint(ops)
-	if hint == fsm.SomeExpire || hint == fsm.NotCached && r.uncachedExpire.Load() {
-		clock = r.startClock(term)
-	}
-	if err := r.prepareLatest(ctx, ops); err != nil {
-		return nil, 0, err
-	}
+func (r *reader) readLatest(ctx context.Context, p *PreparedRead) (results []op.Result, at op.Timestamp, err error) {
+	ops, clock := p.ops, p.clock
 	results, expiry, ok := r.machine.ReadCached(ops)
 	if ok {
 		r.annotate(ops, results)
 	} else {
-		results, expiry, err = r.readThrottled(ctx, mvcc.Latest, ops, restores)
+		results, expiry, err = r.readThrottled(ctx, mvcc.Latest, ops, p.restores)
 	}
-	if hint == fsm.NotCached {
+	if p.uncached {
 		r.uncachedExpire.Store(expiry != 0)
 	}
 	if expiry == 0 && !errors.Is(err, mvcc.ErrNeedsTime) {
@@ -70,7 +71,7 @@ func (r *reader) readLatest(ctx context.Context, ops []op.Op) (results []op.Resu
 	}
 	newest := r.machine.Newest()
 	if clock == (readClock{}) {
-		clock = r.startClock(term)
+		clock = r.startClock(p.term)
 	}
 	now := clock.local
 	if clock.fetch != nil {

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -30,8 +31,45 @@ type reader struct {
 // linearizable. Otherwise it reads the snapshot at a timestamp that the oracle has already
 // allocated.
 func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
-	if r.term.Load() == 0 {
-		return nil, ErrNotLeader
+	p := r.PrepareRead(ctx, at, ops)
+	return p.Run(ctx)
+}
+
+// PreparedRead is a Read that has confirmed the leadership, but holds no results yet.
+type PreparedRead struct {
+	replica *Replica
+	at      op.Timestamp
+	ops     []op.Op
+	err     error
+	// term and restores are from before the confirmation.
+	term, restores uint64
+	// clock and uncached are for reads of the current state; see expiringread.go.
+	clock    readClock
+	uncached bool
+}
+
+// PrepareRead is the part of Read that waits for other nodes. Concurrent calls for several partitions
+// share their messages. Run returns any error.
+func (r *Replica) PrepareRead(ctx context.Context, at op.Timestamp, ops []op.Op) PreparedRead {
+	p := PreparedRead{replica: r, at: at, ops: ops, term: r.term.Load(), restores: r.machine.Restores()}
+	switch kind := ops[0].Kind(); {
+	case p.term == 0:
+		p.err = ErrNotLeader
+	case len(ops) == 1 && (kind == op.KindPessimisticLock || kind == op.KindKeyLatch):
+	case at == mvcc.Latest:
+		r.reader.startClockIfNeeded(&p)
+		p.err = r.prepareLatest(ctx, ops)
+	default:
+		p.err = r.prepareRead(ctx, at)
+	}
+	return p
+}
+
+// Run completes the Read.
+func (p *PreparedRead) Run(ctx context.Context) ([]op.Result, error) {
+	r, ops := p.replica, p.ops
+	if p.err != nil || r.term.Load() != p.term {
+		return nil, cmp.Or(p.err, ErrNotLeader)
 	}
 	r.countReads(ops)
 	if o, ok := ops[0].(*op.PessimisticLock); ok && len(ops) == 1 {
@@ -42,10 +80,10 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 		res, err := r.proposer.latches.RunRemote(ctx, o)
 		return []op.Result{res}, err
 	}
-	if at != mvcc.Latest {
-		return r.reader.readAt(ctx, at, ops)
+	if p.at != mvcc.Latest {
+		return r.reader.readPreparedAt(ctx, p.at, ops, p.restores)
 	}
-	results, at, err := r.reader.readLatest(ctx, ops)
+	results, at, err := r.reader.readLatest(ctx, p)
 	if !errors.Is(err, mvcc.ErrNeedsTime) {
 		return results, err
 	}
@@ -75,12 +113,14 @@ func anySuperseded(ops []op.Op, results []op.Result) bool {
 // readAt serves reads at a timestamp.
 func (r *reader) readAt(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
 	restores := r.machine.Restores()
-	if err := r.maxRead.raise(ctx, at); err != nil {
+	if err := r.prepareRead(ctx, at); err != nil {
 		return nil, err
 	}
-	if err := r.confirmLeadership(ctx); err != nil {
-		return nil, err
-	}
+	return r.readPreparedAt(ctx, at, ops, restores)
+}
+
+// readPreparedAt is readAt after prepareRead.
+func (r *reader) readPreparedAt(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, error) {
 	if results, ok := r.readCachedAt(at, ops, restores); ok {
 		return results, nil
 	}
@@ -243,12 +283,9 @@ func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.
 			all = appendAgain(all, len(p.Ops))
 			continue
 		}
-		results, ok := r.reader.readCachedAt(p.At, p.Ops, restores)
-		if !ok {
-			results, _, err = r.reader.readStore(ctx, p.At, p.Ops, restores)
-			if err != nil {
-				return nil, err
-			}
+		results, err := r.reader.readPreparedAt(ctx, p.At, p.Ops, restores)
+		if err != nil {
+			return nil, err
 		}
 		all = append(all, results...)
 		size += dataBytes(results)

@@ -66,6 +66,22 @@ func TestReadAcrossARemoval(t *testing.T) {
 	})
 }
 
+// A prepared read is refused if the replica has lost its leadership since, even if it leads again.
+func TestPreparedReadAcrossTerms(t *testing.T) {
+	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		p := r.PrepareRead(t.Context(), mvcc.Latest, []op.Op{&op.Get{Key: []byte("a")}})
+		term := r.term.Load()
+		defer r.term.Store(term)
+		for now, want := range map[uint64]error{0: ErrNotLeader, term: nil, term + 1: ErrNotLeader} {
+			r.term.Store(now)
+			if _, err := p.Run(t.Context()); !errors.Is(err, want) {
+				t.Errorf("a read of term %d ends with %v in term %d, want %v", term, err, now, want)
+			}
+		}
+	})
+}
+
 // overtakenClock runs a function once, right after it has allocated a timestamp.
 type overtakenClock struct {
 	counterClock

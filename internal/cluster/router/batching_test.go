@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 	"kahuna/raftgroup/simnet"
 )
 
@@ -102,6 +104,44 @@ func TestWritesToADistantQuorumOverlap(t *testing.T) {
 		running.Wait()
 		if slowest := slices.Max(took); slowest > roundTrip*3/2 {
 			t.Errorf("with a round trip of %v, a write takes %v", roundTrip, slowest)
+		}
+	})
+}
+
+// The partitions that a node leads confirm their leadership for a read together.
+func TestReadOfManyPartitionsTakesFewRoundTrips(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	const partitions, roundTrip = 24, 20 * time.Millisecond
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, partitions, 1)
+		defer c.Close()
+		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
+		c.OpenAll()
+		c.WaitPlaced()
+		var sets, gets []op.Op
+		for i := range 10 * partitions {
+			key := fmt.Sprint(i)
+			sets, gets = append(sets, clustertest.Set(key, key)), append(gets, clustertest.Get(key))
+		}
+		c.Do(0, sets...)
+		for _, n := range c.Nodes {
+			for _, at := range []op.Timestamp{mvcc.Latest, clustertest.Now(t, n)} {
+				fastest := time.Hour
+				for range 5 { // A leadership may be moving.
+					time.Sleep(time.Second)
+					began := time.Now()
+					for i, out := range n.Router().ReadAt(t.Context(), at, gets, true) {
+						if out.Err != nil || string(out.Value) != fmt.Sprint(i) {
+							t.Fatalf("read %d returned %q, %v", i, out.Value, out.Err)
+						}
+					}
+					fastest = min(fastest, time.Since(began))
+				}
+				if fastest > 4*roundTrip {
+					t.Errorf("the read at %d takes %v", at, fastest)
+				}
+			}
 		}
 	})
 }

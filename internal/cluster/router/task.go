@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
@@ -96,9 +97,13 @@ type batch struct {
 	coalesced map[int]*op.Multi // The coalesced operations, by index in ops.
 	reads     bool
 	full      bool
-	pending   pendingBatch // Nil for reads at the local leader.
+	pending   pendingBatch           // Nil for reads at the local leader.
+	read      partition.PreparedRead // For those reads. It is set when preparing is done.
+	preparing sync.WaitGroup
 	err       error
 }
+
+func (b *batch) isLocalRead() bool { return b.err == nil && b.pending == nil }
 
 // round sends each remaining operation once. It submits all writes and forwarded batches first, and
 // runs the local reads while those are in flight.
@@ -108,24 +113,45 @@ func (t *task) round() {
 	for _, b := range batches {
 		t.submit(b)
 	}
+	rest = t.readLocal(batches, rest)
 	for _, b := range batches {
-		if b.err == nil && b.pending == nil {
-			if stepFull(t.ctx, t.size) {
-				rest = append(rest, b.index...)
-				continue
-			}
-			results, err := b.replica.Read(t.ctx, t.at, b.ops)
-			rest = t.finishBatch(b, results, err, rest)
-		}
-	}
-	for _, b := range batches {
-		if b.err != nil || b.pending != nil {
+		if !b.isLocalRead() {
 			results, err := t.await(b)
 			rest = t.finishBatch(b, results, err, rest)
 		}
 	}
 	slices.Sort(rest)
 	t.remaining = rest
+}
+
+// readLocal runs the batches that are reads at local leaders, and appends the operations to retry to
+// rest. The leaders confirm their leadership together, in one round trip. They then read one at a
+// time, which bounds the size of the results.
+func (t *task) readLocal(batches []*batch, rest []int) []int {
+	var local []*batch
+	for _, b := range batches {
+		if b.isLocalRead() {
+			local = append(local, b)
+		}
+	}
+	ctx, at := t.ctx, t.at
+	for i, b := range slices.Backward(local) {
+		if i == 0 || len(t.r.Routes().Members(b.id)) == 1 { // A single replica sends no message.
+			b.read = b.replica.PrepareRead(ctx, at, b.ops)
+		} else {
+			b.preparing.Go(func() { b.read = b.replica.PrepareRead(ctx, at, b.ops) })
+		}
+	}
+	for _, b := range local {
+		b.preparing.Wait()
+		if stepFull(ctx, t.size) {
+			rest = append(rest, b.index...)
+			continue
+		}
+		results, err := b.read.Run(ctx)
+		rest = t.finishBatch(b, results, err, rest)
+	}
+	return rest
 }
 
 // buildBatches groups the remaining operations by partition. An operation that does not fit its
