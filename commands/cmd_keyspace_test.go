@@ -113,3 +113,14 @@ func TestFlushInTransactionIsBounded(t *testing.T) {
 		t.Errorf("%v after %d pages", err, tx.pages)
 	}
 }
+
+// RANDOMKEY reads a snapshot. Pages of the current state could all miss a key that moves between them.
+func TestRandomKeyReadsASnapshot(t *testing.T) {
+	r := newFixture(command.Limits{})
+	c := r.client(1, 2)
+	c.do(t, "SET k v")
+	r.Backend = overtaken{r.fake, func() { t.Error("a page was read from the current state") }}
+	if got := c.do(t, "RANDOMKEY"); got != "$1\r\nk\r\n" {
+		t.Errorf("RANDOMKEY returned %q", got)
+	}
+}

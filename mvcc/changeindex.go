@@ -80,6 +80,41 @@ func VersionAt(r Reader, n op.Name, ts op.Timestamp) (v Version, found bool, err
 	return Version{s, n}, err == nil, err
 }
 
+// KeysAddedSince returns by how much the number of selected keys has grown after a timestamp, which the
+// change index must reach. It ignores expiry, intents and later flushes.
+func KeysAddedSince(r Reader, at op.Timestamp, selected func(key []byte) bool) (added int64, err error) {
+	changed := map[string]struct{}{}
+	lo, hi := storage.ChangeBounds(op.SpaceKey, at, op.MaxTimestamp)
+	err = r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+		return true, storage.ParseChanges(key, value, func(_ op.Timestamp, name []byte) {
+			if selected(name) {
+				changed[string(name)] = struct{}{}
+			}
+		})
+	})
+	if err != nil {
+		return 0, err
+	}
+	for key := range changed {
+		n := op.Key([]byte(key))
+		now, _, err := load(r, n)
+		then := now
+		if err == nil && now.TS > at {
+			then, err = older(r, n, at)
+		}
+		if err != nil {
+			return 0, err
+		}
+		if now.present(Latest) {
+			added++
+		}
+		if then.present(at) {
+			added--
+		}
+	}
+	return added, nil
+}
+
 // CheckIntents returns an IntentError if a name with a prefix in [from, to) has an intent that may
 // commit at or below a timestamp.
 func CheckIntents(r Reader, sp op.Space, from, to op.Position, prefix []byte, upTo op.Timestamp) error {

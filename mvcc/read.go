@@ -88,9 +88,12 @@ func (a *At) GetPart(n op.Name, first, last uint64) (_ Record, offset uint64, li
 	return rec, offset, live, err
 }
 
+// present reports whether a read at a timestamp finds the version, unless it has expired.
+func (s *stored) present(at op.Timestamp) bool { return s.TS > 0 && !s.Deleted && !s.flushedBy(at) }
+
 // evaluate converts the version that a read selected to the read's result.
 func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
-	if s.TS == 0 || s.Deleted || s.flushedBy(a.at) {
+	if !s.present(a.at) {
 		return Record{Rev: s.Rev, TS: s.TS}, false, nil
 	}
 	if s.ExpireAt > 0 && a.at == Latest {

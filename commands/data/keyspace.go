@@ -58,10 +58,14 @@ func parseKeys(p *command.Parser) command.Request {
 func parseRandomKey(p *command.Parser) command.Request {
 	prefix := p.DB.Prefix()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		at, err := c.Snapshot(ctx) // Without it, a key that is renamed meanwhile could be in no page.
+		if err != nil {
+			return err
+		}
 		slot := uint16(c.Rand() % op.Slots)
 		for _, from := range []*op.Position{{Slot: slot}, {}} {
 			for from != nil { // During a flush, a page can be empty.
-				r, err := c.One(ctx, &op.Scan{Space: op.SpaceKey, Prefix: prefix, From: *from, Limit: 16})
+				r, err := at.One(ctx, &op.Scan{Space: op.SpaceKey, Prefix: prefix, From: *from, Limit: 16})
 				if err != nil {
 					return err
 				}

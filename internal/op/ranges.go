@@ -67,6 +67,9 @@ func (o *Count) size() int                 { return headBytes + spanSize(o.From,
 type CountDatabase struct {
 	Count
 	DB DB
+	// AllowExpired lets a read at a timestamp count expired keys that were not deleted yet, as a read of the
+	// current state may. Its cost then follows the later changes instead of the number of keys.
+	AllowExpired bool `codec:"-" since:"3"`
 }
 
 func (*CountDatabase) Kind() Kind { return KindCountDatabase }

@@ -14,9 +14,6 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// changesParallelism is how many partitions one page of changes reads concurrently.
-const changesParallelism = 8
-
 // Changes returns one page of the changes to the keys with a prefix, over all partitions: the
 // oldest changes above o.Since, in timestamp order. TS in the result is the timestamp to continue
 // from, and Found reports that more changes follow. The page holds every change in (Since, TS]. It
@@ -52,7 +49,7 @@ func (r *Router) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 
 func (r *Router) ChangesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp) op.Outcome {
 	g := changePage{r: r, ctx: ctx, at: at, page: fsm.NewOldest(int(o.Limit), int(o.MaxBytes), at, changeSize, changeOrder)}
-	taskgroup.Each(r.State().Parts(rangeOf(o)), changesParallelism, func(p placement.Range) {
+	taskgroup.Each(r.State().Parts(rangeOf(o)), rangeParallelism, func(p placement.Range) {
 		part := *o
 		part.From, part.To = p.From, p.To
 		g.readPart(&part)

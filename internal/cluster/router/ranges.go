@@ -1,13 +1,20 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 
+	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
 )
+
+// rangeParallelism is how many partitions a count or a page of changes reads concurrently.
+const rangeParallelism = 8
 
 // runRange runs a range operation partition by partition and combines the results.
 func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, how mode) op.Outcome {
@@ -20,7 +27,7 @@ func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, how mod
 	case *op.Count:
 		return r.count(ctx, at, o, how, func(part op.Count) op.Op { return &part })
 	case *op.CountDatabase:
-		return r.count(ctx, at, &o.Count, how, func(part op.Count) op.Op { return &op.CountDatabase{Count: part, DB: o.DB} })
+		return r.countDatabase(ctx, at, o, how)
 	case *op.Export:
 		return r.export(ctx, at, o, how, func(part op.Export) op.Op { return &part })
 	case *op.ExportVersions:
@@ -110,16 +117,42 @@ func orFailed(all, last op.Outcome) op.Outcome {
 	return all
 }
 
-func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, how mode, wrap func(op.Count) op.Op) (all op.Outcome) {
-	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
-		out := r.runPart(ctx, at, wrap(op.Count{Space: o.Space, From: from, To: to}), how)
-		if !succeeded(&out) {
-			return out, false
+// countDatabase reads several partitions at one timestamp. A sum of their current states could miss a
+// key that is renamed meanwhile, or count it twice.
+func (r *Router) countDatabase(ctx context.Context, at op.Timestamp, o *op.CountDatabase, how mode) op.Outcome {
+	allowExpired := at == mvcc.Latest && r.version.Get() >= op.V3
+	if at == mvcc.Latest {
+		if len(r.State().Parts(o.From, o.To)) == 1 {
+			if out := r.runPart(ctx, at, o, how); !errors.Is(out.Err, ErrParted) {
+				return out
+			}
 		}
-		all.Int += out.Int
-		return out, true
+		now, err := r.Now(ctx, 1)
+		if err != nil {
+			return op.Outcome{Err: err}
+		}
+		at = now
+	}
+	return r.count(ctx, at, &o.Count, how, func(part op.Count) op.Op {
+		return &op.CountDatabase{Count: part, DB: o.DB, AllowExpired: allowExpired}
 	})
-	return orFailed(all, failed)
+}
+
+// count adds up the partitions of a range. wrap returns the operation for a part of o.
+func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, how mode, wrap func(op.Count) op.Op) op.Outcome {
+	var sum atomic.Int64
+	var failed atomic.Pointer[op.Outcome]
+	taskgroup.Each(r.State().Parts(o.From, o.To), rangeParallelism, func(p placement.Range) {
+		last := r.forEachPart(ctx, p.From, p.To, func(from, to op.Position) (op.Outcome, bool) {
+			out := r.runPart(ctx, at, wrap(op.Count{Space: o.Space, From: from, To: to}), how)
+			sum.Add(out.Int)
+			return out, succeeded(&out)
+		})
+		if !succeeded(&last) {
+			failed.CompareAndSwap(nil, &last)
+		}
+	})
+	return *cmp.Or(failed.Load(), &op.Outcome{Result: op.Result{Int: sum.Load()}})
 }
 
 // export returns one page from the first partition of a range. Next is the end of the page or of

@@ -8,7 +8,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
@@ -16,6 +18,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/raftgroup/simnet"
 )
 
 // fillKeys writes a few hundred keys, some with hash tags and zero bytes, with values of many
@@ -186,6 +189,28 @@ func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 			}
 			if fewest > partitions/2 {
 				t.Errorf("node %d: %d messages", i, fewest)
+			}
+		}
+	})
+}
+
+// A writer creates each key before it deletes the previous one, so there are always one or two.
+func TestCountOfADatabaseIsAtomic(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	clustertest.Run(t, 3, 32, func(t *testing.T, c *clustertest.Cluster) {
+		c.Do(0, clustertest.Set("0", "v"))
+		c.Net.SetFaults(simnet.Faults{Latency: time.Millisecond})
+		var written atomic.Bool
+		go func() {
+			defer written.Store(true)
+			for i := range 150 {
+				c.Do(0, clustertest.Set(fmt.Sprint(i+1), "v"))
+				c.Do(0, &op.Delete{Key: fmt.Append(nil, i)})
+			}
+		}()
+		for !written.Load() {
+			if n := c.Do(1, &op.CountDatabase{Count: op.Count{Space: op.SpaceKey}})[0].Int; n != 1 && n != 2 {
+				t.Errorf("counted %d keys", n)
 			}
 		}
 	})

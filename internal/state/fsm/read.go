@@ -20,8 +20,8 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	if m.collected(at, o) {
 		return op.Result{Status: op.Collected}, nil
 	}
-	if n, ok := m.state.Load().countedKeys(at, o); ok {
-		return op.Result{Int: n}, nil
+	if n, ok, err := m.countFromCounters(r, at, o); ok || err != nil {
+		return outcome(op.Result{Int: n}, err)
 	}
 	if h, ok := o.(*op.LockHistory); ok {
 		return outcome(m.lockHistory(r, at, h))
@@ -36,34 +36,6 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	}
 	res, err := read(m.state.Load().Flushes.Pending.Reader(r), at, m.Safe(), m.Version(), o)
 	return outcome(res, err)
-}
-
-// countedKeys answers a Count or CountDatabase from the partition's live key counters, if they are exact.
-func (s *State) countedKeys(at op.Timestamp, o op.Op) (n int64, ok bool) {
-	switch o := o.(type) {
-	case *op.CountDatabase:
-		if at == mvcc.Latest && o.Space == op.SpaceKey && s.countsWholeSpace(&o.Count) {
-			return s.visibleKeys()[o.DB%op.Databases], true
-		}
-	case *op.Count:
-		if at != mvcc.Latest || !s.countsWholeSpace(o) {
-			break
-		}
-		if o.Space != op.SpaceKey {
-			return s.Live[o.Space], true
-		}
-		for _, keys := range s.visibleKeys() {
-			n += keys
-		}
-		return n, true
-	}
-	return 0, false
-}
-
-// countsWholeSpace reports whether the live key counters can answer c without a scan.
-func (s *State) countsWholeSpace(c *op.Count) bool {
-	exact := s.Intents == 0 && !s.Uncounted && !s.Flushes.Uncounted
-	return exact && int(c.Space) < spaces && Compare(c.From, s.From) == 0 && Compare(c.To, s.To) == 0
 }
 
 // Read runs a read-only operation without checking which partition owns its keys. It uses the
