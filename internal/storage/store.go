@@ -119,6 +119,7 @@ func (s *Store) start() error {
 		return err
 	}
 	go s.history.compactLoop()
+	go s.scrubLoop()
 	return nil
 }
 

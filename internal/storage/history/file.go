@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -127,34 +128,42 @@ func (f *file) readIndex() (err error) {
 
 // Verify checks the content of all history files in a directory, and modifies nothing.
 func Verify(dir string) error {
-	all, err := listFiles(dir)
-	if err != nil {
-		return err
-	}
-	buffer := make([]byte, 256<<10)
-	for _, info := range all {
-		if err := verifyFile(dir, info, buffer); err != nil {
+	for _, err := range VerifyEach(dir) {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func verifyFile(dir string, info fileInfo, buffer []byte) error {
+// VerifyEach is Verify for one file at a time. It yields the file's size and error.
+func VerifyEach(dir string) iter.Seq2[int64, error] {
+	return func(yield func(int64, error) bool) {
+		all, err := listFiles(dir)
+		if err != nil {
+			yield(0, err)
+			return
+		}
+		for _, info := range all {
+			if !yield(verifyFile(dir, info)) {
+				return
+			}
+		}
+	}
+}
+
+func verifyFile(dir string, info fileInfo) (size int64, err error) {
 	in, err := os.Open(filepath.Join(dir, info.name()))
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer in.Close()
 	sum := crc32.New(castagnoli)
-	// The wrapper hides File.WriteTo, which would not use the buffer.
-	if _, err := io.CopyBuffer(sum, struct{ io.Reader }{in}, buffer); err != nil {
-		return err
+	size, err = io.Copy(sum, in)
+	if err == nil && sum.Sum32() != info.checksum {
+		err = info.damaged("the content does not match the checksum in the file's name")
 	}
-	if sum.Sum32() != info.checksum {
-		return info.damaged("the content does not match the checksum in the file's name")
-	}
-	return nil
+	return size, err
 }
 
 // listFiles returns the IDs and checksums of the history files in a directory.

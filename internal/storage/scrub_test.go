@@ -1,0 +1,61 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/dgraph-io/badger/v4/table"
+
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
+)
+
+// The store finds damage in the index of a file, which no read reports.
+func TestScrubFindsDamage(t *testing.T) {
+	for _, pattern := range []string{"*.sst", "*.hist"} {
+		t.Run(pattern, func(t *testing.T) {
+			dir := filedDir(t)
+			synctest.Test(t, func(t *testing.T) {
+				s := mustOpen(t, testOptions(dir))
+				defer s.Close()
+				time.Sleep(2 * scrubPause)
+				must(t, s.FatalError())
+				paths, err := filepath.Glob(filepath.Join(dir, pattern))
+				must(t, err)
+				victim := paths[len(paths)-1]
+				info, err := os.Stat(victim)
+				must(t, err)
+				damageInPlace(t, victim, info.Size()-40)
+				time.Sleep(2 * scrubPause)
+				if damage, ok := errors.AsType[*DamagedError](s.FatalError()); !ok || damage.File != info.Name() {
+					t.Errorf("the fatal error is %v", s.FatalError())
+				}
+			})
+		})
+	}
+}
+
+// A table that a compaction deletes before or during its verification is not damaged.
+func TestScrubBesideACompaction(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	s := mustOpen(t, testOptions(disktest.Dir(t)))
+	fillLevel0(t, s, 1)
+	must(t, s.Close()) // This writes a table.
+	s = openTest(t, s.dir)
+	before := s.listTables()
+	compacted := make(chan struct{})
+	go func() {
+		defer close(compacted)
+		fillLevel0(t, s, 12)
+	}()
+	for deleted := false; !deleted; {
+		_, err := os.Stat(table.NewFilename(before[0].ID, s.dir))
+		deleted = err != nil
+		must(t, s.scrub(before[0].ID))
+	}
+	<-compacted
+}
