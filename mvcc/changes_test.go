@@ -109,4 +109,15 @@ func TestIndexBuilder(t *testing.T) {
 	}))
 	slices.Sort(got)
 	f.equal("pages and versions", fmt.Sprint(pages, got), "4 [{k}a@1 {k}a@3 {k}a@5 {k}a@9 {k}b@1 {k}b@4 {k}c@1 {k}d@9 {}a@1 {}a@2]")
+
+	// The key {k}c counts although it has expired.
+	for at, want := range map[op.Timestamp]string{1: "[0 -1]", 2: "[0 0]", 3: "[0 0]", 4: "[1 0]", 8: "[1 0]", 9: "[0 0]"} {
+		var added []int64
+		for _, prefix := range []string{"{k}", "{}"} {
+			n, err := mvcc.KeysAddedSince(snap, at, func(key []byte) bool { return op.Selects([]byte(prefix), key) })
+			f.check(err)
+			added = append(added, n)
+		}
+		f.equal(fmt.Sprint("keys added since ", at), fmt.Sprint(added), want)
+	}
 }
