@@ -2,7 +2,6 @@ package framework
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"syscall"
@@ -76,18 +75,4 @@ func (p *Process) WaitExit(limit time.Duration) error {
 		p.Kill()
 		return fmt.Errorf("process %d did not exit within %v", p.PID(), limit)
 	}
-}
-
-// FreeAddrs returns n distinct loopback addresses that are unused now. If another process takes
-// one before the caller does, the caller's server fails to start.
-func FreeAddrs(n int) (addrs []string, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
 }
