@@ -149,8 +149,6 @@ func (m *mux) confirm(ctx context.Context, addr string, qs []termQuery) ([]bool,
 	if len(qs) > termQueriesMax {
 		return nil, fmt.Errorf("%d queries in one message, limit %d", len(qs), termQueriesMax)
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.callTimeout)
-	defer cancel()
 	response, err := m.net.Call(ctx, addr, encodeQueries(qs))
 	if err != nil {
 		return nil, err

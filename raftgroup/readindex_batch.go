@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/async/workerpool"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/yield"
 )
@@ -18,7 +18,7 @@ const promptTime = 5 * time.Millisecond
 // overlap. A query always joins an unsent batch, so its answer is computed after the read began.
 type readBatcher struct {
 	host    *Host
-	running taskgroup.Group
+	running *workerpool.Pool[func()]
 
 	mu    sync.Mutex
 	peers map[string]*peerReads
@@ -199,7 +199,7 @@ func (r *readBatcher) take(addr string, p *peerReads) *readBatch {
 // send sends a batch and passes each probe its result.
 func (r *readBatcher) send(addr string, b *readBatch) {
 	h, began := r.host, time.Now()
-	ctx, cancel := context.WithTimeout(h.ctx, h.cfg.Timing.ConfirmTimeout)
+	ctx, cancel := context.WithTimeout(h.ctx, min(h.cfg.Timing.ConfirmTimeout, h.mux.callTimeout))
 	defer cancel()
 	answers, err := h.mux.confirm(ctx, addr, h.cfg.Piggyback.appendTo(b.queries))
 	b.timer.Stop()

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/workerpool"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -38,7 +39,7 @@ type client struct {
 	mu      sync.Mutex
 	pending *batch // The batch to send next, or nil.
 	busy    bool   // Whether run is running.
-	running sync.WaitGroup
+	running *workerpool.Pool[func()]
 }
 
 // batch is the requests that share one RPC.

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/time/rate"
 
+	"kahuna/internal/base/async/workerpool"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
@@ -125,6 +126,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Service {
 		witness: s.witness, pollWanted: make(chan struct{}, 1),
 	}
 	s.client = client{fetch: s.fetchFromLeader, spacing: s.fetchSpacing, slots: make(chan struct{}, fetchesMax)}
+	s.client.running = workerpool.NewFuncs(ctx.Done())
 	timestampsMethod.Handle(deps.Endpoint, s.handleTimestamps)
 	unconfirmedMethod.Handle(deps.Endpoint, s.handleUnconfirmed)
 	confirmTermMethod.Handle(deps.Endpoint, s.handleConfirmTerm)

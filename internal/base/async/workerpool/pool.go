@@ -24,6 +24,9 @@ func New[J any](ended <-chan struct{}, do func(J)) *Pool[J] {
 	return &Pool[J]{do: do, ended: ended, jobs: make(chan J)}
 }
 
+// NewFuncs returns a pool whose jobs are functions.
+func NewFuncs(ended <-chan struct{}) *Pool[func()] { return New(ended, func(job func()) { job() }) }
+
 // Go starts a job without waiting for it.
 func (c *Pool[J]) Go(j J) {
 	select {
