@@ -53,7 +53,7 @@ func (s *State) Inline() op.LockState {
 
 func (s *State) encodeV1() []byte {
 	l := s.Inline()
-	return op.AppendLock(nil, &l)
+	return op.AppendLock(make([]byte, 0, 64), &l)
 }
 
 func (s *State) encode() []byte {

@@ -4,6 +4,7 @@ import (
 	"os"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -92,12 +93,12 @@ func (h *poller) close() {
 
 // hungUp reports whether the peer has closed or reset its side of a socket, even behind unread input.
 func hungUp(socket syscall.RawConn) bool {
-	ready := 0
+	var ready uintptr
 	_ = socket.Control(func(fd uintptr) {
-		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
-		for err := error(unix.EINTR); err == unix.EINTR; {
-			ready, err = unix.Poll(fds, 0)
+		event, noWait := unix.PollFd{Fd: int32(fd), Events: unix.POLLRDHUP}, unix.Timespec{}
+		for errno := unix.EINTR; errno == unix.EINTR; { // A raw call, for the reason given in package socket.
+			ready, _, errno = unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&event)), 1, uintptr(unsafe.Pointer(&noWait)), 0, 0, 0)
 		}
 	})
-	return ready > 0
+	return ready == 1
 }

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/locks"
 )
@@ -23,7 +24,7 @@ import (
 // no segments.
 type LeaseClock struct {
 	term   uint64 // the term of the last entry
-	served int64  `codec:"uint"` // the highest Entry.ServedMilli in that term, or servedUnknown
+	served int64  // the highest Entry.ServedMilli in that term, or servedUnknown
 	// segments is in key order. States share it, so it is replaced and never modified.
 	segments []leaseSegment
 	// permanent is set once the range has had a record in op.SpaceLease. These are not counted, so
@@ -40,6 +41,13 @@ type leaseSegment struct {
 	now  int64
 	// origin is the start of the leases that were granted at cluster version 1.
 	origin int64
+}
+
+func (c *LeaseClock) visit(w *codec.Wire) {
+	codec.Uint(w, &c.term)
+	codec.UintMax(w, &c.served, servedUnknown)
+	codec.List(w, &c.segments, func(s *leaseSegment) { visitAll(w, &s.from, &s.now, &s.origin) })
+	w.Bool(&c.permanent)
 }
 
 // These limits bound the segments in the partition's record.

@@ -133,13 +133,14 @@ func (s *State) visit(w *codec.Wire) {
 	visitFlags(w, &s.Uncounted, &s.Empty)
 	codec.List(w, &s.Children, func(c *Child) { visitAll(w, &c.ID, &c.Epoch, &c.From, &c.To) })
 	if format >= recordFormatMerged {
-		visitAll(w, &s.Frozen, &s.Subsumed)
+		codec.Uint(w, &s.Frozen.By)
+		codec.Uint(w, &s.Frozen.Epoch)
+		codec.List(w, &s.Subsumed, func(p *Subsumed) { w.Value(p) })
 	}
 	if format >= recordFormatV2 {
 		codec.UintMax(w, &s.Version, uint64(op.Newest))
 		visitCounters(w, s.DatabaseKeys[:])
-		w.Value(&s.Leases)
-		w.Require(s.Leases.served >= 0)
+		s.Leases.visit(w)
 	}
 	if format >= recordFormatFlushed {
 		visitAll(w, &s.Flushes.Changes, &s.Flushes.Uncounted, &s.Flushes.Pending)
@@ -151,7 +152,19 @@ func (s *State) visit(w *codec.Wire) {
 // the stored format.
 func visitAll(w *codec.Wire, fields ...any) {
 	for _, p := range fields {
-		w.Value(p)
+		switch p := p.(type) { // The common types skip the lookup, because every batch writes a State.
+		case *uint64:
+			codec.Uint(w, p)
+		case *op.Timestamp:
+			codec.Uint(w, p)
+		case *int64:
+			w.Int(p)
+		case *op.Position:
+			codec.Uint(w, &p.Slot)
+			w.Bytes(&p.Name)
+		default:
+			w.Value(p)
+		}
 	}
 }
 
