@@ -293,6 +293,16 @@ func TestDeposedLeaderDoesNotRead(t *testing.T) {
 		if err := old.group.ReadIndex(ctx); !errors.Is(err, ErrNotLeader) {
 			t.Fatal("a deposed leader's read ended with", err)
 		}
+		// Only a voter in the leader's own term replaces the probe, and it can no longer confirm that term.
+		term := old.group.KnownTerm()
+		if err := old.group.ReadIndexWith(ctx, next.id, term); err != nil || next.group.ConfirmsTerm(term) {
+			t.Errorf("with a voter of term %d: %v, and the voter is in term %d", term, err, next.group.KnownTerm())
+		}
+		for voter, term := range map[string]uint64{next.id: next.group.KnownTerm(), old.id: term, "no member": term} {
+			if err := old.group.ReadIndexWith(ctx, voter, term); !errors.Is(err, ErrNotLeader) {
+				t.Errorf("with %s in term %d, a deposed leader's read ended with %v", voter, term, err)
+			}
+		}
 		// The read also fails when its term queries get through before any other message of the new
 		// term.
 		c.wires.set(func() {
@@ -781,6 +791,20 @@ func TestCrashWhileStoringVote(t *testing.T) {
 		}
 		if !voter.vote(l, term+2, term, 100) {
 			t.Error("the replica no longer grants votes")
+		}
+	})
+}
+
+// Two of five voters are no quorum, so the leader must still reach another one.
+func TestOneVoterOfFiveDoesNotConfirmARead(t *testing.T) {
+	inCluster(t, 5, 0, Timing{}, func(t *testing.T, c *cluster) {
+		leader := c.leader()
+		leader.propose("before")
+		c.wires.isolate(leader.id, true)
+		defer c.wires.isolate(leader.id, false)
+		err := leader.group.ReadIndexWith(t.Context(), c.others(leader)[0].id, leader.group.KnownTerm())
+		if !errors.Is(err, ErrNotLeader) {
+			t.Error("an isolated leader's read ended with", err)
 		}
 	})
 }

@@ -14,13 +14,20 @@ var errNoQuorum = fmt.Errorf("%w: no quorum confirmed the term", ErrNotLeader)
 // ReadIndex returns once the state machine has applied everything committed before the call, so
 // that a following read is linearizable. It fails with ErrNotLeader, ErrNotReady, ErrFailed,
 // ErrClosed or the error of ctx. The caller may then retry here or at another replica.
-func (g *Group) ReadIndex(ctx context.Context) error {
+func (g *Group) ReadIndex(ctx context.Context) error { return g.ReadIndexWith(ctx, "", 0) }
+
+// ReadIndexWith is ReadIndex for a read that is used only if ConfirmsTerm(voterTerm) succeeds at voter
+// afterwards. It sends no message if this replica leads in that term and forms a quorum with voter.
+func (g *Group) ReadIndexWith(ctx context.Context, voter string, voterTerm uint64) error {
 	inst, term, err := g.leading()
 	if err != nil {
 		return err
 	}
 	index := inst.raft.CommitIndex()
-	if err := g.confirm(ctx, inst, term); err != nil {
+	if voterTerm != term {
+		voter = ""
+	}
+	if err := g.confirm(ctx, inst, term, voter); err != nil {
 		return err
 	}
 	return g.store.progress.wait(ctx, index)
@@ -38,7 +45,7 @@ func (g *Group) WaitApplied(ctx context.Context, index uint64) error {
 func (g *Group) QuorumWith(voter string) (term uint64, quorum bool, err error) {
 	v := g.voters.load()
 	_, term, err = g.leading()
-	return term, v.self && v.quorum <= 2 && slices.Contains(v.ids, voter), err
+	return term, v.quorumWith(voter), err
 }
 
 // ConfirmWithout returns nil if this leader reaches a majority of the voters that would remain without
@@ -70,14 +77,14 @@ func (g *Group) leading() (*instance, uint64, error) {
 
 // confirm returns nil if a quorum of voters knew no newer term at some time after the call began.
 // The caller must read the commit index first. A newer leader that committed anything before the
-// call would be known to one of those voters.
-func (g *Group) confirm(ctx context.Context, inst *instance, term uint64) error {
+// call would be known to one of those voters. later is a voter that confirms after the call, or "".
+func (g *Group) confirm(ctx context.Context, inst *instance, term uint64, later string) error {
 	v := g.voters.load()
 	if v.self && (inst.raft.State() != raft.Leader || inst.raft.CurrentTerm() != term) {
 		return ErrNotLeader
 	}
 	need := v.othersNeeded()
-	if need == 0 {
+	if need == 0 || v.quorumWith(later) {
 		return nil
 	}
 	return g.confirmWith(ctx, v.others, termQuery{Group: g.cfg.ID, Term: term}, need)
@@ -122,13 +129,17 @@ func (g *Group) confirmWith(ctx context.Context, others []string, q termQuery, n
 }
 
 // ConfirmsTerm reports whether this replica knows no term newer than term and has not voted in one.
-// It returns false while the replica restarts, replaces its state, has failed or has not heard from
-// its group yet.
 func (g *Group) ConfirmsTerm(term uint64) bool {
+	known := g.KnownTerm()
+	return known > 0 && known <= term
+}
+
+// KnownTerm returns the lowest term that this replica confirms. It confirms none, and returns 0, while
+// it restarts, replaces its state, has failed or has not heard from its group yet.
+func (g *Group) KnownTerm() uint64 {
 	inst := g.instance.Load()
 	if inst == nil || g.abstaining.Load() || g.failure() != nil {
-		return false
+		return 0
 	}
-	known := inst.raft.CurrentTerm()
-	return known > 0 && known <= term
+	return inst.raft.CurrentTerm()
 }

@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -85,6 +86,11 @@ func (v *voters) reset(latest func() raft.Configuration) {
 }
 
 func (v *voters) load() *view { return v.view.Load() }
+
+// quorumWith reports whether this replica and the voter with the given ID form a quorum.
+func (v *view) quorumWith(voter string) bool {
+	return v.self && v.quorum <= 2 && slices.Contains(v.ids, voter)
+}
 
 // othersNeeded returns how many other voters form a quorum with this replica.
 func (v *view) othersNeeded() int {

@@ -28,7 +28,7 @@ type closed struct {
 // CloseAt closes a fresh timestamp on the leader. No write at or below it can follow, and the state
 // at the returned index contains all earlier ones. It returns the same errors as Read.
 func (r *Replica) CloseAt(ctx context.Context, at op.Timestamp) (index uint64, err error) {
-	if err := r.prepareRead(ctx, at); err != nil {
+	if err := r.prepareRead(ctx, at, Confirmer{}); err != nil {
 		return 0, err
 	}
 	if r.Frozen() {

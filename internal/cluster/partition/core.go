@@ -49,9 +49,10 @@ func (c *core) leaderEpoch(term uint64) LeaderEpoch {
 }
 
 // confirmLeadership returns when a quorum has confirmed that this replica was the leader after the
-// call began, and the replica has applied everything committed by then.
-func (c *core) confirmLeadership(ctx context.Context) error {
-	err := c.group.ReadIndex(ctx)
+// call began, and the replica has applied everything committed by then. The quorum may include by,
+// which confirms later.
+func (c *core) confirmLeadership(ctx context.Context, by Confirmer) error {
+	err := c.group.ReadIndexWith(ctx, by.Node, by.Term(c.cfg.ID))
 	if errors.Is(err, raftgroup.ErrNotLeader) || errors.Is(err, raftgroup.ErrNotReady) {
 		return ErrNotLeader
 	}
@@ -60,21 +61,21 @@ func (c *core) confirmLeadership(ctx context.Context) error {
 
 // prepareRead returns when this replica has confirmed its leadership and has applied all writes at
 // or below a timestamp.
-func (c *core) prepareRead(ctx context.Context, at op.Timestamp) error {
+func (c *core) prepareRead(ctx context.Context, at op.Timestamp, by Confirmer) error {
 	if c.term.Load() == 0 {
 		return ErrNotLeader
 	}
 	if err := c.maxRead.raise(ctx, at); err != nil {
 		return err
 	}
-	return c.confirmLeadership(ctx)
+	return c.confirmLeadership(ctx, by)
 }
 
 // prepareLatest returns when this replica has confirmed its leadership and has applied the writes that
 // reads of the current state must see. See writeset.go.
-func (c *core) prepareLatest(ctx context.Context, reads []op.Op) error {
+func (c *core) prepareLatest(ctx context.Context, reads []op.Op, by Confirmer) error {
 	since := c.maxRead.arrive()
-	err := c.confirmLeadership(ctx)
+	err := c.confirmLeadership(ctx, by)
 	if err != nil || c.machine.Whole() { // Only now is an earlier split certain to be applied.
 		return err
 	}

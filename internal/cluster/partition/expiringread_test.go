@@ -59,14 +59,14 @@ type rigGroup struct {
 	w *expiryRig
 }
 
-func (g rigGroup) ReadIndex(ctx context.Context) error {
+func (g rigGroup) ReadIndexWith(ctx context.Context, voter string, term uint64) error {
 	g.w.confirmations++
 	if f := g.w.confirming; f != nil {
 		g.w.confirming = nil
 		synctest.Wait()
 		f()
 	}
-	return g.Group.ReadIndex(ctx)
+	return g.Group.ReadIndexWith(ctx, voter, term)
 }
 
 func withExpiringKey(t *testing.T, test func(w *expiryRig)) {

@@ -13,11 +13,13 @@ type Group interface {
 	Propose(data []byte) raftgroup.Proposal
 	ProposalSpacing() time.Duration
 	ReadIndex(ctx context.Context) error
+	ReadIndexWith(ctx context.Context, voter string, voterTerm uint64) error
 	WaitApplied(ctx context.Context, index uint64) error
 	CommittedTerm(ctx context.Context) (uint64, error)
 	CommittedMembers(ctx context.Context) ([]raftgroup.Peer, error)
 	QuorumWith(voter string) (term uint64, quorum bool, err error)
 	ConfirmsTerm(term uint64) bool
+	KnownTerm() uint64
 	ConfirmWithout(ctx context.Context, voter string) error
 	Leader() (id, addr string)
 	Status() raftgroup.Status

@@ -26,7 +26,7 @@ func ScanPartitions(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Pa
 		restores[i], epochs[i] = p.Replica.machine.Restores(), p.Replica.machine.ReadEpoch()
 		stats[i] = &p.Replica.stats
 		asking.Go(func() {
-			if p.Replica.prepareRead(ctx, at) != nil {
+			if p.Replica.prepareRead(ctx, at, Confirmer{}) != nil {
 				unsure.Store(true)
 			}
 		})

@@ -31,7 +31,12 @@ type reader struct {
 // linearizable. Otherwise it reads the snapshot at a timestamp that the oracle has already
 // allocated.
 func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
-	p := r.PrepareRead(ctx, at, ops)
+	return r.ReadFor(ctx, Confirmer{}, at, ops)
+}
+
+// ReadFor is Read with a confirmer.
+func (r *Replica) ReadFor(ctx context.Context, by Confirmer, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
+	p := r.PrepareRead(ctx, by, at, ops)
 	return p.Run(ctx)
 }
 
@@ -50,7 +55,7 @@ type PreparedRead struct {
 
 // PrepareRead is the part of Read that waits for other nodes. Concurrent calls for several partitions
 // share their messages. Run returns any error.
-func (r *Replica) PrepareRead(ctx context.Context, at op.Timestamp, ops []op.Op) PreparedRead {
+func (r *Replica) PrepareRead(ctx context.Context, by Confirmer, at op.Timestamp, ops []op.Op) PreparedRead {
 	p := PreparedRead{replica: r, at: at, ops: ops, term: r.term.Load(), restores: r.machine.Restores()}
 	switch kind := ops[0].Kind(); {
 	case p.term == 0:
@@ -58,9 +63,9 @@ func (r *Replica) PrepareRead(ctx context.Context, at op.Timestamp, ops []op.Op)
 	case len(ops) == 1 && (kind == op.KindPessimisticLock || kind == op.KindKeyLatch):
 	case at == mvcc.Latest:
 		r.reader.startClockIfNeeded(&p)
-		p.err = r.prepareLatest(ctx, ops)
+		p.err = r.prepareLatest(ctx, ops, by)
 	default:
-		p.err = r.prepareRead(ctx, at)
+		p.err = r.prepareRead(ctx, at, by)
 	}
 	return p
 }
@@ -113,7 +118,7 @@ func anySuperseded(ops []op.Op, results []op.Result) bool {
 // readAt serves reads at a timestamp.
 func (r *reader) readAt(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
 	restores := r.machine.Restores()
-	if err := r.prepareRead(ctx, at); err != nil {
+	if err := r.prepareRead(ctx, at, Confirmer{}); err != nil {
 		return nil, err
 	}
 	return r.readPreparedAt(ctx, at, ops, restores)
@@ -263,7 +268,7 @@ type SnapshotRead struct {
 
 // ReadEach runs several snapshot reads and returns all results in order. It raises the max read
 // timestamp once, to the largest timestamp, and confirms the leadership once.
-func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.Result, err error) {
+func (r *Replica) ReadEach(ctx context.Context, by Confirmer, reads []SnapshotRead) (all []op.Result, err error) {
 	if r.term.Load() == 0 {
 		return nil, ErrNotLeader
 	}
@@ -273,7 +278,7 @@ func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.
 		at = max(at, reads[i].At)
 		r.countReads(reads[i].Ops)
 	}
-	if err := r.prepareRead(ctx, at); err != nil {
+	if err := r.prepareRead(ctx, at, by); err != nil {
 		return nil, err
 	}
 	size := 0
@@ -314,7 +319,7 @@ func (r *Replica) ProveLeadership(ctx context.Context, most int) (c LeadershipPr
 	if term == 0 {
 		return c, ErrNotLeader
 	}
-	if err := r.confirmLeadership(ctx); err != nil {
+	if err := r.confirmLeadership(ctx, Confirmer{}); err != nil {
 		return c, err
 	}
 	notified := r.machine.NotifiedState()

@@ -70,7 +70,7 @@ func TestReadAcrossARemoval(t *testing.T) {
 func TestPreparedReadAcrossTerms(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
-		p := r.PrepareRead(t.Context(), mvcc.Latest, []op.Op{&op.Get{Key: []byte("a")}})
+		p := r.PrepareRead(t.Context(), Confirmer{}, mvcc.Latest, []op.Op{&op.Get{Key: []byte("a")}})
 		term := r.term.Load()
 		defer r.term.Store(term)
 		for now, want := range map[uint64]error{0: ErrNotLeader, term: nil, term + 1: ErrNotLeader} {

@@ -114,10 +114,11 @@ func Open(cfg Config) (*Replica, error) {
 	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
 	queue := proposal.NewQueue(cfg.Limits.Limits)
+	confirm := func(ctx context.Context) error { return r.confirmLeadership(ctx, Confirmer{}) }
 	r.locks = locktable.New(locktable.Deps{
 		Ctx: r.ctx, Running: &r.running, Clock: cfg.Clock, Store: cfg.Store, Machine: machine, Queue: queue,
 		Metrics: &cfg.Metrics.Metrics, WaitersPerLock: cfg.Limits.LockWaiters, Quota: cfg.Limits.Waiters,
-		Submit: r.proposer.submit, ConfirmLeadership: r.confirmLeadership, AdvanceLeaseClock: func() { r.ProposeEmpty() },
+		Submit: r.proposer.submit, ConfirmLeadership: confirm, AdvanceLeaseClock: func() { r.ProposeEmpty() },
 		Reroute: cfg.Host.Reroute, LeaseDue: cfg.Observer.LeaseDue, Fatal: r.fatal,
 	})
 	r.proposer = proposer{

@@ -20,8 +20,8 @@ const nextOwnerYields = 3
 // is in no log and the caller must run it as a task. It returns by until.
 //
 // The caller may reuse ops. A queue may keep a batch after its deadline, so it gets a copy.
-func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timestamp, ops []op.Op, out *op.Outcome) (ended bool) {
-	o := ops[0]
+func (q *request) tryFastPath(ctx context.Context, until time.Time, ops []op.Op, out *op.Outcome) (ended bool) {
+	r, at, o := q.r, q.at, ops[0]
 	size := op.Size(o)
 	if op.Is(o, op.FanOut) || size > BatchBytesMax {
 		return false
@@ -36,7 +36,7 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 		}
 		s = r.queue(id, queueKindFor(o.ReadOnly(), at)).put(at, []op.Op{o}, until)
 	case o.ReadOnly():
-		return r.tryLocalRead(ctx, replica, at, ops, out)
+		return q.tryLocalRead(ctx, replica, ops, out)
 	default:
 		pending, err := replica.Submit([]op.Op{o})
 		if err != nil {
@@ -59,9 +59,9 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 	return true
 }
 
-func (r *Router) tryLocalRead(ctx context.Context, replica *partition.Replica, at op.Timestamp, ops []op.Op, out *op.Outcome) (ended bool) {
-	within := newLazyTimeout(ctx, r.timeout)
-	results, err := replica.Read(within, at, ops)
+func (q *request) tryLocalRead(ctx context.Context, replica *partition.Replica, ops []op.Op, out *op.Outcome) (ended bool) {
+	within := newLazyTimeout(ctx, q.r.timeout)
+	results, err := replica.ReadFor(within, q.confirmer, q.at, ops)
 	if op.Is(ops[0], op.PointRead) { // It leaves nothing behind that could use the context.
 		within.recycle()
 	} else {

@@ -33,7 +33,7 @@ func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwar
 	r.running.Go(func() {
 		defer close(f.done)
 		// These reads may take long or block, so they have no attempt timeout.
-		f.results, f.err = callLeader(ctx, r, b.id, readMethod, readRequest{b.id, at, b.ops}, len(b.ops))
+		f.results, f.err = callLeader(ctx, r, b.id, readMethod, readRequest{partition: b.id, at: at, ops: b.ops}, len(b.ops))
 	})
 	return f
 }

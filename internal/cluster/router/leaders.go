@@ -321,7 +321,7 @@ func (r *Router) leadsAt(id uint32, node string) bool {
 	if id == fsm.Meta {
 		read = &op.MetaGet{Key: []byte{0}}
 	}
-	response, err := readMethod.Call(ctx, r.endpoint, node, readRequest{id, mvcc.Latest, []op.Op{read}})
+	response, err := readMethod.Call(ctx, r.endpoint, node, readRequest{partition: id, at: mvcc.Latest, ops: []op.Op{read}})
 	// A follower's opinion must not replace the hint: it may name the old leader.
 	if err != nil || len(response) == 0 || response[0] == codeNotLeader {
 		return false

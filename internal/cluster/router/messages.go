@@ -57,6 +57,7 @@ type readRequest struct {
 	partition uint32
 	at        op.Timestamp
 	ops       []op.Op
+	confirmer partition.Confirmer `codec:"omitempty"`
 }
 
 func (m *readRequest) Valid() bool { return readOnly(m.ops) }
@@ -65,6 +66,7 @@ func (m *readRequest) Valid() bool { return readOnly(m.ops) }
 type readSnapshotsRequest struct {
 	partition uint32
 	reads     []partition.SnapshotRead
+	confirmer partition.Confirmer `codec:"omitempty"`
 }
 
 func (m *readSnapshotsRequest) Valid() bool {

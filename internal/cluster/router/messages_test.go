@@ -31,9 +31,11 @@ func TestMessageEncoding(t *testing.T) {
 	batch := fsm.AppendBatch(nil, ops)
 	id := fsm.RequestID{Incarnation: 300, Slot: 2, Seq: 9}
 	checkMessage(t, writeRequest{7, id, []fsm.RequestBatch{ops}, batch}, []byte{7, 0xac, 2, 2, 9, 1}, batch)
-	checkMessage(t, readRequest{7, 5, ops}, []byte{7, 5}, batch)
+	checkMessage(t, readRequest{partition: 7, at: 5, ops: ops}, []byte{7, 5}, batch)
+	confirmer := partition.Confirmer{Node: "a", Terms: []partition.KnownTerm{{Partition: 7, Term: 3}}}
+	checkMessage(t, readRequest{7, 5, ops, confirmer}, []byte{7, 5}, batch, []byte{1, 'a', 1, 7, 3})
 	reads := []partition.SnapshotRead{{At: 5, Ops: ops}, {At: 6, Ops: ops}}
-	checkMessage(t, readSnapshotsRequest{7, reads}, []byte{7, 2, 5}, batch, []byte{6}, batch)
+	checkMessage(t, readSnapshotsRequest{partition: 7, reads: reads}, []byte{7, 2, 5}, batch, []byte{6}, batch)
 	scan, part := &op.Scan{Space: op.SpaceKey, ByName: true, Limit: 3}, placement.Range{ID: 7, From: atSlot(1), To: atSlot(2)}
 	checkMessage(t, scanRequest{5, []op.Op{scan}, []scanPart{{partition: part.ID, from: part.From, to: part.To}}}, []byte{5}, fsm.AppendBatch(nil, fsm.RequestBatch{scan}),
 		[]byte{7}, op.AppendPosition(nil, part.From), op.AppendPosition(nil, part.To))
@@ -44,7 +46,7 @@ func TestMessageEncoding(t *testing.T) {
 }
 
 func TestReadRequestRejectsWrites(t *testing.T) {
-	m := readRequest{7, 5, []op.Op{&op.Set{Key: []byte("k")}}}
+	m := readRequest{partition: 7, at: 5, ops: []op.Op{&op.Set{Key: []byte("k")}}}
 	if _, err := codec.Decode[readRequest](codec.Append(nil, &m)); err == nil {
 		t.Error("a read request with a write was accepted")
 	}

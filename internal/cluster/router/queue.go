@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/codec"
-	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -133,11 +132,12 @@ func (q *forwardQueue) put(at op.Timestamp, ops []op.Op, until time.Time) *forwa
 func (s *windowSlot) run() {
 	q := s.queue
 	for again := true; again; {
-		yield.Times(queueYields)
+		s.batcher.Yield(queueYields)
 		batches := q.take(s)
 		if len(batches) == 0 {
 			return
 		}
+		s.batcher.Record(len(batches))
 		began := time.Now()
 		results, err := q.send(s, batches)
 		again = q.finish(s, time.Since(began))
@@ -184,32 +184,36 @@ func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, e
 		}
 		ctx, cancel := context.WithDeadline(q.r.ctx, deadline)
 		defer cancel()
-		return q.read(ctx, batches, count)
+		confirmer := q.r.Confirmer(q.id)
+		results, err := q.read(ctx, batches, count, confirmer)
+		if !q.r.Confirms(confirmer) {
+			return nil, partition.ErrNotLeader
+		}
+		return results, err
 	}
 	m := writeMessage{ops: count, transfer: raftgroup.TransferTime(bytes), until: earliestDeadline(batches)}
 	m.partition, m.batches = q.id, make([]fsm.RequestBatch, len(batches))
 	for i, f := range batches {
 		m.batches[i], m.encoded = f.ops, fsm.AppendBatch(m.encoded, f.ops)
 	}
-	ctx, cancel := context.WithTimeout(q.r.ctx, q.r.timeout+m.transfer)
-	defer cancel()
-	return q.sendWrites(ctx, s, m)
+	m.retryUntil = time.Now().Add(q.r.timeout)
+	return q.sendWrites(s, &m)
 }
 
 // read sends batches of reads that hold count operations in total.
-func (q *forwardQueue) read(ctx context.Context, batches []*forwarded, count int) ([]op.Result, error) {
+func (q *forwardQueue) read(ctx context.Context, batches []*forwarded, count int, by partition.Confirmer) ([]op.Result, error) {
 	if q.kind == queueSnapshotReads && len(batches) > 1 {
 		reads := make([]partition.SnapshotRead, len(batches))
 		for i, f := range batches {
 			reads[i] = partition.SnapshotRead{At: f.at, Ops: f.ops}
 		}
-		return callLeader(ctx, q.r, q.id, readSnapshotsMethod, readSnapshotsRequest{q.id, reads}, count)
+		return callLeader(ctx, q.r, q.id, readSnapshotsMethod, readSnapshotsRequest{q.id, reads, by}, count)
 	}
 	ops := make([]op.Op, 0, count)
 	for _, f := range batches {
 		ops = append(ops, f.ops...)
 	}
-	return callLeader(ctx, q.r, q.id, readMethod, readRequest{q.id, batches[0].at, ops}, count)
+	return callLeader(ctx, q.r, q.id, readMethod, readRequest{q.id, batches[0].at, ops, by}, count)
 }
 
 // writeMessage is the encoded write batches of one message.
@@ -218,7 +222,9 @@ type writeMessage struct {
 	ops   int       // The number of operations.
 	until time.Time // The earliest deadline of the callers, or zero.
 	// transfer is the time that an attempt may take in addition, because of the message's size.
-	transfer time.Duration
+	transfer   time.Duration
+	retryUntil time.Time // No attempt begins later.
+	reached    bool      // Whether an attempt may have reached a node.
 }
 
 // earliestDeadline returns the earliest deadline of the batches, or zero if none has one. It
@@ -236,42 +242,33 @@ func earliestDeadline(batches []*forwarded) (first time.Time) {
 // deadlineMargin is how long before the earliest caller's deadline a first attempt ends.
 const deadlineMargin = 20 * time.Millisecond
 
-// attemptContext limits an attempt as long as no earlier one can have reached a node. Dialing an
-// unreachable node blocks, and callers that time out meanwhile must learn that nothing was sent
-// instead of getting ErrUncertain.
-func (m *writeMessage) attemptContext(ctx context.Context, reached bool) (context.Context, context.CancelFunc) {
-	if reached || m.until.IsZero() {
-		return context.WithCancel(ctx)
+// timeLeft limits an attempt. The callers' deadline applies as long as no earlier attempt can have
+// reached a node. Dialing an unreachable node blocks, and callers that time out meanwhile must learn
+// that nothing was sent instead of getting ErrUncertain.
+func (m *writeMessage) timeLeft() time.Duration {
+	left := time.Until(m.retryUntil) + m.transfer
+	if m.reached || m.until.IsZero() {
+		return left
 	}
-	return context.WithDeadline(ctx, m.until.Add(-deadlineMargin))
+	return min(left, time.Until(m.until)-deadlineMargin)
 }
 
 // sendWrites sends a message until its outcome is known. While no attempt can have reached a log,
 // it returns the first error instead, because the callers may know a better route.
-func (q *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMessage) ([]op.Result, error) {
-	first, cancel := m.attemptContext(ctx, false)
-	incarnation, err := q.r.incarnation(first, 0)
-	cancel()
-	if err != nil {
-		return nil, errors.Join(partition.ErrNoTimestamp, err)
-	}
+func (q *forwardQueue) sendWrites(s *windowSlot, m *writeMessage) ([]op.Result, error) {
 	s.seq++
-	reached := false
-	retryUntil := time.Now().Add(q.r.timeout)
+	m.id = fsm.RequestID{Slot: s.index, Seq: s.seq}
+	if err := q.r.replaceIncarnation(m); err != nil {
+		return nil, err
+	}
 	var backoff Backoff
 	for {
-		attempt, cancel := m.attemptContext(ctx, reached)
-		m.id = fsm.RequestID{Incarnation: incarnation, Slot: s.index, Seq: s.seq}
-		results, err := q.r.attemptWrite(attempt, &m)
-		cancel()
+		results, err := q.r.attemptWrite(m)
 		switch {
-		case err == nil && evictedID(results) && !reached:
+		case err == nil && evictedID(results) && !m.reached:
 			// The partition has evicted this incarnation and rejects all its request IDs.
-			again, cancel := m.attemptContext(ctx, false)
-			incarnation, err = q.r.incarnation(again, incarnation)
-			cancel()
-			if err != nil {
-				return nil, errors.Join(partition.ErrNoTimestamp, err)
+			if err := q.r.replaceIncarnation(m); err != nil {
+				return nil, err
 			}
 			continue
 		case err == nil && evictedID(results):
@@ -279,14 +276,14 @@ func (q *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMes
 		case err == nil:
 			return results, nil
 		case errors.Is(err, partition.ErrUncertain):
-			reached = true
-		case !reached:
+			m.reached = true
+		case !m.reached:
 			return nil, err
 		case q.r.Merged(q.id):
 			// The deduplication table ended with the partition, so the outcome cannot be found out.
 			return nil, fmt.Errorf("%w: the partition was merged while the write was in flight", partition.ErrUncertain)
 		}
-		if !time.Now().Before(retryUntil) || !backoff.Pause(ctx, q.r.Table, q.id) {
+		if !backoff.Pause(q.r.ctx, q.r.Table, q.id) || !time.Now().Before(m.retryUntil) {
 			return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
 		}
 	}
@@ -298,32 +295,34 @@ func evictedID(results []op.Result) bool { return results[0].Status == op.Unknow
 // that is cut off or has stopped does not respond.
 func (r *Router) AttemptTimeout() time.Duration { return max(r.timeout/4, 200*time.Millisecond) }
 
-// incarnation returns the sender part of this node's request IDs, which is a timestamp. It
-// allocates one on first use, and again if the current one equals evicted.
-func (r *Router) incarnation(ctx context.Context, evicted op.Timestamp) (op.Timestamp, error) {
-	if i := op.Timestamp(r.senderID.Load()); i != evicted {
-		return i, nil
+// replaceIncarnation sets the sender part of a message's request ID, which is a timestamp. The node
+// allocates one on first use, and again if the message already has the current one.
+func (r *Router) replaceIncarnation(m *writeMessage) error {
+	if old := uint64(m.id.Incarnation); r.senderID.Load() == old {
+		ctx, cancel := context.WithTimeout(r.ctx, m.timeLeft())
+		defer cancel()
+		fresh, err := r.Now(ctx, 1)
+		if err != nil {
+			return errors.Join(partition.ErrNoTimestamp, err)
+		}
+		r.senderID.CompareAndSwap(old, uint64(fresh))
 	}
-	fresh, err := r.Now(ctx, 1)
-	if err != nil {
-		return 0, err
-	}
-	r.senderID.CompareAndSwap(uint64(evicted), uint64(fresh))
-	return op.Timestamp(r.senderID.Load()), nil
+	m.id.Incarnation = op.Timestamp(r.senderID.Load())
+	return nil
 }
 
 // attemptWrite sends a message to the partition's leader, which may by now be this node.
-func (r *Router) attemptWrite(ctx context.Context, m *writeMessage) ([]op.Result, error) {
+func (r *Router) attemptWrite(m *writeMessage) ([]op.Result, error) {
 	node := r.RemoteLeader(m.partition)
 	if node == "" {
-		return r.writeLocal(ctx, m)
+		return r.writeLocal(m)
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.AttemptTimeout()+m.transfer)
+	ctx, cancel := context.WithTimeout(r.ctx, min(m.timeLeft(), r.AttemptTimeout()+m.transfer))
 	defer cancel()
 	return callNode(ctx, r, m.partition, node, writeMethod, m.writeRequest, m.ops)
 }
 
-func (r *Router) writeLocal(ctx context.Context, m *writeMessage) ([]op.Result, error) {
+func (r *Router) writeLocal(m *writeMessage) ([]op.Result, error) {
 	replica := r.replica(m.partition)
 	if replica == nil {
 		return nil, partition.ErrNotLeader
@@ -338,5 +337,7 @@ func (r *Router) writeLocal(ctx context.Context, m *writeMessage) ([]op.Result, 
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(r.ctx, m.timeLeft())
+	defer cancel()
 	return p.Await(ctx)
 }

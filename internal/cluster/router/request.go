@@ -34,21 +34,23 @@ type request struct {
 	at  op.Timestamp
 	how mode
 	ops []op.Op
-	out []op.Outcome
+	// out must be zero at first. Only the calling goroutine writes to it, so a result that arrives
+	// after a timeout cannot reach it.
+	out       []op.Outcome
+	confirmer partition.Confirmer // For the reads at local leaders.
 }
 
 // run runs operations and returns their outcomes.
 func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
-	return r.runInto(ctx, at, ops, how, make([]op.Outcome, len(ops)))
+	q := request{r: r, at: at, how: how, ops: ops, out: make([]op.Outcome, len(ops))}
+	return q.run(ctx)
 }
 
-// runInto is run with the memory for the outcomes, which must be zero. Only the calling goroutine
-// writes to it, so a result that arrives after a timeout cannot reach it.
-func (r *Router) runInto(ctx context.Context, at op.Timestamp, ops []op.Op, how mode, out []op.Outcome) []op.Outcome {
+func (q *request) run(ctx context.Context) []op.Outcome {
+	r, ops := q.r, q.ops
 	if err := r.checkVersion(ops); err != nil {
 		return slices.Repeat([]op.Outcome{{Err: err}}, len(ops))
 	}
-	q := request{r: r, at: at, how: how, ops: ops, out: out}
 	todo := make([]int, 0, len(ops))
 	for i, o := range ops {
 		q.out[i].Err = r.checkDisk(o)
@@ -59,8 +61,8 @@ func (r *Router) runInto(ctx context.Context, at op.Timestamp, ops []op.Op, how 
 	var bill bill
 	for len(todo) > 0 {
 		q.step(ctx, todo)
-		stop := bill.charge(ctx, &q, todo)
-		if stop || how == inOrder {
+		stop := bill.charge(ctx, q, todo)
+		if stop || q.how == inOrder {
 			break
 		}
 		todo = slices.DeleteFunc(todo, func(i int) bool { return q.out[i].Err != ErrDeferred })
@@ -89,7 +91,7 @@ func (q *request) step(ctx context.Context, todo []int) {
 	until := time.Now().Add(q.r.timeout)
 	first := todo[0]
 	switch {
-	case len(todo) == 1 && q.r.tryFastPath(ctx, until, q.at, q.ops[first:first+1], &q.out[first]):
+	case len(todo) == 1 && q.tryFastPath(ctx, until, q.ops[first:first+1], &q.out[first]):
 	case len(todo) == 1 && !time.Now().Before(until): // The fast path used up the time, and the operation is in no log.
 		q.out[first].Err = q.r.timeoutError(q.r.Routes().Find(q.ops[first]), partition.ErrNotLeader)
 	default:

@@ -121,7 +121,8 @@ func (r *Router) DoFirstRun(ctx context.Context, ops []op.Op, buf []op.Outcome) 
 		buf = make([]op.Outcome, n)
 	}
 	clear(buf)
-	out := r.runInto(ctx, mvcc.Latest, ops[:n], inOrder, buf[:n])
+	q := request{r: r, at: mvcc.Latest, how: inOrder, ops: ops[:n], out: buf[:n]}
+	out := q.run(ctx)
 	for i := range out {
 		if out[i].Err == ErrDeferred {
 			return out[:i]

@@ -56,7 +56,7 @@ func (s server) read(ctx context.Context, req readRequest) (rpc.Raw, error) {
 		return s.NoReplicaResponse(req.partition), nil
 	}
 	s.AwaitElection(ctx, req.partition, r.Leads)
-	results, err := r.Read(ctx, req.at, req.ops)
+	results, err := r.ReadFor(ctx, req.confirmer, req.at, req.ops)
 	return EncodeResponse(r, limitSize(results), err), nil
 }
 
@@ -66,7 +66,7 @@ func (s server) readSnapshots(ctx context.Context, req readSnapshotsRequest) (rp
 		return s.NoReplicaResponse(req.partition), nil
 	}
 	s.AwaitElection(ctx, req.partition, r.Leads)
-	results, err := r.ReadEach(ctx, req.reads)
+	results, err := r.ReadEach(ctx, req.confirmer, req.reads)
 	return EncodeResponse(r, limitSize(results), err), nil
 }
 

@@ -134,12 +134,12 @@ func (t *task) readLocal(batches []*batch, rest []int) []int {
 			local = append(local, b)
 		}
 	}
-	ctx, at := t.ctx, t.at
+	ctx, by, at := t.ctx, t.confirmer, t.at
 	for i, b := range slices.Backward(local) {
 		if i == 0 || len(t.r.Routes().Members(b.id)) == 1 { // A single replica sends no message.
-			b.read = b.replica.PrepareRead(ctx, at, b.ops)
+			b.read = b.replica.PrepareRead(ctx, by, at, b.ops)
 		} else {
-			b.preparing.Go(func() { b.read = b.replica.PrepareRead(ctx, at, b.ops) })
+			b.preparing.Go(func() { b.read = b.replica.PrepareRead(ctx, by, at, b.ops) })
 		}
 	}
 	for _, b := range local {

@@ -1,6 +1,10 @@
 package router
 
-import "time"
+import (
+	"time"
+
+	"kahuna/internal/base/yield"
+)
 
 // A message costs both nodes far more than a request in it. If the leader is near, a forward queue
 // therefore lets its requests wait for the message in flight and share the next one. It overlaps
@@ -8,9 +12,10 @@ import "time"
 
 // windowSlot is the right to have one message in flight. seq increases with each write message.
 type windowSlot struct {
-	queue *forwardQueue
-	index byte
-	seq   uint64
+	queue   *forwardQueue
+	index   byte
+	seq     uint64
+	batcher yield.Batcher
 }
 
 // windowSize is how many messages of one queue may be in flight. Requests that arrive while the

@@ -10,7 +10,10 @@ import (
 	"kahuna/raftgroup"
 )
 
-func (r *replica) ReadIndex(ctx context.Context) error {
+func (r *replica) ReadIndex(ctx context.Context) error { return r.ReadIndexWith(ctx, "", 0) }
+
+func (r *replica) ReadIndexWith(ctx context.Context, voter string, voterTerm uint64) error {
+	_, quorum, _ := r.QuorumWith(voter)
 	r.f.mu.Lock()
 	term, ready, last := r.believes, r.announced, r.next-1
 	if r.l.leader == r {
@@ -24,6 +27,8 @@ func (r *replica) ReadIndex(ctx context.Context) error {
 		return raftgroup.ErrNotLeader
 	case ready != term:
 		return raftgroup.ErrNotReady
+	case quorum && voterTerm == term:
+		return r.WaitApplied(ctx, last)
 	}
 	if !r.rest(r.f.delay()) { // a round trip to the followers
 		return raftgroup.ErrClosed
@@ -84,6 +89,15 @@ func (r *replica) ConfirmsTerm(term uint64) bool {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
 	return !r.gone && r.filled() && r.l.term <= term
+}
+
+func (r *replica) KnownTerm() uint64 {
+	r.f.mu.Lock()
+	defer r.f.mu.Unlock()
+	if r.gone || !r.filled() {
+		return 0
+	}
+	return r.l.term
 }
 
 func (r *replica) ConfirmWithout(_ context.Context, voter string) error {

@@ -1,0 +1,29 @@
+package partition
+
+// Confirmer is a node that requests reads and confirms the leadership for them itself. A leader that
+// forms a quorum with it then sends no ReadIndex probe, which saves a round trip.
+//
+// After the response has arrived, the node must check that its replicas still know no newer terms,
+// and must otherwise discard the results. That check is the answer to the probe.
+//
+// The zero value confirms nothing. Nodes exchange it in the order of its fields, from cluster version 3.
+type Confirmer struct {
+	Node  string
+	Terms []KnownTerm
+}
+
+// KnownTerm is the newest Raft term of a partition that a replica knows.
+type KnownTerm struct {
+	Partition uint32
+	Term      uint64
+}
+
+// Term returns the term that the node confirms for a partition, or 0.
+func (c Confirmer) Term(id uint32) uint64 {
+	for _, t := range c.Terms {
+		if t.Partition == id {
+			return t.Term
+		}
+	}
+	return 0
+}
