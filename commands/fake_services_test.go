@@ -86,7 +86,7 @@ func (f fakeFeed) await(ctx context.Context, o *op.Changes) op.Outcome {
 type fakeKeyWaits struct{ fake *fake }
 
 func (f fakeKeyWaits) TryKeys(_ context.Context, c wait.KeyCommand) (wait.Block, error) {
-	if c.Try(make([]bool, len(c.Keys))) == wait.Complete {
+	if c.Try(c.Keys, make([]bool, len(c.Keys))) == wait.Complete {
 		return nil, nil
 	}
 	return func(ctx context.Context, done func(error)) {
@@ -97,7 +97,7 @@ func (f fakeKeyWaits) TryKeys(_ context.Context, c wait.KeyCommand) (wait.Block,
 func (f fakeKeyWaits) AwaitEntries(ctx context.Context, reads []wait.EntryRead, done func([]op.Outcome, error)) {
 	var ops []op.Op
 	var out []op.Outcome
-	c := wait.KeyCommand{Type: op.TypeStream, Try: func([]bool) wait.TryResult {
+	c := wait.KeyCommand{Type: op.TypeStream, Try: func([][]byte, []bool) wait.TryResult {
 		if got := f.fake.Do(ctx, ops); slices.ContainsFunc(got, wait.HasEntries) {
 			out = got
 			return wait.Complete
@@ -122,7 +122,7 @@ func (f fakeKeyWaits) wait(ctx context.Context, c wait.KeyCommand) error {
 			return live && r.Type == c.Type
 		})
 		f.fake.mu.Unlock()
-		if ready && c.Try(make([]bool, len(c.Keys))) == wait.Complete {
+		if ready && c.Try(c.Keys, make([]bool, len(c.Keys))) == wait.Complete {
 			return nil
 		}
 		select {

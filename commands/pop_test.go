@@ -45,7 +45,8 @@ func (w *scriptedWaits) TryKeys(_ context.Context, c wait.KeyCommand) (wait.Bloc
 	if w.reserved == nil {
 		w.reserved = make([]bool, len(c.Keys))
 	}
-	w.try, w.first = c.Try, c.Try(w.reserved)
+	w.try = func(reserved []bool) wait.TryResult { return c.Try(c.Keys[:len(reserved)], reserved) }
+	w.first = w.try(w.reserved)
 	if w.first == wait.Complete {
 		return nil, nil
 	}

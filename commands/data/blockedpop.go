@@ -26,7 +26,6 @@ type blockedPop struct {
 	*popCommand
 	client *command.Client
 	conn   context.Context // ends with the connection
-	names  [][]byte        // the keys, without repetitions and the empty name
 	began  time.Time       // zero once the command has blocked
 
 	state popState
@@ -53,8 +52,8 @@ const (
 
 // popOrWait executes a blocking command outside a transaction.
 func (b *popCommand) popOrWait(ctx context.Context, c *command.Call, received time.Time) (*command.Wait, error) {
-	p := &blockedPop{popCommand: b, client: c.Client, conn: ctx, names: distinctNames(b.keys), began: received}
-	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: p.names, Type: p.typ, Try: p.attempt})
+	p := &blockedPop{popCommand: b, client: c.Client, conn: ctx, began: received}
+	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: distinctNames(b.keys), Type: p.typ, Try: p.attempt})
 	if block == nil {
 		return nil, p.finish(ctx, c, op.Outcome{Err: err})
 	}
@@ -65,6 +64,7 @@ func (b *popCommand) popOrWait(ctx context.Context, c *command.Call, received ti
 	return &command.Wait{Timeout: b.wait, Begin: begin, Finish: p.finish}, nil
 }
 
+// distinctNames returns keys without repetitions and the empty name.
 func distinctNames(keys [][]byte) (names [][]byte) {
 	seen := map[string]bool{"": true}
 	for _, key := range keys {
@@ -89,7 +89,7 @@ func (p *blockedPop) finish(_ context.Context, c *command.Call, waited op.Outcom
 }
 
 // attempt implements wait.KeyCommand.Try.
-func (p *blockedPop) attempt(reserved []bool) wait.TryResult {
+func (p *blockedPop) attempt(keys [][]byte, reserved []bool) wait.TryResult {
 	if p.abandonIfGone() {
 		return wait.Complete
 	}
@@ -100,7 +100,7 @@ func (p *blockedPop) attempt(reserved []bool) wait.TryResult {
 	}
 	result := wait.Complete
 	if p.err == nil {
-		result, p.err = p.take(context.WithoutCancel(p.conn), c, reserved) // a cancelled pop has an unknown outcome
+		result, p.err = p.take(context.WithoutCancel(p.conn), c, keys, reserved) // a cancelled pop has an unknown outcome
 	}
 	if p.err != nil {
 		p.got, result = popped{}, wait.Complete
@@ -112,10 +112,10 @@ func (p *blockedPop) attempt(reserved []bool) wait.TryResult {
 	return result
 }
 
-// take pops from the first of len(reserved) keys that has elements, unless that key is reserved.
-func (p *blockedPop) take(ctx context.Context, c *command.Call, reserved []bool) (result wait.TryResult, err error) {
+// take pops from the first of keys that has elements, unless that key is reserved.
+func (p *blockedPop) take(ctx context.Context, c *command.Call, keys [][]byte, reserved []bool) (result wait.TryResult, err error) {
 	if !slices.Contains(reserved, true) {
-		p.got, err = p.popFirst(ctx, c, p.names[:len(reserved)])
+		p.got, err = p.popFirst(ctx, c, keys)
 		switch {
 		case err == errWrongType && p.state == popBlocked: // as in Redis, only the destination's type ends a wait
 		case len(p.got.elements) == 0:
@@ -127,10 +127,10 @@ func (p *blockedPop) take(ctx context.Context, c *command.Call, reserved []bool)
 	// Redis serves a blocked client as soon as one of its keys has elements. The key that a snapshot
 	// selects therefore stays the right one, even if a key before it gets elements before the pop.
 	if p.state == popBlocked && p.to == nil || !slices.Contains(reserved, false) {
-		return p.inspect(ctx, c, reserved)
+		return p.inspect(ctx, c, keys, reserved)
 	}
 	err = c.Transact(ctx, func(tx *command.Call) (err error) {
-		result, err = p.inspect(ctx, tx, reserved)
+		result, err = p.inspect(ctx, tx, keys, reserved)
 		return err
 	})
 	return result, err
@@ -146,17 +146,17 @@ func (p *blockedPop) popFirst(ctx context.Context, c *command.Call, keys [][]byt
 	got, err := p.try(ctx, c)
 	c.Ships = false
 	if reply, ok := err.(command.LeaderReply); ok {
-		return p.decodeReply(reply)
+		return p.decodeReply(reply, op.DatabaseOf(keys[0]))
 	}
 	return got, err
 }
 
 // inspect is take for keys that may be reserved or have another type. It reads them before it pops.
-func (p *blockedPop) inspect(ctx context.Context, c *command.Call, reserved []bool) (wait.TryResult, error) {
+func (p *blockedPop) inspect(ctx context.Context, c *command.Call, keys [][]byte, reserved []bool) (wait.TryResult, error) {
 	p.got = popped{}
 	reads := make([]op.Op, len(reserved))
 	for i := range reads {
-		reads[i] = &op.GetRaw{Key: p.names[i]}
+		reads[i] = &op.GetRaw{Key: keys[i]}
 	}
 	out, err := c.ReadAll(ctx, reads, c.Limits.FirstError)
 	for i := range out {
@@ -169,7 +169,7 @@ func (p *blockedPop) inspect(ctx context.Context, c *command.Call, reserved []bo
 		case reserved[i]:
 			return wait.Reserved, nil
 		default:
-			p.got, err = p.popFrom(ctx, c, p.names[i])
+			p.got, err = p.popFrom(ctx, c, keys[i])
 			if !c.InTxn && (err == errWrongType || err == nil && len(p.got.elements) == 0) {
 				return wait.Empty, nil // The key has changed since the snapshot.
 			}
@@ -181,7 +181,7 @@ func (p *blockedPop) inspect(ctx context.Context, c *command.Call, reserved []bo
 
 // decodeReply decodes the RESP2 reply of the command. Its bulk strings are the key, except after a
 // move, and then the elements.
-func (p *blockedPop) decodeReply(reply command.LeaderReply) (popped, error) {
+func (p *blockedPop) decodeReply(reply command.LeaderReply, db op.DB) (popped, error) {
 	var all [][]byte
 	d := resp.NewDecoder(reply)
 	for t, err := d.Next(); err == nil; t, err = d.Next() {
@@ -195,7 +195,7 @@ func (p *blockedPop) decodeReply(reply command.LeaderReply) (popped, error) {
 	if len(all) == 0 || p.to != nil {
 		return popped{p.keys[0], all}, nil
 	}
-	got := popped{op.DatabaseOf(p.names[0]).Qualify(all[0]), all[1:]}
+	got := popped{db.Qualify(all[0]), all[1:]}
 	for i := 1; p.typ == op.TypeSortedSet && i < len(got.elements); i += 2 {
 		score, err := strconv.ParseFloat(string(got.elements[i]), 64)
 		if err != nil {

@@ -35,8 +35,8 @@ func TestDecodePopReply(t *testing.T) {
 		c.write = func(w *resp.Writer, got popped) { test.write(c, w, got) }
 		var w resp.Writer
 		c.reply(&w, popped{key, test.elements})
-		p := &blockedPop{popCommand: c, names: c.keys}
-		got, err := p.decodeReply(w.Bytes())
+		p := &blockedPop{popCommand: c}
+		got, err := p.decodeReply(w.Bytes(), op.DatabaseOf(key))
 		if err != nil || !reflect.DeepEqual(got.elements, test.elements) || got.elements != nil && string(got.key) != string(key) {
 			t.Errorf("%s: decoded %q, %v; want %q", test.name, got, err, test.elements)
 		}

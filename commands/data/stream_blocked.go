@@ -84,7 +84,6 @@ type blockedGroupRead struct {
 	ops    []op.Op
 	client *command.Client
 	conn   context.Context // ends with the connection
-	names  [][]byte        // the keys, without repetitions
 	began  time.Time       // zero once the command has blocked
 
 	out []op.Outcome
@@ -92,8 +91,8 @@ type blockedGroupRead struct {
 }
 
 func (b *blockedGroupRead) readOrWait(ctx context.Context, c *command.Call, received time.Time) (*command.Wait, error) {
-	b.client, b.conn, b.names, b.began = c.Client, ctx, distinctNames(b.keys), received
-	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: b.names, Type: op.TypeStream, Group: b.group, Try: b.attempt})
+	b.client, b.conn, b.began = c.Client, ctx, received
+	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: distinctNames(b.keys), Type: op.TypeStream, Group: b.group, Try: b.attempt})
 	if block == nil {
 		return nil, b.finish(ctx, c, op.Outcome{Err: err})
 	}
@@ -113,7 +112,7 @@ func (b *blockedGroupRead) finish(_ context.Context, c *command.Call, waited op.
 
 // attempt implements wait.KeyCommand.Try. It takes nothing from a reserved stream, but still creates
 // the consumer there.
-func (b *blockedGroupRead) attempt(reserved []bool) wait.TryResult {
+func (b *blockedGroupRead) attempt(keys [][]byte, reserved []bool) wait.TryResult {
 	if clientGone(b.conn, b.client, b.began) {
 		b.err = command.ErrClientGone
 		return wait.Complete
@@ -124,7 +123,7 @@ func (b *blockedGroupRead) attempt(reserved []bool) wait.TryResult {
 		b.err = c.Host.Reauthorize()
 	}
 	if b.err == nil {
-		b.out, b.err = deliver(context.WithoutCancel(b.conn), c, b.opsFor(reserved)) // a cancelled write has an unknown outcome
+		b.out, b.err = deliver(context.WithoutCancel(b.conn), c, b.opsFor(keys, reserved)) // a cancelled write has an unknown outcome
 	}
 	switch {
 	case b.err != nil || slices.ContainsFunc(b.out, wait.HasEntries):
@@ -135,9 +134,9 @@ func (b *blockedGroupRead) attempt(reserved []bool) wait.TryResult {
 	return wait.Empty
 }
 
-func (b *blockedGroupRead) opsFor(reserved []bool) []op.Op {
+func (b *blockedGroupRead) opsFor(keys [][]byte, reserved []bool) []op.Op {
 	isReserved := map[string]bool{}
-	for i, name := range b.names {
+	for i, name := range keys {
 		isReserved[string(name)] = reserved[i]
 	}
 	ops := slices.Clone(b.ops)

@@ -2,11 +2,10 @@ package wait
 
 import (
 	"context"
-	"maps"
 	"slices"
+	"sync"
 	"time"
 
-	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -14,9 +13,10 @@ import (
 
 // The values of the bytes that admit returns.
 const (
-	keyFree     = iota // The key has no waiter with a lower ticket.
-	keyReserved        // It has one.
-	keyAbsent          // It has one, and a read has confirmed that the key does not exist.
+	keyFree       = iota // The key has no waiter with a lower ticket.
+	keyReserved          // It has one.
+	keyAbsent            // A read has confirmed that the key does not exist.
+	keyUnanswered        // The leader has not answered. Nodes do not send this value.
 )
 
 // admit asks the leaders which keys have earlier waiters; see KeyTable.admit. It returns a read for
@@ -27,35 +27,53 @@ func (w *keyWait) admit(ctx context.Context) (flags []byte, unanswered []op.Op) 
 		node := w.s.keyNode(key)
 		byNode[node] = append(byNode[node], i)
 	}
-	flags = make([]byte, len(w.Keys))
-	nodes := slices.Collect(maps.Keys(byNode))
-	answers := taskgroup.Map(nodes, func(node string) []byte { return w.admitAt(ctx, node, byNode[node]) })
-	for n, got := range answers {
-		for k, i := range byNode[nodes[n]] {
-			if k < len(got) {
-				flags[i] = got[k]
-			} else {
-				unanswered = append(unanswered, &op.GetRaw{Key: w.Keys[i]})
-			}
+	flags = slices.Repeat([]byte{keyUnanswered}, len(w.Keys))
+	var calls sync.WaitGroup
+	for node, indexes := range byNode {
+		if node != w.s.self && len(byNode) > 1 {
+			delete(byNode, node)
+			calls.Add(1)
+			w.s.running.Go(func() {
+				defer calls.Done()
+				w.admitAt(ctx, node, indexes, flags)
+			})
+		}
+	}
+	for node, indexes := range byNode { // One is left.
+		w.admitAt(ctx, node, indexes, flags)
+	}
+	calls.Wait()
+	for i, flag := range flags {
+		if flag == keyUnanswered {
+			flags[i], unanswered = keyFree, append(unanswered, &op.GetRaw{Key: w.Keys[i]})
 		}
 	}
 	return flags, unanswered
 }
 
-// admitAt returns one node's flags for the keys with the given indexes, or nothing after an error.
-func (w *keyWait) admitAt(ctx context.Context, node string, indexes []int) (flags []byte) {
+// admitAt sets the flags of the keys with the given indexes, if their node answers.
+func (w *keyWait) admitAt(ctx context.Context, node string, indexes []int, flags []byte) {
 	req := admitRequest{typ: w.Type, group: string(w.Group), ticket: w.ticket}
+	req.onlyKey = len(w.Keys) == 1
+	var partitions []uint32
 	for _, i := range indexes {
 		req.keys = append(req.keys, string(w.Keys[i]))
+		partitions = append(partitions, w.s.router.Partition(op.Key(w.Keys[i])))
 	}
+	var got []byte
 	switch {
 	case node == "" || ctx.Err() != nil:
 	case node == w.s.self:
-		flags, _ = w.s.keys.admit(ctx, req)
+		got, _ = w.s.keys.admit(ctx, req)
 	default:
-		flags, _ = admitMethod.Call(ctx, w.s.deps.Endpoint, node, req)
+		req.confirmer = w.s.router.Confirmer(partitions...)
+		got, _ = admitMethod.Call(ctx, w.s.deps.Endpoint, node, req)
 	}
-	return flags
+	if len(got) == len(indexes) && w.s.router.Confirms(req.confirmer) {
+		for k, i := range indexes {
+			flags[i] = got[k]
+		}
+	}
 }
 
 // admission is a call of admit that waits for the waiters with lower tickets.
@@ -90,27 +108,37 @@ func (t *KeyTable) admit(ctx context.Context, req admitRequest) (rpc.Raw, error)
 			return nil, ctx.Err()
 		}
 	}
-	if slices.Contains(flags, keyFree) || req.typ == op.TypeStream { // A consumer must register itself.
-		return flags, nil
+	switch {
+	case req.typ == op.TypeStream: // A consumer must register itself.
+	case !slices.Contains(flags, keyFree): // The command could only read the keys, which costs less here.
+		return t.confirmAbsent(ctx, req, flags)
+	case req.onlyKey && !t.probablyExists(req.keys[0]): // The command would write a pop to the log for nothing.
+		return t.confirmAbsent(ctx, req, flags)
 	}
-	return t.confirmAbsent(ctx, req, flags)
+	return flags, nil
 }
 
-// confirmAbsent reads the keys of a request, which are all reserved, and updates their flags. The command
-// could only read them too, which costs less here.
-func (t *KeyTable) confirmAbsent(ctx context.Context, req admitRequest, flags []byte) (rpc.Raw, error) {
-	reads := make([]op.Op, len(req.keys))
-	for i, key := range req.keys {
-		reads[i] = &op.GetRaw{Key: []byte(key)}
+// probablyExists looks for a key in the local record cache.
+func (t *KeyTable) probablyExists(key string) bool {
+	read := &op.GetRaw{Key: []byte(key)}
+	replica := t.s.deps.Replica(t.s.router.Partition(read.Target()))
+	if replica == nil {
+		return false
 	}
-	for i, out := range t.s.router.Do(ctx, reads) {
+	results, _, cached := replica.Machine().ReadCached([]op.Op{read})
+	return cached && results[0].Found
+}
+
+// confirmAbsent reads the keys of a request and updates their flags.
+func (t *KeyTable) confirmAbsent(ctx context.Context, req admitRequest, flags []byte) (rpc.Raw, error) {
+	for i, out := range t.s.router.ReadFor(ctx, req.confirmer, readsOf(req.keys)) {
 		switch {
 		case out.Err != nil || out.Status != op.OK:
 		case !out.Found:
 			flags[i] = keyAbsent
-		case out.Key().Type == req.typ: // Elements have arrived, so this key is admitted again.
+		case flags[i] == keyReserved && out.Key().Type == req.typ: // Elements have arrived, so this key is admitted again.
 			clock.Pause(ctx, time.Millisecond) // The queue may not have seen them yet.
-			again, err := t.admit(ctx, admitRequest{typ: req.typ, keys: req.keys[i : i+1], ticket: req.ticket})
+			again, err := t.admit(ctx, admitRequest{typ: req.typ, keys: req.keys[i : i+1], ticket: req.ticket, confirmer: req.confirmer})
 			if err != nil {
 				return nil, err
 			}

@@ -3,7 +3,6 @@ package wait
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -12,8 +11,13 @@ import (
 	"kahuna/raftgroup"
 )
 
-// updateBatch is the maximum number of new waiters in one update.
-const updateBatch = 256
+const (
+	// updateBatch is the maximum number of new waiters in one update.
+	updateBatch = 256
+	// updateDelay is how long a change that cannot affect the order of a key's waiters waits to share
+	// an update.
+	updateDelay = 5 * time.Millisecond
+)
 
 // client holds one subscription to each node at which this node has remote waiters.
 //
@@ -37,6 +41,10 @@ type subscription struct {
 	unsent     []*remoteWaiter // In the order of their numbers.
 	cancelled  []uint64        // The numbers of cancelled waiters that the leader must remove.
 	left       []keyCondition  // The woken waiters that the leader must remove.
+	delayed    *time.Timer     // Flushes after updateDelay. It is nil if no change waits for that.
+	leaving    bool            // Whether left has had an entry since the last poll began.
+	// newest holds the last waiter that was added for each key, until its attempt ends.
+	newest map[queueID]*keyCondition
 }
 
 // remoteWaiter is a local request that is queued at the partition's leader on another node.
@@ -69,6 +77,9 @@ const (
 func (w *remoteWaiter) stop() {
 	w.unwatch()
 	w.unfollow()
+	if c, ok := w.request.condition.(*keyCondition); ok && w.sub.newest[c.id] == c {
+		delete(w.sub.newest, c.id)
+	}
 }
 
 // enqueue starts an attempt through the subscription to a node.
@@ -78,6 +89,7 @@ func (c *client) enqueue(node string, id uint32, r *request) {
 	sub := c.byNode[node]
 	if sub == nil {
 		sub = &subscription{Subscription: c.longpoll.Subscribe(node), c: c, waiters: map[uint64]*remoteWaiter{}}
+		sub.newest = map[queueID]*keyCondition{}
 		c.byNode[node] = sub
 		c.s.running.Go(func() { sub.Run(c.s.ctx, sub) })
 	}
@@ -87,39 +99,59 @@ func (c *client) enqueue(node string, id uint32, r *request) {
 	sub.unsent = append(sub.unsent, w)
 	w.unwatch = context.AfterFunc(r.ctx, func() { sub.contextDone(w) })
 	w.unfollow = r.afterLeaderChange(id, node, func(cause error) { sub.abandon(w, cause) })
+	if key, ok := r.condition.(*keyCondition); ok {
+		earlier := sub.newest[key.id]
+		sub.newest[key.id] = key
+		if earlier != nil && earlier.ticket < key.ticket { // The update that removes that one adds this one first.
+			sub.flushLater()
+			return
+		}
+	}
 	sub.Flush()
 }
 
-// withdraw abandons the remote waiters of a command that has ended, with one update for each node.
-// Their requests get no outcome. The update also removes the command's woken waiters. withdraw returns
-// those for which there is no update.
-func (c *client) withdraw(requests, woken []*request) (rest []*request) {
+// flushLater requires client.mu.
+func (sub *subscription) flushLater() {
+	if sub.delayed == nil {
+		sub.delayed = time.AfterFunc(updateDelay, sub.Flush)
+	}
+}
+
+// withdraw abandons the remote waiters of a command that has ended. Their requests get no outcome. If
+// the leader wakes one before the next update, the waiter behind it is served a round trip later.
+func (c *client) withdraw(requests []*request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var updated []*subscription
 	for _, r := range requests {
 		w := r.remote
 		if w != nil && w.sub.waiters[w.number] == w && w.state == sent {
 			w.stop()
 			w.state = abandoned
-			w.sub.cancelLocked(w)
-			updated = append(updated, w.sub)
+			w.sub.cancelled = append(w.sub.cancelled, w.number)
+			w.sub.flushLater()
 		}
 	}
-	return slices.DeleteFunc(woken, func(r *request) bool {
-		if r.remote == nil || !slices.Contains(updated, r.remote.sub) {
-			return false
-		}
-		r.remote.sub.left = append(r.remote.sub.left, *r.condition.(*keyCondition))
-		return true
-	})
+}
+
+// leaveWithUpdate sends the pending update for a node now, and removes a woken waiter with it. It
+// returns false if no update is pending.
+func (c *client) leaveWithUpdate(node string, woken *keyCondition) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	sub := c.byNode[node]
+	if sub == nil || sub.delayed == nil {
+		return false
+	}
+	sub.left, sub.leaving = append(sub.left, *woken), true
+	sub.Flush()
+	return true
 }
 
 // Send sends one batch of new waiters, and all cancellations.
 func (sub *subscription) Send(ctx context.Context, first bool) error {
 	req := updateRequest{session: sub.ID, first: first}
 	batch := sub.nextUpdate(&req)
-	if len(batch)+len(req.cancelled) == 0 && !first {
+	if len(batch)+len(req.cancelled)+len(req.left) == 0 && !first {
 		return nil
 	}
 	for _, w := range batch {
@@ -156,7 +188,10 @@ func (sub *subscription) nextUpdate(req *updateRequest) (batch []*remoteWaiter) 
 		sub.unsent = nil
 	}
 	req.cancelled, req.left = sub.cancelled, sub.left
-	sub.cancelled, sub.left = nil, nil
+	if sub.delayed != nil {
+		sub.delayed.Stop()
+	}
+	sub.cancelled, sub.left, sub.delayed = nil, nil, nil
 	return batch
 }
 
@@ -179,7 +214,8 @@ func (sub *subscription) Poll(ctx context.Context, poll uint64) error {
 func (sub *subscription) removeIfIdle() bool {
 	sub.c.mu.Lock()
 	defer sub.c.mu.Unlock()
-	if len(sub.waiters) > 0 {
+	if len(sub.waiters) > 0 || sub.leaving { // The end of the subscription would abort that update.
+		sub.leaving = false
 		return false
 	}
 	delete(sub.c.byNode, sub.Server)
@@ -262,7 +298,7 @@ func (sub *subscription) cancelLocked(w *remoteWaiter) {
 func (sub *subscription) OnLost(err error, _ bool) {
 	sub.c.mu.Lock()
 	waiters := sub.waiters
-	sub.waiters = nil
+	sub.waiters, sub.newest = nil, nil
 	if sub.c.byNode[sub.Server] == sub {
 		delete(sub.c.byNode, sub.Server)
 	}

@@ -150,7 +150,7 @@ type groupConsumer struct {
 func consume(t *testing.T, c *clustertest.Cluster, node int, group string) *groupConsumer {
 	g := &groupConsumer{reply: make(reply, 1)}
 	var out []op.Outcome
-	try := func(reserved []bool) wait.TryResult {
+	try := func(_ [][]byte, reserved []bool) wait.TryResult {
 		g.attempts.Add(1)
 		o := &op.GroupRead{Key: []byte(jobs), Group: []byte(group), Consumer: []byte("c"), Count: 1}
 		if reserved[0] {

@@ -185,6 +185,7 @@ func (t *KeyTable) evictReaders(id uint32) {
 // inspection is what a read has found out for a queue.
 type inspection struct {
 	filled   bool
+	version  op.Timestamp
 	delivery op.DeliveryState
 }
 
@@ -194,12 +195,12 @@ func (t *KeyTable) inspect(q *keyQueue) (found inspection, ok bool) {
 	key := []byte(q.id.key)
 	if q.id.typ != op.TypeStream {
 		out := t.s.router.Do(q.ctx, []op.Op{&op.GetRaw{Key: key}})[0]
-		return inspection{filled: out.Found && out.Key().Type == q.id.typ}, out.Err == nil && out.Status == op.OK
+		return inspection{filled: out.Found && out.Key().Type == q.id.typ, version: out.TS}, out.Err == nil && out.Status == op.OK
 	}
 	out := t.s.router.Do(q.ctx, []op.Op{&op.GroupProbe{Key: key, Group: []byte(q.id.group)}})[0]
 	view, err := out.Stream()
 	if err != nil || view.Delivery == nil {
 		return inspection{filled: true}, out.Err == nil
 	}
-	return inspection{out.Int > 0, *view.Delivery}, true
+	return inspection{filled: out.Int > 0, delivery: *view.Delivery}, true
 }

@@ -20,9 +20,9 @@ type KeyCommand struct {
 	// Group is the consumer group of a command on streams. Their elements are the entries that the
 	// group has not delivered, and every attempt is on all keys.
 	Group []byte
-	// Try makes one attempt on the first len(reserved) keys. The elements of a reserved key
-	// belong to earlier waiters. Calls do not overlap, and the wait does not end during one.
-	Try func(reserved []bool) TryResult
+	// Try makes one attempt on all keys or on one of them. The elements of a reserved key belong to
+	// earlier waiters. Calls do not overlap, and the wait does not end during one.
+	Try func(keys [][]byte, reserved []bool) TryResult
 }
 
 // TryResult is the result of KeyCommand.Try.
@@ -71,9 +71,15 @@ type keyWait struct {
 
 	mu    sync.Mutex // Guards the fields below.
 	state keyWaitState
-	woken []int // The indexes of the keys with a wake-up that run has not taken.
-	first bool  // At the last wake-up, the command was the first waiter for all its keys.
-	err   error // The first error of a request.
+	woken []wakeUp // Those that run has not taken.
+	err   error    // The first error of a request.
+}
+
+// wakeUp is the result of the request for one key.
+type wakeUp struct {
+	key     int          // The index in Keys.
+	version op.Timestamp // The version of the key that holds elements.
+	first   bool         // Whether the command was the first waiter for all its keys.
 }
 
 // keyWaitState is the state of a blocked keyWait.
@@ -125,8 +131,7 @@ func (w *keyWait) notify(i int, out op.Outcome) {
 	}
 	w.err = cmp.Or(w.err, out.Err)
 	if out.Done {
-		w.woken = append(w.woken, i)
-		w.first = out.Int == int64(len(w.Keys))
+		w.woken = append(w.woken, wakeUp{key: i, version: out.TS, first: out.Int == int64(len(w.Keys))})
 	}
 	if w.state == blocked {
 		w.state = running
@@ -138,7 +143,7 @@ func (w *keyWait) notify(i int, out op.Outcome) {
 func (w *keyWait) run() {
 	for {
 		w.mu.Lock()
-		woken, first, err := w.woken, w.first, w.err
+		woken, err := w.woken, w.err
 		w.woken = nil
 		if len(woken) == 0 && err == nil && w.ctx.Err() == nil {
 			w.state = blocked
@@ -148,33 +153,52 @@ func (w *keyWait) run() {
 		w.mu.Unlock()
 		complete := false
 		if err == nil && w.ctx.Err() == nil {
-			complete, err = w.attemptWoken(slices.Min(woken), first)
+			complete, err = w.attemptWoken(slices.MinFunc(woken, func(a, b wakeUp) int { return a.key - b.key }))
 		}
 		if complete || err != nil || w.ctx.Err() != nil {
 			w.end(woken, complete, err)
 			return
 		}
-		for _, i := range woken {
-			w.requests[i] = w.newRequest(i)
-			w.requests[i].enqueue(len(w.Keys) == 1)
+		for _, up := range woken {
+			w.requests[up.key] = w.newRequest(up.key)
+			w.requests[up.key].enqueue(len(w.Keys) == 1)
 		}
 	}
 }
 
-// attemptWoken is attempt for a command that was woken for the key with the given index. It needs no
-// admission for that key, nor for the keys before it if they are empty.
-func (w *keyWait) attemptWoken(index int, first bool) (complete bool, err error) {
-	reserved := append(slices.Repeat([]bool{true}, index), false)
+// attemptWoken is attempt for a command that was woken. It needs no admission for that key, nor for the
+// keys before it if they are empty.
+func (w *keyWait) attemptWoken(up wakeUp) (complete bool, err error) {
+	keys := w.Keys[up.key : up.key+1]
 	switch {
 	case w.Type == op.TypeStream && len(w.Keys) > 1:
 		return w.attempt(w.ctx)
-	case index > 0 && first && w.inOnePartition(): // One request to the leader reads and pops.
-		reserved = make([]bool, len(w.Keys))
+	case up.key == 0:
+	case up.first && w.inOnePartition(): // One request to the leader reads and pops.
+		keys = w.Keys
+	case !w.wereEmpty(w.Keys[:up.key], max(up.version, w.ticket)):
+		return w.attempt(w.ctx)
 	}
-	if result := w.Try(reserved); result != Reserved {
+	if result := w.Try(keys, make([]bool, len(keys))); result != Reserved {
 		return result == Complete, nil
 	}
 	return w.attempt(w.ctx)
+}
+
+// wereEmpty reports whether keys are known to have held no elements at the time of a wake-up. Redis
+// serves a blocked client at that time, so a later push to these keys does not count.
+func (w *keyWait) wereEmpty(keys [][]byte, at op.Timestamp) bool {
+	return !slices.ContainsFunc(w.s.router.ReadAt(w.ctx, at, readsOf(keys), true), func(out op.Outcome) bool {
+		return out.Err != nil || out.Status != op.OK || out.Found && out.Key().Type == w.Type
+	})
+}
+
+func readsOf[K string | []byte](keys []K) []op.Op {
+	reads := make([]op.Op, len(keys))
+	for i, key := range keys {
+		reads[i] = &op.GetRaw{Key: []byte(key)}
+	}
+	return reads
 }
 
 func (w *keyWait) inOnePartition() bool {
@@ -183,17 +207,15 @@ func (w *keyWait) inOnePartition() bool {
 }
 
 // end leaves all queues and reports the outcome.
-func (w *keyWait) end(woken []int, complete bool, err error) {
+func (w *keyWait) end(woken []wakeUp, complete bool, err error) {
 	w.mu.Lock()
 	w.state = ended
-	var served []*request
-	for _, i := range append(woken, w.woken...) {
-		served = append(served, w.requests[i])
-	}
+	woken = append(woken, w.woken...)
 	w.mu.Unlock()
 	w.unwatch()
-	for _, r := range w.s.client.withdraw(w.requests, served) {
-		r.condition.release(w.s, nil)
+	w.s.client.withdraw(w.requests)
+	for _, up := range woken {
+		w.requests[up.key].condition.release(w.s, nil)
 	}
 	w.cancel(errWithdrawn)
 	w.s.keyWaiters.Add(-int64(len(w.Keys)))
@@ -233,7 +255,7 @@ func (w *keyWait) attempt(ctx context.Context) (complete bool, err error) {
 		if absent {
 			return false, nil
 		}
-		if result := w.Try(reserved); result != Reserved {
+		if result := w.Try(w.Keys, reserved); result != Reserved {
 			return result == Complete, nil
 		}
 		clock.Pause(admitCtx, time.Millisecond) // The leader may not have seen the elements yet.
@@ -250,7 +272,8 @@ func (s *Service) keyNode(key []byte) string {
 
 // keyCondition is met when a key holds elements and its queue has no lower ticket. The waiter then
 // keeps its position, so that the next one is not woken, until it leaves or enters again. The result's
-// Int is the number of queues at that node in which the ticket is the lowest.
+// Int is the number of queues at that node in which the ticket is the lowest. Its TS is the version
+// of the key, unless that is a stream.
 type keyCondition struct {
 	id     queueID
 	node   string // The client's node.
@@ -270,7 +293,7 @@ func (c *keyCondition) release(s *Service, _ *op.Result) {
 		name := c.name()
 		if node := s.keyNode(name.Key); node == s.self {
 			s.keys.leave(c)
-		} else if node != "" {
+		} else if node != "" && !s.client.leaveWithUpdate(node, c) {
 			s.leaveAt(node, leaveRequest{s.router.Partition(name), c})
 		}
 	})

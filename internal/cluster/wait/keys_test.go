@@ -63,13 +63,13 @@ func (p *popper) start(t *testing.T, s *wait.Service) *popper {
 	return p
 }
 
-func (p *popper) try(reserved []bool) wait.TryResult {
+func (p *popper) try(keys [][]byte, reserved []bool) wait.TryResult {
 	p.reserved = reserved
 	if p.blocked {
 		p.wakeUps.Add(1)
 		p.before()
 	}
-	for i, key := range p.keys[:len(reserved)] {
+	for i, key := range keys {
 		if reserved[i] {
 			if p.router.Do(context.Background(), []op.Op{&op.GetRaw{Key: key}})[0].Found {
 				return wait.Reserved
@@ -189,7 +189,7 @@ func TestReservedKeyOfAnotherType(t *testing.T) {
 				c.Do(0, clustertest.Set(jobs, "text"))
 			}
 			var tried []bool
-			_, err := c.Nodes[1].Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: op.TypeList, Try: func(reserved []bool) wait.TryResult {
+			_, err := c.Nodes[1].Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: op.TypeList, Try: func(_ [][]byte, reserved []bool) wait.TryResult {
 				tried = reserved
 				return wait.Complete
 			}})
@@ -222,8 +222,8 @@ func TestWaiterTakesFromFirstKey(t *testing.T) {
 
 const roundTrip = 20 * time.Millisecond
 
-// A woken waiter begins its attempt without a further request to a leader. It may take from all its keys
-// only if they are in one partition. The tags a and b are in different ones.
+// A woken waiter begins its attempt without a further request to a leader if its keys are in one
+// partition, and otherwise after one read. The tags a and b are in different ones.
 func TestWokenWaiterNeedsNoAdmission(t *testing.T) {
 	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		const low = "{a}low"
@@ -231,7 +231,8 @@ func TestWokenWaiterNeedsNoAdmission(t *testing.T) {
 		time.Sleep(15 * time.Second) // The leaders settle.
 		leader := c.AwaitLeader(c.Nodes[0].Router().Partition(op.Key([]byte(low))))
 		follower := (leader + 1) % 3
-		for high, reserved := range map[string][]bool{"{a}high": {false, false}, "{b}high": {true, false}} {
+		for high, reserved := range map[string][]bool{"{a}high": {false, false}, "{b}high": {false}} {
+			limit := time.Duration(3-len(reserved)) * roundTrip
 			var began time.Time
 			var workers []*popper
 			for range 3 {
@@ -244,10 +245,67 @@ func TestWokenWaiterNeedsNoAdmission(t *testing.T) {
 				c.Do(leader, pushOp(low, "a"))
 				pushed := time.Now()
 				p.want(t, "a", promptly)
-				if delay := began.Sub(pushed); delay > roundTrip || !slices.Equal(p.reserved, reserved) {
+				if delay := began.Sub(pushed); delay > limit || !slices.Equal(p.reserved, reserved) {
 					t.Errorf("%s: worker %d began its attempt %v after the push, with %v reserved", high, i, delay, p.reserved)
 				}
 			}
+		}
+	})
+}
+
+// A waiter that is woken for a later key takes from an earlier one in another partition, if that had
+// elements at the time of the push.
+func TestWaiterTakesFromFirstKeyOfAnotherPartition(t *testing.T) {
+	const high, low = "{b}high", "{a}low"
+	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		for node := range 3 {
+			slow := newPopper(c, 0, high)
+			slow.before = func() { time.Sleep(100 * time.Millisecond) } // The other key wakes the next waiter first.
+			slow.start(t, c.Nodes[0].Waits())
+			second := newPopper(c, node, high, low).start(t, c.Nodes[node].Waits())
+			third := newPopper(c, node, high, low).start(t, c.Nodes[node].Waits())
+			time.Sleep(promptly)
+			c.Do(2, pushOp(high, "high 1", "high 2"))
+			c.Do(2, pushOp(low, "low"))
+			slow.want(t, "high 1", promptly)
+			second.want(t, "high 2", promptly)
+			third.want(t, "low", promptly)
+		}
+	})
+}
+
+// A waiter that its node has not sent yet keeps its position when the one before it is served or
+// withdrawn.
+func TestDelayedUpdateKeepsTheOrder(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(jobsPartition(c))
+		follower := (leader + 1) % 3
+		c.Net.SetFaults(simnet.Faults{Latency: time.Microsecond})
+		start := func(node int) *popper { return newPopper(c, node, jobs, "{q}other").start(t, c.Nodes[node].Waits()) }
+		for _, withdrawn := range []bool{false, true} {
+			first := start(follower)
+			time.Sleep(promptly)
+			waiters := []*popper{first, start(follower), start(leader)}
+			if withdrawn {
+				first.cancel()
+				<-first.done
+				waiters = waiters[1:]
+			}
+			serveInOrder(t, c, leader, waiters)
+		}
+	})
+}
+
+// A command whose only key does not exist blocks without an attempt, which would write to the log.
+func TestNoAttemptOnAbsentKey(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		for node := range 3 {
+			time.Sleep(promptly)
+			waiters := blockOn(t, c, node)
+			if waiters[0].reserved != nil {
+				t.Errorf("node %d made an attempt", node)
+			}
+			serveInOrder(t, c, node, waiters)
 		}
 	})
 }
@@ -383,7 +441,7 @@ func TestNoAttemptWithoutLeader(t *testing.T) {
 		n := c.Nodes[(old+1)%3]
 		oldID := c.Nodes[old].Stats().NodeID
 		c.Stop(old)
-		_, err := n.Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: op.TypeList, Try: func([]bool) wait.TryResult {
+		_, err := n.Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: op.TypeList, Try: func([][]byte, []bool) wait.TryResult {
 			if leader := n.Router().KnownLeader(id); leader == "" || leader == oldID {
 				t.Errorf("an attempt began with the leader %q", leader)
 			}

@@ -66,7 +66,8 @@ type keyQueue struct {
 	admissions []admission
 	graceEnd   time.Time
 	contents   contents
-	delivery   op.DeliveryState // Of a stream, in the version that contents describes.
+	version    op.Timestamp     // The version that contents describes.
+	delivery   op.DeliveryState // Of a stream, in that version.
 	updates    uint64           // Counts the assignments to contents, so that an outdated read is ignored.
 }
 
@@ -201,6 +202,7 @@ func (t *KeyTable) Observe(changes []mvcc.Change) {
 		t.observeStream(c)
 		for _, typ := range waitedTypes {
 			if q := t.queues[queueID{key: string(c.Name.Key), typ: typ}]; q != nil {
+				q.version = c.Record.TS
 				t.update(q, c.Record.Type == typ && !c.Record.Deleted)
 			}
 		}
@@ -256,7 +258,7 @@ func (t *KeyTable) read(q *keyQueue) {
 			}
 			t.mu.Lock()
 			if q.updates == updates {
-				q.delivery = found.delivery
+				q.version, q.delivery = found.version, found.delivery
 				t.update(q, found.filled)
 			}
 			t.mu.Unlock()
@@ -310,7 +312,7 @@ func (t *KeyTable) countFirst(q *keyQueue) {
 // endCall ends the call of a waiter, which keeps its position in the given state.
 func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState) {
 	w.stop()
-	w.then(op.Result{Done: state == woken, Int: t.firstIn[w.ticket]}, nil)
+	w.then(op.Result{Done: state == woken, Int: t.firstIn[w.ticket], TS: q.version}, nil)
 	w.state, w.then = state, nil
 	w.stop = time.AfterFunc(wakeTimeout, func() { t.expire(q, w) }).Stop
 }

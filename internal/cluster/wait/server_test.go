@@ -26,7 +26,7 @@ func TestWireFormat(t *testing.T) {
 	rpctest.Golden(t, waitRequest{3, waitSlice, &key}, "03 8827 00 03 016b 0161 ac02")
 	group := keyCondition{queueID{"k", op.TypeStream, "g"}, "a", 300}
 	rpctest.Golden(t, waitRequest{3, waitSlice, &group}, "03 8827 00 06 016b 0161 ac02 0167")
-	rpctest.Golden(t, admitRequest{op.TypeStream, []string{"k"}, 300, "g"}, "06 01 016b ac02 0167")
+	rpctest.Golden(t, admitRequest{typ: op.TypeStream, keys: []string{"k"}, ticket: 300, group: "g"}, "06 01 016b ac02 0167 00 00 00")
 	entries := entryCondition{"k", entryPosition{op.StreamID{Milli: 5, Seq: 1}, 300}}
 	rpctest.Golden(t, waitRequest{3, waitSlice, &entries}, "03 8827 00 00 016b 05 01 ac02")
 	rpctest.Golden(t, key, "03 016b 0161 ac02")

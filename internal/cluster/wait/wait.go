@@ -25,7 +25,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/async/workerpool"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/longpoll"
@@ -87,7 +87,7 @@ type Service struct {
 	deps        Deps
 	router      *router.Router
 	ctx         context.Context
-	running     taskgroup.Group
+	running     *workerpool.Pool[func()]
 	client      *client
 	server      *server
 	keys        *KeyTable
@@ -100,6 +100,7 @@ type Service struct {
 // background work stops when ctx ends.
 func New(ctx context.Context, self string, deps Deps) *Service {
 	s := &Service{self: self, deps: deps, router: deps.Router, ctx: ctx}
+	s.running = workerpool.NewFuncs(ctx.Done())
 	s.client = &client{s: s, longpoll: longpoll.NewClient(self), byNode: map[string]*subscription{}}
 	s.keys = &KeyTable{s: s, queues: map[queueID]*keyQueue{}, streams: map[string]*streamWaits{},
 		firstIn: map[op.Timestamp]int64{}}

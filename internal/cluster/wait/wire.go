@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -78,25 +79,28 @@ func visitKeyCondition(w *codec.Wire, c *keyCondition) {
 	}
 }
 
-// admitRequest asks which keys have waiters below a ticket. Release 1.1.0 sends no ticket.
+// admitRequest asks which keys have waiters below a ticket. Release 1.1.0 sends only typ and keys.
 type admitRequest struct {
-	typ    op.Type
-	keys   []string
-	ticket op.Timestamp
-	group  string
+	typ       op.Type
+	keys      []string
+	ticket    op.Timestamp
+	group     string
+	onlyKey   bool // Whether the command has no other key.
+	confirmer partition.Confirmer
 }
 
 func visitAdmitRequest(w *codec.Wire, m *admitRequest) {
 	w.Byte((*byte)(&m.typ))
 	w.Value(&m.keys)
 	if w.Decoding && !w.In.More() {
+		w.Require(m.typ != op.TypeStream)
 		m.ticket = noTicket
-	} else {
-		codec.Uint(w, &m.ticket)
+		return
 	}
-	if m.typ == op.TypeStream {
-		w.Text(&m.group)
-	}
+	codec.Uint(w, &m.ticket)
+	w.Text(&m.group)
+	w.Bool(&m.onlyKey)
+	w.Value(&m.confirmer)
 }
 
 // waitRequest waits for a condition for at most timeout. The leader then keeps the queue position
