@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"kahuna/commands/command"
+	"kahuna/internal/cluster/operator"
+	"kahuna/internal/op"
 )
 
 // near is a key that this node leads, and far is one that the second node leads.
@@ -111,6 +113,30 @@ func TestDBSizeAddsUp(t *testing.T) {
 	}
 	if all, own := plain.do(t, "DBSIZE"), s.do(t, "DBSIZE"); all != ":3\r\n" || own != ":1\r\n" {
 		t.Errorf("%q in all, %q of this node", all, own)
+	}
+}
+
+// gappedCluster is a cluster in which this node leads all slots but one in the middle.
+type gappedCluster struct{ *fakeCluster }
+
+func (g gappedCluster) Topology() operator.Topology {
+	t := g.fakeCluster.Topology()
+	t.Slots = []operator.SlotRange{{To: 8190}, {From: 8191, To: 8191, Node: 1}, {From: 8192, To: op.Slots - 1}}
+	return t
+}
+
+// A key counts once, even if it is renamed to another range of the node during DBSIZE.
+func TestDBSizeOfSeparateRanges(t *testing.T) {
+	r := newFixture(command.Limits{})
+	plain, s := r.client(1, 2), &client{s: r.Open(command.Conn{ID: 2, Cluster: true})}
+	plain.do(t, "SET "+near+" 1")
+	r.Cluster = gappedCluster{r.cluster}
+	r.Backend = interfering{r.fake, func() {
+		r.Backend = r.fake
+		plain.do(t, "RENAME "+near+" "+far)
+	}}
+	if got := s.do(t, "DBSIZE"); got != ":1\r\n" {
+		t.Errorf("got %q", got)
 	}
 }
 

@@ -82,10 +82,19 @@ func parseRandomKey(p *command.Parser) command.Request {
 }
 
 func parseDBSize(p *command.Parser) command.Request {
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+	return command.Request{Run: func(ctx context.Context, c *command.Call) (err error) {
+		ranges, at := countedSlots(c), c
+		if len(ranges) > 1 { // Separate reads could miscount a key that is renamed meanwhile.
+			at, err = c.Snapshot(ctx)
+			if err != nil {
+				return err
+			}
+		}
 		sum := int64(0)
-		for _, slots := range countedSlots(c) {
-			r, err := c.One(ctx, p.Count(BoundsOf(slots.From, slots.To)))
+		for _, slots := range ranges {
+			count := p.Count(BoundsOf(slots.From, slots.To))
+			count.AllowExpired = at != c && c.Backend.ClusterVersion() >= op.V3
+			r, err := at.One(ctx, count)
 			if err != nil {
 				return err
 			}
