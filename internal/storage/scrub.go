@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"slices"
+	"syscall"
 	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
@@ -36,11 +37,16 @@ func (e *engine) scrubLoop() {
 	}
 }
 
-// afterScrub stops the store if a file is damaged, and otherwise pauses in proportion to its size. Other
-// errors, such as a deleted file or a lack of descriptors, say nothing about the content.
+// afterScrub stops the store if a file is damaged or the disk cannot read it, and otherwise pauses in
+// proportion to its size. Other errors, such as a deleted file or a lack of descriptors, say nothing
+// about the content.
 func (e *engine) afterScrub(size int64, err error) (more bool) {
-	if damage, ok := errors.AsType[*DamagedError](err); ok && e.begin() == nil {
-		_ = e.fatal.raise(damage)
+	damage, damaged := errors.AsType[*DamagedError](err)
+	if damaged {
+		err = damage
+	}
+	if (damaged || errors.Is(err, syscall.EIO)) && e.begin() == nil {
+		_ = e.fatal.raise(err)
 		e.end()
 	}
 	return e.pause(time.Duration(size) * time.Second / scrubBytesPerSecond)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,6 +38,24 @@ func TestScrubFindsDamage(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A pass takes 17 minutes for each GiB. Of the operating system's errors, only an I/O error stops it.
+func TestScrubRateAndErrors(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := mustOpen(t, testOptions(dir))
+		defer s.Close()
+		for _, err := range []error{nil, syscall.ENOENT, syscall.EMFILE} {
+			began := time.Now()
+			if more := s.afterScrub(4<<20, err); !more || time.Since(began) != 4*time.Second {
+				t.Errorf("after %v: continues is %t after %v", err, more, time.Since(began))
+			}
+		}
+		if s.afterScrub(1, &os.PathError{Op: "read", Err: syscall.EIO}) || !errors.Is(s.FatalError(), syscall.EIO) {
+			t.Errorf("after an I/O error, the fatal error is %v", s.FatalError())
+		}
+	})
 }
 
 // A table that a compaction deletes before or during its verification is not damaged.
