@@ -42,7 +42,7 @@ type subscription struct {
 	cancelled  []uint64        // The numbers of cancelled waiters that the leader must remove.
 	left       []keyCondition  // The woken waiters that the leader must remove.
 	delayed    *time.Timer     // Flushes after updateDelay. It is nil if no change waits for that.
-	leaving    bool            // Whether left has had an entry since the last poll began.
+	sending    bool            // Whether an update is in flight.
 	// newest holds the last waiter that was added for each key, until its attempt ends.
 	newest map[queueID]*keyCondition
 }
@@ -102,8 +102,8 @@ func (c *client) enqueue(node string, id uint32, r *request) {
 	if key, ok := r.condition.(*keyCondition); ok {
 		earlier := sub.newest[key.id]
 		sub.newest[key.id] = key
-		if earlier != nil && earlier.ticket < key.ticket { // The update that removes that one adds this one first.
-			sub.flushLater()
+		if earlier != nil && earlier.ticket < key.ticket && len(sub.unsent) < updateBatch {
+			sub.flushLater() // The update that removes the earlier waiter adds this one first.
 			return
 		}
 	}
@@ -133,16 +133,21 @@ func (c *client) withdraw(requests []*request) {
 	}
 }
 
-// leaveWithUpdate sends the pending update for a node now, and removes a woken waiter with it. It
-// returns false if no update is pending.
+// updating reports whether an update is pending or in flight. It requires client.mu.
+func (sub *subscription) updating() bool {
+	return sub.sending || len(sub.unsent)+len(sub.cancelled)+len(sub.left) > 0
+}
+
+// leaveWithUpdate removes a woken waiter with the next update for a node, if one is pending or in flight.
+// A separate call could overtake that update. It reports whether it has done so.
 func (c *client) leaveWithUpdate(node string, woken *keyCondition) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	sub := c.byNode[node]
-	if sub == nil || sub.delayed == nil {
+	if sub == nil || !sub.updating() {
 		return false
 	}
-	sub.left, sub.leaving = append(sub.left, *woken), true
+	sub.left = append(sub.left, *woken)
 	sub.Flush()
 	return true
 }
@@ -150,8 +155,8 @@ func (c *client) leaveWithUpdate(node string, woken *keyCondition) bool {
 // Send sends one batch of new waiters, and all cancellations.
 func (sub *subscription) Send(ctx context.Context, first bool) error {
 	req := updateRequest{session: sub.ID, first: first}
-	batch := sub.nextUpdate(&req)
-	if len(batch)+len(req.cancelled)+len(req.left) == 0 && !first {
+	batch, send := sub.nextUpdate(&req)
+	if !send {
 		return nil
 	}
 	for _, w := range batch {
@@ -160,9 +165,10 @@ func (sub *subscription) Send(ctx context.Context, first bool) error {
 	}
 	s := sub.c.s
 	_, err := updateMethod.Call(ctx, s.deps.Endpoint, sub.Server, s.router.AttemptTimeout(), req)
+	sub.c.mu.Lock()
+	defer sub.c.mu.Unlock()
+	sub.sending = false
 	if errors.Is(err, raftgroup.ErrUnreachable) {
-		sub.c.mu.Lock()
-		defer sub.c.mu.Unlock()
 		for _, w := range batch {
 			if w.state == sent {
 				w.state = unsent
@@ -172,8 +178,8 @@ func (sub *subscription) Send(ctx context.Context, first bool) error {
 	return err
 }
 
-// nextUpdate moves the removals into req, and returns the waiters to add.
-func (sub *subscription) nextUpdate(req *updateRequest) (batch []*remoteWaiter) {
+// nextUpdate moves the removals into req, and returns the waiters to add. send is false if there is no update.
+func (sub *subscription) nextUpdate(req *updateRequest) (batch []*remoteWaiter, send bool) {
 	sub.c.mu.Lock()
 	defer sub.c.mu.Unlock()
 	for ; len(sub.unsent) > 0 && len(batch) < updateBatch; sub.unsent = sub.unsent[1:] {
@@ -192,7 +198,8 @@ func (sub *subscription) nextUpdate(req *updateRequest) (batch []*remoteWaiter) 
 		sub.delayed.Stop()
 	}
 	sub.cancelled, sub.left, sub.delayed = nil, nil, nil
-	return batch
+	sub.sending = req.first || len(batch)+len(req.cancelled)+len(req.left) > 0
+	return batch, sub.sending
 }
 
 // Poll waits for results and delivers them. It ends a subscription that has no waiters.
@@ -214,8 +221,7 @@ func (sub *subscription) Poll(ctx context.Context, poll uint64) error {
 func (sub *subscription) removeIfIdle() bool {
 	sub.c.mu.Lock()
 	defer sub.c.mu.Unlock()
-	if len(sub.waiters) > 0 || sub.leaving { // The end of the subscription would abort that update.
-		sub.leaving = false
+	if len(sub.waiters) > 0 || sub.updating() {
 		return false
 	}
 	delete(sub.c.byNode, sub.Server)

@@ -1,0 +1,86 @@
+package wait_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/net/rpc"
+	"kahuna/raftgroup"
+)
+
+// callHook runs around the next call of one kind.
+type callHook struct {
+	kind   rpc.Kind
+	around func(call func())
+}
+
+type hookedNetwork struct {
+	raftgroup.Network
+	next *atomic.Pointer[callHook]
+}
+
+func (n hookedNetwork) Call(ctx context.Context, addr string, request []byte) (response []byte, err error) {
+	hook := n.next.Load()
+	if hook == nil || rpc.Kind(request[0]) != hook.kind || !n.next.CompareAndSwap(hook, nil) {
+		return n.Network.Call(ctx, addr, request)
+	}
+	hook.around(func() { response, err = n.Network.Call(ctx, addr, request) })
+	return response, err
+}
+
+func withHooks(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, set func(*callHook))) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		var next atomic.Pointer[callHook]
+		c := clustertest.New(t, dir, 3, 1, 1)
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Network, cfg.KeepLeaders = hookedNetwork{cfg.Network, &next}, true }
+		c.OpenAll()
+		defer c.Close()
+		time.Sleep(2 * time.Second)
+		test(t, c, next.Store)
+	})
+}
+
+// A served waiter does not leave the queue before the update with its successor has arrived.
+func TestLeaveDoesNotOvertakeAnUpdate(t *testing.T) {
+	withHooks(t, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
+		leader := c.AwaitLeader(jobsPartition(c))
+		follower := (leader + 1) % 3
+		first := blockOn(t, c, follower)[0]
+		set(&callHook{rpc.WaitUpdate, func(call func()) {
+			time.Sleep(100 * time.Millisecond)
+			call()
+		}})
+		second := newPopper(c, follower, jobs, "{q}other").start(t, c.Nodes[follower].Waits())
+		third := newPopper(c, leader, jobs).start(t, c.Nodes[leader].Waits())
+		time.Sleep(10 * time.Millisecond)
+		serveInOrder(t, c, leader, []*popper{first, second, third})
+	})
+}
+
+// A node that knows a newer term does not believe the old leader that a key is absent.
+func TestAdmissionIsDiscardedInNewTerm(t *testing.T) {
+	withHooks(t, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
+		id := jobsPartition(c)
+		old := c.AwaitLeader(id)
+		follower := (old + 1) % 3
+		set(&callHook{rpc.WaitAdmit, func(call func()) {
+			call()
+			if err := c.Nodes[old].Replica(id).Group().TransferLeadership(t.Context(), c.Nodes[follower].Stats().NodeID); err != nil {
+				t.Error(err)
+			}
+			c.Do(follower, pushOp(jobs, "a"))
+		}})
+		p := newPopper(c, follower, jobs).start(t, c.Nodes[follower].Waits())
+		if p.blocked {
+			t.Error("the command has blocked on an answer that no quorum has confirmed")
+		}
+		p.want(t, "a", promptly)
+	})
+}
