@@ -70,12 +70,12 @@ func (l Local) Txn(mode TxnMode, ops []op.Op, _ *rand.Rand) (values []string, st
 			}
 			return err
 		case Script:
-			_, err := c.Transact(ctx, nil, func(d coord.Doer) (err error) {
+			_, err := c.Run(ctx, &coord.Job{Run: func(d coord.Doer) (err error) {
 				for i := 0; i < len(ops) && err == nil; i++ {
 					err = step(ctx, d, i)
 				}
 				return err
-			})
+			}})
 			return err
 		}
 		x, err := c.Begin(ctx, coord.BeginOptions{Pessimistic: mode == Pessimistic, ReadOnly: mode == ReadOnly})

@@ -68,19 +68,16 @@ func (v recovery) finish(t gc.Transaction) {
 		return
 	}
 	r.names = state.Names
-	switch {
-	case t.State.Status == 0:
-		// The record stays until it is abandoned itself. Until then it rejects prewrites that are
-		// still in flight, and the coordinator can learn the outcome from it.
-		if state.Status == op.TxnAborted {
-			r.resolveNames(ctx, t.State.Names, aborted) // An aborted record need not list them.
-		}
-		r.resolve(ctx, statusOf(state))
-	case len(state.Anchors) > 0:
-		r.finishAt(ctx, statusOf(state), state.Anchors)
-	default:
-		r.finish(ctx, statusOf(state))
+	if t.State.Status != 0 {
+		r.finish(ctx, statusOf(state), state.Anchors...)
+		return
 	}
+	// The record stays until it is abandoned itself. Until then it rejects prewrites that are
+	// still in flight, and the coordinator can learn the outcome from it.
+	if state.Status == op.TxnAborted {
+		r.resolveNames(ctx, t.State.Names, aborted) // An aborted record need not list them.
+	}
+	r.resolve(ctx, statusOf(state))
 }
 
 // deletePart deletes the abandoned record of a part, unless the primary's record still depends on it.

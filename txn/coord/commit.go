@@ -109,11 +109,11 @@ func (p *commit) parallel() (op.Timestamp, error) {
 		shared.Anchors = append(shared.Anchors, writes[0].Name)
 	}
 	parallel := p.t.c.newParallelCommit(p.t.start, shared)
-	ops := make([]op.Op, len(parts))
+	ops := make([]op.Prewrite, len(parts))
 	for i, writes := range parts {
-		ops[i] = p.prewriteOp(op.Prewrite{Writes: writes, Reads: reads[state.Find(writes[0].Name.Key).ID], Part: parallel.part(i)})
+		ops[i] = op.Prewrite{Writes: writes, Reads: reads[state.Find(writes[0].Name.Key).ID], Part: parallel.part(i)}
 	}
-	at, err := parallel.conclude(p.t.c.router.Try(p.ctx, ops), func(i int) (names []op.Name) {
+	at, err := parallel.conclude(p.send(ops), func(i int) (names []op.Name) {
 		for _, w := range parts[i] {
 			names = append(names, w.Name)
 		}
@@ -175,8 +175,8 @@ func (p *commit) prewrite() error {
 // again.
 func (p *commit) prewriteChunk(writes []op.Write, record *op.Prewrite) error {
 	for attempt := 1; len(writes) > 0 || record != nil; attempt++ {
-		ops := p.prewriteOps(writes, record)
-		out := p.t.c.router.Try(p.ctx, ops)
+		parts := p.divide(writes, record)
+		out := p.send(parts)
 		writes, record = nil, nil
 		for i := range out {
 			if !parted(out[i]) || attempt == splitAttempts {
@@ -185,7 +185,7 @@ func (p *commit) prewriteChunk(writes []op.Write, record *op.Prewrite) error {
 				}
 				continue
 			}
-			o := prewriteOf(ops[i])
+			o := &parts[i]
 			writes = append(writes, o.Writes...)
 			if o.AtPrimary {
 				record = &op.Prewrite{AtPrimary: true, Deadline: o.Deadline, Names: o.Names}
@@ -198,14 +198,7 @@ func (p *commit) prewriteChunk(writes []op.Write, record *op.Prewrite) error {
 // parted reports whether an operation was refused because its partition has split.
 func parted(out op.Outcome) bool { return errors.Is(out.Err, router.ErrParted) }
 
-func prewriteOf(o op.Op) *op.Prewrite {
-	if since, ok := o.(*op.PrewriteSince); ok {
-		return &since.Prewrite
-	}
-	return o.(*op.Prewrite)
-}
-
-func (p *commit) prewriteOps(writes []op.Write, record *op.Prewrite) (ops []op.Op) {
+func (p *commit) divide(writes []op.Write, record *op.Prewrite) (ops []op.Prewrite) {
 	partition := p.t.c.router.Partition
 	for _, part := range group(writes, func(w op.Write) uint32 { return partition(w.Name) }) {
 		var o op.Prewrite
@@ -213,20 +206,25 @@ func (p *commit) prewriteOps(writes []op.Write, record *op.Prewrite) (ops []op.O
 			o, record = *record, nil
 		}
 		o.Writes = part
-		ops = append(ops, p.prewriteOp(o))
+		ops = append(ops, o)
 	}
 	if record != nil {
-		ops = slices.Insert(ops, 0, p.prewriteOp(*record))
+		ops = slices.Insert(ops, 0, *record)
 	}
 	return ops
 }
 
-func (p *commit) prewriteOp(o op.Prewrite) op.Op {
-	o.Txn, o.Primary, o.Pipelined = p.t.start, p.record.primary, p.t.steps != nil
-	if p.since != p.t.start {
-		return &op.PrewriteSince{Prewrite: o, Snapshot: p.since}
+// send completes prewrites with what they have in common, and sends them.
+func (p *commit) send(parts []op.Prewrite) []op.Outcome {
+	ops := make([]op.Op, len(parts))
+	for i, o := range parts {
+		o.Txn, o.Primary, o.Pipelined = p.t.start, p.record.primary, p.t.steps != nil
+		ops[i] = &o
+		if p.since != p.t.start {
+			ops[i] = &op.PrewriteSince{Prewrite: o, Snapshot: p.since}
+		}
 	}
-	return &o
+	return p.t.c.router.Try(p.ctx, ops)
 }
 
 // deadline returns the last timestamp at which the transaction may commit. It counts from the
@@ -279,9 +277,6 @@ func phaseError(out []op.Outcome) error {
 
 // validate checks at the commit timestamp that the reads are unchanged.
 func (p *commit) validate(at op.Timestamp) error {
-	if len(p.reads) == 0 && len(p.t.set.scans) == 0 {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(p.ctx, p.t.c.o.Deadline+p.extra) // a later commit would be rejected
 	defer cancel()
 	err := p.t.validateAt(ctx, p.reads, at, false)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -75,13 +76,12 @@ type Coordinator struct {
 	router    Router
 	o         Options
 	ctx       context.Context // ends when the Coordinator is closed
-	cancel    context.CancelFunc
-	running   taskgroup.Group
+	running   *taskgroup.Stopper
 	ids       tso.IDCache
 	groups    groupQueue
 	txns      registry
 	overdraft chan struct{} // full while a transaction has the overdraft
-	observed  atomic.Uint64 // largest oracle timestamp that Snapshot has seen
+	observed  atomic.Uint64 // a recent timestamp that Snapshot got from the oracle
 
 	// latched counts the transactions that have or await a latch. Another one on such a key skips the
 	// attempt without a latch, which would fail.
@@ -110,7 +110,8 @@ func New(r Router, o Options) *Coordinator {
 	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge, Go: c.start}
 	c.txns = registry{open: map[op.TxnID]*Tx{}, outcomes: map[op.TxnID]outcome{}}
 	c.groups.c = c
-	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.running = taskgroup.NewStopper(context.Background())
+	c.ctx = c.running.Context()
 	if o.Abandoned != nil {
 		c.running.Go(recovery{c}.run)
 	}
@@ -123,8 +124,7 @@ func (c *Coordinator) Close() {
 	for _, x := range c.txns.close() {
 		x.end(errStopping)
 	}
-	c.cancel()
-	c.running.Wait()
+	c.running.Stop()
 }
 
 // resolveTimeout bounds the clean-up after a transaction. Remaining intents are resolved by the
@@ -140,15 +140,11 @@ func (c *Coordinator) background(f func(ctx context.Context)) {
 }
 
 func (c *Coordinator) start(f func(ctx context.Context)) bool {
-	if c.ctx.Err() != nil {
-		return false
-	}
-	c.running.Go(func() {
+	return c.running.Go(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
 		defer cancel()
 		f(ctx)
 	})
-	return true
 }
 
 // do runs one operation on the current state.
@@ -169,15 +165,16 @@ type Doer interface {
 // If a watched name has changed or an op.Precondition has failed, done is false and nothing was changed.
 // The result of that precondition is then at its index, and the other results are meaningless.
 func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
-	small := c.withinLimits(ops)
-	if small && c.o.SingleEntry && c.onePartition(ops, watches) {
+	keys := targetKeys(ops, watches)
+	simple := len(ops) > 0 && c.withinLimits(ops) && !slices.ContainsFunc(ops, standalone)
+	if simple && c.o.SingleEntry && c.onePartition(keys) {
 		results, done, err = c.single(ctx, ops, watches)
 		if !errors.Is(err, router.ErrParted) && !errors.Is(err, errTooLarge) {
 			return results, done, err
 		}
 	}
-	if small && c.o.Direct && canCommitDirect(ops) && !errors.Is(err, errTooLarge) {
-		results, done, err = c.direct(ctx, ops, watches)
+	if simple && c.o.Direct && firstWrite(ops) >= 0 && !errors.Is(err, errTooLarge) {
+		results, done, err = c.direct(ctx, ops, watches, keys)
 		if !errors.Is(err, errTooLarge) {
 			return results, done, err
 		}
@@ -208,10 +205,7 @@ var errPreconditionFailed = errors.New("coord: a precondition has failed")
 // transaction. Only a snapshot transaction enforces the limits, so others must not commit more just
 // because it is spread over many partitions. What fits into one log entry is always allowed.
 func (c *Coordinator) withinLimits(ops []op.Op) bool {
-	bytes := 0
-	for _, o := range ops {
-		bytes += op.Size(o)
-	}
+	bytes := totalWeight(ops, op.Size)
 	return len(ops) <= c.o.NamesMax && bytes <= max(c.o.WorkingBytesMax, router.EntryBytesMax)
 }
 
@@ -226,24 +220,24 @@ func (c *Coordinator) single(ctx context.Context, ops []op.Op, watches []op.Read
 	return out.Sub, out.Done && out.Err == nil, out.Err
 }
 
-// onePartition reports whether the operations can be one log entry: they are all point operations
-// in one partition.
-func (c *Coordinator) onePartition(ops []op.Op, watches []op.ReadVersion) bool {
-	if len(ops) == 0 {
-		return false
-	}
-	id := c.router.Partition(ops[0].Target())
+func standalone(o op.Op) bool { return op.Is(o, op.Standalone) }
+
+// targetKeys returns the key of each operation, and then that of each watch.
+func targetKeys(ops []op.Op, watches []op.ReadVersion) [][]byte {
+	keys := make([][]byte, 0, len(ops)+len(watches))
 	for _, o := range ops {
-		if op.Is(o, op.Standalone) || c.router.Partition(o.Target()) != id {
-			return false
-		}
+		keys = append(keys, o.Target().Key)
 	}
 	for _, w := range watches {
-		if c.router.Partition(w.Name) != id {
-			return false
-		}
+		keys = append(keys, w.Name.Key)
 	}
-	return true
+	return keys
+}
+
+// onePartition reports whether all keys are in one partition. There must be at least one.
+func (c *Coordinator) onePartition(keys [][]byte) bool {
+	id := c.router.Partition(op.Key(keys[0]))
+	return !slices.ContainsFunc(keys[1:], func(key []byte) bool { return c.router.Partition(op.Key(key)) != id })
 }
 
 // Snapshot returns a Doer that reads at one timestamp, and that timestamp. Zero means now or
@@ -252,62 +246,46 @@ func (c *Coordinator) onePartition(ops []op.Op, watches []op.ReadVersion) bool {
 // seen such a timestamp.
 func (c *Coordinator) Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.Timestamp, error) {
 	if at > 0 && uint64(at) <= c.observed.Load() {
-		return snapshot{c.router, at}, at, nil
+		return &snapshot{router: c.router, at: at}, at, nil
 	}
 	now, err := c.router.Now(ctx, 1)
 	if err != nil {
 		return nil, 0, err
 	}
-	c.observe(now)
+	c.observed.Store(uint64(now))
 	if at == 0 {
-		return &latestSnapshot{snapshot: snapshot{c.router, now}}, now, nil
+		return &snapshot{router: c.router, at: now, movable: true}, now, nil
 	}
 	if at > now {
 		return nil, 0, fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, at)
 	}
-	return snapshot{c.router, at}, at, nil
-}
-
-// observe records a timestamp that the oracle has issued.
-func (c *Coordinator) observe(at op.Timestamp) {
-	for {
-		known := c.observed.Load()
-		if uint64(at) <= known || c.observed.CompareAndSwap(known, uint64(at)) {
-			return
-		}
-	}
+	return &snapshot{router: c.router, at: at}, at, nil
 }
 
 type snapshot struct {
 	router Router
 	at     op.Timestamp
+	// movable is set for a snapshot of the current state until its first read has returned. It moves
+	// to a later timestamp if a NOREV value was replaced in the meantime.
+	movable bool
 }
 
 // Do reads at the snapshot's timestamp.
-func (s snapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	return s.router.ReadAt(ctx, s.at, ops, true)
-}
-
-// latestSnapshot is a snapshot of the current state. Until its first read has returned, it may move
-// to a later timestamp, which it does if a NOREV value was replaced in the meantime.
-type latestSnapshot struct {
-	snapshot
-	read bool
-}
-
-// Do reads at the snapshot's timestamp.
-func (p *latestSnapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+func (s *snapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	for {
-		out := p.snapshot.Do(ctx, ops)
-		if p.read || !superseded(ops, out) {
-			p.read = true
+		out := s.router.ReadAt(ctx, s.at, ops, true)
+		if !s.movable {
 			return out
 		}
-		now, err := p.router.Now(ctx, 1)
+		if !superseded(ops, out) {
+			s.movable = false
+			return out
+		}
+		now, err := s.router.Now(ctx, 1)
 		if err != nil {
 			return out
 		}
-		p.at = now
+		s.at = now
 	}
 }
 

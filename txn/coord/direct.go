@@ -16,15 +16,9 @@ import (
 // before the commit timestamp C, so the whole transaction is equivalent to running at C.
 //
 // The parts form a parallelCommit, unless the primary's must not leave intents: see primaryLast.
-func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
+// keys is the result of targetKeys.
+func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.ReadVersion, keys [][]byte) (results []op.Result, done bool, err error) {
 	timeout := c.o.Deadline + time.Duration(len(ops))*directOpTime + transferTime(totalWeight(ops, op.Size))
-	keys := make([][]byte, 0, len(ops)+len(watches))
-	for _, o := range ops {
-		keys = append(keys, o.Target().Key)
-	}
-	for _, w := range watches {
-		keys = append(keys, w.Name.Key)
-	}
 	first := firstWrite(ops)
 	written := keys[first : first+1]
 	shared := c.firstWrites.add(written, 1) > 1
@@ -70,18 +64,6 @@ func (c *Coordinator) directID(ctx context.Context, retry bool) (id op.TxnID, no
 
 // directOpTime is what each operation adds to the deadline of a direct commit.
 const directOpTime = 100 * time.Microsecond
-
-// canCommitDirect reports whether all operations are point operations and at least one writes.
-func canCommitDirect(ops []op.Op) bool {
-	writes := false
-	for _, o := range ops {
-		if op.Is(o, op.Standalone) {
-			return false
-		}
-		writes = writes || !o.ReadOnly()
-	}
-	return writes
-}
 
 func firstWrite(ops []op.Op) int {
 	return slices.IndexFunc(ops, func(o op.Op) bool { return !o.ReadOnly() })

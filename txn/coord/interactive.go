@@ -51,22 +51,6 @@ func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 	if o.Timeout > c.o.TimeoutMax {
 		return nil, fmt.Errorf("%w: the timeout of a transaction is too large (limit %d ms)", router.ErrTooLarge, c.o.TimeoutMax.Milliseconds())
 	}
-	if err := c.txns.admit(c.o.OpenMax); err != nil {
-		return nil, err
-	}
-	x, err := c.beginTx(ctx, o)
-	if err == nil && !c.txns.add(x, o.Timeout) {
-		x.cancel()
-		err = errStopping
-	}
-	if err != nil {
-		c.txns.withdraw()
-		return nil, err
-	}
-	return x, nil
-}
-
-func (c *Coordinator) beginTx(ctx context.Context, o BeginOptions) (*Tx, error) {
 	t, err := c.begin(ctx)
 	if err != nil {
 		return nil, err
@@ -77,7 +61,7 @@ func (c *Coordinator) beginTx(ctx context.Context, o BeginOptions) (*Tx, error) 
 		if x.at > t.start {
 			return nil, fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, x.at)
 		}
-		x.readOnly = readOnly{snapshot{c.router, x.at}}
+		x.readOnly = readOnly{&snapshot{router: c.router, at: x.at}}
 	} else {
 		t.interactive = true
 		x.tx = t
@@ -86,11 +70,15 @@ func (c *Coordinator) beginTx(ctx context.Context, o BeginOptions) (*Tx, error) 
 		}
 	}
 	x.ctx, x.cancel = context.WithCancel(c.ctx)
+	if err := c.txns.add(x, o.Timeout, c.o.OpenMax); err != nil {
+		x.cancel()
+		return nil, err
+	}
 	return x, nil
 }
 
 // readOnly is a snapshot that rejects writes.
-type readOnly struct{ snapshot }
+type readOnly struct{ *snapshot }
 
 // Do reads at the snapshot's timestamp.
 func (r readOnly) Do(ctx context.Context, ops []op.Op) []op.Outcome {

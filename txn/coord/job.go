@@ -31,12 +31,6 @@ type Outcome struct {
 	Reply []byte
 }
 
-// Transact runs fn as a Job whose keys are not known in advance.
-func (c *Coordinator) Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (done bool, err error) {
-	out, err := c.Run(ctx, &Job{Watches: watches, Run: fn})
-	return out.Done, err
-}
-
 // Run runs a Job as one transaction.
 //
 // If the keys are in one partition, the transaction runs at that partition's leader (leader.go).
@@ -64,10 +58,8 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) 
 		}
 		return used, err
 	}
-	keys, contended := slices.Clip(j.Keys), false
-	for _, w := range j.Watches {
-		keys = append(keys, w.Name.Key)
-	}
+	keys := append(slices.Clip(j.Keys), targetKeys(nil, j.Watches)...)
+	contended := false
 	if len(keys) == 0 {
 		keys, err = attempt(nil)
 		if !errors.Is(err, ErrConflict) {

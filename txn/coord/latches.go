@@ -101,7 +101,7 @@ func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte) (*latch
 	l.mu.Lock()
 	l.renewal = time.AfterFunc(latchRenewal, l.renew)
 	l.mu.Unlock()
-	if err := l.acquireAll(ctx, group(l.names(), c.router.Partition)); err != nil {
+	if err := l.acquireAll(ctx, group(keyNames(l.keys), c.router.Partition)); err != nil {
 		l.release()
 		return nil, err
 	}
@@ -150,12 +150,12 @@ func (l *latchSet) namesToPrefetch() []op.Name {
 	if len(l.keys) > prefetchKeysMax {
 		return nil
 	}
-	return l.names()
+	return keyNames(l.keys)
 }
 
-func (l *latchSet) names() []op.Name {
-	names := make([]op.Name, len(l.keys))
-	for i, key := range l.keys {
+func keyNames(keys [][]byte) []op.Name {
+	names := make([]op.Name, len(keys))
+	for i, key := range keys {
 		names[i] = op.Key(key)
 	}
 	return names

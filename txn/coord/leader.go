@@ -56,11 +56,7 @@ type atLeader struct {
 
 // runsAtLeader reports whether a transaction on the keys should be tried at their leader.
 func (c *Coordinator) runsAtLeader(keys [][]byte) bool {
-	if c.o.Shipper == nil || len(keys) == 0 || len(keys) > leaderNamesMax {
-		return false
-	}
-	id := c.router.Partition(op.Key(keys[0]))
-	return !slices.ContainsFunc(keys[1:], func(key []byte) bool { return c.router.Partition(op.Key(key)) != id })
+	return c.o.Shipper != nil && len(keys) > 0 && len(keys) <= leaderNamesMax && c.onePartition(keys)
 }
 
 // runAtLeader runs a Job at the leader of its keys, which may be this node.

@@ -62,11 +62,6 @@ func (t *tx) reserve(ctx context.Context, bytes int) error {
 	return nil
 }
 
-// reserveWorkingSet is reserve for the present size.
-func (t *tx) reserveWorkingSet(ctx context.Context) error {
-	return t.reserve(ctx, t.set.bytes+t.set.pages.buffer.Bytes())
-}
-
 // reservePages charges the written pages, and waits for the overdraft if the pages take half of the limit.
 func (t *tx) reservePages(ctx context.Context) error {
 	s := &t.set

@@ -132,6 +132,6 @@ func (p *parallelCommit) abort(ctx context.Context, wait time.Duration) {
 
 func (p *parallelCommit) finishAsync(end Status) {
 	if len(p.written) > 0 {
-		p.record.c.background(func(ctx context.Context) { p.record.finishAt(ctx, end, p.written) })
+		p.record.c.background(func(ctx context.Context) { p.record.finish(ctx, end, p.written...) })
 	}
 }

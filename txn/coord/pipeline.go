@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -25,13 +26,13 @@ import (
 // run. Runs of many clients share commits, whereas their groups on the same keys exclude each other.
 // So a failure halves the size of the connection's groups, and each success enlarges it a little.
 type Pipeline struct {
-	// limit is the largest number of commands in a group, or 0 if no group has failed recently.
-	limit float64
+	// limit applies to the groups of RunPipelined.
+	limit groupLimit
 	// down has the errors of the partitions that did not respond during the current batch. An entry
 	// for the meta group means that the oracle did not, which prevents groups.
 	down map[uint32]error
 	// stepLimit is limit for the groups of RunSteps.
-	stepLimit float64
+	stepLimit groupLimit
 	// separateSteps is set after such a group has failed during the current batch.
 	separateSteps bool
 	// single holds the outcome of a run of one command, which is the usual case.
@@ -48,6 +49,19 @@ const (
 	// not wait for a partition that is unavailable.
 	groupTimeout = time.Second
 )
+
+// groupLimit is the largest number of commands in a group, or 0 if no group has failed recently.
+type groupLimit float64
+
+// of returns how many of n commands may form a group.
+func (l groupLimit) of(n int) int { return min(n, int(cmp.Or(l, op.PipelineOpsMax))) }
+
+func (l *groupLimit) grow(factor groupLimit) {
+	*l *= factor
+	if *l > op.PipelineOpsMax {
+		*l = 0
+	}
+}
 
 // EndBatch forgets which partitions were unavailable.
 func (p *Pipeline) EndBatch() { p.down, p.separateSteps = nil, false }
@@ -66,15 +80,7 @@ func (p *Pipeline) markDown(id uint32, err error) {
 //
 // If separateWrites is true, writes to different partitions do not share a commit.
 func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op, separateWrites bool) []op.Outcome {
-	out := c.runFirst(ctx, p, ops, separateWrites)
-	p.limit *= limitGrowth
-	if p.limit > op.PipelineOpsMax {
-		p.limit = 0
-	}
-	return out
-}
-
-func (c *Coordinator) runFirst(ctx context.Context, p *Pipeline, ops []op.Op, separateWrites bool) []op.Outcome {
+	defer p.limit.grow(limitGrowth)
 	mayGroup := ops[0].ReadOnly() || !separateWrites && c.router.Version().Get() >= op.V3
 	for mayGroup && len(ops) >= readRunsMin && p.down[fsm.Meta] == nil {
 		group := c.firstGroup(p, ops)
@@ -83,7 +89,7 @@ func (c *Coordinator) runFirst(ctx context.Context, p *Pipeline, ops []op.Op, se
 		}
 		out, err := c.runGroup(ctx, group)
 		if len(out) < len(group) {
-			p.limit = float64(len(group) / 2)
+			p.limit = groupLimit(len(group) / 2)
 		}
 		if len(out) > 0 {
 			return out
@@ -111,15 +117,11 @@ func (c *Coordinator) runFirst(ctx context.Context, p *Pipeline, ops []op.Op, se
 // firstGroup returns the operations at the start of ops that should run together, or nil. A group
 // has only reads, or begins and ends with a write.
 func (c *Coordinator) firstGroup(p *Pipeline, ops []op.Op) (group []op.Op) {
-	most := op.PipelineOpsMax
-	if p.limit > 0 {
-		most = int(p.limit)
-	}
 	reads := ops[0].ReadOnly()
 	runs, bytes := 0, 0
 	var current uint32
 	counted := false // whether the current run is in runs
-	for i, o := range ops[:min(len(ops), most)] {
+	for i, o := range ops[:p.limit.of(len(ops))] {
 		id := c.router.Partition(o.Target())
 		bytes += op.Size(o)
 		if op.Is(o, op.Standalone|op.Precondition) || reads && !o.ReadOnly() || bytes > router.BatchBytesMax || p.down[id] != nil {

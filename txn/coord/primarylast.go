@@ -82,7 +82,7 @@ func (d *direct) abort(cause error) {
 		d.record.names = append(d.record.names, p.names()...)
 	}
 	if !errors.Is(cause, errTooLarge) {
-		d.record.removeIntentsAsync()
+		d.c.background(func(ctx context.Context) { d.record.resolve(ctx, aborted) })
 		return
 	}
 	ctx, cancel := context.WithTimeout(d.ctx, resolveTimeout)

@@ -92,13 +92,12 @@ func (r txnRecord) abort() {
 	})
 }
 
-// finish resolves all intents, then deletes the record. It retries until ctx ends.
-func (r txnRecord) finish(ctx context.Context, end Status) {
-	r.finishAt(ctx, end, []op.Name{r.primary})
-}
-
-// finishAt is finish for the records at several anchors.
-func (r txnRecord) finishAt(ctx context.Context, end Status, anchors []op.Name) {
+// finish resolves all intents, then deletes the records at the anchors. Without anchors, it deletes the
+// primary's. It retries until ctx ends.
+func (r txnRecord) finish(ctx context.Context, end Status, anchors ...op.Name) {
+	if len(anchors) == 0 {
+		anchors = []op.Name{r.primary}
+	}
 	if !r.resolve(ctx, end) {
 		return
 	}
@@ -111,11 +110,6 @@ func (r txnRecord) finishAt(ctx context.Context, end Status, anchors []op.Name) 
 
 func (r txnRecord) finishAsync(end Status) {
 	r.c.background(func(ctx context.Context) { r.finish(ctx, end) })
-}
-
-// removeIntentsAsync removes the intents of a transaction that cannot commit, and keeps its record.
-func (r txnRecord) removeIntentsAsync() {
-	r.c.background(func(ctx context.Context) { r.resolve(ctx, aborted) })
 }
 
 // resolve resolves all intents. It retries until ctx ends, and reports whether it finished.

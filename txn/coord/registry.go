@@ -15,7 +15,6 @@ import (
 type registry struct {
 	mu       sync.Mutex
 	closed   bool
-	admitted int // transactions that are open or starting
 	open     map[op.TxnID]*Tx
 	outcomes map[op.TxnID]outcome
 	ended    []op.TxnID // the keys of outcomes, oldest first
@@ -29,37 +28,19 @@ type outcome struct {
 	wrote bool // it had writes, so its commit has left a record
 }
 
-// admit counts a starting transaction against a limit. Unless it fails, add or withdraw must follow.
-func (r *registry) admit(limit int) error {
+// add registers a transaction and starts its timeout, unless limit transactions are open.
+func (r *registry) add(x *Tx, timeout time.Duration, limit int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
 		return errStopping
 	}
-	if r.admitted >= limit {
+	if len(r.open) >= limit {
 		return fmt.Errorf("%w on this node (limit %d): commit or roll back some, or raise transactions-max", ErrTooMany, limit)
-	}
-	r.admitted++
-	return nil
-}
-
-// withdraw reverts admit for a transaction that could not start.
-func (r *registry) withdraw() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.admitted--
-}
-
-// add registers a transaction and starts its timeout. It returns false if the registry is closed.
-func (r *registry) add(x *Tx, timeout time.Duration) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
-		return false
 	}
 	r.open[x.start] = x
 	x.timer = time.AfterFunc(timeout, func() { x.end(ErrTimedOut) })
-	return true
+	return nil
 }
 
 // remove replaces an open transaction by its outcome.
@@ -68,7 +49,6 @@ func (r *registry) remove(x *Tx, end outcome) {
 	defer r.mu.Unlock()
 	x.timer.Stop()
 	delete(r.open, x.start)
-	r.admitted--
 	r.outcomes[x.start] = end
 	r.ended = append(r.ended, x.start)
 	if len(r.ended) > outcomesMax {
@@ -93,11 +73,4 @@ func (r *registry) close() []*Tx {
 	defer r.mu.Unlock()
 	r.closed = true
 	return slices.Collect(maps.Values(r.open))
-}
-
-// Open returns the number of open interactive transactions.
-func (c *Coordinator) Open() int {
-	c.txns.mu.Lock()
-	defer c.txns.mu.Unlock()
-	return c.txns.admitted
 }

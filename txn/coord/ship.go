@@ -25,7 +25,11 @@ func (c *Coordinator) Serve(execute Executor) {
 		if err != nil {
 			return declined, nil
 		}
-		run := j.shipped(ctx, execute, command)
+		prepare := execute
+		if j.ofSteps {
+			prepare = execute.steps
+		}
+		run := prepare(ctx, command)
 		if run == nil {
 			return declined, nil
 		}
@@ -51,14 +55,6 @@ func (c *Coordinator) Serve(execute Executor) {
 		res.Value = l.reply
 		return res, nil
 	})
-}
-
-// shipped returns the function that makes one attempt at a decoded job, or nil.
-func (j *Job) shipped(ctx context.Context, execute Executor, command []byte) func(Doer) ([]byte, error) {
-	if j.ofSteps {
-		return executeSteps(ctx, execute, command)
-	}
-	return execute(ctx, command)
 }
 
 // ShippedBytesMax is the size of the largest job that is sent to another node.

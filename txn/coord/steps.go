@@ -65,7 +65,7 @@ func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, s
 	}
 	steps = c.firstSteps(p, steps, separateWrites)
 	if len(steps) < 2 {
-		p.growStepLimit(limitGrowth)
+		p.stepLimit.grow(limitGrowth)
 		return nil, nil
 	}
 	g := &stepGroup{steps: steps, replyBytesMax: groupReplyBytesMax, leaderOnly: separateWrites}
@@ -77,27 +77,16 @@ func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, s
 		p.separateSteps = true // Each step reports the failure, unless its own partitions are available.
 	}
 	if len(replies) < len(steps) {
-		p.stepLimit = float64(max(len(replies), len(steps)/2))
+		p.stepLimit = groupLimit(max(len(replies), len(steps)/2))
 	} else {
-		p.growStepLimit(stepLimitGrowth)
+		p.stepLimit.grow(stepLimitGrowth)
 	}
 	return replies, nil
 }
 
-func (p *Pipeline) growStepLimit(factor float64) {
-	p.stepLimit *= factor
-	if p.stepLimit > op.PipelineOpsMax {
-		p.stepLimit = 0
-	}
-}
-
 // firstSteps returns the steps at the start of a pipeline that should form a group.
 func (c *Coordinator) firstSteps(p *Pipeline, steps []Step, onePartition bool) []Step {
-	most := op.PipelineOpsMax
-	if p.stepLimit > 0 {
-		most = int(p.stepLimit)
-	}
-	steps = steps[:min(len(steps), most)]
+	steps = steps[:p.stepLimit.of(len(steps))]
 	firstRun, runs := 0, 0
 	var current uint32
 	for i := range steps {
@@ -207,12 +196,8 @@ func (g *stepGroup) runNext(ctx context.Context, t *tx, room int) (reply []byte,
 func (t *tx) prefetch(ctx context.Context, steps []Step) error {
 	ctx, cancel := context.WithTimeout(ctx, groupTimeout)
 	defer cancel()
-	var names []op.Name
-	for _, key := range keysOf(steps) {
-		names = append(names, op.Key(key))
-	}
 	began := time.Now()
-	err := t.touchAll(ctx, names)
+	err := t.touchAll(ctx, keyNames(keysOf(steps)))
 	t.steps.prefetchTime += time.Since(began)
 	return err
 }
@@ -229,8 +214,8 @@ func (g *stepGroup) encode() (b []byte) {
 	return b
 }
 
-// executeSteps is an Executor for the result of stepGroup.encode.
-func executeSteps(ctx context.Context, execute Executor, encoded []byte) func(Doer) ([]byte, error) {
+// steps is an Executor for the result of stepGroup.encode.
+func (execute Executor) steps(ctx context.Context, encoded []byte) func(Doer) ([]byte, error) {
 	g := &stepGroup{replyBytesMax: shippedGroupBytesMax}
 	d := codec.NewDecoder(encoded)
 	for d.More() && !d.Bad() {

@@ -67,7 +67,7 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 			t.err = t.flushFullBuffer(ctx)
 		}
 		if t.err == nil {
-			t.err = t.reserveWorkingSet(ctx)
+			t.err = t.reserve(ctx, t.set.bytes+t.set.pages.buffer.Bytes())
 		}
 		if t.err == nil && resultBytes > t.resultBytesMax {
 			t.err = t.resultsTooLarge()
@@ -120,23 +120,17 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		return t.count(ctx, &o.Count, o.DB)
 	case *op.Restore: // The pages that it reads are not part of a reply, and the cache is bounded.
 		ctx = router.WithMeter(ctx, nil)
-	case *op.Version:
-		return t.version(ctx, o)
-	case *op.Get:
-		if o.AtRev > 0 {
-			return t.readHistory(ctx, o)
-		}
-	case *op.GetRaw:
-		if o.AtRev > 0 {
-			return t.readHistory(ctx, o)
-		}
-	case *op.History, *op.HistoryBefore:
-		return t.readHistory(ctx, o)
 	}
 	// before now: it may wait for transactions whose tokens must be lower
 	n, err := t.touch(ctx, o.Target())
 	if err != nil {
 		return op.Result{}, err
+	}
+	if o.Kind() == op.KindVersion {
+		return op.Result{TS: n.seen.TS, Found: n.seen.Live, Rev: n.record.Rev}, nil
+	}
+	if readsHistory(o) {
+		return t.read(ctx, o)
 	}
 	now, err := t.now(ctx, o)
 	if err != nil {
@@ -193,22 +187,19 @@ func (t *tx) now(ctx context.Context, o op.Op) (op.Timestamp, error) {
 	return now, err
 }
 
-func (t *tx) version(ctx context.Context, o *op.Version) (op.Result, error) {
-	n, err := t.touch(ctx, o.Name)
-	if err != nil {
-		return op.Result{}, err
+// readsHistory reports whether an operation reads the history or an old revision of a key. It runs on
+// the snapshot; the transaction's own writes are not revisions yet. The key joins the read set, because
+// a newer version would change the result.
+func readsHistory(o op.Op) bool {
+	switch o := o.(type) {
+	case *op.Get:
+		return o.AtRev > 0
+	case *op.GetRaw:
+		return o.AtRev > 0
+	case *op.History, *op.HistoryBefore:
+		return true
 	}
-	return op.Result{TS: n.seen.TS, Found: n.seen.Live, Rev: n.record.Rev}, nil
-}
-
-// readHistory reads the history or an old revision of a key from the snapshot; the transaction's
-// own writes are not revisions yet. The key joins the read set, because a newer version would
-// change the result.
-func (t *tx) readHistory(ctx context.Context, o op.Op) (op.Result, error) {
-	if _, err := t.touch(ctx, o.Target()); err != nil {
-		return op.Result{}, err
-	}
-	return t.read(ctx, o)
+	return false
 }
 
 func (t *tx) read(ctx context.Context, o op.Op) (op.Result, error) {

@@ -2,6 +2,7 @@ package coord
 
 import (
 	"fmt"
+	"slices"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -73,19 +74,14 @@ func keyOf(id op.Name) string { return string(storage.AppendCurrent(nil, id)) }
 
 // unread returns the distinct names that are not in the working set.
 func (s *workingSet) unread(ids []op.Name) (fresh []op.Name) {
-	var seen map[string]bool
+	seen := map[string]bool{}
 	for _, id := range ids {
 		key := keyOf(id)
 		if s.names[key] != nil || seen[key] {
 			continue
 		}
 		fresh = append(fresh, id)
-		if len(ids) > 1 {
-			if seen == nil {
-				seen = map[string]bool{}
-			}
-			seen[key] = true
-		}
+		seen[key] = true
 	}
 	return fresh
 }
@@ -128,27 +124,29 @@ func (s *workingSet) logUndo(n *name) {
 // write sets the pending write of a name.
 func (s *workingSet) write(n *name, r mvcc.Record) error {
 	s.logUndo(n)
-	if !n.written {
-		s.countWrite(n, 1)
-	}
-	s.bytes += len(r.Value) - len(n.next.Value)
-	n.next, n.written = r, true
+	s.setPending(n, r, true)
 	return s.checkLimits()
-}
-
-func (s *workingSet) countWrite(n *name, delta int) {
-	if n.isPage() {
-		s.pageWrites += delta
-	} else {
-		s.writes += delta
-	}
 }
 
 func (s *workingSet) unwrite(n *name) {
 	s.logUndo(n)
-	s.bytes -= len(n.next.Value)
-	s.writes--
-	n.next, n.written = mvcc.Record{}, false
+	s.setPending(n, mvcc.Record{}, false)
+}
+
+// setPending replaces the pending write of a name, and updates the size and the counts of writes.
+func (s *workingSet) setPending(n *name, next mvcc.Record, written bool) {
+	count := &s.writes
+	if n.isPage() {
+		count = &s.pageWrites
+	}
+	if n.written {
+		*count--
+	}
+	if written {
+		*count++
+	}
+	s.bytes += len(next.Value) - len(n.next.Value)
+	n.next, n.written = next, written
 }
 
 // savepoint is the extent of a transaction's reads at the start of a step.
@@ -172,16 +170,10 @@ func (s *workingSet) beginStep() {
 // limit and so revealed nothing.
 func (s *workingSet) undoStep(unread bool) {
 	s.pages.buffer.Clear()
-	for i := len(s.undoLog) - 1; i >= 0; i-- {
-		was := &s.undoLog[i]
-		s.bytes += len(was.next.Value) + len(was.events) - len(was.n.next.Value) - len(was.n.events)
-		switch {
-		case was.n.written && !was.written:
-			s.countWrite(was.n, -1)
-		case was.written && !was.n.written:
-			s.countWrite(was.n, 1)
-		}
-		was.n.next, was.n.written, was.n.events = was.next, was.written, was.events
+	for _, was := range slices.Backward(s.undoLog) {
+		s.setPending(was.n, was.next, was.written)
+		s.bytes += len(was.events) - len(was.n.events)
+		was.n.events = was.events
 	}
 	if unread {
 		s.dropStepReads()

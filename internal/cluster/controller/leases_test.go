@@ -230,14 +230,14 @@ func TestLeasesOfTransactions(t *testing.T) {
 		c.Do(0, acquireOps("other", 1, 1)...) // keeps the lease clock running
 		d := &deadHolders{t: t, c: c, names: map[string]int{"a": 1, "c": 20}}
 		co := coord.New(c.Nodes[0].Router(), coord.DefaultOptions())
-		done, err := co.Transact(t.Context(), nil, func(tx coord.Doer) error {
+		out, err := co.Run(t.Context(), &coord.Job{Run: func(tx coord.Doer) error {
 			tx.Do(t.Context(), append(acquireOps("a", 1, 1), acquireOps("c", 20, 0)...))
 			time.Sleep(3 * time.Second)
 			d.began = time.Now()
 			return nil
-		})
-		if !done || err != nil {
-			t.Fatal(done, err)
+		}})
+		if !out.Done || err != nil {
+			t.Fatal(out.Done, err)
 		}
 		time.Sleep(9 * time.Second)
 		co.Close()

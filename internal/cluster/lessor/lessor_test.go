@@ -121,13 +121,13 @@ func attachOnce(t *testing.T, w *world, client int, ops []op.Op) (done bool) {
 	if client%2 == 0 {
 		_, done, err = w.lessors[client%3].Load().Write(t.Context(), ops)
 	} else {
-		_, err = w.coords[client%3].Transact(t.Context(), nil, func(tx coord.Doer) error {
+		_, err = w.coords[client%3].Run(t.Context(), &coord.Job{Run: func(tx coord.Doer) error {
 			out := tx.Do(t.Context(), ops[:1])[0]
 			if done = out.Done; done {
 				out = tx.Do(t.Context(), ops[1:])[0]
 			}
 			return out.Err
-		})
+		}})
 	}
 	if err != nil {
 		t.Error(err)
