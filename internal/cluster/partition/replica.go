@@ -347,7 +347,7 @@ func (r *Replica) Stats() (written, read, entries uint64) {
 	return r.stats.ops.Load(), r.stats.reads.Load(), r.stats.entries.Load()
 }
 
-// PessimisticLocks returns the number of pessimistic transactions that hold locks at this replica.
+// PessimisticLocks returns the number of names and ranges that pessimistic transactions have locked at this replica.
 func (r *Replica) PessimisticLocks() int { return r.pessimistic.Held() }
 
 // Measure updates and returns the partition's load. Call it about once a second from one goroutine,

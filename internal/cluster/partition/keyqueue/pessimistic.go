@@ -285,24 +285,14 @@ func (a *PessimisticLocks) purge() {
 	}
 }
 
-// Held returns the number of transactions that hold locks.
-func (a *PessimisticLocks) Held() (n int) {
+// Held returns the number of locked names and ranges.
+func (a *PessimisticLocks) Held() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.purged = -pessimisticPurgeInterval
 	a.purge()
-	for _, x := range a.txns {
-		if len(x.names) > 0 {
-			n++
-		}
-	}
-	for i := range a.ranges {
-		if len(a.ranges[i].by.names) == 0 {
-			n++
-		}
-	}
-	a.wake()
-	return n
+	defer a.wake()
+	return len(a.names) + len(a.ranges)
 }
 
 // scanHas reports whether a key lies in a scanned range.

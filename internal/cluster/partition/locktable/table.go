@@ -12,8 +12,10 @@
 package locktable
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,7 +84,7 @@ func New(deps Deps) *Table {
 		holds:    s.leases.mayHold,
 		submit:   s.submitAsync,
 		perLock:  deps.WaitersPerLock,
-		quota:    deps.Quota,
+		quota:    cmp.Or(deps.Quota, &WaiterQuota{Max: math.MaxInt64}),
 		batchOps: grantBatch,
 		queues:   waitQueues{},
 	}

@@ -2,7 +2,6 @@ package locktable
 
 import (
 	"container/list"
-	"slices"
 	"time"
 
 	"kahuna/internal/op"
@@ -113,10 +112,6 @@ func (p *waiter) live() (n int) {
 		}
 	}
 	return n
-}
-
-func (p *waiter) drop(c *caller) {
-	p.callers = slices.DeleteFunc(p.callers, func(other *caller) bool { return other == c })
 }
 
 // sameMode reports whether o requests the mode that the waiter is waiting for, with the same lease.

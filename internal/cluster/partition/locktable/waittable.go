@@ -86,9 +86,6 @@ type WaiterQuota struct {
 }
 
 func (q *WaiterQuota) take() bool {
-	if q == nil {
-		return true
-	}
 	if q.taken.Add(1) > q.Max {
 		q.taken.Add(-1)
 		return false
@@ -96,11 +93,7 @@ func (q *WaiterQuota) take() bool {
 	return true
 }
 
-func (q *WaiterQuota) put() {
-	if q != nil {
-		q.taken.Add(-1)
-	}
-}
+func (q *WaiterQuota) put() { q.taken.Add(-1) }
 
 // observe receives the changes that the state machine has applied.
 func (w *waitTable) observe(changes []mvcc.Change) {
@@ -168,10 +161,8 @@ func (w *waitTable) grantAs(l *waitQueue, t lockMode, blocked bool) {
 		p.grant = grantProposed
 		l.granting = lockMode{shared: p.request.Shared, permits: max(p.request.Permits, 1), holders: l.granting.holders + 1}
 	}
-	for len(grants) > 0 {
-		n := min(len(grants), w.batchOps)
-		w.propose(grants[:n:n], true)
-		grants = grants[n:]
+	for batch := range slices.Chunk(grants, w.batchOps) {
+		w.propose(batch, true)
 	}
 	for _, p := range others {
 		w.proposeRenew(p)
@@ -216,7 +207,7 @@ func (w *waitTable) ended(waiters []*waiter, enter bool, asked time.Duration, re
 		}
 		switch {
 		case p.state == finished:
-			if err == nil && results[i].Done && !results[i].Found {
+			if err == nil {
 				w.releaseUndelivered(p, &results[i]) // another proposal has already finished the waiter
 			}
 			continue
@@ -252,32 +243,27 @@ func (w *waitTable) reconcile(p *waiter) {
 	if p.queue.ended && failed == nil {
 		failed = proposal.ErrNotLeader
 	}
+	var end waitResult
 	switch {
 	case failed != nil:
-		w.failCallers(p, waitResult{err: failed})
+		end.err = failed
 	case rejected != nil:
-		w.failCallers(p, waitResult{result: *rejected})
-	default:
-		end := waitResult{}
-		if p.state == displaced {
-			end = superseded
-		}
-		for _, c := range slices.Clone(p.callers) {
-			if c.leaving {
-				c.deliver(end)
-				w.detach(c)
-			}
-		}
+		end.result = *rejected
+	case p.state == displaced:
+		end = superseded
 	}
+	w.endCalls(p, end, func(c *caller) bool { return failed != nil || rejected != nil || c.leaving })
 	w.checkIdle(p)
 	p.queue.join(p)
 }
 
-// failCallers ends all calls of a waiter with an error or a rejection.
-func (w *waitTable) failCallers(p *waiter, e waitResult) {
+// endCalls ends the selected calls of a waiter without a grant.
+func (w *waitTable) endCalls(p *waiter, e waitResult, selected func(*caller) bool) {
 	for _, c := range slices.Clone(p.callers) {
-		c.deliver(e)
-		w.detach(c)
+		if selected(c) {
+			c.deliver(e)
+			w.detach(c)
+		}
 	}
 }
 
@@ -285,11 +271,13 @@ func (w *waitTable) failCallers(p *waiter, e waitResult) {
 // if the waiter is detached, and released otherwise.
 func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
 	if r.Done {
-		w.retryLateCallers(p, asked)
+		// A caller that arrived after the grant was proposed must ask again. The lease may have started
+		// before its call, and it expects one that starts no earlier.
+		late := func(c *caller) bool { return c.arrivedAt > asked && !c.cancelled }
+		w.endCalls(p, waitResult{result: op.Result{Status: op.Again}}, late)
 	}
 	live := p.live()
-	fresh := r.Done && !r.Found
-	if fresh && live > 0 {
+	if r.Done && !r.Found && live > 0 {
 		w.waits.Observe(w.mono() - p.since)
 	}
 	switch {
@@ -297,33 +285,22 @@ func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
 		p.granted, p.grantProposed = &r, asked
 		p.queue.quit(p)
 		return
-	case len(p.callers) == 0 && fresh:
+	case len(p.callers) == 0:
 		w.releaseUndelivered(p, &r)
 	}
-	notified := false
-	for _, c := range p.callers {
-		c.deliver(waitResult{result: r, alone: live == 1 && !c.cancelled || live == 0 && !notified})
-		notified = true
+	for i, c := range p.callers {
+		c.deliver(waitResult{result: r, alone: live == 1 && !c.cancelled || live == 0 && i == 0})
 	}
 	w.remove(p)
 }
 
-// retryLateCallers returns Again to callers that arrived after the grant was proposed. Its lease
-// may have started before their call, and they expect one that starts no earlier.
-func (w *waitTable) retryLateCallers(p *waiter, asked time.Duration) {
-	for _, c := range slices.Clone(p.callers) {
-		if c.arrivedAt > asked && !c.cancelled {
-			c.deliver(waitResult{result: op.Result{Status: op.Again}})
-			w.detach(c)
-		}
-	}
-}
-
 // releaseUndelivered ends a hold that no caller has learned of. The LockExpire names the grant, so
 // it cannot end a later hold of the same owner. If it never reaches the log, the hold ends with its
-// lease.
+// lease. It does nothing unless r, which may be nil, has begun a hold.
 func (w *waitTable) releaseUndelivered(p *waiter, r *op.Result) {
-	_ = w.submit(fsm.RequestBatch{op.ReleaseGrant(&p.request, r, w.version())}, nil)
+	if r != nil && r.Done && !r.Found {
+		_ = w.submit(fsm.RequestBatch{op.ReleaseGrant(&p.request, r, w.version())}, nil)
+	}
 }
 
 func asRenew(o *op.LockAcquire) *op.LockRenew {
@@ -391,21 +368,16 @@ func (w *waitTable) follow(why error) {
 	for _, l := range w.queues {
 		w.endQueue(l, why)
 	}
-	w.queues = waitQueues{}
 }
 
 // narrow fails the callers that wait for locks which the partition no longer owns. They retry at
 // the new owner.
 func (w *waitTable) narrow(owns func(name []byte) bool) {
-	if w.count.Load() == 0 {
-		return
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for name, l := range w.queues {
+	for _, l := range w.queues {
 		if !owns(l.name) {
 			w.endQueue(l, proposal.ErrNotLeader)
-			delete(w.queues, name)
 		}
 	}
 }
@@ -428,6 +400,7 @@ func (w *waitTable) unblock(s *span) {
 
 func (w *waitTable) endQueue(l *waitQueue, why error) {
 	l.ended = true
+	delete(w.queues, string(l.name))
 	for _, p := range l.byOwner {
 		w.count.Add(-1)
 		w.quota.put()

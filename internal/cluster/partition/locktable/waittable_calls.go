@@ -123,9 +123,7 @@ var superseded = waitResult{result: op.Result{Found: true}}
 // displace ends the calls of a waiter whose owner has requested another mode. They first wait for
 // their proposals in flight.
 func (w *waitTable) displace(p *waiter) {
-	if p.granted != nil && !p.granted.Found {
-		w.releaseUndelivered(p, p.granted)
-	}
+	w.releaseUndelivered(p, p.granted)
 	w.unlist(p)
 	p.handle(modeChanged)
 	w.checkIdle(p)

@@ -1,12 +1,15 @@
 package locktable
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // detach removes a caller from its waiter. The waiter's proposals have ended, or the caller no
 // longer waits for them.
 func (w *waitTable) detach(c *caller) {
 	p := c.waiter
-	p.drop(c)
+	p.callers = slices.DeleteFunc(p.callers, func(other *caller) bool { return other == c })
 	switch {
 	case len(p.callers) > 0:
 	case c.cancelled:
@@ -72,9 +75,7 @@ func (w *waitTable) open(l *waitQueue) {
 func (w *waitTable) notReturned(p *waiter) {
 	switch p.state {
 	case unclaimed:
-		if !p.granted.Found {
-			w.releaseUndelivered(p, p.granted)
-		}
+		w.releaseUndelivered(p, p.granted)
 		w.remove(p)
 	case detached:
 		p.handle(callerGone)
