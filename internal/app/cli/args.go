@@ -73,6 +73,13 @@ func flagNames(flags []cli.Flag) (names []string) {
 	return names
 }
 
+func commandNames(commands []*cli.Command) (names []string) {
+	for _, c := range commands {
+		names = append(names, c.Name)
+	}
+	return names
+}
+
 // suggestFlag returns a hint for an undefined flag of the current command, or "".
 func suggestFlag(c *cli.Context, name string) string {
 	known := flagNames(c.Command.Flags)
@@ -88,11 +95,8 @@ func suggestFlag(c *cli.Context, name string) string {
 
 // suggestCommand returns a hint for an unknown subcommand, or "".
 func suggestCommand(name string, commands []*cli.Command) string {
-	var known []string
-	for _, c := range commands {
-		known = append(known, c.Name)
-	}
-	if near := text.Closest(name, known); near != "" {
+	near := text.Closest(name, commandNames(commands))
+	if near != "" {
 		return " (did you mean " + near + "?)"
 	}
 	return ""

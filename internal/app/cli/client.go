@@ -144,8 +144,12 @@ func group(name, text string, commands ...*cli.Command) *cli.Command {
 	}
 }
 
-// timeFlag returns the value of a flag that takes a time, in the form that commands take.
+// timeFlag returns the value of a flag that takes a time, in the form that commands take. It is ""
+// if the flag is not set.
 func (c *invocation) timeFlag(name string) (string, error) {
+	if !c.IsSet(name) {
+		return "", nil
+	}
 	at, err := config.ParseTime(c.String(name))
 	if err != nil {
 		return "", usage(fmt.Errorf("--%s: %w", name, err))

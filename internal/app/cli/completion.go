@@ -7,24 +7,17 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// eachCommand calls fn for every visible command, parents first, with its name after "kahuna".
+// eachCommand calls fn for every command, parents first, with its name after "kahuna".
 func eachCommand(commands []*cli.Command, prefix string, fn func(name string, c *cli.Command)) {
 	for _, c := range commands {
-		if !c.Hidden && c.Name != "help" {
-			fn(prefix+c.Name, c)
-			eachCommand(c.Subcommands, prefix+c.Name+" ", fn)
-		}
+		fn(prefix+c.Name, c)
+		eachCommand(c.Subcommands, prefix+c.Name+" ", fn)
 	}
 }
 
 // completionWords returns the subcommands and long flags that can follow a command.
 func completionWords(commands []*cli.Command, flags []cli.Flag) string {
-	var words []string
-	for _, c := range commands {
-		if !c.Hidden && c.Name != "help" {
-			words = append(words, c.Name)
-		}
-	}
+	words := commandNames(commands)
 	for _, name := range flagNames(flags) {
 		if len(name) > 1 {
 			words = append(words, "--"+name)

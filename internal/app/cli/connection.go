@@ -43,11 +43,14 @@ func clientVariable(name string) bool {
 }
 
 // option returns the value of a client flag, falling back to the environment.
-func (c *invocation) option(flag string) string {
+func (c *invocation) option(flag string) string { return c.optionOr(flag, "") }
+
+// optionOr is option, but a value from a URL overrides the environment.
+func (c *invocation) optionOr(flag, fromURL string) string {
 	if c.IsSet(flag) {
 		return c.String(flag)
 	}
-	return c.variable(flag)
+	return cmp.Or(fromURL, c.variable(flag))
 }
 
 // clientOptions returns the connection settings. Flags override a URL, which overrides the other
@@ -62,10 +65,7 @@ func (c *invocation) clientOptions() (o client.Options, err error) {
 	if err != nil {
 		return o, usage(err)
 	}
-	db := strings.TrimSpace(c.option("db"))
-	if !c.IsSet("db") {
-		db = cmp.Or(url.db, db)
-	}
+	db := strings.TrimSpace(c.optionOr("db", url.db))
 	o.DB, err = strconv.Atoi(cmp.Or(db, "0"))
 	if err != nil || o.DB < 0 {
 		return o, usage(fmt.Errorf("--db: %q is not a database number", db))
@@ -104,10 +104,7 @@ func (c *invocation) credentials(url access) (user, password string, err error) 
 	if !c.IsSet("password") && !c.IsSet("password-file") {
 		password = cmp.Or(url.password, password)
 	}
-	user = c.option("user")
-	if !c.IsSet("user") {
-		user = cmp.Or(url.user, user)
-	}
+	user = c.optionOr("user", url.user)
 	if user != "" && password == "" {
 		return "", "", errors.New("--user needs a password (KAHUNA_PASSWORD)")
 	}
@@ -116,10 +113,8 @@ func (c *invocation) credentials(url access) (user, password string, err error) 
 
 // tlsConfig returns nil if TLS is off.
 func (c *invocation) tlsConfig(byURL bool) (*tls.Config, error) {
-	on, ok := config.ParseBool(cmp.Or(c.variable("tls"), "no"))
-	if c.IsSet("tls") {
-		on = c.Bool("tls")
-	} else if !ok {
+	on, ok := config.ParseBool(cmp.Or(c.option("tls"), "no"))
+	if !ok {
 		return nil, fmt.Errorf("KAHUNA_TLS: %q is not allowed, it must be true or false", c.variable("tls"))
 	}
 	return c.loadTLS("", on || byURL)

@@ -42,11 +42,11 @@ func kvCommand() *cli.Command {
 func kvGet(c *session) error {
 	call := []string{"KGET", c.args[0]}
 	call = c.appendOption(call, "REV", "rev")
-	if c.IsSet("as-of") {
-		at, err := c.timeFlag("as-of")
-		if err != nil {
-			return err
-		}
+	at, err := c.timeFlag("as-of")
+	if err != nil {
+		return err
+	}
+	if at != "" {
 		call = append(call, "ASOF", at)
 	}
 	replies, err := c.read(append(call, "META"))

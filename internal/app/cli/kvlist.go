@@ -46,15 +46,12 @@ func kvList(c *session) error {
 // listTime returns the time of --as-of, or the current one, in a form that does not move between
 // pages.
 func listTime(c *session) (string, error) {
+	at, err := c.timeFlag("as-of")
+	if err != nil || at != "" && !strings.HasPrefix(at, "-") {
+		return at, err
+	}
 	commands := [][]string{{"TIMESTAMP"}}
-	if c.IsSet("as-of") {
-		at, err := c.timeFlag("as-of")
-		if err != nil {
-			return "", err
-		}
-		if !strings.HasPrefix(at, "-") {
-			return at, nil
-		}
+	if at != "" {
 		commands = [][]string{{"BEGIN", "READONLY", "ASOF", at}, {"ROLLBACK"}} // the server resolves a relative time
 	}
 	replies, err := c.read(commands...)

@@ -26,11 +26,11 @@ func kvWatch(c *session) error {
 	// The first request only establishes the starting timestamp, so that every later one can be
 	// retried.
 	var options []string
-	if c.IsSet("since") {
-		at, err := c.timeFlag("since")
-		if err != nil {
-			return err
-		}
+	at, err := c.timeFlag("since")
+	if err != nil {
+		return err
+	}
+	if at != "" {
 		options = []string{"SINCE", at}
 	}
 	escape, printed := escaperFor(c.out), uint64(0)

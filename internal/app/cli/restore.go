@@ -119,11 +119,8 @@ func neededOffline(c *invocation, s config.Setting) bool {
 
 // toTime returns the timestamp of --to-time, or 0.
 func toTime(c *invocation) (op.Timestamp, error) {
-	if !c.IsSet("to-time") {
-		return 0, nil
-	}
 	number, err := c.timeFlag("to-time")
-	if err != nil {
+	if err != nil || number == "" {
 		return 0, err
 	}
 	n, _ := strconv.ParseInt(number, 10, 64)
@@ -166,10 +163,7 @@ func openChain(ctx context.Context, c *invocation, cfg *config.Config) (chain ar
 // checkEncrypted rejects an unencrypted file if a key is set, because anyone who can write to the
 // backup target could have made it. If the user allows such files, it warns of each.
 func checkEncrypted(c *invocation, cfg *config.Config, chain archive.Chain) error {
-	allowed, _ := config.ParseBool(c.variable("allow-unencrypted"))
-	if c.IsSet("allow-unencrypted") {
-		allowed = c.Bool("allow-unencrypted")
-	}
+	allowed, _ := config.ParseBool(c.option("allow-unencrypted"))
 	for _, f := range chain {
 		if cfg.BackupEncryptionKey == "" || f.Encrypted() {
 			continue

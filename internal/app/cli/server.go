@@ -54,14 +54,13 @@ func defaultBudget() int64 {
 	return min(budget, max(debug.SetMemoryLimit(-1), config.MemoryBytesMin))
 }
 
-func (c *invocation) loadConfig() (*config.Config, error) { return config.Load(c.configSources()) }
-
 // runServer runs a server until it receives a signal.
 func runServer(c *invocation) error {
 	if c.Args().Present() {
 		return unexpectedArgument(c.Context, c.Args().First())
 	}
-	cfg, err := c.loadConfig()
+	load := func() (*config.Config, error) { return config.Load(c.configSources()) }
+	cfg, err := load()
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
@@ -84,7 +83,7 @@ func runServer(c *invocation) error {
 	if c.Bool("check") {
 		return checkSettings(c, cfg)
 	}
-	reloads, stop := reloadOnHangup(c.loadConfig, log.Logger)
+	reloads, stop := reloadOnHangup(load, log.Logger)
 	defer stop()
 	return c.serve(ctx, cfg, log, reloads)
 }
@@ -109,7 +108,7 @@ func flags() []cli.Flag {
 		case s.Repeats():
 			all[i] = &cli.StringSliceFlag{Name: s.Key, Usage: usage, DefaultText: "none"}
 		default:
-			all[i] = &cli.StringFlag{Name: s.Key, Usage: usage, DefaultText: strings.Trim(s.Default(), `"`)}
+			all[i] = &cli.StringFlag{Name: s.Key, Usage: usage, DefaultText: s.Default()}
 		}
 		if key := s.Key + config.FileSuffix; s.Secret() {
 			all = append(all, &cli.StringFlag{Name: key, Usage: fmt.Sprintf("File that contains %s. [$%s]", s.Key, config.EnvName(key))})

@@ -154,10 +154,8 @@ const (
 func (c *Config) ServesTLS() bool { return c.ListenTLS || c.ClusterTLS || c.AdminTLS }
 
 func (c *Config) validateTLS() error {
-	if c.ServesTLS() {
-		if c.TLSCertFile == "" || c.TLSKeyFile == "" {
-			return errors.New("listen-tls, cluster-listen-tls and admin-listen-tls need tls-cert-file and tls-key-file")
-		}
+	if c.ServesTLS() && (c.TLSCertFile == "" || c.TLSKeyFile == "") {
+		return errors.New("listen-tls, cluster-listen-tls and admin-listen-tls need tls-cert-file and tls-key-file")
 	}
 	if c.TLSAuthClients != TLSClientsNo && c.TLSCACertFile == "" {
 		return fmt.Errorf("tls-auth-clients = %q: needs tls-ca-cert-file to verify client certificates", c.TLSAuthClients)

@@ -144,7 +144,7 @@ func otherNumber(t *testing.T, s Setting) string {
 	if n.get() == before || s.Key == "value-bytes-max" || s.Key == "name-bytes-max" {
 		n.set(n.min)
 	}
-	return s.value.literal()
+	return s.value.plain()
 }
 
 // fields adds the text of every exported field in v to all, by its path.
@@ -227,7 +227,7 @@ func TestSettingsAreNamedAndExplained(t *testing.T) {
 		if s.NotFile {
 			continue
 		}
-		if err := s.value.parse(strings.Trim(s.Default(), `"[]`)); err != nil && s.Default() != "[]" {
+		if err := s.value.parse(s.Default()); err != nil && defaultLiteral(s) != "[]" {
 			t.Errorf("%s: its own default: %v", s.Key, err)
 		}
 	}

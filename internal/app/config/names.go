@@ -53,23 +53,21 @@ func fold(name string) string { return strings.ToLower(strings.ReplaceAll(name, 
 // Canonical returns the usual spelling of a key: in lower case, with dashes, and not an alias.
 func Canonical(name string) string { return cmp.Or(redisAliases[fold(name)], fold(name)) }
 
-// closest returns the key that an unknown name most likely stands for, or "".
-func (x index) closest(name string) string {
-	if key := Canonical(name); x[key].Key != "" {
+// Closest returns the key that an unknown name most likely stands for, or "".
+func Closest(name string) string {
+	known, key := ByKey(), Canonical(name)
+	if known[key].Key != "" {
 		return key
 	}
 	if key, ok := hints[fold(name)]; ok {
 		return key
 	}
-	return text.Closest(name, slices.Sorted(maps.Keys(x)))
+	return text.Closest(name, slices.Sorted(maps.Keys(known)))
 }
-
-// Closest returns the key that an unknown name most likely stands for, or "".
-func Closest(name string) string { return newIndex(Settings()).closest(name) }
 
 // unknown returns the error for a key in the file that is not a setting.
 func (x index) unknown(name string) error {
-	if key := x.closest(name); key != "" && !x[key].NotFile {
+	if key := Closest(name); key != "" && !x[key].NotFile {
 		return fmt.Errorf("%w; did you mean %s?", ErrUnknown, key)
 	}
 	return ErrUnknown

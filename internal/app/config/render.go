@@ -32,7 +32,7 @@ func FlagHelp() string {
 
 // shownDefault returns the default for readers. Durations and sizes are repeated in a larger unit.
 func (s Setting) shownDefault() string {
-	text := strings.Trim(s.Default(), `"[]`)
+	text := s.Default()
 	if text == "" {
 		return "none"
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"reflect"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -62,7 +63,7 @@ func example() []byte {
 			for _, line := range wrap(s.Help+" Allowed: "+s.Allowed()+".", exampleColumns-2) {
 				fmt.Fprintf(&b, "# %s\n", line)
 			}
-			fmt.Fprintf(&b, "#%s = %s\n", s.Key, s.Default())
+			fmt.Fprintf(&b, "#%s = %s\n", s.Key, defaultLiteral(s))
 		}
 	}
 	return b.Bytes()
@@ -144,4 +145,15 @@ func TestExampleIsTheDefault(t *testing.T) {
 	if want := len(Settings()) - 1; len(inEffect) != want {
 		t.Errorf("the example has %d settings, want %d: all but the file's own name", len(inEffect), want)
 	}
+}
+
+// defaultLiteral returns the default of a setting as TOML text.
+func defaultLiteral(s Setting) string {
+	switch s.value.(type) {
+	case stringValue:
+		return strconv.Quote(s.Default())
+	case list:
+		return "[" + s.Default() + "]"
+	}
+	return s.Default()
 }

@@ -22,8 +22,8 @@ const EnvPrefix = "KAHUNA_"
 // Env returns the name of the setting's environment variable.
 func (s Setting) Env() string { return EnvName(s.Key) }
 
-// Default returns the default of a setting from Settings, as TOML text.
-func (s Setting) Default() string { return s.value.literal() }
+// Default returns the default of a setting from Settings.
+func (s Setting) Default() string { return s.value.plain() }
 
 // Secret reports whether the setting's value is never printed and can be read from a file.
 func (s Setting) Secret() bool { v, is := s.value.(stringValue); return is && v.quiet }

@@ -19,7 +19,6 @@ import (
 type value interface {
 	parse(text string) error
 	plain() string   // the current value in the form that parse accepts
-	literal() string // the current value as TOML text
 	allowed() string // completes "must be ..."
 }
 
@@ -77,8 +76,7 @@ func (v number) parse(text string) error {
 	return nil
 }
 
-func (v number) plain() string   { return strconv.FormatInt(v.get(), 10) }
-func (v number) literal() string { return v.plain() }
+func (v number) plain() string { return strconv.FormatInt(v.get(), 10) }
 
 func (v number) allowed() string {
 	s := fmt.Sprintf("a whole number from %d to %d", v.min, v.max)
@@ -106,7 +104,6 @@ func (v toggle) parse(text string) error {
 }
 
 func (v toggle) plain() string   { return strconv.FormatBool(*v.p) }
-func (v toggle) literal() string { return v.plain() }
 func (v toggle) allowed() string { return "true or false" }
 
 // stringValue is a string that check accepts.
@@ -241,7 +238,6 @@ func (v stringValue) plain() string {
 	return *v.p
 }
 
-func (v stringValue) literal() string { return strconv.Quote(v.plain()) }
 func (v stringValue) allowed() string { return v.what }
 
 // list holds peer addresses. Commas or white space separate them, and the file also takes an array.
@@ -280,14 +276,6 @@ func (v list) parse(typed string) error {
 }
 
 func (v list) plain() string { return strings.Join(*v.p, ",") }
-
-func (v list) literal() string {
-	quoted := make([]string, len(*v.p))
-	for i, part := range *v.p {
-		quoted[i] = strconv.Quote(part)
-	}
-	return "[" + strings.Join(quoted, ", ") + "]"
-}
 
 func (v list) allowed() string {
 	return "HOST:PORT addresses, separated by commas or as an array; the default PORT is " + defaultPeerPort

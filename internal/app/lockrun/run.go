@@ -129,7 +129,7 @@ func runHeld(o Options, h *held, signals <-chan os.Signal, terminal bool) (int, 
 	w.renewed = h.Renewed()
 	defer context.AfterFunc(h.Context(), func() { w.taken <- context.Cause(h.Context()) })()
 	w.watch(signals)
-	if w.lost != nil && o.OnLost != Continue {
+	if w.stopping() {
 		return 0, exit.With(exit.Lost, fmt.Errorf("the command was stopped: %w", w.lost))
 	}
 	return p.status(), nil

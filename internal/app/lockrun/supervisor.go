@@ -63,7 +63,7 @@ func (w *supervisor) watch(signals <-chan os.Signal) {
 	for {
 		select {
 		case <-w.p.end():
-			w.afterEnd()
+			w.killIfStopping()
 			return
 		case ends := <-w.renewed:
 			w.renew(ends)
@@ -72,17 +72,21 @@ func (w *supervisor) watch(signals <-chan os.Signal) {
 		case <-w.termAt.C:
 			w.lose(w.notRenewed())
 		case <-w.killAt.C:
-			w.kill()
+			w.lose(w.notRenewed())
+			w.killIfStopping()
 		case s := <-signals:
 			w.pass(s.(syscall.Signal))
 		}
 	}
 }
 
-// afterEnd kills the descendants of a command that was stopped. Those of a command that exited on
-// its own are left running.
-func (w *supervisor) afterEnd() {
-	if w.lost != nil && w.o.OnLost != Continue {
+// stopping reports whether the command must end because the lock was lost.
+func (w *supervisor) stopping() bool { return w.lost != nil && w.o.OnLost != Continue }
+
+// killIfStopping kills a command that must end, or the descendants that it has left. Those of a command
+// that exited on its own are left running.
+func (w *supervisor) killIfStopping() {
+	if w.stopping() {
 		w.p.kill()
 	}
 }
@@ -108,26 +112,13 @@ func (w *supervisor) lose(why error) {
 	case w.o.OnLost == Continue:
 		w.killAt.Stop()
 		w.logf("%v; the command continues without the %s", why, w.noun)
-		return
 	case w.o.OnLost == Kill || left <= 0:
-		w.kill()
-		return
+		w.p.kill()
+	default:
+		w.logf("%v; stopping the command", why)
+		w.killAt.Reset(min(left, w.o.Grace))
+		w.p.terminate()
 	}
-	w.logf("%v; stopping the command", why)
-	w.killAt.Reset(min(left, w.o.Grace))
-	w.p.terminate()
-}
-
-// kill kills the command, unless the policy is Continue.
-func (w *supervisor) kill() {
-	if w.o.OnLost == Continue {
-		w.lose(w.notRenewed())
-		return
-	}
-	if w.lost == nil {
-		w.lost = w.notRenewed()
-	}
-	w.p.kill()
 }
 
 // pass forwards a signal to the command.
@@ -145,10 +136,10 @@ func (w *supervisor) pass(s syscall.Signal) {
 
 // resume continues the command after a stop, unless its leases have expired meanwhile.
 func (w *supervisor) resume() {
-	if w.untilKill() <= 0 && w.lost == nil {
+	if w.untilKill() <= 0 {
 		w.lose(w.notRenewed())
 	}
-	if w.lost == nil || w.o.OnLost == Continue {
+	if !w.stopping() {
 		w.p.signal(syscall.SIGCONT)
 	}
 }

@@ -14,27 +14,24 @@ import (
 	"kahuna/internal/app/config"
 )
 
-// Admin reads the metrics of pods. They need no password, so an update can change the password and
-// the certificates.
-type Admin struct{ client *http.Client }
-
-// NewAdmin returns an Admin that presents the certificates to nodes that ask for one. Like the
+// NewAdmin returns a client for the metrics of pods. They need no password, so an update can change the
+// password and the certificates. The client presents the certificates to nodes that ask for one. Like the
 // kubelet's probes, it does not verify a node's certificate, which does not name the pod's IP address.
-func NewAdmin(certificates []tls.Certificate) *Admin {
+func NewAdmin(certificates []tls.Certificate) *http.Client {
 	transport := &http.Transport{DisableKeepAlives: true,
 		TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, Certificates: certificates, InsecureSkipVerify: true}}
-	return &Admin{&http.Client{Transport: transport, Timeout: requestTimeout}}
+	return &http.Client{Transport: transport, Timeout: requestTimeout}
 }
 
 // view is what one node reports about the cluster.
 type view struct{ nodesDown, underReplicated int }
 
-func (a *Admin) view(ctx context.Context, p *pod) (v view, err error) {
+func (r *Rollout) view(ctx context.Context, p *pod) (v view, err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.adminURL()+"/metrics", nil)
 	if err != nil {
 		return v, err
 	}
-	response, err := a.client.Do(request)
+	response, err := r.Admin.Do(request)
 	if err != nil {
 		return v, err
 	}

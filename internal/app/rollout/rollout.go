@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -29,7 +30,7 @@ const (
 // Rollout updates one StatefulSet.
 type Rollout struct {
 	API         *API
-	Admin       *Admin
+	Admin       *http.Client // see NewAdmin
 	StatefulSet string
 	// Settle is how long the cluster must have been able to lose a pod before that is evicted.
 	Settle time.Duration
@@ -117,7 +118,7 @@ func (r *Rollout) checkReplicas(ctx context.Context, pods []*pod, next *pod) err
 		if p == next {
 			continue
 		}
-		view, err := r.Admin.view(ctx, p)
+		view, err := r.view(ctx, p)
 		switch {
 		case err != nil:
 			return fmt.Errorf("cannot read the metrics of pod %s: %w", p.Metadata.Name, err)

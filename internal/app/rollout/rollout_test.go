@@ -135,7 +135,7 @@ func TestRollout(t *testing.T) {
 				cluster := &fakeCluster{t: t, began: time.Now(), pods: []*fakePod{{revision: "old"}, {revision: "old"}, {revision: "old"}}}
 				c.prepare(cluster)
 				client := &http.Client{Transport: cluster}
-				r := Rollout{API: &API{url: "https://api", namespace: "prod", tokenFile: token, client: client}, Admin: &Admin{client},
+				r := Rollout{API: &API{url: "https://api", namespace: "prod", tokenFile: token, client: client}, Admin: client,
 					StatefulSet: "set", Settle: SettleDefault, Report: func(text string) { t.Log(text) }}
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 				defer cancel()
