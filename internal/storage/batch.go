@@ -3,6 +3,7 @@ package storage
 import (
 	"cmp"
 	"errors"
+	"slices"
 )
 
 // Batch is an atomic set of writes. Its reads see its own writes on top of whatever is committed at
@@ -20,21 +21,6 @@ func (s *Store) NewBatch() *Batch {
 	}
 	s.writes.end()
 	return &Batch{reader: reader{s: s, own: s.writeSets.Get().(*writeSet)}}
-}
-
-// Get returns the value that the batch wrote, or else the committed value. The caller must not
-// modify it. It is valid until the batch ends.
-func (b *Batch) Get(key []byte) (value []byte, ok bool, err error) {
-	if b.ended != nil {
-		return nil, false, b.ended
-	}
-	if isHistory(key) {
-		return b.s.buffer.getHistory(b.own, key)
-	}
-	if w := b.own.find(key); w != nil {
-		return w.value, !w.deleted, nil
-	}
-	return b.s.buffer.get(key)
 }
 
 // Set writes a key. The batch takes ownership of key and value.
@@ -93,7 +79,8 @@ func (b *Batch) Commit() error {
 		return nil
 	}
 	bytes, keys := b.own.bytes, len(b.own.writes)
-	if b.own.sets == 0 { // fillTxn may add the witness key
+	sets := slices.ContainsFunc(b.own.writes, func(w *write) bool { return !w.deleted })
+	if !sets { // fillTxn may add the witness key
 		bytes, keys = bytes+witnessBytes, keys+1
 	}
 	if bytes > b.s.limits.batchBytes || keys > b.s.limits.batchKeys {

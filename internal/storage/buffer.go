@@ -7,6 +7,7 @@ import (
 
 	badger "github.com/dgraph-io/badger/v4"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/storage/history"
 )
 
@@ -35,10 +36,8 @@ type writeBuffer struct {
 	files        *history.Set
 	floors       history.Floors
 
-	flushSignal chan struct{} // wakes flushLoop when a table is frozen
-	flushed     chan struct{} // closed when frozen has been flushed
-	stop        chan struct{} // closed to stop flushLoop
-	stopped     chan struct{} // closed when flushLoop has exited
+	flushed  chan struct{}   // closed when frozen has been flushed
+	flushing taskgroup.Group // the goroutine that flushes frozen
 }
 
 // base is a read-only Badger transaction, shared by all readers that started while it was the
@@ -58,16 +57,6 @@ type view struct {
 	floors history.Floors
 	// idle, if it is not nil, keeps the iterator of the last forward scan of files for the next one.
 	idle *atomic.Pointer[history.Iterator]
-}
-
-func (p *writeBuffer) startFlusher() error {
-	p.active = &bufferTable{}
-	p.flushSignal, p.stop, p.stopped = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
-	if err := p.renewBase(); err != nil {
-		return err
-	}
-	go p.flushLoop()
-	return nil
 }
 
 // renewBase replaces the base by a transaction that sees everything flushed.
@@ -256,10 +245,15 @@ func (t *bufferTable) shouldFlush(l limits) bool {
 
 // freeze starts a flush of the active table. The caller holds mu, and no table is frozen.
 func (p *writeBuffer) freeze() {
-	p.frozen, p.active = p.active, &bufferTable{}
+	t := p.active
+	p.frozen, p.active = t, &bufferTable{}
 	p.frozenCount++
 	p.flushed = make(chan struct{})
-	p.flushSignal <- struct{}{}
+	p.flushing.Go(func() {
+		if err := p.flushTable(t); err != nil {
+			_ = p.fatal.raise(err)
+		}
+	})
 }
 
 // awaitFlush waits for a flush or a fatal error. The caller holds mu, which is released during the
@@ -295,27 +289,11 @@ func (p *writeBuffer) flush() error {
 	return p.fatal.check()
 }
 
-// flushLoop writes frozen tables to Badger until it is stopped or meets an error, which is fatal.
-func (p *writeBuffer) flushLoop() {
-	defer close(p.stopped)
-	for {
-		select {
-		case <-p.stop:
-			return
-		case <-p.flushSignal:
-		}
-		p.mu.RLock()
-		t := p.frozen
-		p.mu.RUnlock()
-		if err := p.flushTable(t); err != nil {
-			_ = p.fatal.raise(err)
-			return
-		}
-	}
-}
-
 // flushTable writes the frozen table to the history files and Badger, and drops it.
 func (p *writeBuffer) flushTable(t *bufferTable) error {
+	if err := p.fatal.check(); err != nil { // Close may have released the directory.
+		return err
+	}
 	writes, files, err := p.history.flush(p.compacted(t))
 	if err != nil {
 		return err
@@ -337,29 +315,12 @@ func (p *writeBuffer) flushTable(t *bufferTable) error {
 	return nil
 }
 
-// awaitFlusher waits for the stopped flushLoop to exit and releases the base.
-func (p *writeBuffer) awaitFlusher() {
-	<-p.stopped
-	p.release(p.base)
-}
-
-// get returns the latest committed value of a key.
+// get returns the latest committed value of a key. It does not read the history files.
 func (p *writeBuffer) get(key []byte) (value []byte, ok bool, err error) {
-	if isHistory(key) {
-		return p.getHistory(nil, key)
-	}
 	w, b := p.find(key)
 	if w != nil {
 		return p.bufferedValue(w)
 	}
 	defer p.release(b)
 	return p.getBase(b, key)
-}
-
-// getHistory returns the latest committed value of a KindHistory key, with the writes of own on top.
-// own may be nil.
-func (p *writeBuffer) getHistory(own *writeSet, key []byte) (value []byte, ok bool, err error) {
-	v := p.newView()
-	defer p.releaseView(v)
-	return p.engine.getHistory(v, own, key)
 }

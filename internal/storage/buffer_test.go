@@ -19,8 +19,8 @@ import (
 func holdFlush(t *testing.T, s *Store) (resume func()) {
 	t.Helper()
 	must(t, s.buffer.flush())
-	s.commits.shut()
-	resume = sync.OnceFunc(s.commits.open)
+	s.commits.lock()
+	resume = sync.OnceFunc(s.commits.unlock)
 	t.Cleanup(resume) // before the store is closed
 	return resume
 }

@@ -54,8 +54,7 @@ type ChangeIndex struct {
 	started    atomic.Bool
 	unrecorded atomic.Int64
 	// floor is the timestamp at or below which versions need not be added.
-	floor    atomic.Uint64
-	complete atomic.Bool
+	floor atomic.Uint64
 	// trimmed is the timestamp below which each space has no rows.
 	trimmed [len(changeSpaces)]op.Timestamp
 }
@@ -68,7 +67,6 @@ func (x *ChangeIndex) open(s *Store) error {
 	defer snap.Close()
 	floor, complete, err := ChangeFloor(snap)
 	x.store = s
-	x.complete.Store(complete)
 	x.floor.Store(uint64(floor))
 	x.started.Store(complete)
 	return err
@@ -94,14 +92,15 @@ func ChangeFloor(r getter) (floor op.Timestamp, complete bool, err error) {
 func errChangeIndex() error { return &DamagedError{Reason: "a row of the change index is malformed"} }
 
 // Start makes all later writers add their versions above a floor. It returns false if the index is
-// already complete. Builds of cluster version 1 do not maintain the index, so none may open the
-// store afterwards.
+// complete or already started. Builds of cluster version 1 do not maintain the index, so none may open
+// the store afterwards.
 func (x *ChangeIndex) Start(floor op.Timestamp) bool {
-	if !x.Completed() {
-		x.floor.Store(uint64(floor))
-		x.started.Store(true)
+	if x.started.Load() {
+		return false
 	}
-	return !x.Completed()
+	x.floor.Store(uint64(floor))
+	x.started.Store(true)
+	return true
 }
 
 // Drained reports whether all writers that began before Start have ended.
@@ -110,16 +109,12 @@ func (x *ChangeIndex) Drained() bool { return x.unrecorded.Load() == 0 }
 // Complete lets readers use the index.
 func (x *ChangeIndex) Complete() error { return x.setFloor(op.Timestamp(x.floor.Load())) }
 
-// Completed reports whether the index has been built.
-func (x *ChangeIndex) Completed() bool { return x.complete.Load() }
-
 func (x *ChangeIndex) setFloor(floor op.Timestamp) error {
 	b := x.store.NewBatch()
 	b.Set(changeMarkerKey, binary.BigEndian.AppendUint64([]byte{changeFormat}, uint64(floor)))
 	if err := b.Commit(); err != nil {
 		return err
 	}
-	x.complete.Store(true)
 	x.floor.Store(uint64(floor))
 	return nil
 }

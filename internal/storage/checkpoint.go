@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"syscall"
 
 	badger "github.com/dgraph-io/badger/v4"
@@ -19,10 +18,10 @@ type checkpointer struct {
 	*engine
 	buffer *writeBuffer
 	boot   string
-	// idle holds a token while no checkpoint runs. The goroutine that took the token owns mems.
-	idle chan struct{}
-	// mems is how far each memtable log has been read, by file ID.
-	mems map[uint64]*badgerx.MemLog
+	// running is held during a checkpoint. It guards mems.
+	running chanMutex
+	// mems is how far each memtable log has been read.
+	mems []badgerx.MemExtent
 }
 
 // Checkpoint makes durable everything that was committed before it calls capture. capture may be
@@ -39,8 +38,8 @@ func (s *Store) Checkpoint(capture func()) error {
 		return ErrClosed
 	case <-s.fatal.raised:
 		return s.fatal.check()
-	case <-s.checkpointer.idle:
-		defer func() { s.checkpointer.idle <- struct{}{} }()
+	case s.checkpointer.running <- struct{}{}:
+		defer s.checkpointer.running.unlock()
 	}
 	err := s.checkpointer.run(capture)
 	if err == nil {
@@ -93,8 +92,8 @@ func (c *checkpointer) run(capture func()) error {
 // capture returns the lengths of the memtable logs and of MANIFEST at one moment between Badger
 // commits.
 func (c *checkpointer) capture() ([]badgerx.MemExtent, int64, error) {
-	c.commits.shut()
-	defer c.commits.open()
+	c.commits.lock()
+	defer c.commits.unlock()
 	size, err := badgerx.ManifestBytes(c.dir)
 	if err != nil {
 		return nil, 0, err
@@ -110,26 +109,18 @@ func (c *checkpointer) readMems(quiescent bool) ([]badgerx.MemExtent, error) {
 	if err != nil {
 		return nil, err
 	}
-	for id := range c.mems {
-		if !slices.ContainsFunc(files, func(m badgerx.MemFile) bool { return m.ID == id }) {
-			delete(c.mems, id)
-		}
-	}
 	var extents []badgerx.MemExtent
 	for _, m := range files {
-		log := c.mems[m.ID]
-		if log == nil {
-			log = new(badgerx.MemLog)
-			c.mems[m.ID] = log
-		}
-		there, err := badgerx.ReadMem(filepath.Join(c.dir, m.Name), m, log, quiescent)
+		extent, _ := findExtent(c.mems, m.ID)
+		there, err := badgerx.ReadMem(c.dir, m, &extent, quiescent)
 		if err != nil {
 			return nil, err
 		}
-		if there && log.First != 0 {
-			extents = append(extents, badgerx.MemExtent{ID: m.ID, End: log.End, First: log.First})
+		if there && extent.First != 0 {
+			extents = append(extents, extent)
 		}
 	}
+	c.mems = extents
 	return extents, nil
 }
 

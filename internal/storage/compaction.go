@@ -1,8 +1,8 @@
 package storage
 
 import (
+	"cmp"
 	"slices"
-	"sync"
 	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
@@ -18,12 +18,8 @@ import (
 // nothing, so a caller that has deleted much data calls ForceCompaction.
 type compactor struct {
 	*engine
-	buffer       *writeBuffer
-	checkpointer *checkpointer
-
-	mu      sync.Mutex
-	done    chan struct{} // closed when the latest compaction ends; nil before the first
-	stopped bool          // no compaction may start any more
+	buffer  *writeBuffer
+	running chanMutex // held during a forced compaction
 }
 
 // compactionCloseWait is how long Close waits for a forced compaction, which Badger cannot cancel.
@@ -40,26 +36,17 @@ func (s *Store) ForceCompaction() bool {
 	if !s.space.leavesHeadroom(0) && !(s.compactor.hasLowerLevels() && s.space.canCompact()) {
 		return false
 	}
-	done, ok := s.compactor.tryStart()
-	if ok {
-		go s.compactor.flatten(done)
+	select {
+	case s.compactor.running <- struct{}{}:
+		go s.compactor.flatten()
+		return true
+	default:
+		return false
 	}
-	return ok
 }
 
-// tryStart reports whether the caller may compact. If so, the caller closes done when it finishes.
-func (r *compactor) tryStart() (done chan struct{}, ok bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.stopped || r.done != nil && !isClosed(r.done) {
-		return nil, false
-	}
-	r.done = make(chan struct{})
-	return r.done, true
-}
-
-func (r *compactor) flatten(done chan struct{}) {
-	defer close(done)
+func (r *compactor) flatten() {
+	defer r.running.unlock()
 	var err error
 	defer r.recoverPanic(nil, &err)
 	before, _ := r.treeBytes()
@@ -67,7 +54,8 @@ func (r *compactor) flatten(done chan struct{}) {
 		err = r.db.Flatten(1)
 	}
 	if err == nil && r.space.leavesHeadroom(0) {
-		if err = r.rotateMemtables(); err == nil {
+		err = r.rotateMemtables()
+		if err == nil {
 			err = r.db.Flatten(1)
 		}
 	}
@@ -83,15 +71,8 @@ func (r *compactor) flatten(done chan struct{}) {
 // stop prevents further compactions and waits for the running one. It returns false on timeout, and
 // Badger must then not be closed.
 func (r *compactor) stop() bool {
-	r.mu.Lock()
-	r.stopped = true
-	done := r.done
-	r.mu.Unlock()
-	if done == nil {
-		return true
-	}
 	select {
-	case <-done:
+	case r.running <- struct{}{}:
 		return true
 	case <-time.After(compactionCloseWait):
 		return false
@@ -137,14 +118,8 @@ func (r *compactor) compactLevel0() error {
 	if err := r.buffer.renewBase(); err != nil {
 		return err
 	}
-	select {
-	case <-r.checkpointer.idle: // A checkpoint shuts the gate too.
-		defer func() { r.checkpointer.idle <- struct{}{} }()
-	case <-r.ended:
-		return ErrClosed
-	}
-	r.commits.shut()
-	defer r.commits.open()
+	r.commits.lock()
+	defer r.commits.unlock()
 	return r.db.DropPrefix(paddingKey)
 }
 
@@ -209,21 +184,11 @@ func (r *compactor) awaitTable(id int) error {
 		if err != nil || !slices.ContainsFunc(mems, func(m badgerx.MemFile) bool { return int(m.ID) == id }) {
 			return err
 		}
-		if err := r.pause(); err != nil {
-			return err
+		if !r.pause(memtablePollInterval) {
+			return cmp.Or(r.fatal.check(), ErrClosed)
 		}
 	}
 	return nil
-}
-
-// pause sleeps for one poll interval. It returns an error if the store is closed or has failed.
-func (r *compactor) pause() error {
-	select {
-	case <-time.After(memtablePollInterval):
-		return r.fatal.check()
-	case <-r.ended:
-		return ErrClosed
-	}
 }
 
 const (

@@ -48,7 +48,8 @@ func reclaim(t *testing.T, memtable int64) {
 	if !s.ForceCompaction() {
 		t.Fatal("nothing was begun")
 	}
-	<-s.compactor.done
+	s.compactor.running.lock() // waits for the compaction
+	s.compactor.running.unlock()
 	if left, err := s.Size(); err != nil || left > n*10_000/4 {
 		t.Errorf("of %d bytes, all but a hundredth of which were deleted, %d are left: %v", n*10_000, left, err)
 	}
@@ -70,8 +71,7 @@ func TestCloseDuringCompaction(t *testing.T) {
 	o := testOptions(disktest.Dir(t))
 	s := mustOpen(t, o)
 	fillAndDelete(t, s, 1000)
-	long := make(chan struct{})
-	s.compactor.done = long
+	s.compactor.running.lock() // stands for a long compaction
 	start := time.Now()
 	if s.ForceCompaction() {
 		t.Error("a second reclaim began")

@@ -179,7 +179,7 @@ func loseUnsynced(t *testing.T, dir string, rnd *rand.Rand) {
 	must(t, err)
 	for _, m := range mems {
 		path := filepath.Join(dir, m.Name)
-		extent, listed := last.find(m.ID)
+		extent, listed := findExtent(last.mems, m.ID)
 		b, err := os.ReadFile(path)
 		must(t, err)
 		if !listed && rnd.IntN(6) == 0 {
@@ -248,7 +248,7 @@ func TestPowerCutNegativeControl(t *testing.T) {
 		must(t, err)
 		last, err := readCheckpoint(dir)
 		must(t, err)
-		if (&recoveryPlan{truncate: map[string]int64{}}).afterKill(dir, last, mems) != nil {
+		if (&recoveryPlan{}).afterKill(dir, last, mems) != nil {
 			return // detected
 		}
 		// With the same boot ID, recovery trusts the logs.

@@ -22,8 +22,8 @@ type engine struct {
 	reads *callCounter
 	// writes counts the calls that commit or wait for a commit.
 	writes *callCounter
-	// commits is the gate that Badger transactions pass while they commit.
-	commits *gate
+	// commits is held during each Badger transaction, and by the work that must exclude them.
+	commits chanMutex
 	// ended is closed when Close begins.
 	ended chan struct{}
 }
@@ -186,15 +186,15 @@ func (e *engine) closeBadger() (err error) {
 
 // writeThrough commits writes to Badger as one transaction. Sorted keys make it faster.
 func (e *engine) writeThrough(writes run) (err error) {
-	if err := e.fatal.check(); err != nil {
-		return err
-	}
 	if err := e.space.beginWrite(writes); err != nil {
 		return err
 	}
 	defer e.space.endWrite()
-	e.commits.enter()
-	defer e.commits.leave()
+	e.commits.lock()
+	defer e.commits.unlock()
+	if err := e.fatal.check(); err != nil {
+		return err
+	}
 	defer e.recoverPanic(nil, &err)
 	txn := e.db.NewTransaction(true)
 	defer txn.Discard()

@@ -29,7 +29,7 @@ func (f *fatalState) raise(err error) error {
 		if armed {
 			f.log.Error().Err(err).Msg("fatal storage error; stopping the store")
 		}
-		if damage, ok := err.(*DamagedError); ok && f.recordDamage != nil {
+		if damage, ok := errors.AsType[*DamagedError](err); ok {
 			f.recordDamage(damage)
 		}
 		close(f.raised)

@@ -38,13 +38,14 @@ type checkpoint struct {
 	mems     []badgerx.MemExtent
 }
 
-func (c *checkpoint) find(id uint64) (badgerx.MemExtent, bool) {
-	for _, m := range c.mems {
+// findExtent returns the extent of a memtable log, which is empty if it is not listed.
+func findExtent(mems []badgerx.MemExtent, id uint64) (badgerx.MemExtent, bool) {
+	for _, m := range mems {
 		if m.ID == id {
 			return m, true
 		}
 	}
-	return badgerx.MemExtent{}, false
+	return badgerx.MemExtent{ID: id}, false
 }
 
 func (c *checkpoint) encode() []byte {

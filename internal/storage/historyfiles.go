@@ -24,7 +24,7 @@ type historyFiles struct {
 	fileBytes int64
 	fileDir   *history.Dir
 	compactor *history.Compactor
-	// format is the store's format. After Open, only flushLoop uses it.
+	// format is the store's format. After Open, only the running flush uses it.
 	format int
 
 	changed chan struct{} // wakes compactLoop
@@ -33,15 +33,10 @@ type historyFiles struct {
 
 // open reads the catalog and maps the files. It precedes all commits and views.
 func (h *historyFiles) open() error {
-	txn, err := h.readTxn()
-	if err != nil {
-		return err
-	}
-	defer txn.Discard()
 	var catalog history.Catalog
 	records := span{lo: catalogPrefix, hi: PrefixEnd(nil, catalogPrefix)}
-	r := reader{s: h.store, view: view{base: &base{txn: txn}}}
-	err = r.scan(records, func(key, value []byte) (bool, error) {
+	r := reader{s: h.store, view: view{base: h.buffer.base}}
+	err := r.scan(records, func(key, value []byte) (bool, error) {
 		err := catalog.Add(history.Record{Key: key[len(catalogPrefix):], Value: value})
 		return err == nil, err
 	})
@@ -51,13 +46,6 @@ func (h *historyFiles) open() error {
 	h.fileDir, h.buffer.files, err = history.Open(h.dir, &catalog)
 	h.buffer.floors, h.compactor = catalog.Floors, history.NewCompactor(h, h.fileDir, h.fileBytes)
 	return err
-}
-
-// close unmaps the files, unless a goroutine that a failed disk has blocked may still read them.
-func (h *historyFiles) close() {
-	if isClosed(h.stopped) && isClosed(h.buffer.stopped) {
-		h.fileDir.Close()
-	}
 }
 
 func isClosed(c <-chan struct{}) bool {
@@ -136,9 +124,6 @@ func (h *historyFiles) compactLoop() {
 	for h.Err() == nil {
 		worked, err := h.step()
 		if err != nil && !errors.Is(err, ErrClosed) {
-			if damage, ok := errors.AsType[*DamagedError](err); ok {
-				err = damage
-			}
 			_ = h.fatal.raise(err)
 		}
 		if worked {

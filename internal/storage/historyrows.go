@@ -2,7 +2,6 @@ package storage
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"sync/atomic"
 
@@ -96,12 +95,10 @@ func (r run) withPrefix(prefix []byte) run {
 	return newRunCursor(r, span{lo: prefix, hi: PrefixEnd(nil, prefix)}).rest
 }
 
-// withEdits returns the view with the floors that a batch sees. own may be nil.
+// withEdits returns the view with the floors that a batch sees.
 func (v view) withEdits(own *writeSet) view {
-	if own != nil {
-		for _, e := range own.edits {
-			v.floors = v.floors.Apply(e, v.files)
-		}
+	for _, e := range own.edits {
+		v.floors = v.floors.Apply(e, v.files)
 	}
 	return v
 }
@@ -109,23 +106,18 @@ func (v view) withEdits(own *writeSet) view {
 // hides reports whether a buffered write is a filed version that has been dropped.
 func (v view) hides(w *write) bool { return w.filed() && v.floors.Hides(w.key, w.value) }
 
-// getHistory returns the value of a KindHistory key in a view with the writes of own on top. own may
-// be nil.
-func (e *engine) getHistory(v view, own *writeSet, key []byte) (value []byte, ok bool, err error) {
-	v = v.withEdits(own)
-	w := find(v.runs, key)
-	if own != nil {
-		w = cmp.Or(own.find(key), w)
-	}
-	if w != nil && v.hides(w) {
-		w = &write{deleted: true}
-	}
-	if w != nil {
+// getIn returns the value of a key in a view.
+func (e *engine) getIn(v view, key []byte) (value []byte, ok bool, err error) {
+	switch w := find(v.runs, key); {
+	case w != nil && v.hides(w):
+		return e.bufferedValue(&write{deleted: true})
+	case w != nil:
 		return e.bufferedValue(w)
-	}
-	value, err = e.getFiled(v, key)
-	if err != nil || value != nil {
-		return value, err == nil, err
+	case isHistory(key):
+		value, err = e.getFiled(v, key)
+		if err != nil || value != nil {
+			return value, err == nil, err
+		}
 	}
 	return e.getBase(v.base, key)
 }

@@ -21,29 +21,25 @@ type Step struct {
 
 // WalkLive is Walk for a caller that ignores the names which were deleted at or below a timestamp.
 // It may omit their current records and their entries in the name index. hi must not be empty.
+// It reports to DeadSpans the long runs of deleted names that it could not skip.
 func (r *reader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Step, error)) error {
-	return r.withView(func(v view) error {
-		w := skipper{own: r.own, hi: hi, at: at}
-		// A batch may have revived a name without writing to the name index.
-		if r.own == nil || len(lo) > 0 && Kind(lo[0]) == KindCurrent {
-			w.spans = v.dead
-		}
-		return r.s.walkLive(v, lo, &w, fn)
-	})
-}
-
-// walkLive runs WalkLive, and reports long runs of deleted names that it could not skip.
-func (s *Store) walkLive(v view, lo []byte, w *skipper, fn func(key, value []byte) (Step, error)) error {
-	runs := runFinder{dead: s.buffer.dead}
+	runs := runFinder{dead: r.s.buffer.dead}
 	defer runs.report()
-	w.skipped = runs.skipped
-	return s.walkSkipping(v, lo, w, func(key, value []byte, marker bool) (_ []byte, _ bool, err error) {
+	visit := func(key, value []byte, marker bool) (_ []byte, _ bool, err error) {
 		step := Step{Dead: true}
 		if !marker {
 			step, err = fn(key, value)
 		}
 		runs.visited(key, &step)
 		return step.To, !step.Stop, err
+	}
+	return r.withView(func(v view) error {
+		w := skipper{own: r.own, hi: hi, at: at, skipped: runs.skipped}
+		// A batch may have revived a name without writing to the name index.
+		if r.own == nil || len(lo) > 0 && Kind(lo[0]) == KindCurrent {
+			w.spans = v.dead
+		}
+		return r.s.walkSkipping(v, lo, &w, visit)
 	})
 }
 

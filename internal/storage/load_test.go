@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/storage/badgerx"
@@ -47,7 +48,8 @@ func cutPower(t *testing.T, s *Store) *Store {
 		if must(t, err); len(mems) == 1 {
 			break
 		}
-		must(t, s.compactor.pause())
+		time.Sleep(memtablePollInterval)
+		must(t, s.FatalError())
 	}
 	o := testOptions(copyDuring(t, s.dir))
 	loseUnsynced(t, o.Dir, rand.New(rand.NewPCG(1, 1)))

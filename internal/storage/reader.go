@@ -2,11 +2,11 @@ package storage
 
 import "slices"
 
-// reader implements the scans of a Batch and of a Snapshot.
+// reader implements the reads of a Batch and of a Snapshot.
 type reader struct {
 	s *Store
 	// own holds the writes of a batch, which reads the latest commits. It is nil for a snapshot, which
-	// reads view.
+	// reads view, and once the batch has ended.
 	own  *writeSet
 	view view
 	// ended is the error of all reads if the reader could not start or its batch has ended.
@@ -25,6 +25,22 @@ func (r *reader) withView(fn func(view) error) error {
 	defer r.s.releaseView(v)
 	v.runs = slices.Concat(r.own.runs(), v.runs)
 	return fn(v)
+}
+
+// Get returns the value of a key, which the caller must not modify. A value from a batch is valid until
+// the batch ends. One from a snapshot stays valid after Close.
+func (r *reader) Get(key []byte) (value []byte, ok bool, err error) {
+	if r.own == nil || isHistory(key) {
+		err = r.withView(func(v view) (err error) {
+			value, ok, err = r.s.getIn(v, key)
+			return err
+		})
+		return value, ok, err
+	}
+	if w := r.own.find(key); w != nil {
+		return w.value, !w.deleted, nil
+	}
+	return r.s.buffer.get(key)
 }
 
 // Scan calls fn for every key in [lo, hi) that the reader sees when Scan is called, in ascending or

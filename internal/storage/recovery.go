@@ -18,9 +18,8 @@ import (
 // recoveryPlan lists the changes that the directory needs before Badger opens it. Planning modifies
 // nothing, so a store that turns out to be damaged stays as it was found.
 type recoveryPlan struct {
-	remove   []string            // file names
-	truncate map[string]int64    // new length by file name
-	keep     []badgerx.MemExtent // the remaining memtable logs, after truncation
+	remove []string            // file names
+	keep   []badgerx.MemExtent // the remaining memtable logs, and their new lengths
 	// manifest is the valid length of MANIFEST, or 0 if it does not exist yet.
 	manifest int64
 	// aborted is the record to remove from MANIFEST, or nil.
@@ -41,7 +40,7 @@ func planRecovery(dir, boot string) (*recoveryPlan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &recoveryPlan{truncate: make(map[string]int64), remove: rest.Disposable}
+	p := &recoveryPlan{remove: rest.Disposable}
 	if !rest.Manifest {
 		return p, checkNeverWritten(last, mems, rest)
 	}
@@ -61,7 +60,7 @@ func planRecovery(dir, boot string) (*recoveryPlan, error) {
 			p.remove = append(p.remove, m.Name)
 		}
 	case boot != "" && last.boot == boot && p.aborted == nil:
-		kept := recoveryPlan{remove: slices.Clone(p.remove), truncate: map[string]int64{}, manifest: p.manifest}
+		kept := recoveryPlan{remove: slices.Clone(p.remove), manifest: p.manifest}
 		err = kept.afterKill(dir, last, mems)
 		if _, damaged := errors.AsType[*DamagedError](err); !damaged {
 			return &kept, err
@@ -153,7 +152,7 @@ func (p *recoveryPlan) afterKill(dir string, last *checkpoint, mems []badgerx.Me
 		if err != nil {
 			return err
 		}
-		if old, ok := last.find(m.ID); ok && extent.End < old.End {
+		if old, ok := findExtent(last.mems, m.ID); ok && extent.End < old.End {
 			return shortLogError(m.Name, extent.End, old.End)
 		}
 		p.retain(m, extent)
@@ -164,7 +163,7 @@ func (p *recoveryPlan) afterKill(dir string, last *checkpoint, mems []badgerx.Me
 // afterPowerLoss plans recovery from a reboot. Only checkpointed data is known to be intact.
 func (p *recoveryPlan) afterPowerLoss(dir string, last *checkpoint, mems []badgerx.MemFile, flushed uint64) error {
 	for _, m := range mems {
-		old, listed := last.find(m.ID)
+		old, listed := findExtent(last.mems, m.ID)
 		if !listed || m.Size == 0 || old.First <= flushed {
 			p.remove = append(p.remove, m.Name)
 			continue
@@ -187,9 +186,6 @@ func (p *recoveryPlan) retain(m badgerx.MemFile, extent badgerx.MemExtent) {
 		p.remove = append(p.remove, m.Name)
 		return
 	}
-	if extent.End < m.Size {
-		p.truncate[m.Name] = extent.End
-	}
 	p.keep = append(p.keep, extent)
 }
 
@@ -200,13 +196,12 @@ func (p *recoveryPlan) apply(dir string) error {
 			return err
 		}
 	}
-	for name, size := range p.truncate {
-		if err := os.Truncate(filepath.Join(dir, name), size); err != nil {
+	for _, m := range p.keep {
+		path := filepath.Join(dir, badgerx.MemName(m.ID))
+		if err := os.Truncate(path, m.End); err != nil {
 			return err
 		}
-	}
-	for _, m := range p.keep {
-		if err := fsync.Sync(filepath.Join(dir, badgerx.MemName(m.ID))); err != nil {
+		if err := fsync.Sync(path); err != nil {
 			return err
 		}
 	}
@@ -247,8 +242,10 @@ func recoverDir(dir, boot string) error {
 	if err != nil {
 		return err
 	}
-	if err := history.Verify(dir); err != nil {
-		return err
+	for _, err := range history.Verify(dir) {
+		if err != nil {
+			return err
+		}
 	}
 	if err := p.apply(dir); err != nil {
 		return err

@@ -29,7 +29,7 @@ func (e *engine) scrubLoop() {
 				return
 			}
 		}
-		for size, err := range history.VerifyEach(e.dir) {
+		for size, err := range history.Verify(e.dir) {
 			if !e.afterScrub(size, err) {
 				return
 			}
@@ -41,10 +41,7 @@ func (e *engine) scrubLoop() {
 // proportion to its size. Other errors, such as a deleted file or a lack of descriptors, say nothing
 // about the content.
 func (e *engine) afterScrub(size int64, err error) (more bool) {
-	damage, damaged := errors.AsType[*DamagedError](err)
-	if damaged {
-		err = damage
-	}
+	_, damaged := errors.AsType[*DamagedError](err)
 	if (damaged || errors.Is(err, syscall.EIO)) && e.begin() == nil {
 		_ = e.fatal.raise(err)
 		e.end()

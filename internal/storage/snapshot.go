@@ -27,20 +27,6 @@ func (s *Store) Snapshot() *Snapshot {
 	return v
 }
 
-// Get returns the value of a key. The caller must not modify it. It stays valid after Close.
-func (v *Snapshot) Get(key []byte) (value []byte, ok bool, err error) {
-	if v.ended != nil {
-		return nil, false, v.ended
-	}
-	if isHistory(key) {
-		return v.s.getHistory(v.view, nil, key)
-	}
-	if w := find(v.view.runs, key); w != nil {
-		return v.s.bufferedValue(w)
-	}
-	return v.s.getBase(v.view.base, key)
-}
-
 // Close releases the snapshot.
 func (v *Snapshot) Close() {
 	if v.view.base != nil {

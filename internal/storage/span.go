@@ -95,9 +95,7 @@ func (s *Span) fraction(key []byte) float64 {
 
 // leadingBytes returns the first 8 bytes of a key as a number.
 func leadingBytes(key []byte) float64 {
-	var b [8]byte
-	copy(b[:], key)
-	return float64(binary.BigEndian.Uint64(b[:]))
+	return float64(searchEntry(key).head)
 }
 
 // Slots returns the first and last slot that the span may contain.

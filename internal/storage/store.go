@@ -100,12 +100,11 @@ func open(o Options) (*Store, error) {
 
 // start loads the store's own state from Badger and starts its goroutines.
 func (s *Store) start() error {
-	if err := s.history.open(); err != nil {
+	err := s.buffer.renewBase()
+	if err != nil {
 		return err
 	}
-	err := s.buffer.startFlusher()
-	if err != nil {
-		s.history.fileDir.Close()
+	if err := s.history.open(); err != nil {
 		return err
 	}
 	s.history.format, err = ensureFormat(s)
@@ -113,8 +112,6 @@ func (s *Store) start() error {
 		err = s.changes.open(s)
 	}
 	if err != nil {
-		close(s.buffer.stop)
-		s.buffer.awaitFlusher()
 		s.history.fileDir.Close()
 		return err
 	}
@@ -130,27 +127,25 @@ func newStore(o Options) *Store {
 		fatal:   &fatalState{raised: make(chan struct{}), log: o.Logger, notify: o.OnFatal},
 		reads:   newCallCounter(),
 		writes:  newCallCounter(),
-		commits: newGate(),
+		commits: make(chanMutex, 1),
 		ended:   make(chan struct{}),
 	}
 	e.space = &spaceBudget{
 		engine: e, free: o.DiskFree, memtableBytes: o.MemTableBytes, flushAt: o.FlushBytes,
 		opened: make(chan struct{}), interrupted: make(chan struct{}), compactions: map[int]int64{},
 	}
-	buffer := &writeBuffer{engine: e}
+	buffer := &writeBuffer{engine: e, active: &bufferTable{}}
 	s := &Store{
 		engine:       e,
 		buffer:       buffer,
-		checkpointer: &checkpointer{engine: e, buffer: buffer, boot: o.BootID, idle: make(chan struct{}, 1), mems: map[uint64]*badgerx.MemLog{}},
-		compactor:    &compactor{engine: e, buffer: buffer},
+		checkpointer: &checkpointer{engine: e, buffer: buffer, boot: o.BootID, running: make(chanMutex, 1)},
+		compactor:    &compactor{engine: e, buffer: buffer, running: make(chanMutex, 1)},
 	}
 	s.history = &historyFiles{
 		engine: e, store: s, buffer: buffer, fileBytes: o.historyFileBytes(),
 		changed: make(chan struct{}, 1), stopped: make(chan struct{}),
 	}
 	buffer.dead, buffer.history = newDeadSpans(s), s.history
-	s.compactor.checkpointer = s.checkpointer
-	s.checkpointer.idle <- struct{}{}
 	s.writeSets.New = func() any { return new(writeSet) }
 	s.fatal.recordDamage = func(e *DamagedError) {
 		if err := fsync.WriteFile(filepath.Join(o.Dir, damagedFile), []byte(e.Error()+"\n")); err != nil {
@@ -173,7 +168,13 @@ func lockDir(dir string) (*os.File, error) {
 }
 
 // Get returns the latest committed value of a key. The caller must not modify it.
-func (s *Store) Get(key []byte) (value []byte, ok bool, err error) { return s.buffer.get(key) }
+func (s *Store) Get(key []byte) (value []byte, ok bool, err error) {
+	emptyBatch := reader{s: s, own: &noWrites}
+	return emptyBatch.Get(key)
+}
+
+// noWrites stays empty, so readers can share it.
+var noWrites writeSet
 
 // MergeLock returns the merge lock of a partition. The replica that subsumes the partition holds it
 // while it takes over the data. The partition's own replica holds it while it writes, if a merge is
@@ -215,7 +216,6 @@ func (s *Store) close() error {
 	})
 	<-s.reads.finish()
 	err := s.await(s.shutDown)
-	s.history.close()
 	if s.Halted() {
 		s.leaveUnflushed()
 		return nil
@@ -273,16 +273,17 @@ func (s *Store) shutDown() error {
 	if s.Halted() {
 		return nil
 	}
-	close(s.buffer.stop)
 	var version uint64
 	if s.fatal.check() == nil {
-		s.buffer.awaitFlusher()
 		version = s.db.MaxVersion()
 	}
 	err := s.closeBadger()
 	<-idle
-	<-s.buffer.stopped
-	<-s.checkpointer.idle // the token is never returned
+	s.buffer.flushing.Wait()
+	if isClosed(s.history.stopped) { // A compactor that a failed disk has blocked may still read the files.
+		s.history.fileDir.Close()
+	}
+	s.checkpointer.running.lock() // never unlocked
 	if fault := s.fatal.check(); fault != nil {
 		return fault
 	}
@@ -307,7 +308,7 @@ func (s *Store) leaveUnflushed() {
 func (s *Store) leaveOpen(idle <-chan struct{}) error {
 	<-idle
 	s.leftOpen.Store(true)
-	<-s.checkpointer.idle // the token is never returned
+	s.checkpointer.running.lock() // never unlocked
 	return s.checkpointer.run(nil)
 }
 

@@ -26,7 +26,6 @@ type writeSet struct {
 	table  []uint32    // index into writes plus 1, or 0 if free; the length is a power of two
 	sorted bufferTable // orders the first sorted.keys writes for scans
 	bytes  int
-	sets   int // number of writes that are not deletions
 	// edits and files change the history files. The commit adds their writes to the catalog.
 	edits []history.Edit
 	files history.Change
@@ -71,10 +70,10 @@ func (s *writeSet) put(w write) {
 		s.extend()
 		s.table[at] = uint32(len(s.writes))
 	} else {
-		s.account(*s.writes[s.table[at]-1], -1)
+		s.bytes -= s.writes[s.table[at]-1].size()
 	}
 	*s.writes[s.table[at]-1] = w
-	s.account(w, 1)
+	s.bytes += w.size()
 }
 
 // extend appends an empty write.
@@ -83,13 +82,6 @@ func (s *writeSet) extend() {
 	s.writes = slices.Grow(s.writes, 1)[:n+1]
 	if s.writes[n] == nil {
 		s.writes[n] = new(write)
-	}
-}
-
-func (s *writeSet) account(w write, sign int) {
-	s.bytes += sign * w.size()
-	if !w.deleted {
-		s.sets += sign
 	}
 }
 

@@ -102,6 +102,27 @@ func TestMemLogFormat(t *testing.T) {
 	}
 }
 
+// An entry may be larger than the read buffer, and a later call continues behind it.
+func TestMemLogWithLargeEntries(t *testing.T) {
+	dir := t.TempDir()
+	db := open(t, testOptions(dir))
+	log := MemExtent{ID: 1}
+	for _, size := range []int{memReadBytes, ValueThresholdMax - 1} {
+		commit(t, db)
+		must(t, db.Update(func(txn *badger.Txn) error { return txn.Set([]byte("large"), make([]byte, size)) }))
+		commit(t, db)
+		mems, _, err := ListFiles(dir)
+		must(t, err)
+		before := log.End
+		_, err = ReadMem(dir, mems[0], &log, true)
+		must(t, err)
+		whole, err := CheckMem(dir, mems[0], false)
+		if err != nil || log != whole || log.End-before < int64(size) {
+			t.Errorf("with %d bytes: ReadMem found %+v and CheckMem %+v: %v", size, log, whole, err)
+		}
+	}
+}
+
 func TestManifestFormat(t *testing.T) {
 	dir := withTables(t, 1).Dir
 	ids, end, err := ReadManifest(dir, 0, true)
@@ -135,14 +156,14 @@ func TestSetInOrder(t *testing.T) {
 	commit(t, open(t, testOptions(dir)))
 	b, err := os.ReadFile(filepath.Join(dir, MemName(1)))
 	must(t, err)
-	w := window{r: bytes.NewReader(b), limit: int64(len(b))}
+	w := newMemReader(bytes.NewReader(b), memHeaderBytes, int64(len(b)))
 	var keys []string
-	for at := int64(memHeaderBytes); ; {
-		rec, _, err := w.record(at)
+	for {
+		rec, _, err := w.next()
 		if must(t, err); rec == nil || rec.meta&memTxn == 0 {
 			break
 		}
-		keys, at = append(keys, string(rec.key)), at+rec.size
+		keys = append(keys, string(rec.key))
 	}
 	if len(keys) != testKeys || !slices.IsSorted(keys) {
 		t.Errorf("the transaction has %d keys, sorted: %t", len(keys), slices.IsSorted(keys))

@@ -1,6 +1,7 @@
 package badgerx
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/binary"
@@ -13,6 +14,8 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+
+	"kahuna/internal/base/codec"
 )
 
 // Badger's format of a memtable log, a *.mem file (logFile.bootstrap, encodeEntry and iterate in
@@ -37,8 +40,9 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// MemLog is the progress of reading and validating one memtable log.
-type MemLog struct {
+// MemExtent describes the part of one memtable log that has been validated.
+type MemExtent struct {
+	ID    uint64
 	End   int64  // offset after the last complete transaction
 	First uint64 // version of the first transaction; 0 if there is none
 }
@@ -52,14 +56,12 @@ type memStop struct {
 
 // advance reads from where the last call ended up to the first invalid entry or to limit. Badger
 // may write to the file concurrently. Only I/O failures are errors.
-func (m *MemLog) advance(r io.ReaderAt, limit int64) (memStop, error) {
-	w := window{r: r, limit: limit}
-	if m.End == 0 {
-		m.End = memHeaderBytes
-	}
+func (m *MemExtent) advance(r io.ReaderAt, limit int64) (memStop, error) {
+	m.End = max(m.End, memHeaderBytes)
+	entries := newMemReader(r, m.End, limit)
 	at, version := m.End, uint64(0)
 	for {
-		rec, extent, err := w.record(at)
+		rec, extent, err := entries.next()
 		if err != nil || rec == nil {
 			return memStop{at: at, inTxn: version != 0, extent: extent}, err
 		}
@@ -104,55 +106,49 @@ func (r *memRecord) version() uint64 {
 	return math.MaxUint64 - binary.BigEndian.Uint64(r.key[len(r.key)-8:])
 }
 
-// window is a read buffer over a file.
-type window struct {
-	r     io.ReaderAt
-	limit int64 // offset at which reading ends
-	buf   []byte
-	at    int64 // file offset of buf[0]
-	rec   memRecord
+// memReader reads the entries of a log in order.
+type memReader struct {
+	in  *bufio.Reader
+	rec memRecord
 }
 
-// bytes returns n bytes at an offset, or fewer at the end of the file.
-func (w *window) bytes(at int64, n int) ([]byte, error) {
-	if have := w.at + int64(len(w.buf)); at < w.at || at+int64(n) > have {
-		if err := w.load(at, n); err != nil {
-			return nil, err
-		}
-	}
-	b := w.buf[at-w.at:]
-	return b[:min(n, len(b))], nil
+// newMemReader returns a reader of the bytes [from, limit).
+func newMemReader(r io.ReaderAt, from, limit int64) *memReader {
+	return &memReader{in: bufio.NewReaderSize(io.NewSectionReader(r, from, max(0, limit-from)), memReadBytes)}
 }
 
-func (w *window) load(at int64, n int) error {
-	size := min(int64(max(n, memReadBytes)), max(0, w.limit-at))
-	if int64(cap(w.buf)) < size {
-		w.buf = make([]byte, size)
+// peek returns the next n bytes, or fewer at the end of the file.
+func (r *memReader) peek(n int) ([]byte, error) {
+	if n > r.in.Size() {
+		r.in = bufio.NewReaderSize(r.in, memRecordMax)
 	}
-	got, err := w.r.ReadAt(w.buf[:size], at)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
+	b, err := r.in.Peek(n)
+	if errors.Is(err, io.EOF) {
+		return b, nil
 	}
-	w.buf, w.at = w.buf[:got], at
-	return nil
+	return b, err
 }
 
-// record reads the entry at an offset. If there is no valid entry, it returns nil and the largest
-// size that an invalid one could have.
-func (w *window) record(at int64) (*memRecord, int64, error) {
-	head, err := w.bytes(at, memEntryHeaderMax)
+// next reads an entry. If there is no valid entry, it returns nil and the largest size that an invalid
+// one could have.
+func (r *memReader) next() (*memRecord, int64, error) {
+	head, err := r.peek(memEntryHeaderMax)
 	if err != nil || len(head) < 3 {
 		return nil, 0, err
 	}
-	klen, vlen, hlen := memLengths(head)
-	if hlen == 0 {
+	d := codec.NewDecoder(head[2:])
+	klen := int(d.UintMax(KeyBytesMax + 8))
+	vlen := int(d.UintMax(ValueThresholdMax))
+	d.Uint() // the expiry
+	switch {
+	case !d.Bad() && len(bytes.TrimLeft(head, "\x00")) == 0: // the zeros after the last entry
+		return nil, 0, nil
+	case d.Bad() || klen == 0: // The start of the entry may not be written yet.
 		return nil, memRecordMax, nil
 	}
-	if klen == 0 {
-		return nil, w.emptyExtent(head), nil
-	}
+	hlen := len(head) - len(d.Rest())
 	size := hlen + klen + vlen + memCRCBytes
-	b, err := w.bytes(at, size)
+	b, err := r.peek(size)
 	if err != nil || len(b) < size {
 		return nil, int64(size), err
 	}
@@ -160,68 +156,32 @@ func (w *window) record(at int64) (*memRecord, int64, error) {
 	if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(b[size-memCRCBytes:]) {
 		return nil, int64(size), nil
 	}
-	w.rec = memRecord{meta: b[0], key: b[hlen : hlen+klen], value: b[hlen+klen : size-memCRCBytes], size: int64(size)}
-	return &w.rec, 0, nil
-}
-
-// emptyExtent distinguishes the zeros after the last entry from an entry whose start was not
-// written yet.
-func (w *window) emptyExtent(head []byte) int64 {
-	if len(bytes.Trim(head, "\x00")) == 0 {
-		return 0
-	}
-	return memRecordMax
-}
-
-// memLengths decodes an entry header. hlen is 0 if the header is invalid.
-func memLengths(head []byte) (klen, vlen, hlen int) {
-	at := 2
-	var nums [3]uint64
-	for i := range nums {
-		v, n := binary.Uvarint(head[at:])
-		if n <= 0 {
-			return 0, 0, 0
-		}
-		nums[i], at = v, at+n
-	}
-	if nums[0] > KeyBytesMax+8 || nums[1] > ValueThresholdMax {
-		return 0, 0, 0
-	}
-	return int(nums[0]), int(nums[1]), at
+	r.rec = memRecord{meta: b[0], key: b[hlen : hlen+klen], value: body[hlen+klen:], size: int64(size)}
+	_, err = r.in.Discard(size) // The bytes are buffered, so b stays valid.
+	return &r.rec, 0, err
 }
 
 // lastData returns the offset after the last non-zero byte at or after from, or from if there is
 // none.
 func lastData(r io.ReaderAt, from, size int64) (int64, error) {
 	end, buf := from, make([]byte, memReadBytes)
-	for at := from; at < size; {
+	for at := from; at < size; at += memReadBytes {
 		n, err := r.ReadAt(buf[:min(int64(len(buf)), size-at)], at)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return 0, err
 		}
-		if n == 0 {
-			return end, nil
-		}
 		if data := bytes.TrimRight(buf[:n], "\x00"); len(data) > 0 {
 			end = at + int64(len(data))
 		}
-		at += int64(n)
 	}
 	return end, nil
-}
-
-// MemExtent describes the valid part of one memtable log.
-type MemExtent struct {
-	ID    uint64
-	End   int64  // offset after the last complete transaction
-	First uint64 // version of the first transaction; 0 if there is none
 }
 
 // ReadMem continues reading a log that Badger is using. It returns false if the file is deleted or
 // being deleted: Badger truncates a log before it removes it. If quiescent is set, no write is in
 // progress, so the log must end with a complete transaction.
-func ReadMem(path string, m MemFile, log *MemLog, quiescent bool) (there bool, err error) {
-	f, err := os.Open(path)
+func ReadMem(dir string, m MemFile, log *MemExtent, quiescent bool) (there bool, err error) {
+	f, err := os.Open(filepath.Join(dir, m.Name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -256,11 +216,9 @@ func ScanMem(dir string, m MemFile, limit int64) (MemExtent, error) {
 	if err := checkMemHeader(f, m.Name); err != nil {
 		return MemExtent{}, err
 	}
-	var log MemLog
-	if _, err := log.advance(f, min(limit, m.Size)); err != nil {
-		return MemExtent{}, err
-	}
-	return MemExtent{ID: m.ID, End: log.End, First: log.First}, nil
+	log := MemExtent{ID: m.ID}
+	_, err = log.advance(f, min(limit, m.Size))
+	return log, err
 }
 
 // CheckMem validates a whole memtable log, which must consist of valid entries followed by zeros.
@@ -276,7 +234,7 @@ func CheckMem(dir string, m MemFile, newest bool) (MemExtent, error) {
 			return MemExtent{}, err
 		}
 	}
-	var log MemLog
+	log := MemExtent{ID: m.ID}
 	stop, err := log.advance(f, m.Size)
 	if err != nil {
 		return MemExtent{}, err
@@ -295,7 +253,7 @@ func CheckMem(dir string, m MemFile, newest bool) (MemExtent, error) {
 	if stop.inTxn && !newest {
 		return MemExtent{}, &DamagedError{File: m.Name, Offset: stop.at, Reason: "a transaction has no commit marker"}
 	}
-	return MemExtent{ID: m.ID, End: log.End, First: log.First}, nil
+	return log, nil
 }
 
 // checkMemHeader verifies that the log is not encrypted, in which case the rest of the header is

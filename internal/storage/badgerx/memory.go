@@ -89,12 +89,12 @@ func arenaBytes(path string, size int64) (int64, error) {
 	}
 	defer f.Close()
 	const alignBytes = 8
-	w := window{r: f, limit: size}
-	for at, total := int64(memHeaderBytes), int64(0); ; {
-		rec, _, err := w.record(at)
+	entries := newMemReader(f, memHeaderBytes, size)
+	for total := int64(0); ; {
+		rec, _, err := entries.next()
 		if err != nil || rec == nil {
 			return total, err
 		}
-		at, total = at+rec.size, total+rec.size+nodeBytes+alignBytes
+		total += rec.size + nodeBytes + alignBytes
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
+
+	"kahuna/internal/base/async/taskgroup"
 
 	badger "github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
@@ -75,29 +76,15 @@ func wholeRecord(b []byte) bool {
 
 // VerifyTables checks all checksums of the given tables and returns their largest version. Badger
 // would do this in its own goroutines, where damage causes a panic that the caller cannot recover.
-func VerifyTables(dir string, ids []uint64) (maxVersion uint64, err error) {
-	var (
-		wg    sync.WaitGroup
-		next  atomic.Int64
-		mu    sync.Mutex
-		first error
-	)
-	work := func() {
-		for i := next.Add(1) - 1; i < int64(len(ids)); i = next.Add(1) - 1 {
-			version, err := verifyTable(dir, ids[i])
-			mu.Lock()
-			maxVersion = max(maxVersion, version)
-			first = cmp.Or(first, err)
-			mu.Unlock()
-			if err != nil {
-				return
-			}
-		}
-	}
-	for range min(len(ids), runtime.GOMAXPROCS(0)) {
-		wg.Go(work)
-	}
-	wg.Wait()
+func VerifyTables(dir string, ids []uint64) (maxVersion uint64, first error) {
+	var mu sync.Mutex
+	taskgroup.Each(ids, runtime.GOMAXPROCS(0), func(id uint64) {
+		version, err := verifyTable(dir, id)
+		mu.Lock()
+		defer mu.Unlock()
+		maxVersion = max(maxVersion, version)
+		first = cmp.Or(first, err)
+	})
 	return maxVersion, first
 }
 

@@ -126,18 +126,9 @@ func (f *file) readIndex() (err error) {
 	return nil
 }
 
-// Verify checks the content of all history files in a directory, and modifies nothing.
-func Verify(dir string) error {
-	for _, err := range VerifyEach(dir) {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// VerifyEach is Verify for one file at a time. It yields the file's size and error.
-func VerifyEach(dir string) iter.Seq2[int64, error] {
+// Verify checks the content of the history files in a directory, and yields the size and error of each.
+// It modifies nothing.
+func Verify(dir string) iter.Seq2[int64, error] {
 	return func(yield func(int64, error) bool) {
 		all, err := listFiles(dir)
 		if err != nil {

@@ -60,8 +60,10 @@ func (s *testStore) open() error {
 	for _, key := range slices.Sorted(maps.Keys(s.catalog)) {
 		s.must(c.Add(Record{[]byte(key), s.catalog[key]}))
 	}
-	if err := Verify(s.path); err != nil {
-		return err
+	for _, err := range Verify(s.path) {
+		if err != nil {
+			return err
+		}
 	}
 	dir, set, err := Open(s.path, &c)
 	if err != nil {

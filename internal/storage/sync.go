@@ -5,56 +5,12 @@ import (
 	"sync/atomic"
 )
 
-// gate admits any number of concurrent commits and can be shut briefly to exclude them all. It uses
-// a sync.Cond rather than a sync.RWMutex because commits block in Badger, and a goroutine that
-// waits for a mutex stops the clock of a synctest bubble.
-type gate struct {
-	mu     sync.Mutex
-	moved  sync.Cond
-	inside int
-	closed bool
-}
+// chanMutex is a mutex for holders that block in Badger. A waiter can give up in a select, and does not
+// stop the clock of a synctest bubble. Its capacity must be 1.
+type chanMutex chan struct{}
 
-func newGate() *gate {
-	g := new(gate)
-	g.moved.L = &g.mu
-	return g
-}
-
-func (g *gate) enter() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for g.closed {
-		g.moved.Wait()
-	}
-	g.inside++
-}
-
-func (g *gate) leave() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.inside--
-	if g.inside == 0 && g.closed {
-		g.moved.Broadcast()
-	}
-}
-
-// shut waits until no commit is inside and blocks new ones until open. Calls must not overlap.
-func (g *gate) shut() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.closed = true
-	for g.inside > 0 {
-		g.moved.Wait()
-	}
-}
-
-func (g *gate) open() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.closed = false
-	g.moved.Broadcast()
-}
+func (m chanMutex) lock()   { m <- struct{}{} }
+func (m chanMutex) unlock() { <-m }
 
 // callCounter counts the calls in progress in Badger, so that Close does not unmap files that a
 // call is using. After finish the count is offset by counterClosed.
