@@ -25,12 +25,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
@@ -89,7 +89,7 @@ func New(cfg Config, deps Deps) *Checker {
 func (c *Checker) Observe(id uint32, snap *fsm.ChecksumSnapshot) { c.snapshots.add(id, snap) }
 
 // Close stops all hashing and releases the snapshots. The replicas must be closed.
-func (c *Checker) Close() { c.snapshots.close() }
+func (c *Checker) Close() { c.snapshots.running.Stop() }
 
 // Stats counts the checks that this node has coordinated, and the local replicas that it has
 // discarded.
@@ -106,17 +106,12 @@ const checksAtOnce = 8
 
 // Check checks the given partitions and returns a report for each. It fails only if ctx ends.
 func (c *Checker) Check(ctx context.Context, ids []uint32) ([]Report, error) {
-	reports := make([]Report, len(ids))
 	slots := make(chan struct{}, checksAtOnce)
-	var wg sync.WaitGroup
-	for i, id := range ids {
+	reports := taskgroup.Map(ids, func(id uint32) Report {
 		slots <- struct{}{}
-		wg.Go(func() {
-			reports[i] = c.check(ctx, id)
-			<-slots
-		})
-	}
-	wg.Wait()
+		defer func() { <-slots }()
+		return c.check(ctx, id)
+	})
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("%w: the check was interrupted: %w", router.ErrUncertain, ctx.Err())
 	}
@@ -126,7 +121,7 @@ func (c *Checker) Check(ctx context.Context, ids []uint32) ([]Report, error) {
 // check runs one check, and a repair if that is needed and safe.
 func (c *Checker) check(ctx context.Context, id uint32) Report {
 	report := Report{Partition: id}
-	started, err := callLeader(ctx, c, proposeRPC, c.handlePropose, checkID{Partition: id})
+	started, err := callLeader(ctx, c, proposeRPC, checkID{Partition: id})
 	if err != nil {
 		report.Status, report.Detail = Incomplete, "the check could not start: "+err.Error()
 	} else {
@@ -150,7 +145,7 @@ func (c *Checker) conclude(ctx context.Context, r *Report) {
 			"see \"Replicas differ\" in the troubleshooting guide"
 	case v.differ:
 		r.Status, r.Detail = Rebuilding, "rebuilding from the majority: "+c.names(v.minority)
-		if _, err := callLeader(ctx, c, repairRPC, c.handleRepair, checkID{r.Partition, r.Index}); err != nil {
+		if _, err := callLeader(ctx, c, repairRPC, checkID{r.Partition, r.Index}); err != nil {
 			r.Status = Mismatch
 			r.Detail = fmt.Sprintf("cannot rebuild %s now: %v; run PARTITION CHECK again", c.names(v.minority), err)
 		}

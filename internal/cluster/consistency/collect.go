@@ -31,9 +31,7 @@ func (c *Checker) collect(ctx context.Context, id checkID, members []raftgroup.P
 
 func (c *Checker) awaitDigest(ctx context.Context, node string, id checkID) digestResponse {
 	for ctx.Err() == nil {
-		callCtx, cancel := context.WithTimeout(ctx, digestTimeout)
-		resp, err := call(callCtx, c, digestRPC, c.handleDigest, node, id)
-		cancel()
+		resp, err := digestRPC.CallWithin(ctx, c.deps.Endpoint, node, digestTimeout, id)
 		if err != nil {
 			return digestResponse{Error: "the node is unreachable"}
 		}

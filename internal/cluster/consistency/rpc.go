@@ -35,23 +35,13 @@ type digestResponse struct {
 	Error  string `json:"error,omitempty"`
 }
 
-type handler[Resp any] func(context.Context, checkID) (Resp, error)
-
-// call calls a method on a node, which may be this one.
-func call[Resp any](ctx context.Context, c *Checker, m rpc.Method[checkID, Resp], local handler[Resp], node string, id checkID) (Resp, error) {
-	if node == c.cfg.NodeID {
-		return local(ctx, id)
-	}
-	return m.Call(ctx, c.deps.Endpoint, node, id)
-}
-
 // leaderRetry is the delay before callLeader tries again.
 const leaderRetry = 100 * time.Millisecond
 
 var errNoLeader = errors.New("the partition has no leader that this node can reach")
 
 // callLeader calls a method on a partition's leader, and retries until the request timeout.
-func callLeader[Resp any](ctx context.Context, c *Checker, m rpc.Method[checkID, Resp], local handler[Resp], id checkID) (resp Resp, err error) {
+func callLeader[Resp any](ctx context.Context, c *Checker, m rpc.Method[checkID, Resp], id checkID) (resp Resp, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()
 	reason := errNoLeader
@@ -61,7 +51,7 @@ func callLeader[Resp any](ctx context.Context, c *Checker, m rpc.Method[checkID,
 			node = c.deps.Router.RemoteLeader(id.Partition)
 		}
 		if node != "" {
-			resp, err = call(ctx, c, m, local, node, id)
+			resp, err = m.Call(ctx, c.deps.Endpoint, node, id)
 			if err == nil {
 				return resp, nil
 			}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/state/fsm"
 )
@@ -31,9 +32,7 @@ const (
 type snapshots struct {
 	clock   clock.Clock
 	limiter *rate.Limiter
-	ctx     context.Context
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	running *taskgroup.Stopper
 
 	mu sync.Mutex
 	by map[uint32][]*snapshot // oldest first
@@ -57,17 +56,12 @@ func newSnapshots(clk clock.Clock, bytesPerSec int64) *snapshots {
 	if bytesPerSec > 0 {
 		s.limiter = rate.NewLimiter(rate.Limit(bytesPerSec), burstBytes)
 	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.running = taskgroup.NewStopper(context.Background())
 	return s
 }
 
-func (s *snapshots) close() {
-	s.cancel()
-	s.running.Wait()
-}
-
 func (s *snapshots) add(id uint32, from *fsm.ChecksumSnapshot) {
-	ctx, cancel := context.WithCancel(s.ctx)
+	ctx, cancel := context.WithCancel(s.running.Context())
 	snap := &snapshot{ChecksumSnapshot: from, taken: s.clock.Wall(), cancel: cancel, idle: time.AfterFunc(abandonAfter, cancel),
 		requested: make(chan struct{}, 1), done: make(chan struct{})}
 	s.running.Go(func() {

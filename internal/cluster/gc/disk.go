@@ -102,7 +102,8 @@ func (d *Disk) Check() error {
 	if !d.Low() {
 		return nil
 	}
-	return d.refusal()
+	return fmt.Errorf("%w: the disk is nearly full (%d bytes free, %d reserved) and nothing was changed; free disk space and retry",
+		router.ErrTryAgain, d.free.Load(), d.reserved.Load())
 }
 
 // CheckOp returns router.ErrTryAgain if the disk is too full for an operation.
@@ -110,12 +111,7 @@ func (d *Disk) CheckOp(o op.Op) error {
 	if !d.Low() || o.ReadOnly() || op.Is(o, op.WhenDiskFull) || op.AddsNoData(o) && !d.reached(diskVeryLow) {
 		return nil
 	}
-	return d.refusal()
-}
-
-func (d *Disk) refusal() error {
-	return fmt.Errorf("%w: the disk is nearly full (%d bytes free, %d reserved) and nothing was changed; free disk space and retry",
-		router.ErrTryAgain, d.free.Load(), d.reserved.Load())
+	return d.Check()
 }
 
 // AdmitEntries returns wal.ErrNoSpace if a follower must refuse log entries of the given size.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -27,32 +26,20 @@ const (
 // through the whole expiry index, so that keys with intents, which cannot be deleted, do not starve
 // the others.
 func (c *Collector) expireKeys(ctx context.Context) {
-	pause := expiryInterval
 	var start expiryStart
 	var from []byte // The position in the expiry index; nil starts a new round.
-	for clock.Pause(ctx, pause) {
-		pause = expiryInterval
-		if !c.deps.Joined() {
-			continue
-		}
-		now, err := c.deps.Router.Now(ctx, 1)
-		if err != nil {
-			continue
-		}
+	c.poll(ctx, expiryInterval, time.Millisecond, func(now op.Timestamp) (bool, error) {
 		if from == nil {
 			from = start.next()
 		}
 		ops, first, next, err := c.findExpired(from, now)
 		if err != nil {
-			c.deps.OnFatal(err)
-			return
+			return false, err
 		}
 		start.observe(first, now)
 		from = next
-		if c.deleteExpired(ctx, ops) > 0 && next != nil {
-			pause = time.Millisecond
-		}
-	}
+		return c.deleteExpired(ctx, ops) > 0 && next != nil, nil
+	})
 }
 
 // expiryStart chooses where each round starts in the expiry index.

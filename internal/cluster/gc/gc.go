@@ -15,8 +15,10 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/partition"
-	"kahuna/internal/cluster/upgrade/clusterversion"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup/wal"
@@ -60,22 +62,13 @@ type Config struct {
 	Restoring bool
 }
 
-// Router runs operations at the leaders of their partitions.
-type Router interface {
-	Now(ctx context.Context, n int) (op.Timestamp, error)
-	Do(context.Context, []op.Op) []op.Outcome
-	Try(context.Context, []op.Op) []op.Outcome
-	Partition(op.Name) uint32
-	Version() *clusterversion.Tracker
-}
-
 // Deps is what a Collector needs from the rest of the node.
 type Deps struct {
 	Store  *storage.Store
 	Log    *wal.Log
 	Disk   *Disk
-	Router Router
-	Meta   MetaStore
+	Router *router.Router
+	Meta   *meta.Store
 	// Replica returns the local replica of a partition, or nil. Replicas returns all of them.
 	Replica  func(id uint32) *partition.Replica
 	Replicas func() []*partition.Replica
@@ -166,6 +159,29 @@ func (c *Collector) leads(id uint32) bool {
 }
 
 func (c *Collector) leadsKey(name op.Name) bool { return c.leads(c.deps.Router.Partition(name)) }
+
+// poll calls step with a fresh timestamp after each interval, or after busyInterval if step has more
+// to do. An error of step is fatal.
+func (c *Collector) poll(ctx context.Context, interval, busyInterval time.Duration, step func(now op.Timestamp) (more bool, err error)) {
+	for pause := interval; clock.Pause(ctx, pause); {
+		pause = interval
+		if !c.deps.Joined() {
+			continue
+		}
+		now, err := c.deps.Router.Now(ctx, 1)
+		if err != nil {
+			continue
+		}
+		more, err := step(now)
+		if err != nil {
+			c.deps.OnFatal(err)
+			return
+		}
+		if more {
+			pause = busyInterval
+		}
+	}
+}
 
 // write proposes operations at a local replica, and waits at most for the request timeout.
 func (c *Collector) write(ctx context.Context, r *partition.Replica, ops ...op.Op) ([]op.Result, error) {

@@ -31,16 +31,6 @@ var (
 	ErrNotHolder = errors.New("the snapshot hold belongs to another user")
 )
 
-// errUnchanged aborts an update that has nothing to write.
-var errUnchanged = errors.New("unchanged")
-
-// MetaStore is the part of meta.Store that History uses.
-type MetaStore interface {
-	Get(ctx context.Context, key string) (meta.Entry, bool, error)
-	LocalGet(key string) (meta.Entry, bool, error)
-	Change(ctx context.Context, key string, fn func(value []byte) ([]byte, error)) error
-}
-
 // History manages the cluster's safe point, below which reads are refused, and the holds that keep
 // it from advancing. Both are in one meta store entry that is updated by compare-and-swap. That is
 // why the safe point never passes a hold:
@@ -57,8 +47,8 @@ type MetaStore interface {
 // longer. A partition refuses a transaction that is older all the same.
 type History struct {
 	cfg      Config
-	meta     MetaStore
-	router   Router
+	meta     *meta.Store
+	router   *router.Router
 	replicas func() []*partition.Replica
 	// lastSet is the latest override that was set through this node, or nil.
 	lastSet atomic.Pointer[retentionOverride]
@@ -70,8 +60,8 @@ type History struct {
 type historyState struct {
 	Safe  op.Timestamp `json:"safe"`
 	Holds []Hold       `json:"holds,omitempty"`
-	// Retention is nil until it is first set, which needs cluster version 2.
-	Retention *retentionOverride `json:"retention,omitempty"`
+	// Retention is zero until it is first set, which needs cluster version 2.
+	Retention retentionOverride `json:"retention,omitzero"`
 }
 
 func decodeHistory(value []byte) (s historyState, err error) {
@@ -132,7 +122,7 @@ func (h *History) update(ctx context.Context, fn func(s *historyState, now op.Ti
 		}
 		return json.Marshal(s)
 	})
-	if errors.Is(err, errUnchanged) {
+	if errors.Is(err, meta.ErrNoChange) {
 		return nil
 	}
 	return err
@@ -144,7 +134,7 @@ func (h *History) advance(ctx context.Context) error {
 		before := len(s.Holds)
 		s.Holds = slices.DeleteFunc(s.Holds, func(hold Hold) bool { return h.expired(hold, now) })
 		if !s.raise(now.Add(-h.retentionOf(s.Retention).Milliseconds())) && len(s.Holds) == before {
-			return errUnchanged
+			return meta.ErrNoChange
 		}
 		return nil
 	})

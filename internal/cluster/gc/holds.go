@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -92,7 +93,7 @@ func (h *History) updateHold(ctx context.Context, by Holder, id op.Timestamp, fn
 	err = h.update(ctx, func(s *historyState, now op.Timestamp) error {
 		i := slices.IndexFunc(s.Holds, func(hold Hold) bool { return hold.ID == id && !h.expired(hold, now) })
 		if found = i >= 0; !found {
-			return errUnchanged
+			return meta.ErrNoChange
 		}
 		if !by.mayUse(s.Holds[i]) {
 			return ErrNotHolder

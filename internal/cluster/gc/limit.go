@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -100,7 +101,7 @@ func (c *Collector) enforceLimit(ctx context.Context) error {
 		moved = s.raise(min(ages.cutoff(limit-limit/10), now.Add(-MinRetention.Milliseconds())))
 		safe = s.Safe
 		if !moved {
-			return errUnchanged
+			return meta.ErrNoChange
 		}
 		return nil
 	})

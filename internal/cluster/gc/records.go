@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/txn"
@@ -23,26 +22,14 @@ const (
 // collectRecords deletes the records of interactive transactions after their retention, in the
 // partitions that this node leads.
 func (c *Collector) collectRecords(ctx context.Context) {
-	pause := recordsInterval
-	for clock.Pause(ctx, pause) {
-		pause = recordsInterval
-		if !c.deps.Joined() {
-			continue
-		}
-		now, err := c.deps.Router.Now(ctx, 1)
-		if err != nil {
-			continue
-		}
+	c.poll(ctx, recordsInterval, 10*time.Millisecond, func(now op.Timestamp) (bool, error) {
 		before := now.Add(-max(c.cfg.RecordRetention, MinRecordRetention).Milliseconds())
 		primaries, err := c.findOldRecords(before)
 		if err != nil {
-			c.deps.OnFatal(err)
-			return
+			return false, err
 		}
-		if c.deleteOldRecords(ctx, primaries, before) {
-			pause = 10 * time.Millisecond
-		}
-	}
+		return c.deleteOldRecords(ctx, primaries, before), nil
+	})
 }
 
 // deleteOldRecords deletes one batch at each primary key, and reports whether more records remain.

@@ -22,9 +22,9 @@ type retentionOverride struct {
 	SetAt op.Timestamp `json:"set_at"`
 }
 
-// retentionOf returns the retention that applies with an override, which may be nil.
-func (h *History) retentionOf(o *retentionOverride) time.Duration {
-	if o == nil || o.Milli == 0 {
+// retentionOf returns the retention that applies with an override, which may be zero.
+func (h *History) retentionOf(o retentionOverride) time.Duration {
+	if o.Milli == 0 {
 		return cmp.Or(time.Duration(h.agreed.Load()), h.cfg.Retention)
 	}
 	return time.Duration(o.Milli) * time.Millisecond
@@ -35,20 +35,17 @@ func (h *History) Retention() time.Duration { return h.retentionOf(h.override())
 
 // RetentionOverride returns the retention that SetRetention has stored, or 0. It does not block.
 func (h *History) RetentionOverride() time.Duration {
-	if o := h.override(); o != nil {
-		return time.Duration(o.Milli) * time.Millisecond
-	}
-	return 0
+	return time.Duration(h.override().Milli) * time.Millisecond
 }
 
 // SetDefaultRetention replaces Config.Retention with the value of the cluster, so that the safe point
 // does not depend on which node leads the meta group.
 func (h *History) SetDefaultRetention(d time.Duration) { h.agreed.Store(int64(d)) }
 
-func (h *History) override() *retentionOverride {
+func (h *History) override() retentionOverride {
 	o := h.local().Retention
-	if own := h.lastSet.Load(); own != nil && (o == nil || own.SetAt > o.SetAt) {
-		o = own // The local meta replica has not applied it yet.
+	if own := h.lastSet.Load(); own != nil && own.SetAt > o.SetAt {
+		o = *own // The local meta replica has not applied it yet.
 	}
 	return o
 }
@@ -56,15 +53,15 @@ func (h *History) override() *retentionOverride {
 // SetRetention durably sets the retention of the whole cluster, and raises the safe point
 // accordingly. Zero restores the configured retention.
 func (h *History) SetRetention(ctx context.Context, d time.Duration) error {
-	var set *retentionOverride
+	var set retentionOverride
 	err := h.update(ctx, func(s *historyState, now op.Timestamp) error {
-		set = &retentionOverride{Milli: d.Milliseconds(), SetAt: now}
+		set = retentionOverride{Milli: d.Milliseconds(), SetAt: now}
 		s.Retention = set
 		s.raise(now.Add(-h.retentionOf(set).Milliseconds()))
 		return nil
 	})
 	if err == nil {
-		h.lastSet.Store(set)
+		h.lastSet.Store(&set)
 	}
 	return err
 }

@@ -82,14 +82,13 @@ type Deps struct {
 
 // Service is one node's part of the cluster's settings. It is safe for concurrent use.
 type Service struct {
-	peers      rpc.Peers
-	configured chan struct{} // signals a call of Configure
+	peers    rpc.Peers
+	outdated chan struct{} // signals that the local replica's record differs from view
 
 	mu          sync.Mutex
 	deps        *Deps  // nil until Start
 	own         Values // what this node declares
 	view        record // the local replica's record, with own declared
-	declared    bool   // the local replica's record equals view
 	values      Values // the current value of each setting
 	differences []Difference
 	logged      []Difference // since the last Configure
@@ -98,7 +97,7 @@ type Service struct {
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
 // Only Start may be called next.
 func New(peers rpc.Peers) *Service {
-	s := &Service{peers: peers, configured: make(chan struct{}, 1), values: Values{}}
+	s := &Service{peers: peers, outdated: make(chan struct{}, 1), values: Values{}}
 	awaitRPC.Handle(peers.Endpoint, s.handleAwait)
 	return s
 }
@@ -117,33 +116,22 @@ func (s *Service) Configure(own Values) {
 	s.own, s.logged = own, nil
 	s.mu.Unlock()
 	_ = s.Refresh() // Run repeats it after the next change.
-	notify.Send(s.configured)
 }
 
 // Run follows the local meta replica and keeps this node's declaration current until ctx is done.
 func (s *Service) Run(ctx context.Context) {
-	outdated := make(chan struct{}, 1)
 	var declaring sync.WaitGroup
 	defer declaring.Wait()
-	declaring.Go(func() { s.keepDeclared(ctx, outdated) })
+	declaring.Go(func() { s.keepDeclared(ctx) })
 	for {
 		changed := s.deps.Meta.Changed()
-		if s.Refresh() == nil && !s.isDeclared() {
-			notify.Send(outdated)
-		}
+		_ = s.Refresh() // The next change repeats it.
 		select {
 		case <-changed:
-		case <-s.configured:
 		case <-ctx.Done():
 			return
 		}
 	}
-}
-
-func (s *Service) isDeclared() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.declared
 }
 
 // retryInterval is the pause after a failed declaration.
@@ -151,10 +139,10 @@ const retryInterval = time.Second
 
 // keepDeclared writes this node's declaration after each signal. It has its own goroutine, because a
 // write blocks while the cluster has no majority.
-func (s *Service) keepDeclared(ctx context.Context, outdated <-chan struct{}) {
+func (s *Service) keepDeclared(ctx context.Context) {
 	for {
 		select {
-		case <-outdated:
+		case <-s.outdated:
 		case <-ctx.Done():
 			return
 		}
@@ -163,10 +151,7 @@ func (s *Service) keepDeclared(ctx context.Context, outdated <-chan struct{}) {
 	}
 }
 
-var (
-	errNotMember = errors.New("the node has not joined a cluster yet")
-	errUnchanged = errors.New("the settings are unchanged")
-)
+var errNotMember = errors.New("the node has not joined a cluster yet")
 
 // update writes this node's declaration and the effect of change to the meta store.
 func (s *Service) update(ctx context.Context, change func(*record)) error {
@@ -186,11 +171,11 @@ func (s *Service) update(ctx context.Context, change func(*record)) error {
 		}
 		change(&r)
 		if slices.Equal(r.encode(), value) {
-			return nil, errUnchanged
+			return nil, meta.ErrNoChange
 		}
 		return r.encode(), nil
 	})
-	if errors.Is(err, errUnchanged) {
+	if errors.Is(err, meta.ErrNoChange) {
 		return nil
 	}
 	return err
@@ -254,7 +239,10 @@ func (s *Service) readLocal() (*placement.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.view, s.declared = view, slices.Equal(view.encode(), entry.Value)
+	s.view = view
+	if !slices.Equal(view.encode(), entry.Value) {
+		notify.Send(s.outdated)
+	}
 	return state, nil
 }
 

@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -104,16 +103,13 @@ func (ev *evidence) of(id op.TxnID) *transaction {
 // describe records the primary key and, if there are any, the names of a transaction.
 func (ev *evidence) describe(id op.TxnID, primary op.Name, names []op.Name) *transaction {
 	t := ev.of(id)
-	if t.primary = cloneName(primary); len(t.names) == 0 {
+	t.primary = primary.Clone()
+	if len(t.names) == 0 {
 		for _, n := range names {
-			t.names = append(t.names, cloneName(n))
+			t.names = append(t.names, n.Clone())
 		}
 	}
 	return t
-}
-
-func cloneName(n op.Name) op.Name {
-	return op.Name{Space: n.Space, Key: bytes.Clone(n.Key), Sub: bytes.Clone(n.Sub)}
 }
 
 func (ev *evidence) addRecords(r mvcc.Reader, rg *keyRange) error {
@@ -154,7 +150,7 @@ func (t *transaction) addPart(part *op.Part, pipelined bool) {
 	t.pipelined = pipelined
 	if part != nil && len(t.anchors) == 0 {
 		for _, anchor := range part.Anchors {
-			t.anchors = append(t.anchors, cloneName(anchor))
+			t.anchors = append(t.anchors, anchor.Clone())
 		}
 	}
 }
