@@ -21,9 +21,10 @@ import (
 
 	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
-	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
@@ -33,7 +34,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Config configures a Controller.
+// Config configures a Controller and connects it to the rest of the node.
 type Config struct {
 	NodeID         string
 	Limits         placement.Limits
@@ -41,27 +42,15 @@ type Config struct {
 	RequestTimeout time.Duration
 	Clock          clock.Clock
 	Logger         zerolog.Logger
-}
 
-// Replicas gives access to this node's open replicas.
-type Replicas interface {
-	Get(id uint32) *partition.Replica
-	All() []*partition.Replica
-	Leads(id uint32) bool
-}
-
-// Deps is what a Controller needs from the rest of the node.
-type Deps struct {
 	Endpoint   *rpc.Endpoint
 	Router     *router.Router
 	Meta       *meta.Store
 	Store      *storage.Store
 	Status     *nodestatus.Monitor
-	Replicas   Replicas
-	Membership interface {
-		AcceptsLeadership(ctx context.Context, node string) bool
-		RefuseLeadership()
-	}
+	Replicas   *replicas.Set
+	Membership *membership.Manager
+
 	// Now returns the local TSO's approximate time, or 0 if it is not serving.
 	Now func() op.Timestamp
 	// EnableFastPath lets the TSO enable its co-located fast path. The planner calls it once per
@@ -73,8 +62,7 @@ type Deps struct {
 
 // Controller plans placement changes, and executes them in the groups that this node leads.
 type Controller struct {
-	cfg  Config
-	deps Deps
+	cfg Config
 	// leadingSince is the monotonic time since which this node leads the meta group, or 0. Only the
 	// planner uses it.
 	leadingSince  time.Duration
@@ -83,12 +71,12 @@ type Controller struct {
 }
 
 // New returns a Controller and registers its RPC handlers.
-func New(cfg Config, deps Deps) *Controller {
-	c := &Controller{cfg: cfg, deps: deps, configApplied: make(chan struct{}, 1), changePlanned: make(chan struct{}, 1)}
-	transferRPC.Handle(deps.Endpoint, c.handleTransfer)
-	configAppliedRPC.Handle(deps.Endpoint, c.handleConfigApplied)
-	checkpointRPC.Handle(deps.Endpoint, c.handleCheckpoint)
-	mergeRPC.Handle(deps.Endpoint, c.handleMerge)
+func New(cfg Config) *Controller {
+	c := &Controller{cfg: cfg, configApplied: make(chan struct{}, 1), changePlanned: make(chan struct{}, 1)}
+	transferRPC.Handle(cfg.Endpoint, c.handleTransfer)
+	configAppliedRPC.Handle(cfg.Endpoint, c.handleConfigApplied)
+	checkpointRPC.Handle(cfg.Endpoint, c.handleCheckpoint)
+	mergeRPC.Handle(cfg.Endpoint, c.handleMerge)
 	return c
 }
 
@@ -106,18 +94,17 @@ func (c *Controller) Wake() { notify.Send(c.changePlanned) }
 
 // runPlanner plans once per interval while this node leads the meta group.
 func (c *Controller) runPlanner(ctx context.Context) {
-	tick := time.NewTicker(nodestatus.PollInterval)
-	defer tick.Stop()
+	tick := time.Tick(nodestatus.PollInterval)
 	for {
 		extra := false
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-c.configApplied:
 			extra = true
 		case <-ctx.Done():
 			return
 		}
-		if !c.deps.Replicas.Leads(fsm.Meta) {
+		if !c.cfg.Replicas.Leads(fsm.Meta) {
 			c.leadingSince = 0
 			continue
 		}
@@ -136,23 +123,20 @@ func (c *Controller) runPlanner(ctx context.Context) {
 func (c *Controller) plan(ctx context.Context, extra bool) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	s, version, err := c.deps.Meta.State(ctx)
+	s, version, err := c.cfg.Meta.State(ctx)
 	if err != nil || s == nil {
 		return err
 	}
-	now := c.deps.Now()
+	now := c.cfg.Now()
 	if now == 0 {
 		return nil
 	}
 	if !extra {
-		c.deps.EnableFastPath(ctx, s)
+		c.cfg.EnableFastPath(ctx, s)
 	}
-	steps := placement.Plan(s, c.deps.Status.Reports(s, c.leadingSince), now, c.cfg.Limits)
+	steps := placement.Plan(s, c.cfg.Status.Reports(s, c.leadingSince), now, c.cfg.Limits)
 	if extra {
 		steps = slices.DeleteFunc(steps, func(s placement.Step) bool { return s.Kind != placement.EndMove })
-	}
-	if len(steps) == 0 {
-		return nil
 	}
 	for _, step := range steps {
 		step.From, step.To = s.DisplayName(step.From), s.DisplayName(step.To)
@@ -163,14 +147,14 @@ func (c *Controller) plan(ctx context.Context, extra bool) error {
 		return err
 	}
 	if next != s {
-		if _, err := c.deps.Meta.Put(ctx, meta.StateKey, next.Encode(), version); err != nil {
+		if _, err := c.cfg.Meta.Put(ctx, meta.StateKey, next.Encode(), version); err != nil {
 			return err
 		}
 	}
 	var errs []error
 	for _, step := range steps {
 		if step.Kind == placement.TransferLeader && !c.cfg.KeepLeaders {
-			err := TransferLeader(ctx, c.deps.Endpoint, step.Range, step.From, step.To)
+			err := TransferLeader(ctx, c.cfg.Endpoint, step.Range, step.From, step.To)
 			// Nothing was changed, for example because the leader moved.
 			if !errors.Is(err, raftgroup.ErrUnreachable) {
 				errs = append(errs, err)

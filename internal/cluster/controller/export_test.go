@@ -10,9 +10,9 @@ import (
 // Execute continues a split or merge of a partition that this node leads, without the executor.
 func (c *Controller) Execute(ctx context.Context, change *placement.Change) error {
 	if change.Kind == placement.Merge {
-		return c.executeMerge(ctx, c.deps.Replicas.Get(change.Range), change)
+		return c.executeMerge(ctx, c.cfg.Replicas.Get(change.Range), change)
 	}
-	return c.executeSplit(ctx, c.deps.Replicas.Get(change.Range), change)
+	return c.executeSplit(ctx, c.cfg.Replicas.Get(change.Range), change)
 }
 
 // CallMerge runs one merge step on this node, and returns the right partition's epoch.

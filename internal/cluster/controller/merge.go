@@ -142,9 +142,9 @@ func subsumedBy(r *partition.Replica, id uint32) *fsm.Subsumed {
 // It cancels the change in the cluster state before it fences. Another leader that continues the
 // merge has therefore either read an epoch that the fence voids, or sees the cancellation.
 func (c *Controller) abandonMerge(ctx context.Context, r *partition.Replica, change *placement.Change, cause error) error {
-	err := c.deps.Meta.UpdateState(ctx, func(s *placement.State) error {
+	err := c.updateChange(ctx, change, func(s *placement.State) error {
 		now := s.Change(change.Range)
-		if !sameChange(now, change) || now.Cancel {
+		if now.Cancel {
 			return meta.ErrNoChange
 		}
 		now.Cancel = true
@@ -164,15 +164,12 @@ func (c *Controller) abandonMerge(ctx context.Context, r *partition.Replica, cha
 	if err != nil {
 		return fmt.Errorf("partition %d may still be frozen: %w; the merge failed with: %w", change.Other, err, cause)
 	}
-	now, err := c.deps.Router.Now(ctx, 1)
+	now, err := c.cfg.Router.Now(ctx, 1)
 	if err != nil {
 		return errors.Join(cause, err)
 	}
 	c.cfg.Logger.Warn().Err(cause).Uint32("partition", change.Range).Uint32("other", change.Other).Msg("abandoned a merge")
-	return c.deps.Meta.UpdateState(ctx, func(s *placement.State) error {
-		if !sameChange(s.Change(change.Range), change) {
-			return meta.ErrNoChange
-		}
+	return c.updateChange(ctx, change, func(s *placement.State) error {
 		left, right := s.FindRange(change.Range), s.FindRange(change.Other)
 		left.Epoch, right.Epoch = max(left.Epoch, epoch), max(right.Epoch, unfrozen.Epoch)
 		return s.Drop(change.Range, now.Add(failedMergeCooldown.Milliseconds()))
@@ -181,14 +178,11 @@ func (c *Controller) abandonMerge(ctx context.Context, r *partition.Replica, cha
 
 // commitMerge records an applied merge in the cluster state.
 func (c *Controller) commitMerge(ctx context.Context, change *placement.Change, a *fsm.Subsumed) error {
-	now, err := c.deps.Router.Now(ctx, 1)
+	now, err := c.cfg.Router.Now(ctx, 1)
 	if err != nil {
 		return err
 	}
-	return c.deps.Meta.UpdateState(ctx, func(s *placement.State) error {
-		if !sameChange(s.Change(change.Range), change) {
-			return meta.ErrNoChange
-		}
+	return c.updateChange(ctx, change, func(s *placement.State) error {
 		if err := s.EndMerge(change.Range, now.Add(changeCooldown.Milliseconds())); err != nil {
 			return err
 		}
@@ -200,7 +194,7 @@ func (c *Controller) commitMerge(ctx context.Context, change *placement.Change, 
 // callRight sends a merge request to the right partition's leader, and retries until ctx is done.
 func (c *Controller) callRight(ctx context.Context, act mergeAction, req *mergeRequest) (resp mergeResponse, err error) {
 	for {
-		if node := c.deps.Router.KnownLeader(req.Right); node != "" {
+		if node := c.cfg.Router.KnownLeader(req.Right); node != "" {
 			if resp, err = c.callMember(ctx, node, act, req); err == nil {
 				return resp, nil
 			}
@@ -218,12 +212,12 @@ func (c *Controller) callMember(ctx context.Context, node string, act mergeActio
 	if node == c.cfg.NodeID {
 		return c.handleMerge(ctx, call)
 	}
-	return mergeRPC.Call(ctx, c.deps.Endpoint, node, call)
+	return mergeRPC.Call(ctx, c.cfg.Endpoint, node, call)
 }
 
 // handleMerge runs one step of a merge for the left partition's leader.
 func (c *Controller) handleMerge(ctx context.Context, req mergeRequest) (resp mergeResponse, err error) {
-	r := c.deps.Replicas.Get(req.Right)
+	r := c.cfg.Replicas.Get(req.Right)
 	if r == nil {
 		return resp, rpc.Refuse(partition.ErrNotLeader)
 	}
@@ -233,7 +227,7 @@ func (c *Controller) handleMerge(ctx context.Context, req mergeRequest) (resp me
 			err = rpc.Refuse(partition.ErrNotLeader)
 		}
 	case actPrepare:
-		err = c.deps.Store.Checkpoint(nil)
+		err = c.cfg.Store.Checkpoint(nil)
 	case actFreeze:
 		resp.Members, err = r.Freeze(ctx, &op.Freeze{By: req.Left, Left: req.Epoch, From: req.From, Epoch: req.At})
 		if err == nil {
@@ -260,10 +254,10 @@ func (c *Controller) handleMerge(ctx context.Context, req mergeRequest) (resp me
 // then never more than one merge behind, and a snapshot of the left partition names that merge.
 func (c *Controller) confirmFreeze(ctx context.Context, r *partition.Replica, req *mergeRequest) error {
 	for {
-		left := c.deps.Replicas.Get(req.Left)
+		left := c.cfg.Replicas.Get(req.Left)
 		frozen := r.Machine().FrozenFor()
 		if frozen.By == req.Left && frozen.Epoch == req.Epoch && left != nil && left.Machine().Initialized() && left.Machine().Applied() >= req.Index {
-			return c.deps.Store.Checkpoint(nil)
+			return c.cfg.Store.Checkpoint(nil)
 		}
 		if !clock.Pause(ctx, time.Millisecond) {
 			return fmt.Errorf("%w: partition %d is frozen for %+v", partition.ErrNotLeader, req.Right, frozen)

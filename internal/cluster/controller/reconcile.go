@@ -24,23 +24,22 @@ const changeTimeout = 5 * time.Second
 // one, one change at a time. Each change follows from the cluster state and the current
 // configuration alone, so the next leader can continue.
 func (c *Controller) runReconciler(ctx context.Context) {
-	tick := time.NewTicker(nodestatus.PollInterval)
-	defer tick.Stop()
+	tick := time.Tick(nodestatus.PollInterval)
 	for {
-		changed := c.deps.Meta.Changed()
-		c.deps.Status.PollMembers(ctx)
+		changed := c.cfg.Meta.Changed()
+		c.cfg.Status.PollMembers(ctx)
 		acted := false
 		for c.reconcile(ctx) {
 			acted = true
-			c.deps.Status.PollMembers(ctx)
+			c.cfg.Status.PollMembers(ctx)
 		}
 		if acted {
 			c.notifyConfigApplied(ctx)
 		}
 		select {
 		case <-changed:
-		case <-c.deps.Status.PollRequested():
-		case <-tick.C:
+		case <-c.cfg.Status.PollRequested():
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}
@@ -49,10 +48,10 @@ func (c *Controller) runReconciler(ctx context.Context) {
 
 // reconcile makes one change in each group that needs one, and reports whether it made any.
 func (c *Controller) reconcile(ctx context.Context) (acted bool) {
-	routes := c.deps.Router.Routes()
-	for _, r := range c.deps.Replicas.All() {
+	routes := c.cfg.Router.Routes()
+	for _, r := range c.cfg.Replicas.All() {
 		goal, ok := goalOf(routes, r.ID())
-		if applied, some := c.deps.Status.Uninitialized(r); some && r.Leads() {
+		if applied, some := c.cfg.Status.Uninitialized(r); some && r.Leads() {
 			_ = truncateForNewReplica(r, applied)
 		}
 		if !ok || !r.Leads() || ctx.Err() != nil {
@@ -61,7 +60,7 @@ func (c *Controller) reconcile(ctx context.Context) (acted bool) {
 		if change := routes.State.Change(r.ID()); change != nil && change.Kind == placement.Merge || r.Frozen() {
 			continue // A merge needs both groups to keep their members.
 		}
-		action := placement.Reconcile(goal, c.cfg.NodeID, c.deps.Status.Members(r))
+		action := placement.Reconcile(goal, c.cfg.NodeID, c.cfg.Status.Members(r))
 		if action.Kind != placement.Nothing && c.applyAction(ctx, r, goal, action) {
 			acted = true
 		}
@@ -76,7 +75,7 @@ func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, goal
 	peer := raftgroup.Peer{ID: a.Node, Addr: a.Node}
 	err := r.Configure(ctx, func() error {
 		// While this call waited, a consistency check may have discarded a voter that a relies on.
-		if placement.Reconcile(goal, c.cfg.NodeID, c.deps.Status.Members(r)) != a {
+		if placement.Reconcile(goal, c.cfg.NodeID, c.cfg.Status.Members(r)) != a {
 			return errors.New("the status of the members has changed")
 		}
 		return c.changeConfig(ctx, r, a.Kind, peer)
@@ -92,7 +91,7 @@ func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, goal
 func (c *Controller) changeConfig(ctx context.Context, r *partition.Replica, kind placement.ActionKind, peer raftgroup.Peer) (err error) {
 	if r.ID() == fsm.Meta && kind != placement.AddNonvoter && kind != placement.Transfer {
 		// A majority of the current voters must have witnessed the latest timestamp; see package tso.
-		if _, err := c.deps.Router.Now(ctx, 1); err != nil {
+		if _, err := c.cfg.Router.Now(ctx, 1); err != nil {
 			return err
 		}
 	}
@@ -109,7 +108,7 @@ func (c *Controller) changeConfig(ctx context.Context, r *partition.Replica, kin
 			err = r.Group().AddNonvoter(ctx, peer)
 		}
 		if err == nil {
-			c.deps.Status.Invalidate(peer.ID, r.ID()) // The cached report may describe an earlier replica on that node.
+			c.cfg.Status.Invalidate(peer.ID, r.ID()) // The cached report may describe an earlier replica on that node.
 		}
 	case placement.AddVoter:
 		peer.Voter = true
@@ -127,13 +126,13 @@ func (c *Controller) changeConfig(ctx context.Context, r *partition.Replica, kin
 // Pending describes an outstanding configuration change of a group that this node leads, or returns
 // nil if there is none.
 func (c *Controller) Pending() error {
-	routes := c.deps.Router.Routes()
-	for _, r := range c.deps.Replicas.All() {
+	routes := c.cfg.Router.Routes()
+	for _, r := range c.cfg.Replicas.All() {
 		if !r.Leads() {
 			continue
 		}
 		goal, ok := goalOf(routes, r.ID())
-		a := placement.Reconcile(goal, c.cfg.NodeID, c.deps.Status.Members(r))
+		a := placement.Reconcile(goal, c.cfg.NodeID, c.cfg.Status.Members(r))
 		if !ok || a.Why == "" {
 			continue
 		}
@@ -194,19 +193,19 @@ func truncateForNewReplica(r *partition.Replica, applied uint64) error {
 // blocks other changes until the planner sees it finished, so this speeds up rebalancing. If the
 // notification is lost or unsupported, the next regular pass has the same effect.
 func (c *Controller) notifyConfigApplied(ctx context.Context) {
-	c.deps.Status.Refresh(true)
+	c.cfg.Status.Refresh(true)
 	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
 	defer cancel()
-	if c.deps.Replicas.Leads(fsm.Meta) {
+	if c.cfg.Replicas.Leads(fsm.Meta) {
 		notify.Send(c.configApplied)
-	} else if leader := c.deps.Router.KnownLeader(fsm.Meta); leader != "" {
-		_, _ = configAppliedRPC.Call(ctx, c.deps.Endpoint, leader, configAppliedRequest(c.cfg.NodeID))
+	} else if leader := c.cfg.Router.KnownLeader(fsm.Meta); leader != "" {
+		_, _ = configAppliedRPC.Call(ctx, c.cfg.Endpoint, leader, configAppliedRequest(c.cfg.NodeID))
 	}
 }
 
 // handleConfigApplied polls the node that changed a group's members and wakes the planner.
 func (c *Controller) handleConfigApplied(ctx context.Context, req configAppliedRequest) (rpc.Empty, error) {
-	c.deps.Status.Poll(ctx, string(req))
+	c.cfg.Status.Poll(ctx, string(req))
 	notify.Send(c.configApplied)
 	return rpc.Empty{}, nil
 }

@@ -25,13 +25,12 @@ const changeCooldown = time.Minute
 // runExecutor executes the planned splits and merges of the partitions that this node leads. It
 // keeps no state: the partition's own state shows the progress, so the next leader can continue.
 func (c *Controller) runExecutor(ctx context.Context) {
-	tick := time.NewTicker(nodestatus.PollInterval)
-	defer tick.Stop()
+	tick := time.Tick(nodestatus.PollInterval)
 	for {
 		c.executeChanges(ctx)
 		select {
 		case <-c.changePlanned:
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}
@@ -39,8 +38,8 @@ func (c *Controller) runExecutor(ctx context.Context) {
 }
 
 func (c *Controller) executeChanges(ctx context.Context) {
-	taskgroup.Each(c.deps.Router.Routes().State.Changes, changesAtOnce, func(change placement.Change) {
-		r := c.deps.Replicas.Get(change.Range)
+	taskgroup.Each(c.cfg.Router.Routes().State.Changes, changesAtOnce, func(change placement.Change) {
+		r := c.cfg.Replicas.Get(change.Range)
 		execute := c.executeSplit
 		if change.Kind == placement.Merge {
 			execute = c.executeMerge
@@ -52,7 +51,7 @@ func (c *Controller) executeChanges(ctx context.Context) {
 			c.cfg.Logger.Warn().Err(err).Uint32("partition", change.Range).Msgf("the %s has not finished; retrying", change.Kind)
 		}
 	})
-	for _, r := range c.deps.Replicas.All() {
+	for _, r := range c.cfg.Replicas.All() {
 		c.recount(ctx, r)
 	}
 }
@@ -62,7 +61,7 @@ func (c *Controller) executeSplit(ctx context.Context, r *partition.Replica, cha
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()
 	if child := childOf(r, change.Other); child != nil {
-		return c.commitSplit(ctx, r, child)
+		return c.commitSplit(ctx, r, change, child)
 	}
 	s := r.Machine().State()
 	var o op.Op = &op.Split{Child: change.Other, At: change.At, Epoch: s.Epoch}
@@ -81,15 +80,10 @@ func (c *Controller) executeSplit(ctx context.Context, r *partition.Replica, cha
 	}
 	if child := childOf(r, change.Other); child != nil {
 		c.cfg.Logger.Info().Uint32("partition", change.Range).Uint32("child", change.Other).Msg("the partition was split")
-		return c.commitSplit(ctx, r, child)
+		return c.commitSplit(ctx, r, change, child)
 	}
 	if _, fenced := o.(*op.Fence); fenced && results[0].Done {
-		return c.deps.Meta.UpdateState(ctx, func(s *placement.State) error {
-			if was := s.Change(change.Range); was == nil || was.Other != change.Other {
-				return meta.ErrNoChange
-			}
-			return s.Drop(change.Range, 0)
-		})
+		return c.updateChange(ctx, change, func(s *placement.State) error { return s.Drop(change.Range, 0) })
 	}
 	return fmt.Errorf("partition %d is at epoch %d, not %d", change.Range, results[0].Rev, s.Epoch)
 }
@@ -104,7 +98,7 @@ var errCanceled = errors.New("the change was canceled")
 // The caller must read the partition's epoch first. A leader that abandons a change marks it
 // canceled first and then raises the epoch, so either this check or the epoch check fails.
 func (c *Controller) checkPlanned(ctx context.Context, change *placement.Change) error {
-	s, _, err := c.deps.Meta.State(ctx)
+	s, _, err := c.cfg.Meta.State(ctx)
 	if err != nil {
 		return err
 	}
@@ -119,6 +113,16 @@ func (c *Controller) checkPlanned(ctx context.Context, change *placement.Change)
 
 func sameChange(now, was *placement.Change) bool {
 	return now != nil && now.Kind == was.Kind && now.Range == was.Range && now.Other == was.Other && now.Began == was.Began
+}
+
+// updateChange applies fn to the cluster state, unless the change has already ended.
+func (c *Controller) updateChange(ctx context.Context, change *placement.Change, fn func(*placement.State) error) error {
+	return c.cfg.Meta.UpdateState(ctx, func(s *placement.State) error {
+		if !sameChange(s.Change(change.Range), change) {
+			return meta.ErrNoChange
+		}
+		return fn(s)
+	})
 }
 
 // childOf returns a partition's record of a split child, or nil.
@@ -136,19 +140,16 @@ func childOf(r *partition.Replica, id uint32) *fsm.Child {
 // leads the parent. The co-located TSO fast path requires that the parent's leader knows of a split
 // before the cluster state does, and a deposed leader may have applied it first. The timestamp that
 // commitSplit allocates also gives those of the fast path their witnesses; see package tso.
-func (c *Controller) commitSplit(ctx context.Context, r *partition.Replica, child *fsm.Child) error {
+func (c *Controller) commitSplit(ctx context.Context, r *partition.Replica, change *placement.Change, child *fsm.Child) error {
 	if err := r.Group().ReadIndex(ctx); err != nil {
 		return err
 	}
 	parent := r.ID()
-	now, err := c.deps.Router.Now(ctx, 1)
+	now, err := c.cfg.Router.Now(ctx, 1)
 	if err != nil {
 		return err
 	}
-	return c.deps.Meta.UpdateState(ctx, func(s *placement.State) error {
-		if change := s.Change(parent); change == nil || change.Kind != placement.Split || change.Other != child.ID {
-			return meta.ErrNoChange
-		}
+	return c.updateChange(ctx, change, func(s *placement.State) error {
 		if err := s.EndSplit(parent, now.Add(changeCooldown.Milliseconds())); err != nil {
 			return err
 		}
@@ -162,15 +163,15 @@ func (c *Controller) commitSplit(ctx context.Context, r *partition.Replica, chil
 func (c *Controller) checkpointMembers(ctx context.Context, r *partition.Replica) {
 	nodestatus.CallEach(ctx, memberIDs(r), func(ctx context.Context, node string) bool {
 		if node == c.cfg.NodeID {
-			return c.deps.Store.Checkpoint(nil) == nil
+			return c.cfg.Store.Checkpoint(nil) == nil
 		}
-		_, err := checkpointRPC.Call(ctx, c.deps.Endpoint, node, rpc.Empty{})
+		_, err := checkpointRPC.Call(ctx, c.cfg.Endpoint, node, rpc.Empty{})
 		return err == nil
 	})
 }
 
 func (c *Controller) handleCheckpoint(context.Context, rpc.Empty) (rpc.Empty, error) {
-	return rpc.Empty{}, c.deps.Store.Checkpoint(nil)
+	return rpc.Empty{}, c.cfg.Store.Checkpoint(nil)
 }
 
 // recount restores the key counts of a partition whose range has changed, if this node leads it.
@@ -180,7 +181,7 @@ func (c *Controller) recount(ctx context.Context, r *partition.Replica) {
 	}
 	o, err := r.Machine().Recount()
 	if err != nil {
-		c.deps.OnFatal(err)
+		c.cfg.OnFatal(err)
 		return
 	}
 	if o != nil {

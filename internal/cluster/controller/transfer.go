@@ -20,11 +20,11 @@ func TransferLeader(ctx context.Context, e *rpc.Endpoint, id uint32, from, to st
 var errTransferee = errors.New("the target node is shutting down or unreachable")
 
 func (c *Controller) handleTransfer(ctx context.Context, req transferRequest) (rpc.Empty, error) {
-	r := c.deps.Replicas.Get(req.Range)
+	r := c.cfg.Replicas.Get(req.Range)
 	if r == nil || !r.Group().Status().Leader {
 		return rpc.Empty{}, rpc.Refuse(partition.ErrNotLeader)
 	}
-	if !c.deps.Membership.AcceptsLeadership(ctx, req.To) {
+	if !c.cfg.Membership.AcceptsLeadership(ctx, req.To) {
 		return rpc.Empty{}, rpc.Refuse(errTransferee)
 	}
 	return rpc.Empty{}, r.TransferLeadership(ctx, req.To)
@@ -37,9 +37,9 @@ const transfersAtOnce = 16
 // their groups an election timeout. The node keeps the leaderships that have not moved when ctx is
 // done, and accepts no more transfers. Leases keep their remaining time in either case.
 func (c *Controller) DrainLeaders(ctx context.Context) {
-	c.deps.Membership.RefuseLeadership()
+	c.cfg.Membership.RefuseLeadership()
 	var led []*partition.Replica
-	for _, r := range c.deps.Replicas.All() {
+	for _, r := range c.cfg.Replicas.All() {
 		if r.Group().Status().Leader {
 			led = append(led, r)
 		}
@@ -61,7 +61,7 @@ func (c *Controller) transferees(ctx context.Context, led []*partition.Replica) 
 			}
 		}
 	}
-	refusing := nodestatus.CallEach(ctx, voters, c.deps.Membership.AcceptsLeadership)
+	refusing := nodestatus.CallEach(ctx, voters, c.cfg.Membership.AcceptsLeadership)
 	return slices.DeleteFunc(voters, func(node string) bool { return slices.Contains(refusing, node) })
 }
 

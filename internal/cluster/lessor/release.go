@@ -126,10 +126,7 @@ func releaseOps(id op.LeaseID, list *Page, cause op.EndCause) []op.Op {
 		}
 	}
 	slices.SortFunc(release, func(a, b op.Name) int {
-		if a.Space != b.Space {
-			return int(a.Space) - int(b.Space)
-		}
-		return bytes.Compare(a.Key, b.Key)
+		return cmp.Or(cmp.Compare(a.Space, b.Space), bytes.Compare(a.Key, b.Key))
 	})
 	for _, n := range release {
 		ops = append(ops, &op.LeaseRelease{Member: op.Member{ID: id, Name: n}, Cause: cause})

@@ -100,7 +100,7 @@ func (b *bootstrapper) survey(ctx context.Context) *view {
 		}
 	}
 	// An earlier candidate may have created the cluster without being in this node's join list.
-	for _, candidate := range b.m.deps.Identity.candidates() {
+	for _, candidate := range b.m.cfg.Identity.stored().Candidates {
 		if _, inView := v.empty[candidate.ID]; !inView {
 			b.probe(ctx, v, []string{candidate.PeerAddr})
 		}
@@ -139,7 +139,7 @@ func (b *bootstrapper) probe(ctx context.Context, v *view, addrs []string) {
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
 		wg.Go(func() {
-			responses[i], errs[i] = probeRPC.CallAddress(ctx, b.m.deps.Endpoint, addr, probeRequest{b.self()})
+			responses[i], errs[i] = probeRPC.CallAddress(ctx, b.m.cfg.Endpoint, addr, probeRequest{b.self()})
 		})
 	}
 	wg.Wait()
@@ -177,7 +177,7 @@ func (b *bootstrapper) campaign(ctx context.Context, nodes map[string]probeRespo
 	}
 	var names []string
 	for _, id := range ids[1:] {
-		voter, err := voteRPC.CallAddress(ctx, b.m.deps.Endpoint, nodes[id].addr, req)
+		voter, err := voteRPC.CallAddress(ctx, b.m.cfg.Endpoint, nodes[id].addr, req)
 		if err == nil && voter.ID != id {
 			err = errors.New("another node has taken its address")
 		}
@@ -200,7 +200,7 @@ func (b *bootstrapper) win(ownVote int) error {
 	if b.votes != ownVote {
 		return errors.New("another node is about to create the cluster")
 	}
-	return b.m.deps.Identity.beginCreating(b.m.cfg.RandomID())
+	return b.m.cfg.Identity.beginCreating(b.m.cfg.RandomID())
 }
 
 // vote durably votes for a candidate, and returns the number of votes that this process has cast.
@@ -213,7 +213,7 @@ func (b *bootstrapper) vote(req voteRequest) (int, error) {
 	if !b.complete {
 		return 0, errors.New("that node has not found all nodes of its own join list empty; see its log")
 	}
-	for _, earlier := range b.m.deps.Identity.candidates() {
+	for _, earlier := range b.m.cfg.Identity.stored().Candidates {
 		// A wiped node has a new ID at its old address, and a restarted one may have a new address.
 		if !slices.ContainsFunc(req.View, func(n peer) bool { return n.ID == earlier.ID || n.PeerAddr == earlier.PeerAddr }) {
 			return 0, fmt.Errorf("the node at %s may already have created a cluster; start it and add it to join, "+
@@ -223,7 +223,7 @@ func (b *bootstrapper) vote(req voteRequest) (int, error) {
 	b.votes++
 	b.m.forming.Store(true)
 	b.m.founding.Store(true)
-	return b.votes, b.m.deps.Identity.addCandidate(req.Candidate)
+	return b.votes, b.m.cfg.Identity.addCandidate(req.Candidate)
 }
 
 func (b *bootstrapper) handleVote(_ context.Context, req voteRequest) (peer, error) {

@@ -24,12 +24,17 @@ const (
 func (m *Manager) WatchForeign(ctx context.Context) {
 	logged := map[string]time.Duration{}
 	for pause := joinPauseMax; clock.Pause(ctx, pause); {
-		if m.deps.Identity.Cluster() == "" {
+		if m.cfg.Identity.Cluster() == "" {
 			continue
 		}
 		pause = foreignInterval
 		addrs := m.suspectAddresses(ctx)
-		errs := m.callEach(ctx, addrs)
+		errs := taskgroup.Map(addrs, func(addr string) error {
+			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+			defer cancel()
+			_, err := leadersRPC.CallAddress(ctx, m.cfg.Endpoint, addr, leadersRequest{}) // The request has no effect.
+			return err
+		})
 		var found []string
 		for i, addr := range addrs {
 			if !transport.IsForeign(errs[i]) {
@@ -40,7 +45,7 @@ func (m *Manager) WatchForeign(ctx context.Context) {
 			now := m.cfg.Clock.Mono()
 			if at, known := logged[addr]; !known || now-at >= foreignLogInterval {
 				logged[addr] = now
-				m.cfg.Logger.Error().Err(errs[i]).Str("peer", addr).Str("cluster", m.deps.Identity.Cluster()).
+				m.cfg.Logger.Error().Err(errs[i]).Str("peer", addr).Str("cluster", m.cfg.Identity.Cluster()).
 					Msg("a node of another cluster has an address of this one, and both grant the same locks; " +
 						"start the node of the unwanted cluster with an empty data directory, or correct join")
 			}
@@ -51,25 +56,15 @@ func (m *Manager) WatchForeign(ctx context.Context) {
 	}
 }
 
-// callEach sends a request without effect to each address, and returns the errors in the same order.
-func (m *Manager) callEach(ctx context.Context, addrs []string) []error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	return taskgroup.Map(addrs, func(addr string) error {
-		_, err := leadersRPC.CallAddress(ctx, m.deps.Endpoint, addr, leadersRequest{})
-		return err
-	})
-}
-
 // suspectAddresses returns the addresses of the join list and of the members, except those at which a
 // member responds.
 func (m *Manager) suspectAddresses(ctx context.Context) []string {
 	addrs := addressesOf(m.resolveJoin(ctx))
 	responding := []string{m.cfg.Self.PeerAddr}
-	for _, node := range m.deps.Router.State().Nodes {
+	for _, node := range m.cfg.Router.State().Nodes {
 		switch {
 		case node.Status == placement.Left:
-		case m.deps.Status.Unreachable(node.ID):
+		case m.cfg.Status.Unreachable(node.ID):
 			addrs = append(addrs, node.PeerAddr)
 		default:
 			responding = append(responding, node.PeerAddr)

@@ -55,10 +55,13 @@ func (id *identityFile) sum() uint32 {
 func (id *Identity) Node() string { return id.node }
 
 // Cluster returns the ID of the node's cluster, or "" if the node belongs to none yet.
-func (id *Identity) Cluster() string {
+func (id *Identity) Cluster() string { return id.stored().Cluster }
+
+// stored returns the content of the file.
+func (id *Identity) stored() identityFile {
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	return id.file.Cluster
+	return id.file
 }
 
 // setCluster durably records the node's cluster. It fails if the node belongs to another one.
@@ -88,16 +91,8 @@ func (id *Identity) beginJoining() error {
 
 // mayBootstrap reports whether the node may create a cluster.
 func (id *Identity) mayBootstrap() bool {
-	id.mu.Lock()
-	defer id.mu.Unlock()
-	return id.file.Cluster == "" && !id.file.Joining
-}
-
-// candidates returns the nodes that this one has voted for.
-func (id *Identity) candidates() []peer {
-	id.mu.Lock()
-	defer id.mu.Unlock()
-	return id.file.Candidates
+	file := id.stored()
+	return file.Cluster == "" && !file.Joining
 }
 
 // addCandidate durably records a vote. It fails if the node has joined a cluster meanwhile.
@@ -118,13 +113,6 @@ func (id *Identity) beginCreating(cluster string) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.change(func(f *identityFile) { f.Cluster, f.Creating = cluster, true })
-}
-
-// creating reports whether the node has begun to create a cluster that has no state yet.
-func (id *Identity) creating() bool {
-	id.mu.Lock()
-	defer id.mu.Unlock()
-	return id.file.Creating
 }
 
 // change applies fn and writes the result. The caller holds id.mu.
@@ -151,9 +139,7 @@ func (id *Identity) Pin(v op.ClusterVersion) error {
 
 // Pinned returns the cluster version to which the data directory is pinned.
 func (id *Identity) Pinned() op.ClusterVersion {
-	id.mu.Lock()
-	defer id.mu.Unlock()
-	return op.ClusterVersion(id.file.Format - op.V1.Number())
+	return op.ClusterVersion(id.stored().Format - op.V1.Number())
 }
 
 // IdentityFile is the name of the file in the data directory that stores the Identity.

@@ -42,7 +42,7 @@ func (m *Manager) join(ctx context.Context) {
 			return
 		}
 		if isFatal(err) {
-			m.deps.OnFatal(err)
+			m.cfg.OnFatal(err)
 			return
 		}
 		m.setUnready(err)
@@ -88,14 +88,14 @@ func (m *Manager) openOwnMeta() error {
 	if m.cfg.OnJoined != nil {
 		m.cfg.OnJoined()
 	}
-	if err := m.deps.OpenMeta(); err != nil {
+	if err := m.cfg.OpenMeta(); err != nil {
 		return fmt.Errorf("%w: %w", errOpenMeta, err)
 	}
 	return errors.New("creating the cluster")
 }
 
 func (m *Manager) joinOnce(ctx context.Context) error {
-	s, version, err := m.deps.Meta.LocalState()
+	s, version, err := m.cfg.Meta.LocalState()
 	switch {
 	case err != nil:
 		return err
@@ -120,12 +120,12 @@ func sameNode(known, now placement.Node) bool {
 
 // createCluster writes the first cluster state. This node must lead the meta group.
 func (m *Manager) createCluster(ctx context.Context) error {
-	if !m.deps.Replicas.Leads(fsm.Meta) {
+	if !m.cfg.Replicas.Leads(fsm.Meta) {
 		return errors.New("the meta group has no leader yet")
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
 	defer cancel()
-	id, why := m.deps.Identity.Cluster(), "all expected nodes were empty"
+	id, why := m.cfg.Identity.Cluster(), "all expected nodes were empty"
 	if id == "" {
 		id, why = m.cfg.RandomID(), "this node belonged to none and --join is not set"
 	}
@@ -135,10 +135,10 @@ func (m *Manager) createCluster(ctx context.Context) error {
 	}
 	m.founding.Store(true)
 	s.Version = op.Newest - op.ClusterVersion(m.cfg.VersionsBehind)
-	if err := m.deps.Identity.Pin(s.Version); err != nil {
+	if err := m.cfg.Identity.Pin(s.Version); err != nil {
 		return err
 	}
-	if _, err = m.deps.Meta.Put(ctx, meta.StateKey, s.Encode(), 0); errors.Is(err, meta.ErrVersion) {
+	if _, err = m.cfg.Meta.Put(ctx, meta.StateKey, s.Encode(), 0); errors.Is(err, meta.ErrVersion) {
 		return nil // An earlier attempt with an unknown outcome succeeded.
 	}
 	if err == nil {
@@ -154,7 +154,7 @@ func (m *Manager) announce(ctx context.Context) error {
 	if m.register(ctx) == nil {
 		return nil
 	}
-	peers := rpc.Peers{Endpoint: m.deps.Endpoint, IDs: m.deps.Status.Peers}
+	peers := rpc.Peers{Endpoint: m.cfg.Endpoint, IDs: m.cfg.Status.Peers}
 	for range joinRPC.Broadcast(ctx, peers, nodestatus.PollTimeout, m.request()) {
 		// A member records the address even if it cannot commit it.
 	}
@@ -171,12 +171,12 @@ var errBuildTooOld = errors.New("its build is too old; upgrade Kahuna on that no
 func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err error) {
 	node := req.Node
 	duplicate, own := "", node.ID == m.cfg.Self.ID
-	err = m.deps.Meta.Change(ctx, meta.StateKey, func(value []byte) ([]byte, error) {
+	err = m.cfg.Meta.Change(ctx, meta.StateKey, func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {
 			return nil, fmt.Errorf("the cluster state is not available yet: %w", err)
 		}
-		if version := max(s.Version, m.deps.Router.Version().Get()); req.MaxVersion < version {
+		if version := max(s.Version, m.cfg.Router.Version().Get()); req.MaxVersion < version {
 			return nil, fmt.Errorf("the cluster is at version %s, but the joining node supports only version %s: %w",
 				version, req.MaxVersion, errBuildTooOld)
 		}
@@ -215,13 +215,13 @@ func (m *Manager) joinListed(ctx context.Context) error {
 // requestJoin sends a join request to each address in turn. Each request has its own timeout,
 // so that an unresponsive address does not starve the others.
 func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
-	if len(m.cfg.Join) == 0 && m.deps.Identity.Cluster() == "" {
+	if len(m.cfg.Join) == 0 && m.cfg.Identity.Cluster() == "" {
 		return errors.New("an earlier join did not finish; restart with --join, or with an empty data directory")
 	}
 	if err := m.checkNoOwnMetaLog(); err != nil {
 		return err
 	}
-	if err := m.deps.Identity.beginJoining(); err != nil {
+	if err := m.cfg.Identity.beginJoining(); err != nil {
 		return err
 	}
 	errs := []error{errors.New("cannot join the cluster; check that an address in --join is the peer address of a running member")}
@@ -245,7 +245,7 @@ func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
 	}
-	if m.deps.Identity.Cluster() == "" && waiting == len(addrs) && waiting > 0 && m.cfg.BootstrapExpect == 0 {
+	if m.cfg.Identity.Cluster() == "" && waiting == len(addrs) && waiting > 0 && m.cfg.BootstrapExpect == 0 {
 		return errors.New("no cluster exists yet: every node in --join is reachable but also waiting to join; " +
 			"to create one, restart all of them with --bootstrap-expect set to their number")
 	}
@@ -255,10 +255,10 @@ func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
 func (m *Manager) askToJoin(ctx context.Context, addr string) (joinResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
 	defer cancel()
-	if err := m.deps.CheckJoin(ctx, addr); err != nil {
+	if err := m.cfg.CheckJoin(ctx, addr); err != nil {
 		return joinResponse{}, err
 	}
-	return joinRPC.CallAddress(ctx, m.deps.Endpoint, addr, m.request())
+	return joinRPC.CallAddress(ctx, m.cfg.Endpoint, addr, m.request())
 }
 
 // errNotJoined refuses a join request. The requesting node recognizes it by its text.
@@ -271,13 +271,13 @@ var errOwnMetaLog = errors.New("this node was first started without --join and s
 // logs start with the same terms and indexes, so Raft would take the cluster's log for a
 // continuation of this one, and the replicas would diverge.
 func (m *Manager) checkNoOwnMetaLog() error {
-	if !m.deps.Identity.mayBootstrap() {
+	if !m.cfg.Identity.mayBootstrap() {
 		return nil
 	}
-	if last, err := m.deps.MetaLog.LastIndex(); err != nil || last == 0 {
+	if last, err := m.cfg.MetaLog.LastIndex(); err != nil || last == 0 {
 		return err
 	}
-	if !m.deps.Replicas.Leads(fsm.Meta) || m.deps.Meta.HasState() { // Unapplied entries may still create a cluster.
+	if !m.cfg.Replicas.Leads(fsm.Meta) || m.cfg.Meta.HasState() { // Unapplied entries may still create a cluster.
 		return errors.New("the meta group has no leader yet")
 	}
 	return errOwnMetaLog
@@ -287,10 +287,10 @@ func (m *Manager) checkNoOwnMetaLog() error {
 // it does, the meta replica must stay closed: entries received from one cluster would pass as a
 // prefix of the log of another cluster that the node may join later.
 func (m *Manager) AwaitsCluster() (bool, error) {
-	if m.deps.Identity.Cluster() != "" || m.MayBootstrap() {
+	if m.cfg.Identity.Cluster() != "" || m.MayBootstrap() {
 		return false, nil
 	}
-	last, err := m.deps.MetaLog.LastIndex()
+	last, err := m.cfg.MetaLog.LastIndex()
 	return last == 0, err
 }
 
@@ -306,11 +306,11 @@ func (m *Manager) acceptJoin(state []byte) error {
 	}
 	for _, node := range s.Nodes {
 		if node.Status != placement.Left {
-			m.deps.Endpoint.AddAddress(node.ID, node.PeerAddr)
+			m.cfg.Endpoint.AddAddress(node.ID, node.PeerAddr)
 		}
 	}
-	if m.deps.Replicas.Get(fsm.Meta) == nil {
-		if err := m.deps.OpenMeta(); err != nil {
+	if m.cfg.Replicas.Get(fsm.Meta) == nil {
+		if err := m.cfg.OpenMeta(); err != nil {
 			return err
 		}
 	}
@@ -323,20 +323,19 @@ func (m *Manager) handleJoin(ctx context.Context, req joinRequest) (resp joinRes
 	if node.ID == "" {
 		return resp, rpc.Refuse(rpc.ErrBadRequest)
 	}
-	if m.deps.Replicas.Get(fsm.Meta) == nil || m.deps.Router.Routes().Version == 0 {
+	if m.cfg.Replicas.Get(fsm.Meta) == nil || m.cfg.Router.Routes().Version == 0 {
 		return resp, rpc.Refuse(errNotJoined)
 	}
-	s := m.deps.Router.State()
+	s := m.cfg.Router.State()
 	switch known := s.Node(node.ID); {
 	case known == nil && Loopback(node.PeerAddr) && slices.ContainsFunc(s.Nodes, remoteMember):
 		return resp, rpc.Refuse(fmt.Errorf("the joining node advertises the loopback address %s, which other machines cannot reach; "+
 			"set its peer-listen or advertise-host to an address of its machine", node.PeerAddr))
 	case known != nil && known.Status != placement.Left:
 		// If all nodes have new addresses, they must find each other before they can commit them.
-		m.deps.Endpoint.AddAddress(node.ID, node.PeerAddr)
+		m.cfg.Endpoint.AddAddress(node.ID, node.PeerAddr)
 	}
-	resp, err = m.admit(ctx, req)
-	return resp, err
+	return m.admit(ctx, req)
 }
 
 // remoteMember reports whether n is a member that other machines can reach.
@@ -360,16 +359,9 @@ const leaderlessAfter = 3 * time.Second
 // receives no more entries, so a node without a meta leader registers again, which the cluster
 // refuses for a removed node.
 func (m *Manager) watchRemoval(ctx context.Context) {
-	tick := time.NewTicker(nodestatus.PollInterval)
-	defer tick.Stop()
 	since := m.cfg.Clock.Mono()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-		if m.deps.Router.KnownLeader(fsm.Meta) != "" {
+	for clock.Pause(ctx, nodestatus.PollInterval) {
+		if m.cfg.Router.KnownLeader(fsm.Meta) != "" {
 			_ = m.Ready() // Ready's grace period counts from its last successful call.
 			since = m.cfg.Clock.Mono()
 			continue
@@ -379,7 +371,7 @@ func (m *Manager) watchRemoval(ctx context.Context) {
 		}
 		since = m.cfg.Clock.Mono()
 		if err := m.register(ctx); errors.Is(err, placement.ErrRemoved) {
-			m.deps.OnFatal(err)
+			m.cfg.OnFatal(err)
 			return
 		}
 	}
@@ -388,7 +380,7 @@ func (m *Manager) watchRemoval(ctx context.Context) {
 // outsideMeta reports whether the latest meta configuration in the local log excludes this node.
 // That entry is the last one that a removed node receives, and it never learns that it committed.
 func (m *Manager) outsideMeta() bool {
-	r := m.deps.Replicas.Get(fsm.Meta)
+	r := m.cfg.Replicas.Get(fsm.Meta)
 	if r == nil {
 		return false
 	}

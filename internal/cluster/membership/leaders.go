@@ -14,7 +14,7 @@ func (m *Manager) handleLeaders(_ context.Context, req leadersRequest) (ids lead
 	if req.transferee && m.stopping.Load() {
 		return ids, rpc.Refuse(partition.ErrStopped)
 	}
-	for _, r := range m.deps.Replicas.All() {
+	for _, r := range m.cfg.Replicas.All() {
 		if r.Leads() {
 			ids.Items = append(ids.Items, r.ID())
 		}
@@ -28,7 +28,7 @@ const transfereeTimeout = 300 * time.Millisecond
 // AcceptsLeadership reports whether a node responds and is not shutting down. A transfer to any
 // other node would leave the group without a leader for an election timeout.
 func (m *Manager) AcceptsLeadership(ctx context.Context, node string) bool {
-	_, err := leadersRPC.CallWithin(ctx, m.deps.Endpoint, node, transfereeTimeout, leadersRequest{transferee: true})
+	_, err := leadersRPC.CallWithin(ctx, m.cfg.Endpoint, node, transfereeTimeout, leadersRequest{transferee: true})
 	return err == nil
 }
 

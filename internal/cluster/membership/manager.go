@@ -15,8 +15,8 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
-	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
@@ -37,7 +37,7 @@ type JoinConfig struct {
 // DefaultJoinConfig returns the configuration of a node that creates a cluster by itself.
 func DefaultJoinConfig() JoinConfig { return JoinConfig{Partitions: 1, Replication: 3} }
 
-// Config configures a Manager.
+// Config configures a Manager and connects it to the rest of the node.
 type Config struct {
 	JoinConfig
 	Self           placement.Node // what the cluster state should say about this node
@@ -52,18 +52,7 @@ type Config struct {
 	MemberCallers func() []string
 	// OnJoined, if set, is called when the node first learns the ID of its cluster.
 	OnJoined func()
-}
 
-// Replicas gives access to this node's open replicas.
-type Replicas interface {
-	Get(id uint32) *partition.Replica
-	All() []*partition.Replica
-	Leads(id uint32) bool
-	Subsumer(id uint32) *partition.Replica
-}
-
-// Deps is what a Manager needs from the rest of the node.
-type Deps struct {
 	Identity *Identity
 	Endpoint *rpc.Endpoint
 	Router   *router.Router
@@ -71,7 +60,7 @@ type Deps struct {
 	Status   *nodestatus.Monitor
 	Store    *storage.Store
 	MetaLog  interface{ LastIndex() (uint64, error) }
-	Replicas Replicas
+	Replicas *replicas.Set
 	// OpenMeta opens the meta replica that AwaitsCluster kept closed.
 	OpenMeta func() error
 	// CheckJoin returns an error unless this node may ask the node at addr to admit it.
@@ -85,7 +74,6 @@ type Deps struct {
 // Manager makes a node a member of its cluster, and tracks whether it is ready to serve.
 type Manager struct {
 	cfg        Config
-	deps       Deps
 	bootstrap  bootstrapper
 	duplicates []string          // the names that several members have; used only by SyncState
 	addresses  map[string]string // the peer addresses that are durable; used only by SyncState
@@ -104,13 +92,13 @@ type Manager struct {
 }
 
 // New returns a Manager and registers its RPC handlers.
-func New(cfg Config, deps Deps) *Manager {
-	m := &Manager{cfg: cfg, deps: deps, started: cfg.Clock.Mono(), unready: errors.New("the node is starting")}
+func New(cfg Config) *Manager {
+	m := &Manager{cfg: cfg, started: cfg.Clock.Mono(), unready: errors.New("the node is starting")}
 	m.bootstrap.m, m.bootstrap.probers = m, map[string]time.Duration{}
-	probeRPC.Handle(deps.Endpoint, m.bootstrap.handleProbe)
-	voteRPC.Handle(deps.Endpoint, m.bootstrap.handleVote)
-	joinRPC.Handle(deps.Endpoint, m.handleJoin)
-	leadersRPC.Handle(deps.Endpoint, m.handleLeaders)
+	probeRPC.Handle(cfg.Endpoint, m.bootstrap.handleProbe)
+	voteRPC.Handle(cfg.Endpoint, m.bootstrap.handleVote)
+	joinRPC.Handle(cfg.Endpoint, m.handleJoin)
+	leadersRPC.Handle(cfg.Endpoint, m.handleLeaders)
 	return m
 }
 
@@ -127,7 +115,7 @@ func (m *Manager) Self() placement.Node { return m.cfg.Self }
 
 // MayBootstrap reports whether this node may create the meta group.
 func (m *Manager) MayBootstrap() bool {
-	return len(m.cfg.Join) == 0 && m.deps.Identity.mayBootstrap() || m.deps.Identity.creating()
+	return len(m.cfg.Join) == 0 && m.cfg.Identity.mayBootstrap() || m.cfg.Identity.stored().Creating
 }
 
 // empty reports whether this node belongs to no cluster and cannot be about to create one.
@@ -162,8 +150,8 @@ func (m *Manager) warnOfDuplicateNames(s *placement.State) {
 // if it is newer. It also replaces routes that were learned from partitions and have expired. It
 // returns placement.ErrRemoved if this node has left. Calls must not overlap.
 func (m *Manager) SyncState() error {
-	s, version, err := m.deps.Meta.LocalState()
-	old := m.deps.Router.Routes()
+	s, version, err := m.cfg.Meta.LocalState()
+	old := m.cfg.Router.Routes()
 	if err != nil || version < old.Version || version == old.Version && (old.LearnedUntil == 0 || m.cfg.Clock.Mono() < old.LearnedUntil) {
 		return err
 	}
@@ -178,35 +166,35 @@ func (m *Manager) SyncState() error {
 			return placement.ErrRemoved
 		}
 	}
-	m.deps.Endpoint.SetAddresses(addresses)
+	m.cfg.Endpoint.SetAddresses(addresses)
 	if !maps.Equal(addresses, m.addresses) || s.Version > old.State.Version {
 		// The addresses must survive a power failure. If all nodes lose power, none can commit the
 		// meta log before they have found each other. So must the version, or a restarted node
 		// would refuse commands that it has accepted before.
-		if err := m.deps.Store.Checkpoint(nil); err != nil {
+		if err := m.cfg.Store.Checkpoint(nil); err != nil {
 			return err
 		}
 		m.addresses = addresses
 	}
-	m.deps.Router.SetRoutes(s, version)
-	if r := m.deps.Replicas.Get(fsm.Meta); r != nil && version > old.Version {
+	m.cfg.Router.SetRoutes(s, version)
+	if r := m.cfg.Replicas.Get(fsm.Meta); r != nil && version > old.Version {
 		r.ProposeEmpty() // Otherwise followers learn of the commit up to a second later.
 	}
 	m.warnOfDuplicateNames(s)
-	m.deps.OnState(s)
+	m.cfg.OnState(s)
 	return nil
 }
 
 // setCluster durably records the ID and version of the node's cluster.
 func (m *Manager) setCluster(s *placement.State) error {
-	before := m.deps.Identity.Cluster()
+	before := m.cfg.Identity.Cluster()
 	if before == "" || before == s.ClusterID {
 		// Once the ID is recorded, the meta replica may open and receive data of this version.
-		if err := m.deps.Identity.Pin(s.Version); err != nil {
+		if err := m.cfg.Identity.Pin(s.Version); err != nil {
 			return err
 		}
 	}
-	err := m.deps.Identity.setCluster(s.ClusterID)
+	err := m.cfg.Identity.setCluster(s.ClusterID)
 	if err == nil && before == "" && m.cfg.OnJoined != nil {
 		m.cfg.OnJoined()
 	}

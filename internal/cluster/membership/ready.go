@@ -70,11 +70,12 @@ func (m *Manager) awaitReplicas(ctx context.Context) {
 }
 
 func (m *Manager) lacksReplicas() bool {
-	s := m.deps.Router.State()
+	s := m.cfg.Router.State()
 	if s.Node(m.cfg.Self.ID) == nil {
 		return true // The router does not have the state yet.
 	}
-	return min(m.cfg.BootstrapExpect, s.Replication) >= 3 && m.deps.Status.Health(s).FaultTolerance == 0
+	tolerance, _ := m.cfg.Status.Health(s)
+	return min(m.cfg.BootstrapExpect, s.Replication) >= 3 && tolerance == 0
 }
 
 // Joined reports whether the node is a member and knows the range map. Background work waits for
@@ -82,24 +83,24 @@ func (m *Manager) lacksReplicas() bool {
 func (m *Manager) Joined() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.unready == nil && m.deps.Router.Routes().Version > 0
+	return m.unready == nil && m.cfg.Router.Routes().Version > 0
 }
 
 // checkServing returns the reason why the node cannot serve now, or nil.
 func (m *Manager) checkServing() error {
-	routes := m.deps.Router.Routes()
+	routes := m.cfg.Router.Routes()
 	if routes.Version == 0 {
 		return errors.New("the range map is not known yet")
 	}
 	for id, r := range routes.ByID {
-		if slices.Contains(r.Replicas, m.cfg.Self.ID) && m.deps.Replicas.Get(id) == nil && m.deps.Replicas.Subsumer(id) == nil {
+		if slices.Contains(r.Replicas, m.cfg.Self.ID) && m.cfg.Replicas.Get(id) == nil && m.cfg.Replicas.Subsumer(id) == nil {
 			return fmt.Errorf("the replica of partition %d is not open yet", id)
 		}
 	}
 	// For its first seconds, a node waits for the leaders of all local replicas, so that it gets no
 	// clients while elections are still running.
 	starting := m.cfg.Clock.Mono()-m.started < readyGrace
-	for _, r := range m.deps.Replicas.All() {
+	for _, r := range m.cfg.Replicas.All() {
 		if err := m.checkReplica(r, starting || r.ID() == fsm.Meta); err != nil {
 			return err
 		}
@@ -108,7 +109,7 @@ func (m *Manager) checkServing() error {
 		return nil
 	}
 	for id := range routes.ByID {
-		if m.deps.Router.KnownLeader(id) != "" {
+		if m.cfg.Router.KnownLeader(id) != "" {
 			return nil
 		}
 	}

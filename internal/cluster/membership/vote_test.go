@@ -16,7 +16,7 @@ func voter(t *testing.T, dir string) *bootstrapper {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &Manager{cfg: Config{JoinConfig: JoinConfig{Join: []string{"a:1"}}, RandomID: random}, deps: Deps{Identity: id, MetaLog: emptyLog{}}}
+	m := &Manager{cfg: Config{JoinConfig: JoinConfig{Join: []string{"a:1"}}, RandomID: random, Identity: id, MetaLog: emptyLog{}}}
 	return &bootstrapper{m: m, complete: true}
 }
 

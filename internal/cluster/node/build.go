@@ -83,9 +83,10 @@ func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
 
 func (n *Node) buildMembership() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
-	n.status = nodestatus.New(
-		nodestatus.Config{NodeID: id, Clock: cfg.Clock, Limits: cfg.Limits},
-		nodestatus.Deps{Endpoint: n.endpoint, Store: n.store, Log: n.log, Replicas: &n.set, Router: n.router, Disk: n.disk})
+	n.status = nodestatus.New(nodestatus.Config{
+		NodeID: id, Clock: cfg.Clock, Limits: cfg.Limits,
+		Endpoint: n.endpoint, Store: n.store, Log: n.log, Replicas: &n.set, Router: n.router, Disk: n.disk,
+	})
 	n.membership = membership.New(membership.Config{
 		Self: placement.Node{
 			ID: id, Name: cfg.Name, Zone: cfg.Zone, Status: placement.Active,
@@ -94,7 +95,6 @@ func (n *Node) buildMembership() {
 		JoinConfig: cfg.JoinConfig, RandomID: cfg.RandomID, VersionsBehind: cfg.VersionsBehind,
 		RequestTimeout: cfg.Router.Timeout, Clock: cfg.Clock, Logger: cfg.Logger, OnJoined: cfg.OnJoined,
 		Resolve: cfg.Resolve, MemberCallers: cfg.MemberCallers,
-	}, membership.Deps{
 		Identity: cfg.Identity, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Status: n.status, Store: n.store,
 		MetaLog: n.log.Group(fsm.Meta), Replicas: &n.set, OnFatal: n.fatal,
 		OpenMeta:  func() error { return n.replicas.Open(fsm.Meta) },
@@ -115,9 +115,9 @@ func (n *Node) buildServices(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.invalidation = invalidation.New(id,
 		invalidation.Deps{Endpoint: n.endpoint, Mono: cfg.Clock.Mono, Others: n.status.Peers, Replicas: n.set.All})
-	n.watch = watch.New(
-		watch.Config{NodeID: id, HistoryRetention: min(cfg.GC.Retention, gc.MinRetention)},
-		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.status.Peers})
+	n.watch = watch.New(id, watch.Deps{
+		Router: n.router, Endpoint: n.endpoint, Others: n.status.Peers, HistoryRetention: min(cfg.GC.Retention, gc.MinRetention),
+	})
 	n.waits = wait.New(ctx, id, wait.Deps{
 		Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
 		AwaitChanges: n.watch.AwaitChanges,
@@ -148,11 +148,11 @@ func (n *Node) buildPlacement() {
 	n.controller = controller.New(controller.Config{
 		NodeID: id, Limits: cfg.Limits, KeepLeaders: cfg.KeepLeaders, RequestTimeout: cfg.Router.Timeout,
 		Clock: cfg.Clock, Logger: cfg.Logger,
-	}, controller.Deps{
 		Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Replicas: &n.set,
 		Membership: n.membership, Now: n.tso.Approximate, EnableFastPath: n.tso.MaintainFastPath, OnFatal: n.fatal,
 	})
-	n.replicas = replicas.New(replicas.Config{NodeID: id, DataDir: cfg.DataDir, Logger: cfg.Logger}, replicas.Deps{
+	n.replicas = replicas.New(replicas.Config{
+		NodeID: id, DataDir: cfg.DataDir, Logger: cfg.Logger,
 		Set: &n.set, Endpoint: n.endpoint, Router: n.router, Store: n.store, Log: n.log, Membership: n.membership,
 		StateChanged: n.meta.Changed, Configure: host.config, RevokeFastPath: n.tso.RevokeFastPath,
 		OnSplit: n.controller.Wake, OnMerge: n.watch.WakeAll, OnCleared: n.gc.AddCleared, OnFatal: n.fatal,
@@ -163,8 +163,9 @@ func (n *Node) buildPlacement() {
 	n.checker = consistency.New(check, consistency.Deps{
 		Endpoint: n.endpoint, Router: n.router, Replicas: &n.set, Discard: n.replicas.Discard, OnDiscarded: n.status.Invalidate,
 	})
-	n.operator = operator.New(
-		operator.Config{Limits: cfg.Limits, RequestTimeout: cfg.Router.Timeout},
-		operator.Deps{Checker: n.checker, Upgrade: n.upgrade,
-			Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Membership: n.membership})
+	n.operator = operator.New(operator.Config{
+		Self: n.membership.Self(), Limits: cfg.Limits, RequestTimeout: cfg.Router.Timeout,
+		Checker: n.checker, Upgrade: n.upgrade,
+		Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status,
+	})
 }

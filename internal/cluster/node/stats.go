@@ -57,10 +57,10 @@ type Stats struct {
 // Stats returns the node's current statistics. It does not block.
 func (n *Node) Stats() Stats {
 	state, own := n.router.State(), n.status.Local(false)
-	health := n.status.Health(state)
+	tolerance, problem := n.status.Health(state)
 	s := Stats{
 		NodeID: n.cfg.Identity.Node(), ClusterID: n.cfg.Identity.Cluster(), ClusterVersion: n.router.Version().Get().Number(),
-		Nodes: len(state.Members()), FaultTolerance: health.FaultTolerance, OpsPerSec: own.OpsPerSec,
+		Nodes: len(state.Members()), FaultTolerance: tolerance, OpsPerSec: own.OpsPerSec,
 		Watchers: n.watch.Waiting() + n.waits.KeyWaiters(),
 		Leading:  &n.metrics, LogSyncTimes: n.log.SyncTimes(), Log: n.log.Stats(),
 		RecordCache: n.caches.RecordStats(), GC: n.gc.Stats(), Consistency: n.checker.Stats(),
@@ -75,7 +75,7 @@ func (n *Node) Stats() Stats {
 	}
 	s.Placement = errors.Join(state.Complete(), n.controller.Pending(), state.CheckReachable(n.status.Unreachable))
 	if s.Placement == nil {
-		s.Placement = health.Problem
+		s.Placement = problem
 	}
 	if s.GC.SafePoint > 0 {
 		s.SafeAge = max(0, n.cfg.Clock.Wall().Sub(time.UnixMilli(s.GC.SafePoint.UnixMilli())))

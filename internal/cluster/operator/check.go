@@ -13,7 +13,7 @@ import (
 // there are none, and rebuilds those that differ from the majority. The reports name each node by
 // its display name.
 func (s *Service) Check(ctx context.Context, ids ...uint32) ([]consistency.Report, error) {
-	state, _, err := s.deps.Meta.State(ctx)
+	state, _, err := s.cfg.Meta.State(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -26,12 +26,9 @@ func (s *Service) Check(ctx context.Context, ids ...uint32) ([]consistency.Repor
 		}
 	}
 	if len(ids) == 0 {
-		ids = []uint32{fsm.Meta}
-		for i := range state.Ranges {
-			ids = append(ids, state.Ranges[i].ID)
-		}
+		ids = state.GroupIDs()
 	}
-	reports, err := s.deps.Checker.Check(ctx, ids)
+	reports, err := s.cfg.Checker.Check(ctx, ids)
 	for _, report := range reports {
 		for i := range report.Replicas {
 			report.Replicas[i].Node = state.DisplayName(report.Replicas[i].Node)

@@ -29,14 +29,14 @@ type Overview struct {
 
 // Overview reads the cluster state and polls all members.
 func (s *Service) Overview(ctx context.Context) (*Overview, error) {
-	state, version, err := s.deps.Meta.State(ctx)
+	state, version, err := s.cfg.Meta.State(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if state == nil {
 		return nil, fmt.Errorf("%w: the cluster is still being created", router.ErrTryAgain)
 	}
-	return &Overview{State: state.Clone(), Version: version, Reports: s.deps.Status.FetchAll(ctx, state), limits: s.cfg.Limits}, nil
+	return &Overview{State: state.Clone(), Version: version, Reports: s.cfg.Status.FetchAll(ctx, state), limits: s.cfg.Limits}, nil
 }
 
 // Live reports whether a node responded.

@@ -22,51 +22,51 @@ const outcomePoll = 5 * time.Millisecond
 // partition's ID once the cluster state shows it. After router.ErrUncertain the split may still
 // complete. After any other error nothing was changed.
 func (s *Service) Split(ctx context.Context, id uint32, at *op.Position) (child uint32, err error) {
-	now, err := s.deps.Router.Now(ctx, 1)
-	if err != nil {
-		return 0, err
-	}
-	err = s.edit(ctx, func(o *Overview) (*placement.State, error) {
+	version, err := s.begin(ctx, placement.Split, func(o *Overview, step *placement.Step) error {
 		r := o.State.FindRange(id)
 		switch leader, _ := o.Leader(id); {
 		case id == fsm.Meta:
-			return nil, refused("the meta group cannot be split")
+			return refused("the meta group cannot be split")
 		case r == nil:
-			return nil, errNoPartition
+			return errNoPartition
 		case leader == "":
-			return nil, errLeaderless(id)
+			return errLeaderless(id)
 		}
 		where, err := s.splitPoint(ctx, r, at)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if !r.SplitsAt(where) {
-			return nil, refused("the split point is not inside partition %d; PARTITION INFO %d shows its range", id, id)
+			return refused("the split point is not inside partition %d; PARTITION INFO %d shows its range", id, id)
 		}
 		child = o.State.NextID
-		next, err := placement.Apply(o.State, []placement.Step{{Kind: placement.Split, Range: id, At: where, Why: "an operator"}}, now)
-		return next, refusal(err)
+		step.Range, step.At = id, where
+		return nil
 	})
 	if err != nil {
 		return 0, err
 	}
-	return child, s.awaitSplit(ctx, id, child)
+	state, err := s.awaitEnd(ctx, version, placement.Split, id, child)
+	if err == nil && state.FindRange(child) == nil {
+		err = fmt.Errorf("%w: the split was abandoned", router.ErrTryAgain)
+	}
+	return child, err
 }
 
-// awaitSplit waits until the local cluster state shows the outcome of a split.
-func (s *Service) awaitSplit(ctx context.Context, id, child uint32) error {
+// awaitEnd returns the local cluster state once it shows the outcome of the split or merge that was
+// planned at version.
+func (s *Service) awaitEnd(ctx context.Context, version uint64, kind placement.StepKind, id, other uint32) (*placement.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
 	for {
-		routes := s.deps.Router.Routes()
-		switch c := routes.State.Change(id); {
-		case routes.LearnedUntil == 0 && routes.ByID[child] != nil:
-			return nil
-		case routes.LearnedUntil == 0 && routes.State.NextID > child && (c == nil || c.Other != child):
-			return fmt.Errorf("%w: the split was abandoned", router.ErrTryAgain)
+		routes := s.cfg.Router.Routes()
+		c := routes.State.Change(id)
+		pending := c != nil && c.Kind == kind && c.Other == other
+		if routes.LearnedUntil == 0 && routes.Version >= version && !pending {
+			return routes.State, nil
 		}
 		if !clock.Pause(ctx, outcomePoll) {
-			return fmt.Errorf("%w: the split is still in progress; see PARTITION INFO", router.ErrUncertain)
+			return nil, fmt.Errorf("%w: the %s is still in progress; see PARTITION INFO", router.ErrUncertain, kind)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func (s *Service) middleKey(ctx context.Context, r *placement.Range) (op.Positio
 	var keys [][]byte
 	for db := range op.DB(op.Databases) {
 		for from := &r.From; from != nil && len(keys) < middleKeysMax; {
-			out := s.deps.Router.Do(ctx, []op.Op{&op.Scan{Space: op.SpaceKey, Prefix: db.Prefix(), From: *from, To: r.To, Limit: 1024}})[0]
+			out := s.cfg.Router.Do(ctx, []op.Op{&op.Scan{Space: op.SpaceKey, Prefix: db.Prefix(), From: *from, To: r.To, Limit: 1024}})[0]
 			if out.Err != nil {
 				return op.Position{}, out.Err
 			}
@@ -114,27 +114,24 @@ func (s *Service) middleKey(ctx context.Context, r *placement.Range) (op.Positio
 // left partition's ID once the cluster state shows the merge. After router.ErrUncertain the merge
 // may still complete. After any other error the partitions stay separate.
 func (s *Service) Merge(ctx context.Context, id, other uint32) (left uint32, err error) {
-	now, err := s.deps.Router.Now(ctx, 1)
-	if err != nil {
-		return 0, err
-	}
 	var right uint32
-	version, err := s.editVersion(ctx, func(o *Overview) (*placement.State, error) {
+	version, err := s.begin(ctx, placement.Merge, func(o *Overview, step *placement.Step) error {
 		l, r, err := neighbors(o.State, id, other)
 		if err != nil {
-			return nil, err
-		}
-		if err := o.checkMerge(l, r); err != nil {
-			return nil, err
+			return err
 		}
 		left, right = l.ID, r.ID
-		next, err := placement.Apply(o.State, []placement.Step{{Kind: placement.Merge, Range: left, Other: right, Why: "an operator"}}, now)
-		return next, refusal(err)
+		step.Range, step.Other = left, right
+		return o.checkMerge(l, r)
 	})
 	if err != nil {
 		return 0, err
 	}
-	return left, s.awaitMerge(ctx, version, left, right)
+	state, err := s.awaitEnd(ctx, version, placement.Merge, left, right)
+	if err == nil && state.FindRange(right) != nil {
+		err = fmt.Errorf("%w: the merge was abandoned; see the log of the leader of partition %d", router.ErrTryAgain, left)
+	}
+	return left, err
 }
 
 // neighbors returns two adjacent partitions in key order.
@@ -156,15 +153,13 @@ func neighbors(s *placement.State, id, other uint32) (left, right *placement.Ran
 
 // checkMerge returns the reason why two neighbors cannot be merged, or nil.
 func (o *Overview) checkMerge(left, right *placement.Range) error {
-	for _, id := range left.Replicas {
-		if !slices.Contains(right.Replicas, id) {
-			return refused("the replicas are not on the same nodes: only partition %d has one on %s; run PARTITION MOVE %d FROM %s TO %s first",
-				left.ID, o.DisplayName(id), right.ID, o.DisplayName(missing(right.Replicas, left.Replicas)), o.DisplayName(id))
-		}
+	onlyLeft, onlyRight := o.DisplayName(left.ReplicaNotIn(right)), o.DisplayName(right.ReplicaNotIn(left))
+	if onlyLeft != "" {
+		return refused("the replicas are not on the same nodes: only partition %d has one on %s; run PARTITION MOVE %d FROM %s TO %s first",
+			left.ID, onlyLeft, right.ID, onlyRight, onlyLeft)
 	}
 	if !slices.Equal(left.Replicas, right.Replicas) {
-		return refused("the replicas are not on the same nodes: only partition %d has one on %s",
-			right.ID, o.DisplayName(missing(right.Replicas, left.Replicas)))
+		return refused("the replicas are not on the same nodes: only partition %d has one on %s", right.ID, onlyRight)
 	}
 	for _, id := range left.Replicas {
 		if !o.Live(id) {
@@ -182,36 +177,4 @@ func (o *Overview) checkMerge(left, right *placement.Range) error {
 		}
 	}
 	return nil
-}
-
-// missing returns an element of some that is not in others, or "".
-func missing(some, others []string) string {
-	for _, id := range some {
-		if !slices.Contains(others, id) {
-			return id
-		}
-	}
-	return ""
-}
-
-// awaitMerge waits until the local cluster state shows the outcome of the merge planned at version.
-func (s *Service) awaitMerge(ctx context.Context, version uint64, left, right uint32) error {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
-	defer cancel()
-	for {
-		routes := s.deps.Router.Routes()
-		switch known := routes.LearnedUntil == 0 && routes.Version >= version; {
-		case known && routes.ByID[right] == nil:
-			return nil
-		case known && !merging(routes.State.Change(left), right):
-			return fmt.Errorf("%w: the merge was abandoned; see the log of the leader of partition %d", router.ErrTryAgain, left)
-		}
-		if !clock.Pause(ctx, outcomePoll) {
-			return fmt.Errorf("%w: the merge is still in progress; see PARTITION INFO", router.ErrUncertain)
-		}
-	}
-}
-
-func merging(c *placement.Change, right uint32) bool {
-	return c != nil && c.Kind == placement.Merge && c.Other == right
 }

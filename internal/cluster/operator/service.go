@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
@@ -24,43 +25,36 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Config configures a Service.
+// Config configures a Service and connects it to the rest of the node.
 type Config struct {
+	Self           placement.Node
 	Limits         placement.Limits
 	RequestTimeout time.Duration
-}
 
-// Deps is what a Service needs from the rest of the node.
-type Deps struct {
 	Endpoint *rpc.Endpoint
 	Router   *router.Router
 	Meta     *meta.Store
 	Store    *storage.Store
 	Upgrade  *upgrade.Service
 	Checker  *consistency.Checker
-	Status   interface {
-		FetchAll(context.Context, *placement.State) placement.Reports
-		Unreachable(node string) bool
-	}
-	Membership interface{ Self() placement.Node }
+	Status   *nodestatus.Monitor
 }
 
 // Service handles the requests of operators. Its methods accept any node name that Overview.Find
 // does.
 type Service struct {
-	cfg  Config
-	deps Deps
+	cfg Config
 }
 
 // New returns a Service.
-func New(cfg Config, deps Deps) *Service { return &Service{cfg, deps} }
+func New(cfg Config) *Service { return &Service{cfg} }
 
 // Save checkpoints this node's store, so that its current state survives a power failure.
 func (s *Service) Save(context.Context) error {
-	if s.deps.Store.CheckSpace() != nil {
+	if s.cfg.Store.CheckSpace() != nil {
 		return fmt.Errorf("%w: the disk is too full to flush the store; free disk space and retry", router.ErrTryAgain)
 	}
-	return s.deps.Store.Checkpoint(nil)
+	return s.cfg.Store.Checkpoint(nil)
 }
 
 // Drain moves leaderships and then replicas off a node. With off set, it makes a draining or
@@ -78,7 +72,7 @@ func (s *Service) Leave(ctx context.Context, node string) error {
 }
 
 func (s *Service) setStatus(ctx context.Context, node string, status placement.NodeStatus) error {
-	return s.edit(ctx, func(o *Overview) (*placement.State, error) {
+	_, err := s.edit(ctx, func(o *Overview) (*placement.State, error) {
 		at, err := o.Find(node)
 		switch {
 		case err != nil:
@@ -96,6 +90,7 @@ func (s *Service) setStatus(ctx context.Context, node string, status placement.N
 		next := o.State.Clone()
 		return next, refusal(next.SetStatus(at.ID, status))
 	})
+	return err
 }
 
 var errNoPartition = refused("there is no such partition; PARTITION LIST shows them")
@@ -119,15 +114,25 @@ func refusal(err error) error {
 	return refused("%s", strings.TrimPrefix(err.Error(), "placement: "))
 }
 
-// edit is editVersion without the version.
-func (s *Service) edit(ctx context.Context, fn func(o *Overview) (*placement.State, error)) error {
-	_, err := s.editVersion(ctx, fn)
-	return err
+// begin adds the step that fn fills in to the cluster state, and returns the state's version.
+func (s *Service) begin(ctx context.Context, kind placement.StepKind, fn func(*Overview, *placement.Step) error) (uint64, error) {
+	now, err := s.cfg.Router.Now(ctx, 1)
+	if err != nil {
+		return 0, err
+	}
+	return s.edit(ctx, func(o *Overview) (*placement.State, error) {
+		step := placement.Step{Kind: kind}
+		if err := fn(o, &step); err != nil {
+			return nil, err
+		}
+		next, err := placement.Apply(o.State, []placement.Step{step}, now)
+		return next, refusal(err)
+	})
 }
 
-// editVersion writes the cluster state that fn derives from an overview, and returns its version.
+// edit writes the cluster state that fn derives from an overview, and returns its version.
 // It retries on a version conflict. To change nothing, fn returns the overview's state.
-func (s *Service) editVersion(ctx context.Context, fn func(o *Overview) (*placement.State, error)) (version uint64, err error) {
+func (s *Service) edit(ctx context.Context, fn func(o *Overview) (*placement.State, error)) (version uint64, err error) {
 	for {
 		o, err := s.Overview(ctx)
 		if err != nil {
@@ -140,7 +145,7 @@ func (s *Service) editVersion(ctx context.Context, fn func(o *Overview) (*placem
 		if err := next.Validate(); err != nil {
 			return 0, refusal(err)
 		}
-		if version, err = s.deps.Meta.Put(ctx, meta.StateKey, next.Encode(), o.Version); !errors.Is(err, meta.ErrVersion) {
+		if version, err = s.cfg.Meta.Put(ctx, meta.StateKey, next.Encode(), o.Version); !errors.Is(err, meta.ErrVersion) {
 			return version, err
 		}
 	}
@@ -170,7 +175,7 @@ func (s *Service) Lead(ctx context.Context, id uint32, node string) error {
 	case !o.Live(to.ID):
 		return refused("node %s is unreachable", o.DisplayName(to.ID))
 	}
-	err = controller.TransferLeader(ctx, s.deps.Endpoint, id, leader, to.ID)
+	err = controller.TransferLeader(ctx, s.cfg.Endpoint, id, leader, to.ID)
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):
 		return fmt.Errorf("%w: the leadership transfer failed: %w", router.ErrTryAgain, err)
@@ -183,32 +188,25 @@ func (s *Service) Lead(ctx context.Context, id uint32, node string) error {
 // Move moves a partition's replica between nodes. The new replica is added before the old one is
 // removed.
 func (s *Service) Move(ctx context.Context, id uint32, from, to string) error {
-	now, err := s.deps.Router.Now(ctx, 1)
-	if err != nil {
-		return err
-	}
-	return s.edit(ctx, func(o *Overview) (*placement.State, error) {
+	_, err := s.begin(ctx, placement.SetReplicas, func(o *Overview, step *placement.Step) error {
 		source, err := o.Find(from)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		target, err := o.Find(to)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if err := o.checkMove(id, source, target); err != nil {
-			return nil, err
-		}
-		step := placement.Step{Kind: placement.SetReplicas, Range: id, From: source.ID, To: target.ID, Why: "an operator"}
-		next, err := placement.Apply(o.State, []placement.Step{step}, now)
-		return next, refusal(err)
+		step.Range, step.From, step.To = id, source.ID, target.ID
+		return o.checkMove(id, source, target)
 	})
+	return err
 }
 
 // SetReplication sets a partition's replication factor; 0 selects the cluster's. Replicas are added
 // or removed one at a time.
 func (s *Service) SetReplication(ctx context.Context, id uint32, replicas int) error {
-	return s.edit(ctx, func(o *Overview) (*placement.State, error) {
+	_, err := s.edit(ctx, func(o *Overview) (*placement.State, error) {
 		switch r := o.State.FindRange(id); {
 		case id == fsm.Meta:
 			return nil, refused("the voters of the meta group are placed automatically")
@@ -220,12 +218,13 @@ func (s *Service) SetReplication(ctx context.Context, id uint32, replicas int) e
 		next := o.State.Clone()
 		return next, refusal(next.SetReplication(id, replicas))
 	})
+	return err
 }
 
 // SetReplicationFactor sets the number of replicas of every partition, and of the meta group if it is
 // above five. A new factor replaces the counts of SetReplication.
 func (s *Service) SetReplicationFactor(ctx context.Context, replicas int) error {
-	return s.deps.Meta.UpdateState(ctx, func(state *placement.State) error {
+	return s.cfg.Meta.UpdateState(ctx, func(state *placement.State) error {
 		if state.Replication == replicas {
 			return meta.ErrNoChange
 		}

@@ -30,9 +30,9 @@ type Topology struct {
 // Redirect returns the cluster address of the node that serves a slot, or "" if that is this node
 // or unknown. It does not block. The result is a hint, which the other node checks again.
 func (s *Service) Redirect(slot uint16) string {
-	routes := s.deps.Router.Routes()
-	node := s.deps.Router.KnownLeader(routes.Slots[slot])
-	if node == "" || node == s.deps.Membership.Self().ID {
+	routes := s.cfg.Router.Routes()
+	node := s.cfg.Router.KnownLeader(routes.Slots[slot])
+	if node == "" || node == s.cfg.Self.ID {
 		return ""
 	}
 	return routes.ClusterAddrs[node]
@@ -40,8 +40,8 @@ func (s *Service) Redirect(slot uint16) string {
 
 // Topology returns the current assignment of slots to nodes. It does not block.
 func (s *Service) Topology() Topology {
-	routes := s.deps.Router.Routes()
-	self := s.deps.Membership.Self()
+	routes := s.cfg.Router.Routes()
+	self := s.cfg.Self
 	t := Topology{Epoch: routes.Version}
 	t.Nodes = slices.DeleteFunc(slices.Clone(routes.State.Nodes), func(n placement.Node) bool { return n.Status == placement.Left })
 	if !slices.ContainsFunc(t.Nodes, func(n placement.Node) bool { return n.ID == self.ID }) {
@@ -50,7 +50,7 @@ func (s *Service) Topology() Topology {
 	indexes := map[string]int{}
 	for i, n := range t.Nodes {
 		indexes[n.ID] = i
-		t.Unreachable = append(t.Unreachable, n.ID != self.ID && s.deps.Status.Unreachable(n.ID))
+		t.Unreachable = append(t.Unreachable, n.ID != self.ID && s.cfg.Status.Unreachable(n.ID))
 	}
 	t.Self = indexes[self.ID]
 	s.addSlots(&t, routes, indexes)
@@ -67,7 +67,13 @@ func (s *Service) addSlots(t *Topology, routes *router.Routes, indexes map[strin
 		last = id
 		r := SlotRange{From: uint16(slot), To: uint16(slot)}
 		r.Node, r.Led = s.servingNode(id, t, indexes)
-		r.Replicas = followers(routes.ByID[id], indexes, r.Node)
+		for _, node := range routes.Members(id) {
+			index, found := indexes[node]
+			if found && index != r.Node {
+				r.Replicas = append(r.Replicas, index)
+			}
+		}
+		slices.Sort(r.Replicas)
 		if end := len(t.Slots) - 1; end >= 0 && t.Slots[end].Node == r.Node && t.Slots[end].Led == r.Led &&
 			slices.Equal(t.Slots[end].Replicas, r.Replicas) {
 			t.Slots[end].To = r.To
@@ -77,24 +83,10 @@ func (s *Service) addSlots(t *Topology, routes *router.Routes, indexes map[strin
 	}
 }
 
-// followers returns the indexes of the nodes with a replica of r, except the serving one.
-func followers(r *placement.Range, indexes map[string]int, serving int) (all []int) {
-	if r == nil {
-		return nil
-	}
-	for _, id := range r.Replicas {
-		if index, found := indexes[id]; found && index != serving {
-			all = append(all, index)
-		}
-	}
-	slices.Sort(all)
-	return all
-}
-
 // servingNode returns the node that clients should use for a partition: its leader, else its last
 // known leader, else this node.
 func (s *Service) servingNode(id uint32, t *Topology, indexes map[string]int) (index int, led bool) {
-	node, led := s.deps.Router.LastLeader(id)
+	node, led := s.cfg.Router.LastLeader(id)
 	index, found := indexes[node]
 	if !found || index != t.Self && t.Nodes[index].ClusterAddr == "" {
 		return t.Self, led

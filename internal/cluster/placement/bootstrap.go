@@ -26,12 +26,8 @@ func New(clusterID string, first Node, partitions, replication int) (*State, err
 	return s, s.Validate()
 }
 
-func slotStart(slot int) op.Position {
-	if slot == op.Slots {
-		return op.Position{}
-	}
-	return op.Position{Slot: uint16(slot)}
-}
+// slotStart returns the start of a slot, or the end of the key space for op.Slots.
+func slotStart(slot int) op.Position { return op.Position{Slot: uint16(slot % op.Slots)} }
 
 // odd returns the largest odd number up to n, for n >= 1. An even number of voters tolerates no
 // more failures than one fewer.

@@ -23,10 +23,7 @@ var ErrFormat = errors.New("placement: cannot decode the cluster state")
 
 // Encode returns the stored form of s, which must be valid.
 func (s *State) Encode() []byte {
-	w := stateWire{Wire: &codec.Wire{Out: make([]byte, 0, 64+64*len(s.Nodes)+16*len(s.Ranges))}}
-	w.fillTable(s)
-	w.state(s)
-	return w.Out
+	return codec.Encode(make([]byte, 0, 64+64*len(s.Nodes)+16*len(s.Ranges)), s.visit)
 }
 
 // Decode decodes and validates a State. It does not retain b.
@@ -37,8 +34,8 @@ func Decode(b []byte) (*State, error) {
 	if b[0] < stateFormatV1 || b[0] > stateFormat {
 		return nil, fmt.Errorf("%w: it has format %d and this version supports up to format %d; upgrade this node", ErrFormat, b[0], stateFormat)
 	}
-	s, w := &State{}, stateWire{Wire: new(codec.Decoding(bytes.Clone(b)))}
-	w.state(s)
+	s, w := &State{}, codec.Decoding(bytes.Clone(b))
+	s.visit(&w)
 	if w.In.End() != nil {
 		return nil, ErrFormat
 	}
@@ -48,55 +45,70 @@ func Decode(b []byte) (*State, error) {
 	return s, s.Validate()
 }
 
-// stateWire encodes or decodes a State.
-type stateWire struct {
+// TableWire encodes or decodes fields that refer to nodes by their index in a table of node IDs.
+type TableWire struct {
 	*codec.Wire
-	table   []string       // The node IDs.
-	indexes map[string]int // Indexes in table, when encoding.
+	table   []string          // In the order of the first references.
+	indexes map[string]uint64 // Indexes in table, when encoding.
 }
 
-// fillTable lists the nodes, then the bootstrap peers that are no longer among them.
-func (w *stateWire) fillTable(s *State) {
-	w.indexes = make(map[string]int, len(s.Nodes))
-	add := func(id string) {
-		if _, ok := w.indexes[id]; !ok {
-			w.indexes[id] = len(w.table)
-			w.table = append(w.table, id)
-		}
+// WithNodeTable visits a table of node IDs, followed by the fields that refer to it.
+func WithNodeTable(w *codec.Wire, fields func(*TableWire)) {
+	t := &TableWire{Wire: w, indexes: map[string]uint64{}}
+	if w.Decoding {
+		w.Value(&t.table)
+		fields(t)
+		return
 	}
-	for i := range s.Nodes {
-		add(s.Nodes[i].ID)
+	t.Wire = new(codec.Wire) // Encoding the fields fills the table.
+	fields(t)
+	w.Value(&t.table)
+	w.Rest(&t.Out)
+}
+
+// Index returns the index of a node, which it adds to the table if necessary. It returns 0 when decoding.
+func (w *TableWire) Index(id string) uint64 {
+	index, listed := w.indexes[id]
+	if !w.Decoding && !listed {
+		index = uint64(len(w.table))
+		w.indexes[id] = index
+		w.table = append(w.table, id)
 	}
-	for i := range s.Ranges {
-		for _, id := range s.Ranges[i].BootstrapPeers {
-			add(id)
-		}
+	return index
+}
+
+// Resolve sets id to the node with a decoded index. It has no effect when encoding.
+func (w *TableWire) Resolve(id *string, index uint64) {
+	w.Require(index < uint64(len(w.table)))
+	if w.Decoding && !w.In.Bad() {
+		*id = w.table[index]
 	}
 }
 
-func (w *stateWire) state(s *State) {
+func (s *State) visit(w *codec.Wire) {
 	format := byte(stateFormat)
 	if s.Version < op.V2 {
 		format = stateFormatV1
 	}
 	w.Byte(&format)
 	w.Text(&s.ClusterID)
-	w.Value(&w.table)
-	codec.UintMax(w.Wire, &s.Replication, MaxReplicas)
-	codec.Uint(w.Wire, &s.NextID)
-	codec.List(w.Wire, &s.Nodes, w.node)
-	w.refs(&s.MetaVoters)
-	codec.List(w.Wire, &s.Ranges, w.oneRange)
-	codec.UintMax(w.Wire, &s.MinRanges, MaxRanges)
-	codec.List(w.Wire, &s.Changes, w.change)
-	codec.List(w.Wire, &s.Cooldowns, w.cooldown)
+	WithNodeTable(w, func(w *TableWire) {
+		codec.UintMax(w.Wire, &s.Replication, MaxReplicas)
+		codec.Uint(w.Wire, &s.NextID)
+		codec.List(w.Wire, &s.Nodes, w.node)
+		w.refs(&s.MetaVoters)
+		codec.List(w.Wire, &s.Ranges, w.oneRange)
+		codec.UintMax(w.Wire, &s.MinRanges, MaxRanges)
+		codec.List(w.Wire, &s.Changes, w.change)
+		codec.List(w.Wire, &s.Cooldowns, w.cooldown)
+	})
 	if format > stateFormatV1 {
-		codec.UintMax(w.Wire, &s.Version, uint64(op.Newest))
+		codec.UintMax(w, &s.Version, uint64(op.Newest))
 	}
 }
 
-func (w *stateWire) node(n *Node) {
-	w.ref(&n.ID, required)
+func (w *TableWire) node(n *Node) {
+	w.ref(&n.ID)
 	for _, text := range []*string{&n.Name, &n.PeerAddr, &n.ClientAddr, &n.ClusterAddr, &n.Zone} {
 		w.Text(text)
 	}
@@ -105,7 +117,7 @@ func (w *stateWire) node(n *Node) {
 	codec.Uint(w.Wire, &n.Departed)
 }
 
-func (w *stateWire) oneRange(r *Range) {
+func (w *TableWire) oneRange(r *Range) {
 	codec.Uint(w.Wire, &r.ID)
 	codec.Uint(w.Wire, &r.Epoch)
 	w.Value(&r.From)
@@ -114,43 +126,43 @@ func (w *stateWire) oneRange(r *Range) {
 	w.refs(&r.BootstrapPeers)
 }
 
-func (w *stateWire) change(c *Change) {
+func (w *TableWire) change(c *Change) {
 	codec.UintMax(w.Wire, &c.Kind, uint64(Cancel))
 	codec.Uint(w.Wire, &c.Range)
 	codec.Uint(w.Wire, &c.Other)
 	codec.Uint(w.Wire, &c.Began)
 	w.Bool(&c.Cancel)
 	w.Value(&c.At)
-	w.ref(&c.From, optional)
-	w.ref(&c.To, optional)
+	w.optionalRef(&c.From)
+	w.optionalRef(&c.To)
 }
 
-func (w *stateWire) cooldown(c *Cooldown) {
+func (w *TableWire) cooldown(c *Cooldown) {
 	codec.Uint(w.Wire, &c.Range)
 	codec.Uint(w.Wire, &c.Until)
-	w.ref(&c.Node, optional)
+	w.optionalRef(&c.Node)
 }
 
-func (w *stateWire) refs(ids *[]string) {
-	codec.List(w.Wire, ids, func(id *string) { w.ref(id, required) })
+func (w *TableWire) refs(ids *[]string) {
+	codec.List(w.Wire, ids, w.ref)
 	w.Require(len(*ids) <= MaxReplicas)
 }
 
-// The number that refers to the first node of the table. An optional reference uses 0 for none.
-const (
-	required = 0
-	optional = 1
-)
-
 // ref visits a reference to a node.
-func (w *stateWire) ref(id *string, first int) {
-	number := 0
+func (w *TableWire) ref(id *string) {
+	index := w.Index(*id)
+	codec.Uint(w.Wire, &index)
+	w.Resolve(id, index)
+}
+
+// optionalRef visits a reference that is 0 for no node, and otherwise the node's index plus 1.
+func (w *TableWire) optionalRef(id *string) {
+	var number uint64
 	if *id != "" {
-		number = first + w.indexes[*id]
+		number = w.Index(*id) + 1
 	}
-	codec.UintMax(w.Wire, &number, uint64(len(w.table)))
-	w.Require(number-first < len(w.table))
-	if w.Decoding && !w.In.Bad() && number >= first {
-		*id = w.table[number-first]
+	codec.Uint(w.Wire, &number)
+	if number > 0 {
+		w.Resolve(id, number-1)
 	}
 }

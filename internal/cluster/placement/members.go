@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -110,30 +111,12 @@ func (s *State) Leave(id string) error {
 	if groups := s.groupsOf(id); groups > 0 {
 		return fmt.Errorf("%w (%d groups)", ErrInUse, groups)
 	}
-	last := uint32(0)
-	for i := range s.Nodes {
-		last = max(last, s.Nodes[i].Departed)
-	}
+	last := slices.MaxFunc(s.Nodes, func(a, b Node) int { return cmp.Compare(a.Departed, b.Departed) }).Departed
 	n.Status, n.DrainTotal, n.Departed = Left, 0, last+1
-	s.pruneTombstones()
-	return nil
-}
-
-// pruneTombstones drops the oldest tombstones above the limit.
-func (s *State) pruneTombstones() {
-	var order []uint32
-	for i := range s.Nodes {
-		if s.Nodes[i].Status == Left {
-			order = append(order, s.Nodes[i].Departed)
-		}
-	}
-	if len(order) <= MaxTombstones {
-		return
-	}
-	slices.Sort(order)
-	oldest := order[len(order)-MaxTombstones]
-	s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return n.Status == Left && n.Departed < oldest })
+	// The tombstones have consecutive numbers, so this drops the oldest above the limit.
+	s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return n.Status == Left && n.Departed+MaxTombstones <= last+1 })
 	s.pruneReferences()
+	return nil
 }
 
 // pruneReferences removes references to nodes whose tombstones were dropped.

@@ -20,7 +20,7 @@ func (p *planner) metaVoters() {
 	case len(g.wanted) < g.want:
 		p.reassign(g, -1, "too few voters")
 	case len(g.wanted) > g.want:
-		p.dropVoter(g, func(*node) bool { return true })
+		p.dropVoter(g, anyNode)
 	}
 }
 
@@ -32,12 +32,7 @@ func (p *planner) dropVoter(g *group, is func(*node) bool) {
 		x, y := &p.nodes[a], &p.nodes[b]
 		return cmp.Or(cmp.Compare(boolToInt(x.active), boolToInt(y.active)), cmp.Compare(boolToInt(x.live), boolToInt(y.live)))
 	})
-	for _, from := range order {
-		if is(&p.nodes[from]) && g.survives(from, -1) {
-			p.move(g, from, -1, "too many voters")
-			return
-		}
-	}
+	p.dropFirst(g, order, is, "too many voters")
 }
 
 // pickVoter chooses a new voter, preferring a caught-up node and then a zone with few voters. It
@@ -65,19 +60,14 @@ func (p *planner) follows(g *group, n int) bool {
 // removeDrained turns leaving nodes without replicas into tombstones. While some group has no known
 // leader, the node itself must report that it has no replicas.
 func (p *planner) removeDrained() {
-	var leaving []int
-	for i := range p.nodes {
-		if p.s.Nodes[i].Status == Leaving {
-			leaving = append(leaving, i)
-		}
-	}
-	if len(leaving) == 0 {
+	if !slices.ContainsFunc(p.s.Nodes, func(n Node) bool { return n.Status == Leaving }) {
 		return
 	}
 	has, unseen := p.remaining()
-	for _, n := range leaving {
-		if has[n] == 0 && !slices.Contains(p.s.MetaVoters, p.nodes[n].id) && (unseen == 0 || p.nodes[n].live && p.nodes[n].reported == 0) {
-			p.steps = append(p.steps, Step{Kind: RemoveNode, From: p.nodes[n].id, Why: "node is leaving and has no replicas left"})
+	for i, n := range p.nodes {
+		empty := has[i] == 0 && (unseen == 0 || n.live && n.reported == 0)
+		if p.s.Nodes[i].Status == Leaving && empty && !slices.Contains(p.s.MetaVoters, n.id) {
+			p.steps = append(p.steps, Step{Kind: RemoveNode, From: n.id, Why: "node is leaving and has no replicas left"})
 		}
 	}
 }

@@ -126,12 +126,7 @@ func (p *pool) firstEligible(zone []int, g *group, from int) int {
 // clashes reports whether node n has the address of a target node other than without. At most one
 // of the two can be running.
 func (v *view) clashes(g *group, n, without int) bool {
-	for _, m := range g.wanted {
-		if m != without && v.nodes[m].addr == v.nodes[n].addr {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(g.wanted, func(m int) bool { return m != without && v.nodes[m].addr == v.nodes[n].addr })
 }
 
 // replicasInZone counts the target replicas in a zone, except the one on node without.

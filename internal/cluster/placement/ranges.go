@@ -3,6 +3,7 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"sort"
 
 	"kahuna/internal/op"
@@ -30,6 +31,44 @@ func (s *State) Wanted(r *Range) int { return cmp.Or(r.Replication, s.Replicatio
 // SplitsAt reports whether a split at a position leaves two ranges that are not empty.
 func (r *Range) SplitsAt(at op.Position) bool {
 	return fsm.Compare(at, r.From) > 0 && (fsm.IsEnd(r.To) || fsm.Compare(at, r.To) < 0) && at.Slot < op.Slots
+}
+
+// LastSlot returns the last slot that has keys in the range.
+func (r *Range) LastSlot() int {
+	switch {
+	case fsm.IsEnd(r.To):
+		return op.Slots - 1
+	case len(r.To.Name) > 0:
+		return int(r.To.Slot)
+	}
+	return int(r.To.Slot) - 1
+}
+
+// ReplicaNotIn returns the first node that has a replica of r but none of other, or "".
+func (r *Range) ReplicaNotIn(other *Range) string {
+	for _, id := range r.Replicas {
+		if !slices.Contains(other.Replicas, id) {
+			return id
+		}
+	}
+	return ""
+}
+
+// GroupIDs returns the ID of the meta group, followed by those of the partitions in key order.
+func (s *State) GroupIDs() []uint32 {
+	ids := []uint32{fsm.Meta}
+	for i := range s.Ranges {
+		ids = append(ids, s.Ranges[i].ID)
+	}
+	return ids
+}
+
+// GroupName returns how messages refer to a partition or to the meta group.
+func GroupName(id uint32) string {
+	if id == fsm.Meta {
+		return "the meta group"
+	}
+	return fmt.Sprint("partition ", id)
 }
 
 // Find returns the range that contains a key. The result points into s.

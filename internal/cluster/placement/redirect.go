@@ -26,7 +26,7 @@ func (p *planner) redirect(g *group) {
 		return
 	}
 	if to < 0 {
-		to = p.outgoing(g, func(*node) bool { return true })
+		to = p.outgoing(g, anyNode)
 	}
 	if to >= 0 && g.survives(from, to) {
 		p.move(g, from, to, why)

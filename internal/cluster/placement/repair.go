@@ -62,6 +62,7 @@ func (p *planner) problem(g *group) int {
 	return healthy
 }
 
+func anyNode(*node) bool    { return true }
 func dead(n *node) bool     { return n.dead }
 func draining(n *node) bool { return !n.active }
 
@@ -117,13 +118,8 @@ func (p *planner) evacuate(g *group) bool {
 	if p.replace(g, draining, "node is draining") {
 		return true
 	}
-	for _, from := range g.leaderLast() {
-		if draining(&p.nodes[from]) && len(g.wanted) > g.least && g.survives(from, -1) {
-			p.move(g, from, -1, "node is draining and no other node can take the replica")
-			return true
-		}
-	}
-	return false
+	const why = "node is draining and no other node can take the replica"
+	return len(g.wanted) > g.least && p.dropFirst(g, g.leaderLast(), draining, why)
 }
 
 // drop removes a surplus replica. It prefers unreachable nodes, then followers, then shared zones,
@@ -135,9 +131,15 @@ func (p *planner) drop(g *group) bool {
 		return cmp.Or(cmp.Compare(boolToInt(x.live), boolToInt(y.live)), cmp.Compare(boolToInt(a == g.leader), boolToInt(b == g.leader)),
 			cmp.Compare(p.replicasInZone(g, b, y.zone), p.replicasInZone(g, a, x.zone)), cmp.Compare(y.weight, x.weight))
 	})
-	for _, from := range order {
-		if g.survives(from, -1) {
-			p.move(g, from, -1, "too many replicas")
+	return p.dropFirst(g, order, anyNode, "too many replicas")
+}
+
+// dropFirst removes the first of the nodes that matches is and that the quorum can spare. It reports
+// whether there was one.
+func (p *planner) dropFirst(g *group, nodes []int, is func(*node) bool, why string) bool {
+	for _, from := range nodes {
+		if is(&p.nodes[from]) && g.survives(from, -1) {
+			p.move(g, from, -1, why)
 			return true
 		}
 	}

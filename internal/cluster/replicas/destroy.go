@@ -14,7 +14,7 @@ import (
 
 // collect destroys the replicas that the cluster state no longer assigns to this node.
 func (m *Manager) collect(ctx context.Context, routes *router.Routes) error {
-	for _, r := range m.deps.Set.All() {
+	for _, r := range m.cfg.Set.All() {
 		if r.ID() == fsm.Meta || routes.Version == 0 || slices.Contains(routes.Members(r.ID()), m.cfg.NodeID) {
 			continue
 		}
@@ -25,19 +25,36 @@ func (m *Manager) collect(ctx context.Context, routes *router.Routes) error {
 	return nil
 }
 
-// collectReplica destroys an unassigned replica once its group has dropped it and no merge needs
-// it.
+// collectReplica destroys an unassigned replica that no merge needs, once its group has dropped it or
+// its partition has left the range map through a merge. The latter happens on a node that was not a
+// member when the merge was applied.
 func (m *Manager) collectReplica(ctx context.Context, r *partition.Replica, routes *router.Routes) error {
-	if routes.ByID[r.ID()] == nil {
-		if routes.State.MayExist(r.ID()) {
-			return nil // It is a split child that the cluster state does not list yet.
-		}
-		return m.collectMerged(r)
+	listed := routes.ByID[r.ID()] != nil
+	if !listed && routes.State.MayExist(r.ID()) {
+		return nil // It is a split child that the cluster state does not list yet.
 	}
-	if wait, err := m.awaitsMerge(r); err != nil || wait || r.Leads() || !m.dropped(ctx, r.ID()) {
+	wait, err := m.awaitsMerge(r)
+	if err != nil || wait {
 		return err
 	}
-	return m.destroy(ctx, r)
+	if listed && (r.Leads() || !m.dropped(ctx, r.ID())) {
+		return nil
+	}
+	if !m.locks.tryLock(r.ID()) {
+		return nil
+	}
+	defer m.locks.unlock(r.ID())
+	if m.cfg.Set.Get(r.ID()) != r {
+		return nil // Another goroutine is destroying it.
+	}
+	if listed {
+		return m.destroy(ctx, r)
+	}
+	found, err := m.stored(r.ID())
+	if err != nil || !found {
+		return err
+	}
+	return m.destroyMerged(r.ID())
 }
 
 // dropped reports whether the group's leader confirms that this node is not a member. A former
@@ -45,13 +62,13 @@ func (m *Manager) collectReplica(ctx context.Context, r *partition.Replica, rout
 // and then every member.
 func (m *Manager) dropped(ctx context.Context, id uint32) bool {
 	asked := map[string]bool{"": true, m.cfg.NodeID: true}
-	for _, node := range append([]string{m.deps.Router.KnownLeader(id), m.deps.Router.Hint(id)}, m.deps.Router.Routes().Members(id)...) {
+	for _, node := range append([]string{m.cfg.Router.KnownLeader(id), m.cfg.Router.Hint(id)}, m.cfg.Router.Routes().Members(id)...) {
 		if asked[node] {
 			continue
 		}
 		asked[node] = true
-		if members := GroupMembers(ctx, m.deps.Endpoint, node, id); len(members) > 0 {
-			m.deps.Router.SetHint(id, node)
+		if members := GroupMembers(ctx, m.cfg.Endpoint, node, id); len(members) > 0 {
+			m.cfg.Router.SetHint(id, node)
 			return !slices.Contains(members, m.cfg.NodeID)
 		}
 	}
@@ -63,16 +80,9 @@ func (m *Manager) dropped(ctx context.Context, id uint32) bool {
 // log.
 //
 // The tombstone is durable before the log is removed. Otherwise a power failure could restore a
-// replica without its log.
+// replica without its log. The caller holds the partition's lock.
 func (m *Manager) destroy(ctx context.Context, r *partition.Replica) error {
-	if !m.locks.tryLock(r.ID()) {
-		return nil
-	}
-	defer m.locks.unlock(r.ID())
-	if m.deps.Set.Get(r.ID()) != r {
-		return nil // Another goroutine is destroying it.
-	}
-	m.deps.Set.remove(r.ID())
+	m.cfg.Set.remove(r.ID())
 	if err := r.CloseRemoved(); err != nil {
 		return err
 	}
@@ -86,10 +96,10 @@ func (m *Manager) destroy(ctx context.Context, r *partition.Replica) error {
 // erase makes the tombstone of a closed replica durable, logs message, and then removes the
 // replica's log and data.
 func (m *Manager) erase(id uint32, message string) error {
-	if err := fsm.Destroy(m.deps.Store, id); err != nil {
+	if err := fsm.Destroy(m.cfg.Store, id); err != nil {
 		return err
 	}
-	if err := m.deps.Store.Checkpoint(nil); err != nil {
+	if err := m.cfg.Store.Checkpoint(nil); err != nil {
 		return err
 	}
 	m.cfg.Logger.Info().Uint32("partition", id).Msg(message)
@@ -98,12 +108,12 @@ func (m *Manager) erase(id uint32, message string) error {
 
 // clearTombstones finishes the removals that a restart interrupted.
 func (m *Manager) clearTombstones() error {
-	tombstones, err := fsm.Tombstones(m.deps.Store)
+	tombstones, err := fsm.Tombstones(m.cfg.Store)
 	if err != nil {
 		return err
 	}
 	if slices.ContainsFunc(tombstones, func(g fsm.Tombstone) bool { return g.Subsumed && !g.Cleared }) {
-		if err := m.deps.Store.Checkpoint(nil); err != nil { // See destroySubsumed.
+		if err := m.cfg.Store.Checkpoint(nil); err != nil { // See destroySubsumed.
 			return err
 		}
 	}
@@ -126,36 +136,29 @@ func (m *Manager) clearTombstone(id uint32) error {
 	if err != nil {
 		return err
 	}
-	if err := raftgroup.Destroy(m.deps.Log.Group(id), m.groupDir(id)); err != nil {
+	if err := raftgroup.Destroy(m.cfg.Log.Group(id), m.groupDir(id)); err != nil {
 		return err
 	}
 	m.reservations.release(id) // Forget also removed any snapshot that was admitted but not applied.
 	if tombstone.Subsumed {    // The group never returns, so its Raft state can go too.
-		if err := m.deps.Log.RemoveGroup(id); err != nil {
+		if err := m.cfg.Log.RemoveGroup(id); err != nil {
 			return err
 		}
 	}
-	freed, err := fsm.Clear(m.deps.Store, id)
+	freed, err := fsm.Clear(m.cfg.Store, id)
 	if err != nil {
 		return err
 	}
-	m.deps.OnCleared(freed)
-	return m.deps.Store.Checkpoint(nil)
+	m.cfg.OnCleared(freed)
+	return m.cfg.Store.Checkpoint(nil)
 }
 
 func (m *Manager) groupDir(id uint32) string {
 	return filepath.Join(m.cfg.DataDir, "groups", fmt.Sprint(id))
 }
 
-// hasTombstone reports whether this node has destroyed a replica of the partition. It also returns
-// true if the store cannot be read.
-func (m *Manager) hasTombstone(id uint32) bool {
-	_, found, err := m.tombstone(id)
-	return found || err != nil
-}
-
 func (m *Manager) tombstone(id uint32) (fsm.Tombstone, bool, error) {
-	snap := m.deps.Store.Snapshot()
+	snap := m.cfg.Store.Snapshot()
 	defer snap.Close()
 	return fsm.LoadTombstone(snap, id)
 }
@@ -163,10 +166,10 @@ func (m *Manager) tombstone(id uint32) (fsm.Tombstone, bool, error) {
 // destroySubsumed closes the replica of a partition that a local merge subsumed, and removes its
 // log. Its data now belongs to the left partition.
 func (m *Manager) destroySubsumed(by, id uint32) error {
-	if left := m.deps.Set.Get(by); left != nil {
-		m.deps.Router.Learn(left)
+	if left := m.cfg.Set.Get(by); left != nil {
+		m.cfg.Router.Learn(left)
 		if left.Leads() {
-			m.deps.OnMerge()
+			m.cfg.OnMerge()
 		}
 	}
 	m.locks.lock(id)
@@ -175,18 +178,18 @@ func (m *Manager) destroySubsumed(by, id uint32) error {
 		return err
 	}
 	// A power failure must not restore the record without its log.
-	if err := m.deps.Store.Checkpoint(nil); err != nil {
+	if err := m.cfg.Store.Checkpoint(nil); err != nil {
 		return err
 	}
 	return m.clearTombstone(id)
 }
 
 func (m *Manager) closeMerged(id uint32) error {
-	r := m.deps.Set.Get(id)
+	r := m.cfg.Set.Get(id)
 	if r == nil {
 		return nil
 	}
-	m.deps.Set.remove(id)
+	m.cfg.Set.remove(id)
 	return r.CloseSubsumed()
 }
 
@@ -213,7 +216,7 @@ func (m *Manager) DestroySubsumedBy(s *fsm.State) error {
 
 // destroyMerged destroys the replica of a partition that no longer exists, including its data.
 func (m *Manager) destroyMerged(id uint32) error {
-	r := m.deps.Set.Get(id)
+	r := m.cfg.Set.Get(id)
 	if err := m.closeMerged(id); err != nil {
 		return err
 	}
@@ -230,24 +233,8 @@ func (m *Manager) awaitsMerge(r *partition.Replica) (bool, error) {
 	if frozen.By == 0 {
 		return false, nil
 	}
-	snap := m.deps.Store.Snapshot()
+	snap := m.cfg.Store.Snapshot()
 	defer snap.Close()
 	left, found, err := fsm.LoadState(snap, frozen.By)
 	return found && !left.Empty && left.Epoch <= frozen.Epoch, err
-}
-
-// collectMerged destroys a replica whose partition has left the range map through a merge. This
-// happens on a node that was not a member when the merge was applied.
-func (m *Manager) collectMerged(r *partition.Replica) error {
-	if wait, err := m.awaitsMerge(r); err != nil || wait {
-		return err
-	}
-	if !m.locks.tryLock(r.ID()) {
-		return nil
-	}
-	defer m.locks.unlock(r.ID())
-	if found, err := m.stored(r.ID()); err != nil || !found || m.deps.Set.Get(r.ID()) != r {
-		return err // Another goroutine is destroying it.
-	}
-	return m.destroyMerged(r.ID())
 }

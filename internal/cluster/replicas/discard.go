@@ -17,7 +17,7 @@ func (m *Manager) Discard(id uint32, epoch uint64, confirm func() error) error {
 		return fmt.Errorf("the replica of partition %d is being created or destroyed", id)
 	}
 	defer m.locks.unlock(id)
-	r := m.deps.Set.Get(id)
+	r := m.cfg.Set.Get(id)
 	if r == nil || r.Group().Status().Leader {
 		return fmt.Errorf("the node has no follower replica of partition %d", id)
 	}
@@ -30,19 +30,19 @@ func (m *Manager) Discard(id uint32, epoch uint64, confirm func() error) error {
 	if err := allowed(); err != nil {
 		return err
 	}
-	m.deps.Set.remove(id)
+	m.cfg.Set.remove(id)
 	err := r.CloseRemoved()
 	refusal := allowed()
 	r.Machine().InvalidateReads()
 	if err == nil && refusal == nil {
 		// The loss of the state must be durable before the replica is opened, like a tombstone.
-		err = errors.Join(r.Machine().Discard(), m.deps.Store.Checkpoint(nil))
+		err = errors.Join(r.Machine().Discard(), m.cfg.Store.Checkpoint(nil))
 	}
 	if err == nil {
 		_, err = m.openStored(id)
 	}
 	if err != nil {
-		m.deps.OnFatal(fmt.Errorf("cannot discard the replica of partition %d: %w", id, err))
+		m.cfg.OnFatal(fmt.Errorf("cannot discard the replica of partition %d: %w", id, err))
 		return err
 	}
 	return refusal

@@ -11,6 +11,6 @@ func (m *Manager) OpenChild(ctx context.Context, parent, child uint32) error {
 
 // AdmitOwnState admits a snapshot that has the local replica's current state.
 func (m *Manager) AdmitOwnState(id uint32) error {
-	s := m.deps.Set.Get(id).Machine().State()
+	s := m.cfg.Set.Get(id).Machine().State()
 	return m.AdmitSnapshot(id, &s)
 }

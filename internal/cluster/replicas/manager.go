@@ -30,15 +30,12 @@ import (
 	"kahuna/raftgroup/wal"
 )
 
-// Config configures a Manager.
+// Config configures a Manager and connects it to the rest of the node.
 type Config struct {
 	NodeID  string
 	DataDir string
 	Logger  zerolog.Logger
-}
 
-// Deps is what a Manager needs from the rest of the node.
-type Deps struct {
 	// Set receives the open replicas. It is separate from the Manager, because most of the other
 	// dependencies look up replicas in it.
 	Set        *Set
@@ -69,7 +66,6 @@ type Deps struct {
 // Manager creates, opens and destroys the replicas of a node.
 type Manager struct {
 	cfg          Config
-	deps         Deps
 	locks        partitionLocks
 	events       rangeEvents
 	reservations reservations
@@ -77,11 +73,11 @@ type Manager struct {
 }
 
 // New returns a Manager and registers its RPC handlers.
-func New(cfg Config, deps Deps) *Manager {
-	m := &Manager{cfg: cfg, deps: deps}
+func New(cfg Config) *Manager {
+	m := &Manager{cfg: cfg}
 	m.events.ready = make(chan struct{}, 1)
-	awaitReplicaRPC.Handle(deps.Endpoint, m.handleAwaitReplica)
-	groupMembersRPC.Handle(deps.Endpoint, m.handleGroupMembers)
+	awaitReplicaRPC.Handle(cfg.Endpoint, m.handleAwaitReplica)
+	groupMembersRPC.Handle(cfg.Endpoint, m.handleGroupMembers)
 	return m
 }
 
@@ -98,7 +94,9 @@ func (m *Manager) Run(ctx context.Context) {
 // Close closes all replicas. Run must have returned.
 func (m *Manager) Close() error {
 	var errs []error
-	for _, r := range m.deps.Set.takeAll() {
+	all := m.cfg.Set.All()
+	m.cfg.Set.change(func(by map[uint32]*partition.Replica) { clear(by) })
+	for _, r := range all {
 		errs = append(errs, r.Close())
 	}
 	return errors.Join(errs...)
@@ -106,23 +104,23 @@ func (m *Manager) Close() error {
 
 // OpenAll opens the replicas in the store. In a new store it first creates the meta replica.
 func (m *Manager) OpenAll() error {
-	ids, err := fsm.List(m.deps.Store)
+	ids, err := fsm.List(m.cfg.Store)
 	if err != nil {
 		return err
 	}
 	if len(ids) == 0 || ids[0] != fsm.Meta {
-		if err := fsm.Create(m.deps.Store, fsm.Meta, op.Position{}, op.Position{}); err != nil {
+		if err := fsm.Create(m.cfg.Store, fsm.Meta, op.Position{}, op.Position{}); err != nil {
 			return err
 		}
 		ids = append([]uint32{fsm.Meta}, ids...)
 	}
-	if err := m.deps.Membership.SyncState(); err != nil {
+	if err := m.cfg.Membership.SyncState(); err != nil {
 		return err
 	}
 	if err := m.clearTombstones(); err != nil {
 		return err
 	}
-	unknown, err := m.deps.Membership.AwaitsCluster()
+	unknown, err := m.cfg.Membership.AwaitsCluster()
 	if err != nil {
 		return err
 	}
@@ -140,7 +138,7 @@ func (m *Manager) OpenAll() error {
 
 // Open opens a replica that has a record in the store.
 func (m *Manager) Open(id uint32) error {
-	cfg := m.deps.Configure(id)
+	cfg := m.cfg.Configure(id)
 	cfg.Dir, cfg.Bootstrap = m.groupDir(id), m.bootstrapPeers(id)
 	peers, isChild, err := m.splitPeers(id)
 	if isChild {
@@ -153,7 +151,7 @@ func (m *Manager) Open(id uint32) error {
 	if err != nil {
 		return err
 	}
-	m.deps.Set.add(r)
+	m.cfg.Set.add(r)
 	return nil
 }
 
@@ -161,15 +159,16 @@ func (m *Manager) Open(id uint32) error {
 // otherwise nil. The node must be one of them and must never have destroyed a replica of the group.
 func (m *Manager) bootstrapPeers(id uint32) (peers []raftgroup.Peer) {
 	ids := []string{m.cfg.NodeID}
-	switch at := m.deps.Router.Routes().ByID[id]; {
-	case id == fsm.Meta && !m.deps.Membership.MayBootstrap():
+	switch at := m.cfg.Router.Routes().ByID[id]; {
+	case id == fsm.Meta && !m.cfg.Membership.MayBootstrap():
 		return nil
 	case id != fsm.Meta && at == nil:
 		return nil
 	case id != fsm.Meta:
 		ids = at.BootstrapPeers
 	}
-	if !slices.Contains(ids, m.cfg.NodeID) || m.hasTombstone(id) {
+	_, destroyed, err := m.tombstone(id)
+	if err != nil || destroyed || !slices.Contains(ids, m.cfg.NodeID) {
 		return nil
 	}
 	for _, node := range ids {
@@ -195,7 +194,7 @@ func (m *Manager) openStored(id uint32) (opened bool, err error) {
 
 // stored reports whether the store has a record of the partition.
 func (m *Manager) stored(id uint32) (bool, error) {
-	snap := m.deps.Store.Snapshot()
+	snap := m.cfg.Store.Snapshot()
 	defer snap.Close()
 	_, found, err := fsm.LoadState(snap, id)
 	return found, err
@@ -206,17 +205,16 @@ const syncInterval = 500 * time.Millisecond
 
 // followState keeps the local replicas in line with the cluster state.
 func (m *Manager) followState(ctx context.Context) {
-	tick := time.NewTicker(syncInterval)
-	defer tick.Stop()
+	tick := time.Tick(syncInterval)
 	for {
-		changed := m.deps.StateChanged()
+		changed := m.cfg.StateChanged()
 		if err := m.sync(ctx); err != nil {
-			m.deps.OnFatal(err)
+			m.cfg.OnFatal(err)
 			return
 		}
 		select {
 		case <-changed:
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}
@@ -226,12 +224,12 @@ func (m *Manager) followState(ctx context.Context) {
 // sync loads the cluster state, creates the replicas that it assigns to this node, and destroys
 // those that it no longer assigns.
 func (m *Manager) sync(ctx context.Context) error {
-	if err := m.deps.Membership.SyncState(); err != nil {
+	if err := m.cfg.Membership.SyncState(); err != nil {
 		return err
 	}
-	routes := m.deps.Router.Routes()
+	routes := m.cfg.Router.Routes()
 	for _, r := range routes.State.Ranges {
-		if m.deps.Set.Get(r.ID) != nil || !slices.Contains(r.Replicas, m.cfg.NodeID) {
+		if m.cfg.Set.Get(r.ID) != nil || !slices.Contains(r.Replicas, m.cfg.NodeID) {
 			continue
 		}
 		if err := m.create(&r); err != nil {
@@ -249,14 +247,14 @@ func (m *Manager) create(r *placement.Range) error {
 		return nil
 	}
 	defer m.locks.unlock(r.ID)
-	if m.deps.Set.Get(r.ID) != nil || !m.reservations.take(r.ID, r.From, r.To) {
+	if m.cfg.Set.Get(r.ID) != nil || !m.reservations.take(r.ID, r.From, r.To) {
 		return nil
 	}
 	createRecord := fsm.Create
 	if r.Epoch > 1 {
 		createRecord = fsm.CreateEmpty // The log covers an earlier range, so wait for a snapshot.
 	}
-	err := createRecord(m.deps.Store, r.ID, r.From, r.To)
+	err := createRecord(m.cfg.Store, r.ID, r.From, r.To)
 	m.reservations.release(r.ID)
 	switch {
 	case errors.Is(err, fsm.ErrRangeReserved), errors.Is(err, fsm.ErrClearing):

@@ -52,7 +52,7 @@ func (m *Manager) AdmitSnapshot(id uint32, s *fsm.State) error {
 	if !m.reservations.take(id, s.From, s.To) {
 		return fmt.Errorf("%w: another local replica is being created", fsm.ErrRangeReserved)
 	}
-	by, err := fsm.ReservedBy(m.deps.Store, id, s.From, s.To, s.Subsumed...)
+	by, err := fsm.ReservedBy(m.cfg.Store, id, s.From, s.To, s.Subsumed...)
 	if err == nil && by == id {
 		return nil
 	}

@@ -2,9 +2,9 @@ package replicas
 
 import (
 	"context"
+	"time"
 
 	"kahuna/internal/cluster/partition"
-	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
 )
 
@@ -19,21 +19,23 @@ type partitionRequest = rpc.Uint
 // membersResponse lists node IDs.
 type membersResponse []string
 
+const membersTimeout = time.Second
+
 // GroupMembers asks a node for the committed members of a group. It returns nil unless the node
 // leads the group.
 func GroupMembers(ctx context.Context, e *rpc.Endpoint, node string, id uint32) []string {
-	members, _ := groupMembersRPC.CallWithin(ctx, e, node, nodestatus.PollTimeout, partitionRequest(id))
+	members, _ := groupMembersRPC.CallWithin(ctx, e, node, membersTimeout, partitionRequest(id))
 	return members
 }
 
 // handleGroupMembers returns the committed members of a group that this node leads. The caller may
 // be a new TSO leader, so the handler first revokes the co-located TSO fast path.
 func (m *Manager) handleGroupMembers(ctx context.Context, req partitionRequest) (members membersResponse, err error) {
-	r := m.deps.Set.Get(uint32(req))
+	r := m.cfg.Set.Get(uint32(req))
 	if r == nil {
 		return nil, rpc.Refuse(partition.ErrNotLeader)
 	}
-	m.deps.RevokeFastPath()
+	m.cfg.RevokeFastPath()
 	peers, err := r.Group().CommittedMembers(ctx)
 	if err != nil {
 		return nil, rpc.Refuse(err)

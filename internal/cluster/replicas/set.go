@@ -49,10 +49,8 @@ func (s *Set) all() map[uint32]*partition.Replica {
 func (s *Set) change(fn func(by map[uint32]*partition.Replica)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next := maps.Clone(s.all())
-	if next == nil {
-		next = map[uint32]*partition.Replica{}
-	}
+	next := map[uint32]*partition.Replica{}
+	maps.Copy(next, s.all())
 	fn(next)
 	s.by.Store(&next)
 }
@@ -63,13 +61,4 @@ func (s *Set) add(r *partition.Replica) {
 
 func (s *Set) remove(id uint32) {
 	s.change(func(by map[uint32]*partition.Replica) { delete(by, id) })
-}
-
-// takeAll empties the set and returns its replicas.
-func (s *Set) takeAll() map[uint32]*partition.Replica {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := s.all()
-	s.by.Store(&map[uint32]*partition.Replica{})
-	return all
 }

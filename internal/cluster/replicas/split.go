@@ -2,11 +2,12 @@ package replicas
 
 import (
 	"context"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/async/notify"
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
@@ -47,13 +48,13 @@ func (m *Manager) handleRangeEvents(ctx context.Context) {
 		m.events.mu.Unlock()
 		for _, e := range splits {
 			if err := m.openChild(ctx, e.left, e.right); err != nil {
-				m.deps.OnFatal(err)
+				m.cfg.OnFatal(err)
 				return
 			}
 		}
 		for _, e := range merges {
 			if err := m.destroySubsumed(e.left, e.right); err != nil {
-				m.deps.OnFatal(err)
+				m.cfg.OnFatal(err)
 				return
 			}
 		}
@@ -68,30 +69,28 @@ func (m *Manager) handleRangeEvents(ctx context.Context) {
 // openChild opens the replica of a split child. If the split left a tombstone instead, because this
 // node was not a member at the time, it clears the child's data.
 func (m *Manager) openChild(ctx context.Context, parentID, child uint32) error {
-	for !m.locks.tryLock(child) {
-		if !clock.Pause(ctx, time.Millisecond) {
-			return nil
-		}
-	}
+	m.locks.lock(child)
 	opened, err := m.openChildLocked(child)
 	m.locks.unlock(child)
 	if err != nil || !opened {
 		return err
 	}
-	if parent := m.deps.Set.Get(parentID); parent != nil && parent.Leads() {
+	if parent := m.cfg.Set.Get(parentID); parent != nil && parent.Leads() {
 		m.campaigns.Go(func() { m.campaign(ctx, parent, child) })
-		m.deps.OnSplit()
+		m.cfg.OnSplit()
 	}
 	return nil
 }
 
 func (m *Manager) openChildLocked(id uint32) (opened bool, err error) {
-	if m.deps.Set.Get(id) != nil {
+	if m.cfg.Set.Get(id) != nil {
 		return true, nil
 	}
-	if tombstones, err := fsm.Tombstones(m.deps.Store); err != nil {
+	tombstone, found, err := m.tombstone(id)
+	if err != nil {
 		return false, err
-	} else if slices.ContainsFunc(tombstones, func(g fsm.Tombstone) bool { return g.ID == id && !g.Cleared }) {
+	}
+	if found && !tombstone.Cleared {
 		return false, m.clearTombstone(id)
 	}
 	return m.openStored(id)
@@ -100,7 +99,7 @@ func (m *Manager) openChildLocked(id uint32) (opened bool, err error) {
 // splitPeers returns the bootstrap peers of a partition that a local split created, or false for
 // any other partition.
 func (m *Manager) splitPeers(id uint32) (peers []raftgroup.Peer, born bool, err error) {
-	snap := m.deps.Store.Snapshot()
+	snap := m.cfg.Store.Snapshot()
 	defer snap.Close()
 	b, born, err := fsm.LoadSplitRecord(snap, id)
 	for _, m := range b.Members {
@@ -118,41 +117,35 @@ const childTimeout = time.Second
 // parent, so that the followers learn that the split is committed.
 func (m *Manager) campaign(ctx context.Context, parent *partition.Replica, child uint32) {
 	parent.ProposeEmpty()
-	r := m.deps.Set.Get(child)
+	r := m.cfg.Set.Get(child)
 	if r == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, childTimeout)
 	defer cancel()
-	voters, opened := 0, make(chan struct{}, 16)
+	var voters []string
 	for _, p := range r.Group().Status().Peers {
-		if !p.Voter {
-			continue
+		if p.Voter {
+			voters = append(voters, p.ID)
 		}
-		voters++
-		if p.ID == m.cfg.NodeID {
-			opened <- struct{}{}
-			continue
-		}
-		m.campaigns.Go(func() {
-			if _, err := awaitReplicaRPC.Call(ctx, m.deps.Endpoint, p.ID, partitionRequest(child)); err == nil {
-				opened <- struct{}{}
+	}
+	var opened atomic.Int64
+	taskgroup.Each(voters, len(voters), func(node string) {
+		if node != m.cfg.NodeID {
+			if _, err := awaitReplicaRPC.Call(ctx, m.cfg.Endpoint, node, partitionRequest(child)); err != nil {
+				return
 			}
-		})
-	}
-	for have := 0; have < voters/2+1; have++ {
-		select {
-		case <-opened:
-		case <-ctx.Done():
-			return
 		}
-	}
-	r.Group().Campaign()
+		count := int(opened.Add(1))
+		if count == len(voters)/2+1 {
+			r.Group().Campaign()
+		}
+	})
 }
 
 // handleAwaitReplica returns once this node has opened a partition's replica.
 func (m *Manager) handleAwaitReplica(ctx context.Context, req partitionRequest) (rpc.Empty, error) {
-	for m.deps.Set.Get(uint32(req)) == nil {
+	for m.cfg.Set.Get(uint32(req)) == nil {
 		if !clock.Pause(ctx, time.Millisecond) {
 			return rpc.Empty{}, rpc.Refuse(partition.ErrNotLeader)
 		}

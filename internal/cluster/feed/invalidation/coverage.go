@@ -41,11 +41,6 @@ func sameTermAndRange(a, b *partition.LeadershipProof) bool {
 	return a.Term == b.Term && fsm.Compare(a.From, b.From) == 0 && fsm.Compare(a.To, b.To) == 0
 }
 
-// drop removes the proofs of a node.
-func (c coverage) drop(node string) {
-	maps.DeleteFunc(c, func(_ uint32, old *covered) bool { return old.node == node })
-}
-
 // complete reports whether the proofs requested at or after since span the whole key space.
 func (c coverage) complete(since time.Duration) bool {
 	var fresh []*partition.LeadershipProof

@@ -171,7 +171,7 @@ func (s *subscription) Poll(ctx context.Context, _ uint64) error {
 // OnLost reports Lost, because the keys that the session had recorded will never be delivered.
 func (s *subscription) OnLost(_ error, opened bool) {
 	s.f.mu.Lock()
-	s.f.coverage.drop(s.Server)
+	s.f.coverage.update(s.Server, s.ID.Number, 0, nil) // The node proves nothing now.
 	s.f.mu.Unlock()
 	if opened && s.f.ctx.Err() == nil {
 		s.f.reportLost()

@@ -31,19 +31,14 @@ type Router interface {
 	Leaders() *router.LeaderMonitor
 }
 
-// Config holds the settings of a Service.
-type Config struct {
-	NodeID string
-	// HistoryRetention is the least that the safe point trails the present.
-	HistoryRetention time.Duration
-}
-
 // Deps is what a Service needs from the rest of the node.
 type Deps struct {
 	Router   Router
 	Endpoint *rpc.Endpoint
 	// Others returns the IDs of the other nodes. It must not block.
 	Others func() []string
+	// HistoryRetention is the least that the safe point trails the present.
+	HistoryRetention time.Duration
 }
 
 // Service runs the watchers of one node, and notifies other nodes of changes that they watch.
@@ -61,7 +56,6 @@ type Service struct {
 	running sync.WaitGroup // Added to under mu.
 
 	mu     sync.Mutex // Guards the fields below and those of the groups.
-	closed bool
 	groups map[query]*group
 	// stopOutages ends the calls of failGroups, which run while there are groups.
 	stopOutages func()
@@ -75,16 +69,16 @@ type watcher struct {
 
 var errStopping = fmt.Errorf("%w: the node is stopping", router.ErrTryAgain)
 
-// New returns a service and registers its RPC handlers.
-func New(cfg Config, deps Deps) *Service {
+// New returns the service of the node with the given ID and registers its RPC handlers.
+func New(self string, deps Deps) *Service {
 	s := &Service{
 		router:  deps.Router,
 		index:   newPrefixIndex(),
-		refresh: max(cfg.HistoryRetention/4, time.Second),
+		refresh: max(deps.HistoryRetention/4, time.Second),
 		groups:  map[query]*group{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.client = newClient(s.ctx, cfg.NodeID, deps)
+	s.client = newClient(s.ctx, self, deps)
 	s.server = newServer(s.index)
 	updateMethod.Handle(deps.Endpoint, s.server.handleUpdate)
 	pollMethod.Handle(deps.Endpoint, s.server.handlePoll)
@@ -94,9 +88,8 @@ func New(cfg Config, deps Deps) *Service {
 // Close ends all waits with router.ErrTryAgain and waits for the service's goroutines.
 func (s *Service) Close() {
 	s.mu.Lock()
-	s.closed = true
-	s.mu.Unlock()
 	s.cancel()
+	s.mu.Unlock()
 	s.running.Wait()
 	s.client.group.Close()
 	s.server.sessions.Close()
@@ -134,30 +127,26 @@ func (s *Service) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 // router.ErrClusterDown.
 func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome)) {
 	q := query{o.Space, string(o.Prefix), o.Limit, o.MaxBytes, o.From.Slot, o.To.Slot}
-	if w := (&watcher{since: o.Since, then: then}); !s.join(ctx, q, w, *o) {
-		then(op.Outcome{Err: errStopping})
-	}
-}
-
-// join adds a watcher to the group for its query, or starts catchUp if the group is ahead of it.
-// It returns false if the service is closed.
-func (s *Service) join(ctx context.Context, q query, w *watcher, o op.Changes) bool {
+	w := &watcher{since: o.Since, then: then}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
-		return false
+	if s.ctx.Err() != nil {
+		then(op.Outcome{Err: errStopping})
+		return
 	}
 	g := s.groups[q]
 	switch {
 	case g == nil:
 		g = &group{s: s, query: q, wake: make(chan struct{}, 1), at: w.since, watchers: map[*watcher]struct{}{}}
-		if s.groups[q] = g; len(s.groups) == 1 {
+		s.groups[q] = g
+		if len(s.groups) == 1 {
 			s.stopOutages = s.router.Leaders().OnOutage(s.failGroups)
 		}
 		s.running.Go(g.run)
 	case g.at > w.since:
-		s.running.Go(func() { s.catchUp(ctx, o, w.then) })
-		return true
+		read := *o
+		s.running.Go(func() { s.catchUp(ctx, read, then) })
+		return
 	case len(g.watchers) == 0:
 		g.at = w.since // No watcher needs earlier changes.
 		if g.dirty {
@@ -166,7 +155,6 @@ func (s *Service) join(ctx context.Context, q query, w *watcher, o op.Changes) b
 	}
 	g.watchers[w] = struct{}{}
 	context.AfterFunc(ctx, func() { g.leave(ctx, w) })
-	return true
 }
 
 // catchUp reads for a watcher that is behind its group, and joins again if there are no changes.

@@ -45,13 +45,8 @@ func (v *view) evaluate() *Report {
 
 // hasQuorum reports whether a group has a leader that reaches a majority of the voters.
 func hasQuorum(g *nodestatus.Group) bool {
-	reachable := 0
-	for _, voter := range g.Voters {
-		if voter.Reachable {
-			reachable++
-		}
-	}
-	return reachable > len(g.Voters)/2
+	down, _ := g.Unhealthy()
+	return 2*len(down) < len(g.Voters)
 }
 
 // assigned returns the nodes that should hold the i-th group, and the configured number of them.
@@ -92,7 +87,7 @@ func (v *view) partition(i int) Partition {
 	}
 	if i > 0 {
 		r := &v.state.Ranges[i-1]
-		p.FirstSlot, p.LastSlot = int(r.From.Slot), lastSlot(r.To)
+		p.FirstSlot, p.LastSlot = int(r.From.Slot), r.LastSlot()
 	}
 	p.Verdict, p.Problem = v.diagnose(i)
 	p.UnderReplicated = v.underReplicated(i)
@@ -108,17 +103,6 @@ func (v *view) underReplicated(i int) bool {
 	return len(g.Voters) < wanted && len(v.nodes) > 1 || slices.ContainsFunc(g.Voters, func(voter nodestatus.Voter) bool { return !voter.CaughtUp })
 }
 
-// lastSlot returns the last slot that has keys below the bound to.
-func lastSlot(to op.Position) int {
-	switch {
-	case fsm.IsEnd(to):
-		return op.Slots - 1
-	case len(to.Name) > 0:
-		return int(to.Slot)
-	}
-	return int(to.Slot) - 1
-}
-
 // diagnose returns the verdict of the i-th group and its worst problem. The text continues a
 // sentence that begins with the group's name.
 func (v *view) diagnose(i int) (Verdict, string) {
@@ -128,14 +112,7 @@ func (v *view) diagnose(i int) (Verdict, string) {
 		down := slices.DeleteFunc(slices.Clone(assigned), v.up)
 		return Unavailable, "has no leader: " + v.reachability(len(assigned), down)
 	}
-	var down, behind []string
-	for _, voter := range g.Voters {
-		if !voter.Reachable {
-			down = append(down, voter.Node)
-		} else if !voter.CaughtUp {
-			behind = append(behind, voter.Node)
-		}
-	}
+	down, behind := g.Unhealthy()
 	switch leader := v.nodes[g.Leader]; {
 	case !hasQuorum(g):
 		return Unavailable, "has no majority: " + v.reachability(len(g.Voters), down)
@@ -172,14 +149,7 @@ func (v *view) names(ids []string) []string {
 }
 
 // Name returns how messages refer to the partition.
-func (p *Partition) Name() string { return groupName(p.ID) }
-
-func groupName(id uint32) string {
-	if id == fsm.Meta {
-		return "the meta group"
-	}
-	return fmt.Sprint("partition ", id)
-}
+func (p *Partition) Name() string { return placement.GroupName(p.ID) }
 
 // verdict returns the verdict of the cluster and its most important reason.
 func (v *view) verdict(r *Report) (Verdict, string) {
@@ -329,11 +299,11 @@ func (v *view) holdsGroups(id string) bool {
 func describeMove(s *placement.State, id uint32, from, to string) string {
 	switch {
 	case from != "" && to != "":
-		return fmt.Sprintf("moving a replica of %s from %s to %s", groupName(id), s.DisplayName(from), s.DisplayName(to))
+		return fmt.Sprintf("moving a replica of %s from %s to %s", placement.GroupName(id), s.DisplayName(from), s.DisplayName(to))
 	case to != "":
-		return fmt.Sprintf("adding a replica of %s on %s", groupName(id), s.DisplayName(to))
+		return fmt.Sprintf("adding a replica of %s on %s", placement.GroupName(id), s.DisplayName(to))
 	case from != "":
-		return fmt.Sprintf("removing the replica of %s from %s", groupName(id), s.DisplayName(from))
+		return fmt.Sprintf("removing the replica of %s from %s", placement.GroupName(id), s.DisplayName(from))
 	}
-	return "changing the replicas of " + groupName(id)
+	return "changing the replicas of " + placement.GroupName(id)
 }

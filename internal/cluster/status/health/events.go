@@ -75,7 +75,10 @@ func (l *eventLog) compareRanges(old, now *placement.State) {
 		delete(gone, r.ID)
 		if was == nil {
 			l.add("split", "partition %d split off partition %d at slot %d", r.ID, old.FindAt(r.From).ID, r.From.Slot)
-		} else if from, to := missing(was.Replicas, r.Replicas), missing(r.Replicas, was.Replicas); from != "" || to != "" {
+			continue
+		}
+		from, to := was.ReplicaNotIn(&r), r.ReplicaNotIn(was)
+		if from != "" || to != "" {
 			l.add("move", "%s", describeMove(now, r.ID, from, to))
 		}
 	}
@@ -84,16 +87,6 @@ func (l *eventLog) compareRanges(old, now *placement.State) {
 			l.add("merge", "partition %d merged into partition %d", r.ID, now.FindAt(r.From).ID)
 		}
 	}
-}
-
-// missing returns the first of some that is not in others, or "".
-func missing(some, others []string) string {
-	for _, id := range some {
-		if !slices.Contains(others, id) {
-			return id
-		}
-	}
-	return ""
 }
 
 // compareLeaders adds one event for each node that has won elections, because the loss of a node
@@ -107,7 +100,8 @@ func (l *eventLog) compareLeaders(groups []nodestatus.Group) {
 		if last == 0 || g.Term <= last {
 			continue
 		}
-		if l.elections++; g.ID == fsm.Meta {
+		l.elections++
+		if g.ID == fsm.Meta {
 			l.add("election", "%s became the leader of the meta group", l.state.DisplayName(g.Leader))
 		} else {
 			won[g.Leader] = append(won[g.Leader], fmt.Sprint(g.ID))

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 )
@@ -57,10 +58,5 @@ func combine(nodes [][]Sample, until int64) []Sample {
 			}
 		}
 	}
-	all := make([]Sample, 0, len(byTime))
-	for _, s := range byTime {
-		all = append(all, s)
-	}
-	slices.SortFunc(all, func(a, b Sample) int { return cmp.Compare(a.Time, b.Time) })
-	return all
+	return slices.SortedFunc(maps.Values(byTime), func(a, b Sample) int { return cmp.Compare(a.Time, b.Time) })
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -33,6 +34,19 @@ const (
 // Totals describes a set of keys by database. It includes expired keys that are not deleted yet.
 type Totals [op.Databases]fsm.DatabaseCounts
 
+// countsRPC returns one element for each initialised replica of a node.
+var countsRPC = rpc.NewMethod[rpc.Empty, []fsm.KeyCounts](rpc.KeyCounts)
+
+func init() {
+	codec.Register(func(w *codec.Wire, all *[op.Databases]fsm.DatabaseCounts) {
+		for db := range all {
+			codec.Uint(w, &all[db].Keys)
+			codec.Uint(w, &all[db].Expiring)
+			codec.Uint(w, &all[db].MeanExpiry)
+		}
+	})
+}
+
 // Deps is what a Counter needs from the rest of the node.
 type Deps struct {
 	Peers    rpc.Peers
@@ -49,7 +63,7 @@ type Counter struct {
 // New returns a Counter and registers its RPC handler. The caller must call Run.
 func New(deps Deps) *Counter {
 	c := &Counter{deps: deps, requests: make(chan chan struct{})}
-	countsRPC.Handle(deps.Peers.Endpoint, func(ctx context.Context, _ rpc.Empty) (countsResponse, error) {
+	countsRPC.Handle(deps.Peers.Endpoint, func(ctx context.Context, _ rpc.Empty) ([]fsm.KeyCounts, error) {
 		return c.local(ctx, false), nil
 	})
 	return c

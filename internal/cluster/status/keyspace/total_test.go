@@ -39,5 +39,5 @@ func TestTotalCountsEachRangeOnce(t *testing.T) {
 func TestWireFormat(t *testing.T) {
 	counts := fsm.KeyCounts{To: op.Position{Slot: 1, Name: []byte("a")}, Epoch: 2, Index: 6, Complete: true}
 	counts.Databases[0] = fsm.DatabaseCounts{Keys: 4, Expiring: 3, MeanExpiry: 5}
-	rpctest.Golden(t, countsResponse{counts}, "01 0000 010161 02 06 01 04 03 05"+strings.Repeat(" 000000", op.Databases-1))
+	rpctest.Golden(t, []fsm.KeyCounts{counts}, "01 0000 010161 02 06 01 04 03 05"+strings.Repeat(" 000000", op.Databases-1))
 }

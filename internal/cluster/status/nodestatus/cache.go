@@ -55,11 +55,11 @@ func (s *statusCache) put(node string, status *peerStatus, at time.Duration) {
 	s.update(node, func(seen *cachedStatus) { seen.status, seen.at = status, max(at, seen.at) })
 }
 
-// retain drops the nodes that are no longer members.
-func (s *statusCache) retain(members []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.seen, func(node string, _ cachedStatus) bool { return !slices.Contains(members, node) })
+// Retain drops the cached status of all nodes except members.
+func (m *Monitor) Retain(members []string) {
+	m.cache.mu.Lock()
+	defer m.cache.mu.Unlock()
+	maps.DeleteFunc(m.cache.seen, func(node string, _ cachedStatus) bool { return !slices.Contains(members, node) })
 }
 
 // version identifies a state of a node's status: a run of the process, and the number of changes in

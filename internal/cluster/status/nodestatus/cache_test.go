@@ -29,14 +29,13 @@ func randomReport(rnd *rand.Rand, id uint32) placement.ReplicaReport {
 	return r
 }
 
-func encode(resp statusResponse) []byte { return resp.encode(nil) }
+func encode(resp statusResponse) []byte { return codec.Append(nil, &resp) }
 
 // receive decodes a response and applies it to s.
 func receive(s *peerStatus, body []byte, now time.Duration) error {
-	var resp statusResponse
-	d := codec.NewDecoder(body)
-	if resp.decode(d); d.End() != nil {
-		return d.End()
+	resp, err := codec.Decode[statusResponse](body)
+	if err != nil {
+		return err
 	}
 	s.apply(&resp, now)
 	return nil

@@ -2,12 +2,11 @@ package nodestatus
 
 import (
 	"fmt"
-	"iter"
+	"math"
 	"slices"
 	"time"
 
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/state/fsm"
 )
 
 // Group is the state of a Raft group according to the latest report of its leader.
@@ -41,7 +40,7 @@ func (m *Monitor) Groups(s *placement.State, unreachable func(node string) bool)
 		return polled >= oldest && !unreachable(node) && !summary.supersedes(node, polled)
 	})
 	groups := make([]Group, 0, len(s.Ranges)+1)
-	for id := range groupIDs(s) {
+	for _, id := range s.GroupIDs() {
 		g := m.group(id, leaders[id], unreachable)
 		if summary != nil {
 			g = m.withSummary(g, summary, unreachable)
@@ -49,15 +48,6 @@ func (m *Monitor) Groups(s *placement.State, unreachable func(node string) bool)
 		groups = append(groups, g)
 	}
 	return groups
-}
-
-// groupIDs yields the meta group and then the partitions.
-func groupIDs(s *placement.State) iter.Seq[uint32] {
-	return func(yield func(uint32) bool) {
-		for i, more := 0, yield(fsm.Meta); more && i < len(s.Ranges); i++ {
-			more = yield(s.Ranges[i].ID)
-		}
-	}
 }
 
 // supersedes reports whether s, which may be nil, knows more about a node than a poll at the given
@@ -113,7 +103,7 @@ type leaderReport struct {
 // cached status of the nodes for which valid is true.
 func (m *Monitor) leaderReports(s *placement.State, valid func(node string, polled time.Duration) bool) map[uint32]*leaderReport {
 	leaders := map[uint32]*leaderReport{}
-	for _, r := range m.deps.Replicas.All() {
+	for _, r := range m.cfg.Replicas.All() {
 		if r.Leads() {
 			status := r.Group().Status()
 			report := m.local.replica(r.ID())
@@ -166,15 +156,38 @@ func (m *Monitor) applied(node string, id uint32) uint64 {
 	return 0
 }
 
-// FaultTolerance returns how many more voters the group may lose.
-func (g *Group) FaultTolerance() int {
-	healthy := 0
+// Unhealthy returns the voters that are unreachable, and those that are reachable but not caught up.
+func (g *Group) Unhealthy() (down, behind []string) {
 	for _, v := range g.Voters {
-		if v.CaughtUp {
-			healthy++
+		if !v.Reachable {
+			down = append(down, v.Node)
+		} else if !v.CaughtUp {
+			behind = append(behind, v.Node)
 		}
 	}
-	return max(0, healthy-(len(g.Voters)/2+1))
+	return down, behind
+}
+
+// FaultTolerance returns how many more voters the group may lose.
+func (g *Group) FaultTolerance() int {
+	down, behind := g.Unhealthy()
+	return max(0, (len(g.Voters)-1)/2-len(down)-len(behind))
+}
+
+// Health evaluates the latest reports of the leaders of all groups. It does not block.
+//
+// tolerance is the largest number of nodes whose loss leaves every group with a quorum of reachable,
+// caught-up voters. It is also 0 if a group has no such quorum now. problem describes a group without
+// a leader, or a voter that is unreachable or behind. It is nil if there is none.
+func (m *Monitor) Health(s *placement.State) (tolerance int, problem error) {
+	tolerance = math.MaxInt
+	for _, g := range m.Groups(s, m.Unreachable) {
+		tolerance = min(tolerance, g.FaultTolerance())
+		if problem == nil {
+			problem = g.problem(s)
+		}
+	}
+	return tolerance, problem
 }
 
 // problem returns one reason why the group is not healthy, or nil.

@@ -6,8 +6,8 @@ package nodestatus
 // remotePartitions returns the partitions without a local replica, by the nodes that may lead them.
 func (m *Monitor) remotePartitions() map[string][]uint32 {
 	nodes := map[string][]uint32{}
-	for id, r := range m.deps.Router.Routes().ByID {
-		if m.deps.Replicas.Get(id) != nil {
+	for id, r := range m.cfg.Router.Routes().ByID {
+		if m.cfg.Replicas.Get(id) != nil {
 			continue
 		}
 		for _, node := range r.Replicas {
@@ -24,9 +24,9 @@ func (m *Monitor) setHintsFromPoll(node string, ids []uint32, responded bool) {
 	for _, id := range ids {
 		report := status.replica(id)
 		if responded && report != nil && report.Leads {
-			m.deps.Router.SetHint(id, node)
+			m.cfg.Router.SetHint(id, node)
 		} else {
-			m.deps.Router.ForgetHint(id, node)
+			m.cfg.Router.ForgetHint(id, node)
 		}
 	}
 }
@@ -36,10 +36,10 @@ func (m *Monitor) setHintsFromPoll(node string, ids []uint32, responded bool) {
 // failed at that leader or was redirected. The result lists the nodes whose polls must decide such
 // differences.
 func (s *surveyor) setHintsFromSummary(summary *Summary, due map[string]bool) (disputed []string) {
-	router := s.m.deps.Router
+	router := s.m.cfg.Router
 	leaders := make(map[uint32]string, len(s.leaders))
 	for id := range router.Routes().ByID {
-		if s.m.deps.Replicas.Get(id) != nil {
+		if s.m.cfg.Replicas.Get(id) != nil {
 			continue
 		}
 		leader, hint := summary.Groups[id].Leader, router.Hint(id)

@@ -43,7 +43,7 @@ func (m *Monitor) Refresh(force bool) {
 	s.fresh = max(now, 1)
 	open := map[uint32]bool{}
 	s.stats = m.diskStats()
-	for _, r := range m.deps.Replicas.All() {
+	for _, r := range m.cfg.Replicas.All() {
 		open[r.ID()] = true
 		s.update(m.reportOf(r, now), now)
 	}
@@ -59,23 +59,23 @@ func (m *Monitor) Refresh(force bool) {
 // leadershipChanged reports whether a local replica has won or lost the leadership since the last
 // refresh.
 func (m *Monitor) leadershipChanged() bool {
-	return slices.ContainsFunc(m.deps.Replicas.All(), func(r *partition.Replica) bool {
+	return slices.ContainsFunc(m.cfg.Replicas.All(), func(r *partition.Replica) bool {
 		return r.Leads() != m.local.replica(r.ID()).Leads
 	})
 }
 
 // Disk returns the size of this node's data, the free space, and whether writes are refused.
 func (m *Monitor) Disk() (used, free int64, low bool) {
-	bytes, _ := m.deps.Disk.Free()
-	return int64(m.used.Load()), int64(bytes), m.deps.Disk.Low()
+	bytes, _ := m.cfg.Disk.Free()
+	return int64(m.used.Load()), int64(bytes), m.cfg.Disk.Low()
 }
 
 // diskStats returns the disk usage. A disk that refuses writes is reported as full.
 func (m *Monitor) diskStats() (f nodeStats) {
-	if free, measured := m.deps.Disk.Free(); measured {
+	if free, measured := m.cfg.Disk.Free(); measured {
 		f.diskUsed, f.diskFree = max(1, m.used.Load()), free
 	}
-	if m.deps.Disk.Low() {
+	if m.cfg.Disk.Low() {
 		f.diskFree = 0
 	}
 	return f
@@ -115,9 +115,6 @@ func (s *localStatus) update(r placement.ReplicaReport, now time.Duration) {
 	if old != nil && !old.gone && similar(&old.ReplicaReport, &r) &&
 		(r.Measured == 0 || near(uint64(old.since), uint64(since), uint64(time.Second))) {
 		return
-	}
-	if s.replicas == nil {
-		s.replicas = map[uint32]*localReplica{}
 	}
 	s.seq++
 	s.replicas[r.Range] = &localReplica{timedReport: timedReport{ReplicaReport: r, since: since}, seq: s.seq}

@@ -23,8 +23,10 @@ import (
 	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
@@ -43,36 +45,23 @@ const (
 	unreachableAfter = 2
 )
 
-// Replicas gives access to this node's open replicas.
-type Replicas interface {
-	Get(id uint32) *partition.Replica
-	All() []*partition.Replica
-}
-
-// Config configures a Monitor.
+// Config configures a Monitor and connects it to the rest of the node.
 type Config struct {
 	NodeID string
 	Clock  clock.Clock
 	Limits placement.Limits
-}
 
-// Deps is what a Monitor needs from the rest of the node.
-type Deps struct {
 	Endpoint *rpc.Endpoint
 	Store    *storage.Store
 	Log      *wal.Log
-	Replicas Replicas
+	Replicas *replicas.Set
 	Router   *router.Router
-	Disk     interface {
-		Free() (bytes uint64, measured bool)
-		Low() bool
-	}
+	Disk     *gc.Disk
 }
 
 // Monitor reports this node's status and caches the status of other nodes.
 type Monitor struct {
 	cfg           Config
-	deps          Deps
 	cache         statusCache
 	local         localStatus
 	history       history
@@ -84,24 +73,27 @@ type Monitor struct {
 }
 
 // New returns a Monitor and registers its RPC handler.
-func New(cfg Config, deps Deps) *Monitor {
-	m := &Monitor{cfg: cfg, deps: deps, pollRequested: make(chan struct{}, 1)}
+func New(cfg Config) *Monitor {
+	m := &Monitor{cfg: cfg, pollRequested: make(chan struct{}, 1)}
 	m.local.incarnation = uint64(cfg.Clock.Wall().UnixNano())
-	statusRPC.Handle(deps.Endpoint, m.handleStatus)
-	summaryRPC.Handle(deps.Endpoint, m.handleSummary)
+	m.local.replicas = map[uint32]*localReplica{}
+	statusRPC.Handle(cfg.Endpoint, m.handleStatus)
+	summaryRPC.Handle(cfg.Endpoint, m.handleSummary)
 	return m
 }
 
 // Peers returns the IDs of the other members. It does not block.
 func (m *Monitor) Peers() []string {
-	return slices.DeleteFunc(m.deps.Router.State().Members(), func(id string) bool { return id == m.cfg.NodeID })
+	return slices.DeleteFunc(m.cfg.Router.State().Members(), func(id string) bool { return id == m.cfg.NodeID })
 }
 
 // Run estimates partition sizes and surveys the other nodes until ctx is done.
 func (m *Monitor) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.survey(ctx) })
-	m.estimateSizes(ctx)
+	for ok := true; ok; ok = clock.Pause(ctx, sizesInterval) {
+		m.updateSizes()
+	}
 	wg.Wait()
 }
 
@@ -112,9 +104,6 @@ func (m *Monitor) RequestPoll() { notify.Send(m.pollRequested) }
 // PollRequested returns the channel that RequestPoll signals. The caller of PollMembers waits on
 // it.
 func (m *Monitor) PollRequested() <-chan struct{} { return m.pollRequested }
-
-// Retain drops the cached status of all nodes except members.
-func (m *Monitor) Retain(ids []string) { m.cache.retain(ids) }
 
 // PollMembers concurrently polls the members of every group that this node leads. The meta leader
 // polls all nodes.
@@ -173,7 +162,7 @@ func (m *Monitor) Invalidate(node string, id uint32) {
 // fetch requests the changes since status was last updated and applies them to it.
 func (m *Monitor) fetch(ctx context.Context, node string, status *peerStatus) error {
 	began := m.cfg.Clock.Mono()
-	resp, err := statusRPC.Call(ctx, m.deps.Endpoint, node, statusRequest{since: status.version()})
+	resp, err := statusRPC.Call(ctx, m.cfg.Endpoint, node, statusRequest{since: status.version()})
 	if err == nil {
 		status.apply(&resp, began)
 	}
@@ -183,15 +172,13 @@ func (m *Monitor) fetch(ctx context.Context, node string, status *peerStatus) er
 // polledNodes returns the nodes for PollMembers. all reports whether this node leads the meta group.
 func (m *Monitor) polledNodes() (nodes []string, all bool) {
 	want := map[string]bool{}
-	for _, r := range m.deps.Replicas.All() {
+	for _, r := range m.cfg.Replicas.All() {
 		if !r.Leads() {
 			continue
 		}
 		if r.ID() == fsm.Meta {
 			all = true
-			for _, id := range m.deps.Router.State().Members() {
-				want[id] = true
-			}
+			addAll(want, m.Peers()...)
 		}
 		for _, p := range r.Group().Status().Peers {
 			want[p.ID] = true
@@ -296,11 +283,7 @@ func (m *Monitor) membersOf(id uint32, applied uint64, status *raftgroup.Status)
 func (m *Monitor) Uninitialized(r *partition.Replica) (applied uint64, some bool) {
 	limit := uint64(math.MaxUint64)
 	for _, member := range m.Members(r) {
-		seen, ok := m.cache.get(member.ID)
-		if !ok {
-			continue
-		}
-		switch s := seen.status.replica(r.ID()); {
+		switch s := m.cache.of(member.ID).replica(r.ID()); {
 		case s == nil:
 		case s.Empty:
 			applied, some = max(applied, s.Applied), true

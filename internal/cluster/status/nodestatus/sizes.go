@@ -1,12 +1,11 @@
 package nodestatus
 
 import (
-	"context"
 	"slices"
 	"sort"
 	"time"
 
-	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -18,40 +17,33 @@ const sizesInterval = 10 * time.Second
 
 // rangeSize is the estimated size of a partition.
 type rangeSize struct {
+	id       uint32
 	from, to op.Position
 	bytes    int64       // in tables; memtables are not counted
 	half     op.Position // splits the bytes about evenly; zero if the range is small or has no such point
 }
 
-// estimateSizes estimates partition sizes until ctx is done.
-func (m *Monitor) estimateSizes(ctx context.Context) {
-	for ok := true; ok; ok = clock.Pause(ctx, sizesInterval) {
-		m.updateSizes()
-	}
-}
-
 // updateSizes estimates the disk usage and the sizes of the partitions that this node leads.
 func (m *Monitor) updateSizes() {
-	spans, err := m.deps.Store.Spans()
+	spans, err := m.cfg.Store.Spans()
 	if err != nil {
 		return // The store has reported the error.
 	}
-	used := uint64(m.deps.Log.Stats().DiskBytes)
+	used := uint64(m.cfg.Log.Stats().DiskBytes)
 	for i := range spans {
 		used += uint64(spans[i].Bytes)
 	}
 	m.used.Store(used)
-	var ids []uint32
 	var all []rangeSize
-	for _, r := range m.deps.Replicas.All() {
+	for _, r := range m.cfg.Replicas.All() {
 		if s := r.Machine().State(); r.ID() != fsm.Meta && r.Leads() {
-			ids, all = append(ids, r.ID()), append(all, rangeSize{from: s.From, to: s.To})
+			all = append(all, rangeSize{id: r.ID(), from: s.From, to: s.To})
 		}
 	}
 	measureSizes(spans, all, int64(m.cfg.Limits.SplitBytes))
 	sizes := make(map[uint32]rangeSize, len(all))
-	for i, id := range ids {
-		sizes[id] = all[i]
+	for _, size := range all {
+		sizes[size.id] = size
 	}
 	m.sizes.Store(&sizes)
 }
@@ -65,19 +57,15 @@ func (m *Monitor) sizeOf(id uint32, s *fsm.State) (size rangeSize, known bool) {
 }
 
 // measureSizes fills in the size of each range, and the midpoint of each that has at least large
-// bytes.
+// bytes. It sorts the ranges.
 func measureSizes(spans []storage.Span, all []rangeSize, large int64) {
-	order := make([]int, len(all))
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortFunc(order, func(a, b int) int { return fsm.Compare(all[a].from, all[b].from) })
+	slices.SortFunc(all, func(a, b rangeSize) int { return fsm.Compare(a.from, b.from) })
 	for i := range spans {
 		first, last := spans[i].Slots()
 		// Find the first range that does not end before the span.
-		at := sort.Search(len(order), func(j int) bool { return fsm.IsEnd(all[order[j]].to) || all[order[j]].to.Slot >= first })
-		for ; at < len(order) && all[order[at]].from.Slot <= last; at++ {
-			r := &all[order[at]]
+		at := sort.Search(len(all), func(j int) bool { return fsm.IsEnd(all[j].to) || all[j].to.Slot >= first })
+		for ; at < len(all) && all[at].from.Slot <= last; at++ {
+			r := &all[at]
 			r.bytes += spans[i].Share(r.from, r.to)
 		}
 	}
@@ -89,7 +77,7 @@ func measureSizes(spans []storage.Span, all []rangeSize, large int64) {
 }
 
 // middle returns a position that has about half of a range's bytes below it. It prefers a slot
-// boundary to the first key of a table.
+// boundary to the first key of a table, and returns the zero Position if neither fits.
 func middle(spans []storage.Span, r *rangeSize) op.Position {
 	var own []storage.Span
 	for i := range spans {
@@ -104,24 +92,14 @@ func middle(spans []storage.Span, r *rangeSize) op.Position {
 		return sum
 	}
 	fair := func(at op.Position) bool { b := below(at); return 4*b >= r.bytes && 4*b <= 3*r.bytes }
-	first, end := int(r.from.Slot)+1, int(r.to.Slot)
-	if fsm.IsEnd(r.to) {
-		end = op.Slots - 1
-	} else if len(r.to.Name) == 0 {
-		end--
-	}
+	bounds := placement.Range{From: r.from, To: r.to}
+	first, end := int(r.from.Slot)+1, bounds.LastSlot()
 	if first <= end {
 		slot := first + sort.Search(end-first, func(i int) bool { return 2*below(op.Position{Slot: uint16(first + i)}) >= r.bytes })
 		if at := (op.Position{Slot: uint16(slot)}); fair(at) {
 			return at
 		}
 	}
-	return middleTable(own, r, below, fair)
-}
-
-// middleTable returns the first key of the table that has about half of a range's bytes below it,
-// or the zero Position if there is none.
-func middleTable(own []storage.Span, r *rangeSize, below func(op.Position) int64, fair func(op.Position) bool) op.Position {
 	var names []op.Position
 	for i := range own {
 		if storage.Kind(own[i].First[0]) != storage.KindCurrent {
@@ -129,7 +107,7 @@ func middleTable(own []storage.Span, r *rangeSize, below func(op.Position) int64
 		}
 		name, err := storage.ParseCurrent(own[i].First)
 		at := op.Position{Slot: name.Slot(), Name: name.Key}
-		if err == nil && fsm.Compare(at, r.from) > 0 && (fsm.IsEnd(r.to) || fsm.Compare(at, r.to) < 0) {
+		if err == nil && bounds.SplitsAt(at) {
 			names = append(names, at)
 		}
 	}

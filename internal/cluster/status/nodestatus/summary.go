@@ -28,12 +28,12 @@ type Summary struct {
 
 // fetchSummary fetches the meta leader's Summary and stores it. Calls must not overlap.
 func (m *Monitor) fetchSummary(ctx context.Context) (*Summary, error) {
-	leader := m.deps.Router.KnownLeader(fsm.Meta)
+	leader := m.cfg.Router.KnownLeader(fsm.Meta)
 	last := m.summary.Load()
 	if last == nil || last.source != leader {
 		last = &Summary{}
 	}
-	resp, err := m.requestSummary(ctx, leader, summaryRequest{last.version})
+	resp, err := m.requestSummary(ctx, leader, statusRequest{last.version})
 	if err != nil {
 		return nil, err
 	}
@@ -43,11 +43,11 @@ func (m *Monitor) fetchSummary(ctx context.Context) (*Summary, error) {
 	return s, nil
 }
 
-func (m *Monitor) requestSummary(ctx context.Context, leader string, req summaryRequest) (summaryResponse, error) {
+func (m *Monitor) requestSummary(ctx context.Context, leader string, req statusRequest) (summaryResponse, error) {
 	if leader == "" || leader == m.cfg.NodeID {
 		return m.handleSummary(ctx, req)
 	}
-	return summaryRPC.CallWithin(ctx, m.deps.Endpoint, leader, PollTimeout, req)
+	return summaryRPC.CallWithin(ctx, m.cfg.Endpoint, leader, PollTimeout, req)
 }
 
 // apply returns a copy of s with the changes in a response.

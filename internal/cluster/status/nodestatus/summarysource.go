@@ -40,11 +40,11 @@ func (s *summarySource) polledAll(now time.Duration, silent []string) {
 }
 
 // handleSummary returns the changes of the Summary since the requested version.
-func (m *Monitor) handleSummary(_ context.Context, req summaryRequest) (summaryResponse, error) {
+func (m *Monitor) handleSummary(_ context.Context, req statusRequest) (summaryResponse, error) {
 	s := &m.source
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r := m.deps.Replicas.Get(fsm.Meta); r == nil || !r.Leads() || s.polledAt == 0 || m.cfg.Clock.Mono()-s.polledAt > liveFor {
+	if r := m.cfg.Replicas.Get(fsm.Meta); r == nil || !r.Leads() || s.polledAt == 0 || m.cfg.Clock.Mono()-s.polledAt > liveFor {
 		return summaryResponse{}, rpc.Refuse(errNoSummary)
 	}
 	if s.outdated {
@@ -56,12 +56,12 @@ func (m *Monitor) handleSummary(_ context.Context, req summaryRequest) (summaryR
 // polledGroups returns all groups according to the last poll. Voters are as their leader sees them,
 // because the receiver of a Summary may reach a node that this node cannot.
 func (m *Monitor) polledGroups(silent []string) []Group {
-	state, oldest := m.deps.Router.State(), m.cfg.Clock.Mono()-liveFor-PollTimeout
+	state, oldest := m.cfg.Router.State(), m.cfg.Clock.Mono()-liveFor-PollTimeout
 	leaders := m.leaderReports(state, func(node string, polled time.Duration) bool {
 		return polled >= oldest && !slices.Contains(silent, node)
 	})
 	var groups []Group
-	for id := range groupIDs(state) {
+	for _, id := range state.GroupIDs() {
 		groups = append(groups, m.group(id, leaders[id], func(string) bool { return false }))
 	}
 	return groups

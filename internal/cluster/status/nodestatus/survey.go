@@ -32,11 +32,10 @@ type surveyor struct {
 
 // survey runs one round per PollInterval until ctx is done.
 func (m *Monitor) survey(ctx context.Context) {
-	tick := time.NewTicker(PollInterval)
-	defer tick.Stop()
+	tick := time.Tick(PollInterval)
 	for s := (surveyor{m: m}); ; s.round++ {
 		select {
-		case <-tick.C:
+		case <-tick:
 			s.runRound(ctx)
 		case <-ctx.Done():
 			return
@@ -64,9 +63,9 @@ func (s *surveyor) regularNodes(peers []string) []string {
 	if len(peers) <= surveyNodesMax {
 		return peers
 	}
-	routes := s.m.deps.Router.Routes()
+	routes := s.m.cfg.Router.Routes()
 	shares := map[string]bool{}
-	for _, r := range s.m.deps.Replicas.All() {
+	for _, r := range s.m.cfg.Replicas.All() {
 		if at := routes.ByID[r.ID()]; at != nil {
 			addAll(shares, at.Replicas...)
 		}
@@ -87,7 +86,7 @@ func (s *surveyor) followSummary(ctx context.Context, peers, regular []string) (
 	summary, err := m.fetchSummary(ctx)
 	if err != nil {
 		s.misses++
-		addAll(due, m.deps.Router.KnownLeader(fsm.Meta))
+		addAll(due, m.cfg.Router.KnownLeader(fsm.Meta))
 		if s.misses > summaryMissesMax || m.summary.Load() == nil {
 			s.leaders = nil
 			addAll(due, peers...)
