@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"kahuna/internal/state/fsm"
 )
 
 // ErrQuorum reports that a node cannot drain or leave because a group would lose its quorum.
@@ -23,7 +21,7 @@ func CanLeave(s *State, r Reports, limits Limits, id string) error {
 	if v.nodes[at].left {
 		return nil
 	}
-	others := v.count(func(n *node) bool { return n.active && n.live }) - boolToInt(v.nodes[at].active && v.nodes[at].live)
+	others := v.usable - boolToInt(v.nodes[at].active && v.nodes[at].live)
 	drained := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Status == Draining && n.ID != id })
 	if drained >= 0 && others == 1 && v.nodes[at].active && s.Replication > 1 {
 		return fmt.Errorf("%w: %s is also drained, so one node would hold all data; "+
@@ -44,13 +42,13 @@ func (v *view) canLeave(g *group, at, others int) error {
 		return nil
 	}
 	if g.leader < 0 {
-		return fmt.Errorf("%s has no known leader, so its replica cannot be moved; wait for an election", g.label())
+		return fmt.Errorf("%s has no known leader, so its replica cannot be moved; wait for an election", GroupName(g.id))
 	}
 	if g.margin() < 0 {
-		return fmt.Errorf("%s has no live quorum; restart its other nodes first", g.label())
+		return fmt.Errorf("%s has no live quorum; restart its other nodes first", GroupName(g.id))
 	}
 	if others == 0 {
-		return fmt.Errorf("no other live, active node can take %s; add a node first", g.label())
+		return fmt.Errorf("no other live, active node can take %s; add a node first", GroupName(g.id))
 	}
 	voters, live := 0, 0
 	for i := range g.conf {
@@ -63,16 +61,9 @@ func (v *view) canLeave(g *group, at, others int) error {
 		voters, live = voters+1, live+1
 	}
 	if live < quorum(voters) {
-		return fmt.Errorf("%s would have %d of %d voters live; restart its other nodes or add a node first", g.label(), live, voters)
+		return fmt.Errorf("%s would have %d of %d voters live; restart its other nodes or add a node first", GroupName(g.id), live, voters)
 	}
 	return nil
-}
-
-func (g *group) label() string {
-	if g.id == fsm.Meta {
-		return "the meta group"
-	}
-	return fmt.Sprintf("partition %d", g.id)
 }
 
 // Drained returns how many of the groups that a node had when it began to drain have left it. done

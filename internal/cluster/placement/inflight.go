@@ -3,13 +3,9 @@ package placement
 // trackChanges examines the changes in flight. It ends the replica moves that are complete, marks
 // those that are stuck, and cancels splits and merges that take too long or block a repair.
 func (p *planner) trackChanges() {
-	if len(p.s.Changes) == 0 {
-		return
-	}
-	indexes := p.s.rangeIndexes()
 	for i := range p.s.Changes {
 		c := &p.s.Changes[i]
-		g := &p.groups[indexes[c.Range]]
+		g := &p.groups[p.groupIndex[c.Range]]
 		if c.Kind == SetReplicas {
 			p.trackMove(c, g)
 			continue
@@ -18,7 +14,7 @@ func (p *planner) trackChanges() {
 		blocksRepair := p.needsRepair(g)
 		g.busy, g.touched = true, true
 		if c.Kind == Merge {
-			right := &p.groups[indexes[c.Other]]
+			right := &p.groups[p.groupIndex[c.Other]]
 			blocksRepair = blocksRepair || p.needsRepair(right)
 			right.busy, right.touched = true, true
 		}

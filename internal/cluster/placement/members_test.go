@@ -121,3 +121,21 @@ func TestOldTombstonesAreForgotten(t *testing.T) {
 		t.Error(len(s.Nodes), err)
 	}
 }
+
+// A node reports a split child before the State lists it. That report must not displace another.
+func TestReportOfUnlistedPartition(t *testing.T) {
+	s, err := New("cluster", Node{ID: "a", PeerAddr: "a:1"}, 1, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Join(Node{ID: "b", PeerAddr: "b:1"}); err != nil {
+		t.Fatal(err)
+	}
+	var led []ReplicaReport
+	for _, id := range []uint32{s.NextID, 0, 1} {
+		led = append(led, ReplicaReport{Range: id, Leads: true, Members: []Member{{ID: "a", Voter: true}}})
+	}
+	if err := CanLeave(s, Reports{"a": {Replicas: led}, "b": {}}, DefaultLimits(), "a"); err != nil {
+		t.Error(err)
+	}
+}

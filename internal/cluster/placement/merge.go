@@ -10,8 +10,7 @@ func (p *planner) merge() {
 	if p.limits.MergeAfter <= 0 {
 		return
 	}
-	live := p.count(func(n *node) bool { return n.live && n.active })
-	over := len(p.ranges()) - max(p.s.MinRanges, live) - p.changing
+	over := len(p.ranges()) - max(p.s.MinRanges, p.usable) - p.changing
 	room := p.limits.SplitsAtOnce - p.changing
 	for i := 0; i+1 < len(p.ranges()) && over > 0 && room > 0; i++ {
 		if p.small(i) && p.small(i+1) && p.smallTogether(i) && p.planMerge(i) {

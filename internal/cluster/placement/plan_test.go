@@ -77,11 +77,11 @@ func TestStaleReportsAreIgnored(t *testing.T) {
 	silent, unheard := say(true, 9, 9), say(true, 9, 9)
 	silent.Age, unheard.Unheard = limits.LiveWithin+1, true
 	r := Reports{"n00": say(true, 5, 7), "n01": say(true, 6, 6), "n02": say(false, 7, 9), "n03": silent, "n04": unheard, "missing": say(true, 9, 9)}
-	if got := bestReports(s, r, limits)[1].node; got != 1 {
+	if got := newView(s, r, 0, limits).bestReports(r)[0].node; got != 1 {
 		t.Errorf("the report of n%02d is taken", got)
 	}
 	r["n00"], r["n01"] = say(false, 7, 8), say(false, 6, 20)
-	if got := bestReports(s, r, limits)[1].node; got != 2 {
+	if got := newView(s, r, 0, limits).bestReports(r)[0].node; got != 2 {
 		t.Errorf("the report of n%02d is taken", got)
 	}
 	v := newView(s, r, 0, limits)

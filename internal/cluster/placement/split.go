@@ -55,6 +55,5 @@ func (p *planner) excess(i int) (e excess, ok bool) {
 // worthSplitting reports whether a split can spread load: there is another node, and there are not
 // already so many ranges that moving leaderships would do as well.
 func (p *planner) worthSplitting() bool {
-	takers := p.count(func(n *node) bool { return n.live && n.active })
-	return takers > 1 && len(p.ranges())+p.changing < takers*p.limits.RangesPerNode
+	return p.usable > 1 && len(p.ranges())+p.changing < p.usable*p.limits.RangesPerNode
 }

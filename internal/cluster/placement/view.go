@@ -7,14 +7,16 @@ import (
 
 // view joins a State with the Reports. It refers to nodes by their index in State.Nodes.
 type view struct {
-	s      *State
-	limits Limits
-	index  map[string]int // Node indexes by ID.
-	nodes  []node
-	groups []group // In the order of State.Ranges, followed by the meta group.
-	zones  int     // The number of zones.
-	open   int     // The number of zones with a live, active node.
-	mean   mean
+	s          *State
+	limits     Limits
+	index      map[string]int // Node indexes by ID.
+	nodes      []node
+	groups     []group        // In the order of State.Ranges, followed by the meta group.
+	groupIndex map[uint32]int // Indexes in groups by ID.
+	usable     int            // The number of live, active nodes.
+	zones      int            // The number of zones.
+	open       int            // The number of zones with a live, active node.
+	mean       mean
 }
 
 // node is the planner's view of a node. Its counters include the steps planned so far.
@@ -38,7 +40,7 @@ type node struct {
 
 func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 	v := &view{s: s, limits: limits, index: make(map[string]int, len(s.Nodes)), nodes: make([]node, len(s.Nodes))}
-	zones := map[string]int{}
+	zones, open := map[string]int{}, map[int]bool{}
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		v.index[n.ID] = i
@@ -54,43 +56,37 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 		}
 		v.nodes[i] = node{id: n.ID, zone: zone, addr: n.PeerAddr, reported: own, active: n.Status == Active, left: n.Status == Left,
 			live: known && report.live(limits), dead: known && report.Age >= limits.DeadAfter, full: report.full(), outOfSpace: report.outOfSpace()}
-	}
-	v.zones = len(zones)
-	taken := make([]bool, v.zones)
-	for i := range v.nodes {
-		if n := &v.nodes[i]; n.live && n.active && !taken[n.zone] {
-			taken[n.zone] = true
-			v.open++
+		if v.nodes[i].live && v.nodes[i].active {
+			v.usable++
+			open[zone] = true
 		}
 	}
-	v.addGroups(bestReports(s, r, limits))
+	v.zones = len(zones)
+	v.open = len(open)
+	v.addGroups(r)
 	v.weigh()
 	v.applyCooldowns(now)
 	return v
 }
 
-// bestReports picks one report for each group: that of the leader with the highest term, or else
+// bestReports picks one report for each of v.groups: that of the leader with the highest term, or else
 // that of the most current follower. It ignores nodes that are not live.
-func bestReports(s *State, r Reports, limits Limits) map[uint32]*source {
-	found := make(map[uint32]*source, len(s.Ranges)+1)
-	all := make([]source, 0, len(s.Ranges)+1)
-	for i := range s.Nodes {
-		report, known := r[s.Nodes[i].ID]
-		if !known || !report.live(limits) || s.Nodes[i].Status == Left {
+func (v *view) bestReports(r Reports) []source {
+	best := make([]source, len(v.groups))
+	for i, n := range v.nodes {
+		if !n.live || n.left {
 			continue
 		}
-		for j := range report.Replicas {
-			next := source{&report.Replicas[j], i}
-			switch old := found[next.Range]; {
-			case old != nil && next.newer(old):
-				*old = next
-			case old == nil && len(all) < cap(all): // Any more are for partitions that are not in the State.
-				all = append(all, next)
-				found[next.Range] = &all[len(all)-1]
+		replicas := r[n.id].Replicas
+		for j := range replicas {
+			next := source{&replicas[j], i}
+			at, listed := v.groupIndex[next.Range]
+			if listed && next.newer(&best[at]) {
+				best[at] = next
 			}
 		}
 	}
-	return found
+	return best
 }
 
 // source is a replica's report and the index of its node.
@@ -101,6 +97,8 @@ type source struct {
 
 func (a *source) newer(b *source) bool {
 	switch {
+	case b.ReplicaReport == nil:
+		return true
 	case a.Leads != b.Leads:
 		return a.Leads
 	case a.Term != b.Term:
@@ -109,8 +107,11 @@ func (a *source) newer(b *source) bool {
 	return a.Applied > b.Applied
 }
 
-func (v *view) addGroups(reports map[uint32]*source) {
+func (v *view) addGroups(r Reports) {
 	v.groups = make([]group, len(v.s.Ranges)+1)
+	v.groupIndex = v.s.rangeIndexes()
+	v.groupIndex[fsm.Meta] = len(v.s.Ranges)
+	reports := v.bestReports(r)
 	takers := v.count(func(n *node) bool { return n.active })
 	alive := v.count(func(n *node) bool { return n.active && !n.dead })
 	indexes := make([]int, 0, 3*len(v.groups))
@@ -122,7 +123,8 @@ func (v *view) addGroups(reports map[uint32]*source) {
 			indexes = append(indexes, v.indexOf(id))
 		}
 		g.wanted = indexes[from:len(indexes):len(indexes)]
-		if report := reports[id]; report != nil {
+		report := &reports[v.groupIndex[id]]
+		if report.ReplicaReport != nil {
 			from := len(peers)
 			peers = v.appendConf(peers, report)
 			g.conf = peers[from:len(peers):len(peers)]

@@ -31,20 +31,13 @@ func newMean(groups []group) (m mean) {
 			m.bytes, m.ops, m.writes = m.bytes+l.Bytes, m.ops+l.OpsPerSec, m.writes+l.WritesPerSec
 		}
 	}
-	if led == 0 {
-		return mean{}
+	average := func(sum, least uint64) uint64 {
+		if led == 0 || sum/led < least {
+			return 0
+		}
+		return sum / led
 	}
-	m = mean{m.bytes / led, m.ops / led, m.writes / led}
-	if m.bytes < meanBytes {
-		m.bytes = 0
-	}
-	if m.ops < meanOps {
-		m.ops = 0
-	}
-	if m.writes < meanOps {
-		m.writes = 0
-	}
-	return m
+	return mean{average(m.bytes, meanBytes), average(m.ops, meanOps), average(m.writes, meanOps)}
 }
 
 // share returns the weight of a value relative to its mean, capped at 1000 units.
@@ -83,13 +76,9 @@ func (v *view) weigh() {
 
 // applyCooldowns marks the groups with the cooldowns that have not ended.
 func (v *view) applyCooldowns(now op.Timestamp) {
-	if len(v.s.Cooldowns) == 0 {
-		return
-	}
-	indexes := v.s.rangeIndexes()
 	for i := range v.s.Cooldowns {
 		c := &v.s.Cooldowns[i]
-		at, there := indexes[c.Range]
+		at, there := v.groupIndex[c.Range]
 		switch {
 		case !there || c.Until <= now:
 		case c.Node == "":
@@ -103,12 +92,11 @@ func (v *view) applyCooldowns(now op.Timestamp) {
 // slack returns by how much the weights of two nodes may differ, given the total of all nodes. It
 // is at least one unit, and larger if the weights include measurements, which fluctuate.
 func (v *view) slack(total int64, measured bool) int64 {
-	takers := max(1, v.count(func(n *node) bool { return n.active && n.live }))
 	pct := int64(v.limits.SlackPct)
 	if measured {
 		pct += measuredSlackPct
 	}
-	return max(unit, total/int64(takers)*pct/100)
+	return max(unit, total/int64(max(1, v.usable))*pct/100)
 }
 
 const measuredSlackPct = 10
