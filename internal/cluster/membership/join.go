@@ -188,7 +188,7 @@ func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err
 			return nil, err
 		}
 		state = s.Encode()
-		return state, nil
+		return state, s.Validate()
 	})
 	if err == nil && own {
 		m.announced.Store(true)

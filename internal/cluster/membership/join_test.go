@@ -305,3 +305,21 @@ func TestAllNodesWaitToJoin(t *testing.T) {
 		}
 	})
 }
+
+// A join must not commit a cluster state that the members would refuse to decode.
+func TestInvalidNodeIsRefused(t *testing.T) {
+	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
+		c.Nodes = append(c.Nodes, nil)
+		cfg := c.Config(1)
+		cfg.ClientAddr = strings.Repeat("h", placement.MaxTextBytes) + ":6379"
+		c.OpenWith(1, cfg)
+		time.Sleep(3 * time.Second)
+		if err := c.Nodes[0].Ready(); err != nil {
+			t.Errorf("the member is not ready: %v", err)
+		}
+		if err := c.Nodes[1].Ready(); !strings.Contains(fmt.Sprint(err), "address or zone of 517 bytes") {
+			t.Errorf("the joining node reports %v", err)
+		}
+		c.Stop(1)
+	})
+}
