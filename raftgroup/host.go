@@ -62,7 +62,7 @@ func NewHost(cfg HostConfig) *Host {
 	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.confirmTerms)
 	h.mux.limiter = newLimiter(cfg.SnapshotBytesPerSec)
 	h.reads = &readBatcher{host: h, peers: map[string]*peerReads{}, slow: map[string]bool{}}
-	h.reads.running = workerpool.NewFuncs(h.ctx.Done())
+	h.reads.running = workerpool.NewFuncs(h.ctx)
 	return h
 }
 

@@ -51,6 +51,10 @@ func IsControl(kind byte) bool {
 	return kind == kindHeartbeats || kind == kindConfirm || kind == kindVote || kind == kindPreVote || kind == kindTimeoutNow
 }
 
+// NeverBlocks reports whether the handler answers requests of a kind at once, from memory. A network
+// needs no goroutine for them.
+func NeverBlocks(kind byte) bool { return kind == kindConfirm }
+
 const (
 	// LargeBytes is the size above which the transfer time of a message matters.
 	LargeBytes = 64 << 10

@@ -59,7 +59,7 @@ func New(cfg Config, handler Handler) *Server {
 	s.spare.max = s.cfg.InputBytesMax / 16
 	s.live.init(&s.cfg)
 	s.base, s.abort = context.WithCancelCause(context.Background())
-	s.wakers = workerpool.New(s.tasks.Context().Done(), func(c *conn) { c.work(c.unpark) })
+	s.wakers = workerpool.New(s.tasks.Context(), func(c *conn) { c.work(c.unpark) })
 	return s
 }
 

@@ -142,7 +142,7 @@ type timestampFetch struct {
 
 func newTimestampFetcher(ctx context.Context, source TimestampSource) *timestampFetcher {
 	f := &timestampFetcher{ctx: ctx, source: source}
-	f.workers = workerpool.New(ctx.Done(), f.run)
+	f.workers = workerpool.New(ctx, f.run)
 	return f
 }
 

@@ -79,7 +79,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
 	r.leaders = newLeaderMonitor(r, cfg.HeartbeatTimeout)
 	r.shipper.r = r
-	r.senders = workerpool.New(ctx.Done(), (*windowSlot).run)
+	r.senders = workerpool.New(ctx, (*windowSlot).run)
 	server{r}.register()
 	return r
 }

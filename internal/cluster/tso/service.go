@@ -126,7 +126,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Service {
 		witness: s.witness, pollWanted: make(chan struct{}, 1),
 	}
 	s.client = client{fetch: s.fetchFromLeader, spacing: s.fetchSpacing, slots: make(chan struct{}, fetchesMax)}
-	s.client.running = workerpool.NewFuncs(ctx.Done())
+	s.client.running = workerpool.NewFuncs(ctx)
 	timestampsMethod.Handle(deps.Endpoint, s.handleTimestamps)
 	unconfirmedMethod.Handle(deps.Endpoint, s.handleUnconfirmed)
 	confirmTermMethod.Handle(deps.Endpoint, s.handleConfirmTerm)

@@ -100,7 +100,7 @@ type Service struct {
 // background work stops when ctx ends.
 func New(ctx context.Context, self string, deps Deps) *Service {
 	s := &Service{self: self, deps: deps, router: deps.Router, ctx: ctx}
-	s.running = workerpool.NewFuncs(ctx.Done())
+	s.running = workerpool.NewFuncs(ctx)
 	s.client = &client{s: s, longpoll: longpoll.NewClient(self), byNode: map[string]*subscription{}}
 	s.keys = &KeyTable{s: s, queues: map[queueID]*keyQueue{}, streams: map[string]*streamWaits{},
 		firstIn: map[op.Timestamp]int64{}}

@@ -120,6 +120,23 @@ func mustCall(t testing.TB, from *Network, addr, request, want string) {
 	}
 }
 
+// The connection's reader answers a request that never blocks, so that has no context of its own.
+func TestRequestThatNeverBlocks(t *testing.T) {
+	const confirmKind = "\x06"
+	a, b, _ := pair(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
+	defer cancel()
+	for kind, want := range map[string]string{confirmKind: "false false", raftKind: "true true"} {
+		got, err := a.Call(ctx, b.LocalAddr(), []byte(kind+"deadline"))
+		if err != nil || string(got) != want {
+			t.Errorf("kind %q: %q, %v; want %q", kind, got, err, want)
+		}
+	}
+	if _, err := a.Call(ctx, b.LocalAddr(), []byte(confirmKind+"fail on purpose")); err == nil {
+		t.Error("the handler's error was lost")
+	}
+}
+
 // stats is what a Network holds at one moment.
 type stats struct {
 	Connections     int // in both directions, including handshakes

@@ -12,10 +12,11 @@ import (
 	"time"
 
 	"kahuna/internal/base/async/workerpool"
+	"kahuna/raftgroup"
 )
 
 // serverConn is a connection that carries a peer's calls to this node. Its reader never waits for a
-// handler. Each request runs on its own goroutine, and requests beyond the limits get statusBusy.
+// handler that may block. Each such request runs on its own goroutine, and those beyond the limits get statusBusy.
 type serverConn struct {
 	n *Network
 	s secured
@@ -42,7 +43,7 @@ type job struct {
 func newServerConn(n *Network, s secured) *serverConn {
 	ss := &serverConn{n: n, s: s, w: newWriter(s, n.cfg.Limits), running: map[uint64]context.CancelFunc{}}
 	ss.ctx, ss.cancel = context.WithCancel(n.ctx)
-	ss.workers = workerpool.New(ss.ctx.Done(), ss.handle)
+	ss.workers = workerpool.New(ss.ctx, ss.handle)
 	return ss
 }
 
@@ -84,6 +85,10 @@ func (s *serverConn) read() error {
 // take dispatches a request or responds with statusBusy.
 func (s *serverConn) take(f frame) error {
 	j := job{id: f.id, request: f.payload[deadlineBytes:]}
+	if len(j.request) > 0 && raftgroup.NeverBlocks(j.request[0]) {
+		status, body := s.call(s.ctx, j.request)
+		return s.answer(j.id, status, body, true)
+	}
 	j.class = classOf(j.request)
 	admitted, err := s.admit(&j, binary.LittleEndian.Uint32(f.payload))
 	if err != nil {
@@ -126,10 +131,14 @@ func contextFor(parent context.Context, remainingMillis uint32) (context.Context
 
 func (s *serverConn) handle(j job) {
 	size := len(j.request)
-	response, err := (*s.n.handler.Load()).HandleCall(j.ctx, j.request)
+	status, body := s.call(j.ctx, j.request)
 	last := s.finish(j.id, j.class, size)
-	status, body := toResponse(response, err, s.n.cfg.Limits.FrameBytesMax)
 	_ = s.answer(j.id, status, body, last) // An error closes the connection, which fails the call.
+}
+
+func (s *serverConn) call(ctx context.Context, request []byte) (status byte, body []byte) {
+	response, err := (*s.n.handler.Load()).HandleCall(ctx, request)
+	return toResponse(response, err, s.n.cfg.Limits.FrameBytesMax)
 }
 
 // finish unregisters a request, and reports whether no short call remains.

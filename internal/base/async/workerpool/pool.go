@@ -3,7 +3,8 @@
 package workerpool
 
 import (
-	"sync/atomic"
+	"context"
+	"sync"
 
 	"kahuna/internal/base/async/taskgroup"
 )
@@ -12,46 +13,68 @@ const idleMax = 32 // idle goroutines to keep
 
 // Pool runs each job on its own goroutine, without a limit on concurrency.
 type Pool[J any] struct {
-	do    func(J)
-	ended <-chan struct{}
-	jobs  chan J
-	idle  atomic.Int64
-	all   taskgroup.Group
+	do  func(J)
+	all taskgroup.Group
+
+	mu     sync.Mutex
+	idle   []chan J // One for each idle goroutine. The last has run most recently.
+	closed bool
 }
 
-// New returns a pool whose goroutines exit once ended is closed.
-func New[J any](ended <-chan struct{}, do func(J)) *Pool[J] {
-	return &Pool[J]{do: do, ended: ended, jobs: make(chan J)}
+// New returns a pool whose goroutines exit once ctx has ended.
+func New[J any](ctx context.Context, do func(J)) *Pool[J] {
+	p := &Pool[J]{do: do}
+	context.AfterFunc(ctx, p.close)
+	return p
 }
 
 // NewFuncs returns a pool whose jobs are functions.
-func NewFuncs(ended <-chan struct{}) *Pool[func()] { return New(ended, func(job func()) { job() }) }
+func NewFuncs(ctx context.Context) *Pool[func()] { return New(ctx, func(job func()) { job() }) }
 
-// Go starts a job without waiting for it.
-func (c *Pool[J]) Go(j J) {
-	select {
-	case c.jobs <- j:
-	default:
-		c.all.Go(func() { c.work(j) })
+// Go starts a job without waiting for it. It prefers the goroutine whose stack is still in the
+// processor's cache.
+func (p *Pool[J]) Go(j J) {
+	p.mu.Lock()
+	last := len(p.idle) - 1
+	if last < 0 {
+		p.mu.Unlock()
+		p.all.Go(func() { p.work(j) })
+		return
+	}
+	jobs := p.idle[last]
+	p.idle = p.idle[:last]
+	p.mu.Unlock()
+	jobs <- j
+}
+
+// work runs j and then further jobs.
+func (p *Pool[J]) work(j J) {
+	jobs := make(chan J, 1)
+	for more := true; more; j, more = <-jobs {
+		p.do(j)
+		p.park(jobs)
 	}
 }
 
-// work runs j and then further jobs, unless enough goroutines are idle already.
-func (c *Pool[J]) work(j J) {
-	for {
-		c.do(j)
-		if c.idle.Add(1) > idleMax {
-			c.idle.Add(-1)
-			return
-		}
-		select {
-		case j = <-c.jobs:
-			c.idle.Add(-1)
-		case <-c.ended:
-			return
-		}
+// park lists a goroutine as idle, or closes its channel if it is not needed.
+func (p *Pool[J]) park(jobs chan J) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed || len(p.idle) == idleMax {
+		close(jobs)
+		return
 	}
+	p.idle = append(p.idle, jobs)
 }
 
-// Wait waits for all goroutines. The caller must have closed ended.
-func (c *Pool[J]) Wait() { c.all.Wait() }
+func (p *Pool[J]) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, jobs := range p.idle {
+		close(jobs)
+	}
+	p.idle, p.closed = nil, true
+}
+
+// Wait waits for all goroutines. The context of New must have ended.
+func (p *Pool[J]) Wait() { p.all.Wait() }

@@ -1,6 +1,7 @@
 package workerpool
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -10,12 +11,12 @@ import (
 func TestJobsRunConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs = 2 * idleMax
-		ended := make(chan struct{})
+		ctx, cancel := context.WithCancel(t.Context())
 		var under sync.WaitGroup
 		under.Add(jobs)
 		done := 0
 		slot := make(chan struct{}, 1)
-		c := New(ended, func(meets bool) {
+		c := New(ctx, func(meets bool) {
 			if meets {
 				under.Done()
 				under.Wait() // for all others
@@ -28,15 +29,20 @@ func TestJobsRunConcurrently(t *testing.T) {
 			c.Go(true)
 		}
 		synctest.Wait()
-		if done != jobs || c.idle.Load() != idleMax {
-			t.Fatalf("%d of %d jobs are done, and %d goroutines wait", done, jobs, c.idle.Load())
+		if done != jobs || len(c.idle) != idleMax {
+			t.Fatalf("%d of %d jobs are done, and %d goroutines wait", done, jobs, len(c.idle))
 		}
 		c.Go(false)
 		synctest.Wait()
-		if done != jobs+1 || c.idle.Load() != idleMax {
-			t.Errorf("%d jobs are done, and %d goroutines wait", done, c.idle.Load())
+		if done != jobs+1 || len(c.idle) != idleMax {
+			t.Errorf("%d jobs are done, and %d goroutines wait", done, len(c.idle))
 		}
-		close(ended)
+		cancel()
 		c.Wait()
+		c.Go(false)
+		c.Wait()
+		if done != jobs+2 {
+			t.Error("a job did not run after the context had ended")
+		}
 	})
 }
