@@ -121,9 +121,8 @@ func mayListHolders(r *op.Result) bool { return r.Lock != nil && len(r.Lock.Hold
 // later write at or below S, which is excluded, or from an intent, which would be present.
 // A resolution must therefore write the current record only once, even if it creates several versions.
 //
-// In every other case the read must use the store. That includes a cached "no record": the storage
-// snapshot may predate the GC of a deletion. Reads at a timestamp therefore need no generation
-// check, and may mix records from the cache and from a snapshot.
+// Such records need no generation check, and a read may mix them with those of a storage snapshot. That
+// is not true of a cached "no record", because the snapshot may predate the GC of a deletion.
 
 // timestampReader reads a current record from the cache if it is the version visible at a
 // timestamp, and everything else from another reader.
@@ -142,6 +141,18 @@ func (r timestampReader) Get(key []byte) ([]byte, bool, error) {
 	return r.Reader.Get(key)
 }
 
+// absenceReader reads only the absence of a current record, from the cache. It fails once a batch has
+// run, which may have raised the safe point above the read and collected the record.
+type absenceReader struct{ cacheReader }
+
+func (r absenceReader) Get(key []byte) ([]byte, bool, error) {
+	e, ok := r.c.peek(key)
+	if !ok || e.Exists || !isCurrent(key) || !r.unchanged() {
+		return nil, false, errNotCached
+	}
+	return nil, false, nil
+}
+
 // noFallback is a reader that always fails with errNotCached.
 type noFallback struct{}
 
@@ -156,7 +167,8 @@ func (noFallback) WalkLive(_, _ []byte, _ op.Timestamp, _ func(key, value []byte
 // ReadCachedAt serves reads at a timestamp if the cache alone can answer all of them. The caller
 // must ensure that all writes at or below the timestamp are applied and that no more can follow.
 func (m *Machine) ReadCachedAt(at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
-	r := m.state.Load().Flushes.Pending.Reader(timestampReader{noFallback{}, m.cache, at})
+	absent := absenceReader{cacheReader{c: m.cache, generation: m.cache.generation.Load()}}
+	r := m.state.Load().Flushes.Pending.Reader(timestampReader{absent, m.cache, at})
 	return m.readAll(r, at, ops)
 }
 

@@ -82,6 +82,27 @@ func TestCachedReadAtATimestamp(t *testing.T) {
 	expectEqual(t, "after the key has moved", served(r.now), false)
 }
 
+// The absence of a record answers a read only between batches, because a batch may collect a deletion
+// before it publishes its safe point.
+func TestCachedAbsenceAtATimestamp(t *testing.T) {
+	r := replicaAt(t, op.V3)
+	absent := func(key string, ts op.Timestamp) bool {
+		results, ok := r.ReadCachedAt(ts, []op.Op{get(key)})
+		return ok && !results[0].Found
+	}
+	r.do(RequestBatch{set("deleted", "1"), &op.Delete{Key: []byte("missing")}})
+	before := r.now
+	r.one(&op.Delete{Key: []byte("deleted")})
+	expectEqual(t, "without a record", absent("missing", before), true)
+	expectEqual(t, "before the deletion", absent("deleted", before), false)
+	expectEqual(t, "not cached", absent("other", before), false)
+	r.safePoint(before + 1)
+	expectEqual(t, "below the safe point", absent("missing", before), false)
+	r.cache.beginBatch()
+	defer r.cache.endBatch()
+	expectEqual(t, "during a batch", absent("missing", r.now), false)
+}
+
 // The cache may be ahead of a snapshot. A scan takes only the records that its timestamp selects.
 func TestScanIgnoresNewerCachedRecords(t *testing.T) {
 	r := replicaAt(t, op.V3)
