@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/commands/command"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -38,6 +39,7 @@ type scriptedWaits struct {
 	reserved []bool // for the first attempt
 	first    wait.TryResult
 	try      func(reserved []bool) wait.TryResult
+	tryLast  func() wait.TryResult
 	done     func(error)
 }
 
@@ -46,6 +48,7 @@ func (w *scriptedWaits) TryKeys(_ context.Context, c wait.KeyCommand) (wait.Bloc
 		w.reserved = make([]bool, len(c.Keys))
 	}
 	w.try = func(reserved []bool) wait.TryResult { return c.Try(c.Keys[:len(reserved)], reserved) }
+	w.tryLast = func() wait.TryResult { return c.TryLast(c.Keys) }
 	w.first = w.try(w.reserved)
 	if w.first == wait.Complete {
 		return nil, nil
@@ -166,6 +169,55 @@ func TestPopAttempt(t *testing.T) {
 			<-b.busy
 			if want := cmp.Or(test.reply, "*-1\r\n"); waits.first != test.result || b.sent != want {
 				t.Errorf("%+v: the attempt returned %d and sent %q", test, waits.first, b.sent)
+			}
+		})
+	}
+}
+
+// oneEntry is a Backend that runs an op.Multi, or returns a given outcome for it.
+type oneEntry struct {
+	*fake
+	outcome *op.Outcome
+}
+
+func (b oneEntry) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	if b.outcome != nil {
+		return []op.Outcome{*b.outcome}
+	}
+	results, done, err := fakeLeaseBackend{b.fake}.Atomic(ctx, op.MultiOf(ops[0]).Ops, nil)
+	return []op.Outcome{{Result: op.Result{Done: done, Sub: results}, Err: err}}
+}
+
+// An attempt on the last key takes nothing while an earlier key exists. It is repeated only if it has
+// certainly changed nothing.
+func TestPopOfLastKey(t *testing.T) {
+	for _, test := range []struct {
+		fill    string
+		outcome *op.Outcome
+		result  wait.TryResult
+		reply   string
+	}{
+		{"RPUSH low l", nil, wait.Complete, "*2\r\n$3\r\nlow\r\n$1\r\nl\r\n"},
+		{"RPUSH low l;RPUSH high h", nil, wait.Reserved, "*-1"},
+		{"RPUSH low l;RPUSH middle m", nil, wait.Reserved, "*-1"},
+		{"SET low text", nil, wait.Reserved, "*-1"},
+		{"PING", nil, wait.Empty, "*-1"},
+		{"PING", &op.Outcome{Err: router.ErrParted}, wait.Reserved, "*-1"},
+		{"PING", &op.Outcome{Result: op.Result{Status: op.TooLarge}}, wait.Reserved, "*-1"},
+		{"PING", &op.Outcome{Err: router.ErrUncertain}, wait.Complete, "-UNCERTAIN"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newFixture(command.Limits{})
+			c, b, waits := r.client(1, 2), r.blocking(2), &scriptedWaits{}
+			r.KeyWaits = waits
+			b.serve("BLPOP high middle low 0")
+			c.send(lines(test.fill)...)
+			r.Backend = oneEntry{r.fake, test.outcome}
+			got := waits.tryLast()
+			waits.done(nil)
+			<-b.busy
+			if got != test.result || !strings.HasPrefix(b.sent, test.reply) {
+				t.Errorf("%+v: the attempt returned %d and sent %q", test, got, b.sent)
 			}
 		})
 	}

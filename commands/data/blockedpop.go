@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"math"
 	"slices"
 	"strconv"
 	"time"
 
 	"kahuna/commands/command"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -53,7 +55,7 @@ const (
 // popOrWait executes a blocking command outside a transaction.
 func (b *popCommand) popOrWait(ctx context.Context, c *command.Call, received time.Time) (*command.Wait, error) {
 	p := &blockedPop{popCommand: b, client: c.Client, conn: ctx, began: received}
-	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: distinctNames(b.keys), Type: p.typ, Try: p.attempt})
+	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: distinctNames(b.keys), Type: p.typ, Try: p.tryFirst, TryLast: p.tryLast})
 	if block == nil {
 		return nil, p.finish(ctx, c, op.Outcome{Err: err})
 	}
@@ -88,8 +90,39 @@ func (p *blockedPop) finish(_ context.Context, c *command.Call, waited op.Outcom
 	return err
 }
 
-// attempt implements wait.KeyCommand.Try.
-func (p *blockedPop) attempt(keys [][]byte, reserved []bool) wait.TryResult {
+// tryFirst implements wait.KeyCommand.Try.
+func (p *blockedPop) tryFirst(keys [][]byte, reserved []bool) wait.TryResult {
+	return p.attempt(func(ctx context.Context, c *command.Call) (wait.TryResult, error) {
+		return p.take(ctx, c, keys, reserved)
+	})
+}
+
+// tryLast implements wait.KeyCommand.TryLast.
+func (p *blockedPop) tryLast(keys [][]byte) wait.TryResult {
+	last, multi := len(keys)-1, &op.Multi{}
+	for _, key := range keys[:last] {
+		multi.Ops = append(multi.Ops, &op.Absent{Key: key})
+	}
+	multi.Ops = append(multi.Ops, p.popOp(keys[last]))
+	return p.attempt(func(ctx context.Context, c *command.Call) (_ wait.TryResult, err error) {
+		out := c.Doer.Do(ctx, []op.Op{multi})[0]
+		switch {
+		case out.Err != nil && !errors.Is(out.Err, router.ErrParted):
+			return wait.Complete, out.Err
+		case !out.Done || out.Sub[last].Status != op.OK:
+			return wait.Reserved, nil
+		}
+		p.got.key = keys[last]
+		p.got.elements, err = elementsOf(&out.Sub[last])
+		if len(p.got.elements) == 0 {
+			return wait.Empty, err
+		}
+		return wait.Complete, err
+	})
+}
+
+// attempt calls take, which sets p.got, unless the client has gone or lost its permissions.
+func (p *blockedPop) attempt(take func(context.Context, *command.Call) (wait.TryResult, error)) wait.TryResult {
 	if p.abandonIfGone() {
 		return wait.Complete
 	}
@@ -100,7 +133,7 @@ func (p *blockedPop) attempt(keys [][]byte, reserved []bool) wait.TryResult {
 	}
 	result := wait.Complete
 	if p.err == nil {
-		result, p.err = p.take(context.WithoutCancel(p.conn), c, keys, reserved) // a cancelled pop has an unknown outcome
+		result, p.err = take(context.WithoutCancel(p.conn), c) // a cancelled pop has an unknown outcome
 	}
 	if p.err != nil {
 		p.got, result = popped{}, wait.Complete

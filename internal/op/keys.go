@@ -17,6 +17,7 @@ const (
 	KindVersion       Kind = 32
 	KindPutRaw        Kind = 70
 	KindGetRaw        Kind = 71
+	KindAbsent        Kind = 72
 )
 
 func init() {
@@ -30,6 +31,7 @@ func init() {
 	register[PutRaw](Info{})
 	register[Get](Info{Flags: PointRead | ReplicaRead})
 	register[GetRaw](Info{Flags: PointRead})
+	register[Absent](Info{Flags: Precondition, MinVersion: V3})
 	register[History](Info{Flags: Standalone})
 	register[HistoryBefore](Info{Flags: Standalone, MinVersion: V2})
 	register[Version](Info{Flags: PointRead | ReplicaRead | Standalone})
@@ -298,3 +300,13 @@ type DeleteExpired struct {
 func (*DeleteExpired) Kind() Kind     { return KindDeleteExpired }
 func (o *DeleteExpired) Target() Name { return o.Name }
 func (o *DeleteExpired) size() int    { return headBytes + nameSize(o.Target()) }
+
+// Absent is the precondition that a key does not exist. Result: Done if it holds.
+type Absent struct {
+	read
+	Key []byte
+}
+
+func (*Absent) Kind() Kind     { return KindAbsent }
+func (o *Absent) Target() Name { return Key(o.Key) }
+func (o *Absent) size() int    { return headBytes + len(o.Key) }

@@ -25,6 +25,9 @@ func TestBlockedPopOfSeveralKeys(t *testing.T) {
 			}{
 				{[]string{"RPUSH " + low + " x y"}, low + " x", 1},
 				{[]string{"SET " + high + " text", "RPUSH " + low + " x"}, low + " x", 0},
+				{[]string{"MULTI", "RPUSH " + low + " w", "SET " + low + " text", "EXEC", "DEL " + low, "RPUSH " + low + " x"}, low + " x", 0},
+				{[]string{"MULTI", "RPUSH " + low + " w", "DEL " + low, "EXEC", "RPUSH " + high + " y"}, high + " y", 0},
+				{[]string{"MULTI", "RPUSH " + low + " x", "RPUSH {a}new y", "RENAME {a}new " + high, "EXEC"}, high + " y", 1},
 				{[]string{"MULTI", "RPUSH " + low + " x", "RPUSH " + high + " y", "EXEC"}, high + " y", 1},
 			} {
 				var blocked sync.WaitGroup

@@ -72,6 +72,8 @@ func (h replicaHost) Serving(id uint32) {
 
 func (h replicaHost) Flushed() { h.n.invalidation.InvalidateAll() }
 
+func (h replicaHost) Proposed(ops []op.Op, last op.Timestamp) { h.n.waits.Keys().Proposed(ops, last) }
+
 func (h replicaHost) KeysChanged(changes []mvcc.Change) {
 	h.n.watch.Observe(changes)
 	h.n.waits.Keys().Observe(changes)

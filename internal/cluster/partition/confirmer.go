@@ -1,10 +1,10 @@
 package partition
 
-// Confirmer is a node that requests reads and confirms the leadership for them itself. A leader that
-// forms a quorum with it then sends no ReadIndex probe, which saves a round trip.
+// Confirmer is a node that confirms the leadership for reads as part of another call, such as the one that
+// requests them. A leader that forms a quorum with it then sends no ReadIndex probe, which saves a round trip.
 //
-// After the response has arrived, the node must check that its replicas still know no newer terms,
-// and must otherwise discard the results. That check is the answer to the probe.
+// After the reads, the node must check that its replicas still know no newer terms. Otherwise the results
+// must be discarded. For reads at a timestamp, it may check at any time after that was allocated.
 //
 // The zero value confirms nothing. Nodes exchange it in the order of its fields, from cluster version 3.
 type Confirmer struct {

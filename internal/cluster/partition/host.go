@@ -40,6 +40,9 @@ type Observer interface {
 	Serving(id uint32)
 	// LeadershipLost is called when the replica is no longer the leader.
 	LeadershipLost(id uint32)
+	// Proposed is called on the leader when operations have their place in its log. They may still fail.
+	// Their timestamps do not exceed last.
+	Proposed(ops []op.Op, last op.Timestamp)
 	// KeysChanged is called on the leader's apply goroutine after changes have reached the store. A
 	// former leader reports the changes that it has proposed.
 	KeysChanged(changes []mvcc.Change)
@@ -73,6 +76,7 @@ func (Nop) Fatal(error)                                            {}
 func (Nop) LeadershipGained(uint32, uint64)                        {}
 func (Nop) Serving(uint32)                                         {}
 func (Nop) LeadershipLost(uint32)                                  {}
+func (Nop) Proposed([]op.Op, op.Timestamp)                         {}
 func (Nop) KeysChanged([]mvcc.Change)                              {}
 func (Nop) Flushed()                                               {}
 func (Nop) LeaseDue(op.LeaseID, locktable.LeaseTask)               {}

@@ -154,6 +154,9 @@ func (pr *proposer) proposeDraft(d *draft) (spacing time.Duration) {
 	}
 	pr.appending.begin(e.data, d.distant || spacing > 0)
 	e.raft = pr.group.Propose(e.data)
+	for _, p := range e.batches {
+		pr.cfg.Observer.Proposed(p.Ops, d.first+op.Timestamp(d.count)-1)
+	}
 	pr.entries <- e
 	return spacing
 }

@@ -2,10 +2,10 @@ package router
 
 import (
 	"context"
+	"slices"
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
-	"kahuna/mvcc"
 )
 
 // Confirmer returns this node as the confirmer of reads that another node runs on some partitions.
@@ -22,6 +22,25 @@ func (r *Router) Confirmer(ids ...uint32) (c partition.Confirmer) {
 		}
 	}
 	return c
+}
+
+// RemoteConfirmer returns another node as the confirmer of local reads, for those of some partitions
+// in which the two nodes form a quorum. The results are valid only if Confirms returns true at that node.
+func (r *Router) RemoteConfirmer(node string, ids ...uint32) partition.Confirmer {
+	terms := slices.DeleteFunc(r.Confirmer(ids...).Terms, func(t partition.KnownTerm) bool {
+		return !r.quorumWith(node, t.Partition)
+	})
+	return partition.Confirmer{Node: node, Terms: terms}
+}
+
+// quorumWith reports whether this node leads a partition, and forms a quorum with another node.
+func (r *Router) quorumWith(node string, id uint32) bool {
+	replica := r.replica(id)
+	if replica == nil {
+		return false
+	}
+	_, quorum, err := replica.Group().QuorumWith(node)
+	return quorum && err == nil
 }
 
 // Confirms reports whether the local replicas are still in the terms of c.
@@ -42,8 +61,8 @@ func (r *Router) knownTerm(id uint32) uint64 {
 	return replica.Group().KnownTerm()
 }
 
-// ReadFor is Do for reads whose outcomes only the confirmer acts on.
-func (r *Router) ReadFor(ctx context.Context, c partition.Confirmer, reads []op.Op) []op.Outcome {
-	q := request{r: r, at: mvcc.Latest, confirmer: c, ops: reads, out: make([]op.Outcome, len(reads))}
+// ReadFor is ReadAt with a confirmer. at may be mvcc.Latest.
+func (r *Router) ReadFor(ctx context.Context, c partition.Confirmer, at op.Timestamp, reads []op.Op) []op.Outcome {
+	q := request{r: r, at: at, confirmer: c, ops: reads, out: make([]op.Outcome, len(reads))}
 	return q.run(ctx)
 }

@@ -136,7 +136,8 @@ func (t *task) readLocal(batches []*batch, rest []int) []int {
 	}
 	ctx, by, at := t.ctx, t.confirmer, t.at
 	for i, b := range slices.Backward(local) {
-		if i == 0 || len(t.r.Routes().Members(b.id)) == 1 { // A single replica sends no message.
+		sendsNothing := len(t.r.Routes().Members(b.id)) == 1 || by.Term(b.id) != 0 && t.r.quorumWith(by.Node, b.id)
+		if i == 0 || sendsNothing {
 			b.read = b.replica.PrepareRead(ctx, by, at, b.ops)
 		} else {
 			b.preparing.Go(func() { b.read = b.replica.PrepareRead(ctx, by, at, b.ops) })

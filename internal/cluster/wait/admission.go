@@ -3,77 +3,24 @@ package wait
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
-)
-
-// The values of the bytes that admit returns.
-const (
-	keyFree       = iota // The key has no waiter with a lower ticket.
-	keyReserved          // It has one.
-	keyAbsent            // A read has confirmed that the key does not exist.
-	keyUnanswered        // The leader has not answered. Nodes do not send this value.
+	"kahuna/mvcc"
 )
 
 // admit asks the leaders which keys have earlier waiters; see KeyTable.admit. It returns a read for
 // each key whose leader has not answered before ctx ended. Such a key is free.
 func (w *keyWait) admit(ctx context.Context) (flags []byte, unanswered []op.Op) {
-	byNode := map[string][]int{}
-	for i, key := range w.Keys {
-		node := w.s.keyNode(key)
-		byNode[node] = append(byNode[node], i)
-	}
-	flags = slices.Repeat([]byte{keyUnanswered}, len(w.Keys))
-	var calls sync.WaitGroup
-	for node, indexes := range byNode {
-		if node != w.s.self && len(byNode) > 1 {
-			delete(byNode, node)
-			calls.Add(1)
-			w.s.running.Go(func() {
-				defer calls.Done()
-				w.admitAt(ctx, node, indexes, flags)
-			})
-		}
-	}
-	for node, indexes := range byNode { // One is left.
-		w.admitAt(ctx, node, indexes, flags)
-	}
-	calls.Wait()
+	flags = w.askLeaders(ctx, w.Keys, 0)
 	for i, flag := range flags {
 		if flag == keyUnanswered {
 			flags[i], unanswered = keyFree, append(unanswered, &op.GetRaw{Key: w.Keys[i]})
 		}
 	}
 	return flags, unanswered
-}
-
-// admitAt sets the flags of the keys with the given indexes, if their node answers.
-func (w *keyWait) admitAt(ctx context.Context, node string, indexes []int, flags []byte) {
-	req := admitRequest{typ: w.Type, group: string(w.Group), ticket: w.ticket}
-	req.onlyKey = len(w.Keys) == 1
-	var partitions []uint32
-	for _, i := range indexes {
-		req.keys = append(req.keys, string(w.Keys[i]))
-		partitions = append(partitions, w.s.router.Partition(op.Key(w.Keys[i])))
-	}
-	var got []byte
-	switch {
-	case node == "" || ctx.Err() != nil:
-	case node == w.s.self:
-		got, _ = w.s.keys.admit(ctx, req)
-	default:
-		req.confirmer = w.s.router.Confirmer(partitions...)
-		got, _ = admitMethod.Call(ctx, w.s.deps.Endpoint, node, req)
-	}
-	if len(got) == len(indexes) && w.s.router.Confirms(req.confirmer) {
-		for k, i := range indexes {
-			flags[i] = got[k]
-		}
-	}
 }
 
 // admission is a call of admit that waits for the waiters with lower tickets.
@@ -85,7 +32,7 @@ type admission struct {
 // admit waits until the waiters with lower tickets have been served or the key is empty, and returns
 // one byte for each key. New commands do not join a queue while it is served, so the queue drains,
 // and a backlog is then consumed concurrently.
-func (t *KeyTable) admit(ctx context.Context, req admitRequest) (rpc.Raw, error) {
+func (t *KeyTable) admit(ctx context.Context, req keyRequest) (rpc.Raw, error) {
 	flags := make([]byte, len(req.keys))
 	for i, key := range req.keys {
 		t.mu.Lock()
@@ -130,15 +77,15 @@ func (t *KeyTable) probablyExists(key string) bool {
 }
 
 // confirmAbsent reads the keys of a request and updates their flags.
-func (t *KeyTable) confirmAbsent(ctx context.Context, req admitRequest, flags []byte) (rpc.Raw, error) {
-	for i, out := range t.s.router.ReadFor(ctx, req.confirmer, readsOf(req.keys)) {
+func (t *KeyTable) confirmAbsent(ctx context.Context, req keyRequest, flags []byte) (rpc.Raw, error) {
+	for i, out := range t.s.router.ReadFor(ctx, req.confirmer, mvcc.Latest, readsOf(req.keys)) {
 		switch {
 		case out.Err != nil || out.Status != op.OK:
 		case !out.Found:
 			flags[i] = keyAbsent
 		case flags[i] == keyReserved && out.Key().Type == req.typ: // Elements have arrived, so this key is admitted again.
 			clock.Pause(ctx, time.Millisecond) // The queue may not have seen them yet.
-			again, err := t.admit(ctx, admitRequest{typ: req.typ, keys: req.keys[i : i+1], ticket: req.ticket, confirmer: req.confirmer})
+			again, err := t.admit(ctx, keyRequest{typ: req.typ, keys: req.keys[i : i+1], ticket: req.ticket, confirmer: req.confirmer})
 			if err != nil {
 				return nil, err
 			}

@@ -2,6 +2,7 @@ package wait_test
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
 
@@ -34,11 +36,11 @@ func (n hookedNetwork) Call(ctx context.Context, addr string, request []byte) (r
 	return response, err
 }
 
-func withHooks(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, set func(*callHook))) {
+func withHooks(t *testing.T, partitions int, test func(t *testing.T, c *clustertest.Cluster, set func(*callHook))) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var next atomic.Pointer[callHook]
-		c := clustertest.New(t, dir, 3, 1, 1)
+		c := clustertest.New(t, dir, 3, partitions, 1)
 		c.Tune = func(_ int, cfg *node.Config) { cfg.Network, cfg.KeepLeaders = hookedNetwork{cfg.Network, &next}, true }
 		c.OpenAll()
 		defer c.Close()
@@ -49,7 +51,7 @@ func withHooks(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, set
 
 // A served waiter does not leave the queue before the update with its successor has arrived.
 func TestLeaveDoesNotOvertakeAnUpdate(t *testing.T) {
-	withHooks(t, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
+	withHooks(t, 1, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
 		leader := c.AwaitLeader(jobsPartition(c))
 		follower := (leader + 1) % 3
 		first := blockOn(t, c, follower)[0]
@@ -66,7 +68,7 @@ func TestLeaveDoesNotOvertakeAnUpdate(t *testing.T) {
 
 // A node that knows a newer term does not believe the old leader that a key is absent.
 func TestAdmissionIsDiscardedInNewTerm(t *testing.T) {
-	withHooks(t, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
+	withHooks(t, 1, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
 		id := jobsPartition(c)
 		old := c.AwaitLeader(id)
 		follower := (old + 1) % 3
@@ -82,5 +84,61 @@ func TestAdmissionIsDiscardedInNewTerm(t *testing.T) {
 			t.Error("the command has blocked on an answer that no quorum has confirmed")
 		}
 		p.want(t, "a", promptly)
+	})
+}
+
+// A withdrawal reaches the leader after a delay, even if no other change follows.
+func TestDelayedUpdateIsSent(t *testing.T) {
+	withHooks(t, 1, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
+		follower := (c.AwaitLeader(jobsPartition(c)) + 1) % 3
+		p := newPopper(c, follower, jobs, "{q}other").start(t, c.Nodes[follower].Waits())
+		time.Sleep(promptly)
+		var sent atomic.Bool
+		set(&callHook{rpc.WaitUpdate, func(call func()) {
+			sent.Store(true)
+			call()
+		}})
+		p.cancel()
+		for _, want := range []bool{false, true} {
+			time.Sleep(4 * time.Millisecond)
+			if sent.Load() != want {
+				t.Errorf("sent is %v, want %v", !want, want)
+			}
+		}
+	})
+}
+
+// moveLeader makes a node the leader of a key.
+func moveLeader(t *testing.T, c *clustertest.Cluster, key string, to int) {
+	id := c.Nodes[0].Router().Partition(op.Key([]byte(key)))
+	if from := c.AwaitLeader(id); from != to {
+		if err := c.Nodes[from].Replica(id).Group().TransferLeadership(t.Context(), c.Nodes[to].Stats().NodeID); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// A node believes its own read that a key is absent only if the node that it asks about the other keys
+// knows no newer term.
+func TestLocalReadNeedsRemoteConfirmation(t *testing.T) {
+	const local, remote = "{a}jobs", "{b}jobs"
+	withHooks(t, 2, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
+		moveLeader(t, c, local, 0)
+		moveLeader(t, c, remote, 1)
+		start := func() *popper {
+			time.Sleep(promptly)
+			return newPopper(c, 0, local, remote).start(t, c.Nodes[0].Waits())
+		}
+		start()
+		if p := start(); p.reserved != nil {
+			t.Errorf("after a confirmed read, the command made an attempt with %v reserved", p.reserved)
+		}
+		set(&callHook{rpc.WaitAdmit, func(call func()) {
+			moveLeader(t, c, local, 1)
+			call()
+		}})
+		if p := start(); !slices.Equal(p.reserved, []bool{true, true}) {
+			t.Errorf("the command must read its keys again, but had %v reserved", p.reserved)
+		}
 	})
 }

@@ -1,6 +1,7 @@
 package wait
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -23,6 +24,9 @@ type KeyCommand struct {
 	// Try makes one attempt on all keys or on one of them. The elements of a reserved key belong to
 	// earlier waiters. Calls do not overlap, and the wait does not end during one.
 	Try func(keys [][]byte, reserved []bool) TryResult
+	// TryLast is Try for the last of several keys of one partition, in one log entry. It returns Reserved
+	// if another of them exists, or if the entry cannot decide. A command on streams does not need it.
+	TryLast func(keys [][]byte) TryResult
 }
 
 // TryResult is the result of KeyCommand.Try.
@@ -78,8 +82,7 @@ type keyWait struct {
 // wakeUp is the result of the request for one key.
 type wakeUp struct {
 	key     int          // The index in Keys.
-	version op.Timestamp // The version of the key that holds elements.
-	first   bool         // Whether the command was the first waiter for all its keys.
+	version op.Timestamp // When the key should hold elements.
 }
 
 // keyWaitState is the state of a blocked keyWait.
@@ -131,7 +134,7 @@ func (w *keyWait) notify(i int, out op.Outcome) {
 	}
 	w.err = cmp.Or(w.err, out.Err)
 	if out.Done {
-		w.woken = append(w.woken, wakeUp{key: i, version: out.TS, first: out.Int == int64(len(w.Keys))})
+		w.woken = append(w.woken, wakeUp{key: i, version: out.TS})
 	}
 	if w.state == blocked {
 		w.state = running
@@ -169,41 +172,35 @@ func (w *keyWait) run() {
 // attemptWoken is attempt for a command that was woken. It needs no admission for that key, nor for the
 // keys before it if they are empty.
 func (w *keyWait) attemptWoken(up wakeUp) (complete bool, err error) {
-	keys := w.Keys[up.key : up.key+1]
+	keys, result := w.Keys[:up.key+1], Reserved
 	switch {
 	case w.Type == op.TypeStream && len(w.Keys) > 1:
+	case up.key > 0 && w.s.shareLog(keys):
+		result = w.TryLast(keys)
+	case up.key == 0 || w.wasFirstFilled(up):
+		result = w.Try(keys[up.key:], []bool{false})
+	}
+	if result == Reserved {
 		return w.attempt(w.ctx)
-	case up.key == 0:
-	case up.first && w.inOnePartition(): // One request to the leader reads and pops.
-		keys = w.Keys
-	case !w.wereEmpty(w.Keys[:up.key], max(up.version, w.ticket)):
-		return w.attempt(w.ctx)
 	}
-	if result := w.Try(keys, make([]bool, len(keys))); result != Reserved {
-		return result == Complete, nil
-	}
-	return w.attempt(w.ctx)
+	return result == Complete, nil
 }
 
-// wereEmpty reports whether keys are known to have held no elements at the time of a wake-up. Redis
-// serves a blocked client at that time, so a later push to these keys does not count.
-func (w *keyWait) wereEmpty(keys [][]byte, at op.Timestamp) bool {
-	return !slices.ContainsFunc(w.s.router.ReadAt(w.ctx, at, readsOf(keys), true), func(out op.Outcome) bool {
-		return out.Err != nil || out.Status != op.OK || out.Found && out.Key().Type == w.Type
-	})
+// shareLog reports whether one log entry can check all keys with op.Absent.
+func (s *Service) shareLog(keys [][]byte) bool {
+	id := s.router.Partition(op.Key(keys[0]))
+	elsewhere := func(key []byte) bool { return s.router.Partition(op.Key(key)) != id }
+	return s.router.Version().Get() >= op.V3 && !slices.ContainsFunc(keys[1:], elsewhere)
 }
 
-func readsOf[K string | []byte](keys []K) []op.Op {
-	reads := make([]op.Op, len(keys))
-	for i, key := range keys {
-		reads[i] = &op.GetRaw{Key: []byte(key)}
-	}
-	return reads
-}
-
-func (w *keyWait) inOnePartition() bool {
-	id := w.requests[0].partition()
-	return !slices.ContainsFunc(w.requests, func(r *request) bool { return r.partition() != id })
+// wasFirstFilled reports whether the key of a wake-up is known to have been the first with elements at that
+// time. Redis serves a blocked client then, so a later push to an earlier key does not count. The read
+// of the key itself waits for a push in flight.
+func (w *keyWait) wasFirstFilled(up wakeUp) bool {
+	ctx, cancel := context.WithTimeout(w.ctx, wakeTimeout)
+	defer cancel()
+	flags := w.askLeaders(ctx, w.Keys[:up.key+1], max(up.version, w.ticket))
+	return flags[up.key] == keyFilled && bytes.Count(flags, []byte{keyAbsent}) == up.key
 }
 
 // end leaves all queues and reports the outcome.
@@ -270,10 +267,9 @@ func (s *Service) keyNode(key []byte) string {
 	return s.router.Leaders().Leader(s.router.Partition(op.Key(key)))
 }
 
-// keyCondition is met when a key holds elements and its queue has no lower ticket. The waiter then
-// keeps its position, so that the next one is not woken, until it leaves or enters again. The result's
-// Int is the number of queues at that node in which the ticket is the lowest. Its TS is the version
-// of the key, unless that is a stream.
+// keyCondition is met when a key holds elements or a push is in the log, and its queue has no lower ticket.
+// The waiter then keeps its position, so that the next one is not woken, until it leaves or enters again.
+// The result's TS is a time at which the key should hold elements, unless it is a stream.
 type keyCondition struct {
 	id     queueID
 	node   string // The client's node.

@@ -51,7 +51,7 @@ func newPopper(c *clustertest.Cluster, node int, keys ...string) *popper {
 // start makes the first attempt, and blocks the command if that finds nothing.
 func (p *popper) start(t *testing.T, s *wait.Service) *popper {
 	t.Helper()
-	block, err := s.TryKeys(t.Context(), wait.KeyCommand{Keys: p.keys, Type: op.TypeList, Try: p.try})
+	block, err := s.TryKeys(t.Context(), wait.KeyCommand{Keys: p.keys, Type: op.TypeList, Try: p.try, TryLast: p.tryLast})
 	if block == nil {
 		p.done <- err
 		return p
@@ -81,6 +81,26 @@ func (p *popper) try(keys [][]byte, reserved []bool) wait.TryResult {
 			p.got = string(all[0])
 			return wait.Complete
 		}
+	}
+	return wait.Empty
+}
+
+func (p *popper) tryLast(keys [][]byte) wait.TryResult {
+	last, multi := len(keys)-1, &op.Multi{}
+	p.reserved = append(slices.Repeat([]bool{true}, last), false)
+	p.wakeUps.Add(1)
+	p.before()
+	for _, key := range keys[:last] {
+		multi.Ops = append(multi.Ops, &op.Absent{Key: key})
+	}
+	multi.Ops = append(multi.Ops, &op.ListPop{Key: keys[last], Left: true, Count: 1})
+	out := p.router.Do(context.Background(), []op.Op{multi})[0]
+	if !out.Done {
+		return wait.Reserved
+	}
+	if all, _ := collection.FlatStrings(out.Sub[last].Value); len(all) > 0 {
+		p.got = string(all[0])
+		return wait.Complete
 	}
 	return wait.Empty
 }
@@ -222,8 +242,8 @@ func TestWaiterTakesFromFirstKey(t *testing.T) {
 
 const roundTrip = 20 * time.Millisecond
 
-// A woken waiter begins its attempt without a further request to a leader if its keys are in one
-// partition, and otherwise after one read. The tags a and b are in different ones.
+// A waiter begins its attempt before the push has committed if its keys are in one partition, and
+// otherwise one read later. The tags a and b are in different ones.
 func TestWokenWaiterNeedsNoAdmission(t *testing.T) {
 	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		const low = "{a}low"
@@ -231,8 +251,8 @@ func TestWokenWaiterNeedsNoAdmission(t *testing.T) {
 		time.Sleep(15 * time.Second) // The leaders settle.
 		leader := c.AwaitLeader(c.Nodes[0].Router().Partition(op.Key([]byte(low))))
 		follower := (leader + 1) % 3
-		for high, reserved := range map[string][]bool{"{a}high": {false, false}, "{b}high": {false}} {
-			limit := time.Duration(3-len(reserved)) * roundTrip
+		for high, reserved := range map[string][]bool{"{a}high": {true, false}, "{b}high": {false}} {
+			limit := time.Duration(2-len(reserved)) * roundTrip
 			var began time.Time
 			var workers []*popper
 			for range 3 {
@@ -270,6 +290,45 @@ func TestWaiterTakesFromFirstKeyOfAnotherPartition(t *testing.T) {
 			slow.want(t, "high 1", promptly)
 			second.want(t, "high 2", promptly)
 			third.want(t, "low", promptly)
+		}
+	})
+}
+
+// A push that leaves no element wakes a waiter for nothing. The waiter keeps its position and its priorities.
+func TestWakeUpByPushWithoutEffect(t *testing.T) {
+	const low = "{a}low"
+	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		for node := range 3 {
+			for _, high := range []string{"{a}high", "{b}high"} {
+				first := newPopper(c, node, high, low)
+				first.before = func() { time.Sleep(100 * time.Millisecond) } // The real pushes come first.
+				first.start(t, c.Nodes[node].Waits())
+				second := newPopper(c, 0, high, low).start(t, c.Nodes[0].Waits())
+				time.Sleep(promptly)
+				c.Do(1, &op.Multi{Ops: []op.Op{pushOp(low, "deleted"), &op.Delete{Key: []byte(low)}}})
+				time.Sleep(50 * time.Millisecond)
+				c.Do(1, pushOp(high, "high"))
+				c.Do(1, pushOp(low, "low"))
+				first.want(t, "high", promptly)
+				second.want(t, "low", promptly)
+			}
+		}
+	})
+}
+
+// A failed push wakes a waiter at most once, and one that cannot create the key does not.
+func TestFailedPushWakesOnce(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		p := blockOn(t, c, 1)[0]
+		c.Do(0, clustertest.Set(jobs, "text"))
+		for want, ifExists := range []bool{true, false} {
+			push := pushOp(jobs, "a")
+			push.IfExists = ifExists
+			c.Nodes[0].Router().Do(t.Context(), []op.Op{push})
+			time.Sleep(promptly)
+			if got := int(p.wakeUps.Load()); got != want {
+				t.Errorf("IfExists %v: %d wake-ups, want %d", ifExists, got, want)
+			}
 		}
 	})
 }

@@ -40,8 +40,6 @@ type KeyTable struct {
 	mu      sync.Mutex // Guards the fields below and those of the queues and waiters.
 	queues  map[queueID]*keyQueue
 	streams map[string]*streamWaits // By key; see entrytable.go.
-	// firstIn counts, by ticket, the queues in which a command is the first waiter.
-	firstIn map[op.Timestamp]int64
 	// graceEnd is when the waiters of a previous leader have had time to return. A queue that is
 	// created earlier wakes no waiter until then.
 	graceEnd time.Time
@@ -62,11 +60,11 @@ type keyQueue struct {
 	cancel  context.CancelFunc
 
 	waiters    []*keyWaiter // In ticket order.
-	first      op.Timestamp // The ticket for which firstIn counts the queue, or 0.
 	admissions []admission
 	graceEnd   time.Time
 	contents   contents
 	version    op.Timestamp     // The version that contents describes.
+	proposed   op.Timestamp     // The time of a push in the log that has not woken a waiter, or 0.
 	delivery   op.DeliveryState // Of a stream, in that version.
 	updates    uint64           // Counts the assignments to contents, so that an outdated read is ignored.
 }
@@ -91,7 +89,7 @@ type keyWaiter struct {
 // keyWaiterState is the state of a keyWaiter, which delays those behind it until it is removed.
 //
 //	from             event                                         to
-//	called           it is first, and the key is filled            woken
+//	called           it is first, and the key has or gets elements woken
 //	called           its call times out                            detached
 //	called           its call is cancelled, or the key has moved   removed
 //	woken, detached  it enters again                               called
@@ -149,7 +147,7 @@ func (t *KeyTable) callEnded(q *keyQueue, w *keyWaiter, cause error) {
 	switch {
 	case w.state != called:
 	case errors.Is(cause, context.DeadlineExceeded):
-		t.endCall(q, w, detached)
+		t.endCall(q, w, detached, 0)
 	default:
 		q.remove(w, cause)
 		t.advance(q)
@@ -183,6 +181,34 @@ func (t *KeyTable) expire(q *keyQueue, w *keyWaiter) {
 		t.evict(q, func(other *keyWaiter) bool { return other.node == w.node })
 	case detached:
 		q.remove(w, nil)
+		t.advance(q)
+	}
+}
+
+// Proposed implements partition.Observer.Proposed. A push wakes the first waiter before it commits, so
+// that the waiter's pop is ready for the next log entry. If the push fails, the waiter finds nothing.
+func (t *KeyTable) Proposed(ops []op.Op, last op.Timestamp) {
+	if t.size.Load() == 0 {
+		return
+	}
+	for _, o := range ops {
+		switch o := o.(type) {
+		case *op.ListPush:
+			t.expectPush(o.Key, op.TypeList, o.IfExists, last)
+		case *op.SortedAdd:
+			t.expectPush(o.Key, op.TypeSortedSet, o.IfExists, last)
+		case *op.Multi:
+			t.Proposed(o.Ops, last)
+		}
+	}
+}
+
+func (t *KeyTable) expectPush(key []byte, typ op.Type, ifExists bool, at op.Timestamp) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	q := t.queues[queueID{key: string(key), typ: typ}]
+	if q != nil && q.replica != nil && !ifExists {
+		q.proposed = at
 		t.advance(q)
 	}
 }
@@ -270,7 +296,7 @@ func (t *KeyTable) read(q *keyQueue) {
 func (t *KeyTable) update(q *keyQueue, hasElements bool) {
 	q.contents = empty
 	if hasElements {
-		q.contents = filled
+		q.contents, q.proposed = filled, 0
 	}
 	q.updates++
 	t.advance(q)
@@ -279,7 +305,6 @@ func (t *KeyTable) update(q *keyQueue, hasElements bool) {
 // advance follows every change of a queue. It answers the admissions that are due, and wakes the
 // first waiter or removes an empty queue.
 func (t *KeyTable) advance(q *keyQueue) {
-	t.countFirst(q)
 	q.admissions = slices.DeleteFunc(q.admissions, q.answer)
 	switch {
 	case t.queues[q.id] != q:
@@ -291,28 +316,19 @@ func (t *KeyTable) advance(q *keyQueue) {
 			t.dropIfUnused(q.id.key)
 		}
 		q.cancel()
-	case q.contents == filled && q.waiters[0].state == called && !time.Now().Before(q.graceEnd):
-		t.endCall(q, q.waiters[0], woken)
-	}
-}
-
-// countFirst updates firstIn for a queue.
-func (t *KeyTable) countFirst(q *keyQueue) {
-	t.firstIn[q.first]--
-	if t.firstIn[q.first] <= 0 {
-		delete(t.firstIn, q.first)
-	}
-	q.first = 0
-	if len(q.waiters) > 0 {
-		q.first = q.waiters[0].ticket
-		t.firstIn[q.first]++
+	case q.waiters[0].state != called || time.Now().Before(q.graceEnd):
+	case q.contents == filled:
+		t.endCall(q, q.waiters[0], woken, q.version)
+	case q.proposed != 0:
+		t.endCall(q, q.waiters[0], woken, q.proposed)
+		q.proposed = 0
 	}
 }
 
 // endCall ends the call of a waiter, which keeps its position in the given state.
-func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState) {
+func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState, at op.Timestamp) {
 	w.stop()
-	w.then(op.Result{Done: state == woken, Int: t.firstIn[w.ticket], TS: q.version}, nil)
+	w.then(op.Result{Done: state == woken, TS: at}, nil)
 	w.state, w.then = state, nil
 	w.stop = time.AfterFunc(wakeTimeout, func() { t.expire(q, w) }).Stop
 }

@@ -44,7 +44,7 @@ func newServer(service *Service) *server {
 	leaveMethod.Handle(deps.Endpoint, s.handleLeave)
 	updateMethod.Handle(deps.Endpoint, s.handleUpdate)
 	pollMethod.Handle(deps.Endpoint, s.handlePoll)
-	admitMethod.Handle(deps.Endpoint, s.keys.admit)
+	keysMethod.Handle(deps.Endpoint, s.keys.answer)
 	return s
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
@@ -26,7 +27,9 @@ func TestWireFormat(t *testing.T) {
 	rpctest.Golden(t, waitRequest{3, waitSlice, &key}, "03 8827 00 03 016b 0161 ac02")
 	group := keyCondition{queueID{"k", op.TypeStream, "g"}, "a", 300}
 	rpctest.Golden(t, waitRequest{3, waitSlice, &group}, "03 8827 00 06 016b 0161 ac02 0167")
-	rpctest.Golden(t, admitRequest{typ: op.TypeStream, keys: []string{"k"}, ticket: 300, group: "g"}, "06 01 016b ac02 0167 00 00 00")
+	rpctest.Golden(t, keyRequest{typ: op.TypeStream, keys: []string{"k"}, ticket: 300, group: "g"}, "06 01 016b ac02 0167 00 00 00 00 00")
+	rpctest.Golden(t, keyRequest{typ: op.TypeStream, keys: []string{"k"}, ticket: 5, terms: []partition.KnownTerm{{Partition: 2, Term: 7}}, at: 300},
+		"06 01 016b 05 00 00 00 00 010207 ac02")
 	entries := entryCondition{"k", entryPosition{op.StreamID{Milli: 5, Seq: 1}, 300}}
 	rpctest.Golden(t, waitRequest{3, waitSlice, &entries}, "03 8827 00 00 016b 05 01 ac02")
 	rpctest.Golden(t, key, "03 016b 0161 ac02")

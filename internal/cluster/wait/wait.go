@@ -102,8 +102,7 @@ func New(ctx context.Context, self string, deps Deps) *Service {
 	s := &Service{self: self, deps: deps, router: deps.Router, ctx: ctx}
 	s.running = workerpool.NewFuncs(ctx)
 	s.client = &client{s: s, longpoll: longpoll.NewClient(self), byNode: map[string]*subscription{}}
-	s.keys = &KeyTable{s: s, queues: map[queueID]*keyQueue{}, streams: map[string]*streamWaits{},
-		firstIn: map[op.Timestamp]int64{}}
+	s.keys = &KeyTable{s: s, queues: map[queueID]*keyQueue{}, streams: map[string]*streamWaits{}}
 	s.tails = &tails{s: s, byKey: map[string]*tail{}}
 	s.server = newServer(s)
 	registerMethod.Handle(deps.Endpoint, s.handleRegister)

@@ -20,14 +20,14 @@ var (
 	leaveMethod  = rpc.NewMethod[leaveRequest, rpc.Empty](rpc.WaitLeave)
 	updateMethod = longpoll.NewMethod[updateRequest, rpc.Empty](rpc.WaitUpdate)
 	pollMethod   = longpoll.NewMethod[pollRequest, pollResponse](rpc.WaitPoll)
-	// admitMethod is KeyTable.admit.
-	admitMethod = rpc.NewMethod[admitRequest, rpc.Raw](rpc.WaitAdmit)
+	// keysMethod is KeyTable.answer.
+	keysMethod = rpc.NewMethod[keyRequest, rpc.Raw](rpc.WaitAdmit)
 )
 
 func init() {
 	codec.Register(visitCondition)
 	codec.Register(visitKeyCondition)
-	codec.Register(visitAdmitRequest)
+	codec.Register(visitKeyRequest)
 	codec.RegisterPair((*framedCondition).encode, (*framedCondition).decode)
 }
 
@@ -79,17 +79,19 @@ func visitKeyCondition(w *codec.Wire, c *keyCondition) {
 	}
 }
 
-// admitRequest asks which keys have waiters below a ticket. Release 1.1.0 sends only typ and keys.
-type admitRequest struct {
+// keyRequest asks which keys have waiters below a ticket. Release 1.1.0 sends only typ and keys.
+type keyRequest struct {
 	typ       op.Type
 	keys      []string
 	ticket    op.Timestamp
 	group     string
 	onlyKey   bool // Whether the command has no other key.
 	confirmer partition.Confirmer
+	terms     []partition.KnownTerm // Those of the caller that the node should confirm.
+	at        op.Timestamp          // If it is not 0, the request asks which keys held elements at that time.
 }
 
-func visitAdmitRequest(w *codec.Wire, m *admitRequest) {
+func visitKeyRequest(w *codec.Wire, m *keyRequest) {
 	w.Byte((*byte)(&m.typ))
 	w.Value(&m.keys)
 	if w.Decoding && !w.In.More() {
@@ -101,6 +103,8 @@ func visitAdmitRequest(w *codec.Wire, m *admitRequest) {
 	w.Text(&m.group)
 	w.Bool(&m.onlyKey)
 	w.Value(&m.confirmer)
+	w.Value(&m.terms)
+	codec.Uint(w, &m.at)
 }
 
 // waitRequest waits for a condition for at most timeout. The leader then keeps the queue position

@@ -58,6 +58,9 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 			return op.Result{}, false, nil
 		}
 		res, err = GetRaw(v, o)
+	case *op.Absent:
+		_, res.Found, err = v.Get(o.Target())
+		res.Done = !res.Found
 	default:
 		return op.Result{}, false, nil
 	}

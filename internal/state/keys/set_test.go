@@ -46,3 +46,17 @@ func TestDeleteReportsType(t *testing.T) {
 		}
 	}
 }
+
+func TestAbsent(t *testing.T) {
+	v := viewtest.New()
+	for _, step := range []struct {
+		o    op.Op
+		want bool
+	}{{&op.Get{}, true}, {&op.PutRaw{Type: op.TypeList}, false}, {&op.Set{}, false}, {&op.Delete{}, true}} {
+		viewtest.Exec(t, v, step.o, Run)
+		res, handled, err := Run(v, &op.Absent{})
+		if !handled || err != nil || res.Done != step.want {
+			t.Errorf("after %T: %+v, %v, %v", step.o, res, handled, err)
+		}
+	}
+}
