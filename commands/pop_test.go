@@ -203,6 +203,7 @@ func TestPopOfLastKey(t *testing.T) {
 		{"SET low text", nil, wait.Reserved, "*-1"},
 		{"PING", nil, wait.Empty, "*-1"},
 		{"PING", &op.Outcome{Err: router.ErrParted}, wait.Reserved, "*-1"},
+		{"PING", &op.Outcome{Err: router.ErrTooLarge}, wait.Reserved, "*-1"},
 		{"PING", &op.Outcome{Result: op.Result{Status: op.TooLarge}}, wait.Reserved, "*-1"},
 		{"PING", &op.Outcome{Err: router.ErrUncertain}, wait.Complete, "-UNCERTAIN"},
 	} {

@@ -107,7 +107,7 @@ func (p *blockedPop) tryLast(keys [][]byte) wait.TryResult {
 	return p.attempt(func(ctx context.Context, c *command.Call) (_ wait.TryResult, err error) {
 		out := c.Doer.Do(ctx, []op.Op{multi})[0]
 		switch {
-		case out.Err != nil && !errors.Is(out.Err, router.ErrParted):
+		case out.Err != nil && !errors.Is(out.Err, router.ErrParted) && !errors.Is(out.Err, router.ErrTooLarge):
 			return wait.Complete, out.Err
 		case !out.Done || out.Sub[last].Status != op.OK:
 			return wait.Reserved, nil

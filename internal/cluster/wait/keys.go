@@ -83,6 +83,7 @@ type keyWait struct {
 type wakeUp struct {
 	key     int          // The index in Keys.
 	version op.Timestamp // When the key should hold elements.
+	filled  bool         // Whether the push had been applied.
 }
 
 // keyWaitState is the state of a blocked keyWait.
@@ -134,7 +135,7 @@ func (w *keyWait) notify(i int, out op.Outcome) {
 	}
 	w.err = cmp.Or(w.err, out.Err)
 	if out.Done {
-		w.woken = append(w.woken, wakeUp{key: i, version: out.TS})
+		w.woken = append(w.woken, wakeUp{key: i, version: out.TS, filled: out.Found})
 	}
 	if w.state == blocked {
 		w.state = running
@@ -156,7 +157,7 @@ func (w *keyWait) run() {
 		w.mu.Unlock()
 		complete := false
 		if err == nil && w.ctx.Err() == nil {
-			complete, err = w.attemptWoken(slices.MinFunc(woken, func(a, b wakeUp) int { return a.key - b.key }))
+			complete, err = w.attemptWoken(woken)
 		}
 		if complete || err != nil || w.ctx.Err() != nil {
 			w.end(woken, complete, err)
@@ -169,9 +170,10 @@ func (w *keyWait) run() {
 	}
 }
 
-// attemptWoken is attempt for a command that was woken. It needs no admission for that key, nor for the
-// keys before it if they are empty.
-func (w *keyWait) attemptWoken(up wakeUp) (complete bool, err error) {
+// attemptWoken is attempt for a command that was woken. It needs no admission for the first such key, nor
+// for the keys before it if they are empty.
+func (w *keyWait) attemptWoken(woken []wakeUp) (complete bool, err error) {
+	up := slices.MinFunc(woken, func(a, b wakeUp) int { return a.key - b.key })
 	keys, result := w.Keys[:up.key+1], Reserved
 	switch {
 	case w.Type == op.TypeStream && len(w.Keys) > 1:
@@ -179,8 +181,10 @@ func (w *keyWait) attemptWoken(up wakeUp) (complete bool, err error) {
 		result = w.TryLast(keys)
 	case up.key == 0 || w.wasFirstFilled(up):
 		result = w.Try(keys[up.key:], []bool{false})
+	case !up.filled: // The push may have failed or be slow. Entering again keeps the position.
+		result = Empty
 	}
-	if result == Reserved {
+	if result == Reserved || result == Empty && len(woken) > 1 {
 		return w.attempt(w.ctx)
 	}
 	return result == Complete, nil
@@ -269,7 +273,8 @@ func (s *Service) keyNode(key []byte) string {
 
 // keyCondition is met when a key holds elements or a push is in the log, and its queue has no lower ticket.
 // The waiter then keeps its position, so that the next one is not woken, until it leaves or enters again.
-// The result's TS is a time at which the key should hold elements, unless it is a stream.
+// The result's TS is a time at which the key should hold elements, unless it is a stream. Found is set if
+// the key holds them already.
 type keyCondition struct {
 	id     queueID
 	node   string // The client's node.

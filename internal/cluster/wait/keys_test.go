@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -305,14 +306,49 @@ func TestWakeUpByPushWithoutEffect(t *testing.T) {
 				first.start(t, c.Nodes[node].Waits())
 				second := newPopper(c, 0, high, low).start(t, c.Nodes[0].Waits())
 				time.Sleep(promptly)
-				c.Do(1, &op.Multi{Ops: []op.Op{pushOp(low, "deleted"), &op.Delete{Key: []byte(low)}}})
+				c.Do(1, pushAndDelete(low))
 				time.Sleep(50 * time.Millisecond)
+				if high == "{b}high" && first.wakeUps.Load() != 0 {
+					t.Error("the waiter made an attempt although its read found nothing")
+				}
 				c.Do(1, pushOp(high, "high"))
 				c.Do(1, pushOp(low, "low"))
 				first.want(t, "high", promptly)
 				second.want(t, "low", promptly)
 			}
 		}
+	})
+}
+
+func pushAndDelete(key string) op.Op {
+	return &op.Multi{Ops: []op.Op{pushOp(key, "deleted"), &op.Delete{Key: []byte(key)}}}
+}
+
+// A waiter that was woken for several keys and finds the first one empty tries all keys. If it entered
+// the queues again, further pushes without effect could keep it from the later key.
+func TestWakeUpsDoNotStarveLaterKey(t *testing.T) {
+	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
+		p := newPopper(c, 0, "high", "middle", "low")
+		p.before = sync.OnceFunc(func() { c.Do(0, pushAndDelete("middle"), pushOp("low", "a")) })
+		p.start(t, c.Nodes[0].Waits())
+		time.Sleep(promptly)
+		c.Do(0, pushAndDelete("high"))
+		p.want(t, "a", promptly)
+		if !slices.Equal(p.reserved, []bool{false, false, false}) {
+			t.Errorf("the last attempt had %v reserved", p.reserved)
+		}
+	})
+}
+
+// A waiter makes no attempt for a push that may wait for a transaction.
+func TestNoEarlyWakeUpBesideIntents(t *testing.T) {
+	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
+		p := blockOn(t, c, 0)[0]
+		write := op.Multi{Ops: []op.Op{clustertest.Set("a", "0")}}
+		c.Do(0, &op.Prepare{Multi: write, Txn: clustertest.Now(t, c.Nodes[0]), Primary: op.Key([]byte("p"))})
+		c.Do(0, pushAndDelete(jobs))
+		time.Sleep(promptly)
+		serveInOrder(t, c, 0, []*popper{p})
 	})
 }
 

@@ -31,8 +31,8 @@ const (
 var waitedTypes = slices.DeleteFunc(op.Types(), func(t op.Type) bool { return !t.Info().Awaited })
 
 // KeyTable holds the queues of the commands that are blocked on the keys that this node leads. While
-// a key holds elements, the table wakes its waiters one at a time, in ticket order. The table
-// decides only the order: it changes no key.
+// a key holds elements or a push is in the log, the table wakes its waiters one at a time, in ticket order.
+// The table decides only the order: it changes no key.
 type KeyTable struct {
 	s    *Service
 	size atomic.Int64 // len(queues) + len(streams), so that the apply path takes no lock while nothing waits.
@@ -188,7 +188,7 @@ func (t *KeyTable) expire(q *keyQueue, w *keyWaiter) {
 // Proposed implements partition.Observer.Proposed. A push wakes the first waiter before it commits, so
 // that the waiter's pop is ready for the next log entry. If the push fails, the waiter finds nothing.
 func (t *KeyTable) Proposed(ops []op.Op, last op.Timestamp) {
-	if t.size.Load() == 0 {
+	if t.size.Load() == 0 || t.s.keyQueuesAreLocal() {
 		return
 	}
 	for _, o := range ops {
@@ -203,11 +203,12 @@ func (t *KeyTable) Proposed(ops []op.Op, last op.Timestamp) {
 	}
 }
 
+// expectPush ignores a push that cannot create the key, or that an intent may delay along with the pop.
 func (t *KeyTable) expectPush(key []byte, typ op.Type, ifExists bool, at op.Timestamp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	q := t.queues[queueID{key: string(key), typ: typ}]
-	if q != nil && q.replica != nil && !ifExists {
+	if q != nil && q.replica != nil && !ifExists && q.replica.Machine().State().Intents == 0 {
 		q.proposed = at
 		t.advance(q)
 	}
@@ -319,7 +320,7 @@ func (t *KeyTable) advance(q *keyQueue) {
 	case q.waiters[0].state != called || time.Now().Before(q.graceEnd):
 	case q.contents == filled:
 		t.endCall(q, q.waiters[0], woken, q.version)
-	case q.proposed != 0:
+	case q.contents == empty && q.proposed != 0:
 		t.endCall(q, q.waiters[0], woken, q.proposed)
 		q.proposed = 0
 	}
@@ -328,7 +329,7 @@ func (t *KeyTable) advance(q *keyQueue) {
 // endCall ends the call of a waiter, which keeps its position in the given state.
 func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState, at op.Timestamp) {
 	w.stop()
-	w.then(op.Result{Done: state == woken, TS: at}, nil)
+	w.then(op.Result{Done: state == woken, Found: state == woken && q.contents == filled, TS: at}, nil)
 	w.state, w.then = state, nil
 	w.stop = time.AfterFunc(wakeTimeout, func() { t.expire(q, w) }).Stop
 }

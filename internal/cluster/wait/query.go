@@ -13,7 +13,7 @@ import (
 // The flags that a leader returns for the keys of a keyRequest.
 const (
 	keyFree       = iota // The key has no waiter with a lower ticket.
-	keyReserved          // It has one, or a read has failed.
+	keyReserved          // It has one, or a read has failed or is not confirmed.
 	keyAbsent            // A read has found no key, or no elements at the request's timestamp.
 	keyFilled            // A read has found elements at that timestamp.
 	keyUnanswered        // The leader has not answered. Nodes do not send this value.

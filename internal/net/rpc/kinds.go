@@ -71,7 +71,7 @@ const (
 	Wait     = Kind(raftgroup.KindWait)     // Wait for a lock or a key (wait).
 	WaitPoll = Kind(raftgroup.KindWait + 1) // Wait for a subscription's results (wait).
 
-	WaitAdmit   Kind = 0x82                         // Wait until earlier blocked clients have been served (wait).
+	WaitAdmit   Kind = 0x82                         // Admit a blocking command, or read its keys (wait).
 	PopRegister Kind = 0x83                         // Register the blocked pops of release 1.1.0 (wait).
 	PopOffer    Kind = 0x84                         // Wake a blocked pop of release 1.1.0 (wait).
 	_           Kind = 0x85                         // Release 1.1.0 sends it, and needs no handler.

@@ -59,8 +59,7 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 		}
 		res, err = GetRaw(v, o)
 	case *op.Absent:
-		_, res.Found, err = v.Get(o.Target())
-		res.Done = !res.Found
+		res, err = absent(v, o)
 	default:
 		return op.Result{}, false, nil
 	}
@@ -68,6 +67,20 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 		return op.Result{}, true, err
 	}
 	return res, true, nil
+}
+
+func absent(v mvcc.View, o *op.Absent) (op.Result, error) {
+	_, found, err := lookUp(v, o.Target(), false)
+	return op.Result{Done: !found}, err
+}
+
+// lookUp reads a record. It may omit a large value unless withValue is set.
+func lookUp(v mvcc.View, n op.Name, withValue bool) (mvcc.Record, bool, error) {
+	s, ok := v.(mvcc.Stater)
+	if ok && !withValue {
+		return s.Stat(n)
+	}
+	return v.Get(n)
 }
 
 // Get reads the current version of a string. It ignores AtRev.
@@ -107,11 +120,7 @@ func GetRaw(v mvcc.View, o *op.GetRaw) (op.Result, error) {
 func Delete(v mvcc.View, o *op.Delete) (op.Result, error) {
 	n := op.Key(o.Key)
 	c := condition{o.Cond, o.CondValue, o.CondRev}
-	get := v.Get
-	if s, ok := v.(mvcc.Stater); ok && !o.WantOld && !c.readsValue() {
-		get = s.Stat
-	}
-	cur, found, err := get(n)
+	cur, found, err := lookUp(v, n, o.WantOld || c.readsValue())
 	if err != nil || !found {
 		return op.Result{}, err
 	}
