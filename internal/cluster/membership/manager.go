@@ -15,8 +15,8 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
@@ -36,6 +36,13 @@ type JoinConfig struct {
 
 // DefaultJoinConfig returns the configuration of a node that creates a cluster by itself.
 func DefaultJoinConfig() JoinConfig { return JoinConfig{Partitions: 1, Replication: 3} }
+
+// Replicas gives access to this node's open replicas.
+type Replicas interface {
+	nodestatus.Replicas
+	Leads(id uint32) bool
+	Subsumer(id uint32) *partition.Replica
+}
 
 // Config configures a Manager and connects it to the rest of the node.
 type Config struct {
@@ -60,7 +67,7 @@ type Config struct {
 	Status   *nodestatus.Monitor
 	Store    *storage.Store
 	MetaLog  interface{ LastIndex() (uint64, error) }
-	Replicas *replicas.Set
+	Replicas Replicas
 	// OpenMeta opens the meta replica that AwaitsCluster kept closed.
 	OpenMeta func() error
 	// CheckJoin returns an error unless this node may ask the node at addr to admit it.

@@ -23,10 +23,8 @@ import (
 	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
-	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
@@ -45,6 +43,12 @@ const (
 	unreachableAfter = 2
 )
 
+// Replicas gives access to this node's open replicas.
+type Replicas interface {
+	Get(id uint32) *partition.Replica
+	All() []*partition.Replica
+}
+
 // Config configures a Monitor and connects it to the rest of the node.
 type Config struct {
 	NodeID string
@@ -54,9 +58,12 @@ type Config struct {
 	Endpoint *rpc.Endpoint
 	Store    *storage.Store
 	Log      *wal.Log
-	Replicas *replicas.Set
+	Replicas Replicas
 	Router   *router.Router
-	Disk     *gc.Disk
+	Disk     interface {
+		Free() (bytes uint64, measured bool)
+		Low() bool
+	}
 }
 
 // Monitor reports this node's status and caches the status of other nodes.
