@@ -15,7 +15,7 @@ func (r *Router) Confirmer(ids ...uint32) (c partition.Confirmer) {
 		return c
 	}
 	for _, id := range ids {
-		term := r.knownTerm(id)
+		term := knownTerm(r.replica(id))
 		if term != 0 && c.Term(id) == 0 {
 			c.Node = r.self
 			c.Terms = append(c.Terms, partition.KnownTerm{Partition: id, Term: term})
@@ -28,14 +28,13 @@ func (r *Router) Confirmer(ids ...uint32) (c partition.Confirmer) {
 // in which the two nodes form a quorum. The results are valid only if Confirms returns true at that node.
 func (r *Router) RemoteConfirmer(node string, ids ...uint32) partition.Confirmer {
 	terms := slices.DeleteFunc(r.Confirmer(ids...).Terms, func(t partition.KnownTerm) bool {
-		return !r.quorumWith(node, t.Partition)
+		return !quorumWith(r.replica(t.Partition), node)
 	})
 	return partition.Confirmer{Node: node, Terms: terms}
 }
 
-// quorumWith reports whether this node leads a partition, and forms a quorum with another node.
-func (r *Router) quorumWith(node string, id uint32) bool {
-	replica := r.replica(id)
+// quorumWith reports whether a replica, which may be nil, leads and forms a quorum with another node.
+func quorumWith(replica *partition.Replica, node string) bool {
 	if replica == nil {
 		return false
 	}
@@ -46,15 +45,14 @@ func (r *Router) quorumWith(node string, id uint32) bool {
 // Confirms reports whether the local replicas are still in the terms of c.
 func (r *Router) Confirms(c partition.Confirmer) bool {
 	for _, t := range c.Terms {
-		if r.knownTerm(t.Partition) != t.Term {
+		if knownTerm(r.replica(t.Partition)) != t.Term {
 			return false
 		}
 	}
 	return true
 }
 
-func (r *Router) knownTerm(id uint32) uint64 {
-	replica := r.replica(id)
+func knownTerm(replica *partition.Replica) uint64 {
 	if replica == nil {
 		return 0
 	}

@@ -136,7 +136,7 @@ func (t *task) readLocal(batches []*batch, rest []int) []int {
 	}
 	ctx, by, at := t.ctx, t.confirmer, t.at
 	for i, b := range slices.Backward(local) {
-		sendsNothing := len(t.r.Routes().Members(b.id)) == 1 || by.Term(b.id) != 0 && t.r.quorumWith(by.Node, b.id)
+		sendsNothing := len(t.r.Routes().Members(b.id)) == 1 || by.Term(b.id) != 0 && quorumWith(b.replica, by.Node)
 		if i == 0 || sendsNothing {
 			b.read = b.replica.PrepareRead(ctx, by, at, b.ops)
 		} else {
