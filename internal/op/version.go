@@ -15,11 +15,12 @@ const (
 	V1 ClusterVersion = iota // release 1.0.0
 	V2                       // release 1.1.0
 	V3                       // release 1.2.0
+	V4                       // release 1.3.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
 	Oldest = V2
 	// Newest is the highest version that this build supports.
-	Newest = V3
+	Newest = V4
 )
 
 // Number returns 1 for V1, 2 for V2, and so on.
