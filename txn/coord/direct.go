@@ -57,7 +57,7 @@ func (c *Coordinator) directID(ctx context.Context, retry bool) (id op.TxnID, no
 		id, err = c.ids.Next(ctx)
 	default:
 		stocked, _, err := c.ids.Stocked(ctx)
-		return stocked.TS, stocked.TS.Add(time.Since(stocked.Asked).Milliseconds()), err
+		return stocked.TS, stocked.Now(), err
 	}
 	return id, id, err
 }

@@ -131,7 +131,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 		return op.Result{}, err
 	}
 	defer latch.Release()
-	start, began := id.TS, id.Asked
+	start, began := id.TS, id.Since
 	l.unchecked = nil
 	if !recent && !l.retried {
 		l.unchecked = &id

@@ -67,7 +67,7 @@ func TestIDCache(t *testing.T) {
 	})
 }
 
-// Only the first call and one after a long pause wait for the oracle, and an unused cache asks nothing.
+// Only the first two calls, which learn the round trip, and one after a long pause wait for the oracle, and an unused cache asks nothing.
 func TestIDCacheRefillsAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = 100 * time.Millisecond
@@ -91,6 +91,7 @@ func TestIDCacheRefillsAhead(t *testing.T) {
 			return waited
 		}
 		waitsAfter(0)
+		waitsAfter(0)
 		for _, pause := range []time.Duration{roundTrip / 4, time.Second, stockAgeMax / 3} {
 			for range 100 {
 				if waitsAfter(pause) {
@@ -107,6 +108,88 @@ func TestIDCacheRefillsAhead(t *testing.T) {
 	})
 }
 
+// stallingSource is an oracle whose cluster time is the wall clock.
+type stallingSource struct {
+	mu            sync.Mutex
+	last          op.Timestamp
+	before, after time.Duration // How long a request takes before and after the allocation.
+}
+
+func (r *stallingSource) delay(before, after time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.before, r.after = before, after
+}
+
+func (r *stallingSource) Now(_ context.Context, n int) (op.Timestamp, error) {
+	r.mu.Lock()
+	before, after := r.before, r.after
+	r.mu.Unlock()
+	time.Sleep(before)
+	r.mu.Lock()
+	first := max(r.last+1, op.FromUnixMilli(time.Now().UnixMilli()))
+	r.last = first + op.Timestamp(n) - 1
+	r.mu.Unlock()
+	time.Sleep(after)
+	return first, nil
+}
+
+// An estimate is not below the time of its call, and is ahead by no more than a usual request takes.
+func TestEstimateAfterStall(t *testing.T) {
+	const ms, oneWay = time.Millisecond, 10 * time.Millisecond
+	for name, tc := range map[string]struct {
+		warm    bool // whether the cache has seen usual requests, so that the stall hits a refill
+		stalls  []time.Duration
+		callers int
+		late    bool // whether the response is delayed instead of the request
+	}{
+		"first request":       {stalls: []time.Duration{750 * ms}, callers: 1},
+		"short stall":         {stalls: []time.Duration{150 * ms}, callers: 1},
+		"concurrent requests": {stalls: []time.Duration{150 * ms}, callers: 8},
+		"lasting stall":       {stalls: []time.Duration{750 * ms, 750 * ms, 750 * ms, 200 * ms}, callers: 1},
+		"refill":              {warm: true, stalls: []time.Duration{150 * ms}, callers: 1},
+		"late response":       {stalls: []time.Duration{750 * ms}, callers: 1, late: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(time.Until(time.UnixMilli(op.EpochUnixMilli)))
+				r := &stallingSource{before: oneWay, after: oneWay}
+				c := &IDCache{Allocate: r.Now, BlockSize: 64, MaxAge: 50 * ms}
+				c.Go = func(f func(context.Context)) bool { go f(t.Context()); return true }
+				check := func() {
+					called := time.Now().UnixMilli()
+					id, _, err := c.Stocked(t.Context())
+					got, now := id.Now().UnixMilli(), time.Now().UnixMilli()
+					if err != nil || got < called || got > now+oneWay.Milliseconds() {
+						t.Errorf("the estimate is %d ms ahead after a call of %d ms: %v", got-now, now-called, err)
+					}
+				}
+				if tc.warm {
+					check()
+					time.Sleep(stockAgeMax * 3 / 4)
+				}
+				for _, stall := range tc.stalls {
+					r.delay(stall, oneWay)
+					if tc.late {
+						r.delay(oneWay, stall)
+					}
+					var callers sync.WaitGroup
+					for range tc.callers {
+						callers.Go(check)
+					}
+					callers.Wait()
+					time.Sleep(time.Second)
+				}
+				r.delay(oneWay, oneWay)
+				for range 3 {
+					check()
+					time.Sleep(time.Second)
+				}
+			})
+		})
+	}
+}
+
 func TestIDPredicts(t *testing.T) {
 	at := func(ms int64) time.Time { return time.UnixMilli(ms) }
 	id := ID{TS: op.Timestamp(1).Add(1000), Asked: at(0), Received: at(20)}
@@ -119,7 +202,7 @@ func TestIDPredicts(t *testing.T) {
 		{10_020, 10_000, 10_020, true},
 		{10_150, 10_000, 10_020, false}, // a step forward
 		{9900, 10_000, 10_020, false},   // half speed for a while
-		{11_000, 10_000, 13_000, false}, // a slow request could hide a step
+		{10_600, 10_000, 10_750, false}, // a slow request could hide a step
 	} {
 		if got := id.Predicts(id.TS.Add(tc.elapsed), at(tc.asked), at(tc.received)); got != tc.want {
 			t.Errorf("%+v: got %t", tc, got)
