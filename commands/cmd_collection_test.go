@@ -46,9 +46,8 @@ func (m measured) Snapshot(ctx context.Context, at op.Timestamp) (command.Doer, 
 // largeCollections returns a client with collections of several chunks, and the size of its results. The
 // list l, the set s and the sorted set z hold the numbers below 9,000, and the set odd the odd ones below
 // 18,000. The hash h has three long values.
-func largeCollections(t *testing.T, limits command.Limits, version op.ClusterVersion) (c *client, resultBytes *int) {
+func largeCollections(t *testing.T, limits command.Limits) (c *client, resultBytes *int) {
 	f, resultBytes := newFixture(limits), new(int)
-	f.fake.behind = version < op.Newest
 	o := f.options
 	o.Backend = measured{f.fake, resultBytes}
 	c = &client{s: NewHandler(o).Open(command.Conn{ID: 1})}
@@ -77,29 +76,27 @@ func values(reply string) string {
 }
 
 func TestSmallRepliesNeedSmallReads(t *testing.T) {
-	for _, version := range []op.ClusterVersion{op.Oldest, op.Newest} {
-		c, resultBytes := largeCollections(t, command.Limits{}, version)
-		for line, want := range map[string]string{
-			"HKEYS h": "b a c", "HRANDFIELD h 3": "b a c", "HSCAN h 0 NOVALUES": "0 b a c", "HSTRLEN h a": "50000", "HSTRLEN h d": "0",
-			"HEXISTS h a": "1", "HEXISTS h d": "0", "MGET h l": "$-1 $-1", "OBJECT ENCODING h": "hashtable", "MEMORY USAGE h": "150145",
-			"SINTERCARD 2 s odd LIMIT 10": "10", "ZINTERCARD 2 z s LIMIT 3": "3", "SINTERCARD 1 s": "9000",
-			"SORT l BY nosort LIMIT 4095 3": "1665 1672 1679", "SORT l BY nosort DESC LIMIT 0 2": "8993 8986",
-			"SORT z BY nosort DESC LIMIT 1 2": "8998 8997", "SORT s BY nosort LIMIT 1 3": "1 10 100", "SORT l BY nosort LIMIT 9000 1": "",
-		} {
-			*resultBytes = 0
-			if got := values(c.do(t, line)); got != want {
-				t.Errorf("version %s: %s returned %.80q, want %q", version, line, got, want)
-			}
-			if version == op.Newest && *resultBytes > 8<<10 {
-				t.Errorf("%s read %d bytes", line, *resultBytes)
-			}
+	c, resultBytes := largeCollections(t, command.Limits{})
+	for line, want := range map[string]string{
+		"HKEYS h": "b a c", "HRANDFIELD h 3": "b a c", "HSCAN h 0 NOVALUES": "0 b a c", "HSTRLEN h a": "50000", "HSTRLEN h d": "0",
+		"HEXISTS h a": "1", "HEXISTS h d": "0", "MGET h l": "$-1 $-1", "OBJECT ENCODING h": "hashtable", "MEMORY USAGE h": "150145",
+		"SINTERCARD 2 s odd LIMIT 10": "10", "ZINTERCARD 2 z s LIMIT 3": "3", "SINTERCARD 1 s": "9000",
+		"SORT l BY nosort LIMIT 4095 3": "1665 1672 1679", "SORT l BY nosort DESC LIMIT 0 2": "8993 8986",
+		"SORT z BY nosort DESC LIMIT 1 2": "8998 8997", "SORT s BY nosort LIMIT 1 3": "1 10 100", "SORT l BY nosort LIMIT 9000 1": "",
+	} {
+		*resultBytes = 0
+		if got := values(c.do(t, line)); got != want {
+			t.Errorf("%s returned %.80q, want %q", line, got, want)
+		}
+		if *resultBytes > 8<<10 {
+			t.Errorf("%s read %d bytes", line, *resultBytes)
 		}
 	}
 }
 
 // The limit admits about 5,600 members of a set operation, and 2,000 of SORT.
 func TestCommandsHoldOnlyTheirResults(t *testing.T) {
-	c, _ := largeCollections(t, command.Limits{ReplyBytes: 100 << 10}, op.Newest)
+	c, _ := largeCollections(t, command.Limits{ReplyBytes: 100 << 10})
 	const refused = "-ERR the command must hold too many elements at once (limit 204800 bytes, twice reply-bytes-max)"
 	for line, want := range map[string]string{
 		"SINTERCARD 2 s odd": "4500", "SINTERSTORE to s odd": "4500", "SDIFFSTORE to s odd": "4500", "ZDIFF 2 z s": "",
@@ -114,7 +111,7 @@ func TestCommandsHoldOnlyTheirResults(t *testing.T) {
 }
 
 func TestUnionMergesChunks(t *testing.T) {
-	c, _ := largeCollections(t, command.Limits{}, op.Newest)
+	c, _ := largeCollections(t, command.Limits{})
 	for _, step := range [][2]string{
 		{"SUNIONSTORE u odd s missing s", "13500"},
 		{"SMISMEMBER u 0 8999 9000 17999", "1 1 0 1"},

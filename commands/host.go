@@ -6,7 +6,6 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
-	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"
 )
@@ -57,20 +56,8 @@ func (h host) Transact(ctx context.Context, c *command.Call, run func(coord.Doer
 }
 
 func (h host) Atomic(ctx context.Context, ops []op.Op) ([]op.Result, error) {
-	results, _, err := h.s.h.atomic(ctx, ops, nil)
+	results, _, err := h.s.h.Backend.Atomic(ctx, ops, nil)
 	return results, err
-}
-
-func (h host) Announce(o op.Op, res *op.Result, committed bool) {
-	if committed {
-		h.s.h.transactionEvents(o, res, h.s.h.queueEvent)
-		return
-	}
-	h.s.h.transactionEvents(o, res, func(m pubsub.Message) {
-		if !h.s.pubsub.addToOutbox(m) {
-			h.s.h.events.lose(h.s.h.hub, eventChannelPrefix)
-		}
-	})
 }
 
 func (h host) Background() *command.Call {

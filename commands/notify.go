@@ -214,23 +214,17 @@ func eventOf(c *mvcc.Change) (event string, letter byte) {
 	return "set", '$'
 }
 
+// notify queues the enabled messages for an event.
 func (h *Handler) notify(classes uint32, letter byte, event string, key []byte) {
-	eventMessages(classes, letter, event, key, h.queueEvent)
-}
-
-func (h *Handler) queueEvent(m pubsub.Message) { h.events.put(h.hub, m) }
-
-// eventMessages passes the enabled messages for an event to send.
-func eventMessages(classes uint32, letter byte, event string, key []byte, send func(pubsub.Message)) {
 	if bit := strings.IndexByte(eventClasses, letter); bit < 0 || classes&(1<<bit) == 0 {
 		return
 	}
 	db, key := command.Itoa(int64(op.DatabaseOf(key))), op.ClientName(key)
 	if classes&class('K') != 0 {
-		send(pubsub.Message{Channel: append([]byte("__keyspace@"+db+"__:"), key...), Payload: []byte(event)})
+		h.events.put(h.hub, pubsub.Message{Channel: append([]byte("__keyspace@"+db+"__:"), key...), Payload: []byte(event)})
 	}
 	if classes&class('E') != 0 {
-		send(pubsub.Message{Channel: []byte("__keyevent@" + db + "__:" + event), Payload: append([]byte(nil), key...)})
+		h.events.put(h.hub, pubsub.Message{Channel: []byte("__keyevent@" + db + "__:" + event), Payload: append([]byte(nil), key...)})
 	}
 }
 

@@ -160,7 +160,7 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion)
 // snapshot.
 func (t *sessionTxn) execOps(x *execution, all *command.Request, watched []op.ReadVersion) (out []op.Outcome, done bool, err error) {
 	if len(watched) > 0 || !all.ReadOnly() {
-		results, done, err := t.s.h.atomic(x.ctx, all.Ops, watched)
+		results, done, err := t.s.h.Backend.Atomic(x.ctx, all.Ops, watched)
 		return command.Outcomes(results), done, err
 	}
 	if len(all.Ops) == 0 {

@@ -66,8 +66,6 @@ type Host interface {
 	Transact(ctx context.Context, c *Call, run func(coord.Doer) error) error
 	// Atomic runs ops as one transaction.
 	Atomic(ctx context.Context, ops []op.Op) ([]op.Result, error)
-	// Announce reports an operation of a transaction for keyspace notifications.
-	Announce(o op.Op, res *op.Result, committed bool)
 	// Background returns a call for the current command that any goroutine can use while the command
 	// is blocked.
 	Background() *Call

@@ -75,13 +75,7 @@ func (c *Call) doMetered(ctx context.Context, ops []op.Op, stopBytes int) []op.O
 	}
 	// A transaction evicts the values that it has read when they exceed its limit.
 	defer m.ReleaseTo(max(m.Held(), c.Limits.TransactionBytes))
-	out := c.do(m.Context(ctx, 0), ops)
-	for i := range out {
-		if out[i].Err == nil {
-			c.Host.Announce(ops[i], &out[i].Result, false)
-		}
-	}
-	return out
+	return c.do(m.Context(ctx, 0), ops)
 }
 
 // FirstDeferred returns the index of the first operation that the router has deferred, or len(out).

@@ -141,8 +141,6 @@ func (r *Request) applied(ctx context.Context, c *Call, outcomes []op.Outcome) e
 func (r *Request) Succeed(ctx context.Context, c *Call, outcomes []op.Outcome, now op.Timestamp) {
 	for i, o := range r.Ops {
 		switch {
-		case outcomes[i].Txn != nil: // it was too large for a log entry
-			c.Host.Announce(o, &outcomes[i].Result, true)
 		case !o.ReadOnly() || op.Is(o, op.Standalone) || o.Target().Space != op.SpaceKey:
 		case outcomes[i].Found:
 			c.Stats.Hits.Add(1)

@@ -9,17 +9,13 @@ import (
 	"kahuna/internal/state/collection"
 )
 
-// ReadValue returns a read of a key's value that omits a collection above flatBytesMax. Below cluster
-// version 3 it omits only one above collection.FlatBytesMax.
-func (e *Env) ReadValue(key []byte, flatBytesMax uint32) *op.GetRaw {
-	if e.Backend.ClusterVersion() < op.V3 {
-		flatBytesMax = 0
-	}
+// ReadValue returns a read of a key's value that omits a collection above flatBytesMax.
+func ReadValue(key []byte, flatBytesMax uint32) *op.GetRaw {
 	return &op.GetRaw{Key: key, Values: true, FlatBytesMax: flatBytesMax}
 }
 
 // ReadString is ReadValue for a command that needs only the type and size of a collection.
-func (e *Env) ReadString(key []byte) *op.GetRaw { return e.ReadValue(key, 1) }
+func ReadString(key []byte) *op.GetRaw { return ReadValue(key, 1) }
 
 // Omitted reports whether a read has left out the value of a collection because of its size.
 func Omitted(kind op.Type, value []byte) bool { return kind.IsCollection() && len(value) == 0 }

@@ -37,7 +37,7 @@ func bitmapRows() []command.Row {
 				Since: "2.6.0", Parse: parseBitOp, Summary: "Store a bitwise combination of strings. Returns its length."}),
 	)
 	for i := range rows {
-		rows[i].Complexity, rows[i].MinVersion = length, op.V3
+		rows[i].Complexity = length
 	}
 	return command.Grouped("bitmap", "bitmap", rows)
 }

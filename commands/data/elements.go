@@ -129,7 +129,7 @@ func (l layout) write(w *resp.Writer, _ *op.Result, all [][]byte) {
 func parseSample(typ op.Type, option string) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		o, l := &op.Sample{Key: p.Lookup(), Type: typ, Count: 1, Seed: p.Rand()}, layout{typ: typ}
-		o.NoValues = typ == op.TypeHash && len(p.Args) < 2 && mayOmitValues(p)
+		o.NoValues = typ == op.TypeHash && len(p.Args) < 2
 		if !p.More() {
 			return command.One(o, replyElement)
 		}
@@ -207,7 +207,7 @@ func parseElementScan(typ op.Type) func(p *command.Parser) command.Request {
 			case p.Is("COUNT"):
 				o.Count = int64(takeScanCount(p))
 			case typ == op.TypeHash && p.Is("NOVALUES"):
-				s.values, o.NoValues = false, mayOmitValues(p)
+				s.values, o.NoValues = false, true
 			default:
 				p.Fail(command.ErrSyntax)
 			}

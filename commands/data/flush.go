@@ -36,7 +36,7 @@ func parseFlush(all bool) func(p *command.Parser) command.Request {
 			if c.InTxn {
 				return c.ReplyOKUnless(flushInTxn(ctx, c, databases))
 			}
-			f := flush{call: c, databases: databases, async: async && c.Backend.ClusterVersion() >= op.V3}
+			f := flush{call: c, databases: databases, async: async}
 			err := f.run(ctx)
 			if err != nil && f.deleted > 0 { // err may wrongly claim that nothing was changed
 				err = fmt.Errorf("%w: the flush was interrupted after deleting at least %d keys; run it again to delete the rest",

@@ -60,9 +60,6 @@ func hashRows() []command.Row {
 
 func valueLimit(p *command.Parser) uint64 { return uint64(p.Limits.ValueBytes) }
 
-// mayOmitValues reports whether all nodes can read a hash without its values.
-func mayOmitValues(p *command.Parser) bool { return p.Backend.ClusterVersion() >= op.V3 }
-
 func parseHSet(reply command.ReplyFunc) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		if len(p.Args)%2 == 0 {
@@ -126,7 +123,7 @@ func writeField(w *resp.Writer, it *op.Item) {
 
 // lengthRequest returns a request that reads the length of a field's value and passes it to reply.
 func lengthRequest(p *command.Parser, reply func(w *resp.Writer, length int64, found bool)) command.Request {
-	o := &op.HashGet{Key: p.Lookup(), Fields: p.Words(), MaxBytes: valueLimit(p), NoValues: mayOmitValues(p)}
+	o := &op.HashGet{Key: p.Lookup(), Fields: p.Words(), MaxBytes: valueLimit(p), NoValues: true}
 	return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
 		it := &a.First().Items[0]
 		length := int64(len(it.Value))
@@ -163,7 +160,7 @@ func parseHLen(p *command.Parser) command.Request {
 // parseWhole returns a parser for commands that read a whole hash.
 func parseWhole(names, values bool) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		o := &op.HashGet{Key: p.Lookup(), Whole: true, NoValues: !values && mayOmitValues(p)}
+		o := &op.HashGet{Key: p.Lookup(), Whole: true, NoValues: !values}
 		return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
 			command.OrError(w, func() error { return writeHash(w, a.First().Value, names, values) })
 		})

@@ -93,7 +93,7 @@ func parseDBSize(p *command.Parser) command.Request {
 		sum := int64(0)
 		for _, slots := range ranges {
 			count := p.Count(BoundsOf(slots.From, slots.To))
-			count.AllowExpired = at != c && c.Backend.ClusterVersion() >= op.V3
+			count.AllowExpired = at != c
 			r, err := at.One(ctx, count)
 			if err != nil {
 				return err

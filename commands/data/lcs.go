@@ -42,7 +42,7 @@ func parseLCS(p *command.Parser) command.Request {
 	if c.length && c.indexes {
 		p.Fail(errLCSBoth)
 	}
-	return command.Request{Ops: []op.Op{p.ReadString(a), p.ReadString(b)}, Reply: c.reply}
+	return command.Request{Ops: []op.Op{command.ReadString(a), command.ReadString(b)}, Reply: c.reply}
 }
 
 func (c lcs) reply(w *resp.Writer, a command.ReplyInput) {

@@ -43,7 +43,7 @@ func objectRows() []command.Row {
 // parseObject returns a parser that calls reply for an existing key and writes nil otherwise.
 func parseObject(reply command.ReplyFunc) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		return command.One(p.ReadValue(p.Lookup(), compactBytesMax), command.IfFound(reply))
+		return command.One(command.ReadValue(p.Lookup(), compactBytesMax), command.IfFound(reply))
 	}
 }
 
@@ -117,7 +117,7 @@ func parseMemoryUsage(p *command.Parser) command.Request {
 		p.Fail(command.ErrSyntax)
 	}
 	p.End()
-	return command.One(p.ReadString(key), command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
+	return command.One(command.ReadString(key), command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
 		w.Int(int64(len(key)+len(a.First().Value)+nameOverheadBytes) + a.First().Key().OmittedBytes)
 	}))
 }

@@ -3,6 +3,7 @@ package data
 import (
 	"context"
 
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 )
 
@@ -20,7 +21,7 @@ const smallSortBytes = 16 << 10
 
 func openSortInput(ctx context.Context, w *workspace, key []byte) (*sortInput, error) {
 	c := w.call
-	res, err := c.One(ctx, c.ReadValue(key, smallSortBytes))
+	res, err := c.One(ctx, command.ReadValue(key, smallSortBytes))
 	if err != nil || !res.Found {
 		return &sortInput{}, err
 	}

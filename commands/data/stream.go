@@ -40,7 +40,7 @@ func streamRows() []command.Row {
 			command.Row{Name: "xrevrange", Arity: -4, Flags: "readonly", Syntax: "key last-id first-id [COUNT count]", Parse: parseXRange(true),
 				Summary: "Like XRANGE, newest first."}),
 		streamReadRows(), streamGroupRows(), streamInfoRows())
-	complete := func(row *command.Row) { row.MinVersion, row.Since = op.V3, cmp.Or(row.Since, "5.0.0") }
+	complete := func(row *command.Row) { row.Since = cmp.Or(row.Since, "5.0.0") }
 	for i := range rows {
 		complete(&rows[i])
 		for k := range rows[i].Sub {

@@ -116,7 +116,7 @@ func subrange(v []byte, start, end int64) []byte {
 func parseMGet(p *command.Parser) command.Request {
 	r := command.Request{Reply: command.ReplyStrings}
 	for _, k := range p.Lookups() {
-		r.Ops = append(r.Ops, p.ReadString(k))
+		r.Ops = append(r.Ops, command.ReadString(k))
 	}
 	return r
 }

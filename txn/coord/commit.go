@@ -87,7 +87,7 @@ func (p *commit) weight(w op.Write) int { return writeWeight(&w, p.record.primar
 func (p *commit) canBeParallel() bool {
 	t := p.t
 	onlyRead := func(n *name) bool { return !n.written && !n.isPage() }
-	return t.c.o.Direct && t.rules >= op.V3 && !t.interactive && t.set.pages.stagedAt == 0 && len(t.set.scans) == 0 &&
+	return t.c.o.Direct && !t.interactive && t.set.pages.stagedAt == 0 && len(t.set.scans) == 0 &&
 		!slices.ContainsFunc(t.set.order, onlyRead) && totalWeight(p.writes, p.weight) <= writesChunkBytes
 }
 

@@ -47,19 +47,14 @@ func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.Read
 }
 
 // directID returns the ID of a direct commit and an estimate of the current timestamp. A retry asks
-// the oracle, because the conflict may have been a missed deadline. Release 1.1.0 may delete a record
-// before a deadline that was estimated too late.
+// the oracle, because the conflict may have been a missed deadline.
 func (c *Coordinator) directID(ctx context.Context, retry bool) (id op.TxnID, now op.Timestamp, err error) {
-	switch {
-	case retry:
+	if retry {
 		id, err = c.router.Now(ctx, 1)
-	case c.router.Version().Get() < op.V3:
-		id, err = c.ids.Next(ctx)
-	default:
-		stocked, _, err := c.ids.Stocked(ctx)
-		return stocked.TS, stocked.Now(), err
+		return id, id, err
 	}
-	return id, id, err
+	stocked, _, err := c.ids.Stocked(ctx)
+	return stocked.TS, stocked.Now(), err
 }
 
 // directOpTime is what each operation adds to the deadline of a direct commit.

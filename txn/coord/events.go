@@ -19,7 +19,7 @@ func WithEvent(ctx context.Context, event op.Event) context.Context {
 func (t *tx) runRule(v view, n *name, o op.Op) (op.Result, error) {
 	existed := n.live()
 	res, err := fsm.RunOn(v, o)
-	if err != nil || t.rules < op.V3 || !n.changed() || !op.ChangesKey(o, &res) {
+	if err != nil || !n.changed() || !op.ChangesKey(o, &res) {
 		return res, err
 	}
 	as, _ := v.ctx.Value(eventKey{}).(op.Event)

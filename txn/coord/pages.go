@@ -206,8 +206,7 @@ func (t *tx) flattenOwnWrites(ctx context.Context, items []op.Item) (err error) 
 const requestCopies = 4
 
 // RunOversized runs one operation that its partition has rejected as op.Oversized. A read runs on
-// the snapshot at the timestamp, or on a fresh one for mvcc.Latest. A write runs as a transaction,
-// and its result has Txn to show that.
+// the snapshot at the timestamp, or on a fresh one for mvcc.Latest. A write runs as a transaction.
 func (c *Coordinator) RunOversized(ctx context.Context, at op.Timestamp, o op.Op) (out op.Outcome) {
 	if !o.ReadOnly() {
 		_, err := c.Run(ctx, &Job{Keys: [][]byte{o.Target().Key}, Run: func(d Doer) error {
@@ -218,7 +217,6 @@ func (c *Coordinator) RunOversized(ctx context.Context, at op.Timestamp, o op.Op
 		if err != nil {
 			return op.Outcome{Err: err}
 		}
-		out.Txn = &op.TxnState{Status: op.TxnCommitted}
 		return out
 	}
 	latest := at == mvcc.Latest

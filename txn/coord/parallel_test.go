@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/gc"
@@ -417,28 +415,6 @@ func TestRecoveryAfterSplits(t *testing.T) {
 			if text(out) != "1" {
 				t.Errorf("key %d: %+v", i, out)
 			}
-		}
-	})
-}
-
-// A node of the previous release cannot apply a part.
-func TestNoParallelCommitBeforeVersion3(t *testing.T) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.StartAt(t, dir, 1, 4, op.V2)
-		defer c.Close()
-		w := newWorld(t, c.Nodes[0])
-		defer w.other.Close()
-		defer w.c.Close()
-		counted := w.steps.count()
-		for range 2 {
-			ops := []op.Op{set(w.keys[0], "1"), set(w.keys[1], "1")}
-			_, execErr := w.atomic(ops...)
-			_, scriptErr := transact(w.c, ops...)
-			if err := errors.Join(execErr, scriptErr); err != nil || counted("commit") != 1 || counted("decide") != 1 {
-				t.Errorf("at version %s: %d commits, %d decisions, %v", w.n.Router().Version().Get(), counted("commit"), counted("decide"), err)
-			}
-			c.Finalize()
 		}
 	})
 }

@@ -81,7 +81,7 @@ func (p *Pipeline) markDown(id uint32, err error) {
 // If separateWrites is true, writes to different partitions do not share a commit.
 func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op, separateWrites bool) []op.Outcome {
 	defer p.limit.grow(limitGrowth)
-	mayGroup := ops[0].ReadOnly() || !separateWrites && c.router.Version().Get() >= op.V3
+	mayGroup := ops[0].ReadOnly() || !separateWrites
 	for mayGroup && len(ops) >= readRunsMin && p.down[fsm.Meta] == nil {
 		group := c.firstGroup(p, ops)
 		if group == nil {

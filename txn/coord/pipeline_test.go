@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
@@ -286,26 +285,6 @@ func TestPipelineWithAnUnavailablePartition(t *testing.T) {
 		}
 		if took := time.Since(began); took > 2*w.n.Router().Timeout() {
 			t.Errorf("the pipeline took %v", took)
-		}
-	})
-}
-
-// A node of the previous release cannot apply a group.
-func TestPipelineBeforeVersion3(t *testing.T) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.StartAt(t, dir, 1, 4, op.V2)
-		defer c.Close()
-		w := newWorld(t, c.Nodes[0])
-		defer w.other.Close()
-		defer w.c.Close()
-		counted := w.steps.count()
-		for _, groups := range []int{0, 1} {
-			succeeded(t, pipelined(w.c, new(coord.Pipeline), increments(2, w.keys...)...))
-			if got := counted("prepare"); got != groups {
-				t.Errorf("%d groups at version %s", got, w.n.Router().Version().Get())
-			}
-			c.Finalize()
 		}
 	})
 }

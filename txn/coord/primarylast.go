@@ -9,11 +9,11 @@ import (
 	"kahuna/internal/op"
 )
 
-// needsPrimaryLast reports whether a parallel commit is unavailable, or would leave an intent on the
-// lease or lock of a precondition, which any number of transactions may check at once.
+// needsPrimaryLast reports whether a parallel commit would leave an intent on the lease or lock of a
+// precondition, which any number of transactions may check at once.
 func (d *direct) needsPrimaryLast() bool {
 	isPrecondition := func(o op.Op) bool { return op.Is(o, op.Precondition) }
-	return d.c.router.Version().Get() < op.V3 || slices.ContainsFunc(d.parts[0].multi.Ops, isPrecondition)
+	return slices.ContainsFunc(d.parts[0].multi.Ops, isPrecondition)
 }
 
 // primaryLast is parallel for transactions that share a name in the primary partition. It leaves no

@@ -73,11 +73,9 @@ func TestRevisionsAtVersion1(t *testing.T) {
 		w := newWorld(t, n)
 		defer w.other.Close()
 		defer w.c.Close()
-		for path, commit := range w.paths() {
-			commit(set(w.keys[0], "1"), set(w.keys[1], "1"), set(path, "1"), del(path))
-			if rev := w.must(set(path, "2"))[0].Rev; rev != 1 {
-				t.Errorf("%s: revision %d, want 1", path, rev)
-			}
+		w.paths()["atomic"](set("k", "1"), del("k"))
+		if rev := w.must(set("k", "2"))[0].Rev; rev != 1 {
+			t.Errorf("revision %d, want 1", rev)
 		}
 		out := n.Router().Do(context.Background(), []op.Op{&op.Set{Key: []byte("k"), Cond: op.IfTimestamp}})
 		if !errors.Is(out[0].Err, op.ErrClusterVersion) {

@@ -60,7 +60,7 @@ const (
 //
 // separateWrites is as for RunPipelined.
 func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, separateWrites bool) (replies [][]byte, err error) {
-	if p.separateSteps || p.down != nil || c.router.Version().Get() < op.V3 {
+	if p.separateSteps || p.down != nil {
 		return nil, nil
 	}
 	steps = c.firstSteps(p, steps, separateWrites)
