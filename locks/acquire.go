@@ -15,6 +15,9 @@ import (
 // new grant with a new token, because a reader that has since left may have used a larger token. It
 // also gets the longer TTL.
 //
+// A request with Replace also gets a new token, in either mode. Requests that name the old token, and
+// that may still be in flight, then no longer match the hold.
+//
 // A request with a lease attaches the owner's hold to that lease, and one without detaches it.
 //
 // The status is BadSettings without a positive TTL or a lease, or for a shared lock with permits, and
@@ -44,8 +47,10 @@ func acquire(v mvcc.View, o *op.LockAcquire, mayEnter bool) (op.Result, error) {
 		l.State = requested
 	case l.capacity() != requested.capacity():
 		return op.Result{Status: op.Mismatch}, nil
+	case h != nil && (o.Token != 0 || o.Replace) && o.Token != h.Token:
+		return op.Result{Status: op.Exists}, nil
 	case h != nil:
-		return l.reacquire(h, &requested, expiryAfter(h, o))
+		return l.reacquire(h, &requested, o)
 	}
 	if mayEnter && l.admits(&requested) {
 		return l.grant(o.Owner, expiry{o.TTLMilli, o.Lease})
@@ -73,14 +78,15 @@ func expiryAfter(h *foundHold, o *op.LockAcquire) expiry {
 }
 
 // reacquire handles a request by the owner of h.
-func (l *lock) reacquire(h *foundHold, requested *State, e expiry) (res op.Result, err error) {
+func (l *lock) reacquire(h *foundHold, requested *State, o *op.LockAcquire) (res op.Result, err error) {
+	e, sameMode := expiryAfter(h, o), l.Shared == requested.Shared
 	switch {
-	case l.Shared == requested.Shared:
+	case sameMode && !o.Replace:
 		res, err = l.restartLease(h, e)
-	case l.Holders() == 1:
+	case sameMode || l.Holders() == 1:
 		err = l.remove(h, op.EndUnlock)
 		if err == nil {
-			l.State = *requested
+			l.Shared, l.Permits = requested.Shared, requested.Permits
 			res, err = l.grant(h.Owner, e)
 		}
 	}

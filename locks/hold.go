@@ -9,15 +9,20 @@ import (
 
 // Release removes an owner's hold. Removing the last hold frees the lock.
 func Release(v mvcc.View, o *op.LockRelease) (op.Result, error) {
-	return releaseOwner(v, o.Name, o.Owner, op.EndUnlock)
+	return releaseOwner(v, o.Name, o.Owner, o.Token, op.EndUnlock)
 }
 
-func releaseOwner(v mvcc.View, name, owner []byte, cause op.EndCause) (op.Result, error) {
+func releaseOwner(v mvcc.View, name, owner []byte, token op.Timestamp, cause op.EndCause) (op.Result, error) {
 	l, h, err := loadHold(v, name, owner)
-	if h == nil {
+	if !h.matches(token) {
 		return op.Result{}, err
 	}
 	return l.release(h, cause)
+}
+
+// matches reports whether the hold exists and has a token. The token 0 matches every hold.
+func (h *foundHold) matches(token op.Timestamp) bool {
+	return h != nil && (token == 0 || token == h.Token)
 }
 
 // Extend sets an owner's lease to end TTLMilli from now, which may shorten it. It detaches the
@@ -27,7 +32,7 @@ func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 		return op.Result{Status: op.BadSettings}, nil
 	}
 	l, h, err := loadHold(v, o.Name, o.Owner)
-	if h == nil {
+	if !h.matches(o.Token) {
 		return op.Result{}, err
 	}
 	return l.restartLease(h, expiry{ttlMilli: o.TTLMilli})
@@ -36,7 +41,7 @@ func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 // Break forcibly removes one holder or all holders.
 func Break(v mvcc.View, o *op.LockBreak) (op.Result, error) {
 	if !o.AnyOwner {
-		res, err := releaseOwner(v, o.Name, o.Owner, op.EndBreak)
+		res, err := releaseOwner(v, o.Name, o.Owner, 0, op.EndBreak)
 		if res.Done {
 			res.Int = 1
 		}

@@ -28,6 +28,7 @@
 //     expiry of an older lease never ends a newer one.
 //  4. Acquiring again never shortens a lease. Only LockExtend can, or attaching the hold to a
 //     lease of package leases.
+//  5. An operation that names a token changes no hold with another token, however late it is applied.
 package locks
 
 import (

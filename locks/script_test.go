@@ -17,10 +17,9 @@ func TestScripts(t *testing.T) {
 
 // runCommand runs one command of a script:
 //
-//	lock NAME OWNER TTL-MS [shared] [permits N] [lease ID]
-//	renew NAME OWNER TTL-MS [shared] [permits N] [lease ID]
-//	unlock NAME OWNER
-//	extend NAME OWNER TTL-MS
+//	lock|renew NAME OWNER TTL-MS [shared] [permits N] [lease ID] [replace] [token TOKEN]
+//	unlock NAME OWNER [token TOKEN]
+//	extend NAME OWNER TTL-MS [token TOKEN]
 //	break NAME OWNER|all
 //	expire NAME OWNER GRANTED
 //	info NAME
@@ -61,6 +60,13 @@ func parseTime(a *viewtest.Args) op.Timestamp {
 	return at
 }
 
+func parseToken(a *viewtest.Args) op.Timestamp {
+	if a.Is("token") {
+		return parseTime(a)
+	}
+	return 0
+}
+
 func parse(a *viewtest.Args) op.Op {
 	defer a.End()
 	switch name := a.Word(); name {
@@ -72,14 +78,16 @@ func parse(a *viewtest.Args) op.Op {
 		if a.Is("lease") {
 			o.Lease = op.LeaseID(a.Int())
 		}
+		o.Replace = a.Is("replace")
+		o.Token = parseToken(a)
 		if name == "renew" {
-			return &op.LockRenew{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits, Lease: o.Lease}
+			return new(op.LockRenew(o))
 		}
 		return &o
 	case "unlock":
-		return &op.LockRelease{Name: a.Bytes(), Owner: a.Bytes()}
+		return &op.LockRelease{Name: a.Bytes(), Owner: a.Bytes(), Token: parseToken(a)}
 	case "extend":
-		return &op.LockExtend{Name: a.Bytes(), Owner: a.Bytes(), TTLMilli: a.Int()}
+		return &op.LockExtend{Name: a.Bytes(), Owner: a.Bytes(), TTLMilli: a.Int(), Token: parseToken(a)}
 	case "break":
 		o := &op.LockBreak{Name: a.Bytes()}
 		if o.AnyOwner = a.Is("all"); !o.AnyOwner {
@@ -113,7 +121,7 @@ func show(command string, r op.Result) string {
 	return "done"
 }
 
-var statuses = map[op.Status]string{op.Mismatch: "mismatch", op.BadSettings: "bad settings", op.TooLarge: "too large"}
+var statuses = map[op.Status]string{op.Mismatch: "mismatch", op.Exists: "other token", op.BadSettings: "bad settings", op.TooLarge: "too large"}
 
 func showStored(_ op.Name, value []byte) string {
 	s, err := Decode(mvcc.Record{Type: op.TypeString, Value: value})

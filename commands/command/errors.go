@@ -178,8 +178,10 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 			QuoteArg(o.Target().Key, 128), locks.InfoBytesMax))
 	}
 	if lock, ok := o.(*op.LockAcquire); ok && s == op.Mismatch {
-		return resp.Error(fmt.Sprintf("ERR lock '%s' is held with a PERMITS count other than the requested %d; see LOCKINFO",
-			QuoteArg(lock.Name, 128), max(lock.Permits, 1)))
+		return mismatchError(lock)
+	}
+	if s == op.Exists && (o.Kind() == op.KindLock || o.Kind() == op.KindLockRenew) {
+		return resp.Error("ERR the owner already holds lock '" + QuoteArg(o.Target().Key, 128) + "' with another token; see LOCKINFO")
 	}
 	if dump, ok := o.(*op.Dump); ok && s == op.ReadLimit {
 		return resp.Error(fmt.Sprintf("ERR collection '%s' is too large to copy or rename until the upgrade is finalized "+
@@ -207,6 +209,18 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 	}
 	r := strings.NewReplacer("{name}", QuoteArg(o.Target().Key, 128), "{limit}", strconv.Itoa(l.ValueBytes))
 	return resp.Error(r.Replace(text))
+}
+
+// mismatchError returns the error for a request whose number of permits is not that of the holders.
+func mismatchError(o *op.LockAcquire) resp.Error {
+	name := QuoteArg(o.Name, 128)
+	switch {
+	case o.Shared:
+		return resp.Error("ERR lock '" + name + "' is held as a semaphore and cannot be acquired as SHARED; pass the PERMITS count that LOCKINFO shows")
+	case o.Permits == 0:
+		return resp.Error("ERR lock '" + name + "' is held as a semaphore; pass the PERMITS count that LOCKINFO shows")
+	}
+	return resp.Error(fmt.Sprintf("ERR lock '%s' is held with a PERMITS count other than the requested %d; see LOCKINFO", name, o.Permits))
 }
 
 // TooLarge returns the error text, without a prefix, for something that exceeds its size limit.

@@ -2,6 +2,7 @@ package coordination
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -16,15 +17,19 @@ func lockRows() []command.Row {
 	rows := slices.Concat(
 		command.Keyed(1, 1, 1, "RW access update",
 			command.Row{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
-				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count] [LEASE id]", Parse: parseLock,
+				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count] [LEASE id] [REPLACE token]", Parse: parseLock,
 				Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
 					"owner that already holds it gets the same token. WAIT queues in arrival order. SHARED allows many shared " +
 					"holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same " +
-					"count. With LEASE, ttl-milliseconds must be 0 and the hold lasts as long as that lease."},
-			command.Row{Name: "unlock", Arity: 3, Flags: "write fast", Syntax: "name owner", Parse: parseUnlock,
-				Summary: "Release a lock. Returns 1, or 0 if owner does not hold it."},
-			command.Row{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", Parse: parseLockExtend,
-				Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the lock."},
+					"count. With LEASE, ttl-milliseconds must be 0 and the hold lasts as long as that lease. With REPLACE, a " +
+					"hold that the owner has must have that token (0 allows none), and is exchanged for one with a new token."},
+			command.Row{Name: "unlock", Arity: -3, Flags: "write fast", Syntax: "name owner [TOKEN token]", Parse: parseUnlock,
+				Summary: "Release a lock. Returns 1, or 0 if owner does not hold it. With TOKEN, only the hold with that " +
+					"fencing token is released, so a request that arrives late cannot end a later hold."},
+			command.Row{Name: "lockextend", Arity: -4, Flags: "write fast", Syntax: "name owner ttl-milliseconds [TOKEN token]",
+				Parse: parseLockExtend,
+				Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the " +
+					"lock. With TOKEN, only the hold with that fencing token is extended."},
 			command.Row{Name: "lockbreak", Arity: -2, Audit: command.AuditArgs, Flags: "write admin", Syntax: "name [owner]", Parse: parseLockBreak,
 				Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger."},
 		),
@@ -61,6 +66,10 @@ func parseLock(p *command.Parser) command.Request {
 			mode, o.Permits = true, uint32(p.Positive(permitsMax))
 		case pre.TakeLease(p, op.Holder(o.Name, o.Owner)):
 			o.Lease = pre.Attach.ID
+		case !o.Replace && p.Is("REPLACE"):
+			p.Require(op.V4, "LOCK with REPLACE")
+			o.Replace = true
+			o.Token = op.Timestamp(p.AtLeast(0, command.ErrNotPositive))
 		default:
 			p.Fail(command.ErrSyntax)
 		}
@@ -81,11 +90,22 @@ func parseLock(p *command.Parser) command.Request {
 const permitsMax = 1 << 20
 
 func parseUnlock(p *command.Parser) command.Request {
-	return command.One(&op.LockRelease{Name: p.Lookup(), Owner: p.Name()}, command.ReplyDone)
+	return command.One(&op.LockRelease{Name: p.Lookup(), Owner: p.Name(), Token: parseToken(p, "UNLOCK")}, command.ReplyDone)
 }
 
 func parseLockExtend(p *command.Parser) command.Request {
-	return command.One(&op.LockExtend{Name: p.Lookup(), Owner: p.Name(), TTLMilli: p.TTL()}, command.ReplyIntOrNil)
+	o := &op.LockExtend{Name: p.Lookup(), Owner: p.Name(), TTLMilli: p.TTL(), Token: parseToken(p, "LOCKEXTEND")}
+	return command.One(o, command.ReplyIntOrNil)
+}
+
+// parseToken parses the option TOKEN, which ends the command with a name. It returns 0 without it.
+func parseToken(p *command.Parser, name string) (token op.Timestamp) {
+	if p.Is("TOKEN") {
+		p.Require(op.V4, name+" with TOKEN")
+		token = op.Timestamp(p.Positive(math.MaxInt64))
+	}
+	p.End()
+	return token
 }
 
 func parseLockBreak(p *command.Parser) command.Request {

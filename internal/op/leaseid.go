@@ -70,6 +70,9 @@ type LeaseState struct {
 	Cause EndCause
 	// Waited is set once a client has waited for a lock with this lease.
 	Waited bool
+	// Binding identifies the connection whose node may renew the lease with slack. It is the timestamp
+	// at which the lease was bound to that connection, or 0 for the connection that has granted it.
+	Binding Timestamp
 }
 
 func visitLeaseState(w *codec.Wire, s *LeaseState) {
@@ -81,7 +84,10 @@ func visitLeaseState(w *codec.Wire, s *LeaseState) {
 	if visitMarkedBool(w, &s.Sealed, s.Cause != EndUnknown) {
 		w.Byte((*byte)(&s.Cause))
 	}
-	w.Bool(&s.Waited)
+	if visitMarkedBool(w, &s.Waited, s.Binding != 0) {
+		codec.Uint(w, &s.Binding)
+		w.Require(s.Binding != 0)
+	}
 }
 
 // AppendLease appends the encoding of a lease's state.

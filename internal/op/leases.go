@@ -67,14 +67,18 @@ func (o *LeaseGrant) Target() Name { return o.ID.Name() }
 func (o *LeaseGrant) size() int    { return headBytes + len(o.User) }
 
 // LeaseRenew restarts a lease. Result: Found if its record exists. Done unless it is sealed, and
-// then Int is its length.
+// then Int is its length. With SetSlack, the status is Mismatch unless Binding is that of the lease.
 type LeaseRenew struct {
 	write
 	ID         LeaseID
 	Caller     Caller
 	TTLMilli   int64 // the new length, or 0 to keep it
-	SetSlack   bool
+	SetSlack   bool  // the renewal is on behalf of a connection
 	SlackMilli int64
+	// Binding is the LeaseState.Binding that a renewal with SetSlack expects.
+	Binding Timestamp `codec:"-" since:"4"`
+	// Rebind gives the lease a new binding, which the result has in TS.
+	Rebind bool `codec:"-" since:"4"`
 }
 
 func (*LeaseRenew) Kind() Kind     { return KindLeaseRenew }

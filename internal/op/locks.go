@@ -28,7 +28,8 @@ func init() {
 
 // LockAcquire tries to acquire a lock. Result: Done, and Int is the fencing token. Done is false if
 // other owners hold the lock. Found reports that the owner was already a holder. The status is
-// Mismatch if the holders use a different number of permits.
+// Mismatch if the holders use a different number of permits, and Exists if the owner's hold does not
+// have the required Token.
 type LockAcquire struct {
 	write
 	Name     []byte
@@ -40,6 +41,11 @@ type LockAcquire struct {
 	// LeaseAttach. With a positive TTLMilli the hold is provisional: it ends with the lease or after
 	// that time, and a hold that the owner already has keeps its attachment.
 	Lease LeaseID
+	// Token is the token that the owner's hold must have, if there is such a hold. 0 accepts any hold,
+	// unless Replace is set.
+	Token Timestamp `codec:"-" since:"4"`
+	// Replace exchanges the hold with Token for a new grant. If Token is 0, the owner must have no hold.
+	Replace bool `codec:"-" since:"4"`
 }
 
 func (*LockAcquire) Kind() Kind     { return KindLock }
@@ -69,6 +75,8 @@ type LockRelease struct {
 	write
 	Name  []byte
 	Owner []byte
+	// Token, if set, restricts the operation to the hold with this token.
+	Token Timestamp `codec:"-" since:"4"`
 }
 
 func (*LockRelease) Kind() Kind     { return KindUnlock }
@@ -82,6 +90,8 @@ type LockExtend struct {
 	Name     []byte
 	Owner    []byte
 	TTLMilli int64
+	// Token, if set, restricts the operation to the hold with this token.
+	Token Timestamp `codec:"-" since:"4"`
 }
 
 func (*LockExtend) Kind() Kind     { return KindLockExtend }

@@ -384,6 +384,8 @@ const (
 	PessimisticConfirm PessimisticAction = 1
 	// PessimisticRelease releases all of the transaction's locks.
 	PessimisticRelease PessimisticAction = 2
+	// PessimisticRenew extends the transaction's locks. It requires cluster version 4.
+	PessimisticRenew PessimisticAction = 3
 )
 
 // PessimisticLock acts on a pessimistic transaction's locks in one partition. The locks exist only

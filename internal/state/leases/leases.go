@@ -13,8 +13,9 @@
 //  2. A sealed lease is never renewed, and no name becomes attached to it.
 //  3. The transaction that deletes a lease's record also deletes its attachments and releases the
 //     names that have its ID.
-//  4. A renewal that keeps the length amends the record, so it leaves no history and does not
-//     conflict with a transaction that attaches a name.
+//  4. A renewal that keeps the length and the binding amends the record, so it leaves no history and
+//     does not conflict with a transaction that attaches a name.
+//  5. A renewal on behalf of a connection changes nothing once the lease is bound to another.
 package leases
 
 import (
@@ -112,16 +113,27 @@ func renew(v mvcc.View, o *op.LeaseRenew) (op.Result, error) {
 	if !res.Done {
 		return res, err
 	}
-	if l.Renewed, l.Started = v.Now(), 0; o.SetSlack {
+	if o.SetSlack {
+		if o.Binding != l.Binding {
+			return op.Result{Status: op.Mismatch}, nil
+		}
 		l.SlackMilli = o.SlackMilli
 	}
-	if o.TTLMilli <= 0 || o.TTLMilli == l.TTLMilli {
-		res.Int = l.TTLMilli
-		return res, l.amend()
+	l.Renewed, l.Started = v.Now(), 0
+	save := l.amend
+	if o.TTLMilli > 0 && o.TTLMilli != l.TTLMilli {
+		// An incremental backup contains only new versions, and must have the new length.
+		l.TTLMilli = o.TTLMilli
+		save = l.put
 	}
-	// An incremental backup contains only new versions, and must have the new length.
-	res.Int, l.TTLMilli = o.TTLMilli, o.TTLMilli
-	return res, l.put()
+	if o.Rebind {
+		// A transaction that has read the old binding must conflict, or it could write it back.
+		l.Binding = v.Now()
+		res.TS = l.Binding
+		save = l.put
+	}
+	res.Int = l.TTLMilli
+	return res, save()
 }
 
 func seal(v mvcc.View, o *op.LeaseSeal) (op.Result, error) {

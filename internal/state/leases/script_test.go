@@ -33,7 +33,7 @@ func runAny(v mvcc.View, o op.Op) (op.Result, bool, error) {
 // "hold LOCK OWNER".
 //
 //	grant ID USER TTL-MS SLACK-MS
-//	renew ID CALLER TTL-MS [slack MS]
+//	renew ID CALLER TTL-MS [slack MS [binding TIME] [rebind]]
 //	seal ID CALLER [renewed TIME]
 //	get ID CALLER, delete ID
 //	attach ID NAME CALLER [waits] [ahead N]
@@ -50,15 +50,15 @@ func parse(a *viewtest.Args) op.Op {
 		if o.SetSlack {
 			o.SlackMilli = a.Int()
 		}
+		if a.Is("binding") {
+			o.Binding = parseTime(a)
+		}
+		o.Rebind = a.Is("rebind")
 		return o
 	case "seal":
 		o := &op.LeaseSeal{ID: id, Caller: caller(a)}
 		if a.Is("renewed") {
-			var err error
-			o.Renewed, err = viewtest.ParseTime(a.Word())
-			if err != nil {
-				panic(err)
-			}
+			o.Renewed = parseTime(a)
 		}
 		return o
 	case "get":
@@ -87,6 +87,14 @@ func parse(a *viewtest.Args) op.Op {
 	panic("no command " + command)
 }
 
+func parseTime(a *viewtest.Args) op.Timestamp {
+	at, err := viewtest.ParseTime(a.Word())
+	if err != nil {
+		panic(err)
+	}
+	return at
+}
+
 func caller(a *viewtest.Args) op.Caller {
 	if a.Is("admin") {
 		return op.Caller{Admin: true}
@@ -102,7 +110,7 @@ func member(id op.LeaseID, a *viewtest.Args) op.Member {
 }
 
 var statuses = map[op.Status]string{
-	op.BadSettings: "bad settings", op.LeaseDenied: "denied", op.LeaseEnded: "ended", op.LeaseFull: "full",
+	op.BadSettings: "bad settings", op.LeaseDenied: "denied", op.LeaseEnded: "ended", op.LeaseFull: "full", op.Mismatch: "other binding",
 }
 
 func show(r op.Result) string {

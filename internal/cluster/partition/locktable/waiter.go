@@ -114,9 +114,11 @@ func (p *waiter) live() (n int) {
 	return n
 }
 
-// sameMode reports whether o requests the mode that the waiter is waiting for, with the same lease.
+// sameMode reports whether o requests the mode that the waiter is waiting for, with the same lease
+// and the same condition on the owner's hold.
 func (p *waiter) sameMode(o *op.LockAcquire) bool {
-	return p.request.Shared == o.Shared && max(p.request.Permits, 1) == max(o.Permits, 1) && p.request.Lease == o.Lease
+	return p.request.Shared == o.Shared && max(p.request.Permits, 1) == max(o.Permits, 1) && p.request.Lease == o.Lease &&
+		p.request.Token == o.Token && p.request.Replace == o.Replace
 }
 
 // refused records that a proposal did not get the lock for this waiter.
