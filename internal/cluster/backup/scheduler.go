@@ -75,8 +75,10 @@ func NewScheduler(o Options, p Plan) *Scheduler {
 	return s
 }
 
-// SetPlan replaces the plan. A running backup ends under the old one.
+// SetPlan replaces the plan. A running backup ends under the old one, but with the new credentials
+// for its bucket. Calls must not overlap.
 func (s *Scheduler) SetPlan(p Plan) {
+	target.Supersede(s.latest.Load().Target, p.Target)
 	s.latest.Store(&p)
 	notify.Send(s.replanned)
 }

@@ -28,7 +28,7 @@ func (d *download) request() error {
 		_ = options.SetRange(d.offset, 0)       // The range is valid.
 		_ = options.SetMatchETag(d.object.ETag) // It fails if the server sends no ETags.
 	}
-	body, object, header, err := d.bucket.api.GetObject(d.ctx, d.bucket.name, d.key, options)
+	body, object, header, err := d.bucket.api.Load().GetObject(d.ctx, d.bucket.name, d.key, options)
 	switch {
 	case minio.ToErrorResponse(err).Code == minio.PreconditionFailed:
 		return errReplaced

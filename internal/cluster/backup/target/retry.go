@@ -23,13 +23,16 @@ const (
 )
 
 // retry calls request until it succeeds, its error is not temporary, or b.retryFor has passed. It
-// returns the last error of request.
+// returns the last error of request. Every error counts as temporary if the credentials were replaced
+// during the request.
 func (b *bucket) retry(ctx context.Context, temporary func(error) bool, request func() error) error {
 	began := time.Now()
 	for pause := s3RetryPauseMin; ; pause = min(2*pause, s3RetryPauseMax) {
+		api := b.api.Load()
 		err := request()
+		superseded := b.api.Load() != api
 		switch {
-		case err == nil || b.retryFor == 0 || !temporary(err):
+		case err == nil || b.retryFor == 0 || !temporary(err) && !superseded:
 			return err
 		case time.Since(began) >= b.retryFor:
 			return fmt.Errorf("still failing after %v: %w", b.retryFor, err)
@@ -38,6 +41,18 @@ func (b *bucket) retry(ctx context.Context, temporary func(error) bool, request 
 		}
 	}
 }
+
+// Error codes of S3, which servers send with various statuses.
+var (
+	// overloadCodes ask the client to try later.
+	overloadCodes = []string{"InternalError", "OperationAborted", "RequestLimitExceeded", "RequestThrottled", "RequestTimeout",
+		"ServiceUnavailable", "SlowDown", "SlowDownRead", "SlowDownWrite", "Throttling", "ThrottlingException"}
+	// resendCodes mean that a body was damaged in transit, or that the session token must be renewed.
+	resendCodes = []string{"BadDigest", "IncompleteBody", "ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired"}
+	// rejectedCompletionCodes mean that an upload can never be completed.
+	rejectedCompletionCodes = []string{"AccessDenied", "EntityTooLarge", "EntityTooSmall", "InvalidPart", "InvalidPartOrder",
+		"NoSuchBucket", "NoSuchUpload"}
+)
 
 // overloaded reports whether err is a reply by which the server asks to be tried later.
 func overloaded(err error) bool {
@@ -48,15 +63,24 @@ func overloaded(err error) bool {
 	case http.StatusNotImplemented, http.StatusInsufficientStorage:
 		return false
 	}
-	// These codes also come with other statuses.
-	return reply.StatusCode >= http.StatusInternalServerError || slices.Contains([]string{"InternalError", "RequestTimeout", "SlowDown"}, reply.Code)
+	return reply.StatusCode >= http.StatusInternalServerError || slices.Contains(overloadCodes, reply.Code)
 }
 
-// interrupted reports whether the server is overloaded or the connection has failed.
+// interrupted reports whether a transfer should repeat a request that has failed with err.
 func interrupted(err error) bool {
-	if _, replied := errors.AsType[minio.ErrorResponse](err); replied {
-		return overloaded(err)
+	if reply, replied := errors.AsType[minio.ErrorResponse](err); replied {
+		return overloaded(err) || slices.Contains(resendCodes, reply.Code)
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	return !untrusted && !errors.Is(err, errReplaced)
+}
+
+// completionInterrupted is interrupted for the completion of an upload. S3 sends the status 200 before
+// it assembles the object. If it then fails, the body has any error or only white space.
+func completionInterrupted(err error) bool {
+	reply, replied := errors.AsType[minio.ErrorResponse](err)
+	if replied && reply.StatusCode <= http.StatusOK { // The client does not always set the status.
+		return !slices.Contains(rejectedCompletionCodes, reply.Code)
+	}
+	return interrupted(err)
 }

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -136,7 +137,8 @@ func (c idleConn) Write(b []byte) (int, error) {
 
 // bucket is a Target under a prefix of an S3 bucket.
 type bucket struct {
-	api    *minio.Core
+	// api is the client for the next request. Supersede replaces it.
+	api    *atomic.Pointer[minio.Core]
 	name   string
 	prefix string // It is empty or ends in a slash.
 
@@ -149,7 +151,7 @@ func newBucket(location string, o S3Options, transport http.RoundTripper) (b *bu
 	if err := Validate(location, o); err != nil {
 		return nil, err
 	}
-	b = &bucket{retryFor: s3RetryFor, partBytesMin: s3PartBytesMin, partsMax: s3PartsMax}
+	b = &bucket{api: new(atomic.Pointer[minio.Core]), retryFor: s3RetryFor, partBytesMin: s3PartBytesMin, partsMax: s3PartsMax}
 	b.name, b.prefix, _ = parseBucket(location)
 	endpoint, _ := o.endpoint()
 	options := minio.Options{
@@ -165,11 +167,29 @@ func newBucket(location string, o S3Options, transport http.RoundTripper) (b *bu
 			return nil, err
 		}
 	}
-	b.api, err = minio.NewCore(endpoint.Host, &options)
+	api, err := minio.NewCore(endpoint.Host, &options)
 	if err != nil {
 		return nil, fmt.Errorf("backup-s3-endpoint: %w", err)
 	}
+	b.api.Store(api)
 	return b, nil
+}
+
+// Supersede makes the running transfers of the target old use the credentials and the other options of
+// the target next, if both are in the same bucket of the same server. A transfer can then outlast a
+// session token. Either target may be nil, and next must not be in use yet.
+func Supersede(old, next Target) {
+	was, wasBucket := old.(*bucket)
+	is, isBucket := next.(*bucket)
+	if !wasBucket || !isBucket || was.name != is.name {
+		return
+	}
+	api := is.api.Load()
+	if was.api.Load().EndpointURL().String() != api.EndpointURL().String() {
+		return
+	}
+	was.api.Store(api)
+	is.api = was.api // A transfer of old must also follow the successors of next.
 }
 
 func (b *bucket) String() string { return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/") }
@@ -187,7 +207,7 @@ func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 func (b *bucket) List(ctx context.Context) (all []Object, err error) {
 	err = b.retry(ctx, overloaded, func() error {
 		all = nil
-		for o := range b.api.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
+		for o := range b.api.Load().Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
 			if o.Err != nil {
 				return o.Err
 			}
@@ -199,13 +219,13 @@ func (b *bucket) List(ctx context.Context) (all []Object, err error) {
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	return b.api.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
+	return b.api.Load().RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 }
 
 func (b *bucket) DiscardUploads(ctx context.Context, selected func(name string) bool) (err error) {
-	for u := range b.api.ListIncompleteUploads(ctx, b.name, b.prefix, true) {
+	for u := range b.api.Load().ListIncompleteUploads(ctx, b.name, b.prefix, true) {
 		if err = cmp.Or(err, u.Err); u.Err == nil && selected(strings.TrimPrefix(u.Key, b.prefix)) {
-			err = cmp.Or(err, b.api.AbortMultipartUpload(ctx, b.name, u.Key, u.UploadID))
+			err = cmp.Or(err, b.api.Load().AbortMultipartUpload(ctx, b.name, u.Key, u.UploadID))
 		}
 	}
 	return err

@@ -222,6 +222,90 @@ func TestLostReplyToCompletion(t *testing.T) {
 	}
 }
 
+func isCompletion(r *http.Request) bool {
+	return r.Method == http.MethodPost && r.URL.Query().Has("uploadId")
+}
+
+func TestCompletionFailsAfterStatus200(t *testing.T) {
+	for code, repeated := range map[string]bool{"": true, "InternalError": true, "ServiceUnavailable": true, "Unheard": true, "InvalidPart": false} {
+		withBucket(t, S3Options{}, func(t *testing.T, b *bucket, s *fakeS3) {
+			end := time.Now().Add(time.Minute)
+			s.fault = func(r *http.Request) (*http.Response, error) {
+				if !isCompletion(r) || time.Now().After(end) {
+					return nil, nil
+				}
+				reply := errorReply(http.StatusOK, code)
+				if code == "" {
+					reply.Body = io.NopCloser(strings.NewReader("\n   "))
+				}
+				return reply, nil
+			}
+			if err := put(t, b, 0, content(25)); (err == nil) != repeated || bytes.Equal(s.object, content(25)) != repeated {
+				t.Errorf("%q: %v, leaving %v", code, err, s.object)
+			}
+		})
+	}
+}
+
+func TestOutageAfterLostReplyToCompletion(t *testing.T) {
+	withBucket(t, S3Options{}, func(t *testing.T, b *bucket, s *fakeS3) {
+		end := time.Now().Add(time.Minute)
+		s.fault = func(r *http.Request) (*http.Response, error) {
+			switch {
+			case isCompletion(r) && s.parts != nil:
+				s.serve(r)
+				return nil, errReset
+			case r.Method == http.MethodHead && time.Now().Before(end):
+				return nil, errReset
+			}
+			return nil, nil
+		}
+		if err := put(t, b, 0, content(25)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestUploadUsesRenewedCredentials(t *testing.T) {
+	for name, test := range map[string]struct {
+		location, endpoint string
+		code               string        // the reply to an old token
+		late               time.Duration // from the expiry of a token to its renewal
+		completes          bool
+	}{
+		"revoked during a request": {"s3://backups/other", "http://localhost:1", "InvalidToken", 0, true},
+		"renewed late":             {"s3://backups", "http://localhost:1", "ExpiredToken", time.Minute, true},
+		"other bucket":             {"s3://other", "http://localhost:1", "ExpiredToken", 0, false},
+		"other server":             {"s3://backups", "http://localhost:2", "ExpiredToken", 0, false},
+	} {
+		withBucket(t, S3Options{SessionToken: "1"}, func(t *testing.T, b *bucket, s *fakeS3) {
+			latest, valid, renewAt := b, 1, time.Time{}
+			s.fault = func(r *http.Request) (*http.Response, error) {
+				if r.URL.Query().Get("partNumber") == strconv.Itoa(valid) { // Each part outlasts a token.
+					valid++
+					renewAt = time.Now().Add(test.late)
+				}
+				if r.Header.Get("X-Amz-Security-Token") == strconv.Itoa(valid) {
+					return nil, nil
+				}
+				if !time.Now().Before(renewAt) {
+					o := S3Options{Endpoint: test.endpoint, Region: "region", AccessKey: "access", SecretKey: "secret", SessionToken: strconv.Itoa(valid)}
+					next, err := newBucket(test.location, o, s)
+					if err != nil {
+						return nil, err
+					}
+					Supersede(latest, next)
+					latest = next
+				}
+				return errorReply(http.StatusBadRequest, test.code), nil
+			}
+			if err := put(t, b, 0, content(25)); (err == nil) != test.completes || bytes.Equal(s.object, content(25)) != test.completes {
+				t.Errorf("%s: %v, leaving %v", name, err, s.object)
+			}
+		})
+	}
+}
+
 func TestPartsHaveOneSize(t *testing.T) {
 	for _, test := range []struct {
 		expected int64

@@ -89,12 +89,12 @@ func (u *upload) sendPart() error {
 	options := minio.PutObjectPartOptions{Md5Base64: u.checksum(), DisableContentSha256: true}
 	err := b.retry(u.ctx, interrupted, func() (err error) {
 		if u.id == "" {
-			u.id, err = b.api.NewMultipartUpload(u.ctx, b.name, u.key, minio.PutObjectOptions{})
+			u.id, err = b.api.Load().NewMultipartUpload(u.ctx, b.name, u.key, minio.PutObjectOptions{})
 			if err != nil {
 				return err
 			}
 		}
-		part, err = b.api.PutObjectPart(u.ctx, b.name, u.key, u.id, number, bytes.NewReader(u.buffer), int64(len(u.buffer)), options)
+		part, err = b.api.Load().PutObjectPart(u.ctx, b.name, u.key, u.id, number, bytes.NewReader(u.buffer), int64(len(u.buffer)), options)
 		return err
 	})
 	if err != nil {
@@ -110,7 +110,7 @@ func (u *upload) complete() error {
 	b := u.bucket
 	if u.id == "" {
 		return b.retry(u.ctx, interrupted, func() error {
-			_, err := b.api.PutObject(u.ctx, b.name, u.key, bytes.NewReader(u.buffer), u.bytes, u.checksum(), "",
+			_, err := b.api.Load().PutObject(u.ctx, b.name, u.key, bytes.NewReader(u.buffer), u.bytes, u.checksum(), "",
 				minio.PutObjectOptions{DisableContentSha256: true})
 			return err
 		})
@@ -120,15 +120,18 @@ func (u *upload) complete() error {
 			return err
 		}
 	}
-	return b.retry(u.ctx, interrupted, func() error {
-		_, err := b.api.CompleteMultipartUpload(u.ctx, b.name, u.key, u.id, u.parts, minio.PutObjectOptions{})
+	return b.retry(u.ctx, completionInterrupted, func() error {
+		_, err := b.api.Load().CompleteMultipartUpload(u.ctx, b.name, u.key, u.id, u.parts, minio.PutObjectOptions{})
 		if minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
 			return err
 		}
 		// An attempt whose reply was lost may have completed the upload.
-		object, unknown := b.api.StatObject(u.ctx, b.name, u.key, minio.StatObjectOptions{})
-		if unknown == nil && object.Size == u.bytes {
+		object, unknown := b.api.Load().StatObject(u.ctx, b.name, u.key, minio.StatObjectOptions{})
+		switch {
+		case unknown == nil && object.Size == u.bytes:
 			return nil
+		case unknown != nil && interrupted(unknown):
+			return unknown
 		}
 		return err
 	})
@@ -141,5 +144,5 @@ func (u *upload) abort() {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), abortTimeout)
 	defer cancel()
-	_ = u.bucket.api.AbortMultipartUpload(ctx, u.bucket.name, u.key, u.id)
+	_ = u.bucket.api.Load().AbortMultipartUpload(ctx, u.bucket.name, u.key, u.id)
 }
