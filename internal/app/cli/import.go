@@ -22,6 +22,7 @@ import (
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/importer"
 	"kahuna/internal/base/text"
+	"kahuna/internal/op"
 )
 
 const importDescription = `Copies strings, hashes, lists, sets, sorted sets and streams with their expiry times from the Redis or
@@ -32,9 +33,9 @@ such as those of other types, are skipped and counted.
 Without /DB, every database is copied into the one with the same number. With /DB, only that one is
 copied, into --db if given.
 
-Exit codes: 0 every key that Kahuna can hold was copied; 1 interrupted or incomplete, or the source is a
-Sentinel or a stale replica; 64 invalid command line; 65 rejected by a server; 69 or 74 a server did not
-respond; 77 permission denied.`
+Exit codes: 0 every key that Kahuna can hold was copied; 1 interrupted or incomplete, or the source evicts keys
+or is a Sentinel or a stale replica; 64 invalid command line; 65 rejected by a server; 69 or 74 a server did
+not respond; 77 permission denied.`
 
 const rdbAdvice = `%s is an RDB file, and the import reads only from a running server. Load the file into a temporary one:
 redis-server --bind 127.0.0.1 --port 6390 --save '' --dir %s --dbfilename %s
@@ -54,6 +55,7 @@ func importSourceFlags() []cli.Flag {
 func importCommand() *cli.Command {
 	flags := slices.Concat(importSourceFlags(), []cli.Flag{
 		&cli.BoolFlag{Name: "one-shard", Usage: "copy only the given master of a cluster, for example if the addresses that the others announce are not reachable"},
+		&cli.BoolFlag{Name: "allow-evictions", Usage: "continue if the source evicts keys or has no free memory; for a cache that may lose keys"},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to retry one request", Value: time.Minute}, jsonFlag(),
 	}, clientFlags())
 	command := clientCommand("import", "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]", "copy the keys of a running Redis server", flags,
@@ -72,6 +74,7 @@ func importOptions(c *invocation, url string) (o importer.Options, err error) {
 		return o, err
 	}
 	o.Timeout, o.OneShard = c.Duration("timeout"), c.Bool("one-shard")
+	o.AllowEvictions = c.Bool("allow-evictions")
 	_, target, _ := parseAddresses(c.option("addr")) // clientOptions has reported any error
 	targetNamed := c.option("db") != "" || target.db != ""
 	switch {
@@ -158,9 +161,11 @@ func importKeys(c *invocation) error {
 		return fmt.Errorf("interrupted after %d keys; run the import again to finish it", copied)
 	case err == nil || errors.Is(err, importer.ErrIncomplete):
 		return cmp.Or(c.print(importSummary(r), map[string]any{"copied": r.Copied, "elements": r.Elements, "skipped": r.Skipped,
-			"failed": r.Failed, "unstable": r.Unstable, "warnings": r.Warnings, "cluster-node": r.ClusterNode}), err)
+			"failed": r.Failed, "unstable": r.Unstable, "warnings": r.Warnings, "cluster-node": r.ClusterNode, "slots": r.Slots}), err)
 	case errors.Is(err, importer.ErrSameServer):
 		return usage(err)
+	case errors.Is(err, importer.ErrEviction):
+		return err
 	case copied+skipped > 0:
 		return clientFailure(fmt.Errorf("%w; %d keys were copied, run the import again to finish it", err, copied))
 	case errors.As(err, new(*client.BrokenError)):
@@ -191,6 +196,9 @@ func importSummary(r *importer.Report) string {
 	}
 	if r.ClusterNode {
 		b.WriteString("\nwarning: the source is one node of a Redis Cluster; import from each of its masters")
+	}
+	if r.ClusterNode && r.Slots > 0 {
+		fmt.Fprintf(&b, "\nthis master has %d slots; if those of all imports do not add up to %d, import all masters again", r.Slots, op.Slots)
 	}
 	return b.String()
 }

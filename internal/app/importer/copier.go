@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,9 +14,10 @@ import (
 )
 
 const (
-	scanCount = "500"
-	// A key that takes at most smallBytes at the source is read with one command, in a group.
+	scanCountMax = 500
+	// A collection that takes at most smallBytes at the source is read with one command.
 	smallBytes = 32 << 10
+	// Whole keys are written in groups, which end at one of these limits.
 	groupBytes = 512 << 10
 	groupKeys  = 250
 	// nameBytesMax and stringBytesMax are the largest name-bytes-max and value-bytes-max.
@@ -29,12 +31,18 @@ type key struct {
 	typeName string    // the reply to TYPE
 	dataType *dataType // nil if the type is not supported
 	expireAt int64     // Unix milliseconds; 0 means never
-	bytes    int64     // memory at the source; 0 if unknown
+	estimate int64     // memory at the source, extrapolated from five elements; 0 if unknown
 	refusal  string    // the error reply that left the fields above unknown, or ""
+	// replyBytes is an upper bound of the reply to dataType.read. It is 0 for a collection that must be
+	// read in pages.
+	replyBytes int64
 }
 
-// typeNone is the type of a key that does not exist.
-const typeNone = "none"
+// Replies to TYPE.
+const (
+	typeNone   = "none" // The key does not exist.
+	typeString = "string"
+)
 
 // value is a whole key, ready to be written.
 type value struct {
@@ -55,29 +63,33 @@ type copier struct {
 	target   *target
 	report   *Report
 	progress func()
+	// group has the values that were read and not yet written, and groupBytes is their size.
+	group      []value
+	groupBytes int64
 }
 
 func (c *copier) run(ctx context.Context) error {
-	for cursor := "0"; ; {
-		page, err := c.source.do(ctx, "SCAN", cursor, "COUNT", scanCount)
+	for cursor, count := cursorFirst, 1; ; {
+		page, err := c.source.do(ctx, "SCAN", cursor, "COUNT", strconv.Itoa(count))
 		if err != nil {
 			return err
 		}
-		var names []string
+		var names client.Reply
 		if cursor, names, err = scanPage(page); err != nil {
 			return err
 		}
-		if err := c.copyKeys(ctx, names); err != nil || cursor == "0" {
+		if err := c.copyKeys(ctx, texts(names)); err != nil || cursor == cursorFirst {
 			return err
 		}
+		count = nextCount(max(count, len(names.Parts)), replySize(names), c.source.replyBytes(), scanCountMax)
 	}
 }
 
-func scanPage(r client.Reply) (cursor string, items []string, err error) {
+func scanPage(r client.Reply) (cursor string, items client.Reply, err error) {
 	if len(r.Parts) != 2 {
-		return "", nil, errors.New("source: the reply to a scan has no cursor; check that the URL names a Redis server")
+		return "", items, errors.New("source: the reply to a scan has no cursor; check that the URL names a Redis server")
 	}
-	return r.Parts[0].Text, texts(r.Parts[1]), nil
+	return r.Parts[0].Text, r.Parts[1], nil
 }
 
 // texts returns the strings of an array or a single string.
@@ -91,7 +103,7 @@ func texts(r client.Reply) (all []string) {
 	return all
 }
 
-// describe returns the type, expiry time and size of keys.
+// describe returns the type, expiry time and estimated size of keys.
 func (c *copier) describe(ctx context.Context, names ...string) ([]*key, error) {
 	var commands [][]string
 	for _, name := range names {
@@ -104,7 +116,7 @@ func (c *copier) describe(ctx context.Context, names ...string) ([]*key, error) 
 	keys, now := make([]*key, len(names)), time.Now().UnixMilli()
 	for i, name := range names {
 		typeName, ttl, at, memory := replies[4*i], replies[4*i+1], replies[4*i+2], replies[4*i+3]
-		k := &key{name: name, typeName: typeName.Text, dataType: dataTypes[typeName.Text], bytes: memory.Int}
+		k := &key{name: name, typeName: typeName.Text, dataType: dataTypes[typeName.Text], estimate: memory.Int}
 		switch refused := cmp.Or(typeName.Err(), ttl.Err()); {
 		case refused != nil:
 			k.refusal = refused.Error()
@@ -146,76 +158,141 @@ func (c *copier) refused(k *key, e *refusedError) {
 	c.report.fail(fmt.Sprintf("the %s replied: %.200s", e.role, e.text), 1, k.name)
 }
 
-func (c *copier) copyKeys(ctx context.Context, names []string) error {
-	if len(names) == 0 {
-		return nil
-	}
-	keys, err := c.describe(ctx, names...)
-	var group []*key
-	size := int64(0)
-	for i := 0; i < len(keys) && err == nil; i++ {
-		k := keys[i]
+// measure sets replyBytes for the strings and the small collections among keys.
+//
+// An estimate can miss large elements, so measure asks for the memory of all elements. It does so only
+// if the estimate is small, which shows that there are too few elements to block the source.
+func (c *copier) measure(ctx context.Context, keys []*key) error {
+	var measured []*key
+	var commands [][]string
+	for _, k := range keys {
 		switch {
-		case !c.supported(k):
-		case k.bytes > 0 && k.bytes <= smallBytes:
-			group, size = append(group, k), size+k.bytes
+		case k.typeName == typeString:
+			commands = append(commands, []string{"STRLEN", k.name})
+		case k.estimate > 0 && k.estimate <= smallBytes:
+			commands = append(commands, []string{"MEMORY", "USAGE", k.name, "SAMPLES", "0"})
 		default:
-			err = k.dataType.copyAlone(c, ctx, k)
+			continue
 		}
-		if err == nil && len(group) > 0 && (size >= groupBytes || len(group) == groupKeys || i == len(keys)-1) {
-			err = c.copyWhole(ctx, group)
-			group, size = nil, 0
-		}
-		c.progress()
+		measured = append(measured, k)
 	}
-	return err
-}
-
-// copyString copies a string of unknown or large size.
-func (c *copier) copyString(ctx context.Context, k *key) error {
-	replies, err := c.source.send(ctx, []string{"STRLEN", k.name})
+	replies, err := c.source.send(ctx, commands...)
 	if err != nil {
 		return err
 	}
-	if replies[0].Int > stringBytesMax {
-		c.report.skip(reasonTooLarge, k.name)
-		return nil
+	for i, k := range measured {
+		size := replies[i].Int
+		switch {
+		case k.typeName == typeString && replies[i].Err() != nil:
+			k.replyBytes = cmp.Or(k.estimate, stringBytesMax)
+		case k.typeName == typeString:
+			k.replyBytes = size
+		case size <= smallBytes:
+			k.replyBytes = size * k.dataType.expansion
+		}
 	}
-	return c.copyWhole(ctx, []*key{k})
+	return nil
+}
+
+func (c *copier) copyKeys(ctx context.Context, names []string) error {
+	keys, err := c.describe(ctx, names...)
+	if err != nil {
+		return err
+	}
+	keys = slices.DeleteFunc(keys, func(k *key) bool { return !c.supported(k) })
+	if err := c.measure(ctx, keys); err != nil {
+		return err
+	}
+	var whole, paged []*key
+	for _, k := range keys {
+		switch {
+		case k.typeName == typeString && k.replyBytes > stringBytesMax:
+			c.report.skip(reasonTooLarge, k.name)
+		case k.typeName == typeString || k.replyBytes > 0:
+			whole = append(whole, k)
+		default:
+			paged = append(paged, k)
+		}
+	}
+	if err := c.copyWhole(ctx, whole); err != nil {
+		return err
+	}
+	for _, k := range paged {
+		if err := c.copyPaged(ctx, k); err != nil {
+			return err
+		}
+		c.progress()
+	}
+	return nil
 }
 
 // copyWhole copies keys that are read with one command each.
 func (c *copier) copyWhole(ctx context.Context, keys []*key) error {
-	reads := make([][]string, len(keys))
-	for i, k := range keys {
-		reads[i] = k.dataType.readCommand(k.name)
-	}
-	replies, err := c.source.send(ctx, reads...)
-	if err != nil {
-		return err
-	}
-	var found []value
-	for i, k := range keys {
-		if replies[i].Err() != nil {
-			c.refused(k, &refusedError{"source", replies[i].Text})
-			continue
+	for len(keys) > 0 {
+		reads := c.fittingReads(keys)
+		replies, err := c.source.send(ctx, reads...)
+		if err != nil {
+			return err
 		}
-		v := k.dataType.valueOf(k, replies[i])
-		if len(v.commands) == 0 {
-			c.report.skip(reasonGone, k.name)
-			continue
+		for i, reply := range replies {
+			if err := c.enqueue(ctx, keys[i], reply); err != nil {
+				return err
+			}
 		}
-		found = append(found, v)
+		keys = keys[len(reads):]
 	}
-	return c.writeWhole(ctx, found)
+	return c.flush(ctx)
+}
+
+// fittingReads returns the commands that read the first keys: as many as may be in flight, and at least one.
+func (c *copier) fittingReads(keys []*key) (reads [][]string) {
+	room := c.source.replyBytes()
+	for _, k := range keys {
+		room -= k.replyBytes + framingBytes
+		if room < 0 && len(reads) > 0 {
+			break
+		}
+		reads = append(reads, k.dataType.readCommand(k.name))
+	}
+	return reads
+}
+
+// enqueue adds a key to the group, after it has written a full one.
+func (c *copier) enqueue(ctx context.Context, k *key, whole client.Reply) error {
+	if whole.Err() != nil {
+		c.refused(k, &refusedError{"source", whole.Text})
+		return nil
+	}
+	v := k.dataType.valueOf(k, whole)
+	if len(v.commands) == 0 {
+		c.report.skip(reasonGone, k.name)
+		return nil
+	}
+	size := replySize(whole)
+	if len(c.group) == groupKeys || c.groupBytes+size > groupBytes {
+		if err := c.flush(ctx); err != nil {
+			return err
+		}
+	}
+	c.group = append(c.group, v)
+	c.groupBytes += size
+	return nil
+}
+
+// flush writes the group.
+func (c *copier) flush(ctx context.Context) error {
+	if len(c.group) == 0 {
+		return nil
+	}
+	err := c.writeWhole(ctx, c.group)
+	c.group, c.groupBytes = nil, 0
+	c.progress()
+	return err
 }
 
 // writeWhole replaces keys in one transaction. If the target refuses a command, it writes each key
 // by itself to find out which.
 func (c *copier) writeWhole(ctx context.Context, values []value) error {
-	if len(values) == 0 {
-		return nil
-	}
 	var commands [][]string
 	for _, v := range values {
 		commands = append(commands, v.commands...)

@@ -49,7 +49,7 @@ func newFake(runID, n int) *fakeServer {
 // addList adds a list that is copied in several pages.
 func (s *fakeServer) addList(name string) {
 	for i := range 200 {
-		s.lists[name] = append(s.lists[name], fmt.Sprint(i))
+		s.lists[name] = append(s.lists[name], fmt.Sprint(i, strings.Repeat(" ", pageBytes/64)))
 	}
 }
 
@@ -122,6 +122,12 @@ func (s *fakeServer) execute(args []string) string {
 		return integer(-1)
 	case "MEMORY":
 		return integer(1 + len(s.lists[args[2]])*smallBytes)
+	case "STRLEN":
+		return integer(len(s.strings[args[1]]))
+	case "DBSIZE":
+		return integer(len(s.names()))
+	case "EVAL", "EVAL_RO":
+		return "-ERR unknown command\r\n"
 	case "GET":
 		return bulk(s.strings[args[1]])
 	case "LRANGE":
@@ -207,6 +213,14 @@ func (n fakeNetwork) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	near, far := net.Pipe()
 	go s.serve(far)
 	return near, nil
+}
+
+// stringsAt returns the number of strings of a server.
+func (n fakeNetwork) stringsAt(addr string) int {
+	s := n[addr]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.strings)
 }
 
 // result is the outcome of an import between fake servers.

@@ -3,7 +3,8 @@
 // It lists the keys with SCAN and reads them with ordinary commands, so it needs no replication
 // rights and works with hosted services. Each key replaces the key of the same name, which makes an
 // import safe to repeat. Small keys are copied in groups, each key atomically. A large collection is
-// copied in pages, so memory use does not depend on its size.
+// copied in pages, so memory use does not depend on its size. The replies in flight are limited by their
+// real sizes, because the source counts them against maxmemory; see reader and copier.measure.
 //
 // A scan returns every key only if one process holds the keys from its start to its end. The import
 // therefore starts again when a server restarts, fails over or is flushed, or when a slot of a cluster
@@ -39,6 +40,8 @@ type Options struct {
 	OneDatabase bool
 	// OneShard copies only the keys of the given master of a cluster.
 	OneShard bool
+	// AllowEvictions continues the import if the source evicts keys or has no free memory.
+	AllowEvictions bool
 	// Timeout is how long one request is retried.
 	Timeout time.Duration
 	// Progress is called often, with the report so far.
@@ -60,9 +63,11 @@ var (
 // Run copies the keys. It returns the report of its last pass, also after an error.
 func Run(ctx context.Context, o Options) (*Report, error) {
 	var before keyspace
+	evicted := &evictions{allowed: o.AllowEvictions, last: map[string]int64{}}
 	for number := 1; ; number++ {
-		p := &pass{o: o, report: newReport(), before: before}
+		p := &pass{o: o, report: newReport(), before: before, evictions: evicted}
 		err := p.run(ctx)
+		p.report.warn(warningEvicted, evicted.total, "")
 		switch {
 		case err == nil && p.report.Failed > 0:
 			return p.report, fmt.Errorf("%w: %d keys are missing or inexact; remove the causes in the report and run it again", ErrIncomplete, p.report.Failed)
@@ -86,21 +91,24 @@ type pass struct {
 	// before is the size of the source in the first pass that counted it.
 	before keyspace
 	// shards are the servers to scan: the source, or the masters of its cluster.
-	shards []*source
+	shards    []*source
+	evictions *evictions
 }
 
 func (p *pass) run(ctx context.Context) error {
-	seed := newSource("source", p.o.Source, p.o.Timeout)
+	seed := p.newSource("source", p.o.Source)
 	defer seed.close()
 	if err := p.checkServers(ctx, seed); err != nil {
 		return err
 	}
-	if seed.info.mode() == modeCluster && !p.o.OneShard {
-		return p.copyCluster(ctx, seed)
+	if seed.info.mode() != modeCluster {
+		p.shards = []*source{seed}
+		return p.copyShards(ctx)
 	}
-	p.shards = []*source{seed}
-	p.report.ClusterNode = seed.info.mode() == modeCluster
-	return p.copyShards(ctx)
+	if p.o.OneShard {
+		return p.copyOneShard(ctx, seed)
+	}
+	return p.copyCluster(ctx, seed)
 }
 
 // checkServers connects to the source and the target, and checks that they suit the options.
@@ -141,6 +149,9 @@ func (p *pass) survey() error {
 	libraries := int64(0)
 	for _, s := range p.shards {
 		if err := s.info.checkCurrent(); err != nil {
+			return s.failed(err)
+		}
+		if err := s.info.checkRoom(); err != nil && !p.o.AllowEvictions {
 			return s.failed(err)
 		}
 		for _, db := range p.databases(s) {
@@ -192,5 +203,21 @@ func (p *pass) copyDatabase(ctx context.Context, s *source, db int, keys int64) 
 	c := &copier{source: s, target: newTarget(p.o.Target, into, p.o.Timeout), report: p.report}
 	c.progress = func() { p.o.Progress(p.report) }
 	defer c.target.client.Close()
-	return c.run(ctx)
+	if s.info.countsEvictions() {
+		return c.run(ctx)
+	}
+	// Only the number of keys can show an eviction. It is 0 if DBSIZE is denied.
+	before, err := s.send(ctx, []string{"DBSIZE"})
+	if err != nil {
+		return err
+	}
+	if err := c.run(ctx); err != nil {
+		return err
+	}
+	after, err := s.send(ctx, []string{"DBSIZE"})
+	if err != nil {
+		return err
+	}
+	p.report.warn(warningShrunk, max(before[0].Int-after[0].Int, 0), "")
+	return nil
 }

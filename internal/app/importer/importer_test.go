@@ -146,8 +146,24 @@ func TestImportFails(t *testing.T) {
 		"target: NOPERM":          func(_, s *fakeServer) { on(s, "SET", "-NOPERM no SET\r\n") },
 		"the source replied: ERR": func(s, _ *fakeServer) { on(s, "GET key3", "-ERR broken\r\n") },
 		"replied: NOPERM":         func(s, _ *fakeServer) { on(s, "TYPE list", "-NOPERM not this key\r\n") },
-		"the target replied: OOM": func(_, s *fakeServer) { on(s, "RPUSH list 16", "-OOM full\r\n") },
-		"missing or inexact":      func(s, _ *fakeServer) { on(s, "EXEC", "*-1\r\n") },
+		"the target replied: OOM": func(_, s *fakeServer) { on(s, "RPUSH list 64", "-OOM full\r\n") },
+		"has evicted 3 keys": func(s, _ *fakeServer) {
+			s.info = "evicted_keys:7\r\n"
+			inScan(s, func() { s.info = "evicted_keys:10\r\n" })
+		},
+		"has evicted 2 keys": func(s, _ *fakeServer) { // after CONFIG RESETSTAT
+			s.info = "evicted_keys:7\r\n"
+			inScan(s, func() { s.info = "evicted_keys:2\r\n" })
+		},
+		"has evicted 1 keys": func(s, _ *fakeServer) { // before the import starts again
+			s.info = "evicted_keys:0\r\n"
+			s.at("GET", 1, func() string {
+				s.info = "evicted_keys:1\r\n"
+				return "-MOVED 1 other:1\r\n"
+			})
+		},
+		"only 1000 bytes free": func(s, _ *fakeServer) { s.info = nearlyFull },
+		"missing or inexact":   func(s, _ *fakeServer) { on(s, "EXEC", "*-1\r\n") },
 	} {
 		t.Run(want, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -162,6 +178,49 @@ func TestImportFails(t *testing.T) {
 					t.Errorf("%d keys failed, and the target has %d elements of the list", r.Failed, n)
 				}
 			})
+		})
+	}
+}
+
+const nearlyFull = "maxmemory:9001000\r\nused_memory:9000000\r\nmaxmemory_policy:allkeys-lru\r\n"
+
+func TestEvictionEndsTheImportAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, to := newFake(1, 0), newFake(100, 0)
+		from.addList("list")
+		from.info = "evicted_keys:0\r\n"
+		to.at("RPUSH", 1, func() string {
+			from.mu.Lock()
+			from.info = "evicted_keys:1\r\n"
+			from.mu.Unlock()
+			time.Sleep(memoryInterval)
+			return noFault
+		})
+		if r := (fakeNetwork{"source:1": from, "target:1": to}).run(t, Options{}); !errors.Is(r.err, ErrEviction) || len(to.lists) > 0 {
+			t.Errorf("%v; the target has %d elements", r.err, len(to.lists["list"]))
+		}
+	})
+}
+
+func TestWarningsAboutLostKeys(t *testing.T) {
+	for warning, prepare := range map[string]func(*fakeServer, *Options){
+		warningEvicted: func(s *fakeServer, o *Options) {
+			o.AllowEvictions = true
+			s.info = nearlyFull + "evicted_keys:5\r\n"
+			inScan(s, func() { s.info = nearlyFull + "evicted_keys:6\r\n" })
+		},
+		warningShrunk: func(s *fakeServer, _ *Options) {
+			inScan(s, func() { delete(s.strings, "key9") })
+			denyInfo(s)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			from, o := newFake(1, 20), Options{OneDatabase: true}
+			prepare(from, &o)
+			r := fakeNetwork{"source:1": from, "target:1": newFake(100, 0)}.run(t, o)
+			if got := r.Warnings[warning]; r.err != nil || got == nil || got.Count != 1 {
+				t.Errorf("%s: %v, %v", warning, got, r.err)
+			}
 		})
 	}
 }
@@ -235,10 +294,37 @@ func TestClusterChanges(t *testing.T) {
 }
 
 func TestOneShard(t *testing.T) {
+	for name, test := range map[string]struct {
+		before, after   string
+		restarts, slots int
+	}{
+		"stable":    {"0-9", "0-9", 0, 10},
+		"moved":     {"0-9", "0-8", 1, 9},
+		"importing": {"0-9 [10-<-a]", "0-9 [10-<-a]", passesMax - 1, 0},
+		"migrating": {"0-9", "0-9 [9->-a]", passesMax - 1, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var n fakeNetwork
+			n = fakeCluster(func(int) string {
+				if n.stringsAt("target:1") == 0 {
+					return test.before
+				}
+				return test.after
+			})
+			r := n.run(t, Options{OneShard: true})
+			if r.restarts != test.restarts || r.Slots != test.slots || (r.err == nil) != (test.slots > 0) || r.err == nil && n.stringsAt("target:1") != 1 {
+				t.Errorf("%s: %v after %d restarts, %+v", name, r.err, r.restarts, r.Report)
+			}
+		})
+	}
+}
+
+func TestOneShardWithoutClusterCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := fakeCluster(nil)
-		if r := n.run(t, Options{OneShard: true}); r.err != nil || !r.ClusterNode || len(n["target:1"].strings) != 1 {
-			t.Errorf("%v, %+v; the target has %v", r.err, r.Report, n["target:1"].strings)
+		on(n["source:1"], "CLUSTER", "-NOPERM no CLUSTER\r\n")
+		if r := n.run(t, Options{OneShard: true}); r.err != nil || !r.ClusterNode || r.Warnings[warningSlots] == nil || n.stringsAt("target:1") != 1 {
+			t.Errorf("%v, %+v", r.err, r.Report)
 		}
 	})
 }

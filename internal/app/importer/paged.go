@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -14,11 +12,8 @@ import (
 )
 
 const (
-	// A page has about pageBytes. Its number of elements starts at firstPageElements and follows the
-	// sizes found.
-	pageBytes         = 256 << 10
-	firstPageElements = 16
-	pageElementsMax   = 2000
+	// Elements are written once they have pageBytes, or are pageElementsMax.
+	pageBytes = 256 << 10
 	// pagedAttempts is how often a collection is copied if it changes meanwhile.
 	pagedAttempts = 3
 )
@@ -43,7 +38,7 @@ func (c *copier) copyPaged(ctx context.Context, k *key) error {
 	case isRefused:
 		c.refused(k, refused)
 		return p.discard(ctx)
-	case errors.Is(err, errSourceChanged): // The next pass may no longer find the key.
+	case errors.Is(err, errSourceChanged), errors.Is(err, ErrEviction): // The next pass may no longer find the key.
 		return cmp.Or(p.discard(ctx), err)
 	case err != nil && err != errChanged:
 		return fmt.Errorf("key %.100q: %w", k.name, err)
@@ -54,7 +49,7 @@ func (c *copier) copyPaged(ctx context.Context, k *key) error {
 	c.copied(k, p.items, p.sample)
 	if err == errChanged {
 		c.report.Unstable.add(1, k.name)
-		if k.dataType.scan == "" {
+		if k.dataType.byIndex {
 			c.report.Failed++
 		}
 	}
@@ -134,42 +129,31 @@ func (p *pager) copyAgain(ctx context.Context) error {
 }
 
 // copyElements is the copyPages function of the types that have a write function.
-func (p *pager) copyElements(ctx context.Context) (err error) {
-	for cursor, count := "0", firstPageElements; cursor != "" && !p.k.expired(); p.c.progress() {
-		var items []string
-		items, cursor, err = p.read(ctx, cursor, count)
+func (p *pager) copyElements(ctx context.Context) error {
+	r := newReader(p.c.source, p.k)
+	var items []string // They were read and not yet written.
+	size := int64(0)
+	for cursor := cursorFirst; cursor != cursorEnd && !p.k.expired(); p.c.progress() {
+		page, next, err := r.read(ctx, cursor)
 		if err != nil {
 			return err
 		}
-		size := 0
+		cursor = next
+		items = append(items, texts(page)...)
+		size += replySize(page)
+		if cursor != cursorEnd && size < pageBytes && len(items) < pageElementsMax*p.k.dataType.perElement {
+			continue
+		}
 		for len(items) > 0 {
-			n, bytes := p.fitting(items)
+			n := p.fitting(items)
 			if err := p.write(ctx, items[:n]); err != nil {
 				return err
 			}
 			items = items[n:]
-			size += bytes
 		}
-		count = nextPageElements(count, size)
+		size = 0
 	}
 	return nil
-}
-
-// nextPageElements returns the number of elements to ask for after a page with a count and size.
-func nextPageElements(count, bytes int) int {
-	return max(min(count*pageBytes/(bytes+1), 8*count, pageElementsMax), 1)
-}
-
-// ask runs a command at the source. An error reply becomes a *refusedError.
-func (p *pager) ask(ctx context.Context, command ...string) (client.Reply, error) {
-	replies, err := p.c.source.send(ctx, command)
-	switch {
-	case err != nil:
-		return client.Reply{}, err
-	case replies[0].Err() != nil:
-		return client.Reply{}, &refusedError{"source", replies[0].Text}
-	}
-	return replies[0], nil
 }
 
 // transact writes a page.
@@ -183,44 +167,16 @@ func (p *pager) transact(ctx context.Context, commands [][]string) ([]client.Rep
 	return results, err
 }
 
-// read returns a page and the cursor of the next one, which is "" after the last.
-func (p *pager) read(ctx context.Context, cursor string, count int) (items []string, next string, err error) {
-	t := p.k.dataType
-	command := []string{t.scan, p.k.name, cursor, "COUNT", strconv.Itoa(count)}
-	first, _ := strconv.Atoi(cursor)
-	if t.scan == "" {
-		command = slices.Concat(t.read[:1], []string{p.k.name, cursor, strconv.Itoa(first + count - 1)}, t.read[4:])
-	}
-	page, err := p.ask(ctx, command...)
-	switch {
-	case err != nil:
-		return nil, "", err
-	case t.scan != "":
-		next, items, err = scanPage(page)
-		if next == "0" {
-			next = ""
-		}
-		return items, next, err
-	}
-	items = texts(page)
-	if len(items) == count*t.perElement {
-		next = strconv.Itoa(first + count)
-	}
-	return items, next, nil
-}
-
-// fitting returns how many of the strings go into one command, and their size. That is at least one
-// element. A scan may return more than it was asked for.
-func (p *pager) fitting(items []string) (n, bytes int) {
+// fitting returns how many of the strings go into one command. That is at least one element.
+func (p *pager) fitting(items []string) (n int) {
 	per := p.k.dataType.perElement
-	for ; n+per <= len(items) && n < per*pageElementsMax; n += per {
-		size := len(items[n]) + (per-1)*len(items[n+per-1])
-		if n > 0 && bytes+size > 2*pageBytes {
+	for bytes := 0; n+per <= len(items) && n < 2*per*pageElementsMax; n += per {
+		bytes += bytesOf(items[n : n+per])
+		if n > 0 && bytes > 2*pageBytes {
 			break
 		}
-		bytes += size
 	}
-	return max(n, 1), bytes
+	return max(n, 1)
 }
 
 // write adds items to the target's collection. If a repeated write would add them twice, it checks

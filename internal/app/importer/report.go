@@ -14,10 +14,12 @@ type Report struct {
 	// Failed counts the skipped keys that Kahuna could hold, and the unstable collections that may
 	// lack elements. It is 0 after a complete import.
 	Failed int64
-	// Warnings counts what does not work in Kahuna as it did at the source.
+	// Warnings counts what does not work in Kahuna as it did at the source, and what may be missing.
 	Warnings map[string]*Keys
 	// ClusterNode is set if only one master of a cluster was copied.
 	ClusterNode bool
+	// Slots is the number of slots of the copied masters of a cluster, or 0 if it is unknown.
+	Slots int
 }
 
 // Reasons for skipping a key that do not make an import incomplete.
@@ -31,6 +33,9 @@ const (
 	warningFieldExpiry = "hashes whose fields have lost their expiry times"
 	warningFunctions   = "function libraries that were not copied, because Kahuna has no FCALL"
 	warningHyperLogLog = "HyperLogLogs that are now plain strings, because Kahuna has no PFADD or PFCOUNT"
+	warningEvicted     = "keys that the source has evicted during the import"
+	warningShrunk      = "keys that the source has lost during the import, possibly by eviction, which only INFO would show"
+	warningSlots       = "masters whose slots were not checked for migrations, because they refuse CLUSTER NODES"
 	warningGeo         = "sorted sets whose scores look like GEO positions, for which Kahuna has no commands"
 )
 

@@ -28,10 +28,17 @@ type source struct {
 	// connections counts the connections since use. A WATCH does not outlive its connection.
 	connections int
 	connected   bool // the current connection has passed identify
+
+	evictions *evictions
+	// freeBytes is the server's free memory at the time memoryRead.
+	freeBytes  int64
+	memoryRead time.Time
+	// scriptRefusals says, for each type, how many of evalCommands do not work.
+	scriptRefusals map[*dataType]int
 }
 
-func newSource(name string, o client.Options, timeout time.Duration) *source {
-	return &source{name: name, options: o, timeout: timeout, client: client.New(o)}
+func (p *pass) newSource(name string, o client.Options) *source {
+	return &source{name: name, options: o, timeout: p.o.Timeout, client: client.New(o), evictions: p.evictions, scriptRefusals: map[*dataType]int{}}
 }
 
 func (s *source) close() { s.client.Close() }
@@ -77,6 +84,18 @@ func (s *source) do(ctx context.Context, args ...string) (client.Reply, error) {
 	return replies[0], s.failed(replies[0].Err())
 }
 
+// ask is send for one command about a key. An error reply becomes a *refusedError.
+func (s *source) ask(ctx context.Context, args ...string) (client.Reply, error) {
+	replies, err := s.send(ctx, args)
+	switch {
+	case err != nil:
+		return client.Reply{}, err
+	case replies[0].Err() != nil:
+		return client.Reply{}, &refusedError{"source", replies[0].Text}
+	}
+	return replies[0], nil
+}
+
 // temporary reports whether a request that has failed with err may succeed later.
 func temporary(err error) bool {
 	return hasPrefix(err, "BUSY") || client.Unchanged(err) || client.Uncertain(err)
@@ -90,6 +109,9 @@ func (s *source) attempt(ctx context.Context, commands [][]string) ([]client.Rep
 	}
 	if len(commands) == 0 {
 		return nil, nil
+	}
+	if err := s.watchMemory(ctx); err != nil {
+		return nil, err
 	}
 	return s.pipeline(ctx, commands...)
 }
@@ -128,7 +150,7 @@ func (s *source) identify(ctx context.Context) error {
 	}
 	s.connected = true
 	s.connections++
-	return nil
+	return s.observeMemory(now)
 }
 
 func (s *source) readInfo(ctx context.Context) (info, error) {
@@ -157,5 +179,5 @@ func (s *source) checkScanned(ctx context.Context, dbs map[int]keyspace) error {
 		return err
 	}
 	now := parseInfo(replies...)
-	return s.failed(cmp.Or(now.checkCurrent(), now.checkSameData(s.info, dbs)))
+	return s.failed(cmp.Or(s.observeMemory(now), now.checkCurrent(), now.checkSameData(s.info, dbs)))
 }

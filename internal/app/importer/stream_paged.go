@@ -23,7 +23,7 @@ type streamPager struct {
 // copyStream is the copyPages function of streams.
 func (p *pager) copyStream(ctx context.Context) error {
 	// COUNT also bounds the pending entries that are listed for each consumer. 0 would mean all.
-	info, err := p.ask(ctx, "XINFO", "STREAM", p.k.name, "FULL", "COUNT", "1")
+	info, err := p.c.source.ask(ctx, "XINFO", "STREAM", p.k.name, "FULL", "COUNT", "1")
 	if err != nil {
 		return err
 	}
@@ -50,22 +50,27 @@ func (p *pager) copyStream(ctx context.Context) error {
 }
 
 func (s *streamPager) entryReader(ctx context.Context) func(op.StreamID) ([]streamItem, error) {
-	count := firstPageElements
+	r := newReader(s.c.source, s.k)
+	r.last = field(s.info, "last-generated-id").Text
 	return func(first op.StreamID) ([]streamItem, error) {
-		entries, err := s.ask(ctx, "XRANGE", s.name, first.String(), field(s.info, "last-generated-id").Text, "COUNT", strconv.Itoa(count))
-		page, size := s.additions(entries), 0
-		for _, item := range page {
-			size += bytesOf(item.command)
-		}
-		count = nextPageElements(count, size)
-		return page, err
+		entries, _, err := r.read(ctx, first.String())
+		return s.additions(entries), err
 	}
 }
 
+// pendingBytes is the size of a pending entry in a reply, without the name of its consumer.
+const pendingBytes = 128
+
 func (s *streamPager) pendingReader(ctx context.Context, group client.Reply) func(op.StreamID) ([]streamItem, error) {
-	count := max(pageElementsMax/len(s.groups()), firstPageElements)
+	const countMin = 16
+	longest := 0
+	for _, consumer := range field(group, "consumers").Parts {
+		longest = max(longest, len(field(consumer, "name").Text))
+	}
+	fitting := max(int(s.c.source.replyBytes())/(pendingBytes+longest), 1)
+	count := min(max(pageElementsMax/len(s.groups()), countMin), fitting)
 	return func(first op.StreamID) ([]streamItem, error) {
-		pending, err := s.ask(ctx, "XPENDING", s.name, field(group, "name").Text, first.String(),
+		pending, err := s.c.source.ask(ctx, "XPENDING", s.name, field(group, "name").Text, first.String(),
 			field(s.info, "last-generated-id").Text, strconv.Itoa(count))
 		refused, isRefused := errors.AsType[*refusedError](err)
 		if isRefused && strings.HasPrefix(refused.text, "NOGROUP") {
@@ -112,7 +117,7 @@ func (s *streamPager) flush(ctx context.Context) error {
 // checkGroups returns errChanged if a group has read or acknowledged entries since the start. Redis
 // does not report that to WATCH.
 func (s *streamPager) checkGroups(ctx context.Context) error {
-	now, err := s.ask(ctx, "XINFO", "GROUPS", s.name)
+	now, err := s.c.source.ask(ctx, "XINFO", "GROUPS", s.name)
 	if err != nil {
 		return err
 	}

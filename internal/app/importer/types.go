@@ -22,37 +22,53 @@ type dataType struct {
 	// write returns the commands that add items to a key and set its expiry time. With replace, they
 	// first remove the key's value.
 	write func(k *key, items []string, replace bool) [][]string
-	// copyAlone copies a key that is large or of unknown size, and counts it in the report.
-	copyAlone func(*copier, context.Context, *key) error
 	// warning returns a warning about a key, given its first items, or "". It may be nil.
 	warning func(items []string) string
 
 	// The other fields describe collections.
 
 	perElement int // items per element
+	// expansion is the largest ratio of the reply to read to the key's memory at the source.
+	expansion int64
 	// copyPages makes one attempt to copy a large key.
 	copyPages func(*pager, context.Context) error
-	// scan is the command that reads a page by cursor. If it is empty, read takes a range of indexes as
-	// the two arguments after the key, and a concurrent change can make it miss elements.
-	scan string
+	// page is the command that reads a page.
+	page string
+	// hashOrder is set if page is a scan.
+	hashOrder bool
+	// byIndex is set if page takes a range of indexes, as read does. A concurrent change can then make it
+	// miss elements.
+	byIndex bool
 	// appends is set if a repeated write adds its items again. The write then returns the length.
 	appends bool
 }
+
+// Values of dataType.expansion.
+const (
+	// packedExpansion is that of integers, which can take two bytes in memory.
+	packedExpansion = 6
+	// compressedExpansion is that of a list with compressed nodes, and of a stream, which stores the field
+	// names once for 100 entries.
+	compressedExpansion = 128
+)
 
 // dataTypes has the supported types by their name in the reply to TYPE.
 var dataTypes map[string]*dataType
 
 func init() { // An initializer cannot refer to functions that read the variable.
-	paged, elements := (*copier).copyPaged, (*pager).copyElements
+	elements := (*pager).copyElements
 	dataTypes = map[string]*dataType{
-		"string": {read: []string{"GET", ""}, write: setString, copyAlone: (*copier).copyString, warning: hyperLogLogWarning},
-		"hash":   {read: []string{"HGETALL", ""}, write: addWith("HSET"), copyAlone: paged, copyPages: elements, perElement: 2, scan: "HSCAN"},
-		"set":    {read: []string{"SMEMBERS", ""}, write: addWith("SADD"), copyAlone: paged, copyPages: elements, perElement: 1, scan: "SSCAN"},
-		"list":   {read: []string{"LRANGE", "", "0", "-1"}, write: addWith("RPUSH"), copyAlone: paged, copyPages: elements, perElement: 1, appends: true},
-		"zset": {read: []string{"ZRANGE", "", "0", "-1", "WITHSCORES"}, write: addScored, copyAlone: paged, copyPages: elements,
-			perElement: 2, warning: geoWarning},
-		"stream": {read: []string{"XINFO", "STREAM", "", "FULL", "COUNT", "0"}, rebuild: rebuildStream, copyAlone: paged,
-			copyPages: (*pager).copyStream, perElement: 1, scan: "XRANGE"},
+		typeString: {read: []string{"GET", ""}, write: setString, warning: hyperLogLogWarning},
+		"hash": {read: []string{"HGETALL", ""}, write: addWith("HSET"),
+			perElement: 2, expansion: packedExpansion, copyPages: elements, page: "HSCAN", hashOrder: true},
+		"set": {read: []string{"SMEMBERS", ""}, write: addWith("SADD"),
+			perElement: 1, expansion: packedExpansion, copyPages: elements, page: "SSCAN", hashOrder: true},
+		"list": {read: []string{"LRANGE", "", "0", "-1"}, write: addWith("RPUSH"),
+			perElement: 1, expansion: compressedExpansion, copyPages: elements, page: "LRANGE", byIndex: true, appends: true},
+		"zset": {read: []string{"ZRANGE", "", "0", "-1", "WITHSCORES"}, write: addScored, warning: geoWarning,
+			perElement: 2, expansion: packedExpansion, copyPages: elements, page: "ZRANGE", byIndex: true},
+		"stream": {read: []string{"XINFO", "STREAM", "", "FULL", "COUNT", "0"}, rebuild: rebuildStream,
+			perElement: 1, expansion: compressedExpansion, copyPages: (*pager).copyStream, page: "XRANGE"},
 	}
 }
 
