@@ -37,7 +37,7 @@ func stepOf(ops []op.Op) string {
 	case *op.ValidateReads, *op.ValidateReadsSince:
 		return "check"
 	case *op.PessimisticLock:
-		return []string{"lock", "confirm", "release"}[o.Act]
+		return []string{"lock", "confirm", "release", "renew"}[o.Act]
 	case *op.CommitRecord, *op.DecideTxn:
 		return "decide"
 	case *op.PushTxn:

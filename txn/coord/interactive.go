@@ -154,7 +154,10 @@ func (x *Tx) Commit(ctx context.Context) (at op.Timestamp, err error) {
 	defer x.leave()
 	at = x.at
 	if x.tx != nil {
-		at, err = x.tx.commit(ctx)
+		err = x.tx.checkNewHolds(ctx)
+		if err == nil {
+			at, err = x.tx.commit(ctx)
+		}
 	}
 	x.mu.Lock()
 	x.ended = cmp.Or(err, errCommitted) // This overrides a concurrent call of end.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"kahuna/internal/op"
@@ -19,14 +20,21 @@ import (
 // validates its earlier reads and advances the snapshot, or fails with a conflict. All its reads
 // therefore belong to one snapshot.
 //
+// The locks last for lockTTL and are renewed until the transaction ends, so those of a failed node
+// expire soon. Below cluster version 4 a leader cannot renew them, and they last for the timeout.
+//
 // An optimistic transaction has a nil lockSet, which locks nothing.
 type lockSet struct {
 	t       *tx
 	expires time.Time
-	names   []op.Name         // names whose locks were requested, even if the grant was lost
-	ranges  []op.ScannedRange // the same for ranges
 	scans   []op.ScannedRange // ranges that are locked as a whole
 	locked  int
+	// stopRenewal is nil until the renewal has started.
+	stopRenewal context.CancelFunc
+
+	mu     sync.Mutex        // the renewal reads the fields below
+	names  []op.Name         // names whose locks were requested, even if the grant was lost
+	ranges []op.ScannedRange // the same for ranges
 }
 
 func newLockSet(t *tx, timeout time.Duration) *lockSet {
@@ -38,6 +46,9 @@ const (
 	lockWait      = time.Second // how long one request waits
 	lockBatchSize = 256         // names per request
 	locksMax      = 16384       // locks per transaction; further names are not locked
+
+	lockTTL           = 4 * time.Second // how long the locks outlive their node
+	lockRenewInterval = time.Second
 )
 
 // full reports whether the transaction takes no further locks.
@@ -96,10 +107,17 @@ func (l *lockSet) covers(s *op.ScannedRange) bool {
 // repeated request keeps its position.
 func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 	o.Txn, o.WaitMilli = l.t.start, lockWait.Milliseconds()
+	l.mu.Lock()
 	l.names = append(l.names, o.Names...)
 	l.ranges = append(l.ranges, o.Scans...)
+	l.mu.Unlock()
+	ttl := time.Until(l.expires)
+	if l.t.rules >= op.V4 {
+		ttl = lockTTL
+		l.startRenewal()
+	}
+	o.TTLMilli = max(ttl.Milliseconds(), 1)
 	for {
-		o.TTLMilli = max(time.Until(l.expires).Milliseconds(), 1)
 		ask := o
 		out := l.t.c.do(ctx, &ask)
 		switch {
@@ -116,6 +134,31 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 			return err
 		}
 	}
+}
+
+// startRenewal renews the locks until release, unless it already does. It does not wait for one
+// renewal before the next, so a partition without a leader does not delay the others.
+func (l *lockSet) startRenewal() {
+	if l.stopRenewal != nil {
+		return
+	}
+	c := l.t.c
+	ctx, cancel := context.WithCancel(c.ctx)
+	l.stopRenewal = cancel
+	c.running.Go(func() {
+		ticker := time.NewTicker(lockRenewInterval)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+			}
+			for _, o := range l.requests(op.PessimisticRenew, lockTTL) {
+				c.running.Go(func() { c.do(ctx, o) })
+			}
+		}
+	})
 }
 
 // changedSince reports whether a version read after a snapshot may differ from the snapshot's. It
@@ -152,7 +195,7 @@ func (l *lockSet) confirm(ctx context.Context) error {
 	if l == nil {
 		return nil
 	}
-	for _, out := range l.update(ctx, op.PessimisticConfirm) {
+	for _, out := range l.t.c.router.Do(ctx, l.requests(op.PessimisticConfirm, 2*l.t.c.o.Deadline)) {
 		if out.Status == op.Conflict {
 			return ErrConflict
 		}
@@ -162,14 +205,21 @@ func (l *lockSet) confirm(ctx context.Context) error {
 
 // release releases all locks in the background.
 func (l *lockSet) release() {
-	if l != nil && len(l.names)+len(l.ranges) > 0 {
-		l.t.c.background(func(ctx context.Context) { l.update(ctx, op.PessimisticRelease) })
+	if l == nil || len(l.names)+len(l.ranges) == 0 {
+		return
 	}
+	if l.stopRenewal != nil {
+		l.stopRenewal()
+	}
+	c := l.t.c
+	c.background(func(ctx context.Context) { c.router.Do(ctx, l.requests(op.PessimisticRelease, 0)) })
 }
 
-// update sends an action to each partition that has locks in the current layout. One locked name or
-// range addresses a partition.
-func (l *lockSet) update(ctx context.Context, act op.PessimisticAction) []op.Outcome {
+// requests returns an action for each partition that has locks in the current layout. One locked name
+// or range addresses a partition.
+func (l *lockSet) requests(act op.PessimisticAction, ttl time.Duration) []op.Op {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	c := l.t.c
 	parts := map[uint32]op.PessimisticLock{}
 	for i, n := range l.names {
@@ -184,8 +234,8 @@ func (l *lockSet) update(ctx context.Context, act op.PessimisticAction) []op.Out
 	ops := make([]op.Op, 0, len(parts))
 	for _, o := range parts {
 		o.Txn, o.Act = l.t.start, act
-		o.TTLMilli = max(c.o.Deadline.Milliseconds()*2, 1)
+		o.TTLMilli = max(ttl.Milliseconds(), 1)
 		ops = append(ops, &o)
 	}
-	return c.router.Do(ctx, ops)
+	return ops
 }

@@ -296,3 +296,29 @@ func TestTimestampAfterLockWait(t *testing.T) {
 		}
 	})
 }
+
+// Locks last as long as their node renews them, and only a few seconds longer.
+func TestLocksOutliveTheirNodeBriefly(t *testing.T) {
+	scriptedOn(t, []int{4}, func(w *world) {
+		long := coord.BeginOptions{Pessimistic: true, Timeout: 5 * time.Minute}
+		for _, o := range []op.Op{incr(w.keys[0]), scanOf("key")} {
+			first, second := w.begin(w.c, long), w.begin(w.other, long)
+			first.do(o)
+			done := make(chan []op.Outcome, 1)
+			go func() { done <- second.do(incr(w.keys[0])) }()
+			time.Sleep(20 * time.Second)
+			if len(done) > 0 {
+				w.t.Errorf("%T: the lock of a live transaction has expired", o)
+			}
+			w.steps.set(func(string, []op.Op) error { return errors.New("the node has failed") }, nil)
+			time.Sleep(7 * time.Second)
+			if len(done) == 0 {
+				w.t.Errorf("%T: the lock of a failed node has not expired", o)
+			}
+			w.steps.set(nil, nil)
+			first.Rollback()
+			<-done
+			second.mustCommit()
+		}
+	})
+}

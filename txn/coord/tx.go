@@ -29,6 +29,9 @@ type tx struct {
 	// resultBytesMax limits the results of one call of Do. It is 0 for a read outside a transaction.
 	resultBytesMax int
 
+	// newHolds are the locks to which an interactive transaction has added a holder.
+	newHolds [][]byte
+
 	interactive bool // the record is at op.TxnPrimary instead of the first written name
 	prewritten  bool // intents may have been written
 }
@@ -132,12 +135,17 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 	if readsHistory(o) {
 		return t.read(ctx, o)
 	}
+	o, err = t.behindWaiters(ctx, o)
+	if err != nil {
+		return op.Result{}, err
+	}
 	now, err := t.now(ctx, o)
 	if err != nil {
 		return op.Result{}, err
 	}
 	res, err := t.runRule(view{t, ctx, now, ignoresValue(o)}, n, o)
 	t.set.pages.result = pendingResult{}
+	t.noteNewHold(o, &res)
 	if err == nil && o.Kind() == op.KindLockInfo && res.Lock != nil {
 		err = t.completeLockInfo(ctx, o, &res)
 	}

@@ -198,7 +198,7 @@ func transactions(c *Config) []Setting {
 			Help: "Maximum number of open BEGIN transactions on this node. Beyond it, BEGIN replies TRYAGAIN. Each " +
 				"can use transaction-bytes-max of memory."},
 		{Key: "transaction-timeout-ms-max", value: milliseconds(&c.Transactions.TimeoutMax, time.Second, 5*time.Minute),
-			Help: "Maximum TIMEOUT that BEGIN accepts. An abandoned PESSIMISTIC transaction can block other " +
+			Help: "Maximum TIMEOUT that BEGIN accepts. A PESSIMISTIC transaction whose client hangs can block other " +
 				"PESSIMISTIC transactions this long."},
 		{Key: "transaction-bytes-max", value: integer(&c.Transactions.WorkingBytesMax, 64*kib, 2*gib), small: 16 * mib,
 			Help: "Maximum memory for one transaction. Each key that it reads or writes counts 256 bytes plus twice " +

@@ -124,6 +124,9 @@ func (a *PessimisticLocks) begin(o *op.PessimisticLock) (*pessimisticWaiter, op.
 	case op.PessimisticRelease:
 		a.release(o.Txn)
 		return nil, op.Result{Done: true}
+	case op.PessimisticRenew:
+		a.renew(o)
+		return nil, op.Result{Done: true}
 	}
 	res, ended := a.take(o)
 	if ended || len(a.waiting) >= pessimisticWaitersMax {
@@ -244,6 +247,13 @@ func (a *PessimisticLocks) confirm(o *op.PessimisticLock) op.Result {
 	x.confirmed = true
 	x.ends = a.clock.Mono() + time.Duration(o.TTLMilli)*time.Millisecond
 	return op.Result{Done: true}
+}
+
+// renew extends the locks of a transaction, if it has any.
+func (a *PessimisticLocks) renew(o *op.PessimisticLock) {
+	if x := a.txns[o.Txn]; x != nil {
+		x.ends = max(x.ends, a.clock.Mono()+time.Duration(o.TTLMilli)*time.Millisecond)
+	}
 }
 
 // drop releases all locks of a holder.

@@ -341,14 +341,14 @@ func (w *waitTable) waiting(name []byte) int {
 	return 0
 }
 
-// list returns the first waiters of a lock.
-func (w *waitTable) list(name []byte, limit int) []op.Result {
+// list returns the first waiters of a lock, and the number of grants that are proposed but not applied.
+func (w *waitTable) list(name []byte, limit int) (waiters []op.Result, proposed int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if l := w.queues[string(name)]; l != nil {
-		return l.list(limit, w.mono())
+		return l.list(limit, w.mono()), int64(l.granting.holders - l.arrived)
 	}
-	return nil
+	return nil, 0
 }
 
 // lead starts to accept callers.
