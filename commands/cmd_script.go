@@ -217,6 +217,12 @@ func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
 	return h.s.Host.User().Allows(&request), true
 }
 
+// IsExtension reports whether a command is one of Kahuna's own.
+func (h *scriptHost) IsExtension(args [][]byte) bool {
+	row := h.s.h.Table.Find(args[0])
+	return row != nil && row.Since == ""
+}
+
 // Log handles redis.log.
 func (h *scriptHost) Log(level int, line string) {
 	if log := h.s.h.scriptLog; log != nil {

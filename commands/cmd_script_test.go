@@ -2,6 +2,7 @@ package commands
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -53,6 +54,38 @@ func TestLockScripts(t *testing.T) {
 	for _, s := range steps {
 		if got := c.send(s.args); got != s.want {
 			t.Errorf("%q: %q, want %q", s.args, got, s.want)
+		}
+	}
+}
+
+// Kahuna's own commands make a script's integers exact, and Redis's commands do not.
+func TestScriptsKeepIntegersExact(t *testing.T) {
+	c := newFixture(command.Limits{}).client(1, 2)
+	c.do(t, "SEQCREATE small START 257015019433985")
+	c.do(t, "SEQCREATE large START 9007199254740993")
+	for _, step := range [][2]string{
+		{"return 'id:' .. redis.call('SEQNEXT', 'small')", "id:257015019433985"},
+		{"return 'id:' .. redis.call('INCRBY', 'n', 257015019433985)", "id:2.5701501943398e+14"},
+		{"return 'id:' .. redis.call('SEQNEXT', 'large')", "id:9007199254740993"},
+		{"redis.call('SET', 'k', 1) return redis.call('SEQNEXT', 'large') + 1", "-ERR script stopped, nothing was changed: a Lua number cannot"},
+	} {
+		if got := c.send([]string{"EVAL", step[0], "0"}); !strings.Contains(got, step[1]) {
+			t.Errorf("%s: %q, want %q", step[0], got, step[1])
+		}
+	}
+}
+
+// Row.Since decides whether a script follows Redis's rules for numbers.
+func TestExtensionsAreTheCommandsThatRedisLacks(t *testing.T) {
+	redis := scripttest.Dial(t, scripttest.Redis(t))
+	for _, row := range Rows() {
+		info, err := redis([]string{"COMMAND", "INFO", row.Name})
+		if err != nil {
+			t.Fatal(err)
+		}
+		inRedis := strings.Contains(info, row.Name)
+		if inRedis != (row.Since != "") {
+			t.Errorf("%s: Since is %q, but whether Redis has the command is %v", row.Name, row.Since, inRedis)
 		}
 	}
 }

@@ -239,14 +239,17 @@ func scripts(c *Config) []Setting {
 			Help: "Maximum size of a Lua script (EVAL, SCRIPT LOAD)."},
 		{Key: "script-steps-max", value: integer(&c.Scripts.Steps, 1000, 10_000_000_000),
 			Help: "Maximum number of steps per script: about 1 per Lua operation, and for a command 1 per microsecond " +
-				"but at least 100. Large replies earn time for commands. A script that exceeds a limit is aborted and has no effect."},
+				"but at least 100 and at most a sixteenth of this limit. Large replies earn time for commands. " +
+				"A script that exceeds a limit is aborted and has no effect."},
 		{Key: "script-time-ms-max", value: milliseconds(&c.Scripts.Time, time.Millisecond, time.Minute),
-			Help: "Maximum run time of a script, without its commands and 0.1 ms for each. " +
+			Help: "Maximum run time of a script, without its commands and 0.1 ms for each. A step counts at most " +
+				"0.5 microseconds, so waiting for the CPU does not stop a short script. " +
 				"Long scripts occupy a core and delay the other writers of their keys."},
 		{Key: "script-memory-bytes-max", value: integer(&c.Scripts.MemoryBytes, 1*mib, 4*gib), small: 24 * mib,
-			Help: "Maximum size of all Lua values that one script creates during its run. Replies of commands may add four times as much."},
+			Help: "Maximum size of the Lua values that one script holds at a time. Garbage does not count. " +
+				"Replies of commands may add four times as much."},
 		{Key: "scripts-memory-bytes-max", value: integer(&c.Scripts.TotalBytes, 1*mib, 64*gib), small: 32 * mib,
-			Help: "Maximum number of bytes allocated by all running scripts. A script that needs more is aborted."},
+			Help: "Maximum size of the Lua values of all running scripts. A script that needs more is aborted."},
 		{Key: "scripts-cache-bytes-max", value: integer(&c.ScriptsCacheBytesMax, 1*mib, 4*gib), small: 4 * mib,
 			Help: "Size of the cache of compiled scripts. EVALSHA reloads an evicted script from the cluster."},
 	}

@@ -3,6 +3,7 @@ package script
 import (
 	"math"
 	"slices"
+	"strconv"
 
 	"kahuna/internal/redis/script/lua"
 )
@@ -42,7 +43,7 @@ func checkFunction(th *lua.Thread, i int) *lua.Function {
 
 // checkString returns argument i, which must be a string or a number.
 func checkString(th *lua.Thread, i int) string {
-	s, ok := lua.ToString(th.Arg(i))
+	s, ok := th.ToString(th.Arg(i))
 	if !ok {
 		typeError(th, i, "string")
 	}
@@ -88,6 +89,14 @@ func unsigned(n float64) uint64 {
 		return uint64(integer(n-1<<63)) ^ 1<<63
 	}
 	return uint64(integer(n))
+}
+
+// unsignedValue is lua.Thread.Integer for an unsigned integer.
+func unsignedValue(th *lua.Thread, n uint64) lua.Value {
+	if n <= math.MaxInt64 {
+		return th.Integer(int64(n))
+	}
+	return th.Numeral(strconv.FormatUint(n, 10), float64(n))
 }
 
 // checkInt returns the low 32 bits of argument i, as Redis does for counts and table indexes.

@@ -3,6 +3,7 @@ package script
 import (
 	"fmt"
 	"math"
+	"math/bits"
 	"strconv"
 	"strings"
 
@@ -132,11 +133,11 @@ func baseToString(th *lua.Thread) int {
 		return push(th, th.Apply(handler, v))
 	}
 	th.Charge(lua.StringBytes)
-	return pushString(th, display(v))
+	return pushString(th, display(th.State(), v))
 }
 
 // display returns the result of tostring for a value without a metamethod.
-func display(v lua.Value) string {
+func display(state *lua.State, v lua.Value) string {
 	switch v := v.(type) {
 	case nil:
 		return "nil"
@@ -145,7 +146,7 @@ func display(v lua.Value) string {
 	case lua.Null:
 		return "userdata: (nil)"
 	case lua.String, lua.Number:
-		s, _ := lua.ToString(v)
+		s, _ := state.ToString(v)
 		return s
 	}
 	return fmt.Sprintf("%s: %p", lua.TypeName(v), v)
@@ -162,7 +163,7 @@ func baseToNumber(th *lua.Thread) int {
 			th.ArgError(2, "base out of range")
 		}
 		th.Step(len(s) / 8)
-		n, ok = parseInBase(s, base)
+		n, ok = parseInBase(th, s, base)
 	}
 	if !ok {
 		return push(th, nil)
@@ -170,8 +171,11 @@ func baseToNumber(th *lua.Thread) int {
 	return push(th, lua.Number(n))
 }
 
+// mantissaBits is the number of significant bits in a Lua number.
+const mantissaBits = 53
+
 // parseInBase parses s like C's strtoul: a negative number wraps, and a huge one saturates.
-func parseInBase(s string, base int) (float64, bool) {
+func parseInBase(th *lua.Thread, s string, base int) (float64, bool) {
 	s, negative := strings.CutPrefix(strings.Trim(lua.CString(s), lua.Spaces), "-")
 	if !negative {
 		s = strings.TrimPrefix(s, "+")
@@ -189,6 +193,9 @@ func parseInBase(s string, base int) (float64, bool) {
 		n = math.MaxUint64
 	case negative:
 		n = -n
+	}
+	if err != nil || bits.Len64(n)-bits.TrailingZeros64(n) > mantissaBits {
+		th.Rounded(fmt.Sprintf("%s in base %d", s, base))
 	}
 	return float64(n), true
 }

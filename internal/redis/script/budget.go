@@ -3,37 +3,71 @@ package script
 import (
 	"context"
 	"time"
+
+	"kahuna/internal/redis/script/lua"
 )
 
 // budget limits one run. It is the run's lua.Meter.
 type budget struct {
-	engine   *Engine
-	ctx      context.Context // the caller's context
-	steps    int64
-	left     int64     // steps until the next check of the limits
-	bytes    int64     // bytes allocated
-	replies  int64     // the part of bytes that does not count against Limits.MemoryBytes
-	credit   int64     // steps that only the duration of commands may use
-	granted  int64     // reserved from the engine; at least bytes - freeBytes
-	deadline time.Time // later by the duration of each command; zero during one
-	kills    uint64    // the engine's kill count at the start of the run
+	memoryBudget
+	ctx    context.Context // the caller's context
+	kills  uint64          // the engine's kill count at the start of the run
+	steps  int64           // spent before the last check of the limits
+	left   int64           // steps until the next check
+	credit int64           // steps that only the duration of commands may use
+
+	// The time between two checks of the limits is an interval.
+	spent         time.Duration // the time of the earlier intervals that counts against Limits.Time
+	intervalStart time.Time     // later by the duration of each command in the interval
+	work          int64         // the steps of this interval, without those for commands
+	earlierWork   int64         // the same for the previous interval
+	inCommand     bool          // a command is running, so time does not count
 }
 
 const (
-	freeBytes  = 16 << 10  // what a run may allocate without a reservation
-	grantBytes = 256 << 10 // the minimum reservation
-	checkSteps = 4096      // steps between checks of the limits
+	checkSteps = 4096 // steps between checks of the limits
+
+	// stepTimeMax is the most time that one step counts. A usual step takes a few dozen nanoseconds.
+	// An interval that takes longer than its steps allow has waited for the CPU or the garbage
+	// collector, and the script is not charged for that. The CPU time of a goroutine would be exact,
+	// but Go does not report it.
+	stepTimeMax = 500 * time.Nanosecond
 )
+
+// start begins the budget of a run.
+func (m *budget) start(ctx context.Context, e *Engine, state *lua.State) {
+	*m = budget{
+		memoryBudget: memoryBudget{engine: e, state: state},
+		ctx:          ctx, kills: e.kills.Load(), left: checkSteps, intervalStart: e.now(),
+	}
+}
 
 // Spend charges n steps and returns the reason why the run must stop, if there is one.
 func (m *budget) Spend(n int) error {
-	m.left -= int64(n)
+	m.work += int64(n)
+	return m.addSteps(int64(n))
+}
+
+func (m *budget) addSteps(n int64) error {
+	m.left -= n
 	if m.left >= 0 {
 		return nil
 	}
 	m.steps += checkSteps - m.left
 	m.left = checkSteps
+	if !m.inCommand {
+		m.endInterval()
+	}
 	return m.check()
+}
+
+// endInterval charges the time since the last check. A function charges its steps before or after its
+// work, so the steps of the previous interval can also account for the time.
+func (m *budget) endInterval() {
+	now := m.engine.now()
+	most := time.Duration(max(m.work, m.earlierWork)) * stepTimeMax
+	m.spent += min(now.Sub(m.intervalStart), most)
+	m.intervalStart, m.work, m.earlierWork = now, 0, m.work
 }
 
 func (m *budget) check() error {
@@ -41,7 +75,7 @@ func (m *budget) check() error {
 	switch {
 	case m.steps > limits.Steps:
 		return limitError("it exceeded script-steps-max (%d steps), which includes the microseconds that its commands run or wait", limits.Steps)
-	case !m.deadline.IsZero() && m.engine.now().After(m.deadline):
+	case m.spent > limits.Time:
 		return limitError("it exceeded script-time-ms-max (%d milliseconds)", limits.Time.Milliseconds())
 	case m.engine.kills.Load() != m.kills:
 		return errKilled
@@ -53,29 +87,34 @@ func (m *budget) check() error {
 
 var errKilled = limitError("killed by SCRIPT KILL")
 
-// Allocate charges n bytes that are about to be allocated, and returns an error if they exceed a
-// limit.
-func (m *budget) Allocate(n int) error {
-	m.bytes += int64(n)
-	switch limit := m.engine.limits.MemoryBytes; {
-	case m.bytes > limit+m.replies:
-		return limitError("it exceeded script-memory-bytes-max (%d bytes)", limit)
-	case m.bytes > m.granted+freeBytes:
-		return m.reserve(max(int64(n), grantBytes))
-	}
-	return nil
+// A command costs one step for each stepTime that it takes, and at least callSteps. Only its duration
+// covers all that it can do, such as a search, a scan or a request to another node. A loop of
+// expensive commands therefore ends, although the time limit does not count them.
+//
+// The duration also includes a pause of the node or a wait for a new leader. One command therefore
+// costs at most a share of the limit, and the limit stops no script for a few slow commands.
+const (
+	callSteps       = 100
+	stepTime        = time.Microsecond
+	slowCommandsMin = 16 // a script survives fewer slow commands than this
+)
+
+// beginCommand stops the run's time, and returns the argument for endCommand.
+func (m *budget) beginCommand() time.Time {
+	m.inCommand = true
+	return m.engine.now()
 }
 
-// exemptReply must precede the charge for a command's reply. A queue's script reads its whole backlog, so
-// replies have an allowance of their own. It leaves half of the engine's other memory to other scripts.
-func (m *budget) exemptReply(bytes int) {
-	limits := &m.engine.limits
-	allowance := min(4*limits.MemoryBytes, max(limits.TotalBytes-limits.MemoryBytes, 0)/2)
-	exempt := min(int64(bytes), allowance-m.replies)
-	m.replies += exempt
-	if bytes >= largeReplyBytes {
-		m.credit += exempt * creditPerByte
-	}
+// endCommand charges the steps of a command. Its minimum also pays for the time of the Lua code around
+// it, so that a long loop of commands does not exceed the time limit on a slow machine.
+func (m *budget) endCommand(began time.Time) error {
+	took := m.engine.now().Sub(began)
+	m.inCommand = false
+	m.intervalStart = m.intervalStart.Add(took + callSteps*stepTime)
+	steps := max(int64(took/stepTime), 0)
+	paid := min(steps, m.credit)
+	m.credit -= paid
+	return m.addSteps(max(callSteps, min(steps-paid, m.engine.limits.Steps/slowCommandsMin)))
 }
 
 // Moving a backlog takes time in proportion to its size, however slow the machine is. A large reply therefore
@@ -85,29 +124,13 @@ const (
 	creditPerByte   = 2
 )
 
-// commandSteps returns the steps that a command costs.
-func (m *budget) commandSteps(took time.Duration) int {
-	steps := int64(took / stepTime)
-	paid := min(steps, m.credit)
-	m.credit -= paid
-	return max(callSteps, int(steps-paid))
-}
-
-// reserve takes memory from the total of all running scripts.
-func (m *budget) reserve(more int64) error {
-	e := m.engine
-	if e.used.Add(more) > e.limits.TotalBytes {
-		e.used.Add(-more)
-		return limitError("the running scripts together exceeded scripts-memory-bytes-max (%d bytes); try again later", e.limits.TotalBytes)
+// chargeReply charges th for the reply of a command.
+func (m *budget) chargeReply(th *lua.Thread, bytes int) {
+	earlier := m.received
+	m.allocateReply(th, bytes)
+	if bytes >= largeReplyBytes {
+		m.credit += (m.received - earlier) * creditPerByte
 	}
-	m.granted += more
-	return nil
-}
-
-// release returns the run's reserved memory to the engine.
-func (m *budget) release() {
-	m.engine.used.Add(-m.granted)
-	m.granted = 0
 }
 
 // unmetered is the lua.Meter for work that no script causes.

@@ -8,18 +8,30 @@ import (
 
 // buffer builds the result of a library function, and charges its thread as it grows.
 type buffer struct {
-	th   *lua.Thread
-	text strings.Builder
+	th      *lua.Thread
+	text    strings.Builder
+	charged int // for the capacity of text
 }
 
 func (b *buffer) add(s string) {
 	if b.text.Len()+len(s) > b.text.Cap() {
-		more := max(len(s), 32)
-		b.th.Charge(2*b.text.Cap() + more)
-		b.text.Grow(more)
+		b.grow(len(s))
 	}
 	b.th.Step(len(s) / 64)
 	b.text.WriteString(s)
+}
+
+// grow makes room for n more bytes. A large buffer grows by only a quarter, because its spare room
+// counts as the script's memory.
+func (b *buffer) grow(n int) {
+	old := b.text.String()
+	size := len(old) + max(n, 32, min(len(old), 4<<10), len(old)/4)
+	b.th.Release(b.charged)
+	b.th.Charge(size)
+	b.charged = size
+	b.text.Reset()
+	b.text.Grow(size)
+	b.text.WriteString(old)
 }
 
 // addQuoted adds s in double quotes. It replaces each byte that has an entry in escapes.

@@ -39,12 +39,12 @@ func (c *converter) charge(v lua.Value) error {
 	switch {
 	case size > limits.ReplyBytes:
 		return limitError("its reply is too large (limit %d bytes)", limits.ReplyBytes)
-	case int64(size) > limits.MemoryBytes+m.replies:
+	case int64(size) > limits.MemoryBytes+m.received:
 		return limitError("its reply is too large (script-memory-bytes-max is %d bytes)", limits.MemoryBytes)
 	case size > c.granted+freeBytes:
 		more := max(size-c.granted, grantBytes)
-		if err := m.reserve(int64(more)); err != nil {
-			return err
+		if !m.reserve(int64(more)) {
+			return m.engine.errFull()
 		}
 		c.granted += more
 	}
@@ -169,7 +169,7 @@ func (c *converter) pairs(t *lua.Table, values bool) error {
 // double writes 17 digits in RESP2, as Redis does.
 func (c *converter) double(n float64) {
 	if c.w.Proto() == resp.RESP2 {
-		c.w.Bulk(lua.AppendNumber(nil, n, argDigits))
+		c.w.Bulk(c.m.state.AppendNumber(nil, n, argDigits))
 		return
 	}
 	c.w.Double(n)
@@ -192,6 +192,8 @@ func (c *converter) bigNumber(s string) {
 type reader struct {
 	th *lua.Thread
 	d  resp.Decoder
+	// unused is set if the script ignores the reply, so that a rounded integer does no harm.
+	unused bool
 }
 
 // value reads one reply. It aborts the run if that is malformed.
@@ -215,7 +217,10 @@ func (r *reader) value() lua.Value {
 	case '(':
 		return singleField(r.th, "big_number", lua.String(t.Text))
 	case ':':
-		return lua.Number(t.Int)
+		if r.unused {
+			return lua.Number(t.Int)
+		}
+		return r.th.Integer(t.Int)
 	case '$', '=':
 		return r.bulk(t)
 	case '*', '~', '%':

@@ -44,10 +44,10 @@ func coroutineRunning(th *lua.Thread) int {
 
 func coroutineWrap(th *lua.Thread) int {
 	co := newCoroutine(th)
-	return push(th, lua.NewFunction(func(th *lua.Thread) int {
+	return push(th, lua.NewClosure(th, func(th *lua.Thread) int {
 		if failure := th.Resume(co, th.Top()); failure != nil {
 			raise(th, failure.Value, 1)
 		}
 		return th.Top()
-	}))
+	}, co, 0))
 }

@@ -17,6 +17,8 @@ type Host interface {
 	Call(args [][]byte, reply *resp.Writer, unused bool) error
 	// Allowed reports whether the user may run a command, and whether the command exists.
 	Allowed(args [][]byte) (allowed, known bool)
+	// IsExtension reports whether a command is one of Kahuna's own, which Redis lacks.
+	IsExtension(args [][]byte) bool
 	// Log handles redis.log. level ranges from 0 (debug) to 3 (warning).
 	Log(level int, line string)
 }

@@ -76,7 +76,7 @@ func (c *conversion) add(b *buffer, arg int) {
 	th := b.th
 	switch c.verb {
 	case 'd', 'i':
-		n := integer(checkNumber(th, arg))
+		n := formattedInteger(th, arg)
 		b.add(c.integer(c.sign(n < 0), strings.TrimPrefix(strconv.FormatInt(n, 10), "-")))
 	case 'u', 'o', 'x', 'X':
 		b.add(c.unsigned(unsigned(checkNumber(th, arg))))
@@ -96,6 +96,17 @@ func (c *conversion) add(b *buffer, arg int) {
 	default:
 		th.Errorf("invalid option '%%%s' to 'format'", lua.CString(string([]byte{c.verb})))
 	}
+}
+
+// formattedInteger returns the argument of %d. An exact run has large integers as strings, and prints
+// them without a conversion to a number.
+func formattedInteger(th *lua.Thread, arg int) int64 {
+	if s, ok := th.Arg(arg).(lua.String); ok && th.Exact() && len(s) <= numberBytes {
+		if n, err := strconv.ParseInt(string(s), 10, 64); err == nil {
+			return n
+		}
+	}
+	return integer(checkNumber(th, arg))
 }
 
 // pad fills s with spaces to the width.

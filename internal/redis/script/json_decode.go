@@ -18,7 +18,7 @@ func (s *jsonSettings) decode(th *lua.Thread) int {
 		th.Errorf("JSON parser does not support UTF-16 or UTF-32")
 	}
 	th.Step(len(text) / 16)
-	d := &jsonDecoder{jsonSettings: s, th: th, text: lua.CString(text)}
+	d := &jsonDecoder{jsonSettings: s, th: th, source: text, text: lua.CString(text)}
 	v := d.value(0)
 	d.skipSpace()
 	if d.rest() != "" {
@@ -30,7 +30,8 @@ func (s *jsonSettings) decode(th *lua.Thread) int {
 type jsonDecoder struct {
 	*jsonSettings
 	th     *lua.Thread
-	text   string
+	source string // the argument
+	text   string // source up to its first zero byte
 	offset int
 }
 
@@ -119,7 +120,7 @@ func (d *jsonDecoder) number(expected string) lua.Value {
 		d.fail(expected, "invalid number")
 	}
 	d.offset += size
-	return lua.Number(n)
+	return d.th.Numeral(rest[:size], n)
 }
 
 // beyondJSON reports whether an unsigned number is a word, is hexadecimal or has a leading zero.
@@ -186,8 +187,7 @@ func (d *jsonDecoder) string(expected string) lua.String {
 			b.add(plain)
 			b.add(d.escape(expected))
 		case b.text.Len() == 0:
-			d.th.Charge(lua.StringBytes)
-			return lua.String(plain)
+			return d.th.Substring(d.source, plain)
 		default:
 			b.add(plain)
 			return b.value()

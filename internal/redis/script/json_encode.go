@@ -117,7 +117,7 @@ func (e *jsonEncoder) number(v lua.Number) {
 		e.add("nan")
 	default:
 		var buf [32]byte
-		e.add(string(lua.AppendNumber(buf[:0], n, e.precision)))
+		e.add(string(e.th.State().AppendNumber(buf[:0], n, e.precision)))
 	}
 }
 

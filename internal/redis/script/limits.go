@@ -11,9 +11,9 @@ import (
 type Limits struct {
 	ScriptBytes int           // source size of one script
 	Steps       int64         // Lua operations and equivalent work per run
-	Time        time.Duration // duration of one run, without its commands
-	MemoryBytes int64         // allocations per run, including garbage of Lua values
-	TotalBytes  int64         // allocations of all running scripts
+	Time        time.Duration // duration of one run, without its commands and its waits for the CPU
+	MemoryBytes int64         // Lua values that one run holds at a time
+	TotalBytes  int64         // the same for all running scripts
 	ReplyBytes  int           // size of one script's reply
 }
 
@@ -31,8 +31,8 @@ func (l Limits) withDefaults() Limits {
 	}
 }
 
-// ErrLimit is wrapped by the error of a run that exceeded a limit or was killed. That error's text
-// is suitable for the client.
+// ErrLimit is wrapped by the error of a run that exceeded a limit, would have rounded an integer, or
+// was killed. That error's text is suitable for the client.
 var ErrLimit = errors.New("script stopped")
 
 func limitError(format string, args ...any) error {

@@ -15,6 +15,8 @@ func (m *machine) baseLoadString(th *lua.Thread) int {
 func (m *machine) baseLoad(th *lua.Thread) int {
 	name := optString(th, 2, "=(load)")
 	read := checkFunction(th, 1)
+	th.Pin(read)
+	th.Pin(lua.String(name))
 	source := buffer{th: th}
 	for {
 		th.SetTop(0)
@@ -22,7 +24,7 @@ func (m *machine) baseLoad(th *lua.Thread) int {
 		if failure := th.ProtectedCall(0); failure != nil {
 			return push(th, nil, failure.Value)
 		}
-		piece, ok := lua.ToString(th.Arg(1))
+		piece, ok := th.ToString(th.Arg(1))
 		if !ok && th.Arg(1) != nil {
 			return push(th, nil, lua.String("reader function must return a string"))
 		}
@@ -40,13 +42,14 @@ func (m *machine) load(th *lua.Thread, source, name string) int {
 	if len(source) > m.engine.limits.ScriptBytes {
 		th.Errorf("chunk too large (limit %d bytes)", m.engine.limits.ScriptBytes)
 	}
-	th.Charge(compileBytes * (len(source) + 4))
+	bytes := compileBytes * (len(source) + 4)
+	th.Charge(bytes)
 	th.Step(4 * len(source))
-	proto, err := lua.Compile(source, loadedName(name))
+	proto, err := lua.Compile(source, strings.Clone(loadedName(name)))
 	if err != nil {
 		return push(th, nil, lua.String(err.Error()))
 	}
-	return push(th, lua.Load(proto))
+	return push(th, lua.Load(proto, bytes))
 }
 
 // loadedName returns the name of a chunk in errors, as Lua formats it.

@@ -15,7 +15,6 @@ import (
 // reused, because everything that a script can reach is either gone after the run or read-only.
 type machine struct {
 	budget
-	state    *lua.State
 	host     Host
 	reply    resp.Writer // the reply of the current redis.call
 	proto    int         // protocol version selected by redis.setresp
@@ -25,8 +24,8 @@ type machine struct {
 }
 
 func newMachine(e *Engine) *machine {
-	m := &machine{state: lua.NewState(), patterns: patternCache{}}
-	m.engine = e
+	m := &machine{patterns: patternCache{}}
+	m.engine, m.state = e, lua.NewState()
 	if err := m.state.Run(unmetered{}, m.openLibraries); err != nil {
 		panic("script: cannot build the sandbox: " + err.Error())
 	}
@@ -72,17 +71,15 @@ func fill(th *lua.Thread, t *lua.Table, functions map[string]lua.Native, others 
 }
 
 func missingGlobal(th *lua.Thread) int {
-	name, _ := lua.ToString(th.Arg(2))
+	name, _ := th.ToString(th.Arg(2))
 	th.Errorf("Script attempted to access nonexistent global variable '%s'", name)
 	return 0
 }
 
 func (m *machine) begin(ctx context.Context, host Host) {
 	e := m.engine
-	m.ctx, m.host = ctx, host
-	m.steps, m.left, m.bytes = 0, checkSteps, 0
-	m.replies, m.credit = 0, 0
-	m.deadline, m.kills = e.now().Add(e.limits.Time), e.kills.Load()
+	m.start(ctx, e, m.state)
+	m.host = host
 	m.proto, m.random, m.json = resp.RESP2, rand48(e.rand()), defaultJSONSettings
 }
 
@@ -103,20 +100,37 @@ func (m *machine) run(s *Script, keys, args [][]byte, w *resp.Writer) error {
 		globals.Set(th, lua.String("KEYS"), stringSequence(th, keys))
 		globals.Set(th, lua.String("ARGV"), stringSequence(th, args))
 		globals.ReadOnly = true
-		result = th.Apply(lua.Load(s.proto))
+		result = th.Apply(lua.Load(s.proto, 0))
+		if m.bytes > routineBytes { // Only the result is still in use, and the reply needs room.
+			th.Pin(result)
+			m.measure(0)
+		}
 	})
 	switch err := err.(type) {
 	case nil:
 		return (&converter{m: m, w: w, start: w.Len()}).write(result)
 	case *lua.Error:
-		writeFailure(w, err, s.SHA)
+		m.writeFailure(w, err, s.SHA)
 		return nil
+	case *lua.RoundingError:
+		return roundingError(err)
 	}
 	return err
 }
 
+// roundingError returns the client's error for a script that has rounded an integer.
+func roundingError(e *lua.RoundingError) error {
+	if e.Early {
+		return limitError("%v, which the script rounded before it called one of Kahuna's own commands; "+
+			"keep the integer as a string, or call that command first", e)
+	}
+	return limitError("%v; keep it as a string, or calculate with INCRBY", e)
+}
+
 func stringSequence(th *lua.Thread, all [][]byte) *lua.Table {
 	t := lua.NewSequence(th, len(all))
+	th.Pin(t)
+	defer th.Unpin(1)
 	for i, b := range all {
 		th.Charge(len(b) + lua.StringBytes)
 		t.SetAt(th, i+1, lua.String(b))
@@ -125,8 +139,8 @@ func stringSequence(th *lua.Thread, all [][]byte) *lua.Table {
 }
 
 // writeFailure writes a script's error and its position, as Redis does.
-func writeFailure(w *resp.Writer, e *lua.Error, sha string) {
-	message := lua.CString(failureText(e.Value))
+func (m *machine) writeFailure(w *resp.Writer, e *lua.Error, sha string) {
+	message := lua.CString(m.failureText(e.Value))
 	if e.Line > 0 {
 		message += fmt.Sprintf(" script: %s, on @%s:%d.", sha, chunkName, e.Line)
 	}
@@ -135,12 +149,12 @@ func writeFailure(w *resp.Writer, e *lua.Error, sha string) {
 
 // failureText returns the reply for an error value: the err field of a table, or else the value
 // after ERR.
-func failureText(v lua.Value) string {
+func (m *machine) failureText(v lua.Value) string {
 	t, ok := v.(*lua.Table)
 	if !ok {
-		return "ERR " + display(v)
+		return "ERR " + display(m.state, v)
 	}
-	if s, ok := lua.ToString(t.Field("err")); ok {
+	if s, ok := m.state.ToString(t.Field("err")); ok {
 		return s
 	}
 	return "ERR unknown error"

@@ -184,10 +184,9 @@ func (m *matcher) takeBalanced(open, close byte) bool {
 // capture returns capture i of the last match. In a pattern without captures, the whole match is
 // the first.
 func (m *matcher) capture(i int) lua.Value {
-	m.th.Charge(lua.StringBytes)
 	switch {
 	case i == 0 && len(m.captures) == 0:
-		return lua.String(m.subject[m.start:m.end])
+		return m.th.Substring(m.subject, m.subject[m.start:m.end])
 	case i >= len(m.captures):
 		m.th.Errorf("invalid capture index")
 	case m.pattern.captures[i] == captureUnfinished:
@@ -195,7 +194,7 @@ func (m *matcher) capture(i int) lua.Value {
 	case m.pattern.captures[i] == capturePosition:
 		return lua.Number(m.captures[i].start + 1)
 	}
-	return lua.String(m.subject[m.captures[i].start:m.captures[i].end])
+	return m.th.Substring(m.subject, m.subject[m.captures[i].start:m.captures[i].end])
 }
 
 // pushCaptures pushes the first n captures and returns n.

@@ -235,11 +235,14 @@ func (u *unpacker) value(depth int) lua.Value {
 	case c == 0xcb:
 		return lua.Number(math.Float64frombits(u.number(8)))
 	case c >= 0xcc && c <= 0xcf:
-		// as in lua-cmsgpack, values from 2^63 wrap to negative
-		return lua.Number(int64(u.number(1 << (c - 0xcc))))
+		n := u.number(1 << (c - 0xcc))
+		if u.th.Exact() {
+			return unsignedValue(u.th, n)
+		}
+		return u.th.Integer(int64(n)) // As in lua-cmsgpack, values from 2^63 wrap to negative.
 	case c >= 0xd0 && c <= 0xd3:
 		bytes := 1 << (c - 0xd0)
-		return lua.Number(int64(u.number(uint64(bytes))<<(64-8*bytes)) >> (64 - 8*bytes))
+		return u.th.Integer(int64(u.number(uint64(bytes))<<(64-8*bytes)) >> (64 - 8*bytes))
 	case c >= 0xd9 && c <= 0xdb:
 		return u.string(u.number(1 << (c - 0xd9)))
 	case c == 0xdc || c == 0xdd:
@@ -252,8 +255,7 @@ func (u *unpacker) value(depth int) lua.Value {
 }
 
 func (u *unpacker) string(n uint64) lua.Value {
-	u.th.Charge(lua.StringBytes)
-	return lua.String(u.take(n))
+	return u.th.Substring(u.s, u.take(n))
 }
 
 // array and mapOf do not preallocate from the declared length, which is untrusted.

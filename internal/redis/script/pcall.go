@@ -16,7 +16,7 @@ func baseError(th *lua.Thread) int {
 
 // raise raises v. If level is positive, a string or a number gets the position of that level.
 func raise(th *lua.Thread, v lua.Value, level int) {
-	if message, ok := lua.ToString(v); ok && level > 0 {
+	if message, ok := th.ToString(v); ok && level > 0 {
 		th.RaiseAt(level, message)
 	}
 	th.Raise(v)
@@ -32,6 +32,7 @@ func basePCall(th *lua.Thread) int {
 		return th.Top()
 	}
 	if t, ok := failure.Value.(*lua.Table); ok {
+		th.Pin(t)
 		switch text := lua.Index(th, t, lua.String("err")); text.(type) {
 		case lua.String, lua.Number:
 			return push(th, lua.Bool(false), text)
@@ -48,6 +49,7 @@ const handlerAttempts = 200
 // baseXPCall implements xpcall. It calls the handler after the stack has been unwound.
 func baseXPCall(th *lua.Thread) int {
 	handler, isFunction := checkAny(th, 2).(*lua.Function)
+	th.Pin(th.Arg(2))
 	th.SetTop(1)
 	failure := th.ProtectedCall(0)
 	if failure == nil {

@@ -3,7 +3,6 @@ package script
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script/lua"
@@ -83,7 +82,7 @@ func redisSHA1Hex(th *lua.Thread) int {
 	if th.Top() != 1 {
 		return failCall(th, true, "wrong number of arguments")
 	}
-	s, _ := lua.ToString(th.Arg(1))
+	s, _ := th.ToString(th.Arg(1))
 	th.Step(len(s) / 16)
 	th.Charge(40 + lua.StringBytes)
 	return pushString(th, SHA(s))
@@ -107,7 +106,7 @@ func (m redisLib) redisLog(th *lua.Thread) int {
 	}
 	var b strings.Builder
 	for i := 2; i <= n && b.Len() < logBytesMax; i++ {
-		if s, ok := lua.ToString(th.Arg(i)); ok {
+		if s, ok := th.ToString(th.Arg(i)); ok {
 			if b.Len() > 0 {
 				b.WriteByte(' ')
 			}
@@ -197,7 +196,7 @@ func commandArguments(th *lua.Thread) (args [][]byte, charged int, problem strin
 		case lua.String:
 			buf = append(buf, v...)
 		case lua.Number:
-			buf = lua.AppendNumber(buf, float64(v), argDigits)
+			buf = th.State().AppendNumber(buf, float64(v), argDigits)
 		}
 		args[i] = buf[from:len(buf):len(buf)]
 	}
@@ -215,25 +214,15 @@ func argumentBytes(v lua.Value) (bytes int, ok bool) {
 	return 0, false
 }
 
-// A command costs one step for each stepTime that it takes, and at least callSteps. Only its duration
-// covers all that it can do, such as a search, a scan or a request to another node. A loop of
-// expensive commands therefore ends, although the time limit does not count them.
-const (
-	callSteps = 100
-	stepTime  = time.Microsecond
-)
-
 // redisCall returns redis.call if raise is true, and redis.pcall otherwise. The conversion of the
-// arguments and the reply is part of the command's time. The steps of a call also pay for the Lua code
-// around it, so that a long loop of commands does not exceed the time limit on a busy machine.
+// arguments and the reply is part of the command's time.
 func (m redisLib) redisCall(raise bool) lua.Native {
 	return func(th *lua.Thread) int {
-		began, deadline := m.engine.now(), m.deadline
-		m.deadline = time.Time{}
+		began := m.beginCommand()
 		v, problem := m.callHost(th)
-		took := m.engine.now().Sub(began)
-		m.deadline = deadline.Add(took + callSteps*stepTime)
-		th.Step(m.commandSteps(took))
+		if err := m.endCommand(began); err != nil {
+			th.Abort(err)
+		}
 		if problem != "" {
 			return failCall(th, raise, problem)
 		}
@@ -248,20 +237,24 @@ func (m redisLib) callHost(th *lua.Thread) (v lua.Value, problem string) {
 	if problem != "" {
 		return nil, problem
 	}
+	if !th.Exact() && m.host.IsExtension(args) {
+		th.RequireExact()
+		m.refund(th, charged)
+		args, charged, _ = commandArguments(th) // Whole numbers now have all their digits.
+	}
 	m.reply.Reset()
 	m.reply.SetProto(m.proto)
 	err := m.host.Call(args, &m.reply, th.ResultsUnused())
 	if err != nil {
 		th.Abort(err)
 	}
-	m.bytes -= int64(charged) // What the Host keeps counts against its own limits.
+	m.refund(th, charged) // What the Host keeps counts against its own limits.
 	reply := m.reply.Bytes()
 	if len(reply) > 0 && reply[0] == '-' {
 		return nil, string(reply)
 	}
-	m.exemptReply(len(reply) + lua.StringBytes)
-	th.Charge(len(reply) + lua.StringBytes)
-	v = (&reader{th: th, d: resp.NewDecoder(reply)}).value()
+	m.chargeReply(th, len(reply)+lua.StringBytes)
+	v = (&reader{th: th, d: resp.NewDecoder(reply), unused: th.ResultsUnused()}).value()
 	if m.reply.Cap() > 1<<20 {
 		m.reply.Release()
 	}

@@ -29,6 +29,7 @@ func (e *echo) Call(args [][]byte, reply *resp.Writer, unused bool) error {
 }
 
 func (e *echo) Allowed([][]byte) (allowed, known bool) { return true, true }
+func (e *echo) IsExtension(args [][]byte) bool         { return string(args[0]) == "own" }
 func (e *echo) Log(int, string)                        {}
 
 func small() Limits {
@@ -276,6 +277,11 @@ func TestCommandsUseStepsInsteadOfTime(t *testing.T) {
 	if got != ":1\r\n" {
 		t.Errorf("20 seconds of commands: %q, %v", got, err)
 	}
+	h.each = time.Hour
+	got, err = run(t, e, h, "for i = 1, 15 do redis.call('x') end return 1")
+	if got != ":1\r\n" {
+		t.Errorf("a few commands that wait very long: %q, %v", got, err)
+	}
 	h.each, h.calls = time.Second, 0
 	_, err = run(t, e, h, "while true do redis.pcall('x') end")
 	if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "script-steps-max") || h.calls > 51 {
@@ -297,12 +303,16 @@ func TestLoopOfCommandsOnABusyMachine(t *testing.T) {
 }
 
 func TestLargeReplyPaysForSlowCommands(t *testing.T) {
-	h := &slow{each: time.Second}
-	h.reply = "$1000000\r\n" + strings.Repeat("x", 1e6) + "\r\n"
+	h := &slow{each: 100 * time.Millisecond}
+	h.reply = "$100000\r\n" + strings.Repeat("x", 1e5) + "\r\n"
 	e := New(Options{Limits: Limits{Steps: 500_000, MemoryBytes: 1 << 20}, Now: func() time.Time { return h.clock }})
-	_, err := run(t, e, h, "for i = 1, 4 do redis.call('x') end")
+	_, err := run(t, e, h, "for i = 1, 40 do redis.call('x') end")
 	if err != nil {
 		t.Errorf("four seconds for four megabytes: %v", err)
+	}
+	_, err = run(t, e, h, "for i = 1, 200 do redis.call('x') end")
+	if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "script-steps-max") {
+		t.Errorf("replies beyond the allowance still paid for their commands: %v", err)
 	}
 	_, err = run(t, e, h, "redis.call('x') while true do end")
 	if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "script-steps-max") {
@@ -327,14 +337,38 @@ func TestRepliesHaveAnAllowanceOfTheirOwn(t *testing.T) {
 	e := New(Options{Limits: Limits{MemoryBytes: 1 << 20}, Now: func() time.Time { return time.Time{} }})
 	h := &echo{reply: "$1000000\r\n" + strings.Repeat("x", 1e6) + "\r\n"}
 	for source, fits := range map[string]bool{
-		"for i = 1, 4 do redis.call('x') end return #('x'):rep(500000)": true,
-		"return {redis.call('x'), redis.call('x'), redis.call('x')}":    true,
-		"for i = 1, 6 do redis.call('x') end":                           false,
-		"redis.call('x') return #('x'):rep(1100000)":                    false,
+		"local t = {} for i = 1, 4 do t[i] = redis.call('x') end return #('x'):rep(500000)": true,
+		"for i = 1, 60 do local s = redis.call('x') end":                                    true,
+		"return {redis.call('x'), redis.call('x'), redis.call('x')}":                        true,
+		"local t = {} for i = 1, 6 do t[i] = redis.call('x') end":                           false,
+		"redis.call('x') return #('x'):rep(1100000)":                                        false,
 	} {
 		_, err := run(t, e, h, source)
 		if errors.Is(err, ErrLimit) == fits {
 			t.Errorf("%s: %v", source, err)
+		}
+	}
+}
+
+// A node that is starved of CPU runs a script in short bursts. The pauses between them do not count.
+func TestPausesAreNotRunTime(t *testing.T) {
+	for _, pauseEvery := range []int{1, 20} {
+		clock, reads := time.Unix(0, 0), 0
+		e := New(Options{Now: func() time.Time {
+			reads++
+			clock = clock.Add(100 * time.Microsecond)
+			if reads%pauseEvery == 0 {
+				clock = clock.Add(5 * time.Second)
+			}
+			return clock
+		}})
+		got, err := run(t, e, &echo{}, "local n = 0 for i = 1, 300000 do n = n + 1 end redis.call('x') return n")
+		if got != ":300000\r\n" {
+			t.Errorf("a pause at every %d readings of the clock: %q, %v", pauseEvery, got, err)
+		}
+		_, err = run(t, e, &echo{}, "while true do end")
+		if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "script-time-ms-max") {
+			t.Errorf("an endless script ended with %v", err)
 		}
 	}
 }

@@ -50,8 +50,7 @@ func substring(s string, first, last int) string {
 
 func stringSub(th *lua.Thread) int {
 	s := checkString(th, 1)
-	th.Charge(lua.StringBytes)
-	return pushString(th, substring(s, checkPosition(th, 2, s), optPosition(th, 3, s, len(s))))
+	return push(th, th.Substring(s, substring(s, checkPosition(th, 2, s), optPosition(th, 3, s, len(s)))))
 }
 
 func stringByte(th *lua.Thread) int {
@@ -152,16 +151,17 @@ func (c patternCache) gmatch(th *lua.Thread) int {
 		source = "%" + source // In Lua 5.1, the pattern of gmatch has no anchor.
 	}
 	m := c.newMatcher(th, subject, source)
-	th.Charge(m.size())
+	m.th = nil
 	from := 0
-	return push(th, lua.NewFunction(func(th *lua.Thread) int {
+	return push(th, lua.NewClosure(th, func(th *lua.Thread) int {
 		m.th = th
+		defer func() { m.th = nil }() // The iterator must not keep a coroutine alive.
 		if !m.search(from) {
 			return 0
 		}
 		from = m.resumeAt()
 		return m.pushResults()
-	}))
+	}, lua.String(subject), m.size()))
 }
 
 func (c patternCache) gsub(th *lua.Thread) int {
@@ -178,10 +178,11 @@ func (c patternCache) gsub(th *lua.Thread) int {
 		limit = min(limit, 1)
 	}
 	b := buffer{th: th}
-	count, copied := 0, 0
+	count, copied, patternBytes := 0, 0, th.Held()
 	for from := 0; count < limit && m.search(from); from = m.resumeAt() {
 		b.add(subject[copied:m.start])
 		addReplacement(&b, m, replacement)
+		th.Release(th.Held() - patternBytes - b.charged) // The captures are garbage.
 		count, copied = count+1, m.end
 	}
 	b.add(subject[copied:])
@@ -198,11 +199,11 @@ func addReplacement(b *buffer, m *matcher, replacement lua.Value) {
 		m.th.Push(replacement)
 		v = m.th.Call(m.pushResults())
 	default:
-		template, _ := lua.ToString(replacement)
+		template, _ := m.th.ToString(replacement)
 		addTemplate(b, m, template)
 		return
 	}
-	s, ok := lua.ToString(v)
+	s, ok := m.th.ToString(v)
 	switch {
 	case !lua.Truth(v):
 		s = m.subject[m.start:m.end]
@@ -230,7 +231,7 @@ func addTemplate(b *buffer, m *matcher, template string) {
 		case s == "0":
 			s = m.subject[m.start:m.end]
 		case isDigit(s[0]):
-			s, _ = lua.ToString(m.capture(int(s[0] - '1')))
+			s, _ = m.th.ToString(m.capture(int(s[0] - '1')))
 		}
 		b.add(s)
 		template = rest[1:]

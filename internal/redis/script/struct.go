@@ -133,7 +133,7 @@ func (f field) encode(n float64) string {
 }
 
 // decode returns the value of a numeric field. It ignores bytes beyond the eighth.
-func (f field) decode(data string) float64 {
+func (f field) decode(th *lua.Thread, data string) lua.Value {
 	var raw [integerBytesMax]byte
 	copy(raw[:], data)
 	if f.bigEndian {
@@ -142,14 +142,14 @@ func (f field) decode(data string) float64 {
 	word := binary.LittleEndian.Uint64(raw[:])
 	switch {
 	case f.kind == fieldFloat && f.size == 4:
-		return float64(math.Float32frombits(uint32(word)))
+		return lua.Number(math.Float32frombits(uint32(word)))
 	case f.kind == fieldFloat:
-		return math.Float64frombits(word)
+		return lua.Number(math.Float64frombits(word))
 	case f.kind == fieldSigned:
 		unused := 64 - 8*min(f.size, 8)
-		return float64(int64(word<<unused) >> unused)
+		return th.Integer(int64(word<<unused) >> unused)
 	}
-	return float64(word)
+	return unsignedValue(th, word)
 }
 
 func structPack(th *lua.Thread) int {
@@ -234,7 +234,7 @@ func (r *recordReader) read(f field) {
 	case f.kind == fieldChars:
 		r.pushString(raw)
 	default:
-		r.th.Push(lua.Number(f.decode(raw)))
+		r.th.Push(f.decode(r.th, raw))
 	}
 }
 
@@ -259,8 +259,7 @@ func (r *recordReader) popLength() uint64 {
 }
 
 func (r *recordReader) pushString(s string) {
-	r.th.Charge(lua.StringBytes)
-	r.th.Push(lua.String(s))
+	r.th.Push(r.th.Substring(r.data, s))
 }
 
 func structSize(th *lua.Thread) int {

@@ -71,7 +71,7 @@ func tableConcat(th *lua.Thread) int {
 	b := buffer{th: th}
 	for i := from; i <= to; i++ {
 		th.Step(1)
-		s, ok := lua.ToString(t.At(i))
+		s, ok := th.ToString(t.At(i))
 		if !ok {
 			th.Errorf("invalid value (%s) at index %d in table for 'concat'", lua.TypeName(t.At(i)), i)
 		}
@@ -93,12 +93,11 @@ func tableSort(th *lua.Thread) int {
 		less = func(a, b lua.Value) bool { return lua.Truth(th.Apply(f, a, b)) }
 	}
 	n := t.Len()
-	th.Charge(n * valueBytes)
-	all := make([]lua.Value, n)
+	all, scratch := th.Scratch(n), th.Scratch(n/2)
 	for i := range all {
 		all[i] = t.At(i + 1)
 	}
-	mergeSort(all, make([]lua.Value, n/2), func(a, b lua.Value) bool {
+	mergeSort(all, scratch, func(a, b lua.Value) bool {
 		th.Step(1)
 		return less(a, b)
 	})
@@ -131,9 +130,11 @@ func mergeSort(values, scratch []lua.Value, less func(a, b lua.Value) bool) {
 func tableForeach(th *lua.Thread) int {
 	t, f := checkTable(th, 1), checkFunction(th, 2)
 	for key, value := t.Next(th, nil); key != nil; key, value = t.Next(th, key) {
+		th.Pin(key)
 		if result := th.Apply(f, key, value); result != nil {
 			return push(th, result)
 		}
+		th.Unpin(1)
 	}
 	return 0
 }

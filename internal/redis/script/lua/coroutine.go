@@ -24,8 +24,10 @@ type coroutine struct {
 	stop   func()
 	// nestedAtResume is the value of Thread.nested at which the coroutine can yield.
 	nestedAtResume int
-	// failure is the error that ended the coroutine, or nil.
+	// failure is the error that has ended the coroutine, until Resume returns it.
 	failure *Error
+	// dropped is set if State.dropCoroutines has ended the coroutine.
+	dropped bool
 }
 
 // resumeSteps is the cost of switching to a coroutine and back.
@@ -48,15 +50,24 @@ func (t *Thread) IsMain() bool { return t == t.state.main }
 // Resume passes the last args values on the stack to co, and runs it until it yields or ends. It
 // replaces them with the values that co yielded or returned, or else returns an error.
 func (t *Thread) Resume(co *Thread, args int) *Error {
-	t.top -= args
+	if t.state.abandoned {
+		t.state.dropCoroutines()
+	}
+	if co.dropped {
+		panic("a coroutine was dropped while it was in use")
+	}
+	first := t.top - args
 	if co.status != Suspended {
+		t.top = first
 		return &Error{Value: String("cannot resume " + co.status + " coroutine")}
 	}
 	if t.nested >= nestedMax {
+		t.top = first
 		return &Error{Value: String("C stack overflow")}
 	}
 	t.Step(resumeSteps)
-	co.pushValues(t.stack[t.top : t.top+args])
+	co.pushValues(t.stack[first:t.top])
+	t.top = first
 	if co.resume == nil {
 		co.resume, co.stop = iter.Pull(func(yield func(struct{}) bool) {
 			co.yield = yield
@@ -74,10 +85,11 @@ func (t *Thread) Resume(co *Thread, args int) *Error {
 	if t.state.aborted != nil {
 		t.Abort(t.state.aborted)
 	}
-	if co.failure != nil {
-		return co.failure
+	if failure := co.failure; failure != nil {
+		co.failure, co.top = nil, 0
+		return failure
 	}
-	t.pushValues(co.stack[co.base:co.top])
+	t.pushValues(co.stack[co.base:co.top]) // The caller holds co, so Measure keeps these values.
 	co.top = co.base
 	return nil
 }

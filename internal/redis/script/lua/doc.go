@@ -6,7 +6,10 @@
 // a Go call, a Lua error is a panic with an *Error, and a coroutine is an iter.Pull iterator.
 //
 // The interpreter reports its work and its allocations to a Meter, including the growth of the Go
-// stack. An error from the Meter aborts the run, and Lua code cannot catch it.
+// stack. An error from the Meter aborts the run, and Lua code cannot catch it. The Meter can
+// measure how much of the allocated memory is still in use (see memory.go).
+//
+// A run can be made exact, so that it never rounds an integer without an error (see exact.go).
 //
 // Where the reference manual leaves a result open and programs can observe it, the interpreter does
 // what Redis does: the order of evaluation and assignment, the length of a table with holes, and

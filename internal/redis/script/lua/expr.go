@@ -134,10 +134,21 @@ func (o *operands) values(t *Thread) (left, right Value) {
 		left = o.left.eval(t)
 	} else {
 		left = o.left.eval(t)
-		right = o.right.eval(t)
+		right = evalPinning(t, o.right, left)
 	}
 	t.line = o.line
 	return left, right
+}
+
+// evalPinning evaluates e while the caller holds another value.
+func evalPinning(t *Thread, e expr, other Value) Value {
+	if constant, ok := e.(*constantExpr); ok {
+		return constant.value
+	}
+	t.Pin(other)
+	v := e.eval(t)
+	t.Unpin(1)
+	return v
 }
 
 // indexExpr is left[right].
@@ -149,8 +160,11 @@ func (e *indexExpr) eval(t *Thread) Value {
 }
 
 func (e *indexExpr) assign(t *Thread, value expr, line int) {
-	object, key := evalUnlessLocal(t, e.left), evalUnlessLocal(t, e.right)
-	v := value.eval(t)
+	object := evalUnlessLocal(t, e.left)
+	t.Pin(object)
+	key := evalUnlessLocal(t, e.right)
+	v := evalPinning(t, value, key)
+	t.Unpin(1)
 	t.line = line
 	setIndex(t, evalIfLocal(t, e.left, object), evalIfLocal(t, e.right, key), v, e.left)
 }
@@ -181,7 +195,7 @@ func (e *arithmeticExpr) eval(t *Thread) Value {
 	a, leftOK := left.(Number)
 	b, rightOK := right.(Number)
 	if leftOK && rightOK && e.operator != '^' {
-		return calculate(e.operator, a, b)
+		return t.calculate(e.operator, a, b)
 	}
 	return arithmetic(t, e, left, right)
 }
@@ -307,7 +321,9 @@ func (e *callExpr) pushOperands(t *Thread) int {
 	at := t.top
 	if method, ok := e.callee.(*methodExpr); ok {
 		object, name := method.values(t)
+		t.Pin(object)
 		t.Push(index(t, object, name, method.left))
+		t.Unpin(1)
 		t.Push(object)
 	} else {
 		t.Push(e.callee.eval(t))
@@ -330,7 +346,7 @@ type functionExpr struct{ proto *Proto }
 func (e *functionExpr) eval(t *Thread) Value {
 	captures := e.proto.captures
 	t.Charge(FunctionBytes + upvalueBytes*len(captures))
-	f := &Function{proto: e.proto, upvalues: make([]*cell, len(captures))}
+	f := &Function{proto: e.proto, upvalues: make([]*cell, len(captures)), attachment: t.function.attachment}
 	for i, from := range captures {
 		if !from.fromLocal {
 			f.upvalues[i] = t.function.upvalues[from.index]
@@ -366,6 +382,7 @@ const positionalBatch = 50
 
 func (e *tableExpr) eval(t *Thread) Value {
 	table := NewTable(t)
+	t.Pin(table)
 	table.resizeArray(t, constructorSize(len(e.fields)-e.keyed))
 	if e.keyed > 0 {
 		table.entries = make([]entry, 0, min(e.keyed, linearSearchMax))
@@ -387,12 +404,13 @@ func (e *tableExpr) eval(t *Thread) Value {
 		e.last.pushAll(t)
 	}
 	storePositional(t, table, stored, first)
+	t.Unpin(1)
 	return table
 }
 
 func (f *tableField) store(t *Thread, table *Table) {
 	key := evalUnlessLocal(t, f.key)
-	value := f.value.eval(t)
+	value := evalPinning(t, f.value, key)
 	t.line = f.line
 	table.Set(t, evalIfLocal(t, f.key, key), value)
 }

@@ -118,7 +118,7 @@ func (p *parser) bindGotos(l *blockLabels, b block) block {
 		return b
 	}
 	p.height++
-	return block{{&labelledBlock{b, l.labels}, 0}}
+	return block{{stmt: &labelledBlock{b, l.labels}}}
 }
 
 // checkGotos ends a function.

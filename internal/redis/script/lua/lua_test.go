@@ -113,7 +113,7 @@ func TestRunEndsCoroutines(t *testing.T) {
 				return 0
 			})
 			limit := stepLimit(10_000)
-			err = NewState().Run(&limit, func(th *Thread) { th.Apply(Load(proto), start, NewFunction(Yield)) })
+			err = NewState().Run(&limit, func(th *Thread) { th.Apply(Load(proto, 0), start, NewFunction(Yield)) })
 			if err != want {
 				t.Errorf("%s: %v, want %v", source, err, want)
 			}

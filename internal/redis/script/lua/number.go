@@ -38,10 +38,12 @@ func CString(s string) string {
 
 // parseNumber converts a numeral, which may have spaces around it.
 func parseNumber(s string) (float64, bool) {
-	s = strings.Trim(CString(s), Spaces)
+	s = trimNumeral(s)
 	n, size := ScanNumber(s)
 	return n, size > 0 && size == len(s)
 }
+
+func trimNumeral(s string) string { return strings.Trim(CString(s), Spaces) }
 
 // ScanNumber parses the longest prefix of s that C's strtod accepts: a decimal or hexadecimal
 // numeral, an infinity or a NaN, with an optional sign. It returns size 0 if there is none.

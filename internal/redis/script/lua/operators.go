@@ -98,6 +98,15 @@ func setIndex(t *Thread, object, key, value Value, from expr) {
 	t.Fail("loop in settable")
 }
 
+// calculate applies an operator and checks whether it has rounded an integer.
+func (t *Thread) calculate(operator byte, a, b Number) Number {
+	result := calculate(operator, a, b)
+	if mayBeRounded(a, result) {
+		t.checkResult(operator, a, b, result)
+	}
+	return result
+}
+
 func calculate(operator byte, a, b Number) Number {
 	switch operator {
 	case '+':
@@ -125,7 +134,7 @@ func arithmetic(t *Thread, e *arithmeticExpr, left, right Value) Value {
 	a, leftOK := t.ToNumber(left)
 	b, rightOK := t.ToNumber(right)
 	if leftOK && rightOK {
-		return calculate(e.operator, Number(a), Number(b))
+		return t.calculate(e.operator, Number(a), Number(b))
 	}
 	handler := eitherHandler(t, left, right, arithmeticEvents[e.operator])
 	if handler == nil && leftOK {
@@ -269,7 +278,7 @@ func join(t *Thread, values []Value) Value {
 			b.WriteString(string(v))
 		case Number:
 			var buf [numberBytes]byte
-			b.Write(AppendNumber(buf[:0], float64(v), Digits))
+			b.Write(t.state.AppendNumber(buf[:0], float64(v), Digits))
 		}
 	}
 	return String(b.String())

@@ -144,8 +144,7 @@ func (p *parser) statements() block {
 		}
 		last = p.token.kind == "return" || p.token.kind == "break"
 		p.tokens = 0
-		s := p.statement()
-		b = append(b, meteredStmt{s, p.steps()})
+		b = append(b, p.meteredStatement())
 		p.accept(";")
 	}
 	b = p.bindGotos(&labels, b)
@@ -153,6 +152,16 @@ func (p *parser) statements() block {
 	p.height++ // The statement is a node between the block and its expressions.
 	p.ascend(siblingHeight)
 	return b
+}
+
+func (p *parser) meteredStatement() meteredStmt {
+	f := p.function
+	outerPeak := f.peak
+	f.peak = len(f.locals)
+	s := meteredStmt{stmt: p.statement()}
+	s.steps, s.endedFrom, s.endedTo = p.steps(), uint8(len(f.locals)), uint8(f.peak)
+	f.peak = max(f.peak, outerPeak)
+	return s
 }
 
 // steps returns the cost of the current statement, without its blocks.

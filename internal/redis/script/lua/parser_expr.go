@@ -111,7 +111,7 @@ func newBinary(operator string, left, right expr, line int) expr {
 	a, leftConstant := numeral(left)
 	b, rightConstant := numeral(right)
 	if leftConstant && rightConstant {
-		if n := calculate(operator[0], a, b); !math.IsNaN(float64(n)) {
+		if n := calculate(operator[0], a, b); !math.IsNaN(float64(n)) && !isRoundedResult(operator[0], a, b, n) {
 			return &constantExpr{n}
 		}
 	}
@@ -123,6 +123,9 @@ func (p *parser) simple() expr {
 	switch opening.kind {
 	case kindNumber, kindString, "nil":
 		p.advance()
+		if n, ok := opening.value.(Number); ok && isInteger(n) && isRounded(opening.text, float64(n)) {
+			return &roundedExpr{opening.text, n}
+		}
 		return &constantExpr{opening.value}
 	case "true", "false":
 		p.advance()

@@ -56,6 +56,7 @@ type functionScope struct {
 	outer    *functionScope
 	line     int // of the definition; 0 for a chunk
 	locals   []*variable
+	peak     int // the most local variables in scope during the current statement
 	upvalues []*variable
 	loops    int     // number of enclosing loops
 	gotos    []place // those whose labels have not been found
@@ -68,6 +69,7 @@ func (p *parser) declare(name string) int {
 	v := &variable{name: name, slot: len(f.locals), owner: f, shadowed: p.visible[name]}
 	p.visible[name] = v
 	f.locals = append(f.locals, v)
+	f.peak = max(f.peak, len(f.locals))
 	f.proto.slots = max(f.proto.slots, len(f.locals))
 	return v.slot
 }

@@ -9,24 +9,9 @@ import (
 type Meter interface {
 	// Spend accounts for steps of work. The interpreter reports them in batches.
 	Spend(steps int) error
-	// Allocate accounts for bytes that are about to be allocated.
+	// Allocate accounts for bytes that are about to be allocated. It may call State.Measure.
 	Allocate(bytes int) error
 }
-
-// Sizes to charge, in bytes. They are Go's allocations, rounded up.
-const (
-	// StringBytes is the overhead of a string.
-	StringBytes = 32
-	// FunctionBytes is the size of a function without upvalues.
-	FunctionBytes = 64
-
-	upvalueBytes = 32
-	tableBytes   = 80
-	slotBytes    = 24  // a value in an array or on the stack, and the number that it may point to
-	entryBytes   = 128 // a key outside a table's array
-	threadBytes  = 8 << 10
-	levelBytes   = 160 // Go stack for one level of nodes
-)
 
 // stepBatch is the number of steps after which the interpreter calls Meter.Spend.
 const stepBatch = 1024
@@ -46,6 +31,14 @@ type State struct {
 	aborted error
 	// coroutines have been started in this run.
 	coroutines []*Thread
+	// abandoned is set if the last Measure has not reached one of them.
+	abandoned bool
+	// epoch counts the calls of Measure in this run.
+	epoch uint32
+	// exact is set by RequireExact.
+	exact bool
+	// rounded is the first integer that was rounded while the run was not exact, or "".
+	rounded string
 }
 
 // NewState returns an interpreter without globals.
@@ -64,8 +57,8 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	if s, ok := ToString(e.Value); ok {
-		return s
+	if s, ok := e.Value.(String); ok {
+		return string(s)
 	}
 	return "error with a " + TypeName(e.Value) + " value"
 }
@@ -81,7 +74,8 @@ const retainedStack = 256
 func (s *State) Run(meter Meter, f func(*Thread)) error {
 	t := s.main
 	s.meter, s.steps, s.aborted = meter, 0, nil
-	t.levelsCharged = freeLevels
+	s.exact, s.rounded = false, ""
+	s.epoch, t.mark, t.levelsCharged = 0, 0, freeLevels
 	raised := t.protect(func() { f(t) })
 	aborted := s.aborted
 
@@ -89,12 +83,17 @@ func (s *State) Run(meter Meter, f func(*Thread)) error {
 	for _, co := range s.coroutines {
 		co.stop()
 	}
-	s.coroutines, t.top = nil, 0
+	s.coroutines, s.abandoned, t.top = nil, false, 0
 	if len(t.stack) > retainedStack {
 		t.stack, t.callers = make([]Value, retainedStack), nil
 	}
 	clear(t.stack)
 	clear(t.callers[:cap(t.callers)])
+	t.pinned = t.pinned[:0]
+	if cap(t.pinned) > retainedStack {
+		t.pinned = nil
+	}
+	clear(t.pinned[:cap(t.pinned)])
 	switch {
 	case aborted != nil:
 		return aborted
@@ -117,6 +116,7 @@ func (t *Thread) Abort(err error) {
 // returns if the run is aborted, which the caller must check.
 func (t *Thread) protect(f func()) (raised *Error) {
 	frame, callers, levels, nested := t.frame, len(t.callers), t.levels, t.nested
+	pinned := len(t.pinned)
 	defer func() {
 		switch caught := recover().(type) {
 		case nil:
@@ -129,6 +129,7 @@ func (t *Thread) protect(f func()) (raised *Error) {
 			t.state.aborted = fmt.Errorf("internal error in a script: %v", caught)
 		}
 		t.frame, t.callers, t.levels, t.nested = frame, t.callers[:callers], levels, nested
+		t.pinned = t.pinned[:pinned]
 	}()
 	f()
 	return nil
@@ -154,12 +155,5 @@ func (t *Thread) reportSteps() {
 func (t *Thread) StepString(v Value) {
 	if s, ok := v.(String); ok && len(s) > 256 {
 		t.Step(len(s) / 64)
-	}
-}
-
-// Charge accounts for n bytes that are about to be allocated.
-func (t *Thread) Charge(n int) {
-	if err := t.state.meter.Allocate(n); err != nil {
-		t.Abort(err)
 	}
 }

@@ -28,6 +28,9 @@ type stmt interface {
 type meteredStmt struct {
 	stmt
 	steps int
+	// The variables in the slots from endedFrom up to endedTo go out of scope with the statement.
+	// Their values must not count as memory in use.
+	endedFrom, endedTo uint8
 }
 
 type block []meteredStmt
@@ -37,6 +40,9 @@ func (b block) run(t *Thread) flow {
 		t.Step(s.steps)
 		if f := s.run(t); f != flowNext {
 			return f
+		}
+		for slot := s.endedFrom; slot < s.endedTo; slot++ {
+			t.stack[t.base+int(slot)] = nil
 		}
 	}
 	return flowNext
@@ -50,6 +56,9 @@ type localStmt struct {
 }
 
 func (s *localStmt) run(t *Thread) flow {
+	for i := range s.variables {
+		t.stack[t.base+s.slot+i] = nil // The value from the previous iteration is garbage.
+	}
 	first := t.top
 	s.values.pushExactly(t, s.variables)
 	t.popInto(t.base+s.slot, first)
@@ -256,25 +265,36 @@ type numericForStmt struct {
 func (s *numericForStmt) run(t *Thread) flow {
 	i, limit, step := s.bounds(t)
 	// Redis subtracts the step and adds it again, which can round a fractional start.
-	for i = (i - step) + step; step > 0 && i <= limit || !(step > 0) && i >= limit; i += step {
+	i = t.calculate('+', t.calculate('-', i, step), step)
+	for step > 0 && i <= limit || !(step > 0) && i >= limit {
 		t.Step(1)
-		t.stack[t.base+s.slot] = Number(i)
+		t.stack[t.base+s.slot] = i
 		if f := s.body.run(t); f != flowNext {
 			return f.afterLoop()
 		}
+		next := i + step
+		if mayBeRounded(i, next) {
+			t.checkResult('+', i, step, next)
+		}
+		i = next
 	}
 	return flowNext
 }
 
-func (s *numericForStmt) bounds(t *Thread) (start, limit, step float64) {
-	values := [3]Value{s.start.eval(t), s.limit.eval(t), s.step.eval(t)}
+func (s *numericForStmt) bounds(t *Thread) (start, limit, step Number) {
+	var values [3]Value
+	for i, e := range [3]expr{s.start, s.limit, s.step} {
+		values[i] = e.eval(t)
+		t.Pin(values[i])
+	}
+	t.Unpin(len(values))
 	t.line = s.line
-	number := func(i int, what string) float64 {
+	number := func(i int, what string) Number {
 		n, ok := t.ToNumber(values[i])
 		if !ok {
 			t.Fail("'for' %s must be a number", what)
 		}
-		return n
+		return Number(n)
 	}
 	return number(0, "initial value"), number(1, "limit"), number(2, "step")
 }
@@ -291,9 +311,19 @@ type genericForStmt struct {
 var forGenerator = &localExpr{name: "(for generator)"}
 
 func (s *genericForStmt) run(t *Thread) flow {
-	at := t.top
 	s.values.pushExactly(t, 3)
 	control, state, iterator := t.Pop(), t.Pop(), t.Pop()
+	t.Pin(iterator)
+	t.Pin(state)
+	t.Pin(control)
+	f := s.iterate(t, iterator, state, control)
+	t.Unpin(3)
+	return f
+}
+
+// iterate runs the loop. The last pinned value is the control variable.
+func (s *genericForStmt) iterate(t *Thread, iterator, state, control Value) flow {
+	at := t.top
 	for {
 		t.Step(1 + s.variables/tokensPerStep)
 		t.Push(iterator)
@@ -304,6 +334,7 @@ func (s *genericForStmt) run(t *Thread) flow {
 		t.invokeNested(at, forGenerator)
 		t.setTop(at + s.variables)
 		control = t.stack[at]
+		t.pinned[len(t.pinned)-1] = control
 		t.popInto(t.base+s.slot, at)
 		if control == nil {
 			return flowNext

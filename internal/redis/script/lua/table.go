@@ -30,6 +30,7 @@ type Table struct {
 	Metatable *Table
 	// ReadOnly makes every store raise an error.
 	ReadOnly bool
+	mark     uint32 // see measurement
 }
 
 type entry struct{ key, value Value }
@@ -319,6 +320,7 @@ func (t *Table) resizeArray(th *Thread, size int) {
 				t.appendEntry(th, Number(size+i+1), v)
 			}
 		}
+		clear(old[size:])
 		return
 	}
 	th.Charge(slotBytes * (size - len(old)))

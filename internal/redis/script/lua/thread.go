@@ -1,6 +1,9 @@
 package lua
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // Limits of one thread. The first two are about those of Redis.
 const (
@@ -29,6 +32,9 @@ type Thread struct {
 	nested int
 	// label is the target of the running goto.
 	label string
+	// pinned holds the values that are in use although they may not be on the stack.
+	pinned []Value
+	mark   uint32 // see measurement
 
 	coroutine
 }
@@ -48,6 +54,8 @@ type frame struct {
 	tailCalls int
 	// discarding is set while the function makes a call whose results it does not use.
 	discarding bool
+	// held is the bytes that a Native has charged and not released.
+	held int
 }
 
 func (f *frame) isLua() bool { return f.function != nil && !f.function.IsNative() }
@@ -96,7 +104,7 @@ func (t *Thread) insert(at int, v Value) {
 // grow makes the stack hold at least size values.
 func (t *Thread) grow(size int) {
 	size = max(size, 2*len(t.stack))
-	t.Charge(slotBytes * size)
+	t.allocate(slotBytes * size)
 	t.stack = slices.Grow(t.stack, size-len(t.stack))[:size]
 }
 
@@ -168,7 +176,9 @@ func (t *Thread) invoke(at int, callee expr) {
 	t.callers = append(t.callers, t.frame)
 	t.frame = frame{function: f, callee: callee, base: at + 1}
 	if f.IsNative() {
+		pinned := len(t.pinned)
 		results := f.native(t)
+		t.pinned = t.pinned[:pinned]
 		t.moveDown(at, t.top-results)
 	} else {
 		t.interpret(at)
@@ -184,7 +194,7 @@ func (t *Thread) interpret(at int) {
 		proto := t.function.proto
 		t.levels = outerLevels + proto.height + callLevels
 		if t.levels > t.levelsCharged {
-			t.Charge(levelBytes * (t.levels - t.levelsCharged))
+			t.allocate(levelBytes * (t.levels - t.levelsCharged))
 			t.levelsCharged = t.levels
 		}
 		t.bindArguments(at, proto)
@@ -266,8 +276,14 @@ func (t *Thread) ProtectedCall(args int) *Error {
 	return raised
 }
 
-// Load returns the function of a compiled chunk.
-func Load(proto *Proto) *Function { return &Function{proto: proto} }
+// Load returns the function of a compiled chunk. The code counts as bytes of the run's memory while one
+// of its functions is in use.
+func Load(proto *Proto, bytes int) *Function {
+	if bytes == 0 {
+		return &Function{proto: proto}
+	}
+	return &Function{proto: proto, attachment: &attachment{bytes: bytes}}
+}
 
 // Metatable returns the metatable of v, or nil.
 func (t *Thread) Metatable(v Value) *Table {
@@ -295,7 +311,13 @@ func (t *Thread) ToNumber(v Value) (float64, bool) {
 		return float64(v), true
 	case String:
 		t.Step(len(v) / 8)
-		return parseNumber(string(v))
+		n, ok := parseNumber(string(v))
+		if ok && math.Abs(n) >= integerMax {
+			if numeral := trimNumeral(string(v)); isRounded(numeral, n) {
+				t.Rounded(numeral)
+			}
+		}
+		return n, ok
 	}
 	return 0, false
 }

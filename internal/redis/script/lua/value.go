@@ -25,10 +25,26 @@ type Function struct {
 	native   Native
 	proto    *Proto
 	upvalues []*cell
+	// attachment is further memory that the function keeps alive, or nil.
+	attachment *attachment
+	mark       uint32 // see measurement
+}
+
+// attachment is the state of a Native, or the code of a chunk that a script has compiled. All functions
+// of a chunk share it.
+type attachment struct {
+	bytes int
+	mark  uint32 // see measurement
 }
 
 // NewFunction returns f as a Lua value.
 func NewFunction(f Native) *Function { return &Function{native: f} }
+
+// NewClosure returns a Native that keeps a value and further bytes alive, and charges t for it.
+func NewClosure(t *Thread, f Native, holds Value, bytes int) *Function {
+	t.Charge(FunctionBytes + upvalueBytes + bytes)
+	return &Function{native: f, upvalues: []*cell{{holds}}, attachment: &attachment{bytes: bytes}}
+}
 
 // IsNative reports whether f is written in Go.
 func (f *Function) IsNative() bool { return f.native != nil }
@@ -61,16 +77,4 @@ func Truth(v Value) bool {
 		return bool(b)
 	}
 	return v != nil
-}
-
-// ToString converts a string or a number to a string.
-func ToString(v Value) (string, bool) {
-	switch v := v.(type) {
-	case String:
-		return string(v), true
-	case Number:
-		var buf [32]byte
-		return string(AppendNumber(buf[:0], float64(v), Digits)), true
-	}
-	return "", false
 }
