@@ -28,31 +28,23 @@ var first = Policy{Attempt: callTimeout, Unreachable: unreachable, Repeatable: t
 //
 // Several locks are acquired all or nothing. Without a wait, one transaction requests them all, and
 // the granted ones are released if any is refused. With a wait, they are acquired in name order,
-// which prevents deadlock and keeps each queue fair, while those already held are renewed. Locks
-// are not released and reacquired unless one is lost, because a stalled server can apply an UNLOCK
-// arbitrarily late and thereby release the owner's next grant.
+// which prevents deadlock and keeps each queue fair, while those already held are renewed.
+//
+// A stalled server can apply a request arbitrarily late, when the owner may have a later hold. Each
+// request therefore names the hold that it may change; see token.go.
 type holder struct {
 	lock       LockRequest
 	pool       *Pool
-	tokens     map[string]int64
-	ends       time.Time // lower bound of the earliest lease expiry
-	unique     bool      // no other request has this owner
-	asked      bool      // a server may have received a LOCK
-	unanswered bool      // a LOCK may still be applied
-	freed      time.Time // until then an unanswered UNLOCK may still be applied
+	tokens     map[string]int64 // of the holds that were granted and not released
+	replaces   map[string]int64 // the last known token of the owner's hold, whoever acquired it
+	ends       time.Time        // lower bound of the earliest lease expiry
+	unique     bool             // no other request has this owner
+	unanswered bool             // a LOCK may still be applied
+	freed      time.Time        // until then an unanswered UNLOCK may still be applied
 }
 
 func newHolder(l LockRequest, p *Pool) *holder {
-	return &holder{lock: l, pool: p, tokens: map[string]int64{}}
-}
-
-// note records whether the request that returned err may have reached a server.
-func (h *holder) note(err error) error {
-	if unreachable := (*UnreachableError)(nil); !errors.As(err, &unreachable) {
-		h.asked = true
-	}
-	h.unanswered = h.unanswered || Uncertain(err)
-	return err
+	return &holder{lock: l, pool: p, tokens: map[string]int64{}, replaces: map[string]int64{}}
 }
 
 // scope returns the context beyond which the locks cannot be kept.
@@ -64,7 +56,7 @@ func (h *holder) scope() context.Context {
 }
 
 // acquire acquires all locks or none. On success most of each lease remains. Its error is a
-// *HeldError, a client error or the cause of ctx. The caller must call release even after an error,
+// *HeldError, a client error or the cause of ctx. The caller must call finish even after an error,
 // because a late grant may have succeeded.
 func (h *holder) acquire(ctx context.Context) error {
 	until := time.Now().Add(h.lock.Wait)
@@ -116,7 +108,7 @@ func (h *holder) acquireOnce(ctx context.Context, until time.Time) (held []strin
 
 // inOrder waits for the locks one by one, sorted by name.
 func (h *holder) inOrder(ctx context.Context, until time.Time) (held []string, err error) {
-	sleep(ctx, time.Until(h.freed)) // An earlier UNLOCK could still be applied and release the next grant.
+	sleep(ctx, time.Until(h.freed)) // Before cluster version 4, an earlier UNLOCK could release the next grant.
 	names := slices.Sorted(slices.Values(h.lock.Names))
 	for i, name := range names {
 		err = h.withKeepAlive(ctx, names[:i], func(ctx context.Context) error {
@@ -171,11 +163,14 @@ func (h *holder) one(ctx context.Context, name string, until time.Time) (held []
 		if time.Until(until) >= aliveInterval {
 			do = func(ctx context.Context, args ...string) (Reply, error) { return h.pool.doWhileAlive(ctx, c, args...) }
 		}
-		sent := time.Now()
-		r, err := do(ctx, h.lockCommand(name, until)...)
-		if h.note(err) == nil {
-			held = h.granted(name, r, sent)
-		}
+		err := h.takeOver(ctx, c, []string{name}, func(replace bool) error {
+			sent := time.Now()
+			r, err := do(ctx, h.lockCommand(name, until, replace)...)
+			if err == nil {
+				held = h.granted(name, r, sent)
+			}
+			return err
+		})
 		if err == nil && len(held) == 0 {
 			h.pool.reserve(c)
 		}
@@ -195,12 +190,14 @@ func (h *holder) bound(ctx context.Context, until time.Time) (context.Context, c
 // granted records a reply to LOCK. It returns the name if the lock was not granted.
 func (h *holder) granted(name string, r Reply, sent time.Time) (held []string) {
 	if r.Nil() {
+		delete(h.tokens, name)
 		return []string{name}
 	}
 	if ends := sent.Add(h.lock.TTL); len(h.tokens) == 0 || ends.Before(h.ends) {
 		h.ends = ends
 	}
 	h.tokens[name] = r.Int
+	h.replaces[name] = r.Int
 	return nil
 }
 
@@ -223,42 +220,50 @@ func (h *holder) grants(names []string) []grant {
 func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
-	commands := [][]string{{"MULTI"}}
-	for _, name := range h.lock.Names {
-		commands = append(commands, h.lockCommand(name, time.Time{}))
-	}
-	commands = append(commands, []string{"EXEC"})
 	err = h.pool.try(ctx, first, func(ctx context.Context, c *Client) error {
-		held = nil
-		clear(h.tokens)
 		if err := c.probe(ctx); err != nil {
 			return err
 		}
-		sent := time.Now()
-		results, err := c.transact(ctx, commands)
-		for i, r := range results {
-			held = append(held, h.granted(h.lock.Names[i], r, sent)...)
-		}
+		err := h.takeOver(ctx, c, h.lock.Names, func(replace bool) (err error) {
+			held, err = h.lockAll(ctx, c, replace)
+			return err
+		})
 		if len(h.tokens) > 0 {
 			h.pool.reserve(c)
 		}
-		return h.note(err)
+		return err
 	})
 	return held, err
 }
 
-// transact runs MULTI ... EXEC and returns the replies of the queued commands.
+// lockAll sends the transaction of tryAll. It records the grants even if another LOCK has failed.
+func (h *holder) lockAll(ctx context.Context, c *Client, replace bool) (held []string, err error) {
+	var commands [][]string
+	for _, name := range h.lock.Names {
+		commands = append(commands, h.lockCommand(name, time.Time{}, replace))
+	}
+	sent := time.Now()
+	results, err := c.transact(ctx, commands)
+	for i, r := range results {
+		if r.Err() == nil {
+			held = append(held, h.granted(h.lock.Names[i], r, sent)...)
+		}
+	}
+	return held, cmp.Or(err, firstError(results))
+}
+
+// transact runs commands between MULTI and EXEC. It returns their replies, which may be error replies.
 func (c *Client) transact(ctx context.Context, commands [][]string) ([]Reply, error) {
-	replies, err := c.Pipeline(ctx, commands...)
+	replies, err := c.Pipeline(ctx, slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})...)
 	if err != nil {
 		return nil, err
 	}
 	// The error of a queued command is more useful than the resulting EXECABORT.
 	exec := replies[len(replies)-1]
-	if err := cmp.Or(firstError(replies[1:]), firstError(exec.Parts)); err != nil {
+	if err := firstError(replies[1:]); err != nil {
 		return nil, err
 	}
-	if len(exec.Parts) != len(commands)-2 {
+	if len(exec.Parts) != len(commands) {
 		return nil, errors.New("EXEC returned an unexpected number of results")
 	}
 	return exec.Parts, nil
@@ -266,7 +271,7 @@ func (c *Client) transact(ctx context.Context, commands [][]string) ([]Reply, er
 
 // lockCommand returns a LOCK command that waits until the given time, or not at all if that is
 // zero.
-func (h *holder) lockCommand(name string, until time.Time) []string {
+func (h *holder) lockCommand(name string, until time.Time, replace bool) []string {
 	args := []string{"LOCK", name, h.lock.Owner, millis(h.lock.TTL)}
 	if h.lock.Lease != nil {
 		args = []string{"LOCK", name, h.lock.Owner, "0", "LEASE", decimal(h.lock.Lease.id)}
@@ -280,6 +285,9 @@ func (h *holder) lockCommand(name string, until time.Time) []string {
 	case h.lock.Permits > 0:
 		args = append(args, "PERMITS", strconv.Itoa(h.lock.Permits))
 	}
+	if replace {
+		args = append(args, "REPLACE", decimal(h.replaces[name]))
+	}
 	return args
 }
 
@@ -287,15 +295,14 @@ func millis(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(),
 
 // renewal returns the renewal of held. It fails with errTaken if a lock is no longer held.
 func (h *holder) renewal(held []grant) renewal {
-	commands := make([][]string, len(held))
-	for i, g := range held {
-		commands[i] = []string{"LOCKEXTEND", g.name, h.lock.Owner, millis(h.lock.TTL)}
+	command := func(g grant, withToken bool) []string {
 		if h.lock.Lease != nil { // LOCKEXTEND would detach the hold
-			commands[i] = []string{"LOCKINFO", g.name}
+			return []string{"LOCKINFO", g.name}
 		}
+		return g.appendToken([]string{"LOCKEXTEND", g.name, h.lock.Owner, millis(h.lock.TTL)}, withToken)
 	}
 	return renewal{h.pool, h.lock.TTL, func(ctx context.Context, c *Client) error {
-		replies, err := c.Pipeline(ctx, commands...)
+		replies, err := c.forGrants(ctx, held, command)
 		for i, r := range replies {
 			if r.Err() != nil {
 				return r.Err()

@@ -256,30 +256,6 @@ func TestSeveralBeginAgain(t *testing.T) {
 	})
 }
 
-// A stalled server can apply an unanswered UNLOCK at any later time. It must not release a later
-// grant to the same owner.
-func TestLateUnlockEndsNothing(t *testing.T) {
-	bubble(t, func(t *testing.T, f *fake) {
-		f.take("y", "other", 100*time.Millisecond)
-		f.before = func(call string) string {
-			if call != "UNLOCK x a" || len(f.calls) > 6 {
-				return ""
-			}
-			time.AfterFunc(9*time.Second, func() { f.do(strings.Fields(call), nil) })
-			return "drop"
-		}
-		h := f.holder(t, "a", time.Minute, "x", "y")
-		defer h.close()
-		if err := h.acquire(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(10 * time.Second)
-		if f.owner("x") != "a" {
-			t.Errorf("x is held by %q after %v", f.owner("x"), f.calls)
-		}
-	})
-}
-
 // Clients that request several locks in any order all succeed, one at a time.
 func TestSeveralDoNotDeadlock(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {

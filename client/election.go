@@ -123,14 +123,37 @@ func (l *Leadership) write(ctx context.Context, keys keyspace, value *string) er
 	if value == nil {
 		value = &l.value
 	}
-	_, err := keys.Set(ctx, l.e.name, *value, WithLease(l.lease.ID()), l.Fence())
-	switch {
-	case errors.Is(err, ErrCondition):
-		l.hold.cancel(errTaken)
-		return errTaken
-	case err == nil || Uncertain(err):
-		l.value = *value
+	for {
+		err := l.replaceKey(ctx, keys, *value)
+		if err == nil || Uncertain(err) {
+			l.value = *value
+		}
+		if !errors.Is(err, ErrCondition) {
+			return err
+		}
+		// Either the key has changed since it was read, or the leadership has ended.
+		_, err = l.hold.h.renewal(l.hold.grants).renew(ctx, first)
+		if errors.Is(err, errTaken) {
+			l.hold.cancel(errTaken)
+		}
+		if err != nil {
+			return err
+		}
 	}
+}
+
+// replaceKey overwrites the version of the key that it has just read. A write that a stalled server
+// applies late therefore cannot overwrite a later value.
+func (l *Leadership) replaceKey(ctx context.Context, keys keyspace, value string) error {
+	current, err := keys.send(ctx, true, "KGET", l.e.name, "META")
+	if err != nil {
+		return withoutEffect(err)
+	}
+	unchanged := IfRevision(0)
+	if !current.Nil() {
+		unchanged = IfTimestamp(current.number("timestamp"))
+	}
+	_, err = keys.Set(ctx, l.e.name, value, WithLease(l.lease.ID()), l.Fence(), unchanged)
 	return err
 }
 

@@ -25,6 +25,8 @@ type fake struct {
 	calls []string // the requests, with their time in seconds
 	// overrides a reply; "drop" closes the connection, after the request if "late"
 	before func(c string) string
+	// old makes the server refuse the options of cluster version 4.
+	old    bool
 	began  time.Time
 	joined sync.WaitGroup
 }
@@ -174,16 +176,25 @@ func (f *fake) called(begin string) (all []string) {
 }
 
 func (f *fake) do(args []string, gone <-chan struct{}) string {
-	switch args[0] {
-	case "PING":
+	switch {
+	case args[0] == "PING":
 		return "+PONG\r\n"
-	case "LOCK":
+	case args[0] == "CLUSTER":
+		return "-NOPERM no\r\n"
+	case f.old && slices.Contains(args, "TOKEN"):
+		return "-ERR wrong number of arguments for 'unlock' command\r\n"
+	case f.old && slices.Contains(args, "REPLACE"):
+		return "-ERR LOCK with REPLACE requires cluster version 4\r\n"
+	case args[0] == "LOCK":
 		return f.lock(args, gone)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l := f.at(args[1])
-	held := l.owner == args[2]
+	if args[0] == "LOCKINFO" && l.owner != "" {
+		return fmt.Sprintf("*2\r\n+holders\r\n*1\r\n*4\r\n+owner\r\n+%s\r\n+token\r\n:%d\r\n", l.owner, l.token)
+	}
+	held := len(args) > 2 && l.owner == args[2] && l.matches(args, "TOKEN")
 	switch {
 	case args[0] == "UNLOCK" && held:
 		l.owner = ""
@@ -195,6 +206,12 @@ func (f *fake) do(args []string, gone <-chan struct{}) string {
 		return fmt.Sprintf(":%d\r\n", l.token)
 	}
 	return "$-1\r\n"
+}
+
+// matches reports whether an option is absent or has the lock's token.
+func (l *fakeLock) matches(args []string, option string) bool {
+	i := slices.Index(args, option)
+	return i < 0 || args[i+1] == decimal(l.token)
 }
 
 // at returns the current state of a lock.
@@ -218,7 +235,16 @@ func (f *fake) lock(args []string, gone <-chan struct{}) string {
 		until = until.Add(ttl(args[i+1]))
 	}
 	f.mu.Lock()
-	if l := f.at(name); !slices.Contains(l.queue, owner) {
+	l := f.at(name)
+	if l.owner == owner && !l.matches(args, "REPLACE") {
+		f.mu.Unlock()
+		return "-ERR the owner already holds lock 'x' with another token; see LOCKINFO\r\n"
+	}
+	if l.owner == owner && slices.Contains(args, "REPLACE") {
+		f.token++
+		l.token = f.token
+	}
+	if !slices.Contains(l.queue, owner) {
 		l.queue = append(l.queue, owner)
 	}
 	f.mu.Unlock()

@@ -18,7 +18,8 @@ const Forever = 100 * 365 * 24 * time.Hour
 type LockRequest struct {
 	Names []string // at least one; all are acquired or none
 	// Owner identifies the holder. The default is unique to this request. A process that restarts
-	// with the same owner gets its locks back immediately; concurrent holders must not share one.
+	// with the same owner gets its locks back immediately, with new tokens. Concurrent holders must
+	// not share an owner: the later one takes the locks away from the earlier one.
 	Owner   string
 	TTL     time.Duration // how long the locks outlive this process; 0 means TTLDefault
 	Wait    time.Duration // how long to wait for other owners; 0 tries once
@@ -86,9 +87,7 @@ func (p *Pool) Acquire(ctx context.Context, r LockRequest) (*Hold, error) {
 	acquiring, cancel := within(ctx, h.scope())
 	defer cancel()
 	if err := h.acquire(acquiring); err != nil {
-		if !errors.Is(err, ErrHeld) || h.unanswered {
-			h.finish(ctx)
-		}
+		h.finish(ctx)
 		if cause := context.Cause(h.scope()); cause != nil {
 			return nil, cause
 		}

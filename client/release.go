@@ -26,23 +26,26 @@ func release(ctx context.Context, try tryFunc, timeout time.Duration, do func(co
 	return try(ctx, Policy{Attempt: timeout / 2, Repeatable: true}, do)
 }
 
-// release releases all locks, including those that only may be held. After an error they expire
-// with their leases.
-func (h *holder) release(ctx context.Context) error {
-	if !h.asked {
+// release releases the locks that were granted. After an error they expire with their leases.
+func (h *holder) release(ctx context.Context) error { return h.unlock(ctx, false) }
+
+// unlock is release. With all, it also releases the locks that an unanswered LOCK may have acquired.
+func (h *holder) unlock(ctx context.Context, all bool) error {
+	if len(h.tokens) == 0 && !all {
 		return nil
 	}
 	try, timeout := h.pool.try, releaseTimeout
 	if len(h.tokens) > 0 {
 		try, timeout = h.pool.tryReserved, releaseLimit(h.ends)
 	}
-	clear(h.tokens)
-	var commands [][]string
-	for _, name := range h.lock.Names {
-		commands = append(commands, []string{"UNLOCK", name, h.lock.Owner})
-	}
-	return release(ctx, try, timeout, func(ctx context.Context, c *Client) error {
-		replies, err := c.Pipeline(ctx, commands...)
+	err := release(ctx, try, timeout, func(ctx context.Context, c *Client) error {
+		grants, err := h.toRelease(ctx, c, all)
+		if err != nil || len(grants) == 0 {
+			return err
+		}
+		replies, err := c.forGrants(ctx, grants, func(g grant, withToken bool) []string {
+			return g.appendToken([]string{"UNLOCK", g.name, h.lock.Owner}, withToken)
+		})
 		for i := range replies {
 			err = errors.Join(err, replies[i].Err())
 		}
@@ -51,12 +54,35 @@ func (h *holder) release(ctx context.Context) error {
 		}
 		return err
 	})
+	if err == nil {
+		clear(h.tokens)
+	}
+	return err
+}
+
+// toRelease returns the holds for unlock. One without a token stands for any hold of the owner, which
+// is safe only for an owner that is never used again. For another owner the token is looked up.
+func (h *holder) toRelease(ctx context.Context, c *Client, all bool) (grants []grant, err error) {
+	for _, g := range h.grants(h.lock.Names) {
+		if g.token == 0 && all && !h.unique {
+			switch err := h.lookUp(ctx, c, []string{g.name}); {
+			case Unchanged(err) || Uncertain(err):
+				return nil, err
+			case err == nil: // After a refusal, the hold is left to expire.
+				g.token = h.replaces[g.name]
+			}
+		}
+		if g.token != 0 || all && h.unique {
+			grants = append(grants, g)
+		}
+	}
+	return grants, nil
 }
 
 // finish is the last release. If it fails, or an unanswered LOCK may be applied after it, it is
 // repeated in the background. That is safe only for an owner that is never used again.
 func (h *holder) finish(ctx context.Context) error {
-	err := h.release(ctx)
+	err := h.unlock(ctx, h.unanswered)
 	if h.unique && (h.unanswered || Unchanged(err) || Uncertain(err)) {
 		go h.releaseLate()
 	}
@@ -72,9 +98,12 @@ func (h *holder) releaseLate() {
 		ctx, cancel = context.WithTimeout(ctx, callTimeout+h.lock.TTL)
 		defer cancel()
 	}
+	if h.unanswered {
+		clear(h.tokens) // A late LOCK gets another token.
+	}
 	timedOut := time.Now().Add(callTimeout)
 	for pause := releaseLeast; sleep(ctx, pause); pause = min(2*pause, callTimeout) {
-		if last := time.Until(timedOut) <= 0; h.release(ctx) == nil && last {
+		if last := time.Until(timedOut) <= 0; h.unlock(ctx, h.unanswered) == nil && last {
 			return
 		}
 	}

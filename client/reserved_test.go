@@ -90,7 +90,7 @@ func TestLeaderStaysVisibleOrStepsDown(t *testing.T) {
 		ok      = ":1\r\n"
 	)
 	for name, c := range map[string]struct {
-		key, write string // the replies to the second KGET and to the KSET after it
+		key, write string // the replies to the second check of the key and to the KSET after it
 		writes     int    // 0 stands for any number
 		cause      error
 	}{
@@ -101,11 +101,14 @@ func TestLeaderStaysVisibleOrStepsDown(t *testing.T) {
 		"denied":      {null, "-NOPERM\r\n", 0, errUnpublished},
 	} {
 		pooled(t, func(t *testing.T, f *fake, p *Pool) {
-			reads := []string{ours, c.key}
+			reads, holds := []string{null, ours, ours, c.key}, ok
 			if c.cause == nil {
 				reads = append(reads, ours)
 			}
-			f.script(map[string][]string{"LEASE GRANT": {":7\r\n"}, "LEASE RENEW": {ok}, "LOCK ": {ok}, "LOCKINFO": {ok},
+			if c.cause == errTaken {
+				holds = null
+			}
+			f.script(map[string][]string{"LEASE GRANT": {":7\r\n"}, "LEASE RENEW": {ok}, "LOCK ": {ok}, "LOCKINFO": {holds},
 				"KGET": reads, "KSET": {ok, ok, c.write}})
 			leadership, err := p.Election("e", 0).Campaign(t.Context(), "first")
 			if err == nil {

@@ -1,0 +1,115 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// replay applies all requests so far once more, as a stalled server may.
+func (f *fake) replay(calls []string) {
+	for _, call := range calls {
+		if args := strings.Fields(call); args[0] == "LOCK" || args[0] == "UNLOCK" || args[0] == "LOCKEXTEND" {
+			f.do(args, nil)
+		}
+	}
+}
+
+// No request of an earlier acquisition changes the next hold of its owner, however it has ended.
+func TestLateRequestsSpareTheNextHold(t *testing.T) {
+	for name, faults := range map[string]map[string][]string{
+		"released":           nil,
+		"release unanswered": {"UNLOCK": {"drop"}},
+		"grant unanswered":   {"LOCK x": {"late drop"}, "EXEC": {"late drop"}},
+	} {
+		for _, names := range [][]string{{"x"}, {"x", "y"}} {
+			pooled(t, func(t *testing.T, f *fake, p *Pool) {
+				f.script(faults)
+				if hold, err := p.Acquire(seconds(t, 1), LockRequest{Names: names, Owner: "a", TTL: 9 * time.Second}); err == nil {
+					time.Sleep(4 * time.Second)
+					hold.Unlock(t.Context())
+				}
+				if held := f.owner("x") != ""; held != (name == "release unanswered") {
+					t.Errorf("%s: held %t after %q", name, held, f.called(""))
+				}
+				f.script(nil)
+				late := f.called("")
+				hold, err := p.Acquire(t.Context(), LockRequest{Names: names, Owner: "a", TTL: time.Hour})
+				if err != nil {
+					t.Fatalf("%s: %v", name, err)
+				}
+				f.replay(late)
+				time.Sleep(time.Minute)
+				for i, lock := range names {
+					if f.owner(lock) != "a" || f.at(lock).token != hold.Tokens()[i] {
+						t.Errorf("%s: the hold of %s has ended after %q", name, lock, late)
+					}
+				}
+			})
+		}
+	}
+}
+
+// An acquisition that loses one lock releases the others and begins again.
+func TestLateReleaseSparesTheSameAcquisition(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.take("z", "other", time.Minute)
+		f.script(map[string][]string{"UNLOCK": {"drop"}})
+		time.AfterFunc(time.Second, func() { f.take("y", "thief", time.Second) })
+		if _, err := p.Acquire(t.Context(), LockRequest{Names: []string{"x", "y", "z"}, Wait: time.Hour}); err != nil {
+			t.Fatal(err)
+		}
+		late := f.called("UNLOCK x")
+		f.replay(late)
+		if len(late) == 0 || f.owner("x") == "" {
+			t.Errorf("x is held by %q after %q", f.owner("x"), late)
+		}
+	})
+}
+
+func TestOldServerGetsNoTokens(t *testing.T) {
+	for _, names := range [][]string{{"x"}, {"x", "y"}} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.old = true
+			hold, err := p.Acquire(t.Context(), LockRequest{Names: names, Owner: "a"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			if err := errors.Join(context.Cause(hold.Context()), hold.Unlock(t.Context())); err != nil || f.owner("x") != "" {
+				t.Errorf("%v; x is held by %q", err, f.owner("x"))
+			}
+		})
+	}
+}
+
+func TestTakeOverWithoutLockInfo(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.take("x", "a", time.Hour)
+		f.script(map[string][]string{"LOCKINFO": {"-NOPERM no\r\n"}})
+		if _, err := p.Acquire(t.Context(), LockRequest{Names: []string{"x"}, Owner: "a"}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// Each write of a leader names the version that it replaces, and is repeated if that has changed.
+func TestProclaimNamesTheVersion(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		const ok, null = ":1\r\n", "$-1\r\n"
+		version := func(at string) string { return "*2\r\n+timestamp\r\n:" + at + "\r\n" }
+		f.script(map[string][]string{"LEASE GRANT": {":7\r\n"}, "LOCK ": {ok}, "LOCKINFO": {ok},
+			"KGET": {null, version("20"), version("30")}, "KSET": {ok, null, ok}})
+		leadership, err := p.Election("e", 0).Campaign(t.Context(), "first")
+		if err == nil {
+			err = leadership.Proclaim(t.Context(), "second")
+		}
+		want := []string{"KSET e first LEASE 7 IFHELD e 1 IFREV 0", "KSET e second LEASE 7 IFHELD e 1 IFTS 20", "KSET e second LEASE 7 IFHELD e 1 IFTS 30"}
+		if got := f.called("KSET"); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%v after %q", err, got)
+		}
+	})
+}
