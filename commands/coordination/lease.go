@@ -107,7 +107,7 @@ func revokeLease(ctx context.Context, c *command.Call, get *op.LeaseGet) (*op.Re
 	if !res.Done {
 		cause = res.EndCause()
 	}
-	res.Int, err = lessor.RevokeIn(ctx, c.Doer, get.ID, cause.At(c.Backend.ClusterVersion()))
+	res.Int, err = lessor.RevokeIn(ctx, c.Doer, get.ID, cause)
 	return res, err
 }
 

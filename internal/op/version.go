@@ -18,7 +18,7 @@ const (
 	V4                       // release 1.3.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
-	Oldest = V2
+	Oldest = V3
 	// Newest is the highest version that this build supports.
 	Newest = V4
 )

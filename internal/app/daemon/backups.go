@@ -4,7 +4,6 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/target"
-	"kahuna/internal/cluster/settings"
 	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/redis/auth"
 )
@@ -26,10 +25,7 @@ func backupPlan(cfg *config.Config, nodeID string) (plan backup.Plan, err error)
 func (k *kahunaNode) remoteBackupPlan() (plan backup.RemotePlan, found bool) {
 	declared, state := k.settings.Declared(), k.node.Router().State()
 	for _, id := range k.node.Status().Peers() {
-		values, known := declared[id]
-		if !known && id == k.backups.LastNode() { // A node of release 1.1.0 declares nothing.
-			values = settings.Values{targetSetting: "(on " + state.DisplayName(id) + ")", backupKeySetting: fingerprint("")}
-		}
+		values := declared[id]
 		if values[targetSetting] == "" || plan.Reachable {
 			continue
 		}

@@ -289,14 +289,6 @@ func (s *Scheduler) checkRunnable(ctx context.Context) error {
 	return nil
 }
 
-// LastNode returns the ID of the node that made the last scheduled backup or failed to, or "". It does
-// not block.
-func (s *Scheduler) LastNode() string {
-	entry, _, _ := s.o.Node.Meta().LocalGet(scheduleKey)
-	state, _ := decodeSchedule(entry.Value)
-	return state.Node
-}
-
 // Status is the state of the backups to the target. Times are in Unix milliseconds, or 0.
 type Status struct {
 	Target                            string

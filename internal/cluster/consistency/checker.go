@@ -181,7 +181,6 @@ func (c *Checker) handlePropose(ctx context.Context, req checkID) (resp proposeR
 	if r == nil || !r.Leads() {
 		return resp, rpc.Refuse(partition.ErrNotLeader)
 	}
-	// The coordinator knows that the cluster is at version 2, even if this node does not yet.
 	results, err := r.Write(ctx, fsm.RequestBatch{&op.Checksum{}})
 	if err != nil {
 		return resp, err

@@ -55,8 +55,6 @@ type Config struct {
 	CheckpointInterval time.Duration
 	// RequestTimeout limits each proposal.
 	RequestTimeout time.Duration
-	// TimestampJump is how far timestamps may jump ahead when a node of release 1.1.0 becomes the TSO leader.
-	TimestampJump time.Duration
 	// Restoring limits the Collector to managing disk space. While a chain of backups is loaded, a
 	// record can look like garbage until a later file revives its key.
 	Restoring bool

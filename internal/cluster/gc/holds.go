@@ -42,9 +42,9 @@ func (by Holder) mayUse(hold Hold) bool {
 }
 
 // expired reports whether a hold has ended. A client counts the TTL from the reply, so the hold
-// gets a grace period for the reply's delay and for a jump of the timestamps.
+// gets a grace period for the reply's delay.
 func (h *History) expired(hold Hold, now op.Timestamp) bool {
-	return now > hold.Until.Add((h.cfg.RequestTimeout + h.cfg.TimestampJump).Milliseconds())
+	return now > hold.Until.Add(h.cfg.RequestTimeout.Milliseconds())
 }
 
 // Hold keeps the history at and after a timestamp (0 means now) for ttlMilli milliseconds. It is

@@ -92,7 +92,7 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 	if err != nil {
 		return -1, err
 	}
-	ops := releaseOps(id, &list, lease[0].EndCause().At(s.router.Version().Get()))
+	ops := releaseOps(id, &list, lease[0].EndCause())
 	results, done, err := s.coord.AtomicDisjoint(ctx, ops)
 	if err != nil || !done {
 		return -1, err

@@ -149,7 +149,7 @@ func (b *bootstrapper) probe(ctx context.Context, v *view, addrs []string) {
 		switch {
 		case transport.IsSelf(err):
 			v.failed[addr] = nil
-		case errors.Is(err, transport.ErrRelease100):
+		case errors.As(err, new(transport.ErrOldRelease)):
 			v.members = append(v.members, addr) // The join request gets the refusal.
 		case err != nil:
 		case !resp.Empty:

@@ -68,13 +68,13 @@ const (
 	joinWarnInterval = time.Minute
 )
 
-// ErrVersion1 means that an older build runs the cluster at version 1. The node has changed nothing.
-var ErrVersion1 = errors.New("this build cannot run beside an older one at cluster version 1")
+// ErrOldCluster means that an older build runs the cluster below op.Oldest. The node has changed nothing.
+var ErrOldCluster = fmt.Errorf("this build cannot run beside an older one below cluster version %s", op.Oldest)
 
 // isFatal reports whether further attempts to join cannot succeed after err.
 func isFatal(err error) bool {
 	return errors.Is(err, placement.ErrRemoved) || errors.Is(err, errOwnMetaLog) || errors.Is(err, errBuildTooOld) ||
-		errors.Is(err, errOpenMeta) || errors.Is(err, ErrVersion1)
+		errors.Is(err, errOpenMeta) || errors.Is(err, ErrOldCluster)
 }
 
 // expectsPeers reports whether this node takes part in the bootstrap vote.

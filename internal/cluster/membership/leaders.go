@@ -8,16 +8,11 @@ import (
 	"kahuna/internal/net/rpc"
 )
 
-// handleLeaders lists the partitions that this node leads. Only release 1.1.0 reads the list, for
-// its leader hints; this build calls the method only to see whether a node responds.
+// handleLeaders shows that this node responds. Its list is empty, because no supported release reads
+// it. Release 1.2.0 still fills it, so the response keeps its type.
 func (m *Manager) handleLeaders(_ context.Context, req leadersRequest) (ids leadersResponse, err error) {
 	if req.transferee && m.stopping.Load() {
 		return ids, rpc.Refuse(partition.ErrStopped)
-	}
-	for _, r := range m.cfg.Replicas.All() {
-		if r.Leads() {
-			ids.Items = append(ids.Items, r.ID())
-		}
 	}
 	return ids, nil
 }

@@ -120,7 +120,6 @@ func (n *Node) buildServices(ctx context.Context) {
 	})
 	n.waits = wait.New(ctx, id, wait.Deps{
 		Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
-		AwaitChanges: n.watch.AwaitChanges,
 	})
 	n.upgrade = upgrade.New(upgrade.Config{
 		Self: n.membership.Self(), Join: cfg.Join, Oldest: min(op.Oldest, op.Newest-op.ClusterVersion(cfg.VersionsBehind)),
@@ -131,7 +130,7 @@ func (n *Node) buildServices(ctx context.Context) {
 		LeadsMeta: func() bool { return n.set.Leads(fsm.Meta) },
 	})
 	n.keyspace = keyspace.New(keyspace.Deps{Peers: n.peers(), Store: n.store, Replicas: n.set.All})
-	cfg.GC.RequestTimeout, cfg.GC.TimestampJump = cfg.Router.Timeout, cfg.TSO.BoundAhead
+	cfg.GC.RequestTimeout = cfg.Router.Timeout
 	n.gc = gc.New(cfg.GC, gc.Deps{
 		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
 		OnFatal: n.fatal, Logger: cfg.Logger,

@@ -107,7 +107,7 @@ type Config struct {
 	ClusterAddr string
 
 	// VersionsBehind creates a new cluster this many versions below the newest, for tests of the
-	// upgrade. At version 1 the node writes the formats of release 1.0.0, but cannot serve commands.
+	// upgrade. Below op.Oldest the node writes the formats of that version, but cannot serve commands.
 	VersionsBehind int
 	// Build identifies the binary in NODE LIST.
 	Build string

@@ -68,7 +68,7 @@ type Node struct {
 
 // Open opens the node in a data directory, which it creates if necessary. The caller must have
 // exclusive use of the directory. Open returns when the local replicas are open, unless the cluster
-// is at version 1. The node can serve once Ready returns nil.
+// is below op.Oldest. The node can serve once Ready returns nil.
 func Open(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, caches: cfg.newCaches()}
 	if err := n.openStorage(); err != nil {
@@ -101,7 +101,7 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// startAfterUpgrade starts a node of a cluster at version 1 once all members run this build.
+// startAfterUpgrade starts a node of a cluster below op.Oldest once all members run this build.
 func (n *Node) startAfterUpgrade(ctx context.Context) {
 	err := n.upgrade.AwaitMembers(ctx)
 	if err == nil {
@@ -204,7 +204,7 @@ func (n *Node) Ready() error {
 	return n.membership.Ready()
 }
 
-// Upgrading returns why the node cannot serve before its cluster has left version 1, or nil.
+// Upgrading returns why the node cannot serve before its cluster has reached op.Oldest, or nil.
 func (n *Node) Upgrading() error { return n.upgrade.Pending() }
 
 // Replica returns this node's replica of a partition, or nil.

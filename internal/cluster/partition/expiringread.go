@@ -94,9 +94,6 @@ func (r *reader) readLatest(ctx context.Context, p *PreparedRead) (results []op.
 
 // setReadAt saves the callers that compute a remaining time a request to the oracle.
 func (r *reader) setReadAt(ops []op.Op, results []op.Result, now op.Timestamp) {
-	if r.cfg.Version.Get() < op.V3 {
-		return
-	}
 	for i := range results {
 		if kind := ops[i].Kind(); results[i].Found && (kind == op.KindGetRaw || kind == op.KindVersion) {
 			results[i].ReadAt = now

@@ -11,9 +11,6 @@ import (
 // Confirmer returns this node as the confirmer of reads that another node runs on some partitions.
 // The results are valid only if Confirms returns true after they have arrived.
 func (r *Router) Confirmer(ids ...uint32) (c partition.Confirmer) {
-	if r.version.Get() < op.V3 {
-		return c
-	}
 	for _, id := range ids {
 		term := knownTerm(r.replica(id))
 		if term != 0 && c.Term(id) == 0 {

@@ -10,30 +10,27 @@ import (
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 	"kahuna/raftgroup"
 	"kahuna/raftgroup/simnet"
 )
 
-// A follower confirms the leader's term itself, but not while the leader may run release 1.1.0.
+// A follower confirms the leader's term itself.
 func TestRoundTripsOfForwardedRead(t *testing.T) {
 	const roundTrip = 20 * time.Millisecond
-	for version, want := range map[op.ClusterVersion]int{op.V2: 2, op.V3: 1} {
-		dir := disktest.Dir(t)
-		synctest.Test(t, func(t *testing.T) {
-			c := clustertest.StartAt(t, dir, 3, 1, version)
-			defer c.Close()
-			c.Do(0, clustertest.Set("k", "v"))
-			c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
-			time.Sleep(time.Second)
-			follower := (c.AwaitLeader(1) + 1) % 3
-			began := time.Now()
-			out := c.Do(follower, clustertest.Get("k"))[0]
-			if took := time.Since(began); string(out.Value) != "v" || int(took/roundTrip) != want {
-				t.Errorf("version %d: read %q in %v, want %d round trips", version, out.Value, took, want)
-			}
-		})
-	}
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.Start(t, dir, 3, 1)
+		defer c.Close()
+		c.Do(0, clustertest.Set("k", "v"))
+		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
+		time.Sleep(time.Second)
+		follower := (c.AwaitLeader(1) + 1) % 3
+		began := time.Now()
+		out := c.Do(follower, clustertest.Get("k"))[0]
+		if took := time.Since(began); string(out.Value) != "v" || int(took/roundTrip) != 1 {
+			t.Errorf("read %q in %v, want one round trip", out.Value, took)
+		}
+	})
 }
 
 // heldResponse is a network that calls a function once, before it returns the response to a read.

@@ -15,7 +15,6 @@ import (
 var (
 	// The responses of these methods have the format of EncodeResponse.
 	writeMethod         = rpc.NewMethod[writeRequest, rpc.Raw](rpc.Write)
-	writeV1Method       = rpc.NewMethod[writeRequest, rpc.Raw](rpc.WriteV1)
 	readMethod          = rpc.NewMethod[readRequest, rpc.Raw](rpc.Read)
 	readSnapshotsMethod = rpc.NewMethod[readSnapshotsRequest, rpc.Raw](rpc.ReadSnapshots)
 

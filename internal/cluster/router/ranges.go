@@ -120,7 +120,7 @@ func orFailed(all, last op.Outcome) op.Outcome {
 // countDatabase reads several partitions at one timestamp. A sum of their current states could miss a
 // key that is renamed meanwhile, or count it twice.
 func (r *Router) countDatabase(ctx context.Context, at op.Timestamp, o *op.CountDatabase, how mode) op.Outcome {
-	allowExpired := o.AllowExpired || at == mvcc.Latest && r.version.Get() >= op.V3
+	allowExpired := o.AllowExpired || at == mvcc.Latest
 	if at == mvcc.Latest {
 		if len(r.State().Parts(o.From, o.To)) == 1 {
 			if out := r.runPart(ctx, at, o, how); !errors.Is(out.Err, ErrParted) {

@@ -42,7 +42,7 @@ func (s *Service) catchUp(ctx context.Context, prefixes ...string) error {
 }
 
 // AwaitUser waits until the other nodes have applied the changes of the user with a meta store key.
-// It gives up on nodes that do not respond in time or run release 1.1.0.
+// It gives up on nodes that do not respond in time.
 func (s *Service) AwaitUser(ctx context.Context, key string) {
 	s.deps.PushCommit()
 	await := func(ctx context.Context, node string) (rpc.Empty, error) {
@@ -75,14 +75,14 @@ func (s *Service) awaitAll(ctx context.Context, name, key string) (err error) {
 }
 
 // awaitNode waits for another node. It gives up on one that fails and leads no partition, which
-// applies the change when its meta replica catches up. Differences reports a node of release 1.1.0.
+// applies the change when its meta replica catches up.
 func (s *Service) awaitNode(ctx context.Context, node string, req awaitRequest) error {
 	if s.deps.Unreachable(node) && !s.deps.Leads(node) {
 		return nil
 	}
 	for {
 		_, err := awaitRPC.CallWithin(ctx, s.peers.Endpoint, node, awaitTimeout, req)
-		if err == nil || rpc.IsUnknownKind(err) || !s.deps.Leads(node) {
+		if err == nil || !s.deps.Leads(node) {
 			return nil
 		}
 		if !clock.Pause(ctx, awaitPause) {

@@ -7,7 +7,6 @@ import (
 
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/op"
 )
 
 // Difference describes nodes whose configured value of a setting is not that of the cluster.
@@ -45,7 +44,6 @@ func (s *Service) compare(state *placement.State) (all []Difference) {
 		case from == fromSet:
 			c.report(c.declaring(func(own string) bool { return own != value }),
 				"on %s has no effect, because the cluster uses %q; correct it there, or change it with CONFIG SET", value)
-			c.oldNodes()
 		case from == fromAgreement:
 			c.report(c.nodes(func(id string) bool { return c.valueOf(id) != value }),
 				"on %s has no effect, because the cluster uses %q; set it on all nodes, or change it with CONFIG SET", value)
@@ -109,16 +107,6 @@ func (c *comparison) withEachOther() {
 	}
 	others := slices.DeleteFunc(compared, func(id string) bool { return c.valueOf(id) == c.valueOf(most[0]) })
 	c.report(others, "on %s differs from that on %s; give all nodes the same value", c.names(most))
-}
-
-// oldNodes reports the nodes of release 1.1.0, which ignore a value in the record.
-func (c *comparison) oldNodes() {
-	if c.Storage != nil || c.state.Version >= op.V3 {
-		return
-	}
-	old := slices.DeleteFunc(c.state.Members(), func(id string) bool { return c.record.Nodes[id] != nil })
-	c.report(old, "does not reach %s, because release 1.1.0 ignores the settings of the cluster; "+
-		"send the same CONFIG SET there, or finish the upgrade")
 }
 
 // passwordsWith compares the passwords with the rules of the stored default user.

@@ -60,9 +60,8 @@ func TestSharedValue(t *testing.T) {
 		{"nor does a majority", "+a a!=1 +b +c b=2 c=2", `1 [s on b, c has no effect`},
 		{"the last node completes a change", "+a a!=1 +b b=1 b=2 a=2", "2"},
 		{"so does the removal of the last", "+b b!=1 +a a=2 -b a=2", "2"},
-		{"a node of release 1.1.0 prevents an agreement", "+a +b +c a=1 b=2 a=3", "3 [s on b differs from that on a"},
+		{"a node without a declaration prevents an agreement", "+a +b +c a=1 b=2 a=3", "3 [s on b differs from that on a"},
 		{"Set overrides it", "+a a!= +b b=1 set=2", `2 [s on b has no effect, because the cluster uses "2"`},
-		{"but not on release 1.1.0", "+a +b a= set=2", "2 [s does not reach b"},
 		{"Set outlasts restarts", "+a +b a= set=2 b= a=", "2"},
 		{"until all nodes get another value", "+a +b a= b= set=2 a=3 b=3", "3"},
 	} {

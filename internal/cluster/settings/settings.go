@@ -9,8 +9,6 @@
 //
 // So one node with another value changes nothing, and a change on all nodes takes effect with the
 // last of them. Because each node has all declarations, it reports differences without a majority.
-//
-// Release 1.1.0 ignores the entry. Its nodes declare nothing, so there is no agreement beside them.
 package settings
 
 import (
@@ -293,9 +291,8 @@ func (s *Service) Declared() map[string]Values {
 }
 
 // Set changes a setting for the whole cluster. The value must be valid. When Set returns nil, the
-// value is in effect on every node that leads a partition and on every other that responds, except
-// on nodes of release 1.1.0. After router.ErrUncertain, it may be stored. After any other error,
-// nothing was changed.
+// value is in effect on every node that leads a partition and on every other that responds. After
+// router.ErrUncertain, it may be stored. After any other error, nothing was changed.
 func (s *Service) Set(ctx context.Context, name, value string) error {
 	i := slices.IndexFunc(s.deps.Settings, func(setting Setting) bool { return setting.Name == name })
 	if i < 0 {

@@ -8,7 +8,6 @@ import (
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
@@ -38,9 +37,6 @@ const (
 	// have different leaders.
 	roundsApartMax = 10
 )
-
-// fastPathSupportedMethod does nothing. Release 1.1.0 calls it before it enables the fast path.
-var fastPathSupportedMethod = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.FastPathSupported)
 
 // NextLocal allocates n consecutive timestamps on the fast path and returns the first. ok is false
 // if the fast path is not enabled for the leader epoch, or if the allocation would have to wait.

@@ -176,7 +176,6 @@ func TestLeaderChangesKeepRealTime(t *testing.T) {
 	}{
 		"transfer":                {layout{3, 2, op.Newest}, func(w *world) { w.transferTo(w.follower()) }, 100 * time.Millisecond},
 		"crash":                   {layout{3, 1, op.Newest}, crashLeader, election},
-		"crash at version 2":      {layout{3, 1, op.V2}, crashLeader, 1100 * time.Millisecond},
 		"restart of all nodes":    {layout{3, 1, op.Newest}, func(w *world) { w.all(w.Stop) }, 1400 * time.Millisecond},
 		"crash of all nodes":      {layout{3, 1, op.Newest}, func(w *world) { w.all(w.crash) }, 3200 * time.Millisecond},
 		"restart of the one node": {layout{1, 1, op.Newest}, func(w *world) { w.all(w.Stop) }, 300 * time.Millisecond},

@@ -133,7 +133,6 @@ func New(ctx context.Context, cfg Config, deps Deps) *Service {
 	queryWitnessMethod.Handle(deps.Endpoint, s.handleQueryWitness)
 	syncWitnessMethod.Handle(deps.Endpoint, s.handleSyncWitness)
 	wallClockMethod.Handle(deps.Endpoint, s.handleWallClock)
-	fastPathSupportedMethod.Handle(deps.Endpoint, func(context.Context, rpc.Empty) (rpc.Empty, error) { return rpc.Empty{}, nil })
 	return s
 }
 
@@ -195,7 +194,7 @@ func (s *Service) Advance(ctx context.Context, to op.Timestamp) error {
 // Config.BoundAhead, but that does not take it below a second.
 func (s *Service) boundAhead() time.Duration {
 	ahead := s.cfg.BoundAhead
-	if len(s.deps.Routes.State().MetaVoters) <= 1 || s.deps.Routes.Version().Get() < op.V3 {
+	if len(s.deps.Routes.State().MetaVoters) <= 1 {
 		return max(ahead/3, min(ahead, time.Second))
 	}
 	return ahead

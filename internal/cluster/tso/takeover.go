@@ -61,9 +61,7 @@ func (s *Service) takeOver(ctx context.Context, term uint64) error {
 		}
 		var known evidence
 		var asking sync.WaitGroup
-		if state.Version >= op.V3 {
-			asking.Go(func() { known = s.askWitnesses(ctx, term, witnesses) })
-		}
+		asking.Go(func() { known = s.askWitnesses(ctx, term, witnesses) })
 		// On a slow network, a leader that did not trust its own clock would start behind, and step forward later.
 		poll := s.pollWallClocks(ctx, state.Members(), pollTimeout)
 		asking.Wait()

@@ -32,8 +32,7 @@ const (
 var wallClockMethod = rpc.NewMethod[wallClockRequest, rpc.Uint](rpc.WallClock)
 
 type wallClockRequest struct {
-	// now is the caller's current timestamp, or 0 before its oracle has started. Release 1.1.0 neither
-	// sends nor reads it.
+	// now is the caller's current timestamp, or 0 before its oracle has started.
 	now op.Timestamp `codec:"omitempty"`
 }
 

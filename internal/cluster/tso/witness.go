@@ -32,7 +32,6 @@ import (
 //     before each change of the meta group's voters.
 //   - A crash erases the record. A witness counts only once it is complete: it has received a timestamp
 //     that was allocated after its process started, or it has loaded the record of a clean stop.
-//   - Release 1.1.0 sends no watermarks, so no witness becomes complete before cluster version 3.
 
 // record is what a witness knows.
 type record struct {
@@ -151,11 +150,6 @@ const syncRetry = 100 * time.Millisecond
 
 // Run makes this node's witness complete, and returns when it is or when ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	select {
-	case <-s.deps.Routes.Version().Reached(op.V3):
-	case <-ctx.Done():
-		return
-	}
 	for !s.witness.get().complete {
 		r, err := s.syncWitness(ctx)
 		if err == nil {

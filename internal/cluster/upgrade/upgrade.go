@@ -10,7 +10,7 @@
 //
 // So no data of the new version exists before all members have lost the ability to roll back.
 //
-// A cluster at version 1 is upgraded differently; see v1.go.
+// A cluster below op.Oldest is upgraded differently; see offline.go.
 package upgrade
 
 import (
@@ -104,7 +104,7 @@ func (s *Service) Run(ctx context.Context) {
 			s.cfg.Logger.Info().Str("reason", logged).Stringer("version", s.deps.Version.Get()).Msg("the cluster version cannot rise yet")
 		}
 		if s.Pending() != nil {
-			_ = s.leaveVersion1(ctx) // The loop checks the effect.
+			_ = s.raiseToOldest(ctx) // The loop checks the effect.
 		}
 		if !clock.Pause(ctx, wait) {
 			return

@@ -194,7 +194,7 @@ func (w *keyWait) attemptWoken(woken []wakeUp) (complete bool, err error) {
 func (s *Service) shareLog(keys [][]byte) bool {
 	id := s.router.Partition(op.Key(keys[0]))
 	elsewhere := func(key []byte) bool { return s.router.Partition(op.Key(key)) != id }
-	return s.router.Version().Get() >= op.V3 && !slices.ContainsFunc(keys[1:], elsewhere)
+	return !slices.ContainsFunc(keys[1:], elsewhere)
 }
 
 // wasFirstFilled reports whether the key of a wake-up is known to have been the first with elements at that
@@ -265,9 +265,6 @@ func (w *keyWait) attempt(ctx context.Context) (complete bool, err error) {
 
 // keyNode returns the node that has the queue of a key, or "" if it is not known.
 func (s *Service) keyNode(key []byte) string {
-	if s.keyQueuesAreLocal() {
-		return s.self
-	}
 	return s.router.Leaders().Leader(s.router.Partition(op.Key(key)))
 }
 

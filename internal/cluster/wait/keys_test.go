@@ -8,18 +8,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/codec"
-	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
-	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/wait"
-	"kahuna/internal/net/rpc"
-	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/raftgroup/simnet"
@@ -564,75 +558,5 @@ func TestWokenWaiterKeepsItsPosition(t *testing.T) {
 		c.Do(0, pushOp(jobs, "a", "b"))
 		first.want(t, "a", promptly)
 		second.want(t, "b", promptly)
-	})
-}
-
-// At cluster version 2 each node orders its own waiters. They join the leader's queue after the
-// upgrade.
-func TestKeyWaitersAcrossUpgrade(t *testing.T) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.StartAt(t, dir, 3, 1, op.V2)
-		defer c.Close()
-		for node := range 3 {
-			waiters := blockOn(t, c, node, node)
-			c.Do(0, pushOp(jobs, "a", "b"))
-			waiters[0].want(t, "a", promptly)
-			waiters[1].want(t, "b", promptly)
-		}
-		waiters := blockOn(t, c, 2, 1, 0, 1, 2)
-		c.Finalize()
-		time.Sleep(6 * time.Second)
-		serveInOrder(t, c, 0, waiters)
-	})
-}
-
-// A leader admits and wakes the waiters of a node of release 1.1.0, in that release's messages.
-func TestWaitersOfPreviousRelease(t *testing.T) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.New(t, dir, 2, 1, 1)
-		defer c.Close()
-		var old *rpc.Endpoint
-		offers, next := make(chan string), make(chan uint64)
-		c.Version, c.Tune = op.V2, func(i int, cfg *node.Config) {
-			if i == 0 {
-				return
-			}
-			cfg.Register = func(peers rpc.Peers) {
-				old = peers.Endpoint
-				rpctest.Handle(old, rpc.PopOffer, func(_ context.Context, body []byte) ([]byte, error) {
-					offers <- string(body)
-					return codec.AppendUint(nil, <-next), nil
-				})
-			}
-		}
-		c.OpenAll()
-		call := func(kind rpc.Kind, body []byte) string {
-			response, err := rpctest.Call(t.Context(), old, c.Nodes[0].Stats().NodeID, kind, body)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return string(response)
-		}
-		position := func(ticket uint64) []byte {
-			b := codec.AppendBytes([]byte{byte(op.TypeList)}, jobs)
-			return codec.AppendUint(codec.AppendBytes(b, c.Nodes[1].Stats().NodeID), ticket)
-		}
-		admit := codec.AppendBytes([]byte{byte(op.TypeList), 1}, jobs)
-		call(rpc.PopRegister, position(7))
-		if got := call(rpc.WaitAdmit, admit); got == "\x00" {
-			t.Errorf("with a waiter, admit returned %q", got)
-		}
-		c.Do(0, pushOp(jobs, "a"))
-		for _, step := range []struct{ offered, next uint64 }{{7, 7}, {7, 9}, {9, 0}} {
-			if got := <-offers; got != string(position(step.offered)) {
-				t.Errorf("the offer is %q, want ticket %d", got, step.offered)
-			}
-			next <- step.next
-		}
-		if got := call(rpc.WaitAdmit, admit); got != "\x00" {
-			t.Errorf("without a waiter, admit returned %q", got)
-		}
 	})
 }

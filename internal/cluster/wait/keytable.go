@@ -55,7 +55,7 @@ type queueID struct {
 // keyQueue is the queue of one key. It exists while it has waiters.
 type keyQueue struct {
 	id      queueID
-	replica *partition.Replica // The key's leader. It is nil in a queue of v2.go.
+	replica *partition.Replica // The key's leader.
 	ctx     context.Context    // Ends when the queue is removed.
 	cancel  context.CancelFunc
 
@@ -103,15 +103,11 @@ const (
 	removed
 )
 
-// enter implements condition.enter. at is nil for a waiter of v2.go.
+// enter implements condition.enter.
 func (t *KeyTable) enter(ctx context.Context, at *partition.Replica, c *keyCondition, then func(op.Result, error)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case at == nil && !t.s.keyQueuesAreLocal(): // The upgrade was finalized a moment ago.
-		then(op.Result{Status: op.Again}, nil)
-		return
-	case at == nil:
 	case !at.Leads():
 		then(op.Result{}, partition.ErrNotLeader)
 		return
@@ -122,11 +118,8 @@ func (t *KeyTable) enter(ctx context.Context, at *partition.Replica, c *keyCondi
 	q := t.queues[c.id]
 	if q == nil {
 		q = t.addQueue(c.id)
-		if at == nil {
-			t.s.running.Go(func() { t.followChanges(q) })
-		}
 	}
-	q.replica = cmp.Or(at, q.replica)
+	q.replica = at
 	if _, old := q.find(c.ticket); old != nil {
 		if old.state == woken { // It has found nothing. The key may have expired, which is not a change.
 			t.read(q)
@@ -188,7 +181,7 @@ func (t *KeyTable) expire(q *keyQueue, w *keyWaiter) {
 // Proposed implements partition.Observer.Proposed. A push wakes the first waiter before it commits, so
 // that the waiter's pop is ready for the next log entry. If the push fails, the waiter finds nothing.
 func (t *KeyTable) Proposed(ops []op.Op, last op.Timestamp) {
-	if t.size.Load() == 0 || t.s.keyQueuesAreLocal() {
+	if t.size.Load() == 0 {
 		return
 	}
 	for _, o := range ops {
@@ -208,7 +201,7 @@ func (t *KeyTable) expectPush(key []byte, typ op.Type, ifExists bool, at op.Time
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	q := t.queues[queueID{key: string(key), typ: typ}]
-	if q != nil && q.replica != nil && !ifExists && q.replica.Machine().State().Intents == 0 {
+	if q != nil && !ifExists && q.replica.Machine().State().Intents == 0 {
 		q.proposed = at
 		t.advance(q)
 	}
@@ -245,7 +238,7 @@ func (t *KeyTable) PartitionChanged(id uint32) {
 	t.evictReaders(id)
 	for _, q := range t.queues {
 		r := q.replica
-		if r != nil && r.ID() == id && (!r.Leads() || !r.Machine().Owns([]byte(q.id.key))) {
+		if r.ID() == id && (!r.Leads() || !r.Machine().Owns([]byte(q.id.key))) {
 			t.evict(q, allWaiters)
 		}
 	}

@@ -86,8 +86,6 @@ func (r *request) enqueue(direct bool) {
 	switch node := r.s.router.Leaders().Leader(id); {
 	case node == "":
 		r.awaitLeader(id)
-	case r.acquire() == nil && r.s.keyQueuesAreLocal():
-		r.enqueueLocal(nil)
 	case node == r.s.self: // Elected, but not serving yet.
 		r.finishAsync(&attempt{err: partition.ErrNotLeader})
 	case direct && r.s.directCalls.Load() < directCallsMax:

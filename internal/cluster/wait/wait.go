@@ -76,8 +76,6 @@ type Deps struct {
 	Mono func() time.Duration
 	// CheckDisk returns an error while the disk is too full for writes.
 	CheckDisk func() error
-	// AwaitChanges is watch.Service.AwaitChanges. Only v2.go uses it.
-	AwaitChanges func(context.Context, *op.Changes, func(op.Outcome))
 }
 
 // Service runs the blocking commands of this node's clients, and queues those of other nodes at the
@@ -105,7 +103,6 @@ func New(ctx context.Context, self string, deps Deps) *Service {
 	s.keys = &KeyTable{s: s, queues: map[queueID]*keyQueue{}, streams: map[string]*streamWaits{}}
 	s.tails = &tails{s: s, byKey: map[string]*tail{}}
 	s.server = newServer(s)
-	registerMethod.Handle(deps.Endpoint, s.handleRegister)
 	return s
 }
 

@@ -27,7 +27,6 @@ var (
 func init() {
 	codec.Register(visitCondition)
 	codec.Register(visitKeyCondition)
-	codec.Register(visitKeyRequest)
 	codec.RegisterPair((*framedCondition).encode, (*framedCondition).decode)
 }
 
@@ -79,7 +78,7 @@ func visitKeyCondition(w *codec.Wire, c *keyCondition) {
 	}
 }
 
-// keyRequest asks which keys have waiters below a ticket. Release 1.1.0 sends only typ and keys.
+// keyRequest asks which keys have waiters below a ticket.
 type keyRequest struct {
 	typ       op.Type
 	keys      []string
@@ -89,22 +88,6 @@ type keyRequest struct {
 	confirmer partition.Confirmer
 	terms     []partition.KnownTerm // Those of the caller that the node should confirm.
 	at        op.Timestamp          // If it is not 0, the request asks which keys held elements at that time.
-}
-
-func visitKeyRequest(w *codec.Wire, m *keyRequest) {
-	w.Byte((*byte)(&m.typ))
-	w.Value(&m.keys)
-	if w.Decoding && !w.In.More() {
-		w.Require(m.typ != op.TypeStream)
-		m.ticket = noTicket
-		return
-	}
-	codec.Uint(w, &m.ticket)
-	w.Text(&m.group)
-	w.Bool(&m.onlyKey)
-	w.Value(&m.confirmer)
-	w.Value(&m.terms)
-	codec.Uint(w, &m.at)
 }
 
 // waitRequest waits for a condition for at most timeout. The leader then keeps the queue position

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,11 +137,6 @@ func (e *Endpoint) cutRecipient(request []byte) ([]byte, bool) {
 
 // unknownKind refuses a request without a handler.
 const unknownKind = "unknown RPC method; the node may run an older version"
-
-// IsUnknownKind reports whether a call failed because the peer has no handler for it.
-func IsUnknownKind(err error) bool {
-	return err != nil && strings.HasSuffix(err.Error(), unknownKind)
-}
 
 // HandleCall dispatches a request to its handler or to Raft.
 func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, error) {

@@ -4,46 +4,43 @@ import "kahuna/raftgroup"
 
 // Kind is the number of an RPC method, and the first byte of its requests. Numbers up to
 // raftgroup.KindLast belong to Raft. Nodes of different versions exchange these numbers, so a
-// number is never changed or reused.
+// number is never changed or reused. Releases up to 1.1.0 used 0x20, 0x30, 0x54 and 0x83 to 0x85.
 type Kind byte
 
 // All RPC methods. The package in parentheses declares the request and response types.
 const (
-	WriteV1           Kind = 0x20 // Write, from release 1.1.0 until it has read its cluster version (router).
-	Read              Kind = 0x21 // Serve forwarded reads at the leader (router).
-	Timestamps        Kind = 0x22 // Allocate timestamps (tso).
-	Join              Kind = 0x23 // Add a node to the cluster or update its addresses (membership).
-	NodeStatus        Kind = 0x24 // Return what changed in the node's status (nodestatus).
-	GroupMembers      Kind = 0x25 // Return the members of a group that the node leads (replicas).
-	TransferLeader    Kind = 0x26 // Transfer the leadership of a group (controller).
-	MergeStep         Kind = 0x27 // Execute one step of a merge (controller).
-	WaitLeave         Kind = 0x28 // Give up a position in a wait queue (wait).
-	Leaders           Kind = 0x29 // List the partitions that the node leads (membership).
-	AwaitReplica      Kind = 0x2a // Wait until the node has a split child's replica (replicas).
-	Checkpoint        Kind = 0x2b // Make the store durable before a split (controller).
-	CloseTimestamp    Kind = 0x2c // Close a timestamp for replica reads (router).
-	ReadSnapshots     Kind = 0x2d // Serve reads that each have their own timestamp (router).
-	WatchUpdate       Kind = 0x2e // Set the prefixes of a watch subscription (watch).
-	WatchPoll         Kind = 0x2f // Wait until a watched prefix changes (watch).
-	Publish           Kind = 0x30 // Deliver pub/sub messages, to or from a node that lacks PublishBatch (pubsub).
-	TxnStatus         Kind = 0x31 // Return the status of an interactive transaction (coord).
-	Write             Kind = 0x3d // Propose forwarded writes at the leader (router).
-	UpgradeRoster     Kind = 0x3c // List the members for which a node at cluster version 1 waits (upgrade).
-	BuildInfo         Kind = 0x3e // Describe the node's binary (upgrade).
-	PinVersion        Kind = 0x3f // Bar older builds from the node's data directory (upgrade).
-	InvalidationPoll  Kind = 0x50 // Wait for changed keys (invalidation).
-	WallClock         Kind = 0x51 // Read the node's wall clock (tso).
-	WaitUpdate        Kind = 0x52 // Add and remove the waiters of a subscription (wait).
-	WaitCancel        Kind = 0x53 // Cancel a Wait call whose client has gone (wait).
-	FastPathSupported Kind = 0x54 // Do nothing; release 1.1.0 probes its peers with it (tso).
-	ScanPartitions    Kind = 0x55 // Scan several partitions that the node leads (router).
-	ConfigApplied     Kind = 0x56 // Notify the meta leader of a configuration change (controller).
-	ScanPosition      Kind = 0x60 // Return the name that a scan cursor stands for (cursor).
-	PubSubNames       Kind = 0x61 // List the node's subscribed channels or patterns (pubsub).
-	PubSubMembers     Kind = 0x62 // Count the node's subscribers of channels (pubsub).
-	PublishBatch      Kind = 0x6b // Deliver a numbered batch of pub/sub messages (pubsub).
-	PubSubReceivers   Kind = 0x6e // Count the node's receivers of messages (pubsub).
-	KeyCounts         Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
+	Read             Kind = 0x21 // Serve forwarded reads at the leader (router).
+	Timestamps       Kind = 0x22 // Allocate timestamps (tso).
+	Join             Kind = 0x23 // Add a node to the cluster or update its addresses (membership).
+	NodeStatus       Kind = 0x24 // Return what changed in the node's status (nodestatus).
+	GroupMembers     Kind = 0x25 // Return the members of a group that the node leads (replicas).
+	TransferLeader   Kind = 0x26 // Transfer the leadership of a group (controller).
+	MergeStep        Kind = 0x27 // Execute one step of a merge (controller).
+	WaitLeave        Kind = 0x28 // Give up a position in a wait queue (wait).
+	Leaders          Kind = 0x29 // Report whether the node responds and accepts a leadership (membership).
+	AwaitReplica     Kind = 0x2a // Wait until the node has a split child's replica (replicas).
+	Checkpoint       Kind = 0x2b // Make the store durable before a split (controller).
+	CloseTimestamp   Kind = 0x2c // Close a timestamp for replica reads (router).
+	ReadSnapshots    Kind = 0x2d // Serve reads that each have their own timestamp (router).
+	WatchUpdate      Kind = 0x2e // Set the prefixes of a watch subscription (watch).
+	WatchPoll        Kind = 0x2f // Wait until a watched prefix changes (watch).
+	TxnStatus        Kind = 0x31 // Return the status of an interactive transaction (coord).
+	Write            Kind = 0x3d // Propose forwarded writes at the leader (router).
+	UpgradeRoster    Kind = 0x3c // List the members for which a node of an old cluster waits (upgrade).
+	BuildInfo        Kind = 0x3e // Describe the node's binary (upgrade).
+	PinVersion       Kind = 0x3f // Bar older builds from the node's data directory (upgrade).
+	InvalidationPoll Kind = 0x50 // Wait for changed keys (invalidation).
+	WallClock        Kind = 0x51 // Read the node's wall clock (tso).
+	WaitUpdate       Kind = 0x52 // Add and remove the waiters of a subscription (wait).
+	WaitCancel       Kind = 0x53 // Cancel a Wait call whose client has gone (wait).
+	ScanPartitions   Kind = 0x55 // Scan several partitions that the node leads (router).
+	ConfigApplied    Kind = 0x56 // Notify the meta leader of a configuration change (controller).
+	ScanPosition     Kind = 0x60 // Return the name that a scan cursor stands for (cursor).
+	PubSubNames      Kind = 0x61 // List the node's subscribed channels or patterns (pubsub).
+	PubSubMembers    Kind = 0x62 // Count the node's subscribers of channels (pubsub).
+	PublishBatch     Kind = 0x6b // Deliver a numbered batch of pub/sub messages (pubsub).
+	PubSubReceivers  Kind = 0x6e // Count the node's receivers of messages (pubsub).
+	KeyCounts        Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
 
 	ClusterSummary Kind = 0x70 // Return what changed in the meta leader's view of all groups (nodestatus).
 
@@ -72,9 +69,6 @@ const (
 	WaitPoll = Kind(raftgroup.KindWait + 1) // Wait for a subscription's results (wait).
 
 	WaitAdmit   Kind = 0x82                         // Admit a blocking command, or read its keys (wait).
-	PopRegister Kind = 0x83                         // Register the blocked pops of release 1.1.0 (wait).
-	PopOffer    Kind = 0x84                         // Wake a blocked pop of release 1.1.0 (wait).
-	_           Kind = 0x85                         // Release 1.1.0 sends it, and needs no handler.
 	RunAtLeader      = Kind(raftgroup.KindWait + 8) // Run a transaction under a latch at the leader (router).
 )
 
@@ -83,7 +77,7 @@ const (
 func IsControl(kind byte) bool {
 	switch Kind(kind) {
 	case Timestamps, TimestampsUnconfirmed, ConfirmMetaTerm, QueryWitness, SyncWitness,
-		NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock, FastPathSupported:
+		NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock:
 		return true
 	}
 	return raftgroup.IsControl(kind)

@@ -53,7 +53,7 @@ const (
 	roleListener = "listener"
 )
 
-// Reasons for a refusal that the dialer recognizes. Release 1.1.0 sends them too.
+// Reasons for a refusal that the dialer recognizes. Earlier releases send them too.
 const (
 	wrongSecret       = "wrong cluster secret"
 	differentClusters = "the nodes belong to different clusters"
@@ -91,11 +91,11 @@ func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, erro
 		return identity{}, err
 	}
 	listener, err := s.verifyWelcome(transcript, welcome)
-	d := codec.NewDecoder(challenge[1:])
-	if v := (version{d.Fixed16(), d.Fixed16()}); err == nil && v.minor == 0 {
-		return listener, ErrRelease100
+	if err != nil {
+		return listener, err
 	}
-	return listener, err
+	d := codec.NewDecoder(challenge[1:])
+	return listener, checkListener(version{d.Fixed16(), d.Fixed16()})
 }
 
 // verifyWelcome verifies the listener's last message.

@@ -1,16 +1,27 @@
 package transport
 
-import (
-	"errors"
-	"fmt"
-)
+import "fmt"
 
 // A node that was removed while it was down and is started again after an upgrade cannot decode the
 // cluster state that records its removal. It would serve its clients indefinitely, with stale users
 // and old rules. The members therefore refuse a build that does not support the cluster's version.
 
-// ErrRelease100 means that the peer runs release 1.0.0, to which this build sends nothing.
-var ErrRelease100 = errors.New("the node runs release 1.0.0")
+// ErrOldRelease means that the peer runs a release that supports none of the cluster versions at which
+// this build serves. This build sends nothing to such a peer.
+type ErrOldRelease struct{ Release string }
+
+func (e ErrOldRelease) Error() string { return "the node runs release " + e.Release }
+
+// oldReleases names those releases. The index is their minor protocol version.
+var oldReleases = []string{"1.0.0", "1.1.0"}
+
+// checkListener returns ErrOldRelease if a listener's build is too old for this build.
+func checkListener(v version) error {
+	if int(v.minor) < len(oldReleases) {
+		return ErrOldRelease{oldReleases[v.minor]}
+	}
+	return nil
+}
 
 // clusterVersionMax returns the number of the highest cluster version that a build supports.
 func (v version) clusterVersionMax() int { return int(v.minor) + 1 }

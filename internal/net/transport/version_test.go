@@ -32,11 +32,14 @@ func TestEachClusterVersionHasAMinorVersion(t *testing.T) {
 	if got := (version{versionMajor, versionMinor}).clusterVersionMax(); got != op.Newest.Number() {
 		t.Errorf("the protocol announces cluster version %d, want %s", got, op.Newest)
 	}
+	if got := (version{versionMajor, uint16(len(oldReleases))}).clusterVersionMax(); got != op.Oldest.Number() {
+		t.Errorf("the oldest accepted peer supports cluster version %d, want %s", got, op.Oldest)
+	}
 }
 
-func TestNothingIsSentToRelease100(t *testing.T) {
+func TestNothingIsSentToOldReleases(t *testing.T) {
 	own := handshaker{identity: identity{"one", "a", "a:1"}, random: rand.Reader}
-	for minor, want := range []error{ErrRelease100, nil} {
+	for minor, want := range []error{ErrOldRelease{"1.0.0"}, ErrOldRelease{"1.1.0"}, nil} {
 		challenge := append([]byte{answerChallenge, versionMajor, 0, byte(minor), 0}, make([]byte, nonceBytes)...)
 		var answers bytes.Buffer
 		old := handshaker{identity: identity{"one", "old", "old:1"}}

@@ -2,12 +2,10 @@ package pubsub
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"kahuna/internal/net/rpc"
-	"kahuna/raftgroup"
 )
 
 const (
@@ -22,9 +20,6 @@ const (
 func Connect(peers rpc.Peers) (*Hub, *Relay) {
 	relay := newRelay(peers.IDs, func(ctx context.Context, node string, b batch) error {
 		_, err := batchRPC.Call(ctx, peers.Endpoint, node, b)
-		if rpc.IsUnknownKind(err) {
-			return sendUnnumbered(ctx, peers.Endpoint, node, b)
-		}
 		return err
 	})
 	h := New(relay)
@@ -32,28 +27,14 @@ func Connect(peers rpc.Peers) (*Hub, *Relay) {
 	batchRPC.Handle(peers.Endpoint, func(_ context.Context, b batch) (rpc.Empty, error) {
 		return rpc.Empty{}, h.receive(b)
 	})
-	publishRPC.Handle(peers.Endpoint, func(_ context.Context, req publishRequest) (rpc.Empty, error) {
-		return rpc.Empty{}, h.deliverEncoded(req)
-	})
 	namesRPC.Handle(peers.Endpoint, h.handleNames)
 	membersRPC.Handle(peers.Endpoint, h.handleMembers)
 	receiversRPC.Handle(peers.Endpoint, h.handleReceivers)
 	return h, relay
 }
 
-// sendUnnumbered sends the messages of a batch to a node that predates cluster version 3. That node
-// cannot detect duplicates, so only a call that it has certainly not handled counts as failed.
-func sendUnnumbered(ctx context.Context, e *rpc.Endpoint, node string, b batch) error {
-	_, err := publishRPC.Call(ctx, e, node, b.messages)
-	if errors.Is(err, raftgroup.ErrUnreachable) {
-		return err
-	}
-	return nil
-}
-
 // ClusterNames is Names for the whole cluster. It omits the subscriptions of a node that is
-// unreachable, does not reply within queryTimeout or does not know the RPC. It fails only if ctx
-// ends.
+// unreachable or does not reply within queryTimeout. It fails only if ctx ends.
 func (h *Hub) ClusterNames(ctx context.Context, k Kind, match []byte) ([]string, error) {
 	all := h.Names(k, match)
 	fetch := func(ctx context.Context, node string) (names []string, err error) {

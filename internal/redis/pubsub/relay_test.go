@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 )
 
@@ -168,18 +167,17 @@ func TestLoseReachesAllNodes(t *testing.T) {
 	})
 }
 
-// Close sends what is queued, also to a node that knows only unnumbered messages.
-func TestCloseFlushesToOldNode(t *testing.T) {
-	synctest.Test(t, testCloseFlushesToOldNode)
+// Close sends what is queued.
+func TestCloseFlushes(t *testing.T) {
+	synctest.Test(t, testCloseFlushes)
 }
 
-func testCloseFlushesToOldNode(t *testing.T) {
-	net, old := rpctest.NewNetwork("new", "old"), New(nil)
-	publishRPC.Handle(net.Start("old").Endpoint, func(_ context.Context, req publishRequest) (rpc.Empty, error) {
-		return rpc.Empty{}, old.deliverEncoded(req)
-	})
-	l := listen(old, Channel, "news")
-	h, relay := Connect(net.Start("new"))
+func testCloseFlushes(t *testing.T) {
+	net := rpctest.NewNetwork("sender", "receiver")
+	receiver, unused := Connect(net.Start("receiver"))
+	defer unused.Close()
+	l := listen(receiver, Channel, "news")
+	h, relay := Connect(net.Start("sender"))
 	publish(h, 100, 1)
 	relay.Close()
 	l.wantAll(t, 100)

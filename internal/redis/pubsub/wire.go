@@ -32,7 +32,6 @@ func (h *Hub) deliverEncoded(body []byte) error {
 
 var (
 	batchRPC     = rpc.NewMethod[batch, rpc.Empty](rpc.PublishBatch)
-	publishRPC   = rpc.NewMethod[publishRequest, rpc.Empty](rpc.Publish)
 	namesRPC     = rpc.NewMethod[namesRequest, namesResponse](rpc.PubSubNames)
 	membersRPC   = rpc.NewMethod[membersRequest, membersResponse](rpc.PubSubMembers)
 	receiversRPC = rpc.NewMethod[publishRequest, membersResponse](rpc.PubSubReceivers)

@@ -16,22 +16,30 @@ import (
 	"kahuna/raftgroup"
 )
 
-// This build does not run in a cluster at version 1, but it upgrades one whose members all start on
+// This build does not run in a cluster below op.Oldest, but it upgrades one whose members all start on
 // it. A node with such a data directory keeps its replicas closed, and so changes nothing, until one
 // of the following holds:
 //
 //   - Every member has responded as this build.
-//   - One member has opened its replicas at version 2 or later, which proves the same.
+//   - A member that runs this build has opened its replicas, which proves the same.
+//   - A member that runs release 1.2.0 has reached op.Oldest. The cluster was then finalized while
+//     this node was down.
 //
-// The node then pins its directory, and marks its entries with version 2 from the start. Only old
-// entries are applied by the rules of version 1. A member that is rolled back to release 1.0.0 before
-// it has pinned its own directory receives none of the new entries, because the transport refuses it.
+// The node then pins its directory, and marks its entries with op.Oldest from the start. Only old
+// entries are applied by older rules. A member that is rolled back before it has pinned its own
+// directory either runs release 1.2.0, which can apply the new entries, or receives none of them,
+// because the transport refuses it.
 
-// refusal returns membership.ErrVersion1 for a node that runs an older release.
+// refusal returns membership.ErrOldCluster for a node that runs an older release.
 func refusal(node, release string) error {
 	return fmt.Errorf("%w: node %s runs release %s. Nothing was changed, so the old binary can start again. "+
-		"Stop all nodes and then start all on this build, or first upgrade to release 1.1.0 and finalize", membership.ErrVersion1, node, release)
+		"Stop all nodes and then start all on this build, or first upgrade to release %s and finalize",
+		membership.ErrOldCluster, node, release, previousRelease)
 }
+
+// previousRelease introduced op.Oldest. The transport cannot tell whether its cluster has reached that
+// version.
+const previousRelease = "1.2.0"
 
 var rosterRPC = rpc.NewJSONMethod[rosterRequest, roster](rpc.UpgradeRoster)
 
@@ -44,6 +52,9 @@ type roster struct {
 	Node     string           // the node that responds
 	Revision uint64           // of the cluster state
 	Members  []placement.Node // empty if the node does not wait
+	// Oldest is the Config.Oldest of the node that responds. Release 1.2.0 omits it, and serves at
+	// version 2 too, so its empty roster proves nothing.
+	Oldest op.ClusterVersion
 }
 
 // waiting is the state of a node that keeps its replicas closed.
@@ -55,7 +66,7 @@ type waiting struct {
 func (s *Service) handleRoster(_ context.Context, req rosterRequest) (roster, error) {
 	w := s.waiting.Load()
 	if w == nil {
-		return roster{Node: s.cfg.Self.ID}, nil
+		return roster{Node: s.cfg.Self.ID, Oldest: s.cfg.Oldest}, nil
 	}
 	s.deps.Endpoint.AddAddress(req.Node, req.Addr)
 	return w.roster, nil
@@ -72,7 +83,7 @@ func (s *Service) Load() (mustWait bool, err error) {
 		s.deps.Version.Raise(s.cfg.Oldest)
 		return false, nil
 	}
-	r := roster{Node: s.cfg.Self.ID, Revision: revision}
+	r := roster{Node: s.cfg.Self.ID, Revision: revision, Oldest: s.cfg.Oldest}
 	for _, id := range state.Members() {
 		member := *state.Node(id)
 		member.Name = state.DisplayName(id)
@@ -84,7 +95,7 @@ func (s *Service) Load() (mustWait bool, err error) {
 }
 
 // AwaitMembers waits until all members are known to run this build, and pins the data directory. It
-// returns membership.ErrVersion1 if one runs an older build.
+// returns membership.ErrOldCluster if one runs an older build.
 func (s *Service) AwaitMembers(ctx context.Context) error {
 	logged := ""
 	for wait := retryMin; ; wait = min(2*wait, retryMax) {
@@ -99,7 +110,7 @@ func (s *Service) AwaitMembers(ctx context.Context) error {
 		s.waiting.Store(&next)
 		if wait == retryMax && next.reason.Error() != logged {
 			logged = next.reason.Error()
-			s.cfg.Logger.Warn().Str("reason", logged).Msg("waiting to upgrade the cluster from version 1")
+			s.cfg.Logger.Warn().Str("reason", logged).Msg("waiting for all members before upgrading the cluster")
 		}
 		if !clock.Pause(ctx, wait) {
 			return ctx.Err()
@@ -149,7 +160,7 @@ func (s *Service) askMembers(ctx context.Context, known roster) (next waiting, e
 	if ctx.Err() != nil {
 		return next, ctx.Err()
 	}
-	older := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, membership.ErrVersion1) })
+	older := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, membership.ErrOldCluster) })
 	if older >= 0 && next.reason == nil {
 		return next, errs[older]
 	}
@@ -170,45 +181,47 @@ func (s *Service) adopt(own *roster, newer roster) {
 	own.Revision, own.Members = newer.Revision, newer.Members
 }
 
-// askMember returns a member's roster, or membership.ErrVersion1 if the member runs an older build at version 1.
+// askMember returns a member's roster, or membership.ErrOldCluster if the member runs an older
+// build below the oldest version.
 func (s *Service) askMember(ctx context.Context, member placement.Node) (roster, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r, err := rosterRPC.Call(ctx, s.deps.Endpoint, member.ID, s.rosterRequest())
-	switch {
-	case errors.Is(err, transport.ErrRelease100):
-		return r, refusal(member.Name, "1.0.0")
-	case !rpc.IsUnknownKind(err):
+	if old, ok := errors.AsType[transport.ErrOldRelease](err); ok {
+		return r, refusal(member.Name, old.Release)
+	}
+	if err != nil || r.Oldest >= s.cfg.Oldest {
 		return r, err
 	}
-	// Release 1.1.0 may have finalized while this node was down. It responds only if it has.
-	_, err = buildRPC.Call(ctx, s.deps.Endpoint, member.ID, buildRequest{Await: op.V2})
+	// The previous release may have finalized while this node was down. It responds only if it has.
+	_, err = buildRPC.Call(ctx, s.deps.Endpoint, member.ID, buildRequest{Await: s.cfg.Oldest})
 	if err != nil && !errors.Is(err, raftgroup.ErrUnreachable) {
-		return r, refusal(member.Name, "1.1.0")
+		return r, refusal(member.Name, previousRelease)
 	}
-	return r, err
+	return roster{Node: r.Node}, err
 }
 
 // CheckJoin returns an error unless a new node may ask the node at addr to admit it. An older build
-// would admit it to a cluster at version 1.
+// would admit it to a cluster below the oldest version.
 func (s *Service) CheckJoin(ctx context.Context, addr string) error {
 	if s.deps.Pinned() >= s.cfg.Oldest {
 		return nil
 	}
-	_, err := buildRPC.CallAddress(ctx, s.deps.Endpoint, addr, buildRequest{Await: op.V2})
-	switch {
-	case errors.Is(err, transport.ErrRelease100):
-		return refusal(addr, "1.0.0")
-	case err != nil && !errors.Is(err, raftgroup.ErrUnreachable):
-		return fmt.Errorf("that node has not confirmed cluster version 2; if its cluster is at version 1, upgrade and finalize it first: %w", err)
+	_, err := buildRPC.CallAddress(ctx, s.deps.Endpoint, addr, buildRequest{Await: s.cfg.Oldest})
+	if old, ok := errors.AsType[transport.ErrOldRelease](err); ok {
+		return refusal(addr, old.Release)
+	}
+	if err != nil && !errors.Is(err, raftgroup.ErrUnreachable) {
+		return fmt.Errorf("that node has not confirmed cluster version %s; if its cluster is at a lower version, upgrade and finalize it first: %w",
+			s.cfg.Oldest, err)
 	}
 	return err
 }
 
-// Pending returns why the node cannot serve before its cluster has left version 1, or nil. It does
-// not block.
+// Pending returns why the node cannot serve before its cluster has reached the oldest version, or nil.
+// It does not block.
 func (s *Service) Pending() error {
-	const upgrading = "the cluster is being upgraded from version 1"
+	const upgrading = "the cluster is being upgraded from an earlier release"
 	if w := s.waiting.Load(); w != nil {
 		return fmt.Errorf("%s: %w", upgrading, w.reason)
 	}
@@ -218,9 +231,9 @@ func (s *Service) Pending() error {
 	return nil
 }
 
-// leaveVersion1 writes the oldest version that can serve to the cluster state. It asks no member,
+// raiseToOldest writes the oldest version that can serve to the cluster state. It asks no member,
 // because AwaitMembers has done so.
-func (s *Service) leaveVersion1(ctx context.Context) error {
+func (s *Service) raiseToOldest(ctx context.Context) error {
 	return s.deps.Meta.UpdateState(ctx, func(state *placement.State) error {
 		state.Version = max(state.Version, s.cfg.Oldest)
 		return nil

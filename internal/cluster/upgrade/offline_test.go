@@ -20,23 +20,25 @@ import (
 	"kahuna/raftgroup"
 )
 
-// onVersion1 runs a test on a cluster at version 1 that has a key. Nodes 0 to 2 are running. A node
-// that the test opens is configured as in production.
-func onVersion1(t *testing.T, test func(t *testing.T, c *cluster)) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{Cluster: clustertest.New(t, dir, 4, 2, 1), dir: dir}
-		defer c.Close()
-		c.Version = op.V1
-		for i := range 3 {
-			c.Open(i)
-			c.WaitReady(i)
-		}
-		c.WaitPlaced()
-		c.Do(0, clustertest.Set("k", "old"))
-		c.Version = op.Newest
-		test(t, c)
-	})
+// onOldCluster runs a test on a cluster at each version below op.Oldest. The cluster has a key, and
+// nodes 0 to 2 are running. A node that the test opens is configured as in production.
+func onOldCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
+	for old := range op.Oldest {
+		dir := disktest.Dir(t)
+		synctest.Test(t, func(t *testing.T) {
+			c := &cluster{Cluster: clustertest.New(t, dir, 4, 2, 1), dir: dir, old: old}
+			defer c.Close()
+			c.Version = old
+			for i := range 3 {
+				c.Open(i)
+				c.WaitReady(i)
+			}
+			c.WaitPlaced()
+			c.Do(0, clustertest.Set("k", "old"))
+			c.Version = op.Newest
+			test(t, c)
+		})
+	}
 }
 
 func (c *cluster) stop(nodes ...int) {
@@ -63,15 +65,15 @@ func (c *cluster) expectUpgraded(t *testing.T, v op.ClusterVersion, nodes ...int
 // expectUnchanged checks that a node has neither opened a replica nor pinned its directory.
 func (c *cluster) expectUnchanged(t *testing.T, i int) {
 	t.Helper()
-	if replicas, pinned := len(c.Nodes[i].Replicas()), c.pinned(t, i); replicas > 0 || pinned != 1 {
+	if replicas, pinned := len(c.Nodes[i].Replicas()), c.pinned(t, i); replicas > 0 || pinned != c.old.Number() {
 		t.Errorf("node %d has opened %d replicas and is pinned to version %d", i, replicas, pinned)
 	}
 }
 
-func TestVersion1WaitsForAllMembers(t *testing.T) {
+func TestOldClusterWaitsForAllMembers(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
 	for manual, want := range map[bool]op.ClusterVersion{false: op.Newest, true: op.Oldest} {
-		onVersion1(t, func(t *testing.T, c *cluster) {
+		onOldCluster(t, func(t *testing.T, c *cluster) {
 			c.stop(0, 1, 2)
 			c.Tune = func(_ int, cfg *node.Config) { cfg.ManualFinalize = manual }
 			c.Open(0)
@@ -90,10 +92,10 @@ func TestVersion1WaitsForAllMembers(t *testing.T) {
 }
 
 // Node 1 was down when the last member joined.
-func TestVersion1WaitsForAMemberThatOnlyOthersKnow(t *testing.T) {
-	onVersion1(t, func(t *testing.T, c *cluster) {
+func TestOldClusterWaitsForAMemberThatOnlyOthersKnow(t *testing.T) {
+	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.Stop(1)
-		c.Version = op.V1
+		c.Version = c.old
 		c.Open(3)
 		c.WaitReady(3)
 		c.stop(0, 2, 3)
@@ -110,8 +112,8 @@ func TestVersion1WaitsForAMemberThatOnlyOthersKnow(t *testing.T) {
 	})
 }
 
-func TestVersion1AtNewAddresses(t *testing.T) {
-	onVersion1(t, func(t *testing.T, c *cluster) {
+func TestOldClusterAtNewAddresses(t *testing.T) {
+	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.stop(0, 1, 2)
 		c.Tune = func(i int, cfg *node.Config) {
 			cfg.Network = c.Net.Node(fmt.Sprint("moved:", i))
@@ -135,10 +137,10 @@ type oldPeers struct {
 func (n oldPeers) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	switch {
 	case addr == n.LocalAddr():
-	case n.release == "1.0.0":
-		return nil, errors.Join(raftgroup.ErrUnreachable, transport.ErrRelease100)
+	case n.release != "1.2.0":
+		return nil, errors.Join(raftgroup.ErrUnreachable, transport.ErrOldRelease{Release: n.release})
 	case rpc.Kind(request[0]) == rpc.UpgradeRoster:
-		return oldResponse(rpc.UpgradeRoster), nil
+		return []byte("\x00" + `{"Node":"","Revision":0,"Members":null}`), nil
 	}
 	return n.Network.Call(ctx, addr, request)
 }
@@ -147,14 +149,14 @@ func (c *cluster) besideRelease(release string) {
 	c.Tune = func(_ int, cfg *node.Config) { cfg.Network = oldPeers{cfg.Network, release} }
 }
 
-func TestVersion1RefusesBesideAnOlderBuild(t *testing.T) {
-	for _, release := range []string{"1.0.0", "1.1.0"} {
-		onVersion1(t, func(t *testing.T, c *cluster) {
+func TestOldClusterRefusesBesideAnOlderBuild(t *testing.T) {
+	for _, release := range []string{"1.1.0", "1.2.0"} {
+		onOldCluster(t, func(t *testing.T, c *cluster) {
 			c.Stop(2)
 			c.besideRelease(release)
 			fatal := c.Expect(2)
 			c.Open(2)
-			if err := <-fatal; !errors.Is(err, membership.ErrVersion1) || !strings.Contains(err.Error(), "node n0 runs release "+release) {
+			if err := <-fatal; !errors.Is(err, membership.ErrOldCluster) || !strings.Contains(err.Error(), "node n0 runs release "+release) {
 				t.Errorf("the node stopped with %v", err)
 			}
 			c.expectUnchanged(t, 2)
@@ -162,31 +164,31 @@ func TestVersion1RefusesBesideAnOlderBuild(t *testing.T) {
 	}
 }
 
-// Release 1.1.0 finalized, and node 2 stopped before it learned of that.
-func TestVersion1ThatOthersHaveLeft(t *testing.T) {
-	onVersion1(t, func(t *testing.T, c *cluster) {
+// Release 1.2.0 finalized, and node 2 stopped before it learned of that.
+func TestOldClusterThatOthersHaveLeft(t *testing.T) {
+	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.Stop(2)
-		c.setVersion(t, op.V2)
-		c.Version = op.V2
-		c.besideRelease("1.1.0")
+		c.setVersion(t, op.V3)
+		c.Version = op.V3
+		c.besideRelease("1.2.0")
 		c.Open(2)
-		c.expectUpgraded(t, op.V2, 2)
+		c.expectUpgraded(t, op.V3, 2)
 	})
 }
 
-func TestNewNodeDoesNotJoinAtVersion1(t *testing.T) {
-	onVersion1(t, func(t *testing.T, c *cluster) {
+func TestNewNodeDoesNotJoinAnOldCluster(t *testing.T) {
+	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.Open(3)
 		time.Sleep(30 * time.Second)
-		if err := c.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "has not confirmed cluster version 2") {
-			t.Errorf("beside release 1.1.0, Ready returned %v", err)
+		if err := c.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "has not confirmed cluster version 3") {
+			t.Errorf("beside release 1.2.0, Ready returned %v", err)
 		}
 		c.Stop(3)
-		c.besideRelease("1.0.0")
+		c.besideRelease("1.1.0")
 		fatal := c.Expect(3)
 		c.Open(3)
-		if err := <-fatal; !errors.Is(err, membership.ErrVersion1) {
-			t.Errorf("beside release 1.0.0, the node stopped with %v", err)
+		if err := <-fatal; !errors.Is(err, membership.ErrOldCluster) {
+			t.Errorf("beside release 1.1.0, the node stopped with %v", err)
 		}
 		if got := c.Nodes[0].Stats().Nodes; got != 3 {
 			t.Errorf("the cluster has %d members, want 3", got)
