@@ -2,14 +2,17 @@ package client
 
 import (
 	"context"
+	"errors"
 	"iter"
+	"slices"
 	"time"
 )
 
 // watchBlock is how long each request of a watch waits for a change.
 const watchBlock = 30 * time.Second
 
-// Commit holds the changes of one transaction under a watched prefix.
+// Commit holds the changes of one transaction under a watched prefix. A key appears twice if the
+// transaction wrote it just after it had expired: first deleted, and then with its new value.
 type Commit struct {
 	Timestamp int64 // a Watch since this timestamp resumes after this commit
 	Changes   []Change
@@ -19,6 +22,42 @@ type Commit struct {
 type Change struct {
 	KeyValue
 	Deleted bool
+
+	// The fields below are set only with WatchOptions.Meta.
+
+	// Event is "set", "delete", "expiry" or "lease" for a key. For a lock it is "grant", "extend",
+	// "unlock", "expiry", "break" or "revoke". It is empty if an earlier release did not record it.
+	Event string
+	// Previous has the Key and the Value that the change has replaced or deleted. It is nil if the key
+	// did not exist. Its Omitted is set if the value is not available, which is always so with KeysOnly.
+	Previous *KeyValue
+}
+
+// WatchOptions select what WatchWith reports. All but Locks need cluster version 4.
+type WatchOptions struct {
+	// Exact takes the prefix as one whole name.
+	Exact bool
+	// KeysOnly omits the values. Every change but a deletion then has Omitted set.
+	KeysOnly bool
+	// Meta sets Change.Event and Change.Previous.
+	Meta bool
+	// Locks follows locks instead of keys. A change that frees a lock is Deleted, and the others have
+	// Omitted set.
+	Locks bool
+}
+
+// words returns the options as arguments of KCHANGES.
+func (o WatchOptions) words() (words []string) {
+	add := func(on bool, word string) {
+		if on {
+			words = append(words, word)
+		}
+	}
+	add(o.Exact, "EXACT")
+	add(o.KeysOnly, "KEYSONLY")
+	add(o.Meta, "META")
+	add(o.Locks, "LOCKS")
+	return words
 }
 
 // Watch yields each commit that changes keys with a prefix, exactly once and in order, starting
@@ -26,8 +65,18 @@ type Change struct {
 // reply, it outlasts any outage. The iteration ends after an error, which includes the end of ctx.
 // The error matches ErrCollected if the history is no longer retained; start again with List.
 func (p *Pool) Watch(ctx context.Context, prefix string, since int64) iter.Seq2[Commit, error] {
+	return p.WatchWith(ctx, prefix, since, WatchOptions{})
+}
+
+// WatchWith is Watch with options.
+func (p *Pool) WatchWith(ctx context.Context, prefix string, since int64, options WatchOptions) iter.Seq2[Commit, error] {
+	request := slices.Clip(append([]string{"KCHANGES", prefix}, options.words()...))
+	parse := parseChange
+	if options.Meta {
+		parse = parseChangeMap
+	}
 	return func(yield func(Commit, error) bool) {
-		args := []string{"KCHANGES", prefix}
+		args := request
 		if since != 0 {
 			args = append(args, "SINCE", decimal(since))
 		}
@@ -39,38 +88,77 @@ func (p *Pool) Watch(ctx context.Context, prefix string, since int64) iter.Seq2[
 			if err == nil {
 				err = r.checkPage("KCHANGES")
 			}
+			var page []Commit
+			if err == nil {
+				page, err = commits(r.Parts[1].Parts, parse)
+			}
 			if err != nil {
 				yield(Commit{}, err)
 				return
 			}
-			for _, commit := range commits(r.Parts[1].Parts) {
+			for _, commit := range page {
 				if !yield(commit, nil) {
 					return
 				}
 			}
-			args = []string{"KCHANGES", prefix, "SINCE", decimal(r.Parts[0].Int), "BLOCK", millis(watchBlock)}
+			args = append(request, "SINCE", decimal(r.Parts[0].Int), "BLOCK", millis(watchBlock))
 		}
 	}
 }
 
+// changeParser decodes an entry of a page. ok is false if the entry is malformed.
+type changeParser func(entry *Reply) (timestamp int64, change Change, ok bool)
+
 // commits groups the entries of a page by timestamp. A page never splits a transaction.
-func commits(entries []Reply) (all []Commit) {
-	for _, entry := range entries {
-		parts := entry.Parts
-		change := Change{KeyValue: KeyValue{Key: parts[1].Text, Revision: parts[2].Int}}
-		switch {
-		case len(parts) > 3 && parts[3].Nil():
-			change.Deleted = true
-		case len(parts) > 3 && parts[3].Kind == '$':
-			change.Value = parts[3].Text
-		default:
-			change.Omitted = true
+func commits(entries []Reply, parse changeParser) (all []Commit, err error) {
+	for i := range entries {
+		timestamp, change, ok := parse(&entries[i])
+		if !ok {
+			return nil, errors.New("malformed reply to KCHANGES")
 		}
-		if len(all) == 0 || all[len(all)-1].Timestamp != parts[0].Int {
-			all = append(all, Commit{Timestamp: parts[0].Int})
+		if len(all) == 0 || all[len(all)-1].Timestamp != timestamp {
+			all = append(all, Commit{Timestamp: timestamp})
 		}
 		last := &all[len(all)-1]
 		last.Changes = append(last.Changes, change)
 	}
-	return all
+	return all, nil
+}
+
+func parseChange(entry *Reply) (timestamp int64, change Change, ok bool) {
+	parts := entry.Parts
+	if len(parts) < 3 {
+		return 0, Change{}, false
+	}
+	var value *Reply
+	if len(parts) > 3 {
+		value = &parts[3]
+	}
+	change.KeyValue, change.Deleted = changedValue(parts[1].Text, value)
+	change.Revision = parts[2].Int
+	return parts[0].Int, change, true
+}
+
+func parseChangeMap(entry *Reply) (timestamp int64, change Change, ok bool) {
+	key, event := entry.Field("key"), entry.Field("event")
+	if key == nil || event == nil {
+		return 0, Change{}, false
+	}
+	change.KeyValue, change.Deleted = changedValue(key.Text, entry.Field("value"))
+	change.Revision, change.Event = entry.number("revision"), event.Text
+	if previous, absent := changedValue(key.Text, entry.Field("previous")); !absent {
+		change.Previous = &previous
+	}
+	return entry.number("timestamp"), change, true
+}
+
+// changedValue converts a value of an entry. value is nil if the server has omitted it.
+func changedValue(key string, value *Reply) (kv KeyValue, absent bool) {
+	switch {
+	case value != nil && value.Nil():
+		return KeyValue{Key: key}, true
+	case value != nil && value.Kind == '$':
+		return KeyValue{Key: key, Value: value.Text}, false
+	}
+	return KeyValue{Key: key, Omitted: true}, false
 }

@@ -2,6 +2,7 @@ package commands
 
 import (
 	"context"
+	"fmt"
 	"regexp"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/commands/command"
+	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
 
@@ -148,6 +150,11 @@ func TestNoWaitInMulti(t *testing.T) {
 
 // A waiting KCHANGES receives the next change, and can end in the same ways as a waiting LOCK.
 func TestBlockingChanges(t *testing.T) {
+	testBlockingChanges(t, false)
+	testBlockingChanges(t, true)
+}
+
+func testBlockingChanges(t *testing.T, feedHasRead bool) {
 	for end, want := range map[string]string{
 		"KSET a2 x":                "*2\r\n:T\r\n*1\r\n*4\r\n:T\r\n$2\r\na2\r\n:1\r\n$1\r\nx\r\n+PONG\r\n",
 		"time":                     "*2\r\n:T\r\n*0\r\n+PONG\r\n",
@@ -160,8 +167,9 @@ func TestBlockingChanges(t *testing.T) {
 			r := newFixture(command.Limits{})
 			c := r.client(1, 2)
 			c.send(lines("KSET a1 x")...)
+			r.fake.feedHasRead = feedHasRead
 			b := r.blocking(2)
-			b.serve("ECHO a;KCHANGES a BLOCK 5000;PING")
+			b.serve(fmt.Sprintf("ECHO a;KCHANGES a SINCE %d BLOCK 5000;PING", r.fake.last))
 			b.want(t, "$1\r\na\r\n")
 			c.send(lines("KSET b x")...)
 			b.want(t, "")
@@ -182,3 +190,49 @@ func TestBlockingChanges(t *testing.T) {
 }
 
 var timestamps = regexp.MustCompile(`:\d{10,}`)
+
+// unnotifiedFeed is a feed whose notifications do not arrive.
+type unnotifiedFeed struct{ fakeFeed }
+
+func (f unnotifiedFeed) AwaitChanges(ctx context.Context, o *op.Changes, done func(op.Outcome)) {
+	nothing := *o
+	nothing.Prefix = []byte("nothing")
+	f.fakeFeed.AwaitChanges(ctx, &nothing, func(out op.Outcome) {
+		out.TS = o.Since
+		done(out)
+	})
+}
+
+// A request that waits without reading first still returns the changes that preceded it.
+func TestBlockingChangesReadAfterTheWait(t *testing.T) {
+	for _, timesOut := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newFixture(command.Limits{})
+			r.options.Feed, r.fake.feedHasRead = unnotifiedFeed{fakeFeed{r.fake}}, true
+			r.Handler = NewHandler(r.options)
+			r.client(1, 2).send(lines("KSET a x")...)
+			b := r.blocking(2)
+			b.serve(fmt.Sprintf("KCHANGES a SINCE %d BLOCK 5000", r.fake.last-1))
+			b.want(t, "")
+			if timesOut {
+				time.Sleep(5 * time.Second)
+			} else {
+				b.disconnect()
+			}
+			<-b.busy
+			if !strings.HasSuffix(b.sent, "$1\r\na\r\n:1\r\n$1\r\nx\r\n") {
+				t.Errorf("timeout %v: sent %q", timesOut, b.sent)
+			}
+		})
+	}
+}
+
+func TestOptionsOfChangesWaitForTheUpgrade(t *testing.T) {
+	r := newFixture(command.Limits{})
+	r.fake.behind = true
+	for _, option := range []string{"EXACT", "KEYSONLY", "META"} {
+		if got := r.send(t, "KCHANGES a "+option); !strings.Contains(got, option+" requires cluster version 4") {
+			t.Errorf("%s: %q", option, got)
+		}
+	}
+}

@@ -26,6 +26,8 @@ import (
 type fake struct {
 	now    func() time.Time
 	behind bool // the cluster is at the oldest version
+	// feedHasRead makes blocking reads of the change feed wait without reading first.
+	feedHasRead bool
 
 	mu    sync.Mutex
 	state *state

@@ -59,6 +59,8 @@ func (f fakeFeed) changes(o *op.Changes) op.Outcome {
 	return op.Outcome{Result: op.Result{Items: items, TS: at}}
 }
 
+func (f fakeFeed) HasRead(op.Timestamp) bool { return f.fake.feedHasRead }
+
 func (f fakeFeed) AwaitChanges(ctx context.Context, o *op.Changes, done func(op.Outcome)) {
 	go func() { done(f.await(ctx, o)) }()
 }

@@ -33,8 +33,11 @@ const (
 	flagEarly // from cluster version 3 on
 )
 
-// typeFlushed is a flag in the byte of the type, from cluster version 3 on.
-const typeFlushed = 1 << 7
+// The flags in the byte of the type.
+const (
+	typeFlushed = 1 << 7 // from cluster version 3 on
+	typeEnded   = 1 << 6 // from cluster version 4 on
+)
 
 // ErrDamaged is returned for a stored record that cannot be decoded. It is a fatal error, never a
 // result.
@@ -66,6 +69,8 @@ type stored struct {
 	early op.Timestamp
 	// flushedAt is the timestamp of the Flush that hides the version, or 0.
 	flushedAt op.Timestamp
+	// ended says how the key's previous value ended; see ending.go.
+	ended op.ChangeEvent
 }
 
 func (s *stored) encode() []byte {
@@ -87,6 +92,9 @@ func (s *stored) encode() []byte {
 	if s.flushedAt != 0 {
 		kind |= typeFlushed
 	}
+	if s.ended != op.ChangeUnknown {
+		kind |= typeEnded
+	}
 	dst := append(make([]byte, 0, s.encodedBytes()), recordFormat, flags, kind)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.TS))
 	dst = binary.AppendUvarint(dst, s.Rev)
@@ -101,6 +109,9 @@ func (s *stored) encode() []byte {
 	}
 	if s.flushedAt != 0 {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.flushedAt))
+	}
+	if s.ended != op.ChangeUnknown {
+		dst = append(dst, byte(s.ended))
 	}
 	if s.chunks > 0 {
 		return binary.AppendUvarint(dst, s.chunks)
@@ -123,7 +134,7 @@ func decode(b []byte) (s stored, err error) {
 	format, flags, kind := d.Byte(), d.Byte(), d.Byte()
 	s.Deleted, s.NoRev = flags&flagDeleted != 0, flags&flagNoRev != 0
 	s.intent, s.lost = flags&flagIntent != 0, flags&flagLost != 0
-	s.Type, s.TS, s.Rev = op.Type(kind&^typeFlushed), op.Timestamp(d.BigEndian64()), d.Uint()
+	s.Type, s.TS, s.Rev = op.Type(kind&^(typeFlushed|typeEnded)), op.Timestamp(d.BigEndian64()), d.Uint()
 	if flags&flagExpires != 0 {
 		s.ExpireAt = op.Timestamp(d.BigEndian64())
 	}
@@ -139,6 +150,12 @@ func decode(b []byte) (s stored, err error) {
 	if kind&typeFlushed != 0 {
 		s.flushedAt = op.Timestamp(d.BigEndian64())
 		if s.flushedAt == 0 {
+			d.Fail()
+		}
+	}
+	if kind&typeEnded != 0 {
+		s.ended = op.ChangeEvent(d.Byte())
+		if s.ended == op.ChangeUnknown {
 			d.Fail()
 		}
 	}

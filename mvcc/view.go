@@ -50,7 +50,7 @@ type Peeker interface {
 }
 
 // Annotator is a View whose tombstones can have a value, which says how the name was deleted. Only
-// Successor, Current and the lists of versions return that value.
+// Successor, Current and the lists of versions return that value. The tombstone of a key does not keep it.
 type Annotator interface {
 	// Pending returns the version that the operation or its transaction has written to a name, which
 	// may be a tombstone. It returns the zero Record if there is none.

@@ -82,7 +82,14 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 	} else if next.Deleted && n.Space == op.SpaceKey {
 		w.putPlaceholder(n, nil)
 	}
-	s := stored{Record: next}
+	var ended op.ChangeEvent
+	if n.Space == op.SpaceKey {
+		ended = w.ending(&old, &next)
+		if next.Deleted {
+			next.Value = nil // See DeleteForLease.
+		}
+	}
+	s := stored{Record: next, ended: ended}
 	s.early = w.indexExpiry(n, &old, &next)
 	if n.Space == op.SpaceIdem && next.Deleted {
 		w.Batch.Delete(storage.AppendCurrent(nil, n))

@@ -21,6 +21,7 @@ type Access struct {
 	plain  acl.Permission   // the need without the options of reads
 	fenced bool             // has the option IFHELD
 	span   int              // from rangeCommands
+	exact  *readOptions     // from exactOptions, or nil
 	use    channelUse       // from channelUses; first is 0 if there are no channels
 }
 
@@ -42,6 +43,9 @@ var channelUses = map[string]channelUse{
 // arguments. The user needs read permission for the whole range. KEYS and SCAN return only names
 // and, as in Redis, are restricted by category instead.
 var rangeCommands = map[string]int{"kprefix": 1, "kchanges": 1, "krange": 2}
+
+// exactOptions lists the range commands with an option that narrows the range to one name.
+var exactOptions = map[string]*readOptions{"kchanges": {words: []string{"EXACT"}, from: 2}}
 
 // readOptions describes the options without which a command needs less access to its key.
 type readOptions struct {
@@ -85,6 +89,7 @@ func (c *Row) prepare(catalog *acl.Catalog) {
 	c.ACL.Number, _ = catalog.Number(c.FullName())
 	c.ACL.Always = c.Has("no_auth")
 	c.ACL.reads, c.ACL.span, c.ACL.use = readingOptions[c.FullName()], rangeCommands[c.FullName()], channelUses[c.FullName()]
+	c.ACL.exact = exactOptions[c.FullName()]
 	c.ACL.fenced, c.ACL.needs = strings.Contains(c.Syntax, "IFHELD"), nil
 	if c.ACL.reads != nil {
 		c.ACL.plain = permission(c.ACL.reads.access)
@@ -121,7 +126,8 @@ func (c *Row) ACLRequest(args [][]byte, names []acl.Key) acl.Request {
 
 func (c *Row) aclKeys(args [][]byte, keys []acl.Key) []acl.Key {
 	if n := c.ACL.span; n > 0 && len(args) > n {
-		return append(keys, acl.Key{Name: commonPrefix(args[1 : 1+n]), Need: acl.Read, Span: true, At: 1})
+		exact := c.ACL.exact != nil && c.ACL.exact.presentIn(args)
+		return append(keys, acl.Key{Name: commonPrefix(args[1 : 1+n]), Need: acl.Read, Span: !exact, At: 1})
 	}
 	var room [8]int
 	for _, i := range c.appendKeyIndexes(room[:0], args) {

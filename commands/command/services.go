@@ -32,6 +32,9 @@ type Feed interface {
 	// Changes returns the oldest changes after o.Since. The outcome's TS is the timestamp to
 	// continue from.
 	Changes(ctx context.Context, o *op.Changes) op.Outcome
+	// HasRead reports whether the node has returned a page that reaches a position. AwaitChanges accepts
+	// such a position, so the caller need not read first.
+	HasRead(position op.Timestamp) bool
 	// AwaitChanges returns immediately and calls done exactly once, from any goroutine, with the
 	// next changes. If the deadline of ctx passes, the outcome has no changes. If ctx is cancelled,
 	// it has router.ErrTryAgain.

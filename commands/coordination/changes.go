@@ -1,7 +1,9 @@
 package coordination
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -15,12 +17,13 @@ import (
 func changeRows() []command.Row {
 	return command.Grouped("keys", "keyspace", []command.Row{
 		{Name: "kchanges", Arity: -2, Flags: "readonly blocking noscript no_multi",
-			Syntax:     "prefix [SINCE timestamp] [BLOCK milliseconds] [COUNT count] [LOCKS]",
+			Syntax:     "prefix [SINCE timestamp] [BLOCK milliseconds] [COUNT count] [LOCKS] [EXACT] [KEYSONLY] [META]",
 			Complexity: command.Linear("keys with the prefix"), Parse: parseKChanges,
 			Summary: "Return, in order, the changes after SINCE (default: now) to keys with a prefix. The reply holds the " +
 				"timestamp for the next SINCE and, for each change, the timestamp, key, revision and value. The value is nil " +
 				"for a deletion and omitted for a replaced NOREV version. A page never splits a transaction. BLOCK waits for " +
-				"the next change. LOCKS follows locks instead of keys."},
+				"the next change. LOCKS follows locks instead of keys. EXACT takes the prefix as one name, and KEYSONLY omits " +
+				"the values. META returns each change as a map of timestamp, key, revision, value, previous and event."},
 	})
 }
 
@@ -29,7 +32,13 @@ type changesRequest struct {
 	query op.Changes
 	since command.AsOfTime
 	block time.Duration
+	// unread is set if the request has begun to wait without reading first.
+	unread bool
 }
+
+// metaPageBytes is the page size with META. It leaves room in a result for one more change whose value
+// and previous value both have the largest size.
+const metaPageBytes = command.PageBytesMax / 4
 
 func parseKChanges(p *command.Parser) command.Request {
 	w := &changesRequest{query: op.Changes{Space: op.SpaceKey, Prefix: p.Prefix(), Limit: pageItems, MaxBytes: command.PageBytesMax}}
@@ -44,6 +53,12 @@ func parseKChanges(p *command.Parser) command.Request {
 			count, w.query.Limit = true, uint32(p.Positive(command.PageItemsMax))
 		case w.query.Space == op.SpaceKey && p.Is("LOCKS"):
 			w.query.Space = op.SpaceLock
+		case !w.query.Exact && p.Is("EXACT"):
+			w.query.Exact = p.Require(op.V4, "KCHANGES with EXACT")
+		case !w.query.KeysOnly && p.Is("KEYSONLY"):
+			w.query.KeysOnly = p.Require(op.V4, "KCHANGES with KEYSONLY")
+		case !w.query.Meta && p.Is("META"):
+			w.query.Meta, w.query.MaxBytes = p.Require(op.V4, "KCHANGES with META"), metaPageBytes
 		default:
 			p.Fail(command.ErrSyntax)
 		}
@@ -60,7 +75,8 @@ func takeBlockTime(p *command.Parser) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// run reads the changes, and returns a wait for the next ones if there are none.
+// run reads the changes, and returns a wait for the next ones if there are none. A blocking request that
+// continues from an earlier page waits at once, and so shares its read with the node's other watchers.
 func (w *changesRequest) run(ctx context.Context, c *command.Call, _ time.Time) (*command.Wait, error) {
 	var err error
 	w.query.Since, err = c.ResolveAsOf(ctx, w.since)
@@ -68,23 +84,49 @@ func (w *changesRequest) run(ctx context.Context, c *command.Call, _ time.Time) 
 		return nil, w.since.Explain(err)
 	}
 	feed := c.Feed
-	out := feed.Changes(ctx, &w.query)
-	if w.block == 0 || out.Err != nil || out.Status != op.OK || len(out.Items) > 0 {
-		return nil, w.reply(c.W, &out)
+	w.unread = w.block > 0 && feed.HasRead(w.query.Since)
+	if !w.unread {
+		out := feed.Changes(ctx, &w.query)
+		if w.block == 0 || !isEmptyPage(&out) {
+			return nil, w.reply(c.W, &out)
+		}
+		w.query.Since = out.TS
 	}
-	w.query.Since = out.TS
 	begin := func(ctx context.Context, done func(op.Outcome)) { feed.AwaitChanges(ctx, &w.query, done) }
 	return &command.Wait{Timeout: w.block, Begin: begin, Finish: w.finish}, nil
 }
 
-func (w *changesRequest) finish(_ context.Context, c *command.Call, out op.Outcome) error {
-	if err := c.Host.Reauthorize(); err != nil {
-		return err
-	}
+func isEmptyPage(out *op.Outcome) bool {
+	return out.Err == nil && out.Status == op.OK && len(out.Items) == 0
+}
+
+func (w *changesRequest) finish(ctx context.Context, c *command.Call, out op.Outcome) error {
 	if out.Err == nil && out.TS == 0 { // unblocked as a timeout
 		out.TS = w.query.Since
 	}
+	if w.unread {
+		out = w.readAfterWait(ctx, c.Feed, out)
+	}
+	if err := c.Host.Reauthorize(); err != nil {
+		return err
+	}
 	return w.reply(c.W, &out)
+}
+
+// readAfterWait returns the outcome of a request that has waited without reading. A wait that has timed out
+// or was cancelled may have missed changes that preceded the request, so the request reads them now. A
+// shell pipe cancels the wait by closing its sending half, and still expects them.
+func (w *changesRequest) readAfterWait(ctx context.Context, feed command.Feed, waited op.Outcome) op.Outcome {
+	switch {
+	case isEmptyPage(&waited):
+		w.query.Since = waited.TS
+		return feed.Changes(ctx, &w.query)
+	case errors.Is(waited.Err, router.ErrTryAgain):
+		if out := feed.Changes(ctx, &w.query); len(out.Items) > 0 {
+			return out
+		}
+	}
+	return waited
 }
 
 func (w *changesRequest) reply(to *resp.Writer, out *op.Outcome) error {
@@ -98,8 +140,12 @@ func (w *changesRequest) reply(to *resp.Writer, out *op.Outcome) error {
 	to.Array(2)
 	to.Uint(uint64(out.TS))
 	to.Array(len(out.Items))
+	write := writeChange
+	if w.query.Meta {
+		write = writeChangeMap
+	}
 	for i := range out.Items {
-		if err := writeChange(to, w.query.Space, &out.Items[i]); err != nil {
+		if err := write(to, w.query.Space, &out.Items[i]); err != nil {
 			return err
 		}
 	}
@@ -129,8 +175,37 @@ func writeChange(w *resp.Writer, space op.Space, it *op.Item) error {
 	w.Uint(uint64(it.TS))
 	w.Bulk(op.ClientName(it.Key))
 	w.Uint(it.Rev)
+	if it.Lost {
+		return nil
+	}
+	return writeChangeValue(w, space, it)
+}
+
+// writeChangeMap writes a change for META. The map lacks a value that is not available, because nil means
+// that the name did not exist.
+func writeChangeMap(w *resp.Writer, space op.Space, it *op.Item) error {
+	if it.Meta == nil {
+		return fmt.Errorf("%w: the change of '%s' lacks its event", router.ErrFault, command.QuoteArg(it.Key, 128))
+	}
+	var failed error
+	value := func(it *op.Item) command.WriterFunc {
+		return func(w *resp.Writer) { failed = cmp.Or(failed, writeChangeValue(w, space, it)) }
+	}
+	fields := command.Map{{"timestamp", it.TS}, {"key", op.ClientName(it.Key)}, {"revision", it.Rev}}
+	if !it.Lost {
+		fields = append(fields, command.Map{{"value", value(it)}}...)
+	}
+	if p := &it.Meta.Previous; !p.Lost {
+		previous := &op.Item{Key: it.Key, Deleted: p.Deleted, Type: p.Type, Value: p.Value}
+		fields = append(fields, command.Map{{"previous", value(previous)}}...)
+	}
+	event := it.Meta.Event.String()
+	command.Write(w, append(fields, command.Map{{"event", command.OrNil(event, event != "")}}...))
+	return failed
+}
+
+func writeChangeValue(w *resp.Writer, space op.Space, it *op.Item) error {
 	switch {
-	case it.Lost:
 	case it.Deleted:
 		w.Null()
 	case space == op.SpaceLock:

@@ -6,7 +6,6 @@ const (
 	KindCount         Kind = 24
 	KindCollect       Kind = 51
 	KindCollectFrom   Kind = 92
-	KindChanges       Kind = 75
 	KindCountDatabase Kind = 143
 	KindBeginFlush    Kind = 200
 	KindEndFlush      Kind = 201
@@ -19,7 +18,6 @@ func init() {
 	register[DeleteRange](Info{Flags: Deletes | Standalone | Unsampled})
 	register[BeginFlush](Info{Flags: Deletes | Standalone | FanOut | Unsampled, MinVersion: V3})
 	register[EndFlush](Info{Flags: Admin | Deletes, MinVersion: V3})
-	register[Changes](Info{Flags: Unsampled})
 	register[Collect](Info{Flags: Unsampled})
 	register[CollectFrom](Info{Flags: Unsampled, MinVersion: V2})
 }
@@ -115,31 +113,6 @@ type EndFlush struct {
 func (*EndFlush) Kind() Kind   { return KindEndFlush }
 func (*EndFlush) Target() Name { return Name{} }
 func (o *EndFlush) size() int  { return headBytes + nameSize(o.Target()) }
-
-// Changes lists the versions written after Since and up to the timestamp of the read. It must run
-// as a snapshot read. If the limits cut the list, the oldest versions are returned. Versions with
-// the same timestamp are never separated, so a result may exceed the limits.
-//
-// Result: Items, in no particular order. A deletion has Deleted set, and a version whose value was
-// not kept has Lost set. TS is the timestamp up to which the list is complete for the part of the
-// range that was examined. Next is the position to resume from, or nil when the range is done. The
-// status is Collected if Since is below the safe point.
-type Changes struct {
-	read
-	Space    Space
-	From     Position
-	To       Position // zero means unbounded
-	Prefix   []byte
-	Since    Timestamp
-	UpTo     Timestamp // ignore later versions; capped at the timestamp of the read
-	Limit    uint32    // maximum number of versions, at least 1
-	MaxBytes uint32    // limit for keys and values together
-}
-
-func (*Changes) Kind() Kind                  { return KindChanges }
-func (o *Changes) Target() Name              { return Name{Space: o.Space} }
-func (o *Changes) span() (from, to Position) { return o.From, o.To }
-func (o *Changes) size() int                 { return 2*headBytes + spanSize(o.From, o.To) + len(o.Prefix) }
 
 // Collect runs one step of MVCC GC on a range: it deletes versions that no read at or above the
 // safe point can see. Result: Int is the number of versions deleted. Next is the position to resume

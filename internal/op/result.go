@@ -99,6 +99,17 @@ type Item struct {
 	Deleted  bool
 	Lost     bool // the value was not kept (NOREV)
 	Type     Type // the Type of the value, but 0 for a string
+	// Meta is nil unless Changes.Meta asks for it.
+	Meta *ChangeMeta `since:"4"`
+}
+
+// DataBytes returns the size of the item's key and values.
+func (i *Item) DataBytes() int {
+	n := len(i.Key) + len(i.Value)
+	if i.Meta != nil {
+		n += len(i.Meta.Previous.Value)
+	}
+	return n
 }
 
 // Hold is one holder of a lock.
@@ -174,7 +185,7 @@ func (r *Result) DataBytes() int {
 	const itemBytes = 32 // in addition to an item's key and value
 	n := len(r.Value)
 	for i := range r.Items {
-		n += len(r.Items[i].Key) + len(r.Items[i].Value) + itemBytes
+		n += r.Items[i].DataBytes() + itemBytes
 	}
 	for i := range r.Sub {
 		n += r.Sub[i].DataBytes()

@@ -16,7 +16,7 @@ func AppendResult(dst []byte, r *Result) []byte {
 // itemsBytes estimates the encoded size of items, usually from above.
 func itemsBytes(items []Item) (n int) {
 	for i := range items {
-		n += len(items[i].Key) + len(items[i].Value) + itemHeadBytes
+		n += items[i].DataBytes() + itemHeadBytes
 	}
 	return n
 }
@@ -58,8 +58,15 @@ func visitItem(w *codec.Wire, i *Item) {
 	codec.Uint(w, &i.Rev)
 	codec.Uint(w, &i.TS)
 	codec.Uint(w, &i.ExpireAt)
-	w.Bool(&i.Deleted)
+	hasMeta := visitMarkedBool(w, &i.Deleted, i.Meta != nil)
 	visitLostAndType(w, i)
+	if !hasMeta {
+		return
+	}
+	if w.Decoding {
+		i.Meta = new(ChangeMeta)
+	}
+	w.Value(i.Meta)
 }
 
 // visitLostAndType packs Lost (bit 0) and Type into one varint, so that the encoding of a string item is

@@ -39,7 +39,7 @@ func spanSize(from, to Position) int { return 2*nameBytes + len(from.Name) + len
 func ResultSize(r *Result) int {
 	n := headBytes + len(r.Value)
 	for i := range r.Items {
-		n += headBytes + len(r.Items[i].Key) + len(r.Items[i].Value)
+		n += headBytes + r.Items[i].DataBytes()
 	}
 	for i := range r.Sub {
 		n += ResultSize(&r.Sub[i])

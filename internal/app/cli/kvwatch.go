@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -19,7 +21,10 @@ const watchBlock = 30 * time.Second
 func kvWatchCommand() *cli.Command {
 	return callCommand("watch", "PREFIX", "print each change under a prefix: timestamp, revision, key and value (no value for a deletion)", 1, 1, kvWatch,
 		&cli.StringFlag{Name: "since", Usage: "start after this time: " + config.TimeForms, DefaultText: "now"},
-		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes", DefaultText: "unlimited"})
+		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes", DefaultText: "unlimited"},
+		&cli.BoolFlag{Name: "exact", Usage: "watch only the key named PREFIX"},
+		&cli.BoolFlag{Name: "keys-only", Usage: "omit the values"},
+		&cli.BoolFlag{Name: "meta", Usage: "print the event (set, delete, expiry or lease) before the value; with --json, also the previous value"})
 }
 
 func kvWatch(c *session) error {
@@ -40,7 +45,7 @@ func kvWatch(c *session) error {
 			return err
 		}
 		for _, change := range changes {
-			if err := printChange(c, escape, change.Parts); err != nil {
+			if err := printChange(c, escape, &change); err != nil {
 				return err
 			}
 			printed++
@@ -57,10 +62,14 @@ func readChanges(c *session, options []string) (position int64, changes []client
 	timeout := c.Duration("timeout")
 	ctx, cancel := context.WithTimeout(c.ctx, watchBlock+timeout)
 	defer cancel()
+	call := []string{"KCHANGES", c.args[0]}
+	call = c.appendOption(call, "EXACT", "exact")
+	call = c.appendOption(call, "KEYSONLY", "keys-only")
+	call = c.appendOption(call, "META", "meta")
 	var replies []client.Reply
 	policy := client.Policy{Attempt: watchBlock + timeout/2, Unreachable: timeout, Repeatable: true}
 	err = c.client.Try(ctx, policy, func(ctx context.Context) (err error) {
-		replies, err = c.pipeline(ctx, append([]string{"KCHANGES", c.args[0]}, options...))
+		replies, err = c.pipeline(ctx, slices.Concat(call, options))
 		options = options[:min(len(options), 2)] // too little time may be left for a retry to block
 		return err
 	})
@@ -73,21 +82,67 @@ func readChanges(c *session, options []string) (position int64, changes []client
 	return replies[0].Parts[0].Int, replies[0].Parts[1].Parts, nil
 }
 
-// printChange prints one change: timestamp, key, revision and a value that may be nil or absent.
-func printChange(c *session, escape escaper, parts []client.Reply) error {
-	if len(parts) < 3 {
+// changeEntry is an entry of a page. A field is nil if the entry lacks it.
+type changeEntry struct {
+	timestamp, key, revision, value, previous, event *client.Reply
+}
+
+// parseChangeEntry decodes an entry, which is a map if meta is set. ok is false if it is malformed.
+func parseChangeEntry(r *client.Reply, meta bool) (e changeEntry, ok bool) {
+	switch {
+	case meta:
+		e = changeEntry{r.Field("timestamp"), r.Field("key"), r.Field("revision"), r.Field("value"), r.Field("previous"), r.Field("event")}
+	case len(r.Parts) >= 3:
+		e = changeEntry{timestamp: &r.Parts[0], key: &r.Parts[1], revision: &r.Parts[2]}
+		if len(r.Parts) > 3 {
+			e.value = &r.Parts[3]
+		}
+	}
+	return e, e.timestamp != nil && e.key != nil && e.revision != nil
+}
+
+// printChange prints one change.
+func printChange(c *session, escape escaper, r *client.Reply) error {
+	e, ok := parseChangeEntry(r, c.Bool("meta"))
+	if !ok {
 		return errors.New("malformed reply to KCHANGES")
 	}
-	ts, key, revision := parts[0].Int, parts[1].Text, parts[2].Int
-	line := fmt.Sprintf("%d\t%d\t%s", ts, revision, escape(key))
-	object := map[string]any{"key": key, "deleted": true}
-	switch {
-	case len(parts) == 3:
-		object = map[string]any{"key": key, "kept": false}
-	case !parts[3].Nil():
-		line += "\t" + escape.join(texts(&parts[3]), "\t")
-		object = versionObject(&client.Reply{}, key, &parts[3])
+	key := e.key.Text
+	line := fmt.Sprintf("%d\t%d\t%s", e.timestamp.Int, e.revision.Int, escape(key))
+	if e.event != nil {
+		line += "\t" + cmp.Or(e.event.Text, "unknown")
 	}
-	object["timestamp"], object["revision"] = ts, revision
+	object := map[string]any{"key": key}
+	switch {
+	case e.value == nil && c.Bool("keys-only"):
+	case e.value == nil:
+		object["kept"] = false
+	case e.value.Nil():
+		object["deleted"] = true
+	default:
+		line += "\t" + escape.join(texts(e.value), "\t")
+		object = versionObject(&client.Reply{}, key, e.value)
+	}
+	object["timestamp"], object["revision"] = e.timestamp.Int, e.revision.Int
+	if e.event != nil {
+		object["event"] = plain(e.event)
+	}
+	addPrevious(object, e.previous)
 	return c.print(line, object)
+}
+
+// addPrevious adds the previous value of a change to its JSON form, unless the server has omitted it.
+func addPrevious(object map[string]any, previous *client.Reply) {
+	switch {
+	case previous == nil:
+	case previous.Nil():
+		object["previous"] = nil
+	default:
+		version := versionObject(&client.Reply{}, "", previous)
+		if encoded, binary := version["value-base64"]; binary {
+			object["previous-base64"] = encoded
+		} else {
+			object["previous"] = version["value"]
+		}
+	}
 }

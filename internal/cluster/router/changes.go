@@ -77,10 +77,13 @@ func (t *Table) Covers(o *op.Changes, id uint32) bool {
 
 // rangeOf returns the range that a page of changes reads.
 func rangeOf(o *op.Changes) (from, to op.Position) {
-	if o.From.Slot == 0 && fsm.IsEnd(o.To) {
-		return slotsOf(o.Prefix)
+	switch {
+	case o.From.Slot != 0 || !fsm.IsEnd(o.To):
+		return o.From, o.To
+	case o.Exact:
+		return slotOf(o.Prefix)
 	}
-	return o.From, o.To
+	return slotsOf(o.Prefix)
 }
 
 // slotsOf returns the range that contains all keys with a prefix. It is one slot if the prefix
@@ -90,7 +93,12 @@ func slotsOf(prefix []byte) (from, to op.Position) {
 	if open < 0 || bytes.IndexByte(prefix[open+1:], '}') < 1 {
 		return from, to
 	}
-	from.Slot = op.Slot(prefix)
+	return slotOf(prefix)
+}
+
+// slotOf returns the range that consists of a name's slot.
+func slotOf(name []byte) (from, to op.Position) {
+	from.Slot = op.Slot(name)
 	if from.Slot < op.Slots-1 {
 		to.Slot = from.Slot + 1
 	}
@@ -164,8 +172,9 @@ func (g *changePage) add(out *op.Outcome) bool {
 	return out.Next != nil
 }
 
-func changeSize(it *op.Item) (op.Timestamp, int) { return it.TS, len(it.Key) + len(it.Value) }
+func changeSize(it *op.Item) (op.Timestamp, int) { return it.TS, it.DataBytes() }
 
+// changeOrder compares revisions too, because an expiry and the write after it can share a timestamp.
 func changeOrder(a, b *op.Item) int {
-	return cmp.Or(cmp.Compare(a.TS, b.TS), bytes.Compare(a.Key, b.Key))
+	return cmp.Or(cmp.Compare(a.TS, b.TS), bytes.Compare(a.Key, b.Key), cmp.Compare(a.Rev, b.Rev))
 }

@@ -20,8 +20,14 @@ const (
 
 // changes lists the versions written in a range without the change index (see indexedChanges). It
 // visits every key with the prefix and reads the history of those that have changed.
-func changes(r mvcc.Reader, at op.Timestamp, o *op.Changes) (op.Result, error) {
-	l := newLister(r, at, o)
+func changes(r mvcc.Reader, at, safe op.Timestamp, o *op.Changes) (op.Result, error) {
+	l := newLister(r, at, safe, o)
+	if o.Exact {
+		if !InRange(o.Prefix, o.From, o.To) {
+			return l.result()
+		}
+		return l.visit(spanOf(op.Name{Space: o.Space, Key: o.Prefix}))
+	}
 	if storage.NameIndexed(o.Space) && slotsOf(o.From, o.To) > FewSlots {
 		spans, few, err := listed(r, o)
 		if err != nil {
@@ -41,8 +47,7 @@ func listed(r mvcc.Reader, o *op.Changes) (spans []keyRange, few bool, err error
 	add := func(key, _ []byte) (bool, error) {
 		n, err := storage.ParseName(key)
 		if err == nil && InRange(n.Key, o.From, o.To) {
-			current := storage.AppendCurrent(nil, n)
-			spans = append(spans, keyRange{current, append(current, 0)})
+			spans = append(spans, spanOf(n))
 		}
 		names++
 		return names <= fewNames, err
@@ -55,23 +60,34 @@ func listed(r mvcc.Reader, o *op.Changes) (spans []keyRange, few bool, err error
 	return spans, true, nil
 }
 
-func newLister(r mvcc.Reader, at op.Timestamp, o *op.Changes) *lister {
+// spanOf returns the span that contains only the current record of a name.
+func spanOf(n op.Name) keyRange {
+	current := storage.AppendCurrent(nil, n)
+	return keyRange{current, append(current, 0)}
+}
+
+func newLister(r mvcc.Reader, at, safe op.Timestamp, o *op.Changes) *lister {
 	upTo := at
 	if o.UpTo > 0 {
 		upTo = min(at, o.UpTo)
 	}
+	measure := measureVersion
+	if o.KeysOnly {
+		measure = measureKey
+	}
 	page := NewOldest(int(o.Limit), int(o.MaxBytes), upTo, measure, order)
-	return &lister{r: r, o: o, page: page, w: mvcc.Window{Prefix: o.Prefix, Since: o.Since, UpTo: upTo}}
+	return &lister{r: r, at: at, safe: safe, o: o, page: page, w: mvcc.Window{Prefix: o.Prefix, Since: o.Since, UpTo: upTo}}
 }
 
 // lister holds the state of one Changes operation.
 type lister struct {
-	r    mvcc.Reader
-	o    *op.Changes
-	page *Oldest[mvcc.Version]
-	w    mvcc.Window
-	rows int
-	next *op.Position // where to resume, if the row limit was reached
+	r        mvcc.Reader
+	at, safe op.Timestamp // the read timestamp and the safe point
+	o        *op.Changes
+	page     *Oldest[mvcc.Version]
+	w        mvcc.Window
+	rows     int
+	next     *op.Position // where to resume, if the row limit was reached
 }
 
 // visit returns the changes of the names whose current records lie in spans.
@@ -104,25 +120,20 @@ func (l *lister) stop(n op.Name) bool {
 }
 
 func (l *lister) result() (op.Result, error) {
-	found := l.page.Take()
-	res := op.Result{Done: true, TS: l.page.UpTo, Next: l.next, Items: make([]op.Item, 0, len(found))}
-	for i := range found {
-		v := &found[i]
-		if err := v.Fetch(l.r); err != nil {
-			return op.Result{}, err
-		}
-		res.Items = append(res.Items, op.Item{
-			Key: v.Name.Key, Value: v.Value, Rev: v.Rev, TS: v.TS, ExpireAt: v.ExpireAt,
-			Deleted: v.Deleted, Lost: v.Lost(), Type: ItemType(v.Type),
-		})
+	versions := l.page.Take()
+	c := changeItems{flattener: flattener{r: l.r, at: l.at, safe: l.safe}, o: l.o}
+	upTo, err := c.fill(versions, l.page.UpTo)
+	if err != nil {
+		return op.Result{}, err
 	}
-	if l.o.Space == op.SpaceLock {
-		return res, publicLocks(l.r, res.Items)
-	}
-	return res, nil
+	return op.Result{Done: true, TS: upTo, Next: l.next, Items: c.items}, nil
 }
 
-func measure(v *mvcc.Version) (op.Timestamp, int) { return v.TS, len(v.Name.Key) + v.ValueBytes() }
+func measureVersion(v *mvcc.Version) (op.Timestamp, int) {
+	return v.TS, len(v.Name.Key) + v.ValueBytes()
+}
+
+func measureKey(v *mvcc.Version) (op.Timestamp, int) { return v.TS, len(v.Name.Key) }
 
 func order(a, b *mvcc.Version) int {
 	return cmp.Or(cmp.Compare(a.TS, b.TS), bytes.Compare(a.Name.Key, b.Name.Key))

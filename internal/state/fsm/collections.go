@@ -87,10 +87,6 @@ func flattenVersions(r mvcc.Reader, at, safe op.Timestamp, o op.Op, res op.Resul
 		if o.Values && o.Space == op.SpaceKey {
 			err = f.scan(o, &res)
 		}
-	case *op.Changes:
-		if o.Space == op.SpaceKey {
-			err = f.changes(o, &res)
-		}
 	default:
 		if o.Target().Space == op.SpaceKey && op.Is(o, op.Standalone) {
 			err = f.history(o.Target().Key, &res)
@@ -176,25 +172,6 @@ func (f *flattener) scan(o *op.Scan, res *op.Result) error {
 			break
 		}
 		if err := f.item(res.Items[i].Key, &res.Items[i]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// changes ends the page early if the whole values fill it, but not within a timestamp. If the
-// versions of one timestamp exceed resultBytesMax, it omits the values of further collections.
-func (f *flattener) changes(o *op.Changes, res *op.Result) error {
-	for i := range res.Items {
-		it := &res.Items[i]
-		if o.MaxBytes > 0 && f.bytes >= int(o.MaxBytes) && it.TS != res.Items[i-1].TS {
-			res.Items, res.TS = res.Items[:i], res.Items[i-1].TS
-			break
-		}
-		if t := it.Type; collection.IsHead(t, it.Value) && f.bytes+collection.Size(t, it.Value) > resultBytesMax {
-			it.Value, it.Lost = nil, true
-		}
-		if err := f.item(it.Key, it); err != nil {
 			return err
 		}
 	}

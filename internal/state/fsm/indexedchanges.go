@@ -25,11 +25,14 @@ const (
 // indexedChanges answers a Changes from the change index. ok is false if the index does not reach
 // back far enough, or if the caller should visit the names instead.
 func indexedChanges(r mvcc.Reader, id uint32, at, safe op.Timestamp, o *op.Changes) (res op.Result, ok bool, err error) {
+	if o.Exact { // The history of one name is never more to read than the index.
+		return res, false, nil
+	}
 	floor, complete, err := storage.ChangeFloor(r)
 	if err != nil || !complete || o.Since < floor || !storage.ChangeIndexed(o.Space) {
 		return res, false, err
 	}
-	x := indexReader{lister: newLister(r, at, o), compareAt: indexWorkFirst}
+	x := indexReader{lister: newLister(r, at, safe, o), compareAt: indexWorkFirst}
 	lo, hi := storage.ChangeBounds(o.Space, o.Since, x.w.UpTo)
 	if err := r.Scan(lo, hi, false, false, x.row); err != nil || x.abandoned {
 		return res, false, err
@@ -45,9 +48,7 @@ func indexedChanges(r mvcc.Reader, id uint32, at, safe op.Timestamp, o *op.Chang
 	if err != nil {
 		return res, false, err
 	}
-	if res, err = x.result(); err == nil {
-		res, err = flattenVersions(r, at, safe, o, res)
-	}
+	res, err = x.result()
 	return res, true, err
 }
 
@@ -123,7 +124,7 @@ func (x *indexReader) fetch() error {
 			x.page.UpTo = x.last
 			return nil
 		}
-		_, size := measure(&v)
+		_, size := x.page.measure(&v)
 		x.versions, x.bytes, x.last = x.versions+1, x.bytes+size, l.ts
 		x.page.Add(v)
 	}

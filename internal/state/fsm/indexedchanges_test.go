@@ -270,7 +270,7 @@ func TestChangesResumeAfterTheRowLimit(t *testing.T) {
 		var got []op.Item
 		pages := 0
 		for from := new(op.Position); from != nil; pages++ {
-			l := newLister(snap, r.now, o)
+			l := newLister(snap, r.now, 0, o)
 			l.rows = changeRowsMax - 2
 			res, err := l.visit(rangeOf(storage.KindCurrent, o.Space, *from, o.To))
 			r.must(err)

@@ -88,7 +88,6 @@ func publicLocks(r mvcc.Reader, items []op.Item) error {
 	for i := len(items) - 1; i >= 0; i-- {
 		it := &items[i]
 		if it.Deleted || it.Lost {
-			it.Value = nil // A tombstone has only locks.Endings.
 			continue
 		}
 		s, err := locks.Decode(mvcc.Record{Type: op.TypeString, Value: it.Value})

@@ -262,9 +262,9 @@ func (h *listHistory) compare() {
 // sameChanges compares the changes found through the key index with those found in the slots.
 func (h *listHistory) sameChanges(r mvcc.Reader, o *op.Changes) {
 	h.t.Helper()
-	want, err := newLister(r, h.now, o).visit(rangeOf(storage.KindCurrent, o.Space, o.From, o.To))
+	want, err := newLister(r, h.now, 0, o).visit(rangeOf(storage.KindCurrent, o.Space, o.From, o.To))
 	all, few, listErr := listed(r, o)
-	got, gotErr := newLister(r, h.now, o).visit(all...)
+	got, gotErr := newLister(r, h.now, 0, o).visit(all...)
 	var intent *mvcc.IntentError
 	// only one method meets the intent if the other fills its page first
 	if errors.As(err, &intent) || errors.As(gotErr, &intent) {

@@ -156,7 +156,7 @@ func TestWastedWorkInTheChangeIndex(t *testing.T) {
 		{indexWorkMax, 0, false, true, r.now},
 		{indexWorkMax, 1, false, false, storage.ChangeTime(row.Key) - 1},
 	} {
-		x := indexReader{lister: newLister(names, r.now, &op.Changes{Space: op.SpaceKey, Prefix: []byte("{s}")})}
+		x := indexReader{lister: newLister(names, r.now, 0, &op.Changes{Space: op.SpaceKey, Prefix: []byte("{s}")})}
 		x.versions, x.compareAt, x.wasted = c.versions, c.work, c.work-indexRowWork-1
 		more, err := x.row(row.Key, row.Value)
 		if err != nil || more != c.more || x.abandoned != c.abandoned || x.page.UpTo != c.upTo {

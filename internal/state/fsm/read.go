@@ -46,6 +46,9 @@ func Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
 
 // read is Read for a given safe point, under the rules of a given version.
 func read(r mvcc.Reader, at, safe op.Timestamp, rules op.ClusterVersion, o op.Op) (op.Result, error) {
+	if c, ok := o.(*op.Changes); ok {
+		return changes(r, at, safe, c)
+	}
 	res, err := readRecords(r, at, rules, o)
 	if oversized(rules, o, &res, err) {
 		return op.Result{Status: op.Oversized}, nil
@@ -107,8 +110,6 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 			return scanByName(v, o)
 		}
 		return scan(v, o)
-	case *op.Changes:
-		return changes(r, at, o)
 	case *op.Count:
 		var n int64
 		err := v.WithoutValues().Scan(o.Space, o.From, o.To, countIn(&n))

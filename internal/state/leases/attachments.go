@@ -99,7 +99,7 @@ func release(v mvcc.View, m *op.Member, cause op.EndCause) (bool, error) {
 	}
 	is, err := attached(v, m)
 	if is {
-		_, err = v.Delete(m.Name)
+		err = mvcc.DeleteForLease(v, m.Name)
 	}
 	return is, err
 }

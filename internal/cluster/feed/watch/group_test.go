@@ -1,8 +1,12 @@
 package watch
 
 import (
+	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
+
+	"kahuna/internal/op"
 )
 
 // Each group has a goroutine, and a client may watch thousands of different keys.
@@ -19,4 +23,218 @@ func TestManyGroupsDoNotLinger(t *testing.T) {
 	if p := last.timeout(); p != 0 {
 		t.Errorf("one of too many groups lingers for %v", p)
 	}
+}
+
+// scriptedFeed is a Router whose reads wait until the test answers them.
+type scriptedFeed struct {
+	Router
+	t     *testing.T
+	g     *group
+	reads chan op.Timestamp
+	pages chan op.Result
+}
+
+func (f *scriptedFeed) Changes(ctx context.Context, o *op.Changes) op.Outcome {
+	f.reads <- o.Since
+	select {
+	case page := <-f.pages:
+		return op.Outcome{Result: page}
+	case <-ctx.Done():
+		return op.Outcome{Err: ctx.Err()}
+	}
+}
+
+// start is the position of the group when a test begins.
+const start op.Timestamp = 1 << 40
+
+// withGroup runs a test on a group that has read up to start. Positions in the test are relative to that.
+func withGroup(t *testing.T, test func(f *scriptedFeed)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &scriptedFeed{t: t, reads: make(chan op.Timestamp, 10), pages: make(chan op.Result)}
+		s := &Service{router: f, ctx: t.Context()}
+		f.g = &group{s: s, wake: make(chan struct{}, 1), at: start, quietSince: start, watchers: map[*watcher]struct{}{}}
+		s.groups = map[query]*group{{}: f.g}
+		go func() {
+			for {
+				select {
+				case <-f.g.wake:
+					f.g.read()
+				case <-s.ctx.Done():
+					return
+				}
+			}
+		}()
+		test(f)
+		f.wantNoRead()
+	})
+}
+
+// watch starts a watcher. The result holds its page, as the changes and the next position, once it has one.
+func (f *scriptedFeed) watch(since op.Timestamp) *string {
+	page := new(string)
+	f.g.s.AwaitChanges(f.t.Context(), &op.Changes{Since: start + since}, func(out op.Outcome) {
+		for _, it := range out.Items {
+			*page += fmt.Sprint(it.TS-start, " ")
+		}
+		*page += fmt.Sprint("to ", out.TS-start)
+		if out.Status == op.Collected {
+			*page = "collected"
+		}
+	})
+	return page
+}
+
+func (f *scriptedFeed) wantRead(since op.Timestamp) {
+	f.t.Helper()
+	synctest.Wait()
+	if len(f.reads) != 1 {
+		f.t.Fatalf("%d reads are waiting, want one", len(f.reads))
+	}
+	if got := <-f.reads - start; got != since {
+		f.t.Fatalf("the read begins at %d, want %d", got, since)
+	}
+}
+
+func (f *scriptedFeed) wantNoRead() {
+	f.t.Helper()
+	synctest.Wait()
+	if len(f.reads) > 0 {
+		f.t.Fatalf("unexpected read from %d", <-f.reads-start)
+	}
+}
+
+// answer ends the read with a page. more is set if the limits have cut it.
+func (f *scriptedFeed) answer(upTo op.Timestamp, more bool, changes ...op.Timestamp) {
+	page := op.Result{TS: start + upTo, Found: more}
+	for _, ts := range changes {
+		page.Items = append(page.Items, op.Item{TS: start + ts})
+	}
+	f.pages <- page
+	synctest.Wait()
+}
+
+func (f *scriptedFeed) wantPage(got *string, want string) {
+	f.t.Helper()
+	if *got != want {
+		f.t.Errorf("the watcher has the page %q, want %q", *got, want)
+	}
+}
+
+func TestWatchersAtDifferentPositionsShareARead(t *testing.T) {
+	withGroup(t, func(f *scriptedFeed) {
+		a, b, c := f.watch(0), f.watch(15), f.watch(25)
+		f.wantNoRead()
+		f.g.signal()
+		f.wantRead(0)
+		f.answer(30, false, 10, 20)
+		f.wantPage(a, "10 20 to 30")
+		f.wantPage(b, "20 to 30")
+		f.wantPage(c, "")
+
+		// A watcher that has seen the last change needs no read, even after further empty ones.
+		f.g.signal()
+		f.wantRead(30)
+		f.answer(40, false)
+		f.watch(20)
+		f.wantNoRead()
+
+		late := f.watch(19)
+		f.wantRead(19)
+		f.answer(50, false, 20)
+		f.wantPage(late, "20 to 50")
+	})
+}
+
+// A read that began before a request may lack a change that preceded the request.
+func TestWatcherIsNotAnsweredByAnEarlierRead(t *testing.T) {
+	withGroup(t, func(f *scriptedFeed) {
+		f.watch(0)
+		f.g.signal()
+		f.wantRead(0)
+		late := f.watch(0)
+		f.answer(20, false, 10)
+		f.wantPage(late, "")
+		f.wantRead(0)
+		f.answer(40, false, 10, 30)
+		f.wantPage(late, "10 30 to 40")
+	})
+}
+
+func TestEachWatcherGetsAFullPage(t *testing.T) {
+	withGroup(t, func(f *scriptedFeed) {
+		a, b := f.watch(0), f.watch(10)
+		f.g.signal()
+		f.wantRead(0)
+		f.answer(20, true, 10, 20)
+		f.wantPage(a, "10 20 to 20")
+		f.wantRead(10)
+		f.answer(30, true, 20, 30)
+		f.wantPage(b, "20 30 to 30")
+
+		// The rest of the backlog causes no further notification.
+		f.wantNoRead()
+		b = f.watch(30)
+		f.wantRead(30)
+		f.answer(50, false, 40)
+		f.wantPage(b, "40 to 50")
+	})
+}
+
+func TestNotificationWithoutWatchersIsRemembered(t *testing.T) {
+	withGroup(t, func(f *scriptedFeed) {
+		f.g.signal()
+		f.wantNoRead()
+		w := f.watch(0)
+		f.wantRead(0)
+		f.answer(20, false, 10)
+		f.wantPage(w, "10 to 20")
+	})
+}
+
+// A read from a later position says nothing about the changes before it.
+func TestUnreadIntervalIsNotQuiet(t *testing.T) {
+	withGroup(t, func(f *scriptedFeed) {
+		f.watch(20)
+		f.g.signal()
+		f.wantRead(20)
+		f.answer(30, false)
+		w := f.watch(0)
+		f.wantRead(0)
+		f.answer(40, false, 10)
+		f.wantPage(w, "10 to 40")
+	})
+}
+
+func TestCollectedPositionFailsOnlyItsWatcher(t *testing.T) {
+	withGroup(t, func(f *scriptedFeed) {
+		a, b := f.watch(0), f.watch(10)
+		f.g.signal()
+		f.wantRead(0)
+		f.pages <- op.Result{Status: op.Collected}
+		f.wantRead(10)
+		f.answer(30, false, 20)
+		f.wantPage(a, "collected")
+		f.wantPage(b, "20 to 30")
+	})
+}
+
+func TestWatcherFarBehindReadsAlone(t *testing.T) {
+	withGroup(t, func(f *scriptedFeed) {
+		far := start.Add(2*lagMilliMax) - start
+		f.watch(0)
+		f.g.signal()
+		f.wantRead(0)
+		f.answer(far+10, false, far)
+		f.watch(far)
+		behind := f.watch(0)
+		f.wantRead(0)
+		if n := f.g.s.Waiting(); n != 1 {
+			f.t.Errorf("the group has %d watchers, want 1", n)
+		}
+		f.answer(far+20, false, far)
+		f.wantPage(behind, fmt.Sprint(far, " to ", far+20))
+		if s := f.g.s; !s.HasRead(start+far+20) || s.HasRead(start+far+21) || s.HasRead(0) {
+			f.t.Errorf("the service has read up to %d, want %d", s.readUpTo-start, far+20)
+		}
+	})
 }

@@ -57,13 +57,15 @@ type Service struct {
 
 	mu     sync.Mutex // Guards the fields below and those of the groups.
 	groups map[query]*group
+	// readUpTo is the greatest position that a page has had.
+	readUpTo op.Timestamp
 	// stopOutages ends the calls of failGroups, which run while there are groups.
 	stopOutages func()
 }
 
 // watcher is one call of Await. The code that removes it from its group calls then.
 type watcher struct {
-	since op.Timestamp
+	since op.Timestamp // The watcher has seen all changes up to this timestamp.
 	then  func(op.Outcome)
 }
 
@@ -117,16 +119,29 @@ func (s *Service) Waiting() (n int) {
 
 // Changes returns a page of changes without waiting. See router.Router.Changes.
 func (s *Service) Changes(ctx context.Context, o *op.Changes) op.Outcome {
-	return s.router.Changes(ctx, o)
+	out := s.router.Changes(ctx, o)
+	if out.Err == nil {
+		s.mu.Lock()
+		s.readUpTo = max(s.readUpTo, out.TS)
+		s.mu.Unlock()
+	}
+	return out
+}
+
+// HasRead reports whether a read of this node has reached a position, which is then not in the future.
+func (s *Service) HasRead(position op.Timestamp) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return position != 0 && position <= s.readUpTo
 }
 
 // AwaitChanges waits in the background for the first page of changes above o.Since, which must not
-// be 0. It calls then once, from any goroutine; then must not block. The page is empty if the
+// be 0 or in the future. It calls then once, from any goroutine; then must not block. The page is empty if the
 // deadline of ctx passes, and the outcome is router.ErrTryAgain if ctx is cancelled. A leader
 // change does not end the wait, but the request timeout without a leader ends it with
 // router.ErrClusterDown.
 func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome)) {
-	q := query{o.Space, string(o.Prefix), o.Limit, o.MaxBytes, o.From.Slot, o.To.Slot}
+	q := queryOf(o)
 	w := &watcher{since: o.Since, then: then}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,34 +152,29 @@ func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.
 	g := s.groups[q]
 	switch {
 	case g == nil:
-		g = &group{s: s, query: q, wake: make(chan struct{}, 1), at: w.since, watchers: map[*watcher]struct{}{}}
+		g = &group{s: s, query: q, wake: make(chan struct{}, 1), at: w.since, quietSince: w.since, watchers: map[*watcher]struct{}{}}
 		s.groups[q] = g
 		if len(s.groups) == 1 {
 			s.stopOutages = s.router.Leaders().OnOutage(s.failGroups)
 		}
 		s.running.Go(g.run)
-	case g.at > w.since:
+	case !g.admits(w.since):
 		read := *o
 		s.running.Go(func() { s.catchUp(ctx, read, then) })
 		return
-	case len(g.watchers) == 0:
-		g.at = w.since // No watcher needs earlier changes.
-		if g.dirty {
-			g.signal()
-		}
 	}
-	g.watchers[w] = struct{}{}
+	g.join(w)
 	context.AfterFunc(ctx, func() { g.leave(ctx, w) })
 }
 
-// catchUp reads for a watcher that is behind its group, and joins again if there are no changes.
+// catchUp reads for a watcher that is far behind its group, and joins again if there are no changes.
 func (s *Service) catchUp(ctx context.Context, o op.Changes, then func(op.Outcome)) {
 	reads, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	out := s.router.Changes(reads, &o)
+	out := s.Changes(reads, &o)
 	for backoff := router.BackoffMin; transient(out.Err) && clock.Pause(reads, backoff); backoff = min(2*backoff, time.Second) {
-		out = s.router.Changes(reads, &o)
+		out = s.Changes(reads, &o)
 	}
 	switch {
 	case out.Err != nil && s.ctx.Err() != nil:

@@ -360,15 +360,15 @@ func TestWaitingForChangesAcrossFailover(t *testing.T) {
 	})
 }
 
-// A watcher that is behind its group gets the same timeout and failover behaviour as the others.
+// A watcher that is far behind its group gets the same timeout and failover behaviour as the others.
 func TestCatchUpSurvivesTimeoutAndFailover(t *testing.T) {
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
-		first := await(t, n, op.SpaceKey, "", clustertest.Now(t, n), time.Hour)
-		time.Sleep(time.Second)
+		before := clustertest.Now(t, n)
+		first := await(t, n, op.SpaceKey, "", before, time.Hour)
+		time.Sleep(6 * time.Second)
 		c.Do(0, clustertest.Set("a", "x"))
-		received := <-first
-		before := received.Items[0].TS - 1
+		<-first
 		for _, d := range []time.Duration{time.Nanosecond, 100 * time.Microsecond, 300 * time.Microsecond} {
 			if out := <-await(t, n, op.SpaceKey, "", before, d); out.Err != nil || len(out.Items) == 0 && out.TS != before {
 				t.Errorf("after %v: %+v", d, out)
