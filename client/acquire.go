@@ -88,7 +88,7 @@ func (h *holder) acquire(ctx context.Context) error {
 func (h *holder) reach(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, min(reachTimeout, max(unreachable, h.lock.Wait)))
 	defer cancel()
-	return h.pool.try(ctx, first, func(ctx context.Context, c *Client) error { return c.probe(ctx) })
+	return h.pool.try(ctx, h.lock.Names[0], first, func(ctx context.Context, c *Client) error { return c.probe(ctx) })
 }
 
 // acquireOnce makes one attempt at all locks. If other owners hold some, it returns their names and
@@ -155,7 +155,7 @@ func (h *holder) one(ctx context.Context, name string, until time.Time) (held []
 	if h.lock.Wait > 0 {
 		policy.Attempt, policy.Unreachable = 0, 0 // ctx bounds the wait, and a server has responded before
 	}
-	err = h.pool.try(ctx, policy, func(ctx context.Context, c *Client) error {
+	err = h.pool.try(ctx, name, policy, func(ctx context.Context, c *Client) error {
 		if err := c.probe(ctx); err != nil {
 			return err
 		}
@@ -220,7 +220,7 @@ func (h *holder) grants(names []string) []grant {
 func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
-	err = h.pool.try(ctx, first, func(ctx context.Context, c *Client) error {
+	err = h.pool.try(ctx, h.lock.Names[0], first, func(ctx context.Context, c *Client) error {
 		if err := c.probe(ctx); err != nil {
 			return err
 		}
@@ -301,7 +301,7 @@ func (h *holder) renewal(held []grant) renewal {
 		}
 		return g.appendToken([]string{"LOCKEXTEND", g.name, h.lock.Owner, millis(h.lock.TTL)}, withToken)
 	}
-	return renewal{h.pool, h.lock.TTL, func(ctx context.Context, c *Client) error {
+	return renewal{h.pool, held[0].name, h.lock.TTL, func(ctx context.Context, c *Client) error {
 		replies, err := c.forGrants(ctx, held, command)
 		for i, r := range replies {
 			if r.Err() != nil {

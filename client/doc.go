@@ -4,7 +4,7 @@
 //
 //   - Keys: [Pool.Get], [Pool.Set], [Pool.Delete], [Pool.List] and [Pool.Watch].
 //   - Locks that renew themselves: [Mutex], [RWMutex], [Semaphore] and [Pool.Acquire].
-//   - Leases and leader election: [Pool.Grant] and [Election].
+//   - Leases and leader election: [Pool.Grant], [Pool.Adopt] and [Election].
 //   - Sequences and transactions: [Sequence] and [Pool.Txn].
 //   - Any other command: [Pool.Do].
 //

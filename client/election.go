@@ -100,7 +100,7 @@ func (l *Leadership) restoreKey(ctx context.Context) error {
 // send sends a command of the leadership, which can be repeated, over the reserved connection.
 func (l *Leadership) send(ctx context.Context, _ bool, args ...string) (r Reply, err error) {
 	policy := Policy{Attempt: min(l.lease.ttl/3, callTimeout), Unreachable: reachTimeout, Repeatable: true}
-	err = l.e.pool.tryReserved(ctx, policy, func(ctx context.Context, c *Client) (err error) {
+	err = l.e.pool.tryReserved(ctx, l.e.name, policy, func(ctx context.Context, c *Client) (err error) {
 		r, err = c.Do(ctx, args...)
 		return err
 	})

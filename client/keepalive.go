@@ -32,6 +32,7 @@ func checkTTL(ttl time.Duration) (time.Duration, error) {
 // renewal renews locks or a lease.
 type renewal struct {
 	pool *Pool
+	name string // selects the server; see Pool.try
 	ttl  time.Duration
 	// send makes one attempt. Its error is ErrLost if there is nothing left to renew.
 	send func(context.Context, *Client) error
@@ -39,7 +40,7 @@ type renewal struct {
 
 // renew returns the new expiry, counted from before the successful request.
 func (r renewal) renew(ctx context.Context, policy Policy) (ends time.Time, err error) {
-	err = r.pool.tryReserved(ctx, policy, func(ctx context.Context, c *Client) error {
+	err = r.pool.tryReserved(ctx, r.name, policy, func(ctx context.Context, c *Client) error {
 		ends = time.Now().Add(r.ttl)
 		return r.send(ctx, c)
 	})

@@ -11,24 +11,28 @@ import (
 )
 
 const (
-	idleMax = 64 // idle connections that a Pool keeps
+	idleMax = 64 // idle connections that a Pool keeps to each address
 	// idleTrusted is how long after its last reply a connection is used without a PING first.
 	idleTrusted = 500 * time.Millisecond
 )
 
 // Pool is a client that is safe for concurrent use. Each request in flight has its own connection,
-// and one more is reserved for renewals, so blocked requests never delay a renewal. All requests go
-// to one address until it fails or stops responding, and then to the next.
+// and one more is reserved for renewals, so blocked requests never delay a renewal.
+//
+// A request for a key, lock or sequence goes to the node that leads its partition, once the pool has
+// found that node among its addresses. All other requests go to the current address, until it fails or
+// stops responding and the next one replaces it.
 type Pool struct {
 	keyspace
 	o     Options
 	open  context.Context // cancelled by Close
 	close context.CancelCauseFunc
 
-	mu   sync.Mutex
-	next int       // index of the address in use
-	idle []*Client // connected to that address
+	mu     sync.Mutex
+	next   int // index of the current address
+	routes routes
 	// These have one element for each address, which may be nil.
+	idle     [][]*Client
 	reserved []*conn // for renewals; nil while in use
 	checks   []*livenessCheck
 }
@@ -36,7 +40,9 @@ type Pool struct {
 // NewPool returns a Pool that connects on first use.
 func NewPool(o Options) *Pool {
 	o.Addrs = slices.Clone(o.Addrs)
-	p := &Pool{o: o, reserved: make([]*conn, len(o.Addrs)), checks: make([]*livenessCheck, len(o.Addrs))}
+	n := len(o.Addrs)
+	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), checks: make([]*livenessCheck, n)}
+	p.routes.nodes = make([]string, n)
 	p.keyspace.send = p.call
 	p.open, p.close = context.WithCancelCause(context.Background())
 	if len(o.Addrs) == 0 {
@@ -51,8 +57,8 @@ func (p *Pool) Close() {
 	p.close(ErrClosed)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.dropIdle()
-	for _, c := range p.reserved {
+	for addr, c := range p.reserved {
+		p.dropIdle(addr)
 		if c != nil {
 			c.net.Close()
 		}
@@ -60,61 +66,84 @@ func (p *Pool) Close() {
 	clear(p.reserved)
 }
 
-func (p *Pool) dropIdle() {
-	for _, c := range p.idle {
+// dropIdle closes the idle connections to the address with an index. The caller holds p.mu.
+func (p *Pool) dropIdle(addr int) {
+	for _, c := range p.idle[addr] {
 		c.Close()
 	}
-	p.idle = nil
+	p.idle[addr] = nil
 }
 
-func (p *Pool) get() *Client {
+// get returns a Client for the address with an index, or for the current address.
+func (p *Pool) get(addr int) *Client {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if last := len(p.idle) - 1; last >= 0 {
-		c := p.idle[last]
-		p.idle = p.idle[:last]
+	if addr == currentAddr {
+		addr = p.next
+	}
+	if last := len(p.idle[addr]) - 1; last >= 0 {
+		c := p.idle[addr][last]
+		p.idle[addr] = p.idle[addr][:last]
 		return c
 	}
 	c := New(p.o)
-	c.next = p.next
+	c.next = addr
 	return c
 }
 
 func (p *Pool) put(c *Client) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c.conn == nil || c.next != p.next || len(p.idle) >= idleMax || p.open.Err() != nil {
+	inUse := c.next == p.next || p.routes.nodes[c.next] != ""
+	if c.conn == nil || !inUse || len(p.idle[c.next]) >= idleMax || p.open.Err() != nil {
 		c.Close()
 		return
 	}
-	p.idle = append(p.idle, c)
+	p.idle[c.next] = append(p.idle[c.next], c)
 }
 
-// failOver switches to another address, unless another request has already done so.
-func (p *Pool) failOver(from, to int) {
+// failOver stops using an address that has failed. If it is the current one, to replaces it. failOver
+// returns the current address.
+func (p *Pool) failOver(from, to int) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.next == from && from != to {
+	p.routes.nodes[from] = ""
+	p.dropIdle(from)
+	if p.next == from {
 		p.next = to
-		p.dropIdle()
 	}
+	return p.next
 }
 
-// try is Client.Try on a connection of the pool. The pool follows the connection's failovers.
-func (p *Pool) try(ctx context.Context, policy Policy, do func(context.Context, *Client) error) error {
+// try is Client.Try on a connection of the pool. It begins at the leader of a key, lock or sequence if
+// name is not empty and that leader is known, and otherwise at the current address.
+func (p *Pool) try(ctx context.Context, name string, policy Policy, do func(context.Context, *Client) error) error {
+	if name != "" {
+		p.refreshRoutesIfDue()
+	}
+	return p.tryAt(ctx, p.leaderOf(name), policy, do)
+}
+
+// tryAt is try for the address with an index. If that fails, it continues at the current address. The
+// pool follows the connection's failovers.
+func (p *Pool) tryAt(ctx context.Context, addr int, policy Policy, do func(context.Context, *Client) error) error {
 	if err := context.Cause(p.open); err != nil {
 		return err
 	}
 	ctx, cancel := within(ctx, p.open)
 	defer cancel()
-	c := p.get()
+	c := p.get(addr)
 	defer p.put(c)
-	at := c.next
+	at, routed := c.next, addr != currentAddr
 	follow := func() {
-		if !errors.Is(ctx.Err(), context.Canceled) { // a cancellation is not the server's fault
-			p.failOver(at, c.next)
-			at = c.next
+		if at == c.next || errors.Is(ctx.Err(), context.Canceled) { // a cancellation is not the server's fault
+			return
 		}
+		current := p.failOver(at, c.next)
+		if routed && c.conn == nil {
+			c.next = current
+		}
+		at, routed = c.next, false
 	}
 	defer follow()
 	return c.Try(ctx, policy, func(ctx context.Context) error {
@@ -135,7 +164,7 @@ func within(ctx, other context.Context) (context.Context, context.CancelFunc) {
 
 // retry runs do on a responsive connection until it succeeds or must not be repeated. An error is
 // Unchanged only if no attempt can have taken effect.
-func (p *Pool) retry(ctx context.Context, repeatable bool, do func(context.Context, *Client) error) error {
+func (p *Pool) retry(ctx context.Context, name string, repeatable bool, do func(context.Context, *Client) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -144,7 +173,7 @@ func (p *Pool) retry(ctx context.Context, repeatable bool, do func(context.Conte
 		policy.Unreachable = reachTimeout
 	}
 	var uncertain error
-	err := p.try(ctx, policy, func(ctx context.Context, c *Client) error {
+	err := p.try(ctx, name, policy, func(ctx context.Context, c *Client) error {
 		if err := c.probe(ctx); err != nil {
 			return err
 		}
@@ -174,7 +203,7 @@ func interrupted(ctx context.Context, err error) error {
 
 // call sends one command.
 func (p *Pool) call(ctx context.Context, repeatable bool, args ...string) (r Reply, err error) {
-	err = p.retry(ctx, repeatable, func(ctx context.Context, c *Client) (err error) {
+	err = p.retry(ctx, nameOf(args), repeatable, func(ctx context.Context, c *Client) (err error) {
 		r, err = p.doWhileAlive(ctx, c, args...)
 		return err
 	})

@@ -294,3 +294,34 @@ func TestBadRequestsAreNotSent(t *testing.T) {
 		}
 	})
 }
+
+func TestAdopt(t *testing.T) {
+	const ok, null = ":1\r\n", "$-1\r\n"
+	remaining := func(millis int) string { return fmt.Sprintf("*2\r\n+ttl-ms\r\n:%d\r\n", millis) }
+	for name, c := range map[string]struct {
+		bind, info, err string
+	}{
+		"live":        {ok, remaining(6000), ""},
+		"old cluster": {"-ERR value is not an integer or out of range\r\n", remaining(6000), ""},
+		"ended":       {":0\r\n", null, "has ended"},
+		"foreign":     {"-NOPERM no\r\n", null, "NOPERM"},
+		"too short":   {ok, remaining(100), "too short"},
+	} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.before = func(call string) string {
+				return map[string]string{"LEASE RENEW 7 CONNECTION": c.bind, "LEASE RENEW 7": ok, "LEASE INFO 7": c.info}[call]
+			}
+			lease, err := p.Adopt(t.Context(), 7)
+			if (err == nil) != (c.err == "") || !strings.Contains(fmt.Sprint(err), c.err) || errors.Is(err, ErrLost) != (name == "ended") {
+				t.Errorf("%s: %v", name, err)
+			}
+			if err != nil {
+				return
+			}
+			time.Sleep(7 * time.Second)
+			if sent := f.called("LEASE RENEW"); lease.TTL() != 6*time.Second || len(sent) != 5 || lease.Context().Err() != nil {
+				t.Errorf("%s: a lease of %v after %q", name, lease.TTL(), sent)
+			}
+		})
+	}
+}

@@ -17,13 +17,13 @@ func releaseLimit(ends time.Time) time.Duration {
 }
 
 // tryFunc is Pool.try or Pool.tryReserved.
-type tryFunc func(context.Context, Policy, func(context.Context, *Client) error) error
+type tryFunc func(context.Context, string, Policy, func(context.Context, *Client) error) error
 
 // release retries an idempotent request for a short time, even if ctx has ended.
-func release(ctx context.Context, try tryFunc, timeout time.Duration, do func(context.Context, *Client) error) error {
+func release(ctx context.Context, try tryFunc, name string, timeout time.Duration, do func(context.Context, *Client) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
-	return try(ctx, Policy{Attempt: timeout / 2, Repeatable: true}, do)
+	return try(ctx, name, Policy{Attempt: timeout / 2, Repeatable: true}, do)
 }
 
 // release releases the locks that were granted. After an error they expire with their leases.
@@ -38,7 +38,7 @@ func (h *holder) unlock(ctx context.Context, all bool) error {
 	if len(h.tokens) > 0 {
 		try, timeout = h.pool.tryReserved, releaseLimit(h.ends)
 	}
-	err := release(ctx, try, timeout, func(ctx context.Context, c *Client) error {
+	err := release(ctx, try, h.lock.Names[0], timeout, func(ctx context.Context, c *Client) error {
 		grants, err := h.toRelease(ctx, c, all)
 		if err != nil || len(grants) == 0 {
 			return err

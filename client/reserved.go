@@ -37,9 +37,9 @@ func (p *Pool) takeReserved(addr int) *Client {
 }
 
 // tryReserved is try for the requests of a holder. Each attempt prefers the reserved connection,
-// which stays open after an error reply.
-func (p *Pool) tryReserved(ctx context.Context, policy Policy, do func(context.Context, *Client) error) error {
-	return p.try(ctx, policy, func(ctx context.Context, c *Client) error {
+// which stays open after an error reply. A holder's requests alone do not refresh the routes.
+func (p *Pool) tryReserved(ctx context.Context, name string, policy Policy, do func(context.Context, *Client) error) error {
+	return p.tryAt(ctx, p.leaderOf(name), policy, func(ctx context.Context, c *Client) error {
 		reserved := p.takeReserved(c.next)
 		if reserved == nil {
 			err := do(ctx, c)

@@ -45,7 +45,7 @@ type Client struct {
 	Memory Memory
 
 	Replicas *router.ReplicaSession // non-nil after READONLY on the cluster port
-	Leases   *lessor.Connection     // non-nil after LEASE GRANT ... CONNECTION
+	Leases   *lessor.Connection     // non-nil after LEASE ... CONNECTION
 	Backup   backup.Stream          // non-nil after BACKUP OPEN
 }
 

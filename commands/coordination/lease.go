@@ -8,14 +8,16 @@ import (
 	"kahuna/commands/data"
 	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 func leaseRows() []command.Row {
 	sub := []command.Row{
 		{Name: "grant", Arity: -3, Flags: "write denyoom fast", Syntax: "ttl-milliseconds [CONNECTION]", Parse: parseLeaseGrant,
 			Summary: "Create a lease and return its ID. With CONNECTION the server renews it until this connection closes."},
-		{Name: "renew", Arity: -3, Flags: "write fast", Syntax: "id [ttl-milliseconds]", Parse: parseLeaseRenew,
-			Summary: "Restart a lease, optionally with a new length. Returns 1, or 0 if it has ended."},
+		{Name: "renew", Arity: -3, Flags: "write fast", Syntax: "id [ttl-milliseconds] [CONNECTION]", Parse: parseLeaseRenew,
+			Summary: "Restart a lease, optionally with a new length. Returns 1, or 0 if it has ended. With CONNECTION the " +
+				"server renews it from now on for this connection, and no longer for an earlier one."},
 		{Name: "revoke", Arity: 3, Flags: "write", Syntax: "id", Complexity: command.Linear("attached names"), Parse: parseLeaseRevoke,
 			Summary: "End a lease, and delete its keys and release its locks at one timestamp. Returns their number, or nil if it has ended."},
 		{Name: "info", Arity: 3, Flags: "readonly", Syntax: "id", Complexity: command.Linear("attached names"), Parse: parseLeaseInfo,
@@ -35,6 +37,7 @@ func leaseRows() []command.Row {
 const (
 	errLeaseTTL        = "ERR ttl-milliseconds must be 0 with LEASE"
 	errConnectionInTxn = "ERR LEASE GRANT with CONNECTION is not allowed in a transaction or script"
+	errRebindInTxn     = "ERR LEASE RENEW with CONNECTION is not allowed in a transaction or script"
 )
 
 func parseLeaseGrant(p *command.Parser) command.Request {
@@ -46,10 +49,7 @@ func parseLeaseGrant(p *command.Parser) command.Request {
 		}
 		o.SlackMilli = lessor.SlackMilli(o.TTLMilli)
 		r.Lease = &command.LeaseHooks{RefusedInTxn: errConnectionInTxn, Applied: func(_ context.Context, c *command.Call, _ *op.Result) error {
-			if c.Leases == nil {
-				c.Leases = new(lessor.Connection)
-			}
-			return c.Lessor.Bind(c.Leases, o.ID, o.TTLMilli)
+			return c.Lessor.Bind(boundLeases(c), o.ID, o.TTLMilli)
 		}}
 	}
 	p.End()
@@ -71,15 +71,49 @@ func parseLeaseGrant(p *command.Parser) command.Request {
 
 func parseLeaseRenew(p *command.Parser) command.Request {
 	o := &op.LeaseRenew{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
-	if p.More() {
+	bind := p.Is("CONNECTION")
+	if !bind && p.More() {
 		o.TTLMilli = p.TTL()
+		bind = p.Is("CONNECTION")
 	}
 	p.End()
+	if bind {
+		p.Require(op.V4, "LEASE RENEW with CONNECTION")
+		if p.Host.Queuing() {
+			p.Fail(errRebindInTxn)
+		}
+		return command.Request{Run: func(ctx context.Context, c *command.Call) error { return rebindLease(ctx, c, o) }}
+	}
 	r := command.One(o, command.ReplyDone)
 	r.Lease = &command.LeaseHooks{Applied: func(ctx context.Context, c *command.Call, res *op.Result) error {
 		return c.AwaitLeaseEnd(ctx, o.ID, res)
 	}}
 	return r
+}
+
+// rebindLease executes LEASE RENEW ... CONNECTION.
+func rebindLease(ctx context.Context, c *command.Call, o *op.LeaseRenew) error {
+	if c.InTxn {
+		return resp.Error(errRebindInTxn)
+	}
+	gone := func() bool { return c.Conn.Gone != nil && c.Conn.Gone() }
+	out := []op.Outcome{c.Lessor.Rebind(ctx, boundLeases(c), *o, gone)}
+	if err := c.Limits.FirstError([]op.Op{o}, out); err != nil {
+		return err
+	}
+	if err := c.AwaitLeaseEnd(ctx, o.ID, &out[0].Result); err != nil {
+		return err
+	}
+	c.ReplyTo(ctx, &out[0].Result, command.ReplyDone)
+	return nil
+}
+
+// boundLeases returns the set of leases that are bound to the connection of a call.
+func boundLeases(c *command.Call) *lessor.Connection {
+	if c.Leases == nil {
+		c.Leases = new(lessor.Connection)
+	}
+	return c.Leases
 }
 
 func parseLeaseRevoke(p *command.Parser) command.Request {

@@ -15,6 +15,7 @@ import (
 func TestLeases(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--partitions", "4"}})
 	t.Run("one commit", func(t *testing.T) { leaseEndsInOneCommit(t, s) })
+	t.Run("another connection", func(t *testing.T) { leaseMovesToAnotherConnection(t, s) })
 	t.Run("waiters", func(t *testing.T) { leaseWaiters(t, s) })
 	t.Run("crowd", func(t *testing.T) { leaseCrowd(t, s) })
 	t.Run("pipeline", func(t *testing.T) { leasePipeline(t, s) })
@@ -44,6 +45,28 @@ func leaseEndsInOneCommit(t *testing.T, s *framework.Server) {
 		t.Fatalf("the first page of changes: %v", changes)
 	}
 	expect(t, c, "(nil)", "LEASE", "INFO", id)
+}
+
+// A lease ends with the connection that has bound it last. Only its user can bind it.
+func leaseMovesToAnotherConnection(t *testing.T, s *framework.Server) {
+	previous, next, other := connect(t, s.Listen), connect(t, s.Listen), connect(t, s.Listen)
+	id := do(t, previous, "LEASE", "GRANT", "600000", "CONNECTION").String()
+	do(t, previous, "KSET", "moved", "up", "LEASE", id)
+	do(t, other, "ACL", "SETUSER", "other", "on", ">secret", "+@lock", "~*")
+	do(t, other, "AUTH", "other", "secret")
+	if r, err := other.Do("LEASE", "RENEW", id, "CONNECTION"); err != nil || !strings.HasPrefix(r.Err(), "NOPERM") {
+		t.Errorf("another user got %v, %v", r, err)
+	}
+	since := do(t, next, "TIMESTAMP").String()
+	do(t, next, "HELLO", "3")
+	expect(t, next, "1", "LEASE", "RENEW", id, "300", "CONNECTION")
+	next.Close()
+	for limit := time.Now().Add(2 * time.Minute); time.Now().Before(limit); {
+		if len(do(t, previous, "KCHANGES", "moved", "SINCE", since, "BLOCK", "5000").Parts[1].Parts) > 0 {
+			break
+		}
+	}
+	expect(t, previous, "0", "LEASE", "RENEW", id, "CONNECTION")
 }
 
 // A waiter leaves the queue when its lease ends. The next one gets a hold that lasts as long as its

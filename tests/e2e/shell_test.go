@@ -33,7 +33,8 @@ func shellLease(t *testing.T, s *framework.Server) {
 	expect(t, c, "0", "EXISTS", "up/a", "up/b")
 	prints(t, s, "", 127, "lease", "--key", "up/a=1", "--", "no-such-command")
 	expect(t, c, "0", "EXISTS", "up/a")
-	for _, args := range [][]string{{"true"}, {"--key", "a", "--", "true"}, {"--ttl", "1ms", "--", "true"}, {"a", "--", "true"}} {
+	for _, args := range [][]string{{"true"}, {"--key", "a", "--", "true"}, {"--ttl", "1ms", "--", "true"}, {"a", "--", "true"},
+		{"--id", "0", "--", "true"}, {"--id", "7", "--ttl", "1m", "--", "true"}} {
 		prints(t, s, "", 64, append([]string{"lease"}, args...)...)
 	}
 	begin := func(ttl string) (*lockedRun, string) {
@@ -50,6 +51,12 @@ func shellLease(t *testing.T, s *framework.Server) {
 	r, id = begin("6s")
 	do(t, c, "LEASE", "REVOKE", id)
 	r.ends(74)
+
+	id = grantLease(t, c)
+	do(t, c, "KSET", "up/kept", "1", "LEASE", id)
+	prints(t, s, "up/a\t2\nup/kept\t1\n", 0, "lease", "--id", id, "--key", "up/a=2", "--", program, "kv", "list", "up/")
+	expect(t, c, "0", "EXISTS", "up/a", "up/kept")
+	prints(t, s, "", 74, "lease", "--id", id, "--", "echo", "started")
 }
 
 func shellList(t *testing.T, s *framework.Server) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -13,6 +14,8 @@ import (
 const leaseDescription = `The keys are written in one transaction before the command starts, and replace existing values. They are
 deleted together when the command exits, or --ttl after this process dies. The command's environment has
 KAHUNA_LEASE_ID, to which it can attach more keys and locks, and KAHUNA_LEASE_TTL_MS.
+
+With --id, an existing lease is continued with its keys, locks and length, and revoked when the command exits.
 
 Standard streams, signals, renewal and the stopping of the command work as in kahuna lock.
 
@@ -42,6 +45,7 @@ func leaseCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.GenericFlag{Name: "key", Usage: "a key as `NAME=VALUE` that exists while the command runs; can be repeated", Value: &keys, DefaultText: "none"},
 		&cli.DurationFlag{Name: "ttl", Usage: "lease duration: how long the keys stay if this process dies", Value: client.TTLDefault},
+		&cli.Int64Flag{Name: "id", Usage: "continue the live lease with this `ID` instead of granting one", DefaultText: "a new lease"},
 		graceFlag(), onLostFlag("lease"),
 	}, clientFlags()...)
 	command := clientCommand("lease", "[options] -- COMMAND [ARGUMENT...]", "run a command with keys that exist while it runs", flags,
@@ -49,11 +53,17 @@ func leaseCommand() *cli.Command {
 			if len(c.args) > 0 && len(c.rest) > 0 {
 				return unexpectedArgument(c.Context, c.args[0])
 			}
+			switch {
+			case c.IsSet("id") && c.Int64("id") < 1:
+				return usage(fmt.Errorf("--id must be the ID of a lease, not %d", c.Int64("id")))
+			case c.IsSet("id") && c.IsSet("ttl"):
+				return usage(errors.New("--id and --ttl cannot be used together: the lease keeps its length"))
+			}
 			o, err := runOptions(c)
 			if err != nil {
 				return err
 			}
-			return runFailure(lockrun.Lease(c.ctx, o, keys))
+			return runFailure(lockrun.Lease(c.ctx, o, c.Int64("id"), keys))
 		})
 	command.Description = leaseDescription
 	return command

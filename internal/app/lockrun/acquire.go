@@ -23,7 +23,7 @@ func Lock(ctx context.Context, o Options, r client.LockRequest) error {
 		for _, token := range hold.Tokens() {
 			tokens = append(tokens, strconv.FormatInt(token, 10))
 		}
-		return &held{renewer: hold, noun: "lock", release: hold.Unlock, environ: []string{
+		return &held{renewer: hold, noun: "lock", ttl: o.TTL, release: hold.Unlock, environ: []string{
 			"KAHUNA_LOCK_NAME=" + strings.Join(r.Names, " "),
 			"KAHUNA_LOCK_TOKEN=" + strings.Join(tokens, " "),
 			"KAHUNA_LOCK_OWNER=" + hold.Owner(),
@@ -38,13 +38,13 @@ type Key struct{ Name, Value string }
 // setupTimeout bounds granting a lease and writing its keys.
 const setupTimeout = 10 * time.Second
 
-// Lease grants a lease for o.TTL, attaches keys to it in one transaction, runs the command and
-// revokes the lease. Its errors are those of Lock.
-func Lease(ctx context.Context, o Options, keys []Key) error {
+// Lease grants a lease for o.TTL, or adopts the one with an ID other than 0. It then attaches keys to
+// the lease in one transaction, runs the command and revokes the lease. Its errors are those of Lock.
+func Lease(ctx context.Context, o Options, id int64, keys []Key) error {
 	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
 		ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 		defer cancel()
-		lease, err := pool.Grant(ctx, o.TTL)
+		lease, err := grantOrAdopt(ctx, pool, o.TTL, id)
 		if err != nil {
 			return nil, err
 		}
@@ -52,14 +52,27 @@ func Lease(ctx context.Context, o Options, keys []Key) error {
 			err = context.Cause(lease.Context())
 		}
 		if err != nil {
-			lease.Revoke(ctx) // after an error it expires
+			if id == 0 { // An adopted lease keeps its names for another attempt.
+				lease.Revoke(ctx) // after an error it expires
+			}
 			return nil, err
 		}
-		return &held{renewer: lease, noun: "lease", release: lease.Revoke, environ: []string{
+		return &held{renewer: lease, noun: "lease", ttl: lease.TTL(), release: lease.Revoke, environ: []string{
 			fmt.Sprint("KAHUNA_LEASE_ID=", lease.ID()),
-			fmt.Sprint("KAHUNA_LEASE_TTL_MS=", o.TTL.Milliseconds()),
+			fmt.Sprint("KAHUNA_LEASE_TTL_MS=", lease.TTL().Milliseconds()),
 		}}, nil
 	})
+}
+
+func grantOrAdopt(ctx context.Context, pool *client.Pool, ttl time.Duration, id int64) (*client.Lease, error) {
+	if id == 0 {
+		return pool.Grant(ctx, ttl)
+	}
+	lease, err := pool.Adopt(ctx, id)
+	if err != nil {
+		return nil, fmt.Errorf("cannot adopt lease %d: %w", id, err)
+	}
+	return lease, nil
 }
 
 func attach(ctx context.Context, pool *client.Pool, lease *client.Lease, keys []Key) error {

@@ -52,8 +52,9 @@ type renewer interface {
 // held is what the command runs under.
 type held struct {
 	renewer
-	noun    string   // "lock" or "lease"
-	environ []string // describes it to the command
+	noun    string        // "lock" or "lease"
+	ttl     time.Duration // its length, which for an adopted lease is not Options.TTL
+	environ []string      // describes it to the command
 	release func(context.Context) error
 }
 
@@ -74,6 +75,9 @@ func run(ctx context.Context, o Options, acquire acquirer) error {
 	})
 	if h == nil {
 		return err
+	}
+	if h.ttl != o.TTL {
+		o.TTL, o.Grace = h.ttl, min(o.Grace, h.ttl/3)
 	}
 	status := 0
 	if err == nil {

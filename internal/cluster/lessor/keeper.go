@@ -1,6 +1,8 @@
 package lessor
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"math/bits"
 	"slices"
@@ -32,12 +34,13 @@ func SlackMilli(ttlMilli int64) int64 { return max(interval(ttlMilli), slackMin)
 
 // Connection is the set of leases that are bound to one client connection. The zero value is empty.
 type Connection struct {
-	leases map[*kept]struct{} // guarded by keeper.mu
+	leases map[op.LeaseID]*kept // guarded by keeper.mu
 }
 
 // kept is a lease that the node renews.
 type kept struct {
 	id       op.LeaseID
+	binding  op.Timestamp // see op.LeaseState
 	ttlMilli int64
 	conn     *Connection   // nil once it has closed: the next renewal is the last
 	due      time.Duration // the time of the next renewal, since keeper.epoch
@@ -54,22 +57,78 @@ type keeper struct {
 	count int
 }
 
-// Bind renews a lease until it ends or Unbind is called. It must have been granted with SlackMilli.
+// Bind renews a new lease until it ends, Unbind is called, or it is bound to another connection. It
+// must have been granted with SlackMilli.
 func (s *Service) Bind(c *Connection, id op.LeaseID, ttlMilli int64) error {
-	k := &s.keeper
+	if err := s.keeper.checkRoom(); err != nil {
+		return err
+	}
+	s.keeper.add(&kept{id: id, ttlMilli: ttlMilli, conn: c})
+	return nil
+}
+
+// Rebind applies a client's renewal, and binds the lease to its connection instead of any other. The
+// outcome is that of the renewal. gone reports whether the client has disconnected.
+//
+// A client that gets no reply closes its connection and binds the lease elsewhere. If this node has
+// stalled, it must not take the lease back afterwards. It therefore reads the binding, then checks
+// that the client is still there, and replaces only the binding that it has read.
+func (s *Service) Rebind(ctx context.Context, c *Connection, renew op.LeaseRenew, gone func() bool) op.Outcome {
+	if err := s.keeper.checkRoom(); err != nil {
+		return op.Outcome{Err: err}
+	}
+	for range conflictAttempts {
+		record, err := do(ctx, s.router, &op.Version{Name: renew.ID.Name(), Full: true})
+		if err != nil || !record[0].Found {
+			return op.Outcome{Err: err}
+		}
+		state, err := op.DecodeLease(record[0].Value)
+		if err != nil {
+			return op.Outcome{Err: fmt.Errorf("%w: the record of lease %d is damaged", router.ErrFault, renew.ID)}
+		}
+		if gone() {
+			return op.Outcome{Err: fmt.Errorf("%w: lease %d was not bound, because the connection is closing", router.ErrTryAgain, renew.ID)}
+		}
+		o, ttlMilli := renew, cmp.Or(renew.TTLMilli, state.TTLMilli)
+		o.SetSlack, o.SlackMilli = true, SlackMilli(ttlMilli)
+		o.Rebind, o.Binding = true, state.Binding
+		out := s.router.Do(ctx, []op.Op{&o})[0]
+		if out.Err == nil && out.Done {
+			s.keeper.add(&kept{id: o.ID, binding: out.TS, ttlMilli: ttlMilli, conn: c})
+		}
+		if out.Status != op.Mismatch {
+			return out
+		}
+	}
+	return op.Outcome{Err: fmt.Errorf("%w: other connections are binding lease %d at the same time", router.ErrTryAgain, renew.ID)}
+}
+
+// checkRoom returns an error if the node cannot renew another lease.
+func (k *keeper) checkRoom() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.count == KeptMax {
+	if k.count >= KeptMax {
 		return fmt.Errorf("%w: this node already renews %d leases; use another node", router.ErrTryAgain, KeptMax)
 	}
-	if c.leases == nil {
-		c.leases = map[*kept]struct{}{}
-	}
-	e := &kept{id: id, ttlMilli: ttlMilli, conn: c}
-	c.leases[e] = struct{}{}
-	k.count++
-	k.schedule(e, interval(ttlMilli))
 	return nil
+}
+
+// add starts to renew a lease. If its connection has bound it before, the earlier binding is dropped:
+// at once, or when its renewal in flight is refused.
+func (k *keeper) add(e *kept) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if old := e.conn.leases[e.id]; old != nil && k.unschedule(old) {
+		k.drop(old)
+	} else if old != nil {
+		old.conn = nil
+	}
+	if e.conn.leases == nil {
+		e.conn.leases = map[op.LeaseID]*kept{}
+	}
+	e.conn.leases[e.id] = e
+	k.count++
+	k.schedule(e, interval(e.ttlMilli))
 }
 
 // Binds reports whether the node renews a lease for a connection.
@@ -84,10 +143,9 @@ func (s *Service) Unbind(c *Connection) {
 	k := &s.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for e := range c.leases {
+	for _, e := range c.leases {
 		e.conn = nil
-		if _, scheduled := k.due[e.due][e]; scheduled {
-			delete(k.due[e.due], e)
+		if k.unschedule(e) {
 			k.schedule(e, 0)
 		}
 	}
@@ -106,6 +164,14 @@ func (k *keeper) schedule(e *kept, delay time.Duration) {
 	}
 	e.due = due
 	k.due[due][e] = struct{}{}
+}
+
+// unschedule cancels the next renewal. It returns false if a renewal is in flight instead. The caller
+// holds k.mu.
+func (k *keeper) unschedule(e *kept) bool {
+	_, scheduled := k.due[e.due][e]
+	delete(k.due[e.due], e)
+	return scheduled
 }
 
 // renewDue sends the renewals that are due at a time. Each partition gets its own requests, so that one
@@ -136,7 +202,7 @@ func (k *keeper) renew(batch []*kept) {
 	ops, last := make([]op.Op, len(batch)), make([]bool, len(batch))
 	k.mu.Lock()
 	for i, e := range batch {
-		o := &op.LeaseRenew{ID: e.id, Caller: admin, SetSlack: true}
+		o := &op.LeaseRenew{ID: e.id, Caller: admin, SetSlack: true, Binding: e.binding}
 		ops[i] = o
 		last[i] = e.conn == nil
 		if !last[i] {
@@ -151,7 +217,7 @@ func (k *keeper) renew(batch []*kept) {
 	for i, e := range batch {
 		applied := out[i].Err == nil && out[i].Status == op.OK
 		switch {
-		case last[i] || applied && !out[i].Done:
+		case last[i] || applied && !out[i].Done || out[i].Status == op.Mismatch:
 			k.drop(e)
 		case !applied:
 			k.schedule(e, renewRetry)
@@ -167,6 +233,6 @@ func (k *keeper) renew(batch []*kept) {
 func (k *keeper) drop(e *kept) {
 	k.count--
 	if e.conn != nil {
-		delete(e.conn.leases, e)
+		delete(e.conn.leases, e.id)
 	}
 }
