@@ -33,6 +33,7 @@ type round struct {
 	expiry     *workload.Expiry
 	ttlLocks   *workload.TTLLocks
 	leases     *workload.Leases
+	owners     *workload.ReusedOwners
 	caches     []*workload.Cache
 	feeds      []*workload.Feed
 
@@ -67,6 +68,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 		expiry:     workload.NewExpiry(w),
 		ttlLocks:   workload.NewTTLLocks(w),
 		leases:     workload.NewLeases(w),
+		owners:     workload.NewReusedOwners(w),
 	}
 	rd.client = rd.newClient(framework.ClientPort)
 	defer rd.client.Close()
@@ -192,6 +194,9 @@ func (rd *round) start(k int) error {
 	run(2, 200, rd.ttlLocks.Step)
 	run(3, 80, rd.leases.Step)
 	run(2, 60, rd.leases.Read)
+	for range 2 {
+		run(1, 100, rd.owners.NewStep())
+	}
 	rd.feeds = []*workload.Feed{
 		workload.NewFeed(w, w.Prefix(), from),
 		workload.NewFeed(w, rd.bank.Prefix(), from),
@@ -293,7 +298,7 @@ func (rd *round) writeEverywhere(ask workload.Ask) error {
 func (rd *round) check() error {
 	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.queue.Check(),
 		rd.pipelines.Check(), rd.historical.Check(), rd.replicas.Check(),
-		rd.leases.Check(), rd.stream.Check())
+		rd.leases.Check(), rd.stream.Check(), rd.owners.Check())
 	found = append(found, rd.ttlLocks.Check()...)
 	for _, cache := range rd.caches {
 		found = append(found, cache.Check(rd.versions)...)
@@ -304,5 +309,6 @@ func (rd *round) check() error {
 	if len(found) > 0 {
 		return &violation{found}
 	}
-	return errors.Join(rd.load.Counts().AtLeast(roundMinimums), rd.load.Counts().AtLeast(rd.leases.Minimums()))
+	counts := rd.load.Counts()
+	return errors.Join(counts.AtLeast(roundMinimums), counts.AtLeast(rd.leases.Minimums()), counts.AtLeast(rd.owners.Minimums()))
 }
