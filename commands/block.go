@@ -36,6 +36,7 @@ type sessionBlock struct {
 	s         *Session
 	suspended *blockedCommand                // the blocked command that Resume continues
 	blocked   atomic.Pointer[blockedCommand] // the blocked command, for other goroutines; nil if none
+	muted     bool                           // the reply that is being written will be discarded
 }
 
 // perform executes a request that may wait.
@@ -98,7 +99,9 @@ func (sb *sessionBlock) finish(x *execution, b *blockedCommand) {
 		b.out.Err = why
 	}
 	offset := x.w.Len()
+	sb.muted = b.muted
 	b.write(x, b.out)
+	sb.muted = false
 	interrupted := why != nil && why != errUnblockTimeout && why != errUnblockError
 	if interrupted && command.IsError(x.w, offset) {
 		x.w.Truncate(offset)

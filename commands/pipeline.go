@@ -104,6 +104,8 @@ func (s *Session) complete(x *execution, r *command.Request, offset int, err err
 	}
 	r.Failed = command.IsError(x.w, offset)
 	s.tracking.confirm(*r)
+	s.tracking.noteBlocking(r, x.args)
+	s.tracking.reportWrites(x.w)
 	s.recordCalls(x, x.args, *r)
 }
 
@@ -220,6 +222,7 @@ func (s *Session) writeReplies(ctx context.Context, c *command.Call, requests []
 		offset := c.W.Len()
 		r.Write(ctx, c, mine, now)
 		r.Failed = command.IsError(c.W, offset)
+		s.tracking.reportWrites(c.W)
 	}
 }
 

@@ -82,6 +82,7 @@ func (s *Session) runConditionalBatch(x *execution, requests []command.Request) 
 		case err == nil:
 			last := (i+1)*each - 1
 			out := command.Outcomes(results[last : last+1])
+			s.Written.Note(ops[last:last+1], out)
 			failure = s.h.Limits.FirstError(ops[last:], out)
 			if failure == nil {
 				r.ConditionalWrite().Reply(x.w, command.ReplyInput{Results: out})
@@ -91,6 +92,7 @@ func (s *Session) runConditionalBatch(x *execution, requests []command.Request) 
 			x.w.Error(command.ErrorText(failure))
 		}
 		r.Failed = command.IsError(x.w, offset)
+		s.tracking.reportWrites(x.w)
 	}
 }
 

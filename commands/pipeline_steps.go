@@ -285,7 +285,7 @@ func (s *Session) runSteps(x *execution, q *stepSequence) (next int) {
 // finishStep writes the reply of a committed step and publishes its messages.
 func (s *Session) finishStep(x *execution, encoded []byte) {
 	var reply command.LeaderReply
-	reply, s.pubsub.outbox = decodeLeaderReply(encoded)
+	reply, s.pubsub.outbox = s.decodeLeaderReply(encoded)
 	s.pubsub.publishOutbox()
 	reply.Write(x.w)
 }

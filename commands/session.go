@@ -66,6 +66,7 @@ func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) boo
 	w.OnError(s.onError)
 	s.inDoubt = false
 	s.info.seen.Store(x.began.UnixMilli())
+	s.drainPushes() // A client may send PING to learn of all earlier invalidations.
 	keep := s.serve(x, cmds)
 	x.args = nil // An idle session must not keep its last command in memory.
 	return keep
@@ -187,6 +188,7 @@ func (s *Session) execute(x *execution, row *command.Row) {
 		s.txn.releaseEnded()
 		s.AdvanceReplicaSession()
 		s.recordCalls(x, x.args, command.Request{Row: row, Failed: command.IsError(x.w, offset)})
+		s.tracking.afterDirect(row, x.w)
 		if row.Name == "exec" {
 			s.sendIfLarge(x)
 		}

@@ -26,6 +26,11 @@ import (
 //   - Some reads are invalidated right after their reply: reads inside BEGIN, whose snapshot may
 //     predate the registration; reads of locks and sequences, whose changes are not reported; and
 //     reads in a MULTI that contains CLIENT TRACKING. Range reads have no key to invalidate.
+//
+// A session's own writes do not wait for Options.Follow. The session collects their keys in
+// Client.Written, and invalidates them right behind the reply of the write, EXEC or COMMIT, as Redis does.
+// It also invalidates them for the node's other clients, because a connection pool shares one cache.
+// Options.Follow reports the same writes again later, which does no harm.
 type sessionTracking struct {
 	s     *Session
 	state atomic.Pointer[trackingState] // nil while tracking is off
@@ -86,6 +91,9 @@ func (t *sessionTracking) switchTo(k *trackingState) {
 		k.client = tracking.NewClient(t.invalidate)
 	}
 	t.state.Store(k)
+	if old == nil {
+		t.s.Written = new(command.Written)
+	}
 	if old == nil || old.client != k.client {
 		t.s.h.tracking.Add(k.client)
 		if old != nil {
@@ -99,6 +107,7 @@ func (t *sessionTracking) disable() {
 	if k := t.state.Load(); k != nil {
 		t.s.h.tracking.Remove(k.client)
 		t.state.Store(nil)
+		t.s.Written = nil
 	}
 }
 
@@ -197,6 +206,59 @@ func (t *sessionTracking) confirmBlocked(row *command.Row, args [][]byte) {
 	}
 }
 
+// noteBlocking notes the keys of a blocking write, whose operations run outside the session.
+func (t *sessionTracking) noteBlocking(r *command.Request, args [][]byte) {
+	if t.s.Written == nil || r.Block == nil || !r.Row.Has("write") {
+		return
+	}
+	for _, key := range (&commandLine{r.Row, args, t.s.database()}).appendKeys(nil) {
+		t.s.Written.NoteKey(key)
+	}
+}
+
+// reportWrites invalidates the keys that the session has written. Call it after each reply. It does
+// nothing for the elements of EXEC's reply, or before COMMIT.
+func (t *sessionTracking) reportWrites(w *resp.Writer) {
+	s := t.s
+	if s.Written == nil || s.directExecution != nil || s.txn.interactive != nil {
+		return
+	}
+	keys, all := s.Written.Take()
+	if len(keys) == 0 && !all {
+		return
+	}
+	k := t.state.Load()
+	notify := t.invalidate
+	switch {
+	case k.NoLoop:
+		notify = nil
+	case k.Redirect == 0 && w.Proto() == resp.RESP3 && s.replyMode == nil && !s.block.muted:
+		// Pushed data would follow all replies of the pipeline, and the client may act on this one earlier.
+		notify = func(keys []string) { writeInvalidation(w, keys) }
+	}
+	if all {
+		s.h.tracking.WroteAny(k.client, notify)
+	} else {
+		s.h.tracking.Wrote(k.client, keys, notify)
+	}
+}
+
+// afterDirect follows the reply of a direct command, which may have ended a transaction.
+func (t *sessionTracking) afterDirect(row *command.Row, w *resp.Writer) {
+	if row.Name == "exec" || row.Name == "commit" {
+		t.reportWrites(w)
+	} else if t.s.txn.interactive == nil {
+		t.s.Written.Take() // The writes were rolled back.
+	}
+}
+
+// writeInvalidation writes the RESP3 invalidation for keys, or for all keys if there are none.
+func writeInvalidation(w *resp.Writer, keys []string) {
+	w.Push(2)
+	w.BulkString("invalidate")
+	command.Write(w, command.OrNil(keys, len(keys) > 0))
+}
+
 // invalidate sends an invalidation for keys, or for all keys if keys is empty, to the client or its
 // redirect target. Any goroutine may call it.
 func (t *sessionTracking) invalidate(keys []string) {
@@ -219,16 +281,14 @@ func (t *sessionTracking) invalidate(keys []string) {
 		listens := to.pubsub.count(pubsub.Channel) > 0
 		switch {
 		case w.Proto() == resp.RESP3:
-			w.Push(2)
-			w.BulkString("invalidate")
+			writeInvalidation(w, keys)
 		case k.Redirect != 0 && listens:
 			w.Push(3)
 			w.BulkString("message")
 			w.BulkString(invalidationChannel)
-		default:
-			return // a RESP2 client would mistake it for a reply
+			command.Write(w, command.OrNil(keys, len(keys) > 0))
+		default: // a RESP2 client would mistake it for a reply
 		}
-		command.Write(w, command.OrNil(keys, len(keys) > 0))
 	})
 }
 

@@ -97,6 +97,66 @@ func TestTrackingReadsNoReplica(t *testing.T) {
 	}
 }
 
+// The invalidation of a client's own write directly follows the reply that makes the write visible.
+func TestOwnWritesAreInvalidatedAtOnce(t *testing.T) {
+	const ok, queued, pong = "+OK\r\n", "+QUEUED\r\n", "+PONG\r\n"
+	k := invalidationFor("k")
+	for _, mode := range []string{"", " BCAST PREFIX k"} {
+		for steps, want := range map[string]string{
+			"SET k 2":                              ok + k,
+			"SET j 2;SET k 2;SET j 3":              ok + ok + k + ok,
+			"MSET j 2 k 2":                         ok + k,
+			"RENAME k j":                           ok + k,
+			"SELECT 1;SET k 2":                     ok + ok + k,
+			"MULTI;SET k 2;SET j 2;EXEC":           ok + queued + queued + "*2\r\n" + ok + ok + k,
+			"MULTI;RENAME k j;PING;EXEC":           ok + queued + queued + "*2\r\n" + ok + pong + k,
+			"EVAL return(redis.call('del','k')) 0": ":1\r\n" + k,
+			// These change nothing.
+			"SET k 2 NX":                               "_\r\n",
+			"COPY k j":                                 ":1\r\n",
+			"MULTI;SET k 2;DISCARD":                    ok + queued + ok,
+			"BEGIN;SET k 2;ROLLBACK;SET j 2":           "",
+			"EVAL return(redis.call('setnx','k',2)) 0": ":0\r\n",
+			"CLIENT TRACKING ON NOLOOP" + strings.TrimSuffix(mode, " PREFIX k") + ";SET k 2": ok + ok,
+		} {
+			r := newFixture(command.Limits{})
+			a := r.listener(1, 3)
+			a.send(lines("SET k 1;CLIENT TRACKING ON" + mode + ";GET k")...)
+			got := a.send(lines(steps+";PING")...) + a.takePushed()
+			if !strings.HasSuffix(got, want+pong) || strings.Count(got, "invalidate") != strings.Count(want, "invalidate") {
+				t.Errorf("%s%s: %q, want %q", steps, mode, got, want+pong)
+			}
+		}
+	}
+}
+
+func TestOwnWritesInBeginAreInvalidatedAtCommit(t *testing.T) {
+	a := newFixture(command.Limits{}).listener(1, 3)
+	a.send(lines("CLIENT TRACKING ON;GET k")...)
+	if got := a.send(lines("BEGIN;SET k 1;CLIENT GETREDIR")...); strings.Contains(got, "invalidate") {
+		t.Errorf("before COMMIT: %q", got)
+	}
+	if got := a.do(t, "COMMIT"); !strings.HasSuffix(got, invalidationFor("k")) {
+		t.Errorf("COMMIT: %q", got)
+	}
+}
+
+// A pool shares one cache between its connections, and may receive invalidations on yet another.
+func TestOwnWritesReachOtherConnectionsAtOnce(t *testing.T) {
+	r := newFixture(command.Limits{})
+	writer, reader, target := r.listener(1, 3), r.listener(2, 3), r.listener(3, 3)
+	writer.send(lines("CLIENT TRACKING ON REDIRECT 3;GET k")...)
+	reader.send(lines("CLIENT TRACKING ON;GET k")...)
+	if got := writer.do(t, "SET k 1"); got != "+OK\r\n" {
+		t.Errorf("SET: %q", got)
+	}
+	for _, c := range []*listener{reader, target} {
+		if got := c.do(t, "PING"); got != invalidationFor("k")+"+PONG\r\n" {
+			t.Errorf("PING: %q", got)
+		}
+	}
+}
+
 // The redirect target is notified in its own protocol version. If it disconnects, the tracking
 // client is notified.
 func TestTrackingRedirect(t *testing.T) {
@@ -109,8 +169,7 @@ func TestTrackingRedirect(t *testing.T) {
 	if got := b.takePushed(); got != "*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n*1\r\n$1\r\nk\r\n" {
 		t.Errorf("pushed %q", got)
 	}
-	a.do(t, "GET k")
-	r.tracking.Lost()
+	r.tracking.Flushed()
 	if got := b.takePushed(); got != "*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n$-1\r\n" {
 		t.Errorf("pushed %q", got)
 	}

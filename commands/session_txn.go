@@ -227,7 +227,7 @@ func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (done bool, e
 	t.s.audit.recordPending(0, out.Done && err == nil, err)
 	if out.Done && err == nil {
 		if out.Reply != nil {
-			err, t.s.pubsub.outbox = decodeLeaderReply(out.Reply)
+			err, t.s.pubsub.outbox = t.s.decodeLeaderReply(out.Reply)
 		}
 		t.s.pubsub.publishOutbox()
 	}

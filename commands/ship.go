@@ -18,7 +18,8 @@ import (
 
 // A command that executes as a transaction runs at the leader of its keys (see coord.Job). If that is
 // another node, the command line is shipped there and executed as inside MULTI, in a session that
-// exists only for it. The reply and the published messages come back.
+// exists only for it. The reply and the published messages come back, and for a tracking client
+// the keys that were written.
 //
 // The leader declines whatever depends on the client's node, and that node then runs the command
 // itself. This applies to a denied permission, which belongs in its ACL log, to a command that is
@@ -58,8 +59,20 @@ type shipment struct {
 	user  string
 	rules string // the user's permissions on the client's node; "" if they are unrestricted
 	multi bool
-	lines []commandLine
+	// tracking asks for the keys that the commands change. It requires cluster version 4.
+	tracking bool
+	lines    []commandLine
 }
+
+// trackingBit is added to the protocol version of a shipment that sets tracking.
+const trackingBit = 0x80
+
+// A leader's reply is followed by entries of these kinds.
+const (
+	entryMessage      byte = iota // a channel and a payload
+	entryShardMessage             // the same
+	entryWrittenKey               // a stored name
+)
 
 func rulesOf(user *acl.User) string {
 	if user.Unrestricted() {
@@ -73,6 +86,12 @@ func (s *Session) encodeShipment(proto int, multi bool, lines ...commandLine) []
 	user := s.auth.entry.Load().User()
 	if user == nil || s.h.Stats.Monitors.Active() { // MONITOR shows the calls of a script
 		return nil
+	}
+	if s.Written != nil {
+		if s.h.Backend.ClusterVersion() < op.V4 {
+			return nil
+		}
+		proto |= trackingBit
 	}
 	b := codec.AppendBool(append(make([]byte, 0, 256), byte(proto)), multi)
 	b = codec.AppendBytes(codec.AppendBytes(b, user.Name()), rulesOf(user))
@@ -94,6 +113,7 @@ func (s *Session) encodeShipment(proto int, multi bool, lines ...commandLine) []
 func (h *Handler) decodeShipment(b []byte) (m shipment, ok bool) {
 	d := codec.NewDecoder(b)
 	m.proto, m.multi, m.user, m.rules = int(d.Byte()), d.Bool(), d.Text(), d.Text()
+	m.tracking, m.proto = m.proto&trackingBit != 0, m.proto&^trackingBit
 	for d.More() {
 		l := commandLine{db: op.DB(d.UintMax(op.Databases - 1))}
 		for range d.List() {
@@ -138,6 +158,9 @@ func (h *Handler) Execute(ctx context.Context, encoded []byte) func(tx coord.Doe
 		return nil
 	}
 	s := h.OpenLocal(command.Conn{}, entry) // It holds nothing that Close would release.
+	if m.tracking {
+		s.Written = new(command.Written)
+	}
 	run := &shippedRun{shipment: m}
 	for _, l := range m.lines {
 		run.requests = append(run.requests, s.parse(l))
@@ -172,12 +195,20 @@ func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (
 		w.Error(string(user))
 		s.pubsub.outbox = nil
 	}
-	if err != nil && !refused || r.declined || w.Len() > shippedReplyBytesMax {
+	written, writesAll := s.Written.Take()
+	if err != nil && !refused || r.declined || writesAll || w.Len() > shippedReplyBytesMax {
 		return nil, errDeclined
 	}
 	reply = codec.AppendBytes(make([]byte, 0, w.Len()+4), w.Bytes())
 	for _, m := range s.pubsub.outbox {
-		reply = codec.AppendBytes(codec.AppendBytes(codec.AppendBool(reply, m.Shard), m.Channel), m.Payload)
+		kind := entryMessage
+		if m.Shard {
+			kind = entryShardMessage
+		}
+		reply = codec.AppendBytes(codec.AppendBytes(append(reply, kind), m.Channel), m.Payload)
+	}
+	for _, key := range written {
+		reply = codec.AppendBytes(append(reply, entryWrittenKey), key)
 	}
 	if len(reply) > 2*shippedReplyBytesMax {
 		return nil, errDeclined
@@ -194,11 +225,16 @@ func (s *Session) decline() bool {
 	return s.shipped != nil
 }
 
-// decodeLeaderReply decodes the result of shippedRun.attempt.
-func decodeLeaderReply(b []byte) (reply command.LeaderReply, outbox []pubsub.Message) {
+// decodeLeaderReply decodes the result of shippedRun.attempt, and notes the keys that were written.
+func (s *Session) decodeLeaderReply(b []byte) (reply command.LeaderReply, outbox []pubsub.Message) {
 	d := codec.NewDecoder(b)
 	for reply = d.Bytes(); d.More(); {
-		outbox = append(outbox, pubsub.Message{Shard: d.Bool(), Channel: slices.Clone(d.Bytes()), Payload: slices.Clone(d.Bytes())})
+		kind := d.Byte()
+		if kind == entryWrittenKey {
+			s.Written.NoteKey(d.Bytes())
+			continue
+		}
+		outbox = append(outbox, pubsub.Message{Shard: kind == entryShardMessage, Channel: slices.Clone(d.Bytes()), Payload: slices.Clone(d.Bytes())})
 	}
 	return reply, outbox
 }

@@ -43,6 +43,8 @@ type Client struct {
 	Host   Host
 	Conn   Conn
 	Memory Memory
+	// Written is nil unless the client uses CLIENT TRACKING.
+	Written *Written
 
 	Replicas *router.ReplicaSession // non-nil after READONLY on the cluster port
 	Leases   *lessor.Connection     // non-nil after LEASE ... CONNECTION

@@ -52,16 +52,18 @@ func addAbsent(ops []op.Op, named []op.Outcome) []op.Outcome {
 	return out
 }
 
-// do is c.Doer.Do for operations that may have the empty name.
-func (c *Call) do(ctx context.Context, ops []op.Op) []op.Outcome {
+// do is c.Doer.Do for operations that may have the empty name. It notes the keys that they change.
+func (c *Call) do(ctx context.Context, ops []op.Op) (out []op.Outcome) {
 	if !slices.ContainsFunc(ops, hasEmptyName) {
-		return c.Doer.Do(ctx, ops)
+		out = c.Doer.Do(ctx, ops)
+	} else {
+		if named := withoutEmptyNames(ops); len(named) > 0 {
+			out = c.Doer.Do(ctx, named)
+		}
+		out = addAbsent(ops, out)
 	}
-	var out []op.Outcome
-	if named := withoutEmptyNames(ops); len(named) > 0 {
-		out = c.Doer.Do(ctx, named)
-	}
-	return addAbsent(ops, out)
+	c.Written.Note(ops, out)
+	return out
 }
 
 // AnswerEmptyNames removes the operations on the empty name from r and keeps its reply the same.

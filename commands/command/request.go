@@ -111,6 +111,7 @@ func (r *Request) ReadOnly() bool {
 
 // Write writes the reply of a batchable request from the outcomes of its operations.
 func (r *Request) Write(ctx context.Context, c *Call, outcomes []op.Outcome, now op.Timestamp) {
+	c.Written.Note(r.Ops, outcomes)
 	switch {
 	case r.Err != "":
 		c.W.Error(r.Err)
@@ -396,6 +397,7 @@ func (c *Call) atomically(ctx context.Context, r *Request) (out []op.Outcome, er
 		return nil, err
 	}
 	out = Outcomes(results)
+	c.Written.Note(r.Ops, out)
 	return out, c.Limits.FirstError(r.Ops, out)
 }
 

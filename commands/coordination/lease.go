@@ -120,6 +120,9 @@ func parseLeaseRevoke(p *command.Parser) command.Request {
 	get := &op.LeaseGet{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		res, err := revokeLease(ctx, c, get)
+		if err == nil && res.Done && res.Int > 0 {
+			c.Written.NoteAll() // The result does not name the lease's keys.
+		}
 		if err == nil {
 			c.ReplyTo(ctx, res, command.ReplyIntOrNil)
 		}

@@ -33,6 +33,7 @@ func parseFlush(all bool) func(p *command.Parser) command.Request {
 			databases = op.AllDatabases
 		}
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+			c.Written.NoteAll()
 			if c.InTxn {
 				return c.ReplyOKUnless(flushInTxn(ctx, c, databases))
 			}

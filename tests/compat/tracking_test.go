@@ -179,13 +179,13 @@ func TestTrackingAsRedis(t *testing.T) {
 	want, pushed, everything := playTracking(t, scripttest.Redis(t), script, nil, func() {})
 	feed := dialTracking(t, addr, true, new(atomic.Int32))
 	feed.do(t, "CLIENT TRACKING ON BCAST PREFIX settled:")
-	feed.take(1) // the initial invalidation of all keys
+	writer := dialTracking(t, addr, true, new(atomic.Int32)) // The feed's own writes would be reported at once.
 	n := 0
 	settled := func() {
 		for {
 			n++
 			key := fmt.Sprint("settled:", n)
-			feed.do(t, "SET "+key+" x")
+			writer.do(t, "SET "+key+" x")
 			pushed := feed.take(1) // all keys of one invalidation
 			for !slices.ContainsFunc(pushed, func(one string) bool { return strings.HasSuffix(one, " "+key) || isEverything(one) }) {
 				if slices.Contains(pushed, "no more") {

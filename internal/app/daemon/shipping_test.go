@@ -126,6 +126,23 @@ func TestCommandsRunAtTheLeader(t *testing.T) {
 	})
 }
 
+// The leader tells a tracking client's node which keys a shipped command has changed. These handlers
+// follow no invalidations, so there is no other source.
+func TestOwnWritesAtTheLeaderAreInvalidated(t *testing.T) {
+	withHandlers(t, func(t *testing.T, _ *clustertest.Cluster, leader, follower *commands.Handler) {
+		const invalidation = " >2 $10 invalidate *1 $1 k"
+		c := converse(t, follower)
+		c.expect("HELLO 3", "proto", "CLIENT TRACKING ON", "+OK",
+			"GET k", "_", `EVAL "return redis.call('incr', 'k')" 1 declared`, ":1"+invalidation,
+			"GET k", "1", "RENAME k j", "+OK"+invalidation,
+			"GET k", "_", "MULTI", "+OK", "RENAME j k", "+QUEUED", "EXEC", "*1 +OK"+invalidation, "GET k", "1")
+		if got := c.do(`EVAL "return redis.call('setnx', KEYS[1], 2)" 1 k`); got != ":0" {
+			t.Errorf("a script that changes nothing: %q", got)
+		}
+		converse(t, leader).expect("INFO commandstats", "cmdstat_incr:calls=1,")
+	})
+}
+
 // Scripts read the pages that earlier scripts still have in flight.
 func TestScriptsOnALargeHash(t *testing.T) {
 	withHandlers(t, func(t *testing.T, _ *clustertest.Cluster, leader, follower *commands.Handler) {

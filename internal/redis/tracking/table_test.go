@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 )
 
 type recorder struct{ heard []string }
@@ -56,7 +57,7 @@ func TestTrackedKeys(t *testing.T) {
 	}
 	table.Lost()
 	table.Lost()
-	if got := a.take() + "," + b.take(); got != "all," {
+	if got := a.take() + "," + b.take(); got != "x," {
 		t.Errorf("got %q", got)
 	}
 	table.Remember(ca, keys("x"))
@@ -90,6 +91,60 @@ func TestBroadcast(t *testing.T) {
 	if got := a.take() + "," + b.take(); got != "u:2," {
 		t.Errorf("got %q after one client was removed", got)
 	}
+}
+
+// A null invalidation follows the names of the keys whose replies may be in flight, and is sent only
+// for a flush or if the names do not fit.
+func TestNamesPrecedeNullInvalidation(t *testing.T) {
+	var a recorder
+	table := New(10_000, nil)
+	c := NewClient(a.invalidate)
+	table.Add(c)
+	table.Remember(c, keys("x"))
+	table.Flushed()
+	if !slices.Equal(a.heard, []string{"x", "all"}) {
+		t.Errorf("a flush sent %q", a.heard)
+	}
+	a.take()
+	table.Remember(c, keys("read again"))
+	for i := range 2000 {
+		table.Remember(c, keys(fmt.Sprint(i, strings.Repeat("x", 1000))))
+	}
+	table.Remember(c, keys("read again"))
+	table.Lost()
+	if n := len(a.heard); n > 1100 || a.heard[0] != "read again" || a.heard[n-1] != "all" || table.Counts().Entries != 0 {
+		t.Errorf("%d invalidations from %.20q to %.20q, %+v", n, a.heard[0], a.heard[n-1], table.Counts())
+	}
+}
+
+// No client registers anything before the feed covers it, so the feed's start invalidates nothing.
+func TestClientsWaitForTheFeed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var a recorder
+		start := make(chan struct{})
+		table := New(10, func() func() {
+			<-start
+			return func() {}
+		})
+		var waiting sync.WaitGroup
+		for range 2 {
+			c := NewClient(a.invalidate)
+			table.Add(c)
+			waiting.Go(func() { table.Remember(c, keys("x")) })
+		}
+		waiting.Go(func() { table.Add(NewBroadcast(a.invalidate, nil)) })
+		synctest.Wait()
+		table.Lost()
+		if got, c := a.take(), table.Counts(); got != "" || c != (Counts{Clients: 3}) {
+			t.Errorf("before the feed has started: %q, %+v", got, c)
+		}
+		close(start)
+		waiting.Wait()
+		table.Changed([]string{"x"})
+		if got := a.take(); got != "x x x" {
+			t.Errorf("afterwards: %q", got)
+		}
+	})
 }
 
 // The table is bounded, and an evicted key is invalidated.

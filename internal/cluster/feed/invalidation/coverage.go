@@ -20,7 +20,10 @@ type covered struct {
 	asOf    time.Duration // The monotonic time at which the proof was requested.
 }
 
-// update replaces the proofs of a node. It reports whether there is a gap before one of them.
+// update adds the proofs of a node. It reports whether there is a gap before one of them.
+//
+// A busy leader can miss a round of proofs. Its last proof stays valid for its own time, and the next one
+// continues it, so update removes it only when it is too old to matter.
 func (c coverage) update(node string, session uint64, requestedAt time.Duration, proofs []partition.LeadershipProof) (gap bool) {
 	proved := map[uint32]bool{}
 	for _, proof := range proofs {
@@ -33,8 +36,17 @@ func (c coverage) update(node string, session uint64, requestedAt time.Duration,
 			gap = true
 		}
 	}
-	maps.DeleteFunc(c, func(id uint32, old *covered) bool { return old.node == node && !proved[id] })
+	maps.DeleteFunc(c, func(id uint32, old *covered) bool {
+		return old.node == node && !proved[id] && requestedAt-old.asOf > stalenessBound
+	})
 	return gap
+}
+
+// drop removes the proofs of a node, and reports whether there were any.
+func (c coverage) drop(node string) bool {
+	before := len(c)
+	maps.DeleteFunc(c, func(_ uint32, old *covered) bool { return old.node == node })
+	return len(c) < before
 }
 
 func sameTermAndRange(a, b *partition.LeadershipProof) bool {

@@ -15,7 +15,8 @@
 //
 //  1. A proof with the same session, term and range as the previous one continues it, so no change
 //     was missed between them. Any other proof follows a gap (a new leader, a lost session, a
-//     split), and causes Lost.
+//     split), and causes Lost. Only the gaps before Follow returns do not, because the listener has
+//     recorded no key yet.
 //  2. A partition is covered as of the time at which its last proof was requested. While the ranges
 //     covered within the bound do not span the key space, Lost is called repeatedly. The cause does
 //     not matter: a dead, deposed or unreachable leader, or a node without this RPC.
@@ -29,6 +30,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
@@ -45,6 +47,8 @@ const (
 	// longer the client waits for the response.
 	pollTimeout     = 500 * time.Millisecond
 	responseTimeout = time.Second
+	// startTimeout limits how long Follow waits for the first proofs.
+	startTimeout = 2 * time.Second
 	// pollGap is the pause between two polls, which batches the keys that change meanwhile.
 	pollGap = 2 * time.Millisecond
 )
@@ -55,6 +59,9 @@ type Listener interface {
 	Changed(keys []string)
 	// Lost reports that any key may have changed.
 	Lost()
+	// Flushed reports that a flush command has removed keys. It replaces Lost if this node has a replica
+	// of an affected partition.
+	Flushed()
 }
 
 // Deps is what a Service needs from the rest of the node.
@@ -95,17 +102,21 @@ func (s *Service) Close() {
 	s.running.Wait()
 }
 
-// Follow reports changes to l until stop is called. stop waits for the calls of l in flight. When
-// the first proofs arrive, l gets Lost for everything before them. Without a listener in the
-// cluster, the service sends no messages.
+// Follow reports changes to l until stop is called. stop waits for the calls of l in flight.
+// Without a listener in the cluster, the service sends no messages.
+//
+// Follow returns when proofs cover the key space, and the guarantee holds for the keys that are recorded
+// after that. If a partition has no reachable leader, Follow returns after startTimeout, and l gets Lost
+// when that partition's first proof arrives.
 func (s *Service) Follow(l Listener) (stop func()) {
 	ctx, cancel := context.WithCancel(s.ctx)
-	f := &follower{s: s, ctx: ctx, listener: l, coverage: coverage{}, lostAt: s.deps.Mono()}
+	f := &follower{s: s, ctx: ctx, listener: l, coverage: coverage{}, lostAt: s.deps.Mono(), covered: make(chan struct{}, 1)}
 	done := make(chan struct{})
 	s.running.Go(func() {
 		defer close(done)
 		f.run()
 	})
+	f.awaitCoverage()
 	return func() {
 		cancel()
 		<-done
@@ -117,10 +128,37 @@ type follower struct {
 	s        *Service
 	ctx      context.Context
 	listener Listener
+	covered  chan struct{} // Receives a value if the coverage is complete before started is set.
 
 	mu       sync.Mutex // Guards the fields below. It is not held while the listener runs.
 	coverage coverage
 	lostAt   time.Duration // The monotonic time of the last Lost call.
+	started  bool          // Follow is about to return, or has returned.
+}
+
+// awaitCoverage waits for the first proofs of all partitions, and then marks the follower as started.
+func (f *follower) awaitCoverage() {
+	timeout := time.NewTimer(startTimeout)
+	defer timeout.Stop()
+	select {
+	case <-f.covered:
+	case <-timeout.C:
+	case <-f.ctx.Done():
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.started = true
+}
+
+// addProofs records the proofs of a response. It reports whether the listener may have missed changes.
+func (f *follower) addProofs(from *longpoll.Subscription, resp *pollResponse) (gap bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	gap = f.coverage.update(from.Server, from.ID.Number, resp.requestedAt, resp.proofs)
+	if !f.started && f.coverage.complete(0) {
+		notify.Send(f.covered)
+	}
+	return gap && f.started
 }
 
 // run keeps a subscription to every node, and calls Lost while coverage is incomplete.
@@ -168,12 +206,13 @@ func (s *subscription) Poll(ctx context.Context, _ uint64) error {
 	return s.poll(ctx, false)
 }
 
-// OnLost reports Lost, because the keys that the session had recorded will never be delivered.
-func (s *subscription) OnLost(_ error, opened bool) {
+// OnLost reports Lost if the node leads a partition, because the keys that the session had recorded will
+// never be delivered. If it has become a leader without a proof of that, rule 1 or 2 applies.
+func (s *subscription) OnLost(error, bool) {
 	s.f.mu.Lock()
-	s.f.coverage.update(s.Server, s.ID.Number, 0, nil) // The node proves nothing now.
+	led := s.f.coverage.drop(s.Server)
 	s.f.mu.Unlock()
-	if opened && s.f.ctx.Err() == nil {
+	if led && s.f.ctx.Err() == nil {
 		s.f.reportLost()
 	}
 }
@@ -201,11 +240,12 @@ func (s *subscription) deliver(resp *pollResponse) {
 	}
 	lost := resp.overflow
 	if resp.proved {
-		s.f.mu.Lock()
-		lost = s.f.coverage.update(s.Server, s.ID.Number, resp.requestedAt, resp.proofs) || lost
-		s.f.mu.Unlock()
+		lost = s.f.addProofs(s.Subscription, resp) || lost
 	}
-	if lost {
+	switch {
+	case resp.flushed:
+		s.f.listener.Flushed()
+	case lost:
 		s.f.reportLost()
 	}
 }

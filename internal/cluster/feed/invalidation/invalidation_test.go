@@ -53,6 +53,8 @@ func (c *keyCache) Lost() {
 	}
 }
 
+func (c *keyCache) Flushed() { c.Lost() }
+
 // counts returns the number of cached values and of Lost calls.
 func (c *keyCache) counts() (cached, lost int) {
 	c.mu.Lock()
@@ -175,7 +177,7 @@ func (w *keyWorld) run(lasts time.Duration, faults func()) (stale string) {
 	return stale
 }
 
-// Without faults, no cached value is staler than the bound, and Lost is rare.
+// Without faults, no cached value is staler than the bound, and Lost is never called.
 func TestStalenessBound(t *testing.T) {
 	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
@@ -184,7 +186,7 @@ func TestStalenessBound(t *testing.T) {
 			t.Error(stale)
 		}
 		for i, cache := range w.caches {
-			if cache.changed == 0 || cache.lost > 6 {
+			if cache.changed == 0 || cache.lost > 0 {
 				t.Errorf("node %d: %d keys invalidated, %d Lost calls", i, cache.changed, cache.lost)
 			}
 		}
@@ -237,6 +239,38 @@ func TestCheckerDetectsIgnoredInvalidations(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Lost needs a cause. Neither the start of a listener nor the failure of a node that leads nothing is one.
+func TestLostOnlyAfterLeaderChange(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 1, 1)
+		c.Tune = func(_ int, cfg *node.Config) { cfg.KeepLeaders = true }
+		c.OpenAll()
+		defer c.Close()
+		leader := c.AwaitLeader(1)
+		n, other := (leader+1)%3, (leader+2)%3
+		cache := newKeyWorld(t, c).caches[n]
+		c.Do(leader, clustertest.Set("k", "1"))
+		defer c.Nodes[n].Invalidation().Follow(cache)()
+		cache.read(t, c.Nodes[n], "k")
+		time.Sleep(time.Second)
+		c.Net.CutBoth(clustertest.Address(n), clustertest.Address(other))
+		time.Sleep(5 * time.Second)
+		c.Net.Heal()
+		time.Sleep(3 * time.Second)
+		if cached, lost := cache.counts(); cached != 1 || lost != 0 {
+			t.Fatalf("%d keys are cached after %d Lost calls", cached, lost)
+		}
+		if err := c.Nodes[leader].Replica(1).Group().TransferLeadership(t.Context(), c.Nodes[other].Stats().NodeID); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if cached, _ := cache.counts(); cached != 0 {
+			t.Error("the key is still cached after a leader change")
+		}
+	})
 }
 
 // A transaction is acknowledged when its record is committed, so a key with an intent is

@@ -56,11 +56,12 @@ func (s *Service) Observe(changes []mvcc.Change) {
 	}
 }
 
-// InvalidateAll tells all subscribers that any key may have changed. It does not block.
+// InvalidateAll tells all subscribers that a flush has removed keys. It does not block.
 func (s *Service) InvalidateAll() {
 	for session := range s.sessions.All() {
 		session.mu.Lock()
 		session.overflowLocked()
+		session.next.flushed = true
 		session.mu.Unlock()
 		session.wake()
 	}

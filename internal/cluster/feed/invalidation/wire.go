@@ -23,6 +23,7 @@ func (m *pollRequest) Valid() bool { return m.timeout <= time.Minute }
 
 type pollResponse struct {
 	overflow bool // Keys were dropped.
+	flushed  bool // The overflow is due to a flush. Other nodes are not sent this field.
 	keys     []string
 	// proved reports that proofs lists all partitions that the node leads, which may be none.
 	proved bool
