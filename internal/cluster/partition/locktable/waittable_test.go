@@ -732,3 +732,37 @@ func TestNoWaitersUntilLeasesAreLoaded(t *testing.T) {
 	r.w.unblock(gained)
 	r.want(r.wait("w"), "token")
 }
+
+// A transaction learns of a waiter also while its grant is in flight.
+func TestListCountsProposedGrants(t *testing.T) {
+	r := newHarness(t)
+	want := func(when string, listed int, proposed int64) {
+		if waiters, n := r.w.list(testLock, 10); len(waiters) != listed || n != proposed {
+			t.Errorf("%s: %d waiters and %d proposed grants, want %d and %d", when, len(waiters), n, listed, proposed)
+		}
+	}
+	r.lock(exclusive("o"))
+	r.wait("w")
+	want("waiting", 1, 0)
+	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
+	r.apply()
+	want("proposed", 0, 1)
+	for r.apply() {
+	}
+	want("applied", 0, 0)
+}
+
+// A call does not share the waiter of one with another condition, whose request it would then get.
+func TestReplacementHasItsOwnWaiter(t *testing.T) {
+	for _, token := range []op.Timestamp{0, 7} {
+		r := newHarness(t)
+		r.lock(exclusive("o"))
+		earlier, later := exclusive("w"), exclusive("w")
+		earlier.Replace, earlier.Token = token != 0, token
+		later.Replace = true
+		first := r.enter(earlier)
+		r.enter(later)
+		r.drain()
+		r.want(first, "no")
+	}
+}

@@ -1,0 +1,55 @@
+package commands
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"kahuna/commands/command"
+)
+
+// The clients recognize this error, and repeat the command without the option.
+func TestOptionsAgainstLateRequestsRequireVersion4(t *testing.T) {
+	r := newFixture(command.Limits{})
+	r.fake.behind = true
+	c := r.client(1, 2)
+	for _, line := range []string{"UNLOCK l o TOKEN 7", "LOCKEXTEND l o 1000 TOKEN 7", "LOCK l o 1000 REPLACE 0", "LEASE RENEW 7 CONNECTION"} {
+		if got := c.do(t, line); !strings.HasPrefix(got, "-ERR ") || !strings.HasSuffix(got, " requires cluster version 4\r\n") {
+			t.Errorf("%s at version 3: %q", line, got)
+		}
+	}
+}
+
+// A node stalls between the grant of a waiter and its attachment to a lease, until the owner has a
+// later hold.
+func TestLateAttachmentSparesTheNextHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newFixture(command.Limits{})
+		c, b := r.client(1, 2), r.blocking(2)
+		id := strings.Trim(c.do(t, "LEASE GRANT 60000"), ":\r\n")
+		c.do(t, "LOCK l other 60000")
+		b.s.Serve(t.Context(), bytesOf("LOCK l o 0 WAIT 5000 LEASE "+id), &b.w)
+		c.do(t, "UNLOCK l other")
+		<-b.resumed
+		c.do(t, "LOCKBREAK l")
+		token := c.do(t, "LOCK l o 60000")
+		b.s.Resume(t.Context(), &b.w)
+		if got := string(b.w.Bytes()); !strings.Contains(got, "with another token") {
+			t.Errorf("the stalled waiter got %q", got)
+		}
+		c.do(t, "LEASE REVOKE "+id)
+		if got := c.do(t, "LOCKEXTEND l o 60000"); got != token {
+			t.Errorf("the hold %q is now %q", token, got)
+		}
+	})
+}
+
+func TestLeaseIsNotBoundForAClientThatHasGone(t *testing.T) {
+	r := newFixture(command.Limits{})
+	id := strings.Trim(r.client(1, 2).do(t, "LEASE GRANT 60000"), ":\r\n")
+	b := &blocking{s: r.Open(command.Conn{ID: 2, Gone: func() bool { return true }})}
+	b.s.Serve(t.Context(), bytesOf("LEASE RENEW "+id+" CONNECTION"), &b.w)
+	if got := string(b.w.Bytes()); !strings.HasPrefix(got, "-TRYAGAIN lease "+id+" was not bound") {
+		t.Errorf("the reply is %q", got)
+	}
+}
