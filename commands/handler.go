@@ -37,6 +37,8 @@ type Options struct {
 	After    func(time.Duration) <-chan time.Time // like time.After
 	Hub      *pubsub.Hub
 	Cursors  *cursor.Table
+	// ClockAhead is command.Env.ClockAhead.
+	ClockAhead func() (ahead time.Duration, wall time.Time)
 	// Share changes a shared setting on all nodes, including this one; see Tunable.
 	Share func(ctx context.Context, name, value string) error
 	// Follow reports key changes on all nodes to l until stop is called. CLIENT TRACKING uses it.
@@ -82,7 +84,7 @@ func NewHandler(o Options) *Handler {
 	h := &Handler{
 		Env: &command.Env{
 			Backend: o.Backend, History: o.History, Feed: o.Feed, KeyWaits: o.KeyWaits, Lessor: o.Leases,
-			Cluster: o.Cluster, Operators: o.Operators, Backups: o.Backups, Health: o.Health,
+			Cluster: o.Cluster, Operators: o.Operators, Backups: o.Backups, Health: o.Health, ClockAhead: o.ClockAhead,
 			Limits: o.Limits.WithDefaults(), Table: command.NewTable(Rows()), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
 		},
 		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, settings: o.Settings, scriptLog: o.Scripts.Log,

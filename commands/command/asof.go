@@ -52,6 +52,9 @@ func (p *Parser) pointInTime(option string, beginning int64) AsOfTime {
 		if !ok {
 			p.Fail(fmt.Sprintf("ERR %s is not a time: %s", a.Typed, forms))
 		}
+		if !op.IsTimestamp(v) {
+			p.refusePastUnixTime(a.Typed)
+		}
 	}
 	return a
 }

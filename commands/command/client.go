@@ -35,6 +35,8 @@ type Env struct {
 	Now     func() time.Time
 	Rand    func() uint64
 	Config  func() []Setting // the settings of CONFIG GET
+	// ClockAhead is tso.Service.Ahead. It is nil if cluster time is never ahead of Now.
+	ClockAhead func() (ahead time.Duration, wall time.Time)
 }
 
 // Client is a connection as its commands see it. Only the connection's goroutine uses it.

@@ -198,6 +198,9 @@ func (p *Parser) ExpiryAny(mode op.ExpiryMode, unit, v int64) op.Expiry {
 	if mode == op.ExpiryIn && v > math.MaxInt64-p.Now().UnixMilli() {
 		p.failExpire()
 	}
+	if mode == op.ExpiryAt {
+		p.refuseEarlyExpiry(v)
+	}
 	return op.Expiry{Mode: mode, Milli: v}
 }
 

@@ -132,7 +132,7 @@ func parseXClaim(p *command.Parser) command.Request {
 		case isOption(p, "IDLE"):
 			o.Idle, o.DeliveredAt = max(takeClaimInt(p, "IDLE option"), 0), -1
 		case isOption(p, "TIME"):
-			o.Idle, o.DeliveredAt = 0, takeClaimInt(p, "TIME option")
+			o.Idle, o.DeliveredAt = p.DeliveryTime(takeClaimInt(p, "TIME option"))
 		case isOption(p, "RETRYCOUNT"):
 			o.Deliveries = takeClaimInt(p, "RETRYCOUNT option")
 		case isOption(p, "LASTID"):

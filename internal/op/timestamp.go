@@ -68,6 +68,9 @@ const (
 	unixMilliBelow   = 1 << 44 // the year 2527; as a timestamp, February 2025
 )
 
+// IsTimestamp reports whether AbsoluteTime takes v for a timestamp, and not for a Unix time.
+func IsTimestamp(v int64) bool { return v >= unixMilliBelow }
+
 // AbsoluteTime converts Unix seconds, Unix milliseconds or a timestamp to a timestamp.
 func AbsoluteTime(v int64) (ts Timestamp, ok bool) {
 	switch {
@@ -75,7 +78,7 @@ func AbsoluteTime(v int64) (ts Timestamp, ok bool) {
 		return max(FromUnixMilli(v*1000), 1), true
 	case v >= unixMilliFrom && v < unixMilliBelow:
 		return max(FromUnixMilli(v), 1), true
-	case v >= unixMilliBelow:
+	case IsTimestamp(v):
 		return Timestamp(v), true
 	}
 	return 0, false

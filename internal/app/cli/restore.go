@@ -63,7 +63,8 @@ func sourceFlags() []cli.Flag {
 func newClusterFlags() []cli.Flag {
 	return append(settingFlags("config", "data-dir", "node-name", "partitions", "replication-factor", "memory-bytes-max"),
 		&cli.StringFlag{Name: "sequence-skip", DefaultText: "none, with a warning",
-			Usage: "advance every sequence by `N` values, so that it does not repeat those that the old cluster issued last"})
+			Usage: "advance every sequence by `N` values, so that it does not repeat those that the old cluster issued last"},
+		&cli.BoolFlag{Name: "reset-clock", Usage: "start cluster time at this machine's clock, even if the old cluster was ahead of it; timestamps and fencing tokens then fall"})
 }
 
 func restoreCommand() *cli.Command {
@@ -220,6 +221,7 @@ func loadOptions(c *invocation, doing string) (o backup.LoadOptions, err error) 
 			return o, usage(fmt.Errorf("--sequence-skip: %q is not a number of values; use a whole number from 0", c.String("sequence-skip")))
 		}
 	}
+	o.ResetClock = c.Bool("reset-clock")
 	due := everySecond()
 	o.Progress = func(at backup.Progress) {
 		switch {
@@ -291,6 +293,7 @@ func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored, is
 		c.warn("sequences will repeat the numbers that the old cluster issued %s. Run this command again with --sequence-skip N, "+
 			"where N exceeds how many any sequence issued, or advance them with SEQSET before clients connect", issued)
 	}
+	warnOfClock(c, done)
 	if done.Released > 0 {
 		c.warn("%d keys and locks were released, because their leases are lost", done.Released)
 	}
@@ -308,4 +311,18 @@ func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored, is
 	_, err := fmt.Fprintf(c.out, "%d keys, %d sequences and %d locks are in %s. Start it with: %s --data-dir %s\n",
 		done.Keys, done.Sequences, done.Locks, text.Escape(dir), start, text.ShellWord(dir))
 	return err
+}
+
+// warnOfClock warns if the new cluster is ahead of the wall clock, or behind the old cluster.
+func warnOfClock(c *invocation, done backup.Restored) {
+	const costs = "Restart all clients, and reset the highest fencing token at every resource that checks one; see docs/operations/clocks.md"
+	switch {
+	case done.Rewound > 0:
+		c.warn("cluster time was set back by %s, so new timestamps, fencing tokens and lease IDs are lower than those of the old cluster. %s", text.Duration(done.Rewound), costs)
+	case c.Bool("reset-clock"):
+		c.warn("new timestamps and fencing tokens may be lower than those that the old cluster issued last. %s", costs)
+	case done.Ahead > 0:
+		c.warn("cluster time is %s ahead of this machine's clock. For the next %s, TTLs last up to twice as long and absolute times are refused. "+
+			"If this machine's clock is right, --reset-clock returns to it; see docs/operations/clocks.md for the cost", text.Duration(done.Ahead), text.Duration(2*done.Ahead))
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kahuna/client"
@@ -55,6 +56,9 @@ func (t *target) transact(ctx context.Context, commands ...[]string) ([]client.R
 		return nil, err
 	}
 	results := replies[len(replies)-1].Parts
+	if err := t.checkExpiries(ctx, commands, results); err != nil {
+		return nil, err
+	}
 	for _, r := range slices.Concat(replies, results) {
 		switch err := r.Err(); {
 		case hasPrefix(err, "NOPERM", "MOVED"):
@@ -67,4 +71,25 @@ func (t *target) transact(ctx context.Context, commands ...[]string) ([]client.R
 		return nil, fmt.Errorf("target: EXEC returned %d replies for %d commands; check that --addr names a Kahuna server", len(results), len(commands))
 	}
 	return results, nil
+}
+
+// checkExpiries fails if the target has refused an expiry time because its cluster time is ahead, which
+// it would do for most keys. It first deletes the collections that were written without their expiry time.
+func (t *target) checkExpiries(ctx context.Context, commands [][]string, results []client.Reply) (err error) {
+	var deletions [][]string
+	for i, r := range results[:min(len(results), len(commands))] {
+		if r.Err() == nil || !strings.HasPrefix(r.Text, "ERR cluster time is ahead") {
+			continue
+		}
+		reason, _, _ := strings.Cut(r.Text, ";")
+		err = fmt.Errorf("target: %s; run kahuna status, and import again when cluster time is right", reason)
+		if commands[i][0] == "PEXPIREAT" {
+			deletions = append(deletions, []string{"DEL", commands[i][1]})
+		}
+	}
+	if len(deletions) == 0 {
+		return err
+	}
+	_, sendErr := t.send(ctx, deletions...)
+	return errors.Join(err, sendErr)
 }

@@ -15,5 +15,6 @@
 // times and revisions are preserved. Timestamps are new, so change feed readers must start over.
 // The TSO first advances above everything that the old cluster can have allocated, so timestamps
 // and fencing tokens keep increasing. Locks are written last. They keep their holders, whose leases
-// start when the new cluster first serves.
+// start when the new cluster first serves. A restore can also start at the wall clock instead, to undo a
+// clock that was ahead; see rewinder.
 package backup

@@ -45,6 +45,7 @@ func TestRestoreOfALegacyName(t *testing.T) {
 		}
 		clustertest.RunNode(t, 2, func(t *testing.T, n *node.Node) {
 			done, err := restore(t, n, backup.LoadOptions{}, path)
+			done.Ahead = 0 // The header of the file has no wall clock.
 			found := do(t, n, &op.Get{Key: op.DB(0).Qualify(name)})[0].Found
 			if err != nil || done != want || found != (version == op.V1) {
 				t.Errorf("version %s: restored %+v, %v, and found is %t; want %+v", version, done, err, found, want)

@@ -32,6 +32,8 @@ type LoadOptions struct {
 	At op.Timestamp
 	// SequenceSkip is the number of values by which each sequence is advanced.
 	SequenceSkip uint64
+	// ResetClock starts cluster time at the wall clock, even if the old cluster was ahead of it. See rewinder.
+	ResetClock bool
 	// Progress is called periodically. It may be nil.
 	Progress func(Progress)
 }
@@ -45,6 +47,10 @@ type Progress struct {
 // Restored describes the contents of a restored cluster.
 type Restored struct {
 	Keys, Sequences, Locks int64
+	// Ahead is how far cluster time is ahead of the wall clock.
+	Ahead time.Duration
+	// Rewound is how far cluster time starts below the last backup, or 0.
+	Rewound time.Duration
 	// Exhausted counts the sequences that have no value left after LoadOptions.SequenceSkip.
 	Exhausted int
 	// Inexact counts the NOREV keys whose value at LoadOptions.At is not in the backups.
@@ -72,11 +78,18 @@ func Load(ctx context.Context, n Node, chain archive.Chain, o LoadOptions) (r Re
 	if _, err := n.Router().Now(ctx, 1); err != nil { // This waits for the oracle to start.
 		return r, err
 	}
-	if err := n.TSO().Advance(ctx, startTimestamp(&chain.Last().Header, time.Now())); err != nil {
+	if !o.ResetClock {
+		if err := n.TSO().Advance(ctx, startTimestamp(&chain.Last().Header, time.Now())); err != nil {
+			return r, err
+		}
+	}
+	start, err := n.Router().Now(ctx, 1) // This makes the advance durable.
+	if err != nil {
 		return r, err
 	}
-	if _, err := n.Router().Now(ctx, 1); err != nil { // This makes the advance durable.
-		return r, err
+	if last := chain.Last().ID; start <= last {
+		l.rewinder = newRewinder(n.Router(), last, start)
+		l.restored.Rewound = time.Duration(l.rewinder.milli) * time.Millisecond
 	}
 	for _, f := range chain {
 		l.at.All += f.Bytes
@@ -100,6 +113,7 @@ type loader struct {
 	o         LoadOptions
 	at        Progress
 	now       op.Timestamp
+	rewinder  *rewinder                    // It is nil unless cluster time starts below the last backup.
 	locks     map[string]op.Row            // Locks by name. They are written last, which starts their leases.
 	leases    map[string]op.Row            // Leases by key. They follow the locks, so that none ends before its names exist.
 	holders   map[string]map[string][]byte // The values of holder records, by lock and owner.
@@ -180,6 +194,11 @@ func (l *loader) keepsEarlier(ctx context.Context, r *op.Row) (bool, error) {
 }
 
 func (l *loader) row(ctx context.Context, r op.Row) error {
+	if l.rewinder != nil {
+		if err := l.rewinder.row(ctx, &r); err != nil {
+			return err
+		}
+	}
 	if r.ExpireAt > 0 && r.ExpireAt <= l.now {
 		r.Deleted, r.Value, r.ExpireAt = true, nil, 0
 	}
@@ -297,8 +316,16 @@ func (l *loader) deleteAndImport(ctx context.Context, o *op.Import) op.Outcome {
 
 // finish writes the locks and the leases.
 func (l *loader) finish(ctx context.Context) error {
+	if l.rewinder != nil {
+		if err := l.rewinder.restartIdleTimes(ctx); err != nil {
+			return err
+		}
+	}
 	for _, r := range l.locks {
 		ops, err := locks.RestoreOps(r, l.holders[string(r.Name.Key)])
+		if err == nil && l.rewinder != nil {
+			err = l.rewinder.holds(ctx, ops)
+		}
 		if err == nil {
 			ops, err = l.releaseOrphanedHolds(ops)
 		}
@@ -324,6 +351,7 @@ func (l *loader) finish(ctx context.Context) error {
 func (l *loader) count(ctx context.Context) (Restored, error) {
 	out := l.n.Router().Do(ctx, []op.Op{&op.Count{Space: op.SpaceKey}, &op.Count{Space: op.SpaceSeq}, &op.Count{Space: op.SpaceLock}})
 	r := l.restored
+	r.Ahead, _ = l.n.TSO().Ahead()
 	r.Keys, r.Sequences, r.Locks, r.Exhausted = out[0].Int, out[1].Int, out[2].Int, len(l.exhausted)
 	return r, errors.Join(out[0].Err, out[1].Err, out[2].Err)
 }

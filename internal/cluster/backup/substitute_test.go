@@ -106,6 +106,7 @@ func TestNamesOfAMissingLeaseAreReleased(t *testing.T) {
 	}
 	clustertest.RunNode(t, 2, func(t *testing.T, n *node.Node) {
 		done, err := restore(t, n, backup.LoadOptions{}, path)
+		done.Ahead = 0 // The header of the file has no wall clock.
 		if want := (backup.Restored{Keys: 1, Locks: 1, Released: 2}); err != nil || done != want {
 			t.Errorf("restored %+v, %v; want %+v", done, err, want)
 		}

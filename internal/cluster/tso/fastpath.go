@@ -79,7 +79,8 @@ func (s *Service) MaintainFastPath(ctx context.Context, state *placement.State) 
 func (s *Service) followPartitionLeader(ctx context.Context, state *placement.State) {
 	leader := s.deps.Routes.KnownLeader(state.Ranges[0].ID)
 	active := slices.ContainsFunc(state.Nodes, func(m placement.Node) bool { return m.ID == leader && m.Status == placement.Active })
-	if !active || !slices.Contains(state.MetaVoters, leader) || s.cfg.KeepLeaders {
+	// This node is known as the leader before it is ready to serve the partition.
+	if leader == s.cfg.NodeID || !active || !slices.Contains(state.MetaVoters, leader) || s.cfg.KeepLeaders {
 		s.roundsApart = 0
 		return
 	}

@@ -3,12 +3,16 @@ package tso_test
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
@@ -22,6 +26,7 @@ type world struct {
 	*clustertest.Cluster
 	t      *testing.T
 	clocks []*clock.Skewed
+	log    logtest.Buffer
 
 	last op.Timestamp
 	// aheadMin is the smallest lead over real time with which a key can have got its expiry time. A later
@@ -43,7 +48,7 @@ func inWorld(t *testing.T, l layout, test func(w *world)) {
 			w.clocks = append(w.clocks, clustertest.Clock())
 		}
 		w.Version = l.version
-		w.Tune = func(i int, cfg *node.Config) { cfg.Clock = w.clocks[i] }
+		w.Tune = func(i int, cfg *node.Config) { cfg.Clock, cfg.Logger = w.clocks[i], zerolog.New(&w.log).Level(zerolog.InfoLevel) }
 		w.OpenAll()
 		w.Wait(func() error {
 			if voters := w.Nodes[0].Router().State().MetaVoters; len(voters) != l.nodes {
@@ -343,6 +348,70 @@ func TestTimePassesDuringOutage(t *testing.T) {
 			w.Open(i)
 		}
 		w.expectOffset(0)
+		w.expectLog("ahead of the last stored timestamp", 1)
+	})
+}
+
+func (w *world) expectLog(message string, want int) {
+	w.t.Helper()
+	if got := strings.Count(w.log.String(), message); got != want {
+		w.t.Errorf("%q was logged %d times, want %d", message, got, want)
+	}
+}
+
+// expectAhead fails unless each node finds cluster time ahead of the majority by about want, and knows real time.
+func (w *world) expectAhead(want time.Duration) {
+	w.t.Helper()
+	for i, n := range w.Nodes {
+		ahead, wall := n.TSO().Ahead()
+		wrongWall := want > 0 && wall.Sub(time.Now().Add(clustertest.Epoch)).Abs() > 100*time.Millisecond
+		if (ahead-want).Abs() > want/100 || wrongWall {
+			w.t.Errorf("node %d finds cluster time %v ahead of %v, want %v", i, ahead, wall, want)
+		}
+	}
+}
+
+// Every node knows whether cluster time is ahead of the majority, whatever its own clock shows.
+func TestNodesKnowWhenClusterTimeIsAhead(t *testing.T) {
+	inWorld(t, layout{3, 1, op.Newest}, func(w *world) {
+		wrong := w.follower()
+		w.clocks[wrong].Set(clustertest.Epoch - time.Hour)
+		time.Sleep(1100 * time.Millisecond)
+		w.expectAhead(0)
+		w.expectLog("this node's wall clock differs", 1)
+
+		w.setClocks(time.Hour)
+		w.expectOffset(time.Hour)
+		w.expectLog("cluster time follows them", 1)
+		time.Sleep(100 * time.Millisecond)
+		w.expectAhead(0)
+
+		w.setClocks(0)
+		w.expectAhead(time.Hour)
+		w.clocks[wrong].Set(clustertest.Epoch + time.Hour)
+		time.Sleep(4 * time.Second)
+		w.expectAhead(time.Hour)
+		w.expectLog("ahead of the wall clocks", 3)
+
+		// A node knows it before it hears from the leader.
+		w.setClocks(0)
+		w.all(w.crash)
+		w.expectAhead(time.Hour)
+		w.now(0)
+		w.expectLog("ahead of the last stored timestamp", 0)
+	})
+}
+
+// A step of all clocks is noticed soon, although the oracle ignores the steps of a clock that was outvoted.
+func TestStepAfterOutvotedClock(t *testing.T) {
+	inWorld(t, layout{3, 1, op.Newest}, func(w *world) {
+		w.clocks[w.leader()].Set(clustertest.Epoch + time.Hour)
+		w.expectOffset(0)
+		w.setClocks(0)
+		time.Sleep(1100 * time.Millisecond)
+		w.setClocks(time.Minute)
+		w.aheadMin = time.Minute
+		w.expectOffset(time.Minute)
 	})
 }
 

@@ -96,6 +96,7 @@ type Service struct {
 	client      client
 	witness     *witness
 	reservation reservation
+	lastPoll    pollMemory
 	// calls counts the RPCs that may outlast the poll that made them.
 	calls sync.WaitGroup
 	// jumpErrors limits the log messages about wall clocks beyond Config.MaxJump.
@@ -134,6 +135,14 @@ func New(ctx context.Context, cfg Config, deps Deps) *Service {
 	syncWitnessMethod.Handle(deps.Endpoint, s.handleSyncWitness)
 	wallClockMethod.Handle(deps.Endpoint, s.handleWallClock)
 	return s
+}
+
+// Run does the background work of every node until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	running.Go(func() { s.completeWitness(ctx) })
+	s.watchOffset(ctx)
+	running.Wait()
 }
 
 // Close waits for background work, and stores the last timestamp for the next start.
@@ -175,15 +184,17 @@ func (s *Service) Approximate() op.Timestamp { return s.oracle.approximate() }
 // advanceWaitMax limits the wait in Advance.
 const advanceWaitMax = 15 * time.Second
 
-// Advance makes all later timestamps greater than to. It first waits for cluster time to get there, for
-// up to advanceWaitMax, because a jump expires keys early. A restore calls it on a single-node cluster.
+// Advance makes all later timestamps greater than to. It first waits for cluster time to get there,
+// because a jump expires keys early. It waits for at most advanceWaitMax, and not at all if that would
+// hardly shorten the jump. A restore calls it on a single-node cluster.
 // The change is durable once the next timestamp has been allocated.
 func (s *Service) Advance(ctx context.Context, to op.Timestamp) error {
 	now, err := s.oracle.Next(ctx, 1)
 	if err != nil {
 		return err
 	}
-	if !clock.Pause(ctx, min(timeOf(to)-timeOf(now), advanceWaitMax)) {
+	jump := timeOf(to) - timeOf(now)
+	if jump < 10*advanceWaitMax && !clock.Pause(ctx, min(jump, advanceWaitMax)) {
 		return ctx.Err()
 	}
 	return s.oracle.advance(to)

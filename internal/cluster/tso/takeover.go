@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -89,7 +90,25 @@ func (s *Service) succeed(ctx context.Context, term uint64, past predecessor, po
 		}
 	}
 	defer s.deps.Routes.LeaderChanged(fsm.Meta)
-	return s.oracle.lead(leadership{term: term, bound: past.bound, floor: past.floor, origin: origin, ahead: s.boundAhead()})
+	if err := s.oracle.lead(leadership{term: term, bound: past.bound, floor: past.floor, origin: origin, ahead: s.boundAhead()}); err != nil {
+		return err
+	}
+	s.logGap(past.bound, origin+s.deps.Clock.Mono())
+	return nil
+}
+
+// gapLoggedFrom is the distance from the stored bound at which the start of an oracle is logged.
+const gapLoggedFrom = 30 * time.Minute
+
+// logGap warns if the oracle has started far above the bound. It cannot tell a long outage from a wrong clock.
+func (s *Service) logGap(bound op.Timestamp, now time.Duration) {
+	gap := now - timeOf(bound)
+	if bound == 0 || gap < gapLoggedFrom {
+		return
+	}
+	s.deps.Logger.Warn().Dur("step-ms", gap).Msgf("the wall clock (%s) is %s ahead of the last stored timestamp, and cluster time has stepped forward to it; "+
+		"if the cluster was not down that long, the clock is wrong and keys expire early: stop the cluster and see docs/operations/clocks.md",
+		time.Unix(0, int64(now)).UTC().Format(time.RFC3339), text.Duration(gap))
 }
 
 // predecessor is what a new leader knows about the timestamps of the leaders before it.

@@ -89,6 +89,7 @@ func (s *Service) pollWallClocks(ctx context.Context, members []string, trust ti
 	others := slices.DeleteFunc(slices.Clone(members), func(id string) bool { return id == s.cfg.NodeID })
 	own := wallOrigin(s.deps.Clock)
 	poll := &clockPoll{members: len(others) + 1, own: own, all: []originRange{own}, trust: trust}
+	defer s.lastPoll.store(s.deps.Clock, poll)
 	responses := make(chan *originRange, len(others))
 	for _, node := range others {
 		s.calls.Go(func() { responses <- s.readWallClock(ctx, node) })
@@ -137,14 +138,17 @@ func (s *Service) followWallClocks(ctx context.Context) {
 	for {
 		polled := s.deps.Clock.Mono()
 		// With more trust, one slow poll among many would let a slightly wrong own clock move cluster time.
-		s.steer(s.pollWallClocks(ctx, s.deps.Routes.State().Members(), agreementMax))
+		if stepped := s.steer(s.pollWallClocks(ctx, s.deps.Routes.State().Members(), agreementMax)); stepped {
+			s.pollWallClocks(ctx, s.deps.Routes.State().Members(), agreementMax) // This tells the members the new time.
+		}
+		// If the own clock is outvoted, the oracle ignores its steps until a poll finds it right again.
+		wasAdrift := s.adrift()
 		for due := false; !due; {
 			select {
 			case <-s.oracle.pollWanted:
 				due = true
 			case <-tick.C:
-				offset, _ := s.Offset()
-				due = offset.Abs() > agreementMax || s.deps.Clock.Mono()-polled >= pollInterval
+				due = wasAdrift || s.adrift() || s.deps.Clock.Mono()-polled >= pollInterval
 			case <-ctx.Done():
 				return
 			}
@@ -152,8 +156,14 @@ func (s *Service) followWallClocks(ctx context.Context) {
 	}
 }
 
-// steer adjusts cluster time to the result of a poll.
-func (s *Service) steer(poll *clockPoll) {
+// adrift reports whether the leader's wall clock disagrees with cluster time.
+func (s *Service) adrift() bool {
+	offset, _ := s.Offset()
+	return offset.Abs() > agreementMax
+}
+
+// steer adjusts cluster time to the result of a poll, and reports whether it has stepped.
+func (s *Service) steer(poll *clockPoll) (stepped bool) {
 	step, err := s.oracle.steer(poll)
 	if err != nil {
 		s.jumpErrors.Do(func() { s.deps.Logger.Error().Err(err).Msg("cluster time does not follow the wall clocks") })
@@ -161,19 +171,5 @@ func (s *Service) steer(poll *clockPoll) {
 	if step > 0 {
 		s.deps.Logger.Warn().Dur("step-ms", step).Msg("the wall clocks of a majority have moved forward; cluster time follows them")
 	}
-}
-
-// offsetAgeMax is for how long a node reports its offset after it last learned the cluster time.
-const offsetAgeMax = 3 * pollInterval
-
-// Offset returns how far cluster time is ahead of this node's wall clock. On a follower, the result is
-// too low by the network delay from the leader. ok is false if this node has not heard from the leader
-// recently.
-func (s *Service) Offset() (offset time.Duration, ok bool) {
-	r := s.record()
-	if r.age == unknownAge || r.age > offsetAgeMax {
-		return 0, false
-	}
-	now := timeOf(r.seen) + r.age
-	return time.Duration(now.Milliseconds()-s.deps.Clock.Wall().UnixMilli()) * time.Millisecond, true
+	return step > 0
 }

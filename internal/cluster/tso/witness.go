@@ -148,8 +148,8 @@ func (s *Service) handleSyncWitness(ctx context.Context, _ rpc.Empty) (record, e
 // syncRetry is the delay before an incomplete witness asks the leader again.
 const syncRetry = 100 * time.Millisecond
 
-// Run makes this node's witness complete, and returns when it is or when ctx ends.
-func (s *Service) Run(ctx context.Context) {
+// completeWitness makes this node's witness complete, and returns when it is or when ctx ends.
+func (s *Service) completeWitness(ctx context.Context) {
 	for !s.witness.get().complete {
 		r, err := s.syncWitness(ctx)
 		if err == nil {

@@ -167,6 +167,8 @@ func (v *view) verdict(r *Report) (Verdict, string) {
 		return Degraded, "the disk is nearly full on " + text.List(full)
 	case len(degraded) > 0:
 		return Degraded, describe(degraded, Degraded)
+	case clockAheadMilli(r.Nodes) > clockAheadDegradedMilli:
+		return Degraded, describeClockAhead(r.Nodes)
 	}
 	up := len(r.Nodes) - len(r.NodesDown())
 	return Healthy, fmt.Sprintf("%s up, %s available", text.Count(up, "node"), text.Count(len(r.Partitions)-1, "partition"))
@@ -218,6 +220,31 @@ func (v *view) drained(id string) bool {
 // delay in a follower's measurement. The alert KahunaClockOffset has the same limit.
 const clockOffsetMaxMilli = 500
 
+// clockAheadDegradedMilli is how far cluster time may be ahead of a majority of the wall clocks in a
+// healthy cluster. A smaller offset is gone within seconds.
+const clockAheadDegradedMilli = 5000
+
+// clockAheadMilli returns how far cluster time is ahead of the wall clocks of a majority, or 0.
+func clockAheadMilli(nodes []Node) int64 {
+	offsets := make([]int64, len(nodes))
+	for i := range nodes {
+		if n := &nodes[i]; n.Up && n.ClockOffsetMilli != nil {
+			offsets[i] = max(*n.ClockOffsetMilli, 0)
+		}
+	}
+	if len(offsets) == 0 {
+		return 0
+	}
+	slices.Sort(offsets)
+	return offsets[(len(offsets)-1)/2]
+}
+
+func describeClockAhead(nodes []Node) string {
+	ahead := clockAheadMilli(nodes)
+	return fmt.Sprintf("cluster time is %s ahead of the wall clocks; for the next %s, TTLs last up to twice as long and absolute times are refused; "+
+		"if the clocks are right, wait, or restore a backup with --reset-clock (see docs/operations/clocks.md)", text.Millis(ahead), text.Millis(2*ahead))
+}
+
 // describeClockOffsets describes the offset of each running node whose clock differs from cluster time.
 func describeClockOffsets(nodes []Node) (offsets []string) {
 	for i := range nodes {
@@ -258,7 +285,11 @@ func (v *view) warn(r *Report) {
 	if len(builds) > 1 {
 		add("the nodes run different builds: %s", text.List(builds))
 	}
-	if offsets := describeClockOffsets(r.Nodes); len(offsets) > 0 {
+	switch offsets := describeClockOffsets(r.Nodes); {
+	case r.Reason == describeClockAhead(r.Nodes):
+	case clockAheadMilli(r.Nodes) > clockOffsetMaxMilli:
+		add("%s", describeClockAhead(r.Nodes))
+	case len(offsets) > 0:
 		add("cluster time differs from the wall clocks: it is %s; check that the clocks are synchronized", text.List(offsets))
 	}
 	if v.state.Version < op.Newest {

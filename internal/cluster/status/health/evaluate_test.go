@@ -82,6 +82,16 @@ func TestVerdict(t *testing.T) {
 		{"mixed builds", 3, func(v *view) { v.nodes["n2"].Build = "2" }, "healthy: 3 nodes up, 2 partitions available", 1, "different builds: 1, 2"},
 		{"small clock offset", 3, func(v *view) { v.setClockOffset("n2", -200) }, "healthy: 3 nodes up, 2 partitions available", 1, ""},
 		{"wrong clock", 3, func(v *view) { v.setClockOffset("n2", -8000) }, "healthy: 3 nodes up, 2 partitions available", 1, "8s behind n2"},
+		{"one clock behind", 3, func(v *view) { v.setClockOffset("n2", 60_000) }, "healthy: 3 nodes up, 2 partitions available", 1, "1m ahead of n2; check"},
+		{"half of the clocks behind", 4, func(v *view) { v.setClockOffset("n1", 60_000); v.setClockOffset("n2", 60_000) },
+			"healthy: 4 nodes up, 2 partitions available", 1, "1m ahead of n2; check"},
+		{"cluster time briefly ahead", 3, func(v *view) { v.setClockOffset("n1", 2000); v.setClockOffset("n2", 2000) },
+			"healthy: 3 nodes up, 2 partitions available", 1, "cluster time is 2s ahead of the wall clocks"},
+		{"cluster time far ahead", 3, func(v *view) { v.setClockOffset("n1", 60_000); v.setClockOffset("n2", 90_000) },
+			"degraded: cluster time is 1m ahead of the wall clocks; for the next 2m, TTLs last up to twice as long and absolute times are refused; " +
+				"if the clocks are right, wait, or restore a backup with --reset-clock (see docs/operations/clocks.md)", 1, ""},
+		{"cluster time far ahead, and a node down", 3, func(v *view) { v.setClockOffset("n1", 60_000); v.setClockOffset("n2", 60_000); v.stop("n3") },
+			"degraded: 1 of 3 nodes down: n3", 0, "cluster time is 1m ahead of the wall clocks"},
 	} {
 		v := healthyView(t, c.nodes)
 		c.change(v)
