@@ -70,34 +70,30 @@ func BenchmarkBatch(b *testing.B) {
 }
 
 func BenchmarkGet(b *testing.B) {
-	for _, cache := range []int64{0, 8 << 20, 64 << 20} {
-		b.Run(fmt.Sprintf("cache=%dMiB", cache>>20), func(b *testing.B) {
-			const keys = 300_000
-			dir := b.TempDir()
-			s := mustOpen(b, Options{Dir: dir, Logger: zerolog.Nop()})
-			for i := 0; i < keys; {
-				w := s.NewBatch()
-				for ; i < keys && w.Len() < 1000; i++ {
-					w.Set(benchKey(i), make([]byte, 128))
-				}
-				must(b, w.Commit())
-			}
-			must(b, s.Close())
-			s = mustOpen(b, Options{Dir: dir, Logger: zerolog.Nop(), BlockCacheBytes: cache})
-			defer s.Close()
-			v, rnd := s.Snapshot(), rand.New(rand.NewPCG(1, 1))
-			defer v.Close()
-			b.ReportAllocs()
-			b.ResetTimer()
-			start := cpuTime()
-			for b.Loop() {
-				if _, ok, err := v.Get(benchKey(rnd.IntN(keys))); !ok || err != nil {
-					b.Fatal(ok, err)
-				}
-			}
-			b.ReportMetric(float64(cpuTime()-start)/float64(b.N)/1e3, "cpu-us/op")
-		})
+	const keys = 300_000
+	dir := b.TempDir()
+	s := mustOpen(b, Options{Dir: dir, Logger: zerolog.Nop()})
+	for i := 0; i < keys; {
+		w := s.NewBatch()
+		for ; i < keys && w.Len() < 1000; i++ {
+			w.Set(benchKey(i), make([]byte, 128))
+		}
+		must(b, w.Commit())
 	}
+	must(b, s.Close())
+	s = mustOpen(b, Options{Dir: dir, Logger: zerolog.Nop()})
+	defer s.Close()
+	v, rnd := s.Snapshot(), rand.New(rand.NewPCG(1, 1))
+	defer v.Close()
+	b.ReportAllocs()
+	b.ResetTimer()
+	start := cpuTime()
+	for b.Loop() {
+		if _, ok, err := v.Get(benchKey(rnd.IntN(keys))); !ok || err != nil {
+			b.Fatal(ok, err)
+		}
+	}
+	b.ReportMetric(float64(cpuTime()-start)/float64(b.N)/1e3, "cpu-us/op")
 }
 
 // BenchmarkCheckpoint measures a checkpoint after 1,000 writes, and how long it blocks commits.

@@ -45,7 +45,10 @@
 //
 // # Fatal errors
 //
+// Each read verifies the parts of the tables and history files on which its result depends, and a scan
+// does so before it passes a row to its caller; see badgerx.Reader.
+//
 // The first disk or checksum error stops the store: OnFatal is called once and all later calls
-// fail. No compaction replaces its input from then on. Open does not modify a damaged store. See
-// DamagedError.
+// fail. No compaction replaces its input from then on. Open does not modify a store whose Badger
+// files are damaged. See DamagedError.
 package storage

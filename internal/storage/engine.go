@@ -14,8 +14,10 @@ type engine struct {
 	dir    string
 	limits limits
 	db     *badger.DB
-	fatal  *fatalState
-	space  *spaceBudget
+	// checked performs all reads of db.
+	checked *badgerx.Reader
+	fatal   *fatalState
+	space   *spaceBudget
 	// mismatchesAtOpen is the process's count of checksum mismatches when Badger was opened.
 	mismatchesAtOpen uint64
 	// reads counts the calls that read. They never block in Badger.
@@ -78,19 +80,11 @@ func (e *engine) getBase(b *base, key []byte) (value []byte, ok bool, err error)
 	}
 	defer e.end()
 	defer e.recoverPanic(nil, &err)
-	item, err := b.txn.Get(key)
-	switch {
-	case errors.Is(err, badger.ErrKeyNotFound):
-		return nil, false, e.checkChecksums()
-	case err != nil:
-		return nil, false, e.fatal.raise(err)
-	}
-	// Badger does not reuse the item or its value, so the value needs no copy.
-	err = item.Value(func(v []byte) error { value = v; return nil })
+	value, ok, err = e.checked.Get(b.txn, key)
 	if err != nil {
 		return nil, false, e.fatal.raise(err)
 	}
-	return value, true, e.checkChecksums()
+	return value, ok, e.checkChecksums()
 }
 
 // span describes a scan.
@@ -139,7 +133,10 @@ func (e *engine) walkRows(v view, p span, fn rowFunc) (err error) {
 	defer e.end()
 	calling := false
 	defer e.recoverPanic(&calling, &err)
-	m := newMergeIterator(v, p)
+	m, err := newMergeIterator(e.checked, v, p)
+	if err != nil {
+		return e.fatal.raise(err)
+	}
 	defer m.close()
 	for m.next() {
 		if !p.legacy && isLegacy(m.key) {

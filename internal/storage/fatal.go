@@ -67,25 +67,13 @@ func (e *engine) badgerLogger() badgerx.Logger {
 }
 
 // mayCommitCompaction returns an error if a compaction must keep its input: the store has failed,
-// or the compaction has skipped a damaged block.
-func (e *engine) mayCommitCompaction(input []uint64, entriesRead uint64) error {
+// or the input is damaged. Badger skips the rest of a table at a block that it cannot read.
+func (e *engine) mayCommitCompaction(input []uint64) error {
 	if err := e.fatal.check(); err != nil && !errors.Is(err, ErrNoSpace) { // A halt is no failure.
 		return err
 	}
-	if err := e.checkChecksums(); err != nil {
-		return err
-	}
-	select {
-	case <-e.space.opened:
-		if entriesRead == badgerx.CountEntries(e.db, input) {
-			return nil
-		}
-	default:
-	}
-	// Badger also skips a block whose checksum it cannot decode, and counts no mismatch. The harmless
-	// cause of a difference is a memtable log that was flushed again after a crash.
 	if _, err := badgerx.VerifyTables(e.dir, input); err != nil {
 		return e.fatal.raise(err)
 	}
-	return nil
+	return e.checkChecksums()
 }

@@ -142,6 +142,9 @@ func (h *historyFiles) step() (worked bool, err error) {
 	return h.compactor.Step()
 }
 
+// verify is a pass of scrubLoop over the files.
+func (h *historyFiles) verify(yield func(size int64, err error) bool) { history.Verify(h)(yield) }
+
 // Current implements history.Store.
 func (h *historyFiles) Current() (*history.Set, history.Floors) {
 	h.buffer.mu.RLock()

@@ -171,16 +171,37 @@ func TestPowerCutAfterHistoryCompaction(t *testing.T) {
 func TestDamagedHistoryFile(t *testing.T) {
 	dir, rnd := filedDir(t), rand.New(rand.NewPCG(5, 6))
 	name := filepath.Base(historyFilesIn(t, dir)[1])
+	requireRefused := func(t *testing.T, err error) {
+		t.Helper()
+		if damage, ok := errors.AsType[*DamagedError](err); !ok || damage.File != name {
+			t.Errorf("the error is %v, want damage of %s", err, name)
+		}
+	}
 	t.Run("flipped bit", func(t *testing.T) {
 		for range 10 {
 			flipped, _ := flip(t, dir, name, rnd)
-			requireDamage(t, flipped)
+			s, err := Open(testOptions(flipped))
+			if err == nil {
+				_, err = filedWorkload.check(s)
+				_ = s.Close()
+			}
+			requireRefused(t, err)
 		}
 	})
 	t.Run("truncated", func(t *testing.T) {
+		for _, size := range []int64{0, 3, 6000} {
+			to := copyDir(t, dir)
+			must(t, os.Truncate(filepath.Join(to, name), size))
+			_, err := Open(testOptions(to))
+			requireRefused(t, err)
+		}
+	})
+	t.Run("truncated while open", func(t *testing.T) {
 		to := copyDir(t, dir)
-		must(t, os.Truncate(filepath.Join(to, name), 0))
-		requireDamage(t, to)
+		s := openTest(t, to)
+		must(t, os.Truncate(filepath.Join(to, name), 6000))
+		_, err := filedWorkload.check(s)
+		requireRefused(t, err)
 	})
 	t.Run("missing", func(t *testing.T) {
 		to := copyDir(t, dir)

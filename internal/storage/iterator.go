@@ -4,12 +4,14 @@ import (
 	"bytes"
 
 	badger "github.com/dgraph-io/badger/v4"
+
+	"kahuna/internal/storage/badgerx"
 )
 
 // mergeIterator iterates over a span of Badger's keys merged with cursors of buffered writes. The
 // history files are the last cursor. A cursor shadows later cursors and Badger.
 type mergeIterator struct {
-	it      *badger.Iterator
+	it      *badgerx.Iterator
 	view    view
 	span    span
 	cursors []cursor
@@ -23,8 +25,14 @@ type mergeIterator struct {
 	keep       func([]byte) error
 }
 
-func newMergeIterator(v view, p span) *mergeIterator {
-	m := &mergeIterator{view: v, span: p}
+func newMergeIterator(db *badgerx.Reader, v view, p span) (*mergeIterator, error) {
+	// PrefetchValues would start a goroutine per value, and gain nothing because values are inline.
+	options := badger.IteratorOptions{Reverse: p.reverse, Prefix: p.prefix(), AllVersions: p.markers}
+	it, err := db.NewIterator(v.base.txn, options, p.lo, p.hi)
+	if err != nil {
+		return nil, err
+	}
+	m := &mergeIterator{it: it, view: v, span: p}
 	for _, r := range v.runs {
 		m.cursors = append(m.cursors, newRunCursor(r, p))
 	}
@@ -33,10 +41,8 @@ func newMergeIterator(v view, p span) *mergeIterator {
 		m.cursors = append(m.cursors, m.files)
 	}
 	m.keep = func(v []byte) error { m.value = v; return nil }
-	// PrefetchValues would start a goroutine per value, and gain nothing because values are inline.
-	m.it = v.base.txn.NewIterator(badger.IteratorOptions{Reverse: p.reverse, Prefix: p.prefix(), AllVersions: p.markers})
 	m.seek()
-	return m
+	return m, nil
 }
 
 func (m *mergeIterator) close() {
@@ -64,6 +70,10 @@ func (m *mergeIterator) next() bool {
 		if m.moved {
 			m.step()
 			m.moved = false
+		}
+		m.err = m.it.Check()
+		if m.err != nil {
+			return false
 		}
 		stored := m.it.Valid() && m.span.holds(m.it.Item().Key())
 		w := m.first()

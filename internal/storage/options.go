@@ -18,10 +18,6 @@ type Options struct {
 	// flushed. It saves memory without lowering the size of a batch. It is raised to a quarter of
 	// MemTableBytes.
 	FlushBytes int64
-	// BlockCacheBytes is the size of Badger's block cache; zero disables it. The cache gains
-	// little: tables are uncompressed and memory-mapped, so it saves only the checksum, and Badger
-	// charges a block for the rest of its file and so keeps few of them.
-	BlockCacheBytes int64
 	// KeepTableBuffers lets Badger reuse the buffers in which it builds tables. That saves CPU time in
 	// compactions, and under load takes up to 24 times MemTableBytes.
 	KeepTableBuffers bool
@@ -132,7 +128,7 @@ func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 		WithValueThreshold(l.threshold).
 		WithValueLogFileSize(badgerx.ValueThresholdMax). // the log stays empty; this is Badger's minimum
 		WithCompression(badgeroptions.None).
-		WithBlockCacheSize(o.BlockCacheBytes).
+		WithBlockCacheSize(0). // a cached block points into the mapping, and Badger would not verify it again
 		WithIndexCacheSize(0).
 		WithSyncWrites(false).
 		WithDetectConflicts(false).

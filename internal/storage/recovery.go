@@ -12,7 +12,6 @@ import (
 
 	"kahuna/internal/base/fs/fsync"
 	"kahuna/internal/storage/badgerx"
-	"kahuna/internal/storage/history"
 )
 
 // recoveryPlan lists the changes that the directory needs before Badger opens it. Planning modifies
@@ -241,11 +240,6 @@ func recoverDir(dir, boot string) error {
 	p, err := planRecovery(dir, boot)
 	if err != nil {
 		return err
-	}
-	for _, err := range history.Verify(dir) {
-		if err != nil {
-			return err
-		}
 	}
 	if err := p.apply(dir); err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 )
 
-// The store finds damage in the index of a file, which no read reports.
+// The store finds damage in a file that nobody reads.
 func TestScrubFindsDamage(t *testing.T) {
 	for _, pattern := range []string{"*.sst", "*.hist"} {
 		t.Run(pattern, func(t *testing.T) {
@@ -40,19 +40,43 @@ func TestScrubFindsDamage(t *testing.T) {
 	}
 }
 
-// A pass takes 17 minutes for each GiB. Of the operating system's errors, only an I/O error stops it.
+// The mapping of a removed file still serves reads, but the next start would fail.
+func TestScrubFindsMissingFile(t *testing.T) {
+	for _, pattern := range []string{"*.sst", "*.hist"} {
+		dir := filedDir(t)
+		synctest.Test(t, func(t *testing.T) {
+			s := mustOpen(t, testOptions(dir))
+			defer s.Close()
+			synctest.Wait()
+			paths, err := filepath.Glob(filepath.Join(dir, pattern))
+			must(t, errors.Join(err, os.Remove(paths[0])))
+			time.Sleep(2 * scrubPause)
+			if damage, ok := errors.AsType[*DamagedError](s.FatalError()); !ok || damage.File != filepath.Base(paths[0]) {
+				t.Errorf("without %s, the fatal error is %v", paths[0], s.FatalError())
+			}
+		})
+	}
+}
+
+// A pass keeps to its rate. Of the operating system's errors, only an I/O error stops it.
 func TestScrubRateAndErrors(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := mustOpen(t, testOptions(dir))
 		defer s.Close()
-		for _, err := range []error{nil, syscall.ENOENT, syscall.EMFILE} {
-			began := time.Now()
-			if more := s.afterScrub(4<<20, err); !more || time.Since(began) != 4*time.Second {
-				t.Errorf("after %v: continues is %t after %v", err, more, time.Since(began))
+		began := time.Now()
+		s.scrubLoop(func(yield func(int64, error) bool) {
+			for _, err := range []error{nil, syscall.ENOENT, syscall.EMFILE, &os.PathError{Op: "read", Err: syscall.EIO}} {
+				if !yield(8<<20, err) {
+					return
+				}
 			}
+			t.Fatal("the pass continues after an I/O error")
+		}, 2<<20)
+		if took := time.Since(began); took != scrubPause+3*4*time.Second {
+			t.Errorf("three files took %v", took-scrubPause)
 		}
-		if s.afterScrub(1, &os.PathError{Op: "read", Err: syscall.EIO}) || !errors.Is(s.FatalError(), syscall.EIO) {
+		if !errors.Is(s.FatalError(), syscall.EIO) {
 			t.Errorf("after an I/O error, the fatal error is %v", s.FatalError())
 		}
 	})
@@ -65,7 +89,8 @@ func TestScrubBesideACompaction(t *testing.T) {
 	fillLevel0(t, s, 1)
 	must(t, s.Close()) // This writes a table.
 	s = openTest(t, s.dir)
-	before := s.listTables()
+	before, err := s.listTables()
+	must(t, err)
 	compacted := make(chan struct{})
 	go func() {
 		defer close(compacted)

@@ -38,8 +38,9 @@ type Store struct {
 // flush to a failing disk forever.
 const failedCloseWait = 3 * time.Second
 
-// Open opens or creates the store in a directory. It does not modify a store that is damaged
-// (*DamagedError) or was written by a later version (ErrNewerFormat).
+// Open opens or creates the store in a directory. It does not modify a store whose Badger files are
+// damaged (*DamagedError), or that was written by a later version (ErrNewerFormat). It verifies the
+// indexes of the history files after it has recovered Badger, which holds their catalog.
 func Open(o Options) (*Store, error) {
 	o.setDefaults()
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
@@ -91,7 +92,13 @@ func open(o Options) (*Store, error) {
 	close(s.space.opened)
 	s.fatal.armed.Store(true)
 	s.buffer.dead.load(s.db.MaxVersion())
+	s.checked, err = badgerx.NewReader(s.db)
+	if err != nil {
+		_ = s.await(s.closeBadger)
+		return nil, err
+	}
 	if err := s.start(); err != nil {
+		s.checked.Close()
 		_ = s.await(s.closeBadger)
 		return nil, err
 	}
@@ -116,7 +123,8 @@ func (s *Store) start() error {
 		return err
 	}
 	go s.history.compactLoop()
-	go s.scrubLoop()
+	go s.scrubLoop(s.scrubTables, tableScrubRate)
+	go s.scrubLoop(s.history.verify, historyScrubRate)
 	return nil
 }
 
@@ -215,6 +223,7 @@ func (s *Store) close() error {
 		return nil
 	})
 	<-s.reads.finish()
+	s.checked.Close()
 	err := s.await(s.shutDown)
 	if s.Halted() {
 		s.leaveUnflushed()

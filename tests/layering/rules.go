@@ -144,6 +144,7 @@ const goReason = "goroutines make the order of events differ between replicas; c
 var exceptions = []struct{ pkg, what, reason string }{
 	{storage, "go", "verifies and writes tables and history files in parallel, and waits for Badger's Close, which hangs on a broken disk"},
 	{storage, "time.After", "waits for disk space, and bounds the wait for Close"},
+	{storage, "time.AfterFunc", "bounds the age of the list of tables that point reads verify"},
 	{storage, "time.Sleep", "waits for disk space"},
 }
 

@@ -60,6 +60,7 @@ type Config struct {
 	UpgradeFinalize      string // auto or manual
 
 	// These have no effect.
+	BlockCacheBytes    int64
 	BusyPoll           bool
 	ChangesRecentBytes int64
 

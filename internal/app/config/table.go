@@ -365,9 +365,8 @@ func storage(c *Config) []Setting {
 				"more compaction."},
 		{Key: "busy-poll", value: boolean(&c.BusyPoll),
 			Help: "Deprecated. The setting is accepted and has no effect."},
-		{Key: "block-cache-bytes", value: integer(&c.Store.BlockCacheBytes, 0, 256*gib),
-			Help: "Size of the store's block cache. 0 disables. Tables are memory-mapped, so the cache only saves " +
-				"verifying a block's checksum again."},
+		{Key: "block-cache-bytes", value: integer(&c.BlockCacheBytes, 0, 256*gib),
+			Help: "Deprecated. The setting is accepted and has no effect."},
 		{Key: "log-segment-bytes", value: integer(&c.Log.SegmentBytes, 8*mib, 1*gib),
 			Help: "Size of one Raft log segment. The log is truncated by whole segments, and the next segment is " +
 				"preallocated."},

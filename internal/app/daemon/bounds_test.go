@@ -28,7 +28,7 @@ var unreachable = map[bound]string{
 
 // costly lists the bounds that take too much memory or time for every run. With -each-bound they
 // run on one node.
-var costly = []bound{{"partitions", "upper"}, {"log-segment-bytes", "upper"}, {"block-cache-bytes", "upper"}, {"memtable-bytes", "upper"}}
+var costly = []bound{{"partitions", "upper"}, {"log-segment-bytes", "upper"}, {"memtable-bytes", "upper"}}
 
 // companions has the settings without which config.Load rejects a bound.
 var companions = map[bound]map[string]string{

@@ -9,8 +9,9 @@ import (
 // mismatchCounter replaces y.ErrChecksumMismatch and counts how often Badger formats it.
 //
 // Badger treats a block with a wrong checksum as the end of its table: table.Iterator.Valid returns
-// false and no caller checks the cause. A point read, a scan and even a compaction would continue
-// without the block's keys. The only trace is that y.VerifyChecksum formats the error variable.
+// false and no caller checks the cause. A TableChecker finds such a block, unless the disk delivers
+// it intact to the checker and damaged to Badger. The only trace is then that y.VerifyChecksum has
+// formatted the error variable.
 type mismatchCounter struct{ n atomic.Uint64 }
 
 var mismatches mismatchCounter

@@ -56,13 +56,3 @@ func largestBelowLevel0(tables []badger.TableInfo, levelCount int) (largest int6
 	}
 	return largest
 }
-
-// CountEntries returns the number of entries in some tables of db.
-func CountEntries(db *badger.DB, ids []uint64) (entries uint64) {
-	for _, t := range db.Tables() {
-		if slices.Contains(ids, t.ID) {
-			entries += uint64(t.KeyCount)
-		}
-	}
-	return entries
-}

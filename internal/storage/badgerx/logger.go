@@ -26,9 +26,8 @@ type Logger struct {
 	BeforeTable func(worker int)
 	OnCompacted func(worker int)
 	// BeforeCommit is called before a compaction records its result in MANIFEST, with its input
-	// tables and the number of entries that it has read from them. If it returns an error, the
-	// compaction fails and keeps its input. It may be nil.
-	BeforeCommit func(input []uint64, entries uint64) error
+	// tables. If it returns an error, the compaction fails and keeps its input. It may be nil.
+	BeforeCommit func(input []uint64) error
 }
 
 // Errorf reports a failure. It never returns to a flush that failed with ErrManifest, because
@@ -62,14 +61,13 @@ func (Logger) Infof(string, ...any) {}
 func (l Logger) Debugf(format string, args ...any) {
 	switch {
 	case strings.HasPrefix(format, "[%d] LOG Compact. Added"):
-		kept, dropped := args[1].(uint64), args[2].(uint64)
-		tables := int(min(kept, 1)) // Badger does not create an empty table.
-		outputs.add(l, tables, kept+dropped)
+		kept := args[1].(uint64)
+		outputs.add(l, int(min(kept, 1))) // Badger does not create an empty table.
 		if l.BeforeTable != nil {
 			l.BeforeTable(args[0].(int))
 		}
 	case strings.HasPrefix(format, "Discard stats"): // Every subcompaction ends with this message.
-		outputs.add(l, 0, 0)
+		outputs.add(l, 0)
 	case strings.HasPrefix(format, "[Compactor: %d] Compaction for level: %d DONE"):
 		if l.OnCompacted != nil {
 			l.OnCompacted(args[0].(int))

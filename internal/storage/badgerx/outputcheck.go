@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 
 	"github.com/dgraph-io/badger/v4/pb"
 	"google.golang.org/protobuf/runtime/protoiface"
@@ -27,18 +28,25 @@ import (
 //
 // The encoder is shared by all databases of the process and receives only the record. A compaction
 // is therefore identified by its goroutine, which starts the subcompactions that log the messages,
-// and then encodes the record. Records from other goroutines pass unchecked.
+// and then encodes the record. Only a compaction deletes tables, so a record that does so is refused if
+// no compaction is registered for it. The check therefore fails closed if the messages or Go's stack
+// traces change.
 
 // ErrTableNotCreated reports a compaction that was aborted because part of its output is missing.
 var ErrTableNotCreated = errors.New("a compaction could not create a table")
+
+// errUnknownCompaction reports a record that deletes tables and could not be checked.
+var errUnknownCompaction = errors.New("a compaction was aborted without loss of data, because its output cannot be checked; " +
+	"build Kahuna with the versions of Go and Badger that go.mod names")
+
+// manifestRecords counts the MANIFEST records that the process has encoded.
+var manifestRecords atomic.Uint64
 
 // compactionOutput is what a running compaction has logged.
 type compactionOutput struct {
 	logger Logger
 	// built is the number of tables that the compaction has built in memory.
 	built int
-	// entries is the number of input entries that it has kept or dropped.
-	entries uint64
 }
 
 // outputs holds the running compactions of the process.
@@ -49,13 +57,13 @@ type outputRegistry struct {
 	byGoroutine map[string]compactionOutput
 }
 
-// add counts tables and entries for the compaction that started the calling goroutine.
-func (r *outputRegistry) add(l Logger, tables int, entries uint64) {
+// add counts tables for the compaction that started the calling goroutine.
+func (r *outputRegistry) add(l Logger, tables int) {
 	id := parentGoroutineID()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.byGoroutine[id]
-	r.byGoroutine[id] = compactionOutput{logger: l, built: old.built + tables, entries: old.entries + entries}
+	r.byGoroutine[id] = compactionOutput{logger: l, built: old.built + tables}
 }
 
 // take removes and returns the compaction that runs on the calling goroutine.
@@ -68,17 +76,27 @@ func (r *outputRegistry) take() (output compactionOutput, ok bool) {
 	return output, ok
 }
 
-func init() {
-	methods := new(pb.ManifestChangeSet).ProtoReflect().ProtoMethods()
-	marshal := methods.Marshal
-	methods.Marshal = func(in protoiface.MarshalInput) (protoiface.MarshalOutput, error) {
-		if output, ok := outputs.take(); ok {
-			if err := output.check(in.Message.Interface().(*pb.ManifestChangeSet)); err != nil {
-				return protoiface.MarshalOutput{}, err
-			}
-		}
-		return marshal(in)
+// recordMethods holds the encoder of MANIFEST records, and marshalRecord is the one that protobuf provides.
+var (
+	recordMethods = new(pb.ManifestChangeSet).ProtoReflect().ProtoMethods()
+	marshalRecord = recordMethods.Marshal
+)
+
+func init() { recordMethods.Marshal = marshalCheckedRecord }
+
+func marshalCheckedRecord(in protoiface.MarshalInput) (protoiface.MarshalOutput, error) {
+	record := in.Message.Interface().(*pb.ManifestChangeSet)
+	var err error
+	if output, ok := outputs.take(); ok {
+		err = output.check(record)
+	} else if len(tableIDs(record, pb.ManifestChange_DELETE)) > 0 {
+		err = errUnknownCompaction
 	}
+	if err != nil {
+		return protoiface.MarshalOutput{}, err
+	}
+	manifestRecords.Add(1)
+	return marshalRecord(in)
 }
 
 // check returns an error if the compaction must not write the record to MANIFEST.
@@ -92,7 +110,7 @@ func (o compactionOutput) check(record *pb.ManifestChangeSet) error {
 	if o.logger.BeforeCommit == nil {
 		return nil
 	}
-	return o.logger.BeforeCommit(tableIDs(record, pb.ManifestChange_DELETE), o.entries)
+	return o.logger.BeforeCommit(tableIDs(record, pb.ManifestChange_DELETE))
 }
 
 // goroutineID returns the ID of the calling goroutine. Its stack trace starts with "goroutine ID [".

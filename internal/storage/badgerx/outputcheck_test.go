@@ -23,7 +23,7 @@ type failures struct {
 func newFailures() *failures { return &failures{seen: make(chan struct{})} }
 
 func (f *failures) logger() Logger {
-	stopped := func([]uint64, uint64) error { return f.err() }
+	stopped := func([]uint64) error { return f.err() }
 	return Logger{OnFailure: f.add, OnWarning: func(string) {}, BeforeCommit: stopped}
 }
 
@@ -67,6 +67,8 @@ func countKeys(t *testing.T, db *badger.DB) (n int) {
 
 // This is the negative control of the tests below.
 func TestBadgerAloneLosesTable(t *testing.T) {
+	recordMethods.Marshal = marshalRecord
+	t.Cleanup(func() { recordMethods.Marshal = marshalCheckedRecord })
 	o := compactable(t)
 	db := open(t, o)
 	must(t, blockTable(o.Dir, 4))
@@ -141,27 +143,13 @@ func TestCompactionsAreCheckedSeparately(t *testing.T) {
 	}
 }
 
-// A compaction of intact tables reads each entry once, also if it has several subcompactions.
-func TestCompactionReadsAllEntries(t *testing.T) {
-	o := compactable(t).WithBaseTableSize(16 << 10)
-	for round := range 2 {
-		var db *badger.DB
-		var read, stored uint64
-		logger := newFailures().logger()
-		logger.BeforeCommit = func(input []uint64, entries uint64) error {
-			read += entries
-			stored += CountEntries(db, input)
-			return nil
-		}
-		db = open(t, o.WithLogger(logger))
-		must(t, db.Flatten(1))
-		// The second round can find more entries: the first drops replaced versions only if Badger's
-		// read watermark has advanced, which happens in the background after Open.
-		if read != stored || read < 2*testKeys {
-			t.Errorf("round %d: the compaction read %d of %d entries, want at least %d", round, read, stored, 2*testKeys)
-		}
-		commit(t, db)
-		must(t, db.Close())
+// Without the debug messages, nothing knows how many tables a compaction has built.
+func TestUnknownCompactionIsRefused(t *testing.T) {
+	o := compactable(t)
+	db := open(t, o)
+	must(t, blockTable(o.Dir, 4))
+	if err := db.Flatten(1); !errors.Is(err, errUnknownCompaction) || countKeys(t, db) != testKeys {
+		t.Errorf("Flatten returned %v and kept %d of %d keys", err, countKeys(t, db), testKeys)
 	}
 }
 

@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -19,9 +17,7 @@ import (
 	"kahuna/internal/base/async/taskgroup"
 
 	badger "github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/options"
 	"github.com/dgraph-io/badger/v4/table"
-	"github.com/dgraph-io/ristretto/v2/z"
 )
 
 // ReadManifest returns the tables that MANIFEST lists and the file's valid length. durable is its
@@ -90,19 +86,10 @@ func VerifyTables(dir string, ids []uint64) (maxVersion uint64, first error) {
 
 // verifyTable checks the index and every block of one table.
 func verifyTable(dir string, id uint64) (maxVersion uint64, err error) {
-	name := table.IDToFilename(id)
-	defer Recover(name, &err)
-	file, err := z.OpenMmapFile(filepath.Join(dir, name), os.O_RDONLY, 0)
+	t, err := MapTable(table.NewFilename(id, dir))
 	if err != nil {
-		if errors.Is(err, fs.ErrNotExist) {
-			return 0, &DamagedError{File: name, Reason: "the table is missing"}
-		}
-		return 0, readError(name, err)
+		return 0, err
 	}
-	t, err := table.OpenTable(file, table.Options{ReadOnly: true, ChkMode: options.OnTableAndBlockRead})
-	if err != nil {
-		return 0, readError(name, err)
-	}
-	maxVersion = t.MaxVersion()
-	return maxVersion, t.Close(-1)
+	defer t.Unmap()
+	return t.verify()
 }

@@ -4,17 +4,21 @@ import (
 	"bytes"
 
 	"github.com/dgraph-io/badger/v4/table"
+
+	"kahuna/internal/storage/badgerx"
 )
 
 // cursor iterates over all rows of one run, including hidden ones.
 //
 // A table's iterator ends at a damaged block as it does at the end of the table, and its error is
 // private. The cursor therefore uses an iterator only where the table's bounds promise a row.
+// The iterator also trusts the table's index, so a BlockCursor follows it.
 type cursor struct {
 	run     *run
 	reverse bool
 	index   int // of the open file
 	it      *table.Iterator
+	blocks  badgerx.BlockCursor
 	// key is nil at the end. key and value are valid until the cursor moves.
 	key, value []byte
 }
@@ -26,11 +30,7 @@ func (c *cursor) seek(key []byte) error {
 	if c.reverse && (index == len(files) || files[index].startsAfter(key)) {
 		index--
 	}
-	if !c.open(index) {
-		return nil
-	}
-	c.it.Seek(key)
-	return c.load()
+	return c.open(index, key)
 }
 
 // step moves to the next row.
@@ -40,29 +40,35 @@ func (c *cursor) step() error {
 	if c.reverse {
 		last, next = t.Smallest(), c.index-1
 	}
-	switch {
-	case !bytes.Equal(c.key, last):
-		c.it.Next()
-	case c.open(next):
-		c.it.Rewind()
-	default:
-		return nil
+	if bytes.Equal(c.key, last) {
+		return c.open(next, nil)
 	}
+	c.it.Next()
 	return c.load()
 }
 
-// open starts a new iterator on a file. It returns false if the run has no such file.
-func (c *cursor) open(index int) bool {
+// open seeks a key in a file, or rewinds the file if the key is nil. If the run has no such file, the
+// cursor ends.
+func (c *cursor) open(index int, key []byte) error {
 	c.close()
 	if index < 0 || index >= len(c.run.files) {
-		return false
+		return nil
+	}
+	f := c.run.files[index]
+	if err := c.blocks.Seek(f.checker, key, c.reverse); err != nil {
+		return err
 	}
 	flags := table.NOCACHE
 	if c.reverse {
 		flags |= table.REVERSED
 	}
-	c.index, c.it = index, c.run.files[index].table.NewIterator(flags)
-	return true
+	c.index, c.it = index, f.table.NewIterator(flags)
+	if key == nil {
+		c.it.Rewind()
+	} else {
+		c.it.Seek(key)
+	}
+	return c.load()
 }
 
 func (c *cursor) load() error {
@@ -70,7 +76,7 @@ func (c *cursor) load() error {
 		return c.run.files[c.index].damaged("a block cannot be read")
 	}
 	c.key, c.value = c.it.Key(), c.it.Value().Value
-	return nil
+	return c.blocks.Reach(c.key)
 }
 
 func (c *cursor) close() {

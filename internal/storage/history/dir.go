@@ -8,8 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sys/unix"
-
 	"kahuna/internal/base/fs/fsync"
 )
 
@@ -22,8 +20,8 @@ type Dir struct {
 	mapped map[*file]struct{}
 }
 
-// Open maps the files that a durable catalog lists and removes all others, which a crash has left. The
-// directory must have passed Verify. The caller must release the set and close the Dir.
+// Open maps the files that a durable catalog lists and removes all others, which a crash has left. It
+// verifies the index of each file, but not its blocks. The caller must release the set and close the Dir.
 func Open(path string, c *Catalog) (*Dir, *Set, error) {
 	d := &Dir{path: path, mapped: map[*file]struct{}{}}
 	files, err := d.openAll(c)
@@ -104,7 +102,7 @@ func (d *Dir) unmap(f *file) {
 	delete(d.mapped, f)
 	d.mu.Unlock()
 	if mapped {
-		_ = unix.Munmap(f.data) // It fails only for memory that is not mapped.
+		f.checker.Unmap()
 	}
 }
 
@@ -113,7 +111,7 @@ func (d *Dir) Close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for f := range d.mapped {
-		_ = unix.Munmap(f.data)
+		f.checker.Unmap()
 	}
 	clear(d.mapped)
 }

@@ -10,6 +10,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	"github.com/dgraph-io/badger/v4/options"
@@ -56,8 +57,9 @@ func (f *fileInfo) damaged(reason string) error {
 // file is a mapped file. It needs no file descriptor.
 type file struct {
 	fileInfo
-	data  []byte
-	table *table.Table
+	// table reads the mapping of checker.
+	table   *table.Table
+	checker *badgerx.TableChecker
 	// samples are rows at equal distances.
 	samples []sample
 	// sets counts the sets that contain the file.
@@ -69,39 +71,39 @@ type sample struct {
 	replaced op.Timestamp
 }
 
-func (f *file) bytes() int64 { return int64(len(f.data)) }
+func (f *file) bytes() int64 { return int64(len(f.checker.Data())) }
 
 // sampleBytes returns the part of the file for which one sample stands.
 func (f *file) sampleBytes() int64 { return f.bytes() / int64(len(f.samples)) }
 
-// openFile maps a file whose content has been verified or was just written.
+// openFile maps a file and verifies its index. It reads only a few blocks.
 func openFile(dir string, info fileInfo) (*file, error) {
-	in, err := os.Open(filepath.Join(dir, info.name()))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, info.damaged("the history file is missing")
-	}
+	checker, err := badgerx.MapTable(filepath.Join(dir, info.name()))
 	if err != nil {
 		return nil, err
 	}
-	defer in.Close()
-	stat, err := in.Stat()
-	if err != nil {
-		return nil, err
-	}
-	f := &file{fileInfo: info}
-	f.data, err = unix.Mmap(int(in.Fd()), 0, int(stat.Size()), unix.PROT_READ, unix.MAP_SHARED)
-	if err != nil {
-		return nil, fmt.Errorf("storage: cannot map %s: %w", info.name(), err)
-	}
+	f := &file{fileInfo: info, checker: checker}
 	if err := f.readIndex(); err != nil {
-		return nil, errors.Join(err, unix.Munmap(f.data))
+		checker.Unmap()
+		return nil, err
 	}
 	return f, nil
 }
 
 // readIndex opens the table and takes the samples.
 func (f *file) readIndex() (err error) {
-	f.table, err = table.OpenInMemoryTable(f.data, f.id, &table.Options{ChkMode: options.OnBlockRead})
+	defer badgerx.Recover(f.name(), &err)
+	rows, err := f.checker.VerifyIndex()
+	if err != nil {
+		return err
+	}
+	if rows != f.rows {
+		return f.damaged(fmt.Sprintf("the file has %d rows, but the catalog lists %d", rows, f.rows))
+	}
+	// Read-ahead around each sample would read a large part of the file. The advice affects only speed.
+	_ = unix.Madvise(f.checker.Data(), unix.MADV_RANDOM)
+	defer func() { _ = unix.Madvise(f.checker.Data(), unix.MADV_NORMAL) }()
+	f.table, err = table.OpenInMemoryTable(f.checker.Data(), f.id, &table.Options{ChkMode: options.OnBlockRead})
 	if err != nil {
 		return f.damaged(err.Error())
 	}
@@ -126,21 +128,32 @@ func (f *file) readIndex() (err error) {
 	return nil
 }
 
-// Verify checks the content of the history files in a directory, and yields the size and error of each.
-// It modifies nothing.
-func Verify(dir string) iter.Seq2[int64, error] {
+// Verify reads each file that the store lists when the iteration begins, and yields its size and whether it
+// is missing or damaged. It skips a file that a compaction has replaced since, and modifies nothing.
+func Verify(store Store) iter.Seq2[int64, error] {
 	return func(yield func(int64, error) bool) {
-		all, err := listFiles(dir)
-		if err != nil {
-			yield(0, err)
-			return
-		}
-		for _, info := range all {
-			if !yield(verifyFile(dir, info)) {
+		dir, files := currentFiles(store)
+		for _, f := range files {
+			size, err := verifyFile(dir, f.fileInfo)
+			if errors.Is(err, fs.ErrNotExist) {
+				// A file leaves the set before it is removed.
+				if _, now := currentFiles(store); !slices.Contains(now, f) {
+					continue
+				}
+				err = f.damaged("the file is missing")
+			}
+			if !yield(size, err) {
 				return
 			}
 		}
 	}
+}
+
+// currentFiles returns the store's files without keeping them mapped.
+func currentFiles(store Store) (dir string, files []*file) {
+	set, _ := store.Current()
+	defer set.Release()
+	return set.dir.path, set.files
 }
 
 func verifyFile(dir string, info fileInfo) (size int64, err error) {

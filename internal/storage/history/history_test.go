@@ -3,7 +3,6 @@ package history
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -16,7 +15,6 @@ import (
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
-	"kahuna/internal/storage/badgerx"
 )
 
 const testFileBytes = 24 << 10
@@ -59,11 +57,6 @@ func (s *testStore) open() error {
 	var c Catalog
 	for _, key := range slices.Sorted(maps.Keys(s.catalog)) {
 		s.must(c.Add(Record{[]byte(key), s.catalog[key]}))
-	}
-	for _, err := range Verify(s.path) {
-		if err != nil {
-			return err
-		}
 	}
 	dir, set, err := Open(s.path, &c)
 	if err != nil {
@@ -438,16 +431,8 @@ func TestDamagedBlock(t *testing.T) {
 	s := newTestStore(t)
 	s.fill(mergeRuns)
 	f := s.set.files[1]
-	out, err := os.OpenFile(filepath.Join(s.path, f.name()), os.O_WRONLY, 0)
-	s.must(err)
-	defer out.Close()
-	isDamage := func(err error) bool {
-		_, ok := errors.AsType[*badgerx.DamagedError](err)
-		return ok
-	}
-	for _, at := range []int64{100, blockBytes + 100} { // in the first and the last block
-		_, err = out.WriteAt([]byte{^f.data[at]}, at)
-		s.must(err)
+	for _, at := range []int{100, blockBytes + 100} { // in the first and the last block
+		restore := s.overwrite(f, at, ^f.checker.Data()[at])
 		for _, reverse := range []bool{false, true} {
 			if rows, err := read(s.set.NewIterator(nil, nil, nil, reverse)); !isDamage(err) {
 				t.Errorf("byte %d, reverse %t: read %d rows: %v", at, reverse, len(rows), err)
@@ -460,8 +445,7 @@ func TestDamagedBlock(t *testing.T) {
 		if err := s.open(); !isDamage(err) {
 			t.Errorf("byte %d: opening returned %v", at, err)
 		}
-		_, err = out.WriteAt([]byte{^f.data[at]}, at)
-		s.must(err)
+		restore()
 	}
 	s.checkAll()
 }

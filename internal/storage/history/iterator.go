@@ -231,8 +231,10 @@ func (it *Iterator) openAll(unopened iter.Seq2[int, *run], wanted func(*run) boo
 func (it *Iterator) open(index int) (err error) {
 	r, c := it.runs[index], it.kept[index]
 	positioned := c != nil && (c.key == nil || !it.passed(c.key))
-	if !positioned && it.name != nil && !r.mayHold(it.name, it.hash) {
-		return nil
+	if !positioned && it.name != nil {
+		if admitted, err := r.mayHold(it.name, it.hash); !admitted {
+			return err
+		}
 	}
 	if c == nil {
 		start := it.lo

@@ -44,10 +44,13 @@ func (r *run) find(key []byte) int {
 }
 
 // mayHold reports whether the run may have rows of a name. hash is the name's y.Hash.
-func (r *run) mayHold(name []byte, hash uint32) bool {
+func (r *run) mayHold(name []byte, hash uint32) (bool, error) {
 	// If any file has the name, the first that does not end before it has it.
 	i := r.find(name)
-	return i < len(r.files) && !r.files[i].table.DoesNotHave(hash)
+	if i == len(r.files) {
+		return false, nil
+	}
+	return r.files[i].checker.MayHold(hash)
 }
 
 // newSet returns a set with one reference. It takes ownership of files.

@@ -1,0 +1,359 @@
+package badgerx
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	badger "github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/fb"
+	"github.com/dgraph-io/badger/v4/table"
+
+	"kahuna/internal/base/testutil/disktest"
+)
+
+const treeKeys = 120
+
+// tree is a database with several tables in the last level and two in level 0, which replace and delete
+// some of their keys. Every table has several blocks.
+type tree struct {
+	t      *testing.T
+	db     *badger.DB
+	reader *Reader
+	txn    *badger.Txn
+	values map[string]string
+}
+
+func treeKey(i int) string { return fmt.Sprintf("k%03d", i) }
+
+func newTree(t *testing.T) *tree {
+	o := testOptions(disktest.Dir(t)).WithLogger(newFailures().logger()).WithMemTableSize(1 << 20).WithValueThreshold(1 << 10).
+		WithBlockSize(256).WithBaseTableSize(2 << 10).WithNumLevelZeroTables(1)
+	tr := &tree{t: t, values: map[string]string{}}
+	for round, step := range []int{1, 2, 3, 7} {
+		db := open(t, o)
+		if round == 2 {
+			must(t, db.Flatten(1))
+		}
+		must(t, db.Update(func(txn *badger.Txn) (err error) {
+			for i := 0; i < treeKeys && err == nil; i += step {
+				key := treeKey(i)
+				tr.values[key] = fmt.Sprintf("%s of round %020d", key, round)
+				err = txn.Set([]byte(key), []byte(tr.values[key]))
+				if round > 1 && i%2 == 1 {
+					delete(tr.values, key)
+					err = txn.Delete([]byte(key))
+				}
+			}
+			return err
+		}))
+		must(t, db.Close())
+	}
+	tr.db = open(t, o)
+	if levels := tr.db.Levels(); levels[0].NumTables != 2 || levels[len(levels)-1].NumTables < 3 {
+		t.Fatalf("the levels are %+v", levels)
+	}
+	var err error
+	tr.reader, err = NewReader(tr.db)
+	must(t, err)
+	tr.txn = tr.db.NewTransaction(false)
+	t.Cleanup(func() { tr.txn.Discard(); tr.reader.Close() })
+	return tr
+}
+
+var errWrong = errors.New("wrong result")
+
+// get returns errWrong if a point read succeeds with another result than the model's.
+func (tr *tree) get(key string) error {
+	value, ok, err := tr.reader.Get(tr.txn, []byte(key))
+	if want, exists := tr.values[key]; err == nil && (ok != exists || string(value) != want) {
+		return fmt.Errorf("%w: %s is %q", errWrong, key, value)
+	}
+	return err
+}
+
+func (tr *tree) getAll() error {
+	for i := range treeKeys {
+		if err := tr.get(treeKey(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scan returns errWrong if a position that has passed Check differs from the model's. Without check, it
+// relies on Badger alone.
+func (tr *tree) scan(lo, hi string, reverse, check bool) error {
+	inRange := func(key string) bool { return key >= lo && (hi == "" || key < hi) }
+	var want []string
+	for i := range treeKeys {
+		if key := treeKey(i); inRange(key) && tr.values[key] != "" {
+			want = append(want, key)
+		}
+	}
+	it, err := tr.reader.NewIterator(tr.txn, badger.IteratorOptions{Reverse: reverse}, []byte(lo), []byte(hi))
+	if err != nil {
+		return err
+	}
+	defer it.Close()
+	start := lo
+	if reverse {
+		start = hi
+		slices.Reverse(want)
+	}
+	for it.Seek([]byte(start)); ; it.Next() {
+		if err := it.Check(); err != nil && check {
+			return err
+		}
+		if reverse && it.Valid() && string(it.Item().Key()) == hi {
+			continue
+		}
+		if !it.Valid() || !inRange(string(it.Item().Key())) {
+			break
+		}
+		value, err := it.Item().ValueCopy(nil)
+		if err != nil || len(want) == 0 || string(value) != tr.values[want[0]] {
+			return fmt.Errorf("%w: [%s, %s), reverse %t has %q", errWrong, lo, hi, reverse, value)
+		}
+		want = want[1:]
+	}
+	if len(want) > 0 {
+		return fmt.Errorf("%w: [%s, %s), reverse %t lacks %v", errWrong, lo, hi, reverse, want)
+	}
+	return nil
+}
+
+// survives runs a read, and reports whether it has succeeded. Like the store, it takes a panic for damage.
+func (tr *tree) survives(what string, read func() error) bool {
+	tr.t.Helper()
+	err := func() (err error) {
+		defer Recover("", &err)
+		return read()
+	}()
+	if _, damaged := errors.AsType[*DamagedError](err); err != nil && !damaged {
+		tr.t.Fatalf("%s: %v", what, err)
+	}
+	return err == nil
+}
+
+// overwrite changes a file in place, and returns a function that restores it.
+func overwrite(t *testing.T, path string, at int, change func([]byte)) (restore func()) {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	must(t, err)
+	old := make([]byte, 8)
+	n, _ := f.ReadAt(old, int64(at)) // It may reach the end of the file.
+	changed := bytes.Clone(old[:n])
+	change(changed)
+	_, err = f.WriteAt(changed, int64(at))
+	must(t, err)
+	return func() {
+		_, err := f.WriteAt(old[:n], int64(at))
+		must(t, errors.Join(err, f.Close()))
+	}
+}
+
+func (tr *tree) path(id uint64) string { return table.NewFilename(id, tr.db.Opts().Dir) }
+
+// listsNoBlocks reports whether damage has removed the list of blocks from an index. Badger then exits the
+// process in any seek, also in one whose result does not depend on the table.
+func listsNoBlocks(x *tableIndex) bool {
+	defer func() { _ = recover() }()
+	return !x.mapped.Offsets(new(fb.BlockOffset), 0)
+}
+
+// Wherever a table is damaged while it is open, each read returns the right result or an error.
+func TestDamageNeverChangesAResult(t *testing.T) {
+	tr, rnd := newTree(t), rand.New(rand.NewPCG(1, 2))
+	must(t, errors.Join(tr.getAll(), tr.scan("", "", false, true), tr.scan("", "", true, true)))
+	changes := []func([]byte){
+		func(b []byte) { b[0] ^= 1 << rnd.IntN(8) },
+		func(b []byte) { clear(b) },
+		func(b []byte) { copy(b, "\xff\xff\xff\xff\xff\xff\xff\xff") },
+	}
+	failed, passed := 0, 0
+	for _, victim := range slices.Concat(tr.reader.listing.runs...) {
+		x := victim.index.Load()
+		for at := range len(victim.data) {
+			if at < x.offset && rnd.IntN(40) > 0 || rnd.IntN(3) > 0 {
+				continue
+			}
+			restore := overwrite(t, victim.path, at, changes[rnd.IntN(len(changes))])
+			if listsNoBlocks(x) {
+				restore()
+				continue
+			}
+			what := fmt.Sprintf("byte %d of table %d", at, victim.id)
+			lo := rnd.IntN(treeKeys)
+			reads := []func() error{func() error { return tr.scan("", "", at%2 == 0, true) }}
+			for _, reverse := range []bool{false, true} {
+				reads = append(reads, func() error { return tr.scan(treeKey(lo), treeKey(lo+rnd.IntN(30)), reverse, true) })
+			}
+			for i := range treeKeys {
+				reads = append(reads, func() error { return tr.get(treeKey(i)) })
+			}
+			for _, read := range reads {
+				if tr.survives(what, read) {
+					passed++
+				} else {
+					failed++
+				}
+			}
+			restore()
+		}
+	}
+	if failed == 0 || passed < failed {
+		t.Errorf("%d reads failed and %d passed", failed, passed)
+	}
+}
+
+// Each kind of damage hides a key from Badger without a trace, which is the negative control.
+func TestDamageThatBadgerIgnores(t *testing.T) {
+	tr := newTree(t)
+	must(t, tr.getAll())
+	victim := tr.reader.listing.runs[2][1]
+	x := victim.index.Load()
+	entry := x.entry(1)
+	offsetOf := func(part []byte) int { return cap(victim.data) - cap(part) }
+	for _, c := range []struct {
+		name       string
+		at         int
+		with       string
+		hidesScans bool
+	}{
+		{"framing of a block", int(entry.offset+entry.length) - lengthBytes, "\xff", true},
+		{"key in the index", offsetOf(entry.firstKey), "z", false},
+		{"Bloom filter", offsetOf(x.filter), "\x00\x00\x00\x00\x00\x00\x00\x00", false},
+		{"length of the Bloom filter", offsetOf(x.filter) - lengthBytes, "\x00", false},
+	} {
+		restore := overwrite(t, victim.path, c.at, func(b []byte) { copy(b, c.with) })
+		before, hidden := ChecksumMismatches(), 0
+		for key := range tr.values {
+			if _, err := tr.txn.Get([]byte(key)); err == nil {
+				continue
+			}
+			hidden++
+			if damage, ok := errors.AsType[*DamagedError](tr.get(key)); !ok || damage.File != filepath.Base(victim.path) {
+				t.Errorf("%s: reading %s returned %v", c.name, key, tr.get(key))
+			}
+		}
+		if hidden == 0 || ChecksumMismatches() != before || c.hidesScans && !errors.Is(tr.scan("", "", false, false), errWrong) {
+			t.Errorf("%s: Badger alone misses %d keys; if it now reports such damage, remove Reader", c.name, hidden)
+		}
+		if _, err := VerifyTables(tr.db.Opts().Dir, []uint64{victim.id}); err == nil {
+			t.Errorf("%s: the table passed VerifyTables", c.name)
+		}
+		restore()
+	}
+}
+
+// A scan fails at each block that it needs, and does not fail at the others.
+func TestScanChecksItsOwnBlocks(t *testing.T) {
+	tr := newTree(t)
+	must(t, tr.getAll())
+	for _, victim := range tr.reader.listing.runs[2] {
+		x := victim.index.Load()
+		for block := range x.entrySums {
+			e := x.entry(block)
+			first := int(e.firstKey[1]-'0')*100 + int(e.firstKey[2]-'0')*10 + int(e.firstKey[3]-'0')
+			restore := overwrite(t, victim.path, int(e.offset+e.length)-lengthBytes, func(b []byte) { b[0] = 0xff })
+			for _, reverse := range []bool{false, true} {
+				for lo := 0; lo < treeKeys; lo += 7 {
+					hi := lo + 20
+					what := fmt.Sprintf("block from key %d, scan of [%d, %d), reverse %t", first, lo, hi, reverse)
+					ok := tr.survives(what, func() error { return tr.scan(treeKey(lo), treeKey(hi), reverse, true) })
+					if needed, far := lo <= first && first < hi, first > hi+15 || first < lo-15; ok && needed || !ok && far {
+						t.Errorf("%s: succeeded is %t", what, ok)
+					}
+				}
+			}
+			restore()
+		}
+	}
+}
+
+// A read checks the tables that a compaction has written, and does not take the deleted ones for damage.
+func TestReaderFollowsCompactions(t *testing.T) {
+	for name, read := range map[string]func(*tree) error{
+		"point read with the old listing": (*tree).getAll,
+		"scan":                            func(tr *tree) error { return tr.scan("", "", false, true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				tr := newTree(t)
+				must(t, tr.db.Flatten(1))
+				must(t, read(tr))
+				defer overwrite(t, tr.path(tr.db.Tables()[0].ID), 10, func(b []byte) { b[0]++ })()
+				if tr.survives(name, func() error { return read(tr) }) {
+					t.Error("the damage was not found")
+				}
+			})
+		})
+	}
+}
+
+// Nothing fails in the listed tables when a flush adds one, so only the listing's age makes a point read
+// look again.
+func TestListingExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := newTree(t)
+		for round := range 2 {
+			time.Sleep(time.Second)
+			must(t, tr.getAll())
+			key := fmt.Sprint("new", round)
+			before := len(tr.db.Tables())
+			for len(tr.db.Tables()) == before {
+				must(t, tr.db.Update(func(txn *badger.Txn) error {
+					for i := range 100 {
+						must(t, txn.Set(fmt.Append(nil, key, i), make([]byte, 1000)))
+					}
+					return nil
+				}))
+				synctest.Wait()
+			}
+			time.Sleep(ListingTTL)
+			synctest.Wait()
+			must(t, tr.get("absent"))
+			if listed := len(slices.Concat(tr.reader.listing.runs...)); listed != before+1 {
+				t.Errorf("round %d: %d of %d tables are listed", round, listed, before+1)
+			}
+		}
+	})
+}
+
+// A long scan keeps reading the tables that a compaction has replaced, so it must keep checking them.
+func TestScanChecksReplacedTables(t *testing.T) {
+	tr := newTree(t)
+	it, err := tr.reader.NewIterator(tr.txn, badger.IteratorOptions{}, nil, nil)
+	must(t, err)
+	defer it.Close()
+	it.Seek(nil)
+	last := tr.reader.listing.runs[2][len(tr.reader.listing.runs[2])-1]
+	must(t, tr.db.Flatten(1))
+	must(t, tr.scan("", "", false, true))
+	defer overwrite(t, last.path, 10, func(b []byte) { b[0]++ })()
+	for it.Valid() && it.Check() == nil {
+		it.Next()
+	}
+	if _, damaged := errors.AsType[*DamagedError](it.Check()); !damaged {
+		t.Errorf("the scan ended with %v", it.Check())
+	}
+}
+
+func TestTruncatedTableIsDamage(t *testing.T) {
+	path := table.NewFilename(1, withTables(t, 1).Dir)
+	checker, err := MapTable(path)
+	must(t, err)
+	defer checker.Unmap()
+	must(t, os.Truncate(path, 5000))
+	if _, err := checker.MayHold(1); err == nil || !strings.Contains(err.Error(), "damaged: 000001.sst at byte 5000: the file is truncated") {
+		t.Errorf("the error is %v", err)
+	}
+}
