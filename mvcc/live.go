@@ -46,5 +46,11 @@ func Tombstone(value []byte) (at op.Timestamp, ok bool) {
 	return op.Timestamp(binary.BigEndian.Uint64(value[timestampOffset:])), true
 }
 
+// IsLive reports whether CountCurrent counts an encoded current record.
+func IsLive(value []byte) bool {
+	s, err := decode(value)
+	return err == nil && s.TS > 0 && !s.Deleted
+}
+
 // timestampOffset is the position of the timestamp in an encoded record.
 const timestampOffset = 3

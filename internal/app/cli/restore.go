@@ -80,7 +80,7 @@ func verifyCommand() *cli.Command {
 }
 
 func recoverCommand() *cli.Command {
-	flags := append(newClusterFlags(), &cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty"},
+	flags := append(newClusterFlags(), &cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty, or if its replica has lost records"},
 		&cli.BoolFlag{Name: "whole-transactions", Usage: "drop all writes after the end of a range that the report calls UNVERIFIED"})
 	command := clientCommand("recover", "DIR [DIR...] [options]", "create a data directory from the survivors of a lost majority", flags, recoverDirectories)
 	command.Description = recoverDescription

@@ -111,9 +111,9 @@ func (r checkedReader) Read(b []byte) (int, error) {
 	return r.src.Read(b)
 }
 
-// admit asks the host whether a received snapshot may be applied, based on its header.
+// admit refuses a received snapshot that lacks records, and asks the host whether it may be applied.
 func (m *stateMachine) admit(stream io.Reader) error {
-	s, err := fsm.ReadHeader(stream)
+	s, err := fsm.CheckSnapshot(stream)
 	if err != nil {
 		return err
 	}

@@ -50,6 +50,7 @@ type Machine struct {
 	cache    *recordCache
 	applier  applier
 	expiries expiryCounter
+	exports  exportCheck
 	// indexer adds the versions of each batch to the change index.
 	indexer storage.ChangeWriter
 }

@@ -35,7 +35,11 @@ func (m *Machine) Ingest(stream io.Reader, rest io.Writer) error {
 		return err
 	}
 	all := ranges(m.id, &s)
-	if err := m.loader().ingestRanges(in, &s, all, len(all)); err != nil {
+	err = m.loader().ingestRanges(in, &s, all, len(all))
+	if err == nil {
+		err = in.live.compare(&s)
+	}
+	if err != nil {
 		return errors.Join(err, m.loader().clearAll(&s, all)) // the disk may be full
 	}
 	if err := m.store.Checkpoint(nil); err != nil {

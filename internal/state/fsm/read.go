@@ -20,6 +20,9 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	if m.collected(at, o) {
 		return op.Result{Status: op.Collected}, nil
 	}
+	if err := m.checkExport(r, at, o); err != nil {
+		return op.Result{}, err
+	}
 	if n, ok, err := m.countFromCounters(r, at, o); ok || err != nil {
 		return outcome(op.Result{Int: n}, err)
 	}

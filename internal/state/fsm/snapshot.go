@@ -65,8 +65,7 @@ func ranges(id uint32, s *State) (all []keyRange) {
 func writePairs(out *streamWriter, r mvcc.Reader, id uint32, s *State, pace func(bytes int) error) error {
 	for _, span := range ranges(id, s) {
 		err := r.Scan(span.lo, span.hi, false, false, func(key, value []byte) (bool, error) {
-			out.bytes(key)
-			out.bytes(value)
+			out.pair(key, value)
 			return true, cmp.Or(out.err, pace(len(key)+len(value)))
 		})
 		if err != nil {
@@ -80,7 +79,8 @@ func writePairs(out *streamWriter, r mvcc.Reader, id uint32, s *State, pace func
 // sender is no longer the leader in that case.
 var errReplaced = errors.New("cannot send a snapshot while another is being applied")
 
-// Snapshot writes the partition's state as of one applied index, and returns that index.
+// Snapshot writes the partition's state as of one applied index, and returns that index. After an error the
+// stream lacks its end, so no receiver accepts it.
 func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
 	before, _ := m.Stable()
 	snap := m.store.Snapshot()
@@ -99,6 +99,9 @@ func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
 	out.header(snapshotMagic, &s)
 	if err := writePairs(out, snap, m.id, &s, func(int) error { return nil }); err != nil {
 		return 0, err
+	}
+	if err := out.live.compare(&s); err != nil {
+		return 0, miscountedCopy(m.id, err)
 	}
 	out.bytes(nil)
 	return s.Index, out.end()

@@ -17,6 +17,8 @@ type streamWriter struct {
 	w   *bufio.Writer
 	sum hash.Hash32
 	err error
+	// live counts the pairs that were written.
+	live liveTally
 }
 
 func newStreamWriter(w io.Writer) *streamWriter {
@@ -33,6 +35,12 @@ func (s *streamWriter) raw(b []byte) {
 func (s *streamWriter) bytes(b []byte) {
 	s.raw(binary.AppendUvarint(s.w.AvailableBuffer(), uint64(len(b))))
 	s.raw(b)
+}
+
+func (s *streamWriter) pair(key, value []byte) {
+	s.bytes(key)
+	s.bytes(value)
+	s.live.add(key, value)
 }
 
 func (s *streamWriter) header(magic string, state *State) {
@@ -61,6 +69,8 @@ type streamReader struct {
 	r   *bufio.Reader
 	sum hash.Hash32
 	err error
+	// live counts the pairs that were read.
+	live liveTally
 
 	ingested   bool // the header has ingestedMagic
 	one        [1]byte
@@ -116,6 +126,7 @@ func (s *streamReader) pair() (key, value []byte) {
 	if s.err != nil {
 		return nil, nil
 	}
+	s.live.add(s.key, s.value)
 	return s.key, s.value
 }
 

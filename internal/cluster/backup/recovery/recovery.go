@@ -38,7 +38,8 @@ type Options struct {
 	Dirs []string // The surviving data directories, which no server may be using.
 	// Scratch is a directory for their copies, which Salvage creates and removes.
 	Scratch string
-	// AllowMissing leaves a range without a surviving replica empty instead of failing.
+	// AllowMissing leaves a range without a surviving replica empty instead of failing, and accepts a
+	// replica that has lost records.
 	AllowMissing bool
 	// WholeTransactions drops all writes that could belong to an incomplete transaction, also without
 	// evidence that they do.
@@ -101,10 +102,40 @@ func (r *recovery) open(ctx context.Context) error {
 	if missing := r.missing(); len(missing) > 0 && !r.o.AllowMissing {
 		return fmt.Errorf("%w for %s", ErrMissing, strings.Join(missing, ", and for "))
 	}
+	if err := r.checkCounts(); err != nil {
+		return err
+	}
 	if err := r.resolveTransactions(ctx); err != nil {
 		return err
 	}
 	return r.checkCut()
+}
+
+// checkCounts returns an error if a chosen replica has lost keys, locks or sequences. With AllowMissing it
+// only reports the loss.
+func (r *recovery) checkCounts() error {
+	checked := map[*replica]bool{}
+	for _, rg := range r.ranges.present() {
+		rep, s := rg.replica, rg.replica.survivor
+		if checked[rep] {
+			continue
+		}
+		checked[rep] = true
+		snap := s.store.Snapshot()
+		err := fsm.CheckCounts(snap, rep.id)
+		snap.Close()
+		switch {
+		case err == nil:
+		case !errors.Is(err, fsm.ErrMiscounted):
+			return fmt.Errorf("%s: partition %d: %w; leave this directory out", s.dir, rep.id, err)
+		case !r.o.AllowMissing:
+			return fmt.Errorf("%s: partition %d: %w; leave this directory out, or pass --allow-missing-ranges to recover the rest", s.dir, rep.id, err)
+		default:
+			rep.complete = false
+			s.warnings = append(s.warnings, fmt.Sprintf("LOST: records of partition %d in %s (%v).", rep.id, s.dir, err))
+		}
+	}
+	return nil
 }
 
 // checkCut returns an error if a range no longer has the history to be read at the cut.
