@@ -75,6 +75,7 @@ func (c fakeCluster) want(t *testing.T, prefix string, want map[string]int) {
 func TestRequestsGoToTheLeader(t *testing.T) {
 	routed(t, []string{"n0", "down", "n1", "n2"}, func(t *testing.T, c fakeCluster, p *Pool) {
 		warm(t, p)
+		c.want(t, "CLUSTER MYID", map[string]int{"n0": 1, "n1": 1, "n2": 1})
 		p.Set(t.Context(), lowName, "v")
 		p.Do(t.Context(), "KSET", "x{"+highName+"}", "v")
 		p.Sequence(highName).Next(t.Context())
@@ -136,7 +137,8 @@ func TestRefusedRoutesAreNotReadAgainSoon(t *testing.T) {
 }
 
 func TestNameOf(t *testing.T) {
-	for command, want := range map[string]string{"get k": "k", "LEASE RENEW 7": "7", "LEASE GRANT 7": "", "EVALSHA abc 1 k": "", "CONFIG GET x": "", "GET": ""} {
+	for command, want := range map[string]string{"get k": "k", "LEASE RENEW 7": "7", "LEASE GRANT 7": "", "EVALSHA abc 1 k": "", "CONFIG GET x": "", "GET": "",
+		"LEASE HELP": "", "LEASE SCAN 0": ""} {
 		if got := nameOf(strings.Fields(command)); got != want {
 			t.Errorf("%s is routed by %q, want %q", command, got, want)
 		}

@@ -113,3 +113,51 @@ func TestProclaimNamesTheVersion(t *testing.T) {
 		}
 	})
 }
+
+// A takeover names the hold of its own owner, and keeps its condition if the look-up is unanswered.
+func TestTakeOverFindsItsOwnHold(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		holder := func(owner, token string) string {
+			return "*4\r\n+owner\r\n+" + owner + "\r\n+token\r\n:" + token + "\r\n"
+		}
+		f.script(map[string][]string{
+			"LOCK x a 15000 SHARED REPLACE 0": {"-ERR the owner already holds lock 'x' with another token\r\n"},
+			"LOCK x a 15000 SHARED REPLACE 5": {":9\r\n"},
+			"LOCKINFO":                        {"drop", "*2\r\n+holders\r\n*2\r\n" + holder("a", "5") + holder("b", "6")},
+		})
+		hold, err := p.Acquire(t.Context(), LockRequest{Names: []string{"x"}, Owner: "a", Shared: true})
+		if err != nil || hold.Token() != 9 {
+			t.Errorf("%v after %q", err, f.called("LOCK"))
+		}
+	})
+}
+
+// A grant whose reply was lost is released although the last attempt has a definite error.
+func TestRefusalAfterALostGrant(t *testing.T) {
+	for _, owner := range []string{"", "a"} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.script(map[string][]string{"LOCK ": {"late drop", "-NOPERM no\r\n"}, "LOCKINFO": {"drop", ""}})
+			if _, err := p.Acquire(t.Context(), LockRequest{Names: []string{"x"}, Owner: owner}); err == nil || f.owner("x") != "" {
+				t.Errorf("%v; x is held by %q after %q", err, f.owner("x"), f.called(""))
+			}
+		})
+	}
+}
+
+// The background release also covers a hold with another token, which a late LOCK has acquired.
+func TestReleaseIsRepeatedInTheBackground(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.script(map[string][]string{"LOCK ": {"drop", ""}, "UNLOCK": {"-CLUSTERDOWN no\r\n"}})
+		hold := mustLock(t, p)
+		if hold.Unlock(t.Context()) == nil {
+			t.Error("Unlock has succeeded")
+		}
+		time.Sleep(2 * callTimeout)
+		f.take("x", hold.Owner(), time.Hour)
+		f.script(nil)
+		time.Sleep(callTimeout)
+		if f.owner("x") != "" {
+			t.Errorf("x is still held after %q", f.called("UNLOCK"))
+		}
+	})
+}
