@@ -10,12 +10,9 @@ import (
 
 // TestUpgradeProcedure runs the documented upgrade on a cluster of the release.
 func TestUpgradeProcedure(t *testing.T) {
-	if *record != "" {
-		t.Skip("nothing to record")
-	}
 	docrun.Need(t, "install")
 	steps := docrun.Blocks(t, "../../../docs/operations/upgrade.md", "Upgrade a cluster", 2)
-	old, nodes := releasedBinary(t), newMembers(t, 3)
+	old, nodes := releasedBinary(t, previous), newMembers(t, 3)
 	for _, m := range nodes {
 		m.run(old)
 	}
@@ -37,6 +34,6 @@ func TestUpgradeProcedure(t *testing.T) {
 		m.await("the release", "GET", "written-by")
 	}
 	for _, m := range nodes {
-		m.await("cluster_version:3", "INFO", "cluster")
+		m.await("cluster_version:4", "INFO", "cluster")
 	}
 }

@@ -1,8 +1,11 @@
 package release
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -101,13 +104,75 @@ func writeOtherDatabase(s *server) {
 	s.must("SELECT 0")
 }
 
+// filedValue is a replaced version that the release has moved to a history file.
+const filedValue = "Zq7#xV2!mK9@pW4$"
+
+// writeStreams stores, in database 4, what release 1.2.0 added.
+func writeStreams(s *server) {
+	s.must("SELECT 4")
+	for _, command := range []string{
+		"XADD events 1-1 kind a", "XADD events 2-1 kind b", "XADD events 3-1 kind c", "XADD events 4-1 kind d", "XDEL events 4-1",
+		"XGROUP CREATE events workers 0", "XREADGROUP GROUP workers w1 COUNT 2 STREAMS events >", "XACK events workers 1-1",
+		"SETBIT bits 77 1", "SET far v EXAT 10413792000", "LOCK broken grace 60000", "LOCKBREAK broken",
+		"SET filed " + filedValue, "SET filed current",
+	} {
+		s.must(command)
+	}
+	s.must("MULTI")
+	for i := 1; i <= 1000; i++ {
+		s.must(fmt.Sprintf("XADD large-stream %d-0 field value-%[1]d", i))
+	}
+	s.must("EXEC")
+	s.must("SELECT 0")
+}
+
+// TestRecordingHasHistoryFilesAndStreams keeps a new recording from covering less than it should.
+func TestRecordingHasHistoryFilesAndStreams(t *testing.T) {
+	const recorded = "testdata/1.2.0/"
+	for _, name := range []string{"stopped.tgz", "killed.tgz"} {
+		files, _ := filepath.Glob(filepath.Join(unpack(t, recorded+name), "store", "*.hist"))
+		if !slices.ContainsFunc(files, func(file string) bool {
+			content, _ := os.ReadFile(file)
+			return bytes.Contains(content, []byte(filedValue))
+		}) {
+			t.Errorf("none of the %d history files in %s has the replaced value", len(files), name)
+		}
+	}
+	streams := []string{"XLEN large-stream => :1000", `XPENDING events workers => *[:1 $"2-1"`}
+	for name, facts := range map[string][]string{"stored.txt": append(streams, filedValue), "restored.txt": streams} {
+		transcript := strings.Join(readLines(t, recorded+name), "\n")
+		for _, fact := range facts {
+			if !strings.Contains(transcript, fact) {
+				t.Errorf("%s lacks %s", name, fact)
+			}
+		}
+	}
+}
+
+// recordStoredData repeats the recording until the kill has left both kinds of unresolved commits.
 func recordStoredData(t *testing.T, recorded string) {
+	for range 200 {
+		recordKilled(t, recorded)
+		if complete, incomplete := unresolvedCommits(t, recorded+"killed.tgz"); len(complete) > 0 && len(incomplete) > 0 {
+			break
+		}
+	}
+	dir := unpack(t, recorded+"killed.tgz")
+	if code, err := start(t, dir).Stop(); code != 0 || err != nil {
+		t.Fatalf("shutdown: exit code %d, %v", code, err)
+	}
+	pack(t, dir, recorded+"stopped.tgz")
+}
+
+// recordKilled records the backups, stored.txt and the directory of a killed node.
+func recordKilled(t *testing.T, recorded string) {
 	dir, backups := t.TempDir(), t.TempDir()
 	s := start(t, dir, "--partitions", "2")
 	for _, command := range firstWrites {
 		s.must(command)
 	}
 	writeOtherDatabase(s)
+	writeStreams(s)
 	s.must("SCRIPT LOAD return(7)")
 	id := s.must("BACKUP TO " + filepath.Join(backups, "full")).Int
 	s.must("PARTITION SPLIT 1")
@@ -118,10 +183,6 @@ func recordStoredData(t *testing.T, recorded string) {
 	s.must(fmt.Sprint("BACKUP TO ", filepath.Join(backups, "incremental"), " SINCE ", id))
 	replay(s, recorded+"stored.txt", false, true)
 	pack(t, backups, recorded+"backups.tgz")
-	s.Kill()
+	killDuringCommits(s)
 	pack(t, dir, recorded+"killed.tgz")
-	if code, err := start(t, dir).Stop(); code != 0 || err != nil {
-		t.Fatalf("shutdown: exit code %d, %v", code, err)
-	}
-	pack(t, dir, recorded+"stopped.tgz")
 }

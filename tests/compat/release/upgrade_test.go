@@ -1,8 +1,6 @@
 package release
 
 import (
-	"context"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,35 +18,6 @@ import (
 	"kahuna/tests/workload"
 )
 
-// The previous release, from which a rolling upgrade must work.
-const releaseName, releaseCommit = "1.1.0", "41ea5dae"
-
-var released = flag.String("released", "", "use this released `binary` in the upgrade tests instead of building it")
-
-// releasedBinary builds the release from the repository's history.
-func releasedBinary(t *testing.T) string {
-	if *released != "" {
-		return *released
-	}
-	if exec.Command("git", "cat-file", "-e", releaseCommit+"^{commit}").Run() != nil {
-		t.Skipf("commit %s is not in this clone", releaseCommit)
-	}
-	path, err := buildRelease()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-// buildRelease builds the release once, in the temporary directory of the build under test.
-var buildRelease = sync.OnceValues(func() (string, error) {
-	dir := filepath.Join(filepath.Dir(binary), releaseCommit)
-	if err := framework.Export(context.Background(), "../../..", releaseCommit, dir); err != nil {
-		return "", err
-	}
-	return framework.Build(dir, dir)
-})
-
 // member is a node that keeps its directory and addresses when its binary changes.
 type member struct {
 	t            *testing.T
@@ -56,6 +25,7 @@ type member struct {
 	client, peer string
 	admin, join  string
 	proc         *framework.Process
+	manual       bool // whether a release, too, gets upgrade-finalize set to manual
 }
 
 // patience bounds every wait. It allows for a heavily loaded machine.
@@ -106,7 +76,7 @@ func (m *member) spawn(program string) {
 	if m.join != "" {
 		args = append(args, "--join", m.join)
 	}
-	if program == binary {
+	if program == binary || m.manual {
 		args = append(args, "--upgrade-finalize", "manual")
 	}
 	var err error
@@ -162,17 +132,11 @@ func (m *member) await(want string, args ...string) {
 // TestRollingUpgrade upgrades a cluster of the release under load, rolls one node back, upgrades it
 // again and finalizes.
 func TestRollingUpgrade(t *testing.T) {
-	if *record != "" {
-		t.Skip("nothing to record")
-	}
-	if err := framework.NoteSources("../../.."); err != nil {
-		t.Fatal(err)
-	}
-	old, all := releasedBinary(t), newMembers(t, 4)
+	old, all := releasedBinary(t, previous), newMembers(t, 4)
 	nodes, late := all[:3], all[3]
 	nodes[0].run(old)
 	nodes[1].run(old)
-	nodes[2].run(binary) // A new node of this build joins at version 2, and can go back.
+	nodes[2].run(binary) // A new node of this build joins at version 3, and can go back.
 	nodes[0].await("placement:complete", "INFO", "cluster")
 
 	w := workload.New("u.", 1)
@@ -211,14 +175,14 @@ func TestRollingUpgrade(t *testing.T) {
 	progress(nodes[2])
 	install(nodes[0], binary)
 	install(nodes[1], binary)
-	nodes[1].await("cluster_version:2", "INFO", "cluster")
+	nodes[1].await("cluster_version:3", "INFO", "cluster")
 	install(nodes[2], old)
-	nodes[0].await(releaseName, "NODE", "INFO", "n2")
-	nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+releaseName, "NODE", "FINALIZE")
+	nodes[0].await(previous, "NODE", "INFO", "n2")
+	nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+previous, "NODE", "FINALIZE")
 	install(nodes[2], binary)
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	for _, m := range nodes {
-		m.await("cluster_version:3", "INFO", "cluster")
+		m.await("cluster_version:4", "INFO", "cluster")
 	}
 	progress(nodes[0])
 
@@ -229,7 +193,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	install(nodes[1], binary)
 	await(t, func() error {
-		if want := "the cluster is at version 3"; !strings.Contains(late.log(), want) {
+		if want := "the cluster is at version 4"; !strings.Contains(late.log(), want) {
 			return fmt.Errorf("the joining release has not logged %q", want)
 		}
 		return nil
