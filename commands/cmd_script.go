@@ -54,7 +54,7 @@ func scriptingRows() []command.Row {
 			Sub: []command.Row{
 				{Name: "load", Arity: 3, Flags: "noscript stale", Syntax: "script", Since: "2.6.0",
 					Complexity: "O(N) where N is the length of the script", Parse: parseScriptLoad,
-					Summary: "Store a script for EVALSHA on any node, until SCRIPT FLUSH. Returns its SHA1 digest."},
+					Summary: "Store a script for EVALSHA on any node. Returns its SHA1 digest."},
 				{Name: "exists", Arity: -3, Flags: "noscript", Syntax: "sha1 [sha1 ...]", Since: "2.6.0",
 					Complexity: command.Linear("scripts"), Parse: parseScriptExists,
 					Summary: "Return 1 for each script that is stored, otherwise 0."},

@@ -329,4 +329,5 @@ func (emptyScriptStore) Save(context.Context, string, string) error         { re
 func (emptyScriptStore) Pin(context.Context, string, string) error          { return nil }
 func (emptyScriptStore) Load(context.Context, string) (string, bool, error) { return "", false, nil }
 func (emptyScriptStore) Flush(context.Context) error                        { return nil }
+func (emptyScriptStore) Use(context.Context, string)                        {}
 func (emptyScriptStore) Generation() uint64                                 { return 0 }

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-
-	"kahuna/internal/cluster/router"
 )
 
 // Each script's text is an entry under its SHA-1. One index lists the scripts of EVAL, and another
@@ -21,7 +19,8 @@ const (
 	scriptPrefix   = "script/"
 )
 
-// The limits of each index. Beyond them, Save evicts the oldest scripts and Pin fails.
+// The limits of each index. Beyond them, Save evicts the oldest scripts of its index, and Pin the least
+// recently used of its own (see scriptuses.go).
 const (
 	scriptsMax      = 4096
 	scriptsBytesMax = 32 << 20
@@ -34,10 +33,11 @@ const (
 // in which they were written. Flush increments the generation, which invalidates them even if their
 // deletion fails.
 //
-// Pin writes the index row and then the text. An eviction reads the text's version, then the pinned
-// index, and deletes only that version. So it either sees the row or cannot delete the new text.
+// Pin writes the index row and then the text. An eviction reads the text's version, then the
+// indexes, and deletes only that version. So it either sees the row or cannot delete the new text.
 type Scripts struct {
 	store *Store
+	uses  scriptUses
 
 	mu         sync.Mutex
 	changed    <-chan struct{} // from Store.Changed, taken before generation was read
@@ -73,10 +73,6 @@ func (x *scriptIndex) has(name []byte) bool {
 	return false
 }
 
-func (x *scriptIndex) append(name []byte, size int) {
-	x.rows = binary.BigEndian.AppendUint32(append(x.rows, name...), uint32(size))
-}
-
 // bytes returns the total size of the listed scripts.
 func (x *scriptIndex) bytes() (total int) {
 	for row := range slices.Chunk(x.rows, scriptRow) {
@@ -87,28 +83,14 @@ func (x *scriptIndex) bytes() (total int) {
 
 // add appends a script and returns the SHA-1s of the scripts that it evicts.
 func (x *scriptIndex) add(name []byte, size int) (evicted []string) {
-	x.append(name, size)
+	x.rows = binary.BigEndian.AppendUint32(append(x.rows, name...), uint32(size))
 	total := x.bytes()
-	for len(x.rows) > scriptsMax*scriptRow || total > scriptsBytesMax && len(x.rows) > scriptRow {
+	for x.count() > scriptsMax || total > scriptsBytesMax && x.count() > 1 {
 		evicted = append(evicted, hex.EncodeToString(x.rows[:20]))
 		total -= int(binary.BigEndian.Uint32(x.rows[20:]))
 		x.rows = x.rows[scriptRow:]
 	}
 	return evicted
-}
-
-// pin appends a script unless it is listed. It fails if the index has no room.
-func (x *scriptIndex) pin(name []byte, size int) error {
-	if x.has(name) {
-		return nil
-	}
-	count, total := len(x.rows)/scriptRow, x.bytes()
-	if count >= scriptsMax || total+size > scriptsBytesMax {
-		return fmt.Errorf("%w: %d scripts with %d bytes are loaded (limits %d scripts and %d bytes); use EVAL, or remove them with SCRIPT FLUSH",
-			router.ErrTooLarge, count, total, scriptsMax, scriptsBytesMax)
-	}
-	x.append(name, size)
-	return nil
 }
 
 var errFlushed = errors.New("the scripts were flushed concurrently")
@@ -118,8 +100,7 @@ func (s *Scripts) Save(ctx context.Context, sha, body string) error {
 	return s.write(ctx, sha, body, s.save)
 }
 
-// Pin is like Save, but the script stays until Flush. It returns router.ErrTooLarge if the pinned
-// scripts would exceed their limits.
+// Pin is like Save, but only Pin evicts the script.
 func (s *Scripts) Pin(ctx context.Context, sha, body string) error {
 	return s.write(ctx, sha, body, s.pin)
 }
@@ -200,11 +181,16 @@ func (s *Scripts) pin(ctx context.Context, name []byte, body string) error {
 		return err
 	}
 	if pinned.generation == index.generation && pinned.has(name) { // An earlier Pin may have failed before the text.
-		if _, found, err := s.Load(ctx, hex.EncodeToString(name)); err != nil || found {
+		sha := hex.EncodeToString(name)
+		s.Use(ctx, sha)
+		if _, found, err := s.Load(ctx, sha); err != nil || found {
 			return err
 		}
 	}
+	var evicted []string
+	uses := s.uses.get()
 	err = s.store.Change(ctx, pinnedIndexKey, func(b []byte) ([]byte, error) {
+		evicted = nil
 		now := decodeScripts(b)
 		if now.generation > index.generation {
 			return nil, errFlushed
@@ -212,16 +198,23 @@ func (s *Scripts) pin(ctx context.Context, name []byte, body string) error {
 		if now.generation < index.generation {
 			now = scriptIndex{generation: index.generation}
 		}
-		err := now.pin(name, len(body))
-		return now.encode(), err
+		now.moveToEnd(uses)
+		if !now.has(name) {
+			evicted = now.add(name, len(body))
+		}
+		return now.encode(), nil
 	})
 	if err != nil {
 		return err
 	}
+	s.uses.forget(uses)
+	for _, sha := range evicted {
+		s.evict(ctx, sha)
+	}
 	return s.writeText(ctx, name, body, index.generation)
 }
 
-// evict deletes a script's text unless it is pinned. If that fails, the text stays until the next
+// evict deletes a script's text unless an index lists it. If that fails, the text stays until the next
 // Flush.
 func (s *Scripts) evict(ctx context.Context, sha string) {
 	text, found, err := s.store.Get(ctx, scriptPrefix+sha)
@@ -229,9 +222,11 @@ func (s *Scripts) evict(ctx context.Context, sha string) {
 		return
 	}
 	name, _ := hex.DecodeString(sha) // scriptIndex.add has encoded it
-	pinned, err := s.index(ctx, pinnedIndexKey)
-	if err != nil || pinned.generation >= generationOf(text.Value) && pinned.has(name) {
-		return
+	for _, key := range []string{pinnedIndexKey, scriptIndexKey} {
+		index, err := s.index(ctx, key)
+		if err != nil || index.generation >= generationOf(text.Value) && index.has(name) {
+			return
+		}
 	}
 	_ = s.store.Delete(ctx, text.Key, text.Version)
 }

@@ -14,7 +14,6 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/router"
 )
 
 func TestScripts(t *testing.T) {
@@ -61,7 +60,7 @@ func testScripts(t *testing.T, n *node.Node) {
 	}
 }
 
-// Only scripts that are not pinned are evicted, and Pin fails instead of evicting.
+// Save evicts only scripts that are not pinned.
 func TestPinnedScripts(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
 	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
@@ -90,9 +89,6 @@ func TestPinnedScripts(t *testing.T) {
 		for i := range fit {
 			must(s.Pin(ctx, name(large(i)), large(i)))
 		}
-		if err := s.Pin(ctx, name(large(99)), large(99)); !errors.Is(err, router.ErrTooLarge) {
-			t.Errorf("Pin beyond the limit: %v", err)
-		}
 		must(s.Pin(ctx, name(large(0)), large(0)))
 
 		kept := []string{"pinned", "saved first", "pinned first", large(0)}
@@ -102,7 +98,47 @@ func TestPinnedScripts(t *testing.T) {
 				t.Errorf("%.20q: found is %v, %v", body, found, err)
 			}
 		}
-		must(s.Flush(ctx))
-		must(s.Pin(ctx, name(large(99)), large(99)))
+	})
+}
+
+func TestPinEvictsTheLeastRecentlyUsed(t *testing.T) {
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
+		here, there, ctx := meta.NewScripts(n.Meta()), meta.NewScripts(n.Meta()), t.Context()
+		sha := func(i int) string { return name(fmt.Sprint(i)) }
+		pin := func(i int) {
+			t.Helper()
+			if err := here.Pin(ctx, sha(i), fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		const limit, stored = 4096, 8
+		for i := range stored {
+			pin(i)
+		}
+		// Rows without texts fill the index.
+		err := n.Meta().Change(ctx, "scripts-pinned", func(index []byte) ([]byte, error) {
+			index = slices.Clone(index)
+			for i := stored; i < limit; i++ {
+				row, _ := hex.DecodeString(sha(i) + "00000001")
+				index = append(index, row...)
+			}
+			return index, nil
+		})
+		if err = errors.Join(err, here.Save(ctx, sha(4), "4")); err != nil {
+			t.Fatal(err)
+		}
+		here.Use(ctx, sha(limit-1)) // It is not at risk, and the next check is due in a second.
+		here.Use(ctx, sha(0))
+		there.Use(ctx, sha(1))
+		pin(2)
+		for i := range 3 {
+			pin(limit + i)
+		}
+		// Of the evicted scripts 3 to 5, script 4 is also in the index of EVAL.
+		for i, want := range map[int]bool{0: true, 1: true, 2: true, 3: false, 4: true, 5: false, 6: true, limit: true} {
+			if _, found, err := there.Load(ctx, sha(i)); err != nil || found != want {
+				t.Errorf("script %d: found is %v, %v", i, found, err)
+			}
+		}
 	})
 }

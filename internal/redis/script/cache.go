@@ -15,8 +15,10 @@ import (
 type Store interface {
 	// Save stores a script and evicts old ones if there are too many.
 	Save(ctx context.Context, sha, body string) error
-	// Pin stores a script until the next Flush. It fails if too many are pinned.
+	// Pin stores a script that Save does not evict. If too many are pinned, it evicts the least recently used.
 	Pin(ctx context.Context, sha, body string) error
+	// Use records that a script is about to run. It rarely blocks.
+	Use(ctx context.Context, sha string)
 	// Load returns a script that any node has saved.
 	Load(ctx context.Context, sha string) (body string, found bool, err error)
 	// Flush removes all scripts.
@@ -63,9 +65,10 @@ func (c *Cache) Size() (scripts, bytes int) {
 	return c.used.Len(), c.bytes
 }
 
-// SaveDuring calls run and concurrently saves s to the store, unless s is already saved or the rate
-// limit is exceeded. If the save fails, the next call tries again.
+// SaveDuring records a use of s and calls run. It concurrently saves s to the store, unless s is already
+// saved or the rate limit is exceeded. If the save fails, the next call tries again.
 func (c *Cache) SaveDuring(ctx context.Context, s *Script, run func() error) error {
+	c.store.Use(ctx, s.SHA)
 	if s.saved.Load() || !c.saves.AllowN(c.engine.now(), 1) || s.saved.Swap(true) {
 		return run()
 	}
