@@ -67,13 +67,13 @@ func printEntry(c *session, escape escaper, entry *client.Reply) error {
 		if len(entry.Parts) > 0 {
 			entry = &entry.Parts[0]
 		}
-		return c.print(escape(entry.Text), map[string]any{"key": entry.Text})
+		return c.print(escape.key(entry.Text), map[string]any{"key": entry.Text})
 	}
 	if len(entry.Parts) < 3 {
 		return errors.New("malformed reply to KPREFIX")
 	}
 	key, value := entry.Parts[0].Text, &entry.Parts[1]
-	line, object := escape(key), map[string]any{"key": key}
+	line, object := escape.key(key), map[string]any{"key": key}
 	if !value.Nil() {
 		line += "\t" + escape.join(texts(value), "\t")
 		object = versionObject(&client.Reply{}, key, value)

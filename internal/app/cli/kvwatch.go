@@ -108,7 +108,7 @@ func printChange(c *session, escape escaper, r *client.Reply) error {
 		return errors.New("malformed reply to KCHANGES")
 	}
 	key := e.key.Text
-	line := fmt.Sprintf("%d\t%d\t%s", e.timestamp.Int, e.revision.Int, escape(key))
+	line := fmt.Sprintf("%d\t%d\t%s", e.timestamp.Int, e.revision.Int, escape.key(key))
 	if e.event != nil {
 		line += "\t" + cmp.Or(e.event.Text, "unknown")
 	}

@@ -66,6 +66,9 @@ func escaperFor(w io.Writer) escaper {
 	return strings.NewReplacer("\n", `\n`, "\r", `\r`).Replace
 }
 
+// key escapes a key in a listing. It also escapes tabs, which separate the key from the other columns.
+func (escape escaper) key(key string) string { return strings.ReplaceAll(escape(key), "\t", `\t`) }
+
 // join escapes each part and joins the parts with separator.
 func (escape escaper) join(parts []string, separator string) string {
 	escaped := make([]string, len(parts))

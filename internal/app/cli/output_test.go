@@ -19,6 +19,7 @@ func TestUserTextIsEscaped(t *testing.T) {
 	const piped = `one\r\ntwo` + "\t\x1b[31m\u009b\xff\n"
 	command(env, "kv", "set", "w/\xff", value)
 	command(env, "kv", "set", "w/\xfe", "x\x1b\u009b")
+	command(env, "kv", "set", "tab/a\tb", "c\td")
 	command(env, "seq", "next", "s\n\x1b")
 	c := client.New(client.Options{Addrs: []string{addr}})
 	defer c.Close()
@@ -34,6 +35,9 @@ func TestUserTextIsEscaped(t *testing.T) {
 		{[]string{"kv", "get", "w/\xff"}, 2, []string{value + "\n"}},
 		{[]string{"kv", "get", "list"}, 2, []string{`a\tb` + "\n" + piped}},
 		{[]string{"kv", "list", "w/"}, 2, []string{"w/\xff\t" + piped}},
+		{[]string{"kv", "list", "tab/"}, 1, []string{`tab/a\tb` + "\tc\td\n"}},
+		{[]string{"kv", "list", "tab/", "--keys-only"}, 1, []string{`tab/a\tb` + "\n"}},
+		{[]string{"kv", "watch", "tab/", "--since", "0", "--count", "1"}, 1, []string{`tab/a\tb` + "\tc\td\n"}},
 		{watch, 2, []string{"\t1\tw/\xff\t" + piped}},
 		{append(watch, "--json"), 2, []string{`"key-base64":"dy//"`, `"key-base64":"dy/+"`, `"x\u001b\u009b"`}},
 		{append(watch, "--meta"), 2, []string{"\t1\tw/\xff\tset\t" + piped}},
