@@ -100,7 +100,7 @@ type Collector struct {
 func New(cfg Config, deps Deps) *Collector {
 	return &Collector{
 		cfg: cfg, deps: deps, truncateNow: make(chan struct{}, 1),
-		history: &History{cfg: cfg, meta: deps.Meta, router: deps.Router, replicas: deps.Replicas},
+		history: &History{cfg: cfg, meta: deps.Meta, router: deps.Router, replicas: deps.Replicas, opened: time.Now()},
 	}
 }
 

@@ -50,6 +50,8 @@ type History struct {
 	meta     *meta.Store
 	router   *router.Router
 	replicas func() []*partition.Replica
+	// opened is when this node started.
+	opened time.Time
 	// lastSet is the latest override that was set through this node, or nil.
 	lastSet atomic.Pointer[retentionOverride]
 	// agreed is the argument of SetDefaultRetention, or 0.
@@ -60,7 +62,11 @@ type History struct {
 type historyState struct {
 	Safe  op.Timestamp `json:"safe"`
 	Holds []Hold       `json:"holds,omitempty"`
-	// Retention is zero until it is first set, which needs cluster version 2.
+	// Began is about when the cluster was created. The safe point stays 0 until it can pass that time,
+	// because a lower one would collect nothing and only refuse reads from the beginning of history.
+	// Release 1.2.0 drops the field, and raises the safe point at once.
+	Began op.Timestamp `json:"began,omitempty"`
+	// Retention is zero until it is first set.
 	Retention retentionOverride `json:"retention,omitzero"`
 }
 
@@ -117,7 +123,12 @@ func (h *History) update(ctx context.Context, fn func(s *historyState, now op.Ti
 		if err != nil {
 			return nil, err
 		}
-		if err := fn(&s, now); err != nil {
+		first := s.Safe == 0 && s.Began == 0
+		if first { // Within a minute of the cluster's creation, so this node has usually taken part in it.
+			s.Began = now.Add(-time.Since(h.opened).Milliseconds())
+		}
+		err = fn(&s, now)
+		if err != nil && (!first || !errors.Is(err, meta.ErrNoChange)) {
 			return nil, err
 		}
 		return json.Marshal(s)

@@ -92,6 +92,27 @@ func TestSetRetention(t *testing.T) {
 	})
 }
 
+// A cluster that is younger than the retention has collected nothing, so reads from the beginning work.
+func TestYoungClusterHasNoSafePoint(t *testing.T) {
+	quietNode(t, func(cfg *node.Config) { cfg.GC.Retention = time.Minute }, func(t *testing.T, n *node.Node) {
+		h := n.GC().History()
+		old := overwrite(t, n, "k")
+		time.Sleep(30 * time.Second)
+		if err := h.SetRetention(t.Context(), 50*time.Second); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		out := n.Router().ChangesUpTo(t.Context(), &op.Changes{Space: op.SpaceKey, Since: 1, Limit: 1, MaxBytes: 1}, old)
+		if safe, _ := h.Local(); safe != 0 || readAt(t, n, "k", 1) == "collected" || out.Status != op.OK || len(out.Items) == 0 {
+			t.Errorf("the safe point is %d, and the feed from the beginning has status %d and %d changes", safe, out.Status, len(out.Items))
+		}
+		time.Sleep(20 * time.Second)
+		if got := readAt(t, n, "k", 1); got != "collected" {
+			t.Errorf("after the retention, a read from the beginning returned %q", got)
+		}
+	})
+}
+
 // An idle node removes the segments that only its trailing entries keep.
 func TestIdleNodeShrinksLog(t *testing.T) {
 	quietNode(t, func(cfg *node.Config) { cfg.Log.SegmentBytes = 1 << 20 }, func(t *testing.T, n *node.Node) {

@@ -66,11 +66,14 @@ func (h *History) SetRetention(ctx context.Context, d time.Duration) error {
 	return err
 }
 
-// raise moves the safe point up to a timestamp, but not past any hold. It reports whether the safe
-// point moved.
+// raise moves the safe point up to a timestamp, but not past any hold, and not to a time before the
+// cluster began. It reports whether the safe point moved.
 func (s *historyState) raise(to op.Timestamp) bool {
 	for _, hold := range s.Holds {
 		to = min(to, hold.At)
+	}
+	if s.Safe == 0 && to < s.Began {
+		return false
 	}
 	moved := to > s.Safe
 	s.Safe = max(s.Safe, to)
