@@ -256,7 +256,7 @@ func (s *settingsChange) run(ctx context.Context, c *command.Call) error {
 		err := handlerOf(c.Host).share(ctx, setting.Name, setting.Value)
 		if err != nil && i > 0 {
 			// The cause is not wrapped, because it may say that nothing was changed.
-			return fmt.Errorf("%w: %s was changed, but %s failed: %v", router.ErrUncertain, s.shared[i-1].Name, setting.Name, err)
+			return fmt.Errorf("%w: %s was changed, but %s failed: %s", router.ErrUncertain, s.shared[i-1].Name, setting.Name, router.Cause(err))
 		}
 		if err != nil {
 			return err

@@ -140,14 +140,20 @@ func ErrorText(err error) string {
 	for _, row := range errorPrefix {
 		if errors.Is(err, row.err) {
 			text := row.prefix + OneLine(stripPackageNames(strings.TrimPrefix(err.Error(), row.err.Error()+": ")))
-			if row.err == router.ErrClusterDown {
-				text += "; nothing was changed, retry later or on another node"
+			switch row.err {
+			case router.ErrClusterDown:
+				text += router.Unchanged + ", retry later or on another node"
+			case router.ErrUncertain:
+				text = withoutPromise(text)
 			}
 			return text
 		}
 	}
-	return "UNCERTAIN " + OneLine(stripPackageNames(err.Error()))
+	return "UNCERTAIN " + OneLine(stripPackageNames(withoutPromise(err.Error())))
 }
+
+// withoutPromise removes from the text of an uncertain error what a joined error has said about its own step.
+func withoutPromise(text string) string { return strings.ReplaceAll(text, router.Unchanged, "") }
 
 // packageNames lists the prefixes of internal errors. They help in logs but mean nothing to
 // clients.

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -88,6 +89,19 @@ func TestReferenceListsErrorPrefixes(t *testing.T) {
 	for _, row := range errorPrefix {
 		if prefix := strings.Fields(row.prefix)[0]; !strings.Contains(string(page), "| `"+prefix) {
 			t.Errorf("the prefix %s is missing", prefix)
+		}
+	}
+}
+
+func TestUncertainNeverSaysThatNothingWasChanged(t *testing.T) {
+	uncertain := fmt.Errorf("%w: the write may or may not take effect", router.ErrUncertain)
+	for _, err := range []error{
+		errors.Join(uncertain, router.ErrDeferred),
+		fmt.Errorf("%w: the second step failed: %v", router.ErrUncertain, router.ErrDeferred),
+		fmt.Errorf("an unrecognized error: %v", memory.ErrExhausted),
+	} {
+		if got := ErrorText(err); !strings.HasPrefix(got, "UNCERTAIN ") || strings.Contains(got, "nothing was changed") {
+			t.Errorf("the reply is %q", got)
 		}
 	}
 }

@@ -82,7 +82,7 @@ func (s *Saver) addToCatalog(ctx context.Context, i *Info) error {
 	}
 	store := s.o.Node.Meta()
 	if err := store.Change(ctx, catalogKey(i.ID), func([]byte) ([]byte, error) { return value, nil }); err != nil {
-		return fmt.Errorf("%w: backup %d is complete in %s but may be missing from BACKUP LIST: %v", router.ErrUncertain, i.ID, i.Path, err)
+		return fmt.Errorf("%w: backup %d is complete in %s but may be missing from BACKUP LIST: %s", router.ErrUncertain, i.ID, i.Path, router.Cause(err))
 	}
 	counts := map[bool]int{}
 	s.dropFromCatalog(ctx, func(old *Info) bool {

@@ -102,7 +102,7 @@ func (d *Disk) Check() error {
 	if !d.Low() {
 		return nil
 	}
-	return fmt.Errorf("%w: the disk is nearly full (%d bytes free, %d reserved) and nothing was changed; free disk space and retry",
+	return fmt.Errorf("%w: the disk is nearly full (%d bytes free, %d reserved); free disk space and retry"+router.Unchanged,
 		router.ErrTryAgain, d.free.Load(), d.reserved.Load())
 }
 

@@ -180,7 +180,7 @@ func (s *Service) Lead(ctx context.Context, id uint32, node string) error {
 	case errors.Is(err, raftgroup.ErrUnreachable):
 		return fmt.Errorf("%w: the leadership transfer failed: %w", router.ErrTryAgain, err)
 	case err != nil:
-		return fmt.Errorf("%w: the leadership transfer has not finished; see PARTITION INFO: %w", router.ErrUncertain, err)
+		return fmt.Errorf("%w: the leadership transfer has not finished; see PARTITION INFO: %s", router.ErrUncertain, router.Cause(err))
 	}
 	return nil
 }

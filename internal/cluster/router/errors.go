@@ -3,6 +3,10 @@ package router
 import (
 	"errors"
 	"fmt"
+	"strings"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/raftgroup"
 )
 
 // The errors of operations that end without a result. Each corresponds to an error prefix of the
@@ -26,3 +30,15 @@ var (
 )
 
 var errOutcomeUnknown = fmt.Errorf("%w: the write was proposed but its outcome is unknown; it may or may not take effect", ErrUncertain)
+
+// Unchanged is the end of an error text that promises that the operation had no effect.
+const Unchanged = "; nothing was changed"
+
+// Cause returns the text with which the error of an operation quotes the error of one of its steps. It
+// leaves out what that error says about the step's effect, which may contradict the operation's outcome.
+func Cause(step error) string {
+	if errors.Is(step, ErrUncertain) || errors.Is(step, partition.ErrUncertain) || errors.Is(step, raftgroup.ErrUncertain) {
+		return "an internal write was not confirmed in time"
+	}
+	return strings.ReplaceAll(step.Error(), Unchanged, "")
+}

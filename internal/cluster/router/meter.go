@@ -42,7 +42,7 @@ func AccountOf(ctx context.Context) *memory.Account {
 
 // ErrDeferred is the outcome of an operation that did not run because of Meter.StopBytes. No later
 // operation on its partition has run either.
-var ErrDeferred = fmt.Errorf("%w: earlier replies must be read first; nothing was changed", ErrTryAgain)
+var ErrDeferred = fmt.Errorf("%w: earlier replies must be read first"+Unchanged, ErrTryAgain)
 
 const (
 	// stepBytes is the size of results after which a metered call charges them before it continues.

@@ -157,7 +157,7 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 			if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 				err = errors.New(noLeader)
 			}
-			return 0, fmt.Errorf("%w: no timestamp from the timestamp oracle within %v: %w", ErrClusterDown, r.timeout, err)
+			return 0, fmt.Errorf("%w: no timestamp from the timestamp oracle within %v: %s", ErrClusterDown, r.timeout, Cause(err))
 		}
 		first, err = r.timestamps.Next(ctx, n)
 	}

@@ -69,7 +69,7 @@ const noLeader = "no leader is reachable from this node"
 func (r *Router) timeoutError(id uint32, cause error) error {
 	switch {
 	case cause == nil, cause == partition.ErrNotLeader && r.leadsWithLatches(id):
-		return fmt.Errorf("%w: the operation was not applied within %v; nothing was changed", ErrTryAgain, r.timeout)
+		return fmt.Errorf("%w: the operation was not applied within %v"+Unchanged, ErrTryAgain, r.timeout)
 	case errors.Is(cause, ErrTryAgain):
 		return cause
 	case errors.Is(cause, partition.ErrNoTimestamp):
@@ -78,7 +78,7 @@ func (r *Router) timeoutError(id uint32, cause error) error {
 	case errors.Is(cause, partition.ErrUncertain), errors.Is(cause, partition.ErrNotLeader):
 		return r.noLeaderError(id)
 	}
-	return fmt.Errorf("%w: partition %d did not respond within %v: %v", ErrClusterDown, id, r.timeout, cause)
+	return fmt.Errorf("%w: partition %d did not respond within %v: %s", ErrClusterDown, id, r.timeout, Cause(cause))
 }
 
 // leadsWithLatches reports whether a write to a partition may be waiting for transactions on this node.
@@ -313,7 +313,7 @@ func finalError(err error, reads bool) error {
 	case errors.Is(err, partition.ErrUncertain) && !reads:
 		return errOutcomeUnknown
 	case errors.Is(err, errDiskLow):
-		return fmt.Errorf("%w: the disk of the partition's leader is nearly full; free space there and retry, nothing was changed", ErrTryAgain)
+		return fmt.Errorf("%w: the disk of the partition's leader is nearly full; free space there and retry"+Unchanged, ErrTryAgain)
 	case errors.Is(err, partition.ErrQueueFull):
 		return fmt.Errorf("%w: the partition's write queue is full", ErrTryAgain)
 	case errors.Is(err, partition.ErrStopped):

@@ -68,8 +68,7 @@ func (s *Service) awaitAll(ctx context.Context, name, key string) (err error) {
 		err = errors.Join(err, failure)
 	}
 	if err = errors.Join(err, s.catchUp(ctx, key)); err != nil {
-		// The cause is not wrapped, because it may say that nothing was changed.
-		return fmt.Errorf("%w: %s is stored, but may not be in effect on all nodes yet; repeat the command: %v", router.ErrUncertain, name, err)
+		return fmt.Errorf("%w: %s is stored, but may not be in effect on all nodes yet; repeat the command: %s", router.ErrUncertain, name, router.Cause(err))
 	}
 	return nil
 }
