@@ -32,17 +32,20 @@ func TestSurface(t *testing.T) {
 	})
 }
 
-// missing returns the released facts that are not in the sorted list current.
+// missing returns the released facts that are not in the sorted list current. A command with a fixed
+// number of arguments may gain optional ones, which makes its arity negative.
 func missing(released, current []string) []string {
 	return slices.DeleteFunc(slices.Clone(released), func(fact string) bool {
 		_, found := slices.BinarySearch(current, fact)
-		return found
+		_, widened := slices.BinarySearch(current, strings.Replace(fact, " arity ", " arity -", 1))
+		return found || widened
 	})
 }
 
 func TestMissingDetectsRemovals(t *testing.T) {
-	got := missing([]string{"flag a", "flag b", "route /x 200"}, []string{"flag a", "flag c", "route /x 404"})
-	if want := []string{"flag b", "route /x 200"}; !slices.Equal(got, want) {
+	got := missing([]string{"command a arity 2", "command b arity -2", "command c arity 2", "flag a", "flag b", "route /x 200"},
+		[]string{"command a arity -2", "command b arity 2", "command c arity -3", "flag a", "flag c", "route /x 404"})
+	if want := []string{"command b arity -2", "command c arity 2", "flag b", "route /x 200"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
