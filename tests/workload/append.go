@@ -16,7 +16,7 @@ import (
 )
 
 // Appends runs transactions of every mode that append to lists and read them, and checks that they
-// are strictly serializable. It needs a TxnTarget.
+// are strictly serializable. Step needs a TxnTarget; Contend, Pipeline and Observe need Conns.
 type Appends struct {
 	w     *Workload
 	value atomic.Int64 // last element appended
@@ -107,15 +107,20 @@ func (a *Appends) run(c *Client, mode TxnMode, listOps []listappend.Op) bool {
 	if doubt {
 		a.inDoubt = append(a.inDoubt, inDoubt{len(a.txns), start})
 	}
-	for _, o := range x.Ops {
-		a.read[o.Key] = false
-	}
-	a.txns = append(a.txns, x)
+	a.add(x)
 	a.mu.Unlock()
 	if !c.ok(end) && doubt {
 		a.status(c, start) // Finish must later get the same final state
 	}
 	return end == Acked
+}
+
+// add records a transaction. The caller must hold a.mu.
+func (a *Appends) add(x listappend.Txn) {
+	for _, o := range x.Ops {
+		a.read[o.Key] = false
+	}
+	a.txns = append(a.txns, x)
 }
 
 // parseList decodes a stored list. Garbage becomes -1, which the checker reports.

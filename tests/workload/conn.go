@@ -3,6 +3,7 @@ package workload
 import (
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,16 +20,20 @@ const callTimeout = 8 * time.Second
 type Conn struct {
 	// LockWait, if not zero, is the WAIT option of every second LOCK.
 	LockWait time.Duration
+	// Dial opens the connection. NewConn sets it to dial the node's address.
+	Dial func() (net.Conn, error)
 
 	w     *Workload
 	name  string
-	addr  string
 	conn  *wire.Conn
 	locks int // LOCK commands sent
 }
 
 // NewConn returns a target for the named node. Replies that no node may give are violations of w.
-func (w *Workload) NewConn(name, addr string) *Conn { return &Conn{w: w, name: name, addr: addr} }
+func (w *Workload) NewConn(name, addr string) *Conn {
+	dial := func() (net.Conn, error) { return net.DialTimeout("tcp", addr, time.Second) }
+	return &Conn{Dial: dial, w: w, name: name}
+}
 
 // Name implements Target.
 func (t *Conn) Name() string { return t.name }
@@ -37,11 +42,11 @@ func (t *Conn) Name() string { return t.name }
 // if it could not connect.
 func (t *Conn) send(commands ...[]string) (replies []*wire.Reply, end Outcome) {
 	if t.conn == nil {
-		c, err := wire.Dial(t.addr, time.Second)
+		c, err := t.Dial()
 		if err != nil {
 			return nil, Rejected
 		}
-		t.conn = c.WithTimeout(callTimeout)
+		t.conn = wire.New(c, callTimeout)
 	}
 	if err := t.conn.Send(commands...); err != nil {
 		t.Close()

@@ -21,6 +21,9 @@ const smallBudget = 512 << 20
 // newCaches returns the node's caches. The record cache grows from 1/32 of a small budget to a
 // quarter of 2 GiB and more.
 func (c *Config) newCaches() *fsm.Caches {
+	if c.Partition.Caches != nil { // A simulation brings its own.
+		return c.Partition.Caches
+	}
 	if c.MemoryBytes < smallBudget {
 		return fsm.NewCaches(c.share(32), c.share(64))
 	}

@@ -14,6 +14,10 @@ import (
 
 // Caches is the memory for current records and pages that the replicas of a node share.
 type Caches struct {
+	// AfterWrite, if set, is called on the apply goroutine after a batch has written a record to the cache,
+	// where readers see it before the batch ends. Simulations pause in it.
+	AfterWrite func()
+
 	records *recordcache.Cache
 	// pages is separate, so that a busy collection does not evict the records of other keys.
 	pages *recordcache.Cache
@@ -125,12 +129,20 @@ func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, exists b
 	if isCurrent(key) && !isPage(key) {
 		c.cold.Store(coldEntries)
 	}
-	c.wrote(key, value, exists)
+	c.put(key, value, exists)
 	return value, exists, nil
 }
 
-// wrote records a write of the batch. It ignores the kinds of keys that are not cached.
+// wrote records a write of the batch.
 func (c *recordCache) wrote(key, value []byte, exists bool) {
+	c.put(key, value, exists)
+	if c.shared.AfterWrite != nil && isCurrent(key) {
+		c.shared.AfterWrite()
+	}
+}
+
+// put caches the value of a key. It ignores the kinds of keys that are not cached.
+func (c *recordCache) put(key, value []byte, exists bool) {
 	if isCurrent(key) {
 		c.viewFor(key).Put(key, cached{Value: value, Exists: exists})
 	}

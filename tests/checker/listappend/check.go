@@ -39,6 +39,9 @@ type Txn struct {
 	Ops        []Op
 	Status     Status
 	Start, End int64
+	// Follows is 1 + the index of a committed transaction that precedes this one in a pipeline, or 0. That
+	// orders the two as real time does.
+	Follows int
 }
 
 // Anomaly is a violation of strict serializability.

@@ -164,3 +164,15 @@ func TestDamagedHistoriesAreFound(t *testing.T) {
 		}
 	}
 }
+
+func TestPipelineIsOrdered(t *testing.T) {
+	for follows, want := range [][]string{nil, {"G-single-realtime"}} {
+		v := Check([]Txn{
+			{Ops: []Op{{Key: "a", Append: true, Value: 1}}, Start: 1, End: 2},
+			{Ops: []Op{{Key: "a"}}, Start: 1, End: 2, Follows: follows},
+		})
+		if got := v.Kinds(); !slices.Equal(got, want) {
+			t.Errorf("a read misses a write, with Follows %d: got %v, want %v", follows, got, want)
+		}
+	}
+}

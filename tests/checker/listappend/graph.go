@@ -120,6 +120,9 @@ func (c *checker) timeEdges() {
 		}
 	}
 	for i := range c.txns {
+		if follows := c.txns[i].Follows; follows > 0 && c.counts(i) {
+			c.edge(follows-1, i, rt)
+		}
 		start := c.txns[i].Start
 		if !c.counts(i) || start == math.MinInt64 {
 			continue

@@ -24,7 +24,12 @@ func Dial(addr string, timeout time.Duration) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Conn{net: c, in: bufio.NewReaderSize(c, 16<<10), timeout: timeout}, nil
+	return New(c, timeout), nil
+}
+
+// New is Dial for an open connection.
+func New(c net.Conn, timeout time.Duration) *Conn {
+	return &Conn{net: c, in: bufio.NewReaderSize(c, 16<<10), timeout: timeout}
 }
 
 // WithTimeout replaces the timeout of Send and Receive.

@@ -18,6 +18,9 @@ import (
 type Options struct {
 	Delay      time.Duration // longest delay of any step
 	LocalReads bool          // planted bug: a partition's leader serves reads without confirming its leadership
+	// LateReads, if not 0, is how long half of the reads wait for the next entries after they have confirmed
+	// the leadership. They resume while those are applied, as a goroutine may that was not scheduled.
+	LateReads time.Duration
 }
 
 // Fabric holds the groups of one cluster.

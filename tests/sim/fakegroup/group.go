@@ -13,6 +13,20 @@ import (
 func (r *replica) ReadIndex(ctx context.Context) error { return r.ReadIndexWith(ctx, "", 0) }
 
 func (r *replica) ReadIndexWith(ctx context.Context, voter string, voterTerm uint64) error {
+	if err := r.readIndex(ctx, voter, voterTerm); err != nil {
+		return err
+	}
+	if r.f.o.LateReads == 0 || r.f.delay() < r.f.o.Delay/2 {
+		return nil
+	}
+	late, cancel := context.WithTimeout(ctx, r.f.o.LateReads)
+	defer cancel()
+	_ = r.until(late, func() bool { return r.applying }) // The read is valid however the wait ends.
+	r.rest(r.f.delay())
+	return nil
+}
+
+func (r *replica) readIndex(ctx context.Context, voter string, voterTerm uint64) error {
 	_, quorum, _ := r.QuorumWith(voter)
 	r.f.mu.Lock()
 	term, ready, last := r.believes, r.announced, r.next-1

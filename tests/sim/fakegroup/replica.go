@@ -26,6 +26,7 @@ type replica struct {
 	believes  uint64         // term in which it considers itself the leader, or 0
 	announced uint64         // term of the last OnLeader call, or 0 after OnFollower
 	next      uint64         // index of the next entry to apply
+	applying  bool           // the state machine is applying entries
 	results   map[uint64]any // results of local proposals that have a waiter
 	waits     map[uint64]bool
 }
@@ -167,6 +168,7 @@ func (r *replica) apply(entries []entry, from uint64) {
 	}
 	var results []any
 	if len(commands) > 0 {
+		r.beginApply()
 		var err error
 		if results, err = r.cfg.Machine.Apply(commands); err != nil {
 			panic(fmt.Errorf("%w: group %d on %s: %w", errFaulted, r.l.id, r.node, err))
@@ -179,7 +181,18 @@ func (r *replica) apply(entries []entry, from uint64) {
 			r.results[e.Index] = results[i]
 		}
 	}
-	r.next = from + uint64(len(entries))
+	r.next, r.applying = from+uint64(len(entries)), false
+	r.l.change()
+}
+
+// beginApply wakes the late reads.
+func (r *replica) beginApply() {
+	if r.f.o.LateReads == 0 {
+		return
+	}
+	r.f.mu.Lock()
+	defer r.f.mu.Unlock()
+	r.applying = true
 	r.l.change()
 }
 

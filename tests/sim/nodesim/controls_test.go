@@ -2,6 +2,11 @@ package nodesim
 
 import (
 	"context"
+	"encoding/json"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -109,4 +114,46 @@ func TestBugsAreCaught(t *testing.T) {
 			t.Errorf("not caught; found: %.1000s", found)
 		})
 	}
+}
+
+var removeFixes = flag.Bool("remove-fixes", false, "run TestRemovedFixesAreCaught, which compiles the program once for each fix")
+
+// The short run finds the bugs that a target cannot plant, because they lie inside a node. Each is
+// planted by compiling the simulator without a line of the product.
+func TestRemovedFixesAreCaught(t *testing.T) {
+	if !*removeFixes {
+		t.Skip("skipped without -remove-fixes")
+	}
+	for bug, fix := range map[string]struct{ file, line, test, sign string }{
+		"cached read returns an earlier version of a pipeline": {"mvcc/pipeline.go", "\tw.Batch = current\n", "TestContention", " violations:"},
+	} {
+		t.Run(bug, func(t *testing.T) {
+			overlay := overlayWithout(t, filepath.Join("../../..", fix.file), fix.line)
+			out, err := exec.Command("go", "test", "-overlay", overlay, "-short", "-count", "1", "-run", fix.test, ".").CombinedOutput()
+			if err == nil || !strings.Contains(string(out), fix.sign) {
+				t.Errorf("not caught: %v\n%.2000s", err, out)
+			}
+		})
+	}
+}
+
+// overlayWithout returns the argument of go test -overlay that removes a line from a file.
+func overlayWithout(t *testing.T, file, line string) string {
+	source, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, after, found := strings.Cut(string(source), line)
+	if !found {
+		t.Fatalf("%s no longer has the line %q; name the line that now holds the fix", file, line)
+	}
+	dir := t.TempDir()
+	changed, overlay := filepath.Join(dir, "changed.go"), filepath.Join(dir, "overlay.json")
+	replacements, _ := json.Marshal(map[string]any{"Replace": map[string]string{file: changed}}) // Maps of strings always encode.
+	for path, content := range map[string][]byte{changed: []byte(before + after), overlay: replacements} {
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return overlay
 }

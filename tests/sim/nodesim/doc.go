@@ -4,11 +4,12 @@
 // A run injects faults, splits and merges while the clients of package workload use all nodes.
 // After healing, the cluster must serve again, all leases must expire, and each store must be
 // consistent. Package fakegroup can replace Raft, which makes a run ten times cheaper and changes
-// leaders more often.
+// leaders more often. TestContention also runs the servers' RESP sessions, and is the only run of -short.
 //
 //	go test ./tests/sim/nodesim -run 'TestNodes$' -seeds 50
 //	go test ./tests/sim/nodesim -run 'TestNodes$' -seed 17
 //	go test ./tests/sim/nodesim -run TestNodesOverFakeGroups -fake-seeds 3000
+//	go test ./tests/sim/nodesim -run TestContention -contention-seeds 300
 //
 // The seed determines the faults and the choices of the clients and the network, but not goroutine
 // scheduling.

@@ -2,6 +2,7 @@ package nodesim
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"kahuna/internal/cluster/clustertest"
@@ -14,7 +15,9 @@ type fault struct {
 	do   func(w *world)
 }
 
-var faults = append(append(splitFaults, mergeFaults...), []fault{
+var faults = slices.Concat(splitFaults, mergeFaults, networkFaults, killFaults)
+
+var networkFaults = []fault{
 	{"leader cut off", func(w *world) { w.isolate(w.someLeader()) }},
 	{"node cut off", func(w *world) { w.isolate(w.rng.IntN(nodes)) }},
 	{"one-way cuts", func(w *world) {
@@ -29,6 +32,10 @@ var faults = append(append(splitFaults, mergeFaults...), []fault{
 	{"loss", func(w *world) { w.Net.SetFaults(simnet.Faults{Loss: 0.2, DelayMax: 5 * time.Millisecond}) }},
 	{"answers lost", func(w *world) { w.Net.SetFaults(simnet.Faults{AnswerLoss: 0.2, DelayMax: 5 * time.Millisecond}) }},
 	{"duplicates and delays", func(w *world) { w.Net.SetFaults(simnet.Faults{Duplicate: 0.5, DelayMax: 40 * time.Millisecond}) }},
+}
+
+// killFaults end the processes of nodes.
+var killFaults = []fault{
 	{"node stopped", func(w *world) { w.stop(w.rng.IntN(nodes)) }},
 	{"leader killed", func(w *world) { w.kill(w.someLeader()) }},
 	{"majority killed", func(w *world) {
@@ -47,7 +54,7 @@ var faults = append(append(splitFaults, mergeFaults...), []fault{
 		}
 		w.kill(w.someLeader()) // the next leader has a different wall clock
 	}},
-}...)
+}
 
 // someLeader returns the leader of a random partition.
 func (w *world) someLeader() int {
@@ -60,18 +67,26 @@ func (w *world) someLeader() int {
 // injectFaults injects faultsMax distinct faults in an order that the seed determines.
 func (w *world) injectFaults(faultsMax int) error {
 	for _, k := range w.rng.Perm(len(faults))[:faultsMax] {
-		before := w.total()
-		w.noteLeaders()
-		w.load.Count("fault: "+faults[k].name, 1)
-		faults[k].do(w)
-		w.lastFor(time.Duration(600+w.rng.IntN(1500)) * time.Millisecond)
-		w.noteLeaders()
-		if err := w.heal(); err != nil {
-			return errors.Join(errors.New("after "+faults[k].name), err)
+		if err := w.inject(faults[k]); err != nil {
+			return err
 		}
-		if w.total() == before {
-			return errors.New("nothing was answered around " + faults[k].name)
-		}
+	}
+	return nil
+}
+
+// inject injects a fault, lets it last and heals it.
+func (w *world) inject(f fault) error {
+	before := w.total()
+	w.noteLeaders()
+	w.load.Count("fault: "+f.name, 1)
+	f.do(w)
+	w.lastFor(time.Duration(600+w.rng.IntN(1500)) * time.Millisecond)
+	w.noteLeaders()
+	if err := w.heal(); err != nil {
+		return errors.Join(errors.New("after "+f.name), err)
+	}
+	if w.total() == before {
+		return errors.New("nothing was answered around " + f.name)
 	}
 	return nil
 }

@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/app/config"
+	"kahuna/internal/app/daemon"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
@@ -35,6 +37,19 @@ type instance struct {
 	mu     sync.Mutex  // never held across a wait
 	left   bool
 	calls  sync.WaitGroup
+	// server and clients are nil in a world without sessions.
+	server  *daemon.Embedded
+	clients *listener
+}
+
+// close stops the components above the node. The instance's context must have ended.
+func (i *instance) close() {
+	i.calls.Wait()
+	if i.server != nil {
+		i.server.Close(i.ctx)
+		return
+	}
+	i.coord.Close()
 }
 
 // enter registers a call, or returns false if the instance is stopping. The caller must call
@@ -61,8 +76,9 @@ type world struct {
 	boots      []int // number of reboots, by node
 	copies     int
 	dying      sync.WaitGroup
-	fabric     *fakegroup.Fabric // fake groups, or nil for Raft
-	ids        []string          // node ids
+	fabric     *fakegroup.Fabric  // fake groups, or nil for Raft
+	ids        []string           // node ids
+	servers    []*daemon.Embedded // of the nodes that were opened last; nil without sessions
 
 	mu        sync.Mutex
 	instances []*instance // nil if the node is not running
@@ -71,7 +87,19 @@ type world struct {
 
 // newWorld starts a cluster over Raft or over fake groups.
 func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *world {
-	partitions := 3
+	return newWorldWith(t, dir, seed, worldOptions{fabric: fabric})
+}
+
+// worldOptions are the options of newWorldWith.
+type worldOptions struct {
+	fabric *fakegroup.Fabric // nil for Raft
+	// sessions makes the nodes whole servers, which world.conns reaches over RESP.
+	sessions bool
+	tune     func(*node.Config) // may be nil
+}
+
+func newWorldWith(t *testing.T, dir string, seed uint64, o worldOptions) *world {
+	fabric, partitions := o.fabric, 3
 	if seed%3 == 0 {
 		partitions = 1 // allows the co-located TSO fast path
 	}
@@ -82,6 +110,7 @@ func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *
 		w.dirs = append(w.dirs, filepath.Join(dir, fmt.Sprint(i)))
 	}
 	w.boots = make([]int, nodes)
+	w.servers = make([]*daemon.Embedded, nodes)
 	w.Tune = func(i int, cfg *node.Config) {
 		cfg.Clock, cfg.DataDir, cfg.Log.SegmentBytes = w.clocks[i], w.dirs[i], 8<<20
 		cfg.KeepLeaders = true
@@ -89,6 +118,14 @@ func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *
 		if fabric != nil {
 			// small, because thousands of nodes are opened
 			cfg.Groups, cfg.Log.SegmentBytes, cfg.Store.MemTableBytes = fabric.Groups, 1<<20, 1<<20
+		}
+		if o.sessions {
+			settings := config.Default()
+			settings.Settings = cfg.Settings
+			w.servers[i] = daemon.Embed(settings, cfg)
+		}
+		if o.tune != nil {
+			o.tune(cfg)
 		}
 	}
 	w.OpenAll()
@@ -103,9 +140,16 @@ func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *
 // serve makes an opened node available to clients.
 func (w *world) serve(i int) {
 	n := w.Nodes[i]
-	options := coord.DefaultOptions()
-	options.Abandoned = n.GC().AbandonedTransactions
-	in := &instance{node: n, coord: coord.New(n.Router(), options)}
+	in := &instance{node: n, server: w.servers[i]}
+	if in.server != nil {
+		in.clients = newListener()
+		in.server.Start(n, in.clients)
+		in.coord = in.server.Coordinator()
+	} else {
+		options := coord.DefaultOptions()
+		options.Abandoned = n.GC().AbandonedTransactions
+		in.coord = coord.New(n.Router(), options)
+	}
 	in.ctx, in.cancel = context.WithCancel(context.Background())
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -136,8 +180,7 @@ func (w *world) leave(i int) *instance {
 func (w *world) stop(i int) {
 	if in := w.leave(i); in != nil {
 		in.cancel()
-		in.calls.Wait()
-		in.coord.Close()
+		in.close()
 		w.Stop(i)
 	}
 }
@@ -149,6 +192,9 @@ func (w *world) kill(i int) {
 		return
 	}
 	in.dead.Store(true)
+	if in.clients != nil {
+		in.clients.kill()
+	}
 	synctest.Wait()
 	old := w.dirs[i]
 	w.copies++
@@ -163,8 +209,7 @@ func (w *world) kill(i int) {
 	in.cancel()
 	w.Nodes[i] = nil
 	w.dying.Go(func() {
-		in.calls.Wait()
-		in.coord.Close()
+		in.close()
 		_ = in.node.Close() // errors of a killed instance do not matter
 	})
 }
