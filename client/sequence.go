@@ -40,3 +40,34 @@ func (s *Sequence) Reserve(ctx context.Context, count int64) (Range, error) {
 	}
 	return Range{r.Parts[0].Int, r.Parts[1].Int, r.Parts[2].Int}, nil
 }
+
+// SequenceSettings holds the settings that Alter changes. A nil field keeps its setting.
+type SequenceSettings struct {
+	Step, Min, Max *int64
+	// Cycle makes an exhausted sequence start again, and so repeat its numbers.
+	Cycle *bool
+}
+
+// Alter changes the settings of a sequence that exists. It keeps the last number and the keys of NextFor.
+// The server refuses bounds that exclude the last number, and a step in the other direction. Alter needs
+// cluster version 4. It is not retried after an Uncertain error, because it could undo a later Alter.
+func (s *Sequence) Alter(ctx context.Context, settings SequenceSettings) error {
+	args := []string{"SEQALTER", s.name}
+	add := func(option string, value *int64) {
+		if value != nil {
+			args = append(args, option, decimal(*value))
+		}
+	}
+	add("STEP", settings.Step)
+	add("MIN", settings.Min)
+	add("MAX", settings.Max)
+	switch {
+	case settings.Cycle == nil:
+	case *settings.Cycle:
+		args = append(args, "CYCLE")
+	default:
+		args = append(args, "NOCYCLE")
+	}
+	_, err := s.pool.call(ctx, false, args...)
+	return err
+}

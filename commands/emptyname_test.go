@@ -43,7 +43,7 @@ func TestEmptyNameCannotBeWritten(t *testing.T) {
 	c := newFixture(command.Limits{}).client(1, 3)
 	for _, line := range []string{
 		"SET @ v", "KSET @ v", "MSET k v @ v", "INCR @", "APPEND @ v", "HSET @ f v", "LPUSH @ v", "RENAME k @", "COPY k @",
-		"XADD @ * f v", "XGROUP CREATE @ g 0 MKSTREAM", "LOCK @ me 9", "SEQCREATE @", "SEQNEXT @", "SEQSET @ 1",
+		"XADD @ * f v", "XGROUP CREATE @ g 0 MKSTREAM", "LOCK @ me 9", "SEQCREATE @", "SEQNEXT @", "SEQSET @ 1", "SEQALTER @ STEP 2",
 	} {
 		if got := c.do(t, strings.ReplaceAll(line, "@", `""`)); got != "-ERR name is empty\r\n" {
 			t.Errorf("%s: %q", line, got)

@@ -20,6 +20,7 @@ func TestScripts(t *testing.T) {
 //	create NAME [start N] [step N] [min N] [max N] [cycle]
 //	next NAME [count N] [idem KEY MS]
 //	set NAME VALUE [force]
+//	alter NAME [step N] [min N] [max N] [cycle | nocycle]
 //	del NAME
 //	get NAME
 func runCommand(v *viewtest.View, words []string) (string, error) {
@@ -53,6 +54,12 @@ func parse(a *viewtest.Args) op.Op {
 		return o
 	case "set":
 		return &op.SeqSet{Name: a.Bytes(), Value: a.Int(), Force: a.Is("force")}
+	case "alter":
+		o := &op.SeqAlter{Name: a.Bytes(), Step: option(a, "step"), Min: option(a, "min"), Max: option(a, "max")}
+		if cycle := a.Is("cycle"); cycle || a.Is("nocycle") {
+			o.Cycle = &cycle
+		}
+		return o
 	case "del":
 		return &op.SeqDelete{Name: a.Bytes()}
 	case "get":

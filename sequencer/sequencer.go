@@ -9,7 +9,7 @@
 //
 //  1. Each value is allocated once, and consecutive values are one Step apart, unless Set moves the
 //     sequence or it cycles. A call gets a complete run of values or none.
-//  2. Every allocated value is between Min and Max. Results are exact at the limits of int64.
+//  2. Every allocated value is between the Min and Max of its time. Results are exact at the limits of int64.
 //  3. An idempotency key gets the same result until it expires or the sequence is deleted. A
 //     recreated sequence ignores the keys of its predecessor.
 package sequencer
@@ -35,6 +35,8 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 		res, err = Next(v, o)
 	case *op.SeqSet:
 		res, err = Set(v, o)
+	case *op.SeqAlter:
+		res, err = Alter(v, o)
 	case *op.SeqDelete:
 		res, err = Delete(v, o)
 	case *op.SeqGet:
@@ -87,6 +89,31 @@ func Set(v mvcc.View, o *op.SeqSet) (op.Result, error) {
 		return op.Result{Status: op.WrongDirection}, nil
 	}
 	s.Last, s.Started = o.Value, true
+	return op.Result{Done: true}, save(v, o.Name, &s.SeqState)
+}
+
+// Alter changes the settings of a sequence. It keeps the last value and the incarnation, and so the
+// idempotency keys. The sequence continues in the same direction, and therefore repeats no value unless
+// it cycles. Start has no effect after the first value, and is then moved into the new bounds.
+func Alter(v mvcc.View, o *op.SeqAlter) (op.Result, error) {
+	seq, found, err := load(v, o.Name)
+	if err != nil {
+		return op.Result{}, err
+	}
+	if !found {
+		return op.Result{Status: op.NotFound}, nil
+	}
+	was, s := state{seq}, state{seq}
+	s.Step, s.Min, s.Max, s.Cycle = or(o.Step, s.Step), or(o.Min, s.Min), or(o.Max, s.Max), or(o.Cycle, s.Cycle)
+	switch {
+	case s.Step == 0 || s.Min > s.Max:
+		return op.Result{Status: op.BadSettings}, nil
+	case (s.Step < 0) != (was.Step < 0):
+		return op.Result{Status: op.WrongDirection}, nil
+	case !s.containsPositionOf(&was):
+		return op.Result{Status: op.OutOfBounds}, nil
+	}
+	s.Start = min(max(s.Start, s.Min), s.Max)
 	return op.Result{Done: true}, save(v, o.Name, &s.SeqState)
 }
 

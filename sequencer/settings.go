@@ -29,7 +29,7 @@ func (a Options) Settings() op.SeqSettings {
 // Valid reports whether Step is not zero and Start is within the bounds.
 func Valid(s op.SeqSettings) bool { return s.Step != 0 && s.Min <= s.Start && s.Start <= s.Max }
 
-func or(p *int64, otherwise int64) int64 {
+func or[T any](p *T, otherwise T) T {
 	if p != nil {
 		return *p
 	}

@@ -52,6 +52,18 @@ func (s *state) stepsLeft(from int64) uint64 {
 // validLast reports whether value can be Last: it or its successor is within the bounds.
 func (s *state) validLast(value int64) bool { return s.inBounds(value) || s.nextInBounds(value) }
 
+// containsPositionOf reports whether the bounds contain the last value of an earlier state or, if that has
+// none, its first. Set may have put the last value just before the bounds. Its successor then suffices.
+func (s *state) containsPositionOf(was *state) bool {
+	switch {
+	case !was.Started:
+		return s.inBounds(was.Start)
+	case was.inBounds(was.Last):
+		return s.inBounds(was.Last)
+	}
+	return s.validLast(was.Last)
+}
+
 func (s *state) inBounds(value int64) bool { return s.Min <= value && value <= s.Max }
 
 func (s *state) nextInBounds(value int64) bool {

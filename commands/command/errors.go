@@ -199,8 +199,8 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 	if get, ok := o.(*op.HashGet); ok && s == op.TooLarge {
 		return ReplyTooLarge(int(get.MaxBytes))
 	}
-	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {
-		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", QuoteArg(next.Name, 128), next.Count))
+	if text := sequenceError(s, o); text != "" {
+		return text
 	}
 	text := cmp.Or(kindStatusText[kindStatus{o.Kind(), s}], missingStreamText(s, o))
 	if text != "" {

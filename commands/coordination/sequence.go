@@ -25,6 +25,10 @@ func sequenceRows() []command.Row {
 					"returns the same result. A missing sequence is created with default settings."},
 			command.Row{Name: "seqset", Arity: -3, Audit: command.AuditArgs, Flags: "write fast", Syntax: "name value [FORCE]", Parse: parseSeqSet,
 				Summary: "Set the last issued value. Moving against the direction of the step requires FORCE."},
+			command.Row{Name: "seqalter", Arity: -2, Audit: command.AuditArgs, Flags: "write fast", MinVersion: op.V4,
+				Syntax: "name [STEP step] [MIN min] [MAX max] [CYCLE | NOCYCLE]", Parse: parseSeqAlter,
+				Summary: "Change the settings of a sequence, and keep its last value and its IDEM keys. The bounds must include " +
+					"the last value, and the step must keep its sign."},
 		),
 		command.Keyed(1, 1, 1, "RO access",
 			command.Row{Name: "seqget", Arity: 2, Flags: "readonly fast", Syntax: "name", Parse: parseSeqGet,
@@ -72,6 +76,30 @@ func parseSeqCreate(p *command.Parser) command.Request {
 		p.Fail(errStepZero)
 	}
 	return command.One(&op.SeqCreate{Name: name, SeqSettings: req.Settings()}, command.ReplyOK)
+}
+
+func parseSeqAlter(p *command.Parser) command.Request {
+	o := &op.SeqAlter{Name: p.Name()}
+	for p.More() {
+		switch {
+		case o.Step == nil && p.Is("STEP"):
+			o.Step = new(p.Int())
+		case o.Min == nil && p.Is("MIN"):
+			o.Min = new(p.Int())
+		case o.Max == nil && p.Is("MAX"):
+			o.Max = new(p.Int())
+		case o.Cycle == nil && p.Is("CYCLE"):
+			o.Cycle = new(true)
+		case o.Cycle == nil && p.Is("NOCYCLE"):
+			o.Cycle = new(false)
+		default:
+			p.Fail(command.ErrSyntax)
+		}
+	}
+	if o.Step != nil && *o.Step == 0 {
+		p.Fail(errStepZero)
+	}
+	return command.One(o, command.ReplyOK)
 }
 
 func parseSeqNext(p *command.Parser) command.Request {

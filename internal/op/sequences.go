@@ -6,12 +6,14 @@ const (
 	KindSeqSet    Kind = 18
 	KindSeqDelete Kind = 19
 	KindSeqGet    Kind = 20
+	KindSeqAlter  Kind = 210
 )
 
 func init() {
 	register[SeqCreate](Info{})
 	register[SeqNext](Info{})
 	register[SeqSet](Info{})
+	register[SeqAlter](Info{MinVersion: V4})
 	register[SeqDelete](Info{Flags: Deletes})
 	register[SeqGet](Info{Flags: PointRead | ReplicaRead})
 }
@@ -63,6 +65,20 @@ type SeqSet struct {
 func (*SeqSet) Kind() Kind     { return KindSeqSet }
 func (o *SeqSet) Target() Name { return Seq(o.Name) }
 func (o *SeqSet) size() int    { return headBytes + nameSize(o.Target()) }
+
+// SeqAlter changes the settings of a sequence. A nil field keeps its setting. Result: Done; or NotFound,
+// BadSettings, WrongDirection if Step changes its sign, or OutOfBounds if the bounds exclude the last
+// allocated value or, before the first, Start.
+type SeqAlter struct {
+	write
+	Name           []byte
+	Step, Min, Max *int64
+	Cycle          *bool
+}
+
+func (*SeqAlter) Kind() Kind     { return KindSeqAlter }
+func (o *SeqAlter) Target() Name { return Seq(o.Name) }
+func (o *SeqAlter) size() int    { return headBytes + nameSize(o.Target()) }
 
 // SeqDelete deletes a sequence. Result: Done.
 type SeqDelete struct {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/urfave/cli/v2"
@@ -16,12 +17,21 @@ func seqCommand() *cli.Command {
 		callCommand("get", "NAME", "print a sequence's settings and last value", 1, 1, seqGet),
 		callCommand("create", "NAME", "create a sequence; succeeds if it exists with the same settings", 1, 1, seqCreate,
 			number("start", "the first value"), number("step", "the increment; may be negative"), number("min", "the smallest value"),
-			number("max", "the largest value"), &cli.BoolFlag{Name: "cycle", Usage: "restart from the beginning when exhausted"}))
+			number("max", "the largest value"), &cli.BoolFlag{Name: "cycle", Usage: "restart from the beginning when exhausted"}),
+		callCommand("alter", "NAME", "change a sequence's settings and keep its last value", 1, 1, seqAlter,
+			setting("step", "the increment; it must keep its sign"), setting("min", "the smallest value"), setting("max", "the largest value"),
+			&cli.BoolFlag{Name: "cycle", Usage: "restart from the beginning when exhausted"},
+			&cli.BoolFlag{Name: "no-cycle", Usage: "fail when exhausted"}))
 }
 
 // number returns an integer flag whose default the server chooses.
 func number(name, text string) cli.Flag {
 	return &cli.Int64Flag{Name: name, Usage: text, DefaultText: "the server's default"}
+}
+
+// setting returns an integer flag of seq alter.
+func setting(name, text string) cli.Flag {
+	return &cli.Int64Flag{Name: name, Usage: text, DefaultText: "unchanged"}
 }
 
 func seqNext(c *session) error {
@@ -85,4 +95,24 @@ func seqCreate(c *session) error {
 		return err
 	}
 	return c.print("OK", map[string]any{"created": c.args[0]})
+}
+
+func seqAlter(c *session) error {
+	call := []string{"SEQALTER", c.args[0]}
+	for _, name := range []string{"step", "min", "max"} {
+		call = c.appendOption(call, name, name)
+	}
+	cycle, noCycle := c.Bool("cycle"), c.Bool("no-cycle") || c.IsSet("cycle") && !c.Bool("cycle")
+	switch {
+	case cycle && noCycle:
+		return usage(errors.New("--cycle and --no-cycle exclude each other"))
+	case cycle:
+		call = append(call, "CYCLE")
+	case noCycle:
+		call = append(call, "NOCYCLE")
+	}
+	if _, err := c.call(false, call...); err != nil {
+		return err
+	}
+	return c.print("OK", map[string]any{"altered": c.args[0]})
 }

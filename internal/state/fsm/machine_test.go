@@ -244,7 +244,7 @@ func everyOp(name string) []op.Op {
 		&op.SetRange{Key: b}, &op.Get{Key: b}, &op.Get{Key: b, AtRev: 1}, &op.History{Key: b, Limit: 9},
 		&op.LockAcquire{Name: b, Owner: b, TTLMilli: 1}, &op.LockRenew{Name: b, Owner: b, TTLMilli: 1}, &op.LockRelease{Name: b}, &op.LockExtend{Name: b}, &op.LockBreak{Name: b},
 		&op.LockExpire{Name: b}, &op.LockInfo{Name: b},
-		&op.SeqCreate{Name: b}, &op.SeqNext{Name: b, Count: 1}, &op.SeqSet{Name: b}, &op.SeqDelete{Name: b}, &op.SeqGet{Name: b},
+		&op.SeqCreate{Name: b}, &op.SeqNext{Name: b, Count: 1}, &op.SeqSet{Name: b}, &op.SeqAlter{Name: b}, &op.SeqDelete{Name: b}, &op.SeqGet{Name: b},
 		&op.DeleteExpired{Name: n}, &op.Version{Name: n}, &op.TxnRead{Primary: n}, &op.CommitRecord{Primary: n}, &op.PushTxn{Primary: n}, &op.DeleteRecord{Primary: n},
 		&op.DeleteRange{Space: op.SpaceKey, From: p, To: end}, &op.Scan{Space: op.SpaceKey, From: p, To: end},
 		&op.Scan{Space: op.SpaceKey, From: p, To: end, ByName: true}, &op.Count{Space: op.SpaceKey, From: p, To: end},

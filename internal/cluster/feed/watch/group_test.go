@@ -238,3 +238,40 @@ func TestWatcherFarBehindReadsAlone(t *testing.T) {
 		}
 	})
 }
+
+func TestWatcherThatJoinsDuringABacklogIsServed(t *testing.T) {
+	withGroup(t, func(f *scriptedFeed) {
+		f.watch(0)
+		f.g.signal()
+		f.wantRead(0)
+		late := f.watch(10)
+		f.answer(10, true, 10)
+		f.wantRead(10)
+		f.answer(40, false, 20, 30)
+		f.wantPage(late, "20 30 to 40")
+
+		// An older page does not move the group back.
+		f.watch(0)
+		f.wantRead(0)
+		f.answer(10, true, 10)
+		f.watch(30)
+		f.wantRead(40)
+		f.answer(50, false)
+	})
+}
+
+func TestWatcherIsAnsweredOnce(t *testing.T) {
+	withGroup(t, func(f *scriptedFeed) {
+		ctx, cancel := context.WithCancel(f.t.Context())
+		answers := 0
+		f.g.s.AwaitChanges(ctx, &op.Changes{Since: start}, func(op.Outcome) { answers++ })
+		f.g.signal()
+		f.wantRead(0)
+		f.answer(20, false, 10)
+		cancel()
+		synctest.Wait()
+		if answers != 1 {
+			f.t.Errorf("the watcher got %d answers", answers)
+		}
+	})
+}
