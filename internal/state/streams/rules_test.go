@@ -277,6 +277,10 @@ func TestLag(t *testing.T) {
 		{5, 0, 2, unknown, 0, "-1 6"},
 		{5, 7, 2, 2, 0, "2 unknown"},
 		{11, 0, 2, 2, 0, "2 0"},
+		{1, 0, 12, unknown, 0, "-1 unknown"},
+		{5, 0, 5, unknown, 0, "-1 5"},
+		{1, 1, 0, unknown, 2, "3 7"},
+		{1, 1, 2, unknown, 0, "-1 8"},
 	} {
 		v := newView(t).fill(10)
 		v.do(&op.StreamTrim{Key: key, Trim: op.Trim{By: op.TrimByID, MinID: id(c.first)}})

@@ -80,6 +80,18 @@ func (v *memView) inBulk(n int, r func(s *stream, i int)) {
 	}
 }
 
+// edit calls fn with the open stream. It stores the changes to the rows, but not those to the state.
+func (v *memView) edit(fn func(s *stream)) {
+	v.t.Helper()
+	_, err := collection.UseStream(v, key, func(c *collection.Stream) op.Result {
+		fn(open(c, v.now))
+		return op.Result{}
+	})
+	if err != nil {
+		v.t.Fatal(err)
+	}
+}
+
 func id(milli int) op.StreamID { return op.StreamID{Milli: uint64(milli)} }
 
 func addOp(value string) *op.StreamAdd {
