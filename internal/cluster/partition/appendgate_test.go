@@ -77,3 +77,17 @@ func TestAppendGateLimitsTheBytesInFlight(t *testing.T) {
 		}
 	})
 }
+
+// An entry of another leader, or an earlier one, does not open the gate. One large entry does not close it.
+func TestAppendGateFollowsItsOwnEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gate, own := newAppendGate(), make([]byte, 2*overlapBytesMax)
+		gate.begin(own, false)
+		gate.end([]byte("other"))
+		if gate.data.Load() == nil {
+			t.Error("another entry has opened the gate")
+		}
+		gate.end(own)
+		gate.wait()
+	})
+}

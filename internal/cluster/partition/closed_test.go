@@ -1,7 +1,12 @@
 package partition
 
 import (
+	"context"
+	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"kahuna/internal/op"
 )
@@ -31,6 +36,98 @@ func TestNothingIsWrittenBelowAClosedTimestamp(t *testing.T) {
 		}
 		if ts := write("after"); ts <= at {
 			t.Errorf("%d is written at %d", at, ts)
+		}
+	})
+}
+
+// closeNow closes a fresh timestamp and records it as of a time.
+func (w *rig) closeNow(asOf time.Duration) {
+	w.t.Helper()
+	at := w.now()
+	index, err := w.CloseAt(w.t.Context(), at)
+	if err == nil {
+		err = w.AdvanceClosed(w.t.Context(), at, index, asOf)
+	}
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *rig) servesLocally(since time.Duration, ops ...op.Op) bool {
+	_, ok := w.ReadClosed(since, ops)
+	return ok
+}
+
+func TestClosedTimestampBoundsStaleness(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		get := getsOf("a")[0]
+		if _, known := w.ClosedAsOf(); known || w.servesLocally(0, get) {
+			t.Error("the replica serves without a closed timestamp")
+		}
+		w.closeNow(10)
+		w.closeNow(5) // a late response
+		if asOf, _ := w.ClosedAsOf(); asOf != 10 || !w.servesLocally(10, get) || w.servesLocally(11, get) {
+			t.Errorf("closed as of %d", asOf)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := w.AdvanceClosed(ctx, w.now(), w.machine.Applied()+1, 20); err == nil || w.servesLocally(20, get) {
+			t.Errorf("a timestamp counts as closed before its index is applied: %v", err)
+		}
+		w.closed.Store(&closed{at: w.now(), index: w.machine.Applied() + 1, asOf: 30})
+		if w.servesLocally(0, get) {
+			t.Error("a state below the closed index is served")
+		}
+	})
+}
+
+// A local read has everything that is applied, and judges expiry at the closed timestamp.
+func TestClosedReadNeverGoesBack(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		w.closeNow(1)
+		w.mustWrite(t, &op.Set{Key: []byte("a"), Value: []byte("2"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1}})
+		if results, ok := w.ReadClosed(1, getsOf("a")); !ok || string(results[0].Value) != "2" {
+			t.Errorf("after a write: %+v, %v", results, ok)
+		}
+		w.oracle.last.Add(uint64(op.Timestamp(0).Add(2)))
+		w.closeNow(2)
+		if results, ok := w.ReadClosed(2, getsOf("a")); !ok || results[0].Found {
+			t.Errorf("after the expiry: %+v, %v", results, ok)
+		}
+	})
+}
+
+func TestClosedReadsThatGoToTheLeader(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		w.mustWrite(t, setTo("large", strings.Repeat("x", readBytesMax/8))[0])
+		w.leaveIntent("undecided")
+		w.closeNow(1)
+		if w.servesLocally(1, getsOf("undecided")...) {
+			t.Error("a key with an intent is served")
+		}
+		if !w.servesLocally(1, getsOf("large")...) || w.servesLocally(1, slices.Repeat(getsOf("large"), 9)...) {
+			t.Error("only results within readBytesMax are served")
+		}
+		get := &op.Get{Key: []byte(leftKey)}
+		if w.servesLocally(1, &askedOp{get, w.split}) {
+			t.Error("a read across a change of the range is served")
+		}
+
+		// The wait for a read slot lies between the two checks for a snapshot.
+		w.cfg.Limits.Reads = NewReadSlots(1)
+		for _, interrupt := range []func(){w.restore, w.machine.InvalidateReads} {
+			slot, _ := w.cfg.Limits.Reads.acquire(t.Context(), []op.Op{get})
+			served := make(chan bool, 1)
+			go func() { served <- w.servesLocally(1, get) }()
+			synctest.Wait()
+			interrupt()
+			slot.release()
+			if <-served {
+				t.Error("a read across a snapshot is served")
+			}
+		}
+		if w.servesLocally(1, get) {
+			t.Error("a read during a snapshot is served")
 		}
 	})
 }

@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -203,4 +206,91 @@ func keyWhere(fits func(slot uint16) bool) string {
 			return key
 		}
 	}
+}
+
+// The reads beyond readBytesMax get op.Again, and keep their places among the results.
+func TestLargeResultsAreCutOff(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		w.mustWrite(t, setTo("large", strings.Repeat("x", readBytesMax/8))[0])
+		large := slices.Repeat(getsOf("large"), 8)
+		at := w.now()
+		results, _, err := w.reader.readStore(t.Context(), at, append(large, getsOf("a")...), w.machine.Restores())
+		if err != nil || len(results) != 9 || !results[7].Found || results[8].Status != op.Again {
+			t.Errorf("Read: %d results, %v", len(results), err)
+		}
+		results, err = w.ReadEach(t.Context(), Confirmer{}, []SnapshotRead{{at, large}, {at, getsOf("a", "a")}})
+		if err != nil || len(results) != 10 || !results[7].Found || results[9].Status != op.Again {
+			t.Errorf("ReadEach: %d results, %v", len(results), err)
+		}
+	})
+}
+
+func TestRangeReadsLeaveSlotsForPointReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slots := NewReadSlots(1)
+		gets := func(ops ...op.Op) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := slots.acquire(ctx, ops)
+			return err == nil
+		}
+		got := [4]bool{gets(scanByName()), gets(scanByName()), gets(getsOf("a")...), gets(getsOf("a")...)}
+		if got != [4]bool{true, false, true, false} {
+			t.Error(got)
+		}
+	})
+}
+
+// The first read of a key that is not cached learns of its expiry time only from the store.
+func TestExpiryOfAKeyThatIsNotCached(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		w.mustWrite(t, &op.Set{Key: []byte("k"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1000}})
+		read := func() []op.Result {
+			t.Helper()
+			w.restore() // It empties the cache.
+			w.reader.uncachedExpire.Store(false)
+			results, err := w.Read(t.Context(), mvcc.Latest, []op.Op{&op.GetRaw{Key: []byte("k")}, &op.GetRaw{Key: []byte("missing")}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return results
+		}
+		before := w.now()
+		if results := read(); !results[0].Found || results[0].ReadAt <= before || results[1].ReadAt != 0 {
+			t.Errorf("a live key: %+v", results)
+		}
+		w.oracle.last.Add(uint64(op.Timestamp(0).Add(1001)))
+		if results := read(); results[0].Found {
+			t.Errorf("an expired key: %+v", results)
+		}
+	})
+}
+
+// A scan cannot list the keys that it takes to be live, so it runs at a timestamp if it meets an expiry.
+func TestScanOmitsExpiredKeys(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		w.mustWrite(t, &op.Set{Key: []byte("k"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1000}})
+		for _, want := range []int{2, 1} {
+			results, err := w.Read(t.Context(), mvcc.Latest, []op.Op{scanByName()})
+			if err != nil || len(results[0].Items) != want {
+				t.Errorf("%+v, %v; want %d keys", results, err, want)
+			}
+			w.oracle.last.Add(uint64(op.Timestamp(0).Add(1001)))
+		}
+	})
+}
+
+// A hold that has ended since the snapshot shows the time that was left then.
+func TestRemainingTimeAtASnapshot(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		lock := withTTL(exclusive("o"), 10_000)
+		w.mustWrite(t, lock)
+		w.oracle.last.Add(uint64(op.Timestamp(0).Add(4000)))
+		at := w.now()
+		w.mustWrite(t, &op.LockRelease{Name: lock.Name, Owner: lock.Owner})
+		results, err := w.Read(t.Context(), at, []op.Op{&op.LockInfo{Name: lock.Name}})
+		if err != nil || results[0].Lock == nil || results[0].Lock.Holds[0].TTLMilli != 6000 {
+			t.Errorf("%+v, %v", results[0].Lock, err)
+		}
+	})
 }

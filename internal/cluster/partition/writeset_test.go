@@ -174,3 +174,23 @@ func TestWriteSet(t *testing.T) {
 		}
 	}
 }
+
+// A read that overtakes an entry leaves alone those that it does not wait for, and keeps waiting for one
+// that already has its timestamps.
+func TestReadVoidsOnlyTheRequestsThatItWaitsFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f maxReadTimestamp
+		waiting, admitted, unrelated := f.register(writeSet{all: true}), f.register(writeSet{all: true}), f.register(writeSet{})
+		f.admit(admitted, 10, 1)
+		ended := make(chan error, 1)
+		go func() { ended <- f.awaitWrites(t.Context(), f.arrive(), getsOf("k")) }()
+		time.Sleep(2 * overtakeAfter)
+		if len(ended) > 0 || f.admit(waiting, 11, 1) || !f.admit(unrelated, 12, 1) {
+			t.Errorf("read ended: %v, entries: %+v", len(ended) > 0, f.inFlight)
+		}
+		f.end(admitted)
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+}

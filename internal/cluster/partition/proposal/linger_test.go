@@ -74,3 +74,26 @@ func TestLingerOfLeftoverBatches(t *testing.T) {
 		}
 	})
 }
+
+// A request that has met an intent waits for its clean-up, and an empty request is no clean-up.
+func TestWhatDoesNotLinger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := NewQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000})
+		lingers := func(ops ...op.Op) bool {
+			began := time.Now()
+			if err := q.Put(New(ops)); err != nil {
+				t.Fatal(err)
+			}
+			q.Take()
+			return time.Since(began) > 0
+		}
+		q.NoticeIntents([]op.Result{{}})
+		if lingers() || !lingers(&op.Resolve{}) {
+			t.Error("only clean-up lingers")
+		}
+		q.NoticeIntents([]op.Result{{}, {Status: op.Blocked}})
+		if lingers(&op.Resolve{}) {
+			t.Error("clean-up lingers after an intent was met")
+		}
+	})
+}

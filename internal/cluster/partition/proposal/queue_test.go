@@ -111,3 +111,20 @@ func TestHoldKeepsTheQueue(t *testing.T) {
 		}
 	})
 }
+
+// Latches and reads wait for the writes that Unfinished returns, so it must not miss one in flight.
+func TestUnfinishedCoversQueuedAndTakenBatches(t *testing.T) {
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 1, EntryBytes: 100})
+	all := []*Pending{pending(1, 0), pending(1, 0), New(fsm.RequestBatch{&op.Delete{}}), pending(1, 0)}
+	for _, p := range all {
+		if err := q.Put(p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	q.Take()
+	q.Forget(q.Take())
+	found := q.Unfinished(func(o op.Op) bool { return o.Kind() == op.KindSet })
+	if !slices.Equal(found, []*Pending{all[0], all[3]}) {
+		t.Errorf("%d batches are unfinished", len(found))
+	}
+}
