@@ -1,0 +1,264 @@
+package wait
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
+	"kahuna/internal/op"
+)
+
+var (
+	wanted          = &op.LockAcquire{Name: []byte("l"), Owner: []byte("me"), TTLMilli: 1000}
+	grant           = op.Result{Done: true, Int: 77}
+	errResponseLost = errors.New("the response was lost")
+)
+
+// scriptedLeader is another node at which a Service waits for the lock wanted.
+type scriptedLeader struct {
+	s *Service
+	// attempt responds to an attempt. ctx ends with the attempt's timeout or its cancellation.
+	attempt func(ctx context.Context, number int) (rpc.Raw, error)
+	// history has the pages of the lock's history. The last one is repeated.
+	history []op.Result
+
+	attempts, pages, releases, leaves atomic.Int32
+	cancels                           sync.Map // The function that ends an attempt, by waiter number, or 0 for a direct call.
+	results                           chan waitResult
+}
+
+const scriptedNow = op.Timestamp(1 << 40)
+
+func (*scriptedLeader) Next(context.Context, int) (op.Timestamp, error) { return scriptedNow, nil }
+
+func respond(res op.Result) (rpc.Raw, error) {
+	return router.EncodeResponse(nil, []op.Result{res}, nil), nil
+}
+
+func withScriptedLeader(t *testing.T, test func(t *testing.T, l *scriptedLeader)) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		l := &scriptedLeader{history: []op.Result{{TS: scriptedNow}}, results: make(chan waitResult, 100)}
+		net, began := rpctest.NewNetwork("self", "leader"), time.Now()
+		l.listen(ctx, net.Start("leader").Endpoint)
+		mono, noReplica := func() time.Duration { return time.Since(began) }, func(uint32) *partition.Replica { return nil }
+		endpoint := net.Start("self").Endpoint
+		r := router.New(ctx, router.DefaultConfig(), router.Deps{
+			Table: router.NewTable("self", noReplica, mono), Endpoint: endpoint, Timestamps: l, CheckDisk: func(op.Op) error { return nil },
+		})
+		r.SetRoutes(&placement.State{Version: op.Newest, Ranges: []placement.Range{{ID: 1, Replicas: []string{"leader"}}}}, 1)
+		r.SetHint(1, "leader")
+		l.s = New(ctx, "self", Deps{Router: r, Endpoint: endpoint, Replica: noReplica, Mono: mono, CheckDisk: func() error { return nil }})
+		defer r.Close()
+		defer l.s.Close()
+		defer cancel()
+		test(t, l)
+	})
+}
+
+// begin starts an attempt, and returns the function that waits for its response.
+func (l *scriptedLeader) begin(ctx context.Context, waiter uint64, timeout time.Duration) func() (rpc.Raw, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	l.cancels.Store(waiter, cancel)
+	number := int(l.attempts.Add(1))
+	return func() (rpc.Raw, error) {
+		defer cancel()
+		return l.attempt(ctx, number)
+	}
+}
+
+func (l *scriptedLeader) cancel(waiter uint64) {
+	if cancel, ok := l.cancels.Load(waiter); ok {
+		cancel.(context.CancelFunc)()
+	}
+}
+
+func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
+	waitMethod.Handle(e, func(ctx context.Context, req waitRequest) (rpc.Raw, error) { return l.begin(ctx, 0, req.timeout)() })
+	cancelMethod.Handle(e, func(context.Context, rpc.Raw) (rpc.Empty, error) {
+		l.cancel(0)
+		return rpc.Empty{}, nil
+	})
+	leaveMethod.Handle(e, func(context.Context, leaveRequest) (rpc.Empty, error) {
+		l.leaves.Add(1)
+		return rpc.Empty{}, nil
+	})
+	updateMethod.Handle(e, func(_ context.Context, req updateRequest) (rpc.Empty, error) {
+		for _, w := range req.waiters {
+			response := l.begin(running, w.number, w.timeout)
+			go func() {
+				encoded, _ := response()
+				l.results <- waitResult{w.number, encoded}
+			}()
+		}
+		for _, number := range req.cancelled {
+			l.cancel(number)
+		}
+		return rpc.Empty{}, nil
+	})
+	pollMethod.Handle(e, func(ctx context.Context, req pollRequest) (pollResponse, error) {
+		select {
+		case result := <-l.results:
+			return pollResponse{result}, nil
+		case <-time.After(req.timeout):
+			return nil, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	})
+	rpctest.Handle(e, rpc.Read, func(_ context.Context, body []byte) ([]byte, error) {
+		if bytes.Contains(body, op.Append(nil, &op.LockInfo{Name: []byte{0}})) { // A probe of the leader monitor.
+			return respond(op.Result{})
+		}
+		return respond(l.history[min(int(l.pages.Add(1)), len(l.history))-1])
+	})
+	rpctest.Handle(e, rpc.Write, func(_ context.Context, body []byte) ([]byte, error) {
+		if bytes.Contains(body, op.Append(nil, op.ReleaseGrant(wanted, &grant, op.Newest))) {
+			l.releases.Add(1)
+		}
+		return respond(op.Result{})
+	})
+}
+
+// wait waits for the lock until a timeout.
+func (l *scriptedLeader) wait(ctx context.Context, timeout time.Duration) op.Outcome {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return l.s.Wait(ctx, wanted)
+}
+
+// afterEnd responds with a result a moment after the attempt has timed out or was cancelled.
+func afterEnd(ctx context.Context, res op.Result) (rpc.Raw, error) {
+	<-ctx.Done()
+	time.Sleep(2 * time.Millisecond)
+	return respond(res)
+}
+
+// A wait that has lost an attempt reports that the lock was not granted only if that attempt has left the
+// queue, and the lock's history has no grant to the owner.
+func TestRefusalAfterALostAttempt(t *testing.T) {
+	page := func(name, owner string, token op.Timestamp) op.Result {
+		state := op.LockState{Holds: []op.Hold{{Owner: []byte(owner), Token: token}}}
+		return op.Result{TS: scriptedNow, Items: []op.Item{{Key: []byte(name), TS: scriptedNow, Value: op.AppendLock(nil, &state)}}}
+	}
+	const long = 2 * sessionTTL
+	granted := page("l", "me", scriptedNow)
+	for name, test := range map[string]struct {
+		response  rpc.Raw
+		err       error
+		timeout   time.Duration
+		history   []op.Result
+		uncertain bool
+	}{
+		"it may still be queued":       {err: errResponseLost, timeout: time.Second, uncertain: true},
+		"it was not sent":              {err: rpc.Refuse(errResponseLost), timeout: time.Second, history: []op.Result{granted}},
+		"it has left no trace":         {err: errResponseLost, timeout: long},
+		"it was granted":               {err: errResponseLost, timeout: long, history: []op.Result{granted}, uncertain: true},
+		"its response was malformed":   {response: rpc.Raw{99}, timeout: time.Second, history: []op.Result{granted}, uncertain: true},
+		"the grant is on a later page": {err: errResponseLost, timeout: long, history: []op.Result{{TS: scriptedNow - 1}, granted}, uncertain: true},
+		"the history is gone":          {err: errResponseLost, timeout: long, history: []op.Result{{Status: op.Collected}}, uncertain: true},
+		"another owner was granted":    {err: errResponseLost, timeout: long, history: []op.Result{page("l", "other", scriptedNow)}},
+		"another lock was granted":     {err: errResponseLost, timeout: long, history: []op.Result{page("ll", "me", scriptedNow)}},
+		"the grant is an old one":      {err: errResponseLost, timeout: long, history: []op.Result{page("l", "me", 1)}},
+	} {
+		withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+			if test.history != nil {
+				l.history = test.history
+			}
+			l.attempt = func(ctx context.Context, number int) (rpc.Raw, error) {
+				if number == 1 {
+					return test.response, test.err
+				}
+				return afterEnd(ctx, op.Result{})
+			}
+			if out := l.wait(t.Context(), test.timeout); out.Done || errors.Is(out.Err, router.ErrUncertain) != test.uncertain || !test.uncertain && out.Err != nil {
+				t.Errorf("%s: the wait ended with %v, granted %v", name, out.Err, out.Done)
+			}
+		})
+	}
+}
+
+// onBothTransports runs a test in which the leader responds with last to a direct call, and one in which
+// it does so to a waiter of a subscription.
+func onBothTransports(t *testing.T, last func(ctx context.Context) (rpc.Raw, error), test func(t *testing.T, l *scriptedLeader)) {
+	for retries := range 2 {
+		withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+			l.attempt = func(ctx context.Context, number int) (rpc.Raw, error) {
+				if number <= retries {
+					return respond(op.Result{Status: op.Again})
+				}
+				return last(ctx)
+			}
+			test(t, l)
+		})
+	}
+}
+
+func TestGrantInFlightAtTheDeadlineIsReturned(t *testing.T) {
+	onBothTransports(t, func(ctx context.Context) (rpc.Raw, error) { return afterEnd(ctx, grant) }, func(t *testing.T, l *scriptedLeader) {
+		if out := l.wait(t.Context(), time.Second); !out.Done || out.Err != nil {
+			t.Errorf("the wait ended with %v, granted %v", out.Err, out.Done)
+		}
+	})
+}
+
+func TestGrantToACancelledWaitIsReleased(t *testing.T) {
+	for name, test := range map[string]struct {
+		res      op.Result
+		delay    time.Duration
+		releases int32
+		err      error
+	}{
+		"no grant":                   {err: router.ErrTryAgain},
+		"a grant":                    {res: grant, releases: 1, err: router.ErrUncertain},
+		"a hold that the owner had":  {res: op.Result{Done: true, Found: true, Int: grant.Int}, err: router.ErrUncertain},
+		"a grant after it has ended": {res: grant, delay: 2 * time.Second, releases: 1, err: router.ErrUncertain},
+	} {
+		late := func(ctx context.Context) (rpc.Raw, error) {
+			<-ctx.Done()
+			time.Sleep(test.delay)
+			return respond(test.res)
+		}
+		onBothTransports(t, late, func(t *testing.T, l *scriptedLeader) {
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(time.Second, cancel)
+			began := time.Now()
+			out := l.wait(ctx, time.Hour)
+			took := time.Since(began)
+			time.Sleep(3 * time.Second)
+			if out.Done || !errors.Is(out.Err, test.err) || l.releases.Load() != test.releases || took > time.Second+test.delay {
+				t.Errorf("%s: after %v, the wait ended with %v, granted %v, and %d releases", name, took, out.Err, out.Done, l.releases.Load())
+			}
+		})
+	}
+}
+
+// The position of an owner that has given up would delay the owners behind it.
+func TestTimedOutCallLeavesTheQueue(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		l.attempt = func(ctx context.Context, _ int) (rpc.Raw, error) { return afterEnd(ctx, op.Result{}) }
+		if out := l.wait(t.Context(), time.Second); out.Done || out.Err != nil || l.leaves.Load() != 1 {
+			t.Errorf("the wait ended with %v, granted %v, and has left the queue %d times", out.Err, out.Done, l.leaves.Load())
+		}
+	})
+}
+
+func TestNoWaitOnAFullDisk(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		l.attempt = func(context.Context, int) (rpc.Raw, error) { return respond(grant) }
+		l.s.deps.CheckDisk = func() error { return router.ErrTryAgain }
+		if out := l.wait(t.Context(), time.Second); !errors.Is(out.Err, router.ErrTryAgain) || l.attempts.Load() > 0 {
+			t.Errorf("the wait ended with %v after %d attempts", out.Err, l.attempts.Load())
+		}
+	})
+}
