@@ -32,7 +32,7 @@ const pipelineReadsMax = 20
 // Step sends one pipeline and checks it. Short ones run one partition after the other, and long ones
 // commit together.
 func (x *Pipelines) Step(c *Client) {
-	if x.w.below(op.V3) || !c.hasConns() {
+	if !c.hasConns() {
 		return
 	}
 	var p checker.Pipeline
@@ -153,7 +153,7 @@ func readUntil(t *Conn, reads [][]string, stop <-chan struct{}) (all [][]checker
 
 // Check returns the violations. A run in which no write was checked is one.
 func (x *Pipelines) Check() []string {
-	if !x.w.below(op.V3) && x.w.Seen("pipelined writes") == 0 {
+	if x.w.Seen("pipelined writes") == 0 {
 		return []string{"order: vacuous run: no pipelined write was checked"}
 	}
 	for key, results := range x.counts {

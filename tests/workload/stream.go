@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kahuna/internal/op"
 	"kahuna/tests/checker"
 	"kahuna/tests/checker/history"
 	"kahuna/tests/framework/wire"
@@ -40,7 +39,7 @@ func (x *Stream) update(change func(*checker.StreamHistory)) {
 
 // Step adds an entry, or takes some and acknowledges most of them.
 func (x *Stream) Step(c *Client) {
-	if x.w.below(op.V3) || !x.ensureGroup(c) {
+	if !x.ensureGroup(c) {
 		return
 	}
 	consumer, count := fmt.Sprint("consumer", c.ID), 1+c.Rng.IntN(3)
@@ -160,7 +159,7 @@ func (x *Stream) Finish(c *Client) error {
 // one. Call it after Finish.
 func (x *Stream) Check() []string {
 	found := checker.Stream(x.history)
-	if !x.w.below(op.V3) && x.w.Seen("stream entries acknowledged") == 0 {
+	if x.w.Seen("stream entries acknowledged") == 0 {
 		found = append(found, "stream: vacuous run: no entry was acknowledged")
 	}
 	return found
