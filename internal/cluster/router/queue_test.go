@@ -1,0 +1,224 @@
+package router
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// Only the request ID keeps a resent write from being applied twice.
+func TestWriteOfUnknownOutcomeIsResentWithItsID(t *testing.T) {
+	for name, first := range map[string]struct {
+		response rpc.Raw
+		err      error
+	}{
+		"lost":               {err: errResponseLost},
+		"uncertain":          {response: rpc.Raw{codeUncertain}},
+		"empty":              {},
+		"of an unknown kind": {response: rpc.Raw{99}},
+		"too short":          {response: rpc.Raw{codeResults}},
+		"too long":           {response: op.AppendResult(op.AppendResult(op.AppendResult(rpc.Raw{codeResults}, &done), &done), &done)},
+		"with a bad extent":  {response: rpc.Raw{codeSubsumed}},
+	} {
+		onBothPaths(t, set(lowKey), func(s *scripted, ops []op.Op) {
+			s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+				switch m.number {
+				case 0:
+					return first.response, first.err
+				case 1:
+					return rpc.Raw{codeNotLeader}, nil
+				}
+				return allAre(m, done)
+			})
+			s.expectError(name, s.Do(s.ctx, ops), nil)
+			s.expectError(name, s.Do(s.ctx, ops), nil)
+			got := s.received()
+			if len(got) != 4 || got[1].id != got[0].id || got[2].id != got[0].id || got[3].id == got[0].id {
+				t.Errorf("after a response that is %s, the leader has received %+v", name, got)
+			}
+		})
+	}
+}
+
+// A refusal proves that nothing was changed only if no earlier attempt can have reached a log.
+func TestRefusedWrite(t *testing.T) {
+	for code, certain := range map[byte]error{
+		codeNotLeader: ErrClusterDown, codeStopped: ErrClusterDown, codeNoTimestamp: ErrClusterDown,
+		codeQueueFull: ErrTryAgain, codeDiskLow: ErrTryAgain, codeDamaged: ErrFault,
+	} {
+		for lost, want := range []error{certain, ErrUncertain} {
+			onBothPaths(t, set(lowKey), func(s *scripted, ops []op.Op) {
+				s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+					if m.number < lost {
+						return nil, errResponseLost
+					}
+					return rpc.Raw{code}, nil
+				})
+				s.expectError("refused", s.Do(s.ctx, ops), want)
+				time.Sleep(2 * DefaultTimeout)
+				sent := len(s.received())
+				time.Sleep(DefaultTimeout)
+				if got := s.received(); len(got) > sent || lost > 0 && got[sent-1].id != got[0].id {
+					t.Errorf("after code %d, the write is still sent, or was sent with another ID", code)
+				}
+			})
+		}
+	}
+}
+
+func TestEvictedRequestID(t *testing.T) {
+	for lost, want := range []error{nil, ErrUncertain} {
+		onBothPaths(t, set(lowKey), func(s *scripted, ops []op.Op) {
+			s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+				switch {
+				case m.number < lost:
+					return nil, errResponseLost
+				case m.id.Incarnation == s.received()[0].id.Incarnation && m.number < 5:
+					return allAre(m, op.Result{Status: op.Unknown})
+				}
+				return allAre(m, done)
+			})
+			out := s.Do(s.ctx, ops)
+			s.expectError("evicted", out, want)
+			if sent := len(s.received()); sent != 2 || out[0].Done != (want == nil) {
+				t.Errorf("after %d lost responses: %d messages, and the outcome %+v", lost, sent, out[0])
+			}
+		})
+	}
+}
+
+// The partition that has taken over the key does not know the request ID.
+func TestWriteInFlightDuringAMergeIsUncertain(t *testing.T) {
+	onBothPaths(t, set(highKey), func(s *scripted, ops []op.Op) {
+		s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+			switch {
+			case m.number == 0:
+				s.setRanges(oneRange)
+				return nil, errResponseLost
+			case m.partition == 2:
+				return rpc.Raw{codeNotLeader}, nil
+			}
+			return allAre(m, done)
+		})
+		began := time.Now()
+		s.expectError("merged", s.Do(s.ctx, ops), ErrUncertain)
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the write waited %v for a partition that no longer exists", took)
+		}
+	})
+}
+
+// hold makes the leader keep all messages until the function that it returns is called.
+func (s *scripted) hold(result func(m message) op.Result) (release func()) {
+	released := make(chan struct{})
+	s.script(func(ctx context.Context, m message) (rpc.Raw, error) {
+		select {
+		case <-released:
+			return allAre(m, result(m))
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	})
+	return func() { close(released) }
+}
+
+// fillWindow starts calls until no further message can be sent.
+func fillWindow(calls *sync.WaitGroup, call func()) {
+	for range windowSize {
+		calls.Go(call)
+		synctest.Wait()
+	}
+}
+
+func TestOnlyAnUnsentWriteIsCertainAtItsDeadline(t *testing.T) {
+	for _, o := range []op.Op{set(lowKey), &op.Set{Key: []byte(lowKey), Value: make([]byte, 400<<10)}} {
+		onBothPaths(t, o, func(s *scripted, ops []op.Op) {
+			release := s.hold(func(message) op.Result { return done })
+			sent, cancelSent := context.WithCancel(s.ctx)
+			var calls sync.WaitGroup
+			fillWindow(&calls, func() { s.expectError("sent", s.Do(sent, ops), ErrUncertain) })
+			queued, cancel := context.WithTimeout(s.ctx, time.Millisecond)
+			defer cancel()
+			s.expectError("queued", s.Do(queued, ops), ErrClusterDown)
+			cancelSent()
+			calls.Wait()
+			release()
+			synctest.Wait()
+			if got := len(s.received()); got != windowSize {
+				t.Errorf("the leader has received %d messages, want %d without the withdrawn one", got, windowSize)
+			}
+		})
+	}
+}
+
+// A dial that blocks ends before the caller's deadline, so the caller learns that nothing was sent.
+func TestUnreachableLeaderIsNotUncertain(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		s.script(func(ctx context.Context, _ message) (rpc.Raw, error) {
+			<-ctx.Done()
+			return nil, rpc.Refuse(ctx.Err())
+		})
+		// The deadline is not a multiple of the backoff, so that it does not fall on an attempt.
+		ctx, cancel := context.WithTimeout(s.ctx, 300*time.Millisecond+time.Microsecond)
+		defer cancel()
+		s.expectError("unreachable", s.Do(ctx, []op.Op{set(lowKey), set(lowKey)}), ErrClusterDown)
+	})
+}
+
+func TestReadIsNeverUncertain(t *testing.T) {
+	for lost, want := range map[int]error{3: nil, 1000: ErrClusterDown} {
+		onBothPaths(t, get(lowKey), func(s *scripted, ops []op.Op) {
+			s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+				if m.number < lost {
+					return nil, errResponseLost
+				}
+				return allAre(m, done)
+			})
+			s.expectError("a read", s.Do(s.ctx, ops), want)
+		})
+	}
+}
+
+func TestReadsThatShareAMessageKeepTheirTimestamps(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		release := s.hold(func(m message) op.Result { return op.Result{TS: m.at} })
+		var calls sync.WaitGroup
+		for _, at := range []op.Timestamp{5, mvcc.Latest, 6, 7} {
+			fillWindow(&calls, func() {
+				if out := s.ReadAt(s.ctx, at, []op.Op{get(lowKey)}, true)[0]; out.Err != nil || out.TS != at {
+					t.Errorf("a read at %d ran at %d, %v", at, out.TS, out.Err)
+				}
+			})
+		}
+		release()
+		calls.Wait()
+	})
+}
+
+func TestMessagesKeepToTheLimitsOfABatch(t *testing.T) {
+	large := []op.Op{&op.Set{Key: []byte(lowKey), Value: make([]byte, BatchBytesMax/2+1)}}
+	many := make([]op.Op, BatchOpsMax/2+1)
+	for i := range many {
+		many[i] = set(lowKey)
+	}
+	for _, ops := range [][]op.Op{large, many} {
+		runScripted(t, oneRange, func(s *scripted) {
+			release := s.hold(func(message) op.Result { return done })
+			var calls sync.WaitGroup
+			for range 3 {
+				fillWindow(&calls, func() { s.expectError("queued", s.Do(s.ctx, ops), nil) })
+			}
+			release()
+			calls.Wait()
+			if got := len(s.received()); got != 3*windowSize {
+				t.Errorf("%d batches that each fill half a message were sent in %d", 3*windowSize, got)
+			}
+		})
+	}
+}
