@@ -128,6 +128,11 @@ func (w Writer) PutIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write
 	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: write, format: recordFormat})
 }
 
+// PutReadIntent is PutIntent for a read intent on the name of a write.
+func (w Writer) PutReadIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write op.Write) error {
+	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: op.Write{Name: write.Name}, format: readFormat})
+}
+
 func (w Writer) putIntent(i *intent) error {
 	n := i.write.Name
 	cur, had, err := load(w.Batch, n)

@@ -45,9 +45,10 @@ func prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 			return op.Result{Status: op.TooLarge}, nil
 		}
 	}
+	written := len(o.Writes) - min(int(o.ReadIntents), len(o.Writes))
 	for i := range o.Writes {
 		prewriteBytes, resolved, err := mvcc.Admit(w.Batch, o.Txn, since, o.Primary, &o.Writes[i])
-		if err == nil && o.Pipelined {
+		if err == nil && o.Pipelined && i < written {
 			resolved, err = mvcc.PipelinedResolveBytes(w.Batch, &o.Writes[i])
 		}
 		if errors.Is(err, mvcc.ErrConflict) || err == op.ErrMalformed {
@@ -65,7 +66,10 @@ func prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 	if o.Pipelined {
 		put = w.PutPipelinedIntent
 	}
-	for _, write := range o.Writes {
+	for i, write := range o.Writes {
+		if i == written {
+			put = w.PutReadIntent
+		}
 		if err := put(now, o.Txn, o.Primary, write); err != nil {
 			return op.Result{}, err
 		}

@@ -222,7 +222,13 @@ type Prewrite struct {
 	Part      *Part `codec:"-" since:"3"` // excludes AtPrimary
 	// Reads are validated as by ValidateReads. They must be among the written keys.
 	Reads []ReadVersion `codec:"-" since:"3"`
+	// ReadIntents is the number of Writes, at the end, that are a ReadIntent. It needs a Part.
+	ReadIntents uint32 `codec:"-" since:"4"`
 }
+
+// ReadIntent returns the element of Prewrite.Writes for a name that the transaction has only read. Its intent
+// writes nothing, and blocks other writers until the transaction ends.
+func ReadIntent(n Name) Write { return Write{Name: n, Deleted: true} }
 
 func (*Prewrite) Kind() Kind { return KindPrewrite }
 func (o *Prewrite) Target() Name {
