@@ -47,6 +47,7 @@ var layers = []layer{
 	{packages: in(redis, "script/lua")},
 	{packages: in(cluster, "lessor")},
 	{packages: []string{"txn/coord"}},
+	{packages: []string{"txn/contention"}},
 	{packages: in(cluster, "node")},
 	{packages: in(cluster, "backup/recovery")},
 	{packages: in(cluster, "status/health", "operator", "backup")},

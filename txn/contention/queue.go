@@ -1,0 +1,196 @@
+package contention
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+)
+
+// ErrNotRun is returned by Queue.Do for an item that has left the queue before a batch took it.
+var ErrNotRun = errors.New("contention: the item has left the queue without running")
+
+// Queue runs items in batches, such that no key is in two running batches.
+//
+// An item whose keys are free starts a batch at once. Any other waits. When a batch ends, the items that it
+// has held up form the next one, in their order of arrival. So items wait only for others that are connected to
+// them by keys, and a later item never passes an earlier one on a common key.
+//
+// The exported fields must be set before the first call. A Queue is safe for concurrent use.
+type Queue[T any] struct {
+	// Run runs a batch. The items that it has not finished when it returns go back to the front of the queue.
+	// It must finish at least one, or make progress with one.
+	Run func(batch []*Item[T])
+	// Go runs a function in the background, and reports whether it did.
+	Go func(f func()) bool
+	// WeightMax limits the total weight of a batch of several items.
+	WeightMax int
+
+	mu      sync.Mutex
+	waiting []*Item[T] // in the order of arrival
+	keys    map[string]*keyState
+	scans   uint64 // counts the passes over waiting
+}
+
+// keyState exists while a key has an item that waits or is in a running batch.
+type keyState struct {
+	key        string
+	items      int    // that wait or are in a running batch
+	unfinished int    // those of them whose callers still wait
+	running    bool   // a running batch has the key
+	heldIn     uint64 // the last pass in which an item with this key had to stay
+}
+
+// Item is a request in a Queue.
+type Item[T any] struct {
+	Value  T
+	Keys   [][]byte // distinct
+	Weight int
+	// Met is set by Do to the keys that an unfinished item had when this one arrived.
+	Met [][]byte
+
+	states   []*keyState
+	finished bool // only the goroutine of the item's batch uses it
+	err      error
+	done     chan struct{}
+}
+
+// Finish makes Do return err. Only Queue.Run may call it. The item's keys stay in use until the batch ends.
+func (it *Item[T]) Finish(err error) {
+	it.finished, it.err = true, err
+	close(it.done)
+}
+
+// Do adds an item and waits until a batch has finished it. If ctx ends while the item waits for a batch, it
+// returns ErrNotRun.
+func (q *Queue[T]) Do(ctx context.Context, it *Item[T]) error {
+	q.add(it)
+	select {
+	case <-it.done:
+	case <-ctx.Done():
+		q.withdraw(it)
+		<-it.done
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, s := range it.states {
+		s.unfinished--
+	}
+	return it.err
+}
+
+func (q *Queue[T]) add(it *Item[T]) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.keys == nil {
+		q.keys = map[string]*keyState{}
+	}
+	it.done, it.states = make(chan struct{}), make([]*keyState, len(it.Keys))
+	free := true
+	for i, key := range it.Keys {
+		s := q.keys[string(key)]
+		if s == nil {
+			s = &keyState{key: string(key)}
+			q.keys[s.key] = s
+		}
+		if s.unfinished > 0 {
+			it.Met = append(it.Met, key)
+		}
+		free = free && s.items == 0
+		s.items++
+		s.unfinished++
+		it.states[i] = s
+	}
+	if free {
+		q.start([]*Item[T]{it})
+	} else {
+		q.waiting = append(q.waiting, it)
+	}
+}
+
+// withdraw finishes an item with ErrNotRun, unless a batch has taken it.
+func (q *Queue[T]) withdraw(it *Item[T]) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if i := slices.Index(q.waiting, it); i >= 0 {
+		q.waiting = slices.Delete(q.waiting, i, i+1)
+		it.Finish(ErrNotRun)
+		q.remove(it)
+		q.dispatch()
+	}
+}
+
+// start runs a batch. The caller holds q.mu.
+func (q *Queue[T]) start(batch []*Item[T]) {
+	setRunning(batch, true)
+	started := q.Go(func() {
+		q.Run(batch)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.end(batch)
+		q.dispatch()
+	})
+	if started {
+		return
+	}
+	for _, it := range batch {
+		it.Finish(ErrNotRun)
+	}
+	q.end(batch)
+}
+
+func setRunning[T any](batch []*Item[T], running bool) {
+	for _, it := range batch {
+		for _, s := range it.states {
+			s.running = running
+		}
+	}
+}
+
+// end frees the keys of a batch. The caller holds q.mu.
+func (q *Queue[T]) end(batch []*Item[T]) {
+	setRunning(batch, false)
+	var again []*Item[T]
+	for _, it := range batch {
+		if it.finished {
+			q.remove(it)
+		} else {
+			again = append(again, it)
+		}
+	}
+	q.waiting = slices.Insert(q.waiting, 0, again...)
+}
+
+func (q *Queue[T]) remove(it *Item[T]) {
+	for _, s := range it.states {
+		s.items--
+		if s.items == 0 {
+			delete(q.keys, s.key)
+		}
+	}
+}
+
+// dispatch starts batches until every waiting item is held up. The caller holds q.mu.
+func (q *Queue[T]) dispatch() {
+	for batch := q.take(); len(batch) > 0; batch = q.take() {
+		q.start(batch)
+	}
+}
+
+// take removes the items that neither a running batch nor an earlier waiting item holds up, within WeightMax.
+func (q *Queue[T]) take() (batch []*Item[T]) {
+	q.scans++
+	weight := 0
+	holds := func(s *keyState) bool { return s.running || s.heldIn == q.scans }
+	q.waiting = slices.DeleteFunc(q.waiting, func(it *Item[T]) bool {
+		if !slices.ContainsFunc(it.states, holds) && (len(batch) == 0 || weight+it.Weight <= q.WeightMax) {
+			batch, weight = append(batch, it), weight+it.Weight
+			return true
+		}
+		for _, s := range it.states {
+			s.heldIn = q.scans
+		}
+		return false
+	})
+	return batch
+}
