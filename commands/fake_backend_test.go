@@ -111,6 +111,8 @@ func (f *fake) RunSteps(context.Context, *coord.Pipeline, []coord.Step, bool) ([
 	return nil, nil
 }
 
+func (f *fake) Contended(*coord.Pipeline, []op.Op) bool { return false }
+
 // Wait retries after every call of Do.
 func (f *fake) Wait(ctx context.Context, o *op.LockAcquire, done func(op.Outcome)) {
 	go func() { done(f.wait(ctx, o)) }()
@@ -139,6 +141,10 @@ func (f *fake) wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 }
 
 func (f *fake) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
+	if job.Run == nil {
+		results, done, err := f.Atomic(ctx, job.Ops, job.Watches)
+		return coord.Outcome{Done: done, Results: results}, err
+	}
 	done, err := f.transact(ctx, job.Watches, func(tx command.Doer) error { return job.Run(tx) })
 	return coord.Outcome{Done: done}, err
 }

@@ -46,18 +46,21 @@ func (h host) Queuing() bool { return h.s.txn.multi != nil }
 func (h host) Tracking() bool { return h.s.tracking.state.Load() != nil }
 
 func (h host) Transact(ctx context.Context, c *command.Call, run func(coord.Doer) error) error {
-	line := &h.s.txn.command
-	job := &coord.Job{Keys: line.appendKeys(nil), Run: run}
-	if c.Ships {
-		job.Encode = func() []byte { return h.s.encodeShipment(c.W.Proto(), false, *line) }
-	}
-	_, err := h.s.txn.transact(ctx, job)
+	_, err := h.run(ctx, c, &coord.Job{Keys: h.s.txn.command.appendKeys(nil), Run: run})
 	return err
 }
 
-func (h host) Atomic(ctx context.Context, ops []op.Op) ([]op.Result, error) {
-	results, _, err := h.s.h.Backend.Atomic(ctx, ops, nil)
-	return results, err
+func (h host) Atomic(ctx context.Context, c *command.Call, ops []op.Op) ([]op.Result, error) {
+	out, err := h.run(ctx, c, &coord.Job{Ops: ops})
+	return out.Results, err
+}
+
+// run runs the job of the current command.
+func (h host) run(ctx context.Context, c *command.Call, job *coord.Job) (coord.Outcome, error) {
+	if c.Ships {
+		job.Encode = func() []byte { return h.s.encodeShipment(c.W.Proto(), false, h.s.txn.command) }
+	}
+	return h.s.txn.transact(ctx, job)
 }
 
 func (h host) Background() *command.Call {

@@ -20,6 +20,8 @@ type batch struct {
 	closed   bool // a later operation must wait for a local request in the batch
 	// transactions counts the requests that need more than one operation. See pipeline_steps.go.
 	transactions int
+	// contended makes its plain commands run as steps too, which share commits with other connections.
+	contended bool
 	// conditional is set if the requests are conditional writes. They have no ops.
 	conditional *conditionalBatch
 	order       coord.Pipeline
@@ -130,7 +132,8 @@ func (s *Session) flush(x *execution) {
 	if len(b.requests) == 0 {
 		return
 	}
-	if b.transactions > 0 {
+	b.contended = len(b.ops) > 1 && s.h.Backend.Contended(&b.order, b.ops) && s.batchesTransactions() && !s.h.events.enabled()
+	if b.transactions > 0 || b.contended {
 		s.runTransactions(x)
 	} else {
 		s.runPlain(x, b.lines[0].args, b.requests, b.ops)

@@ -168,7 +168,7 @@ func (s *Session) sequenceFrom(x *execution, from int) (q stepSequence) {
 			break
 		}
 		q.steps, q.at, bytes, plain = append(q.steps, step), append(q.at, i), bytes+size, plain+1
-		if runsAlone(r) {
+		if runsAlone(r) || s.batch.contended {
 			q.end, plain = i+1, 0
 		}
 		if plain > plainStepsMax {

@@ -3,6 +3,7 @@ package commands
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script"
 	"kahuna/txn/coord"
 )
 
@@ -144,41 +146,56 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion)
 		plain = plain && q.requests[i].Batchable()
 		all.Ops = append(all.Ops, q.requests[i].Ops...)
 	}
-	if !plain || len(all.Ops) == 0 && len(watched) > 0 {
-		return t.execSteps(x, q, watched)
+	offset, proto := x.w.Len(), x.w.Proto()
+	job := &coord.Job{Ops: all.Ops, Watches: watched}
+	switch {
+	case !plain || len(all.Ops) == 0 && len(watched) > 0:
+		job = t.queueAsFunction(x, q, watched)
+	case len(watched) == 0 && all.ReadOnly():
+		return true, t.execReads(x, q, all.Ops)
 	}
-	out, done, err := t.execOps(x, &all, watched)
-	if err != nil || !done {
-		return done, err
+	if t.s.auth.entry.Load().User() == q.user {
+		job.Encode = func() []byte { return t.s.encodeShipment(proto, true, q.lines...) }
 	}
+	out, err := t.transact(x.ctx, job)
+	if reply, ok := err.(command.LeaderReply); ok {
+		x.w.Truncate(offset)
+		reply.Write(x.w)
+		return true, nil
+	}
+	if out.Done && job.Run == nil {
+		t.writeReplies(x, q, command.Outcomes(out.Results))
+	}
+	return out.Done, err
+}
+
+// writeReplies writes the reply of EXEC from the outcomes of all operations.
+func (t *sessionTxn) writeReplies(x *execution, q *multiQueue, out []op.Outcome) {
 	x.w.Array(len(q.requests))
 	t.s.writeReplies(x.ctx, t.s.NewCall(x.w), q.requests, out)
-	return true, nil
 }
 
-// execOps executes all operations atomically. A read-only transaction without watches uses a
-// snapshot.
-func (t *sessionTxn) execOps(x *execution, all *command.Request, watched []op.ReadVersion) (out []op.Outcome, done bool, err error) {
-	if len(watched) > 0 || !all.ReadOnly() {
-		results, done, err := t.s.h.Backend.Atomic(x.ctx, all.Ops, watched)
-		return command.Outcomes(results), done, err
-	}
-	if len(all.Ops) == 0 {
-		return nil, true, nil
-	}
-	out, err = t.s.NewCall(x.w).ReadAll(x.ctx, all.Ops, func(_ []op.Op, out []op.Outcome) error {
-		for i := range out {
-			if out[i].Err != nil {
-				return out[i].Err
+// execReads runs a queue without writes or watches on a snapshot.
+func (t *sessionTxn) execReads(x *execution, q *multiQueue, ops []op.Op) (err error) {
+	var out []op.Outcome
+	if len(ops) > 0 {
+		out, err = t.s.NewCall(x.w).ReadAll(x.ctx, ops, func(_ []op.Op, out []op.Outcome) error {
+			for i := range out {
+				if out[i].Err != nil {
+					return out[i].Err
+				}
 			}
-		}
-		return nil
-	})
-	return out, err == nil, err
+			return nil
+		})
+	}
+	if err == nil {
+		t.writeReplies(x, q, out)
+	}
+	return err
 }
 
-// execSteps runs the requests in order in one transaction. Each attempt rewrites the replies.
-func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVersion) (bool, error) {
+// queueAsFunction returns the job that runs the requests in order. Each attempt rewrites the replies.
+func (t *sessionTxn) queueAsFunction(x *execution, q *multiQueue, watched []op.ReadVersion) *coord.Job {
 	offset, proto := x.w.Len(), x.w.Proto()
 	job := &coord.Job{Watches: watched, Run: func(tx coord.Doer) error {
 		x.w.Truncate(offset)
@@ -201,27 +218,25 @@ func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVer
 	for i := range q.lines {
 		job.Keys = q.lines[i].appendKeys(job.Keys)
 	}
-	if t.s.auth.entry.Load().User() == q.user {
-		job.Encode = func() []byte { return t.s.encodeShipment(proto, true, q.lines...) }
-	}
-	done, err := t.transact(x.ctx, job)
-	if reply, ok := err.(command.LeaderReply); ok {
-		x.w.Truncate(offset)
-		reply.Write(x.w)
-		return true, nil
-	}
-	return done, err
+	return job
 }
 
-// transact runs a job and publishes its messages after the commit. If the job ran on another node,
-// the error is the LeaderReply.
-func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (done bool, err error) {
-	held, run := t.s.Memory.Held(), job.Run
-	job.Run = func(tx coord.Doer) error {
-		t.s.Memory.ReleaseTo(held)
-		t.s.audit.discard()
-		t.s.pubsub.outbox = nil
-		return run(tx)
+// transact runs a job and publishes its messages after the commit. If an Executor ran the job, the error is
+// the LeaderReply.
+func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
+	if run := job.Run; run != nil {
+		held := t.s.Memory.Held()
+		var last error
+		job.Run = func(tx coord.Doer) error {
+			if errors.Is(last, script.ErrKilled) { // The validation of its reads may still ask for a retry.
+				return last
+			}
+			t.s.Memory.ReleaseTo(held)
+			t.s.audit.discard()
+			t.s.pubsub.outbox = nil
+			last = run(tx)
+			return last
+		}
 	}
 	out, err := t.s.h.Backend.Transact(ctx, job)
 	t.s.audit.recordPending(0, out.Done && err == nil, err)
@@ -232,7 +247,7 @@ func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (done bool, e
 		t.s.pubsub.publishOutbox()
 	}
 	t.s.pubsub.outbox = nil
-	return out.Done, err
+	return out, err
 }
 
 func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at command.AsOfTime) (txn command.Txn, err error) {

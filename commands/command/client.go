@@ -68,8 +68,9 @@ type Host interface {
 	// Transact runs the current command as a transaction. If c.Ships is set, another node may run the
 	// command instead, and the error is then its LeaderReply.
 	Transact(ctx context.Context, c *Call, run func(coord.Doer) error) error
-	// Atomic runs ops as one transaction.
-	Atomic(ctx context.Context, ops []op.Op) ([]op.Result, error)
+	// Atomic runs operations as one transaction. If c.Ships is set, they are the current command, and another
+	// node may run that instead, as for Transact.
+	Atomic(ctx context.Context, c *Call, ops []op.Op) ([]op.Result, error)
 	// Background returns a call for the current command that any goroutine can use while the command
 	// is blocked.
 	Background() *Call

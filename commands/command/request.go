@@ -343,6 +343,10 @@ func (c *Call) Perform(ctx context.Context, r *Request) error {
 		}
 	}
 	out, err := c.atomically(ctx, r)
+	if reply, ok := err.(LeaderReply); ok {
+		reply.Write(c.W)
+		return nil
+	}
 	if err == nil {
 		err = r.applied(ctx, c, out)
 	}
@@ -392,7 +396,10 @@ func (c *Call) atomically(ctx context.Context, r *Request) (out []op.Outcome, er
 		return c.ReadAll(ctx, r.Ops, c.Limits.FirstError)
 	}
 	c.AdvanceReplicaSession()
-	results, err := c.Host.Atomic(ctx, r.Ops)
+	ships := c.Ships
+	c.Ships = r.Row != nil && r.Lease == nil // Only the request of a whole command has a row.
+	results, err := c.Host.Atomic(ctx, c, r.Ops)
+	c.Ships = ships
 	if err != nil {
 		return nil, err
 	}

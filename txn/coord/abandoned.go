@@ -69,7 +69,13 @@ func (v recovery) finish(t gc.Transaction) {
 	}
 	r.names = state.Names
 	if t.State.Status != 0 {
-		r.finish(ctx, statusOf(state), state.Anchors...)
+		anchors := state.Anchors
+		if len(anchors) == 0 {
+			anchors = []op.Name{t.Primary}
+		}
+		if r.resolve(ctx, statusOf(state)) {
+			r.deleteRecords(ctx, anchors)
+		}
 		return
 	}
 	// The record stays until it is abandoned itself. Until then it rejects prewrites that are

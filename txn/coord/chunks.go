@@ -69,3 +69,20 @@ func totalWeight[T any](all []T, weight func(T) int) (sum int) {
 	}
 	return sum
 }
+
+// byPartition divides elements by their partition. It keeps their order, and orders the parts by their
+// first element.
+func byPartition[T any](all []T, of func(T) uint32) (parts [][]T) {
+	at := map[uint32]int{}
+	for _, v := range all {
+		id := of(v)
+		i, ok := at[id]
+		if !ok {
+			i = len(parts)
+			at[id] = i
+			parts = append(parts, nil)
+		}
+		parts[i] = append(parts[i], v)
+	}
+	return parts
+}

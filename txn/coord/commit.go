@@ -7,244 +7,223 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/txn"
 )
 
-// commit applies all of the transaction's writes at one timestamp, which it returns, or none of
-// them. A transaction without writes commits at its snapshot timestamp.
-func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
-	if t.set.writes == 0 {
-		return t.snap, nil
-	}
-	swept, err := t.deleteExpired(ctx)
-	if err != nil {
-		return 0, err
-	}
-	if err := t.locks.confirm(ctx); err != nil {
-		return 0, err
-	}
-	p := newCommit(ctx, t, max(swept, t.set.pages.stagedAt))
-	if p.canBeParallel() {
-		return p.parallel()
-	}
-	at, err := p.prepare()
-	if err != nil {
-		p.record.abort()
-		return 0, err
-	}
-	return at, p.record.commit(ctx, at, p.extra)
-}
-
-// commit is one two-phase commit in progress.
+// commit drives one attempt to commit a transaction with intents. Every such attempt has the same phases:
+//
+//  1. begin, if the attempt needs a pending record, and prepare. Both are optional. They write intents,
+//     and nothing takes effect yet.
+//  2. decide sends the commit point. The transaction is committed if all its operations are applied.
+//  3. end resolves the intents in the background, and then deletes the records.
+//
+// The commit point is one of:
+//
+//   - All parts at once, each with an op.Part. This is a parallel commit. Each part writes a record and
+//     proposes a timestamp of its log entry, and the highest is the commit timestamp C (txn.Decision). C is
+//     therefore unique, above every read that a partition served without the intents, and allocated
+//     between the request and the reply.
+//   - The primary's part as an op.CommitMulti, which writes no intents. C is the timestamp of its entry.
+//   - An op.CommitRecord of the pending record, with a C that was allocated after all intents.
+//
+// In each case the record at the primary key decides the outcome. An operation that meets an intent
+// writes its conclusion there before it acts. A coordinator that misses a response to the commit point
+// must therefore abort through that record too, and may lose the race. That is the only uncertain
+// moment: every other error means that nothing was changed.
+//
+// tests/model has a model of the protocol.
 type commit struct {
-	t      *tx
-	ctx    context.Context
-	record txnRecord
-	writes []op.Write
-	reads  []op.ReadVersion
-	since  op.Timestamp  // a newer version of a written name fails the prewrite
-	extra  time.Duration // added to Options.Deadline for a large transaction
+	txnRecord // its names are the intents that are known to exist
+	ctx       context.Context
+	deadline  op.Timestamp // the last timestamp of the commit point
+	// send is Router.Try, or Router.Do for a transaction that may wait for the intents of others.
+	send func(context.Context, []op.Op) []op.Outcome
+	// commitWait and abortWait are how long end waits for the resolution.
+	commitWait, abortWait time.Duration
+
+	pending  bool      // there may be a pending record, which an abort must change first
+	anchors  []op.Name // the keys that may have a record that end must delete
+	doubtful []op.Name // the names of the operations whose outcome is unknown
 }
 
-// newCommit collects the writes and reads of t. If t has written versions before its commit, which are
-// staged pages and the tombstones of expired names, then none is newer than early. Otherwise early is 0.
-func newCommit(ctx context.Context, t *tx, early op.Timestamp) *commit {
-	p := &commit{t: t, ctx: ctx, record: txnRecord{c: t.c, id: t.start}, since: max(t.snap, early)}
-	intent := (*name).write
-	if t.steps != nil {
-		intents := t.steps.intents()
-		intent = func(n *name) op.Write { return intents[n] }
+func (c *Coordinator) newCommit(ctx context.Context, id op.TxnID, primary op.Name, deadline op.Timestamp) *commit {
+	return &commit{txnRecord: txnRecord{c: c, id: id, primary: primary}, ctx: ctx, deadline: deadline, send: c.router.Try}
+}
+
+// lastTimestamp returns the deadline for a commit point that writes the first record. An aborted record that
+// bars it is deleted after gc.MinRecordRetention.
+func (m *commit) lastTimestamp() op.Timestamp {
+	return min(m.deadline, m.id.Add(gc.MinRecordRetention.Milliseconds()))
+}
+
+// begin returns the operation that writes the pending record. The caller must prepare it with or before
+// the first intent, and may add the writes in the primary's partition.
+func (m *commit) begin(names []op.Name) *op.Prewrite {
+	m.pending, m.anchors = true, []op.Name{m.primary}
+	if totalWeight(names, nameWeight) > namesChunkBytes {
+		names = op.UnlistedIntents()
 	}
-	for _, n := range t.set.order {
-		if n.written {
-			p.writes = append(p.writes, intent(n))
-			p.record.names = append(p.record.names, n.id)
+	return &op.Prewrite{Txn: m.id, Primary: m.primary, AtPrimary: true, Deadline: m.deadline, Names: names}
+}
+
+// prepare sends operations that write intents, and notes what they may have written.
+func (m *commit) prepare(ops []op.Op) []op.Outcome {
+	out := m.send(m.ctx, ops)
+	for i, o := range ops {
+		switch {
+		case applied(out[i]) && out[i].Txn != nil:
+			m.names = append(m.names, out[i].Txn.Names...)
+		case applied(out[i]):
+			m.names = append(m.names, intentTargets(o)...)
+		case inDoubt(out[i]):
+			m.doubtful = append(m.doubtful, intentTargets(o)...)
 		}
-		// A prewrite detects newer versions, but not that a tombstone was collected. Revisions then
-		// restart, and the client was given a wrong one. So validate tombstones that are
-		// overwritten too. If the prewrite must accept early versions, it misses others
-		// between the snapshot and these, so validate all names.
-		deleted := n.seen.TS > 0 && !n.seen.Live
-		if !n.isPage() && (!n.written || deleted || early > 0) {
-			p.reads = append(p.reads, n.seen)
+	}
+	return out
+}
+
+// parallel returns the op.Part of each part of a parallel commit. The first anchor is the primary key.
+func (m *commit) parallel(anchors []op.Name, expiry op.Timestamp, commands int) []op.Part {
+	parts := slices.Repeat([]op.Part{{Deadline: m.lastTimestamp(), Expiry: expiry, Commands: uint32(commands)}}, len(anchors))
+	parts[0].Anchors = anchors
+	return parts
+}
+
+// decide sends the commit point, and returns its outcomes and the commit timestamp. at is 0 if there is an error.
+func (m *commit) decide(ops ...op.Op) (out []op.Outcome, at op.Timestamp, err error) {
+	out = m.prepare(ops)
+	var records []*op.TxnState
+	for i, o := range ops {
+		if !refused(out[i]) && !m.pending {
+			m.anchors = append(m.anchors, o.Target())
 		}
+		records = append(records, out[i].Txn)
 	}
-	p.record.primary = p.writes[0].Name
-	if t.interactive {
-		p.record.primary = op.TxnPrimary(t.start)
+	switch {
+	case slices.ContainsFunc(out, refused):
+		return out, 0, phaseError(out)
+	case slices.ContainsFunc(out, inDoubt):
+		at, err = m.recover()
+		return out, at, err
+	case records[0] == nil: // not a parallel commit
+		return out, out[0].TS, nil
 	}
-	bytes := totalWeight(p.writes, p.weight) + totalWeight(p.reads, readWeight)
-	p.extra = time.Duration(bytes/writesChunkBytes) * chunkTime
-	p.extra += transferTime(totalWeight(p.writes, func(w op.Write) int { return len(w.Value) }))
-	return p
+	decision := txn.Decision(m.id, records)
+	if decision.At == 0 {
+		return out, 0, ErrConflict
+	}
+	m.decision = decision
+	return out, decision.At, nil
 }
 
-func (p *commit) weight(w op.Write) int { return writeWeight(&w, p.record.primary) }
-
-// canBeParallel reports whether the transaction is small and has written all that it has read. Its
-// intents then protect its reads, so it needs no validation at the commit timestamp.
-func (p *commit) canBeParallel() bool {
-	t := p.t
-	onlyRead := func(n *name) bool { return !n.written && !n.isPage() }
-	return t.c.o.Direct && !t.interactive && t.set.pages.stagedAt == 0 && len(t.set.scans) == 0 &&
-		!slices.ContainsFunc(t.set.order, onlyRead) && totalWeight(p.writes, p.weight) <= writesChunkBytes
+// recover determines the outcome of a commit point that may have been applied, by trying to abort the
+// transaction.
+func (m *commit) recover() (op.Timestamp, error) {
+	state, err := m.push(m.c.ctx, always)
+	switch {
+	case err != nil:
+		return 0, errCommitInDoubt
+	case state.Status == op.TxnCommitted && len(state.Anchors) > 0:
+		m.names = state.Names // The decision lists the intents of the parts that did not respond.
+		return state.At, nil
+	case state.Status == op.TxnCommitted:
+		return state.At, nil
+	case state.Deadline != 0:
+		m.pending = false
+		return 0, errAborted
+	}
+	// The push has found no record. The commit point has not been applied, unless another node has finished
+	// the transaction and deleted the record.
+	now, err := m.c.router.Now(m.c.ctx, 1)
+	if m.pending || err != nil || now > m.lastTimestamp().Add(gc.RecordGrace.Milliseconds()) {
+		return 0, errOutcomeLost
+	}
+	m.anchors = m.anchors[1:] // The aborted record must stay, because the commit point may still be in flight.
+	return 0, errAborted
 }
 
-// parallel commits the transaction as a parallelCommit of its prewrites.
-func (p *commit) parallel() (op.Timestamp, error) {
-	deadline, err := p.deadline()
+// end takes the result of the attempt and cleans up after it. The returned channel is closed when the
+// intents are resolved. Others finish a transaction whose outcome is uncertain.
+func (m *commit) end(at op.Timestamp, err error) (resolved <-chan struct{}) {
+	outcome, wait := committedAt(at), m.commitWait
 	if err != nil {
-		return 0, err
+		outcome, wait = aborted, m.abortWait
 	}
-	state := p.t.c.router.State() // One range map keeps the anchors distinct.
-	parts := group(p.writes, func(w op.Write) uint32 { return state.Find(w.Name.Key).ID })
-	reads := map[uint32][]op.ReadVersion{}
-	for _, r := range p.reads {
-		id := state.Find(r.Name.Key).ID
-		reads[id] = append(reads[id], r)
+	done := make(chan struct{})
+	if errors.Is(err, router.ErrUncertain) || !m.c.background(func(ctx context.Context) { m.finish(ctx, outcome, done) }) {
+		close(done)
 	}
-	shared := op.Part{Deadline: deadline, Expiry: p.t.set.firstExpiry(), Commands: uint32(p.t.steps.timestamps())}
-	for _, writes := range parts {
-		shared.Anchors = append(shared.Anchors, writes[0].Name)
-	}
-	parallel := p.t.c.newParallelCommit(p.t.start, shared)
-	ops := make([]op.Prewrite, len(parts))
-	for i, writes := range parts {
-		ops[i] = op.Prewrite{Writes: writes, Reads: reads[state.Find(writes[0].Name.Key).ID], Part: parallel.part(i)}
-	}
-	at, err := parallel.conclude(p.send(ops), func(i int) (names []op.Name) {
-		for _, w := range parts[i] {
-			names = append(names, w.Name)
+	if wait > 0 {
+		ctx, cancel := context.WithTimeout(m.ctx, wait)
+		defer cancel()
+		select {
+		case <-done:
+		case <-ctx.Done():
 		}
-		return names
-	})
-	if at > 0 || errors.Is(err, router.ErrUncertain) {
-		return at, err
 	}
-	parallel.abort(p.ctx, 0)
-	return 0, cmp.Or(err, ErrConflict)
+	return done
 }
 
-// prepare writes the intents, allocates the commit timestamp and validates the reads. After an
-// error the caller must abort, to remove the intents.
-func (p *commit) prepare() (op.Timestamp, error) {
-	if err := p.prewrite(); err != nil {
-		return 0, err
+// finish is the background work of end. It closes resolved before it turns to the doubtful names, whose
+// partition may be unavailable.
+func (m *commit) finish(ctx context.Context, outcome Status, resolved chan<- struct{}) {
+	ok := true
+	if m.pending && outcome == aborted {
+		state, err := m.push(ctx, always)
+		ok = err == nil && state.Status == op.TxnAborted
 	}
-	count := p.t.steps.timestamps()
-	first, err := p.t.c.router.Now(p.ctx, count)
-	if err != nil {
-		return 0, err
+	ok = ok && m.resolve(ctx, outcome)
+	close(resolved)
+	if ok && (outcome != aborted || m.resolveNames(ctx, m.doubtful, aborted)) {
+		m.deleteRecords(ctx, m.anchors)
 	}
-	at := first + op.Timestamp(count) - 1
-	if p.t.set.expiresBy(at) {
-		return 0, ErrConflict
-	}
-	return at, p.validate(at)
 }
 
-// prewrite writes the record and the intents. The record goes with or before the first chunk.
-func (p *commit) prewrite() error {
-	deadline, err := p.deadline()
-	if err != nil {
-		return err
-	}
-	record := &op.Prewrite{AtPrimary: true, Deadline: deadline, Names: p.record.names}
-	if totalWeight(record.Names, nameWeight) > namesChunkBytes {
-		record.Names = op.UnlistedIntents()
-	}
-	p.t.prewritten = true
-	if totalWeight(record.Names, nameWeight) > recordInlineBytes {
-		if err := p.prewriteChunk(nil, record); err != nil {
-			return err
-		}
-		record = nil
-	}
-	for writes := range chunks(p.writes, writesChunkBytes, p.weight) {
-		if err := p.prewriteChunk(writes, record); err != nil {
-			return err
-		}
-		record = nil
-	}
-	return nil
+func applied(out op.Outcome) bool { return out.Err == nil && out.Done }
+
+// inDoubt reports whether an operation may or may not have been applied.
+func inDoubt(out op.Outcome) bool {
+	return errors.Is(out.Err, router.ErrUncertain) || out.Err == nil && out.Status == op.Unknown
 }
 
-// prewriteChunk sends one operation per partition. If record is not nil, it becomes the operation
-// for the primary partition. If a partition has split meanwhile, its operation is divided and sent
-// again.
-func (p *commit) prewriteChunk(writes []op.Write, record *op.Prewrite) error {
-	for attempt := 1; len(writes) > 0 || record != nil; attempt++ {
-		parts := p.divide(writes, record)
-		out := p.send(parts)
-		writes, record = nil, nil
-		for i := range out {
-			if !parted(out[i]) || attempt == splitAttempts {
-				if err := phaseError(out[i : i+1]); err != nil {
-					return err
-				}
-				continue
-			}
-			o := &parts[i]
-			writes = append(writes, o.Writes...)
-			if o.AtPrimary {
-				record = &op.Prewrite{AtPrimary: true, Deadline: o.Deadline, Names: o.Names}
-			}
-		}
-	}
-	return nil
-}
+// refused reports whether an operation has not been applied and never will be.
+func refused(out op.Outcome) bool { return !applied(out) && !inDoubt(out) }
 
 // parted reports whether an operation was refused because its partition has split.
 func parted(out op.Outcome) bool { return errors.Is(out.Err, router.ErrParted) }
 
-func (p *commit) divide(writes []op.Write, record *op.Prewrite) (ops []op.Prewrite) {
-	partition := p.t.c.router.Partition
-	for _, part := range group(writes, func(w op.Write) uint32 { return partition(w.Name) }) {
-		var o op.Prewrite
-		if record != nil && partition(part[0].Name) == partition(p.record.primary) {
-			o, record = *record, nil
+// intentTargets returns the names on which an operation writes intents, as far as the operation shows them.
+func intentTargets(o op.Op) (names []op.Name) {
+	if p, ok := o.(*op.Prepare); ok {
+		for _, sub := range p.Ops {
+			names = append(names, sub.Target())
 		}
-		o.Writes = part
-		ops = append(ops, o)
+		for _, w := range p.Watches {
+			names = append(names, w.Name)
+		}
 	}
-	if record != nil {
-		ops = slices.Insert(ops, 0, *record)
+	writes, _ := op.WritesOf(o)
+	for i := range writes {
+		names = append(names, writes[i].Name)
 	}
-	return ops
+	return names
 }
 
-// send completes prewrites with what they have in common, and sends them.
-func (p *commit) send(parts []op.Prewrite) []op.Outcome {
-	ops := make([]op.Op, len(parts))
-	for i, o := range parts {
-		o.Txn, o.Primary, o.Pipelined = p.t.start, p.record.primary, p.t.steps != nil
-		ops[i] = &o
-		if p.since != p.t.start {
-			ops[i] = &op.PrewriteSince{Prewrite: o, Snapshot: p.since}
-		}
-	}
-	return p.t.c.router.Try(p.ctx, ops)
-}
+// errPreconditionFailed ends an attempt whose watch or op.Precondition has failed.
+var errPreconditionFailed = errors.New("coord: a watch or a precondition has failed")
 
-// deadline returns the last timestamp at which the transaction may commit. It counts from the
-// beginning of the attempt, which follows any wait for latches, or from now if much of that time has
-// passed. For an interactive transaction it never exceeds lastDeadline, on which Status and the
-// deletion of old records rely.
-func (p *commit) deadline() (op.Timestamp, error) {
-	from, timeout := p.t.beganAt, p.t.c.o.Deadline
-	if p.t.interactive || time.Since(p.t.began) > timeout/4 {
-		now, err := p.t.c.router.Now(p.ctx, 1)
-		if err != nil {
-			return 0, err
-		}
-		from = now
+// phaseError returns the error of a phase that must be applied in every partition.
+func phaseError(out []op.Outcome) (err error) {
+	for i := range out {
+		err = errors.Join(err, partError(&out[i]))
 	}
-	deadline := from.Add((timeout + p.extra).Milliseconds())
-	if p.t.interactive {
-		deadline = min(deadline, p.t.c.lastDeadline(p.t.start))
+	if slices.ContainsFunc(out, refused) {
+		return cmp.Or(err, errPreconditionFailed)
 	}
-	return deadline, nil
+	return err
 }
 
 // partError returns the error of one partition's part of a phase. An uncertain part does not make the
@@ -253,7 +232,7 @@ func partError(out *op.Outcome) error {
 	switch {
 	case parted(*out):
 		return ErrConflict // the retry uses the new partitions
-	case errors.Is(out.Err, router.ErrUncertain):
+	case inDoubt(*out):
 		return errNotPrepared
 	case out.Err != nil:
 		return out.Err
@@ -263,86 +242,4 @@ func partError(out *op.Outcome) error {
 		return ErrConflict
 	}
 	return nil
-}
-
-// phaseError returns the error of a phase that must be Done in every partition.
-func phaseError(out []op.Outcome) error {
-	for i := range out {
-		if !out[i].Done || out[i].Err != nil {
-			return cmp.Or(partError(&out[i]), ErrConflict)
-		}
-	}
-	return nil
-}
-
-// validate checks at the commit timestamp that the reads are unchanged.
-func (p *commit) validate(at op.Timestamp) error {
-	ctx, cancel := context.WithTimeout(p.ctx, p.t.c.o.Deadline+p.extra) // a later commit would be rejected
-	defer cancel()
-	err := p.t.validateAt(ctx, p.reads, at, false)
-	if ctx.Err() != nil && p.ctx.Err() == nil {
-		return ErrConflict
-	}
-	return err
-}
-
-// validateAt checks that the given reads and all scanned ranges are unchanged at a timestamp. wait is
-// as in Router.ReadAt.
-func (t *tx) validateAt(ctx context.Context, reads []op.ReadVersion, at op.Timestamp, wait bool) error {
-	for attempt := 1; ; attempt++ {
-		ops := t.validationOps(reads, at)
-		if len(ops) == 0 {
-			return nil
-		}
-		out := t.c.router.ReadAt(ctx, at, ops, wait)
-		if !slices.ContainsFunc(out, parted) || attempt == splitAttempts {
-			return phaseError(out)
-		}
-	}
-}
-
-// validationOps returns the operations that validate the given reads and all scanned ranges.
-func (t *tx) validationOps(reads []op.ReadVersion, at op.Timestamp) (ops []op.Op) {
-	for _, part := range group(reads, func(s op.ReadVersion) uint32 { return t.c.router.Partition(s.Name) }) {
-		for seen := range chunks(part, namesChunkBytes, readWeight) {
-			ops = append(ops, &op.ValidateReads{Txn: t.start, Reads: seen, At: at})
-		}
-	}
-	for _, s := range t.set.scans {
-		for _, cut := range t.splitRange(s) {
-			o := op.ValidateReads{Txn: t.start, Scans: []op.ScannedRange{cut}, At: at}
-			if t.snap != t.start {
-				ops = append(ops, &op.ValidateReadsSince{ValidateReads: o, Snapshot: t.snap})
-			} else {
-				ops = append(ops, &o)
-			}
-		}
-	}
-	return ops
-}
-
-// splitRange splits a range at partition boundaries.
-func (t *tx) splitRange(s op.ScannedRange) (parts []op.ScannedRange) {
-	for _, part := range t.c.router.State().Parts(s.From, s.To) {
-		s.From, s.To = part.From, part.To
-		parts = append(parts, s)
-	}
-	return parts
-}
-
-// group groups elements by partition. It keeps their order, and orders groups by their first
-// element.
-func group[T any](all []T, of func(T) uint32) (groups [][]T) {
-	at := map[uint32]int{}
-	for _, v := range all {
-		id := of(v)
-		i, ok := at[id]
-		if !ok {
-			i = len(groups)
-			at[id] = i
-			groups = append(groups, nil)
-		}
-		groups[i] = append(groups[i], v)
-	}
-	return groups
 }

@@ -2,9 +2,6 @@ package coord
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +13,7 @@ import (
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
+	"kahuna/txn/contention"
 )
 
 // Router sends operations to their partitions. *router.Router implements it.
@@ -78,7 +76,9 @@ type Coordinator struct {
 	ctx       context.Context // ends when the Coordinator is closed
 	running   *taskgroup.Stopper
 	ids       tso.IDCache
-	groups    groupQueue
+	sharing   sharing
+	pipelines pipelineQueue
+	stats     counters
 	txns      registry
 	overdraft chan struct{} // full while a transaction has the overdraft
 	observed  atomic.Uint64 // a recent timestamp that Snapshot got from the oracle
@@ -86,9 +86,11 @@ type Coordinator struct {
 	// latched counts the transactions that have or await a latch. Another one on such a key skips the
 	// attempt without a latch, which would fail.
 	latched keyCounts
-	// firstWrites counts the running direct commits by the key of their first write. Those that find
-	// another one there would conflict with it if they committed in parallel.
-	firstWrites keyCounts
+	// exclusive counts the running commits by the keys of their known writes, and by those that they protect
+	// with read intents. A commit that finds another one there avoids the conflict that both intents would cause.
+	exclusive keyCounts
+	// contended has the keys on which transactions across partitions have recently conflicted.
+	contended contention.Keys
 }
 
 // The IDs of direct commits and of transactions at the leader are allocated in advance. Nothing is
@@ -109,7 +111,8 @@ func New(r Router, o Options) *Coordinator {
 	c := &Coordinator{router: r, o: o, overdraft: make(chan struct{}, 1)}
 	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge, Go: c.start}
 	c.txns = registry{open: map[op.TxnID]*Tx{}, outcomes: map[op.TxnID]outcome{}}
-	c.groups.c = c
+	c.sharing.init(c)
+	c.pipelines.init(c)
 	c.running = taskgroup.NewStopper(context.Background())
 	c.ctx = c.running.Context()
 	if o.Abandoned != nil {
@@ -133,10 +136,12 @@ const resolveTimeout = 30 * time.Second
 
 // background runs f in a goroutine with resolveTimeout, unless the Coordinator is closed. It yields
 // to f, because the client's next command often touches the names whose intents f resolves.
-func (c *Coordinator) background(f func(ctx context.Context)) {
-	if c.start(f) {
+func (c *Coordinator) background(f func(ctx context.Context)) bool {
+	started := c.start(f)
+	if started {
 		yield.Times(1)
 	}
+	return started
 }
 
 func (c *Coordinator) start(f func(ctx context.Context)) bool {
@@ -147,6 +152,9 @@ func (c *Coordinator) start(f func(ctx context.Context)) bool {
 	})
 }
 
+// goBackground runs f in a goroutine, unless the Coordinator is closed.
+func (c *Coordinator) goBackground(f func()) bool { return c.running.Go(f) }
+
 // do runs one operation on the current state.
 func (c *Coordinator) do(ctx context.Context, o op.Op) op.Outcome {
 	return c.router.Do(ctx, []op.Op{o})[0]
@@ -156,144 +164,4 @@ func (c *Coordinator) do(ctx context.Context, o op.Op) op.Outcome {
 // outcome for each.
 type Doer interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
-}
-
-// Atomic runs operations as one transaction. It uses one log entry if all names are in one
-// partition, else a direct commit. It falls back to a snapshot transaction for range operations,
-// and when the writes or results are too large for a log entry.
-//
-// If a watched name has changed or an op.Precondition has failed, done is false and nothing was changed.
-// The result of that precondition is then at its index, and the other results are meaningless.
-func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
-	keys := targetKeys(ops, watches)
-	simple := len(ops) > 0 && c.withinLimits(ops) && !slices.ContainsFunc(ops, standalone)
-	if simple && c.o.SingleEntry && c.onePartition(keys) {
-		results, done, err = c.single(ctx, ops, watches)
-		if !errors.Is(err, router.ErrParted) && !errors.Is(err, errTooLarge) {
-			return results, done, err
-		}
-	}
-	if simple && c.o.Direct && firstWrite(ops) >= 0 && !errors.Is(err, errTooLarge) {
-		results, done, err = c.direct(ctx, ops, watches, keys)
-		if !errors.Is(err, errTooLarge) {
-			return results, done, err
-		}
-	}
-	end, err := c.Run(ctx, &Job{Watches: watches, Run: func(tx Doer) error {
-		results = results[:0]
-		for i, out := range tx.Do(ctx, ops) {
-			if out.Err != nil {
-				return out.Err
-			}
-			results = append(results, out.Result)
-			if !out.Done && op.Is(ops[i], op.Precondition) {
-				return errPreconditionFailed
-			}
-		}
-		return nil
-	}})
-	if errors.Is(err, errPreconditionFailed) {
-		err = nil
-	}
-	return results, end.Done, err
-}
-
-// errPreconditionFailed aborts the snapshot transaction of Atomic.
-var errPreconditionFailed = errors.New("coord: a precondition has failed")
-
-// withinLimits reports whether operations are too few and too small to exceed the limits of a
-// transaction. Only a snapshot transaction enforces the limits, so others must not commit more just
-// because it is spread over many partitions. What fits into one log entry is always allowed.
-func (c *Coordinator) withinLimits(ops []op.Op) bool {
-	bytes := totalWeight(ops, op.Size)
-	return len(ops) <= c.o.NamesMax && bytes <= max(c.o.WorkingBytesMax, router.EntryBytesMax)
-}
-
-func (c *Coordinator) single(ctx context.Context, ops []op.Op, watches []op.ReadVersion) ([]op.Result, bool, error) {
-	out := c.do(ctx, &op.Multi{Ops: ops, Watches: watches})
-	switch {
-	case out.Err == nil && out.Status == op.TooLarge:
-		return nil, false, fmt.Errorf("%w: the transaction is too large: its writes exceed one log entry", errTooLarge)
-	case out.Err == nil && out.Status != op.OK:
-		return nil, false, fmt.Errorf("coord: a single-entry transaction ended with status %d", out.Status)
-	}
-	return out.Sub, out.Done && out.Err == nil, out.Err
-}
-
-func standalone(o op.Op) bool { return op.Is(o, op.Standalone) }
-
-// targetKeys returns the key of each operation, and then that of each watch.
-func targetKeys(ops []op.Op, watches []op.ReadVersion) [][]byte {
-	keys := make([][]byte, 0, len(ops)+len(watches))
-	for _, o := range ops {
-		keys = append(keys, o.Target().Key)
-	}
-	for _, w := range watches {
-		keys = append(keys, w.Name.Key)
-	}
-	return keys
-}
-
-// onePartition reports whether all keys are in one partition. There must be at least one.
-func (c *Coordinator) onePartition(keys [][]byte) bool {
-	id := c.router.Partition(op.Key(keys[0]))
-	return !slices.ContainsFunc(keys[1:], func(key []byte) bool { return c.router.Partition(op.Key(key)) != id })
-}
-
-// Snapshot returns a Doer that reads at one timestamp, and that timestamp. Zero means now or
-// slightly later. A read is allowed only at a timestamp that the oracle has reached, because
-// nothing is written at or below it afterwards. The oracle is not asked if this node has already
-// seen such a timestamp.
-func (c *Coordinator) Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.Timestamp, error) {
-	if at > 0 && uint64(at) <= c.observed.Load() {
-		return &snapshot{router: c.router, at: at}, at, nil
-	}
-	now, err := c.router.Now(ctx, 1)
-	if err != nil {
-		return nil, 0, err
-	}
-	c.observed.Store(uint64(now))
-	if at == 0 {
-		return &snapshot{router: c.router, at: now, movable: true}, now, nil
-	}
-	if at > now {
-		return nil, 0, fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, at)
-	}
-	return &snapshot{router: c.router, at: at}, at, nil
-}
-
-type snapshot struct {
-	router Router
-	at     op.Timestamp
-	// movable is set for a snapshot of the current state until its first read has returned. It moves
-	// to a later timestamp if a NOREV value was replaced in the meantime.
-	movable bool
-}
-
-// Do reads at the snapshot's timestamp.
-func (s *snapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	for {
-		out := s.router.ReadAt(ctx, s.at, ops, true)
-		if !s.movable {
-			return out
-		}
-		if !superseded(ops, out) {
-			s.movable = false
-			return out
-		}
-		now, err := s.router.Now(ctx, 1)
-		if err != nil {
-			return out
-		}
-		s.at = now
-	}
-}
-
-func superseded(ops []op.Op, out []op.Outcome) bool {
-	for i, o := range ops {
-		if out[i].Err == nil && op.Superseded(o, &out[i].Result) {
-			return true
-		}
-	}
-	return false
 }

@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 )
 
@@ -10,7 +11,7 @@ import (
 // another were running, so that their primary's part runs last.
 func (c *Coordinator) ShareFirstWrites(keys ...string) {
 	for _, key := range keys {
-		c.firstWrites.add([][]byte{[]byte(key)}, 1)
+		c.exclusive.add([][]byte{[]byte(key)}, 1)
 	}
 }
 
@@ -25,4 +26,37 @@ func (c *Coordinator) Open() int {
 	c.txns.mu.Lock()
 	defer c.txns.mu.Unlock()
 	return len(c.txns.open)
+}
+
+// Contend makes keys contended, as a conflict does.
+func (c *Coordinator) Contend(keys ...string) {
+	for _, key := range keys {
+		c.contended.Add([][]byte{[]byte(key)})
+	}
+}
+
+// Message is a message of one job, which a test delivers and cancels.
+type Message struct{ m message }
+
+// NewMessage returns the message with a Seq in a fixed slot. It was sent at now.
+func (c *Coordinator) NewMessage(seq uint64, now op.Timestamp, key, command string) *Message {
+	m := message{members: []*member{{keys: [][]byte{[]byte(key)}, steps: codec.AppendBytes(nil, command), count: 1}}}
+	m.receipt = c.newReceipt(op.RequestID{Incarnation: 1, Seq: seq}, now, m.keys())
+	return &Message{m}
+}
+
+func (m *Message) Deliver(c *Coordinator) (op.Result, error) {
+	return c.sharing.receive(context.Background(), m.m.receipt.request, codec.Append(nil, &m.m))
+}
+
+func (m *Message) Cancel(c *Coordinator) (op.Result, error) { return c.cancelReceipt(m.m.receipt) }
+
+func (m *Message) ReceiptKey() []byte { return m.m.receipt.key }
+
+// SharingEncodings returns a message and a response as nodes exchange them.
+func SharingEncodings() (request, response []byte) {
+	m := &message{receipt: receipt{key: []byte("r"), until: 5}, members: []*member{
+		{keys: [][]byte{[]byte("a"), []byte("b")}, pipeline: true, steps: []byte("steps"), count: 2,
+			reply: memberReply{replies: []byte("replies"), met: true}}}}
+	return codec.Append(nil, m), m.encodeReplies()
 }

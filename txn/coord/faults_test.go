@@ -52,6 +52,9 @@ var ways = []struct {
 		_, err := transact(c, get(w.keys[1]), set(w.keys[0], "1"), set(w.keys[1], "1"))
 		return 0, err
 	}},
+	{"script with declared keys", "prewrite", "prewrite", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
+		return 0, declared(c, w.keys[:3], get(w.keys[2]), set(w.keys[0], "1"), set(w.keys[1], "1"))
+	}},
 	{"script", "decide", "prewrite", func(w *world, c *coord.Coordinator) (op.Timestamp, error) {
 		_, err := transact(c, get(w.keys[2]), set(w.keys[0], "1"), set(w.keys[1], "1"))
 		return 0, err

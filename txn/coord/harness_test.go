@@ -27,6 +27,9 @@ type steps struct {
 
 // stepOf returns the protocol step that a call belongs to.
 func stepOf(ops []op.Op) string {
+	if len(ops) == 0 {
+		return "run"
+	}
 	switch o := ops[0].(type) {
 	case *op.Prewrite, *op.PrewriteSince:
 		return "prewrite"

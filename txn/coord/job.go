@@ -8,82 +8,59 @@ import (
 	"kahuna/internal/op"
 )
 
-// Job is a transaction that the Coordinator may run more than once.
+// Job is a transaction that the Coordinator may run more than once. It consists either of operations that are
+// known in advance, or of a function that reads before it writes.
 type Job struct {
-	// Keys are the keys, locks and sequences that the transaction is expected to use. It may use
-	// others.
-	Keys    [][]byte
-	Watches []op.ReadVersion
+	// Ops are the known operations. They are used if Run is nil.
+	Ops []op.Op
 	// Run makes one attempt. If it returns an error, the transaction has no effect.
 	Run func(tx Doer) error
-	// Encode, if not nil, describes the transaction to the Executor of another node. It returns nil
-	// if the transaction can only run here.
+	// Keys are the keys, locks and sequences that Run is expected to use. It may use others.
+	Keys    [][]byte
+	Watches []op.ReadVersion
+	// Encode, if not nil, describes the transaction to an Executor. It returns nil if the transaction can
+	// only run as Ops or Run.
 	Encode func() []byte
 
-	ofSteps bool // Run and Encode are those of a stepGroup
+	ofSteps  bool      // Run and Encode are those of several steps
+	receipts []op.Name // that Run will read
 }
 
 // Outcome is how a Job ended.
 type Outcome struct {
-	// Done is false if a watched name has changed. Nothing was changed then.
+	// Done is false if a watched name has changed or an op.Precondition has failed. Nothing was changed then.
 	Done bool
-	// Reply is the Executor's reply if the transaction ran on another node, and nil otherwise.
+	// Results has one result for each of Job.Ops. After a failed precondition, only its result has a meaning.
+	Results []op.Result
+	// Reply is the Executor's reply if the transaction ran there, and nil otherwise. It replaces Results.
 	Reply []byte
+
+	resolved <-chan struct{} // closed when the intents of a Run are resolved; nil if it wrote none
 }
 
-// Run runs a Job as one transaction.
-//
-// If the keys are in one partition, the transaction runs at that partition's leader (leader.go).
-// Otherwise it runs here on a snapshot, and after a conflict it waits for latches (latches.go).
-func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) {
-	attempt := func(latches *latchSet) (used [][]byte, err error) {
-		t, err := c.begin(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if latches != nil {
-			t.start = latches.id
-			if err := t.touchAll(ctx, latches.namesToPrefetch()); err != nil {
-				return nil, err
-			}
-		}
-		t.set.overdraft = overdraftAllowed
-		defer t.releaseMemory()
-		out.Done, err = t.run(ctx, j)
-		if err == nil && out.Done {
-			_, err = t.commit(ctx)
-		}
-		if errors.Is(err, ErrConflict) {
-			used = t.set.keys()
-		}
-		return used, err
-	}
-	keys := append(slices.Clip(j.Keys), targetKeys(nil, j.Watches)...)
-	contended := false
-	if len(keys) == 0 {
-		keys, err = attempt(nil)
-		if !errors.Is(err, ErrConflict) {
-			return out, err
-		}
-		if c.o.Retry <= 0 {
-			return out, ErrContended
-		}
-		contended = true
-	}
-	if c.runsAtLeader(keys) {
-		out, err = c.runAtLeader(ctx, j, keys)
-		if err != errDeclined && err != errManyPages {
-			return out, err
-		}
-		contended = contended || err == errManyPages
-	}
-	err = c.contend(ctx, keys, contended, attempt)
-	return out, err
+// Atomic runs operations as a Job.
+func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
+	out, err := c.Run(ctx, &Job{Ops: ops, Watches: watches})
+	return out.Results, out.Done, err
 }
 
-// run checks the watches and runs one attempt, without committing it.
-func (t *tx) run(ctx context.Context, j *Job) (done bool, err error) {
-	for _, w := range j.Watches {
+// runOps is the Run of known operations that need a snapshot.
+func (t *tx) runOps(ctx context.Context, ops []op.Op) (results []op.Result, err error) {
+	for i, out := range t.Do(ctx, ops) {
+		if out.Err != nil {
+			return nil, out.Err
+		}
+		results = append(results, out.Result)
+		if !out.Done && op.Is(ops[i], op.Precondition) {
+			return results, errPreconditionFailed
+		}
+	}
+	return results, nil
+}
+
+// run checks the watches and makes one attempt, without committing it.
+func (t *tx) run(ctx context.Context, watches []op.ReadVersion, run func(Doer) error) (done bool, err error) {
+	for _, w := range watches {
 		n, err := t.touch(ctx, w.Name)
 		if err != nil {
 			t.err = err
@@ -93,11 +70,36 @@ func (t *tx) run(ctx context.Context, j *Job) (done bool, err error) {
 			return false, nil
 		}
 	}
-	if err := j.Run(t); err != nil {
+	err = run(t)
+	if errors.Is(t.err, errContendedKey) { // The function may have turned the error into a reply.
+		return false, t.err
+	}
+	if err != nil {
 		return false, err
 	}
 	if t.err == nil {
 		t.err = t.flushBuffer(ctx)
 	}
 	return t.err == nil, t.err
+}
+
+// targetKeys returns the key of each operation, and then that of each watch.
+func targetKeys(ops []op.Op, watches []op.ReadVersion) [][]byte {
+	keys := make([][]byte, 0, len(ops)+len(watches))
+	for _, o := range ops {
+		keys = append(keys, o.Target().Key)
+	}
+	for _, w := range watches {
+		keys = append(keys, w.Name.Key)
+	}
+	return keys
+}
+
+// crosses reports whether keys are in more than one partition.
+func (c *Coordinator) crosses(keys [][]byte) bool {
+	if len(keys) < 2 {
+		return false
+	}
+	id := c.router.Partition(op.Key(keys[0]))
+	return slices.ContainsFunc(keys[1:], func(key []byte) bool { return c.router.Partition(op.Key(key)) != id })
 }

@@ -4,53 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/op"
 )
-
-// contend calls attempt until it does not conflict. An attempt that conflicts returns the keys that
-// it has used, and the next one first waits for their latches at their leaders. So does the first
-// if the keys are known to be contended. Latches cover neither ranges nor lock commands nor
-// interactive transactions, so conflicts remain possible; they are retried for Options.Retry.
-func (c *Coordinator) contend(ctx context.Context, keys [][]byte, contended bool, attempt func(*latchSet) (used [][]byte, err error)) error {
-	contended = contended || c.latched.any(keys)
-	until := time.Now().Add(c.o.Retry)
-	for wait := time.Millisecond; ; contended = true {
-		var held *latchSet
-		if contended && len(keys) > 0 {
-			asked := time.Now()
-			var err error
-			held, err = c.acquireLatches(ctx, keys)
-			if err != nil {
-				return err
-			}
-			until = until.Add(time.Since(asked))
-		}
-		used, err := attempt(held)
-		held.release()
-		if !errors.Is(err, ErrConflict) {
-			return err
-		}
-		keys = used
-		if !contended && c.o.Retry > 0 {
-			continue
-		}
-		if time.Now().After(until) || !clock.Pause(ctx, wait/2+rand.N(wait)) {
-			return ErrContended
-		}
-		wait = min(2*wait, 100*time.Millisecond)
-		if held != nil {
-			keys = append(keys, held.keys...)
-		}
-	}
-}
 
 // latchSet holds the latches of one attempt, one in each partition of its keys. It acquires them in the
 // order of the key space, so transactions cannot wait for each other in a cycle.
@@ -101,14 +61,14 @@ func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte) (*latch
 	l.mu.Lock()
 	l.renewal = time.AfterFunc(latchRenewal, l.renew)
 	l.mu.Unlock()
-	if err := l.acquireAll(ctx, group(keyNames(l.keys), c.router.Partition)); err != nil {
+	if err := l.acquireAll(ctx, byPartition(keyNames(l.keys), c.router.Partition)); err != nil {
 		l.release()
 		return nil, err
 	}
 	return l, nil
 }
 
-// acquireAll acquires the latch on each group of names. A wait has no limit, because every holder before it
+// acquireAll acquires the latch on the names of each partition. A wait has no limit, because every holder before it
 // has one. During a long wait the earlier latches are idle, so that writes to their keys do not time out.
 func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name) error {
 	idle := 0
@@ -141,24 +101,20 @@ func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name) error {
 	return nil
 }
 
-// prefetchKeysMax limits the keys that the holder of latches reads in advance. It may not need them all.
-const prefetchKeysMax = 32
-
-// namesToPrefetch returns the keys that an attempt should read together. A script would read them one
-// by one, while every transaction in their queues waits.
-func (l *latchSet) namesToPrefetch() []op.Name {
-	if len(l.keys) > prefetchKeysMax {
-		return nil
-	}
-	return keyNames(l.keys)
-}
-
 func keyNames(keys [][]byte) []op.Name {
 	names := make([]op.Name, len(keys))
 	for i, key := range keys {
 		names[i] = op.Key(key)
 	}
 	return names
+}
+
+func nameKeys(names []op.Name) [][]byte {
+	keys := make([][]byte, len(names))
+	for i := range names {
+		keys[i] = names[i].Key
+	}
+	return keys
 }
 
 // poll waits about a second for the latch on names of one partition.
@@ -191,11 +147,8 @@ func (l *latchSet) renew() {
 	}
 }
 
-// release releases the latches. l may be nil.
+// release releases the latches.
 func (l *latchSet) release() {
-	if l == nil {
-		return
-	}
 	l.c.latched.add(l.keys, -1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -210,8 +163,8 @@ type keyCounts struct {
 	counts map[string]int
 }
 
-// add adds n to the counts of keys, and returns the highest of them.
-func (k *keyCounts) add(keys [][]byte, n int) (highest int) {
+// add adds n to the counts of keys, and returns those that other transactions have too.
+func (k *keyCounts) add(keys [][]byte, n int) (met [][]byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.counts == nil {
@@ -219,12 +172,14 @@ func (k *keyCounts) add(keys [][]byte, n int) (highest int) {
 	}
 	for _, key := range keys {
 		k.counts[string(key)] += n
-		highest = max(highest, k.counts[string(key)])
+		if n > 0 && k.counts[string(key)] > n {
+			met = append(met, key)
+		}
 		if k.counts[string(key)] == 0 {
 			delete(k.counts, string(key))
 		}
 	}
-	return highest
+	return met
 }
 
 func (k *keyCounts) any(keys [][]byte) bool {

@@ -25,23 +25,18 @@ import (
 // If the ID is not recent, the estimate is therefore compared with a fresh timestamp: that of the log
 // entry before it is proposed, or one that is requested during the validating read. If cluster time
 // has stepped or drifted, the attempt is repeated.
+//
+// A transaction is declined if it uses another partition, a lock, a range or the history, or is too large.
 
-var (
-	// errDeclined means that a transaction needs a snapshot and a two-phase commit: it uses another
-	// partition, a lock, a range or the history, or it is too large. Nothing was changed.
-	errDeclined = errors.New("the transaction cannot run at the leader")
-	// errManyPages is errDeclined for a transaction that has used many pages. It waits for its latches before
-	// it runs again, so that it does not do all its work only to conflict.
-	errManyPages = errors.New("the transaction uses too many pages to run at the leader")
-	// errNeedsApplied means that a transaction needs the timestamp of a write that is in flight.
-	errNeedsApplied = errors.New("the transaction needs the timestamps of writes in flight")
-)
+// errNeedsApplied means that a transaction needs the timestamp of a write that is in flight.
+var errNeedsApplied = errors.New("the transaction needs the timestamps of writes in flight")
 
 // leaderNamesMax is the most names that a transaction at the leader may read. It keeps large read
 // sets out of the log.
 const leaderNamesMax = 4096
 
-// manyPages is the number of pages, read or written, from which a declined transaction ends with errManyPages.
+// manyPages is the number of pages, read or written, from which a declined transaction waits for latches
+// before it runs again, so that it does not do all its work only to conflict.
 const manyPages = 1024
 
 // atLeader is the state of a tx that runs at the leader.
@@ -54,32 +49,28 @@ type atLeader struct {
 	expiring bool       // it has read a live key with an expiry time
 }
 
-// runsAtLeader reports whether a transaction on the keys should be tried at their leader.
-func (c *Coordinator) runsAtLeader(keys [][]byte) bool {
-	return c.o.Shipper != nil && len(keys) > 0 && len(keys) <= leaderNamesMax && c.onePartition(keys)
-}
-
-// runAtLeader runs a Job at the leader of its keys, which may be this node.
-func (c *Coordinator) runAtLeader(ctx context.Context, j *Job, keys [][]byte) (out Outcome, err error) {
+// atLeader runs the job at the leader of its keys, which may be this node.
+func (x *execution) atLeader(ctx context.Context) error {
 	var local *leaderRun
-	res, err := c.o.Shipper.Run(ctx, keys[0], func(replica *partition.Replica) (op.Result, error) {
-		local = &leaderRun{c: c, replica: replica, job: j, keys: keys}
+	res, err := x.c.o.Shipper.Run(ctx, x.keys[0], func(replica *partition.Replica) (op.Result, error) {
+		local = &leaderRun{c: x.c, replica: replica, job: x.job, keys: x.keys}
 		return local.run(ctx)
 	}, func() []byte {
 		local = nil
-		return encodeJob(j, keys)
+		return encodeJob(x.job, x.keys)
 	})
 	switch {
 	case err != nil:
-		return out, err
-	case res.Status == op.Unsupported && res.Int >= manyPages:
-		return out, errManyPages
+		return err
 	case res.Status != op.OK:
-		return out, errDeclined
+		x.latched = x.latched || res.Status == op.Unsupported && res.Int >= manyPages
+		return errDeclined
 	case local != nil:
-		return Outcome{Done: res.Done && local.failure == nil}, local.failure
+		x.out.Done = res.Done
+		return local.failure
 	}
-	return Outcome{Done: res.Done, Reply: res.Value}, nil
+	x.out = Outcome{Done: res.Done, Reply: res.Value}
+	return nil
 }
 
 // leaderRun runs a Job on a local replica.
@@ -146,7 +137,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	l.reply = nil // A watch can end the attempt before Job.Run.
 	t := l.c.newTx(start, began)
 	t.leader = &atLeader{t: t, latch: latch, applied: l.applied}
-	done, failure := t.run(ctx, l.job)
+	done, failure := t.run(ctx, l.job.Watches, l.job.Run)
 	l.pages = t.set.pages.reads + t.set.pageWrites
 	if err := l.interruption(t); err != nil {
 		return op.Result{}, err
@@ -158,7 +149,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	o, records := t.leader.effects(done)
 	if len(records) > 0 {
 		o.Request = l.request
-		if len(l.reply) <= recordedReplyBytes || l.job.ofSteps && len(l.reply) <= shippedGroupBytesMax {
+		if len(l.reply) <= recordedReplyBytes || l.job.ofSteps && len(l.reply) <= shippedRepliesBytesMax {
 			o.Reply = l.reply
 		}
 	}
@@ -382,15 +373,15 @@ func (t *tx) NeedTimestamps() error {
 	switch {
 	case t.err != nil:
 	case t.steps != nil && t.steps.writes > 0:
-		t.err = errEndsGroup
+		t.err = errRunsAlone
 	case t.leader != nil && !t.leader.applied:
 		t.err = errNeedsApplied
 	}
 	return t.err
 }
 
-// LocalTime returns the transaction's estimate of the current timestamp, if it runs at the leader or is
-// a group. Other commands wait for it then, so it should not ask the oracle.
+// LocalTime returns the transaction's estimate of the current timestamp, if it runs at the leader or
+// consists of steps. Other commands wait for it then, so it should not ask the oracle.
 func (t *tx) LocalTime() (now op.Timestamp, ok bool) {
 	return t.clock(), t.leader != nil || t.steps != nil
 }

@@ -51,6 +51,9 @@ func (t *tx) readPages(ctx context.Context, ids []op.Name) error {
 	if t.leader != nil {
 		return t.leader.readPages(ctx, ids)
 	}
+	if err := t.takeSnapshot(ctx); err != nil {
+		return err
+	}
 	c := &t.set.pages
 	c.reads++
 	if err := c.dropPassed(ctx); err != nil {
@@ -162,7 +165,7 @@ func (t *tx) flushBuffer(ctx context.Context) error {
 // BeginStaging implements collection.Remote.
 func (v view) BeginStaging() (op.Timestamp, error) {
 	if v.t.steps != nil {
-		return 0, errEndsGroup
+		return 0, errRunsAlone
 	}
 	if v.t.leader != nil {
 		return 0, errDeclined

@@ -60,7 +60,7 @@ func (l *lockSet) lockNames(ctx context.Context, names []op.Name, snap op.Timest
 	if l.full() {
 		return snap, nil
 	}
-	for _, part := range group(names, l.t.c.router.Partition) {
+	for _, part := range byPartition(names, l.t.c.router.Partition) {
 		for batch := range slices.Chunk(part, lockBatchSize) {
 			if err := l.acquire(ctx, op.PessimisticLock{Names: batch}); err != nil {
 				return 0, err

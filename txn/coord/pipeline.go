@@ -16,52 +16,39 @@ import (
 // for every observer. The zero value is ready to use. It is not safe for concurrent use.
 //
 // A run is a sequence of adjacent commands in one partition. Each run could wait for the one before
-// it, but that costs a commit for every change of partition. Several runs therefore form a group:
+// it, but that costs a commit for every change of partition. plan therefore joins several runs:
 //
-//   - A group of reads is served at one fresh timestamp.
-//   - A group with writes is a direct commit in which each command keeps its own result, timestamp
-//     and versions. See op.Pipeline and groupQueue.
+//   - Reads are served at one fresh timestamp.
+//   - Writes share a commit, in which each command keeps its own result, timestamp and versions. Single
+//     operations do that in a direct commit (see op.Pipeline), and transactions as steps.
 //
-// A group that fails has changed nothing, and its commands run again in smaller groups, or run by
-// run. Runs of many clients share commits, whereas their groups on the same keys exclude each other.
-// So a failure halves the size of the connection's groups, and each success enlarges it a little.
+// A shared commit that fails has changed nothing, and its commands run again in smaller ones, or run by
+// run. A failure halves the number of commands that the connection joins, and each success raises it.
 type Pipeline struct {
-	// limit applies to the groups of RunPipelined.
-	limit groupLimit
+	// limit is the most commands that are joined, or 0 if nothing has failed recently.
+	limit float64
 	// down has the errors of the partitions that did not respond during the current batch. An entry
-	// for the meta group means that the oracle did not, which prevents groups.
+	// for the meta group means that the oracle did not, which prevents joining.
 	down map[uint32]error
-	// stepLimit is limit for the groups of RunSteps.
-	stepLimit groupLimit
-	// separateSteps is set after such a group has failed during the current batch.
+	// separateSteps is set after a commit of steps has failed during the current batch.
 	separateSteps bool
 	// single holds the outcome of a run of one command, which is the usual case.
 	single [1]op.Outcome
 }
 
 const (
-	// The fewest runs for which a group is cheaper than one run after the other.
+	// The fewest runs for which joining them is cheaper than one run after the other.
 	readRunsMin  = 3
 	writeRunsMin = 4
-	// limitGrowth keeps the limit where about one group in fifteen fails.
-	limitGrowth = 1.05
-	// groupTimeout limits a group's reads and prepares. Its intents block other clients, so it must
-	// not wait for a partition that is unavailable.
-	groupTimeout = time.Second
+	// longRun is the number of commands from which a run commits in its partition instead of joining others.
+	longRun = 32
+	// The factors by which the limit grows after joined commands, and after others.
+	joinedGrowth   = 1.25
+	separateGrowth = 1.05
+	// pipelineTimeout limits the reads and prepares of joined operations. Their intents block other clients, so
+	// they must not wait for a partition that is unavailable.
+	pipelineTimeout = time.Second
 )
-
-// groupLimit is the largest number of commands in a group, or 0 if no group has failed recently.
-type groupLimit float64
-
-// of returns how many of n commands may form a group.
-func (l groupLimit) of(n int) int { return min(n, int(cmp.Or(l, op.PipelineOpsMax))) }
-
-func (l *groupLimit) grow(factor groupLimit) {
-	*l *= factor
-	if *l > op.PipelineOpsMax {
-		*l = 0
-	}
-}
 
 // EndBatch forgets which partitions were unavailable.
 func (p *Pipeline) EndBatch() { p.down, p.separateSteps = nil, false }
@@ -73,6 +60,87 @@ func (p *Pipeline) markDown(id uint32, err error) {
 	p.down[id] = err
 }
 
+// adjust adapts the limit after done of the joined commands have run.
+func (p *Pipeline) adjust(joined, done int) {
+	switch {
+	case done < joined:
+		p.limit = float64(max(done, joined/2))
+	case joined > 0:
+		p.limit *= joinedGrowth
+	default:
+		p.limit *= separateGrowth
+	}
+	if p.limit > op.PipelineOpsMax {
+		p.limit = 0
+	}
+}
+
+// planned describes a command to plan.
+type planned struct {
+	keys [][]byte
+	// follows marks a read among writes. It is joined only if a write comes after it, and is no reason to join.
+	follows bool
+}
+
+// plan returns how many of a pipeline's first n commands to join, or 0, and the length of its first run. command
+// returns false for a command that cannot be joined.
+func (c *Coordinator) plan(p *Pipeline, n, runsMin int, command func(i int) (planned, bool)) (joined, firstRun int) {
+	var current uint32
+	runs, counted := 0, false // counted is whether the current run is in runs
+	for i := range min(n, int(cmp.Or(p.limit, op.PipelineOpsMax))) {
+		next, ok := command(i)
+		for _, key := range next.keys {
+			id := c.router.Partition(op.Key(key))
+			ok = ok && p.down[id] == nil
+			counted = counted && id == current
+			current = id
+			if ok && !counted && !next.follows {
+				runs, counted = runs+1, true
+			}
+		}
+		if !ok {
+			break
+		}
+		if runs <= 1 {
+			firstRun = i + 1
+		}
+		if !next.follows {
+			joined = i + 1
+		}
+	}
+	if runs < runsMin || firstRun >= longRun || p.down[fsm.Meta] != nil {
+		return 0, firstRun
+	}
+	return joined, firstRun
+}
+
+// planOps returns the operations at the start of ops that should run together. They are all reads, or begin and end
+// with a write.
+func (c *Coordinator) planOps(p *Pipeline, ops []op.Op) []op.Op {
+	reads, runsMin := ops[0].ReadOnly(), writeRunsMin
+	if reads {
+		runsMin = readRunsMin
+	}
+	if len(ops) < runsMin || len(c.router.State().Ranges) == 1 {
+		return nil
+	}
+	key, bytes := make([][]byte, 1), 0
+	joined, _ := c.plan(p, len(ops), runsMin, func(i int) (planned, bool) {
+		o := ops[i]
+		key[0], bytes = o.Target().Key, bytes+op.Size(o)
+		alone := op.Is(o, op.Standalone|op.Precondition) || reads && !o.ReadOnly() || bytes > router.BatchBytesMax
+		return planned{keys: key, follows: !reads && o.ReadOnly()}, !alone
+	})
+	return ops[:joined]
+}
+
+// Contended reports whether a pipeline's operations should run as steps, so that they share commits with the
+// other nodes that contend for their keys.
+func (c *Coordinator) Contended(p *Pipeline, ops []op.Op) bool {
+	first := firstWrite(ops)
+	return first >= 0 && c.contended.Active() && c.sharing.serves() && c.contended.Any(writtenKeys(c.planOps(p, ops[first:])))
+}
+
 // RunPipelined runs the first of a batch of operations and returns their outcomes, at least one. The
 // caller continues with the others. An operation that fails does not fail the others, but the caller
 // must not continue after router.ErrUncertain, because that write may yet take effect. The outcomes are
@@ -80,33 +148,30 @@ func (p *Pipeline) markDown(id uint32, err error) {
 //
 // If separateWrites is true, writes to different partitions do not share a commit.
 func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op, separateWrites bool) []op.Outcome {
-	defer p.limit.grow(limitGrowth)
-	mayGroup := ops[0].ReadOnly() || !separateWrites
-	for mayGroup && len(ops) >= readRunsMin && p.down[fsm.Meta] == nil {
-		group := c.firstGroup(p, ops)
-		if group == nil {
+	for ops[0].ReadOnly() || !separateWrites {
+		joined := c.planOps(p, ops)
+		if len(joined) == 0 {
 			break
 		}
-		out, err := c.runGroup(ctx, group)
-		if len(out) < len(group) {
-			p.limit = groupLimit(len(group) / 2)
-		}
-		if len(out) > 0 {
-			return out
-		}
+		out, err := c.runJoined(ctx, joined)
+		p.adjust(len(joined), len(out))
 		switch {
+		case len(out) > 0:
+			return out
 		case errors.Is(err, errNoTimestamp):
 			p.markDown(fsm.Meta, err)
-		case errors.Is(err, router.ErrClusterDown), errors.Is(err, errNotPrepared):
+		case errors.Is(err, router.ErrClusterDown), errors.Is(err, errNotPrepared), errors.Is(err, errAborted):
 			c.probe(ctx, p, ops)
 		}
 	}
+	p.adjust(0, 0)
 	if p.down != nil {
 		if err := p.down[c.router.Partition(ops[0].Target())]; err != nil {
 			return []op.Outcome{{Err: err}}
 		}
 	}
 	out := c.router.DoFirstRun(ctx, ops, p.single[:])
+	c.stats.addWrites(ops, out, false)
 	if err := out[len(out)-1].Err; errors.Is(err, router.ErrClusterDown) && len(out) < len(ops) {
 		c.probe(ctx, p, ops[len(out):])
 		p.markDown(c.router.Partition(ops[0].Target()), err)
@@ -114,123 +179,72 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op
 	return out
 }
 
-// firstGroup returns the operations at the start of ops that should run together, or nil. A group
-// has only reads, or begins and ends with a write.
-func (c *Coordinator) firstGroup(p *Pipeline, ops []op.Op) (group []op.Op) {
-	reads := ops[0].ReadOnly()
-	runs, bytes := 0, 0
-	var current uint32
-	counted := false // whether the current run is in runs
-	for i, o := range ops[:p.limit.of(len(ops))] {
-		id := c.router.Partition(o.Target())
-		bytes += op.Size(o)
-		if op.Is(o, op.Standalone|op.Precondition) || reads && !o.ReadOnly() || bytes > router.BatchBytesMax || p.down[id] != nil {
-			break
-		}
-		if id != current {
-			current, counted = id, false
-		}
-		if !reads && o.ReadOnly() {
-			continue
-		}
-		if !counted {
-			runs, counted = runs+1, true
-		}
-		group = ops[:i+1]
-	}
-	if runs < readRunsMin || !reads && runs < writeRunsMin {
-		return nil
-	}
-	return group
-}
+// errNoTimestamp reports that the oracle did not respond within pipelineTimeout.
+var errNoTimestamp = errors.New("coord: no timestamp for joined commands")
 
-// errNoTimestamp reports that the oracle did not respond within groupTimeout.
-var errNoTimestamp = errors.New("coord: no timestamp for a group")
-
-// runGroup returns the outcomes of the group's first operations. The others have changed nothing,
-// and err may tell why.
-func (c *Coordinator) runGroup(ctx context.Context, group []op.Op) ([]op.Outcome, error) {
-	if group[0].ReadOnly() {
-		return c.readGroup(ctx, group)
+// runJoined returns the outcomes of the first operations. The others have changed nothing, and err may tell why.
+func (c *Coordinator) runJoined(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
+	if ops[0].ReadOnly() {
+		return c.readJoined(ctx, ops)
 	}
-	results, err := c.groups.commit(group)
-	if errors.Is(err, errNotShared) {
-		results, err = c.commitPipelined(ctx, group)
-	}
-	if errors.Is(err, router.ErrUncertain) {
-		return slices.Repeat([]op.Outcome{{Err: err}}, len(group)), nil
+	results, err := c.pipelines.commit(ctx, ops)
+	switch {
+	case errors.Is(err, router.ErrUncertain):
+		return slices.Repeat([]op.Outcome{{Err: err}}, len(ops)), nil
+	case errors.Is(err, ErrConflict):
+		c.stats.conflicts.Add(1)
+		c.contended.Add(writtenKeys(ops))
 	}
 	out := make([]op.Outcome, len(results))
 	for i := range results {
 		out[i].Result = results[i]
 	}
+	c.stats.addWrites(ops, out, true)
 	return out, err
 }
 
-func (c *Coordinator) readGroup(ctx context.Context, group []op.Op) ([]op.Outcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, groupTimeout)
+func (c *Coordinator) readJoined(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
+	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
 	defer cancel()
 	now, err := c.router.Now(ctx, 1)
 	if err != nil {
 		return nil, errNoTimestamp
 	}
-	out := c.router.ReadAt(ctx, now, group, true)
+	out := c.router.ReadAt(ctx, now, ops, true)
 	for i := range out {
-		if out[i].Err != nil || op.Superseded(group[i], &out[i].Result) {
+		if out[i].Err != nil || op.Superseded(ops[i], &out[i].Result) {
 			return out[:i], out[i].Err
 		}
 	}
 	return out, nil
 }
 
-// commitPipelined makes one attempt at a direct commit of a pipeline's commands. The first must be a
-// write.
-func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Result, error) {
-	brief, cancel := context.WithTimeout(ctx, groupTimeout)
-	defer cancel()
-	id, now, err := c.directID(brief, false)
-	if err != nil {
-		return nil, errNoTimestamp
+// RunSteps runs the first steps of a pipeline with one commit and returns their replies. The caller
+// continues with the others. If there is no reply, nothing was changed and the caller must run the first
+// step alone. The only error is router.ErrUncertain, which is then the outcome of len(replies) steps.
+//
+// separateWrites is as for RunPipelined.
+func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, separateWrites bool) (replies [][]byte, err error) {
+	if p.separateSteps || p.down != nil {
+		return nil, nil
 	}
-	d := c.newDirect(ctx, id, now.Add(c.o.Deadline.Milliseconds()))
-	d.split(ops, nil)
-	for i := range d.parts {
-		d.parts[i].markPipelined(len(ops))
+	n, firstRun := c.plan(p, len(steps), writeRunsMin, func(i int) (planned, bool) { return planned{keys: steps[i].Keys}, true })
+	if n == 0 || separateWrites {
+		n = firstRun
 	}
-	results := make([]op.Result, len(ops))
-	p := d.newParallelCommit(len(ops))
-	at, err := d.prepareAll(brief, p, results)
-	if at == 0 {
-		if !errors.Is(err, router.ErrUncertain) {
-			p.abort(ctx, groupTimeout) // The commands run again at once, and must not meet the intents.
-		}
-		return nil, err
+	if n < 2 {
+		p.adjust(0, 0)
+		return nil, nil
 	}
-	for i := range d.parts {
-		d.parts[i].commitTimestamps(results, at)
+	replies, err = c.commitSteps(ctx, steps[:n], separateWrites)
+	switch {
+	case errors.Is(err, router.ErrUncertain):
+		return make([][]byte, n), err
+	case err != nil && !errors.Is(err, errRunsAlone):
+		p.separateSteps = true // Each step reports the failure, unless its own partitions are available.
 	}
-	return results, nil
-}
-
-// markPipelined appends the op.Pipeline for a group of count commands.
-func (p *part) markPipelined(count int) {
-	behind := make([]uint32, len(p.index))
-	for k, i := range p.index {
-		behind[k] = uint32(count - 1 - i)
-	}
-	p.multi.Ops = append(p.multi.Ops, &op.Pipeline{Name: p.multi.Ops[0].Target(), Behind: behind})
-}
-
-// commitTimestamps replaces the provisional timestamps in the results of the part's reads. at is the
-// commit timestamp.
-func (p *part) commitTimestamps(results []op.Result, at op.Timestamp) {
-	for k, i := range p.index {
-		o, res := p.multi.Ops[k], &results[i]
-		if o.ReadOnly() && o.Target().Space == op.SpaceKey && res.TS >= p.provisional {
-			writer := p.index[res.TS-p.provisional]
-			res.TS = at - op.Timestamp(len(results)-1-writer)
-		}
-	}
+	p.adjust(n, len(replies))
+	return replies, nil
 }
 
 // probe finds the partitions of ops that are unavailable. It asks all at once, so that a batch does

@@ -2,7 +2,6 @@ package coord
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"kahuna/internal/base/clock"
@@ -11,8 +10,8 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// txnRecord addresses the record of a transaction and the intents that depend on it. Every commit
-// path that writes intents ends through it, and so does the recovery of abandoned transactions.
+// txnRecord addresses the record of a transaction and the intents that depend on it. A commit ends
+// through it, and so does the recovery of abandoned transactions.
 type txnRecord struct {
 	c       *Coordinator
 	id      op.TxnID
@@ -34,82 +33,15 @@ func (r txnRecord) push(ctx context.Context, abort bool) (*op.TxnState, error) {
 	return out.Txn, out.Err
 }
 
-// commit changes the pending record to committed. This is the commit point. It then waits for the
-// resolution for at most the given time, because the client's next commands would otherwise have to
-// resolve the intents of a large transaction too.
-func (r txnRecord) commit(ctx context.Context, at op.Timestamp, wait time.Duration) error {
-	out := r.c.do(ctx, &op.CommitRecord{Txn: r.id, Primary: r.primary, At: at})
-	switch {
-	case errors.Is(out.Err, router.ErrUncertain), out.Err == nil && !out.Done && out.Status != op.Aborted:
-		return r.recover()
-	case out.Err != nil:
-		r.abort()
-		return out.Err
-	case out.Status == op.Aborted:
-		r.finishAsync(aborted)
-		return ErrConflict
-	case wait == 0:
-		r.finishAsync(committedAt(at))
-		return nil
-	}
-	waiting, resolved := context.WithTimeout(ctx, wait)
-	defer resolved()
-	started := r.c.start(func(ctx context.Context) {
-		defer resolved()
-		r.finish(ctx, committedAt(at))
-	})
-	if started {
-		<-waiting.Done()
-	}
-	return nil
-}
-
-// recover determines the outcome of an uncertain CommitRecord by trying to abort the transaction.
-func (r txnRecord) recover() error {
-	state, err := r.push(r.c.ctx, always)
-	switch {
-	case err != nil:
-		return errCommitInDoubt
-	case state.Status == op.TxnCommitted:
-		r.finishAsync(committedAt(state.At))
-		return nil
-	case state.Deadline == 0:
-		// The record existed when the commit was sent, and the push has just recreated it. Another
-		// node has finished the transaction and deleted the record in between.
-		return errOutcomeLost
-	}
-	r.finishAsync(aborted)
-	return errAborted
-}
-
-// abort aborts the transaction in the background, so that others need not wait for its deadline.
-func (r txnRecord) abort() {
-	r.c.background(func(ctx context.Context) {
-		state, err := r.push(ctx, always)
-		if err == nil && state.Status == op.TxnAborted {
-			r.finish(ctx, aborted)
-		}
-	})
-}
-
-// finish resolves all intents, then deletes the records at the anchors. Without anchors, it deletes the
-// primary's. It retries until ctx ends.
-func (r txnRecord) finish(ctx context.Context, end Status, anchors ...op.Name) {
-	if len(anchors) == 0 {
-		anchors = []op.Name{r.primary}
-	}
-	if !r.resolve(ctx, end) {
-		return
-	}
+// deleteRecords deletes the records at the anchors. All intents must have been resolved.
+func (r txnRecord) deleteRecords(ctx context.Context, anchors []op.Name) {
 	ops := make([]op.Op, len(anchors))
 	for i, anchor := range anchors {
 		ops[i] = &op.DeleteRecord{Txn: r.id, Primary: anchor}
 	}
-	r.c.router.Do(ctx, ops)
-}
-
-func (r txnRecord) finishAsync(end Status) {
-	r.c.background(func(ctx context.Context) { r.finish(ctx, end) })
+	if len(ops) > 0 {
+		r.c.router.Do(ctx, ops)
+	}
 }
 
 // resolve resolves all intents. It retries until ctx ends, and reports whether it finished.
@@ -161,7 +93,7 @@ const resolvePause = 20 * time.Millisecond
 // has failed or exceeded one log entry, or if its partition was split.
 func (r txnRecord) resolveChunk(ctx context.Context, names []op.Name, end Status) bool {
 	for wait := resolvePause; len(names) > 0; {
-		parts := group(names, r.c.router.Partition)
+		parts := byPartition(names, r.c.router.Partition)
 		ops := make([]op.Op, len(parts), len(parts)+1)
 		for i, part := range parts {
 			ops[i] = &op.Resolve{Txn: r.id, Names: part, Committed: end.State == op.TxnCommitted, At: end.At}

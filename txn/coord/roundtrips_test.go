@@ -122,7 +122,7 @@ func TestRoundTrips(t *testing.T) {
 }
 
 // A commit across partitions takes one round trip each to forward, for a timestamp and to replicate. A
-// script first needs a snapshot and its reads.
+// script first reads its keys.
 func TestRoundTripsAcrossPartitions(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
 	withDistantCrowd(t, 2, func(w *crowd) {
@@ -144,7 +144,15 @@ func TestRoundTripsAcrossPartitions(t *testing.T) {
 				return err
 			})
 			expect("a pipeline", 3, func() error { return pipelined(c, new(coord.Pipeline), increments(4, a, b)...)[0].Err })
-			expect("a script", 6, func() error {
+			for _, keys := range [][]string{{a, b}, {a, b, a + "1", b + "1", a + "2", b + "2"}} {
+				expect(fmt.Sprint("a script on ", keys), 4, func() error { return declared(c, keys, increments(1, keys...)...) })
+			}
+			expect("a script that only reads a key", 4, func() error { return declared(c, []string{a, b}, get(a), set(b, "1")) })
+			expect("a script with a sequence", 4, func() error {
+				return declared(c, []string{a, b}, &op.SeqNext{Name: []byte(a), Count: 1}, set(b, "1"))
+			})
+			expect("a script that writes nothing", 3, func() error { return declared(c, []string{a, b}, get(a), get(b)) })
+			expect("a script without declared keys", 6, func() error {
 				_, err := transact(c, increments(1, a, b)...)
 				return err
 			})

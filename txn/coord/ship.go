@@ -7,6 +7,7 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // Executor returns the transaction that Job.Encode has described on another node, or nil if it
@@ -16,20 +17,25 @@ import (
 // transaction has no effect. If reply is nil too, the sender runs the transaction itself.
 type Executor func(ctx context.Context, command []byte) (run func(tx Doer) (reply []byte, err error))
 
-// Serve makes the Coordinator run the jobs that other nodes ship to the leaders on this node. It
-// needs Options.Shipper.
+// Serve makes the Coordinator run the jobs that other nodes ship to the leaders on this node, and lets
+// contended jobs share commits. It needs Options.Shipper.
 func (c *Coordinator) Serve(execute Executor) {
+	c.sharing.execute.Store(&execute)
 	c.o.Shipper.Serve(func(ctx context.Context, replica *partition.Replica, id op.RequestID, body []byte) (op.Result, error) {
+		if replica.ID() == fsm.Meta {
+			return c.sharing.receive(ctx, id, body)
+		}
 		declined := op.Result{Status: op.Unsupported}
 		j, command, err := decodeJob(body)
 		if err != nil {
 			return declined, nil
 		}
-		prepare := execute
+		var run func(Doer) ([]byte, error)
 		if j.ofSteps {
-			prepare = execute.steps
+			run = pipelineAttempts(ctx, execute.steps(ctx, command), shippedRepliesBytesMax)
+		} else {
+			run = execute(ctx, command)
 		}
-		run := prepare(ctx, command)
 		if run == nil {
 			return declined, nil
 		}
@@ -63,7 +69,7 @@ const ShippedBytesMax = 1 << 20
 // shippedJob is the encoding of a Job.
 type shippedJob struct {
 	keys    [][]byte
-	header  op.Op // an op.Multi with the watches, or an op.Pipeline for a group of steps
+	header  op.Op // an op.Multi with the watches, or an op.Pipeline for steps
 	command rpc.Raw
 }
 

@@ -7,14 +7,17 @@ import (
 	"kahuna/mvcc"
 )
 
-// stepLog holds the writes of the finished steps of a group. Each write becomes a version of its own.
+// stepLog holds the writes of the finished steps of a transaction. Each write becomes a version of its own.
 // Each step that has written gets a timestamp: the last one the commit timestamp, and each earlier one
 // the timestamp before, as in an op.Pipeline.
 type stepLog struct {
 	steps  [][]stepWrite // of the steps that have written
 	writes int
-	// prefetchTime is the time spent on reading keys in advance, which does not count against groupTime.
-	prefetchTime time.Duration
+	ran    int // the steps that have finished
+
+	attempt int       // 0 for the first
+	ranMax  int       // the most steps of this attempt
+	until   time.Time // when it starts no more steps
 }
 
 // stepWrite is what one step has written to one name.
@@ -24,16 +27,49 @@ type stepWrite struct {
 	record mvcc.Record
 }
 
-// Limits of a group, which keep its commit within one log entry of each partition.
+// Limits of the steps of one commit.
 const (
-	groupWritesMax = 640  // versions of keys and pages
-	groupReadsMax  = 1024 // keys and pages
-	groupBytesMax  = 1 << 20
+	// These keep the commit within one log entry of each partition.
+	stepWritesMax = 640  // versions of keys and pages
+	stepReadsMax  = 1024 // keys and pages
+	stepBytesMax  = 1 << 20
+	// stepCacheBytesMax is the size of the values and pages read at which no more steps start. The client's
+	// connection is charged for them only while the step that has read them runs.
+	stepCacheBytesMax = 4 << 20
+	// stepsTime is the time after which no more steps start, because others may wait for the keys. It grows by
+	// a multiple of the prefetch's duration, which is about what a step needs for an undeclared key.
+	stepsTime        = 50 * time.Millisecond
+	stepsPrefetchMax = 8
 )
 
-// admits reports whether the group is within its limits, including the running step.
+// beginSteps makes the transaction one of steps, and returns its log. previous is the log of the last attempt, or nil.
+// The first conflict is usually avoided by latches. After each further one, half as many steps run, because fewer
+// keys are less likely to change or expire.
+func (t *tx) beginSteps(previous *stepLog) *stepLog {
+	l := &stepLog{ranMax: op.PipelineOpsMax, until: time.Now().Add(stepsTime + min(stepsPrefetchMax*t.prefetchTime, prefetchTimeout/2))}
+	if previous != nil {
+		l.attempt = previous.attempt + 1
+	}
+	if l.attempt > 1 && previous.ran > 0 {
+		l.ranMax = max(previous.ran/2, 1)
+	}
+	t.steps = l
+	return l
+}
+
+// full reports whether no further step may start. The first always may.
+func (l *stepLog) full(s *workingSet) bool {
+	return l.ran > 0 && (l.ran >= l.ranMax || !time.Now().Before(l.until) || s.cache.bytes+s.pages.bytes >= stepCacheBytesMax)
+}
+
+// crowded reports whether the steps are so close to their limits that another client's step may not fit.
+func (l *stepLog) crowded(s *workingSet) bool {
+	return l.full(s) || l.writes > stepWritesMax*3/4 || len(s.order)+len(s.pages.values) > stepReadsMax*3/4 || s.bytes > stepBytesMax/2
+}
+
+// admits reports whether the steps are within their limits, including the running one.
 func (l *stepLog) admits(s *workingSet) bool {
-	return l.writes+len(s.undoLog) <= groupWritesMax && len(s.order)+len(s.pages.values) <= groupReadsMax && s.bytes <= groupBytesMax
+	return l.writes+len(s.undoLog) <= stepWritesMax && len(s.order)+len(s.pages.values) <= stepReadsMax && s.bytes <= stepBytesMax
 }
 
 // seal turns the writes of the running step into the versions that the next step reads.
@@ -54,6 +90,7 @@ func (l *stepLog) seal(s *workingSet) {
 	if len(writes) > 0 {
 		l.steps, l.writes = append(l.steps, writes), l.writes+len(writes)
 	}
+	l.ran++
 	s.beginStep()
 }
 

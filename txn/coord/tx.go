@@ -1,12 +1,14 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 )
 
 // tx is one attempt of a transaction: its snapshot, reads and pending writes. It is not safe for
@@ -20,7 +22,7 @@ type tx struct {
 	rules   op.ClusterVersion // the cluster version when the transaction began
 	set     workingSet
 	leader  *atLeader    // nil unless the transaction runs at the leader
-	steps   *stepLog     // nil unless the transaction is a group of steps
+	steps   *stepLog     // nil unless the transaction consists of steps
 	locks   *lockSet     // nil unless pessimistic
 	token   op.Timestamp // timestamp of the last write to a lock or sequence, or 0
 	changes uint64       // number of operations that have changed a key
@@ -33,7 +35,16 @@ type tx struct {
 	newHolds [][]byte
 
 	interactive bool // the record is at op.TxnPrimary instead of the first written name
-	prewritten  bool // intents may have been written
+	provisional bool // the reads do not belong to a snapshot yet; see prefetch.go
+	protects    bool // the commit may protect the reads with read intents
+	// avoidsContention makes a read of a contended key fail with errContendedKey, and sets contendedKeys.
+	avoidsContention bool
+	contendedKeys    [][]byte
+	prefetchTime     time.Duration // spent on reading names in advance
+
+	prewritten  bool            // intents may have been written
+	readIntents bool            // some of them on names that were only read
+	resolved    <-chan struct{} // closed when they are resolved; nil before the commit has ended
 }
 
 func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
@@ -80,7 +91,7 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-// admit returns an error if an operation cannot run at the leader or in a group, and t does.
+// admit returns an error if an operation cannot run at the leader or as a step, and t does.
 func (t *tx) admit(o op.Op) error {
 	switch {
 	case t.leader == nil && t.steps == nil:
@@ -88,7 +99,7 @@ func (t *tx) admit(o op.Op) error {
 	case needsTimestamps(o):
 		return t.NeedTimestamps()
 	case t.steps != nil && op.Is(o, op.Standalone):
-		return errEndsGroup
+		return errRunsAlone
 	case t.leader != nil && (op.Is(o, op.Standalone) || op.Size(o) > t.c.o.BytesMax):
 		return errDeclined
 	}
@@ -174,9 +185,9 @@ func (t *tx) completeLockInfo(ctx context.Context, o op.Op, res *op.Result) erro
 	return nil
 }
 
-// now returns the timestamp for an operation. A write to a lock or sequence needs a fresh one, as
-// its fencing token or creation time, and later reads must not be below that. For keys the
-// timestamp is only the base of an expiry, so the local clock suffices.
+// now returns the timestamp for an operation. A write to a lock needs a fresh one as its fencing token, a new
+// sequence as its creation time, and later reads must not be below that. Otherwise the timestamp is only the
+// base of an expiry, so the local clock suffices.
 func (t *tx) now(ctx context.Context, o op.Op) (op.Timestamp, error) {
 	sp := o.Target().Space
 	switch {
@@ -187,6 +198,8 @@ func (t *tx) now(ctx context.Context, o op.Op) (op.Timestamp, error) {
 		return t.clock(), nil
 	case o.ReadOnly():
 		return max(t.snap, t.token), nil
+	case o.Kind() == op.KindSeqNext && t.set.names[keyOf(o.Target())].live():
+		return t.clock(), nil
 	}
 	now, err := t.c.router.Now(ctx, 1)
 	if err == nil {
@@ -213,6 +226,9 @@ func readsHistory(o op.Op) bool {
 func (t *tx) read(ctx context.Context, o op.Op) (op.Result, error) {
 	if t.leader != nil {
 		return op.Result{}, errDeclined
+	}
+	if err := t.takeSnapshot(ctx); err != nil {
+		return op.Result{}, err
 	}
 	out := t.c.router.ReadAt(ctx, t.snap, []op.Op{o}, true)[0]
 	return out.Result, out.Err
@@ -266,37 +282,54 @@ func (t *tx) touchAll(ctx context.Context, ids []op.Name) error {
 // readNames reads names into the working set with one request.
 func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
 	if t.steps != nil && slices.ContainsFunc(fresh, func(id op.Name) bool { return !writtenAsEffects(id.Space) }) {
-		return errEndsGroup
+		return errRunsAlone
 	}
 	if t.leader != nil {
 		return t.leader.readNames(ctx, fresh)
+	}
+	if t.avoidsContention {
+		t.contendedKeys = t.c.contended.Among(nameKeys(fresh))
+		if len(t.contendedKeys) > 0 {
+			return errContendedKey
+		}
+	}
+	fresh, err := t.usePrefetched(fresh)
+	if err != nil || len(fresh) == 0 {
+		return cmp.Or(err, t.set.checkLimits())
 	}
 	at, err := t.locks.lockNames(ctx, fresh, t.snap)
 	if err != nil {
 		return err
 	}
+	if t.provisional {
+		at = mvcc.Latest
+	}
 	out, err := t.readVersions(ctx, at, fresh)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(out, func(o op.Outcome) bool { return changedSince(&o, t.snap) }) {
+	if !t.provisional && slices.ContainsFunc(out, func(o op.Outcome) bool { return changedSince(&o, t.snap) }) {
 		if err := t.advanceSnapshot(ctx, at); err != nil {
 			return err
 		}
 	}
 	for i := range out {
-		t.set.add(fresh[i], &out[i])
+		t.add(fresh[i], &out[i])
 	}
 	return t.set.checkLimits()
 }
 
-// readVersions reads the records of names at a timestamp.
-func (t *tx) readVersions(ctx context.Context, at op.Timestamp, ids []op.Name) ([]op.Outcome, error) {
+func versionReads(ids []op.Name) []op.Op {
 	ops := make([]op.Op, len(ids))
 	for i, id := range ids {
 		ops[i] = &op.Version{Name: id, Full: true}
 	}
-	out := t.c.router.ReadAt(ctx, at, ops, true)
+	return ops
+}
+
+// readVersions reads the records of names at a timestamp.
+func (t *tx) readVersions(ctx context.Context, at op.Timestamp, ids []op.Name) ([]op.Outcome, error) {
+	out := t.c.router.ReadAt(ctx, at, versionReads(ids), true)
 	for i := range out {
 		if out[i].Err != nil {
 			return nil, out[i].Err

@@ -17,6 +17,7 @@ type workingSet struct {
 	scans          []op.ScannedRange
 	earliestExpiry op.Timestamp // the transaction must commit before it, unless it is 0
 
+	prefetched map[string]prefetched // by keyOf; see prefetch.go
 	cache      valueCache
 	pages      pageCache
 	bytes      int // approximate memory use, without the caches
@@ -45,7 +46,7 @@ type name struct {
 	undoable bool        // the undo log of the current step has it
 	next     mvcc.Record // pending write
 	events   op.Events   // keyspace events of the pending write
-	// sealed is the version that an earlier step of a group has written, or nil. next equals it until the
+	// sealed is the version that an earlier step has written, or nil. next equals it until the
 	// running step writes the name.
 	sealed *mvcc.Record
 }
@@ -227,6 +228,16 @@ func (s *workingSet) keys() [][]byte {
 	keys := make([][]byte, 0, len(s.order))
 	for _, n := range s.order {
 		if !n.isPage() {
+			keys = append(keys, n.id.Key)
+		}
+	}
+	return keys
+}
+
+// writtenKeys returns the keys of the written names.
+func (s *workingSet) writtenKeys() (keys [][]byte) {
+	for _, n := range s.order {
+		if n.written && !n.isPage() {
 			keys = append(keys, n.id.Key)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
 )
@@ -64,7 +65,9 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 				r.Learn(replica)
 			}
 		} else if b := body(); b != nil {
-			res, err = s.ship(ctx, id, b, until)
+			res, err = s.ship(ctx, id, func(op.RequestID) []byte { return b }, func(request op.RequestID) (op.Result, error) {
+				return s.cancel(ctx, id, request, until)
+			})
 		}
 		if end := finalError(err, false); end != nil {
 			return res, end
@@ -102,8 +105,21 @@ func (s *Shipper) Commit(ctx context.Context, latch *keyqueue.Latch, o *op.Effec
 	return results[0], nil
 }
 
-// ship sends a transaction to the leader once, and determines its outcome.
-func (s *Shipper) ship(ctx context.Context, id uint32, body []byte, until time.Time) (op.Result, error) {
+// LeadsMeta reports whether this node leads the meta group.
+func (s *Shipper) LeadsMeta() bool {
+	replica := s.r.replica(fsm.Meta)
+	return replica != nil && replica.Leads()
+}
+
+// ShipToMeta sends a request to the ShipHandler of the node that leads the meta group, once. The request is not
+// recorded in a deduplication table, so lost must determine its outcome if there is no response. Any error
+// but partition.ErrUncertain means that nothing was changed.
+func (s *Shipper) ShipToMeta(ctx context.Context, body func(op.RequestID) []byte, lost func(op.RequestID) (op.Result, error)) (op.Result, error) {
+	return s.ship(ctx, fsm.Meta, body, lost)
+}
+
+// ship sends a request to the leader once. If the response is lost, it calls lost before it reuses the request's slot.
+func (s *Shipper) ship(ctx context.Context, id uint32, body func(op.RequestID) []byte, lost func(op.RequestID) (op.Result, error)) (op.Result, error) {
 	node := s.r.RemoteLeader(id)
 	if node == "" {
 		return op.Result{}, partition.ErrNotLeader
@@ -112,9 +128,9 @@ func (s *Shipper) ship(ctx context.Context, id uint32, body []byte, until time.T
 	if err != nil {
 		return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
 	}
-	res, err := s.call(ctx, node, shipRequest{id, request, body})
+	res, err := s.call(ctx, node, shipRequest{id, request, body(request)})
 	if errors.Is(err, partition.ErrUncertain) {
-		res, err = s.cancel(ctx, id, request, until)
+		res, err = lost(request)
 	} else if res.Status == op.Unknown {
 		// The partition has evicted the incarnation, so the slot is of no further use.
 		return op.Result{Status: op.Again}, nil

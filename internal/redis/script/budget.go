@@ -78,14 +78,15 @@ func (m *budget) check() error {
 	case m.spent > limits.Time:
 		return limitError("it exceeded script-time-ms-max (%d milliseconds)", limits.Time.Milliseconds())
 	case m.engine.kills.Load() != m.kills:
-		return errKilled
+		return ErrKilled
 	case m.ctx.Err() != nil:
 		return m.ctx.Err()
 	}
 	return nil
 }
 
-var errKilled = limitError("killed by SCRIPT KILL")
+// ErrKilled is the error of a run that Engine.Kill has stopped. It wraps ErrLimit.
+var ErrKilled = limitError("killed by SCRIPT KILL")
 
 // A command costs one step for each stepTime that it takes, and at least callSteps. Only its duration
 // covers all that it can do, such as a search, a scan or a request to another node. A loop of

@@ -398,7 +398,7 @@ func TestTimeAndKill(t *testing.T) {
 	for {
 		select {
 		case err := <-ended:
-			if !errors.Is(err, errKilled) {
+			if !errors.Is(err, ErrKilled) {
 				t.Error(err)
 			}
 			return

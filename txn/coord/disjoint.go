@@ -23,16 +23,19 @@ func (c *Coordinator) AtomicDisjoint(ctx context.Context, ops []op.Op) (results 
 	if bytes <= writesChunkBytes {
 		return c.Atomic(ctx, ops, nil)
 	}
-	stages := [][]op.Op{runs[0]}
+	all := [][]op.Op{runs[0]}
 	for chunk := range chunks(runs[1:], writesChunkBytes, weight) {
-		stages = append(stages, slices.Concat(chunk...))
+		all = append(all, slices.Concat(chunk...))
 	}
 	results = make([]op.Result, len(ops))
-	done, err = c.commitStaged(ctx, stages, results, time.Duration(bytes/writesChunkBytes+1)*2*chunkTime)
-	if errors.Is(err, errTooLarge) {
+	err = c.commitChunks(ctx, all, results, time.Duration(bytes/writesChunkBytes+1)*2*chunkTime)
+	switch {
+	case errors.Is(err, errTooLarge):
 		return c.Atomic(ctx, ops, nil)
+	case errors.Is(err, errPreconditionFailed):
+		return results, false, nil
 	}
-	return results, done, err
+	return results, err == nil, err
 }
 
 // sameTarget splits operations into runs that have one target.
@@ -58,42 +61,30 @@ func runWeight(run []op.Op, primary op.Name) int {
 	return len(run) * w
 }
 
-// commitStaged makes one attempt, which may take extra time in addition to Options.Deadline.
-func (c *Coordinator) commitStaged(ctx context.Context, stages [][]op.Op, results []op.Result, extra time.Duration) (done bool, err error) {
+// commitChunks makes one attempt, which may take extra time in addition to Options.Deadline.
+func (c *Coordinator) commitChunks(ctx context.Context, chunks [][]op.Op, results []op.Result, extra time.Duration) error {
 	id, err := c.router.Now(ctx, 1)
 	if err != nil {
-		return false, err
+		return err
 	}
-	d := c.newDirect(ctx, id, id.Add((c.o.Deadline + extra).Milliseconds()))
-	d.record.primary = stages[0][0].Target()
-	done, err = d.prepareStages(stages, results)
+	deadline := id.Add((c.o.Deadline + extra).Milliseconds())
+	d := &direct{commit: c.newCommit(ctx, id, chunks[0][0].Target(), deadline)}
+	d.commitWait = extra
+	err = phaseError(d.prepare([]op.Op{d.begin(op.UnlistedIntents())}))
+	// The first chunk is a single run and does not wait for an intent, so that of two such transactions on the
+	// same names one fails before it blocks the other. The later chunks wait, because other transactions do
+	// not wait while they have intents.
+	for i := 0; i < len(chunks) && err == nil; i++ {
+		err = d.prepareParts(c.divide(chunks[i], nil), results)
+		results, d.send = results[len(chunks[i]):], c.router.Do
+	}
 	var at op.Timestamp
-	if done {
+	if err == nil {
 		at, err = c.router.Now(ctx, 1)
 	}
-	if !done || err != nil {
-		d.record.abort()
-		return false, err
+	if err == nil {
+		_, at, err = d.decide(&op.CommitRecord{Txn: id, Primary: d.primary, At: at})
 	}
-	err = d.record.commit(ctx, at, extra)
-	return err == nil, err
-}
-
-// prepareStages writes the record and the intents. The first stage is a single run and does not wait
-// for an intent, so that of two such transactions on the same names one fails before it blocks the
-// other. The later stages wait, because other transactions do not wait while they have intents.
-func (d *direct) prepareStages(stages [][]op.Op, results []op.Result) (held bool, err error) {
-	record := &op.Prewrite{Txn: d.record.id, Primary: d.record.primary, AtPrimary: true, Deadline: d.deadline, Names: op.UnlistedIntents()}
-	if err := phaseError(d.send(d.ctx, []op.Op{record})); err != nil {
-		return false, err
-	}
-	for _, ops := range stages {
-		held, err = d.prepare(d.divide(ops, nil), results)
-		if !held {
-			return false, err
-		}
-		results = results[len(ops):]
-		d.send = d.c.router.Do
-	}
-	return true, nil
+	d.end(at, err)
+	return err
 }

@@ -1,0 +1,284 @@
+package coord
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+)
+
+// path is a way to commit a Job. docs/internals/transactions.md compares them.
+type path byte
+
+const (
+	pathShared   path = 1 << iota // as a step of a commit that contended jobs share; see sharing.go
+	pathEntry                     // known operations in one log entry
+	pathDirect                    // known operations with intents; see direct.go
+	pathLeader                    // a function in one log entry; see leader.go
+	pathSnapshot                  // a function with intents; see prewrite.go
+)
+
+var (
+	// errDeclined means that a Job cannot take a path. Nothing was changed.
+	errDeclined = errors.New("the transaction needs another commit path")
+	// errContendedKey interrupts an attempt that finds one of its keys contended, so that it shares a commit.
+	errContendedKey = errors.New("the transaction uses a contended key")
+)
+
+// execution is the state of a Job across its attempts.
+type execution struct {
+	c    *Coordinator
+	job  *Job
+	keys [][]byte // those that the next attempt is expected to use
+	out  Outcome  // of the last attempt
+	// crossed and shared describe the commit for Stats.
+	crossed, shared bool
+
+	declined  path // the paths that the job cannot take
+	conflicts int
+	latched   bool      // attempts with intents first wait for latches
+	until     time.Time // when the retries end; set at the first conflict
+}
+
+// Run runs a Job as one transaction.
+func (c *Coordinator) Run(ctx context.Context, j *Job) (Outcome, error) {
+	x := c.newExecution(j)
+	out, err := x.run(ctx)
+	if out.Done {
+		c.stats.add(1, x.crossed, x.shared)
+	}
+	return out, err
+}
+
+// newExecution declines the paths that do not suit a job on any layout.
+func (c *Coordinator) newExecution(j *Job) *execution {
+	x := &execution{c: c, job: j, keys: append(slices.Clip(j.Keys), targetKeys(j.Ops, j.Watches)...)}
+	known := j.Run == nil
+	writes := !known || firstWrite(j.Ops) >= 0
+	simple := known && len(j.Ops) > 0 && c.withinLimits(j.Ops) && !slices.ContainsFunc(j.Ops, standalone)
+	x.declineUnless(pathShared, writes && j.Encode != nil && len(j.Watches) == 0 && c.sharing.serves())
+	x.declineUnless(pathEntry, simple && c.o.SingleEntry)
+	x.declineUnless(pathDirect, simple && c.o.Direct && writes)
+	x.declineUnless(pathLeader, !known && c.o.Shipper != nil)
+	return x
+}
+
+func (x *execution) declineUnless(p path, suits bool) {
+	if !suits {
+		x.declined |= p
+	}
+}
+
+func standalone(o op.Op) bool { return op.Is(o, op.Standalone) }
+
+// withinLimits reports whether operations are too few and too small to exceed the limits of a
+// transaction. Only a snapshot transaction enforces the limits, so others must not commit more just
+// because it is spread over many partitions. What fits into one log entry is always allowed.
+func (c *Coordinator) withinLimits(ops []op.Op) bool {
+	return len(ops) <= c.o.NamesMax && totalWeight(ops, op.Size) <= max(c.o.WorkingBytesMax, router.EntryBytesMax)
+}
+
+// choose returns the path of the next attempt.
+func (x *execution) choose() path {
+	may := func(p path) bool { return x.declined&p == 0 }
+	onePartition := len(x.keys) > 0 && !x.c.crosses(x.keys)
+	switch {
+	case may(pathShared) && x.c.contended.Any(x.keys):
+		return pathShared
+	case may(pathEntry) && onePartition:
+		return pathEntry
+	case may(pathDirect):
+		return pathDirect
+	case may(pathLeader) && onePartition && len(x.keys) <= leaderNamesMax:
+		return pathLeader
+	}
+	return pathSnapshot
+}
+
+// run makes attempts until one neither conflicts nor is declined.
+func (x *execution) run(ctx context.Context) (Outcome, error) {
+	for {
+		p := x.choose()
+		x.out = Outcome{}
+		err := x.attempt(ctx, p)
+		switch {
+		case err == errDeclined && p != pathSnapshot:
+			x.declined |= p
+		case err == errContendedKey:
+			x.declineUnless(pathShared, x.c.contended.Any(x.keys))
+		case errors.Is(err, errPreconditionFailed) && !errors.Is(err, ErrConflict):
+			return Outcome{Results: x.out.Results}, nil
+		case !errors.Is(err, ErrConflict) || err == ErrContended:
+			x.out.Done = x.out.Done && err == nil
+			x.crossed = x.crossed || p == pathDirect || p == pathShared
+			x.shared = p == pathShared
+			return x.out, err
+		case !x.backOff(ctx):
+			return Outcome{}, ErrContended
+		}
+	}
+}
+
+func (x *execution) attempt(ctx context.Context, p path) error {
+	switch p {
+	case pathShared:
+		return x.share(ctx)
+	case pathEntry:
+		return x.entry(ctx)
+	case pathLeader:
+		return x.atLeader(ctx)
+	}
+	var latches *latchSet
+	if len(x.keys) > 0 && (x.latched || x.c.latched.any(x.keys)) {
+		asked := time.Now()
+		var err error
+		latches, err = x.c.acquireLatches(ctx, x.keys)
+		if err != nil {
+			return err
+		}
+		defer latches.release()
+		x.until = x.until.Add(time.Since(asked))
+	}
+	if p == pathDirect {
+		return x.direct(ctx, latches)
+	}
+	return x.snapshot(ctx, latches)
+}
+
+// noteConflict takes the keys that a conflicting attempt has used and written. The next attempt shares a commit
+// if it can, and otherwise waits for latches.
+func (x *execution) noteConflict(used, written [][]byte, latches *latchSet) {
+	x.keys, x.latched = used, true
+	if latches != nil {
+		x.keys = append(x.keys, latches.keys...)
+	}
+	if x.c.crosses(used) {
+		x.c.contended.Add(written)
+	}
+}
+
+// backOff waits before the retry of a conflict, and reports whether there is time for one. Latches cover neither
+// ranges nor lock commands nor interactive transactions, so conflicts remain possible with them.
+func (x *execution) backOff(ctx context.Context) bool {
+	x.c.stats.conflicts.Add(1)
+	x.conflicts++
+	if x.conflicts == 1 {
+		x.until = time.Now().Add(x.c.o.Retry)
+		return x.c.o.Retry > 0
+	}
+	wait := min(time.Millisecond<<min(x.conflicts-2, 10), 100*time.Millisecond)
+	return !time.Now().After(x.until) && clock.Pause(ctx, wait/2+rand.N(wait))
+}
+
+// entry commits known operations as an op.Multi.
+func (x *execution) entry(ctx context.Context) error {
+	out := x.c.do(ctx, &op.Multi{Ops: x.job.Ops, Watches: x.job.Watches})
+	switch {
+	case parted(out):
+		return errDeclined
+	case errors.Is(out.Err, errTooLarge), out.Err == nil && out.Status == op.TooLarge:
+		x.declined |= pathDirect
+		return errDeclined
+	case out.Err == nil && out.Status != op.OK:
+		return fmt.Errorf("coord: a single-entry transaction ended with status %d", out.Status)
+	}
+	x.out = Outcome{Done: out.Done, Results: out.Sub}
+	return out.Err
+}
+
+// direct makes one attempt at a direct commit. latches may be nil.
+func (x *execution) direct(ctx context.Context, latches *latchSet) error {
+	ops := x.job.Ops
+	written := queuedKeys(writtenKeys(ops))
+	met := x.c.exclusive.add(written, 1)
+	defer x.c.exclusive.add(written, -1)
+	// A part that meets the intent of a committed transaction resolves it without a conflict, but slowly.
+	if len(met) > 0 && x.declined&pathShared == 0 {
+		x.c.contended.Add(met)
+		return errContendedKey
+	}
+	d, err := x.c.newDirect(ctx, ops, x.job.Watches, x.conflicts > 0)
+	if err != nil {
+		return err
+	}
+	if latches != nil {
+		// Others get a conflict on these keys, so they cannot be waiting for this transaction.
+		d.id, d.send = latches.id, x.c.router.Do
+	}
+	first := ops[firstWrite(ops)].Target().Key
+	err = d.run(slices.ContainsFunc(met, func(key []byte) bool { return bytes.Equal(key, first) }))
+	x.out = Outcome{Done: true, Results: d.results}
+	switch {
+	case errors.Is(err, ErrConflict):
+		x.noteConflict(x.keys, written, nil)
+	case errors.Is(err, errTooLarge):
+		return errDeclined
+	}
+	return err
+}
+
+func writtenKeys(ops []op.Op) [][]byte {
+	return targetKeys(slices.DeleteFunc(slices.Clone(ops), op.Op.ReadOnly), nil)
+}
+
+// snapshot runs the job in a working set on this node, and commits that. latches may be nil.
+func (x *execution) snapshot(ctx context.Context, latches *latchSet) error {
+	t, err := x.begin(ctx, latches)
+	if err != nil {
+		return err
+	}
+	defer t.releaseMemory()
+	run := x.job.Run
+	if run == nil {
+		run = func(Doer) (err error) {
+			x.out.Results, err = t.runOps(ctx, x.job.Ops)
+			return err
+		}
+	}
+	x.out.Done, err = t.run(ctx, x.job.Watches, run)
+	switch {
+	case x.out.Done:
+		_, err = t.commit(ctx)
+		x.out.resolved, x.crossed = t.resolved, x.c.crosses(t.set.keys())
+	case err != nil && t.err == nil: // The error may be the result of what the job has read.
+		err = cmp.Or(t.takeSnapshot(ctx), err)
+	}
+	switch {
+	case err == errContendedKey:
+		x.keys = slices.Concat(x.keys, t.set.keys(), t.contendedKeys)
+	case errors.Is(err, ErrConflict) && !t.readIntents: // With read intents, it may have met other readers.
+		x.noteConflict(t.set.keys(), t.set.writtenKeys(), latches)
+	}
+	return err
+}
+
+// begin starts an attempt on a snapshot, and reads the expected keys in advance.
+func (x *execution) begin(ctx context.Context, latches *latchSet) (t *tx, err error) {
+	var names []op.Name
+	if x.job.Run != nil {
+		names = append(expectedNames(x.keys), x.job.receipts...)
+	}
+	if x.conflicts == 0 && latches == nil && !x.job.ofSteps && x.c.crosses(x.job.Keys) {
+		t, err = x.c.beginProvisional(ctx, names)
+	} else {
+		t, err = x.c.beginWith(ctx, names)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if latches != nil {
+		t.start = latches.id
+	}
+	t.protects = x.conflicts == 0 && !x.latched && len(x.job.Keys) > 0
+	t.avoidsContention = x.declined&pathShared == 0
+	t.set.overdraft = overdraftAllowed
+	return t, nil
+}

@@ -1,0 +1,142 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/txn/contention"
+)
+
+// pipelineQueue lets the short pipelines of this node's connections share a direct commit. Their commands
+// are concurrent, so they may form one pipeline. They then cannot conflict with each other, and they share
+// the prepares, the records and the resolution.
+//
+// Such a commit has many keys, so it is more likely than each pipeline to conflict with other nodes or to
+// need an unavailable partition. After a failure the pipelines therefore commit separately for a while.
+type pipelineQueue struct {
+	c           *Coordinator
+	queue       contention.Queue[*queuedPipeline]
+	pausedUntil atomic.Pointer[time.Time]
+}
+
+type queuedPipeline struct {
+	ops     []op.Op
+	results []op.Result
+}
+
+const (
+	// queuedOpsMax is the longest pipeline that shares a commit with others. A longer one gains little.
+	queuedOpsMax = op.PipelineOpsMax / 4
+	// pauseFactor is the pause after a failure, in multiples of the time that the failure took.
+	pauseFactor = 10
+)
+
+// anyPipeline is a key that no command has. Every pipeline in a contention.Queue has it, so that all of them
+// form batches, whatever their keys.
+var anyPipeline = []byte{}
+
+// batchWeight returns the weight of commands in a contention.Queue whose WeightMax is op.PipelineOpsMax.
+func batchWeight(commands, bytes int) int {
+	return max(commands, bytes/(batchBytesMax/op.PipelineOpsMax))
+}
+
+// batchBytesMax limits the size of the commands in a batch.
+const batchBytesMax = 512 << 10
+
+func (q *pipelineQueue) init(c *Coordinator) {
+	q.c = c
+	q.queue.Run, q.queue.Go, q.queue.WeightMax = q.run, c.goBackground, op.PipelineOpsMax
+	q.pausedUntil.Store(new(time.Time))
+}
+
+func (q *pipelineQueue) paused() bool { return time.Now().Before(*q.pausedUntil.Load()) }
+
+// commit makes one attempt to commit a pipeline's commands, together with others if possible.
+func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op) ([]op.Result, error) {
+	if len(ops) <= queuedOpsMax && !q.paused() {
+		waiting, cancel := context.WithTimeout(ctx, pipelineTimeout)
+		defer cancel()
+		p := &queuedPipeline{ops: ops}
+		weight := batchWeight(len(ops), totalWeight(ops, op.Size))
+		err := q.queue.Do(waiting, &contention.Item[*queuedPipeline]{Value: p, Keys: [][]byte{anyPipeline}, Weight: weight})
+		if !errors.Is(err, contention.ErrNotRun) {
+			return p.results, err
+		}
+	}
+	return q.c.commitPipelined(ctx, ops)
+}
+
+func (q *pipelineQueue) run(batch []*contention.Item[*queuedPipeline]) {
+	var ops []op.Op
+	for _, it := range batch {
+		ops = append(ops, it.Value.ops...)
+	}
+	var results []op.Result
+	began, err := time.Now(), contention.ErrNotRun
+	if !q.paused() {
+		results, err = q.c.commitPipelined(q.c.ctx, ops)
+	}
+	if err != nil && len(batch) > 1 && !q.paused() {
+		q.pausedUntil.Store(new(time.Now().Add(pauseFactor * time.Since(began))))
+	}
+	if err != nil && len(batch) > 1 && !errors.Is(err, router.ErrUncertain) {
+		err = contention.ErrNotRun
+	}
+	for _, it := range batch {
+		if err == nil {
+			n := len(it.Value.ops)
+			it.Value.results, results = results[:n], results[n:]
+		}
+		it.Finish(err)
+	}
+}
+
+// commitPipelined makes one attempt at a direct commit of a pipeline's commands. The first must be a
+// write.
+func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Result, error) {
+	brief, cancel := context.WithTimeout(ctx, pipelineTimeout)
+	defer cancel()
+	d, err := c.newDirect(brief, ops, nil, false)
+	if err != nil {
+		return nil, errNoTimestamp
+	}
+	for i := range d.parts {
+		d.parts[i].markPipelined(len(ops))
+	}
+	d.ctx = ctx
+	d.send = func(_ context.Context, parts []op.Op) []op.Outcome { return c.router.Try(brief, parts) }
+	d.abortWait = pipelineTimeout // The commands run again at once, and must not meet the intents.
+	at, err := d.parallel(len(ops))
+	if err != nil {
+		return nil, err
+	}
+	for i := range d.parts {
+		d.parts[i].commitTimestamps(d.results, at)
+	}
+	return d.results, nil
+}
+
+// markPipelined appends the op.Pipeline for a pipeline of count commands.
+func (p *part) markPipelined(count int) {
+	behind := make([]uint32, len(p.index))
+	for k, i := range p.index {
+		behind[k] = uint32(count - 1 - i)
+	}
+	p.multi.Ops = append(p.multi.Ops, &op.Pipeline{Name: p.multi.Ops[0].Target(), Behind: behind})
+}
+
+// commitTimestamps replaces the provisional timestamps in the results of the part's reads. at is the
+// commit timestamp.
+func (p *part) commitTimestamps(results []op.Result, at op.Timestamp) {
+	for k, i := range p.index {
+		o, res := p.multi.Ops[k], &results[i]
+		if o.ReadOnly() && o.Target().Space == op.SpaceKey && res.TS >= p.provisional {
+			writer := p.index[res.TS-p.provisional]
+			res.TS = at - op.Timestamp(len(results)-1-writer)
+		}
+	}
+}

@@ -1,0 +1,298 @@
+package coord
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/txn/contention"
+)
+
+// sharing lets the jobs that contend for keys across partitions share commits, whatever their connections and
+// nodes. One at a time, each would hold its keys for several rounds of log entries.
+//
+//  1. A job with a contended key waits in its node's outgoing queue. The jobs that have met there go to the leader of
+//     the meta group in one message.
+//  2. That node queues the messages of all nodes by their keys. It runs those that have met as the steps of one Job
+//     on a snapshot, and commits it like any other.
+//  3. The replies go back. A job that could not be a step has changed nothing, and runs alone.
+//
+// All nodes must send jobs with common keys to the same place. The leader of a contended key would not be
+// that place for jobs that contend for several keys, or for pipelines that overlap at random. Every commit needs the
+// leader of the meta group for its timestamps anyway, so no job depends on more nodes than it would alone.
+//
+// Only speed depends on that choice. A node commits its own messages if it cannot reach the leader, and before
+// cluster version 4. Its commits then take turns with those of the other nodes through latches.
+//
+// A message takes effect at most once, and its sender learns the outcome even if the leader fails: see receipt.go.
+type sharing struct {
+	c        *Coordinator
+	execute  atomic.Pointer[Executor] // nil before Serve
+	outgoing contention.Queue[*member]
+	incoming contention.Queue[*message]
+	// disturbed has the keys on which shared commits have recently conflicted with other writers.
+	disturbed contention.Keys
+}
+
+// member is one Job in a message. Nodes exchange it in the order of its fields.
+type member struct {
+	keys     [][]byte // distinct
+	pipeline bool
+	steps    []byte      // as from encodeSteps
+	count    uint32      // of the steps
+	reply    memberReply `codec:"-"`
+}
+
+// memberReply is the outcome of a member. Nodes exchange it in the order of its fields.
+type memberReply struct {
+	replies []byte // length-prefixed, of the first steps; the others have not run
+	again   bool   // the commit had no room for the member
+	met     bool   // its message has met another on a key
+}
+
+// message is the members that a node sends together. Nodes exchange it in the order of its fields.
+type message struct {
+	receipt receipt // zero if the message is not sent to another node
+	members []*member
+	err     error `codec:"-"` // why the last attempt has not run the members
+}
+
+const (
+	// messageRepliesBytesMax limits the replies of a message, which its receipt records.
+	messageRepliesBytesMax = 128 << 10
+	// gatherTimeMax limits the pause in which a node gathers the members of its next message.
+	gatherTimeMax = 50 * time.Millisecond
+)
+
+func (s *sharing) init(c *Coordinator) {
+	s.c = c
+	s.outgoing.Run, s.outgoing.Go, s.outgoing.WeightMax = s.send, c.goBackground, op.PipelineOpsMax
+	s.incoming.Run, s.incoming.Go, s.incoming.WeightMax = s.commit, c.goBackground, op.PipelineOpsMax
+}
+
+// serves reports whether this node can run shared jobs.
+func (s *sharing) serves() bool { return s.execute.Load() != nil }
+
+// share runs the job as a member of a shared commit.
+func (x *execution) share(ctx context.Context) error {
+	m := &member{keys: queuedKeys(x.keys), pipeline: x.job.ofSteps, steps: x.job.Encode()}
+	if m.steps == nil || len(m.steps) > batchBytesMax {
+		return errDeclined
+	}
+	keys := m.keys
+	if m.pipeline {
+		keys = append(slices.Clip(keys), anyPipeline)
+	} else {
+		m.steps = codec.AppendBytes(nil, m.steps)
+	}
+	m.count = uint32(len(decodeList(m.steps)))
+	it := &contention.Item[*member]{Value: m, Keys: keys, Weight: m.weight()}
+	err := x.c.sharing.outgoing.Do(ctx, it)
+	if errors.Is(err, router.ErrUncertain) {
+		return err
+	}
+	if err != nil || len(m.reply.replies) == 0 {
+		x.latched = true // An attempt without latches would conflict with the shared commits.
+		return errDeclined
+	}
+	if m.reply.met || slices.ContainsFunc(it.Met, isKey) {
+		x.stayContended()
+	}
+	x.out = Outcome{Done: true, Reply: m.reply.replies}
+	if !x.job.ofSteps {
+		x.out.Reply = decodeList(m.reply.replies)[0]
+	}
+	return nil
+}
+
+func isKey(key []byte) bool { return len(key) > 0 }
+
+func (m *member) weight() int {
+	return batchWeight(int(m.count), len(m.steps)+totalWeight(m.keys, keyBytes))
+}
+
+func keyBytes(key []byte) int { return len(key) }
+
+// stayContended keeps the keys of a job contended after it has met another in a queue. Pipelines overlap on
+// other keys each time, so theirs all become contended. Jobs in one partition are faster there, so they let
+// the contention end.
+func (x *execution) stayContended() {
+	switch {
+	case !x.c.crosses(x.keys):
+	case x.job.ofSteps:
+		x.c.contended.Add(x.keys)
+	default:
+		x.c.contended.Add(x.c.contended.Among(x.keys))
+	}
+}
+
+// send runs a batch of the outgoing queue as one message.
+//
+// The clients that get a reply soon send their next job, while the leader still resolves the intents. A pause
+// therefore costs little, and lets these jobs join the next message instead of the one after it.
+func (s *sharing) send(batch []*contention.Item[*member]) {
+	m, began := &message{}, time.Now()
+	for _, it := range batch {
+		m.members = append(m.members, it.Value)
+	}
+	err := s.ship(m)
+	if err == errDeclined {
+		m.receipt = receipt{}
+		err = s.enqueue(s.c.ctx, m)
+	}
+	for _, it := range batch {
+		if err != nil || !it.Value.reply.again {
+			it.Finish(err)
+		}
+	}
+	clock.Pause(s.c.ctx, min(time.Since(began)/4, gatherTimeMax))
+}
+
+// ship runs a message at the leader of the meta group. It returns errDeclined if the message has not taken effect
+// there and never will.
+func (s *sharing) ship(m *message) error {
+	c := s.c
+	if c.router.Version().Get() < op.V4 || c.o.Shipper.LeadsMeta() {
+		return errDeclined
+	}
+	_, now, err := c.directID(c.ctx, false)
+	if err != nil {
+		return err
+	}
+	res, err := c.o.Shipper.ShipToMeta(c.ctx, func(id op.RequestID) []byte {
+		m.receipt = c.newReceipt(id, now, m.keys())
+		return codec.Append(nil, m)
+	}, func(op.RequestID) (op.Result, error) { return c.cancelReceipt(m.receipt) })
+	if errors.Is(err, partition.ErrUncertain) {
+		return errCommitInDoubt
+	}
+	if err != nil || !res.Done {
+		return errDeclined
+	}
+	replies, err := codec.Decode[[]memberReply](res.Value)
+	if err != nil || len(replies) != len(m.members) {
+		return errRepliesLost
+	}
+	for i := range replies {
+		m.members[i].reply = replies[i]
+	}
+	return nil
+}
+
+// receive runs a message of another node. The result is Done if it has been committed, and Value then has the replies.
+func (s *sharing) receive(ctx context.Context, id op.RequestID, body []byte) (op.Result, error) {
+	m, err := codec.Decode[message](body)
+	if err != nil || slices.Contains(m.members, nil) || len(m.receipt.key) == 0 {
+		return op.Result{}, nil
+	}
+	m.receipt.request = id
+	err = s.enqueue(ctx, &m)
+	switch {
+	case errors.Is(err, router.ErrUncertain):
+		return op.Result{}, partition.ErrUncertain
+	case err != nil:
+		return op.Result{}, nil
+	}
+	return op.Result{Done: true, Value: m.encodeReplies()}, nil
+}
+
+// enqueue runs a message on this node. Any error but router.ErrUncertain means that nothing was changed.
+func (s *sharing) enqueue(ctx context.Context, m *message) error {
+	it := &contention.Item[*message]{Value: m, Keys: m.keys(), Weight: totalWeight(m.members, (*member).weight)}
+	if slices.ContainsFunc(m.members, func(b *member) bool { return b.pipeline }) {
+		it.Keys = append(it.Keys, anyPipeline)
+	}
+	return s.incoming.Do(ctx, it)
+}
+
+// keys returns the distinct keys of the members.
+func (m *message) keys() (keys [][]byte) {
+	for _, b := range m.members {
+		keys = append(keys, b.keys...)
+	}
+	return queuedKeys(keys)
+}
+
+func (m *message) encodeReplies() []byte {
+	replies := make([]memberReply, len(m.members))
+	for i, b := range m.members {
+		replies[i] = b.reply
+	}
+	return codec.Append(nil, &replies)
+}
+
+// commit runs a batch of the incoming queue as one Job. It holds the keys until the intents are resolved, because
+// the next batch would wait for that anyway.
+func (s *sharing) commit(batch []*contention.Item[*message]) {
+	ctx, job := s.c.ctx, &Job{ofSteps: true}
+	for _, it := range batch {
+		job.Keys = append(job.Keys, it.Keys...)
+		if r := it.Value.receipt; r.key != nil {
+			job.receipts = append(job.receipts, r.name())
+		}
+	}
+	job.Keys = queuedKeys(job.Keys)
+	var log *stepLog
+	ran := len(batch)
+	job.Run = func(d Doer) error {
+		t := d.(*tx)
+		log = t.beginSteps(log)
+		for ran = 0; ran < len(batch) && !log.crowded(&t.set); ran++ {
+			it := batch[ran]
+			if err := s.runMessage(ctx, t, it.Value, slices.ContainsFunc(it.Met, isKey)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	x := s.c.newExecution(job)
+	x.declined, x.latched = ^pathSnapshot, s.disturbed.Any(job.Keys)
+	out, err := x.run(ctx)
+	if x.conflicts > 0 && x.latched {
+		s.disturbed.Add(job.Keys)
+	}
+	for _, it := range batch[:max(ran, 1)] {
+		it.Finish(cmp.Or(err, it.Value.err))
+	}
+	if out.resolved != nil {
+		select {
+		case <-out.resolved:
+		case <-time.After(pipelineTimeout):
+		}
+	}
+}
+
+// runMessage runs the members of a message as steps of t, and then records their replies in its receipt.
+func (s *sharing) runMessage(ctx context.Context, t *tx, m *message, met bool) error {
+	m.err = nil
+	shipped := m.receipt.key != nil
+	if shipped {
+		m.err = t.checkReceipt(ctx, m.receipt)
+		if m.err != nil {
+			return nil
+		}
+		t.steps.ranMax = min(t.steps.ranMax, op.PipelineOpsMax-1) // The receipt is a step too.
+	}
+	room := messageRepliesBytesMax
+	for i, b := range m.members {
+		b.reply = memberReply{met: met, again: i > 0 && (t.steps.crowded(&t.set) || room < messageRepliesBytesMax/2)}
+		if !b.reply.again {
+			b.reply.replies, _ = t.runSteps(ctx, s.execute.Load().steps(ctx, b.steps), room, false)
+			room -= len(b.reply.replies)
+		}
+	}
+	if !shipped {
+		return nil
+	}
+	err := t.writeReceipt(ctx, m.receipt, m.encodeReplies())
+	t.steps.seal(&t.set)
+	return err
+}

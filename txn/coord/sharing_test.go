@@ -1,0 +1,411 @@
+package coord_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/txn/coord"
+)
+
+// sharers is a crowd on four partitions whose jobs can share commits. A job is a list of words. Each is a key to
+// increment, or one of !fail, !slow and !lock.
+type sharers struct {
+	*crowd
+	routers []*steps
+	home    int // the leader of the meta group
+}
+
+var errFailed = errors.New("the job has failed")
+
+func withSharers(t *testing.T, version op.ClusterVersion, test func(w *sharers)) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartAt(t, dir, 3, 4, version)
+		defer c.Close()
+		w := &sharers{crowd: &crowd{t: t, c: c}, home: c.AwaitLeader(fsm.Meta)}
+		for _, n := range c.Nodes {
+			o, r := coord.DefaultOptions(), &steps{Router: n.Router()}
+			o.Shipper, o.Abandoned = n.Router().Shipper(), n.GC().AbandonedTransactions
+			co := coord.New(r, o)
+			defer co.Close()
+			co.Serve(func(_ context.Context, words []byte) func(coord.Doer) ([]byte, error) {
+				return func(tx coord.Doer) ([]byte, error) { return w.execute(tx, string(words), true) }
+			})
+			w.coords, w.routers = append(w.coords, co), append(w.routers, r)
+		}
+		if r := w.routers[0]; r.Partition(op.Key([]byte("a"))) == r.Partition(op.Key([]byte("b"))) {
+			t.Fatal("a and b are in one partition")
+		}
+		test(w)
+	})
+}
+
+// execute returns the new value of the last key. Like the Executor of a server, it declines a slow job.
+func (w *sharers) execute(tx coord.Doer, words string, shipped bool) (reply []byte, err error) {
+	for word := range strings.FieldsSeq(words) {
+		switch word {
+		case "!fail":
+			return []byte("failed"), errFailed
+		case "!slow":
+			if shipped {
+				time.Sleep(250 * time.Millisecond)
+				return nil, errFailed
+			}
+			time.Sleep(3 * time.Second)
+		case "!lock":
+			err = tx.Do(context.Background(), []op.Op{&op.LockAcquire{Name: []byte("lock"), Owner: []byte("me"), TTLMilli: 1000}})[0].Err
+		default:
+			reply, err = w.add(tx, word)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return reply, nil
+}
+
+// submit runs a job that declares its first keys.
+func (w *sharers) submit(ctx context.Context, node, declares int, words string) (string, error) {
+	var reply []byte
+	out, err := w.coords[node%3].Run(ctx, &coord.Job{
+		Keys:   byteKeys(strings.Fields(words)[:declares]...),
+		Encode: func() []byte { return []byte(words) },
+		Run: func(tx coord.Doer) (err error) {
+			reply, err = w.execute(tx, words, false)
+			return err
+		}})
+	if out.Reply != nil {
+		reply = out.Reply
+	}
+	if errors.Is(err, errFailed) {
+		err = nil
+	}
+	return string(reply), err
+}
+
+func (w *sharers) entries() (sum uint64) {
+	for _, n := range w.c.Nodes {
+		for id := uint32(1); id <= 4; id++ {
+			if r := n.Replica(id); r != nil {
+				_, _, entries := r.Stats()
+				sum += entries
+			}
+		}
+	}
+	return sum
+}
+
+// expectSteps checks that a counter has one version for each increment, each at a timestamp of its own.
+func (w *sharers) expectSteps(key string, count int) {
+	w.t.Helper()
+	w.expect(key, count)
+	items := w.c.Do(0, &op.History{Key: []byte(key), Limit: 1000})[0].Items
+	times := map[op.Timestamp]bool{}
+	for _, it := range items {
+		times[it.TS] = true
+		if string(it.Value) != fmt.Sprint(it.Rev) {
+			w.t.Errorf("revision %d of %s has the value %s", it.Rev, key, it.Value)
+		}
+	}
+	if len(times) != count {
+		w.t.Errorf("%s has versions at %d timestamps, want %d", key, len(times), count)
+	}
+}
+
+// Each kind of job increments b last, and other keys before it.
+func TestContendedJobsShareCommits(t *testing.T) {
+	const clients, rounds = 45, 8
+	for name, run := range map[string]func(w *sharers, client int) (string, error){
+		"two hot keys": func(w *sharers, i int) (string, error) { return w.submit(w.t.Context(), i, 2, "a b") },
+		"an undeclared hot key": func(w *sharers, i int) (string, error) {
+			return w.submit(w.t.Context(), i, 1, fmt.Sprint("{a}", i, " b"))
+		},
+		"known operations": func(w *sharers, i int) (string, error) {
+			own := fmt.Sprint("own", i)
+			out, err := w.coords[i%3].Run(w.t.Context(), &coord.Job{Ops: increments(1, own, "b"), Encode: func() []byte { return []byte(own + " b") }})
+			if err != nil || out.Reply != nil {
+				return string(out.Reply), err
+			}
+			return fmt.Sprint(out.Results[1].Int), nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSharers(t, op.Newest, func(w *sharers) {
+				var replies sync.Map
+				before := w.entries()
+				w.each(clients, rounds, func(i int) error {
+					reply, err := run(w, i)
+					if _, seen := replies.LoadOrStore(reply, true); seen {
+						return fmt.Errorf("a second job got %q: %v", reply, err)
+					}
+					return err
+				})
+				if each := float64(w.entries()-before) / (clients * rounds); each > 1 {
+					t.Errorf("a job takes %.2f log entries", each)
+				}
+				w.expectSteps("b", clients*rounds)
+				for _, c := range w.coords {
+					top, stats := c.ContendedKeys(2), c.Stats()
+					if len(top) == 0 || top[0].Key != "a" && top[0].Key != "b" || stats.Commits != clients*rounds/3 || stats.Shared < stats.Commits/2 {
+						t.Errorf("the contended keys are %v, and the counters %+v", top, stats)
+					}
+				}
+			})
+		})
+	}
+}
+
+// Pipelines of all nodes meet on some of their keys. Each keeps its order.
+func TestContendedPipelinesShareCommits(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		const clients, rounds, length = 18, 4, 6
+		before := w.entries()
+		w.each(clients, rounds, func(i int) error {
+			var todo []coord.Step
+			for k := range length {
+				words := fmt.Sprint("key", (i+k)%8, " a b")
+				todo = append(todo, coord.Step{Keys: byteKeys(strings.Fields(words)...), Encode: func() []byte { return []byte(words) },
+					Run: func(tx coord.Doer) ([]byte, error) { return w.execute(tx, words, false) }})
+			}
+			replies, err := w.coords[i%3].RunSteps(w.t.Context(), new(coord.Pipeline), todo, false)
+			for k := 1; k < len(replies); k++ {
+				earlier, _ := strconv.Atoi(string(replies[k-1]))
+				if string(replies[k]) != strconv.Itoa(earlier+1) {
+					return fmt.Errorf("the replies are %s", bytes.Join(replies, []byte(" ")))
+				}
+			}
+			if len(replies) != length {
+				return fmt.Errorf("%d replies and the error %v", len(replies), err)
+			}
+			return nil
+		})
+		if each := float64(w.entries()-before) / (clients * rounds); each > 4 {
+			t.Errorf("a pipeline takes %.2f log entries", each)
+		}
+		w.expectSteps("b", clients*rounds*length)
+	})
+}
+
+// A job that fails is undone. One that is slow or takes a lock runs alone. One whose client leaves runs once or never.
+func TestSharedJobsDoNotAffectEachOther(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		var done atomic.Int64
+		w.each(30, 2, func(i int) error {
+			w.coords[i%3].Contend("a")
+			ctx, words := w.t.Context(), "a b"
+			switch {
+			case i == 0:
+				words += " !slow"
+			case i%10 == 1:
+				words += " !fail"
+			case i%10 == 2:
+				words += " !lock"
+			case i%10 == 3:
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, 50*time.Microsecond)
+				defer cancel()
+			}
+			reply, err := w.submit(ctx, i, 2, words)
+			if (reply == "failed") != (i%10 == 1) || errors.Is(err, router.ErrUncertain) || err != nil && i%10 != 3 {
+				return fmt.Errorf("%q returns %q, %v", words, reply, err)
+			}
+			if err == nil && reply != "failed" {
+				done.Add(1)
+			}
+			return nil
+		})
+		w.expectSteps("a", int(done.Load()))
+		w.expectSteps("b", int(done.Load()))
+	})
+}
+
+func TestSlowJobDoesNotDelayOtherContendedKeys(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		w.each(24, 3, func(i int) error {
+			words, began := []string{"a b", "{a}other {b}other"}[i/3%2], time.Now()
+			if i == 0 {
+				words += " !slow"
+			}
+			_, err := w.submit(w.t.Context(), i, 2, words)
+			if took := time.Since(began); i/3%2 == 1 && took > 200*time.Millisecond {
+				return fmt.Errorf("a job on other keys took %v", took)
+			}
+			return err
+		})
+	})
+}
+
+// Plain writes invalidate the reads of a shared commit. Neither they nor the jobs starve.
+func TestSharedJobsAndPlainWritesTakeTurns(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		w.each(24, 10, func(i int) (err error) {
+			if i < 6 {
+				return w.routers[i%3].Do(w.t.Context(), increments(1, "b"))[0].Err
+			}
+			_, err = w.submit(w.t.Context(), i, 2, "a b")
+			return err
+		})
+		w.expectSteps("b", 240)
+	})
+}
+
+// A job that has met nobody lets the contention end, and then commits without the queues.
+func TestContentionEnds(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		c := w.coords[0]
+		c.Contend("a")
+		for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(100 * time.Millisecond) {
+			w.each(1, 2, func(int) error {
+				_, err := w.submit(w.t.Context(), 0, 2, "a b")
+				return err
+			})
+		}
+		if s := c.Stats(); s.Shared == 0 || s.Shared > s.Commits*3/4 {
+			t.Errorf("the counters are %+v", s)
+		}
+	})
+}
+
+// A node of the previous release can neither run a message nor apply a read intent.
+func TestSharingBeforeVersion4(t *testing.T) {
+	withSharers(t, op.V3, func(w *sharers) {
+		w.routers[w.home].set(func(string, []op.Op) error {
+			t.Error("the leader of the meta group has run a job of another node")
+			return nil
+		}, nil)
+		sender := (w.home + 1) % 3
+		w.each(12, 3, func(int) error {
+			_, err := w.submit(w.t.Context(), sender, 2, "a b")
+			return err
+		})
+		w.expectSteps("b", 36)
+		if err := declared(w.coords[sender], []string{"{a}1", "{b}1"}, get("{a}1"), set("{b}1", "1")); err != nil || w.coords[sender].Stats().Shared == 0 {
+			t.Errorf("the counters are %+v, and a job that only reads a key ends with %v", w.coords[sender].Stats(), err)
+		}
+	})
+}
+
+// The node that commits a message stops responding before or after each phase. The sender still gets the
+// reply of exactly one execution.
+func TestSenderLearnsTheOutcomeOfAMessage(t *testing.T) {
+	for _, step := range []string{"now", "run", "prewrite", "resolve"} {
+		for _, after := range []bool{false, true} {
+			t.Run(fmt.Sprint(step, " after=", after), func(t *testing.T) {
+				withSharers(t, op.Newest, func(w *sharers) {
+					var dead atomic.Bool
+					hook := func(now bool) func(string, []op.Op) error {
+						return func(at string, _ []op.Op) error {
+							if at == step && now && !dead.Swap(true) {
+								w.c.Net.Isolate(clustertest.Address(w.home))
+							}
+							return map[bool]error{true: errDead}[dead.Load()]
+						}
+					}
+					sender := (w.home + 1) % 3
+					w.coords[sender].Contend("a")
+					w.routers[w.home].set(hook(!after), hook(after))
+					reply, err := w.submit(w.t.Context(), sender, 2, "a b")
+					time.Sleep(time.Second)
+					if reply != "1" || err != nil || !dead.Load() {
+						t.Errorf("the job returns %q, %v; the leader has failed: %v", reply, err, dead.Load())
+					}
+					w.c.Net.Heal()
+					time.Sleep(3 * time.Second)
+					w.expectSteps("a", 1)
+					w.expectSteps("b", 1)
+				})
+			})
+		}
+	}
+}
+
+func TestReceipt(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		home, sender := w.coords[0], w.coords[1]
+		message := func(seq uint64) *coord.Message {
+			return sender.NewMessage(seq, clustertest.Now(w.t, w.c.Nodes[0]), "a", "a")
+		}
+		barred := func(what string, m *coord.Message, want int) {
+			t.Helper()
+			if res, _ := m.Deliver(home); res.Done {
+				t.Errorf("%s has run", what)
+			}
+			w.expect("a", want)
+		}
+
+		first := message(1)
+		response, err := first.Deliver(home)
+		recorded, cancelErr := first.Cancel(sender)
+		if err != nil || cancelErr != nil || !response.Done || !recorded.Done || !bytes.Equal(response.Value, recorded.Value) {
+			t.Errorf("the response is %+v, %v, and the receipt has %+v, %v", response, err, recorded, cancelErr)
+		}
+		if r := w.routers[0]; r.Partition(op.Key(first.ReceiptKey())) != r.Partition(op.Key([]byte("a"))) {
+			t.Error("the receipt is in a partition that the message does not use")
+		}
+		barred("a repeated message", first, 1)
+
+		cancelled := message(2)
+		if res, err := cancelled.Cancel(sender); res.Done || err != nil {
+			t.Errorf("the cancellation returns %+v, %v", res, err)
+		}
+		barred("a cancelled message", cancelled, 1)
+
+		// A later message with an earlier clock must not shorten the life of the record.
+		early := sender.NewMessage(3, clustertest.Now(w.t, w.c.Nodes[0]).Add(-80_000), "a", "a")
+		if res, err := early.Deliver(home); !res.Done {
+			t.Errorf("the slot's next message returns %+v, %v", res, err)
+		}
+		time.Sleep(45 * time.Second)
+		barred("a cancelled message, after the slot's next one,", cancelled, 2)
+
+		time.Sleep(2 * time.Minute)
+		barred("a cancelled message, after its receipt has expired,", cancelled, 2)
+		if res, err := first.Cancel(sender); err == nil {
+			t.Errorf("an expired receipt proves %+v", res)
+		}
+	})
+}
+
+// A node stalls between reading a receipt and its commit, until the sender's cancellation has expired.
+func TestStalledMessageCannotOutliveItsReceipt(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		m := w.coords[1].NewMessage(1, clustertest.Now(w.t, w.c.Nodes[0]), "a", "a")
+		var stalled atomic.Bool
+		w.routers[0].set(nil, func(step string, _ []op.Op) error {
+			if step == "run" && !stalled.Swap(true) {
+				if res, err := m.Cancel(w.coords[1]); res.Done || err != nil {
+					t.Errorf("the cancellation returns %+v, %v", res, err)
+				}
+				time.Sleep(130 * time.Second)
+			}
+			return nil
+		})
+		if res, _ := m.Deliver(w.coords[0]); res.Done || w.c.Do(0, get("a"))[0].Found {
+			t.Error("the cancelled message has run")
+		}
+	})
+}
+
+func TestSharingWireFormat(t *testing.T) {
+	request, response := coord.SharingEncodings()
+	got := []string{fmt.Sprintf("%q", request), fmt.Sprintf("%q", response)}
+	want := []string{`"\x01r\x05\x01\x01\x02\x01a\x01b\x01\x05steps\x02"`, `"\x01\areplies\x00\x01"`}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
