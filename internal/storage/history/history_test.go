@@ -34,6 +34,11 @@ type testStore struct {
 	now     op.Timestamp
 	// onRoom, if set, answers HasRoom and Claim. The compactor calls it between two files.
 	onRoom func() bool
+	// onClaim, if set, runs before the compactor writes a file.
+	onClaim func()
+	// errs holds the next results of Err, and commitErr makes Commit fail.
+	errs      []error
+	commitErr error
 	// lowDisk makes HasSpareRoom refuse, and refusals counts how often.
 	lowDisk  bool
 	refusals int
@@ -80,6 +85,9 @@ func (s *testStore) Commit(c Change) error {
 			s.t.Errorf("a crash during the commit would lose a file: %v", err)
 		}
 	}
+	if s.commitErr != nil {
+		return s.commitErr
+	}
 	s.record(c.Records())
 	old := s.set
 	s.set = old.Apply(c)
@@ -87,9 +95,21 @@ func (s *testStore) Commit(c Change) error {
 	return nil
 }
 
-func (s *testStore) HasRoom(int64) bool           { return s.onRoom == nil || s.onRoom() }
-func (s *testStore) Claim(n int64) (func(), bool) { return func() {}, s.HasRoom(n) }
-func (s *testStore) Err() error                   { return nil }
+func (s *testStore) HasRoom(int64) bool { return s.onRoom == nil || s.onRoom() }
+
+func (s *testStore) Claim(n int64) (func(), bool) {
+	if s.onClaim != nil {
+		s.onClaim()
+	}
+	return func() {}, s.HasRoom(n)
+}
+
+func (s *testStore) Err() (err error) {
+	if len(s.errs) > 0 {
+		err, s.errs = s.errs[0], s.errs[1:]
+	}
+	return err
+}
 
 func (s *testStore) HasSpareRoom(int64) bool {
 	if s.lowDisk {
