@@ -60,6 +60,11 @@ func TestReadThroughAllLayers(t *testing.T) {
 		}
 	}
 	check()
+	for _, k := range []string{"a", "b", "c", "d", "e", "dx", "dy"} { // A read of the latest state takes no view.
+		if value, ok, err := s.Get([]byte(k)); err != nil || string(value) != want[k] || ok != (want[k] != "") {
+			t.Errorf("the latest %s is %q, %t: %v", k, value, ok, err)
+		}
+	}
 	set(t, s, "a", "4", "d", "4")
 	resume()
 	must(t, s.buffer.flush())

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -461,6 +462,86 @@ func TestHistoryFilesAreCounted(t *testing.T) {
 	for _, got := range []int64{size - tree, inSpans, measured} {
 		if got < 300*800 || got > 300*900 {
 			t.Errorf("got %d, %d and %d bytes for 300 versions of 800", size-tree, inSpans, measured)
+		}
+	}
+}
+
+// The compactor removes a file after Commit, so a power failure must not bring back its catalog record.
+func TestCommitOfHistoryIsDurable(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := mustOpen(t, testOptions(dir))
+		defer s.Close()
+		for n := range uint64(2) {
+			b := s.NewBatch()
+			b.Set(filedVersion(n + 1))
+			must(t, errors.Join(b.Commit(), s.Checkpoint(nil)))
+		}
+		b := s.NewBatch()
+		b.DropHistory(op.Position{}, op.Position{}, 1+filedNames)
+		must(t, b.Commit())
+		synctest.Wait()
+		if files, rows := len(historyFilesIn(t, dir)), filedKeys(t, cutPower(t, s)); files != 1 || rows != 1 {
+			t.Errorf("%d files are left, with %d rows", files, rows)
+		}
+	})
+}
+
+// A compaction that meets damage stops the store.
+func TestHistoryCompactionFailureIsFatal(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := mustOpen(t, testOptions(dir))
+		defer s.Close()
+		commitFiled(t, s, 1, 2)
+		must(t, s.buffer.flush())
+		damageInPlace(t, historyFilesIn(t, dir)[0], 10)
+		must(t, s.ClearHistory(op.Position{}, op.Position{}))
+		synctest.Wait()
+		if !isDamage(s.FatalError()) {
+			t.Errorf("the fatal error is %v", s.FatalError())
+		}
+	})
+}
+
+// Filed versions look the same in the write buffer and in files, to each kind of reader.
+func TestReadersOfFiledVersions(t *testing.T) {
+	s := openTest(t, disktest.Dir(t))
+	name := func(text string) op.Name { return op.Key([]byte("{" + slotZeroTag() + "}" + text)) }
+	b := s.NewBatch()
+	for _, text := range []string{"a", "b", "c"} {
+		b.Set(FiledVersion(name(text), 1, 2, []byte(text)))
+	}
+	b.Set(AppendHistory(nil, name("d"), 1), []byte("unfiled"))
+	_, lookalike := FiledVersion(name("e"), 1, 2, nil)
+	b.Set(AppendIntent(nil, op.Name{Space: op.SpaceKey, Key: []byte("e"), Sub: []byte("\x00\x0112345678")}), lookalike)
+	b.DropHistory(op.Position{}, op.Position{Name: name("b").Key}, 2) // A bound in slot 0 is not the end.
+	must(t, b.Commit())
+	for range 2 {
+		v := s.Snapshot()
+		var got []string
+		collect := func(_, value []byte) (bool, error) { got = append(got, string(TrimFiled(value))); return true, nil }
+		end := PrefixEnd(nil, historyPrefix)
+		must(t, errors.Join(v.Scan(historyPrefix, end, false, false, collect), v.Scan(historyPrefix, end, true, false, collect)))
+		must(t, v.ScanUnfiled(historyPrefix, []byte{byte(KindIntent) + 1}, collect))
+		if want := []string{"b", "c", "unfiled", "unfiled", "c", "b", "unfiled", ""}; !slices.Equal(got, want) {
+			t.Errorf("the scans find %q, want %q", got, want)
+		}
+		shares := 0
+		must(t, v.MeasureFiled(func(op.Timestamp, int64) { shares++ }))
+		if shares != 2 {
+			t.Errorf("%d versions are measured", shares)
+		}
+		v.Close()
+		must(t, s.buffer.flush())
+	}
+}
+
+// slotZeroTag returns a hash tag of slot 0.
+func slotZeroTag() string {
+	for i := 0; ; i++ {
+		if tag := strconv.Itoa(i); op.Slot([]byte(tag)) == 0 {
+			return tag
 		}
 	}
 }

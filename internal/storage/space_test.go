@@ -180,3 +180,77 @@ func TestOpenRemovesBallast(t *testing.T) {
 		t.Errorf("the ballast is still there: %v", err)
 	}
 }
+
+// A file waits for its claim, and is written again if the disk turns out to be full.
+func TestFileWaitsForSpace(t *testing.T) {
+	d := &fakeDisk{dir: disktest.Dir(t)}
+	synctest.Test(t, func(t *testing.T) {
+		d.size.Store(100 * testMemTable)
+		s := mustOpen(t, d.options())
+		defer s.Close()
+		must(t, s.CheckSpace())
+		d.size.Store(0)
+		if err := s.CheckSpace(); !errors.Is(err, ErrNoSpace) {
+			t.Errorf("on a full disk, CheckSpace returned %v", err)
+		}
+		time.AfterFunc(time.Second, func() { d.size.Store(100 * testMemTable) })
+		results := []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO}
+		err := s.space.writeFile("test", 1, func() (err error) {
+			if d.size.Load() == 0 {
+				t.Error("the file is written to a full disk")
+			}
+			err, results = results[0], results[1:]
+			return err
+		})
+		if !errors.Is(err, syscall.EIO) {
+			t.Errorf("writeFile returned %v", err)
+		}
+	})
+}
+
+// A transaction that may fill the memtable needs room for its table, and any other only for itself.
+func TestClaimOfAWrite(t *testing.T) {
+	d := &fakeDisk{dir: disktest.Dir(t)}
+	d.size.Store(100 * testMemTable)
+	s := mustOpen(t, d.options())
+	s.StopWaiting()
+	d.size.Store(d.used() + s.space.tableBytes())
+	for _, want := range []error{nil, ErrNoSpace} {
+		if err := s.space.beginWrite(run{newRunEntry(&write{key: []byte("k"), value: make([]byte, testMemTable/2)})}); !errors.Is(err, want) {
+			t.Errorf("the claim returned %v, want %v", err, want)
+		}
+	}
+	must(t, errors.Join(s.Close(), s.db.Close()))
+}
+
+// Closing Badger writes tables through a mapping, which a full disk answers with SIGBUS.
+func TestCloseLeavesBadgerOpenOnFullDisk(t *testing.T) {
+	d := &fakeDisk{dir: disktest.Dir(t)}
+	d.size.Store(100 * testMemTable)
+	s := mustOpen(t, d.options())
+	d.size.Store(d.used())
+	if err := s.Close(); err != nil || s.db.IsClosed() {
+		t.Fatalf("Badger is closed: %t: %v", s.db.IsClosed(), err)
+	}
+	if _, err := Open(testOptions(d.dir)); !errors.Is(err, ErrInUse) {
+		t.Errorf("opening the directory beside the running Badger returned %v", err)
+	}
+	must(t, errors.Join(s.db.Close(), s.lock.Close()))
+}
+
+// Badger cannot cancel a forced compaction, so Close takes a checkpoint and leaves Badger running.
+func TestCloseDoesNotWaitForCompaction(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := mustOpen(t, testOptions(dir))
+		set(t, s, "a", "1")
+		s.compactor.running.lock()
+		if err := s.Close(); err != nil || s.db.IsClosed() {
+			t.Fatalf("Badger is closed: %t: %v", s.db.IsClosed(), err)
+		}
+		if got := get(t, cutPower(t, s), "a"); got != "1" {
+			t.Errorf("after a power failure the key is %s", got)
+		}
+		must(t, errors.Join(s.db.Close(), s.lock.Close()))
+	})
+}

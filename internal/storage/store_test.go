@@ -18,6 +18,7 @@ import (
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/op"
 	"kahuna/internal/storage/badgerx"
 )
 
@@ -495,4 +496,107 @@ func TestInBubble(t *testing.T) {
 			t.Error("closed without an error")
 		}
 	})
+}
+
+// The bounds of a scan and its callback end it, in the write buffer and in Badger.
+func TestScanBounds(t *testing.T) {
+	s := openTest(t, t.TempDir())
+	model := map[string]string{"a": "1", "ab": "2", "b": "3", "c": "4", "d": "5", "e": "6", "f0": "7"}
+	for key, value := range model {
+		set(t, s, key, value)
+	}
+	for range 2 {
+		v := s.Snapshot()
+		for _, bounds := range [][2]string{{"a", "ab"}, {"a", "abc"}, {"a", "bb"}, {"ab", "d"}, {"d", "b"}, {"ab", "a"}} {
+			for _, limit := range []int{1, 9} {
+				checkScan(t, v.Scan, model, []byte(bounds[0]), []byte(bounds[1]), false, false, limit)
+				checkScan(t, v.Scan, model, []byte(bounds[0]), []byte(bounds[1]), true, true, limit)
+			}
+		}
+		var walked []string
+		must(t, v.Walk([]byte("a"), nil, func(key, _ []byte) ([]byte, bool, error) {
+			walked = append(walked, string(key))
+			return map[string][]byte{"a": []byte("b"), "c": []byte("z")}[string(key)], true, nil
+		}))
+		if !slices.Equal(walked, []string{"a", "b", "c"}) {
+			t.Errorf("the walk visits %q", walked)
+		}
+		v.Close()
+		must(t, s.buffer.flush())
+	}
+}
+
+func TestEndedBatchDoesNothing(t *testing.T) {
+	s := openTest(t, t.TempDir())
+	b := s.NewBatch()
+	must(t, b.Commit())
+	b.Set([]byte("a"), nil)
+	b.DropHistory(op.Position{}, op.Position{}, 1)
+	if err := b.Commit(); !errors.Is(err, errEnded) || b.Len()+b.Bytes() > 0 || get(t, s, "a") != "-" {
+		t.Errorf("the second commit returned %v", err)
+	}
+}
+
+// Every accepted batch fits in a Badger transaction, with the writes that the store adds to it.
+func TestAcceptedBatchesFit(t *testing.T) {
+	s := openTest(t, t.TempDir())
+	key := func(i int) []byte { return fmt.Appendf(nil, "k%04d", i) }
+	for name, c := range map[string]struct {
+		write func(*Batch, int)
+		most  int
+	}{
+		"sets":    {func(b *Batch, i int) { b.Set(key(i), nil) }, s.limits.batchKeys},
+		"deletes": {func(b *Batch, i int) { b.Delete(key(i)) }, s.limits.batchKeys - 1},
+		"sets and a floor": {func(b *Batch, i int) {
+			b.Set(key(i), nil)
+			if i == 0 {
+				b.DropHistory(op.Position{}, op.Position{}, 1)
+			}
+		}, s.limits.batchKeys - 2},
+	} {
+		for i, want := range []error{ErrTooBig, nil} {
+			b := s.NewBatch()
+			for k := range c.most + 1 - i {
+				c.write(b, k)
+			}
+			if err := errors.Join(b.Commit(), s.buffer.flush()); !errors.Is(err, want) {
+				t.Errorf("%d %s: %v, want %v", c.most+1-i, name, err, want)
+			}
+		}
+	}
+	b := s.NewBatch()
+	b.Set(key(0), make([]byte, s.limits.batchBytes/2))
+	b.Set(key(1), make([]byte, s.limits.batchBytes-b.Bytes()-len(key(1))-badgerx.EntryOverhead))
+	b.DropHistory(op.Position{}, op.Position{}, 2)
+	if bytes, err := b.Bytes(), b.Commit(); bytes != s.limits.batchBytes || !errors.Is(err, ErrTooBig) {
+		t.Errorf("%d bytes and a floor: %v", bytes, err)
+	}
+	load := s.NewLoad()
+	defer load.Close()
+	for i := range s.limits.batchKeys + 1 {
+		must(t, load.Append(key(i), nil))
+	}
+	must(t, load.EndRun())
+}
+
+// What capture has seen is durable.
+func TestCheckpointCapturesFirst(t *testing.T) {
+	s := openTest(t, t.TempDir())
+	must(t, s.Checkpoint(func() { set(t, s, "a", "1") }))
+	if got := get(t, cutPower(t, s), "a"); got != "1" {
+		t.Errorf("after a power failure the key is %s", got)
+	}
+}
+
+// Recovery requires each listed log, so a checkpoint lists neither an empty one nor one that Badger is
+// deleting.
+func TestCheckpointOmitsUnusedLogs(t *testing.T) {
+	s := openTest(t, t.TempDir())
+	must(t, os.WriteFile(filepath.Join(s.dir, badgerx.MemName(8)), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(s.dir, badgerx.MemName(9)), make([]byte, 100), 0o600))
+	s.checkpointer.mems = []badgerx.MemExtent{{ID: 8, End: 100, First: 1}}
+	must(t, s.Checkpoint(nil))
+	if last, err := readCheckpoint(s.dir); err != nil || len(last.mems) != 1 || last.mems[0].ID != 1 {
+		t.Errorf("the checkpoint is %+v: %v", last, err)
+	}
 }

@@ -244,3 +244,13 @@ func TestOpenLeavesOtherFiles(t *testing.T) {
 	_, err := os.Stat(other)
 	s.must(err)
 }
+
+// Building a file costs CPU and memory, so a rewrite does not begin without room for it.
+func TestNoRewriteWithoutRoom(t *testing.T) {
+	s := newTestStore(t)
+	s.fill(1)
+	s.edit(0, testSlots, Edit{Floor: 30})
+	s.onRoom = func() bool { return false }
+	s.onClaim = func() { t.Error("a file was built") }
+	s.compact()
+}

@@ -54,7 +54,7 @@ func TestResetAndSkip(t *testing.T) {
 	}
 	for _, reverse := range []bool{false, true} {
 		it := s.set.NewIterator(nil, nil, nil, reverse)
-		for _, first := range []int{0, 10, 50, 5, 100, 90} {
+		for _, first := range []int{0, 10, 5, 50, 5, 100, 90} {
 			it.Reset(key(first), key(first+10))
 			want := s.modelRows(sorted, key(first), key(first+10))
 			if reverse {
@@ -71,8 +71,26 @@ func TestResetAndSkip(t *testing.T) {
 	expect(it, "after skipping forward and back", s.modelRows(sorted, key(60), nil))
 	name := testName(7)
 	it.Reset(name, afterName(name))
-	it.Skip(afterName(name))
+	it.Skip([]byte{0xFE})
 	expect(it, "after skipping the name", nil)
+}
+
+// A seek past many unwanted rows of a name ends at the first wanted one.
+func TestManyVersionsOfAName(t *testing.T) {
+	s := newTestStore(t)
+	s.flush(s.replace(slices.Repeat([]int{2, 4}, 8*nearRows)...))
+	s.edit(0, testSlots, Edit{Floor: s.now / 2})
+	sorted := slices.Sorted(maps.Keys(s.rows))
+	s.check(sorted, nil, nil, true)
+	s.checkNames(8)
+	it := s.set.NewIterator(s.floors, nil, nil, false)
+	_, _, err := it.Peek()
+	s.must(err)
+	to := []byte(sorted[3*nearRows])
+	it.Skip(to)
+	if got, err := read(it); err != nil || !slices.Equal(got, s.modelRows(sorted, to, nil)) {
+		t.Errorf("%d of %d rows follow the skip: %v", len(got), len(sorted)-3*nearRows, err)
+	}
 }
 
 // An iterator seeks past a long stretch of unwanted rows. It would fail at a damaged block in there.
@@ -108,6 +126,11 @@ func TestReadOpensOnlyCandidateRuns(t *testing.T) {
 	}
 	s.flush(s.replace(0, 4)) // Only its Bloom filter shows that this run lacks the name.
 	name := testName(2)
+	it := s.set.NewIterator(nil, name, rowKey(name, 6), false)
+	if key, _, err := it.Peek(); key != nil || err != nil || slices.ContainsFunc(it.kept, func(c *cursor) bool { return c != nil }) {
+		t.Errorf("a read of later versions opened a run: %v", err)
+	}
+	it.Close()
 	for _, c := range []struct {
 		lo      []byte
 		reverse bool
