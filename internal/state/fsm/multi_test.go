@@ -139,7 +139,7 @@ func runsInMulti(o op.Op) bool {
 	if g, ok := o.(*op.Get); ok {
 		return g.AtRev == 0
 	}
-	return o.Kind() != op.KindHistory && o.Kind() <= op.KindSeqGet || o.Kind() == op.KindLockRenew
+	return o.Kind() != op.KindHistory && o.Kind() <= op.KindSeqGet || o.Kind() == op.KindLockRenew || o.Kind() == op.KindSeqAlter
 }
 
 // A rejected Multi also rejects the rest of its request batch.
