@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 )
 
 // Sequence hands out integers in order. Every request carries an idempotency key, so a retry after
@@ -22,8 +23,25 @@ func (s *Sequence) Next(ctx context.Context) (int64, error) { return s.NextFor(c
 // NextFor returns the next number, or the one that an earlier call got for the same key. Use it if
 // the caller itself may retry, for example after a restart.
 func (s *Sequence) NextFor(ctx context.Context, key string) (int64, error) {
-	r, err := s.pool.call(ctx, true, "SEQNEXT", s.name, "IDEM", key)
+	r, err := s.allocate(ctx, "SEQNEXT", s.name, "IDEM", key)
 	return r.Int, err
+}
+
+// allocate sends a SEQNEXT with an idempotency key. If a retry is refused, an earlier attempt may still
+// have taken numbers, so the error is that attempt's.
+func (s *Sequence) allocate(ctx context.Context, args ...string) (r Reply, err error) {
+	var uncertain error
+	err = s.pool.retry(ctx, s.name, true, func(ctx context.Context, c *Client) (err error) {
+		r, err = s.pool.doWhileAlive(ctx, c, args...)
+		if Uncertain(err) {
+			uncertain = err
+		}
+		return err
+	})
+	if err != nil && uncertain != nil && !Uncertain(err) {
+		err = interrupted(ctx, fmt.Errorf("%w; a retry failed with: %v", uncertain, err))
+	}
+	return r, err
 }
 
 // Range is the numbers First, First+Step and so on, up to and including Last.
@@ -31,7 +49,7 @@ type Range struct{ First, Last, Step int64 }
 
 // Reserve returns the next count numbers.
 func (s *Sequence) Reserve(ctx context.Context, count int64) (Range, error) {
-	r, err := s.pool.call(ctx, true, "SEQNEXT", s.name, "COUNT", decimal(count), "IDEM", rand.Text())
+	r, err := s.allocate(ctx, "SEQNEXT", s.name, "COUNT", decimal(count), "IDEM", rand.Text())
 	if err != nil {
 		return Range{}, err
 	}
