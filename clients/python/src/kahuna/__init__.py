@@ -1,0 +1,45 @@
+"""Locks, leases, elections, watches and sequences for Kahuna.
+
+Client is for threads, and kahuna.aio.Client has the same methods for asyncio. Times are in seconds.
+"""
+
+from . import aio
+from ._blocking import Client, Election, Hold, Leadership, Lease, Lock, RWLock, Sequence
+from ._keys import Change, Commit, Entry, Fence, Snapshot
+from .errors import (
+    ClosedError,
+    CollectedError,
+    ConditionError,
+    KahunaError,
+    LockHeldError,
+    LostError,
+    ServerError,
+    UnavailableError,
+    UncertainError,
+)
+
+__all__ = [
+    "Change",
+    "Client",
+    "ClosedError",
+    "CollectedError",
+    "Commit",
+    "ConditionError",
+    "Election",
+    "Entry",
+    "Fence",
+    "Hold",
+    "KahunaError",
+    "Leadership",
+    "Lease",
+    "Lock",
+    "LockHeldError",
+    "LostError",
+    "RWLock",
+    "Sequence",
+    "ServerError",
+    "Snapshot",
+    "UnavailableError",
+    "UncertainError",
+    "aio",
+]

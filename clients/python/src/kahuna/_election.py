@@ -1,0 +1,122 @@
+"""Leader election."""
+
+import contextlib
+import math
+import time
+from collections.abc import AsyncGenerator
+
+from ._keys import Entry, Keys
+from ._locks import Claim, Hold, Lock, deadline_after
+from ._pool import CALL_TIMEOUT, Arg, Effect, Pool, Request, encode, fields
+from ._renewal import Lease, Pending, check_ttl, grant_lease
+from .errors import CollectedError, LostError, ServerError, UnavailableError, UncertainError
+
+_KEY_CHECK_INTERVAL = 1.0  # the longest interval at which a leader checks its lock and key
+_REJOIN_PAUSE = 0.1
+
+
+class Leadership(Hold):
+    """The time for which one candidate leads. Its release elects the next candidate."""
+
+    def __init__(self, claim: Claim, token: int, lease: Lease, value: bytes) -> None:
+        super().__init__(claim, token)
+        self._lease = lease
+        self._value = value
+        self._interval = min(self.ttl / 6, _KEY_CHECK_INTERVAL)
+
+    async def _start(self, sent: float) -> None:
+        await super()._start(-math.inf)  # the first renewal publishes the value
+
+    async def _renew(self, request: Request, deadline: float, attempt: float) -> None:
+        await self._confirm(request, deadline, attempt)
+        await self._publish(request, deadline, attempt, always=False)
+
+    async def _publish(self, request: Request, deadline: float | None, attempt: float, always: bool) -> None:
+        """Write the leader's value unless the key has it already.
+
+        The write names the version that it replaces, so a late one cannot undo a later proclaim.
+        """
+        while True:
+            reply = await request.run(Effect.READ, "KGET", self.name, "META", deadline=deadline, attempt=attempt)
+            key = fields(reply or [])
+            if not always and key.get(b"lease") == self._lease.id and key.get(b"value") == self._value:
+                return
+            condition: list[Arg] = ["IFTS", key[b"timestamp"]] if key else ["NX"]
+            args: list[Arg] = ["KSET", self.name, self._value, *condition]
+            args += ["LEASE", self._lease.id, "IFHELD", self.name, self.token]
+            if await request.run(Effect.IDEMPOTENT, *args, deadline=deadline, attempt=attempt) is not None:
+                return
+            await self._confirm(request, deadline, attempt)
+            always = False
+
+    async def _free(self, timeout: float) -> bool:
+        await self._lease.release()
+        return not self._lease._ended_early
+
+    async def proclaim(self, value: Arg) -> None:
+        """Publish a new value. After UncertainError, the leader goes on trying in the background."""
+        previous, self._value = self._value, encode(value)
+        try:
+            await self._publish(Request(self._pool, self._lifetime), None, CALL_TIMEOUT, always=True)
+        except ServerError:
+            self._value = previous
+            raise
+        except UnavailableError as error:
+            raise UncertainError(f"the new value of election {self.name!r} is not confirmed yet") from error
+
+
+class Election:
+    """An election of one leader among its candidates, in arrival order.
+
+    The leader holds the lock with the election's name and publishes its value in the key with that
+    name. Both are attached to one lease, so they disappear together.
+    """
+
+    def __init__(self, pool: Pool, name: str, ttl: float) -> None:
+        self.name = name
+        self.ttl = check_ttl(ttl)
+        self._pool = pool
+
+    def campaign(self, value: Arg, timeout: float | None = None) -> Pending[Leadership]:
+        """Wait until this candidate leads, and publish value. Raise LockHeldError after the timeout."""
+        return Pending(self._campaign(encode(value), deadline_after(timeout)))
+
+    async def _campaign(self, value: bytes, until: float | None) -> Leadership:
+        lease = await grant_lease(self._pool, self.ttl)
+        while True:
+            try:
+                return await self._stand(lease, value, until)
+            except (LostError, UnavailableError, UncertainError):
+                if until is None or time.monotonic() >= until:
+                    raise
+            # A candidate whose lease has ended joins the queue again, however long the outage is.
+            await self._pool.lifetime.wait(_REJOIN_PAUSE)
+            with contextlib.suppress(LostError, UnavailableError, UncertainError):
+                lease = await grant_lease(self._pool, self.ttl)
+
+    async def _stand(self, lease: Lease, value: bytes, until: float | None) -> Leadership:
+        try:
+            lock = Lock(self._pool, self.name, self.ttl, lease)
+            return await lock._acquire(until, lambda claim, token: Leadership(claim, token, lease, value))
+        except BaseException:
+            await lease._release_quietly()
+            raise
+
+    async def leader(self) -> Entry | None:
+        """Return the key that the leader has published, or None while there is no leader."""
+        return await Keys(self._pool).get(self.name)
+
+    async def observe(self) -> AsyncGenerator[Entry | None, None]:
+        """Yield the current leader and then every change.
+
+        An observer that falls behind the retained history continues with the current leader.
+        """
+        keys = Keys(self._pool)
+        while True:
+            with contextlib.suppress(CollectedError):
+                at = await keys.timestamp()
+                yield await keys.get(self.name, at=at)
+                async with contextlib.aclosing(keys.watch(self.name, since=at, exact=True)) as commits:
+                    async for commit in commits:
+                        for change in commit.changes:
+                            yield None if change.deleted else change

@@ -1,0 +1,178 @@
+"""Keys and watches."""
+
+import itertools
+import math
+import operator
+import time
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from ._pool import Arg, Effect, Pool, Request, decode, encode, fields, millis
+from ._renewal import Lease
+from .errors import ConditionError
+
+_WATCH_BLOCK = 30.0  # how long each request of a watch waits for a change
+_CHANGE_FIELDS = (b"timestamp", b"key", b"revision", b"value")  # of an entry without META
+
+
+class Fence(NamedTuple):
+    """The condition that a fencing token still holds a lock. It can be passed to another process."""
+
+    lock: str
+    token: int
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A version of a key."""
+
+    key: str
+    value: bytes | None
+    """None for a deletion, a collection, a replaced NOREV version, and with keys_only."""
+    revision: int
+    """The number of writes and deletions of the key."""
+
+    @property
+    def text(self) -> str:
+        """The value as UTF-8. It raises ValueError if there is none."""
+        if self.value is None:
+            raise ValueError(f"revision {self.revision} of key {self.key!r} has no string value")
+        return self.value.decode()
+
+
+@dataclass(frozen=True)
+class Change(Entry):
+    """A write or a deletion. An expiry and the end of a lease are deletions."""
+
+    deleted: bool
+    event: str | None
+    """With meta: set, delete, expiry or lease, unless an earlier release did not record it."""
+    previous: bytes | None
+    """With meta: the string value that the change replaced, if there was one and it is retained."""
+
+
+@dataclass(frozen=True)
+class Commit:
+    """The changes of one transaction. A watch since its timestamp resumes after it."""
+
+    timestamp: int
+    changes: list[Change]
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """The keys with a prefix at one timestamp. A watch since it reports every later change."""
+
+    timestamp: int
+    entries: list[Entry]
+
+
+def _string(value: Any) -> bytes | None:
+    return value if isinstance(value, bytes) else None
+
+
+def _conditions(if_revision: int | None, if_held: Fence | None) -> list[Arg]:
+    args: list[Arg] = []
+    if if_revision is not None:
+        args += ["IFREV", if_revision]
+    if if_held is not None:
+        args += ["IFHELD", *if_held]
+    return args
+
+
+class Keys:
+    """The key operations of a client."""
+
+    def __init__(self, pool: Pool) -> None:
+        self._pool = pool
+
+    async def get(self, key: str, *, at: int | None = None) -> Entry | None:
+        """Return a key, now or at a timestamp, or None if it does not exist."""
+        options: list[Arg] = [] if at is None else ["ASOF", at]
+        reply = await Request(self._pool).run(Effect.READ, "KGET", key, "META", *options)
+        if reply is None:
+            return None
+        meta = fields(reply)
+        return Entry(key, _string(meta.get(b"value")), meta[b"revision"])
+
+    async def set(
+        self,
+        key: str,
+        value: Arg,
+        *,
+        if_revision: int | None = None,
+        if_held: Fence | None = None,
+        lease: Lease | None = None,
+        ttl: float | None = None,
+    ) -> int:
+        """Write a key and return its revision, or raise ConditionError.
+
+        if_revision=0 requires that the key does not exist. The key is deleted when the lease ends,
+        or after ttl seconds. A write that may have taken effect raises UncertainError.
+        """
+        options = _conditions(if_revision, if_held)
+        if lease is not None:
+            options += ["LEASE", lease.id]
+        if ttl is not None:
+            options += ["PX", millis(ttl)]
+        revision: int | None = await Request(self._pool).run(Effect.WRITE, "KSET", key, value, *options)
+        if revision is None:
+            raise ConditionError(f"a condition for writing key {key!r} failed; nothing was changed")
+        return revision
+
+    async def delete(self, key: str, *, if_revision: int | None = None, if_held: Fence | None = None) -> bool:
+        """Delete a key. Return False if it does not exist or a condition failed."""
+        return bool(await Request(self._pool).run(Effect.WRITE, "KDEL", key, *_conditions(if_revision, if_held)))
+
+    async def timestamp(self) -> int:
+        """Return a unique timestamp that is larger than that of every earlier commit."""
+        return int(await Request(self._pool).run(Effect.READ, "TIMESTAMP"))
+
+    async def snapshot(self, prefix: str) -> Snapshot:
+        """Return all keys with a prefix, in order, as of one timestamp."""
+        at = await self.timestamp()
+        entries: list[Entry] = []
+        after: list[Arg] = []
+        while True:
+            request = Request(self._pool)
+            cursor, page = await request.run(Effect.READ, "KPREFIX", prefix, "ASOF", at, "LIMIT", 1000, *after)
+            entries += [Entry(decode(key), _string(value), revision) for key, value, revision in page]
+            if cursor is None:
+                return Snapshot(at, entries)
+            after = ["AFTER", cursor]
+
+    async def watch(
+        self, prefix: str, *, since: int | None = None, exact: bool = False, keys_only: bool = False, meta: bool = False
+    ) -> AsyncGenerator[Commit, None]:
+        """Yield each commit that changes keys with a prefix, exactly once and in order.
+
+        The watch starts after the timestamp since, or else when the iteration does. Once it has had
+        a reply, it outlasts any outage. It raises CollectedError if the history is no longer
+        retained. With exact, the prefix is the name of one key. keys_only leaves out the values.
+        meta adds each change's event and previous value, and needs cluster version 4.
+        """
+        request = Request(self._pool)
+        position = await self.timestamp() if since is None else since
+        # For an older cluster, this client applies these two options itself.
+        filters = ["EXACT"] * exact + ["KEYSONLY"] * keys_only
+        while True:
+            args: list[Arg] = ["KCHANGES", prefix, "SINCE", position, *["META"] * meta]
+            wait = ("BLOCK", time.monotonic() + _WATCH_BLOCK)
+            position, page = await request.run(Effect.READ, *args, deadline=math.inf, wait=wait, new_options=filters)
+            entries = [fields(entry) if meta else dict(zip(_CHANGE_FIELDS, entry, strict=False)) for entry in page]
+            for timestamp, group in itertools.groupby(entries, key=operator.itemgetter(b"timestamp")):
+                changes = [_change(entry, keys_only) for entry in group if not exact or entry[b"key"] == encode(prefix)]
+                if changes:
+                    yield Commit(timestamp, changes)
+
+
+def _change(entry: dict[bytes, Any], keys_only: bool) -> Change:
+    return Change(
+        key=decode(entry[b"key"]),
+        value=None if keys_only else _string(entry.get(b"value")),
+        revision=entry[b"revision"],
+        deleted=b"value" in entry and entry[b"value"] is None,
+        event=decode(entry[b"event"]) if entry.get(b"event") else None,
+        previous=None if keys_only else _string(entry.get(b"previous")),
+    )

@@ -1,0 +1,230 @@
+"""What holds and leases share: renewal, the detection of a loss, and release."""
+
+import abc
+import asyncio
+import copy
+import logging
+import math
+import time
+from collections.abc import Callable, Coroutine, Generator
+from types import TracebackType
+from typing import Any, Generic, Self, TypeVar
+
+from ._lifetime import Lifetime
+from ._pool import CALL_TIMEOUT, Effect, Pool, Request, millis
+from .errors import KahunaError, LostError
+
+TTL_DEFAULT = 15.0
+TTL_MIN = 0.5
+# The bounds of the time spent on a release. In between, the remaining lease applies.
+RELEASE_MAX = 2.0
+RELEASE_MIN = 0.2
+
+log = logging.getLogger("kahuna")
+
+
+def check_ttl(ttl: float) -> float:
+    if not TTL_MIN <= ttl < math.inf:
+        raise ValueError(f"the ttl is {ttl}; give a finite number of seconds, at least {TTL_MIN}")
+    return ttl
+
+
+class Renewable(abc.ABC):
+    """Something that a server keeps for a TTL, and that this client renews in the background.
+
+    The TTL counts on the monotonic clock from before the request was sent, so it ends here no later
+    than on the server. A renewal is due after a third of it. Without one, the loss is reported a
+    tenth of the TTL, at most one second, before its end.
+    """
+
+    def __init__(self, pool: Pool, parent: Lifetime, what: str, ttl: float) -> None:
+        self.ttl = ttl
+        self._pool = pool
+        self._what = what
+        self._interval = ttl / 3
+        self._renewed = -math.inf  # when the last successful renewal was sent
+        self._lifetime = Lifetime(pool.runtime, parent)
+        self._lifetime.overdue = f"{what} could not be renewed in time"
+        self._released = LostError(f"{what} was released")  # the end of the lifetime unless it is lost
+        self._release_began = False
+        self._ended_early = False  # whether the release found nothing to release
+        self._body: asyncio.Task[Any] | None = None  # the task inside async with
+        self._body_cancelled = False
+
+    @abc.abstractmethod
+    async def _renew(self, request: Request, deadline: float, attempt: float) -> None:
+        """Send a renewal, or raise LostError if there is nothing left to renew."""
+
+    @abc.abstractmethod
+    async def _free(self, timeout: float) -> bool:
+        """Send the release. Return False if it is certain that there was nothing to release."""
+
+    def _extend(self, sent: float) -> None:
+        self._renewed = sent
+        self._lifetime.deadline = sent + self.ttl - min(self.ttl / 10, 1.0)
+        self._lifetime.overdue = f"{self._what} could not be renewed in time"
+
+    async def _start(self, sent: float) -> None:
+        """Begin to renew a grant that was requested at the given time."""
+        try:
+            if time.monotonic() - sent > self.ttl / 6:  # after a wait, the time of the grant is unknown
+                request = Request(self._pool, self._lifetime, holder=True)
+                await self._renew(request, time.monotonic() + self._pool.timeout, CALL_TIMEOUT)
+                sent = request.sent
+        except BaseException:
+            self._lifetime.end(self._released)
+            raise
+        self._extend(sent)
+        self._pool.runtime.spawn(self._keep_alive())
+
+    async def _keep_alive(self) -> None:
+        lifetime = self._lifetime
+        attempt = min(self.ttl / 6, CALL_TIMEOUT)
+        try:
+            while await lifetime.wait(self._renewed + self._interval - time.monotonic()) is None:
+                request = Request(self._pool, lifetime, holder=True)
+                try:
+                    await self._renew(request, lifetime.deadline - attempt, attempt)
+                    self._extend(request.sent)
+                except LostError as error:
+                    lifetime.end(error)
+                except KahunaError as error:
+                    lifetime.overdue = f"{self._what} could not be renewed in time: {error}"
+                    await lifetime.wait(attempt / 4)
+        finally:
+            lifetime.end(LostError(f"the renewal of {self._what} was stopped"))
+
+    @property
+    def valid(self) -> bool:
+        """Whether it has been renewed in time and is not known to have ended."""
+        return self._lifetime.error() is None
+
+    def check(self) -> None:
+        """Raise LostError, or ClosedError, unless it is valid."""
+        self._lifetime.check()
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        """Wait until it is lost or released. Return False if it is still valid after the timeout."""
+        return await self._lifetime.wait(math.inf if timeout is None else timeout) is not None
+
+    def on_lost(self, callback: Callable[[KahunaError], object]) -> None:
+        """Call callback once, in the background, if it ends for any other reason than its release."""
+        self._pool.runtime.spawn(self._report_loss(callback))
+
+    async def _report_loss(self, callback: Callable[[KahunaError], object]) -> None:
+        error = await self._lifetime.wait()
+        if error is not None and error is not self._released and not self._lifetime.inherited:
+            try:
+                callback(error)
+            except Exception:
+                log.exception("the on_lost callback of %s failed", self._what)
+
+    async def release(self) -> None:
+        """Stop renewing and release it, also after a loss. This takes about two seconds at most.
+
+        After an error it ends with its TTL at the latest. A second call does nothing, and neither
+        does a call in a forked child.
+        """
+        if self._release_began or self._lifetime.inherited:
+            return
+        self._release_began = True
+        self._lifetime.end(self._released)
+        timeout = min(RELEASE_MAX, max(self._renewed + self.ttl - time.monotonic(), RELEASE_MIN))
+        self._ended_early = not await self._pool.runtime.shield(self._free(timeout))
+
+    async def _release_quietly(self) -> None:
+        try:
+            await self.release()
+        except KahunaError as error:
+            log.warning("%s could not be released, and ends with its TTL at the latest: %s", self._what, error)
+
+    async def _enter(self) -> None:
+        if not self.valid:
+            await self._release_quietly()
+            self.check()
+
+    async def _exit(self, failed: bool) -> None:
+        """Release it at the end of a with block. Report a loss unless the block has its own error."""
+        await self._release_quietly()
+        if failed or self._lifetime.inherited:
+            return
+        error = self._lifetime.error()
+        if error is not None and error is not self._released:
+            raise copy.copy(error)
+        if self._ended_early:
+            raise LostError(f"{self._what} had ended before its release")
+
+    async def __aenter__(self) -> Self:
+        await self._enter()
+        self._body = asyncio.current_task()
+        self.on_lost(self._cancel_body)
+        return self
+
+    def _cancel_body(self, _: KahunaError) -> None:
+        if self._body is not None:
+            self._body_cancelled = self._body.cancel()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        body, self._body = self._body, None
+        # As in asyncio.timeout, the cancellation becomes an error unless somebody else requested one too.
+        only_ours = body is not None and self._body_cancelled and body.uncancel() == 0
+        await self._exit(failed=kind is not None and not (only_ours and kind is asyncio.CancelledError))
+
+
+R = TypeVar("R", bound=Renewable)
+
+
+class Pending(Coroutine[Any, Any, R], Generic[R]):
+    """A coroutine whose result can also be entered directly, with async with."""
+
+    def __init__(self, work: Coroutine[Any, Any, R]) -> None:
+        self._work = work
+
+    def __await__(self) -> Generator[Any, None, R]:
+        return self._work.__await__()
+
+    def send(self, value: Any) -> Any:
+        return self._work.send(value)
+
+    def throw(self, *args: Any) -> Any:
+        return self._work.throw(*args)
+
+    def close(self) -> None:
+        self._work.close()
+
+    async def __aenter__(self) -> R:
+        self._result = await self._work
+        return await self._result.__aenter__()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._result.__aexit__(kind, error, traceback)
+
+
+class Lease(Renewable):
+    """A lease, which keeps keys and locks alive. Its end or release removes them at one timestamp."""
+
+    def __init__(self, pool: Pool, lease_id: int, ttl: float) -> None:
+        super().__init__(pool, pool.lifetime, f"lease {lease_id}", ttl)
+        self.id = lease_id
+
+    async def _renew(self, request: Request, deadline: float, attempt: float) -> None:
+        if not await request.run(Effect.IDEMPOTENT, "LEASE", "RENEW", self.id, deadline=deadline, attempt=attempt):
+            raise LostError(f"lease {self.id} has ended")
+
+    async def _free(self, timeout: float) -> bool:
+        request = Request(self._pool, holder=True)
+        deadline = time.monotonic() + timeout
+        reply = await request.run(Effect.IDEMPOTENT, "LEASE", "REVOKE", self.id, deadline=deadline, attempt=timeout / 2)
+        return reply is not None or request.unanswered
+
+
+async def grant_lease(pool: Pool, ttl: float) -> Lease:
+    request = Request(pool)
+    # A lease whose reply was lost has no names and expires.
+    lease = Lease(pool, await request.run(Effect.GRANT, "LEASE", "GRANT", millis(ttl)), ttl)
+    await lease._start(request.sent)
+    return lease

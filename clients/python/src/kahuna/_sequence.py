@@ -1,0 +1,69 @@
+"""Sequences."""
+
+import secrets
+from typing import Any
+
+from ._pool import Arg, Effect, Pool, Request
+from .errors import UncertainError
+
+
+def _settings(**values: int | None) -> list[Arg]:
+    options: list[Arg] = []
+    for keyword, value in values.items():
+        if value is not None:
+            options += [keyword, value]
+    return options
+
+
+class Sequence:
+    """A sequence of 64-bit integers. One that does not exist starts at 1.
+
+    Every request carries an idempotency key, so a retry after a lost reply skips no number.
+    """
+
+    def __init__(self, pool: Pool, name: str) -> None:
+        self.name = name
+        self._pool = pool
+
+    async def next(self, *, key: str | None = None) -> int:
+        """Return the next number, or the one that an earlier call got for the same key."""
+        return int(await self._next(key))
+
+    async def reserve(self, count: int, *, key: str | None = None) -> range:
+        """Return the next count numbers, or those that an earlier call got for the same key."""
+        first, last, step = await self._next(key, "COUNT", count)
+        return range(first, last + step, step)
+
+    async def create(
+        self,
+        *,
+        start: int | None = None,
+        step: int | None = None,
+        minimum: int | None = None,
+        maximum: int | None = None,
+        cycle: bool = False,
+    ) -> None:
+        """Create the sequence. This also succeeds if it exists with the same settings."""
+        options = _settings(START=start, STEP=step, MIN=minimum, MAX=maximum) + ["CYCLE"] * cycle
+        await Request(self._pool).run(Effect.IDEMPOTENT, "SEQCREATE", self.name, *options)
+
+    async def alter(
+        self,
+        *,
+        step: int | None = None,
+        minimum: int | None = None,
+        maximum: int | None = None,
+        cycle: bool | None = None,
+    ) -> None:
+        """Change the given settings and keep the last number. This needs cluster version 4."""
+        options = _settings(STEP=step, MIN=minimum, MAX=maximum)
+        if cycle is not None:
+            options.append("CYCLE" if cycle else "NOCYCLE")
+        await Request(self._pool).run(Effect.WRITE, "SEQALTER", self.name, *options)
+
+    async def _next(self, key: str | None, *options: Arg) -> Any:
+        key = secrets.token_hex(16) if key is None else key
+        try:
+            return await Request(self._pool).run(Effect.IDEMPOTENT, "SEQNEXT", self.name, *options, "IDEM", key)
+        except UncertainError as error:
+            raise UncertainError(f"{error}; repeat the call with key={key!r} to leave no gap") from error

@@ -1,0 +1,37 @@
+"""The errors of this package. The class of an error states the outcome of the request."""
+
+
+class KahunaError(Exception):
+    """The base class of all errors of this package."""
+
+
+class UnavailableError(KahunaError):
+    """No server completed the request in time. Nothing was changed."""
+
+
+class UncertainError(KahunaError):
+    """The request may or may not take effect. Read before you repeat it."""
+
+
+class ServerError(KahunaError):
+    """The server rejected the request or the credentials. Repeating it usually fails again."""
+
+
+class CollectedError(ServerError):
+    """The requested history is no longer retained. Start again from the current state."""
+
+
+class ConditionError(KahunaError):
+    """A condition of a write failed. Nothing was changed."""
+
+
+class LockHeldError(KahunaError, TimeoutError):
+    """Another owner still held the lock at the end of the wait."""
+
+
+class LostError(KahunaError):
+    """A lock or lease has ended, or could not be renewed in time. Stop the work that it protects."""
+
+
+class ClosedError(KahunaError):
+    """The client is closed."""

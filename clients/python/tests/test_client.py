@@ -1,0 +1,198 @@
+"""What is particular to Python. tests/conformance runs this against the server at KAHUNA_ADDR."""
+
+import asyncio
+import os
+import socket
+import threading
+import time
+import unittest
+import uuid
+
+import redis
+import redis.asyncio
+
+import kahuna
+
+ADDR = os.environ["KAHUNA_ADDR"]
+LONG = 3600  # a TTL within which no renewal is due
+PATIENCE = 120
+operator = redis.Redis.from_url(f"redis://{ADDR}").execute_command
+
+
+def until(condition):
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline, "timed out"
+        time.sleep(0.02)
+
+
+class Threads(unittest.TestCase):
+    def setUp(self):
+        self.client = self.enterContext(kahuna.Client(ADDR, timeout=PATIENCE))
+        self.name = uuid.uuid4().hex
+        self.lock = self.client.mutex(self.name, ttl=LONG)
+
+    def test_block_releases_after_its_own_error(self):
+        with self.assertRaises(ZeroDivisionError), self.lock.acquire():
+            raise ZeroDivisionError
+        until(lambda: operator("LOCKINFO", self.name) is None)
+
+    def test_block_reports_a_loss_that_only_the_release_finds(self):
+        with self.assertRaises(kahuna.LostError), self.lock.acquire():
+            operator("LOCKBREAK", self.name)
+
+    def test_fenced_writes_tell_a_loss_from_a_failed_condition(self):
+        hold = self.lock.acquire()
+        self.assertEqual(hold.set(self.name, 7, if_revision=0), 1)
+        self.assertRaises(kahuna.ConditionError, hold.set, self.name, 8, if_revision=0)
+        self.assertFalse(hold.delete(self.name, if_revision=5))
+        for revision in (None, 1):
+            self.assertTrue(hold.valid)
+            operator("LOCKBREAK", self.name)
+            self.assertRaises(kahuna.LostError, hold.set, self.name, 9, if_revision=revision)
+            self.assertTrue(hold.wait(0))
+            hold = self.lock.acquire()
+        operator("LOCKBREAK", self.name)
+        self.assertRaises(kahuna.LostError, hold.delete, self.name)
+        self.assertEqual(self.client.get(self.name), kahuna.Entry(self.name, b"7", 1))
+
+    def test_forked_child_leaves_the_lock_alone(self):
+        with self.lock.acquire() as hold, self.client.lease(LONG) as lease:
+            if (child := os.fork()) == 0:
+                try:
+                    hold.__exit__(None, None, None)
+                    lease.release()
+                    with self.client.mutex(self.name + "/child").acquire() as own:
+                        own.set(self.name, f"{hold.valid} {lease.valid}")
+                    self.client.close()
+                finally:
+                    os._exit(0)
+            os.waitpid(child, 0)
+            self.assertEqual(self.client.get(self.name).text, "False False")
+            self.assertEqual(self.client.set(self.name, "parent", if_held=hold.fence, lease=lease), 2)
+
+    def test_close_ends_waits_and_holds(self):
+        hold, errors = self.lock.acquire(), []
+        hold.on_lost(errors.append)
+
+        def wait():
+            with self.assertRaises(kahuna.ClosedError) as raised:
+                self.lock.acquire()
+            errors.append(raised.exception)
+
+        threading.Thread(target=wait, daemon=True).start()
+        until(lambda: operator("LOCKQUEUE", self.name))
+        self.client.close()
+        until(lambda: len(errors) == 2)
+        self.assertRaises(kahuna.ClosedError, hold.check)
+        self.assertRaises(kahuna.ClosedError, self.client.get, self.name)
+
+    def test_settings_of_an_existing_client_and_of_a_url(self):
+        url = f"redis://{ADDR}/2"
+        host, port = ADDR.split(":")
+        value = bytes(range(256)) * 4096
+        for address in (url, redis.Redis(host, int(port), db=2, decode_responses=True)):
+            with kahuna.Client(address, timeout=PATIENCE) as client:
+                revision = client.set(self.name, value)
+                self.assertEqual(client.get(self.name), kahuna.Entry(self.name, value, revision))
+        self.assertEqual(redis.Redis.from_url(url).get(self.name), value)
+
+    def test_a_long_wait_reports_a_wrong_address(self):
+        with socket.socket() as unused:
+            unused.bind(("127.0.0.1", 0))
+            with kahuna.Client(f"127.0.0.1:{unused.getsockname()[1]}", timeout=0.1) as client:
+                self.assertRaisesRegex(kahuna.UnavailableError, "nothing was changed", client.mutex("x").acquire)
+
+    def test_invalid_arguments(self):
+        for address in ([], "localhost", "a:1,b:2"):
+            self.assertRaises(ValueError, kahuna.Client, address)
+        self.assertRaises(TypeError, kahuna.Client, ADDR, no_such_option=1)
+        self.assertRaises(TypeError, kahuna.Client, redis.asyncio.Redis())
+        self.assertRaises(TypeError, self.client.set, self.name, None)
+        self.assertRaises(ValueError, self.client.mutex, self.name, ttl=float("nan"))
+        self.assertRaises(ValueError, self.client.semaphore, self.name, 0)
+        self.assertRaises(ValueError, self.lock.acquire, -1)
+
+    def test_watch_options(self):
+        since = self.client.timestamp()
+        for key, value in ((self.name + "/other", "x"), (self.name, "old"), (self.name, "new")):
+            self.client.set(key, value)
+        self.client.delete(self.name)
+
+        def changes(**options):
+            watch = self.client.watch(self.name, since=since, exact=True, **options)
+            return [(c.value, c.deleted, c.event, c.previous) for _ in range(3) for c in next(watch).changes]
+
+        self.assertEqual(changes(keys_only=True), [(None, deleted, None, None) for deleted in (False, False, True)])
+        self.assertEqual(
+            changes(meta=True),
+            [(b"old", False, "set", None), (b"new", False, "set", b"old"), (None, True, "delete", b"new")],
+        )
+
+    def test_sequence_settings(self):
+        sequence = self.client.sequence(self.name)
+        sequence.create(start=10, step=-2, minimum=0, maximum=10)
+        self.assertEqual(list(sequence.reserve(3)), [10, 8, 6])
+        sequence.alter(step=-5, cycle=True)
+        self.assertEqual([sequence.next(key=key) for key in "aab"], [1, 1, 10])
+
+
+class Asyncio(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        asyncio.get_running_loop().set_debug(False)
+        self.client = await self.enterAsyncContext(kahuna.aio.Client(ADDR, timeout=PATIENCE))
+        self.name = uuid.uuid4().hex
+        self.lock = self.client.mutex(self.name, ttl=LONG)
+
+    async def test_loss_cancels_the_block(self):
+        with self.assertRaises(kahuna.LostError):
+            async with self.client.mutex(self.name, ttl=1).acquire():
+                operator("LOCKBREAK", self.name)
+                await asyncio.sleep(PATIENCE)
+                self.fail("the block was not cancelled")
+        self.assertEqual(asyncio.current_task().cancelling(), 0)
+
+    async def test_another_cancellation_passes_through_and_releases(self):
+        with self.assertRaises(TimeoutError):
+            async with asyncio.timeout(None) as timeout, self.lock.acquire():
+                timeout.reschedule(0)
+                await asyncio.sleep(PATIENCE)
+        await asyncio.to_thread(until, lambda: operator("LOCKINFO", self.name) is None)
+
+    async def test_cancelled_wait_whose_socket_a_child_has_inherited(self):
+        hold = await self.lock.acquire()
+        waiter = asyncio.create_task(self.lock.acquire())
+        await asyncio.to_thread(until, lambda: operator("LOCKQUEUE", self.name))
+        done, signal = os.pipe()
+        if (child := os.fork()) == 0:
+            os.close(signal)
+            os.read(done, 1)
+            os._exit(0)
+        try:
+            waiter.cancel()
+            await asyncio.wait([waiter])
+            await asyncio.sleep(7)  # longer than an ordinary cancelled wait repeats its release
+            await hold.release()
+            await (await self.lock.acquire(PATIENCE)).release()
+        finally:
+            os.close(signal)
+            os.waitpid(child, 0)
+
+    async def test_close_ends_all_tasks(self):
+        await self.lock.acquire()
+        waiter, cancelled = (asyncio.create_task(self.lock.acquire()) for _ in range(2))
+        await asyncio.to_thread(until, lambda: len(operator("LOCKQUEUE", self.name)) == 2)
+        if (child := os.fork()) == 0:  # after a fork, a cancelled wait keeps its connection
+            os._exit(0)
+        os.waitpid(child, 0)
+        cancelled.cancel()
+        await asyncio.wait([cancelled])
+        await asyncio.wait_for(self.client.close(), PATIENCE)
+        with self.assertRaises(kahuna.ClosedError):
+            await waiter
+        await self.client.close()
+        self.assertEqual(asyncio.all_tasks(), {asyncio.current_task()})
+
+
+if __name__ == "__main__":
+    unittest.main()
