@@ -1,0 +1,210 @@
+// Leader election.
+
+import { CollectedError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
+import { Keys } from "./keys.js";
+import { now, sleep } from "./lifetime.js";
+import { Claim, deadlineOf, Hold } from "./locks.js";
+import { checkArg, fields, Request } from "./pool.js";
+import { checkTtl, grantLease, renewalOf, runWith } from "./renewal.js";
+
+/** @typedef {import("./keys.js").Value} Value */
+/** @typedef {import("./keys.js").Entry} Entry */
+/** @typedef {import("./locks.js").WaitOptions} WaitOptions */
+
+/** The longest interval at which a leader checks its lock and key. */
+const KEY_CHECK_INTERVAL_MS = 1000;
+const REJOIN_PAUSE_MS = 100;
+
+/**
+ * @param {Value} value
+ * @returns {Buffer}
+ */
+function toBuffer(value) {
+  checkArg(value);
+  return Buffer.isBuffer(value) ? Buffer.from(value) : Buffer.from(String(value));
+}
+
+/** The key of a leader. */
+class Publication {
+  #claim;
+  #lease;
+
+  /**
+   * @param {Claim} claim
+   * @param {bigint} lease
+   * @param {Buffer} value
+   */
+  constructor(claim, lease, value) {
+    this.#claim = claim;
+    this.#lease = lease;
+    this.value = value;
+  }
+
+  /**
+   * Writes the value. The write names the version that it replaces, so a late one cannot undo a later
+   * proclaim.
+   * @param {Request} request
+   * @param {import("./pool.js").Limits} limits
+   * @param {boolean} always whether to write even if the key has the value already
+   * @returns {Promise<void>}
+   */
+  async publish(request, limits, always) {
+    const { name, token } = this.#claim;
+    for (; ; always = false) {
+      await this.#claim.confirm(request, limits);
+      const key = fields((await request.run("read", ["KGET", name, "META"], limits)) ?? []);
+      if (!always && key.lease === this.#lease && Buffer.isBuffer(key.value) && key.value.equals(this.value)) return;
+      const condition = key.timestamp === undefined ? ["NX"] : ["IFTS", key.timestamp];
+      const args = ["KSET", name, this.value, ...condition, "LEASE", this.#lease, "IFHELD", name, token];
+      if ((await request.run("idempotent", args, limits)) !== null) return;
+    }
+  }
+}
+
+/** The time for which one candidate leads. Its release elects the next candidate. */
+export class Leadership extends Hold {
+  #request;
+  #publication;
+
+  /**
+   * @param {import("./renewal.js").Renewal} renewal
+   * @param {Claim} claim
+   * @param {Publication} publication
+   */
+  constructor(renewal, claim, publication) {
+    super(renewal, claim);
+    this.#request = () => new Request(claim.pool, { scope: renewal.lifetime });
+    this.#publication = publication;
+  }
+
+  /**
+   * Publishes a new value. After UncertainError, the leader goes on trying in the background.
+   * @param {Value} value
+   * @returns {Promise<void>}
+   */
+  async proclaim(value) {
+    const previous = this.#publication.value;
+    this.#publication.value = toBuffer(value);
+    try {
+      await this.#publication.publish(this.#request(), {}, true);
+    } catch (cause) {
+      if (cause instanceof ServerError) this.#publication.value = previous;
+      if (!(cause instanceof UnavailableError)) throw cause;
+      throw new UncertainError(`the new value of election ${JSON.stringify(this.name)} is not confirmed yet`, { cause });
+    }
+  }
+}
+
+/**
+ * An election of one leader among its candidates, in arrival order. The leader holds the lock with
+ * the election's name and publishes its value in the key with that name. Both are attached to one
+ * lease, so they disappear together.
+ */
+export class Election {
+  #pool;
+  #name;
+  #ttlMs;
+
+  /**
+   * @param {import("./pool.js").Pool} pool
+   * @param {string} name
+   * @param {number} [ttlMs]
+   */
+  constructor(pool, name, ttlMs) {
+    this.#pool = pool;
+    this.#name = name;
+    this.#ttlMs = checkTtl(ttlMs);
+  }
+
+  /**
+   * Waits until this candidate leads, and publishes value. Throws LockHeldError after the timeout.
+   * @param {Value} value
+   * @param {WaitOptions} [options]
+   * @returns {Promise<Leadership>}
+   */
+  async campaign(value, options = {}) {
+    const bytes = toBuffer(value);
+    const until = deadlineOf(options);
+    const { signal } = options;
+    let joined = false;
+    for (;;) {
+      try {
+        const lease = await grantLease(this.#pool, this.#ttlMs, signal);
+        joined = true;
+        return await this.#stand(lease, bytes, until, signal);
+      } catch (error) {
+        signal?.throwIfAborted();
+        // A candidate whose lease has ended joins the queue again, however long the outage is.
+        const passing = error instanceof LostError || error instanceof UnavailableError || error instanceof UncertainError;
+        if (!joined || !passing || until === undefined || now() >= until) throw error;
+      }
+      await sleep(REJOIN_PAUSE_MS, this.#pool.lifetime.signal);
+    }
+  }
+
+  /**
+   * @param {import("./renewal.js").Lease} lease
+   * @param {Buffer} value
+   * @param {number | undefined} until
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<Leadership>}
+   */
+  async #stand(lease, value, until, signal) {
+    const claim = new Claim(this.#pool, this.#name, { lease }, []);
+    const publication = new Publication(claim, lease.id, value);
+    try {
+      const renewal = await claim.acquire(until, signal, {
+        intervalMs: Math.min(this.#ttlMs / 6, KEY_CHECK_INTERVAL_MS),
+        renew: (request, limits) => publication.publish(request, limits, false),
+        free: () => renewalOf(lease).release(),
+      });
+      return new Leadership(renewal, claim, publication);
+    } catch (error) {
+      await lease.release().catch(() => {}); // after an error it expires
+      throw error;
+    }
+  }
+
+  /**
+   * Campaigns, runs work as the leader and resigns. It throws LostError if the leadership was lost
+   * meanwhile. work should stop when the signal of the leadership is aborted.
+   * @template T
+   * @param {Value} value
+   * @param {(leadership: Leadership) => T | Promise<T>} work
+   * @param {WaitOptions} [options]
+   * @returns {Promise<T>}
+   */
+  async run(value, work, options) {
+    return runWith(await this.campaign(value, options), work);
+  }
+
+  /**
+   * Returns the key that the leader has published, or null while there is no leader.
+   * @param {{signal?: AbortSignal}} [options]
+   * @returns {Promise<Entry | null>}
+   */
+  leader({ signal } = {}) {
+    return new Keys(this.#pool).get(this.#name, { signal });
+  }
+
+  /**
+   * Yields the current leader and then every change. An observer that falls behind the retained
+   * history continues with the current leader.
+   * @param {{signal?: AbortSignal}} [options]
+   * @returns {AsyncGenerator<Entry | null, void>}
+   */
+  async *observe({ signal } = {}) {
+    const keys = new Keys(this.#pool);
+    for (;;) {
+      try {
+        const at = await keys.timestamp({ signal });
+        yield await keys.get(this.#name, { at, signal });
+        for await (const { changes } of keys.watch(this.#name, { since: at, exact: true, signal })) {
+          for (const change of changes) yield change.deleted ? null : change;
+        }
+      } catch (error) {
+        if (!(error instanceof CollectedError)) throw error;
+      }
+    }
+  }
+}

@@ -1,0 +1,250 @@
+// What holds and leases share: renewal, the detection of a loss, and release.
+
+import { LostError } from "./errors.js";
+import { Lifetime, now, sleep } from "./lifetime.js";
+import { CALL_TIMEOUT_MS, Request } from "./pool.js";
+
+const TTL_DEFAULT_MS = 15_000;
+const TTL_MIN_MS = 500;
+/** The bounds of the time spent on a release. In between, the remaining lease applies. */
+export const RELEASE_MAX_MS = 2000;
+export const RELEASE_MIN_MS = 200;
+
+/**
+ * @param {number} [ttlMs]
+ * @returns {number} the TTL in whole milliseconds, or the default
+ */
+export function checkTtl(ttlMs = TTL_DEFAULT_MS) {
+  if (!Number.isFinite(ttlMs) || ttlMs < TTL_MIN_MS) throw new RangeError(`ttlMs is ${ttlMs}; give a finite number of at least ${TTL_MIN_MS}`);
+  return Math.floor(ttlMs);
+}
+
+/**
+ * The commands that keep and end a lock or a lease.
+ * @typedef {object} Subject
+ * @property {string} what its description in errors
+ * @property {number} ttlMs
+ * @property {number} [intervalMs] the time between renewals, if it is not a third of the TTL
+ * @property {(request: Request, limits: import("./pool.js").Limits) => Promise<void>} renew throws
+ * LostError if there is nothing left to renew
+ * @property {(timeoutMs: number) => Promise<boolean>} free returns false if it is certain that there
+ * was nothing to release
+ */
+
+/**
+ * Renews a subject in the background.
+ *
+ * The TTL counts on the monotonic clock from before the request was sent, so it ends here no later
+ * than on the server. A renewal is due after a third of it. Without one, the loss is reported a
+ * tenth of the TTL, at most one second, before its end.
+ */
+export class Renewal {
+  #pool;
+  #subject;
+  /** When the last successful renewal was sent. */
+  #renewed = -Infinity;
+  /** The end of the lifetime unless the subject is lost. */
+  #released;
+  /** @type {Promise<boolean> | undefined} */
+  #release;
+
+  /**
+   * @param {import("./pool.js").Pool} pool
+   * @param {Lifetime} parent
+   * @param {Subject} subject
+   */
+  constructor(pool, parent, subject) {
+    this.#pool = pool;
+    this.#subject = subject;
+    this.#released = new LostError(`${subject.what} was released`);
+    this.ttlMs = subject.ttlMs;
+    this.lifetime = new Lifetime(parent);
+  }
+
+  /**
+   * Begins to renew a grant that was requested at the time sent.
+   * @param {number} sent
+   * @param {AbortSignal} [signal] aborts only this call
+   * @returns {Promise<this>}
+   */
+  async start(sent, signal) {
+    try {
+      // After a wait, the time of the grant is unknown.
+      if (now() - sent > this.ttlMs / 6) {
+        const request = new Request(this.#pool, { scope: this.lifetime, signal, holder: true });
+        await this.#subject.renew(request, {});
+        sent = request.sent;
+      }
+    } catch (error) {
+      this.lifetime.end(error);
+      throw error;
+    }
+    this.#extend(sent);
+    void this.#keepAlive();
+    return this;
+  }
+
+  /**
+   * @param {number} sent
+   * @returns {void}
+   */
+  #extend(sent) {
+    this.#renewed = sent;
+    this.lifetime.overdue = `${this.#subject.what} could not be renewed in time`;
+    this.lifetime.deadline = sent + this.ttlMs - Math.min(this.ttlMs / 10, 1000);
+  }
+
+  /** @returns {Promise<void>} */
+  async #keepAlive() {
+    const { lifetime } = this;
+    const { what, intervalMs = this.ttlMs / 3 } = this.#subject;
+    const attemptMs = Math.min(this.ttlMs / 6, CALL_TIMEOUT_MS);
+    while (await sleep(this.#renewed + intervalMs - now(), lifetime.signal)) {
+      const request = new Request(this.#pool, { scope: lifetime, holder: true });
+      try {
+        await this.#subject.renew(request, { deadline: lifetime.deadline - attemptMs, attemptMs });
+        this.#extend(request.sent);
+      } catch (error) {
+        if (error instanceof LostError) lifetime.end(error);
+        lifetime.overdue = `${what} could not be renewed in time: ${/** @type {Error} */ (error).message}`;
+        await sleep(attemptMs / 4, lifetime.signal);
+      }
+    }
+  }
+
+  /** @returns {Promise<boolean>} the result of Subject.free, which is called only once */
+  release() {
+    this.lifetime.end(this.#released);
+    this.#release ??= this.#subject.free(Math.min(RELEASE_MAX_MS, Math.max(this.#renewed + this.ttlMs - now(), RELEASE_MIN_MS)));
+    return this.#release;
+  }
+
+  /**
+   * Releases the subject at the end of a scope. A failed release is not an error of the work in that
+   * scope, but a loss is.
+   * @returns {Promise<void>}
+   */
+  async finish() {
+    const found = await this.release().catch(() => true);
+    const { reason } = this.lifetime.signal;
+    if (reason !== this.#released) throw reason;
+    if (!found) throw new LostError(`${this.#subject.what} had ended before its release`);
+  }
+}
+
+/** A lock or lease that this client renews until its release. */
+export class Renewable {
+  #renewal;
+
+  /** @param {Renewal} renewal */
+  constructor(renewal) {
+    this.#renewal = renewal;
+  }
+
+  /**
+   * A signal that is aborted before the TTL can end, when a renewal finds that it has ended, and at
+   * the release. Its reason is a LostError or a ClosedError. Reading this property checks the clock.
+   * @returns {AbortSignal}
+   */
+  get signal() {
+    return this.#renewal.lifetime.signal;
+  }
+
+  /**
+   * Stops renewing and releases it, also after a loss. This takes about two seconds at most. After an
+   * error it ends with its TTL at the latest.
+   * @returns {Promise<void>}
+   */
+  async release() {
+    await this.#renewal.release();
+  }
+
+  /**
+   * Releases it at the end of an `await using` block, and throws LostError if it was lost meanwhile.
+   * @returns {Promise<void>}
+   */
+  [Symbol.asyncDispose]() {
+    return this.#renewal.finish();
+  }
+}
+
+/**
+ * Runs work and then releases what it was given. An error of work takes precedence over a loss.
+ * @template {Renewable} R
+ * @template T
+ * @param {R} held
+ * @param {(held: R) => T | Promise<T>} work
+ * @returns {Promise<T>}
+ */
+export async function runWith(held, work) {
+  let result;
+  try {
+    held.signal.throwIfAborted();
+    result = await work(held);
+  } catch (error) {
+    const { reason } = held.signal;
+    await held.release().catch(() => {});
+    // Node's own functions wrap the reason of a signal in an AbortError.
+    throw reason !== undefined && error instanceof Error && error.cause === reason && error.name === "AbortError" ? reason : error;
+  }
+  await held[Symbol.asyncDispose]();
+  return result;
+}
+
+/**
+ * The renewal of each lease, for the locks that are attached to it.
+ * @type {WeakMap<Lease, Renewal>}
+ */
+const renewals = new WeakMap();
+
+/**
+ * @param {Lease} lease
+ * @returns {Renewal}
+ */
+export function renewalOf(lease) {
+  const renewal = renewals.get(lease);
+  if (renewal === undefined) throw new TypeError(`the lease ${lease} does not come from Client.lease`);
+  return renewal;
+}
+
+/** A lease, which keeps keys and locks alive. Its end or release removes them at one timestamp. */
+export class Lease extends Renewable {
+  /**
+   * @param {Renewal} renewal
+   * @param {bigint} id
+   */
+  constructor(renewal, id) {
+    super(renewal);
+    /** @readonly */
+    this.id = id;
+    renewals.set(this, renewal);
+  }
+}
+
+/**
+ * @param {import("./pool.js").Pool} pool
+ * @param {number} ttlMs
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<Lease>}
+ */
+export async function grantLease(pool, ttlMs, signal) {
+  const grant = new Request(pool, { signal });
+  // A lease whose reply was lost has no names and expires.
+  const id = await grant.run("grant", ["LEASE", "GRANT", ttlMs]).catch((error) => {
+    signal?.throwIfAborted();
+    throw error;
+  });
+  const renewal = new Renewal(pool, pool.lifetime, {
+    what: `lease ${id}`,
+    ttlMs,
+    async renew(request, limits) {
+      if ((await request.run("idempotent", ["LEASE", "RENEW", id], limits)) === 0n) throw new LostError(`lease ${id} has ended`);
+    },
+    async free(timeoutMs) {
+      const request = new Request(pool, { holder: true });
+      const reply = await request.run("idempotent", ["LEASE", "REVOKE", id], { deadline: now() + timeoutMs, attemptMs: timeoutMs / 2 });
+      return reply !== null || request.unanswered;
+    },
+  });
+  return new Lease(await renewal.start(grant.sent, signal), id);
+}

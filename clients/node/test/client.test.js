@@ -1,0 +1,163 @@
+// What is particular to Node.js. tests/conformance runs this against the server at KAHUNA_ADDR.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { getEventListeners, once } from "node:events";
+import { createRequire } from "node:module";
+import { createServer } from "node:net";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Redis } from "ioredis";
+import { Client, ClosedError, ConditionError, LostError, UncertainError } from "kahuna-client";
+
+const ADDR = process.env.KAHUNA_ADDR;
+const LONG = { ttlMs: 3_600_000 }; // no renewal is due within a test
+const PATIENCE_MS = 120_000;
+const operator = new Redis(`redis://${ADDR}`);
+const client = new Client(ADDR, { timeoutMs: PATIENCE_MS });
+after(() => {
+  operator.disconnect();
+  client.close();
+});
+
+async function until(condition) {
+  for (const deadline = performance.now() + PATIENCE_MS; !(await condition()); await sleep(20)) {
+    assert(performance.now() < deadline, "timed out");
+  }
+}
+
+const queued = (name) => until(async () => (await operator.call("LOCKQUEUE", name)).length > 0);
+
+test("require loads the package", () => {
+  assert.equal(createRequire(import.meta.url)("kahuna-client").Client, Client);
+});
+
+test("run returns the result or the error of its work, and releases", async () => {
+  const lock = client.mutex(randomUUID(), LONG);
+  await assert.rejects(lock.run(() => Promise.reject(new SyntaxError())), SyntaxError);
+  assert.equal(await lock.run((hold) => typeof hold.token, { timeoutMs: PATIENCE_MS }), "bigint");
+});
+
+test("run reports a loss", async () => {
+  const name = randomUUID();
+  await assert.rejects(client.mutex(name, LONG).run(() => operator.call("LOCKBREAK", name)), LostError);
+  const work = async (hold) => {
+    await operator.call("LOCKBREAK", name);
+    await sleep(PATIENCE_MS, undefined, { signal: hold.signal });
+  };
+  await assert.rejects(client.mutex(name, { ttlMs: 1000 }).run(work), LostError);
+});
+
+test("the signal reads the clock after the event loop was blocked", async () => {
+  const hold = await client.mutex(randomUUID(), { ttlMs: 500 }).acquire();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 450);
+  assert.throws(() => hold.signal.throwIfAborted(), LostError);
+});
+
+test("fenced writes tell a loss from a failed condition", async () => {
+  const name = randomUUID();
+  const lock = client.mutex(name, LONG);
+  await lock.run(async (hold) => {
+    assert.equal(await hold.set(name, 7, { ifRevision: 0n }), 1n);
+    await assert.rejects(hold.set(name, 8, { ifRevision: 0n }), ConditionError);
+    assert.equal(await hold.delete(name, { ifRevision: 5n }), false);
+  });
+  for (const write of [(h) => h.set(name, 9), (h) => h.set(name, 9, { ifRevision: 1n }), (h) => h.delete(name)]) {
+    const hold = await lock.acquire();
+    await operator.call("LOCKBREAK", name);
+    await assert.rejects(write(hold), LostError);
+    assert(hold.signal.aborted);
+  }
+  assert.deepEqual(await client.get(name), { key: name, value: "7", bytes: Buffer.from("7"), revision: 1n });
+});
+
+test("an aborted call throws the reason, and leaves no listener", async () => {
+  const name = randomUUID();
+  const controller = new AbortController();
+  const { signal } = controller;
+  const hold = await client.election(name, LONG).campaign("first", { signal });
+  assert.deepEqual(getEventListeners(signal, "abort"), []);
+  const calls = Promise.allSettled([client.election(name, LONG).campaign("second", { signal }), client.watch(`${name}/`, { signal }).next()]);
+  await queued(name);
+  controller.abort("enough");
+  assert.deepEqual((await calls).map((call) => call.reason), ["enough", "enough"]);
+  assert(!hold.signal.aborted);
+  await assert.rejects(client.set(name, "never sent", { signal }), (reason) => reason === "enough");
+});
+
+test("a write that is aborted after it was sent is uncertain, and a wrong address ends a wait", async () => {
+  const controller = new AbortController();
+  const server = createServer((socket) => {
+    socket.on("error", () => {});
+    socket.on("data", (data) => (data.includes("PING") ? socket.write("+PONG\r\n") : controller.abort()));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const mute = new Client(`127.0.0.1:${server.address().port}`, { timeoutMs: 100 });
+  await assert.rejects(mute.set("key", "value", { signal: controller.signal }), UncertainError);
+  await once(server.close(), "close");
+  await assert.rejects(mute.mutex("lock").acquire(), { name: "UnavailableError", message: /nothing was changed/ });
+  mute.close();
+});
+
+test("close ends waits and holds", async () => {
+  const name = randomUUID();
+  const own = new Client(ADDR, { timeoutMs: PATIENCE_MS });
+  const hold = await own.mutex(name, LONG).acquire();
+  const wait = assert.rejects(own.mutex(name).acquire(), ClosedError);
+  await queued(name);
+  own.close();
+  await wait;
+  assert(hold.signal.reason instanceof ClosedError);
+});
+
+test("the settings of an existing client and of a URL", async () => {
+  const url = `redis://${ADDR}/2`;
+  const existing = new Redis(url);
+  const bytes = Buffer.alloc(1 << 20, Buffer.from([0, 255, 13, 10]));
+  for (const address of [url, existing]) {
+    const name = randomUUID();
+    const own = new Client(address, { timeoutMs: PATIENCE_MS });
+    await own.set(name, bytes);
+    assert(bytes.equals((await own.get(name)).bytes) && bytes.equals(await existing.getBuffer(name)));
+    own.close();
+  }
+  existing.disconnect();
+});
+
+test("invalid arguments", async () => {
+  for (const address of ["localhost", "a:1,b:2", {}]) assert.throws(() => new Client(address), TypeError);
+  assert.throws(() => new Client([]), RangeError);
+  assert.throws(() => new Client(ADDR, { keyPrefix: "app:" }), /keyPrefix/);
+  assert.throws(() => client.mutex("x", { ttlMs: 15 }), RangeError);
+  assert.throws(() => client.semaphore("x", 0), RangeError);
+  await assert.rejects(client.mutex("x").acquire({ timeoutMs: -1 }), RangeError);
+  await assert.rejects(client.mutex("x").acquire({ timeout: 1 }), /the option timeout is unknown/);
+  await assert.rejects(client.set("x", "v", { ifheld: {} }), /the option ifheld is unknown/);
+  await assert.rejects(client.sequence("x").next("order-77"), TypeError);
+  for (const value of [undefined, {}, 2 ** 53]) await assert.rejects(client.set("x", value), TypeError);
+});
+
+test("watch options", async () => {
+  const name = randomUUID();
+  const since = await client.timestamp();
+  await client.set(`${name}/other`, "x");
+  await client.set(name, "old");
+  await client.set(name, "new");
+  await client.delete(name);
+  const changes = async (options) => {
+    const all = [];
+    for await (const commit of client.watch(name, { since, exact: true, ...options })) {
+      if (all.push(...commit.changes.map((c) => `${c.value} ${c.deleted} ${c.event} ${c.previous}`)) === 3) return all;
+    }
+  };
+  assert.deepEqual(await changes({ keysOnly: true }), ["null false null null", "null false null null", "null true null null"]);
+  assert.deepEqual(await changes({ meta: true }), ["old false set null", "new false set old", "null true delete new"]);
+});
+
+test("sequence settings", async () => {
+  const sequence = client.sequence(randomUUID());
+  await sequence.create({ start: 10, step: -2, min: 0n, max: 10n });
+  assert.deepEqual(await sequence.reserve(3), { first: 10n, last: 6n, step: -2n });
+  await sequence.alter({ step: -5, cycle: true });
+  for (const [key, want] of [["a", 1n], ["a", 1n], ["b", 10n]]) assert.equal(await sequence.next({ key }), want);
+});
