@@ -1,0 +1,170 @@
+package conformance
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"kahuna/client"
+)
+
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	go pythons() // the packages build while the cluster starts
+	go nodes()
+	k := startCluster(t)
+	agents := startAgents(t)
+	crowd := startCrowd(t, k, agents)
+	crowd.awaitProgress(agents)
+
+	plain := func(run func(*scenario)) plan {
+		return plan{ttl: 3 * time.Second, setup: func() ([]string, []func()) { return k.addrs, nil }, run: run}
+	}
+	var running sync.WaitGroup
+	// The scenarios of a group run one after the other. Those of the last two mostly wait.
+	for _, group := range [][]struct {
+		name string
+		run  func(*scenario)
+	}{
+		{{"LockModes", lockModes}, {"LargeNumbers", largeNumbers}, {"SlowWatch", slowWatch}, {"LostReplies", lostReplies}, {"ErrorReplies", errorReplies}},
+		{{"LongWait", longWait}, {"Leases", leases}, {"Election", election}, {"CancelledWait", cancelledWait}},
+		{{"CutOff", cutOff}, {"OlderCluster", olderCluster}, {"DelayedRelease", delayedRelease}},
+	} {
+		running.Go(func() {
+			for _, s := range group {
+				t.Run(s.name, func(t *testing.T) { plain(s.run).execute(t, agents) })
+			}
+		})
+	}
+	running.Wait()
+
+	// With this TTL a holder has about 5 s for a renewal, of which an election can take 2.
+	const ttl = 9 * time.Second
+	for _, fault := range []struct {
+		name string
+		plan plan
+	}{
+		{"HolderPaused", plan{2 * time.Second, k.pause(agents), pausedHolder}},
+		{"LeaderKilled", plan{ttl, k.killLeader, survive}},
+		{"LeaderFrozen", plan{ttl, k.freezeLeader, survive}},
+		{"RollingRestart", plan{ttl, k.restartAll, survive}},
+		{"ClientsMax", plan{ttl * 2 / 3, k.limitClients, renewAtLimit}},
+	} {
+		t.Run(fault.name, func(t *testing.T) { fault.plan.execute(t, agents) })
+		crowd.awaitProgress(agents)
+	}
+	crowd.check()
+}
+
+// pause returns the setup of a plan whose steps pause and resume the agents.
+func (c *cluster) pause(agents []*agent) func() ([]string, []func()) {
+	signal := func(s syscall.Signal) func() {
+		return func() {
+			for _, a := range agents {
+				a.process.Signal(s)
+			}
+		}
+	}
+	return func() ([]string, []func()) {
+		return c.addrs, []func(){signal(syscall.SIGSTOP), signal(syscall.SIGCONT)}
+	}
+}
+
+func (c *cluster) killLeader() ([]string, []func()) {
+	leader := c.leader()
+	return c.from(leader), []func(){c.servers[leader].Kill, func() { c.start(leader) }, c.awaitHealthy}
+}
+
+func (c *cluster) freezeLeader() ([]string, []func()) {
+	leader := c.leader()
+	freeze := func() { c.servers[leader].Signal(syscall.SIGSTOP) }
+	thaw := func() { c.servers[leader].Signal(syscall.SIGCONT) }
+	return c.from(leader), []func(){freeze, thaw, c.awaitHealthy}
+}
+
+func (c *cluster) restartAll() ([]string, []func()) {
+	return c.addrs, []func(){func() {
+		for i, s := range c.servers {
+			if _, err := s.Stop(); err != nil {
+				c.t.Error(err)
+			}
+			c.start(i)
+			c.awaitHealthy()
+		}
+	}}
+}
+
+// limitClients makes all nodes refuse new connections, as if waiters had taken them all.
+func (c *cluster) limitClients() ([]string, []func()) {
+	var operators []*operator
+	for _, addr := range c.addrs {
+		operators = append(operators, newOperator(c.t, client.Options{Addrs: []string{addr}}))
+	}
+	limit := func() {
+		for _, o := range operators {
+			o.do("CONFIG", "SET", "maxclients", "1")
+		}
+	}
+	restore := func() {
+		var stats string
+		for _, o := range operators {
+			o.do("CONFIG", "SET", "maxclients", "1000")
+			stats += o.do("INFO", "stats").Text
+		}
+		if !regexp.MustCompile(`rejected_connections:[1-9]`).MatchString(stats) {
+			c.t.Error("no node has refused a connection")
+		}
+	}
+	return c.addrs, []func(){limit, restore}
+}
+
+// survive checks that everything that a client keeps or awaits outlasts the failure of its node.
+func survive(s *scenario) {
+	c, ttl := s.connect(s.addrs...), s.ttl.Milliseconds()
+	lock, busy, election, prefix := s.name("lock"), s.name("busy"), s.name("election"), s.name("watched/")
+	hold := s.do(request{Op: "lock", On: c, Name: lock, TTL: ttl})
+	lease := s.do(request{Op: "lease", On: c, TTL: ttl})
+	leadership := s.do(request{Op: "campaign", On: c, Name: election, Value: "leader", TTL: ttl})
+	next := request{Op: "next", On: c, Name: s.name("sequence")}
+	s.expect(next, "1")
+
+	s.operator.do("LOCK", busy, "operator", fmt.Sprint(longTTL))
+	waiter := s.agent.start(request{Op: "lock", On: c, Name: busy, TTL: longTTL, Wait: forever})
+	since := s.operator.do("TIMESTAMP").Int
+	watch := s.agent.start(request{Op: "pull", On: s.do(request{Op: "watch", On: c, Name: prefix, Since: since}).ID, Count: 2})
+	s.operator.do("KSET", prefix+"before", "1", "NX")
+	s.awaitWaiters(busy, 1)
+
+	began := time.Now()
+	s.step() // injects the fault
+	s.expect(next, "2")
+	s.operator.do("KSET", prefix+"after", "2", "NX")
+	s.operator.do("UNLOCK", busy, "operator")
+	s.expectHolders(busy, s.await(waiter, "").Value)
+	if got, want := s.await(watch, "").Value, strings.Join(s.commitsSince(prefix, since), "\n"); got != want {
+		s.Fatalf("the watch reported %q, want %q", got, want)
+	}
+
+	time.Sleep(time.Until(began.Add(s.ttl))) // only what was renewed since is still valid
+	s.expectHeld(lock, hold)
+	s.expectHeld(election, leadership)
+	s.expectValid(lease, func() bool { return !s.operator.do("LEASE", "INFO", lease.Value).Nil() })
+}
+
+// renewAtLimit checks that a holder can renew and release while its own waiters get no connection.
+func renewAtLimit(s *scenario) {
+	c := s.connect(s.addrs...)
+	lock := request{Op: "lock", On: c, Name: s.name("lock"), TTL: s.ttl.Milliseconds(), Wait: forever}
+	hold := s.do(lock)
+	s.step() // lowers the limit
+	for range 4 {
+		s.agent.start(lock)
+	}
+	time.Sleep(s.ttl)
+	s.expectValid(hold, func() bool { return true })
+	s.do(request{Op: "release", On: hold.ID})
+}

@@ -1,0 +1,205 @@
+package conformance
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"kahuna/tests/framework"
+)
+
+// patience bounds every wait for something that must happen. Only a failing test waits this long.
+const patience = 2 * time.Minute
+
+// debianPython is the interpreter that Debian's packages are for.
+const debianPython = "/usr/bin/python3"
+
+var (
+	root    = filepath.Join("..", "..")
+	program string // the server
+	scratch string // holds the installed packages
+)
+
+func TestMain(m *testing.M) {
+	if os.Getenv(goAgentVariable) != "" {
+		runGoAgent()
+		return
+	}
+	var err error
+	if scratch, err = os.MkdirTemp("", "conformance"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	code := framework.Main(m, root, &program)
+	os.RemoveAll(scratch)
+	os.Exit(code)
+}
+
+// installation is an interpreter with a package and one version of its Redis library.
+type installation struct {
+	name        string
+	interpreter string
+	dir         string // a program in this directory can import the package
+}
+
+// run runs a program in a directory and returns its output.
+func run(dir string, argv ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Dir = dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%q: %w\n%s", argv, err, out)
+	}
+	return string(out), nil
+}
+
+// missingTool is the error for a prerequisite that is not installed.
+type missingTool string
+
+func (m missingTool) Error() string { return string(m) }
+
+// installed returns the result of an installer. It returns nothing if a tool is missing, unless
+// framework.Required is true.
+func installed(t *testing.T, install func() ([]installation, error)) []installation {
+	t.Helper()
+	all, err := install()
+	if _, missing := err.(missingTool); missing && !framework.Required() {
+		t.Log(err)
+		return nil
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+// copySource copies a package's sources, so that its build leaves nothing in the checkout.
+func copySource(language string, names ...string) (string, error) {
+	to := filepath.Join(scratch, language+"-source")
+	if err := os.Mkdir(to, 0o700); err != nil {
+		return "", err
+	}
+	from := filepath.Join(root, "clients", language)
+	for _, name := range append(names, "README.md", "LICENSE") {
+		text, err := os.ReadFile(filepath.Join(from, name))
+		if err != nil {
+			return "", err
+		}
+		if err := os.WriteFile(filepath.Join(to, name), text, 0o600); err != nil {
+			return "", err
+		}
+	}
+	return to, os.CopyFS(filepath.Join(to, "src"), os.DirFS(filepath.Join(from, "src")))
+}
+
+// pythons builds the wheel and installs it, for Debian's interpreter and those in TEST_PYTHONS.
+var pythons = sync.OnceValues(func() (all []installation, err error) {
+	if _, err := run("", debianPython, "-c", "import setuptools, pip, redis, wheel"); err != nil {
+		return nil, missingTool("Python is not tested; install python3-redis, python3-pip, python3-setuptools and python3-wheel")
+	}
+	source, err := copySource("python", "pyproject.toml")
+	if err != nil {
+		return nil, err
+	}
+	dir := filepath.Join(scratch, "python")
+	const script = `"$0" -m pip wheel -q --no-index --no-deps --no-build-isolation --no-cache-dir . &&
+		"$0" -m pip install -q --no-index --no-deps --target "$1" kahuna_client-*.whl`
+	if _, err := run(source, "sh", "-c", script, debianPython, dir); err != nil {
+		return nil, err
+	}
+	for _, python := range append([]string{debianPython}, filepath.SplitList(os.Getenv("TEST_PYTHONS"))...) {
+		version, err := run("", python, "-c", "import redis; print(redis.VERSION[0])")
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, installation{"redis-py" + strings.TrimSpace(version), python, dir})
+	}
+	return all, nil
+})
+
+// nodes builds the tarball and installs it beside the ioredis of each entry of TEST_NODE_MODULES.
+var nodes = sync.OnceValues(func() (all []installation, err error) {
+	tools, libraries := os.Getenv("TEST_BROWSER_MODULES"), filepath.SplitList(os.Getenv("TEST_NODE_MODULES"))
+	if tools == "" || len(libraries) == 0 {
+		return nil, missingTool("Node.js is not tested; see .ci/run for TEST_NODE_MODULES and TEST_BROWSER_MODULES")
+	}
+	source, err := copySource("node", "package.json", "tsconfig.json")
+	if err != nil {
+		return nil, err
+	}
+	if _, err := run(source, "sh", "-c", `ln -s "$0" node_modules && npm pack --offline`, tools); err != nil {
+		return nil, err
+	}
+	for i, modules := range libraries {
+		const script = `mkdir "$0" && cd "$0" && echo '{"type": "module"}' >package.json &&
+			npm install --silent --offline --no-audit --legacy-peer-deps "$1"/kahuna-client-*.tgz &&
+			ln -s "$2/ioredis" "$3/@types" node_modules && node -p 'parseInt(require("ioredis/package.json").version)'`
+		dir := filepath.Join(scratch, fmt.Sprint("node", i))
+		version, err := run("", "sh", "-c", script, dir, source, modules, tools)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, installation{"ioredis" + strings.TrimSpace(version), "node", dir})
+	}
+	return all, nil
+})
+
+// writing serializes installation.write.
+var writing sync.Mutex
+
+// write stores a program where it can import the package, and returns its path.
+func (in installation) write(t *testing.T, name, text string) string {
+	t.Helper()
+	writing.Lock()
+	defer writing.Unlock()
+	path := filepath.Join(in.dir, name)
+	if old, _ := os.ReadFile(path); string(old) == text {
+		return path // a parallel test may be running it
+	}
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// copy is write for a file of the repository.
+func (in installation) copy(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return in.write(t, filepath.Base(file), string(text))
+}
+
+// startServer starts a server that is killed when the test ends.
+func startServer(t *testing.T, dir string, args ...string) *framework.Server {
+	t.Helper()
+	if err := framework.NoteSources(root); err != nil {
+		t.Fatal(err)
+	}
+	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: dir, Args: args})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(s.Kill)
+	return s
+}
+
+// poll reports whether ok becomes true before the time limit.
+func poll(limit time.Duration, ok func() bool) bool {
+	for end := time.Now().Add(limit); !ok(); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,177 @@
+package conformance
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"kahuna/client"
+)
+
+// The scenarios in this file delay, drop and answer single commands with a proxy.
+
+// lostReplies lets requests take effect and then closes their connections.
+func lostReplies(s *scenario) {
+	c, p := s.connectByProxy()
+	name := s.name("name")
+	loseReply := func(command string, r request) *call {
+		commands := p.intercept(command)
+		call := s.agent.start(r)
+		caught := s.caught(commands)
+		s.operator.do(caught.args...)
+		caught.client.Close()
+		return call
+	}
+
+	write := loseReply("KSET", request{Op: "set", On: c, Name: name, Value: "once"}).wait()
+	if write.Error != uncertain {
+		s.Fatalf("a write without a reply returned %+v, want the error %q", write, uncertain)
+	}
+	for _, want := range []string{"1", "2"} {
+		if got := s.await(loseReply("SEQNEXT", request{Op: "next", On: c, Name: name}), "").Value; got != want {
+			s.Fatalf("the sequence returned %s, want %s", got, want)
+		}
+	}
+	// A later refusal does not make the first attempt's outcome known.
+	attempts := 0
+	p.setFilter(func(c command) bool {
+		if c.args[0] != "SEQNEXT" {
+			return true
+		}
+		attempts++
+		if attempts == 1 {
+			c.client.Close()
+		} else {
+			c.reject("NOPERM the user has lost its permission")
+		}
+		return false
+	})
+	s.fails(request{Op: "next", On: c, Name: name}, uncertain)
+	hold := s.await(loseReply("LOCK", request{Op: "lock", On: c, Name: name, TTL: longTTL}), "")
+	s.expectHolders(name, hold.Value)
+}
+
+// errorReplies checks that a write is repeated only if the reply says that it changed nothing.
+func errorReplies(s *scenario) {
+	c, p := s.connectByProxy()
+	for _, test := range []struct{ reply, kind string }{
+		{"TRYAGAIN the partition has no leader", ""},
+		{"CLUSTERDOWN the partition has no quorum", ""},
+		{"LOADING the node has not joined a cluster", ""},
+		{"ERR max number of clients reached", ""},
+		{"UNCERTAIN the write may take effect", uncertain},
+		{"ERR value too large", rejected},
+	} {
+		name := s.name(test.reply)
+		commands := p.intercept("KSET")
+		write := s.agent.start(request{Op: "set", On: c, Name: name, Value: "v"})
+		s.caught(commands).reject(test.reply)
+		s.await(write, test.kind)
+		if repeated := !s.operator.do("KGET", name).Nil(); repeated != (test.kind == "") {
+			s.Fatalf("after %q, repeated is %v", test.reply, repeated)
+		}
+	}
+}
+
+// delayedRelease delivers a release after the client has acquired the lock again.
+func delayedRelease(s *scenario) {
+	c, p := s.connectByProxy()
+	lock := request{Op: "lock", On: c, Name: s.name("lock"), TTL: longTTL, Wait: forever}
+	first := s.do(lock)
+	commands := p.intercept("UNLOCK")
+	release := s.agent.start(request{Op: "release", On: first.ID})
+	late := s.caught(commands)
+	if !slices.Equal(late.args[3:], []string{"TOKEN", first.Value}) {
+		s.Errorf("the release %q does not name the token %s", late.args, first.Value)
+	}
+	release.wait() // after an error, the client goes on in the background
+	second := s.do(lock)
+	s.operator.do(late.args...)
+	s.expectHolders(lock.Name, second.Value)
+}
+
+// cancelledWait cancels a waiter in the queue, and one whose request is granted only afterwards.
+func cancelledWait(s *scenario) {
+	c, p := s.connectByProxy()
+	lock := request{Op: "lock", On: c, Name: s.name("queued"), TTL: longTTL, Wait: forever, Cancellable: true}
+	cancel := func(waiter *call) {
+		s.do(request{Op: "cancel", On: waiter.ID})
+		s.await(waiter, cancelled)
+	}
+	s.operator.do("LOCK", lock.Name, "operator", fmt.Sprint(longTTL))
+	waiter := s.agent.start(lock)
+	s.awaitWaiters(lock.Name, 1)
+	cancel(waiter)
+	s.awaitWaiters(lock.Name, 0)
+	s.operator.do("UNLOCK", lock.Name, "operator")
+	s.expectHolders(lock.Name)
+
+	lock.Name = s.name("late")
+	commands := p.intercept("LOCK")
+	waiter = s.agent.start(lock)
+	late := s.caught(commands)
+	began := time.Now()
+	cancel(waiter)
+	if s.operator.do(late.args...).Nil() {
+		s.Fatal("the late request was not granted")
+	}
+	if delay := time.Since(began); delay > 5*time.Second {
+		s.stalled("the grant came after %v, later than a server would apply it", delay)
+	}
+	s.until("the late grant is released", func() bool { return s.operator.tokens(lock.Name) == nil })
+}
+
+// cutOff stops forwarding the commands of a holder, which must give up before its lease can end.
+func cutOff(s *scenario) {
+	c, p := s.connectByProxy()
+	var last time.Time // when the last forwarded command arrived, which is after it was sent
+	p.setFilter(func(command) bool {
+		last = time.Now()
+		return true
+	})
+	hold := s.do(request{Op: "lock", On: c, Name: s.name("lock"), TTL: s.ttl.Milliseconds()})
+	lease := s.do(request{Op: "lease", On: c, TTL: s.ttl.Milliseconds()})
+	notice := s.agent.start(request{Op: "ended", On: hold.ID})
+	p.setFilter(func(command) bool { return false })
+	// A delay of the test only makes these answers more certain.
+	time.Sleep(time.Until(last.Add(s.ttl - client.Margin(s.ttl))))
+	s.expect(request{Op: "valid", On: lease.ID}, "false")
+	s.await(notice, lost)
+	s.expect(request{Op: "valid", On: hold.ID}, "false")
+}
+
+// olderCluster answers the options of cluster version 4 as release 1.2.0 does, and as a cluster does
+// before its upgrade is finalized.
+func olderCluster(s *scenario) {
+	for _, refusal := range []string{"ERR wrong number of arguments for 'unlock' command", "ERR UNLOCK with TOKEN requires cluster version 4"} {
+		c, p := s.connectByProxy()
+		renewals := make(chan command, 1)
+		p.setFilter(func(c command) bool {
+			switch {
+			case slices.Contains(c.args, "TOKEN"):
+				c.reject(refusal)
+				return false
+			case slices.Contains(c.args, "EXACT"), slices.Contains(c.args, "REPLACE"):
+				c.reject("ERR syntax error")
+				return false
+			case c.args[0] == "LOCKEXTEND" && len(renewals) == 0:
+				renewals <- c
+			}
+			return true
+		})
+		name := s.name(refusal)
+		hold := s.do(request{Op: "lock", On: c, Name: name, TTL: s.ttl.Milliseconds()})
+		s.until("the hold is renewed or lost", func() bool {
+			return len(renewals) > 0 || s.do(request{Op: "valid", On: hold.ID}).Value == "false"
+		})
+		s.expectHeld(name, hold)
+		s.do(request{Op: "release", On: hold.ID})
+		s.expectHolders(name)
+
+		observer := request{Op: "pull", On: s.do(request{Op: "observe", On: c, Name: name}).ID, Count: 1}
+		s.expect(observer, "")
+		s.operator.do("KSET", name+"-other", "not the election")
+		s.operator.do("KSET", name, "leader")
+		s.expect(observer, "leader")
+	}
+}

@@ -1,0 +1,150 @@
+package conformance
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"kahuna/client"
+	"kahuna/tests/framework/docrun"
+)
+
+// documentedAddr is the address in all examples.
+const documentedAddr = "127.0.0.1:6379"
+
+// TestPackages runs the packages' own tests, which cover what is particular to a language.
+func TestPackages(t *testing.T) {
+	t.Parallel()
+	env := "KAHUNA_ADDR=" + startServer(t, t.TempDir()).Listen
+	check := func(in installation, argv ...string) {
+		t.Run(in.name+"-"+filepath.Base(argv[len(argv)-1]), func(t *testing.T) {
+			t.Parallel()
+			// A starved server can miss the two seconds of a release; see plan.execute.
+			for round := 1; round <= rounds; round++ {
+				_, err := run(in.dir, slices.Concat([]string{"env", env}, argv)...)
+				if err == nil {
+					return
+				}
+				t.Logf("round %d: %v", round, err)
+			}
+			t.Fail()
+		})
+	}
+	for _, in := range installed(t, pythons) {
+		check(in, in.interpreter, in.copy(t, "../../clients/python/tests/test_client.py"))
+	}
+	for _, in := range installed(t, nodes) {
+		check(in, in.interpreter, in.copy(t, "../../clients/node/test/client.test.js"))
+		tsc := filepath.Join(os.Getenv("TEST_BROWSER_MODULES"), ".bin", "tsc")
+		check(in, tsc, "--noEmit", "--strict", "--module", "nodenext", "--target", "esnext", "--types", "node", in.copy(t, "../../clients/node/test/types.ts"))
+	}
+}
+
+// TestLockExamples runs the four examples of the README. Each must give its work the token of a hold,
+// and release that hold.
+func TestLockExamples(t *testing.T) {
+	t.Parallel()
+	addr := startServer(t, t.TempDir()).Listen
+	o := newOperator(t, client.Options{Addrs: []string{addr}})
+	examples := docrun.Blocks(t, "../../README.md", "A lock that renews itself", 4)
+	for i := range examples {
+		examples[i] = strings.ReplaceAll(examples[i], documentedAddr, addr)
+	}
+	check := func(language, output string, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		poll(patience, func() bool { return o.tokens("deploy") == nil })
+		holds := o.do("LOCKHISTORY", "deploy", "COUNT", "1").Parts[1].Parts
+		if len(holds) != 1 || !strings.HasPrefix(output, fmt.Sprintln(holds[0].Field("token").Int)) || holds[0].Field("ended-by").Text != "unlock" {
+			t.Errorf("the %s example printed %q, and the last hold is %v", language, output, holds)
+		}
+	}
+	write := func(path, text string) string {
+		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+
+	shell := docrun.NewShell(t, program)
+	shell.Env = []string{"KAHUNA_ADDR=" + addr}
+	write(filepath.Join(shell.Dir, "deploy.sh"), "#!/bin/sh\necho $KAHUNA_LOCK_TOKEN\n")
+	output, err := shell.Try(examples[0])
+	check("shell", output, err)
+
+	output, err = run(root, "go", "run", write(filepath.Join(t.TempDir(), "main.go"), fmt.Sprintf(goExample, examples[1])))
+	check("Go", output, err)
+
+	for _, in := range installed(t, pythons) {
+		const deploy = "def deploy(token, keep_going):\n    print(keep_going() and token)\n"
+		output, err = run(in.dir, in.interpreter, in.write(t, "lock.py", deploy+examples[2]))
+		check(in.name, output, err)
+	}
+	for _, in := range installed(t, nodes) {
+		const deploy = "const deploy = (token, signal) => console.log(String(signal.aborted || token));\n"
+		output, err = run(in.dir, in.interpreter, in.write(t, "lock.mjs", deploy+examples[3]))
+		check(in.name, output, err)
+	}
+}
+
+const goExample = `package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"kahuna/client"
+)
+
+func deploy(ctx context.Context, token int64) error {
+	fmt.Println(token)
+	return ctx.Err()
+}
+
+func example(ctx context.Context) error {
+%s}
+
+func main() {
+	if err := example(context.Background()); err != nil {
+		panic(err)
+	}
+}
+`
+
+// TestGuideExamples runs the example of each package's README, and the code of its guide as one program.
+func TestGuideExamples(t *testing.T) {
+	t.Parallel()
+	sections := []string{"Connecting", "Locks", "Leases and elections", "Keys and watches", "Sequences"}
+	for _, l := range []struct {
+		language, file, end string
+		install             func() ([]installation, error)
+		sections            []string
+	}{
+		{"python", "example.py", "", pythons, append(sections, "asyncio")},
+		{"node", "example.mjs", "client.close();", nodes, sections},
+	} {
+		all := installed(t, l.install)
+		if len(all) == 0 {
+			continue
+		}
+		in, addr := all[len(all)-1], startServer(t, t.TempDir()).Listen
+		check := func(code, want string) {
+			output, err := run(in.dir, in.interpreter, in.write(t, l.file, strings.ReplaceAll(code, documentedAddr, addr)))
+			if err != nil || !strings.HasPrefix(output, want) {
+				t.Errorf("%s: got %q, %v; want %q", l.language, output, err, want)
+			}
+		}
+		check(docrun.Blocks(t, "../../clients/"+l.language+"/README.md", "Example", 1)[0], "last invoice: 1\n")
+		var guide string
+		for _, section := range l.sections {
+			guide += docrun.Blocks(t, "../../docs/guide/"+l.language+".md", section, 1)[0]
+		}
+		check(guide+l.end, "the leader is 10.0.0.7:80\nconfig/color is green\n1000")
+	}
+}
