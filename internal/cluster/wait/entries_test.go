@@ -127,6 +127,25 @@ func TestReaders(t *testing.T) {
 	})
 }
 
+// All readers of a stream on one node share a request, which must cover each of them.
+func TestSharedRequestCoversEveryRead(t *testing.T) {
+	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
+		late := await(t.Context(), c, 0, readFrom("s", 9, 0))
+		late.wantNone(t)
+		twice := await(t.Context(), c, 0, readFrom("s", 2, 0), readFrom("s", 5, 0), readFrom("other", 1, 0))
+		twice.wantNone(t)
+		c.Do(0, addEntry("s", 2))
+		twice.want(t, "[2]", promptly)
+		late.wantNone(t)
+		c.Do(0, addEntry("s", 9))
+		late.want(t, "[9]", promptly)
+		time.Sleep(promptly)
+		if size := c.Nodes[0].Waits().Keys().Size(); size != 0 {
+			t.Errorf("the table still has %d streams", size)
+		}
+	})
+}
+
 // The reads after the last two IDs start at the same ID, but one of them is empty.
 func TestReadersAtTheHighestID(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {

@@ -407,8 +407,13 @@ func TestPushDuringAdmission(t *testing.T) {
 		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
 		startDuringPush := func(elements ...string) *popper {
 			time.Sleep(promptly)
+			follower := c.Nodes[(leader+1)%3].Replica(jobsPartition(c)).Group()
+			before := follower.Status().Last
 			go c.Do(leader, pushOp(jobs, elements...))
-			time.Sleep(roundTrip / 2)
+			// The push commits half a round trip after a follower has it, and the admission's read takes a whole one.
+			for follower.Status().Last == before {
+				time.Sleep(time.Millisecond)
+			}
 			return newPopper(c, leader, jobs).start(t, c.Nodes[leader].Waits())
 		}
 		third := startDuringPush("a")

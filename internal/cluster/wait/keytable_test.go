@@ -10,6 +10,7 @@ import (
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/wait"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
@@ -182,5 +183,66 @@ func TestOnlyElementsOfItsTypeWakeAWaiter(t *testing.T) {
 		next := q.enter(q.t.Context(), "n", 2)
 		list.Leave()
 		q.expect("after a change of the lock with that name", next, "woken")
+	})
+}
+
+// The expiry of a key is not a change, so the queue learns of it from the waiter that has found nothing.
+func TestWaiterIsNotWokenAgainForAnExpiredKey(t *testing.T) {
+	onTable(t, func(q table) {
+		call := q.enter(q.t.Context(), "n", 1)
+		clustertest.Do(q.t, q.n, pushOp(jobs, "a"), &op.Expire{Key: []byte(jobs), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1}})
+		q.expect("after a push", call, "woken")
+		q.expect("after the expiry", q.enter(q.t.Context(), "n", 1), "waiting")
+	})
+}
+
+// A command that times out has no error, and one that is cancelled makes no attempt.
+func TestEndOfAKeyWait(t *testing.T) {
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
+		attempts := 0
+		command := wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: op.TypeList, Try: func([][]byte, []bool) wait.TryResult {
+			attempts++
+			return wait.Empty
+		}}
+		block, err := n.Waits().TryKeys(t.Context(), command)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		done := make(chan error, 1)
+		block(ctx, func(err error) { done <- err })
+		if err := <-done; err != nil {
+			t.Errorf("the timeout is reported as %v", err)
+		}
+		clustertest.Do(t, n, pushOp(jobs, "a"), &op.GetRaw{Key: []byte(jobs)})
+		attempts = 0
+		if _, err := n.Waits().TryKeys(ctx, command); err == nil || attempts > 0 {
+			t.Errorf("a command whose context has ended made %d attempts, and returned %v", attempts, err)
+		}
+	})
+}
+
+// A confirmation of the term proves nothing about a read that follows it.
+func TestConfirmationFollowsTheLocalRead(t *testing.T) {
+	const local, remote = "{a}jobs", "{b}jobs"
+	withHooks(t, 2, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
+		moveLeader(t, c, local, 0)
+		moveLeader(t, c, remote, 1)
+		time.Sleep(2 * promptly)
+		n := c.Nodes[0]
+		earlier := n.Waits().EnterList(t.Context(), n.Replica(n.Router().Partition(op.Key([]byte(local)))), local, "n", 1)
+		c.Do(0, pushOp(local, "a"))
+		<-earlier.Outcome
+		// The local admission lasts until the earlier waiter has left.
+		began := time.Now()
+		time.AfterFunc(promptly, earlier.Leave)
+		set(&callHook{rpc.WaitAdmit, func(call func()) {
+			if time.Since(began) < promptly {
+				t.Error("the other node was asked before the local admission had ended")
+			}
+			call()
+		}})
+		newPopper(c, 0, local, remote).start(t, n.Waits()).want(t, "a", promptly)
 	})
 }

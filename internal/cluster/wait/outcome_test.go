@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
@@ -31,6 +32,9 @@ type scriptedLeader struct {
 	attempt func(ctx context.Context, number int) (rpc.Raw, error)
 	// history has the pages of the lock's history. The last one is repeated.
 	history []op.Result
+
+	// unreachable makes the leader refuse updates and writes, as if they had not arrived.
+	unreachable atomic.Bool
 
 	attempts, pages, releases, leaves atomic.Int32
 	cancels                           sync.Map // The function that ends an attempt, by waiter number, or 0 for a direct call.
@@ -94,6 +98,9 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 		return rpc.Empty{}, nil
 	})
 	updateMethod.Handle(e, func(_ context.Context, req updateRequest) (rpc.Empty, error) {
+		if l.unreachable.Load() {
+			return rpc.Empty{}, rpc.Refuse(errResponseLost)
+		}
 		for _, w := range req.waiters {
 			response := l.begin(running, w.number, w.timeout)
 			go func() {
@@ -123,6 +130,9 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 		return respond(l.history[min(int(l.pages.Add(1)), len(l.history))-1])
 	})
 	rpctest.Handle(e, rpc.Write, func(_ context.Context, body []byte) ([]byte, error) {
+		if l.unreachable.Load() {
+			return nil, rpc.Refuse(errResponseLost)
+		}
 		if bytes.Contains(body, op.Append(nil, op.ReleaseGrant(wanted, &grant, op.Newest))) {
 			l.releases.Add(1)
 		}
@@ -261,4 +271,88 @@ func TestNoWaitOnAFullDisk(t *testing.T) {
 			t.Errorf("the wait ended with %v after %d attempts", out.Err, l.attempts.Load())
 		}
 	})
+}
+
+// The request gets one outcome, and not a second one when the leader's result arrives after all.
+func TestGrantLongAfterTheDeadlineIsReleased(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		l.attempt = func(ctx context.Context, number int) (rpc.Raw, error) {
+			if number == 1 {
+				return respond(op.Result{Status: op.Again})
+			}
+			time.Sleep(2 * router.DefaultTimeout)
+			return respond(grant)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		got := make(chan op.Outcome, 9)
+		l.s.WaitThen(ctx, wanted, func(out op.Outcome) { got <- out })
+		time.Sleep(4 * router.DefaultTimeout)
+		if out := <-got; len(got) > 0 || !errors.Is(out.Err, router.ErrUncertain) || l.releases.Load() != 1 {
+			t.Errorf("the wait ended with %v and %d further outcomes, and there were %d releases", out.Err, len(got), l.releases.Load())
+		}
+	})
+}
+
+// The last attempt, which does not wait, fails too. Only an attempt that may have arrived makes that uncertain.
+func TestLeaderThatBecomesUnreachable(t *testing.T) {
+	for lost, want := range map[error]error{nil: router.ErrClusterDown, errResponseLost: router.ErrUncertain} {
+		withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+			l.attempt = func(context.Context, int) (rpc.Raw, error) {
+				l.unreachable.Store(true)
+				response, _ := respond(op.Result{Status: op.Again})
+				return response, lost
+			}
+			if out := l.wait(t.Context(), time.Second); !errors.Is(out.Err, want) {
+				t.Errorf("after an attempt that ended with %v, the wait ended with %v, want %v", lost, out.Err, want)
+			}
+		})
+	}
+}
+
+func TestGrantAfterALostAttemptIsCertain(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		l.attempt = func(_ context.Context, number int) (rpc.Raw, error) {
+			if number == 1 {
+				return nil, errResponseLost
+			}
+			return respond(grant)
+		}
+		if out := l.wait(t.Context(), time.Second); !out.Done || out.Err != nil {
+			t.Errorf("the wait ended with %v, granted %v", out.Err, out.Done)
+		}
+	})
+}
+
+func TestLastingRefusalEndsTheWait(t *testing.T) {
+	for refusal, want := range map[error]error{locktable.ErrTooManyWaiters: router.ErrTryAgain, partition.ErrNoTimestamp: router.ErrClusterDown} {
+		refuse := func(context.Context) (rpc.Raw, error) { return router.EncodeResponse(nil, nil, refusal), nil }
+		onBothTransports(t, refuse, func(t *testing.T, l *scriptedLeader) {
+			if out := l.wait(t.Context(), 2*router.DefaultTimeout); !errors.Is(out.Err, want) {
+				t.Errorf("after %q, the wait ended with %v", refusal, out.Err)
+			}
+		})
+	}
+}
+
+// A command blocks, or passes over a key, only if a read has shown that the key has no elements.
+func TestFailedReadDoesNotShowAnAbsentKey(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		l.history = []op.Result{{Status: op.Collected}}
+		req := keyRequest{typ: op.TypeList, keys: []string{"k"}, at: scriptedNow}
+		for _, leader := range []string{"leader", ""} { // Without a leader, the reads end with an error.
+			l.s.router.SetRoutes(&placement.State{Version: op.Newest, Ranges: []placement.Range{{ID: 1}}}, 2)
+			l.s.router.SetHint(1, leader)
+			ctx := t.Context()
+			confirmed, _ := l.s.keys.confirmAbsent(ctx, req, []byte{keyReserved})
+			if flags := append(confirmed, l.s.keys.readAt(ctx, req)...); !bytes.Equal(flags, []byte{keyReserved, keyReserved}) {
+				t.Errorf("the flags are %v", flags)
+			}
+		}
+	})
+	q := keyQuery{flags: []byte{keyFree, keyAbsent, keyFilled}}
+	q.discardReads()
+	if !bytes.Equal(q.flags, []byte{keyFree, keyReserved, keyReserved}) {
+		t.Errorf("without a confirmation, the flags are %v", q.flags)
+	}
 }

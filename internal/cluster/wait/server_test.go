@@ -35,6 +35,14 @@ func TestWireFormat(t *testing.T) {
 	rpctest.Golden(t, key, "03 016b 0161 ac02")
 }
 
+func TestUpdateNeedsValidTimes(t *testing.T) {
+	for _, w := range []newWaiter{{}, {timeout: time.Second, waited: -1}} {
+		if req := (updateRequest{waiters: []newWaiter{w}}); req.Valid() {
+			t.Errorf("a timeout of %v after %v is valid", w.timeout, w.waited)
+		}
+	}
+}
+
 // A repeated poll takes no results, because the client does not receive its response.
 func TestRepeatedPollTakesNoResults(t *testing.T) {
 	s := New(t.Context(), "self", Deps{Endpoint: rpc.New(nil, "self")}).server
