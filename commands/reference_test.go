@@ -109,6 +109,9 @@ that breaks before the reply arrives in the same way.
 			"Reconnect later or use another node. ´/readyz´ on the admin port gives the reason.") +
 		cells("´ERR ... requires cluster version 4´", "The upgrade of the cluster is not finalized. Nothing was changed.",
 			"Finish the [upgrade](../operations/upgrade.md).") +
+		cells("´"+command.ErrClockAhead+"´",
+			"An absolute time would give a wrong result, because the clocks were ahead and have been set back. Nothing was changed.",
+			"Use a relative time, and see [correct a wrong clock](../operations/clocks.md).") +
 		cells("´MOVED´", "On the cluster port only: another node leads the slot.", "Cluster clients follow the redirection.") +
 		"\n## Transactions and scripts\n\n" + header +
 		cells("´CONFLICT´", "A ´BEGIN´ transaction conflicted with another one. Nothing was changed.", "Run the whole transaction again.") +

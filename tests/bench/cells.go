@@ -139,7 +139,7 @@ func (r *stageRun) profile(ctx context.Context, j job, d time.Duration, label st
 		return
 	}
 	g := j.target.group
-	name := fmt.Sprintf("%s-%dn-%dk", g.part, g.setup.Nodes, g.setup.Keys/1000)
+	name := fmt.Sprintf("%s-%dn-%dp-%dk", g.part, g.setup.Nodes, g.setup.Partitions, g.setup.Keys/1000)
 	if g.setup.RoundTrip > 0 {
 		name += fmt.Sprint("-", g.setup.RoundTrip)
 	}

@@ -17,6 +17,7 @@ type meter struct{ begin, end counters }
 // ok.
 type counters struct {
 	server, client *system.Usage
+	nodes          []time.Duration // the CPU time of each server process
 	syncs          float64
 	syncsOK        bool
 }
@@ -25,6 +26,11 @@ type counters struct {
 func (c *counters) readUsage(inst *system.Instance) {
 	if u, err := inst.Usage(); err == nil {
 		c.server = &u
+	}
+	for _, pid := range inst.PIDs() {
+		if u, err := system.ReadUsage(pid); err == nil {
+			c.nodes = append(c.nodes, u.CPU)
+		}
 	}
 	if u, err := system.ReadUsage(os.Getpid()); err == nil {
 		c.client = &u
@@ -65,6 +71,9 @@ func (m meter) add(out report.Metrics, ops float64) {
 		if m.begin.server.WrittenBytes >= 0 && m.end.server.WrittenBytes >= 0 {
 			out[report.WrittenBytes] = float64(m.end.server.WrittenBytes-m.begin.server.WrittenBytes) / ops
 		}
+	}
+	for i := 0; i < len(m.end.nodes) && len(m.end.nodes) == len(m.begin.nodes); i++ {
+		out[report.BusiestCPU] = max(out[report.BusiestCPU], microseconds(m.end.nodes[i]-m.begin.nodes[i])/ops)
 	}
 	if m.begin.client != nil && m.end.client != nil {
 		out[report.ClientCPU] = microseconds(m.end.client.CPU-m.begin.client.CPU) / ops

@@ -67,8 +67,8 @@ var allSystems = []string{system.Kahuna, system.KahunaLeader, system.KahunaTwo, 
 
 const partsHelp = `comma-separated parts to run, or "all":
 compare:   the systems side by side, at the sizes of --nodes
-scale:     CPU per SET and GET at the sizes of --scale-nodes, with a partition and --clients clients per node,
-           and pipelines across the partitions of the first size
+partitions: 3 nodes with one partition and with six, also with transactions that contend across them
+scale:     CPU per SET, GET and lock at the sizes of --scale-nodes, with a partition and --clients clients per node
 delay:     3 nodes with the delays of --round-trips between them
 keys:      GET and scans of one node with 10,000 keys and with --many-keys
 sustained: pipelined SET on 3 nodes with --large-keys for the time of --sustain, and again ten minutes later

@@ -28,9 +28,9 @@ type group struct {
 }
 
 var (
-	allParts = []string{report.Compare, report.Scale, report.Delay, report.Keys, report.Sustained}
+	allParts = []string{report.Compare, report.Partitions, report.Scale, report.Delay, report.Keys, report.Sustained}
 	// defaultParts fit between the two passes of the part "sustained" on two cores.
-	defaultParts = []string{report.Compare, report.Scale, report.Delay, report.Sustained}
+	defaultParts = []string{report.Compare, report.Partitions, report.Scale, report.Delay, report.Sustained}
 )
 
 // The workloads of the part "compare" unless --workloads selects others. One node is compared with
@@ -48,7 +48,7 @@ func (s stage) sustained() bool { return s.groups[0].part == report.Sustained }
 
 // stages returns the stages of the selected parts.
 func (o *options) stages() (stages []stage) {
-	for _, s := range slices.Concat(o.sustainedStages(), o.compareStages(), o.scaleStages(), o.delayStages(), o.keysStages()) {
+	for _, s := range slices.Concat(o.sustainedStages(), o.compareStages(), o.partitionsStages(), o.scaleStages(), o.delayStages(), o.keysStages()) {
 		for i := range s.groups {
 			if g := &s.groups[i]; !slices.Contains(o.baselineParts, g.part) {
 				g.systems = slices.DeleteFunc(g.systems, func(name string) bool { return system.Program(name) == system.Baseline })
@@ -86,16 +86,24 @@ func (o *options) compareStages() (stages []stage) {
 	return stages
 }
 
+// partitionsStages compares three nodes that have one partition with three that have six.
+func (o *options) partitionsStages() []stage {
+	s := stage{rounds: 3, measure: 1500 * time.Millisecond}
+	for _, partitions := range []int{1, 6} {
+		s.groups = append(s.groups, group{part: report.Partitions, setup: smallSetup(3, partitions), systems: o.included(system.Kahuna, system.Baseline),
+			workloads: o.selected(o.clients, workload.IDSet, workload.IDSetPiped, workload.IDLock, workload.IDLimiterPiped,
+				workload.IDHotMulti, workload.IDHotScript, workload.IDInvoice)})
+	}
+	return []stage{s}
+}
+
 // scaleStages measures clusters with a partition and a full set of clients per node. Each build has
 // its own stage, because the idle nodes of the other would take a good part of a small machine.
 func (o *options) scaleStages() (stages []stage) {
 	for _, name := range o.included(system.Kahuna, system.Baseline) {
 		s := stage{rounds: 3, measure: 1500 * time.Millisecond}
-		for i, nodes := range o.scaleNodes {
-			workloads := o.selected(o.clients*nodes, workload.IDSet, workload.IDGet)
-			if i == 0 { // Each pipeline spans the partitions.
-				workloads = append(workloads, o.selected(o.clients, workload.IDSetPiped)...)
-			}
+		for _, nodes := range o.scaleNodes {
+			workloads := o.selected(o.clients*nodes, workload.IDSet, workload.IDGet, workload.IDLock)
 			s.groups = append(s.groups, group{part: report.Scale, setup: smallSetup(nodes, nodes), systems: []string{name}, workloads: workloads})
 		}
 		stages = append(stages, s)

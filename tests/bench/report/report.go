@@ -19,9 +19,10 @@ const (
 	P99Ms        Metric = "p99_ms"
 	P999Ms       Metric = "p999_ms"
 	MaxMs        Metric = "max_ms"
-	ServerCPU    Metric = "server_cpu_us_per_op" // all processes of the system
-	ClientCPU    Metric = "client_cpu_us_per_op" // the bench itself
-	WrittenBytes Metric = "written_bytes_per_op" // to the storage layer
+	ServerCPU    Metric = "server_cpu_us_per_op"  // all processes of the system
+	BusiestCPU   Metric = "busiest_cpu_us_per_op" // the process that has used the most
+	ClientCPU    Metric = "client_cpu_us_per_op"  // the bench itself
+	WrittenBytes Metric = "written_bytes_per_op"  // to the storage layer
 	Syncs        Metric = "fsyncs_per_op"
 	Operations   Metric = "operations"
 	Errors       Metric = "errors" // error replies and wrong ones

@@ -10,11 +10,12 @@ import (
 
 // The parts of a run, as named in --parts.
 const (
-	Compare   = "compare"
-	Scale     = "scale"
-	Delay     = "delay"
-	Keys      = "keys"
-	Sustained = "sustained"
+	Compare    = "compare"
+	Partitions = "partitions"
+	Scale      = "scale"
+	Delay      = "delay"
+	Keys       = "keys"
+	Sustained  = "sustained"
 )
 
 // Setup describes the clusters of a report.

@@ -104,6 +104,9 @@ func (r *Run) writeSummary(b *strings.Builder) {
 			writeIdle(b, reports[0].System(system.Kahuna))
 		}
 	}
+	if reports := r.Part(Partitions); len(reports) == 2 {
+		writePartitions(b, reports[0], reports[1])
+	}
 	if one := r.Sustained(); one != nil && one.Sustained.OK() {
 		writeSustained(b, one)
 	}
@@ -127,19 +130,42 @@ func writeRows(b *strings.Builder, part string, rows []Row) {
 	for _, program := range columns {
 		header = append(header, ProgramTitle(program))
 	}
-	row(b, append(header, "Disk bytes", "Median ms", "p99 ms")...)
-	row(b, append([]string{"--:", "--:", "---", "---"}, slices.Repeat([]string{"--:"}, len(columns)+3)...)...)
+	if part == Scale {
+		header = append(header, "Busiest node")
+	}
+	header = append(header, "Disk bytes", "Median ms", "p99 ms")
+	row(b, header...)
+	row(b, append([]string{"--:", "--:", "---", "---"}, slices.Repeat([]string{"--:"}, len(header)-4)...)...)
 	for _, r := range rows {
 		_, value := varied(part, r.Setup)
 		line := []string{value, r.partitions(), "`" + r.Cells[0].ID + "`", r.clients()}
 		for _, program := range columns {
 			line = append(line, r.Cell(program).rateAndCPU())
 		}
-		disk, p50, p99 := "", "", ""
+		busiest, disk, p50, p99 := "", "", "", ""
 		if c := r.Cell(system.Kahuna); c.OK() {
-			disk, p50, p99 = c.diskBytes(), c.show(P50Ms), c.show(P99Ms)
+			busiest, disk, p50, p99 = c.show(BusiestCPU), c.diskBytes(), c.show(P50Ms), c.show(P99Ms)
+		}
+		if part == Scale {
+			line = append(line, busiest)
 		}
 		row(b, append(line, disk, p50, p99)...)
+	}
+	b.WriteByte('\n')
+}
+
+// writePartitions compares a cluster that has one partition with one that has more.
+func writePartitions(b *strings.Builder, one, more *Report) {
+	fmt.Fprintf(b, "### What partitions cost\n\nMedian of %s of %g s.\n\n", count(one.Rounds, "round"), one.SecondsS)
+	row(b, "Workload", count(one.Partitions, "partition"), count(more.Partitions, "partition"), "Ratio")
+	row(b, "---", "--:", "--:", "--:")
+	for _, r := range Rows(one) {
+		c := r.Cells[0]
+		other, ratio := more.Cell(c.System, c.ID), "-"
+		if c.OK() && other.OK() {
+			ratio = fmt.Sprintf("%.2f", other.Median[OpsPerSecond]/c.Median[OpsPerSecond])
+		}
+		row(b, "`"+c.ID+"`", c.rateAndCPU(), other.rateAndCPU(), ratio)
 	}
 	b.WriteByte('\n')
 }

@@ -83,7 +83,7 @@ func (d *etcdDriver) Close() error {
 // Supports is false for what etcd lacks: pipelines, scripts, lists, streams and expiry without a lease.
 func (d *etcdDriver) Supports(w Workload) bool {
 	switch w.Kind {
-	case GetExpiring, Limiter, Queue, BlockedPop, Stream:
+	case GetExpiring, Limiter, Queue, BlockedPop, Stream, HotMulti, HotScript, Invoice:
 		return false
 	}
 	return w.Pipeline == 1

@@ -61,6 +61,8 @@ func (d *respDriver) Supports(w Workload) bool {
 		return d.dialect.lockHot(nil, 0) != nil
 	case Snapshot, Scan, SetAndScan:
 		return d.dialect.ordered()
+	case Invoice:
+		return d.dialect.ordered() && d.hasStreams() // Only Kahuna has sequences.
 	case Stream:
 		return d.hasStreams()
 	}
@@ -126,7 +128,13 @@ func (d *respDriver) newWorker(c *resp.Conn, w Workload, n int) (load.Worker, er
 	case GetExpiring:
 		return newExpiringGetWorker(c, rng, n)
 	case Limiter:
-		return newLimiterWorker(c, rng)
+		return newLimiterWorker(c, rng, w.Pipeline)
+	case HotMulti:
+		return newHotMultiWorker(c, rng), nil
+	case HotScript:
+		return newHotScriptWorker(c)
+	case Invoice:
+		return newInvoiceWorker(c)
 	case Queue:
 		return newQueueWorker(c, rng, n)
 	case BlockedPop:

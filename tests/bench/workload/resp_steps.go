@@ -53,21 +53,29 @@ func (w *stepWorker) Do(t *load.Tally) error {
 		if err := w.Flush(); err != nil {
 			return err
 		}
-		for unread, at := int64(1), 0; unread > 0; unread, at = unread-1, at+1 {
-			if err := w.Read(&w.reply); err != nil {
-				return err
-			}
-			if w.reply.Kind == resp.Array {
-				unread += w.reply.Int
-			}
-			if right && !s.accepts(at, &w.reply) {
-				right = false
-				t.Wrong("%s answered %s", s.command[0], &w.reply)
-			}
+		if err := w.read(t, &s, &right); err != nil {
+			return err
 		}
 	}
 	if right {
 		t.Right()
+	}
+	return nil
+}
+
+// read reads the reply of a step. If that is the operation's first wrong reply, it reports it and clears right.
+func (w *stepWorker) read(t *load.Tally, s *step, right *bool) error {
+	for unread, at := int64(1), 0; unread > 0; unread, at = unread-1, at+1 {
+		if err := w.Read(&w.reply); err != nil {
+			return err
+		}
+		if w.reply.Kind == resp.Array {
+			unread += w.reply.Int
+		}
+		if *right && !s.accepts(at, &w.reply) {
+			*right = false
+			t.Wrong("%s answered %s", s.command[0], &w.reply)
+		}
 	}
 	return nil
 }

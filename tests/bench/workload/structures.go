@@ -39,22 +39,19 @@ func newExpiringGetWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker
 	return &getWorker{client: client{Conn: c}, rng: rng, keys: keys, asked: make([][]byte, 1)}, flushOK(c, keys.count)
 }
 
-// limiterWorker counts a request in the window of a random key.
-type limiterWorker struct {
-	stepWorker
-	rng *rand.Rand
-}
-
-func newLimiterWorker(c *resp.Conn, rng *rand.Rand) (load.Worker, error) {
+// newLimiterWorker returns a worker that counts requests in the windows of random keys.
+func newLimiterWorker(c *resp.Conn, rng *rand.Rand, pipeline int) (load.Worker, error) {
 	sha, err := loadScript(c, scriptLimiter)
-	steps := []step{{command: command("EVALSHA", sha, "1", ""), right: isPositive}}
-	return &limiterWorker{stepWorker{client: client{Conn: c}, steps: steps}, rng}, err
-}
-
-func (w *limiterWorker) Do(t *load.Tally) error {
-	key := &w.steps[0].command[3]
-	*key = keySpace{"limit:", Keys}.random(*key, w.rng)
-	return w.stepWorker.Do(t)
+	steps := make([]step, pipeline)
+	for i := range steps {
+		steps[i] = step{command: command("EVALSHA", sha, "1", ""), right: isPositive}
+	}
+	return newPipelineWorker(c, steps, func(steps []step) {
+		for i := range steps {
+			key := &steps[i].command[3]
+			*key = keySpace{"limit:", Keys}.random(*key, rng)
+		}
+	}), err
 }
 
 // newQueueWorker returns a worker that pushes to one end of a shared list and pops from the other.

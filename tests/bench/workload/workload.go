@@ -30,6 +30,9 @@ const (
 	Queue                   // push to a shared list, and pop from it
 	BlockedPop              // wait for the element that all workers share, and put it back
 	Stream                  // add to a shared stream, read in a consumer group, and acknowledge
+	HotMulti                // set one of Keys keys and increment a shared counter in one MULTI
+	HotScript               // a script that increments two shared counters
+	Invoice                 // a script that writes a new key, a shared sequence and a shared stream
 )
 
 // Keys is how many keys Set and Get use by default; ValueBytes is the size of every value but where a
@@ -59,24 +62,28 @@ func (w Workload) valueBytes() int {
 
 // IDs of the workloads.
 const (
-	IDSet         = "set"
-	IDSetOne      = "set-c1"
-	IDSetPiped    = "set-p16"
-	IDGet         = "get"
-	IDLock        = "lock"
-	IDSequence    = "seq"
-	IDTwoSlots    = "txn-2slots"
-	IDTwoOne      = "txn-2slots-c1"
-	IDOneSlot     = "txn-1slot"
-	IDLockHot     = "lock-hot"
-	IDScan        = "scan"
-	IDSnapshot    = "snapshot"
-	IDSetAndScan  = "set-scan"
-	IDSetExpiring = "set-ex-p16"
-	IDGetExpiring = "get-ex"
-	IDLimiter     = "limiter"
-	IDQueue       = "queue"
-	IDStream      = "stream"
+	IDSet          = "set"
+	IDSetOne       = "set-c1"
+	IDSetPiped     = "set-p16"
+	IDGet          = "get"
+	IDLock         = "lock"
+	IDSequence     = "seq"
+	IDTwoSlots     = "txn-2slots"
+	IDTwoOne       = "txn-2slots-c1"
+	IDOneSlot      = "txn-1slot"
+	IDLockHot      = "lock-hot"
+	IDScan         = "scan"
+	IDSnapshot     = "snapshot"
+	IDSetAndScan   = "set-scan"
+	IDSetExpiring  = "set-ex-p16"
+	IDGetExpiring  = "get-ex"
+	IDLimiter      = "limiter"
+	IDQueue        = "queue"
+	IDStream       = "stream"
+	IDLimiterPiped = "limiter-p16"
+	IDHotMulti     = "hot-multi"
+	IDHotScript    = "hot-script"
+	IDInvoice      = "invoice"
 )
 
 // All returns all workloads. clients is the number of connections unless a workload fixes it.
@@ -104,6 +111,10 @@ func All(clients int) []Workload {
 		{ID: IDTwoSlots, Kind: TxnTwoSlots, Clients: clients, Pipeline: 1},
 		{ID: IDTwoOne, Kind: TxnTwoSlots, Clients: 1, Pipeline: 1},
 		{ID: IDLimiter, Kind: Limiter, Clients: clients, Pipeline: 1},
+		{ID: IDLimiterPiped, Kind: Limiter, Clients: clients, Pipeline: 16},
+		{ID: IDHotMulti, Kind: HotMulti, Clients: clients, Pipeline: 1},
+		{ID: IDHotScript, Kind: HotScript, Clients: clients, Pipeline: 1},
+		{ID: IDInvoice, Kind: Invoice, Clients: clients, Pipeline: 1},
 		{ID: IDQueue, Kind: Queue, Clients: clients, Pipeline: 1},
 		{ID: "pop-blocked", Kind: BlockedPop, Clients: clients, Pipeline: 1},
 		{ID: IDStream, Kind: Stream, Clients: clients, Pipeline: 1},
@@ -127,6 +138,7 @@ var titles = map[Kind]string{
 	Snapshot: "historical GET", Scan: "scan of 100 keys", SetAndScan: "SET during a full scan",
 	SetExpiring: "SET EX", GetExpiring: "GET of an expiring key", Limiter: "limiter script",
 	Queue: "RPUSH+LPOP pair", BlockedPop: "blocked pop", Stream: "XADD+XREADGROUP+XACK",
+	HotMulti: "MULTI with a shared counter", HotScript: "script on two hot keys", Invoice: "invoice script",
 }
 
 // Title names the workload in a table.
