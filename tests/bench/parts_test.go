@@ -38,8 +38,11 @@ func TestStages(t *testing.T) {
 			"5x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline redis] get/50",
 			"5x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna-leader baseline-leader etcd-leader] get/50"},
 		"--baseline old --parts scale --workloads set --seconds 1 --rounds 2": {
-			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [kahuna] set/150 set-p16/50; 9 nodes, 9 partitions, 10,000 keys: [kahuna] set/450",
-			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [baseline] set/150 set-p16/50; 9 nodes, 9 partitions, 10,000 keys: [baseline] set/450"},
+			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [kahuna] set/150; 9 nodes, 9 partitions, 10,000 keys: [kahuna] set/450",
+			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [baseline] set/150; 9 nodes, 9 partitions, 10,000 keys: [baseline] set/450"},
+		"--parts partitions --workloads hot": {
+			"3x1.5s; 3 nodes, 1 partition, 10,000 keys: [kahuna] hot-multi/50 hot-script/50" +
+				"; 3 nodes, 6 partitions, 10,000 keys: [kahuna] hot-multi/50 hot-script/50"},
 		"--parts delay --systems kahuna --round-trips 5ms --workloads limiter|txn": {
 			"1x1.5s; 3 nodes, 1 partition, 10,000 keys, 5 ms round trip: [kahuna-leader] limiter/50" +
 				"; 3 nodes, 2 partitions, 10,000 keys, 5 ms round trip: [kahuna] txn-2slots/50"},
@@ -58,8 +61,8 @@ func TestStages(t *testing.T) {
 			t.Errorf("%s:\ngot  %q\nwant %q", flags, got, want)
 		}
 	}
-	if got := describeStages(t, "--baseline old --parts all"); len(got) != 8 {
-		t.Errorf("all parts have %d stages, want 8: %q", len(got), got)
+	if got := describeStages(t, "--baseline old --parts all"); len(got) != 9 {
+		t.Errorf("all parts have %d stages, want 9: %q", len(got), got)
 	}
 }
 

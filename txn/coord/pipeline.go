@@ -193,7 +193,6 @@ func (c *Coordinator) runJoined(ctx context.Context, ops []op.Op) ([]op.Outcome,
 		return slices.Repeat([]op.Outcome{{Err: err}}, len(ops)), nil
 	case errors.Is(err, ErrConflict):
 		c.stats.conflicts.Add(1)
-		c.contended.Add(writtenKeys(ops))
 	}
 	out := make([]op.Outcome, len(results))
 	for i := range results {

@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +22,7 @@ type pipelineQueue struct {
 	c           *Coordinator
 	queue       contention.Queue[*queuedPipeline]
 	pausedUntil atomic.Pointer[time.Time]
+	lastID      atomic.Uint64 // of this node's latest commit of a pipeline
 }
 
 type queuedPipeline struct {
@@ -108,7 +110,18 @@ func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Re
 		d.parts[i].markPipelined(len(ops))
 	}
 	d.ctx = ctx
-	d.send = func(_ context.Context, parts []op.Op) []op.Outcome { return c.router.Try(brief, parts) }
+	// The intents of the commit before this one may just be unresolved. Any others mean contention.
+	previous := op.TxnID(c.pipelines.lastID.Swap(uint64(d.id)))
+	contended := func(out op.Outcome) bool {
+		return out.Status == op.Conflict || out.Intent != nil && out.Intent.Txn != previous
+	}
+	d.send = func(_ context.Context, parts []op.Op) []op.Outcome {
+		out := c.router.Try(brief, parts)
+		if slices.ContainsFunc(out, contended) {
+			c.contended.Add(writtenKeys(ops))
+		}
+		return out
+	}
 	d.abortWait = pipelineTimeout // The commands run again at once, and must not meet the intents.
 	at, err := d.parallel(len(ops))
 	if err != nil {

@@ -253,6 +253,7 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 	for k, i := range b.index {
 		res := results[k]
 		if res.Status == op.Blocked {
+			t.out[i].Intent = res.Intent
 			running := t.unblock(res.Intent)
 			if running && t.how == failOnIntents {
 				res = op.Result{Status: op.Conflict}
@@ -274,6 +275,9 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 		if res.Status.Retryable() {
 			// The later writes were rejected too, and the later reads run again to keep the order.
 			return append(rest, b.index[k:]...)
+		}
+		if t.how == failOnIntents {
+			res.Intent = t.out[i].Intent
 		}
 		t.out[i] = op.Outcome{Result: res}
 		t.size += res.DataBytes()
