@@ -232,3 +232,15 @@ func TestFastPathTimestampEndsWithItsEpoch(t *testing.T) {
 		})
 	}
 }
+
+// Writes and snapshots take a key to be gone from its expiry time on, so a read must agree at that very timestamp.
+func TestKeyIsGoneAtItsExpiryTime(t *testing.T) {
+	withExpiringKey(t, func(w *expiryRig) {
+		for _, now := range []op.Timestamp{w.expiry - 1, w.expiry} {
+			w.stale = now
+			if found := w.get("session")[0].Found; found != (now < w.expiry) {
+				w.t.Errorf("found: %v, %d timestamps before the expiry", found, w.expiry-now)
+			}
+		}
+	})
+}

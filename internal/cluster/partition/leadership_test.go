@@ -305,3 +305,46 @@ func TestKeyQueuesNeedNoConfirmation(t *testing.T) {
 		}
 	})
 }
+
+// Each change is reported by the leader that applies it, or else by the one that has proposed it.
+func TestWhoReportsChanges(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		term := w.term.Load()
+		reports := func(proposedIn uint64) bool {
+			w.takeEvents()
+			w.observe([]mvcc.Change{{Name: op.Key([]byte("a")), Term: proposedIn}})
+			return w.takeEvents() == "[changed]"
+		}
+		if !reports(term - 1) {
+			t.Error("a leader does not report an entry of an earlier term")
+		}
+		w.follow()
+		if !reports(term) || reports(term+1) {
+			t.Error("a former leader must report exactly its own entries")
+		}
+	})
+}
+
+// The load of another leadership or range says nothing about where to split this one.
+func TestMeasurementRestartsWithTheLeaderEpoch(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		now := time.Duration(0)
+		measured := func() time.Duration {
+			now += time.Second
+			return w.Measure(now, 1, time.Hour).Measured
+		}
+		measured()
+		for i, change := range []func(){w.split, func() { w.term.Add(1) }, w.follow} {
+			if measured() == 0 {
+				t.Errorf("nothing is measured before change %d", i)
+			}
+			change()
+			if measured() != 0 {
+				t.Errorf("the measurement continues after change %d", i)
+			}
+		}
+		if measured() != 0 {
+			t.Error("a follower measures its load")
+		}
+	})
+}

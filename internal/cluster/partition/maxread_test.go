@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"kahuna/internal/op"
 )
@@ -170,4 +171,28 @@ func TestMaxReadFastPath(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// Other entries that end meanwhile do not prolong a read's wait for an entry without timestamps.
+func TestReadOvertakesAfterAFixedTime(t *testing.T) {
+	for name, read := range map[string]func(context.Context, *maxReadTimestamp) error{
+		"at a timestamp": func(ctx context.Context, f *maxReadTimestamp) error { return f.raise(ctx, 10) },
+		"of the current state": func(ctx context.Context, f *maxReadTimestamp) error {
+			return f.awaitWrites(ctx, f.arrive(), getsOf("k"))
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var f maxReadTimestamp
+			f.register(writeSet{all: true})
+			ended := make(chan error, 1)
+			go func() { ended <- read(t.Context(), &f) }()
+			for range 4 {
+				time.Sleep(overtakeAfter / 3)
+				f.end(f.register(writeSet{}))
+			}
+			if len(ended) == 0 {
+				t.Errorf("a read %s still waits", name)
+			}
+		})
+	}
 }

@@ -244,3 +244,19 @@ func TestWriteUsesTheFastPath(t *testing.T) {
 		}
 	})
 }
+
+func TestUpgradeOfAPartitionIsRetried(t *testing.T) {
+	oracle := &counterClock{}
+	tune := func(cfg *Config) { cfg.Timestamps, cfg.Version = oracle, clusterversion.New(op.Oldest) }
+	onReplicaOf(t, tune, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		oracle.down.Store(true)
+		r.cfg.Version.Raise(op.Newest)
+		time.Sleep(upgradeRetry / 2)
+		oracle.down.Store(false)
+		time.Sleep(upgradeRetry)
+		if v := r.machine.Version(); v != op.Newest {
+			t.Errorf("the partition stays at version %d", v)
+		}
+	})
+}

@@ -78,8 +78,8 @@ func confirm(a *PessimisticLocks, id op.TxnID) op.Result {
 func TestWoundWait(t *testing.T) {
 	a, _ := newPessimisticTable()
 	ask(a, 5)
-	if w, res := ask(a, 5); w != nil || !res.Done {
-		t.Fatal("a transaction waits for itself")
+	if w, res := ask(a, 5); w != nil || !res.Done || a.txns[5].wounded {
+		t.Fatal("a transaction conflicts with itself")
 	}
 	if _, res := ask(a, 4); !res.Done {
 		t.Fatal("an older transaction waits for a younger one")

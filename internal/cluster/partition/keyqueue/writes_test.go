@@ -273,3 +273,69 @@ func TestWritesBehindRemoteLatches(t *testing.T) {
 		u.Release()
 	})
 }
+
+// All queues order their waiting latches in the same way. A write that passes a remote latch in one
+// queue must pass the later latches in its other queues too, or they would wait in a cycle.
+func TestWriteThatPassesARemoteLatchCannotDeadlock(t *testing.T) {
+	withTable(t, func(t *testing.T, l *table) {
+		holder := l.hold(k, j)
+		l.remote(op.LatchAcquire, 1, k, "{b}third")
+		local := l.ask("{b}third", j)
+		l.admit(set(k), set(j))
+		holder.Release()
+		l.expectLog(k, j)
+		l.remote(op.LatchRelease, 1, k)
+		if !local.granted() {
+			t.Error("the local latch still waits")
+		}
+	})
+}
+
+// A write waits for the holder of each of its keys, also for one that has arrived after a remote latch
+// that the write passes.
+func TestWriteDoesNotPassAHolder(t *testing.T) {
+	withTable(t, func(t *testing.T, l *table) {
+		first := l.hold(k)
+		l.remote(op.LatchAcquire, 1, k)
+		later := l.hold(j)
+		l.admit(set(k), set(j))
+		first.Release()
+		l.expectLog()
+		later.Release()
+		l.expectLog(k, j)
+	})
+}
+
+// The timer of a latch that has ended may still fire, and must leave the transaction's next latch alone.
+func TestEndOfAnEarlierRemoteLatch(t *testing.T) {
+	withTable(t, func(t *testing.T, l *table) {
+		l.remote(op.LatchAcquire, 1, k)
+		earlier := l.Latches.remote[1]
+		l.remote(op.LatchRelease, 1, k)
+		l.remote(op.LatchAcquire, 1, k)
+		l.mu.Lock()
+		l.endRemote(earlier)
+		l.mu.Unlock()
+		l.remote(op.LatchRelease, 1, k)
+		if l.InUse() {
+			t.Error("the second latch was not released")
+		}
+	})
+}
+
+// The success of earlier effects says nothing about a plain write that was queued behind them.
+func TestReleaseKeepsAnUntrackedWrite(t *testing.T) {
+	withTable(t, func(t *testing.T, l *table) {
+		first := l.hold(k)
+		l.mustSubmit(first, "1")
+		second := l.hold(k)
+		l.expectLog(k)
+		l.mustSubmit(second, "2")
+		l.admit(set(k))
+		first.Release()
+		if l.ask(k).ended() {
+			t.Error("the next latch did not wait")
+		}
+		l.expectLog(k, k)
+	})
+}
