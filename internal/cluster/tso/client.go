@@ -204,7 +204,7 @@ func refuseIfDeposed(err error) error {
 // termWithVoter returns the term in which this node leads the meta group, if this node and voter
 // form a quorum. Otherwise it returns 0.
 func (s *Service) termWithVoter(voter string) uint64 {
-	r := s.deps.Replica(fsm.Meta)
+	r := s.local.replica(fsm.Meta)
 	if voter == "" || r == nil {
 		return 0
 	}

@@ -18,7 +18,7 @@ func (s *Service) Fetch(ctx context.Context, node, addr string, n int) (op.Times
 // the service's own requests alone.
 func (s *Service) FetchAskingVoters(ctx context.Context, node, addr string) (op.Timestamp, bool) {
 	s.deps.Endpoint.AddAddress(node, addr)
-	own := &Service{cfg: s.cfg, deps: s.deps, voters: voterMemory{state: voterState{needed: true}}}
+	own := &Service{cfg: s.cfg, deps: s.deps, local: s.local, voters: voterMemory{state: voterState{needed: true}}}
 	_, _ = unconfirmedMethod.Call(ctx, s.deps.Endpoint, node, 1) // This measures the round trip.
 	own.fetchAskingVoters(ctx, node, 1)                          // This learns the term and the voters.
 	return own.fetchAskingVoters(ctx, node, 1)

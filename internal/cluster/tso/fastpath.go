@@ -55,7 +55,7 @@ func (s *Service) MaintainFastPath(ctx context.Context, state *placement.State) 
 		s.oracle.revoke()
 		return
 	}
-	r := s.deps.Replica(state.Ranges[0].ID)
+	r := s.local.replica(state.Ranges[0].ID)
 	if r == nil || !r.Leads() {
 		s.followPartitionLeader(ctx, state)
 		return
@@ -69,7 +69,7 @@ func (s *Service) MaintainFastPath(ctx context.Context, state *placement.State) 
 	if s.confirmLeadership(ctx) != nil {
 		return
 	}
-	if _, now, err := s.readMeta(); err == nil && len(now.Ranges) == 1 {
+	if _, now, err := s.local.readMeta(); err == nil && len(now.Ranges) == 1 {
 		s.oracle.enable(epoch, revocations)
 	}
 }

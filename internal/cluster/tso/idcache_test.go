@@ -136,7 +136,7 @@ func (r *stallingSource) Now(_ context.Context, n int) (op.Timestamp, error) {
 
 // An estimate is not below the time of its call, and is ahead by no more than a usual request takes.
 func TestEstimateAfterStall(t *testing.T) {
-	const ms, oneWay = time.Millisecond, 10 * time.Millisecond
+	const oneWay = 10 * ms
 	for name, tc := range map[string]struct {
 		warm    bool // whether the cache has seen usual requests, so that the stall hits a refill
 		stalls  []time.Duration
@@ -208,4 +208,104 @@ func TestIDPredicts(t *testing.T) {
 			t.Errorf("%+v: got %t", tc, got)
 		}
 	}
+}
+
+func TestIDPredictsExactly(t *testing.T) {
+	id := ID{TS: op.Timestamp(1).Add(1000), Asked: noon, Received: noon.Add(20 * ms)}
+	asked := noon.Add(time.Second)
+	for elapsed, want := range map[int64]bool{974: false, 975: true, 1015: true, 1016: false} {
+		if got := id.Predicts(id.TS.Add(elapsed), asked, asked.Add(10*ms)); got != want {
+			t.Errorf("%d ms of cluster time: got %t", elapsed, got)
+		}
+	}
+	if id.Predicts(id.TS.Add(1000), asked, asked.Add(requestTimeMax)) {
+		t.Error("a slow request confirms the estimate")
+	}
+}
+
+func TestSlowRequests(t *testing.T) {
+	var r requestTimes
+	at := noon
+	for _, tc := range []struct {
+		took time.Duration
+		slow bool
+	}{{51 * ms, true}, {101 * ms, false}, {200 * ms, true}, {249 * ms, false}, {250 * ms, true}, {10 * ms, false}, {61 * ms, true}} {
+		if got := r.add(ID{Asked: at, Received: at.Add(tc.took)}); got != tc.slow {
+			t.Errorf("%+v: got %t", tc, got)
+		}
+		at = at.Add(tc.took)
+	}
+}
+
+// A response that another has overtaken does not replace the later block, and a failed request none.
+func TestIDCacheKeepsTheLatestBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &IDCache{BlockSize: 4}
+		for _, first := range []op.Timestamp{20, 10, 0} {
+			c.Allocate = func(context.Context, int) (op.Timestamp, error) {
+				if first == 0 {
+					return 30, errNotLeader
+				}
+				return first, nil
+			}
+			if id, err := c.allocate(t.Context(), time.Now()); id.TS != first || (err != nil) != (first == 0) {
+				t.Errorf("got %+v, %v; want %d", id, err, first)
+			}
+		}
+		time.Sleep(time.Hour)
+		for _, want := range []op.Timestamp{21, 22, 23, 0} {
+			if got := c.Cached(); got != want {
+				t.Errorf("got ID %d, want %d", got, want)
+			}
+		}
+	})
+}
+
+// Stocked starts one refill when half of the block or of its lifetime is used, and never exceeds either.
+func TestStockLimits(t *testing.T) {
+	for _, tc := range []struct {
+		calls             int
+		pause             time.Duration
+		refills, requests int
+		recent            bool
+	}{
+		{3, 50 * ms, 0, 1, true}, {4, 51 * ms, 1, 1, false}, {7, time.Second, 1, 1, false}, {8, time.Second, 1, 2, true},
+		{1, 30 * time.Second, 0, 1, false}, {1, 30*time.Second + 1, 1, 1, false}, {1, time.Minute, 1, 1, false}, {1, time.Minute + 1, 0, 2, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, refills := &countingSource{}, 0
+			c := &IDCache{Allocate: r.Now, BlockSize: 8, MaxAge: 50 * ms, Go: func(func(context.Context)) bool { refills++; return true }}
+			for range tc.calls {
+				_, _, _ = c.Stocked(t.Context())
+			}
+			time.Sleep(tc.pause)
+			if id, recent, _ := c.Stocked(t.Context()); refills != tc.refills || r.asked != tc.requests || recent != tc.recent || int(id.TS) > 9 {
+				t.Errorf("%+v: got %d, %t after %d refills and %d requests", tc, id.TS, recent, refills, r.asked)
+			}
+		})
+	}
+}
+
+// Callers share a refill only while it is recent and in flight, because they need a fresh timestamp.
+func TestRefillIsSharedWhileRecent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var started []func(context.Context)
+		c := &IDCache{Allocate: (&countingSource{}).Now, BlockSize: 8, MaxAge: 50 * ms}
+		c.Go = func(f func(context.Context)) bool { started = append(started, f); return len(started) < 3 }
+		first := c.Refill()
+		shared := c.Refill()
+		time.Sleep(c.MaxAge + 1)
+		second := c.Refill()
+		started[0](t.Context())
+		if shared != first || second == first || c.Refill() != second {
+			t.Errorf("%d refills were started, want two", len(started))
+		}
+		if id, err := first.Await(t.Context()); id.TS != 1 || err != nil {
+			t.Errorf("the first refill returned %+v, %v", id, err)
+		}
+		started[1](t.Context())
+		if id, err := c.Refill().Await(t.Context()); err == nil {
+			t.Errorf("a refill that could not start returned %+v", id)
+		}
+	})
 }

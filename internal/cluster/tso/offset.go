@@ -9,7 +9,6 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/text"
-	"kahuna/internal/state/fsm"
 )
 
 // Cluster time cannot step back, so it stays ahead after the wall clocks were set back. It then reaches
@@ -63,9 +62,7 @@ func (s *Service) Ahead() (ahead time.Duration, wall time.Time) {
 // storedOffset returns a lower limit of the offset, from the bound in the local meta replica. A node
 // accepts commands before it has heard from the leader, and they run once it has.
 func (s *Service) storedOffset() time.Duration {
-	snap := s.deps.Store.Snapshot()
-	defer snap.Close()
-	bound, err := fsm.TimestampBound(snap)
+	bound, _, err := s.local.readMeta()
 	if err != nil {
 		return 0
 	}

@@ -325,3 +325,148 @@ func TestOracleFastPath(t *testing.T) {
 		})
 	}
 }
+
+// No timestamp reaches the bound, and a bound that an earlier leadership proposed does not count.
+func TestOracleStaysBelowTheBound(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		now := op.FromUnixMilli(noon.UnixMilli())
+		o, results := newOracle(c, &bound{}), make(chan error)
+		defer o.close()
+		defer close(results)
+		o.raise = func(until op.Timestamp) (op.Timestamp, error) { return until, <-results }
+		lead := func(term uint64) {
+			if err := o.lead(leadership{term: term, bound: now + 10, origin: wallOrigin(c).low, ahead: time.Second}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		allocates := func(n int) bool {
+			_, wait, err := o.take(n)
+			return wait == nil && err == nil
+		}
+		lead(1)
+		if allocates(11) || !allocates(10) || allocates(1) {
+			t.Error("the oracle does not allocate exactly the ten timestamps below its bound")
+		}
+		results <- errNoQuorum
+		synctest.Wait()
+		if allocates(1) {
+			t.Error("the oracle uses a bound whose proposal has failed")
+		}
+		lead(3)
+		results <- nil
+		synctest.Wait()
+		if allocates(11) {
+			t.Error("the oracle uses a bound that it proposed in an earlier term")
+		}
+	})
+}
+
+// The fast path returns nothing where an ordinary request would wait or fail.
+func TestFastPathDoesNotWait(t *testing.T) {
+	epoch := partition.LeaderEpoch{Partition: 1, Term: 1}
+	for name, spoil := range map[string]func(*oracle, *steppedClock){
+		"beyond the bound": func(*oracle, *steppedClock) { time.Sleep(time.Minute) },
+		"after a step":     func(_ *oracle, c *steppedClock) { c.step(lagMax + 1) },
+		"after a burst":    func(o *oracle, _ *steppedClock) { o.nextLocal(epoch, (burstMilli+1)<<op.CounterBits) },
+		"follower":         func(o *oracle, _ *steppedClock) { o.follow(); o.enable(epoch, o.revocationCount()) },
+	} {
+		inBubble(t, func(t *testing.T, c *steppedClock) {
+			o := newOracle(c, &bound{})
+			defer o.close()
+			next(t, o, 1)
+			o.enable(epoch, o.revocationCount())
+			spoil(o, c)
+			if ts, ok := o.nextLocal(epoch, 1); ok {
+				t.Errorf("%s: got %d", name, ts)
+			}
+		})
+	}
+}
+
+// A lag of up to lagMax is made up gradually, without a wait, and a larger one with a step.
+func TestOracleStepsBeyondLagMax(t *testing.T) {
+	for lag, want := range map[time.Duration]time.Duration{lagMax: 0, lagMax + ms: lagMax + ms} {
+		inBubble(t, func(t *testing.T, c *steppedClock) {
+			time.Sleep(time.Minute)
+			o := newOracle(c, &bound{})
+			defer o.close()
+			next(t, o, 1)
+			c.step(lag)
+			_, first, _ := o.take(1)
+			_, second, _ := o.take(1)
+			if step, _ := o.steer(pollOf(c, 1)); step != want || (first != nil) != (want > 0) || first != second {
+				t.Errorf("a lag of %v causes a step of %v, and allocations wait: %t", lag, step, first != nil)
+			}
+			c.step(time.Hour)
+			_, wait, _ := o.take(1)
+			if wait == nil {
+				t.Fatalf("after a lag of %v, the oracle ignores a step", lag)
+			}
+			o.follow()
+			<-wait.done
+		})
+	}
+}
+
+// The oracle does not wait for a poll at each step of a clock that the majority has outvoted.
+func TestOracleIgnoresOutvotedClock(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		o := newOracle(c, &bound{})
+		defer o.close()
+		next(t, o, 1)
+		c.step(time.Hour)
+		_, _ = o.steer(pollOf(c, 3, -time.Hour, -time.Hour))
+		c.step(time.Hour)
+		if _, wait, err := o.take(1); wait != nil || err != nil {
+			t.Errorf("the allocation waits: %v", err)
+		}
+	})
+}
+
+func TestOracleLimits(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		time.Sleep(time.Minute)
+		b := &bound{}
+		o := newOracle(c, b)
+		defer o.close()
+		next(t, o, burstMilli<<op.CounterBits+1)
+		if took := timed(func() { next(t, o, 1); next(t, o, 1) }); took != burstMilli*ms {
+			t.Errorf("after a burst, the oracle waited for %v", took)
+		}
+		for _, beyond := range []time.Duration{0, ms} {
+			now := op.FromUnixMilli(c.Wall().UnixMilli())
+			if err := leadAtBound(o, 2, now.Add(-(o.jump + beyond).Milliseconds())); (err != nil) != (beyond > 0) {
+				t.Errorf("a jump of %v beyond the limit: %v", beyond, err)
+			}
+		}
+		o.follow()
+		before := b.at
+		o.maintain(10_000 * 24 * time.Hour)
+		synctest.Wait()
+		if b.at != before {
+			t.Error("a follower has raised the bound")
+		}
+		if err := o.lead(leadership{term: 3, bound: op.MaxTimestamp, floor: op.MaxTimestamp - 2, ahead: time.Second}); err != nil {
+			t.Fatal(err)
+		}
+		if g, wait, err := o.take(2); err == nil {
+			t.Errorf("at the end of time: %+v, %v", g, wait)
+		}
+	})
+}
+
+// Allocations near the bound share one proposal.
+func TestOracleProposesOneBoundAtATime(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		o := newOracle(c, &bound{})
+		defer o.close()
+		o.raise = func(until op.Timestamp) (op.Timestamp, error) {
+			time.Sleep(ms)
+			return until, nil
+		}
+		_, first, _ := o.take(1)
+		if _, second, _ := o.take(1); first == nil || second != first {
+			t.Error("the two allocations do not wait for the same proposal")
+		}
+	})
+}

@@ -48,7 +48,9 @@ func inWorld(t *testing.T, l layout, test func(w *world)) {
 			w.clocks = append(w.clocks, clustertest.Clock())
 		}
 		w.Version = l.version
-		w.Tune = func(i int, cfg *node.Config) { cfg.Clock, cfg.Logger = w.clocks[i], zerolog.New(&w.log).Level(zerolog.InfoLevel) }
+		w.Tune = func(i int, cfg *node.Config) {
+			cfg.Clock, cfg.Logger = w.clocks[i], zerolog.New(&w.log).Level(zerolog.InfoLevel)
+		}
 		w.OpenAll()
 		w.Wait(func() error {
 			if voters := w.Nodes[0].Router().State().MetaVoters; len(voters) != l.nodes {

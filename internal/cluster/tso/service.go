@@ -19,7 +19,6 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -52,7 +51,6 @@ type Config struct {
 // Routes is the part of the routing table that a Service uses.
 type Routes interface {
 	State() *placement.State
-	Version() *clusterversion.Tracker
 	KnownLeader(id uint32) string
 	RemoteLeader(id uint32) string
 	ForgetHint(id uint32, node string)
@@ -91,6 +89,7 @@ type Deps struct {
 type Service struct {
 	cfg         Config
 	deps        Deps
+	local       localState
 	ctx         context.Context
 	oracle      *oracle
 	client      client
@@ -120,7 +119,7 @@ var errNoMetaReplica = errors.New("the meta replica is not open on this node")
 func New(ctx context.Context, cfg Config, deps Deps) *Service {
 	s := &Service{
 		cfg: cfg, deps: deps, ctx: ctx, witness: newWitness(deps.Clock), reservation: reservation{wanted: make(chan struct{}, 1)},
-		jumpErrors: rate.Sometimes{Interval: time.Minute},
+		jumpErrors: rate.Sometimes{Interval: time.Minute}, local: nodeState{deps.Store, cfg.StateKey, deps.Replica},
 	}
 	s.oracle = &oracle{
 		clock: deps.Clock, jump: cfg.MaxJump, confirm: s.confirmLeadership, raise: s.raiseBound,
@@ -156,7 +155,7 @@ func (s *Service) Close() {
 
 // Next allocates n consecutive timestamps and returns the first. It does not retry.
 func (s *Service) Next(ctx context.Context, n int) (op.Timestamp, error) {
-	if r := s.deps.Replica(fsm.Meta); r != nil && r.Leads() {
+	if r := s.local.replica(fsm.Meta); r != nil && r.Leads() {
 		return s.oracle.Next(ctx, n)
 	}
 	return s.client.next(ctx, n)
@@ -224,7 +223,7 @@ func (s *Service) maintainBound(ctx context.Context) {
 
 // confirmLeadership has a quorum confirm that this node leads the meta group.
 func (s *Service) confirmLeadership(ctx context.Context) error {
-	r := s.deps.Replica(fsm.Meta)
+	r := s.local.replica(fsm.Meta)
 	if r == nil {
 		return errNoMetaReplica
 	}
@@ -235,7 +234,7 @@ func (s *Service) confirmLeadership(ctx context.Context) error {
 func (s *Service) raiseBound(until op.Timestamp) (op.Timestamp, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, max(s.cfg.BoundAhead, DefaultBoundAhead))
 	defer cancel()
-	r := s.deps.Replica(fsm.Meta)
+	r := s.local.replica(fsm.Meta)
 	if r == nil {
 		return 0, errNoMetaReplica
 	}

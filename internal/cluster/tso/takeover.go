@@ -7,10 +7,8 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/text"
-	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
-	"kahuna/mvcc"
 )
 
 // OnLeader must be called when this node leads the meta group and has applied all earlier entries.
@@ -48,7 +46,7 @@ func (s *Service) OnFollower() {
 // continue without a jump. It returns early if ctx ends.
 func (s *Service) takeOver(ctx context.Context, term uint64) error {
 	for ctx.Err() == nil {
-		bound, state, err := s.readMeta()
+		bound, state, err := s.local.readMeta()
 		if err != nil {
 			return err
 		}
@@ -213,7 +211,7 @@ func (s *Service) queryWitness(ctx context.Context, node string, q witnessQuery)
 
 // metaVoters returns the voters in the meta group's latest configuration.
 func (s *Service) metaVoters() (ids []string) {
-	r := s.deps.Replica(fsm.Meta)
+	r := s.local.replica(fsm.Meta)
 	if r == nil {
 		return nil
 	}
@@ -223,20 +221,4 @@ func (s *Service) metaVoters() (ids []string) {
 		}
 	}
 	return ids
-}
-
-// readMeta reads the timestamp bound and the cluster state from the local meta replica.
-func (s *Service) readMeta() (bound op.Timestamp, state *placement.State, err error) {
-	snap := s.deps.Store.Snapshot()
-	defer snap.Close()
-	bound, err = fsm.TimestampBound(snap)
-	if err != nil {
-		return 0, nil, err
-	}
-	res, err := fsm.Read(snap, mvcc.Latest, &op.MetaGet{Key: []byte(s.cfg.StateKey)})
-	if err != nil || !res.Found {
-		return bound, &placement.State{}, err
-	}
-	state, err = placement.Decode(res.Value)
-	return bound, state, err
 }

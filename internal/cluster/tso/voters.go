@@ -49,7 +49,7 @@ type unconfirmedResponse struct {
 }
 
 func (s *Service) handleUnconfirmed(ctx context.Context, count rpc.Uint) (resp unconfirmedResponse, err error) {
-	r := s.deps.Replica(fsm.Meta)
+	r := s.local.replica(fsm.Meta)
 	switch {
 	case count == 0 || count > countMax:
 		return resp, rpc.ErrBadRequest
@@ -126,7 +126,7 @@ func (s *Service) handleConfirmTerm(_ context.Context, term rpc.Uint) (rpc.Uint,
 }
 
 func (s *Service) confirmsTerm(term uint64) bool {
-	r := s.deps.Replica(fsm.Meta)
+	r := s.local.replica(fsm.Meta)
 	return r != nil && r.Group().ConfirmsTerm(term)
 }
 

@@ -117,7 +117,7 @@ type witnessQuery struct {
 }
 
 func (s *Service) handleQueryWitness(_ context.Context, q witnessQuery) (record, error) {
-	replica := s.deps.Replica(q.group)
+	replica := s.local.replica(q.group)
 	if replica == nil {
 		return record{age: unknownAge}, nil
 	}
@@ -129,7 +129,7 @@ func (s *Service) handleQueryWitness(_ context.Context, q witnessQuery) (record,
 	}
 	// A ready leader has applied the entries of earlier terms, and the timestamps of its own entries
 	// came from this node's oracle if they used the fast path.
-	if last := replica.Machine().State().Last; last > r.seen {
+	if last := replica.lastTimestamp(); last > r.seen {
 		r.seen, r.age = last, unknownAge
 	}
 	r.complete = status.Ready
