@@ -38,6 +38,7 @@ type node struct {
 	onTerm        atomic.Pointer[func(uint64)]  // called before a term is stored
 	failVoteWrite atomic.Bool                   // makes storing a vote's candidate fail
 	tune          func(*GroupConfig)            // may be nil
+	piggyback     Piggyback
 }
 
 type cluster struct {
@@ -79,7 +80,7 @@ func (n *node) start() {
 	if n.log, err = wal.Open(wal.Options{Dir: filepath.Join(n.dir, "wal"), Logger: zerolog.Nop(), SegmentBytes: 1 << 20}); err != nil {
 		n.c.t.Fatal(err)
 	}
-	n.host = NewHost(HostConfig{NodeID: n.id, Network: testEndpoint{n.c.wires, n.id}, Timing: n.c.timing, SnapshotBytesPerSec: n.c.rate,
+	n.host = NewHost(HostConfig{NodeID: n.id, Network: testEndpoint{n.c.wires, n.id}, Timing: n.c.timing, SnapshotBytesPerSec: n.c.rate, Piggyback: n.piggyback,
 		Logger:  zerolog.New(zerolog.NewTestWriter(n.c.t)).With().Str("node", n.id).Logger(),
 		Logs:    func(group uint32) LogStore { return &faultyLog{LogStore: n.log.Group(group), n: n} },
 		OnFault: func(uint32, error) { n.faults.Add(1) }})

@@ -2,6 +2,8 @@ package raftgroup
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -69,4 +71,139 @@ func TestReadsWithTenVoters(t *testing.T) {
 			c.wires.isolate(o.id, true)
 		}
 	})
+}
+
+// A leader serves no read until it has applied the barrier of its current term.
+func TestLeaderIsReadyOnlyInItsTerm(t *testing.T) {
+	inCluster(t, 1, 0, Timing{}, func(t *testing.T, c *cluster) {
+		g := c.leader().group
+		inst, term := g.instance.Load(), g.Term()
+		for _, ready := range []uint64{0, term - 1} {
+			g.ready.Store(ready)
+			if err := g.ReadIndex(t.Context()); !errors.Is(err, ErrNotReady) || g.Status().Ready {
+				t.Errorf("ready in term %d and leading in term %d: %v, %+v", ready, term, err, g.Status())
+			}
+		}
+		if (&leaderWatcher{group: g}).becomeReady(inst, term-1) {
+			t.Error("a barrier of the current term has made the replica ready in an earlier one")
+		}
+	})
+}
+
+// A replica counts its own vote only if it still leads in the term after it has read the commit index.
+func TestLeaderConfirmsItsOwnTerm(t *testing.T) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		l := c.leader()
+		follower, term := c.others(l)[0], l.group.Term()
+		l.propose("x")
+		c.caughtUp(l, follower)
+		if err := l.group.confirm(t.Context(), l.group.instance.Load(), term-1, follower.id); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("in an earlier term: %v", err)
+		}
+		if err := follower.group.confirm(t.Context(), follower.group.instance.Load(), term, l.id); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("as a follower: %v", err)
+		}
+		follower.group.ready.Store(term)
+		if s := follower.group.Status(); s.Ready || s.Replicated != 0 {
+			t.Errorf("a follower has the status %+v", s)
+		}
+	})
+}
+
+// A replica whose state is in doubt confirms no term.
+func TestReplicaInDoubtConfirmsNothing(t *testing.T) {
+	for name, spoil := range map[string]func(*Group){
+		"replacing its state": func(g *Group) { g.abstaining.Store(true) },
+		"failed":              func(g *Group) { g.fatal.Store(&errTest) },
+		"closed":              func(g *Group) { _ = g.Close() },
+	} {
+		inCluster(t, 1, 0, Timing{}, func(t *testing.T, c *cluster) {
+			g := c.leader().group
+			term := g.Term()
+			if !g.ConfirmsTerm(term) {
+				t.Fatal("a healthy replica does not confirm its term")
+			}
+			spoil(g)
+			if g.ConfirmsTerm(term) || name == "replacing its state" && !(groupState{g}).Abstains() {
+				t.Errorf("%s: the replica confirms its term or votes", name)
+			}
+		})
+	}
+}
+
+// ConfirmWithout needs a majority of the voters that would remain.
+func TestConfirmWithout(t *testing.T) {
+	for _, voters := range []int{2, 3, 4} {
+		inCluster(t, voters, 0, Timing{}, func(t *testing.T, c *cluster) {
+			l := c.leader()
+			others := c.others(l)
+			if voters > 2 {
+				c.wires.isolate(others[0].id, true)
+			}
+			for id, want := range map[string]bool{others[0].id: true, others[len(others)-1].id: voters != 3, "no member": true} {
+				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+				if err := l.group.ConfirmWithout(ctx, id); (err == nil) != want {
+					t.Errorf("%d voters, of which %s is isolated, without %s: %v", voters, others[0].id, id, err)
+				}
+				cancel()
+			}
+			if err := others[0].group.ConfirmWithout(t.Context(), l.id); !errors.Is(err, ErrNotLeader) {
+				t.Errorf("on a follower: %v", err)
+			}
+		})
+	}
+}
+
+// After a read, a voter has the numbers that the leader loaded during the read. It stores them before it
+// reads its term.
+func TestPiggybackReachesAQuorum(t *testing.T) {
+	inCluster(t, 2, 0, Timing{}, func(t *testing.T, c *cluster) {
+		var loaded, stored atomic.Uint64
+		var onStore atomic.Pointer[Group]
+		for _, n := range c.nodes {
+			n.stop()
+			n.piggyback = Piggyback{Group: 7, Load: func() [2]uint64 { return [2]uint64{1, loaded.Load()} }, Store: func(numbers [2]uint64) {
+				stored.Store(numbers[0] * numbers[1])
+				if g := onStore.Load(); g != nil {
+					g.abstaining.Store(true)
+				}
+			}}
+			n.start()
+		}
+		l := c.leader()
+		loaded.Store(42)
+		if err := l.group.ReadIndex(t.Context()); err != nil || stored.Load() != 42 {
+			t.Errorf("the voter has stored %d: %v", stored.Load(), err)
+		}
+		onStore.Store(c.others(l)[0].group)
+		if err := l.group.ReadIndex(t.Context()); err == nil {
+			t.Error("the voter has read its term before it stored the numbers")
+		}
+	})
+}
+
+// Only a message with a query for the chosen group has the numbers, and no other query is taken for one.
+func TestPiggybackIgnoresOtherMessages(t *testing.T) {
+	p := Piggyback{Group: 7, Load: func() [2]uint64 { return [2]uint64{1, 2} }, Store: func(numbers [2]uint64) { t.Errorf("stored %v", numbers) }}
+	if got := p.appendTo([]termQuery{{8, 1}}); len(got) != 1 {
+		t.Errorf("the message is %v", got)
+	}
+	for _, queries := range [][]termQuery{{{secondNumberID, 1}}, {{7, 1}, {secondNumberID, 1}}, {{firstNumberID, 1}, {7, 1}}} {
+		p.storeFrom(queries)
+	}
+	var none Piggyback
+	none.storeFrom(p.appendTo([]termQuery{{7, 1}}))
+	if got := none.appendTo([]termQuery{{0, 1}}); len(got) != 1 {
+		t.Errorf("without a piggyback, the message is %v", got)
+	}
+}
+
+// A leader that has lost its own vote needs a whole quorum of the others.
+func TestLeaderWithoutVoteIsNoPartOfAQuorum(t *testing.T) {
+	var v voters
+	v.self = "a"
+	v.entry(configurationEntry(1, 1, "b", "c", "d"))
+	if view := v.load(); view.quorumWith("b") || view.othersNeeded() != 2 {
+		t.Errorf("the view %+v counts the leader", view)
+	}
 }

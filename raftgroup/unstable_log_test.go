@@ -305,3 +305,16 @@ func TestAbortedInstanceIsDisconnected(t *testing.T) {
 		c.leader()
 	})
 }
+
+// An entry is not durable if an earlier one was lost, even if its own write succeeded.
+func TestEntryAfterALostOneIsLost(t *testing.T) {
+	var u unstableLog
+	if err := errors.Join(u.add(entries(1, 1)), u.add(entries(2, 2))); err != nil {
+		t.Fatal(err)
+	}
+	u.end(1, errTest)
+	u.end(1, nil)
+	if err := u.await(t.Context(), 1); !errors.Is(err, errTest) {
+		t.Errorf("the wait for the lost entry returns %v", err)
+	}
+}

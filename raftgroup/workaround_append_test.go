@@ -269,3 +269,18 @@ func TestHasSnapshotWithoutAState(t *testing.T) {
 		}
 	}
 }
+
+// uninitialized is the replicaState of a replica without state.
+type uninitialized struct{ replicaState }
+
+func (uninitialized) Initialized() bool { return false }
+
+// An uninitialized replica takes no entries, not even the first of the log, but it follows a leader.
+func TestAdjustAppendWithoutAState(t *testing.T) {
+	first, empty := &raft.AppendEntriesRequest{Term: 3, Entries: entries(1, 2)}, &raft.AppendEntriesRequest{Term: 3}
+	adjustAppend(uninitialized{}, first)
+	adjustAppend(uninitialized{}, empty)
+	if len(first.Entries) > 0 || first.PrevLogEntry == 0 || empty.PrevLogEntry != 0 {
+		t.Errorf("the requests have become %+v and %+v", first, empty)
+	}
+}
