@@ -64,7 +64,7 @@ func (r *stageRun) jobs() (rows [][]job, cells int) {
 
 // runJob adds a round to the job's cell. It repeats the round once if the layout changed during it.
 func (r *stageRun) runJob(ctx context.Context, j job, round int, position string) {
-	plan := load.Plan{Warmup: r.measure / 8, Measure: r.measure, Grace: grace, Rate: r.options.rate}
+	plan := load.Plan{Warmup: r.measure/8 + r.warmup, Measure: r.measure, Grace: grace, Rate: r.options.rate}
 	// A cell that waits for several round trips per operation needs longer to reach its rate.
 	plan.Warmup += 10 * j.target.group.setup.RoundTrip
 	var result report.Round

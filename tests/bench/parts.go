@@ -15,6 +15,7 @@ type stage struct {
 	groups  []group
 	rounds  int
 	measure time.Duration // measured time of a cell in one round
+	warmup  time.Duration // added to the usual warm-up of a cell
 	idle    bool          // measure the idle servers first
 }
 
@@ -86,9 +87,13 @@ func (o *options) compareStages() (stages []stage) {
 	return stages
 }
 
-// partitionsStages compares three nodes that have one partition with three that have six.
+// partitionsStages compares three nodes that have one partition with three that have six. Nodes need up to two
+// seconds to find the keys for which pipelines contend.
 func (o *options) partitionsStages() []stage {
 	s := stage{rounds: 3, measure: 1500 * time.Millisecond}
+	if !o.quick {
+		s.warmup = 2 * time.Second
+	}
 	for _, partitions := range []int{1, 6} {
 		s.groups = append(s.groups, group{part: report.Partitions, setup: smallSetup(3, partitions), systems: o.included(system.Kahuna, system.Baseline),
 			workloads: o.selected(o.clients, workload.IDSet, workload.IDSetPiped, workload.IDLock, workload.IDLimiterPiped,

@@ -186,8 +186,12 @@ func (f *fakeServer) page(c redcon.Conn, a []string) {
 	}
 }
 
-// eval does what the three scripts do.
+// eval does what the scripts do.
 func (f *fakeServer) eval(a []string) int64 {
+	if strings.Contains(f.scripts[a[1]], "SEQNEXT") {
+		f.numbers[a[4]]++
+		return f.numbers[a[4]]
+	}
 	if strings.Contains(f.scripts[a[1]], "INCR") {
 		f.numbers[a[3]]++
 		return f.numbers[a[3]]

@@ -66,6 +66,8 @@ func TestErrorRepliesAreCounted(t *testing.T) {
 		{system.Kahuna, "lock", "UNLOCK"}, {system.Kahuna, "lock", "LOCK"}, {system.Kahuna, "seq", "SEQNEXT"},
 		{system.Redis, "get-ex", "GET"}, {system.Redis, "limiter", "EVALSHA"}, {system.Redis, "queue", "LPOP"},
 		{system.Redis, "pop-blocked", "BLPOP"}, {system.Redis, "stream", "XREADGROUP"}, {system.Redis, "stream", "XACK"},
+		{system.Redis, "limiter-p16", "EVALSHA"}, {system.Redis, "hot-multi", "EXEC"}, {system.Redis, "hot-multi", "INCR"},
+		{system.Redis, "hot-script", "EVALSHA"}, {system.Kahuna, "invoice", "EVALSHA"},
 	}
 	all := All(2)
 	for _, c := range cases {
