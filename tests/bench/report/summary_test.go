@@ -24,6 +24,8 @@ func TestSummary(t *testing.T) {
 	r.Reports[6].Cell(system.Kahuna, "get").Rounds[1].LayoutChange = "a split"
 	r.Reports = append(r.Reports,
 		&Report{Part: Scale, Setup: Setup{Nodes: 9}, Cells: []*Cell{withPartitions(cell(system.Baseline, "set", 7), 9)}},
+		&Report{Part: Partitions, Setup: Setup{Nodes: 3, Partitions: 1}, Cells: []*Cell{cell(system.Kahuna, "invoice", 200)}},
+		&Report{Part: Partitions, Setup: Setup{Nodes: 3, Partitions: 6}, Cells: []*Cell{cell(system.Kahuna, "invoice", 50)}},
 		&Report{Part: Delay, Setup: Setup{Nodes: 3, RoundTrip: 20 * time.Millisecond}, Cells: []*Cell{cell(system.EtcdLeader, "set-c1", 48)}})
 	var b strings.Builder
 	if err := r.Write(&b); err != nil {
@@ -35,9 +37,11 @@ func TestSummary(t *testing.T) {
 		"| 3 |  | `set` | 50 at the leader | 1,400 (16.2) |  |  | - | 0.500 | 1.25 |\n",
 		"| 3 |  | `set` | 50 spread | 1,000 (16.2) |  |  | - | 0.500 | 1.25 |\n",
 		"An idle node uses 150 MiB of memory and 3.0% of a core.\n",
-		"| 9 |  | `set` | 50 spread | 1.00 (140) | - | 0.500 | 1.25 |\n",
+		"| 9 |  | `set` | 50 spread | 1.00 (140) | - | - | 0.500 | 1.25 |\n",
 		"| 10,000,000 | 3 to 4 | `get` | 50 | 50.0 (16.2) | - | 0.500 | 1.25 |\n",
 		"| 20 ms |  | `set-c1` | 1 at the leader | 48.0 (16.2) |  |  |  |\n",
+		"| Workload | 1 partition | 6 partitions | Ratio |\n",
+		"| `invoice` | 200 (16.2) | 50.0 (16.2) | 0.25 |\n",
 		"| accumulate | 100 (16.2) | 1,200 | 50 |",
 		"| are collected | 80.0 (16.2) | 1,500 | 50 |",
 		"| `set` | 1.40 | 1.00 | - | 1.00 |\n",
