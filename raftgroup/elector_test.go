@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // Followers replace a leader that is reported down within a few round trips and without a split
@@ -89,6 +91,77 @@ func TestFollowerOnSlowLinkCatchesUp(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		if got := len(slow.machine.commands()); got != 3 || l.group.Term() != term {
 			t.Errorf("the follower has %d of 3 entries; the term went from %d to %d", got, term, l.group.Term())
+		}
+	})
+}
+
+// A report counts only for the leader, and only until that leader is heard or the term ends.
+func TestReportOfADownLeaderEnds(t *testing.T) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		l := c.leader()
+		l.propose("x")
+		c.caughtUp(l, c.nodes...)
+		g, term := c.others(l)[0].group, l.group.Term()
+		e := g.instance.Load().elector
+		for _, step := range []struct {
+			event string
+			do    func()
+			want  string
+		}{
+			{"a report of another node", func() { e.peerDown(raft.ServerAddress(c.others(l)[1].id)) }, l.id},
+			{"a report of the leader", func() { e.peerDown(raft.ServerAddress(l.id)) }, ""},
+			{"a request of an earlier term", func() { e.heard(term - 1) }, ""},
+			{"a request of the leader", func() { e.heard(term) }, l.id},
+			{"a report in an earlier term", func() { e.downTerm.Store(term - 1) }, l.id},
+		} {
+			step.do()
+			if id, _ := g.Leader(); id != step.want {
+				t.Errorf("after %s, the known leader is %q, want %q", step.event, id, step.want)
+			}
+		}
+	})
+}
+
+// A won pre-vote starts an election only if the leader is still gone, in the same term, and no rival goes first.
+func TestElectionIsConfirmed(t *testing.T) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		l := c.leader()
+		time.Sleep(time.Minute)
+		inst, term := c.others(l)[0].group.instance.Load(), l.group.Term()
+		gone := func() *elector {
+			e := newElector(inst)
+			e.downTerm.Store(term)
+			return e
+		}
+		rival, winner, loser := &raft.RequestPreVoteRequest{}, gone(), gone()
+		if newElector(inst).confirm(campaignRequest{term}) || gone().confirm(campaignRequest{term - 1}) {
+			t.Error("an election starts although the leader is back or the term has changed")
+		}
+		if !winner.confirm(campaignRequest{term}) || winner.grant(rival) {
+			t.Error("the winner of a pre-vote does not campaign, or supports a rival")
+		}
+		if !loser.grant(rival) || loser.confirm(campaignRequest{term}) || loser.beginPoll() {
+			t.Error("a replica campaigns although it supports a rival")
+		}
+	})
+}
+
+// Neither a voter nor a settled non-voter campaigns because of a request for its vote.
+func TestOnlyADemotedReplicaCampaigns(t *testing.T) {
+	inCluster(t, 2, 1, Timing{}, func(t *testing.T, c *cluster) {
+		l := c.leader()
+		if err := l.group.AddNonvoter(t.Context(), Peer{ID: c.nodes[2].id, Addr: c.nodes[2].id}); err != nil {
+			t.Fatal(err)
+		}
+		l.propose("x")
+		c.caughtUp(l, c.nodes...)
+		term := l.group.Term()
+		for _, n := range c.nodes {
+			groupState{n.group}.CampaignIfDemoted()
+			time.Sleep(time.Second)
+			if got := n.group.Term(); got != term {
+				t.Errorf("%s has gone from term %d to %d", n.id, term, got)
+			}
 		}
 	})
 }
