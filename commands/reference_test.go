@@ -120,8 +120,8 @@ that breaks before the reply arrives in the same way.
 		cells("´"+command.ErrorText(coord.ErrRolledBack)+"´", "An earlier error ended the transaction of ´BEGIN´.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again.") +
 		cells("´EXECABORT´", "A command could not be queued after ´MULTI´. Nothing was changed.", "Fix that command.") +
-		cells("´ERR script stopped´", "The script exceeded a limit or was killed. Nothing was changed.",
-			"Reduce its work or raise the setting that the error names.") +
+		cells("´ERR script stopped´", "The script exceeded a limit, would have rounded an integer, or was killed. Nothing was changed.",
+			"Reduce its work, raise the setting that the error names, or keep the [integer](redis.md#large-integers) as a string.") +
 		cells("´NOSCRIPT´", "No script is stored under this digest.", "Send the script with ´EVAL´.") +
 		"\n## Access\n\n" + header +
 		cells("´NOAUTH´, ´WRONGPASS´", "The connection is not authenticated, or the credentials are wrong.", "Send valid credentials.") +
