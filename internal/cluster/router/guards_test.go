@@ -2,8 +2,6 @@ package router_test
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,8 +11,9 @@ import (
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
-	"kahuna/raftgroup/simnet"
 )
 
 // A follower serves a session nothing older than the session has seen, and nothing beyond the staleness bound.
@@ -66,6 +65,11 @@ func TestReplicaReadBounds(t *testing.T) {
 		if _, ok := reader.ReadReplicas(t.Context(), &session, both, true); ok {
 			t.Error("reads of two partitions were served as one state")
 		}
+		if _, ok := reader.ReadReplicas(t.Context(), &session, both[:1], true); !ok {
+			t.Error("a read of one partition was not served")
+		}
+		expect("a range operation over both", "", false, &op.Count{Space: op.SpaceKey})
+		expect("after it, in the second partition", "3", false, get)
 	})
 }
 
@@ -83,20 +87,34 @@ func follower(c *clustertest.Cluster) (i int) {
 func TestDuplicateOfAShippedTransactionDoesNotRun(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(1)
-		var seen sync.Map
-		var runs atomic.Int32
-		c.Nodes[leader].Router().Shipper().Serve(func(_ context.Context, _ *partition.Replica, id op.RequestID, _ []byte) (op.Result, error) {
-			if _, again := seen.LoadOrStore(id, true); again {
-				t.Errorf("request %v ran twice", id)
+		runs := 0
+		for _, n := range c.Nodes {
+			n.Router().Shipper().Serve(func(context.Context, *partition.Replica, op.RequestID, []byte) (op.Result, error) {
+				runs++
+				return op.Result{Done: true}, nil
+			})
+		}
+		for i, step := range []struct {
+			node int
+			seq  byte
+			runs int
+		}{{leader, 2, 1}, {leader, 2, 1}, {leader, 1, 1}, {(leader + 1) % 3, 3, 1}, {leader, 3, 2}} {
+			request := []byte{1, 7, step.seq, 0} // The partition, the incarnation, the number and the slot.
+			_, err := rpctest.Call(t.Context(), c.Nodes[(leader+2)%3].Endpoint(), c.Nodes[step.node].Stats().NodeID, rpc.RunAtLeader, request)
+			if err != nil || runs != step.runs {
+				t.Errorf("after request %d, there were %d runs, want %d: %v", i, runs, step.runs, err)
 			}
-			runs.Add(1)
-			return op.Result{Done: true}, nil
-		})
-		c.Net.SetFaults(simnet.Faults{Duplicate: 1})
-		_, err := c.Nodes[(leader+1)%3].Router().Shipper().Run(t.Context(), []byte("k"), nil, func() []byte { return []byte("body") })
-		time.Sleep(time.Second)
-		if runs.Load() == 0 || err != nil {
-			t.Errorf("the transaction ran %d times: %v", runs.Load(), err)
+		}
+	})
+}
+
+// The fast path must not return a rejection as the result.
+func TestLocalReadWaitsForAnIntent(t *testing.T) {
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
+		clustertest.Do(t, n, clustertest.Set("k", "old"))
+		clustertest.Do(t, n, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("k", "new")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
+		if out := n.Router().Do(t.Context(), []op.Op{clustertest.Get("k")})[0]; string(out.Value) != "old" {
+			t.Errorf("behind an abandoned transaction, the read returned %+v", out)
 		}
 	})
 }

@@ -45,6 +45,8 @@ func TestResolveFollowsTheRecord(t *testing.T) {
 		"all parts, and finished":      {primary: staging(future), part: part, secondLook: true, want: "decide-commit"},
 		"a part may still come":        {primary: staging(future), secondLook: true, want: "wait"},
 		"a part can no longer come":    {primary: staging(past), secondLook: true, decided: aborted, want: "decide-abort remove"},
+		"a part's record is damaged":   {primary: staging(past), part: damaged, secondLook: true, want: "fail"},
+		"the record is damaged":        {primary: damaged, prewritten: past, secondLook: true, want: "fail"},
 		"a part's record is not known": {primary: staging(past), part: op.Result{Status: op.Collected}, secondLook: true, want: "fail"},
 	} {
 		runScripted(t, twoRanges, func(s *scripted) {
@@ -132,6 +134,7 @@ func TestBlockedOperation(t *testing.T) {
 		if out := s.Do(s.ctx, []op.Op{set(lowKey)})[0]; !errors.Is(out.Err, ErrTryAgain) || !strings.Contains(out.Err.Error(), "running transaction") {
 			t.Errorf("behind a running transaction, Do returned %+v", out)
 		}
+		s.expectError("a read that waits", s.ReadAt(s.ctx, 7, []op.Op{get(lowKey)}, true), ErrTryAgain)
 		for _, out := range [][]op.Outcome{s.Try(s.ctx, []op.Op{set(lowKey)}), s.ReadAt(s.ctx, 7, []op.Op{get(lowKey)}, false)} {
 			if out[0].Status != op.Conflict {
 				t.Errorf("a call that does not wait returned %+v", out)
@@ -142,4 +145,11 @@ func TestBlockedOperation(t *testing.T) {
 			t.Errorf("behind an aborted transaction, Try returned %+v", out)
 		}
 	})
+}
+
+func TestIntentOfAnotherTransactionIsNew(t *testing.T) {
+	var seen intentSet
+	if name := op.Key([]byte(lowKey)); !seen.add(&op.Intent{Txn: 1, Name: name}) || !seen.add(&op.Intent{Txn: 2, Name: name}) {
+		t.Error("the intent counts as seen before")
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
 )
 
@@ -18,17 +19,19 @@ func TestRangeOperationFailsWithOnePartition(t *testing.T) {
 		count, &op.CountDatabase{Count: *count}, &op.Scan{Limit: 9}, &op.Scan{Limit: 9, ByName: true}, &op.BeginFlush{}, &op.Changes{Since: 1, Limit: 9, MaxBytes: 99},
 	} {
 		for failing := uint32(1); failing <= 2; failing++ {
-			runScripted(t, twoRanges, func(s *scripted) {
-				s.scriptOps(func(m message, _ op.Op) op.Result {
-					if m.partition == failing {
-						return op.Result{Status: op.Collected}
+			for _, failure := range []op.Result{{Status: op.Collected}, damaged} {
+				runScripted(t, twoRanges, func(s *scripted) {
+					s.scriptOps(func(m message, _ op.Op) op.Result {
+						if m.partition == failing {
+							return failure
+						}
+						return op.Result{Done: true, TS: m.at}
+					})
+					if out := s.doRange(o); out.Status != failure.Status && !errors.Is(out.Err, ErrFault) {
+						t.Errorf("%T with a failure in partition %d returned %+v", o, failing, out)
 					}
-					return op.Result{Done: true, TS: m.at}
 				})
-				if out := s.doRange(o); out.Status != op.Collected {
-					t.Errorf("%T with a failure in partition %d returned %+v", o, failing, out)
-				}
-			})
+			}
 		}
 	}
 }
@@ -71,6 +74,10 @@ func TestScanDoesNotWaitForLaterTransactions(t *testing.T) {
 		s.scriptOps(blockedBy(running, func(m message) bool { return m.at == mvcc.Latest }))
 		if out := s.doRange(&op.Scan{Limit: 9}); out.Err != nil || out.Status != op.OK {
 			t.Errorf("the scan returned %+v", out)
+		}
+		s.scriptOps(blockedBy(running, func(m message) bool { return m.at == 7 }))
+		if out := s.ReadAt(s.ctx, 7, []op.Op{&op.Scan{Limit: 9}}, true)[0]; !errors.Is(out.Err, ErrTryAgain) {
+			t.Errorf("a scan of a snapshot must wait at its timestamp, but returned %+v", out)
 		}
 	})
 }
@@ -127,14 +134,19 @@ func TestFlushDeletesTheKeysWithIntents(t *testing.T) {
 
 // A partition that is asked for its share of a page may have many more keys before those of another.
 func TestOrderedScanOfSkewedKeys(t *testing.T) {
+	testOrderedScan(t, func(i int) bool { return i/140 == 1 })
+	testOrderedScan(t, func(i int) bool { return i%10 != 0 })
+}
+
+func testOrderedScan(t *testing.T, inSecond func(i int) bool) {
 	var all []string
 	stored := map[uint32][]op.Item{}
 	for i := range 300 {
 		all = append(all, fmt.Sprintf("%03d", i))
-		id := uint32(1 + i/140%2)
+		id := map[bool]uint32{false: 1, true: 2}[inSecond(i)]
 		stored[id] = append(stored[id], op.Item{Key: []byte(all[i])})
 	}
-	for _, o := range []op.Scan{{Limit: 100}, {Limit: 1000, MaxBytes: 90}} {
+	for _, o := range []op.Scan{{Limit: 100}, {Limit: 1000, MaxBytes: 90}, {Limit: 60, MaxBytes: 90}} {
 		runScripted(t, twoRanges, func(s *scripted) {
 			s.scriptOps(func(m message, o op.Op) (res op.Result) {
 				scan := o.(*op.Scan)
@@ -154,7 +166,7 @@ func TestOrderedScanOfSkewedKeys(t *testing.T) {
 			for next := new(op.Position); next != nil; {
 				o.Start = next.Name
 				out := s.doRange(&o)
-				if want := map[uint32]int{100: 100, 1000: 30}[o.Limit]; len(out.Items) != want && (len(out.Items) > 0 || out.Next != nil) {
+				if want := map[uint32]int{100: 100, 1000: 30, 60: 30}[o.Limit]; len(out.Items) != want && (len(out.Items) > 0 || out.Next != nil) {
 					t.Fatalf("a page has %d keys, want %d: %v", len(out.Items), want, out.Err)
 				}
 				for _, it := range out.Items {
@@ -211,4 +223,16 @@ func TestOnlyACompleteHashTagNarrowsAPrefix(t *testing.T) {
 			t.Errorf("prefix %q is read in the slots from %d to %d", prefix, from.Slot, to.Slot)
 		}
 	}
+}
+
+func TestPartitionsOfAPageOfChanges(t *testing.T) {
+	runScripted(t, twoRanges, func(s *scripted) {
+		for want, o := range map[[2]bool]*op.Changes{
+			{true, true}: {Prefix: []byte(lowKey)}, {false, true}: {From: middle}, {true, false}: {Prefix: []byte(lowKey), Exact: true},
+		} {
+			if got := [2]bool{s.Covers(o, 1), s.Covers(o, 2)}; got != want || !s.Covers(o, fsm.Meta) {
+				t.Errorf("%+v covers the partitions %v", o, got)
+			}
+		}
+	})
 }

@@ -64,7 +64,11 @@ func TestRefusedWrite(t *testing.T) {
 				time.Sleep(2 * DefaultTimeout)
 				sent := len(s.received())
 				time.Sleep(DefaultTimeout)
-				if got := s.received(); len(got) > sent || lost > 0 && got[sent-1].id != got[0].id {
+				synctest.Wait()
+				q := s.queue(1, queueWrites)
+				q.mu.Lock()
+				defer q.mu.Unlock()
+				if got := s.received(); len(got) > sent || len(q.free) < windowSize || lost > 0 && got[sent-1].id != got[0].id {
 					t.Errorf("after code %d, the write is still sent, or was sent with another ID", code)
 				}
 			})
@@ -220,5 +224,12 @@ func TestMessagesKeepToTheLimitsOfABatch(t *testing.T) {
 				t.Errorf("%d batches that each fill half a message were sent in %d", 3*windowSize, got)
 			}
 		})
+	}
+}
+
+func TestMessageEndsWithItsEarliestCaller(t *testing.T) {
+	now := time.Now()
+	if got := earliestDeadline([]*forwarded{{until: now.Add(time.Second)}, {until: now}, {}, {until: now.Add(time.Minute)}}); !got.Equal(now) {
+		t.Errorf("the deadline is %v after the earliest", got.Sub(now))
 	}
 }

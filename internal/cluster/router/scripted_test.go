@@ -27,6 +27,7 @@ type scripted struct {
 	t        *testing.T
 	clock    atomic.Uint64 // The last timestamp.
 	diskFull atomic.Bool
+	deposed  atomic.Bool // Whether the other node tells the probes of the LeaderMonitor that it does not lead.
 
 	mu       sync.Mutex
 	messages []message
@@ -97,6 +98,9 @@ func (s *scripted) listen(e *rpc.Endpoint) {
 	})
 	readMethod.Handle(e, func(ctx context.Context, req readRequest) (rpc.Raw, error) {
 		if _, probe := req.ops[0].(*op.LockInfo); probe {
+			if s.deposed.Load() {
+				return rpc.Raw{codeNotLeader}, nil
+			}
 			return results(op.Result{})
 		}
 		return s.receive(ctx, message{partition: req.partition, at: req.at, ops: req.ops})
@@ -136,7 +140,11 @@ func (s *scripted) scriptOps(run func(m message, o op.Op) op.Result) {
 	s.script(func(_ context.Context, m message) (rpc.Raw, error) {
 		var all []op.Result
 		for _, o := range m.ops {
-			all = append(all, run(m, o))
+			res := run(m, o)
+			if res.Status == damaged.Status {
+				return rpc.Raw{codeDamaged}, nil
+			}
+			all = append(all, res)
 		}
 		return results(all...)
 	})
@@ -161,6 +169,7 @@ func allAre(m message, res op.Result) (rpc.Raw, error) {
 
 var (
 	done            = op.Result{Done: true}
+	damaged         = op.Result{Status: op.BadSettings} // scriptOps makes the whole message fail instead.
 	errResponseLost = errors.New("the response was lost")
 )
 

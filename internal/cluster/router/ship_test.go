@@ -2,7 +2,9 @@ package router
 
 import (
 	"context"
+	"errors"
 	"testing"
+	"time"
 
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -64,4 +66,20 @@ func TestShipperDropsAnEvictedSlot(t *testing.T) {
 			t.Errorf("the outcome is %+v, %v", res, err)
 		}
 	})
+}
+
+// Only a transaction that has waited at a leader goes on to wait in the key's queue.
+func TestShippedTransactionTimesOut(t *testing.T) {
+	for refusal, want := range map[error]error{nil: nil, rpc.Refuse(errResponseLost): ErrClusterDown} {
+		runScripted(t, oneRange, func(s *scripted) {
+			s.script(func(context.Context, message) (rpc.Raw, error) {
+				time.Sleep(time.Second)
+				return rpc.Raw{codeLatchTimeout}, refusal
+			})
+			res, err := s.Shipper().Run(s.ctx, []byte(lowKey), nil, func() []byte { return []byte("body") })
+			if !errors.Is(err, want) || err == nil && res.Status != op.Unsupported {
+				t.Errorf("after %v, the outcome is %+v, %v", refusal, res, err)
+			}
+		})
+	}
 }

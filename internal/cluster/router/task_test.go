@@ -186,3 +186,21 @@ func TestResponseFitsIntoAFrame(t *testing.T) {
 		t.Errorf("the statuses are %d and %d, want the first result and a rejection", got[0].Status, got[1].Status)
 	}
 }
+
+// After a full log entry, batches are small and updates are coalesced, but not past another operation.
+func TestCoalescingKeepsTheOrder(t *testing.T) {
+	grow := func(key string) op.Op { return &op.AppendTo{Key: []byte(key), Value: []byte("v")} }
+	runScripted(t, oneRange, func(s *scripted) {
+		s.scriptOps(func(m message, o op.Op) op.Result {
+			if multi, ok := o.(*op.Multi); ok {
+				return op.Result{Done: true, Sub: make([]op.Result, len(multi.Ops))}
+			}
+			if m.number == 0 && o.Kind() != op.KindSet {
+				return op.Result{Status: op.Again}
+			}
+			return done
+		})
+		s.expectError("coalesced", s.Do(s.ctx, []op.Op{set(lowKey), grow(highKey), grow(highKey), grow(lowKey), get(lowKey), grow(lowKey)}), nil)
+		s.expectOps("Set AppendTo AppendTo AppendTo Get AppendTo, Multi AppendTo, Get AppendTo")
+	})
+}

@@ -1,0 +1,71 @@
+package router
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
+)
+
+// Any other error is sent as "not the leader", upon which the caller repeats a write as a new one.
+func TestErrorsSurviveTheResponse(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		for _, want := range []error{partition.ErrUncertain, partition.ErrQueueFull, partition.ErrNoTimestamp, locktable.ErrTooManyWaiters, mvcc.ErrDamaged} {
+			if _, err := s.DecodeResponse(1, "leader", EncodeResponse(nil, nil, fmt.Errorf("wrapped: %w", want)), 1); !errors.Is(err, want) {
+				t.Errorf("%q became %q", want, err)
+			}
+		}
+	})
+}
+
+// A write without a request ID would be applied again each time that it is resent.
+func TestMalformedWriteRequestsAreRejected(t *testing.T) {
+	batch, id := fsm.RequestBatch{set(lowKey)}, fsm.RequestID{Incarnation: 1, Seq: 1}
+	one, encoded := []fsm.RequestBatch{batch}, fsm.AppendBatch(nil, batch)
+	for i, m := range []writeRequest{
+		{1, id, one, encoded}, {1, fsm.RequestID{Seq: 1}, one, encoded}, {1, fsm.RequestID{Incarnation: 1}, one, encoded},
+		{1, id, nil, nil}, {1, id, append(one, batch), encoded}, {1, id, one, fsm.AppendBatch(nil, nil)},
+	} {
+		if _, err := codec.Decode[writeRequest](m.encode(nil)); (err == nil) != (i == 0) {
+			t.Errorf("request %d: %v", i, err)
+		}
+	}
+	for i, id := range []op.RequestID{{Incarnation: 1, Seq: 1}, {Seq: 1}, {Incarnation: 1}} {
+		if _, err := codec.Decode[shipRequest](codec.Append(nil, &shipRequest{id: id})); (err == nil) != (i == 0) {
+			t.Errorf("shipped request %d: %v", i, err)
+		}
+	}
+}
+
+// These requests bypass the log, so they must not carry writes.
+func TestMalformedReadRequestsAreRejected(t *testing.T) {
+	reads, writes := []op.Op{get(lowKey)}, []op.Op{set(lowKey)}
+	for i, all := range [][]partition.SnapshotRead{{{At: 1, Ops: reads}}, nil, {{Ops: reads}}, {{At: 1}}, {{At: 1, Ops: writes}}} {
+		if m := (readSnapshotsRequest{reads: all}); m.Valid() != (i == 0) {
+			t.Errorf("snapshot reads %d: Valid is %v", i, m.Valid())
+		}
+	}
+	scan, parts := []op.Op{&op.Scan{Space: op.SpaceKey, ByName: true}}, []scanPart{{}}
+	for i, m := range []scanRequest{
+		{1, scan, parts}, {mvcc.Latest, scan, parts}, {1, nil, parts}, {1, scan, nil}, {1, writes, parts}, {1, []op.Op{&op.Scan{Space: op.SpaceKey}}, parts},
+	} {
+		if m.Valid() != (i == 0) {
+			t.Errorf("scan %d: Valid is %v", i, m.Valid())
+		}
+	}
+}
+
+func TestLeaderRefusesForwardedWritesOnAFullDisk(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		s.diskFull.Store(true)
+		if leader := (server{s.Router}); leader.diskAdmits([]fsm.RequestBatch{{get(lowKey)}, {get(lowKey), set(lowKey)}}) {
+			t.Error("the write was admitted")
+		}
+	})
+}
