@@ -52,7 +52,9 @@ type listedTable struct {
 	listings atomic.Int32
 }
 
-// treeShape changes whenever the tables of a database change.
+// treeShape changes when the tables of a database change. The exception is brief: a compaction replaces
+// its input in the lower level first, and the output may have exactly the same size. Equal shapes
+// therefore never prove that a table exists.
 type treeShape struct {
 	// records tells apart two sets of tables that have the same sizes.
 	records uint64
@@ -73,7 +75,7 @@ func (s treeShape) equal(other treeShape) bool {
 func NewReader(db *badger.DB) (*Reader, error) {
 	r := &Reader{db: db, listing: newListing(treeShape{})}
 	r.timer = time.AfterFunc(ListingTTL, func() { r.expired.Store(true) })
-	if err := r.refresh(); err != nil {
+	if err := r.refresh(nil); err != nil {
 		r.Close()
 		return nil, err
 	}
@@ -86,27 +88,34 @@ func (r *Reader) Close() {
 	r.listing.release()
 }
 
-// refresh lists the tables again if they have changed.
-func (r *Reader) refresh() error {
+// refresh lists the tables again if the shape has changed, or if stale is still the latest listing. stale
+// may be nil.
+func (r *Reader) refresh(stale *listing) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for shape := shapeOf(r.db); !shape.equal(r.listing.shape); {
-		next := newListing(shape)
-		err := next.fill(r.db, r.listing)
+	for r.listing == stale || !shapeOf(r.db).equal(r.listing.shape) {
+		next := newListing(shapeOf(r.db))
+		failed, err := next.fill(r.db, r.listing)
 		if err == nil {
 			r.listing.release()
 			r.listing = next
 			break
 		}
 		next.release()
-		// A compaction may have deleted a table since it was listed.
-		if shape = shapeOf(r.db); shape.equal(next.shape) {
+		if !r.isDeleted(failed) {
 			return err
 		}
 	}
 	r.expired.Store(false)
 	r.timer.Reset(ListingTTL)
 	return nil
+}
+
+// isDeleted reports whether Badger has deleted a table, which then looks damaged. Badger truncates a file
+// before it removes it.
+func (r *Reader) isDeleted(id uint64) bool {
+	_, missing, _ := findMissingTable(r.db.Opts().Dir, []uint64{id})
+	return missing && !slices.ContainsFunc(r.db.Tables(), func(t badger.TableInfo) bool { return t.ID == id })
 }
 
 // acquire returns the latest listing, which the caller must release.
@@ -123,8 +132,9 @@ func newListing(shape treeShape) *listing {
 	return l
 }
 
-// fill adds the current tables of db. It maps those that are not in the previous listing.
-func (l *listing) fill(db *badger.DB, previous *listing) error {
+// fill adds the current tables of db. It maps those that are not in the previous listing. With an error
+// it returns the table that it could not map.
+func (l *listing) fill(db *badger.DB, previous *listing) (failed uint64, err error) {
 	mapped := map[uint64]*listedTable{}
 	for _, t := range slices.Concat(previous.runs...) {
 		mapped[t.id] = t
@@ -138,7 +148,7 @@ func (l *listing) fill(db *badger.DB, previous *listing) error {
 		if t == nil {
 			checker, err := MapTable(table.NewFilename(info.ID, db.Opts().Dir))
 			if err != nil {
-				return err
+				return info.ID, err
 			}
 			t = &listedTable{TableChecker: checker, id: info.ID, first: info.Left, last: info.Right}
 		}
@@ -148,7 +158,7 @@ func (l *listing) fill(db *badger.DB, previous *listing) error {
 		}
 		l.runs[len(l.runs)-1] = append(l.runs[len(l.runs)-1], t)
 	}
-	return nil
+	return 0, nil
 }
 
 func (l *listing) release() {
@@ -186,25 +196,25 @@ func (r *Reader) Get(txn *badger.Txn, key []byte) (value []byte, ok bool, err er
 // checkGet verifies what a point read needs. key ends with the read's version.
 func (r *Reader) checkGet(key []byte) error {
 	if r.expired.Load() {
-		if err := r.refresh(); err != nil {
+		if err := r.refresh(nil); err != nil {
 			return err
 		}
 	}
 	for {
 		l := r.acquire()
-		failure := l.checkGet(key)
+		failed, err := l.checkGet(key)
 		l.release()
-		// A table that a compaction has deleted looks truncated.
-		if failure == nil || shapeOf(r.db).equal(l.shape) {
-			return failure
+		if err == nil || !r.isDeleted(failed) {
+			return err
 		}
-		if err := r.refresh(); err != nil {
+		if err := r.refresh(l); err != nil {
 			return err
 		}
 	}
 }
 
-func (l *listing) checkGet(key []byte) error {
+// checkGet returns the ID of the table together with an error.
+func (l *listing) checkGet(key []byte) (failed uint64, err error) {
 	hash := y.Hash(y.ParseKey(key))
 	for _, run := range l.runs {
 		i := findTable(run, key)
@@ -216,8 +226,8 @@ func (l *listing) checkGet(key []byte) error {
 			err = run[i].checkGet(key)
 		}
 		if err != nil {
-			return err
+			return run[i].id, err
 		}
 	}
-	return nil
+	return 0, nil
 }

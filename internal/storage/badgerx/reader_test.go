@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,12 +20,13 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
-const treeKeys = 120
+const treeKeys = 150
 
 // tree is a database with several tables in the last level and two in level 0, which replace and delete
-// some of their keys. Every table has several blocks.
+// some of their keys and continue beyond them. Every table has several blocks.
 type tree struct {
 	t      *testing.T
 	db     *badger.DB
@@ -44,7 +47,7 @@ func newTree(t *testing.T) *tree {
 			must(t, db.Flatten(1))
 		}
 		must(t, db.Update(func(txn *badger.Txn) (err error) {
-			for i := 0; i < treeKeys && err == nil; i += step {
+			for i := 0; i < []int{100, treeKeys}[round/2] && err == nil; i += step {
 				key := treeKey(i)
 				tr.values[key] = fmt.Sprintf("%s of round %020d", key, round)
 				err = txn.Set([]byte(key), []byte(tr.values[key]))
@@ -257,19 +260,30 @@ func TestDamageThatBadgerIgnores(t *testing.T) {
 // A scan fails at each block that it needs, and does not fail at the others.
 func TestScanChecksItsOwnBlocks(t *testing.T) {
 	tr := newTree(t)
-	must(t, tr.getAll())
-	for _, victim := range tr.reader.listing.runs[2] {
+	tr.damageEachBlock(treeKeys)
+	must(t, tr.db.Flatten(1))
+	tr.damageEachBlock(35)
+}
+
+// damageEachBlock scans ranges while one block after another is damaged. A block spans at most blockKeys keys.
+func (tr *tree) damageEachBlock(blockKeys int) {
+	t := tr.t
+	must(t, tr.scan("", "", false, true))
+	for _, victim := range slices.Concat(tr.reader.listing.runs...) {
 		x := victim.index.Load()
 		for block := range x.entrySums {
 			e := x.entry(block)
 			first := int(e.firstKey[1]-'0')*100 + int(e.firstKey[2]-'0')*10 + int(e.firstKey[3]-'0')
 			restore := overwrite(t, victim.path, int(e.offset+e.length)-lengthBytes, func(b []byte) { b[0] = 0xff })
 			for _, reverse := range []bool{false, true} {
+				if _, damaged := errors.AsType[*DamagedError](tr.scan("", "", reverse, true)); !damaged {
+					t.Errorf("block from key %d, reverse %t: a scan of everything found no damage", first, reverse)
+				}
 				for lo := 0; lo < treeKeys; lo += 7 {
 					hi := lo + 20
 					what := fmt.Sprintf("block from key %d, scan of [%d, %d), reverse %t", first, lo, hi, reverse)
 					ok := tr.survives(what, func() error { return tr.scan(treeKey(lo), treeKey(hi), reverse, true) })
-					if needed, far := lo <= first && first < hi, first > hi+15 || first < lo-15; ok && needed || !ok && far {
+					if needed, far := lo <= first && first < hi, first > hi+blockKeys || first < lo-blockKeys; ok && needed || !ok && far {
 						t.Errorf("%s: succeeded is %t", what, ok)
 					}
 				}
@@ -297,6 +311,57 @@ func TestReaderFollowsCompactions(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A compaction can replace tables without changing the shape. The deleted ones are still no damage, but a
+// listed one that is missing is.
+func TestDeletedTableIsNoDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := newTree(t)
+		must(t, tr.db.Flatten(1))
+		tr.reader.listing.shape = shapeOf(tr.db)
+		must(t, errors.Join(tr.scan("", "", false, true), tr.scan("", "", true, true), tr.getAll()))
+
+		victim := tr.reader.listing.runs[0][0]
+		must(t, os.Rename(victim.path, victim.path+".moved"))
+		if _, err := NewReader(tr.db); err == nil {
+			t.Error("a table that Badger lists is missing, but a reader opens")
+		}
+		must(t, os.Rename(victim.path+".moved", victim.path))
+	})
+}
+
+// Reads beside flushes and compactions report no damage.
+func TestReadsBesideCompactions(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	o := testOptions(disktest.Dir(t)).WithLogger(newFailures().logger()).WithMemTableSize(64 << 10).WithValueThreshold(1 << 10).
+		WithNumLevelZeroTables(1).WithNumCompactors(2)
+	db := open(t, o)
+	reader, err := NewReader(db)
+	must(t, err)
+	defer reader.Close()
+	var done atomic.Bool
+	var readers sync.WaitGroup
+	for _, read := range []func(*tree) error{(*tree).getAll, func(tr *tree) error { return tr.scan("k", "l", false, true) }} {
+		readers.Go(func() {
+			for !done.Load() {
+				tr := &tree{reader: reader, txn: db.NewTransaction(false)}
+				if err := read(tr); err != nil {
+					t.Error(err)
+					done.Store(true)
+				}
+				tr.txn.Discard()
+			}
+		})
+	}
+	// The readers find none of their keys, but these enclose them.
+	for i := 0; i < 600 && !done.Load(); i++ {
+		must(t, db.Update(func(txn *badger.Txn) error {
+			return errors.Join(txn.Set([]byte("a"), make([]byte, 1000)), txn.Set([]byte("z"), make([]byte, 1000)))
+		}))
+	}
+	done.Store(true)
+	readers.Wait()
 }
 
 // Nothing fails in the listed tables when a flush adds one, so only the listing's age makes a point read
@@ -355,5 +420,22 @@ func TestTruncatedTableIsDamage(t *testing.T) {
 	must(t, os.Truncate(path, 5000))
 	if _, err := checker.MayHold(1); err == nil || !strings.Contains(err.Error(), "damaged: 000001.sst at byte 5000: the file is truncated") {
 		t.Errorf("the error is %v", err)
+	}
+}
+
+func TestChecksumOfZero(t *testing.T) {
+	if !isChecksum(nil, nil) || isChecksum([]byte{checksumTag, 1}, nil) || isChecksum(nil, []byte{0}) {
+		t.Error("a sum of zero is not encoded as an empty message")
+	}
+}
+
+func TestShapeFollowsTables(t *testing.T) {
+	shape := func(records uint64, tables int, size int64) treeShape {
+		return treeShape{records, []badger.LevelInfo{{NumTables: tables, Size: size}}}
+	}
+	for _, other := range []treeShape{shape(2, 1, 1), shape(1, 2, 1), shape(1, 1, 2)} {
+		if shape(1, 1, 1).equal(other) || !other.equal(other) {
+			t.Errorf("%+v is compared wrongly", other)
+		}
 	}
 }
