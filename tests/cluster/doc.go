@@ -7,6 +7,7 @@
 //	go test ./tests/cluster -run HotLock -hot-lock 1 -v       faults under a contended lock
 //	go test ./tests/cluster -run Failover -failovers 20 -v    measure failover time
 //	go test ./tests/cluster -run Idle -idle -v                measure idle partitions
+//	go test ./tests/cluster -run Replace -replace-mib 300 -v  measure the replacement of a node
 //
 // The tests need root, ip and nft. Without them they are skipped, or fail with REQUIRE_RIG=1.
 package cluster

@@ -62,9 +62,10 @@ func TestMove(t *testing.T) {
 func fill(t *testing.T, p *framework.Cluster, mib int) {
 	t.Helper()
 	const writers = 6
+	members := p.Members()
 	var writing sync.WaitGroup
 	for w := range writers {
-		c, err := wire.Dial(p.Addr(w%p.Size(), framework.ClientPort), time.Minute)
+		c, err := wire.Dial(p.Addr(members[w%len(members)], framework.ClientPort), time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -50,6 +50,9 @@ type Options struct {
 	// RemoteStatus asks the other nodes about an interactive transaction. State is 0 if no reachable
 	// node knows it, and an error means that this could not be determined. It may be nil.
 	RemoteStatus func(ctx context.Context, start op.Timestamp) (Status, error)
+	// Sample receives the keys of writing transactions and pipelines, each chosen at random from oneIn. It must
+	// not block, and must not modify or retain the keys. It may be nil.
+	Sample func(keys [][]byte, oneIn int)
 }
 
 // DefaultOptions returns the options that a server uses by default.
@@ -111,6 +114,7 @@ func New(r Router, o Options) *Coordinator {
 	c := &Coordinator{router: r, o: o, overdraft: make(chan struct{}, 1)}
 	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge, Go: c.start}
 	c.txns = registry{open: map[op.TxnID]*Tx{}, outcomes: map[op.TxnID]outcome{}}
+	c.stats.sample = o.Sample
 	c.sharing.init(c)
 	c.pipelines.init(c)
 	c.running = taskgroup.NewStopper(context.Background())

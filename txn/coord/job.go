@@ -80,6 +80,10 @@ func (t *tx) run(ctx context.Context, watches []op.ReadVersion, run func(Doer) e
 	if t.err == nil {
 		t.err = t.flushBuffer(ctx)
 	}
+	// Only the node that runs a function learns its undeclared keys.
+	if t.c.stats.sampleDue() && len(t.set.writtenKeys()) > 0 {
+		t.c.stats.sample(t.set.keys(), sampleOneIn)
+	}
 	return t.err == nil, t.err
 }
 

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"math/rand/v2"
 	"sync/atomic"
 
 	"kahuna/internal/op"
@@ -16,7 +17,17 @@ type Stats struct {
 	Conflicts uint64
 }
 
-type counters struct{ commits, crossing, shared, conflicts atomic.Uint64 }
+type counters struct {
+	commits, crossing, shared, conflicts atomic.Uint64
+
+	sample func(keys [][]byte, oneIn int) // Options.Sample
+}
+
+// sampleOneIn is the ratio of all transactions and pipelines to the sampled ones.
+const sampleOneIn = 32
+
+// sampleDue reports whether the caller should pass its keys to sample.
+func (s *counters) sampleDue() bool { return s.sample != nil && rand.N(sampleOneIn) == 0 }
 
 // Stats returns the counters.
 func (c *Coordinator) Stats() Stats {
@@ -39,7 +50,7 @@ func (s *counters) add(n int, crossing, shared bool) {
 	}
 }
 
-// addWrites counts the writes that have an outcome without an error.
+// addWrites counts the writes that have an outcome without an error, and samples those of a pipeline.
 func (s *counters) addWrites(ops []op.Op, out []op.Outcome, crossing bool) {
 	n := 0
 	for i := range out {
@@ -49,5 +60,8 @@ func (s *counters) addWrites(ops []op.Op, out []op.Outcome, crossing bool) {
 	}
 	if n > 0 {
 		s.add(n, crossing, false)
+	}
+	if n >= writeRunsMin && s.sampleDue() {
+		s.sample(writtenKeys(ops[:len(out)]), sampleOneIn)
 	}
 }

@@ -300,12 +300,14 @@ func clusterSettings(c *Config) []Setting {
 				"manual, on NODE FINALIZE. One member with manual is enough. Nodes can be rolled back until then."},
 		{Key: "split-ops-per-second", value: integer(&c.Limits.SplitLoad, 0, 1<<30),
 			Help: "Split a partition that sustains this many reads and writes per second for a minute, if there are " +
-				"other nodes and a split halves the load. 0 disables."},
+				"other nodes and a split halves the load. Unless this is set, the leader must also be short of CPU, " +
+				"and few transactions may cross the border. 0 disables."},
 		{Key: "split-bytes", value: integer(&c.Limits.SplitBytes, 0, 1024*gib),
-			Help: "Split a partition that reaches this size. Smaller partitions move faster. 0 disables."},
+			Help: "Split a partition that reaches this size. Smaller partitions move faster. Unless this is set, " +
+				"a partition that every node holds stays whole up to 5 GiB. 0 disables."},
 		{Key: "merge-after-ms", value: milliseconds(&c.Limits.MergeAfter, 0, 30*day),
-			Help: "Merge adjacent partitions that stay small and idle this long. Never goes below the initial " +
-				"partition count or the node count. 0 disables."},
+			Help: "Merge adjacent partitions that have been unchanged this long, if they are small and idle or their " +
+				"border costs more than it gains. Never goes below the initial partition count. 0 disables."},
 		{Key: "copy-bytes-per-second", value: integer(&c.Limits.CopyBytesPerSec, 1*mib, 16*gib),
 			Help: "Rate limit for copying replicas, per sending node and per received copy. The cluster starts at " +
 				"most ten seconds' worth of copies at once, but at least one. Higher values repair faster but " +

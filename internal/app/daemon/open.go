@@ -134,6 +134,7 @@ func (k *kahunaNode) startCoordinator() {
 	options.RecordsKept = cfg.GC.RecordRetention
 	options.Abandoned = n.GC().AbandonedTransactions
 	options.RemoteStatus = k.txnStatus.Remote
+	options.Sample = n.Status().Sample
 	options.Shipper = n.Router().Shipper()
 	coordinator := coord.New(n.Router(), options)
 	n.Router().OnOversized(coordinator.RunOversized)

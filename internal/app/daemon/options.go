@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/transport"
 	"kahuna/server"
 )
@@ -29,14 +30,26 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 	s.Store.FlushBytes = s.Store.MemTableBytes
 	s.Store.MemTableBytes = max(s.Store.MemTableBytes, batchMemtableBytes)
 	s.GC.HistoryBytesMax = historyBytesMax(cfg)
+	s.Limits = splitLimits(cfg)
 	return node.Config{
 		Settings: s, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Logger: log,
 		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) },
+		CPU:      cpuUse,
 		Resolve:  transport.Resolve, MemberCallers: k.network.MemberCallers,
 		Register: k.register, OnChanges: k.changed, OnLease: k.leaseDue, OnFatal: k.fail, OnJoined: k.network.Reconnect,
 		ClientAddr: advertised(cfg, ports.client.Addr(), cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster.Addr(), cfg.AdvertiseClusterPort),
 		Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",
 	}
+}
+
+// splitLimits returns the planner's limits. A split limit that the operator has set applies without further conditions.
+func splitLimits(cfg *config.Config) placement.Limits {
+	l := cfg.Limits
+	if cfg.Given("split-bytes") {
+		l.WholeBytes = 0
+	}
+	l.LoadAlone = cfg.Given("split-ops-per-second")
+	return l
 }
 
 // historyBytesMax returns the setting, or by default a quarter of the disk.

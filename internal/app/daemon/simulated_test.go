@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/resp"
 	"kahuna/raftgroup/wal"
@@ -27,7 +28,8 @@ type simulated struct {
 	*clustertest.Cluster
 	t       *testing.T
 	cfg     *config.Config
-	servers []*simulatedServer // nil while a node is not running
+	tune    func(i int, c *node.Config) // changes the configuration of a node that starts; may be nil
+	servers []*simulatedServer          // nil while a node is not running
 	lastID  int
 	log     logtest.Buffer // of the servers, without that of their nodes
 }
@@ -64,13 +66,16 @@ func (s *simulated) start(i int) {
 	ports := &ports{client: clients, cluster: newPipeListener(10*i + 1), peer: clients, admin: clients}
 	c := clusterConfig(&cfg, ports, nil, k, log)
 	c.Clock, c.Network, c.RandomID, c.BootID, c.OnFatal = base.Clock, base.Network, base.RandomID, base.BootID, base.OnFatal
-	c.OnJoined, c.Resolve, c.MemberCallers = nil, nil, nil
+	c.OnJoined, c.Resolve, c.MemberCallers, c.CPU = nil, nil, nil, nil
 	c.Logger, c.VersionsBehind, c.ManualFinalize = zerolog.Nop(), base.VersionsBehind, base.ManualFinalize
 	if c.Log.SegmentBytes == wal.DefaultSegmentBytes {
 		c.Log.SegmentBytes = base.Log.SegmentBytes // A node fills two segments with zeros when it starts.
 	}
 	if testing.Short() && !cfg.Given("value-bytes-max") && !cfg.Given("memtable-bytes") {
 		c.Store.MemTableBytes = base.Store.MemTableBytes // A node allocates each memtable in memory and on disk.
+	}
+	if s.tune != nil {
+		s.tune(i, &c)
 	}
 	plan, err := backupPlan(&cfg, "test")
 	if err != nil {

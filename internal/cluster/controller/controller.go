@@ -66,6 +66,7 @@ type Controller struct {
 	// leadingSince is the monotonic time since which this node leads the meta group, or 0. Only the
 	// planner uses it.
 	leadingSince  time.Duration
+	whole         wholeLog      // Only the planner uses it.
 	configApplied chan struct{} // wakes the planner
 	changePlanned chan struct{} // wakes the executor
 }
@@ -73,6 +74,7 @@ type Controller struct {
 // New returns a Controller and registers its RPC handlers.
 func New(cfg Config) *Controller {
 	c := &Controller{cfg: cfg, configApplied: make(chan struct{}, 1), changePlanned: make(chan struct{}, 1)}
+	c.whole.epochs = map[placement.Whole]uint64{}
 	transferRPC.Handle(cfg.Endpoint, c.handleTransfer)
 	configAppliedRPC.Handle(cfg.Endpoint, c.handleConfigApplied)
 	checkpointRPC.Handle(cfg.Endpoint, c.handleCheckpoint)
@@ -134,7 +136,9 @@ func (c *Controller) plan(ctx context.Context, extra bool) error {
 	if !extra {
 		c.cfg.EnableFastPath(ctx, s)
 	}
-	steps := placement.Plan(s, c.cfg.Status.Reports(s, c.leadingSince), now, c.cfg.Limits)
+	reports := c.cfg.Status.Reports(s, c.leadingSince)
+	c.logWhole(s, reports, now)
+	steps := placement.Plan(s, reports, now, c.cfg.Limits)
 	if extra {
 		steps = slices.DeleteFunc(steps, func(s placement.Step) bool { return s.Kind != placement.EndMove })
 	}

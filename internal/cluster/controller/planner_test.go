@@ -65,6 +65,7 @@ func TestAutomaticSplit(t *testing.T) {
 		c := clustertest.New(t, disktest.Dir(t), 3, 1, 1)
 		c.Tune = func(_ int, cfg *node.Config) {
 			cfg.Limits.SplitLoad, cfg.Limits.SplitAfter, cfg.Limits.SplitBytes = 100, 15*time.Second, 0
+			cfg.Limits.LoadAlone = true
 		}
 		defer c.Close()
 		c.OpenAll()

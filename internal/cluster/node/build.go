@@ -84,7 +84,7 @@ func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
 func (n *Node) buildMembership() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.status = nodestatus.New(nodestatus.Config{
-		NodeID: id, Clock: cfg.Clock, Limits: cfg.Limits,
+		NodeID: id, Clock: cfg.Clock, Limits: cfg.Limits, CPU: cfg.CPU,
 		Endpoint: n.endpoint, Store: n.store, Log: n.log, Replicas: &n.set, Router: n.router, Disk: n.disk,
 	})
 	n.membership = membership.New(membership.Config{

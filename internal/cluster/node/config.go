@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -76,6 +77,8 @@ type Config struct {
 	DiskFree func() (uint64, error)
 	Logger   zerolog.Logger
 
+	// CPU is described in nodestatus.Config.
+	CPU func() (used time.Duration, cores int)
 	// Resolve and MemberCallers are described in membership.Config.
 	Resolve       func(ctx context.Context, addr string) ([][]string, error)
 	MemberCallers func() []string

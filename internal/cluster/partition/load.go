@@ -19,6 +19,9 @@ type Load struct {
 	// HalfLoad is a split point with about half of the load on each side. It is zero if none is
 	// known or needed.
 	HalfLoad op.Position
+	// A split at the start of any slot from FirstSlot to LastSlot leaves each side at least a quarter of the
+	// load. Both are zero if no such slot is known or needed.
+	FirstSlot, LastSlot uint16
 }
 
 const (
@@ -124,6 +127,19 @@ func (m *loadStats) keep(s *fsm.State) {
 			m.next++
 		}
 	}
+}
+
+// middleSlots returns Load.FirstSlot and Load.LastSlot for the samples.
+func middleSlots(samples []op.Position) (first, last uint16) {
+	if len(samples) < samplesMin {
+		return 0, 0
+	}
+	sorted := slices.SortedFunc(slices.Values(samples), fsm.Compare)
+	first, last = sorted[len(sorted)/4].Slot+1, sorted[len(sorted)*3/4].Slot
+	if first > last {
+		return 0, 0
+	}
+	return first, last
 }
 
 // halfPoint returns the position that halves the samples. It prefers a slot boundary unless that is

@@ -364,6 +364,9 @@ func (r *Replica) Measure(now time.Duration, busy uint64, lasting time.Duration)
 	m.advance(now, ops+writes, writes)
 	m.keep(&state)
 	l := Load{Measured: m.at - m.since, OpsPerSec: m.opsRate / max(m.weight, 1e-9), WritesPerSec: m.writesRate / max(m.weight, 1e-9)}
+	if l.OpsPerSec >= float64(busy) {
+		l.FirstSlot, l.LastSlot = middleSlots(m.kept)
+	}
 	if m.sustained(l.OpsPerSec >= float64(busy), lasting) {
 		l.HalfLoad = halfPoint(m.kept)
 	}

@@ -34,6 +34,9 @@ type group struct {
 
 func (g *group) wants(node int) bool { return slices.Contains(g.wanted, node) }
 
+// measured reports whether the leader has measured the range with its current bounds.
+func (g *group) measured() bool { return g.load != nil && g.load.Measured > 0 }
+
 // bytes returns the size of a copy of the range, or 0 if unknown.
 func (g *group) bytes() int64 {
 	if g.load == nil {

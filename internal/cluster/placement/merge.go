@@ -2,57 +2,111 @@ package placement
 
 import "slices"
 
-// merge merges neighbours that have been small and idle for MergeAfter, down to the minimum number
-// of ranges. It first moves the right range's replicas to the left range's nodes, one at a time.
-// They then stay there even if the move has restarted the measurement; otherwise the two would
-// never meet.
+// The reasons for a merge.
+const (
+	whyIdle    = "both are small and idle"
+	whyCrossed = "many transactions cross their border"
+	whyNoGain  = "every node holds both, and their border saves no CPU that is needed"
+)
+
+// merge merges neighbours whose border does not pay, down to the minimum number of ranges. It first
+// moves the right range's replicas to the left range's nodes, one at a time. They then stay there
+// even if the move has restarted the measurement; otherwise the two would never meet.
 func (p *planner) merge() {
-	if p.limits.MergeAfter <= 0 {
+	remaining := len(p.ranges()) - p.changing
+	least := max(p.s.MinRanges, 1)
+	if p.limits.MergeAfter <= 0 || remaining <= least {
 		return
 	}
-	over := len(p.ranges()) - max(p.s.MinRanges, p.usable) - p.changing
 	room := p.limits.SplitsAtOnce - p.changing
-	for i := 0; i+1 < len(p.ranges()) && over > 0 && room > 0; i++ {
-		if p.small(i) && p.small(i+1) && p.smallTogether(i) && p.planMerge(i) {
-			over--
+	costs := newBorders(p.view).existing()
+	for i := 0; i+1 < len(p.ranges()) && remaining > least && room > 0; i++ {
+		if !p.mayMerge(i) || !p.mayMerge(i+1) || p.s.Ranges[i].Replication != p.s.Ranges[i+1].Replication {
+			continue
+		}
+		why := p.borderLoss(i, costs[i])
+		if remaining > p.usable && p.smallTogether(i) {
+			why = whyIdle
+		}
+		if why != "" && p.planMerge(i, why) {
+			remaining--
 			room--
 			i++ // The right range cannot also be a left one.
 		}
 	}
 }
 
-// small reports whether a range is small and idle enough to be merged, regardless of for how long.
-func (p *planner) small(i int) bool {
+func (p *planner) mayMerge(i int) bool {
 	g := &p.groups[i]
-	return !g.touched && g.load != nil && g.load.Measured > 0 && farBelow(g.load.Bytes, p.limits.SplitBytes) &&
-		farBelow(g.load.OpsPerSec, p.limits.SplitLoad) && g.movable() && p.problem(g) == healthy
+	return !g.touched && g.measured() && g.movable() && p.problem(g) == healthy
 }
 
-func (p *planner) cold(i int) bool { return p.groups[i].load.Measured >= p.limits.MergeAfter }
+// settled reports whether range i and its right neighbour have kept their bounds and leaders for MergeAfter.
+func (p *planner) settled(i int) bool {
+	return min(p.groups[i].load.Measured, p.groups[i+1].load.Measured) >= p.limits.MergeAfter
+}
 
 // farBelow reports whether a value is far below its split limit. A limit of 0 means none.
 func farBelow(what, limit uint64) bool { return limit == 0 || what*mergeBelow <= limit }
 
 func (p *planner) smallTogether(i int) bool {
 	a, b := p.groups[i].load, p.groups[i+1].load
-	return farBelow(a.Bytes+b.Bytes, p.limits.SplitBytes) && farBelow(a.OpsPerSec+b.OpsPerSec, p.limits.SplitLoad) &&
-		p.s.Ranges[i].Replication == p.s.Ranges[i+1].Replication
+	return farBelow(a.Bytes+b.Bytes, p.limits.SplitBytes) && farBelow(a.OpsPerSec+b.OpsPerSec, p.limits.SplitLoad)
+}
+
+// everywhere reports whether every node holds range i. Unreachable nodes count, so that an outage does not
+// merge what their return would split.
+func (v *view) everywhere(i int) bool { return v.active <= v.s.Wanted(&v.s.Ranges[i]) }
+
+// fits reports whether range i would be well below its size limit with this many bytes.
+func (v *view) fits(i int, bytes uint64) bool {
+	return farBelow(bytes, v.limits.SplitBytes) || v.everywhere(i) && bytes <= v.limits.WholeBytes/4*3
+}
+
+// borderLoss returns why the border between range i and its right neighbour, which has the cost c, does not
+// pay. It returns "" if the border stays.
+func (p *planner) borderLoss(i int, c cost) string {
+	left, right := &p.groups[i], &p.groups[i+1]
+	switch {
+	case p.unmeasured || !p.fits(i, left.load.Bytes+right.load.Bytes):
+		return ""
+	case p.limits.LoadAlone && !farBelow(left.load.OpsPerSec+right.load.OpsPerSec, p.limits.SplitLoad):
+		return ""
+	case p.everywhere(i) && !p.settled(i):
+		return "" // No replica has to move, so planMerge need not keep the balancer from the two.
+	case c >= costly:
+		return whyCrossed
+	case p.everywhere(i) && !p.needsTwoLeaders(left, right):
+		return whyNoGain
+	}
+	return ""
+}
+
+// needsTwoLeaders reports whether a merge could leave the leader of left without CPU to spare at the recent
+// peak. It attributes the CPU use of a node to the ranges that it leads, in proportion to their load.
+func (p *planner) needsTwoLeaders(left, right *group) bool {
+	own, other := &p.nodes[left.leader], &p.nodes[right.leader]
+	peak := own.workload.PeakCPUPct
+	if ops := right.load.OpsPerSec; other != own {
+		peak += other.workload.PeakCPUPct * (ops + 1) / (max(ops, other.opsPerSec) + 1)
+	}
+	return p.active > 1 && peak > spareCPUPct
 }
 
 // planMerge merges range i with its right neighbour, moves the neighbour's replicas towards it, or
 // holds both in place until they can merge. It returns false if it can do none of these.
-func (p *planner) planMerge(i int) bool {
+func (p *planner) planMerge(i int, why string) bool {
 	left, right := &p.groups[i], &p.groups[i+1]
-	cold := p.cold(i) && p.cold(i+1)
+	settled := p.settled(i)
 	switch {
 	case !left.converged():
 		return false
 	case !slices.Equal(p.s.Ranges[i].Replicas, p.s.Ranges[i+1].Replicas):
-		if right.converged() && !(cold && p.colocate(left, right)) {
+		if right.converged() && !(settled && p.colocate(left, right)) {
 			return false
 		}
-	case right.converged() && cold && !left.coolingDown:
-		p.steps = append(p.steps, Step{Kind: Merge, Range: left.id, Other: right.id, Why: "both are small and idle"})
+	case right.converged() && settled && !left.coolingDown:
+		p.steps = append(p.steps, Step{Kind: Merge, Range: left.id, Other: right.id, Why: why})
 		left.busy, right.busy = true, true
 		p.changing++
 	}

@@ -17,10 +17,10 @@ import (
 //   - A live replica on an active node moves only to separate zones, to prepare a merge, or to even
 //     out weights that differ by more than the slack. A changed range then cools down, so the plan
 //     converges.
-//   - A merged range is far from the split limits and vice versa, so nothing oscillates.
+//   - A merged range is far from the conditions for a split and vice versa, so nothing oscillates.
 //
-// Its running time is linear in the number of replicas, plus, for each step, linear in the number
-// of nodes.
+// Its running time is linear in the number of replicas and samples, plus, for each step, linear in
+// the number of nodes. Choosing the border of a busy range reads the ranges and samples again.
 func Plan(s *State, r Reports, now op.Timestamp, limits Limits) []Step {
 	p := planner{view: newView(s, r, now, limits), now: now}
 	p.trackChanges()

@@ -18,6 +18,7 @@ type NodeReport struct {
 	DiskFree  int64         // Free bytes. If both are 0, they are unknown.
 	OpsPerSec uint64        // The load of all its replicas.
 	Replicas  []ReplicaReport
+	Workload  *Workload // It is nil if unknown, as before cluster version 4.
 }
 
 func (n *NodeReport) live(l Limits) bool { return !n.Unheard && n.Age <= l.LiveWithin }
@@ -69,10 +70,14 @@ type Limits struct {
 	AvoidFor      time.Duration // How long a node gets no replica of a range after failing to catch up.
 	Cooldown      time.Duration // The cooldown after a change.
 
-	SplitLoad     uint64        // The operations per second at which a range is split; 0 disables.
-	SplitAfter    time.Duration // How long that load must last.
-	SplitBytes    uint64        // The size at which a range is split; 0 disables.
-	MergeAfter    time.Duration // How long two neighbours must be small and idle to be merged; 0 disables.
+	SplitLoad  uint64        // The operations per second from which a range may be split; 0 disables.
+	SplitAfter time.Duration // How long that load must last.
+	// LoadAlone splits a range at SplitLoad regardless of CPU use and of the transactions that cross the border.
+	LoadAlone  bool
+	SplitBytes uint64 // The size at which a range is split; 0 disables.
+	// WholeBytes is the size below which SplitBytes does not apply to a range that every node holds. It may be 0.
+	WholeBytes    uint64
+	MergeAfter    time.Duration // How long two neighbours must stay unchanged before a merge; 0 disables.
 	SplitsAtOnce  int           // Concurrent splits and merges in the cluster.
 	RangesPerNode int           // Splitting by load stops at this many ranges per live node.
 	ChangeWithin  time.Duration // A split or merge that takes longer is canceled.
@@ -83,7 +88,7 @@ func DefaultLimits() Limits {
 	return Limits{LiveWithin: 10 * time.Second, DeadAfter: 5 * time.Minute, StepsAtOnce: 64, CopiesAtOnce: 16, Transfers: 64, SlackPct: 5,
 		CopyBytesPerSec: 32 << 20, CatchUpWithin: 10 * time.Minute, AvoidFor: 30 * time.Minute, Cooldown: time.Minute,
 		SplitLoad: 50_000, SplitAfter: time.Minute, SplitBytes: 512 << 20, MergeAfter: 15 * time.Minute, SplitsAtOnce: 8, RangesPerNode: 256,
-		ChangeWithin: time.Minute}
+		WholeBytes: 5 << 30, ChangeWithin: time.Minute}
 }
 
 // Two neighbours are merged only if together they are mergeBelow times below the split limits, so

@@ -29,6 +29,7 @@ type cluster struct {
 	joined   int
 	now      op.Timestamp
 	world    *world          // The workload, or nil.
+	machines *machines       // The source of the Workloads, or nil. It needs world.
 	sick     map[string]bool // Nodes on which new replicas never catch up.
 	changing int             // The number of splits and merges in flight.
 	used     map[uint32]bool // All partition IDs ever used.
@@ -43,6 +44,7 @@ func newCluster(t testing.TB, seed uint64, nodes, zones, partitions, replication
 	}
 	c := &cluster{t: t, rnd: rand.New(rand.NewPCG(seed, 2)), s: s, limits: DefaultLimits(), down: map[string]time.Duration{},
 		groups: map[uint32]*fakeGroup{}, terms: map[uint32]uint64{}, made: map[string]int{}, sick: map[string]bool{}, used: map[uint32]bool{}}
+	c.limits.WholeBytes, c.limits.LoadAlone = 0, true // As with explicit settings; see byDefault.
 	c.found(fsm.Meta, s.MetaGoal())
 	for i := range s.Ranges {
 		c.found(s.Ranges[i].ID, s.RangeGoal(&s.Ranges[i]))
@@ -126,6 +128,9 @@ func (c *cluster) reports() Reports {
 	}
 	if c.world != nil {
 		c.measure(r)
+	}
+	if c.machines != nil {
+		c.machines.report(c, r)
 	}
 	return r
 }

@@ -7,9 +7,27 @@ import (
 	"kahuna/internal/op"
 )
 
-// split splits ranges that are too large or have been too busy for SplitAfter, those furthest over
-// the limit first. A range is not split for load if no position halves the load, as with one hot
-// key.
+// The reasons for a split.
+const (
+	whySize = "size is over the limit"
+	whyLoad = "load is over the limit"
+	whyCPU  = "its leader is short of CPU, another node is not, and few transactions cross the border"
+)
+
+// The reasons for leaving a range whole although it is over a limit.
+const (
+	wholeEverywhere = "every node holds it, so a split would spread no data"
+	wholeOneNode    = "no other node can take a part of its load"
+	wholeManyRanges = "the nodes have enough partitions to balance the load"
+	wholeUnmeasured = "some nodes have not reported their CPU use, which requires cluster version 4"
+	wholeSpareCPU   = "its leader is not short of CPU"
+	wholeAllBusy    = "no other node has CPU to spare"
+	wholeCrossed    = "transactions or pipelines would cross every border that divides its load"
+	wholeHotKey     = "no border divides its load, as with one hot key"
+	wholeLargeKey   = "no border divides its size, as with one large key"
+)
+
+// split splits the ranges for which that pays, those furthest over their limit first.
 func (p *planner) split() {
 	room := p.limits.SplitsAtOnce - p.changing
 	if room <= 0 {
@@ -17,7 +35,13 @@ func (p *planner) split() {
 	}
 	var found []excess
 	for i := range p.ranges() {
-		if e, ok := p.excess(i); ok {
+		g := &p.groups[i]
+		if !g.measured() || g.touched || g.coolingDown || !g.converged() || !g.movable() || p.problem(g) < hasFew {
+			continue
+		}
+		if e := p.sizeExcess(i); e.splits() {
+			found = append(found, e)
+		} else if e := p.loadExcess(i); e.splits() {
 			found = append(found, e)
 		}
 	}
@@ -29,7 +53,35 @@ func (p *planner) split() {
 	}
 }
 
-// excess describes a range that is over a split limit.
+// Whole is a reason for which Plan does not split a range that is over a split limit.
+type Whole struct {
+	Range uint32
+	Why   string
+}
+
+// LeftWhole returns the reasons for which Plan does not split ranges that are over a split limit. It omits
+// those that pass by themselves, such as a cooldown.
+func LeftWhole(s *State, r Reports, now op.Timestamp, limits Limits) (all []Whole) {
+	p := planner{view: newView(s, r, now, limits), now: now}
+	for i := range p.ranges() {
+		if !p.groups[i].measured() {
+			continue
+		}
+		size, load := p.sizeExcess(i), p.loadExcess(i)
+		if size.splits() || load.splits() {
+			continue
+		}
+		for _, why := range []string{size.why, load.why} {
+			if why != "" {
+				all = append(all, Whole{p.groups[i].id, why})
+			}
+		}
+	}
+	return all
+}
+
+// excess is the decision about a range that is over a split limit. It is zero for a range within the limit,
+// and has only a reason for a range that stays whole.
 type excess struct {
 	g   *group
 	at  op.Position
@@ -37,23 +89,62 @@ type excess struct {
 	why string
 }
 
-func (p *planner) excess(i int) (e excess, ok bool) {
-	g, r := &p.groups[i], &p.s.Ranges[i]
-	if g.load == nil || g.load.Measured == 0 || g.touched || g.coolingDown || !g.converged() || !g.movable() || p.problem(g) < hasFew {
-		return e, false
+func (e excess) splits() bool { return e.g != nil }
+
+// sizeExcess decides whether range i is split because of its size. It counts only live nodes, so the
+// replacement of a dead node causes no split.
+func (p *planner) sizeExcess(i int) excess {
+	g, r, l := &p.groups[i], &p.s.Ranges[i], &p.limits
+	switch {
+	case l.SplitBytes == 0 || g.load.Bytes < l.SplitBytes:
+		return excess{}
+	case g.load.Bytes < l.WholeBytes && p.usable <= p.s.Wanted(r):
+		return excess{why: wholeEverywhere}
+	case !r.SplitsAt(g.load.HalfSize):
+		return excess{why: wholeLargeKey}
 	}
-	l := p.limits
-	if l.SplitBytes > 0 && g.load.Bytes >= l.SplitBytes && r.SplitsAt(g.load.HalfSize) {
-		return excess{g, g.load.HalfSize, g.load.Bytes * 100 / l.SplitBytes, "size is over the limit"}, true
-	}
-	if l.SplitLoad > 0 && g.load.OpsPerSec >= l.SplitLoad && g.load.Measured >= l.SplitAfter && r.SplitsAt(g.load.HalfLoad) && p.worthSplitting() {
-		return excess{g, g.load.HalfLoad, g.load.OpsPerSec * 100 / l.SplitLoad, "load is over the limit"}, true
-	}
-	return e, false
+	return excess{g, g.load.HalfSize, g.load.Bytes * 100 / l.SplitBytes, whySize}
 }
 
-// worthSplitting reports whether a split can spread load: there is another node, and there are not
-// already so many ranges that moving leaderships would do as well.
-func (p *planner) worthSplitting() bool {
-	return p.usable > 1 && len(p.ranges())+p.changing < p.usable*p.limits.RangesPerNode
+// loadExcess decides whether range i is split because of its load.
+func (p *planner) loadExcess(i int) excess {
+	g, r, l := &p.groups[i], &p.s.Ranges[i], &p.limits
+	if l.SplitLoad == 0 || g.load.OpsPerSec < l.SplitLoad || g.load.Measured < l.SplitAfter {
+		return excess{}
+	}
+	if why := p.cannotSpread(g); why != "" {
+		return excess{why: why}
+	}
+	if !r.SplitsAt(g.load.HalfLoad) {
+		return excess{why: wholeHotKey}
+	}
+	pct := g.load.OpsPerSec * 100 / l.SplitLoad
+	if l.LoadAlone {
+		return excess{g, g.load.HalfLoad, pct, whyLoad}
+	}
+	at, cost := newBorders(p.view).cheapest(i)
+	if cost > cheap {
+		return excess{why: wholeCrossed}
+	}
+	return excess{g, at, pct, whyCPU}
+}
+
+// cannotSpread returns why a second leader would not relieve the leader of a range, or "".
+func (p *planner) cannotSpread(g *group) string {
+	hasSpareCPU := func(n node) bool { return n.live && n.mayLead() && n.workload.CPUPct <= spareCPUPct }
+	switch {
+	case p.usable <= 1:
+		return wholeOneNode
+	case len(p.ranges())+p.changing >= p.usable*p.limits.RangesPerNode:
+		return wholeManyRanges
+	case p.limits.LoadAlone:
+		return ""
+	case p.unmeasured:
+		return wholeUnmeasured
+	case p.nodes[g.leader].workload.CPUPct < busyCPUPct:
+		return wholeSpareCPU
+	case !slices.ContainsFunc(p.nodes, hasSpareCPU):
+		return wholeAllBusy
+	}
+	return ""
 }

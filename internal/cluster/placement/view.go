@@ -14,6 +14,8 @@ type view struct {
 	groups     []group        // In the order of State.Ranges, followed by the meta group.
 	groupIndex map[uint32]int // Indexes in groups by ID.
 	usable     int            // The number of live, active nodes.
+	active     int            // The number of active nodes, live or not.
+	unmeasured bool           // Some live node has reported no Workload.
 	zones      int            // The number of zones.
 	open       int            // The number of zones with a live, active node.
 	mean       mean
@@ -28,14 +30,16 @@ type node struct {
 	left         bool
 	zone         int
 	addr         string
-	full         bool  // The disk is too full for new replicas.
-	outOfSpace   bool  // The disk is too full for writes.
-	fresh        bool  // The node has recently gained a leadership whose load is not yet known.
-	copies       int   // The number of incoming copies.
-	copyBytes    int64 // The bytes of the incoming copies.
-	reported     int   // The number of range replicas that the node reports.
-	weight       int64 // The weight of its target replicas.
-	leaderWeight int64 // The weight of its leaderships.
+	full         bool      // The disk is too full for new replicas.
+	outOfSpace   bool      // The disk is too full for writes.
+	fresh        bool      // The node has recently gained a leadership whose load is not yet known.
+	copies       int       // The number of incoming copies.
+	copyBytes    int64     // The bytes of the incoming copies.
+	reported     int       // The number of range replicas that the node reports.
+	weight       int64     // The weight of its target replicas.
+	leaderWeight int64     // The weight of its leaderships.
+	opsPerSec    uint64    // The load of the ranges that it leads.
+	workload     *Workload // It is nil unless the node is live and has reported one.
 }
 
 func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
@@ -56,6 +60,11 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 		}
 		v.nodes[i] = node{id: n.ID, zone: zone, addr: n.PeerAddr, reported: own, active: n.Status == Active, left: n.Status == Left,
 			live: known && report.live(limits), dead: known && report.Age >= limits.DeadAfter, full: report.full(), outOfSpace: report.outOfSpace()}
+		v.active += boolToInt(v.nodes[i].active)
+		if v.nodes[i].live && !v.nodes[i].left {
+			v.nodes[i].opsPerSec, v.nodes[i].workload = report.OpsPerSec, report.Workload
+			v.unmeasured = v.unmeasured || report.Workload == nil
+		}
 		if v.nodes[i].live && v.nodes[i].active {
 			v.usable++
 			open[zone] = true
@@ -112,7 +121,6 @@ func (v *view) addGroups(r Reports) {
 	v.groupIndex = v.s.rangeIndexes()
 	v.groupIndex[fsm.Meta] = len(v.s.Ranges)
 	reports := v.bestReports(r)
-	takers := v.count(func(n *node) bool { return n.active })
 	alive := v.count(func(n *node) bool { return n.active && !n.dead })
 	indexes := make([]int, 0, 3*len(v.groups))
 	peers := make([]peer, 0, 3*len(v.groups))
@@ -136,9 +144,9 @@ func (v *view) addGroups(r Reports) {
 	for i := range v.s.Ranges {
 		r := &v.s.Ranges[i]
 		want := v.s.Wanted(r)
-		add(&v.groups[i], r.ID, min(want, takers), min(want, alive), r.Replicas)
+		add(&v.groups[i], r.ID, min(want, v.active), min(want, alive), r.Replicas)
 	}
-	add(v.meta(), fsm.Meta, v.s.metaVotersFor(takers), v.s.metaVotersFor(alive), v.s.MetaVoters)
+	add(v.meta(), fsm.Meta, v.s.metaVotersFor(v.active), v.s.metaVotersFor(alive), v.s.MetaVoters)
 }
 
 func (v *view) indexOf(id string) int {

@@ -23,6 +23,7 @@ type localStatus struct {
 	seq      uint64
 	stats    nodeStats
 	replicas map[uint32]*localReplica
+	windows  []placement.SplitWindow
 }
 
 type localReplica struct {
@@ -42,10 +43,14 @@ func (m *Monitor) Refresh(force bool) {
 	}
 	s.fresh = max(now, 1)
 	open := map[uint32]bool{}
-	s.stats = m.diskStats()
+	s.stats, s.windows = m.diskStats(), nil
 	for _, r := range m.cfg.Replicas.All() {
 		open[r.ID()] = true
-		s.update(m.reportOf(r, now), now)
+		load := r.Measure(now, max(1, m.cfg.Limits.SplitLoad), m.cfg.Limits.SplitAfter)
+		s.update(m.reportOf(r, &load), now)
+		if load.LastSlot > 0 {
+			s.windows = append(s.windows, placement.SplitWindow{Range: r.ID(), First: load.FirstSlot, Last: load.LastSlot})
+		}
 	}
 	m.history.retain(open)
 	for id, old := range s.replicas {
@@ -81,7 +86,7 @@ func (m *Monitor) diskStats() (f nodeStats) {
 	return f
 }
 
-func (m *Monitor) reportOf(r *partition.Replica, now time.Duration) placement.ReplicaReport {
+func (m *Monitor) reportOf(r *partition.Replica, load *partition.Load) placement.ReplicaReport {
 	status := r.Group().Status()
 	leads := r.Leads()
 	if r.ID() == fsm.Meta && !leads {
@@ -95,7 +100,6 @@ func (m *Monitor) reportOf(r *partition.Replica, now time.Duration) placement.Re
 		// never changed.
 		report.Applied = max(1, report.Applied)
 	}
-	load := r.Measure(now, max(1, m.cfg.Limits.SplitLoad), m.cfg.Limits.SplitAfter)
 	state := r.Machine().State()
 	size, known := m.sizeOf(r.ID(), &state)
 	if !report.Leads || !known || load.Measured == 0 {

@@ -7,6 +7,8 @@
 // groups, their leaders, and which nodes are unreachable. A response holds only the changes since
 // the last one, so idle replicas cost nothing.
 //
+// The meta leader also fetches each node's placement.Workload, at a longer interval.
+//
 // A status is a hint. Each decision based on it is checked again where it is executed, and no read
 // or write depends on it.
 package nodestatus
@@ -54,6 +56,9 @@ type Config struct {
 	NodeID string
 	Clock  clock.Clock
 	Limits placement.Limits
+	// CPU returns the CPU time that the process has used, and the number of cores that it may use. If it is
+	// nil, the node neither reports nor fetches workloads.
+	CPU func() (used time.Duration, cores int)
 
 	Endpoint *rpc.Endpoint
 	Store    *storage.Store
@@ -76,6 +81,9 @@ type Monitor struct {
 	source        summarySource
 	sizes         atomic.Pointer[map[uint32]rangeSize]
 	used          atomic.Uint64 // bytes in the store and the log
+	cpu           cpuMeter
+	sampler       sampler
+	workloads     atomic.Pointer[map[string]*placement.Workload] // by node ID; only on the meta leader
 	pollRequested chan struct{}
 }
 
@@ -86,6 +94,9 @@ func New(cfg Config) *Monitor {
 	m.local.replicas = map[uint32]*localReplica{}
 	statusRPC.Handle(cfg.Endpoint, m.handleStatus)
 	summaryRPC.Handle(cfg.Endpoint, m.handleSummary)
+	if cfg.CPU != nil {
+		workloadRPC.Handle(cfg.Endpoint, func(context.Context, rpc.Empty) (placement.Workload, error) { return m.workload(), nil })
+	}
 	return m
 }
 
@@ -94,10 +105,11 @@ func (m *Monitor) Peers() []string {
 	return slices.DeleteFunc(m.cfg.Router.State().Members(), func(id string) bool { return id == m.cfg.NodeID })
 }
 
-// Run estimates partition sizes and surveys the other nodes until ctx is done.
+// Run estimates partition sizes, measures the workload and surveys the other nodes until ctx is done.
 func (m *Monitor) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.survey(ctx) })
+	wg.Go(func() { m.watchWorkloads(ctx) })
 	for ok := true; ok; ok = clock.Pause(ctx, sizesInterval) {
 		m.updateSizes()
 	}
@@ -216,16 +228,16 @@ func (m *Monitor) Reports(s *placement.State, since time.Duration) placement.Rep
 	now := m.cfg.Clock.Mono()
 	for _, id := range s.Members() {
 		seen, ok := m.cache.get(id)
+		report := placement.NodeReport{Age: now - since, Unheard: true}
 		switch {
 		case id == m.cfg.NodeID:
-			r[id] = m.Local(false)
+			report = m.Local(false)
 		case ok && seen.at >= since:
-			report := seen.status.report(now)
+			report = seen.status.report(now)
 			report.Age = now - seen.at
-			r[id] = report
-		default:
-			r[id] = placement.NodeReport{Age: now - since, Unheard: true}
 		}
+		report.Workload = m.workloadOf(id)
+		r[id] = report
 	}
 	return r
 }

@@ -1,0 +1,84 @@
+package daemon
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/base/testutil/logtest"
+	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/node"
+)
+
+func TestExplicitSplitLimits(t *testing.T) {
+	for want, pairs := range map[string][]string{
+		"true false":  nil,
+		"false false": {"split-bytes", "512MiB"},
+		"true true":   {"split-ops-per-second", "50000"},
+	} {
+		l := splitLimits(configWith(t, pairs...))
+		if got := fmt.Sprint(l.WholeBytes > 0, l.LoadAlone); got != want {
+			t.Errorf("with %q, WholeBytes and LoadAlone are set: %s, want %s", pairs, got, want)
+		}
+	}
+}
+
+// A leader that is short of CPU keeps its partition whole under each kind of write that would cross a border. It
+// splits the partition under reads, and plans a merge when transactions cross the new border.
+func TestBordersFollowTheWorkload(t *testing.T) {
+	longtest.SkipIfShort(t)
+	simulate(t, configWith(t, "merge-after-ms", "30000"), 1, func(s *simulated) {
+		var log logtest.Buffer
+		began := time.Now()
+		s.tune = func(i int, c *node.Config) {
+			c.Logger, c.Limits.SplitLoad, c.Limits.SplitAfter, c.KeepLeaders = zerolog.New(&log), 100, 40*time.Second, true
+			c.CPU = func() (time.Duration, int) { return time.Since(began), 1 + 9*i } // Only node 0 is busy.
+		}
+		s.stop(0)
+		for i := range 3 {
+			s.start(i)
+			s.WaitReady(i)
+		}
+		s.WaitPlaced()
+		c := s.dial(1)
+		defer c.Close()
+		// run sends reads and writes for up to a duration, and reports whether the log has a text by then.
+		run := func(d time.Duration, text string, writes ...string) bool {
+			for end := time.Now().Add(d); time.Now().Before(end) && !strings.Contains(log.String(), text); time.Sleep(time.Second / 20) {
+				var reads []string
+				for range 16 {
+					reads = append(reads, fmt.Sprint("GET k", rand.N(1000)))
+				}
+				c.do(reads...)
+				c.do(writes...)
+			}
+			return strings.Contains(log.String(), text)
+		}
+		// The slots of b and a are 3300 and 15495.
+		var pipeline []string
+		mset, script := "MSET", `EVAL "for i = 1, 8 do redis.call('set', '{a}' .. i, 1) redis.call('set', '{b}' .. i, 1) end" 1 a`
+		for i := range 16 {
+			pair := fmt.Sprintf(" {%c}%d v", 'a'+i%2, i)
+			pipeline = append(pipeline, "SET"+pair)
+			mset += pair
+		}
+		for _, writes := range [][]string{pipeline, {mset}, {script}} {
+			if run(75*time.Second, "split partition", writes...) { // That outlasts the samples of the previous writes.
+				t.Fatalf("the partition was split under %.20s", writes[0])
+			}
+		}
+		if n := strings.Count(log.String(), "would cross every border"); n != 1 {
+			t.Errorf("the log gives the reason %d times", n)
+		}
+		if !run(5*time.Minute, "few transactions cross the border", "GET a") {
+			t.Fatal("the partition was not split under reads")
+		}
+		if !run(5*time.Minute, "many transactions cross their border", mset) {
+			t.Fatal("no merge was planned:", log.String())
+		}
+	})
+}

@@ -1,0 +1,275 @@
+package placement
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/op"
+)
+
+// machines simulates the nodes' CPU use and the transactions of their clients.
+type machines struct {
+	capacity     uint64 // The operations per second that a node can lead.
+	floorPct     uint64 // The CPU use of a node that leads nothing.
+	transactions []Sample
+	used         map[string]map[op.Timestamp]uint64 // The CPU use by node and time.
+}
+
+// crossingCost is how many operations' worth of CPU time a key costs if its transaction crosses partitions.
+const crossingCost = 3
+
+// report adds the workloads to reports that have their loads.
+func (m *machines) report(c *cluster, reports Reports) {
+	extra := map[uint32]uint64{}
+	for _, s := range m.transactions {
+		first, last := c.s.FindAt(op.Position{Slot: s.Slots[0]}), c.s.FindAt(op.Position{Slot: s.Slots[len(s.Slots)-1]})
+		if first != last {
+			extra[first.ID] += s.KeysPerMinute / 60 * crossingCost / 2
+			extra[last.ID] += s.KeysPerMinute / 60 * crossingCost / 2
+		}
+	}
+	samples := m.transactions // The first live node has all clients.
+	for i := range c.s.Nodes {
+		id := c.s.Nodes[i].ID
+		n, w := reports[id], &Workload{}
+		for j := range n.Replicas {
+			if r := &n.Replicas[j]; r.Leads && c.s.FindRange(r.Range) != nil {
+				r.OpsPerSec += extra[r.Range]
+				n.OpsPerSec += r.OpsPerSec
+				w.Windows = append(w.Windows, c.world.window(c.s.FindRange(r.Range)))
+			}
+		}
+		w.CPUPct = min(100, m.floorPct+n.OpsPerSec*100/m.capacity)
+		if m.used[id] == nil {
+			m.used[id] = map[op.Timestamp]uint64{}
+		}
+		m.used[id][c.now] = w.CPUPct
+		for at, pct := range m.used[id] {
+			if at.Add(c.limits.MergeAfter.Milliseconds()) >= c.now {
+				w.PeakCPUPct = max(w.PeakCPUPct, pct)
+			}
+		}
+		for _, s := range samples {
+			w.Samples = append(w.Samples, Sample{s.Slots, c.world.noisy(s.KeysPerMinute, uint32(s.Slots[0]), c.now)})
+		}
+		if c.live(id) {
+			samples = nil
+		}
+		n.Workload = w
+		reports[id] = n
+	}
+}
+
+func (w *world) window(r *Range) SplitWindow {
+	from, to := w.cell(r.From, false), w.cell(r.To, true)
+	slotAt := func(quarters uint64) uint16 {
+		cells, _ := slices.BinarySearch(w.load[from:to], w.load[from]+(w.load[to]-w.load[from])*quarters/4)
+		return w.position(from + max(0, cells-1)).Slot
+	}
+	return SplitWindow{r.ID, slotAt(1) + 1, slotAt(3)}
+}
+
+// busyOps is a load above the default of Limits.SplitLoad.
+const busyOps = 1 << 17
+
+// byDefault returns a cluster with the default limits, whose leaders have measured for a long time. A load of busyOps
+// takes all of one node's CPU.
+func byDefault(t *testing.T, nodes, partitions int, w *world, transactions ...Sample) *cluster {
+	c := loaded(t, nodes, partitions, w)
+	c.limits, c.s.MinRanges = DefaultLimits(), 1
+	c.machines = &machines{capacity: busyOps, transactions: transactions, used: map[string]map[op.Timestamp]uint64{}}
+	for _, g := range c.groups {
+		g.measuring, g.measured = g.leader, time.Hour
+	}
+	return c
+}
+
+// pair returns transactions on two slots whose keys are a percentage of busyOps.
+func pair(low, high uint16, pct uint64) Sample {
+	return Sample{[]uint16{low, high}, busyOps * 60 * pct / 100}
+}
+
+// decisions returns the planned splits and merges, followed by the reasons for leaving ranges whole.
+func (c *cluster) decisions() string {
+	text := c.splits()
+	for _, w := range LeftWhole(c.s, c.reports(), c.now, c.limits) {
+		text += w.Why
+	}
+	return text
+}
+
+func (c *cluster) run(d time.Duration) {
+	for range d / tick {
+		c.tick()
+		c.plan()
+	}
+}
+
+func (c *cluster) expectRanges(when string, want int) {
+	c.t.Helper()
+	if len(c.s.Ranges) != want {
+		c.t.Errorf("%s: %d ranges, want %d, after %v", when, len(c.s.Ranges), want, c.made)
+	}
+}
+
+func TestSizeSplitsOnlyToSpreadData(t *testing.T) {
+	const split = "split partition 1 at slot 8192 (" + whySize + ")"
+	expect(t, "small", byDefault(t, 4, 1, even(0, 256<<20)).decisions(), "")
+	expect(t, "one node", byDefault(t, 1, 1, even(0, 4<<30)).decisions(), wholeEverywhere)
+	expect(t, "at the bound", byDefault(t, 3, 1, even(0, 5<<30)).decisions(), split)
+	c := byDefault(t, 3, 1, even(0, 4<<30))
+	expect(t, "three nodes", c.decisions(), wholeEverywhere)
+	c.limits.WholeBytes = 0
+	expect(t, "an explicit limit", c.decisions(), split)
+	c.limits = DefaultLimits()
+	c.down["n02"] = 0
+	c.run(time.Minute)
+	c.join("")
+	c.run(time.Hour)
+	c.expectRanges("after the replacement of a dead node", 1)
+	c.join("")
+	c.calm()
+	c.checkSplit()
+	if replicas, _ := c.counts(); replicas["m02"] == 0 {
+		t.Errorf("the fourth node has no replica: %v", replicas)
+	}
+}
+
+func TestLoadSplitsOnlyWhenItPays(t *testing.T) {
+	at := func(slot int) string { return fmt.Sprintf("split partition 1 at slot %d (%s)", slot, whyCPU) }
+	w := even(busyOps, 0)
+	for name, test := range map[string]struct {
+		tune         func(*cluster)
+		transactions []Sample
+		want         string
+	}{
+		"no transactions":   {want: at(8192)},
+		"few cross":         {transactions: []Sample{pair(0, 16000, 1)}, want: at(8192)},
+		"all cross":         {transactions: []Sample{pair(0, 16000, 3)}, want: wholeCrossed},
+		"a border beside":   {transactions: []Sample{pair(100, 9000, 50), pair(9500, 16000, 50)}, want: at(9001)},
+		"an uneven border":  {transactions: []Sample{pair(3000, 13000, 50)}, want: wholeCrossed},
+		"one hash tag":      {transactions: []Sample{pair(8192, 8192, 50)}, want: at(8192)},
+		"spare CPU":         {tune: func(c *cluster) { c.machines.capacity *= 2 }, want: wholeSpareCPU},
+		"all are busy":      {tune: func(c *cluster) { c.machines.floorPct = 60 }, want: wholeAllBusy},
+		"cluster version 3": {tune: func(c *cluster) { c.machines = nil }, want: wholeUnmeasured},
+		"an explicit limit": {
+			tune:         func(c *cluster) { c.limits.LoadAlone, c.machines.capacity = true, 10*busyOps },
+			transactions: []Sample{pair(0, 16000, 50)}, want: "split partition 1 at slot 8192 (" + whyLoad + ")",
+		},
+	} {
+		c := byDefault(t, 3, 1, w, test.transactions...)
+		if test.tune != nil {
+			test.tune(c)
+		}
+		expect(t, name, c.decisions(), test.want)
+	}
+	inOneSlot := newWorld(4, func(i int) (uint64, uint64) { return uint64(boolToInt(i == 97 || i == 99)) * busyOps / 2, 0 })
+	expect(t, "inside a hash tag", byDefault(t, 3, 1, inOneSlot, pair(24, 24, 50)).decisions(), wholeCrossed)
+}
+
+func TestMergeOfBordersThatDoNotPay(t *testing.T) {
+	twoHotKeys := newWorld(1, func(i int) (uint64, uint64) { return uint64(boolToInt(i == 10 || i == 16000)) * busyOps / 2, 0 })
+	busy, large := even(busyOps, 0), even(0, 3<<30)
+	noSplits := func(c *cluster) { c.limits.SplitLoad, c.machines.floorPct = busyOps, 20 }
+	for name, test := range map[string]struct {
+		c    *cluster
+		tune func(*cluster)
+		want int
+	}{
+		"split by size alone":     {c: byDefault(t, 3, 8, large), want: 1},
+		"partitions is 3":         {c: byDefault(t, 3, 8, large), tune: func(c *cluster) { c.s.MinRanges = 3 }, want: 3},
+		"near the bound":          {c: byDefault(t, 3, 2, even(0, 4<<30)), want: 2},
+		"an explicit size":        {c: byDefault(t, 3, 8, large), tune: func(c *cluster) { c.limits.WholeBytes = 0 }, want: 8},
+		"a fourth node is down":   {c: byDefault(t, 4, 8, large), tune: func(c *cluster) { c.down["n03"] = 0 }, want: 8},
+		"cluster version 3":       {c: byDefault(t, 3, 2, even(0, 0)), tune: func(c *cluster) { c.machines = nil }, want: 2},
+		"the CPU is needed":       {c: byDefault(t, 3, 2, busy), want: 2},
+		"one node":                {c: byDefault(t, 1, 2, busy), want: 1},
+		"crossed":                 {c: byDefault(t, 3, 2, busy, pair(0, 16000, 20)), want: 1},
+		"crossed on five nodes":   {c: byDefault(t, 5, 2, busy, pair(0, 16000, 20)), want: 1},
+		"an explicit load":        {c: byDefault(t, 3, 4, busy, pair(0, 8000, 20)), tune: func(c *cluster) { c.limits.LoadAlone, c.limits.SplitLoad = true, busyOps }, want: 4},
+		"too large to become one": {c: byDefault(t, 3, 4, even(busyOps, 6<<30), pair(0, 16000, 10)), tune: noSplits, want: 4},
+		"distant hot keys":        {c: byDefault(t, 3, 6, twoHotKeys, pair(10, 16000, 100)), want: 1},
+	} {
+		if test.tune != nil {
+			test.tune(test.c)
+		}
+		test.c.run(2 * time.Hour)
+		test.c.expectRanges(name, test.want)
+		if n := test.c.made[whySize] + test.c.made[whyLoad] + test.c.made[whyCPU]; n > 0 {
+			t.Errorf("%s: %d splits", name, n)
+		}
+	}
+	c := byDefault(t, 3, 2, large)
+	c.groups[2].measured = c.limits.MergeAfter - 1
+	expect(t, "too early", c.splits(), "")
+}
+
+// Pauses that are shorter than MergeAfter do not undo a split.
+func TestBurstsKeepTheirSplit(t *testing.T) {
+	busy, idle := even(busyOps, 0), even(0, 0)
+	c := byDefault(t, 3, 1, busy)
+	for range 10 {
+		c.world = busy
+		c.run(10 * time.Minute)
+		c.world = idle
+		c.run(10 * time.Minute)
+	}
+	if n := c.made[whyNoGain]; n > 0 || len(c.s.Ranges) == 1 {
+		t.Errorf("%d ranges after %d merges", len(c.s.Ranges), n)
+	}
+	c.run(2 * time.Hour)
+	c.expectRanges("after the bursts", 1)
+}
+
+// Under a steady workload with measurement errors, the borders stop changing. The workloads are drawn around the
+// thresholds.
+func TestBordersDoNotOscillate(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	made := map[string]int{}
+	for seed := range uint64(*seeds) {
+		rnd := rand.New(rand.NewPCG(seed, 5))
+		from, width := rnd.IntN(op.Slots), op.Slots/(1+rnd.IntN(4))
+		ops, bytes := uint64(1+rnd.IntN(12)), uint64(1)<<(10+rnd.IntN(10))
+		w := newWorld(1, func(i int) (uint64, uint64) {
+			return ops * uint64(boolToInt((i-from+op.Slots)%op.Slots < width)*op.Slots/width), bytes
+		})
+		w.noisePct = 15
+		var transactions []Sample
+		for range rnd.IntN(6) {
+			a, b := uint16((from+rnd.IntN(width))%op.Slots), uint16((from+rnd.IntN(width))%op.Slots)
+			transactions = append(transactions, pair(min(a, b), max(a, b), uint64(1+rnd.IntN(12))))
+		}
+		c := byDefault(t, []int{1, 3, 3, 3, 5, 7}[rnd.IntN(6)], 1+rnd.IntN(8), w, transactions...)
+		c.machines.capacity, c.machines.floorPct = uint64(busyOps/2+rnd.IntN(busyOps)), uint64(rnd.IntN(30))
+		c.limits.MergeAfter = 3 * time.Minute
+		// Errors can delay a change, so the test counts reversals instead of waiting for the last change.
+		reversals, removed, had := 0, map[uint16]bool{}, map[uint16]bool{}
+		for range 3 * time.Hour / tick {
+			c.run(tick)
+			has := map[uint16]bool{}
+			for _, r := range c.s.Ranges {
+				has[r.From.Slot] = true
+				reversals += boolToInt(removed[r.From.Slot] && !had[r.From.Slot])
+			}
+			for slot := range had {
+				removed[slot] = removed[slot] || !has[slot]
+			}
+			had = has
+		}
+		if merges := c.made[whyIdle] + c.made[whyCrossed] + c.made[whyNoGain]; reversals > 1 || merges > 8 {
+			t.Errorf("seed %d: %d merges, and %d removed borders have returned: %v", seed, merges, reversals, c.made)
+		}
+		for why, n := range c.made {
+			made[why] += n
+		}
+	}
+	for _, why := range []string{whySize, whyCPU, whyIdle, whyCrossed, whyNoGain} {
+		if made[why] == 0 {
+			t.Errorf("in no run a step was made because %s: %v", why, made)
+		}
+	}
+}
