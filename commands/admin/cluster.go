@@ -15,6 +15,7 @@ import (
 	"kahuna/commands/data"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/acl"
 )
 
 func clusterRow() command.Row {
@@ -243,7 +244,11 @@ func parseClusterStatus(p *command.Parser) command.Request {
 	traffic := p.Is("TRAFFIC")
 	p.End()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		report, err := json.Marshal(c.Health.Report(ctx, traffic))
-		return c.ReplyUnless(report, err)
+		report, user := c.Health.Report(ctx, traffic), c.Host.User()
+		report.ShowContendedKeys(func(key []byte) bool {
+			return user.Allows(&acl.Request{Always: true, Keys: []acl.Key{{Name: key, Need: acl.Read}}})
+		})
+		encoded, err := json.Marshal(report)
+		return c.ReplyUnless(encoded, err)
 	}}
 }

@@ -55,3 +55,15 @@ func TestWaitEndsWhenCaughtUp(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusShowsTransactions(t *testing.T) {
+	got := formatStatus(&health.Report{
+		Nodes: make([]health.Node, 1), Commits: health.Commits{Total: 2000, Crossing: 500},
+		ContendedKeys: []health.ContendedKey{{Key: "a\nb\x1b[2J", DB: 3, Count: 40}},
+	})
+	for _, want := range []string{"across partitions: 25.0% of 2,000 in", `40  db3  a\nb\x1b[2J`} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing from:\n%s", want, got)
+		}
+	}
+}

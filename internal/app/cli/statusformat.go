@@ -40,6 +40,7 @@ func formatStatus(r *health.Report) string {
 	}
 	writeList(&b, "Partitions that need attention", problems)
 	writeList(&b, "Operations in progress", r.Operations)
+	writeTransactions(&b, r)
 	fmt.Fprintf(&b, "Clock offset: %s\n", clockOffset(r.Nodes))
 	fmt.Fprintf(&b, "Last backup: %s\n", lastBackup(r))
 	fmt.Fprintf(&b, "Cluster ID: %s\n", text.Escape(r.ClusterID))
@@ -63,6 +64,20 @@ func writeNodeTable(b *strings.Builder, nodes []health.Node) {
 			text.Escape(cmp.Or(n.Build, "-")), text.Escape(cmp.Or(n.Zone, "-")), n.Leaders, n.Replicas, n.Lag, disk, memory)
 	}
 	table.Flush() // A Builder does not fail.
+}
+
+// writeTransactions writes nothing for a cluster without recent commits or contention.
+func writeTransactions(b *strings.Builder, r *health.Report) {
+	if c := r.Commits; c.Total > 0 {
+		fmt.Fprintf(b, "Commits across partitions: %s of %s in the last minute\n", c.CrossingShare(), humanize.Comma(int64(c.Total)))
+	}
+	var keys []string
+	for _, k := range r.ContendedKeys {
+		keys = append(keys, fmt.Sprintf("%6d  db%d  %s", k.Count, k.DB, k.Name()))
+	}
+	if len(keys) > 0 {
+		writeList(b, "Most contended keys (recent conflicts and waits, database, key)", keys)
+	}
 }
 
 func writeList(b *strings.Builder, title string, items []string) {

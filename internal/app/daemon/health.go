@@ -26,6 +26,16 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 			c := window.Advance()
 			return health.Traffic{Commands: c.Calls, Errors: c.Failed, P50Micro: c.Percentile(50), P99Micro: c.Percentile(99)}
 		},
+		Commits: func() health.Commits {
+			s := k.coord.Stats()
+			return health.Commits{Total: s.Commits, Crossing: s.Crossing}
+		},
+		Contention: func(n int) (top []health.Contention) {
+			for _, c := range k.coord.ContendedKeys(n) {
+				top = append(top, health.Contention{Name: []byte(c.Key), Count: c.Count})
+			}
+			return top
+		},
 		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings,
 	}
 }

@@ -77,6 +77,7 @@ func (k *kahunaNode) scrape() (e scrape) {
 	k.partitionMetrics(&e, &s)
 	k.storageMetrics(&e, &s)
 	k.clientMetrics(&e)
+	k.transactionMetrics(&e)
 	e.durations("commit_duration_seconds", "Time from proposing a log entry until a majority has it and the leader has applied it.",
 		&s.Leading.Commit)
 	e.durations("log_fsync_duration_seconds", "Time of each sync of the Raft log.",
@@ -215,6 +216,15 @@ func (k *kahunaNode) clientMetrics(e *scrape) {
 	e.counter("panics_total", "Connections closed because of a panic in the server.", float64(s.Panics))
 	e.counter("received_bytes_total", "Bytes received from clients.", float64(s.BytesIn))
 	e.counter("sent_bytes_total", "Bytes sent to clients.", float64(s.BytesOut))
+}
+
+func (k *kahunaNode) transactionMetrics(e *scrape) {
+	s := k.coord.Stats()
+	e.counter("commits_total", "Write commands and transactions of this node's clients that have committed.", float64(s.Commits))
+	e.counter("commits_cross_partition_total", "Those of kahuna_commits_total whose commit spanned several partitions.", float64(s.Crossing))
+	e.counter("commits_shared_total", "Those of kahuna_commits_total that were contended and shared their commit with other connections.",
+		float64(s.Shared))
+	e.counter("transaction_conflicts_total", "Attempts of transactions and pipelines that ended in a conflict at this node.", float64(s.Conflicts))
 }
 
 // commandBounds are the buckets of the latency histogram.

@@ -54,6 +54,12 @@ type Report struct {
 	Backup         Backup      `json:"backup"`
 	Events         []Event     `json:"events"`            // newest first
 	Traffic        []Sample    `json:"traffic,omitempty"` // oldest first
+
+	// Commits covers the last minute on the nodes that have responded.
+	Commits       Commits        `json:"commits"`
+	ContendedKeys []ContendedKey `json:"contended_keys,omitempty"` // most contended first; see ShowContendedKeys
+
+	contention map[string]uint64 // by stored name
 }
 
 // Node describes a member of the cluster.

@@ -27,7 +27,10 @@ type Deps struct {
 	Resources func() Resources
 	// Traffic returns the client commands since its previous call.
 	Traffic func() Traffic
-	Backup  func() Backup
+	// Commits returns the counters since the node's start, and Contention its n most contended names.
+	Commits    func() Commits
+	Contention func(n int) []Contention
+	Backup     func() Backup
 	// Foreign returns the addresses at which this node has found nodes of other clusters.
 	Foreign func() []string
 	// Settings describes the differences between the members' settings. Problems degrade the cluster.
@@ -42,6 +45,7 @@ type Service struct {
 	deps      *Deps // nil until Start
 	events    eventLog
 	traffic   trafficLog
+	commits   commitLog
 	resources map[string]Resources // the last that each other member has reported
 	quorumAt  time.Time            // when the meta group was last seen with a quorum
 }
@@ -51,9 +55,11 @@ var summaryRPC = rpc.NewJSONMethod[summaryRequest, summary](rpc.NodeSummary)
 type summaryRequest struct{ Traffic bool }
 
 type summary struct {
-	Resources Resources
-	Traffic   []Sample
-	Foreign   []string `json:",omitempty"`
+	Resources  Resources
+	Traffic    []Sample
+	Foreign    []string     `json:",omitempty"`
+	Commits    Commits      `json:",omitzero"`
+	Contention []Contention `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -82,6 +88,7 @@ func (s *Service) Run(ctx context.Context) {
 		s.mu.Lock()
 		now = s.deps.Clock.Wall()
 		s.traffic.add(traffic, now)
+		s.commits.add(s.deps.Commits())
 		if v != nil {
 			s.events.observe(v, now.UnixMilli())
 			s.noteQuorum(v, now)
@@ -100,12 +107,16 @@ func (s *Service) noteQuorum(v *view, now time.Time) {
 func (s *Service) summary(req summaryRequest) (own summary) {
 	s.mu.Lock()
 	deps := s.deps
+	if deps != nil {
+		own.Commits = s.commits.recent(deps.Commits())
+	}
 	if req.Traffic {
 		own.Traffic = slices.Clone(s.traffic.samples)
 	}
 	s.mu.Unlock()
 	if deps != nil {
 		own.Resources, own.Foreign = deps.Resources(), deps.Foreign()
+		own.Contention = deps.Contention(contendedKeysSent)
 	}
 	return own
 }
@@ -149,6 +160,7 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	began, req := s.deps.Clock.Wall(), summaryRequest{Traffic: traffic}
 	own := s.summary(req)
 	samples, foreign := [][]Sample{own.Traffic}, slices.Clone(own.Foreign)
+	summaries := []*summary{&own}
 	silent := nodestatus.CallEach(ctx, s.deps.Status.Peers(), func(ctx context.Context, id string) bool {
 		if !s.deps.Status.Poll(ctx, id) {
 			return false
@@ -158,12 +170,16 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.resources[id] = other.Resources
+			summaries = append(summaries, &other)
 			samples = append(samples, other.Traffic)
 			foreign = append(foreign, other.Foreign...)
 		}
 		return true
 	})
 	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }), foreign)
+	for _, node := range summaries {
+		r.addTransactions(node)
+	}
 	if traffic {
 		r.Traffic = combine(samples, began.Add(-SampleInterval/4).UnixMilli())
 	}
