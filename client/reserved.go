@@ -36,6 +36,19 @@ func (p *Pool) takeReserved(addr int) *Client {
 	return c
 }
 
+// nextReserved returns the index of the first address after addr that has a reserved connection. It
+// returns addr if no other address has one.
+func (p *Pool) nextReserved(addr int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := 1; i < len(p.reserved); i++ {
+		if next := (addr + i) % len(p.reserved); p.reserved[next] != nil {
+			return next
+		}
+	}
+	return addr
+}
+
 // tryReserved is try for the requests of a holder. Each attempt prefers the reserved connection,
 // which stays open after an error reply. A holder's requests alone do not refresh the routes.
 func (p *Pool) tryReserved(ctx context.Context, name string, policy Policy, do func(context.Context, *Client) error) error {
@@ -43,8 +56,12 @@ func (p *Pool) tryReserved(ctx context.Context, name string, policy Policy, do f
 		reserved := p.takeReserved(c.next)
 		if reserved == nil {
 			err := do(ctx, c)
-			if err == nil {
+			switch {
+			case err == nil:
 				p.reserve(c)
+			case c.conn == nil && Unchanged(err):
+				// No server accepts a new connection, and the grant may have come from another address.
+				c.next = p.nextReserved(c.next)
 			}
 			return err
 		}

@@ -144,3 +144,29 @@ func TestNameOf(t *testing.T) {
 		}
 	}
 }
+
+// The reserved connection stays where the lock was granted. A holder must find it there after the routes
+// have changed, also if every node refuses a new connection during its authentication.
+func TestHolderFindsItsReservedConnection(t *testing.T) {
+	routed(t, []string{"n0", "n1", "n2"}, func(t *testing.T, c fakeCluster, p *Pool) {
+		p.o.Password = "secret"
+		hold, err := p.Mutex(lowName, 0).Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		warm(t, p)
+		p.mu.Lock()
+		for addr := range p.idle {
+			p.dropIdle(addr) // as if waiters had taken them
+		}
+		p.mu.Unlock()
+		for _, f := range c {
+			f.script(map[string][]string{"AUTH": {"-" + tooManyClients + "\r\n"}})
+		}
+		time.Sleep(2 * TTLDefault)
+		if err := errors.Join(context.Cause(hold.Context()), hold.Unlock(t.Context())); err != nil {
+			t.Error(err)
+		}
+		c.want(t, "UNLOCK", map[string]int{"n0": 1})
+	})
+}
