@@ -109,7 +109,7 @@ func (h *holder) acquireOnce(ctx context.Context, until time.Time) (held []strin
 // inOrder waits for the locks one by one, sorted by name.
 func (h *holder) inOrder(ctx context.Context, until time.Time) (held []string, err error) {
 	sleep(ctx, time.Until(h.freed)) // Before cluster version 4, an earlier UNLOCK could release the next grant.
-	names := slices.Sorted(slices.Values(h.lock.Names))
+	names := slices.Compact(slices.Sorted(slices.Values(h.lock.Names)))
 	for i, name := range names {
 		err = h.withKeepAlive(ctx, names[:i], func(ctx context.Context) error {
 			held, err = h.one(ctx, name, until)
@@ -238,15 +238,21 @@ func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
 
 // lockAll sends the transaction of tryAll. It records the grants even if another LOCK has failed.
 func (h *holder) lockAll(ctx context.Context, c *Client, replace bool) (held []string, err error) {
+	var names []string
 	var commands [][]string
+	requested := map[string]bool{} // With REPLACE, a second LOCK for a name would fail.
 	for _, name := range h.lock.Names {
-		commands = append(commands, h.lockCommand(name, time.Time{}, replace))
+		if !requested[name] {
+			requested[name] = true
+			names = append(names, name)
+			commands = append(commands, h.lockCommand(name, time.Time{}, replace))
+		}
 	}
 	sent := time.Now()
 	results, err := c.transact(ctx, commands)
 	for i, r := range results {
 		if r.Err() == nil {
-			held = append(held, h.granted(h.lock.Names[i], r, sent)...)
+			held = append(held, h.granted(names[i], r, sent)...)
 		}
 	}
 	return held, cmp.Or(err, firstError(results))

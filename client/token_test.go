@@ -161,3 +161,20 @@ func TestReleaseIsRepeatedInTheBackground(t *testing.T) {
 		}
 	})
 }
+
+// A second LOCK with REPLACE would fail, or exchange the hold of the first.
+func TestRepeatedNameIsRequestedOnce(t *testing.T) {
+	for _, wait := range []time.Duration{0, time.Second} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.script(map[string][]string{"LOCKINFO": {"-NOPERM no\r\n"}}) // ends a takeover, which would not let time pass
+			hold, err := p.Acquire(t.Context(), LockRequest{Names: []string{"x", "y", "x"}, Owner: "a", Wait: wait})
+			if err != nil {
+				t.Fatal(err)
+			}
+			want := []int64{f.at("x").token, f.at("y").token, f.at("x").token}
+			if calls := f.called("LOCK x"); len(calls) != 1 || !slices.Equal(hold.Tokens(), want) {
+				t.Errorf("wait %v: got the tokens %d after %q, want %d after one request", wait, hold.Tokens(), calls, want)
+			}
+		})
+	}
+}
