@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +16,10 @@ import (
 // documentedAddr is the address in all examples.
 const documentedAddr = "127.0.0.1:6379"
 
+// starved matches the failures that a starved server can cause, for example by missing the two seconds
+// of a release. Only these are repeated; see plan.execute.
+var starved = regexp.MustCompile(`(Unavailable|Uncertain|Lost|LockHeld)Error`)
+
 // TestPackages runs the packages' own tests, which cover what is particular to a language.
 func TestPackages(t *testing.T) {
 	t.Parallel()
@@ -22,15 +27,16 @@ func TestPackages(t *testing.T) {
 	check := func(in installation, argv ...string) {
 		t.Run(in.name+"-"+filepath.Base(argv[len(argv)-1]), func(t *testing.T) {
 			t.Parallel()
-			// A starved server can miss the two seconds of a release; see plan.execute.
-			for round := 1; round <= rounds; round++ {
+			for round := 1; ; round++ {
 				_, err := run(in.dir, slices.Concat([]string{"env", env}, argv)...)
 				if err == nil {
 					return
 				}
+				if round == rounds || !starved.MatchString(err.Error()) {
+					t.Fatalf("round %d: %v", round, err)
+				}
 				t.Logf("round %d: %v", round, err)
 			}
-			t.Fail()
 		})
 	}
 	for _, in := range installed(t, pythons) {
