@@ -14,21 +14,33 @@ import (
 var (
 	guardPattern     = regexp.MustCompile(`(?m)^#define GUARD_(\w+) +(\d+)`)
 	violationPattern = regexp.MustCompile(`assertion violated .*`)
+	statesPattern    = regexp.MustCompile(`\S+ states, stored`)
 )
 
-// The model has no violation, and has one without any single guard.
-func TestParallelCommit(t *testing.T) {
+// Each model has no violation, and has one without any single guard.
+func TestModels(t *testing.T) {
 	longtest.SkipIfShort(t)
-	source, err := os.ReadFile("parallel_commit.pml")
+	models, err := filepath.Glob("*.pml")
+	if err != nil || len(models) == 0 {
+		t.Fatalf("found no models: %v", err)
+	}
+	for _, model := range models {
+		t.Run(model, func(t *testing.T) { checkModel(t, model) })
+	}
+}
+
+func checkModel(t *testing.T, model string) {
+	source, err := os.ReadFile(model)
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := buildVerifier(t, source)
+	dir := buildVerifier(t, model)
 	report := verify(t, dir, "0")
 	incomplete := strings.Contains(report, "Search not completed") || strings.Contains(report, "depth too small")
 	if incomplete || !strings.Contains(report, "errors: 0") {
 		t.Errorf("the model with all guards does not verify:\n%s", report)
 	}
+	t.Logf("with all guards: %s", statesPattern.FindString(report))
 	guards := guardPattern.FindAllStringSubmatch(string(source), -1)
 	if len(guards) == 0 {
 		t.Fatal("the model has no guards")
@@ -44,7 +56,7 @@ func TestParallelCommit(t *testing.T) {
 }
 
 // buildVerifier compiles a model and returns the directory of its verifier.
-func buildVerifier(t *testing.T, source []byte) string {
+func buildVerifier(t *testing.T, model string) string {
 	t.Helper()
 	for _, tool := range []string{"spin", "gcc"} {
 		_, err := exec.LookPath(tool)
@@ -56,10 +68,10 @@ func buildVerifier(t *testing.T, source []byte) string {
 		}
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "model.pml"), source, 0o644); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(".")); err != nil {
 		t.Fatal(err)
 	}
-	run(t, dir, exec.Command("spin", "-a", "model.pml"))
+	run(t, dir, exec.Command("spin", "-a", model))
 	run(t, dir, exec.Command("gcc", "-O1", "-w", "-DSAFETY", "-o", "pan", "pan.c"))
 	return dir
 }

@@ -1,18 +1,16 @@
 /*
- * A model of the parallel commit in docs/internals/transactions.md.
+ * A model of the three commit points of txn/coord/commit.go, and of their common recovery.
  *
  * One transaction writes a key in each of two partitions. Part 0 is the primary. The processes are
- * the two parts, which can arrive at any time; the coordinator, which can lose a response and crash
- * between any two steps; an operation that meets an intent; the search for abandoned records; and a
- * snapshot reader. Verdict checks the result once they have all ended or are blocked.
+ * the two parts and the commit point, which can arrive at any time after they were sent; the
+ * coordinator, which can lose a response and crash between any two steps; an operation that meets an
+ * intent; the search for abandoned records; and a snapshot reader. Verdict checks the result once they
+ * have all ended or are blocked.
  *
  * Each atomic block is one log entry or one read. A read waits for the entries in flight, so the
  * model checks an entry's timestamp in the step that applies it. Records, intents and the max read
  * timestamp follow their keys through splits, merges and elections, and the oracle never goes back,
  * so the model has none of these events.
- *
- * The environment variable WITHOUT holds the number of a guard to remove. One verifier therefore
- * serves all runs of model_test.go, which finds the guards by their prefix.
  */
 
 #define GUARD_WRITE_ABOVE_READS     1  /* an entry's timestamps are above the reads already served */
@@ -28,17 +26,28 @@
 #define GUARD_RESOLVE_BEFORE_DELETE 11 /* records outlive the intents of a committed transaction */
 #define GUARD_KEEP_ABORTED_RECORD   12 /* an aborted record without a part outlives the deadline */
 #define GUARD_KEEP_PART_RECORD      13 /* a part's record stays while the primary can be undecided */
+#define GUARD_PREPARE_FIRST         14 /* a separate commit point is sent after all intents exist */
+#define GUARD_TIMESTAMP_AFTER_PARTS 15 /* the timestamp of an op.CommitRecord is allocated after the intents */
+#define GUARD_RECORD_EXPIRY         16 /* what was read must not expire by that timestamp */
+#define GUARD_COMMIT_IF_PENDING     17 /* an op.CommitRecord commits only a pending record */
+#define GUARD_MULTI_AFTER_ABORT     18 /* an op.CommitMulti is refused if it finds a record */
+#define GUARD_MULTI_AFTER_DEADLINE  19 /* an op.CommitMulti is refused after the deadline */
+#define GUARD_MULTI_EXPIRY          20 /* or if what the other parts have read has expired */
+#define GUARD_BAR_MISSING_RECORD    21 /* a push that finds no record writes an aborted one */
 
-#define ON(guard) (without != guard)
+#include "guards.h"
 
 #define DEADLINE  40
 #define GRACE_END 80 /* records count as abandoned after this timestamp */
 #define NEVER     255
 
 /* The states of a record. BARRED is an aborted record that was written in place of a missing one. */
-mtype = { NONE, STAGING, PREPARED, COMMITTED, ABORTED, BARRED, UNCERTAIN };
+mtype = { NONE, PENDING, STAGING, PREPARED, COMMITTED, ABORTED, BARRED, UNCERTAIN };
 
-byte without;
+/* The commit points: all parts at once, an op.CommitMulti, or an op.CommitRecord. */
+mtype = { PARALLEL, MULTI, RECORD };
+
+mtype point;
 byte clock;  /* the last timestamp that the oracle has allocated; a read uses it as its own */
 byte expiry; /* when a key that the transaction has read expires */
 
@@ -49,13 +58,13 @@ bool intent[2];     /* its prewrite timestamp is proposed - 1 */
 byte version[2];    /* the timestamp of the transaction's version, or 0 */
 byte maxRead[2];
 mtype response[2] = NONE;
+mtype pointResponse = NONE; /* to an op.CommitMulti or op.CommitRecord */
 
 mtype told = NONE; /* the client's reply */
 byte snapshot;     /* the reader's timestamp */
 bool saw[2];
 bool readerDone;
 
-#define MAX(a, b)  (a > b -> a : b)
 #define COMMIT_TS  (ON(GUARD_HIGHEST_TIMESTAMP) -> MAX(proposed[0], proposed[1]) : proposed[0])
 #define UNEXPIRED  (COMMIT_TS < expiry || !ON(GUARD_EXPIRY))
 
@@ -85,16 +94,17 @@ inline decide(outcome, ts) {
 inline push(abort, outcome, ts) {
 	atomic {
 		if
-		:: record[0] == NONE -> record[0] = BARRED
+		:: record[0] == NONE && ON(GUARD_BAR_MISSING_RECORD) -> record[0] = BARRED
 		:: record[0] == STAGING && abort -> record[0] = ABORTED
+		:: record[0] == PENDING && (abort || clock > DEADLINE) -> record[0] = ABORTED
 		:: else
 		fi;
-		outcome = record[0];
+		outcome = (record[0] == NONE -> BARRED : record[0]);
 		ts = decidedAt
 	}
 }
 
-/* recover leaves outcome at STAGING or NONE if the caller must try again. */
+/* recover leaves outcome at STAGING, PENDING or NONE if the caller must try again. */
 inline recover(outcome, ts) {
 	push(false, outcome, ts);
 	if
@@ -122,7 +132,9 @@ inline recover(outcome, ts) {
 
 #define FINAL(outcome) (outcome == COMMITTED || outcome == ABORTED || outcome == BARRED)
 
-/* Part is an op.Prepare or op.Prewrite with an op.Part. */
+#define WRITES_RECORD(p) (point == PARALLEL || p == 0)
+
+/* Part is an op.Prepare or op.Prewrite. */
 proctype Part(bit p) {
 	byte ts;
 again:
@@ -133,13 +145,17 @@ again:
 		:: else
 		fi;
 		if
-		:: ts > DEADLINE && ON(GUARD_REFUSE_AFTER_DEADLINE) -> response[p] = ABORTED
-		:: record[p] != NONE && ON(GUARD_REFUSE_AFTER_ABORT) -> response[p] = ABORTED
+		:: WRITES_RECORD(p) && ts > DEADLINE && ON(GUARD_REFUSE_AFTER_DEADLINE) -> response[p] = ABORTED
+		:: WRITES_RECORD(p) && record[p] != NONE && ON(GUARD_REFUSE_AFTER_ABORT) -> response[p] = ABORTED
 		:: else ->
 			if
 			:: response[p] = ABORTED /* a conflict, or a condition that fails */
-			:: record[p] = (p == 0 -> STAGING : PREPARED);
-				proposed[p] = ts;
+			:: proposed[p] = ts;
+				if
+				:: point == PARALLEL -> record[p] = (p == 0 -> STAGING : PREPARED)
+				:: point == RECORD && p == 0 -> record[p] = PENDING
+				:: else
+				fi;
 				intent[p] = true;
 				response[p] = PREPARED
 			fi
@@ -148,32 +164,100 @@ again:
 	}
 }
 
+/* CommitMulti is the primary's part, which writes a version and the committed record. */
+proctype CommitMulti() {
+	byte ts;
+again:
+	atomic { clock = clock + 2; ts = clock };
+	atomic {
+		if
+		:: ts <= maxRead[0] && ON(GUARD_WRITE_ABOVE_READS) -> ts = 0; goto again
+		:: else
+		fi;
+		if
+		:: record[0] != NONE && ON(GUARD_MULTI_AFTER_ABORT) -> pointResponse = ABORTED
+		:: ts > DEADLINE && ON(GUARD_MULTI_AFTER_DEADLINE) -> pointResponse = ABORTED
+		:: ts >= expiry && ON(GUARD_MULTI_EXPIRY) -> pointResponse = ABORTED
+		:: else ->
+			if
+			:: pointResponse = ABORTED /* a conflict, or a condition that fails */
+			:: record[0] = COMMITTED; decidedAt = ts; version[0] = ts; pointResponse = COMMITTED
+			fi
+		fi;
+		ts = 0
+	}
+}
+
+proctype CommitRecord(byte ts) {
+	atomic {
+		if
+		:: clock <= DEADLINE && (record[0] == PENDING || !ON(GUARD_COMMIT_IF_PENDING)) ->
+			record[0] = COMMITTED; decidedAt = ts; pointResponse = COMMITTED
+		:: else -> pointResponse = ABORTED
+		fi;
+		ts = 0
+	}
+}
+
+#define ALL_PREPARED (response[1] == PREPARED && (point == MULTI || response[0] == PREPARED))
+
 proctype Coordinator() {
 	mtype outcome = NONE;
 	byte ts;
 	bool decided, resolved0, resolved1, deleted0, deleted1;
 	if
+	:: point == PARALLEL
+	:: point != PARALLEL -> goto stop
+	:: atomic { point != PARALLEL; outcome = ABORTED }; /* a part was refused, or its response is lost or late */
+		goto reply
+	:: atomic { point == MULTI && (ALL_PREPARED || !ON(GUARD_PREPARE_FIRST)); run CommitMulti() }
+	:: atomic {
+			point == RECORD && (ALL_PREPARED || !ON(GUARD_TIMESTAMP_AFTER_PARTS));
+			clock = clock + 2;
+			ts = clock
+		};
+end:	atomic {
+			ALL_PREPARED;
+			if
+			:: ts >= expiry && ON(GUARD_RECORD_EXPIRY) -> outcome = ABORTED; ts = 0; goto reply
+			:: else -> run CommitRecord(ts); ts = 0
+			fi
+		}
+	fi;
+	/* The commit point has been sent. */
+	if
 	:: goto stop
 	:: atomic {
-			response[0] == PREPARED && response[1] == PREPARED;
+			point == PARALLEL && ALL_PREPARED;
 			outcome = (UNEXPIRED -> COMMITTED : ABORTED);
 			ts = COMMIT_TS
 		}
-	:: atomic { response[0] == ABORTED || response[1] == ABORTED; outcome = ABORTED }
+	:: atomic { point == PARALLEL && (response[0] == ABORTED || response[1] == ABORTED); outcome = ABORTED }
+	:: atomic { pointResponse != NONE; outcome = pointResponse; ts = decidedAt }
 	:: !ON(GUARD_ABORT_IN_RECORD) -> outcome = ABORTED
 	:: ON(GUARD_ABORT_IN_RECORD) -> /* a response is lost or late */
 		push(true, outcome, ts);
 		if
-		:: atomic { outcome == BARRED && clock > GRACE_END && ON(GUARD_RECORD_MAY_BE_GONE); told = UNCERTAIN }; goto stop
+		:: atomic {
+				outcome == BARRED && (point == RECORD || clock > GRACE_END) && ON(GUARD_RECORD_MAY_BE_GONE);
+				told = UNCERTAIN
+			};
+			goto stop
 		:: else
 		fi
 	fi;
+reply:
 	atomic {
 		told = (outcome == COMMITTED -> COMMITTED : ABORTED);
 		assert(told == ABORTED || ts <= clock); /* whatever starts later is ordered after the commit */
-		decided = outcome != COMMITTED;
-		deleted0 = outcome == BARRED
+		decided = outcome != COMMITTED || point != PARALLEL;
+		deleted0 = outcome == BARRED || point == MULTI && outcome != COMMITTED;
+		deleted1 = point != PARALLEL
 	};
+	if
+	:: point == RECORD && outcome == ABORTED -> if :: goto stop :: push(true, outcome, ts) fi
+	:: else
+	fi;
 #define MAY_DELETE (resolved0 && resolved1 || !ON(GUARD_RESOLVE_BEFORE_DELETE))
 	do
 	:: break /* a crash, or the end */
@@ -276,17 +360,24 @@ proctype Verdict() {
 	}
 }
 
-/* The reader and the sweeper run in separate scenarios, which keeps the search short. */
+/*
+ * To keep the search short, the reader and the sweeper run in separate scenarios, and the search for a
+ * violation without one of the last guards skips the parallel commit.
+ */
 init {
 	atomic {
-		c_code { now.without = getenv("WITHOUT") ? atoi(getenv("WITHOUT")) : 0; };
+		chooseGuard();
+		if
+		:: without < GUARD_PREPARE_FIRST -> point = PARALLEL; run Part(0)
+		:: point = RECORD; run Part(0)
+		:: point = MULTI
+		fi;
 		run Verdict();
-		run Part(0);
 		run Part(1);
 		run Coordinator();
 		run Resolver();
 		if
-		:: expiry = 5; run Time(false); readerDone = true
+		:: expiry = (point == MULTI -> 4 : 5); run Time(false); readerDone = true
 		:: expiry = NEVER; run Time(false); run Reader()
 		:: expiry = NEVER; run Time(true); run Sweeper(); readerDone = true
 		fi
