@@ -38,6 +38,11 @@ func (r *runner) logged() (map[string]int, error) {
 // minimums returns what the run must have exercised.
 func (r *runner) minimums() workload.Counts {
 	minimums := workload.Counts{"leader changes": 1, "acked around faults": 1}
+	for _, p := range nemesis.Phases {
+		if r.counts[nemesis.TrapsSet(p)] > 0 && r.o.partitions > 1 {
+			minimums[nemesis.SharedKills(p)] = 1
+		}
+	}
 	injected := 0
 	for what, n := range r.counts {
 		if strings.HasPrefix(what, "fault: ") {

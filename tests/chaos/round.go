@@ -24,6 +24,8 @@ type round struct {
 	r          *runner
 	load       *workload.Workload
 	appends    *workload.Appends
+	contended  *workload.Appends
+	journal    *workload.Journal
 	bank       *workload.Bank
 	queue      *workload.Queue
 	stream     *workload.Stream
@@ -59,6 +61,8 @@ func (r *runner) runRound(k int, end time.Time) error {
 		r:          r,
 		load:       w,
 		appends:    workload.NewAppends(w),
+		contended:  workload.NewContendedAppends(w),
+		journal:    workload.NewJournal(w),
 		bank:       workload.NewBank(w),
 		queue:      workload.NewQueue(w),
 		stream:     workload.NewStream(w),
@@ -74,6 +78,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 	defer rd.client.Close()
 	r.round, r.nemesis.Observer = rd, w
 	dropped, changes := r.cluster.Net.Dropped(), r.cluster.LeaderChanges
+	shared := r.cluster.Traps().SharedCommits()
 	err := rd.start(k)
 	if err != nil {
 		return err
@@ -91,6 +96,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 		rd.ttlLocks.Excuse(0)
 	}
 	w.Count("leader changes", r.cluster.LeaderChanges-changes)
+	w.Count(workload.SharedCommits, r.cluster.Traps().SharedCommits()-shared)
 	w.Count("dropped packets", r.cluster.Net.Dropped()-dropped)
 	if err != nil {
 		return err
@@ -107,7 +113,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 	r.counts.Add(w.Counts())
 	checked := w.Checked()
 	for _, what := range []string{"append transactions", "bank reads", "historical reads", "replica reads", "cache hits", "feed changes",
-		"lease reads", "fenced writes", "pipelined writes", "stream entries added"} {
+		"lease reads", "fenced writes", "pipelined writes", "stream entries added", "journal calls"} {
 		checked += w.Seen(what)
 	}
 	r.checked += checked
@@ -184,6 +190,8 @@ func (rd *round) start(k int) error {
 	}
 	run(6, 60, (*workload.Client).Mixed)
 	run(4, 80, rd.appends.Step)
+	run(4, 200, rd.contended.Contend)
+	run(rd.journal.Clients(), 150, rd.journal.Step)
 	run(2, 100, rd.bank.Transfer)
 	run(2, 120, rd.bank.Read)
 	run(3, 80, rd.queue.Step)
@@ -227,6 +235,8 @@ func (rd *round) finish() (err error) {
 	var now op.Timestamp
 	if err := rd.await(
 		rd.appends.Finish,
+		rd.contended.Finish,
+		rd.journal.Finish,
 		rd.bank.Finish,
 		rd.queue.Finish,
 		rd.stream.Finish,
@@ -298,7 +308,7 @@ func (rd *round) writeEverywhere(ask workload.Ask) error {
 func (rd *round) check() error {
 	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.queue.Check(),
 		rd.pipelines.Check(), rd.historical.Check(), rd.replicas.Check(),
-		rd.leases.Check(), rd.stream.Check(), rd.owners.Check())
+		rd.leases.Check(), rd.stream.Check(), rd.owners.Check(), rd.contended.Check(), rd.journal.Check())
 	found = append(found, rd.ttlLocks.Check()...)
 	for _, cache := range rd.caches {
 		found = append(found, cache.Check(rd.versions)...)
@@ -310,5 +320,6 @@ func (rd *round) check() error {
 		return &violation{found}
 	}
 	counts := rd.load.Counts()
-	return errors.Join(counts.AtLeast(roundMinimums), counts.AtLeast(rd.leases.Minimums()), counts.AtLeast(rd.owners.Minimums()))
+	return errors.Join(counts.AtLeast(roundMinimums), counts.AtLeast(rd.leases.Minimums()), counts.AtLeast(rd.owners.Minimums()),
+		counts.AtLeast(rd.journal.Minimums(rd.r.o.partitions)))
 }

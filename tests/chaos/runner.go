@@ -16,6 +16,7 @@ import (
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
 	"kahuna/tests/framework/skew"
+	"kahuna/tests/framework/trap"
 	"kahuna/tests/workload"
 )
 
@@ -83,6 +84,7 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 		ProgramArgs:   map[string][]string{now: {"--upgrade-finalize", "manual"}},
 		DiskBytes:     o.diskMiB << 20,
 		Clocks:        true,
+		Traps:         true,
 		DistanceMilli: o.distance,
 		Stopping:      ctx.Done(),
 		Args: []string{
@@ -152,12 +154,19 @@ func (r *runner) build() (before, now string, err error) {
 	return before, now, err
 }
 
-func (r *runner) buildOf(root, version string) (string, error) {
+// buildOf compiles the tree at root. The hooks for traps fit only the current one.
+func (r *runner) buildOf(root, version string) (program string, err error) {
 	dir := filepath.Join(r.builds, version)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return "", err
 	}
-	return skew.Build(r.ctx, root, dir, version)
+	var hooks map[string]string
+	if root == r.o.root {
+		if hooks, err = trap.Overlay(root); err != nil {
+			return "", err
+		}
+	}
+	return skew.Build(r.ctx, root, dir, version, hooks)
 }
 
 func (r *runner) close() (err error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/tests/framework/netns"
+	"kahuna/tests/framework/trap"
 )
 
 // The ports of a cluster node. They are the same in every namespace.
@@ -37,6 +38,8 @@ type ClusterConfig struct {
 	DiskBytes int64
 	// Clocks reports that Program was built by package skew, so its wall clock can be set.
 	Clocks bool
+	// Traps reports that the binaries of this tree have the hooks of package trap.
+	Traps bool
 	// DistanceMilli, if it is positive, delays the packets between nodes; see netns.Net.SetDistance.
 	DistanceMilli int
 	// Stopping, if not nil, aborts all waits when it is closed.
@@ -148,6 +151,14 @@ func (c *Cluster) Close() error {
 }
 
 func (c *Cluster) secret() string { return filepath.Join(c.dir, "secret") }
+
+// Traps returns the directory of the cluster's traps, or "" without ClusterConfig.Traps.
+func (c *Cluster) Traps() trap.Dir {
+	if !c.cfg.Traps {
+		return ""
+	}
+	return trap.Dir(c.dir)
+}
 
 // LogFile returns the path of node i's log.
 func (c *Cluster) LogFile(i int) string { return filepath.Join(c.dir, Name(i)+".log") }

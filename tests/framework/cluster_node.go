@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"kahuna/tests/framework/trap"
 )
 
 // node is a slot in a cluster. It outlives the processes that run in it.
@@ -51,6 +53,9 @@ func (c *Cluster) Start(i int) error {
 	cmd := c.Net.Command(i, argv[0], argv[1:]...)
 	if c.cfg.Clocks {
 		cmd.Env = append(os.Environ(), ClockVariable+"="+c.clockFile(i))
+	}
+	if c.cfg.Traps {
+		cmd.Env = append(cmd.Environ(), trap.Variable+"="+c.Traps().Node(Name(i)))
 	}
 	if n.proc, err = StartProcess(cmd, c.LogFile(i)); err != nil {
 		return err

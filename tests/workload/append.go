@@ -18,9 +18,10 @@ import (
 // Appends runs transactions of every mode that append to lists and read them, and checks that they
 // are strictly serializable. Step needs a TxnTarget; Contend, Pipeline and Observe need Conns.
 type Appends struct {
-	w     *Workload
-	value atomic.Int64 // last element appended
-	clock atomic.Int64 // logical time, because virtual time does not order concurrent calls
+	w      *Workload
+	prefix string       // of the keys
+	value  atomic.Int64 // last element appended
+	clock  atomic.Int64 // logical time, because virtual time does not order concurrent calls
 
 	finishing time.Time // first call of Finish
 
@@ -39,7 +40,15 @@ type inDoubt struct {
 
 // NewAppends returns the list-append workload.
 func NewAppends(w *Workload) *Appends {
-	return &Appends{w: w, states: map[op.Timestamp]string{}, read: map[string]bool{}}
+	return &Appends{w: w, prefix: w.prefix, states: map[op.Timestamp]string{}, read: map[string]bool{}}
+}
+
+// NewContendedAppends returns a list-append workload for Contend that can run beside another. Its keys are outside
+// the workload's prefix.
+func NewContendedAppends(w *Workload) *Appends {
+	a := NewAppends(w)
+	a.prefix = "contended." + w.prefix
+	return a
 }
 
 const (
@@ -51,9 +60,9 @@ const (
 func (a *Appends) key(k int) string {
 	set := a.value.Load() / valuesPerSet
 	if k < listsPerSet/2 {
-		return fmt.Sprintf("%sx%d.{%d}.%d", a.w.prefix, set, set, k)
+		return fmt.Sprintf("%sx%d.{%d}.%d", a.prefix, set, set, k)
 	}
-	return fmt.Sprintf("%sx%d.%d", a.w.prefix, set, k)
+	return fmt.Sprintf("%sx%d.%d", a.prefix, set, k)
 }
 
 // appendModes is the distribution of the modes.

@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -89,9 +90,9 @@ func init() {
 
 // Build compiles the module at root into dir and returns the binary's path. The binary reads its
 // clock offset from the file named by framework.ClockVariable. If version is not empty, the binary
-// reports it as its commit.
-func Build(ctx context.Context, root, dir, version string) (string, error) {
-	overlay, err := writeOverlay(root, dir)
+// reports it as its commit. more has the contents of further files of the overlay, by their paths.
+func Build(ctx context.Context, root, dir, version string, more map[string]string) (string, error) {
+	overlay, err := writeOverlay(root, dir, more)
 	if err != nil {
 		return "", err
 	}
@@ -105,7 +106,7 @@ func Build(ctx context.Context, root, dir, version string) (string, error) {
 }
 
 // writeOverlay writes the overlay files and returns the path of their index.
-func writeOverlay(root, dir string) (string, error) {
+func writeOverlay(root, dir string, more map[string]string) (string, error) {
 	out, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		return "", err
@@ -121,12 +122,14 @@ func writeOverlay(root, dir string) (string, error) {
 	if strings.Count(string(now), anchor) != 1 {
 		return "", fmt.Errorf("cannot patch time.Now of this Go version: update the anchor in package skew")
 	}
-	replace := map[string]string{}
-	for name, text := range map[string]string{
+	files := map[string]string{
 		filepath.Join(source, "time.go"):            strings.Replace(string(now), anchor, changed, 1),
 		filepath.Join(source, "zz_testclock.go"):    inTime,
 		filepath.Join(root, "zz_testclock_main.go"): fmt.Sprintf(inMain, framework.ClockVariable),
-	} {
+	}
+	maps.Copy(files, more)
+	replace := map[string]string{}
+	for name, text := range files {
 		over := filepath.Join(dir, "over_"+filepath.Base(name))
 		if err := os.WriteFile(over, []byte(text), 0o600); err != nil {
 			return "", err
