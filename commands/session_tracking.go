@@ -228,18 +228,24 @@ func (t *sessionTracking) reportWrites(w *resp.Writer) {
 		return
 	}
 	k := t.state.Load()
-	notify := t.invalidate
+	notify, inline := t.invalidate, false
 	switch {
 	case k.NoLoop:
 		notify = nil
 	case k.Redirect == 0 && w.Proto() == resp.RESP3 && s.replyMode == nil && !s.block.muted:
 		// Pushed data would follow all replies of the pipeline, and the client may act on this one earlier.
-		notify = func(keys []string) { writeInvalidation(w, keys) }
+		notify, inline = func(keys []string) { writeInvalidation(w, keys) }, true
 	}
 	if all {
 		s.h.tracking.WroteAny(k.client, notify)
 	} else {
 		s.h.tracking.Wrote(k.client, keys, notify)
+	}
+	// If Options.Follow has reported the write first, the table no longer had the key, and its invalidation
+	// is among the pushed data. That data may now precede the reply of a later read, which confirm allows
+	// for. Broadcast mode has no such protection, and needs none, because the table keeps its prefixes.
+	if inline && !k.Broadcast {
+		s.drainPushes()
 	}
 }
 

@@ -130,6 +130,25 @@ func TestOwnWritesAreInvalidatedAtOnce(t *testing.T) {
 	}
 }
 
+// The report of a leader can overtake the reply of a write. The invalidation then still precedes the next
+// reply, and a read of the same pipeline still gets an invalidation after its own reply.
+func TestOwnWriteThatTheLeaderReportsFirst(t *testing.T) {
+	for _, mode := range []string{"", " BCAST"} {
+		r := newFixture(command.Limits{})
+		a := r.listener(1, 3)
+		a.send(lines("CLIENT TRACKING ON" + mode + ";GET k")...)
+		r.Handler.Backend = during{r.fake, func() {
+			r.tracking.Changed([]string{"k"})
+			r.tracking.Changed([]string{"j"})
+		}}
+		got := a.send(lines("SET k 1;GET j")...) + a.takePushed()
+		before, after, _ := strings.Cut(got, "_\r\n")
+		if !strings.HasPrefix(before, "+OK\r\n"+invalidationFor("k")) || !strings.Contains(after, invalidationFor("j")) {
+			t.Errorf("mode %q: %q", mode, got)
+		}
+	}
+}
+
 func TestOwnWritesInBeginAreInvalidatedAtCommit(t *testing.T) {
 	a := newFixture(command.Limits{}).listener(1, 3)
 	a.send(lines("CLIENT TRACKING ON;GET k")...)
