@@ -81,7 +81,11 @@ func (r *request) readHistory(d *keyDetail) error {
 		if d.History.Problem = problemOf(err); err == nil {
 			versions := history.list()
 			for i, v := range firstN(versions, count-1) {
-				d.History.Value = append(d.History.Value, newVersion(v, history.at(i+1)))
+				shown := newVersion(v, history.at(i+1))
+				if d.Type == "stream" && shown.Note == sameValueNote {
+					shown.Note = "The entries are the same as before. A consumer group or the stream's metadata changed."
+				}
+				d.History.Value = append(d.History.Value, shown)
 			}
 			if len(versions) == count {
 				d.Older = versions[count-2].at(0).Int
@@ -94,6 +98,8 @@ func (r *request) readHistory(d *keyDetail) error {
 	}
 	return nil
 }
+
+const sameValueNote = "The value is the same as before."
 
 // newVersion compares two entries of KHISTORY. older is nil if there is none.
 func newVersion(entry, older reply) version {
@@ -118,7 +124,7 @@ func newVersion(entry, older reply) version {
 	if v.Diff = diff(before, after); len(v.Diff) > diffLinesMax {
 		v.Diff, v.Note = v.Diff[:diffLinesMax], formatNumber(len(v.Diff)-diffLinesMax)+" more lines are not shown."
 	} else if len(v.Diff) == 0 && v.Change == "changed" {
-		v.Note = "The value is the same as before."
+		v.Note = sameValueNote
 	}
 	return v
 }
