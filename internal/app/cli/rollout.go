@@ -22,7 +22,7 @@ func rolloutCommand() *cli.Command {
 	}
 	command := clientCommand("rollout", "STATEFULSET", "replace outdated Kubernetes pods one at a time", flags, counted(1, 1, runRollout))
 	command.Description = "Evicts each pod that lacks the StatefulSet's current template, but only while all other nodes are up and\n" +
-		"caught up. The Helm chart runs it in a Job after each upgrade."
+		"caught up. The Helm chart runs it in a Job if updateStrategy.type is OnDelete."
 	return command
 }
 

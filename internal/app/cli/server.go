@@ -22,7 +22,8 @@ USAGE:
    {{.HelpName}} [options]
 
 Every setting is a flag, an environment variable and a key in the settings file (--config). Flags
-override the environment, which overrides the file. SIGHUP reloads the file and the secrets.
+override the environment, which overrides the file. SIGHUP reloads the file. The files of secrets
+are read again when they change.
 
    --check
        ` + checkUsage + "\n"
@@ -81,6 +82,7 @@ func runServer(c *invocation) error {
 		log.Warn().Str("variable", name).Msg(message)
 	}
 	if c.Bool("check") {
+		daemon.LogCheckWarnings(cfg, log.Logger)
 		return checkSettings(c, cfg)
 	}
 	reloads, stop := reloadOnHangup(load, log.Logger)

@@ -53,6 +53,8 @@ type Config struct {
 	LogLevel  string // debug, info, warn or error
 	LogFormat string // text or json
 
+	ReadyAfterCatchUp    bool
+	ShutdownWait         time.Duration
 	ShutdownTimeout      time.Duration
 	NotifyKeyspaceEvents string
 	PipelineCommandsMax  int

@@ -84,7 +84,7 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 		"cluster-secret-file": "/s", "cluster-secret-alternate-file": "/s", "backup-encryption-key-alternate": "k", "peer-tls-cert-file": "/c", "peer-tls-key-file": "/k", "peer-tls-ca-file": "/a",
 		"requirepass": "p", "protected-mode": "false", "listen-tls": "true", "cluster-listen-tls": "true",
 		"tls-cert-file": "b", "tls-key-file": "b", "tls-ca-cert-file": "b", "tls-auth-clients": "yes",
-		"memory-bytes-max": "268435456", "bootstrap-expect": "1", "admin-listen-tls": "true",
+		"memory-bytes-max": "268435456", "bootstrap-expect": "1", "admin-listen-tls": "true", "ready-after-catch-up": "true",
 		"backup-target": "/b", "backup-full-schedule": "0 3 * * *", "backup-incremental-schedule": "10m", "backup-encryption-key": "0123456789abcdef",
 		"backup-s3-endpoint": "http://127.0.0.1:1", "backup-s3-region": "r", "backup-s3-access-key": "a", "backup-s3-secret-key": "s",
 		"backup-s3-instance-credentials": "true", "backup-s3-ca-file": "/c", "backup-s3-session-token": "t", "backup-s3-addressing": "host"}

@@ -2,16 +2,42 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 const exampleColumns = 100
 
-// FlagHelp returns the flags of `kahuna server` for its help, grouped by topic.
+// commonKeys are the settings that most operators need, in the order in which they are documented.
+var commonKeys = []string{
+	"config", "data-dir", "node-name", "listen", "cluster-listen", "peer-listen", "admin-listen", "advertise-host",
+	"join", "bootstrap-expect", "cluster-secret-file", "requirepass", "zone", "memory-bytes-max", "backup-target", "log-level",
+}
+
+// documented returns a section with the common settings, followed by the advanced ones by topic.
+func documented() []section {
+	common, byKey := section{title: "Common settings"}, ByKey()
+	for _, key := range commonKeys {
+		common.settings = append(common.settings, byKey[key])
+	}
+	sections := []section{common}
+	for _, topic := range table(Default()) {
+		topic.settings = slices.DeleteFunc(topic.settings, func(s Setting) bool { return slices.Contains(commonKeys, s.Key) })
+		if len(topic.settings) > 0 {
+			sections = append(sections, topic)
+		}
+	}
+	return sections
+}
+
+// FlagHelp returns the flags of `kahuna server` for its help.
 func FlagHelp() string {
 	var b strings.Builder
-	for _, section := range table(Default()) {
+	for i, section := range documented() {
+		if i > 0 {
+			section.title = "Advanced: " + section.title
+		}
 		fmt.Fprintf(&b, "\n%s:\n", strings.ToUpper(section.title))
 		for _, s := range section.settings {
 			operand := " VALUE"

@@ -15,6 +15,7 @@ import (
 var rewrite = flag.Bool("rewrite", false, "write the generated files instead of comparing them")
 
 const exampleHead = `# All settings of a kahuna server, with their defaults. Remove the leading '#' to set one.
+# Most clusters need only the common settings, which come first.
 #
 #   kahuna server --config config.toml
 #
@@ -34,6 +35,11 @@ line in the TOML file that --config names (clients-max = 500). Flags override th
 overrides the file. An empty variable counts as unset, and an unknown key in the file is an error.
 [config.example.toml](../../config.example.toml) is a file to start from. CONFIG SET changes
 [a few settings](commands.md) at run time.
+`
+
+// referenceMiddle stands between the common and the advanced settings.
+const referenceMiddle = `
+## Forms of values
 
 | Kind | Accepted forms |
 |---|---|
@@ -47,13 +53,21 @@ overrides the file. An empty variable counts as unset, and an unknown key in the
 | Secret | The value, without final line breaks. KEY-file (KAHUNA_KEY_FILE) names a file that holds it. |
 
 Files can be UTF-8, or UTF-16 with a byte order mark. The settings file has no sections.
+
+## Advanced settings
+
+The defaults of these settings suit most clusters. Change one when you turn on a feature such as TLS or
+backups to S3, or when an error or a page of this manual names it.
 `
 
 // example returns the example settings file.
 func example() []byte {
 	var b bytes.Buffer
 	b.WriteString(exampleHead)
-	for _, section := range table(Default()) {
+	for i, section := range documented() {
+		if i > 0 {
+			section.title = "Advanced: " + section.title
+		}
 		fmt.Fprintf(&b, "\n# --- %s ---\n", section.title)
 		for _, s := range section.settings {
 			if s.NotFile {
@@ -73,10 +87,17 @@ func example() []byte {
 func markdown() []byte {
 	var b bytes.Buffer
 	b.WriteString(referenceHead)
-	for _, section := range table(Default()) {
-		fmt.Fprintf(&b, "\n## %s\n\n| Setting | Default | Description |\n|---|---|---|\n", section.title)
+	for i, section := range documented() {
+		level := "###"
+		if i == 0 {
+			level = "##"
+		}
+		fmt.Fprintf(&b, "\n%s %s\n\n| Setting | Default | Description |\n|---|---|---|\n", level, section.title)
 		for _, s := range section.settings {
 			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.Key, s.shownDefault(), strings.ReplaceAll(s.Help, "|", `\|`))
+		}
+		if i == 0 {
+			b.WriteString(referenceMiddle)
 		}
 	}
 	return b.Bytes()
@@ -93,7 +114,7 @@ func TestReference(t *testing.T) {
 
 func TestFlagHelp(t *testing.T) {
 	help := FlagHelp()
-	for _, want := range []string{"\nLISTENERS:\n   --listen VALUE  [$KAHUNA_LISTEN]\n", "5000 (5 s)", "16777216 (16 MiB)", "--listen-tls[=false]"} {
+	for _, want := range []string{"\nCOMMON SETTINGS:\n   --config VALUE  [$KAHUNA_CONFIG]\n", "\nADVANCED: LISTENERS:\n", "5000 (5 s)", "16777216 (16 MiB)", "--listen-tls[=false]"} {
 		if !strings.Contains(help, want) {
 			t.Errorf("help lacks %q", want)
 		}

@@ -59,7 +59,7 @@ func (c *Config) Secrets() map[string]string {
 	return secrets
 }
 
-// Settings returns all settings in documentation order.
+// Settings returns all settings grouped by topic.
 func Settings() []Setting { return flatten(table(Default())) }
 
 func flatten(sections []section) []Setting {

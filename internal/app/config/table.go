@@ -295,6 +295,12 @@ func clusterSettings(c *Config) []Setting {
 		{Key: "node-dead-after-ms", value: milliseconds(&c.Limits.DeadAfter, 5*time.Second, 30*day),
 			Help: "Time after which the replicas of an unreachable node are recreated on other nodes. Lower values " +
 				"restore redundancy sooner; higher values avoid copying during restarts."},
+		{Key: "ready-after-catch-up", value: boolean(&c.ReadyAfterCatchUp),
+			Help: "After a start, report readiness only once this node's replicas have caught up. Set it if a rolling " +
+				"update stops the next node as soon as this one is ready."},
+		{Key: "shutdown-wait-ms", value: milliseconds(&c.ShutdownWait, 0, day),
+			Help: "Maximum time for which a node keeps serving after SIGTERM while a partition would lose its majority " +
+				"without it. shutdown-timeout-ms begins afterwards. 0 disables the wait."},
 		{Key: "upgrade-finalize", value: choice(&c.UpgradeFinalize, "auto", "manual"),
 			Help: "When the cluster version rises after an upgrade: auto, as soon as every member runs the new build, or " +
 				"manual, on NODE FINALIZE. One member with manual is enough. Nodes can be rolled back until then."},
@@ -324,7 +330,7 @@ func clusterSettings(c *Config) []Setting {
 				"untrusted networks use peer TLS."},
 		{Key: "cluster-secret-alternate-file", value: filePath(&c.ClusterSecretAlternateFile),
 			Help: "File with a second secret that other nodes may use while the secret is rotated. A missing file " +
-				"counts as none. SIGHUP reloads both files."},
+				"counts as none. The node reads both files again when they change."},
 		{Key: "peer-tls-cert-file", value: filePath(&c.PeerTLSCertFile),
 			Help: "This node's certificate for connections between nodes (PEM). Every node needs one that is signed " +
 				"by peer-tls-ca-file, matches its advertised host, and is valid for server and client use. A " +

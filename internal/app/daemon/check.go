@@ -20,6 +20,12 @@ func Check(cfg *config.Config) error {
 	return errors.Join(checkDataDir(cfg.DataDir), checkListeners(cfg), tlsErr, backupErr)
 }
 
+// LogCheckWarnings logs the likely mistakes in a valid configuration.
+func LogCheckWarnings(cfg *config.Config, log zerolog.Logger) {
+	warnOfSecrets(cfg, log)
+	warnOfUnitPaths(cfg, log)
+}
+
 func checkDataDir(dir string) error {
 	info, err := os.Stat(dir)
 	if err == nil && !info.IsDir() {

@@ -25,6 +25,7 @@ type fakeNode struct {
 	clients    *fakeClients
 	collector  prometheus.Collector
 	closeError error
+	waited     atomic.Bool // AwaitSafeStop was called
 	handedOver atomic.Bool // while clients were still served
 	leftOver   atomic.Bool // after the clients were shut down
 }
@@ -66,6 +67,13 @@ func (n *fakeNode) Console() http.Handler { return http.NotFoundHandler() }
 
 func (n *fakeNode) Collector() prometheus.Collector { return n.collector }
 func (n *fakeNode) Clients() clients                { return n.clients }
+
+// AwaitSafeStop acts like a node that its cluster always needs.
+func (n *fakeNode) AwaitSafeStop(ctx context.Context) error {
+	n.waited.Store(true)
+	<-ctx.Done()
+	return ctx.Err()
+}
 
 func (n *fakeNode) DrainLeaders(context.Context) {
 	select {

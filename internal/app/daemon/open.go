@@ -221,8 +221,11 @@ type kahunaNode struct {
 	backups *backup.Scheduler
 	memory  *memory.Pool // nil without a budget
 
+	// replicasCaughtUp is set once Ready has seen all replicas caught up.
+	replicasCaughtUp atomic.Bool
+
 	catchUp  catchUp
-	reloaded sync.Map           // a reloadedSetting for each key that SIGHUP has changed
+	reloaded sync.Map           // a reloadedSetting for each key that a reload has changed
 	loops    *taskgroup.Stopper // see background
 
 	// These serve RPCs and are set by register.
@@ -283,7 +286,23 @@ func (k *kahunaNode) Ready() error {
 	if !users.KnowsUsers() {
 		return errors.New("the node has not loaded the users and settings of its cluster yet")
 	}
-	return users.CheckPassword()
+	if err := users.CheckPassword(); err != nil {
+		return err
+	}
+	// A replica that falls behind later does not take the node out of service.
+	if k.cfg.ReadyAfterCatchUp && !k.replicasCaughtUp.Load() {
+		if err := k.health.CheckCaughtUp(); err != nil {
+			return err
+		}
+		k.replicasCaughtUp.Store(true)
+	}
+	return nil
+}
+
+func (k *kahunaNode) AwaitSafeStop(ctx context.Context) error {
+	return k.health.AwaitSafeStop(ctx, func(reason error) {
+		k.log.Warn().Str("reason", reason.Error()).Msg("delaying the shutdown until the cluster can lose this node")
+	})
 }
 
 func (k *kahunaNode) Failed() <-chan error { return k.failed }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"strings"
+	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/app/config"
@@ -16,6 +17,7 @@ type reloader struct {
 	// applied has the value of each setting as it was last loaded and applied. Comparing with it, and
 	// not with the live value, keeps a CONFIG SET in effect until the same setting changes in the file.
 	applied map[string]string
+	secrets *secretWatch
 }
 
 // reloadedSetting is a value that a reload has applied, as config.Values and SecretFile show it.
@@ -40,12 +42,23 @@ func reloadable(cfg *config.Config) map[string]string {
 }
 
 func (r *reloader) run(ctx context.Context, reloads <-chan *config.Config) {
+	poll := time.NewTicker(secretPollInterval)
+	defer poll.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case cfg := <-reloads:
+			r.secrets = newSecretWatch(*cfg, reloadable(cfg))
 			r.apply(cfg)
+		case <-poll.C:
+			cfg, err := r.secrets.poll()
+			if err != nil {
+				r.log.Error().Err(err).Msg("cannot read a secret again; keeping its previous value")
+			}
+			if cfg != nil {
+				r.apply(cfg)
+			}
 		}
 	}
 }
@@ -53,7 +66,7 @@ func (r *reloader) run(ctx context.Context, reloads <-chan *config.Config) {
 // apply logs only the names of settings, because a value can be a password.
 func (r *reloader) apply(cfg *config.Config) {
 	var changed, pending []string
-	warnOfOverriddenFiles(cfg, r.log)
+	warnOfSecrets(cfg, r.log)
 	values := reloadable(cfg)
 	for _, v := range cfg.Values() {
 		if values[v.Key] == r.applied[v.Key] {

@@ -20,6 +20,8 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/version"
+	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/fs/privatetmp"
 	"kahuna/internal/cluster/placement"
 	"kahuna/server"
 )
@@ -32,8 +34,9 @@ const readyPoll = 10 * time.Millisecond
 // carry an exit code (see package exit).
 func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *config.Config) error {
 	r := &reloader{applied: reloadable(cfg)}
+	r.secrets = newSecretWatch(*cfg, r.applied)
 	warnOfExposure(cfg, log.Logger)
-	warnOfOverriddenFiles(cfg, log.Logger)
+	warnOfSecrets(cfg, log.Logger)
 	logLoweredLimits(cfg, log.Logger)
 	fitClients(cfg, openFileLimit(), log.Logger)
 	pool := newClientPool(cfg)
@@ -58,6 +61,9 @@ func run(ctx context.Context, cfg *config.Config, log zerolog.Logger, open opene
 		}
 	}()
 	started := time.Now()
+	if err := privatetmp.Check(cfg.DataDir); err != nil {
+		return exit.With(exit.Config, fmt.Errorf("data-dir: %w", err))
+	}
 	dir, err := lockDataDir(cfg.DataDir)
 	if err != nil {
 		return err
@@ -206,17 +212,39 @@ func drainLeaders(ctx context.Context, n runningNode) {
 	n.DrainLeaders(ctx)
 }
 
-// untilStopped blocks until ctx ends or a fatal error occurs, and reports when the node is ready.
-// It logs a fatal error immediately, because the caller prints it only after shutdown.
+// awaitSafeStop waits, for at most shutdown-wait-ms, until the cluster can lose the node.
+func (r *running) awaitSafeStop(ctx context.Context, n runningNode) {
+	if r.cfg.ShutdownWait == 0 {
+		return
+	}
+	limited, cancel := context.WithTimeout(ctx, r.cfg.ShutdownWait)
+	defer cancel()
+	if err := n.AwaitSafeStop(limited); err != nil && ctx.Err() == nil {
+		r.log.Warn().Err(err).Msg("shutdown-wait-ms expired; stopping although the cluster needs this node")
+	}
+}
+
+// untilStopped blocks until ctx has ended and the node may stop, or until a fatal error occurs. It
+// reports when the node is ready. It logs a fatal error immediately, because the caller prints it only
+// after shutdown.
 func (r *running) untilStopped(ctx context.Context, n runningNode, started time.Time) error {
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
 	served := false
 	systemd := notifier{socket: os.Getenv("NOTIFY_SOCKET"), log: r.log}
 	defer systemd.notify("STOPPING=1", "stopping")
+	stop, mayStop := ctx.Done(), make(chan struct{})
+	waiting := taskgroup.NewStopper(context.Background())
+	defer waiting.Stop()
 	for {
 		select {
-		case <-ctx.Done():
+		case <-stop:
+			stop = nil
+			waiting.Go(func() {
+				defer close(mayStop)
+				r.awaitSafeStop(waiting.Context(), n)
+			})
+		case <-mayStop:
 			return nil
 		case err := <-n.Failed():
 			if served && errors.Is(err, placement.ErrRemoved) {

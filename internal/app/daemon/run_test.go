@@ -323,3 +323,20 @@ func TestBusyPort(t *testing.T) {
 		t.Errorf("an address of another machine: %v", err)
 	}
 }
+
+func TestShutdownWaitIsOptionalAndBounded(t *testing.T) {
+	for _, wait := range []time.Duration{0, time.Millisecond} {
+		cfg := anyPorts(t)
+		cfg.ShutdownWait = wait
+		n := newFakeNode()
+		ctx, stop := context.WithCancel(t.Context())
+		err := run(ctx, cfg, zerolog.Nop(), func(context.Context, *config.Config, *ports, zerolog.Logger) (runningNode, error) {
+			stop()
+			return n, nil
+		})
+		stop()
+		if err != nil || n.waited.Load() != (wait > 0) {
+			t.Errorf("with a limit of %v: waited: %v, error: %v", wait, n.waited.Load(), err)
+		}
+	}
+}

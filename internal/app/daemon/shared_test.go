@@ -271,7 +271,7 @@ func TestReloadAppliesSecretFiles(t *testing.T) {
 	pairs := []string{"backup-s3-session-token-file", write("token", "first"),
 		secretSetting, write("secret", "0123456789abcdef"), alternateSecretSetting, filepath.Join(dir, "alternate")}
 	simulate(t, configWith(t, pairs...), 1, func(s *simulated) {
-		r := &reloader{s.servers[0].kahunaNode, reloadable(s.cfg)}
+		r := &reloader{kahunaNode: s.servers[0].kahunaNode, applied: reloadable(s.cfg)}
 		write("token", "second")
 		write("alternate", "short")
 		r.apply(configWith(t, pairs...))

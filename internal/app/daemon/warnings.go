@@ -1,6 +1,9 @@
 package daemon
 
 import (
+	"path/filepath"
+	"strings"
+
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/app/config"
@@ -19,9 +22,56 @@ func warnOfExposure(cfg *config.Config, log zerolog.Logger) {
 	}
 }
 
-// warnOfOverriddenFiles warns about files that an operator would rotate in vain.
-func warnOfOverriddenFiles(cfg *config.Config, log zerolog.Logger) {
+// warnOfSecrets warns about secrets that end with white space, and about files that an operator would
+// rotate in vain.
+func warnOfSecrets(cfg *config.Config, log zerolog.Logger) {
+	for _, key := range cfg.PaddedSecrets() {
+		log.Warn().Str("setting", key).Msg("the secret ends with white space, which counts as part of it; remove that unless it is intended")
+	}
 	for _, text := range cfg.Overridden() {
 		log.Warn().Msg(text + ", so a change of the file has no effect; remove one of the two")
 	}
+}
+
+// These directories are restricted by deploy/kahuna.service.
+var (
+	unitHidden   = []string{"/home", "/root", "/run/user", "/tmp", "/var/tmp"}
+	unitReadOnly = []string{"/boot", "/efi", "/etc", "/usr"}
+)
+
+// warnOfUnitPaths warns about paths that work in a shell, but not in the systemd unit.
+func warnOfUnitPaths(cfg *config.Config, log zerolog.Logger) {
+	for _, v := range cfg.Values() {
+		key, path := v.Key, v.Text
+		written := key == "data-dir" || key == targetSetting
+		if file := cfg.SecretFile(key); file != "" {
+			key, path = key+config.FileSuffix, file
+		} else if !written && key != "config" && !strings.HasSuffix(key, config.FileSuffix) {
+			continue
+		}
+		var restriction string
+		if dir := enclosing(unitHidden, path); dir != "" {
+			restriction = "hides " + dir
+		} else if dir := enclosing(unitReadOnly, path); dir != "" && written {
+			restriction = "makes " + dir + " read-only"
+		} else {
+			continue
+		}
+		log.Warn().Str("setting", key).Str("path", path).
+			Msg("the systemd unit " + restriction + "; if the node runs in that unit, choose another path or override the unit")
+	}
+}
+
+// enclosing returns the one of dirs that contains an absolute path or the target of its links, or "".
+func enclosing(dirs []string, path string) string {
+	if !filepath.IsAbs(path) {
+		return ""
+	}
+	target, _ := filepath.EvalSymlinks(path) // A missing path has no target.
+	for _, dir := range dirs {
+		if strings.HasPrefix(filepath.Clean(path)+"/", dir+"/") || strings.HasPrefix(target+"/", dir+"/") {
+			return dir
+		}
+	}
+	return ""
 }

@@ -3,8 +3,9 @@
 //
 // The StatefulSet controller cannot do that. With the policy Parallel, it deletes a pod although
 // another one is down, and it ignores disruption budgets. With OrderedReady, one pod that cannot start
-// keeps the later ones from starting, and so from forming a majority. The Helm chart therefore
-// selects the strategy OnDelete, and runs this package in a Job after each upgrade.
+// keeps the later ones from starting, and so from forming a majority. A stopping node waits for the
+// cluster, but only within its grace period. For a strict order, the Helm chart therefore offers the
+// strategy OnDelete, with which it runs this package in a Job after each change.
 //
 // A pod is replaced through the eviction API. The API server then checks the disruption budget
 // atomically, which also excludes a concurrent drain of a machine or a second rollout.

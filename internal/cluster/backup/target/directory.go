@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"kahuna/internal/base/fs/fsync"
+	"kahuna/internal/base/fs/privatetmp"
 )
 
 // WriteFile creates a new file from what write writes. The file gets its name only when it is
@@ -20,6 +21,9 @@ func WriteFile(path, writer string, write func(io.Writer) error) error {
 	exists := fmt.Errorf("%s already exists; choose another path", path)
 	if _, err := os.Lstat(path); err == nil {
 		return exists
+	}
+	if err := privatetmp.Check(filepath.Dir(path)); err != nil {
+		return err
 	}
 	f, err := createPending(path, writer)
 	if failed, ok := errors.AsType[*os.PathError](err); ok {

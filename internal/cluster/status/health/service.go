@@ -48,6 +48,7 @@ type Service struct {
 	commits   commitLog
 	resources map[string]Resources // the last that each other member has reported
 	quorumAt  time.Time            // when the meta group was last seen with a quorum
+	stop      stopState
 }
 
 var summaryRPC = rpc.NewJSONMethod[summaryRequest, summary](rpc.NodeSummary)
@@ -60,6 +61,7 @@ type summary struct {
 	Foreign    []string     `json:",omitempty"`
 	Commits    Commits      `json:",omitzero"`
 	Contention []Contention `json:",omitempty"`
+	Stop       stopState    `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -110,6 +112,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 	if deps != nil {
 		own.Commits = s.commits.recent(deps.Commits())
 	}
+	own.Stop = s.stop
 	if req.Traffic {
 		own.Traffic = slices.Clone(s.traffic.samples)
 	}

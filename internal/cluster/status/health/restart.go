@@ -1,0 +1,177 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/text"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/nodestatus"
+)
+
+// stopState is how far a node is in AwaitSafeStop.
+//
+// A node enters stopClaimed before it polls its peers, and it counts a peer in that state as lost. Of
+// two nodes that check at the same time, at least one therefore sees the other's claim. A node that
+// must not stop returns to stopWaiting, and tries again after a random pause.
+type stopState int
+
+const (
+	stopNone    stopState = iota // The node has not been asked to stop, or its build does not wait.
+	stopWaiting                  // The node has been asked to stop, and keeps serving.
+	stopClaimed                  // The node is checking whether it may stop, or is stopping.
+)
+
+const (
+	// stopPause is the mean time between two checks of a waiting node.
+	stopPause = time.Second
+	// futileChecks is how many checks in a row must find that waiting cannot help. One is not enough,
+	// because a slow peer can miss a poll.
+	futileChecks = 5
+)
+
+// AwaitSafeStop blocks until every group keeps a majority of caught-up replicas without this node. It
+// also returns nil if waiting cannot help, because the node's groups already lack a majority or all
+// reachable nodes are stopping. It calls report with each new reason for waiting. If ctx ends first,
+// it returns the last reason.
+func (s *Service) AwaitSafeStop(ctx context.Context, report func(reason error)) error {
+	defer s.setStop(stopClaimed)
+	futile, reported := 0, ""
+	for {
+		s.setStop(stopClaimed)
+		peers := s.pollStopStates(ctx)
+		v := s.view(func(node string) bool {
+			_, responded := peers[node]
+			return responded
+		})
+		if v == nil {
+			return nil
+		}
+		helps, reason := v.checkStop(s.deps.NodeID, peers)
+		futile++
+		if helps {
+			futile = 0
+		}
+		if reason == nil || futile == futileChecks {
+			return nil
+		}
+		s.setStop(stopWaiting)
+		if reason.Error() != reported && ctx.Err() == nil {
+			reported = reason.Error()
+			report(reason)
+		}
+		if !clock.Pause(ctx, stopPause/2+rand.N(stopPause)) {
+			return reason
+		}
+	}
+}
+
+func (s *Service) setStop(state stopState) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stop = state
+}
+
+// pollStopStates refreshes the status of all peers, and returns the state of each one that responds.
+func (s *Service) pollStopStates(ctx context.Context) map[string]stopState {
+	var mu sync.Mutex
+	states := map[string]stopState{}
+	nodestatus.CallEach(ctx, s.deps.Status.Peers(), func(ctx context.Context, id string) bool {
+		if !s.deps.Status.Poll(ctx, id) {
+			return false
+		}
+		other, err := summaryRPC.Call(ctx, s.endpoint, id, summaryRequest{})
+		if err != nil {
+			return false
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		states[id] = other.Stop
+		return true
+	})
+	return states
+}
+
+// checkStop returns why the cluster needs the node self, or nil. helps reports whether the node keeps
+// a group available by waiting. peers has the state of each peer that is up.
+func (v *view) checkStop(self string, peers map[string]stopState) (helps bool, reason error) {
+	someoneStays := false
+	for _, state := range peers {
+		someoneStays = someoneStays || state == stopNone
+	}
+	for i := range v.groups {
+		voters := v.voters(i)
+		// A group of one or two replicas never survives the loss of one.
+		if len(voters) < 3 || voterIndex(voters, self) < 0 {
+			continue
+		}
+		var lacking []string
+		for _, voter := range voters {
+			if voter.Node != self && (!voter.CaughtUp || peers[voter.Node] == stopClaimed) {
+				lacking = append(lacking, voter.Node)
+			}
+		}
+		if remaining := len(voters) - 1 - len(lacking); 2*remaining > len(voters) {
+			continue
+		}
+		reason = fmt.Errorf("%s needs this node for a majority; down, stopping or not known to have caught up: %s",
+			placement.GroupName(v.groups[i].ID), text.List(v.names(lacking)))
+		if someoneStays && v.majorityUp(voters) {
+			return true, reason
+		}
+	}
+	return false, reason
+}
+
+// CheckCaughtUp returns an error if a replica of this node has not caught up with its leader. It
+// ignores a partition whose majority is down, because no replica of it can catch up. It does not block.
+func (s *Service) CheckCaughtUp() error {
+	v := s.view(s.reachable)
+	if v == nil {
+		return nil
+	}
+	return v.checkCaughtUp(s.deps.NodeID)
+}
+
+func (v *view) checkCaughtUp(self string) error {
+	for i := range v.groups {
+		voters := v.voters(i)
+		own := voterIndex(voters, self)
+		if own >= 0 && !voters[own].CaughtUp && (i == 0 || v.majorityUp(voters)) {
+			return fmt.Errorf("this node's replica of %s has not caught up yet", placement.GroupName(v.groups[i].ID))
+		}
+	}
+	return nil
+}
+
+// voters returns the voters of the i-th group. For a group without a leader, it returns the assigned
+// nodes, none of which counts as caught up.
+func (v *view) voters(i int) (voters []nodestatus.Voter) {
+	if v.groups[i].Leader != "" {
+		return v.groups[i].Voters
+	}
+	assigned, _ := v.assigned(i)
+	for _, id := range assigned {
+		voters = append(voters, nodestatus.Voter{Node: id})
+	}
+	return voters
+}
+
+func voterIndex(voters []nodestatus.Voter, node string) int {
+	return slices.IndexFunc(voters, func(voter nodestatus.Voter) bool { return voter.Node == node })
+}
+
+func (v *view) majorityUp(voters []nodestatus.Voter) bool {
+	up := 0
+	for _, voter := range voters {
+		if v.up(voter.Node) {
+			up++
+		}
+	}
+	return 2*up > len(voters)
+}

@@ -1,0 +1,71 @@
+package health
+
+import (
+	"testing"
+
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/nodestatus"
+)
+
+// restartView returns a view with one group, which has a voter for each letter: u is up, b is behind,
+// d is down, w waits to stop, and s is stopping. The voters are named "0", "1" and so on.
+func restartView(letters string, led bool) (*view, map[string]stopState) {
+	v := &view{state: &placement.State{}, groups: make([]nodestatus.Group, 1), nodes: map[string]*Node{}}
+	peers := map[string]stopState{}
+	for i, letter := range letters {
+		id, up := string(rune('0'+i)), letter != 'd'
+		v.nodes[id] = &Node{Up: up}
+		v.state.MetaVoters = append(v.state.MetaVoters, id)
+		if led {
+			v.groups[0].Leader = "0"
+			v.groups[0].Voters = append(v.groups[0].Voters, nodestatus.Voter{Node: id, Reachable: up, CaughtUp: up && letter != 'b'})
+		}
+		if up && i > 0 {
+			peers[id] = map[rune]stopState{'w': stopWaiting, 's': stopClaimed}[letter]
+		}
+	}
+	return v, peers
+}
+
+func TestCheckStop(t *testing.T) {
+	for _, c := range []struct {
+		voters             string
+		led, needed, helps bool
+	}{
+		{"uuu", true, false, false},
+		{"buu", true, false, false},
+		{"uuw", true, false, false},
+		{"uud", true, true, true},
+		{"uub", true, true, true},
+		{"uus", true, true, true},
+		{"uuu", false, true, true},
+		{"udd", false, true, false},
+		{"uwd", true, true, false},
+		{"u", true, false, false},
+		{"uu", true, false, false},
+		{"uuud", true, true, true},
+		{"uuuud", true, false, false},
+		{"uuusd", true, true, true},
+		{"uuddd", false, true, false},
+	} {
+		v, peers := restartView(c.voters, c.led)
+		if helps, reason := v.checkStop("0", peers); (reason != nil) != c.needed || helps != c.helps {
+			t.Errorf("%+v: waiting helps: %v, reason: %v", c, helps, reason)
+		}
+		if _, reason := v.checkStop("other", peers); reason != nil {
+			t.Errorf("%+v: a node without replicas is needed: %v", c, reason)
+		}
+	}
+}
+
+func TestCheckCaughtUp(t *testing.T) {
+	for _, c := range []struct {
+		voters        string
+		led, caughtUp bool
+	}{{"uuu", true, true}, {"uud", true, true}, {"uub", true, true}, {"buu", true, false}, {"uuu", false, false}} {
+		v, _ := restartView(c.voters, c.led)
+		if err := v.checkCaughtUp("0"); (err == nil) != c.caughtUp {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
