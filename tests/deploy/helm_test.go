@@ -22,6 +22,7 @@ type object struct {
 		Labels, Annotations map[string]string
 	}
 	Spec struct {
+		Type        string
 		ClusterIP   string                `yaml:"clusterIP"`
 		NotReady    bool                  `yaml:"publishNotReadyAddresses"`
 		Unavailable int                   `yaml:"maxUnavailable"`
@@ -47,6 +48,7 @@ type podSpec struct {
 		Key string `yaml:"topologyKey"`
 	} `yaml:"topologySpreadConstraints"`
 	Containers []struct {
+		Image     string
 		Args      []string
 		Env       []struct{ Name, Value string }
 		Readiness struct{ Exec struct{ Command []string } } `yaml:"readinessProbe"`
@@ -109,6 +111,16 @@ func (r *release) render(command string) object {
 	return r.objects["StatefulSet kahuna"]
 }
 
+// job returns the Job that was last rendered, or the zero object.
+func (r *release) job() object {
+	for _, o := range r.objects {
+		if o.Kind == "Job" {
+			return o
+		}
+	}
+	return object{}
+}
+
 // container returns the container of a pod that belongs to a StatefulSet or a Job.
 func (r *release) container(owner object, pod string) container {
 	spec := owner.Spec.Template.Spec
@@ -157,17 +169,17 @@ func TestHelmObjects(t *testing.T) {
 	r := newRelease(t)
 	r.sh.Run("helm lint --strict deploy/helm/kahuna -f values.yaml")
 	set := r.render(install + "--set serviceMonitor.enabled=true,serviceAccount.annotations.role=backups")
-	pod, job := set.Spec.Template, r.objects["Job kahuna-rollout"]
+	pod := set.Spec.Template
 	peers, console := r.objects["Service "+set.Spec.ServiceName], r.objects["Service kahuna-console"]
 	budget, monitor := r.objects["PodDisruptionBudget kahuna"].Spec, r.objects["ServiceMonitor kahuna"].Spec.Selector.Labels
 	for claim, holds := range map[string]bool{
 		"all pods start together":            set.Spec.Policy == "Parallel" && set.Spec.Replicas == 3,
 		"pods find each other before ready":  peers.Spec.ClusterIP == "None" && peers.Spec.NotReady,
-		"the controller deletes no pod":      set.Spec.Strategy.Type == "OnDelete",
-		"a Job follows each change":          job.Metadata.Annotations["helm.sh/hook"] == "post-upgrade,post-rollback",
+		"the controller updates the pods":    set.Spec.Strategy.Type == "RollingUpdate",
+		"there is no Job and no Role":        r.job().Kind == "" && r.objects["Role kahuna-rollout"].Kind == "",
+		"a stopping node waits":              slices.Contains(r.pods(set)[0].env, "KAHUNA_SHUTDOWN_WAIT_MS=270s"),
+		"a ready node has caught up":         slices.Contains(r.pods(set)[0].env, "KAHUNA_READY_AFTER_CATCH_UP=true"),
 		"the budget is one node":             budget.Unavailable == 1 && selects(budget.Selector.Labels, pod.Metadata.Labels),
-		"the budget does not count the Job":  !selects(budget.Selector.Labels, job.Spec.Template.Metadata.Labels),
-		"only the Job may evict":             job.Spec.Template.Spec.Account == "kahuna-rollout" && pod.Spec.Account == "kahuna",
 		"the nodes' account has a role":      r.objects["ServiceAccount kahuna"].Metadata.Annotations["role"] == "backups",
 		"the console is served in an outage": console.Spec.NotReady,
 		"each node is scraped once":          selects(monitor, console.Metadata.Labels) && !selects(monitor, peers.Metadata.Labels),
@@ -178,15 +190,63 @@ func TestHelmObjects(t *testing.T) {
 			t.Errorf("it is false that %s", claim)
 		}
 	}
+	// The kubelet cannot present a certificate.
+	set = r.render(install + "--set tls.clientSecret=tls,settings.ADMIN_LISTEN_TLS=yes,settings.tls-auth-clients=yes")
+	if probe := set.Spec.Template.Spec.Containers[0].Liveness; probe.HTTP != nil || probe.TCP == nil {
+		t.Errorf("with client certificates, the liveness probe is %+v", probe)
+	}
+}
+
+func TestHelmStrictOrder(t *testing.T) {
+	r := newRelease(t)
+	const strict = install + "--set updateStrategy.type=OnDelete"
+	set := r.render(strict)
+	job, budget := r.job(), r.objects["PodDisruptionBudget kahuna"].Spec.Selector.Labels
+	for claim, holds := range map[string]bool{
+		"the controller deletes no pod":     set.Spec.Strategy.Type == "OnDelete",
+		"Helm waits for each change":        job.Metadata.Annotations["helm.sh/hook"] == "post-install,post-upgrade,post-rollback",
+		"the budget does not count the Job": !selects(budget, job.Spec.Template.Metadata.Labels),
+		"only the Job may evict":            job.Spec.Template.Spec.Account == "kahuna-rollout" && set.Spec.Template.Spec.Account == "kahuna",
+	} {
+		if !holds {
+			t.Errorf("it is false that %s", claim)
+		}
+	}
 	// The Job's command line is valid up to the point where it needs Kubernetes.
 	out, _ := r.sh.Try("KUBERNETES_SERVICE_HOST= kahuna " + strings.Join(job.Spec.Template.Spec.Containers[0].Args, " "))
 	if !strings.Contains(out, "run kahuna rollout in a pod") {
 		t.Errorf("the Job printed %q", out)
 	}
-	// The kubelet cannot present a certificate.
-	set = r.render(install + "--set tls.clientSecret=tls,settings.ADMIN_LISTEN_TLS=yes,settings.tls-auth-clients=yes")
-	if probe := set.Spec.Template.Spec.Containers[0].Liveness; probe.HTTP != nil || probe.TCP == nil {
-		t.Errorf("with client certificates, the liveness probe is %+v", probe)
+	for change, renames := range map[string]bool{"replicas=3": false, "settings.log-level=debug": true, "image.tag=9.9.9": true, "rollout.imageTag=9.9.9": true} {
+		r.render(strict + "," + change)
+		if name := r.job().Metadata.Name; (name != job.Metadata.Name) != renames {
+			t.Errorf("%s: the Job %s becomes %s", change, job.Metadata.Name, name)
+		}
+	}
+}
+
+func TestHelmCustomObjects(t *testing.T) {
+	r := newRelease(t)
+	write(t, filepath.Join(r.sh.Dir, "values.yaml"), `
+auth: {existingSecret: auth}
+fullnameOverride: locks
+nameOverride: coordinator
+commonLabels: {team: core}
+commonAnnotations: {owner: core}
+service: {type: LoadBalancer, annotations: {scheme: internal}}
+podSecurityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}
+updateStrategy: {type: OnDelete}`)
+	r.render(install)
+	for name, o := range r.objects {
+		if !strings.HasPrefix(o.Metadata.Name, "locks") || o.Metadata.Labels["app.kubernetes.io/name"] != "coordinator" ||
+			o.Metadata.Labels["team"] != "core" || o.Metadata.Annotations["owner"] != "core" {
+			t.Errorf("%s has the metadata %+v", name, o.Metadata)
+		}
+	}
+	text, service := read(t, r.sh.Dir, "rendered"), r.objects["Service locks"]
+	if service.Spec.Type != "LoadBalancer" || service.Metadata.Annotations["scheme"] != "internal" ||
+		strings.Contains(text, "runAsUser") || !strings.Contains(text, "runAsNonRoot: true") || !strings.Contains(text, "defaultMode: 292") {
+		t.Errorf("the chart is:\n%s", text)
 	}
 }
 

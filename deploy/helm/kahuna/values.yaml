@@ -1,6 +1,13 @@
 # Number of nodes. Before you lower it, run NODE LEAVE for each node that will go.
 replicas: 3
 
+# FULLNAME, which begins the names of all objects, is RELEASE-NAME, or RELEASE if that contains NAME.
+# Set these only at installation, because the claims and the nodes' addresses contain it.
+nameOverride: "" # NAME, which is kahuna by default
+fullnameOverride: ""
+commonLabels: {} # for all objects and pods
+commonAnnotations: {} # for all objects
+
 # Build the image from the Dockerfile and push it to your registry.
 image:
   repository: kahuna
@@ -10,7 +17,8 @@ imagePullSecrets: []
 
 auth:
   # Required. The name of a Secret with the keys "password" (of the default user) and
-  # "cluster-secret" (at least 16 bytes; not needed with peer TLS).
+  # "cluster-secret" (at least 16 bytes; not needed with peer TLS). During a rotation it also has
+  # "cluster-secret-alternate".
   existingSecret: ""
 
 # Each value names a Secret with the keys tls.crt and tls.key. Empty turns that TLS off.
@@ -46,6 +54,25 @@ extraEnvFrom: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# The service for clients. It also takes loadBalancerClass, loadBalancerSourceRanges and externalTrafficPolicy.
+service:
+  type: ClusterIP
+  labels: {}
+  annotations: {}
+
+# For the nodes and the Jobs. Set a field to null to remove it, for example the three IDs on OpenShift.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
 # The identity of the nodes, for example for a cloud role. They do not use the Kubernetes API.
 serviceAccount:
   create: true
@@ -66,9 +93,20 @@ serviceMonitor:
   interval: 15s
   tlsConfig: {} # with settings.admin-listen-tls
 
-# The Job that replaces the pods after each upgrade of the release.
+updateStrategy:
+  type: RollingUpdate # or OnDelete, with which a Job replaces the pods in a strict order
+# How long a new pod must be ready before a rolling update continues.
+minReadySeconds: 10
+# A node that its cluster cannot lose keeps running for this long, less 30 seconds.
+terminationGracePeriodSeconds: 300
+
+# The Job that replaces the pods if updateStrategy.type is OnDelete.
 rollout:
   imageTag: "" # image.tag by default; it must be 1.2.0 or later
+  activeDeadlineSeconds: 3600
+  resources: {} # 10m of CPU and 64Mi of memory by default
+  podLabels: {}
+  podAnnotations: {}
 
 # A Job that fills the first claim of a new release. No node runs while it is set.
 bootstrap:

@@ -1,14 +1,26 @@
+{{/*
+helm upgrade --reuse-values omits the defaults of values that the previous chart lacked. The templates
+therefore accept the absence of each value that is newer than chart 1.2.0.
+*/}}
+
+{{- define "kahuna.name" -}}
+{{ .Values.nameOverride | default "kahuna" }}
+{{- end -}}
+
 {{/* A StatefulSet's name has at most 52 characters. */}}
 {{- define "kahuna.fullname" -}}
-{{- if contains "kahuna" .Release.Name -}}
+{{- $name := include "kahuna.name" . -}}
+{{- if .Values.fullnameOverride -}}
+{{ .Values.fullnameOverride }}
+{{- else if contains $name .Release.Name -}}
 {{ .Release.Name | trunc 52 | trimSuffix "-" }}
 {{- else -}}
-{{ .Release.Name | trunc 45 | trimSuffix "-" }}-kahuna
+{{ .Release.Name | trunc (sub 51 (len $name) | int) | trimSuffix "-" }}-{{ $name }}
 {{- end -}}
 {{- end -}}
 
 {{- define "kahuna.selector" -}}
-app.kubernetes.io/name: kahuna
+app.kubernetes.io/name: {{ include "kahuna.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
@@ -16,6 +28,24 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ include "kahuna.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end -}}
+
+{{/*
+The labels and annotations of an object. It takes the root context, and the object's own labels and
+annotations, which may be nil. The chart's labels override those of the values.
+*/}}
+{{- define "kahuna.metadata" -}}
+{{- $root := first . -}}
+labels:
+  {{- merge (include "kahuna.labels" $root | fromYaml) (index . 1 | default dict) ($root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
+{{- with merge (dict) (last . | default dict) ($root.Values.commonAnnotations | default dict) }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{- define "kahuna.gracePeriod" -}}
+{{ .Values.terminationGracePeriodSeconds | default 300 | int }}
 {{- end -}}
 
 {{/* The DNS domain in which each pod has its name. */}}
@@ -33,7 +63,10 @@ must wait for those, because they may hold data.
 {{- end -}}
 {{- end -}}
 
-{{/* The server's settings as YAML. Each becomes an environment variable. */}}
+{{/*
+The server's settings as YAML. Each becomes an environment variable. The last 30 seconds of the grace
+period are left for the shutdown itself.
+*/}}
 {{- define "kahuna.settings" -}}
 {{- $settings := dict
   "data-dir" "/data"
@@ -45,6 +78,8 @@ must wait for those, because they may hold data.
   "advertise-host" (printf "$(POD_NAME).%s" (include "kahuna.domain" .))
   "join" (include "kahuna.join" .)
   "bootstrap-expect" .Values.replicas
+  "ready-after-catch-up" true
+  "shutdown-wait-ms" (printf "%ds" (sub (include "kahuna.gracePeriod" .) 30 | max 0))
   "requirepass-file" "/secrets/auth/password" }}
 {{- if .Values.zones.label }}
 {{- $settings = set $settings "zone" "$(POD_ZONE)" }}
@@ -56,6 +91,7 @@ must wait for those, because they may hold data.
   "peer-tls-ca-file" "/secrets/peer-tls/ca.crt") }}
 {{- else }}
 {{- $settings = set $settings "cluster-secret-file" "/secrets/auth/cluster-secret" }}
+{{- $settings = set $settings "cluster-secret-alternate-file" "/secrets/auth/cluster-secret-alternate" }}
 {{- end }}
 {{- if .Values.tls.clientSecret }}
 {{- $settings = merge $settings (dict

@@ -1,13 +1,37 @@
+{{- define "kahuna.podSecurityContext" -}}
+{{- if hasKey .Values "podSecurityContext" -}}
+{{ include "kahuna.withoutNulls" .Values.podSecurityContext }}
+{{- else -}}
+runAsNonRoot: true
+runAsUser: 65532
+runAsGroup: 65532
+fsGroup: 65532
+fsGroupChangePolicy: OnRootMismatch
+seccompProfile: {type: RuntimeDefault}
+{{- end -}}
+{{- end -}}
+
+{{/* A map as YAML, without the keys that the values have set to null. */}}
+{{- define "kahuna.withoutNulls" -}}
+{{- $kept := dict }}
+{{- range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $kept = set $kept $key $value }}
+{{- end }}
+{{- end }}
+{{- toYaml $kept }}
+{{- end -}}
+
+{{/* The mode of mounted Secrets, which root owns: 0440 if they belong to fsGroup, and otherwise 0444. */}}
+{{- define "kahuna.secretMode" -}}
+{{ hasKey (include "kahuna.podSecurityContext" . | fromYaml) "fsGroup" | ternary 288 292 }}
+{{- end -}}
+
 {{/* The fields of a pod's spec that the nodes and the Jobs share. */}}
 {{- define "kahuna.pod" -}}
 enableServiceLinks: false
 securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
+  {{- include "kahuna.podSecurityContext" . | nindent 2 }}
 {{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
 {{- with get $.Values $field }}
 {{ dict $field . | toYaml }}
@@ -21,14 +45,18 @@ securityContext:
 image: "{{ $root.Values.image.repository }}:{{ last . | default $root.Values.image.tag | default $root.Chart.AppVersion }}"
 imagePullPolicy: {{ $root.Values.image.pullPolicy }}
 securityContext:
+  {{- if hasKey $root.Values "securityContext" }}
+  {{- include "kahuna.withoutNulls" $root.Values.securityContext | nindent 2 }}
+  {{- else }}
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+  {{- end }}
 {{- end -}}
 
 {{/* The pods of Jobs have another name, so that no Service or disruption budget selects them. */}}
 {{- define "kahuna.jobLabels" -}}
-app.kubernetes.io/name: kahuna-job
+app.kubernetes.io/name: {{ include "kahuna.name" . }}-job
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
@@ -74,7 +102,7 @@ peer-tls: {{ quote . }}
 {{- define "kahuna.volumes" -}}
 {{- range $name, $secret := include "kahuna.secrets" . | fromYaml }}
 - name: {{ $name }}
-  secret: {secretName: {{ $secret | quote }}, defaultMode: 288} # 0440
+  secret: {secretName: {{ $secret | quote }}, defaultMode: {{ include "kahuna.secretMode" $ }}}
 {{- end }}
 {{- with .Values.extraVolumes }}
 {{ toYaml . }}

@@ -29,10 +29,8 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: {{ $prefix }}0
-  labels:
-    {{- include "kahuna.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep # The first pod takes it over.
+  # The first pod takes the claim over.
+  {{- include "kahuna.metadata" (list . nil (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 spec:
   {{- include "kahuna.claim" . | nindent 2 }}
 ---
@@ -40,14 +38,13 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-bootstrap
-  labels:
-    {{- include "kahuna.labels" . | nindent 4 }}
+  {{- include "kahuna.metadata" (list . nil nil) | nindent 2 }}
 spec:
   backoffLimit: 0
   template:
     metadata:
       labels:
-        {{- merge (include "kahuna.jobLabels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+        {{- merge (include "kahuna.jobLabels" . | fromYaml) .Values.podLabels (.Values.commonLabels | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "kahuna.pod" . | nindent 6 }}
       serviceAccountName: {{ include "kahuna.serviceAccount" . }}

@@ -2,8 +2,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "kahuna.fullname" . }}
-  labels:
-    {{- include "kahuna.labels" . | nindent 4 }}
+  {{- include "kahuna.metadata" (list . nil nil) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:

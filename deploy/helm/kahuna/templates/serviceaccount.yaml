@@ -3,10 +3,5 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "kahuna.serviceAccount" . }}
-  labels:
-    {{- include "kahuna.labels" . | nindent 4 }}
-  {{- with .Values.serviceAccount.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "kahuna.metadata" (list . nil .Values.serviceAccount.annotations) | nindent 2 }}
 {{- end }}

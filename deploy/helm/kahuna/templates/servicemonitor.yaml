@@ -3,8 +3,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "kahuna.fullname" . }}
-  labels:
-    {{- merge (include "kahuna.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
+  {{- include "kahuna.metadata" (list . .Values.serviceMonitor.labels nil) | nindent 2 }}
 spec:
   selector:
     matchLabels:

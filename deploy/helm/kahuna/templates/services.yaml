@@ -1,10 +1,16 @@
+{{- $service := .Values.service | default dict }}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "kahuna.fullname" . }}
-  labels:
-    {{- include "kahuna.labels" . | nindent 4 }}
+  {{- include "kahuna.metadata" (list . $service.labels $service.annotations) | nindent 2 }}
 spec:
+  type: {{ $service.type | default "ClusterIP" }}
+  {{- range $field := list "loadBalancerClass" "loadBalancerSourceRanges" "externalTrafficPolicy" }}
+  {{- with get $service $field }}
+  {{- dict $field . | toYaml | nindent 2 }}
+  {{- end }}
+  {{- end }}
   selector:
     {{- include "kahuna.selector" . | nindent 4 }}
   ports:
@@ -15,8 +21,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "kahuna.fullname" . }}-peers
-  labels:
-    {{- include "kahuna.labels" . | nindent 4 }}
+  {{- include "kahuna.metadata" (list . nil nil) | nindent 2 }}
 spec:
   clusterIP: None
   # Nodes must find each other before any of them can be ready.
@@ -31,9 +36,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "kahuna.fullname" . }}-console
-  labels:
-    {{- include "kahuna.labels" . | nindent 4 }}
-    app.kubernetes.io/component: console
+  {{- include "kahuna.metadata" (list . (dict "app.kubernetes.io/component" "console") nil) | nindent 2 }}
 spec:
   # The console and the metrics must work during an outage, when no pod is ready.
   publishNotReadyAddresses: true

@@ -2,24 +2,34 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "kahuna.fullname" . }}
-  labels:
-    {{- include "kahuna.labels" . | nindent 4 }}
+  {{- include "kahuna.metadata" (list . nil nil) | nindent 2 }}
 spec:
   serviceName: {{ include "kahuna.fullname" . }}-peers
   replicas: {{ if .Values.bootstrap.job }}0{{ else }}{{ .Values.replicas }}{{ end }}
   # No pod is ready without the others, so they must start together.
   podManagementPolicy: Parallel
-  # The controller's own rolling update would stop a pod while another is down. See rollout.yaml.
+  {{- with .Values.minReadySeconds }}
+  minReadySeconds: {{ int . }}
+  {{- end }}
   updateStrategy:
-    type: OnDelete
+    {{- if eq ((.Values.updateStrategy).type | toString) "OnDelete" }}
+    type: OnDelete # See rollout.yaml.
     rollingUpdate: null # removes the default from an existing StatefulSet, except in a server-side apply
+    {{- else }}
+    # The controller may delete a pod while another is down. shutdown-wait-ms then keeps its node running.
+    type: RollingUpdate
+    {{- with (.Values.updateStrategy).rollingUpdate }}
+    rollingUpdate:
+      {{- toYaml . | nindent 6 }}
+    {{- end }}
+    {{- end }}
   selector:
     matchLabels:
       {{- include "kahuna.selector" . | nindent 6 }}
   template:
     metadata:
       labels:
-        {{- merge (include "kahuna.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+        {{- merge (include "kahuna.labels" . | fromYaml) .Values.podLabels (.Values.commonLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -28,7 +38,7 @@ spec:
       {{- include "kahuna.pod" . | nindent 6 }}
       serviceAccountName: {{ include "kahuna.serviceAccount" . }}
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ include "kahuna.gracePeriod" . }}
       affinity:
         {{- if .Values.affinity }}
         {{- toYaml .Values.affinity | nindent 8 }}
