@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/state/fsm"
 )
@@ -187,5 +188,12 @@ func TestFollowPartitionLeader(t *testing.T) {
 				t.Errorf("%s: the transfers went to %q, and then to %q", name, first, all)
 			}
 		})
+	}
+}
+
+// The callers compare a replica with nil, which a wrapped nil pointer does not equal.
+func TestMissingReplicaIsNil(t *testing.T) {
+	if r := (nodeState{get: func(uint32) *partition.Replica { return nil }}).replica(fsm.Meta); r != nil {
+		t.Errorf("got %#v", r)
 	}
 }
