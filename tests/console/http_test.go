@@ -310,6 +310,7 @@ func TestStreamPage(t *testing.T) {
 	const counts = `&lt;i&gt;</th><td class="number">1</td><td class="number">2</td>`
 	v.expect(path, 200, "3 entries", counts, `<td class="number">1</td>`+"\n", "2026-01-01 00:00:00.123", "!1970-", "!<b>", "!<i>",
 		`1-2 &lt;b&gt;=<span class="escape">\x1b</span>`)
+	v.expect(path, 200, "A consumer group or the metadata of the stream changed", "!The value is the same")
 	v.do("XDEL", "events", "1767225600123-0")
 	v.expect(path, 200, "2 entries", counts, ">unknown<")
 	v.expect(path+"&asof="+before, 200, "3 entries", "!>unknown<")

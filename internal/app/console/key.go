@@ -58,6 +58,11 @@ func keyPage(r *request) (any, error) {
 	if err != nil {
 		return d, err
 	}
+	for i := range d.History.Value {
+		if v := &d.History.Value[i]; d.Type == "stream" && v.Note == sameValueNote {
+			v.Note = "The entries are the same as before. A consumer group or the metadata of the stream changed."
+		}
+	}
 	if t, known := valueTypes[d.Type]; known {
 		d.Exists, d.Value.Columns = true, t.columns
 		return d, t.read(r, d.keyRow, &d.Value)
@@ -81,11 +86,7 @@ func (r *request) readHistory(d *keyDetail) error {
 		if d.History.Problem = problemOf(err); err == nil {
 			versions := history.list()
 			for i, v := range firstN(versions, count-1) {
-				shown := newVersion(v, history.at(i+1))
-				if d.Type == "stream" && shown.Note == sameValueNote {
-					shown.Note = "The entries are the same as before. A consumer group or the stream's metadata changed."
-				}
-				d.History.Value = append(d.History.Value, shown)
+				d.History.Value = append(d.History.Value, newVersion(v, history.at(i+1)))
 			}
 			if len(versions) == count {
 				d.Older = versions[count-2].at(0).Int
