@@ -135,7 +135,7 @@ func TestFlushDeletesTheKeysWithIntents(t *testing.T) {
 // A partition that is asked for its share of a page may have many more keys before those of another.
 func TestOrderedScanOfSkewedKeys(t *testing.T) {
 	testOrderedScan(t, func(i int) bool { return i/140 == 1 })
-	testOrderedScan(t, func(i int) bool { return i%10 != 0 })
+	testOrderedScan(t, func(i int) bool { return i%4 != 0 })
 }
 
 func testOrderedScan(t *testing.T, inSecond func(i int) bool) {
