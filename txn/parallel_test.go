@@ -113,3 +113,37 @@ func TestFirstDecisionIsFinal(t *testing.T) {
 		}
 	}
 }
+
+// The last ReadIntents writes of a part block other writers, but change nothing.
+func TestReadIntentsOfAPart(t *testing.T) {
+	written, read, absent := op.Key([]byte("written")), op.Key([]byte("read")), op.Key([]byte("absent"))
+	for _, pipelined := range []bool{false, true} {
+		w := newWriter(t)
+		done(t)(txn.Prewrite(w, 2, &op.Prewrite{Txn: 1, Primary: read, Writes: []op.Write{{Name: read, Type: op.TypeString}}}, 1))
+		done(t)(txn.Resolve(w, &op.Resolve{Txn: 1, Names: []op.Name{read}, Committed: true, At: 5}))
+		write := op.Write{Name: written, Type: op.TypeString, Value: []byte("v")}
+		if pipelined {
+			write = op.Write{Name: written, Value: op.EncodePipelinedWrites([]op.PipelinedWrite{{Write: op.Write{Type: op.TypeString, Value: []byte("v")}}})}
+		}
+		o := &op.Prewrite{Txn: 6, Primary: written, Writes: []op.Write{write, op.ReadIntent(read), op.ReadIntent(absent)}, ReadIntents: 2,
+			Pipelined: pipelined, Part: &op.Part{Anchors: []op.Name{written}, Deadline: 20}}
+		if res, err := txn.Prewrite(w, 10, o, 4); err != nil || res.Status != op.Conflict {
+			t.Errorf("a read intent on a key that has changed since the snapshot: %+v, %v", res, err)
+		}
+		res, err := txn.Prewrite(w, 10, o, 6)
+		done(t)(res, err)
+		for _, n := range []op.Name{read, absent} {
+			var intent *mvcc.IntentError
+			if _, _, err := mvcc.Admit(w.Batch, 7, 7, n, &op.Write{Name: n}); !errors.As(err, &intent) {
+				t.Errorf("another write of %s returns %v", n.Key, err)
+			}
+		}
+		done(t)(txn.Resolve(w, &op.Resolve{Txn: 6, Names: res.Txn.Names, Committed: true, At: res.Txn.At}))
+		for _, want := range []op.ReadVersion{{Name: written, TS: res.Txn.At, Live: true}, {Name: read, TS: 5, Live: true}, {Name: absent}} {
+			r, live, err := mvcc.NewAt(w.Batch, 30).Get(want.Name)
+			if err != nil || live != want.Live || r.TS != want.TS {
+				t.Errorf("pipelined %v: %s is %+v, %v, want the timestamp %d", pipelined, want.Name.Key, r, err, want.TS)
+			}
+		}
+	}
+}

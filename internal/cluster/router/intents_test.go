@@ -136,13 +136,16 @@ func TestBlockedOperation(t *testing.T) {
 		}
 		s.expectError("a read that waits", s.ReadAt(s.ctx, 7, []op.Op{get(lowKey)}, true), ErrTryAgain)
 		for _, out := range [][]op.Outcome{s.Try(s.ctx, []op.Op{set(lowKey)}), s.ReadAt(s.ctx, 7, []op.Op{get(lowKey)}, false)} {
-			if out[0].Status != op.Conflict {
+			if out[0].Status != op.Conflict || out[0].Intent == nil {
 				t.Errorf("a call that does not wait returned %+v", out)
 			}
 		}
 		s.scriptOps(blockedBy(op.TxnState{Status: op.TxnAborted}, func(m message) bool { return m.number < 2 }))
-		if out := s.Try(s.ctx, []op.Op{set(lowKey)})[0]; !out.Done {
+		if out := s.Try(s.ctx, []op.Op{set(lowKey)})[0]; !out.Done || out.Intent == nil || out.Intent.Txn != 5 {
 			t.Errorf("behind an aborted transaction, Try returned %+v", out)
+		}
+		if out := s.Try(s.ctx, []op.Op{set(lowKey)})[0]; !out.Done || out.Intent != nil {
+			t.Errorf("without an intent, Try returned %+v", out)
 		}
 	})
 }
