@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,10 +11,12 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/commands/command"
+	"kahuna/internal/base/codec"
 	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script"
 	"kahuna/txn/coord"
 )
 
@@ -77,4 +80,36 @@ func TestAuditedCommandsHaveParsers(t *testing.T) {
 			t.Errorf("%s cannot be audited", row.FullName())
 		}
 	})
+}
+
+// sharingRetry ends the first attempt of a function with an error, and then lets an Executor run it if it can.
+type sharingRetry struct{ *fake }
+
+func (b sharingRetry) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
+	_, _ = b.fake.transact(ctx, nil, func(tx command.Doer) error {
+		_ = job.Run(tx)
+		return coord.ErrConflict
+	})
+	if job.Encode() != nil {
+		return coord.Outcome{Done: true, Reply: codec.AppendBytes(nil, "+SHARED\r\n")}, nil
+	}
+	return b.fake.Transact(ctx, job)
+}
+
+// An attempt on this node has no part in a transaction that an Executor commits afterwards.
+func TestAttemptBeforeASharedCommit(t *testing.T) {
+	var out logtest.Buffer
+	r := newFixture(command.Limits{})
+	r.options.Audit, r.options.Backend = audit.New(zerolog.New(&out)), sharingRetry{r.fake}
+	defer r.options.Audit.Flush()
+	r.Handler = NewHandler(r.options)
+	c := r.client(1, 2)
+	c.do(t, "SEQCREATE s")
+	if got := c.do(t, `EVAL "redis.call('seqset','s',7)" 0`); got != "+SHARED\r\n" || out.String() != "" {
+		t.Errorf("the reply is %q, and the audit log has %s", got, out.String())
+	}
+	killed := &coord.Job{Run: func(coord.Doer) error { return script.ErrKilled }, Encode: func() []byte { return []byte("script") }}
+	if _, err := c.s.txn.transact(t.Context(), killed); !errors.Is(err, script.ErrKilled) {
+		t.Errorf("a script that was killed ends with %v", err)
+	}
 }

@@ -237,8 +237,19 @@ func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (coord.Outcom
 			last = run(tx)
 			return last
 		}
+		if encode := job.Encode; encode != nil {
+			job.Encode = func() []byte {
+				if errors.Is(last, script.ErrKilled) {
+					return nil
+				}
+				return encode()
+			}
+		}
 	}
 	out, err := t.s.h.Backend.Transact(ctx, job)
+	if out.Reply != nil {
+		t.s.audit.discard() // The entries are those of an attempt that has not committed.
+	}
 	t.s.audit.recordPending(0, out.Done && err == nil, err)
 	if out.Done && err == nil {
 		if out.Reply != nil {
