@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 )
 
@@ -59,4 +60,16 @@ func SharingEncodings() (request, response []byte) {
 		{keys: [][]byte{[]byte("a"), []byte("b")}, pipeline: true, steps: []byte("steps"), count: 2,
 			reply: memberReply{replies: []byte("replies"), met: true}}}}
 	return codec.Append(nil, m), m.encodeReplies()
+}
+
+// RunOnReplica runs a job as a leader does for a request of another node.
+func (c *Coordinator) RunOnReplica(replica *partition.Replica, request op.RequestID, j *Job) (op.Result, error) {
+	l := &leaderRun{c: c, replica: replica, job: j, keys: j.Keys, request: request}
+	return l.run(context.Background())
+}
+
+// ValidateOnReplica validates the read of a job that has written nothing.
+func (c *Coordinator) ValidateOnReplica(replica *partition.Replica, seen op.ReadVersion) error {
+	_, err := (&leaderRun{c: c, replica: replica}).validate(context.Background(), []op.ReadVersion{seen})
+	return err
 }

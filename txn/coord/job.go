@@ -72,7 +72,7 @@ func (t *tx) run(ctx context.Context, watches []op.ReadVersion, run func(Doer) e
 	}
 	err = run(t)
 	if errors.Is(t.err, errContendedKey) { // The function may have turned the error into a reply.
-		return false, t.err
+		return false, errContendedKey
 	}
 	if err != nil {
 		return false, err

@@ -251,7 +251,7 @@ func (x *execution) snapshot(ctx context.Context, latches *latchSet) error {
 	case x.out.Done:
 		_, err = t.commit(ctx)
 		x.out.resolved, x.crossed = t.resolved, x.c.crosses(t.set.keys())
-	case err != nil && t.err == nil: // The error may be the result of what the job has read.
+	case err != nil && (t.err == nil || errors.Is(t.err, errTooLarge)): // The error may be the result of what the job has read.
 		err = cmp.Or(t.takeSnapshot(ctx), err)
 	}
 	switch {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -112,7 +113,7 @@ func (t *tx) checkReceipt(ctx context.Context, r receipt) error {
 func (c *Coordinator) cancelReceipt(r receipt) (res op.Result, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
 	defer cancel()
-	x := c.newExecution(&Job{Run: func(d Doer) error {
+	job := &Job{Run: func(d Doer) error {
 		t := d.(*tx)
 		replies, barred, err := t.readReceipt(ctx, r)
 		res = op.Result{Done: len(replies) > 0, Value: replies}
@@ -120,10 +121,16 @@ func (c *Coordinator) cancelReceipt(r receipt) (res op.Result, err error) {
 			return err
 		}
 		return t.writeReceipt(ctx, r, nil)
-	}})
-	x.declined = ^pathSnapshot
-	if _, err := x.run(ctx); err != nil {
-		return op.Result{}, partition.ErrUncertain
+	}}
+	// The node that has failed may also have led the record's partition, which can abort an attempt.
+	for until := time.Now().Add(c.o.Retry); ; {
+		x := c.newExecution(job)
+		x.declined = ^pathSnapshot
+		if _, err = x.run(ctx); err == nil {
+			return res, nil
+		}
+		if err == errReceiptExpired || time.Now().After(until) || !clock.Pause(ctx, resolvePause) {
+			return op.Result{}, partition.ErrUncertain
+		}
 	}
-	return res, nil
 }

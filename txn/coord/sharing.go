@@ -144,12 +144,16 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 		m.members = append(m.members, it.Value)
 	}
 	err := s.ship(m)
-	if err == errDeclined {
+	local := err == errDeclined
+	if local {
 		m.receipt = receipt{}
 		err = s.enqueue(s.c.ctx, m)
 	}
 	for _, it := range batch {
-		if err != nil || !it.Value.reply.again {
+		switch reply := &it.Value.reply; {
+		case err != nil && local && len(reply.replies) == 0: // It was no part of the commit, which may be uncertain.
+			it.Finish(errDeclined)
+		case err != nil || !reply.again:
 			it.Finish(err)
 		}
 	}

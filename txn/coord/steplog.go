@@ -13,7 +13,7 @@ import (
 type stepLog struct {
 	steps  [][]stepWrite // of the steps that have written
 	writes int
-	ran    int // the steps that have finished
+	ran    int // the steps that have ended, including those that could not share the commit
 
 	attempt int       // 0 for the first
 	ranMax  int       // the most steps of this attempt

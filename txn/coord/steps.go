@@ -101,6 +101,7 @@ func (t *tx) runSteps(ctx context.Context, steps []Step, room int, anyFirst bool
 		}
 		if t.err != nil {
 			t.set.undoStep(t.err != keyqueue.ErrKeyBusy) // The next latch includes the keys that it has read.
+			t.steps.ran++
 			err, t.err = t.err, nil
 			return replies, err
 		}

@@ -234,10 +234,10 @@ func (s *workingSet) keys() [][]byte {
 	return keys
 }
 
-// writtenKeys returns the keys of the written names.
+// writtenKeys returns the keys of the written names that clients know, which excludes those of receipts.
 func (s *workingSet) writtenKeys() (keys [][]byte) {
 	for _, n := range s.order {
-		if n.written && !n.isPage() {
+		if n.written && !n.isPage() && n.id.Space != op.SpaceIdem {
 			keys = append(keys, n.id.Key)
 		}
 	}

@@ -1,0 +1,275 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/upgrade/clusterversion"
+	"kahuna/internal/op"
+)
+
+// The ends of the traces of parallel commits.
+const (
+	appliedA  = "reply; apply(a) decidetxn(a); forget(a)"
+	appliedAB = "reply; apply(a) apply(b) decidetxn(a); forget(a) forget(b)"
+)
+
+var errScript = errors.New("the script has failed")
+
+func TestChoiceOfPath(t *testing.T) {
+	const direct, snapshot = "part(a,d); reply; apply(a,d) decidetxn(a); forget(a)", "read(a) read(d); "
+	twice := []op.Outcome{conflicting, usual}
+	play(t, []scenario{
+		{"one partition", exec("a d"), nil, nil, "multi(a); reply"},
+		{"one partition is down", exec("a d"), outcomes{"multi(a)": {down}}, router.ErrClusterDown, "multi(a); reply"},
+		{"an unexpected status", func(s *scriptedRouter) error {
+			if err := exec("a d")(s); err == nil || err == errNotDone {
+				s.t.Errorf("an entry with an unexpected status ends with %v", err)
+			}
+			return nil
+		}, outcomes{"multi(a)": {conflicting}}, nil, "multi(a); reply"},
+		{"it has split", exec("a d"), outcomes{"multi(a)": {split}}, nil, "multi(a); " + direct},
+		{"the entry is too large", exec("a d"), outcomes{"multi(a)": {withStatus(op.TooLarge)}}, nil, "multi(a); " + snapshot + direct},
+		{"the request is too large", exec("a d"), outcomes{"multi(a)": {{Err: errTooLarge}}}, nil, "multi(a); " + snapshot + direct},
+		{"no single entries", with(func(o *Options) { o.SingleEntry = false }, exec("a d")), nil, nil, direct},
+		{"no direct commits", with(twoPhases, exec("a b")), nil, nil, "read(a) read(b); pending(a) prewrite(b); commitrecord(a); reply; apply(a) apply(b); forget(a)"},
+		{"too many names", with(func(o *Options) { o.NamesMax = 1 }, exec("a d")), nil, errTooLarge, snapshot + "reply"},
+		{"no writes", exec("a? b?"), nil, nil, "read(a) read(b); reply"},
+		{"no operations", exec(""), nil, nil, "reply"},
+		{"a scan", func(s *scriptedRouter) error {
+			return s.runJob(&Job{Ops: append(opsOf("a"), &op.Scan{Space: op.SpaceKey, Limit: 1})})
+		}, nil, nil, "read(a); scan(); pending(a); validate(); commitrecord(a); reply; apply(a); forget(a)"},
+		{"a failed read", with(twoPhases, exec("a b")), outcomes{"read(a)": {down}}, router.ErrClusterDown, "read(a) read(b); reply"},
+		{"a failed precondition", with(twoPhases, func(s *scriptedRouter) error {
+			return s.runJob(&Job{Ops: append(opsOf("a"), &op.LockHeld{Name: []byte("b")})})
+		}), nil, errNotDone, "read(a) read(b); reply"},
+		{"known operations wait for latches after a conflict", with(retrying, exec("a b")), outcomes{"part(a)": twice, "part(b)": twice}, nil,
+			"part(a) part(b); keylatch(b); keylatch(a); waiting part(a) part(b); " + appliedAB},
+		{"so does a function", with(retrying, script("", "a")), outcomes{"part(a)": twice}, nil, "read(a); part(a); keylatch(a); read(a); part(a); " + appliedA},
+		{"and a job behind a latch of this node", func(s *scriptedRouter) error {
+			s.c.latched.add(keysOf("a"), 1)
+			defer s.c.latched.add(keysOf("a"), -1)
+			return script("a b", "a b")(s)
+		}, nil, nil, "keylatch(b); keylatch(a); read(b) read(a); part(a) part(b); " + appliedAB},
+		{"a latch fails", with(retrying, script("", "a")), outcomes{"part(a)": twice, "keylatch(a)": {down}}, router.ErrClusterDown, "read(a); part(a); keylatch(a); reply"},
+		{"the client leaves the queue", with(retrying, func(s *scriptedRouter) error {
+			var cancel context.CancelFunc
+			s.ctx, cancel = context.WithTimeout(s.ctx, 20*time.Millisecond)
+			defer cancel()
+			return script("", "a")(s)
+		}), outcomes{"part(a)": twice, "keylatch(a)": {{}}}, ErrContended, "read(a); part(a); keylatch(a); reply"},
+	})
+}
+
+func TestWatchOnASnapshot(t *testing.T) {
+	watch := func(at op.Timestamp, live bool) func(*scriptedRouter) error {
+		return func(s *scriptedRouter) error {
+			return s.runJob(&Job{Watches: []op.ReadVersion{{Name: namesOf("a")[0], TS: at, Live: live}}, Run: oneByOne(opsOf("a")...)})
+		}
+	}
+	found := outcomes{"read(a)": {stored(5, "v")}}
+	play(t, []scenario{
+		{"unchanged", watch(5, true), found, nil, "read(a); part(a); " + appliedA},
+		{"written", watch(4, true), found, errNotDone, "read(a); reply"},
+		{"expired", watch(5, true), outcomes{"read(a)": {{Result: op.Result{TS: 5, ExpireAt: 6}}}}, errNotDone, "read(a); reply"},
+	})
+}
+
+// validatedBy runs a job, and checks which reads its prewrites validate.
+func validatedBy(run func(*scriptedRouter) error, want string) func(*scriptedRouter) error {
+	return func(s *scriptedRouter) error {
+		err := run(s)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		var got []string
+		for _, o := range s.sent {
+			if since, ok := o.(*op.PrewriteSince); ok {
+				o = &since.Prewrite
+			}
+			if p, ok := o.(*op.Prewrite); ok {
+				for _, r := range p.Reads {
+					got = append(got, string(r.Name.Key))
+				}
+			}
+		}
+		if strings.Join(got, " ") != want {
+			s.t.Errorf("the prewrites validate %q, want %q", got, want)
+		}
+		return err
+	}
+}
+
+func TestProtectionOfReads(t *testing.T) {
+	const read, checked = "latest read(b) read(a); ", "pending(a); validate(b); commitrecord(a); reply; apply(a); forget(a)"
+	tombstone, expired := op.Outcome{Result: op.Result{TS: 3, Rev: 2}}, op.Outcome{Result: op.Result{TS: 1, Rev: 1, ExpireAt: 2}}
+	play(t, []scenario{
+		{"the snapshot protects a write", validatedBy(script("", "a"), ""), outcomes{"read(a)": {stored(5, "v")}}, nil, "read(a); part(a); " + appliedA},
+		{"and a new key", validatedBy(script("", "a"), ""), nil, nil, "read(a); part(a); " + appliedA},
+		{"but no tombstone", validatedBy(script("", "a"), "a"), outcomes{"read(a)": {tombstone}}, nil, "read(a); part(a); " + appliedA},
+		{"nor a write beside an expired key", validatedBy(script("", "a b"), "a b"), outcomes{"read(a)": {expired, tombstone}}, nil,
+			"read(a); read(b); deleteexpired(a); read(a); part(a) part(b); " + appliedAB},
+		{"provisional reads", validatedBy(script("a b", "a b"), "a b"), nil, nil, read + "part(a) part(b); " + appliedAB},
+		{"an undeclared provisional read", script("a b", "d"), nil, nil, read + "latest read(d); part(d); reply; apply(d) decidetxn(d); forget(d)"},
+		{"a read intent", validatedBy(script("a b", "a b?"), "a b"), nil, nil, read + "part(a) part(b); " + appliedAB},
+		{"no read intent without declared keys", script("", "a b?"), nil, nil, "read(a); read(b); " + checked},
+		{"no read intent in a retry", with(retrying, script("a b", "a b?")), outcomes{"part(a)": {conflicting}, "part(b)": {conflicting}}, nil,
+			read + "part(a) part(b); read(b) read(a); " + checked},
+		{"no read intent before version 4", func(s *scriptedRouter) error {
+			s.version = clusterversion.New(op.V3)
+			return script("a b", "a b?")(s)
+		}, nil, nil, read + strings.Replace(checked, "validate(b)", "validate(a) validate(b)", 1)},
+		{"no second read intent of this node", func(s *scriptedRouter) error {
+			s.c.exclusive.add(keysOf("b"), 1)
+			defer s.c.exclusive.add(keysOf("b"), -1)
+			return script("a b", "a b?")(s)
+		}, nil, nil, read + strings.Replace(checked, "validate(b)", "validate(a) validate(b)", 1)},
+	})
+}
+
+// Neither a reply nor an error may depend on provisional reads that do not hold at one timestamp.
+func TestValidationOfProvisionalReads(t *testing.T) {
+	const read, checked = "latest read(b) read(a); ", "latest read(b) read(a); read(a) read(b); reply"
+	reads := script("a b", "a? b?")
+	then := func(out op.Outcome) outcomes { return outcomes{"read(a)": {stored(5, "v"), out}} }
+	fails := func(s *scriptedRouter) error {
+		return s.runJob(&Job{Keys: keysOf("a", "b"), Run: func(tx Doer) error { return errors.Join(oneByOne(opsOf("a? b?")...)(tx), errScript) }})
+	}
+	tooLarge := with(func(o *Options) { o.NamesMax = 1 }, script("a b", "a b"))
+	play(t, []scenario{
+		{"unchanged", reads, then(stored(5, "v")), nil, checked},
+		{"written", reads, then(stored(6, "v")), ErrContended, checked},
+		{"expired", reads, then(op.Outcome{Result: op.Result{TS: 5}}), ErrContended, checked},
+		{"collected", reads, outcomes{"read(a)": {usual, withStatus(op.Collected)}}, ErrContended, checked},
+		{"unavailable", reads, outcomes{"read(a)": {usual, down}}, router.ErrClusterDown, checked},
+		{"a true failure", fails, nil, errScript, checked},
+		{"a false failure", fails, then(stored(6, "v")), ErrContended, checked},
+		{"a true excess", tooLarge, nil, errTooLarge, checked},
+		{"a false excess", tooLarge, then(stored(6, "v")), ErrContended, checked},
+		{"a failed read in advance is repeated", script("a b", "a"), outcomes{"read(a)": {down, usual}}, nil, read + "latest read(a); part(a); " + appliedA},
+		{"so is one without a version", script("a", "a"), outcomes{"read(a)": {withStatus(op.Collected)}}, ErrContended, "read(a); reply"},
+		{"a failed read is not validated", reads, outcomes{"read(b)": {down}}, router.ErrClusterDown, read + "latest read(b); reply"},
+		{"a version above the ID", script("a b", "a"), outcomes{"read(a)": {stored(1<<50, "v")}}, nil, read + "part(a); " + appliedA},
+	})
+}
+
+// A function that ignores an error of its transaction must not commit.
+func TestIgnoredErrorFailsTheJob(t *testing.T) {
+	play(t, []scenario{{"ignored", func(s *scriptedRouter) error {
+		return s.runJob(&Job{Run: func(tx Doer) error {
+			for _, o := range opsOf("a b c") {
+				tx.Do(s.ctx, []op.Op{o})
+			}
+			tx.Do(s.ctx, opsOf("c d"))
+			return nil
+		}})
+	}, outcomes{"read(b)": {down}}, router.ErrClusterDown, "read(a); read(b); reply"}})
+}
+
+// A value that was evicted must be read again at the same version.
+func TestReloadOfAnEvictedValue(t *testing.T) {
+	large := stored(5, strings.Repeat("v", 4000))
+	run := with(func(o *Options) { o.WorkingBytesMax = 3000 }, func(s *scriptedRouter) error {
+		return s.runJob(&Job{Run: func(d Doer) error {
+			_, _, err := view{t: d.(*tx), ctx: s.ctx}.Get(namesOf("a")[0])
+			return err
+		}})
+	})
+	play(t, []scenario{
+		{"the same", run, outcomes{"read(a)": {large}}, nil, "read(a); reply"},
+		{"another", run, outcomes{"read(a)": {large, stored(6, "v")}}, ErrContended, "read(a); reply"},
+		{"none", run, outcomes{"read(a)": {large, {Result: op.Result{TS: 5}}}}, ErrContended, "read(a); reply"},
+	})
+}
+
+func TestQueuedKeysAreDistinctAndLimited(t *testing.T) {
+	if got := fmt.Sprintf("%s", queuedKeys(keysOf("a", "", "b", "a"))); got != "[b a]" {
+		t.Errorf("got %s", got)
+	}
+	var many []string
+	for i := range latchKeysMax + 1 {
+		many = append(many, fmt.Sprint(i))
+	}
+	if n, large := len(queuedKeys(keysOf(many...))), queuedKeys(keysOf("a", strings.Repeat("k", latchBytesMax))); n != latchKeysMax || len(large) != 1 {
+		t.Errorf("got %d of many keys, and %d of two large ones", n, len(large))
+	}
+}
+
+// A pipeline makes its keys contended if it meets an intent, unless that is of this node's previous pipeline.
+func TestIntentsSignalContentionOfPipelines(t *testing.T) {
+	const parts = "part(a,d) part(b,c); "
+	const committed = parts + "apply(a,d) apply(b,c) decidetxn(a); forget(a) forget(b); reply"
+	pipeline := func(meets func(previous op.TxnID) op.Outcome, want bool) func(*scriptedRouter) error {
+		return func(s *scriptedRouter) error {
+			s.c.sharing.execute.Store(new(Executor))
+			s.c.pipelines.lastID.Store(7)
+			s.set("part(a,d)", meets(7))
+			ops := opsOf("a b d c")
+			_, err := s.c.commitPipelined(s.ctx, ops)
+			if got := s.c.Contended(new(Pipeline), ops); got != want || s.c.Contended(new(Pipeline), opsOf("a? b? d? c?")) {
+				s.t.Errorf("contended: %v, want %v, and never for reads", got, want)
+			}
+			time.Sleep(time.Second)
+			return err
+		}
+	}
+	passed := func(offset op.TxnID) func(op.TxnID) op.Outcome {
+		return func(previous op.TxnID) op.Outcome {
+			out := withRecord(op.TxnState{At: 9, Names: namesOf("a", "d"), Anchors: namesOf("a", "b")})
+			out.Intent = &op.Intent{Txn: previous + offset}
+			return out
+		}
+	}
+	play(t, []scenario{
+		{"no intent", pipeline(func(op.TxnID) op.Outcome { return usual }, false), nil, nil, committed},
+		{"the previous pipeline", pipeline(passed(0), false), nil, nil, committed},
+		{"another transaction", pipeline(passed(1), true), nil, nil, committed},
+		{"a conflict", pipeline(func(op.TxnID) op.Outcome { return conflicting }, true), nil, ErrConflict, parts + "undo(b,c); forget(b); reply"},
+	})
+}
+
+func TestJoiningOfPipelinedCommands(t *testing.T) {
+	// run checks the outcomes of a batch: + for success, ? for an uncertain one, and - for any other error.
+	run := func(words string, separateWrites bool, want string) func(*scriptedRouter) error {
+		return func(s *scriptedRouter) error {
+			got, p := "", new(Pipeline)
+			for ops := opsOf(words); len(ops) > 0; {
+				for _, out := range s.c.RunPipelined(s.ctx, p, ops, separateWrites) {
+					ops, got = ops[1:], got+map[[2]bool]string{{}: "+", {true}: "-", {true, true}: "?"}[[2]bool{out.Err != nil, errors.Is(out.Err, router.ErrUncertain)}]
+				}
+			}
+			if got != want {
+				s.t.Errorf("%s: the outcomes are %s, want %s", words, got, want)
+			}
+			return nil
+		}
+	}
+	const parts, separate = "part(a,d) part(b,c); ", "set(a); set(b); set(d); set(c); reply"
+	const applied = "reply; apply(a,d) apply(b,c) decidetxn(a); forget(a) forget(b)"
+	play(t, []scenario{
+		{"joined", run("a b d c", false, "++++"), nil, nil, parts + applied},
+		{"separate writes", run("a b d c", true, "++++"), nil, nil, separate},
+		{"few runs", run("a d b c", false, "++++"), nil, nil, "set(a); set(d); set(b); set(c); reply"},
+		{"reads are no reason to join", run("a b? d c?", false, "++++"), nil, nil, "set(a); get(b); set(d); get(c); reply"},
+		{"reads", run("a? b? d? c", true, "++++"), nil, nil, "get(a) get(b) get(d); set(c); reply"},
+		{"a superseded read", run("a? b? d?", false, "+++"), outcomes{"get(b)": {withStatus(op.Collected), usual}}, nil, "get(a) get(b) get(d); get(b); get(d); reply"},
+		{"a failed read", run("a? b? d?", false, "+++"), outcomes{"get(b)": {down, usual}}, nil, "get(a) get(b) get(d); get(b); get(d); reply"},
+		{"a conflict", run("a b d c", false, "++++"), outcomes{"part(a,d)": {conflicting}, "part(b,c)": {conflicting}}, nil, parts + separate},
+		{"in doubt", run("a b d c", false, "????"), outcomes{"part(a,d)": {uncertain}, "abort(a)": {down}}, nil, parts + "abort(a); reply"},
+		{"a partition is down", run("a b d c", false, "+-+-"), outcomes{"part(a,d)": {conflicting}, "part(b,c)": {down}, "txnread(b)": {down}}, nil,
+			parts + "txnread(a) txnread(b); set(a); set(d); reply"},
+		{"a partition is down for a run", run("a b d", false, "-+-"), outcomes{"set(a)": {down}}, nil, "set(a); txnread(b) txnread(d); set(b); reply"},
+		{"the oracle is down", run("a b d", false, "---"), outcomes{"set(a)": {down}, "now": {down}}, nil, "set(a); txnread(b) txnread(d); reply"},
+	})
+	p := part{multi: op.Multi{Ops: opsOf("a a? d?")}, index: []int{0, 2, 3}, provisional: 50}
+	results := []op.Result{{TS: 50}, {}, {TS: 50}, {TS: 49}}
+	p.commitTimestamps(results, 100)
+	if got := []op.Timestamp{results[0].TS, results[2].TS, results[3].TS}; !slices.Equal(got, []op.Timestamp{50, 97, 49}) {
+		t.Errorf("a write, a read of it and another read have the timestamps %d", got)
+	}
+}
