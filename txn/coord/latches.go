@@ -57,7 +57,11 @@ func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte) (*latch
 		return nil, err
 	}
 	l := &latchSet{c: c, id: id, keys: queuedKeys(keys)}
-	c.latched.add(l.keys, 1)
+	// Jobs that queue for latches never conflict, and every later job of this node would queue behind them.
+	// So the queue is their sign of contention, which makes the later jobs share commits.
+	if met := c.latched.add(l.keys, 1); len(met) > 0 && c.crosses(l.keys) {
+		c.contended.Add(met)
+	}
 	l.mu.Lock()
 	l.renewal = time.AfterFunc(latchRenewal, l.renew)
 	l.mu.Unlock()

@@ -264,6 +264,30 @@ func TestSharedJobsAndPlainWritesTakeTurns(t *testing.T) {
 	})
 }
 
+// Jobs that queue for latches never conflict. They must still return to shared commits.
+func TestJobsBehindLatchesShareCommits(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		node := (w.home + 1) % 3
+		c := w.coords[node]
+		c.Contend("a")
+		var slow sync.WaitGroup
+		slow.Go(func() { // It runs alone and holds latches until the keys are no longer contended.
+			if _, err := w.submit(w.t.Context(), node, 2, "a b !slow"); err != nil {
+				t.Error(err)
+			}
+		})
+		time.Sleep(2500 * time.Millisecond)
+		w.each(10, 20, func(int) error {
+			_, err := w.submit(w.t.Context(), node, 2, "a b")
+			return err
+		})
+		slow.Wait()
+		if s := c.Stats(); s.Shared < s.Commits/2 {
+			t.Errorf("the counters are %+v", s)
+		}
+	})
+}
+
 // A job that has met nobody lets the contention end, and then commits without the queues.
 func TestContentionEnds(t *testing.T) {
 	withSharers(t, op.Newest, func(w *sharers) {
