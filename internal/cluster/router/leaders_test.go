@@ -18,14 +18,14 @@ func TestMonitorReportsChangesOfTheLeader(t *testing.T) {
 		current, former, merged := watch(1, "leader"), watch(1, "former"), watch(2, "leader")
 		time.Sleep(2 * DefaultTimeout)
 		if len(current)+len(merged) > 0 || len(former) != 1 || <-former != nil || s.Leaders().Leader(1) != "leader" {
-			t.Fatal("only the wait at another node than the leader must end")
+			s.t.Fatal("only the wait at another node than the leader must end")
 		}
 		s.setRanges(oneRange)
 		s.deposed.Store(true)
 		time.Sleep(DefaultTimeout - time.Second)
 		late := watch(1, "leader")
 		if len(current) > 0 || len(merged) != 1 || <-merged != nil || s.Leaders().Leader(1) != "" {
-			t.Fatal("before the timeout, only the wait at the merged partition must end")
+			s.t.Fatal("before the timeout, only the wait at the merged partition must end")
 		}
 		time.Sleep(3 * time.Second)
 		if len(current) != 1 || !errors.Is(<-current, ErrClusterDown) || len(late) > 0 {

@@ -167,7 +167,7 @@ func testOrderedScan(t *testing.T, inSecond func(i int) bool) {
 				o.Start = next.Name
 				out := s.doRange(&o)
 				if want := map[uint32]int{100: 100, 1000: 30, 60: 30}[o.Limit]; len(out.Items) != want && (len(out.Items) > 0 || out.Next != nil) {
-					t.Fatalf("a page has %d keys, want %d: %v", len(out.Items), want, out.Err)
+					s.t.Fatalf("a page has %d keys, want %d: %v", len(out.Items), want, out.Err)
 				}
 				for _, it := range out.Items {
 					got = append(got, string(it.Key))
