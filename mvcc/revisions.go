@@ -54,8 +54,8 @@ func (a *At) visit(n op.Name, s stored, fn func(Record, bool) (bool, error)) (bo
 // TS 0. above is a version with a higher revision. Revisions rise with timestamps, so it bisects
 // those.
 func searchRevision(r Reader, n op.Name, above stored, rev uint64) (best stored, err error) {
-	// The versions at or below floor have revisions of at most rev, and best is the newest of them.
-	for floor := op.Timestamp(0); floor+1 < above.TS; {
+	// The versions at or below low have revisions of at most rev, and best is the newest of them.
+	for low := op.Timestamp(0); low+1 < above.TS; {
 		if above.Rev-rev <= nearRevisions {
 			s, found, err := stepToRevision(r, n, above.TS-1, rev)
 			if err != nil || found {
@@ -63,7 +63,7 @@ func searchRevision(r Reader, n op.Name, above stored, rev uint64) (best stored,
 			}
 			above = s
 		}
-		middle := floor + (above.TS-floor)/2
+		middle := low + (above.TS-low)/2
 		s, err := older(r, n, middle)
 		switch {
 		case err != nil:
@@ -71,7 +71,7 @@ func searchRevision(r Reader, n op.Name, above stored, rev uint64) (best stored,
 		case s.TS > 0 && s.Rev > rev:
 			above = s
 		default:
-			floor, best = middle, s
+			low, best = middle, s
 		}
 	}
 	return best, nil

@@ -70,21 +70,21 @@ func adjustAppend(g replicaState, req *raft.AppendEntriesRequest) {
 		return
 	}
 	applied, first := g.Applied(), g.FirstIndex()
-	floor, ok := compacted(g, applied, first)
+	compactedTo, ok := compacted(g, applied, first)
 	switch {
-	case !ok, req.PrevLogEntry > floor, req.PrevLogEntry == floor && (first == 0 || floor == 0):
+	case !ok, req.PrevLogEntry > compactedTo, req.PrevLogEntry == compactedTo && (first == 0 || compactedTo == 0):
 		return // Raft can look up what it needs, or the local state is inconsistent.
-	case end <= floor:
+	case end <= compactedTo:
 		reduceToHeartbeat(req)
 	default:
-		trimApplied(g, req, min(end, applied), floor, first)
+		trimApplied(g, req, min(end, applied), compactedTo, first)
 	}
 }
 
 // compacted returns the index up to which entries are applied and cannot be looked up in the log.
 // Raft can look up the snapshot's own term only while the log is empty. It returns false if the log
 // and the applied index are inconsistent.
-func compacted(g replicaState, applied, first uint64) (floor uint64, ok bool) {
+func compacted(g replicaState, applied, first uint64) (compactedTo uint64, ok bool) {
 	if first != 0 {
 		return first - 1, first-1 <= applied
 	}
@@ -98,11 +98,11 @@ func reduceToHeartbeat(req *raft.AppendEntriesRequest) {
 	req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex, req.Entries = 0, 0, 0, nil
 }
 
-// trimApplied drops the entries up to last, or up to floor if last cannot be looked up. It requires
-// floor <= last <= the end of the request.
-func trimApplied(g replicaState, req *raft.AppendEntriesRequest, last, floor, first uint64) {
+// trimApplied drops the entries up to last, or up to compactedTo if last cannot be looked up. It requires
+// compactedTo <= last <= the end of the request.
+func trimApplied(g replicaState, req *raft.AppendEntriesRequest, last, compactedTo, first uint64) {
 	if _, ok := g.EntryTerm(last); !ok {
-		last = floor
+		last = compactedTo
 	}
 	term := req.PrevLogTerm
 	if n := last - req.PrevLogEntry; n > 0 {
@@ -110,7 +110,7 @@ func trimApplied(g replicaState, req *raft.AppendEntriesRequest, last, floor, fi
 		req.Entries = req.Entries[n:]
 	}
 	req.PrevLogEntry, req.PrevLogTerm = last, term
-	if last == floor && first != 0 {
+	if last == compactedTo && first != 0 {
 		// The previous entry is compacted, so Raft could not look it up. Without one, Raft compares
 		// from the first log entry, which is now also the request's first entry.
 		req.PrevLogEntry, req.PrevLogTerm = 0, 0

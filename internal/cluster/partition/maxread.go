@@ -34,14 +34,14 @@ type maxReadTimestamp struct {
 // entryTicket identifies a registered entry. It is not 0.
 type entryTicket uint64
 
-// registeredEntry is an entry in flight. Its timestamps, and those of all later ones, are above floor.
+// registeredEntry is an entry in flight. Its timestamps, and those of all later ones, are above lowerBound.
 type registeredEntry struct {
-	ticket   entryTicket
-	floor    op.Timestamp
-	admitted bool
-	writes   writeSet
-	request  uint64 // the number of its latest request for timestamps, or voidRequest
-	voided   int    // how many of its requests were voided
+	ticket     entryTicket
+	lowerBound op.Timestamp
+	admitted   bool
+	writes     writeSet
+	request    uint64 // the number of its latest request for timestamps, or voidRequest
+	voided     int    // how many of its requests were voided
 }
 
 // overtakeAfter is how long a read waits for an entry's timestamps.
@@ -52,7 +52,7 @@ func (f *maxReadTimestamp) register(writes writeSet) entryTicket {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	request := f.requests.Add(1)
-	f.inFlight = append(f.inFlight, registeredEntry{ticket: entryTicket(request), floor: max(f.at, f.last), writes: writes, request: request})
+	f.inFlight = append(f.inFlight, registeredEntry{ticket: entryTicket(request), lowerBound: max(f.at, f.last), writes: writes, request: request})
 	return entryTicket(request)
 }
 
@@ -63,11 +63,11 @@ func (f *maxReadTimestamp) admit(ticket entryTicket, first op.Timestamp, n int) 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	e := &f.inFlight[f.index(ticket)]
-	if first <= max(e.floor, f.last) || e.request == voidRequest {
+	if first <= max(e.lowerBound, f.last) || e.request == voidRequest {
 		e.request = f.requests.Add(1)
 		return false
 	}
-	e.floor, e.admitted = first-1, true
+	e.lowerBound, e.admitted = first-1, true
 	f.last = first + op.Timestamp(n) - 1
 	f.changed.Notify()
 	return true
@@ -106,7 +106,7 @@ func (f *maxReadTimestamp) awaitChange(ctx context.Context, timeout <-chan time.
 func (f *maxReadTimestamp) overtake(at op.Timestamp) {
 	for i := range f.inFlight {
 		if e := &f.inFlight[i]; !e.admitted {
-			e.floor = max(e.floor, at)
+			e.lowerBound = max(e.lowerBound, at)
 		}
 	}
 	f.changed.Notify()
@@ -122,7 +122,7 @@ func (f *maxReadTimestamp) raise(ctx context.Context, at op.Timestamp) error {
 	defer f.mu.Unlock()
 	f.at = max(f.at, at)
 	var overtake <-chan time.Time
-	for len(f.inFlight) > 0 && f.inFlight[0].floor < at {
+	for len(f.inFlight) > 0 && f.inFlight[0].lowerBound < at {
 		if overtake == nil && !f.inFlight[0].admitted {
 			overtake = time.After(overtakeAfter)
 		}

@@ -68,11 +68,11 @@ func TestMaxReadWaitsForEntriesInFlight(t *testing.T) {
 // already sees everything that it will ever see at or below S.
 func TestMaxReadAgainstModel(t *testing.T) {
 	for seed := range uint64(20) {
-		synctest.Test(t, func(t *testing.T) { floorModel(t, seed) })
+		synctest.Test(t, func(t *testing.T) { maxReadModel(t, seed) })
 	}
 }
 
-func floorModel(t *testing.T, seed uint64) {
+func maxReadModel(t *testing.T, seed uint64) {
 	var f maxReadTimestamp
 	var mu sync.Mutex
 	var clock op.Timestamp

@@ -27,8 +27,8 @@ type ReplicaSession struct {
 	renew bool
 	// after holds the monotonic time at which the session last saw each partition's current state.
 	after map[uint32]time.Duration
-	// floor is that time for partitions that are not in after.
-	floor time.Duration
+	// othersAfter is that time for partitions that are not in after.
+	othersAfter time.Duration
 }
 
 // sessionPartitions is how many partitions a session tracks individually.
@@ -40,7 +40,7 @@ func (s *ReplicaSession) Renew() { s.renew = true }
 // begin starts a read. A new range map resets the session, because keys may have changed partition.
 func (s *ReplicaSession) begin(now time.Duration, ranges *Routes) {
 	if s.renew || s.ranges != ranges {
-		s.after, s.floor, s.renew, s.ranges = nil, now, false, ranges
+		s.after, s.othersAfter, s.renew, s.ranges = nil, now, false, ranges
 	}
 }
 
@@ -48,13 +48,13 @@ func (s *ReplicaSession) since(id uint32) time.Duration {
 	if after, ok := s.after[id]; ok {
 		return after
 	}
-	return s.floor
+	return s.othersAfter
 }
 
 // saw records that the session has seen the current state of a partition.
 func (s *ReplicaSession) saw(id uint32, now time.Duration) {
 	if len(s.after) >= sessionPartitions {
-		s.after, s.floor = nil, now
+		s.after, s.othersAfter = nil, now
 	}
 	if s.after == nil {
 		s.after = map[uint32]time.Duration{}

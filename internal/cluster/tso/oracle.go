@@ -71,14 +71,14 @@ var errNotLeader = errors.New("this node is not the leader of the timestamp orac
 
 // leadership holds the values with which an oracle starts.
 type leadership struct {
-	term   uint64
-	bound  op.Timestamp  // The bound in the log.
-	floor  op.Timestamp  // No earlier leader has returned a higher timestamp.
-	origin time.Duration // The origin of cluster time, unless the floor is ahead of it.
-	ahead  time.Duration // See oracle.ahead.
+	term      uint64
+	bound     op.Timestamp  // The bound in the log.
+	highWater op.Timestamp  // No earlier leader has returned a higher timestamp.
+	origin    time.Duration // The origin of cluster time, unless the high-water mark is ahead of it.
+	ahead     time.Duration // See oracle.ahead.
 }
 
-// lead starts allocating above the floor.
+// lead starts allocating above the high-water mark.
 func (o *oracle) lead(l leadership) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -88,8 +88,8 @@ func (o *oracle) lead(l leadership) error {
 	}
 	o.term, o.bound, o.ahead = l.term, l.bound, l.ahead
 	o.revokeLocked()
-	o.last = l.floor
-	o.time = timeBase{origin: max(l.origin, timeOf(l.floor)-mono), since: mono}
+	o.last = l.highWater
+	o.time = timeBase{origin: max(l.origin, timeOf(l.highWater)-mono), since: mono}
 	o.watchForStep(wallOrigin(o.clock).high)
 	return nil
 }

@@ -64,7 +64,7 @@ func newOracle(c clock.Clock, b *bound) *oracle {
 }
 
 func leadAtBound(o *oracle, term uint64, bound op.Timestamp) error {
-	return o.lead(leadership{term: term, bound: bound, floor: bound, origin: wallOrigin(o.clock).low, ahead: 2 * time.Second})
+	return o.lead(leadership{term: term, bound: bound, highWater: bound, origin: wallOrigin(o.clock).low, ahead: 2 * time.Second})
 }
 
 // pollOf returns the poll of a cluster whose other nodes' clocks are ahead of c by the given amounts.
@@ -446,7 +446,7 @@ func TestOracleLimits(t *testing.T) {
 		if b.at != before {
 			t.Error("a follower has raised the bound")
 		}
-		if err := o.lead(leadership{term: 3, bound: op.MaxTimestamp, floor: op.MaxTimestamp - 2, ahead: time.Second}); err != nil {
+		if err := o.lead(leadership{term: 3, bound: op.MaxTimestamp, highWater: op.MaxTimestamp - 2, ahead: time.Second}); err != nil {
 			t.Fatal(err)
 		}
 		if g, wait, err := o.take(2); err == nil {

@@ -73,7 +73,7 @@ func (s *Service) takeOver(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// succeed starts the oracle once cluster time has reached the predecessor's floor, unless ctx ends.
+// succeed starts the oracle once cluster time has reached the predecessor's high-water mark, unless ctx ends.
 func (s *Service) succeed(ctx context.Context, term uint64, past predecessor, poll *clockPoll) error {
 	origin := past.continuedAt(poll)
 	wait := past.wait(origin + s.deps.Clock.Mono())
@@ -88,7 +88,7 @@ func (s *Service) succeed(ctx context.Context, term uint64, past predecessor, po
 		}
 	}
 	defer s.deps.Routes.LeaderChanged(fsm.Meta)
-	if err := s.oracle.lead(leadership{term: term, bound: past.bound, floor: past.floor, origin: origin, ahead: s.boundAhead()}); err != nil {
+	if err := s.oracle.lead(leadership{term: term, bound: past.bound, highWater: past.highWater, origin: origin, ahead: s.boundAhead()}); err != nil {
 		return err
 	}
 	s.logGap(past.bound, origin+s.deps.Clock.Mono())
@@ -113,9 +113,9 @@ func (s *Service) logGap(bound op.Timestamp, now time.Duration) {
 type predecessor struct {
 	// bound is the bound that they left in the log.
 	bound op.Timestamp
-	// floor is at or above every timestamp that they returned.
-	floor op.Timestamp
-	// excess is the most by which floor can be ahead of the time that their clock had reached.
+	// highWater is at or above every timestamp that they returned.
+	highWater op.Timestamp
+	// excess is the most by which highWater can be ahead of the time that their clock had reached.
 	excess time.Duration
 	// origin is the origin of their clock, or 0 if no witness knows it.
 	origin time.Duration
@@ -130,19 +130,19 @@ func (p predecessor) continuedAt(poll *clockPoll) time.Duration {
 	return poll.agreed().clamp(p.origin)
 }
 
-// wait returns how long a new leader must wait at the time now before it starts above the floor.
+// wait returns how long a new leader must wait at the time now before it starts above the high-water mark.
 // Starting earlier would make cluster time pass faster than real time, and expire keys early.
 func (p predecessor) wait(now time.Duration) time.Duration {
-	return min(timeOf(p.floor)-now, p.excess)
+	return min(timeOf(p.highWater)-now, p.excess)
 }
 
 // newPredecessor derives the predecessor from the bound and the witnesses.
 func (s *Service) newPredecessor(bound op.Timestamp, e evidence) predecessor {
 	// The previous leader may have had a larger clock-bound-ms than this node.
-	p := predecessor{bound: bound, floor: bound, excess: max(s.cfg.BoundAhead, DefaultBoundAhead), origin: e.origin}
+	p := predecessor{bound: bound, highWater: bound, excess: max(s.cfg.BoundAhead, DefaultBoundAhead), origin: e.origin}
 	if e.complete {
-		p.floor = min(max(e.seen, e.reserved), bound)
-		p.excess = min(timeOf(p.floor)-timeOf(e.seen), p.excess)
+		p.highWater = min(max(e.seen, e.reserved), bound)
+		p.excess = min(timeOf(p.highWater)-timeOf(e.seen), p.excess)
 	}
 	return p
 }

@@ -16,7 +16,7 @@ func TestNewPredecessor(t *testing.T) {
 	for name, tc := range map[string]struct {
 		boundAhead time.Duration
 		known      evidence
-		floor      op.Timestamp
+		highWater  op.Timestamp
 		excess     time.Duration
 	}{
 		"incomplete":          {time.Second, evidence{seen: at(100)}, at(9000), DefaultBoundAhead},
@@ -28,7 +28,7 @@ func TestNewPredecessor(t *testing.T) {
 	} {
 		s := &Service{cfg: Config{BoundAhead: tc.boundAhead}}
 		tc.known.origin = 7
-		if got, want := s.newPredecessor(at(9000), tc.known), (predecessor{at(9000), tc.floor, tc.excess, 7}); got != want {
+		if got, want := s.newPredecessor(at(9000), tc.known), (predecessor{at(9000), tc.highWater, tc.excess, 7}); got != want {
 			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
 	}
@@ -132,17 +132,17 @@ func (f *fixture) takeOver() (first op.Timestamp, took time.Duration) {
 }
 
 // A new leader starts above all that its predecessor can have returned, and waits until then.
-func TestTakeoverStartsAboveTheFloor(t *testing.T) {
+func TestTakeoverStartsAboveTheHighWaterMark(t *testing.T) {
 	for name, tc := range map[string]struct {
-		incomplete                    bool
-		reserved, last, clocks, floor time.Duration
-		took                          time.Duration
+		incomplete                        bool
+		reserved, last, clocks, highWater time.Duration
+		took                              time.Duration
 	}{
 		"witnessed":             {},
-		"not witnessed":         {incomplete: true, floor: 2 * time.Second, took: 2 * time.Second},
-		"reserved":              {reserved: lagMax, floor: lagMax, took: lagMax},
-		"fast path":             {last: time.Second, clocks: -time.Hour, floor: time.Second},
-		"reserved, clocks back": {reserved: 100 * ms, clocks: -time.Hour, floor: 100 * ms, took: 100 * ms},
+		"not witnessed":         {incomplete: true, highWater: 2 * time.Second, took: 2 * time.Second},
+		"reserved":              {reserved: lagMax, highWater: lagMax, took: lagMax},
+		"fast path":             {last: time.Second, clocks: -time.Hour, highWater: time.Second},
+		"reserved, clocks back": {reserved: 100 * ms, clocks: -time.Hour, highWater: 100 * ms, took: 100 * ms},
 	} {
 		onFixture(t, "abc", func(f *fixture) {
 			f.onePartition()
@@ -151,9 +151,9 @@ func TestTakeoverStartsAboveTheFloor(t *testing.T) {
 			f.bound.at, f.nodes["c"].last = f.in(2*time.Second), f.in(tc.last)
 			f.nodes["a"].witness.merge(record{complete: true})
 			f.nodes["b"].witness.merge(record{seen: f.in(0), reserved: f.in(tc.reserved), complete: !tc.incomplete})
-			floor := f.in(tc.floor)
-			if first, took := f.takeOver(); first != floor+1 || took != tc.took {
-				t.Errorf("%s: the first timestamp is %d after %v, want %d after %v", name, first, took, floor+1, tc.took)
+			highWater := f.in(tc.highWater)
+			if first, took := f.takeOver(); first != highWater+1 || took != tc.took {
+				t.Errorf("%s: the first timestamp is %d after %v, want %d after %v", name, first, took, highWater+1, tc.took)
 			}
 			if got := f.logged("waited for the timestamp bound"); (got > 0) != tc.incomplete {
 				t.Errorf("%s: the wait was logged %d times", name, got)

@@ -19,7 +19,7 @@ const (
 // while a prefix is watched.
 type client struct {
 	deps  Deps
-	group *longpoll.Group
+	polls *longpoll.Group
 
 	mu            sync.Mutex // Guards the fields below and those of the subscriptions.
 	lastID        uint64
@@ -36,17 +36,17 @@ type subscription struct {
 	removed []uint64       // Sent with the next poll.
 }
 
-// registration is a prefix that the other node has not acknowledged yet. The prefix's group must
+// registration is a prefix that the other node has not acknowledged yet. The prefix's topic must
 // read after the acknowledgement, because the node does not report earlier changes.
 type registration struct {
 	id uint64
-	// acked holds back the group's first read. If it is nil, the group is notified instead.
+	// acked holds back the topic's first read. If it is nil, the topic is notified instead.
 	acked *sync.WaitGroup
 }
 
 func newClient(ctx context.Context, self string, deps Deps) *client {
 	c := &client{deps: deps, entries: map[uint64]*indexEntry{}, subscriptions: map[*subscription]struct{}{}}
-	c.group = longpoll.NewClient(self).NewGroup(ctx, c.nodes, c.subscribe)
+	c.polls = longpoll.NewClient(self).NewGroup(ctx, c.nodes, c.subscribe)
 	return c
 }
 
@@ -89,7 +89,7 @@ func (c *client) add(entry *indexEntry) (id uint64) {
 		s.Flush()
 	}
 	c.mu.Unlock()
-	c.group.Sync()
+	c.polls.Sync()
 	acked.Wait()
 	return id
 }
@@ -144,7 +144,7 @@ func (s *subscription) acknowledge(n int) {
 	}
 }
 
-// Poll waits for changes at the other node and notifies their groups.
+// Poll waits for changes at the other node and notifies their topics.
 func (s *subscription) Poll(ctx context.Context, _ uint64) error {
 	s.c.mu.Lock()
 	req := pollRequest{session: s.ID, timeout: pollTimeout, removed: s.removed}
@@ -161,8 +161,8 @@ func (s *subscription) Poll(ctx context.Context, _ uint64) error {
 	return err
 }
 
-// OnLost releases the groups that wait in add. The next subscription to the node notifies every
-// group, which covers the changes that this one missed.
+// OnLost releases the topics that wait in add. The next subscription to the node notifies every
+// topic, which covers the changes that this one missed.
 func (s *subscription) OnLost(error, bool) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()

@@ -4,7 +4,7 @@
 // the watcher then reads the changes with Router.Changes. A spurious notification therefore costs
 // one read, and a lost subscription is repaired by one read after it is opened again.
 //
-// Watchers with the same query share a group, which reads once for all of them. A group registers
+// Watchers with the same query share a topic, which reads once for all of them. A topic registers
 // its prefix in the local prefix index and, through long-poll subscriptions, in the index of every
 // other node, because each node sees only the changes of the partitions that it leads.
 package watch
@@ -47,7 +47,7 @@ type Service struct {
 	index  *prefixIndex
 	client *client
 	server *server
-	// refresh is how often a group reads without a notification, so that the safe point does not
+	// refresh is how often a topic reads without a notification, so that the safe point does not
 	// overtake its position.
 	refresh time.Duration
 
@@ -55,15 +55,15 @@ type Service struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup // Added to under mu.
 
-	mu     sync.Mutex // Guards the fields below and those of the groups.
-	groups map[query]*group
+	mu     sync.Mutex // Guards the fields below and those of the topics.
+	topics map[query]*topic
 	// readUpTo is the greatest position that a page has had.
 	readUpTo op.Timestamp
-	// stopOutages ends the calls of failGroups, which run while there are groups.
+	// stopOutages ends the calls of failTopics, which run while there are topics.
 	stopOutages func()
 }
 
-// watcher is one call of Await. The code that removes it from its group calls then.
+// watcher is one call of Await. The code that removes it from its topic calls then.
 type watcher struct {
 	since op.Timestamp // The watcher has seen all changes up to this timestamp.
 	then  func(op.Outcome)
@@ -77,7 +77,7 @@ func New(self string, deps Deps) *Service {
 		router:  deps.Router,
 		index:   newPrefixIndex(),
 		refresh: max(deps.HistoryRetention/4, time.Second),
-		groups:  map[query]*group{},
+		topics:  map[query]*topic{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.client = newClient(s.ctx, self, deps)
@@ -93,7 +93,7 @@ func (s *Service) Close() {
 	s.cancel()
 	s.mu.Unlock()
 	s.running.Wait()
-	s.client.group.Close()
+	s.client.polls.Close()
 	s.server.sessions.Close()
 }
 
@@ -105,14 +105,14 @@ func (s *Service) Observe(changes []mvcc.Change) { s.index.observe(changes) }
 func (s *Service) WakeAll() { s.index.wakeAll() }
 
 // MembersChanged subscribes to the nodes that have joined the cluster.
-func (s *Service) MembersChanged() { s.client.group.Sync() }
+func (s *Service) MembersChanged() { s.client.polls.Sync() }
 
 // Waiting returns the number of waiting watchers.
 func (s *Service) Waiting() (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, g := range s.groups {
-		n += len(g.watchers)
+	for _, t := range s.topics {
+		n += len(t.watchers)
 	}
 	return n
 }
@@ -149,25 +149,25 @@ func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.
 		then(op.Outcome{Err: errStopping})
 		return
 	}
-	g := s.groups[q]
+	t := s.topics[q]
 	switch {
-	case g == nil:
-		g = &group{s: s, query: q, wake: make(chan struct{}, 1), at: w.since, quietSince: w.since, watchers: map[*watcher]struct{}{}}
-		s.groups[q] = g
-		if len(s.groups) == 1 {
-			s.stopOutages = s.router.Leaders().OnOutage(s.failGroups)
+	case t == nil:
+		t = &topic{s: s, query: q, wake: make(chan struct{}, 1), at: w.since, quietSince: w.since, watchers: map[*watcher]struct{}{}}
+		s.topics[q] = t
+		if len(s.topics) == 1 {
+			s.stopOutages = s.router.Leaders().OnOutage(s.failTopics)
 		}
-		s.running.Go(g.run)
-	case !g.admits(w.since):
+		s.running.Go(t.run)
+	case !t.admits(w.since):
 		read := *o
 		s.running.Go(func() { s.catchUp(ctx, read, then) })
 		return
 	}
-	g.join(w)
-	context.AfterFunc(ctx, func() { g.leave(ctx, w) })
+	t.join(w)
+	context.AfterFunc(ctx, func() { t.leave(ctx, w) })
 }
 
-// catchUp reads for a watcher that is far behind its group, and joins again if there are no changes.
+// catchUp reads for a watcher that is far behind its topic, and joins again if there are no changes.
 func (s *Service) catchUp(ctx context.Context, o op.Changes, then func(op.Outcome)) {
 	reads, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -189,13 +189,13 @@ func (s *Service) catchUp(ctx context.Context, o op.Changes, then func(op.Outcom
 	}
 }
 
-// failGroups ends the waits that depend on a partition without a leader.
-func (s *Service) failGroups(partition uint32, err error) {
+// failTopics ends the waits that depend on a partition without a leader.
+func (s *Service) failTopics(partition uint32, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, g := range s.groups {
-		if len(g.watchers) > 0 && s.router.Covers(g.query.changes(g.at), partition) {
-			g.failLocked(op.Outcome{Err: err})
+	for _, t := range s.topics {
+		if len(t.watchers) > 0 && s.router.Covers(t.query.changes(t.at), partition) {
+			t.failLocked(op.Outcome{Err: err})
 		}
 	}
 }

@@ -360,7 +360,7 @@ func TestWaitingForChangesAcrossFailover(t *testing.T) {
 	})
 }
 
-// A watcher that is far behind its group gets the same timeout and failover behaviour as the others.
+// A watcher that is far behind its topic gets the same timeout and failover behaviour as the others.
 func TestCatchUpSurvivesTimeoutAndFailover(t *testing.T) {
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]

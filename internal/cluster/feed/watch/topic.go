@@ -13,19 +13,19 @@ import (
 	"kahuna/internal/op"
 )
 
-// A group without watchers lingers, because most clients call again immediately. No group lingers
-// while there are more than lingerGroupsMax: each has a goroutine, and a client may watch different
+// A topic without watchers lingers, because most clients call again immediately. No topic lingers
+// while there are more than lingerTopicsMax: each has a goroutine, and a client may watch different
 // keys on every call.
 const (
-	groupLinger     = 5 * time.Second
-	lingerGroupsMax = 4096
+	topicLinger     = 5 * time.Second
+	lingerTopicsMax = 4096
 )
 
-// lagMilliMax is by how much a watcher may trail its group. One that is further behind reads on its own,
+// lagMilliMax is by how much a watcher may trail its topic. One that is further behind reads on its own,
 // so that its backlog does not delay the others.
 const lagMilliMax = 5000
 
-// query is what the watchers of a group have in common.
+// query is what the watchers of a topic have in common.
 type query struct {
 	space    op.Space
 	prefix   string
@@ -52,7 +52,7 @@ func (q *query) changes(since op.Timestamp) *op.Changes {
 	}
 }
 
-// group reads the change feed for all watchers of one query. It works in rounds. A round takes the
+// topic reads the change feed for all watchers of one query. It works in rounds. A round takes the
 // present watchers, reads from the oldest of their positions, and gives each its part of the page.
 //
 // Invariants:
@@ -63,124 +63,124 @@ func (q *query) changes(since op.Timestamp) *op.Changes {
 //     therefore needs no read before the next notification.
 //  3. A watcher gets changes only from a read that began after it joined. Its page thus has every
 //     change that preceded the request, up to the limits, like the page of a read of its own.
-type group struct {
+type topic struct {
 	s          *Service
 	query      query
 	wake       chan struct{}
-	at         op.Timestamp // The group has read up to this timestamp.
+	at         op.Timestamp // The topic has read up to this timestamp.
 	quietSince op.Timestamp
 	watchers   map[*watcher]struct{}
-	dirty      bool // The group has taken a notification, and has not read up to the present since.
+	dirty      bool // The topic has taken a notification, and has not read up to the present since.
 	reading    bool // A round is running.
 }
 
 // admits reports whether a watcher at a position may join. The caller holds the service's mutex.
-func (g *group) admits(since op.Timestamp) bool {
-	return since >= min(g.quietSince, g.at.Add(-lagMilliMax))
+func (t *topic) admits(since op.Timestamp) bool {
+	return since >= min(t.quietSince, t.at.Add(-lagMilliMax))
 }
 
 // join adds a watcher. The caller holds the service's mutex.
-func (g *group) join(w *watcher) {
-	g.watchers[w] = struct{}{}
-	if !g.skipQuiet(w) || g.dirty && !g.reading {
-		g.signal()
+func (t *topic) join(w *watcher) {
+	t.watchers[w] = struct{}{}
+	if !t.skipQuiet(w) || t.dirty && !t.reading {
+		t.signal()
 	}
 }
 
 // skipQuiet moves a watcher past the interval without changes. It returns false if the watcher is behind
 // that interval, and so needs a read.
-func (g *group) skipQuiet(w *watcher) bool {
-	if w.since < g.quietSince {
+func (t *topic) skipQuiet(w *watcher) bool {
+	if w.since < t.quietSince {
 		return false
 	}
-	w.since = max(w.since, g.at)
+	w.since = max(w.since, t.at)
 	return true
 }
 
-func (g *group) signal() { notify.Send(g.wake) }
+func (t *topic) signal() { notify.Send(t.wake) }
 
 // leave ends the wait of a watcher whose context is done.
-func (g *group) leave(ctx context.Context, w *watcher) {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
-	if !g.has(w) {
+func (t *topic) leave(ctx context.Context, w *watcher) {
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	if !t.has(w) {
 		return
 	}
-	delete(g.watchers, w)
-	if len(g.watchers) == 0 {
-		g.signal() // Makes run switch to the linger timeout.
+	delete(t.watchers, w)
+	if len(t.watchers) == 0 {
+		t.signal() // Makes run switch to the linger timeout.
 	}
 	w.then(endOfWait(ctx, w.since))
 }
 
-// run registers the prefix and reads after each notification, until the group is idle.
-func (g *group) run() {
-	entry := g.s.index.add(g.query.space, g.query.prefix, g.signal)
-	defer g.s.index.remove(entry)
-	defer g.s.client.remove(g.s.client.add(entry))
+// run registers the prefix and reads after each notification, until the topic is idle.
+func (t *topic) run() {
+	entry := t.s.index.add(t.query.space, t.query.prefix, t.signal)
+	defer t.s.index.remove(entry)
+	defer t.s.client.remove(t.s.client.add(entry))
 	for {
-		g.read()
+		t.read()
 		select {
-		case <-g.wake:
-		case <-time.After(g.timeout()):
-			if g.removeIfIdle() {
+		case <-t.wake:
+		case <-time.After(t.timeout()):
+			if t.removeIfIdle() {
 				return
 			}
-		case <-g.s.ctx.Done():
-			g.fail(op.Outcome{Err: errStopping})
+		case <-t.s.ctx.Done():
+			t.fail(op.Outcome{Err: errStopping})
 			return
 		}
 	}
 }
 
 // timeout returns how long run waits for a notification.
-func (g *group) timeout() time.Duration {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
+func (t *topic) timeout() time.Duration {
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
 	switch {
-	case len(g.watchers) > 0:
-		return g.s.refresh
-	case len(g.s.groups) > lingerGroupsMax:
+	case len(t.watchers) > 0:
+		return t.s.refresh
+	case len(t.s.topics) > lingerTopicsMax:
 		return 0
 	}
-	return groupLinger
+	return topicLinger
 }
 
-func (g *group) removeIfIdle() bool {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
-	if len(g.watchers) > 0 {
+func (t *topic) removeIfIdle() bool {
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	if len(t.watchers) > 0 {
 		return false
 	}
-	delete(g.s.groups, g.query)
-	if len(g.s.groups) == 0 {
-		g.s.stopOutages()
+	delete(t.s.topics, t.query)
+	if len(t.s.topics) == 0 {
+		t.s.stopOutages()
 	}
 	return true
 }
 
 // read runs one round.
-func (g *group) read() {
-	round := g.beginRound()
-	defer g.endRound()
+func (t *topic) read() {
+	round := t.beginRound()
+	defer t.endRound()
 	for backoff := router.BackoffMin; ; backoff = min(2*backoff, time.Second) {
-		since, wanted := g.position(&round)
+		since, wanted := t.position(&round)
 		if !wanted {
 			return
 		}
-		out := g.s.Changes(g.s.ctx, g.query.changes(since))
+		out := t.s.Changes(t.s.ctx, t.query.changes(since))
 		switch {
-		case transient(out.Err), out.Err != nil && g.s.ctx.Err() != nil:
-			if !clock.Pause(g.s.ctx, backoff) {
+		case transient(out.Err), out.Err != nil && t.s.ctx.Err() != nil:
+			if !clock.Pause(t.s.ctx, backoff) {
 				return
 			}
-			round = g.beginRound()
+			round = t.beginRound()
 			continue
 		case out.Err != nil:
-			g.fail(out)
+			t.fail(out)
 			return
 		}
-		if g.deliver(round, since, &out.Result) {
+		if t.deliver(round, since, &out.Result) {
 			return
 		}
 		backoff = router.BackoffMin
@@ -188,31 +188,31 @@ func (g *group) read() {
 }
 
 // beginRound returns the watchers that a round serves.
-func (g *group) beginRound() []*watcher {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
-	g.dirty, g.reading = true, true
-	return slices.Collect(maps.Keys(g.watchers))
+func (t *topic) beginRound() []*watcher {
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	t.dirty, t.reading = true, true
+	return slices.Collect(maps.Keys(t.watchers))
 }
 
 // endRound asks for another round if a watcher needs one.
-func (g *group) endRound() {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
-	g.reading = false
-	for w := range g.watchers {
-		if !g.skipQuiet(w) || g.dirty {
-			g.signal()
+func (t *topic) endRound() {
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	t.reading = false
+	for w := range t.watchers {
+		if !t.skipQuiet(w) || t.dirty {
+			t.signal()
 		}
 	}
 }
 
 // position removes the watchers that have left from a round, and returns the oldest position of the
 // others. wanted is false if there are none.
-func (g *group) position(round *[]*watcher) (since op.Timestamp, wanted bool) {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
-	*round = slices.DeleteFunc(*round, func(w *watcher) bool { return !g.has(w) })
+func (t *topic) position(round *[]*watcher) (since op.Timestamp, wanted bool) {
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	*round = slices.DeleteFunc(*round, func(w *watcher) bool { return !t.has(w) })
 	since = op.MaxTimestamp
 	for _, w := range *round {
 		since = min(since, w.since)
@@ -220,72 +220,72 @@ func (g *group) position(round *[]*watcher) (since op.Timestamp, wanted bool) {
 	return since, len(*round) > 0
 }
 
-func (g *group) has(w *watcher) bool {
-	_, waiting := g.watchers[w]
+func (t *topic) has(w *watcher) bool {
+	_, waiting := t.watchers[w]
 	return waiting
 }
 
 // deliver gives the watchers of a round their parts of the page that was read from since. It reports
 // whether the page reaches the present, which ends the round.
-func (g *group) deliver(round []*watcher, since op.Timestamp, page *op.Result) (complete bool) {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
+func (t *topic) deliver(round []*watcher, since op.Timestamp, page *op.Result) (complete bool) {
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
 	if page.Status != op.OK { // The history after since was collected. Later positions may still be valid.
 		for _, w := range round {
 			if w.since == since {
-				g.answer(w, *page)
+				t.answer(w, *page)
 			}
 		}
 		return false
 	}
 	complete = !page.Found
-	g.advance(since, page)
+	t.advance(since, page)
 	for _, w := range round {
 		from := sort.Search(len(page.Items), func(i int) bool { return page.Items[i].TS > w.since })
 		switch {
 		case from == len(page.Items):
 			w.since = max(w.since, page.TS)
 		case complete || from == 0: // The end of a full page would be shorter than the watcher's own page.
-			g.answer(w, op.Result{Done: true, Items: page.Items[from:], TS: page.TS})
+			t.answer(w, op.Result{Done: true, Items: page.Items[from:], TS: page.TS})
 		}
 	}
-	g.dirty = !complete
+	t.dirty = !complete
 	return complete
 }
 
 // advance records what a page that was read from since shows about the feed.
-func (g *group) advance(since op.Timestamp, page *op.Result) {
+func (t *topic) advance(since op.Timestamp, page *op.Result) {
 	switch {
-	case page.TS <= g.at:
+	case page.TS <= t.at:
 		return
 	case len(page.Items) > 0:
-		g.quietSince = page.Items[len(page.Items)-1].TS
-	case since > g.at || since < g.quietSince:
-		g.quietSince = since
+		t.quietSince = page.Items[len(page.Items)-1].TS
+	case since > t.at || since < t.quietSince:
+		t.quietSince = since
 	}
-	g.at = page.TS
+	t.at = page.TS
 }
 
 // answer ends the wait of a watcher, unless it has left.
-func (g *group) answer(w *watcher, res op.Result) {
-	if g.has(w) {
-		delete(g.watchers, w)
+func (t *topic) answer(w *watcher, res op.Result) {
+	if t.has(w) {
+		delete(t.watchers, w)
 		w.then(op.Outcome{Result: res})
 	}
 }
 
 // fail ends all waits with the same outcome.
-func (g *group) fail(out op.Outcome) {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
-	g.failLocked(out)
+func (t *topic) fail(out op.Outcome) {
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	t.failLocked(out)
 }
 
-func (g *group) failLocked(out op.Outcome) {
-	for w := range g.watchers {
-		delete(g.watchers, w)
+func (t *topic) failLocked(out op.Outcome) {
+	for w := range t.watchers {
+		delete(t.watchers, w)
 		w.then(out)
 	}
-	g.dirty = true // A later watcher needs the read that failed.
-	g.signal()     // Makes run switch to the linger timeout.
+	t.dirty = true // A later watcher needs the read that failed.
+	t.signal()     // Makes run switch to the linger timeout.
 }

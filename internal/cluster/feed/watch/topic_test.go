@@ -9,19 +9,19 @@ import (
 	"kahuna/internal/op"
 )
 
-// Each group has a goroutine, and a client may watch thousands of different keys.
-func TestManyGroupsDoNotLinger(t *testing.T) {
-	f := &Service{groups: map[query]*group{}}
-	last := &group{s: f}
-	for i := range lingerGroupsMax {
-		f.groups[query{prefix: fmt.Sprint(i)}] = last
+// Each topic has a goroutine, and a client may watch thousands of different keys.
+func TestManyTopicsDoNotLinger(t *testing.T) {
+	f := &Service{topics: map[query]*topic{}}
+	last := &topic{s: f}
+	for i := range lingerTopicsMax {
+		f.topics[query{prefix: fmt.Sprint(i)}] = last
 	}
-	if p := last.timeout(); p != groupLinger {
-		t.Errorf("a group lingers for %v", p)
+	if p := last.timeout(); p != topicLinger {
+		t.Errorf("a topic lingers for %v", p)
 	}
-	f.groups[query{prefix: "more"}] = last
+	f.topics[query{prefix: "more"}] = last
 	if p := last.timeout(); p != 0 {
-		t.Errorf("one of too many groups lingers for %v", p)
+		t.Errorf("one of too many topics lingers for %v", p)
 	}
 }
 
@@ -29,7 +29,7 @@ func TestManyGroupsDoNotLinger(t *testing.T) {
 type scriptedFeed struct {
 	Router
 	t     *testing.T
-	g     *group
+	g     *topic
 	reads chan op.Timestamp
 	pages chan op.Result
 }
@@ -44,16 +44,16 @@ func (f *scriptedFeed) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 	}
 }
 
-// start is the position of the group when a test begins.
+// start is the position of the topic when a test begins.
 const start op.Timestamp = 1 << 40
 
-// withGroup runs a test on a group that has read up to start. Positions in the test are relative to that.
-func withGroup(t *testing.T, test func(f *scriptedFeed)) {
+// withTopic runs a test on a topic that has read up to start. Positions in the test are relative to that.
+func withTopic(t *testing.T, test func(f *scriptedFeed)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &scriptedFeed{t: t, reads: make(chan op.Timestamp, 10), pages: make(chan op.Result)}
 		s := &Service{router: f, ctx: t.Context()}
-		f.g = &group{s: s, wake: make(chan struct{}, 1), at: start, quietSince: start, watchers: map[*watcher]struct{}{}}
-		s.groups = map[query]*group{{}: f.g}
+		f.g = &topic{s: s, wake: make(chan struct{}, 1), at: start, quietSince: start, watchers: map[*watcher]struct{}{}}
+		s.topics = map[query]*topic{{}: f.g}
 		go func() {
 			for {
 				select {
@@ -121,7 +121,7 @@ func (f *scriptedFeed) wantPage(got *string, want string) {
 }
 
 func TestWatchersAtDifferentPositionsShareARead(t *testing.T) {
-	withGroup(t, func(f *scriptedFeed) {
+	withTopic(t, func(f *scriptedFeed) {
 		a, b, c := f.watch(0), f.watch(15), f.watch(25)
 		f.wantNoRead()
 		f.g.signal()
@@ -147,7 +147,7 @@ func TestWatchersAtDifferentPositionsShareARead(t *testing.T) {
 
 // A read that began before a request may lack a change that preceded the request.
 func TestWatcherIsNotAnsweredByAnEarlierRead(t *testing.T) {
-	withGroup(t, func(f *scriptedFeed) {
+	withTopic(t, func(f *scriptedFeed) {
 		f.watch(0)
 		f.g.signal()
 		f.wantRead(0)
@@ -161,7 +161,7 @@ func TestWatcherIsNotAnsweredByAnEarlierRead(t *testing.T) {
 }
 
 func TestEachWatcherGetsAFullPage(t *testing.T) {
-	withGroup(t, func(f *scriptedFeed) {
+	withTopic(t, func(f *scriptedFeed) {
 		a, b := f.watch(0), f.watch(10)
 		f.g.signal()
 		f.wantRead(0)
@@ -181,7 +181,7 @@ func TestEachWatcherGetsAFullPage(t *testing.T) {
 }
 
 func TestNotificationWithoutWatchersIsRemembered(t *testing.T) {
-	withGroup(t, func(f *scriptedFeed) {
+	withTopic(t, func(f *scriptedFeed) {
 		f.g.signal()
 		f.wantNoRead()
 		w := f.watch(0)
@@ -193,7 +193,7 @@ func TestNotificationWithoutWatchersIsRemembered(t *testing.T) {
 
 // A read from a later position says nothing about the changes before it.
 func TestUnreadIntervalIsNotQuiet(t *testing.T) {
-	withGroup(t, func(f *scriptedFeed) {
+	withTopic(t, func(f *scriptedFeed) {
 		f.watch(20)
 		f.g.signal()
 		f.wantRead(20)
@@ -206,7 +206,7 @@ func TestUnreadIntervalIsNotQuiet(t *testing.T) {
 }
 
 func TestCollectedPositionFailsOnlyItsWatcher(t *testing.T) {
-	withGroup(t, func(f *scriptedFeed) {
+	withTopic(t, func(f *scriptedFeed) {
 		a, b := f.watch(0), f.watch(10)
 		f.g.signal()
 		f.wantRead(0)
@@ -219,7 +219,7 @@ func TestCollectedPositionFailsOnlyItsWatcher(t *testing.T) {
 }
 
 func TestWatcherFarBehindReadsAlone(t *testing.T) {
-	withGroup(t, func(f *scriptedFeed) {
+	withTopic(t, func(f *scriptedFeed) {
 		far := start.Add(2*lagMilliMax) - start
 		f.watch(0)
 		f.g.signal()
@@ -229,7 +229,7 @@ func TestWatcherFarBehindReadsAlone(t *testing.T) {
 		behind := f.watch(0)
 		f.wantRead(0)
 		if n := f.g.s.Waiting(); n != 1 {
-			f.t.Errorf("the group has %d watchers, want 1", n)
+			f.t.Errorf("the topic has %d watchers, want 1", n)
 		}
 		f.answer(far+20, false, far)
 		f.wantPage(behind, fmt.Sprint(far, " to ", far+20))
@@ -240,7 +240,7 @@ func TestWatcherFarBehindReadsAlone(t *testing.T) {
 }
 
 func TestWatcherThatJoinsDuringABacklogIsServed(t *testing.T) {
-	withGroup(t, func(f *scriptedFeed) {
+	withTopic(t, func(f *scriptedFeed) {
 		f.watch(0)
 		f.g.signal()
 		f.wantRead(0)
@@ -250,7 +250,7 @@ func TestWatcherThatJoinsDuringABacklogIsServed(t *testing.T) {
 		f.answer(40, false, 20, 30)
 		f.wantPage(late, "20 30 to 40")
 
-		// An older page does not move the group back.
+		// An older page does not move the topic back.
 		f.watch(0)
 		f.wantRead(0)
 		f.answer(10, true, 10)
@@ -261,7 +261,7 @@ func TestWatcherThatJoinsDuringABacklogIsServed(t *testing.T) {
 }
 
 func TestWatcherIsAnsweredOnce(t *testing.T) {
-	withGroup(t, func(f *scriptedFeed) {
+	withTopic(t, func(f *scriptedFeed) {
 		ctx, cancel := context.WithCancel(f.t.Context())
 		answers := 0
 		f.g.s.AwaitChanges(ctx, &op.Changes{Since: start}, func(op.Outcome) { answers++ })
