@@ -112,7 +112,9 @@ func startIncrements(t *testing.T, p *framework.Cluster, nodes ...int) *incremen
 					t.Error(err)
 					return
 				case r.Err() != "":
-					load.failed.Add(1)
+					if load.failed.Add(1) == 1 {
+						t.Log("the first failed write:", r.Err())
+					}
 				default:
 					load.done.Add(1)
 				}

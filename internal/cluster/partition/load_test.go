@@ -168,3 +168,19 @@ func BenchmarkSample(b *testing.B) {
 		m.sample(i, i+1, ops)
 	}
 }
+
+func TestMiddleSlots(t *testing.T) {
+	var even, hot []op.Position
+	for i := range uint16(200) {
+		even = append(even, op.Position{Slot: 199 - i})
+		hot = append(hot, op.Position{Slot: min(i, 40)})
+	}
+	if first, last := middleSlots(even); first != 51 || last != 150 {
+		t.Errorf("an even load has the slots %d to %d", first, last)
+	}
+	for name, samples := range map[string][]op.Position{"one hot slot": hot, "few samples": even[:samplesMin-1]} {
+		if first, last := middleSlots(samples); first != 0 || last != 0 {
+			t.Errorf("%s: got the slots %d to %d", name, first, last)
+		}
+	}
+}
