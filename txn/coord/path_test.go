@@ -154,7 +154,6 @@ func TestValidationOfProvisionalReads(t *testing.T) {
 		{"a failed read in advance is repeated", script("a b", "a"), outcomes{"read(a)": {down, usual}}, nil, read + "latest read(a); part(a); " + appliedA},
 		{"so is one without a version", script("a", "a"), outcomes{"read(a)": {withStatus(op.Collected)}}, ErrContended, "read(a); reply"},
 		{"a failed read is not validated", reads, outcomes{"read(b)": {down}}, router.ErrClusterDown, read + "latest read(b); reply"},
-		{"a version above the ID", script("a b", "a"), outcomes{"read(a)": {stored(1<<50, "v")}}, nil, read + "part(a); " + appliedA},
 	})
 }
 

@@ -234,7 +234,8 @@ func (s *scriptedRouter) note(what string) {
 }
 
 // scenario is a call of a Coordinator on a scriptedRouter, with the error that it returns and the calls that it makes.
-// In the trace, "reply" marks its return, and a call that is repeated at once appears once.
+// In the trace, "reply" marks its return, and a call that is repeated at once appears once. A trace that ends with
+// three dots leaves the later calls open.
 type scenario struct {
 	name     string
 	run      func(s *scriptedRouter) error
@@ -262,7 +263,8 @@ func play(t *testing.T, scenarios []scenario) {
 			if !errors.Is(err, sc.err) || errors.Is(err, router.ErrUncertain) != errors.Is(sc.err, router.ErrUncertain) {
 				t.Errorf("got the error %v, want %v", err, sc.err)
 			}
-			if got := strings.Join(slices.Compact(s.trace), "; "); got != sc.trace {
+			got := strings.Join(slices.Compact(s.trace), "; ")
+			if start, open := strings.CutSuffix(sc.trace, "..."); got != sc.trace && !(open && strings.HasPrefix(got, start)) {
 				t.Errorf("the calls are\n%.600s\nand not\n%s", got, sc.trace)
 			}
 			if len(s.c.exclusive.counts)+len(s.c.latched.counts) > 0 {

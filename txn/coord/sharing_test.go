@@ -398,6 +398,9 @@ func TestReceipt(t *testing.T) {
 		barred("a cancelled message, after the slot's next one,", cancelled, 2)
 
 		time.Sleep(2 * time.Minute)
+		if left := w.c.Do(0, &op.Version{Name: op.Name{Space: op.SpaceIdem, Key: first.ReceiptKey()}})[0]; left.TS != 0 || left.Err != nil {
+			t.Errorf("the expired receipt is still stored: %+v", left)
+		}
 		barred("a cancelled message, after its receipt has expired,", cancelled, 2)
 		if res, err := first.Cancel(sender); err == nil {
 			t.Errorf("an expired receipt proves %+v", res)

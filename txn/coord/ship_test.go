@@ -52,3 +52,32 @@ func TestOversizedReadOfALostVersionIsNoConflict(t *testing.T) {
 		}
 	})
 }
+
+// The sender runs a job itself unless the leader has a reply, and reports a failed watch without one.
+func TestJobsThatTheLeaderDoesNotCommit(t *testing.T) {
+	withCrowd(t, 1, func(w *crowd) {
+		leader := w.leader("k")
+		w.coords[leader].Serve(func(_ context.Context, command []byte) func(coord.Doer) ([]byte, error) {
+			if string(command) == "unknown" {
+				return nil
+			}
+			return func(tx coord.Doer) ([]byte, error) {
+				reply, err := w.add(tx, "k")
+				return map[bool][]byte{true: reply}[string(command) == "watched"], err
+			}
+		})
+		for command, watches := range map[string][]op.ReadVersion{"unknown": nil, "no reply": nil, "watched": {{Name: op.Key([]byte("k")), TS: 1}}} {
+			ran := false
+			out, err := w.coords[(leader+1)%3].Run(w.t.Context(), &coord.Job{Keys: byteKeys("k"), Watches: watches,
+				Encode: func() []byte { return []byte(command) },
+				Run: func(tx coord.Doer) error {
+					ran = true
+					return add(tx, "k")
+				}})
+			if err != nil || out.Done != (watches == nil) || ran != out.Done || len(out.Reply) > 0 {
+				w.t.Errorf("%s: %+v, %v; it ran on the sender: %v", command, out, err, ran)
+			}
+		}
+		w.expect("k", 2)
+	})
+}

@@ -1,0 +1,158 @@
+package coord
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+	"kahuna/txn/contention"
+)
+
+// A step reads the versions of earlier steps as if they were committed, and cannot change them.
+func TestViewOfEarlierSteps(t *testing.T) {
+	play(t, []scenario{{"three steps", inTx(func(s *scriptedRouter, t *tx) {
+		v, a, idem := view{t: t, ctx: s.ctx}, namesOf("a")[0], op.Name{Space: op.SpaceIdem, Key: []byte("a")}
+		expect := func(what string, holds bool) {
+			if !holds {
+				s.t.Error(what)
+			}
+		}
+		log := t.beginSteps(nil)
+		_, _ = v.Put(a, mvcc.Record{Type: op.TypeString, ExpireAt: 99, Editable: true})
+		_, _ = v.Put(idem, mvcc.Record{Type: op.TypeString})
+		r, _, _ := v.Get(a)
+		expect("a step's own write must be editable and pending, and may expire", r.Editable && v.Pending(a).Rev == 1 && !t.set.expiresBy(99))
+		log.seal(&t.set)
+
+		r, live, _ := v.Get(a)
+		expect("an earlier step's write must be neither editable nor pending", live && !r.Editable && v.Pending(a).Rev == 0)
+		expect("it must be live at the commit", t.set.expiresBy(99) && !t.set.expiresBy(98))
+		r, _ = v.Put(a, mvcc.Record{Type: op.TypeString})
+		expect("a later write must have the next revision", r.Rev == 2 && v.Pending(a).Rev == 2)
+		_, _ = v.Delete(idem)
+		log.seal(&t.set)
+		expect("the deletion of an earlier step's record must be a version", log.writes == 4)
+
+		temporary := op.Name{Space: op.SpaceIdem, Key: []byte("d")}
+		_, _ = v.Put(temporary, mvcc.Record{Type: op.TypeString})
+		_, _ = v.Delete(temporary)
+		_ = v.PutExpiry(temporary, 5)
+		log.seal(&t.set)
+		expect("a record that one step creates and deletes must leave nothing", log.writes == 4 && log.timestamps() == 2 && t.set.writes == 2)
+		_, _, _ = v.Get(namesOf("b")[0])
+		expect("only a is a written key", fmt.Sprintf("%s", t.set.writtenKeys()) == "[a]")
+	}), nil, nil, "read(a); read(d); read(b); reply"}})
+}
+
+// The deletion of a name is a write, unless the name has no version and leaves no history.
+func TestDeletionsThatMustBeWritten(t *testing.T) {
+	remove := func(space op.Space, putFirst bool) func(*scriptedRouter) error {
+		return inTx(func(s *scriptedRouter, t *tx) {
+			v, id := view{t: t, ctx: s.ctx}, op.Name{Space: space, Key: []byte("a")}
+			if putFirst {
+				_, _ = v.Put(id, mvcc.Record{Type: op.TypeString})
+			}
+			_, _ = v.Delete(id)
+			if _, live, _ := v.Get(id); live || t.set.writes != 1 {
+				s.t.Errorf("live: %v, after %d writes", live, t.set.writes)
+			}
+		})
+	}
+	play(t, []scenario{
+		{"a new key", remove(op.SpaceKey, true), nil, nil, "read(a); reply"},
+		{"a stored lock", remove(op.SpaceLock, true), outcomes{"read(a)": {stored(5, "v")}}, nil, "read(a); reply"},
+		{"a lock that was not written", remove(op.SpaceLock, false), nil, nil, "read(a); reply"},
+	})
+}
+
+func TestOperationsThatNeedTheValue(t *testing.T) {
+	for _, o := range []op.Op{&op.Set{WantOld: true}, &op.Set{Cond: op.IfTimestamp}, &op.Delete{WantOld: true}, &op.Delete{Cond: op.IfTimestamp}} {
+		if ignoresValue(o) {
+			t.Errorf("%+v would run on an evicted value", o)
+		}
+	}
+}
+
+// A range is validated from the snapshot at which it was read, and separate ranges separately.
+func TestValidationOfRanges(t *testing.T) {
+	play(t, []scenario{{"after an advance", inTx(func(s *scriptedRouter, t *tx) {
+		for _, prefix := range []string{"p", "q"} {
+			_ = t.set.recordScan(op.ScannedRange{Space: op.SpaceKey, Prefix: []byte(prefix)}, nil)
+		}
+		t.snap++
+		ops := t.validationOps(nil, t.snap+1)
+		if since, ok := ops[0].(*op.ValidateReadsSince); len(ops) != 4 || !ok || since.Snapshot != t.snap {
+			s.t.Errorf("two ranges in two partitions are validated by %d operations like %+v", len(ops), ops[0])
+		}
+	}), nil, nil, "reply"}})
+}
+
+// Only an operation that changes its key adds a keyspace event.
+func TestEventsOfAWrite(t *testing.T) {
+	play(t, []scenario{{"a write and reads", inTx(func(s *scriptedRouter, t *tx) {
+		t.Do(s.ctx, opsOf("a a? d?"))
+		n := t.set.order[0]
+		if t.changes != 1 || len(n.events) == 0 || !n.live() {
+			s.t.Errorf("%d changes with the events %v", t.changes, n.events)
+		}
+	}), nil, nil, "read(a) read(d); reply"}})
+}
+
+// A message that finds no room in a commit goes into the next, which starts when the intents are resolved.
+func TestMessagesThatMeet(t *testing.T) {
+	play(t, []scenario{{"a slow one", func(s *scriptedRouter) error {
+		s.serve()
+		var all sync.WaitGroup
+		for i, steps := range []string{"a", "a !slow", "a b"} {
+			all.Go(func() {
+				m := &message{members: []*member{memberOf(steps)}}
+				m.members[0].keys = keysOf("a")
+				err := s.c.sharing.enqueue(s.ctx, m)
+				if reply := m.members[0].reply; err != nil || len(reply.replies) == 0 || reply.met != (i > 0) {
+					s.t.Errorf("%s: %+v, %v", steps, reply, err)
+				}
+			})
+			time.Sleep(time.Microsecond)
+		}
+		all.Wait()
+		return nil
+	}, nil, nil, "read(a); part(a); apply(a) decidetxn(a); forget(a); read(a); part(a); apply(a) decidetxn(a); forget(a); read(a); read(b); part(a) part(b); " + appliedAB}})
+}
+
+// Jobs that meet keep their contended keys contended, and pipelines all theirs, unless they are in one partition.
+func TestKeysThatStayContended(t *testing.T) {
+	stay := func(ofSteps bool, want string, keys ...string) func(*scriptedRouter) error {
+		return func(s *scriptedRouter) error {
+			s.c.Contend("a")
+			time.Sleep(contention.Memory / 2)
+			s.c.newExecution(&Job{Keys: keysOf(keys...), ofSteps: ofSteps}).stayContended()
+			time.Sleep(contention.Memory / 2)
+			if got := fmt.Sprintf("%s", s.c.contended.Among(keysOf(keys...))); got != want {
+				s.t.Errorf("the contended keys are %s, want %s", got, want)
+			}
+			return nil
+		}
+	}
+	play(t, []scenario{
+		{"a job", stay(false, "[a]", "a", "b"), nil, nil, "reply"},
+		{"a pipeline", stay(true, "[a b]", "a", "b"), nil, nil, "reply"},
+		{"one partition", stay(true, "[]", "a", "d"), nil, nil, "reply"},
+	})
+}
+
+func TestCountersOfCommits(t *testing.T) {
+	play(t, []scenario{{"each path", func(s *scriptedRouter) error {
+		s.serve()
+		_, _, _ = exec("a d")(s), exec("a b")(s), exec("b c")(s)
+		s.c.RunPipelined(s.ctx, new(Pipeline), opsOf("a b? b d c"), false)
+		s.c.Contend("a")
+		err := sharedJob("a", "a")(s)
+		if got := s.c.Stats(); got.Commits != 7 || got.Crossing != 6 || got.Shared != 1 {
+			s.t.Errorf("the counters are %+v", got)
+		}
+		return err
+	}, outcomes{"multi(b)": {down}}, nil, "..."}})
+}
