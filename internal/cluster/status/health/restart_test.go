@@ -62,10 +62,24 @@ func TestCheckCaughtUp(t *testing.T) {
 	for _, c := range []struct {
 		voters        string
 		led, caughtUp bool
-	}{{"uuu", true, true}, {"uud", true, true}, {"uub", true, true}, {"buu", true, false}, {"uuu", false, false}} {
+	}{{"uuu", true, true}, {"uud", true, true}, {"uub", true, true}, {"buu", true, false}, {"uuu", false, false}, {"udd", false, false}} {
 		v, _ := restartView(c.voters, c.led)
 		if err := v.checkCaughtUp("0"); (err == nil) != c.caughtUp {
 			t.Errorf("%+v: %v", c, err)
+		}
+		if err := v.checkCaughtUp("other"); err != nil {
+			t.Errorf("%+v: a node without replicas: %v", c, err)
+		}
+	}
+}
+
+func TestCheckCaughtUpIgnoresPartitionsWithoutMajority(t *testing.T) {
+	for replicas, caughtUp := range map[[3]string]bool{{"0", "1", "3"}: false, {"0", "3", "4"}: true} {
+		v, _ := restartView("uuudd", true)
+		v.groups = append(v.groups, nodestatus.Group{ID: 1})
+		v.state.Ranges = []placement.Range{{ID: 1, Replicas: replicas[:]}}
+		if err := v.checkCaughtUp("0"); (err == nil) != caughtUp {
+			t.Errorf("a partition without a leader on %v: %v", replicas, err)
 		}
 	}
 }
