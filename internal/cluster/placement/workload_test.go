@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -102,6 +103,10 @@ func (c *cluster) decisions() string {
 	return text
 }
 
+func (c *cluster) follower(id uint32) string {
+	return c.someNode(func(n *Node) bool { return n.ID != c.groups[id].leader })
+}
+
 func (c *cluster) run(d time.Duration) {
 	for range d / tick {
 		c.tick()
@@ -121,10 +126,14 @@ func TestSizeSplitsOnlyToSpreadData(t *testing.T) {
 	expect(t, "small", byDefault(t, 4, 1, even(0, 256<<20)).decisions(), "")
 	expect(t, "one node", byDefault(t, 1, 1, even(0, 4<<30)).decisions(), wholeEverywhere)
 	expect(t, "at the bound", byDefault(t, 3, 1, even(0, 5<<30)).decisions(), split)
+	oneKey := newWorld(1, func(i int) (uint64, uint64) { return 0, uint64(boolToInt(i == 9)) << 30 })
+	expect(t, "one large key", byDefault(t, 4, 1, oneKey).decisions(), wholeLargeKey)
 	c := byDefault(t, 3, 1, even(0, 4<<30))
 	expect(t, "three nodes", c.decisions(), wholeEverywhere)
 	c.limits.WholeBytes = 0
 	expect(t, "an explicit limit", c.decisions(), split)
+	c.limits.SplitBytes = 0
+	expect(t, "no limit", c.decisions(), "")
 	c.limits = DefaultLimits()
 	c.down["n02"] = 0
 	c.run(time.Minute)
@@ -151,6 +160,9 @@ func TestLoadSplitsOnlyWhenItPays(t *testing.T) {
 		"few cross":         {transactions: []Sample{pair(0, 16000, 1)}, want: at(8192)},
 		"all cross":         {transactions: []Sample{pair(0, 16000, 3)}, want: wholeCrossed},
 		"a border beside":   {transactions: []Sample{pair(100, 9000, 50), pair(9500, 16000, 50)}, want: at(9001)},
+		"a border below":    {transactions: []Sample{pair(7000, 16000, 50)}, want: at(7000)},
+		"from the middle":   {transactions: []Sample{pair(8192, 16000, 50)}, want: at(8192)},
+		"a node is down":    {tune: func(c *cluster) { c.machines.floorPct, c.down[c.follower(1)] = 60, time.Minute }, want: wholeAllBusy},
 		"an uneven border":  {transactions: []Sample{pair(3000, 13000, 50)}, want: wholeCrossed},
 		"one hash tag":      {transactions: []Sample{pair(8192, 8192, 50)}, want: at(8192)},
 		"spare CPU":         {tune: func(c *cluster) { c.machines.capacity *= 2 }, want: wholeSpareCPU},
@@ -180,19 +192,22 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 		tune func(*cluster)
 		want int
 	}{
-		"split by size alone":     {c: byDefault(t, 3, 8, large), want: 1},
-		"partitions is 3":         {c: byDefault(t, 3, 8, large), tune: func(c *cluster) { c.s.MinRanges = 3 }, want: 3},
-		"near the bound":          {c: byDefault(t, 3, 2, even(0, 4<<30)), want: 2},
-		"an explicit size":        {c: byDefault(t, 3, 8, large), tune: func(c *cluster) { c.limits.WholeBytes = 0 }, want: 8},
-		"a fourth node is down":   {c: byDefault(t, 4, 8, large), tune: func(c *cluster) { c.down["n03"] = 0 }, want: 8},
-		"cluster version 3":       {c: byDefault(t, 3, 2, even(0, 0)), tune: func(c *cluster) { c.machines = nil }, want: 2},
-		"the CPU is needed":       {c: byDefault(t, 3, 2, busy), want: 2},
-		"one node":                {c: byDefault(t, 1, 2, busy), want: 1},
-		"crossed":                 {c: byDefault(t, 3, 2, busy, pair(0, 16000, 20)), want: 1},
-		"crossed on five nodes":   {c: byDefault(t, 5, 2, busy, pair(0, 16000, 20)), want: 1},
-		"an explicit load":        {c: byDefault(t, 3, 4, busy, pair(0, 8000, 20)), tune: func(c *cluster) { c.limits.LoadAlone, c.limits.SplitLoad = true, busyOps }, want: 4},
-		"too large to become one": {c: byDefault(t, 3, 4, even(busyOps, 6<<30), pair(0, 16000, 10)), tune: noSplits, want: 4},
-		"distant hot keys":        {c: byDefault(t, 3, 6, twoHotKeys, pair(10, 16000, 100)), want: 1},
+		"split by size alone":      {c: byDefault(t, 3, 8, large), want: 1},
+		"partitions is 3":          {c: byDefault(t, 3, 8, large), tune: func(c *cluster) { c.s.MinRanges = 3 }, want: 3},
+		"near the bound":           {c: byDefault(t, 3, 2, even(0, 4<<30)), want: 2},
+		"an explicit size":         {c: byDefault(t, 3, 8, large), tune: func(c *cluster) { c.limits.WholeBytes = 0 }, want: 8},
+		"a fourth node is down":    {c: byDefault(t, 4, 8, large), tune: func(c *cluster) { c.down["n03"] = 0 }, want: 8},
+		"cluster version 3":        {c: byDefault(t, 3, 2, even(0, 0)), tune: func(c *cluster) { c.machines = nil }, want: 2},
+		"the CPU is needed":        {c: byDefault(t, 3, 2, busy), want: 2},
+		"one node":                 {c: byDefault(t, 1, 2, busy), want: 1},
+		"crossed":                  {c: byDefault(t, 3, 2, busy, pair(0, 16000, 20)), want: 1},
+		"crossed on five nodes":    {c: byDefault(t, 5, 2, busy, pair(0, 16000, 20)), want: 1},
+		"an explicit load":         {c: byDefault(t, 3, 4, busy, pair(0, 8000, 20)), tune: func(c *cluster) { c.limits.LoadAlone, c.limits.SplitLoad = true, busyOps }, want: 4},
+		"too large to become one":  {c: byDefault(t, 3, 4, even(busyOps, 6<<30), pair(0, 16000, 10)), tune: noSplits, want: 4},
+		"large on five nodes":      {c: byDefault(t, 5, 2, even(0, 512<<20), pair(0, 16000, 1)), want: 2},
+		"idle on five nodes":       {c: byDefault(t, 5, 4, even(0, 0)), want: 4},
+		"idle, with no load limit": {c: byDefault(t, 3, 2, large), tune: func(c *cluster) { c.limits.LoadAlone, c.limits.SplitLoad = true, 0 }, want: 1},
+		"distant hot keys":         {c: byDefault(t, 3, 6, twoHotKeys, pair(10, 16000, 100)), want: 1},
 	} {
 		if test.tune != nil {
 			test.tune(test.c)
@@ -206,6 +221,15 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 	c := byDefault(t, 3, 2, large)
 	c.groups[2].measured = c.limits.MergeAfter - 1
 	expect(t, "too early", c.splits(), "")
+	c.groups[2].measured, c.groups[2].leader = time.Hour, ""
+	expect(t, "no leader", c.decisions(), wholeEverywhere)
+	c = byDefault(t, 3, 6, large)
+	for _, g := range c.groups {
+		g.leader, g.measured = "n00", time.Minute
+	}
+	if !strings.Contains(c.plans(), "balancing leaders") {
+		t.Error("leaders are not balanced while a merge is not due")
+	}
 }
 
 // Pauses that are shorter than MergeAfter do not undo a split.
