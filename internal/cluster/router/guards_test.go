@@ -95,11 +95,12 @@ func TestDuplicateOfAShippedTransactionDoesNotRun(t *testing.T) {
 			})
 		}
 		for i, step := range []struct {
-			node int
-			seq  byte
-			runs int
-		}{{leader, 2, 1}, {leader, 2, 1}, {leader, 1, 1}, {(leader + 1) % 3, 3, 1}, {leader, 3, 2}} {
-			request := []byte{1, 7, step.seq, 0} // The partition, the incarnation, the number and the slot.
+			node           int
+			partition, seq byte
+			runs           int
+		}{{leader, 1, 2, 1}, {leader, 1, 2, 1}, {leader, 1, 1, 1}, {(leader + 1) % 3, 1, 3, 1}, {leader, 1, 3, 2},
+			{leader, 9, 4, 2}, {leader, 1, 4, 2}} { // The node has refused the first copy, and could run the second.
+			request := []byte{step.partition, 7, step.seq, 0} // The partition, the incarnation, the number and the slot.
 			_, err := rpctest.Call(t.Context(), c.Nodes[(leader+2)%3].Endpoint(), c.Nodes[step.node].Stats().NodeID, rpc.RunAtLeader, request)
 			if err != nil || runs != step.runs {
 				t.Errorf("after request %d, there were %d runs, want %d: %v", i, runs, step.runs, err)

@@ -204,14 +204,15 @@ func (s *Shipper) takeID(ctx context.Context) (op.RequestID, error) {
 
 func (s *Shipper) handle(ctx context.Context, req shipRequest) (rpc.Raw, error) {
 	replica, serve := s.r.replica(req.partition), s.serve.Load()
+	// A refusal is final too: the sender then runs the transaction elsewhere.
+	if s.repeated(req.id) {
+		return EncodeResponse(replica, nil, partition.ErrUncertain), nil
+	}
 	if replica == nil || serve == nil {
 		return s.r.NoReplicaResponse(req.partition), nil
 	}
 	if !replica.Leads() {
 		return EncodeResponse(replica, nil, partition.ErrNotLeader), nil
-	}
-	if s.repeated(req.id) {
-		return EncodeResponse(replica, nil, partition.ErrUncertain), nil
 	}
 	res, err := (*serve)(ctx, replica, req.id, req.body)
 	switch {
