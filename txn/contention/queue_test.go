@@ -169,3 +169,13 @@ func TestClosedQueueRunsNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestItemAboveTheWeightLimitRunsAlone(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.q.WeightMax = 0
+		r.add(r.t.Context(), "a1", "a2")
+		r.expect("a1")
+		r.end("a1", "a2")
+		r.end("a2", "")
+	})
+}

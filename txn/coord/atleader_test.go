@@ -48,6 +48,8 @@ func TestGuardsAtTheLeader(t *testing.T) {
 		w.testValidation()
 		w.testExpiryDuringTheJob()
 		w.testCancelledRequest()
+		w.testRecordedReplies()
+		w.testPages()
 		w.testBusyKey()
 		w.testSteps()
 	})
@@ -111,19 +113,62 @@ func (w *leading) testExpiryDuringTheJob() {
 	}
 }
 
-// The sender of a cancelled request runs the job itself, so the leader must neither apply nor repeat it.
-func (w *leading) testCancelledRequest() {
-	request := op.RequestID{Incarnation: clustertest.Now(w.t, w.n), Seq: 1}
+// cancel does what the sender of a request does if the response is lost.
+func (w *leading) cancel(request op.RequestID) op.Result {
+	w.t.Helper()
 	p, err := w.replica.Submit(fsm.RequestBatch([]op.Op{&op.CancelRequest{Request: request}}))
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	<-p.Done()
-	_, err = w.c.RunOnReplica(w.replica, request, &coord.Job{Keys: byteKeys("c"), Run: func(tx coord.Doer) error { return add(tx, "c") }})
+	results, err := p.Result()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return results[0]
+}
+
+// A sender that has lost the response gets the reply from the partition, unless it is large.
+func (w *leading) testRecordedReplies() {
+	for _, c := range []struct {
+		ofSteps        bool
+		bytes, records int
+	}{{false, 1000, 1000}, {false, 2000, 0}, {true, 2000, 2000}, {true, 16 << 10, 0}} {
+		request := op.RequestID{Incarnation: clustertest.Now(w.t, w.n), Seq: 1}
+		err := w.c.RecordReply(w.replica, request, c.ofSteps, make([]byte, c.bytes))
+		if res := w.cancel(request); err != nil || !res.Done || len(res.Value) != c.records {
+			w.t.Errorf("%+v: done %v with %d bytes, and the error %v", c, res.Done, len(res.Value), err)
+		}
+	}
+}
+
+// The sender of a cancelled request runs the job itself, so the leader must neither apply nor repeat it.
+func (w *leading) testCancelledRequest() {
+	request := op.RequestID{Incarnation: clustertest.Now(w.t, w.n), Seq: 1}
+	w.cancel(request)
+	_, err := w.c.RunOnReplica(w.replica, request, &coord.Job{Keys: byteKeys("c"), Run: func(tx coord.Doer) error { return add(tx, "c") }})
 	if !errors.Is(err, partition.ErrUncertain) {
 		w.t.Errorf("a cancelled request ends with %v", err)
 	}
 	w.want(w.values("c"), "-")
+}
+
+// Pages come from the leader's state, which has the writes in flight, and not from a snapshot.
+func (w *leading) testPages() {
+	for range 8 {
+		w.must(&op.ListPush{Key: []byte("list"), Elements: [][]byte{make([]byte, 4000)}})
+	}
+	counted := w.steps.count()
+	res, _ := w.onReplica("list", func(tx coord.Doer, _ int) error {
+		out := tx.Do(w.t.Context(), []op.Op{&op.ListRange{Key: []byte("list"), Stop: -1}})[0]
+		if size := op.ResultSize(&out.Result); size < 8*4000 {
+			w.t.Errorf("the list has %d bytes: %v", size, out.Err)
+		}
+		return out.Err
+	})
+	if !res.Done || counted("run") > 0 {
+		w.t.Errorf("%+v after %d reads through the router", res, counted("run"))
+	}
 }
 
 // A job waits for the latch of an undeclared key that another job holds.
@@ -158,4 +203,23 @@ func (w *leading) testSteps() {
 	if len(replies) != 3 || err != nil || len(versions) != 3 || counted("prewrite") > 0 {
 		w.t.Errorf("%d replies, the error %v and the versions %+v", len(replies), err, versions)
 	}
+}
+
+// A leader that loses its quorum cannot tell whether its entry will be applied, so the job must not run again.
+func TestUncertainJobAtTheLeaderIsNotRepeated(t *testing.T) {
+	withCrowd(t, 1, func(w *crowd) {
+		for w.c.AwaitLeader(fsm.Meta) != w.leader("k") { // The entry needs a timestamp.
+			changeLeader(w.c, fsm.Meta)
+		}
+		leader := w.leader("k")
+		_, err := w.coords[leader].RunOnReplica(w.c.Nodes[leader].Replica(1), op.RequestID{}, &coord.Job{Keys: byteKeys("k"), Run: func(tx coord.Doer) error {
+			w.c.Do(leader, set("other", "1"))
+			w.c.Net.Isolate(clustertest.Address(leader))
+			return add(tx, "k")
+		}})
+		w.c.Net.Heal()
+		if !errors.Is(err, partition.ErrUncertain) {
+			w.t.Errorf("the job ends with %v", err)
+		}
+	})
 }

@@ -68,6 +68,17 @@ func (c *Coordinator) RunOnReplica(replica *partition.Replica, request op.Reques
 	return l.run(context.Background())
 }
 
+// RecordReply runs a job that has a reply on a replica, as a leader does for a request of another node.
+func (c *Coordinator) RecordReply(replica *partition.Replica, request op.RequestID, ofSteps bool, reply []byte) error {
+	l := &leaderRun{c: c, replica: replica, keys: [][]byte{[]byte("replied")}, request: request}
+	l.job = &Job{ofSteps: ofSteps, Run: func(tx Doer) error {
+		l.reply = reply
+		return tx.Do(context.Background(), []op.Op{&op.Set{Key: l.keys[0]}})[0].Err
+	}}
+	_, err := l.run(context.Background())
+	return err
+}
+
 // ValidateOnReplica validates the read of a job that has written nothing.
 func (c *Coordinator) ValidateOnReplica(replica *partition.Replica, seen op.ReadVersion) error {
 	_, err := (&leaderRun{c: c, replica: replica}).validate(context.Background(), []op.ReadVersion{seen})

@@ -57,6 +57,10 @@ func TestPhasesOfAnInteractiveTransaction(t *testing.T) {
 			}
 			return interactively(BeginOptions{}, opsOf("a d")...)(s)
 		}, nil, nil, "read(a); read(d); " + committed},
+		{"a record that meets a split is sent again", func(s *scriptedRouter) error {
+			m := s.c.newCommit(s.ctx, 5, namesOf("a")[0], op.MaxTimestamp)
+			return (&prewrite{t: s.c.newTx(5, time.Now())}).prepareChunk(m, nil, m.begin(nil))
+		}, outcomes{"pending()": {split, down}}, router.ErrClusterDown, "pending(); reply"},
 		{"a conflict ends it", interactively(BeginOptions{}, opsOf("a b")...), outcomes{"read(b)": {withStatus(op.Collected)}}, ErrConflict,
 			"read(a); read(b); reply; abort(txn)"},
 		{"it is read-only", interactively(BeginOptions{ReadOnly: true}, opsOf("a? b")...), nil, ErrReadOnly, "get(a); reply"},
@@ -74,6 +78,28 @@ func TestPhasesOfAnInteractiveTransaction(t *testing.T) {
 		{"a lock fails", pessimistic, outcomes{"pessimisticlock(a)": {down}}, router.ErrClusterDown, "pessimisticlock(a); reply; pessimisticlock(a)"},
 		{"a lock was preempted", interactively(BeginOptions{Pessimistic: true}, opsOf("a")...), outcomes{"pessimisticlock(a)": {split, conflicting}}, ErrConflict,
 			"pessimisticlock(a); read(a); pessimisticlock(a); reply; ..."},
+	})
+}
+
+// The first cause ends a transaction, and only the node's stop interrupts its commit.
+func TestCausesThatEndATransaction(t *testing.T) {
+	during := func(cause error, interrupts bool) func(*scriptedRouter) error {
+		return func(s *scriptedRouter) error {
+			x, _ := s.c.Begin(s.ctx, BeginOptions{})
+			_ = x.enter(true)
+			x.end(cause)
+			if got := x.ctx.Err() != nil; got != interrupts {
+				s.t.Errorf("the commit is interrupted: %v", got)
+			}
+			x.leave()
+			x.Rollback()
+			x.end(errScript)
+			return x.over()
+		}
+	}
+	play(t, []scenario{
+		{"the timeout", during(ErrTimedOut, false), nil, ErrRolledBack, "reply"},
+		{"the stop", during(errStopping, true), nil, errStopping, "reply"},
 	})
 }
 

@@ -46,6 +46,9 @@ func TestChoiceOfPath(t *testing.T) {
 			return s.runJob(&Job{Ops: append(opsOf("a"), &op.Scan{Space: op.SpaceKey, Limit: 1})})
 		}, nil, nil, "read(a); scan(); pending(a); validate(); commitrecord(a); reply; apply(a); forget(a)"},
 		{"a failed read", with(twoPhases, exec("a b")), outcomes{"read(a)": {down}}, router.ErrClusterDown, "read(a) read(b); reply"},
+		{"a precondition that holds", with(twoPhases, func(s *scriptedRouter) error {
+			return s.runJob(&Job{Ops: []op.Op{&op.Absent{Key: []byte("a")}}})
+		}), nil, nil, "..."},
 		{"a failed precondition", with(twoPhases, func(s *scriptedRouter) error {
 			return s.runJob(&Job{Ops: append(opsOf("a"), &op.LockHeld{Name: []byte("b")})})
 		}), nil, errNotDone, "read(a) read(b); reply"},

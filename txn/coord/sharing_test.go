@@ -358,6 +358,26 @@ func TestSenderLearnsTheOutcomeOfAMessage(t *testing.T) {
 	}
 }
 
+// A sender that gets no response and cannot read the receipt must not run the job itself.
+func TestMessageWithoutAnOutcomeIsUncertain(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		sender := (w.home + 1) % 3
+		w.coords[sender].Contend("a")
+		w.routers[w.home].set(nil, func(step string, _ []op.Op) error {
+			if step == "prewrite" {
+				w.routers[sender].set(func(string, []op.Op) error { return router.ErrClusterDown }, nil)
+				w.c.Net.Isolate(clustertest.Address(w.home))
+			}
+			return nil
+		})
+		_, err := w.submit(w.t.Context(), sender, 2, "a b")
+		w.c.Net.Heal()
+		if !errors.Is(err, router.ErrUncertain) {
+			w.t.Errorf("the job ends with %v", err)
+		}
+	})
+}
+
 func TestReceipt(t *testing.T) {
 	withSharers(t, op.Newest, func(w *sharers) {
 		home, sender := w.coords[0], w.coords[1]

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/txn/contention"
@@ -155,4 +156,48 @@ func TestCountersOfCommits(t *testing.T) {
 		}
 		return err
 	}, outcomes{"multi(b)": {down}}, nil, "..."}})
+}
+
+func TestGuardsOfPages(t *testing.T) {
+	oversized := func(words string, want op.Status) func(*scriptedRouter) error {
+		return func(s *scriptedRouter) error {
+			out := s.c.RunOversized(s.ctx, mvcc.Latest, opsOf(words)[0])
+			if out.Status != want {
+				s.t.Errorf("the status is %d, want %d", out.Status, want)
+			}
+			return out.Err
+		}
+	}
+	play(t, []scenario{
+		{"an oversized write commits", oversized("a", op.OK), nil, nil, "read(a); part(a); " + appliedA},
+		{"an oversized read has a snapshot", oversized("a?", op.OK), nil, nil, "read(a); reply"},
+		{"or no timestamp", oversized("a?", op.OK), outcomes{"now": {down}}, router.ErrClusterDown, "reply"},
+		{"or loses it", oversized("a?", op.OK), outcomes{"read(a)": {withStatus(op.Collected)}}, router.ErrTryAgain, "read(a); reply"},
+		{"a page that cannot be read is not empty", func(s *scriptedRouter) error {
+			return s.runJob(&Job{Run: func(d Doer) error {
+				_, _, err := view{t: d.(*tx), ctx: s.ctx}.Get(op.Name{Space: op.SpacePage, Key: []byte("a"), Sub: make([]byte, 16)})
+				return err
+			}})
+		}, outcomes{"read(a)": {conflicting}}, router.ErrFault, "read(a); reply"},
+		{"only a job of its own stages pages", inTx(func(s *scriptedRouter, t *tx) {
+			for want, other := range map[error]*tx{errRunsAlone: {c: s.c, steps: new(stepLog)}, errDeclined: {c: s.c, leader: new(atLeader)}} {
+				_, err := view{t: other, ctx: s.ctx}.BeginStaging()
+				if _, local := other.LocalTime(); err != want || !local {
+					s.t.Errorf("got %v, want %v; it uses the local time: %v", err, want, local)
+				}
+			}
+		}), nil, nil, "reply"},
+	})
+}
+
+// Neither a scan nor a precondition can be part of a pipeline's commit.
+func TestOperationsThatEndJoining(t *testing.T) {
+	play(t, []scenario{{"each", func(s *scriptedRouter) error {
+		for _, o := range []op.Op{&op.LockHeld{Name: []byte("a")}, &op.History{Key: []byte("a")}, &op.Set{Key: []byte("a"), Value: make([]byte, router.BatchBytesMax)}} {
+			if joined := s.c.planOps(new(Pipeline), append(append(opsOf("a b d c"), o), opsOf("b")...)); len(joined) != 4 {
+				s.t.Errorf("%d operations are joined around %T", len(joined), o)
+			}
+		}
+		return nil
+	}, nil, nil, "reply"}})
 }
