@@ -52,6 +52,7 @@ func TestGuardsAtTheLeader(t *testing.T) {
 		w.testPages()
 		w.testBusyKey()
 		w.testSteps()
+		w.testStepsOnPages()
 	})
 }
 
@@ -202,6 +203,29 @@ func (w *leading) testSteps() {
 	versions := w.must(&op.History{Key: []byte("n"), Limit: 10})[0].Items
 	if len(replies) != 3 || err != nil || len(versions) != 3 || counted("prewrite") > 0 {
 		w.t.Errorf("%d replies, the error %v and the versions %+v", len(replies), err, versions)
+	}
+}
+
+// A step that fails loses only its own changes of pages. The first reply may have any size.
+func (w *leading) testStepsOnPages() {
+	push := func(element string, reply []byte, err error) coord.Step {
+		return coord.Step{Keys: byteKeys("list"), Run: func(tx coord.Doer) ([]byte, error) {
+			tx.Do(w.t.Context(), []op.Op{&op.ListPush{Key: []byte("list"), Elements: byteKeys(element)}})
+			return reply, err
+		}}
+	}
+	ok, large := []byte("OK"), make([]byte, 2<<20)
+	for want, todo := range map[int][]coord.Step{
+		3: {push("kept", ok, nil), push("undone", ok, errFailed), push("kept", ok, nil)},
+		1: {push("kept", large, nil), push("undone", large, nil)},
+	} {
+		if replies, err := w.c.RunSteps(w.t.Context(), new(coord.Pipeline), todo, true); len(replies) != want || err != nil {
+			w.t.Errorf("%d replies and the error %v, want %d replies", len(replies), err, want)
+		}
+	}
+	out := w.must(&op.ListRange{Key: []byte("list"), Start: 8, Stop: -1})[0]
+	if all := string(out.Value); strings.Count(all, "kept") != 3 || strings.Contains(all, "undone") {
+		w.t.Errorf("the list ends with %q", all)
 	}
 }
 

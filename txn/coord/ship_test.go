@@ -2,6 +2,7 @@ package coord_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 
@@ -53,8 +54,9 @@ func TestOversizedReadOfALostVersionIsNoConflict(t *testing.T) {
 	})
 }
 
-// The sender runs a job itself unless the leader has a reply, and reports a failed watch without one.
-func TestJobsThatTheLeaderDoesNotCommit(t *testing.T) {
+// The sender runs a job itself unless the leader has a reply, and reports a failed watch without one. Shipped steps
+// each have a reply.
+func TestOutcomesOfShippedJobs(t *testing.T) {
 	withCrowd(t, 1, func(w *crowd) {
 		leader := w.leader("k")
 		w.coords[leader].Serve(func(_ context.Context, command []byte) func(coord.Doer) ([]byte, error) {
@@ -79,5 +81,12 @@ func TestJobsThatTheLeaderDoesNotCommit(t *testing.T) {
 			}
 		}
 		w.expect("k", 2)
+
+		step := coord.Step{Keys: byteKeys("k"), Encode: func() []byte { return []byte("watched") },
+			Run: func(coord.Doer) ([]byte, error) { return nil, errFailed }}
+		replies, err := w.coords[(leader+1)%3].RunSteps(w.t.Context(), new(coord.Pipeline), []coord.Step{step, step}, false)
+		if got := fmt.Sprintf("%s", replies); got != "[3 4]" || err != nil {
+			w.t.Errorf("shipped steps return %s, %v", got, err)
+		}
 	})
 }
