@@ -210,7 +210,7 @@ func (w *leading) testSteps() {
 func (w *leading) testStepsOnPages() {
 	push := func(element string, reply []byte, err error) coord.Step {
 		return coord.Step{Keys: byteKeys("list"), Run: func(tx coord.Doer) ([]byte, error) {
-			tx.Do(w.t.Context(), []op.Op{&op.ListPush{Key: []byte("list"), Elements: byteKeys(element)}})
+			tx.Do(w.t.Context(), []op.Op{&op.ListPush{Key: []byte("list"), Elements: byteKeys(element + strings.Repeat(".", 4000))}})
 			return reply, err
 		}}
 	}
@@ -225,7 +225,7 @@ func (w *leading) testStepsOnPages() {
 	}
 	out := w.must(&op.ListRange{Key: []byte("list"), Start: 8, Stop: -1})[0]
 	if all := string(out.Value); strings.Count(all, "kept") != 3 || strings.Contains(all, "undone") {
-		w.t.Errorf("the list ends with %q", all)
+		w.t.Errorf("the list ends with %q", strings.ReplaceAll(all, ".", ""))
 	}
 }
 

@@ -47,7 +47,7 @@ func TestContendedTransactions(t *testing.T) {
 }
 
 // contend lets clients of all nodes make rounds of calls, each of which has the given number of commands that
-// write. Most of these must share commits, and a call must take few log entries. setup may be nil.
+// write. On each node, a quarter of these must share commits, and a call must take few log entries. setup may be nil.
 func (s *simulated) contend(what string, commands int, setup, call func(c *pipeClient, i int)) {
 	s.t.Helper()
 	var clients []*pipeClient
@@ -178,6 +178,8 @@ func testContendedSequence(s *simulated) {
 
 // The commands of a pipeline see each other's writes, and one that fails does not stop the others.
 func testContendedPipelines(s *simulated) {
+	// This also makes the keys contended on every node. The pipelines of one node could finish without meeting others.
+	s.contend("MSET", 1, nil, func(c *pipeClient, _ int) { c.do("MSET {a}p 0 {b}q 0") })
 	var counts replySet
 	s.contend("pipelines", 4, nil, func(c *pipeClient, i int) {
 		replies := c.try("INCR {a}p", "SET {b}p #", "LPUSH {a}p x", "GET {b}p", "INCR {b}q", "SET {a}p# v PX 100000", "PTTL {a}p#", "INCR {b}q")
