@@ -55,7 +55,7 @@ func TestHistoryBytesMax(t *testing.T) {
 		recent := overwrite(t, n, "recent")
 		for _, wait := range []time.Duration{time.Minute, 10 * time.Minute} {
 			time.Sleep(wait)
-			if s := n.Stats(); readAt(t, n, "old", old) == "collected" || s.GC.HistoryExcess == 0 || s.SafeAge < gc.MinRetention {
+			if s := n.Stats(); readAt(t, n, "old", old) == "collected" || s.GC.HistoryExcess == 0 || s.GC.SafePoint != 0 && s.SafeAge < gc.MinRetention {
 				t.Fatalf("after %v the excess is %d bytes and the safe point is %d ms old", wait, s.GC.HistoryExcess, s.SafeAge)
 			}
 		}

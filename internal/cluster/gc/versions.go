@@ -42,7 +42,7 @@ func (c *Collector) collectVersions(ctx context.Context) {
 			c.maybeCompact()
 			continue
 		}
-		if history, err := c.history.read(ctx); err == nil && history.Safe > 0 {
+		if history, err := c.history.read(ctx); err == nil {
 			last, collected = time.Now(), history.Safe
 			c.raiseSafePoints(ctx, history.Safe)
 			for _, r := range c.deps.Replicas() {
@@ -88,6 +88,9 @@ func (c *Collector) raiseSafePoints(ctx context.Context, safe op.Timestamp) {
 
 // collectPartition collects one partition. After a failure it leaves the rest to the next round.
 func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, safe op.Timestamp) {
+	if safe == 0 { // The cluster is younger than its retention.
+		return
+	}
 	for _, space := range []op.Space{op.SpaceKey, op.SpaceLock, op.SpaceSeq, op.SpaceHold, op.SpacePage, op.SpaceLease, op.SpaceAttach} {
 		from, sub := r.Machine().State().From, []byte(nil)
 		for next := &from; next != nil; {
