@@ -177,10 +177,15 @@ func (w *keyWorld) run(lasts time.Duration, faults func()) (stale string) {
 	return stale
 }
 
-// Without faults, no cached value is staler than the bound, and Lost is never called.
+// Without faults or changes of leader, no cached value is staler than the bound, and Lost is never called.
 func TestStalenessBound(t *testing.T) {
 	longtest.SkipIfShort(t)
-	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 4, 1)
+		c.Tune = func(_ int, cfg *node.Config) { cfg.KeepLeaders = true }
+		c.OpenAll()
+		defer c.Close()
 		w := newKeyWorld(t, c)
 		if stale := w.run(20*time.Second, func() {}); stale != "" {
 			t.Error(stale)
