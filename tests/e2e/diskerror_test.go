@@ -147,6 +147,7 @@ type faultInjector struct {
 	// server is the process that spawn has started.
 	server *framework.Server
 	stage  string
+	tables []string         // the keys of tableStages that were opened
 	counts map[callSite]int // by site without skip
 	seen   []callSite
 	// sinceFault counts the calls from the failed one on.
@@ -203,7 +204,9 @@ func (i *faultInjector) decide(c inject.Call) syscall.Errno {
 		i.sinceFault++
 		return 0
 	}
-	if stage, ok := tableStages[file]; ok && c.Name == "open" {
+	// The store opens a table again to verify it, possibly after the next stage has begun.
+	if stage, ok := tableStages[file]; ok && c.Name == "open" && !slices.Contains(i.tables, file) {
+		i.tables = append(i.tables, file)
 		i.stage = stage
 	}
 	kind := callSite{stage: i.stage, call: c.Name, file: variableNames.ReplaceAllString(file, "N")}
