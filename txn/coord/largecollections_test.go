@@ -60,6 +60,7 @@ func TestLargeWriteCommitsInSmallParts(t *testing.T) {
 		large := manyFields("h", "a")
 		large.Fields = append(large.Fields, manyFields("h", "b").Fields...)
 		out := clustertest.Do(t, n, large)
+		clustertest.AwaitIdle(t, n) // Close would interrupt the clean-up.
 		c.Close()
 		if out[0].Int != 11_000 || resolved < 11_000 || most > router.ResolveNamesMax {
 			t.Errorf("%d fields were added and %d names resolved, up to %d in one operation", out[0].Int, resolved, most)
