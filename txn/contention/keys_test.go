@@ -24,7 +24,7 @@ func TestContentionEndsForEachKey(t *testing.T) {
 		time.Sleep(Memory - 1)
 		k.Add(keys("b"))
 		expect("a b")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		expect("b")
 		time.Sleep(Memory)
 		expect("")
