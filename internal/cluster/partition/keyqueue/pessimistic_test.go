@@ -190,6 +190,8 @@ func TestWaysInWhichAPessimisticWaitEnds(t *testing.T) {
 			}
 			time.AfterFunc(time.Millisecond, func() { c.end(a, closeReplica) })
 			res, err := a.Run(t.Context(), &op.PessimisticLock{Txn: 2, Names: o.Names, TTLMilli: 60_000, WaitMilli: 1000})
+			a.mu.Lock()
+			defer a.mu.Unlock()
 			if res.Done != c.done || err != c.err || len(a.waiting) > 0 {
 				t.Errorf("%s: %+v, %v, %d waiters", what, res, err, len(a.waiting))
 			}
