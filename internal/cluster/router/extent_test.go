@@ -58,3 +58,14 @@ func TestLearnedRanges(t *testing.T) {
 		}
 	}
 }
+
+func TestExtentWithoutNewsIsIgnored(t *testing.T) {
+	runScripted(t, twoRanges, func(s *scripted) {
+		before := s.Routes()
+		s.learn(&extent{id: 9, epoch: 5, to: atSlot(1)})
+		s.learn(&extent{id: 1, epoch: 1, to: middle})
+		if s.Routes() != before {
+			t.Errorf("the ranges have become %+v", s.State().Ranges)
+		}
+	})
+}

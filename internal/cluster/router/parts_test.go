@@ -69,11 +69,29 @@ func TestDatabaseIsCountedAtOneTimestamp(t *testing.T) {
 	})
 }
 
+// Only a count of the current state may include keys that have expired.
+func TestCountOfASnapshotIsExact(t *testing.T) {
+	runScripted(t, twoRanges, func(s *scripted) {
+		s.scriptOps(func(m message, o op.Op) op.Result {
+			if part := o.(*op.CountDatabase); m.at != 7 || part.AllowExpired || part.DB != 3 {
+				t.Errorf("%+v was read at %d", part, m.at)
+			}
+			return op.Result{Int: int64(m.partition)}
+		})
+		if out := s.ReadAt(s.ctx, 7, []op.Op{&op.CountDatabase{Count: *count, DB: 3}}, true)[0]; out.Int != 3 {
+			t.Errorf("the count returned %+v", out)
+		}
+	})
+}
+
 func TestScanDoesNotWaitForLaterTransactions(t *testing.T) {
 	runScripted(t, oneRange, func(s *scripted) {
 		s.scriptOps(blockedBy(running, func(m message) bool { return m.at == mvcc.Latest }))
 		if out := s.doRange(&op.Scan{Limit: 9}); out.Err != nil || out.Status != op.OK {
 			t.Errorf("the scan returned %+v", out)
+		}
+		if out := s.Try(s.ctx, []op.Op{&op.Scan{Limit: 9}})[0]; out.Status != op.Conflict {
+			t.Errorf("a scan that must not wait returned %+v", out)
 		}
 		s.scriptOps(blockedBy(running, func(m message) bool { return m.at == 7 }))
 		if out := s.ReadAt(s.ctx, 7, []op.Op{&op.Scan{Limit: 9}}, true)[0]; !errors.Is(out.Err, ErrTryAgain) {
@@ -227,8 +245,9 @@ func TestOnlyACompleteHashTagNarrowsAPrefix(t *testing.T) {
 
 func TestPartitionsOfAPageOfChanges(t *testing.T) {
 	runScripted(t, twoRanges, func(s *scripted) {
-		for want, o := range map[[2]bool]*op.Changes{
-			{true, true}: {Prefix: []byte(lowKey)}, {false, true}: {From: middle}, {true, false}: {Prefix: []byte(lowKey), Exact: true},
+		for o, want := range map[*op.Changes][2]bool{
+			{Prefix: []byte(lowKey)}: {true, true}, {From: middle}: {false, true}, {To: middle}: {true, false},
+			{Prefix: []byte(lowKey), Exact: true}: {true, false},
 		} {
 			if got := [2]bool{s.Covers(o, 1), s.Covers(o, 2)}; got != want || !s.Covers(o, fsm.Meta) {
 				t.Errorf("%+v covers the partitions %v", o, got)

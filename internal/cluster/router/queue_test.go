@@ -189,6 +189,46 @@ func TestReadIsNeverUncertain(t *testing.T) {
 	}
 }
 
+// A range read is sent outside the forward queues.
+func TestCancelledRangeReadIsNotUncertain(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		s.hold(func(message) op.Result { return done })
+		ctx, cancel := context.WithCancel(s.ctx)
+		time.AfterFunc(time.Millisecond, cancel)
+		s.expectError("cancelled", s.Do(ctx, []op.Op{count}), ErrClusterDown)
+	})
+}
+
+// The partition applies a request ID once, so two messages with the same ID would lose a write.
+func TestWritesThatShareAQueue(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		released := make(chan struct{})
+		s.scriptOps(func(_ message, o op.Op) op.Result {
+			<-released
+			return op.Result{Int: o.(*op.Incr).Delta}
+		})
+		var calls sync.WaitGroup
+		for i := range int64(2 * windowSize) {
+			calls.Go(func() {
+				if out := s.Do(s.ctx, []op.Op{&op.Incr{Key: []byte(lowKey), Delta: i}})[0]; out.Err != nil || out.Int != i {
+					t.Errorf("write %d has the result of write %d, %v", i, out.Int, out.Err)
+				}
+			})
+			synctest.Wait()
+		}
+		close(released)
+		calls.Wait()
+		ids, writes := map[op.RequestID]bool{}, 0
+		for _, m := range s.received() {
+			ids[m.id] = true
+			writes += len(m.ops)
+		}
+		if len(ids) != len(s.received()) || writes != 2*windowSize {
+			t.Errorf("the leader has received %+v", s.received())
+		}
+	})
+}
+
 func TestReadsThatShareAMessageKeepTheirTimestamps(t *testing.T) {
 	runScripted(t, oneRange, func(s *scripted) {
 		release := s.hold(func(m message) op.Result { return op.Result{TS: m.at} })

@@ -64,8 +64,31 @@ func TestMalformedReadRequestsAreRejected(t *testing.T) {
 func TestLeaderRefusesForwardedWritesOnAFullDisk(t *testing.T) {
 	runScripted(t, oneRange, func(s *scripted) {
 		s.diskFull.Store(true)
-		if leader := (server{s.Router}); leader.diskAdmits([]fsm.RequestBatch{{get(lowKey)}, {get(lowKey), set(lowKey)}}) {
-			t.Error("the write was admitted")
+		s.replica = func(uint32) *partition.Replica { return new(partition.Replica) }
+		response, _ := server{s.Router}.write(s.ctx, writeRequest{partition: 1, batches: []fsm.RequestBatch{{get(lowKey)}, {get(lowKey), set(lowKey)}}})
+		if _, err := s.DecodeResponse(1, "self", response, 3); err != errDiskLow {
+			t.Errorf("the write ended with %v", err)
+		}
+	})
+}
+
+// A request can arrive after the node has dropped its replica.
+func TestNodeWithoutAReplicaRefusesRequests(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		s.mergedInto = func(uint32) *partition.Replica { return nil }
+		s.Shipper().Serve(nil)
+		node := server{s.Router}
+		write, _ := node.write(s.ctx, writeRequest{partition: 1})
+		read, _ := node.read(s.ctx, readRequest{partition: 1})
+		snapshots, _ := node.readSnapshots(s.ctx, readSnapshotsRequest{partition: 1})
+		shipped, _ := node.shipper.handle(s.ctx, shipRequest{partition: 1, id: op.RequestID{Incarnation: 1, Seq: 1}})
+		for i, response := range [][]byte{write, read, snapshots, shipped} {
+			if _, err := s.DecodeResponse(1, "self", response, 1); err != partition.ErrNotLeader {
+				t.Errorf("request %d ended with %v", i, err)
+			}
+		}
+		if resp, err := node.scanLocal(s.ctx, scanRequest{parts: []scanPart{{partition: 1}}}); err != nil || len(resp.Items) > 0 {
+			t.Errorf("the scan returned %+v, %v", resp, err)
 		}
 	})
 }

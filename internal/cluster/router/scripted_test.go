@@ -28,6 +28,8 @@ type scripted struct {
 	clock    atomic.Uint64 // The last timestamp.
 	diskFull atomic.Bool
 	deposed  atomic.Bool // Whether the other node tells the probes of the LeaderMonitor that it does not lead.
+	// scanTogether responds to a scan of several partitions. If it is nil, the leader declines.
+	scanTogether func(context.Context, scanRequest) (scanResponse, error)
 
 	mu       sync.Mutex
 	messages []message
@@ -104,6 +106,12 @@ func (s *scripted) listen(e *rpc.Endpoint) {
 			return results(op.Result{})
 		}
 		return s.receive(ctx, message{partition: req.partition, at: req.at, ops: req.ops})
+	})
+	scanMethod.Handle(e, func(ctx context.Context, req scanRequest) (scanResponse, error) {
+		if s.scanTogether == nil {
+			return scanResponse{}, nil
+		}
+		return s.scanTogether(ctx, req)
 	})
 	readSnapshotsMethod.Handle(e, func(ctx context.Context, req readSnapshotsRequest) (rpc.Raw, error) {
 		all := rpc.Raw{codeResults}

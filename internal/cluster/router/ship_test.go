@@ -68,6 +68,37 @@ func TestShipperDropsAnEvictedSlot(t *testing.T) {
 	})
 }
 
+// A later request of the slot would replace the record that the cancellation looks for.
+func TestSlotIsNotReusedBeforeItsOutcomeIsKnown(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+			if m.number == 0 {
+				return nil, errResponseLost
+			}
+			return results(done)
+		})
+		body := func(op.RequestID) []byte { return nil }
+		res, err := s.shipper.ship(s.ctx, 1, body, func(op.RequestID) (op.Result, error) { return s.shipper.ship(s.ctx, 1, body, nil) })
+		if got := s.received(); err != nil || !res.Done || got[0].id.Slot == got[1].id.Slot {
+			t.Errorf("the leader has received %+v, %v", got, err)
+		}
+	})
+}
+
+func TestRejectedCancellationIsRepeated(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		s.scriptOps(func(m message, _ op.Op) op.Result {
+			if m.number == 0 {
+				return op.Result{Status: op.Again}
+			}
+			return op.Result{Done: true, Value: []byte("reply")}
+		})
+		if res, err := s.shipper.cancel(s.ctx, 1, op.RequestID{Incarnation: 1, Seq: 1}, time.Now()); err != nil || string(res.Value) != "reply" {
+			t.Errorf("the outcome is %+v, %v", res, err)
+		}
+	})
+}
+
 // Only a transaction that has waited at a leader goes on to wait in the key's queue.
 func TestShippedTransactionTimesOut(t *testing.T) {
 	for refusal, want := range map[error]error{nil: nil, rpc.Refuse(errResponseLost): ErrClusterDown} {

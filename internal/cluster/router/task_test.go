@@ -155,6 +155,22 @@ func TestSpans(t *testing.T) {
 	}
 }
 
+// An operation without names goes to the partition of its first range, and all others must lie there too.
+func TestRoutesOfScannedRanges(t *testing.T) {
+	routes := newRoutes(&placement.State{Ranges: twoRanges}, 1)
+	scans, low := []op.ScannedRange{{From: middle}}, op.Key([]byte(lowKey))
+	for i, o := range []op.Op{
+		&op.ValidateReads{Scans: scans}, &op.ValidateReadsSince{ValidateReads: op.ValidateReads{Scans: scans}}, &op.PessimisticLock{Scans: scans},
+	} {
+		if id := routes.Find(o); id != 2 {
+			t.Errorf("operation %d goes to partition %d, want 2", i, id)
+		}
+	}
+	if !routes.spans(&op.ValidateReads{Reads: []op.ReadVersion{{Name: low}}, Scans: scans}) {
+		t.Error("a read of one partition and a scan of another do not span partitions")
+	}
+}
+
 func TestOnlyUpdatesOfOneValueAreCoalesced(t *testing.T) {
 	grow := func(key string) op.Op { return &op.AppendTo{Key: []byte(key), Value: []byte("v")} }
 	field := &op.HashSet{Key: []byte(lowKey)}

@@ -1,0 +1,193 @@
+package router_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
+)
+
+// A deposed leader cannot find out whether an entry of the meta group has committed. Only a request ID
+// lets it send the write again.
+func TestMetaWriteSurvivesItsLeader(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		for _, keys := range [][]string{{"fast path"}, {"a", "task"}} {
+			leader := c.AwaitLeader(fsm.Meta)
+			c.Do(leader, &op.MetaPut{Key: []byte("first"), Any: true}) // The node allocates its incarnation.
+			var ops []op.Op
+			for _, key := range keys {
+				ops = append(ops, &op.MetaPut{Key: []byte(key), Value: []byte("v")})
+			}
+			c.Net.Isolate(clustertest.Address(leader))
+			time.AfterFunc(2*time.Second, c.Net.Heal)
+			for _, out := range c.Nodes[leader].Router().Do(t.Context(), ops) {
+				if out.Err != nil || !out.Done {
+					t.Fatalf("%q: Done is %v, %v", keys, out.Done, out.Err)
+				}
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+// fixedTime is a timestamp source that needs no quorum.
+type fixedTime op.Timestamp
+
+func (f fixedTime) Next(context.Context, int) (op.Timestamp, error) { return op.Timestamp(f), nil }
+
+// onFullDisk returns another router for the replicas of a node. Its disk is full.
+func onFullDisk(t *testing.T, n *node.Node) *router.Router {
+	return router.New(t.Context(), router.DefaultConfig(), router.Deps{
+		Table: n.Router().Table, Endpoint: rpc.New(nil, "other"), Timestamps: fixedTime(clustertest.Now(t, n)),
+		CheckDisk: func(op.Op) error { return router.ErrTryAgain },
+	})
+}
+
+func TestCommitAtTheLeader(t *testing.T) {
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
+		key := []byte("k")
+		for _, r := range []*router.Router{onFullDisk(t, n), n.Router()} {
+			res, err := r.Shipper().Run(t.Context(), key, func(replica *partition.Replica) (op.Result, error) {
+				latch, err := replica.Latches().Acquire(t.Context(), [][]byte{key}, false)
+				if err != nil {
+					return op.Result{}, err
+				}
+				return r.Shipper().Commit(t.Context(), latch, &op.Effects{Versions: []op.ReadVersion{{Name: op.Key(key)}}}, nil)
+			}, nil)
+			if full := r != n.Router(); res.Done == full || errors.Is(err, router.ErrTryAgain) != full {
+				t.Errorf("the disk is full: %v, and the commit returned %+v, %v", full, res, err)
+			}
+			if n.Replica(1).Latches().InUse() {
+				t.Error("the commit has kept its latch")
+			}
+		}
+	})
+}
+
+// The sender runs a shipped transaction again after any error but ErrUncertain.
+func TestErrorOfAShippedTransactionReachesTheSender(t *testing.T) {
+	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(fsm.Meta)
+		here, there := c.Nodes[1-leader].Router().Shipper(), c.Nodes[leader].Router().Shipper()
+		if here.LeadsMeta() || !there.LeadsMeta() {
+			t.Error("the wrong node claims to lead the meta group")
+		}
+		for _, failure := range []error{partition.ErrUncertain, partition.ErrNotLeader} {
+			there.Serve(func(context.Context, *partition.Replica, op.RequestID, []byte) (op.Result, error) {
+				return op.Result{}, failure
+			})
+			lost := false
+			_, err := here.ShipToMeta(t.Context(), func(op.RequestID) []byte { return nil }, func(op.RequestID) (op.Result, error) {
+				lost = true
+				return op.Result{}, partition.ErrUncertain
+			})
+			if !errors.Is(err, failure) || lost != (failure == partition.ErrUncertain) {
+				t.Errorf("%q became %q, and lost is %v", failure, err, lost)
+			}
+		}
+	})
+}
+
+// A combined scan that meets an intent has no result, so the router must scan each partition.
+func TestCombinedScanWaitsForAnIntent(t *testing.T) {
+	clustertest.RunNode(t, 2, func(t *testing.T, n *node.Node) {
+		clustertest.Do(t, n, clustertest.Set("a", "old"), clustertest.Set("b", "old"))
+		expect := func(step string) {
+			scan := &op.Scan{Space: op.SpaceKey, Limit: 9, ByName: true}
+			if out := n.Router().ReadAt(t.Context(), clustertest.Now(t, n), []op.Op{scan}, true)[0]; len(out.Items) != 2 {
+				t.Errorf("%s, the scan returned %+v", step, out)
+			}
+		}
+		expect("without an intent")
+		clustertest.Do(t, n, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("a", "new")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
+		expect("with an intent")
+	})
+}
+
+// Only a leader with a quorum knows that no write below a timestamp will follow.
+func TestOnlyAConfirmedLeaderClosesATimestamp(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(1)
+		atLeader, atFollower := onFullDisk(t, c.Nodes[leader]), onFullDisk(t, c.Nodes[(leader+1)%3])
+		expect := func(step string, r *router.Router, closed bool) {
+			t.Helper()
+			if got, err := r.CloseTimestamp(t.Context(), 9, 1); err != nil || got[0] != 0 || (got[1] != 0) != closed {
+				t.Errorf("%s returned the indexes %v, %v", step, got, err)
+			}
+		}
+		expect("the leader", atLeader, true)
+		expect("a follower", atFollower, false)
+		c.Net.Isolate(clustertest.Address(leader))
+		expect("a leader without a quorum", atLeader, false)
+	})
+}
+
+// lagging is a network that can keep Raft's messages from one node, and delay a closed timestamp.
+type lagging struct {
+	raftgroup.Network
+	behind  *atomic.Value           // The address that gets no messages of Raft.
+	onClose *atomic.Pointer[func()] // Runs once, before a closed timestamp is returned.
+}
+
+func (l lagging) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
+	kind := rpc.Kind(request[0])
+	if kind <= rpc.Kind(raftgroup.KindLast) && l.behind.Load() == addr {
+		return nil, raftgroup.ErrUnreachable
+	}
+	response, err := l.Network.Call(ctx, addr, request)
+	if kind == rpc.CloseTimestamp {
+		if f := l.onClose.Swap(nil); f != nil {
+			(*f)()
+		}
+	}
+	return response, err
+}
+
+// A follower lacks only the session's last write. It must not serve the session, whether the leader has closed
+// a timestamp after that write, or before it in a response that arrives after it.
+func TestLaggingFollowerDoesNotServeItsWriter(t *testing.T) {
+	var behind atomic.Value
+	var onClose atomic.Pointer[func()]
+	wrap := func(n raftgroup.Network) raftgroup.Network { return lagging{n, &behind, &onClose} }
+	withDefaultTiming(t, 1, wrap, func(t *testing.T, c *clustertest.Cluster) {
+		follower := (c.AwaitLeader(1) + 1) % 3
+		reader := c.Nodes[follower].Router().ReplicaReader()
+		var session router.ReplicaSession
+		run := func(o op.Op) string {
+			out, _ := reader.ReadReplicas(t.Context(), &session, []op.Op{o}, false)
+			time.Sleep(10 * time.Millisecond) // A closed timestamp arrives.
+			return string(out[0].Value)
+		}
+		get := clustertest.Get("k")
+		for _, value := range []string{"closed after the write", "closed before the write"} {
+			run(clustertest.Set("k", "old"))
+			time.Sleep(time.Second)
+			release := make(chan struct{})
+			if value == "closed before the write" {
+				onClose.Store(new(func() { <-release }))
+			}
+			run(get)
+			behind.Store(clustertest.Address(follower))
+			run(clustertest.Set("k", value))
+			close(release)
+			time.Sleep(time.Millisecond)
+			for range 2 {
+				if got := run(get); got != value {
+					t.Errorf("the session has written %q and reads %q", value, got)
+				}
+			}
+			behind.Store("")
+			time.Sleep(2 * time.Second)
+		}
+	})
+}
