@@ -142,3 +142,22 @@ func TestLocalReadNeedsRemoteConfirmation(t *testing.T) {
 		}
 	})
 }
+
+// A stream has no request at its leader while its node serves a wake-up.
+func TestReaderThatJoinsDuringAWakeUp(t *testing.T) {
+	withHooks(t, 1, func(t *testing.T, c *clustertest.Cluster, set func(*callHook)) {
+		leader := jobsLeader(c)
+		follower := (leader + 1) % 3
+		first := await(t.Context(), c, follower, readFrom(jobs, 1, 0))
+		first.wantNone(t)
+		joined := make(chan reply, 1)
+		set(&callHook{rpc.Read, func(call func()) {
+			joined <- await(t.Context(), c, follower, readFrom(jobs, 2, 0))
+			call()
+		}})
+		c.Do(leader, addEntry(jobs, 1))
+		first.want(t, "[1]", promptly)
+		c.Do(leader, addEntry(jobs, 2))
+		(<-joined).want(t, "[2]", promptly)
+	})
+}

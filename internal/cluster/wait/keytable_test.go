@@ -165,6 +165,28 @@ func TestNewLeaderWaitsForEarlierTickets(t *testing.T) {
 	})
 }
 
+// The timer of a queue's grace period outlives the queue, and must leave its successor alone.
+func TestUnrelatedEventsKeepTheWaiters(t *testing.T) {
+	onTable(t, func(q table) {
+		keys := q.n.Waits().Keys()
+		keys.PartitionChanged(1)
+		ctx, cancel := context.WithCancel(q.t.Context())
+		gone := q.enter(ctx, "n", 1)
+		cancel()
+		q.expect("after its cancellation", gone, "removed")
+		list, stream := q.enter(q.t.Context(), "n", 2), q.n.Waits().EnterStream(q.t.Context(), q.n.Replica(1), "events")
+		gone.Leave()
+		keys.PartitionChanged(1)
+		time.Sleep(promptly)
+		clustertest.Do(q.t, q.n, pushOp("other", "a"))
+		q.expect("a list", list, "waiting")
+		q.expect("a stream", stream, "waiting")
+		clustertest.Do(q.t, q.n, pushOp(jobs, "a"), addEntry("events", 1))
+		q.expect("a list after a push", list, "woken")
+		q.expect("a stream after an entry", stream, "woken")
+	})
+}
+
 func TestOnlyElementsOfItsTypeWakeAWaiter(t *testing.T) {
 	onTable(t, func(q table) {
 		clustertest.Do(q.t, q.n, clustertest.Set(jobs, "v"))
@@ -219,6 +241,61 @@ func TestEndOfAKeyWait(t *testing.T) {
 		attempts = 0
 		if _, err := n.Waits().TryKeys(ctx, command); err == nil || attempts > 0 {
 			t.Errorf("a command whose context has ended made %d attempts, and returned %v", attempts, err)
+		}
+	})
+}
+
+// A command that has taken an element must reply with it, even if it was cancelled meanwhile.
+func TestCompletedCommandIsNotCancelled(t *testing.T) {
+	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
+		p := blockOn(t, c, 0)[0]
+		p.before = p.cancel
+		c.Do(0, pushOp(jobs, "a"))
+		p.want(t, "a", promptly)
+	})
+}
+
+// A consumer registers itself, or learns that a group is missing, only in an attempt on all its streams.
+func TestConsumerTriesAllItsStreams(t *testing.T) {
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
+		for _, keys := range [][][]byte{{[]byte("a")}, {[]byte("a"), []byte("b")}} {
+			attempts := 0
+			try := func(tried [][]byte, _ []bool) wait.TryResult {
+				attempts++
+				if len(tried) != len(keys) {
+					t.Errorf("attempt %d is on %q of %q", attempts, tried, keys)
+				}
+				if attempts < 9 {
+					return wait.Empty
+				}
+				return wait.Complete
+			}
+			block, err := n.Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: keys, Type: op.TypeStream, Group: []byte("g"), Try: try})
+			if err != nil || attempts != 1 {
+				t.Fatalf("the command has blocked after %d attempts, %v", attempts, err)
+			}
+			done := make(chan error, 1)
+			block(t.Context(), func(err error) { done <- err }) // A missing group wakes its consumers.
+			if err := <-done; err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
+// A command blocks without an attempt only if all its keys are absent.
+func TestOneAbsentKeyDoesNotBlockACommand(t *testing.T) {
+	const filled, absent = "{a}jobs", "{b}jobs"
+	withHooks(t, 2, func(t *testing.T, c *clustertest.Cluster, _ func(*callHook)) {
+		moveLeader(t, c, filled, 0)
+		moveLeader(t, c, absent, 1)
+		time.Sleep(promptly)
+		newPopper(c, 1, absent).start(t, c.Nodes[1].Waits()) // The leader reads a key that has a waiter.
+		for _, keys := range [][]string{{filled, absent}, {absent, filled}} {
+			c.Do(0, pushOp(filled, "a"))
+			if p := newPopper(c, 0, keys...).start(t, c.Nodes[0].Waits()); p.blocked {
+				t.Fatalf("the command on %q has blocked", keys)
+			}
 		}
 	})
 }

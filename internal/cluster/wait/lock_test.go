@@ -10,6 +10,7 @@ import (
 
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -71,6 +72,21 @@ func TestCancelledRemoteWaiterIsSkipped(t *testing.T) {
 		c.Do(0, &op.LockRelease{Name: []byte("l"), Owner: []byte("first")})
 		if out := <-second; !out.Done {
 			t.Errorf("the waiter behind a cancelled one got %+v", out)
+		}
+	})
+}
+
+// Nothing else may read the lock, so the waiter itself must resolve the intent.
+func TestWaiterResolvesAnAbandonedIntent(t *testing.T) {
+	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
+		ask := func(owner string) *op.LockAcquire {
+			return &op.LockAcquire{Name: []byte("l"), Owner: []byte(owner), TTLMilli: 60_000}
+		}
+		c.Do(0, &op.Prepare{Multi: op.Multi{Ops: []op.Op{ask("abandoned")}}, Txn: clustertest.Now(t, c.Nodes[0]), Primary: op.Key([]byte("p"))})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*router.RecordDelay)
+		defer cancel()
+		if out := c.Nodes[0].Waits().Wait(ctx, ask("waiter")); !out.Done || ctx.Err() != nil {
+			t.Errorf("the wait ended with %+v, and its context with %v", out, ctx.Err())
 		}
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 )
 
 var (
@@ -30,11 +31,17 @@ type scriptedLeader struct {
 	s *Service
 	// attempt responds to an attempt. ctx ends with the attempt's timeout or its cancellation.
 	attempt func(ctx context.Context, number int) (rpc.Raw, error)
-	// history has the pages of the lock's history. The last one is repeated.
+	// history has the results of reads, such as the pages of the lock's history. The last one is repeated.
 	history []op.Result
 
 	// unreachable makes the leader refuse updates and writes, as if they had not arrived.
 	unreachable atomic.Bool
+	// noTime makes the allocation of timestamps fail.
+	noTime atomic.Bool
+	// updateTime is how long an update takes to arrive.
+	updateTime time.Duration
+	// flags is the response to a keyRequest.
+	flags []byte
 
 	attempts, pages, releases, leaves atomic.Int32
 	cancels                           sync.Map // The function that ends an attempt, by waiter number, or 0 for a direct call.
@@ -43,7 +50,15 @@ type scriptedLeader struct {
 
 const scriptedNow = op.Timestamp(1 << 40)
 
-func (*scriptedLeader) Next(context.Context, int) (op.Timestamp, error) { return scriptedNow, nil }
+// damaged stands for a read that fails with an error.
+var damaged = op.Result{Status: op.BadSettings}
+
+func (l *scriptedLeader) Next(context.Context, int) (op.Timestamp, error) {
+	if l.noTime.Load() {
+		return 0, partition.ErrNoTimestamp
+	}
+	return scriptedNow, nil
+}
 
 func respond(res op.Result) (rpc.Raw, error) {
 	return router.EncodeResponse(nil, []op.Result{res}, nil), nil
@@ -59,6 +74,7 @@ func withScriptedLeader(t *testing.T, test func(t *testing.T, l *scriptedLeader)
 		endpoint := net.Start("self").Endpoint
 		r := router.New(ctx, router.DefaultConfig(), router.Deps{
 			Table: router.NewTable("self", noReplica, mono), Endpoint: endpoint, Timestamps: l, CheckDisk: func(op.Op) error { return nil },
+			MergedInto: noReplica,
 		})
 		r.SetRoutes(&placement.State{Version: op.Newest, Ranges: []placement.Range{{ID: 1, Replicas: []string{"leader"}}}}, 1)
 		r.SetHint(1, "leader")
@@ -101,6 +117,7 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 		if l.unreachable.Load() {
 			return rpc.Empty{}, rpc.Refuse(errResponseLost)
 		}
+		time.Sleep(l.updateTime)
 		for _, w := range req.waiters {
 			response := l.begin(running, w.number, w.timeout)
 			go func() {
@@ -113,6 +130,7 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 		}
 		return rpc.Empty{}, nil
 	})
+	keysMethod.Handle(e, func(context.Context, keyRequest) (rpc.Raw, error) { return l.flags, nil })
 	pollMethod.Handle(e, func(ctx context.Context, req pollRequest) (pollResponse, error) {
 		select {
 		case result := <-l.results:
@@ -127,7 +145,11 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 		if bytes.Contains(body, op.Append(nil, &op.LockInfo{Name: []byte{0}})) { // A probe of the leader monitor.
 			return respond(op.Result{})
 		}
-		return respond(l.history[min(int(l.pages.Add(1)), len(l.history))-1])
+		page := l.history[min(int(l.pages.Add(1)), len(l.history))-1]
+		if page.Status == damaged.Status {
+			return router.EncodeResponse(nil, nil, mvcc.ErrDamaged), nil
+		}
+		return respond(page)
 	})
 	rpctest.Handle(e, rpc.Write, func(_ context.Context, body []byte) ([]byte, error) {
 		if l.unreachable.Load() {
@@ -168,6 +190,7 @@ func TestRefusalAfterALostAttempt(t *testing.T) {
 		err       error
 		timeout   time.Duration
 		history   []op.Result
+		noTime    bool
 		uncertain bool
 	}{
 		"it may still be queued":       {err: errResponseLost, timeout: time.Second, uncertain: true},
@@ -177,11 +200,16 @@ func TestRefusalAfterALostAttempt(t *testing.T) {
 		"its response was malformed":   {response: rpc.Raw{99}, timeout: time.Second, history: []op.Result{granted}, uncertain: true},
 		"the grant is on a later page": {err: errResponseLost, timeout: long, history: []op.Result{{TS: scriptedNow - 1}, granted}, uncertain: true},
 		"the history is gone":          {err: errResponseLost, timeout: long, history: []op.Result{{Status: op.Collected}}, uncertain: true},
+		"the history is unreadable":    {err: errResponseLost, timeout: long, history: []op.Result{damaged}, uncertain: true},
+		"there is no timestamp":        {err: errResponseLost, timeout: long, noTime: true, uncertain: true},
+		"it was granted at the start":  {err: errResponseLost, timeout: long, history: []op.Result{page("l", "me", scriptedNow.Add(-long.Milliseconds()))}, uncertain: true},
+		"the timestamps have jumped":   {err: errResponseLost, timeout: long, history: []op.Result{page("l", "me", scriptedNow.Add(-(long + historyMargin/2).Milliseconds()))}, uncertain: true},
 		"another owner was granted":    {err: errResponseLost, timeout: long, history: []op.Result{page("l", "other", scriptedNow)}},
 		"another lock was granted":     {err: errResponseLost, timeout: long, history: []op.Result{page("ll", "me", scriptedNow)}},
 		"the grant is an old one":      {err: errResponseLost, timeout: long, history: []op.Result{page("l", "me", 1)}},
 	} {
 		withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+			l.noTime.Store(test.noTime)
 			if test.history != nil {
 				l.history = test.history
 			}
@@ -196,6 +224,21 @@ func TestRefusalAfterALostAttempt(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A lost attempt can be granted as long as its node may lead.
+func TestLostAttemptMayBeQueuedUntilAnotherNodeLeads(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		r := l.s.newRequest(t.Context(), lockCondition{wanted}, nil)
+		r.evaluate(unanswered("leader", errResponseLost, true))
+		time.Sleep(sessionTTL - time.Second)
+		for leader, want := range map[string]bool{"leader": true, "": true, "another": false} {
+			l.s.router.SetHint(1, leader)
+			if r.mayBeQueued() != want {
+				t.Errorf("with the leader %q, mayBeQueued is %v", leader, !want)
+			}
+		}
+	})
 }
 
 // onBothTransports runs a test in which the leader responds with last to a direct call, and one in which
@@ -261,6 +304,36 @@ func TestTimedOutCallLeavesTheQueue(t *testing.T) {
 			t.Errorf("the wait ended with %v, granted %v, and has left the queue %d times", out.Err, out.Done, l.leaves.Load())
 		}
 	})
+}
+
+// An owner that left the queue between two slices could be passed.
+func TestLongWaitStaysInTheQueue(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		l.attempt = func(ctx context.Context, number int) (rpc.Raw, error) {
+			switch number {
+			case 1:
+				return afterEnd(ctx, op.Result{})
+			case 2: // One failure does not end the wait.
+				return router.EncodeResponse(nil, nil, partition.ErrNoTimestamp), nil
+			}
+			return respond(grant)
+		}
+		if out := l.wait(t.Context(), time.Hour); !out.Done || l.leaves.Load() > 0 {
+			t.Errorf("the wait ended with %v, granted %v, and has left the queue %d times", out.Err, out.Done, l.leaves.Load())
+		}
+	})
+}
+
+// An error status ends the wait. So does a wait of the owner in another mode, which must keep its position.
+func TestFinalAnswerEndsTheWait(t *testing.T) {
+	for _, res := range []op.Result{{Status: op.WrongType}, {Found: true}} {
+		onBothTransports(t, func(context.Context) (rpc.Raw, error) { return respond(res) }, func(t *testing.T, l *scriptedLeader) {
+			out := l.wait(t.Context(), time.Second)
+			if out.Status != res.Status || out.Found != res.Found || l.attempts.Load() > 2 || res.Found && l.leaves.Load() > 0 {
+				t.Errorf("after %d attempts and %d leaves, the wait ended with %+v", l.attempts.Load(), l.leaves.Load(), out)
+			}
+		})
+	}
 }
 
 func TestNoWaitOnAFullDisk(t *testing.T) {

@@ -77,3 +77,19 @@ func TestLateFirstUpdateEndsPoll(t *testing.T) {
 		}
 	})
 }
+
+// A request can arrive after the node has dropped its replica, and a cancellation after its call has ended.
+func TestRequestsThatArriveLate(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		s, c := l.s.server, lockCondition{wanted}
+		direct, _ := s.handleWait(t.Context(), waitRequest{1, time.Second, c})
+		for _, response := range [][]byte{direct, s.report(&waiter{})} {
+			if _, err := s.decodeResult(1, "self", response); !errors.Is(err, partition.ErrNotLeader) {
+				t.Errorf("the wait ended with %v", err)
+			}
+		}
+		if _, err := s.handleCancel(t.Context(), c.Append(nil)); err != nil {
+			t.Error(err)
+		}
+	})
+}

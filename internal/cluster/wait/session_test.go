@@ -80,3 +80,13 @@ func TestCancelledWaiterReportsItsResult(t *testing.T) {
 		}
 	}
 }
+
+func TestResultsBeyondOneResponseAreKept(t *testing.T) {
+	s := newSession()
+	for i := range uint64(resultsBatch + 1) {
+		s.add(i+1, &probe{}).then(op.Result{Done: true}, nil)
+	}
+	if first, second := s.takeFinished(), s.takeFinished(); len(first) != resultsBatch || len(second) != 1 || second[0].number != resultsBatch+1 {
+		t.Errorf("the responses have %d and %d results", len(first), len(second))
+	}
+}
