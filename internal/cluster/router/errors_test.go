@@ -1,13 +1,16 @@
 package router
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
 
@@ -34,4 +37,35 @@ func TestCauseMakesNoClaimAboutTheEffect(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A step that went on without its timestamp would use 0 as its snapshot or as its request's incarnation.
+func TestNothingIsSentWithoutATimestamp(t *testing.T) {
+	runScripted(t, twoRanges, func(s *scripted) {
+		s.scriptOps(alwaysDone)
+		s.noTime.Store(true)
+		_, shipped := s.Shipper().Run(s.ctx, []byte(lowKey), nil, func() []byte { return []byte("body") })
+		_, _, parts := ReadParts(s.ctx, s.Router, 5, []op.Name{op.Key([]byte(lowKey))})
+		s.expectError("without a timestamp", []op.Outcome{
+			{Err: shipped}, {Err: parts}, s.doRange(&op.CountDatabase{Count: *count}), s.doRange(&op.Changes{Since: 1}),
+		}, ErrClusterDown)
+		if _, err := s.CloseTimestamp(s.ctx, 1); err == nil {
+			t.Error("a timestamp was closed")
+		}
+		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+		defer cancel()
+		s.expectError("a write", s.Do(ctx, []op.Op{set(lowKey), set(lowKey)}), ErrClusterDown)
+		s.expectOps("")
+	})
+}
+
+func TestCallAfterItsDeadlineIsNotUncertain(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		s.hold(func(message) op.Result { return done })
+		ctx, cancel := context.WithCancel(s.ctx)
+		cancel()
+		if _, err := s.shipper.call(ctx, "leader", shipRequest{1, op.RequestID{Incarnation: 1, Seq: 1}, nil}); !errors.Is(err, partition.ErrNotLeader) {
+			t.Errorf("the call ended with %v", err)
+		}
+	})
 }

@@ -17,16 +17,20 @@ func TestScanByNode(t *testing.T) {
 		at      op.Timestamp
 		results []op.Result
 		err     error
+		noHint  bool // Whether the leader of the second partition is unknown.
 		want    string
 	}{
-		"the node scans":    {at: 7, results: combined, want: "3"},
-		"the node declines": {at: 7, want: "12"},
-		"the call fails":    {at: 7, err: errResponseLost, want: "12"},
-		"the current state": {at: mvcc.Latest, results: combined, want: "12"},
+		"the node scans":         {at: 7, results: combined, want: "3"},
+		"the node declines":      {at: 7, want: "12"},
+		"the call fails":         {at: 7, err: errResponseLost, want: "12"},
+		"it leads one partition": {at: 7, results: combined, noHint: true, want: "12"},
+		"the current state":      {at: mvcc.Latest, results: combined, want: "12"},
 	} {
 		runScripted(t, twoRanges, func(s *scripted) {
 			s.SetHint(1, "leader")
-			s.SetHint(2, "leader")
+			if !test.noHint {
+				s.SetHint(2, "leader")
+			}
 			s.scanTogether = func(_ context.Context, req scanRequest) (scanResponse, error) {
 				whole := func(p scanPart) bool {
 					want := twoRanges[p.partition-1]

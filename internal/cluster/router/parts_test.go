@@ -43,12 +43,19 @@ func (s *scripted) doRange(o op.Op) op.Outcome {
 	return s.Do(s.ctx, []op.Op{o})[0]
 }
 
+func (s *scripted) expectInOnePartition(o op.Op) {
+	if s.Routes().spans(o) {
+		s.t.Errorf("%+v spans partitions", o)
+	}
+}
+
 func TestRangeOperationCoversBothHalvesOfASplit(t *testing.T) {
 	for _, o := range []op.Op{
 		count, &op.CountDatabase{Count: *count}, &op.Scan{Limit: 9}, &op.Scan{Limit: 9, ByName: true}, &op.Changes{Since: 1, Limit: 9, MaxBytes: 99},
 	} {
 		runScripted(t, oneRange, func(s *scripted) {
-			s.splitOnFirstMessage(func(m message, _ op.Op) op.Result {
+			s.splitOnFirstMessage(func(m message, part op.Op) op.Result {
+				s.expectInOnePartition(part)
 				return op.Result{Done: true, Int: 1, TS: m.at, Items: []op.Item{{Key: []byte{byte(m.partition)}, TS: 2}}}
 			})
 			if out := s.doRange(o); out.Err != nil || out.Int != 2 && len(out.Items) != 2 {
@@ -104,7 +111,10 @@ func TestPageContinuesInTheNextPartition(t *testing.T) {
 	for _, o := range []op.Op{&op.Scan{Limit: 1}, &op.Scan{Limit: 9, MaxBytes: 1}, &op.Export{}, &op.ExportVersions{}} {
 		for _, next := range []*op.Position{nil, {Slot: 7}} {
 			runScripted(t, twoRanges, func(s *scripted) {
-				s.scriptOps(func(message, op.Op) op.Result { return op.Result{Items: []op.Item{{Key: []byte("k")}}, Next: next} })
+				s.scriptOps(func(_ message, part op.Op) op.Result {
+					s.expectInOnePartition(part)
+					return op.Result{Items: []op.Item{{Key: []byte("k")}}, Next: next}
+				})
 				want := middle.Slot
 				if next != nil {
 					want = next.Slot

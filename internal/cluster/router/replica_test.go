@@ -3,6 +3,8 @@ package router_test
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
+	"kahuna/raftgroup/simnet"
 )
 
 // A deposed leader cannot find out whether an entry of the meta group has committed. Only a request ID
@@ -74,6 +77,21 @@ func TestCommitAtTheLeader(t *testing.T) {
 	})
 }
 
+// The entry of a leader that has lost its quorum may still commit.
+func TestCommitWithoutAQuorumIsUncertain(t *testing.T) {
+	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(1)
+		latch, err := c.Nodes[leader].Replica(1).Latches().Acquire(t.Context(), [][]byte{[]byte("k")}, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Net.Isolate(clustertest.Address(leader))
+		if res, err := c.Nodes[leader].Router().Shipper().Commit(t.Context(), latch, &op.Effects{}, nil); !errors.Is(err, partition.ErrUncertain) {
+			t.Errorf("the commit returned %+v, %v", res, err)
+		}
+	})
+}
+
 // The sender runs a shipped transaction again after any error but ErrUncertain.
 func TestErrorOfAShippedTransactionReachesTheSender(t *testing.T) {
 	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
@@ -111,6 +129,52 @@ func TestCombinedScanWaitsForAnIntent(t *testing.T) {
 		expect("without an intent")
 		clustertest.Do(t, n, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("a", "new")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
 		expect("with an intent")
+	})
+}
+
+// A node confirms its leadership of each partition that a request reads.
+func TestReadsOfSeveralLocalLeaders(t *testing.T) {
+	withDefaultTiming(t, 2, nil, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(1)
+		if other := c.AwaitLeader(2); other != leader {
+			if err := c.Nodes[other].Replica(2).Group().TransferLeadership(t.Context(), c.Nodes[leader].Stats().NodeID); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Do(leader, clustertest.Set("a", "v"), clustertest.Set("b", "v"))
+		reads := []op.Op{clustertest.Get("a"), clustertest.Get("b")}
+		c.Net.SetFaults(simnet.Faults{Latency: time.Millisecond})
+		if out := c.Do(leader, reads...); !out[0].Found || !out[1].Found {
+			t.Errorf("the reads returned %+v", out)
+		}
+		c.Net.Isolate(clustertest.Address(leader))
+		for i, out := range c.Nodes[leader].Router().Do(t.Context(), reads) {
+			if !errors.Is(out.Err, router.ErrClusterDown) {
+				t.Errorf("without a quorum, read %d returned %+v", i, out)
+			}
+		}
+	})
+}
+
+// The reads outnumber the messages that may be in flight, so some share one.
+func TestSnapshotReadsThroughAFollower(t *testing.T) {
+	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
+		follower := 1 - c.AwaitLeader(1)
+		written := map[string]op.Timestamp{}
+		for _, value := range strings.Split("abcdefgh", "") {
+			c.Do(follower, clustertest.Set("k", value))
+			written[value] = clustertest.Now(t, c.Nodes[follower])
+		}
+		c.Net.SetFaults(simnet.Faults{Latency: time.Millisecond})
+		var reads sync.WaitGroup
+		for value, at := range written {
+			reads.Go(func() {
+				if out := c.Nodes[follower].Router().ReadAt(t.Context(), at, []op.Op{clustertest.Get("k")}, true)[0]; string(out.Value) != value {
+					t.Errorf("read %q, %v, want %q", out.Value, out.Err, value)
+				}
+			})
+		}
+		reads.Wait()
 	})
 }
 

@@ -21,9 +21,11 @@ func TestSessionOfManyPartitions(t *testing.T) {
 func TestReplicaReadWithoutAReplica(t *testing.T) {
 	runScripted(t, twoRanges, func(s *scripted) {
 		s.scriptOps(func(m message, _ op.Op) op.Result { return op.Result{Int: int64(m.partition)} })
-		out, ok := s.ReplicaReader().ReadReplicas(s.ctx, new(ReplicaSession), []op.Op{get(highKey), get(lowKey), set(highKey)}, false)
-		if !ok || out[0].Int != 2 || out[1].Int != 1 || out[2].Int != 2 {
-			t.Errorf("the outcomes are %+v", out)
+		for _, last := range []op.Op{get(highKey), set(highKey)} {
+			out, ok := s.ReplicaReader().ReadReplicas(s.ctx, new(ReplicaSession), []op.Op{get(highKey), get(lowKey), last}, false)
+			if !ok || out[0].Int != 2 || out[1].Int != 1 || out[2].Int != 2 {
+				t.Errorf("the outcomes are %+v", out)
+			}
 		}
 		for _, m := range s.received() {
 			if m.partition == 2 && !m.ops[0].ReadOnly() {

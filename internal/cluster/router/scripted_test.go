@@ -27,6 +27,7 @@ type scripted struct {
 	t        *testing.T
 	clock    atomic.Uint64 // The last timestamp.
 	diskFull atomic.Bool
+	noTime   atomic.Bool // Whether the allocation of timestamps fails.
 	deposed  atomic.Bool // Whether the other node tells the probes of the LeaderMonitor that it does not lead.
 	// scanTogether responds to a scan of several partitions. If it is nil, the leader declines.
 	scanTogether func(context.Context, scanRequest) (scanResponse, error)
@@ -72,6 +73,9 @@ func runScripted(t *testing.T, ranges []placement.Range, test func(s *scripted))
 }
 
 func (s *scripted) Next(context.Context, int) (op.Timestamp, error) {
+	if s.noTime.Load() {
+		return 0, partition.ErrNoTimestamp
+	}
 	return op.Timestamp(s.clock.Add(1)), nil
 }
 

@@ -128,6 +128,19 @@ func TestOperationsAfterASplit(t *testing.T) {
 	})
 }
 
+func TestWriteFollowsAMerge(t *testing.T) {
+	runScripted(t, twoRanges, func(s *scripted) {
+		s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+			if m.partition == 2 {
+				return (&extent{id: 1, epoch: 2}).append([]byte{codeSubsumed}), nil
+			}
+			return allAre(m, done)
+		})
+		s.expectError("after a merge", s.Do(s.ctx, []op.Op{set(highKey)}), nil)
+		s.expectOps("Set, Set")
+	})
+}
+
 func TestSpans(t *testing.T) {
 	routes := newRoutes(&placement.State{Ranges: twoRanges}, 1)
 	low := op.Key([]byte(lowKey))
