@@ -18,8 +18,7 @@ type batch struct {
 	ops      []op.Op
 	reads    int  // read operations in ops; each can return a whole value
 	closed   bool // a later operation must wait for a local request in the batch
-	// transactions counts the requests that need more than one operation. See pipeline_steps.go.
-	transactions int
+	compound bool // a request is not plain; see pipeline_steps.go
 	// contended makes its plain commands run as steps too, which share commits with other connections.
 	contended bool
 	// conditional is set if the requests are conditional writes. They have no ops.
@@ -34,36 +33,40 @@ func (s *Session) add(x *execution, r command.Request) {
 	if (r.Lease != nil || s.batch.conditional != nil) && s.addConditional(x, &r) {
 		return
 	}
-	transaction := runsAlone(&r) && s.joinsBatch(&r)
-	alone := runsAlone(&r) && !transaction
+	if !isPlain(&r) && !s.joinsBatch(&r) {
+		s.runAlone(x, r)
+		return
+	}
+	if s.batch.closed && (len(r.Ops) > 0 || !isPlain(&r)) {
+		s.flush(x)
+	}
+	s.append(x, r, nil)
+}
+
+// runAlone executes a request after the batch.
+func (s *Session) runAlone(x *execution, r command.Request) {
 	var received time.Time // The client may also leave during a slow earlier command.
 	if r.Block != nil {
 		received = time.Now()
 	}
-	if alone || (transaction || len(r.Ops) > 0) && s.batch.closed {
-		s.flush(x)
-	}
-	if alone && s.inDoubt {
-		r, alone = command.Request{Err: errAfterUncertain, Row: r.Row}, false
-	}
-	if r.Block != nil {
+	s.flush(x)
+	switch {
+	case s.inDoubt:
+		s.append(x, command.Request{Err: errAfterUncertain, Row: r.Row}, nil)
+	case r.Block != nil:
 		s.block.perform(x, r, received)
-		return
-	}
-	if alone {
+	default:
 		s.perform(x, &r)
-		return
 	}
-	s.append(x, batchedLine{commandLine{r.Row, x.args, s.txn.command.db}, nil}, r)
 }
 
-// append adds a request to the batch, and flushes the batch if nothing may follow.
-func (s *Session) append(x *execution, line batchedLine, r command.Request) {
+// append adds the request of the current command to the batch, and flushes the batch if nothing may follow.
+// queue is nil unless the command is EXEC.
+func (s *Session) append(x *execution, r command.Request, queue *multiQueue) {
 	b, l := &s.batch, &s.h.Limits
-	b.requests, b.lines = append(b.requests, r), append(b.lines, line)
-	if runsAlone(&r) {
-		b.transactions++
-	}
+	b.requests = append(b.requests, r)
+	b.lines = append(b.lines, batchedLine{commandLine{r.Row, x.args, s.txn.command.db}, queue})
+	b.compound = b.compound || !isPlain(&r)
 	for _, o := range r.Ops {
 		b.ops = append(b.ops, o)
 		if o.ReadOnly() {
@@ -133,18 +136,17 @@ func (s *Session) flush(x *execution) {
 		return
 	}
 	b.contended = len(b.ops) > 1 && s.h.Backend.Contended(&b.order, b.ops) && s.batchesTransactions() && !s.h.events.enabled()
-	if b.transactions > 0 || b.contended {
+	if b.compound || b.contended {
 		s.runTransactions(x)
 	} else {
 		s.runPlain(x, b.lines[0].args, b.requests, b.ops)
 	}
 	b.order.EndBatch()
-	b.closed = false
 	clear(b.requests)
 	clear(b.lines)
 	clear(b.ops)
 	b.requests, b.lines, b.ops = b.requests[:0], b.lines[:0], b.ops[:0]
-	b.reads, b.transactions, b.conditional = 0, 0, nil
+	b.reads, b.closed, b.compound, b.conditional = 0, false, false, nil
 	s.sendIfLarge(x)
 }
 

@@ -33,8 +33,8 @@ func isPassive(r *command.Request) bool {
 	return r.Err != "" || r.Local != nil && r.Effect == command.AffectsNothing
 }
 
-// runsAlone reports whether a request needs more than a place among the operations of a batch.
-func runsAlone(r *command.Request) bool { return r.Block != nil || r.Run != nil || len(r.Ops) > 1 }
+// isPlain reports whether a request needs no more than a place among the operations of a batch.
+func isPlain(r *command.Request) bool { return r.Block == nil && r.Run == nil && len(r.Ops) <= 1 }
 
 // isWritingScript reports whether a command is EVAL or EVALSHA.
 func isWritingScript(row *command.Row) bool {
@@ -47,14 +47,14 @@ func (s *Session) batchesTransactions() bool {
 	return s.tracking.state.Load() == nil && s.Replicas == nil && !s.h.Stats.Monitors.Active()
 }
 
-// joinsBatch reports whether a request that runsAlone waits in the batch. Others than scripts do so only
+// joinsBatch reports whether a request that is not plain waits in the batch. Others than scripts do so only
 // to keep the transactions around them together.
 func (s *Session) joinsBatch(r *command.Request) bool {
 	row := r.Row
 	if r.Block != nil || r.Lease != nil || row == nil || !row.RunsAnywhere() || !s.batchesTransactions() {
 		return false
 	}
-	return isWritingScript(row) || s.batch.transactions > 0 && (r.Run == nil || row.Has("write") || row.Group == "scripting")
+	return isWritingScript(row) || s.batch.compound && (r.Run == nil || row.Has("write") || row.Group == "scripting")
 }
 
 // batchDirect adds the reply of MULTI, or an EXEC, to the batch. It returns false if the command must
@@ -73,10 +73,10 @@ func (s *Session) batchDirect(x *execution, row *command.Row) bool {
 		if s.batch.closed || s.batch.conditional != nil {
 			s.flush(x)
 		}
-		s.append(x, batchedLine{s.txn.command, q}, command.Request{Row: row, Run: func(context.Context, *command.Call) error {
+		s.append(x, command.Request{Row: row, Run: func(context.Context, *command.Call) error {
 			s.txn.replyExec(x, q, nil)
 			return nil
-		}})
+		}}, q)
 	default:
 		return false
 	}
@@ -95,7 +95,7 @@ func (s *Session) queueJoinsBatch(q *multiQueue) bool {
 		}
 		writes = writes || l.row.Has("write") || isWritingScript(l.row)
 	}
-	return (writes || s.batch.transactions > 0) && s.auth.entry.Load().User() == q.user && s.batchesTransactions()
+	return (writes || s.batch.compound) && s.auth.entry.Load().User() == q.user && s.batchesTransactions()
 }
 
 // mayBeStep reports whether a command can run in a step. The coordinator finds the other reasons against
@@ -168,7 +168,7 @@ func (s *Session) sequenceFrom(x *execution, from int) (q stepSequence) {
 			break
 		}
 		q.steps, q.at, bytes, plain = append(q.steps, step), append(q.at, i), bytes+size, plain+1
-		if runsAlone(r) || s.batch.contended {
+		if !isPlain(r) || s.batch.contended {
 			q.end, plain = i+1, 0
 		}
 		if plain > plainStepsMax {
@@ -195,10 +195,10 @@ func (s *Session) runTransactions(x *execution) {
 	for i := 0; i < len(b.requests); {
 		x.args, s.txn.command = b.lines[i].args, b.lines[i].commandLine
 		if isPassive(&b.requests[i]) {
-			i = s.runUntil(x, i, func(r *command.Request) bool { return !isPassive(r) })
+			i = s.runWhile(x, i, isPassive)
 			continue
 		}
-		if i >= q.end && !s.inDoubt && s.hasSeveralActive(i) {
+		if i >= q.end && !s.inDoubt && b.skip(i+1, isPassive) < len(b.requests) {
 			q = s.sequenceFrom(x, i)
 		}
 		next := i
@@ -214,34 +214,32 @@ func (s *Session) runTransactions(x *execution) {
 	x.args, s.txn.command, s.txn.multi = args, current, multi
 }
 
-// hasSeveralActive reports whether a request that is not passive follows the one at an index.
-func (s *Session) hasSeveralActive(at int) bool {
-	for i := at + 1; i < len(s.batch.requests); i++ {
-		if !isPassive(&s.batch.requests[i]) {
-			return true
-		}
+// skip returns the index of the first request from an index on for which match is false, or the number of requests.
+func (b *batch) skip(from int, match func(*command.Request) bool) int {
+	for from < len(b.requests) && match(&b.requests[from]) {
+		from++
 	}
-	return false
+	return from
 }
 
-// runUntil executes the plain requests from an index up to the first for which stop is true, and returns
-// the index of that one.
-func (s *Session) runUntil(x *execution, from int, stop func(*command.Request) bool) (end int) {
-	requests := s.batch.requests
+// runWhile executes the plain requests from an index on for which match is true, and returns the index of the next.
+func (s *Session) runWhile(x *execution, from int, match func(*command.Request) bool) (next int) {
+	next = s.batch.skip(from, match)
+	requests := s.batch.requests[from:next]
 	var ops []op.Op
-	for end = from; end < len(requests) && !stop(&requests[end]); end++ {
-		ops = append(ops, requests[end].Ops...)
+	for i := range requests {
+		ops = append(ops, requests[i].Ops...)
 	}
-	s.runPlain(x, x.args, requests[from:end], ops)
-	return end
+	s.runPlain(x, x.args, requests, ops)
+	return next
 }
 
 // runSeparately executes the request at an index without a step, together with the following ones if they
 // are all plain. It returns the index of the next request.
 func (s *Session) runSeparately(x *execution, at int) (next int) {
 	r := &s.batch.requests[at]
-	if !runsAlone(r) {
-		return s.runUntil(x, at, runsAlone)
+	if isPlain(r) {
+		return s.runWhile(x, at, isPlain)
 	}
 	if s.inDoubt {
 		*r = command.Request{Err: errAfterUncertain, Row: r.Row}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/async/taskgroup"
-	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -14,19 +13,13 @@ import (
 // abandonedInterval is the time between searches for abandoned transactions.
 const abandonedInterval = 5 * time.Second
 
-// recovery finishes the transactions whose coordinators have died.
-type recovery struct{ c *Coordinator }
-
-// run searches for abandoned transactions until the Coordinator is closed.
-func (v recovery) run() {
-	for clock.Pause(v.c.ctx, abandonedInterval) {
-		ctx, cancel := context.WithTimeout(v.c.ctx, resolveTimeout)
-		abandoned, err := v.c.o.Abandoned(ctx)
-		cancel()
-		if err != nil {
-			continue // the oracle is unavailable, or the store has failed and reports that itself
-		}
-		taskgroup.Each(mergeIntents(abandoned), finishConcurrency, v.finish)
+// finishAbandoned finishes the transactions whose coordinators have died.
+func (c *Coordinator) finishAbandoned(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	abandoned, err := c.o.Abandoned(ctx)
+	if err == nil { // Otherwise the oracle is unavailable, or the store has failed and reports that itself.
+		taskgroup.Each(mergeIntents(abandoned), finishConcurrency, c.finish)
 	}
 }
 
@@ -52,17 +45,17 @@ func mergeIntents(abandoned []gc.Transaction) (merged []gc.Transaction) {
 }
 
 // finish resolves a transaction according to its record, or aborts it if it has none.
-func (v recovery) finish(t gc.Transaction) {
-	ctx, cancel := context.WithTimeout(v.c.ctx, resolveTimeout)
+func (c *Coordinator) finish(t gc.Transaction) {
+	ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
 	defer cancel()
 	if t.State.Status == op.TxnPrepared {
-		v.deletePart(ctx, t)
+		c.deletePart(ctx, t)
 		return
 	}
-	r := txnRecord{c: v.c, id: t.ID, primary: t.Primary}
+	r := txnRecord{c: c, id: t.ID, primary: t.Primary}
 	state, err := r.push(ctx, ifOverdue)
 	if err == nil && state.Status == op.TxnStaging {
-		state, err = router.RecoverStaging(ctx, v.c.router, t.ID, state)
+		state, err = router.RecoverStaging(ctx, c.router, t.ID, state)
 	}
 	if err != nil || state == nil || !state.Status.Final() {
 		return
@@ -87,9 +80,9 @@ func (v recovery) finish(t gc.Transaction) {
 }
 
 // deletePart deletes the abandoned record of a part, unless the primary's record still depends on it.
-func (v recovery) deletePart(ctx context.Context, t gc.Transaction) {
-	records, _, err := router.ReadParts(ctx, v.c.router, t.ID, t.State.Anchors)
+func (c *Coordinator) deletePart(ctx context.Context, t gc.Transaction) {
+	records, _, err := router.ReadParts(ctx, c.router, t.ID, t.State.Anchors)
 	if err == nil && (records[0] == nil || records[0].Status.Final()) {
-		v.c.do(ctx, &op.DeleteRecord{Txn: t.ID, Primary: t.Primary})
+		c.do(ctx, &op.DeleteRecord{Txn: t.ID, Primary: t.Primary})
 	}
 }

@@ -164,7 +164,7 @@ func TestTombstoneOfAnExpiredKey(t *testing.T) {
 func TestPhasesOfRecovery(t *testing.T) {
 	finish := func(found op.TxnStatus) func(*scriptedRouter) error {
 		return func(s *scriptedRouter) error {
-			recovery{s.c}.finish(gc.Transaction{ID: 5, Primary: namesOf("a")[0], State: op.TxnState{Status: found, Names: namesOf("c"), Anchors: namesOf("b")}})
+			s.c.finish(gc.Transaction{ID: 5, Primary: namesOf("a")[0], State: op.TxnState{Status: found, Names: namesOf("c"), Anchors: namesOf("b")}})
 			return nil
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/placement"
@@ -114,13 +115,12 @@ func New(r Router, o Options) *Coordinator {
 	c := &Coordinator{router: r, o: o, overdraft: make(chan struct{}, 1)}
 	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge, Go: c.start}
 	c.txns = registry{open: map[op.TxnID]*Tx{}, outcomes: map[op.TxnID]outcome{}}
-	c.stats.sample = o.Sample
-	c.sharing.init(c)
-	c.pipelines.init(c)
 	c.running = taskgroup.NewStopper(context.Background())
 	c.ctx = c.running.Context()
+	c.sharing.init(c)
+	c.pipelines.init(c)
 	if o.Abandoned != nil {
-		c.running.Go(recovery{c}.run)
+		c.every(abandonedInterval, c.finishAbandoned)
 	}
 	return c
 }
@@ -156,8 +156,17 @@ func (c *Coordinator) start(f func(ctx context.Context)) bool {
 	})
 }
 
-// goBackground runs f in a goroutine, unless the Coordinator is closed.
-func (c *Coordinator) goBackground(f func()) bool { return c.running.Go(f) }
+// every calls f after each interval, until the caller stops that or closes the Coordinator. Either ends the
+// context of f.
+func (c *Coordinator) every(interval time.Duration, f func(ctx context.Context)) (stop func()) {
+	ctx, stop := context.WithCancel(c.ctx)
+	c.running.Go(func() {
+		for clock.Pause(ctx, interval) {
+			f(ctx)
+		}
+	})
+	return stop
+}
 
 // do runs one operation on the current state.
 func (c *Coordinator) do(ctx context.Context, o op.Op) op.Outcome {

@@ -302,7 +302,7 @@ func TestOwnWritesInAPage(t *testing.T) {
 		"a next slot":   page(op.Scan{}, new(slot("d")), "b"),
 		"by name":       page(op.Scan{ByName: true, Limit: 9}, nil, "abd"),
 		"a limit":       page(op.Scan{ByName: true}, nil, "ab"),
-		"names":         page(op.Scan{ByName: true, Start: b, End: []byte("d")}, &op.Position{Name: []byte("z")}, `b "b".."z\x00"`),
+		"names":         page(op.Scan{ByName: true, Start: b, End: []byte("d")}, &op.Position{Name: []byte("z")}, `b "b".."d"`),
 		"after a name":  page(op.Scan{ByName: true, Start: b, After: true}, &op.Position{Name: []byte("z")}, `d "b".."z\x00"`),
 		"a next name":   page(op.Scan{ByName: true, Limit: 9}, &op.Position{Name: b}, `ab "".."b\x00"`),
 	} {

@@ -22,7 +22,7 @@ type BeginOptions struct {
 	Timeout     time.Duration // 0 means Options.Timeout
 }
 
-// Tx is an interactive transaction, which its caller drives step by step. It is for use by one
+// Tx is an interactive transaction, which its caller drives with calls of Step. It is for use by one
 // goroutine, but its timeout or Coordinator.Close may end it at any time. The caller must call
 // Commit or Rollback.
 type Tx struct {
@@ -233,7 +233,7 @@ func (x *Tx) free() {
 		t.locks.release()
 	}
 	x.c.txns.remove(x, end)
-	if end.Status == aborted && end.wrote && !t.prewritten {
+	if end.Status == aborted && end.wrote && t.resolved == nil {
 		// Only this node knows that the transaction cannot commit any more. Record that for
 		// TXNSTATUS on other nodes.
 		x.c.background(func(ctx context.Context) {

@@ -81,8 +81,8 @@ func (t *tx) run(ctx context.Context, watches []op.ReadVersion, run func(Doer) e
 		t.err = t.flushBuffer(ctx)
 	}
 	// Only the node that runs a function learns its undeclared keys.
-	if t.c.stats.sampleDue() && len(t.set.writtenKeys()) > 0 {
-		t.c.stats.sample(t.set.keys(), sampleOneIn)
+	if t.c.sampleDue() && len(t.set.writtenKeys()) > 0 {
+		t.c.o.Sample(t.set.keys(), sampleOneIn)
 	}
 	return t.err == nil, t.err
 }

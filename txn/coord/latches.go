@@ -6,7 +6,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/op"
@@ -15,15 +14,14 @@ import (
 // latchSet holds the latches of one attempt, one in each partition of its keys. It acquires them in the
 // order of the key space, so transactions cannot wait for each other in a cycle.
 type latchSet struct {
-	c    *Coordinator
-	id   op.TxnID // the attempt must use it as its transaction ID
-	keys [][]byte
+	c           *Coordinator
+	id          op.TxnID // the attempt must use it as its transaction ID
+	keys        [][]byte
+	stopRenewal func()
 
-	mu      sync.Mutex
-	taken   []op.Name // one key per partition
-	idle    int       // how many of the first latches in taken are renewed with op.LatchIdle
-	renewal *time.Timer
-	ended   bool
+	mu    sync.Mutex // the renewal reads the fields below
+	taken []op.Name  // one key per partition
+	idle  int        // how many of the first latches in taken are renewed with op.LatchIdle
 }
 
 const (
@@ -62,9 +60,7 @@ func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte) (*latch
 	if met := c.latched.add(l.keys, 1); len(met) > 0 && c.crosses(l.keys) {
 		c.contended.Add(met)
 	}
-	l.mu.Lock()
-	l.renewal = time.AfterFunc(latchRenewal, l.renew)
-	l.mu.Unlock()
+	l.stopRenewal = c.every(latchRenewal, l.renew)
 	if err := l.acquireAll(ctx, byPartition(keyNames(l.keys), c.router.Partition)); err != nil {
 		l.release()
 		return nil, err
@@ -141,23 +137,21 @@ func (l *latchSet) send(act op.LatchAction, names []op.Name) {
 	}
 }
 
-func (l *latchSet) renew() {
+func (l *latchSet) renew(ctx context.Context) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.ended {
+	if ctx.Err() == nil {
 		l.send(op.LatchIdle, l.taken[:l.idle])
 		l.send(op.LatchRenew, l.taken[l.idle:])
-		l.renewal.Reset(latchRenewal)
 	}
 }
 
 // release releases the latches.
 func (l *latchSet) release() {
 	l.c.latched.add(l.keys, -1)
+	l.stopRenewal()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ended = true
-	l.renewal.Stop()
 	l.send(op.LatchRelease, l.taken)
 }
 

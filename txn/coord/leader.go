@@ -24,7 +24,7 @@ import (
 // covers whether each key was live, but not the times that the transaction has written or returned.
 // If the ID is not recent, the estimate is therefore compared with a fresh timestamp: that of the log
 // entry before it is proposed, or one that is requested during the validating read. If cluster time
-// has stepped or drifted, the attempt is repeated.
+// has jumped or drifted, the attempt is repeated.
 //
 // A transaction is declined if it uses another partition, a lock, a range or the history, or is too large.
 
@@ -242,19 +242,15 @@ func (l *leaderRun) validate(ctx context.Context, seen []op.ReadVersion) (readAt
 	if len(seen) == 0 {
 		return 0, nil
 	}
-	ops := make([]op.Op, len(seen))
-	for i := range seen {
-		ops[i] = &op.Version{Name: seen[i].Name}
-	}
 	ctx, cancel := context.WithTimeout(ctx, l.c.o.Retry)
 	defer cancel()
-	results, err := l.replica.Read(ctx, mvcc.Latest, ops)
+	results, err := l.replica.Read(ctx, mvcc.Latest, versionChecks(seen))
 	if err != nil {
 		return 0, errors.Join(partition.ErrNotLeader, ctx.Err())
 	}
 	for i, r := range results {
-		if r.Status != op.OK || r.TS != seen[i].TS || r.Found != seen[i].Live {
-			return 0, ErrConflict
+		if err := checkVersion(seen[i], &r); err != nil {
+			return 0, err
 		}
 		readAt = max(readAt, r.ReadAt)
 	}
@@ -295,9 +291,6 @@ func appendEffect(o *op.Effects, records []mvcc.Record, w op.Write, r mvcc.Recor
 // readNames reads names into the working set.
 func (a *atLeader) readNames(ctx context.Context, ids []op.Name) error {
 	for _, id := range ids {
-		if !writtenAsEffects(id.Space) {
-			return errDeclined
-		}
 		n, err := a.read(ctx, id)
 		if err != nil {
 			return err
@@ -345,10 +338,10 @@ func (a *atLeader) read(ctx context.Context, id op.Name) (*name, error) {
 	return n, nil
 }
 
-// writtenAsEffects reports whether the records of a name space can be read and written as they are.
-// The state machine and the leader add lease times to the others.
-func writtenAsEffects(s op.Space) bool {
-	return s == op.SpaceKey || s == op.SpaceSeq || s == op.SpaceIdem
+// hasLeaseTimes reports whether the state machine and the leader add lease times to the records of a name's
+// space. Other records can be read and written as they are.
+func hasLeaseTimes(n op.Name) bool {
+	return n.Space != op.SpaceKey && n.Space != op.SpaceSeq && n.Space != op.SpaceIdem
 }
 
 // readCurrent is Latch.Read, but waits for the transaction behind an intent.

@@ -180,7 +180,7 @@ func TestUncertainCommitSparesOtherMembers(t *testing.T) {
 	play(t, []scenario{{"in doubt", func(s *scriptedRouter) error {
 		s.serve()
 		errs := make([]error, 3)
-		queue := contention.Queue[*member]{Run: s.c.sharing.send, WeightMax: 3, Go: s.c.goBackground}
+		queue := contention.Queue[*member]{Run: s.c.sharing.send, WeightMax: 3, Go: s.c.running.Go}
 		var all sync.WaitGroup
 		for i, steps := range []string{"!slow", "!declines", "a"} {
 			all.Go(func() {

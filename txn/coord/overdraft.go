@@ -31,8 +31,8 @@ func (s *workingSet) overdraftBytes() int {
 	return min(s.pageBytes, overdraftFactor*s.limits.WorkingBytesMax)
 }
 
-// chargeStepBytes is the unit in which a Job's working set is charged. A smaller one is free.
-const chargeStepBytes = 128 << 10
+// chargeUnitBytes is the unit in which a Job's working set is charged. A smaller one is free.
+const chargeUnitBytes = 128 << 10
 
 // charge is the part of a client's memory account that covers the working set of its Job. It makes
 // concurrent large Jobs wait while they are still small.
@@ -43,7 +43,7 @@ type charge struct {
 
 // reserve waits until the client's account covers bytes of a Job's working set, up to the limit.
 func (t *tx) reserve(ctx context.Context, bytes int) error {
-	bytes = min(bytes/chargeStepBytes*chargeStepBytes, t.c.o.WorkingBytesMax)
+	bytes = min(bytes/chargeUnitBytes*chargeUnitBytes, t.c.o.WorkingBytesMax)
 	if bytes == 0 || t.set.overdraft == overdraftDenied {
 		return nil
 	}

@@ -164,11 +164,8 @@ func (t *tx) flushBuffer(ctx context.Context) error {
 
 // BeginStaging implements collection.Remote.
 func (v view) BeginStaging() (op.Timestamp, error) {
-	if v.t.steps != nil {
-		return 0, errRunsAlone
-	}
-	if v.t.leader != nil {
-		return 0, errDeclined
+	if err := v.t.needOwnSnapshot(); err != nil {
+		return 0, err
 	}
 	now, err := v.t.c.router.Now(v.ctx, 1)
 	if err != nil {

@@ -55,8 +55,8 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (Outcome, error) {
 	if out.Done {
 		c.stats.add(1, x.crossed, x.shared)
 	}
-	if j.Run == nil && c.stats.sampleDue() && firstWrite(j.Ops) >= 0 {
-		c.stats.sample(targetKeys(j.Ops, j.Watches), sampleOneIn)
+	if j.Run == nil && c.sampleDue() && firstWrite(j.Ops) >= 0 {
+		c.o.Sample(targetKeys(j.Ops, j.Watches), sampleOneIn)
 	}
 	return out, err
 }

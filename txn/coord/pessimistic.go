@@ -25,12 +25,11 @@ import (
 //
 // An optimistic transaction has a nil lockSet, which locks nothing.
 type lockSet struct {
-	t       *tx
-	expires time.Time
-	scans   []op.ScannedRange // ranges that are locked as a whole
-	locked  int
-	// stopRenewal is nil until the renewal has started.
-	stopRenewal context.CancelFunc
+	t           *tx
+	expires     time.Time
+	scans       []op.ScannedRange // ranges that are locked as a whole
+	locked      int
+	stopRenewal func() // nil unless the locks are renewed
 
 	mu     sync.Mutex        // the renewal reads the fields below
 	names  []op.Name         // names whose locks were requested, even if the grant was lost
@@ -114,7 +113,9 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 	ttl := time.Until(l.expires)
 	if l.t.rules >= op.V4 {
 		ttl = lockTTL
-		l.startRenewal()
+		if l.stopRenewal == nil {
+			l.stopRenewal = l.t.c.every(lockRenewInterval, l.renew)
+		}
 	}
 	o.TTLMilli = max(ttl.Milliseconds(), 1)
 	for {
@@ -136,29 +137,12 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 	}
 }
 
-// startRenewal renews the locks until release, unless it already does. It does not wait for one
-// renewal before the next, so a partition without a leader does not delay the others.
-func (l *lockSet) startRenewal() {
-	if l.stopRenewal != nil {
-		return
+// renew renews the locks. It does not wait for the responses, so a partition without a leader does not delay
+// the others.
+func (l *lockSet) renew(ctx context.Context) {
+	for _, o := range l.requests(op.PessimisticRenew, lockTTL) {
+		l.t.c.running.Go(func() { l.t.c.do(ctx, o) })
 	}
-	c := l.t.c
-	ctx, cancel := context.WithCancel(c.ctx)
-	l.stopRenewal = cancel
-	c.running.Go(func() {
-		ticker := time.NewTicker(lockRenewInterval)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-ticker.C:
-			}
-			for _, o := range l.requests(op.PessimisticRenew, lockTTL) {
-				c.running.Go(func() { c.do(ctx, o) })
-			}
-		}
-	})
 }
 
 // changedSince reports whether a version read after a snapshot may differ from the snapshot's. It
@@ -172,16 +156,7 @@ func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 	if at <= t.snap {
 		return nil
 	}
-	if t.set.expiresBy(at) {
-		return ErrConflict
-	}
-	var reads []op.ReadVersion
-	for _, n := range t.set.order {
-		if !n.isPage() {
-			reads = append(reads, n.seen)
-		}
-	}
-	if err := t.validateAt(ctx, reads, at, true); err != nil {
+	if err := t.validateAt(ctx, t.set.reads(), at, true); err != nil {
 		return err
 	}
 	t.snap = at

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"kahuna/internal/cluster/router"
@@ -171,7 +172,7 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op
 		}
 	}
 	out := c.router.DoFirstRun(ctx, ops, p.single[:])
-	c.stats.addWrites(ops, out, false)
+	c.countWrites(ops, out, false)
 	if err := out[len(out)-1].Err; errors.Is(err, router.ErrClusterDown) && len(out) < len(ops) {
 		c.probe(ctx, p, ops[len(out):])
 		p.markDown(c.router.Partition(ops[0].Target()), err)
@@ -198,7 +199,7 @@ func (c *Coordinator) runJoined(ctx context.Context, ops []op.Op) ([]op.Outcome,
 	for i := range results {
 		out[i].Result = results[i]
 	}
-	c.stats.addWrites(ops, out, true)
+	c.countWrites(ops, out, true)
 	return out, err
 }
 
@@ -260,20 +261,14 @@ func (c *Coordinator) probe(ctx context.Context, p *Pipeline, ops []op.Op) {
 			ids, reads = append(ids, id), append(reads, &op.TxnRead{Primary: o.Target()})
 		}
 	}
-	var noOracle error
-	asked := false
+	askOracle := sync.OnceValues(func() (op.Timestamp, error) { return c.router.Now(ctx, 1) })
 	for k, out := range c.router.Do(ctx, reads) {
-		id := ids[k]
 		if errors.Is(out.Err, router.ErrClusterDown) {
-			p.markDown(id, out.Err)
-			continue
-		}
-		if writes[id] && !asked {
-			_, noOracle = c.router.Now(ctx, 1)
-			asked = true
-		}
-		if writes[id] && noOracle != nil {
-			p.markDown(id, noOracle)
+			p.markDown(ids[k], out.Err)
+		} else if writes[ids[k]] {
+			if _, err := askOracle(); err != nil {
+				p.markDown(ids[k], err)
+			}
 		}
 	}
 }

@@ -51,7 +51,7 @@ const batchBytesMax = 512 << 10
 
 func (q *pipelineQueue) init(c *Coordinator) {
 	q.c = c
-	q.queue.Run, q.queue.Go, q.queue.WeightMax = q.run, c.goBackground, op.PipelineOpsMax
+	q.queue.Run, q.queue.Go, q.queue.WeightMax = q.run, c.running.Go, op.PipelineOpsMax
 	q.pausedUntil.Store(new(time.Time))
 }
 

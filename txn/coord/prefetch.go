@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -125,13 +126,6 @@ func (t *tx) takeSnapshot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var seen []op.ReadVersion
-	var ops []op.Op
-	for _, n := range t.set.order {
-		if !n.isPage() {
-			seen, ops = append(seen, n.seen), append(ops, &op.Version{Name: n.id})
-		}
-	}
 	var unused []op.Name
 	for key, p := range t.set.prefetched {
 		if t.set.names[key] == nil && p.out.Err == nil {
@@ -141,12 +135,10 @@ func (t *tx) takeSnapshot(ctx context.Context) error {
 	var reading sync.WaitGroup
 	reading.Go(func() { t.set.prefetched = t.c.prefetch(ctx, at, unused) })
 	defer reading.Wait()
-	for i, out := range t.c.router.ReadAt(router.WithMeter(ctx, nil), at, ops, true) {
-		if out.Err != nil {
-			return out.Err
-		}
-		if out.Status != op.OK || out.TS != seen[i].TS || out.Found != seen[i].Live {
-			return ErrConflict
+	seen := t.set.reads()
+	for i, out := range t.c.router.ReadAt(router.WithMeter(ctx, nil), at, versionChecks(seen), true) {
+		if err := cmp.Or(out.Err, checkVersion(seen[i], &out.Result)); err != nil {
+			return err
 		}
 	}
 	t.provisional, t.snap = false, at

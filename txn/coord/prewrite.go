@@ -30,7 +30,6 @@ func (t *tx) commit(ctx context.Context) (at op.Timestamp, err error) {
 	m := t.c.newCommit(ctx, t.start, p.primary, deadline)
 	// The client's next commands would have to resolve the intents of a large transaction.
 	m.commitWait = p.extra
-	t.prewritten = true
 	parallel := p.canBeParallel()
 	if parallel && len(p.onlyRead) > 0 {
 		keys := queuedKeys(targetKeys(nil, p.onlyRead))
@@ -126,7 +125,7 @@ func (p *prewrite) deadline(ctx context.Context) (op.Timestamp, error) {
 func (p *prewrite) canBeParallel() bool {
 	t, bytes := p.t, totalWeight(p.writes, p.weight)
 	for _, r := range p.onlyRead {
-		if t.rules < op.V4 || !t.protects || !writtenAsEffects(r.Name.Space) {
+		if t.rules < op.V4 || !t.protects || hasLeaseTimes(r.Name) {
 			return false
 		}
 		bytes += p.weight(op.Write{Name: r.Name})
@@ -245,9 +244,6 @@ func (p *prewrite) complete(o op.Prewrite) op.Op {
 
 // validate checks that the reads hold at the commit timestamp.
 func (p *prewrite) validate(parent context.Context, at op.Timestamp) error {
-	if p.t.set.expiresBy(at) {
-		return ErrConflict
-	}
 	ctx, cancel := context.WithTimeout(parent, p.t.c.o.Deadline+p.extra) // a later commit would be rejected
 	defer cancel()
 	err := p.t.validateAt(ctx, p.reads, at, false)

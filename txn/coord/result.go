@@ -19,7 +19,7 @@ type pendingResult struct {
 }
 
 // passedBytesMax is the size at which such an operation drops the pages that it has passed. It is also
-// the step in which the reservation grows.
+// the unit in which the reservation grows.
 const passedBytesMax = 1 << 20
 
 // Expect implements collection.Remote.

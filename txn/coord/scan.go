@@ -8,6 +8,7 @@ import (
 	"kahuna/internal/base/glob"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
 )
 
 // scan reads a page from the snapshot and merges the transaction's writes into it.
@@ -22,16 +23,16 @@ func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
 	}
 	switch { // names after the page may change without a conflict
 	case res.Next == nil:
-	case o.ByName:
-		seen.End = append(bytes.Clone(res.Next.Name), 0)
-	default:
+	case !o.ByName:
 		seen.To = *res.Next
+	case len(o.End) == 0 || bytes.Compare(res.Next.Name, o.End) < 0:
+		seen.End = append(bytes.Clone(res.Next.Name), 0)
 	}
 	if err := t.set.recordScan(seen, res.Items); err != nil {
 		return op.Result{}, err
 	}
 	for _, n := range t.set.order {
-		if n.written && inPage(o, &res, n.id) {
+		if n.written && inRange(&seen, n.id) && !filtered(o, n.id.Key) {
 			res.Items = overlay(res.Items, o, n)
 		}
 	}
@@ -63,22 +64,14 @@ func extend(s, by *op.ScannedRange) bool {
 	return true
 }
 
-// inPage reports whether a name lies in the range that a page covers.
-func inPage(o *op.Scan, res *op.Result, n op.Name) bool {
-	if n.Space != o.Space || !op.Selects(o.Prefix, n.Key) || len(o.Match) > 0 && !glob.Match(o.Match, op.ClientName(n.Key)) {
-		return false
-	}
-	at := op.Position{Slot: n.Slot(), Name: n.Key}
-	if fsm.Compare(at, o.From) < 0 || !fsm.IsEnd(o.To) && fsm.Compare(at, o.To) >= 0 {
-		return false
-	}
-	if !o.ByName {
-		return res.Next == nil || fsm.Compare(at, *res.Next) < 0
-	}
-	if c := bytes.Compare(n.Key, o.Start); c < 0 || c == 0 && o.After {
-		return false
-	}
-	return (len(o.End) == 0 || bytes.Compare(n.Key, o.End) < 0) && (res.Next == nil || bytes.Compare(n.Key, res.Next.Name) <= 0)
+// inRange reports whether a name lies in a scanned range.
+func inRange(s *op.ScannedRange, n op.Name) bool {
+	return n.Space == s.Space && fsm.InRange(n.Key, s.From, s.To) && mvcc.InRange(s, n)
+}
+
+// filtered reports whether a scan omits a key of its range.
+func filtered(o *op.Scan, key []byte) bool {
+	return len(o.Match) > 0 && !glob.Match(o.Match, op.ClientName(key)) || o.ByName && o.After && bytes.Equal(key, o.Start)
 }
 
 // overlay applies the transaction's write of a name to a page.
@@ -117,9 +110,8 @@ func (t *tx) count(ctx context.Context, o *op.Count, db op.DB) (op.Result, error
 	if err := t.set.recordScan(seen, nil); err != nil {
 		return op.Result{}, err
 	}
-	in := &op.Scan{Space: o.Space, From: o.From, To: o.To, Prefix: seen.Prefix}
 	for _, n := range t.set.order {
-		if !n.written || !inPage(in, &op.Result{}, n.id) {
+		if !n.written || !inRange(&seen, n.id) {
 			continue
 		}
 		if n.seen.Live {

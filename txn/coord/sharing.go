@@ -74,8 +74,8 @@ const (
 
 func (s *sharing) init(c *Coordinator) {
 	s.c = c
-	s.outgoing.Run, s.outgoing.Go, s.outgoing.WeightMax = s.send, c.goBackground, op.PipelineOpsMax
-	s.incoming.Run, s.incoming.Go, s.incoming.WeightMax = s.commit, c.goBackground, op.PipelineOpsMax
+	s.outgoing.Run, s.outgoing.Go, s.outgoing.WeightMax = s.send, c.running.Go, op.PipelineOpsMax
+	s.incoming.Run, s.incoming.Go, s.incoming.WeightMax = s.commit, c.running.Go, op.PipelineOpsMax
 }
 
 // serves reports whether this node can run shared jobs.
@@ -116,10 +116,8 @@ func (x *execution) share(ctx context.Context) error {
 func isKey(key []byte) bool { return len(key) > 0 }
 
 func (m *member) weight() int {
-	return batchWeight(int(m.count), len(m.steps)+totalWeight(m.keys, keyBytes))
+	return batchWeight(int(m.count), len(m.steps)+totalWeight(m.keys, func(key []byte) int { return len(key) }))
 }
-
-func keyBytes(key []byte) int { return len(key) }
 
 // stayContended keeps the keys of a job contended after it has met another in a queue. Pipelines overlap on
 // other keys each time, so theirs all become contended. Jobs in one partition are faster there, so they let

@@ -17,17 +17,13 @@ type Stats struct {
 	Conflicts uint64
 }
 
-type counters struct {
-	commits, crossing, shared, conflicts atomic.Uint64
-
-	sample func(keys [][]byte, oneIn int) // Options.Sample
-}
+type counters struct{ commits, crossing, shared, conflicts atomic.Uint64 }
 
 // sampleOneIn is the ratio of all transactions and pipelines to the sampled ones.
 const sampleOneIn = 32
 
-// sampleDue reports whether the caller should pass its keys to sample.
-func (s *counters) sampleDue() bool { return s.sample != nil && rand.N(sampleOneIn) == 0 }
+// sampleDue reports whether the caller should pass its keys to Options.Sample.
+func (c *Coordinator) sampleDue() bool { return c.o.Sample != nil && rand.N(sampleOneIn) == 0 }
 
 // Stats returns the counters.
 func (c *Coordinator) Stats() Stats {
@@ -50,8 +46,8 @@ func (s *counters) add(n int, crossing, shared bool) {
 	}
 }
 
-// addWrites counts the writes that have an outcome without an error, and samples those of a pipeline.
-func (s *counters) addWrites(ops []op.Op, out []op.Outcome, crossing bool) {
+// countWrites counts the writes that have an outcome without an error, and samples those of a pipeline.
+func (c *Coordinator) countWrites(ops []op.Op, out []op.Outcome, crossing bool) {
 	n := 0
 	for i := range out {
 		if out[i].Err == nil && !ops[i].ReadOnly() {
@@ -59,9 +55,9 @@ func (s *counters) addWrites(ops []op.Op, out []op.Outcome, crossing bool) {
 		}
 	}
 	if n > 0 {
-		s.add(n, crossing, false)
+		c.stats.add(n, crossing, false)
 	}
-	if n >= writeRunsMin && s.sampleDue() {
-		s.sample(writtenKeys(ops[:len(out)]), sampleOneIn)
+	if n >= writeRunsMin && c.sampleDue() {
+		c.o.Sample(writtenKeys(ops[:len(out)]), sampleOneIn)
 	}
 }

@@ -28,15 +28,15 @@ func statusOf(record *op.TxnState) Status { return Status{record.Status, record.
 // died or restarted, or is unreachable, and then its COMMIT finds the record and fails. Such a
 // transaction is reported as unknown once it is older than the minimum record retention.
 func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, error) {
-	q := statusQuery{txnRecord{c: c, id: start, primary: op.TxnPrimary(start)}}
+	r := txnRecord{c: c, id: start, primary: op.TxnPrimary(start)}
 	local := c.txns.lookup(start)
 	if local.State == op.TxnCommitted && !local.wrote {
-		return q.recordCommitted(ctx, local.Status)
+		return r.recordCommitted(ctx, local.Status)
 	}
 	if local.State != 0 {
 		return local.Status, nil
 	}
-	out := c.do(ctx, &op.TxnRead{Txn: start, Primary: q.primary})
+	out := c.do(ctx, &op.TxnRead{Txn: start, Primary: r.primary})
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
@@ -45,7 +45,7 @@ func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, e
 		return Status{}, err
 	}
 	if !out.Found {
-		s := q.withoutRecord(now)
+		s := r.withoutRecord(now)
 		if s.State == 0 || c.o.RemoteStatus == nil {
 			return s, nil
 		}
@@ -55,14 +55,14 @@ func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, e
 		case err == nil && remote.State == 0 && now > start.Add(gc.MinRecordRetention.Milliseconds()):
 			return Status{}, nil // a node with a shorter retention may have deleted its record
 		case err == nil && remote.State == 0:
-			return q.decide(ctx)
+			return r.decide(ctx)
 		case err == nil && remote.State == op.TxnCommitted:
-			return q.recordCommitted(ctx, remote)
+			return r.recordCommitted(ctx, remote)
 		}
 		return cmp.Or(remote, Status{State: op.TxnPending}), nil
 	}
 	if out.Txn.Status == op.TxnPending && now > out.Txn.Deadline {
-		return q.decide(ctx)
+		return r.decide(ctx)
 	}
 	return statusOf(out.Txn), nil
 }
@@ -76,35 +76,32 @@ func (c *Coordinator) lastDeadline(start op.Timestamp) op.Timestamp {
 	return start.Add((TimeoutLimit + c.o.Deadline).Milliseconds())
 }
 
-// statusQuery determines the status of one interactive transaction.
-type statusQuery struct{ txnRecord }
-
 // recordCommitted writes a committed record for a transaction that had no writes, and whose outcome
 // only its node knows. The answer then survives that node. A node that could not reach it may have
 // aborted the transaction first.
-func (q statusQuery) recordCommitted(ctx context.Context, s Status) (Status, error) {
-	now, err := q.c.router.Now(ctx, 1)
-	if err != nil || q.withoutRecord(now).State == 0 {
+func (r txnRecord) recordCommitted(ctx context.Context, s Status) (Status, error) {
+	now, err := r.c.router.Now(ctx, 1)
+	if err != nil || r.withoutRecord(now).State == 0 {
 		return s, err // too old: other nodes report it as unknown
 	}
 	// The prewrite has no writes, so it can use now as its snapshot; the ID may be below the safe
 	// point.
-	record := op.Prewrite{Txn: q.id, Primary: q.primary, AtPrimary: true, Deadline: now.Add(q.c.o.Deadline.Milliseconds())}
-	out := q.c.do(ctx, &op.PrewriteSince{Prewrite: record, Snapshot: now})
+	record := op.Prewrite{Txn: r.id, Primary: r.primary, AtPrimary: true, Deadline: now.Add(r.c.o.Deadline.Milliseconds())}
+	out := r.c.do(ctx, &op.PrewriteSince{Prewrite: record, Snapshot: now})
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
-	out = q.c.do(ctx, &op.CommitRecord{Txn: q.id, Primary: q.primary, At: s.At})
+	out = r.c.do(ctx, &op.CommitRecord{Txn: r.id, Primary: r.primary, At: s.At})
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
-	return q.decide(ctx)
+	return r.decide(ctx)
 }
 
 // decide returns the state in the record, after aborting the transaction if it has no record or is
 // overdue.
-func (q statusQuery) decide(ctx context.Context) (Status, error) {
-	state, err := q.push(ctx, ifOverdue)
+func (r txnRecord) decide(ctx context.Context) (Status, error) {
+	state, err := r.push(ctx, ifOverdue)
 	if err != nil {
 		return Status{}, err
 	}
@@ -112,11 +109,11 @@ func (q statusQuery) decide(ctx context.Context) (Status, error) {
 }
 
 // withoutRecord infers the state of a transaction without a record from its age.
-func (q statusQuery) withoutRecord(now op.Timestamp) Status {
+func (r txnRecord) withoutRecord(now op.Timestamp) Status {
 	switch {
-	case q.id == 0 || q.id > now || now > q.id.Add(q.c.o.RecordsKept.Milliseconds()):
+	case r.id == 0 || r.id > now || now > r.id.Add(r.c.o.RecordsKept.Milliseconds()):
 		return Status{}
-	case now <= q.c.lastDeadline(q.id):
+	case now <= r.c.lastDeadline(r.id):
 		return Status{State: op.TxnPending}
 	}
 	return aborted

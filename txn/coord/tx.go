@@ -42,9 +42,8 @@ type tx struct {
 	contendedKeys    [][]byte
 	prefetchTime     time.Duration // spent on reading names in advance
 
-	prewritten  bool            // intents may have been written
-	readIntents bool            // some of them on names that were only read
-	resolved    <-chan struct{} // closed when they are resolved; nil before the commit has ended
+	readIntents bool            // the commit has sent intents for names that were only read
+	resolved    <-chan struct{} // closed when the intents are resolved; nil if no commit has sent any
 }
 
 func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
@@ -98,9 +97,20 @@ func (t *tx) admit(o op.Op) error {
 		return nil
 	case needsTimestamps(o):
 		return t.NeedTimestamps()
-	case t.steps != nil && op.Is(o, op.Standalone):
+	case op.Is(o, op.Standalone):
+		return t.needOwnSnapshot()
+	case t.leader != nil && op.Size(o) > t.c.o.BytesMax:
+		return errDeclined
+	}
+	return nil
+}
+
+// needOwnSnapshot returns the error that ends a step or an attempt at the leader, and nil for any other attempt.
+func (t *tx) needOwnSnapshot() error {
+	switch {
+	case t.steps != nil:
 		return errRunsAlone
-	case t.leader != nil && (op.Is(o, op.Standalone) || op.Size(o) > t.c.o.BytesMax):
+	case t.leader != nil:
 		return errDeclined
 	}
 	return nil
@@ -281,8 +291,8 @@ func (t *tx) touchAll(ctx context.Context, ids []op.Name) error {
 
 // readNames reads names into the working set with one request.
 func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
-	if t.steps != nil && slices.ContainsFunc(fresh, func(id op.Name) bool { return !writtenAsEffects(id.Space) }) {
-		return errRunsAlone
+	if err := t.needOwnSnapshot(); err != nil && slices.ContainsFunc(fresh, hasLeaseTimes) {
+		return err
 	}
 	if t.leader != nil {
 		return t.leader.readNames(ctx, fresh)

@@ -7,9 +7,12 @@ import (
 	"kahuna/internal/op"
 )
 
-// validateAt checks that the given reads and all scanned ranges are unchanged at a timestamp. wait is
-// as in Router.ReadAt.
+// validateAt checks that the given reads and all scanned ranges are unchanged at a timestamp, and that nothing
+// that the transaction has read expires by then. wait is as in Router.ReadAt.
 func (t *tx) validateAt(ctx context.Context, reads []op.ReadVersion, at op.Timestamp, wait bool) error {
+	if t.set.expiresBy(at) {
+		return ErrConflict
+	}
 	for attempt := 1; ; attempt++ {
 		ops := t.validationOps(reads, at)
 		if len(ops) == 0 {
@@ -40,6 +43,23 @@ func (t *tx) validationOps(reads []op.ReadVersion, at op.Timestamp) (ops []op.Op
 		}
 	}
 	return ops
+}
+
+// versionChecks returns the reads whose results checkVersion compares with the versions seen.
+func versionChecks(seen []op.ReadVersion) []op.Op {
+	ops := make([]op.Op, len(seen))
+	for i := range seen {
+		ops[i] = &op.Version{Name: seen[i].Name}
+	}
+	return ops
+}
+
+// checkVersion returns ErrConflict unless the result of an op.Version is the version seen.
+func checkVersion(seen op.ReadVersion, r *op.Result) error {
+	if r.Status != op.OK || r.TS != seen.TS || r.Found != seen.Live {
+		return ErrConflict
+	}
+	return nil
 }
 
 // splitRange splits a range at partition boundaries.

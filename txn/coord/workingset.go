@@ -223,16 +223,18 @@ func (s *workingSet) expireAt(at op.Timestamp) {
 	s.earliestExpiry = op.EarlierExpiry(s.earliestExpiry, at)
 }
 
-// keys returns the keys of the names in the working set.
-func (s *workingSet) keys() [][]byte {
-	keys := make([][]byte, 0, len(s.order))
+// reads returns the versions that the transaction has read. A key stands for its pages.
+func (s *workingSet) reads() (seen []op.ReadVersion) {
 	for _, n := range s.order {
 		if !n.isPage() {
-			keys = append(keys, n.id.Key)
+			seen = append(seen, n.seen)
 		}
 	}
-	return keys
+	return seen
 }
+
+// keys returns the keys of the names in the working set.
+func (s *workingSet) keys() [][]byte { return targetKeys(nil, s.reads()) }
 
 // writtenKeys returns the keys of the written names that clients know, which excludes those of receipts.
 func (s *workingSet) writtenKeys() (keys [][]byte) {
