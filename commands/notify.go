@@ -106,8 +106,8 @@ func (h *Handler) Changed(changes []mvcc.Change) {
 	}
 }
 
-// inTimestampOrder sorts changes without modifying its argument. The state machine applies a group of
-// steps key by key, and only their timestamps tell their order.
+// inTimestampOrder sorts changes without modifying its argument. The state machine applies the steps of a
+// shared commit key by key, and only their timestamps tell their order.
 func inTimestampOrder(changes []mvcc.Change) []mvcc.Change {
 	compare := func(a, b mvcc.Change) int { return cmp.Compare(a.Record.TS, b.Record.TS) }
 	if slices.IsSortedFunc(changes, compare) {

@@ -119,11 +119,11 @@ func KeysAddedSince(r Reader, at op.Timestamp, selected func(key []byte) bool) (
 // commit at or below a timestamp.
 func CheckIntents(r Reader, sp op.Space, from, to op.Position, prefix []byte, upTo op.Timestamp) error {
 	lo, hi := storage.Bounds(storage.KindIntent, sp, from, to)
-	return r.WalkLive(lo, hi, 0, func(key, _ []byte) (step storage.Step, err error) {
+	return r.WalkLive(lo, hi, 0, func(key, _ []byte) (visit storage.Visit, err error) {
 		n, err := storage.ParseIntent(key)
 		if err == nil && op.Selects(prefix, n.Key) {
 			err = checkIntent(r, n, 0, upTo)
 		}
-		return step, err
+		return visit, err
 	})
 }

@@ -80,7 +80,7 @@ type collection struct {
 	kept *historyRow // its newest unfiled version at or below the safe point, unless that is cur
 }
 
-func (c *collection) version(n op.Name, v historyRow) (step, error) {
+func (c *collection) version(n op.Name, v historyRow) (move, error) {
 	if v.first {
 		if err := c.leave(); err != nil || c.full {
 			return stop, err

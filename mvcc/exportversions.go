@@ -57,7 +57,7 @@ func (a *At) visitSince(n op.Name, current stored, since op.Timestamp, fn func(R
 // recorded in the version that it hides, so the scan includes the newest version at or below since.
 func (a *At) visitRest(n op.Name, current stored, since, upTo op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
 	more = true
-	step := func(s stored) (next bool, err error) {
+	visit := func(s stored) (next bool, err error) {
 		if since < s.flushedAt && s.flushedAt <= upTo {
 			more, err = fn(s.flushTombstone().Record, false)
 		}
@@ -69,11 +69,11 @@ func (a *At) visitRest(n op.Name, current stored, since, upTo op.Timestamp, fn f
 		return more, err
 	}
 	if current.TS <= upTo {
-		next, err := step(current)
+		next, err := visit(current)
 		if err != nil || !next {
 			return more, err
 		}
 	}
-	err = scanHistory(a.r, n, upTo, step)
+	err = scanHistory(a.r, n, upTo, visit)
 	return more, err
 }

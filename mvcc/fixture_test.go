@@ -265,14 +265,14 @@ func never(op.Name) bool { return false }
 // everywhere is the position at both ends of a whole space.
 var everywhere op.Position
 
-func (m memory) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+func (m memory) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
 	return m.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) {
 		step, err := fn(key, value)
 		return step.To, !step.Stop, err
 	})
 }
 
-func (f *faulty) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+func (f *faulty) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
 	if f.fails() {
 		return errInjected
 	}

@@ -69,8 +69,8 @@ func (f *flushReader) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, v
 	return f.r.Scan(lo, hi, reverse, keysOnly, func(key, value []byte) (bool, error) { return fn(key, f.flushes.WithFlushTime(key, value)) })
 }
 
-func (f *flushReader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
-	return f.r.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) { return fn(key, f.flushes.WithFlushTime(key, value)) })
+func (f *flushReader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
+	return f.r.WalkLive(lo, hi, at, func(key, value []byte) (storage.Visit, error) { return fn(key, f.flushes.WithFlushTime(key, value)) })
 }
 
 // flushedBy reports whether a flush hides the version at a timestamp, which may be Latest.

@@ -58,7 +58,7 @@ type finder struct {
 	kept *historyRow
 }
 
-func (f *finder) version(n op.Name, v historyRow) (step, error) {
+func (f *finder) version(n op.Name, v historyRow) (move, error) {
 	if v.first {
 		if err := f.leave(); err != nil {
 			return stop, err

@@ -32,10 +32,10 @@ type historyRow struct {
 	newerRev uint64 // see historyScanner
 }
 
-type step int
+type move int
 
 const (
-	nextVersion step = iota
+	nextVersion move = iota
 	nextName         // skip the name's remaining versions
 	stop
 )
@@ -46,7 +46,7 @@ const newerMax = 64
 
 // run calls fn for every version. If it reaches max, it returns the position at which to resume.
 // next is nil if the scan reached the end or fn stopped it.
-func (w *historyScanner) run(lo, hi []byte, fn func(n op.Name, v historyRow) (step, error)) (next *op.Position, err error) {
+func (w *historyScanner) run(lo, hi []byte, fn func(n op.Name, v historyRow) (move, error)) (next *op.Position, err error) {
 	for lo != nil {
 		from := lo
 		lo = nil

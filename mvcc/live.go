@@ -9,13 +9,13 @@ import (
 
 // walkCurrent is Reader.WalkLive over current records. If fn returns a key, the walk skips to it.
 func walkCurrent(r Reader, lo, hi []byte, at op.Timestamp, fn func(n op.Name, value []byte) (to []byte, more bool, err error)) error {
-	return r.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) {
+	return r.WalkLive(lo, hi, at, func(key, value []byte) (storage.Visit, error) {
 		n, err := storage.ParseCurrent(key)
 		if err != nil {
-			return storage.Step{}, err
+			return storage.Visit{}, err
 		}
 		to, more, err := fn(n, value)
-		return stepAfter(value, to, more), err
+		return visitOf(value, to, more), err
 	})
 }
 
@@ -31,10 +31,10 @@ func scanCurrent(r Reader, lo, hi []byte, stop func(next op.Name) bool, fn func(
 	})
 }
 
-// stepAfter returns the step of a walk that has read an encoded current record.
-func stepAfter(value, to []byte, more bool) storage.Step {
+// visitOf returns the Visit of a walk that has read an encoded current record.
+func visitOf(value, to []byte, more bool) storage.Visit {
 	_, dead := Tombstone(value)
-	return storage.Step{To: to, Stop: !more, Dead: dead, Live: !dead}
+	return storage.Visit{To: to, Stop: !more, Dead: dead, Live: !dead}
 }
 
 // Tombstone returns the timestamp of an encoded current record that is a tombstone without an intent.

@@ -12,26 +12,26 @@ import (
 // the call.
 func (a *At) ScanNames(lo, hi []byte, want func(op.Name) (yes, more bool), fn func(op.Name, Record) (more bool, err error)) error {
 	var current []byte
-	return a.r.WalkLive(lo, hi, a.Now(), func(key, _ []byte) (step storage.Step, err error) {
+	return a.r.WalkLive(lo, hi, a.Now(), func(key, _ []byte) (visit storage.Visit, err error) {
 		n, err := storage.ParseName(key)
 		if err != nil {
-			return step, err
+			return visit, err
 		}
 		if yes, more := want(n); !yes || !more {
-			return storage.Step{Stop: !more}, nil
+			return storage.Visit{Stop: !more}, nil
 		}
 		current = storage.AppendCurrent(current[:0], n)
 		value, ok, err := a.r.Get(current)
 		if err != nil {
-			return step, err
+			return visit, err
 		}
 		if !ok && op.Tagged(n.Key) {
-			return step, nil // the entry of a legacy name; see storage.Snapshot.WalkTagged
+			return visit, nil // the entry of a legacy name; see storage.Snapshot.WalkTagged
 		}
 		if !ok {
-			return step, ErrDamaged // every other indexed name has a current record
+			return visit, ErrDamaged // every other indexed name has a current record
 		}
 		more, err := a.visitCurrent(n, value, fn)
-		return stepAfter(value, nil, more), err
+		return visitOf(value, nil, more), err
 	})
 }

@@ -26,8 +26,8 @@ func (c counted) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value 
 	})
 }
 
-func (c counted) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
-	return c.Snapshot.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) {
+func (c counted) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
+	return c.Snapshot.WalkLive(lo, hi, at, func(key, value []byte) (storage.Visit, error) {
 		*c.keys++
 		return fn(key, value)
 	})

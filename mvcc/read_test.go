@@ -238,8 +238,8 @@ type visits struct {
 	keys int
 }
 
-func (v *visits) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
-	return v.memory.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) {
+func (v *visits) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
+	return v.memory.WalkLive(lo, hi, at, func(key, value []byte) (storage.Visit, error) {
 		v.keys++
 		return fn(key, value)
 	})

@@ -49,7 +49,7 @@ type Reader interface {
 	Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (more bool, err error)) error
 	// WalkLive is a forward Scan in which fn may skip ahead. It may omit the names that were deleted at
 	// or below a timestamp (see storage.DeadSpans). hi must not be empty.
-	WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error
+	WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error
 }
 
 // UnfiledReader is a Reader that can scan without the filed versions, which need no collection.

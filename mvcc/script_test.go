@@ -117,7 +117,7 @@ func (p *player) operation(w mvcc.Writer, commands []string) (string, error) {
 func (p *player) one(command string, a *viewtest.Args) (string, error) {
 	defer a.End()
 	if command == "step" {
-		p.work.Step()
+		p.work.Advance()
 		return "at " + viewtest.Time(p.work.Now()), nil
 	}
 	n := parseName(a.Word())

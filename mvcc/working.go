@@ -60,8 +60,8 @@ func (w *Working) ResetRange(r Reader, now op.Timestamp, n int) {
 	w.expiry = 0
 }
 
-// Step advances to the next operation's timestamp.
-func (w *Working) Step() { w.now = min(w.now+1, w.end) }
+// Advance moves to the next operation's timestamp.
+func (w *Working) Advance() { w.now = min(w.now+1, w.end) }
 
 // Now returns the timestamp of the running operation.
 func (w *Working) Now() op.Timestamp { return w.now }

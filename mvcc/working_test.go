@@ -63,7 +63,7 @@ func TestWorkingRange(t *testing.T) {
 		f.check(err)
 		f.equal(name, fmt.Sprint(seen.TS, seen.Live), fmt.Sprint(1, name != "due"))
 		times = append(times, w.Now(), w.EarliestExpiry())
-		w.Step()
+		w.Advance()
 	}
 	f.equal("timestamps and earliest expiries", times, "[10 0 11 30 12 20 12 20]")
 	f.change(&w, "a=123 b=12345 a=1")

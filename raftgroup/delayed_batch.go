@@ -16,7 +16,7 @@ import (
 // the others receive them slightly later in larger batches. A message with one entry costs both
 // sides about as much as one with fifty.
 //
-// The choice affects only latency. If a fast follower hangs, an entry waits for delayStep before
+// The choice affects only latency. If a fast follower hangs, an entry waits for delayPause before
 // the others get it, or twice that if it just missed their last message.
 type followerSpeeds struct {
 	mu sync.Mutex
@@ -32,10 +32,10 @@ type speed struct {
 }
 
 const (
-	delayStep = 2 * time.Millisecond
-	// delayStepsMax is how many times a batch waits for delayStep while the quorum does not need
+	delayPause = 2 * time.Millisecond
+	// delayPausesMax is how many times a batch waits for delayPause while the quorum does not need
 	// its follower.
-	delayStepsMax = 5
+	delayPausesMax = 5
 	// A batch with this many entries or bytes is sent without delay.
 	delayEntriesMax = 64
 	delayBytesMax   = 256 << 10
@@ -46,8 +46,8 @@ func (t *groupTransport) delayNonQuorum(to raft.ServerAddress, req *raft.AppendE
 	if len(req.Entries) >= delayEntriesMax || entryBytes(req.Entries) >= delayBytesMax {
 		return
 	}
-	for range delayStepsMax {
-		if !t.speeds.mayDelay(string(to), t.g.voters.load()) || !clock.Pause(t.ctx, delayStep) {
+	for range delayPausesMax {
+		if !t.speeds.mayDelay(string(to), t.g.voters.load()) || !clock.Pause(t.ctx, delayPause) {
 			return
 		}
 	}

@@ -74,9 +74,9 @@ func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
 	return c
 }
 
-// work runs step, which serves the connection, and then ends the connection, unless step parked it. A parked connection belongs
+// work runs serve, which serves the connection, and then ends the connection, unless serve parked it. A parked connection belongs
 // to the goroutine that resumes it.
-func (c *conn) work(step func() error) {
+func (c *conn) work(serve func() error) {
 	owned := true
 	defer func() {
 		if owned {
@@ -85,7 +85,7 @@ func (c *conn) work(step func() error) {
 		}
 	}()
 	defer c.recovered("connection")
-	err := step()
+	err := serve()
 	if err == errParked {
 		owned = false
 		return

@@ -29,8 +29,8 @@ type output struct {
 	pushedBytes atomic.Int64   // the size of pushed and of the data that pushLoop is writing
 }
 
-// writeStepBytes is how much a client must accept within Config.WriteTimeout.
-const writeStepBytes = 1 << 20
+// writeChunkBytes is how much a client must accept within Config.WriteTimeout.
+const writeChunkBytes = 1 << 20
 
 // hold makes pushed data wait for the next send.
 func (o *output) hold() {
@@ -168,13 +168,13 @@ func (o *output) takePushed(data []byte) []byte {
 	return data
 }
 
-// write sends data in steps, each within the write timeout. The caller must have the right to
+// write sends data in chunks, each within the write timeout. The caller must have the right to
 // write.
 func (o *output) write(data []byte) error {
 	for len(data) > 0 {
-		step := data[:min(len(data), writeStepBytes)]
+		chunk := data[:min(len(data), writeChunkBytes)]
 		o.armWrite()
-		n, err := o.conn.sink.Write(step)
+		n, err := o.conn.sink.Write(chunk)
 		o.conn.srv.count.bytesOut.Add(int64(n))
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			o.dropSlow("closed a slow client: it did not read its replies within the write timeout")

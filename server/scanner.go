@@ -47,14 +47,14 @@ type scanner struct {
 // protocol error.
 func (g *scanner) scan(l *Limits) {
 	for g.err == nil && len(g.frames) < l.PipelineCommands && g.bytes < l.PipelineBytes {
-		if !g.step(l) {
+		if !g.transition(l) {
 			return
 		}
 	}
 }
 
-// step makes one transition. It returns false if it needs more bytes or found an error.
-func (g *scanner) step(l *Limits) bool {
+// transition moves to the next state. It returns false if it needs more bytes or found an error.
+func (g *scanner) transition(l *Limits) bool {
 	switch {
 	case g.argc == 0:
 		return g.begin(l)

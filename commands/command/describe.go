@@ -74,26 +74,26 @@ func (c *Row) describeKeys(w *resp.Writer) {
 	}
 }
 
-// keySearch returns the two steps that find the key at index first, or with rest all remaining keys.
+// keySearch returns the two rules that find the key at index first, or with rest all remaining keys.
 func (c *Row) keySearch(first int, rest bool) (begin, find Map) {
-	step := func(kind string, spec Map) Map { return Map{{"type", kind}, {"spec", spec}} }
+	rule := func(kind string, spec Map) Map { return Map{{"type", kind}, {"spec", spec}} }
 	last := c.LastKey
 	switch {
 	case !rest:
 		last = 0
 	case c.NumKeysAt > 0:
-		return step("index", Map{{"index", c.NumKeysAt}}),
-			step("keynum", Map{{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}})
+		return rule("index", Map{{"index", c.NumKeysAt}}),
+			rule("keynum", Map{{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}})
 	case c.StreamsAt > 0:
-		return step("keyword", Map{{"keyword", "STREAMS"}, {"startfrom", c.StreamsAt}}),
-			step("range", Map{{"lastkey", -1}, {"keystep", 1}, {"limit", 2}})
+		return rule("keyword", Map{{"keyword", "STREAMS"}, {"startfrom", c.StreamsAt}}),
+			rule("range", Map{{"lastkey", -1}, {"keystep", 1}, {"limit", 2}})
 	case c.OptionKey != nil:
-		return step("unknown", nil), step("unknown", nil)
+		return rule("unknown", nil), rule("unknown", nil)
 	case last > 0:
 		last -= first
 	}
-	return step("index", Map{{"index", first}}),
-		step("range", Map{{"lastkey", last}, {"keystep", c.Step}, {"limit", 0}})
+	return rule("index", Map{{"index", first}}),
+		rule("range", Map{{"lastkey", last}, {"keystep", c.Step}, {"limit", 0}})
 }
 
 // accessIn returns the access flags of the i-th key of a command line.

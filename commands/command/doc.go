@@ -7,7 +7,7 @@
 //     sends the operations of pipelined commands to the Backend in one call. A request with several
 //     operations is atomic.
 //   - A Local function, for replies that need no partition (PING, CLIENT ID).
-//   - A Run function, for commands with several steps (SCAN, RENAME). It works through a Call, so
+//   - A Run function, for commands with several operations (SCAN, RENAME). It works through a Call, so
 //     the same code runs directly on the partitions and inside a transaction.
 //   - A Block function, for commands that may wait (BLPOP). Transactions use Ops or Run instead.
 package command

@@ -152,7 +152,7 @@ func ErrorText(err error) string {
 	return "UNCERTAIN " + OneLine(stripPackageNames(withoutPromise(err.Error())))
 }
 
-// withoutPromise removes from the text of an uncertain error what a joined error has said about its own step.
+// withoutPromise removes from the text of an uncertain error what a joined error has said about its own call.
 func withoutPromise(text string) string { return strings.ReplaceAll(text, router.Unchanged, "") }
 
 // packageNames lists the prefixes of internal errors. They help in logs but mean nothing to

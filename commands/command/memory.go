@@ -54,8 +54,8 @@ func (c *Client) GrowReply(ctx context.Context, bytes int) error {
 		return ReplyTooLarge(limit)
 	}
 	// A buffer that grows is in memory twice. Rounding keeps most calls from taking a lock.
-	const step = memory.FreeBytes
-	return c.Memory.Reserve(ctx, memory.Reply, (2*bytes+step-1)/step*step)
+	const unit = memory.FreeBytes
+	return c.Memory.Reserve(ctx, memory.Reply, (2*bytes+unit-1)/unit*unit)
 }
 
 // ReplyLimiter limits a reply that is much larger than the results it is made from.

@@ -301,8 +301,8 @@ func page(ctx context.Context, c *command.Call, o op.Scan, at command.AsOfTime) 
 // orderedPage reads the next non-empty page, or the last one, and reports whether more follow.
 func orderedPage(ctx context.Context, c *command.Call, o op.Scan) ([]op.Item, bool, error) {
 	for {
-		step := o
-		r, err := c.One(ctx, &step)
+		read := o
+		r, err := c.One(ctx, &read)
 		if err != nil {
 			return nil, false, err
 		}

@@ -136,7 +136,7 @@ type transfer struct {
 func (m *transfer) run(ctx context.Context, c *command.Call) error {
 	var moved, found bool
 	err := c.Transact(ctx, func(tx *command.Call) (err error) {
-		moved, found, err = m.step(ctx, tx)
+		moved, found, err = m.attempt(ctx, tx)
 		return err
 	})
 	switch {
@@ -148,7 +148,7 @@ func (m *transfer) run(ctx context.Context, c *command.Call) error {
 	return c.ReplyUnless(moved, err)
 }
 
-func (m *transfer) step(ctx context.Context, tx *command.Call) (moved, found bool, err error) {
+func (m *transfer) attempt(ctx context.Context, tx *command.Call) (moved, found bool, err error) {
 	keys, err := tx.All(ctx, []op.Op{&op.GetRaw{Key: m.from}, &op.GetRaw{Key: m.to}})
 	switch {
 	case err != nil || !keys[0].Found:

@@ -114,7 +114,7 @@ func (*EndFlush) Kind() Kind   { return KindEndFlush }
 func (*EndFlush) Target() Name { return Name{} }
 func (o *EndFlush) size() int  { return headBytes + nameSize(o.Target()) }
 
-// Collect runs one step of MVCC GC on a range: it deletes versions that no read at or above the
+// Collect runs one pass of MVCC GC on a range: it deletes versions that no read at or above the
 // safe point can see. Result: Int is the number of versions deleted. Next is the position to resume
 // from, or nil when the range is done.
 type Collect struct {
@@ -130,7 +130,7 @@ func (o *Collect) span() (from, to Position) { return o.From, o.To }
 func (o *Collect) size() int                 { return headBytes + spanSize(o.From, o.To) }
 
 // CollectFrom is a Collect that starts at a Name.Sub of the key at From, for a key with more holder
-// records than one step can examine. Result: as for Collect, and Value is the Sub at which to resume.
+// records than one pass can examine. Result: as for Collect, and Value is the Sub at which to resume.
 type CollectFrom struct {
 	Collect
 	Sub []byte

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// learnRows is the number of rows and spans that one step of Learn visits.
+	// learnRows is the number of rows and spans that one pass of Learn visits.
 	learnRows = 4096
-	// learnKeyBytesMax bounds the keys that may be set during one step. Beyond it the step learns
+	// learnKeyBytesMax bounds the keys that may be set during one pass. Beyond it the pass learns
 	// nothing.
 	learnKeyBytesMax = 1 << 20
 	// deadRowsMin is the shortest run of deleted names that is worth a seek.
@@ -22,7 +22,7 @@ const (
 	namesPerProbe = 8
 )
 
-// Learning describes a step of Learn.
+// Learning describes a pass of Learn.
 type Learning struct {
 	KeyRange
 	// Tombstone returns the timestamp of an encoded current record that is a tombstone without an
@@ -37,15 +37,15 @@ type Learning struct {
 // continue, or nil at the end, and the number of dead rows that it could not cover. Only one
 // goroutine may call it.
 func (d *DeadSpans) Learn(l Learning) (next []byte, uncovered int, err error) {
-	step := d.beginStep(l)
+	pass := d.beginPass(l)
 	snap := d.store.Snapshot()
 	defer snap.Close()
-	next, err = step.read(snap)
-	return next, d.endStep(step, next, err == nil), err
+	next, err = pass.read(snap)
+	return next, d.endPass(pass, next, err == nil), err
 }
 
-// learnStep is the state of one call of Learn.
-type learnStep struct {
+// learnPass is the state of one call of Learn.
+type learnPass struct {
 	Learning
 	rowsMax float64
 	visited int
@@ -60,16 +60,16 @@ type learnStep struct {
 	uncovered float64
 
 	// DeadSpans.mu guards the fields below. written lists the keys in the range that were set since
-	// the step began.
+	// the pass began.
 	written      [][]byte
 	writtenBytes int
 	overflowed   bool
 }
 
-func (d *DeadSpans) beginStep(l Learning) *learnStep {
+func (d *DeadSpans) beginPass(l Learning) *learnPass {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.learning = &learnStep{
+	d.learning = &learnPass{
 		Learning: l, rowsMax: max(deadRowsCut, d.rows/deadSpansWanted),
 		open: &deadSpan{lo: bytes.Clone(l.Lo)}, chained: true,
 	}
@@ -77,7 +77,7 @@ func (d *DeadSpans) beginStep(l Learning) *learnStep {
 }
 
 // set records a key that a commit sets.
-func (s *learnStep) set(key []byte) {
+func (s *learnPass) set(key []byte) {
 	if s.overflowed || !(span{lo: s.Lo, hi: s.Hi}).holds(key) {
 		return
 	}
@@ -86,7 +86,7 @@ func (s *learnStep) set(key []byte) {
 }
 
 // read builds the spans, and returns the first key that it has not examined.
-func (s *learnStep) read(snap *Snapshot) (next []byte, err error) {
+func (s *learnPass) read(snap *Snapshot) (next []byte, err error) {
 	if snap.ended != nil {
 		return nil, snap.ended
 	}
@@ -110,7 +110,7 @@ func (s *learnStep) read(snap *Snapshot) (next []byte, err error) {
 		}
 		return nil, true, err
 	})
-	if next != nil && s.open != nil { // The next step may continue the run.
+	if next != nil && s.open != nil { // The next pass may continue the run.
 		s.open.hi, s.chained = next, true
 	}
 	s.endRun()
@@ -118,7 +118,7 @@ func (s *learnStep) read(snap *Snapshot) (next []byte, err error) {
 }
 
 // classify reports whether a row belongs to a deleted name, and the timestamp of the deletion.
-func (s *learnStep) classify(snap *Snapshot, key, value []byte, marker bool) (at op.Timestamp, dead bool, err error) {
+func (s *learnPass) classify(snap *Snapshot, key, value []byte, marker bool) (at op.Timestamp, dead bool, err error) {
 	if marker {
 		return 0, true, nil
 	}
@@ -149,7 +149,7 @@ func (s *learnStep) classify(snap *Snapshot, key, value []byte, marker bool) (at
 }
 
 // add extends the current run by the dead rows in [lo, hi).
-func (s *learnStep) add(lo, hi []byte, rows float64, newest op.Timestamp) {
+func (s *learnPass) add(lo, hi []byte, rows float64, newest op.Timestamp) {
 	s.visited, s.unprobed = s.visited+1, 0
 	if s.open != nil && s.open.rows > 0 && s.open.rows+rows > s.rowsMax {
 		s.open.hi = bytes.Clone(lo)
@@ -163,7 +163,7 @@ func (s *learnStep) add(lo, hi []byte, rows float64, newest op.Timestamp) {
 }
 
 // endRun keeps the open span if it is worth it.
-func (s *learnStep) endRun() {
+func (s *learnPass) endRun() {
 	switch open := s.open; {
 	case open == nil:
 	case open.rows >= deadRowsMin || s.chained && open.rows > 0:
@@ -174,9 +174,9 @@ func (s *learnStep) endRun() {
 	s.open, s.chained = nil, false
 }
 
-// endStep replaces the spans in the range that a step has read. It returns the number of dead rows
+// endPass replaces the spans in the range that a pass has read. It returns the number of dead rows
 // that are not covered.
-func (d *DeadSpans) endStep(s *learnStep, next []byte, complete bool) (uncovered int) {
+func (d *DeadSpans) endPass(s *learnPass, next []byte, complete bool) (uncovered int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.learning = nil

@@ -67,7 +67,7 @@ func TestBatchScansTheWholeNameIndex(t *testing.T) {
 		learn(t, s, Learning{KeyRange: r})
 		b, visited := s.NewBatch(), 0
 		b.Set([]byte("elsewhere"), nil)
-		must(t, b.WalkLive(r.Lo, r.Hi, 9, func(_, _ []byte) (Step, error) { visited++; return Step{}, nil }))
+		must(t, b.WalkLive(r.Lo, r.Hi, 9, func(_, _ []byte) (Visit, error) { visited++; return Visit{}, nil }))
 		b.Discard()
 		if want := []int{0, 100}[i]; visited != want {
 			t.Errorf("a scan of kind %c visits %d rows, want %d", r.Lo[0], visited, want)

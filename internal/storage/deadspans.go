@@ -171,8 +171,8 @@ type DeadSpans struct {
 	list      deadList
 	rows      float64 // the sum over list
 	holeBytes int     // the sum over list
-	// learning is the step of Learn that is in progress, or nil.
-	learning *learnStep
+	// learning is the pass of Learn that is in progress, or nil.
+	learning *learnPass
 }
 
 const (

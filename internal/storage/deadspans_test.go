@@ -71,7 +71,7 @@ func learn(t *testing.T, s *Store, l Learning) {
 // skipping.
 func visible(t *testing.T, snap *Snapshot, r KeyRange, at op.Timestamp, skip bool) (keys []string) {
 	t.Helper()
-	visit := func(key, value []byte) (step Step, err error) {
+	visit := func(key, value []byte) (step Visit, err error) {
 		if n, nameErr := ParseName(key); nameErr == nil {
 			value, _, err = snap.Get(AppendCurrent(nil, n))
 		}
@@ -79,7 +79,7 @@ func visible(t *testing.T, snap *Snapshot, r KeyRange, at op.Timestamp, skip boo
 		if !dead || deleted > at {
 			keys = append(keys, string(key))
 		}
-		return Step{Dead: dead, Live: !dead}, err
+		return Visit{Dead: dead, Live: !dead}, err
 	}
 	if skip {
 		must(t, snap.WalkLive(r.Lo, r.Hi, at, visit))
@@ -202,11 +202,11 @@ func TestBatchSeesItsWriteInADeadSpan(t *testing.T) {
 	defer b.Discard()
 	b.Set(AppendCurrent(nil, numberedName(50)), nil)
 	live := 0
-	must(t, b.WalkLive(r.Lo, r.Hi, 9, func(_, value []byte) (Step, error) {
+	must(t, b.WalkLive(r.Lo, r.Hi, 9, func(_, value []byte) (Visit, error) {
 		if len(value) == 0 {
 			live++
 		}
-		return Step{}, nil
+		return Visit{}, nil
 	}))
 	if live != 1 {
 		t.Errorf("the batch sees %d live names, want 1", live)

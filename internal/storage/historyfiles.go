@@ -122,7 +122,7 @@ func (h *historyFiles) wake() { notify.Send(h.changed) }
 func (h *historyFiles) compactLoop() {
 	defer close(h.stopped)
 	for h.Err() == nil {
-		worked, err := h.step()
+		worked, err := h.compactOnce()
 		if err != nil && !errors.Is(err, ErrClosed) {
 			_ = h.fatal.raise(err)
 		}
@@ -137,9 +137,9 @@ func (h *historyFiles) compactLoop() {
 	}
 }
 
-func (h *historyFiles) step() (worked bool, err error) {
+func (h *historyFiles) compactOnce() (worked bool, err error) {
 	defer h.recoverPanic(nil, &err)
-	return h.compactor.Step()
+	return h.compactor.Compact()
 }
 
 // verify is a pass of scrubLoop over the files.

@@ -20,7 +20,7 @@ type mergeIterator struct {
 
 	key, value []byte
 	marker     bool   // key is deleted; see span.markers
-	passed     []byte // the key whose older versions step is passing
+	passed     []byte // the key whose older versions advanceBase is passing
 	err        error
 	keep       func([]byte) error
 }
@@ -68,7 +68,7 @@ func (m *mergeIterator) seek() {
 func (m *mergeIterator) next() bool {
 	for {
 		if m.moved {
-			m.step()
+			m.advanceBase()
 			m.moved = false
 		}
 		m.err = m.it.Check()
@@ -110,11 +110,11 @@ func (m *mergeIterator) wants(w *write) bool {
 	return !m.view.hides(w)
 }
 
-// nearVersions is how many versions of one key step passes before it seeks.
+// nearVersions is how many versions of one key advanceBase passes before it seeks.
 const nearVersions = 16
 
-// step moves the Badger iterator to the next key.
-func (m *mergeIterator) step() {
+// advanceBase moves the Badger iterator to the next key.
+func (m *mergeIterator) advanceBase() {
 	if !m.span.markers {
 		m.it.Next()
 		return
@@ -156,7 +156,7 @@ func (m *mergeIterator) pass(key []byte) {
 	}
 }
 
-// nearKeys is how many keys skip steps over before it seeks, which costs much more than a step.
+// nearKeys is how many keys skip steps over before it seeks, which costs much more than an advance.
 const nearKeys = 3
 
 // skip positions a forward iterator so that next returns the first key at or after to.

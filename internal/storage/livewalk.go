@@ -9,8 +9,8 @@ import (
 // deadRowsWanted is the run of deleted names from which a scan asks for a range to be learned.
 const deadRowsWanted = deadRowsMin + namesPerProbe
 
-// Step is what the callback of WalkLive has found, and how the walk continues.
-type Step struct {
+// Visit is what the callback of WalkLive has found, and how the walk continues.
+type Visit struct {
 	// To, if it is not nil, makes the walk continue at the first key at or after it.
 	To   []byte
 	Stop bool
@@ -22,16 +22,16 @@ type Step struct {
 // WalkLive is Walk for a caller that ignores the names which were deleted at or below a timestamp.
 // It may omit their current records and their entries in the name index. hi must not be empty.
 // It reports to DeadSpans the long runs of deleted names that it could not skip.
-func (r *reader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Step, error)) error {
+func (r *reader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Visit, error)) error {
 	runs := runFinder{dead: r.s.buffer.dead}
 	defer runs.report()
 	visit := func(key, value []byte, marker bool) (_ []byte, _ bool, err error) {
-		step := Step{Dead: true}
+		visit := Visit{Dead: true}
 		if !marker {
-			step, err = fn(key, value)
+			visit, err = fn(key, value)
 		}
-		runs.visited(key, &step)
-		return step.To, !step.Stop, err
+		runs.visited(key, &visit)
+		return visit.To, !visit.Stop, err
 	}
 	return r.withView(func(v view) error {
 		w := skipper{own: r.own, hi: hi, at: at, skipped: runs.skipped}
@@ -105,11 +105,11 @@ func (f *runFinder) skipped(lo, _ []byte, _ float64, _ op.Timestamp) {
 	}
 }
 
-func (f *runFinder) visited(key []byte, step *Step) {
+func (f *runFinder) visited(key []byte, visit *Visit) {
 	switch {
-	case step.Live || step.To != nil:
+	case visit.Live || visit.To != nil:
 		f.start, f.rows = f.start[:0], 0
-	case step.Dead:
+	case visit.Dead:
 		if len(f.start) == 0 {
 			f.start = append(f.start, key...)
 		}
@@ -121,7 +121,7 @@ func (f *runFinder) visited(key []byte, step *Step) {
 		}
 		f.wanted.Hi = append(append(f.wanted.Hi[:0], key...), 0)
 	}
-	if step.To != nil {
+	if visit.To != nil {
 		f.report() // Learning must not read more than the scan has.
 	}
 }

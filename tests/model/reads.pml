@@ -23,7 +23,7 @@
 #include "guards.h"
 
 byte clock;
-byte floor[2];   /* an entry needs a timestamp above the reads and the entries of its partition */
+byte highest[2];   /* an entry needs a timestamp above the reads and the entries of its partition */
 byte version[2]; /* the timestamp of the other writer's version, or 0 */
 byte foreign[2]; /* the timestamp of the other writer's intent, or 0 */
 bool own[2];     /* the transaction's intents */
@@ -32,7 +32,7 @@ byte seen[2];    /* the versions that the transaction has read */
 byte serialAt;   /* its timestamp, once it has replied with a result */
 
 inline allocate(ts) { atomic { clock++; ts = clock } }
-inline raise(k, ts) { floor[k] = MAX(floor[k], ts) }
+inline raise(k, ts) { highest[k] = MAX(highest[k], ts) }
 
 #define VISIBLE(k, ts) (version[k] <= ts -> version[k] : 0)
 #define BLOCKED(k, ts) (foreign[k] != 0 && foreign[k] < ts)
@@ -44,8 +44,8 @@ again:
 	atomic {
 		!own[k];
 		if
-		:: ts <= floor[k] -> ts = 0; goto again
-		:: else -> floor[k] = ts
+		:: ts <= highest[k] -> ts = 0; goto again
+		:: else -> highest[k] = ts
 		fi;
 		if
 		:: version[k] = ts; goto done
@@ -78,8 +78,8 @@ again:
 	allocate(ts);
 	atomic {
 		if
-		:: ts <= floor[k] -> ts = 0; goto again
-		:: else -> floor[k] = ts
+		:: ts <= highest[k] -> ts = 0; goto again
+		:: else -> highest[k] = ts
 		fi;
 		if
 		:: version[k] > snap && ON(GUARD_NEWER_VERSION)

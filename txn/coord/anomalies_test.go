@@ -22,7 +22,7 @@ func TestDirtyWrite(t *testing.T) {
 		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
 		finish := w.begun(set(b, "2"), set(a, "2"))
-		w.steps.once("decide", func() error {
+		w.hooks.once("decide", func() error {
 			if err := finish(); !errors.Is(err, coord.ErrConflict) {
 				w.t.Errorf("writing over an intent ends with %v", err)
 			}
@@ -45,7 +45,7 @@ func TestDirtyRead(t *testing.T) {
 		a, b := w.keys[0], w.keys[1]
 		read := make(chan op.Outcome, 1)
 		decided := false
-		w.steps.once("decide", func() error {
+		w.hooks.once("decide", func() error {
 			go func() {
 				out := w.must(get(a))[0]
 				if !decided {
@@ -72,7 +72,7 @@ func TestAbortedRead(t *testing.T) {
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, "0"))
 		read := make(chan op.Outcome, 1)
-		w.steps.once("decide", func() error {
+		w.hooks.once("decide", func() error {
 			go func() { read <- w.must(get(a))[0] }()
 			time.Sleep(100 * time.Millisecond)
 			return fmt.Errorf("%w: as if the leader were gone", router.ErrClusterDown)
@@ -93,7 +93,7 @@ func TestLostUpdate(t *testing.T) {
 		incr := func(k string) op.Op { return &op.Incr{Key: []byte(k), Delta: 1} }
 		for _, other := range [][]op.Op{{incr(a)}, {incr(a), incr(b)}, {set(a, "7"), &op.Delete{Key: []byte(a)}}} {
 			w.must(set(a, "0"), set(b, "0"))
-			w.steps.once("prewrite", func() error { w.commit(other...); return nil })
+			w.hooks.once("prewrite", func() error { w.commit(other...); return nil })
 			w.conflict(incr(a), incr(b))
 		}
 		w.want(w.values(a, b), "-", "0")
@@ -148,7 +148,7 @@ func skew(t *testing.T, before bool) {
 			}
 			committed := 0
 			finish := w.begun(get(a), get(b), set(b, "2"), set(c, "2"))
-			w.steps.once(step, func() error {
+			w.hooks.once(step, func() error {
 				if err := finish(); err == nil {
 					committed++
 				}
@@ -157,7 +157,7 @@ func skew(t *testing.T, before bool) {
 			if _, err := transact(w.c, get(a), get(b), set(a, "1")); err == nil {
 				committed++
 			}
-			w.steps.set(nil, nil)
+			w.hooks.set(nil, nil)
 			if committed > 1 || committed == 0 && step != "check" { // at that step each may block the other
 				w.t.Errorf("at %s: %d of two committed that each saw the other's name untouched", step, committed)
 			}
@@ -178,12 +178,12 @@ func phantom(t *testing.T, changes []op.Op, looks ...op.Op) {
 		for _, look := range looks {
 			for _, change := range changes {
 				for _, step := range []string{"prewrite", "check"} {
-					w.steps.once(step, func() error { w.commit(change, set(w.keys[2], "x")); return nil })
+					w.hooks.once(step, func() error { w.commit(change, set(w.keys[2], "x")); return nil })
 					w.conflict(look, set(w.keys[0], "1"))
 					w.must(set("p3", step), &op.Delete{Key: []byte("p77")})
 				}
 			}
-			w.steps.once("prewrite", func() error { w.commit(set("r", "1"), set(w.keys[2], "x")); return nil })
+			w.hooks.once("prewrite", func() error { w.commit(set("r", "1"), set(w.keys[2], "x")); return nil })
 			if _, all := look.(*op.Count); all {
 				continue
 			}
@@ -214,7 +214,7 @@ func TestSnapshotSeesAllOrNothing(t *testing.T) {
 		for _, step := range []string{"prewrite", "check", "decide", "resolve", "forget"} {
 			w.must(set(a, "0"), set(b, "0"))
 			read := make(chan []string, 2)
-			w.steps.once(step, func() error {
+			w.hooks.once(step, func() error {
 				for _, keys := range [][]op.Op{{get(a), get(b)}, {get(b), get(a)}} {
 					snap, _, err := w.other.Snapshot(ctx, 0)
 					if err != nil {
@@ -239,7 +239,7 @@ func TestSnapshotSeesAllOrNothing(t *testing.T) {
 				}
 				n++
 			}
-			w.steps.set(nil, nil)
+			w.hooks.set(nil, nil)
 		}
 		if n != 10 {
 			w.t.Errorf("%d snapshots were read", n)
@@ -257,7 +257,7 @@ func TestSnapshotOfHalfResolved(t *testing.T) {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		w.steps.set(func(step string, ops []op.Op) error {
+		w.hooks.set(func(step string, ops []op.Op) error {
 			switch {
 			case step == "resolve" && len(ops) > 1:
 				w.n.Router().Do(ctx, ops[:1])
@@ -286,7 +286,7 @@ func TestSnapshotOfHalfResolved(t *testing.T) {
 // A key created by a committed transaction is counted before its intent is resolved.
 func TestCountSeesWhatIsCommitted(t *testing.T) {
 	scripted(t, func(w *world) {
-		w.steps.set(func(step string, _ []op.Op) error {
+		w.hooks.set(func(step string, _ []op.Op) error {
 			if step == "resolve" {
 				return router.ErrClusterDown
 			}
@@ -306,7 +306,7 @@ func TestPushBeatsCommit(t *testing.T) {
 	scripted(t, func(w *world) {
 		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
-		w.steps.once("decide", func() error {
+		w.hooks.once("decide", func() error {
 			time.Sleep(options().Deadline + time.Second)
 			w.want(w.values(b), "-")
 			return nil
@@ -321,7 +321,7 @@ func TestCommitAfterDeadline(t *testing.T) {
 	scripted(t, func(w *world) {
 		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
-		w.steps.once("decide", func() error { time.Sleep(options().Deadline + time.Millisecond); return nil })
+		w.hooks.once("decide", func() error { time.Sleep(options().Deadline + time.Millisecond); return nil })
 		w.conflict(set(a, "1"), set(b, "1"))
 		w.want(w.values(a, b), "-", "-")
 	})
@@ -332,7 +332,7 @@ func TestCommitBeatsPush(t *testing.T) {
 	scripted(t, func(w *world) {
 		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
-		w.steps.set(nil, func(step string, ops []op.Op) error {
+		w.hooks.set(nil, func(step string, ops []op.Op) error {
 			if step != "decide" {
 				return nil
 			}
@@ -355,7 +355,7 @@ func TestLatePrewriteAfterAbort(t *testing.T) {
 	scripted(t, func(w *world) {
 		w.twoPhase()
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
-		w.steps.set(func(step string, ops []op.Op) error {
+		w.hooks.set(func(step string, ops []op.Op) error {
 			if step != "prewrite" {
 				return nil
 			}
@@ -382,7 +382,7 @@ func TestReaderOfAnOldTransactionWaits(t *testing.T) {
 		x.do(set(a, "1"), set(b, "1"))
 		time.Sleep(30 * time.Second)
 		read := make(chan string, 1)
-		w.steps.set(func(step string, ops []op.Op) error {
+		w.hooks.set(func(step string, ops []op.Op) error {
 			if step == "prewrite" {
 				if out := w.n.Router().Try(context.Background(), ops[1:]); !out[0].Done {
 					w.t.Errorf("the other partition's prewrite: %+v", out[0])
@@ -427,7 +427,7 @@ func TestExpiryBetweenSnapshotAndCommit(t *testing.T) {
 			&op.AppendTo{Key: []byte("short"), Value: []byte("x"), MaxBytes: 100},
 		} {
 			w.must(&op.Set{Key: []byte("short"), Value: []byte("1"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 100}})
-			w.steps.once("prewrite", func() error { time.Sleep(150 * time.Millisecond); return nil })
+			w.hooks.once("prewrite", func() error { time.Sleep(150 * time.Millisecond); return nil })
 			w.conflict(look, set(w.keys[0], "1"), set(w.keys[1], "1"))
 			w.want(w.values(w.keys[0], "short"), "-", "-")
 		}
@@ -471,7 +471,7 @@ func TestPagesAreCheckedTogether(t *testing.T) {
 			w.must(set(fmt.Sprintf("job%02d", i), "x"))
 		}
 		checks := 0
-		w.steps.set(func(step string, ops []op.Op) error {
+		w.hooks.set(func(step string, ops []op.Op) error {
 			if step == "check" {
 				checks += len(ops)
 			}

@@ -38,10 +38,10 @@ func (w *leading) onReplica(key string, run func(tx coord.Doer, attempt int) err
 func TestGuardsAtTheLeader(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
-		w := &leading{world: &world{t: t, n: n, steps: &steps{Router: n.Router()}}, replica: n.Replica(1)}
+		w := &leading{world: &world{t: t, n: n, hooks: &hookedRouter{Router: n.Router()}}, replica: n.Replica(1)}
 		o := coord.DefaultOptions()
 		o.Shipper = n.Router().Shipper()
-		w.c = coord.New(w.steps, o)
+		w.c = coord.New(w.hooks, o)
 		defer w.c.Close()
 		w.must(set("k", "1"))
 		w.testWhatIsDeclined()
@@ -159,7 +159,7 @@ func (w *leading) testPages() {
 	for range 8 {
 		w.must(&op.ListPush{Key: []byte("list"), Elements: [][]byte{make([]byte, 4000)}})
 	}
-	counted := w.steps.count()
+	counted := w.hooks.count()
 	res, _ := w.onReplica("list", func(tx coord.Doer, _ int) error {
 		out := tx.Do(w.t.Context(), []op.Op{&op.ListRange{Key: []byte("list"), Stop: -1}})[0]
 		if size := op.ResultSize(&out.Result); size < 8*4000 {
@@ -198,7 +198,7 @@ func (w *leading) testBusyKey() {
 // Each step has a version of its own.
 func (w *leading) testSteps() {
 	step := coord.Step{Keys: byteKeys("n"), Run: func(tx coord.Doer) ([]byte, error) { return []byte("OK"), add(tx, "n") }}
-	counted := w.steps.count()
+	counted := w.hooks.count()
 	replies, err := w.c.RunSteps(w.t.Context(), new(coord.Pipeline), []coord.Step{step, step, step}, true)
 	versions := w.must(&op.History{Key: []byte("n"), Limit: 10})[0].Items
 	if len(replies) != 3 || err != nil || len(versions) != 3 || counted("prewrite") > 0 {

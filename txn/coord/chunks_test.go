@@ -38,7 +38,7 @@ func scriptedLarge(t *testing.T, script func(w *world)) {
 		defer w.other.Close()
 		defer w.c.Close()
 		script(w)
-		w.steps.set(nil, nil)
+		w.hooks.set(nil, nil)
 		clustertest.AwaitIdle(t, n)
 	})
 }
@@ -67,7 +67,7 @@ func TestLimitIgnoresLayout(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		o := options()
 		o.NamesMax = 8
-		c := coord.New(w.steps, o)
+		c := coord.New(w.hooks, o)
 		defer c.Close()
 		for _, tag := range []string{"{one}", ""} {
 			var ops []op.Op
@@ -90,7 +90,7 @@ func TestLimitIgnoresLayout(t *testing.T) {
 func TestUnlistedIntentsAreResolved(t *testing.T) {
 	scriptedLarge(t, func(w *world) {
 		prewrites := 0
-		w.steps.set(func(step string, ops []op.Op) error {
+		w.hooks.set(func(step string, ops []op.Op) error {
 			if step == "prewrite" {
 				if prewrites++; prewrites == 3 {
 					return router.ErrParted
@@ -137,7 +137,7 @@ func TestReadValuesAreEvicted(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		o := options()
 		o.WorkingBytesMax = 64 << 10
-		c := coord.New(w.steps, o)
+		c := coord.New(w.hooks, o)
 		defer c.Close()
 		value := strings.Repeat("x", 40<<10)
 		w.must(set("a", value), set("b", value), set("c", value))

@@ -71,11 +71,11 @@ func TestWatchBrokenDuringCommit(t *testing.T) {
 		a, b := w.keys[0], w.keys[1]
 		o := options()
 		o.Direct = false
-		bySnapshot := coord.New(w.steps, o)
+		bySnapshot := coord.New(w.hooks, o)
 		defer bySnapshot.Close()
 		for _, step := range []string{"prewrite", "check"} {
 			v := w.must(&op.Version{Name: op.Key([]byte(a))})[0]
-			w.steps.once(step, func() error { w.must(set(a, step)); return nil })
+			w.hooks.once(step, func() error { w.must(set(a, step)); return nil })
 			_, done, err := bySnapshot.Atomic(context.Background(), []op.Op{set(b, "new")}, []op.ReadVersion{{Name: op.Key([]byte(a)), TS: v.TS, Live: v.Found}})
 			if done && err == nil {
 				w.t.Errorf("broken at %s, and the transaction is done", step)
@@ -90,11 +90,11 @@ func TestRetries(t *testing.T) {
 	scripted(t, func(w *world) {
 		o := options()
 		o.Retry = time.Second
-		c := coord.New(w.steps, o)
+		c := coord.New(w.hooks, o)
 		defer c.Close()
 		a, b, n := w.keys[0], w.keys[1], 0
 		incr := &op.Incr{Key: []byte(a), Delta: 1}
-		w.steps.set(func(step string, _ []op.Op) error {
+		w.hooks.set(func(step string, _ []op.Op) error {
 			if step != "prewrite" {
 				return nil
 			}
@@ -180,7 +180,7 @@ func TestLeasesExpireDuringTransaction(t *testing.T) {
 		}
 		held := locks[0]
 		w.primaryLast()
-		w.steps.once("commit", func() error {
+		w.hooks.once("commit", func() error {
 			time.Sleep(1500 * time.Millisecond)
 			for _, l := range locks[1:] {
 				if out := w.must(&op.LockInfo{Name: l.Name})[0]; out.Found {
@@ -202,7 +202,7 @@ func TestNoRevVersions(t *testing.T) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		o := options()
 		o.Retry = time.Second
-		c := coord.New(w.steps, o)
+		c := coord.New(w.hooks, o)
 		defer c.Close()
 		norev := func(v string) op.Op { return &op.Set{Key: []byte(a), Value: []byte(v), NoRev: true} }
 		for _, look := range []op.Op{get(a), &op.Scan{Space: op.SpaceKey, Limit: 10}, &op.Count{Space: op.SpaceKey}} {
@@ -278,7 +278,7 @@ func TestLargeNamesAreReadInParts(t *testing.T) {
 	scripted(t, func(w *world) {
 		o := options()
 		o.WorkingBytesMax = 1 << 20
-		c := coord.New(w.steps, o)
+		c := coord.New(w.hooks, o)
 		defer c.Close()
 		var gets []op.Op
 		for i := range 400 {
@@ -286,7 +286,7 @@ func TestLargeNamesAreReadInParts(t *testing.T) {
 			gets = append(gets, get(fmt.Sprint(i)))
 		}
 		read := 0
-		w.steps.set(func(_ string, ops []op.Op) error {
+		w.hooks.set(func(_ string, ops []op.Op) error {
 			if _, ok := ops[0].(*op.Version); ok {
 				read = max(read, len(ops))
 			}
@@ -306,7 +306,7 @@ func TestPastSnapshotsSkipOracle(t *testing.T) {
 			w.t.Fatal(err)
 		}
 		asked, down := 0, errors.New("no clock")
-		w.steps.set(func(step string, _ []op.Op) error {
+		w.hooks.set(func(step string, _ []op.Op) error {
 			if step != "now" {
 				return nil
 			}

@@ -34,7 +34,7 @@ func TestDirectProtectsWhatItRead(t *testing.T) {
 		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, "0"))
-		w.steps.once("commit", func() error {
+		w.hooks.once("commit", func() error {
 			if out := w.tried(set(a, "2")); out.Status != op.Conflict {
 				w.t.Errorf("what the transaction has read was written: %+v", out)
 			}
@@ -70,7 +70,7 @@ func TestDirectIsSeenWhole(t *testing.T) {
 			}
 			return nil
 		}
-		w.steps.set(before, after)
+		w.hooks.set(before, after)
 		if _, err := w.atomic(set(a, "1"), set(b, "1")); err != nil {
 			w.t.Fatal(err)
 		}
@@ -83,7 +83,7 @@ func TestDirectTooLate(t *testing.T) {
 		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
 		for _, late := range []time.Duration{time.Millisecond, time.Second} {
-			w.steps.once("commit", func() error {
+			w.hooks.once("commit", func() error {
 				time.Sleep(options().Deadline + late)
 				if late == time.Second {
 					w.want(w.values(b), "-")
@@ -104,7 +104,7 @@ func TestDirectAbortAfterUncertainCommit(t *testing.T) {
 		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
 		var late []op.Op
-		w.steps.set(func(step string, ops []op.Op) error {
+		w.hooks.set(func(step string, ops []op.Op) error {
 			if step != "commit" {
 				return nil
 			}
@@ -130,7 +130,7 @@ func TestDirectRecordDeletedBeforeRecovery(t *testing.T) {
 	scripted(t, func(w *world) {
 		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
-		w.steps.set(nil, func(step string, ops []op.Op) error {
+		w.hooks.set(nil, func(step string, ops []op.Op) error {
 			if step != "commit" {
 				return nil
 			}
@@ -151,7 +151,7 @@ func TestDirectExpiry(t *testing.T) {
 		w.primaryLast()
 		short := w.keys[1]
 		w.must(&op.Set{Key: []byte(short), Value: []byte("1"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 100}})
-		w.steps.once("commit", func() error { time.Sleep(150 * time.Millisecond); return nil })
+		w.hooks.once("commit", func() error { time.Sleep(150 * time.Millisecond); return nil })
 		if _, err := w.atomic(set(w.keys[0], "1"), get(short)); !errors.Is(err, coord.ErrConflict) {
 			w.t.Error(err)
 		}
@@ -169,7 +169,7 @@ func TestDirectWatches(t *testing.T) {
 				value := fmt.Sprint(i, step)
 				v := w.must(&op.Version{Name: op.Key([]byte(watched))})[0]
 				broken := false
-				w.steps.once(step, func() error { broken = w.tried(set(watched, "other")).Status == op.OK; return nil })
+				w.hooks.once(step, func() error { broken = w.tried(set(watched, "other")).Status == op.OK; return nil })
 				_, done, err := w.c.Atomic(context.Background(), []op.Op{set(a, value), set(b, value)},
 					[]op.ReadVersion{{Name: op.Key([]byte(watched)), TS: v.TS, Live: v.Found}})
 				if err != nil || done == broken {
@@ -248,7 +248,7 @@ func TestDirectLeavesNoIntents(t *testing.T) {
 		w.primaryLast()
 		next := &op.SeqNext{Name: []byte(w.keys[1]), Count: 1, Idem: []byte("once"), IdemMilli: 60000}
 		for _, why := range []error{router.ErrTryAgain, coord.ErrConflict} {
-			w.steps.once("commit", func() error { return why })
+			w.hooks.once("commit", func() error { return why })
 			if _, err := w.atomic(set(w.keys[0], "1"), next); !errors.Is(err, why) {
 				w.t.Error(err)
 			}

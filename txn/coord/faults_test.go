@@ -17,10 +17,10 @@ import (
 	"kahuna/txn/coord"
 )
 
-// fault is a failure injected at one step of a transaction.
+// fault is a failure injected at one phase of a transaction.
 type fault struct {
 	name  string
-	after bool  // the step takes effect first
+	after bool  // the phase takes effect first
 	err   error // returned to the caller
 	dead  bool  // the coordinator stops
 }
@@ -39,7 +39,7 @@ var faults = []fault{
 // ways lists the ways to run the transaction. start is 0 if it has no status.
 var ways = []struct {
 	name string
-	// commit is the step that commits the transaction, and push follows if pushAfter is uncertain.
+	// commit is the phase that commits the transaction, and push follows if pushAfter is uncertain.
 	commit, pushAfter string
 	run               func(w *world, c *coord.Coordinator) (start op.Timestamp, err error)
 }{
@@ -87,9 +87,9 @@ func (w *world) stepByStep(c *coord.Coordinator, o coord.BeginOptions) (op.Times
 	return x.Start(), s.commit()
 }
 
-// For any fault at any step, the transaction is atomic, its result and status are true, and nothing
+// For any fault at any phase, the transaction is atomic, its result and status are true, and nothing
 // is left behind.
-func TestFaultAtEveryStep(t *testing.T) {
+func TestFaultInEveryPhase(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
 	for way := range ways {
 		for _, partitions := range []int{4, 16} {
@@ -109,10 +109,10 @@ func faultAtEveryStep(t *testing.T, way, partitions int) {
 		w := newWorld(t, n)
 		defer w.other.Close()
 		hit := 0
-		for _, step := range []string{"now", "run", "lock", "confirm", "prepare", "commit", "prewrite", "check", "decide", "push", "resolve", "forget", "release"} {
+		for _, phase := range []string{"now", "run", "lock", "confirm", "prepare", "commit", "prewrite", "check", "decide", "push", "resolve", "forget", "release"} {
 			for _, f := range faults {
 				for nth := 1; nth <= 2; nth++ {
-					if w.withFault(way, step, f, nth) {
+					if w.withFault(way, phase, f, nth) {
 						hit++
 					}
 				}
@@ -125,8 +125,8 @@ func faultAtEveryStep(t *testing.T, way, partitions int) {
 	})
 }
 
-// withFault injects a fault into the nth call of a step, and reports whether that call was reached.
-func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
+// withFault injects a fault into the nth call of a phase, and reports whether that call was reached.
+func (w *world) withFault(way int, phase string, f fault, nth int) (met bool) {
 	a, b, c := w.keys[0], w.keys[1], w.keys[2]
 	w.must(set(a, "0"), set(b, "0"), set(c, "0"))
 	var mu sync.Mutex // background goroutines call the same hooks
@@ -138,7 +138,7 @@ func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 			if dead {
 				return errDead
 			}
-			if at == step && after == f.after {
+			if at == phase && after == f.after {
 				if seen++; seen == nth {
 					met, dead = true, f.dead
 					done = after && at == ways[way].commit
@@ -148,16 +148,16 @@ func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 			return nil
 		}
 	}
-	w.steps.set(hook(false), hook(true))
-	if step == "push" { // reached only when another step fails
+	w.hooks.set(hook(false), hook(true))
+	if phase == "push" { // reached only when another phase fails
 		w.failFirst(ways[way].pushAfter, hook)
 	}
-	tc := coord.New(w.steps, options())
+	tc := coord.New(w.hooks, options())
 	start, err := ways[way].run(w, tc)
 	time.Sleep(10 * time.Millisecond)
 	tc.Close()
-	w.steps.set(nil, nil)
-	what := fmt.Sprintf("%s %s (%d)", step, f.name, nth)
+	w.hooks.set(nil, nil)
+	what := fmt.Sprintf("%s %s (%d)", phase, f.name, nth)
 	w.truthful(what, err, f.dead, done)
 	if start > 0 {
 		w.checkStatus(what, start)
@@ -175,11 +175,11 @@ func (w *world) checkStatus(what string, start op.Timestamp) {
 	}
 }
 
-// failFirst makes the first call for a step fail, on top of other hooks.
-func (w *world) failFirst(step string, hook func(after bool) func(string, []op.Op) error) {
+// failFirst makes the first call for a phase fail, on top of other hooks.
+func (w *world) failFirst(phase string, hook func(after bool) func(string, []op.Op) error) {
 	failed, before := false, hook(false)
-	w.steps.set(func(at string, ops []op.Op) error {
-		if at == step && !failed {
+	w.hooks.set(func(at string, ops []op.Op) error {
+		if at == phase && !failed {
 			failed = true
 			return fmt.Errorf("%w: injected", router.ErrUncertain)
 		}

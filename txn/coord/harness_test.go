@@ -17,16 +17,16 @@ import (
 	"kahuna/txn/coord"
 )
 
-// steps is a Router with hooks that observe, delay or fail a call, or drop its response.
-type steps struct {
+// hookedRouter is a Router with hooks that observe, delay or fail a call, or drop its response.
+type hookedRouter struct {
 	*router.Router
 	mu     sync.Mutex
-	before func(step string, ops []op.Op) error
-	after  func(step string, ops []op.Op) error
+	before func(phase string, ops []op.Op) error
+	after  func(phase string, ops []op.Op) error
 }
 
-// stepOf returns the protocol step that a call belongs to.
-func stepOf(ops []op.Op) string {
+// phaseOf returns the protocol phase that a call belongs to.
+func phaseOf(ops []op.Op) string {
 	if len(ops) == 0 {
 		return "run"
 	}
@@ -53,24 +53,24 @@ func stepOf(ops []op.Op) string {
 	return "run"
 }
 
-func (s *steps) hooks() (before, after func(string, []op.Op) error) {
+func (s *hookedRouter) current() (before, after func(string, []op.Op) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.before, s.after
 }
 
 // set sets the hooks; nil for none.
-func (s *steps) set(before, after func(string, []op.Op) error) {
+func (s *hookedRouter) set(before, after func(string, []op.Op) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.before, s.after = before, after
 }
 
-// once runs f before the first call of a step.
-func (s *steps) once(step string, f func() error) {
+// once runs f before the first call of a phase.
+func (s *hookedRouter) once(phase string, f func() error) {
 	done := false
 	s.set(func(at string, _ []op.Op) error {
-		if at != step || done {
+		if at != phase || done {
 			return nil
 		}
 		done = true
@@ -86,35 +86,35 @@ func failed(ops []op.Op, err error) []op.Outcome {
 	return out
 }
 
-func (s *steps) call(step string, ops []op.Op, run func() []op.Outcome) []op.Outcome {
-	before, after := s.hooks()
+func (s *hookedRouter) call(phase string, ops []op.Op, run func() []op.Outcome) []op.Outcome {
+	before, after := s.current()
 	if before != nil {
-		if err := before(step, ops); err != nil {
+		if err := before(phase, ops); err != nil {
 			return failed(ops, err)
 		}
 	}
 	out := run()
 	if after != nil {
-		if err := after(step, ops); err != nil {
+		if err := after(phase, ops); err != nil {
 			return failed(ops, err)
 		}
 	}
 	return out
 }
 
-func (s *steps) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	return s.call(stepOf(ops), ops, func() []op.Outcome { return s.Router.Do(ctx, ops) })
+func (s *hookedRouter) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	return s.call(phaseOf(ops), ops, func() []op.Outcome { return s.Router.Do(ctx, ops) })
 }
 
-func (s *steps) Try(ctx context.Context, ops []op.Op) []op.Outcome {
-	return s.call(stepOf(ops), ops, func() []op.Outcome { return s.Router.Try(ctx, ops) })
+func (s *hookedRouter) Try(ctx context.Context, ops []op.Op) []op.Outcome {
+	return s.call(phaseOf(ops), ops, func() []op.Outcome { return s.Router.Try(ctx, ops) })
 }
 
-func (s *steps) ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
-	return s.call(stepOf(ops), ops, func() []op.Outcome { return s.Router.ReadAt(ctx, at, ops, wait) })
+func (s *hookedRouter) ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
+	return s.call(phaseOf(ops), ops, func() []op.Outcome { return s.Router.ReadAt(ctx, at, ops, wait) })
 }
 
-func (s *steps) Now(ctx context.Context, n int) (ts op.Timestamp, err error) {
+func (s *hookedRouter) Now(ctx context.Context, n int) (ts op.Timestamp, err error) {
 	out := s.call("now", []op.Op{&op.Get{}}, func() []op.Outcome {
 		ts, err = s.Router.Now(ctx, n)
 		return make([]op.Outcome, 1)
@@ -122,11 +122,11 @@ func (s *steps) Now(ctx context.Context, n int) (ts op.Timestamp, err error) {
 	return ts, errors.Join(err, out[0].Err)
 }
 
-// world is a node with two coordinators. The one under test uses a steps router.
+// world is a node with two coordinators. The one under test uses a hookedRouter.
 type world struct {
 	t     *testing.T
 	n     *node.Node
-	steps *steps
+	hooks *hookedRouter
 	c     *coord.Coordinator
 	other *coord.Coordinator
 	keys  []string // in distinct partitions where possible
@@ -158,7 +158,7 @@ func scriptedOn(t *testing.T, numbers []int, script func(w *world)) {
 				defer w.other.Close()
 				defer func() { w.c.Close() }()
 				script(w)
-				w.steps.set(nil, nil)
+				w.hooks.set(nil, nil)
 				clustertest.AwaitIdle(t, n)
 			})
 		})
@@ -166,8 +166,8 @@ func scriptedOn(t *testing.T, numbers []int, script func(w *world)) {
 }
 
 func newWorld(t *testing.T, n *node.Node) *world {
-	w := &world{t: t, n: n, steps: &steps{Router: n.Router()}}
-	w.c = coord.New(w.steps, options())
+	w := &world{t: t, n: n, hooks: &hookedRouter{Router: n.Router()}}
+	w.c = coord.New(w.hooks, options())
 	o := options()
 	o.Abandoned = n.GC().AbandonedTransactions
 	w.other = coord.New(n.Router(), o)
@@ -185,7 +185,7 @@ func (w *world) reconfigure(change func(*coord.Options)) {
 	o := options()
 	change(&o)
 	w.c.Close()
-	w.c = coord.New(w.steps, o)
+	w.c = coord.New(w.hooks, o)
 }
 
 // twoPhase makes the coordinator under test commit every snapshot transaction in two phases.

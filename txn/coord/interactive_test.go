@@ -131,7 +131,7 @@ func TestOversizedStepDropsItsReads(t *testing.T) {
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		opts := options()
 		opts.WorkingBytesMax = 1 << 20
-		c := coord.New(w.steps, opts)
+		c := coord.New(w.hooks, opts)
 		defer c.Close()
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, strings.Repeat("x", 600<<10)), set(b, strings.Repeat("x", 600<<10)), set("c", "1"))
@@ -164,7 +164,7 @@ func TestFailedStepsAreUndone(t *testing.T) {
 		}
 		w.want([]string{x.text(a), x.text(b), x.text(c)}, "1", "1", "-")
 		failed := false
-		w.steps.set(func(step string, _ []op.Op) error {
+		w.hooks.set(func(step string, _ []op.Op) error {
 			if step != "run" || failed {
 				return nil
 			}
@@ -206,9 +206,9 @@ func TestTimeouts(t *testing.T) {
 		y := w.begin(w.c, o) // times out while a read waits for another transaction
 		other := w.begin(w.other, coord.BeginOptions{})
 		other.do(set(a, "2"), set(b, "2"))
-		w.steps.set(nil, nil)
+		w.hooks.set(nil, nil)
 		done := make(chan error, 1)
-		w.steps.set(func(step string, _ []op.Op) error {
+		w.hooks.set(func(step string, _ []op.Op) error {
 			if step == "run" {
 				time.Sleep(time.Second)
 			}
@@ -229,7 +229,7 @@ func TestTimeoutDuringCommit(t *testing.T) {
 		a, b := w.keys[0], w.keys[1]
 		x := w.begin(w.c, coord.BeginOptions{Timeout: 300 * time.Millisecond})
 		x.do(set(a, "1"), set(b, "1"))
-		w.steps.once("decide", func() error { time.Sleep(500 * time.Millisecond); return nil })
+		w.hooks.once("decide", func() error { time.Sleep(500 * time.Millisecond); return nil })
 		x.mustCommit()
 		w.want(w.values(a, b), "1", "1")
 	})
@@ -390,14 +390,14 @@ func TestUncertainCommit(t *testing.T) {
 				return nil
 			}
 			if done {
-				w.steps.set(nil, lost)
+				w.hooks.set(nil, lost)
 			} else {
-				w.steps.set(lost, nil)
+				w.hooks.set(lost, nil)
 			}
 			if err := x.commit(); !errors.Is(err, router.ErrUncertain) {
 				w.t.Errorf("commit: %v", err)
 			}
-			w.steps.set(nil, nil)
+			w.hooks.set(nil, nil)
 			time.Sleep(3 * time.Second)
 			want, value := "aborted", "0"
 			if done {
@@ -416,7 +416,7 @@ func TestRecordDeletedBeforeRecovery(t *testing.T) {
 	scripted(t, func(w *world) {
 		w.twoPhase()
 		a, b := w.keys[0], w.keys[1]
-		w.steps.set(nil, func(step string, ops []op.Op) error {
+		w.hooks.set(nil, func(step string, ops []op.Op) error {
 			if step != "decide" {
 				return nil
 			}

@@ -19,13 +19,13 @@ import (
 // runOn runs operations as a Job that declares the first one's key, and reports whether it prewrote.
 func (w *world) runOn(o coord.Options, ops ...op.Op) (prewritten bool) {
 	w.t.Helper()
-	c := coord.New(w.steps, o)
+	c := coord.New(w.hooks, o)
 	defer c.Close()
-	w.steps.once("prewrite", func() error {
+	w.hooks.once("prewrite", func() error {
 		prewritten = true
 		return nil
 	})
-	defer w.steps.set(nil, nil)
+	defer w.hooks.set(nil, nil)
 	_, err := c.Run(context.Background(), &coord.Job{Keys: [][]byte{ops[0].Target().Key}, Run: func(tx coord.Doer) error {
 		return tx.Do(context.Background(), ops)[len(ops)-1].Err
 	}})

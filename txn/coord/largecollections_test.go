@@ -82,7 +82,7 @@ func TestStagedCopyMustCommitInTime(t *testing.T) {
 	onLargeStore(t, false, func(t *testing.T, n *node.Node, _ *coord.Coordinator) {
 		large := setField("h", "f", string(make([]byte, 1<<20)))
 		clustertest.Do(t, n, large)
-		r := &slowStaging{Router: n.Router()}
+		r := &slowCopy{Router: n.Router()}
 		c := coord.New(r, coord.DefaultOptions())
 		defer c.Close()
 		defer clustertest.AwaitIdle(t, n) // Close would interrupt the clean-up.
@@ -100,16 +100,16 @@ func TestStagedCopyMustCommitInTime(t *testing.T) {
 	})
 }
 
-// slowStaging makes it seem that a staging began collection.StagingMilli ago.
-type slowStaging struct {
+// slowCopy makes it seem that a staged copy began collection.StagedLifetimeMilli ago.
+type slowCopy struct {
 	*router.Router
 	late bool // applies to the next timestamp
 }
 
-func (r *slowStaging) Now(ctx context.Context, n int) (op.Timestamp, error) {
+func (r *slowCopy) Now(ctx context.Context, n int) (op.Timestamp, error) {
 	now, err := r.Router.Now(ctx, n)
 	if r.late {
-		r.late, now = false, now.Add(-collection.StagingMilli)
+		r.late, now = false, now.Add(-collection.StagedLifetimeMilli)
 	}
 	return now, err
 }

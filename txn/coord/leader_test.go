@@ -16,7 +16,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Leaders change before and after each step of a transaction. It must be atomic on every node, and
+// Leaders change before and after each phase of a transaction. It must be atomic on every node, and
 // its result must be true.
 func TestFracturedExec(t *testing.T) {
 	dir := disktest.Dir(t)
@@ -24,7 +24,7 @@ func TestFracturedExec(t *testing.T) {
 		c := clustertest.Start(t, dir, 3, 2)
 		defer c.Close()
 		everywhere(t, c)
-		s := &steps{Router: c.Nodes[0].Router()}
+		s := &hookedRouter{Router: c.Nodes[0].Router()}
 		o := coord.DefaultOptions()
 		tc := coord.New(s, o)
 		defer tc.Close()
@@ -42,12 +42,12 @@ func TestFracturedExec(t *testing.T) {
 			}
 			return nil
 		}
-		for _, step := range []string{"prepare", "commit", "prewrite", "check", "decide", "resolve"} {
+		for _, phase := range []string{"prepare", "commit", "prewrite", "check", "decide", "resolve"} {
 			for _, after := range []bool{false, true} {
 				n++
 				v, done := fmt.Sprint(n), new(atomic.Bool)
 				hook := func(at string, _ []op.Op) error {
-					if at == step && !done.Swap(true) {
+					if at == phase && !done.Swap(true) {
 						return move()
 					}
 					return nil
@@ -55,11 +55,11 @@ func TestFracturedExec(t *testing.T) {
 				if s.set(hook, nil); after {
 					s.set(nil, hook)
 				}
-				if step == "commit" {
+				if phase == "commit" {
 					tc.ShareFirstWrites(a)
 				}
 				var err error
-				if ops := []op.Op{get("other"), set(a, v), set(b, v)}; step == "prepare" || step == "commit" {
+				if ops := []op.Op{get("other"), set(a, v), set(b, v)}; phase == "prepare" || phase == "commit" {
 					_, _, err = tc.Atomic(context.Background(), ops, nil)
 				} else {
 					_, err = transact(tc, ops...)
@@ -69,10 +69,10 @@ func TestFracturedExec(t *testing.T) {
 					out := c.Do(node, get(a), get(b))
 					has := text(out[0])
 					if has != text(out[1]) {
-						t.Errorf("%s: node %d has %q and %q", step, node, has, text(out[1]))
+						t.Errorf("%s: node %d has %q and %q", phase, node, has, text(out[1]))
 					}
 					if uncertain := errors.Is(err, router.ErrUncertain); !uncertain && (err == nil) != (has == v) {
-						t.Errorf("%s: it ended with %v, and node %d has %q", step, err, node, has)
+						t.Errorf("%s: it ended with %v, and node %d has %q", phase, err, node, has)
 					}
 				}
 			}

@@ -42,7 +42,7 @@ func TestLongFork(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		w.steps.once("decide", func() error {
+		w.hooks.once("decide", func() error {
 			read() // between the two
 			w.commit(set(y, "1"), set(v, "1"))
 			read() // after both
@@ -201,7 +201,7 @@ func TestResolutionRacingRecovery(t *testing.T) {
 		var id op.TxnID
 		var primary op.Name
 		tries, read := 0, make(chan string, 3)
-		w.steps.set(func(step string, ops []op.Op) error {
+		w.hooks.set(func(step string, ops []op.Op) error {
 			switch step {
 			case "decide":
 				id, primary = ops[0].(*op.CommitRecord).Txn, ops[0].(*op.CommitRecord).Primary

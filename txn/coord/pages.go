@@ -162,8 +162,8 @@ func (t *tx) flushBuffer(ctx context.Context) error {
 	return err
 }
 
-// BeginStaging implements collection.Remote.
-func (v view) BeginStaging() (op.Timestamp, error) {
+// BeginStagedCopy implements collection.Remote.
+func (v view) BeginStagedCopy() (op.Timestamp, error) {
 	if err := v.t.needOwnSnapshot(); err != nil {
 		return 0, err
 	}
@@ -171,7 +171,7 @@ func (v view) BeginStaging() (op.Timestamp, error) {
 	if err != nil {
 		return 0, err
 	}
-	v.t.set.expireAt(now.Add(collection.StagingMilli))
+	v.t.set.expireAt(now.Add(collection.StagedLifetimeMilli))
 	return now, nil
 }
 

@@ -44,7 +44,7 @@ func (p *parts) record(i int) (op.TxnID, *op.TxnState) {
 
 // deliveringRouter leaves the delivery of parts to a script.
 type deliveringRouter struct {
-	*steps
+	*hookedRouter
 	w      *world
 	script func(*parts)
 }
@@ -82,7 +82,7 @@ func (w *committer) setBoth(script func(*parts)) error {
 
 func (w *committer) run(script func(*parts), ops ...op.Op) (err error) {
 	w.c.Close()
-	w.c = coord.New(deliveringRouter{w.steps, w.world, script}, w.o)
+	w.c = coord.New(deliveringRouter{w.hooks, w.world, script}, w.o)
 	if w.exec {
 		_, err = w.atomic(ops...)
 	} else {
@@ -128,7 +128,7 @@ func TestParallelCommitIsAboveServedReads(t *testing.T) {
 func TestPipelineCommitsAboveItsIntents(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		var highest op.Timestamp
-		w.steps.set(nil, func(step string, _ []op.Op) error {
+		w.hooks.set(nil, func(step string, _ []op.Op) error {
 			for _, key := range w.keys {
 				if step == "prepare" {
 					results, _ := w.n.Replica(w.n.Router().Partition(op.Key([]byte(key)))).Read(w.t.Context(), 0, []op.Op{get(key)})
@@ -251,7 +251,7 @@ func TestAbortBeatsRecovery(t *testing.T) {
 			p.deliver(0, 1)
 			id, staging := p.record(0)
 			p.loseResponses()
-			recovering := &steps{Router: w.n.Router()}
+			recovering := &hookedRouter{Router: w.n.Router()}
 			recovering.once("decide", func() error {
 				w.must(&op.PushTxn{Txn: id, Primary: staging.Anchors[0], Abort: true})
 				return nil
@@ -311,7 +311,7 @@ func TestParallelRecordDeletedBeforeRecovery(t *testing.T) {
 func TestPartRecordOutlivesTheIntents(t *testing.T) {
 	eachParallelCommit(t, func(w *committer) {
 		w.other.Close()
-		w.steps.set(func(step string, ops []op.Op) error {
+		w.hooks.set(func(step string, ops []op.Op) error {
 			if step != "resolve" {
 				return nil
 			}
@@ -344,7 +344,7 @@ func TestWatchFailsInOnePart(t *testing.T) {
 		scriptedOn(t, []int{4}, func(w *world) {
 			a, b := w.keys[0], w.keys[1]
 			w.must(set(a, "0"), set(b, "0"))
-			w.steps.set(nil, func(step string, _ []op.Op) error {
+			w.hooks.set(nil, func(step string, _ []op.Op) error {
 				if step == "prepare" {
 					w.want(w.values(a, b), "0", "0")
 				}
@@ -397,7 +397,7 @@ func TestFlushBetweenTheParts(t *testing.T) {
 // The coordinator dies after its reply, and then both partitions split. The keys are readable at once.
 func TestRecoveryAfterSplits(t *testing.T) {
 	clustertest.Run(t, 1, 2, func(t *testing.T, c *clustertest.Cluster) {
-		s := &steps{Router: c.Nodes[0].Router()}
+		s := &hookedRouter{Router: c.Nodes[0].Router()}
 		s.set(func(step string, _ []op.Op) error { return map[string]error{"resolve": errDead}[step] }, nil)
 		dying := coord.New(s, options())
 		var sets, gets []op.Op

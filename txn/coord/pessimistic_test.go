@@ -180,7 +180,7 @@ func TestLocksAreReleased(t *testing.T) {
 			}
 			y.mustCommit()
 		}
-		w.steps.set(func(step string, _ []op.Op) error {
+		w.hooks.set(func(step string, _ []op.Op) error {
 			if step == "release" {
 				return errDead
 			}
@@ -231,7 +231,7 @@ func TestLocksAreAdvisory(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, "0"), set(b, "0"))
-		lost := lockless{w.steps}
+		lost := lockless{w.hooks}
 		c := coord.New(lost, options())
 		defer c.Close()
 		first, second := w.begin(c, locking), w.begin(c, locking)
@@ -248,7 +248,7 @@ func TestLocksAreAdvisory(t *testing.T) {
 }
 
 // lockless drops every lock immediately.
-type lockless struct{ *steps }
+type lockless struct{ *hookedRouter }
 
 func (l lockless) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	if _, ok := ops[0].(*op.PessimisticLock); ok {
@@ -258,7 +258,7 @@ func (l lockless) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 		}
 		return out
 	}
-	return l.steps.Do(ctx, ops)
+	return l.hookedRouter.Do(ctx, ops)
 }
 
 // An operation that waited gets its timestamp after the wait. Its token is above those granted
@@ -310,12 +310,12 @@ func TestLocksOutliveTheirNodeBriefly(t *testing.T) {
 			if len(done) > 0 {
 				w.t.Errorf("%T: the lock of a live transaction has expired", o)
 			}
-			w.steps.set(func(string, []op.Op) error { return errors.New("the node has failed") }, nil)
+			w.hooks.set(func(string, []op.Op) error { return errors.New("the node has failed") }, nil)
 			time.Sleep(7 * time.Second)
 			if len(done) == 0 {
 				w.t.Errorf("%T: the lock of a failed node has not expired", o)
 			}
-			w.steps.set(nil, nil)
+			w.hooks.set(nil, nil)
 			first.Rollback()
 			<-done
 			second.mustCommit()

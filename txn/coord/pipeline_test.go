@@ -50,7 +50,7 @@ func increments(rounds int, keys ...string) (ops []op.Op) {
 }
 
 // count counts the calls of each step from now on.
-func (s *steps) count() func(step string) int {
+func (s *hookedRouter) count() func(step string) int {
 	var mu sync.Mutex
 	counts := map[string]int{}
 	s.set(func(step string, _ []op.Op) error {
@@ -95,9 +95,9 @@ type observed struct {
 	versions [][]op.Item
 }
 
-func observe(t *testing.T, partitions int, ops []op.Op) (o observed, groups int) {
+func observe(t *testing.T, partitions int, ops []op.Op) (o observed, commits int) {
 	clustertest.RunNode(t, partitions, func(t *testing.T, n *node.Node) {
-		s := &steps{Router: n.Router()}
+		s := &hookedRouter{Router: n.Router()}
 		c := coord.New(s, options())
 		defer c.Close()
 		counted := s.count()
@@ -107,7 +107,7 @@ func observe(t *testing.T, partitions int, ops []op.Op) (o observed, groups int)
 				o.results = append(o.results, out.Result)
 			}
 		}
-		groups = counted("prepare")
+		commits = counted("prepare")
 		var times []op.Timestamp
 		for i := range 24 {
 			key := fmt.Append(nil, "key", i/2, "l"[:i%2])
@@ -137,7 +137,7 @@ func observe(t *testing.T, partitions int, ops []op.Op) (o observed, groups int)
 		}
 		clustertest.AwaitIdle(t, n)
 	})
-	return o, groups
+	return o, commits
 }
 
 // The results, revisions and histories, and the order of all versions, are those of one partition.
@@ -148,9 +148,9 @@ func TestPipelineIsIndependentOfTheLayout(t *testing.T) {
 		ops = append(ops, randomCommand(r))
 	}
 	want, _ := observe(t, 1, ops)
-	got, groups := observe(t, 8, ops)
-	if groups < 15 || groups > 30 {
-		t.Errorf("15 pipelines took %d commits", groups)
+	got, commits := observe(t, 8, ops)
+	if commits < 15 || commits > 30 {
+		t.Errorf("15 pipelines took %d commits", commits)
 	}
 	for i := range ops {
 		if !reflect.DeepEqual(got.results[i], want.results[i]) {
@@ -164,7 +164,7 @@ func TestPipelineIsIndependentOfTheLayout(t *testing.T) {
 	}
 }
 
-// No command takes effect while an earlier one is held up, whether or not they form a group.
+// No command takes effect while an earlier one is held up, whether or not they share a commit.
 func TestPipelineWaitsForABlockedCommand(t *testing.T) {
 	for _, length := range []int{2, 4} {
 		scriptedOn(t, []int{4}, func(w *world) {
@@ -183,7 +183,7 @@ func TestPipelineWaitsForABlockedCommand(t *testing.T) {
 func TestPipelinedReadsShareATimestamp(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		succeeded(w.t, pipelined(w.c, new(coord.Pipeline), increments(1, w.keys...)...))
-		counted := w.steps.count()
+		counted := w.hooks.count()
 		var got []string
 		for _, out := range pipelined(w.c, new(coord.Pipeline), get(w.keys[0]), get(w.keys[1]), get(w.keys[2]), get(w.keys[0])) {
 			got = append(got, text(out))
@@ -199,7 +199,7 @@ func TestPipelinedReadsShareATimestamp(t *testing.T) {
 func TestPipelinesShareACommit(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		commits, proceed := 0, make(chan struct{})
-		w.steps.set(func(step string, _ []op.Op) error {
+		w.hooks.set(func(step string, _ []op.Op) error {
 			if step == "prepare" {
 				commits++
 				<-proceed
@@ -223,11 +223,11 @@ func TestPipelinesShareACommit(t *testing.T) {
 	})
 }
 
-func TestPipelineSurvivesFailedGroups(t *testing.T) {
+func TestPipelineSurvivesFailedCommits(t *testing.T) {
 	for _, step := range []string{"now", "prepare"} {
 		scriptedOn(t, []int{4}, func(w *world) {
 			attempts := 0
-			w.steps.set(func(at string, _ []op.Op) error {
+			w.hooks.set(func(at string, _ []op.Op) error {
 				if at != step {
 					return nil
 				}
@@ -243,11 +243,11 @@ func TestPipelineSurvivesFailedGroups(t *testing.T) {
 	}
 }
 
-func TestUncertainGroupIsNotRepeated(t *testing.T) {
+func TestUncertainPipelineIsNotRepeated(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
-		w.steps.set(nil, func(step string, _ []op.Op) error {
+		w.hooks.set(nil, func(step string, _ []op.Op) error {
 			if step == "prepare" {
-				w.values(w.keys[0]) // The read commits the group before its coordinator can abort it.
+				w.values(w.keys[0]) // The read commits the pipeline before its coordinator can abort it.
 				return router.ErrUncertain
 			}
 			return nil
@@ -289,7 +289,7 @@ func TestPipelineWithAnUnavailablePartition(t *testing.T) {
 	})
 }
 
-// Renewing a lease in a group changes its record in place, as it does alone.
+// Renewing a lease in a shared commit changes its record in place, as it does alone.
 func TestPipelinedLeaseRenewals(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		var grants, renewals []op.Op
@@ -298,7 +298,7 @@ func TestPipelinedLeaseRenewals(t *testing.T) {
 			grants = append(grants, &op.LeaseGrant{ID: id, TTLMilli: 1000})
 			renewals = append(renewals, &op.LeaseRenew{ID: id})
 		}
-		counted := w.steps.count()
+		counted := w.hooks.count()
 		succeeded(w.t, pipelined(w.c, new(coord.Pipeline), grants...))
 		for round := range 4 {
 			time.Sleep(600 * time.Millisecond)

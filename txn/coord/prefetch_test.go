@@ -139,7 +139,7 @@ func TestReadIntentProtectsARead(t *testing.T) {
 		read, written := w.keys[0], w.keys[1]
 		w.must(set(read, "0"))
 		before := w.must(get(read))[0]
-		c := coord.New(deliveringRouter{w.steps, w, func(p *parts) {
+		c := coord.New(deliveringRouter{w.hooks, w, func(p *parts) {
 			p.deliver(1)
 			if out := w.tried(set(read, "2")); out.Status != op.Conflict {
 				w.t.Errorf("a write to the key returns %+v", out)
@@ -177,7 +177,7 @@ func TestReadersOfOneKeyDoNotContend(t *testing.T) {
 // A lock that many transactions check gets no read intent, which would block its renewal.
 func TestNoReadIntentOnALock(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
-		counted := w.steps.count()
+		counted := w.hooks.count()
 		err := declared(w.c, w.keys[:2], &op.LockInfo{Name: []byte(w.keys[0])}, set(w.keys[1], "1"))
 		if err != nil || counted("decide") != 1 {
 			w.t.Errorf("%d commits of a pending record, and the error %v", counted("decide"), err)

@@ -30,7 +30,7 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 		w.must(set(a, "0"), set(b, "0"), set(c, "0"))
 
 		var decided *op.CommitRecord
-		w.steps.set(func(step string, ops []op.Op) error {
+		w.hooks.set(func(step string, ops []op.Op) error {
 			switch step {
 			case "decide":
 				decided = ops[0].(*op.CommitRecord)
@@ -134,7 +134,7 @@ func TestAbandonedTransactionsFinishConcurrently(t *testing.T) {
 		if out := n.Router().Do(t.Context(), []op.Op{lay})[0]; out.Err != nil || !out.Done {
 			t.Fatalf("%+v", out)
 		}
-		s := &steps{Router: n.Router()}
+		s := &hookedRouter{Router: n.Router()}
 		s.set(func(step string, ops []op.Op) error {
 			if o, ok := ops[0].(*op.PushTxn); ok && o.Primary.Equal(dead) {
 				time.Sleep(5 * time.Second)

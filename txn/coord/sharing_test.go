@@ -26,7 +26,7 @@ import (
 // increment, or one of !fail, !slow and !lock.
 type sharers struct {
 	*crowd
-	routers []*steps
+	routers []*hookedRouter
 	home    int // the leader of the meta group
 }
 
@@ -39,7 +39,7 @@ func withSharers(t *testing.T, version op.ClusterVersion, test func(w *sharers))
 		defer c.Close()
 		w := &sharers{crowd: &crowd{t: t, c: c}, home: c.AwaitLeader(fsm.Meta)}
 		for _, n := range c.Nodes {
-			o, r := coord.DefaultOptions(), &steps{Router: n.Router()}
+			o, r := coord.DefaultOptions(), &hookedRouter{Router: n.Router()}
 			o.Shipper, o.Abandoned = n.Router().Shipper(), n.GC().AbandonedTransactions
 			co := coord.New(r, o)
 			defer co.Close()

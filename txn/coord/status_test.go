@@ -22,7 +22,7 @@ func TestStatusIsFinal(t *testing.T) {
 		x := w.begin(w.c, coord.BeginOptions{Pessimistic: true, Timeout: options().TimeoutMax})
 		x.do(set(w.keys[0], "1"), set(w.keys[1], "1"))
 		time.Sleep(options().TimeoutMax - time.Second)
-		w.steps.once("confirm", func() error {
+		w.hooks.once("confirm", func() error {
 			time.Sleep(options().Deadline + 2*time.Second)
 			if got := w.status(elsewhere, x.Start()); got != "aborted" {
 				w.t.Errorf("when its time is over: %s", got)
@@ -164,7 +164,7 @@ func TestCloseDuringCommit(t *testing.T) {
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		x := w.begin(w.c, o)
 		x.do(set(w.keys[0], "1"), set(w.keys[1], "1"))
-		w.steps.once("decide", func() error {
+		w.hooks.once("decide", func() error {
 			w.c.Close()
 			return nil
 		})

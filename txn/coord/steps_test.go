@@ -17,8 +17,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// The leader commits a group of five increments, and its response to the sender is lost.
-func TestLostResponseOfAShippedGroup(t *testing.T) {
+// The leader commits five increments as steps, and its response to the sender is lost.
+func TestLostResponseOfShippedSteps(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
 	withCrowd(t, 1, func(w *crowd) {
 		for _, c := range []struct {
@@ -72,7 +72,7 @@ func TestLostResponseOfAShippedGroup(t *testing.T) {
 }
 
 // Each step reads a value of 512 KiB that it has not declared, and that the transaction keeps.
-func TestGroupLimitsTheValuesThatItKeeps(t *testing.T) {
+func TestStepsLimitTheValuesThatTheyKeep(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		steps := make([]coord.Step, 10)
 		for i := range steps {

@@ -181,7 +181,7 @@ func TestGuardsOfPages(t *testing.T) {
 		}, outcomes{"read(a)": {conflicting}}, router.ErrFault, "read(a); reply"},
 		{"only a job of its own stages pages", inTx(func(s *scriptedRouter, t *tx) {
 			for want, other := range map[error]*tx{errRunsAlone: {c: s.c, steps: new(stepLog)}, errDeclined: {c: s.c, leader: new(atLeader)}} {
-				_, err := view{t: other, ctx: s.ctx}.BeginStaging()
+				_, err := view{t: other, ctx: s.ctx}.BeginStagedCopy()
 				if _, local := other.LocalTime(); err != want || !local {
 					s.t.Errorf("got %v, want %v; it uses the local time: %v", err, want, local)
 				}

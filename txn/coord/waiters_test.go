@@ -83,7 +83,7 @@ func TestCommitDoesNotOvertakeALaterWaiter(t *testing.T) {
 // A waiter whose grant is in flight is not listed, but is still ahead of the transaction.
 func TestTransactionDoesNotOvertakeAGrantInFlight(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
-		c := coord.New(grantInFlight{w.steps}, options())
+		c := coord.New(grantInFlight{w.hooks}, options())
 		defer c.Close()
 		if _, err := w.begin(c, coord.BeginOptions{}).try(lockAs("l", "reader", true)); !errors.Is(err, coord.ErrConflict) {
 			w.t.Errorf("the step ends with %v, want a conflict", err)
@@ -92,10 +92,10 @@ func TestTransactionDoesNotOvertakeAGrantInFlight(t *testing.T) {
 }
 
 // grantInFlight is a Router at which every lock has a proposed grant.
-type grantInFlight struct{ *steps }
+type grantInFlight struct{ *hookedRouter }
 
 func (g grantInFlight) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	out := g.steps.Do(ctx, ops)
+	out := g.hookedRouter.Do(ctx, ops)
 	if ops[0].Kind() == op.KindLockQueue {
 		out[0].Int = 1
 	}

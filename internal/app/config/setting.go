@@ -10,7 +10,7 @@ type Setting struct {
 	small int64
 }
 
-// section is a group of related settings.
+// section is a set of related settings.
 type section struct {
 	title    string
 	settings []Setting

@@ -321,7 +321,7 @@ func clusterSettings(c *Config) []Setting {
 		{Key: "consistency-check-interval-ms", value: milliseconds(&c.Consistency.Interval, 0, 365*day),
 			Help: "How often the leader of each partition compares the checksums of its replicas, as PARTITION CHECK " +
 				"does. A node hashes at most copy-bytes-per-second. 0 disables."},
-		{Key: "replica-changes-max", value: integer(&c.Limits.StepsAtOnce, 1, 4096),
+		{Key: "replica-changes-max", value: integer(&c.Limits.ChangesAtOnce, 1, 4096),
 			Help: "Maximum number of partitions in the cluster whose replicas change at the same time. Half are " +
 				"reserved for repairs."},
 		{Key: "cluster-secret-file", value: filePath(&c.ClusterSecretFile),

@@ -24,9 +24,9 @@ var millisecondUnit = &unit{example: "30s", suffixes: suffixes(map[string]int64{
 	"h hr hour hours": 3_600_000, "d day days": 86_400_000, "w week weeks": 7 * 86_400_000,
 })}
 
-func suffixes(groups map[string]int64) map[string]int64 {
+func suffixes(sizes map[string]int64) map[string]int64 {
 	all := map[string]int64{}
-	for names, size := range groups {
+	for names, size := range sizes {
 		for name := range strings.FieldsSeq(names) {
 			all[name] = size
 		}

@@ -29,13 +29,13 @@ type actor struct {
 // bounded set of names.
 func runLoad(ctx context.Context, addrs []string) {
 	var running sync.WaitGroup
-	repeat := func(step func(a actor)) {
+	repeat := func(act func(a actor)) {
 		first := rand.N(len(addrs))
 		a := actor{ctx, client.New(client.Options{Addrs: slices.Concat(addrs[first:], addrs[:first])})}
 		running.Go(func() {
 			defer a.client.Close()
 			for ctx.Err() == nil {
-				step(a)
+				act(a)
 			}
 		})
 	}

@@ -17,9 +17,9 @@ const (
 	scanCountMax = 500
 	// A collection that takes at most smallBytes at the source is read with one command.
 	smallBytes = 32 << 10
-	// Whole keys are written in groups, which end at one of these limits.
-	groupBytes = 512 << 10
-	groupKeys  = 250
+	// Whole keys are written in batches, which end at one of these limits.
+	batchBytes = 512 << 10
+	batchKeys  = 250
 	// nameBytesMax and stringBytesMax are the largest name-bytes-max and value-bytes-max.
 	nameBytesMax   = 8 << 10
 	stringBytesMax = 4 << 20
@@ -63,9 +63,9 @@ type copier struct {
 	target   *target
 	report   *Report
 	progress func()
-	// group has the values that were read and not yet written, and groupBytes is their size.
-	group      []value
-	groupBytes int64
+	// batch has the values that were read and not yet written, and batchBytes is their size.
+	batch      []value
+	batchBytes int64
 }
 
 func (c *copier) run(ctx context.Context) error {
@@ -257,7 +257,7 @@ func (c *copier) fittingReads(keys []*key) (reads [][]string) {
 	return reads
 }
 
-// enqueue adds a key to the group, after it has written a full one.
+// enqueue adds a key to the batch, after it has written a full one.
 func (c *copier) enqueue(ctx context.Context, k *key, whole client.Reply) error {
 	if whole.Err() != nil {
 		c.refused(k, &refusedError{"source", whole.Text})
@@ -269,23 +269,23 @@ func (c *copier) enqueue(ctx context.Context, k *key, whole client.Reply) error 
 		return nil
 	}
 	size := replySize(whole)
-	if len(c.group) == groupKeys || c.groupBytes+size > groupBytes {
+	if len(c.batch) == batchKeys || c.batchBytes+size > batchBytes {
 		if err := c.flush(ctx); err != nil {
 			return err
 		}
 	}
-	c.group = append(c.group, v)
-	c.groupBytes += size
+	c.batch = append(c.batch, v)
+	c.batchBytes += size
 	return nil
 }
 
-// flush writes the group.
+// flush writes the batch.
 func (c *copier) flush(ctx context.Context) error {
-	if len(c.group) == 0 {
+	if len(c.batch) == 0 {
 		return nil
 	}
-	err := c.writeWhole(ctx, c.group)
-	c.group, c.groupBytes = nil, 0
+	err := c.writeWhole(ctx, c.batch)
+	c.batch, c.batchBytes = nil, 0
 	c.progress()
 	return err
 }

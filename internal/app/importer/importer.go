@@ -2,7 +2,7 @@
 //
 // It lists the keys with SCAN and reads them with ordinary commands, so it needs no replication
 // rights and works with hosted services. Each key replaces the key of the same name, which makes an
-// import safe to repeat. Small keys are copied in groups, each key atomically. A large collection is
+// import safe to repeat. Small keys are copied in batches, each key atomically. A large collection is
 // copied in pages, so memory use does not depend on its size. The replies in flight are limited by their
 // real sizes, because the source counts them against maxmemory; see reader and copier.measure.
 //

@@ -12,8 +12,8 @@ import (
 const (
 	// A page has at most pageElementsMax elements.
 	pageElementsMax = 2000
-	// scriptStepMax is the number of elements that the script reads with one command.
-	scriptStepMax = 16
+	// scriptChunkMax is the number of elements that the script reads with one command.
+	scriptChunkMax = 16
 	// A scan returns elements in random order. If a page is 1/sampleShare of the elements seen so far,
 	// the chance that it has n elements that are larger than all of those is about (1+sampleShare)^-n.
 	sampleShare = 4
@@ -47,7 +47,7 @@ type reader struct {
 }
 
 func newReader(s *source, k *key) *reader {
-	return &reader{source: s, k: k, count: scriptStepMax}
+	return &reader{source: s, k: k, count: scriptChunkMax}
 }
 
 // read returns the items from a cursor on, and the cursor of the next page. The cursor of a stream is an
@@ -57,7 +57,7 @@ func (r *reader) read(ctx context.Context, cursor string) (items client.Reply, n
 	refusals := r.source.scriptRefusals[t]
 	for ; refusals < len(evalCommands); refusals++ {
 		replies, err := r.source.send(ctx, []string{evalCommands[refusals], readerScript, "1", r.k.name, t.page, cursor, r.last,
-			strconv.Itoa(r.count), strconv.Itoa(min(r.count, scriptStepMax)), decimal(r.source.replyBytes()), decimal(stringBytesMax)})
+			strconv.Itoa(r.count), strconv.Itoa(min(r.count, scriptChunkMax)), decimal(r.source.replyBytes()), decimal(stringBytesMax)})
 		if err != nil {
 			return items, "", err
 		}

@@ -14,7 +14,7 @@ import (
 // returns it.
 type dataType struct {
 	// read is the command that returns all items; the key replaces its empty word. A small key is
-	// read with it, in a group.
+	// read with it, in a batch.
 	read []string
 	// rebuild converts the reply to read, for a type whose value is not a list of strings. Such a type
 	// has no write function, and its items are its elements.

@@ -47,7 +47,7 @@ type Rollout struct {
 // except ErrRefused.
 func (r *Rollout) Run(ctx context.Context) error {
 	for {
-		done, err := r.step(ctx)
+		done, err := r.advance(ctx)
 		if done || errors.Is(err, ErrRefused) {
 			return err
 		}
@@ -68,8 +68,8 @@ func (r *Rollout) report(text string) {
 	r.reported = text
 }
 
-// step evicts at most one pod. Its error is the reason for waiting.
-func (r *Rollout) step(ctx context.Context) (done bool, err error) {
+// advance evicts at most one pod. Its error is the reason for waiting.
+func (r *Rollout) advance(ctx context.Context) (done bool, err error) {
 	revision, pods, err := r.API.pods(ctx, r.StatefulSet)
 	if err != nil {
 		return false, err

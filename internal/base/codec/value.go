@@ -173,7 +173,7 @@ func listOf(t reflect.Type, counted bool) visitor {
 		}
 		for i := 0; i < n && !w.In.bad || !counted && w.In.More(); i++ {
 			if w.Decoding {
-				v.Grow(max(1, min(n, listStep)-i))
+				v.Grow(max(1, min(n, listChunk)-i))
 				v.SetLen(i + 1)
 			}
 			each(w, unsafe.Add(v.UnsafePointer(), i*size))

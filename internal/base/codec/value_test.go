@@ -77,7 +77,7 @@ func TestDerivedEncodings(t *testing.T) {
 	encodesAs(t, trailing{1, 300}, "01 ac02")
 	encodesAs(t, Sequence[uint32]{}, "")
 	encodesAs(t, Sequence[uint32]{[]uint32{0, 300}}, "00 ac02")
-	encodesAs(t, make([]pair, 3*listStep), "c001"+strings.Repeat("0000", 3*listStep))
+	encodesAs(t, make([]pair, 3*listChunk), "c001"+strings.Repeat("0000", 3*listChunk))
 }
 
 func TestMalformedValues(t *testing.T) {

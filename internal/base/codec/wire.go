@@ -99,8 +99,8 @@ func UintMax[T integer](w *Wire, p *T, limit uint64) {
 	w.Require(uint64(*p) == n)
 }
 
-// listStep is the largest capacity that is allocated for a list before its elements are decoded.
-const listStep = 64
+// listChunk is the largest capacity that is allocated for a list before its elements are decoded.
+const listChunk = 64
 
 // List visits a length-prefixed list. When decoding, it does not trust the length: memory grows
 // with the elements that are present, so it is bounded by the input.
@@ -114,7 +114,7 @@ func List[S ~[]T, T any](w *Wire, p *S, each func(*T)) {
 	}
 	n := w.In.Len()
 	if n > 0 {
-		*p = make(S, 0, min(n, listStep))
+		*p = make(S, 0, min(n, listChunk))
 	}
 	for i := 0; i < n && !w.In.bad; i++ {
 		var zero T

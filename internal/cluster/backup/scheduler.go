@@ -105,7 +105,7 @@ func (s *Scheduler) followPlan(ctx context.Context) {
 	}
 	for ctx.Err() == nil && s.plan == s.latest.Load() {
 		changed := s.o.Node.Meta().Changed()
-		wait, err := s.step(ctx)
+		wait, err := s.runIfDue(ctx)
 		if err != nil {
 			wait = unavailableWait
 		}
@@ -118,9 +118,9 @@ func (s *Scheduler) followPlan(ctx context.Context) {
 	}
 }
 
-// step makes a backup if one is due and this node can claim it. It returns how long to wait for a
+// runIfDue makes a backup if one is due and this node can claim it. It returns how long to wait for a
 // change of the shared state.
-func (s *Scheduler) step(ctx context.Context) (wait time.Duration, err error) {
+func (s *Scheduler) runIfDue(ctx context.Context) (wait time.Duration, err error) {
 	entry, _, err := s.o.Node.Meta().LocalGet(scheduleKey)
 	if err != nil {
 		return 0, err

@@ -138,15 +138,15 @@ func (c *Controller) plan(ctx context.Context, extra bool) error {
 	}
 	reports := c.cfg.Status.Reports(s, c.leadingSince)
 	c.logWhole(s, reports, now)
-	steps := placement.Plan(s, reports, now, c.cfg.Limits)
+	decisions := placement.Plan(s, reports, now, c.cfg.Limits)
 	if extra {
-		steps = slices.DeleteFunc(steps, func(s placement.Step) bool { return s.Kind != placement.EndMove })
+		decisions = slices.DeleteFunc(decisions, func(s placement.Decision) bool { return s.Kind != placement.EndMove })
 	}
-	for _, step := range steps {
-		step.From, step.To = s.DisplayName(step.From), s.DisplayName(step.To)
-		c.cfg.Logger.Info().Stringer("step", step).Msg("planned a placement change")
+	for _, decision := range decisions {
+		decision.From, decision.To = s.DisplayName(decision.From), s.DisplayName(decision.To)
+		c.cfg.Logger.Info().Stringer("step", decision).Msg("planned a placement change")
 	}
-	next, err := placement.Apply(s, steps, now)
+	next, err := placement.Apply(s, decisions, now)
 	if err != nil {
 		return err
 	}
@@ -156,9 +156,9 @@ func (c *Controller) plan(ctx context.Context, extra bool) error {
 		}
 	}
 	var errs []error
-	for _, step := range steps {
-		if step.Kind == placement.TransferLeader && !c.cfg.KeepLeaders {
-			err := TransferLeader(ctx, c.cfg.Endpoint, step.Range, step.From, step.To)
+	for _, decision := range decisions {
+		if decision.Kind == placement.TransferLeader && !c.cfg.KeepLeaders {
+			err := TransferLeader(ctx, c.cfg.Endpoint, decision.Range, decision.From, decision.To)
 			// Nothing was changed, for example because the leader moved.
 			if !errors.Is(err, raftgroup.ErrUnreachable) {
 				errs = append(errs, err)

@@ -31,7 +31,7 @@ const (
 	failedMergeCooldown = 5 * time.Minute
 )
 
-// executeMerge continues a merge from its current stage. Abandoning it has its own timeout, because
+// executeMerge continues a merge from its current phase. Abandoning it has its own timeout, because
 // the attempt may have used up the first.
 func (c *Controller) executeMerge(parent context.Context, r *partition.Replica, change *placement.Change) error {
 	ctx, cancel := context.WithTimeout(parent, c.cfg.RequestTimeout)
@@ -215,7 +215,7 @@ func (c *Controller) callMember(ctx context.Context, node string, act mergeActio
 	return mergeRPC.Call(ctx, c.cfg.Endpoint, node, call)
 }
 
-// handleMerge runs one step of a merge for the left partition's leader.
+// handleMerge runs one phase of a merge for the left partition's leader.
 func (c *Controller) handleMerge(ctx context.Context, req mergeRequest) (resp mergeResponse, err error) {
 	r := c.cfg.Replicas.Get(req.Right)
 	if r == nil {

@@ -178,7 +178,7 @@ func TestFollowersLearnOfMergeImmediately(t *testing.T) {
 		for range 3 {
 			time.Sleep(5 * time.Second)
 			right := c.Nodes[0].Router().State().Ranges[1].ID
-			begin(t, c, 0, placement.Step{Kind: placement.Merge, Range: 1, Other: right})
+			begin(t, c, 0, placement.Decision{Kind: placement.Merge, Range: 1, Other: right})
 			var first time.Time
 			for have := 3; have > 0; time.Sleep(time.Millisecond) {
 				have = 0
@@ -210,7 +210,7 @@ func TestMergeWithoutAMember(t *testing.T) {
 			away = (c.Leader(1) + 1) % 3
 		}
 		here := c.Leader(1)
-		begin(t, c, here, placement.Step{Kind: placement.Merge, Range: 1, Other: 2})
+		begin(t, c, here, placement.Decision{Kind: placement.Merge, Range: 1, Other: 2})
 		c.Net.Isolate(clustertest.Address(away))
 		c.Wait(func() error {
 			if s := c.Nodes[here].Router().State(); len(s.Changes) > 0 {
@@ -233,7 +233,7 @@ func TestMergeWithoutAMember(t *testing.T) {
 }
 
 // begin applies steps to the cluster state.
-func begin(t *testing.T, c *clustertest.Cluster, through int, steps ...placement.Step) {
+func begin(t *testing.T, c *clustertest.Cluster, through int, decisions ...placement.Decision) {
 	t.Helper()
 	// The planner cancels changes that began long ago.
 	now, err := c.Nodes[through].Router().Now(t.Context(), 1)
@@ -245,7 +245,7 @@ func begin(t *testing.T, c *clustertest.Cluster, through int, steps ...placement
 		if err != nil {
 			return nil, err
 		}
-		next, err := placement.Apply(s, steps, now)
+		next, err := placement.Apply(s, decisions, now)
 		if err != nil {
 			return nil, err
 		}
@@ -261,7 +261,7 @@ func TestCanceledMerge(t *testing.T) {
 	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.NewKeys()
 		n.Write(0, 20, "k%d")
-		begin(t, c, 0, placement.Step{Kind: placement.Merge, Range: 1, Other: 2}, placement.Step{Kind: placement.Cancel, Range: 1})
+		begin(t, c, 0, placement.Decision{Kind: placement.Merge, Range: 1, Other: 2}, placement.Decision{Kind: placement.Cancel, Range: 1})
 		c.Wait(func() error {
 			if s := c.Nodes[0].Router().State(); len(s.Changes) > 0 || len(s.Ranges) != 2 {
 				return fmt.Errorf("changes in flight: %+v", s.Changes)
@@ -292,7 +292,7 @@ func TestNodeThatMissedAMerge(t *testing.T) {
 		away := (c.Leader(1) + 1) % 3
 		here := c.Leader(1)
 		began := time.Now()
-		begin(t, c, here, placement.Step{Kind: placement.Merge, Range: 1, Other: 2})
+		begin(t, c, here, placement.Decision{Kind: placement.Merge, Range: 1, Other: 2})
 		// Stop the node as soon as the left log has the merge. Its right replica is frozen, and it
 		// does not know of the merge.
 		for c.Nodes[here].Replica(1) == nil || len(c.Nodes[here].Replica(1).Machine().State().Subsumed) == 0 {
@@ -357,8 +357,8 @@ func TestInDoubtWriteBeforeMerge(t *testing.T) {
 		c.Net.Isolate(clustertest.Address(old))
 
 		away := c.Nodes[old].Stats().NodeID
-		begin(t, c, here, placement.Step{Kind: placement.SetReplicas, Range: 1, From: away},
-			placement.Step{Kind: placement.SetReplicas, Range: 2, From: away})
+		begin(t, c, here, placement.Decision{Kind: placement.SetReplicas, Range: 1, From: away},
+			placement.Decision{Kind: placement.SetReplicas, Range: 2, From: away})
 		for id := uint32(1); id < 3; id++ {
 			if err := c.Nodes[here].Operator().SetReplication(t.Context(), id, 2); err != nil {
 				t.Fatal(err)

@@ -9,7 +9,7 @@ var (
 	transferRPC      = rpc.NewJSONMethod[transferRequest, rpc.Empty](rpc.TransferLeader)
 	configAppliedRPC = rpc.NewMethod[configAppliedRequest, rpc.Empty](rpc.ConfigApplied)
 	checkpointRPC    = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.Checkpoint)
-	mergeRPC         = rpc.NewJSONMethod[mergeRequest, mergeResponse](rpc.MergeStep)
+	mergeRPC         = rpc.NewJSONMethod[mergeRequest, mergeResponse](rpc.MergePhase)
 )
 
 // transferRequest asks the leader of a partition to transfer its leadership. It is JSON.
@@ -21,7 +21,7 @@ type transferRequest struct {
 // configAppliedRequest names the node that has changed the members of a group.
 type configAppliedRequest = rpc.Raw
 
-// mergeRequest asks a node for one step of a merge. It is JSON.
+// mergeRequest asks a node for one phase of a merge. It is JSON.
 type mergeRequest struct {
 	Act   mergeAction `json:"act"`
 	Right uint32      `json:"right"`

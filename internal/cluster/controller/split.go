@@ -56,7 +56,7 @@ func (c *Controller) executeChanges(ctx context.Context) {
 	}
 }
 
-// executeSplit continues a split from its current stage.
+// executeSplit continues a split from its current phase.
 func (c *Controller) executeSplit(ctx context.Context, r *partition.Replica, change *placement.Change) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()

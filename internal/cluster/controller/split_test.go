@@ -171,7 +171,7 @@ func TestCanceledSplit(t *testing.T) {
 			if err != nil {
 				return nil, err
 			}
-			next, err := placement.Apply(s, []placement.Step{{Kind: placement.Split, Range: 1, At: op.Position{Slot: 7}},
+			next, err := placement.Apply(s, []placement.Decision{{Kind: placement.Split, Range: 1, At: op.Position{Slot: 7}},
 				{Kind: placement.Cancel, Range: 1}}, 1)
 			if err != nil {
 				return nil, err

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// indexPageRows is the number of rows that the change index gains in one step of its build.
+	// indexPageRows is the number of rows that the change index gains in one pass of its build.
 	indexPageRows = 4096
-	// indexPause separates the steps of building or trimming the change index.
+	// indexPause separates the passes of building or trimming the change index.
 	indexPause = 5 * time.Millisecond
 	// indexRetry is how long the build waits for disk space or for a snapshot that is being applied.
 	indexRetry = 100 * time.Millisecond

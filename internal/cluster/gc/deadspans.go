@@ -113,7 +113,7 @@ func (l *spanLearner) live(sp op.Space) (n int64) {
 	return n
 }
 
-// learn learns a range, and between its steps the ranges that arrive on urgent. It returns the number
+// learn learns a range, and between its passes the ranges that arrive on urgent. It returns the number
 // of dead rows that it could not cover.
 func (l *spanLearner) learn(ctx context.Context, r storage.KeyRange, afresh bool, urgent <-chan storage.KeyRange) (uncovered int64, err error) {
 	for r.Lo != nil && err == nil {

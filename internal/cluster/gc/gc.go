@@ -158,9 +158,9 @@ func (c *Collector) leads(id uint32) bool {
 
 func (c *Collector) leadsKey(name op.Name) bool { return c.leads(c.deps.Router.Partition(name)) }
 
-// poll calls step with a fresh timestamp after each interval, or after busyInterval if step has more
-// to do. An error of step is fatal.
-func (c *Collector) poll(ctx context.Context, interval, busyInterval time.Duration, step func(now op.Timestamp) (more bool, err error)) {
+// poll calls work with a fresh timestamp after each interval, or after busyInterval if work has more
+// to do. An error of work is fatal.
+func (c *Collector) poll(ctx context.Context, interval, busyInterval time.Duration, work func(now op.Timestamp) (more bool, err error)) {
 	for pause := interval; clock.Pause(ctx, pause); {
 		pause = interval
 		if !c.deps.Joined() {
@@ -170,7 +170,7 @@ func (c *Collector) poll(ctx context.Context, interval, busyInterval time.Durati
 		if err != nil {
 			continue
 		}
-		more, err := step(now)
+		more, err := work(now)
 		if err != nil {
 			c.deps.OnFatal(err)
 			return

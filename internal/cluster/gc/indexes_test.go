@@ -33,9 +33,9 @@ func TestIndexesCoverVersion1(t *testing.T) {
 
 		snap, rows := n.Store().Snapshot(), 0
 		lo, hi := storage.NameBounds(op.SpaceKey, nil, nil, nil)
-		err := snap.WalkLive(lo, hi, op.MaxTimestamp, func(_, _ []byte) (storage.Step, error) {
+		err := snap.WalkLive(lo, hi, op.MaxTimestamp, func(_, _ []byte) (storage.Visit, error) {
 			rows++
-			return storage.Step{}, nil
+			return storage.Visit{}, nil
 		})
 		if snap.Close(); err != nil || rows > 0 {
 			t.Errorf("a scan visits %d deleted names: %v", rows, err)

@@ -24,8 +24,8 @@ const (
 	reportPauseFactor = 10
 	// unflushedBytes stands for the data in memtables, which the size of the tables lacks.
 	unflushedBytes = 256 << 20
-	// ageStep is the ratio between the bounds of a bucket of ageHistogram.
-	ageStep = 1.01
+	// ageRatio is the ratio between the bounds of a bucket of ageHistogram.
+	ageRatio = 1.01
 )
 
 // historyLimit keeps the history on this node within Config.HistoryBytesMax. Any node may raise the
@@ -152,7 +152,7 @@ func (c *Collector) measureHistory(ctx context.Context) (*ageHistogram, error) {
 }
 
 // ageHistogram holds the bytes of old versions by the time since they were replaced. Bucket i
-// starts at an age of ageStep^i milliseconds.
+// starts at an age of ageRatio^i milliseconds.
 type ageHistogram struct {
 	now     op.Timestamp
 	buckets []int64
@@ -160,7 +160,7 @@ type ageHistogram struct {
 
 func (h *ageHistogram) add(replaced op.Timestamp, bytes int64) {
 	age := max(h.now.UnixMilli()-replaced.UnixMilli(), 1)
-	i := int(math.Log(float64(age)) / math.Log(ageStep))
+	i := int(math.Log(float64(age)) / math.Log(ageRatio))
 	for len(h.buckets) <= i {
 		h.buckets = append(h.buckets, 0)
 	}
@@ -169,7 +169,7 @@ func (h *ageHistogram) add(replaced op.Timestamp, bytes int64) {
 
 // newest returns the timestamp at the young end of bucket i.
 func (h *ageHistogram) newest(i int) op.Timestamp {
-	return h.now.Add(1 - int64(math.Pow(ageStep, float64(i))))
+	return h.now.Add(1 - int64(math.Pow(ageRatio, float64(i))))
 }
 
 // bytesAfter returns the bytes that a safe point keeps.

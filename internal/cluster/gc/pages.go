@@ -51,7 +51,7 @@ func (c *Collector) sweepPages(ctx context.Context, r *partition.Replica) {
 }
 
 // pageFinder finds the next abandoned pages of one key. It seeks past the pages of a live
-// collection, and past those that a transaction is writing or staging.
+// collection, and past those that a transaction is writing or has staged.
 type pageFinder struct {
 	view  *mvcc.At
 	end   []byte // the storage key at which the partition's pages end
@@ -94,14 +94,14 @@ func (f *pageFinder) skip(n op.Name) (to []byte) {
 			return f.end
 		}
 	}
-	staging := collection.StagingPrefix(n.Sub, f.view.Now())
+	staged := collection.StagedPrefix(n.Sub, f.view.Now())
 	switch {
 	case f.blocked:
 		return afterPages(f.key)
 	case f.live != nil && bytes.HasPrefix(n.Sub, f.live):
 		return afterGeneration(f.key, f.live)
-	case staging != nil:
-		return afterGeneration(f.key, staging)
+	case staged != nil:
+		return afterGeneration(f.key, staged)
 	}
 	return nil
 }

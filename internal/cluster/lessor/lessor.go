@@ -3,14 +3,14 @@
 // are bound to this node's connections, and ends the lock waits of leases that have ended.
 //
 // The rules are in package leases, and the leader of a lease's partition times it (see
-// locktable.LeaseTask). A lease ends in two steps:
+// locktable.LeaseTask). A lease ends in two phases:
 //
 //  1. Seal its record. From then on its list of names can only shrink.
 //  2. Release the names and delete the record, in one transaction.
 //
-// Any node may run step 2, and the node of the partition's leader repeats it until the record is
+// Any node may run phase 2, and the node of the partition's leader repeats it until the record is
 // gone. A command that finds a sealed lease calls Finish before it reports the end, so to clients a
-// lease ends at the timestamp of step 2.
+// lease ends at the timestamp of phase 2.
 package lessor
 
 import (

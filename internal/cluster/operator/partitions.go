@@ -22,7 +22,7 @@ const outcomePoll = 5 * time.Millisecond
 // partition's ID once the cluster state shows it. After router.ErrUncertain the split may still
 // complete. After any other error nothing was changed.
 func (s *Service) Split(ctx context.Context, id uint32, at *op.Position) (child uint32, err error) {
-	version, err := s.begin(ctx, placement.Split, func(o *Overview, step *placement.Step) error {
+	version, err := s.begin(ctx, placement.Split, func(o *Overview, decision *placement.Decision) error {
 		r := o.State.FindRange(id)
 		switch leader, _ := o.Leader(id); {
 		case id == fsm.Meta:
@@ -40,7 +40,7 @@ func (s *Service) Split(ctx context.Context, id uint32, at *op.Position) (child 
 			return refused("the split point is not inside partition %d; PARTITION INFO %d shows its range", id, id)
 		}
 		child = o.State.NextID
-		step.Range, step.At = id, where
+		decision.Range, decision.At = id, where
 		return nil
 	})
 	if err != nil {
@@ -55,7 +55,7 @@ func (s *Service) Split(ctx context.Context, id uint32, at *op.Position) (child 
 
 // awaitEnd returns the local cluster state once it shows the outcome of the split or merge that was
 // planned at version.
-func (s *Service) awaitEnd(ctx context.Context, version uint64, kind placement.StepKind, id, other uint32) (*placement.State, error) {
+func (s *Service) awaitEnd(ctx context.Context, version uint64, kind placement.DecisionKind, id, other uint32) (*placement.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
 	for {
@@ -115,13 +115,13 @@ func (s *Service) middleKey(ctx context.Context, r *placement.Range) (op.Positio
 // may still complete. After any other error the partitions stay separate.
 func (s *Service) Merge(ctx context.Context, id, other uint32) (left uint32, err error) {
 	var right uint32
-	version, err := s.begin(ctx, placement.Merge, func(o *Overview, step *placement.Step) error {
+	version, err := s.begin(ctx, placement.Merge, func(o *Overview, decision *placement.Decision) error {
 		l, r, err := neighbors(o.State, id, other)
 		if err != nil {
 			return err
 		}
 		left, right = l.ID, r.ID
-		step.Range, step.Other = left, right
+		decision.Range, decision.Other = left, right
 		return o.checkMerge(l, r)
 	})
 	if err != nil {

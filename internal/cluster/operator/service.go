@@ -114,18 +114,18 @@ func refusal(err error) error {
 	return refused("%s", strings.TrimPrefix(err.Error(), "placement: "))
 }
 
-// begin adds the step that fn fills in to the cluster state, and returns the state's version.
-func (s *Service) begin(ctx context.Context, kind placement.StepKind, fn func(*Overview, *placement.Step) error) (uint64, error) {
+// begin adds the decision that fn fills in to the cluster state, and returns the state's version.
+func (s *Service) begin(ctx context.Context, kind placement.DecisionKind, fn func(*Overview, *placement.Decision) error) (uint64, error) {
 	now, err := s.cfg.Router.Now(ctx, 1)
 	if err != nil {
 		return 0, err
 	}
 	return s.edit(ctx, func(o *Overview) (*placement.State, error) {
-		step := placement.Step{Kind: kind}
-		if err := fn(o, &step); err != nil {
+		decision := placement.Decision{Kind: kind}
+		if err := fn(o, &decision); err != nil {
 			return nil, err
 		}
-		next, err := placement.Apply(o.State, []placement.Step{step}, now)
+		next, err := placement.Apply(o.State, []placement.Decision{decision}, now)
 		return next, refusal(err)
 	})
 }
@@ -188,7 +188,7 @@ func (s *Service) Lead(ctx context.Context, id uint32, node string) error {
 // Move moves a partition's replica between nodes. The new replica is added before the old one is
 // removed.
 func (s *Service) Move(ctx context.Context, id uint32, from, to string) error {
-	_, err := s.begin(ctx, placement.SetReplicas, func(o *Overview, step *placement.Step) error {
+	_, err := s.begin(ctx, placement.SetReplicas, func(o *Overview, decision *placement.Decision) error {
 		source, err := o.Find(from)
 		if err != nil {
 			return err
@@ -197,7 +197,7 @@ func (s *Service) Move(ctx context.Context, id uint32, from, to string) error {
 		if err != nil {
 			return err
 		}
-		step.Range, step.From, step.To = id, source.ID, target.ID
+		decision.Range, decision.From, decision.To = id, source.ID, target.ID
 		return o.checkMove(id, source, target)
 	})
 	return err

@@ -33,7 +33,7 @@ func (p *planner) balanceReplicas() {
 }
 
 // mayMove reports whether an optional move may begin. Half of the budget is reserved for repairs.
-func (p *planner) mayMove() bool { return p.budget > p.limits.StepsAtOnce/2 && !p.pool.empty() }
+func (p *planner) mayMove() bool { return p.budget > p.limits.ChangesAtOnce/2 && !p.pool.empty() }
 
 // above returns the live, active nodes that are heavier than most, heaviest first.
 func (p *planner) above(most int64) (full []int) {

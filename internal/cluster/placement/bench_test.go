@@ -56,7 +56,7 @@ func BenchmarkState(b *testing.B) {
 			}
 		})
 		b.Run(fmt.Sprintf("partitions=%d/change", partitions), func(b *testing.B) {
-			move := []Step{{Kind: SetReplicas, Range: 1, From: s.Ranges[0].Replicas[0], To: s.Nodes[50].ID}}
+			move := []Decision{{Kind: SetReplicas, Range: 1, From: s.Ranges[0].Replicas[0], To: s.Nodes[50].ID}}
 			for b.Loop() {
 				next, err := Apply(s, move, now)
 				if err != nil {

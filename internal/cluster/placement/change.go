@@ -7,7 +7,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// Change is a step in flight. The planner has decided it, and it stays in the State until the group
+// Change is a Decision of the planner that is in flight. It stays in the State until the group
 // leaders have executed it. A range is in at most one Change, as Range or as Other. Any leader that
 // finds a Change continues it, regardless of which one began it.
 //
@@ -19,11 +19,11 @@ import (
 //   - Merge: Range subsumes Other, its right neighbour, whose replicas are on the same nodes. Only
 //     the left leader ends the change, with EndMerge or Drop, as its log has decided.
 type Change struct {
-	Kind     StepKind // SetReplicas, Split or Merge.
-	Range    uint32   // The parent of a split, or the left side of a merge.
-	Other    uint32   // The child of a split, the right side of a merge, or 0.
+	Kind     DecisionKind // SetReplicas, Split or Merge.
+	Range    uint32       // The parent of a split, or the left side of a merge.
+	Other    uint32       // The child of a split, the right side of a merge, or 0.
 	At       op.Position
-	From, To string       // The node IDs of SetReplicas, as in Step.
+	From, To string       // The node IDs of SetReplicas, as in Decision.
 	Began    op.Timestamp // The start time, or 0 if unknown.
 	Cancel   bool         // The split or merge should be dropped if that is still possible.
 }
@@ -101,7 +101,7 @@ func (s *State) Drop(id uint32, cool op.Timestamp) error {
 	return nil
 }
 
-func (s *State) ending(kind StepKind, id uint32) (c *Change, at int, err error) {
+func (s *State) ending(kind DecisionKind, id uint32) (c *Change, at int, err error) {
 	c = s.Change(id)
 	at = slices.IndexFunc(s.Ranges, func(r Range) bool { return r.ID == id })
 	if c == nil || c.Kind != kind || c.Range != id || at < 0 {
@@ -157,7 +157,7 @@ func (s *State) begin(c Change) error {
 }
 
 // InFlight returns the number of changes of one kind that are in progress.
-func (s *State) InFlight(kind StepKind) (n int) {
+func (s *State) InFlight(kind DecisionKind) (n int) {
 	for i := range s.Changes {
 		if s.Changes[i].Kind == kind {
 			n++

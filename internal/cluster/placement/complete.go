@@ -22,7 +22,7 @@ func (s *State) Complete() error {
 	}
 	if len(s.Changes) > 0 {
 		c := &s.Changes[0]
-		what := map[StepKind]string{SetReplicas: "replicas are moving", Split: "split in progress", Merge: "merge in progress"}[c.Kind]
+		what := map[DecisionKind]string{SetReplicas: "replicas are moving", Split: "split in progress", Merge: "merge in progress"}[c.Kind]
 		if others := len(s.Changes) - 1; others > 0 {
 			what += fmt.Sprintf("; %d more partitions are being changed", others)
 		}

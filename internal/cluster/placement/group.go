@@ -21,7 +21,7 @@ type group struct {
 	wanted       []int // The target nodes.
 	leader       int   // The leader, or -1 if unknown.
 	conf         []peer
-	touched      bool           // This pass has planned a step for the group.
+	touched      bool           // This pass has made a decision for the group.
 	busy         bool           // A split or merge is in flight, so the members must not change.
 	coolingDown  bool           // The range is in cooldown, so only repairs may change it.
 	stuck        bool           // The new replica has not caught up in time.

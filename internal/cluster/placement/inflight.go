@@ -21,9 +21,9 @@ func (p *planner) trackChanges() {
 		switch late := c.Began > 0 && p.now > c.Began.Add(p.limits.ChangeWithin.Milliseconds()); {
 		case c.Cancel:
 		case blocksRepair:
-			p.steps = append(p.steps, Step{Kind: Cancel, Range: c.Range, Why: "a replica must be replaced first"})
+			p.decisions = append(p.decisions, Decision{Kind: Cancel, Range: c.Range, Why: "a replica must be replaced first"})
 		case late:
-			p.steps = append(p.steps, Step{Kind: Cancel, Range: c.Range, Why: "timed out"})
+			p.decisions = append(p.decisions, Decision{Kind: Cancel, Range: c.Range, Why: "timed out"})
 		}
 	}
 }
@@ -38,11 +38,11 @@ func (p *planner) trackMove(c *Change, g *group) {
 		return
 	}
 	if g.converged() {
-		step := Step{Kind: EndMove, Range: c.Range, Why: "all replicas are in place"}
+		decision := Decision{Kind: EndMove, Range: c.Range, Why: "all replicas are in place"}
 		if c.From != "" && c.To != "" {
-			step.Until = p.now.Add(p.limits.Cooldown.Milliseconds())
+			decision.Until = p.now.Add(p.limits.Cooldown.Milliseconds())
 		}
-		p.steps = append(p.steps, step)
+		p.decisions = append(p.decisions, decision)
 		return
 	}
 	within := p.limits.CatchUpWithin.Milliseconds() + 4*1000*g.bytes()/max(1, p.limits.CopyBytesPerSec)

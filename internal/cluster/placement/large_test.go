@@ -47,7 +47,7 @@ func newLarge(t *testing.T) *cluster {
 func TestLargeCluster(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
 	c := newLarge(t)
-	c.limits.StepsAtOnce, c.limits.CopyBytesPerSec = *largeNodes, 1<<40 // Scaled to the cluster.
+	c.limits.ChangesAtOnce, c.limits.CopyBytesPerSec = *largeNodes, 1<<40 // Scaled to the cluster.
 	few := max(1, *largeNodes/100)
 	var victims []string // No two of them share a partition.
 	for i, id := range c.s.Members() {
@@ -69,12 +69,12 @@ func TestLargeCluster(t *testing.T) {
 		c.tick()
 		reports := c.reports()
 		start := time.Now()
-		steps := Plan(c.s, reports, c.now, c.limits)
+		decisions := Plan(c.s, reports, c.now, c.limits)
 		took := time.Since(start)
 		total, longest = total+took, max(longest, took)
-		c.do(steps)
-		moves += len(slices.DeleteFunc(steps, func(s Step) bool { return s.Kind != SetReplicas }))
-		if quiet++; len(steps) > 0 || c.inFlight() > 0 {
+		c.do(decisions)
+		moves += len(slices.DeleteFunc(decisions, func(s Decision) bool { return s.Kind != SetReplicas }))
+		if quiet++; len(decisions) > 0 || c.inFlight() > 0 {
 			quiet = 0
 		}
 		if passes > 2000 {

@@ -72,7 +72,7 @@ func (p *planner) transfer(g *group, slack int64) bool {
 		from.leaderWeight -= g.leaderWeight
 		p.nodes[to].leaderWeight += g.leaderWeight
 	}
-	p.steps = append(p.steps, Step{Kind: TransferLeader, Range: g.id, From: from.id, To: p.nodes[to].id, Why: why})
+	p.decisions = append(p.decisions, Decision{Kind: TransferLeader, Range: g.id, From: from.id, To: p.nodes[to].id, Why: why})
 	return true
 }
 

@@ -216,7 +216,7 @@ func TestCopiesAreBounded(t *testing.T) {
 		most  int
 	}{{0, 24, 24}, {48 << 30, 1, 1}, {8 << 30, 1, 4}} {
 		c := loaded(t, 3, 24, even(0, test.bytes))
-		c.limits.SplitBytes, c.limits.StepsAtOnce = 0, 100
+		c.limits.SplitBytes, c.limits.ChangesAtOnce = 0, 100
 		c.limits.CopyBytesPerSec = 64 << 20
 		c.down["n00"] = time.Hour
 		for i := range 3 {
@@ -336,7 +336,7 @@ func TestSplittingSimulation(t *testing.T) {
 	for _, why := range []string{"size is over the limit", "load is over the limit", "both are small and idle", "preparing a merge",
 		"balancing replicas"} {
 		if made[why] == 0 {
-			t.Errorf("in no run a step was made because %s: %v", why, made)
+			t.Errorf("in no run a decision was made because %s: %v", why, made)
 		}
 	}
 }

@@ -106,7 +106,7 @@ func (p *planner) planMerge(i int, why string) bool {
 			return false
 		}
 	case right.converged() && settled && !left.coolingDown:
-		p.steps = append(p.steps, Step{Kind: Merge, Range: left.id, Other: right.id, Why: why})
+		p.decisions = append(p.decisions, Decision{Kind: Merge, Range: left.id, Other: right.id, Why: why})
 		left.busy, right.busy = true, true
 		p.changing++
 	}

@@ -67,7 +67,7 @@ func (p *planner) removeDrained() {
 	for i, n := range p.nodes {
 		empty := has[i] == 0 && (unseen == 0 || n.live && n.reported == 0)
 		if p.s.Nodes[i].Status == Leaving && empty && !slices.Contains(p.s.MetaVoters, n.id) {
-			p.steps = append(p.steps, Step{Kind: RemoveNode, From: n.id, Why: "node is leaving and has no replicas left"})
+			p.decisions = append(p.decisions, Decision{Kind: RemoveNode, From: n.id, Why: "node is leaving and has no replicas left"})
 		}
 	}
 }

@@ -6,22 +6,22 @@ import (
 	"kahuna/internal/op"
 )
 
-// Plan returns the steps to take now, most urgent first. now is a TSO timestamp. The caller applies
+// Plan returns the decisions to carry out now, most urgent first. now is a TSO timestamp. The caller applies
 // the edits with Apply in one compare-and-set, requests the leadership transfers, and calls Plan
 // again when it has newer reports. Plan is deterministic and guarantees:
 //
 //   - No edit leaves a group without a live quorum, or gives a replica to a node that is not live
 //     and active.
-//   - At most limits.StepsAtOnce ranges and one meta voter are in flight.
+//   - At most limits.ChangesAtOnce ranges and one meta voter are in flight.
 //   - A group changes by one replica at a time, and only while it has a leader and a live quorum.
 //   - A live replica on an active node moves only to separate zones, to prepare a merge, or to even
 //     out weights that differ by more than the slack. A changed range then cools down, so the plan
 //     converges.
 //   - A merged range is far from the conditions for a split and vice versa, so nothing oscillates.
 //
-// Its running time is linear in the number of replicas and samples, plus, for each step, linear in
+// Its running time is linear in the number of replicas and samples, plus, for each decision, linear in
 // the number of nodes. Choosing the border of a busy range reads the ranges and samples again.
-func Plan(s *State, r Reports, now op.Timestamp, limits Limits) []Step {
+func Plan(s *State, r Reports, now op.Timestamp, limits Limits) []Decision {
 	p := planner{view: newView(s, r, now, limits), now: now}
 	p.trackChanges()
 	p.metaVoters()
@@ -31,24 +31,24 @@ func Plan(s *State, r Reports, now op.Timestamp, limits Limits) []Step {
 	p.merge()
 	p.balanceReplicas()
 	p.balanceLeaders()
-	return p.steps
+	return p.decisions
 }
 
 type planner struct {
 	*view
-	now      op.Timestamp
-	steps    []Step
-	budget   int // How many more ranges may begin a membership change.
-	changing int // The number of splits and merges in flight.
-	pool     pool
+	now       op.Timestamp
+	decisions []Decision
+	budget    int // How many more ranges may begin a membership change.
+	changing  int // The number of splits and merges in flight.
+	pool      pool
 }
 
 // move plans to move a replica or a meta vote between two nodes, and updates their weights. Either
 // may be -1 for none.
 func (p *planner) move(g *group, from, to int, why string) {
-	step := Step{Kind: SetReplicas, Range: g.id, From: p.name(from), To: p.name(to), Why: why}
+	decision := Decision{Kind: SetReplicas, Range: g.id, From: p.name(from), To: p.name(to), Why: why}
 	if why == whyStuck {
-		step.Until = p.now.Add(p.limits.AvoidFor.Milliseconds())
+		decision.Until = p.now.Add(p.limits.AvoidFor.Milliseconds())
 	}
 	g.touched = true
 	g.wanted = slices.DeleteFunc(slices.Clone(g.wanted), func(n int) bool { return n == from })
@@ -56,11 +56,11 @@ func (p *planner) move(g *group, from, to int, why string) {
 		g.wanted = append(g.wanted, to)
 	}
 	if g == p.meta() { // A vote has no weight and needs no copy.
-		step.Kind = SetMetaVoters
-		p.steps = append(p.steps, step)
+		decision.Kind = SetMetaVoters
+		p.decisions = append(p.decisions, decision)
 		return
 	}
-	p.steps = append(p.steps, step)
+	p.decisions = append(p.decisions, decision)
 	if from >= 0 {
 		p.nodes[from].weight -= g.weight
 		p.pool.update(from)

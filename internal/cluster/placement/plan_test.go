@@ -20,10 +20,10 @@ func still(t testing.TB, nodes, partitions, replication int) *cluster {
 
 func (c *cluster) plans() string { return texts(Plan(c.s, c.reports(), c.now, c.limits)) }
 
-func texts(steps []Step) string {
+func texts(decisions []Decision) string {
 	var all []string
-	for _, step := range steps {
-		all = append(all, step.String())
+	for _, decision := range decisions {
+		all = append(all, decision.String())
 	}
 	return strings.Join(all, "; ")
 }
@@ -180,36 +180,36 @@ func TestNodeRemovalWaitsForEveryLeader(t *testing.T) {
 	expect(t, "it has one", c.plans(), "remove node n04 (node is leaving and has no replicas left)")
 }
 
-func TestStepsAtOnce(t *testing.T) {
+func TestChangesAtOnce(t *testing.T) {
 	c := still(t, 6, 40, 3)
-	c.limits.StepsAtOnce, c.limits.CopiesAtOnce = 3, 100
+	c.limits.ChangesAtOnce, c.limits.CopiesAtOnce = 3, 100
 	c.down["n00"] = time.Hour
 	c.tick()
-	steps := func() int { return strings.Count(c.plans(), "replica of partition") }
-	if n := steps(); n != 3 {
-		t.Errorf("%d steps", n)
+	decisions := func() int { return strings.Count(c.plans(), "replica of partition") }
+	if n := decisions(); n != 3 {
+		t.Errorf("%d decisions", n)
 	}
 	c.do(Plan(c.s, c.reports(), c.now, c.limits))
-	if n := steps(); n != 0 {
-		t.Errorf("%d steps with three in flight: %s", n, c.plans())
+	if n := decisions(); n != 0 {
+		t.Errorf("%d decisions with three in flight: %s", n, c.plans())
 	}
 	c.tick()
-	c.limits.StepsAtOnce, c.limits.CopiesAtOnce = 100, 1
-	if n := steps(); n > 5 {
-		t.Errorf("%d steps to five nodes that may receive one each", n)
+	c.limits.ChangesAtOnce, c.limits.CopiesAtOnce = 100, 1
+	if n := decisions(); n > 5 {
+		t.Errorf("%d decisions to five nodes that may receive one each", n)
 	}
 }
 
 // The range that is closest to losing its quorum is repaired first.
 func TestMostUrgentFirst(t *testing.T) {
 	c := still(t, 7, 7, 5)
-	c.limits.StepsAtOnce = 1
+	c.limits.ChangesAtOnce = 1
 	c.down["n00"], c.down["n01"] = time.Hour, time.Minute
 	c.tick()
 	first := Plan(c.s, c.reports(), c.now, c.limits)
-	for _, step := range first {
-		if r := c.s.FindRange(step.Range); step.Kind == SetReplicas && !slices.Contains(r.Replicas, "n01") {
-			t.Errorf("%v: %v can lose more", step, r.Replicas)
+	for _, decision := range first {
+		if r := c.s.FindRange(decision.Range); decision.Kind == SetReplicas && !slices.Contains(r.Replicas, "n01") {
+			t.Errorf("%v: %v can lose more", decision, r.Replicas)
 		}
 	}
 	if len(first) == 0 {
@@ -353,21 +353,21 @@ func TestDrainProgress(t *testing.T) {
 	}
 }
 
-// Steps that were planned for another State are rejected as a whole.
+// Decisions that were planned for another State are rejected as a whole.
 func TestApplyRefusesWhatDoesNotFit(t *testing.T) {
 	s := newState(t, 4, 2, 3)
-	for _, step := range []Step{{Kind: SetReplicas, Range: 9, To: "n03"}, {Kind: SetReplicas, Range: 1, From: "n03", To: "n00"},
+	for _, decision := range []Decision{{Kind: SetReplicas, Range: 9, To: "n03"}, {Kind: SetReplicas, Range: 1, From: "n03", To: "n00"},
 		{Kind: SetReplicas, Range: 1, To: "n00"}, {Kind: SetReplicas, Range: 1, To: "missing"}, {Kind: SetMetaVoters, From: "n03"},
 		{Kind: RemoveNode, From: "n00"}, {}} {
-		if next, err := Apply(s, []Step{{Kind: SetReplicas, Range: 2, From: "n01", To: "n00"}, step}, 1); err == nil {
-			t.Errorf("%v: %+v", step, next)
+		if next, err := Apply(s, []Decision{{Kind: SetReplicas, Range: 2, From: "n01", To: "n00"}, decision}, 1); err == nil {
+			t.Errorf("%v: %+v", decision, next)
 		}
 	}
-	next, err := Apply(s, []Step{{Kind: TransferLeader, Range: 1, To: "n00"}}, 1)
+	next, err := Apply(s, []Decision{{Kind: TransferLeader, Range: 1, To: "n00"}}, 1)
 	if err != nil || next != s {
 		t.Error("an order is no edit", err)
 	}
-	next, err = Apply(s, []Step{{Kind: SetReplicas, Range: 1, From: "n01", To: "n03"}}, 1)
+	next, err = Apply(s, []Decision{{Kind: SetReplicas, Range: 1, From: "n01", To: "n03"}}, 1)
 	if err != nil || fmt.Sprint(next.Ranges[0].Replicas) != "[n00 n02 n03]" || next.Ranges[0].BootstrapPeers != nil || s.Ranges[0].BootstrapPeers == nil {
 		t.Errorf("%+v, %v", next, err)
 	}

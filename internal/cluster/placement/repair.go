@@ -20,7 +20,7 @@ const (
 // first.
 func (p *planner) repair() {
 	p.pool = newPool(p.view)
-	p.budget = p.limits.StepsAtOnce
+	p.budget = p.limits.ChangesAtOnce
 	var queues [healthy][]*group
 	ranges := p.ranges()
 	for i := range ranges {

@@ -57,10 +57,10 @@ type ReplicaReport struct {
 type Limits struct {
 	LiveWithin time.Duration // A node that responded within this time is live.
 	// A node that is unreachable for this long is dead, and its replicas are replaced.
-	DeadAfter    time.Duration
-	StepsAtOnce  int // Concurrent membership changes in the cluster. Half are reserved for repairs.
-	CopiesAtOnce int // Concurrent incoming copies per node.
-	Transfers    int // Leadership transfers per pass.
+	DeadAfter     time.Duration
+	ChangesAtOnce int // Concurrent membership changes in the cluster. Half are reserved for repairs.
+	CopiesAtOnce  int // Concurrent incoming copies per node.
+	Transfers     int // Leadership transfers per pass.
 	// Tolerated imbalance, in percent of the average. A difference of 1 is always tolerated.
 	SlackPct int
 
@@ -85,7 +85,7 @@ type Limits struct {
 
 // DefaultLimits returns limits that suit clusters of any size.
 func DefaultLimits() Limits {
-	return Limits{LiveWithin: 10 * time.Second, DeadAfter: 5 * time.Minute, StepsAtOnce: 64, CopiesAtOnce: 16, Transfers: 64, SlackPct: 5,
+	return Limits{LiveWithin: 10 * time.Second, DeadAfter: 5 * time.Minute, ChangesAtOnce: 64, CopiesAtOnce: 16, Transfers: 64, SlackPct: 5,
 		CopyBytesPerSec: 32 << 20, CatchUpWithin: 10 * time.Minute, AvoidFor: 30 * time.Minute, Cooldown: time.Minute,
 		SplitLoad: 50_000, SplitAfter: time.Minute, SplitBytes: 512 << 20, MergeAfter: 15 * time.Minute, SplitsAtOnce: 8, RangesPerNode: 256,
 		WholeBytes: 5 << 30, ChangeWithin: time.Minute}

@@ -25,7 +25,7 @@ type cluster struct {
 	ids      []uint32
 	groups   map[uint32]*fakeGroup
 	terms    map[uint32]uint64
-	made     map[string]int // The number of steps by reason.
+	made     map[string]int // The number of decisions by reason.
 	joined   int
 	now      op.Timestamp
 	world    *world          // The workload, or nil.
@@ -135,26 +135,26 @@ func (c *cluster) reports() Reports {
 	return r
 }
 
-// plan runs the planner, executes its steps and returns their number.
+// plan runs the planner, executes its decisions and returns their number.
 func (c *cluster) plan() int {
 	r := c.reports()
-	steps := Plan(c.s, r, c.now, c.limits)
-	if again := Plan(c.s, r, c.now, c.limits); !reflect.DeepEqual(steps, again) {
-		c.t.Fatalf("asked twice: %v, %v", steps, again)
+	decisions := Plan(c.s, r, c.now, c.limits)
+	if again := Plan(c.s, r, c.now, c.limits); !reflect.DeepEqual(decisions, again) {
+		c.t.Fatalf("asked twice: %v, %v", decisions, again)
 	}
-	c.do(steps)
-	return len(steps)
+	c.do(decisions)
+	return len(decisions)
 }
 
-func (c *cluster) do(steps []Step) {
+func (c *cluster) do(decisions []Decision) {
 	before := c.inFlight()
-	next, err := Apply(c.s, steps, c.now)
+	next, err := Apply(c.s, decisions, c.now)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	c.s = next
-	if now := c.inFlight(); now > max(before, c.limits.StepsAtOnce) {
-		c.t.Fatalf("%d ranges in flight: %v", now, steps)
+	if now := c.inFlight(); now > max(before, c.limits.ChangesAtOnce) {
+		c.t.Fatalf("%d ranges in flight: %v", now, decisions)
 	}
 	indexes := c.s.rangeIndexes()
 	changing := 0
@@ -162,15 +162,15 @@ func (c *cluster) do(steps []Step) {
 		changing += boolToInt(c.s.Changes[i].Kind != SetReplicas)
 	}
 	if changing > max(c.limits.SplitsAtOnce, c.changing) {
-		c.t.Fatalf("%d splits and merges in flight: %v", changing, steps)
+		c.t.Fatalf("%d splits and merges in flight: %v", changing, decisions)
 	}
 	c.changing = changing
-	for _, step := range steps {
-		c.made[step.Why]++
-		if step.Kind == SetReplicas {
-			c.checkQuorum(step, c.s.Ranges[indexes[step.Range]].Replicas)
+	for _, decision := range decisions {
+		c.made[decision.Why]++
+		if decision.Kind == SetReplicas {
+			c.checkQuorum(decision, c.s.Ranges[indexes[decision.Range]].Replicas)
 		}
-		c.checkStep(step)
+		c.checkDecision(decision)
 	}
 }
 
@@ -184,43 +184,43 @@ func (c *cluster) inFlight() (n int) {
 	return n
 }
 
-func (c *cluster) checkStep(step Step) {
-	g := c.groups[step.Range]
-	to := c.s.Node(step.To)
-	if old := g.at(step.To); step.To != "" && (old == nil || !old.Voter) && (to.Status != Active || !c.live(step.To)) {
-		c.t.Fatalf("%v: to a node that is %s", step, to.Status)
+func (c *cluster) checkDecision(decision Decision) {
+	g := c.groups[decision.Range]
+	to := c.s.Node(decision.To)
+	if old := g.at(decision.To); decision.To != "" && (old == nil || !old.Voter) && (to.Status != Active || !c.live(decision.To)) {
+		c.t.Fatalf("%v: to a node that is %s", decision, to.Status)
 	}
-	switch step.Kind {
+	switch decision.Kind {
 	case SetMetaVoters:
-		c.checkQuorum(step, c.s.MetaVoters)
+		c.checkQuorum(decision, c.s.MetaVoters)
 	case TransferLeader:
-		if m := g.at(step.To); g.leader != step.From || !m.Voter || !m.CaughtUp {
-			c.t.Fatalf("%v of %+v", step, g)
+		if m := g.at(decision.To); g.leader != decision.From || !m.Voter || !m.CaughtUp {
+			c.t.Fatalf("%v of %+v", decision, g)
 		}
-		g.leader = step.To
-		c.terms[step.Range]++
+		g.leader = decision.To
+		c.terms[decision.Range]++
 	case RemoveNode:
 		for _, id := range c.ids {
-			if m := c.groups[id].at(step.From); m != nil && (m.Voter || id != fsm.Meta) {
-				c.t.Fatalf("%v: it is a member of group %d", step, id)
+			if m := c.groups[id].at(decision.From); m != nil && (m.Voter || id != fsm.Meta) {
+				c.t.Fatalf("%v: it is a member of group %d", decision, id)
 			}
 		}
 	}
 }
 
-func (c *cluster) checkQuorum(step Step, wanted []string) {
+func (c *cluster) checkQuorum(decision Decision, wanted []string) {
 	live := 0
 	for _, id := range wanted {
 		live += boolToInt(c.live(id))
 	}
 	if live < quorum(len(wanted)) {
-		c.t.Fatalf("%v: of %v, %d are live", step, wanted, live)
+		c.t.Fatalf("%v: of %v, %d are live", decision, wanted, live)
 	}
 }
 
 // settle runs until the cluster has been idle for a while, and returns the number of ticks.
 func (c *cluster) settle() int {
-	bound := 60 + 12*c.s.Replication*(len(c.s.Ranges)+len(c.s.Nodes))/min(c.limits.StepsAtOnce, c.limits.CopiesAtOnce)
+	bound := 60 + 12*c.s.Replication*(len(c.s.Ranges)+len(c.s.Nodes))/min(c.limits.ChangesAtOnce, c.limits.CopiesAtOnce)
 	for quiet, ticks := 0, 0; ; ticks++ {
 		c.tick()
 		if quiet++; c.plan() > 0 || c.inFlight() > 0 || !c.groups[fsm.Meta].reached(c.s.MetaGoal()) {
@@ -416,7 +416,7 @@ func TestSimulation(t *testing.T) {
 		"balancing leaders", "too few voters", "too many voters",
 		"node is leaving and has no replicas left"} {
 		if made[why] == 0 {
-			t.Errorf("in no run a step was made because %s: %v", why, made)
+			t.Errorf("in no run a decision was made because %s: %v", why, made)
 		}
 	}
 }

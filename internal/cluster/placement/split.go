@@ -47,7 +47,7 @@ func (p *planner) split() {
 	}
 	slices.SortStableFunc(found, func(a, b excess) int { return cmp.Compare(b.pct, a.pct) })
 	for _, e := range found[:min(room, len(found), MaxChanges-len(p.s.Changes))] {
-		p.steps = append(p.steps, Step{Kind: Split, Range: e.g.id, At: e.at, Why: e.why})
+		p.decisions = append(p.decisions, Decision{Kind: Split, Range: e.g.id, At: e.at, Why: e.why})
 		e.g.touched, e.g.busy = true, true
 		p.changing++
 	}

@@ -26,7 +26,7 @@ type State struct {
 	MetaVoters  []string          // The IDs of the meta group's voters. All other nodes are non-voters.
 	MinRanges   int               // Merging stops at this number of ranges.
 	Ranges      []Range           // Sorted by position. They tile the key space.
-	Changes     []Change          // The steps in flight, sorted by Range.
+	Changes     []Change          // The changes in flight, sorted by Range.
 	Cooldowns   []Cooldown
 }
 

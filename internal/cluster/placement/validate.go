@@ -141,7 +141,7 @@ func checkRange(r *Range, members map[string]bool) error {
 func (s *State) checkInFlight() error {
 	switch {
 	case len(s.Changes) > MaxChanges:
-		return fmt.Errorf("%d steps are in flight, more than %d", len(s.Changes), MaxChanges)
+		return fmt.Errorf("%d changes are in flight, more than %d", len(s.Changes), MaxChanges)
 	case len(s.Cooldowns) > MaxCooldowns:
 		return fmt.Errorf("there are %d cooldowns, more than %d", len(s.Cooldowns), MaxCooldowns)
 	case len(s.Changes) == 0 && len(s.Cooldowns) == 0:
@@ -158,7 +158,7 @@ func (s *State) checkInFlight() error {
 		in[c.Range] = true
 		if c.Kind == Merge {
 			if in[c.Other] {
-				return fmt.Errorf("partition %d is in two steps", c.Other)
+				return fmt.Errorf("partition %d is in two changes", c.Other)
 			}
 			in[c.Other] = true
 		}

@@ -21,7 +21,7 @@ type view struct {
 	mean       mean
 }
 
-// node is the planner's view of a node. Its counters include the steps planned so far.
+// node is the planner's view of a node. Its counters include the decisions made so far.
 type node struct {
 	id           string
 	live         bool

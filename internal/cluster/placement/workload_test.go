@@ -94,8 +94,8 @@ func pair(low, high uint16, pct uint64) Sample {
 	return Sample{[]uint16{low, high}, busyOps * 60 * pct / 100}
 }
 
-// decisions returns the planned splits and merges, followed by the reasons for leaving ranges whole.
-func (c *cluster) decisions() string {
+// splitsAndMerges returns the planned splits and merges, followed by the reasons for leaving ranges whole.
+func (c *cluster) splitsAndMerges() string {
 	text := c.splits()
 	for _, w := range LeftWhole(c.s, c.reports(), c.now, c.limits) {
 		text += w.Why
@@ -123,17 +123,17 @@ func (c *cluster) expectRanges(when string, want int) {
 
 func TestSizeSplitsOnlyToSpreadData(t *testing.T) {
 	const split = "split partition 1 at slot 8192 (" + whySize + ")"
-	expect(t, "small", byDefault(t, 4, 1, even(0, 256<<20)).decisions(), "")
-	expect(t, "one node", byDefault(t, 1, 1, even(0, 4<<30)).decisions(), wholeEverywhere)
-	expect(t, "at the bound", byDefault(t, 3, 1, even(0, 5<<30)).decisions(), split)
+	expect(t, "small", byDefault(t, 4, 1, even(0, 256<<20)).splitsAndMerges(), "")
+	expect(t, "one node", byDefault(t, 1, 1, even(0, 4<<30)).splitsAndMerges(), wholeEverywhere)
+	expect(t, "at the bound", byDefault(t, 3, 1, even(0, 5<<30)).splitsAndMerges(), split)
 	oneKey := newWorld(1, func(i int) (uint64, uint64) { return 0, uint64(boolToInt(i == 9)) << 30 })
-	expect(t, "one large key", byDefault(t, 4, 1, oneKey).decisions(), wholeLargeKey)
+	expect(t, "one large key", byDefault(t, 4, 1, oneKey).splitsAndMerges(), wholeLargeKey)
 	c := byDefault(t, 3, 1, even(0, 4<<30))
-	expect(t, "three nodes", c.decisions(), wholeEverywhere)
+	expect(t, "three nodes", c.splitsAndMerges(), wholeEverywhere)
 	c.limits.WholeBytes = 0
-	expect(t, "an explicit limit", c.decisions(), split)
+	expect(t, "an explicit limit", c.splitsAndMerges(), split)
 	c.limits.SplitBytes = 0
-	expect(t, "no limit", c.decisions(), "")
+	expect(t, "no limit", c.splitsAndMerges(), "")
 	c.limits = DefaultLimits()
 	c.down["n02"] = 0
 	c.run(time.Minute)
@@ -177,10 +177,10 @@ func TestLoadSplitsOnlyWhenItPays(t *testing.T) {
 		if test.tune != nil {
 			test.tune(c)
 		}
-		expect(t, name, c.decisions(), test.want)
+		expect(t, name, c.splitsAndMerges(), test.want)
 	}
 	inOneSlot := newWorld(4, func(i int) (uint64, uint64) { return uint64(boolToInt(i == 97 || i == 99)) * busyOps / 2, 0 })
-	expect(t, "inside a hash tag", byDefault(t, 3, 1, inOneSlot, pair(24, 24, 50)).decisions(), wholeCrossed)
+	expect(t, "inside a hash tag", byDefault(t, 3, 1, inOneSlot, pair(24, 24, 50)).splitsAndMerges(), wholeCrossed)
 }
 
 func TestMergeOfBordersThatDoNotPay(t *testing.T) {
@@ -222,7 +222,7 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 	c.groups[2].measured = c.limits.MergeAfter - 1
 	expect(t, "too early", c.splits(), "")
 	c.groups[2].measured, c.groups[2].leader = time.Hour, ""
-	expect(t, "no leader", c.decisions(), wholeEverywhere)
+	expect(t, "no leader", c.splitsAndMerges(), wholeEverywhere)
 	c = byDefault(t, 3, 6, large)
 	for _, g := range c.groups {
 		g.leader, g.measured = "n00", time.Minute
@@ -293,7 +293,7 @@ func TestBordersDoNotOscillate(t *testing.T) {
 	}
 	for _, why := range []string{whySize, whyCPU, whyIdle, whyCrossed, whyNoGain} {
 		if made[why] == 0 {
-			t.Errorf("in no run a step was made because %s: %v", why, made)
+			t.Errorf("in no run a decision was made because %s: %v", why, made)
 		}
 	}
 }

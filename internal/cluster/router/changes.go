@@ -125,9 +125,9 @@ func (g *changePage) readPart(o *op.Changes) {
 			return
 		}
 		o.UpTo = upTo
-		step := *o
+		read := *o
 		ctx, cancel := context.WithTimeout(g.ctx, g.r.timeout)
-		out := g.r.runPart(ctx, g.at, &step, waitForIntents)
+		out := g.r.runPart(ctx, g.at, &read, waitForIntents)
 		cancel()
 		if errors.Is(out.Err, ErrParted) && g.ctx.Err() == nil {
 			g.readParts(o)

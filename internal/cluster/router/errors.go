@@ -34,11 +34,11 @@ var errOutcomeUnknown = fmt.Errorf("%w: the write was proposed but its outcome i
 // Unchanged is the end of an error text that promises that the operation had no effect.
 const Unchanged = "; nothing was changed"
 
-// Cause returns the text with which the error of an operation quotes the error of one of its steps. It
-// leaves out what that error says about the step's effect, which may contradict the operation's outcome.
-func Cause(step error) string {
-	if errors.Is(step, ErrUncertain) || errors.Is(step, partition.ErrUncertain) || errors.Is(step, raftgroup.ErrUncertain) {
+// Cause returns the text with which the error of an operation quotes the error of one of its calls. It
+// leaves out what that error says about the call's effect, which may contradict the operation's outcome.
+func Cause(err error) string {
+	if errors.Is(err, ErrUncertain) || errors.Is(err, partition.ErrUncertain) || errors.Is(err, raftgroup.ErrUncertain) {
 		return "an internal write was not confirmed in time"
 	}
-	return strings.ReplaceAll(step.Error(), Unchanged, "")
+	return strings.ReplaceAll(err.Error(), Unchanged, "")
 }

@@ -45,8 +45,8 @@ func AccountOf(ctx context.Context) *memory.Account {
 var ErrDeferred = fmt.Errorf("%w: earlier replies must be read first"+Unchanged, ErrTryAgain)
 
 const (
-	// stepBytes is the size of results after which a metered call charges them before it continues.
-	stepBytes = 1 << 20
+	// passBytes is the size of results after which a metered call charges them before it continues.
+	passBytes = 1 << 20
 	// resultCopies is how often a result is in memory: as itself and in the reply.
 	resultCopies = 2
 )
@@ -86,14 +86,14 @@ func (r *Reservation) Resize(ctx context.Context, bytes int) error {
 // bill counts the results of one request, in bytes.
 type bill struct{ total, charged int }
 
-// charge charges the results of a step to the context's meter, once those of the request are large.
+// charge charges the results of a pass to the context's meter, once those of the request are large.
 // It reports whether the request has reached Meter.StopBytes.
 //
-// If there is no memory for the results of reads, charge drops them, waits, and repeats the step. The
+// If there is no memory for the results of reads, charge drops them, waits, and repeats the pass. The
 // results of writes cannot be repeated, so they are charged in any case.
-func (b *bill) charge(ctx context.Context, q *request, step []int) (stop bool) {
+func (b *bill) charge(ctx context.Context, q *request, pass []int) (stop bool) {
 	earlier := b.total
-	b.total += q.resultBytes(step)
+	b.total += q.resultBytes(pass)
 	if b.total*resultCopies <= memory.FreeBytes {
 		return false
 	}
@@ -103,15 +103,15 @@ func (b *bill) charge(ctx context.Context, q *request, step []int) (stop bool) {
 	}
 	held := m.Account.Held(memory.Reply)
 	need := func() int { return held + (b.total-b.charged)*resultCopies }
-	writes := slices.ContainsFunc(step, func(i int) bool { return !q.ops[i].ReadOnly() })
+	writes := slices.ContainsFunc(pass, func(i int) bool { return !q.ops[i].ReadOnly() })
 	if !m.Account.Try(memory.Reply, need()) && !writes {
-		q.reset(step, ErrDeferred)
+		q.reset(pass, ErrDeferred)
 		if err := m.Account.Wait(ctx, memory.Reply, need()); err != nil {
-			q.reset(step, MemoryError(err))
+			q.reset(pass, MemoryError(err))
 			return true
 		}
-		q.step(ctx, step)
-		b.total = earlier + q.resultBytes(step)
+		q.pass(ctx, pass)
+		b.total = earlier + q.resultBytes(pass)
 	}
 	m.Account.Set(memory.Reply, need())
 	b.charged = b.total
@@ -125,7 +125,7 @@ func (q *request) resultBytes(indexes []int) (n int) {
 	return n
 }
 
-// stepFull reports whether a call with results of this size must defer its other operations.
-func stepFull(ctx context.Context, resultBytes int) bool {
-	return resultBytes >= stepBytes && meterOf(ctx) != nil
+// passFull reports whether a call with results of this size must defer its other operations.
+func passFull(ctx context.Context, resultBytes int) bool {
+	return resultBytes >= passBytes && meterOf(ctx) != nil
 }

@@ -59,8 +59,8 @@ func (p *orderedScan) round(ctx context.Context) (covered []byte, failed op.Outc
 		failed = p.r.forEachPart(ctx, left.from, left.to, func(from, to op.Position) (op.Outcome, bool) {
 			s.From, s.To = from, to
 			s.Limit = uint32(p.share(slotCount(from, to)))
-			step := s
-			out := p.r.runPart(ctx, p.at, &step, p.how)
+			read := s
+			out := p.r.runPart(ctx, p.at, &read, p.how)
 			if !succeeded(&out) {
 				return out, false
 			}

@@ -22,13 +22,13 @@ const (
 	inOrder
 )
 
-// request is one call of the router. It runs in steps, each within the request timeout. A step ends
+// request is one call of the router. It runs in passes, each within the request timeout. A pass ends
 // early, and leaves the operations that have not run with ErrDeferred, in two cases:
 //
-//   - The results have reached stepBytes, and must be charged to the client's Meter.
+//   - The results have reached passBytes, and must be charged to the client's Meter.
 //   - A partition has rejected an operation as op.Oversized, because it needs more pages than a log
 //     entry or a response can hold. The transaction coordinator runs that operation at the end of the
-//     step, which keeps the order within each partition.
+//     pass, which keeps the order within each partition.
 type request struct {
 	r   *Router
 	at  op.Timestamp
@@ -60,7 +60,7 @@ func (q *request) run(ctx context.Context) []op.Outcome {
 	}
 	var bill bill
 	for len(todo) > 0 {
-		q.step(ctx, todo)
+		q.pass(ctx, todo)
 		stop := bill.charge(ctx, q, todo)
 		if stop || q.how == inOrder {
 			break
@@ -85,8 +85,8 @@ func (r *Router) checkVersion(ops []op.Op) error {
 	return nil
 }
 
-// step runs the operations with the given indexes. At least one gets an outcome.
-func (q *request) step(ctx context.Context, todo []int) {
+// pass runs the operations with the given indexes. At least one gets an outcome.
+func (q *request) pass(ctx context.Context, todo []int) {
 	q.reset(todo, ErrDeferred)
 	until := time.Now().Add(q.r.timeout)
 	first := todo[0]
@@ -115,7 +115,7 @@ func (q *request) reset(indexes []int, err error) {
 func (q *request) send(ctx context.Context, until time.Time, todo []int) {
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
-	for size := 0; len(todo) > 0 && !stepFull(ctx, size); {
+	for size := 0; len(todo) > 0 && !passFull(ctx, size); {
 		n := 0
 		for n < len(todo) && !op.Is(q.ops[todo[n]], op.FanOut) {
 			n++

@@ -31,13 +31,13 @@ type task struct {
 	size int
 }
 
-// run retries until every operation has an outcome, or the step of the request must end.
+// run retries until every operation has an outcome, or the pass of the request must end.
 func (t *task) run() {
 	var backoff Backoff
 	for {
 		before := len(t.remaining)
 		t.round()
-		if len(t.remaining) == 0 || t.oversized || t.how == inOrder && t.failed || stepFull(t.ctx, t.size) {
+		if len(t.remaining) == 0 || t.oversized || t.how == inOrder && t.failed || passFull(t.ctx, t.size) {
 			return
 		}
 		if (len(t.remaining) < before || t.freed) && t.cause == nil {
@@ -145,7 +145,7 @@ func (t *task) readLocal(batches []*batch, rest []int) []int {
 	}
 	for _, b := range local {
 		b.preparing.Wait()
-		if stepFull(ctx, t.size) {
+		if passFull(ctx, t.size) {
 			rest = append(rest, b.index...)
 			continue
 		}

@@ -1,12 +1,12 @@
 // Package upgrade raises the cluster version once every member runs a build that supports it.
 //
-// Finalization has three steps:
+// Finalization has three phases:
 //
 //  1. Ask every member for its build. Nothing has changed if one is too old or does not respond.
 //  2. Have every member pin its data directory, after which an older build refuses to open it. A
-//     member that was rolled back since step 1 fails this step.
+//     member that was rolled back since phase 1 fails this phase.
 //  3. Write the version to the cluster state, on the condition that the state has not changed since
-//     step 1. A node that joined in the meantime is therefore checked too.
+//     phase 1. A node that joined in the meantime is therefore checked too.
 //
 // So no data of the new version exists before all members have lost the ability to roll back.
 //
@@ -90,7 +90,7 @@ const (
 const callTimeout = 2 * time.Second
 
 // Run finalizes the upgrade as soon as possible while this node leads the meta group. It returns
-// when no automatic step is left or ctx ends. A member does not announce that its build was
+// when no automatic finalization is left or ctx ends. A member does not announce that its build was
 // replaced, so Run has to ask periodically.
 func (s *Service) Run(ctx context.Context) {
 	logged := ""
@@ -113,7 +113,7 @@ func (s *Service) Run(ctx context.Context) {
 }
 
 // awaitLeadership waits until this node leads the meta group. It returns false once no automatic
-// step is left or ctx has ended.
+// finalization is left or ctx has ended.
 func (s *Service) awaitLeadership(ctx context.Context) bool {
 	for ctx.Err() == nil && s.deps.Version.Get() < op.Newest {
 		if s.cfg.Manual && s.deps.Routes().State.Version >= s.cfg.Oldest {
@@ -163,7 +163,7 @@ func (s *Service) finalize(ctx context.Context, automatic bool) error {
 	}
 }
 
-// raise runs the three steps on one revision of the cluster state.
+// raise runs the three phases on one revision of the cluster state.
 func (s *Service) raise(ctx context.Context, state *placement.State, revision uint64, automatic bool) error {
 	check := func(ctx context.Context, node string) error {
 		name := state.DisplayName(node)
@@ -183,8 +183,8 @@ func (s *Service) raise(ctx context.Context, state *placement.State, revision ui
 		}
 		return nil
 	}
-	for _, step := range []func(context.Context, string) error{check, pin} {
-		if err := each(ctx, state.Members(), step); err != nil {
+	for _, phase := range []func(context.Context, string) error{check, pin} {
+		if err := each(ctx, state.Members(), phase); err != nil {
 			return fmt.Errorf("%w: %s", ErrBlocked, strings.ReplaceAll(err.Error(), "\n", "; "))
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // ErrDone is returned by Subscriber.Poll to end a subscription that is no longer needed.
 var ErrDone = errors.New("the subscription is no longer needed")
 
-// A Group resubscribes with exponential backoff between these bounds.
+// A Pool resubscribes with exponential backoff between these bounds.
 const (
 	minBackoff = time.Millisecond
 	maxBackoff = time.Second
@@ -107,8 +107,8 @@ func (s *Subscription) pollLoop(ctx context.Context, sub Subscriber) (err error)
 	return err
 }
 
-// Group keeps one subscription to each node of a changing set, and replaces those that are lost.
-type Group struct {
+// Pool keeps one subscription to each node of a changing set, and replaces those that are lost.
+type Pool struct {
 	client *Client
 	nodes  func() []string
 	open   func(*Subscription) Subscriber
@@ -118,50 +118,50 @@ type Group struct {
 	active map[string]bool // The nodes that have a running loop.
 }
 
-// NewGroup returns a group without subscriptions; Sync starts them. nodes returns the current set.
-// It may run under the group's lock and must not block. open returns the subscriber for a new
+// NewPool returns a Pool without subscriptions; Sync starts them. nodes returns the current set.
+// It may run under the Pool's lock and must not block. open returns the subscriber for a new
 // subscription.
-func (c *Client) NewGroup(ctx context.Context, nodes func() []string, open func(*Subscription) Subscriber) *Group {
-	return &Group{client: c, nodes: nodes, open: open, loops: taskgroup.NewStopper(ctx), active: map[string]bool{}}
+func (c *Client) NewPool(ctx context.Context, nodes func() []string, open func(*Subscription) Subscriber) *Pool {
+	return &Pool{client: c, nodes: nodes, open: open, loops: taskgroup.NewStopper(ctx), active: map[string]bool{}}
 }
 
 // Sync subscribes to the nodes that have joined the set. The subscription to a node that has left
 // the set ends after its current poll.
-func (g *Group) Sync() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, node := range g.nodes() {
-		if !g.active[node] {
-			g.active[node] = g.loops.Go(func() { g.maintain(node) })
+func (p *Pool) Sync() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, node := range p.nodes() {
+		if !p.active[node] {
+			p.active[node] = p.loops.Go(func() { p.maintain(node) })
 		}
 	}
 }
 
 // Close ends all subscriptions and waits for their OnLost calls.
-func (g *Group) Close() { g.loops.Stop() }
+func (p *Pool) Close() { p.loops.Stop() }
 
-func (g *Group) maintain(node string) {
-	for backoff := minBackoff; g.keep(node); backoff = min(2*backoff, maxBackoff) {
-		s := g.client.Subscribe(node)
-		s.wanted = func() bool { return g.wanted(node) }
-		if s.Run(g.loops.Context(), g.open(s)) {
+func (p *Pool) maintain(node string) {
+	for backoff := minBackoff; p.keep(node); backoff = min(2*backoff, maxBackoff) {
+		s := p.client.Subscribe(node)
+		s.wanted = func() bool { return p.wanted(node) }
+		if s.Run(p.loops.Context(), p.open(s)) {
 			backoff = minBackoff
 		}
-		clock.Pause(g.loops.Context(), backoff)
+		clock.Pause(p.loops.Context(), backoff)
 	}
 }
 
-func (g *Group) wanted(node string) bool {
-	return g.loops.Context().Err() == nil && slices.Contains(g.nodes(), node)
+func (p *Pool) wanted(node string) bool {
+	return p.loops.Context().Err() == nil && slices.Contains(p.nodes(), node)
 }
 
 // keep reports whether the loop for a node continues. If not, it unregisters the loop under the
 // same lock, so that a concurrent Sync starts a new one.
-func (g *Group) keep(node string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if !g.wanted(node) {
-		delete(g.active, node)
+func (p *Pool) keep(node string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.wanted(node) {
+		delete(p.active, node)
 	}
-	return g.active[node]
+	return p.active[node]
 }

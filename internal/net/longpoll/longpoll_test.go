@@ -163,12 +163,12 @@ func TestFailedSendEndsSubscription(t *testing.T) {
 	})
 }
 
-func TestGroupResubscribes(t *testing.T) {
+func TestPoolResubscribes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		nodes := []string{"b"}
 		opened := make(chan *fakeSubscriber, 10)
-		g := NewClient("a").NewGroup(t.Context(),
+		g := NewClient("a").NewPool(t.Context(),
 			func() []string { mu.Lock(); defer mu.Unlock(); return nodes },
 			func(s *Subscription) Subscriber { f := newFakeSubscriber(s); opened <- f; return f })
 		g.Sync()

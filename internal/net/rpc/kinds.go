@@ -15,7 +15,7 @@ const (
 	NodeStatus       Kind = 0x24 // Return what changed in the node's status (nodestatus).
 	GroupMembers     Kind = 0x25 // Return the members of a group that the node leads (replicas).
 	TransferLeader   Kind = 0x26 // Transfer the leadership of a group (controller).
-	MergeStep        Kind = 0x27 // Execute one step of a merge (controller).
+	MergePhase       Kind = 0x27 // Execute one phase of a merge (controller).
 	WaitLeave        Kind = 0x28 // Give up a position in a wait queue (wait).
 	Leaders          Kind = 0x29 // Report whether the node responds and accepts a leadership (membership).
 	AwaitReplica     Kind = 0x2a // Wait until the node has a split child's replica (replicas).

@@ -29,7 +29,7 @@ const (
 	deadlineBytes = 4 // prefix of a request
 	statusBytes   = 1 // prefix of a response
 
-	stepBytes = 64 << 10 // initial allocation for a frame's payload
+	chunkBytes = 64 << 10 // initial allocation for a frame's payload
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -92,7 +92,7 @@ func (r *frameReader) next(buf []byte) (frame, error) {
 	if r.onLarge != nil && length > raftgroup.LargeBytes {
 		src = notifyingReader{src, r.onLarge}
 	}
-	if f.payload, err = readSteps(src, buf, int(length)-overheadBytes); err != nil {
+	if f.payload, err = readChunks(src, buf, int(length)-overheadBytes); err != nil {
 		return frame{}, err
 	}
 	want, err := r.src.Peek(sumBytes)
@@ -106,12 +106,12 @@ func (r *frameReader) next(buf []byte) (frame, error) {
 	return f, nil
 }
 
-// readSteps reads n bytes, into buf if they fit.
-func readSteps(src io.Reader, buf []byte, n int) ([]byte, error) {
+// readChunks reads n bytes, into buf if they fit.
+func readChunks(src io.Reader, buf []byte, n int) ([]byte, error) {
 	buf = buf[:0]
 	for len(buf) < n {
 		have := len(buf)
-		size := min(n, max(stepBytes, 2*have))
+		size := min(n, max(chunkBytes, 2*have))
 		if size > cap(buf) {
 			buf = append(make([]byte, 0, size), buf...)
 		}

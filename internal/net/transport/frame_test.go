@@ -23,7 +23,7 @@ func decodeAll(b []byte, maximum int) (frames []frame, err error) {
 
 func TestFramesRoundTrip(t *testing.T) {
 	var b []byte
-	sizes := []int{0, 1, 4095, stepBytes - 1, stepBytes, stepBytes + 1, 5 * stepBytes}
+	sizes := []int{0, 1, 4095, chunkBytes - 1, chunkBytes, chunkBytes + 1, 5 * chunkBytes}
 	for i, n := range sizes {
 		b = appendFrame(b, byte(i), uint64(i)<<60, randomBytes(n)[:n/2], randomBytes(n)[n/2:])
 	}
@@ -73,7 +73,7 @@ func TestDeclaredSizeClaimsNoMemory(t *testing.T) {
 		}
 	}
 	runtime.ReadMemStats(&after)
-	if n := after.TotalAlloc - before.TotalAlloc; n > 20*stepBytes {
+	if n := after.TotalAlloc - before.TotalAlloc; n > 20*chunkBytes {
 		t.Fatal(n, "bytes")
 	}
 }

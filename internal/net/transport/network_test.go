@@ -175,7 +175,7 @@ func TestCalls(t *testing.T) {
 	mustCall(t, a, b.LocalAddr(), otherKind+"echo ", "")
 	mustCall(t, b, a.LocalAddr(), otherKind+"echo back", "back")
 	mustCall(t, a, a.LocalAddr(), otherKind+"echo own", "own")
-	for _, size := range []int{100, stepBytes - 1, stepBytes, stepBytes + 1, 3 << 20} {
+	for _, size := range []int{100, chunkBytes - 1, chunkBytes, chunkBytes + 1, 3 << 20} {
 		long := strings.Repeat("x", size)
 		mustCall(t, a, b.LocalAddr(), otherKind+"echo "+long, long)
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // Counter accumulates the statistics of one command. Commands that ran together, in a pipeline or
-// in EXEC, each count the duration of the whole group, because that is how long the client waited.
+// in EXEC, each count the duration of the whole batch or transaction, because that is how long the client waited.
 type Counter struct {
 	name     string
 	calls    atomic.Int64

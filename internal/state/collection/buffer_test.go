@@ -16,11 +16,11 @@ type txView struct {
 	staged int // calls of Stage
 }
 
-func (v *txView) Prefetch(iter.Seq[op.Name]) error    { return nil }
-func (v *txView) Expect(int) error                    { return nil }
-func (v *txView) NewGeneration() uint64               { return uint64(v.next().now) }
-func (v *txView) Buffer() *Buffer                     { return &v.buffer }
-func (v *txView) BeginStaging() (op.Timestamp, error) { return v.next().now, nil }
+func (v *txView) Prefetch(iter.Seq[op.Name]) error       { return nil }
+func (v *txView) Expect(int) error                       { return nil }
+func (v *txView) NewGeneration() uint64                  { return uint64(v.next().now) }
+func (v *txView) Buffer() *Buffer                        { return &v.buffer }
+func (v *txView) BeginStagedCopy() (op.Timestamp, error) { return v.next().now, nil }
 
 func (v *txView) Stage(o *op.StagePages) error {
 	v.staged++
@@ -124,7 +124,7 @@ func TestStagedCopy(t *testing.T) {
 	m.compare()
 
 	m.v.rows[""] = source
-	m.v.now = m.v.now.Add(StagingMilli)
+	m.v.now = m.v.now.Add(StagedLifetimeMilli)
 	m.v.sweep(t)
 	m.equal("the number of records after the staging time", len(m.v.rows), 1)
 }

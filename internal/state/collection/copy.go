@@ -19,11 +19,11 @@ const formatDump = 3
 // The copy of a large collection does not pass through the transaction's working set. Restore stages
 // its pages: it writes them at once under a generation that no head refers to yet, and the
 // transaction commits only the head. A staged generation is stagedFlag plus a fresh timestamp, so no
-// other copy or collection uses it. Sweep spares it for StagingMilli from that timestamp, and the
+// other copy or collection uses it. Sweep spares it for StagedLifetimeMilli from that timestamp, and the
 // transaction must commit within that time.
 const (
-	StagingMilli = 30 * 60 * 1000
-	stagedFlag   = 1 << 55
+	StagedLifetimeMilli = 30 * 60 * 1000
+	stagedFlag          = 1 << 55
 	// stagedBytesMin is the size from which a collection is staged.
 	stagedBytesMin = 256 << 10
 	// stageBytesMax limits one op.StagePages, in which a page counts as its content, its rows' keys
@@ -32,7 +32,7 @@ const (
 	stagedPageBytes = 1 << 10
 )
 
-// StagedAt returns the timestamp at which the staging of a page's generation began, or 0 if it was not
+// StagedAt returns the timestamp at which the copy into a page's generation began, or 0 if it was not
 // staged. sub is the page's Name.Sub.
 func StagedAt(sub []byte) op.Timestamp {
 	if len(sub) < generationBytes || binary.BigEndian.Uint64(sub)&stagedFlag == 0 {
@@ -41,11 +41,11 @@ func StagedAt(sub []byte) op.Timestamp {
 	return op.Timestamp(binary.BigEndian.Uint64(sub) &^ stagedFlag)
 }
 
-// StagingPrefix returns the prefix of sub that all pages of its generation share, if a transaction may
+// StagedPrefix returns the prefix of sub that all pages of its generation share, if a transaction may
 // still commit a head that refers to them. Otherwise it returns nil.
-func StagingPrefix(sub []byte, now op.Timestamp) []byte {
+func StagedPrefix(sub []byte, now op.Timestamp) []byte {
 	began := StagedAt(sub)
-	if began == 0 || now > began.Add(StagingMilli) {
+	if began == 0 || now > began.Add(StagedLifetimeMilli) {
 		return nil
 	}
 	return sub[:generationBytes]
@@ -125,7 +125,7 @@ func (c *copier) begin(staged bool) {
 		c.to.restart()
 		return
 	}
-	began, err := c.to.remote.BeginStaging()
+	began, err := c.to.remote.BeginStagedCopy()
 	check(err)
 	c.to.generation = stagedFlag | uint64(began)
 	c.stage = &op.StagePages{Key: c.to.key}

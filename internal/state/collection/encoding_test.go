@@ -95,7 +95,7 @@ func TestFlatEncoding(t *testing.T) {
 
 func TestSweepSparesStagedPagesForTheirTime(t *testing.T) {
 	began := op.Timestamp(1).Add(1000)
-	for now, want := range map[op.Timestamp]int64{began.Add(StagingMilli): 0, began.Add(StagingMilli) + 1: 1} {
+	for now, want := range map[op.Timestamp]int64{began.Add(StagedLifetimeMilli): 0, began.Add(StagedLifetimeMilli) + 1: 1} {
 		v, staged := newView(), pageName(key, stagedFlag|uint64(began), 1).Sub
 		v.now, v.rows[string(staged)] = now, mvcc.Record{}
 		res, err := Sweep(v, &op.SweepPages{Key: key, Subs: [][]byte{staged, pageName(key, 1, 1).Sub}})

@@ -29,9 +29,9 @@ const loadsBeforePrefetch = 16
 // set. It reads a long element only if it has the right length.
 func (l *List) Find(element []byte, from, to int, reverse bool) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		i, step := from, 1
+		i, direction := from, 1
 		if reverse {
-			i, step = to-1, -1
+			i, direction = to-1, -1
 		}
 		skip, loads := l.pages.maySkip(), 0
 		prefetches := func() bool { return loads >= loadsBeforePrefetch }
@@ -45,7 +45,7 @@ func (l *List) Find(element []byte, from, to int, reverse bool) iter.Seq[int] {
 				}
 			}
 			l.Expect(0)
-			i += step
+			i += direction
 		}
 	}
 }

@@ -27,9 +27,9 @@ type Remote interface {
 	NewGeneration() uint64
 	// Buffer returns the pages that the view's earlier operations have left decoded.
 	Buffer() *Buffer
-	// BeginStaging returns a fresh timestamp. The transaction must not commit later than
-	// StagingMilli after it.
-	BeginStaging() (op.Timestamp, error)
+	// BeginStagedCopy returns a fresh timestamp. The transaction must not commit later than
+	// StagedLifetimeMilli after it.
+	BeginStagedCopy() (op.Timestamp, error)
 	// Stage writes pages at once, outside the transaction. The view's later reads see them.
 	Stage(*op.StagePages) error
 }

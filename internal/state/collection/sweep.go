@@ -22,7 +22,7 @@ func LivePrefix(v mvcc.View, key []byte) ([]byte, error) {
 	return binary.BigEndian.AppendUint64(nil, h.generation), nil
 }
 
-// Sweep deletes abandoned pages, except those that may still be staging. These are ordinary
+// Sweep deletes abandoned pages, except staged ones that may still be committed. These are ordinary
 // deletions, so reads of the past still find the pages until MVCC GC removes them.
 func Sweep(v mvcc.View, o *op.SweepPages) (op.Result, error) {
 	live, err := LivePrefix(v, o.Key)
@@ -31,7 +31,7 @@ func Sweep(v mvcc.View, o *op.SweepPages) (op.Result, error) {
 	}
 	res := op.Result{Done: true}
 	for _, sub := range o.Subs {
-		if live != nil && bytes.HasPrefix(sub, live) || StagingPrefix(sub, v.Now()) != nil {
+		if live != nil && bytes.HasPrefix(sub, live) || StagedPrefix(sub, v.Now()) != nil {
 			continue
 		}
 		name := op.Name{Space: op.SpacePage, Key: o.Key, Sub: sub}

@@ -15,16 +15,16 @@ type tree struct {
 	keyed bool
 }
 
-// step is a position in a node.
-type step struct {
+// place is a position in a node.
+type place struct {
 	node  *node
 	index int
 }
 
 // path leads from the root to a position in a leaf. A change to the tree invalidates it.
-type path []step
+type path []place
 
-func (p path) leaf() step { return p[len(p)-1] }
+func (p path) leaf() place { return p[len(p)-1] }
 
 func (p path) item() item { return p.leaf().node.items[p.leaf().index] }
 
@@ -57,9 +57,9 @@ func (t *tree) seekRank(rank int) path {
 		for ; i < len(n.items)-1 && rank >= n.items[i].count(); i++ {
 			rank -= n.items[i].count()
 		}
-		p, n = append(p, step{n, i}), t.pages.child(n, i)
+		p, n = append(p, place{n, i}), t.pages.child(n, i)
 	}
-	return append(p, step{n, rank})
+	return append(p, place{n, rank})
 }
 
 // seekKey returns the path to a key, or to the position at which it would be inserted.
@@ -73,13 +73,13 @@ func (t *tree) seekKey(key []byte) (p path, found bool) {
 		if !atEnd {
 			i = sort.Search(i, func(i int) bool { return t.compare(key, n.items[i+1]) < 0 })
 		}
-		p, n = append(p, step{n, i}), t.pages.child(n, i)
+		p, n = append(p, place{n, i}), t.pages.child(n, i)
 	}
 	if atEnd && t.follows(key, n) {
-		return append(p, step{n, len(n.items)}), false
+		return append(p, place{n, len(n.items)}), false
 	}
 	i, found := sort.Find(len(n.items), func(i int) int { return t.compare(key, n.items[i]) })
-	return append(p, step{n, i}), found
+	return append(p, place{n, i}), found
 }
 
 // follows reports whether key is above the keys of all items of a node.

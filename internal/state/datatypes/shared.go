@@ -110,21 +110,21 @@ func sample(m members, o *op.Sample) op.Result {
 	return op.Result{Value: p}
 }
 
-// A scan stops early once it has scanBytes. It reads scanStep elements at a time, or one if their
+// A scan stops early once it has scanBytes. It reads scanChunk elements at a time, or one if their
 // average size exceeds longElementBytes.
-const scanStep, scanBytes, longElementBytes = 16, 1 << 20, 512
+const scanChunk, scanBytes, longElementBytes = 16, 1 << 20, 512
 
 func scan(m members, o *op.ScanElements, rules op.ClusterVersion) op.Result {
 	if len(o.From) == 0 && m.small() {
 		return op.Result{Value: m.packAll()}
 	}
 	var p packed
-	at, step := m.Seek(o.From), scanStep
+	at, chunk := m.Seek(o.From), scanChunk
 	if rules >= op.V3 && m.Bytes() > m.Len()*longElementBytes {
-		step = 1
+		chunk = 1
 	}
 	for stop := at + atMost(max(o.Count, 1), m.Len()-at); at < stop && len(p) < scanBytes; {
-		next := min(at+step, stop)
+		next := min(at+chunk, stop)
 		m.pack(&p, at, next)
 		at = next
 	}

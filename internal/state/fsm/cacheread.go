@@ -160,7 +160,7 @@ func (noFallback) Get([]byte) ([]byte, bool, error) { return nil, false, errNotC
 func (noFallback) Scan(_, _ []byte, _, _ bool, _ func(key, value []byte) (bool, error)) error {
 	return errNotCached
 }
-func (noFallback) WalkLive(_, _ []byte, _ op.Timestamp, _ func(key, value []byte) (storage.Step, error)) error {
+func (noFallback) WalkLive(_, _ []byte, _ op.Timestamp, _ func(key, value []byte) (storage.Visit, error)) error {
 	return errNotCached
 }
 

@@ -134,9 +134,9 @@ func (c rowCounter) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, val
 	})
 }
 
-func (c rowCounter) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+func (c rowCounter) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
 	*c.rows++
-	return c.Reader.WalkLive(lo, hi, at, func(key, value []byte) (storage.Step, error) {
+	return c.Reader.WalkLive(lo, hi, at, func(key, value []byte) (storage.Visit, error) {
 		*c.rows++
 		return fn(key, value)
 	})

@@ -97,7 +97,7 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, behind []u
 		if behind != nil {
 			a.work.EndCommand(behind[i])
 		}
-		a.work.Step()
+		a.work.Advance()
 	}
 	return res, b.checkResultRoom(resultBytes)
 }

@@ -34,13 +34,13 @@ func (l *rowList) Get(key []byte) ([]byte, bool, error) {
 
 // Scan ignores the direction, because only the history is scanned in reverse and the list has none.
 func (l *rowList) Scan(lo, hi []byte, _, _ bool, fn func(key, value []byte) (bool, error)) error {
-	return l.WalkLive(lo, hi, 0, func(key, value []byte) (storage.Step, error) {
+	return l.WalkLive(lo, hi, 0, func(key, value []byte) (storage.Visit, error) {
 		more, err := fn(key, value)
-		return storage.Step{Stop: !more}, err
+		return storage.Visit{Stop: !more}, err
 	})
 }
 
-func (l *rowList) WalkLive(lo, hi []byte, _ op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+func (l *rowList) WalkLive(lo, hi []byte, _ op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
 	for rest := l.from(lo); len(rest) > 0 && bytes.Compare(rest[0].Key, hi) < 0; {
 		l.visited++
 		step, err := fn(rest[0].Key, rest[0].Value)

@@ -91,8 +91,8 @@ func (g *group) describePending(list []pending) (all []op.PendingEntry) {
 	return all
 }
 
-// filterStep is the fewest pending entries that listPending reads at a time if it filters them.
-const filterStep = 64
+// filterChunk is the fewest pending entries that listPending reads at a time if it filters them.
+const filterChunk = 64
 
 func (g *group) listPending(o *op.GroupPending) op.Result {
 	rows := g.rows(pendingByID)
@@ -105,13 +105,13 @@ func (g *group) listPending(o *op.GroupPending) op.Result {
 	}
 	from, to := rows.between(g.s.groups, o.First, o.Last)
 	count := atMost(o.Count, to-from)
-	step := count
+	chunk := count
 	if o.MinIdle != 0 {
-		step = max(count, filterStep)
+		chunk = max(count, filterChunk)
 	}
 	var found []pending
-	for ; from < to && len(found) < count; from += step {
-		for _, p := range g.pendingIn(rows, from, min(from+step, to)) {
+	for ; from < to && len(found) < count; from += chunk {
+		for _, p := range g.pendingIn(rows, from, min(from+chunk, to)) {
 			if len(found) < count && p.idleFor(o.MinIdle, g.s.now) {
 				found = append(found, p)
 			}

@@ -73,10 +73,10 @@ func TestEntryDeliveredInTheFutureIsPending(t *testing.T) {
 }
 
 func TestPendingFilterReadsPastItsFirstStep(t *testing.T) {
-	const n = 3 * filterStep
+	const n = 3 * filterChunk
 	v := newView(t).fill(n)
 	v.do(readOp("a", n))
-	v.do(&op.GroupClaim{Key: key, Group: groupName, Consumer: []byte("a"), IDs: ids(filterStep, filterStep+1, n), Idle: 9,
+	v.do(&op.GroupClaim{Key: key, Group: groupName, Consumer: []byte("a"), IDs: ids(filterChunk, filterChunk+1, n), Idle: 9,
 		DeliveredAt: -1, Deliveries: -1})
 	for count, want := range map[int64]string{1: "[64:a:2:9]", 2: "[64:a:2:9 65:a:2:9]", 5: "[64:a:2:9 65:a:2:9 192:a:2:9]"} {
 		_, view := v.do(&op.GroupPending{Key: key, Group: groupName, Last: op.MaxStreamID, MinIdle: 9, Count: count})

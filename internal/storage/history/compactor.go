@@ -41,7 +41,7 @@ type Store interface {
 	Err() error
 }
 
-// Compactor deletes hidden rows and merges runs. Only one goroutine may call Step.
+// Compactor deletes hidden rows and merges runs. Only one goroutine may call Compact.
 type Compactor struct {
 	store     Store
 	dir       *Dir
@@ -60,11 +60,11 @@ func (c *Compactor) Deleted() uint64 { return c.deleted.Load() }
 // errNoRoom ends a compaction that the disk has no room for. It has changed nothing.
 var errNoRoom = errors.New("no room for a history file")
 
-// Step does the most urgent work. It returns false if there is none that the disk has room for.
-func (c *Compactor) Step() (worked bool, err error) { return c.step(math.MaxUint64) }
+// Compact does the most urgent work. It returns false if there is none that the disk has room for.
+func (c *Compactor) Compact() (worked bool, err error) { return c.compactBelow(math.MaxUint64) }
 
-// step is Step for the runs below a level.
-func (c *Compactor) step(below uint64) (worked bool, err error) {
+// compactBelow is Compact for the runs below a level.
+func (c *Compactor) compactBelow(below uint64) (worked bool, err error) {
 	set, floors := c.store.Current()
 	defer set.Release()
 	change, err := c.compact(set, floors, below)
@@ -206,7 +206,7 @@ func (c *Compactor) rewrite(runs []*run, floors Floors, level uint64) (change Ch
 		}
 		if err == nil {
 			change.added = append(change.added, f)
-			_, err = c.step(runs[0].level) // Lower levels must not pile up during a long merge.
+			_, err = c.compactBelow(runs[0].level) // Lower levels must not pile up during a long merge.
 		}
 		if err != nil {
 			return Change{}, errors.Join(err, c.discard(change.added))

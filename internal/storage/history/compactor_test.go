@@ -26,7 +26,7 @@ func TestFileIsDeletedOnlyWithoutVisibleRows(t *testing.T) {
 		t.Fatalf("%d visible rows are in %d files", len(s.rows), s.filesOnDisk())
 	}
 	restore := s.overwrite(s.set.files[0], 10, 0xff)
-	if _, err := s.compactor.Step(); !isDamage(err) || s.filesOnDisk() != 1 {
+	if _, err := s.compactor.Compact(); !isDamage(err) || s.filesOnDisk() != 1 {
 		t.Errorf("an unreadable file is taken for an empty one: %v", err)
 	}
 	restore()
@@ -59,7 +59,7 @@ func TestMergeAndClear(t *testing.T) {
 	s.edit(0, 1, Edit{Clear: true})
 	s.fill(mergeRuns / 2)
 	s.onClaim = func() { s.edit(1, 2, Edit{Clear: true}) }
-	if worked, err := s.compactor.Step(); !worked || err != nil || len(s.set.runs) != 1 || s.set.runs[0].level != 1 {
+	if worked, err := s.compactor.Compact(); !worked || err != nil || len(s.set.runs) != 1 || s.set.runs[0].level != 1 {
 		t.Fatalf("the step left %d runs: %v", len(s.set.runs), err)
 	}
 	s.checkAll()
@@ -122,7 +122,7 @@ func TestStepOnFullDisk(t *testing.T) {
 	s.edit(0, testSlots, Edit{Floor: 30})
 	for cause, want := range map[error]error{errNoRoom: nil, syscall.ENOSPC: nil, syscall.EDQUOT: nil, syscall.EIO: syscall.EIO} {
 		s.errs = []error{cause}
-		if worked, err := s.compactor.Step(); worked || !errors.Is(err, want) {
+		if worked, err := s.compactor.Compact(); worked || !errors.Is(err, want) {
 			t.Errorf("after %v: worked is %t: %v", cause, worked, err)
 		}
 	}
@@ -134,7 +134,7 @@ func TestFailedCommitKeepsFiles(t *testing.T) {
 	s.fill(1)
 	s.edit(0, testSlots, Edit{Clear: true})
 	s.commitErr = syscall.EIO
-	if _, err := s.compactor.Step(); !errors.Is(err, syscall.EIO) || s.filesOnDisk() != 1 {
+	if _, err := s.compactor.Compact(); !errors.Is(err, syscall.EIO) || s.filesOnDisk() != 1 {
 		t.Errorf("%d files are left: %v", s.filesOnDisk(), err)
 	}
 }

@@ -33,8 +33,8 @@ func (c *cursor) seek(key []byte) error {
 	return c.open(index, key)
 }
 
-// step moves to the next row.
-func (c *cursor) step() error {
+// advance moves to the next row.
+func (c *cursor) advance() error {
 	t := c.run.files[c.index].table
 	last, next := t.Biggest(), c.index+1
 	if c.reverse {

@@ -119,7 +119,7 @@ func (f *file) readIndex() (err error) {
 			if i%stride == 0 {
 				f.samples = append(f.samples, sample{bytes.Clone(c.key), Replaced(c.value)})
 			}
-			err = c.step()
+			err = c.advance()
 		}
 		if err != nil {
 			return err

@@ -195,7 +195,7 @@ func (s *testStore) edit(from, to byte, e Edit) {
 func (s *testStore) compact() {
 	for worked := true; worked; {
 		var err error
-		worked, err = s.compactor.Step()
+		worked, err = s.compactor.Compact()
 		s.must(err)
 	}
 }
@@ -459,7 +459,7 @@ func TestDamagedBlock(t *testing.T) {
 			}
 		}
 		s.compactor.fileBytes = 1 << 20
-		if _, err := s.compactor.Step(); !isDamage(err) || s.filesOnDisk() != mergeRuns {
+		if _, err := s.compactor.Compact(); !isDamage(err) || s.filesOnDisk() != mergeRuns {
 			t.Errorf("byte %d: the merge left %d files: %v", at, s.filesOnDisk(), err)
 		}
 		if err := s.open(); !isDamage(err) {

@@ -153,7 +153,7 @@ func (it *Iterator) advance(c *cursor) (err error) {
 		case !passed && !it.floors.hidesIn(c.run.id, c.key, Replaced(c.value)):
 			return nil
 		case it.reverse || steps%nearRows != 0:
-			err = c.step()
+			err = c.advance()
 		case passed:
 			err = c.seek(tableKey(it.lo))
 		default:

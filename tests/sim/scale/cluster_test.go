@@ -54,7 +54,7 @@ func (c *cluster) tune(_ int, cfg *node.Config) {
 	cfg.Network, cfg.Timing = meteredNetwork{cfg.Network, &c.meter}, raftgroup.Timing{}
 	cfg.Log.SegmentBytes, cfg.Store.MemTableBytes = 1<<20, 1<<20
 	// These limits only shorten the time until the cluster is balanced.
-	cfg.Limits.StepsAtOnce, cfg.Limits.Cooldown = 4*c.partitions, time.Second
+	cfg.Limits.ChangesAtOnce, cfg.Limits.Cooldown = 4*c.partitions, time.Second
 }
 
 // awaitBalance waits until every replica is placed and the planner has stopped moving replicas and

@@ -163,12 +163,12 @@ func (f *follower) addProofs(from *longpoll.Subscription, resp *pollResponse) (g
 
 // run keeps a subscription to every node, and calls Lost while coverage is incomplete.
 func (f *follower) run() {
-	group := f.s.client.NewGroup(f.ctx,
+	pool := f.s.client.NewPool(f.ctx,
 		func() []string { return append(f.s.deps.Others(), f.s.self) },
 		func(sub *longpoll.Subscription) longpoll.Subscriber { return &subscription{sub, f} })
-	defer group.Close()
+	defer pool.Close()
 	for ok := true; ok; ok = clock.Pause(f.ctx, checkInterval) {
-		group.Sync()
+		pool.Sync()
 		if f.overdue() {
 			f.reportLost()
 		}

@@ -19,7 +19,7 @@ const (
 // while a prefix is watched.
 type client struct {
 	deps  Deps
-	polls *longpoll.Group
+	polls *longpoll.Pool
 
 	mu            sync.Mutex // Guards the fields below and those of the subscriptions.
 	lastID        uint64
@@ -46,7 +46,7 @@ type registration struct {
 
 func newClient(ctx context.Context, self string, deps Deps) *client {
 	c := &client{deps: deps, entries: map[uint64]*indexEntry{}, subscriptions: map[*subscription]struct{}{}}
-	c.polls = longpoll.NewClient(self).NewGroup(ctx, c.nodes, c.subscribe)
+	c.polls = longpoll.NewClient(self).NewPool(ctx, c.nodes, c.subscribe)
 	return c
 }
 

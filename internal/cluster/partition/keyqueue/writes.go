@@ -9,7 +9,7 @@ import (
 )
 
 // A plain write to a key that has latches waits in a write latch. Later writes join that latch while it
-// waits, so transactions and plain writes alternate in groups and neither can starve the other.
+// waits, so transactions and plain writes take turns and neither can starve the other.
 //
 // A forwarded message carries the writes of many clients, and must not wait long for one key. After
 // forwardedWaitMax, or at once behind a remote latch, the writes to that key are rejected with

@@ -40,18 +40,18 @@ type Pending struct {
 	// OnDone is called by Finish. Only the replica's own requests have it.
 	OnDone func([]op.Result, error)
 
-	stage   atomic.Int32
+	state   atomic.Int32
 	lingers bool // see linger.go
 	results []op.Result
 	err     error
 	done    chan struct{}
 }
 
-// The stages of a Pending.
+// The states of a Pending.
 const (
-	stageQueued    int32 = iota // can still be withdrawn
-	stageProposed               // proposed, or about to be
-	stageWithdrawn              // will not be proposed
+	stateQueued    int32 = iota // can still be withdrawn
+	stateProposed               // proposed, or about to be
+	stateWithdrawn              // will not be proposed
 )
 
 // New returns the request for one batch.
@@ -88,8 +88,8 @@ func (p *Pending) Replace(ops fsm.RequestBatch) {
 // applied. Finishing the copy finishes p.
 func (p *Pending) Rejecting(status op.Status, selected func(op.Op) bool) *Pending {
 	c := &Pending{Batches: p.Batches, Encoded: p.Encoded, RequestID: p.RequestID, OnDone: p.Finish, done: make(chan struct{})}
-	if !p.stage.CompareAndSwap(stageQueued, stageProposed) {
-		c.stage.Store(stageWithdrawn)
+	if !p.state.CompareAndSwap(stateQueued, stateProposed) {
+		c.state.Store(stateWithdrawn)
 	}
 	ops := slices.Clone(p.Ops)
 	for i, o := range ops {
@@ -103,7 +103,7 @@ func (p *Pending) Rejecting(status op.Status, selected func(op.Op) bool) *Pendin
 
 // Withdraw cancels the request if it has not been proposed, and reports whether it did. A withdrawn
 // request changes nothing, and Done may never be closed.
-func (p *Pending) Withdraw() bool { return p.stage.CompareAndSwap(stageQueued, stageWithdrawn) }
+func (p *Pending) Withdraw() bool { return p.state.CompareAndSwap(stateQueued, stateWithdrawn) }
 
 // DropRefusing ends the requests that do not accept a timestamp, and returns the others.
 func DropRefusing(batches []*Pending, ts op.Timestamp, asked, received time.Time) []*Pending {
@@ -119,7 +119,7 @@ func DropRefusing(batches []*Pending, ts op.Timestamp, asked, received time.Time
 // DropWithdrawn returns the requests that have not been withdrawn, and prevents their withdrawal.
 func DropWithdrawn(batches []*Pending) []*Pending {
 	return slices.DeleteFunc(batches, func(p *Pending) bool {
-		withdrawn := !p.stage.CompareAndSwap(stageQueued, stageProposed)
+		withdrawn := !p.state.CompareAndSwap(stateQueued, stateProposed)
 		if withdrawn {
 			p.err = ErrNotLeader
 			close(p.done) // The holder of a latch may be waiting for it.

@@ -9,28 +9,28 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// StepKind is the kind of a Step. The values are stored, so they must not change. All kinds but
+// DecisionKind is the kind of a Decision. The values are stored, so they must not change. All kinds but
 // TransferLeader are edits of the State.
-type StepKind byte
+type DecisionKind byte
 
 const (
-	SetReplicas    StepKind = iota + 1 // Move Range's replica from From to To. One of them may be empty.
-	SetMetaVoters                      // Move a meta vote from From to To. One of them may be empty.
-	RemoveNode                         // Turn the leaving node From into a tombstone.
-	TransferLeader                     // Have From transfer the leadership of Range, or of fsm.Meta, to To.
-	Split                              // Begin to split Range at At.
-	Merge                              // Begin to merge Other into its left neighbour Range.
-	EndMove                            // End the change of Range's replicas.
-	Cancel                             // Cancel the split or merge of Range.
+	SetReplicas    DecisionKind = iota + 1 // Move Range's replica from From to To. One of them may be empty.
+	SetMetaVoters                          // Move a meta vote from From to To. One of them may be empty.
+	RemoveNode                             // Turn the leaving node From into a tombstone.
+	TransferLeader                         // Have From transfer the leadership of Range, or of fsm.Meta, to To.
+	Split                                  // Begin to split Range at At.
+	Merge                                  // Begin to merge Other into its left neighbour Range.
+	EndMove                                // End the change of Range's replicas.
+	Cancel                                 // Cancel the split or merge of Range.
 )
 
-func (k StepKind) String() string {
+func (k DecisionKind) String() string {
 	return [...]string{"", "replica move", "meta voter change", "node removal", "leader transfer", "split", "merge", "end of move", "cancellation"}[k]
 }
 
-// Step is one decision of Plan.
-type Step struct {
-	Kind     StepKind
+// Decision is one result of Plan.
+type Decision struct {
+	Kind     DecisionKind
 	Range    uint32
 	Other    uint32      // The right side of a merge.
 	At       op.Position // The start of a split's child.
@@ -41,10 +41,10 @@ type Step struct {
 	Why   string
 }
 
-// String describes the step and its reason for logs and operators.
-func (s Step) String() string { return s.action() + " (" + s.Why + ")" }
+// String describes the decision and its reason for logs and operators.
+func (s Decision) String() string { return s.action() + " (" + s.Why + ")" }
 
-func (s Step) action() string {
+func (s Decision) action() string {
 	switch s.Kind {
 	case SetReplicas:
 		return describeMove(fmt.Sprintf("replica of partition %d", s.Range), s.From, s.To)
@@ -67,7 +67,7 @@ func (s Step) action() string {
 	case Cancel:
 		return fmt.Sprintf("cancel split or merge of partition %d", s.Range)
 	}
-	return "unknown step"
+	return "unknown decision"
 }
 
 func describeMove(what, from, to string) string {
@@ -83,21 +83,21 @@ func describeMove(what, from, to string) string {
 // ErrBusy reports that a range is already in another change. Nothing was changed.
 var ErrBusy = errors.New("placement: another change is in progress")
 
-// Apply returns the State that results from the edits among steps, or s itself if there are none.
+// Apply returns the State that results from the edits among decisions, or s itself if there are none.
 // now is a TSO timestamp. If any edit does not fit the State, Apply returns an error. It never
 // modifies s.
-func Apply(s *State, steps []Step, now op.Timestamp) (*State, error) {
+func Apply(s *State, decisions []Decision, now op.Timestamp) (*State, error) {
 	e := editor{State: s, now: now}
-	for _, step := range steps {
-		if step.Kind == TransferLeader {
+	for _, decision := range decisions {
+		if decision.Kind == TransferLeader {
 			continue
 		}
 		if e.State == s {
 			e.State, e.indexes = s.Clone(), s.rangeIndexes()
 			e.expireCooldowns(now, e.indexes)
 		}
-		if err := e.apply(step); err != nil {
-			return nil, fmt.Errorf("placement: cannot %s: %w", step.action(), err)
+		if err := e.apply(decision); err != nil {
+			return nil, fmt.Errorf("placement: cannot %s: %w", decision.action(), err)
 		}
 	}
 	if e.State == s {
@@ -106,7 +106,7 @@ func Apply(s *State, steps []Step, now op.Timestamp) (*State, error) {
 	return e.State, e.Validate()
 }
 
-// editor applies steps to a State. No step adds, removes or reorders ranges, so indexes stays
+// editor applies decisions to a State. No decision adds, removes or reorders ranges, so indexes stays
 // valid.
 type editor struct {
 	*State
@@ -130,62 +130,62 @@ func (e *editor) find(id uint32) (*Range, error) {
 	return nil, fmt.Errorf("there is no partition %d", id)
 }
 
-func (e *editor) apply(step Step) (err error) {
-	switch step.Kind {
+func (e *editor) apply(decision Decision) (err error) {
+	switch decision.Kind {
 	case SetReplicas:
-		return e.setReplicas(step)
+		return e.setReplicas(decision)
 	case SetMetaVoters:
-		e.MetaVoters, err = swap(e.MetaVoters, step.From, step.To)
+		e.MetaVoters, err = swap(e.MetaVoters, decision.From, decision.To)
 		return err
 	case RemoveNode:
-		return e.Leave(step.From)
+		return e.Leave(decision.From)
 	case Split:
-		return e.split(step)
+		return e.split(decision)
 	case Merge:
-		return e.merge(step)
+		return e.merge(decision)
 	case EndMove, Cancel:
-		return e.finish(step)
+		return e.finish(decision)
 	}
-	return fmt.Errorf("unknown kind %d", step.Kind)
+	return fmt.Errorf("unknown kind %d", decision.Kind)
 }
 
-func (e *editor) setReplicas(step Step) error {
-	r, err := e.find(step.Range)
+func (e *editor) setReplicas(decision Decision) error {
+	r, err := e.find(decision.Range)
 	if err != nil {
 		return err
 	}
-	if err := e.begin(Change{Kind: SetReplicas, Range: r.ID, From: step.From, To: step.To, Began: e.now}); err != nil {
+	if err := e.begin(Change{Kind: SetReplicas, Range: r.ID, From: decision.From, To: decision.To, Began: e.now}); err != nil {
 		return err
 	}
-	r.Replicas, err = swap(r.Replicas, step.From, step.To)
+	r.Replicas, err = swap(r.Replicas, decision.From, decision.To)
 	r.BootstrapPeers = nil // The group exists and must not be bootstrapped again.
-	e.addCooldown(Cooldown{Range: r.ID, Node: step.From, Until: step.Until})
+	e.addCooldown(Cooldown{Range: r.ID, Node: decision.From, Until: decision.Until})
 	return err
 }
 
-func (e *editor) split(step Step) error {
-	r, err := e.find(step.Range)
+func (e *editor) split(decision Decision) error {
+	r, err := e.find(decision.Range)
 	switch {
 	case err != nil:
 		return err
-	case !r.SplitsAt(step.At):
+	case !r.SplitsAt(decision.At):
 		return errors.New("the split point is not inside the partition's range")
 	case len(e.Ranges)+len(e.Changes) >= MaxRanges:
 		return fmt.Errorf("the limit of %d partitions is reached", len(e.Ranges))
 	}
-	if err := e.begin(Change{Kind: Split, Range: r.ID, Other: e.NextID, At: step.At, Began: e.now}); err != nil {
+	if err := e.begin(Change{Kind: Split, Range: r.ID, Other: e.NextID, At: decision.At, Began: e.now}); err != nil {
 		return err
 	}
 	e.NextID++
 	return nil
 }
 
-func (e *editor) merge(step Step) error {
-	l, err := e.find(step.Range)
+func (e *editor) merge(decision Decision) error {
+	l, err := e.find(decision.Range)
 	if err != nil {
 		return err
 	}
-	r, err := e.find(step.Other)
+	r, err := e.find(decision.Other)
 	switch {
 	case err != nil:
 		return err
@@ -199,23 +199,23 @@ func (e *editor) merge(step Step) error {
 	return e.begin(Change{Kind: Merge, Range: l.ID, Other: r.ID, Began: e.now})
 }
 
-func (e *editor) finish(step Step) error {
-	c := e.Change(step.Range)
-	if c == nil || (c.Kind == SetReplicas) != (step.Kind == EndMove) {
+func (e *editor) finish(decision Decision) error {
+	c := e.Change(decision.Range)
+	if c == nil || (c.Kind == SetReplicas) != (decision.Kind == EndMove) {
 		return errors.New("there is no such change")
 	}
-	if step.Kind == Cancel {
+	if decision.Kind == Cancel {
 		c.Cancel = true
 		return nil
 	}
-	e.end(c, step.Until)
+	e.end(c, decision.Until)
 	return nil
 }
 
 // swap returns the sorted IDs with from replaced by to.
 func swap(ids []string, from, to string) ([]string, error) {
 	if from != "" && !slices.Contains(ids, from) || to != "" && slices.Contains(ids, to) {
-		return ids, fmt.Errorf("the voters %v have changed since the step was planned", ids)
+		return ids, fmt.Errorf("the voters %v have changed since the decision was made", ids)
 	}
 	next := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == from })
 	if to != "" {
