@@ -174,6 +174,9 @@ func TestUnrelatedEventsKeepTheWaiters(t *testing.T) {
 		gone := q.enter(ctx, "n", 1)
 		cancel()
 		q.expect("after its cancellation", gone, "removed")
+		if keys.Size() > 0 {
+			q.t.Error("the empty queue was kept")
+		}
 		list, stream := q.enter(q.t.Context(), "n", 2), q.n.Waits().EnterStream(q.t.Context(), q.n.Replica(1), "events")
 		gone.Leave()
 		keys.PartitionChanged(1)

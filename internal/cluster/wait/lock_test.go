@@ -76,6 +76,25 @@ func TestCancelledRemoteWaiterIsSkipped(t *testing.T) {
 	})
 }
 
+// The leader would keep the position of a waiter that did not leave, and delay the next one.
+func TestTimedOutWaiterDoesNotDelayTheNext(t *testing.T) {
+	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
+		for node := range 2 {
+			l := newQueue(t, c, fmt.Sprint("l", node))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			l.join(ctx, 1, node)
+			l.join(t.Context(), 1, node)
+			time.Sleep(time.Second)
+			began := time.Now()
+			l.pass(node, 1, 2)
+			if took := time.Since(began); took > promptly {
+				t.Errorf("through node %d, the next waiter got the lock after %v", node, took)
+			}
+		}
+	})
+}
+
 // Nothing else may read the lock, so the waiter itself must resolve the intent.
 func TestWaiterResolvesAnAbandonedIntent(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {

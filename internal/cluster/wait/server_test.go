@@ -1,11 +1,13 @@
 package wait
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc"
@@ -92,4 +94,41 @@ func TestRequestsThatArriveLate(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// A cancellation ends a wait like a timeout, so that the client learns of a grant in flight.
+func TestCancellationsReachTheirWaiters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(t.Context(), "self", Deps{Endpoint: rpc.New(nil, "self"), Replica: func(uint32) *partition.Replica { return new(partition.Replica) }}).server
+		defer s.sessions.Close()
+		first, second, subscribed := &probe{}, &probe{}, &probe{}
+		for _, p := range []*probe{first, second} {
+			go s.handleWait(t.Context(), waitRequest{1, time.Minute, p})
+			synctest.Wait()
+		}
+		s.handleCancel(t.Context(), first.Append(nil))
+		if second.ctx.Err() != nil {
+			t.Error("the cancellation has ended the later call")
+		}
+		s.handleCancel(t.Context(), second.Append(nil))
+		update := updateRequest{waiters: []newWaiter{{1, 1, time.Minute, 0, framedCondition{subscribed}}}, cancelled: []uint64{1}}
+		if _, err := s.handleUpdate(t.Context(), update); err == nil || subscribed.entered > 0 {
+			t.Error("an update of an unknown session was accepted")
+		}
+		update.first = true
+		s.handleUpdate(t.Context(), update)
+		for i, p := range []*probe{first, second, subscribed} {
+			if cause := context.Cause(p.ctx); cause != context.DeadlineExceeded {
+				t.Errorf("waiter %d was ended with %v", i, cause)
+			}
+			p.then(op.Result{}, nil)
+		}
+	})
+}
+
+func TestOnlyAnAcquisitionCanWait(t *testing.T) {
+	framed := codec.AppendBytes(nil, op.Append(nil, &op.LockRelease{Name: []byte("l"), Owner: []byte("o")}))
+	if _, err := codec.Decode[framedCondition](framed); err == nil {
+		t.Error("a release was decoded as a condition")
+	}
 }

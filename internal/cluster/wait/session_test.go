@@ -23,6 +23,7 @@ func (p *probe) enter(ctx context.Context, _ *Service, _ *partition.Replica, _ t
 	p.entered++
 }
 
+func (p *probe) Append(b []byte) []byte             { return append(b, 'p') }
 func (p *probe) leave(*Service, *partition.Replica) { p.left++ }
 func (p *probe) release(*Service, *op.Result)       { p.released++ }
 

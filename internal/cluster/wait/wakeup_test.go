@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -41,6 +44,22 @@ func TestFailedReadOfAKeyIsRepeated(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A read that began before a push must not make the queue forget the push.
+func TestOutdatedReadIsIgnored(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		table := l.s.keys
+		table.mu.Lock()
+		q := table.addQueue(queueID{key: "k", typ: op.TypeList})
+		q.waiters = []*keyWaiter{{state: detached}}
+		table.update(q, true)
+		table.mu.Unlock()
+		synctest.Wait()
+		if q.contents != filled || l.pages.Load() != 1 {
+			t.Errorf("after %d reads, the contents are %d", l.pages.Load(), q.contents)
+		}
+	})
 }
 
 // The context of a call can end while its waiter is being woken. The waiter must keep its position.
@@ -112,4 +131,63 @@ func TestReaderEndsWithAFailedRead(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCollectedVersionIsReadAtALaterTimestamp(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		l.history = []op.Result{{Status: op.Collected}, {Found: true}}
+		if out, err := l.s.tails.readAt(7, []op.Op{&op.StreamRange{Key: []byte("s")}}); err != nil || len(out) != 1 || !out[0].Found {
+			t.Errorf("the read returned %+v, %v", out, err)
+		}
+		l.history = l.history[:1]
+		l.noTime.Store(true)
+		if err := l.s.tails.serve([]*entryReader{{reads: []EntryRead{{Range: &op.StreamRange{Key: []byte("s")}}}}}, 7); err == nil {
+			t.Error("the read has succeeded without a timestamp")
+		}
+	})
+}
+
+// A blocked command whose request has failed has no waiter, so it must not wait on.
+func TestFailedRequestEndsItsCommand(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		l.attempt = func(context.Context, int) (rpc.Raw, error) {
+			return router.EncodeResponse(nil, nil, partition.ErrNoTimestamp), nil
+		}
+		l.flags = []byte{keyAbsent}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*router.DefaultTimeout)
+		defer cancel()
+		command, got := KeyCommand{Keys: [][]byte{{1}}, Type: op.TypeList}, make(chan error, 1)
+		block, _ := l.s.TryKeys(ctx, command)
+		block(ctx, func(err error) { got <- err })
+		if err := <-got; !errors.Is(err, router.ErrClusterDown) {
+			t.Errorf("the pop ended with %v", err)
+		}
+		for range 2 { // The second reader must not join the request that has failed.
+			ctx, cancel := context.WithTimeout(t.Context(), 2*router.DefaultTimeout)
+			l.s.AwaitEntries(ctx, []EntryRead{{Range: &op.StreamRange{Key: []byte("s")}}}, func(_ []op.Outcome, err error) { got <- err })
+			if err := <-got; !errors.Is(err, router.ErrClusterDown) {
+				t.Errorf("the reader ended with %v", err)
+			}
+			cancel()
+			synctest.Wait()
+		}
+		if n := l.s.KeyWaiters(); n != 0 {
+			t.Errorf("%d commands count as blocked", n)
+		}
+	})
+}
+
+func TestCommandNeedsATicketAndALeader(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		command := KeyCommand{Keys: [][]byte{{1}}, Type: op.TypeList}
+		l.flags = []byte{keyAbsent}
+		l.noTime.Store(true)
+		if block, err := l.s.TryKeys(t.Context(), command); block != nil || !errors.Is(err, router.ErrClusterDown) {
+			t.Errorf("without a ticket, the error is %v", err)
+		}
+		l.flags, l.history = nil, []op.Result{damaged}
+		if block, err := l.s.TryKeys(t.Context(), command); block != nil || !errors.Is(err, router.ErrFault) {
+			t.Errorf("without an admission and a read, the error is %v", err)
+		}
+	})
 }
