@@ -161,6 +161,17 @@ func TestOnlyAnUnsentWriteIsCertainAtItsDeadline(t *testing.T) {
 	}
 }
 
+// A large write gets more time after its deadline, and must not count as withdrawn meanwhile.
+func TestLargeWriteInFlightAtItsDeadline(t *testing.T) {
+	large := &op.Set{Key: []byte(lowKey), Value: make([]byte, 400<<10)}
+	onBothPaths(t, large, func(s *scripted, ops []op.Op) {
+		time.AfterFunc(2*time.Millisecond, s.hold(func(message) op.Result { return done }))
+		ctx, cancel := context.WithTimeout(s.ctx, time.Millisecond)
+		defer cancel()
+		s.expectError("in flight", s.Do(ctx, ops), nil)
+	})
+}
+
 // A dial that blocks ends before the caller's deadline, so the caller learns that nothing was sent.
 func TestUnreachableLeaderIsNotUncertain(t *testing.T) {
 	runScripted(t, oneRange, func(s *scripted) {

@@ -114,3 +114,15 @@ func TestShippedTransactionTimesOut(t *testing.T) {
 		})
 	}
 }
+
+func TestLeaderRemembersTheRequestsOfEachSlot(t *testing.T) {
+	var s Shipper
+	ids := []op.RequestID{{Incarnation: 1, Seq: 1}, {Incarnation: 1, Slot: 1, Seq: 1}, {Incarnation: 2, Seq: 1}}
+	for _, want := range []bool{false, true} {
+		for _, id := range ids {
+			if s.repeated(id) != want {
+				t.Errorf("repeated(%v) is %v", id, !want)
+			}
+		}
+	}
+}

@@ -231,6 +231,7 @@ func TestLostAttemptMayBeQueuedUntilAnotherNodeLeads(t *testing.T) {
 	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
 		r := l.s.newRequest(t.Context(), lockCondition{wanted}, nil)
 		r.evaluate(unanswered("leader", errResponseLost, true))
+		r.evaluate(&attempt{err: partition.ErrUncertain}) // A later answer says nothing about the lost attempt.
 		time.Sleep(sessionTTL - time.Second)
 		for leader, want := range map[string]bool{"leader": true, "": true, "another": false} {
 			l.s.router.SetHint(1, leader)

@@ -191,3 +191,10 @@ func TestCommandNeedsATicketAndALeader(t *testing.T) {
 		}
 	})
 }
+
+func TestUnionCoversBothPositions(t *testing.T) {
+	low, high := entryPosition{op.StreamID{Milli: 1}, 9}, entryPosition{op.StreamID{Milli: 2}, 8}
+	if want := (entryPosition{low.first, high.seen}); low.union(high) != want || high.union(low) != want {
+		t.Errorf("the unions are %v and %v, want %v", low.union(high), high.union(low), want)
+	}
+}
