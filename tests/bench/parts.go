@@ -38,7 +38,7 @@ var (
 // Redis, and a cluster with etcd.
 var (
 	nodeWorkloads = []string{workload.IDSet, workload.IDSetOne, workload.IDSetPiped, workload.IDSetExpiring, workload.IDGet,
-		workload.IDGetExpiring, workload.IDLock, workload.IDLimiter, workload.IDQueue, workload.IDStream, workload.IDScan}
+		workload.IDGetExpiring, workload.IDLock, workload.IDLimiter, workload.IDQueue, workload.IDStream, workload.IDSortedSet, workload.IDScan}
 	clusterWorkloads = []string{workload.IDSet, workload.IDSetOne, workload.IDSetPiped, workload.IDGet, workload.IDGetExpiring,
 		workload.IDLock, workload.IDSequence, workload.IDOneSlot, workload.IDLimiter}
 )

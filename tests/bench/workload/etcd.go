@@ -80,10 +80,10 @@ func (d *etcdDriver) Close() error {
 	return errors.Join(errs...)
 }
 
-// Supports is false for what etcd lacks: pipelines, scripts, lists, streams and expiry without a lease.
+// Supports is false for what etcd lacks: pipelines, scripts, collections and expiry without a lease.
 func (d *etcdDriver) Supports(w Workload) bool {
 	switch w.Kind {
-	case GetExpiring, Limiter, Queue, BlockedPop, Stream, HotMulti, HotScript, Invoice:
+	case GetExpiring, Limiter, Queue, BlockedPop, Stream, HotMulti, HotScript, Invoice, SortedSet:
 		return false
 	}
 	return w.Pipeline == 1

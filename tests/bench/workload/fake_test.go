@@ -119,7 +119,7 @@ func (f *fakeServer) do(c redcon.Conn, a []string) {
 	}
 }
 
-// doOnList answers the commands of lists and streams. It keeps a pending entry as a value under its ID.
+// doOnList answers the commands of collections. It keeps a pending entry as a value under its ID.
 func (f *fakeServer) doOnList(c redcon.Conn, a []string) {
 	switch a[0] {
 	case "DEL":
@@ -132,6 +132,8 @@ func (f *fakeServer) doOnList(c redcon.Conn, a []string) {
 		c.WriteBulkString(f.pop(a[1]))
 	case "BLPOP":
 		c.WriteAny([]string{a[1], f.pop(a[1])})
+	case "ZADD":
+		c.WriteInt(0)
 	case "XLEN":
 		c.WriteInt(len(f.lists[a[1]]))
 	case "XGROUP":

@@ -141,6 +141,8 @@ func (d *respDriver) newWorker(c *resp.Conn, w Workload, n int) (load.Worker, er
 		return newBlockedPopWorker(c, rng, n)
 	case Stream:
 		return newStreamWorker(c, rng, n)
+	case SortedSet:
+		return newSortedSetWorker(c, rng, n)
 	case Snapshot:
 		return d.dialect.snapshot(c, rng, d.keys)
 	case Scan:

@@ -18,6 +18,8 @@ const (
 	expiringKeysPerWorker = Keys / 50
 	// backlog is the number of elements that the queue and the stream hold.
 	backlog = 5000
+	// members is the size of the sorted set.
+	members = 20_000
 
 	scriptLimiter = `local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], 3600) end return n`
 )
@@ -91,6 +93,26 @@ func newStreamWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker, err
 		{command: ack, right: isOne},
 	}}
 	return w, reset(c, worker, "stream", []string{"XGROUP", "CREATE", "stream", "group", "$", "MKSTREAM"})
+}
+
+// newSortedSetWorker returns a worker that gives random members of a shared sorted set random scores.
+func newSortedSetWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker, error) {
+	const scoresMax = 1 << 30
+	names := keySpace{"member:", members}
+	addsNone := func(r *resp.Reply) bool { return r.IsInt(0) }
+	w := newPipelineWorker(c, []step{{command: command("ZADD", "ranking", "", ""), right: addsNone}}, func(steps []step) {
+		args := steps[0].command
+		args[2] = strconv.AppendInt(args[2][:0], rng.Int64N(scoresMax), 10)
+		args[3] = names.random(args[3], rng)
+	})
+	if worker != 0 {
+		return w, nil
+	}
+	fill := []string{"ZADD", "ranking"}
+	for _, name := range names.texts() {
+		fill = append(fill, strconv.Itoa(rng.IntN(scoresMax)), name)
+	}
+	return w, reset(c, worker, "ranking", fill)
 }
 
 // reset deletes a key and creates it again with some commands, if worker is 0.

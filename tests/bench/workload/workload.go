@@ -33,6 +33,7 @@ const (
 	HotMulti                // set one of Keys keys and increment a shared counter in one MULTI
 	HotScript               // a script that increments two shared counters
 	Invoice                 // a script that writes a new key, a shared sequence and a shared stream
+	SortedSet               // give a member of a large shared sorted set a new score
 )
 
 // Keys is how many keys Set and Get use by default; ValueBytes is the size of every value but where a
@@ -84,6 +85,7 @@ const (
 	IDHotMulti     = "hot-multi"
 	IDHotScript    = "hot-script"
 	IDInvoice      = "invoice"
+	IDSortedSet    = "zadd"
 )
 
 // All returns all workloads. clients is the number of connections unless a workload fixes it.
@@ -118,6 +120,7 @@ func All(clients int) []Workload {
 		{ID: IDQueue, Kind: Queue, Clients: clients, Pipeline: 1},
 		{ID: "pop-blocked", Kind: BlockedPop, Clients: clients, Pipeline: 1},
 		{ID: IDStream, Kind: Stream, Clients: clients, Pipeline: 1},
+		{ID: IDSortedSet, Kind: SortedSet, Clients: clients, Pipeline: 1},
 		{ID: IDSnapshot, Kind: Snapshot, Clients: clients, Pipeline: 1},
 		{ID: IDScan, Kind: Scan, Clients: clients, Pipeline: 1},
 		{ID: IDSetAndScan, Kind: SetAndScan, Clients: clients + 1, Pipeline: 1},
@@ -137,7 +140,7 @@ var titles = map[Kind]string{
 	TxnOneSlot: "2 keys, one slot", TxnTwoSlots: "2 keys, two slots",
 	Snapshot: "historical GET", Scan: "scan of 100 keys", SetAndScan: "SET during a full scan",
 	SetExpiring: "SET EX", GetExpiring: "GET of an expiring key", Limiter: "limiter script",
-	Queue: "RPUSH+LPOP pair", BlockedPop: "blocked pop", Stream: "XADD+XREADGROUP+XACK",
+	Queue: "RPUSH+LPOP pair", BlockedPop: "blocked pop", Stream: "XADD+XREADGROUP+XACK", SortedSet: "ZADD",
 	HotMulti: "MULTI with a shared counter", HotScript: "script on two hot keys", Invoice: "invoice script",
 }
 
