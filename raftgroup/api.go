@@ -109,6 +109,10 @@ type Status struct {
 	First, Last uint64
 	// Replicated is the index up to which a leader knows that all members have the log.
 	Replicated uint64
+	// Lagging is set on a leader if a member may need a snapshot once the log is compacted.
+	Lagging bool
+	// SendingSnapshot is set while a leader sends a snapshot.
+	SendingSnapshot bool
 	// SnapshotIndex is the index of the last snapshot, or 0 if there is none.
 	SnapshotIndex uint64
 	Peers         []Peer

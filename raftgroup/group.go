@@ -153,6 +153,8 @@ func (g *Group) Status() Status {
 				s.Replicated = min(s.Replicated, inst.transport.followers.matched(raft.ServerAddress(p.Addr), s.Term))
 			}
 		}
+		s.Lagging = s.Replicated < s.SnapshotIndex || s.Replicated+g.host.cfg.Timing.TrailingLogs < s.Applied
+		s.SendingSnapshot = inst.transport.snapshots.Load() > 0
 	}
 	return s
 }

@@ -17,6 +17,8 @@ type groupTransport struct {
 	flights flightTable
 	// resending is set while resend is scheduled or running.
 	resending atomic.Bool
+	// snapshots counts the snapshots that are being sent.
+	snapshots atomic.Int32
 }
 
 // AppendEntries sends entries or a heartbeat, unless the local log has stalled. It withholds a
@@ -58,6 +60,8 @@ func (t *groupTransport) InstallSnapshot(
 	id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
 	t.speeds.markLagging(string(to))
+	t.snapshots.Add(1)
+	defer t.snapshots.Add(-1)
 	err := t.transport.InstallSnapshot(id, to, req, resp, data)
 	if err == nil && resp.Success && t.g.cfg.OnSnapshotSent != nil {
 		t.g.cfg.OnSnapshotSent(string(id))

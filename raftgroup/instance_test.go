@@ -152,6 +152,34 @@ func TestReplicatedIndex(t *testing.T) {
 	})
 }
 
+// A member lags if it is behind the trailing entries or the snapshot.
+func TestLaggingMember(t *testing.T) {
+	for name, c := range map[string]struct {
+		trailing      uint64
+		compact, lags bool
+	}{
+		"within the trailing entries": {100, false, false},
+		"behind the trailing entries": {2, false, true},
+		"behind the snapshot":         {100, true, true},
+	} {
+		inCluster(t, 3, 0, Timing{TrailingLogs: c.trailing}, func(t *testing.T, cluster *cluster) {
+			l := cluster.leader()
+			cluster.others(l)[0].stop()
+			for range 5 {
+				l.propose("x")
+			}
+			if c.compact {
+				if err := l.group.Compact(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if s := l.group.Status(); s.Lagging != c.lags {
+				t.Errorf("%s: the status is %+v", name, s)
+			}
+		})
+	}
+}
+
 // CompactPast removes only entries that a snapshot covers.
 func TestCompactPastNeedsASnapshot(t *testing.T) {
 	inCluster(t, 1, 0, Timing{}, func(t *testing.T, c *cluster) {

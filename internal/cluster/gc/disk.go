@@ -3,6 +3,7 @@ package gc
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -91,6 +92,15 @@ func (d *Disk) Free() (bytes uint64, measured bool) { return d.free.Load(), d.cf
 
 // Reserved returns the free bytes below which writes are currently refused.
 func (d *Disk) Reserved() uint64 { return d.reserved.Load() }
+
+// Room returns the free bytes above the reserve. It is unlimited if the disk is not measured.
+func (d *Disk) Room() uint64 {
+	free, measured := d.Free()
+	if !measured {
+		return math.MaxUint64
+	}
+	return free - min(free, d.Reserved())
+}
 
 // Low reports whether writes are refused.
 func (d *Disk) Low() bool { return d.reached(diskLow) }

@@ -18,13 +18,16 @@ const (
 	segmentsMin = 2
 	// A node is idle if it has written less than idleBytes to its log since the last round.
 	idleBytes = 64 << 10
+	// keptEntryBytesMin is the least that an entry counts against the size of its partition. That
+	// limits the memory for the log's index, which has 32 bytes per entry.
+	keptEntryBytesMin = 2 << 10
 )
 
 // truncateLogs periodically makes the store durable and truncates the Raft logs.
 //
 // Raft keeps a number of trailing entries for lagging followers, whatever their size. They are
 // removed too if the log is large, or if it has a sealed segment and the node is idle or its disk
-// is low.
+// is low. A leader postpones the truncation for a member that lags further; see mayKeep.
 func (c *Collector) truncateLogs(ctx context.Context) {
 	var written uint64
 	applied := map[uint32]uint64{} // The applied index of each replica in the last round.
@@ -37,14 +40,53 @@ func (c *Collector) truncateLogs(ctx context.Context) {
 		shrink := log.Segments > truncateSegments || log.Segments > segmentsMin && (idle || c.deps.Disk.Low())
 		before := applied
 		written, applied = log.Bytes, map[uint32]uint64{}
-		for _, r := range c.deps.Replicas() {
+		replicas := c.deps.Replicas()
+		usage := logUsage{bytes: uint64(log.DiskBytes), room: c.deps.Disk.Room()}
+		for _, r := range replicas {
+			s := r.Group().Status()
+			usage.entries += s.Last - s.First
+		}
+		for _, r := range replicas {
 			s := r.Group().Status()
 			applied[r.ID()] = s.Applied
+			if s.Lagging && usage.mayKeep(s.SendingSnapshot, c.storedBytes(r)) {
+				continue
+			}
 			if err := truncateLog(r, &s, shrink, before[r.ID()]); err != nil && !errors.Is(err, raftgroup.ErrNothingToCompact) && ctx.Err() == nil {
 				c.deps.Logger.Warn().Err(err).Uint32("partition", r.ID()).Msg("log truncation failed; retrying")
 			}
 		}
 	}
+}
+
+// logUsage describes the log that all replicas of a node share.
+type logUsage struct {
+	bytes, entries uint64
+	// room is the free disk space above the reserve.
+	room uint64
+}
+
+// mayKeep reports whether a leader keeps its whole log for a lagging member.
+//
+// A member that receives a snapshot needs all entries that are written meanwhile. Without them it
+// would need another snapshot, and under load it would never catch up. Otherwise the log is worth
+// keeping while it is smaller than the snapshot that would replace it. In both cases the log takes at
+// most half of the space that is left for writes.
+func (u logUsage) mayKeep(sendingSnapshot bool, partitionBytes uint64) bool {
+	return u.bytes < u.room && (sendingSnapshot || max(u.bytes, u.entries*keptEntryBytesMin) < partitionBytes)
+}
+
+// storedBytes estimates the size of a replica on disk.
+func (c *Collector) storedBytes(r *partition.Replica) (bytes uint64) {
+	if r.ID() == fsm.Meta {
+		return 0
+	}
+	spans, _ := c.deps.Store.Spans() // The store has reported an error.
+	s := r.Machine().State()
+	for i := range spans {
+		bytes += uint64(spans[i].Share(s.From, s.To))
+	}
+	return bytes
 }
 
 // truncateLog truncates one log. If shrink is set, it also removes the trailing entries below old,

@@ -1,0 +1,98 @@
+package gc_test
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
+	"kahuna/raftgroup"
+)
+
+// laggingCluster has three nodes with small logs and one partition.
+type laggingCluster struct {
+	*clustertest.Cluster
+	leader, follower int
+	free             atomic.Uint64
+	written          int
+}
+
+func runLagging(t *testing.T, copyBytesPerSec int64, test func(t *testing.T, c *laggingCluster)) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := &laggingCluster{Cluster: clustertest.New(t, dir, 3, 1, 1)}
+		c.free.Store(2000 * unit)
+		c.Tune = func(_ int, cfg *node.Config) {
+			cfg.Log.SegmentBytes, cfg.Timing.TrailingLogs, cfg.GC.CheckpointInterval = 256<<10, 2, time.Second
+			cfg.Limits.CopyBytesPerSec = copyBytesPerSec
+			cfg.DiskFree, cfg.DiskReserveBytes = func() (uint64, error) { return c.free.Load(), nil }, 1000*unit
+		}
+		defer c.Close()
+		c.OpenAll()
+		c.WaitPlaced()
+		c.leader = c.AwaitLeader(1)
+		c.follower = (c.leader + 1) % 3
+		test(t, c)
+	})
+}
+
+// write adds keys of 50 kB, one log entry each.
+func (c *laggingCluster) write(keys int) {
+	for range keys {
+		c.written++
+		c.Do(c.leader, clustertest.Set(fmt.Sprint("k", c.written), strings.Repeat("v", 50_000)))
+	}
+}
+
+func (c *laggingCluster) status(i int) raftgroup.Status {
+	return c.Nodes[i].Replica(1).Group().Status()
+}
+
+// The copy takes several rounds of truncation, and each round has enough writes for one.
+func TestReplicaCatchesUpUnderLoad(t *testing.T) {
+	runLagging(t, 400_000, func(t *testing.T, c *laggingCluster) {
+		last := c.status(c.follower).Last
+		c.Stop(c.follower)
+		c.write(30)
+		c.Wait(func() error {
+			if first := c.status(c.leader).First; first <= last+1 {
+				return fmt.Errorf("the log begins at index %d, so the follower needs no snapshot", first)
+			}
+			return nil
+		})
+		c.Open(c.follower)
+		for range 60 {
+			before := c.status(c.leader).Last
+			c.write(4)
+			time.Sleep(250 * time.Millisecond)
+			if c.status(c.follower).Applied > before {
+				return
+			}
+		}
+		t.Errorf("the follower has applied %d of %d entries", c.status(c.follower).Applied, c.status(c.leader).Last)
+	})
+}
+
+func TestLogIsKeptForReplicaOfLargePartition(t *testing.T) {
+	runLagging(t, 0, func(t *testing.T, c *laggingCluster) {
+		c.write(200)
+		time.Sleep(5 * time.Second)
+		last := c.status(c.follower).Last
+		c.Stop(c.follower)
+		c.write(40)
+		time.Sleep(5 * time.Second)
+		if first := c.status(c.leader).First; first > last+1 {
+			t.Fatalf("the log begins at index %d, and the follower's ends at %d", first, last)
+		}
+		c.free.Store(1000*unit + 1<<20)
+		time.Sleep(5 * time.Second)
+		if first := c.status(c.leader).First; first <= last+1 {
+			t.Errorf("the log still begins at index %d, although it is larger than the remaining space", first)
+		}
+	})
+}
