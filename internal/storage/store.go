@@ -80,6 +80,7 @@ func open(o Options) (*Store, error) {
 	openBytes := max(o.MemTableBytes, replayBytes)
 	options := o.badger(s.limits, logger).WithMemTableSize(openBytes)
 	s.mismatchesAtOpen = badgerx.ChecksumMismatches()
+	beforeOpen := badgerx.LatestRecord()
 	if err := s.await(func() error { return s.openBadger(options) }); err != nil {
 		return nil, err
 	}
@@ -92,7 +93,7 @@ func open(o Options) (*Store, error) {
 	close(s.space.opened)
 	s.fatal.armed.Store(true)
 	s.buffer.dead.load(s.db.MaxVersion())
-	s.checked, err = badgerx.NewReader(s.db)
+	s.checked, err = badgerx.NewReader(s.db, beforeOpen)
 	if err != nil {
 		_ = s.await(s.closeBadger)
 		return nil, err

@@ -14,7 +14,6 @@ import (
 // Seek, and must call Check before it relies on the iterator's position.
 type Iterator struct {
 	*badger.Iterator
-	reader  *Reader
 	listing *listing
 	readTs  uint64
 	reverse bool
@@ -35,7 +34,7 @@ type Iterator struct {
 // bound. The iterator may leave the range, but Check ignores what lies outside it. The caller must close
 // it.
 func (r *Reader) NewIterator(txn *badger.Txn, o badger.IteratorOptions, lo, hi []byte) (*Iterator, error) {
-	it := &Iterator{reader: r, readTs: txn.ReadTs(), reverse: o.Reverse, end: hi}
+	it := &Iterator{readTs: txn.ReadTs(), reverse: o.Reverse, end: hi}
 	if o.Reverse {
 		it.end = lo
 	}
@@ -43,12 +42,12 @@ func (r *Reader) NewIterator(txn *badger.Txn, o badger.IteratorOptions, lo, hi [
 	for {
 		it.listing = r.acquire()
 		it.Iterator = txn.NewIterator(o)
-		if shapeOf(r.db).equal(it.listing.shape) {
+		if it.listing.isCurrent(r.db) {
 			it.cursors = make([]runCursor, len(it.listing.runs))
 			return it, nil
 		}
 		it.Close()
-		if err := r.refresh(nil); err != nil {
+		if err := r.replace(it.listing); err != nil {
 			return nil, err
 		}
 	}
@@ -70,7 +69,7 @@ func (it *Iterator) Seek(key []byte) {
 	position := it.withVersion(key, version)
 	for i, run := range it.listing.runs {
 		if it.err == nil {
-			it.note(&it.cursors[i], it.seekRun(&it.cursors[i], run, position))
+			it.err = it.seekRun(&it.cursors[i], run, position)
 		}
 	}
 	it.findEdge()
@@ -120,20 +119,10 @@ func (it *Iterator) Check() error {
 	}
 	position := it.withVersion(key, version)
 	for i := 0; i < len(it.cursors) && it.err == nil; i++ {
-		it.note(&it.cursors[i], it.cursors[i].reach(position))
+		it.err = it.cursors[i].reach(position)
 	}
 	it.findEdge()
 	return it.err
-}
-
-// note records the result of a cursor's check. Badger deletes no table that its iterator uses, so a deleted
-// one shows that the run was replaced just before the iterator opened; see treeShape. The cursor then ends.
-func (it *Iterator) note(c *runCursor, err error) {
-	if err != nil && it.reader.isDeleted(c.tableID) {
-		*c = runCursor{}
-		return
-	}
-	it.err = err
 }
 
 func (it *Iterator) findEdge() {
@@ -148,8 +137,7 @@ func (it *Iterator) findEdge() {
 
 // runCursor is a BlockCursor over the tables of a run.
 type runCursor struct {
-	blocks  BlockCursor
-	tableID uint64 // of blocks
+	blocks BlockCursor
 	// rest holds the tables that follow the one of blocks in the direction of iteration, in key order.
 	rest []*listedTable
 }
@@ -187,7 +175,6 @@ func (c *runCursor) openNextTable(position []byte) error {
 	} else {
 		t, c.rest = c.rest[0], c.rest[1:]
 	}
-	c.tableID = t.id
 	return c.blocks.Seek(t.TableChecker, position, c.blocks.reverse)
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"runtime/debug"
 	"sync"
-	"sync/atomic"
 
 	"github.com/dgraph-io/badger/v4/pb"
 	"google.golang.org/protobuf/runtime/protoiface"
@@ -38,9 +37,6 @@ var ErrTableNotCreated = errors.New("a compaction could not create a table")
 // errUnknownCompaction reports a record that deletes tables and could not be checked.
 var errUnknownCompaction = errors.New("a compaction was aborted without loss of data, because its output cannot be checked; " +
 	"build Kahuna with the versions of Go and Badger that go.mod names")
-
-// manifestRecords counts the MANIFEST records that the process has encoded.
-var manifestRecords atomic.Uint64
 
 // compactionOutput is what a running compaction has logged.
 type compactionOutput struct {
@@ -95,7 +91,7 @@ func marshalCheckedRecord(in protoiface.MarshalInput) (protoiface.MarshalOutput,
 	if err != nil {
 		return protoiface.MarshalOutput{}, err
 	}
-	manifestRecords.Add(1)
+	appendRecord(record.Changes)
 	return marshalRecord(in)
 }
 

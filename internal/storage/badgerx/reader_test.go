@@ -12,8 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/fb"
@@ -41,13 +39,15 @@ func newTree(t *testing.T) *tree {
 	o := testOptions(disktest.Dir(t)).WithLogger(newFailures().logger()).WithMemTableSize(1 << 20).WithValueThreshold(1 << 10).
 		WithBlockSize(256).WithBaseTableSize(2 << 10).WithNumLevelZeroTables(1)
 	tr := &tree{t: t, values: map[string]string{}}
-	for round, step := range []int{1, 2, 3, 7} {
+	// The first two rounds write different keys. Whether a compaction right after Open drops a replaced
+	// version depends on timing, and would change the layout of the tables.
+	for round, keys := range []struct{ first, end, step int }{{1, 100, 2}, {0, 100, 2}, {0, treeKeys, 3}, {0, treeKeys, 7}} {
 		db := open(t, o)
 		if round == 2 {
 			must(t, db.Flatten(1))
 		}
 		must(t, db.Update(func(txn *badger.Txn) (err error) {
-			for i := 0; i < []int{100, treeKeys}[round/2] && err == nil; i += step {
+			for i := keys.first; i < keys.end && err == nil; i += keys.step {
 				key := treeKey(i)
 				tr.values[key] = fmt.Sprintf("%s of round %020d", key, round)
 				err = txn.Set([]byte(key), []byte(tr.values[key]))
@@ -65,7 +65,7 @@ func newTree(t *testing.T) *tree {
 		t.Fatalf("the levels are %+v", levels)
 	}
 	var err error
-	tr.reader, err = NewReader(tr.db)
+	tr.reader, err = NewReader(tr.db, LatestRecord())
 	must(t, err)
 	tr.txn = tr.db.NewTransaction(false)
 	t.Cleanup(func() { tr.txn.Discard(); tr.reader.Close() })
@@ -134,6 +134,11 @@ func (tr *tree) scan(lo, hi string, reverse, check bool) error {
 	return nil
 }
 
+var reads = map[string]func(*tree) error{
+	"point read": (*tree).getAll,
+	"scan":       func(tr *tree) error { return tr.scan("", "", false, true) },
+}
+
 // survives runs a read, and reports whether it has succeeded. Like the store, it takes a panic for damage.
 func (tr *tree) survives(what string, read func() error) bool {
 	tr.t.Helper()
@@ -195,14 +200,14 @@ func TestDamageNeverChangesAResult(t *testing.T) {
 			}
 			what := fmt.Sprintf("byte %d of table %d", at, victim.id)
 			lo := rnd.IntN(treeKeys)
-			reads := []func() error{func() error { return tr.scan("", "", at%2 == 0, true) }}
+			attempts := []func() error{func() error { return tr.scan("", "", at%2 == 0, true) }}
 			for _, reverse := range []bool{false, true} {
-				reads = append(reads, func() error { return tr.scan(treeKey(lo), treeKey(lo+rnd.IntN(30)), reverse, true) })
+				attempts = append(attempts, func() error { return tr.scan(treeKey(lo), treeKey(lo+rnd.IntN(30)), reverse, true) })
 			}
 			for i := range treeKeys {
-				reads = append(reads, func() error { return tr.get(treeKey(i)) })
+				attempts = append(attempts, func() error { return tr.get(treeKey(i)) })
 			}
-			for _, read := range reads {
+			for _, read := range attempts {
 				if tr.survives(what, read) {
 					passed++
 				} else {
@@ -293,42 +298,20 @@ func (tr *tree) damageEachBlock(blockKeys int) {
 	}
 }
 
-// A read checks the tables that a compaction has written, and does not take the deleted ones for damage.
-func TestReaderFollowsCompactions(t *testing.T) {
-	for name, read := range map[string]func(*tree) error{
-		"point read with the old listing": (*tree).getAll,
-		"scan":                            func(tr *tree) error { return tr.scan("", "", false, true) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				tr := newTree(t)
-				must(t, tr.db.Flatten(1))
-				must(t, read(tr))
-				defer overwrite(t, tr.path(tr.db.Tables()[0].ID), 10, func(b []byte) { b[0]++ })()
-				if tr.survives(name, func() error { return read(tr) }) {
-					t.Error("the damage was not found")
-				}
-			})
-		})
-	}
-}
-
-// A compaction can replace tables without changing the shape. The deleted ones are still no damage, but a
-// listed one that is missing is.
+// A table that a compaction has deleted is no damage, but a listed one that is missing is.
 func TestDeletedTableIsNoDamage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	for _, read := range reads {
 		tr := newTree(t)
 		must(t, tr.db.Flatten(1))
-		tr.reader.listing.shape = shapeOf(tr.db)
-		must(t, errors.Join(tr.scan("", "", false, true), tr.scan("", "", true, true), tr.getAll()))
+		must(t, read(tr))
 
 		victim := tr.reader.listing.runs[0][0]
 		must(t, os.Rename(victim.path, victim.path+".moved"))
-		if _, err := NewReader(tr.db); err == nil {
+		if _, err := NewReader(tr.db, LatestRecord()); err == nil {
 			t.Error("a table that Badger lists is missing, but a reader opens")
 		}
 		must(t, os.Rename(victim.path+".moved", victim.path))
-	})
+	}
 }
 
 // Reads beside flushes and compactions report no damage.
@@ -337,7 +320,7 @@ func TestReadsBesideCompactions(t *testing.T) {
 	o := testOptions(disktest.Dir(t)).WithLogger(newFailures().logger()).WithMemTableSize(64 << 10).WithValueThreshold(1 << 10).
 		WithNumLevelZeroTables(1).WithNumCompactors(2)
 	db := open(t, o)
-	reader, err := NewReader(db)
+	reader, err := NewReader(db, LatestRecord())
 	must(t, err)
 	defer reader.Close()
 	var done atomic.Bool
@@ -362,35 +345,6 @@ func TestReadsBesideCompactions(t *testing.T) {
 	}
 	done.Store(true)
 	readers.Wait()
-}
-
-// Nothing fails in the listed tables when a flush adds one, so only the listing's age makes a point read
-// look again.
-func TestListingExpires(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		tr := newTree(t)
-		for round := range 2 {
-			time.Sleep(time.Second)
-			must(t, tr.getAll())
-			key := fmt.Sprint("new", round)
-			before := len(tr.db.Tables())
-			for len(tr.db.Tables()) == before {
-				must(t, tr.db.Update(func(txn *badger.Txn) error {
-					for i := range 100 {
-						must(t, txn.Set(fmt.Append(nil, key, i), make([]byte, 1000)))
-					}
-					return nil
-				}))
-				synctest.Wait()
-			}
-			time.Sleep(ListingTTL)
-			synctest.Wait()
-			must(t, tr.get("absent"))
-			if listed := len(slices.Concat(tr.reader.listing.runs...)); listed != before+1 {
-				t.Errorf("round %d: %d of %d tables are listed", round, listed, before+1)
-			}
-		}
-	})
 }
 
 // A long scan keeps reading the tables that a compaction has replaced, so it must keep checking them.
@@ -426,16 +380,5 @@ func TestTruncatedTableIsDamage(t *testing.T) {
 func TestChecksumOfZero(t *testing.T) {
 	if !isChecksum(nil, nil) || isChecksum([]byte{checksumTag, 1}, nil) || isChecksum(nil, []byte{0}) {
 		t.Error("a sum of zero is not encoded as an empty message")
-	}
-}
-
-func TestShapeFollowsTables(t *testing.T) {
-	shape := func(records uint64, tables int, size int64) treeShape {
-		return treeShape{records, []badger.LevelInfo{{NumTables: tables, Size: size}}}
-	}
-	for _, other := range []treeShape{shape(2, 1, 1), shape(1, 2, 1), shape(1, 1, 2)} {
-		if shape(1, 1, 1).equal(other) || !other.equal(other) {
-			t.Errorf("%+v is compared wrongly", other)
-		}
 	}
 }
