@@ -130,6 +130,29 @@ func TestOwnWritesAreInvalidatedAtOnce(t *testing.T) {
 	}
 }
 
+// Writes with a precondition and blocking pops in a transaction do not take the path of other writes.
+func TestOwnConditionalWritesAndPopsAreInvalidatedAtOnce(t *testing.T) {
+	for _, steps := range []string{
+		"KSET k 2 IFHELD l <token>", "KDEL k IFHELD l <token>", "KSET k 2 LEASE <lease>", "KSET j 2 LEASE <lease>;KSET k 2 LEASE <lease>",
+		"MULTI;KSET k 2 IFHELD l <token>;EXEC", "BEGIN;KSET k 2 LEASE <lease>;COMMIT",
+		"MULTI;BLPOP none q 0;EXEC", "BEGIN;BLPOP none q 1;COMMIT", "EVAL return(redis.call('blpop','none','q',0)) 0",
+		"LMPOP 2 none q LEFT", "MULTI;BLMOVE q other LEFT LEFT 0;EXEC",
+	} {
+		r := newFixture(command.Limits{})
+		c, a := r.client(2, 2), r.listener(1, 3)
+		number := func(line string) string { return strings.Trim(c.do(t, line), ":\r\n") }
+		filled := strings.NewReplacer("<token>", number("LOCK l o 60000"), "<lease>", number("LEASE GRANT 60000")).Replace(steps)
+		a.send(lines("SET k 1;RPUSH q 1 2;CLIENT TRACKING ON;GET k;LLEN q")...)
+		want := invalidationFor("k")
+		if strings.Contains(steps, "q") {
+			want = invalidationFor("q")
+		}
+		if got := a.send(lines(filled + ";PING")...); !strings.HasSuffix(got, want+"+PONG\r\n") {
+			t.Errorf("%s: %q, want %q before PONG", steps, got, want)
+		}
+	}
+}
+
 // The report of a leader can overtake the reply of a write. The invalidation then still precedes the next
 // reply, and a read of the same pipeline still gets an invalidation after its own reply.
 func TestOwnWriteThatTheLeaderReportsFirst(t *testing.T) {

@@ -91,11 +91,14 @@ func (c *Call) runConditional(ctx context.Context, ops []op.Op) (at op.Op, res o
 		return at, res, err
 	}
 	results, done, err := c.Lessor.Write(ctx, ops)
+	last := len(ops) - 1
 	if err != nil {
+		c.Written.Note(ops[last:], []op.Outcome{{Err: err}})
 		return nil, op.Result{}, err
 	}
 	if done {
-		return ops[len(ops)-1], results[len(results)-1], nil
+		c.Written.Note(ops[last:], []op.Outcome{{Result: results[last]}})
+		return ops[last], results[last], nil
 	}
 	for i := range results {
 		if op.Is(ops[i], op.Precondition) && results[i].Status != op.OK {
