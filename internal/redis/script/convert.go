@@ -62,7 +62,7 @@ func (c *converter) write(v lua.Value) error {
 	case lua.String:
 		c.w.BulkString(string(v))
 	case lua.Number:
-		c.w.Int(integer(float64(v)))
+		c.number(float64(v))
 	case lua.Bool:
 		c.bool(bool(v))
 	case *lua.Table:
@@ -76,6 +76,15 @@ func (c *converter) write(v lua.Value) error {
 		c.w.Null()
 	}
 	return nil
+}
+
+// number writes n without its fraction. An exact run writes a string if an integer reply cannot hold n.
+func (c *converter) number(n float64) {
+	if c.m.state.BeyondInt64(n) {
+		c.w.Bulk(c.m.state.AppendNumber(nil, n, argDigits))
+		return
+	}
+	c.w.Int(integer(n))
 }
 
 // bool writes true as 1 and false as nil, unless the script has selected RESP3.

@@ -2,6 +2,7 @@ package script
 
 import (
 	"math"
+	"math/big"
 	"strconv"
 	"strings"
 
@@ -76,10 +77,10 @@ func (c *conversion) add(b *buffer, arg int) {
 	th := b.th
 	switch c.verb {
 	case 'd', 'i':
-		n := formattedInteger(th, arg)
-		b.add(c.integer(c.sign(n < 0), strings.TrimPrefix(strconv.FormatInt(n, 10), "-")))
+		digits, negative := strings.CutPrefix(formattedInteger(th, arg), "-")
+		b.add(c.integer(c.sign(negative), digits))
 	case 'u', 'o', 'x', 'X':
-		b.add(c.unsigned(unsigned(checkNumber(th, arg))))
+		b.add(c.unsigned(th, checkNumber(th, arg)))
 	case 'e', 'E', 'f', 'g', 'G':
 		th.Step(4 + c.precision)
 		b.add(c.float(checkNumber(th, arg)))
@@ -98,15 +99,26 @@ func (c *conversion) add(b *buffer, arg int) {
 	}
 }
 
-// formattedInteger returns the argument of %d. An exact run has large integers as strings, and prints
-// them without a conversion to a number.
-func formattedInteger(th *lua.Thread, arg int) int64 {
+// formattedInteger returns the argument of %d in decimal. An exact run has large integers as strings,
+// and prints them without a conversion to a number.
+func formattedInteger(th *lua.Thread, arg int) string {
 	if s, ok := th.Arg(arg).(lua.String); ok && th.Exact() && len(s) <= numberBytes {
 		if n, err := strconv.ParseInt(string(s), 10, 64); err == nil {
-			return n
+			return strconv.FormatInt(n, 10)
 		}
 	}
-	return integer(checkNumber(th, arg))
+	n := checkNumber(th, arg)
+	if th.State().BeyondInt64(n) {
+		return largeDigits(th, n, 10)
+	}
+	return strconv.FormatInt(integer(n), 10)
+}
+
+// largeDigits formats a whole number that does not fit into 64 bits.
+func largeDigits(th *lua.Thread, n float64, base int) string {
+	whole, _ := big.NewFloat(n).Int(nil)
+	th.Step(whole.BitLen() / 8)
+	return whole.Text(base)
 }
 
 // pad fills s with spaces to the width.
@@ -156,18 +168,23 @@ func (c *conversion) integer(prefix, digits string) string {
 	return c.padNumber(prefix, digits)
 }
 
-func (c *conversion) unsigned(n uint64) string {
+func (c *conversion) unsigned(th *lua.Thread, n float64) string {
+	base := 16
 	switch c.verb {
 	case 'u':
-		return c.integer("", strconv.FormatUint(n, 10))
+		base = 10
 	case 'o':
-		return c.integer("", strconv.FormatUint(n, 8))
+		base = 8
+	}
+	digits := strconv.FormatUint(unsigned(n), base)
+	if th.State().BeyondInt64(n) {
+		digits = largeDigits(th, n, base)
 	}
 	prefix := ""
-	if c.has('#') && n != 0 {
+	if base == 16 && c.has('#') && digits != "0" {
 		prefix = "0x"
 	}
-	return c.inVerbCase(c.integer(prefix, strconv.FormatUint(n, 16)))
+	return c.inVerbCase(c.integer(prefix, digits))
 }
 
 func (c *conversion) inVerbCase(s string) string {

@@ -13,7 +13,7 @@ func mathFunctions(random *rand48) map[string]lua.Native {
 		"sinh": unaryMath(math.Sinh), "cosh": unaryMath(math.Cosh), "tanh": unaryMath(math.Tanh),
 		"asin": unaryMath(math.Asin), "acos": unaryMath(math.Acos), "atan": unaryMath(math.Atan), "atan2": binaryMath(math.Atan2),
 		"exp": costly(unaryMath(lua.Exp)), "log": costly(unaryMath(lua.Log)), "log10": costly(unaryMath(lua.Log10)),
-		"pow": costly(binaryMath(lua.Pow)), "fmod": costly(binaryMath(remainder)), "mod": costly(binaryMath(remainder)),
+		"pow": costly(mathPow), "fmod": costly(binaryMath(remainder)), "mod": costly(binaryMath(remainder)),
 		"deg":   unaryMath(func(x float64) float64 { return x / (math.Pi / 180) }),
 		"rad":   unaryMath(func(x float64) float64 { return x * (math.Pi / 180) }),
 		"max":   extremum(func(a, b float64) bool { return a > b }),
@@ -61,6 +61,11 @@ func remainder(a, b float64) float64 {
 		return r
 	}
 	return lua.InvalidResult
+}
+
+func mathPow(th *lua.Thread) int {
+	exponent := checkNumber(th, 2)
+	return push(th, lua.Number(th.Pow(checkNumber(th, 1), exponent)))
 }
 
 func mathFrexp(th *lua.Thread) int {

@@ -160,7 +160,7 @@ const (
 )
 
 const (
-	numberBytes = 24 // an upper bound of a number as an argument
+	numberBytes = 24 // the size of a number as an argument, unless it is a whole number beyond 64 bits
 	// sharedBytesMax limits a buffer that several arguments share. The Host may keep one of them, and
 	// does not count the others.
 	sharedBytesMax = 256

@@ -18,11 +18,14 @@ import (
 //
 // A run that has rounded an integer cannot become exact, because it may still hold the result.
 //
-// Numbers of magnitude 2^63 and more count as floats: the source may name them and calculations may
-// round them. So do the results of "/" and "^".
+// Numbers of magnitude 2^128 and more count as floats: the source may name them and calculations may
+// round them. The limit is above the product of two 64-bit integers.
 
 // integerMax is the magnitude up to which a Number holds every integer.
 const integerMax = 1 << 53
+
+// floatMin is the magnitude from which a whole number counts as a float.
+const floatMin = 1 << 128
 
 // RoundingError aborts an exact run that rounds an integer.
 type RoundingError struct {
@@ -114,8 +117,10 @@ func isRounded(numeral string, n float64) bool {
 	return !strings.EqualFold(strings.TrimLeft(digits, "0"), held.Text(base))
 }
 
-// isInteger reports whether n is a whole number of a magnitude below 2^63.
-func isInteger(n Number) bool { return math.Abs(float64(n)) < 1<<63 && Number(int64(n)) == n }
+// isInteger reports whether n is a whole number of a magnitude below floatMin.
+func isInteger(n Number) bool {
+	return math.Abs(float64(n)) < floatMin && math.Trunc(float64(n)) == float64(n)
+}
 
 // mayBeRounded reports whether a calculation with a left operand and a result of these sizes can
 // have rounded an integer.
@@ -123,25 +128,50 @@ func mayBeRounded(left, result Number) bool {
 	return math.Abs(float64(result)) >= integerMax || math.Abs(float64(left)) >= integerMax/2
 }
 
-// isRoundedResult reports whether result is not the integer that "a operator b" yields.
+// isRoundedResult reports whether result is an integer that differs from "a operator b" for integers a and
+// b. A quotient or a power below 2^53 may be a fraction, and does not count.
 func isRoundedResult(operator byte, a, b, result Number) bool {
 	if !isInteger(a) || !isInteger(b) || !isInteger(result) {
 		return false
 	}
-	x, y, got := int64(a), int64(b), int64(result)
+	x, y, got := float64(a), float64(b), float64(result)
 	switch operator {
 	case '+':
-		return x+y != got
+		return exactSum(x, y).lo != 0
 	case '-':
-		return x-y != got
+		return exactSum(x, -y).lo != 0
 	case '*':
-		return x*y != got
+		return math.FMA(x, y, -got) != 0
+	case '/':
+		return math.Abs(got) >= integerMax && math.FMA(got, y, -x) != 0
 	case '%':
-		remainder := x % y // y is not 0, or else the result would be NaN.
-		if remainder != 0 && (remainder < 0) != (y < 0) {
-			remainder += y
+		remainder := wide{hi: truncatedRemainder(x, y)} // y is not 0, or else the result would be NaN.
+		if remainder.hi != 0 && (remainder.hi < 0) != (y < 0) {
+			remainder = exactSum(remainder.hi, y)
 		}
-		return remainder != got
+		return remainder != wide{hi: got}
+	}
+	return math.Abs(got) >= integerMax && isRoundedPower(x, y)
+}
+
+// truncatedRemainder is math.Mod for integers. It is faster for those that fit into 64 bits.
+func truncatedRemainder(x, y float64) float64 {
+	if max(math.Abs(x), math.Abs(y)) < 1<<63 {
+		return float64(int64(x) % int64(y))
+	}
+	return math.Mod(x, y)
+}
+
+// isRoundedPower reports whether a number cannot hold a power of integers. The power's magnitude must be
+// above 1 and below floatMin, so that the exponent is below 128.
+func isRoundedPower(base, exponent float64) bool {
+	power := 1.0
+	for range int(exponent) {
+		next := float64(power * base)
+		if math.FMA(power, base, -next) != 0 {
+			return true
+		}
+		power = next
 	}
 	return false
 }
@@ -150,9 +180,12 @@ func isRoundedResult(operator byte, a, b, result Number) bool {
 func (t *Thread) checkResult(operator byte, a, b, result Number) {
 	recorded := !t.state.exact && t.state.rounded != ""
 	if !recorded && isRoundedResult(operator, a, b, result) {
-		t.Rounded(fmt.Sprintf("%d %c %d", int64(a), operator, int64(b)))
+		t.Rounded(fmt.Sprintf("%.0f %c %.0f", a, operator, b))
 	}
 }
+
+// Pow returns a ^ b, and checks whether that has rounded an integer.
+func (t *Thread) Pow(a, b float64) float64 { return float64(t.calculate('^', Number(a), Number(b))) }
 
 // roundedExpr is an integer in the source that a number cannot hold.
 type roundedExpr struct {
@@ -170,10 +203,18 @@ func (s *State) AppendNumber(dst []byte, n float64, digits int) []byte {
 	switch {
 	case !s.exact || n == 0 || n != math.Trunc(n) || math.IsInf(n, 0):
 		return AppendNumber(dst, n, digits)
-	case isInteger(Number(n)):
+	case math.Abs(n) < 1<<63:
 		return strconv.AppendInt(dst, int64(n), 10)
+	case isInteger(Number(n)):
+		return strconv.AppendFloat(dst, n, 'f', 0, 64)
 	}
 	return strconv.AppendFloat(dst, n, 'e', -1, 64)
+}
+
+// BeyondInt64 reports whether the run is exact and n is a finite number that a cast to int64 would change
+// by more than its fraction.
+func (s *State) BeyondInt64(n float64) bool {
+	return s.exact && (n >= 1<<63 || n < -1<<63) && !math.IsInf(n, 0)
 }
 
 // ToString converts a string or a number to a string. It also works after the run.
