@@ -41,7 +41,7 @@ func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 // Break forcibly removes one holder or all holders.
 func Break(v mvcc.View, o *op.LockBreak) (op.Result, error) {
 	if !o.AnyOwner {
-		res, err := releaseOwner(v, o.Name, o.Owner, 0, op.EndBreak)
+		res, err := releaseOwner(v, o.Name, o.Owner, o.Token, op.EndBreak)
 		if res.Done {
 			res.Int = 1
 		}

@@ -30,8 +30,10 @@ func lockRows() []command.Row {
 				Parse: parseLockExtend,
 				Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the " +
 					"lock. With TOKEN, only the hold with that fencing token is extended."},
-			command.Row{Name: "lockbreak", Arity: -2, Audit: command.AuditArgs, Flags: "write admin", Syntax: "name [owner]", Parse: parseLockBreak,
-				Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger."},
+			command.Row{Name: "lockbreak", Arity: -2, Audit: command.AuditArgs, Flags: "write admin", Syntax: "name [owner [TOKEN token]]",
+				Parse: parseLockBreak,
+				Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger. " +
+					"With TOKEN, only the hold with that fencing token is removed."},
 		),
 		command.Keyed(1, 1, 1, "RO access",
 			command.Row{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", Parse: parseLockInfo,
@@ -112,8 +114,8 @@ func parseLockBreak(p *command.Parser) command.Request {
 	o := &op.LockBreak{Name: p.Lookup(), AnyOwner: true}
 	if p.More() {
 		o.Owner, o.AnyOwner = p.Name(), false
+		o.Token = parseToken(p, "LOCKBREAK")
 	}
-	p.End()
 	return command.One(o, command.ReplyInt)
 }
 

@@ -105,6 +105,8 @@ type LockBreak struct {
 	Name     []byte
 	Owner    []byte
 	AnyOwner bool
+	// Token, if set, restricts the operation to Owner's hold with this token.
+	Token Timestamp `codec:"-" since:"4"`
 }
 
 func (*LockBreak) Kind() Kind     { return KindLockBreak }

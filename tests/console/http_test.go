@@ -146,6 +146,28 @@ func TestLoginEndsWithTheUsersPassword(t *testing.T) {
 	v.expect("/ui/keys", 200, "<h1>Log in")
 }
 
+// The confirmation can stay open while the owner releases the lock and acquires it again.
+func TestBreakSparesALaterHoldOfTheOwner(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	v := n.visit()
+	breakLink := func() string {
+		_, page := v.send("/ui/locks/lock?name=job", nil)
+		return html.UnescapeString(regexp.MustCompile(`/ui/locks/break[^"]*`).FindString(page))
+	}
+	n.do("LOCK", "job", "worker", "600000")
+	first := breakLink()
+	n.do("UNLOCK", "job", "worker")
+	n.do("LOCK", "job", "worker", "600000")
+	if _, body := v.send(first, v.form(first)); !strings.Contains(body, "The hold had already ended") || n.do("LOCKINFO", "job").Nil() {
+		t.Fatalf("%s broke the later hold:\n%s", first, body)
+	}
+	second := breakLink()
+	if _, body := v.send(second, v.form(second)); !n.do("LOCKINFO", "job").Nil() {
+		t.Errorf("%s did not break its hold:\n%s", second, body)
+	}
+}
+
 func TestActionsNeedConfirmationAndPermission(t *testing.T) {
 	t.Parallel()
 	n := start(t, "--backup-target", t.TempDir(), "--log-format", "json")

@@ -3,6 +3,8 @@ package console
 import (
 	"net/http"
 	"strings"
+
+	"kahuna/internal/op"
 )
 
 // action is a change that the console makes after a confirmation. Its arguments are in the URL,
@@ -46,6 +48,11 @@ func breakLock(r *request) (*action, error) {
 	}
 	if r.query.Has("owner") {
 		a.Facts[1][1], a.command = r.Param("owner"), append(a.command, r.Param("owner"))
+		// The owner may have a later hold by the time that the user confirms.
+		if r.query.Has("token") && r.console.options.Commands.Backend.ClusterVersion() >= op.V4 {
+			a.Facts = append(a.Facts, [2]string{"Token", r.Param("token")})
+			a.command = append(a.command, "TOKEN", r.Param("token"))
+		}
 	}
 	return a, nil
 }
