@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
@@ -23,6 +26,7 @@ type hookedRouter struct {
 	mu     sync.Mutex
 	before func(phase string, ops []op.Op) error
 	after  func(phase string, ops []op.Op) error
+	down   atomic.Uint32 // a partition that does not respond, or 0
 }
 
 // phaseOf returns the protocol phase that a call belongs to.
@@ -102,16 +106,35 @@ func (s *hookedRouter) call(phase string, ops []op.Op, run func() []op.Outcome) 
 	return out
 }
 
+// route calls run with the operations whose partitions respond. The others fail after the timeout of a Router.
+func (s *hookedRouter) route(ctx context.Context, ops []op.Op, run func(context.Context, []op.Op) []op.Outcome) []op.Outcome {
+	return s.call(phaseOf(ops), ops, func() []op.Outcome {
+		down := s.down.Load()
+		isDown := func(o op.Op) bool { return s.Partition(o.Target()) == down }
+		if down == 0 || !slices.ContainsFunc(ops, isDown) {
+			return run(ctx, ops)
+		}
+		out := failed(ops, router.ErrClusterDown)
+		for i, o := range ops {
+			if !isDown(o) {
+				out[i] = run(ctx, ops[i:i+1])[0]
+			}
+		}
+		clock.Pause(ctx, 5*time.Second)
+		return out
+	})
+}
+
 func (s *hookedRouter) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	return s.call(phaseOf(ops), ops, func() []op.Outcome { return s.Router.Do(ctx, ops) })
+	return s.route(ctx, ops, s.Router.Do)
 }
 
 func (s *hookedRouter) Try(ctx context.Context, ops []op.Op) []op.Outcome {
-	return s.call(phaseOf(ops), ops, func() []op.Outcome { return s.Router.Try(ctx, ops) })
+	return s.route(ctx, ops, s.Router.Try)
 }
 
 func (s *hookedRouter) ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
-	return s.call(phaseOf(ops), ops, func() []op.Outcome { return s.Router.ReadAt(ctx, at, ops, wait) })
+	return s.route(ctx, ops, func(ctx context.Context, ops []op.Op) []op.Outcome { return s.Router.ReadAt(ctx, at, ops, wait) })
 }
 
 func (s *hookedRouter) Now(ctx context.Context, n int) (ts op.Timestamp, err error) {

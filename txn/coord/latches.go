@@ -49,7 +49,9 @@ func queuedKeys(all [][]byte) (keys [][]byte) {
 	return keys
 }
 
-func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte) (*latchSet, error) {
+// acquireLatches waits for the latches on keys. If impatient is set, it returns ErrContended when one of them
+// takes more than about a second.
+func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte, impatient bool) (*latchSet, error) {
 	id, err := c.router.Now(ctx, 1)
 	if err != nil {
 		return nil, err
@@ -61,16 +63,16 @@ func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte) (*latch
 		c.contended.Add(met)
 	}
 	l.stopRenewal = c.every(latchRenewal, l.renew)
-	if err := l.acquireAll(ctx, byPartition(keyNames(l.keys), c.router.Partition)); err != nil {
+	if err := l.acquireAll(ctx, byPartition(keyNames(l.keys), c.router.Partition), impatient); err != nil {
 		l.release()
 		return nil, err
 	}
 	return l, nil
 }
 
-// acquireAll acquires the latch on the names of each partition. A wait has no limit, because every holder before it
+// acquireAll acquires the latch on the names of each partition. A wait needs no limit, because every holder before it
 // has one. During a long wait the earlier latches are idle, so that writes to their keys do not time out.
-func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name) error {
+func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name, impatient bool) error {
 	idle := 0
 	for i, names := range parts {
 		l.mu.Lock()
@@ -84,7 +86,7 @@ func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name) error {
 			if out.Done {
 				break
 			}
-			if ctx.Err() != nil {
+			if impatient || ctx.Err() != nil {
 				return ErrContended
 			}
 			idle = i

@@ -45,6 +45,7 @@ type execution struct {
 	declined  path // the paths that the job cannot take
 	conflicts int
 	latched   bool      // attempts with intents first wait for latches
+	impatient bool      // a long wait for a latch fails the job
 	until     time.Time // when the retries end; set at the first conflict
 }
 
@@ -143,7 +144,7 @@ func (x *execution) attempt(ctx context.Context, p path) error {
 	if len(x.keys) > 0 && (x.latched || x.c.latched.any(x.keys)) {
 		asked := time.Now()
 		var err error
-		latches, err = x.c.acquireLatches(ctx, x.keys)
+		latches, err = x.c.acquireLatches(ctx, x.keys, x.impatient)
 		if err != nil {
 			return err
 		}

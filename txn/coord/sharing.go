@@ -40,6 +40,8 @@ type sharing struct {
 	incoming contention.Queue[*message]
 	// disturbed has the keys on which shared commits have recently conflicted with other writers.
 	disturbed contention.Keys
+	// outageUntil is the time until which jobs check their partitions before they join a message, or nil.
+	outageUntil atomic.Pointer[time.Time]
 }
 
 // member is one Job in a message. Nodes exchange it in the order of its fields.
@@ -70,6 +72,8 @@ const (
 	messageRepliesBytesMax = 128 << 10
 	// gatherTimeMax limits the pause in which a node gathers the members of its next message.
 	gatherTimeMax = 50 * time.Millisecond
+	// outageMemory is how long a node assumes an outage after a partition has not responded.
+	outageMemory = 10 * time.Second
 )
 
 func (s *sharing) init(c *Coordinator) {
@@ -87,7 +91,12 @@ func (x *execution) share(ctx context.Context) error {
 	if m.steps == nil || len(m.steps) > batchBytesMax {
 		return errDeclined
 	}
-	keys := m.keys
+	s, keys := &x.c.sharing, m.keys
+	if until := s.outageUntil.Load(); until != nil && time.Now().Before(*until) {
+		if err := s.awaitPartitions(ctx, keys); err != nil {
+			return err
+		}
+	}
 	if m.pipeline {
 		keys = append(slices.Clip(keys), anyPipeline)
 	} else {
@@ -95,13 +104,13 @@ func (x *execution) share(ctx context.Context) error {
 	}
 	m.count = uint32(len(decodeList(m.steps)))
 	it := &contention.Item[*member]{Value: m, Keys: keys, Weight: m.weight()}
-	err := x.c.sharing.outgoing.Do(ctx, it)
+	err := s.outgoing.Do(ctx, it)
 	if errors.Is(err, router.ErrUncertain) {
 		return err
 	}
 	if err != nil || len(m.reply.replies) == 0 {
 		x.latched = true // An attempt without latches would conflict with the shared commits.
-		return errDeclined
+		return cmp.Or(s.awaitPartitions(ctx, m.keys), errDeclined)
 	}
 	if m.reply.met || slices.ContainsFunc(it.Met, isKey) {
 		x.stayContended()
@@ -109,6 +118,25 @@ func (x *execution) share(ctx context.Context) error {
 	x.out = Outcome{Done: true, Reply: m.reply.replies}
 	if !x.job.ofSteps {
 		x.out.Reply = decodeList(m.reply.replies)[0]
+	}
+	return nil
+}
+
+// awaitPartitions returns an error unless all partitions of a job's keys respond. A job that waited for one of them
+// in a shared commit, or while it held the latches in the others, would stall the jobs that do not need that partition.
+func (s *sharing) awaitPartitions(ctx context.Context, keys [][]byte) error {
+	var reads []op.Op
+	for _, names := range byPartition(keyNames(keys), s.c.router.Partition) {
+		reads = append(reads, &op.TxnRead{Primary: names[0]})
+	}
+	for _, out := range s.c.router.Do(ctx, reads) {
+		if out.Err == nil {
+			continue
+		}
+		if ctx.Err() == nil {
+			s.outageUntil.Store(new(time.Now().Add(outageMemory)))
+		}
+		return out.Err
 	}
 	return nil
 }
@@ -241,6 +269,7 @@ func (s *sharing) commit(batch []*contention.Item[*message]) {
 			job.receipts = append(job.receipts, r.name())
 		}
 	}
+	pipelines := slices.ContainsFunc(job.Keys, func(key []byte) bool { return !isKey(key) })
 	job.Keys = queuedKeys(job.Keys)
 	var log *stepLog
 	ran := len(batch)
@@ -257,6 +286,7 @@ func (s *sharing) commit(batch []*contention.Item[*message]) {
 	}
 	x := s.c.newExecution(job)
 	x.declined, x.latched = ^pathSnapshot, s.disturbed.Any(job.Keys)
+	x.impatient = pipelines // They may have no key in common, and all later pipelines wait for this commit.
 	out, err := x.run(ctx)
 	if x.conflicts > 0 && x.latched {
 		s.disturbed.Add(job.Keys)

@@ -98,6 +98,16 @@ func (w *sharers) submit(ctx context.Context, node, declares int, words string) 
 	return string(reply), err
 }
 
+// pipeline runs the first of some jobs as steps. They declare all their keys.
+func (w *sharers) pipeline(node int, jobs ...string) (replies [][]byte, err error) {
+	var steps []coord.Step
+	for _, words := range jobs {
+		steps = append(steps, coord.Step{Keys: byteKeys(strings.Fields(words)...), Encode: func() []byte { return []byte(words) },
+			Run: func(tx coord.Doer) ([]byte, error) { return w.execute(tx, words, false) }})
+	}
+	return w.coords[node%3].RunSteps(w.t.Context(), new(coord.Pipeline), steps, false)
+}
+
 func (w *sharers) entries() (sum uint64) {
 	for _, n := range w.c.Nodes {
 		for id := uint32(1); id <= 4; id++ {
@@ -176,13 +186,11 @@ func TestContendedPipelinesShareCommits(t *testing.T) {
 		const clients, rounds, length = 18, 4, 6
 		before := w.entries()
 		w.each(clients, rounds, func(i int) error {
-			var todo []coord.Step
+			var jobs []string
 			for k := range length {
-				words := fmt.Sprint("key", (i+k)%8, " a b")
-				todo = append(todo, coord.Step{Keys: byteKeys(strings.Fields(words)...), Encode: func() []byte { return []byte(words) },
-					Run: func(tx coord.Doer) ([]byte, error) { return w.execute(tx, words, false) }})
+				jobs = append(jobs, fmt.Sprint("key", (i+k)%8, " a b"))
 			}
-			replies, err := w.coords[i%3].RunSteps(w.t.Context(), new(coord.Pipeline), todo, false)
+			replies, err := w.pipeline(i, jobs...)
 			for k := 1; k < len(replies); k++ {
 				earlier, _ := strconv.Atoi(string(replies[k-1]))
 				if string(replies[k]) != strconv.Itoa(earlier+1) {
@@ -246,6 +254,64 @@ func TestSlowJobDoesNotDelayOtherContendedKeys(t *testing.T) {
 				return fmt.Errorf("a job on other keys took %v", took)
 			}
 			return err
+		})
+	})
+}
+
+// All contended pipelines share one queue. Those on other keys must not wait with the ones that a slow job holds up.
+func TestSlowJobDoesNotStallOtherPipelines(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		var slow sync.WaitGroup
+		defer slow.Wait()
+		w.coords[0].Contend("a")
+		slow.Go(func() {
+			if _, err := w.submit(w.t.Context(), 0, 2, "a b !slow !slow !slow !slow !slow"); err != nil {
+				t.Error(err)
+			}
+		})
+		time.Sleep(time.Second)
+		w.each(12, 3, func(i int) error {
+			words, began := []string{"a b", "{a}other {b}other"}[i/3%2], time.Now()
+			w.coords[i%3].Contend(strings.Fields(words)...)
+			replies, err := w.pipeline(i, words, words)
+			if took := time.Since(began); len(replies) != 2 || i/3%2 == 1 && took > 6*time.Second {
+				return fmt.Errorf("a pipeline on %s has %d replies after %v: %v", words, len(replies), took, err)
+			}
+			return err
+		})
+	})
+}
+
+// Some jobs on a hot key also need a partition that is unavailable. They must fail without holding that key.
+func TestUnavailablePartitionDoesNotStallOtherJobs(t *testing.T) {
+	withSharers(t, op.Newest, func(w *sharers) {
+		partition := func(key string) uint32 { return w.routers[0].Partition(op.Key([]byte(key))) }
+		const lost = "a" // Its latch comes after that of b.
+		for _, r := range w.routers {
+			r.down.Store(partition(lost))
+		}
+		if partition("c") == partition(lost) || partition("c") == partition("b") {
+			t.Fatal("c needs a partition of its own")
+		}
+		began := time.Now()
+		w.each(12, 1, func(i int) error {
+			for time.Since(began) < 45*time.Second {
+				w.coords[i%3].Contend("b")
+				if i < 6 {
+					time.Sleep(time.Duration(i) * 200 * time.Millisecond)
+					if _, err := w.submit(w.t.Context(), i, 2, "b "+lost); !errors.Is(err, router.ErrClusterDown) {
+						return fmt.Errorf("a job on the unavailable partition ends with %v", err)
+					}
+					continue
+				}
+				// At first, a job can wait behind those that were queued before their nodes saw a failure.
+				asked, settled := time.Now(), time.Since(began) > 35*time.Second
+				if _, err := w.submit(w.t.Context(), i, 2, "b c"); err != nil || settled && time.Since(asked) > 200*time.Millisecond {
+					return fmt.Errorf("a job on available partitions ends with %v after %v", err, time.Since(asked))
+				}
+				time.Sleep(time.Second)
+			}
+			return nil
 		})
 	})
 }
