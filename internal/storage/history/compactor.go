@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"sync/atomic"
@@ -200,7 +201,7 @@ func (c *Compactor) rewrite(runs []*run, floors Floors, level uint64) (change Ch
 	it := newIterator(runs, floors, nil, nil, false)
 	defer it.Close()
 	for {
-		f, err := c.writeFile(it, newBuilder(runs[len(runs)-1].id, level, min(2*bytes, c.fileBytes)))
+		f, err := c.writeFile(it, runs[len(runs)-1].id, level, min(bytes+bytes/4, c.fileBytes))
 		if err == nil && f == nil {
 			return change, nil
 		}
@@ -214,9 +215,13 @@ func (c *Compactor) rewrite(runs []*run, floors Floors, level uint64) (change Ch
 	}
 }
 
-// writeFile writes the next rows of an iterator to a file. It returns nil if there are none.
-func (c *Compactor) writeFile(it *Iterator, b *builder) (*file, error) {
+// writeFile writes the next rows of an iterator to a file of at most about size bytes. It returns nil if there are none.
+func (c *Compactor) writeFile(it *Iterator, runID, level uint64, size int64) (*file, error) {
 	key, value, err := it.Peek()
+	if key == nil {
+		return nil, cmp.Or(err, c.store.Err())
+	}
+	b := newBuilder(runID, level, size)
 	for key != nil && !b.full() {
 		b.add(key, value)
 		it.Next()
@@ -225,7 +230,7 @@ func (c *Compactor) writeFile(it *Iterator, b *builder) (*file, error) {
 	if err == nil {
 		err = c.store.Err()
 	}
-	if err != nil || b.info.rows == 0 {
+	if err != nil {
 		b.discard()
 		return nil, err
 	}
