@@ -32,7 +32,7 @@ func TestTransactionsMatchSerialExecution(t *testing.T) {
 			defer w.other.Close()
 			defer w.c.Close()
 			var mu sync.Mutex
-			var all []phaseError
+			var all []ended
 			var running sync.WaitGroup
 			for g := range 6 {
 				running.Go(func() {
@@ -50,7 +50,7 @@ func TestTransactionsMatchSerialExecution(t *testing.T) {
 			if len(all) < 200 {
 				t.Errorf("only %d transactions were committed", len(all))
 			}
-			slices.SortFunc(all, func(a, b phaseError) int { return int(int64(a.at) - int64(b.at)) })
+			slices.SortFunc(all, func(a, b ended) int { return int(int64(a.at) - int64(b.at)) })
 			m := clustertest.Open(t, clustertest.Config(alone, 1))
 			defer clustertest.Close(t, m)
 			for _, e := range all {
@@ -66,7 +66,7 @@ func TestTransactionsMatchSerialExecution(t *testing.T) {
 }
 
 // ended is a committed transaction.
-type phaseError struct {
+type ended struct {
 	kind    string
 	at      op.Timestamp
 	ops     []op.Op
@@ -75,7 +75,7 @@ type phaseError struct {
 
 // anyKind runs random operations as a transaction of a random kind. It returns nothing after a
 // conflict.
-func (w *world) anyKind(rng *rand.Rand, id string) []phaseError {
+func (w *world) anyKind(rng *rand.Rand, id string) []ended {
 	names := append(slices.Clone(w.keys), "{"+w.keys[0]+"}b")
 	if rng.IntN(3) == 0 {
 		names = []string{names[0], names[4]} // of one partition
@@ -85,7 +85,7 @@ func (w *world) anyKind(rng *rand.Rand, id string) []phaseError {
 	for range 1 + rng.IntN(5) {
 		ops = append(ops, anyOp(rng, []byte(names[rng.IntN(len(names))])))
 	}
-	e := phaseError{kind: []string{"pessimistic", "optimistic", "known beforehand", "not known beforehand"}[rng.IntN(4)], ops: ops}
+	e := ended{kind: []string{"pessimistic", "optimistic", "known beforehand", "not known beforehand"}[rng.IntN(4)], ops: ops}
 	var err error
 	take := func(out []op.Outcome) {
 		for i := range out {
@@ -118,7 +118,7 @@ func (w *world) anyKind(rng *rand.Rand, id string) []phaseError {
 		return nil
 	}
 	e.at = w.must(get(probe))[0].TS
-	return []phaseError{e}
+	return []ended{e}
 }
 
 // anyOp returns an operation whose result does not depend on timing.

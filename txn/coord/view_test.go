@@ -2,12 +2,14 @@ package coord
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
 	"kahuna/txn/contention"
 )
@@ -200,4 +202,75 @@ func TestOperationsThatEndJoining(t *testing.T) {
 		}
 		return nil
 	}, nil, nil, "reply"}})
+}
+
+// A lock's lease is renewed all the time, so a transaction must be able to read it without a conflict.
+func TestPeekAddsNoRead(t *testing.T) {
+	play(t, []scenario{{"a stored and a written name", inTx(func(s *scriptedRouter, t *tx) {
+		v, a, b := view{t: t, ctx: s.ctx}, namesOf("a")[0], namesOf("b")[0]
+		r, live, err := v.Peek(a)
+		if !live || err != nil || r.TS != 5 || r.Rev != 1 || r.Type != op.TypeString || string(r.Value) != "v" || len(t.set.reads()) > 0 {
+			s.t.Errorf("got %+v, %v and %v, with the reads %+v", r, live, err, t.set.reads())
+		}
+		_, _ = v.Put(b, mvcc.Record{Type: op.TypeString, Value: []byte("own")})
+		if r, _, _ := v.Peek(b); string(r.Value) != "own" {
+			s.t.Errorf("got %q instead of the transaction's own write", r.Value)
+		}
+	}), outcomes{"read(a)": {stored(5, "v")}}, nil, "read(a); read(b); reply"}})
+}
+
+// What a transaction relies on without reading its version bounds the time of its commit.
+func TestDeadlinesOfATransaction(t *testing.T) {
+	const at = op.Timestamp(1 << 40)
+	endsAt := func(use func(s *scriptedRouter, t *tx) op.Timestamp) func(*scriptedRouter) error {
+		return inTx(func(s *scriptedRouter, t *tx) {
+			if end := use(s, t); !t.set.expiresBy(end) || t.set.expiresBy(end-1) {
+				s.t.Errorf("the transaction must commit before %d, and not before %d", t.set.firstExpiry(), end)
+			}
+		})
+	}
+	play(t, []scenario{
+		{"a key in a range", endsAt(func(_ *scriptedRouter, t *tx) op.Timestamp {
+			_ = t.set.recordScan(op.ScannedRange{Space: op.SpaceKey}, []op.Item{{}, {ExpireAt: at}})
+			return at
+		}), nil, nil, "reply"},
+		{"a receipt", endsAt(func(s *scriptedRouter, t *tx) op.Timestamp {
+			_ = t.writeReceipt(s.ctx, receipt{key: []byte("a"), until: at}, nil)
+			return at
+		}), nil, nil, "read(a); reply"},
+		{"a staged copy", endsAt(func(s *scriptedRouter, t *tx) op.Timestamp {
+			began, _ := view{t: t, ctx: s.ctx}.BeginStagedCopy()
+			return began.Add(collection.StagedLifetimeMilli)
+		}), nil, nil, "reply"},
+	})
+}
+
+// A staged copy is newer than the snapshot. The transaction must find its pages, and commit above them.
+func TestTimestampOfAStagedCopy(t *testing.T) {
+	play(t, []scenario{{"a copy", inTx(func(s *scriptedRouter, t *tx) {
+		v := view{t: t, ctx: s.ctx}
+		if first, second := v.NewGeneration(), v.NewGeneration(); first == second {
+			s.t.Errorf("two collections get the generation %d", first)
+		}
+		if err := v.Stage(&op.StagePages{Key: []byte("a")}); err != nil || t.set.pages.stagedAt != s.last {
+			s.t.Errorf("the copy is at %d and not at %d: %v", t.set.pages.stagedAt, s.last, err)
+		}
+	}), nil, nil, "stagepages(a); reply"}})
+}
+
+func TestFailedStepLeavesNoEvents(t *testing.T) {
+	play(t, []scenario{{"a second write of a key", inTx(func(s *scriptedRouter, t *tx) {
+		t.Do(s.ctx, opsOf("a"))
+		n := t.set.names[keyOf(namesOf("a")[0])]
+		events, bytes := n.events, t.set.bytes
+		t.set.beginStep()
+		t.Do(s.ctx, []op.Op{&op.Delete{Key: []byte("a")}})
+		if slices.Equal(n.events, events) {
+			s.t.Error("the deletion has no event")
+		}
+		t.set.undoStep(false)
+		if !slices.Equal(n.events, events) || t.set.bytes != bytes {
+			s.t.Errorf("got the events %v and %d bytes, want %v and %d", n.events, t.set.bytes, events, bytes)
+		}
+	}), nil, nil, "read(a); reply"}})
 }
