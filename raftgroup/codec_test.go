@@ -63,6 +63,15 @@ func TestEveryTruncatedOrLongerRequestIsAnError(t *testing.T) {
 	}
 }
 
+// Raft panics on such a configuration.
+func TestSnapshotWithABadConfigurationIsMalformed(t *testing.T) {
+	m := requests()[kindInstall].(*raft.InstallSnapshotRequest)
+	m.Configuration = []byte{0xc1}
+	if _, err := decodeRequest(kindInstall, encodeRequest(nil, m)); !errors.Is(err, codec.ErrMalformed) {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestEntriesThatRaftCannotTakeAreMalformed(t *testing.T) {
 	for name, change := range map[string]func(*raft.AppendEntriesRequest){
 		"a gap before":  func(m *raft.AppendEntriesRequest) { m.PrevLogEntry-- },

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
-	"syscall"
 
 	badger "github.com/dgraph-io/badger/v4"
 
@@ -84,7 +83,7 @@ func (c *checkpointer) run(capture func()) error {
 	}
 	stopped := c.space.retry("checkpoint", func() bool {
 		err = writeCheckpoint(c.dir, &checkpoint{boot: c.boot, manifest: size, mems: extents})
-		return !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT)
+		return !lacksSpace(err)
 	})
 	return cmp.Or(stopped, err)
 }

@@ -134,9 +134,13 @@ func (b *spaceBudget) writeFile(work string, n int64, write func() error) (err e
 		}
 		defer release()
 		err = write()
-		return !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT)
+		return !lacksSpace(err)
 	})
 	return cmp.Or(stopped, err)
+}
+
+func lacksSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // claimFile claims n bytes for a file, if that leaves spare bytes free in addition to the work in

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/fs/fsync"
 	"kahuna/internal/base/testutil/disktest"
 )
 
@@ -253,4 +254,19 @@ func TestCloseDoesNotWaitForCompaction(t *testing.T) {
 		}
 		must(t, errors.Join(s.db.Close(), s.lock.Close()))
 	})
+}
+
+func TestCheckpointIsRepeatedOnAFullDisk(t *testing.T) {
+	if _, err := os.Stat("/dev/full"); err != nil {
+		t.Skip(err)
+	}
+	dir := t.TempDir()
+	s := openTest(t, dir)
+	set(t, s, "a", "1")
+	// The failed attempt removes the link, so the next one writes a file.
+	must(t, os.Symlink("/dev/full", filepath.Join(dir, checkpointFile+fsync.TempSuffix)))
+	must(t, s.Checkpoint(nil))
+	if got := get(t, cutPower(t, s), "a"); got != "1" {
+		t.Errorf("after a power failure the key is %s", got)
+	}
 }
