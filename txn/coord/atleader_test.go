@@ -80,6 +80,9 @@ func (w *leading) testWhatIsDeclined() {
 			w.t.Errorf("a job with %s has the status %d, want %d", what, res.Status, c.want)
 		}
 	}
+	if _, err := w.c.Run(w.t.Context(), &coord.Job{Keys: byteKeys("k"), Run: func(coord.Doer) error { return errFailed }}); err != errFailed {
+		w.t.Errorf("a job that fails at the leader returns %v", err)
+	}
 	if res, _ := w.onReplica("k", func(coord.Doer, int) error { return coord.ErrConflict }); res.Status != op.Unsupported {
 		w.t.Errorf("a job that conflicts by itself has the status %d", res.Status)
 	}

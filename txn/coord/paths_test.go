@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/txn/coord"
 )
 
@@ -49,11 +50,24 @@ func TestPathsMatchOneEntry(t *testing.T) {
 				w.compare(path, keys)
 			}
 		}
+		w.testPreconditions()
 		if w.c.Stats().Shared == 0 {
 			t.Error("no commit was shared")
 		}
 		clustertest.AwaitIdle(t, n)
 	})
+}
+
+// A range makes known operations run on a snapshot, where a precondition must hold as in a log entry.
+func (w *twins) testPreconditions() {
+	token := w.must(lockAs("guard", "me", false))[0].Int
+	for _, given := range []int64{token - 1, token} {
+		ops := []op.Op{&op.LockHeld{Name: []byte("guard"), Token: op.Timestamp(given)}, set("guarded", "v"), scanOf("none")}
+		_, done, err := w.c.Atomic(context.Background(), ops, nil)
+		if written := w.must(get("guarded"))[0].Found; err != nil || done != (given == token) || written != done {
+			w.t.Errorf("with the token %d of %d: done %v, written %v, error %v", given, token, done, written, err)
+		}
+	}
 }
 
 // keysOf returns three keys that only one path uses, in one partition or in three.
@@ -143,6 +157,11 @@ func (w *twins) runInteractively(pessimistic bool) {
 	}
 	before := x.do(ranges...)
 	x.mustCommit()
+	for _, it := range before[0].Items {
+		if collection.IsHead(it.Type, it.Value) {
+			w.t.Errorf("a scan returns the head of %s instead of its elements", it.Key)
+		}
+	}
 	for i, after := range w.must(ranges...) {
 		if got, want := listed(&before[i].Result), listed(&after.Result); got != want {
 			w.t.Fatalf("%T within the transaction:\n got %s\nwant %s", ranges[i], got, want)

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"sync"
@@ -255,7 +256,12 @@ func TestTimestampOfAStagedCopy(t *testing.T) {
 		if err := v.Stage(&op.StagePages{Key: []byte("a")}); err != nil || t.set.pages.stagedAt != s.last {
 			s.t.Errorf("the copy is at %d and not at %d: %v", t.set.pages.stagedAt, s.last, err)
 		}
-	}), nil, nil, "stagepages(a); reply"}})
+		const staged = 1 << 55
+		t.set.pages.stagedAt = mvcc.Latest // The trace shows reads at this timestamp.
+		for _, generation := range []uint64{uint64(t.snap - 1), staged | uint64(t.snap-1), staged | uint64(t.snap+1)} {
+			_, _, _ = v.Get(op.Name{Space: op.SpacePage, Key: []byte("a"), Sub: binary.BigEndian.AppendUint64(nil, generation)})
+		}
+	}), nil, nil, "stagepages(a); read(a); latest read(a); reply"}})
 }
 
 func TestFailedStepLeavesNoEvents(t *testing.T) {
@@ -273,4 +279,33 @@ func TestFailedStepLeavesNoEvents(t *testing.T) {
 			s.t.Errorf("got the events %v and %d bytes, want %v and %d", n.events, t.set.bytes, events, bytes)
 		}
 	}), nil, nil, "read(a); reply"}})
+}
+
+// A read that fails or is refused must not pass for an empty result.
+func TestRefusedReadsOfATransaction(t *testing.T) {
+	lock := interactively(BeginOptions{}, &op.LockAcquire{Name: []byte("a"), Owner: []byte("me"), TTLMilli: 1000})
+	refused := func(o op.Op) func(*scriptedRouter) error {
+		return inTx(func(s *scriptedRouter, t *tx) {
+			out := t.Do(s.ctx, append(opsOf("a"), o))[1]
+			if out.Status != op.TooLarge || len(out.Items) > 0 || out.Int != 0 || len(t.set.scans) > 0 {
+				s.t.Errorf("got %+v, with the ranges %+v", out, t.set.scans)
+			}
+		})
+	}
+	tooLarge := []op.Outcome{withStatus(op.TooLarge)}
+	play(t, []scenario{
+		{"the waiters of a lock are unavailable", lock, outcomes{"lockqueue(a)": {down}}, router.ErrClusterDown, "read(a); lockqueue(a); reply"},
+		{"they are refused", lock, outcomes{"lockqueue(a)": tooLarge}, ErrConflict, "read(a); lockqueue(a); reply"},
+		{"a scan", refused(&op.Scan{Space: op.SpaceKey, Limit: 10}), outcomes{"scan()": tooLarge}, nil, "read(a); scan(); reply"},
+		{"a count", refused(&op.Count{Space: op.SpaceKey}), outcomes{"countdatabase()": tooLarge}, nil, "read(a); countdatabase(); reply"},
+	})
+}
+
+func TestVersionIgnoresOwnWrites(t *testing.T) {
+	play(t, []scenario{{"a deleted key", inTx(func(s *scriptedRouter, t *tx) {
+		out := t.Do(s.ctx, []op.Op{&op.Delete{Key: []byte("a")}, &op.Version{Name: namesOf("a")[0]}})[1]
+		if out.Err != nil || !out.Found || out.TS != 5 || out.Rev != 1 {
+			s.t.Errorf("got %+v", out)
+		}
+	}), outcomes{"read(a)": {stored(5, "v")}}, nil, "read(a); reply"}})
 }
