@@ -13,16 +13,16 @@ import (
 // keptMilli is the default of transaction-record-ms.
 const keptMilli = 15 * 60 * 1000
 
-// auditTries bounds the attempts to find no leftovers and all replicas at the same index. The nodes
-// may be killed in the middle of a change, and an abandoned transaction takes 30 seconds to clean
-// up.
-const auditTries = 6
+// auditTime bounds the attempts to find no leftovers and all replicas at the same index. The nodes may be killed in the
+// middle of a change. An abandoned transaction takes 30 seconds to clean up, and the receipts of shared commits are
+// deleted one by one for two minutes.
+const auditTime = 4 * time.Minute
 
 // audit kills all nodes, checks their stores, and restarts them.
 func (r *runner) audit() error {
 	began := time.Now()
 	var report audit.Report
-	for try := 1; ; try++ {
+	for {
 		if err := r.awaitPlaced(); err != nil {
 			return err
 		}
@@ -38,7 +38,7 @@ func (r *runner) audit() error {
 		if len(unfinished) == 0 {
 			break
 		}
-		if try == auditTries {
+		if time.Since(began) > auditTime {
 			return &violation{unfinished}
 		}
 		r.logf("audit: %d items are unfinished, retrying; the first: %.150s", len(unfinished), unfinished[0])
