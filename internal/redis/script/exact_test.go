@@ -47,35 +47,43 @@ func TestWholeNumbersPrintExactlyAfterAnExtension(t *testing.T) {
 				t.Errorf("%s after %s: %q, %v; want %s", text, command, got, err, want)
 			}
 		}
+		if strings.HasPrefix(text, "error(") || strings.HasPrefix(text, "assert(") || text == "_G[n]" {
+			continue // The script ends there.
+		}
+		got, err := run(t, e, &numbers{}, fmt.Sprintf("local n = %s return redis.call('own', %s, 'text')", token, text))
+		if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "only 14 digits of the integer") {
+			t.Errorf("%s before the first extension: %q, %v", text, got, err)
+		}
 	}
 }
 
 func TestExactRun(t *testing.T) {
 	e := engine(Limits{})
 	for body, want := range map[string]string{
-		"return redis.call('own', ARGV[1])":                                                    beyondFloat,
-		"return redis.call('own', '-' .. ARGV[1])":                                             "-" + beyondFloat,
-		"return redis.call('own', '9007199254740994')":                                         "9007199254740994",
-		"return type(redis.call('own', '9007199254740992'))":                                   "number",
-		"return redis.call('own', 2^60, 'text')":                                               "1152921504606846976",
-		"redis.call('own') return redis.call('incr', ARGV[1])":                                 beyondFloat,
-		"redis.call('incr', ARGV[1]) return redis.call('own', ARGV[1])":                        beyondFloat,
-		"return string.format('%020d', redis.call('own', ARGV[1]))":                            "0000" + beyondFloat,
-		"redis.call('own') return cjson.decode('[' .. ARGV[1] .. ']')[1]":                      beyondFloat,
-		"redis.call('own') return cmsgpack.unpack('\\207\\0 \\0\\0\\0\\0\\0\\1')":              beyondFloat,
-		"redis.call('own') return cmsgpack.unpack('\\211\\0 \\0\\0\\0\\0\\0\\1')":              beyondFloat,
-		"redis.call('own') return (struct.unpack('>l', '\\0 \\0\\0\\0\\0\\0\\1'))":             beyondFloat,
-		"redis.call('own') return (struct.unpack('L', ('\\255'):rep(8)))":                      "18446744073709551615",
-		"redis.call('own') cjson.encode_number_precision(3) return cjson.encode({12345, 1/3})": "[12345,0.333]",
-		"redis.call('own') return 2^53 .. ' ' .. 2^53 + 2 .. ' ' .. 1e15":                      "9007199254740992 9007199254740994 1000000000000000",
-		"redis.call('own') return 1/3 .. ' ' .. 1e100 + 1 .. ' ' .. 2^70 .. ' ' .. 1/0":        "0.33333333333333 1e+100 1180591620717411303424 inf",
-		"redis.call('own') return '' .. tonumber('0010000000000000000') .. ' ' .. -2^53 % 10":  "10000000000000000 8",
-		"return redis.call('own', '" + token + "') * 2^16":                                     "16843736313625640960",
-		"return string.format('%d %u %x', -2^64, redis.call('own') and 2^64, 2^64)":            "-18446744073709551616 18446744073709551616 10000000000000000",
-		"redis.call('own') return 2^64 % 2^10 .. ' ' .. 10^20 / 10^5 .. ' ' .. 2^60 / 3^20":    "0 1000000000000000 330654658.27947",
-		"redis.call('own') return 3^33 .. ' ' .. math.pow(-2, 63) .. ' ' .. (-1)^2^60":         "5559060566555523 -9223372036854775808 1",
-		"redis.call('own') return tostring(2^128) .. ' ' .. 1.5^100 / 0":                       "3.402823669209385e+38 inf",
-		"redis.call('own') return '' .. tonumber(ARGV[1] .. '.0')":                             "9007199254740992",
+		"return redis.call('own', ARGV[1])":                                                     beyondFloat,
+		"return redis.call('own', '-' .. ARGV[1])":                                              "-" + beyondFloat,
+		"return redis.call('own', '9007199254740994')":                                          "9007199254740994",
+		"return type(redis.call('own', '9007199254740992'))":                                    "number",
+		"return redis.call('own', 2^60, 'text')":                                                "1152921504606846976",
+		"redis.call('own') return redis.call('incr', ARGV[1])":                                  beyondFloat,
+		"redis.call('incr', ARGV[1]) return redis.call('own', ARGV[1])":                         beyondFloat,
+		"return string.format('%020d', redis.call('own', ARGV[1]))":                             "0000" + beyondFloat,
+		"redis.call('own') return cjson.decode('[' .. ARGV[1] .. ']')[1]":                       beyondFloat,
+		"redis.call('own') return cmsgpack.unpack('\\207\\0 \\0\\0\\0\\0\\0\\1')":               beyondFloat,
+		"redis.call('own') return cmsgpack.unpack('\\211\\0 \\0\\0\\0\\0\\0\\1')":               beyondFloat,
+		"redis.call('own') return (struct.unpack('>l', '\\0 \\0\\0\\0\\0\\0\\1'))":              beyondFloat,
+		"redis.call('own') return (struct.unpack('L', ('\\255'):rep(8)))":                       "18446744073709551615",
+		"redis.call('own') cjson.encode_number_precision(3) return cjson.encode({12345, 1/3})":  "[12345,0.333]",
+		"redis.call('own') return 2^53 .. ' ' .. 2^53 + 2 .. ' ' .. 1e15":                       "9007199254740992 9007199254740994 1000000000000000",
+		"redis.call('own') return 1/3 .. ' ' .. 1e100 + 1 .. ' ' .. 2^70 .. ' ' .. 1/0":         "0.33333333333333 1e+100 1180591620717411303424 inf",
+		"redis.call('own') return '' .. tonumber('0010000000000000000') .. ' ' .. -2^53 % 10":   "10000000000000000 8",
+		"return redis.call('own', '" + token + "') * 2^16":                                      "16843736313625640960",
+		"return string.format('%d %u %x', -2^64, redis.call('own') and 2^64, 2^64)":             "-18446744073709551616 18446744073709551616 10000000000000000",
+		"redis.call('own') return 2^64 % 2^10 .. ' ' .. 10^20 / 10^5 .. ' ' .. 2^60 / 3^20":     "0 1000000000000000 330654658.27947",
+		"redis.call('own') return 3^33 .. ' ' .. math.pow(-2, 63) .. ' ' .. (-1)^2^60":          "5559060566555523 -9223372036854775808 1",
+		"redis.call('own') return tostring(2^128) .. ' ' .. 1.5^100 / 0":                        "3.402823669209385e+38 inf",
+		"redis.call('own') return '' .. tonumber(ARGV[1] .. '.0')":                              "9007199254740992",
+		"return redis.call('own', 99999999999999 .. ' ' .. 1e14 + 0.5 .. ' ' .. 1e100, 'text')": "99999999999999 1e+14 1e+100",
 		// The machine has served exact runs, and Redis's rules apply again.
 		"return '' .. redis.call('incr', ARGV[1]) + 1": "9.007199254741e+15",
 	} {

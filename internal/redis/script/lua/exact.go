@@ -16,13 +16,17 @@ import (
 //   - An integer beyond 2^53 that comes from outside becomes a string (Thread.Integer).
 //   - A conversion or a calculation that rounds an integer aborts the run (Thread.Rounded).
 //
-// A run that has rounded an integer cannot become exact, because it may still hold the result.
+// A run that has rounded an integer, or printed one without all its digits, cannot become exact, because
+// it may still hold the result.
 //
 // Numbers of magnitude 2^128 and more count as floats: the source may name them and calculations may
 // round them. The limit is above the product of two 64-bit integers.
 
 // integerMax is the magnitude up to which a Number holds every integer.
 const integerMax = 1 << 53
+
+// shortenedMin is the magnitude from which a whole number has more than Digits digits.
+const shortenedMin = 1e14
 
 // floatMin is the magnitude from which a whole number counts as a float.
 const floatMin = 1 << 128
@@ -33,15 +37,22 @@ type RoundingError struct {
 	Integer string
 	// Early reports that the integer was rounded before the run became exact.
 	Early bool
+	// Printed reports that a number held the integer, but its text did not. That is always Early.
+	Printed bool
 }
 
-func (e *RoundingError) Error() string { return "a Lua number cannot hold the integer " + e.Integer }
+func (e *RoundingError) Error() string {
+	if e.Printed {
+		return fmt.Sprintf("Lua prints only %d digits of the integer %s", Digits, e.Integer)
+	}
+	return "a Lua number cannot hold the integer " + e.Integer
+}
 
 // RequireExact makes the rest of the run exact.
 func (t *Thread) RequireExact() {
 	t.state.exact = true
-	if t.state.rounded != "" {
-		t.Abort(&RoundingError{Integer: t.state.rounded, Early: true})
+	if t.state.rounded != nil {
+		t.Abort(t.state.rounded)
 	}
 }
 
@@ -57,8 +68,8 @@ func (t *Thread) Rounded(integer string) {
 	if t.state.exact {
 		t.Abort(&RoundingError{Integer: integer})
 	}
-	if t.state.rounded == "" {
-		t.state.rounded = strings.Clone(integer)
+	if t.state.rounded == nil {
+		t.state.rounded = &RoundingError{Integer: strings.Clone(integer), Early: true}
 	}
 }
 
@@ -178,7 +189,7 @@ func isRoundedPower(base, exponent float64) bool {
 
 // checkResult calls Rounded if "a operator b" has rounded an integer.
 func (t *Thread) checkResult(operator byte, a, b, result Number) {
-	recorded := !t.state.exact && t.state.rounded != ""
+	recorded := !t.state.exact && t.state.rounded != nil
 	if !recorded && isRoundedResult(operator, a, b, result) {
 		t.Rounded(fmt.Sprintf("%.0f %c %.0f", a, operator, b))
 	}
@@ -200,6 +211,9 @@ func (e *roundedExpr) eval(t *Thread) Value {
 
 // AppendNumber formats n like C's %.<digits>g. In an exact run, a whole number loses no digits.
 func (s *State) AppendNumber(dst []byte, n float64, digits int) []byte {
+	if !s.exact && digits <= Digits && math.Abs(n) >= shortenedMin && s.rounded == nil && isInteger(Number(n)) {
+		s.rounded = &RoundingError{Integer: strconv.FormatFloat(n, 'f', 0, 64), Early: true, Printed: true}
+	}
 	switch {
 	case !s.exact || n == 0 || n != math.Trunc(n) || math.IsInf(n, 0):
 		return AppendNumber(dst, n, digits)

@@ -37,8 +37,8 @@ type State struct {
 	epoch uint32
 	// exact is set by RequireExact.
 	exact bool
-	// rounded is the first integer that was rounded while the run was not exact, or "".
-	rounded string
+	// rounded is the first integer that was rounded while the run was not exact, or nil.
+	rounded *RoundingError
 }
 
 // NewState returns an interpreter without globals.
@@ -74,7 +74,7 @@ const retainedStack = 256
 func (s *State) Run(meter Meter, f func(*Thread)) error {
 	t := s.main
 	s.meter, s.steps, s.aborted = meter, 0, nil
-	s.exact, s.rounded = false, ""
+	s.exact, s.rounded = false, nil
 	s.epoch, t.mark, t.levelsCharged = 0, 0, freeLevels
 	raised := t.protect(func() { f(t) })
 	aborted := s.aborted
