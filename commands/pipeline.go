@@ -21,18 +21,13 @@ type batch struct {
 	compound bool // a request is not plain; see pipeline_steps.go
 	// contended makes its plain commands run as steps too, which share commits with other connections.
 	contended bool
-	// conditional is set if the requests are conditional writes. They have no ops.
-	conditional *conditionalBatch
-	order       coord.Pipeline
-	call        *command.Call // writes the replies; it is kept for the next batch
+	order     coord.Pipeline
+	call      *command.Call // writes the replies; it is kept for the next batch
 }
 
 // add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
 // keep the order of the commands.
 func (s *Session) add(x *execution, r command.Request) {
-	if (r.Lease != nil || s.batch.conditional != nil) && s.addConditional(x, &r) {
-		return
-	}
 	if !isPlain(&r) && !s.joinsBatch(&r) {
 		s.runAlone(x, r)
 		return
@@ -146,26 +141,21 @@ func (s *Session) flush(x *execution) {
 	clear(b.lines)
 	clear(b.ops)
 	b.requests, b.lines, b.ops = b.requests[:0], b.lines[:0], b.ops[:0]
-	b.reads, b.closed, b.compound, b.conditional = 0, false, false, nil
+	b.reads, b.closed, b.compound = 0, false, false
 	s.sendIfLarge(x)
 }
 
-// runPlain executes requests of the batch that are not transactions. first is the command line of the
+// runPlain executes requests of at most one operation each and writes their replies. first is the command line of the
 // first one.
 func (s *Session) runPlain(x *execution, first [][]byte, requests []command.Request, ops []op.Op) {
 	s.tracking.remember(requests...)
-	if s.batch.conditional != nil && !s.inDoubt {
-		s.runConditionalBatch(x, requests)
-	} else {
-		s.runBatch(x, requests, ops)
-	}
+	s.runOps(x, requests, ops)
 	s.tracking.confirm(requests...)
 	s.recordCalls(x, first, requests...)
 }
 
-// runBatch executes requests of at most one operation each and writes their replies. The backend runs
-// some of the operations at a time, and runBatch sends large replies before it continues.
-func (s *Session) runBatch(x *execution, requests []command.Request, ops []op.Op) {
+// runOps lets the backend run some of the operations at a time, and sends large replies before it continues.
+func (s *Session) runOps(x *execution, requests []command.Request, ops []op.Op) {
 	stopBytes := sendBytes
 	if s.tracking.state.Load() != nil {
 		stopBytes = 0 // sending could put an invalidation before the reply that it invalidates

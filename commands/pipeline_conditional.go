@@ -7,104 +7,66 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"
 )
 
-// Pipelined writes of different keys under the same preconditions commit as one transaction.
-// Otherwise each would wait for the commit of the one before it.
-
-// Limits of such a batch.
+// A write with LEASE or IFHELD cannot be a step, because it uses a lease or a lock. Adjacent writes of different keys
+// under the same preconditions are one transaction instead, up to these limits.
 const (
-	conditionalBatchWrites = 256
-	conditionalBatchBytes  = 256 << 10
+	conditionalWritesMax = 256
+	conditionalBytesMax  = 256 << 10
 )
 
-// conditionalBatch is the state of a batch whose requests are conditional writes.
-type conditionalBatch struct {
-	preconditions command.Preconditions
-	keys          map[string]bool
-	bytes         int
+// conditionalOps returns the number of requests that form the first transaction, which is at least one, and its
+// operations. A key that is written twice needs two revisions, and so two transactions.
+func conditionalOps(requests []command.Request) (n int, ops []op.Op) {
+	first, keys, size := requests[0].ConditionalWrite(), map[string]bool{}, 0
+	for ; n < min(len(requests), conditionalWritesMax); n++ {
+		w := requests[n].ConditionalWrite()
+		if w == nil || !samePreconditions(first.Preconditions, w.Preconditions) || keys[string(w.Write.Target().Key)] {
+			break
+		}
+		size += op.Size(w.Write)
+		if n > 0 && size > conditionalBytesMax {
+			break
+		}
+		keys[string(w.Write.Target().Key)] = true
+		pre := w.Preconditions
+		if pre.Attach != nil {
+			pre.Attach = new(*pre.Attach)
+			pre.Attach.Ahead = uint32(n)
+		}
+		ops = pre.AppendOps(ops, w.Write)
+	}
+	return n, ops
 }
 
-// admits reports whether a request can join the batch. A key that is written twice needs two
-// revisions, and so two transactions.
-func (b *conditionalBatch) admits(w *command.ConditionalWrite) bool {
-	if b == nil || w == nil || len(b.keys) == conditionalBatchWrites || b.bytes+op.Size(w.Write) > conditionalBatchBytes {
+func samePreconditions(a, b command.Preconditions) bool {
+	if (a.Held == nil) != (b.Held == nil) || (a.Attach == nil) != (b.Attach == nil) {
 		return false
 	}
-	pre := &b.preconditions
-	if (pre.Held == nil) != (w.Held == nil) || (pre.Attach == nil) != (w.Attach == nil) {
-		return false
-	}
-	return (pre.Held == nil || pre.Held.Token == w.Held.Token && bytes.Equal(pre.Held.Name, w.Held.Name)) &&
-		(pre.Attach == nil || pre.Attach.ID == w.Attach.ID) && !b.keys[string(w.Write.Target().Key)]
+	return (a.Held == nil || a.Held.Token == b.Held.Token && bytes.Equal(a.Held.Name, b.Held.Name)) &&
+		(a.Attach == nil || a.Attach.ID == b.Attach.ID)
 }
 
-// addConditional appends r to a conditional batch and reports whether it is a conditional write.
-// It first flushes a batch that r cannot join.
-func (s *Session) addConditional(x *execution, r *command.Request) bool {
-	b, w := &s.batch, r.ConditionalWrite()
-	if !b.conditional.admits(w) && (w != nil || b.conditional != nil) {
-		s.flush(x)
-	}
-	if w == nil {
-		return false
-	}
-	if b.conditional == nil {
-		b.conditional = &conditionalBatch{preconditions: w.Preconditions, keys: map[string]bool{}}
-	}
-	b.conditional.keys[string(w.Write.Target().Key)] = true
-	b.conditional.bytes += op.Size(w.Write)
-	b.requests, b.lines = append(b.requests, *r), append(b.lines, batchedLine{commandLine: s.txn.command})
-	return true
-}
-
-// runConditionalBatch executes conditional writes and writes their replies. If a precondition fails
-// or the transaction conflicts, it executes them one by one.
-func (s *Session) runConditionalBatch(x *execution, requests []command.Request) {
+// commitConditional runs the transaction of conditionalOps and writes the replies. It returns false, and has changed
+// nothing, if the requests must run one by one.
+func (s *Session) commitConditional(x *execution, requests []command.Request, ops []op.Op) bool {
 	s.AdvanceReplicaSession()
-	var results []op.Result
-	var err error
-	done, ops := false, conditionalOps(requests)
-	if len(requests) > 1 {
-		results, done, err = s.h.Backend.Atomic(x.ctx, ops, nil)
+	results, done, err := s.h.Backend.Atomic(x.ctx, ops, nil)
+	if !done && (err == nil || errors.Is(err, coord.ErrConflict) || errors.Is(err, router.ErrTooLarge)) {
+		return false
 	}
-	separately := !done && (err == nil || errors.Is(err, coord.ErrConflict) || errors.Is(err, router.ErrTooLarge))
-	c, each := s.NewCall(x.w), len(ops)/len(requests)
+	out, each := make([]op.Outcome, len(requests)), len(ops)/len(requests)
 	for i := range requests {
-		r, offset, failure := &requests[i], x.w.Len(), err
-		switch {
-		case separately && s.inDoubt:
-			failure = resp.Error(errAfterUncertain)
-		case separately:
-			failure = r.Run(x.ctx, c)
-		case err == nil:
-			last := (i+1)*each - 1
-			out := command.Outcomes(results[last : last+1])
-			s.Written.Note(ops[last:last+1], out)
-			failure = s.h.Limits.FirstError(ops[last:], out)
-			if failure == nil {
-				r.ConditionalWrite().Reply(x.w, command.ReplyInput{Results: out})
-			}
+		w := requests[i].ConditionalWrite()
+		requests[i].Ops, requests[i].Reply, requests[i].Lease = []op.Op{w.Write}, w.Reply, nil
+		out[i].Err = err
+		if err == nil {
+			out[i].Result = results[(i+1)*each-1]
 		}
-		if failure != nil {
-			x.w.Error(command.ErrorText(failure))
-		}
-		r.Failed = command.IsError(x.w, offset)
-		s.tracking.reportWrites(x.w)
 	}
-}
-
-// conditionalOps returns the operations of conditional writes as one transaction.
-func conditionalOps(requests []command.Request) (ops []op.Op) {
-	for i := range requests {
-		w := *requests[i].ConditionalWrite()
-		if w.Attach != nil {
-			attach := *w.Attach
-			attach.Ahead, w.Attach = uint32(i), &attach
-		}
-		ops = w.AppendOps(ops, w.Write)
-	}
-	return ops
+	s.writeReplies(x.ctx, s.NewCall(x.w), requests, out)
+	s.recordCalls(x, x.args, requests...)
+	return true
 }

@@ -47,12 +47,12 @@ func (s *Session) batchesTransactions() bool {
 	return s.tracking.state.Load() == nil && s.Replicas == nil && !s.h.Stats.Monitors.Active()
 }
 
-// joinsBatch reports whether a request that is not plain waits in the batch. Others than scripts do so only
-// to keep the transactions around them together.
+// joinsBatch reports whether a request that is not plain waits in the batch. Others than scripts and
+// conditional writes do so only to keep the transactions around them together.
 func (s *Session) joinsBatch(r *command.Request) bool {
 	row := r.Row
 	if r.Block != nil || r.Lease != nil || row == nil || !row.RunsAnywhere() || !s.batchesTransactions() {
-		return false
+		return r.ConditionalWrite() != nil
 	}
 	return isWritingScript(row) || s.batch.compound && (r.Run == nil || row.Has("write") || row.Group == "scripting")
 }
@@ -70,7 +70,7 @@ func (s *Session) batchDirect(x *execution, row *command.Row) bool {
 	case row.Name == "exec" && s.queueJoinsBatch(q):
 		s.txn.discardMulti()
 		s.txn.releaseEnded()
-		if s.batch.closed || s.batch.conditional != nil {
+		if s.batch.closed {
 			s.flush(x)
 		}
 		s.append(x, command.Request{Row: row, Run: func(context.Context, *command.Call) error {
@@ -185,7 +185,7 @@ func (q *stepSequence) skipTo(i int) {
 	q.steps, q.at = q.steps[n:], q.at[n:]
 }
 
-// runTransactions executes a batch that has scripts or EXECs, and writes its replies.
+// runTransactions executes a batch whose requests are not all plain, and writes its replies.
 func (s *Session) runTransactions(x *execution) {
 	// A later command may be in the middle of its dispatch, possibly inside MULTI.
 	args, current, multi := x.args, s.txn.command, s.txn.multi
@@ -235,20 +235,32 @@ func (s *Session) runWhile(x *execution, from int, match func(*command.Request) 
 }
 
 // runSeparately executes the request at an index without a step, together with the following ones if they
-// are all plain. It returns the index of the next request.
+// are plain or conditional like it. It returns the index of the next request.
 func (s *Session) runSeparately(x *execution, at int) (next int) {
-	r := &s.batch.requests[at]
-	if isPlain(r) {
+	b := &s.batch
+	if isPlain(&b.requests[at]) {
 		return s.runWhile(x, at, isPlain)
 	}
-	if s.inDoubt {
-		*r = command.Request{Err: errAfterUncertain, Row: r.Row}
-		if s.batch.lines[at].queue != nil {
-			r.Err = discardedBecause(errAfterUncertain)
+	next = at + 1
+	if b.requests[at].ConditionalWrite() != nil && !s.inDoubt {
+		n, ops := conditionalOps(b.requests[at:])
+		next = at + n
+		if n > 1 && s.commitConditional(x, b.requests[at:next], ops) {
+			return next
 		}
 	}
-	s.perform(x, r)
-	return at + 1
+	for i := at; i < next; i++ {
+		r, line := &b.requests[i], &b.lines[i]
+		if s.inDoubt {
+			*r = command.Request{Err: errAfterUncertain, Row: r.Row}
+		}
+		if s.inDoubt && line.queue != nil {
+			r.Err = discardedBecause(errAfterUncertain)
+		}
+		x.args, s.txn.command = line.args, line.commandLine
+		s.perform(x, r)
+	}
+	return next
 }
 
 // runSteps executes the first steps of a sequence with one commit, and writes the replies up to the last

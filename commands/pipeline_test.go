@@ -85,3 +85,48 @@ func TestNothingFollowsAnUncertainConditionalWrite(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// countsTransactions is a Backend that notes the operations of each transaction, and refuses all or none of them.
+type countsTransactions struct {
+	*fake
+	sizes *[]int
+	done  bool
+}
+
+func (b countsTransactions) Atomic(_ context.Context, ops []op.Op, _ []op.ReadVersion) ([]op.Result, bool, error) {
+	*b.sizes = append(*b.sizes, len(ops))
+	results := make([]op.Result, len(ops))
+	for i := range results {
+		results[i] = op.Result{Done: true, Rev: uint64(i)}
+	}
+	return results, b.done, nil
+}
+
+func TestConditionalWritesShareATransaction(t *testing.T) {
+	large := strings.Repeat("v", conditionalBytesMax*2/3)
+	for commands, want := range map[string][]int{
+		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1;KSET c 1 IFHELD l 1":                         {6},
+		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1;KSET a 2 IFHELD l 1;KSET c 1 IFHELD l 1":     {4, 4},
+		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1;SET c 1;KDEL d IFHELD l 1;KDEL e IFHELD l 1": {4, 4},
+		"KSET a 1 LEASE 5 IFHELD l 1;KSET b 1 LEASE 5 IFHELD l 1":                             {6},
+		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 2":                                             nil,
+		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD m 1":                                             nil,
+		"KSET a 1 LEASE 5;KSET b 1 LEASE 6":                                                   nil,
+		"KSET a 1 LEASE 5;KSET b 1 LEASE 5 IFHELD l 1":                                        nil,
+		"KSET a " + large + " IFHELD l 1;KSET b " + large + " IFHELD l 1":                     nil,
+	} {
+		r, sizes := newFixture(command.Limits{}), []int(nil)
+		r.Backend = countsTransactions{r.fake, &sizes, true}
+		got := r.client(1, 2).send(lines(commands)...)
+		if !slices.Equal(sizes, want) || strings.Count(got, "\r\n") != strings.Count(commands, ";")+1 {
+			t.Errorf("%.80s: transactions of %v operations, want %v; the replies are %q", commands, sizes, want, got)
+		}
+	}
+	for done, want := range map[bool]string{true: ":1\r\n:3\r\n", false: "$-1\r\n$-1\r\n"} {
+		r := newFixture(command.Limits{})
+		r.Backend = countsTransactions{r.fake, new([]int), done}
+		if got := r.client(1, 2).send(lines("KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1")...); got != want {
+			t.Errorf("done: %t; got %q, want %q", done, got, want)
+		}
+	}
+}
