@@ -129,7 +129,7 @@ func New(r Router, o Options) *Coordinator {
 // resolved by the operations that meet them.
 func (c *Coordinator) Close() {
 	for _, x := range c.txns.close() {
-		x.end(errStopping)
+		x.abort(errStopping)
 	}
 	c.running.Stop()
 }

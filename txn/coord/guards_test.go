@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,25 +82,39 @@ func TestPhasesOfAnInteractiveTransaction(t *testing.T) {
 	})
 }
 
-// The first cause ends a transaction, and only the node's stop interrupts its commit.
+// The first cause ends a transaction. It interrupts a step, but no commit.
 func TestCausesThatEndATransaction(t *testing.T) {
-	during := func(cause error, interrupts bool) func(*scriptedRouter) error {
+	after := func(delay time.Duration, call func(context.Context, *Tx) error, want Status) func(*scriptedRouter) error {
 		return func(s *scriptedRouter) error {
-			x, _ := s.c.Begin(s.ctx, BeginOptions{})
-			_ = x.enter(true)
-			x.end(cause)
-			if got := x.ctx.Err() != nil; got != interrupts {
-				s.t.Errorf("the commit is interrupted: %v", got)
+			x, _ := s.c.Begin(s.ctx, BeginOptions{Timeout: 1500 * time.Microsecond})
+			_ = x.Step(s.ctx, oneByOne(opsOf("a")...))
+			time.Sleep(delay)
+			err := call(s.ctx, x)
+			if got := s.c.LocalStatus(x.Start()); got.State != want.State || s.c.Open() != 0 {
+				s.t.Errorf("the state is %d, want %d; %d are open", got.State, want.State, s.c.Open())
 			}
-			x.leave()
 			x.Rollback()
-			x.end(errScript)
-			return x.over()
+			if later := x.Step(s.ctx, nil); later != cmp.Or(err, errCommitted) {
+				s.t.Errorf("a later step returns %v", later)
+			}
+			return err
 		}
 	}
+	commit := func(ctx context.Context, x *Tx) error {
+		_, err := x.Commit(ctx)
+		return err
+	}
+	step := func(ctx context.Context, x *Tx) error {
+		return x.Step(ctx, func(d Doer) error {
+			<-d.(boundDoer).ctx.Done()
+			return nil
+		})
+	}
 	play(t, []scenario{
-		{"the timeout", during(ErrTimedOut, false), nil, ErrRolledBack, "reply"},
-		{"the stop", during(errStopping, true), nil, errStopping, "reply"},
+		{"the timeout during a commit", after(0, commit, committedAt(0)), nil, nil, "read(a); pending(..."},
+		{"the timeout before a commit", after(time.Second, commit, aborted), nil, ErrTimedOut, "read(a); abort(txn); reply"},
+		{"the timeout during a step", after(0, step, aborted), nil, ErrTimedOut, "read(a); reply; abort(txn)"},
+		{"an uncertain commit", after(0, commit, Status{}), outcomes{"commitrecord(txn)": {uncertain}, "abort(txn)": {down}}, errCommitInDoubt, "read(a); pending(..."},
 	})
 }
 

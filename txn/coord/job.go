@@ -77,14 +77,12 @@ func (t *tx) run(ctx context.Context, watches []op.ReadVersion, run func(Doer) e
 	if err != nil {
 		return false, err
 	}
-	if t.err == nil {
-		t.err = t.flushBuffer(ctx)
-	}
+	err = t.flush(ctx)
 	// Only the node that runs a function learns its undeclared keys.
 	if t.c.sampleDue() && len(t.set.writtenKeys()) > 0 {
 		t.c.o.Sample(t.set.keys(), sampleOneIn)
 	}
-	return t.err == nil, t.err
+	return err == nil, err
 }
 
 // targetKeys returns the key of each operation, and then that of each watch.

@@ -138,28 +138,25 @@ func (v view) Buffer() *collection.Buffer { return &v.t.set.pages.buffer }
 // bufferBytesMax is the size at which the buffer is flushed, unless the transaction's limit is small.
 const bufferBytesMax = 8 << 20
 
-// flushFullBuffer calls flushBuffer if the buffer is full.
-func (t *tx) flushFullBuffer(ctx context.Context) error {
+// bufferFull reports whether the buffer must be flushed.
+func (t *tx) bufferFull() bool {
 	limit := min(bufferBytesMax, t.c.o.WorkingBytesMax/8)
 	if t.leader != nil {
 		limit = min(limit, t.c.o.BytesMax)
 	}
-	if t.set.pages.buffer.Bytes() <= limit {
-		return nil
-	}
-	return t.flushBuffer(ctx)
+	return t.set.pages.buffer.Bytes() > limit
 }
 
-// flushBuffer moves the changed pages from the buffer to the working set.
-func (t *tx) flushBuffer(ctx context.Context) error {
-	if t.set.pages.buffer.Bytes() == 0 {
-		return nil
+// flush moves the changed pages from the buffer to the working set. It returns the transaction's error.
+func (t *tx) flush(ctx context.Context) error {
+	if t.err != nil || t.set.pages.buffer.Bytes() == 0 {
+		return t.err
 	}
-	err := t.set.pages.buffer.Flush(view{t: t, ctx: ctx, now: t.start})
-	if t.leader != nil && (err != nil || !collection.WithinBudget(0, t.set.pageWrites)) {
-		return errDeclined
+	t.err = t.set.pages.buffer.Flush(view{t: t, ctx: ctx, now: t.start})
+	if t.leader != nil && (t.err != nil || !collection.WithinBudget(0, t.set.pageWrites)) {
+		t.err = errDeclined
 	}
-	return err
+	return t.err
 }
 
 // BeginStagedCopy implements collection.Remote.

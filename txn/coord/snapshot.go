@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -25,9 +26,13 @@ func (c *Coordinator) Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.T
 		return &snapshot{router: c.router, at: now, movable: true}, now, nil
 	}
 	if at > now {
-		return nil, 0, fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, at)
+		return nil, 0, inFuture(at)
 	}
 	return &snapshot{router: c.router, at: at}, at, nil
+}
+
+func inFuture(at op.Timestamp) error {
+	return fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, at)
 }
 
 type snapshot struct {
@@ -38,8 +43,11 @@ type snapshot struct {
 	movable bool
 }
 
-// Do reads at the snapshot's timestamp.
+// Do reads at the snapshot's timestamp, and refuses writes.
 func (s *snapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	if firstWrite(ops) >= 0 {
+		return slices.Repeat([]op.Outcome{{Err: ErrReadOnly}}, len(ops))
+	}
 	for {
 		out := s.router.ReadAt(ctx, s.at, ops, true)
 		if !s.movable {

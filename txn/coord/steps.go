@@ -92,8 +92,8 @@ func (t *tx) runSteps(ctx context.Context, steps []Step, room int, anyFirst bool
 		}
 		t.set.beginStep()
 		reply, failure := steps[i].Run(t)
-		if t.err == nil && failure == nil {
-			t.err = t.flushBuffer(ctx)
+		if failure == nil {
+			t.err = t.flush(ctx)
 		}
 		fits := len(replies)+len(reply)+binary.MaxVarintLen32 <= room || anyFirst && i == 0
 		if t.err == nil && (reply == nil || !fits || !t.steps.admits(&t.set)) {

@@ -76,8 +76,8 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 			out[i].Result, t.err = t.one(ctx, o)
 			resultBytes += op.ResultSize(&out[i].Result)
 		}
-		if t.err == nil {
-			t.err = t.flushFullBuffer(ctx)
+		if t.bufferFull() {
+			t.err = t.flush(ctx)
 		}
 		if t.err == nil {
 			t.err = t.reserve(ctx, t.set.bytes+t.set.pages.buffer.Bytes())
