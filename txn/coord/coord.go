@@ -82,6 +82,7 @@ type Coordinator struct {
 	ids       tso.IDCache
 	sharing   sharing
 	pipelines pipelineQueue
+	outage    outage
 	stats     counters
 	txns      registry
 	overdraft chan struct{} // full while a transaction has the overdraft

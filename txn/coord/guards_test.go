@@ -452,13 +452,18 @@ func TestFailureOfQueuedPipelines(t *testing.T) {
 			time.Sleep(time.Microsecond)
 		}
 		all.Wait()
-		if !errors.Is(errs[0], ErrConflict) || !errors.Is(errs[1], errs[2]) || errs[2] != nil && !s.c.pipelines.paused() {
-			s.t.Errorf("the pipelines end with %v; paused: %v", errs, s.c.pipelines.paused())
+		if !errors.Is(errs[0], ErrConflict) || !errors.Is(errs[1], errs[2]) {
+			s.t.Errorf("the pipelines end with %v", errs)
 		}
 		return errs[2]
 	}
 	play(t, []scenario{
 		{"refused", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {down}}, nil, "part(c); part(a,d); part(..."},
+		{"during an outage", func(s *scriptedRouter) error {
+			s.c.outage.watch()
+			time.Sleep(outageDelay + time.Millisecond)
+			return three(s)
+		}, outcomes{"part(c)": {conflicting}}, nil, "part(c); part(a); part(d); ..."},
 		{"in doubt", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {uncertain}, "abort(a)": {down}}, errCommitInDoubt, "part(c); part(a,d); abort(a); reply"},
 	})
 }

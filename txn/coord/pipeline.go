@@ -162,7 +162,7 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op
 		case errors.Is(err, errNoTimestamp):
 			p.markDown(fsm.Meta, err)
 		case errors.Is(err, router.ErrClusterDown), errors.Is(err, errNotPrepared), errors.Is(err, errAborted):
-			c.probe(ctx, p, ops)
+			c.findDown(ctx, p, ops)
 		}
 	}
 	p.adjust(0, 0)
@@ -174,7 +174,7 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op
 	out := c.router.DoFirstRun(ctx, ops, p.single[:])
 	c.countWrites(ops, out, false)
 	if err := out[len(out)-1].Err; errors.Is(err, router.ErrClusterDown) && len(out) < len(ops) {
-		c.probe(ctx, p, ops[len(out):])
+		c.findDown(ctx, p, ops[len(out):])
 		p.markDown(c.router.Partition(ops[0].Target()), err)
 	}
 	return out
@@ -247,28 +247,23 @@ func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, s
 	return replies, nil
 }
 
-// probe finds the partitions of ops that are unavailable. It asks all at once, so that a batch does
-// not wait for the request timeout in each of its runs.
-func (c *Coordinator) probe(ctx context.Context, p *Pipeline, ops []op.Op) {
-	var ids []uint32
-	var reads []op.Op
-	seen, writes := map[uint32]bool{}, map[uint32]bool{}
-	for _, o := range ops {
-		id := c.router.Partition(o.Target())
-		writes[id] = writes[id] || !o.ReadOnly()
-		if !seen[id] && p.down[id] == nil && !op.Is(o, op.FanOut) {
-			seen[id] = true
-			ids, reads = append(ids, id), append(reads, &op.TxnRead{Primary: o.Target()})
+// findDown finds all partitions of ops that are unavailable, so that a batch does not wait for the request timeout in
+// each of its runs. A partition with writes also needs the oracle.
+func (c *Coordinator) findDown(ctx context.Context, p *Pipeline, ops []op.Op) {
+	skipped := func(o op.Op) bool { return op.Is(o, op.FanOut) || p.down[c.router.Partition(o.Target())] != nil }
+	ops = slices.DeleteFunc(slices.Clone(ops), skipped)
+	for id, err := range c.probe(ctx, targets(ops)) {
+		if errors.Is(err, router.ErrClusterDown) {
+			p.markDown(id, err)
 		}
 	}
 	askOracle := sync.OnceValues(func() (op.Timestamp, error) { return c.router.Now(ctx, 1) })
-	for k, out := range c.router.Do(ctx, reads) {
-		if errors.Is(out.Err, router.ErrClusterDown) {
-			p.markDown(ids[k], out.Err)
-		} else if writes[ids[k]] {
-			if _, err := askOracle(); err != nil {
-				p.markDown(ids[k], err)
-			}
+	for _, o := range ops {
+		if o.ReadOnly() || skipped(o) {
+			continue
+		}
+		if _, err := askOracle(); err != nil {
+			p.markDown(c.router.Partition(o.Target()), err)
 		}
 	}
 }

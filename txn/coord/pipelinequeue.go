@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -15,14 +14,10 @@ import (
 // pipelineQueue lets the short pipelines of this node's connections share a direct commit. Their commands
 // are concurrent, so they may form one pipeline. They then cannot conflict with each other, and they share
 // the prepares, the records and the resolution.
-//
-// Such a commit has many keys, so it is more likely than each pipeline to conflict with other nodes or to
-// need an unavailable partition. After a failure the pipelines therefore commit separately for a while.
 type pipelineQueue struct {
-	c           *Coordinator
-	queue       contention.Queue[*queuedPipeline]
-	pausedUntil atomic.Pointer[time.Time]
-	lastID      atomic.Uint64 // of this node's latest commit of a pipeline
+	c      *Coordinator
+	queue  contention.Queue[*queuedPipeline]
+	lastID atomic.Uint64 // of this node's latest commit of a pipeline
 }
 
 type queuedPipeline struct {
@@ -30,12 +25,8 @@ type queuedPipeline struct {
 	results []op.Result
 }
 
-const (
-	// queuedOpsMax is the longest pipeline that shares a commit with others. A longer one gains little.
-	queuedOpsMax = op.PipelineOpsMax / 4
-	// pauseFactor is the pause after a failure, in multiples of the time that the failure took.
-	pauseFactor = 10
-)
+// queuedOpsMax is the longest pipeline that shares a commit with others. A longer one gains little.
+const queuedOpsMax = op.PipelineOpsMax / 4
 
 // anyPipeline is a key that no command has. Every pipeline in a contention.Queue has it, so that all of them
 // form batches, whatever their keys.
@@ -52,14 +43,11 @@ const batchBytesMax = 512 << 10
 func (q *pipelineQueue) init(c *Coordinator) {
 	q.c = c
 	q.queue.Run, q.queue.Go, q.queue.WeightMax = q.run, c.running.Go, op.PipelineOpsMax
-	q.pausedUntil.Store(new(time.Time))
 }
-
-func (q *pipelineQueue) paused() bool { return time.Now().Before(*q.pausedUntil.Load()) }
 
 // commit makes one attempt to commit a pipeline's commands, together with others if possible.
 func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op) ([]op.Result, error) {
-	if len(ops) <= queuedOpsMax && !q.paused() {
+	if len(ops) <= queuedOpsMax && !q.c.outage.suspected() {
 		waiting, cancel := context.WithTimeout(ctx, pipelineTimeout)
 		defer cancel()
 		p := &queuedPipeline{ops: ops}
@@ -72,19 +60,14 @@ func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op) ([]op.Result, e
 	return q.c.commitPipelined(ctx, ops)
 }
 
+// run commits a batch. After a failure that has changed nothing, each pipeline makes its own attempt.
 func (q *pipelineQueue) run(batch []*contention.Item[*queuedPipeline]) {
+	defer q.c.outage.watch().Stop()
 	var ops []op.Op
 	for _, it := range batch {
 		ops = append(ops, it.Value.ops...)
 	}
-	var results []op.Result
-	began, err := time.Now(), contention.ErrNotRun
-	if !q.paused() {
-		results, err = q.c.commitPipelined(q.c.ctx, ops)
-	}
-	if err != nil && len(batch) > 1 && !q.paused() {
-		q.pausedUntil.Store(new(time.Now().Add(pauseFactor * time.Since(began))))
-	}
+	results, err := q.c.commitPipelined(q.c.ctx, ops)
 	if err != nil && len(batch) > 1 && !errors.Is(err, router.ErrUncertain) {
 		err = contention.ErrNotRun
 	}

@@ -40,8 +40,6 @@ type sharing struct {
 	incoming contention.Queue[*message]
 	// disturbed has the keys on which shared commits have recently conflicted with other writers.
 	disturbed contention.Keys
-	// outageUntil is the time until which jobs check their partitions before they join a message, or nil.
-	outageUntil atomic.Pointer[time.Time]
 }
 
 // member is one Job in a message. Nodes exchange it in the order of its fields.
@@ -50,6 +48,7 @@ type member struct {
 	pipeline bool
 	steps    []byte      // as from encodeSteps
 	count    uint32      // of the steps
+	probed   bool        `codec:"-"` // its partitions have responded during an outage
 	reply    memberReply `codec:"-"`
 }
 
@@ -72,8 +71,6 @@ const (
 	messageRepliesBytesMax = 128 << 10
 	// gatherTimeMax limits the pause in which a node gathers the members of its next message.
 	gatherTimeMax = 50 * time.Millisecond
-	// outageMemory is how long a node assumes an outage after a partition has not responded.
-	outageMemory = 10 * time.Second
 )
 
 func (s *sharing) init(c *Coordinator) {
@@ -92,8 +89,9 @@ func (x *execution) share(ctx context.Context) error {
 		return errDeclined
 	}
 	s, keys := &x.c.sharing, m.keys
-	if until := s.outageUntil.Load(); until != nil && time.Now().Before(*until) {
-		if err := s.awaitPartitions(ctx, keys); err != nil {
+	m.probed = x.c.outage.suspected()
+	if m.probed {
+		if err := x.c.awaitPartitions(ctx, keys); err != nil {
 			return err
 		}
 	}
@@ -105,12 +103,14 @@ func (x *execution) share(ctx context.Context) error {
 	m.count = uint32(len(decodeList(m.steps)))
 	it := &contention.Item[*member]{Value: m, Keys: keys, Weight: m.weight()}
 	err := s.outgoing.Do(ctx, it)
-	if errors.Is(err, router.ErrUncertain) {
+	if err == errContendedKey || errors.Is(err, router.ErrUncertain) {
 		return err
 	}
 	if err != nil || len(m.reply.replies) == 0 {
-		x.latched = true // An attempt without latches would conflict with the shared commits.
-		return cmp.Or(s.awaitPartitions(ctx, m.keys), errDeclined)
+		// An attempt without latches would conflict with the shared commits. One that held latches while it waited for
+		// a partition would stall them.
+		x.latched = true
+		return cmp.Or(x.c.awaitPartitions(ctx, m.keys), errDeclined)
 	}
 	if m.reply.met || slices.ContainsFunc(it.Met, isKey) {
 		x.stayContended()
@@ -118,25 +118,6 @@ func (x *execution) share(ctx context.Context) error {
 	x.out = Outcome{Done: true, Reply: m.reply.replies}
 	if !x.job.ofSteps {
 		x.out.Reply = decodeList(m.reply.replies)[0]
-	}
-	return nil
-}
-
-// awaitPartitions returns an error unless all partitions of a job's keys respond. A job that waited for one of them
-// in a shared commit, or while it held the latches in the others, would stall the jobs that do not need that partition.
-func (s *sharing) awaitPartitions(ctx context.Context, keys [][]byte) error {
-	var reads []op.Op
-	for _, names := range byPartition(keyNames(keys), s.c.router.Partition) {
-		reads = append(reads, &op.TxnRead{Primary: names[0]})
-	}
-	for _, out := range s.c.router.Do(ctx, reads) {
-		if out.Err == nil {
-			continue
-		}
-		if ctx.Err() == nil {
-			s.outageUntil.Store(new(time.Now().Add(outageMemory)))
-		}
-		return out.Err
 	}
 	return nil
 }
@@ -165,6 +146,14 @@ func (x *execution) stayContended() {
 // The clients that get a reply soon send their next job, while the leader still resolves the intents. A pause
 // therefore costs little, and lets these jobs join the next message instead of the one after it.
 func (s *sharing) send(batch []*contention.Item[*member]) {
+	unprobed := func(it *contention.Item[*member]) bool { return !it.Value.probed }
+	if s.c.outage.suspected() && slices.ContainsFunc(batch, unprobed) {
+		for _, it := range batch {
+			it.Finish(errContendedKey) // The job probes its partitions and returns to the queue.
+		}
+		return
+	}
+	defer s.c.outage.watch().Stop()
 	m, began := &message{}, time.Now()
 	for _, it := range batch {
 		m.members = append(m.members, it.Value)

@@ -295,7 +295,7 @@ func TestUnavailablePartitionDoesNotStallOtherJobs(t *testing.T) {
 		}
 		began := time.Now()
 		w.each(12, 1, func(i int) error {
-			for time.Since(began) < 45*time.Second {
+			for time.Since(began) < 25*time.Second {
 				w.coords[i%3].Contend("b")
 				if i < 6 {
 					time.Sleep(time.Duration(i) * 200 * time.Millisecond)
@@ -304,9 +304,11 @@ func TestUnavailablePartitionDoesNotStallOtherJobs(t *testing.T) {
 					}
 					continue
 				}
-				// At first, a job can wait behind those that were queued before their nodes saw a failure.
-				asked, settled := time.Now(), time.Since(began) > 35*time.Second
-				if _, err := w.submit(w.t.Context(), i, 2, "b c"); err != nil || settled && time.Since(asked) > 200*time.Millisecond {
+				asked, limit := time.Now(), 200*time.Millisecond
+				if time.Since(began) < 3*time.Second { // The nodes may not suspect an outage yet.
+					limit = 3 * time.Second
+				}
+				if _, err := w.submit(w.t.Context(), i, 2, "b c"); err != nil || time.Since(asked) > limit {
 					return fmt.Errorf("a job on available partitions ends with %v after %v", err, time.Since(asked))
 				}
 				time.Sleep(time.Second)
