@@ -204,6 +204,9 @@ func TestOutcomesOfAReceivedMessage(t *testing.T) {
 		return func(s *scriptedRouter) error {
 			s.serve()
 			res, err := s.c.sharing.receive(s.ctx, r.request, codec.Append(nil, &m))
+			if res.Status == op.Conflict {
+				return ErrContended
+			}
 			if err == nil && !res.Done {
 				return errNotDone
 			}
@@ -237,7 +240,7 @@ func TestOutcomesOfAReceivedMessage(t *testing.T) {
 				s.t.Errorf("the contended keys are %s", got)
 			}
 			return err
-		}, outcomes{"part(b)": {conflicting}, "part(d)": {conflicting}}, errNotDone, parts + "reply"},
+		}, outcomes{"part(b)": {conflicting}, "part(d)": {conflicting}}, ErrContended, parts + "reply"},
 		{"cancelled", cancel, nil, errNotDone, "read(d); part(d); " + barring},
 		{"cancelled too late", cancel, ofSeq(2), nil, "read(d); reply"},
 		{"cancelled at the second attempt", cancel, outcomes{"part(d)": {down, usual}}, errNotDone, "read(d); part(d); read(d); part(d); " + barring},

@@ -48,7 +48,6 @@ type member struct {
 	pipeline bool
 	steps    []byte      // as from encodeSteps
 	count    uint32      // of the steps
-	probed   bool        `codec:"-"` // its partitions have responded during an outage
 	reply    memberReply `codec:"-"`
 }
 
@@ -89,8 +88,7 @@ func (x *execution) share(ctx context.Context) error {
 		return errDeclined
 	}
 	s, keys := &x.c.sharing, m.keys
-	m.probed = x.c.outage.suspected()
-	if m.probed {
+	if x.c.outage.suspected() {
 		if err := x.c.awaitPartitions(ctx, keys); err != nil {
 			return err
 		}
@@ -103,7 +101,7 @@ func (x *execution) share(ctx context.Context) error {
 	m.count = uint32(len(decodeList(m.steps)))
 	it := &contention.Item[*member]{Value: m, Keys: keys, Weight: m.weight()}
 	err := s.outgoing.Do(ctx, it)
-	if err == errContendedKey || errors.Is(err, router.ErrUncertain) {
+	if errors.Is(err, router.ErrUncertain) {
 		return err
 	}
 	if err != nil || len(m.reply.replies) == 0 {
@@ -146,11 +144,10 @@ func (x *execution) stayContended() {
 // The clients that get a reply soon send their next job, while the leader still resolves the intents. A pause
 // therefore costs little, and lets these jobs join the next message instead of the one after it.
 func (s *sharing) send(batch []*contention.Item[*member]) {
-	unprobed := func(it *contention.Item[*member]) bool { return !it.Value.probed }
-	if s.c.outage.suspected() && slices.ContainsFunc(batch, unprobed) {
-		for _, it := range batch {
-			it.Finish(errContendedKey) // The job probes its partitions and returns to the queue.
-		}
+	if s.c.outage.suspected() {
+		batch = s.declineUnavailable(batch)
+	}
+	if len(batch) == 0 {
 		return
 	}
 	defer s.c.outage.watch().Stop()
@@ -175,8 +172,28 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 	clock.Pause(s.c.ctx, min(time.Since(began)/4, gatherTimeMax))
 }
 
+// declineUnavailable declines the members whose partitions do not respond soon, and returns the others. Such members
+// have joined the queue before the node suspected an outage.
+func (s *sharing) declineUnavailable(batch []*contention.Item[*member]) (others []*contention.Item[*member]) {
+	ctx, cancel := context.WithTimeout(s.c.ctx, outageDelay)
+	defer cancel()
+	var keys [][]byte
+	for _, it := range batch {
+		keys = append(keys, it.Value.keys...)
+	}
+	down := s.c.probe(ctx, keyNames(keys))
+	for _, it := range batch {
+		if slices.ContainsFunc(it.Value.keys, func(key []byte) bool { return down[s.c.router.Partition(op.Key(key))] != nil }) {
+			it.Finish(errDeclined)
+		} else {
+			others = append(others, it)
+		}
+	}
+	return others
+}
+
 // ship runs a message at the leader of the meta group. It returns errDeclined if the message has not taken effect
-// there and never will.
+// there and never will, and ErrContended if it would fail on this node too.
 func (s *sharing) ship(m *message) error {
 	c := s.c
 	if c.router.Version().Get() < op.V4 || c.o.Shipper.LeadsMeta() {
@@ -190,10 +207,12 @@ func (s *sharing) ship(m *message) error {
 		m.receipt = c.newReceipt(id, now, m.keys())
 		return codec.Append(nil, m)
 	}, func(op.RequestID) (op.Result, error) { return c.cancelReceipt(m.receipt) })
-	if errors.Is(err, partition.ErrUncertain) {
+	switch {
+	case errors.Is(err, partition.ErrUncertain):
 		return errCommitInDoubt
-	}
-	if err != nil || !res.Done {
+	case res.Status == op.Conflict:
+		return ErrContended
+	case err != nil || !res.Done:
 		return errDeclined
 	}
 	replies, err := codec.Decode[[]memberReply](res.Value)
@@ -217,6 +236,8 @@ func (s *sharing) receive(ctx context.Context, id op.RequestID, body []byte) (op
 	switch {
 	case errors.Is(err, router.ErrUncertain):
 		return op.Result{}, partition.ErrUncertain
+	case errors.Is(err, ErrConflict):
+		return op.Result{Status: op.Conflict}, nil
 	case err != nil:
 		return op.Result{}, nil
 	}
