@@ -49,7 +49,7 @@ func TestPhasesOfAParallelCommit(t *testing.T) {
 		{"a function keeps its reply", script("", "a b"), outcomes{"part(b)": {uncertain}, "abort(a)": {decided}}, nil,
 			"read(a); read(b); " + parts + "abort(a); reply; apply(a) apply(b); forget(a) forget(b)"},
 		{"a part is too large", exec("a b"), outcomes{"part(b)": {withStatus(op.TooLarge)}}, errEntryTooLarge,
-			parts + "undo(a); forget(a); read(a) read(b); " + parts + "reply; undo(a); forget(a)"},
+			parts + "undo(a); read(a) read(b); " + parts + "reply; undo(a); forget(a)"},
 	})
 }
 

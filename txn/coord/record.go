@@ -33,15 +33,20 @@ func (r txnRecord) push(ctx context.Context, abort bool) (*op.TxnState, error) {
 	return out.Txn, out.Err
 }
 
-// deleteRecords deletes the records at the anchors. All intents must have been resolved.
+// deletionInterval is the period at which nodes delete records. No client waits for that, so the deletions of many
+// commits share a log entry and a sync.
+const deletionInterval = 100 * time.Millisecond
+
+// deleteRecords deletes the records at the anchors when the current period ends. All intents must have been resolved.
 func (r txnRecord) deleteRecords(ctx context.Context, anchors []op.Name) {
+	if len(anchors) == 0 || !clock.Pause(ctx, deletionInterval-time.Duration(time.Now().UnixNano())%deletionInterval) {
+		return
+	}
 	ops := make([]op.Op, len(anchors))
 	for i, anchor := range anchors {
 		ops[i] = &op.DeleteRecord{Txn: r.id, Primary: anchor}
 	}
-	if len(ops) > 0 {
-		r.c.router.Do(ctx, ops)
-	}
+	r.c.router.Do(ctx, ops)
 }
 
 // resolve resolves all intents. It retries until ctx ends, and reports whether it finished.

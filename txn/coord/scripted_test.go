@@ -160,15 +160,10 @@ func (s *scriptedRouter) next(description string) (op.Outcome, op.Timestamp) {
 	return list[0], s.last
 }
 
-// call takes a millisecond, so that the trace shows what a reply waits for. A deletion of records takes less, which
-// orders it before the first call of the next attempt. The trace omits the sequences that are read in advance, and
-// the renewals and releases of latches.
+// call takes a millisecond, so that the trace shows what a reply waits for. The trace omits the sequences that
+// are read in advance, and the renewals and releases of latches.
 func (s *scriptedRouter) call(prefix string, ops []op.Op) []op.Outcome {
-	took := time.Millisecond
-	if len(ops) > 0 && ops[0].Kind() == op.KindDeleteRecord {
-		took /= 2
-	}
-	time.Sleep(took)
+	time.Sleep(time.Millisecond)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []string

@@ -123,7 +123,7 @@ func TestMessagesThatMeet(t *testing.T) {
 		}
 		all.Wait()
 		return nil
-	}, nil, nil, "read(a); part(a); apply(a) decidetxn(a); forget(a); read(a); part(a); apply(a) decidetxn(a); forget(a); read(a); read(b); part(a) part(b); " + appliedAB}})
+	}, nil, nil, "read(a); part(a); apply(a) decidetxn(a); read(a); forget(a); part(a); apply(a) decidetxn(a); read(a); read(b); part(a) part(b); reply; ..."}})
 }
 
 // Jobs that meet keep their contended keys contended, and pipelines all theirs, unless they are in one partition.
