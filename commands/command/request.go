@@ -223,6 +223,9 @@ func (c *Call) Gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []o
 				return nil, err
 			}
 		}
+		if out == nil && n == len(ops) {
+			return got, nil
+		}
 		out, ops = append(out, got...), ops[n:]
 	}
 	return out, nil

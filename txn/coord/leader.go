@@ -83,8 +83,8 @@ type leaderRun struct {
 	reply   []byte       // of a shipped job, set by its Run
 	applied bool         // attempts wait until the writes in flight on their keys are applied
 	retried bool
-	// unchecked is the ID of this attempt if its estimate of the time must be checked, and else nil.
-	unchecked *tso.ID
+	// unchecked is the ID of this attempt if its estimate of the time must be checked. Otherwise its TS is 0.
+	unchecked tso.ID
 	failure   error // the error of the last Job.Run
 	pages     int   // that it has read and written
 }
@@ -123,9 +123,9 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	}
 	defer latch.Release()
 	start, began := id.TS, id.Since
-	l.unchecked = nil
-	if !recent && !l.retried {
-		l.unchecked = &id
+	l.unchecked = id
+	if recent || l.retried {
+		l.unchecked.TS = 0
 	}
 	if l.retried { // The last attempt may have misjudged the time.
 		start, err = l.c.router.Now(ctx, 1)
@@ -188,8 +188,8 @@ func (l *leaderRun) commit(ctx context.Context, a *atLeader, o *op.Effects, reco
 		latch.Release()
 		return op.Result{}, l.validateWithTime(ctx, a)
 	}
-	if id := l.unchecked; id != nil {
-		latch.AcceptsTimestamp = id.Predicts
+	if l.unchecked.TS != 0 {
+		latch.AcceptsTimestamp = l.unchecked.Predicts
 	}
 	res, err := l.c.o.Shipper.Commit(ctx, latch, o, records)
 	switch {
@@ -211,12 +211,12 @@ func (l *leaderRun) commit(ctx context.Context, a *atLeader, o *op.Effects, reco
 // validateWithTime is validate, but also checks the attempt's estimate of the time if necessary.
 func (l *leaderRun) validateWithTime(ctx context.Context, a *atLeader) error {
 	var refill *tso.Refill
-	if l.unchecked != nil && !a.expiring { // Otherwise the read requests a timestamp.
+	if l.unchecked.TS != 0 && !a.expiring { // Otherwise the read requests a timestamp.
 		refill = l.c.ids.Refill()
 	}
 	asked := time.Now()
 	readAt, err := l.validate(ctx, a.reads.Versions)
-	if err != nil || l.unchecked == nil {
+	if err != nil || l.unchecked.TS == 0 {
 		return err
 	}
 	fresh := tso.ID{TS: readAt, Asked: asked, Received: time.Now()}

@@ -63,8 +63,11 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (Outcome, error) {
 }
 
 // newExecution declines the paths that do not suit a job on any layout.
-func (c *Coordinator) newExecution(j *Job) *execution {
-	x := &execution{c: c, job: j, keys: append(slices.Clip(j.Keys), targetKeys(j.Ops, j.Watches)...)}
+func (c *Coordinator) newExecution(j *Job) execution {
+	x := execution{c: c, job: j, keys: j.Keys}
+	if len(j.Ops)+len(j.Watches) > 0 {
+		x.keys = append(targetKeys(j.Ops, j.Watches), j.Keys...)
+	}
 	known := j.Run == nil
 	writes := !known || firstWrite(j.Ops) >= 0
 	simple := known && len(j.Ops) > 0 && c.withinLimits(j.Ops) && !slices.ContainsFunc(j.Ops, standalone)

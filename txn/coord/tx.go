@@ -208,7 +208,7 @@ func (t *tx) now(ctx context.Context, o op.Op) (op.Timestamp, error) {
 		return t.clock(), nil
 	case o.ReadOnly():
 		return max(t.snap, t.token), nil
-	case o.Kind() == op.KindSeqNext && t.set.names[keyOf(o.Target())].live():
+	case o.Kind() == op.KindSeqNext && t.set.find(o.Target()).live():
 		return t.clock(), nil
 	}
 	now, err := t.c.router.Now(ctx, 1)
@@ -255,14 +255,13 @@ func (t *tx) readRange(ctx context.Context, o op.Op) (op.Result, error) {
 
 // touch returns a name's entry in the working set, and reads it from the snapshot on first use.
 func (t *tx) touch(ctx context.Context, id op.Name) (*name, error) {
-	key := keyOf(id)
-	if n := t.set.names[key]; n != nil {
+	if n := t.set.find(id); n != nil {
 		return n, nil
 	}
-	if err := t.touchAll(ctx, []op.Name{id}); err != nil {
+	if err := t.readNames(ctx, []op.Name{id}); err != nil {
 		return nil, err
 	}
-	return t.set.names[key], nil
+	return t.set.find(id), nil
 }
 
 // targets returns the names that the operations target, where these are known in advance.

@@ -50,7 +50,7 @@ func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
 
 // Peek implements mvcc.Peeker.
 func (v view) Peek(id op.Name) (mvcc.Record, bool, error) {
-	if v.t.set.names[keyOf(id)] != nil {
+	if v.t.set.find(id) != nil {
 		return v.Get(id)
 	}
 	res, err := v.t.readRange(v.ctx, &op.Version{Name: id, Full: true})
@@ -92,7 +92,7 @@ func (v view) DeleteWithValue(id op.Name, value []byte) error {
 
 // Pending implements mvcc.Annotator.
 func (v view) Pending(id op.Name) mvcc.Record {
-	n := v.t.set.names[keyOf(id)]
+	n := v.t.set.find(id)
 	if n == nil || !n.changed() {
 		return mvcc.Record{}
 	}

@@ -132,7 +132,7 @@ func TestKeysThatStayContended(t *testing.T) {
 		return func(s *scriptedRouter) error {
 			s.c.Contend("a")
 			time.Sleep(contention.Memory / 2)
-			s.c.newExecution(&Job{Keys: keysOf(keys...), ofSteps: ofSteps}).stayContended()
+			new(s.c.newExecution(&Job{Keys: keysOf(keys...), ofSteps: ofSteps})).stayContended()
 			time.Sleep(contention.Memory / 2)
 			if got := fmt.Sprintf("%s", s.c.contended.Among(keysOf(keys...))); got != want {
 				s.t.Errorf("the contended keys are %s, want %s", got, want)

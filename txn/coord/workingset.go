@@ -71,7 +71,18 @@ func (n *name) write() op.Write {
 		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.base().Rev, Lease: n.next.Lease, Events: n.events.Beside(n.next.Value)}
 }
 
-func keyOf(id op.Name) string { return string(storage.AppendCurrent(nil, id)) }
+const keyBufferBytes = 128
+
+func keyOf(id op.Name) string {
+	var buf [keyBufferBytes]byte
+	return string(storage.AppendCurrent(buf[:0], id))
+}
+
+// find returns the entry of a name, or nil. Unlike keyOf, it does not allocate for a short name.
+func (s *workingSet) find(id op.Name) *name {
+	var buf [keyBufferBytes]byte
+	return s.names[string(storage.AppendCurrent(buf[:0], id))]
+}
 
 // unread returns the distinct names that are not in the working set.
 func (s *workingSet) unread(ids []op.Name) (fresh []op.Name) {
