@@ -154,7 +154,7 @@ func (w *world) withFault(way int, phase string, f fault, nth int) (met bool) {
 	}
 	tc := coord.New(w.hooks, options())
 	start, err := ways[way].run(w, tc)
-	time.Sleep(10 * time.Millisecond)
+	time.Sleep(150 * time.Millisecond) // The coordinator deletes the records.
 	tc.Close()
 	w.hooks.set(nil, nil)
 	what := fmt.Sprintf("%s %s (%d)", phase, f.name, nth)
