@@ -462,8 +462,12 @@ func TestFailureOfQueuedPipelines(t *testing.T) {
 		{"during an outage", func(s *scriptedRouter) error {
 			s.c.outage.watch()
 			time.Sleep(outageDelay + time.Millisecond)
-			return three(s)
-		}, outcomes{"part(c)": {conflicting}}, nil, "part(c); part(a); part(d); ..."},
+			if _, err := s.c.pipelines.commit(s.ctx, opsOf("a b")); err != errNotPrepared {
+				s.t.Errorf("a pipeline on the unavailable partition ends with %v", err)
+			}
+			_, err := s.c.pipelines.commit(s.ctx, opsOf("a"))
+			return err
+		}, outcomes{"txnread(b)": {down}}, nil, "txnread(a) txnread(b); txnread(a); part(a); " + appliedA},
 		{"in doubt", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {uncertain}, "abort(a)": {down}}, errCommitInDoubt, "part(c); part(a,d); abort(a); reply"},
 	})
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // outage is a node's suspicion that a partition is unavailable. A commit that several clients share would wait for
-// that partition even if only one of them needs it. During the suspicion, a job therefore checks its partitions before
-// it shares a commit, and pipelines commit separately.
+// that partition even if only one of them needs it. During the suspicion, jobs and pipelines therefore probe their
+// partitions before they share a commit. A false suspicion costs only these probes.
 type outage struct{ until atomic.Pointer[time.Time] }
 
 const (
@@ -33,6 +33,9 @@ func (o *outage) watch() *time.Timer {
 
 // probe returns the errors of the partitions of names that do not respond. It asks all at once.
 func (c *Coordinator) probe(ctx context.Context, names []op.Name) map[uint32]error {
+	if len(names) == 0 {
+		return nil
+	}
 	defer c.outage.watch().Stop()
 	var reads []op.Op
 	for _, part := range byPartition(names, c.router.Partition) {

@@ -313,3 +313,26 @@ func TestPipelinedLeaseRenewals(t *testing.T) {
 		}
 	})
 }
+
+// Pipelines that need an unavailable partition stall the commits that they share only until their node suspects that.
+func TestUnavailablePartitionDoesNotStallOtherPipelines(t *testing.T) {
+	scriptedOn(t, []int{4}, func(w *world) {
+		w.hooks.down.Store(w.hooks.Partition(op.Key([]byte(w.keys[3]))))
+		var clients sync.WaitGroup
+		began := time.Now()
+		for i := range 8 {
+			keys := []string{fmt.Sprint("{", w.keys[0], "}", i), fmt.Sprint("{", w.keys[1+i%2*2], "}", i)}
+			clients.Go(func() {
+				for time.Sleep(time.Duration(i) * 700 * time.Millisecond); time.Since(began) < 25*time.Second; time.Sleep(300 * time.Millisecond) {
+					asked := time.Now()
+					out := pipelined(w.c, new(coord.Pipeline), increments(2, keys...)...)
+					if lost := i%2 == 1; lost != (out[1].Err != nil) || !lost && asked.Sub(began) > 3*time.Second && time.Since(asked) > 100*time.Millisecond {
+						w.t.Errorf("client %d: %v after %v", i, out[1].Err, time.Since(asked))
+					}
+				}
+			})
+		}
+		clients.Wait()
+		w.hooks.down.Store(0)
+	})
+}

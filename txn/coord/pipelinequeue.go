@@ -47,9 +47,12 @@ func (q *pipelineQueue) init(c *Coordinator) {
 
 // commit makes one attempt to commit a pipeline's commands, together with others if possible.
 func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op) ([]op.Result, error) {
-	if len(ops) <= queuedOpsMax && !q.c.outage.suspected() {
+	if len(ops) <= queuedOpsMax {
 		waiting, cancel := context.WithTimeout(ctx, pipelineTimeout)
 		defer cancel()
+		if q.c.outage.suspected() && len(q.c.probe(waiting, targets(ops))) > 0 {
+			return nil, errNotPrepared
+		}
 		p := &queuedPipeline{ops: ops}
 		weight := batchWeight(len(ops), totalWeight(ops, op.Size))
 		err := q.queue.Do(waiting, &contention.Item[*queuedPipeline]{Value: p, Keys: [][]byte{anyPipeline}, Weight: weight})

@@ -48,6 +48,7 @@ type member struct {
 	pipeline bool
 	steps    []byte      // as from encodeSteps
 	count    uint32      // of the steps
+	probed   bool        `codec:"-"` // its partitions have responded during an outage
 	reply    memberReply `codec:"-"`
 }
 
@@ -88,7 +89,8 @@ func (x *execution) share(ctx context.Context) error {
 		return errDeclined
 	}
 	s, keys := &x.c.sharing, m.keys
-	if x.c.outage.suspected() {
+	m.probed = x.c.outage.suspected()
+	if m.probed {
 		if err := x.c.awaitPartitions(ctx, keys); err != nil {
 			return err
 		}
@@ -179,7 +181,9 @@ func (s *sharing) declineUnavailable(batch []*contention.Item[*member]) (others 
 	defer cancel()
 	var keys [][]byte
 	for _, it := range batch {
-		keys = append(keys, it.Value.keys...)
+		if !it.Value.probed {
+			keys = append(keys, it.Value.keys...)
+		}
 	}
 	down := s.c.probe(ctx, keyNames(keys))
 	for _, it := range batch {
