@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"time"
 
 	"kahuna/internal/op"
@@ -202,7 +201,7 @@ func (c *Call) Gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []o
 	l := &c.Limits
 	var out []op.Outcome
 	replyBytes, limit := 0, l.ReplyBytes
-	if slices.ContainsFunc(ops, func(o op.Op) bool { return !o.ReadOnly() }) {
+	if op.FirstWrite(ops) >= 0 {
 		limit = math.MaxInt - 1
 	}
 	for len(ops) > 0 {

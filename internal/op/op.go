@@ -22,6 +22,7 @@ package op
 import (
 	"fmt"
 	"reflect"
+	"slices"
 
 	"kahuna/internal/base/codec"
 )
@@ -151,6 +152,11 @@ func All(ops []Op, flags Flags) bool {
 		}
 	}
 	return true
+}
+
+// FirstWrite returns the index of the first operation that is not read-only, or -1.
+func FirstWrite(ops []Op) int {
+	return slices.IndexFunc(ops, func(o Op) bool { return !o.ReadOnly() })
 }
 
 func readsOldRevision(o Op) bool {

@@ -47,7 +47,7 @@ var layers = []layer{
 	{packages: in(redis, "script/lua")},
 	{packages: in(cluster, "lessor")},
 	{packages: []string{"txn/coord"}},
-	{packages: []string{"txn/contention"}},
+	{packages: []string{"txn/commit", "txn/contention"}},
 	{packages: in(cluster, "node")},
 	{packages: in(cluster, "backup/recovery")},
 	{packages: in(cluster, "status/health", "operator", "backup")},
@@ -81,7 +81,7 @@ var layers = []layer{
 	{packages: []string{storage}, deterministic: true},
 	{packages: in(redis, "acl"), deterministic: true},
 	{packages: []string{"internal/op", redis + "/resp"}, deterministic: true},
-	{packages: in(base, "codec", "glob"), deterministic: true},
+	{packages: in(base, "chunk", "codec", "glob"), deterministic: true},
 	{packages: in(base, "async/workerpool")},
 	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "memory", "recent", "socket", "async/notify", "async/taskgroup", "text", "yield")},
 }

@@ -1,5 +1,5 @@
 /*
- * A model of the three commit points of txn/coord/commit.go, and of their common recovery.
+ * A model of the three commit points of txn/commit, and of their common recovery.
  *
  * One transaction writes a key in each of two partitions. Part 0 is the primary. The processes are
  * the two parts and the commit point, which can arrive at any time after they were sent; the

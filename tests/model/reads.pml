@@ -1,5 +1,5 @@
 /*
- * A model of how a transaction protects its reads: txn/coord/prewrite.go and prefetch.go.
+ * A model of how a transaction protects its reads: txn/commit/prewrite.go and txn/coord/prefetch.go.
  *
  * The transaction reads two keys in two partitions, from a snapshot or provisionally. It then replies
  * without a write, or writes key 0. A parallel commit puts a read intent on key 1, and a two-phase commit

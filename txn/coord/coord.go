@@ -7,25 +7,19 @@ import (
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/gc"
-	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
+	"kahuna/txn/commit"
 	"kahuna/txn/contention"
 )
 
 // Router sends operations to their partitions. *router.Router implements it.
 type Router interface {
-	Do(ctx context.Context, ops []op.Op) []op.Outcome
+	commit.Router
 	DoFirstRun(ctx context.Context, ops []op.Op, buf []op.Outcome) []op.Outcome
-	Try(ctx context.Context, ops []op.Op) []op.Outcome
-	ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome
-	Now(ctx context.Context, n int) (op.Timestamp, error)
-	Partition(n op.Name) uint32
-	State() *placement.State
 	Version() *clusterversion.Tracker
 }
 
@@ -79,6 +73,7 @@ type Coordinator struct {
 	o         Options
 	ctx       context.Context // ends when the Coordinator is closed
 	running   *taskgroup.Stopper
+	driver    *commit.Driver
 	ids       tso.IDCache
 	sharing   sharing
 	pipelines pipelineQueue
@@ -99,7 +94,7 @@ type Coordinator struct {
 }
 
 // The IDs of direct commits and of transactions at the leader are allocated in advance. Nothing is
-// read or written at such an ID. Both estimate the time from it; see directID and leader.go.
+// read or written at such an ID. Both estimate the time from it; see directTxn and leader.go.
 const (
 	idsAhead = 256
 	idsAge   = 50 * time.Millisecond
@@ -114,10 +109,11 @@ const TimeoutLimit = 5 * time.Minute
 func New(r Router, o Options) *Coordinator {
 	o.TimeoutMax = min(o.TimeoutMax, TimeoutLimit)
 	c := &Coordinator{router: r, o: o, overdraft: make(chan struct{}, 1)}
-	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge, Go: c.start}
+	c.ids = tso.IDCache{Allocate: r.Now, BlockSize: idsAhead, MaxAge: idsAge, Go: c.background}
 	c.txns = registry{open: map[op.TxnID]*Tx{}, outcomes: map[op.TxnID]outcome{}}
 	c.running = taskgroup.NewStopper(context.Background())
 	c.ctx = c.running.Context()
+	c.driver = commit.NewDriver(r, c.running)
 	c.sharing.init(c)
 	c.pipelines.init(c)
 	if o.Abandoned != nil {
@@ -135,23 +131,26 @@ func (c *Coordinator) Close() {
 	c.running.Stop()
 }
 
-// resolveTimeout bounds the clean-up after a transaction. Remaining intents are resolved by the
-// operations that meet them.
-const resolveTimeout = 30 * time.Second
+// abandonedInterval is the time between searches for abandoned transactions.
+const abandonedInterval = 5 * time.Second
 
-// background runs f in a goroutine with resolveTimeout, unless the Coordinator is closed. It yields
-// to f, because the client's next command often touches the names whose intents f resolves.
-func (c *Coordinator) background(f func(ctx context.Context)) bool {
-	started := c.start(f)
-	if started {
-		yield.Times(1)
+// finishAbandoned finishes the transactions whose coordinators have died.
+func (c *Coordinator) finishAbandoned(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, backgroundTimeout)
+	defer cancel()
+	abandoned, err := c.o.Abandoned(ctx)
+	if err == nil { // Otherwise the oracle is unavailable, or the store has failed and reports that itself.
+		c.driver.FinishAbandoned(abandoned)
 	}
-	return started
 }
 
-func (c *Coordinator) start(f func(ctx context.Context)) bool {
+// backgroundTimeout bounds the requests that do not end with a client's context.
+const backgroundTimeout = 30 * time.Second
+
+// background runs f in a goroutine with backgroundTimeout, unless the Coordinator is closed.
+func (c *Coordinator) background(f func(ctx context.Context)) bool {
 	return c.running.Go(func() {
-		ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
+		ctx, cancel := context.WithTimeout(c.ctx, backgroundTimeout)
 		defer cancel()
 		f(ctx)
 	})

@@ -5,10 +5,10 @@
 // partitions. execution.choose in path.go selects among the combinations:
 //
 //	                  one entry    intents
-//	known operations  op.Multi     direct.go
-//	function          leader.go    tx.go, prewrite.go
+//	known operations  op.Multi     commit.Known
+//	function          leader.go    tx.go, commit.Buffered
 //
-// One driver commits, aborts and recovers every attempt with intents: see commit.go.
+// Package commit commits, aborts and recovers every attempt with intents.
 //
 // A function with intents runs on a snapshot at the timestamp S plus a working set. Its prewrites fail
 // on a version newer than S and on another transaction's intent. What it has only read is protected by

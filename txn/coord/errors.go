@@ -5,11 +5,12 @@ import (
 	"fmt"
 
 	"kahuna/internal/cluster/router"
+	"kahuna/txn/commit"
 )
 
 var (
 	// ErrConflict is returned if a transaction conflicted with others. Nothing was changed.
-	ErrConflict = errors.New("the transaction conflicts with another")
+	ErrConflict = commit.ErrConflict
 	// ErrContended is returned instead by Run and Atomic, which retry conflicts for a while.
 	ErrContended = fmt.Errorf("%w each time that it runs; nothing was changed, retry later", ErrConflict)
 	// ErrReadOnly is returned for a write in a read-only transaction.
@@ -24,12 +25,6 @@ var (
 )
 
 var (
-	errTooLarge      = router.ErrTooLarge
-	errEntryTooLarge = fmt.Errorf("%w: the transaction is too large: its writes in one partition exceed one log entry", errTooLarge)
-	errStopping      = fmt.Errorf("%w: the node is stopping, and the transaction was rolled back", router.ErrTryAgain)
-	errNotPrepared   = fmt.Errorf("%w: a partition did not confirm the prewrite, and the transaction was aborted", router.ErrTryAgain)
-	errAborted       = fmt.Errorf("%w: the transaction was aborted", router.ErrTryAgain)
-	errCommitInDoubt = fmt.Errorf("%w: the commit was proposed but not confirmed; it may or may not take effect", router.ErrUncertain)
-	errRepliesLost   = fmt.Errorf("%w: the transaction committed, but its replies were lost", router.ErrUncertain)
-	errOutcomeLost   = fmt.Errorf("%w: the transaction has ended, but its outcome is no longer recorded", router.ErrUncertain)
+	errTooLarge = router.ErrTooLarge
+	errStopping = fmt.Errorf("%w: the node is stopping, and the transaction was rolled back", router.ErrTryAgain)
 )

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"kahuna/internal/op"
+	"kahuna/txn/commit"
 )
 
 // A name that had expired at the snapshot is absent, but TTL expiry may write its tombstone at any
@@ -16,13 +17,13 @@ import (
 // the versions that it has seen. It returns a timestamp above the tombstones, or 0 if there was no
 // such name.
 func (t *tx) deleteExpired(ctx context.Context) (after op.Timestamp, err error) {
-	var expired []*name
+	var expired []op.Name
 	for _, n := range t.set.order {
 		if n.expired && n.written {
-			expired = append(expired, n)
+			expired = append(expired, n.id)
 		}
 	}
-	for chunk := range chunks(expired, namesChunkBytes, func(n *name) int { return nameWeight(n.id) }) {
+	for chunk := range commit.ChunkNames(expired) {
 		after, err = t.deleteExpiredChunk(ctx, chunk)
 		if err != nil {
 			return 0, err
@@ -31,14 +32,14 @@ func (t *tx) deleteExpired(ctx context.Context) (after op.Timestamp, err error) 
 	return after, nil
 }
 
-func (t *tx) deleteExpiredChunk(ctx context.Context, names []*name) (op.Timestamp, error) {
+func (t *tx) deleteExpiredChunk(ctx context.Context, names []op.Name) (op.Timestamp, error) {
 	deletes, reads := make([]op.Op, len(names)), make([]op.Op, len(names))
-	for i, n := range names {
-		deletes[i], reads[i] = &op.DeleteExpired{Name: n.id, TS: n.seen.TS}, &op.Version{Name: n.id}
+	for i, id := range names {
+		deletes[i], reads[i] = &op.DeleteExpired{Name: id, TS: t.set.find(id).seen.TS}, &op.Version{Name: id}
 	}
 	for _, out := range t.c.router.Try(ctx, deletes) {
 		if out.Err != nil {
-			return 0, partError(&out)
+			return 0, commit.PhaseError([]op.Outcome{out})
 		}
 	}
 	after, err := t.c.router.Now(ctx, 1)
@@ -49,10 +50,11 @@ func (t *tx) deleteExpiredChunk(ctx context.Context, names []*name) (op.Timestam
 		if out.Err != nil {
 			return 0, out.Err
 		}
-		if !names[i].isItsDeletion(&out.Result) {
+		n := t.set.find(names[i])
+		if !n.isItsDeletion(&out.Result) {
 			return 0, ErrConflict
 		}
-		names[i].seen.TS = out.TS
+		n.seen.TS = out.TS
 	}
 	return after, nil
 }

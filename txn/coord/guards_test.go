@@ -15,16 +15,14 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/txn/commit"
+	"kahuna/txn/commit/committest"
 )
 
 // lastSent returns the last operation of a type that the coordinator has sent.
 func lastSent[T op.Op](s *scriptedRouter) (last T) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, o := range s.sent {
-		if o, ok := o.(T); ok {
-			last = o
-		}
+	if all := committest.Sent[T](s.Router); len(all) > 0 {
+		last = all[len(all)-1]
 	}
 	return last
 }
@@ -53,15 +51,11 @@ func TestPhasesOfAnInteractiveTransaction(t *testing.T) {
 	pessimistic, newer := interactively(BeginOptions{Pessimistic: true}, opsOf("a? d?")...), []op.Outcome{stored(1<<50, "v")}
 	play(t, []scenario{
 		{"the record has its own key", func(s *scriptedRouter) error {
-			for op.TxnPrimary(s.last+1024).Slot() >= 8192 || s.last < 1<<21 { // Keep the record out of the partition of a.
-				s.last += 1 << 21
+			for op.TxnPrimary(s.Last+1024).Slot() >= 8192 || s.Last < 1<<21 { // Keep the record out of the partition of a.
+				s.Last += 1 << 21
 			}
 			return interactively(BeginOptions{}, opsOf("a d")...)(s)
 		}, nil, nil, "read(a); read(d); " + committed},
-		{"a record that meets a split is sent again", func(s *scriptedRouter) error {
-			m := s.c.newCommit(s.ctx, 5, namesOf("a")[0], op.MaxTimestamp)
-			return (&prewrite{t: s.c.newTx(5, time.Now())}).prepareChunk(m, nil, m.begin(nil))
-		}, outcomes{"pending()": {split, down}}, router.ErrClusterDown, "pending(); reply"},
 		{"a conflict ends it", interactively(BeginOptions{}, opsOf("a b")...), outcomes{"read(b)": {withStatus(op.Collected)}}, ErrConflict,
 			"read(a); read(b); reply; abort(txn)"},
 		{"it is read-only", interactively(BeginOptions{ReadOnly: true}, opsOf("a? b")...), nil, ErrReadOnly, "get(a); reply"},
@@ -100,7 +94,7 @@ func TestCausesThatEndATransaction(t *testing.T) {
 			return err
 		}
 	}
-	commit := func(ctx context.Context, x *Tx) error {
+	commits := func(ctx context.Context, x *Tx) error {
 		_, err := x.Commit(ctx)
 		return err
 	}
@@ -111,10 +105,10 @@ func TestCausesThatEndATransaction(t *testing.T) {
 		})
 	}
 	play(t, []scenario{
-		{"the timeout during a commit", after(0, commit, committedAt(0)), nil, nil, "read(a); pending(..."},
-		{"the timeout before a commit", after(time.Second, commit, aborted), nil, ErrTimedOut, "read(a); abort(txn); reply"},
+		{"the timeout during a commit", after(0, commits, committedAt(0)), nil, nil, "read(a); pending(..."},
+		{"the timeout before a commit", after(time.Second, commits, aborted), nil, ErrTimedOut, "read(a); abort(txn); reply"},
 		{"the timeout during a step", after(0, step, aborted), nil, ErrTimedOut, "read(a); reply; abort(txn)"},
-		{"an uncertain commit", after(0, commit, Status{}), outcomes{"commitrecord(txn)": {uncertain}, "abort(txn)": {down}}, errCommitInDoubt, "read(a); pending(..."},
+		{"an uncertain commit", after(0, commits, Status{}), outcomes{"commitrecord(txn)": {uncertain}, "abort(txn)": {down}}, commit.ErrInDoubt, "read(a); pending(..."},
 	})
 }
 
@@ -181,7 +175,7 @@ func TestTimestampsOfASnapshot(t *testing.T) {
 			if got := d.Do(s.ctx, opsOf("a?"))[0].Status; got != want {
 				s.t.Errorf("the first read has the status %d, want %d", got, want)
 			}
-			s.set("get(a)", withStatus(op.Collected), usual)
+			s.Set("get(a)", withStatus(op.Collected), usual)
 			if got := d.Do(s.ctx, opsOf("a?"))[0].Status; got != op.Collected {
 				s.t.Error("the snapshot has moved after its first read")
 			}
@@ -210,7 +204,7 @@ func inTx(check func(s *scriptedRouter, t *tx)) func(*scriptedRouter) error {
 
 func TestWhatAPrewriteCarries(t *testing.T) {
 	large := func(s *scriptedRouter) error {
-		return s.runJob(&Job{Run: oneByOne(&op.Set{Key: []byte("a"), Value: make([]byte, writesChunkBytes)})})
+		return s.runJob(&Job{Run: oneByOne(&op.Set{Key: []byte("a"), Value: make([]byte, 1<<20)})})
 	}
 	play(t, []scenario{
 		{"the newest provisional read", func(s *scriptedRouter) error {
@@ -230,28 +224,27 @@ func TestWhatAPrewriteCarries(t *testing.T) {
 		}, nil, nil, "read(a); read(b); pending(a); validate(b); commitrecord(a); reply; apply(a); forget(a)"},
 		{"a large write needs a pending record", large, nil, nil, "read(a); pending(a); commitrecord(a); apply(a); reply; forget(a)"},
 		{"deadlines", inTx(func(s *scriptedRouter, t *tx) {
-			p := &prewrite{t: t}
 			time.Sleep(time.Minute)
-			if deadline, _ := p.deadline(s.ctx); deadline < t.start.Add(time.Minute.Milliseconds()) {
+			if txn, _ := t.timeLimits(s.ctx); txn.From < t.start.Add(time.Minute.Milliseconds()) {
 				s.t.Error("the deadline of a slow attempt has passed")
 			}
-			t.interactive, p.extra = true, time.Hour
-			if deadline, _ := p.deadline(s.ctx); deadline != s.c.lastDeadline(t.start) {
+			t.interactive = true
+			if txn, _ := t.timeLimits(s.ctx); txn.Limit != s.c.lastDeadline(t.start) {
 				s.t.Error("an interactive transaction may commit after the time on which Status relies")
 			}
 		}), nil, nil, "reply"},
 		{"staged pages need a pending record", inTx(func(s *scriptedRouter, t *tx) {
 			t.set.pages.stagedAt = 1
-			if (&prewrite{t: t}).canBeParallel() {
+			if t.mayBeParallel(&commit.Buffered{}) {
 				s.t.Error("the commit is parallel")
 			}
 		}), nil, nil, "reply"},
 		{"a retry asks for a fresh ID", func(s *scriptedRouter) error {
-			_, _, _ = s.c.directID(s.ctx, false)
+			_, _ = s.c.directTxn(s.ctx, false)
 			before, _ := s.Now(s.ctx, 1)
-			id, _, err := s.c.directID(s.ctx, true)
-			if id < before {
-				s.t.Errorf("the ID %d is below %d", id, before)
+			txn, err := s.c.directTxn(s.ctx, true)
+			if txn.ID < before {
+				s.t.Errorf("the ID %d is below %d", txn.ID, before)
 			}
 			return err
 		}, nil, nil, "reply"},
@@ -291,7 +284,7 @@ func TestOwnWritesInAPage(t *testing.T) {
 			if o.ByName && next == nil {
 				res.Items = []op.Item{{Key: []byte("b")}, {Key: []byte("e")}}
 			}
-			s.set("scan()", op.Outcome{Result: res})
+			s.Set("scan()", op.Outcome{Result: res})
 			o.Space, o.Limit = max(o.Space, op.SpaceKey), max(o.Limit, 2)
 			got := ""
 			for _, it := range t.Do(s.ctx, []op.Op{&o})[0].Items {
@@ -384,7 +377,7 @@ func TestOwnAttachmentsInAPage(t *testing.T) {
 			attach(op.SpaceAttach, lease, "m").seen.Live = true
 			attach(op.SpaceAttach, []byte("other"), "d")
 			attach(op.SpaceHold, lease, "e")
-			s.set(describe(o), op.Outcome{Result: op.Result{Done: done, Items: []op.Item{{Key: []byte("m")}}}})
+			s.Set(committest.Describe(o), op.Outcome{Result: op.Result{Done: done, Items: []op.Item{{Key: []byte("m")}}}})
 			got := ""
 			for _, it := range t.Do(s.ctx, []op.Op{o})[0].Items {
 				got += string(it.Key)
@@ -462,12 +455,12 @@ func TestFailureOfQueuedPipelines(t *testing.T) {
 		{"during an outage", func(s *scriptedRouter) error {
 			s.c.outage.watch()
 			time.Sleep(outageDelay + time.Millisecond)
-			if _, err := s.c.pipelines.commit(s.ctx, opsOf("a b")); err != errNotPrepared {
+			if _, err := s.c.pipelines.commit(s.ctx, opsOf("a b")); err != commit.ErrNotPrepared {
 				s.t.Errorf("a pipeline on the unavailable partition ends with %v", err)
 			}
 			_, err := s.c.pipelines.commit(s.ctx, opsOf("a"))
 			return err
 		}, outcomes{"txnread(b)": {down}}, nil, "txnread(a) txnread(b); txnread(a); part(a); " + appliedA},
-		{"in doubt", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {uncertain}, "abort(a)": {down}}, errCommitInDoubt, "part(c); part(a,d); abort(a); reply"},
+		{"in doubt", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, "part(c); part(a,d); abort(a); reply"},
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kahuna/internal/op"
+	"kahuna/txn/commit"
 )
 
 // Job is a transaction that the Coordinator may run more than once. It consists either of operations that are
@@ -44,6 +45,31 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Read
 	return out.Results, out.Done, err
 }
 
+// AtomicDisjoint is Atomic for any number of small point operations, of which only adjacent ones
+// have the same target. The first must be a write.
+//
+// Atomic runs a transaction that exceeds a log entry on a snapshot, where one frequently written
+// key makes it conflict again and again. AtomicDisjoint instead makes a direct commit in chunks.
+// After ErrConflict the caller may retry.
+func (c *Coordinator) AtomicDisjoint(ctx context.Context, ops []op.Op) (results []op.Result, done bool, err error) {
+	chunked := commit.ChunkDisjoint(ops)
+	if chunked == nil {
+		return c.Atomic(ctx, ops, nil)
+	}
+	txn, err := c.directTxn(ctx, true)
+	if err != nil {
+		return nil, false, err
+	}
+	res, err := c.driver.Chunked(ctx, txn, chunked)
+	switch {
+	case errors.Is(err, errTooLarge):
+		return c.Atomic(ctx, ops, nil)
+	case errors.Is(err, commit.ErrPreconditionFailed):
+		return res.Results, false, nil
+	}
+	return res.Results, err == nil, err
+}
+
 // runOps is the Run of known operations that need a snapshot.
 func (t *tx) runOps(ctx context.Context, ops []op.Op) (results []op.Result, err error) {
 	for i, out := range t.Do(ctx, ops) {
@@ -52,7 +78,7 @@ func (t *tx) runOps(ctx context.Context, ops []op.Op) (results []op.Result, err 
 		}
 		results = append(results, out.Result)
 		if !out.Done && op.Is(ops[i], op.Precondition) {
-			return results, errPreconditionFailed
+			return results, commit.ErrPreconditionFailed
 		}
 	}
 	return results, nil

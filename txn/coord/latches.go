@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"kahuna/internal/base/chunk"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/op"
 )
@@ -63,7 +64,7 @@ func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte, impatie
 		c.contended.Add(met)
 	}
 	l.stopRenewal = c.every(latchRenewal, l.renew)
-	if err := l.acquireAll(ctx, byPartition(keyNames(l.keys), c.router.Partition), impatient); err != nil {
+	if err := l.acquireAll(ctx, chunk.ByID(keyNames(l.keys), c.router.Partition), impatient); err != nil {
 		l.release()
 		return nil, err
 	}
@@ -133,7 +134,7 @@ func (l *latchSet) setIdle(n int) {
 // send sends an action to the partitions of names in the background.
 func (l *latchSet) send(act op.LatchAction, names []op.Name) {
 	for _, n := range names {
-		l.c.start(func(ctx context.Context) {
+		l.c.background(func(ctx context.Context) {
 			l.c.do(ctx, &op.KeyLatch{Act: act, Txn: l.id, Names: []op.Name{n}})
 		})
 	}

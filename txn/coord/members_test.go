@@ -15,6 +15,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
+	"kahuna/txn/commit"
 	"kahuna/txn/contention"
 )
 
@@ -132,7 +133,7 @@ func sharedJob(declared, command string) func(*scriptedRouter) error {
 			return nil
 		}})
 		if out.Reply != nil {
-			s.note("shared")
+			s.Note("shared")
 		}
 		return err
 	}
@@ -159,7 +160,7 @@ func TestJobsThatShare(t *testing.T) {
 		{"refused", contended(sharedJob("a", "a")), outcomes{"part(a)": {down, usual}}, nil, "read(a); part(a); " + alone},
 		{"unavailable", contended(sharedJob("a b", "a b")), outcomes{"read(b)": {down}, "txnread(b)": {down}}, router.ErrClusterDown,
 			"read(b) read(a); txnread(b) txnread(a); reply"},
-		{"in doubt", contended(sharedJob("a", "a")), outcomes{"part(a)": {uncertain}, "abort(a)": {down}}, errCommitInDoubt, "read(a); part(a); abort(a); reply"},
+		{"in doubt", contended(sharedJob("a", "a")), outcomes{"part(a)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, "read(a); part(a); abort(a); reply"},
 		{"no description", described(Job{Ops: opsOf("a")}, nil), nil, nil, "multi(a); reply"},
 		{"a large description", described(Job{Ops: opsOf("a")}, make([]byte, batchBytesMax+1)), nil, nil, "multi(a); reply"},
 		{"only reads", described(Job{Ops: opsOf("a?")}, []byte("a")), nil, nil, "multi(a); reply"},
@@ -195,7 +196,7 @@ func TestUncertainCommitSparesOtherMembers(t *testing.T) {
 			s.t.Errorf("the members outside the commit end with %v", errs[:2])
 		}
 		return errs[2]
-	}, outcomes{"part(a)": {uncertain}, "abort(a)": {down}}, errCommitInDoubt, "read(a); part(a); abort(a); reply"}})
+	}, outcomes{"part(a)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, "read(a); part(a); abort(a); reply"}})
 }
 
 func TestOutcomesOfAReceivedMessage(t *testing.T) {
@@ -277,6 +278,6 @@ func TestOutcomesOfPipelinedSteps(t *testing.T) {
 		{"the second runs alone", run("a,b !declines,d,c", false, 1), nil, nil, read + "part(a); " + appliedA},
 		{"a read in advance has failed", run("a,b,d,c", false, 1), outcomes{"read(b)": {down, usual}}, nil, read + "part(a); " + appliedA},
 		{"a failure separates the batch", run("a,a,a,a", false, 0, 0), outcomes{"part(a)": {down}}, nil, "read(a); part(a); reply"},
-		{"in doubt", run("a,b,d,c", false, 4), outcomes{"part(a,d)": {uncertain}, "abort(a)": {down}}, errCommitInDoubt, read + parts + "abort(a); reply"},
+		{"in doubt", run("a,b,d,c", false, 4), outcomes{"part(a,d)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, read + parts + "abort(a); reply"},
 	})
 }

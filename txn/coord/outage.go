@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/chunk"
 	"kahuna/internal/op"
 )
 
@@ -38,7 +39,7 @@ func (c *Coordinator) probe(ctx context.Context, names []op.Name) map[uint32]err
 	}
 	defer c.outage.watch().Stop()
 	var reads []op.Op
-	for _, part := range byPartition(names, c.router.Partition) {
+	for _, part := range chunk.ByID(names, c.router.Partition) {
 		reads = append(reads, &op.TxnRead{Primary: part[0]})
 	}
 	down := map[uint32]error{}

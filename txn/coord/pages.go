@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
+	"kahuna/txn/commit"
 )
 
 // Every change of a collection writes its key, and a transaction reads the key before any page. The
@@ -176,7 +177,7 @@ func (v view) BeginStagedCopy() (op.Timestamp, error) {
 // matter whether the pages were written.
 func (v view) Stage(o *op.StagePages) error {
 	out := []op.Outcome{v.t.c.do(v.ctx, o)}
-	if err := phaseError(out); err != nil {
+	if err := commit.PhaseError(out); err != nil {
 		return err
 	}
 	v.t.set.pages.stagedAt = out[0].TS

@@ -10,9 +10,11 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/base/chunk"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/txn/commit"
 )
 
 // path is a way to commit a Job. docs/internals/transactions.md compares them.
@@ -21,9 +23,9 @@ type path byte
 const (
 	pathShared   path = 1 << iota // as a step of a commit that contended jobs share; see sharing.go
 	pathEntry                     // known operations in one log entry
-	pathDirect                    // known operations with intents; see direct.go
+	pathDirect                    // known operations with intents
 	pathLeader                    // a function in one log entry; see leader.go
-	pathSnapshot                  // a function with intents; see prewrite.go
+	pathSnapshot                  // a function with intents; see txcommit.go
 )
 
 var (
@@ -56,7 +58,7 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (Outcome, error) {
 	if out.Done {
 		c.stats.add(1, x.crossed, x.shared)
 	}
-	if j.Run == nil && c.sampleDue() && firstWrite(j.Ops) >= 0 {
+	if j.Run == nil && c.sampleDue() && op.FirstWrite(j.Ops) >= 0 {
 		c.o.Sample(targetKeys(j.Ops, j.Watches), sampleOneIn)
 	}
 	return out, err
@@ -69,7 +71,7 @@ func (c *Coordinator) newExecution(j *Job) execution {
 		x.keys = append(targetKeys(j.Ops, j.Watches), j.Keys...)
 	}
 	known := j.Run == nil
-	writes := !known || firstWrite(j.Ops) >= 0
+	writes := !known || op.FirstWrite(j.Ops) >= 0
 	simple := known && len(j.Ops) > 0 && c.withinLimits(j.Ops) && !slices.ContainsFunc(j.Ops, standalone)
 	x.declineUnless(pathShared, writes && j.Encode != nil && len(j.Watches) == 0 && c.sharing.serves())
 	x.declineUnless(pathEntry, simple && c.o.SingleEntry)
@@ -90,7 +92,7 @@ func standalone(o op.Op) bool { return op.Is(o, op.Standalone) }
 // transaction. Only a snapshot transaction enforces the limits, so others must not commit more just
 // because it is spread over many partitions. What fits into one log entry is always allowed.
 func (c *Coordinator) withinLimits(ops []op.Op) bool {
-	return len(ops) <= c.o.NamesMax && totalWeight(ops, op.Size) <= max(c.o.WorkingBytesMax, router.EntryBytesMax)
+	return len(ops) <= c.o.NamesMax && chunk.Weight(ops, op.Size) <= max(c.o.WorkingBytesMax, router.EntryBytesMax)
 }
 
 // choose returns the path of the next attempt.
@@ -121,7 +123,7 @@ func (x *execution) run(ctx context.Context) (Outcome, error) {
 			x.declined |= p
 		case err == errContendedKey:
 			x.declineUnless(pathShared, x.c.contended.Any(x.keys))
-		case errors.Is(err, errPreconditionFailed) && !errors.Is(err, ErrConflict):
+		case errors.Is(err, commit.ErrPreconditionFailed) && !errors.Is(err, ErrConflict):
 			return Outcome{Results: x.out.Results}, nil
 		case !errors.Is(err, ErrConflict) || err == ErrContended:
 			x.out.Done = x.out.Done && err == nil
@@ -189,7 +191,7 @@ func (x *execution) backOff(ctx context.Context) bool {
 func (x *execution) entry(ctx context.Context) error {
 	out := x.c.do(ctx, &op.Multi{Ops: x.job.Ops, Watches: x.job.Watches})
 	switch {
-	case parted(out):
+	case errors.Is(out.Err, router.ErrParted):
 		return errDeclined
 	case errors.Is(out.Err, errTooLarge), out.Err == nil && out.Status == op.TooLarge:
 		x.declined |= pathDirect
@@ -212,17 +214,17 @@ func (x *execution) direct(ctx context.Context, latches *latchSet) error {
 		x.c.contended.Add(met)
 		return errContendedKey
 	}
-	d, err := x.c.newDirect(ctx, ops, x.job.Watches, x.conflicts > 0)
+	txn, err := x.c.directTxn(ctx, x.conflicts > 0) // The conflict may have been a deadline that was estimated too early.
 	if err != nil {
 		return err
 	}
 	if latches != nil {
-		// Others get a conflict on these keys, so they cannot be waiting for this transaction.
-		d.id, d.send = latches.id, x.c.router.Do
+		txn.ID = latches.id
 	}
-	first := ops[firstWrite(ops)].Target().Key
-	err = d.run(slices.ContainsFunc(met, func(key []byte) bool { return bytes.Equal(key, first) }))
-	x.out = Outcome{Done: true, Results: d.results}
+	first := ops[op.FirstWrite(ops)].Target().Key
+	busy := slices.ContainsFunc(met, func(key []byte) bool { return bytes.Equal(key, first) })
+	res, err := x.c.driver.Direct(ctx, &commit.Known{Txn: txn, Ops: ops, Watches: x.job.Watches, Latched: latches != nil, BusyPrimary: busy})
+	x.out = Outcome{Done: true, Results: res.Results}
 	switch {
 	case errors.Is(err, ErrConflict):
 		x.noteConflict(x.keys, written, nil)
@@ -230,6 +232,17 @@ func (x *execution) direct(ctx context.Context, latches *latchSet) error {
 		return errDeclined
 	}
 	return err
+}
+
+// directTxn returns the ID and the time of a direct commit. Unless they must be fresh, it takes the ID from the stock
+// and estimates the current timestamp.
+func (c *Coordinator) directTxn(ctx context.Context, fresh bool) (commit.Txn, error) {
+	if fresh {
+		id, err := c.router.Now(ctx, 1)
+		return commit.Txn{ID: id, From: id, Timeout: c.o.Deadline}, err
+	}
+	id, _, err := c.ids.Stocked(ctx)
+	return commit.Txn{ID: id.TS, From: id.Now(), Timeout: c.o.Deadline}, err
 }
 
 func writtenKeys(ops []op.Op) [][]byte {

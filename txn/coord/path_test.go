@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
+	"kahuna/txn/commit/committest"
 )
 
 // The ends of the traces of parallel commits.
@@ -88,10 +88,8 @@ func TestWatchOnASnapshot(t *testing.T) {
 func validatedBy(run func(*scriptedRouter) error, want string) func(*scriptedRouter) error {
 	return func(s *scriptedRouter) error {
 		err := run(s)
-		s.mu.Lock()
-		defer s.mu.Unlock()
 		var got []string
-		for _, o := range s.sent {
+		for _, o := range committest.Sent[op.Op](s.Router) {
 			if since, ok := o.(*op.PrewriteSince); ok {
 				o = &since.Prewrite
 			}
@@ -210,7 +208,7 @@ func TestIntentsSignalContentionOfPipelines(t *testing.T) {
 		return func(s *scriptedRouter) error {
 			s.c.sharing.execute.Store(new(Executor))
 			s.c.pipelines.lastID.Store(7)
-			s.set("part(a,d)", meets(7))
+			s.Set("part(a,d)", meets(7))
 			ops := opsOf("a b d c")
 			_, err := s.c.commitPipelined(s.ctx, ops)
 			if got := s.c.Contended(new(Pipeline), ops); got != want || s.c.Contended(new(Pipeline), opsOf("a? b? d? c?")) {
@@ -268,10 +266,4 @@ func TestJoiningOfPipelinedCommands(t *testing.T) {
 		{"a partition is down for a run", run("a b d", false, "-+-"), outcomes{"set(a)": {down}}, nil, "set(a); txnread(b) txnread(d); set(b); reply"},
 		{"the oracle is down", run("a b d", false, "---"), outcomes{"set(a)": {down}, "now": {down}}, nil, "set(a); txnread(b) txnread(d); reply"},
 	})
-	p := part{multi: op.Multi{Ops: opsOf("a a? d?")}, index: []int{0, 2, 3}, provisional: 50}
-	results := []op.Result{{TS: 50}, {}, {TS: 50}, {TS: 49}}
-	p.commitTimestamps(results, 100)
-	if got := []op.Timestamp{results[0].TS, results[2].TS, results[3].TS}; !slices.Equal(got, []op.Timestamp{50, 97, 49}) {
-		t.Errorf("a write, a read of it and another read have the timestamps %d", got)
-	}
 }

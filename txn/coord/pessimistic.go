@@ -3,12 +3,16 @@ package coord
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
+	"kahuna/internal/base/chunk"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/txn/commit"
 )
 
 // lockSet holds the locks of a pessimistic transaction. They live only in the memory of the
@@ -59,7 +63,7 @@ func (l *lockSet) lockNames(ctx context.Context, names []op.Name, snap op.Timest
 	if l.full() {
 		return snap, nil
 	}
-	for _, part := range byPartition(names, l.t.c.router.Partition) {
+	for _, part := range chunk.ByID(names, l.t.c.router.Partition) {
 		for batch := range slices.Chunk(part, lockBatchSize) {
 			if err := l.acquire(ctx, op.PessimisticLock{Names: batch}); err != nil {
 				return 0, err
@@ -76,7 +80,7 @@ func (l *lockSet) lockRange(ctx context.Context, s op.ScannedRange) error {
 		return nil
 	}
 	t := l.t
-	for _, cut := range t.splitRange(s) {
+	for _, cut := range commit.SplitRange(t.c.router.State(), s) {
 		if err := l.acquire(ctx, op.PessimisticLock{Scans: []op.ScannedRange{cut}}); err != nil {
 			return err
 		}
@@ -122,7 +126,7 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 		ask := o
 		out := l.t.c.do(ctx, &ask)
 		switch {
-		case parted(out):
+		case errors.Is(out.Err, router.ErrParted):
 			return nil // continue without these locks, at the risk of a conflict
 		case out.Err != nil:
 			return out.Err
@@ -156,7 +160,7 @@ func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 	if at <= t.snap {
 		return nil
 	}
-	if err := t.validateAt(ctx, t.set.reads(), at, true); err != nil {
+	if err := t.c.driver.Validate(ctx, t.start, new(t.readSet(t.set.reads())), at, true); err != nil {
 		return err
 	}
 	t.snap = at

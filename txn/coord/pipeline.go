@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/txn/commit"
 )
 
 // Pipeline is the state of one connection's pipelined commands, which take effect in the order sent
@@ -138,7 +139,7 @@ func (c *Coordinator) planOps(p *Pipeline, ops []op.Op) []op.Op {
 // Contended reports whether a pipeline's operations should run as steps, so that they share commits with the
 // other nodes that contend for their keys.
 func (c *Coordinator) Contended(p *Pipeline, ops []op.Op) bool {
-	first := firstWrite(ops)
+	first := op.FirstWrite(ops)
 	return first >= 0 && c.contended.Active() && c.sharing.serves() && c.contended.Any(writtenKeys(c.planOps(p, ops[first:])))
 }
 
@@ -161,7 +162,7 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op
 			return out
 		case errors.Is(err, errNoTimestamp):
 			p.markDown(fsm.Meta, err)
-		case errors.Is(err, router.ErrClusterDown), errors.Is(err, errNotPrepared), errors.Is(err, errAborted):
+		case errors.Is(err, router.ErrClusterDown), errors.Is(err, commit.ErrNotPrepared), errors.Is(err, commit.ErrAborted):
 			c.findDown(ctx, p, ops)
 		}
 	}

@@ -6,8 +6,10 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"kahuna/internal/base/chunk"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/txn/commit"
 	"kahuna/txn/contention"
 )
 
@@ -51,10 +53,10 @@ func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op) ([]op.Result, e
 		waiting, cancel := context.WithTimeout(ctx, pipelineTimeout)
 		defer cancel()
 		if q.c.outage.suspected() && len(q.c.probe(waiting, targets(ops))) > 0 {
-			return nil, errNotPrepared
+			return nil, commit.ErrNotPrepared
 		}
 		p := &queuedPipeline{ops: ops}
-		weight := batchWeight(len(ops), totalWeight(ops, op.Size))
+		weight := batchWeight(len(ops), chunk.Weight(ops, op.Size))
 		err := q.queue.Do(waiting, &contention.Item[*queuedPipeline]{Value: p, Keys: [][]byte{anyPipeline}, Weight: weight})
 		if !errors.Is(err, contention.ErrNotRun) {
 			return p.results, err
@@ -88,54 +90,21 @@ func (q *pipelineQueue) run(batch []*contention.Item[*queuedPipeline]) {
 func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Result, error) {
 	brief, cancel := context.WithTimeout(ctx, pipelineTimeout)
 	defer cancel()
-	d, err := c.newDirect(brief, ops, nil, false)
+	txn, err := c.directTxn(brief, false)
 	if err != nil {
 		return nil, errNoTimestamp
 	}
-	for i := range d.parts {
-		d.parts[i].markPipelined(len(ops))
-	}
-	d.ctx = ctx
 	// The intents of the commit before this one may just be unresolved. Any others mean contention.
-	previous := op.TxnID(c.pipelines.lastID.Swap(uint64(d.id)))
+	previous := op.TxnID(c.pipelines.lastID.Swap(uint64(txn.ID)))
 	contended := func(out op.Outcome) bool {
 		return out.Status == op.Conflict || out.Intent != nil && out.Intent.Txn != previous
 	}
-	d.send = func(_ context.Context, parts []op.Op) []op.Outcome {
-		out := c.router.Try(brief, parts)
-		if slices.ContainsFunc(out, contended) {
-			c.contended.Add(writtenKeys(ops))
-		}
-		return out
+	res, err := c.driver.Pipelined(ctx, txn, ops, pipelineTimeout)
+	if slices.ContainsFunc(res.Point, contended) {
+		c.contended.Add(writtenKeys(ops))
 	}
-	d.abortWait = pipelineTimeout // The commands run again at once, and must not meet the intents.
-	at, err := d.parallel(len(ops))
 	if err != nil {
 		return nil, err
 	}
-	for i := range d.parts {
-		d.parts[i].commitTimestamps(d.results, at)
-	}
-	return d.results, nil
-}
-
-// markPipelined appends the op.Pipeline for a pipeline of count commands.
-func (p *part) markPipelined(count int) {
-	behind := make([]uint32, len(p.index))
-	for k, i := range p.index {
-		behind[k] = uint32(count - 1 - i)
-	}
-	p.multi.Ops = append(p.multi.Ops, &op.Pipeline{Name: p.multi.Ops[0].Target(), Behind: behind})
-}
-
-// commitTimestamps replaces the provisional timestamps in the results of the part's reads. at is the
-// commit timestamp.
-func (p *part) commitTimestamps(results []op.Result, at op.Timestamp) {
-	for k, i := range p.index {
-		o, res := p.multi.Ops[k], &results[i]
-		if o.ReadOnly() && o.Target().Space == op.SpaceKey && res.TS >= p.provisional {
-			writer := p.index[res.TS-p.provisional]
-			res.TS = at - op.Timestamp(len(results)-1-writer)
-		}
-	}
+	return res.Results, nil
 }

@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/txn/commit"
 )
 
 // receipt identifies the record by which a message of shared jobs takes effect at most once.
@@ -36,6 +37,8 @@ const (
 	// receiptMargin is the least lifetime that must remain. A message that is about to expire would make the
 	// other messages of its commit conflict.
 	receiptMargin = 30 * time.Second
+	// receiptPause is the time between attempts to read or write the record of a lost message.
+	receiptPause = 20 * time.Millisecond
 	// receiptKeyTries limits the search for a key in one of the message's partitions.
 	receiptKeyTries = 1 << 12
 )
@@ -100,7 +103,7 @@ func (t *tx) checkReceipt(ctx context.Context, r receipt) error {
 	t.set.beginStep()
 	_, barred, err := t.readReceipt(ctx, r)
 	if barred {
-		err = errCommitInDoubt // A sender that still waits must read the record.
+		err = commit.ErrInDoubt // A sender that still waits must read the record.
 	}
 	if err != nil {
 		t.set.undoStep(true)
@@ -111,7 +114,7 @@ func (t *tx) checkReceipt(ctx context.Context, r receipt) error {
 // cancelReceipt determines the outcome of a message whose response was lost. The result is that of
 // sharing.receive, and the only error is partition.ErrUncertain.
 func (c *Coordinator) cancelReceipt(r receipt) (res op.Result, err error) {
-	ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx, backgroundTimeout)
 	defer cancel()
 	job := &Job{Run: func(d Doer) error {
 		t := d.(*tx)
@@ -129,7 +132,7 @@ func (c *Coordinator) cancelReceipt(r receipt) (res op.Result, err error) {
 		if _, err = x.run(ctx); err == nil {
 			return res, nil
 		}
-		if err == errReceiptExpired || time.Now().After(until) || !clock.Pause(ctx, resolvePause) {
+		if err == errReceiptExpired || time.Now().After(until) || !clock.Pause(ctx, receiptPause) {
 			return op.Result{}, partition.ErrUncertain
 		}
 	}

@@ -8,11 +8,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/chunk"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/txn/commit"
 	"kahuna/txn/contention"
 )
 
@@ -125,7 +127,7 @@ func (x *execution) share(ctx context.Context) error {
 func isKey(key []byte) bool { return len(key) > 0 }
 
 func (m *member) weight() int {
-	return batchWeight(int(m.count), len(m.steps)+totalWeight(m.keys, func(key []byte) int { return len(key) }))
+	return batchWeight(int(m.count), len(m.steps)+chunk.Weight(m.keys, func(key []byte) int { return len(key) }))
 }
 
 // stayContended keeps the keys of a job contended after it has met another in a queue. Pipelines overlap on
@@ -203,17 +205,17 @@ func (s *sharing) ship(m *message) error {
 	if c.router.Version().Get() < op.V4 || c.o.Shipper.LeadsMeta() {
 		return errDeclined
 	}
-	_, now, err := c.directID(c.ctx, false)
+	stocked, _, err := c.ids.Stocked(c.ctx)
 	if err != nil {
 		return err
 	}
 	res, err := c.o.Shipper.ShipToMeta(c.ctx, func(id op.RequestID) []byte {
-		m.receipt = c.newReceipt(id, now, m.keys())
+		m.receipt = c.newReceipt(id, stocked.Now(), m.keys())
 		return codec.Append(nil, m)
 	}, func(op.RequestID) (op.Result, error) { return c.cancelReceipt(m.receipt) })
 	switch {
 	case errors.Is(err, partition.ErrUncertain):
-		return errCommitInDoubt
+		return commit.ErrInDoubt
 	case res.Status == op.Conflict:
 		return ErrContended
 	case err != nil || !res.Done:
@@ -221,7 +223,7 @@ func (s *sharing) ship(m *message) error {
 	}
 	replies, err := codec.Decode[[]memberReply](res.Value)
 	if err != nil || len(replies) != len(m.members) {
-		return errRepliesLost
+		return commit.ErrRepliesLost
 	}
 	for i := range replies {
 		m.members[i].reply = replies[i]
@@ -250,7 +252,7 @@ func (s *sharing) receive(ctx context.Context, id op.RequestID, body []byte) (op
 
 // enqueue runs a message on this node. Any error but router.ErrUncertain means that nothing was changed.
 func (s *sharing) enqueue(ctx context.Context, m *message) error {
-	it := &contention.Item[*message]{Value: m, Keys: m.keys(), Weight: totalWeight(m.members, (*member).weight)}
+	it := &contention.Item[*message]{Value: m, Keys: m.keys(), Weight: chunk.Weight(m.members, (*member).weight)}
 	if slices.ContainsFunc(m.members, func(b *member) bool { return b.pipeline }) {
 		it.Keys = append(it.Keys, anyPipeline)
 	}

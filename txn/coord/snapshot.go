@@ -45,7 +45,7 @@ type snapshot struct {
 
 // Do reads at the snapshot's timestamp, and refuses writes.
 func (s *snapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	if firstWrite(ops) >= 0 {
+	if op.FirstWrite(ops) >= 0 {
 		return slices.Repeat([]op.Outcome{{Err: ErrReadOnly}}, len(ops))
 	}
 	for {

@@ -28,15 +28,14 @@ func statusOf(record *op.TxnState) Status { return Status{record.Status, record.
 // died or restarted, or is unreachable, and then its COMMIT finds the record and fails. Such a
 // transaction is reported as unknown once it is older than the minimum record retention.
 func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, error) {
-	r := txnRecord{c: c, id: start, primary: op.TxnPrimary(start)}
 	local := c.txns.lookup(start)
 	if local.State == op.TxnCommitted && !local.wrote {
-		return r.recordCommitted(ctx, local.Status)
+		return c.recordCommitted(ctx, start, local.Status)
 	}
 	if local.State != 0 {
 		return local.Status, nil
 	}
-	out := c.do(ctx, &op.TxnRead{Txn: start, Primary: r.primary})
+	out := c.do(ctx, &op.TxnRead{Txn: start, Primary: op.TxnPrimary(start)})
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
@@ -45,7 +44,7 @@ func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, e
 		return Status{}, err
 	}
 	if !out.Found {
-		s := r.withoutRecord(now)
+		s := c.withoutRecord(start, now)
 		if s.State == 0 || c.o.RemoteStatus == nil {
 			return s, nil
 		}
@@ -55,14 +54,14 @@ func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, e
 		case err == nil && remote.State == 0 && now > start.Add(gc.MinRecordRetention.Milliseconds()):
 			return Status{}, nil // a node with a shorter retention may have deleted its record
 		case err == nil && remote.State == 0:
-			return r.decide(ctx)
+			return c.decide(ctx, start)
 		case err == nil && remote.State == op.TxnCommitted:
-			return r.recordCommitted(ctx, remote)
+			return c.recordCommitted(ctx, start, remote)
 		}
 		return cmp.Or(remote, Status{State: op.TxnPending}), nil
 	}
 	if out.Txn.Status == op.TxnPending && now > out.Txn.Deadline {
-		return r.decide(ctx)
+		return c.decide(ctx, start)
 	}
 	return statusOf(out.Txn), nil
 }
@@ -79,41 +78,41 @@ func (c *Coordinator) lastDeadline(start op.Timestamp) op.Timestamp {
 // recordCommitted writes a committed record for a transaction that had no writes, and whose outcome
 // only its node knows. The answer then survives that node. A node that could not reach it may have
 // aborted the transaction first.
-func (r txnRecord) recordCommitted(ctx context.Context, s Status) (Status, error) {
-	now, err := r.c.router.Now(ctx, 1)
-	if err != nil || r.withoutRecord(now).State == 0 {
+func (c *Coordinator) recordCommitted(ctx context.Context, start op.TxnID, s Status) (Status, error) {
+	now, err := c.router.Now(ctx, 1)
+	if err != nil || c.withoutRecord(start, now).State == 0 {
 		return s, err // too old: other nodes report it as unknown
 	}
 	// The prewrite has no writes, so it can use now as its snapshot; the ID may be below the safe
 	// point.
-	record := op.Prewrite{Txn: r.id, Primary: r.primary, AtPrimary: true, Deadline: now.Add(r.c.o.Deadline.Milliseconds())}
-	out := r.c.do(ctx, &op.PrewriteSince{Prewrite: record, Snapshot: now})
+	record := op.Prewrite{Txn: start, Primary: op.TxnPrimary(start), AtPrimary: true, Deadline: now.Add(c.o.Deadline.Milliseconds())}
+	out := c.do(ctx, &op.PrewriteSince{Prewrite: record, Snapshot: now})
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
-	out = r.c.do(ctx, &op.CommitRecord{Txn: r.id, Primary: r.primary, At: s.At})
+	out = c.do(ctx, &op.CommitRecord{Txn: start, Primary: op.TxnPrimary(start), At: s.At})
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
-	return r.decide(ctx)
+	return c.decide(ctx, start)
 }
 
 // decide returns the state in the record, after aborting the transaction if it has no record or is
 // overdue.
-func (r txnRecord) decide(ctx context.Context) (Status, error) {
-	state, err := r.push(ctx, ifOverdue)
-	if err != nil {
-		return Status{}, err
+func (c *Coordinator) decide(ctx context.Context, start op.TxnID) (Status, error) {
+	out := c.do(ctx, &op.PushTxn{Txn: start, Primary: op.TxnPrimary(start)})
+	if out.Err != nil {
+		return Status{}, out.Err
 	}
-	return statusOf(state), nil
+	return statusOf(out.Txn), nil
 }
 
 // withoutRecord infers the state of a transaction without a record from its age.
-func (r txnRecord) withoutRecord(now op.Timestamp) Status {
+func (c *Coordinator) withoutRecord(start op.TxnID, now op.Timestamp) Status {
 	switch {
-	case r.id == 0 || r.id > now || now > r.id.Add(r.c.o.RecordsKept.Milliseconds()):
+	case start == 0 || start > now || now > start.Add(c.o.RecordsKept.Milliseconds()):
 		return Status{}
-	case now <= r.c.lastDeadline(r.id):
+	case now <= c.lastDeadline(start):
 		return Status{State: op.TxnPending}
 	}
 	return aborted

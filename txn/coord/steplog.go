@@ -94,14 +94,6 @@ func (l *stepLog) seal(s *workingSet) {
 	s.beginStep()
 }
 
-// timestamps returns the number of timestamps that the commit of a transaction needs. l may be nil.
-func (l *stepLog) timestamps() int {
-	if l == nil {
-		return 1
-	}
-	return len(l.steps)
-}
-
 // effects adds the writes to o, and returns the versions that they create.
 func (l *stepLog) effects(o *op.Effects, now op.Timestamp) (records []mvcc.Record) {
 	for _, writes := range l.steps {

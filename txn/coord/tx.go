@@ -349,3 +349,20 @@ func (t *tx) readVersions(ctx context.Context, at op.Timestamp, ids []op.Name) (
 	}
 	return out, nil
 }
+
+// versionChecks returns the reads whose results checkVersion compares with the versions seen.
+func versionChecks(seen []op.ReadVersion) []op.Op {
+	ops := make([]op.Op, len(seen))
+	for i := range seen {
+		ops[i] = &op.Version{Name: seen[i].Name}
+	}
+	return ops
+}
+
+// checkVersion returns ErrConflict unless the result of an op.Version is the version seen.
+func checkVersion(seen op.ReadVersion, r *op.Result) error {
+	if r.Status != op.OK || r.TS != seen.TS || r.Found != seen.Live {
+		return ErrConflict
+	}
+	return nil
+}

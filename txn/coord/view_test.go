@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
+	"kahuna/txn/commit/committest"
 	"kahuna/txn/contention"
 )
 
@@ -28,12 +29,12 @@ func TestViewOfEarlierSteps(t *testing.T) {
 		_, _ = v.Put(a, mvcc.Record{Type: op.TypeString, ExpireAt: 99, Editable: true})
 		_, _ = v.Put(idem, mvcc.Record{Type: op.TypeString})
 		r, _, _ := v.Get(a)
-		expect("a step's own write must be editable and pending, and may expire", r.Editable && v.Pending(a).Rev == 1 && !t.set.expiresBy(99))
+		expect("a step's own write must be editable and pending, and may expire", r.Editable && v.Pending(a).Rev == 1 && t.set.firstExpiry() == 0)
 		log.seal(&t.set)
 
 		r, live, _ := v.Get(a)
 		expect("an earlier step's write must be neither editable nor pending", live && !r.Editable && v.Pending(a).Rev == 0)
-		expect("it must be live at the commit", t.set.expiresBy(99) && !t.set.expiresBy(98))
+		expect("it must be live at the commit", t.set.firstExpiry() == 99)
 		r, _ = v.Put(a, mvcc.Record{Type: op.TypeString})
 		expect("a later write must have the next revision", r.Rev == 2 && v.Pending(a).Rev == 2)
 		_, _ = v.Delete(idem)
@@ -45,7 +46,7 @@ func TestViewOfEarlierSteps(t *testing.T) {
 		_, _ = v.Delete(temporary)
 		_ = v.PutExpiry(temporary, 5)
 		log.seal(&t.set)
-		expect("a record that one step creates and deletes must leave nothing", log.writes == 4 && log.timestamps() == 2 && t.set.writes == 2)
+		expect("a record that one step creates and deletes must leave nothing", log.writes == 4 && len(log.steps) == 2 && t.set.writes == 2)
 		_, _, _ = v.Get(namesOf("b")[0])
 		expect("only a is a written key", fmt.Sprintf("%s", t.set.writtenKeys()) == "[a]")
 	}), nil, nil, "read(a); read(d); read(b); reply"}})
@@ -87,11 +88,13 @@ func TestValidationOfRanges(t *testing.T) {
 			_ = t.set.recordScan(op.ScannedRange{Space: op.SpaceKey, Prefix: []byte(prefix)}, nil)
 		}
 		t.snap++
-		ops := t.validationOps(nil, t.snap+1)
-		if since, ok := ops[0].(*op.ValidateReadsSince); len(ops) != 4 || !ok || since.Snapshot != t.snap {
+		read := t.snap
+		_ = t.advanceSnapshot(s.ctx, read+1)
+		ops := committest.Sent[op.Op](s.Router)
+		if since, ok := ops[0].(*op.ValidateReadsSince); len(ops) != 4 || !ok || since.Snapshot != read {
 			s.t.Errorf("two ranges in two partitions are validated by %d operations like %+v", len(ops), ops[0])
 		}
-	}), nil, nil, "reply"}})
+	}), nil, nil, "validatereadssince(); reply"}})
 }
 
 // Only an operation that changes its key adds a keyspace event.
@@ -225,7 +228,7 @@ func TestDeadlinesOfATransaction(t *testing.T) {
 	const at = op.Timestamp(1 << 40)
 	endsAt := func(use func(s *scriptedRouter, t *tx) op.Timestamp) func(*scriptedRouter) error {
 		return inTx(func(s *scriptedRouter, t *tx) {
-			if end := use(s, t); !t.set.expiresBy(end) || t.set.expiresBy(end-1) {
+			if end := use(s, t); t.set.firstExpiry() != end {
 				s.t.Errorf("the transaction must commit before %d, and not before %d", t.set.firstExpiry(), end)
 			}
 		})
@@ -253,8 +256,8 @@ func TestTimestampOfAStagedCopy(t *testing.T) {
 		if first, second := v.NewGeneration(), v.NewGeneration(); first == second {
 			s.t.Errorf("two collections get the generation %d", first)
 		}
-		if err := v.Stage(&op.StagePages{Key: []byte("a")}); err != nil || t.set.pages.stagedAt != s.last {
-			s.t.Errorf("the copy is at %d and not at %d: %v", t.set.pages.stagedAt, s.last, err)
+		if err := v.Stage(&op.StagePages{Key: []byte("a")}); err != nil || t.set.pages.stagedAt != s.Last {
+			s.t.Errorf("the copy is at %d and not at %d: %v", t.set.pages.stagedAt, s.Last, err)
 		}
 		const staged = 1 << 55
 		t.set.pages.stagedAt = mvcc.Latest // The trace shows reads at this timestamp.

@@ -257,13 +257,6 @@ func (s *workingSet) writtenKeys() (keys [][]byte) {
 	return keys
 }
 
-// expiresBy reports whether something that the transaction read expires at or before the commit
-// timestamp.
-func (s *workingSet) expiresBy(commit op.Timestamp) bool {
-	at := s.firstExpiry()
-	return at > 0 && at <= commit
-}
-
 // firstExpiry returns the first timestamp at which something that the transaction read expires, or 0.
 func (s *workingSet) firstExpiry() op.Timestamp {
 	first := s.earliestExpiry

@@ -112,5 +112,5 @@ type closeResponse struct {
 }
 
 func readOnly(ops []op.Op) bool {
-	return !slices.ContainsFunc(ops, func(o op.Op) bool { return !o.ReadOnly() })
+	return op.FirstWrite(ops) < 0
 }

@@ -1,5 +1,5 @@
 // Package trap stops a node in a chosen phase of a commit across partitions, and counts shared commits. It
-// adds hooks to txn/coord through a build overlay, so the product's source is untouched.
+// adds hooks to txn/commit and txn/coord through a build overlay, so the product's source is untouched.
 //
 // A trap is a file in a directory that all nodes of a cluster see. A coordinator that reaches the phase renames
 // the file and stops its process with SIGSTOP. Only one rename can succeed, so a trap stops one node.
@@ -72,22 +72,21 @@ func (d Dir) SharedCommits() int {
 	return int(info.Size())
 }
 
-// hooks are the statements that the overlay puts at the start of methods in txn/coord.
+// hooks are the statements that the overlay puts at the start of methods below txn.
 var hooks = []struct{ file, method, statement string }{
-	{"commit.go", "(m *commit) decide", "trapDecide(m, ops)"},
-	{"commit.go", "(m *commit) end", "trapEnd(m, err)"},
-	{"commit.go", "(m *commit) finish", "trapFinish(ctx, m, outcome)"},
-	{"sharing.go", "(s *sharing) runMessage", "trapNoteMessage(t, m)"},
+	{"commit/attempt.go", "(a *attempt) decide", "trapDecide(a, ops)"},
+	{"commit/attempt.go", "(a *attempt) end", "trapEnd(a, err)"},
+	{"commit/attempt.go", "(a *attempt) finish", "trapFinish(a, at)"},
+	{"coord/sharing.go", "(s *sharing) runMessage", "commit.TrapNoteMessage(t.start, len(m.members), m.receipt.key != nil)"},
 }
 
 // response matches the statement by which a node responds to a message that it has committed.
 var response = regexp.MustCompile(`return op\.Result\{Done: true, Value: m\.encodeReplies\(\)\}`)
 
-// inCoord is added to package coord.
-const inCoord = `package coord
+// inCommit is added to package commit.
+const inCommit = `package commit
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -115,9 +114,9 @@ func trapShareOf(id op.TxnID) trapShare {
 	return share
 }
 
-func trapNoteMessage(t *tx, m *message) {
-	share := trapShareOf(t.start)
-	trapJobs.Store(t.start, trapShare{share.jobs + len(m.members), share.shipped || m.receipt.key != nil})
+func TrapNoteMessage(id op.TxnID, jobs int, shipped bool) {
+	share := trapShareOf(id)
+	trapJobs.Store(id, trapShare{share.jobs + jobs, share.shipped || shipped})
 }
 
 // trapCaught reports whether this node has taken a trap of the phase.
@@ -131,7 +130,7 @@ func trapStop() {
 	select {}
 }
 
-func trapDecide(m *commit, ops []op.Op) {
+func trapDecide(m *attempt, ops []op.Op) {
 	if !trapCaught("` + string(BeforeCommitPoint) + `", trapShareOf(m.id).shipped) {
 		return
 	}
@@ -142,7 +141,7 @@ func trapDecide(m *commit, ops []op.Op) {
 	trapStop()
 }
 
-func trapEnd(m *commit, err error) {
+func trapEnd(m *attempt, err error) {
 	share := trapShareOf(m.id)
 	if err == nil && share.shipped && share.jobs > 1 && trapNode != "" {
 		f, err := os.OpenFile(filepath.Join(filepath.Dir(trapNode), "` + sharedFile + `"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
@@ -156,16 +155,16 @@ func trapEnd(m *commit, err error) {
 	}
 }
 
-func trapFinish(ctx context.Context, m *commit, outcome Status) {
+func trapFinish(m *attempt, at op.Timestamp) {
 	shipped := trapShareOf(m.id).shipped
 	trapJobs.Delete(m.id)
-	if outcome != aborted && len(m.names) > 1 && trapCaught("` + string(DuringResolution) + `", shipped) {
-		m.resolveNames(ctx, m.names[:len(m.names)/2], outcome)
+	if at != aborted && len(m.names) > 1 && trapCaught("` + string(DuringResolution) + `", shipped) {
+		m.resolveNames(m.d.running.Context(), m.names[:len(m.names)/2], at)
 		trapStop()
 	}
 }
 
-func trapRespond() {
+func TrapRespond() {
 	if trapCaught("` + string(BeforeResponse) + `", true) {
 		trapStop()
 	}
@@ -174,11 +173,11 @@ func trapRespond() {
 
 // Overlay returns the contents of the files that add the hooks to the module at root, by their absolute paths.
 func Overlay(root string) (map[string]string, error) {
-	dir, err := filepath.Abs(filepath.Join(root, "txn", "coord"))
+	dir, err := filepath.Abs(filepath.Join(root, "txn"))
 	if err != nil {
 		return nil, err
 	}
-	files := map[string]string{filepath.Join(dir, "zz_traps.go"): inCoord}
+	files := map[string]string{filepath.Join(dir, "commit", "zz_traps.go"): inCommit}
 	patch := func(file string, anchor *regexp.Regexp, replacement string) error {
 		path := filepath.Join(dir, file)
 		if files[path] == "" {
@@ -201,5 +200,5 @@ func Overlay(root string) (map[string]string, error) {
 			return nil, err
 		}
 	}
-	return files, patch("sharing.go", response, "trapRespond(); $0")
+	return files, patch("coord/sharing.go", response, "commit.TrapRespond(); $0")
 }

@@ -10,7 +10,7 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 )
 
-// The hooks depend on the source text of txn/coord, and no other test builds with them.
+// The hooks depend on the source text of txn/commit and txn/coord, and no other test builds with them.
 func TestHooksCompile(t *testing.T) {
 	files, err := Overlay(filepath.Join("..", "..", ".."))
 	if err != nil {

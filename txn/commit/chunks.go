@@ -1,15 +1,16 @@
-package coord
+package commit
 
 import (
 	"iter"
 	"time"
 
+	"kahuna/internal/base/chunk"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
 )
 
-// A transaction may be larger than a log entry. The coordinator sends its prewrites, validations
+// A transaction may be larger than a log entry. The driver sends its prewrites, validations
 // and resolutions in chunks, one chunk after the other. A chunk would fit into one entry even if
 // all its names were in one partition, so the limits of a transaction do not depend on the layout.
 // A chunk of writes or resolutions has at most about 500 names, because the other writes of a
@@ -44,45 +45,7 @@ func writeWeight(w *op.Write, primary op.Name) int {
 	return len(w.Value) + len(w.Events) + 6*nameWeight(w.Name) + 2*nameWeight(primary) + 1<<10
 }
 
-// chunks splits all into consecutive parts that weigh at most limit, or have one element.
-func chunks[T any](all []T, limit int, weight func(T) int) iter.Seq[[]T] {
-	return func(yield func([]T) bool) {
-		for len(all) > 0 {
-			n, sum := 1, weight(all[0])
-			for ; n < len(all); n++ {
-				sum += weight(all[n])
-				if sum > limit {
-					break
-				}
-			}
-			if !yield(all[:n:n]) {
-				return
-			}
-			all = all[n:]
-		}
-	}
-}
-
-func totalWeight[T any](all []T, weight func(T) int) (sum int) {
-	for _, v := range all {
-		sum += weight(v)
-	}
-	return sum
-}
-
-// byPartition divides elements by their partition. It keeps their order, and orders the parts by their
-// first element.
-func byPartition[T any](all []T, of func(T) uint32) (parts [][]T) {
-	at := map[uint32]int{}
-	for _, v := range all {
-		id := of(v)
-		i, ok := at[id]
-		if !ok {
-			i = len(parts)
-			at[id] = i
-			parts = append(parts, nil)
-		}
-		parts[i] = append(parts[i], v)
-	}
-	return parts
+// ChunkNames splits names into chunks whose operations fit into one log entry.
+func ChunkNames(names []op.Name) iter.Seq[[]op.Name] {
+	return chunk.ByWeight(names, namesChunkBytes, nameWeight)
 }

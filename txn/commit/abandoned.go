@@ -1,8 +1,7 @@
-package coord
+package commit
 
 import (
 	"context"
-	"time"
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/gc"
@@ -10,17 +9,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// abandonedInterval is the time between searches for abandoned transactions.
-const abandonedInterval = 5 * time.Second
-
-// finishAbandoned finishes the transactions whose coordinators have died.
-func (c *Coordinator) finishAbandoned(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
-	abandoned, err := c.o.Abandoned(ctx)
-	if err == nil { // Otherwise the oracle is unavailable, or the store has failed and reports that itself.
-		taskgroup.Each(mergeIntents(abandoned), finishConcurrency, c.finish)
-	}
+// FinishAbandoned finishes transactions whose coordinators appear to be gone.
+func (d *Driver) FinishAbandoned(abandoned []gc.Transaction) {
+	taskgroup.Each(mergeIntents(abandoned), finishConcurrency, d.finish)
 }
 
 // finishConcurrency is how many transactions are finished concurrently. One that needs a partition
@@ -45,44 +36,48 @@ func mergeIntents(abandoned []gc.Transaction) (merged []gc.Transaction) {
 }
 
 // finish resolves a transaction according to its record, or aborts it if it has none.
-func (c *Coordinator) finish(t gc.Transaction) {
-	ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
+func (d *Driver) finish(t gc.Transaction) {
+	ctx, cancel := context.WithTimeout(d.running.Context(), resolveTimeout)
 	defer cancel()
 	if t.State.Status == op.TxnPrepared {
-		c.deletePart(ctx, t)
+		d.deletePart(ctx, t)
 		return
 	}
-	r := txnRecord{c: c, id: t.ID, primary: t.Primary}
+	r := record{d: d, id: t.ID, primary: t.Primary}
 	state, err := r.push(ctx, ifOverdue)
 	if err == nil && state.Status == op.TxnStaging {
-		state, err = router.RecoverStaging(ctx, c.router, t.ID, state)
+		state, err = router.RecoverStaging(ctx, d.router, t.ID, state)
 	}
 	if err != nil || state == nil || !state.Status.Final() {
 		return
 	}
 	r.names = state.Names
+	at := state.At
+	if state.Status == op.TxnAborted {
+		at = aborted
+	}
 	if t.State.Status != 0 {
 		anchors := state.Anchors
 		if len(anchors) == 0 {
 			anchors = []op.Name{t.Primary}
 		}
-		if r.resolve(ctx, statusOf(state)) {
+		if r.resolve(ctx, at) {
 			r.deleteRecords(ctx, anchors)
 		}
 		return
 	}
 	// The record stays until it is abandoned itself. Until then it rejects prewrites that are
 	// still in flight, and the coordinator can learn the outcome from it.
-	if state.Status == op.TxnAborted {
+	if at == aborted {
 		r.resolveNames(ctx, t.State.Names, aborted) // An aborted record need not list them.
 	}
-	r.resolve(ctx, statusOf(state))
+	r.resolve(ctx, at)
 }
 
 // deletePart deletes the abandoned record of a part, unless the primary's record still depends on it.
-func (c *Coordinator) deletePart(ctx context.Context, t gc.Transaction) {
-	records, _, err := router.ReadParts(ctx, c.router, t.ID, t.State.Anchors)
+func (d *Driver) deletePart(ctx context.Context, t gc.Transaction) {
+	records, _, err := router.ReadParts(ctx, d.router, t.ID, t.State.Anchors)
 	if err == nil && (records[0] == nil || records[0].Status.Final()) {
-		c.do(ctx, &op.DeleteRecord{Txn: t.ID, Primary: t.Primary})
+		d.do(ctx, &op.DeleteRecord{Txn: t.ID, Primary: t.Primary})
 	}
 }

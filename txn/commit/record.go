@@ -1,19 +1,20 @@
-package coord
+package commit
 
 import (
 	"context"
 	"time"
 
+	"kahuna/internal/base/chunk"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
 
-// txnRecord addresses the record of a transaction and the intents that depend on it. A commit ends
+// record addresses the record of a transaction and the intents that depend on it. A commit ends
 // through it, and so does the recovery of abandoned transactions.
-type txnRecord struct {
-	c       *Coordinator
+type record struct {
+	d       *Driver
 	id      op.TxnID
 	primary op.Name
 	names   []op.Name // the names with intents, or op.UnlistedIntents
@@ -28,8 +29,8 @@ const (
 )
 
 // push returns the state in the record. It first aborts a transaction that has no record.
-func (r txnRecord) push(ctx context.Context, abort bool) (*op.TxnState, error) {
-	out := r.c.do(ctx, &op.PushTxn{Txn: r.id, Primary: r.primary, Abort: abort})
+func (r record) push(ctx context.Context, abort bool) (*op.TxnState, error) {
+	out := r.d.do(ctx, &op.PushTxn{Txn: r.id, Primary: r.primary, Abort: abort})
 	return out.Txn, out.Err
 }
 
@@ -38,7 +39,7 @@ func (r txnRecord) push(ctx context.Context, abort bool) (*op.TxnState, error) {
 const deletionInterval = 100 * time.Millisecond
 
 // deleteRecords deletes the records at the anchors when the current period ends. All intents must have been resolved.
-func (r txnRecord) deleteRecords(ctx context.Context, anchors []op.Name) {
+func (r record) deleteRecords(ctx context.Context, anchors []op.Name) {
 	if len(anchors) == 0 || !clock.Pause(ctx, deletionInterval-time.Duration(time.Now().UnixNano())%deletionInterval) {
 		return
 	}
@@ -46,22 +47,25 @@ func (r txnRecord) deleteRecords(ctx context.Context, anchors []op.Name) {
 	for i, anchor := range anchors {
 		ops[i] = &op.DeleteRecord{Txn: r.id, Primary: anchor}
 	}
-	r.c.router.Do(ctx, ops)
+	r.d.router.Do(ctx, ops)
 }
 
-// resolve resolves all intents. It retries until ctx ends, and reports whether it finished.
-func (r txnRecord) resolve(ctx context.Context, end Status) bool {
+// aborted stands for the commit timestamp of a transaction that has none.
+const aborted op.Timestamp = 0
+
+// resolve resolves all intents at a commit timestamp. It retries until ctx ends, and reports whether it finished.
+func (r record) resolve(ctx context.Context, at op.Timestamp) bool {
 	if op.Unlisted(r.names) {
-		return r.resolveUnlisted(ctx, end)
+		return r.resolveUnlisted(ctx, at)
 	}
-	return r.resolveNames(ctx, r.names, end)
+	return r.resolveNames(ctx, r.names, at)
 }
 
 // resolveNames is resolve for a list of names.
-func (r txnRecord) resolveNames(ctx context.Context, names []op.Name, end Status) bool {
+func (r record) resolveNames(ctx context.Context, names []op.Name, at op.Timestamp) bool {
 	weight := func(n op.Name) int { return max(nameWeight(n), namesChunkBytes/router.ResolveNamesMax) }
-	for chunk := range chunks(names, namesChunkBytes, weight) {
-		if !r.resolveChunk(ctx, chunk, end) {
+	for part := range chunk.ByWeight(names, namesChunkBytes, weight) {
+		if !r.resolveChunk(ctx, part, at) {
 			return false
 		}
 	}
@@ -70,17 +74,17 @@ func (r txnRecord) resolveNames(ctx context.Context, names []op.Name, end Status
 
 // resolveUnlisted searches the whole key space for the intents of the transaction and resolves them.
 // It advances by position, so splits and merges cannot hide an intent.
-func (r txnRecord) resolveUnlisted(ctx context.Context, end Status) bool {
+func (r record) resolveUnlisted(ctx context.Context, at op.Timestamp) bool {
 	for from := (op.Position{}); ; {
-		to := r.c.router.State().Parts(from, op.Position{})[0].To
-		out := r.c.do(ctx, &op.FindIntents{Txn: r.id, From: from, To: to})
+		to := r.d.router.State().Parts(from, op.Position{})[0].To
+		out := r.d.do(ctx, &op.FindIntents{Txn: r.id, From: from, To: to})
 		switch {
 		case out.Err != nil || !out.Done:
 			if !clock.Pause(ctx, time.Second) {
 				return false
 			}
 		case len(out.Txn.Names) > 0:
-			if !r.resolveNames(ctx, out.Txn.Names, end) {
+			if !r.resolveNames(ctx, out.Txn.Names, at) {
 				return false
 			}
 		case fsm.IsEnd(to):
@@ -96,19 +100,19 @@ const resolvePause = 20 * time.Millisecond
 
 // resolveChunk is resolve for names that fit into one operation. It sends a Resolve again if that
 // has failed or exceeded one log entry, or if its partition was split.
-func (r txnRecord) resolveChunk(ctx context.Context, names []op.Name, end Status) bool {
+func (r record) resolveChunk(ctx context.Context, names []op.Name, at op.Timestamp) bool {
 	for wait := resolvePause; len(names) > 0; {
-		parts := byPartition(names, r.c.router.Partition)
+		parts := chunk.ByID(names, r.d.router.Partition)
 		ops := make([]op.Op, len(parts), len(parts)+1)
 		for i, part := range parts {
-			ops[i] = &op.Resolve{Txn: r.id, Names: part, Committed: end.State == op.TxnCommitted, At: end.At}
+			ops[i] = &op.Resolve{Txn: r.id, Names: part, Committed: at != aborted, At: at}
 		}
 		if r.decision != nil {
 			ops = append(ops, r.decision)
 		}
 		names = nil
 		progress := false
-		for i, out := range r.c.router.Do(ctx, ops)[:len(parts)] {
+		for i, out := range r.d.router.Do(ctx, ops)[:len(parts)] {
 			if out.Err != nil || !out.Done {
 				names = append(names, parts[i]...)
 			}

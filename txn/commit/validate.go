@@ -1,0 +1,64 @@
+package commit
+
+import (
+	"context"
+	"slices"
+
+	"kahuna/internal/base/chunk"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+)
+
+// ReadSet is what a transaction has read from its snapshot.
+type ReadSet struct {
+	Snapshot op.Timestamp
+	Versions []op.ReadVersion
+	Ranges   []op.ScannedRange
+	Expiry   op.Timestamp // the first timestamp at which something that was read expires, or 0
+}
+
+// Validate returns ErrConflict unless a transaction's reads hold at a timestamp. It also prevents later writes at or
+// below that. wait is as in Router.ReadAt.
+func (d *Driver) Validate(ctx context.Context, id op.TxnID, reads *ReadSet, at op.Timestamp, wait bool) error {
+	if reads.Expiry != 0 && reads.Expiry <= at {
+		return ErrConflict
+	}
+	for sent := 1; ; sent++ {
+		ops := d.validationOps(id, reads, at)
+		if len(ops) == 0 {
+			return nil
+		}
+		out := d.router.ReadAt(ctx, at, ops, wait)
+		if !slices.ContainsFunc(out, parted) || sent == splitAttempts {
+			return PhaseError(out)
+		}
+	}
+}
+
+func (d *Driver) validationOps(id op.TxnID, reads *ReadSet, at op.Timestamp) (ops []op.Op) {
+	for _, part := range chunk.ByID(reads.Versions, func(s op.ReadVersion) uint32 { return d.router.Partition(s.Name) }) {
+		for seen := range chunk.ByWeight(part, namesChunkBytes, readWeight) {
+			ops = append(ops, &op.ValidateReads{Txn: id, Reads: seen, At: at})
+		}
+	}
+	for _, s := range reads.Ranges {
+		for _, cut := range SplitRange(d.router.State(), s) {
+			o := op.ValidateReads{Txn: id, Scans: []op.ScannedRange{cut}, At: at}
+			if reads.Snapshot != id {
+				ops = append(ops, &op.ValidateReadsSince{ValidateReads: o, Snapshot: reads.Snapshot})
+			} else {
+				ops = append(ops, &o)
+			}
+		}
+	}
+	return ops
+}
+
+// SplitRange splits a range at partition boundaries.
+func SplitRange(state *placement.State, s op.ScannedRange) (parts []op.ScannedRange) {
+	for _, part := range state.Parts(s.From, s.To) {
+		s.From, s.To = part.From, part.To
+		parts = append(parts, s)
+	}
+	return parts
+}

@@ -1,0 +1,108 @@
+package coord
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"kahuna/internal/op"
+	"kahuna/txn/commit"
+)
+
+// commit applies all of the transaction's writes at one timestamp, which it returns, or none of
+// them. A transaction without writes commits at its snapshot timestamp.
+func (t *tx) commit(ctx context.Context) (at op.Timestamp, err error) {
+	if t.set.writes == 0 {
+		err = t.takeSnapshot(ctx)
+		return t.snap, err
+	}
+	swept, err := t.deleteExpired(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if err := t.locks.confirm(ctx); err != nil {
+		return 0, err
+	}
+	b := t.buffered(max(swept, t.set.pages.stagedAt))
+	b.Txn, err = t.timeLimits(ctx)
+	if err != nil {
+		return 0, err
+	}
+	b.Parallel = t.mayBeParallel(b)
+	if b.Parallel && len(b.OnlyRead) > 0 {
+		keys := queuedKeys(nameKeys(b.OnlyRead))
+		b.Parallel = len(t.c.exclusive.add(keys, 1)) == 0
+		defer t.c.exclusive.add(keys, -1)
+		t.readIntents = b.Parallel
+	}
+	res, err := t.c.driver.Prewrite(ctx, b)
+	t.resolved = res.Resolved
+	return res.At, err
+}
+
+// readSet returns some versions that the transaction has read, together with its ranges.
+func (t *tx) readSet(versions []op.ReadVersion) commit.ReadSet {
+	return commit.ReadSet{Snapshot: t.snap, Versions: versions, Ranges: t.set.scans, Expiry: t.set.firstExpiry()}
+}
+
+// buffered collects the writes and reads of t. If t has written versions before its commit, which are
+// staged pages and the tombstones of expired names, then none is newer than early. Otherwise early is 0.
+func (t *tx) buffered(early op.Timestamp) *commit.Buffered {
+	b := &commit.Buffered{Since: max(t.snap, early), Reads: t.readSet(nil)}
+	intent := (*name).write
+	if t.steps != nil {
+		intents := t.steps.intents()
+		intent = func(n *name) op.Write { return intents[n] }
+		b.Steps = len(t.steps.steps)
+	}
+	for _, n := range t.set.order {
+		if n.written {
+			b.Writes = append(b.Writes, intent(n))
+		}
+		if n.isPage() {
+			continue
+		}
+		if !n.written {
+			b.OnlyRead = append(b.OnlyRead, n.id)
+		}
+		// A prewrite detects newer versions, but not that a tombstone was collected. Revisions then
+		// restart, and the client was given a wrong one. So validate tombstones that are
+		// overwritten too. If the prewrite must accept versions that are newer than some of the
+		// reads, it misses others in between, so validate all names.
+		deleted := n.seen.TS > 0 && !n.seen.Live
+		if !n.written || deleted || early > 0 || t.provisional {
+			b.Reads.Versions = append(b.Reads.Versions, n.seen)
+		}
+	}
+	b.Primary = b.Writes[0].Name
+	if t.interactive {
+		b.Primary = op.TxnPrimary(t.start)
+	}
+	return b
+}
+
+// timeLimits returns the time for the commit. It counts from the beginning of the attempt, which follows any wait for
+// latches, or from now if much of it has passed. For an interactive transaction it ends by lastDeadline, on which
+// Status and the deletion of old records rely.
+func (t *tx) timeLimits(ctx context.Context) (txn commit.Txn, err error) {
+	txn = commit.Txn{ID: t.start, From: t.beganAt, Timeout: t.c.o.Deadline}
+	if t.interactive {
+		txn.Limit = t.c.lastDeadline(t.start)
+	}
+	if t.interactive || time.Since(t.began) > txn.Timeout/4 {
+		txn.From, err = t.c.router.Now(ctx, 1)
+	}
+	return txn, err
+}
+
+// mayBeParallel reports whether the transaction should try a parallel commit.
+//
+// A name that was only read then takes a read intent, which conflicts with other readers. So only the first
+// attempt of a job with declared keys tries that, and never for a lock or a lease, which many transactions
+// check at the same time.
+func (t *tx) mayBeParallel(b *commit.Buffered) bool {
+	if len(b.OnlyRead) > 0 && (t.rules < op.V4 || !t.protects || slices.ContainsFunc(b.OnlyRead, hasLeaseTimes)) {
+		return false
+	}
+	return t.c.o.Direct && !t.interactive && t.set.pages.stagedAt == 0 && b.CanBeParallel()
+}
