@@ -30,11 +30,14 @@ const (
 )
 
 func (i *intent) encode() []byte {
-	b := []byte{i.format}
+	const fixedBytes = 56 // usually enough for the numbers and the lengths
+	w := &i.write
+	b := make([]byte, 0, fixedBytes+len(i.Primary.Key)+len(w.Name.Key)+len(w.Name.Sub)+len(w.Value)+len(w.Events))
+	b = append(b, i.format)
 	b = binary.BigEndian.AppendUint64(b, uint64(i.Prewritten))
 	b = binary.BigEndian.AppendUint64(b, uint64(i.Txn))
 	b = binary.BigEndian.AppendUint64(b, i.chunks)
-	return op.AppendWrite(b, i.Primary, &i.write)
+	return op.AppendWrite(b, i.Primary, w)
 }
 
 // decodeIntent decodes an intent, without its value if that is chunked. It copies n.

@@ -213,7 +213,7 @@ func TestWhatAPrewriteCarries(t *testing.T) {
 				s.t.Errorf("the prewrite is %+v", o)
 			}
 			return err
-		}, outcomes{"read(a)": {stored(1<<50, "v")}}, nil, "latest read(b) read(a); part(a); " + appliedA},
+		}, outcomes{"read(a)": {stored(1<<50, "v")}}, nil, "latest read(a) read(b); part(a); " + appliedA},
 		{"the versions of steps", func(s *scriptedRouter) error {
 			err := members("[a] [a] [b]", "a", "a", "b? !fail")(s)
 			o := lastSent[*op.Prewrite](s)

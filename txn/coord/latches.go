@@ -32,9 +32,10 @@ const (
 	latchRenewal  = keyqueue.RemoteTTL / 4
 )
 
-// queuedKeys returns distinct keys in the order of the key space, within the limits.
-func queuedKeys(all [][]byte) (keys [][]byte) {
-	seen, size := map[string]bool{}, 0
+// queuedKeys returns the distinct keys, within the limits.
+func queuedKeys(all [][]byte) [][]byte {
+	n, size := min(len(all), latchKeysMax), 0
+	keys, seen := make([][]byte, 0, n), make(map[string]bool, n)
 	for _, key := range all {
 		if len(key) == 0 || seen[string(key)] {
 			continue
@@ -46,7 +47,6 @@ func queuedKeys(all [][]byte) (keys [][]byte) {
 		seen[string(key)] = true
 		keys = append(keys, key)
 	}
-	slices.SortFunc(keys, func(a, b []byte) int { return cmp.Or(cmp.Compare(op.Slot(a), op.Slot(b)), bytes.Compare(a, b)) })
 	return keys
 }
 
@@ -58,6 +58,7 @@ func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte, impatie
 		return nil, err
 	}
 	l := &latchSet{c: c, id: id, keys: queuedKeys(keys)}
+	slices.SortFunc(l.keys, func(a, b []byte) int { return cmp.Or(cmp.Compare(op.Slot(a), op.Slot(b)), bytes.Compare(a, b)) })
 	// Jobs that queue for latches never conflict, and every later job of this node would queue behind them.
 	// So the queue is their sign of contention, which makes the later jobs share commits.
 	if met := c.latched.add(l.keys, 1); len(met) > 0 && c.crosses(l.keys) {

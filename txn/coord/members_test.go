@@ -159,7 +159,7 @@ func TestJobsThatShare(t *testing.T) {
 		{"declined", contended(sharedJob("a", "a !declines")), nil, nil, "read(a); " + alone},
 		{"refused", contended(sharedJob("a", "a")), outcomes{"part(a)": {down, usual}}, nil, "read(a); part(a); " + alone},
 		{"unavailable", contended(sharedJob("a b", "a b")), outcomes{"read(b)": {down}, "txnread(b)": {down}}, router.ErrClusterDown,
-			"read(b) read(a); txnread(b) txnread(a); reply"},
+			"read(a) read(b); txnread(a) txnread(b); reply"},
 		{"in doubt", contended(sharedJob("a", "a")), outcomes{"part(a)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, "read(a); part(a); abort(a); reply"},
 		{"no description", described(Job{Ops: opsOf("a")}, nil), nil, nil, "multi(a); reply"},
 		{"a large description", described(Job{Ops: opsOf("a")}, make([]byte, batchBytesMax+1)), nil, nil, "multi(a); reply"},
@@ -174,7 +174,7 @@ func TestJobsThatShare(t *testing.T) {
 			s.c.exclusive.add(keysOf("b"), 1)
 			defer s.c.exclusive.add(keysOf("b"), -1)
 			return s.runJob(&Job{Ops: opsOf("a b"), Encode: func() []byte { return []byte("a b") }})
-		}, nil, nil, "read(b) read(a); part(a) part(b); " + appliedAB},
+		}, nil, nil, "read(a) read(b); part(a) part(b); " + appliedAB},
 	})
 }
 
@@ -268,12 +268,12 @@ func TestOutcomesOfPipelinedSteps(t *testing.T) {
 			return err
 		}
 	}
-	const read, parts = "read(b) read(c) read(d) read(a); ", "part(a,d) part(b,c); "
+	const read, parts = "read(a) read(b) read(d) read(c); ", "part(a,d) part(b,c); "
 	play(t, []scenario{
 		{"all", run("a,b,d,c", false, 4), nil, nil, read + parts + "reply; apply(a,d) apply(b,c) decidetxn(a); forget(a) forget(b)"},
 		{"few runs", run("a,b", false, 0), nil, nil, "reply"},
 		{"separate writes", run("a,b,d,c", true, 0), nil, nil, "reply"},
-		{"separate writes need the leader", run("a,d", true, 0), nil, nil, "read(d) read(a); reply"},
+		{"separate writes need the leader", run("a,d", true, 0), nil, nil, "read(a) read(d); reply"},
 		{"the first runs alone", run("a !declines,b,d,c", false, 0), nil, nil, read + "reply"},
 		{"the second runs alone", run("a,b !declines,d,c", false, 1), nil, nil, read + "part(a); " + appliedA},
 		{"a read in advance has failed", run("a,b,d,c", false, 1), outcomes{"read(b)": {down, usual}}, nil, read + "part(a); " + appliedA},

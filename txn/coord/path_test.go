@@ -59,7 +59,7 @@ func TestChoiceOfPath(t *testing.T) {
 			s.c.latched.add(keysOf("a"), 1)
 			defer s.c.latched.add(keysOf("a"), -1)
 			return script("a b", "a b")(s)
-		}, nil, nil, "keylatch(b); keylatch(a); read(b) read(a); part(a) part(b); " + appliedAB},
+		}, nil, nil, "keylatch(b); keylatch(a); read(a) read(b); part(a) part(b); " + appliedAB},
 		{"a latch fails", with(retrying, script("", "a")), outcomes{"part(a)": twice, "keylatch(a)": {down}}, router.ErrClusterDown, "read(a); part(a); keylatch(a); reply"},
 		{"the client leaves the queue", with(retrying, func(s *scriptedRouter) error {
 			var cancel context.CancelFunc
@@ -107,7 +107,7 @@ func validatedBy(run func(*scriptedRouter) error, want string) func(*scriptedRou
 }
 
 func TestProtectionOfReads(t *testing.T) {
-	const read, checked = "latest read(b) read(a); ", "pending(a); validate(b); commitrecord(a); reply; apply(a); forget(a)"
+	const read, checked = "latest read(a) read(b); ", "pending(a); validate(b); commitrecord(a); reply; apply(a); forget(a)"
 	tombstone, expired := op.Outcome{Result: op.Result{TS: 3, Rev: 2}}, op.Outcome{Result: op.Result{TS: 1, Rev: 1, ExpireAt: 2}}
 	play(t, []scenario{
 		{"the snapshot protects a write", validatedBy(script("", "a"), ""), outcomes{"read(a)": {stored(5, "v")}}, nil, "read(a); part(a); " + appliedA},
@@ -120,7 +120,7 @@ func TestProtectionOfReads(t *testing.T) {
 		{"a read intent", validatedBy(script("a b", "a b?"), "a b"), nil, nil, read + "part(a) part(b); " + appliedAB},
 		{"no read intent without declared keys", script("", "a b?"), nil, nil, "read(a); read(b); " + checked},
 		{"no read intent in a retry", with(retrying, script("a b", "a b?")), outcomes{"part(a)": {conflicting}, "part(b)": {conflicting}}, nil,
-			read + "part(a) part(b); read(b) read(a); " + checked},
+			read + "part(a) part(b); read(a) read(b); " + checked},
 		{"no read intent before version 4", func(s *scriptedRouter) error {
 			s.version = clusterversion.New(op.V3)
 			return script("a b", "a b?")(s)
@@ -135,7 +135,7 @@ func TestProtectionOfReads(t *testing.T) {
 
 // Neither a reply nor an error may depend on provisional reads that do not hold at one timestamp.
 func TestValidationOfProvisionalReads(t *testing.T) {
-	const read, checked = "latest read(b) read(a); ", "latest read(b) read(a); read(a) read(b); reply"
+	const read, checked = "latest read(a) read(b); ", "latest read(a) read(b); read(a) read(b); reply"
 	reads := script("a b", "a? b?")
 	then := func(out op.Outcome) outcomes { return outcomes{"read(a)": {stored(5, "v"), out}} }
 	fails := func(s *scriptedRouter) error {
@@ -188,7 +188,7 @@ func TestReloadOfAnEvictedValue(t *testing.T) {
 }
 
 func TestQueuedKeysAreDistinctAndLimited(t *testing.T) {
-	if got := fmt.Sprintf("%s", queuedKeys(keysOf("a", "", "b", "a"))); got != "[b a]" {
+	if got := fmt.Sprintf("%s", queuedKeys(keysOf("a", "", "b", "a"))); got != "[a b]" {
 		t.Errorf("got %s", got)
 	}
 	var many []string

@@ -74,7 +74,7 @@ func (l *stepLog) admits(s *workingSet) bool {
 
 // seal turns the writes of the running step into the versions that the next step reads.
 func (l *stepLog) seal(s *workingSet) {
-	var writes []stepWrite
+	writes := make([]stepWrite, 0, len(s.undoLog))
 	for _, was := range s.undoLog {
 		n := was.n
 		if !n.written {
@@ -107,7 +107,7 @@ func (l *stepLog) effects(o *op.Effects, now op.Timestamp) (records []mvcc.Recor
 
 // intents returns the content of each written name's intent for a pipelined op.Prewrite.
 func (l *stepLog) intents() map[*name]op.Write {
-	versions := map[*name][]op.PipelinedWrite{}
+	versions := make(map[*name][]op.PipelinedWrite, l.writes)
 	for i, writes := range l.steps {
 		for _, w := range writes {
 			w.write.Name = op.Name{}

@@ -121,6 +121,9 @@ func encodeSteps(steps []Step) (b []byte) {
 		if command == nil {
 			return nil
 		}
+		if b == nil { // The steps of a pipeline tend to have similar sizes.
+			b = make([]byte, 0, min(len(steps)*(len(command)+8), batchBytesMax))
+		}
 		b = codec.AppendBytes(b, command)
 	}
 	return b

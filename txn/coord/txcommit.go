@@ -49,6 +49,7 @@ func (t *tx) readSet(versions []op.ReadVersion) commit.ReadSet {
 // staged pages and the tombstones of expired names, then none is newer than early. Otherwise early is 0.
 func (t *tx) buffered(early op.Timestamp) *commit.Buffered {
 	b := &commit.Buffered{Since: max(t.snap, early), Reads: t.readSet(nil)}
+	b.Writes = make([]op.Write, 0, t.set.writes+t.set.pageWrites)
 	intent := (*name).write
 	if t.steps != nil {
 		intents := t.steps.intents()

@@ -245,7 +245,15 @@ func (s *workingSet) reads() (seen []op.ReadVersion) {
 }
 
 // keys returns the keys of the names in the working set.
-func (s *workingSet) keys() [][]byte { return targetKeys(nil, s.reads()) }
+func (s *workingSet) keys() [][]byte {
+	keys := make([][]byte, 0, len(s.order))
+	for _, n := range s.order {
+		if !n.isPage() {
+			keys = append(keys, n.id.Key)
+		}
+	}
+	return keys
+}
 
 // writtenKeys returns the keys of the written names that clients know, which excludes those of receipts.
 func (s *workingSet) writtenKeys() (keys [][]byte) {
