@@ -111,8 +111,6 @@ func (f *fake) RunSteps(context.Context, *coord.Pipeline, []coord.Step, bool) ([
 	return nil, nil
 }
 
-func (f *fake) Contended(*coord.Pipeline, []op.Op) bool { return false }
-
 // Wait retries after every call of Do.
 func (f *fake) Wait(ctx context.Context, o *op.LockAcquire, done func(op.Outcome)) {
 	go func() { done(f.wait(ctx, o)) }()

@@ -19,10 +19,8 @@ type batch struct {
 	reads    int  // read operations in ops; each can return a whole value
 	closed   bool // a later operation must wait for a local request in the batch
 	compound bool // a request is not plain; see pipeline_steps.go
-	// contended makes its plain commands run as steps too, which share commits with other connections.
-	contended bool
-	order     coord.Pipeline
-	call      *command.Call // writes the replies; it is kept for the next batch
+	order    coord.Pipeline
+	call     *command.Call // writes the replies; it is kept for the next batch
 }
 
 // add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
@@ -130,11 +128,13 @@ func (s *Session) flush(x *execution) {
 	if len(b.requests) == 0 {
 		return
 	}
-	b.contended = len(b.ops) > 1 && s.h.Backend.Contended(&b.order, b.ops) && s.batchesTransactions() && !s.h.events.enabled()
-	if b.compound || b.contended {
-		s.runTransactions(x)
-	} else {
-		s.runPlain(x, b.lines[0].args, b.requests, b.ops)
+	b.order.CanShare = len(b.ops) > 1 && s.batchesTransactions()
+	done := 0
+	if !b.compound {
+		done = s.runPlain(x, b.lines[0].args, b.requests, b.ops)
+	}
+	if done < len(b.requests) {
+		s.runTransactions(x, done)
 	}
 	b.order.EndBatch()
 	clear(b.requests)
@@ -146,16 +146,19 @@ func (s *Session) flush(x *execution) {
 }
 
 // runPlain executes requests of at most one operation each and writes their replies. first is the command line of the
-// first one.
-func (s *Session) runPlain(x *execution, first [][]byte, requests []command.Request, ops []op.Op) {
+// first one. It returns how many have run. The others are contended, and should run as steps.
+func (s *Session) runPlain(x *execution, first [][]byte, requests []command.Request, ops []op.Op) (done int) {
 	s.tracking.remember(requests...)
-	s.runOps(x, requests, ops)
+	done = len(requests) - s.runOps(x, requests, ops)
 	s.tracking.confirm(requests...)
-	s.recordCalls(x, first, requests...)
+	if done > 0 {
+		s.recordCalls(x, first, requests[:done]...)
+	}
+	return done
 }
 
 // runOps lets the backend run some of the operations at a time, and sends large replies before it continues.
-func (s *Session) runOps(x *execution, requests []command.Request, ops []op.Op) {
+func (s *Session) runOps(x *execution, requests []command.Request, ops []op.Op) (contended int) {
 	stopBytes := sendBytes
 	if s.tracking.state.Load() != nil {
 		stopBytes = 0 // sending could put an invalidation before the reply that it invalidates
@@ -166,6 +169,9 @@ func (s *Session) runOps(x *execution, requests []command.Request, ops []op.Op) 
 	c := s.batch.call
 	for len(ops) > 0 && !s.inDoubt {
 		out := s.runFirst(s.Memory.Context(x.ctx, stopBytes), ops)
+		if len(out) == 0 {
+			return len(requests)
+		}
 		n := 0
 		for left := len(out); left > 0; n++ {
 			left -= len(requests[n].Ops)
@@ -183,6 +189,7 @@ func (s *Session) runOps(x *execution, requests []command.Request, ops []op.Op) 
 		}
 	}
 	s.writeReplies(x.ctx, c, requests, nil)
+	return 0
 }
 
 // sendBytes is the amount of buffered replies at which a long pipeline starts sending.

@@ -168,7 +168,7 @@ func (s *Session) sequenceFrom(x *execution, from int) (q stepSequence) {
 			break
 		}
 		q.steps, q.at, bytes, plain = append(q.steps, step), append(q.at, i), bytes+size, plain+1
-		if !isPlain(r) || s.batch.contended {
+		if !isPlain(r) || s.batch.order.Contended {
 			q.end, plain = i+1, 0
 		}
 		if plain > plainStepsMax {
@@ -185,14 +185,14 @@ func (q *stepSequence) skipTo(i int) {
 	q.steps, q.at = q.steps[n:], q.at[n:]
 }
 
-// runTransactions executes a batch whose requests are not all plain, and writes its replies.
-func (s *Session) runTransactions(x *execution) {
+// runTransactions executes the batch from an index on, with steps where possible, and writes the replies.
+func (s *Session) runTransactions(x *execution, from int) {
 	// A later command may be in the middle of its dispatch, possibly inside MULTI.
 	args, current, multi := x.args, s.txn.command, s.txn.multi
 	s.txn.multi = nil
 	b := &s.batch
 	var q stepSequence
-	for i := 0; i < len(b.requests); {
+	for i := from; i < len(b.requests); {
 		x.args, s.txn.command = b.lines[i].args, b.lines[i].commandLine
 		if isPassive(&b.requests[i]) {
 			i = s.runWhile(x, i, isPassive)
@@ -224,14 +224,12 @@ func (b *batch) skip(from int, match func(*command.Request) bool) int {
 
 // runWhile executes the plain requests from an index on for which match is true, and returns the index of the next.
 func (s *Session) runWhile(x *execution, from int, match func(*command.Request) bool) (next int) {
-	next = s.batch.skip(from, match)
-	requests := s.batch.requests[from:next]
+	requests := s.batch.requests[from:s.batch.skip(from, match)]
 	var ops []op.Op
 	for i := range requests {
 		ops = append(ops, requests[i].Ops...)
 	}
-	s.runPlain(x, x.args, requests, ops)
-	return next
+	return from + s.runPlain(x, x.args, requests, ops)
 }
 
 // runSeparately executes the request at an index without a step, together with the following ones if they

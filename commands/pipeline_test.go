@@ -130,3 +130,38 @@ func TestConditionalWritesShareATransaction(t *testing.T) {
 		}
 	}
 }
+
+// contendedAt is a backend that runs one operation at a time, and asks for steps when it reaches the key "hot".
+type contendedAt struct {
+	*fake
+	offered *[]int // the number of steps in each call of RunSteps
+}
+
+func (b contendedAt) RunPipelined(ctx context.Context, p *coord.Pipeline, ops []op.Op, _ bool) []op.Outcome {
+	if p.CanShare && !p.Contended && string(ops[0].Target().Key) == "hot" {
+		p.Contended = true
+		return nil
+	}
+	return b.Do(ctx, ops[:1])
+}
+
+func (b contendedAt) RunSteps(_ context.Context, _ *coord.Pipeline, steps []coord.Step, _ bool) ([][]byte, error) {
+	*b.offered = append(*b.offered, len(steps))
+	return nil, nil
+}
+
+// Each command runs and is counted once, although the batch changes to steps in its middle.
+func TestContendedRestOfABatchRunsAsSteps(t *testing.T) {
+	for first, want := range map[string][]int{"PING": {3}, "KSET k 1 IFHELD l 1": {3}, "CLIENT TRACKING ON": nil} {
+		r, offered := newFixture(command.Limits{}), []int(nil)
+		r.Backend = contendedAt{r.fake, &offered}
+		c := r.listener(1, 3)
+		got := c.send(lines(first + ";INCR a;ECHO x;INCR hot;INCR a;INCR hot")...)
+		if !strings.HasSuffix(got, ":1\r\n$1\r\nx\r\n:1\r\n:2\r\n:2\r\n") || !slices.Equal(offered, want) {
+			t.Errorf("after %s: got %q, with %v steps instead of %v", first, got, offered, want)
+		}
+		if stats := c.send(lines("INFO commandstats")...); !strings.Contains(stats, "cmdstat_incr:calls=4,") {
+			t.Errorf("after %s: %s", first, stats)
+		}
+	}
+}

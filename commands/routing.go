@@ -37,7 +37,7 @@ func endReplicaReads(s *Session, x *execution) {
 	x.w.SimpleString("OK")
 }
 
-// runFirst executes the first operations of a batch and returns their outcomes, at least one.
+// runFirst executes the first operations of a batch and returns their outcomes, as RunPipelined does.
 func (s *Session) runFirst(ctx context.Context, ops []op.Op) []op.Outcome {
 	if s.Replicas != nil && s.tracking.state.Load() == nil && (len(ops) == 1 || op.All(ops, op.ReplicaRead)) {
 		out, _ := s.h.Cluster.ReadReplicas(ctx, s.Replicas, ops, false)

@@ -23,8 +23,6 @@ type Backend interface {
 	RunPipelined(ctx context.Context, p *coord.Pipeline, ops []op.Op, separateWrites bool) []op.Outcome
 	// RunSteps runs the first transactions of a pipeline with one commit. See coord.Coordinator.RunSteps.
 	RunSteps(ctx context.Context, p *coord.Pipeline, steps []coord.Step, separateWrites bool) (replies [][]byte, err error)
-	// Contended reports whether a pipeline's operations should run as steps. See coord.Coordinator.Contended.
-	Contended(p *coord.Pipeline, ops []op.Op) bool
 	// Transact runs a job as one strictly serializable transaction, here or through Handler.Execute
 	// on another node.
 	Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error)

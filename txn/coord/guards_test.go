@@ -441,7 +441,7 @@ func TestFailureOfQueuedPipelines(t *testing.T) {
 		errs := make([]error, 3)
 		var all sync.WaitGroup
 		for i, words := range []string{"c", "a", "d"} {
-			all.Go(func() { _, errs[i] = s.c.pipelines.commit(s.ctx, opsOf(words)) })
+			all.Go(func() { _, errs[i] = s.c.pipelines.commit(s.ctx, opsOf(words), false) })
 			time.Sleep(time.Microsecond)
 		}
 		all.Wait()
@@ -455,10 +455,10 @@ func TestFailureOfQueuedPipelines(t *testing.T) {
 		{"during an outage", func(s *scriptedRouter) error {
 			s.c.outage.watch()
 			time.Sleep(outageDelay + time.Millisecond)
-			if _, err := s.c.pipelines.commit(s.ctx, opsOf("a b")); err != commit.ErrNotPrepared {
+			if _, err := s.c.pipelines.commit(s.ctx, opsOf("a b"), false); err != commit.ErrNotPrepared {
 				s.t.Errorf("a pipeline on the unavailable partition ends with %v", err)
 			}
-			_, err := s.c.pipelines.commit(s.ctx, opsOf("a"))
+			_, err := s.c.pipelines.commit(s.ctx, opsOf("a"), false)
 			return err
 		}, outcomes{"txnread(b)": {down}}, nil, "txnread(a) txnread(b); txnread(a); part(a); " + appliedA},
 		{"in doubt", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, "part(c); part(a,d); abort(a); reply"},

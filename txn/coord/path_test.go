@@ -206,13 +206,12 @@ func TestIntentsSignalContentionOfPipelines(t *testing.T) {
 	const committed = parts + "apply(a,d) apply(b,c) decidetxn(a); forget(a) forget(b); reply"
 	pipeline := func(meets func(previous op.TxnID) op.Outcome, want bool) func(*scriptedRouter) error {
 		return func(s *scriptedRouter) error {
-			s.c.sharing.execute.Store(new(Executor))
 			s.c.pipelines.lastID.Store(7)
 			s.Set("part(a,d)", meets(7))
 			ops := opsOf("a b d c")
 			_, err := s.c.commitPipelined(s.ctx, ops)
-			if got := s.c.Contended(new(Pipeline), ops); got != want || s.c.Contended(new(Pipeline), opsOf("a? b? d? c?")) {
-				s.t.Errorf("contended: %v, want %v, and never for reads", got, want)
+			if got := s.c.contended.Any(writtenKeys(ops)); got != want {
+				s.t.Errorf("contended: %v, want %v", got, want)
 			}
 			time.Sleep(time.Second)
 			return err
@@ -230,6 +229,37 @@ func TestIntentsSignalContentionOfPipelines(t *testing.T) {
 		{"the previous pipeline", pipeline(passed(0), false), nil, nil, committed},
 		{"another transaction", pipeline(passed(1), true), nil, nil, committed},
 		{"a conflict", pipeline(func(op.TxnID) op.Outcome { return conflicting }, true), nil, ErrConflict, parts + "undo(b,c); forget(b); reply"},
+	})
+}
+
+// A contended pipeline returns to its caller once, at full length, and without a further attempt.
+func TestContendedPipelineAsksForSteps(t *testing.T) {
+	run := func(p Pipeline, contended, words string, want int) func(*scriptedRouter) error {
+		return func(s *scriptedRouter) error {
+			s.serve()
+			s.c.Contend(strings.Fields(contended)...)
+			if out := s.c.RunPipelined(s.ctx, &p, opsOf(words), false); len(out) != want || want == 0 && (!p.Contended || p.limit != 0) {
+				s.t.Errorf("got %d outcomes, want %d; the state is %+v", len(out), want, p)
+			}
+			p.EndBatch()
+			if p.Contended {
+				s.t.Error("the next batch is contended too")
+			}
+			return nil
+		}
+	}
+	const parts = "part(a,d) part(b,c); "
+	can, conflict := Pipeline{CanShare: true}, outcomes{"part(a,d)": {conflicting}, "part(b,c)": {conflicting}}
+	play(t, []scenario{
+		{"no contention", run(can, "", "a b d c", 4), nil, nil, parts + "..."},
+		{"a contended key", run(can, "d", "a b d c", 0), nil, nil, "reply"},
+		{"a conflict", run(can, "", "a b d c", 0), conflict, nil, parts + "reply"},
+		{"reads", run(can, "d", "a? b? d? c?", 4), nil, nil, "get(a) ..."},
+		{"the caller has no steps", run(Pipeline{}, "d", "a b d c", 4), nil, nil, parts + "..."},
+		{"it has asked before", run(Pipeline{CanShare: true, Contended: true}, "d", "a b d c", 4), nil, nil, parts + "..."},
+		{"an uncertain commit is not repeated", run(can, "", "a b d c", 4),
+			outcomes{"part(a,d)": {{Result: op.Result{Done: true, Intent: &op.Intent{Txn: 3}}}}, "part(b,c)": {uncertain}, "abort(a)": {down}}, nil,
+			parts + "abort(a); reply"},
 	})
 }
 

@@ -27,6 +27,11 @@ import (
 // A shared commit that fails has changed nothing, and its commands run again in smaller ones, or run by
 // run. A failure halves the number of commands that the connection joins, and each success raises it.
 type Pipeline struct {
+	// CanShare is set by the caller if it can run the plain commands of the current batch as steps.
+	CanShare bool
+	// Contended is set when RunPipelined has asked for that. Steps share commits with other nodes.
+	Contended bool
+
 	// limit is the most commands that are joined, or 0 if nothing has failed recently.
 	limit float64
 	// down has the errors of the partitions that did not respond during the current batch. An entry
@@ -52,8 +57,8 @@ const (
 	pipelineTimeout = time.Second
 )
 
-// EndBatch forgets which partitions were unavailable.
-func (p *Pipeline) EndBatch() { p.down, p.separateSteps = nil, false }
+// EndBatch forgets what the Pipeline has learned about the current batch.
+func (p *Pipeline) EndBatch() { p.down, p.separateSteps, p.Contended = nil, false, false }
 
 func (p *Pipeline) markDown(id uint32, err error) {
 	if p.down == nil {
@@ -136,17 +141,12 @@ func (c *Coordinator) planOps(p *Pipeline, ops []op.Op) []op.Op {
 	return ops[:joined]
 }
 
-// Contended reports whether a pipeline's operations should run as steps, so that they share commits with the
-// other nodes that contend for their keys.
-func (c *Coordinator) Contended(p *Pipeline, ops []op.Op) bool {
-	first := op.FirstWrite(ops)
-	return first >= 0 && c.contended.Active() && c.sharing.serves() && c.contended.Any(writtenKeys(c.planOps(p, ops[first:])))
-}
-
-// RunPipelined runs the first of a batch of operations and returns their outcomes, at least one. The
+// RunPipelined runs the first of a batch of operations and returns their outcomes. The
 // caller continues with the others. An operation that fails does not fail the others, but the caller
 // must not continue after router.ErrUncertain, because that write may yet take effect. The outcomes are
 // valid until the next call with p.
+//
+// It returns no outcome if it sets p.Contended, which happens at most once in a batch.
 //
 // If separateWrites is true, writes to different partitions do not share a commit.
 func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op, separateWrites bool) []op.Outcome {
@@ -155,7 +155,11 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op
 		if len(joined) == 0 {
 			break
 		}
-		out, err := c.runJoined(ctx, joined)
+		out, err := c.runJoined(ctx, joined, p.CanShare && !p.Contended && c.sharing.serves())
+		if err == errContendedKey {
+			p.Contended = true
+			return nil
+		}
 		p.adjust(len(joined), len(out))
 		switch {
 		case len(out) > 0:
@@ -185,16 +189,13 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op
 var errNoTimestamp = errors.New("coord: no timestamp for joined commands")
 
 // runJoined returns the outcomes of the first operations. The others have changed nothing, and err may tell why.
-func (c *Coordinator) runJoined(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
+func (c *Coordinator) runJoined(ctx context.Context, ops []op.Op, canShare bool) ([]op.Outcome, error) {
 	if ops[0].ReadOnly() {
 		return c.readJoined(ctx, ops)
 	}
-	results, err := c.pipelines.commit(ctx, ops)
-	switch {
-	case errors.Is(err, router.ErrUncertain):
+	results, err := c.pipelines.commit(ctx, ops, canShare)
+	if errors.Is(err, router.ErrUncertain) {
 		return slices.Repeat([]op.Outcome{{Err: err}}, len(ops)), nil
-	case errors.Is(err, ErrConflict):
-		c.stats.conflicts.Add(1)
 	}
 	out := make([]op.Outcome, len(results))
 	for i := range results {

@@ -47,22 +47,31 @@ func (q *pipelineQueue) init(c *Coordinator) {
 	q.queue.Run, q.queue.Go, q.queue.WeightMax = q.run, c.running.Go, op.PipelineOpsMax
 }
 
-// commit makes one attempt to commit a pipeline's commands, together with others if possible.
-func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op) ([]op.Result, error) {
-	if len(ops) <= queuedOpsMax {
-		waiting, cancel := context.WithTimeout(ctx, pipelineTimeout)
-		defer cancel()
-		if q.c.outage.suspected() && len(q.c.probe(waiting, targets(ops))) > 0 {
-			return nil, commit.ErrNotPrepared
-		}
-		p := &queuedPipeline{ops: ops}
-		weight := batchWeight(len(ops), chunk.Weight(ops, op.Size))
-		err := q.queue.Do(waiting, &contention.Item[*queuedPipeline]{Value: p, Keys: [][]byte{anyPipeline}, Weight: weight})
-		if !errors.Is(err, contention.ErrNotRun) {
-			return p.results, err
-		}
+// commit tries to commit a pipeline's commands together with others, and else alone. With canShare it returns
+// errContendedKey as soon as it finds their keys contended, because further attempts would disturb the shared commits.
+func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op, canShare bool) ([]op.Result, error) {
+	shares := func() bool { return canShare && q.c.contended.Active() && q.c.contended.Any(writtenKeys(ops)) }
+	p, err := &queuedPipeline{ops: ops}, contention.ErrNotRun
+	if len(ops) <= queuedOpsMax && !shares() {
+		err = q.enqueue(ctx, p)
 	}
-	return q.c.commitPipelined(ctx, ops)
+	if err == contention.ErrNotRun && !shares() {
+		p.results, err = q.c.commitPipelined(ctx, ops)
+	}
+	if err == contention.ErrNotRun || errors.Is(err, ErrConflict) && shares() {
+		return nil, errContendedKey
+	}
+	return p.results, err
+}
+
+func (q *pipelineQueue) enqueue(ctx context.Context, p *queuedPipeline) error {
+	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
+	defer cancel()
+	if q.c.outage.suspected() && len(q.c.probe(ctx, targets(p.ops))) > 0 {
+		return commit.ErrNotPrepared
+	}
+	weight := batchWeight(len(p.ops), chunk.Weight(p.ops, op.Size))
+	return q.queue.Do(ctx, &contention.Item[*queuedPipeline]{Value: p, Keys: [][]byte{anyPipeline}, Weight: weight})
 }
 
 // run commits a batch. After a failure that has changed nothing, each pipeline makes its own attempt.
@@ -102,6 +111,9 @@ func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Re
 	res, err := c.driver.Pipelined(ctx, txn, ops, pipelineTimeout)
 	if slices.ContainsFunc(res.Point, contended) {
 		c.contended.Add(writtenKeys(ops))
+	}
+	if errors.Is(err, ErrConflict) {
+		c.stats.conflicts.Add(1)
 	}
 	if err != nil {
 		return nil, err
