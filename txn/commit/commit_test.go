@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -59,7 +60,8 @@ func exec(words string) func(*fixture) error { return known(Known{Ops: opsOf(wor
 func buffered(b Buffered) func(*fixture) error {
 	return func(s *fixture) error {
 		names := namesOf("a", "b")
-		b.Txn, b.Since, b.Reads.Snapshot = s.txn, s.txn.ID, s.txn.ID
+		b.Txn, b.Since = s.txn, cmp.Or(b.Since, s.txn.ID)
+		b.Reads.Snapshot = b.Since
 		b.Primary, b.Writes = names[0], []op.Write{{Name: names[0]}, {Name: names[1]}}
 		_, err := s.d.Prewrite(s.t.Context(), &b)
 		return err
@@ -142,7 +144,7 @@ func TestPhasesWithAPendingRecord(t *testing.T) {
 	play(t, []scenario{
 		{"no fault", run, nil, nil, committing + "reply; apply(a) apply(b); forget(a)"},
 		{"a read has changed", run, outcomes{"validate(c)": {conflicting}}, ErrConflict, prewritten + "validate(c); " + undone},
-		{"a read expires", buffered(Buffered{Reads: ReadSet{Expiry: 2}}), nil, ErrConflict, prewritten + undone},
+		{"a read expires", buffered(Buffered{Reads: ReadSet{Expiry: 2}}), outcomes{"now": {usual, {Result: op.Result{TS: 2}}}}, ErrConflict, prewritten + undone},
 		{"no commit timestamp", run, outcomes{"now": {usual, down}}, router.ErrClusterDown, prewritten + undone},
 		{"a prewrite is in doubt", run, outcomes{"prewrite(b)": {uncertain}}, ErrNotPrepared, prewritten + "reply; abort(a); undo(a); undo(b); forget(a)"},
 		{"splits", run, outcomes{"pending(a)": {split, usual}, "validate(c)": {split, usual}}, nil,
@@ -222,6 +224,18 @@ func TestPartsOfBufferedWrites(t *testing.T) {
 			t.Errorf("with %s, CanBeParallel returns %v", what, got)
 		}
 	}
+}
+
+// Writes and ranges are checked from the snapshot, which may differ from the transaction's ID.
+func TestSnapshotOtherThanTheID(t *testing.T) {
+	play(t, []scenario{{"a range in two partitions", func(s *fixture) error {
+		err := buffered(Buffered{Since: 1 << 40, Reads: ReadSet{Ranges: make([]op.ScannedRange, 1)}})(s)
+		writes, reads := committest.Sent[*op.PrewriteSince](s.Router), committest.Sent[*op.ValidateReadsSince](s.Router)
+		if len(writes) != 2 || len(reads) != 2 || writes[0].Snapshot != 1<<40 || reads[0].Snapshot != 1<<40 {
+			s.t.Errorf("the prewrites are %+v, and the validations %+v", writes, reads)
+		}
+		return err
+	}, nil, nil, "pending(a) prewrite(b); validatereadssince(); commitrecord(a); ..."}})
 }
 
 func TestPhasesOfAPipeline(t *testing.T) {
