@@ -50,7 +50,6 @@ type member struct {
 	pipeline bool
 	steps    []byte      // as from encodeSteps
 	count    uint32      // of the steps
-	probed   bool        `codec:"-"` // its partitions have responded during an outage
 	reply    memberReply `codec:"-"`
 }
 
@@ -91,8 +90,7 @@ func (x *execution) share(ctx context.Context) error {
 		return errDeclined
 	}
 	s, keys := &x.c.sharing, m.keys
-	m.probed = x.c.outage.suspected()
-	if m.probed {
+	if x.c.outage.suspected() {
 		if err := x.c.awaitPartitions(ctx, keys); err != nil {
 			return err
 		}
@@ -177,15 +175,13 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 }
 
 // declineUnavailable declines the members whose partitions do not respond soon, and returns the others. Such members
-// have joined the queue before the node suspected an outage.
+// have joined the queue before their partition failed, or before the node suspected that.
 func (s *sharing) declineUnavailable(batch []*contention.Item[*member]) (others []*contention.Item[*member]) {
 	ctx, cancel := context.WithTimeout(s.c.ctx, outageDelay)
 	defer cancel()
 	var keys [][]byte
 	for _, it := range batch {
-		if !it.Value.probed {
-			keys = append(keys, it.Value.keys...)
-		}
+		keys = append(keys, it.Value.keys...)
 	}
 	down := s.c.probe(ctx, keyNames(keys))
 	for _, it := range batch {
@@ -232,6 +228,7 @@ func (s *sharing) ship(m *message) error {
 }
 
 // receive runs a message of another node. The result is Done if it has been committed, and Value then has the replies.
+// The status is op.Conflict if all its attempts have conflicted.
 func (s *sharing) receive(ctx context.Context, id op.RequestID, body []byte) (op.Result, error) {
 	m, err := codec.Decode[message](body)
 	if err != nil || slices.Contains(m.members, nil) || len(m.receipt.key) == 0 {
