@@ -23,6 +23,8 @@ type attempt struct {
 	send func(context.Context, []op.Op) []op.Outcome
 	// commitWait and abortWait are how long end waits for the resolution.
 	commitWait, abortWait time.Duration
+	// buffered is set for a Buffered transaction. Any other that is too large runs again as one.
+	buffered bool
 
 	pending  bool      // there may be a pending record, which an abort must change first
 	anchors  []op.Name // the keys that may have a record that end must delete
@@ -151,7 +153,7 @@ func (a *attempt) end(at op.Timestamp, err error) (resolved <-chan struct{}) {
 	switch {
 	case err == nil:
 		wait = a.commitWait
-	case errors.Is(err, router.ErrTooLarge): // An attempt in another form may follow, and would meet the intents.
+	case errors.Is(err, router.ErrTooLarge) && !a.buffered: // The next attempt would meet the intents.
 		wait = resolveTimeout
 	}
 	done := make(chan struct{})

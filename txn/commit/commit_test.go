@@ -112,6 +112,8 @@ func TestPhasesOfAParallelCommit(t *testing.T) {
 			parts + "abort(a); reply; apply(a) apply(b); forget(a) forget(b)"},
 		{"a part is too large", exec("a b"), outcomes{"part(b)": {withStatus(op.TooLarge)}}, errEntryTooLarge,
 			parts + "undo(a); reply; forget(a)"},
+		{"buffered writes do not wait then", buffered(Buffered{Parallel: true}), outcomes{"part(b)": {withStatus(op.TooLarge)}}, errEntryTooLarge,
+			parts + "reply; undo(a); forget(a)"},
 		{"latched parts wait", known(Known{Ops: opsOf("a b"), Latched: true}), nil, nil, "waiting " + parts + "..."},
 		{"a read intent", buffered(Buffered{Parallel: true, OnlyRead: namesOf("c")}), nil, nil, "part(a) part(b,c); reply; apply(a) apply(b,c) ..."},
 		{"a read expires", exec("a b"), outcomes{"part(b)": {withRecord(op.TxnState{Expiry: 1, Names: namesOf("b")})}}, ErrConflict,

@@ -39,6 +39,7 @@ func (d *Driver) Prewrite(ctx context.Context, b *Buffered) (Result, error) {
 	extra := time.Duration(bytes/writesChunkBytes) * chunkTime
 	extra += transferTime(chunk.Weight(b.Writes, func(w op.Write) int { return len(w.Value) }))
 	p := prewrite{d.newAttempt(ctx, b.Txn, b.Primary, extra), b}
+	p.buffered = true
 	p.commitWait = extra // The client's next commands would have to resolve the intents of a large transaction.
 	if b.Parallel {
 		return p.run(p.parallel)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/chunk"
+	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -192,6 +193,7 @@ func (l *lockSet) release() {
 	}
 	c := l.t.c
 	c.background(func(ctx context.Context) { c.router.Do(ctx, l.requests(op.PessimisticRelease, 0)) })
+	yield.Times(1) // The client's next transaction often locks the same names.
 }
 
 // requests returns an action for each partition that has locks in the current layout. One locked name

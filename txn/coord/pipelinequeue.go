@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/base/chunk"
 	"kahuna/internal/cluster/router"
@@ -97,7 +98,8 @@ func (q *pipelineQueue) run(batch []*contention.Item[*queuedPipeline]) {
 // commitPipelined makes one attempt at a direct commit of a pipeline's commands. The first must be a
 // write.
 func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Result, error) {
-	brief, cancel := context.WithTimeout(ctx, pipelineTimeout)
+	deadline := time.Now().Add(pipelineTimeout)
+	brief, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	txn, err := c.directTxn(brief, false)
 	if err != nil {
@@ -108,7 +110,7 @@ func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Re
 	contended := func(out op.Outcome) bool {
 		return out.Status == op.Conflict || out.Intent != nil && out.Intent.Txn != previous
 	}
-	res, err := c.driver.Pipelined(ctx, txn, ops, pipelineTimeout)
+	res, err := c.driver.Pipelined(ctx, txn, ops, time.Until(deadline))
 	if slices.ContainsFunc(res.Point, contended) {
 		c.contended.Add(writtenKeys(ops))
 	}
