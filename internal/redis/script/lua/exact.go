@@ -16,8 +16,8 @@ import (
 //   - An integer beyond 2^53 that comes from outside becomes a string (Thread.Integer).
 //   - A conversion or a calculation that rounds an integer aborts the run (Thread.Rounded).
 //
-// A run that has rounded an integer, or printed one without all its digits, cannot become exact, because
-// it may still hold the result.
+// A run that has rounded an integer, or shortened one to Digits digits, cannot become exact, because
+// it may still hold the result. The 17 digits of a command's argument identify the number, and do not count.
 //
 // Numbers of magnitude 2^128 and more count as floats: the source may name them and calculations may
 // round them. The limit is above the product of two 64-bit integers.

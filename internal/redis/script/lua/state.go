@@ -37,7 +37,7 @@ type State struct {
 	epoch uint32
 	// exact is set by RequireExact.
 	exact bool
-	// rounded is the first integer that was rounded while the run was not exact, or nil.
+	// rounded is the first integer that was rounded or shortened while the run was not exact, or nil.
 	rounded *RoundingError
 }
 
