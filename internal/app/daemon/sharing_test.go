@@ -6,12 +6,15 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
+	"kahuna/raftgroup/simnet"
 )
 
 const (
@@ -221,4 +224,42 @@ func testContendedEvents(s *simulated) {
 	if !slices.Equal(events, slices.Repeat([]string{"set", "append"}, contendingCalls)) {
 		s.t.Errorf("the events are %s", events)
 	}
+}
+
+// Between distant nodes, a busy range has some intent all the time, and a hot key most of the time. Other commands on
+// them must still finish.
+func TestTransactionsStarveNoCommand(t *testing.T) {
+	longtest.SkipIfShort(t)
+	cfg := config.Default()
+	cfg.Partitions = 2
+	simulate(t, cfg, 3, func(s *simulated) {
+		s.Net.SetFaults(simnet.Faults{Latency: 5 * time.Millisecond, DelayMax: 10 * time.Millisecond})
+		var writers sync.WaitGroup
+		var done atomic.Bool
+		for i := range 12 {
+			c := s.dial(i % 3)
+			defer c.Close()
+			writers.Go(func() {
+				for n := 0; !done.Load(); n++ {
+					c.do([]string{"MSET a 1 b 1", fmt.Sprintf("MSET {a}%d:%d 1 {b}%[1]d:%[2]d 1", i, n%3)}[i%2])
+				}
+			})
+		}
+		defer writers.Wait()
+		defer done.Store(true)
+		time.Sleep(time.Second) // The writers fall out of step.
+		for _, command := range []string{"SCAN 0 COUNT 100", "KEYS *", "DBSIZE", "KPREFIX {", "RANDOMKEY", "GET b", "MGET a b", "INCR b"} {
+			var readers sync.WaitGroup
+			for node := range 3 {
+				readers.Go(func() {
+					c := s.dial(node)
+					defer c.Close()
+					for range 3 {
+						c.do(command)
+					}
+				})
+			}
+			readers.Wait()
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 )
 
 // Whoever meets an intent must never abort a transaction that may still commit, or resolve an intent
@@ -154,5 +155,23 @@ func TestIntentOfAnotherTransactionIsNew(t *testing.T) {
 	var seen intentSet
 	if name := op.Key([]byte(lowKey)); !seen.add(&op.Intent{Txn: 1, Name: name}) || !seen.add(&op.Intent{Txn: 2, Name: name}) {
 		t.Error("the intent counts as seen before")
+	}
+}
+
+// Each transaction has finished when the read asks for its record, but the next one has an intent by then.
+func TestRangeReadOutlastsShortTransactions(t *testing.T) {
+	for _, o := range []op.Op{&op.Scan{Limit: 1}, &op.Scan{Limit: 1, ByName: true}, &op.Count{}, &op.CountDatabase{}} {
+		runScripted(t, oneRange, func(s *scripted) {
+			blocked := 0
+			s.scriptOps(blockedBy(op.TxnState{Status: op.TxnCommitted, At: 9}, func(m message) bool {
+				if m.at == mvcc.Latest {
+					blocked++
+				}
+				return m.at == mvcc.Latest && blocked < 100
+			}))
+			if out := s.doRange(o); !succeeded(&out) || blocked != 2 {
+				t.Errorf("%T returned %+v after %d reads of the current state", o, out, blocked)
+			}
+		})
 	}
 }

@@ -40,13 +40,13 @@ func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, how mod
 // runPart runs an operation on a range within one partition. It returns ErrParted if the partition
 // has split meanwhile.
 //
-// A read of the current state that meets a running transaction continues at a fresh timestamp. It
-// would otherwise also wait for the transactions that start later, and starve in a busy range.
+// A read of the current state that meets a running transaction, or a second intent, continues at a fresh timestamp. It
+// would otherwise also meet the transactions that start later, and starve in a busy range.
 func (r *Router) runPart(ctx context.Context, at op.Timestamp, o op.Op, how mode) op.Outcome {
 	if at != mvcc.Latest || how == failOnIntents || !o.ReadOnly() {
 		return r.runTask(ctx, at, o, how)
 	}
-	out := r.runTask(ctx, at, o, failOnIntents)
+	out := r.runTask(ctx, at, o, passOneIntent)
 	for again := out.Status == op.Conflict; again; {
 		now, err := r.Now(ctx, 1)
 		if err != nil {

@@ -17,6 +17,8 @@ type mode byte
 const (
 	waitForIntents mode = iota
 	failOnIntents
+	// passOneIntent is failOnIntents, but also fails at the second intent that it meets, running or not.
+	passOneIntent
 	// inOrder is waitForIntents for the operations of one partition. Those that cannot follow the
 	// earlier ones in the same log end with ErrDeferred.
 	inOrder

@@ -253,13 +253,10 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 	for k, i := range b.index {
 		res := results[k]
 		if res.Status == op.Blocked {
-			t.out[i].Intent = res.Intent
-			running := t.unblock(res.Intent)
-			if running && t.how == failOnIntents {
+			if t.conflicts(res.Intent, t.out[i].Intent != nil) {
 				res = op.Result{Status: op.Conflict}
-			} else if running {
-				t.cause = fmt.Errorf("%w: a running transaction has written the key", ErrTryAgain)
 			}
+			t.out[i].Intent = results[k].Intent
 		}
 		if res.Status == op.Moved {
 			t.moved = true
@@ -285,15 +282,24 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 	return rest
 }
 
-// unblock resolves the intent that blocked an operation, unless its transaction is still running.
-func (t *task) unblock(intent *op.Intent) (running bool) {
-	running, err := t.intents.Resolve(t.ctx, t.r, intent)
-	if err != nil {
-		t.cause = err
-		return false
+// conflicts reports whether an intent ends the operation that it has blocked. Otherwise it resolves the intent, unless
+// its transaction is still running. again is set if the operation was blocked before.
+func (t *task) conflicts(intent *op.Intent, again bool) bool {
+	if again && t.how == passOneIntent {
+		return true
 	}
-	t.freed = t.freed || !running
-	return running
+	running, err := t.intents.Resolve(t.ctx, t.r, intent)
+	switch {
+	case err != nil:
+		t.cause = err
+	case !running:
+		t.freed = true
+	case t.how == failOnIntents || t.how == passOneIntent:
+		return true
+	default:
+		t.cause = fmt.Errorf("%w: a running transaction has written the key", ErrTryAgain)
+	}
+	return false
 }
 
 // failBatch handles the error of a whole batch. It appends the operations to rest if they can be
