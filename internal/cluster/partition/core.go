@@ -39,8 +39,8 @@ type counters struct{ entries, ops, reads, changePages atomic.Uint64 }
 func (c *core) Frozen() bool { return c.machine.FrozenFor().By != 0 }
 
 func (c *core) countReads(ops []op.Op) {
-	total := c.stats.reads.Add(uint64(len(ops)))
-	c.load.sample(total-uint64(len(ops)), total, ops)
+	c.stats.reads.Add(uint64(len(ops)))
+	c.load.sample(ops)
 }
 
 // leaderEpoch returns the leader epoch of a term and the current range.

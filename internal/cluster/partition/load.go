@@ -3,6 +3,7 @@ package partition
 import (
 	"bytes"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -38,11 +39,13 @@ const (
 	sampleBytes = 128
 )
 
-// loadStats measures the load on a replica. It reuses the operation counters, so most operations
-// cost only a comparison. A sampled operation stores its key in a slot of fresh, if the last
-// measurement has emptied it. Only the goroutine that calls Measure uses the other fields.
+// loadStats measures the load on a replica. Only the goroutine that calls Measure uses the fields
+// after offered.
 type loadStats struct {
-	fresh [samplesAtOnce]atomic.Pointer[op.Position]
+	// fresh is a reservoir of the operations that were sampled since the last measurement, and
+	// offered is their number.
+	fresh   [samplesAtOnce]atomic.Pointer[op.Position]
+	offered atomic.Uint64
 
 	term, epoch uint64
 	since, at   time.Duration
@@ -56,20 +59,21 @@ type loadStats struct {
 	next       int
 }
 
-// sample samples one of ops if the operation counter has passed a multiple of sampleEvery between
-// before and after.
-func (m *loadStats) sample(before, after uint64, ops []op.Op) {
-	round := after / sampleEvery
-	if round == before/sampleEvery || len(ops) == 0 {
-		return
-	}
-	place := &m.fresh[round%samplesAtOnce]
-	if place.Load() != nil {
-		return
-	}
-	// Hash the index, so that the choice does not correlate with the order of keys in batches.
-	if p, ok := positionOf(ops[(round*0x9e3779b1>>8)%uint64(len(ops))]); ok {
-		place.Store(&p)
+// sample gives each operation the same chance to be in fresh at the next measurement, whatever its batch. The
+// choices are random, because a counter would fall into step with clients that repeat a cycle of commands.
+func (m *loadStats) sample(ops []op.Op) {
+	for i := rand.N(sampleEvery); i < len(ops); i += sampleEvery {
+		offered := m.offered.Add(1)
+		place := offered - 1
+		if place >= samplesAtOnce {
+			place = rand.N(offered)
+		}
+		if place >= samplesAtOnce {
+			continue
+		}
+		if p, ok := positionOf(ops[i]); ok {
+			m.fresh[place].Store(&p)
+		}
 	}
 }
 
@@ -91,6 +95,7 @@ func (m *loadStats) restart(term, epoch uint64, now time.Duration, ops, writes u
 	for i := range m.fresh {
 		m.fresh[i].Store(nil)
 	}
+	m.offered.Store(0)
 }
 
 func (m *loadStats) advance(now time.Duration, ops, writes uint64) {
@@ -127,6 +132,7 @@ func (m *loadStats) keep(s *fsm.State) {
 			m.next++
 		}
 	}
+	m.offered.Store(0)
 }
 
 // middleSlots returns Load.FirstSlot and Load.LastSlot for the samples.

@@ -3,6 +3,7 @@ package partition
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -100,43 +101,51 @@ func number(b bool) int {
 	return 0
 }
 
-// Samples are uniform regardless of batching, limited per measurement, and dropped if they are
-// outside the range.
-func TestSamples(t *testing.T) {
+// Two keys with equal loads get equal shares of the samples, however their operations are batched and ordered.
+func TestSamplesAreUniform(t *testing.T) {
+	a, b := []op.Op{&op.Get{Key: []byte("a")}}, []op.Op{&op.Set{Key: []byte("b")}}
+	singly := func(ops []op.Op, n int) [][]op.Op { return slices.Repeat([][]op.Op{ops}, n) }
+	for name, batches := range map[string][][]op.Op{
+		"taking turns":         slices.Repeat([][]op.Op{a, b}, 2048),
+		"cycles of pipelines":  slices.Repeat([][]op.Op{slices.Repeat(a, 16), slices.Repeat(b, 16)}, 128),
+		"halves of a batch":    slices.Repeat([][]op.Op{slices.Concat(slices.Repeat(a, 4), slices.Repeat(b, 4))}, 512),
+		"one large batch":      slices.Repeat(append(singly(a, 512), slices.Repeat(b, 512)), 4),
+		"one before the other": slices.Concat(singly(a, 2048), singly(b, 2048)),
+	} {
+		var m loadStats
+		for range 100 {
+			for _, ops := range batches {
+				m.sample(ops)
+			}
+			before := len(m.kept)
+			if m.keep(&fsm.State{}); len(m.kept) > before+samplesAtOnce {
+				t.Fatalf("%s: %d new samples", name, len(m.kept)-before)
+			}
+		}
+		n := 0
+		for _, p := range m.kept {
+			n += number(string(p.Name) == "a")
+		}
+		// The bounds are more than seven standard deviations from the mean.
+		if len(m.kept) != samplesKept || n < samplesKept/3 || n > samplesKept*2/3 {
+			t.Errorf("%s: the first key has %d of %d samples", name, n, len(m.kept))
+		}
+	}
+}
+
+// A measurement keeps the samples since the previous one, unless they are outside the range.
+func TestKeptSamples(t *testing.T) {
 	var m loadStats
-	var count uint64
-	batch := make([]op.Op, 10)
-	for i := range batch {
-		batch[i] = &op.Get{Key: fmt.Appendf(nil, "k%d", i)}
-	}
-	whole := fsm.State{}
+	ops := slices.Repeat([]op.Op{&op.Set{Key: []byte("x")}}, samplesAtOnce*sampleEvery)
 	for range 100 {
-		for range 1000 {
-			m.sample(count, count+10, batch)
-			count += 10
-		}
-		before := len(m.kept)
-		if m.keep(&whole); len(m.kept) > before+samplesAtOnce {
-			t.Fatalf("%d new samples", len(m.kept)-before)
-		}
+		m.sample(ops)
 	}
-	seen := map[string]int{}
-	for _, p := range m.kept {
-		seen[string(p.Name)]++
-	}
-	if len(m.kept) != samplesKept || len(seen) != 10 {
-		t.Errorf("%d samples: %v", len(m.kept), seen)
-	}
-	for name, n := range seen {
-		if n < samplesKept/40 {
-			t.Errorf("%s is %d of %d samples", name, n, len(m.kept))
-		}
-	}
-	m.sample(count, count+sampleEvery, []op.Op{&op.Scan{}, &op.Set{Key: []byte("x")}}[1:])
-	narrow := fsm.State{From: op.Position{Slot: 1}, To: op.Position{Slot: 2}}
-	m.kept = nil
-	if m.keep(&narrow); len(m.kept) != 0 {
+	if m.keep(&fsm.State{From: op.Position{Slot: 1}, To: op.Position{Slot: 2}}); len(m.kept) != 0 {
 		t.Errorf("kept %v", m.kept)
+	}
+	m.sample(ops)
+	if m.keep(&fsm.State{}); len(m.kept) != samplesAtOnce {
+		t.Errorf("kept %d samples, want %d", len(m.kept), samplesAtOnce)
 	}
 }
 
@@ -146,8 +155,8 @@ func TestConcurrentSampling(t *testing.T) {
 	var running sync.WaitGroup
 	for range 4 {
 		running.Go(func() {
-			for i := range uint64(10_000) {
-				m.sample(i, i+1, []op.Op{&op.Get{Key: []byte("k")}})
+			for range 10_000 {
+				m.sample([]op.Op{&op.Get{Key: []byte("k")}})
 			}
 		})
 	}
@@ -164,8 +173,8 @@ func TestConcurrentSampling(t *testing.T) {
 func BenchmarkSample(b *testing.B) {
 	var m loadStats
 	ops := []op.Op{&op.Get{Key: []byte("some:key")}}
-	for i := range uint64(b.N) {
-		m.sample(i, i+1, ops)
+	for b.Loop() {
+		m.sample(ops)
 	}
 }
 

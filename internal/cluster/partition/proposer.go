@@ -192,6 +192,7 @@ func (pr *proposer) buildEntry(d *draft) entry {
 		count += p.Batches
 		ops += len(p.Ops)
 		bytes += len(p.Encoded)
+		pr.load.sample(p.Ops)
 	}
 	data := fsm.AppendHeader(make([]byte, 0, bytes), pr.entryVersion(batches), term, first, pr.servedMilli(term), count)
 	for _, p := range batches {
@@ -200,10 +201,7 @@ func (pr *proposer) buildEntry(d *draft) entry {
 	}
 	data = fsm.AppendRequestIDs(data, requestIDs)
 	pr.stats.entries.Add(1)
-	all := pr.stats.ops.Add(uint64(ops))
-	if ops > 0 {
-		pr.load.sample(all-uint64(ops), all, batches[all%uint64(len(batches))].Ops)
-	}
+	pr.stats.ops.Add(uint64(ops))
 	tracked := pr.inDoubt.begin(first, term, pr.machine.Restores())
 	return entry{batches: batches, taken: d.taken, data: data, ticket: d.ticket, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
 }
