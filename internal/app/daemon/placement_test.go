@@ -58,11 +58,11 @@ func TestBordersFollowTheWorkload(t *testing.T) {
 			}
 			return strings.Contains(log.String(), text)
 		}
-		// The slots of b and a are 3300 and 15495.
+		// The slots of ru and wu are 9 and 16380, so every border that divides the load lies between them.
 		var pipeline []string
-		mset, script := "MSET", `EVAL "for i = 1, 8 do redis.call('set', '{a}' .. i, 1) redis.call('set', '{b}' .. i, 1) end" 1 a`
+		mset, script := "MSET", `EVAL "for i = 1, 8 do redis.call('set', '{ru}' .. i, 1) redis.call('set', '{wu}' .. i, 1) end" 1 ru`
 		for i := range 16 {
-			pair := fmt.Sprintf(" {%c}%d v", 'a'+i%2, i)
+			pair := fmt.Sprintf(" {%cu}%d v", "rw"[i%2], i)
 			pipeline = append(pipeline, "SET"+pair)
 			mset += pair
 		}
