@@ -460,7 +460,7 @@ func TestFailureOfQueuedPipelines(t *testing.T) {
 			}
 			_, err := s.c.pipelines.commit(s.ctx, opsOf("a"), false)
 			return err
-		}, outcomes{"txnread(b)": {down}}, nil, "txnread(a) txnread(b); txnread(a); part(a); " + appliedA},
+		}, outcomes{"read(b)": {down}}, nil, "read(a) read(b); read(a); part(a); " + appliedA},
 		{"in doubt", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, "part(c); part(a,d); abort(a); reply"},
 	})
 }

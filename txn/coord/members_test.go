@@ -151,15 +151,15 @@ func TestJobsThatShare(t *testing.T) {
 		j.Encode = func() []byte { return encoded }
 		return contended(func(s *scriptedRouter) error { return s.runJob(&j) })
 	}
-	const shared, alone = "read(a); part(a); shared; " + appliedA, "txnread(a); keylatch(a); read(a); part(a); " + appliedA
+	const shared, alone = "read(a); part(a); shared; " + appliedA, "read(a); keylatch(a); read(a); part(a); " + appliedA
 	play(t, []scenario{
 		{"a declared key", contended(sharedJob("a", "a")), nil, nil, shared},
 		{"an undeclared key", contended(sharedJob("", "a")), nil, nil, shared},
 		{"another key", contended(sharedJob("d", "d")), nil, nil, "read(d); part(d); reply; apply(d) decidetxn(d); forget(d)"},
-		{"declined", contended(sharedJob("a", "a !declines")), nil, nil, "read(a); " + alone},
+		{"declined", contended(sharedJob("a", "a !declines")), nil, nil, alone},
 		{"refused", contended(sharedJob("a", "a")), outcomes{"part(a)": {down, usual}}, nil, "read(a); part(a); " + alone},
-		{"unavailable", contended(sharedJob("a b", "a b")), outcomes{"read(b)": {down}, "txnread(b)": {down}}, router.ErrClusterDown,
-			"read(a) read(b); txnread(a) txnread(b); reply"},
+		{"unavailable", contended(sharedJob("a b", "a b")), outcomes{"read(b)": {down}}, router.ErrClusterDown,
+			"read(a) read(b); reply"},
 		{"in doubt", contended(sharedJob("a", "a")), outcomes{"part(a)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, "read(a); part(a); abort(a); reply"},
 		{"no description", described(Job{Ops: opsOf("a")}, nil), nil, nil, "multi(a); reply"},
 		{"a large description", described(Job{Ops: opsOf("a")}, make([]byte, batchBytesMax+1)), nil, nil, "multi(a); reply"},

@@ -5,13 +5,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/chunk"
 	"kahuna/internal/op"
 )
 
 // outage is a node's suspicion that a partition is unavailable. A commit that several clients share would wait for
 // that partition even if only one of them needs it. During the suspicion, jobs and pipelines therefore probe their
-// partitions before they share a commit. A false suspicion costs only these probes.
+// keys before they share a commit. A false suspicion costs only these probes.
 type outage struct{ until atomic.Pointer[time.Time] }
 
 const (
@@ -32,28 +31,29 @@ func (o *outage) watch() *time.Timer {
 	return time.AfterFunc(outageDelay, func() { o.until.Store(new(time.Now().Add(outageMemory))) })
 }
 
-// probe returns the errors of the partitions of names that do not respond. It asks all at once.
-func (c *Coordinator) probe(ctx context.Context, names []op.Name) map[uint32]error {
+// probe returns the errors of the unavailable ones among names, by key. A name is unavailable if its partition is, or if
+// it has an intent whose outcome only such a partition knows. probe does not wait for running transactions.
+func (c *Coordinator) probe(ctx context.Context, names []op.Name) map[string]error {
 	if len(names) == 0 {
 		return nil
 	}
 	defer c.outage.watch().Stop()
-	var reads []op.Op
-	for _, part := range chunk.ByID(names, c.router.Partition) {
-		reads = append(reads, &op.TxnRead{Primary: part[0]})
+	reads := make([]op.Op, len(names))
+	for i := range names {
+		reads[i] = &op.Version{Name: names[i]}
 	}
-	down := map[uint32]error{}
-	for i, out := range c.router.Do(ctx, reads) {
+	unavailable := map[string]error{}
+	for i, out := range c.router.Try(ctx, reads) {
 		if out.Err != nil {
-			down[c.router.Partition(reads[i].Target())] = out.Err
+			unavailable[string(names[i].Key)] = out.Err
 		}
 	}
-	return down
+	return unavailable
 }
 
-// awaitPartitions returns an error unless all partitions of keys respond.
-func (c *Coordinator) awaitPartitions(ctx context.Context, keys [][]byte) error {
-	for _, err := range c.probe(ctx, keyNames(keys)) {
+// awaitKeys returns an error unless all keys are available.
+func (c *Coordinator) awaitKeys(ctx context.Context, keys [][]byte) error {
+	for _, err := range c.probe(ctx, expectedNames(keys)) {
 		return err
 	}
 	return nil

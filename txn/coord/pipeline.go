@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/chunk"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -254,9 +255,13 @@ func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, s
 func (c *Coordinator) findDown(ctx context.Context, p *Pipeline, ops []op.Op) {
 	skipped := func(o op.Op) bool { return op.Is(o, op.FanOut) || p.down[c.router.Partition(o.Target())] != nil }
 	ops = slices.DeleteFunc(slices.Clone(ops), skipped)
-	for id, err := range c.probe(ctx, targets(ops)) {
-		if errors.Is(err, router.ErrClusterDown) {
-			p.markDown(id, err)
+	var reads []op.Op // Unlike those of probe, they meet no intent, so only their own partitions can fail them.
+	for _, names := range chunk.ByID(targets(ops), c.router.Partition) {
+		reads = append(reads, &op.TxnRead{Primary: names[0]})
+	}
+	for i, out := range c.router.Do(ctx, reads) {
+		if errors.Is(out.Err, router.ErrClusterDown) {
+			p.markDown(c.router.Partition(reads[i].Target()), out.Err)
 		}
 	}
 	askOracle := sync.OnceValues(func() (op.Timestamp, error) { return c.router.Now(ctx, 1) })

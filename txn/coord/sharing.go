@@ -91,7 +91,7 @@ func (x *execution) share(ctx context.Context) error {
 	}
 	s, keys := &x.c.sharing, m.keys
 	if x.c.outage.suspected() {
-		if err := x.c.awaitPartitions(ctx, keys); err != nil {
+		if err := x.c.awaitKeys(ctx, keys); err != nil {
 			return err
 		}
 	}
@@ -110,7 +110,7 @@ func (x *execution) share(ctx context.Context) error {
 		// An attempt without latches would conflict with the shared commits. One that held latches while it waited for
 		// a partition would stall them.
 		x.latched = true
-		return cmp.Or(x.c.awaitPartitions(ctx, m.keys), errDeclined)
+		return cmp.Or(x.c.awaitKeys(ctx, m.keys), errDeclined)
 	}
 	if m.reply.met || slices.ContainsFunc(it.Met, isKey) {
 		x.stayContended()
@@ -174,8 +174,8 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 	clock.Pause(s.c.ctx, min(time.Since(began)/4, gatherTimeMax))
 }
 
-// declineUnavailable declines the members whose partitions do not respond soon, and returns the others. Such members
-// have joined the queue before their partition failed, or before the node suspected that.
+// declineUnavailable declines the members whose keys cannot be read soon, and returns the others. Such members
+// have joined the queue before a partition failed, or before the node suspected that.
 func (s *sharing) declineUnavailable(batch []*contention.Item[*member]) (others []*contention.Item[*member]) {
 	ctx, cancel := context.WithTimeout(s.c.ctx, outageDelay)
 	defer cancel()
@@ -183,9 +183,9 @@ func (s *sharing) declineUnavailable(batch []*contention.Item[*member]) (others 
 	for _, it := range batch {
 		keys = append(keys, it.Value.keys...)
 	}
-	down := s.c.probe(ctx, keyNames(keys))
+	unavailable := s.c.probe(ctx, expectedNames(keys))
 	for _, it := range batch {
-		if slices.ContainsFunc(it.Value.keys, func(key []byte) bool { return down[s.c.router.Partition(op.Key(key))] != nil }) {
+		if slices.ContainsFunc(it.Value.keys, func(key []byte) bool { return unavailable[string(key)] != nil }) {
 			it.Finish(errDeclined)
 		} else {
 			others = append(others, it)

@@ -318,6 +318,64 @@ func TestUnavailablePartitionDoesNotStallOtherJobs(t *testing.T) {
 	})
 }
 
+// A key is unavailable while it has the intent of a transaction whose record is, although its own partition responds.
+// The clients of such keys must not stall those with which they would share a commit.
+func TestUnresolvableIntentDoesNotStallOtherKeys(t *testing.T) {
+	for name, run := range map[string]func(w *sharers, node int, key string) error{
+		"jobs": func(w *sharers, node int, key string) error {
+			w.coords[node].Contend("b")
+			_, err := w.submit(w.t.Context(), node, 2, "b "+key)
+			return err
+		},
+		"pipelines": func(w *sharers, node int, key string) (err error) {
+			ops, p := increments(2, "{b}"+key, key), new(coord.Pipeline)
+			for len(ops) > 0 && err == nil {
+				out := w.coords[node].RunPipelined(w.t.Context(), p, ops, false)
+				ops, err = ops[len(out):], out[len(out)-1].Err
+			}
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSharers(t, op.Newest, func(w *sharers) {
+				node := (w.isolate("a") + 1) % 3
+				const blocked = 6
+				key := func(client int) string { return fmt.Sprint("{c}", client) }
+				for i := range blocked {
+					w.c.Do(node, &op.Prepare{Multi: op.Multi{Ops: increments(1, key(i))}, Txn: clustertest.Now(w.t, w.c.Nodes[node]), Primary: op.Key([]byte("a"))})
+				}
+				began := time.Now()
+				w.each(blocked+3, 1, func(i int) error {
+					for time.Sleep(time.Duration(i) * 700 * time.Millisecond); time.Since(began) < 30*time.Second; time.Sleep(time.Second / 2) {
+						asked := time.Now()
+						err := run(w, node, key(i))
+						settled := time.Since(began) > 15*time.Second
+						if (err != nil) != (i < blocked) || err == nil && settled && time.Since(asked) > 200*time.Millisecond {
+							return fmt.Errorf("the write of %s ends with %v after %v", key(i), err, time.Since(asked))
+						}
+					}
+					return nil
+				})
+			})
+		})
+	}
+}
+
+// isolate leaves the partition of a key with one replica, stops the node of that, and returns its index.
+func (w *sharers) isolate(key string) int {
+	id := w.routers[0].Partition(op.Key([]byte(key)))
+	w.c.Wait(func() error { return w.c.Nodes[0].Operator().SetReplication(w.t.Context(), id, 1) })
+	w.c.Wait(func() error {
+		if members := w.routers[0].Routes().Members(id); len(members) != 1 {
+			return fmt.Errorf("partition %d is on %v", id, members)
+		}
+		return nil
+	})
+	node := w.c.AwaitLeader(id)
+	w.c.Stop(node)
+	return node
+}
+
 // Plain writes invalidate the reads of a shared commit. Neither they nor the jobs starve.
 func TestSharedJobsAndPlainWritesTakeTurns(t *testing.T) {
 	withSharers(t, op.Newest, func(w *sharers) {
