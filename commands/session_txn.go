@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"kahuna/commands/command"
@@ -13,6 +14,7 @@ import (
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script"
+	"kahuna/txn/commit"
 	"kahuna/txn/coord"
 )
 
@@ -38,6 +40,11 @@ type multiQueue struct {
 	bytes    int           // memory of the arguments
 	broken   bool          // a command could not be queued, so EXEC returns EXECABORT
 	tracking bool          // it contains CLIENT TRACKING, which affects the later reads
+}
+
+// withoutPublish returns the lines other than PUBLISH and SPUBLISH.
+func (q *multiQueue) withoutPublish() []commandLine {
+	return slices.DeleteFunc(slices.Clone(q.lines), commandLine.publishes)
 }
 
 // argBytes estimates the memory overhead of a queued argument, including the operation built from
@@ -155,18 +162,46 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion)
 		return true, t.execReads(x, q, all.Ops)
 	}
 	if t.s.auth.entry.Load().User() == q.user {
-		job.Encode = func() []byte { return t.s.encodeShipment(proto, true, q.lines...) }
+		job.Encode = func() []byte {
+			if job.Run == nil {
+				return t.s.encodeShipment(proto, true, q.withoutPublish()...)
+			}
+			return t.s.encodeShipment(proto, true, q.lines...)
+		}
 	}
 	out, err := t.transact(x.ctx, job)
 	if reply, ok := err.(command.LeaderReply); ok {
 		x.w.Truncate(offset)
-		reply.Write(x.w)
-		return true, nil
+		return true, t.writeLeaderReply(x, q, reply)
 	}
 	if out.Done && job.Run == nil {
 		t.writeReplies(x, q, command.Outcomes(out.Results))
 	}
 	return out.Done, err
+}
+
+// writeLeaderReply writes the reply of an EXEC that an Executor has run without its PUBLISH commands. They run now, as
+// after any other commit of known operations, so that no shared commit waits while the nodes count subscribers.
+func (t *sessionTxn) writeLeaderReply(x *execution, q *multiQueue, reply command.LeaderReply) error {
+	shipped := len(q.withoutPublish())
+	if shipped == len(q.lines) {
+		reply.Write(x.w)
+		return nil
+	}
+	others, err := resp.Elements(reply)
+	if err != nil || len(others) != shipped {
+		return commit.ErrRepliesLost
+	}
+	x.w.Array(len(q.lines))
+	for i, line := range q.lines {
+		if line.publishes() {
+			t.s.writeReplies(x.ctx, t.s.NewCall(x.w), q.requests[i:i+1], nil)
+			continue
+		}
+		x.w.Raw(others[0])
+		others = others[1:]
+	}
+	return nil
 }
 
 // writeReplies writes the reply of EXEC from the outcomes of all operations.

@@ -53,6 +53,8 @@ func (l *commandLine) appendKeys(keys [][]byte) [][]byte {
 	return keys
 }
 
+func (l commandLine) publishes() bool { return l.row != nil && l.row.Publishes() }
+
 // shipment is a command, or the commands of a MULTI, on the way to the leader.
 type shipment struct {
 	proto int

@@ -37,6 +37,7 @@ func TestContendedTransactions(t *testing.T) {
 		testContendedMoves(s)
 		testContendedSequence(s)
 		testContendedPipelines(s)
+		testContendedMessages(s)
 		testContendedEvents(s)
 		s.expect(0, "0", "EXISTS {a}denied")
 		for _, server := range s.servers[:3] {
@@ -196,6 +197,38 @@ func testContendedPipelines(s *simulated) {
 		counts.add(c, plain(replies[0]))
 	})
 	s.expect(0, fmt.Sprint(contendingCalls, " ", 2*contendingCalls), "MGET {a}p {b}q")
+}
+
+// A block with PUBLISH shares commits too. Each message is sent once, and its count keeps its place in the reply.
+func testContendedMessages(s *simulated) {
+	subscriber := s.dial(2)
+	defer subscriber.Close()
+	subscriber.do("SUBSCRIBE news")
+	time.Sleep(time.Second) // for the other nodes to learn of it
+	var messages, counts replySet
+	var listening sync.WaitGroup
+	listening.Go(func() {
+		_ = subscriber.SetReadDeadline(time.Now().Add(time.Minute))
+		for i := range contendingCalls {
+			message, err := resp.ReadReply(subscriber.in)
+			if err != nil {
+				s.t.Errorf("message %d: %v", i, err)
+				return
+			}
+			messages.add(subscriber, message.Parts[2].Text)
+		}
+	})
+	var sent atomic.Int64
+	s.contend("messages", 1, nil, func(c *pipeClient, _ int) {
+		reply := c.do("MULTI", fmt.Sprint("PUBLISH news ", sent.Add(1)), "MSET {a}m x {a}n y", "PUBLISH unheard m", "MGET {a}m {a}n", "INCR {b}news", "EXEC")
+		count, ok := strings.CutPrefix(plain(reply), "1 OK 0 x y ")
+		if !ok || len(reply.Parts) != 5 {
+			s.t.Errorf("EXEC returned %s", plain(reply))
+		}
+		counts.add(c, count)
+	})
+	listening.Wait()
+	s.expect(0, fmt.Sprint(contendingCalls), "GET {b}news")
 }
 
 // Each transaction of a shared commit publishes its own keyspace events, in the order of its commands.

@@ -165,6 +165,23 @@ func ReadRaw(in *bufio.Reader) (string, error) {
 	return d.raw.String(), err
 }
 
+// Elements returns the encoded elements of an array reply. They alias b.
+func Elements(b []byte) (elements [][]byte, err error) {
+	d := NewDecoder(b)
+	header, err := d.Next()
+	if err != nil || header.Kind != '*' {
+		return nil, malformed(b)
+	}
+	for range header.Int {
+		rest := d.buf
+		if _, err := d.reply(1); err != nil {
+			return nil, err
+		}
+		elements = append(elements, rest[:len(rest)-len(d.buf)])
+	}
+	return elements, nil
+}
+
 func (d *Decoder) reply(depth int) (*Reply, error) {
 	t, err := d.Next()
 	if err != nil {

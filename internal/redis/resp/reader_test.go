@@ -3,6 +3,7 @@ package resp
 import (
 	"bufio"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -57,5 +58,18 @@ func TestDecoderDoesNotAllocate(t *testing.T) {
 	})
 	if allocs != 0 {
 		t.Errorf("%v allocations, want 0", allocs)
+	}
+}
+
+func TestElements(t *testing.T) {
+	want := []string{":1\r\n", "%1\r\n$4\r\na\r\nb\r\n*2\r\n_\r\n-ERR no\r\n", "*-1\r\n", "$0\r\n\r\n"}
+	array := "*4\r\n" + strings.Join(want, "")
+	if got, err := Elements([]byte(array)); err != nil || fmt.Sprintf("%q", got) != fmt.Sprintf("%q", want) {
+		t.Errorf("got %q, %v", got, err)
+	}
+	for _, bad := range []string{"", ":1\r\n:1\r\n", array[:len(array)-1]} {
+		if got, err := Elements([]byte(bad)); err == nil {
+			t.Errorf("%q has the elements %q", bad, got)
+		}
 	}
 }
