@@ -53,7 +53,7 @@ func (c *Coordinator) probe(ctx context.Context, names []op.Name) map[string]err
 
 // awaitKeys returns an error unless all keys are available.
 func (c *Coordinator) awaitKeys(ctx context.Context, keys [][]byte) error {
-	for _, err := range c.probe(ctx, expectedNames(keys)) {
+	for _, err := range c.probe(ctx, expectedNames(keys, false)) {
 		return err
 	}
 	return nil

@@ -284,7 +284,7 @@ func (x *execution) snapshot(ctx context.Context, latches *latchSet) error {
 func (x *execution) begin(ctx context.Context, latches *latchSet) (t *tx, err error) {
 	var names []op.Name
 	if x.job.Run != nil {
-		names = append(expectedNames(x.keys), x.job.receipts...)
+		names = append(expectedNames(x.keys, x.job.ofSteps), x.job.receipts...)
 	}
 	if x.conflicts == 0 && latches == nil && !x.job.ofSteps && x.c.crosses(x.job.Keys) {
 		t, err = x.c.beginProvisional(ctx, names)

@@ -28,7 +28,8 @@ const (
 	prefetchBytesMax = 1 << 20
 	// prefetchTimeout keeps a job from waiting long for a key that it may not use.
 	prefetchTimeout = time.Second
-	// sequenceKeysMax is the most keys that are also read as sequences. The keys do not show their space.
+	// sequenceKeysMax is the most keys of a job of steps that are also read as sequences. In a larger one, a round
+	// trip for each sequence, which the steps share, is cheaper than twice as many reads.
 	sequenceKeysMax = 32
 )
 
@@ -38,12 +39,16 @@ type prefetched struct {
 	out op.Outcome
 }
 
-// expectedNames returns the names to read in advance for keys.
-func expectedNames(keys [][]byte) []op.Name {
+// expectedNames returns the names to read in advance for keys. A key does not show its space, so it stands for a
+// sequence too.
+func expectedNames(keys [][]byte, ofSteps bool) []op.Name {
 	keys = queuedKeys(keys)
 	names := keyNames(keys)
-	for i := 0; i < len(keys) && len(keys) <= sequenceKeysMax; i++ {
-		names = append(names, op.Name{Space: op.SpaceSeq, Key: keys[i]})
+	if ofSteps && len(keys) > sequenceKeysMax {
+		return names
+	}
+	for _, key := range keys {
+		names = append(names, op.Name{Space: op.SpaceSeq, Key: key})
 	}
 	return names
 }

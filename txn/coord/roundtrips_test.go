@@ -151,6 +151,14 @@ func TestRoundTripsAcrossPartitions(t *testing.T) {
 			expect("a script with a sequence", 4, func() error {
 				return declared(c, []string{a, b}, &op.SeqNext{Name: []byte(a), Count: 1}, set(b, "1"))
 			})
+			expect("a script with many sequences", 4, func() error {
+				keys, ops := []string{b}, []op.Op{set(b, "1")}
+				for i := range 100 {
+					name := fmt.Sprint(a, "sequence", i)
+					keys, ops = append(keys, name), append(ops, &op.SeqNext{Name: []byte(name), Count: 1})
+				}
+				return declared(c, keys, ops...)
+			})
 			expect("a script that writes nothing", 3, func() error { return declared(c, []string{a, b}, get(a), get(b)) })
 			expect("a script without declared keys", 6, func() error {
 				_, err := transact(c, increments(1, a, b)...)

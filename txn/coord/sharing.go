@@ -183,7 +183,7 @@ func (s *sharing) declineUnavailable(batch []*contention.Item[*member]) (others 
 	for _, it := range batch {
 		keys = append(keys, it.Value.keys...)
 	}
-	unavailable := s.c.probe(ctx, expectedNames(keys))
+	unavailable := s.c.probe(ctx, expectedNames(keys, false))
 	for _, it := range batch {
 		if slices.ContainsFunc(it.Value.keys, func(key []byte) bool { return unavailable[string(key)] != nil }) {
 			it.Finish(errDeclined)
