@@ -66,13 +66,19 @@ func (p *Process) Kill() {
 	<-p.ended
 }
 
-// WaitExit waits until the process exits. After limit it kills the process and returns an error.
+// WaitExit waits until the process exits. After limit it ends the process and returns an error. A Go
+// program then prints its goroutines, which show where it hangs.
 func (p *Process) WaitExit(limit time.Duration) error {
 	select {
 	case <-p.ended:
 		return nil
 	case <-time.After(limit):
-		p.Kill()
-		return fmt.Errorf("process %d did not exit within %v", p.PID(), limit)
 	}
+	p.Signal(syscall.SIGQUIT) // fails if it has exited
+	select {
+	case <-p.ended:
+	case <-time.After(2 * time.Second):
+		p.Kill()
+	}
+	return fmt.Errorf("process %d did not exit within %v", p.PID(), limit)
 }
