@@ -50,7 +50,9 @@ func (m *Message) Deliver(c *Coordinator) (op.Result, error) {
 	return c.sharing.receive(context.Background(), m.m.receipt.request, codec.Append(nil, &m.m))
 }
 
-func (m *Message) Cancel(c *Coordinator) (op.Result, error) { return c.cancelReceipt(m.m.receipt) }
+func (m *Message) Cancel(c *Coordinator) (op.Result, error) {
+	return c.cancelReceipt(c.ctx, m.m.receipt)
+}
 
 func (m *Message) ReceiptKey() []byte { return m.m.receipt.key }
 

@@ -215,7 +215,7 @@ func TestOutcomesOfAReceivedMessage(t *testing.T) {
 		}
 	}
 	cancel := with(retrying, func(s *scriptedRouter) error {
-		res, err := s.c.cancelReceipt(r)
+		res, err := s.c.cancelReceipt(s.ctx, r)
 		if err == nil && !res.Done {
 			return errNotDone
 		}

@@ -113,8 +113,8 @@ func (t *tx) checkReceipt(ctx context.Context, r receipt) error {
 
 // cancelReceipt determines the outcome of a message whose response was lost. The result is that of
 // sharing.receive, and the only error is partition.ErrUncertain.
-func (c *Coordinator) cancelReceipt(r receipt) (res op.Result, err error) {
-	ctx, cancel := context.WithTimeout(c.ctx, backgroundTimeout)
+func (c *Coordinator) cancelReceipt(ctx context.Context, r receipt) (res op.Result, err error) {
+	ctx, cancel := context.WithTimeout(ctx, backgroundTimeout)
 	defer cancel()
 	job := &Job{Run: func(d Doer) error {
 		t := d.(*tx)

@@ -37,6 +37,8 @@ import (
 // A message takes effect at most once, and its sender learns the outcome even if the leader fails: see receipt.go.
 type sharing struct {
 	c        *Coordinator
+	ctx      context.Context // of all messages and their commits, which belong to no single client
+	abort    context.CancelFunc
 	execute  atomic.Pointer[Executor] // nil before Serve
 	outgoing contention.Queue[*member]
 	incoming contention.Queue[*message]
@@ -76,9 +78,14 @@ const (
 
 func (s *sharing) init(c *Coordinator) {
 	s.c = c
+	s.ctx, s.abort = context.WithCancel(c.ctx)
 	s.outgoing.Run, s.outgoing.Go, s.outgoing.WeightMax = s.send, c.running.Go, op.PipelineOpsMax
 	s.incoming.Run, s.incoming.Go, s.incoming.WeightMax = s.commit, c.running.Go, op.PipelineOpsMax
 }
+
+// AbortSharedCommits ends the shared commits that this node runs or waits for, and all later ones. A job in one of
+// them does not end with its own context, so a node that stops must call this before it waits for its clients.
+func (c *Coordinator) AbortSharedCommits() { c.sharing.abort() }
 
 // serves reports whether this node can run shared jobs.
 func (s *sharing) serves() bool { return s.execute.Load() != nil }
@@ -161,7 +168,7 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 	local := err == errDeclined
 	if local {
 		m.receipt = receipt{}
-		err = s.enqueue(s.c.ctx, m)
+		err = s.enqueue(s.ctx, m)
 	}
 	for _, it := range batch {
 		switch reply := &it.Value.reply; {
@@ -171,13 +178,13 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 			it.Finish(err)
 		}
 	}
-	clock.Pause(s.c.ctx, min(time.Since(began)/4, gatherTimeMax))
+	clock.Pause(s.ctx, min(time.Since(began)/4, gatherTimeMax))
 }
 
 // declineUnavailable declines the members whose keys cannot be read soon, and returns the others. Such members
 // have joined the queue before a partition failed, or before the node suspected that.
 func (s *sharing) declineUnavailable(batch []*contention.Item[*member]) (others []*contention.Item[*member]) {
-	ctx, cancel := context.WithTimeout(s.c.ctx, outageDelay)
+	ctx, cancel := context.WithTimeout(s.ctx, outageDelay)
 	defer cancel()
 	var keys [][]byte
 	for _, it := range batch {
@@ -201,14 +208,14 @@ func (s *sharing) ship(m *message) error {
 	if c.router.Version().Get() < op.V4 || c.o.Shipper.LeadsMeta() {
 		return errDeclined
 	}
-	stocked, _, err := c.ids.Stocked(c.ctx)
+	stocked, _, err := c.ids.Stocked(s.ctx)
 	if err != nil {
 		return err
 	}
-	res, err := c.o.Shipper.ShipToMeta(c.ctx, func(id op.RequestID) []byte {
+	res, err := c.o.Shipper.ShipToMeta(s.ctx, func(id op.RequestID) []byte {
 		m.receipt = c.newReceipt(id, stocked.Now(), m.keys())
 		return codec.Append(nil, m)
-	}, func(op.RequestID) (op.Result, error) { return c.cancelReceipt(m.receipt) })
+	}, func(op.RequestID) (op.Result, error) { return c.cancelReceipt(s.ctx, m.receipt) })
 	switch {
 	case errors.Is(err, partition.ErrUncertain):
 		return commit.ErrInDoubt
@@ -275,7 +282,7 @@ func (m *message) encodeReplies() []byte {
 // commit runs a batch of the incoming queue as one Job. It holds the keys until the intents are resolved, because
 // the next batch would wait for that anyway.
 func (s *sharing) commit(batch []*contention.Item[*message]) {
-	ctx, job := s.c.ctx, &Job{ofSteps: true}
+	ctx, job := s.ctx, &Job{ofSteps: true}
 	for _, it := range batch {
 		job.Keys = append(job.Keys, it.Keys...)
 		if r := it.Value.receipt; r.key != nil {

@@ -75,6 +75,8 @@ func (n *fakeNode) AwaitSafeStop(ctx context.Context) error {
 	return ctx.Err()
 }
 
+func (n *fakeNode) AbortCommands() {}
+
 func (n *fakeNode) DrainLeaders(context.Context) {
 	select {
 	case <-n.clients.down:

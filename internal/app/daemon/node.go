@@ -38,6 +38,8 @@ type runningNode interface {
 	// DrainLeaders transfers this node's leaderships to other nodes until ctx ends. Clients are
 	// still served.
 	DrainLeaders(ctx context.Context)
+	// AbortCommands ends the work that commands wait for even after their connections have ended.
+	AbortCommands()
 	// Close stops the node and makes the store durable. The clients must have been shut down.
 	Close() error
 }

@@ -313,6 +313,8 @@ func (k *kahunaNode) Clients() clients { return k.server }
 
 func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().DrainLeaders(ctx) }
 
+func (k *kahunaNode) AbortCommands() { k.coord.AbortSharedCommits() }
+
 // Close stops the components on top of the node, then the node.
 func (k *kahunaNode) Close() error {
 	k.stopServices()

@@ -199,6 +199,7 @@ func (r *running) drain(n runningNode) {
 	r.draining.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), r.cfg.ShutdownTimeout)
 	defer cancel()
+	defer context.AfterFunc(ctx, n.AbortCommands)()
 	drainLeaders(ctx, n)
 	if err := n.Clients().Shutdown(ctx); err != nil {
 		r.log.Warn().Err(err).Msg("shutdown timeout expired; running commands were aborted")

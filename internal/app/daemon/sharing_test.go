@@ -12,8 +12,10 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup/simnet"
 )
 
@@ -256,6 +258,43 @@ func testContendedEvents(s *simulated) {
 	listening.Wait()
 	if !slices.Equal(events, slices.Repeat([]string{"set", "append"}, contendingCalls)) {
 		s.t.Errorf("the events are %s", events)
+	}
+}
+
+// A shared commit can wait for a latch without a limit. Its clients must not keep their node from stopping, whether that
+// node runs the commit or has sent it to the leader of the meta group.
+func TestShutdownEndsSharedCommits(t *testing.T) {
+	cfg := config.Default()
+	cfg.Partitions = 4
+	for offset := range 2 {
+		simulate(t, cfg, 3, func(s *simulated) {
+			lines := []string{"MULTI", "INCR a", "INCR b", "EXEC"}
+			meta := s.AwaitLeader(fsm.Meta)
+			stopping, holder := (meta+offset)%3, (meta+2)%3
+			leads := fmt.Sprint("PARTITION LEADER ", s.Nodes[0].Router().Partition(op.Key([]byte("a"))), " n", holder)
+			s.expect(holder, "OK", leads) // A change of its leader would end the latch.
+			s.contend("MULTI", 1, nil, func(c *pipeClient, _ int) { c.do(lines...) })
+			latch := &op.KeyLatch{Txn: clustertest.Now(s.t, s.Nodes[holder]), Names: []op.Name{op.Key([]byte("a"))}}
+			var running sync.WaitGroup
+			var stopped atomic.Bool
+			running.Go(func() {
+				for end := time.Now().Add(time.Minute); !stopped.Load() && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+					s.Nodes[holder].Router().Do(s.t.Context(), []op.Op{latch})
+				}
+			})
+			time.Sleep(100 * time.Millisecond)
+			c := s.dial(stopping)
+			defer c.Close()
+			running.Go(func() { c.try(lines...) })
+			time.Sleep(time.Second)
+			began := time.Now()
+			s.stop(stopping)
+			if took := time.Since(began); took < cfg.ShutdownTimeout || took > cfg.ShutdownTimeout+5*time.Second {
+				s.t.Errorf("with offset %d from the meta leader, the node stopped after %v", offset, took)
+			}
+			stopped.Store(true)
+			running.Wait()
+		})
 	}
 }
 
