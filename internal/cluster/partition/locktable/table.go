@@ -213,7 +213,8 @@ const endWait = 2 * time.Second
 // Found without Done means that the owner has since requested the lock in another mode, which
 // replaces this wait. Found with Done means that the owner already held the lock, or that another
 // call of the same owner received the same grant. A caller that cannot use such a grant must not
-// release it.
+// release it. Calls with Replace do not share a grant: the earliest receives it, and the others get
+// the status Exists.
 //
 // After a retryable rejection, handle it as for any operation and call again; the position is
 // kept for detachGrace.

@@ -114,6 +114,18 @@ func (p *waiter) live() (n int) {
 	return n
 }
 
+// firstCaller returns the caller that has waited longest, or nil if there is none. It returns a
+// cancelled caller only if all are cancelled.
+func (p *waiter) firstCaller() *caller {
+	var first *caller
+	for _, c := range p.callers {
+		if first == nil || first.cancelled && !c.cancelled || first.cancelled == c.cancelled && c.arrivedAt < first.arrivedAt {
+			first = c
+		}
+	}
+	return first
+}
+
 // sameMode reports whether o requests the mode that the waiter is waiting for, with the same lease
 // and the same condition on the owner's hold.
 func (p *waiter) sameMode(o *op.LockAcquire) bool {

@@ -36,6 +36,7 @@ import (
 //     find out whether it is a holder: the table sees that change when it is applied.
 //  4. A caller gets no "nothing was changed" result until its waiter's proposals have ended.
 //  5. Nothing is proposed for a waiter without a caller, so such a result stays true.
+//  6. At most one caller receives the grant of a request with Replace.
 type waitTable struct {
 	waits *histogram.Durations
 	// must not block or call ended synchronously
@@ -275,6 +276,11 @@ func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
 		// before its call, and it expects one that starts no earlier.
 		late := func(c *caller) bool { return c.arrivedAt > asked && !c.cancelled }
 		w.endCalls(p, waitResult{result: op.Result{Status: op.Again}}, late)
+	}
+	if r.Done && p.request.Replace {
+		// The grant has a new token, so the log would refuse the same request of every other caller.
+		first := p.firstCaller()
+		w.endCalls(p, waitResult{result: op.Result{Status: op.Exists}}, func(c *caller) bool { return c != first })
 	}
 	live := p.live()
 	if r.Done && !r.Found && live > 0 {

@@ -17,7 +17,7 @@ import (
 // unlock, while the log advances step by step and refuses or loses proposals. The table's
 // invariants are checked after each step.
 func TestWaitersModel(t *testing.T) {
-	served, returned, lost := 0, 0, 0
+	served, returned, lost, replaced := 0, 0, 0, 0
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			g := newGame(t, seed)
@@ -26,10 +26,12 @@ func TestWaitersModel(t *testing.T) {
 			}
 			g.finish()
 			served, returned, lost = served+g.served, returned+g.returned, lost+g.lost
+			replaced += len(g.replacements)
 		})
 	}
-	if served < 1000 || returned < 50 || lost < 200 {
-		t.Errorf("%d calls served, %d grants given back, %d proposals lost: the games are too quiet", served, returned, lost)
+	if served < 1000 || returned < 50 || lost < 200 || replaced < 200 {
+		t.Errorf("%d calls served, %d with Replace, %d grants given back, %d proposals lost: the games are too quiet",
+			served, replaced, returned, lost)
 	}
 }
 
@@ -41,6 +43,7 @@ type game struct {
 	notified map[string]bool // owners that received a grant and have not released it
 	// owners whose hold was renewed after their client had gone, so it cannot be released
 	unknown                map[string]bool
+	replacements           map[int64]bool // the tokens that calls with Replace have received
 	served, returned, lost int
 }
 
@@ -56,18 +59,25 @@ type call struct {
 func newGame(t *testing.T, seed uint64) *game {
 	g := &game{harness: newHarness(t), r: rand.New(rand.NewPCG(seed, 7)), faults: seed%2 == 1, calls: map[*caller]*call{}, notified: map[string]bool{}, unknown: map[string]bool{}}
 	g.onGrant = g.checkOrder
+	g.replacements = map[int64]bool{}
 	return g
 }
 
+// ask returns a random request. Two of the owners send Replace, with 0 or with their latest token.
 func (g *game) ask() *op.LockAcquire {
 	owner := string(rune('a' + g.r.IntN(7)))
+	o := exclusive(owner)
 	switch g.r.IntN(6) {
 	case 0, 1:
-		return shared(owner)
+		o = shared(owner)
 	case 2:
-		return permits(owner, 2)
+		o = permits(owner, 2)
 	}
-	return exclusive(owner)
+	o.Replace = owner <= "b"
+	if o.Replace && g.r.IntN(3) == 0 {
+		o.Token = g.grants[owner]
+	}
+	return o
 }
 
 func (g *game) step() {
@@ -200,6 +210,7 @@ func (g *game) collect() {
 				continue
 			}
 			g.served++
+			g.checkReplacement(c, e.result.Int)
 			if !k.gone {
 				g.notified[k.owner] = true
 			} else if e.result.Found {
@@ -211,6 +222,17 @@ func (g *game) collect() {
 		default:
 		}
 	}
+}
+
+// checkReplacement checks that no two calls with Replace receive the same token.
+func (g *game) checkReplacement(c *caller, token int64) {
+	if !c.waiter.request.Replace {
+		return
+	}
+	if g.replacements[token] {
+		g.t.Fatalf("two calls of %s with Replace got the token %d", c.waiter.request.Owner, token)
+	}
+	g.replacements[token] = true
 }
 
 // checkOrder checks, in runs without faults, that a grant overtakes no waiter.
