@@ -136,6 +136,12 @@ groups:
         annotations:
           summary: Two Kahuna clusters share addresses, and both grant the same locks.
           runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunaforeigncluster'
+      - alert: KahunaLogLinesDropped
+        expr: increase(kahuna_log_lines_dropped_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A Kahuna node cannot write its log and drops lines.
+          runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunaloglinesdropped'
       - alert: KahunaPanics
         expr: increase(kahuna_panics_total[1h]) > 0
         labels: {severity: warning}

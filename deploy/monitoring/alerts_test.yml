@@ -286,3 +286,15 @@ tests:
             exp_annotations:
               summary: Two Kahuna clusters share addresses, and both grant the same locks.
               runbook: docs/operations/runbook.md#kahunaforeigncluster
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_log_lines_dropped_total{job="bad",instance="n1"}', values: 0x80 7x9}
+      - {series: 'kahuna_log_lines_dropped_total{job="good",instance="n1"}', values: 7x90}
+    alert_rule_test:
+      - alertname: KahunaLogLinesDropped
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: A Kahuna node cannot write its log and drops lines.
+              runbook: docs/operations/runbook.md#kahunaloglinesdropped

@@ -83,7 +83,7 @@ var layers = []layer{
 	{packages: []string{"internal/op", redis + "/resp"}, deterministic: true},
 	{packages: in(base, "chunk", "codec", "glob"), deterministic: true},
 	{packages: in(base, "async/workerpool")},
-	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "memory", "recent", "socket", "async/notify", "async/taskgroup", "text", "yield")},
+	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "logbuffer", "memory", "recent", "socket", "async/notify", "async/taskgroup", "text", "yield")},
 }
 
 const orderReason = "layers go strictly downward, so that each can be understood and simulated without those above it"

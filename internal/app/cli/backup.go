@@ -58,7 +58,7 @@ func downloadBackup(c *session) error {
 	if err := checkBackupPath(path, c.out); err != nil {
 		return usage(err)
 	}
-	ctx, release := untilSignal(c.ctx, zerolog.Nop(), c.exit)
+	ctx, release := untilSignal(c.ctx, signalPolicy{log: zerolog.Nop(), exit: c.exit})
 	defer release()
 	c.ctx = ctx
 	d := download{session: c, request: open, began: time.Now()}

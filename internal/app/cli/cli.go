@@ -37,10 +37,15 @@ type program struct {
 // run executes one command line and returns the exit code.
 func (p program) run(ctx context.Context, args []string) int {
 	err := p.app().RunContext(ctx, normalize(args))
-	if err != nil && !exit.Silent(err) { // Joined errors keep their own lines.
-		fmt.Fprintf(p.log, "kahuna: %s\n", escaper(text.Escape).join(strings.Split(err.Error(), "\n"), "\n  "))
-	}
+	printError(p.log, err)
 	return exit.Code(err)
+}
+
+// printError writes the message of err, if it has one. Joined errors keep their own lines.
+func printError(w io.Writer, err error) {
+	if err != nil && !exit.Silent(err) {
+		fmt.Fprintf(w, "kahuna: %s\n", escaper(text.Escape).join(strings.Split(err.Error(), "\n"), "\n  "))
+	}
 }
 
 // invocation is one run of a subcommand: its flags, its arguments and the process's environment.

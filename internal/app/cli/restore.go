@@ -101,7 +101,8 @@ func offline(c *invocation, run func(context.Context, *config.Config, daemon.Log
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
-	ctx, release := untilSignal(c.ctx, log.Logger, c.exit)
+	defer log.Flush()
+	ctx, release := untilSignal(c.ctx, signalPolicy{log: log.Logger, exit: c.exit})
 	defer release()
 	return run(ctx, cfg, log)
 }

@@ -3,8 +3,10 @@ package cli
 import (
 	"fmt"
 	"os"
+	"os/signal"
 	"runtime/debug"
 	"strings"
+	"syscall"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
@@ -69,7 +71,22 @@ func runServer(c *invocation) error {
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
-	ctx, release := untilSignal(c.ctx, log.Logger, c.exit)
+	defer log.Flush()
+	// Go ends a process whose standard error has lost its reader, unless SIGPIPE is handled.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	if err := serveWithLog(c, cfg, log, load); err != nil {
+		printError(log.Output(), err) // A blocked log must not keep a failed server from exiting.
+		return exit.With(exit.Code(err), nil)
+	}
+	return nil
+}
+
+// serveWithLog is the part of runServer that writes to standard error only through log.
+func serveWithLog(c *invocation, cfg *config.Config, log daemon.Logger, load func() (*config.Config, error)) error {
+	ctx, release := untilSignal(c.ctx, signalPolicy{log: log.Logger, ignoreRepeatedTerm: cfg.ShutdownWait > 0, exit: func(code int) {
+		log.Flush()
+		c.exit(code)
+	}})
 	defer release()
 	for _, name := range config.UnknownEnv(c.environ) {
 		if clientVariable(name) {

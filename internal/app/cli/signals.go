@@ -17,14 +17,24 @@ import (
 // signals the process and then its process group.
 const signalDebounce = 500 * time.Millisecond
 
+// signalPolicy says how a command responds to SIGTERM and SIGINT.
+type signalPolicy struct {
+	log zerolog.Logger
+	// exit ends the process at a repeated signal. The code is 128 plus the signal number.
+	exit func(code int)
+	// ignoreRepeatedTerm lets only SIGINT force the exit. Kubernetes can repeat its SIGTERM while a node
+	// waits until the cluster can lose it.
+	ignoreRepeatedTerm bool
+}
+
 // untilSignal returns a context that ends at the first SIGTERM or SIGINT. Another signal after
-// signalDebounce calls exit with 128 plus the signal number. release stops the signal handling.
-func untilSignal(parent context.Context, log zerolog.Logger, exit func(code int)) (ctx context.Context, release func()) {
+// signalDebounce forces the exit. release stops the signal handling.
+func untilSignal(parent context.Context, p signalPolicy) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	watching := taskgroup.NewStopper(context.Background())
-	watching.Go(func() { watchSignals(signals, watching.Context().Done(), cancel, log, exit) })
+	watching.Go(func() { p.watch(signals, watching.Context().Done(), cancel) })
 	return ctx, func() {
 		signal.Stop(signals)
 		watching.Stop()
@@ -32,7 +42,11 @@ func untilSignal(parent context.Context, log zerolog.Logger, exit func(code int)
 	}
 }
 
-func watchSignals(signals <-chan os.Signal, done <-chan struct{}, cancel func(), log zerolog.Logger, exit func(code int)) {
+func (p signalPolicy) watch(signals <-chan os.Signal, done <-chan struct{}, cancel func()) {
+	force := "send the signal again to exit immediately"
+	if p.ignoreRepeatedTerm {
+		force = "send SIGINT to exit immediately"
+	}
 	var first time.Time
 	for {
 		select {
@@ -42,11 +56,14 @@ func watchSignals(signals <-chan os.Signal, done <-chan struct{}, cancel func(),
 			switch {
 			case first.IsZero():
 				first = time.Now()
-				log.Info().Stringer("signal", s).Msg("shutting down; send the signal again to exit immediately")
+				p.log.Info().Stringer("signal", s).Msg("shutting down; " + force)
 				cancel()
-			case time.Since(first) >= signalDebounce:
-				log.Warn().Stringer("signal", s).Msg("exiting immediately")
-				exit(128 + int(s.(syscall.Signal)))
+			case time.Since(first) < signalDebounce:
+			case s == syscall.SIGTERM && p.ignoreRepeatedTerm:
+				p.log.Info().Stringer("signal", s).Msg("already shutting down; " + force)
+			default:
+				p.log.Warn().Stringer("signal", s).Msg("exiting immediately")
+				p.exit(128 + int(s.(syscall.Signal)))
 				return
 			}
 		}

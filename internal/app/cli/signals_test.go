@@ -16,7 +16,7 @@ func TestSignalsTogetherAreOne(t *testing.T) {
 		signals, done := make(chan os.Signal), make(chan struct{})
 		defer close(done)
 		stopped, code := false, 0
-		go watchSignals(signals, done, func() { stopped = true }, zerolog.Nop(), func(c int) { code = c })
+		go signalPolicy{log: zerolog.Nop(), exit: func(c int) { code = c }}.watch(signals, done, func() { stopped = true })
 		signals <- syscall.SIGTERM
 		signals <- syscall.SIGTERM
 		synctest.Wait()
@@ -28,6 +28,20 @@ func TestSignalsTogetherAreOne(t *testing.T) {
 		synctest.Wait()
 		if code != 128+int(syscall.SIGTERM) {
 			t.Errorf("after one more: exit code %d", code)
+		}
+	})
+}
+
+func TestOnlySIGINTEndsTheWaitForASafeStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		signals, codes := make(chan os.Signal, 3), make(chan int, 1)
+		go signalPolicy{log: zerolog.Nop(), exit: func(c int) { codes <- c }, ignoreRepeatedTerm: true}.watch(signals, nil, func() {})
+		for _, s := range []os.Signal{syscall.SIGTERM, syscall.SIGTERM, syscall.SIGINT} {
+			signals <- s
+			time.Sleep(signalDebounce)
+		}
+		if code := <-codes; code != 128+int(syscall.SIGINT) {
+			t.Errorf("exit code %d", code)
 		}
 	})
 }

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/logbuffer"
 	"kahuna/internal/base/text"
 )
 
@@ -18,10 +20,12 @@ type logLevel struct{ atomic.Int32 }
 // Sample implements zerolog.Sampler.
 func (l *logLevel) Sample(of zerolog.Level) bool { return int32(of) >= l.Load() }
 
-// Logger is a server's logger. CONFIG SET can change its level at run time.
+// Logger is a server's logger. It never waits long for its output (see package logbuffer), so its owner
+// must call Flush before the process exits. CONFIG SET can change its level at run time.
 type Logger struct {
 	zerolog.Logger
-	level *logLevel
+	level  *logLevel
+	buffer *logbuffer.Writer
 }
 
 // NewLogger returns a logger that writes to w with the level and format in cfg.
@@ -32,12 +36,28 @@ func NewLogger(w io.Writer, cfg *config.Config) (Logger, error) {
 	}
 	least := &logLevel{}
 	least.Store(int32(level))
-	if cfg.LogFormat == "text" {
-		w = zerolog.ConsoleWriter{Out: w, NoColor: !text.IsTerminal(w), TimeFormat: zerolog.TimeFieldFormat,
-			FormatPrepare: escapeMessage}
+	color := text.IsTerminal(w)
+	formatted := func(out io.Writer) zerolog.Logger {
+		if cfg.LogFormat == "text" {
+			out = zerolog.ConsoleWriter{Out: out, NoColor: !color, TimeFormat: zerolog.TimeFieldFormat, FormatPrepare: escapeMessage}
+		}
+		return zerolog.New(out).With().Timestamp().Logger()
 	}
-	return Logger{zerolog.New(w).Sample(least).With().Timestamp().Logger(), least}, nil
+	direct := formatted(w)
+	buffer := logbuffer.New(w, func(lines uint64) {
+		direct.Error().Uint64("lines", lines).Msg("dropped log lines, which can include audit entries, because standard error did not accept them")
+	})
+	return Logger{formatted(buffer).Sample(least), least, buffer}, nil
 }
+
+// Output returns the writer for lines that are not log entries. It keeps them in order with the entries.
+func (l Logger) Output() io.Writer { return l.buffer }
+
+// flushTimeout is how long a blocked log can delay the exit of the process.
+const flushTimeout = 2 * time.Second
+
+// Flush waits until the output has all lines, for at most flushTimeout.
+func (l Logger) Flush() { l.buffer.Flush(flushTimeout) }
 
 // escapeMessage keeps a message on one line, even if it contains a client's text. ConsoleWriter
 // quotes only the other fields.

@@ -3,8 +3,11 @@ package daemon
 import (
 	"bytes"
 	"errors"
+	"io"
+	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/rs/zerolog"
 
@@ -23,15 +26,43 @@ func TestLogger(t *testing.T) {
 		}
 		log.Info().Msg("not heard")
 		log.Warn().Msg("heard")
+		log.Flush()
 		if got := b.String(); strings.Contains(got, "not heard") || !strings.Contains(got, want) || strings.Contains(got, "\x1b") {
 			t.Errorf("%s: %q", format, got)
 		}
 		made := log.With().Str("from", "x").Logger()
 		log.level.Store(int32(zerolog.InfoLevel))
-		if made.Info().Msg("heard now"); !strings.Contains(b.String(), "heard now") {
+		made.Info().Msg("heard now")
+		log.Flush()
+		if !strings.Contains(b.String(), "heard now") {
 			t.Errorf("%s: after the level was lowered: %q", format, b.String())
 		}
 	}
+}
+
+func TestBlockedLogBlocksNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, w := io.Pipe()
+		cfg := config.Default()
+		cfg.LogLevel = "error"
+		log, err := NewLogger(w, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for log.buffer.Dropped() < 3 {
+			log.Error().Msg(strings.Repeat("x", 1<<20))
+		}
+		log.Flush()
+
+		go func() {
+			log.Flush()
+			w.Close()
+		}()
+		all, _ := io.ReadAll(r)
+		if last := string(all[max(0, len(all)-200):]); !strings.Contains(last, "dropped log lines") || !regexp.MustCompile(`lines"?[=:]3\b`).MatchString(last) {
+			t.Errorf("the log ends with %q", last)
+		}
+	})
 }
 
 func TestWarnings(t *testing.T) {
@@ -73,6 +104,7 @@ func TestLogLinesCannotBeForged(t *testing.T) {
 			t.Fatal(err)
 		}
 		log.Warn().Str("key", input).Err(errors.New(input)).Strs("keys", []string{input}).Msg(input)
+		log.Flush()
 		line := strings.TrimSuffix(b.String(), "\n")
 		if strings.ContainsFunc(line, text.IsControl) || strings.Count(line, `a\r\nforged`) != 4 {
 			t.Errorf("%s: %q", format, line)

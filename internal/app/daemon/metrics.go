@@ -94,6 +94,7 @@ func (k *kahunaNode) scrape() (e scrape) {
 	k.commandMetrics(&e)
 	k.backupMetrics(&e)
 	k.certificateMetrics(&e)
+	k.logMetrics(&e)
 	e.counter("pubsub_messages_dropped_total", "Messages that this node gave up sending to another node, counted once per node.",
 		float64(k.relay.Dropped()))
 	e.counter("pubsub_subscribers_disconnected_total", "Subscribers that this node disconnected because messages or keyspace events were lost on the way to it.",
@@ -251,6 +252,15 @@ func (k *kahunaNode) commandMetrics(e *scrape) {
 		replies.counter(float64(byPrefix[prefix]), prefix)
 	}
 	replies.counter(float64(other), "other")
+}
+
+func (k *kahunaNode) logMetrics(e *scrape) {
+	var dropped uint64
+	if k.logBuffer != nil {
+		dropped = k.logBuffer.Dropped()
+	}
+	e.counter("log_lines_dropped_total", "Log lines, including audit entries, that were lost because standard error did not accept them.",
+		float64(dropped))
 }
 
 func (k *kahunaNode) clockOffset() float64 {

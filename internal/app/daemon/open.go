@@ -19,6 +19,7 @@ import (
 	"kahuna/internal/app/console"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/logbuffer"
 	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/lessor"
@@ -44,8 +45,8 @@ import (
 
 // openNode constructs the node, the transaction coordinator, the command handler and the client
 // server, and connects them.
-func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
-	k := &kahunaNode{cfg: cfg, log: log, memory: pool, failed: make(chan error, 1)}
+func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log Logger) (*kahunaNode, error) {
+	k := &kahunaNode{cfg: cfg, log: log.Logger, logBuffer: log.buffer, memory: pool, failed: make(chan error, 1)}
 	k.audit = audit.New(log.Sample(nil)) // The log level does not apply to the audit log.
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
@@ -55,10 +56,10 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	if err != nil {
 		return nil, exit.With(exit.Config, err)
 	}
-	if err := k.openCluster(cfg, ports, identity, log); err != nil {
+	if err := k.openCluster(cfg, ports, identity, log.Logger); err != nil {
 		return nil, err
 	}
-	k.startServices(ports, plan, level)
+	k.startServices(ports, plan, log.level)
 	return k, nil
 }
 
@@ -220,6 +221,8 @@ type kahunaNode struct {
 	audit   *audit.Log
 	backups *backup.Scheduler
 	memory  *memory.Pool // nil without a budget
+
+	logBuffer *logbuffer.Writer // nil in a simulation
 
 	// replicasCaughtUp is set once Ready has seen all replicas caught up.
 	replicasCaughtUp atomic.Bool

@@ -135,7 +135,7 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 	defer ports.close()
 	pool := newClientPool(cfg)
 	defer governMemory(cfg, pool, log.Logger)()
-	n, err := openNode(cfg, ports, pool, log.Logger, log.level)
+	n, err := openNode(cfg, ports, pool, log)
 	if err != nil {
 		return done, fmt.Errorf("cannot open the node: %w", err)
 	}

@@ -42,7 +42,7 @@ func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *co
 	pool := newClientPool(cfg)
 	defer governMemory(cfg, pool, log.Logger)()
 	return run(ctx, cfg, log.Logger, func(_ context.Context, cfg *config.Config, ports *ports, _ zerolog.Logger) (runningNode, error) {
-		n, err := openNode(cfg, ports, pool, log.Logger, log.level)
+		n, err := openNode(cfg, ports, pool, log)
 		if err != nil {
 			return nil, err
 		}
