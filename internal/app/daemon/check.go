@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/fs/privatetmp"
 )
 
 // Check returns the errors in cfg, and in the files that it names, that would keep a server from
@@ -27,6 +28,9 @@ func LogCheckWarnings(cfg *config.Config, log zerolog.Logger) {
 }
 
 func checkDataDir(dir string) error {
+	if err := privatetmp.Check(dir); err != nil {
+		return fmt.Errorf("data-dir: %w", err)
+	}
 	info, err := os.Stat(dir)
 	if err == nil && !info.IsDir() {
 		err = syscall.ENOTDIR

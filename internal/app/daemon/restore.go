@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fs/fsync"
+	"kahuna/internal/base/fs/privatetmp"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/membership"
@@ -33,6 +34,9 @@ func Restore(ctx context.Context, cfg config.Config, chain archive.Chain, o back
 func createDataDir(ctx context.Context, cfg config.Config, fill func(*config.Config) error) (err error) {
 	if err := requireEmpty(cfg.DataDir); err != nil {
 		return err
+	}
+	if err := privatetmp.Check(cfg.DataDir); err != nil {
+		return exit.With(exit.Config, fmt.Errorf("data-dir: %w", err))
 	}
 	// An existing directory may be a mount point whose parent is not writable, so the temporary
 	// directory goes inside it.

@@ -3,23 +3,45 @@ package privatetmp
 import (
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 )
 
 func TestVanishes(t *testing.T) {
-	const machine = `20 1 8:1 / / rw - ext4 /dev/sda1 rw
-21 20 0:30 / /tmp rw - tmpfs tmpfs rw
-22 20 0:31 / /dev/shm rw - tmpfs tmpfs rw
+	const machine = `20 1 8:1 / / rw shared:1 - ext4 /dev/sda1 rw
+21 20 0:30 / /tmp rw shared:2 - tmpfs tmpfs rw
+22 20 0:31 / /dev/shm rw shared:3 - tmpfs tmpfs rw
+23 20 0:32 / /mnt/ram rw shared:4 - tmpfs tmpfs rw
 `
-	const unit = machine + `23 21 0:30 /systemd-private-1f-kahuna.service-Ab/tmp /tmp rw - tmpfs tmpfs rw
-24 20 8:1 /var/tmp/systemd-private-1f-kahuna.service-Cd/tmp /var/tmp rw - ext4 /dev/sda1 rw
-25 23 8:2 / /tmp/bound rw - ext4 /dev/sda2 rw
+	namespace := strings.ReplaceAll(machine, "shared:", "shared:9 master:")
+	const bound = `30 21 0:30 /systemd-private-1f-kahuna.service-Ab/tmp /tmp rw shared:9 master:2 - tmpfs tmpfs rw
+31 20 8:1 /var/tmp/systemd-private-1f-kahuna.service-Cd/tmp /var/tmp rw shared:9 master:1 - ext4 /dev/sda1 rw
 `
-	for path, want := range map[string]bool{
-		"/tmp": true, "/tmp/x/y": true, "/var/tmp/x": true, "/dev/shm": true, "/tmp/bound/x": false, "/tmpfiles": false, "/var/lib/kahuna": false,
+	const disconnected = `30 21 0:40 / /tmp rw shared:9 - tmpfs tmpfs rw
+31 20 0:41 / /var/tmp rw shared:9 - tmpfs tmpfs rw
+`
+	const incoming = "32 20 0:25 /systemd/propagate/kahuna.service /run/systemd/incoming ro master:5 - tmpfs tmpfs rw\n"
+	const volume = "33 30 8:2 / /tmp/volume rw shared:9 master:6 - ext4 /dev/sda2 rw\n"
+	temporary := []string{"/tmp", "/tmp/x/y", "/var/tmp/x", "/dev/shm"}
+	paths := append([]string{"/tmp/volume/x", "/tmpfiles", "/var/lib/kahuna", "/mnt/ram/x"}, temporary...)
+	for name, test := range map[string]struct {
+		mounts           string
+		startedBySystemd bool
+		want             []string
+	}{
+		"a shell":                         {machine, false, nil},
+		"a unit without a namespace":      {machine, true, nil},
+		"a unit without PrivateTmp":       {namespace + incoming, true, nil},
+		"a container with a tmpfs":        {namespace + disconnected, false, nil},
+		"bound directories":               {namespace + bound + volume, false, temporary},
+		"a tmpfs":                         {namespace + disconnected + volume, true, temporary},
+		"a tmpfs and a wrapper's process": {namespace + disconnected + incoming + volume, false, temporary},
 	} {
-		if vanishes(path, unit) != want || vanishes(path, machine) {
-			t.Errorf("%s vanishes in the unit: %v, outside: %v", path, vanishes(path, unit), vanishes(path, machine))
+		mounts := parseMounts(test.mounts)
+		got := slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return !vanishes(path, mounts, test.startedBySystemd) })
+		if !slices.Equal(got, test.want) {
+			t.Errorf("%s: %q vanish, want %q", name, got, test.want)
 		}
 	}
 }
