@@ -306,11 +306,13 @@ func clusterSettings(c *Config) []Setting {
 				"manual, on NODE FINALIZE. One member with manual is enough. Nodes can be rolled back until then."},
 		{Key: "split-ops-per-second", value: integer(&c.Limits.SplitLoad, 0, 1<<30),
 			Help: "Split a partition that sustains this many reads and writes per second for a minute, if there are " +
-				"other nodes and a split halves the load. Unless this is set, the leader must also be short of CPU, " +
-				"and few transactions may cross the border. 0 disables."},
+				"other nodes and a split halves the load. By default the leader must also be short of CPU, " +
+				"and few transactions may cross the border. Setting this at all, even to its default, removes these two conditions. " +
+				"Set it on all nodes or on none. 0 disables."},
 		{Key: "split-bytes", value: integer(&c.Limits.SplitBytes, 0, 1024*gib),
-			Help: "Split a partition that reaches this size. Smaller partitions move faster. Unless this is set, " +
-				"a partition that every node holds stays whole up to 5 GiB. 0 disables."},
+			Help: "Split a partition that reaches this size. Smaller partitions move faster. By default " +
+				"a partition that every node holds stays whole up to 5 GiB. Setting this at all, even to its default, removes that exception. " +
+				"Set it on all nodes or on none. 0 disables."},
 		{Key: "merge-after-ms", value: milliseconds(&c.Limits.MergeAfter, 0, 30*day),
 			Help: "Merge adjacent partitions that have been unchanged this long, if they are small and idle or their " +
 				"border costs more than it gains. Never goes below the initial partition count. 0 disables."},

@@ -83,8 +83,10 @@ func (r *reloader) apply(cfg *config.Config) {
 			pending = append(pending, v.Key)
 		}
 	}
-	own := declaredValues(cfg)
-	own[electionSetting] = declaredValues(r.cfg)[electionSetting] // It needs a restart.
+	own, started := declaredValues(cfg), declaredValues(r.cfg)
+	for _, name := range restartSettings {
+		own[name] = started[name]
+	}
 	if password := r.applied[settings.Password]; password != "" {
 		own[settings.Password] = fingerprint(password)
 	}

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -23,17 +24,31 @@ const (
 	retentionSetting   = "history-retention-ms"
 	replicationSetting = "replication-factor"
 	electionSetting    = "election-timeout-ms"
+	splitBytesSetting  = "split-bytes"
+	splitLoadSetting   = "split-ops-per-second"
 	backupKeySetting   = "backup-encryption-key"
 	targetSetting      = "backup-target"
 	fullSetting        = "backup-full-schedule"
 	incrementalSetting = "backup-incremental-schedule"
 )
 
+// restartSettings are the declared settings that a reload cannot change.
+var restartSettings = []string{electionSetting, splitBytesSetting, splitLoadSetting}
+
 // declaredValues returns what a node with the configuration cfg declares to its cluster.
 func declaredValues(cfg *config.Config) settings.Values {
 	own := settings.Values{
 		electionSetting:  milliseconds(cfg.Timing.HeartbeatTimeout),
 		backupKeySetting: fingerprint(cfg.BackupEncryptionKey),
+		// Nodes of release 1.3.0 do not declare these two, and so are not compared.
+		splitBytesSetting: "",
+		splitLoadSetting:  "",
+	}
+	if cfg.Given(splitBytesSetting) {
+		own[splitBytesSetting] = fmt.Sprint(cfg.Limits.SplitBytes)
+	}
+	if cfg.Given(splitLoadSetting) {
+		own[splitLoadSetting] = fmt.Sprint(cfg.Limits.SplitLoad)
 	}
 	if cfg.RequirePass != "" {
 		own[settings.Password] = fingerprint(cfg.RequirePass)
@@ -76,6 +91,8 @@ func (k *kahunaNode) sharedSettings(h *commands.Handler) []settings.Setting {
 			Apply: func(value string) { history.SetDefaultRetention(parseMilliseconds(value)) }},
 		{Name: replicationSetting, Default: strconv.Itoa(k.cfg.Replication), Local: true, Storage: k.replicationStorage()},
 		{Name: electionSetting, Local: true},
+		{Name: splitBytesSetting, Local: true, PresenceMatters: true},
+		{Name: splitLoadSetting, Local: true, PresenceMatters: true},
 		{Name: backupKeySetting, Local: true},
 		{Name: targetSetting, Local: true},
 		{Name: fullSetting, Local: true},

@@ -166,6 +166,24 @@ func TestRetentionIsTheClusters(t *testing.T) {
 	})
 }
 
+func TestSplitSettingsAreComparedWithTheirPresence(t *testing.T) {
+	simulate(t, configWith(t), 2, func(s *simulated) {
+		s.startWith(2, splitBytesSetting, "512MiB", splitLoadSetting, "50000") // These are the defaults.
+		for _, name := range []string{splitBytesSetting, splitLoadSetting} {
+			s.expectStatus(0, health.Healthy, name+" on n2 differs")
+		}
+
+		// The other nodes declare what a node of release 1.3.0 does.
+		old := declaredValues(configWith(t))
+		delete(old, splitBytesSetting)
+		delete(old, splitLoadSetting)
+		s.servers[0].settings.Configure(old)
+		s.servers[1].settings.Configure(old)
+		time.Sleep(3 * time.Second)
+		s.expectStatus(2, health.Healthy, "")
+	})
+}
+
 func TestReplicationFactorChanges(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
 	simulate(t, configWith(t, "partitions", "2"), 7, func(s *simulated) {

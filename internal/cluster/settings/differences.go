@@ -106,7 +106,11 @@ func (c *comparison) withEachOther() {
 		}
 	}
 	others := slices.DeleteFunc(compared, func(id string) bool { return c.valueOf(id) == c.valueOf(most[0]) })
-	c.report(others, "on %s differs from that on %s; give all nodes the same value", c.names(most))
+	advice := "give all nodes the same value"
+	if c.PresenceMatters {
+		advice += " or remove it from all, because even setting its default has an effect"
+	}
+	c.report(others, "on %s differs from that on %s; %s", c.names(most), advice)
 }
 
 // passwordsWith compares the passwords with the rules of the stored default user.

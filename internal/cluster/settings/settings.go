@@ -39,6 +39,9 @@ type Setting struct {
 	Default string
 	// Local means that declarations never become the value of the cluster. They are only compared.
 	Local bool
+	// PresenceMatters means that giving the setting has an effect even with its default value. A node
+	// without it declares an empty value.
+	PresenceMatters bool
 	// Storage is nil unless Set must store the value together with the state that it governs.
 	Storage *Storage
 	// Apply, if not nil, is called with the first value and with each change. It must not block.
