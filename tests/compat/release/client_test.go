@@ -140,3 +140,18 @@ var (
 		Reserve(context.Context, int64) (client.Range, error)
 	} = (*client.Sequence)(nil)
 )
+
+// What release 1.3.0 added.
+var (
+	_ = client.Change{Event: "", Previous: &client.KeyValue{}}
+	_ = client.SequenceSettings{Step: new(int64), Min: new(int64), Max: new(int64), Cycle: new(bool)}
+	_ = client.WatchOptions{Exact: true, KeysOnly: true, Meta: true, Locks: true}
+
+	_ func() time.Duration                                 = new(client.Lease).TTL
+	_ func(context.Context, client.SequenceSettings) error = new(client.Sequence).Alter
+
+	_ interface {
+		Adopt(context.Context, int64) (*client.Lease, error)
+		WatchWith(context.Context, string, int64, client.WatchOptions) iter.Seq2[client.Commit, error]
+	} = (*client.Pool)(nil)
+)

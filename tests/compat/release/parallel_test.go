@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -124,7 +125,12 @@ func (l commitLog) add(partition uint32, data []byte) error {
 // TestUnresolvedParallelCommits checks that the build decides the parallel commits that were in
 // flight when the release was killed: a complete one takes effect, and an incomplete one does not.
 func TestUnresolvedParallelCommits(t *testing.T) {
-	const archive = "testdata/1.2.0/killed.tgz"
+	for _, release := range releases[slices.Index(releases, "1.2.0"):] {
+		t.Run(release, func(t *testing.T) { testUnresolvedParallelCommits(t, "testdata/"+release+"/killed.tgz") })
+	}
+}
+
+func testUnresolvedParallelCommits(t *testing.T, archive string) {
 	complete, incomplete := unresolvedCommits(t, archive)
 	if len(complete) == 0 || len(incomplete) == 0 {
 		t.Fatalf("%s has %d complete and %d incomplete parallel commits, want both kinds", archive, len(complete), len(incomplete))

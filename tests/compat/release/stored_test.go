@@ -173,6 +173,8 @@ func recordKilled(t *testing.T, recorded string) {
 	}
 	writeOtherDatabase(s)
 	writeStreams(s)
+	writeSharedCommits(s)
+	writeMovedLease(s)
 	s.must("SCRIPT LOAD return(7)")
 	id := s.must("BACKUP TO " + filepath.Join(backups, "full")).Int
 	s.must("PARTITION SPLIT 1")

@@ -54,7 +54,7 @@ func flagFacts(t *testing.T) (facts []string) {
 	flags := regexp.MustCompile(`(?m)^   (--?[a-zA-Z][a-z-]*)|\[\$(KAHUNA_[A-Z_]+)`)
 	for _, command := range []string{
 		"server", "lock", "ping", "restore", "demo", "kv get", "kv set", "kv del", "kv watch",
-		"seq next", "seq get", "seq create", "kv list", "locks", "lease", "status", "backup", "backup verify", "recover", "import", "rollout",
+		"seq next", "seq get", "seq create", "kv list", "locks", "lease", "status", "backup", "backup verify", "recover", "import", "rollout", "seq alter",
 	} {
 		_, help := run(t, append(strings.Fields(command), "--help")...)
 		for _, m := range flags.FindAllStringSubmatch(help, -1) {
