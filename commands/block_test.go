@@ -226,13 +226,3 @@ func TestBlockingChangesReadAfterTheWait(t *testing.T) {
 		})
 	}
 }
-
-func TestOptionsOfChangesWaitForTheUpgrade(t *testing.T) {
-	r := newFixture(command.Limits{})
-	r.fake.behind = true
-	for _, option := range []string{"EXACT", "KEYSONLY", "META"} {
-		if got := r.send(t, "KCHANGES a "+option); !strings.Contains(got, option+" requires cluster version 4") {
-			t.Errorf("%s: %q", option, got)
-		}
-	}
-}

@@ -8,20 +8,6 @@ import (
 	"kahuna/commands/command"
 )
 
-// The clients recognize this error, and repeat the command without the option.
-func TestOptionsAgainstLateRequestsRequireVersion4(t *testing.T) {
-	r := newFixture(command.Limits{})
-	r.fake.behind = true
-	c := r.client(1, 2)
-	for _, line := range []string{
-		"UNLOCK l o TOKEN 7", "LOCKEXTEND l o 1000 TOKEN 7", "LOCKBREAK l o TOKEN 7", "LOCK l o 1000 REPLACE 0", "LEASE RENEW 7 CONNECTION",
-	} {
-		if got := c.do(t, line); !strings.HasPrefix(got, "-ERR ") || !strings.HasSuffix(got, " requires cluster version 4\r\n") {
-			t.Errorf("%s at version 3: %q", line, got)
-		}
-	}
-}
-
 func TestLateBreakSparesTheNextHold(t *testing.T) {
 	c := newFixture(command.Limits{}).client(1, 2)
 	breakFirst := "LOCKBREAK l o TOKEN " + strings.Trim(c.do(t, "LOCK l o 60000"), ":\r\n")

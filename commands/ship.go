@@ -61,7 +61,7 @@ type shipment struct {
 	user  string
 	rules string // the user's permissions on the client's node; "" if they are unrestricted
 	multi bool
-	// tracking asks for the keys that the commands change. It requires cluster version 4.
+	// tracking asks for the keys that the commands change.
 	tracking bool
 	lines    []commandLine
 }
@@ -90,9 +90,6 @@ func (s *Session) encodeShipment(proto int, multi bool, lines ...commandLine) []
 		return nil
 	}
 	if s.Written != nil {
-		if s.h.Backend.ClusterVersion() < op.V4 {
-			return nil
-		}
 		proto |= trackingBit
 	}
 	b := codec.AppendBool(append(make([]byte, 0, 256), byte(proto)), multi)

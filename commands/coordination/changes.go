@@ -54,11 +54,11 @@ func parseKChanges(p *command.Parser) command.Request {
 		case w.query.Space == op.SpaceKey && p.Is("LOCKS"):
 			w.query.Space = op.SpaceLock
 		case !w.query.Exact && p.Is("EXACT"):
-			w.query.Exact = p.Require(op.V4, "KCHANGES with EXACT")
+			w.query.Exact = true
 		case !w.query.KeysOnly && p.Is("KEYSONLY"):
-			w.query.KeysOnly = p.Require(op.V4, "KCHANGES with KEYSONLY")
+			w.query.KeysOnly = true
 		case !w.query.Meta && p.Is("META"):
-			w.query.Meta, w.query.MaxBytes = p.Require(op.V4, "KCHANGES with META"), metaPageBytes
+			w.query.Meta, w.query.MaxBytes = true, metaPageBytes
 		default:
 			p.Fail(command.ErrSyntax)
 		}

@@ -78,7 +78,6 @@ func parseLeaseRenew(p *command.Parser) command.Request {
 	}
 	p.End()
 	if bind {
-		p.Require(op.V4, "LEASE RENEW with CONNECTION")
 		if p.Host.Queuing() {
 			p.Fail(errRebindInTxn)
 		}

@@ -64,10 +64,8 @@ func (w *leasedWait) finish(ctx context.Context, c *command.Call, out op.Outcome
 	}
 	renew := new(op.LockRenew(*o))
 	renew.TTLMilli = 0
-	if c.Backend.ClusterVersion() >= op.V4 {
-		// This node may stall until the provisional hold has expired and the owner has a new one.
-		renew.Token, renew.Replace = op.Timestamp(out.Int), false
-	}
+	// This node may stall until the provisional hold has expired and the owner has a new one.
+	renew.Token, renew.Replace = op.Timestamp(out.Int), false
 	res, err := command.Preconditions{Attach: &w.attach}.Run(ctx, c, renew)
 	if err == nil && !res.Done {
 		err = fmt.Errorf("%w: the lock was granted, but lost before it was attached to lease %d", router.ErrTryAgain, o.Lease)

@@ -69,7 +69,6 @@ func parseLock(p *command.Parser) command.Request {
 		case pre.TakeLease(p, op.Holder(o.Name, o.Owner)):
 			o.Lease = pre.Attach.ID
 		case !o.Replace && p.Is("REPLACE"):
-			p.Require(op.V4, "LOCK with REPLACE")
 			o.Replace = true
 			o.Token = op.Timestamp(p.AtLeast(0, command.ErrNotPositive))
 		default:
@@ -92,18 +91,17 @@ func parseLock(p *command.Parser) command.Request {
 const permitsMax = 1 << 20
 
 func parseUnlock(p *command.Parser) command.Request {
-	return command.One(&op.LockRelease{Name: p.Lookup(), Owner: p.Name(), Token: parseToken(p, "UNLOCK")}, command.ReplyDone)
+	return command.One(&op.LockRelease{Name: p.Lookup(), Owner: p.Name(), Token: parseToken(p)}, command.ReplyDone)
 }
 
 func parseLockExtend(p *command.Parser) command.Request {
-	o := &op.LockExtend{Name: p.Lookup(), Owner: p.Name(), TTLMilli: p.TTL(), Token: parseToken(p, "LOCKEXTEND")}
+	o := &op.LockExtend{Name: p.Lookup(), Owner: p.Name(), TTLMilli: p.TTL(), Token: parseToken(p)}
 	return command.One(o, command.ReplyIntOrNil)
 }
 
-// parseToken parses the option TOKEN, which ends the command with a name. It returns 0 without it.
-func parseToken(p *command.Parser, name string) (token op.Timestamp) {
+// parseToken parses the option TOKEN, which ends the command. It returns 0 without it.
+func parseToken(p *command.Parser) (token op.Timestamp) {
 	if p.Is("TOKEN") {
-		p.Require(op.V4, name+" with TOKEN")
 		token = op.Timestamp(p.Positive(math.MaxInt64))
 	}
 	p.End()
@@ -114,7 +112,7 @@ func parseLockBreak(p *command.Parser) command.Request {
 	o := &op.LockBreak{Name: p.Lookup(), AnyOwner: true}
 	if p.More() {
 		o.Owner, o.AnyOwner = p.Name(), false
-		o.Token = parseToken(p, "LOCKBREAK")
+		o.Token = parseToken(p)
 	}
 	return command.One(o, command.ReplyInt)
 }

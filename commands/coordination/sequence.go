@@ -25,7 +25,7 @@ func sequenceRows() []command.Row {
 					"returns the same result. A missing sequence is created with default settings."},
 			command.Row{Name: "seqset", Arity: -3, Audit: command.AuditArgs, Flags: "write fast", Syntax: "name value [FORCE]", Parse: parseSeqSet,
 				Summary: "Set the last issued value. Moving against the direction of the step requires FORCE."},
-			command.Row{Name: "seqalter", Arity: -2, Audit: command.AuditArgs, Flags: "write fast", MinVersion: op.V4,
+			command.Row{Name: "seqalter", Arity: -2, Audit: command.AuditArgs, Flags: "write fast",
 				Syntax: "name [STEP step] [MIN min] [MAX max] [CYCLE | NOCYCLE]", Parse: parseSeqAlter,
 				Summary: "Change the settings of a sequence, and keep its last value and its IDEM keys. The bounds must include " +
 					"the last value, and the step must keep its sign."},

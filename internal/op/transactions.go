@@ -390,7 +390,7 @@ const (
 	PessimisticConfirm PessimisticAction = 1
 	// PessimisticRelease releases all of the transaction's locks.
 	PessimisticRelease PessimisticAction = 2
-	// PessimisticRenew extends the transaction's locks. It requires cluster version 4.
+	// PessimisticRenew extends the transaction's locks.
 	PessimisticRenew PessimisticAction = 3
 )
 

@@ -16,11 +16,12 @@ const (
 	V2                       // release 1.1.0
 	V3                       // release 1.2.0
 	V4                       // release 1.3.0
+	V5                       // release 1.4.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
-	Oldest = V3
+	Oldest = V4
 	// Newest is the highest version that this build supports.
-	Newest = V4
+	Newest = V5
 )
 
 // Number returns 1 for V1, 2 for V2, and so on.

@@ -177,7 +177,6 @@ func (rd *round) start(k int) error {
 			}
 			return archive.Keep(c, prefixOf(k-1))
 		},
-		(*workload.Client).DetectVersion,
 		func(c *workload.Client) (err error) { rd.hold, err = c.Hold(); return err },
 		func(c *workload.Client) (err error) { from, err = c.Timestamp(); return err },
 	); err != nil {
@@ -191,7 +190,7 @@ func (rd *round) start(k int) error {
 	run(6, 60, (*workload.Client).Mixed)
 	run(4, 80, rd.appends.Step)
 	run(4, 200, rd.contended.Contend)
-	run(rd.journal.Clients(), 150, rd.journal.Step)
+	run(workload.JournalClients, 150, rd.journal.Step)
 	run(2, 100, rd.bank.Transfer)
 	run(2, 120, rd.bank.Read)
 	run(3, 80, rd.queue.Step)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 
-	"kahuna/internal/op"
 	"kahuna/tests/checker"
 	"kahuna/tests/framework/wire"
 )
@@ -79,14 +78,8 @@ func (j *Journal) draw(c *Client) (journalCall, [][]string) {
 	return call, [][]string{slices.Concat(command("EVAL", journalScript, declared), keys[:declared], []string{call.entry}, keys[declared:])}
 }
 
-// Clients returns how many clients to run. Older releases commit these transactions one at a time, so many
-// clients would only time out. Call it after Client.DetectVersion.
-func (j *Journal) Clients() int {
-	if j.w.below(op.V4) {
-		return 3
-	}
-	return 10
-}
+// JournalClients is the number of clients that keeps the journal contended.
+const JournalClients = 10
 
 // Step sends one call or a pipeline of them.
 func (j *Journal) Step(c *Client) {
@@ -190,12 +183,9 @@ func (j *Journal) Check() []string {
 // SharedCommits names the counter of the commits that several nodes have shared. The harness counts them.
 const SharedCommits = "shared commits"
 
-// Minimums returns what a run on that many partitions must have exercised. Call it after Client.DetectVersion.
+// Minimums returns what a run on that many partitions must have exercised.
 func (j *Journal) Minimums(partitions int) Counts {
 	minimums := Counts{"journal calls": 1}
-	if j.w.below(op.V4) {
-		return minimums
-	}
 	for _, form := range journalForms {
 		minimums["journal calls by "+form] = 1
 	}

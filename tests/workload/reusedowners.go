@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/op"
 	"kahuna/tests/checker"
 	"kahuna/tests/checker/history"
 	"kahuna/tests/framework/wire"
@@ -15,9 +14,6 @@ import (
 // ReusedOwners makes each client acquire its own lock again and again with one owner. The client keeps
 // copies of the requests of each hold, and sends them during later holds, as a stalled node would
 // apply them. They must not change those holds. It needs a Conn.
-//
-// While the cluster refuses tokens in lock commands, a client uses a new owner for each hold, as the
-// locks guide advises.
 type ReusedOwners struct {
 	// TTL is the length of a hold.
 	TTL time.Duration
@@ -33,23 +29,18 @@ type ReusedOwners struct {
 // NewReusedOwners returns the workload. Its names are outside the prefix of w, which feeds follow.
 func NewReusedOwners(w *Workload) *ReusedOwners { return &ReusedOwners{TTL: 3 * time.Second, w: w} }
 
-// Minimums returns what a run must have exercised. Call it after Client.DetectVersion.
-func (x *ReusedOwners) Minimums() Counts {
-	if x.w.below(op.V4) {
-		return Counts{"holds after delayed requests": 2}
-	}
-	return Counts{"holds after delayed requests": 2, "holds of reused owners": 2}
-}
+// Minimums returns what a run must have exercised.
+func (x *ReusedOwners) Minimums() Counts { return Counts{"holds after delayed requests": 2} }
 
 // delayedMax is the number of requests that a client keeps.
 const delayedMax = 12
+
+const reusedOwner = "reused"
 
 // ownerRun is the state of one client.
 type ownerRun struct {
 	*ReusedOwners
 	lock    string
-	owner   string // of the current hold
-	tokens  bool   // the requests of the current hold name its token
 	delayed [][]string
 }
 
@@ -71,24 +62,23 @@ func (r *ownerRun) step(c *Client) {
 	r.tenures = append(r.tenures, t)
 	r.mu.Unlock()
 
-	release, shorten := command("UNLOCK", r.lock, r.owner), command("LOCKEXTEND", r.lock, r.owner, 1)
-	if r.tokens {
+	release, shorten := command("UNLOCK", r.lock, reusedOwner), command("LOCKEXTEND", r.lock, reusedOwner, 1)
+	if !r.NoTokens {
 		release = append(release, command("TOKEN", t.Token)...)
 		shorten = append(shorten, command("TOKEN", t.Token)...)
 		r.delayed = append(r.delayed, append(request, "SHARED")) // It would convert a hold.
 	}
 	r.delayed = append(r.delayed, release, shorten)
 	r.delayed = r.delayed[max(0, len(r.delayed)-delayedMax):]
-	if !r.tokens || c.Rng.IntN(3) > 0 { // Otherwise the next acquisition takes the hold over.
+	if r.NoTokens || c.Rng.IntN(3) > 0 { // Otherwise the next acquisition takes the hold over.
 		r.send(c, release)
 	}
 }
 
 // acquire returns the last LOCK that it has sent, and its reply.
 func (r *ownerRun) acquire(c *Client) (request []string, reply *wire.Reply) {
-	r.owner, r.tokens = "reused", !r.NoTokens
 	lock := func(options ...any) {
-		request = append(command("LOCK", r.lock, r.owner, r.TTL.Milliseconds()), command(options...)...)
+		request = append(command("LOCK", r.lock, reusedOwner, r.TTL.Milliseconds()), command(options...)...)
 		reply = r.send(c, request)
 	}
 	if r.NoTokens {
@@ -96,12 +86,7 @@ func (r *ownerRun) acquire(c *Client) (request []string, reply *wire.Reply) {
 		return request, reply
 	}
 	lock("REPLACE", 0)
-	switch {
-	case reply == nil:
-	case refusesTokens(reply):
-		r.owner, r.tokens = string(c.Unique("owner")), false
-		lock()
-	case holdsAlready(reply):
+	if reply != nil && holdsAlready(reply) {
 		if info, ok := c.call("LOCKINFO", r.lock); ok && !info.Nil() {
 			lock("REPLACE", soleToken(info))
 		}
@@ -129,9 +114,6 @@ func (r *ownerRun) observe(c *Client, t *checker.Tenure) {
 		t.Missed = r.w.Now()
 	case len(t.Delayed) > 0:
 		r.w.Count("holds after delayed requests", 1)
-		if r.tokens {
-			r.w.Count("holds of reused owners", 1)
-		}
 	}
 }
 
@@ -142,17 +124,10 @@ func (r *ownerRun) send(c *Client, args []string) *wire.Reply {
 		return nil
 	}
 	reply := replies[0]
-	if refusesTokens(reply) || holdsAlready(reply) || c.ok(c.conn().classify(strings.Join(args, " "), reply)) {
+	if holdsAlready(reply) || c.ok(c.conn().classify(strings.Join(args, " "), reply)) {
 		return reply
 	}
 	return nil
-}
-
-// refusesTokens reports whether a reply is that of a node below cluster version 4 to TOKEN or REPLACE.
-func refusesTokens(r *wire.Reply) bool {
-	text := r.Err()
-	return text == "ERR syntax error" || strings.HasPrefix(text, "ERR wrong number of arguments") ||
-		strings.HasSuffix(text, "requires cluster version 4")
 }
 
 func holdsAlready(r *wire.Reply) bool {

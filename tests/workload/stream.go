@@ -14,8 +14,7 @@ import (
 )
 
 // Stream adds entries to a stream and consumes them in a group. The consumers leave some entries
-// pending, which they read again or claim from each other later. It needs a Conn, and does nothing
-// below cluster version 3, which has no streams.
+// pending, which they read again or claim from each other later. It needs a Conn.
 type Stream struct {
 	w        *Workload
 	key      string
@@ -155,8 +154,8 @@ func (x *Stream) Finish(c *Client) error {
 	return nil
 }
 
-// Check returns the violations. At cluster version 3, a run in which no entry was acknowledged is
-// one. Call it after Finish.
+// Check returns the violations. A run in which no entry was acknowledged is one.
+// Call it after Finish.
 func (x *Stream) Check() []string {
 	found := checker.Stream(x.history)
 	if x.w.Seen("stream entries acknowledged") == 0 {

@@ -1,8 +1,6 @@
 package workload
 
 import (
-	"errors"
-	"strings"
 	"sync"
 	"time"
 
@@ -38,22 +36,3 @@ func (c *Client) waitNearRelease() {
 	}
 	releasing.Wait()
 }
-
-// DetectVersion reads the cluster version, which turns off the checks of what earlier releases get
-// wrong. Call it before the clients start.
-func (c *Client) DetectVersion() error {
-	r, ok := c.call("INFO", "cluster")
-	if !ok {
-		return errors.New("INFO was not acknowledged")
-	}
-	c.w.version = op.Oldest
-	for v := op.Oldest; v <= op.Newest; v++ {
-		if strings.Contains(r.Text, "cluster_version:"+v.String()+"\r") {
-			c.w.version = v
-		}
-	}
-	return nil
-}
-
-// below reports whether the cluster's version was below v when the clients started.
-func (w *Workload) below(v op.ClusterVersion) bool { return w.version < v }

@@ -83,7 +83,6 @@ type Workload struct {
 	began   time.Time
 	seed    uint64
 	prefix  string
-	version op.ClusterVersion // see Client.DetectVersion
 	clients atomic.Int64
 	running sync.WaitGroup
 	stop    chan struct{}
@@ -109,7 +108,6 @@ func New(prefix string, seed uint64) *Workload {
 		began:     time.Now(),
 		seed:      seed,
 		prefix:    prefix,
-		version:   op.Newest,
 		stop:      make(chan struct{}),
 		counts:    map[string]int{},
 	}

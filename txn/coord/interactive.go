@@ -57,7 +57,7 @@ func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 		x.at = cmp.Or(o.AsOf, t.start)
 		x.readOnly = &snapshot{router: c.router, at: x.at}
 	} else if o.Pessimistic {
-		t.locks = newLockSet(t, o.Timeout)
+		t.locks = &lockSet{t: t}
 	}
 	if x.at > t.start {
 		return nil, inFuture(x.at)

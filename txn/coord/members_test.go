@@ -13,7 +13,6 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/txn/commit"
 	"kahuna/txn/contention"
@@ -52,9 +51,8 @@ func runWords(d Doer, command string) (reply []byte, err error) {
 	return reply, nil
 }
 
-// serve lets the coordinator commit its own messages, as before cluster version 4.
+// serve lets the coordinator commit its own messages.
 func (s *scriptedRouter) serve() {
-	s.version = clusterversion.New(op.V3)
 	s.c.sharing.execute.Store(new(Executor(func(_ context.Context, command []byte) func(Doer) ([]byte, error) {
 		if string(command) == "!unknown" {
 			return nil

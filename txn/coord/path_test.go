@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/txn/commit/committest"
 )
@@ -121,10 +120,6 @@ func TestProtectionOfReads(t *testing.T) {
 		{"no read intent without declared keys", script("", "a b?"), nil, nil, "read(a); read(b); " + checked},
 		{"no read intent in a retry", with(retrying, script("a b", "a b?")), outcomes{"part(a)": {conflicting}, "part(b)": {conflicting}}, nil,
 			read + "part(a) part(b); read(a) read(b); " + checked},
-		{"no read intent before version 4", func(s *scriptedRouter) error {
-			s.version = clusterversion.New(op.V3)
-			return script("a b", "a b?")(s)
-		}, nil, nil, read + strings.Replace(checked, "validate(b)", "validate(a) validate(b)", 1)},
 		{"no second read intent of this node", func(s *scriptedRouter) error {
 			s.c.exclusive.add(keysOf("b"), 1)
 			defer s.c.exclusive.add(keysOf("b"), -1)

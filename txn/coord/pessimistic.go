@@ -26,12 +26,11 @@ import (
 // therefore belong to one snapshot.
 //
 // The locks last for lockTTL and are renewed until the transaction ends, so those of a failed node
-// expire soon. Below cluster version 4 a leader cannot renew them, and they last for the timeout.
+// expire soon.
 //
 // An optimistic transaction has a nil lockSet, which locks nothing.
 type lockSet struct {
 	t           *tx
-	expires     time.Time
 	scans       []op.ScannedRange // ranges that are locked as a whole
 	locked      int
 	stopRenewal func() // nil unless the locks are renewed
@@ -39,10 +38,6 @@ type lockSet struct {
 	mu     sync.Mutex        // the renewal reads the fields below
 	names  []op.Name         // names whose locks were requested, even if the grant was lost
 	ranges []op.ScannedRange // the same for ranges
-}
-
-func newLockSet(t *tx, timeout time.Duration) *lockSet {
-	return &lockSet{t: t, expires: t.began.Add(timeout + t.c.o.Deadline)}
 }
 
 // Limits of pessimistic locking.
@@ -115,14 +110,10 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 	l.names = append(l.names, o.Names...)
 	l.ranges = append(l.ranges, o.Scans...)
 	l.mu.Unlock()
-	ttl := time.Until(l.expires)
-	if l.t.rules >= op.V4 {
-		ttl = lockTTL
-		if l.stopRenewal == nil {
-			l.stopRenewal = l.t.c.every(lockRenewInterval, l.renew)
-		}
+	if l.stopRenewal == nil {
+		l.stopRenewal = l.t.c.every(lockRenewInterval, l.renew)
 	}
-	o.TTLMilli = max(ttl.Milliseconds(), 1)
+	o.TTLMilli = lockTTL.Milliseconds()
 	for {
 		ask := o
 		out := l.t.c.do(ctx, &ask)

@@ -160,7 +160,7 @@ func TestReadIntentProtectsARead(t *testing.T) {
 
 // Jobs that only read a common key neither queue for it nor make it contended.
 func TestReadersOfOneKeyDoNotContend(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		w.c.Do(0, set("a", "1"))
 		w.each(24, 5, func(i int) error {
 			own := fmt.Sprint("{b}", i)

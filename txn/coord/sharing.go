@@ -31,8 +31,8 @@ import (
 // that place for jobs that contend for several keys, or for pipelines that overlap at random. Every commit needs the
 // leader of the meta group for its timestamps anyway, so no job depends on more nodes than it would alone.
 //
-// Only speed depends on that choice. A node commits its own messages if it cannot reach the leader, and before
-// cluster version 4. Its commits then take turns with those of the other nodes through latches.
+// Only speed depends on that choice. A node commits its own messages if it cannot reach the leader. Its commits
+// then take turns with those of the other nodes through latches.
 //
 // A message takes effect at most once, and its sender learns the outcome even if the leader fails: see receipt.go.
 type sharing struct {
@@ -205,7 +205,7 @@ func (s *sharing) declineUnavailable(batch []*contention.Item[*member]) (others 
 // there and never will, and ErrContended if it would fail on this node too.
 func (s *sharing) ship(m *message) error {
 	c := s.c
-	if c.router.Version().Get() < op.V4 || c.o.Shipper.LeadsMeta() {
+	if c.o.Shipper == nil || c.o.Shipper.LeadsMeta() {
 		return errDeclined
 	}
 	stocked, _, err := c.ids.Stocked(s.ctx)

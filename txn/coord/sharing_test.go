@@ -32,10 +32,10 @@ type sharers struct {
 
 var errFailed = errors.New("the job has failed")
 
-func withSharers(t *testing.T, version op.ClusterVersion, test func(w *sharers)) {
+func withSharers(t *testing.T, test func(w *sharers)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.StartAt(t, dir, 3, 4, version)
+		c := clustertest.Start(t, dir, 3, 4)
 		defer c.Close()
 		w := &sharers{crowd: &crowd{t: t, c: c}, home: c.AwaitLeader(fsm.Meta)}
 		for _, n := range c.Nodes {
@@ -155,7 +155,7 @@ func TestContendedJobsShareCommits(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withSharers(t, op.Newest, func(w *sharers) {
+			withSharers(t, func(w *sharers) {
 				var replies sync.Map
 				before := w.entries()
 				w.each(clients, rounds, func(i int) error {
@@ -182,7 +182,7 @@ func TestContendedJobsShareCommits(t *testing.T) {
 
 // Pipelines of all nodes meet on some of their keys. Each keeps its order.
 func TestContendedPipelinesShareCommits(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		const clients, rounds, length = 18, 4, 6
 		before := w.entries()
 		w.each(clients, rounds, func(i int) error {
@@ -211,7 +211,7 @@ func TestContendedPipelinesShareCommits(t *testing.T) {
 
 // A job that fails is undone. One that is slow or takes a lock runs alone. One whose client leaves runs once or never.
 func TestSharedJobsDoNotAffectEachOther(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		var done atomic.Int64
 		w.each(30, 2, func(i int) error {
 			w.coords[i%3].Contend("a")
@@ -243,7 +243,7 @@ func TestSharedJobsDoNotAffectEachOther(t *testing.T) {
 }
 
 func TestSlowJobDoesNotDelayOtherContendedKeys(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		w.each(24, 3, func(i int) error {
 			words, began := []string{"a b", "{a}other {b}other"}[i/3%2], time.Now()
 			if i == 0 {
@@ -260,7 +260,7 @@ func TestSlowJobDoesNotDelayOtherContendedKeys(t *testing.T) {
 
 // All contended pipelines share one queue. Those on other keys must not wait with the ones that a slow job holds up.
 func TestSlowJobDoesNotStallOtherPipelines(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		var slow sync.WaitGroup
 		defer slow.Wait()
 		w.coords[0].Contend("a")
@@ -284,7 +284,7 @@ func TestSlowJobDoesNotStallOtherPipelines(t *testing.T) {
 
 // Some jobs on a hot key also need a partition that is unavailable. They must fail without holding that key.
 func TestUnavailablePartitionDoesNotStallOtherJobs(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		partition := func(key string) uint32 { return w.routers[0].Partition(op.Key([]byte(key))) }
 		const lost = "a" // Its latch comes after that of b.
 		for _, r := range w.routers {
@@ -337,7 +337,7 @@ func TestUnresolvableIntentDoesNotStallOtherKeys(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withSharers(t, op.Newest, func(w *sharers) {
+			withSharers(t, func(w *sharers) {
 				node := (w.isolate("a") + 1) % 3
 				const blocked = 6
 				key := func(client int) string { return fmt.Sprint("{c}", client) }
@@ -378,7 +378,7 @@ func (w *sharers) isolate(key string) int {
 
 // Plain writes invalidate the reads of a shared commit. Neither they nor the jobs starve.
 func TestSharedJobsAndPlainWritesTakeTurns(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		w.each(24, 10, func(i int) (err error) {
 			if i < 6 {
 				return w.routers[i%3].Do(w.t.Context(), increments(1, "b"))[0].Err
@@ -392,7 +392,7 @@ func TestSharedJobsAndPlainWritesTakeTurns(t *testing.T) {
 
 // Jobs that queue for latches never conflict. They must still return to shared commits.
 func TestJobsBehindLatchesShareCommits(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		node := (w.home + 1) % 3
 		c := w.coords[node]
 		c.Contend("a")
@@ -416,7 +416,7 @@ func TestJobsBehindLatchesShareCommits(t *testing.T) {
 
 // A job that has met nobody lets the contention end, and then commits without the queues.
 func TestContentionEnds(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		c := w.coords[0]
 		c.Contend("a")
 		for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(100 * time.Millisecond) {
@@ -431,32 +431,13 @@ func TestContentionEnds(t *testing.T) {
 	})
 }
 
-// A node of the previous release can neither run a message nor apply a read intent.
-func TestSharingBeforeVersion4(t *testing.T) {
-	withSharers(t, op.V3, func(w *sharers) {
-		w.routers[w.home].set(func(string, []op.Op) error {
-			t.Error("the leader of the meta group has run a job of another node")
-			return nil
-		}, nil)
-		sender := (w.home + 1) % 3
-		w.each(12, 3, func(int) error {
-			_, err := w.submit(w.t.Context(), sender, 2, "a b")
-			return err
-		})
-		w.expectSteps("b", 36)
-		if err := declared(w.coords[sender], []string{"{a}1", "{b}1"}, get("{a}1"), set("{b}1", "1")); err != nil || w.coords[sender].Stats().Shared == 0 {
-			t.Errorf("the counters are %+v, and a job that only reads a key ends with %v", w.coords[sender].Stats(), err)
-		}
-	})
-}
-
 // The node that commits a message stops responding before or after each phase. The sender still gets the
 // reply of exactly one execution.
 func TestSenderLearnsTheOutcomeOfAMessage(t *testing.T) {
 	for _, step := range []string{"now", "run", "prewrite", "resolve"} {
 		for _, after := range []bool{false, true} {
 			t.Run(fmt.Sprint(step, " after=", after), func(t *testing.T) {
-				withSharers(t, op.Newest, func(w *sharers) {
+				withSharers(t, func(w *sharers) {
 					var dead atomic.Bool
 					hook := func(now bool) func(string, []op.Op) error {
 						return func(at string, _ []op.Op) error {
@@ -486,7 +467,7 @@ func TestSenderLearnsTheOutcomeOfAMessage(t *testing.T) {
 
 // A sender that gets no response and cannot read the receipt must not run the job itself.
 func TestMessageWithoutAnOutcomeIsUncertain(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		sender := (w.home + 1) % 3
 		w.coords[sender].Contend("a")
 		w.routers[w.home].set(nil, func(step string, _ []op.Op) error {
@@ -505,7 +486,7 @@ func TestMessageWithoutAnOutcomeIsUncertain(t *testing.T) {
 }
 
 func TestReceipt(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		home, sender := w.coords[0], w.coords[1]
 		message := func(seq uint64) *coord.Message {
 			return sender.NewMessage(seq, clustertest.Now(w.t, w.c.Nodes[0]), "a", "a")
@@ -556,7 +537,7 @@ func TestReceipt(t *testing.T) {
 
 // A node stalls between reading a receipt and its commit, until the sender's cancellation has expired.
 func TestStalledMessageCannotOutliveItsReceipt(t *testing.T) {
-	withSharers(t, op.Newest, func(w *sharers) {
+	withSharers(t, func(w *sharers) {
 		m := w.coords[1].NewMessage(1, clustertest.Now(w.t, w.c.Nodes[0]), "a", "a")
 		var stalled atomic.Bool
 		w.routers[0].set(nil, func(step string, _ []op.Op) error {

@@ -102,7 +102,7 @@ func (t *tx) timeLimits(ctx context.Context) (txn commit.Txn, err error) {
 // attempt of a job with declared keys tries that, and never for a lock or a lease, which many transactions
 // check at the same time.
 func (t *tx) mayBeParallel(b *commit.Buffered) bool {
-	if len(b.OnlyRead) > 0 && (t.rules < op.V4 || !t.protects || slices.ContainsFunc(b.OnlyRead, hasLeaseTimes)) {
+	if len(b.OnlyRead) > 0 && (!t.protects || slices.ContainsFunc(b.OnlyRead, hasLeaseTimes)) {
 		return false
 	}
 	return t.c.o.Direct && !t.interactive && t.set.pages.stagedAt == 0 && b.CanBeParallel()

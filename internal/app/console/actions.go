@@ -3,8 +3,6 @@ package console
 import (
 	"net/http"
 	"strings"
-
-	"kahuna/internal/op"
 )
 
 // action is a change that the console makes after a confirmation. Its arguments are in the URL,
@@ -49,7 +47,7 @@ func breakLock(r *request) (*action, error) {
 	if r.query.Has("owner") {
 		a.Facts[1][1], a.command = r.Param("owner"), append(a.command, r.Param("owner"))
 		// The owner may have a later hold by the time that the user confirms.
-		if r.query.Has("token") && r.console.options.Commands.Backend.ClusterVersion() >= op.V4 {
+		if r.query.Has("token") {
 			a.Facts = append(a.Facts, [2]string{"Token", r.Param("token")})
 			a.command = append(a.command, "TOKEN", r.Param("token"))
 		}

@@ -64,7 +64,6 @@ type historyState struct {
 	Holds []Hold       `json:"holds,omitempty"`
 	// Began is about when the cluster was created. The safe point stays 0 until it can pass that time,
 	// because a lower one would collect nothing and only refuse reads from the beginning of history.
-	// Release 1.2.0 drops the field, and raises the safe point at once.
 	Began op.Timestamp `json:"began,omitempty"`
 	// Retention is zero until it is first set.
 	Retention retentionOverride `json:"retention,omitzero"`

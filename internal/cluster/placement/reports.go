@@ -18,7 +18,7 @@ type NodeReport struct {
 	DiskFree  int64         // Free bytes. If both are 0, they are unknown.
 	OpsPerSec uint64        // The load of all its replicas.
 	Replicas  []ReplicaReport
-	Workload  *Workload // It is nil if unknown, as before cluster version 4.
+	Workload  *Workload // It is nil if unknown.
 }
 
 func (n *NodeReport) live(l Limits) bool { return !n.Unheard && n.Age <= l.LiveWithin }

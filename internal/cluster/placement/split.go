@@ -19,7 +19,7 @@ const (
 	wholeEverywhere = "every node holds it, so a split would spread no data"
 	wholeOneNode    = "no other node can take a part of its load"
 	wholeManyRanges = "the nodes have enough partitions to balance the load"
-	wholeUnmeasured = "some nodes have not reported their CPU use, which requires cluster version 4"
+	wholeUnmeasured = "some nodes have not reported their CPU use"
 	wholeSpareCPU   = "its leader is not short of CPU"
 	wholeAllBusy    = "no other node has CPU to spare"
 	wholeCrossed    = "transactions or pipelines would cross every border that divides its load"

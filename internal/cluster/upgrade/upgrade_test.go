@@ -45,16 +45,16 @@ func (i *interceptor) HandleCall(ctx context.Context, request []byte) ([]byte, e
 	return i.NetworkHandler.HandleCall(ctx, request)
 }
 
-// oldResponse returns the response of release 1.2.0 to BuildInfo or PinVersion.
+// oldResponse returns the response of release 1.3.0 to BuildInfo or PinVersion.
 func oldResponse(k rpc.Kind) []byte {
 	if k == rpc.BuildInfo {
-		build, _ := json.Marshal(upgrade.Build{Name: "1.2.0", MaxVersion: op.V3})
+		build, _ := json.Marshal(upgrade.Build{Name: "1.3.0", MaxVersion: op.Oldest})
 		return append([]byte{0}, build...)
 	}
-	return []byte("\x01its build supports only cluster version 3")
+	return []byte("\x01its build supports only cluster version 4")
 }
 
-// cluster has three nodes at version 3. Node 2 responds as an old build to the methods that refuses selects.
+// cluster has three nodes at version 4. Node 2 responds as an old build to the methods that refuses selects.
 type cluster struct {
 	*clustertest.Cluster
 	dir     string
@@ -75,7 +75,7 @@ func onCluster(t *testing.T, manual map[int]bool, test func(t *testing.T, c *clu
 		c := &cluster{Cluster: clustertest.New(t, dir, 4, 2, 1), dir: dir}
 		defer c.Close()
 		c.refuse(oldBuild)
-		c.Version = op.V3
+		c.Version = op.Oldest
 		c.Tune = func(i int, cfg *node.Config) {
 			cfg.Build = "new"
 			cfg.ManualFinalize = manual[i] || c.Nodes[2] == nil && i == 0
@@ -93,7 +93,7 @@ func onCluster(t *testing.T, manual map[int]bool, test func(t *testing.T, c *clu
 			c.WaitReady(i)
 		}
 		c.WaitPlaced()
-		c.Stop(0) // It was manual only to keep the cluster at version 3 until node 2 had joined.
+		c.Stop(0) // It was manual only to keep the cluster at version 4 until node 2 had joined.
 		c.Open(0)
 		c.WaitReady(0)
 		test(t, c)
@@ -119,17 +119,17 @@ func (c *cluster) expectBlocked(t *testing.T, reason string) {
 	if !errors.Is(err, operator.ErrRefused) || !strings.Contains(err.Error(), reason) {
 		t.Fatalf("Finalize returned %v, want a refusal with %q", err, reason)
 	}
-	c.WaitVersion(op.V3)
+	c.WaitVersion(op.Oldest)
 }
 
 func TestAutomaticFinalization(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
-		c.expectBlocked(t, "node n2 runs build 1.2.0")
+		c.expectBlocked(t, "node n2 runs build 1.3.0")
 		c.Stop(2)
 		c.refuse(none)
 		c.expectBlocked(t, "node n2 is unreachable")
 		for i := range 3 {
-			if got := c.pinned(t, i); got != 3 {
+			if got := c.pinned(t, i); got != op.Oldest.Number() {
 				t.Errorf("node %d is pinned to version %d before all nodes are upgraded", i, got)
 			}
 		}
@@ -155,12 +155,12 @@ func TestRollbackDuringFinalization(t *testing.T) {
 	})
 }
 
-// joinOld sends the join request of release 1.2.0 to node 0.
+// joinOld sends the join request of release 1.3.0 to node 0.
 func (c *cluster) joinOld(ctx context.Context) error {
 	request, _ := json.Marshal(struct {
 		placement.Node
 		MaxVersion op.ClusterVersion
-	}{placement.Node{ID: fmt.Sprintf("%040x", 99), Name: "old", PeerAddr: "old:1"}, op.V3})
+	}{placement.Node{ID: fmt.Sprintf("%040x", 99), Name: "old", PeerAddr: "old:1"}, op.Oldest})
 	_, err := rpctest.CallAddress(ctx, c.Nodes[1].Endpoint(), clustertest.Address(0), rpc.Join, request)
 	return err
 }
@@ -183,7 +183,7 @@ func TestManualFinalization(t *testing.T) {
 	onCluster(t, map[int]bool{2: true}, func(t *testing.T, c *cluster) {
 		c.refuse(none)
 		time.Sleep(10 * time.Second)
-		c.WaitVersion(op.V3)
+		c.WaitVersion(op.Oldest)
 		for range 2 {
 			if err := c.Nodes[1].Operator().Finalize(t.Context()); err != nil {
 				t.Fatal(err)

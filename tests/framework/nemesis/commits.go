@@ -34,8 +34,7 @@ func TrapsSet(p trap.Phase) string { return "traps for a shared commit " + strin
 // SharedKills names the counter of the coordinators that were killed in a phase of a shared commit.
 func SharedKills(p trap.Phase) string { return "kills in a shared commit " + string(p) }
 
-// The longest waits for a trap to catch a node. Below cluster version 4 no message is sent, and older binaries
-// have no hooks.
+// The longest waits for a trap to catch a node. The binary of an earlier release has no hooks.
 const (
 	trapWaitMax    = 20 * time.Second
 	oldTrapWaitMax = 3 * time.Second
@@ -45,7 +44,7 @@ const (
 // each but the last.
 func (n *Nemesis) killCoordinators(p trap.Phase) (affected []int, hard bool, err error) {
 	wait, shared := oldTrapWaitMax, []bool{false}
-	if n.sharesCommits() {
+	if n.isFinalized() {
 		wait, shared = trapWaitMax, []bool{false, true, true}
 	}
 	for _, only := range shared {
@@ -62,11 +61,11 @@ func (n *Nemesis) killCoordinators(p trap.Phase) (affected []int, hard bool, err
 	return affected, false, nil
 }
 
-// sharesCommits reports whether a member has confirmed cluster version 4.
-func (n *Nemesis) sharesCommits() bool {
+// isFinalized reports whether a member has confirmed the newest cluster version.
+func (n *Nemesis) isFinalized() bool {
 	for _, i := range n.Members() {
 		if info, err := n.Info(i, "cluster"); err == nil {
-			return info["cluster_version"] >= op.V4.String()
+			return info["cluster_version"] >= op.Newest.String()
 		}
 	}
 	return false

@@ -14,7 +14,6 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// workloadRPC requires cluster version 4.
 var workloadRPC = rpc.NewMethod[rpc.Empty, placement.Workload](rpc.NodeWorkload)
 
 const (
@@ -30,7 +29,7 @@ func (m *Monitor) watchWorkloads(ctx context.Context) {
 		used, cores := m.cfg.CPU()
 		m.cpu.add(used, cores, m.cfg.Clock.Mono(), m.cfg.Limits.MergeAfter)
 		var all map[string]*placement.Workload
-		if meta := m.cfg.Replicas.Get(fsm.Meta); meta != nil && meta.Leads() && m.cfg.Router.Version().Get() >= op.V4 {
+		if meta := m.cfg.Replicas.Get(fsm.Meta); meta != nil && meta.Leads() {
 			all = m.fetchWorkloads(ctx)
 		}
 		m.workloads.Store(&all)
