@@ -82,8 +82,8 @@ var layers = []layer{
 	{packages: in(redis, "acl"), deterministic: true},
 	{packages: []string{"internal/op", redis + "/resp"}, deterministic: true},
 	{packages: in(base, "chunk", "codec", "glob"), deterministic: true},
-	{packages: in(base, "async/workerpool")},
-	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "logbuffer", "memory", "recent", "socket", "async/notify", "async/taskgroup", "text", "yield")},
+	{packages: in(base, "async/workerpool", "fs/reread")},
+	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "logbuffer", "memory", "recent", "socket", "async/lastknown", "async/notify", "async/taskgroup", "text", "yield")},
 }
 
 const orderReason = "layers go strictly downward, so that each can be understood and simulated without those above it"

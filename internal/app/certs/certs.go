@@ -1,26 +1,27 @@
-// Package certs provides the server certificate for clients and reloads it when its files change.
+// Package certs provides a node's certificate for clients or peers, and reloads it when its files change.
 //
-// Every handshake stats the files, which is cheap compared with the handshake and needs no signal
+// Every handshake reads the files, which is cheap compared with the handshake and needs no signal
 // or background task. While the new files are unusable, for example a certificate whose key is not
-// written yet, the previous ones stay in use and the error is reported once.
+// written yet, the previous ones stay in use and the error is reported once. They also stay in use
+// while a read hangs.
 package certs
 
 import (
-	"cmp"
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
+
+	"kahuna/internal/base/fs/reread"
 )
 
 // Files names the PEM files and sets the policy for client certificates.
 type Files struct {
 	Cert string // certificate chain, leaf first
 	Key  string
-	CA   string // CAs of client certificates; empty if none are requested
+	CA   string // CAs of the other side's certificates; empty if none are requested
 	// Clients is tls.NoClientCert, tls.VerifyClientCertIfGiven or tls.RequireAndVerifyClientCert.
 	// Without CA it must be tls.NoClientCert.
 	Clients tls.ClientAuthType
@@ -32,14 +33,25 @@ type Source struct {
 	onError func(error)
 
 	current   atomic.Pointer[tls.Config]
-	reloading sync.Mutex    // held while reloading; other handshakes use current
-	seen      []os.FileInfo // the files at the last attempt to read them; nil if one was missing
+	reloading sync.Mutex // held while reloading; other handshakes use current
+	seen      contents   // at the last attempt to read the files; zero if that failed
+}
+
+// contents has the bytes of the files.
+type contents struct{ cert, key, ca []byte }
+
+func (c contents) equal(other contents) bool {
+	return bytes.Equal(c.cert, other.cert) && bytes.Equal(c.key, other.key) && bytes.Equal(c.ca, other.ca)
 }
 
 // Load reads the files. If a later reload fails, onError is called from a handshake's goroutine.
 func Load(files Files, onError func(error)) (*Source, error) {
-	s := &Source{files: files, onError: onError}
-	if err := s.load(); err != nil {
+	read, err := files.read()
+	if err != nil {
+		return nil, err
+	}
+	s := &Source{files: files, onError: onError, seen: read}
+	if err := s.use(read); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -47,72 +59,62 @@ func Load(files Files, onError func(error)) (*Source, error) {
 
 // Config returns a listener configuration whose handshakes use the current files.
 func (s *Source) Config() *tls.Config {
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: s.present}
+	return &tls.Config{
+		MinVersion:         tls.VersionTLS12,
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.Current(), nil },
+	}
 }
 
-// present returns the configuration for the current files. It reloads them if they have changed.
-func (s *Source) present(*tls.ClientHelloInfo) (*tls.Config, error) {
+// Current returns the configuration for the current files, in which the CAs verify clients and servers. It
+// reloads the files if they have changed. The caller must not modify the result.
+func (s *Source) Current() *tls.Config {
 	if !s.reloading.TryLock() {
-		return s.current.Load(), nil
+		return s.current.Load()
 	}
 	defer s.reloading.Unlock()
-	seen, _ := s.files.stat() // load reports the error.
-	if !same(seen, s.seen) {
-		if err := s.load(); err != nil {
-			s.onError(fmt.Errorf("the new TLS files are unusable, keeping the previous ones: %w", err))
-		}
+	read, err := s.files.read()
+	if read.equal(s.seen) {
+		return s.current.Load()
 	}
-	return s.current.Load(), nil
-}
-
-func (s *Source) load() (err error) {
-	s.seen, err = s.files.stat()
-	if err != nil {
-		return err
-	}
-	config, err := s.files.read()
+	s.seen = read
 	if err == nil {
-		s.current.Store(config)
+		err = s.use(read)
 	}
-	return err
-}
-
-// stat returns the metadata of the files.
-func (f *Files) stat() ([]os.FileInfo, error) {
-	var all []os.FileInfo
-	for _, name := range []string{f.Cert, f.Key, cmp.Or(f.CA, f.Cert)} {
-		info, err := os.Stat(name)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, info)
-	}
-	return all, nil
-}
-
-func same(a, b []os.FileInfo) bool {
-	return slices.EqualFunc(a, b, func(x, y os.FileInfo) bool {
-		return os.SameFile(x, y) && x.ModTime().Equal(y.ModTime()) && x.Size() == y.Size()
-	})
-}
-
-// read builds a configuration from the files.
-func (f *Files) read() (*tls.Config, error) {
-	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
-		return nil, fmt.Errorf("%s with %s: %w", f.Cert, f.Key, err)
+		s.onError(fmt.Errorf("the new TLS files are unusable, keeping the previous ones: %w", err))
 	}
-	c := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, ClientAuth: f.Clients}
-	if f.CA == "" {
-		return c, nil
+	return s.current.Load()
+}
+
+func (f *Files) read() (c contents, err error) {
+	c.cert, err = reread.File(f.Cert)
+	if err == nil {
+		c.key, err = reread.File(f.Key)
 	}
-	pem, err := os.ReadFile(f.CA)
+	if err == nil && f.CA != "" {
+		c.ca, err = reread.File(f.CA)
+	}
 	if err != nil {
-		return nil, err
-	}
-	c.ClientCAs = x509.NewCertPool()
-	if !c.ClientCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s: the file contains no PEM certificate", f.CA)
+		return contents{}, err
 	}
 	return c, nil
+}
+
+// use makes the configuration for read the current one, if read is valid.
+func (s *Source) use(read contents) error {
+	f := &s.files
+	pair, err := tls.X509KeyPair(read.cert, read.key)
+	if err != nil {
+		return fmt.Errorf("%s with %s: %w", f.Cert, f.Key, err)
+	}
+	c := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, ClientAuth: f.Clients}
+	if f.CA != "" {
+		authorities := x509.NewCertPool()
+		if !authorities.AppendCertsFromPEM(read.ca) {
+			return fmt.Errorf("%s: the file contains no PEM certificate", f.CA)
+		}
+		c.ClientCAs, c.RootCAs = authorities, authorities
+	}
+	s.current.Store(c)
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -138,6 +139,33 @@ func TestSecondSignalStopsAtOnce(t *testing.T) {
 	time.Sleep(signalDebounce)
 	p.signal(syscall.SIGINT)
 	if code, log := p.exit(); code != 128+int(syscall.SIGINT) {
+		t.Errorf("the exit code is %d:\n%s", code, log)
+	}
+}
+
+func TestSecretsComeFromPipes(t *testing.T) {
+	secret, password := filepath.Join(t.TempDir(), "secret"), filepath.Join(t.TempDir(), "password")
+	if err := errors.Join(syscall.Mkfifo(secret, 0o600), syscall.Mkfifo(password, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	p := spawn(t, t.TempDir(), "KAHUNA_CLUSTER_SECRET_FILE="+secret)
+	p.await("reading a pipe")
+	p.signal(syscall.SIGTERM)
+	if _, log := p.exit(); p.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
+		t.Errorf("a server that waits for a pipe ends with %v:\n%s", p.cmd.ProcessState, log)
+	}
+
+	p = spawn(t, t.TempDir(), "KAHUNA_CLUSTER_SECRET_FILE="+secret, "KAHUNA_REQUIREPASS_FILE="+password)
+	for _, pipe := range []string{password, secret} {
+		if err := os.WriteFile(pipe, []byte("0123456789abcdef"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p.await("ready")
+	p.signal(syscall.SIGHUP)
+	p.await("reloaded the settings")
+	p.signal(syscall.SIGTERM)
+	if code, log := p.exit(); code != 0 || strings.Contains(log, "keeping") {
 		t.Errorf("the exit code is %d:\n%s", code, log)
 	}
 }

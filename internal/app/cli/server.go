@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/daemon"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/fs/reread"
 	"kahuna/internal/base/memory"
 )
 
@@ -44,7 +45,7 @@ func serverCommand() *cli.Command {
 }
 
 func (c *invocation) configSources() config.Sources {
-	return config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: os.ReadFile, MemoryBytes: defaultBudget()}
+	return config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: reread.File, MemoryBytes: defaultBudget()}
 }
 
 // defaultBudget returns the memory budget of a server without memory-bytes-max.
@@ -83,6 +84,7 @@ func runServer(c *invocation) error {
 
 // serveWithLog is the part of runServer that writes to standard error only through log.
 func serveWithLog(c *invocation, cfg *config.Config, log daemon.Logger, load func() (*config.Config, error)) error {
+	daemon.ReadPipes(cfg, log.Logger)
 	ctx, release := untilSignal(c.ctx, signalPolicy{log: log.Logger, ignoreRepeatedTerm: cfg.ShutdownWait > 0, exit: func(code int) {
 		log.Flush()
 		c.exit(code)

@@ -71,7 +71,8 @@ func (p signalPolicy) watch(signals <-chan os.Signal, done <-chan struct{}, canc
 }
 
 // reloadOnHangup calls load at every SIGHUP and sends the result on reloads. It logs an invalid
-// configuration and sends nothing for it. stop ends the signal handling.
+// configuration and sends nothing for it. stop ends the signal handling. It does not wait for load,
+// which can hang in the file system.
 func reloadOnHangup(load func() (*config.Config, error), log zerolog.Logger) (reloads <-chan *config.Config, stop func()) {
 	hangups, loaded := make(chan os.Signal, 1), make(chan *config.Config)
 	signal.Notify(hangups, syscall.SIGHUP)
@@ -92,6 +93,6 @@ func reloadOnHangup(load func() (*config.Config, error), log zerolog.Logger) (re
 	return loaded, func() {
 		signal.Stop(hangups)
 		close(hangups)
-		running.Stop()
+		running.Cancel()
 	}
 }

@@ -126,6 +126,11 @@ func ReadSecret(path string, read func(string) ([]byte, error)) (string, error) 
 	if err != nil {
 		return "", err
 	}
+	return readCleanSecret(path, read)
+}
+
+// readCleanSecret is ReadSecret for a result of CleanPath. It accesses the file system only through read.
+func readCleanSecret(path string, read func(string) ([]byte, error)) (string, error) {
 	data, err := read(path)
 	if err != nil {
 		return "", err

@@ -3,14 +3,15 @@ package config
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"unicode"
+
+	"kahuna/internal/base/fs/reread"
 )
 
 // RereadSecrets returns a copy of c in which each secret that came from a file has the file's current
-// content. A secret whose file is unreadable or invalid keeps its value, and the error says why. Pipes
-// are not read again.
+// content. A secret whose file is unreadable or invalid keeps its value, and the error says why. c
+// must have been loaded with reread.File if a file can be a pipe.
 func (c *Config) RereadSecrets() (*Config, error) {
 	next := *c
 	var wrong []error
@@ -19,11 +20,8 @@ func (c *Config) RereadSecrets() (*Config, error) {
 		if file == "" {
 			continue
 		}
-		if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
-			continue
-		}
 		previous := next
-		secret, err := ReadSecret(file, os.ReadFile)
+		secret, err := readCleanSecret(file, reread.File)
 		if err == nil {
 			err = s.value.parse(secret)
 		}

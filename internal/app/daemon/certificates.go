@@ -3,8 +3,9 @@ package daemon
 import (
 	"crypto/x509"
 	"encoding/pem"
-	"os"
 	"time"
+
+	"kahuna/internal/base/fs/reread"
 )
 
 // certificateMetrics adds the expiry of the configured certificates. It reads the files on every
@@ -27,7 +28,7 @@ func (k *kahunaNode) certificateMetrics(e *scrape) {
 }
 
 func firstExpiry(file string) (first time.Time) {
-	rest, _ := os.ReadFile(file) // an unreadable file yields no sample
+	rest, _ := reread.File(file) // an unreadable file yields no sample
 	for {
 		var block *pem.Block
 		block, rest = pem.Decode(rest)

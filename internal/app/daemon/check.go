@@ -56,7 +56,7 @@ func checkListeners(cfg *config.Config) error {
 		}
 		taken[addr.String()] = l.Key
 		if l.Key == "peer-listen" {
-			if _, err := peerConfig(cfg, addr); err != nil {
+			if _, err := peerConfig(cfg, addr, zerolog.Nop()); err != nil {
 				return err
 			}
 		}

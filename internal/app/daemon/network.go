@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -13,8 +12,10 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/app/certs"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/fs/reread"
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/net/rpc"
@@ -23,7 +24,7 @@ import (
 
 // openNetwork creates the peer transport, which takes ownership of the peer listener.
 func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity, clusterVersion func() int, log zerolog.Logger) (*transport.Network, error) {
-	c, err := peerConfig(cfg, ports.peer.Addr())
+	c, err := peerConfig(cfg, ports.peer.Addr(), log)
 	if err != nil {
 		return nil, exit.With(exit.Config, errors.Join(err, ports.peer.Close()))
 	}
@@ -37,7 +38,7 @@ func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity
 }
 
 // peerConfig checks and returns the address and the credentials of a node that listens on addr.
-func peerConfig(cfg *config.Config, addr net.Addr) (c transport.Config, err error) {
+func peerConfig(cfg *config.Config, addr net.Addr, log zerolog.Logger) (c transport.Config, err error) {
 	c.Secret, c.AlternateSecret, err = clusterSecrets(cfg)
 	usesTLS := cfg.PeerTLSCertFile != ""
 	c.Advertise = advertised(cfg, addr, cfg.AdvertisePeerPort)
@@ -52,8 +53,7 @@ func peerConfig(cfg *config.Config, addr net.Addr) (c transport.Config, err erro
 		err = fmt.Errorf("peer-listen = %q is a wildcard address: set advertise-host to "+
 			"the address at which other nodes reach this one", cfg.PeerListen)
 	case usesTLS:
-		c.TLS = func() (*tls.Config, error) { return peerTLS(cfg) }
-		_, err = c.TLS()
+		c.TLS, err = peerTLS(cfg, log)
 	}
 	return c, err
 }
@@ -96,7 +96,7 @@ func readClusterSecret(key, file string) ([]byte, error) {
 	if file == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(file)
+	b, err := reread.File(file)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
@@ -107,19 +107,13 @@ func readClusterSecret(key, file string) ([]byte, error) {
 	return b, nil
 }
 
-// peerTLS loads the certificates for connections between nodes.
-func peerTLS(cfg *config.Config) (*tls.Config, error) {
-	own, err := tls.LoadX509KeyPair(cfg.PeerTLSCertFile, cfg.PeerTLSKeyFile)
+// peerTLS loads the certificates for connections between nodes, and returns the source of their current
+// settings.
+func peerTLS(cfg *config.Config, log zerolog.Logger) (func() (*tls.Config, error), error) {
+	files := certs.Files{Cert: cfg.PeerTLSCertFile, Key: cfg.PeerTLSKeyFile, CA: cfg.PeerTLSCAFile}
+	source, err := certs.Load(files, func(err error) { log.Error().Err(err).Msg("failed to reload the peer TLS files") })
 	if err != nil {
-		return nil, fmt.Errorf("peer-tls-cert-file, peer-tls-key-file: %w", err)
+		return nil, fmt.Errorf("peer-tls-cert-file, peer-tls-key-file, peer-tls-ca-file: %w", err)
 	}
-	pem, err := os.ReadFile(cfg.PeerTLSCAFile)
-	if err != nil {
-		return nil, fmt.Errorf("peer-tls-ca-file: %w", err)
-	}
-	authorities := x509.NewCertPool()
-	if !authorities.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("peer-tls-ca-file = %q has no certificate", cfg.PeerTLSCAFile)
-	}
-	return &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: authorities, ClientCAs: authorities}, nil
+	return func() (*tls.Config, error) { return source.Current(), nil }, nil
 }

@@ -111,9 +111,7 @@ func (c Config) withDefaults() Config {
 		c.IsControl = raftgroup.IsControl
 	}
 	if c.Dial == nil {
-		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr)
-		}
+		c.Dial = newDialer().dial
 	}
 	return c
 }

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,6 +17,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"kahuna/internal/base/fs/reread"
 )
 
 const (
@@ -110,7 +111,7 @@ func (o *S3Options) transport(secure bool) (*http.Transport, error) {
 	if !secure || o.CAFile == "" {
 		return t, nil
 	}
-	pem, err := os.ReadFile(o.CAFile)
+	pem, err := reread.File(o.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("backup-s3-ca-file: %w", err)
 	}
