@@ -165,3 +165,29 @@ func TestContendedRestOfABatchRunsAsSteps(t *testing.T) {
 		}
 	}
 }
+
+// uncertainSteps is a Backend on which the first two steps of each call end with UNCERTAIN.
+type uncertainSteps struct {
+	*fake
+	calls *int
+}
+
+func (b uncertainSteps) RunSteps(context.Context, *coord.Pipeline, []coord.Step, bool) ([][]byte, error) {
+	*b.calls++
+	return make([][]byte, 2), router.ErrUncertain
+}
+
+// Several commands follow the uncertain ones, so that they could share a commit again.
+func TestNothingFollowsUncertainSteps(t *testing.T) {
+	const script = "EVAL return(redis.call('incr','n')) 0;"
+	for _, later := range []string{script, "INCR n;", "MULTI;INCR n;EXEC;", "KSET n 1 IFHELD l 1;"} {
+		r, calls := newFixture(command.Limits{}), 0
+		c := r.client(1, 2)
+		c.do(t, "SCRIPT LOAD return(redis.call('incr','n'))")
+		r.Backend = uncertainSteps{r.fake, &calls}
+		got := c.send(lines(script + script + strings.Repeat(later, 3) + script + "PING")...)
+		if calls != 1 || strings.Count(got, "-UNCERTAIN") != 2 || strings.Count(got, errAfterUncertain) != 4 || c.do(t, "EXISTS n") != ":0\r\n" {
+			t.Errorf("before %s the backend ran steps %d times, and the replies are %q", later, calls, got)
+		}
+	}
+}

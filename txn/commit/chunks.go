@@ -5,9 +5,11 @@ import (
 	"time"
 
 	"kahuna/internal/base/chunk"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
+	"kahuna/txn"
 )
 
 // A transaction may be larger than a log entry. The driver sends its prewrites, validations
@@ -25,6 +27,12 @@ const (
 	// recordInlineBytes is the most, by nameWeight, that the record's list of names may have to
 	// share an operation with the largest write.
 	recordInlineBytes = 32 << 10
+)
+
+// A chunk fits into a log entry together with a record, and a record can list the names of a chunk.
+const (
+	_ = uint64(router.EntryBytesMax - writesChunkBytes - namesChunkBytes)
+	_ = uint64(txn.RecordBytesMax - namesChunkBytes)
 )
 
 // nameWeight is an upper bound of the size of a name in an operation or a record.

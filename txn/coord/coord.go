@@ -20,6 +20,7 @@ import (
 type Router interface {
 	commit.Router
 	DoFirstRun(ctx context.Context, ops []op.Op, buf []op.Outcome) []op.Outcome
+	Timeout() time.Duration
 	Version() *clusterversion.Tracker
 }
 
@@ -48,12 +49,15 @@ type Options struct {
 	// Sample receives the keys of writing transactions and pipelines, each chosen at random from oneIn. It must
 	// not block, and must not modify or retain the keys. It may be nil.
 	Sample func(keys [][]byte, oneIn int)
+	// InvertHint is for tests, and is otherwise nil. Each time that it returns true, the Coordinator acts on the
+	// opposite of a hint, such as whether a key is contended. Only speed may depend on that.
+	InvertHint func() bool
 }
 
 // DefaultOptions returns the options that a server uses by default.
 func DefaultOptions() Options {
 	return Options{
-		Deadline:        2 * time.Second,
+		Deadline:        defaultDeadline,
 		Retry:           3 * time.Second,
 		NamesMax:        100_000,
 		BytesMax:        router.EntryBytesMax,
@@ -102,8 +106,13 @@ const (
 
 // TimeoutLimit is the longest timeout of an interactive transaction on any node, regardless of
 // Options.TimeoutMax. Other nodes rely on it to decide whether a transaction without a record can
-// still commit. It is below the minimum record retention of 10 minutes.
+// still commit.
 const TimeoutLimit = 5 * time.Minute
+
+const defaultDeadline = 2 * time.Second
+
+// The record of an aborted transaction must outlast its last chance to commit.
+const _ = uint64(gc.MinRecordRetention - TimeoutLimit - defaultDeadline)
 
 // New returns a Coordinator, which the caller must close.
 func New(r Router, o Options) *Coordinator {
@@ -166,6 +175,11 @@ func (c *Coordinator) every(interval time.Duration, f func(ctx context.Context))
 		}
 	})
 	return stop
+}
+
+// hint returns an observation on which only the choice of a commit path depends. See Options.InvertHint.
+func (c *Coordinator) hint(observed bool) bool {
+	return observed != (c.o.InvertHint != nil && c.o.InvertHint())
 }
 
 // do runs one operation on the current state.

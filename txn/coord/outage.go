@@ -14,12 +14,14 @@ import (
 type outage struct{ until atomic.Pointer[time.Time] }
 
 const (
-	// outageDelay is the duration from which a shared commit or a probe raises the suspicion. It is just below
-	// prefetchTimeout and pipelineTimeout.
+	// outageDelay is the duration from which a shared commit or a probe raises the suspicion.
 	outageDelay = 900 * time.Millisecond
 	// outageMemory is how long the suspicion lasts. It exceeds the time that a probe takes to fail.
 	outageMemory = 10 * time.Second
 )
+
+// A commit that ends with one of these timeouts has raised the suspicion.
+const _ = uint64(min(prefetchTimeout, pipelineTimeout) - outageDelay - 1)
 
 func (o *outage) suspected() bool {
 	until := o.until.Load()

@@ -100,7 +100,7 @@ func (x *execution) choose() path {
 	may := func(p path) bool { return x.declined&p == 0 }
 	onePartition := len(x.keys) > 0 && !x.c.crosses(x.keys)
 	switch {
-	case may(pathShared) && x.c.contended.Any(x.keys):
+	case may(pathShared) && x.c.hint(x.c.contended.Any(x.keys)):
 		return pathShared
 	case may(pathEntry) && onePartition:
 		return pathEntry
@@ -146,7 +146,7 @@ func (x *execution) attempt(ctx context.Context, p path) error {
 		return x.atLeader(ctx)
 	}
 	var latches *latchSet
-	if len(x.keys) > 0 && (x.latched || x.c.latched.any(x.keys)) {
+	if len(x.keys) > 0 && x.c.hint(x.latched || x.c.latched.any(x.keys)) {
 		asked := time.Now()
 		var err error
 		latches, err = x.c.acquireLatches(ctx, x.keys, x.impatient)
@@ -210,7 +210,7 @@ func (x *execution) direct(ctx context.Context, latches *latchSet) error {
 	met := x.c.exclusive.add(written, 1)
 	defer x.c.exclusive.add(written, -1)
 	// A part that meets the intent of a committed transaction resolves it without a conflict, but slowly.
-	if len(met) > 0 && x.declined&pathShared == 0 {
+	if x.c.hint(len(met) > 0) && x.declined&pathShared == 0 {
 		x.c.contended.Add(met)
 		return errContendedKey
 	}
@@ -223,7 +223,7 @@ func (x *execution) direct(ctx context.Context, latches *latchSet) error {
 	}
 	first := ops[op.FirstWrite(ops)].Target().Key
 	busy := slices.ContainsFunc(met, func(key []byte) bool { return bytes.Equal(key, first) })
-	res, err := x.c.driver.Direct(ctx, &commit.Known{Txn: txn, Ops: ops, Watches: x.job.Watches, Latched: latches != nil, BusyPrimary: busy})
+	res, err := x.c.driver.Direct(ctx, &commit.Known{Txn: txn, Ops: ops, Watches: x.job.Watches, Latched: latches != nil, BusyPrimary: x.c.hint(busy)})
 	x.out = Outcome{Done: true, Results: res.Results}
 	switch {
 	case errors.Is(err, ErrConflict):
@@ -297,7 +297,7 @@ func (x *execution) begin(ctx context.Context, latches *latchSet) (t *tx, err er
 	if latches != nil {
 		t.start = latches.id
 	}
-	t.protects = x.conflicts == 0 && !x.latched && len(x.job.Keys) > 0
+	t.protects = x.conflicts == 0 && x.c.hint(!x.latched && len(x.job.Keys) > 0)
 	t.avoidsContention = x.declined&pathShared == 0
 	t.set.overdraft = overdraftAllowed
 	return t, nil

@@ -116,7 +116,7 @@ func (c *Coordinator) plan(p *Pipeline, n, runsMin int, command func(i int) (pla
 			joined = i + 1
 		}
 	}
-	if runs < runsMin || firstRun >= longRun || p.down[fsm.Meta] != nil {
+	if c.hint(runs < runsMin || firstRun >= longRun) || p.down[fsm.Meta] != nil {
 		return 0, firstRun
 	}
 	return joined, firstRun

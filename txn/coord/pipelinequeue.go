@@ -51,7 +51,9 @@ func (q *pipelineQueue) init(c *Coordinator) {
 // commit tries to commit a pipeline's commands together with others, and else alone. With canShare it returns
 // errContendedKey as soon as it finds their keys contended, because further attempts would disturb the shared commits.
 func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op, canShare bool) ([]op.Result, error) {
-	shares := func() bool { return canShare && q.c.contended.Active() && q.c.contended.Any(writtenKeys(ops)) }
+	shares := func() bool {
+		return canShare && q.c.hint(q.c.contended.Active() && q.c.contended.Any(writtenKeys(ops)))
+	}
 	p, err := &queuedPipeline{ops: ops}, contention.ErrNotRun
 	if len(ops) <= queuedOpsMax && !shares() {
 		err = q.enqueue(ctx, p)
@@ -68,7 +70,7 @@ func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op, canShare bool) 
 func (q *pipelineQueue) enqueue(ctx context.Context, p *queuedPipeline) error {
 	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
 	defer cancel()
-	if q.c.outage.suspected() && len(q.c.probe(ctx, targets(p.ops))) > 0 {
+	if q.c.hint(q.c.outage.suspected()) && len(q.c.probe(ctx, targets(p.ops))) > 0 {
 		return commit.ErrNotPrepared
 	}
 	weight := batchWeight(len(p.ops), chunk.Weight(p.ops, op.Size))

@@ -9,6 +9,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/txn/commit"
@@ -32,7 +33,7 @@ type receipt struct {
 }
 
 const (
-	// receiptLifetime exceeds the time for which a sender waits for the response and then for the record.
+	// receiptLifetime is how long a record lasts, in addition to the request timeout.
 	receiptLifetime = 2 * time.Minute
 	// receiptMargin is the least lifetime that must remain. A message that is about to expire would make the
 	// other messages of its commit conflict.
@@ -41,6 +42,12 @@ const (
 	receiptPause = 20 * time.Millisecond
 	// receiptKeyTries limits the search for a key in one of the message's partitions.
 	receiptKeyTries = 1 << 12
+)
+
+// A sender can read the record after the longest wait for the response, and a commit ends within the margin.
+const (
+	_ = uint64(receiptLifetime - keyqueue.WaitMax - backgroundTimeout - receiptMargin)
+	_ = uint64(receiptMargin - defaultDeadline)
 )
 
 // errReceiptExpired means that the record of a message may have expired, so that its absence proves nothing.
@@ -53,7 +60,7 @@ func (c *Coordinator) newReceipt(id op.RequestID, now op.Timestamp, keys [][]byt
 	for _, key := range keys {
 		used[c.router.Partition(op.Key(key))] = true
 	}
-	r := receipt{until: now.Add(receiptLifetime.Milliseconds()), request: id}
+	r := receipt{until: now.Add((receiptLifetime + c.router.Timeout()).Milliseconds()), request: id}
 	for i := range receiptKeyTries {
 		r.key = fmt.Appendf(r.key[:0], "receipt:%d:%d:%d", id.Incarnation, id.Slot, i)
 		if used[c.router.Partition(op.Key(r.key))] {

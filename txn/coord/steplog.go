@@ -3,6 +3,7 @@ package coord
 import (
 	"time"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -40,6 +41,13 @@ const (
 	// a multiple of the prefetch's duration, which is about what a step needs for an undeclared key.
 	stepsTime        = 50 * time.Millisecond
 	stepsPrefetchMax = 8
+)
+
+// The steps fit into a log entry, and leave room for the replies that a receipt records.
+const (
+	_ = uint64(router.EntryBytesMax - stepBytesMax)
+	_ = uint64(leaderNamesMax - stepReadsMax)
+	_ = uint64(stepBytesMax/2 - messageRepliesBytesMax)
 )
 
 // beginSteps makes the transaction one of steps, and returns its log. previous is the log of the last attempt, or nil.

@@ -298,7 +298,7 @@ func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
 	}
 	if t.avoidsContention {
 		t.contendedKeys = t.c.contended.Among(nameKeys(fresh))
-		if len(t.contendedKeys) > 0 {
+		if t.c.hint(len(t.contendedKeys) > 0) {
 			return errContendedKey
 		}
 	}

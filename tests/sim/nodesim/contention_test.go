@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -61,7 +62,7 @@ func TestContention(t *testing.T) {
 
 // contend runs one seed, and returns the violations. Odd seeds pause the state machines within their
 // batches. They merge no partitions, because a merge holds a mutex during a batch, and virtual time
-// stands still while a goroutine waits for a mutex.
+// stands still while a goroutine waits for a mutex. Every fourth seed gives the coordinators wrong hints.
 func contend(t *testing.T, seed uint64) (load *workload.Workload, found []string) {
 	dir := disktest.Dir(t)
 	var appends *workload.Appends
@@ -72,6 +73,9 @@ func contend(t *testing.T, seed uint64) (load *workload.Workload, found []string
 		if seed%2 == 1 {
 			others = slices.DeleteFunc(others, func(f fault) bool { return hasFault(mergeFaults, f.name) })
 			o.tune = pauseInBatches
+		}
+		if seed%4 == 0 {
+			o.invertHint = func() bool { return rand.N(8) == 0 }
 		}
 		w := newWorldWith(t, dir, seed, o)
 		defer w.close()

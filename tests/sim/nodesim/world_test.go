@@ -93,6 +93,8 @@ func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *
 // worldOptions are the options of newWorldWith.
 type worldOptions struct {
 	fabric *fakegroup.Fabric // nil for Raft
+	// invertHint is coord.Options.InvertHint of the servers.
+	invertHint func() bool
 	// sessions makes the nodes whole servers, which world.conns reaches over RESP.
 	sessions bool
 	tune     func(*node.Config) // may be nil
@@ -121,7 +123,7 @@ func newWorldWith(t *testing.T, dir string, seed uint64, o worldOptions) *world 
 		}
 		if o.sessions {
 			settings := config.Default()
-			settings.Settings = cfg.Settings
+			settings.Settings, settings.Transactions.InvertHint = cfg.Settings, o.invertHint
 			w.servers[i] = daemon.Embed(settings, cfg)
 		}
 		if o.tune != nil {

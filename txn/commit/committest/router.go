@@ -220,6 +220,7 @@ func (s *Router) Now(context.Context, int) (op.Timestamp, error) {
 
 func (s *Router) Partition(n op.Name) uint32 { return s.state.Find(n.Key).ID }
 func (s *Router) State() *placement.State    { return &s.state }
+func (s *Router) Timeout() time.Duration     { return router.DefaultTimeout }
 
 // Set changes the outcomes for a description.
 func (s *Router) Set(description string, out ...op.Outcome) {
