@@ -16,7 +16,7 @@ const PipelineOpsMax = 512
 // timestamp: the last command of the pipeline at the commit timestamp C, the one before it at C-1,
 // and so on. The Part that proposes C has taken all these timestamps.
 //
-// Result: TS is the provisional timestamp of the first operation, and the others follow
+// Result: TS is the timestamp at which the first operation has run, and the others follow
 // it. A read of a version that the same Prepare wrote reports such a timestamp.
 type Pipeline struct {
 	write

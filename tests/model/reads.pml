@@ -1,7 +1,7 @@
 /*
  * A model of how a transaction protects its reads: txn/commit/prewrite.go and txn/coord/prefetch.go.
  *
- * The transaction reads two keys in two partitions, from a snapshot or provisionally. It then replies
+ * The transaction reads two keys in two partitions, from a snapshot or before it has one. It then replies
  * without a write, or writes key 0. A parallel commit puts a read intent on key 1, and a two-phase commit
  * validates that key. Each key has one other writer, which uses a single log entry or an intent.
  *
@@ -16,7 +16,7 @@
 #define GUARD_VALIDATION_INTENTS   5 /* and fails on an intent that may commit below it */
 #define GUARD_READ_INTENT          6 /* a parallel commit leaves an intent on a key that it has only read */
 #define GUARD_RESOLUTION_IN_ORDER  7 /* writes that follow its resolution are above the commit timestamp */
-#define GUARD_COMPARE_PROVISIONAL  8 /* a commit compares the version of every provisional read */
+#define GUARD_COMPARE_UNVALIDATED  8 /* a commit compares the version of every unvalidated read */
 #define GUARD_TAKE_SNAPSHOT        9 /* so does a transaction that replies without a commit */
 #define GUARD_SNAPSHOT_IS_A_READ   10 /* with a read at a fresh timestamp */
 
@@ -58,15 +58,15 @@ done:
 	ts = 0
 }
 
-/* A provisional read returns the current version and leaves no trace. */
+/* An unvalidated read returns the current version and leaves no trace. */
 inline read(k) {
 	if
-	:: atomic { provisional; seen[k] = version[k] }
-	:: atomic { !provisional && !BLOCKED(k, snap); raise(k, snap); seen[k] = VISIBLE(k, snap) }
+	:: atomic { unvalidated; seen[k] = version[k] }
+	:: atomic { !unvalidated && !BLOCKED(k, snap); raise(k, snap); seen[k] = VISIBLE(k, snap) }
 	fi
 }
 
-#define COMPARES (provisional && ON(GUARD_COMPARE_PROVISIONAL))
+#define COMPARES (unvalidated && ON(GUARD_COMPARE_UNVALIDATED))
 
 /* Prewrite is an op.Prewrite. It proposes its own timestamp, or 0 after a conflict. */
 byte proposed[2];
@@ -126,22 +126,22 @@ inline resolve(k) {
 	}
 }
 
-proctype Transaction(bool provisional) {
+proctype Transaction(bool unvalidated) {
 	byte snap, at;
 	bool ok = true;
-	/* Provisional reads do not wait for the ID. */
+	/* Unvalidated reads do not wait for the ID. */
 	if
 	:: allocate(snap); read(0)
-	:: provisional -> read(0); allocate(snap)
+	:: unvalidated -> read(0); allocate(snap)
 	fi;
 	read(1);
 	snap = MAX(snap, MAX(seen[0], seen[1]));
 	if
-	:: atomic { !provisional || !ON(GUARD_TAKE_SNAPSHOT); at = snap }
-	:: provisional && ON(GUARD_TAKE_SNAPSHOT) -> allocate(at); reread(0); reread(1)
+	:: atomic { !unvalidated || !ON(GUARD_TAKE_SNAPSHOT); at = snap }
+	:: unvalidated && ON(GUARD_TAKE_SNAPSHOT) -> allocate(at); reread(0); reread(1)
 	:: atomic { /* a parallel commit */
 			run Prewrite(0, snap, COMPARES, true);
-			run Prewrite(1, snap, provisional, ON(GUARD_READ_INTENT))
+			run Prewrite(1, snap, unvalidated, ON(GUARD_READ_INTENT))
 		};
 		atomic {
 			responded[0] && responded[1];

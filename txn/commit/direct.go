@@ -55,8 +55,8 @@ type direct struct {
 type part struct {
 	multi op.Multi
 	index []int
-	// provisional is the timestamp at which a Prepare ran the first command of a pipeline.
-	provisional op.Timestamp
+	// ranAt is the timestamp at which a Prepare ran the first command of a pipeline.
+	ranAt op.Timestamp
 }
 
 // directOpTime is what each operation adds to the deadline of a direct commit.
@@ -137,7 +137,7 @@ func (x *direct) commit(prepare func() ([]op.Op, error)) (Result, error) {
 func (p *part) put(results, sub []op.Result) {
 	for k := range sub {
 		if k == len(p.index) { // the op.Pipeline
-			p.provisional = sub[k].TS
+			p.ranAt = sub[k].TS
 			break
 		}
 		results[p.index[k]] = sub[k]

@@ -36,13 +36,13 @@ func (p *part) markPipelined(count int) {
 	p.multi.Ops = append(p.multi.Ops, &op.Pipeline{Name: p.multi.Ops[0].Target(), Behind: behind})
 }
 
-// commitTimestamps replaces the provisional timestamps in the results of the part's reads. at is the
-// commit timestamp.
+// commitTimestamps replaces the timestamps of the Prepare in the results of the part's reads with those of the
+// commit, whose last one is at.
 func (p *part) commitTimestamps(results []op.Result, at op.Timestamp) {
 	for k, i := range p.index {
 		o, res := p.multi.Ops[k], &results[i]
-		if o.ReadOnly() && o.Target().Space == op.SpaceKey && res.TS >= p.provisional {
-			writer := p.index[res.TS-p.provisional]
+		if o.ReadOnly() && o.Target().Space == op.SpaceKey && res.TS >= p.ranAt {
+			writer := p.index[res.TS-p.ranAt]
 			res.TS = at - op.Timestamp(len(results)-1-writer)
 		}
 	}

@@ -207,7 +207,7 @@ func TestWhatAPrewriteCarries(t *testing.T) {
 		return s.runJob(&Job{Run: oneByOne(&op.Set{Key: []byte("a"), Value: make([]byte, 1<<20)})})
 	}
 	play(t, []scenario{
-		{"the newest provisional read", func(s *scriptedRouter) error {
+		{"the newest unvalidated read", func(s *scriptedRouter) error {
 			err := script("a b", "a")(s)
 			if o := lastSent[*op.PrewriteSince](s); o == nil || o.Snapshot != 1<<50 {
 				s.t.Errorf("the prewrite is %+v", o)

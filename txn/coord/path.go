@@ -287,7 +287,7 @@ func (x *execution) begin(ctx context.Context, latches *latchSet) (t *tx, err er
 		names = append(expectedNames(x.keys, x.job.ofSteps), x.job.receipts...)
 	}
 	if x.conflicts == 0 && latches == nil && !x.job.ofSteps && x.c.crosses(x.job.Keys) {
-		t, err = x.c.beginProvisional(ctx, names)
+		t, err = x.c.beginUnvalidated(ctx, names)
 	} else {
 		t, err = x.c.beginWith(ctx, names)
 	}

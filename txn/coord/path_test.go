@@ -114,8 +114,8 @@ func TestProtectionOfReads(t *testing.T) {
 		{"but no tombstone", validatedBy(script("", "a"), "a"), outcomes{"read(a)": {tombstone}}, nil, "read(a); part(a); " + appliedA},
 		{"nor a write beside an expired key", validatedBy(script("", "a b"), "a b"), outcomes{"read(a)": {expired, tombstone}}, nil,
 			"read(a); read(b); deleteexpired(a); read(a); part(a) part(b); " + appliedAB},
-		{"provisional reads", validatedBy(script("a b", "a b"), "a b"), nil, nil, read + "part(a) part(b); " + appliedAB},
-		{"an undeclared provisional read", script("a b", "d"), nil, nil, read + "latest read(d); part(d); reply; apply(d) decidetxn(d); forget(d)"},
+		{"unvalidated reads", validatedBy(script("a b", "a b"), "a b"), nil, nil, read + "part(a) part(b); " + appliedAB},
+		{"an undeclared unvalidated read", script("a b", "d"), nil, nil, read + "latest read(d); part(d); reply; apply(d) decidetxn(d); forget(d)"},
 		{"a read intent", validatedBy(script("a b", "a b?"), "a b"), nil, nil, read + "part(a) part(b); " + appliedAB},
 		{"no read intent without declared keys", script("", "a b?"), nil, nil, "read(a); read(b); " + checked},
 		{"no read intent in a retry", with(retrying, script("a b", "a b?")), outcomes{"part(a)": {conflicting}, "part(b)": {conflicting}}, nil,
@@ -128,8 +128,8 @@ func TestProtectionOfReads(t *testing.T) {
 	})
 }
 
-// Neither a reply nor an error may depend on provisional reads that do not hold at one timestamp.
-func TestValidationOfProvisionalReads(t *testing.T) {
+// Neither a reply nor an error may depend on unvalidated reads that do not hold at one timestamp.
+func TestRepliesAfterUnvalidatedReads(t *testing.T) {
 	const read, checked = "latest read(a) read(b); ", "latest read(a) read(b); read(a) read(b); reply"
 	reads := script("a b", "a? b?")
 	then := func(out op.Outcome) outcomes { return outcomes{"read(a)": {stored(5, "v"), out}} }

@@ -16,8 +16,8 @@ import (
 // that its Job is expected to use, all together. A key joins the working set only when the function uses it.
 //
 // The first attempt of a job across partitions does not even wait for a snapshot timestamp. Its reads are
-// provisional: they return the current versions, which need not belong to one state. Nothing depends on
-// them until they have been validated, in one of two ways:
+// unvalidated: they return the current versions, which need not belong to one state. Nothing depends on
+// them until they have been compared, in one of two ways:
 //
 //   - The commit compares the version of every name that was read.
 //   - takeSnapshot compares them at a fresh timestamp, which becomes the snapshot. That precedes a read of a
@@ -64,8 +64,8 @@ func (c *Coordinator) beginWith(ctx context.Context, names []op.Name) (*tx, erro
 	return t, nil
 }
 
-// beginProvisional starts a transaction with provisional reads. It reads names while it waits for its ID.
-func (c *Coordinator) beginProvisional(ctx context.Context, names []op.Name) (*tx, error) {
+// beginUnvalidated starts a transaction with unvalidated reads. It reads names while it waits for its ID.
+func (c *Coordinator) beginUnvalidated(ctx context.Context, names []op.Name) (*tx, error) {
 	var t *tx
 	var err error
 	var beginning sync.WaitGroup
@@ -75,7 +75,7 @@ func (c *Coordinator) beginProvisional(ctx context.Context, names []op.Name) (*t
 	if err != nil {
 		return nil, err
 	}
-	t.provisional, t.set.prefetched = true, read
+	t.unvalidated, t.set.prefetched = true, read
 	return t, nil
 }
 
@@ -116,15 +116,15 @@ func (t *tx) usePrefetched(ids []op.Name) (others []op.Name, err error) {
 // add adds a name that was read to the working set.
 func (t *tx) add(id op.Name, out *op.Outcome) {
 	t.set.add(id, out)
-	if t.provisional { // The clock must not be behind what the transaction has seen.
+	if t.unvalidated { // The clock must not be behind what the transaction has seen.
 		t.snap = max(t.snap, out.TS, out.ReadAt)
 	}
 }
 
-// takeSnapshot ends the provisional reads of a transaction, if it has any. It returns ErrConflict unless they
+// takeSnapshot ends the unvalidated reads of a transaction, if it has any. It returns ErrConflict unless they
 // all hold at the new snapshot.
 func (t *tx) takeSnapshot(ctx context.Context) error {
-	if !t.provisional {
+	if !t.unvalidated {
 		return nil
 	}
 	at, err := t.c.router.Now(ctx, 1)
@@ -146,6 +146,6 @@ func (t *tx) takeSnapshot(ctx context.Context) error {
 			return err
 		}
 	}
-	t.provisional, t.snap = false, at
+	t.unvalidated, t.snap = false, at
 	return nil
 }

@@ -35,7 +35,7 @@ func declared(c *coord.Coordinator, keys []string, ops ...op.Op) error {
 
 // A job reads a before another transaction and an undeclared c after it. Whatever it does next, its client must not
 // get a result of that state.
-func TestProvisionalReadsAreValidated(t *testing.T) {
+func TestUnvalidatedReadsAreCompared(t *testing.T) {
 	errScript := errors.New("a and c differ")
 	for name, next := range map[string]func(w *world, tx coord.Doer) error{
 		"ends":  func(*world, coord.Doer) error { return nil },
@@ -79,8 +79,8 @@ func mustConflict(w *world, tx coord.Doer, o op.Op) error {
 	return err
 }
 
-// A key expires after its provisional read, and the job then reads a later state.
-func TestProvisionalReadOfAKeyThatExpires(t *testing.T) {
+// A key expires after its unvalidated read, and the job then reads a later state.
+func TestUnvalidatedReadOfAKeyThatExpires(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		w.must(expiring(w.keys[0], 10*time.Millisecond, []byte("v")))
 		_, err := w.c.Run(w.t.Context(), &coord.Job{Keys: byteKeys(w.keys[:2]...), Run: func(tx coord.Doer) error {

@@ -35,7 +35,7 @@ type tx struct {
 	newHolds [][]byte
 
 	interactive bool // the record is at op.TxnPrimary instead of the first written name
-	provisional bool // the reads do not belong to a snapshot yet; see prefetch.go
+	unvalidated bool // the reads do not belong to a snapshot yet; see prefetch.go
 	protects    bool // the commit may protect the reads with read intents
 	// avoidsContention makes a read of a contended key fail with errContendedKey, and sets contendedKeys.
 	avoidsContention bool
@@ -310,14 +310,14 @@ func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
 	if err != nil {
 		return err
 	}
-	if t.provisional {
+	if t.unvalidated {
 		at = mvcc.Latest
 	}
 	out, err := t.readVersions(ctx, at, fresh)
 	if err != nil {
 		return err
 	}
-	if !t.provisional && slices.ContainsFunc(out, func(o op.Outcome) bool { return changedSince(&o, t.snap) }) {
+	if !t.unvalidated && slices.ContainsFunc(out, func(o op.Outcome) bool { return changedSince(&o, t.snap) }) {
 		if err := t.advanceSnapshot(ctx, at); err != nil {
 			return err
 		}

@@ -71,7 +71,7 @@ func (t *tx) buffered(early op.Timestamp) *commit.Buffered {
 		// overwritten too. If the prewrite must accept versions that are newer than some of the
 		// reads, it misses others in between, so validate all names.
 		deleted := n.seen.TS > 0 && !n.seen.Live
-		if !n.written || deleted || early > 0 || t.provisional {
+		if !n.written || deleted || early > 0 || t.unvalidated {
 			b.Reads.Versions = append(b.Reads.Versions, n.seen)
 		}
 	}
