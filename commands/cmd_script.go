@@ -125,8 +125,19 @@ func (e *evaluation) execute(ctx context.Context, c *command.Call, s *script.Scr
 
 // once runs one attempt of s.
 func (e *evaluation) once(ctx context.Context, tx *command.Call, s *script.Script) error {
-	host := &scriptHost{ctx: ctx, s: sessionOf(tx.Host), tx: tx, db: e.db, readOnly: e.readOnly || s.NoWrite}
-	err := host.s.h.lua.Run(ctx, s, host, e.keys, e.args, tx.W)
+	session := sessionOf(tx.Host)
+	host := &scriptHost{ctx: ctx, s: session, tx: tx, db: e.db, readOnly: e.readOnly || s.NoWrite}
+	err := script.ErrRounded
+	if !session.txn.exact.has(s.SHA) {
+		err = session.h.lua.Run(ctx, s, host, e.keys, e.args, tx.W)
+	}
+	if errors.Is(err, script.ErrRounded) {
+		if host.wrote {
+			return roundedScript{s.SHA}
+		}
+		host.db = e.db
+		err = session.h.lua.RunExact(ctx, s, host, e.keys, e.args, tx.W)
+	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: the connection or the server is closing", router.ErrTryAgain)
 	}
@@ -140,6 +151,7 @@ type scriptHost struct {
 	tx       *command.Call
 	db       op.DB // SELECT changes it until the script ends
 	readOnly bool
+	wrote    bool         // the script has called a command that writes or publishes
 	call     command.Call // reused for each command
 	request  command.Request
 }
@@ -193,6 +205,7 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer, unused bool) error 
 		reply.Error("ERR " + string(args[0]) + " command is not allowed with BLOCK option from scripts")
 		return nil
 	}
+	h.wrote = h.wrote || row.Has("write") || row.Publishes()
 	h.call = *h.tx.TxnCall(reply, h.tx.Doer)
 	h.call.ReplyUnused = unused
 	began := h.s.h.Now()
@@ -218,8 +231,8 @@ func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
 }
 
 // IsExtension reports whether a command is one of Kahuna's own.
-func (h *scriptHost) IsExtension(args [][]byte) bool {
-	row := h.s.h.Table.Find(args[0])
+func (h *scriptHost) IsExtension(name string) bool {
+	row := h.s.h.Table.Find([]byte(name))
 	return row != nil && row.Since == ""
 }
 

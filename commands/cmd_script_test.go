@@ -67,7 +67,7 @@ func TestScriptsKeepIntegersExact(t *testing.T) {
 		{"return 'id:' .. redis.call('SEQNEXT', 'small')", "id:257015019433985"},
 		{"return 'id:' .. redis.call('INCRBY', 'n', 257015019433985)", "id:2.5701501943398e+14"},
 		{"return 'id:' .. redis.call('SEQNEXT', 'large')", "id:9007199254740993"},
-		{"redis.call('SET', 'k', 1) return redis.call('SEQNEXT', 'large') + 1", "-ERR script stopped, nothing was changed: a Lua number cannot"},
+		{"redis.call('SET', 'k', 1) return redis.call('SEQNEXT', 'large') + 1", ":9007199254740995"},
 	} {
 		if got := c.send([]string{"EVAL", step[0], "0"}); !strings.Contains(got, step[1]) {
 			t.Errorf("%s: %q, want %q", step[0], got, step[1])

@@ -29,6 +29,7 @@ type sessionTxn struct {
 	// refused is the error of a command that the interactive transaction lost for lack of memory.
 	// The transaction can then only be rolled back.
 	refused string
+	exact   exactScripts
 }
 
 // multiQueue holds the commands queued since MULTI.
@@ -274,14 +275,18 @@ func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (coord.Outcom
 		}
 		if encode := job.Encode; encode != nil {
 			job.Encode = func() []byte {
-				if errors.Is(last, script.ErrKilled) {
+				if errors.Is(last, script.ErrKilled) || len(t.exact) > 0 {
 					return nil
 				}
 				return encode()
 			}
 		}
 	}
-	out, err := t.s.h.Backend.Transact(ctx, job)
+	var out coord.Outcome
+	err := t.exact.repeat(func() (err error) {
+		out, err = t.s.h.Backend.Transact(ctx, job)
+		return err
+	})
 	if out.Reply != nil {
 		t.s.audit.discard() // The entries are those of an attempt that has not committed.
 	}
@@ -335,7 +340,11 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 	held, audited := t.s.Memory.Held(), len(t.s.audit.pending)
 	err := t.reserveStep(x, r)
 	if err == nil {
-		err = t.step(x, r)
+		err = t.exact.repeat(func() error {
+			t.s.pubsub.truncateOutbox(sent)
+			t.s.audit.recordPending(audited, false, nil)
+			return t.step(x, r)
+		})
 		t.retain((t.s.Memory.Held() - held) / 2) // the working set keeps the results
 	}
 	if err != nil {

@@ -2,6 +2,7 @@ package script
 
 import (
 	"math"
+	"math/big"
 	"slices"
 	"strconv"
 
@@ -66,14 +67,17 @@ func checkOption(th *lua.Thread, i int, options ...string) string {
 	return s
 }
 
-// checkNumber returns argument i, which must be a number or a numeric string.
-func checkNumber(th *lua.Thread, i int) float64 {
-	n, ok := th.ToNumber(th.Arg(i))
+// checkNumeric returns argument i, which must be a number or a numeric string, as a lua.Number or a lua.Big.
+func checkNumeric(th *lua.Thread, i int) lua.Value {
+	n, ok := th.ToNumeric(th.Arg(i))
 	if !ok {
 		typeError(th, i, "number")
 	}
 	return n
 }
+
+// checkNumber is checkNumeric for a function that needs only the nearest float.
+func checkNumber(th *lua.Thread, i int) float64 { return lua.Float(checkNumeric(th, i)) }
 
 // integer converts n like a C cast on x86-64: values out of range become the minimum integer.
 func integer(n float64) int64 {
@@ -89,6 +93,20 @@ func unsigned(n float64) uint64 {
 		return uint64(integer(n-1<<63)) ^ 1<<63
 	}
 	return uint64(integer(n))
+}
+
+// largeInteger returns a number without its fraction if it is a lua.Big, or if the run is exact and an
+// int64 cannot hold it. Otherwise it returns nil.
+func largeInteger(state *lua.State, v lua.Value) *big.Int {
+	if _, isBig := v.(lua.Big); !isBig && !state.BeyondInt64(lua.Float(v)) {
+		return nil
+	}
+	return lua.Trunc(lua.Rational(v))
+}
+
+// lowBits returns n modulo 2^64.
+func lowBits(n *big.Int) uint64 {
+	return new(big.Int).And(n, new(big.Int).SetUint64(math.MaxUint64)).Uint64()
 }
 
 // unsignedValue is lua.Thread.Integer for an unsigned integer.

@@ -3,6 +3,7 @@ package script
 import (
 	"fmt"
 	"math"
+	"math/big"
 	"math/bits"
 	"strconv"
 	"strings"
@@ -81,8 +82,7 @@ func traversal(next lua.Native, start lua.Value) lua.Native {
 }
 
 func baseRawEqual(th *lua.Thread) int {
-	th.StepString(th.Arg(1))
-	return push(th, lua.Bool(checkAny(th, 1) == checkAny(th, 2)))
+	return push(th, lua.Bool(lua.RawEqual(th, checkAny(th, 1), checkAny(th, 2))))
 }
 
 func baseRawGet(th *lua.Thread) int {
@@ -132,6 +132,11 @@ func baseToString(th *lua.Thread) int {
 	if handler := th.Metafield(v, "__tostring"); handler != nil {
 		return push(th, th.Apply(handler, v))
 	}
+	if b, ok := v.(lua.Big); ok {
+		text, _ := th.ToString(b)
+		th.Charge(len(text))
+		v = lua.String(text)
+	}
 	th.Charge(lua.StringBytes)
 	return pushString(th, display(th.State(), v))
 }
@@ -145,7 +150,7 @@ func display(state *lua.State, v lua.Value) string {
 		return strconv.FormatBool(bool(v))
 	case lua.Null:
 		return "userdata: (nil)"
-	case lua.String, lua.Number:
+	case lua.String, lua.Number, lua.Numeral, lua.Big:
 		s, _ := state.ToString(v)
 		return s
 	}
@@ -153,29 +158,25 @@ func display(state *lua.State, v lua.Value) string {
 }
 
 func baseToNumber(th *lua.Thread) int {
-	var n float64
-	var ok bool
-	if base := optInt(th, 2, 10); base == 10 {
-		n, ok = th.ToNumber(checkAny(th, 1))
-	} else {
-		s := checkString(th, 1)
-		if base < 2 || base > 36 {
-			th.ArgError(2, "base out of range")
-		}
-		th.Step(len(s) / 8)
-		n, ok = parseInBase(th, s, base)
+	base := optInt(th, 2, 10)
+	if base == 10 {
+		n, _ := th.ToNumeric(checkAny(th, 1))
+		return push(th, n)
 	}
-	if !ok {
-		return push(th, nil)
+	s := checkString(th, 1)
+	if base < 2 || base > 36 {
+		th.ArgError(2, "base out of range")
 	}
-	return push(th, lua.Number(n))
+	th.Step(len(s) / 8)
+	return push(th, parseInBase(th, s, base))
 }
 
 // mantissaBits is the number of significant bits in a Lua number.
 const mantissaBits = 53
 
-// parseInBase parses s like C's strtoul: a negative number wraps, and a huge one saturates.
-func parseInBase(th *lua.Thread, s string, base int) (float64, bool) {
+// parseInBase parses s like C's strtoul: a negative number wraps, and a huge one saturates unless the
+// run is exact. It returns nil if s is no number.
+func parseInBase(th *lua.Thread, s string, base int) lua.Value {
 	s, negative := strings.CutPrefix(strings.Trim(lua.CString(s), lua.Spaces), "-")
 	if !negative {
 		s = strings.TrimPrefix(s, "+")
@@ -185,17 +186,25 @@ func parseInBase(th *lua.Thread, s string, base int) (float64, bool) {
 	}
 	const digits = "0123456789abcdefghijklmnopqrstuvwxyz"
 	if s == "" || strings.Trim(s, digits[:base]+strings.ToUpper(digits[:base])) != "" {
-		return 0, false
+		return nil
 	}
 	n, err := strconv.ParseUint(s, base, 64)
-	switch {
-	case err != nil:
-		n = math.MaxUint64
-	case negative:
+	if err != nil {
+		if !th.State().KeepsExact() {
+			return lua.Number(math.MaxUint64)
+		}
+		th.Step(len(s) * len(s) / 4096)
+		whole, _ := new(big.Int).SetString(s, base)
+		if negative {
+			whole.Neg(whole)
+		}
+		return th.FromInt(whole)
+	}
+	if negative {
 		n = -n
 	}
-	if err != nil || bits.Len64(n)-bits.TrailingZeros64(n) > mantissaBits {
-		th.Rounded(fmt.Sprintf("%s in base %d", s, base))
+	if bits.Len64(n)-bits.TrailingZeros64(n) > mantissaBits && th.State().KeepsExact() {
+		return th.FromInt(new(big.Int).SetUint64(n))
 	}
-	return float64(n), true
+	return lua.Number(n)
 }

@@ -27,9 +27,18 @@ var bitFunctions = map[string]lua.Native{
 }
 
 // checkBits rounds argument i to the nearest integer and returns its low 32 bits. Lua BitOp defines
-// the result up to 2^51. The sum puts those bits at the end of the mantissa.
+// the result up to 2^51. The sum puts those bits at the end of the mantissa. An exact run also gets
+// the low bits of an integer from 2^53 on.
 func checkBits(th *lua.Thread, i int) uint32 {
-	return uint32(math.Float64bits(checkNumber(th, i) + 3<<51))
+	v := checkNumeric(th, i)
+	n := lua.Float(v)
+	if math.Abs(n) >= 1<<mantissaBits {
+		if r := lua.Rational(v); r != nil && th.State().KeepsExact() {
+			th.Step(8)
+			return uint32(lowBits(lua.Trunc(r)))
+		}
+	}
+	return uint32(math.Float64bits(n + 3<<51))
 }
 
 func pushBits(th *lua.Thread, v uint32) int { return push(th, lua.Number(int32(v))) }

@@ -32,7 +32,7 @@ var errReplyDepth = limitError("its reply is nested too deeply")
 // run itself, including the replies of its commands.
 func (c *converter) charge(v lua.Value) error {
 	m, size := c.m, c.w.Len()-c.start
-	if s, ok := v.(lua.String); ok {
+	if s, ok := lua.AsString(v); ok {
 		size += len(s)
 	}
 	limits := &m.engine.limits
@@ -58,11 +58,11 @@ func (c *converter) write(v lua.Value) error {
 	if err := c.charge(v); err != nil {
 		return err
 	}
-	switch v := v.(type) {
+	switch v := lua.Plain(v).(type) {
 	case lua.String:
 		c.w.BulkString(string(v))
-	case lua.Number:
-		c.number(float64(v))
+	case lua.Number, lua.Big:
+		c.number(v)
 	case lua.Bool:
 		c.bool(bool(v))
 	case *lua.Table:
@@ -78,13 +78,20 @@ func (c *converter) write(v lua.Value) error {
 	return nil
 }
 
-// number writes n without its fraction. An exact run writes a string if an integer reply cannot hold n.
-func (c *converter) number(n float64) {
-	if c.m.state.BeyondInt64(n) {
-		c.w.Bulk(c.m.state.AppendNumber(nil, n, argDigits))
-		return
+// number writes v without its fraction. An exact run writes a string if an integer reply cannot hold v.
+func (c *converter) number(v lua.Value) {
+	whole := largeInteger(c.m.state, v)
+	_, isBig := v.(lua.Big)
+	switch {
+	case whole == nil:
+		c.w.Int(integer(lua.Float(v)))
+	case whole.IsInt64():
+		c.w.Int(whole.Int64())
+	case isBig:
+		c.w.BulkString(whole.String())
+	default:
+		c.w.Bulk(c.m.state.AppendNumber(nil, v, argDigits))
 	}
-	c.w.Int(integer(n))
 }
 
 // bool writes true as 1 and false as nil, unless the script has selected RESP3.
@@ -100,17 +107,17 @@ func (c *converter) bool(v bool) {
 }
 
 func (c *converter) table(t *lua.Table) error {
-	if s, ok := t.Field("err").(lua.String); ok {
+	if s, ok := lua.AsString(t.Field("err")); ok {
 		c.w.Error(strings.TrimRight(lua.CString(string(s)), "\r\n"))
 		return nil
 	}
-	if s, ok := t.Field("ok").(lua.String); ok {
+	if s, ok := lua.AsString(t.Field("ok")); ok {
 		c.w.SimpleString(lua.CString(string(s)))
 		return nil
 	}
-	if n, ok := t.Field("double").(lua.Number); ok {
-		c.double(float64(n))
-		return nil
+	switch n := t.Field("double").(type) {
+	case lua.Number, lua.Big, lua.Numeral:
+		return c.double(n)
 	}
 	if pairs, ok := t.Field("map").(*lua.Table); ok {
 		return c.pairs(pairs, true)
@@ -118,7 +125,7 @@ func (c *converter) table(t *lua.Table) error {
 	if members, ok := t.Field("set").(*lua.Table); ok {
 		return c.pairs(members, false)
 	}
-	if s, ok := t.Field("big_number").(lua.String); ok {
+	if s, ok := lua.AsString(t.Field("big_number")); ok {
 		if err := c.charge(s); err != nil {
 			return err
 		}
@@ -126,8 +133,8 @@ func (c *converter) table(t *lua.Table) error {
 		return nil
 	}
 	if v, ok := t.Field("verbatim_string").(*lua.Table); ok {
-		s, ok1 := v.Field("string").(lua.String)
-		format, ok2 := v.Field("format").(lua.String)
+		s, ok1 := lua.AsString(v.Field("string"))
+		format, ok2 := lua.AsString(v.Field("format"))
 		if ok1 && ok2 {
 			c.w.Verbatim((string(format[:min(len(format), 3)]) + "   ")[:3], string(s))
 			return nil
@@ -176,12 +183,19 @@ func (c *converter) pairs(t *lua.Table, values bool) error {
 }
 
 // double writes 17 digits in RESP2, as Redis does.
-func (c *converter) double(n float64) {
-	if c.w.Proto() == resp.RESP2 {
-		c.w.Bulk(c.m.state.AppendNumber(nil, n, argDigits))
-		return
+func (c *converter) double(v lua.Value) error {
+	if numeral, ok := v.(lua.Numeral); ok {
+		v = numeral.Number()
 	}
-	c.w.Double(n)
+	if c.w.Proto() == resp.RESP2 {
+		c.w.Bulk(c.m.state.AppendNumber(nil, v, argDigits))
+		return nil
+	}
+	if b, ok := v.(lua.Big); ok && b.IsInteger() {
+		return roundingError(b, "a reply of the type double")
+	}
+	c.w.Double(lua.Float(v))
+	return nil
 }
 
 // lineEndsToSpaces is what Redis applies to the text of a big number.

@@ -12,7 +12,8 @@
 //   - pcall cannot catch an exceeded limit or an error of the Host.
 //
 // Kahuna's tokens and timestamps have more digits than Lua prints. A run therefore becomes exact (see
-// lua.Thread.RequireExact) when it calls a command that Redis lacks.
+// lua.Thread.RequireExact) when it calls a command that Redis lacks. If it has rounded an integer before
+// that call, it must be repeated (see ErrRounded).
 //
 // Where C leaves a result to the platform, such as the conversion of a huge number to an integer,
 // the libraries follow Redis on x86-64 Linux. TestProgramsLikeRedis compares generated programs with

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script/lua"
 )
 
 // Host executes a script's calls into the server.
@@ -18,7 +19,7 @@ type Host interface {
 	// Allowed reports whether the user may run a command, and whether the command exists.
 	Allowed(args [][]byte) (allowed, known bool)
 	// IsExtension reports whether a command is one of Kahuna's own, which Redis lacks.
-	IsExtension(args [][]byte) bool
+	IsExtension(command string) bool
 	// Log handles redis.log. level ranges from 0 (debug) to 3 (warning).
 	Log(level int, line string)
 }
@@ -68,16 +69,29 @@ func (e *Engine) Running() int { return int(e.running.Load()) }
 // UsedBytes returns the memory granted to running scripts.
 func (e *Engine) UsedBytes() int64 { return e.used.Load() }
 
+// ErrRounded is the error of a run that has rounded an integer before its first call of an extension. The
+// caller discards the run's writes and calls RunExact.
+var ErrRounded = lua.ErrRounded
+
 // Run runs s and appends exactly one reply to w, which is an error reply if the script failed. If
-// Run returns an error, it comes from the Host or ctx or wraps ErrLimit, and nothing was appended.
-// Run does not retain keys or args.
+// Run returns an error, it comes from the Host or ctx, wraps ErrLimit or is ErrRounded, and nothing
+// was appended. Run does not retain keys or args.
 func (e *Engine) Run(ctx context.Context, s *Script, host Host, keys, args [][]byte, w *resp.Writer) error {
+	return e.run(ctx, s, false, host, keys, args, w)
+}
+
+// RunExact is Run with exact integers from the start. It never returns ErrRounded.
+func (e *Engine) RunExact(ctx context.Context, s *Script, host Host, keys, args [][]byte, w *resp.Writer) error {
+	return e.run(ctx, s, true, host, keys, args, w)
+}
+
+func (e *Engine) run(ctx context.Context, s *Script, exact bool, host Host, keys, args [][]byte, w *resp.Writer) error {
 	m := e.pool.Get().(*machine)
 	e.running.Add(1)
 	defer e.running.Add(-1)
 	start, proto := w.Len(), w.Proto()
 	m.begin(ctx, host)
-	err := m.run(s, keys, args, w)
+	err := m.run(s, exact, keys, args, w)
 	m.end()
 	e.pool.Put(m)
 	if err != nil {

@@ -51,7 +51,7 @@ func TestWholeNumbersPrintExactlyAfterAnExtension(t *testing.T) {
 			continue // The script ends there.
 		}
 		got, err := run(t, e, &numbers{}, fmt.Sprintf("local n = %s return redis.call('own', %s, 'text')", token, text))
-		if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "only 14 digits of the integer") {
+		if err != nil || !strings.Contains(got, token) {
 			t.Errorf("%s before the first extension: %q, %v", text, got, err)
 		}
 	}
@@ -94,29 +94,102 @@ func TestExactRun(t *testing.T) {
 	}
 }
 
-// A script that calls an extension is stopped if it rounds an integer, before or after the call.
-func TestRoundingStopsAnExactRun(t *testing.T) {
+const nanoseconds = "1790000000999999999"
+
+// A script that calls an extension calculates exactly, whether the call comes first or last.
+func TestLargeIntegersAreExact(t *testing.T) {
 	e := engine(Limits{})
-	for _, rounds := range []string{
-		"local n = tonumber(ARGV[1])", "local n = tonumber(' -' .. ARGV[1] .. ' ')", "local n = ARGV[1] + 0", "local n = -ARGV[1]",
-		"local n = tonumber('0x20000000000001')", "local n = tonumber('20000000000001', 16)", "local n = tonumber(('9'):rep(400))",
-		"local n = math.floor(ARGV[1])", "local n = string.format('%x', ARGV[1])", "pcall(tonumber, ARGV[1])",
-		"local n = " + beyondFloat, "local n = -" + beyondFloat, "local n = 2^53 + 1", "local n = 2^53 n = n + 1",
-		"local n = -2^53 n = n - 1", "local n = " + token + " n = n * 1001", "local n = 2^60 n = n % 1001",
-		"local k = 0 for i = 2^53 - 1, 2^53 + 2 do k = k + 1 if k == 9 then break end end", "for i = ARGV[1], 1 do end",
-		"local n = " + token + " * 2^16 + 1", "local n = " + token + " n = n * n", "local n = 2^64 - 1", "local n = 2^70 % 1001",
-		"local n = 9223372036854775807", "local n = 18446744073709551617", "local n = 2^60 / 3", "local n = 3^34", "local n = math.pow(-3, 35)",
-		"local n = redis.call('incr', ARGV[1]) + 0", "local n = cjson.decode(ARGV[1]) + 0",
-		"local n = cmsgpack.unpack('\\207\\0 \\0\\0\\0\\0\\0\\1') + 0", "local n = struct.unpack('>l', '\\0 \\0\\0\\0\\0\\0\\1') + 0",
+	for _, c := range [][2]string{
+		{"n", nanoseconds},
+		{"-n", "-" + nanoseconds},
+		{"type(n)", "number"},
+		{"ARGV[1] + 2", "1790000001000000001"},
+		{"n - 1790000000999999998", "1"},
+		{"n * n", "3204100003579999997419999998000000001"},
+		{"n % 1000 .. ' ' .. -n % 1000 .. ' ' .. n % -1000", "999 1 -1"},
+		{"math.fmod(-n, 1000) .. ' ' .. math.fmod(n, -1000) .. ' ' .. math.fmod(n, math.huge)", "-999 999 " + nanoseconds},
+		{"math.floor(n / 1e9) .. ' ' .. math.ceil(n / 1e9) .. ' ' .. math.floor(-n / 1e9)", "1790000000 1790000001 -1790000001"},
+		{"math.floor(n * 1e-9) .. ' ' .. math.ceil((n + 1) * 1e-9)", "1790000000 1790000001"},
+		{"n / 1000 * 1000", nanoseconds},
+		{"n / 1000 .. ' ' .. n / 1e12", "1790000000999999.999 1790000.001"},
+		{"table.concat({math.modf(n / 10)}, ' ')", "179000000099999999 0.9"},
+		{"math.floor(2^62 / 1000)", "4611686018427387"},
+		{"math.max(n, n + 1, 5) - math.min(n, n - 1) + math.abs(-n) - math.ldexp(n, 0)", "2"},
+		{"math.min(60000, 100 * 3^40)", "60000"},
+		{"3^34 .. ' ' .. math.pow(-3, 35) .. ' ' .. 2^64 - 1", "16677181699666569 -50031545098999707 18446744073709551615"},
+		{"n / 0 .. ' ' .. n^1000 .. ' ' .. math.floor(n^0.5)", "inf inf 1337908816"},
+		{"n < n + 1 and n + 1 > n and n <= n and n ~= n + 1 and n == n + 0 and n > 5 and n < math.huge", "true"},
+		{"n / 1e12 == 1790000.001 and not (n < 0/0) and rawequal(n, n * 1)", "true"},
+		{"({[n] = 'a', [n + 1] = 'b'})[n + 0] .. table.maxn({[n] = 1, 2})", "a" + nanoseconds},
+		{"(function() local s = '' for i = 2^53 - 1, 2^53 + 2 do s = s .. i % 10 if #s > 9 then break end end return s end)()", "1234"},
+		{"tonumber('0x20000000000001') .. ' ' .. tonumber('20000000000001', 16)", beyondFloat + " " + beyondFloat},
+		{"tonumber('10000000000000001', 16)", "18446744073709551617"},
+		{"tonumber(('9'):rep(400)) < math.huge and #tostring(tonumber(('9'):rep(400)))", "400"},
+		{"bit.band(n, 0xfff) == n % 4096 and bit.band(2^60 + 256, 0xfff)", "256"},
+		{"string.format('%d %x %.0f %.17g %.2e', n, 2^53 + 1, n, n, n)", nanoseconds + " 20000000000001 " + nanoseconds + " " + nanoseconds + " 1.79e+18"},
+		{"cjson.encode({[n] = n})", `{"` + nanoseconds + `":` + nanoseconds + "}"},
+		{"cmsgpack.unpack(cmsgpack.pack(n)) .. ' ' .. cmsgpack.unpack(cmsgpack.pack(2^64 - 1))", nanoseconds + " 18446744073709551615"},
+		{"struct.unpack('>l', struct.pack('>l', -n))", "-" + nanoseconds},
+		{"redis.call('echo', n, 'text')", nanoseconds},
 	} {
+		calculation := "local n = tonumber(ARGV[1]) local result = tostring((" + c[0] + ")) "
+		for _, body := range []string{"redis.call('own') " + calculation, calculation + "redis.call('own')"} {
+			got, err := run(t, e, &numbers{}, body+" return result", nanoseconds)
+			if err != nil || got != fmt.Sprintf("$%d\r\n%s\r\n", len(c[1]), c[1]) {
+				t.Errorf("%s: %q, %v; want %s", body, got, err, c[1])
+			}
+		}
+	}
+}
+
+// A large integer that arrives after the first extension is a string that also compares as a number.
+func TestReceivedIntegers(t *testing.T) {
+	e := engine(Limits{})
+	for _, condition := range []string{
+		"type(id) == 'string' and #id == 19 and id:sub(1, 3) == '179' and id == ARGV[1] and rawequal(ARGV[1], id) and id < '2'",
+		"id > 5 and 5 <= id and id == tonumber(ARGV[1]) and id ~= tonumber(ARGV[1]) + 1 and id ~= {} and id ~= nil",
+		"redis.call('own', '9500000000000001') < id and id >= id",
+		"({[id] = 1})[ARGV[1]] and ({[ARGV[1]] = 1})[id] and ({[id] = 1})[id + 0] and ({[id + 0] = 1})[id]",
+		"not ({[id] = 1})[id + 1] and not ({[ARGV[1]] = 1})[id + 0] and next({[id] = 1}) > 5",
+		"({[redis.call('own', 2^60)] = 1})[2^60]",
+		`cjson.encode({[id] = id}) == '{"` + nanoseconds + `":"` + nanoseconds + `"}' and cmsgpack.pack(id) == cmsgpack.pack(ARGV[1])`,
+		"redis.error_reply(id).err == 'ERR ' .. id and redis.status_reply(id).ok == id and (('x'):gsub('x', id)) == id",
+		"not pcall(function() return id < {} end) and not pcall(function() return ARGV[1] < 5 end)",
+	} {
+		got, err := run(t, e, &numbers{}, "local id = redis.call('own', ARGV[1]) return "+condition+" and 1", nanoseconds)
+		if err != nil || got != ":1\r\n" {
+			t.Errorf("%s: %q, %v", condition, got, err)
+		}
+	}
+}
+
+func TestLargeIntegersInReplies(t *testing.T) {
+	e := engine(Limits{})
+	for body, want := range map[string]string{
+		"redis.call('own') return ARGV[1] + 0":                                                            ":" + nanoseconds,
+		"redis.call('own') return ARGV[1] / 10":                                                           ":179000000099999999",
+		"redis.call('own') return ARGV[1] * 10":                                                           "$20\r\n" + nanoseconds + "0",
+		"return {double = redis.call('own', ARGV[1])}":                                                    "$19\r\n" + nanoseconds,
+		"return {big_number = redis.call('own', ARGV[1])}":                                                "$19\r\n" + nanoseconds,
+		"local d = cjson.decode('[' .. ARGV[1] .. ']') return redis.call('own', cjson.encode(d), 'text')": "$21\r\n[" + nanoseconds + "]",
+		"return ARGV[1] + 0":                                                                              ":1790000001000000000", // as in Redis
+	} {
+		if got, err := run(t, e, &numbers{}, body, nanoseconds); err != nil || got != want+"\r\n" {
+			t.Errorf("%s: %q, %v; want %q", body, got, err, want)
+		}
+	}
+}
+
+func TestBinaryFormatsDoNotRoundIntegers(t *testing.T) {
+	e := engine(Limits{})
+	for _, rounds := range []string{"struct.pack('d', ARGV[1])", "struct.pack('L', ARGV[1] * 100)", "cmsgpack.pack({ARGV[1] * 100})"} {
 		for _, body := range []string{"redis.call('own') " + rounds, rounds + " redis.call('own')"} {
-			got, err := run(t, e, &numbers{}, body, beyondFloat)
-			if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "cannot hold the integer") {
+			got, err := run(t, e, &numbers{}, body, nanoseconds)
+			if !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "cannot hold the integer "+nanoseconds) {
 				t.Errorf("%s: %q, %v", body, got, err)
 			}
 		}
-		got, err := run(t, e, &numbers{}, rounds+" redis.call('incr') return 1", beyondFloat)
-		if got != ":1\r\n" {
+		if got, err := run(t, e, &numbers{}, rounds+" redis.call('incr') return 1", nanoseconds); got != ":1\r\n" {
 			t.Errorf("%s without an extension: %q, %v", rounds, got, err)
 		}
 	}

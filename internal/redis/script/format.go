@@ -80,10 +80,10 @@ func (c *conversion) add(b *buffer, arg int) {
 		digits, negative := strings.CutPrefix(formattedInteger(th, arg), "-")
 		b.add(c.integer(c.sign(negative), digits))
 	case 'u', 'o', 'x', 'X':
-		b.add(c.unsigned(th, checkNumber(th, arg)))
+		b.add(c.unsigned(th, checkNumeric(th, arg)))
 	case 'e', 'E', 'f', 'g', 'G':
 		th.Step(4 + c.precision)
-		b.add(c.float(checkNumber(th, arg)))
+		b.add(c.float(th, checkNumeric(th, arg)))
 	case 'c':
 		code := checkNumber(th, arg)
 		if !(math.Abs(code) <= math.MaxInt32) {
@@ -99,24 +99,16 @@ func (c *conversion) add(b *buffer, arg int) {
 	}
 }
 
-// formattedInteger returns the argument of %d in decimal. An exact run has large integers as strings,
-// and prints them without a conversion to a number.
+// formattedInteger returns the argument of %d in decimal.
 func formattedInteger(th *lua.Thread, arg int) string {
-	if s, ok := th.Arg(arg).(lua.String); ok && th.Exact() && len(s) <= numberBytes {
-		if n, err := strconv.ParseInt(string(s), 10, 64); err == nil {
-			return strconv.FormatInt(n, 10)
-		}
+	n := checkNumeric(th, arg)
+	if whole := largeInteger(th.State(), n); whole != nil {
+		return largeDigits(th, whole, 10)
 	}
-	n := checkNumber(th, arg)
-	if th.State().BeyondInt64(n) {
-		return largeDigits(th, n, 10)
-	}
-	return strconv.FormatInt(integer(n), 10)
+	return strconv.FormatInt(integer(lua.Float(n)), 10)
 }
 
-// largeDigits formats a whole number that does not fit into 64 bits.
-func largeDigits(th *lua.Thread, n float64, base int) string {
-	whole, _ := big.NewFloat(n).Int(nil)
+func largeDigits(th *lua.Thread, whole *big.Int, base int) string {
 	th.Step(whole.BitLen() / 8)
 	return whole.Text(base)
 }
@@ -168,7 +160,7 @@ func (c *conversion) integer(prefix, digits string) string {
 	return c.padNumber(prefix, digits)
 }
 
-func (c *conversion) unsigned(th *lua.Thread, n float64) string {
+func (c *conversion) unsigned(th *lua.Thread, n lua.Value) string {
 	base := 16
 	switch c.verb {
 	case 'u':
@@ -176,9 +168,14 @@ func (c *conversion) unsigned(th *lua.Thread, n float64) string {
 	case 'o':
 		base = 8
 	}
-	digits := strconv.FormatUint(unsigned(n), base)
-	if th.State().BeyondInt64(n) {
-		digits = largeDigits(th, n, base)
+	var digits string
+	switch whole := largeInteger(th.State(), n); {
+	case whole == nil:
+		digits = strconv.FormatUint(unsigned(lua.Float(n)), base)
+	case whole.IsInt64():
+		digits = strconv.FormatUint(uint64(whole.Int64()), base)
+	default:
+		digits = largeDigits(th, whole, base)
 	}
 	prefix := ""
 	if base == 16 && c.has('#') && digits != "0" {
@@ -194,25 +191,49 @@ func (c *conversion) inVerbCase(s string) string {
 	return s
 }
 
-func (c *conversion) float(n float64) string {
-	sign := c.sign(math.Signbit(n))
-	n = math.Abs(n)
-	if math.IsInf(n, 0) || math.IsNaN(n) {
+func (c *conversion) float(th *lua.Thread, v lua.Value) string {
+	sign := c.sign(math.Signbit(lua.Float(v)))
+	n := math.Abs(lua.Float(v))
+	b, isBig := v.(lua.Big)
+	if !isBig && (math.IsInf(n, 0) || math.IsNaN(n)) {
 		return c.inVerbCase(c.pad(sign + string(lua.AppendNumber(nil, n, lua.Digits))))
 	}
 	style, precision := c.verb|0x20, c.precision
 	if precision < 0 {
 		precision = 6
 	}
+	if isBig && b.IsInteger() && style != 'f' && (c.precision < 0 || c.precision >= lua.Digits) {
+		precision = max(precision, precisionToKeep(th, b, style))
+	}
 	if style == 'g' && c.has('#') {
 		style, precision = untrimmedStyle(n, max(precision, 1))
 	}
 	digits := strconv.FormatFloat(n, style, precision, 64)
+	if isBig {
+		digits = formatBig(th, b, style, precision)
+	}
 	if c.has('#') && !strings.Contains(digits, ".") {
 		mantissa, exponent := cutDigits(digits)
 		digits = mantissa + "." + exponent
 	}
 	return c.inVerbCase(c.padNumber(sign, digits))
+}
+
+// precisionToKeep returns the precision with which the style 'e' or 'g' prints all digits of an integer.
+func precisionToKeep(th *lua.Thread, b lua.Big, style byte) int {
+	digits := len(strings.TrimPrefix(largeDigits(th, b.Trunc(), 10), "-"))
+	if style == 'e' {
+		return digits - 1
+	}
+	return digits
+}
+
+// formatBig is strconv.FormatFloat for the magnitude of b.
+func formatBig(th *lua.Thread, b lua.Big, style byte, precision int) string {
+	r := lua.Rational(b)
+	bits := r.Num().BitLen() + 4*precision + 64
+	th.Step(bits / 4)
+	return new(big.Float).SetPrec(uint(bits)).SetRat(r.Abs(r)).Text(style, precision)
 }
 
 // untrimmedStyle returns the style and the precision that %g stands for if it keeps trailing zeros.

@@ -29,12 +29,12 @@ func (e *jsonEncoder) fail(v lua.Value, reason string) {
 // value encodes v, which lies inside depth tables.
 func (e *jsonEncoder) value(v lua.Value, depth int) {
 	e.th.Step(1)
-	switch v := v.(type) {
+	switch v := lua.Plain(v).(type) {
 	case nil, lua.Null:
 		e.add("null")
 	case lua.String:
 		e.addQuoted(string(v), &jsonEscapes)
-	case lua.Number:
+	case lua.Number, lua.Big:
 		e.number(v)
 	case lua.Bool:
 		e.add(strconv.FormatBool(bool(v)))
@@ -89,10 +89,10 @@ func (e *jsonEncoder) object(t *lua.Table, depth int) {
 	for key, v := range t.All() {
 		e.add(separator)
 		separator = ","
-		switch key := key.(type) {
+		switch key := lua.Plain(key).(type) {
 		case lua.String:
 			e.addQuoted(string(key), &jsonEscapes)
-		case lua.Number:
+		case lua.Number, lua.Big:
 			e.add(`"`)
 			e.number(key)
 			e.add(`"`)
@@ -105,8 +105,13 @@ func (e *jsonEncoder) object(t *lua.Table, depth int) {
 	e.add("}")
 }
 
-func (e *jsonEncoder) number(v lua.Number) {
-	n := float64(v)
+func (e *jsonEncoder) number(v lua.Value) {
+	if b, ok := v.(lua.Big); ok && math.Abs(lua.Float(b)) >= 1<<mantissaBits {
+		text, _ := e.th.ToString(b)
+		e.add(text)
+		return
+	}
+	n := lua.Float(v)
 	invalid := math.IsInf(n, 0) || math.IsNaN(n)
 	switch {
 	case invalid && e.encodeInvalid == jsonOff:
@@ -117,7 +122,7 @@ func (e *jsonEncoder) number(v lua.Number) {
 		e.add("nan")
 	default:
 		var buf [32]byte
-		e.add(string(e.th.State().AppendNumber(buf[:0], n, e.precision)))
+		e.add(string(e.th.State().AppendNumber(buf[:0], v, e.precision)))
 	}
 }
 

@@ -92,9 +92,12 @@ func (m *machine) end() {
 }
 
 // run runs the script and appends its reply.
-func (m *machine) run(s *Script, keys, args [][]byte, w *resp.Writer) error {
+func (m *machine) run(s *Script, exact bool, keys, args [][]byte, w *resp.Writer) error {
 	var result lua.Value
 	err := m.state.Run(&m.budget, func(th *lua.Thread) {
+		if exact {
+			th.StartExact()
+		}
 		globals := m.state.Globals
 		globals.ReadOnly = false
 		globals.Set(th, lua.String("KEYS"), stringSequence(th, keys))
@@ -112,19 +115,13 @@ func (m *machine) run(s *Script, keys, args [][]byte, w *resp.Writer) error {
 	case *lua.Error:
 		m.writeFailure(w, err, s.SHA)
 		return nil
-	case *lua.RoundingError:
-		return roundingError(err)
 	}
 	return err
 }
 
-// roundingError returns the client's error for a script that has rounded an integer.
-func roundingError(e *lua.RoundingError) error {
-	if e.Early {
-		return limitError("%v, which the script rounded before it called one of Kahuna's own commands; "+
-			"keep the integer as a string, or call that command first", e)
-	}
-	return limitError("%v; keep it as a string, or calculate with INCRBY", e)
+// roundingError returns the client's error for an integer that a binary format would have to round.
+func roundingError(b lua.Big, format string) error {
+	return limitError("%s cannot hold the integer %.64s; convert it with tostring", format, b.Trunc().String())
 }
 
 func stringSequence(th *lua.Thread, all [][]byte) *lua.Table {

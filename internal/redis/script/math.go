@@ -2,22 +2,23 @@ package script
 
 import (
 	"math"
+	"math/big"
 
 	"kahuna/internal/redis/script/lua"
 )
 
 func mathFunctions(random *rand48) map[string]lua.Native {
 	return map[string]lua.Native{
-		"abs": unaryMath(math.Abs), "ceil": unaryMath(math.Ceil), "floor": unaryMath(math.Floor), "sqrt": unaryMath(math.Sqrt),
+		"abs": mathAbs, "ceil": rounding(math.Ceil, ceil), "floor": rounding(math.Floor, lua.Floor), "sqrt": unaryMath(math.Sqrt),
 		"sin": unaryMath(math.Sin), "cos": unaryMath(math.Cos), "tan": unaryMath(math.Tan),
 		"sinh": unaryMath(math.Sinh), "cosh": unaryMath(math.Cosh), "tanh": unaryMath(math.Tanh),
 		"asin": unaryMath(math.Asin), "acos": unaryMath(math.Acos), "atan": unaryMath(math.Atan), "atan2": binaryMath(math.Atan2),
 		"exp": costly(unaryMath(lua.Exp)), "log": costly(unaryMath(lua.Log)), "log10": costly(unaryMath(lua.Log10)),
-		"pow": costly(mathPow), "fmod": costly(binaryMath(remainder)), "mod": costly(binaryMath(remainder)),
+		"pow": costly(mathPow), "fmod": costly(mathFmod), "mod": costly(mathFmod),
 		"deg":   unaryMath(func(x float64) float64 { return x / (math.Pi / 180) }),
 		"rad":   unaryMath(func(x float64) float64 { return x * (math.Pi / 180) }),
-		"max":   extremum(func(a, b float64) bool { return a > b }),
-		"min":   extremum(func(a, b float64) bool { return a < b }),
+		"max":   extremum(func(th *lua.Thread, a, b lua.Value) bool { return lua.Less(th, b, a) }),
+		"min":   extremum(lua.Less),
 		"frexp": mathFrexp, "ldexp": mathLdexp, "modf": mathModf,
 		"random": random.next, "randomseed": random.seed,
 	}
@@ -44,28 +45,67 @@ func costly(f lua.Native) lua.Native {
 }
 
 // extremum returns math.min or math.max.
-func extremum(better func(a, b float64) bool) lua.Native {
+func extremum(better func(th *lua.Thread, a, b lua.Value) bool) lua.Native {
 	return func(th *lua.Thread) int {
-		found := checkNumber(th, 1)
+		found := checkNumeric(th, 1)
 		for i := 2; i <= th.Top(); i++ {
-			if n := checkNumber(th, i); better(n, found) {
+			if n := checkNumeric(th, i); better(th, n, found) {
 				found = n
 			}
 		}
-		return push(th, lua.Number(found))
+		return push(th, found)
 	}
 }
 
-func remainder(a, b float64) float64 {
-	if r := math.Mod(a, b); !math.IsNaN(r) {
-		return r
+func mathAbs(th *lua.Thread) int {
+	n := checkNumeric(th, 1)
+	if math.Signbit(lua.Float(n)) {
+		n = th.Negate(n)
 	}
-	return lua.InvalidResult
+	return push(th, n)
+}
+
+// rounding returns math.floor or math.ceil.
+func rounding(ofFloat func(float64) float64, ofBig func(*big.Rat) *big.Int) lua.Native {
+	return func(th *lua.Thread) int {
+		n := checkNumeric(th, 1)
+		if _, isBig := n.(lua.Big); isBig {
+			return push(th, th.FromInt(ofBig(lua.Rational(n))))
+		}
+		return push(th, lua.Number(ofFloat(lua.Float(n))))
+	}
+}
+
+func ceil(r *big.Rat) *big.Int {
+	whole := lua.Floor(r.Neg(r))
+	return whole.Neg(whole)
+}
+
+// mathFmod returns a remainder with the sign of the dividend.
+func mathFmod(th *lua.Thread) int {
+	b := checkNumeric(th, 2)
+	a := checkNumeric(th, 1)
+	x, y := lua.Float(a), lua.Float(b)
+	_, bigDividend := a.(lua.Big)
+	_, bigDivisor := b.(lua.Big)
+	switch r := math.Mod(x, y); {
+	case bigDividend && b == lua.Number(math.Inf(1)):
+		return push(th, a)
+	case (bigDividend || bigDivisor) && y != 0:
+		if (x < 0) != (y < 0) {
+			b = th.Negate(b)
+		}
+		return push(th, th.Calculate('%', a, b))
+	case math.IsNaN(r):
+		return push(th, lua.Number(lua.InvalidResult))
+	default:
+		return push(th, lua.Number(r))
+	}
 }
 
 func mathPow(th *lua.Thread) int {
-	exponent := checkNumber(th, 2)
-	return push(th, lua.Number(th.Pow(checkNumber(th, 1), exponent)))
+	exponent := checkNumeric(th, 2)
+	return push(th, th.Calculate('^', checkNumeric(th, 1), exponent))
 }
 
 func mathFrexp(th *lua.Thread) int {
@@ -75,11 +115,20 @@ func mathFrexp(th *lua.Thread) int {
 
 func mathLdexp(th *lua.Thread) int {
 	exponent := checkInt(th, 2)
-	return push(th, lua.Number(math.Ldexp(checkNumber(th, 1), exponent)))
+	n := checkNumeric(th, 1)
+	if _, isBig := n.(lua.Big); isBig {
+		return push(th, th.Calculate('*', n, lua.Number(math.Ldexp(1, exponent))))
+	}
+	return push(th, lua.Number(math.Ldexp(lua.Float(n), exponent)))
 }
 
 func mathModf(th *lua.Thread) int {
-	n := checkNumber(th, 1)
+	v := checkNumeric(th, 1)
+	if b, isBig := v.(lua.Big); isBig {
+		whole := th.FromInt(b.Trunc())
+		return push(th, whole, th.Calculate('-', b, whole))
+	}
+	n := lua.Float(v)
 	whole, fraction := math.Modf(n)
 	if math.IsInf(n, 0) {
 		fraction = math.Copysign(0, n)

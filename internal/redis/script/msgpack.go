@@ -43,7 +43,9 @@ func (p *packer) head(kind byte, bytes int, n uint64) {
 
 func (p *packer) value(v lua.Value, depth int) {
 	p.th.Step(1)
-	switch v := v.(type) {
+	switch v := lua.Plain(v).(type) {
+	case lua.Big:
+		p.big(v)
 	case lua.String:
 		p.string(string(v))
 	case lua.Number:
@@ -87,6 +89,20 @@ func (p *packer) number(f float64) {
 		p.head(0xca, 4, uint64(math.Float32bits(float32(f))))
 	default:
 		p.head(0xcb, 8, math.Float64bits(f))
+	}
+}
+
+// big writes b as an integer if it is one. It stops the script if that needs more than 64 bits.
+func (p *packer) big(b lua.Big) {
+	switch whole := b.Trunc(); {
+	case !b.IsInteger():
+		p.number(lua.Float(b))
+	case whole.IsInt64():
+		p.integer(whole.Int64())
+	case whole.IsUint64():
+		p.head(0xcf, 8, whole.Uint64())
+	default:
+		p.th.Abort(roundingError(b, "MessagePack"))
 	}
 }
 
@@ -236,7 +252,7 @@ func (u *unpacker) value(depth int) lua.Value {
 		return lua.Number(math.Float64frombits(u.number(8)))
 	case c >= 0xcc && c <= 0xcf:
 		n := u.number(1 << (c - 0xcc))
-		if u.th.Exact() {
+		if n > math.MaxInt64 && u.th.State().KeepsExact() {
 			return unsignedValue(u.th, n)
 		}
 		return u.th.Integer(int64(n)) // As in lua-cmsgpack, values from 2^63 wrap to negative.

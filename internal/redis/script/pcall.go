@@ -33,12 +33,11 @@ func basePCall(th *lua.Thread) int {
 	}
 	if t, ok := failure.Value.(*lua.Table); ok {
 		th.Pin(t)
-		switch text := lua.Index(th, t, lua.String("err")); text.(type) {
-		case lua.String, lua.Number:
+		text := lua.Index(th, t, lua.String("err"))
+		if lua.IsText(text) {
 			return push(th, lua.Bool(false), text)
-		default:
-			return push(th, lua.Bool(false), t, text)
 		}
+		return push(th, lua.Bool(false), t, text)
 	}
 	return push(th, lua.Bool(false), failure.Value)
 }

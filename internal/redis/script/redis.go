@@ -63,7 +63,7 @@ func failCall(th *lua.Thread, raise bool, reply string) int {
 }
 
 func redisError(th *lua.Thread) int {
-	s, ok := th.Arg(1).(lua.String)
+	s, ok := lua.AsString(th.Arg(1))
 	if th.Top() != 1 || !ok {
 		return failCall(th, false, "wrong number or type of arguments")
 	}
@@ -71,7 +71,7 @@ func redisError(th *lua.Thread) int {
 }
 
 func redisStatus(th *lua.Thread) int {
-	s, ok := th.Arg(1).(lua.String)
+	s, ok := lua.AsString(th.Arg(1))
 	if th.Top() != 1 || !ok {
 		return failCall(th, false, "wrong number or type of arguments")
 	}
@@ -192,11 +192,10 @@ func commandArguments(th *lua.Thread) (args [][]byte, charged int, problem strin
 		}
 		size -= bytes
 		from := len(buf)
-		switch v := th.Arg(i + 1).(type) {
-		case lua.String:
-			buf = append(buf, v...)
-		case lua.Number:
-			buf = th.State().AppendNumber(buf, float64(v), argDigits)
+		if s, ok := lua.AsString(th.Arg(i + 1)); ok {
+			buf = append(buf, s...)
+		} else {
+			buf = th.State().AppendNumber(buf, th.Arg(i+1), argDigits)
 		}
 		args[i] = buf[from:len(buf):len(buf)]
 	}
@@ -205,9 +204,11 @@ func commandArguments(th *lua.Thread) (args [][]byte, charged int, problem strin
 
 // argumentBytes returns an upper bound of the size of an argument. ok is false if v cannot be one.
 func argumentBytes(v lua.Value) (bytes int, ok bool) {
-	switch v := v.(type) {
+	switch v := lua.Plain(v).(type) {
 	case lua.String:
 		return len(v), true
+	case lua.Big:
+		return v.TextBytes(), true
 	case lua.Number:
 		return numberBytes, true
 	}
@@ -233,14 +234,12 @@ func (m redisLib) redisCall(raise bool) lua.Native {
 // callHost executes a command and returns its reply, or the text of its error. It raises no error that
 // the script can catch.
 func (m redisLib) callHost(th *lua.Thread) (v lua.Value, problem string) {
+	if name, ok := th.Arg(1).(lua.String); ok && !th.Required() && m.host.IsExtension(string(name)) {
+		th.RequireExact()
+	}
 	args, charged, problem := commandArguments(th)
 	if problem != "" {
 		return nil, problem
-	}
-	if !th.Exact() && m.host.IsExtension(args) {
-		th.RequireExact()
-		m.refund(th, charged)
-		args, charged, _ = commandArguments(th) // Whole numbers now have all their digits.
 	}
 	m.reply.Reset()
 	m.reply.SetProto(m.proto)

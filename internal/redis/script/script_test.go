@@ -29,7 +29,7 @@ func (e *echo) Call(args [][]byte, reply *resp.Writer, unused bool) error {
 }
 
 func (e *echo) Allowed([][]byte) (allowed, known bool) { return true, true }
-func (e *echo) IsExtension(args [][]byte) bool         { return string(args[0]) == "own" }
+func (e *echo) IsExtension(command string) bool        { return command == "own" }
 func (e *echo) Log(int, string)                        {}
 
 func small() Limits {
@@ -50,6 +50,9 @@ func run(t testing.TB, e *Engine, h Host, body string, args ...string) (string, 
 	}
 	var w resp.Writer
 	err = e.Run(context.Background(), s, h, nil, argv, &w)
+	if errors.Is(err, ErrRounded) {
+		err = e.RunExact(context.Background(), s, h, nil, argv, &w)
+	}
 	return string(w.Bytes()), err
 }
 

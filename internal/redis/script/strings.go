@@ -169,7 +169,7 @@ func (c patternCache) gsub(th *lua.Thread) int {
 	limit := optInt(th, 4, len(subject)+1)
 	replacement := th.Arg(3)
 	switch replacement.(type) {
-	case lua.String, lua.Number, *lua.Table, *lua.Function:
+	case lua.String, lua.Number, lua.Numeral, lua.Big, *lua.Table, *lua.Function:
 	default:
 		th.ArgError(3, "string/function/table expected")
 	}

@@ -113,10 +113,21 @@ func (f field) startAfter(offset int) int {
 
 func (f field) reject(th *lua.Thread) { th.ArgError(1, "invalid format option '"+f.letter+"'") }
 
-// encode returns the bytes of a numeric field. Bytes beyond the eighth are zero.
-func (f field) encode(n float64) string {
+// encode returns the bytes of a numeric field. Bytes beyond the eighth are zero. It stops the script if
+// the field would round an integer.
+func (f field) encode(th *lua.Thread, v lua.Value) string {
 	var word uint64
+	n := lua.Float(v)
+	b, isBig := v.(lua.Big)
 	switch {
+	case isBig && f.kind != fieldFloat:
+		whole := b.Trunc()
+		if !whole.IsInt64() && !whole.IsUint64() {
+			th.Abort(roundingError(b, "a field of struct.pack"))
+		}
+		word = lowBits(whole)
+	case isBig && b.IsInteger():
+		th.Abort(roundingError(b, "a float of struct.pack"))
 	case f.kind == fieldFloat && f.size == 4:
 		word = uint64(math.Float32bits(float32(n)))
 	case f.kind == fieldFloat:
@@ -175,7 +186,7 @@ func structPack(th *lua.Thread) int {
 			}
 			b.add(s[:cmp.Or(f.size, len(s))])
 		default:
-			b.add(f.encode(checkNumber(th, arg)))
+			b.add(f.encode(th, checkNumeric(th, arg)))
 		}
 		arg++
 	}

@@ -20,10 +20,10 @@ func tableSetn(th *lua.Thread) int {
 func tableMaxn(th *lua.Thread) int {
 	t := checkTable(th, 1)
 	th.Step(t.Slots())
-	var most lua.Number
+	var most lua.Value = lua.Number(0)
 	for key := range t.All() {
-		if n, ok := key.(lua.Number); ok && n > most {
-			most = n
+		if lua.TypeName(key) == "number" && lua.Less(th, most, key) {
+			most = key
 		}
 	}
 	return push(th, most)

@@ -9,7 +9,7 @@
 // stack. An error from the Meter aborts the run, and Lua code cannot catch it. The Meter can
 // measure how much of the allocated memory is still in use (see memory.go).
 //
-// A run can be made exact, so that it never rounds an integer without an error (see exact.go).
+// A run can be made exact, so that it does not round integers (see exact.go).
 //
 // Where the reference manual leaves a result open and programs can observe it, the interpreter does
 // what Redis does: the order of evaluation and assignment, the length of a table with holes, and

@@ -1,7 +1,7 @@
 package lua
 
 import (
-	"fmt"
+	"errors"
 	"math"
 	"math/big"
 	"strconv"
@@ -9,18 +9,18 @@ import (
 )
 
 // A Lua number is a float64. It holds every integer up to 2^53, but Lua prints only 14 digits and
-// rounds larger integers without an error. A run follows these rules until RequireExact makes it
-// exact. In an exact run:
+// rounds larger integers without an error. A run follows these rules until it is made exact. In an
+// exact run:
 //
 //   - A whole number is printed with all its digits (State.AppendNumber).
-//   - An integer beyond 2^53 that comes from outside becomes a string (Thread.Integer).
-//   - A conversion or a calculation that rounds an integer aborts the run (Thread.Rounded).
+//   - A conversion or a calculation that would round an integer yields a Big instead.
 //
-// A run that has rounded an integer, or shortened one to Digits digits, cannot become exact, because
-// it may still hold the result. The 17 digits of a command's argument identify the number, and do not count.
+// RequireExact makes the rest of a run exact. From then on, an integer beyond 2^53 that comes from outside
+// is a Numeral (Thread.Integer). If the run has already rounded or shortened an integer, it may still hold
+// the result, so RequireExact aborts it with ErrRounded. The caller repeats it with StartExact.
 //
-// Numbers of magnitude 2^128 and more count as floats: the source may name them and calculations may
-// round them. The limit is above the product of two 64-bit integers.
+// A Number of magnitude 2^128 and more counts as a float: the source may name it and calculations may
+// round it. The limit is above the product of two 64-bit integers.
 
 // integerMax is the magnitude up to which a Number holds every integer.
 const integerMax = 1 << 53
@@ -31,46 +31,28 @@ const shortenedMin = 1e14
 // floatMin is the magnitude from which a whole number counts as a float.
 const floatMin = 1 << 128
 
-// RoundingError aborts an exact run that rounds an integer.
-type RoundingError struct {
-	// Integer is a numeral or a calculation, such as "9007199254740992 + 1".
-	Integer string
-	// Early reports that the integer was rounded before the run became exact.
-	Early bool
-	// Printed reports that a number held the integer, but its text did not. That is always Early.
-	Printed bool
-}
+// ErrRounded aborts a run that has rounded an integer before RequireExact.
+var ErrRounded = errors.New("the script must run again with exact integers")
 
-func (e *RoundingError) Error() string {
-	if e.Printed {
-		return fmt.Sprintf("Lua prints only %d digits of the integer %s", Digits, e.Integer)
-	}
-	return "a Lua number cannot hold the integer " + e.Integer
-}
+// StartExact makes a run exact from its start.
+func (t *Thread) StartExact() { t.state.exact = true }
 
-// RequireExact makes the rest of the run exact.
+// RequireExact makes the rest of the run exact, and lets it receive large integers as Numerals.
 func (t *Thread) RequireExact() {
-	t.state.exact = true
-	if t.state.rounded != nil {
-		t.Abort(t.state.rounded)
+	if t.state.rounded {
+		t.Abort(ErrRounded)
 	}
+	t.state.exact, t.state.required = true, true
 }
 
-// Exact reports whether the run is exact.
-func (t *Thread) Exact() bool { return t.state.exact }
+// Required reports whether the run has called RequireExact.
+func (t *Thread) Required() bool { return t.state.required }
 
-// Rounded records that an integer, given as text, has been rounded. It aborts an exact run.
-func (t *Thread) Rounded(integer string) {
-	const shownMax = 64
-	if len(integer) > shownMax {
-		integer = integer[:shownMax] + "..."
-	}
-	if t.state.exact {
-		t.Abort(&RoundingError{Integer: integer})
-	}
-	if t.state.rounded == nil {
-		t.state.rounded = &RoundingError{Integer: strings.Clone(integer), Early: true}
-	}
+// KeepsExact reports whether the run is exact. Code calls it where Lua's rules would change an integer. If the
+// run is not exact, KeepsExact records that the caller applies those rules.
+func (s *State) KeepsExact() bool {
+	s.rounded = !s.exact
+	return s.exact
 }
 
 // Integer returns the value for an integer that comes from a command or from encoded data.
@@ -86,15 +68,19 @@ func (t *Thread) Numeral(numeral string, n float64) Value {
 	if math.Abs(n) < integerMax || !isIntegerNumeral(numeral) {
 		return Number(n)
 	}
-	rounded := isRounded(numeral, n)
-	if t.state.exact && (rounded || math.Abs(n) > integerMax) {
+	if t.state.required && (math.Abs(n) > integerMax || isRounded(numeral, n)) {
 		t.Charge(len(numeral) + StringBytes)
-		return String(strings.Clone(numeral))
+		return Numeral(strings.Clone(numeral))
 	}
-	if rounded {
-		t.Rounded(numeral)
+	return t.parsed(numeral, n)
+}
+
+// parsed returns the number for a valid numeral. n is the nearest Number.
+func (t *Thread) parsed(numeral string, n float64) Value {
+	if t.state.rounded || !isRounded(numeral, n) || !t.state.KeepsExact() {
+		return Number(n)
 	}
-	return Number(n)
+	return t.charged(exactInteger(numeral, n))
 }
 
 // integerDigitsOf splits a numeral into its digits and their base, without a sign or a prefix.
@@ -140,7 +126,7 @@ func mayBeRounded(left, result Number) bool {
 }
 
 // isRoundedResult reports whether result is an integer that differs from "a operator b" for integers a and
-// b. A quotient or a power below 2^53 may be a fraction, and does not count.
+// b. A power below 2^53 does not count, nor does the quotient of such a number.
 func isRoundedResult(operator byte, a, b, result Number) bool {
 	if !isInteger(a) || !isInteger(b) || !isInteger(result) {
 		return false
@@ -154,7 +140,7 @@ func isRoundedResult(operator byte, a, b, result Number) bool {
 	case '*':
 		return math.FMA(x, y, -got) != 0
 	case '/':
-		return math.Abs(got) >= integerMax && math.FMA(got, y, -x) != 0
+		return math.Abs(x) >= integerMax && math.FMA(got, y, -x) != 0
 	case '%':
 		remainder := wide{hi: truncatedRemainder(x, y)} // y is not 0, or else the result would be NaN.
 		if remainder.hi != 0 && (remainder.hi < 0) != (y < 0) {
@@ -187,32 +173,33 @@ func isRoundedPower(base, exponent float64) bool {
 	return false
 }
 
-// checkResult calls Rounded if "a operator b" has rounded an integer.
-func (t *Thread) checkResult(operator byte, a, b, result Number) {
-	recorded := !t.state.exact && t.state.rounded != nil
-	if !recorded && isRoundedResult(operator, a, b, result) {
-		t.Rounded(fmt.Sprintf("%.0f %c %.0f", a, operator, b))
-	}
-}
-
-// Pow returns a ^ b, and checks whether that has rounded an integer.
-func (t *Thread) Pow(a, b float64) float64 { return float64(t.calculate('^', Number(a), Number(b))) }
-
-// roundedExpr is an integer in the source that a number cannot hold.
-type roundedExpr struct {
-	numeral string
-	value   Value
-}
+// roundedExpr is an integer in the source that a Number cannot hold.
+type roundedExpr struct{ nearest, exact Value }
 
 func (e *roundedExpr) eval(t *Thread) Value {
-	t.Rounded(e.numeral)
-	return e.value
+	if t.state.KeepsExact() {
+		return e.exact
+	}
+	return e.nearest
 }
 
-// AppendNumber formats n like C's %.<digits>g. In an exact run, a whole number loses no digits.
-func (s *State) AppendNumber(dst []byte, n float64, digits int) []byte {
-	if !s.exact && digits <= Digits && math.Abs(n) >= shortenedMin && s.rounded == nil && isInteger(Number(n)) {
-		s.rounded = &RoundingError{Integer: strconv.FormatFloat(n, 'f', 0, 64), Early: true, Printed: true}
+// isShortened reports whether a text of the given digits misrepresents the integer n. With more than Digits
+// digits, an exponent that stands only for zeros does not count.
+func isShortened(n float64, digits int) bool {
+	if math.Abs(n) < shortenedMin || !isInteger(Number(n)) {
+		return false
+	}
+	return digits <= Digits || len(strings.TrimRight(strconv.FormatFloat(math.Abs(n), 'f', 0, 64), "0")) > digits
+}
+
+// AppendNumber formats a Number or a Big like C's %.<digits>g. In an exact run, a whole number loses no digits.
+func (s *State) AppendNumber(dst []byte, v Value, digits int) []byte {
+	if b, ok := v.(Big); ok {
+		return b.append(dst, digits)
+	}
+	n := Float(v)
+	if !s.exact && !s.rounded {
+		s.rounded = isShortened(n, digits)
 	}
 	switch {
 	case !s.exact || n == 0 || n != math.Trunc(n) || math.IsInf(n, 0):
@@ -228,7 +215,7 @@ func (s *State) AppendNumber(dst []byte, n float64, digits int) []byte {
 // BeyondInt64 reports whether the run is exact and n is a finite number that a cast to int64 would change
 // by more than its fraction.
 func (s *State) BeyondInt64(n float64) bool {
-	return s.exact && (n >= 1<<63 || n < -1<<63) && !math.IsInf(n, 0)
+	return (n >= 1<<63 || n < -1<<63) && !math.IsInf(n, 0) && s.KeepsExact()
 }
 
 // ToString converts a string or a number to a string. It also works after the run.
@@ -236,9 +223,11 @@ func (s *State) ToString(v Value) (string, bool) {
 	switch v := v.(type) {
 	case String:
 		return string(v), true
-	case Number:
+	case Numeral:
+		return string(v), true
+	case Number, Big:
 		var buf [32]byte
-		return string(s.AppendNumber(buf[:0], float64(v), Digits)), true
+		return string(s.AppendNumber(buf[:0], v, Digits)), true
 	}
 	return "", false
 }
@@ -247,4 +236,9 @@ func (s *State) ToString(v Value) (string, bool) {
 func (t *Thread) State() *State { return t.state }
 
 // ToString converts a string or a number to a string.
-func (t *Thread) ToString(v Value) (string, bool) { return t.state.ToString(v) }
+func (t *Thread) ToString(v Value) (string, bool) {
+	if b, ok := v.(Big); ok {
+		t.Step(stepsFor(b))
+	}
+	return t.state.ToString(v)
+}

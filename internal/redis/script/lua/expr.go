@@ -252,8 +252,8 @@ type negateExpr struct {
 
 func (e *negateExpr) eval(t *Thread) Value {
 	v := e.operand.eval(t)
-	if n, ok := t.ToNumber(v); ok {
-		return Number(-n)
+	if n, ok := t.ToNumeric(v); ok {
+		return t.Negate(n)
 	}
 	t.line = e.line
 	handler := t.Metafield(v, "__unm")
@@ -272,6 +272,8 @@ func (e *lengthExpr) eval(t *Thread) Value {
 	v := e.operand.eval(t)
 	switch v := v.(type) {
 	case String:
+		return Number(len(v))
+	case Numeral:
 		return Number(len(v))
 	case *Table:
 		return Number(v.Len()) // Lua 5.1 ignores __len on tables.

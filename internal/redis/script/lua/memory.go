@@ -174,6 +174,10 @@ func (m *measurement) value(v Value) {
 	switch v := v.(type) {
 	case String:
 		m.string(string(v))
+	case Numeral:
+		m.string(string(v))
+	case Big:
+		m.Bytes += v.size()
 	case *cell:
 		m.value(v.value)
 	case *Table:

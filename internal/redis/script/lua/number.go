@@ -36,9 +36,8 @@ func CString(s string) string {
 	return before
 }
 
-// parseNumber converts a numeral, which may have spaces around it.
+// parseNumber converts a numeral.
 func parseNumber(s string) (float64, bool) {
-	s = trimNumeral(s)
 	n, size := ScanNumber(s)
 	return n, size > 0 && size == len(s)
 }

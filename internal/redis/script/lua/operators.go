@@ -98,11 +98,31 @@ func setIndex(t *Thread, object, key, value Value, from expr) {
 	t.Fail("loop in settable")
 }
 
-// calculate applies an operator and checks whether it has rounded an integer.
-func (t *Thread) calculate(operator byte, a, b Number) Number {
+// Calculate applies an arithmetic operator to Numbers or Bigs.
+func (t *Thread) Calculate(operator byte, left, right Value) Value {
+	a, leftOK := left.(Number)
+	b, rightOK := right.(Number)
+	if leftOK && rightOK {
+		return t.calculate(operator, a, b)
+	}
+	return t.calculateExactly(operator, left, right)
+}
+
+// Negate returns -v for a Number or a Big.
+func (t *Thread) Negate(v Value) Value {
+	b, ok := v.(Big)
+	if !ok {
+		return -v.(Number)
+	}
+	b.nearest = -b.nearest
+	return t.charged(b)
+}
+
+// calculate applies an operator to Numbers. In an exact run, it does not round an integer.
+func (t *Thread) calculate(operator byte, a, b Number) Value {
 	result := calculate(operator, a, b)
-	if mayBeRounded(a, result) {
-		t.checkResult(operator, a, b, result)
+	if mayBeRounded(a, result) && !t.state.rounded && isRoundedResult(operator, a, b, result) && t.state.KeepsExact() {
+		return t.calculateExactly(operator, a, b)
 	}
 	return result
 }
@@ -131,10 +151,10 @@ func arithmetic(t *Thread, e *arithmeticExpr, left, right Value) Value {
 	if e.operator == '^' {
 		t.Step(powerSteps)
 	}
-	a, leftOK := t.ToNumber(left)
-	b, rightOK := t.ToNumber(right)
+	a, leftOK := t.ToNumeric(left)
+	b, rightOK := t.ToNumeric(right)
 	if leftOK && rightOK {
-		return t.calculate(e.operator, Number(a), Number(b))
+		return t.Calculate(e.operator, a, b)
 	}
 	handler := eitherHandler(t, left, right, arithmeticEvents[e.operator])
 	if handler == nil && leftOK {
@@ -162,9 +182,18 @@ func sharedHandler(t *Thread, left, right Value, event string) Value {
 	return handler
 }
 
-func equal(t *Thread, left, right Value) bool {
+// RawEqual returns left == right, without metamethods.
+func RawEqual(t *Thread, left, right Value) bool {
 	t.StepString(left)
 	if left == right {
+		return true
+	}
+	_, equal, _ := compareLarge(t, left, right)
+	return equal
+}
+
+func equal(t *Thread, left, right Value) bool {
+	if RawEqual(t, left, right) {
 		return true
 	}
 	if table, ok := left.(*Table); !ok || table.Metatable == nil {
@@ -187,6 +216,9 @@ func Less(t *Thread, left, right Value) bool {
 			return a < b
 		}
 	}
+	if less, _, ok := compareLarge(t, left, right); ok {
+		return less
+	}
 	handler := sharedHandler(t, left, right, "__lt")
 	if handler == nil {
 		failComparison(t, left, right)
@@ -206,6 +238,9 @@ func lessOrEqual(t *Thread, left, right Value) bool {
 			return a <= b
 		}
 	}
+	if less, equal, ok := compareLarge(t, left, right); ok {
+		return less || equal
+	}
 	if handler := sharedHandler(t, left, right, "__le"); handler != nil {
 		return Truth(t.Apply(handler, left, right))
 	}
@@ -223,9 +258,10 @@ func failComparison(t *Thread, left, right Value) {
 	t.Fail("attempt to compare %s with %s", TypeName(left), TypeName(right))
 }
 
-func isText(v Value) bool {
+// IsText reports whether v is a string or a number.
+func IsText(v Value) bool {
 	switch v.(type) {
-	case String, Number:
+	case String, Number, Numeral, Big:
 		return true
 	}
 	return false
@@ -236,7 +272,7 @@ func isText(v Value) bool {
 func concatenate(t *Thread, first int, operands []expr) Value {
 	for t.top-first > 1 {
 		from := t.top
-		for from > first && isText(t.stack[from-1]) {
+		for from > first && IsText(t.stack[from-1]) {
 			from--
 		}
 		if t.top-from > 1 {
@@ -246,7 +282,7 @@ func concatenate(t *Thread, first int, operands []expr) Value {
 		}
 		right, left := t.Pop(), t.Pop()
 		handler := eitherHandler(t, left, right, "__concat")
-		if handler == nil && isText(left) {
+		if handler == nil && IsText(left) {
 			failOperand(t, "concatenate", right, operands[t.top-first+1])
 		}
 		if handler == nil {
@@ -257,12 +293,16 @@ func concatenate(t *Thread, first int, operands []expr) Value {
 	return t.Pop()
 }
 
-// join concatenates strings and numbers.
+// join concatenates strings and numbers. It may overwrite values.
 func join(t *Thread, values []Value) Value {
 	const numberBytes = 24
 	size := 0
-	for _, v := range values {
-		if s, ok := v.(String); ok {
+	for i, v := range values {
+		if isLarge(v) {
+			text, _ := t.ToString(v)
+			values[i] = String(text)
+		}
+		if s, ok := values[i].(String); ok {
 			size += len(s)
 		} else {
 			size += numberBytes
@@ -273,13 +313,12 @@ func join(t *Thread, values []Value) Value {
 	var b strings.Builder
 	b.Grow(size)
 	for _, v := range values {
-		switch v := v.(type) {
-		case String:
-			b.WriteString(string(v))
-		case Number:
-			var buf [numberBytes]byte
-			b.Write(t.state.AppendNumber(buf[:0], float64(v), Digits))
+		if s, ok := v.(String); ok {
+			b.WriteString(string(s))
+			continue
 		}
+		var buf [numberBytes]byte
+		b.Write(t.state.AppendNumber(buf[:0], v, Digits))
 	}
 	return String(b.String())
 }

@@ -124,7 +124,7 @@ func (p *parser) simple() expr {
 	case kindNumber, kindString, "nil":
 		p.advance()
 		if n, ok := opening.value.(Number); ok && isInteger(n) && isRounded(opening.text, float64(n)) {
-			return &roundedExpr{opening.text, n}
+			return &roundedExpr{nearest: n, exact: exactInteger(opening.text, float64(n))}
 		}
 		return &constantExpr{opening.value}
 	case "true", "false":

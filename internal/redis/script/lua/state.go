@@ -35,10 +35,12 @@ type State struct {
 	abandoned bool
 	// epoch counts the calls of Measure in this run.
 	epoch uint32
-	// exact is set by RequireExact.
+	// exact is set by StartExact and RequireExact.
 	exact bool
-	// rounded is the first integer that was rounded or shortened while the run was not exact, or nil.
-	rounded *RoundingError
+	// required is set by RequireExact.
+	required bool
+	// rounded is set if the run is not exact and has rounded or shortened an integer.
+	rounded bool
 }
 
 // NewState returns an interpreter without globals.
@@ -57,7 +59,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	if s, ok := e.Value.(String); ok {
+	if s, ok := AsString(e.Value); ok {
 		return string(s)
 	}
 	return "error with a " + TypeName(e.Value) + " value"
@@ -74,7 +76,7 @@ const retainedStack = 256
 func (s *State) Run(meter Meter, f func(*Thread)) error {
 	t := s.main
 	s.meter, s.steps, s.aborted = meter, 0, nil
-	s.exact, s.rounded = false, nil
+	s.exact, s.required, s.rounded = false, false, false
 	s.epoch, t.mark, t.levelsCharged = 0, 0, freeLevels
 	raised := t.protect(func() { f(t) })
 	aborted := s.aborted
@@ -153,7 +155,7 @@ func (t *Thread) reportSteps() {
 
 // StepString charges for comparing or hashing v if it is a long string.
 func (t *Thread) StepString(v Value) {
-	if s, ok := v.(String); ok && len(s) > 256 {
+	if s, ok := AsString(v); ok && len(s) > 256 {
 		t.Step(len(s) / 64)
 	}
 }

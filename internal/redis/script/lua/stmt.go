@@ -263,40 +263,39 @@ type numericForStmt struct {
 }
 
 func (s *numericForStmt) run(t *Thread) flow {
-	i, limit, step := s.bounds(t)
+	var bounds [3]Value
+	for i, e := range [3]expr{s.start, s.limit, s.step} {
+		bounds[i] = e.eval(t)
+		t.Pin(bounds[i])
+	}
+	t.Unpin(len(bounds))
+	t.line = s.line
+	for i, what := range [3]string{"initial value", "limit", "step"} {
+		n, ok := t.ToNumeric(bounds[i])
+		if !ok {
+			t.Fail("'for' %s must be a number", what)
+		}
+		bounds[i] = n
+		t.Pin(n)
+	}
+	f := s.loop(t, bounds[0], bounds[1], bounds[2])
+	t.Unpin(len(bounds))
+	return f
+}
+
+func (s *numericForStmt) loop(t *Thread, start, limit, step Value) flow {
 	// Redis subtracts the step and adds it again, which can round a fractional start.
-	i = t.calculate('+', t.calculate('-', i, step), step)
-	for step > 0 && i <= limit || !(step > 0) && i >= limit {
+	i := t.Calculate('+', t.Calculate('-', start, step), step)
+	rising := Float(step) > 0
+	for rising && lessOrEqual(t, i, limit) || !rising && lessOrEqual(t, limit, i) {
 		t.Step(1)
 		t.stack[t.base+s.slot] = i
 		if f := s.body.run(t); f != flowNext {
 			return f.afterLoop()
 		}
-		next := i + step
-		if mayBeRounded(i, next) {
-			t.checkResult('+', i, step, next)
-		}
-		i = next
+		i = t.Calculate('+', i, step)
 	}
 	return flowNext
-}
-
-func (s *numericForStmt) bounds(t *Thread) (start, limit, step Number) {
-	var values [3]Value
-	for i, e := range [3]expr{s.start, s.limit, s.step} {
-		values[i] = e.eval(t)
-		t.Pin(values[i])
-	}
-	t.Unpin(len(values))
-	t.line = s.line
-	number := func(i int, what string) Number {
-		n, ok := t.ToNumber(values[i])
-		if !ok {
-			t.Fail("'for' %s must be a number", what)
-		}
-		return Number(n)
-	}
-	return number(0, "initial value"), number(1, "limit"), number(2, "step")
 }
 
 type genericForStmt struct {

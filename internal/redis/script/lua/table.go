@@ -30,7 +30,9 @@ type Table struct {
 	Metatable *Table
 	// ReadOnly makes every store raise an error.
 	ReadOnly bool
-	mark     uint32 // see measurement
+	// hasNumerals is set once a Numeral has been a key.
+	hasNumerals bool
+	mark        uint32 // see measurement
 }
 
 type entry struct{ key, value Value }
@@ -79,8 +81,17 @@ func (t *Table) arraySlot(key Value) *Value {
 	return &t.array[int(n)-1]
 }
 
-// find returns the index of key in entries, or -1.
+// find returns the index in entries of key or of one of its aliases (see Numeral), or -1.
 func (t *Table) find(key Value) int {
+	i := t.position(key)
+	if _, isNumeral := key.(Numeral); i < 0 && (isNumeral || t.hasNumerals) {
+		return t.findAlias(key)
+	}
+	return i
+}
+
+// position returns the index of key in entries, or -1.
+func (t *Table) position(key Value) int {
 	if t.positions != nil {
 		if i, ok := t.positions[key]; ok {
 			return int(i)
@@ -250,6 +261,9 @@ func (t *Table) insert(th *Thread, key, value Value) {
 
 func (t *Table) appendEntry(th *Thread, key, value Value) {
 	th.Charge(entryBytes)
+	if _, isNumeral := key.(Numeral); isNumeral {
+		t.hasNumerals = true
+	}
 	t.entries = append(t.entries, entry{key, value})
 	t.live++
 	switch {

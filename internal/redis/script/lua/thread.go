@@ -1,7 +1,6 @@
 package lua
 
 import (
-	"math"
 	"slices"
 )
 
@@ -290,7 +289,7 @@ func (t *Thread) Metatable(v Value) *Table {
 	switch v := v.(type) {
 	case *Table:
 		return v.Metatable
-	case String:
+	case String, Numeral:
 		return t.state.StringMetatable
 	}
 	return nil
@@ -304,20 +303,26 @@ func (t *Thread) Metafield(v Value, name string) Value {
 	return nil
 }
 
-// ToNumber converts a number or a numeric string to a number.
-func (t *Thread) ToNumber(v Value) (float64, bool) {
-	switch v := v.(type) {
-	case Number:
-		return float64(v), true
+// ToNumeric converts a number or a numeric string to a Number or a Big.
+func (t *Thread) ToNumeric(v Value) (Value, bool) {
+	switch s := Plain(v).(type) {
+	case Number, Big:
+		return v, true
 	case String:
-		t.Step(len(v) / 8)
-		n, ok := parseNumber(string(v))
-		if ok && math.Abs(n) >= integerMax {
-			if numeral := trimNumeral(string(v)); isRounded(numeral, n) {
-				t.Rounded(numeral)
-			}
+		t.Step(len(s) / 8)
+		numeral := trimNumeral(string(s))
+		if n, ok := parseNumber(numeral); ok {
+			return t.parsed(numeral, n), true
 		}
-		return n, ok
 	}
-	return 0, false
+	return nil, false
+}
+
+// ToNumber converts a number or a numeric string to the nearest float.
+func (t *Thread) ToNumber(v Value) (float64, bool) {
+	n, ok := t.ToNumeric(v)
+	if !ok {
+		return 0, false
+	}
+	return Float(n), true
 }

@@ -1,7 +1,7 @@
 package lua
 
-// Value is a Lua value: nil, Bool, Number, String, *Table, *Function, *Thread or Null. The Go
-// operator == is Lua's raw equality.
+// Value is a Lua value: nil, Bool, Number, String, *Table, *Function, *Thread or Null, and in an exact
+// run also Big or Numeral. Except for those two, the Go operator == is Lua's raw equality.
 type Value interface{ typeName() string }
 
 // Bool is a Lua boolean.
