@@ -118,11 +118,13 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run,
-		n.checker.Run, n.gc.Run, n.upgrade.Run, n.keyspace.Run, n.tso.Run} {
+		n.checker.Run, n.gc.Run, n.upgrade.Run, n.keyspace.Run, n.tso.Run, n.monitorLinks} {
 		n.running.Go(func() { run(ctx) })
 	}
 	return nil
 }
+
+func (n *Node) monitorLinks(ctx context.Context) { n.endpoint.MonitorLinks(ctx, n.cfg.Logger) }
 
 func (n *Node) openStorage() (err error) {
 	cfg := &n.cfg

@@ -3,7 +3,8 @@
 // types.
 //
 // Callers and Raft groups address nodes by ID. Only the Endpoint knows their addresses, so a node
-// can change its address while it is a member of groups.
+// can change its address while it is a member of groups. If the link to a node is broken, the Endpoint
+// sends its calls through a third node (link.go, relay.go).
 package rpc
 
 import (
@@ -40,19 +41,24 @@ var errWrongRecipient = errors.New("the request is for a node that is no longer 
 
 // Endpoint sends and serves the calls of one node.
 type Endpoint struct {
-	net        raftgroup.Network
-	self       string
-	handlers   [256]handler
-	raft       atomic.Pointer[raftgroup.NetworkHandler]
-	addresses  atomic.Pointer[map[string]string] // Addresses by node ID.
-	roundTrips sync.Map                          // *roundTrip by node ID.
-	running    *taskgroup.Stopper                // The running handlers.
+	net       raftgroup.Network
+	self      string
+	handlers  [256]handler
+	raft      atomic.Pointer[raftgroup.NetworkHandler]
+	addresses atomic.Pointer[map[string]string] // Addresses by node ID.
+	links     sync.Map                          // *link by node ID.
+	monitor   atomic.Pointer[linkMonitor]       // Nil before MonitorLinks.
+	running   *taskgroup.Stopper                // The running handlers.
 }
 
 // New returns the endpoint of the node with ID self. It accepts no calls before Serve.
 func New(net raftgroup.Network, self string) *Endpoint {
 	e := &Endpoint{net: net, self: self, running: taskgroup.NewStopper(context.Background())}
 	e.addresses.Store(&map[string]string{})
+	e.register(Ping, handlePing)
+	for _, k := range []Kind{Relay, RelayControl, RelayWait} {
+		e.register(k, e.handleRelay)
+	}
 	return e
 }
 
@@ -103,6 +109,11 @@ func (e *Endpoint) send(ctx context.Context, addr, node string, request []byte) 
 	if err != nil {
 		return nil, err
 	}
+	return responseBody(addr, response)
+}
+
+// responseBody returns the body of a response from addr, or the error that it stands for.
+func responseBody(addr string, response []byte) ([]byte, error) {
 	if len(response) == 0 {
 		return nil, ErrBadResponse
 	}
@@ -124,15 +135,20 @@ func appendRecipient(request []byte, node string) []byte {
 	return append(append(request, node...), byte(len(node)))
 }
 
-// cutRecipient removes the recipient from a request and reports whether it is this node.
-func (e *Endpoint) cutRecipient(request []byte) ([]byte, bool) {
+// splitRecipient is the inverse of appendRecipient. ok is false if the request is malformed.
+func splitRecipient(request []byte) (rest, node []byte, ok bool) {
 	end := len(request) - 1
 	if end < 0 || int(request[end]) > end {
-		return nil, false
+		return nil, nil, false
 	}
 	from := end - int(request[end])
-	node := string(request[from:end])
-	return request[:from], node == "" || node == e.self
+	return request[:from], request[from:end], true
+}
+
+// cutRecipient removes the recipient from a request and reports whether it is this node.
+func (e *Endpoint) cutRecipient(request []byte) ([]byte, bool) {
+	request, node, ok := splitRecipient(request)
+	return request, ok && (len(node) == 0 || string(node) == e.self)
 }
 
 // unknownKind refuses a request without a handler.
@@ -164,21 +180,28 @@ func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, erro
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(e.running.Context(), cancel)()
-	response, err := e.handlers[request[0]](ctx, request[1:])
-	switch {
-	case errors.Is(err, raftgroup.ErrUnreachable):
-		return append([]byte{statusRefused}, err.Error()...), nil
-	case err != nil:
-		return append([]byte{statusFailed}, err.Error()...), nil
-	}
-	return response, nil
+	return encodeResponse(e.handlers[request[0]](ctx, request[1:])), nil
 }
 
-// HandleStream passes a stream to Raft, the only user of streams.
+// encodeResponse returns the whole response for the result of a handler.
+func encodeResponse(response []byte, err error) []byte {
+	switch {
+	case errors.Is(err, raftgroup.ErrUnreachable):
+		return append([]byte{statusRefused}, err.Error()...)
+	case err != nil:
+		return append([]byte{statusFailed}, err.Error()...)
+	}
+	return response
+}
+
+// HandleStream passes a stream to Raft, the only user of streams, or relays it.
 func (e *Endpoint) HandleStream(ctx context.Context, request []byte, body io.Reader) ([]byte, error) {
 	request, mine := e.cutRecipient(request)
 	if !mine {
 		return nil, errWrongRecipient
+	}
+	if len(request) > 0 && Kind(request[0]) == Relay {
+		return encodeResponse(e.handleRelayStream(ctx, request[1:], body)), nil
 	}
 	raft, err := e.raftHandler()
 	if err != nil {
@@ -234,5 +257,5 @@ func (v raftView) Stream(ctx context.Context, node string, request []byte, body 
 	if err != nil {
 		return nil, err
 	}
-	return v.e.net.Stream(ctx, addr, appendRecipient(request, node), body)
+	return v.e.stream(ctx, addr, node, request, body)
 }

@@ -64,6 +64,10 @@ const (
 
 	LeasesEnded Kind = 0x90 // End the lock waits of leases (lessor).
 
+	Ping         Kind = 0x72 // Answer at once (rpc).
+	Relay        Kind = 0x73 // Pass a call or a stream on to another node (rpc).
+	RelayControl Kind = 0x74 // Like Relay, for a call on the control lane (rpc).
+
 	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
 
 	Wait     = Kind(raftgroup.KindWait)     // Wait for a lock or a key (wait).
@@ -71,6 +75,7 @@ const (
 
 	WaitAdmit   Kind = 0x82                         // Admit a blocking command, or read its keys (wait).
 	RunAtLeader      = Kind(raftgroup.KindWait + 8) // Run a transaction under a latch at the leader (router).
+	RelayWait        = Kind(raftgroup.KindWait + 9) // Like Relay, for a call that blocks (rpc).
 )
 
 // IsControl reports whether calls of a kind prove liveness or are needed to replace a leader. The
@@ -78,7 +83,7 @@ const (
 func IsControl(kind byte) bool {
 	switch Kind(kind) {
 	case Timestamps, TimestampsUnconfirmed, ConfirmMetaTerm, QueryWitness, SyncWitness,
-		NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock:
+		NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock, Ping, RelayControl:
 		return true
 	}
 	return raftgroup.IsControl(kind)

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"context"
 	"sync"
 	"time"
 )
@@ -33,11 +32,11 @@ func (r *roundTrip) observe(began time.Time, took time.Duration) {
 
 // RoundTrip returns the duration of the shortest recent call to a node, or 0 if there was none.
 func (e *Endpoint) RoundTrip(node string) time.Duration {
-	v, ok := e.roundTrips.Load(node)
+	l, ok := e.links.Load(node)
 	if !ok {
 		return 0
 	}
-	r := v.(*roundTrip)
+	r := &l.(*link).roundTrip
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return min(r.current, r.previous)
@@ -49,17 +48,3 @@ const nearRoundTrip = time.Millisecond
 // Near reports whether waiting for a node's response is cheap. A caller should then batch its
 // requests behind the one in flight instead of overlapping them.
 func (e *Endpoint) Near(node string) bool { return e.RoundTrip(node) < nearRoundTrip }
-
-// exchange sends a request to a node and records the round trip.
-func (e *Endpoint) exchange(ctx context.Context, addr, node string, request []byte) ([]byte, error) {
-	began := time.Now()
-	response, err := e.net.Call(ctx, addr, appendRecipient(request, node))
-	if err == nil && node != "" {
-		v, ok := e.roundTrips.Load(node)
-		if !ok {
-			v, _ = e.roundTrips.LoadOrStore(node, new(roundTrip))
-		}
-		v.(*roundTrip).observe(began, time.Since(began))
-	}
-	return response, err
-}

@@ -7,11 +7,11 @@ import (
 
 func TestRoundTripIsTheShortestRecentCall(t *testing.T) {
 	const ms = time.Millisecond
-	e, r, start := New(nil, "a"), new(roundTrip), time.Now()
+	e, start := New(nil, "a"), time.Now()
 	if !e.Near("b") {
 		t.Error("a node without calls is not near")
 	}
-	e.roundTrips.Store("b", r)
+	r := &e.link("b").roundTrip
 	for _, step := range []struct{ at, took, want time.Duration }{
 		{0, 30 * ms, 30 * ms},
 		{time.Second, ms / 2, ms / 2},

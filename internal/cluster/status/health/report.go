@@ -35,7 +35,8 @@ type Report struct {
 	// FaultTolerance is how many more nodes may be lost.
 	FaultTolerance int `json:"fault_tolerance"`
 	// CaughtUp is set if all nodes are up, and all replicas for which there are nodes have caught up. If
-	// such a cluster is degraded, it stays so until an operator acts.
+	// such a cluster is degraded, it stays so until an operator acts. It is not set while broken links
+	// leave no fault tolerance.
 	CaughtUp bool `json:"caught_up"`
 
 	SeenBy string `json:"seen_by"`
@@ -54,6 +55,9 @@ type Report struct {
 	Backup         Backup      `json:"backup"`
 	Events         []Event     `json:"events"`            // newest first
 	Traffic        []Sample    `json:"traffic,omitempty"` // oldest first
+
+	// BrokenLinks are those that the responding nodes have found.
+	BrokenLinks []BrokenLink `json:"broken_links,omitempty"`
 
 	// Commits covers the last minute on the nodes that have responded.
 	Commits       Commits        `json:"commits"`

@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
+	"kahuna/internal/net/rpc"
 )
 
 // stopState is how far a node is in AwaitSafeStop.
@@ -35,16 +36,18 @@ const (
 	futileChecks = 5
 )
 
-// AwaitSafeStop blocks until every group keeps a majority of caught-up replicas without this node. It
-// also returns nil if waiting cannot help, because the node's groups already lack a majority or all
-// reachable nodes are stopping. It calls report with each new reason for waiting. If ctx ends first,
+// AwaitSafeStop blocks until every group keeps a majority of caught-up replicas without this node, and
+// no broken link needs it as a relay. It also returns nil if waiting cannot help, because the node's
+// groups already lack a majority or all reachable nodes are stopping.
+//
+// It calls report with each new reason for waiting. If ctx ends first,
 // it returns the last reason.
 func (s *Service) AwaitSafeStop(ctx context.Context, report func(reason error)) error {
 	defer s.setStop(stopClaimed)
 	futile, reported := 0, ""
 	for {
 		s.setStop(stopClaimed)
-		peers := s.pollStopStates(ctx)
+		peers, links := s.pollStopStates(ctx)
 		v := s.view(func(node string) bool {
 			_, responded := peers[node]
 			return responded
@@ -53,6 +56,9 @@ func (s *Service) AwaitSafeStop(ctx context.Context, report func(reason error)) 
 			return nil
 		}
 		helps, reason := v.checkStop(s.deps.NodeID, peers)
+		if reason == nil {
+			helps, reason = v.checkRelay(s.deps.NodeID, peers, links)
+		}
 		futile++
 		if helps {
 			futile = 0
@@ -77,10 +83,11 @@ func (s *Service) setStop(state stopState) {
 	s.stop = state
 }
 
-// pollStopStates refreshes the status of all peers, and returns the state of each one that responds.
-func (s *Service) pollStopStates(ctx context.Context) map[string]stopState {
+// pollStopStates refreshes the status of all peers, and returns the state of each one that responds
+// and the broken links that they report.
+func (s *Service) pollStopStates(ctx context.Context) (states map[string]stopState, links []rpc.BrokenLink) {
 	var mu sync.Mutex
-	states := map[string]stopState{}
+	states = map[string]stopState{}
 	nodestatus.CallEach(ctx, s.deps.Status.Peers(), func(ctx context.Context, id string) bool {
 		if !s.deps.Status.Poll(ctx, id) {
 			return false
@@ -92,9 +99,10 @@ func (s *Service) pollStopStates(ctx context.Context) map[string]stopState {
 		mu.Lock()
 		defer mu.Unlock()
 		states[id] = other.Stop
+		links = append(links, other.BrokenLinks...)
 		return true
 	})
-	return states
+	return states, links
 }
 
 // checkStop returns why the cluster needs the node self, or nil. helps reports whether the node keeps

@@ -56,12 +56,13 @@ var summaryRPC = rpc.NewJSONMethod[summaryRequest, summary](rpc.NodeSummary)
 type summaryRequest struct{ Traffic bool }
 
 type summary struct {
-	Resources  Resources
-	Traffic    []Sample
-	Foreign    []string     `json:",omitempty"`
-	Commits    Commits      `json:",omitzero"`
-	Contention []Contention `json:",omitempty"`
-	Stop       stopState    `json:",omitempty"`
+	Resources   Resources
+	Traffic     []Sample
+	Foreign     []string         `json:",omitempty"`
+	Commits     Commits          `json:",omitzero"`
+	Contention  []Contention     `json:",omitempty"`
+	Stop        stopState        `json:",omitempty"`
+	BrokenLinks []rpc.BrokenLink `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -117,6 +118,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 		own.Traffic = slices.Clone(s.traffic.samples)
 	}
 	s.mu.Unlock()
+	own.BrokenLinks = s.endpoint.BrokenLinks()
 	if deps != nil {
 		own.Resources, own.Foreign = deps.Resources(), deps.Foreign()
 		own.Contention = deps.Contention(contendedKeysSent)
@@ -147,7 +149,9 @@ func (s *Service) view(up func(node string) bool) *view {
 
 // Cached returns a report from the periodic polls, which notice a failure within a few seconds. It
 // does not block.
-func (s *Service) Cached() *Report { return s.report(s.view(s.reachable), s.deps.Foreign()) }
+func (s *Service) Cached() *Report {
+	return s.report(s.view(s.reachable), s.deps.Foreign(), s.endpoint.BrokenLinks())
+}
 
 // Elections returns how many elections in the cluster this node has observed. Several in one group
 // within a SampleInterval count as one.
@@ -163,7 +167,7 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	began, req := s.deps.Clock.Wall(), summaryRequest{Traffic: traffic}
 	own := s.summary(req)
 	samples, foreign := [][]Sample{own.Traffic}, slices.Clone(own.Foreign)
-	summaries := []*summary{&own}
+	summaries, links := []*summary{&own}, own.BrokenLinks
 	silent := nodestatus.CallEach(ctx, s.deps.Status.Peers(), func(ctx context.Context, id string) bool {
 		if !s.deps.Status.Poll(ctx, id) {
 			return false
@@ -176,10 +180,11 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 			summaries = append(summaries, &other)
 			samples = append(samples, other.Traffic)
 			foreign = append(foreign, other.Foreign...)
+			links = append(links, other.BrokenLinks...)
 		}
 		return true
 	})
-	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }), foreign)
+	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }), foreign, links)
 	for _, node := range summaries {
 		r.addTransactions(node)
 	}
@@ -189,7 +194,7 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	return r
 }
 
-func (s *Service) report(v *view, foreign []string) *Report {
+func (s *Service) report(v *view, foreign []string, links []rpc.BrokenLink) *Report {
 	now := s.deps.Clock.Wall()
 	if v == nil {
 		return &Report{Verdict: Unavailable, Reason: "this node has not joined a cluster yet", Time: now.UnixMilli()}
@@ -217,6 +222,7 @@ func (s *Service) report(v *view, foreign []string) *Report {
 	for _, problem := range problems {
 		r.Degrade(problem)
 	}
+	v.addBrokenLinks(r, links)
 	r.Warnings = append(r.Warnings, warnings...)
 	s.noteQuorum(v, now)
 	if r.Stale && !s.quorumAt.IsZero() {

@@ -1,0 +1,294 @@
+package rpc_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
+	"kahuna/raftgroup"
+	"kahuna/raftgroup/simnet"
+)
+
+// mesh is a set of endpoints that monitor their links. Each has a one-letter ID, which is also its address.
+type mesh struct {
+	*simnet.Net
+	t         *testing.T
+	endpoints map[string]*rpc.Endpoint
+	// handled counts the echo calls that have reached a handler. A call with the body "block" never returns.
+	handled atomic.Int64
+	// intercept, if set, can replace the result of a call before it is sent.
+	intercept atomic.Pointer[func(from, to string, kind rpc.Kind) ([]byte, error)]
+	// relayed counts the requests that were sent to a relay.
+	relayed atomic.Int64
+}
+
+type meshPort struct {
+	raftgroup.Network
+	m *mesh
+}
+
+func (p meshPort) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
+	kind := rpc.Kind(request[0])
+	if kind == rpc.Relay {
+		p.m.relayed.Add(1)
+	}
+	if f := p.m.intercept.Load(); f != nil {
+		if response, err := (*f)(p.LocalAddr(), addr, kind); response != nil || err != nil {
+			return response, err
+		}
+	}
+	return p.Network.Call(ctx, addr, request)
+}
+
+func withMesh(t *testing.T, ids string, test func(t *testing.T, m *mesh)) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &mesh{Net: simnet.New(1), t: t, endpoints: map[string]*rpc.Endpoint{}}
+		defer m.Close()
+		var monitors sync.WaitGroup
+		defer monitors.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for id := range strings.SplitSeq(ids, "") {
+			e := rpc.New(meshPort{m.Node(id), m}, id)
+			for other := range strings.SplitSeq(ids, "") {
+				e.AddAddress(other, other)
+			}
+			rpctest.Handle(e, echo, m.handleEcho)
+			e.Raft().Serve(raftEcho{})
+			e.Serve()
+			m.endpoints[id] = e
+			monitors.Go(func() { e.MonitorLinks(ctx, zerolog.Nop()) })
+		}
+		synctest.Wait()
+		test(t, m)
+	})
+}
+
+func (m *mesh) handleEcho(ctx context.Context, body []byte) ([]byte, error) {
+	m.handled.Add(1)
+	switch string(body) {
+	case "block":
+		<-ctx.Done()
+		return nil, ctx.Err()
+	case "fail":
+		return nil, errors.New("broken")
+	case "refuse":
+		return nil, raftgroup.ErrUnreachable
+	}
+	return body, nil
+}
+
+// call sends an echo request from a to b.
+func (m *mesh) call(body string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(m.t.Context(), timeout)
+	defer cancel()
+	got, err := rpctest.Call(ctx, m.endpoints["a"], "b", echo, []byte(body))
+	if err == nil && string(got) != body {
+		m.t.Errorf("the response to %q is %q", body, got)
+	}
+	return err
+}
+
+// awaitPath calls b from a until a call succeeds, which must happen within limit.
+func (m *mesh) awaitPath(limit time.Duration) {
+	m.t.Helper()
+	for began := time.Now(); m.call("x", 100*time.Millisecond) != nil; time.Sleep(10 * time.Millisecond) {
+		if time.Since(began) > limit {
+			m.t.Fatalf("a has not reached b within %v", limit)
+		}
+	}
+}
+
+// usesRelay reports whether a call from a to b is relayed. The call must succeed.
+func (m *mesh) usesRelay() bool {
+	m.t.Helper()
+	before := m.relayed.Load()
+	if err := m.call("x", time.Second); err != nil {
+		m.t.Fatal(err)
+	}
+	return m.relayed.Load() > before
+}
+
+// relay returns the relay that a reports for its broken link, or "".
+func (m *mesh) relay() string {
+	if broken := m.endpoints["a"].BrokenLinks(); len(broken) > 0 {
+		return broken[0].Relay
+	}
+	return ""
+}
+
+const failoverMax = 2500 * time.Millisecond
+
+func TestRelayCarriesAllTraffic(t *testing.T) {
+	for _, cut := range [][2]string{{"a", "b"}, {"b", "a"}} {
+		withMesh(t, "abc", func(t *testing.T, m *mesh) {
+			m.Cut(cut[0], cut[1])
+			m.awaitPath(failoverMax)
+			a := m.endpoints["a"]
+			want := rpc.BrokenLink{From: "a", To: "b", Relay: "c", Error: "no answer within 1s"}
+			if got := a.BrokenLinks(); len(got) != 1 || got[0] != want {
+				t.Errorf("the broken links are %+v, want %+v", got, want)
+			}
+			raft := string([]byte{raftgroup.KindFirst, 'x'})
+			if got, err := a.Raft().Call(t.Context(), "b", []byte(raft)); err != nil || string(got) != raft {
+				t.Errorf("a Raft message returned %q, %v", got, err)
+			}
+			if got, err := a.Raft().Stream(t.Context(), "b", []byte(raft), strings.NewReader("y")); err != nil || string(got) != raft+"y" {
+				t.Errorf("a stream returned %q, %v", got, err)
+			}
+			if remote, ok := errors.AsType[*rpc.RemoteError](m.call("fail", time.Second)); !ok || remote.Text != "broken" {
+				t.Errorf("a handler's error arrived as %v", remote)
+			}
+			if err := m.call("refuse", time.Second); !errors.Is(err, raftgroup.ErrUnreachable) {
+				t.Errorf("a refusal arrived as %v", err)
+			}
+		})
+	}
+}
+
+func TestRelayRefusesOnlyWhatItHasNotSent(t *testing.T) {
+	for secondHop, refused := range map[error]bool{raftgroup.ErrUnreachable: true, io.ErrUnexpectedEOF: false} {
+		withMesh(t, "abc", func(t *testing.T, m *mesh) {
+			m.CutBoth("a", "b")
+			m.awaitPath(failoverMax)
+			attempts := 0
+			m.intercept.Store(new(func(from, _ string, kind rpc.Kind) ([]byte, error) {
+				if from != "c" || kind != echo {
+					return nil, nil
+				}
+				attempts++
+				return nil, secondHop
+			}))
+			err := m.call("x", time.Second)
+			if _, remote := errors.AsType[*rpc.RemoteError](err); err == nil || remote || errors.Is(err, raftgroup.ErrUnreachable) != refused {
+				t.Errorf("after %q at the relay, the call returned %#v", secondHop, err)
+			}
+			if attempts != 1 {
+				t.Errorf("the relay has sent the request %d times", attempts)
+			}
+		})
+	}
+}
+
+func TestFailoverEndsCallsInFlight(t *testing.T) {
+	withMesh(t, "abcd", func(t *testing.T, m *mesh) {
+		for _, fault := range []func(){func() { m.CutBoth("a", "b") }, func() { m.Isolate(m.relay()) }} {
+			ended, before := make(chan error, 1), m.handled.Load()
+			go func() { ended <- m.call("block", time.Hour) }()
+			time.Sleep(10 * time.Millisecond)
+			fault()
+			m.awaitPath(failoverMax + time.Second)
+			select {
+			case err := <-ended:
+				if err == nil || errors.Is(err, raftgroup.ErrUnreachable) || errors.Is(err, context.Canceled) {
+					t.Errorf("a call that was handled ended with %v", err)
+				}
+			default:
+				t.Fatal("a call on the failed path is still waiting")
+			}
+			if n := m.handled.Load() - before; n != 2 {
+				t.Errorf("two calls were handled %d times", n)
+			}
+		}
+	})
+}
+
+func TestFlappingLinkStaysRelayed(t *testing.T) {
+	withMesh(t, "abc", func(t *testing.T, m *mesh) {
+		m.CutBoth("a", "b")
+		m.awaitPath(failoverMax)
+		for range 4 {
+			m.Heal()
+			time.Sleep(20 * time.Second)
+			if m.relay() != "" || !m.usesRelay() {
+				t.Fatalf("20 s after healing, the reported relay is %q, and calls are relayed: %v", m.relay(), m.usesRelay())
+			}
+			m.CutBoth("a", "b")
+			time.Sleep(3 * time.Second)
+		}
+		ended := make(chan error, 1)
+		go func() { ended <- m.call("block", time.Minute) }()
+		m.Heal()
+		time.Sleep(32 * time.Second)
+		if m.usesRelay() {
+			t.Error("calls are still relayed 32 s after healing")
+		}
+		if err := <-ended; !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the return to the direct link ended a call with %v", err)
+		}
+	})
+}
+
+func TestLostRelayYieldsToDirectLink(t *testing.T) {
+	withMesh(t, "abc", func(t *testing.T, m *mesh) {
+		m.CutBoth("a", "b")
+		m.awaitPath(failoverMax)
+		m.Heal()
+		m.Down("c")
+		m.awaitPath(failoverMax)
+	})
+}
+
+// A node that answers on no path has no broken link, and a single round does not change the path.
+func TestOutageIsNoBrokenLink(t *testing.T) {
+	for _, fault := range []func(m *mesh){
+		func(m *mesh) {
+			m.Isolate("b")
+			_ = m.call("x", time.Millisecond)
+			time.Sleep(10 * time.Second)
+		},
+		func(m *mesh) {
+			m.CutBoth("a", "b")
+			_ = m.call("x", time.Millisecond)
+			time.Sleep(500 * time.Millisecond)
+		},
+	} {
+		withMesh(t, "abc", func(t *testing.T, m *mesh) {
+			fault(m)
+			m.Heal()
+			time.Sleep(3 * time.Second)
+			if m.usesRelay() {
+				t.Error("calls are relayed")
+			}
+			before := m.Counters().Calls
+			time.Sleep(time.Minute)
+			if n := m.Counters().Calls - before; n > 0 {
+				t.Errorf("idle endpoints have sent %d requests", n)
+			}
+		})
+	}
+}
+
+func TestOnlyRelayAmongManyIsFound(t *testing.T) {
+	withMesh(t, "abcdefghijk", func(_ *testing.T, m *mesh) {
+		m.Partition([]string{"b"}, strings.Split("acdefgijk", ""))
+		m.awaitPath(failoverMax + 3*time.Second)
+	})
+}
+
+// Release 1.3.0 refuses Ping and the relay kinds. It can be a recipient, but not a relay.
+func TestRelayWithOldNodes(t *testing.T) {
+	withMesh(t, "abcd", func(t *testing.T, m *mesh) {
+		m.intercept.Store(new(func(from, to string, kind rpc.Kind) ([]byte, error) {
+			if to == "b" && kind == rpc.Ping && from != "a" || to == "c" && kind == rpc.RelayControl {
+				return []byte("\x02unknown RPC method; the node may run an older version"), nil
+			}
+			return nil, nil
+		}))
+		m.CutBoth("a", "b")
+		m.awaitPath(failoverMax)
+		if m.relay() != "d" {
+			t.Errorf("the relay is %q, want d", m.relay())
+		}
+	})
+}
