@@ -129,6 +129,13 @@ groups:
         annotations:
           summary: A Kahuna certificate expires within two weeks.
           runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunacertificateexpiring'
+      - alert: KahunaBrokenLink
+        expr: max_over_time(kahuna_broken_links[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A Kahuna node reaches another only through a third node.
+          runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunabrokenlink'
       - alert: KahunaForeignCluster
         expr: max by (job) (kahuna_foreign_nodes) > 0
         for: 1m

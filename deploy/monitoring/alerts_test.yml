@@ -298,3 +298,15 @@ tests:
             exp_annotations:
               summary: A Kahuna node cannot write its log and drops lines.
               runbook: docs/operations/runbook.md#kahunaloglinesdropped
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_broken_links{job="bad",instance="n1"}', values: 0x80 1 0 1 0 1 0 1 0 1 1}
+      - {series: 'kahuna_broken_links{job="good",instance="n1"}', values: 0x88 1 0}
+    alert_rule_test:
+      - alertname: KahunaBrokenLink
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: A Kahuna node reaches another only through a third node.
+              runbook: docs/operations/runbook.md#kahunabrokenlink

@@ -145,6 +145,8 @@ func (k *kahunaNode) partitionMetrics(e *scrape, s *node.Stats) {
 		float64(s.FaultTolerance))
 	e.gauge("foreign_nodes", "Addresses of join or of members at which this node has found a node of another cluster.",
 		float64(len(k.node.Membership().Foreign())))
+	e.gauge("broken_links", "Nodes that this node reaches only through a relay, because the direct link is broken.",
+		float64(len(k.node.Endpoint().BrokenLinks())))
 	e.gauge("clock_offset_seconds", "How far cluster time is ahead of this node's wall clock. NaN while the node has no contact with the timestamp oracle.",
 		k.clockOffset())
 	e.counter("consistency_checks_total", "Comparisons of a partition's replicas that this node has coordinated.",

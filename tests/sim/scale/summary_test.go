@@ -1,6 +1,7 @@
 package scale
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -65,29 +66,22 @@ func stuckReplica(c *cluster) {
 	}))
 }
 
-// Only the two ends of a broken link report each other, even if one is the meta leader.
+// A relay keeps both ends of a broken link reachable, even if one is the meta leader.
 func linkToMetaLeader(c *cluster) {
 	meta := c.AwaitLeader(fsm.Meta)
 	other := c.find(func(i int) bool { return c.leadsAny(i) && !c.votes(i) && !c.sharePartition(i, meta) })
 	c.Net.CutBoth(clustertest.Address(meta), clustertest.Address(other))
 	defer c.heal()
-	for range 8 { // After 10 s the planner would move leaders.
-		time.Sleep(time.Second)
-		c.within(0, c.everywhere(func(i int) error {
-			if i == meta || i == other {
-				return nil
-			}
-			return c.checkUnreachable(i)
-		}))
+	c.within(5*time.Second, func() error { return errors.Join(c.checkRelayed(meta, other), c.checkRelayed(other, meta)) })
+	c.within(5*time.Second, c.everywhere(func(i int) error { return c.checkView(i, 1) }))
+}
+
+// checkRelayed returns an error unless the only broken link of a node leads to another.
+func (c *cluster) checkRelayed(from, to int) error {
+	if broken := c.Nodes[from].Endpoint().BrokenLinks(); len(broken) != 1 || broken[0].To != c.id(to) {
+		return fmt.Errorf("node %d has the broken links %+v, want one to node %d", from, broken, to)
 	}
-	c.within(0, func() error { return c.checkUnreachable(meta, other) })
-	c.within(0, c.everywhere(func(i int) error {
-		if i == meta || i == other {
-			return nil
-		}
-		return c.checkView(i, 1)
-	}))
-	c.within(8*time.Second, func() error { return c.checkUnreachable(other, meta) })
+	return nil
 }
 
 // A node finds a broken link to a node that it does not poll once a request over it has failed.
@@ -103,8 +97,8 @@ func linkToRemoteLeader(c *cluster) {
 	}
 	c.Net.CutBoth(clustertest.Address(from), clustertest.Address(leader))
 	defer c.heal()
-	c.Nodes[from].Router().Do(c.t.Context(), []op.Op{get})
-	c.within(6*time.Second, func() error { return c.checkUnreachable(from, leader) })
+	c.Do(from, get)
+	c.within(0, func() error { return c.checkRelayed(from, leader) })
 }
 
 func stoppedMetaLeader(c *cluster) {
