@@ -197,6 +197,32 @@ func TestHelmObjects(t *testing.T) {
 	}
 }
 
+func TestHelmOptionalFields(t *testing.T) {
+	r := newRelease(t)
+	const policy = "--set networkPolicy.enabled=true"
+	for _, c := range []struct {
+		flags, text string
+		rendered    bool
+	}{
+		{"", "rollingUpdate: partition: 0", true}, // A deleted pod gets the new values.
+		{"--set updateStrategy.rollingUpdate.partition=2", "rollingUpdate: partition: 2", true},
+		{"--kube-version 1.30.0", "sleep: {seconds: 5}", true},
+		{"--kube-version 1.29.9", "preStop", false},
+		{"--kube-version 1.30.0 --set preStopSeconds=0", "preStop", false},
+		{"--kube-version 1.30.0 --set terminationGracePeriodSeconds=3", "preStop", false},
+		{"", "NetworkPolicy", false},
+		{policy, "[{port: peer}] from: - podSelector:", true},
+		{policy, "{port: redis-cluster}] - ports: [{port: admin}]", true},
+		{policy + ",networkPolicy.clients[0].ipBlock.cidr=192.0.2.0/24", "{port: redis-cluster}] from: - ipBlock: cidr: 192.0.2.0/24", true},
+		{policy + ",networkPolicy.admins[0].ipBlock.cidr=192.0.2.0/24", "app.kubernetes.io/name: kahuna-job", true},
+	} {
+		r.render("set -f; " + install + c.flags)
+		if text := strings.Join(strings.Fields(read(t, r.sh.Dir, "rendered")), " "); strings.Contains(text, c.text) != c.rendered {
+			t.Errorf("with %q, the chart has %q: %v", c.flags, c.text, !c.rendered)
+		}
+	}
+}
+
 func TestHelmStrictOrder(t *testing.T) {
 	r := newRelease(t)
 	const strict = install + "--set updateStrategy.type=OnDelete"

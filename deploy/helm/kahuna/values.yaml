@@ -39,7 +39,7 @@ resources:
 
 persistence:
   name: data # the claims are named NAME-FULLNAME-ORDINAL
-  size: 10Gi
+  size: 10Gi # to change it, see "Enlarge the volumes" in docs/operations/containers.md
   storageClass: "" # the cluster's default
 
 # Further server settings by name, for example history-retention-ms: 12h. Pass secret ones in extraEnv.
@@ -93,12 +93,20 @@ serviceMonitor:
   interval: 15s
   tlsConfig: {} # with settings.admin-listen-tls
 
+# Admits only the nodes to the peer port. Each list has NetworkPolicy peers; an empty one admits everybody.
+networkPolicy:
+  enabled: false
+  clients: [] # for both client ports
+  admins: [] # for the console and the metrics
+
 updateStrategy:
   type: RollingUpdate # or OnDelete, with which a Job replaces the pods in a strict order
 # How long a new pod must be ready before a rolling update continues.
 minReadySeconds: 10
 # A node that its cluster cannot lose keeps running for this long, less 30 seconds.
 terminationGracePeriodSeconds: 300
+# How long a deleted pod keeps accepting connections, while services stop sending them. Needs Kubernetes 1.30.
+preStopSeconds: 5
 
 # The Job that replaces the pods if updateStrategy.type is OnDelete.
 rollout:

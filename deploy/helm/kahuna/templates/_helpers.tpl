@@ -48,6 +48,17 @@ annotations:
 {{ .Values.terminationGracePeriodSeconds | default 300 | int }}
 {{- end -}}
 
+{{/*
+The pause before a node gets SIGTERM, or nothing. It is part of the last 30 seconds of the grace period. The
+image has no program that sleeps, and Kubernetes can do that itself from version 1.30.
+*/}}
+{{- define "kahuna.preStopSeconds" -}}
+{{- $seconds := hasKey .Values "preStopSeconds" | ternary .Values.preStopSeconds 5 | int }}
+{{- if and $seconds (ge (include "kahuna.gracePeriod" . | int) 30) (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}
+{{- $seconds }}
+{{- end }}
+{{- end -}}
+
 {{/* The DNS domain in which each pod has its name. */}}
 {{- define "kahuna.domain" -}}
 {{ include "kahuna.fullname" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}

@@ -18,10 +18,9 @@ spec:
     {{- else }}
     # The controller may delete a pod while another is down. shutdown-wait-ms then keeps its node running.
     type: RollingUpdate
-    {{- with (.Values.updateStrategy).rollingUpdate }}
+    # Without this field, a pod that is deleted before its turn comes back with the old values.
     rollingUpdate:
-      {{- toYaml . | nindent 6 }}
-    {{- end }}
+      partition: {{ ((.Values.updateStrategy).rollingUpdate).partition | default 0 | int }}
     {{- end }}
   selector:
     matchLabels:
@@ -99,6 +98,12 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- with include "kahuna.preStopSeconds" . }}
+          # Services and load balancers still send new connections to a pod that has just been deleted.
+          lifecycle:
+            preStop:
+              sleep: {seconds: {{ . }}}
+          {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
