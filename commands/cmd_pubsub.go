@@ -152,8 +152,6 @@ func publish(c *command.Call, m pubsub.Message, remote func() int) {
 	}
 }
 
-func messageBytes(m *pubsub.Message) int { return 64 + len(m.Channel) + len(m.Payload) }
-
 func parsePubsubChannels(kind pubsub.Kind) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		var pattern []byte

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"kahuna/commands/command"
@@ -15,8 +14,8 @@ import (
 
 // Keyspace notifications are off unless notify-keyspace-events enables them. The leader of a key's
 // partition publishes an event after it applies the change. A transaction brings its events along
-// (see op.Events). Events pass through a queue, because publishing can be slow and must not stall
-// the partition's apply loop.
+// (see op.Events). The hub queues the events, and keeps those of a key in order when its leader
+// changes.
 
 // eventClasses lists the letters of the setting. The index of a letter is the bit of its class.
 const eventClasses = "g$lshzxetdnKEm"
@@ -26,22 +25,13 @@ const allClasses = "g$lshzxetd" // the expansion of A
 // eventChannelPrefix starts the channel of every event.
 const eventChannelPrefix = "__key"
 
-// notifications is the queue of keyspace events.
+// notifications is the setting of keyspace events.
 type notifications struct {
 	classes atomic.Uint32 // the enabled classes
-
-	mu           sync.Mutex // guards the fields below
-	waiting      []pubsub.Message
-	waitingBytes int         // size of waiting
-	lost         pubsub.Loss // the events that were dropped after those in waiting
-	publishing   bool        // a goroutine is draining the queue
 }
 
 // enabled reports whether any event is published.
 func (n *notifications) enabled() bool { return n.classes.Load()&(class('K')|class('E')) != 0 }
-
-// eventBytesMax limits the queue. Further events are dropped, and their subscribers disconnected.
-const eventBytesMax = 16 << 20
 
 func class(letter byte) uint32 { return 1 << strings.IndexByte(eventClasses, letter) }
 
@@ -81,7 +71,7 @@ func (h *Handler) SetEvents(text string) {
 
 // LoseEvents tells the subscribers on all nodes that they have missed keyspace events, by
 // disconnecting them.
-func (h *Handler) LoseEvents() { h.events.lose(h.hub, eventChannelPrefix) }
+func (h *Handler) LoseEvents() { h.hub.LoseEvents(eventChannelPrefix) }
 
 // Changed counts expired keys and publishes keyspace events for changes applied in partitions that
 // this node leads. It does not block.
@@ -126,7 +116,7 @@ func replacesExpired(c *mvcc.Change) bool {
 type keyEvent struct {
 	op.Event
 	position uint64
-	key      []byte
+	change   *mvcc.Change
 }
 
 // committed publishes the events of the changes at one timestamp, in the order of their operations.
@@ -138,15 +128,15 @@ func (h *Handler) committed(classes uint32, changes []mvcc.Change) {
 			continue
 		}
 		if len(c.Events) == 0 {
-			h.keyChanged(classes, *c)
+			h.keyChanged(classes, c)
 			continue
 		}
 		first := len(events)
 		c.Events.Each(func(position uint64, e op.Event) {
 			if len(events) == first && replacesExpired(c) {
-				events = append(events, keyEvent{op.EventExpired, position, c.Name.Key})
+				events = append(events, keyEvent{op.EventExpired, position, c})
 			}
-			events = append(events, keyEvent{e, position, c.Name.Key})
+			events = append(events, keyEvent{e, position, c})
 		})
 	}
 	slices.SortStableFunc(events, func(a, b keyEvent) int { return cmp.Compare(a.position, b.position) })
@@ -155,43 +145,43 @@ func (h *Handler) committed(classes uint32, changes []mvcc.Change) {
 			h.LoseEvents()
 			return
 		}
-		h.notify(classes, e.Class, e.Name, e.key)
+		h.notify(classes, e.Class, e.Name, e.change)
 	}
 }
 
 // keyChanged publishes the events that the cause and the new version of a key imply.
-func (h *Handler) keyChanged(classes uint32, c mvcc.Change) {
-	if replacesExpired(&c) {
-		h.notify(classes, 'x', "expired", c.Name.Key)
+func (h *Handler) keyChanged(classes uint32, c *mvcc.Change) {
+	expired := replacesExpired(c)
+	if expired {
+		h.notify(classes, 'x', "expired", c)
 		if c.Record.Deleted {
 			return
 		}
-		c.WasLive = false
 	}
-	if (!c.WasLive || c.WasFlushed) && !c.Record.Deleted {
-		h.notify(classes, 'n', "new", c.Name.Key)
+	if (expired || !c.WasLive || c.WasFlushed) && !c.Record.Deleted {
+		h.notify(classes, 'n', "new", c)
 	}
 	if c.Record.Type.Info().OwnEvents && !c.SameRev {
-		h.collectionChanged(classes, &c)
+		h.collectionChanged(classes, c)
 		return
 	}
 	if c.Cause == op.KindHashDelete && c.Record.Deleted {
-		h.notify(classes, 'h', "hdel", c.Name.Key)
+		h.notify(classes, 'h', "hdel", c)
 	}
-	event, letter := eventOf(&c)
-	h.notify(classes, letter, event, c.Name.Key)
+	event, letter := eventOf(c)
+	h.notify(classes, letter, event, c)
 	if c.Cause == op.KindSet && c.Record.ExpireAt != 0 && c.Record.ExpireAt != c.WasExpireAt {
-		h.notify(classes, 'g', "expire", c.Name.Key)
+		h.notify(classes, 'g', "expire", c)
 	}
 }
 
 func (h *Handler) collectionChanged(classes uint32, c *mvcc.Change) {
 	if c.Event != "" {
-		h.notify(classes, c.Cause.Info().Class, c.Event, c.Name.Key)
+		h.notify(classes, c.Cause.Info().Class, c.Event, c)
 	}
 	direct := c.Event != "" || c.Cause == op.KindDelete || c.Cause == op.KindExpire || c.Cause == op.KindDeleteRange || c.WasFlushed
 	if c.Record.Deleted && direct {
-		h.notify(classes, 'g', "del", c.Name.Key)
+		h.notify(classes, 'g', "del", c)
 	}
 }
 
@@ -214,70 +204,22 @@ func eventOf(c *mvcc.Change) (event string, letter byte) {
 	return "set", '$'
 }
 
-// notify queues the enabled messages for an event.
-func (h *Handler) notify(classes uint32, letter byte, event string, key []byte) {
+// notify queues the enabled messages for an event of a change.
+func (h *Handler) notify(classes uint32, letter byte, event string, c *mvcc.Change) {
 	if bit := strings.IndexByte(eventClasses, letter); bit < 0 || classes&(1<<bit) == 0 {
 		return
 	}
-	db, key := command.Itoa(int64(op.DatabaseOf(key))), op.ClientName(key)
+	var origin *op.Origin
+	if h.Backend.ClusterVersion() >= op.V5 {
+		origin = c.Origin
+	}
+	db, key := command.Itoa(int64(op.DatabaseOf(c.Name.Key))), op.ClientName(c.Name.Key)
 	if classes&class('K') != 0 {
-		h.events.put(h.hub, pubsub.Message{Channel: append([]byte("__keyspace@"+db+"__:"), key...), Payload: []byte(event)})
+		channel := append([]byte("__keyspace@"+db+"__:"), key...)
+		h.hub.PublishEvent(pubsub.Message{Channel: channel, Payload: []byte(event), Origin: origin})
 	}
 	if classes&class('E') != 0 {
-		h.events.put(h.hub, pubsub.Message{Channel: []byte("__keyevent@" + db + "__:" + event), Payload: append([]byte(nil), key...)})
+		channel := []byte("__keyevent@" + db + "__:" + event)
+		h.hub.PublishEvent(pubsub.Message{Channel: channel, Payload: slices.Clone(key), Origin: origin})
 	}
-}
-
-// put queues an event.
-func (n *notifications) put(hub *pubsub.Hub, m pubsub.Message) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	bytes := messageBytes(&m)
-	if n.waitingBytes+bytes > eventBytesMax || !n.lost.Empty() {
-		n.lost.Add(m.Channel)
-	} else {
-		n.waitingBytes += bytes
-		n.waiting = append(n.waiting, m)
-	}
-	n.startPublishing(hub)
-}
-
-// lose records that events on the channels with a prefix cannot be published.
-func (n *notifications) lose(hub *pubsub.Hub, prefix string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.lost.Add([]byte(prefix))
-	n.startPublishing(hub)
-}
-
-// startPublishing makes sure that a goroutine drains the queue. n.mu must be held.
-func (n *notifications) startPublishing(hub *pubsub.Hub) {
-	if !n.publishing {
-		n.publishing = true
-		go n.publish(hub)
-	}
-}
-
-func (n *notifications) publish(hub *pubsub.Hub) {
-	for {
-		all, lost := n.take()
-		if len(all) == 0 && lost.Empty() {
-			return
-		}
-		for _, m := range all {
-			hub.Publish(m)
-		}
-		if !lost.Empty() {
-			hub.Lose(lost)
-		}
-	}
-}
-
-func (n *notifications) take() (all []pubsub.Message, lost pubsub.Loss) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	all, lost = n.waiting, n.lost
-	n.waiting, n.waitingBytes, n.lost = nil, 0, pubsub.Loss{}
-	n.publishing = len(all) > 0 || !lost.Empty()
-	return all, lost
 }

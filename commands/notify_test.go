@@ -123,7 +123,7 @@ func TestEventOverflowDisconnects(t *testing.T) {
 			s.OnLoss = func() { lost = append(lost, channel) }
 			s.Subscribe(pubsub.Channel, []byte(channel))
 		}
-		key := op.Key([]byte(strings.Repeat("k", eventBytesMax/4)))
+		key := op.Key([]byte(strings.Repeat("k", pubsub.EventBytesMax/4)))
 		for range 5 {
 			r.Changed([]mvcc.Change{{Name: key, Cause: op.KindSet}})
 			synctest.Wait()

@@ -130,7 +130,7 @@ func (ps *sessionPubSub) addToOutbox(m pubsub.Message) bool {
 	if len(ps.outbox) == 0 {
 		ps.outboxBytes = 0
 	}
-	bytes := messageBytes(&m)
+	bytes := m.Size()
 	if ps.outboxBytes+bytes > ps.s.h.Limits.QueuedBytes {
 		return false
 	}
@@ -142,7 +142,7 @@ func (ps *sessionPubSub) addToOutbox(m pubsub.Message) bool {
 // truncateOutbox keeps only the first n messages.
 func (ps *sessionPubSub) truncateOutbox(n int) {
 	for i := n; i < len(ps.outbox); i++ {
-		ps.outboxBytes -= messageBytes(&ps.outbox[i])
+		ps.outboxBytes -= ps.outbox[i].Size()
 	}
 	clear(ps.outbox[n:])
 	ps.outbox = ps.outbox[:n]

@@ -35,8 +35,8 @@ type Change struct {
 	// Events are the keyspace notifications of a transaction. If there are any, they replace those
 	// that Cause and Event imply.
 	Events op.Events
-	// Term is the Raft term of the log entry.
-	Term uint64
+	// Origin has the term of the log entry, and the partition's range and epoch at that entry.
+	Origin *op.Origin
 }
 
 // Writer writes versions and intents to a batch. Its callbacks may be nil.

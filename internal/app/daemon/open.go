@@ -75,6 +75,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	k.backups.Remote = k.remoteBackupPlan
 	handler := commands.NewHandler(k.handlerOptions(ports, level))
 	k.startSettings(handler)
+	k.hub.SetUnreported(n.MayReportBefore)
 	k.handler.Store(handler)
 	k.background(func(ctx context.Context) {
 		handler.Auth().Follow(ctx, func(err error) { log.Error().Err(err).Msg("failed to load ACL users; keeping the previous rules") })
@@ -330,5 +331,5 @@ func (k *kahunaNode) stopServices() {
 	k.loops.Stop()
 	k.lessor.Load().Close()
 	k.coord.Close()
-	k.relay.Close()
+	k.hub.Close()
 }

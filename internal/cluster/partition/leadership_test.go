@@ -312,7 +312,7 @@ func TestWhoReportsChanges(t *testing.T) {
 		term := w.term.Load()
 		reports := func(proposedIn uint64) bool {
 			w.takeEvents()
-			w.observe([]mvcc.Change{{Name: op.Key([]byte("a")), Term: proposedIn}})
+			w.observe([]mvcc.Change{{Name: op.Key([]byte("a")), Origin: &op.Origin{Term: proposedIn}}})
 			return w.takeEvents() == "[changed]"
 		}
 		if !reports(term - 1) {

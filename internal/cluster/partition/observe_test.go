@@ -3,13 +3,14 @@ package partition
 import (
 	"testing"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
 
 // A replica that has stepped down reports the changes of its own term, and not its successor's.
 func TestFormerLeaderReportsItsOwnChanges(t *testing.T) {
 	var r Replica
-	changes := []mvcc.Change{{Term: 2}, {Term: 2}, {Term: 3}}
+	changes := []mvcc.Change{{Origin: &op.Origin{Term: 2}}, {Origin: &op.Origin{Term: 2}}, {Origin: &op.Origin{Term: 3}}}
 	if own := r.proposedHere(changes); len(own) != 0 {
 		t.Errorf("a replica that has never led reports %d changes", len(own))
 	}

@@ -183,10 +183,20 @@ func (r *Replica) proposedHere(changes []mvcc.Change) []mvcc.Change {
 		return nil
 	}
 	n := 0
-	for n < len(changes) && changes[n].Term == last.term {
+	for n < len(changes) && changes[n].Origin.Term == last.term {
 		n++
 	}
 	return changes[:n]
+}
+
+// MayReportBefore reports whether the replica may still report changes of an origin that precedes o. That
+// is so until it has applied an entry of a term after the last one in which it led.
+func (r *Replica) MayReportBefore(o *op.Origin) bool {
+	last, s := r.served.Load(), r.machine.NotifiedState()
+	if r.cfg.ID == fsm.Meta || last == nil { // The meta group has no keys.
+		return false
+	}
+	return s.Term <= last.term && op.NewOrigin(s.From, s.To, s.Epoch, last.term).Precedes(o)
 }
 
 func (r *Replica) rangeChanged(c fsm.RangeChange) {

@@ -40,7 +40,10 @@ const (
 	PubSubMembers    Kind = 0x62 // Count the node's subscribers of channels (pubsub).
 	PublishBatch     Kind = 0x6b // Deliver a numbered batch of pub/sub messages (pubsub).
 	PubSubReceivers  Kind = 0x6e // Count the node's receivers of messages (pubsub).
-	KeyCounts        Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
+
+	UndeliveredEvents Kind = 0x6f // Report whether keyspace events of a former leader are undelivered (pubsub).
+
+	KeyCounts Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
 
 	ClusterSummary Kind = 0x70 // Return what changed in the meta leader's view of all groups (nodestatus).
 	NodeWorkload   Kind = 0x71 // Return the node's CPU use and a sample of its transactions (nodestatus).

@@ -16,7 +16,7 @@ const (
 )
 
 // Connect returns a hub that exchanges messages with the hubs of the peers, and the relay through
-// which it sends them. It registers the RPC handlers. The caller must close the relay.
+// which it sends them. It registers the RPC handlers. The caller must close the hub.
 func Connect(peers rpc.Peers) (*Hub, *Relay) {
 	relay := newRelay(peers.IDs, func(ctx context.Context, node string, b batch) error {
 		_, err := batchRPC.Call(ctx, peers.Endpoint, node, b)
@@ -30,6 +30,7 @@ func Connect(peers rpc.Peers) (*Hub, *Relay) {
 	namesRPC.Handle(peers.Endpoint, h.handleNames)
 	membersRPC.Handle(peers.Endpoint, h.handleMembers)
 	receiversRPC.Handle(peers.Endpoint, h.handleReceivers)
+	undeliveredRPC.Handle(peers.Endpoint, h.handleUndelivered)
 	return h, relay
 }
 

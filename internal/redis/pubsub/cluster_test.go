@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"kahuna/internal/net/rpc/rpctest"
+	"kahuna/internal/op"
 )
 
 func connect(t *testing.T, net *rpctest.Network, id string) *Hub {
-	h, relay := Connect(net.Start(id))
-	t.Cleanup(relay.Close)
+	h, _ := Connect(net.Start(id))
+	t.Cleanup(h.Close)
 	return h
 }
 
@@ -87,8 +88,13 @@ func TestClusterQueriesArePaged(t *testing.T) {
 }
 
 func TestWireFormat(t *testing.T) {
-	rpctest.GoldenUnframed(t, publishRequest(appendMessage(nil, &Message{true, []byte("c"), []byte("p")})), "01 0163 0170")
+	rpctest.GoldenUnframed(t, publishRequest(appendMessage(nil, &Message{Shard: true, Channel: []byte("c"), Payload: []byte("p")}, nil)), "01 0163 0170")
 	rpctest.GoldenUnframed(t, batch{7, 2, Loss{true, []byte("c")}, publishRequest("\x00\x01c\x01p")}, "07 02 01 0163 00 0163 0170")
+	origin := &op.Origin{From: "a", To: "b", Epoch: 3, Term: 4}
+	event := &Message{Channel: []byte("c"), Payload: []byte("p"), Origin: origin}
+	rpctest.GoldenUnframed(t, publishRequest(appendMessage(appendMessage(nil, event, nil), event, origin)), "02 0161 0162 03 04 0163 0170 03 0163 0170")
+	rpctest.Golden(t, *origin, "0161 0162 03 04")
+	rpctest.Golden(t, undeliveredResponse{any: true}, "01")
 	rpctest.Golden(t, namesRequest{kind: Shard, match: []byte("*"), from: "a"}, "02 00 012a 0161")
 	rpctest.Golden(t, namesResponse{names: []string{"a"}, next: "b"}, "01 0161 0162")
 	rpctest.Golden(t, membersRequest{kind: Shard, names: [][]byte{[]byte("a")}}, "02 01 0161")

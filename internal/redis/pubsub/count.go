@@ -33,7 +33,7 @@ func (c *RemoteCounter) Prepare(h *Hub, m Message) (count func() int) {
 		c.last = new(remoteCount)
 	}
 	round, index := c.last, len(c.last.counts)
-	round.channels = appendMessage(round.channels, &Message{Shard: m.Shard, Channel: m.Channel})
+	round.channels = appendMessage(round.channels, &Message{Shard: m.Shard, Channel: m.Channel}, nil)
 	round.counts = append(round.counts, 0)
 	return func() int {
 		if round.channels != nil {

@@ -9,4 +9,7 @@
 // A Hub covers one node. A Relay sends each message that is published there to the other nodes,
 // whose hubs then deliver it. Subscriptions are not replicated: ClusterNames and ClusterMembers
 // query the other nodes on each call.
+//
+// Keyspace events pass through a queue (see PublishEvent). Those of one key stay in order even if
+// different nodes publish them (see order.go).
 package pubsub

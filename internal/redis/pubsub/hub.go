@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"kahuna/internal/base/glob"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 )
 
 // Kind is a namespace of subscriptions.
@@ -25,7 +27,13 @@ type Message struct {
 	Shard   bool
 	Channel []byte
 	Payload []byte
+	// Origin orders a keyspace event among those of its key. It is nil for other messages, and must be nil
+	// before cluster version 5.
+	Origin *op.Origin
 }
+
+// Size estimates the memory that a queued message takes.
+func (m *Message) Size() int { return 64 + len(m.Channel) + len(m.Payload) }
 
 func (m *Message) kind() Kind {
 	if m.Shard {
@@ -44,6 +52,8 @@ type set map[*Subscriber]struct{}
 type Hub struct {
 	relay         *Relay // nil on a hub without peers
 	received      receiver
+	events        eventQueue
+	order         eventOrder
 	disconnected  atomic.Int64
 	peers         rpc.Peers    // set by Connect
 	subscriptions atomic.Int64 // the total number of subscriptions; Publish takes no lock at 0
@@ -58,7 +68,17 @@ func New(relay *Relay) *Hub {
 	for k := range h.members {
 		h.members[k] = map[string]set{}
 	}
+	h.events.held = map[op.Origin]*eventList{}
+	h.events.ctx, h.events.cancel = context.WithCancel(context.Background())
 	return h
+}
+
+// Close publishes the queued keyspace events and closes the relay. It gives each step flushTimeout.
+func (h *Hub) Close() {
+	h.flushEvents()
+	if h.relay != nil {
+		h.relay.Close()
+	}
 }
 
 // Publish delivers a message locally and forwards it to the other nodes. It returns the number of
@@ -73,9 +93,16 @@ func (h *Hub) Publish(m Message) int {
 
 // Local delivers a message to this node's subscribers only, and returns the number of deliveries.
 func (h *Hub) Local(m Message) int {
-	return h.each(&m, func(s *Subscriber, pattern []byte) {
+	if m.Origin != nil {
+		return h.deliverInOrder(&m)
+	}
+	return h.deliver(&m)
+}
+
+func (h *Hub) deliver(m *Message) int {
+	return h.each(m, func(s *Subscriber, pattern []byte) {
 		if !s.lost.Load() {
-			s.deliver(&m, pattern)
+			s.deliver(m, pattern)
 		}
 	})
 }

@@ -60,14 +60,21 @@ func (h *Hub) disconnect(l Loss) {
 		return
 	}
 	h.Each(func(s *Subscriber, k Kind, name string) {
-		if !l.affects(k, name) || s.lost.Swap(true) {
-			return
-		}
-		h.disconnected.Add(1)
-		if s.OnLoss != nil {
-			s.OnLoss()
+		if l.affects(k, name) {
+			h.lose(s)
 		}
 	})
+}
+
+// lose calls OnLoss of a subscriber, unless it has been called.
+func (h *Hub) lose(s *Subscriber) {
+	if s.lost.Swap(true) {
+		return
+	}
+	h.disconnected.Add(1)
+	if s.OnLoss != nil {
+		s.OnLoss()
+	}
 }
 
 // Disconnected returns the number of subscribers that were disconnected because of a loss.

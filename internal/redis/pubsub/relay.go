@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/op"
 )
 
 const (
@@ -63,6 +64,9 @@ type queuedBatch struct {
 	count    int  // the number of messages
 	contents Loss // what is lost if the batch is dropped
 	sealed   bool // the node may have received it, so it must not change
+
+	origins    originSet  // of its keyspace events
+	lastOrigin *op.Origin // of the last of them
 }
 
 func newRelay(nodes func() []string, send func(context.Context, string, batch) error) *Relay {
@@ -124,6 +128,20 @@ func (r *Relay) stalled(node string) bool {
 	return q != nil && !q.sent.IsZero() && time.Since(q.sent) >= countTimeout
 }
 
+// holdsBefore reports whether an event of an origin that precedes o is queued for a node. It omits the
+// nodes that have left a batch unacknowledged for queryTimeout.
+func (r *Relay) holdsBefore(o *op.Origin) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, q := range r.queues {
+		responds := q.sent.IsZero() || time.Since(q.sent) < queryTimeout
+		if responds && slices.ContainsFunc(q.batches, func(b *queuedBatch) bool { return b.origins.anyPrecedes(o) }) {
+			return true
+		}
+	}
+	return false
+}
+
 // activeQueue returns the queue of a node and makes sure that a goroutine sends it. The caller must
 // add a batch before it releases r.mu.
 func (r *Relay) activeQueue(node string) *queue {
@@ -150,7 +168,11 @@ func (q *queue) add(m *Message) {
 	}
 	b := q.batches[len(q.batches)-1]
 	before := len(b.messages)
-	b.messages = appendMessage(b.messages, m)
+	b.messages = appendMessage(b.messages, m, b.lastOrigin)
+	if m.Origin != nil && m.Origin != b.lastOrigin {
+		b.lastOrigin = m.Origin
+		b.origins.add(m.Origin)
+	}
 	q.bytes += len(b.messages) - before
 	b.count++
 	if b.contents.Empty() {

@@ -184,11 +184,11 @@ func testCloseFlushes(t *testing.T) {
 }
 
 func FuzzReceive(f *testing.F) {
-	f.Add(appendMessage(appendMessage(nil, &Message{Channel: []byte("c"), Payload: []byte("p")}), &Message{Shard: true}))
+	f.Add(appendMessage(appendMessage(nil, &Message{Channel: []byte("c"), Payload: []byte("p")}, nil), &Message{Shard: true}, nil))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		h := New(nil)
 		var again []byte
-		h.Subscriber(func(m *Message, _ []byte) { again = appendMessage(again, m) }).Subscribe(Pattern, []byte("*"))
+		h.Subscriber(func(m *Message, _ []byte) { again = appendMessage(again, m, nil) }).Subscribe(Pattern, []byte("*"))
 		if err := h.deliverEncoded(body); err == nil && countMessages(again) > countMessages(body) {
 			t.Errorf("%d messages of %q", countMessages(again), body)
 		}

@@ -6,18 +6,47 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 )
 
-// appendMessage appends the wire form of a message: the shard flag, the channel and the payload.
-func appendMessage(dst []byte, m *Message) []byte {
-	return codec.AppendBytes(codec.AppendBytes(codec.AppendBool(dst, m.Shard), m.Channel), m.Payload)
+// The wire form of a message is one of these tags, the channel and the payload.
+const (
+	tagChannel    = iota
+	tagShard      // a message on a shard channel
+	tagNewOrigin  // a keyspace event, whose origin follows the tag; since cluster version 5
+	tagSameOrigin // a keyspace event with the origin of the previous event
+)
+
+// appendMessage appends the wire form of a message. previous is the origin of the last event in dst, or nil.
+func appendMessage(dst []byte, m *Message, previous *op.Origin) []byte {
+	switch o := m.Origin; {
+	case m.Shard:
+		dst = append(dst, tagShard)
+	case o == nil:
+		dst = append(dst, tagChannel)
+	case o == previous:
+		dst = append(dst, tagSameOrigin)
+	default:
+		dst = append(dst, tagNewOrigin)
+		dst = codec.AppendBytes(codec.AppendBytes(dst, o.From), o.To)
+		dst = codec.AppendUint(dst, o.Epoch, o.Term)
+	}
+	return codec.AppendBytes(codec.AppendBytes(dst, m.Channel), m.Payload)
 }
 
 // decodeMessages calls fn for each message in body, up to the first malformed one.
 func decodeMessages(body []byte, fn func(Message)) error {
+	var origin *op.Origin
 	for d := codec.NewDecoder(body); d.More(); {
-		m := Message{Shard: d.Bool(), Channel: d.Bytes(), Payload: d.Bytes()}
-		if d.Bad() {
+		tag := d.Byte()
+		if tag == tagNewOrigin {
+			origin = &op.Origin{From: d.Text(), To: d.Text(), Epoch: d.Uint(), Term: d.Uint()}
+		}
+		m := Message{Shard: tag == tagShard, Channel: d.Bytes(), Payload: d.Bytes()}
+		if tag >= tagNewOrigin {
+			m.Origin = origin
+		}
+		if d.Bad() || tag > tagSameOrigin || tag >= tagNewOrigin && (origin == nil || origin.From >= origin.To) {
 			return fmt.Errorf("cannot decode published messages: %w", codec.ErrMalformed)
 		}
 		fn(m)
@@ -35,6 +64,8 @@ var (
 	namesRPC     = rpc.NewMethod[namesRequest, namesResponse](rpc.PubSubNames)
 	membersRPC   = rpc.NewMethod[membersRequest, membersResponse](rpc.PubSubMembers)
 	receiversRPC = rpc.NewMethod[publishRequest, membersResponse](rpc.PubSubReceivers)
+
+	undeliveredRPC = rpc.NewMethod[op.Origin, undeliveredResponse](rpc.UndeliveredEvents)
 )
 
 func init() {
@@ -89,3 +120,6 @@ type membersResponse []int
 func visitMembersResponse(w *codec.Wire, m *membersResponse) {
 	codec.List(w, m, func(n *int) { codec.UintMax(w, n, math.MaxUint32) })
 }
+
+// undeliveredResponse says whether a node has undelivered events of an origin that precedes the request's.
+type undeliveredResponse struct{ any bool }

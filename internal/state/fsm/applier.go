@@ -36,6 +36,7 @@ type applier struct {
 	entry        *LogEntry         // the entry being applied
 	entryVersion op.ClusterVersion // its version, or op.V1 if it is from another term
 	cause        op.Op             // the operation being applied
+	origin       *op.Origin        // of the latest change
 
 	effects
 }
@@ -153,11 +154,19 @@ func (a *applier) recordChange(c mvcc.Change) {
 	}
 	a.next.Flushes.countChange(&c)
 	c.Cause = a.cause.Kind()
-	c.Term = a.entry.Term
+	c.Origin = a.currentOrigin()
 	if c.Record.Type.IsCollection() && op.Is(a.cause, op.Paged) {
 		c.Event, _ = op.EventOf(a.cause)
 	}
 	a.changes = append(a.changes, c)
+}
+
+// currentOrigin returns the origin of the changes of the entry being applied.
+func (a *applier) currentOrigin() *op.Origin {
+	if s := &a.next; a.origin == nil || a.origin.Epoch != s.Epoch || a.origin.Term != a.entry.Term {
+		a.origin = op.NewOrigin(s.From, s.To, s.Epoch, a.entry.Term)
+	}
+	return a.origin
 }
 
 func (a *applier) countIntents(n int) { a.next.Intents += int64(n) }
