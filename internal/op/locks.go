@@ -16,9 +16,9 @@ const (
 
 func init() {
 	register[LockAcquire](Info{})
-	register[LockRenew](Info{})
-	register[LockRelease](Info{Flags: WhenDiskFull})
-	register[LockExtend](Info{})
+	register[LockRenew](Info{Flags: Urgent})
+	register[LockRelease](Info{Flags: Urgent})
+	register[LockExtend](Info{Flags: Urgent})
 	register[LockBreak](Info{Flags: Deletes})
 	register[LockExpire](Info{Flags: Deletes})
 	register[LockInfo](Info{Flags: PointRead})

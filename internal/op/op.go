@@ -53,7 +53,7 @@ func (write) ReadOnly() bool { return false }
 type Kind byte
 
 // Flags are the properties of an operation that decide how it is routed, batched and admitted.
-type Flags uint16
+type Flags uint32
 
 const (
 	// Meta operations run in the meta group.
@@ -63,7 +63,7 @@ const (
 	// WhenFrozen operations are the only ones that a frozen partition applies.
 	WhenFrozen
 	// WhenDiskFull operations are accepted when other writes are refused for lack of disk space.
-	// They release locks, finish transactions, or update metadata, which GC needs to free space.
+	// They finish transactions or update metadata, which GC needs to free space.
 	WhenDiskFull
 	// Deletes operations remove data and add none. See AddsNoData.
 	Deletes
@@ -93,6 +93,9 @@ const (
 	Precondition
 	// Substring operations read or change a part of a possibly large string.
 	Substring
+	// Urgent operations renew or release a lock or a lease. A batch of them does not queue behind
+	// other writes, and is accepted on a full disk. See IsUrgent.
+	Urgent
 )
 
 // Info holds the properties of one kind of operation.

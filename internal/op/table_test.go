@@ -53,7 +53,7 @@ func TestEveryKindHasACompleteRow(t *testing.T) {
 			"a constructor for another kind": o.Kind() != k,
 			"no name or a duplicate name":    row.Name == "" || names[row.Name],
 			"only one of Event and Class":    (row.Event == "") != (row.Class == 0),
-			"a property of writes on a read": o.ReadOnly() && (row.Event != "" || Is(o, InPlace|Cleanup|WhenDiskFull|Admin)),
+			"a property of writes on a read": o.ReadOnly() && (row.Event != "" || Is(o, InPlace|Cleanup|WhenDiskFull|Urgent|Admin)),
 			"a property of reads on a write": !o.ReadOnly() && Is(o, PointRead|ReplicaRead),
 			"FanOut but no span method":      Is(o, FanOut) && !hasSpan,
 			"a To field but no span method":  reflect.ValueOf(o).Elem().FieldByName("To").IsValid() && !hasSpan,

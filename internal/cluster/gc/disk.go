@@ -36,7 +36,8 @@ const (
 	diskOK diskLevel = iota
 	// diskLow refuses writes that add data.
 	diskLow
-	// diskVeryLow refuses deletions. A deletion is a write too, and frees space only after MVCC GC.
+	// diskVeryLow refuses deletions, but not urgent operations. A deletion is a write too, and frees
+	// space only after MVCC GC.
 	diskVeryLow
 	// diskFull refuses snapshots and log entries from other leaders, and suspends MVCC GC. The
 	// remaining space belongs to the store's flushes and compactions.
@@ -118,7 +119,7 @@ func (d *Disk) Check() error {
 
 // CheckOp returns router.ErrTryAgain if the disk is too full for an operation.
 func (d *Disk) CheckOp(o op.Op) error {
-	if !d.Low() || o.ReadOnly() || op.Is(o, op.WhenDiskFull) || op.AddsNoData(o) && !d.reached(diskVeryLow) {
+	if !d.Low() || o.ReadOnly() || op.Is(o, op.WhenDiskFull) || op.IsUrgent(o) || op.AddsNoData(o) && !d.reached(diskVeryLow) {
 		return nil
 	}
 	return d.Check()
