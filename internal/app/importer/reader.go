@@ -12,8 +12,11 @@ import (
 const (
 	// A page has at most pageElementsMax elements.
 	pageElementsMax = 2000
-	// scriptChunkMax is the number of elements that the script reads with one command.
+	// scriptChunkMax is the number of elements that the script reads with one command, except in a long list.
 	scriptChunkMax = 16
+	// Redis walks a list up to the first element of each command. A command therefore reads 1/listChunkShare of
+	// the elements so far, or else the walks would take quadratic time.
+	listChunkShare = 16
 	// A scan returns elements in random order. If a page is 1/sampleShare of the elements seen so far,
 	// the chance that it has n elements that are larger than all of those is about (1+sampleShare)^-n.
 	sampleShare = 4
@@ -57,7 +60,7 @@ func (r *reader) read(ctx context.Context, cursor string) (items client.Reply, n
 	refusals := r.source.scriptRefusals[t]
 	for ; refusals < len(evalCommands); refusals++ {
 		replies, err := r.source.send(ctx, []string{evalCommands[refusals], readerScript, "1", r.k.name, t.page, cursor, r.last,
-			strconv.Itoa(r.count), strconv.Itoa(min(r.count, scriptChunkMax)), decimal(r.source.replyBytes()), decimal(stringBytesMax)})
+			strconv.Itoa(r.count), strconv.Itoa(r.chunk()), decimal(r.source.replyBytes()), decimal(stringBytesMax)})
 		if err != nil {
 			return items, "", err
 		}
@@ -72,6 +75,15 @@ func (r *reader) read(ctx context.Context, cursor string) (items client.Reply, n
 	}
 	r.source.scriptRefusals[t] = refusals
 	return r.accept(page)
+}
+
+// chunk returns the number of elements that the script reads with one command.
+func (r *reader) chunk() int {
+	n := scriptChunkMax
+	if r.k.dataType.page == "LRANGE" {
+		n = max(n, int(r.elements/listChunkShare))
+	}
+	return min(n, r.count)
 }
 
 // readUnmeasured reads a page without the script, and returns it in the form of the script's reply.

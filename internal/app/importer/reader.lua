@@ -60,7 +60,7 @@ while count > 0 do
   elseif #page > 0 then
     break
   else
-    step = 1
+    step = math.ceil(step / 16)
   end
 end
 -- Some servers count Lua's garbage against maxmemory.

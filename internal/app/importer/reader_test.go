@@ -93,6 +93,22 @@ func TestLargeCollectionIsNotMeasuredWhole(t *testing.T) {
 	}
 }
 
+// Redis walks the list for each LRANGE, so a long list must be read with few of them.
+func TestLongListTakesFewCommands(t *testing.T) {
+	const elements = 100_000
+	from, to := startRedis(t, "--enable-debug-command", "yes"), startRedis(t, "--enable-debug-command", "yes")
+	from.must("EVAL", "for i = 1, ARGV[1] do redis.call('rpush', 'list', i % 30000 == 0 and ('x'):rep(600000) or i) end", "0", decimal(elements))
+	if r, err := to.importFrom(from, Options{}); err != nil || r.Elements != elements {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	if got, want := to.must("DEBUG", "DIGEST").Text, from.must("DEBUG", "DIGEST").Text; got != want {
+		t.Errorf("the target's digest is %s, want %s", got, want)
+	}
+	if calls := subfields(parseInfo(from.must("INFO", "commandstats"))["cmdstat_lrange"]).number("calls"); calls > elements/200 {
+		t.Errorf("the list took %d calls", calls)
+	}
+}
+
 func TestOversizedElementStaysAtTheSource(t *testing.T) {
 	from, to := startRedis(t), startRedis(t)
 	from.must("RPUSH", "list", "first", strings.Repeat("x", stringBytesMax+1))
