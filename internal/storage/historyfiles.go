@@ -19,11 +19,11 @@ const fileRecordBytes = 2 + history.FileRecordBytesMax + badgerx.EntryOverhead
 // compactor in the background. It implements history.Store.
 type historyFiles struct {
 	*engine
-	store     *Store
-	buffer    *writeBuffer
-	fileBytes int64
-	fileDir   *history.Dir
-	compactor *history.Compactor
+	store                   *Store
+	buffer                  *writeBuffer
+	fileBytes, fileBytesMax int64
+	fileDir                 *history.Dir
+	compactor               *history.Compactor
 	// format is the store's format. After Open, only the running flush uses it.
 	format int
 
@@ -44,7 +44,7 @@ func (h *historyFiles) open() error {
 		return err
 	}
 	h.fileDir, h.buffer.files, err = history.Open(h.dir, &catalog)
-	h.buffer.floors, h.compactor = catalog.Floors, history.NewCompactor(h, h.fileDir, h.fileBytes)
+	h.buffer.floors, h.compactor = catalog.Floors, history.NewCompactor(h, h.fileDir, h.fileBytes, h.fileBytesMax)
 	return err
 }
 

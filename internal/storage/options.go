@@ -83,12 +83,25 @@ func (o *Options) limits() limits {
 	}
 }
 
-// smallTableBytes returns the table size for a store that saves memory.
-func smallTableBytes(flushBytes int64) int64 {
-	if flushBytes < 16<<20 {
-		return 5 << 18
+// savesMemory reports whether the store keeps its memtables and tables small.
+func (o *Options) savesMemory() bool { return o.FlushBytes < o.MemTableBytes }
+
+// smallTableBytes is the initial size of the tables of a store that saves memory. A compaction builds several tables
+// at once, each in a buffer of up to three times its size, which Badger rounds up to a power of two.
+const smallTableBytes = 5 << 18
+
+// largestTableBytes returns the size up to which the tables of a store that saves memory grow. The buffers of
+// the compactions then take about a fifth of the memory budget from which FlushBytes was derived.
+func (o *Options) largestTableBytes() int64 {
+	switch {
+	case o.FlushBytes < 11<<20:
+		return 2 * smallTableBytes
+	case o.FlushBytes < 15<<20:
+		return 4 * smallTableBytes
+	case o.FlushBytes < 26<<20:
+		return 8 * smallTableBytes
 	}
-	return 5 << 19
+	return 16 * smallTableBytes
 }
 
 // level0Tables returns the number of tables from which level 0 is compacted. Twice Badger's default
@@ -107,13 +120,13 @@ func (o *Options) level0Tables() int {
 	return many
 }
 
-// historyFileBytes returns the size of a merged history file. Building one takes three times as much
-// memory.
-func (o *Options) historyFileBytes() int64 {
-	if o.FlushBytes == o.MemTableBytes {
-		return o.MemTableBytes
+// historyFileBytes returns the bounds of the size of a merged history file. Building one takes three times
+// as much memory, and the store builds one at a time.
+func (o *Options) historyFileBytes() (smallest, largest int64) {
+	if o.savesMemory() {
+		return 2 * smallTableBytes, 2 * o.largestTableBytes()
 	}
-	return 2 * smallTableBytes(o.FlushBytes)
+	return o.MemTableBytes, 2 * o.MemTableBytes
 }
 
 func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
@@ -136,13 +149,12 @@ func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 		WithNumCompactors(2).
 		WithMetricsEnabled(false).
 		WithCompactL0OnClose(false)
-	if o.FlushBytes == o.MemTableBytes {
+	if !o.savesMemory() {
 		// A larger base level saves one level of rewriting.
 		b = b.WithBaseLevelSize(8 * o.MemTableBytes).WithNumLevelZeroTablesStall(25)
 	} else {
-		// A compaction builds several tables at once, each in a buffer of up to three times its
-		// size. Badger rounds that buffer up to a power of two.
-		b = b.WithNumMemtables(1).WithBaseTableSize(smallTableBytes(o.FlushBytes))
+		// The sizes of the tables hold until the first call of tableSizer.update.
+		b = b.WithNumMemtables(1).WithBaseTableSize(smallTableBytes)
 		b.TableSizeMultiplier = 1
 	}
 	// Open has verified all tables. From then on Badger verifies each block whenever it reads it.

@@ -22,6 +22,7 @@ type Store struct {
 	buffer       *writeBuffer
 	checkpointer *checkpointer
 	compactor    *compactor
+	tableSizer   *tableSizer
 	history      *historyFiles
 	changes      ChangeIndex
 	mergeLocks   sync.Map // of *sync.Mutex, by partition ID
@@ -71,7 +72,12 @@ func open(o Options) (*Store, error) {
 	}
 	logger := s.badgerLogger()
 	if o.DiskFree != nil {
-		logger.BeforeTable, logger.OnCompacted = s.space.beforeTable, s.space.compactionDone
+		logger.BeforeTable = s.space.beforeTable
+	}
+	logger.OnCompacted = func(worker int) {
+		<-s.space.opened
+		s.space.compactionDone(worker)
+		s.tableSizer.update()
 	}
 	replayBytes, err := badgerx.ReplayMemTableBytes(o.Dir)
 	if err != nil {
@@ -90,6 +96,7 @@ func open(o Options) (*Store, error) {
 	if o.FlushBytes < openBytes {
 		badgerx.ShrinkMemTables(s.db, o.FlushBytes)
 	}
+	s.tableSizer.update()
 	close(s.space.opened)
 	s.fatal.armed.Store(true)
 	s.buffer.dead.load(s.db.MaxVersion())
@@ -149,11 +156,16 @@ func newStore(o Options) *Store {
 		buffer:       buffer,
 		checkpointer: &checkpointer{engine: e, buffer: buffer, boot: o.BootID, running: make(chanMutex, 1)},
 		compactor:    &compactor{engine: e, buffer: buffer, running: make(chanMutex, 1)},
+		tableSizer:   &tableSizer{engine: e},
+	}
+	if o.savesMemory() {
+		s.tableSizer.smallest, s.tableSizer.largest = smallTableBytes, o.largestTableBytes()
 	}
 	s.history = &historyFiles{
-		engine: e, store: s, buffer: buffer, fileBytes: o.historyFileBytes(),
+		engine: e, store: s, buffer: buffer,
 		changed: make(chan struct{}, 1), stopped: make(chan struct{}),
 	}
+	s.history.fileBytes, s.history.fileBytesMax = o.historyFileBytes()
 	buffer.dead, buffer.history = newDeadSpans(s), s.history
 	s.writeSets.New = func() any { return new(writeSet) }
 	s.fatal.recordDamage = func(e *DamagedError) {

@@ -16,6 +16,7 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 		Resources: func() health.Resources {
 			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytes}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()
+			r.Mappings, r.MappingsMax = n.Store().Mappings()
 			if offset, ok := n.TSO().Offset(); ok {
 				milli := offset.Milliseconds()
 				r.ClockOffsetMilli = &milli

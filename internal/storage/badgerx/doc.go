@@ -27,8 +27,9 @@
 //     (TestFailedCompactionIsReported).
 //   - logger.go also blocks a compaction at its debug message before each table. Badger has no API
 //     to pause compactions (TestCompactionProgressIsReported).
-//   - memory.go drains the private pool of table builder buffers, and lowers MemTableSize after Badger
-//     has derived its transaction limit from it (TestMemoryTuningFindsItsFields).
+//   - memory.go drains the private pool of table builder buffers, lowers MemTableSize after Badger
+//     has derived its transaction limit from it, and changes the size of tables while Badger runs
+//     (TestMemoryTuningFindsItsFields).
 //   - txn.go sets the private field Txn.duplicateWrites, the only way to write a transaction in key
 //     order (TestSetInOrder), and repeats Badger's size rules (TestTxnLimits).
 //

@@ -62,6 +62,21 @@ func ShrinkMemTables(db *badger.DB, bytes int64) bool {
 	return true
 }
 
+// SetTableSizes changes the size of the tables that later compactions write to the base level, and the factor
+// by which it grows with each level below. It reports whether that is possible.
+//
+// Compactions may read the two words meanwhile, and any combination of their values is valid.
+//
+//go:norace
+func SetTableSizes(db *badger.DB, baseBytes int64, multiplier int) bool {
+	o := private[badger.Options](reflect.ValueOf(db), "opt")
+	if o == nil {
+		return false
+	}
+	o.BaseTableSize, o.TableSizeMultiplier = baseBytes, multiplier
+	return true
+}
+
 // ReplayMemTableBytes returns a memtable size with which Badger can replay the memtable logs in dir.
 // Badger replays each log into one memtable, and exits the process if it does not fit. That happens
 // after a crash if the log was written with a larger size.

@@ -14,8 +14,11 @@ func TestMemoryTuningFindsItsFields(t *testing.T) {
 	}
 	defer db.Close()
 	limit := db.MaxBatchSize()
-	if !DiscardBuilderBuffers(db) || !ShrinkMemTables(db, 2<<20) {
+	if !DiscardBuilderBuffers(db) || !ShrinkMemTables(db, 2<<20) || !SetTableSizes(db, 1<<20, 3) {
 		t.Fatal("a private field of Badger has changed")
+	}
+	if got := db.Levels()[1].TargetFileSize; got != 1<<20 {
+		t.Errorf("level 1 gets tables of %d bytes", got)
 	}
 	if got := db.Opts().MemTableSize; got != 2<<20 || db.MaxBatchSize() != limit {
 		t.Fatalf("memtable size %d, transaction limit %d (was %d)", got, db.MaxBatchSize(), limit)

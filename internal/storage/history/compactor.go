@@ -24,6 +24,8 @@ const (
 	// A merge of at most 1/smallMergeShare of the file size needs no spare room. Every checkpoint adds a
 	// file, also on a nearly full disk, and a process can map only so many.
 	smallMergeShare = 4
+	// For the same reason, a file grows to 1/fileShare of the history.
+	fileShare = 32
 )
 
 // Store is what a Compactor needs from the store.
@@ -44,15 +46,17 @@ type Store interface {
 
 // Compactor deletes hidden rows and merges runs. Only one goroutine may call Compact.
 type Compactor struct {
-	store     Store
-	dir       *Dir
-	fileBytes int64
-	deleted   atomic.Uint64
+	store        Store
+	dir          *Dir
+	fileBytes    int64
+	fileBytesMax int64
+	deleted      atomic.Uint64
 }
 
-// NewCompactor returns a compactor that writes files of about fileBytes.
-func NewCompactor(store Store, dir *Dir, fileBytes int64) *Compactor {
-	return &Compactor{store: store, dir: dir, fileBytes: fileBytes}
+// NewCompactor returns a compactor that writes files of about fileBytes, and in a large history of up
+// to fileBytesMax.
+func NewCompactor(store Store, dir *Dir, fileBytes, fileBytesMax int64) *Compactor {
+	return &Compactor{store: store, dir: dir, fileBytes: fileBytes, fileBytesMax: fileBytesMax}
 }
 
 // Deleted returns the number of rows that the compactor has deleted.
@@ -198,10 +202,11 @@ func (c *Compactor) rewrite(runs []*run, floors Floors, level uint64) (change Ch
 		change.removed = append(change.removed, r.files...)
 		bytes += r.bytes
 	}
+	size := min(bytes+bytes/4, c.outputBytes())
 	it := newIterator(runs, floors, nil, nil, false)
 	defer it.Close()
 	for {
-		f, err := c.writeFile(it, runs[len(runs)-1].id, level, min(bytes+bytes/4, c.fileBytes))
+		f, err := c.writeFile(it, runs[len(runs)-1].id, level, size)
 		if err == nil && f == nil {
 			return change, nil
 		}
@@ -213,6 +218,13 @@ func (c *Compactor) rewrite(runs []*run, floors Floors, level uint64) (change Ch
 			return Change{}, errors.Join(err, c.discard(change.added))
 		}
 	}
+}
+
+// outputBytes returns the size at which a new file is full.
+func (c *Compactor) outputBytes() int64 {
+	set, _ := c.store.Current()
+	defer set.Release()
+	return max(c.fileBytes, min(set.bytes/fileShare, c.fileBytesMax))
 }
 
 // writeFile writes the next rows of an iterator to a file of at most about size bytes. It returns nil if there are none.

@@ -73,6 +73,21 @@ func (s *testStore) mergeIntoFiles() (Change, error) {
 	return s.compactor.rewrite(s.set.runs, s.floors, 1)
 }
 
+func TestFilesGrowWithTheHistory(t *testing.T) {
+	files := func(fileBytesMax int64) int {
+		s := newTestStore(t)
+		s.fill(4)
+		s.set.bytes <<= 10
+		s.compactor.fileBytesMax = fileBytesMax
+		change, err := s.mergeIntoFiles()
+		s.must(errors.Join(err, s.compactor.commit(change)))
+		return len(s.set.files)
+	}
+	if limited, grown := files(2*blockBytes), files(1<<20); limited < 3 || grown != 1 {
+		t.Errorf("the merge wrote %d files at the size limit, and %d below it", limited, grown)
+	}
+}
+
 func TestRunOfSeveralFiles(t *testing.T) {
 	s := newTestStore(t)
 	s.fill(4)
@@ -212,7 +227,7 @@ func TestPickMerge(t *testing.T) {
 			set.runs = append(set.runs, sizedRuns(mergeRuns, uint64(len(c.sizes)-1-i), size, 1)...)
 		}
 		var picked int64
-		if runs := NewCompactor(store, nil, fileBytes).pickMerge(set, c.below); len(runs) > 0 {
+		if runs := NewCompactor(store, nil, fileBytes, fileBytes).pickMerge(set, c.below); len(runs) > 0 {
 			picked = runs[0].bytes
 		}
 		if picked != c.picked || !slices.Equal(store.asked, c.asked) {

@@ -70,7 +70,7 @@ func (s *testStore) open() error {
 	if s.dir != nil {
 		s.dir.Close()
 	}
-	s.dir, s.set, s.floors, s.compactor = dir, set, c.Floors, NewCompactor(s, dir, testFileBytes)
+	s.dir, s.set, s.floors, s.compactor = dir, set, c.Floors, NewCompactor(s, dir, testFileBytes, testFileBytes)
 	return nil
 }
 

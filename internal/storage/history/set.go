@@ -96,6 +96,9 @@ func (s *Set) Release() {
 // Bytes returns the total size of the files.
 func (s *Set) Bytes() int64 { return s.bytes }
 
+// Files returns the number of files.
+func (s *Set) Files() int { return len(s.files) }
+
 // Extents calls fn with the inclusive key range and the size of each file.
 func (s *Set) Extents(fn func(first, last []byte, bytes int64)) {
 	for _, f := range s.files {

@@ -278,6 +278,10 @@ func (v *view) warn(r *Report) {
 		if i > 0 && n.Name == r.Nodes[i-1].Name && (i == 1 || n.Name != r.Nodes[i-2].Name) {
 			add("several nodes are named %s; give each a different node-name", n.Name)
 		}
+		if n.MappingsMax > 0 && n.Mappings >= n.MappingsMax/2 {
+			add("the files of node %s take %d of the %d memory mappings that its kernel allows, and the node stops at that limit; "+
+				"raise vm.max_map_count on its machine (see docs/operations/sizing.md)", n.Name, n.Mappings, n.MappingsMax)
+		}
 		if n.Up && n.Build != "" && !slices.Contains(builds, n.Build) {
 			builds = append(builds, n.Build)
 		}

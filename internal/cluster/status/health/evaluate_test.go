@@ -87,6 +87,8 @@ func TestVerdict(t *testing.T) {
 			"healthy: 4 nodes up, 2 partitions available", 1, "1m ahead of n2; check"},
 		{"cluster time briefly ahead", 3, func(v *view) { v.setClockOffset("n1", 2000); v.setClockOffset("n2", 2000) },
 			"healthy: 3 nodes up, 2 partitions available", 1, "cluster time is 2s ahead of the wall clocks"},
+		{"half of the mappings", 3, func(v *view) { v.nodes["n2"].Mappings, v.nodes["n2"].MappingsMax = 32765, 65530 },
+			"healthy: 3 nodes up, 2 partitions available", 1, "the files of node n2 take 32765 of the 65530 memory mappings"},
 		{"cluster time far ahead", 3, func(v *view) { v.setClockOffset("n1", 60_000); v.setClockOffset("n2", 90_000) },
 			"degraded: cluster time is 1m ahead of the wall clocks; for the next 2m, TTLs last up to twice as long and absolute times are refused; " +
 				"if the clocks are right, wait, or restore a backup with --reset-clock (see docs/operations/clocks.md)", 1, ""},

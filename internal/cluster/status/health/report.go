@@ -91,6 +91,9 @@ type Resources struct {
 	WritesRefused  bool   `json:"writes_refused"`
 	MemoryBytes    int64  `json:"memory_bytes"`
 	MemoryBytesMax int64  `json:"memory_bytes_max"`
+	// Mappings counts the memory mappings of the store's files, and MappingsMax is the kernel's limit, or 0 if it is unknown.
+	Mappings    int `json:"mappings,omitempty"`
+	MappingsMax int `json:"mappings_max,omitempty"`
 	// ClockOffsetMilli is how far cluster time is ahead of the node's wall clock, or nil if the node does not know.
 	ClockOffsetMilli *int64 `json:"clock_offset_ms,omitempty"`
 }
