@@ -85,6 +85,7 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 		DiskBytes:     o.diskMiB << 20,
 		Clocks:        true,
 		Traps:         true,
+		Impairable:    true,
 		DistanceMilli: o.distance,
 		Stopping:      ctx.Done(),
 		Args: []string{

@@ -31,21 +31,8 @@ func TestFaults(t *testing.T) {
 	checked, given := 0, 0
 	for round := 1; ; round++ {
 		w := workload.New(fmt.Sprintf("%d.", round), seed+uint64(round))
-		w.Pause = 40 * time.Millisecond
-		n.Observer, n.load = w, w
+		n.start(w)
 		plan := n.plan(*minutesFlag > 0)
-		w.Run(clients, n.targets, (*workload.Client).Mixed)
-		n.leases = workload.NewLeases(w)
-		w.Run(2, n.targets, n.leases.Step)
-		w.Run(1, n.targets, n.leases.Read)
-		n.queue = workload.NewQueue(w)
-		w.Run(2, n.targets, n.queue.Step)
-		n.stream = workload.NewStream(w)
-		w.Run(2, n.targets, n.stream.Step)
-		n.pipelines = workload.NewPipelines(w)
-		w.Run(1, n.targets, n.pipelines.Step)
-		n.ttlLocks = workload.NewTTLLocks(w)
-		w.Go(w.NewClient(n.targets()...), 100*time.Millisecond, n.ttlLocks.Step)
 		n.round(t, plan, round, seed)
 		if t.Failed() {
 			return
@@ -74,6 +61,24 @@ type rounds struct {
 	ttlLocks  *workload.TTLLocks  // may be nil
 	minimums  workload.Counts
 	lockWait  time.Duration // see workload.Conn
+}
+
+// start starts the clients of all workloads.
+func (n *rounds) start(w *workload.Workload) {
+	w.Pause = 40 * time.Millisecond
+	n.Observer, n.load = w, w
+	w.Run(clients, n.targets, (*workload.Client).Mixed)
+	n.leases = workload.NewLeases(w)
+	w.Run(2, n.targets, n.leases.Step)
+	w.Run(1, n.targets, n.leases.Read)
+	n.queue = workload.NewQueue(w)
+	w.Run(2, n.targets, n.queue.Step)
+	n.stream = workload.NewStream(w)
+	w.Run(2, n.targets, n.stream.Step)
+	n.pipelines = workload.NewPipelines(w)
+	w.Run(1, n.targets, n.pipelines.Step)
+	n.ttlLocks = workload.NewTTLLocks(w)
+	w.Go(w.NewClient(n.targets()...), 100*time.Millisecond, n.ttlLocks.Step)
 }
 
 // plan returns a round's faults: the basic ones, and either two or all of the others.

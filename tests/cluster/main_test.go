@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"math/rand/v2"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"kahuna/tests/framework"
+	"kahuna/tests/framework/inject"
 	"kahuna/tests/framework/netns"
 )
 
@@ -17,7 +19,10 @@ var (
 	seedFlag      = flag.Uint64("seed", 0, "random seed (default: a random one)")
 	minutesFlag   = flag.Float64("minutes", 0, "how long to inject faults (default: one short round)")
 	nodesFlag     = flag.Int("nodes", 3, "number of nodes, 3 to 5")
-	failoversFlag = flag.Int("failovers", 0, "number of failovers that TestFailover measures; 0 skips it")
+	holdFlag      = flag.Duration("hold", 0, "how long TestImpairments holds each fault; 0 skips it")
+	boundsFlag    = flag.Bool("bounds", true, "let TestImpairments check the bounds on time and rate, which need an idle machine")
+	recoveryFlag  = flag.Int("recovery", 0, "how often TestRecovery measures each fault; 0 skips it")
+	programFlag   = flag.String("program", "", "test this `binary` instead of the current tree")
 	hotLockFlag   = flag.Int("hot-lock", 0, "how often TestHotLock injects each fault; 0 skips it")
 	idleFlag      = flag.Bool("idle", false, "run TestIdle")
 	partitionFlag = flag.Int("partitions", 64, "number of partitions in TestIdle")
@@ -64,9 +69,9 @@ func launchWith(t *testing.T, o framework.ClusterConfig) *framework.Cluster {
 	if err := depend(); err != nil {
 		t.Fatal(err)
 	}
-	o.Program = program
+	o.Program = cmp.Or(o.Program, *programFlag, program)
 	f, err := framework.NewCluster(o)
-	if errors.Is(err, netns.ErrNone) && !framework.Required() || errors.Is(err, framework.ErrNoLoop) {
+	if (errors.Is(err, netns.ErrNone) || errors.Is(err, inject.ErrUnsupported)) && !framework.Required() || errors.Is(err, framework.ErrNoLoop) {
 		t.Skip(err)
 	}
 	if err != nil {

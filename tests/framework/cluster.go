@@ -42,8 +42,22 @@ type ClusterConfig struct {
 	Traps bool
 	// DistanceMilli, if it is positive, delays the packets between nodes; see netns.Net.SetDistance.
 	DistanceMilli int
+	// Impairable lets a test delay a node's syncs and block its log.
+	Impairable bool
+	// Zones holds the zone of each node, if the nodes have zones.
+	Zones []string
+	// Foreign, if not nil, runs another server than Kahuna, for a comparison.
+	Foreign *Foreign
 	// Stopping, if not nil, aborts all waits when it is closed.
 	Stopping <-chan struct{}
+}
+
+// Foreign describes the cluster of another server.
+type Foreign struct {
+	// Args returns the arguments of node i.
+	Args func(c *Cluster, i int) []string
+	// Ready returns nil once the cluster serves.
+	Ready func(c *Cluster) error
 }
 
 // ErrStopping is returned by a wait that ClusterConfig.Stopping aborted.
@@ -74,7 +88,11 @@ func NewCluster(o ClusterConfig) (*Cluster, error) {
 	if err := c.make(); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	if err := c.Await(PlaceMax, c.Placed); err != nil {
+	ready := c.Placed
+	if o.Foreign != nil {
+		ready = func() error { return o.Foreign.Ready(c) }
+	}
+	if err := c.Await(PlaceMax, ready); err != nil {
 		return nil, errors.Join(fmt.Errorf("%w\n%s", err, c.Logs()), c.Close())
 	}
 	return c, nil
@@ -107,6 +125,12 @@ func (c *Cluster) make() (err error) {
 		if err := c.Start(i); err != nil {
 			return err
 		}
+		// The order of joining decides where the first replicas lie.
+		if c.cfg.Zones != nil {
+			if err := c.Await(PlaceMax, c.Placed); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }
@@ -137,6 +161,9 @@ func (c *Cluster) Close() error {
 	c.Net.Close()
 	var errs []error
 	for _, n := range c.nodes {
+		if n.log != nil {
+			n.log.close()
+		}
 		if n.disk != nil {
 			errs = append(errs, n.disk.Close())
 		}
@@ -176,6 +203,16 @@ func (c *Cluster) Addr(i, port int) string { return fmt.Sprintf("%s:%d", c.Net.I
 
 // Name returns the name of node i.
 func Name(i int) string { return fmt.Sprint("n", i) }
+
+// Zone returns the nodes in the zone of node i, including i.
+func (c *Cluster) Zone(i int) (all []int) {
+	for k, zone := range c.cfg.Zones {
+		if zone == c.cfg.Zones[i] {
+			all = append(all, k)
+		}
+	}
+	return all
+}
 
 // Size returns the number of node slots, including spares.
 func (c *Cluster) Size() int { return len(c.nodes) }

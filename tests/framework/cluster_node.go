@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -19,6 +20,9 @@ type node struct {
 	program string
 	member  bool
 	boots   int
+
+	syncDelay atomic.Int64 // in nanoseconds
+	log       *logPipe     // nil unless the cluster is impairable
 
 	proc    *Process // nil if the node is not running
 	paused  bool     // paused by SIGSTOP
@@ -36,17 +40,8 @@ func (c *Cluster) Start(i int) error {
 	if n.proc != nil {
 		return nil
 	}
-	args := ServerArgs(c.DataDir(i), c.Addr(i, ClientPort), c.Addr(i, ClusterPort), c.Addr(i, PeerPort), c.Addr(i, AdminPort))
-	args = append(args, "--node-name", Name(i), "--protected-mode=false", "--cluster-secret-file", c.secret())
-	if others := c.Others(i); len(others) > 0 {
-		var peers []string
-		for _, o := range others {
-			peers = append(peers, c.Addr(o, PeerPort))
-		}
-		args = append(args, "--join", strings.Join(peers, ","))
-	}
 	// ip netns exec provides the mount namespace that withBootID needs.
-	argv, err := withBootID(c.BootID(i), n.dir, slices.Concat([]string{n.program}, args, c.cfg.Args, c.cfg.ProgramArgs[n.program]))
+	argv, err := withBootID(c.BootID(i), n.dir, append([]string{n.program}, c.args(i)...))
 	if err != nil {
 		return err
 	}
@@ -57,11 +52,38 @@ func (c *Cluster) Start(i int) error {
 	if c.cfg.Traps {
 		cmd.Env = append(cmd.Environ(), trap.Variable+"="+c.Traps().Node(Name(i)))
 	}
-	if n.proc, err = StartProcess(cmd, c.LogFile(i)); err != nil {
+	logPath := c.LogFile(i)
+	if c.cfg.Impairable {
+		if err := n.makeImpairable(cmd, logPath); err != nil {
+			return err
+		}
+		logPath = ""
+	}
+	if n.proc, err = StartProcess(cmd, logPath); err != nil {
 		return err
 	}
 	n.paused, n.member = false, true
 	return nil
+}
+
+// args returns the arguments of node i's program.
+func (c *Cluster) args(i int) []string {
+	if c.cfg.Foreign != nil {
+		return c.cfg.Foreign.Args(c, i)
+	}
+	args := ServerArgs(c.DataDir(i), c.Addr(i, ClientPort), c.Addr(i, ClusterPort), c.Addr(i, PeerPort), c.Addr(i, AdminPort))
+	args = append(args, "--node-name", Name(i), "--protected-mode=false", "--cluster-secret-file", c.secret())
+	if others := c.Others(i); len(others) > 0 {
+		var peers []string
+		for _, o := range others {
+			peers = append(peers, c.Addr(o, PeerPort))
+		}
+		args = append(args, "--join", strings.Join(peers, ","))
+	}
+	if c.cfg.Zones != nil {
+		args = append(args, "--zone", c.cfg.Zones[i])
+	}
+	return slices.Concat(args, c.cfg.Args, c.cfg.ProgramArgs[c.nodes[i].program])
 }
 
 // BootID returns the boot id that node i sees, or "" for the kernel's.

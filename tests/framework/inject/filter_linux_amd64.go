@@ -3,6 +3,7 @@ package inject
 import (
 	"fmt"
 	"os"
+	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -12,6 +13,7 @@ import (
 const (
 	programVariable = "FAULT_INJECTION_PROGRAM"
 	socketVariable  = "FAULT_INJECTION_SOCKET"
+	syncsVariable   = "FAULT_INJECTION_SYNCS" // if it is set, the filter reports only syncs
 )
 
 // operand is the way in which a system call names its file.
@@ -97,7 +99,10 @@ func execFiltered(program string) error {
 // filter returns a BPF program that reports the system calls in calls and allows all others.
 func filter() []unix.SockFilter {
 	code := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // loads the call's number
-	for number := range calls {
+	for number, call := range calls {
+		if os.Getenv(syncsVariable) != "" && !strings.HasSuffix(call.name, "sync") {
+			continue
+		}
 		code = append(code,
 			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(number), Jf: 1},
 			unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_USER_NOTIF})

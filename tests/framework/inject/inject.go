@@ -1,4 +1,4 @@
-// Package inject makes chosen system calls of a child process fail.
+// Package inject makes chosen system calls of a child process fail, or its syncs slow.
 //
 // The child is the test binary itself, which installs a seccomp filter and then executes the program
 // under test. The kernel reports each file system call of that program to the parent, which lets it

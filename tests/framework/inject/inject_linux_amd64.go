@@ -7,6 +7,8 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -34,6 +36,18 @@ type response struct {
 // Prepare returns a command that runs the program once, and passes its calls to decide. The caller
 // must start the command.
 func Prepare(program string, decide Decider) (Command, error) {
+	return prepare(program, func(listener int) { serve(listener, decide) })
+}
+
+// DelaySyncs returns a command that runs the program once. Each sync of the program waits until it is as
+// old as delay, which may change meanwhile. The caller must start the command.
+func DelaySyncs(program string, delay func() time.Duration) (Command, error) {
+	cmd, err := prepare(program, func(listener int) { serveSyncs(listener, delay) })
+	cmd.Env = append(cmd.Env, syncsVariable+"=1")
+	return cmd, err
+}
+
+func prepare(program string, serve func(listener int)) (Command, error) {
 	actions, _ := os.ReadFile("/proc/sys/kernel/seccomp/actions_avail")
 	if !bytes.Contains(actions, []byte("user_notif")) {
 		return Command{}, ErrUnsupported
@@ -50,7 +64,7 @@ func Prepare(program string, decide Decider) (Command, error) {
 	go func() {
 		// Without a listener the child's calls fail, so its own exit reports the error.
 		if listener, err := receiveListener(socket); err == nil {
-			serve(listener, decide)
+			serve(listener)
 		}
 	}()
 	return Command{Binary: self, Env: []string{programVariable + "=" + program, socketVariable + "=" + name}}, nil
@@ -102,6 +116,27 @@ func serve(listener int, decide Decider) {
 		if ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&r)) != 0 {
 			undelivered[call] = errno
 		}
+	}
+}
+
+// serveSyncs delays the syncs independently of each other, until the child has exited.
+func serveSyncs(listener int, delay func() time.Duration) {
+	const step = 5 * time.Millisecond
+	defer unix.Close(listener)
+	var delayed sync.WaitGroup
+	defer delayed.Wait()
+	for await(listener) {
+		var n notification
+		if ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&n)) != 0 {
+			continue
+		}
+		delayed.Go(func() {
+			for began := time.Now(); time.Since(began) < delay(); {
+				time.Sleep(step)
+			}
+			// The response fails if the child has exited, or repeats the call after a signal.
+			ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&response{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}))
+		})
 	}
 }
 

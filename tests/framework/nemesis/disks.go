@@ -15,7 +15,12 @@ const Reserve = 64 << 20
 
 // Disks are the faults that need a framework.Disk for each node.
 var Disks = []Fault{
-	{Name: "slow disk", Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "slow syncs", Unsupported: lacksImpairments, Begin: func(n *Nemesis) ([]int, bool, error) {
+		l := n.leader()
+		n.DelaySyncs(l, time.Duration(200+n.Rng.IntN(2300))*time.Millisecond)
+		return []int{l}, false, nil
+	}},
+	{Name: "stalling disk", Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		for range 8 {
 			if err := n.FreezeDisk(l); err != nil {
@@ -56,6 +61,13 @@ var Disks = []Fault{
 func lacksDisks(n *Nemesis) string {
 	if !n.HasDisks() {
 		return "the nodes have no disks of their own"
+	}
+	return ""
+}
+
+func lacksImpairments(n *Nemesis) string {
+	if !n.IsImpairable() {
+		return "the nodes' syncs cannot be delayed"
 	}
 	return ""
 }

@@ -14,7 +14,7 @@ import (
 var Basic = []Fault{
 	{Name: "isolate a leader", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
-		return []int{l}, false, n.Net.Cut(between([]int{l}, n.Others(l)), 0)
+		return []int{l}, false, n.Cut(Between([]int{l}, n.Others(l)))
 	}},
 	{Name: "pause a leader", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
@@ -33,18 +33,15 @@ var More = []Fault{
 	{Name: "partition into halves", Begin: func(n *Nemesis) ([]int, bool, error) {
 		nodes := n.shuffled()
 		few, many := nodes[:(len(nodes)-1)/2], nodes[(len(nodes)-1)/2:]
-		return few, false, n.Net.Cut(between(few, many), 0)
+		return few, false, n.Cut(Between(few, many))
 	}},
-	{Name: "majorities ring partition", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Cut(ring(n.shuffled()), 0) }},
-	{Name: "bridge partition", Begin: func(n *Nemesis) ([]int, bool, error) {
-		nodes := n.shuffled()
-		half := (len(nodes) - 1) / 2
-		return nil, true, n.Net.Cut(between(nodes[:half], nodes[half+1:]), 0)
-	}},
+	{Name: "majorities ring partition", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, false, n.Cut(Ring(n.shuffled())) }},
+	{Name: "bridge partition", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, false, n.Cut(Bridge(n.shuffled())) }},
+	{Name: "star partition", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, false, n.Cut(Star(n.shuffled())) }},
 	{Name: "one-way partition", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		others := n.Others(l)
-		return nil, true, n.Net.Cut([]netns.Link{{From: l, To: others[n.Rng.IntN(len(others))]}}, 0)
+		return nil, false, n.Cut([]netns.Link{{From: l, To: others[n.Rng.IntN(len(others))]}})
 	}},
 	{Name: "drop a leader's inbound packets", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
@@ -52,31 +49,37 @@ var More = []Fault{
 		for _, o := range n.Others(l) {
 			links = append(links, netns.Link{From: o, To: l})
 		}
-		return []int{l}, false, n.Net.Cut(links, 0)
+		return []int{l}, false, n.Cut(links)
 	}},
 	{Name: "flapping link", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		for range 3 {
-			if err := n.Net.Cut(between([]int{l}, n.Others(l)), 0); err != nil {
+			if err := n.Cut(Between([]int{l}, n.Others(l))); err != nil {
 				return nil, true, err
 			}
 			n.Pause(300, 1500)
-			if err := n.Net.Heal(); err != nil {
+			if err := n.Cut(nil); err != nil {
 				return nil, true, err
 			}
 			n.Pause(100, 600)
 		}
 		return []int{l}, false, nil
 	}},
-	{Name: "packet loss", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Cut(nil, 10+n.Rng.IntN(20)) }},
-	{Name: "low bandwidth", Unsupported: lacksQueues, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Throttle(n.leader(), 256) }},
-	{Name: "slow link", Unsupported: lacksSlow, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Slow(n.leader(), 100) }},
+	{Name: "packet loss", Begin: func(n *Nemesis) ([]int, bool, error) {
+		// Every link is impaired, and TCP's retransmission timer can stall any of them for many seconds.
+		return nil, true, n.Net.Cut(n.cut, 10+n.Rng.IntN(20))
+	}},
+	{Name: "low bandwidth", Unsupported: lacksQueues, Begin: func(n *Nemesis) ([]int, bool, error) {
+		l := n.leader()
+		return []int{l}, false, n.Net.Throttle(l, 256)
+	}},
+	{Name: "slow link", Unsupported: lacksSlow, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, false, n.Net.Slow(n.leader(), 100) }},
 	{Name: "slow network", Unsupported: lacksSlow, Begin: func(n *Nemesis) ([]int, bool, error) {
 		var errs []error
 		for _, i := range n.Members() {
 			errs = append(errs, n.Net.Slow(i, 1+n.Rng.IntN(60)))
 		}
-		return nil, true, errors.Join(errs...)
+		return nil, false, errors.Join(errs...)
 	}},
 	{Name: "kill a node", Begin: func(n *Nemesis) ([]int, bool, error) { i := n.any(); n.Kill(i); return []int{i}, false, nil }},
 	{Name: "kill a majority", Begin: func(n *Nemesis) ([]int, bool, error) { n.Kill(n.some(n.majority())...); return nil, true, nil }},
@@ -118,7 +121,7 @@ var More = []Fault{
 	}},
 	{Name: "isolate a leader and kill a follower", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
-		err := n.Net.Cut(between([]int{l}, n.Others(l)), 0)
+		err := n.Cut(Between([]int{l}, n.Others(l)))
 		n.Pause(300, 700)
 		n.Kill(n.Others(l)[0])
 		return nil, true, err
@@ -130,20 +133,6 @@ func (n *Nemesis) suspend(nodes []int) (err error) {
 		err = errors.Join(err, n.Signal(i, syscall.SIGSTOP))
 	}
 	return err
-}
-
-// ring returns the links to cut so that each node reaches only enough neighbours for a majority.
-func ring(nodes []int) (links []netns.Link) {
-	size := len(nodes)
-	reach := max(1, size/4)
-	for a := range size {
-		for b := range a {
-			if apart := min(a-b, size-a+b); apart > reach || size == 3 && a-b == 2 {
-				links = append(links, between([]int{nodes[a]}, []int{nodes[b]})...)
-			}
-		}
-	}
-	return links
 }
 
 // lacksQueues and lacksSlow probe the kernel for traffic shaping and TUN devices.

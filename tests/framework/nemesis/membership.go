@@ -305,14 +305,14 @@ func (n *Nemesis) shortFault(but int) (err error) {
 			err = n.Signal(i, syscall.SIGCONT)
 		}
 	case 3:
-		if err = n.Net.Cut(between([]int{i}, n.Others(i)), 0); err == nil {
+		if err = n.Cut(Between([]int{i}, n.Others(i))); err == nil {
 			n.Pause(500, 4000)
-			err = n.Net.Heal()
+			err = n.Cut(nil)
 		}
 	default:
-		if err = n.Net.Cut(between([]int{i}, []int{but}), 0); err == nil {
+		if err = n.Cut(Between([]int{i}, []int{but})); err == nil {
 			n.Pause(500, 4000)
-			err = n.Net.Heal()
+			err = n.Cut(nil)
 		}
 	}
 	n.Leaders()

@@ -38,6 +38,8 @@ type Nemesis struct {
 	Longest Wait
 	// TimeMayJump is set if the last Inject made clocks wrong that the right ones could not outvote.
 	TimeMayJump bool
+
+	cut []netns.Link // the links that drop all packets
 }
 
 // Wait is a period in which a node that should have been available served no client.
@@ -49,10 +51,10 @@ type Wait struct {
 // Fault is a failure that can be injected.
 type Fault struct {
 	Name string
-	// Lacks, if not nil, returns why the fault cannot be injected here, or "" if it can.
+	// Unsupported, if not nil, returns why the fault cannot be injected here, or "" if it can.
 	Unsupported func(n *Nemesis) string
 	// Begin injects the fault and returns the nodes that may be unavailable while it lasts. If hard
-	// is true, the whole cluster may be unavailable.
+	// is true, no majority is left, and the whole cluster may be unavailable.
 	Begin func(n *Nemesis) (affected []int, hard bool, err error)
 	// Exclusive prevents the fault from being combined with others.
 	Exclusive bool
@@ -127,7 +129,7 @@ func (n *Nemesis) hold() {
 }
 
 // available returns the nodes that must stay available: the unaffected ones, provided that they
-// hold a majority of every partition.
+// hold a majority of every partition, and that any two of them are connected directly or through a third.
 func (n *Nemesis) available(affected map[int]bool, hard bool) []int {
 	if hard || len(affected) > (min(n.Replication, len(n.Members()))-1)/2 {
 		return nil
@@ -136,7 +138,15 @@ func (n *Nemesis) available(affected map[int]bool, hard bool) []int {
 	for i := range affected {
 		gone = append(gone, i)
 	}
-	return n.Others(gone...)
+	left := n.Others(gone...)
+	if !withinTwoHops(left, n.cut) {
+		return nil
+	}
+	// Until an upgrade is finalized, a node may run release 1.3.0, which does not relay.
+	if !isComplete(left, n.cut) && !n.isFinalized() {
+		return nil
+	}
+	return left
 }
 
 // Heal undoes all faults and starts the members that are not running.
@@ -144,12 +154,14 @@ func (n *Nemesis) Heal() error {
 	var errs []error
 	for i := range n.Size() {
 		n.Net.Unshape(i)
+		n.DelaySyncs(i, 0)
+		n.UnblockLog(i)
 		errs = append(errs, n.RepairDisk(i), n.ThawDisk(i), n.UnfillDisk(i), n.SetClock(i, 0, 0))
 		if n.Paused(i) {
 			errs = append(errs, n.Signal(i, syscall.SIGCONT))
 		}
 	}
-	errs = append(errs, n.Net.Heal())
+	errs = append(errs, n.Cut(nil))
 	for _, i := range n.Members() {
 		errs = append(errs, n.revive(i))
 	}
@@ -223,12 +235,3 @@ func (n *Nemesis) shuffled() []int {
 }
 
 func (n *Nemesis) majority() int { return len(n.Members())/2 + 1 }
-
-func between(a, b []int) (links []netns.Link) {
-	for _, i := range a {
-		for _, k := range b {
-			links = append(links, netns.Link{From: i, To: k}, netns.Link{From: k, To: i})
-		}
-	}
-	return links
-}

@@ -2,14 +2,17 @@ package nemesis
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
+
+	"kahuna/tests/framework/netns"
 )
 
 // In a ring partition each node reaches a majority, including itself, but not every node.
 func TestRing(t *testing.T) {
 	for size := 3; size <= 5; size++ {
 		cut, some := map[int]int{}, 0
-		for _, w := range ring(rand.New(rand.NewPCG(1, 1)).Perm(size)) {
+		for _, w := range Ring(rand.New(rand.NewPCG(1, 1)).Perm(size)) {
 			cut[w.From]++
 		}
 		for i := range size {
@@ -20,6 +23,22 @@ func TestRing(t *testing.T) {
 		}
 		if some == 0 {
 			t.Errorf("%d nodes: nothing is cut", size)
+		}
+	}
+}
+
+// A partial partition excuses an outage only together with the loss of a node that connects the others.
+func TestWithinTwoHops(t *testing.T) {
+	all := []int{0, 1, 2, 3, 4}
+	for name, c := range map[string]struct {
+		cut  []netns.Link
+		lost int
+	}{"ring": {Ring(all), 0}, "bridge": {Bridge(all), 2}, "star": {Star(all), 0}} {
+		if !withinTwoHops(all, c.cut) || isComplete(all, c.cut) {
+			t.Errorf("%s: the nodes are not connected through relays", name)
+		}
+		if withinTwoHops(slices.Delete(slices.Clone(all), c.lost, c.lost+1), c.cut) {
+			t.Errorf("%s: the nodes are connected without node %d", name, c.lost)
 		}
 	}
 }

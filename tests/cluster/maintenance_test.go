@@ -1,0 +1,86 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"kahuna/internal/op"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/nemesis"
+)
+
+// previousCommit is the commit of the release from which a rolling upgrade must work.
+const previousCommit = "b44f5e9f"
+
+func maintenance() []impairment {
+	return []impairment{
+		{name: "unread logs and a failover", inject: func(t *trial) error {
+			meta, _ := t.leaders()
+			for _, i := range t.Others(meta) {
+				t.BlockLog(i)
+			}
+			t.excuse(meta)
+			t.Kill(meta)
+			return t.expectLeadersOn(t.Others(meta)...)
+		}},
+		{name: "a rolling upgrade with a rollback", previous: true, inject: upgradeWithRollback},
+	}
+}
+
+// buildPrevious builds the previous release in dir.
+func buildPrevious(dir string) (string, error) {
+	if err := exec.Command("git", "cat-file", "-e", previousCommit+"^{commit}").Run(); err != nil {
+		return "", fmt.Errorf("commit %s is not in this clone: %w", previousCommit, err)
+	}
+	sources := filepath.Join(dir, "sources")
+	if err := framework.Export(context.Background(), root, previousCommit, sources); err != nil {
+		return "", err
+	}
+	return framework.Build(sources, dir)
+}
+
+// upgradeWithRollback also breaks a link and slows a disk before the upgrade is finalized.
+func upgradeWithRollback(t *trial) error {
+	previous := t.Program(0)
+	install := func(program string, nodes ...int) func() error {
+		return func() error {
+			for _, i := range nodes {
+				t.SetProgram(i, program)
+				if err := errors.Join(t.Stop(i), t.Start(i), t.Await(nemesis.RecoverMax, t.Placed)); err != nil {
+					return err
+				}
+				t.watch(2 * time.Second)
+			}
+			return nil
+		}
+	}
+	for _, step := range []func() error{
+		install(program, 0), install(program, 1, 2),
+		func() error {
+			meta, other := t.leaders()
+			return t.Cut(nemesis.Between([]int{meta}, []int{other}))
+		},
+		t.Heal,
+		func() error {
+			meta, _ := t.leaders()
+			t.DelaySyncs(meta, time.Second)
+			return t.within(slowLeaderBound, "the leaders had moved", t.leadersOn(t.Others(meta)...))
+		},
+		t.Heal, install(previous, 1), install(program, 1),
+		func() error { return t.do("NODE", "FINALIZE") },
+	} {
+		if err := step(); err != nil {
+			return err
+		}
+		t.watch(*holdFlag / 6)
+	}
+	info, err := t.Info(0, "cluster")
+	if err == nil && info["cluster_version"] != op.Newest.String() {
+		err = fmt.Errorf("the cluster is at version %s, want %s", info["cluster_version"], op.Newest)
+	}
+	return err
+}
