@@ -12,7 +12,7 @@ import (
 )
 
 // errMissing means that a program is not installed. Its system is skipped without failing the run.
-var errMissing = errors.New("not found in PATH")
+var errMissing = errors.New("not installed")
 
 // find returns how to run a system. Kahuna and etcd are built unless a binary was named.
 func (b *bench) find(ctx context.Context, name string) (system.System, error) {
@@ -29,6 +29,12 @@ func (b *bench) find(ctx context.Context, name string) (system.System, error) {
 	case system.Etcd:
 		program, err := b.etcdProgram(ctx)
 		return system.NewEtcd(program), err
+	case system.ZooKeeper:
+		if _, err := os.Stat(system.ZooKeeperJar); err != nil {
+			return system.System{}, fmt.Errorf("%s: %w", system.ZooKeeperJar, errMissing)
+		}
+		java, err := inPath("java")
+		return system.NewZooKeeper(java), err
 	}
 	return system.System{}, fmt.Errorf("unknown system %q", name)
 }

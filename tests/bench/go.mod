@@ -7,6 +7,7 @@ require kahuna v0.0.0
 replace kahuna => ../..
 
 require (
+	github.com/go-zookeeper/zk v1.0.4
 	github.com/tidwall/redcon v1.6.2
 	go.etcd.io/etcd/client/v3 v3.7.3
 	go.uber.org/zap v1.27.1

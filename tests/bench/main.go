@@ -1,4 +1,4 @@
-// Command bench measures Kahuna beside etcd, an earlier build, and a Redis that syncs its log before
+// Command bench measures Kahuna beside etcd, ZooKeeper, an earlier build, and a Redis that syncs its log before
 // each reply. It starts clusters on this machine, runs the same workloads on every system in
 // interleaved rounds, and prints the medians as Markdown. See docs/benchmarks.md.
 //

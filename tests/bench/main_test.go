@@ -93,7 +93,7 @@ func TestARunFromStartToReport(t *testing.T) {
 	if code != exitOK {
 		t.Fatalf("exit code %d\n%s%s", code, &out, &progress)
 	}
-	for _, want := range []string{"| redis | fake redis v=1 |", "| etcd | skipped: etcd: not found in PATH, and it can't be built: ", "| SET c=1 | redis |",
+	for _, want := range []string{"| redis | fake redis v=1 |", "| etcd | skipped: etcd: not installed, and it can't be built: ", "| SET c=1 | redis |",
 		"| GET c=3 | redis |", "| 1 |  | `get` | 3 | "} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("missing %q in\n%s", want, &out)

@@ -63,9 +63,10 @@ type rawOptions struct {
 }
 
 var allSystems = []string{system.Kahuna, system.KahunaLeader, system.KahunaTwo, system.Redis, system.Etcd, system.EtcdLeader,
-	system.EtcdShared}
+	system.EtcdShared, system.ZooKeeper}
 
 const partsHelp = `comma-separated parts to run, or "all":
+recipes:   locks, sessions, fenced writes and watches on 3 nodes of Kahuna, ZooKeeper and etcd
 compare:   the systems side by side, at the sizes of --nodes
 partitions: 3 nodes with one partition and with six, also with transactions that contend across them
 scale:     CPU per SET, GET and lock at the sizes of --scale-nodes, with a partition and --clients clients per node
@@ -81,7 +82,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
 	fs.SetOutput(out)
 	fs.StringVar(&raw.parts, "parts", strings.Join(defaultParts, ","), partsHelp)
-	fs.StringVar(&raw.systems, "systems", "kahuna-leader,redis,etcd-leader", "comma-separated systems of the part compare: "+
+	fs.StringVar(&raw.systems, "systems", "kahuna-leader,redis,etcd-leader,zookeeper", "comma-separated systems of the part compare: "+
 		strings.Join(allSystems, ", ")+"; the other parts use the same programs")
 	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
 		strings.Join(workload.IDs(), " "))

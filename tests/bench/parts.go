@@ -29,9 +29,9 @@ type group struct {
 }
 
 var (
-	allParts = []string{report.Compare, report.Partitions, report.Scale, report.Delay, report.Keys, report.Sustained}
-	// defaultParts fit between the two passes of the part "sustained" on two cores.
-	defaultParts = []string{report.Compare, report.Partitions, report.Scale, report.Delay, report.Sustained}
+	allParts = []string{report.Recipes, report.Compare, report.Partitions, report.Scale, report.Delay, report.Keys, report.Sustained}
+	// defaultParts leave out the part that takes longest.
+	defaultParts = []string{report.Recipes, report.Compare, report.Partitions, report.Scale, report.Delay, report.Sustained}
 )
 
 // The workloads of the part "compare" unless --workloads selects others. One node is compared with
@@ -49,7 +49,7 @@ func (s stage) sustained() bool { return s.groups[0].part == report.Sustained }
 
 // stages returns the stages of the selected parts.
 func (o *options) stages() (stages []stage) {
-	for _, s := range slices.Concat(o.sustainedStages(), o.compareStages(), o.partitionsStages(), o.scaleStages(), o.delayStages(), o.keysStages()) {
+	for _, s := range slices.Concat(o.sustainedStages(), o.recipesStages(), o.compareStages(), o.partitionsStages(), o.scaleStages(), o.delayStages(), o.keysStages()) {
 		for i := range s.groups {
 			if g := &s.groups[i]; !slices.Contains(o.baselineParts, g.part) {
 				g.systems = slices.DeleteFunc(g.systems, func(name string) bool { return system.Program(name) == system.Baseline })
@@ -69,6 +69,17 @@ func (o *options) stages() (stages []stage) {
 		}
 	}
 	return stages
+}
+
+// recipesStages compares three nodes of each coordination server, and Kahuna also with six partitions.
+func (o *options) recipesStages() []stage {
+	workloads := slices.DeleteFunc(workload.Recipes(o.clients), func(w workload.Workload) bool {
+		return o.workloads != nil && !o.workloads.MatchString(w.ID)
+	})
+	return []stage{{rounds: 3, measure: 1500 * time.Millisecond, groups: []group{
+		{report.Recipes, smallSetup(3, 1), o.included(system.Kahuna, system.Baseline, system.ZooKeeper, system.Etcd), workloads},
+		{report.Recipes, smallSetup(3, 6), o.included(system.Kahuna, system.Baseline), workloads},
+	}}}
 }
 
 // compareStages compares the systems at each cluster size.
@@ -173,13 +184,13 @@ func (o *options) included(names ...string) []string {
 
 // systemsOf returns the systems to compare at a cluster size. Redis replication is not comparable
 // with consensus, and the clients of a single node are always at the leader. etcd runs as one node
-// only if that is the only size.
+// only if that is the only size. ZooKeeper runs only the recipes.
 func (o *options) systemsOf(nodes int) (names []string) {
 	for _, name := range o.systems {
 		if nodes == 1 && system.AtLeader(name) {
 			name = system.Servers(name)
 		}
-		if nodes == 1 && len(o.nodes) > 1 && system.Program(name) == system.Etcd {
+		if name == system.ZooKeeper || nodes == 1 && len(o.nodes) > 1 && system.Program(name) == system.Etcd {
 			continue
 		}
 		if (nodes == 1 || name != system.Redis) && !slices.Contains(names, name) {

@@ -40,6 +40,9 @@ func TestStages(t *testing.T) {
 		"--baseline old --parts scale --workloads set --seconds 1 --rounds 2": {
 			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [kahuna] set/150; 9 nodes, 9 partitions, 10,000 keys: [kahuna] set/450",
 			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [baseline] set/150; 9 nodes, 9 partitions, 10,000 keys: [baseline] set/450"},
+		"--parts recipes --workloads ^mutex$|watch-1": {
+			"3x1.5s; 3 nodes, 1 partition, 10,000 keys: [kahuna zookeeper etcd] mutex/50 watch-1/1" +
+				"; 3 nodes, 6 partitions, 10,000 keys: [kahuna] mutex/50 watch-1/1"},
 		"--parts partitions --workloads hot": {
 			"3x1.5s; 3 nodes, 1 partition, 10,000 keys: [kahuna] hot-multi/50 hot-script/50" +
 				"; 3 nodes, 6 partitions, 10,000 keys: [kahuna] hot-multi/50 hot-script/50"},
@@ -61,8 +64,8 @@ func TestStages(t *testing.T) {
 			t.Errorf("%s:\ngot  %q\nwant %q", flags, got, want)
 		}
 	}
-	if got := describeStages(t, "--baseline old --parts all"); len(got) != 9 {
-		t.Errorf("all parts have %d stages, want 9: %q", len(got), got)
+	if got := describeStages(t, "--baseline old --parts all"); len(got) != 10 {
+		t.Errorf("all parts have %d stages, want 10: %q", len(got), got)
 	}
 }
 

@@ -105,6 +105,10 @@ func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
 	}
 	t.found.Version = t.inst.System.Version(ctx)
 	t.found.ReadyMs = milliseconds(t.inst.Ready)
+	if t.group.part == report.Recipes {
+		t.driver, err = workload.NewRecipeDriver(t.found.Name, t.inst.Addrs)
+		return err
+	}
 	last := time.Now()
 	t.driver, err = workload.NewDriver(t.found.Name, workload.Cluster{
 		Addrs:  t.inst.Addrs,

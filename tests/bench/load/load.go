@@ -28,10 +28,14 @@ type Worker interface {
 type Tally struct {
 	right, wrong uint64
 	firstWrong   string
+	latencies    []time.Duration
 }
 
 // Right counts one operation with the right reply.
 func (t *Tally) Right() { t.right++ }
+
+// Took counts one right operation that has a latency of its own, rather than that of the call.
+func (t *Tally) Took(latency time.Duration) { t.latencies = append(t.latencies, latency) }
 
 // Wrong counts one operation with an error or a wrong reply; the text of the first is kept.
 func (t *Tally) Wrong(format string, args ...any) {
@@ -172,7 +176,10 @@ func (p *part) run(w Worker, s *schedule, pace pace) {
 			return
 		}
 		if s.phase.Load() == measuring {
-			p.result.Right += t.right
+			for _, latency := range t.latencies {
+				p.latency.Record(latency, 1)
+			}
+			p.result.Right += t.right + uint64(len(t.latencies))
 			p.result.Wrong += t.wrong
 			p.latency.Record(now.Sub(before), t.right)
 			s.count(p.result.Series, now, t.right)

@@ -10,6 +10,7 @@ import (
 
 // The parts of a run, as named in --parts.
 const (
+	Recipes    = "recipes"
 	Compare    = "compare"
 	Partitions = "partitions"
 	Scale      = "scale"

@@ -16,7 +16,7 @@ var programs = []string{system.Kahuna, system.Redis, system.Etcd}
 
 // ProgramTitle returns the name of a system's program for tables and plots.
 func ProgramTitle(name string) string {
-	return map[string]string{system.Kahuna: "Kahuna", system.Redis: "Redis", system.Etcd: "etcd"}[system.Program(name)]
+	return map[string]string{system.Kahuna: "Kahuna", system.Redis: "Redis", system.Etcd: "etcd", system.ZooKeeper: "ZooKeeper"}[system.Program(name)]
 }
 
 // Row holds the cells of one workload whose systems have their clients set up the same way.
@@ -96,6 +96,9 @@ func (r Row) partitions() string {
 func (r *Run) writeSummary(b *strings.Builder) {
 	b.WriteString("Each system's column has operations per second and, in brackets, the CPU time of all its servers per\n" +
 		"operation in microseconds. The disk bytes and latencies are Kahuna's.\n\n")
+	if reports := r.Part(Recipes); len(reports) > 0 {
+		writeRecipes(b, reports)
+	}
 	for _, part := range partTitles {
 		reports := r.Part(part[0])
 		if rows := Rows(reports...); len(rows) > 0 {

@@ -83,6 +83,11 @@ func (i *Instance) startNodes(ctx context.Context, nodes [][]string) error {
 		if err := os.MkdirAll(data, 0o700); err != nil {
 			return err
 		}
+		if configure := i.System.configure; configure != nil {
+			if err := configure(data, nodes, n); err != nil {
+				return err
+			}
+		}
 		p, err := framework.StartProcess(exec.Command(i.System.Program, i.System.args(i.System, data, nodes, n)...), i.logPath(n))
 		if err != nil {
 			return err

@@ -8,6 +8,8 @@ const (
 	Kahuna = "kahuna"
 	Redis  = "redis"
 	Etcd   = "etcd"
+	// ZooKeeper runs only the recipes.
+	ZooKeeper = "zookeeper"
 	// Baseline is the Kahuna binary given by --baseline.
 	Baseline = "baseline"
 	// KahunaTwo and BaselineTwo are separate clusters with two partitions, for transactions that
@@ -29,7 +31,7 @@ const (
 	twoSuffix    = "-two"
 )
 
-// Program returns the program that a system runs: Kahuna, Baseline, Redis or Etcd.
+// Program returns the program that a system runs: Kahuna, Baseline, Redis, Etcd or ZooKeeper.
 func Program(name string) string {
 	program, _, _ := strings.Cut(name, "-")
 	return program

@@ -31,7 +31,9 @@ type System struct {
 	metrics int  // index of the port that serves /metrics over HTTP, or -1
 	version []string
 	args    func(s System, dir string, nodes [][]string, n int) []string // of node n; nodes are the addresses of each
-	probe   func(ctx context.Context, addr string) error
+	// configure, if not nil, writes the files that node n needs into its directory.
+	configure func(dir string, nodes [][]string, n int) error
+	probe     func(ctx context.Context, addr string) error
 }
 
 // proxyHost is the loopback address of the proxies that add System.RoundTrip. Each listens on the

@@ -4,6 +4,7 @@ package workload
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -34,6 +35,7 @@ const (
 	HotScript               // a script that increments two shared counters
 	Invoice                 // a script that writes a new key, a shared sequence and a shared stream
 	SortedSet               // give a member of a large shared sorted set a new score
+	Recipe                  // the recipe with the workload's ID
 )
 
 // Keys is how many keys Set and Get use by default; ValueBytes is the size of every value but where a
@@ -88,7 +90,7 @@ const (
 	IDSortedSet    = "zadd"
 )
 
-// All returns all workloads. clients is the number of connections unless a workload fixes it.
+// All returns all workloads but the recipes. clients is the number of connections unless a workload fixes it.
 func All(clients int) []Workload {
 	return []Workload{
 		{ID: IDSet, Kind: Set, Clients: clients, Pipeline: 1},
@@ -129,7 +131,7 @@ func All(clients int) []Workload {
 
 // IDs returns the IDs of all workloads.
 func IDs() (ids []string) {
-	for _, w := range All(1) {
+	for _, w := range slices.Concat(All(1), Recipes(1)) {
 		ids = append(ids, w.ID)
 	}
 	return ids
@@ -146,6 +148,9 @@ var titles = map[Kind]string{
 
 // Title names the workload in a table.
 func (w Workload) Title() string {
+	if w.Kind == Recipe {
+		return w.recipe().Title
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s c=%d", titles[w.Kind], w.Clients)
 	if w.Pipeline > 1 {

@@ -1,0 +1,123 @@
+package recipe
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"kahuna/tests/framework/wire"
+)
+
+const (
+	// sessionTTL exceeds the length of a round, so that no system's renewals are measured.
+	sessionTTL = time.Minute
+	// callTimeout bounds a call that nothing else ends.
+	callTimeout = 2 * sessionTTL
+)
+
+var sessionMilli = fmt.Sprint(sessionTTL.Milliseconds())
+
+// kahuna is a connection and a lease.
+type kahuna struct {
+	conn         *wire.Conn
+	owner, lease string
+}
+
+// Kahuna returns a Connect that spreads the clients over the given nodes.
+func Kahuna(addrs []string) Connect {
+	return func(n int, near string) (Session, error) {
+		conn, err := wire.Dial(addrs[n%len(addrs)], callTimeout)
+		if err != nil {
+			return nil, err
+		}
+		s := &kahuna{conn: conn, owner: fmt.Sprint("client.", n)}
+		if near == "" {
+			return s, nil
+		}
+		lease, err := s.do("LEASE", "GRANT", sessionMilli)
+		if err != nil {
+			conn.Close()
+			return nil, err
+		}
+		s.lease = strconv.FormatInt(lease.Int, 10)
+		return s, nil
+	}
+}
+
+// do returns an error for an error reply, and for nil or 0, which no command of a recipe may return.
+func (s *kahuna) do(args ...string) (*wire.Reply, error) {
+	r, err := s.conn.Do(args...)
+	if err == nil && (r.Err() != "" || r.Nil() || r.Kind == ':' && r.Int == 0) {
+		err = fmt.Errorf("%q returned %s", args, r)
+	}
+	return r, err
+}
+
+func (s *kahuna) run(args ...string) error {
+	_, err := s.do(args...)
+	return err
+}
+
+func (s *kahuna) Lock(name string, onSession bool) (Hold, error) {
+	args := []string{"LOCK", name, s.owner, sessionMilli, "WAIT", sessionMilli}
+	if onSession {
+		args = []string{"LOCK", name, s.owner, "0", "WAIT", sessionMilli, "LEASE", s.lease}
+	}
+	token, err := s.do(args...)
+	if err != nil {
+		return nil, err
+	}
+	return kahunaHold{s, name, strconv.FormatInt(token.Int, 10)}, nil
+}
+
+type kahunaHold struct {
+	s           *kahuna
+	name, token string
+}
+
+func (h kahunaHold) Put(key, value string) error {
+	return h.s.run("KSET", key, value, "IFHELD", h.name, h.token)
+}
+
+func (h kahunaHold) Unlock() error { return h.s.run("UNLOCK", h.name, h.s.owner, "TOKEN", h.token) }
+
+func (s *kahuna) Get(key string) (string, int64, error) {
+	r, err := s.do("KGET", key, "META")
+	if err != nil {
+		return "", 0, err
+	}
+	return r.Field("value").Text, r.Field("revision").Int, nil
+}
+
+func (s *kahuna) Create(key, value string) error { return s.Put(key, value) }
+func (s *kahuna) Put(key, value string) error    { return s.run("KSET", key, value) }
+func (s *kahuna) Delete(key string) error        { return s.run("KDEL", key) }
+func (s *kahuna) Close() error                   { return s.conn.Close() }
+
+func (s *kahuna) CompareAndSet(key, value string, version int64) error {
+	return s.run("KSET", key, value, "IFREV", strconv.FormatInt(version, 10))
+}
+
+func (s *kahuna) PutEphemeral(key, value string) error {
+	return s.run("KSET", key, value, "LEASE", s.lease)
+}
+
+func (s *kahuna) Watch(key string) (func() (string, error), error) {
+	now, err := s.do("TIMESTAMP")
+	if err != nil {
+		return nil, err
+	}
+	since := now.Int
+	return func() (string, error) {
+		for {
+			page, err := s.do("KCHANGES", key, "SINCE", strconv.FormatInt(since, 10), "BLOCK", sessionMilli, "EXACT")
+			if err != nil {
+				return "", err
+			}
+			since = page.Parts[0].Int
+			if changes := page.Parts[1].Parts; len(changes) > 0 {
+				return changes[len(changes)-1].Parts[3].Text, nil
+			}
+		}
+	}, nil
+}

@@ -1,0 +1,154 @@
+// Package recipe has the workloads that coordination servers are chosen for: contended locks, sessions,
+// fenced writes and watches. Each recipe is written once, on a Session that each system implements in its
+// own idiom.
+package recipe
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+
+	"kahuna/tests/bench/load"
+)
+
+// Session is one client's connection and session. Only Close is safe for concurrent use.
+type Session interface {
+	// Lock waits for a lock. With onSession the hold lasts as long as the session. Otherwise a system
+	// may give it a time limit of its own.
+	Lock(name string, onSession bool) (Hold, error)
+	// Get returns a key's value and version. The read is linearizable. The key must exist.
+	Get(key string) (value string, version int64, err error)
+	// Create writes a key, which may exist.
+	Create(key, value string) error
+	// Put writes a key that exists.
+	Put(key, value string) error
+	// CompareAndSet writes a key, and fails unless the key has the version.
+	CompareAndSet(key, value string, version int64) error
+	// PutEphemeral creates a key that ends with the session.
+	PutEphemeral(key, value string) error
+	// Delete deletes a key, and fails if there is none.
+	Delete(key string) error
+	// Watch begins to watch a key that exists. Each call of next waits for a later value.
+	Watch(key string) (next func() (string, error), err error)
+	// Close ends the session, and makes a waiting call return.
+	Close() error
+}
+
+// Hold is a lock that a session holds.
+type Hold interface {
+	// Put writes a key that exists, and fails if the lock is no longer held.
+	Put(key, value string) error
+	Unlock() error
+}
+
+// errRefused means that a condition failed that no other client can have made false.
+var errRefused = errors.New("the condition of a write failed")
+
+// Connect opens the session of client n. The session's own names begin with near.
+type Connect func(n int, near string) (Session, error)
+
+// Recipe is one workload.
+type Recipe struct {
+	ID, Title string
+	// Watch reports that the recipe has a single worker, and that its latencies are those of the watchers.
+	Watch bool
+	// Worker returns the worker of client n.
+	Worker func(connect Connect, n int) (load.Worker, error)
+}
+
+// All lists the recipes.
+var All = []Recipe{
+	locking("mutex", "One lock for all clients", true, func(c *client) error {
+		return c.locked(false, func(Hold) error { return nil })
+	}),
+	locking("mutex-counter", "The same around a read and a fenced write", true, func(c *client) error {
+		return c.locked(false, func(h Hold) error {
+			next, _, err := c.readCounter()
+			if err != nil {
+				return err
+			}
+			return h.Put(c.key, next)
+		})
+	}),
+	locking("fenced", "A lock for each client, and a fenced write", false, func(c *client) error {
+		return c.locked(false, func(h Hold) error { return h.Put(c.key, "0") })
+	}),
+	locking("session-lock", "A lock for each client on its session", false, func(c *client) error {
+		return c.locked(true, func(Hold) error { return nil })
+	}),
+	locking("ephemeral", "A key on the session, and its deletion", false, func(c *client) error {
+		if err := c.PutEphemeral(c.key+".alive", "0"); err != nil {
+			return err
+		}
+		return c.Delete(c.key + ".alive")
+	}),
+	locking("read-cas", "A read, and a compare-and-set", false, func(c *client) error {
+		next, version, err := c.readCounter()
+		if err != nil {
+			return err
+		}
+		return c.CompareAndSet(c.key, next, version)
+	}),
+	watching("watch-1", "One watcher, 200 writes a second", 1, 1, 200),
+	watching("watch-200", "200 watchers of one key, 20 writes a second", 1, 200, 20),
+	watching("watch-500", "500 watchers of a key each, 200 writes a second", 500, 1, 200),
+}
+
+// client is a worker that repeats one operation on a lock and a key.
+type client struct {
+	Session
+	lock, key string
+	written   int // the counter's value after this client's last increment
+	operation func(*client) error
+}
+
+// locking returns a recipe whose clients have one lock and one key, either each or together. Both have
+// the same hash tag, as the guide recommends for names that are used together.
+func locking(id, title string, shared bool, operation func(*client) error) Recipe {
+	return Recipe{ID: id, Title: title, Worker: func(connect Connect, n int) (load.Worker, error) {
+		tag := fmt.Sprintf("{%s.%d}", id, n)
+		if shared {
+			tag = "{" + id + "}"
+		}
+		s, err := connect(n, tag)
+		if err != nil {
+			return nil, err
+		}
+		c := &client{Session: s, lock: tag + ".lock", key: tag + ".key", operation: operation}
+		if err := s.Create(c.key, "0"); err != nil {
+			return nil, errors.Join(err, s.Close())
+		}
+		return c, nil
+	}}
+}
+
+// Do fails the run at the first error, because a client that may still hold the lock would stop the others.
+func (c *client) Do(t *load.Tally) error {
+	if err := c.operation(c); err != nil {
+		return err
+	}
+	t.Right()
+	return nil
+}
+
+func (c *client) locked(onSession bool, work func(Hold) error) error {
+	h, err := c.Lock(c.lock, onSession)
+	if err != nil {
+		return err
+	}
+	return errors.Join(work(h), h.Unlock())
+}
+
+// readCounter returns the next value of the counter. It fails if an increment of this client was lost.
+func (c *client) readCounter() (next string, version int64, err error) {
+	text, version, err := c.Get(c.key)
+	if err != nil {
+		return "", 0, err
+	}
+	value, err := strconv.Atoi(text)
+	if err != nil || value < c.written {
+		return "", 0, fmt.Errorf("%s is %q after this client wrote %d", c.key, text, c.written)
+	}
+	c.written = value + 1
+	return strconv.Itoa(c.written), version, nil
+}

@@ -1,0 +1,77 @@
+package report
+
+import (
+	"fmt"
+	"strings"
+
+	"kahuna/tests/bench/recipe"
+	"kahuna/tests/bench/system"
+)
+
+// peers are the systems with which the recipes compare Kahuna.
+var peers = []string{system.ZooKeeper, system.Etcd}
+
+// writeRecipes writes the rates of the recipes and the delays of the watchers. The first report has
+// the peers.
+func writeRecipes(b *strings.Builder, reports []*Report) {
+	fmt.Fprintf(b, "### Recipes\n\nMedian of %s of %g s. A ratio compares Kahuna with the better peer.\n\n",
+		count(reports[0].Rounds, "round"), reports[0].SecondsS)
+	writeRecipeTable(b, reports, false)
+	b.WriteString("Milliseconds from the start of a write until a watcher has it, as the median and the 99th percentile:\n\n")
+	writeRecipeTable(b, reports, true)
+}
+
+func writeRecipeTable(b *strings.Builder, reports []*Report, watch bool) {
+	header, alignment := []string{"Recipe"}, []string{"---"}
+	for _, r := range reports {
+		header = append(header, count(r.Partitions, "partition"))
+	}
+	for _, peer := range peers {
+		header = append(header, ProgramTitle(peer))
+	}
+	header = append(header, "Ratios")
+	for range header[1:] {
+		alignment = append(alignment, "--:")
+	}
+	row(b, header...)
+	row(b, alignment...)
+	show, metric := (*Cell).rateAndCPU, OpsPerSecond
+	if watch {
+		show, metric = (*Cell).delays, P50Ms
+	}
+	for _, one := range recipe.All {
+		if one.Watch != watch || reports[0].Cell(system.Kahuna, one.ID) == nil {
+			continue
+		}
+		line, best := []string{one.Title}, reports[0].bestPeer(one.ID, metric)
+		var ratios []string
+		for _, r := range reports {
+			line = append(line, show(r.Cell(system.Kahuna, one.ID)))
+			if own := r.Median(system.Kahuna, one.ID, metric); own > 0 && best > 0 {
+				ratios = append(ratios, fmt.Sprintf("%.1f", own/best))
+			}
+		}
+		for _, peer := range peers {
+			line = append(line, show(reports[0].Cell(peer, one.ID)))
+		}
+		row(b, append(line, strings.Join(ratios, "; "))...)
+	}
+	b.WriteByte('\n')
+}
+
+// bestPeer returns the highest rate or the lowest latency of the peers, or 0 if none has run.
+func (r *Report) bestPeer(id string, metric Metric) (best float64) {
+	for _, peer := range peers {
+		if v := r.Median(peer, id, metric); v > 0 && (best == 0 || (v > best) == (metric == OpsPerSecond)) {
+			best = v
+		}
+	}
+	return best
+}
+
+func (c *Cell) delays() string {
+	if !c.OK() {
+		return c.rateAndCPU()
+	}
+	return c.show(P50Ms) + ", " + c.show(P99Ms)
+}

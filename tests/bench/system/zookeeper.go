@@ -1,0 +1,59 @@
+package system
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// ZooKeeperJar is where Debian's package zookeeper installs the server.
+const ZooKeeperJar = "/usr/share/java/zookeeper.jar"
+
+// NewZooKeeper is a ZooKeeper in the given JVM. It syncs its log before each reply by default.
+func NewZooKeeper(java string) System {
+	const main = "org.apache.zookeeper."
+	return System{Name: ZooKeeper, Program: java, ports: 3, peer: 1, metrics: -1, probe: probeZooKeeper, configure: configureZooKeeper,
+		version: []string{"-cp", ZooKeeperJar, main + "version.VersionInfoMain"},
+		args: func(_ System, dir string, _ [][]string, _ int) []string {
+			return []string{"-Xmx1g", "-cp", ZooKeeperJar, main + "server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg")}
+		}}
+}
+
+func configureZooKeeper(dir string, nodes [][]string, n int) error {
+	host, port, _ := strings.Cut(nodes[n][0], ":")
+	lines := []string{"dataDir=" + dir, "clientPortAddress=" + host, "clientPort=" + port, "tickTime=2000", "initLimit=10", "syncLimit=5",
+		"maxClientCnxns=0", "admin.enableServer=false"}
+	for i, addrs := range nodes {
+		_, election, _ := strings.Cut(addrs[2], ":")
+		lines = append(lines, fmt.Sprintf("server.%d=%s:%s", i+1, addrs[1], election))
+	}
+	if err := os.WriteFile(filepath.Join(dir, "myid"), fmt.Append(nil, n+1), 0o600); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, "zoo.cfg"), []byte(strings.Join(lines, "\n")), 0o600)
+}
+
+// probeZooKeeper succeeds when the node is a leader or a follower.
+func probeZooKeeper(_ context.Context, addr string) error {
+	conn, err := net.DialTimeout("tcp", addr, probeTimeout)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if err := conn.SetDeadline(time.Now().Add(probeTimeout)); err != nil {
+		return err
+	}
+	if _, err := io.WriteString(conn, "srvr"); err != nil {
+		return err
+	}
+	status, err := io.ReadAll(conn)
+	if !strings.Contains(string(status), "Mode: ") {
+		return fmt.Errorf("srvr returned %q, %v", status, err)
+	}
+	return nil
+}
