@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/base/glob"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/status/keyspace"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/internal/state/fsm"
@@ -112,7 +113,7 @@ func (f *fake) RunSteps(context.Context, *coord.Pipeline, []coord.Step, bool) ([
 }
 
 // Wait retries after every call of Do.
-func (f *fake) Wait(ctx context.Context, o *op.LockAcquire, done func(op.Outcome)) {
+func (f *fake) Wait(ctx context.Context, o *op.LockAcquire, _ wait.Slice, done func(op.Outcome)) {
 	go func() { done(f.wait(ctx, o)) }()
 }
 

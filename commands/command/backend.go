@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/status/keyspace"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -42,7 +43,7 @@ type Backend interface {
 	// once, from any goroutine; then must not block. If the deadline of ctx passes, the outcome
 	// reports that the lock was not acquired. If ctx is cancelled, the request is withdrawn and the
 	// owner does not keep the lock.
-	Wait(ctx context.Context, o *op.LockAcquire, done func(op.Outcome))
+	Wait(ctx context.Context, o *op.LockAcquire, slice wait.Slice, done func(op.Outcome))
 	// ClusterVersion returns the cluster version as this node knows it. It must be cheap.
 	ClusterVersion() op.ClusterVersion
 	// Info describes the node. It must not block.

@@ -186,6 +186,9 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 	if lock, ok := o.(*op.LockAcquire); ok && s == op.Mismatch {
 		return mismatchError(lock)
 	}
+	if s == op.Mismatch && o.Target().Space == op.SpaceLease {
+		return resp.Error("ERR lease " + string(o.Target().Key) + " has another holder, which has adopted or bound it; stop using it")
+	}
 	if s == op.Exists && (o.Kind() == op.KindLock || o.Kind() == op.KindLockRenew) {
 		return resp.Error("ERR the owner already holds lock '" + QuoteArg(o.Target().Key, 128) + "' with another token; see LOCKINFO")
 	}

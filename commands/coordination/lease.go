@@ -15,11 +15,16 @@ func leaseRows() []command.Row {
 	sub := []command.Row{
 		{Name: "grant", Arity: -3, Flags: "write denyoom fast", Syntax: "ttl-milliseconds [CONNECTION]", Parse: parseLeaseGrant,
 			Summary: "Create a lease and return its ID. With CONNECTION the server renews it until this connection closes."},
-		{Name: "renew", Arity: -3, Flags: "write fast", Syntax: "id [ttl-milliseconds] [CONNECTION]", Parse: parseLeaseRenew,
+		{Name: "renew", Arity: -3, Flags: "write fast", Syntax: "id [ttl-milliseconds] [CONNECTION | HOLDER holder]", Parse: parseLeaseRenew,
 			Summary: "Restart a lease, optionally with a new length. Returns 1, or 0 if it has ended. With CONNECTION the " +
-				"server renews it from now on for this connection, and no longer for an earlier one."},
-		{Name: "revoke", Arity: 3, Flags: "write", Syntax: "id", Complexity: command.Linear("attached names"), Parse: parseLeaseRevoke,
-			Summary: "End a lease, and delete its keys and release its locks at one timestamp. Returns their number, or nil if it has ended."},
+				"server renews it from now on for this connection, and no longer for an earlier one. With HOLDER it fails if " +
+				"the lease has another holder."},
+		{Name: "adopt", Arity: 3, Flags: "write fast", Syntax: "id", Parse: parseLeaseAdopt,
+			Summary: "Renew a lease, free it from any connection and give it a new holder. Returns a map of holder and the " +
+				"lease's length, ttl-ms, or nil if it has ended. The first holder of a lease is 0."},
+		{Name: "revoke", Arity: -3, Flags: "write", Syntax: "id [HOLDER holder]", Complexity: command.Linear("attached names"), Parse: parseLeaseRevoke,
+			Summary: "End a lease, and delete its keys and release its locks at one timestamp. Returns their number, or nil " +
+				"if it has ended. With HOLDER it fails if the lease has another holder."},
 		{Name: "info", Arity: 3, Flags: "readonly", Syntax: "id", Complexity: command.Linear("attached names"), Parse: parseLeaseInfo,
 			Summary: "Return a lease's id, remaining ttl-ms and numbers of keys and locks as a map, or nil if it has ended."},
 		{Name: "names", Arity: -3, Flags: "readonly", Syntax: "id [AFTER cursor] [LIMIT count]", Complexity: data.ScanComplexity,
@@ -38,6 +43,8 @@ const (
 	errLeaseTTL        = "ERR ttl-milliseconds must be 0 with LEASE"
 	errConnectionInTxn = "ERR LEASE GRANT with CONNECTION is not allowed in a transaction or script"
 	errRebindInTxn     = "ERR LEASE RENEW with CONNECTION is not allowed in a transaction or script"
+	errAdoptInTxn      = "ERR LEASE ADOPT is not allowed in a transaction or script"
+	errHolderInTxn     = "ERR LEASE REVOKE with HOLDER is not allowed in a transaction or script"
 )
 
 func parseLeaseGrant(p *command.Parser) command.Request {
@@ -72,9 +79,15 @@ func parseLeaseGrant(p *command.Parser) command.Request {
 func parseLeaseRenew(p *command.Parser) command.Request {
 	o := &op.LeaseRenew{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
 	bind := p.Is("CONNECTION")
-	if !bind && p.More() {
+	if !bind {
+		o.Binding, o.SetSlack = parseHolder(p)
+	}
+	if !bind && !o.SetSlack && p.More() {
 		o.TTLMilli = p.TTL()
 		bind = p.Is("CONNECTION")
+		if !bind {
+			o.Binding, o.SetSlack = parseHolder(p)
+		}
 	}
 	p.End()
 	if bind {
@@ -90,13 +103,46 @@ func parseLeaseRenew(p *command.Parser) command.Request {
 	return r
 }
 
+// parseHolder parses the option HOLDER. The holder of a lease is its binding.
+func parseHolder(p *command.Parser) (binding op.Timestamp, given bool) {
+	if !p.Is("HOLDER") {
+		return 0, false
+	}
+	return op.Timestamp(p.AtLeast(0, command.ErrNotPositive)), true
+}
+
+// clientGone returns a function that reports whether the client of a call has disconnected.
+func clientGone(c *command.Call) func() bool {
+	return func() bool { return c.Conn.Gone != nil && c.Conn.Gone() }
+}
+
+func parseLeaseAdopt(p *command.Parser) command.Request {
+	o := &op.LeaseRenew{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
+	if p.Host.Queuing() {
+		p.Fail(errAdoptInTxn)
+	}
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		if c.InTxn {
+			return resp.Error(errAdoptInTxn)
+		}
+		out := c.Lessor.Adopt(ctx, *o, clientGone(c))
+		if err := c.Limits.FirstError([]op.Op{o}, []op.Outcome{out}); err != nil {
+			return err
+		}
+		if err := c.AwaitLeaseEnd(ctx, o.ID, &out.Result); err != nil {
+			return err
+		}
+		c.Reply(command.OrNil(command.Map{{"holder", out.TS}, {"ttl-ms", out.Int}}, out.Done))
+		return nil
+	}}
+}
+
 // rebindLease executes LEASE RENEW ... CONNECTION.
 func rebindLease(ctx context.Context, c *command.Call, o *op.LeaseRenew) error {
 	if c.InTxn {
 		return resp.Error(errRebindInTxn)
 	}
-	gone := func() bool { return c.Conn.Gone != nil && c.Conn.Gone() }
-	out := []op.Outcome{c.Lessor.Rebind(ctx, boundLeases(c), *o, gone)}
+	out := []op.Outcome{c.Lessor.Rebind(ctx, boundLeases(c), *o, clientGone(c))}
 	if err := c.Limits.FirstError([]op.Op{o}, out); err != nil {
 		return err
 	}
@@ -117,8 +163,16 @@ func boundLeases(c *command.Call) *lessor.Connection {
 
 func parseLeaseRevoke(p *command.Parser) command.Request {
 	get := &op.LeaseGet{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
+	var holder *op.Timestamp
+	if binding, given := parseHolder(p); given {
+		holder = &binding
+	}
+	p.End()
+	if holder != nil && p.Host.Queuing() {
+		p.Fail(errHolderInTxn)
+	}
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		res, err := revokeLease(ctx, c, get)
+		res, err := revokeLease(ctx, c, get, holder)
 		if err == nil && res.Done && res.Int > 0 {
 			c.Written.NoteAll() // The result does not name the lease's keys.
 		}
@@ -129,11 +183,16 @@ func parseLeaseRevoke(p *command.Parser) command.Request {
 	}}
 }
 
-// revokeLease returns Done and the number of released names if it has ended the lease.
-func revokeLease(ctx context.Context, c *command.Call, get *op.LeaseGet) (*op.Result, error) {
+// revokeLease returns Done and the number of released names if it has ended the lease. holder is nil
+// without the option HOLDER.
+func revokeLease(ctx context.Context, c *command.Call, get *op.LeaseGet, holder *op.Timestamp) (*op.Result, error) {
 	if !c.InTxn {
-		out := []op.Outcome{c.Lessor.Revoke(ctx, get.ID, get.Caller)}
-		return &out[0].Result, c.Limits.FirstError([]op.Op{get}, out)
+		seal := &op.LeaseSeal{ID: get.ID, Caller: get.Caller}
+		out := []op.Outcome{c.Lessor.Revoke(ctx, seal, holder)}
+		return &out[0].Result, c.Limits.FirstError([]op.Op{seal}, out)
+	}
+	if holder != nil {
+		return nil, resp.Error(errHolderInTxn)
 	}
 	res, err := c.One(ctx, get)
 	if err != nil || !res.Found {

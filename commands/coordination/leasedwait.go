@@ -8,6 +8,7 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 )
 
@@ -39,10 +40,10 @@ func beginLeasedWait(ctx context.Context, c *command.Call, o *op.LockAcquire) (*
 }
 
 // wait queues the provisional request until ctx or the lease ends.
-func (w *leasedWait) wait(ctx context.Context, b command.Backend, done func(op.Outcome)) {
+func (w *leasedWait) wait(ctx context.Context, b command.Backend, slice wait.Slice, done func(op.Outcome)) {
 	ctx, cancel := context.WithCancel(ctx)
 	unwatch := context.AfterFunc(w.ended, cancel)
-	b.Wait(ctx, &w.acquire, func(out op.Outcome) {
+	b.Wait(ctx, &w.acquire, slice, func(out op.Outcome) {
 		unwatch()
 		w.stop()
 		cancel()

@@ -9,6 +9,7 @@ import (
 	"kahuna/commands/command"
 	"kahuna/commands/data"
 	"kahuna/internal/base/yield"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
@@ -17,9 +18,10 @@ func lockRows() []command.Row {
 	rows := slices.Concat(
 		command.Keyed(1, 1, 1, "RW access update",
 			command.Row{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
-				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count] [LEASE id] [REPLACE token]", Parse: parseLock,
+				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds [WAITED milliseconds] [KEEP]] [SHARED | PERMITS count] [LEASE id] [REPLACE token]", Parse: parseLock,
 				Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
-					"owner that already holds it gets the same token. WAIT queues in arrival order. SHARED allows many shared " +
+					"owner that already holds it gets the same token. WAIT queues in arrival order. WAITED and KEEP let several calls " +
+					"share one place in the queue. SHARED allows many shared " +
 					"holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same " +
 					"count. With LEASE, ttl-milliseconds must be 0 and the hold lasts as long as that lease. With REPLACE, a " +
 					"hold that the owner has must have that token (0 allows none), and is exchanged for one with a new token."},
@@ -57,11 +59,13 @@ func parseLock(p *command.Parser) command.Request {
 	} else if p.Int() != 0 {
 		p.Fail(errLeaseTTL)
 	}
-	wait, mode, pre := int64(-1), false, command.Preconditions{}
+	waitMilli, mode, pre := int64(-1), false, command.Preconditions{}
+	var slice wait.Slice
 	for p.More() {
 		switch {
-		case wait < 0 && p.Is("WAIT"):
-			wait = p.WaitMilli()
+		case waitMilli < 0 && p.Is("WAIT"):
+			waitMilli = p.WaitMilli()
+			slice = parseSlice(p)
 		case !mode && p.Is("SHARED"):
 			mode, o.Shared = true, true
 		case !mode && p.Is("PERMITS"):
@@ -79,12 +83,25 @@ func parseLock(p *command.Parser) command.Request {
 	if pre.Any() {
 		r = command.Request{Run: pre.Request(o, command.ReplyIntOrNil).Run}
 	}
-	if wait > 0 {
+	if waitMilli > 0 {
 		r.Block = func(ctx context.Context, c *command.Call, _ time.Time) (*command.Wait, error) {
-			return awaitLock(ctx, c, o, time.Duration(wait)*time.Millisecond)
+			return awaitLock(ctx, c, o, time.Duration(waitMilli)*time.Millisecond, slice)
 		}
 	}
 	return r
+}
+
+// waitedMax bounds WAITED, so that sums of times cannot overflow.
+const waitedMax = 100 * 365 * 24 * time.Hour
+
+// parseSlice parses the options that may follow WAIT.
+func parseSlice(p *command.Parser) (slice wait.Slice) {
+	if p.Is("WAITED") {
+		waited := p.Between(0, waitedMax.Milliseconds(), "ERR WAITED must be the milliseconds since the wait began")
+		slice.Waited = time.Duration(waited) * time.Millisecond
+	}
+	slice.Keep = p.Is("KEEP")
+	return slice
 }
 
 // permitsMax is the maximum size of a semaphore.
@@ -173,17 +190,17 @@ func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
 }
 
 // awaitLock executes LOCK ... WAIT.
-func awaitLock(ctx context.Context, c *command.Call, o *op.LockAcquire, timeout time.Duration) (*command.Wait, error) {
+func awaitLock(ctx context.Context, c *command.Call, o *op.LockAcquire, timeout time.Duration, slice wait.Slice) (*command.Wait, error) {
 	backend := c.Backend
 	w := &command.Wait{Timeout: timeout, Grants: true}
-	w.Begin = func(ctx context.Context, done func(op.Outcome)) { backend.Wait(ctx, o, done) }
+	w.Begin = func(ctx context.Context, done func(op.Outcome)) { backend.Wait(ctx, o, slice, done) }
 	var leased *leasedWait
 	if o.Lease != 0 {
 		var err error
 		if leased, err = beginLeasedWait(ctx, c, o); err != nil {
 			return nil, err
 		}
-		w.Begin = func(ctx context.Context, done func(op.Outcome)) { leased.wait(ctx, backend, done) }
+		w.Begin = func(ctx context.Context, done func(op.Outcome)) { leased.wait(ctx, backend, slice, done) }
 	}
 	w.Finish = func(ctx context.Context, c *command.Call, out op.Outcome) error {
 		if out.Err == nil && out.Done {

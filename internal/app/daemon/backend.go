@@ -6,6 +6,7 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/status/keyspace"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -43,8 +44,8 @@ func (b backend) Timestamps(ctx context.Context, n int) (op.Timestamp, error) {
 
 func (b backend) ClusterVersion() op.ClusterVersion { return b.node.Router().Version().Get() }
 
-func (b backend) Wait(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
-	b.node.Waits().WaitThen(ctx, o, then)
+func (b backend) Wait(ctx context.Context, o *op.LockAcquire, slice wait.Slice, then func(op.Outcome)) {
+	b.node.Waits().WaitSlice(ctx, o, slice, then)
 }
 
 func (b backend) Keyspace(ledOnly bool) keyspace.Totals {

@@ -69,38 +69,58 @@ func (s *Service) Bind(c *Connection, id op.LeaseID, ttlMilli int64) error {
 
 // Rebind applies a client's renewal, and binds the lease to its connection instead of any other. The
 // outcome is that of the renewal. gone reports whether the client has disconnected.
-//
-// A client that gets no reply closes its connection and binds the lease elsewhere. If this node has
-// stalled, it must not take the lease back afterwards. It therefore reads the binding, then checks
-// that the client is still there, and replaces only the binding that it has read.
 func (s *Service) Rebind(ctx context.Context, c *Connection, renew op.LeaseRenew, gone func() bool) op.Outcome {
 	if err := s.keeper.checkRoom(); err != nil {
 		return op.Outcome{Err: err}
 	}
+	out := s.replaceBinding(ctx, renew, SlackMilli, gone)
+	if out.Err == nil && out.Done {
+		s.keeper.add(&kept{id: renew.ID, binding: out.TS, ttlMilli: out.Int, conn: c})
+	}
+	return out
+}
+
+// Adopt is like Rebind, but no connection keeps the lease. The client renews it with the new binding,
+// which the outcome has in TS.
+func (s *Service) Adopt(ctx context.Context, renew op.LeaseRenew, gone func() bool) op.Outcome {
+	return s.replaceBinding(ctx, renew, func(int64) int64 { return 0 }, gone)
+}
+
+// replaceBinding renews a lease with a new binding. slack returns the slack for the lease's length.
+//
+// A client that gets no reply closes its connection and binds the lease elsewhere. If this node has
+// stalled, it must not take the lease back afterwards. It therefore reads the binding, then checks
+// that the client is still there, and replaces only the binding that it has read.
+func (s *Service) replaceBinding(ctx context.Context, renew op.LeaseRenew, slack func(ttlMilli int64) int64, gone func() bool) op.Outcome {
 	for range conflictAttempts {
-		record, err := do(ctx, s.router, &op.Version{Name: renew.ID.Name(), Full: true})
-		if err != nil || !record[0].Found {
+		state, version, err := s.readLease(ctx, renew.ID)
+		if err != nil || !version.Live {
 			return op.Outcome{Err: err}
-		}
-		state, err := op.DecodeLease(record[0].Value)
-		if err != nil {
-			return op.Outcome{Err: fmt.Errorf("%w: the record of lease %d is damaged", router.ErrFault, renew.ID)}
 		}
 		if gone() {
 			return op.Outcome{Err: fmt.Errorf("%w: lease %d was not bound, because the connection is closing", router.ErrTryAgain, renew.ID)}
 		}
-		o, ttlMilli := renew, cmp.Or(renew.TTLMilli, state.TTLMilli)
-		o.SetSlack, o.SlackMilli = true, SlackMilli(ttlMilli)
+		o := renew
+		o.SetSlack, o.SlackMilli = true, slack(cmp.Or(renew.TTLMilli, state.TTLMilli))
 		o.Rebind, o.Binding = true, state.Binding
-		out := s.router.Do(ctx, []op.Op{&o})[0]
-		if out.Err == nil && out.Done {
-			s.keeper.add(&kept{id: o.ID, binding: out.TS, ttlMilli: ttlMilli, conn: c})
-		}
-		if out.Status != op.Mismatch {
+		if out := s.router.Do(ctx, []op.Op{&o})[0]; out.Status != op.Mismatch {
 			return out
 		}
 	}
 	return op.Outcome{Err: fmt.Errorf("%w: other connections are binding lease %d at the same time", router.ErrTryAgain, renew.ID)}
+}
+
+// readLease returns the record of a lease and its version, which is not Live if there is no record.
+func (s *Service) readLease(ctx context.Context, id op.LeaseID) (state op.LeaseState, version op.ReadVersion, err error) {
+	record, err := do(ctx, s.router, &op.Version{Name: id.Name(), Full: true})
+	if err != nil || !record[0].Found {
+		return state, version, err
+	}
+	state, err = op.DecodeLease(record[0].Value)
+	if err != nil {
+		return state, version, fmt.Errorf("%w: the record of lease %d is damaged", router.ErrFault, id)
+	}
+	return state, op.ReadVersion{Name: id.Name(), TS: record[0].TS, Live: true}, nil
 }
 
 // checkRoom returns an error if the node cannot renew another lease.

@@ -101,3 +101,30 @@ func TestLateRebindLeavesTheLeaseToItsSuccessor(t *testing.T) {
 		w.expectEndAfter(boundTTL)
 	})
 }
+
+func TestAdoptionFreesTheLeaseFromItsConnection(t *testing.T) {
+	run(t, 3, 1, func(t *testing.T, w *world) {
+		id, _ := w.boundLease()
+		out := w.lessors[1].Load().Adopt(t.Context(), op.LeaseRenew{ID: id}, connected)
+		if out.Err != nil || !out.Done || out.Int != boundTTL.Milliseconds() {
+			t.Fatalf("adopt: %+v", out)
+		}
+		w.expectEndAfter(boundTTL)
+	})
+}
+
+func TestOnlyTheLatestHolderRevokes(t *testing.T) {
+	run(t, 3, 1, func(t *testing.T, w *world) {
+		id, _ := w.boundLease()
+		var granter op.Timestamp
+		adopter := w.lessor().Adopt(t.Context(), op.LeaseRenew{ID: id}, connected).TS
+		if out := w.lessor().Revoke(t.Context(), &op.LeaseSeal{ID: id}, &granter); out.Err != nil || out.Status != op.Mismatch {
+			t.Errorf("the previous holder: %+v", out)
+		}
+		w.expect(1, 0)
+		if out := w.lessor().Revoke(t.Context(), &op.LeaseSeal{ID: id}, &adopter); out.Err != nil || !out.Done || out.Int != 1 {
+			t.Errorf("the adopter: %+v", out)
+		}
+		w.expect(0, 0)
+	})
+}

@@ -15,9 +15,15 @@ import (
 )
 
 // Revoke ends a lease. The result is that of the LeaseSeal. If it is Done, Int is the number of keys
-// and holds that were released.
-func (s *Service) Revoke(ctx context.Context, id op.LeaseID, caller op.Caller) op.Outcome {
-	out := s.router.Do(ctx, []op.Op{&op.LeaseSeal{ID: id, Caller: caller}})[0]
+// and holds that were released. If binding is not nil, the status is Mismatch unless the lease has it.
+func (s *Service) Revoke(ctx context.Context, seal *op.LeaseSeal, binding *op.Timestamp) op.Outcome {
+	id := seal.ID
+	var out op.Outcome
+	if binding == nil {
+		out = s.router.Do(ctx, []op.Op{seal})[0]
+	} else {
+		out = s.sealBound(ctx, seal, *binding)
+	}
 	if out.Err != nil || !out.Found {
 		return out
 	}
@@ -35,6 +41,28 @@ func (s *Service) Revoke(ctx context.Context, id op.LeaseID, caller op.Caller) o
 			router.ErrUncertain, id)
 	}
 	return out
+}
+
+// sealBound seals a lease only while it has a binding. A new binding makes a new version of the
+// record, so the seal watches the version that it has checked.
+func (s *Service) sealBound(ctx context.Context, seal *op.LeaseSeal, binding op.Timestamp) op.Outcome {
+	for range conflictAttempts {
+		state, version, err := s.readLease(ctx, seal.ID)
+		if err != nil || !version.Live {
+			return op.Outcome{Err: err}
+		}
+		if state.Binding != binding && !state.Sealed {
+			return op.Outcome{Result: op.Result{Status: op.Mismatch}}
+		}
+		out := s.router.Do(ctx, []op.Op{&op.Multi{Ops: []op.Op{seal}, Watches: []op.ReadVersion{version}}})[0]
+		if out.Err != nil || out.Status != op.OK {
+			return out
+		}
+		if out.Done {
+			return op.Outcome{Result: out.Sub[0]}
+		}
+	}
+	return op.Outcome{Err: fmt.Errorf("%w: lease %d was not revoked, because others are changing it", router.ErrTryAgain, seal.ID)}
 }
 
 // Finish releases the names of a sealed lease, or waits until another node has.

@@ -161,7 +161,7 @@ func (sub *subscription) Send(ctx context.Context, first bool) error {
 	}
 	for _, w := range batch {
 		r := w.request
-		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, r.remaining(), r.waited(), framedCondition{r.condition}})
+		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, r.remaining(), r.seniority(), framedCondition{r.condition}})
 	}
 	s := sub.c.s
 	_, err := updateMethod.Call(ctx, s.deps.Endpoint, sub.Server, s.router.AttemptTimeout(), req)

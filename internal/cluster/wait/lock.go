@@ -40,11 +40,41 @@ func (s *Service) Wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 // WaitThen is like Wait but does not block. It calls then once, from any goroutine; then must not
 // block.
 func (s *Service) WaitThen(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
+	s.WaitSlice(ctx, o, Slice{}, then)
+}
+
+// Slice describes a call that is one part of a client's longer wait.
+type Slice struct {
+	// Waited is how long ago that wait began. It determines the position in the queue. The lease of a
+	// grant may have started at any time since then.
+	Waited time.Duration
+	// Keep announces another call. After the deadline, the waiter then blocks those behind it for a
+	// short time instead of being skipped. It has no effect below cluster version 5.
+	Keep bool
+}
+
+// WaitSlice is WaitThen for one part of a longer wait.
+func (s *Service) WaitSlice(ctx context.Context, o *op.LockAcquire, slice Slice, then func(op.Outcome)) {
 	if err := s.deps.CheckDisk(); err != nil {
 		then(op.Outcome{Err: err})
 		return
 	}
-	s.newRequest(ctx, lockCondition{o}, then).enqueue(true)
+	var c condition = lockCondition{o}
+	if slice.Keep && s.router.Version().Get() >= op.V5 {
+		c = keptLockCondition{lockCondition{o}}
+	}
+	r := s.newRequest(ctx, c, then)
+	r.earlier = slice.Waited
+	r.enqueue(slice.Waited == 0) // A direct call does not carry the time waited.
+}
+
+// keptLockCondition is the lockCondition of a Slice with Keep.
+type keptLockCondition struct{ lockCondition }
+
+// keepsPosition reports whether a waiter that times out must stay in the queue for its next call.
+func keepsPosition(c condition) bool {
+	_, kept := c.(keptLockCondition)
+	return kept
 }
 
 // lockCondition is met when the leader has granted a lock. Package locktable has the queues.
@@ -70,6 +100,9 @@ func (c lockCondition) release(s *Service, res *op.Result) {
 // acquire returns the operation of a request for a lock, and nil for any other request. Only a
 // request for a lock changes anything, so only its outcome can be uncertain.
 func (r *request) acquire() *op.LockAcquire {
+	if c, ok := r.condition.(keptLockCondition); ok {
+		return c.acquire
+	}
 	c, _ := r.condition.(lockCondition)
 	return c.acquire
 }

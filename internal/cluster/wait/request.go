@@ -23,6 +23,7 @@ type request struct {
 	condition condition
 	then      func(op.Outcome)
 	started   time.Duration // On the monotonic clock.
+	earlier   time.Duration // How long the client had waited before this request.
 	backoff   router.Backoff
 	intents   router.IntentResolver
 
@@ -67,6 +68,16 @@ func (s *Service) newRequest(ctx context.Context, c condition, then func(op.Outc
 func (r *request) partition() uint32 { return r.s.router.Partition(r.condition.name()) }
 
 func (r *request) waited() time.Duration { return r.s.deps.Mono() - r.started }
+
+// seniority returns the time that determines the position in the queue.
+func (r *request) seniority() time.Duration { return r.earlier + r.waited() }
+
+// leave gives up the position that an attempt has left, unless the client will call again.
+func (r *request) leave(a *attempt) {
+	if !keepsPosition(r.condition) || r.cancelled() {
+		a.leave()
+	}
+}
 
 // remaining returns the time until the deadline, and at least a millisecond.
 func (r *request) remaining() time.Duration {
@@ -126,7 +137,7 @@ func (r *request) awaitLeader(id uint32) {
 }
 
 func (r *request) enqueueLocal(replica *partition.Replica) {
-	r.condition.enter(r.ctx, r.s, replica, r.waited(), func(res op.Result, err error) {
+	r.condition.enter(r.ctx, r.s, replica, r.seniority(), func(res op.Result, err error) {
 		switch {
 		case succeeded(&res, err):
 			r.then(op.Outcome{Result: res})
@@ -253,9 +264,9 @@ func (r *request) finishAttempt(a *attempt) {
 		r.queued = a
 	}
 	if !r.backoff.Pause(r.ctx, r.s.router.Table, r.partition()) || r.ctx.Err() != nil {
-		a.leave()
+		r.leave(a)
 		if r.queued != nil && r.queued != a {
-			r.queued.leave()
+			r.leave(r.queued)
 		}
 		r.finish(r.finalOutcome(a))
 		return
@@ -267,7 +278,7 @@ func (r *request) finishAttempt(a *attempt) {
 func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 	if a.err == nil && !a.res.Status.Retryable() {
 		if !a.sliceEnded && !a.res.Done && !a.res.Found {
-			a.leave()
+			r.leave(a)
 		}
 		return op.Outcome{Result: a.res}, !a.sliceEnded
 	}

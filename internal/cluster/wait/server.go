@@ -142,12 +142,13 @@ func (s *server) handlePoll(ctx context.Context, req pollRequest) (results pollR
 	return results, nil
 }
 
-// report encodes the result of a waiter, and removes a waiter that timed out from the queue.
+// report encodes the result of a waiter, and removes a waiter that timed out from the queue
+// unless its client will call again.
 func (s *server) report(w *waiter) []byte {
 	if w.replica == nil {
 		return s.deps.Router.NoReplicaResponse(w.partition)
 	}
-	if w.err == nil && timedOut(&w.res) {
+	if w.err == nil && timedOut(&w.res) && (!keepsPosition(w.condition) || w.cancelled) {
 		w.condition.leave(s.Service, w.replica)
 	}
 	return router.EncodeResponse(w.replica, []op.Result{w.res}, w.err)
@@ -171,6 +172,8 @@ type waiter struct {
 	cancel  context.CancelCauseFunc
 	res     op.Result
 	err     error
+	// cancelled is set if the other node has ended the wait early. session.mu guards it until the waiter finishes.
+	cancelled bool
 }
 
 func (s *session) enqueue(w *waiter) {
@@ -221,6 +224,9 @@ var errWithdrawn = errors.New("the waiter was withdrawn")
 func (s *session) cancel(number uint64) {
 	s.mu.Lock()
 	w := s.waiters[number]
+	if w != nil {
+		w.cancelled = true
+	}
 	s.mu.Unlock()
 	if w == nil {
 		return

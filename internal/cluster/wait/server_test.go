@@ -20,6 +20,7 @@ func TestWireFormat(t *testing.T) {
 	id := longpoll.ID{Node: "a", Number: 300}
 	acquire := lockCondition{&op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}}
 	rpctest.Golden(t, waitRequest{3, waitSlice, acquire}, "03 8827 0a016c016fd00f0000")
+	rpctest.Golden(t, waitRequest{3, waitSlice, keptLockCondition{acquire}}, "03 8827 00ff 0a016c016fd00f0000")
 	rpctest.Golden(t, leaveRequest{3, acquire}, "03 0a016c016fd00f0000")
 	rpctest.Golden(t, updateRequest{id, true, []newWaiter{{5, 3, time.Hour, 123456, framedCondition{acquire}}}, []uint64{2, 200}, nil},
 		"0161ac02 01 01 05 03 80dddb01 c0c407 090a016c016fd00f0000 0202c801")

@@ -31,13 +31,18 @@ func init() {
 }
 
 // A lockCondition is encoded as its operation, whose kind is not 0. The other conditions have a
-// prefix. That of a keyCondition is followed by a type, which is not 0 either.
+// prefix. That of a keyCondition is followed by a type, which is neither 0 nor 255.
 var (
 	keyConditionPrefix   = []byte{0}
 	entryConditionPrefix = []byte{0, 0}
+	keptLockPrefix       = []byte{0, 255} // Needs op.V5.
 )
 
 func (c lockCondition) Append(b []byte) []byte { return op.Append(b, c.acquire) }
+
+func (c keptLockCondition) Append(b []byte) []byte {
+	return c.lockCondition.Append(append(b, keptLockPrefix...))
+}
 
 func (c *keyCondition) Append(b []byte) []byte {
 	return codec.Append(append(b, keyConditionPrefix...), c)
@@ -55,17 +60,24 @@ func visitCondition(w *codec.Wire, c *condition) {
 		w.In.Take(len(entryConditionPrefix))
 		*c = &entryCondition{}
 		w.Value(*c)
+	case bytes.HasPrefix(w.In.Rest(), keptLockPrefix):
+		w.In.Take(len(keptLockPrefix))
+		*c = keptLockCondition{decodeLockCondition(w)}
 	case bytes.HasPrefix(w.In.Rest(), keyConditionPrefix):
 		w.In.Take(len(keyConditionPrefix))
 		*c = &keyCondition{}
 		w.Value(*c)
 	default:
-		var o op.Op
-		w.Value(&o)
-		acquire, ok := o.(*op.LockAcquire)
-		w.Require(ok)
-		*c = lockCondition{acquire}
+		*c = decodeLockCondition(w)
 	}
+}
+
+func decodeLockCondition(w *codec.Wire) lockCondition {
+	var o op.Op
+	w.Value(&o)
+	acquire, ok := o.(*op.LockAcquire)
+	w.Require(ok)
+	return lockCondition{acquire}
 }
 
 func visitKeyCondition(w *codec.Wire, c *keyCondition) {
