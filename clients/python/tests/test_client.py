@@ -1,12 +1,15 @@
 """What is particular to Python. tests/conformance runs this against the server at KAHUNA_ADDR."""
 
 import asyncio
+import gc
 import os
+import signal
 import socket
 import threading
 import time
 import unittest
 import uuid
+import warnings
 
 import redis
 import redis.asyncio
@@ -87,6 +90,81 @@ class Threads(unittest.TestCase):
         self.assertRaises(kahuna.ClosedError, hold.check)
         self.assertRaises(kahuna.ClosedError, self.client.get, self.name)
 
+    def test_a_lock_is_a_context_manager_and_a_decorator(self):
+        semaphore = self.client.semaphore(self.name, 2, ttl=LONG)
+        with semaphore as outer:
+            with semaphore as inner:
+                pass
+            self.assertEqual((outer.valid, inner.valid), (True, False))
+        self.assertEqual(len(self.lock(self.lock.holders)()), 1)
+        self.assertEqual(self.lock.holders(), [])
+        self.assertRaises(TypeError, self.lock, asyncio.sleep)
+
+    def test_labels_and_the_cancellation_of_one_wait(self):
+        cancel, errors = kahuna.Cancellation(), []
+        hold = self.client.mutex(self.name, ttl=LONG, label="job @7").acquire(cancel=cancel)
+        client = self.enterContext(kahuna.Client(ADDR, timeout=PATIENCE, label="standby"))
+
+        def wait(call):
+            with self.assertRaises(kahuna.CancelledError) as raised:
+                call()
+            errors.append(raised.exception)
+
+        for call in (
+            lambda: client.mutex(self.name).acquire(cancel=cancel),
+            lambda: client.election(self.name, ttl=LONG).campaign("me", cancel=cancel),
+            lambda: next(client.watch(self.name, cancel=cancel)),
+        ):
+            threading.Thread(target=wait, args=(call,), daemon=True).start()
+        until(lambda: [waiter.label for waiter in self.lock.waiters()] == ["standby"] * 2)
+        cancel.cancel()
+        until(lambda: len(errors) == 3 and not self.lock.waiters())
+        self.assertTrue(hold.valid)
+        self.assertEqual([(holder.label, holder.token) for holder in self.lock.holders()], [("job @7", hold.token)])
+
+    def test_the_exception_of_a_signal_handler_ends_a_wait(self):
+        def interrupt():
+            until(self.lock.waiters)
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+        self.lock.acquire()
+        for kind in (ArithmeticError, TimeoutError):
+
+            def time_limit(*_, kind=kind):
+                raise kind
+
+            signal.signal(signal.SIGUSR1, time_limit)
+            threading.Thread(target=interrupt).start()
+            with self.assertRaises(kind) as raised:
+                self.lock.acquire(PATIENCE)
+            self.assertIs(type(raised.exception), kind)
+            until(lambda: not self.lock.waiters())
+
+    def test_only_the_adopter_releases_a_lease(self):
+        granted = self.client.lease(LONG)
+        self.client.set(self.name, "up", lease=granted)
+        with self.client.adopt(granted.id) as adopted:
+            self.assertEqual(adopted.ttl, LONG)
+            with self.assertRaises(kahuna.LostError), granted:
+                pass
+            self.assertEqual(self.client.get(self.name).text, "up")
+        until(lambda: self.client.get(self.name) is None)
+        self.assertRaises(kahuna.LostError, self.client.adopt, granted.id)
+
+    def test_an_asyncio_client_serves_one_loop_after_another(self):
+        client = kahuna.aio.Client(ADDR, timeout=PATIENCE)
+
+        @client.mutex(self.name, ttl=LONG)
+        async def job():
+            with self.assertRaisesRegex(RuntimeError, "another event loop"):
+                await asyncio.to_thread(asyncio.run, client.get(self.name))
+            return await client.set(self.name, "done")
+
+        with warnings.catch_warnings(action="ignore", category=ResourceWarning):  # of the loops' last connections
+            self.assertEqual([asyncio.run(job()) for _ in range(3)], [1, 2, 3])
+            asyncio.run(client.close())
+            gc.collect()
+
     def test_settings_of_an_existing_client_and_of_a_url(self):
         url = f"redis://{ADDR}/2"
         host, port = ADDR.split(":")
@@ -108,6 +186,10 @@ class Threads(unittest.TestCase):
             self.assertRaises(ValueError, kahuna.Client, address)
         self.assertRaises(TypeError, kahuna.Client, ADDR, no_such_option=1)
         self.assertRaises(TypeError, kahuna.Client, redis.asyncio.Redis())
+        self.assertRaises(ValueError, kahuna.Client, f"rediss://{ADDR}", ssl=False)
+        kahuna.Client(f"rediss://{ADDR}", ssl=True).close()
+        self.assertRaises(ValueError, kahuna.Client, ADDR, label="")
+        self.assertRaises(TypeError, self.lock.acquire, cancel=threading.Event())
         self.assertRaises(TypeError, self.client.set, self.name, None)
         self.assertRaises(ValueError, self.client.mutex, self.name, ttl=float("nan"))
         self.assertRaises(ValueError, self.client.semaphore, self.name, 0)
@@ -146,7 +228,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
 
     async def test_loss_cancels_the_block(self):
         with self.assertRaises(kahuna.LostError):
-            async with self.client.mutex(self.name, ttl=1).acquire():
+            async with self.client.mutex(self.name, ttl=6):
                 operator("LOCKBREAK", self.name)
                 await asyncio.sleep(PATIENCE)
                 self.fail("the block was not cancelled")
@@ -160,31 +242,27 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         await asyncio.to_thread(until, lambda: operator("LOCKINFO", self.name) is None)
 
     async def test_cancelled_wait_whose_socket_a_child_has_inherited(self):
-        hold = await self.lock.acquire()
+        await self.lock.acquire()
         waiter = asyncio.create_task(self.lock.acquire())
         await asyncio.to_thread(until, lambda: operator("LOCKQUEUE", self.name))
-        done, signal = os.pipe()
+        done, tell = os.pipe()
         if (child := os.fork()) == 0:
-            os.close(signal)
+            os.close(tell)
             os.read(done, 1)
             os._exit(0)
         try:
             waiter.cancel()
             await asyncio.wait([waiter])
-            await asyncio.sleep(7)  # longer than an ordinary cancelled wait repeats its release
-            await hold.release()
-            await (await self.lock.acquire(PATIENCE)).release()
+            # The server must see the end of the connection, which the child still has.
+            await asyncio.to_thread(until, lambda: not operator("LOCKQUEUE", self.name))
         finally:
-            os.close(signal)
+            os.close(tell)
             os.waitpid(child, 0)
 
     async def test_close_ends_all_tasks(self):
         await self.lock.acquire()
         waiter, cancelled = (asyncio.create_task(self.lock.acquire()) for _ in range(2))
         await asyncio.to_thread(until, lambda: len(operator("LOCKQUEUE", self.name)) == 2)
-        if (child := os.fork()) == 0:  # after a fork, a cancelled wait keeps its connection
-            os._exit(0)
-        os.waitpid(child, 0)
         cancelled.cancel()
         await asyncio.wait([cancelled])
         await asyncio.wait_for(self.client.close(), PATIENCE)

@@ -6,7 +6,10 @@ Client is for threads, and kahuna.aio.Client has the same methods for asyncio. T
 from . import aio
 from ._blocking import Client, Election, Hold, Leadership, Lease, Lock, RWLock, Sequence
 from ._keys import Change, Commit, Entry, Fence, Snapshot
+from ._lifetime import Cancellation
+from ._locks import Holder, Waiter
 from .errors import (
+    CancelledError,
     ClosedError,
     CollectedError,
     ConditionError,
@@ -19,6 +22,8 @@ from .errors import (
 )
 
 __all__ = [
+    "Cancellation",
+    "CancelledError",
     "Change",
     "Client",
     "ClosedError",
@@ -29,6 +34,7 @@ __all__ = [
     "Entry",
     "Fence",
     "Hold",
+    "Holder",
     "KahunaError",
     "Leadership",
     "Lease",
@@ -41,5 +47,6 @@ __all__ = [
     "Snapshot",
     "UnavailableError",
     "UncertainError",
+    "Waiter",
     "aio",
 ]

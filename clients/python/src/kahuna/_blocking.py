@@ -1,15 +1,20 @@
 """The client for threads. Each class runs its counterpart in kahuna.aio on a ThreadRuntime."""
 
+import functools
+import inspect
 from collections.abc import AsyncGenerator, Callable, Iterator
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, ParamSpec, Self, TypeVar
 
 from . import aio
 from ._keys import Commit, Entry, Fence, Snapshot
-from ._pool import Arg
+from ._lifetime import Cancellation
+from ._locks import Holder, Waiter
 from ._renewal import TTL_DEFAULT, Renewable
+from ._request import Arg
 from ._runtime import ThreadRuntime, run_blocking
 from .errors import KahunaError
 
+P = ParamSpec("P")
 T = TypeVar("T")
 R = TypeVar("R", bound=Renewable)
 
@@ -65,10 +70,11 @@ class Lease(_Renewable[aio.Lease]):
     def __init__(self, core: aio.Lease) -> None:
         super().__init__(core)
         self.id = core.id
+        self.ttl = core.ttl
 
 
 class Hold(_Renewable[aio.Hold]):
-    """The possession of a lock. A background thread renews it until its release."""
+    """The possession of a lock. It is renewed in the background until its release."""
 
     def __init__(self, core: aio.Hold) -> None:
         super().__init__(core)
@@ -88,17 +94,52 @@ class Hold(_Renewable[aio.Hold]):
 
 
 class Lock:
-    """A lock with a fair queue. It is not reentrant: each acquisition is a separate owner."""
+    """A lock with a fair queue. It is not reentrant: each acquisition is a separate owner.
+
+    with, or the lock as a decorator, is short for with lock.acquire(). Threads can share the object.
+    """
 
     def __init__(self, core: aio.Lock) -> None:
         self._core = core
 
-    def acquire(self, timeout: float | None = None) -> Hold:
+    def acquire(self, timeout: float | None = None, *, cancel: Cancellation | None = None) -> Hold:
         """Wait for the lock, or raise LockHeldError after timeout seconds. 0 tries once.
 
-        After an error or KeyboardInterrupt, whatever may have been granted is released.
+        After any exception, whatever may have been granted is released.
         """
-        return Hold(run_blocking(self._core.acquire(timeout)))
+        return Hold(run_blocking(self._core.acquire(timeout, cancel=cancel)))
+
+    def holders(self) -> list[Holder]:
+        """Return the owners that hold the lock, in any mode."""
+        return run_blocking(self._core.holders())
+
+    def waiters(self) -> list[Waiter]:
+        """Return the first 1,000 owners that wait for the lock, in the order of the queue."""
+        return run_blocking(self._core.waiters())
+
+    def __enter__(self) -> Hold:
+        hold = self.acquire().__enter__()
+        self._core._open_block(hold._core)
+        return hold
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        run_blocking(self._core._close_block()._exit(failed=kind is not None))
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        deferred: list[Callable[[object], bool]] = [
+            inspect.iscoroutinefunction,
+            inspect.isgeneratorfunction,
+            inspect.isasyncgenfunction,
+        ]
+        if any(test(function) for test in deferred):
+            raise TypeError(f"the body of {function!r} would run after the release; acquire the lock inside it")
+
+        @functools.wraps(function)
+        def locked(*args: P.args, **kwargs: P.kwargs) -> T:
+            with self.acquire():
+                return function(*args, **kwargs)
+
+        return locked
 
 
 class RWLock:
@@ -125,17 +166,17 @@ class Election:
     def __init__(self, core: aio.Election) -> None:
         self._core = core
 
-    def campaign(self, value: Arg, timeout: float | None = None) -> Leadership:
+    def campaign(self, value: Arg, timeout: float | None = None, *, cancel: Cancellation | None = None) -> Leadership:
         """Wait until this candidate leads, and publish value. Raise LockHeldError after the timeout."""
-        return Leadership(run_blocking(self._core.campaign(value, timeout)))
+        return Leadership(run_blocking(self._core.campaign(value, timeout, cancel=cancel)))
 
     def leader(self) -> Entry | None:
         """Return the key that the leader has published, or None while there is no leader."""
         return run_blocking(self._core.leader())
 
-    def observe(self) -> Iterator[Entry | None]:
+    def observe(self, *, cancel: Cancellation | None = None) -> Iterator[Entry | None]:
         """Yield the current leader and then every change."""
-        return _iterate(self._core.observe())
+        return _iterate(self._core.observe(cancel=cancel))
 
 
 class Sequence:
@@ -172,7 +213,7 @@ class Sequence:
         maximum: int | None = None,
         cycle: bool | None = None,
     ) -> None:
-        """Change the given settings and keep the last number. This needs cluster version 4."""
+        """Change the given settings and keep the last number."""
         run_blocking(self._core.alter(step=step, minimum=minimum, maximum=maximum, cycle=cycle))
 
 
@@ -189,31 +230,44 @@ class Client:
 
     addresses is one address or a list of them. Each is HOST:PORT, a redis:// or rediss:// URL, or a
     redis.Redis whose connection settings are copied. options are those of redis-py, such as
-    username, password, db and ssl. A request is retried for timeout seconds.
+    username, password, db and ssl. A request is retried for timeout seconds. label names this
+    client in the owners of its locks, unless a lock or election has its own.
     """
 
-    def __init__(self, addresses: Any = "127.0.0.1:6379", *, timeout: float = 10.0, **options: Any) -> None:
-        self._core = _ThreadClient(addresses, timeout=timeout, **options)
+    def __init__(
+        self, addresses: Any = "127.0.0.1:6379", *, timeout: float = 10.0, label: str | None = None, **options: Any
+    ) -> None:
+        self._core = _ThreadClient(addresses, timeout=timeout, label=label, **options)
 
-    def mutex(self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None) -> Lock:
+    def mutex(
+        self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None, label: str | None = None
+    ) -> Lock:
         """Return an exclusive lock. A hold outlives its process by ttl seconds, or ends with the lease."""
-        return Lock(self._core.mutex(name, ttl=ttl, lease=_core_of(lease)))
+        return Lock(self._core.mutex(name, ttl=ttl, lease=_core_of(lease), label=label))
 
-    def rwlock(self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None) -> RWLock:
+    def rwlock(
+        self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None, label: str | None = None
+    ) -> RWLock:
         """Return a read-write lock."""
-        return RWLock(self._core.rwlock(name, ttl=ttl, lease=_core_of(lease)))
+        return RWLock(self._core.rwlock(name, ttl=ttl, lease=_core_of(lease), label=label))
 
-    def semaphore(self, name: str, permits: int, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None) -> Lock:
+    def semaphore(
+        self, name: str, permits: int, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None, label: str | None = None
+    ) -> Lock:
         """Return a lock for up to permits holders. All its users must pass the same number."""
-        return Lock(self._core.semaphore(name, permits, ttl=ttl, lease=_core_of(lease)))
+        return Lock(self._core.semaphore(name, permits, ttl=ttl, lease=_core_of(lease), label=label))
 
     def lease(self, ttl: float = TTL_DEFAULT) -> Lease:
         """Grant a lease that outlives this process by ttl seconds."""
         return Lease(run_blocking(self._core.lease(ttl)))
 
-    def election(self, name: str, *, ttl: float = TTL_DEFAULT) -> Election:
+    def adopt(self, lease_id: int) -> Lease:
+        """Continue a lease, or raise LostError. Its previous holder loses it at its next renewal."""
+        return Lease(run_blocking(self._core.adopt(lease_id)))
+
+    def election(self, name: str, *, ttl: float = TTL_DEFAULT, label: str | None = None) -> Election:
         """Return an election in which a dead leader stays elected for ttl seconds."""
-        return Election(self._core.election(name, ttl=ttl))
+        return Election(self._core.election(name, ttl=ttl, label=label))
 
     def sequence(self, name: str) -> Sequence:
         """Return a sequence."""
@@ -254,7 +308,14 @@ class Client:
         return run_blocking(self._core.snapshot(prefix))
 
     def watch(
-        self, prefix: str, *, since: int | None = None, exact: bool = False, keys_only: bool = False, meta: bool = False
+        self,
+        prefix: str,
+        *,
+        since: int | None = None,
+        exact: bool = False,
+        keys_only: bool = False,
+        meta: bool = False,
+        cancel: Cancellation | None = None,
     ) -> Iterator[Commit]:
         """Yield each commit that changes keys with a prefix, exactly once and in order.
 
@@ -262,10 +323,12 @@ class Client:
         CollectedError if the history is no longer retained. With exact, the prefix is one key.
         keys_only leaves out the values. meta adds each change's event and previous value.
         """
-        return _iterate(self._core.watch(prefix, since=since, exact=exact, keys_only=keys_only, meta=meta))
+        return _iterate(
+            self._core.watch(prefix, since=since, exact=exact, keys_only=keys_only, meta=meta, cancel=cancel)
+        )
 
     def close(self) -> None:
-        """Interrupt all requests and stop all renewals. What was not released expires on the server."""
+        """End all waits and other requests, and stop all renewals. What is not released expires on the server."""
         run_blocking(self._core.close())
 
     def __enter__(self) -> Self:

@@ -6,9 +6,11 @@ import time
 from collections.abc import AsyncGenerator
 
 from ._keys import Entry, Keys
-from ._locks import Claim, Hold, Lock, deadline_after
-from ._pool import CALL_TIMEOUT, Arg, Effect, Pool, Request, encode, fields
+from ._lifetime import Cancellation, Lifetime, cancellable
+from ._locks import Claim, Hold, Lock, check_label, deadline_after
+from ._pool import Pool
 from ._renewal import Lease, Pending, check_ttl, grant_lease
+from ._request import Arg, Command, Dialogue, Effect, Request, encode, fields
 from .errors import CollectedError, LostError, ServerError, UnavailableError, UncertainError
 
 _KEY_CHECK_INTERVAL = 1.0  # the longest interval at which a leader checks its lock and key
@@ -22,31 +24,33 @@ class Leadership(Hold):
         super().__init__(claim, token)
         self._lease = lease
         self._value = value
-        self._interval = min(self.ttl / 6, _KEY_CHECK_INTERVAL)
+        self._renewal.interval = min(self.ttl / 6, _KEY_CHECK_INTERVAL)
 
-    async def _start(self, sent: float) -> None:
-        await super()._start(-math.inf)  # the first renewal publishes the value
+    async def _start(self, sent: float, scope: Lifetime) -> None:
+        await super()._start(-math.inf, scope)  # the first renewal publishes the value
+        # After a loss, the lease expires. To revoke it would leave the leader's work no time to stop.
+        self._lifetime.on_end(self._lease._lifetime.end)
 
-    async def _renew(self, request: Request, deadline: float, attempt: float) -> None:
-        await self._confirm(request, deadline, attempt)
-        await self._publish(request, deadline, attempt, always=False)
+    def _renew(self) -> Dialogue:
+        yield from self._confirm()
+        yield from self._publish(always=False)
 
-    async def _publish(self, request: Request, deadline: float | None, attempt: float, always: bool) -> None:
+    def _publish(self, always: bool) -> Dialogue:
         """Write the leader's value unless the key has it already.
 
         The write names the version that it replaces, so a late one cannot undo a later proclaim.
         """
         while True:
-            reply = await request.run(Effect.READ, "KGET", self.name, "META", deadline=deadline, attempt=attempt)
+            reply = yield Command(Effect.READ, ("KGET", self.name, "META"))
             key = fields(reply or [])
             if not always and key.get(b"lease") == self._lease.id and key.get(b"value") == self._value:
                 return
             condition: list[Arg] = ["IFTS", key[b"timestamp"]] if key else ["NX"]
             args: list[Arg] = ["KSET", self.name, self._value, *condition]
             args += ["LEASE", self._lease.id, "IFHELD", self.name, self.token]
-            if await request.run(Effect.IDEMPOTENT, *args, deadline=deadline, attempt=attempt) is not None:
+            if (yield Command(Effect.IDEMPOTENT, args)) is not None:
                 return
-            await self._confirm(request, deadline, attempt)
+            yield from self._confirm()
             always = False
 
     async def _free(self, timeout: float) -> bool:
@@ -57,7 +61,7 @@ class Leadership(Hold):
         """Publish a new value. After UncertainError, the leader goes on trying in the background."""
         previous, self._value = self._value, encode(value)
         try:
-            await self._publish(Request(self._pool, self._lifetime), None, CALL_TIMEOUT, always=True)
+            await Request(self._pool, self._lifetime).follow(self._publish(always=True))
         except ServerError:
             self._value = previous
             raise
@@ -72,32 +76,37 @@ class Election:
     name. Both are attached to one lease, so they disappear together.
     """
 
-    def __init__(self, pool: Pool, name: str, ttl: float) -> None:
+    def __init__(self, pool: Pool, name: str, ttl: float, label: str | None) -> None:
         self.name = name
         self.ttl = check_ttl(ttl)
         self._pool = pool
+        self._label = check_label(label)
 
-    def campaign(self, value: Arg, timeout: float | None = None) -> Pending[Leadership]:
+    def campaign(
+        self, value: Arg, timeout: float | None = None, *, cancel: Cancellation | None = None
+    ) -> Pending[Leadership]:
         """Wait until this candidate leads, and publish value. Raise LockHeldError after the timeout."""
-        return Pending(self._campaign(encode(value), deadline_after(timeout)))
+        return Pending(self._campaign(encode(value), deadline_after(timeout), cancel))
 
-    async def _campaign(self, value: bytes, until: float | None) -> Leadership:
-        lease = await grant_lease(self._pool, self.ttl)
-        while True:
-            try:
-                return await self._stand(lease, value, until)
-            except (LostError, UnavailableError, UncertainError):
-                if until is None or time.monotonic() >= until:
-                    raise
-            # A candidate whose lease has ended joins the queue again, however long the outage is.
-            await self._pool.lifetime.wait(_REJOIN_PAUSE)
-            with contextlib.suppress(LostError, UnavailableError, UncertainError):
-                lease = await grant_lease(self._pool, self.ttl)
+    async def _campaign(self, value: bytes, until: float | None, cancel: Cancellation | None) -> Leadership:
+        with self._pool.acquisition(), cancellable(self._pool.lifetime, cancel) as wait:
+            joined = False
+            while True:
+                try:
+                    lease = await grant_lease(self._pool, self.ttl, wait)
+                    joined = True
+                    return await self._stand(lease, value, until, cancel)
+                except (LostError, UnavailableError, UncertainError):
+                    wait.check()
+                    if not joined or until is None or time.monotonic() >= until:
+                        raise
+                # A candidate whose lease has ended joins the queue again, however long the outage is.
+                await wait.wait(_REJOIN_PAUSE)
 
-    async def _stand(self, lease: Lease, value: bytes, until: float | None) -> Leadership:
+    async def _stand(self, lease: Lease, value: bytes, until: float | None, cancel: Cancellation | None) -> Leadership:
         try:
-            lock = Lock(self._pool, self.name, self.ttl, lease)
-            return await lock._acquire(until, lambda claim, token: Leadership(claim, token, lease, value))
+            lock = Lock(self._pool, self.name, self.ttl, lease, self._label)
+            return await lock._acquire(until, cancel, lambda claim, token: Leadership(claim, token, lease, value))
         except BaseException:
             await lease._release_quietly()
             raise
@@ -106,7 +115,7 @@ class Election:
         """Return the key that the leader has published, or None while there is no leader."""
         return await Keys(self._pool).get(self.name)
 
-    async def observe(self) -> AsyncGenerator[Entry | None, None]:
+    async def observe(self, *, cancel: Cancellation | None = None) -> AsyncGenerator[Entry | None, None]:
         """Yield the current leader and then every change.
 
         An observer that falls behind the retained history continues with the current leader.
@@ -116,7 +125,7 @@ class Election:
             with contextlib.suppress(CollectedError):
                 at = await keys.timestamp()
                 yield await keys.get(self.name, at=at)
-                async with contextlib.aclosing(keys.watch(self.name, since=at, exact=True)) as commits:
+                async with contextlib.aclosing(keys.watch(self.name, since=at, exact=True, cancel=cancel)) as commits:
                     async for commit in commits:
                         for change in commit.changes:
                             yield None if change.deleted else change

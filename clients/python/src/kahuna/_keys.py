@@ -3,16 +3,17 @@
 import itertools
 import math
 import operator
-import time
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from ._pool import Arg, Effect, Pool, Request, decode, encode, fields, millis
+from ._lifetime import Cancellation, cancellable
+from ._pool import Pool
 from ._renewal import Lease
+from ._request import Arg, Effect, Request, Wait, decode, encode, fields, millis
 from .errors import ConditionError
 
-_WATCH_BLOCK = 30.0  # how long each request of a watch waits for a change
+_BLOCK = Wait("BLOCK", math.inf)
 _CHANGE_FIELDS = (b"timestamp", b"key", b"revision", b"value")  # of an entry without META
 
 
@@ -143,28 +144,38 @@ class Keys:
             after = ["AFTER", cursor]
 
     async def watch(
-        self, prefix: str, *, since: int | None = None, exact: bool = False, keys_only: bool = False, meta: bool = False
+        self,
+        prefix: str,
+        *,
+        since: int | None = None,
+        exact: bool = False,
+        keys_only: bool = False,
+        meta: bool = False,
+        cancel: Cancellation | None = None,
     ) -> AsyncGenerator[Commit, None]:
         """Yield each commit that changes keys with a prefix, exactly once and in order.
 
         The watch starts after the timestamp since, or else when the iteration does. Once it has had
         a reply, it outlasts any outage. It raises CollectedError if the history is no longer
         retained. With exact, the prefix is the name of one key. keys_only leaves out the values.
-        meta adds each change's event and previous value, and needs cluster version 4.
+        meta adds each change's event and previous value.
         """
-        request = Request(self._pool)
-        position = await self.timestamp() if since is None else since
-        # For an older cluster, this client applies these two options itself.
-        filters = ["EXACT"] * exact + ["KEYSONLY"] * keys_only
-        while True:
-            args: list[Arg] = ["KCHANGES", prefix, "SINCE", position, *["META"] * meta]
-            wait = ("BLOCK", time.monotonic() + _WATCH_BLOCK)
-            position, page = await request.run(Effect.READ, *args, deadline=math.inf, wait=wait, new_options=filters)
-            entries = [fields(entry) if meta else dict(zip(_CHANGE_FIELDS, entry, strict=False)) for entry in page]
-            for timestamp, group in itertools.groupby(entries, key=operator.itemgetter(b"timestamp")):
-                changes = [_change(entry, keys_only) for entry in group if not exact or entry[b"key"] == encode(prefix)]
-                if changes:
-                    yield Commit(timestamp, changes)
+        with cancellable(self._pool.lifetime, cancel) as scope:
+            position = await Request(self._pool, scope).run(Effect.READ, "TIMESTAMP") if since is None else since
+            request = Request(self._pool, scope)
+            # For an older cluster, this client applies these two options itself.
+            filters = ["EXACT"] * exact + ["KEYSONLY"] * keys_only
+            while True:
+                args: list[Arg] = ["KCHANGES", prefix, "SINCE", position, *["META"] * meta]
+                position, page = await request.run(
+                    Effect.READ, *args, deadline=math.inf, wait=_BLOCK, new_options=filters
+                )
+                entries = [fields(e) if meta else dict(zip(_CHANGE_FIELDS, e, strict=False)) for e in page]
+                for timestamp, group in itertools.groupby(entries, key=operator.itemgetter(b"timestamp")):
+                    changes = [_change(e, keys_only) for e in group if not exact or e[b"key"] == encode(prefix)]
+                    if changes:
+                        scope.check()
+                        yield Commit(timestamp, changes)
 
 
 def _change(entry: dict[bytes, Any], keys_only: bool) -> Change:

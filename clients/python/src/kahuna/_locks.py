@@ -1,20 +1,82 @@
 """Mutexes, read-write locks and semaphores."""
 
 import contextlib
+import functools
+import inspect
 import math
 import os
+import re
 import secrets
 import socket
 import time
-from collections.abc import Callable, Sequence
-from typing import TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
+from dataclasses import dataclass
+from types import TracebackType
+from typing import Any, ParamSpec, TypeVar
 
 from ._keys import Fence, Keys
-from ._pool import CALL_TIMEOUT, WAIT_MAX, Arg, Effect, Pool, Request, fields, millis
+from ._lifetime import Cancellation, Lifetime, cancellable
+from ._pool import CALL_TIMEOUT, Pool
 from ._renewal import RELEASE_MAX, RELEASE_MIN, Lease, Pending, Renewable, check_ttl
+from ._request import SLICE_SLACK, Arg, Command, Dialogue, Effect, Request, Wait, decode, encode, fields, millis
 from .errors import ConditionError, KahunaError, LockHeldError, LostError, UnavailableError, UncertainError
 
-_WAIT_SLACK = 3.0  # added to a wait, for its final reply
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_LABEL_BYTES_MAX = 200
+_LABELLED = re.compile(r"(.*)@[^@]*:\d+:[0-9a-f]+", re.DOTALL)
+_WAITERS_MAX = 1000  # the most that a server lists
+# For the message of LockHeldError: the time to ask for the holders, and how many it names.
+_HOLDERS_TIMEOUT = 1.0
+_HOLDERS_NAMED = 3
+
+
+def check_label(label: str | None) -> str | None:
+    if label is not None and not isinstance(label, str):
+        raise TypeError(f"the label is a {type(label).__name__}; give a str")
+    if label is not None and not 0 < len(encode(label)) <= _LABEL_BYTES_MAX:
+        raise ValueError(f"the label has {len(encode(label))} bytes; give 1 to {_LABEL_BYTES_MAX}")
+    return label
+
+
+@dataclass(frozen=True)
+class _Owner:
+    owner: str
+
+    @property
+    def label(self) -> str | None:
+        """The label in the owner, if it has one."""
+        match = _LABELLED.fullmatch(self.owner)
+        return match[1] if match else None
+
+
+@dataclass(frozen=True)
+class Holder(_Owner):
+    """An owner that holds a lock."""
+
+    token: int
+    ttl: float | None
+    """The seconds until the hold expires, or None if it is attached to a lease."""
+    lease: int | None
+
+
+@dataclass(frozen=True)
+class Waiter(_Owner):
+    """An owner that waits for a lock."""
+
+    mode: str
+    """exclusive, shared or permits."""
+    waited: float
+
+
+def _holders(info: Any) -> list[Holder]:
+    """Convert the reply to LOCKINFO."""
+    entries = [] if info is None else map(fields, fields(info)[b"holders"])
+    return [
+        Holder(decode(e[b"owner"]), e[b"token"], None if b"lease" in e else e[b"ttl-ms"] / 1000, e.get(b"lease"))
+        for e in entries
+    ]
 
 
 class Claim:
@@ -24,23 +86,43 @@ class Claim:
     arrives late cannot affect a later hold.
     """
 
-    def __init__(self, lock: "Lock") -> None:
+    def __init__(self, lock: "Lock", wait: Lifetime) -> None:
         self.lock = lock
         self.pool = lock._pool
-        self.scope = self.pool.lifetime if lock._lease is None else lock._lease._lifetime
+        self.scope = lock._scope()
         self.owner = f"{socket.gethostname()}:{os.getpid()}:{secrets.token_hex(8)}"
+        if lock._label is not None:
+            self.owner = f"{lock._label}@{self.owner}"
         self.token: int | None = None
-        self.request = Request(self.pool, self.scope)
+        self.request = Request(self.pool, wait)
+        self._process = self.pool.process  # so a forked child cannot release the parent's hold
 
     async def ask(self, until: float | None) -> None:
-        """Send LOCK, which waits until the given time, and record the token of a grant."""
+        """Send LOCK, which blocks for one slice of a wait, and record the token of a grant."""
         lock = self.lock
         duration: list[Arg] = [millis(lock.ttl)] if lock._lease is None else [0, "LEASE", lock._lease.id]
         args = ("LOCK", lock.name, self.owner, *duration, *lock._mode)
         if until is None:
             self.token = await self.request.run(Effect.GRANT, *args)
         else:
-            self.token = await self.request.run(Effect.GRANT, *args, deadline=until + _WAIT_SLACK, wait=("WAIT", until))
+            wait = Wait("WAIT", until)
+            self.token = await self.request.run(Effect.GRANT, *args, deadline=until + SLICE_SLACK, wait=wait)
+
+    async def held_error(self) -> LockHeldError:
+        """Return the error for a lock that others hold. It names them if the server does so in time."""
+        name = self.lock.name
+        holders: list[Holder] = []
+        with contextlib.suppress(KahunaError):
+            request = Request(self.pool, self.request.scope)
+            deadline = time.monotonic() + _HOLDERS_TIMEOUT
+            info = await request.run(Effect.READ, "LOCKINFO", name, deadline=deadline, attempt=_HOLDERS_TIMEOUT)
+            holders = _holders(info)
+        names = ", ".join(repr(holder.owner) for holder in holders[:_HOLDERS_NAMED]) or "another owner"
+        if len(holders) > _HOLDERS_NAMED:
+            names += f" and {len(holders) - _HOLDERS_NAMED} more"
+        error = LockHeldError(f"lock {name!r} is held by {names}; it was not acquired")
+        error.holders = holders
+        return error
 
     async def release(self, timeout: float) -> bool:
         """Release the lock, and go on in the background if it can still be held or granted."""
@@ -51,11 +133,11 @@ class Claim:
             again = True
             raise
         finally:
-            if again:
+            if again and self.scope.error() is None:
                 self.pool.runtime.spawn(self._release_late())
 
     async def _unlock(self, timeout: float, token: int | None) -> bool:
-        request = Request(self.pool, holder=self.token is not None)
+        request = Request(self.pool, self._process, holder=self.token is not None)
         reply = await request.run(
             Effect.IDEMPOTENT,
             *("UNLOCK", self.lock.name, self.owner),
@@ -70,8 +152,6 @@ class Claim:
 
         It names no token, because a late grant has a new one. It gives up when the lock has expired.
         """
-        if self.request.abandoned is not None:
-            await self.request.abandoned.wait_abandoned(WAIT_MAX)
         timed_out = time.monotonic() + CALL_TIMEOUT
         expired = timed_out + self.lock.ttl if self.lock._lease is None else math.inf
         pause = RELEASE_MIN
@@ -87,7 +167,7 @@ class Hold(Renewable):
     """The possession of a lock. It is renewed until its release."""
 
     def __init__(self, claim: Claim, token: int) -> None:
-        super().__init__(claim.pool, claim.scope, f"lock {claim.lock.name!r}", claim.lock.ttl)
+        super().__init__(claim.pool, claim.scope, f"lock {claim.lock.name!r}", claim.lock.name, claim.lock.ttl)
         self._claim = claim
         self.name = claim.lock.name
         self.owner = claim.owner
@@ -100,20 +180,18 @@ class Hold(Renewable):
         self._lifetime.end(error)
         return error
 
-    async def _confirm(self, request: Request, deadline: float | None = None, attempt: float = CALL_TIMEOUT) -> None:
+    def _confirm(self) -> Dialogue:
         """Raise LostError unless the server lists this hold."""
-        reply = await request.run(Effect.READ, "LOCKINFO", self.name, deadline=deadline, attempt=attempt)
-        if reply is None or all(fields(holder)[b"token"] != self.token for holder in fields(reply)[b"holders"]):
+        info = yield Command(Effect.READ, ("LOCKINFO", self.name))
+        if all(holder.token != self.token for holder in _holders(info)):
             raise self._taken()
 
-    async def _renew(self, request: Request, deadline: float, attempt: float) -> None:
+    def _renew(self) -> Dialogue:
         if self._claim.lock._lease is not None:  # LOCKEXTEND would detach the hold from its lease
-            await self._confirm(request, deadline, attempt)
+            yield from self._confirm()
             return
         args = ("LOCKEXTEND", self.name, self.owner, millis(self.ttl))
-        options = ("TOKEN", self.token)
-        token = await request.run(Effect.IDEMPOTENT, *args, deadline=deadline, attempt=attempt, new_options=options)
-        if token != self.token:
+        if (yield Command(Effect.IDEMPOTENT, args, ("TOKEN", self.token))) != self.token:
             raise self._taken()
 
     async def _free(self, timeout: float) -> bool:
@@ -130,7 +208,7 @@ class Hold(Renewable):
         except ConditionError:
             if if_revision is None:
                 raise self._taken() from None
-            await self._confirm(Request(self._pool))
+            await Request(self._pool).follow(self._confirm())
             raise
 
     async def delete(self, key: str, *, if_revision: int | None = None) -> bool:
@@ -141,7 +219,7 @@ class Hold(Renewable):
         self.check()
         deleted = await Keys(self._pool).delete(key, if_revision=if_revision, if_held=self.fence)
         if not deleted:
-            await self._confirm(Request(self._pool))
+            await Request(self._pool).follow(self._confirm())
         return deleted
 
 
@@ -149,41 +227,103 @@ H = TypeVar("H", bound=Hold)
 
 
 class Lock:
-    """A lock with a fair queue. It is not reentrant: each acquisition is a separate owner."""
+    """A lock with a fair queue. It is not reentrant: each acquisition is a separate owner.
 
-    def __init__(self, pool: Pool, name: str, ttl: float, lease: Lease | None, mode: Sequence[Arg] = ()) -> None:
+    async with, or the lock as a decorator, is short for async with lock.acquire().
+    """
+
+    def __init__(
+        self, pool: Pool, name: str, ttl: float, lease: Lease | None, label: str | None, mode: Sequence[Arg] = ()
+    ) -> None:
         self.name = name
         self.ttl = check_ttl(ttl) if lease is None else lease.ttl
         self._pool = pool
         self._lease = lease
+        self._label = check_label(label)
         self._mode = mode
+        self._entered: list[tuple[Hashable, Hold]] = []  # the caller and the hold of each open with block
 
-    def acquire(self, timeout: float | None = None) -> Pending[Hold]:
+    def acquire(self, timeout: float | None = None, *, cancel: Cancellation | None = None) -> Pending[Hold]:
         """Wait for the lock, or raise LockHeldError after timeout seconds. 0 tries once.
 
         After an error or a cancellation, whatever may have been granted is released.
         """
-        return Pending(self._acquire(deadline_after(timeout), Hold))
+        return Pending(self._acquire(deadline_after(timeout), cancel, Hold))
 
-    async def _acquire(self, until: float | None, make_hold: Callable[[Claim, int], H]) -> H:
-        claim = Claim(self)
-        try:
-            while True:
-                await claim.ask(until)
-                if claim.token is not None:
-                    with contextlib.suppress(LostError):  # the hold has expired since its grant
-                        hold = make_hold(claim, claim.token)
-                        await hold._start(claim.request.sent)
-                        return hold
-                if until is None or time.monotonic() >= until:
-                    raise LockHeldError(f"lock {self.name!r} is held by another owner; it was not acquired")
-        except BaseException as error:
-            if claim.token is not None or claim.request.unanswered:
-                with contextlib.suppress(KahunaError):
-                    await self._pool.runtime.shield(claim.release(RELEASE_MAX))
-            if isinstance(error, KahunaError):
-                claim.scope.check()  # a closed client or a lost lease is the cause of any other error
-            raise
+    async def holders(self) -> list[Holder]:
+        """Return the owners that hold the lock, in any mode."""
+        return _holders(await Request(self._pool).run(Effect.READ, "LOCKINFO", self.name))
+
+    async def waiters(self) -> list[Waiter]:
+        """Return the first 1,000 owners that wait for the lock, in the order of the queue."""
+        queue = await Request(self._pool).run(Effect.READ, "LOCKQUEUE", self.name, "COUNT", _WAITERS_MAX)
+        return [Waiter(decode(e[b"owner"]), decode(e[b"mode"]), e[b"waited-ms"] / 1000) for e in map(fields, queue)]
+
+    def _scope(self) -> Lifetime:
+        return self._pool.lifetime if self._lease is None else self._lease._lifetime
+
+    async def _acquire(
+        self, until: float | None, cancel: Cancellation | None, make_hold: Callable[[Claim, int], H]
+    ) -> H:
+        with self._pool.acquisition(), cancellable(self._scope(), cancel) as wait:
+            claim = Claim(self, wait)
+            try:
+                while True:
+                    await claim.ask(until)
+                    if claim.token is not None:
+                        with contextlib.suppress(LostError):  # the hold has expired since its grant
+                            hold = make_hold(claim, claim.token)
+                            # A slice can return a grant from before it was sent.
+                            await hold._start(claim.request.first_sent, wait)
+                            return hold
+                    if until is None or time.monotonic() >= until:
+                        raise await claim.held_error()
+            except BaseException as error:
+                if claim.token is not None or claim.request.unanswered:
+                    with contextlib.suppress(KahunaError):
+                        await self._pool.runtime.shield(claim.release(RELEASE_MAX))
+                if isinstance(error, KahunaError):
+                    wait.check()  # a closed client, a lost lease or a cancellation is the cause of any other error
+                raise
+
+    def _open_block(self, hold: Hold) -> None:
+        self._entered.append((self._pool.runtime.caller(), hold))
+
+    def _close_block(self) -> Hold:
+        """Return the hold of the with block that ends.
+
+        That is the caller's innermost one. Some frameworks end a block in another thread or task, which
+        gets the oldest.
+        """
+        entered = self._entered.copy()
+        own = [entry for entry in entered if entry[0] == self._pool.runtime.caller()]
+        for entry in own[::-1] + entered:
+            with contextlib.suppress(ValueError):  # another thread has removed it
+                self._entered.remove(entry)
+                return entry[1]
+        raise RuntimeError(f"lock {self.name!r} has no open with block")
+
+    async def __aenter__(self) -> Hold:
+        hold = await self.acquire().__aenter__()
+        self._open_block(hold)
+        return hold
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._close_block().__aexit__(kind, error, traceback)
+
+    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+        if not inspect.iscoroutinefunction(function):
+            raise TypeError(f"{function!r} is not a coroutine function; decorate it with a lock of kahuna.Client")
+
+        @functools.wraps(function)
+        async def locked(*args: P.args, **kwargs: P.kwargs) -> T:
+            async with self.acquire():
+                result: T = await function(*args, **kwargs)
+                return result
+
+        return locked
 
 
 def deadline_after(timeout: float | None) -> float | None:
@@ -198,6 +338,6 @@ def deadline_after(timeout: float | None) -> float | None:
 class RWLock:
     """A lock for one writer or any number of readers, who are served in arrival order."""
 
-    def __init__(self, pool: Pool, name: str, ttl: float, lease: Lease | None) -> None:
-        self.read = Lock(pool, name, ttl, lease, ["SHARED"])
-        self.write = Lock(pool, name, ttl, lease)
+    def __init__(self, pool: Pool, name: str, ttl: float, lease: Lease | None, label: str | None) -> None:
+        self.read = Lock(pool, name, ttl, lease, label, ["SHARED"])
+        self.write = Lock(pool, name, ttl, lease, label)

@@ -11,7 +11,9 @@ from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
 from ._lifetime import Lifetime
-from ._pool import CALL_TIMEOUT, Effect, Pool, Request, millis
+from ._pool import Pool
+from ._renewer import Renewal
+from ._request import Command, Dialogue, Effect, Request, fields, millis
 from .errors import KahunaError, LostError
 
 TTL_DEFAULT = 15.0
@@ -30,21 +32,14 @@ def check_ttl(ttl: float) -> float:
 
 
 class Renewable(abc.ABC):
-    """Something that a server keeps for a TTL, and that this client renews in the background.
+    """Something that a server keeps for a TTL, and that this client renews in the background."""
 
-    The TTL counts on the monotonic clock from before the request was sent, so it ends here no later
-    than on the server. A renewal is due after a third of it. Without one, the loss is reported a
-    tenth of the TTL, at most one second, before its end.
-    """
-
-    def __init__(self, pool: Pool, parent: Lifetime, what: str, ttl: float) -> None:
+    def __init__(self, pool: Pool, parent: Lifetime, what: str, name: str, ttl: float) -> None:
         self.ttl = ttl
         self._pool = pool
         self._what = what
-        self._interval = ttl / 3
-        self._renewed = -math.inf  # when the last successful renewal was sent
         self._lifetime = Lifetime(pool.runtime, parent)
-        self._lifetime.overdue = f"{what} could not be renewed in time"
+        self._renewal = Renewal(self._lifetime, what, name, ttl, self._renew)
         self._released = LostError(f"{what} was released")  # the end of the lifetime unless it is lost
         self._release_began = False
         self._ended_early = False  # whether the release found nothing to release
@@ -52,47 +47,26 @@ class Renewable(abc.ABC):
         self._body_cancelled = False
 
     @abc.abstractmethod
-    async def _renew(self, request: Request, deadline: float, attempt: float) -> None:
-        """Send a renewal, or raise LostError if there is nothing left to renew."""
+    def _renew(self) -> Dialogue:
+        """Make the commands of a renewal, or raise LostError if there is nothing left to renew."""
 
     @abc.abstractmethod
     async def _free(self, timeout: float) -> bool:
         """Send the release. Return False if it is certain that there was nothing to release."""
 
-    def _extend(self, sent: float) -> None:
-        self._renewed = sent
-        self._lifetime.deadline = sent + self.ttl - min(self.ttl / 10, 1.0)
-        self._lifetime.overdue = f"{self._what} could not be renewed in time"
-
-    async def _start(self, sent: float) -> None:
-        """Begin to renew a grant that was requested at the given time."""
+    async def _start(self, sent: float, scope: Lifetime) -> None:
+        """Begin to renew a grant that was first requested at the given time, unless scope has ended."""
         try:
             if time.monotonic() - sent > self.ttl / 6:  # after a wait, the time of the grant is unknown
-                request = Request(self._pool, self._lifetime, holder=True)
-                await self._renew(request, time.monotonic() + self._pool.timeout, CALL_TIMEOUT)
+                request = Request(self._pool, scope, holder=True)
+                await request.follow(self._renew())
                 sent = request.sent
+            scope.check()
+            self._renewal.succeed(sent)
+            self._pool.renewer.add(self._renewal)
         except BaseException:
             self._lifetime.end(self._released)
             raise
-        self._extend(sent)
-        self._pool.runtime.spawn(self._keep_alive())
-
-    async def _keep_alive(self) -> None:
-        lifetime = self._lifetime
-        attempt = min(self.ttl / 6, CALL_TIMEOUT)
-        try:
-            while await lifetime.wait(self._renewed + self._interval - time.monotonic()) is None:
-                request = Request(self._pool, lifetime, holder=True)
-                try:
-                    await self._renew(request, lifetime.deadline - attempt, attempt)
-                    self._extend(request.sent)
-                except LostError as error:
-                    lifetime.end(error)
-                except KahunaError as error:
-                    lifetime.overdue = f"{self._what} could not be renewed in time: {error}"
-                    await lifetime.wait(attempt / 4)
-        finally:
-            lifetime.end(LostError(f"the renewal of {self._what} was stopped"))
 
     @property
     def valid(self) -> bool:
@@ -109,18 +83,22 @@ class Renewable(abc.ABC):
 
     def on_lost(self, callback: Callable[[KahunaError], object]) -> None:
         """Call callback once, in the background, if it ends for any other reason than its release."""
-        self._pool.runtime.spawn(self._report_loss(callback))
 
-    async def _report_loss(self, callback: Callable[[KahunaError], object]) -> None:
-        error = await self._lifetime.wait()
-        if error is not None and error is not self._released and not self._lifetime.inherited:
-            try:
+        def report(error: KahunaError) -> None:
+            if error is not self._released:
+                self._pool.runtime.spawn(self._report_loss(callback, error))
+
+        self._lifetime.on_end(report)
+
+    async def _report_loss(self, callback: Callable[[KahunaError], object], error: KahunaError) -> None:
+        try:
+            if not self._lifetime.inherited:
                 callback(error)
-            except Exception:
-                log.exception("the on_lost callback of %s failed", self._what)
+        except Exception:
+            log.exception("the on_lost callback of %s failed", self._what)
 
     async def release(self) -> None:
-        """Stop renewing and release it, also after a loss. This takes about two seconds at most.
+        """Stop renewing and release it, also after a loss or close. This takes about two seconds at most.
 
         After an error it ends with its TTL at the latest. A second call does nothing, and neither
         does a call in a forked child.
@@ -129,7 +107,7 @@ class Renewable(abc.ABC):
             return
         self._release_began = True
         self._lifetime.end(self._released)
-        timeout = min(RELEASE_MAX, max(self._renewed + self.ttl - time.monotonic(), RELEASE_MIN))
+        timeout = min(RELEASE_MAX, max(self._renewal.renewed + self.ttl - time.monotonic(), RELEASE_MIN))
         self._ended_early = not await self._pool.runtime.shield(self._free(timeout))
 
     async def _release_quietly(self) -> None:
@@ -207,24 +185,46 @@ class Pending(Coroutine[Any, Any, R], Generic[R]):
 class Lease(Renewable):
     """A lease, which keeps keys and locks alive. Its end or release removes them at one timestamp."""
 
-    def __init__(self, pool: Pool, lease_id: int, ttl: float) -> None:
-        super().__init__(pool, pool.lifetime, f"lease {lease_id}", ttl)
+    def __init__(self, pool: Pool, parent: Lifetime, lease_id: int, ttl: float, holder: int) -> None:
+        super().__init__(pool, parent, f"lease {lease_id}", str(lease_id), ttl)
         self.id = lease_id
+        self._process = pool.process
+        self._holder = ("HOLDER", holder)  # with this option, a command fails after an adoption
 
-    async def _renew(self, request: Request, deadline: float, attempt: float) -> None:
-        if not await request.run(Effect.IDEMPOTENT, "LEASE", "RENEW", self.id, deadline=deadline, attempt=attempt):
+    def _renew(self) -> Dialogue:
+        if not (yield Command(Effect.IDEMPOTENT, ("LEASE", "RENEW", self.id), self._holder)):
             raise LostError(f"lease {self.id} has ended")
 
     async def _free(self, timeout: float) -> bool:
-        request = Request(self._pool, holder=True)
-        deadline = time.monotonic() + timeout
-        reply = await request.run(Effect.IDEMPOTENT, "LEASE", "REVOKE", self.id, deadline=deadline, attempt=timeout / 2)
+        request = Request(self._pool, self._process, holder=True)
+        try:
+            reply = await request.run(
+                Effect.IDEMPOTENT,
+                *("LEASE", "REVOKE", self.id),
+                deadline=time.monotonic() + timeout,
+                attempt=timeout / 2,
+                new_options=self._holder,
+            )
+        except LostError:  # another process has adopted it
+            return False
         return reply is not None or request.unanswered
 
 
-async def grant_lease(pool: Pool, ttl: float) -> Lease:
-    request = Request(pool)
+async def grant_lease(pool: Pool, ttl: float, scope: Lifetime | None = None) -> Lease:
+    parent = pool.lifetime
+    request = Request(pool, scope)
     # A lease whose reply was lost has no names and expires.
-    lease = Lease(pool, await request.run(Effect.GRANT, "LEASE", "GRANT", millis(ttl)), ttl)
-    await lease._start(request.sent)
+    lease = Lease(pool, parent, await request.run(Effect.GRANT, "LEASE", "GRANT", millis(ttl)), ttl, holder=0)
+    await lease._start(request.sent, request.scope)
+    return lease
+
+
+async def adopt_lease(pool: Pool, lease_id: int) -> Lease:
+    request = Request(pool)
+    reply = await request.run(Effect.GRANT, "LEASE", "ADOPT", lease_id)
+    if reply is None:
+        raise LostError(f"lease {lease_id} has ended")
+    adopted = fields(reply)
+    lease = Lease(pool, request.scope, lease_id, adopted[b"ttl-ms"] / 1000, adopted[b"holder"])
+    await lease._start(request.sent, request.scope)
     return lease

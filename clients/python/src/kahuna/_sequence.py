@@ -3,7 +3,8 @@
 import secrets
 from typing import Any
 
-from ._pool import Arg, Effect, Pool, Request
+from ._pool import Pool
+from ._request import Arg, Effect, Request
 from .errors import UncertainError
 
 
@@ -55,7 +56,7 @@ class Sequence:
         maximum: int | None = None,
         cycle: bool | None = None,
     ) -> None:
-        """Change the given settings and keep the last number. This needs cluster version 4."""
+        """Change the given settings and keep the last number."""
         options = _settings(STEP=step, MIN=minimum, MAX=maximum)
         if cycle is not None:
             options.append("CYCLE" if cycle else "NOCYCLE")

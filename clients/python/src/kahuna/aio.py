@@ -4,9 +4,10 @@ from typing import Any, Self
 
 from ._election import Election, Leadership
 from ._keys import Keys
-from ._locks import Hold, Lock, RWLock
+from ._locks import Hold, Lock, RWLock, check_label
 from ._pool import Pool
-from ._renewal import TTL_DEFAULT, Lease, Pending, check_ttl, grant_lease
+from ._renewal import TTL_DEFAULT, Lease, Pending, adopt_lease, check_ttl, grant_lease
+from ._renewer import Renewer
 from ._runtime import AsyncRuntime, Runtime
 from ._sequence import Sequence
 
@@ -18,42 +19,59 @@ class Client(Keys):
 
     addresses is one address or a list of them. Each is HOST:PORT, a redis:// or rediss:// URL, or a
     redis.asyncio.Redis whose connection settings are copied. options are those of redis-py, such as
-    username, password, db and ssl. A request is retried for timeout seconds.
+    username, password, db and ssl. A request is retried for timeout seconds. label names this
+    client in the owners of its locks, unless a lock or election has its own.
     """
 
     _runtime: type[Runtime] = AsyncRuntime
 
-    def __init__(self, addresses: Any = "127.0.0.1:6379", *, timeout: float = 10.0, **options: Any) -> None:
-        super().__init__(Pool(self._runtime(), addresses, timeout, options))
+    def __init__(
+        self, addresses: Any = "127.0.0.1:6379", *, timeout: float = 10.0, label: str | None = None, **options: Any
+    ) -> None:
+        super().__init__(Pool(self._runtime(), addresses, timeout, options, Renewer))
+        self._label = check_label(label)
 
-    def mutex(self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None) -> Lock:
+    def _label_or(self, label: str | None) -> str | None:
+        return self._label if label is None else label
+
+    def mutex(
+        self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None, label: str | None = None
+    ) -> Lock:
         """Return an exclusive lock. A hold outlives its process by ttl seconds, or ends with the lease."""
-        return Lock(self._pool, name, ttl, lease)
+        return Lock(self._pool, name, ttl, lease, self._label_or(label))
 
-    def rwlock(self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None) -> RWLock:
+    def rwlock(
+        self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None, label: str | None = None
+    ) -> RWLock:
         """Return a read-write lock."""
-        return RWLock(self._pool, name, ttl, lease)
+        return RWLock(self._pool, name, ttl, lease, self._label_or(label))
 
-    def semaphore(self, name: str, permits: int, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None) -> Lock:
+    def semaphore(
+        self, name: str, permits: int, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None, label: str | None = None
+    ) -> Lock:
         """Return a lock for up to permits holders. All its users must pass the same number."""
         if permits < 1:
             raise ValueError(f"semaphore {name!r} has {permits} permits; it needs at least 1")
-        return Lock(self._pool, name, ttl, lease, ["PERMITS", permits])
+        return Lock(self._pool, name, ttl, lease, self._label_or(label), ["PERMITS", permits])
 
     def lease(self, ttl: float = TTL_DEFAULT) -> Pending[Lease]:
         """Grant a lease that outlives this process by ttl seconds."""
         return Pending(grant_lease(self._pool, check_ttl(ttl)))
 
-    def election(self, name: str, *, ttl: float = TTL_DEFAULT) -> Election:
+    def adopt(self, lease_id: int) -> Pending[Lease]:
+        """Continue a lease, or raise LostError. Its previous holder loses it at its next renewal."""
+        return Pending(adopt_lease(self._pool, lease_id))
+
+    def election(self, name: str, *, ttl: float = TTL_DEFAULT, label: str | None = None) -> Election:
         """Return an election in which a dead leader stays elected for ttl seconds."""
-        return Election(self._pool, name, ttl)
+        return Election(self._pool, name, ttl, self._label_or(label))
 
     def sequence(self, name: str) -> Sequence:
         """Return a sequence."""
         return Sequence(self._pool, name)
 
     async def close(self) -> None:
-        """Interrupt all requests and stop all renewals. What was not released expires on the server."""
+        """End all waits and other requests, and stop all renewals. What is not released expires on the server."""
         await self._pool.close()
 
     async def __aenter__(self) -> Self:

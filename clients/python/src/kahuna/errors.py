@@ -1,5 +1,11 @@
 """The errors of this package. The class of an error states the outcome of the request."""
 
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._locks import Holder
+
 
 class KahunaError(Exception):
     """The base class of all errors of this package."""
@@ -27,6 +33,13 @@ class ConditionError(KahunaError):
 
 class LockHeldError(KahunaError, TimeoutError):
     """Another owner still held the lock at the end of the wait."""
+
+    holders: "Sequence[Holder]" = ()
+    """The holders just after the wait. It is empty if they have left or could not be read."""
+
+
+class CancelledError(KahunaError):
+    """A Cancellation has ended the wait, campaign or watch."""
 
 
 class LostError(KahunaError):

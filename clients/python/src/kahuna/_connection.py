@@ -1,0 +1,288 @@
+"""Addresses and single connections. Only this module uses redis-py."""
+
+import asyncio
+import contextlib
+import os
+import select
+import socket
+import time
+import urllib.parse
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from typing import Any, Protocol
+
+import redis
+import redis.asyncio
+
+Commands = Sequence[Sequence[bytes]]
+
+TOO_MANY_CLIENTS = "max number of clients reached"
+# The socket timeout applies to each write, so a large value is sent in parts of this size.
+_CHUNK_BYTES = 64 << 10
+# redis-py removes the first word from the errors that it has a class for.
+_PREFIXES = {
+    "TryAgainError": "TRYAGAIN ",
+    "ClusterDownError": "CLUSTERDOWN ",
+    "MasterDownError": "MASTERDOWN ",
+    "BusyLoadingError": "LOADING ",
+    "NoPermissionError": "NOPERM ",
+    "AuthenticationError": "",
+}
+_TLS_FILES = ("ssl_certfile", "ssl_keyfile", "ssl_ca_certs", "ssl_ca_path")
+
+
+class BrokenError(Exception):
+    """A connection failed or gave no reply in time."""
+
+
+class ReplyError(Exception):
+    """An error reply."""
+
+
+def _reply_error(error: Exception) -> ReplyError:
+    return ReplyError(_PREFIXES.get(type(error).__name__, "") + str(error))
+
+
+@contextlib.contextmanager
+def _converting_errors() -> Iterator[None]:
+    """Convert the errors of redis-py. Any other exception, such as that of a signal handler, passes."""
+    try:
+        yield
+    except (redis.RedisError, OSError) as error:
+        if (
+            isinstance(error, redis.ResponseError)
+            or type(error).__name__ in _PREFIXES
+            or str(error) == TOO_MANY_CLIENTS
+        ):
+            raise _reply_error(error) from error
+        raise BrokenError(str(error)) from error
+
+
+class Connection(Protocol):
+    """A connection with one call at a time. It connects on first use."""
+
+    async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
+        """Send commands together, and append each reply or ReplyError to replies as it arrives.
+
+        After any exception, the caller must close the connection. ReplyError is raised only if the
+        server has refused the connection itself.
+        """
+
+    def interrupt(self) -> None:
+        """Make the current and all later calls fail. Unlike the other methods, any thread may call it.
+
+        The server sees the end of the connection even if a forked child has a copy of the socket.
+        """
+
+    def close(self) -> None: ...
+
+
+class Endpoint:
+    """An address with its settings, as redis-py interprets them."""
+
+    def __init__(self, redis_class: Any, address: Any, options: dict[str, Any]) -> None:
+        pool = _template(redis_class, address, options).connection_pool
+        # This package decides about retries, timeouts and the form of replies.
+        dropped = ("retry", "health_check", "maint_", "orig_", "oss_cluster_")
+        self.settings = {name: value for name, value in pool.connection_kwargs.items() if not name.startswith(dropped)}
+        self.settings["decode_responses"] = False
+        self.settings["socket_keepalive"] = True
+        if redis.VERSION[0] >= 5:
+            self.settings["protocol"] = 2
+        self.connection_class = pool.connection_class
+        self.connection_class(**self.settings)  # rejects an unknown option now
+        self.address = f"{self.settings.get('host')}:{self.settings.get('port', 6379)}"
+        self._tls: tuple[list[int], Any] = ([], None)  # the times of the files, and the context
+
+    def tls_context(self, create: Callable[[], Any]) -> Any:
+        """Return the TLS context that the connections share until a certificate file changes.
+
+        redis-py creates one for each connection, which takes up to 0.1 s of CPU time.
+        """
+        times = []
+        for name in _TLS_FILES:
+            with contextlib.suppress(OSError):
+                times.append(os.stat(self.settings.get(name) or "").st_mtime_ns)
+        if self._tls[1] is None or self._tls[0] != times:
+            self._tls = (times, create())
+        return self._tls[1]
+
+
+def _template(redis_class: Any, address: Any, options: dict[str, Any]) -> Any:
+    """Return a client of redis-py for an address. This opens no connection."""
+    if isinstance(address, str) and "://" in address:
+        options = dict(options)
+        tls = options.pop("ssl", None)  # from_url does not accept it
+        if tls:
+            address = address.replace("redis://", "rediss://", 1)
+        elif tls is not None and address.startswith("rediss://"):
+            raise ValueError("a rediss:// URL contradicts ssl=False; remove the option or use redis://")
+        return redis_class.from_url(address, **options)
+    if isinstance(address, str):
+        parts = urllib.parse.urlsplit("//" + address)
+        if not parts.hostname or not parts.port or "," in address:
+            raise ValueError(f"the address {address!r} is neither HOST:PORT nor a URL; pass several as a list")
+        return redis_class(host=parts.hostname, port=parts.port, **options)
+    if isinstance(address, redis_class) and not options:
+        return address
+    expected = f"{redis_class.__module__}.Redis"
+    raise TypeError(f"an address must be a str, or a {expected} without further options; got {type(address)}")
+
+
+class _SharingSSLConnection(redis.SSLConnection):  # type: ignore[misc]
+    """A blocking TLS connection that takes its context from an Endpoint."""
+
+    endpoint: Endpoint
+
+    def _connect(self) -> Any:
+        first: list[Any] = []
+
+        def create() -> Any:
+            first.append(redis.SSLConnection._connect(self))
+            return first[0].context
+
+        context = self.endpoint.tls_context(create)
+        if first:
+            return first[0]
+        with redis.Connection._connect(self) as plain:  # wrap_socket takes over the descriptor
+            return context.wrap_socket(plain, server_hostname=self.host)
+
+
+class ThreadConnection:
+    def __init__(self, endpoint: Endpoint, timeout: float) -> None:
+        settings = endpoint.settings | {"socket_timeout": timeout, "socket_connect_timeout": timeout}
+        # redis-py checks OCSP only while it creates a context.
+        ocsp = settings.get("ssl_validate_ocsp") or settings.get("ssl_validate_ocsp_stapled")
+        if endpoint.connection_class is redis.SSLConnection and not ocsp:
+            self._connection = _SharingSSLConnection(**settings)
+            self._connection.endpoint = endpoint
+        else:
+            self._connection = endpoint.connection_class(**settings)
+        self._socket: socket.socket | None = None
+        self._interrupted = False
+        self._pid = os.getpid()
+
+    async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
+        deadline = time.monotonic() + timeout
+        packed = memoryview(b"".join(part for args in commands for part in self._connection.pack_command(*args)))
+        chunks = [packed[i : i + _CHUNK_BYTES] for i in range(0, len(packed), _CHUNK_BYTES)]
+        with _converting_errors():
+            if self._socket is None:
+                self._check()
+                self._connection.connect()
+                self._socket = self._connection._sock
+            self._check()
+            self._connection.send_packed_command(chunks, check_health=False)
+        for _ in commands:
+            while not self._read(replies):
+                if time.monotonic() >= deadline:
+                    raise BrokenError(f"no reply within {timeout:.1f} s")
+                # This waits outside redis-py, which would swallow the TimeoutError of a signal handler.
+                _await_readable(self._socket, max(0, deadline - time.monotonic()))
+
+    def _check(self) -> None:
+        if self._interrupted or os.getpid() != self._pid:
+            raise BrokenError("the request was interrupted")
+
+    def _read(self, replies: list[Any]) -> bool:
+        """Read one reply, or return False if none has begun to arrive."""
+        self._check()
+        with _converting_errors():
+            if not self._connection.can_read(0):
+                return False
+            try:
+                replies.append(self._connection.read_response())
+            except redis.ResponseError as error:
+                replies.append(_reply_error(error))
+        return True
+
+    def interrupt(self) -> None:
+        self._interrupted = True
+        if self._socket is not None and os.getpid() == self._pid:
+            # The shutdown of a TLS socket would take its state away from the thread that reads.
+            with contextlib.suppress(OSError), socket.socket(fileno=socket.dup(self._socket.fileno())) as duplicate:
+                duplicate.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        self._interrupted = True
+        # In a forked child, redis-py closes the descriptor and leaves the parent's socket open.
+        self._connection.disconnect()
+
+
+def _await_readable(sock: Any, timeout: float) -> None:
+    if (descriptor := sock.fileno()) < 0:  # a signal handler has forked, and this is the child
+        return
+    if hasattr(select, "poll"):  # select fails for descriptors above 1023
+        poll = select.poll()
+        poll.register(descriptor, select.POLLIN)
+        poll.poll(timeout * 1000)
+    else:
+        select.select([descriptor], [], [], timeout)
+
+
+# The parent's connections in a forked child. Their finalizers would use the selector of the event
+# loop, which the child shares with the parent.
+_inherited: list["AsyncConnection"] = []
+
+
+class AsyncConnection:
+    def __init__(
+        self, endpoint: Endpoint, timeout: float, start: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
+    ) -> None:
+        # call bounds the whole exchange.
+        settings = endpoint.settings | {"socket_timeout": None, "socket_connect_timeout": timeout}
+        self._connection = endpoint.connection_class(**settings)
+        if hasattr(self._connection, "ssl_context"):
+            self._connection.ssl_context = endpoint.tls_context(lambda: self._connection.ssl_context)
+        self._start = start
+        self._exchange: asyncio.Task[None] | None = None
+        self._socket: Any = None
+        self._interrupted = False
+        self._pid = os.getpid()
+
+    async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
+        if self._interrupted:
+            raise BrokenError("the request was interrupted")
+        # A cancelled redis-py call first waits for its socket to close, and can then raise another
+        # error than CancelledError. A separate task keeps both from the caller.
+        self._exchange = self._start(self._send_and_read(commands, replies))
+        await asyncio.wait([self._exchange], timeout=timeout)
+        if not self._exchange.done():
+            raise BrokenError(f"no reply within {timeout:.1f} s")
+        if self._exchange.cancelled():
+            raise BrokenError("the request was interrupted")
+        self._exchange.result()
+
+    async def _send_and_read(self, commands: Commands, replies: list[Any]) -> None:
+        packed = [b"".join(part for args in commands for part in self._connection.pack_command(*args))]
+        with _converting_errors():
+            if self._socket is None:
+                await self._connection.connect()
+                self._socket = self._connection._writer.get_extra_info("socket")
+            await self._connection.send_packed_command(packed, check_health=False)
+            for _ in commands:
+                try:
+                    replies.append(await self._connection.read_response())
+                except redis.ResponseError as error:
+                    replies.append(_reply_error(error))
+
+    def interrupt(self) -> None:
+        self._interrupted = True
+        if os.getpid() != self._pid:
+            return
+        if self._exchange is not None:
+            self._exchange.cancel()
+        if self._socket is not None:
+            with contextlib.suppress(OSError), self._socket.dup() as duplicate:  # uvloop's socket has no shutdown
+                duplicate.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        self.interrupt()
+        if os.getpid() == self._pid:
+            self._start(self._disconnect())
+        else:
+            _inherited.append(self)
+
+    async def _disconnect(self) -> None:
+        if self._exchange is not None and not self._exchange.done():
+            await asyncio.wait([self._exchange])
+        await self._connection.disconnect()

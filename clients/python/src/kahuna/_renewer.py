@@ -1,0 +1,217 @@
+"""The renewer, which keeps all holds and leases of a client alive."""
+
+import asyncio
+import binascii
+import itertools
+import math
+import threading
+import time
+from collections.abc import Callable
+
+from ._connection import TOO_MANY_CLIENTS
+from ._lifetime import Lifetime
+from ._pool import CALL_TIMEOUT, Pool
+from ._request import Command, Dialogue, Effect, Request, advance, encode
+from .errors import KahunaError, LostError, UnavailableError, UncertainError
+
+_BATCH_MAX = 1000
+_PARTS = 32  # into which a failed batch is split
+_SENDERS_MAX = 64  # for the parts of failed batches
+_SLOTS = 16384
+
+
+def _position(name: bytes) -> tuple[int, bytes]:
+    """Return the position of a name in the cluster's order, in which each partition is one range."""
+    tag, closed, _ = name.partition(b"{")[2].partition(b"}")
+    return binascii.crc_hqx(tag if tag and closed else name, 0) % _SLOTS, name
+
+
+class Renewal:
+    """The schedule of one hold or lease.
+
+    The TTL counts on the monotonic clock from before the request was sent, so it ends here no later
+    than on the server. A renewal is due after a third of it. Without one, the loss is reported a
+    tenth of the TTL, at most one second, before its end.
+    """
+
+    def __init__(self, lifetime: Lifetime, what: str, name: str, ttl: float, dialogue: Callable[[], Dialogue]) -> None:
+        self.lifetime = lifetime
+        self.what = what
+        self.position = _position(encode(name))
+        self.ttl = ttl
+        self.dialogue = dialogue  # raises LostError if there is nothing left to renew
+        self.interval = ttl / 3
+        self.timeout = min(ttl / 6, CALL_TIMEOUT)  # for one attempt
+        self.renewed = -math.inf  # when the last successful renewal was sent
+        self.due = math.inf  # infinite while it is in a batch
+        self.failures = 0  # since the last success
+        self.batch_max = _BATCH_MAX
+
+    def succeed(self, sent: float) -> None:
+        self.renewed = sent
+        self.lifetime.overdue = f"{self.what} could not be renewed in time"
+        self.lifetime.deadline = sent + self.ttl - min(self.ttl / 10, 1.0)
+        self.failures = 0
+        self.batch_max = _BATCH_MAX
+        self.due = sent + self.interval
+
+    def fail(self, error: KahunaError, request: Request, batch_size: int) -> None:
+        self.lifetime.overdue = f"{self.what} could not be renewed in time: {error}"
+        self.failures += 1
+        if request.dispatched:
+            self.batch_max = math.ceil(batch_size / _PARTS)
+        elif TOO_MANY_CLIENTS in str(error):  # there are no connections for the parts
+            self.batch_max = _BATCH_MAX
+        # The short pause lets the other parts of a batch time out too, so that all are planned together.
+        self.due = max(time.monotonic() + self.timeout / 16, request.sent + self.timeout / 4)
+
+
+class Renewer:
+    """Sends the renewals that are due together, as one batch on one connection.
+
+    Replies come in order, so one name in an unavailable partition holds up its whole batch. The
+    renewals of a failed batch are therefore repeated in parts of neighbouring names, each on its own
+    connection. Two such splits isolate a name, and the TTL has time for four attempts.
+
+    One thread or task plans the batches and ends what is overdue. It never waits for a server. Senders
+    exist only while there are batches.
+    """
+
+    def __init__(self, pool: Pool) -> None:
+        self._pool = pool
+        self.lifetime = pool.lifetime
+        self._mutex = threading.RLock()  # guards the fields below and the schedules
+        self._renewals: set[Renewal] = set()
+        self._parts: list[list[Renewal]] = []  # those that wait for a sender; the last is sent first
+        self._senders = 0  # the number that send parts
+        self._planning = False
+        self._planned = -math.inf  # when the planner wakes next
+        self._wake = pool.runtime.event()
+
+    def add(self, renewal: Renewal) -> None:
+        """Renew something until its lifetime ends."""
+        with self._mutex:
+            self._renewals.add(renewal)
+            self._reschedule(renewal)
+            if not self._planning:
+                self._pool.runtime.spawn(self._plan())
+                self._planning = True
+        renewal.lifetime.on_end(lambda _: self._remove(renewal))
+
+    def _remove(self, renewal: Renewal) -> None:
+        with self._mutex:
+            self._renewals.discard(renewal)
+            if not self._renewals:
+                self._wake.set()
+
+    def _reschedule(self, renewal: Renewal) -> None:
+        if renewal.due < self._planned:
+            self._wake.set()
+
+    async def _plan(self) -> None:
+        try:
+            while not self.lifetime.inherited:
+                now = time.monotonic()
+                with self._mutex:
+                    renewals = list(self._renewals)
+                    if not renewals:
+                        self._planning = False
+                        return
+                    self._wake = self._pool.runtime.event()
+                    overdue = [r for r in renewals if r.lifetime.deadline <= now]
+                    if any(r.due <= now for r in renewals):
+                        self._dispatch(renewals, now)
+                    self._planned = min(min(r.due, r.lifetime.deadline) for r in renewals)
+                for renewal in overdue:
+                    if (error := renewal.lifetime.error()) is not None:
+                        renewal.lifetime.end(error)
+                        self._remove(renewal)
+                await self._wake.wait(self._planned - time.monotonic())
+        except (Exception, asyncio.CancelledError) as error:  # no thread could start, or the event loop ends
+            self._planning = False
+            for renewal in self._renewals.copy():
+                renewal.lifetime.end(LostError(f"the renewal of {renewal.what} was stopped: {error!r}"))
+            raise
+
+    def _dispatch(self, renewals: list[Renewal], now: float) -> None:
+        """Start the batches for the renewals that are due or nearly due."""
+        ready = [r for r in renewals if r.due <= now + (r.timeout / 16 if r.failures else r.interval / 4)]
+        ready.sort(key=lambda r: (r.batch_max, r.position))
+        for renewal in ready:
+            renewal.due = math.inf
+        for size, group in itertools.groupby(ready, key=lambda r: r.batch_max):
+            while batch := list(itertools.islice(group, size)):
+                if size == _BATCH_MAX:
+                    self._pool.runtime.spawn(self._send(batch))
+                else:
+                    self._parts.append(batch)
+        free = _SENDERS_MAX - self._senders
+        if len(self._parts) > free:
+            distance = _distances_to_healthy(renewals)
+            self._parts.sort(key=lambda part: (part[0].failures, distance.get(part[0], 0)), reverse=True)
+        for _ in range(min(free, len(self._parts))):
+            self._pool.runtime.spawn(self._send_parts())
+            self._senders += 1
+
+    async def _send_parts(self) -> None:
+        try:
+            while not self.lifetime.inherited:
+                with self._mutex:
+                    if not self._parts:
+                        self._senders -= 1
+                        return
+                    part = self._parts.pop()
+                await self._send(part)
+        except BaseException:
+            self._senders -= 1
+            raise
+
+    async def _send(self, batch: list[Renewal]) -> None:
+        """Make one attempt at each renewal. The dialogues advance together, by one command at a time."""
+        request = Request(self._pool, self.lifetime, holder=True)
+        timeout = min(renewal.timeout for renewal in batch)
+        dialogues = {renewal: renewal.dialogue() for renewal in batch if renewal.lifetime.error() is None}
+        commands = {renewal: next(dialogue) for renewal, dialogue in dialogues.items()}
+        while commands and self.lifetime.error() is None:
+            encoded = [[*map(encode, c.args), *request.supported(c.args[0], c.new_options)] for c in commands.values()]
+            replies = await request.attempt(encoded, Effect.IDEMPOTENT, timeout, urgent=True)
+            if any(isinstance(reply, UnavailableError | UncertainError) for reply in replies):
+                request.fail_over()
+            following: dict[Renewal, Command] = {}
+            for (renewal, command), sent, reply in zip(commands.items(), encoded, replies, strict=True):
+                try:
+                    if not isinstance(reply, KahunaError):
+                        step = advance(dialogues[renewal], reply)
+                    elif len(sent) > len(command.args) and request.refuses_options(command.args[0], reply):
+                        step = command
+                    else:
+                        raise reply.with_traceback(None)
+                except LostError as error:
+                    renewal.lifetime.end(error)
+                except KahunaError as error:
+                    with self._mutex:
+                        renewal.fail(error, request, len(commands))
+                        self._reschedule(renewal)
+                else:
+                    if step is not None:
+                        following[renewal] = step
+                        continue
+                    with self._mutex:
+                        renewal.succeed(request.first_sent)
+                        self._reschedule(renewal)
+            commands = following
+
+
+def _distances_to_healthy(renewals: list[Renewal]) -> dict[Renewal, float]:
+    """Return for each renewal how many positions away the nearest one without a failure is.
+
+    The failed renewals that are nearest are the likeliest to be in an available partition.
+    """
+    ordered = sorted(renewals, key=lambda r: r.position)
+    distances = dict.fromkeys(ordered, math.inf)
+    for direction in (ordered, ordered[::-1]):
+        distance = len(ordered)
+        for renewal in direction:
+            distance = distance + 1 if renewal.failures else 0
+            distances[renewal] = min(distances[renewal], distance)
+    return distances

@@ -1,0 +1,289 @@
+"""Requests: their encoding, retries and failover."""
+
+import enum
+import math
+import random
+import time
+from collections.abc import Generator, Sequence
+from typing import Any, NamedTuple
+
+from ._connection import TOO_MANY_CLIENTS, BrokenError, Commands, ReplyError
+from ._lifetime import Lifetime
+from ._pool import CALL_TIMEOUT, RESERVED_MAX, Link, Pool, Server
+from .errors import CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
+
+Arg = str | bytes | int
+
+# A request blocks for one slice at most. Only a reply on its own connection shows that this
+# connection and its server still work, so a longer wait consists of several requests.
+SLICE = 3.0
+# The time for the reply after the end of a slice. It doubles whenever it was not enough.
+SLICE_SLACK = 3.0
+_SLICE_SLACK_MAX = 24.0
+_SECONDS_PER_BYTE = 8 / (1 << 20)  # the additional time that a server gives a large request
+_IDLE_TRUSTED = 0.5  # how long after its last reply a connection is used without a PING first
+_PAUSE_FIRST = 0.02
+_PAUSE_MAX = 1.0
+
+_TEMPORARY = ("TRYAGAIN", "CLUSTERDOWN", "MASTERDOWN", "LOADING", TOO_MANY_CLIENTS)
+_UNSUPPORTED = ("wrong number of arguments", "syntax error", "not an integer", "requires cluster version")
+_UNSUPPORTED_RECHECK = 60.0  # how long an option is left out after a server has refused it
+
+
+def encode(arg: Arg) -> bytes:
+    if isinstance(arg, str):
+        return arg.encode(errors="surrogateescape")
+    if isinstance(arg, bytes):
+        return arg
+    if isinstance(arg, int) and not isinstance(arg, bool):
+        return b"%d" % arg
+    raise TypeError(f"cannot send a value of type {type(arg).__name__}; convert it to str, bytes or int")
+
+
+def decode(name: bytes) -> str:
+    """Decode a name so that encode restores it, even if it is not UTF-8."""
+    return name.decode(errors="surrogateescape")
+
+
+def fields(reply: list[Any]) -> dict[bytes, Any]:
+    """Convert a map, which RESP2 sends as a flat array."""
+    return dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+def millis(seconds: float) -> int:
+    return math.ceil(seconds * 1000)
+
+
+def _classify(address: str, error: BrokenError | ReplyError, sent: bool) -> KahunaError:
+    """Convert the error of a connection. sent is whether the request may have reached the server."""
+    text = str(error)
+    failure: KahunaError
+    if isinstance(error, BrokenError):
+        failure = (UncertainError if sent else UnavailableError)(f"{address} did not answer: {text}")
+    elif text.startswith("UNCERTAIN"):
+        failure = UncertainError(f"{address}: {text}")
+    elif text.startswith(_TEMPORARY):
+        failure = UnavailableError(f"{address}: {text}")
+    elif text.startswith("lease ") and (" has ended" in text or " has another holder" in text):
+        failure = LostError(text)
+    elif text.startswith("the ") and "was collected" in text:
+        failure = CollectedError(text)
+    else:
+        failure = ServerError(text)
+    failure.__cause__ = error.__cause__
+    return failure
+
+
+class Effect(enum.Enum):
+    """What a command does, which decides whether it is repeated when its outcome is unknown."""
+
+    READ = enum.auto()
+    IDEMPOTENT = enum.auto()
+    GRANT = enum.auto()  # idempotent, and its connection is reserved after a reply other than nil
+    WRITE = enum.auto()  # never repeated if it may have taken effect
+
+
+class Command(NamedTuple):
+    """A command that can be repeated. new_options are left out if the cluster is too old for them."""
+
+    effect: Effect
+    args: Sequence[Arg]
+    new_options: Sequence[Arg] = ()
+
+
+Dialogue = Generator[Command, Any, None]
+"""Commands that depend on each other's replies. The generator is sent the reply to each."""
+
+
+def advance(dialogue: Dialogue, reply: Any) -> Command | None:
+    """Return the next command of a dialogue, or None at its end."""
+    try:
+        return dialogue.send(reply)
+    except StopIteration:
+        return None
+
+
+class Wait(NamedTuple):
+    """The blocking option of a command, and the time until which its caller waits."""
+
+    keyword: str
+    until: float
+
+
+class Request:
+    """Sends commands for one caller. After a failure it continues at the next server."""
+
+    def __init__(self, pool: Pool, scope: Lifetime | None = None, *, holder: bool = False) -> None:
+        self.pool = pool
+        self.scope = scope or pool.lifetime  # its end interrupts the request
+        self.holder = holder  # whether the request may use reserved connections
+        self.first_sent = math.inf  # when the first attempt was sent
+        self.sent = -math.inf  # when the last attempt was sent
+        self.dispatched = False  # whether the last attempt got as far as sending its commands
+        self.unanswered = False  # whether an attempt may still take effect
+        self._index = pool.current
+        self._reached = False  # whether any server has replied
+
+    async def run(
+        self,
+        effect: Effect,
+        *args: Arg,
+        deadline: float | None = None,
+        attempt: float = CALL_TIMEOUT,
+        wait: Wait | None = None,
+        new_options: Sequence[Arg] = (),
+    ) -> Any:
+        """Send a command until it succeeds, must not be repeated, or the deadline has passed.
+
+        With wait, the command blocks for one slice of the wait.
+        """
+        command = [encode(arg) for arg in args]
+        attempt += sum(map(len, command)) * _SECONDS_PER_BYTE
+        patience = time.monotonic() + self.pool.timeout
+        deadline = patience if deadline is None else deadline
+        pause = _PAUSE_FIRST
+        slack = SLICE_SLACK
+        uncertain: KahunaError | None = None
+        while True:
+            if uncertain is None:
+                self.scope.check()
+            now = time.monotonic()
+            blocking: list[Arg] = []
+            optional = list(new_options)
+            timeout = attempt
+            if wait is not None and wait.until > now:
+                block = min(wait.until - now, SLICE)
+                blocking = [wait.keyword, millis(block)]
+                optional += self._place_options(wait, now)
+                timeout = block + slack
+            if effect is not Effect.WRITE:  # giving up early would make a write uncertain
+                timeout = min(timeout, max(deadline - now, attempt / 2))
+            options = self.supported(args[0], optional)
+            (reply,) = await self.attempt([command + [encode(arg) for arg in blocking] + options], effect, timeout)
+            if not isinstance(reply, KahunaError):
+                return reply
+            failure = reply
+            if options and self.refuses_options(args[0], failure):
+                continue
+            if not isinstance(failure, UnavailableError | UncertainError):
+                if uncertain is None or isinstance(failure, LostError):
+                    raise failure
+                break  # the earlier attempt can still take effect
+            if isinstance(failure, UncertainError) and effect is not Effect.READ:
+                uncertain = failure
+            if isinstance(failure, UncertainError) and time.monotonic() - now >= timeout:
+                slack = min(2 * slack, _SLICE_SLACK_MAX)
+            self.fail_over()
+            # A long wait must not hide a wrong address.
+            left = (deadline if self._reached or not wait else min(deadline, patience)) - time.monotonic()
+            if left <= 0 or (uncertain is not None and effect is Effect.WRITE):
+                break
+            # Jitter keeps the clients of a failed server from reconnecting all at once.
+            if await self.scope.wait(min(random.uniform(pause / 2, pause), left)) is not None:
+                break
+            pause = min(2 * pause, _PAUSE_MAX, attempt / 2)
+        what = " ".join(decode(arg[:100]) for arg in command[:2]).encode("unicode_escape").decode()
+        if uncertain is not None:
+            raise UncertainError(f"{what} may or may not take effect: {uncertain}") from uncertain.__cause__
+        self.scope.check()
+        raise UnavailableError(f"{what} failed, and nothing was changed: {failure}") from failure.__cause__
+
+    async def follow(self, dialogue: Dialogue) -> None:
+        """Run the commands of a dialogue."""
+        reply = None
+        while (command := advance(dialogue, reply)) is not None:
+            reply = await self.run(command.effect, *command.args, new_options=command.new_options)
+
+    def _place_options(self, wait: Wait, now: float) -> list[Arg]:
+        """Return the options by which a slice keeps the place of a lock's waiter."""
+        options: list[Arg] = []
+        if wait.keyword == "WAIT" and now > self.first_sent:
+            options += ["WAITED", int((now - self.first_sent) * 1000)]
+        if wait.keyword == "WAIT" and wait.until - now > SLICE:
+            options.append("KEEP")
+        return options
+
+    def supported(self, name: Arg, options: Sequence[Arg]) -> list[bytes]:
+        """Encode the new options of a command, or leave them out if a server has refused them lately."""
+        if time.monotonic() - self.pool.refused.get(name, -math.inf) <= _UNSUPPORTED_RECHECK:
+            return []
+        return [encode(option) for option in options]
+
+    def refuses_options(self, name: Arg, error: KahunaError) -> bool:
+        """Report and remember whether an error says that the server does not know a command's new options."""
+        refuses = isinstance(error, ServerError) and any(text in str(error) for text in _UNSUPPORTED)
+        if refuses:
+            self.pool.refused[name] = time.monotonic()
+        return refuses
+
+    def fail_over(self) -> None:
+        if self.scope.error() is not None:  # an interruption says nothing about the server
+            return
+        following = (self._index + 1) % len(self.pool.servers)
+        if self.pool.current == self._index:
+            self.pool.current = following
+        self._index = following
+
+    async def attempt(self, commands: Commands, effect: Effect, timeout: float, *, urgent: bool = False) -> list[Any]:
+        """Send commands together and once. Return a reply or a KahunaError for each."""
+        server = self.pool.servers[self._index]
+        address = server.endpoint.address
+        self.dispatched = False
+        replies: list[Any] = []
+        failure = None
+        try:
+            link = await self.pool.take(server, self.holder, min(timeout, self.pool.probe_timeout), urgent)
+            await self._call(server, link, commands, effect, timeout, replies)
+        except (BrokenError, ReplyError) as error:
+            self._reached = self._reached or isinstance(error, ReplyError)
+            failure = _classify(address, error, self.dispatched)
+        except BaseException:  # the task was cancelled, or a signal handler has raised an exception
+            self.unanswered = self.unanswered or self.dispatched
+            raise
+        results = [_classify(address, reply, True) if isinstance(reply, ReplyError) else reply for reply in replies]
+        results += [failure] * (len(commands) - len(results))
+        self.unanswered = self.unanswered or any(isinstance(result, UncertainError) for result in results)
+        return results
+
+    async def _call(
+        self, server: Server, link: Link, commands: Commands, effect: Effect, timeout: float, replies: list[Any]
+    ) -> None:
+        """Use a link for commands, and give it back to the pool."""
+        pool = self.pool
+        try:
+            unwatch = self.scope.on_end(lambda _: link.connection.interrupt())
+            try:
+                # PING detects a dead connection or a frozen server before a write is sent to it, whose
+                # outcome would be unknown. A single renewal or release has nothing to gain from that.
+                trusted = math.inf if self.holder and len(commands) == 1 else _IDLE_TRUSTED
+                if time.monotonic() - link.replied >= trusted:
+                    await self._ping(server, link, min(timeout, pool.probe_timeout))
+                if self.scope.error() is not None:
+                    raise BrokenError("the request was interrupted")
+                self._reached = True
+                self.dispatched = True
+                self.sent = time.monotonic()
+                self.first_sent = min(self.first_sent, self.sent)
+                await link.connection.call(commands, timeout, replies)
+            finally:
+                unwatch()
+        except BaseException as error:
+            pool.drop(server, link)
+            if isinstance(error, BrokenError) and self.scope.error() is None:
+                pool.distrust(server, self.holder and link.replied > -math.inf)
+            raise
+        pool.replied(server, link)
+        if self.scope.error() is not None:  # the end of the scope can still interrupt the link
+            pool.drop(server, link)
+        elif effect is Effect.GRANT and replies[0] is not None and not isinstance(replies[0], ReplyError):
+            pool.put(server, link, 1)  # it replaces the reserved links, which may have broken while idle
+        else:
+            pool.put(server, link, RESERVED_MAX if self.holder else 0)
+
+    async def _ping(self, server: Server, link: Link, timeout: float) -> None:
+        replies: list[Any] = []
+        await link.connection.call([[b"PING"]], timeout, replies)
+        # A user without permission for PING gets a reply too.
+        if isinstance(replies[0], ReplyError) and "'ping'" not in str(replies[0]):
+            raise replies[0]
+        self.pool.replied(server, link)

@@ -1,0 +1,154 @@
+"""A fake clock and a scripted server, for tests that need neither a network nor real time."""
+
+import asyncio
+import dataclasses
+import functools
+import math
+import selectors
+import time
+from collections.abc import Awaitable, Callable
+from typing import Any
+from unittest import mock
+
+import kahuna
+from kahuna._connection import BrokenError, Commands, Endpoint, ReplyError
+from kahuna._runtime import AsyncRuntime
+
+SILENCE = object()  # as a reply: this command, and those behind it on the connection, get none
+
+
+class _SkippingSelector(selectors.DefaultSelector):
+    """Advances the clock instead of sleeping."""
+
+    now = 1000.0
+
+    def select(self, timeout: float | None = None) -> list[Any]:
+        assert timeout is not None, "all tasks wait forever"
+        self.now += timeout + 1e-9
+        assert self.now < 100_000, "the test does not end"
+        return []
+
+
+@dataclasses.dataclass
+class Call:
+    """Commands that were sent together."""
+
+    at: float
+    connection: "FakeConnection"
+    commands: list[list[str]]
+
+
+class FakeConnection:
+    def __init__(self, server: "Server", address: str) -> None:
+        self.server = server
+        self.address = address
+        self.open = True
+        self.silent = False
+        self._exchange: asyncio.Task[None] | None = None
+
+    async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
+        if not self.open:
+            raise BrokenError("the request was interrupted")
+        call = Call(time.monotonic(), self, [[arg.decode() for arg in command] for command in commands])
+        self.server.calls.append(call)
+        self._exchange = asyncio.create_task(self._answer(call, replies))
+        await asyncio.wait([self._exchange], timeout=timeout)
+        if not self._exchange.done() or self._exchange.cancelled():
+            raise BrokenError("no reply")
+        self._exchange.result()
+
+    async def _answer(self, call: Call, replies: list[Any]) -> None:
+        answers = [SILENCE if self.silent else self.server.answer(command) for command in call.commands]
+        if SILENCE in answers:  # a server may hold back the earlier replies too
+            await asyncio.Event().wait()
+        first = call.commands[0]
+        blocked = int(first[first.index("WAIT") + 1]) / 1000 if "WAIT" in first and answers[0] is None else 0
+        await asyncio.sleep(blocked + self.server.delay)
+        replies += answers
+
+    def interrupt(self) -> None:
+        self.open = False
+        if self._exchange is not None:
+            self._exchange.cancel()
+
+    close = interrupt
+
+
+class Server:
+    """Grants and renews everything, unless script returns something else than NotImplemented."""
+
+    TOKEN = 7
+    LEASE = 42
+
+    def __init__(self, clock: _SkippingSelector) -> None:
+        self.script: Callable[[list[str]], Any] = lambda _: NotImplemented
+        self.delay = 0.001  # of each reply
+        self.calls: list[Call] = []
+        self.connections: list[FakeConnection] = []
+        self._clock = clock
+
+    def answer(self, command: list[str]) -> Any:
+        if (reply := self.script(command)) is not NotImplemented:
+            return ReplyError(reply) if isinstance(reply, str) else reply
+        holder = [b"owner", b"app@host:1:ab", b"token", self.TOKEN, b"ttl-ms", 1500]
+        replies = {
+            "LOCK": self.TOKEN,
+            "LOCKEXTEND": self.TOKEN,
+            "LOCKINFO": [b"holders", [holder]],
+            "LEASE GRANT": self.LEASE,
+            "LEASE ADOPT": [b"holder", 9, b"ttl-ms", 6000],
+            "KGET": None,
+        }
+        return replies.get(" ".join(command[:2]), replies.get(command[0], 1))
+
+    def on(self, prefix: str, reply: Any, times: float = math.inf) -> None:
+        """Answer the next commands that begin with some words. A str is an error reply."""
+        words, previous = prefix.split(), self.script
+
+        def script(command: list[str]) -> Any:
+            nonlocal times
+            if command[: len(words)] != words or times <= 0:
+                return previous(command)
+            times -= 1
+            return reply
+
+        self.script = script
+
+    def received(self, prefix: str) -> list[list[str]]:
+        words = prefix.split()
+        return [command for call in self.calls for command in call.commands if command[: len(words)] == words]
+
+    def drop_connections(self) -> None:
+        """Make the open connections silent, as a load balancer does that has forgotten them."""
+        for connection in self.connections:
+            connection.silent = True
+
+    def pause_client(self, seconds: float) -> None:
+        """Let time pass without running any task."""
+        self._clock.now += seconds
+
+    def connect(self, endpoint: Endpoint, _: float) -> FakeConnection:
+        self.connections.append(FakeConnection(self, endpoint.address))
+        return self.connections[-1]
+
+
+def simulated(test: Callable[[Any, kahuna.aio.Client, Server], Awaitable[None]]) -> Callable[[Any], None]:
+    """Run a test method with a client of a scripted server, in virtual time."""
+
+    async def run(case: Any, server: Server) -> None:
+        async with kahuna.aio.Client(["first:1", "second:1"]) as client:
+            await test(case, client, server)
+
+    @functools.wraps(test, assigned=("__name__", "__doc__"))
+    def wrapper(case: Any) -> None:
+        clock = _SkippingSelector()
+        server = Server(clock)
+        with (
+            mock.patch("time.monotonic", lambda: clock.now),
+            mock.patch.object(AsyncRuntime, "connection", server.connect),
+            asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(clock)) as runner,
+        ):
+            runner.run(run(case, server))
+
+    del wrapper.__wrapped__  # unittest must not take it for a coroutine function
+    return wrapper

@@ -1,0 +1,281 @@
+"""The rules for renewal, loss, waits and retries. These tests need no server."""
+
+import asyncio
+import os
+import time
+import unittest
+from unittest import mock
+
+from simulation import SILENCE, Server, simulated
+
+import kahuna
+from kahuna._renewer import _position
+from kahuna.aio import Client, Hold
+
+
+async def acquire_many(client: Client, count: int, ttl: float = 15) -> list[Hold]:
+    return await asyncio.gather(*(client.mutex(f"lock/{i}", ttl=ttl).acquire() for i in range(count)))
+
+
+class Loss(unittest.TestCase):
+    @simulated
+    async def test_ttl_counts_from_before_the_grant_was_requested(self, client: Client, server: Server) -> None:
+        await client.get("opens a connection")
+        server.delay = 1
+        server.on("LOCKEXTEND", SILENCE)
+        sent = time.monotonic()
+        hold = await client.mutex("a", ttl=9).acquire()
+        await hold.wait()
+        self.assertAlmostEqual(time.monotonic() - sent, 9 - 0.9, places=2)
+
+    @simulated
+    async def test_ttl_counts_from_before_the_renewal_was_sent(self, client: Client, server: Server) -> None:
+        for grant in (client.mutex("a", ttl=30).acquire, lambda: client.lease(30)):
+            server.script, server.delay = lambda _: NotImplemented, 0
+            held = await grant()
+            server.delay = 2
+            await asyncio.sleep(13)
+            sent = server.calls[-1].at
+            server.script = lambda _: SILENCE
+            await held.wait()
+            self.assertAlmostEqual(time.monotonic() - sent, 30 - 1, places=2)
+
+    @simulated
+    async def test_a_pause_shows_before_any_timer_has_run(self, client: Client, server: Server) -> None:
+        lease = await client.lease(10)
+        held = [lease, await client.mutex("a", ttl=10).acquire(), await client.mutex("b", lease=lease).acquire()]
+        server.pause_client(9)
+        self.assertEqual([each.valid for each in held], [False] * 3)
+
+    @simulated
+    async def test_on_lost_is_called_at_the_deadline_and_not_after_a_release(
+        self, client: Client, server: Server
+    ) -> None:
+        lost, released = await acquire_many(client, 2, ttl=10)
+        server.on("LOCKEXTEND", SILENCE)
+        began, calls = time.monotonic(), []
+        for hold in (lost, released):
+            hold.on_lost(lambda _: calls.append(round(time.monotonic() - began, 1)))
+        await released.release()
+        await asyncio.sleep(20)
+        self.assertEqual(calls, [9])
+
+    @simulated
+    async def test_another_token_or_none_ends_the_hold(self, client: Client, server: Server) -> None:
+        for reply in (None, Server.TOKEN + 1):
+            hold = await client.mutex("a", ttl=9).acquire()
+            server.on("LOCKEXTEND", reply, times=1)
+            self.assertTrue(await hold.wait(3.1))
+        self.assertEqual(server.received("LOCKEXTEND")[0][3:], ["9000", "TOKEN", "7"])
+
+    @simulated
+    async def test_a_hold_on_a_lease_is_checked_and_never_extended(self, client: Client, server: Server) -> None:
+        lease = await client.lease(9)
+        hold = await client.mutex("a", lease=lease).acquire()
+        self.assertFalse(await hold.wait(20))
+        server.on("LOCKINFO", None)
+        self.assertTrue(await hold.wait(3.1))
+        self.assertTrue(lease.valid)
+        self.assertEqual(server.received("LOCKEXTEND"), [])
+
+    @simulated
+    async def test_a_lost_leadership_lets_its_lease_expire(self, client: Client, server: Server) -> None:
+        leadership = await client.election("e", ttl=6).campaign("me")
+        server.on("LOCKINFO", None)
+        self.assertTrue(await leadership.wait(1.1))
+        server.calls.clear()
+        await asyncio.sleep(20)
+        self.assertEqual(server.calls, [])
+
+    @simulated
+    async def test_an_adopted_lease_is_lost_to_the_next_holder(self, client: Client, server: Server) -> None:
+        lease = await client.adopt(Server.LEASE)
+        server.on("LEASE", "lease 42 has another holder, which has adopted or bound it")
+        self.assertTrue(await lease.wait(2.1))
+        await lease.release()
+        self.assertEqual(
+            server.received("LEASE")[1:], [["LEASE", verb, "42", "HOLDER", "9"] for verb in ("RENEW", "REVOKE")]
+        )
+
+
+class Renewer(unittest.TestCase):
+    @simulated
+    async def test_many_holds_share_a_connection(self, client: Client, server: Server) -> None:
+        holds = await acquire_many(client, 1000)
+        server.calls.clear()
+        await asyncio.sleep(31)
+        self.assertTrue(all(hold.valid for hold in holds))
+        self.assertEqual(sum(call.commands[0][0] == "LOCKEXTEND" for call in server.calls), 6)
+        self.assertLessEqual(sum(connection.open for connection in server.connections), 5)
+        self.assertLessEqual(len(asyncio.all_tasks()), 2)
+
+    @simulated
+    async def test_connections_are_opened_a_few_at_a_time(self, client: Client, server: Server) -> None:
+        server.delay = 1
+        acquiring = asyncio.create_task(acquire_many(client, 100, ttl=600))
+        await asyncio.sleep(0.5)
+        self.assertEqual(len(server.connections), 4)
+        await acquiring
+
+    @simulated
+    async def test_an_unavailable_partition_costs_only_its_own_holds(self, client: Client, server: Server) -> None:
+        holds = sorted(await acquire_many(client, 1000), key=lambda hold: _position(hold.name.encode()))
+        down = set()
+        for reply, unavailable in (
+            (SILENCE, holds[500:501]),
+            (SILENCE, holds[100:250] + holds[610:800]),
+            ("TRYAGAIN no leader", holds[900:930]),
+        ):
+            down.update(hold.name for hold in unavailable)
+            server.script = lambda command, reply=reply: reply if down.intersection(command) else NotImplemented
+            await asyncio.sleep(15)
+            self.assertEqual({hold.name for hold in holds if not hold.valid}, down)
+
+    def test_names_are_ordered_as_in_the_cluster(self) -> None:
+        slots = [_position(name)[0] for name in (b"123456789", b"a{123456789}b", b"{}123456789", b"{123456789")]
+        self.assertEqual([slot == 0x31C3 for slot in slots], [True, True, False, False])
+
+    @simulated
+    async def test_a_stuck_renewal_does_not_delay_a_later_one(self, client: Client, server: Server) -> None:
+        server.on("LOCKEXTEND stuck", SILENCE)
+        await client.mutex("stuck", ttl=36).acquire()
+        hold = await client.mutex("short", ttl=1).acquire()
+        self.assertFalse(await hold.wait(40))
+
+    @simulated
+    async def test_dead_connections_cost_one_attempt(self, client: Client, server: Server) -> None:
+        for count in (1, 100):
+            holds = await acquire_many(client, count + 50)
+            await asyncio.gather(*(hold.release() for hold in holds[count:]))
+            server.drop_connections()
+            server.calls.clear()
+            self.assertFalse(await holds[0].wait(8))
+            self.assertEqual(sum(call.connection.silent for call in server.calls), 1)
+            self.assertEqual(sum(call.commands[0][0] == "LOCKEXTEND" for call in server.calls), 1 + (count == 1))
+            await asyncio.gather(*(hold.release() for hold in holds))
+
+    @simulated
+    async def test_with_one_address_all_spare_connections_are_replaced(self, _: Client, server: Server) -> None:
+        async with Client("balancer:1") as client:
+            hold, *others = await acquire_many(client, 50)
+            await asyncio.gather(*(other.release() for other in others))
+            server.drop_connections()
+            self.assertFalse(await hold.wait(20))
+
+
+class Waits(unittest.TestCase):
+    @simulated
+    async def test_slices_keep_the_place_through_silence(self, client: Client, server: Server) -> None:
+        server.on("LOCK", None, times=1)
+        server.on("LOCK", SILENCE, times=1)
+        server.on("LOCK", None, times=1)
+        await client.mutex("a").acquire(timeout=14)
+        locks = server.received("LOCK")
+        self.assertEqual({lock[2] for lock in locks}, {locks[0][2]})
+        self.assertEqual(locks[0][4:], ["WAIT", "3000", "KEEP"])
+        self.assertEqual([int(lock[7]) // 1000 for lock in locks[1:]], [3, 9, 12])
+        self.assertEqual([lock[-1] == "KEEP" for lock in locks], [True, True, True, False])
+
+    @simulated
+    async def test_a_grant_after_a_wait_is_renewed_before_its_use(self, client: Client, server: Server) -> None:
+        server.on("LOCK", None, times=2)
+        await client.mutex("a", ttl=15).acquire()
+        self.assertEqual(server.calls[-1].commands[0][0], "LOCKEXTEND")
+
+    @simulated
+    async def test_an_older_server_gets_no_new_options(self, client: Client, server: Server) -> None:
+        refusals = {"KEEP": "syntax error", "TOKEN": "syntax error", "HOLDER": "value is not an integer"}
+        server.script = lambda command: next((refusals[arg] for arg in command if arg in refusals), NotImplemented)
+        held = [await client.mutex("a").acquire(), await client.lease()]
+        await asyncio.sleep(200)
+        self.assertEqual([each.valid for each in held], [True, True])
+
+    @simulated
+    async def test_the_error_names_the_holder(self, client: Client, server: Server) -> None:
+        server.on("LOCK", None)
+        with self.assertRaisesRegex(kahuna.LockHeldError, "held by 'app@host:1:ab'") as raised:
+            await client.mutex("a").acquire(0)
+        self.assertEqual([(holder.label, holder.ttl) for holder in raised.exception.holders], [("app", 1.5)])
+        server.on("LOCKINFO", "NOPERM no permission")
+        with self.assertRaisesRegex(kahuna.LockHeldError, "held by another owner"):
+            await client.mutex("a").acquire(0)
+
+    @simulated
+    async def test_an_interrupted_wait_closes_its_connection_and_releases(self, client: Client, server: Server) -> None:
+        server.on("LOCK", SILENCE)
+        cancellation = kahuna.Cancellation()
+        for error in (asyncio.CancelledError, kahuna.CancelledError, kahuna.ClosedError):
+            cancel = cancellation if error is kahuna.CancelledError else None
+            waiter = asyncio.create_task(client.election("e").campaign("me", cancel=cancel))
+            await asyncio.sleep(1)
+            wait = server.calls[-1]
+            server.calls.clear()
+            if error is kahuna.ClosedError:
+                await client.close()
+            else:
+                (cancel or waiter).cancel()
+                await asyncio.sleep(0.1)
+            self.assertFalse(wait.connection.open)
+            self.assertEqual(server.received("UNLOCK")[0], ["UNLOCK", "e", wait.commands[0][2]])
+            self.assertEqual(len(server.received("LEASE REVOKE")), 1)
+            with self.assertRaises(error):
+                await waiter
+
+    @simulated
+    async def test_a_release_is_repeated_while_a_grant_can_be_late(self, client: Client, server: Server) -> None:
+        server.on("LOCK", SILENCE)
+        with self.assertRaises(TimeoutError):
+            await asyncio.wait_for(client.mutex("a").acquire(), 1)
+        cancelled = time.monotonic()
+        await asyncio.sleep(60)
+        self.assertEqual(server.calls[-1].commands[0][0], "UNLOCK")
+        self.assertTrue(6 <= server.calls[-1].at - cancelled < 15)
+
+    @simulated
+    async def test_a_forked_child_sends_nothing_for_its_parent(self, client: Client, server: Server) -> None:
+        hold = await client.mutex("held", ttl=6).acquire()
+        server.on("LOCK", None)
+        waits = [client.mutex("a").acquire(), client.election("e", ttl=6).campaign("me")]
+        waiters = asyncio.gather(*waits, return_exceptions=True)
+        await asyncio.sleep(1)
+        server.calls.clear()
+        with mock.patch("os.getpid", return_value=os.getpid() + 1):
+            client._pool.after_fork()
+            await asyncio.sleep(60)
+            self.assertEqual([type(error) for error in await waiters], [kahuna.LostError] * 2)
+            self.assertFalse(hold.valid)
+            await hold.release()
+            await client.close()
+        self.assertEqual(server.calls, [])
+
+
+class Retries(unittest.TestCase):
+    @simulated
+    async def test_a_write_is_repeated_only_if_it_changed_nothing(self, client: Client, server: Server) -> None:
+        for reply in (SILENCE, "UNCERTAIN no quorum"):
+            server.on("KSET", reply, times=1)
+            with self.assertRaises(kahuna.UncertainError):
+                await client.set("k", "v")
+        self.assertEqual(len(server.received("KSET")), 2)
+        server.on("KSET", "TRYAGAIN no leader", times=1)
+        self.assertEqual(await client.set("k", "v"), 1)
+
+    @simulated
+    async def test_a_write_is_not_sent_on_a_dead_connection(self, client: Client, server: Server) -> None:
+        await client.get("k")
+        await asyncio.sleep(1)
+        server.drop_connections()
+        self.assertEqual(await client.set("k", "v"), 1)
+
+    @simulated
+    async def test_a_refusal_leaves_an_earlier_attempt_uncertain(self, client: Client, server: Server) -> None:
+        server.on("SEQNEXT", "NOPERM no permission")
+        server.on("SEQNEXT", SILENCE, times=1)
+        with self.assertRaises(kahuna.UncertainError):
+            await client.sequence("s").next()
+        first, second = server.received("SEQNEXT")
+        self.assertEqual(first, second)
+
+
+if __name__ == "__main__":
+    unittest.main()
