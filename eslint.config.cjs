@@ -3,7 +3,7 @@ const js = require("@eslint/js");
 const globals = require("globals");
 
 module.exports = [
-  { ignores: ["clients/node/types"] },
+  { ignores: ["clients/node/dist"] },
   js.configs.recommended,
   { languageOptions: { sourceType: "commonjs", globals: globals.node } },
   { files: ["clients/node/**/*.js", "**/*.mjs"], languageOptions: { sourceType: "module" } },

@@ -1,4 +1,5 @@
 import { Redis } from "ioredis";
+import { onAbort } from "./lifetime.js";
 
 /** @typedef {string | Buffer | bigint | number} Arg */
 
@@ -18,10 +19,20 @@ const FIXED_OPTIONS = {
   commandTimeout: undefined,
   socketTimeout: undefined,
   disconnectTimeout: 0,
-  keepAlive: 5000, // ends a wait if the server's machine has forgotten the connection
+  keepAlive: 5000,
   stringNumbers: true,
   ...{ protocol: 2, replyMapping: "legacy" }, // only ioredis 6 has these
 };
+
+/** The options of ioredis that have no default, and that its instances therefore do not list. */
+const OPTIONS_WITHOUT_DEFAULT = `Connector blockingTimeout commandQueue monitor offlineQueue path preferredSlaves scripts
+  sentinelCommandTimeout sentinelPassword sentinelTLS sentinelUsername showFriendlyErrorStack tls`.split(/\s+/);
+
+/**
+ * @param {any} reply a reply, or the error of a call
+ * @returns {boolean} whether it is an error reply
+ */
+export const isReply = (reply) => reply?.name === "ReplyError";
 
 /**
  * Lets ioredis interpret an address and its options. This opens no connection.
@@ -30,6 +41,9 @@ const FIXED_OPTIONS = {
  * @returns {import("ioredis").RedisOptions}
  */
 export function settingsFor(address, options) {
+  const known = { ...new Redis({ lazyConnect: true }).options, ...FIXED_OPTIONS };
+  const unknown = Object.keys(options).find((name) => !(name in known) && !OPTIONS_WITHOUT_DEFAULT.includes(name));
+  if (unknown !== undefined) throw new TypeError(`the option ${unknown} is unknown; use timeoutMs, label or an option of ioredis`);
   let settings;
   if (typeof address === "string" && /^rediss?:\/\/|^[^,/]+:\d+$/.test(address)) {
     const url = address.includes("://") ? address : `redis://${address}`;
@@ -55,7 +69,7 @@ function convert(reply) {
   return typeof reply === "string" ? BigInt(reply) : reply;
 }
 
-/** A connection with one request at a time. It connects on first use and never reconnects. */
+/** A connection with one call at a time. It connects on first use and never reconnects. */
 export class Connection {
   /** When the last reply arrived. */
   replied = -Infinity;
@@ -79,14 +93,15 @@ export class Connection {
   }
 
   /**
-   * Sends a command. Strings in the reply are Buffers, and integers are bigints. Every error other
-   * than an error reply closes the connection.
-   * @param {Arg[]} args
+   * Sends commands together, and appends each reply or error reply to replies as it arrives. Strings
+   * in a reply are Buffers, and integers are bigints. After an error the caller must close the connection.
+   * @param {Arg[][]} commands
    * @param {number} timeoutMs
    * @param {AbortSignal} signal
-   * @returns {Promise<any>}
+   * @param {any[]} replies
+   * @returns {Promise<void>}
    */
-  async call(args, timeoutMs, signal) {
+  async call(commands, timeoutMs, signal, replies) {
     const abort = () => this.close(new Error("the request was interrupted"));
     // After a blocked event loop, timers run before sockets are read. setImmediate runs after both.
     /** @type {NodeJS.Immediate | undefined} */
@@ -94,29 +109,40 @@ export class Connection {
     const timer = setTimeout(() => {
       expiry = setImmediate(() => this.close(new Error(`no reply within ${Math.round(timeoutMs)} ms`)));
     }, timeoutMs);
-    signal.addEventListener("abort", abort);
+    const unwatch = onAbort(signal, abort);
     try {
       if (signal.aborted) abort();
       if (this.#failure) throw this.#failure;
-      return await new Promise((resolve, reject) => {
+      await new Promise((resolve, reject) => {
         this.#reject = reject;
-        this.#exchange(args).then(resolve, reject);
+        this.#exchange(commands, replies).then(resolve, reject);
       });
     } finally {
       clearTimeout(timer);
       clearImmediate(expiry);
-      signal.removeEventListener("abort", abort);
+      unwatch();
     }
   }
 
   /**
-   * @param {Arg[]} args
-   * @returns {Promise<unknown>}
+   * @param {Arg[][]} commands
+   * @param {any[]} replies
+   * @returns {Promise<void>}
    */
-  async #exchange([name, ...args]) {
+  async #exchange(commands, replies) {
     if (this.#redis.status === "wait") await this.#redis.connect();
-    const encoded = args.map((arg) => (typeof arg === "bigint" ? String(arg) : arg));
-    return convert(await this.#redis.callBuffer(String(name), encoded));
+    const { stream } = this.#redis;
+    stream.cork(); // the server commits the commands together that it reads together
+    const calls = commands.map(async ([name, ...args]) => {
+      const encoded = args.map((arg) => (typeof arg === "bigint" ? String(arg) : arg));
+      return this.#redis.callBuffer(String(name), encoded);
+    });
+    stream.uncork();
+    for (const call of calls) call.catch(() => {}); // the loop below ends at the first failure
+    for (const call of calls) {
+      const reply = await call.then(convert, (error) => (isReply(error) ? error : Promise.reject(error)));
+      replies.push(reply);
+    }
   }
 
   /**

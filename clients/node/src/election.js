@@ -2,10 +2,10 @@
 
 import { CollectedError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
 import { Keys } from "./keys.js";
-import { now, sleep } from "./lifetime.js";
-import { Claim, deadlineOf, Hold } from "./locks.js";
-import { checkArg, fields, Request } from "./pool.js";
+import { now, onAbort, sleep } from "./lifetime.js";
+import { checkLabel, Claim, deadlineOf, Hold } from "./locks.js";
 import { checkTtl, grantLease, renewalOf, runWith } from "./renewal.js";
+import { checkArg, fields, isTransient, Request } from "./request.js";
 
 /** @typedef {import("./keys.js").Value} Value */
 /** @typedef {import("./keys.js").Entry} Entry */
@@ -43,20 +43,18 @@ class Publication {
   /**
    * Writes the value. The write names the version that it replaces, so a late one cannot undo a later
    * proclaim.
-   * @param {Request} request
-   * @param {import("./pool.js").Limits} limits
    * @param {boolean} always whether to write even if the key has the value already
-   * @returns {Promise<void>}
+   * @returns {import("./request.js").Dialogue}
    */
-  async publish(request, limits, always) {
+  *publish(always) {
     const { name, token } = this.#claim;
     for (; ; always = false) {
-      await this.#claim.confirm(request, limits);
-      const key = fields((await request.run("read", ["KGET", name, "META"], limits)) ?? []);
+      yield* this.#claim.confirm();
+      const key = fields((yield { effect: "read", args: ["KGET", name, "META"] }) ?? []);
       if (!always && key.lease === this.#lease && Buffer.isBuffer(key.value) && key.value.equals(this.value)) return;
       const condition = key.timestamp === undefined ? ["NX"] : ["IFTS", key.timestamp];
       const args = ["KSET", name, this.value, ...condition, "LEASE", this.#lease, "IFHELD", name, token];
-      if ((await request.run("idempotent", args, limits)) !== null) return;
+      if ((yield { effect: "idempotent", args }) !== null) return;
     }
   }
 }
@@ -86,7 +84,7 @@ export class Leadership extends Hold {
     const previous = this.#publication.value;
     this.#publication.value = toBuffer(value);
     try {
-      await this.#publication.publish(this.#request(), {}, true);
+      await this.#request().follow(this.#publication.publish(true));
     } catch (cause) {
       if (cause instanceof ServerError) this.#publication.value = previous;
       if (!(cause instanceof UnavailableError)) throw cause;
@@ -104,16 +102,19 @@ export class Election {
   #pool;
   #name;
   #ttlMs;
+  #label;
 
   /**
    * @param {import("./pool.js").Pool} pool
    * @param {string} name
    * @param {number} [ttlMs]
+   * @param {string} [label]
    */
-  constructor(pool, name, ttlMs) {
+  constructor(pool, name, ttlMs, label) {
     this.#pool = pool;
     this.#name = name;
     this.#ttlMs = checkTtl(ttlMs);
+    this.#label = checkLabel(label);
   }
 
   /**
@@ -123,19 +124,26 @@ export class Election {
    * @returns {Promise<Leadership>}
    */
   async campaign(value, options = {}) {
-    const bytes = toBuffer(value);
-    const until = deadlineOf(options);
-    const { signal } = options;
+    return this.#pool.track(this.#campaign(toBuffer(value), deadlineOf(options), options.signal));
+  }
+
+  /**
+   * @param {Buffer} value
+   * @param {number | undefined} until
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<Leadership>}
+   */
+  async #campaign(value, until, signal) {
     let joined = false;
     for (;;) {
       try {
         const lease = await grantLease(this.#pool, this.#ttlMs, signal);
         joined = true;
-        return await this.#stand(lease, bytes, until, signal);
+        return await this.#stand(lease, value, until, signal);
       } catch (error) {
         signal?.throwIfAborted();
         // A candidate whose lease has ended joins the queue again, however long the outage is.
-        const passing = error instanceof LostError || error instanceof UnavailableError || error instanceof UncertainError;
+        const passing = error instanceof LostError || isTransient(error);
         if (!joined || !passing || until === undefined || now() >= until) throw error;
       }
       await sleep(REJOIN_PAUSE_MS, this.#pool.lifetime.signal);
@@ -150,14 +158,19 @@ export class Election {
    * @returns {Promise<Leadership>}
    */
   async #stand(lease, value, until, signal) {
-    const claim = new Claim(this.#pool, this.#name, { lease }, []);
+    const claim = new Claim(this.#pool, this.#name, { lease, label: this.#label }, []);
     const publication = new Publication(claim, lease.id, value);
     try {
       const renewal = await claim.acquire(until, signal, {
         intervalMs: Math.min(this.#ttlMs / 6, KEY_CHECK_INTERVAL_MS),
-        renew: (request, limits) => publication.publish(request, limits, false),
+        renew: () => publication.publish(false),
         free: () => renewalOf(lease).release(),
       });
+      // After a loss, the lease expires. To revoke it would leave the leader's work no time to stop.
+      const { signal: ended } = renewal.lifetime;
+      const stopLease = () => renewalOf(lease).lifetime.end(ended.reason);
+      if (ended.aborted) stopLease();
+      else onAbort(ended, stopLease);
       return new Leadership(renewal, claim, publication);
     } catch (error) {
       await lease.release().catch(() => {}); // after an error it expires

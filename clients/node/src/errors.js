@@ -28,7 +28,13 @@ export class CollectedError extends ServerError {}
 export class ConditionError extends KahunaError {}
 
 /** Another owner still held the lock at the end of the wait. */
-export class LockHeldError extends KahunaError {}
+export class LockHeldError extends KahunaError {
+  /**
+   * The holders just after the wait. It is empty if they have left or could not be read.
+   * @type {import("./locks.js").Holder[]}
+   */
+  holders = [];
+}
 
 /** A lock or lease has ended, or could not be renewed in time. Stop the work that it protects. */
 export class LostError extends KahunaError {}

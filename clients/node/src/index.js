@@ -3,9 +3,11 @@
 
 import { Election } from "./election.js";
 import { Keys } from "./keys.js";
-import { Lock } from "./locks.js";
-import { checkOptions, Pool } from "./pool.js";
-import { checkTtl, grantLease } from "./renewal.js";
+import { checkLabel, Lock } from "./locks.js";
+import { Pool } from "./pool.js";
+import { adoptLease, checkTtl, grantLease } from "./renewal.js";
+import { Renewer } from "./renewer.js";
+import { checkOptions } from "./request.js";
 import { Sequence } from "./sequence.js";
 
 export * from "./errors.js";
@@ -18,6 +20,8 @@ export { Sequence } from "./sequence.js";
 /** @typedef {import("./keys.js").Commit} Commit */
 /** @typedef {import("./keys.js").Entry} Entry */
 /** @typedef {import("./keys.js").Fence} Fence */
+/** @typedef {import("./locks.js").Holder} Holder */
+/** @typedef {import("./locks.js").Waiter} Waiter */
 /** @typedef {import("./locks.js").LockOptions} LockOptions */
 /** @typedef {import("./locks.js").WaitOptions} WaitOptions */
 
@@ -29,16 +33,19 @@ export { Sequence } from "./sequence.js";
 /** A client for any number of concurrent requests. It connects on first use and fails over. */
 export class Client extends Keys {
   #pool;
+  #label;
 
   /**
    * @param {Address | Address[]} [addresses]
-   * @param {import("ioredis").RedisOptions & {timeoutMs?: number}} [options] Those of ioredis, such as
-   * username, password, db and tls. A request is retried for timeoutMs, by default 10 s.
+   * @param {import("ioredis").RedisOptions & {timeoutMs?: number, label?: string}} [options] Those of
+   * ioredis, such as username, password, db and tls. A request is retried for timeoutMs, by default 10 s.
+   * label names this client in the owners of its locks, unless a lock or election has its own.
    */
-  constructor(addresses = "127.0.0.1:6379", { timeoutMs = 10_000, ...options } = {}) {
-    const pool = new Pool([addresses].flat(), timeoutMs, options);
+  constructor(addresses = "127.0.0.1:6379", { timeoutMs = 10_000, label, ...options } = {}) {
+    const pool = new Pool([addresses].flat(), timeoutMs, options, (created) => new Renewer(created));
     super(pool);
     this.#pool = pool;
+    this.#label = checkLabel(label);
   }
 
   /**
@@ -48,7 +55,7 @@ export class Client extends Keys {
    * @returns {Lock}
    */
   mutex(name, options = {}) {
-    return new Lock(this.#pool, name, options, []);
+    return new Lock(this.#pool, name, options, [], this.#label);
   }
 
   /**
@@ -58,7 +65,7 @@ export class Client extends Keys {
    * @returns {{read: Lock, write: Lock}}
    */
   rwlock(name, options = {}) {
-    return { read: new Lock(this.#pool, name, options, ["SHARED"]), write: this.mutex(name, options) };
+    return { read: new Lock(this.#pool, name, options, ["SHARED"], this.#label), write: this.mutex(name, options) };
   }
 
   /**
@@ -70,7 +77,7 @@ export class Client extends Keys {
    */
   semaphore(name, permits, options = {}) {
     if (!(permits >= 1)) throw new RangeError(`semaphore ${JSON.stringify(name)} has ${permits} permits; it needs at least 1`);
-    return new Lock(this.#pool, name, options, ["PERMITS", permits]);
+    return new Lock(this.#pool, name, options, ["PERMITS", permits], this.#label);
   }
 
   /**
@@ -84,14 +91,25 @@ export class Client extends Keys {
   }
 
   /**
+   * Continues a lease, or throws LostError. Its previous holder loses it at its next renewal.
+   * @param {bigint} id
+   * @param {{signal?: AbortSignal}} [options]
+   * @returns {Promise<import("./renewal.js").Lease>}
+   */
+  async adopt(id, options = {}) {
+    checkOptions(options, "signal");
+    return adoptLease(this.#pool, BigInt(id), options.signal);
+  }
+
+  /**
    * Returns an election in which a dead leader stays elected for ttlMs, by default 15 s.
    * @param {string} name
-   * @param {{ttlMs?: number}} [options]
+   * @param {{ttlMs?: number, label?: string}} [options]
    * @returns {Election}
    */
   election(name, options = {}) {
-    checkOptions(options, "ttlMs");
-    return new Election(this.#pool, name, options.ttlMs);
+    checkOptions(options, "ttlMs", "label");
+    return new Election(this.#pool, name, options.ttlMs, options.label ?? this.#label);
   }
 
   /**
@@ -104,16 +122,17 @@ export class Client extends Keys {
   }
 
   /**
-   * Interrupts all requests and stops all renewals, so that the process can exit. What was not
-   * released expires on the server.
-   * @returns {void}
+   * Ends all waits and other requests, and stops all renewals, so that the process can exit. What is
+   * not released expires on the server.
+   * @returns {Promise<void>} It is resolved when the waits have released what they were granted, and
+   * is never rejected.
    */
   close() {
-    this.#pool.close();
+    return this.#pool.close();
   }
 
   /** @returns {void} */
   [Symbol.dispose]() {
-    this.close();
+    void this.close();
   }
 }

@@ -1,11 +1,8 @@
 // Keys and watches.
 
 import { ConditionError } from "./errors.js";
-import { now } from "./lifetime.js";
-import { checkOptions, fields, Request } from "./pool.js";
+import { checkOptions, fields, Request } from "./request.js";
 
-/** How long each request of a watch waits for a change. */
-const WATCH_BLOCK_MS = 30_000;
 
 /** @typedef {string | Buffer | bigint | number} Value A number must be a safe integer. */
 /** @typedef {{signal?: AbortSignal}} Abortable */
@@ -159,7 +156,7 @@ export class Keys {
    * after the timestamp since, or else when the iteration does. Once it has had a reply, it outlasts
    * any outage. It throws CollectedError if the history is no longer retained. With exact, the
    * prefix is the name of one key. keysOnly leaves out the values. meta adds each change's event and
-   * previous value, and needs cluster version 4.
+   * previous value.
    * @param {string} prefix
    * @param {Abortable & {since?: bigint, exact?: boolean, keysOnly?: boolean, meta?: boolean}} [options]
    * @returns {AsyncGenerator<Commit, void>}
@@ -173,7 +170,7 @@ export class Keys {
     const newOptions = [...(exact ? ["EXACT"] : []), ...(keysOnly ? ["KEYSONLY"] : [])];
     for (;;) {
       const args = ["KCHANGES", prefix, "SINCE", position, ...(meta ? ["META"] : [])];
-      const [next, page] = await request.run("read", args, { deadline: Infinity, wait: ["BLOCK", now() + WATCH_BLOCK_MS], newOptions });
+      const [next, page] = await request.run("read", args, { deadline: Infinity, wait: ["BLOCK", Infinity], newOptions });
       /** @type {Commit[]} */
       const commits = [];
       for (const item of page) {

@@ -1,12 +1,35 @@
 import { setMaxListeners } from "node:events";
-import { setTimeout as delay } from "node:timers/promises";
 import { LostError } from "./errors.js";
 
 /** The longest delay that a timer accepts. */
-const TIMER_MAX_MS = 2 ** 31 - 1;
+export const TIMER_MAX_MS = 2 ** 31 - 1;
 
 /** @returns {number} the monotonic clock, in milliseconds */
 export const now = () => performance.now();
+
+/**
+ * The callbacks of each signal. They share one listener, because Node.js warns of more than ten.
+ * @type {WeakMap<AbortSignal, {callbacks: Set<() => void>, listener: () => void}>}
+ */
+const watchers = new WeakMap();
+
+/**
+ * Calls callback when a signal is aborted that is not aborted yet.
+ * @param {AbortSignal} signal
+ * @param {() => void} callback
+ * @returns {() => void} a function that undoes this
+ */
+export function onAbort(signal, callback) {
+  const callbacks = watchers.get(signal)?.callbacks ?? new Set();
+  const listener = watchers.get(signal)?.listener ?? (() => callbacks.forEach((call) => call()));
+  watchers.set(signal, { callbacks, listener });
+  if (callbacks.size === 0) signal.addEventListener("abort", listener);
+  callbacks.add(callback);
+  return () => {
+    callbacks.delete(callback);
+    if (callbacks.size === 0) signal.removeEventListener("abort", listener);
+  };
+}
 
 /**
  * Waits until ms have passed or the signal is aborted.
@@ -14,9 +37,17 @@ export const now = () => performance.now();
  * @param {AbortSignal} signal
  * @returns {Promise<boolean>} false if the signal is aborted
  */
-export async function sleep(ms, signal) {
-  await delay(Math.max(0, Math.min(ms, TIMER_MAX_MS)), undefined, { signal }).catch(() => {});
-  return !signal.aborted;
+export function sleep(ms, signal) {
+  if (signal.aborted) return Promise.resolve(false);
+  return new Promise((resolve) => {
+    const wake = () => {
+      clearTimeout(timer);
+      unwatch();
+      resolve(!signal.aborted);
+    };
+    const timer = setTimeout(wake, Math.max(0, Math.min(ms, TIMER_MAX_MS)));
+    const unwatch = onAbort(signal, wake);
+  });
 }
 
 /** A state that ends once: explicitly, at a deadline, with its parent or with a caller's signal. */
@@ -42,8 +73,7 @@ export class Lifetime {
       const follow = () => this.end(source.reason);
       if (source.aborted) follow();
       if (own.aborted) break;
-      source.addEventListener("abort", follow);
-      own.addEventListener("abort", () => source.removeEventListener("abort", follow));
+      onAbort(own, onAbort(source, follow));
     }
   }
 

@@ -2,19 +2,21 @@
 
 import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
-import { ConditionError, LockHeldError, LostError, UnavailableError, UncertainError } from "./errors.js";
+import { ConditionError, LockHeldError, LostError } from "./errors.js";
 import { Keys } from "./keys.js";
 import { now, sleep } from "./lifetime.js";
-import { CALL_TIMEOUT_MS, checkOptions, fields, Request } from "./pool.js";
+import { CALL_TIMEOUT_MS } from "./pool.js";
 import { checkTtl, RELEASE_MAX_MS, RELEASE_MIN_MS, Renewable, Renewal, renewalOf, runWith } from "./renewal.js";
+import { checkOptions, fields, isTransient, Request, SLICE_SLACK_MS } from "./request.js";
 
 /** @typedef {import("./keys.js").Value} Value */
-/** @typedef {import("./pool.js").Limits} Limits */
+/** @typedef {import("./request.js").Dialogue} Dialogue */
 
 /**
  * @typedef {object} LockOptions
  * @property {number} [ttlMs] how long a hold outlives its process; the default is 15 s
  * @property {import("./renewal.js").Lease} [lease] replaces ttlMs: a hold ends with this lease
+ * @property {string} [label] names the holder in its owner; the default is the label of the client
  */
 
 /**
@@ -23,8 +25,60 @@ import { checkTtl, RELEASE_MAX_MS, RELEASE_MIN_MS, Renewable, Renewal, renewalOf
  * @property {AbortSignal} [signal] aborts the wait, but does not affect the hold
  */
 
-/** The time added to a wait, for its final reply. */
-const WAIT_SLACK_MS = 3000;
+/**
+ * @typedef {object} Holder
+ * @property {string} owner
+ * @property {string | null} label the label in the owner, if it has one
+ * @property {bigint} token
+ * @property {number | null} ttlMs the time until the hold expires, unless it is attached to a lease
+ * @property {bigint | null} lease
+ */
+
+/**
+ * @typedef {object} Waiter
+ * @property {string} owner
+ * @property {string | null} label the label in the owner, if it has one
+ * @property {string} mode exclusive, shared or permits
+ * @property {number} waitedMs
+ */
+
+const LABEL_BYTES_MAX = 200;
+const LABELLED = /^(.*)@[^@]*:\d+:[0-9a-f]+$/s;
+/** The most waiters that a server lists. */
+const WAITERS_MAX = 1000;
+/** For the message of LockHeldError: the time to ask for the holders, and how many it names. */
+const HOLDERS_TIMEOUT_MS = 1000;
+const HOLDERS_NAMED = 3;
+
+/**
+ * @param {string | undefined} label
+ * @returns {string | undefined}
+ */
+export function checkLabel(label) {
+  if (label === undefined) return label;
+  if (typeof label !== "string") throw new TypeError(`the label is ${label}; give a string`);
+  const bytes = Buffer.byteLength(label);
+  if (bytes === 0 || bytes > LABEL_BYTES_MAX) throw new RangeError(`the label has ${bytes} bytes; give 1 to ${LABEL_BYTES_MAX}`);
+  return label;
+}
+
+/**
+ * @param {Buffer} bytes
+ * @returns {{owner: string, label: string | null}}
+ */
+const ownerOf = (bytes) => ({ owner: String(bytes), label: LABELLED.exec(String(bytes))?.[1] ?? null });
+
+/**
+ * @param {any[] | null} info the reply to LOCKINFO
+ * @returns {Holder[]}
+ */
+function holdersOf(info) {
+  /** @type {any[][]} */
+  const holders = info === null ? [] : fields(info).holders;
+  return holders.map(fields).map(({ owner, token, "ttl-ms": ttlMs, lease = null }) => {
+    return { ...ownerOf(owner), token, ttlMs: lease === null ? Number(ttlMs) : null, lease };
+  });
+}
 
 /**
  * @param {WaitOptions} options
@@ -42,7 +96,6 @@ export function deadlineOf(options) {
  * be repeated, and one that arrives late cannot affect a later hold.
  */
 export class Claim {
-  owner = `${hostname()}:${process.pid}:${randomBytes(8).toString("hex")}`;
   /** The token of the last grant, or 0n. */
   token = 0n;
   #lease;
@@ -57,7 +110,8 @@ export class Claim {
    * @param {LockOptions} options
    * @param {Value[]} mode the options of LOCK that select a shared lock or a semaphore
    */
-  constructor(pool, name, { ttlMs, lease }, mode) {
+  constructor(pool, name, { ttlMs, lease, label }, mode) {
+    this.owner = `${label === undefined ? "" : `${label}@`}${hostname()}:${process.pid}:${randomBytes(8).toString("hex")}`;
     this.pool = pool;
     this.name = name;
     this.what = `lock ${JSON.stringify(name)}`;
@@ -71,7 +125,7 @@ export class Claim {
    * Acquires the lock and starts to renew it. After an error it releases what may have been granted.
    * @param {number | undefined} until
    * @param {AbortSignal | undefined} signal
-   * @param {Partial<import("./renewal.js").Subject>} [leadership] replaces the commands of the
+   * @param {Partial<import("./renewer.js").Subject>} [leadership] replaces the commands of the
    * renewal, the first of which is then sent at once
    * @returns {Promise<Renewal>}
    */
@@ -80,24 +134,26 @@ export class Claim {
     const args = ["LOCK", this.name, this.owner, ...(this.#lease ? [0, "LEASE", this.#lease.id] : [this.ttlMs]), ...this.#mode];
     try {
       do {
-        const token = await request.run("grant", args, until === undefined ? {} : { deadline: until + WAIT_SLACK_MS, wait: ["WAIT", until] });
+        const token = await request.run("grant", args, until === undefined ? {} : { deadline: until + SLICE_SLACK_MS, wait: ["WAIT", until] });
         this.#unanswered = request.unanswered;
         if (token === null) continue;
         this.token = token;
         const renewal = new Renewal(this.pool, this.#scope, {
           what: this.what,
+          name: this.name,
           ttlMs: this.ttlMs,
-          renew: (request, limits) => this.#renew(request, limits),
+          renew: () => this.#renew(),
           free: (timeoutMs) => this.#release(timeoutMs),
           ...leadership,
         });
         try {
-          return await renewal.start(leadership ? -Infinity : request.sent, signal);
+          // A slice can return a grant from before it was sent.
+          return await renewal.start(leadership ? -Infinity : request.firstSent, signal);
         } catch (error) {
           if (!(error instanceof LostError)) throw error; // otherwise the hold has expired since its grant
         }
       } while (until !== undefined && now() < until);
-      throw new LockHeldError(`${this.what} is held by another owner; it was not acquired`);
+      throw await this.#heldError(signal);
     } catch (error) {
       this.#unanswered = request.unanswered;
       if (this.token !== 0n || this.#unanswered) await this.#release(RELEASE_MAX_MS).catch(() => {});
@@ -107,6 +163,21 @@ export class Claim {
     }
   }
 
+  /**
+   * Returns the error for a lock that others hold. It names them if the server does so in time.
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<LockHeldError>}
+   */
+  async #heldError(signal) {
+    const limits = { deadline: now() + HOLDERS_TIMEOUT_MS, attemptMs: HOLDERS_TIMEOUT_MS };
+    const holders = await new Request(this.pool, { signal }).run("read", ["LOCKINFO", this.name], limits).then(holdersOf, () => []);
+    const names = holders.slice(0, HOLDERS_NAMED).map(({ owner }) => JSON.stringify(owner));
+    const more = holders.length > HOLDERS_NAMED ? ` and ${holders.length - HOLDERS_NAMED} more` : "";
+    const error = new LockHeldError(`${this.what} is held by ${names.join(", ") || "another owner"}${more}; it was not acquired`);
+    error.holders = holders;
+    return error;
+  }
+
   /** @returns {LostError} */
   taken() {
     return new LostError(`${this.what} is no longer held with token ${this.token}`);
@@ -114,26 +185,18 @@ export class Claim {
 
   /**
    * Throws LostError unless the server lists this hold.
-   * @param {Request} request
-   * @param {Limits} [limits]
-   * @returns {Promise<void>}
+   * @returns {Dialogue}
    */
-  async confirm(request, limits) {
-    const reply = await request.run("read", ["LOCKINFO", this.name], limits);
-    /** @type {any[][]} */
-    const holders = reply === null ? [] : fields(reply).holders;
-    if (!holders.some((holder) => fields(holder).token === this.token)) throw this.taken();
+  *confirm() {
+    const info = yield { effect: "read", args: ["LOCKINFO", this.name] };
+    if (!holdersOf(info).some(({ token }) => token === this.token)) throw this.taken();
   }
 
-  /**
-   * @param {Request} request
-   * @param {Limits} limits
-   * @returns {Promise<void>}
-   */
-  async #renew(request, limits) {
-    if (this.#lease) return this.confirm(request, limits); // LOCKEXTEND would detach the hold from its lease
+  /** @returns {Dialogue} */
+  *#renew() {
+    if (this.#lease) return yield* this.confirm(); // LOCKEXTEND would detach the hold from its lease
     const args = ["LOCKEXTEND", this.name, this.owner, this.ttlMs];
-    if ((await request.run("idempotent", args, { ...limits, newOptions: ["TOKEN", this.token] })) !== this.token) throw this.taken();
+    if ((yield { effect: "idempotent", args, newOptions: ["TOKEN", this.token] }) !== this.token) throw this.taken();
   }
 
   /**
@@ -146,7 +209,7 @@ export class Claim {
     try {
       return await this.#unlock(timeoutMs, this.token === 0n ? [] : ["TOKEN", this.token]);
     } catch (error) {
-      again ||= error instanceof UnavailableError || error instanceof UncertainError;
+      again ||= isTransient(error);
       throw error;
     } finally {
       if (again) void this.#releaseLate();
@@ -159,7 +222,7 @@ export class Claim {
    * @returns {Promise<boolean>}
    */
   async #unlock(timeoutMs, newOptions) {
-    const request = new Request(this.pool, { holder: this.token !== 0n });
+    const request = new Request(this.pool, { scope: this.pool.process, holder: this.token !== 0n });
     const limits = { deadline: now() + timeoutMs, attemptMs: timeoutMs / 2, newOptions };
     return (await request.run("idempotent", ["UNLOCK", this.name, this.owner], limits)) === 1n || request.unanswered;
   }
@@ -249,7 +312,7 @@ export class Hold extends Renewable {
    */
   async #confirm(signal) {
     try {
-      await this.#claim.confirm(new Request(this.#claim.pool, { scope: this.#lifetime, signal }));
+      await new Request(this.#claim.pool, { scope: this.#lifetime, signal }).follow(this.#claim.confirm());
     } catch (error) {
       if (error instanceof LostError && error !== signal?.reason) this.#lifetime.end(error);
       throw error;
@@ -259,6 +322,8 @@ export class Hold extends Renewable {
 
 /** A lock with a fair queue. It is not reentrant: each acquisition is a separate owner. */
 export class Lock {
+  #pool;
+  #name;
   #claim;
 
   /**
@@ -266,11 +331,15 @@ export class Lock {
    * @param {string} name
    * @param {LockOptions} options
    * @param {Value[]} mode
+   * @param {string | undefined} clientLabel
    */
-  constructor(pool, name, options, mode) {
-    checkOptions(options, "ttlMs", "lease");
+  constructor(pool, name, options, mode, clientLabel) {
+    checkOptions(options, "ttlMs", "lease", "label");
     checkTtl(options.ttlMs);
-    this.#claim = () => new Claim(pool, name, options, mode);
+    const label = checkLabel(options.label ?? clientLabel);
+    this.#pool = pool;
+    this.#name = name;
+    this.#claim = () => new Claim(pool, name, { ...options, label }, mode);
   }
 
   /**
@@ -281,7 +350,29 @@ export class Lock {
    */
   async acquire(options = {}) {
     const claim = this.#claim();
-    return new Hold(await claim.acquire(deadlineOf(options), options.signal), claim);
+    return new Hold(await this.#pool.track(claim.acquire(deadlineOf(options), options.signal)), claim);
+  }
+
+  /**
+   * Returns the owners that hold the lock, in any mode.
+   * @param {{signal?: AbortSignal}} [options]
+   * @returns {Promise<Holder[]>}
+   */
+  async holders(options = {}) {
+    checkOptions(options, "signal");
+    return holdersOf(await new Request(this.#pool, options).run("read", ["LOCKINFO", this.#name]));
+  }
+
+  /**
+   * Returns the first 1,000 owners that wait for the lock, in the order of the queue.
+   * @param {{signal?: AbortSignal}} [options]
+   * @returns {Promise<Waiter[]>}
+   */
+  async waiters(options = {}) {
+    checkOptions(options, "signal");
+    /** @type {any[][]} */
+    const queue = await new Request(this.#pool, options).run("read", ["LOCKQUEUE", this.#name, "COUNT", WAITERS_MAX]);
+    return queue.map(fields).map((waiter) => ({ ...ownerOf(waiter.owner), mode: String(waiter.mode), waitedMs: Number(waiter["waited-ms"]) }));
   }
 
   /**

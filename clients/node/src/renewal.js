@@ -1,8 +1,9 @@
 // What holds and leases share: renewal, the detection of a loss, and release.
 
 import { LostError } from "./errors.js";
-import { Lifetime, now, sleep } from "./lifetime.js";
-import { CALL_TIMEOUT_MS, Request } from "./pool.js";
+import { Lifetime, now } from "./lifetime.js";
+import { Schedule } from "./renewer.js";
+import { fields, Request } from "./request.js";
 
 const TTL_DEFAULT_MS = 15_000;
 const TTL_MIN_MS = 500;
@@ -19,30 +20,11 @@ export function checkTtl(ttlMs = TTL_DEFAULT_MS) {
   return Math.floor(ttlMs);
 }
 
-/**
- * The commands that keep and end a lock or a lease.
- * @typedef {object} Subject
- * @property {string} what its description in errors
- * @property {number} ttlMs
- * @property {number} [intervalMs] the time between renewals, if it is not a third of the TTL
- * @property {(request: Request, limits: import("./pool.js").Limits) => Promise<void>} renew throws
- * LostError if there is nothing left to renew
- * @property {(timeoutMs: number) => Promise<boolean>} free returns false if it is certain that there
- * was nothing to release
- */
-
-/**
- * Renews a subject in the background.
- *
- * The TTL counts on the monotonic clock from before the request was sent, so it ends here no later
- * than on the server. A renewal is due after a third of it. Without one, the loss is reported a
- * tenth of the TTL, at most one second, before its end.
- */
+/** The life of a subject, from its grant to its release. */
 export class Renewal {
   #pool;
   #subject;
-  /** When the last successful renewal was sent. */
-  #renewed = -Infinity;
+  #schedule;
   /** The end of the lifetime unless the subject is lost. */
   #released;
   /** @type {Promise<boolean> | undefined} */
@@ -51,7 +33,7 @@ export class Renewal {
   /**
    * @param {import("./pool.js").Pool} pool
    * @param {Lifetime} parent
-   * @param {Subject} subject
+   * @param {import("./renewer.js").Subject} subject
    */
   constructor(pool, parent, subject) {
     this.#pool = pool;
@@ -59,10 +41,11 @@ export class Renewal {
     this.#released = new LostError(`${subject.what} was released`);
     this.ttlMs = subject.ttlMs;
     this.lifetime = new Lifetime(parent);
+    this.#schedule = new Schedule(this.lifetime, subject);
   }
 
   /**
-   * Begins to renew a grant that was requested at the time sent.
+   * Begins to renew a grant that was first requested at the time sent.
    * @param {number} sent
    * @param {AbortSignal} [signal] aborts only this call
    * @returns {Promise<this>}
@@ -72,50 +55,23 @@ export class Renewal {
       // After a wait, the time of the grant is unknown.
       if (now() - sent > this.ttlMs / 6) {
         const request = new Request(this.#pool, { scope: this.lifetime, signal, holder: true });
-        await this.#subject.renew(request, {});
+        await request.follow(this.#subject.renew());
         sent = request.sent;
       }
+      this.lifetime.signal.throwIfAborted();
     } catch (error) {
       this.lifetime.end(error);
       throw error;
     }
-    this.#extend(sent);
-    void this.#keepAlive();
+    this.#schedule.succeed(sent);
+    this.#pool.renewer.add(this.#schedule);
     return this;
-  }
-
-  /**
-   * @param {number} sent
-   * @returns {void}
-   */
-  #extend(sent) {
-    this.#renewed = sent;
-    this.lifetime.overdue = `${this.#subject.what} could not be renewed in time`;
-    this.lifetime.deadline = sent + this.ttlMs - Math.min(this.ttlMs / 10, 1000);
-  }
-
-  /** @returns {Promise<void>} */
-  async #keepAlive() {
-    const { lifetime } = this;
-    const { what, intervalMs = this.ttlMs / 3 } = this.#subject;
-    const attemptMs = Math.min(this.ttlMs / 6, CALL_TIMEOUT_MS);
-    while (await sleep(this.#renewed + intervalMs - now(), lifetime.signal)) {
-      const request = new Request(this.#pool, { scope: lifetime, holder: true });
-      try {
-        await this.#subject.renew(request, { deadline: lifetime.deadline - attemptMs, attemptMs });
-        this.#extend(request.sent);
-      } catch (error) {
-        if (error instanceof LostError) lifetime.end(error);
-        lifetime.overdue = `${what} could not be renewed in time: ${/** @type {Error} */ (error).message}`;
-        await sleep(attemptMs / 4, lifetime.signal);
-      }
-    }
   }
 
   /** @returns {Promise<boolean>} the result of Subject.free, which is called only once */
   release() {
     this.lifetime.end(this.#released);
-    this.#release ??= this.#subject.free(Math.min(RELEASE_MAX_MS, Math.max(this.#renewed + this.ttlMs - now(), RELEASE_MIN_MS)));
+    this.#release ??= this.#subject.free(Math.min(RELEASE_MAX_MS, Math.max(this.#schedule.renewed + this.ttlMs - now(), RELEASE_MIN_MS)));
     return this.#release;
   }
 
@@ -151,8 +107,8 @@ export class Renewable {
   }
 
   /**
-   * Stops renewing and releases it, also after a loss. This takes about two seconds at most. After an
-   * error it ends with its TTL at the latest.
+   * Stops renewing and releases it, also after a loss or close. This takes about two seconds at most.
+   * After an error it ends with its TTL at the latest.
    * @returns {Promise<void>}
    */
   async release() {
@@ -185,7 +141,8 @@ export async function runWith(held, work) {
     const { reason } = held.signal;
     await held.release().catch(() => {});
     // Node's own functions wrap the reason of a signal in an AbortError.
-    throw reason !== undefined && error instanceof Error && error.cause === reason && error.name === "AbortError" ? reason : error;
+    const { name, cause } = Object(error);
+    throw reason !== undefined && cause === reason && name === "AbortError" ? reason : error;
   }
   await held[Symbol.asyncDispose]();
   return result;
@@ -217,6 +174,8 @@ export class Lease extends Renewable {
     super(renewal);
     /** @readonly */
     this.id = id;
+    /** @readonly */
+    this.ttlMs = renewal.ttlMs;
     renewals.set(this, renewal);
   }
 }
@@ -234,17 +193,48 @@ export async function grantLease(pool, ttlMs, signal) {
     signal?.throwIfAborted();
     throw error;
   });
-  const renewal = new Renewal(pool, pool.lifetime, {
+  return new Lease(await leaseRenewal(pool, id, ttlMs, 0n).start(grant.sent, signal), id);
+}
+
+/**
+ * @param {import("./pool.js").Pool} pool
+ * @param {bigint} id
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<Lease>}
+ */
+export async function adoptLease(pool, id, signal) {
+  const request = new Request(pool, { signal });
+  const reply = await request.run("grant", ["LEASE", "ADOPT", id]);
+  if (reply === null) throw new LostError(`lease ${id} has ended`);
+  const { holder, "ttl-ms": ttlMs } = fields(reply);
+  return new Lease(await leaseRenewal(pool, id, Number(ttlMs), holder).start(request.sent, signal), id);
+}
+
+/**
+ * @param {import("./pool.js").Pool} pool
+ * @param {bigint} id
+ * @param {number} ttlMs
+ * @param {bigint} holder
+ * @returns {Renewal}
+ */
+function leaseRenewal(pool, id, ttlMs, holder) {
+  const newOptions = ["HOLDER", holder]; // with this option, a command fails after an adoption
+  return new Renewal(pool, pool.lifetime, {
     what: `lease ${id}`,
+    name: String(id),
     ttlMs,
-    async renew(request, limits) {
-      if ((await request.run("idempotent", ["LEASE", "RENEW", id], limits)) === 0n) throw new LostError(`lease ${id} has ended`);
+    *renew() {
+      if ((yield { effect: "idempotent", args: ["LEASE", "RENEW", id], newOptions }) === 0n) throw new LostError(`lease ${id} has ended`);
     },
     async free(timeoutMs) {
-      const request = new Request(pool, { holder: true });
-      const reply = await request.run("idempotent", ["LEASE", "REVOKE", id], { deadline: now() + timeoutMs, attemptMs: timeoutMs / 2 });
-      return reply !== null || request.unanswered;
+      const request = new Request(pool, { scope: pool.process, holder: true });
+      try {
+        const limits = { deadline: now() + timeoutMs, attemptMs: timeoutMs / 2, newOptions };
+        return (await request.run("idempotent", ["LEASE", "REVOKE", id], limits)) !== null || request.unanswered;
+      } catch (error) {
+        if (error instanceof LostError) return false; // another process has adopted it
+        throw error;
+      }
     },
   });
-  return new Lease(await renewal.start(grant.sent, signal), id);
 }

@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { UncertainError } from "./errors.js";
-import { checkOptions, Request } from "./pool.js";
+import { checkOptions, Request } from "./request.js";
 
 /**
  * @typedef {object} NextOptions
@@ -76,7 +76,7 @@ export class Sequence {
   }
 
   /**
-   * Changes the given settings and keeps the last number. This needs cluster version 4.
+   * Changes the given settings and keeps the last number.
    * @param {Settings} settings
    * @returns {Promise<void>}
    */

@@ -1,6 +1,7 @@
 // What is particular to Node.js. tests/conformance runs this against the server at KAHUNA_ADDR.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { getEventListeners, once } from "node:events";
 import { createRequire } from "node:module";
@@ -32,6 +33,38 @@ test("require loads the package", () => {
   assert.equal(createRequire(import.meta.url)("kahuna-client").Client, Client);
 });
 
+test("a loader that cannot require ES modules, such as that of Jest, gets CommonJS", async () => {
+  const name = randomUUID();
+  const program = `
+    const client = new (require("kahuna-client").Client)("${ADDR}", { timeoutMs: ${PATIENCE_MS} });
+    client.mutex("${name}", ${JSON.stringify(LONG)}).run((hold) => hold.set("${name}", "done")).then(() => client.close());`;
+  execFileSync(process.execPath, ["--no-experimental-require-module", "--input-type=commonjs", "-e", program]);
+  assert.equal((await client.get(name)).value, "done");
+});
+
+test("the labels of holders and waiters", async () => {
+  const name = randomUUID();
+  const lock = client.mutex(name, { ...LONG, label: "job @7" });
+  const hold = await lock.acquire();
+  const own = new Client(ADDR, { timeoutMs: PATIENCE_MS, label: "standby" });
+  const waits = Promise.allSettled([own.mutex(name).acquire(), own.election(name, LONG).campaign("me")]);
+  await until(async () => (await lock.waiters()).map(({ label }) => label).join() === "standby,standby");
+  assert.deepEqual((await lock.holders()).map(({ label, token }) => [label, token]), [["job @7", hold.token]]);
+  await Promise.all([own.close(), waits]);
+});
+
+test("only the adopter releases a lease", async () => {
+  const name = randomUUID();
+  const granted = await client.lease(LONG);
+  await client.set(name, "up", { lease: granted });
+  const adopted = await client.adopt(granted.id);
+  assert.equal(adopted.ttlMs, LONG.ttlMs);
+  await assert.rejects(granted[Symbol.asyncDispose](), LostError);
+  assert.equal((await client.get(name)).value, "up");
+  await adopted.release();
+  await assert.rejects(client.adopt(granted.id), LostError);
+});
+
 test("run returns the result or the error of its work, and releases", async () => {
   const lock = client.mutex(randomUUID(), LONG);
   await assert.rejects(lock.run(() => Promise.reject(new SyntaxError())), SyntaxError);
@@ -45,13 +78,7 @@ test("run reports a loss", async () => {
     await operator.call("LOCKBREAK", name);
     await sleep(PATIENCE_MS, undefined, { signal: hold.signal });
   };
-  await assert.rejects(client.mutex(name, { ttlMs: 1000 }).run(work), LostError);
-});
-
-test("the signal reads the clock after the event loop was blocked", async () => {
-  const hold = await client.mutex(randomUUID(), { ttlMs: 500 }).acquire();
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 450);
-  assert.throws(() => hold.signal.throwIfAborted(), LostError);
+  await assert.rejects(client.mutex(name, { ttlMs: 6000 }).run(work), LostError);
 });
 
 test("fenced writes tell a loss from a failed condition", async () => {
@@ -127,6 +154,8 @@ test("the settings of an existing client and of a URL", async () => {
 test("invalid arguments", async () => {
   for (const address of ["localhost", "a:1,b:2", {}]) assert.throws(() => new Client(address), TypeError);
   assert.throws(() => new Client([]), RangeError);
+  assert.throws(() => new Client(ADDR, { pasword: "x" }), /the option pasword is unknown/);
+  assert.throws(() => client.mutex("x", { label: "" }), RangeError);
   assert.throws(() => new Client(ADDR, { keyPrefix: "app:" }), /keyPrefix/);
   assert.throws(() => client.mutex("x", { ttlMs: 15 }), RangeError);
   assert.throws(() => client.semaphore("x", 0), RangeError);

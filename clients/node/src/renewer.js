@@ -1,0 +1,256 @@
+// The renewer, which keeps all holds and leases of a client alive.
+
+import { KahunaError, LostError } from "./errors.js";
+import { now, onAbort, TIMER_MAX_MS } from "./lifetime.js";
+import { CALL_TIMEOUT_MS } from "./pool.js";
+import { isTransient, Request } from "./request.js";
+
+const BATCH_MAX = 1000;
+/** The number of parts into which a failed batch is split. */
+const PARTS = 32;
+/** The number of such parts that are in flight at once. */
+const SENDERS_MAX = 64;
+const SLOTS = 16384;
+
+/**
+ * @param {string} name
+ * @returns {number} the hash slot of a name
+ */
+export function slotOf(name) {
+  let crc = 0;
+  for (const byte of Buffer.from(/^[^{]*\{([^}]+)\}/.exec(name)?.[1] ?? name)) {
+    crc ^= byte << 8;
+    for (let bit = 0; bit < 8; bit++) crc = ((crc << 1) ^ (crc & 0x8000 ? 0x1021 : 0)) & 0xffff;
+  }
+  return crc % SLOTS;
+}
+
+/**
+ * Compares names in the cluster's order, in which each partition is one range.
+ * @param {Schedule} a
+ * @param {Schedule} b
+ * @returns {number}
+ */
+const byPosition = (a, b) => a.slot - b.slot || Buffer.compare(a.name, b.name);
+
+/**
+ * The commands that keep and end a lock or a lease.
+ * @typedef {object} Subject
+ * @property {string} what its description in errors
+ * @property {string} name the name by which the cluster finds its partition
+ * @property {number} ttlMs
+ * @property {number} [intervalMs] the time between renewals, if it is not a third of the TTL
+ * @property {() => import("./request.js").Dialogue} renew throws LostError if there is nothing left to renew
+ * @property {(timeoutMs: number) => Promise<boolean>} free returns false if it is certain that there
+ * was nothing to release
+ */
+
+/**
+ * The times of one hold or lease.
+ *
+ * The TTL counts on the monotonic clock from before the request was sent, so it ends here no later
+ * than on the server. A renewal is due after a third of it. Without one, the loss is reported a
+ * tenth of the TTL, at most one second, before its end.
+ */
+export class Schedule {
+  /** When the last successful renewal was sent. */
+  renewed = -Infinity;
+  /** It is infinite while the subject is in a batch. */
+  due = Infinity;
+  /** The failures since the last success. */
+  failures = 0;
+  batchMax = BATCH_MAX;
+
+  /**
+   * @param {import("./lifetime.js").Lifetime} lifetime
+   * @param {Subject} subject
+   */
+  constructor(lifetime, subject) {
+    this.lifetime = lifetime;
+    this.subject = subject;
+    this.name = Buffer.from(String(subject.name));
+    this.slot = slotOf(String(subject.name));
+    this.intervalMs = subject.intervalMs ?? subject.ttlMs / 3;
+    /** The time for one attempt. */
+    this.timeoutMs = Math.min(subject.ttlMs / 6, CALL_TIMEOUT_MS);
+  }
+
+  /**
+   * @param {number} sent
+   * @returns {void}
+   */
+  succeed(sent) {
+    const { what, ttlMs } = this.subject;
+    this.renewed = sent;
+    this.lifetime.overdue = `${what} could not be renewed in time`;
+    this.lifetime.deadline = sent + ttlMs - Math.min(ttlMs / 10, 1000);
+    this.failures = 0;
+    this.batchMax = BATCH_MAX;
+    this.due = sent + this.intervalMs;
+  }
+
+  /**
+   * @param {Error} error
+   * @param {Request} request
+   * @param {number} batchSize
+   * @returns {void}
+   */
+  fail(error, request, batchSize) {
+    this.lifetime.overdue = `${this.subject.what} could not be renewed in time: ${error.message}`;
+    this.failures++;
+    if (request.dispatched) this.batchMax = Math.ceil(batchSize / PARTS);
+    else if (error.message.includes("max number of clients")) this.batchMax = BATCH_MAX; // there are no connections for the parts
+    // The short pause lets the other parts of a batch time out too, so that all are planned together.
+    this.due = Math.max(now() + this.timeoutMs / 16, request.sent + this.timeoutMs / 4);
+  }
+}
+
+/**
+ * Sends the renewals that are due together, as one batch on one connection.
+ *
+ * Replies come in order, so one name in an unavailable partition holds up its whole batch. The
+ * renewals of a failed batch are therefore repeated in parts of neighbouring names, each on its own
+ * connection. Two such splits isolate a name, and the TTL has time for four attempts.
+ */
+export class Renewer {
+  #pool;
+  /** @type {Set<Schedule>} */
+  #schedules = new Set();
+  /**
+   * The parts that wait for a sender. The last is sent first.
+   * @type {Schedule[][]}
+   */
+  #parts = [];
+  #senders = 0;
+  /** When the timer fires. */
+  #planned = Infinity;
+  /** @type {NodeJS.Timeout | undefined} */
+  #timer;
+
+  /** @param {import("./pool.js").Pool} pool */
+  constructor(pool) {
+    this.#pool = pool;
+  }
+
+  /**
+   * Renews something until its lifetime ends.
+   * @param {Schedule} schedule
+   * @returns {void}
+   */
+  add(schedule) {
+    const { signal } = schedule.lifetime;
+    if (signal.aborted) return;
+    this.#schedules.add(schedule);
+    this.#plan(schedule);
+    onAbort(signal, () => {
+      this.#schedules.delete(schedule);
+      if (this.#schedules.size > 0) return;
+      clearTimeout(this.#timer); // it would keep the process alive
+      this.#planned = Infinity;
+    });
+  }
+
+  /**
+   * @param {Schedule} schedule
+   * @returns {void}
+   */
+  #plan(schedule) {
+    if (schedule.due >= this.#planned || !this.#schedules.has(schedule)) return;
+    clearTimeout(this.#timer);
+    this.#planned = schedule.due;
+    this.#timer = setTimeout(() => this.#dispatch(), Math.max(0, Math.min(schedule.due - now(), TIMER_MAX_MS)));
+  }
+
+  /**
+   * Starts the batches for the renewals that are due or nearly due.
+   * @returns {void}
+   */
+  #dispatch() {
+    const all = [...this.#schedules];
+    const time = now();
+    const ready = all.filter((s) => s.due <= time + (s.failures > 0 ? s.timeoutMs / 16 : s.intervalMs / 4));
+    /** @type {Schedule[][]} */
+    const batches = [];
+    for (const schedule of ready.sort((a, b) => a.batchMax - b.batchMax || byPosition(a, b))) {
+      schedule.due = Infinity;
+      const last = batches.at(-1);
+      if (last?.[0].batchMax === schedule.batchMax && last.length < schedule.batchMax) last.push(schedule);
+      else batches.push([schedule]);
+    }
+    this.#planned = Infinity;
+    this.#plan(all.reduce((a, b) => (b.due < a.due ? b : a)));
+    for (const batch of batches) {
+      if (batch[0].batchMax === BATCH_MAX) void this.#send(batch);
+      else this.#parts.push(batch);
+    }
+    if (this.#parts.length > SENDERS_MAX - this.#senders) {
+      const distance = distancesToHealthy(all);
+      this.#parts.sort(([a], [b]) => b.failures - a.failures || (distance.get(b) ?? 0) - (distance.get(a) ?? 0));
+    }
+    while (this.#senders < SENDERS_MAX && this.#parts.length > 0) void this.#sendParts();
+  }
+
+  /** @returns {Promise<void>} */
+  async #sendParts() {
+    this.#senders++;
+    for (let part; (part = this.#parts.pop()); ) await this.#send(part);
+    this.#senders--;
+  }
+
+  /**
+   * Makes one attempt at each renewal. The dialogues advance together, by one command at a time.
+   * @param {Schedule[]} batch
+   * @returns {Promise<void>}
+   */
+  async #send(batch) {
+    const { signal } = this.#pool.lifetime;
+    const request = new Request(this.#pool, { holder: true });
+    const timeoutMs = Math.min(...batch.map((schedule) => schedule.timeoutMs));
+    let steps = batch.flatMap((schedule) => {
+      if (schedule.lifetime.signal.aborted) return [];
+      const dialogue = schedule.subject.renew();
+      return [{ schedule, dialogue, command: /** @type {import("./request.js").Command} */ (dialogue.next().value) }];
+    });
+    while (steps.length > 0 && !signal.aborted) {
+      const commands = steps.map(({ command }) => [...command.args, ...request.supported(command.args[0], command.newOptions)]);
+      const replies = await request.attempt(commands, "idempotent", timeoutMs, signal, true);
+      if (replies.some(isTransient)) request.failOver();
+      steps = steps.flatMap((step, i) => {
+        const { schedule, dialogue, command } = step;
+        try {
+          if (replies[i] instanceof KahunaError) {
+            if (commands[i].length > command.args.length && request.refusesOptions(command.args[0], replies[i])) return [step];
+            throw replies[i];
+          }
+          const next = dialogue.next(replies[i]);
+          if (!next.done) return [{ schedule, dialogue, command: next.value }];
+          schedule.succeed(request.firstSent);
+        } catch (error) {
+          if (error instanceof LostError) schedule.lifetime.end(error);
+          else schedule.fail(/** @type {Error} */ (error), request, commands.length);
+        }
+        this.#plan(schedule);
+        return [];
+      });
+    }
+  }
+}
+
+/**
+ * Returns for each schedule how many positions away the nearest one without a failure is. The failed
+ * ones that are nearest are the likeliest to be in an available partition.
+ * @param {Schedule[]} schedules
+ * @returns {Map<Schedule, number>}
+ */
+function distancesToHealthy(schedules) {
+  const ordered = [...schedules].sort(byPosition);
+  const distances = new Map();
+  for (const direction of [ordered, [...ordered].reverse()]) {
+    let distance = ordered.length;
+    for (const schedule of direction) {
+      distance = schedule.failures > 0 ? distance + 1 : 0;
+      distances.set(schedule, Math.min(distances.get(schedule) ?? Infinity, distance));
+    }
+  }
+  return distances;
+}

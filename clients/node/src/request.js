@@ -1,0 +1,316 @@
+// Requests: their arguments, retries and failover.
+
+import { isReply } from "./connection.js";
+import { CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
+import { Lifetime, now, sleep } from "./lifetime.js";
+import { CALL_TIMEOUT_MS, RESERVED_MAX } from "./pool.js";
+
+/** @typedef {import("./connection.js").Arg} Arg */
+
+/**
+ * A request blocks for one slice at most. Only a reply on its own connection shows that this
+ * connection and its server still work, so a longer wait consists of several requests.
+ */
+const SLICE_MS = 3000;
+/** The time for the reply after the end of a slice. It doubles whenever it was not enough. */
+export const SLICE_SLACK_MS = 3000;
+const SLICE_SLACK_MAX_MS = 24_000;
+/** The additional time that a server gives a large request. */
+const MS_PER_BYTE = 8000 / 2 ** 20;
+/** How long after its last reply a connection is used without a PING first. */
+const IDLE_TRUSTED_MS = 500;
+/** How long an option is left out after a server has refused it. */
+const UNSUPPORTED_RECHECK_MS = 60_000;
+const PAUSE_FIRST_MS = 20;
+const PAUSE_MAX_MS = 1000;
+
+const TEMPORARY = /^(TRYAGAIN|CLUSTERDOWN|MASTERDOWN|LOADING|ERR max number of clients reached)/;
+const UNSUPPORTED = /wrong number of arguments|syntax error|not an integer|requires cluster version/;
+
+/**
+ * Converts a map, which RESP2 sends as a flat array.
+ * @param {any[]} reply
+ * @returns {Record<string, any>}
+ */
+export function fields(reply) {
+  return Object.fromEntries(reply.flatMap((name, i) => (i % 2 === 0 ? [[String(name), reply[i + 1]]] : [])));
+}
+
+/**
+ * @param {unknown} arg
+ * @returns {number} the size of an argument, or 0 for a number
+ */
+export function checkArg(arg) {
+  if (typeof arg === "string" || Buffer.isBuffer(arg)) return Buffer.byteLength(arg);
+  if (typeof arg === "bigint" || Number.isSafeInteger(arg)) return 0;
+  throw new TypeError(`cannot send ${arg}; use a string, a Buffer, a bigint or a safe integer`);
+}
+
+/**
+ * Rejects a misspelled option, which would otherwise drop a condition or a time limit silently.
+ * @param {object | undefined} options
+ * @param {...string} known
+ * @returns {void}
+ */
+export function checkOptions(options, ...known) {
+  if (options !== undefined && typeof options !== "object") throw new TypeError(`the options are ${options}; pass an object with ${known.join(", ")}`);
+  const unknown = Object.keys(options ?? {}).find((name) => !known.includes(name));
+  if (unknown !== undefined) throw new TypeError(`the option ${unknown} is unknown; use ${known.join(", ")}`);
+}
+
+/**
+ * Converts an error of a connection.
+ * @param {string} address
+ * @param {Error} cause
+ * @param {boolean} sent whether the request may have reached the server
+ * @returns {KahunaError}
+ */
+function classify(address, cause, sent) {
+  const text = cause.message;
+  if (!isReply(cause)) return new (sent ? UncertainError : UnavailableError)(`${address} did not answer: ${text}`, { cause });
+  if (text.startsWith("UNCERTAIN")) return new UncertainError(`${address}: ${text}`);
+  if (TEMPORARY.test(text)) return new UnavailableError(`${address}: ${text}`);
+  if (/^ERR lease \S+ has (ended|another holder)/.test(text)) return new LostError(text);
+  return /^ERR the .*was collected/.test(text) ? new CollectedError(text) : new ServerError(text);
+}
+
+/**
+ * @param {unknown} error
+ * @returns {boolean} whether another attempt, or another server, may have more success
+ */
+export const isTransient = (error) => error instanceof UnavailableError || error instanceof UncertainError;
+
+/**
+ * What a command does, which decides whether it is repeated when its outcome is unknown. A "grant"
+ * is idempotent, and its connection is reserved after a reply other than nil. A "write" is never
+ * repeated if it may have taken effect.
+ * @typedef {"read" | "idempotent" | "grant" | "write"} Effect
+ */
+
+/**
+ * A command that can be repeated. newOptions are left out if the cluster is too old for them.
+ * @typedef {{effect: Effect, args: Arg[], newOptions?: Arg[]}} Command
+ */
+
+/**
+ * Commands that depend on each other's replies. The generator is passed the reply to each.
+ * @typedef {Generator<Command, void, any>} Dialogue
+ */
+
+/**
+ * @typedef {object} Limits
+ * @property {number} [deadline] no attempt starts after this time
+ * @property {number} [attemptMs] the time for one reply
+ * @property {[keyword: string, until: number]} [wait] a blocking option, and until when the caller
+ * waits; the command blocks for one slice of that time
+ * @property {Arg[]} [newOptions] options that are left out if the cluster is too old for them
+ */
+
+/** Sends commands for one caller. After a failure it continues at the next server. */
+export class Request {
+  /** When the first attempt was sent. */
+  firstSent = Infinity;
+  /** When the last attempt was sent. */
+  sent = -Infinity;
+  /** Whether the last attempt got as far as sending its commands. */
+  dispatched = false;
+  /** Whether an attempt may still take effect. */
+  unanswered = false;
+  #pool;
+  #scope;
+  #signal;
+  #holder;
+  #index;
+  /** Whether any server has replied. */
+  #reached = false;
+
+  /**
+   * @param {import("./pool.js").Pool} pool
+   * @param {{scope?: Lifetime, signal?: AbortSignal, holder?: boolean}} [options] The request ends
+   * with scope and signal. That of a holder may use reserved connections.
+   */
+  constructor(pool, { scope = pool.lifetime, signal, holder = false } = {}) {
+    this.#pool = pool;
+    this.#scope = scope;
+    this.#signal = signal;
+    this.#holder = holder;
+    this.#index = pool.current;
+  }
+
+  /**
+   * Sends a command until it succeeds, must not be repeated, or the deadline has passed.
+   * @param {Effect} effect
+   * @param {Arg[]} args
+   * @param {Limits} [limits]
+   * @returns {Promise<any>}
+   */
+  async run(effect, args, limits = {}) {
+    const lifetime = new Lifetime(this.#scope, this.#signal);
+    try {
+      return await this.#retry(effect, args, limits, lifetime.signal);
+    } finally {
+      lifetime.end(null);
+    }
+  }
+
+  /**
+   * Runs the commands of a dialogue.
+   * @param {Dialogue} dialogue
+   * @returns {Promise<void>}
+   */
+  async follow(dialogue) {
+    for (let step = dialogue.next(); !step.done; ) {
+      const { effect, args, newOptions } = step.value;
+      step = dialogue.next(await this.run(effect, args, { newOptions }));
+    }
+  }
+
+  /**
+   * @param {Effect} effect
+   * @param {Arg[]} args
+   * @param {Limits} limits
+   * @param {AbortSignal} signal
+   * @returns {Promise<any>}
+   */
+  async #retry(effect, args, limits, signal) {
+    const patience = now() + this.#pool.timeoutMs;
+    const { deadline = patience, wait, newOptions = [] } = limits;
+    const attemptMs = args.map(checkArg).reduce((ms, bytes) => ms + bytes * MS_PER_BYTE, limits.attemptMs ?? CALL_TIMEOUT_MS);
+    let slackMs = SLICE_SLACK_MS;
+    /** @type {Error | undefined} */ let failure;
+    /** @type {Error | undefined} */ let uncertain;
+    for (let pause = PAUSE_FIRST_MS; !signal.aborted; pause = Math.min(2 * pause, PAUSE_MAX_MS, attemptMs / 2)) {
+      const began = now();
+      const blockMs = wait ? Math.ceil(Math.min(wait[1] - began, SLICE_MS)) : 0;
+      const blocks = wait !== undefined && blockMs > 0;
+      const options = this.supported(args[0], [...newOptions, ...(blocks ? this.#placeOptions(wait, began) : [])]);
+      const command = [...args, ...(blocks ? [wait[0], blockMs] : []), ...options];
+      let timeoutMs = blocks ? blockMs + slackMs : attemptMs;
+      // Giving up early would make a write uncertain.
+      if (effect !== "write") timeoutMs = Math.min(timeoutMs, Math.max(deadline - began, attemptMs / 2));
+      const [reply] = await this.attempt([command], effect, timeoutMs, signal);
+      if (!(reply instanceof KahunaError)) return reply;
+      if (options.length > 0 && this.refusesOptions(args[0], reply)) continue;
+      if (reply instanceof ServerError && uncertain) break; // the earlier attempt can still take effect
+      if (!isTransient(reply)) throw reply;
+      failure = reply;
+      if (failure instanceof UncertainError && effect !== "read") uncertain = failure;
+      if (failure instanceof UncertainError && now() - began >= timeoutMs - 1) slackMs = Math.min(2 * slackMs, SLICE_SLACK_MAX_MS);
+      if (signal.aborted) break;
+      this.failOver();
+      // A long wait must not hide a wrong address.
+      const left = (this.#reached || !wait ? deadline : Math.min(deadline, patience)) - now();
+      if (left <= 0 || (uncertain && effect === "write")) break;
+      // Jitter keeps the clients of a failed server from reconnecting all at once.
+      await sleep(Math.min((pause * (1 + Math.random())) / 2, left), signal);
+    }
+    const what = args.length > 1 ? `${args[0]} ${JSON.stringify(String(args[1]).slice(0, 100))}` : args[0];
+    if (uncertain) {
+      throw new UncertainError(`${what} may or may not take effect: ${uncertain.message}`, { cause: signal.reason ?? uncertain.cause });
+    }
+    signal.throwIfAborted();
+    throw new UnavailableError(`${what} failed, and nothing was changed: ${failure?.message}`, { cause: failure?.cause });
+  }
+
+  /**
+   * @param {[keyword: string, until: number]} wait
+   * @param {number} time
+   * @returns {Arg[]} the options by which a slice keeps the place of a lock's waiter
+   */
+  #placeOptions([keyword, until], time) {
+    if (keyword !== "WAIT") return [];
+    return [...(time > this.firstSent ? ["WAITED", Math.floor(time - this.firstSent)] : []), ...(until - time > SLICE_MS ? ["KEEP"] : [])];
+  }
+
+  /**
+   * @param {Arg} name
+   * @param {Arg[]} [options]
+   * @returns {Arg[]} the new options of a command, or none if a server has refused them lately
+   */
+  supported(name, options = []) {
+    return now() - (this.#pool.refused.get(name) ?? -Infinity) > UNSUPPORTED_RECHECK_MS ? options : [];
+  }
+
+  /**
+   * Reports and remembers whether an error says that the server does not know a command's new options.
+   * @param {Arg} name
+   * @param {Error} error
+   * @returns {boolean}
+   */
+  refusesOptions(name, error) {
+    const refuses = error instanceof ServerError && UNSUPPORTED.test(error.message);
+    if (refuses) this.#pool.refused.set(name, now());
+    return refuses;
+  }
+
+  /** @returns {void} */
+  failOver() {
+    const following = (this.#index + 1) % this.#pool.servers.length;
+    if (this.#pool.current === this.#index) this.#pool.current = following;
+    this.#index = following;
+  }
+
+  /**
+   * Sends commands together and once.
+   * @param {Arg[][]} commands
+   * @param {Effect} effect
+   * @param {number} timeoutMs
+   * @param {AbortSignal} signal
+   * @param {boolean} [urgent] see Server.take
+   * @returns {Promise<any[]>} a reply or a KahunaError for each command
+   */
+  async attempt(commands, effect, timeoutMs, signal, urgent = false) {
+    const server = this.#pool.servers[this.#index];
+    const probeMs = Math.min(timeoutMs, this.#pool.probeTimeoutMs);
+    /** @type {any[]} */ const replies = [];
+    /** @type {Error | undefined} */ let failure;
+    /** @type {import("./connection.js").Connection | undefined} */ let connection;
+    this.dispatched = false;
+    try {
+      connection = await server.take(this.#holder, probeMs, signal, urgent);
+      // PING detects a dead connection or a frozen server before a write is sent to it, whose outcome
+      // would be unknown. A single renewal or release has nothing to gain from that.
+      const trustedMs = this.#holder && commands.length === 1 ? Infinity : IDLE_TRUSTED_MS;
+      if (now() - connection.replied >= trustedMs) {
+        await ping(connection, probeMs, signal);
+        server.answered(connection);
+      }
+      signal.throwIfAborted();
+      this.#reached = true;
+      this.dispatched = true;
+      this.sent = now();
+      this.firstSent = Math.min(this.firstSent, this.sent);
+      await connection.call(commands, timeoutMs, signal, replies);
+      server.answered(connection);
+    } catch (caught) {
+      const error = signal.aborted ? new Error("the request was interrupted") : /** @type {Error} */ (caught);
+      this.#reached ||= isReply(error);
+      connection?.close();
+      if (connection && !isReply(error) && !signal.aborted) server.distrust(this.#holder && connection.replied > -Infinity);
+      failure = classify(server.address, error, this.dispatched);
+    }
+    const results = commands.map((_, i) => {
+      if (i >= replies.length) return failure;
+      return isReply(replies[i]) ? classify(server.address, replies[i], true) : replies[i];
+    });
+    // After a grant, its connection replaces the reserved ones, which may have broken while idle.
+    const granted = effect === "grant" && results[0] !== null && !(results[0] instanceof KahunaError);
+    if (connection) server.put(connection, granted ? 1 : this.#holder ? RESERVED_MAX : 0);
+    this.unanswered ||= results.some((result) => result instanceof UncertainError);
+    return results;
+  }
+}
+
+/**
+ * @param {import("./connection.js").Connection} connection
+ * @param {number} timeoutMs
+ * @param {AbortSignal} signal
+ * @returns {Promise<void>}
+ */
+async function ping(connection, timeoutMs, signal) {
+  /** @type {any[]} */
+  const replies = [];
+  await connection.call([["PING"]], timeoutMs, signal, replies);
+  // A user without permission for PING gets a reply too.
+  if (isReply(replies[0]) && !/^NOPERM .*'ping'/.test(replies[0].message)) throw replies[0];
+}

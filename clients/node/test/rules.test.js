@@ -1,0 +1,236 @@
+// The rules for renewal, loss, waits and retries. These tests need no server.
+
+import assert from "node:assert/strict";
+import { getEventListeners, once } from "node:events";
+import { test } from "node:test";
+import { ClosedError, UncertainError } from "../src/index.js";
+import { slotOf } from "../src/renewer.js";
+import { errorReply, LEASE, SILENCE, simulated, sleep, TOKEN } from "./simulation.js";
+
+const acquireMany = (client, length, ttlMs) => Promise.all(Array.from({ length }, (_, i) => client.mutex(`lock/${i}`, { ttlMs }).acquire()));
+const releaseAll = (holds) => Promise.all(holds.map((hold) => hold.release()));
+const renewalCalls = (server) => server.calls.filter(({ commands }) => commands[0][0] === "LOCKEXTEND").length;
+
+async function lostWithin(held, ms) {
+  await sleep(ms);
+  return held.signal.aborted;
+}
+
+simulated("the TTL counts from before the grant was requested", async (client, server) => {
+  await client.get("opens a connection");
+  server.delayMs = 1000;
+  server.on("LOCKEXTEND", SILENCE);
+  const sent = performance.now();
+  await once((await client.mutex("a", { ttlMs: 9000 }).acquire()).signal, "abort");
+  assert.equal(performance.now() - sent, 9000 - 900);
+});
+
+simulated("the TTL counts from before the renewal was sent", async (client, server) => {
+  for (const grant of [() => client.mutex("a", { ttlMs: 30_000 }).acquire(), () => client.lease({ ttlMs: 30_000 })]) {
+    Object.assign(server, { script: () => undefined, delayMs: 1 });
+    const held = await grant();
+    server.delayMs = 1500;
+    await sleep(13_000);
+    const sent = server.calls.at(-1).at;
+    server.script = () => SILENCE;
+    await once(held.signal, "abort");
+    assert.equal(performance.now() - sent, 30_000 - 1000);
+  }
+});
+
+simulated("a pause shows before any timer has fired", async (client, server) => {
+  const lease = await client.lease({ ttlMs: 10_000 });
+  const held = [await client.mutex("b", { lease }).acquire(), lease, await client.mutex("a", { ttlMs: 10_000 }).acquire()];
+  server.pauseClient(9000);
+  assert(held.every(({ signal }) => signal.aborted));
+});
+
+simulated("another token or none ends the hold", async (client, server) => {
+  for (const reply of [null, TOKEN + 1n]) {
+    const hold = await client.mutex("a", { ttlMs: 9000 }).acquire();
+    server.on("LOCKEXTEND", reply, 1);
+    assert(await lostWithin(hold, 3100));
+  }
+  assert.deepEqual(server.received("LOCKEXTEND")[0].slice(3), ["9000", "TOKEN", "7"]);
+});
+
+simulated("a hold on a lease is checked and never extended", async (client, server) => {
+  const lease = await client.lease({ ttlMs: 9000 });
+  const hold = await client.mutex("a", { lease }).acquire();
+  assert(!(await lostWithin(hold, 20_000)));
+  server.on("LOCKINFO", null);
+  assert((await lostWithin(hold, 3100)) && !lease.signal.aborted);
+  assert.deepEqual(server.received("LOCKEXTEND"), []);
+});
+
+simulated("a lost leadership lets its lease expire", async (client, server) => {
+  const leadership = await client.election("e", { ttlMs: 6000 }).campaign("me");
+  server.on("LOCKINFO", null);
+  assert(await lostWithin(leadership, 1100));
+  server.calls = [];
+  await sleep(20_000);
+  assert.equal(server.calls.length, 0);
+});
+
+simulated("an adopted lease is lost to the next holder", async (client, server) => {
+  const lease = await client.adopt(LEASE);
+  server.on("LEASE", errorReply("ERR lease 42 has another holder, which has adopted or bound it"));
+  assert(await lostWithin(lease, 2100));
+  await lease.release();
+  assert.deepEqual(server.received("LEASE").slice(1), ["RENEW", "REVOKE"].map((verb) => ["LEASE", verb, "42", "HOLDER", "9"]));
+});
+
+simulated("many holds share a connection", async (client, server) => {
+  const holds = await acquireMany(client, 1000);
+  await sleep(31_000);
+  assert(holds.every(({ signal }) => !signal.aborted));
+  assert.equal(renewalCalls(server), 6);
+  assert([...server.connections].filter(({ closed }) => !closed).length <= 5);
+});
+
+simulated("connections are opened a few at a time", async (client, server) => {
+  server.delayMs = 1000;
+  const acquiring = acquireMany(client, 100, 600_000);
+  await sleep(500);
+  assert.equal(server.connections.size, 4);
+  await acquiring;
+});
+
+simulated("an unavailable partition costs only its own holds", async (client, server) => {
+  const holds = (await acquireMany(client, 1000)).sort((a, b) => slotOf(a.name) - slotOf(b.name));
+  const down = new Set();
+  for (const [reply, unavailable] of [
+    [SILENCE, holds.slice(500, 501)],
+    [SILENCE, [...holds.slice(100, 250), ...holds.slice(610, 800)]],
+    [errorReply("TRYAGAIN no leader"), holds.slice(900, 930)],
+  ]) {
+    unavailable.forEach(({ name }) => down.add(name));
+    server.script = (command) => (down.has(command[1]) ? reply : undefined);
+    await sleep(15_000);
+    assert.deepEqual(new Set(holds.filter(({ signal }) => signal.aborted).map(({ name }) => name)), down);
+  }
+});
+
+test("names are ordered as in the cluster", () => {
+  const slots = ["123456789", "a{123456789}b", "{}123456789", "{123456789"].map(slotOf);
+  assert.deepEqual(slots.map((slot) => slot === 0x31c3), [true, true, false, false]);
+});
+
+simulated("a stuck renewal does not delay a later one", async (client, server) => {
+  server.on("LOCKEXTEND stuck", SILENCE);
+  await client.mutex("stuck", { ttlMs: 36_000 }).acquire();
+  assert(!(await lostWithin(await client.mutex("short", { ttlMs: 1000 }).acquire(), 40_000)));
+});
+
+simulated(
+  "dead connections cost one attempt",
+  async (client, server) => {
+    for (const count of [1, 100]) {
+      const holds = await acquireMany(client, count + 50);
+      await releaseAll(holds.slice(count));
+      server.dropConnections();
+      server.calls = [];
+      assert(!(await lostWithin(holds[0], 8000)));
+      assert.equal(server.calls.filter(({ connection }) => server.silent.has(connection)).length, 1);
+      assert.equal(renewalCalls(server), count === 1 ? 2 : 1);
+      await releaseAll(holds);
+    }
+  },
+  "balancer:1",
+);
+
+simulated("slices keep the place through silence", async (client, server) => {
+  [null, SILENCE, null].forEach((reply) => server.on("LOCK", reply, 1));
+  await client.mutex("a").acquire({ timeoutMs: 14_000 });
+  const locks = server.received("LOCK");
+  assert.equal(new Set(locks.map((lock) => lock[2])).size, 1);
+  assert.deepEqual(locks[0].slice(4), ["WAIT", "3000", "KEEP"]);
+  assert.deepEqual(locks.slice(1).map((lock) => Math.floor(lock[7] / 1000)), [3, 9, 12]);
+  assert.deepEqual(locks.map((lock) => lock.at(-1) === "KEEP"), [true, true, true, false]);
+});
+
+simulated("a grant after a wait is renewed before its use", async (client, server) => {
+  server.on("LOCK", null, 2);
+  await client.mutex("a").acquire();
+  assert.equal(server.calls.at(-1).commands[0][0], "LOCKEXTEND");
+});
+
+simulated("an older server gets no new options", async (client, server) => {
+  const refusals = { KEEP: "ERR syntax error", TOKEN: "ERR syntax error", HOLDER: "ERR value is not an integer" };
+  server.script = (command) => command.filter((arg) => arg in refusals).map((arg) => errorReply(refusals[arg]))[0];
+  const held = [await client.mutex("a").acquire(), await client.lease()];
+  await sleep(200_000);
+  assert(held.every(({ signal }) => !signal.aborted));
+});
+
+simulated("the error names the holder", async (client, server) => {
+  server.on("LOCK", null);
+  const holders = [{ owner: "app@host:1:ab", label: "app", token: TOKEN, ttlMs: 1500, lease: null }];
+  await assert.rejects(client.mutex("a").acquire({ timeoutMs: 0 }), { message: /held by "app@host:1:ab"/, holders });
+  server.on("LOCKINFO", errorReply("NOPERM no permission"));
+  await assert.rejects(client.mutex("a").acquire({ timeoutMs: 0 }), { name: "LockHeldError", message: /held by another owner/ });
+});
+
+simulated("an interrupted wait closes its connection and releases", async (client, server) => {
+  server.on("LOCK", SILENCE);
+  const controller = new AbortController();
+  for (const [options, interrupt, error] of [
+    [{ signal: controller.signal }, () => sleep(100, controller.abort()), { name: "AbortError" }],
+    [{}, () => client.close(), ClosedError],
+  ]) {
+    const waiter = assert.rejects(client.election("e").campaign("me", options), error);
+    await sleep(1000);
+    const wait = server.calls.at(-1);
+    server.calls = [];
+    await interrupt();
+    assert(wait.connection.closed);
+    assert(server.received(`UNLOCK e ${wait.commands[0][2]}`).length > 0);
+    assert.equal(server.received("LEASE REVOKE").length, 1);
+    await waiter;
+  }
+});
+
+simulated("waits that share a signal add one listener to it", async (client, server) => {
+  server.on("LOCK", null);
+  const { signal } = new AbortController();
+  const waits = Promise.allSettled(Array.from({ length: 20 }, () => client.mutex("a").acquire({ signal, timeoutMs: 2000 })));
+  await sleep(1000);
+  assert.equal(getEventListeners(signal, "abort").length, 1);
+  await waits;
+  assert.equal(getEventListeners(signal, "abort").length, 0);
+});
+
+simulated("a release is repeated while a grant can be late", async (client, server) => {
+  server.on("LOCK", SILENCE);
+  const controller = new AbortController();
+  setTimeout(() => controller.abort(), 1000);
+  await assert.rejects(client.mutex("a").acquire({ signal: controller.signal }));
+  const aborted = performance.now();
+  await sleep(60_000);
+  const { at, commands } = server.calls.at(-1);
+  assert(commands[0][0] === "UNLOCK" && at - aborted >= 6000 && at - aborted < 15_000);
+});
+
+simulated("a write is repeated only if it changed nothing", async (client, server) => {
+  for (const reply of [SILENCE, errorReply("UNCERTAIN no quorum")]) {
+    server.on("KSET", reply, 1);
+    await assert.rejects(client.set("k", "v"), UncertainError);
+  }
+  assert.equal(server.received("KSET").length, 2);
+  server.on("KSET", errorReply("TRYAGAIN no leader"), 1);
+  assert.equal(await client.set("k", "v"), 1n);
+});
+
+simulated("a write is not sent on a dead connection", async (client, server) => {
+  await client.get("k");
+  await sleep(1000);
+  server.dropConnections();
+  assert.equal(await client.set("k", "v"), 1n);
+});
+
+simulated("a refusal leaves an earlier attempt uncertain", async (client, server) => {
+  server.on("SEQNEXT", errorReply("NOPERM no permission"));
+  server.on("SEQNEXT", SILENCE, 1);
+  await assert.rejects(client.sequence("s").next(), UncertainError);
+  assert.deepEqual(...server.received("SEQNEXT"));
+});

@@ -1,0 +1,140 @@
+// A fake clock and a scripted server, for tests that need neither a network nor real time.
+
+import assert from "node:assert/strict";
+import { setImmediate as settle } from "node:timers/promises";
+import { test } from "node:test";
+import { Connection } from "../src/connection.js";
+import { Client } from "../src/index.js";
+
+/** As a reply: this command, and those behind it on the connection, get none. */
+export const SILENCE = Symbol("silence");
+export const TOKEN = 7n;
+export const LEASE = 42n;
+
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+export const errorReply = (message) => Object.assign(new Error(message), { name: "ReplyError" });
+
+class Clock {
+  now = 1_000_000;
+  timers = new Set();
+
+  setTimeout = (callback, ms) => {
+    const timer = { at: this.now + Math.max(ms, 1), callback, unref: () => timer };
+    this.timers.add(timer);
+    return timer;
+  };
+
+  /** Fires the timers in order until work has ended. */
+  async run(work) {
+    let ended = false;
+    work.finally(() => (ended = true)).catch(() => {});
+    for (await settle(); !ended; await settle()) {
+      assert(this.timers.size > 0 && this.now < 100_000_000, "the test does not end");
+      const timers = [...this.timers];
+      this.now = Math.max(this.now, Math.min(...timers.map(({ at }) => at)));
+      for (const timer of timers) {
+        if (timer.at <= this.now && this.timers.delete(timer)) timer.callback();
+      }
+    }
+    return work;
+  }
+}
+
+/** Grants and renews everything, unless script returns something else than undefined. */
+class Server {
+  script = () => undefined;
+  /** The delay of each reply. */
+  delayMs = 1;
+  /** The commands that were sent together, with their time and connection. */
+  calls = [];
+  connections = new Set();
+  silent = new Set();
+  #clock;
+
+  constructor(clock) {
+    this.#clock = clock;
+  }
+
+  #answer(command) {
+    const scripted = this.script(command);
+    if (scripted !== undefined) return scripted;
+    const replies = {
+      LOCK: TOKEN,
+      LOCKEXTEND: TOKEN,
+      LOCKINFO: ["holders", [["owner", "app@host:1:ab", "token", TOKEN, "ttl-ms", 1500n]]],
+      "LEASE GRANT": LEASE,
+      "LEASE ADOPT": ["holder", 9n, "ttl-ms", 6000n],
+      KGET: null,
+    };
+    const name = [command.slice(0, 2).join(" "), command[0]].find((key) => key in replies);
+    return name === undefined ? 1n : replies[name];
+  }
+
+  /** Replaces Connection.call. */
+  call(connection, sent, timeoutMs, signal, replies) {
+    const commands = sent.map((command) => command.map(String));
+    this.connections.add(connection);
+    this.calls.push({ at: this.#clock.now, connection, commands });
+    const answers = commands.map((command) => (this.silent.has(connection) ? SILENCE : this.#answer(command)));
+    const [first] = commands;
+    const blockedMs = first.includes("WAIT") && answers[0] === null ? Number(first[first.indexOf("WAIT") + 1]) : 0;
+    // A server may hold back the replies before a missing one too.
+    const delayMs = answers.includes(SILENCE) ? Infinity : blockedMs + this.delayMs;
+    return new Promise((resolve, reject) => {
+      const end = () => {
+        clearTimeout(timer);
+        signal.removeEventListener("abort", end);
+        if (signal.aborted || delayMs > timeoutMs) reject(new Error("no reply"));
+        else resolve(replies.push(...answers));
+      };
+      const timer = setTimeout(end, Math.min(delayMs, timeoutMs));
+      signal.addEventListener("abort", end);
+    });
+  }
+
+  /** Answers the next commands that begin with some words. */
+  on(prefix, reply, times = Infinity) {
+    const previous = this.script;
+    this.script = (command) => (begins(command, prefix) && times-- > 0 ? reply : previous(command));
+  }
+
+  received(prefix) {
+    return this.calls.flatMap(({ commands }) => commands.filter((command) => begins(command, prefix)));
+  }
+
+  /** Makes the open connections silent, as a load balancer does that has forgotten them. */
+  dropConnections() {
+    this.silent = new Set(this.connections);
+  }
+
+  /** Lets time pass without firing any timer. */
+  pauseClient(ms) {
+    this.#clock.now += ms;
+  }
+}
+
+const begins = (command, prefix) => prefix.split(" ").every((word, i) => command[i] === word);
+
+/** Declares a test that gets a client of a scripted server, and runs in virtual time. */
+export function simulated(name, run, addresses = ["first:1", "second:1"]) {
+  test(name, async () => {
+    const clock = new Clock();
+    const server = new Server(clock);
+    const original = { setTimeout, clearTimeout, call: Connection.prototype.call };
+    performance.now = () => clock.now;
+    globalThis.setTimeout = clock.setTimeout;
+    globalThis.clearTimeout = (timer) => clock.timers.delete(timer);
+    Connection.prototype.call = function (...args) {
+      return server.call(this, ...args);
+    };
+    const client = new Client(addresses);
+    try {
+      await clock.run(run(client, server).finally(() => client.close()));
+    } finally {
+      delete performance.now;
+      globalThis.setTimeout = original.setTimeout;
+      globalThis.clearTimeout = original.clearTimeout;
+      Connection.prototype.call = original.call;
+    }
+  });
+}
