@@ -137,8 +137,12 @@ func (s *Table) RangeChanged(c *fsm.RangeChange) {
 }
 
 // Submit submits a request, in which a LockAcquire for a lock with waiters succeeds only for a
-// current holder. If the request releases such a lock, Submit adds the next grants to its log entry.
+// current holder. If the request releases such a lock, Submit queues the next grants with it.
+//
+// A request that only renews and releases is urgent. The table's own proposals are not. They therefore
+// keep their order, and a renewal overtakes an expiry, so overload can only lengthen a lease.
 func (s *Table) Submit(p *proposal.Pending) error {
+	p.Urgent = !p.Expiry && op.AllUrgent(p.Ops)
 	if s.waiters.count.Load() == 0 {
 		return s.deps.Submit(p)
 	}

@@ -41,13 +41,12 @@ func (q *Queue) addLingering(p *Pending) {
 	}
 }
 
-// removeLingering accounts for batches that have left the queue. The caller holds q.mu.
-func (q *Queue) removeLingering(taken []*Pending) {
-	for _, p := range taken {
-		if p.lingers {
-			q.linger.waiting--
-		}
+// removeLingering accounts for a batch that has left the queue. The caller holds q.mu.
+func (q *Queue) removeLingering(p *Pending) {
+	if !p.lingers {
+		return
 	}
+	q.linger.waiting--
 	if q.linger.waiting > 0 {
 		return
 	}
@@ -58,7 +57,9 @@ func (q *Queue) removeLingering(taken []*Pending) {
 }
 
 // ready reports whether the queue has a batch that is not lingering. The caller holds q.mu.
-func (q *Queue) ready() bool { return len(q.batches) > q.linger.waiting || q.linger.due }
+func (q *Queue) ready() bool {
+	return len(q.urgent.batches)+len(q.ordinary.batches) > q.linger.waiting || q.linger.due
+}
 
 // suspendLinger releases the lingering batches, and those that arrive within d.
 func (q *Queue) suspendLinger(d time.Duration) {

@@ -35,6 +35,7 @@ type Pending struct {
 	RequestID  *fsm.RequestID // nil for a local write
 	WhenFrozen bool           // accepted even if the partition is frozen
 	Expiry     bool           // ends a lease that has run out
+	Urgent     bool           // overtakes the ordinary batches; see Queue
 	// AcceptsTimestamp, unless it is nil, must accept the first timestamp of the request's log entry.
 	AcceptsTimestamp TimestampCheck
 	// OnDone is called by Finish. Only the replica's own requests have it.
@@ -87,7 +88,7 @@ func (p *Pending) Replace(ops fsm.RequestBatch) {
 // Rejecting returns a copy of p in which the selected operations end with a status instead of being
 // applied. Finishing the copy finishes p.
 func (p *Pending) Rejecting(status op.Status, selected func(op.Op) bool) *Pending {
-	c := &Pending{Batches: p.Batches, Encoded: p.Encoded, RequestID: p.RequestID, OnDone: p.Finish, done: make(chan struct{})}
+	c := &Pending{Batches: p.Batches, Encoded: p.Encoded, RequestID: p.RequestID, Urgent: p.Urgent, OnDone: p.Finish, done: make(chan struct{})}
 	if !p.state.CompareAndSwap(stateQueued, stateProposed) {
 		c.state.Store(stateWithdrawn)
 	}
@@ -121,11 +122,16 @@ func DropWithdrawn(batches []*Pending) []*Pending {
 	return slices.DeleteFunc(batches, func(p *Pending) bool {
 		withdrawn := !p.state.CompareAndSwap(stateQueued, stateProposed)
 		if withdrawn {
-			p.err = ErrNotLeader
-			close(p.done) // The holder of a latch may be waiting for it.
+			p.finishWithdrawn()
 		}
 		return withdrawn
 	})
+}
+
+// finishWithdrawn ends a withdrawn request without calling OnDone.
+func (p *Pending) finishWithdrawn() {
+	p.err = ErrNotLeader
+	close(p.done) // The holder of a latch may be waiting for it.
 }
 
 // Done returns a channel that is closed when the request has finished.

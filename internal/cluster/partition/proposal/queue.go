@@ -8,7 +8,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// Limits bound a Queue and the log entries that are taken from it.
+// Limits bound a Queue and the log entries that are taken from it. QueueOps and QueueBytes apply
+// separately to the urgent and the ordinary batches.
 type Limits struct {
 	QueueOps   int
 	QueueBytes int
@@ -16,19 +17,21 @@ type Limits struct {
 	EntryBytes int // a single request batch may exceed it
 }
 
-// Queue holds the request batches that wait for a log entry.
+// Queue holds the request batches that wait for a log entry. Urgent batches have their own list, so
+// they neither wait behind the ordinary ones nor are refused because of them. Each list keeps its order.
+// A connection has one batch at a time, so overtaking never reorders its commands.
 type Queue struct {
-	limits  Limits
-	mu      sync.Mutex
-	arrived *sync.Cond
-	batches []*Pending
-	taken   [][]*Pending // the batches of each entry in flight
-	ops     int
-	bytes   int
-	linger  lingerState
-	holds   int // number of Hold calls without a Release
-	batcher yield.Batcher
-	stopped error // what Put returns after Stop; nil before
+	limits           Limits
+	mu               sync.Mutex
+	arrived          *sync.Cond
+	urgent, ordinary list
+	// ordinarySkipped is set if the urgent batches of the last entry left no room for an ordinary one.
+	ordinarySkipped bool
+	taken           [][]*Pending // the batches of each entry in flight
+	linger          lingerState
+	holds           int // number of Hold calls without a Release
+	batcher         yield.Batcher
+	stopped         error // what Put returns after Stop; nil before
 }
 
 // NewQueue returns an empty queue.
@@ -42,16 +45,18 @@ func NewQueue(l Limits) *Queue {
 func (q *Queue) Put(p *Pending) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	switch {
-	case q.stopped != nil:
+	if q.stopped != nil {
 		return q.stopped
-	case len(q.batches) == 0: // A batch above the limits could otherwise never be queued.
-	case q.ops+len(p.Ops) > q.limits.QueueOps || q.bytes+len(p.Encoded) > q.limits.QueueBytes:
+	}
+	l := &q.ordinary
+	if p.Urgent {
+		l = &q.urgent
+	}
+	// An empty list accepts a batch above the limits, which could otherwise never be queued.
+	if q.first(l) != nil && !l.size.plus(sizeOf(p)).within(size{q.limits.QueueOps, q.limits.QueueBytes}) {
 		return ErrQueueFull
 	}
-	q.batches = append(q.batches, p)
-	q.ops += len(p.Ops)
-	q.bytes += len(p.Encoded)
+	l.push(p)
 	q.addLingering(p)
 	if q.ready() {
 		q.arrived.Signal()
@@ -82,8 +87,8 @@ func (q *Queue) Release() {
 // per write. Yielding costs nothing if no other goroutine is runnable.
 const gatherYields = 4
 
-// Take waits for batches and removes as many as fit into one entry, in order. It returns none if
-// the queue is stopped.
+// Take waits for batches and removes as many as fit into one entry. It drops withdrawn batches. It
+// returns none if the queue is stopped.
 func (q *Queue) Take() []*Pending {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -91,31 +96,70 @@ func (q *Queue) Take() []*Pending {
 	q.mu.Unlock()
 	q.batcher.Yield(gatherYields)
 	q.mu.Lock()
-	q.await()
-	ops, bytes, n, clients := 0, 0, 0, 0
-	for _, p := range q.batches {
-		if n > 0 && (ops+len(p.Ops) > q.limits.EntryOps || bytes+len(p.Encoded) > q.limits.EntryBytes) {
-			break
-		}
-		ops += len(p.Ops)
-		bytes += len(p.Encoded)
-		n++
+	var taken []*Pending
+	for len(taken) == 0 && q.stopped == nil {
+		q.await()
+		taken = q.fillEntry()
+	}
+	clients := 0
+	for _, p := range taken {
 		if p.OnDone == nil { // otherwise the replica itself submitted it
 			clients++
 		}
 	}
 	q.batcher.Record(clients)
-	taken := slices.Clone(q.batches[:n])
-	rest := copy(q.batches, q.batches[n:])
-	clear(q.batches[rest:])
-	q.batches = q.batches[:rest]
-	q.ops -= ops
-	q.bytes -= bytes
-	q.removeLingering(taken)
-	if n > 0 {
+	if len(taken) > 0 {
 		q.taken = append(q.taken, taken)
 	}
 	return taken
+}
+
+// fillEntry removes the batches of the next entry, and returns the urgent ones first. Those get half of
+// the entry, and any room that the ordinary ones leave. An ordinary batch that did not fit beside them
+// has priority in the next entry, so neither list starves the other. The caller holds q.mu.
+func (q *Queue) fillEntry() []*Pending {
+	var used size
+	fill := func(taken []*Pending, l *list, limit size) []*Pending {
+		for p := q.first(l); p != nil && (used == size{} || used.plus(sizeOf(p)).within(limit)); p = q.first(l) {
+			used = used.plus(sizeOf(p))
+			taken = append(taken, q.pop(l))
+		}
+		return taken
+	}
+	whole := size{q.limits.EntryOps, q.limits.EntryBytes}
+	var urgent []*Pending
+	ordinary := make([]*Pending, 0, min(len(q.ordinary.batches), whole.ops))
+	if q.ordinarySkipped && q.first(&q.ordinary) != nil {
+		ordinary = append(ordinary, q.pop(&q.ordinary))
+		used = sizeOf(ordinary[0])
+	}
+	urgent = fill(urgent, &q.urgent, size{whole.ops / 2, whole.bytes / 2})
+	ordinary = fill(ordinary, &q.ordinary, whole)
+	urgent = fill(urgent, &q.urgent, whole)
+	q.ordinarySkipped = len(ordinary) == 0 && len(q.ordinary.batches) > 0
+	if len(urgent) == 0 {
+		return ordinary
+	}
+	return append(urgent, ordinary...)
+}
+
+// first drops the withdrawn batches at the front of a list, and returns its first batch or nil. Batches
+// are withdrawn when they time out, so they are usually the oldest. The caller holds q.mu.
+func (q *Queue) first(l *list) *Pending {
+	for len(l.batches) > 0 {
+		if p := l.batches[0]; p.state.Load() != stateWithdrawn {
+			return p
+		}
+		q.pop(l).finishWithdrawn()
+	}
+	return nil
+}
+
+// pop removes the first batch of a list. The caller holds q.mu.
+func (q *Queue) pop(l *list) *Pending {
+	p := l.pop()
+	q.removeLingering(p)
+	return p
 }
 
 // Forget is called with the result of Take when its entry is no longer in flight.
@@ -129,7 +173,7 @@ func (q *Queue) Forget(taken []*Pending) {
 func (q *Queue) Unfinished(selected func(op.Op) bool) (found []*Pending) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, batches := range append(slices.Clip(q.taken), q.batches) {
+	for _, batches := range append(slices.Clip(q.taken), q.urgent.batches, q.ordinary.batches) {
 		for _, p := range batches {
 			if slices.ContainsFunc(p.Ops, selected) {
 				found = append(found, p)
@@ -151,8 +195,8 @@ func (q *Queue) Stop(reason error) []*Pending {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.stopped = reason
-	left := q.batches
-	q.batches, q.ops, q.bytes = nil, 0, 0
+	left := slices.Concat(q.urgent.batches, q.ordinary.batches)
+	q.urgent, q.ordinary = list{}, list{}
 	q.arrived.Broadcast()
 	return left
 }
@@ -161,5 +205,5 @@ func (q *Queue) Stop(reason error) []*Pending {
 func (q *Queue) Waiting() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.ops
+	return q.urgent.size.ops + q.ordinary.size.ops
 }

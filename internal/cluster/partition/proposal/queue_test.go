@@ -24,25 +24,25 @@ func TestQueueKeepsOrderAndLimits(t *testing.T) {
 		var in, out []*Pending
 		for len(in) < 300 {
 			p := pending(1+rng.IntN(12), rng.IntN(150))
-			before := [3]int{q.ops, q.bytes, len(q.batches)}
+			before := q.ordinary.size
 			err := q.Put(p)
 			switch {
 			case err == nil:
 				in = append(in, p)
-			case !errors.Is(err, ErrQueueFull) || before != [3]int{q.ops, q.bytes, len(q.batches)}:
-				t.Fatalf("refused with %v: %v became %v", err, before, [3]int{q.ops, q.bytes, len(q.batches)})
+			case !errors.Is(err, ErrQueueFull) || before != q.ordinary.size:
+				t.Fatalf("refused with %v: %v became %v", err, before, q.ordinary.size)
 			}
-			if q.ops > 40 || q.bytes > 400 && len(q.batches) > 1 {
-				t.Fatalf("%d operations of %d bytes wait", q.ops, q.bytes)
+			if q.ordinary.size.ops > 40 || q.ordinary.size.bytes > 400 && len(q.ordinary.batches) > 1 {
+				t.Fatalf("%d operations of %d bytes wait", q.ordinary.size.ops, q.ordinary.size.bytes)
 			}
-			if err != nil || rng.IntN(4) == 0 && len(q.batches) > 0 {
+			if err != nil || rng.IntN(4) == 0 && len(q.ordinary.batches) > 0 {
 				out = append(out, checkEntry(t, q)...)
 			}
 		}
 		for q.Waiting() > 0 {
 			out = append(out, checkEntry(t, q)...)
 		}
-		if fmt.Sprint(in) != fmt.Sprint(out) || q.bytes != 0 {
+		if fmt.Sprint(in) != fmt.Sprint(out) || q.ordinary.size.bytes != 0 {
 			t.Fatal("another order, or something was lost")
 		}
 	}
@@ -127,4 +127,90 @@ func TestUnfinishedCoversQueuedAndTakenBatches(t *testing.T) {
 	if !slices.Equal(found, []*Pending{all[0], all[3]}) {
 		t.Errorf("%d batches are unfinished", len(found))
 	}
+}
+
+func urgent(ops, bytes int) *Pending {
+	p := pending(ops, bytes)
+	p.Urgent = true
+	return p
+}
+
+func putAll(t *testing.T, q *Queue, batches ...*Pending) {
+	t.Helper()
+	for _, p := range batches {
+		if err := q.Put(p); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestUrgentBatchesShareEntries(t *testing.T) {
+	for name, c := range map[string]struct {
+		queued []*Pending
+		want   [][]int // the indexes of the batches in each entry
+	}{
+		"ahead of a full list": {[]*Pending{pending(8, 0), pending(8, 0), pending(4, 0), urgent(1, 0)}, [][]int{{3, 0}, {1}, {2}}},
+		"half of an entry": {
+			[]*Pending{urgent(5, 0), urgent(5, 0), urgent(5, 0), urgent(5, 0), pending(5, 0)}, [][]int{{0, 4}, {1, 2}, {3}},
+		},
+		"turns with large batches": {
+			[]*Pending{pending(1, 500), pending(1, 500), urgent(6, 1), urgent(6, 1), urgent(6, 1)}, [][]int{{2}, {0}, {3}, {1}, {4}},
+		},
+	} {
+		q := NewQueue(Limits{QueueOps: 20, QueueBytes: 1000, EntryOps: 10, EntryBytes: 100})
+		putAll(t, q, c.queued...)
+		if n := len(q.Unfinished(func(op.Op) bool { return true })); n != len(c.queued) {
+			t.Errorf("%s: %d batches are unfinished", name, n)
+		}
+		var got [][]int
+		for q.Waiting() > 0 {
+			var entry []int
+			for _, p := range checkEntry(t, q) {
+				entry = append(entry, slices.Index(c.queued, p))
+			}
+			got = append(got, entry)
+		}
+		if !slices.EqualFunc(got, c.want, slices.Equal) {
+			t.Errorf("%s: the entries are %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestUrgentListIsBounded(t *testing.T) {
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
+	putAll(t, q, urgent(10, 0), pending(10, 0))
+	if err := q.Put(urgent(1, 0)); !errors.Is(err, ErrQueueFull) {
+		t.Errorf("above the limit: %v", err)
+	}
+	if left := q.Stop(ErrNotLeader); len(left) != 2 {
+		t.Errorf("%d batches were left", len(left))
+	}
+}
+
+// A batch whose client has given up takes no room in the queue or in an entry.
+func TestWithdrawnBatchesAreDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := NewQueue(Limits{QueueOps: 20, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
+		all := []*Pending{pending(20, 0), pending(5, 0), pending(9, 0), pending(5, 0), pending(1, 0), pending(1, 0)}
+		putAll(t, q, all[0])
+		all[0].Withdraw()
+		putAll(t, q, all[1:5]...)
+		all[2].Withdraw()
+		if got := q.Take(); !slices.Equal(got, []*Pending{all[1], all[3]}) {
+			t.Errorf("the entry has %d batches", len(got))
+		}
+		all[4].Withdraw()
+		taken := make(chan []*Pending)
+		go func() { taken <- q.Take() }()
+		synctest.Wait()
+		putAll(t, q, all[5])
+		if got := <-taken; !slices.Equal(got, all[5:]) {
+			t.Errorf("after only a withdrawn batch, the entry has %d batches", len(got))
+		}
+		for _, i := range []int{0, 2, 4} {
+			if _, err := all[i].Await(t.Context()); !errors.Is(err, ErrNotLeader) {
+				t.Errorf("withdrawn batch %d ended with %v", i, err)
+			}
+		}
+	})
 }
