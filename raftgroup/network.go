@@ -12,7 +12,8 @@ import (
 //
 // An implementation must deliver a message whole and unchanged, or not at all. It may delay and
 // reorder messages, and a message may be handled although the caller got an error. It may duplicate
-// this package's messages, but must deliver all others at most once.
+// this package's messages, but must deliver all others at most once. If one of those others or its
+// response is lost, the call must fail soon after the peer is reachable again, as a TCP connection does.
 type Network interface {
 	// LocalAddr returns the address at which peers reach this node.
 	LocalAddr() string
@@ -26,6 +27,22 @@ type Network interface {
 	Stream(ctx context.Context, addr string, request []byte, body io.Reader) (response []byte, err error)
 	// Serve sets the handler for incoming requests. It is called once, before the first message.
 	Serve(h NetworkHandler)
+}
+
+type sendDeadlineKey struct{}
+
+// WithSendDeadline returns a context for a call that fails with ErrUnreachable if it still waits for a
+// connection at the given time. The deadline does not limit a request that has been sent.
+func WithSendDeadline(ctx context.Context, t time.Time) context.Context {
+	return context.WithValue(ctx, sendDeadlineKey{}, t)
+}
+
+// UntilSendDeadline returns the context in which a network waits for the connection of a call.
+func UntilSendDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	if t, ok := ctx.Value(sendDeadlineKey{}).(time.Time); ok {
+		return context.WithDeadline(ctx, t)
+	}
+	return ctx, func() {}
 }
 
 // NetworkHandler handles requests from peers. It must be safe for concurrent use.

@@ -44,6 +44,9 @@ func (s *Node) Call(ctx context.Context, addr string, request []byte) ([]byte, e
 		return nil, err
 	}
 	defer sess.close()
+	if len(request) > 0 && request[0] > raftgroup.KindLast {
+		sess.resetBy = addr
+	}
 	f := s.net.draw(s.addr, addr, false)
 	if f.again && request[0] <= raftgroup.KindLast {
 		s.handleAgain(addr, request, f.late)

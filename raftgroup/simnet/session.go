@@ -25,6 +25,8 @@ type session struct {
 	cancel context.CancelFunc
 	unlink func() bool
 	caller context.Context
+	// resetBy, if set, is the peer that resets the session after a loss, once both routes work.
+	resetBy string
 }
 
 func (s *Node) open(ctx context.Context) (*session, error) {
@@ -56,8 +58,13 @@ func (s *session) ended() error {
 	return ErrReset
 }
 
-// carry waits for a message's delay. For a lost message it waits until the session ends.
+// carry waits for a message's delay. For a lost message it waits until the session ends or is reset.
 func (s *session) carry(lost bool, delay time.Duration) error {
+	for lost && s.resetBy != "" && clock.Pause(s.ctx, resetDelay) {
+		if net, self := s.node.net, s.node.addr; !net.isCut(self, s.resetBy) && !net.isCut(s.resetBy, self) {
+			return ErrReset
+		}
+	}
 	if lost {
 		<-s.ctx.Done()
 		return s.ended()

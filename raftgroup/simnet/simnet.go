@@ -4,10 +4,11 @@
 // Faults are drawn from one seeded generator in the order in which messages are sent, so a run is
 // as repeatable as its goroutine schedule. Counters let a test verify that its faults occurred.
 //
-// A request can be lost, in which case the caller waits until its context ends. It can be delayed,
-// or duplicated late even if the original was lost or the caller has left. Its response can be
-// lost. A stream can be interrupted, which the receiver sees as an error or as io.EOF. A stream
-// whose response is lost fails at the sender. A node that is down rejects calls at once.
+// A request or its response can be lost. A Raft call then waits until its context ends, and any other
+// fails within a second once its route works, like a connection that is reset. A request can be delayed,
+// or duplicated late even if the original was lost or the caller has left. A stream can be interrupted,
+// which the receiver sees as an error or as io.EOF. A stream whose response is lost fails at the sender.
+// A node that is down rejects calls at once.
 package simnet
 
 import (
@@ -32,6 +33,7 @@ var (
 const (
 	latency     = 100 * time.Microsecond // one way, so that virtual time advances
 	lateMax     = 2 * time.Second        // longest delay of a duplicate
+	resetDelay  = time.Second            // from the loss of a message until its call fails
 	lateTimeout = 10 * time.Second       // deadline for handling a duplicate
 	// Streams are interrupted before offset 1<<cutOffsetMax. Every order of magnitude is equally
 	// likely.

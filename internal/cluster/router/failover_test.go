@@ -136,6 +136,8 @@ func (d dialing) Call(ctx context.Context, addr string, request []byte) ([]byte,
 	if !d.cut.Load() || addr == d.LocalAddr() {
 		return d.Network.Call(ctx, addr, request)
 	}
+	ctx, cancel := raftgroup.UntilSendDeadline(ctx)
+	defer cancel()
 	<-ctx.Done()
 	return nil, fmt.Errorf("%w: %s: %w", raftgroup.ErrUnreachable, addr, ctx.Err())
 }

@@ -22,6 +22,9 @@ import (
 // A message with writes carries a request ID. If its outcome is unknown, the queue resends it to
 // the current leader until the outcome is known or the timeout passes, and the partition's
 // deduplication table applies it once. A change of leader therefore does not fail the callers.
+//
+// The queue sends a message again only after the leader has changed or the call has failed, and never
+// because the leader is slow. A resent message would lose its place at the leader and add to its load.
 type forwardQueue struct {
 	r    *Router
 	id   uint32
@@ -47,9 +50,12 @@ type queueKind byte
 
 const (
 	queueWrites        queueKind = iota
+	queueUrgentWrites            // Renewals and releases; see op.IsUrgent.
 	queueReads                   // Reads of the current state.
 	queueSnapshotReads           // Snapshot reads, each at its own timestamp.
 )
+
+func (k queueKind) writes() bool { return k == queueWrites || k == queueUrgentWrites }
 
 // queueYields is how many times a sender yields before it takes the waiting requests, so that
 // concurrent submitters can join the message.
@@ -68,6 +74,10 @@ type forwarded struct {
 	// lateAt is the deadline of the call that carries a batch of reads, or nil before it is sent.
 	lateAt atomic.Pointer[time.Time]
 }
+
+// deadline returns when the caller stops waiting, which includes the time that afterDeadline adds for a
+// large batch. f.until must be set.
+func (f *forwarded) deadline() time.Time { return f.until.Add(raftgroup.TransferTime(f.bytes)) }
 
 // receiving reports whether the batch's call has passed its deadline. The network keeps such a call
 // open only while large responses arrive.
@@ -151,24 +161,32 @@ func (s *windowSlot) run() {
 	}
 }
 
-// take dequeues as many batches as fit into one message. If the queue is empty, it frees the slot.
+// take dequeues as many batches as fit into one message. It fails writes whose callers would time
+// out before a response arrives. If no batch is left, it frees the slot.
 func (q *forwardQueue) take(s *windowSlot) []*forwarded {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	ops, bytes, n := 0, 0, 0
+	ops, bytes, n, now := 0, 0, 0, time.Now()
+	taken := make([]*forwarded, 0, min(len(q.waiting), BatchOpsMax))
 	for _, f := range q.waiting {
-		if n > 0 && (ops+len(f.ops) > BatchOpsMax || bytes+f.bytes > BatchBytesMax) {
+		if len(taken) > 0 && (ops+len(f.ops) > BatchOpsMax || bytes+f.bytes > BatchBytesMax) {
 			break
 		}
-		ops, bytes, n = ops+len(f.ops), bytes+f.bytes, n+1
+		n++
+		if q.kind.writes() && !f.until.IsZero() && f.deadline().Sub(now) <= deadlineMargin {
+			f.err = partition.ErrNotLeader
+			close(f.done)
+			continue
+		}
+		ops, bytes = ops+len(f.ops), bytes+f.bytes
+		taken = append(taken, f)
 	}
-	if n == 0 {
+	q.waiting = slices.Delete(q.waiting, 0, n)
+	if len(taken) == 0 {
 		q.release(s)
 		return nil
 	}
-	q.sentAt[s.index] = time.Now()
-	taken := slices.Clone(q.waiting[:n])
-	q.waiting = slices.Delete(q.waiting, 0, n)
+	q.sentAt[s.index] = now
 	return taken
 }
 
@@ -177,8 +195,12 @@ func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, e
 	for _, f := range batches {
 		count, bytes = count+len(f.ops), bytes+f.bytes
 	}
-	if q.kind != queueWrites {
-		deadline := time.Now().Add(q.r.AttemptTimeout() + raftgroup.TransferTime(bytes))
+	now := time.Now()
+	first, last := deadlines(batches, now.Add(q.r.timeout))
+	if !q.kind.writes() {
+		// The call ends with the first caller, which then sees whether a large response is arriving (see
+		// receiving). A caller with little time must not end the reads of the others, though.
+		deadline := now.Add(max(first.Sub(now), min(last.Sub(now), q.r.timeout/2)) + raftgroup.TransferTime(bytes))
 		for _, f := range batches {
 			f.lateAt.Store(&deadline)
 		}
@@ -191,12 +213,11 @@ func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, e
 		}
 		return results, err
 	}
-	m := writeMessage{ops: count, transfer: raftgroup.TransferTime(bytes), until: earliestDeadline(batches)}
+	m := writeMessage{ops: count, transfer: raftgroup.TransferTime(bytes), sendBy: first.Add(-deadlineMargin), retryUntil: last}
 	m.partition, m.batches = q.id, make([]fsm.RequestBatch, len(batches))
 	for i, f := range batches {
 		m.batches[i], m.encoded = f.ops, fsm.AppendBatch(m.encoded, f.ops)
 	}
-	m.retryUntil = time.Now().Add(q.r.timeout)
 	return q.sendWrites(s, &m)
 }
 
@@ -219,45 +240,50 @@ func (q *forwardQueue) read(ctx context.Context, batches []*forwarded, count int
 // writeMessage is the encoded write batches of one message.
 type writeMessage struct {
 	writeRequest
-	ops   int       // The number of operations.
-	until time.Time // The earliest deadline of the callers, or zero.
+	ops int // The number of operations.
+	// sendBy is when a message that has reached no node is given up. Dialing an unreachable node blocks,
+	// and a caller that times out meanwhile must learn that nothing was sent instead of getting ErrUncertain.
+	sendBy time.Time
 	// transfer is the time that an attempt may take in addition, because of the message's size.
 	transfer   time.Duration
-	retryUntil time.Time // No attempt begins later.
+	retryUntil time.Time // The deadline of the last caller. No attempt begins later.
 	reached    bool      // Whether an attempt may have reached a node.
 }
 
-// earliestDeadline returns the earliest deadline of the batches, or zero if none has one. It
-// includes the time that afterDeadline adds for a large batch.
-func earliestDeadline(batches []*forwarded) (first time.Time) {
-	for _, f := range batches {
-		until := f.until.Add(raftgroup.TransferTime(f.bytes))
-		if !f.until.IsZero() && (first.IsZero() || until.Before(first)) {
+// deadlines returns the earliest and the latest deadline of some batches. One without a deadline counts
+// as fallback.
+func deadlines(batches []*forwarded, fallback time.Time) (first, last time.Time) {
+	for i, f := range batches {
+		until := fallback
+		if !f.until.IsZero() {
+			until = f.deadline()
+		}
+		if i == 0 || until.Before(first) {
 			first = until
 		}
+		if until.After(last) {
+			last = until
+		}
 	}
-	return first
+	return first, last
 }
 
-// deadlineMargin is how long before the earliest caller's deadline a first attempt ends.
+// deadlineMargin is how long before its caller's deadline a write must be sent.
 const deadlineMargin = 20 * time.Millisecond
 
-// timeLeft limits an attempt. The callers' deadline applies as long as no earlier attempt can have
-// reached a node. Dialing an unreachable node blocks, and callers that time out meanwhile must learn
-// that nothing was sent instead of getting ErrUncertain.
+// timeLeft limits the steps of an attempt that run on this node.
 func (m *writeMessage) timeLeft() time.Duration {
-	left := time.Until(m.retryUntil) + m.transfer
-	if m.reached || m.until.IsZero() {
-		return left
+	if m.reached {
+		return time.Until(m.retryUntil) + m.transfer
 	}
-	return min(left, time.Until(m.until)-deadlineMargin)
+	return time.Until(m.sendBy)
 }
 
 // sendWrites sends a message until its outcome is known. While no attempt can have reached a log,
 // it returns the first error instead, because the callers may know a better route.
 func (q *forwardQueue) sendWrites(s *windowSlot, m *writeMessage) ([]op.Result, error) {
 	s.seq++
-	m.id = fsm.RequestID{Slot: s.index, Seq: s.seq}
+	m.id = fsm.RequestID{Slot: s.requestSlot(), Seq: s.seq}
 	if err := q.r.replaceIncarnation(m); err != nil {
 		return nil, err
 	}
@@ -291,8 +317,8 @@ func (q *forwardQueue) sendWrites(s *windowSlot, m *writeMessage) ([]op.Result, 
 
 func evictedID(results []op.Result) bool { return results[0].Status == op.Unknown }
 
-// AttemptTimeout returns how long one RPC may take before the caller tries another node. A node
-// that is cut off or has stopped does not respond.
+// AttemptTimeout returns how long an RPC that waits in no queue, such as a probe, may take. A node that is
+// cut off or has stopped does not respond.
 func (r *Router) AttemptTimeout() time.Duration { return max(r.timeout/4, 200*time.Millisecond) }
 
 // replaceIncarnation sets the sender part of a message's request ID, which is a timestamp. The node
@@ -317,8 +343,11 @@ func (r *Router) attemptWrite(m *writeMessage) ([]op.Result, error) {
 	if node == "" {
 		return r.writeLocal(m)
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, min(m.timeLeft(), r.AttemptTimeout()+m.transfer))
+	ctx, cancel := context.WithDeadline(r.ctx, m.retryUntil.Add(m.transfer))
 	defer cancel()
+	if !m.reached {
+		ctx = raftgroup.WithSendDeadline(ctx, m.sendBy)
+	}
 	return callNode(ctx, r, m.partition, node, writeMethod, m.writeRequest, m.ops)
 }
 

@@ -2,14 +2,17 @@ package router
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/raftgroup"
 )
 
 // Only the request ID keeps a resent write from being applied twice.
@@ -176,6 +179,8 @@ func TestLargeWriteInFlightAtItsDeadline(t *testing.T) {
 func TestUnreachableLeaderIsNotUncertain(t *testing.T) {
 	runScripted(t, oneRange, func(s *scripted) {
 		s.script(func(ctx context.Context, _ message) (rpc.Raw, error) {
+			ctx, cancel := raftgroup.UntilSendDeadline(ctx)
+			defer cancel()
 			<-ctx.Done()
 			return nil, rpc.Refuse(ctx.Err())
 		})
@@ -278,9 +283,67 @@ func TestMessagesKeepToTheLimitsOfABatch(t *testing.T) {
 	}
 }
 
-func TestMessageEndsWithItsEarliestCaller(t *testing.T) {
-	now := time.Now()
-	if got := earliestDeadline([]*forwarded{{until: now.Add(time.Second)}, {until: now}, {}, {until: now.Add(time.Minute)}}); !got.Equal(now) {
-		t.Errorf("the deadline is %v after the earliest", got.Sub(now))
+// A message that waits in the leader's queue would lose its place there if it were sent again.
+func TestSlowLeaderGetsEachMessageOnce(t *testing.T) {
+	for _, o := range []op.Op{set(lowKey), get(lowKey)} {
+		onBothPaths(t, o, func(s *scripted, ops []op.Op) {
+			time.AfterFunc(DefaultTimeout-100*time.Millisecond, s.hold(func(message) op.Result { return done }))
+			s.expectError("slow", s.Do(s.ctx, ops), nil)
+			if got := len(s.received()); got != 1 {
+				t.Errorf("a %T was sent %d times", o, got)
+			}
+		})
 	}
+}
+
+func TestImpatientCallerDoesNotEndASharedMessage(t *testing.T) {
+	for _, o := range []op.Op{set(lowKey), get(lowKey)} {
+		runScripted(t, oneRange, func(s *scripted) {
+			s.script(func(ctx context.Context, m message) (rpc.Raw, error) {
+				if !clock.Pause(ctx, time.Second) {
+					return nil, ctx.Err()
+				}
+				return allAre(m, done)
+			})
+			var calls sync.WaitGroup
+			patient := func() { s.expectError("patient", s.Do(s.ctx, []op.Op{o}), nil) }
+			fillWindow(&calls, patient)
+			calls.Go(patient)
+			// The first deadline is too close for the next message, and the second passes while it is in flight.
+			for _, timeout := range []time.Duration{time.Second + deadlineMargin/2, 1500 * time.Millisecond} {
+				calls.Go(func() {
+					ctx, cancel := context.WithTimeout(s.ctx, timeout)
+					defer cancel()
+					err := s.Do(ctx, []op.Op{o, o})[0].Err
+					if err == nil || errors.Is(err, ErrUncertain) != (!o.ReadOnly() && timeout == 1500*time.Millisecond) {
+						t.Errorf("a %T with a timeout of %v ended with %v", o, timeout, err)
+					}
+				})
+			}
+			calls.Wait()
+			if got := len(s.received()); got != windowSize+1 {
+				t.Errorf("the leader has received %d messages with a %T, want %d", got, o, windowSize+1)
+			}
+		})
+	}
+}
+
+// The leader drops a write when its last caller has given up.
+func TestMessageEndsWithItsLastCaller(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		ended := make(chan time.Time, 10)
+		s.script(func(ctx context.Context, _ message) (rpc.Raw, error) {
+			<-ctx.Done()
+			ended <- time.Now()
+			return nil, ctx.Err()
+		})
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+		defer cancel()
+		s.expectError("late", s.Do(ctx, []op.Op{set(lowKey), set(lowKey)}), ErrUncertain)
+		time.Sleep(2 * DefaultTimeout)
+		if took := (<-ended).Sub(began); took != time.Second || len(s.received()) != 1 {
+			t.Errorf("the call ended after %v, and the leader has received %d messages", took, len(s.received()))
+		}
+	})
 }

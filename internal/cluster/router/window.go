@@ -18,6 +18,14 @@ type windowSlot struct {
 	batcher yield.Batcher
 }
 
+// requestSlot returns the slot of the request IDs. The two write queues of a partition use different ones.
+func (s *windowSlot) requestSlot() byte {
+	if s.queue.kind == queueUrgentWrites {
+		return windowSize + s.index
+	}
+	return s.index
+}
+
 // windowSize is how many messages of one queue may be in flight. Requests that arrive while the
 // window is full form larger messages.
 const windowSize = 4
@@ -27,6 +35,9 @@ const (
 	overlapBatches = 32
 	// overdueFactor times the average latency is the age at which a message is overdue.
 	overdueFactor = 4
+	// holdMax limits how long requests wait for a fast message. Slow messages are spread evenly over the
+	// window instead, because waiting for one would double a latency that is already high.
+	holdMax = 20 * time.Millisecond
 )
 
 // dispatch starts another sender if the waiting requests need one. It requires q.mu.
@@ -63,7 +74,7 @@ func (q *forwardQueue) holdTime() time.Duration {
 	if newest.IsZero() || len(q.waiting) >= overlapBatches || !q.r.endpoint.Near(q.r.KnownLeader(q.id)) {
 		return 0
 	}
-	return overdueFactor*q.latency - time.Since(newest)
+	return min(overdueFactor*q.latency, max(holdMax, q.latency/windowSize)) - time.Since(newest)
 }
 
 // finish records the latency of a slot's message. It reports whether the slot should send another,

@@ -74,6 +74,8 @@ func (l *lane) connected(ctx context.Context) (*clientConn, error) {
 	if c != nil || err != nil {
 		return c, err
 	}
+	ctx, cancel := raftgroup.UntilSendDeadline(ctx)
+	defer cancel()
 	select {
 	case <-a.done:
 		return a.conn, a.err

@@ -142,13 +142,18 @@ func (g *game) hold(o *op.LockAcquire) {
 	}})
 }
 
+// letGo releases an owner's hold. A release is urgent, so it can overtake any proposal, and the grants
+// that anticipate it can overtake the release.
 func (g *game) letGo(owner string) {
 	delete(g.notified, owner)
-	batch := fsm.RequestBatch{&op.LockRelease{Name: testLock, Owner: []byte(owner)}}
-	g.log = append(g.log, loggedBatch{ops: batch, plain: true})
+	batch, at := fsm.RequestBatch{&op.LockRelease{Name: testLock, Owner: []byte(owner)}}, len(g.log)
 	if g.r.IntN(2) == 0 {
 		g.w.anticipate(batch)
 	}
+	if g.r.IntN(2) == 0 {
+		at = g.r.IntN(len(g.log) + 1)
+	}
+	g.log = slices.Insert(g.log, at, loggedBatch{ops: batch, plain: true})
 }
 
 // end ends a call by timeout or cancellation.
