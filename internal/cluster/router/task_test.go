@@ -102,7 +102,7 @@ func TestRefusedOperationIsNotSent(t *testing.T) {
 		s.expectOps("Get")
 	})
 	old := &Router{Table: NewTable("self", func(uint32) *partition.Replica { return nil }, nil)}
-	old.SetRoutes(&placement.State{Version: op.Oldest, Ranges: oneRange}, 1)
+	old.SetRoutes(&placement.State{Version: op.V3, Ranges: oneRange}, 1)
 	if out := old.run(t.Context(), mvcc.Latest, []op.Op{&op.Changes{Exact: true}}, waitForIntents); !errors.Is(out[0].Err, op.ErrClusterVersion) {
 		t.Errorf("an operation of a later cluster version ended with %v", out[0].Err)
 	}
