@@ -25,6 +25,9 @@ func formatStatus(r *health.Report) string {
 		return b.String()
 	}
 	fmt.Fprintf(&b, "Fault tolerance: %s may be lost\n", text.Count(r.FaultTolerance, "node"))
+	if step := r.NextStep(); step != "" {
+		fmt.Fprintf(&b, "Next step: %s\n", text.Escape(step))
+	}
 	if r.Stale {
 		fmt.Fprintf(&b, "Stale: %s\n", text.Escape(r.Staleness()))
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
-	"strings"
 	"time"
 
 	"kahuna/internal/base/text"
@@ -33,10 +32,10 @@ func (r *request) status(options ...string) (*health.Report, error) {
 type overview struct {
 	*health.Report
 	NodesUp        int
+	NodeCount      int // without replaced members
 	PartitionCount int // without the meta group
 	Charts         []chart
 	Map            partitionMap
-	NextStep       string
 	Top            partitionTable
 	Recent         []health.Event
 }
@@ -51,8 +50,9 @@ func overviewPage(r *request) (any, error) {
 		return nil, err
 	}
 	o := &overview{
-		Report: report, NodesUp: len(report.Nodes) - len(report.NodesDown()), PartitionCount: max(0, len(report.Partitions)-1),
-		Charts: trafficCharts(report.Traffic, report.Verdict), Map: newPartitionMap(report), NextStep: nextStep(report),
+		Report: report, NodesUp: report.NodeCount() - len(report.NodesDown()), NodeCount: report.NodeCount(),
+		PartitionCount: max(0, len(report.Partitions)-1),
+		Charts:         trafficCharts(report.Traffic, report.Verdict), Map: newPartitionMap(report),
 		Top: newPartitionTable(firstN(byImportance(report.Partitions), overviewRows)), Recent: firstN(report.Events, overviewRows),
 	}
 	return o, nil
@@ -64,29 +64,6 @@ func firstDataPage(r *request) string {
 		return "/ui/locks"
 	}
 	return "/ui/keys"
-}
-
-// nextStep says what an operator should do about the verdict. It follows docs/operations/runbook.md.
-func nextStep(r *health.Report) string {
-	down := strings.Join(r.NodesDown(), ", ")
-	switch {
-	case r.Verdict == health.Healthy:
-		return ""
-	case r.Verdict == health.Unavailable && down != "":
-		return "Start " + down + ", or repair the network; no data is lost while the disks survive. " +
-			"If they are gone, use kahuna recover or restore a backup (runbook: KahunaUnavailable)."
-	case slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.Up && n.WritesRefused }):
-		return "Free disk space or enlarge the disk; writes then resume (runbook: KahunaWritesRefused)."
-	case r.Verdict == health.Unavailable:
-		return "An election takes a few seconds. If this lasts, read the logs of the nodes and check the network between them " +
-			"(runbook: KahunaUnavailable)."
-	case down != "":
-		return "Restart " + down + ", or replace what will not return. Do not stop another node meanwhile (runbook: KahunaNodeDown)."
-	case len(r.PartitionsWith(health.Degraded)) > 0:
-		return "Wait for the replicas to catch up before you stop a node. If the lag does not fall, check that node's disk and network " +
-			"(runbook: KahunaUnderReplicated)."
-	}
-	return "Correct the cause above. The nodes' logs have the details."
 }
 
 // partitionTable is the data of the template "partition-rows".

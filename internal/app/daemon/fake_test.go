@@ -69,8 +69,9 @@ func (n *fakeNode) Collector() prometheus.Collector { return n.collector }
 func (n *fakeNode) Clients() clients                { return n.clients }
 
 // AwaitSafeStop acts like a node that its cluster always needs.
-func (n *fakeNode) AwaitSafeStop(ctx context.Context) error {
+func (n *fakeNode) AwaitSafeStop(ctx context.Context, report func(error)) error {
 	n.waited.Store(true)
+	report(errors.New("partition 1 needs this node"))
 	<-ctx.Done()
 	return ctx.Err()
 }

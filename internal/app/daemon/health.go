@@ -1,11 +1,17 @@
 package daemon
 
 import (
+	"time"
+
 	"kahuna/commands"
 	"kahuna/internal/app/version"
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/fs/reread"
 	"kahuna/internal/cluster/status/health"
 )
+
+// hangingAfter is how long the reading of a file takes before the status warns of it.
+const hangingAfter = 5 * time.Second
 
 // healthDeps connects the health service to the node and the command statistics.
 func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
@@ -17,6 +23,11 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytes}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()
 			r.Mappings, r.MappingsMax = n.Store().Mappings()
+			r.HangingFiles = reread.Hanging(hangingAfter)
+			if k.network != nil { // A simulation has neither a transport nor a log buffer.
+				r.CopiedBytes = k.network.StreamedBytes()
+				r.LogBlocked = k.logBuffer.Losing()
+			}
 			if offset, ok := n.TSO().Offset(); ok {
 				milli := offset.Milliseconds()
 				r.ClockOffsetMilli = &milli
@@ -37,6 +48,6 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 			}
 			return top
 		},
-		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings,
+		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings, CheckSecret: k.network.CheckSecret,
 	}
 }

@@ -32,9 +32,9 @@ type runningNode interface {
 	Collector() prometheus.Collector
 	Clients() clients
 	Console() http.Handler
-	// AwaitSafeStop blocks while the cluster cannot lose this node. If ctx ends first, it returns the
-	// reason. Clients are still served.
-	AwaitSafeStop(ctx context.Context) error
+	// AwaitSafeStop blocks while the cluster cannot lose this node. It calls report with each new
+	// reason, and returns the last one if ctx ends first. Clients are still served.
+	AwaitSafeStop(ctx context.Context, report func(reason error)) error
 	// DrainLeaders transfers this node's leaderships to other nodes until ctx ends. Clients are
 	// still served.
 	DrainLeaders(ctx context.Context)

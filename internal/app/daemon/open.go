@@ -60,6 +60,9 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log Logger) (
 		return nil, err
 	}
 	k.startServices(ports, plan, log.level)
+	if cfg.ClusterSecretFile != "" && cfg.PeerTLSCertFile == "" {
+		k.background(k.health.WatchSecrets)
+	}
 	return k, nil
 }
 
@@ -303,10 +306,8 @@ func (k *kahunaNode) Ready() error {
 	return nil
 }
 
-func (k *kahunaNode) AwaitSafeStop(ctx context.Context) error {
-	return k.health.AwaitSafeStop(ctx, func(reason error) {
-		k.log.Warn().Str("reason", reason.Error()).Msg("delaying the shutdown until the cluster can lose this node")
-	})
+func (k *kahunaNode) AwaitSafeStop(ctx context.Context, report func(reason error)) error {
+	return k.health.AwaitSafeStop(ctx, report)
 }
 
 func (k *kahunaNode) Failed() <-chan error { return k.failed }

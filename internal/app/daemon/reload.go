@@ -123,6 +123,7 @@ func (r *reloader) setSecrets(cfg *config.Config) (live bool, err error) {
 		return false, err
 	}
 	r.network.SetSecrets(secret, alternate)
+	r.health.SecretsChanged()
 	return true, nil
 }
 

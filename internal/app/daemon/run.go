@@ -79,6 +79,8 @@ func run(ctx context.Context, cfg *config.Config, log zerolog.Logger, open opene
 	}
 
 	r := &running{cfg: cfg, ports: ports, log: log, registry: admin.NewRegistry(), ended: make(chan error, listeners)}
+	r.systemd = newNotifier(os.Getenv("NOTIFY_SOCKET"), log)
+	defer r.systemd.close()
 	stopAdmin := r.startAdmin()
 	defer func() { err = errors.Join(err, stopAdmin()) }()
 	n, err := open(ctx, cfg, ports, log)
@@ -110,6 +112,7 @@ type running struct {
 	cfg      *config.Config
 	ports    *ports
 	log      zerolog.Logger
+	systemd  *notifier
 	registry *prometheus.Registry
 	node     atomic.Pointer[runningNode] // nil until the node is open
 	draining atomic.Bool
@@ -213,6 +216,9 @@ func drainLeaders(ctx context.Context, n runningNode) {
 	n.DrainLeaders(ctx)
 }
 
+// stopAllowance is the time for the steps of a shutdown that no setting limits, such as closing the store.
+const stopAllowance = 90 * time.Second
+
 // awaitSafeStop waits, for at most shutdown-wait-ms, until the cluster can lose the node.
 func (r *running) awaitSafeStop(ctx context.Context, n runningNode) {
 	if r.cfg.ShutdownWait == 0 {
@@ -220,7 +226,12 @@ func (r *running) awaitSafeStop(ctx context.Context, n runningNode) {
 	}
 	limited, cancel := context.WithTimeout(ctx, r.cfg.ShutdownWait)
 	defer cancel()
-	if err := n.AwaitSafeStop(limited); err != nil && ctx.Err() == nil {
+	report := func(reason error) {
+		r.log.Warn().Str("reason", reason.Error()).Msg("delaying the shutdown until the cluster can lose this node; " +
+			"start the nodes that are down, or on Kubernetes delete their pods so that they get the update")
+		r.systemd.notify("waiting to stop: " + reason.Error())
+	}
+	if err := n.AwaitSafeStop(limited, report); err != nil && ctx.Err() == nil {
 		r.log.Warn().Err(err).Msg("shutdown-wait-ms expired; stopping although the cluster needs this node")
 	}
 }
@@ -232,8 +243,7 @@ func (r *running) untilStopped(ctx context.Context, n runningNode, started time.
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
 	served := false
-	systemd := notifier{socket: os.Getenv("NOTIFY_SOCKET"), log: r.log}
-	defer systemd.notify("STOPPING=1", "stopping")
+	defer r.systemd.notify("stopping", "STOPPING=1")
 	stop, mayStop := ctx.Done(), make(chan struct{})
 	waiting := taskgroup.NewStopper(context.Background())
 	defer waiting.Stop()
@@ -241,6 +251,8 @@ func (r *running) untilStopped(ctx context.Context, n runningNode, started time.
 		select {
 		case <-stop:
 			stop = nil
+			poll.Stop() // systemd must not take a stopping node for ready.
+			r.systemd.notify("stopping", "STOPPING=1", extendTimeout(r.cfg.ShutdownWait+r.cfg.ShutdownTimeout+stopAllowance))
 			waiting.Go(func() {
 				defer close(mayStop)
 				r.awaitSafeStop(waiting.Context(), n)
@@ -259,13 +271,13 @@ func (r *running) untilStopped(ctx context.Context, n runningNode, started time.
 			return err
 		case <-poll.C:
 			if err := n.Ready(); err != nil {
-				systemd.notify("", err.Error())
+				r.systemd.notify(err.Error())
 				continue
 			}
 			poll.Stop()
 			served = true
 			r.logReady(time.Since(started))
-			systemd.notify("READY=1", "ready")
+			r.systemd.notify("ready", "READY=1")
 		}
 	}
 }

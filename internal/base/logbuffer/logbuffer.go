@@ -27,8 +27,8 @@ type Writer struct {
 	report func(lines uint64)
 	// dropped counts the lines that found the buffer full or that the output refused.
 	dropped atomic.Uint64
-	// reported is the part of dropped that report has been called with. Only drain uses it.
-	reported uint64
+	// reported is the part of dropped that report has been called with. Only drain changes it.
+	reported atomic.Uint64
 	// refusing is set if the last write to out has failed. Only drain uses it.
 	refusing bool
 
@@ -116,9 +116,9 @@ func (w *Writer) writeLine(line []byte) {
 }
 
 func (w *Writer) reportLoss() {
-	if dropped := w.dropped.Load(); dropped > w.reported {
-		w.report(dropped - w.reported)
-		w.reported = dropped
+	if dropped := w.dropped.Load(); dropped > w.reported.Load() {
+		w.report(dropped - w.reported.Load())
+		w.reported.Store(dropped)
 	}
 }
 
@@ -148,6 +148,9 @@ func (w *Writer) Flush(limit time.Duration) {
 
 // Dropped returns the number of lines that were lost.
 func (w *Writer) Dropped() uint64 { return w.dropped.Load() }
+
+// Losing reports whether lines were lost and the output has not worked since.
+func (w *Writer) Losing() bool { return w.reported.Load() < w.dropped.Load() }
 
 // await reports whether done was closed within limit.
 func await(done <-chan struct{}, limit time.Duration) bool {

@@ -61,7 +61,7 @@ func TestBlockedOutputDelaysOneWriteAndLosesTheNewestLines(t *testing.T) {
 		for i := range 7 {
 			fmt.Fprint(w, i, strings.Repeat(" ", bufferBytes/4-1))
 		}
-		if took := time.Since(began); took != writeWait || w.Dropped() != 3 {
+		if took := time.Since(began); took != writeWait || w.Dropped() != 3 || !w.Losing() {
 			t.Errorf("the writes took %v and dropped %d lines", took, w.Dropped())
 		}
 		w.Flush(time.Second)
@@ -71,6 +71,9 @@ func TestBlockedOutputDelaysOneWriteAndLosesTheNewestLines(t *testing.T) {
 		w.Flush(time.Second)
 		fmt.Fprint(w, "later")
 		o.expect(t, "0", "1", "2", "3", "lost=3", "later")
+		if w.Losing() {
+			t.Error("the output still counts as blocked")
+		}
 	})
 }
 

@@ -91,6 +91,19 @@ func TestAlternateSecret(t *testing.T) {
 	refusal(t, both)
 }
 
+func TestCheckSecretIgnoresOpenConnections(t *testing.T) {
+	a, b, _ := pair(t)
+	mustCall(t, a, b.LocalAddr(), otherKind+"echo in", "in")
+	next := []byte("the next secret of the cluster")
+	for _, alternate := range [][]byte{testSecret, nil} {
+		b.SetSecrets(next, alternate)
+		if accepted, err := a.CheckSecret(t.Context(), b.LocalAddr()); accepted != (alternate != nil) || err != nil {
+			t.Errorf("with the alternate secret %q: %v, %v", alternate, accepted, err)
+		}
+	}
+	mustCall(t, a, b.LocalAddr(), otherKind+"echo in", "in")
+}
+
 func TestJoiningNodeIsAccepted(t *testing.T) {
 	member, joining := node(t, "b", newHandler(), cluster("one")), node(t, "c", newHandler(), cluster(""))
 	mustCall(t, joining, member.LocalAddr(), otherKind+"echo in", "in")

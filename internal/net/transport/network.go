@@ -32,6 +32,7 @@ type Network struct {
 	warned  throttle
 
 	streamsIn, streamsOut atomic.Int64
+	streamedIn            atomic.Int64 // bytes
 
 	mu              sync.Mutex
 	closed          bool
@@ -69,6 +70,27 @@ type secrets struct{ own, alternate []byte }
 // SetSecrets replaces the secrets for new connections. It does not change how nodes authenticate, so
 // secret must not be empty if Config.Secret is not.
 func (n *Network) SetSecrets(secret, alternate []byte) { n.secrets.Store(&secrets{secret, alternate}) }
+
+// CheckSecret opens and closes a new connection, and reports whether the peer has accepted one of this node's
+// secrets. It returns an error if the attempt has failed for another reason.
+func (n *Network) CheckSecret(ctx context.Context, addr string) (accepted bool, err error) {
+	p, err := n.peer(addr)
+	if err != nil {
+		return false, err
+	}
+	s, err := p.open(ctx, purposeCalls, n.cfg.Limits.UnackedTimeout)
+	switch {
+	case errors.Is(err, ErrRefused{Reason: wrongSecret}):
+		return false, nil
+	case err != nil:
+		return false, err
+	}
+	n.drop(s.raw)
+	return true, nil
+}
+
+// StreamedBytes returns the size of the data that this node has received in streams.
+func (n *Network) StreamedBytes() int64 { return n.streamedIn.Load() }
 
 // LocalAddr returns the address at which peers reach this node.
 func (n *Network) LocalAddr() string { return n.cfg.Advertise }

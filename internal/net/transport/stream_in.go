@@ -158,6 +158,7 @@ func (in *inStream) readBody() error {
 		switch {
 		case f.kind == kindData:
 			total += uint64(len(f.payload))
+			in.n.streamedIn.Add(int64(len(f.payload)))
 			in.feeding.Wait()
 			free, fed = fed, f.payload
 			// The write fails once the handler has returned or its context has ended.

@@ -33,10 +33,13 @@ func TestStreams(t *testing.T) {
 	a, b, h := pair(t)
 	h.stream = summing
 	for _, size := range []int{0, 1, streamChunkBytes - 1, streamChunkBytes, 3<<20 + 7} {
-		data := randomBytes(size)
+		data, before := randomBytes(size), b.StreamedBytes()
 		got, err := a.Stream(t.Context(), b.LocalAddr(), []byte("s"), bytes.NewReader(data))
 		if want := fmt.Sprintf("s %d %x", size, crc32.ChecksumIEEE(data)); err != nil || string(got) != want {
 			t.Fatalf("%q %v, want %q", got, err, want)
+		}
+		if counted := b.StreamedBytes() - before; counted != int64(size) {
+			t.Errorf("counted %d of %d bytes", counted, size)
 		}
 	}
 	until(t, "connections are closed", func() bool { return b.stats().Connections == 0 && a.stats().Connections == 0 })

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
@@ -23,7 +24,7 @@ type view struct {
 func (v *view) evaluate() *Report {
 	r := &Report{
 		ClusterID: v.state.ClusterID, ClusterVersion: v.state.Version.Number(), FaultTolerance: len(v.nodes),
-		Stale: !hasQuorum(&v.groups[0]), Warnings: []string{}, Operations: v.operations(), Events: []Event{},
+		Stale: !hasQuorum(&v.groups[0]), Warnings: []string{}, Events: []Event{}, Replacements: v.replacements(),
 	}
 	for i := range v.groups {
 		r.Partitions = append(r.Partitions, v.partition(i))
@@ -33,10 +34,11 @@ func (v *view) evaluate() *Report {
 	for id, n := range v.nodes {
 		member := v.state.Node(id)
 		n.ID, n.Name, n.Zone, n.Address = id, v.state.DisplayName(id), member.Zone, member.ClientAddr
-		n.Status = member.Status.String()
+		n.Status, n.Replaced = member.Status.String(), v.replaced(id)
 		r.Nodes = append(r.Nodes, *n)
 	}
 	slices.SortFunc(r.Nodes, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	r.Operations = v.operations(r)
 	r.Verdict, r.Reason = v.verdict(r)
 	r.CaughtUp = r.Verdict == Healthy || r.Verdict == Degraded && v.lacksOnlyNodes()
 	v.warn(r)
@@ -132,8 +134,22 @@ func (v *view) up(id string) bool { return v.nodes[id] != nil && v.nodes[id].Up 
 
 func (v *view) reachability(replicas int, down []string) string {
 	s := fmt.Sprintf("%d of %d replicas reachable", replicas-len(down), replicas)
-	if len(down) > 0 {
-		s += " (" + text.List(v.names(down)) + " down)"
+	var stopped, replaced, causes []string
+	for _, id := range down {
+		if next := successor(v.state, id); next != "" {
+			replaced = append(replaced, next)
+		} else {
+			stopped = append(stopped, id)
+		}
+	}
+	if len(stopped) > 0 {
+		causes = append(causes, text.List(v.names(stopped))+" down")
+	}
+	for _, name := range v.names(replaced) {
+		causes = append(causes, "the disk of "+name+" was replaced")
+	}
+	if len(causes) > 0 {
+		s += " (" + strings.Join(causes, "; ") + ")"
 	}
 	return s
 }
@@ -157,20 +173,22 @@ func (v *view) verdict(r *Report) (Verdict, string) {
 		return Unavailable, describe(some, Unavailable)
 	}
 	// A node that has been drained may be stopped.
-	down := nodesWhere(r, func(n *Node) bool { return !n.Up && !v.drained(n.ID) })
+	down := nodesWhere(r, func(n *Node) bool { return !n.Up && !n.Replaced && !v.drained(n.ID) })
 	full := nodesWhere(r, func(n *Node) bool { return n.Up && n.WritesRefused })
 	degraded := r.PartitionsWith(Degraded)
 	switch {
 	case len(down) > 0:
-		return Degraded, fmt.Sprintf("%d of %d nodes down: %s", len(down), len(r.Nodes), text.List(down))
+		return Degraded, fmt.Sprintf("%d of %d nodes down: %s", len(down), r.NodeCount(), text.List(down))
 	case len(full) > 0:
 		return Degraded, "the disk is nearly full on " + text.List(full)
+	case len(degraded) > 0 && len(r.Replacements) > 0:
+		return Degraded, "the disk of " + r.Replacements[0].Node + " was replaced: " + r.Replacements[0].progress()
 	case len(degraded) > 0:
 		return Degraded, describe(degraded, Degraded)
 	case clockAheadMilli(r.Nodes) > clockAheadDegradedMilli:
 		return Degraded, describeClockAhead(r.Nodes)
 	}
-	up := len(r.Nodes) - len(r.NodesDown())
+	up := r.NodeCount() - len(r.NodesDown())
 	return Healthy, fmt.Sprintf("%s up, %s available", text.Count(up, "node"), text.Count(len(r.Partitions)-1, "partition"))
 }
 
@@ -282,6 +300,12 @@ func (v *view) warn(r *Report) {
 			add("the files of node %s take %d of the %d memory mappings that its kernel allows, and the node stops at that limit; "+
 				"raise vm.max_map_count on its machine (see docs/operations/sizing.md)", n.Name, n.Mappings, n.MappingsMax)
 		}
+		if n.Up && n.LogBlocked {
+			add("%s drops log lines, including audit entries; restart the program that reads its standard error", n.Name)
+		}
+		if n.Up && len(n.HangingFiles) > 0 {
+			add("%s cannot finish reading %s, and uses the previous content; check the file system", n.Name, text.List(n.HangingFiles))
+		}
 		if n.Up && n.Build != "" && !slices.Contains(builds, n.Build) {
 			builds = append(builds, n.Build)
 		}
@@ -302,10 +326,18 @@ func (v *view) warn(r *Report) {
 }
 
 // operations describes the changes in progress.
-func (v *view) operations() []string {
+func (v *view) operations(r *Report) []string {
 	all := []string{}
+	for i := range r.Nodes {
+		if n := &r.Nodes[i]; n.Up && n.StopReason != "" {
+			all = append(all, n.Name+" waits to stop: "+n.StopReason)
+		}
+	}
+	for _, p := range r.Replacements {
+		all = append(all, "filling the replaced disk of "+p.Node+": "+p.progress())
+	}
 	for _, id := range v.state.Members() {
-		if n := v.state.Node(id); n.Status == placement.Leaving {
+		if n := v.state.Node(id); n.Status == placement.Leaving && !v.replaced(id) {
 			all = append(all, "removing node "+v.state.DisplayName(id))
 		} else if n.Status == placement.Draining && v.holdsGroups(id) {
 			all = append(all, "draining node "+v.state.DisplayName(id))

@@ -59,6 +59,10 @@ type Report struct {
 	// BrokenLinks are those that the responding nodes have found.
 	BrokenLinks []BrokenLink `json:"broken_links,omitempty"`
 
+	// SecretMismatches are the pairs that the responding nodes have found.
+	SecretMismatches []SecretMismatch `json:"secret_mismatches,omitempty"`
+	Replacements     []Replacement    `json:"replacements,omitempty"`
+
 	// Commits covers the last minute on the nodes that have responded.
 	Commits       Commits        `json:"commits"`
 	ContendedKeys []ContendedKey `json:"contended_keys,omitempty"` // most contended first; see ShowContendedKeys
@@ -74,6 +78,8 @@ type Node struct {
 	Address string `json:"address"`
 	Status  string `json:"status"` // active, draining or leaving
 	Up      bool   `json:"up"`
+	// Replaced is set if another member has taken over the peer address, usually with an empty disk.
+	Replaced bool `json:"replaced,omitempty"`
 	// SilentMilli is the time since a node that is down last responded, or 0 if that is unknown.
 	SilentMilli int64  `json:"silent_ms"`
 	Leaders     int    `json:"leaders"`
@@ -94,6 +100,14 @@ type Resources struct {
 	// Mappings counts the memory mappings of the store's files, and MappingsMax is the kernel's limit, or 0 if it is unknown.
 	Mappings    int `json:"mappings,omitempty"`
 	MappingsMax int `json:"mappings_max,omitempty"`
+	// CopiedBytes is how much the node has received in copies of replicas since its start.
+	CopiedBytes int64 `json:"copied_bytes,omitempty"`
+	// StopReason is why a node that was told to stop keeps serving, or "".
+	StopReason string `json:"stop_reason,omitempty"`
+	// LogBlocked is set while the node drops log lines.
+	LogBlocked bool `json:"log_blocked,omitempty"`
+	// HangingFiles are the settings, secrets and certificates that the node cannot finish reading.
+	HangingFiles []string `json:"hanging_files,omitempty"`
 	// ClockOffsetMilli is how far cluster time is ahead of the node's wall clock, or nil if the node does not know.
 	ClockOffsetMilli *int64 `json:"clock_offset_ms,omitempty"`
 }
@@ -149,9 +163,14 @@ func (r *Report) Degrade(problem string) {
 	}
 }
 
-// NodesDown returns the names of the nodes that are down.
+// NodesDown returns the names of the nodes that are down and have not been replaced.
 func (r *Report) NodesDown() []string {
-	return nodesWhere(r, func(n *Node) bool { return !n.Up })
+	return nodesWhere(r, func(n *Node) bool { return !n.Up && !n.Replaced })
+}
+
+// NodeCount returns the number of nodes that have not been replaced.
+func (r *Report) NodeCount() int {
+	return len(nodesWhere(r, func(n *Node) bool { return !n.Replaced }))
 }
 
 // PartitionsWith returns the partitions, including the meta group, that have the verdict v.
@@ -180,8 +199,13 @@ func (r *Report) Staleness() string {
 
 // State describes whether the node is up and whether it is draining or leaving.
 func (n *Node) State() string {
+	if n.Replaced {
+		return n.Status
+	}
 	state := "down"
 	switch {
+	case n.Up && n.StopReason != "":
+		state = "waits to stop"
 	case n.Up && n.WritesRefused:
 		state = "disk full"
 	case n.Up:

@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -44,6 +45,7 @@ const (
 // it returns the last reason.
 func (s *Service) AwaitSafeStop(ctx context.Context, report func(reason error)) error {
 	defer s.setStop(stopClaimed)
+	defer s.setStopReason("")
 	futile, reported := 0, ""
 	for {
 		s.setStop(stopClaimed)
@@ -69,6 +71,7 @@ func (s *Service) AwaitSafeStop(ctx context.Context, report func(reason error)) 
 		s.setStop(stopWaiting)
 		if reason.Error() != reported && ctx.Err() == nil {
 			reported = reason.Error()
+			s.setStopReason(reported)
 			report(reason)
 		}
 		if !clock.Pause(ctx, stopPause/2+rand.N(stopPause)) {
@@ -81,6 +84,12 @@ func (s *Service) setStop(state stopState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stop = state
+}
+
+func (s *Service) setStopReason(reason string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopReason = reason
 }
 
 // pollStopStates refreshes the status of all peers, and returns the state of each one that responds
@@ -115,7 +124,7 @@ func (v *view) checkStop(self string, peers map[string]stopState) (helps bool, r
 	for i := range v.groups {
 		voters := v.voters(i)
 		// A group of one or two replicas never survives the loss of one.
-		if len(voters) < 3 || voterIndex(voters, self) < 0 {
+		if max(len(voters), v.attainable(i)) < 3 || voterIndex(voters, self) < 0 {
 			continue
 		}
 		var lacking []string
@@ -127,8 +136,11 @@ func (v *view) checkStop(self string, peers map[string]stopState) (helps bool, r
 		if remaining := len(voters) - 1 - len(lacking); 2*remaining > len(voters) {
 			continue
 		}
-		reason = fmt.Errorf("%s needs this node for a majority; down, stopping or not known to have caught up: %s",
-			placement.GroupName(v.groups[i].ID), text.List(v.names(lacking)))
+		why := "down, stopping or not known to have caught up: " + text.List(v.names(lacking))
+		if len(lacking) == 0 {
+			why = fmt.Sprintf("it has only %s until the next replica is copied", text.Count(len(voters), "voter"))
+		}
+		reason = fmt.Errorf("%s needs this node for a majority; %s", placement.GroupName(v.groups[i].ID), why)
 		if someoneStays && v.majorityUp(voters) {
 			return true, reason
 		}
@@ -136,25 +148,59 @@ func (v *view) checkStop(self string, peers map[string]stopState) (helps bool, r
 	return false, reason
 }
 
-// CheckCaughtUp returns an error if a replica of this node has not caught up with its leader. It
-// ignores a partition whose majority is down, because no replica of it can catch up. It does not block.
+// attainable returns how many voters the i-th group will have with the current nodes.
+func (v *view) attainable(i int) int {
+	_, wanted := v.assigned(i)
+	active := v.state.ActiveNodes()
+	if i == 0 && active >= 3 {
+		wanted = max(wanted, 3) // The planner assigns the voters of the meta group one at a time.
+	}
+	return min(wanted, active)
+}
+
+// CheckCaughtUp returns an error while some group tolerates fewer failures because of this node: its
+// replica has not caught up, it has yet to supply a missing replica, or it has replaced a member whose
+// replica is not restored. It ignores a partition whose majority is down, because no replica of it can
+// catch up. It does not block.
 func (s *Service) CheckCaughtUp() error {
 	v := s.view(s.reachable)
-	if v == nil {
-		return nil
+	if v == nil || v.state.Node(s.deps.NodeID) == nil {
+		return errors.New("this node has not joined its cluster yet")
 	}
 	return v.checkCaughtUp(s.deps.NodeID)
 }
 
 func (v *view) checkCaughtUp(self string) error {
 	for i := range v.groups {
-		voters := v.voters(i)
-		own := voterIndex(voters, self)
-		if own >= 0 && !voters[own].CaughtUp && (i == 0 || v.majorityUp(voters)) {
-			return fmt.Errorf("this node's replica of %s has not caught up yet", placement.GroupName(v.groups[i].ID))
+		voters, name := v.voters(i), placement.GroupName(v.groups[i].ID)
+		if i > 0 && !v.majorityUp(voters) {
+			continue
+		}
+		switch own := voterIndex(voters, self); {
+		case own >= 0 && !voters[own].CaughtUp:
+			return fmt.Errorf("this node's replica of %s has not caught up yet", name)
+		case slices.ContainsFunc(voters, func(voter nodestatus.Voter) bool { return successor(v.state, voter.Node) == self }):
+			return fmt.Errorf("this node has replaced a member whose replica of %s is not restored yet", name)
+		case own < 0 && v.awaitsReplica(i, self):
+			return fmt.Errorf("%s lacks a replica, and this node has not received one yet", name)
 		}
 	}
 	return nil
+}
+
+// awaitsReplica reports whether the i-th group lacks a replica that a node, which does not vote in it, may
+// supply. Until the planner has chosen, that is any active node.
+func (v *view) awaitsReplica(i int, id string) bool {
+	assigned, _ := v.assigned(i)
+	voters := v.voters(i)
+	if slices.Contains(assigned, id) {
+		working := slices.DeleteFunc(slices.Clone(voters), func(voter nodestatus.Voter) bool {
+			return !voter.Reachable && !slices.Contains(assigned, voter.Node)
+		})
+		return len(working) < v.attainable(i)
+	}
+	member := v.state.Node(id)
+	return member != nil && member.Status == placement.Active && len(assigned) < v.attainable(i)
 }
 
 // voters returns the voters of the i-th group. For a group without a leader, it returns the assigned

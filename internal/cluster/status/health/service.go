@@ -35,11 +35,15 @@ type Deps struct {
 	Foreign func() []string
 	// Settings describes the differences between the members' settings. Problems degrade the cluster.
 	Settings func() (problems, warnings []string)
+	// CheckSecret reports whether the node at a peer address accepts this node's cluster secret on a new
+	// connection. It blocks. Only WatchSecrets calls it.
+	CheckSecret func(ctx context.Context, addr string) (accepted bool, err error)
 }
 
 // Service builds reports. It is safe for concurrent use.
 type Service struct {
 	endpoint *rpc.Endpoint
+	secrets  secretChecker
 
 	mu        sync.Mutex
 	deps      *Deps // nil until Start
@@ -49,6 +53,8 @@ type Service struct {
 	resources map[string]Resources // the last that each other member has reported
 	quorumAt  time.Time            // when the meta group was last seen with a quorum
 	stop      stopState
+	// stopReason is why the node waits in AwaitSafeStop, or "" if it does not.
+	stopReason string
 }
 
 var summaryRPC = rpc.NewJSONMethod[summaryRequest, summary](rpc.NodeSummary)
@@ -63,6 +69,8 @@ type summary struct {
 	Contention  []Contention     `json:",omitempty"`
 	Stop        stopState        `json:",omitempty"`
 	BrokenLinks []rpc.BrokenLink `json:",omitempty"`
+	// SecretRefusedBy has the IDs of the peers that have refused the node's cluster secret.
+	SecretRefusedBy []string `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -119,11 +127,41 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 	}
 	s.mu.Unlock()
 	own.BrokenLinks = s.endpoint.BrokenLinks()
+	own.SecretRefusedBy = s.secrets.refusing()
 	if deps != nil {
-		own.Resources, own.Foreign = deps.Resources(), deps.Foreign()
+		own.Resources, own.Foreign = s.ownResources(), deps.Foreign()
 		own.Contention = deps.Contention(contendedKeysSent)
 	}
 	return own
+}
+
+func (s *Service) ownResources() Resources {
+	own := s.deps.Resources()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	own.StopReason = s.stopReason
+	return own
+}
+
+// findings are the faults that nodes have found between each other.
+type findings struct {
+	foreign []string
+	links   []rpc.BrokenLink
+	// secretRefusals has each node's summary.SecretRefusedBy by its ID.
+	secretRefusals map[string][]string
+}
+
+func (s *Service) ownFindings() findings {
+	return findings{
+		foreign: slices.Clone(s.deps.Foreign()), links: s.endpoint.BrokenLinks(),
+		secretRefusals: map[string][]string{s.deps.NodeID: s.secrets.refusing()},
+	}
+}
+
+func (f *findings) add(node string, other *summary) {
+	f.foreign = append(f.foreign, other.Foreign...)
+	f.links = append(f.links, other.BrokenLinks...)
+	f.secretRefusals[node] = other.SecretRefusedBy
 }
 
 func (s *Service) reachable(node string) bool { return !s.deps.Status.Unreachable(node) }
@@ -135,7 +173,7 @@ func (s *Service) view(up func(node string) bool) *view {
 	if state == nil || len(state.Ranges) == 0 {
 		return nil
 	}
-	v := &view{state: state, nodes: map[string]*Node{}}
+	v := &view{state: markReplaced(state), nodes: map[string]*Node{}}
 	for _, id := range state.Members() {
 		n := &Node{Up: id == s.deps.NodeID || up(id)}
 		if ago, ok := s.deps.Status.LastSeen(id); ok && !n.Up {
@@ -149,9 +187,7 @@ func (s *Service) view(up func(node string) bool) *view {
 
 // Cached returns a report from the periodic polls, which notice a failure within a few seconds. It
 // does not block.
-func (s *Service) Cached() *Report {
-	return s.report(s.view(s.reachable), s.deps.Foreign(), s.endpoint.BrokenLinks())
-}
+func (s *Service) Cached() *Report { return s.report(s.view(s.reachable), s.ownFindings()) }
 
 // Elections returns how many elections in the cluster this node has observed. Several in one group
 // within a SampleInterval count as one.
@@ -166,8 +202,7 @@ func (s *Service) Elections() uint64 {
 func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	began, req := s.deps.Clock.Wall(), summaryRequest{Traffic: traffic}
 	own := s.summary(req)
-	samples, foreign := [][]Sample{own.Traffic}, slices.Clone(own.Foreign)
-	summaries, links := []*summary{&own}, own.BrokenLinks
+	samples, summaries, found := [][]Sample{own.Traffic}, []*summary{&own}, s.ownFindings()
 	silent := nodestatus.CallEach(ctx, s.deps.Status.Peers(), func(ctx context.Context, id string) bool {
 		if !s.deps.Status.Poll(ctx, id) {
 			return false
@@ -179,12 +214,11 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 			s.resources[id] = other.Resources
 			summaries = append(summaries, &other)
 			samples = append(samples, other.Traffic)
-			foreign = append(foreign, other.Foreign...)
-			links = append(links, other.BrokenLinks...)
+			found.add(id, &other)
 		}
 		return true
 	})
-	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }), foreign, links)
+	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }), found)
 	for _, node := range summaries {
 		r.addTransactions(node)
 	}
@@ -194,12 +228,12 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	return r
 }
 
-func (s *Service) report(v *view, foreign []string, links []rpc.BrokenLink) *Report {
+func (s *Service) report(v *view, found findings) *Report {
 	now := s.deps.Clock.Wall()
 	if v == nil {
 		return &Report{Verdict: Unavailable, Reason: "this node has not joined a cluster yet", Time: now.UnixMilli()}
 	}
-	own, backup := s.deps.Resources(), s.deps.Backup()
+	own, backup := s.ownResources(), s.deps.Backup()
 	problems, warnings := s.deps.Settings()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -215,14 +249,15 @@ func (s *Service) report(v *view, foreign []string, links []rpc.BrokenLink) *Rep
 	}
 	r := v.evaluate()
 	r.SeenBy, r.Time, r.Events, r.Backup = v.state.DisplayName(s.deps.NodeID), now.UnixMilli(), s.events.newestFirst(), backup
-	if len(foreign) > 0 {
-		addrs := slices.Compact(slices.Sorted(slices.Values(foreign)))
+	if len(found.foreign) > 0 {
+		addrs := slices.Compact(slices.Sorted(slices.Values(found.foreign)))
 		r.Degrade("another cluster runs at " + text.List(addrs) + " and grants the same locks; see KahunaForeignCluster in the runbook")
 	}
 	for _, problem := range problems {
 		r.Degrade(problem)
 	}
-	v.addBrokenLinks(r, links)
+	v.addSecretMismatches(r, found.secretRefusals) // It comes first, because it also breaks links.
+	v.addBrokenLinks(r, found.links)
 	r.Warnings = append(r.Warnings, warnings...)
 	s.noteQuorum(v, now)
 	if r.Stale && !s.quorumAt.IsZero() {

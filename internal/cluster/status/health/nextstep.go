@@ -1,0 +1,42 @@
+package health
+
+import (
+	"slices"
+	"strings"
+)
+
+// NextStep says what an operator should do about the verdict, or "" for a healthy cluster. It follows
+// docs/operations/runbook.md.
+func (r *Report) NextStep() string {
+	down := strings.Join(r.NodesDown(), ", ")
+	switch {
+	case r.Verdict == Healthy:
+		return ""
+	case len(r.SecretMismatches) > 0: // It is also why nodes are down or links are broken.
+		return "Give all nodes the same cluster-secret-file, which takes effect without a restart. Restart no node until then " +
+			"(runbook: KahunaSecretsDiffer)."
+	case r.Verdict == Unavailable && down != "":
+		return "Start " + down + ", or repair the network; no data is lost while the disks survive. " +
+			"If they are gone, use kahuna recover or restore a backup (runbook: KahunaUnavailable)."
+	case slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Up && n.WritesRefused }):
+		return "Free disk space or enlarge the disk; writes then resume (runbook: KahunaWritesRefused)."
+	case r.Verdict == Unavailable && len(r.Replacements) > 1:
+		return "Several disks were replaced. If this lasts, a majority of some partition's disks is gone: " +
+			"use kahuna recover or restore a backup (runbook: KahunaUnavailable)."
+	case r.Verdict == Unavailable:
+		return "An election takes a few seconds. If this lasts, read the logs of the nodes and check the network between them " +
+			"(runbook: KahunaUnavailable)."
+	case down != "":
+		return "Restart " + down + ", or replace what will not return. Do not stop another node meanwhile (runbook: KahunaNodeDown)."
+	case len(r.BrokenLinks) > 0:
+		l := r.BrokenLinks[0]
+		return "Repair the network between the peer ports of " + l.From + " and " + l.To + ". Keep " + l.Relay +
+			" running meanwhile (runbook: KahunaBrokenLink)."
+	case len(r.Replacements) > 0:
+		return "Wait for the copies before you stop a node. A higher copy-bytes-per-second speeds them up (runbook: KahunaDiskReplaced)."
+	case len(r.PartitionsWith(Degraded)) > 0:
+		return "Wait for the replicas to catch up before you stop a node. If the lag does not fall, check that node's disk and network " +
+			"(runbook: KahunaUnderReplicated)."
+	}
+	return "Correct the cause above. The nodes' logs have the details."
+}
