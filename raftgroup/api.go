@@ -109,8 +109,10 @@ type Status struct {
 	First, Last uint64
 	// Replicated is the index up to which a leader knows that all members have the log.
 	Replicated uint64
-	// Lagging is set on a leader if a member may need a snapshot once the log is compacted.
+	// Lagging is set on a leader if the log still has what a member needs, but may not once it is compacted.
 	Lagging bool
+	// CatchingUp is set if such a member has recently stored entries or a snapshot.
+	CatchingUp bool
 	// SendingSnapshot is set while a leader sends a snapshot.
 	SendingSnapshot bool
 	// SnapshotIndex is the index of the last snapshot, or 0 if there is none.

@@ -28,11 +28,26 @@ type followerTracker struct {
 type followerLog struct {
 	// The follower has acknowledged the log up to match in term.
 	term, match uint64
+	// stored is like term and match, but a failed request does not reset it.
+	stored storedIndex
 	// heartbeat is the latest heartbeat response, and at is its arrival time.
 	heartbeat heartbeatResponse
 	at        time.Time
 	// reachable is notified by each heartbeat response.
 	reachable notify.Broadcast
+}
+
+// storedIndex is the end of a follower's log, as far as the leader of a term knows.
+type storedIndex struct {
+	term, index uint64
+	// advanced is when index last rose. It is zero if index is an assumption.
+	advanced time.Time
+}
+
+func (s *storedIndex) record(term, index uint64) {
+	if term != s.term || index > s.index || s.advanced.IsZero() {
+		*s = storedIndex{term: term, index: index, advanced: time.Now()}
+	}
 }
 
 func (p *followerTracker) of(addr raft.ServerAddress) *followerLog {
@@ -80,7 +95,27 @@ func (p *followerTracker) recordAppend(
 		return before
 	}
 	l.term, l.match = req.Term, req.PrevLogEntry+uint64(len(req.Entries))
+	l.stored.record(l.term, l.match)
 	return before
+}
+
+// recordSnapshot records that a follower has installed a snapshot.
+func (p *followerTracker) recordSnapshot(addr raft.ServerAddress, req *raft.InstallSnapshotRequest) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.of(addr).stored.record(req.Term, req.LastLogIndex)
+}
+
+// storedBy returns the end of a follower's log. If the follower has acknowledged nothing in the term,
+// the first call assumes that it needs the leader's whole log, which begins at first.
+func (p *followerTracker) storedBy(addr raft.ServerAddress, term, first uint64) storedIndex {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.of(addr)
+	if l.stored.term < term {
+		l.stored = storedIndex{term: term, index: max(first, 1) - 1}
+	}
+	return l.stored
 }
 
 // matched returns the index up to which a follower has acknowledged the log in a term, or 0 if that

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
@@ -32,7 +33,7 @@ type Group struct {
 	compactions atomic.Int32
 
 	failed    chan struct{} // closed by fail
-	replaced  chan struct{} // signals that instance has changed
+	changed   chan struct{} // signals that instance or its Raft state has changed
 	closing   chan struct{} // closed by Close
 	stopped   chan struct{} // closed when Raft has stopped after Close
 	closeOnce sync.Once
@@ -41,13 +42,13 @@ type Group struct {
 
 func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 	g := &Group{
-		host:     h,
-		cfg:      cfg,
-		logger:   h.cfg.Logger.With().Uint32("group", cfg.ID).Logger(),
-		failed:   make(chan struct{}),
-		replaced: make(chan struct{}, 1),
-		closing:  make(chan struct{}),
-		stopped:  make(chan struct{}),
+		host:    h,
+		cfg:     cfg,
+		logger:  h.cfg.Logger.With().Uint32("group", cfg.ID).Logger(),
+		failed:  make(chan struct{}),
+		changed: make(chan struct{}, 1),
+		closing: make(chan struct{}),
+		stopped: make(chan struct{}),
 	}
 	g.voters = &voters{self: raft.ServerID(h.cfg.NodeID)}
 	g.store.cfg, g.store.logger = &g.cfg, g.logger
@@ -147,16 +148,30 @@ func (g *Group) Status() Status {
 	s.Commit = inst.raft.CommitIndex()
 	s.Peers = peersOf(inst.configuration())
 	if s.Leader {
-		s.Replicated = s.Last
-		for _, p := range s.Peers {
-			if p.ID != g.host.cfg.NodeID {
-				s.Replicated = min(s.Replicated, inst.transport.followers.matched(raft.ServerAddress(p.Addr), s.Term))
-			}
-		}
-		s.Lagging = s.Replicated < s.SnapshotIndex || s.Replicated+g.host.cfg.Timing.TrailingLogs < s.Applied
-		s.SendingSnapshot = inst.transport.snapshots.Load() > 0
+		g.addFollowers(&s, inst.transport)
 	}
 	return s
+}
+
+// catchUpPause is how long a lagging member counts as catching up after its log has last grown.
+const catchUpPause = 10 * time.Second
+
+// addFollowers sets the fields of a leader's status that describe the other members.
+func (g *Group) addFollowers(s *Status, t *groupTransport) {
+	s.Replicated = s.Last
+	s.SendingSnapshot = t.snapshots.Load() > 0
+	for _, p := range s.Peers {
+		if p.ID == g.host.cfg.NodeID {
+			continue
+		}
+		s.Replicated = min(s.Replicated, t.followers.matched(raft.ServerAddress(p.Addr), s.Term))
+		stored := t.followers.storedBy(raft.ServerAddress(p.Addr), s.Term, s.First)
+		behind := stored.index < s.SnapshotIndex || stored.index+g.host.cfg.Timing.TrailingLogs < s.Applied
+		if behind && stored.index+1 >= s.First {
+			s.Lagging = true
+			s.CatchingUp = s.CatchingUp || time.Since(stored.advanced) < catchUpPause
+		}
+	}
 }
 
 // Compact takes a snapshot at the applied index and removes the log entries before it, except for

@@ -19,16 +19,21 @@ type groupTransport struct {
 	resending atomic.Bool
 	// snapshots counts the snapshots that are being sent.
 	snapshots atomic.Int32
+	// silentTerm is the last term in which StepDown was called, or 0.
+	silentTerm atomic.Uint64
 }
 
-// AppendEntries sends entries or a heartbeat, unless the local log has stalled. It withholds a
-// follower's acknowledgement until the entries are also durable locally, because Raft counts its
-// own log as soon as it has appended.
+// AppendEntries sends entries or a heartbeat, unless the local log has stalled or the leader is
+// stepping down. It withholds a follower's acknowledgement until the entries are also durable
+// locally, because Raft counts its own log as soon as it has appended.
 func (t *groupTransport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if t.g.store.log.stall.exceeds(stallLimit * t.g.host.cfg.Timing.HeartbeatTimeout) {
 		return errStalled
+	}
+	if req.Term == t.silentTerm.Load() {
+		return errSteppingDown
 	}
 	if isHeartbeat(req) {
 		return t.transport.AppendEntries(id, to, req, resp)
@@ -63,8 +68,12 @@ func (t *groupTransport) InstallSnapshot(
 	t.snapshots.Add(1)
 	defer t.snapshots.Add(-1)
 	err := t.transport.InstallSnapshot(id, to, req, resp, data)
-	if err == nil && resp.Success && t.g.cfg.OnSnapshotSent != nil {
+	if err != nil || !resp.Success {
+		return err
+	}
+	t.followers.recordSnapshot(to, req)
+	if t.g.cfg.OnSnapshotSent != nil {
 		t.g.cfg.OnSnapshotSent(string(id))
 	}
-	return err
+	return nil
 }

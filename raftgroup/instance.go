@@ -75,8 +75,13 @@ func (g *Group) start() error {
 	g.instance.Store(inst)
 	g.running.Go(inst.elector.run)
 	inst.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		if _, ok := o.Data.(raft.LeaderObservation); ok {
+		switch o.Data.(type) {
+		case raft.LeaderObservation:
 			g.leaderChanged()
+		case raft.RaftState:
+			// A deposed leader signals LeaderCh only after it has stored the new term and its vote. On a
+			// slow disk that takes many seconds, in which requests would still be routed here.
+			notify.Send(g.changed)
 		}
 		return false // Raft calls the filter synchronously, so no channel is needed.
 	}))
@@ -129,7 +134,7 @@ func (g *Group) stop() {
 	_ = stopped.Error()
 	inst.cancel()
 	close(inst.dead)
-	notify.Send(g.replaced)
+	notify.Send(g.changed)
 }
 
 // configuration returns Raft's latest configuration, which may be uncommitted.
@@ -202,7 +207,7 @@ func (g *Group) restart() {
 		g.fail(err)
 		return
 	}
-	notify.Send(g.replaced)
+	notify.Send(g.changed)
 }
 
 func (g *Group) reportFatal() {

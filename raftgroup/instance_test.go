@@ -180,6 +180,58 @@ func TestLaggingMember(t *testing.T) {
 	}
 }
 
+// A member stops lagging when the log no longer reaches it, whether or not it has responded in this term.
+func TestMemberBeyondTheLogDoesNotLag(t *testing.T) {
+	for _, newTerm := range []bool{false, true} {
+		inCluster(t, 3, 0, Timing{TrailingLogs: 2}, func(t *testing.T, c *cluster) {
+			l := c.leader()
+			l.propose("x")
+			c.caughtUp(l, c.nodes...)
+			stopped, other := c.others(l)[0], c.others(l)[1]
+			stopped.stop()
+			if newTerm {
+				if err := l.group.TransferLeadership(t.Context(), other.id); err != nil {
+					t.Fatal(err)
+				}
+				l = c.leader(other)
+			}
+			for range 10 {
+				l.propose("x")
+			}
+			if s := l.group.Status(); !s.Lagging || s.CatchingUp == newTerm {
+				t.Errorf("just after the stop, the status is %+v", s)
+			}
+			time.Sleep(catchUpPause)
+			if s := l.group.Status(); !s.Lagging || s.CatchingUp {
+				t.Errorf("before the compaction, the status is %+v", s)
+			}
+			if err := l.group.Compact(); err != nil {
+				t.Fatal(err)
+			}
+			if s := l.group.Status(); s.Lagging {
+				t.Errorf("after the compaction, the status is %+v", s)
+			}
+		})
+	}
+}
+
+// A leader that steps down is replaced, and can lead again in a later term.
+func TestStepDown(t *testing.T) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		old := c.leader()
+		old.propose("before")
+		c.caughtUp(old, c.nodes...)
+		old.group.StepDown()
+		next := c.leader(c.others(old)...)
+		next.propose("after")
+		old.group.StepDown() // It is a follower now.
+		if err := next.group.TransferLeadership(t.Context(), old.id); err != nil {
+			t.Fatal(err)
+		}
+		c.leader(old).propose("again")
+	})
+}
+
 // CompactPast removes only entries that a snapshot covers.
 func TestCompactPastNeedsASnapshot(t *testing.T) {
 	inCluster(t, 1, 0, Timing{}, func(t *testing.T, c *cluster) {
@@ -244,7 +296,7 @@ func TestBarrierAfterFailureDoesNotCount(t *testing.T) {
 func TestOnLeaderIsCalledOncePerTerm(t *testing.T) {
 	inCluster(t, 1, 0, Timing{}, func(t *testing.T, c *cluster) {
 		n := c.leader()
-		notify.Send(n.group.replaced)
+		notify.Send(n.group.changed)
 		time.Sleep(time.Second)
 		n.mu.Lock()
 		defer n.mu.Unlock()

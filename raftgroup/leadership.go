@@ -64,7 +64,7 @@ func (w *leaderWatcher) awaitChange(inst *instance, retry bool) bool {
 	}
 	select {
 	case <-changes:
-	case <-w.group.replaced:
+	case <-w.group.changed:
 	case <-again:
 	case <-w.group.stopped:
 		return false

@@ -21,6 +21,8 @@ const (
 	// keptEntryBytesMin is the least that an entry counts against the size of its partition. That
 	// limits the memory for the log's index, which has 32 bytes per entry.
 	keptEntryBytesMin = 2 << 10
+	// catchUpEntriesMax limits that index for a member that advances, but may never catch up.
+	catchUpEntriesMax = 4 << 20
 )
 
 // truncateLogs periodically makes the store durable and truncates the Raft logs.
@@ -49,7 +51,7 @@ func (c *Collector) truncateLogs(ctx context.Context) {
 		for _, r := range replicas {
 			s := r.Group().Status()
 			applied[r.ID()] = s.Applied
-			if s.Lagging && usage.mayKeep(s.SendingSnapshot, c.storedBytes(r)) {
+			if (s.Lagging || s.SendingSnapshot) && usage.mayKeep(&s, c.storedBytes(r)) {
 				continue
 			}
 			if err := truncateLog(r, &s, shrink, before[r.ID()]); err != nil && !errors.Is(err, raftgroup.ErrNothingToCompact) && ctx.Err() == nil {
@@ -68,12 +70,13 @@ type logUsage struct {
 
 // mayKeep reports whether a leader keeps its whole log for a lagging member.
 //
-// A member that receives a snapshot needs all entries that are written meanwhile. Without them it
-// would need another snapshot, and under load it would never catch up. Otherwise the log is worth
-// keeping while it is smaller than the snapshot that would replace it. In both cases the log takes at
-// most half of the space that is left for writes.
-func (u logUsage) mayKeep(sendingSnapshot bool, partitionBytes uint64) bool {
-	return u.bytes < u.room && (sendingSnapshot || max(u.bytes, u.entries*keptEntryBytesMin) < partitionBytes)
+// A member that receives a snapshot needs all entries that are written meanwhile, until it has stored
+// them. Without them it would need another snapshot, and under load it would never catch up. For a
+// member that does not advance, the log is worth keeping while it is smaller than the snapshot that
+// would replace it. In all cases the log takes at most half of the space that is left for writes.
+func (u logUsage) mayKeep(s *raftgroup.Status, partitionBytes uint64) bool {
+	needed := s.SendingSnapshot || s.CatchingUp && u.entries < catchUpEntriesMax
+	return u.bytes < u.room && (needed || max(u.bytes, u.entries*keptEntryBytesMin) < partitionBytes)
 }
 
 // storedBytes estimates the size of a replica on disk.
