@@ -27,7 +27,7 @@ func configRow() command.Row {
 				Summary: "Return the settings that match the patterns, as a map. Includes the Redis settings that common tools query."},
 			{Name: "set", Arity: -4, Audit: auditSettings, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
 				Complexity: command.Linear("settings"), Parse: parseConfigSet,
-				Summary: "Change settings. requirepass, notify-keyspace-events, replication-factor and history-retention-ms change " +
+				Summary: "Change settings. requirepass, notify-keyspace-events, replication-factor, leader-zones and history-retention-ms change " +
 					"permanently for the whole cluster. These change on this node until it restarts: timeout, maxclients, " +
 					"tcp-keepalive, loglevel, slowlog-log-slower-than, slowlog-max-len, latency-tracking, " +
 					"latency-tracking-info-percentiles, acllog-max-len, protected-mode, tracking-table-max-keys, " +

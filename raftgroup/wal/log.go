@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/base/async/notify"
-	"kahuna/internal/base/histogram"
 	"kahuna/internal/base/yield"
 )
 
@@ -18,7 +17,7 @@ import (
 // batches and runs the collector. The maintainer preallocates and removes segments and advances the
 // watermark.
 type Log struct {
-	syncTimes histogram.Durations
+	syncs syncTimer
 
 	o       Options
 	reserve int64 // bytes
@@ -253,6 +252,3 @@ func (l *Log) closeFiles() error {
 	}
 	return errors.Join(errs...)
 }
-
-// SyncTimes returns the durations of the syncs that made batches durable.
-func (l *Log) SyncTimes() *histogram.Durations { return &l.syncTimes }

@@ -3,7 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"kahuna/internal/base/async/notify"
 )
@@ -90,9 +89,9 @@ func (l *Log) put(b *batch, seg *segment) error {
 	h.put(b.buf, seg.seed)
 	_, err := seg.f.WriteAt(b.buf, seg.off)
 	if err == nil {
-		began := time.Now()
+		l.syncs.begin()
 		err = l.o.Sync(seg.f)
-		l.syncTimes.Observe(time.Since(began))
+		l.syncs.end()
 	}
 	if err != nil {
 		return fmt.Errorf("writing log segment %d: %w", seg.number, err)

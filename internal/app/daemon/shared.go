@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"kahuna/commands"
@@ -23,6 +24,7 @@ const (
 	eventsSetting      = "notify-keyspace-events"
 	retentionSetting   = "history-retention-ms"
 	replicationSetting = "replication-factor"
+	leaderZonesSetting = "leader-zones"
 	electionSetting    = "election-timeout-ms"
 	splitBytesSetting  = "split-bytes"
 	splitLoadSetting   = "split-ops-per-second"
@@ -90,6 +92,7 @@ func (k *kahunaNode) sharedSettings(h *commands.Handler) []settings.Setting {
 		{Name: retentionSetting, Default: milliseconds(gc.DefaultConfig().Retention), Storage: retentionStorage(history),
 			Apply: func(value string) { history.SetDefaultRetention(parseMilliseconds(value)) }},
 		{Name: replicationSetting, Default: strconv.Itoa(k.cfg.Replication), Local: true, Storage: k.replicationStorage()},
+		{Name: leaderZonesSetting, Local: true, Storage: k.leaderZonesStorage()},
 		{Name: electionSetting, Local: true},
 		{Name: splitBytesSetting, Local: true, PresenceMatters: true},
 		{Name: splitLoadSetting, Local: true, PresenceMatters: true},
@@ -138,6 +141,23 @@ func (k *kahunaNode) replicationStorage() *settings.Storage {
 	}
 }
 
+func (k *kahunaNode) leaderZonesStorage() *settings.Storage {
+	return &settings.Storage{
+		Key: meta.StateKey,
+		Load: func() (string, bool) {
+			state, _, _ := k.node.Meta().LocalState()
+			if state == nil {
+				return "", false
+			}
+			return strings.Join(state.LeaderZones, ","), true
+		},
+		Store: func(ctx context.Context, value string) error {
+			zones, _ := placement.ParseLeaderZones(value) // CONFIG SET has checked it.
+			return k.node.Operator().SetLeaderZones(ctx, zones)
+		},
+	}
+}
+
 // sharedTunables returns the CONFIG parameters of the shared settings that package commands does not
 // know.
 func (k *kahunaNode) sharedTunables() []commands.Tunable {
@@ -155,7 +175,14 @@ func (k *kahunaNode) sharedTunables() []commands.Tunable {
 		}
 		return checkRange(value)
 	}
-	return []commands.Tunable{retention, shared(replicationSetting, 1, placement.MaxReplicas)}
+	leaderZones := commands.Tunable{Name: leaderZonesSetting, Shared: true, Get: func() string { return k.settings.Get(leaderZonesSetting) }}
+	leaderZones.Check = func(value string) (func(), string) {
+		if _, err := placement.ParseLeaderZones(value); err != nil {
+			return nil, err.Error()
+		}
+		return nil, ""
+	}
+	return []commands.Tunable{retention, leaderZones, shared(replicationSetting, 1, placement.MaxReplicas)}
 }
 
 // startSettings applies the cluster's settings and keeps following them.

@@ -1,9 +1,11 @@
-// Package controller plans and executes changes of replica placement. It has three loops:
+// Package controller plans and executes changes of replica placement. It has four loops:
 //
 //   - The planner runs on the meta leader. It passes the cluster state and the nodes' reports to
 //     placement.Plan, and writes the result back to the cluster state.
 //   - The reconciler runs on each group's leader. It changes the Raft configuration to match the
 //     cluster state.
+//   - The handover loop runs on each group's leader. It passes the leadership to a voter of a
+//     better rank.
 //   - The executor runs on each partition's leader. It applies planned splits and merges in the
 //     partition's log, and then records them in the cluster state.
 //
@@ -15,6 +17,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -38,7 +41,7 @@ import (
 type Config struct {
 	NodeID         string
 	Limits         placement.Limits
-	KeepLeaders    bool // skip the planned leadership transfers
+	KeepLeaders    bool // skip the planned leadership transfers and the handover loop
 	RequestTimeout time.Duration
 	Clock          clock.Clock
 	Logger         zerolog.Logger
@@ -65,7 +68,9 @@ type Controller struct {
 	cfg Config
 	// leadingSince is the monotonic time since which this node leads the meta group, or 0. Only the
 	// planner uses it.
-	leadingSince  time.Duration
+	leadingSince time.Duration
+	// pausedUntil is the monotonic time until which the planner does not balance leaders.
+	pausedUntil   atomic.Int64
 	whole         wholeLog      // Only the planner uses it.
 	configApplied chan struct{} // wakes the planner
 	changePlanned chan struct{} // wakes the executor
@@ -76,17 +81,19 @@ func New(cfg Config) *Controller {
 	c := &Controller{cfg: cfg, configApplied: make(chan struct{}, 1), changePlanned: make(chan struct{}, 1)}
 	c.whole.epochs = map[placement.Whole]uint64{}
 	transferRPC.Handle(cfg.Endpoint, c.handleTransfer)
+	pauseRPC.Handle(cfg.Endpoint, c.handlePause)
 	configAppliedRPC.Handle(cfg.Endpoint, c.handleConfigApplied)
 	checkpointRPC.Handle(cfg.Endpoint, c.handleCheckpoint)
 	mergeRPC.Handle(cfg.Endpoint, c.handleMerge)
 	return c
 }
 
-// Run runs the planner, the reconciler and the executor until ctx is done.
+// Run runs the four loops until ctx is done.
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { c.runPlanner(ctx) })
 	wg.Go(func() { c.runReconciler(ctx) })
+	wg.Go(func() { c.runHandovers(ctx) })
 	c.runExecutor(ctx)
 	wg.Wait()
 }
@@ -138,7 +145,11 @@ func (c *Controller) plan(ctx context.Context, extra bool) error {
 	}
 	reports := c.cfg.Status.Reports(s, c.leadingSince)
 	c.logWhole(s, reports, now)
-	decisions := placement.Plan(s, reports, now, c.cfg.Limits)
+	limits := c.cfg.Limits
+	if c.cfg.Clock.Mono() < time.Duration(c.pausedUntil.Load()) {
+		limits.Transfers = 0
+	}
+	decisions := placement.Plan(s, reports, now, limits)
 	if extra {
 		decisions = slices.DeleteFunc(decisions, func(s placement.Decision) bool { return s.Kind != placement.EndMove })
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -60,12 +61,22 @@ func (c *Controller) reconcile(ctx context.Context) (acted bool) {
 		if change := routes.State.Change(r.ID()); change != nil && change.Kind == placement.Merge || r.Frozen() {
 			continue // A merge needs both groups to keep their members.
 		}
+		if !slices.Contains(goal.Voters, c.cfg.NodeID) {
+			goal.Voters = c.byRank(routes.State, goal.Voters) // Reconcile transfers the leadership to the first that can take it.
+		}
 		action := placement.Reconcile(goal, c.cfg.NodeID, c.cfg.Status.Members(r))
 		if action.Kind != placement.Nothing && c.applyAction(ctx, r, goal, action) {
 			acted = true
 		}
 	}
 	return acted
+}
+
+// byRank returns a sorted copy of nodes, best first.
+func (c *Controller) byRank(s *placement.State, nodes []string) []string {
+	return slices.SortedStableFunc(slices.Values(nodes), func(a, b string) int {
+		return s.Rank(a, c.condition(a)).Compare(s.Rank(b, c.condition(b)))
+	})
 }
 
 // applyAction makes and logs one configuration change, and reports whether it succeeded.

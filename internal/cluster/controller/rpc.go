@@ -7,6 +7,7 @@ import (
 
 var (
 	transferRPC      = rpc.NewJSONMethod[transferRequest, rpc.Empty](rpc.TransferLeader)
+	pauseRPC         = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.PauseBalancing)
 	configAppliedRPC = rpc.NewMethod[configAppliedRequest, rpc.Empty](rpc.ConfigApplied)
 	checkpointRPC    = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.Checkpoint)
 	mergeRPC         = rpc.NewJSONMethod[mergeRequest, mergeResponse](rpc.MergePhase)

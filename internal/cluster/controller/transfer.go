@@ -3,9 +3,9 @@ package controller
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
+	"time"
 
-	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
@@ -17,6 +17,21 @@ func TransferLeader(ctx context.Context, e *rpc.Endpoint, id uint32, from, to st
 	return err
 }
 
+// balancingPause is how long the balancer leaves an operator's choice of leaders alone. If the operator has moved
+// them off a disk that is becoming slow, its node notices that in this time.
+const balancingPause = 15 * time.Second
+
+// PauseBalancing asks the meta leader not to balance leaders for balancingPause. A failure is harmless, and a node of
+// release 1.3.0 refuses the request.
+func PauseBalancing(ctx context.Context, e *rpc.Endpoint, metaLeader string) {
+	_, _ = pauseRPC.CallWithin(ctx, e, metaLeader, nodestatus.PollTimeout, rpc.Empty{})
+}
+
+func (c *Controller) handlePause(context.Context, rpc.Empty) (rpc.Empty, error) {
+	c.pausedUntil.Store(int64(c.cfg.Clock.Mono() + balancingPause))
+	return rpc.Empty{}, nil
+}
+
 var errTransferee = errors.New("the target node is shutting down or unreachable")
 
 func (c *Controller) handleTransfer(ctx context.Context, req transferRequest) (rpc.Empty, error) {
@@ -24,57 +39,24 @@ func (c *Controller) handleTransfer(ctx context.Context, req transferRequest) (r
 	if r == nil || !r.Group().Status().Leader {
 		return rpc.Empty{}, rpc.Refuse(partition.ErrNotLeader)
 	}
+	if err := c.checkRank(req.To); err != nil {
+		return rpc.Empty{}, rpc.Refuse(err)
+	}
 	if !c.cfg.Membership.AcceptsLeadership(ctx, req.To) {
 		return rpc.Empty{}, rpc.Refuse(errTransferee)
 	}
 	return rpc.Empty{}, r.TransferLeadership(ctx, req.To)
 }
 
-// transfersAtOnce limits the concurrent transfers of DrainLeaders.
-const transfersAtOnce = 16
-
-// DrainLeaders transfers this node's leaderships to other voters before it stops, which spares
-// their groups an election timeout. The node keeps the leaderships that have not moved when ctx is
-// done, and accepts no more transfers. Leases keep their remaining time in either case.
-func (c *Controller) DrainLeaders(ctx context.Context) {
-	c.cfg.Membership.RefuseLeadership()
-	var led []*partition.Replica
-	for _, r := range c.cfg.Replicas.All() {
-		if r.Group().Status().Leader {
-			led = append(led, r)
-		}
+// checkRank returns an error if a node ranks below this one, so that it would hand the leadership back.
+func (c *Controller) checkRank(node string) error {
+	state := c.cfg.Router.State()
+	own, other := state.Rank(c.cfg.NodeID, c.condition(c.cfg.NodeID)), state.Rank(node, c.condition(node)).Settled()
+	switch {
+	case other.Compare(own) <= 0:
+		return nil
+	case other.Fitness > own.Fitness:
+		return fmt.Errorf("node %s %v; choose another node", state.DisplayName(node), other.Fitness)
 	}
-	transferees := c.transferees(ctx, led)
-	taskgroup.Each(led, transfersAtOnce, func(r *partition.Replica) {
-		c.transferAway(ctx, r, transferees)
-		r.RecordLeaseClock(ctx) // for a leadership that stays here
-	})
-}
-
-// transferees returns the other voters of the groups that accept a leadership.
-func (c *Controller) transferees(ctx context.Context, led []*partition.Replica) []string {
-	var voters []string
-	for _, r := range led {
-		for _, p := range r.Group().Status().Peers {
-			if p.Voter && p.ID != c.cfg.NodeID && !slices.Contains(voters, p.ID) {
-				voters = append(voters, p.ID)
-			}
-		}
-	}
-	refusing := nodestatus.CallEach(ctx, voters, c.cfg.Membership.AcceptsLeadership)
-	return slices.DeleteFunc(voters, func(node string) bool { return slices.Contains(refusing, node) })
-}
-
-// transferAway tries each transferee in turn until one takes the leadership.
-func (c *Controller) transferAway(ctx context.Context, r *partition.Replica, transferees []string) {
-	for _, p := range r.Group().Status().Peers {
-		if !p.Voter || !slices.Contains(transferees, p.ID) {
-			continue
-		}
-		err := r.TransferLeadership(ctx, p.ID)
-		if err == nil || ctx.Err() != nil {
-			return
-		}
-		c.cfg.Logger.Debug().Err(err).Uint32("partition", r.ID()).Str("to", p.ID).Msg("leadership transfer failed")
-	}
+	return fmt.Errorf("leader-zones prefers the current leader to node %s; change that setting first", state.DisplayName(node))
 }

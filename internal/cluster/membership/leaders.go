@@ -29,3 +29,6 @@ func (m *Manager) AcceptsLeadership(ctx context.Context, node string) bool {
 
 // RefuseLeadership makes AcceptsLeadership report false for this node from now on.
 func (m *Manager) RefuseLeadership() { m.stopping.Store(true) }
+
+// RefusesLeadership reports whether RefuseLeadership has been called.
+func (m *Manager) RefusesLeadership() bool { return m.stopping.Load() }

@@ -35,15 +35,12 @@ func (n *Node) buildRouting(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.endpoint = rpc.New(cfg.Network, id)
 	table := router.NewTable(id, n.set.Get, cfg.Clock.Mono)
-	cfg.TSO.NodeID, cfg.TSO.KeepLeaders, cfg.TSO.StateKey = id, cfg.KeepLeaders, meta.StateKey
+	cfg.TSO.NodeID, cfg.TSO.StateKey = id, meta.StateKey
 	n.tso = tso.New(ctx, cfg.TSO, tso.Deps{
 		Clock: cfg.Clock, Logger: cfg.Logger, Endpoint: n.endpoint, Store: n.store, Stable: n.log.Group(fsm.Meta),
 		Routes: table, Replica: n.set.Get, OnFatal: n.fatal,
 		RevokeAt: func(ctx context.Context, node string, partitionID uint32) bool {
 			return len(replicas.GroupMembers(ctx, n.endpoint, node, partitionID)) > 0
-		},
-		TransferMeta: func(ctx context.Context, to string) error {
-			return controller.TransferLeader(ctx, n.endpoint, fsm.Meta, id, to)
 		},
 	})
 	n.groups = n.newGroups(id, table)

@@ -20,6 +20,7 @@ import (
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup"
@@ -151,8 +152,8 @@ func (s *Service) edit(ctx context.Context, fn func(o *Overview) (*placement.Sta
 	}
 }
 
-// Lead transfers the leadership of a partition or of the meta group to one of its voters. The
-// controller may move it again later to balance leaders.
+// Lead transfers the leadership of a partition or of the meta group to one of its voters, unless
+// that has a worse rank than the leader. The controller may move it again later.
 func (s *Service) Lead(ctx context.Context, id uint32, node string) error {
 	o, err := s.Overview(ctx)
 	if err != nil {
@@ -162,6 +163,7 @@ func (s *Service) Lead(ctx context.Context, id uint32, node string) error {
 	if err != nil {
 		return err
 	}
+	controller.PauseBalancing(ctx, s.cfg.Endpoint, s.cfg.Router.KnownLeader(fsm.Meta))
 	leader, report := o.Leader(id)
 	switch {
 	case id != fsm.Meta && o.State.FindRange(id) == nil:
@@ -233,6 +235,17 @@ func (s *Service) SetReplicationFactor(ctx context.Context, replicas int) error 
 			state.Ranges[i].Replication = 0
 		}
 		return nil
+	})
+}
+
+// SetLeaderZones sets the zones that should hold all leaderships, best first. With none, all zones are equal.
+func (s *Service) SetLeaderZones(ctx context.Context, zones []string) error {
+	return s.cfg.Meta.UpdateState(ctx, func(state *placement.State) error {
+		if slices.Equal(state.LeaderZones, zones) {
+			return meta.ErrNoChange
+		}
+		state.LeaderZones = zones
+		return state.Version.Require(op.V5, "leader-zones")
 	})
 }
 

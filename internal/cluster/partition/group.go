@@ -25,6 +25,7 @@ type Group interface {
 	Status() raftgroup.Status
 	Campaign()
 	TransferLeadership(ctx context.Context, toID string) error
+	StepDown()
 	AddNonvoter(ctx context.Context, p raftgroup.Peer) error
 	AddVoter(ctx context.Context, p raftgroup.Peer) error
 	Demote(ctx context.Context, id string) error

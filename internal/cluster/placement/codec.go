@@ -12,10 +12,12 @@ import (
 // stateFormat is the first byte of an encoded State. A table of all node IDs comes first, and the
 // rest refers to nodes by their index in it. The end of a range is not stored, because the next
 // range begins there. Integers are varints; strings and lists are length-prefixed.
-// Format 3 ends with the cluster version, and is written from cluster version 2 on.
+// Format 3 ends with the cluster version, and is written from cluster version 2 on. Format 4 adds
+// the leader zones, and is written only if there are some.
 const (
 	stateFormatV1 = 2
-	stateFormat   = 3
+	stateFormatV2 = 3
+	stateFormat   = 4
 )
 
 // ErrFormat reports that bytes are not an encoded State, or come from a newer version.
@@ -87,8 +89,11 @@ func (w *TableWire) Resolve(id *string, index uint64) {
 
 func (s *State) visit(w *codec.Wire) {
 	format := byte(stateFormat)
-	if s.Version < op.V2 {
+	switch {
+	case s.Version < op.V2:
 		format = stateFormatV1
+	case len(s.LeaderZones) == 0:
+		format = stateFormatV2
 	}
 	w.Byte(&format)
 	w.Text(&s.ClusterID)
@@ -104,6 +109,10 @@ func (s *State) visit(w *codec.Wire) {
 	})
 	if format > stateFormatV1 {
 		codec.UintMax(w, &s.Version, uint64(op.Newest))
+	}
+	if format > stateFormatV2 {
+		codec.List(w, &s.LeaderZones, w.Text)
+		w.Require(len(s.LeaderZones) > 0)
 	}
 }
 

@@ -3,15 +3,17 @@ package placement
 import (
 	"cmp"
 	"slices"
+
+	"kahuna/internal/op"
 )
 
-// balanceLeaders moves leaderships off nodes that are draining or out of disk space, and balances
-// the rest by count and by load.
+// balanceLeaders evens out the leaderships, by count and by load, among nodes of the same rank. Moves to a better
+// rank are up to each group's leader; see State.Handover.
 func (p *planner) balanceLeaders() {
 	room := p.limits.Transfers
 	led := make([][]*group, len(p.nodes))
 	total, leaderless := int64(0), int64(0)
-	for i := range p.groups {
+	for i := range p.ranges() {
 		g := &p.groups[i]
 		switch {
 		case g.leader >= 0:
@@ -24,7 +26,7 @@ func (p *planner) balanceLeaders() {
 	// Any node may have become the leader of a group without a known leader. Widen the slack by
 	// their number, so that only certain imbalances cause a transfer.
 	slack := p.slack(total, p.mean.ops > 0) + leaderless*unit
-	for _, from := range p.byLeads() {
+	for _, from := range p.byLeaderWeight() {
 		for _, g := range led[from] {
 			if room <= 0 {
 				return
@@ -36,44 +38,45 @@ func (p *planner) balanceLeaders() {
 	}
 }
 
-// byLeads orders the nodes: first those that must not lead, then by descending leader weight.
-func (p *planner) byLeads() []int {
+// byLeaderWeight orders the nodes by descending leader weight.
+func (p *planner) byLeaderWeight() []int {
 	order := make([]int, len(p.nodes))
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortStableFunc(order, func(a, b int) int {
-		x, y := &p.nodes[a], &p.nodes[b]
-		return cmp.Or(cmp.Compare(boolToInt(x.mayLead()), boolToInt(y.mayLead())), cmp.Compare(y.leaderWeight, x.leaderWeight))
-	})
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(p.nodes[b].leaderWeight, p.nodes[a].leaderWeight) })
 	return order
 }
 
-// transfer plans a leadership transfer for a group if one is needed and possible.
+// transfer plans a leadership transfer for a range if that evens out the weights. It leaves a range alone while a
+// live member is behind, because the next leader would start its snapshot again.
 func (p *planner) transfer(g *group, slack int64) bool {
-	from := &p.nodes[g.leader]
-	to := p.successor(g)
-	if to < 0 {
+	if p.s.Version < op.V5 && p.nodes[g.leader].rank.Fitness == OnFullDisk {
+		return p.relieve(g)
+	}
+	if g.touched || !g.converged() || slices.ContainsFunc(g.conf, func(c peer) bool { return c.live && !c.caughtUp }) {
 		return false
 	}
-	why := "node is draining"
-	switch {
-	case !from.active:
-	case from.outOfSpace:
-		why = "node's disk is full"
-	default:
-		if g == p.meta() || g.touched || !g.converged() ||
-			!evens(g.leaderWeight, from.leaderWeight, p.nodes[to].leaderWeight, slack) || p.loadUnknown(g, to) {
-			return false
-		}
-		why = "balancing leaders"
+	from, to := &p.nodes[g.leader], p.successor(g)
+	if to < 0 || !evens(g.leaderWeight, from.leaderWeight, p.nodes[to].leaderWeight, slack) || p.loadUnknown(g, to) {
+		return false
 	}
-	if g != p.meta() {
-		from.leaderWeight -= g.leaderWeight
-		p.nodes[to].leaderWeight += g.leaderWeight
-	}
-	p.decisions = append(p.decisions, Decision{Kind: TransferLeader, Range: g.id, From: from.id, To: p.nodes[to].id, Why: why})
+	from.leaderWeight -= g.leaderWeight
+	p.nodes[to].leaderWeight += g.leaderWeight
+	p.decisions = append(p.decisions, Decision{Kind: TransferLeader, Range: g.id, From: from.id, To: p.nodes[to].id, Why: "balancing leaders"})
 	return true
+}
+
+// relieve plans to move a leadership off a full disk. A leader of release 1.3.0 does not hand over by itself.
+func (p *planner) relieve(g *group) bool {
+	for _, c := range g.conf {
+		if c.voter && c.live && c.caughtUp && g.wants(c.node) && p.nodes[c.node].rank.Fitness < OnFullDisk {
+			decision := Decision{Kind: TransferLeader, Range: g.id, From: p.name(g.leader), To: p.name(c.node), Why: "node's disk is full"}
+			p.decisions = append(p.decisions, decision)
+			return true
+		}
+	}
+	return false
 }
 
 // loadUnknown reports whether recent transfers have made the measured loads too unreliable to
@@ -82,17 +85,22 @@ func (p *planner) loadUnknown(g *group, to int) bool {
 	return p.mean.ops > 0 && (g.load.Measured < freshFor || p.nodes[to].fresh)
 }
 
-func (n *node) mayLead() bool { return n.active && !n.outOfSpace }
-
-// successor returns the caught-up voter with the least leader weight, or -1.
+// successor returns the live voter of the leader's rank with the least leader weight, or -1. It also returns -1 if
+// the leader is not fit or a voter has a better rank.
 func (p *planner) successor(g *group) int {
-	found := -1
-	for i := range g.conf {
-		c := &g.conf[i]
-		if !c.voter || !c.live || !c.caughtUp || c.node == g.leader || !p.nodes[c.node].mayLead() || !g.wants(c.node) {
+	found, own := -1, p.nodes[g.leader].rank.Settled()
+	if own.Fitness != Fit {
+		return -1
+	}
+	for _, c := range g.conf {
+		if !c.live || c.node == g.leader {
 			continue
 		}
-		if found < 0 || p.nodes[c.node].leaderWeight < p.nodes[found].leaderWeight {
+		n := &p.nodes[c.node]
+		if n.rank.Compare(own) < 0 {
+			return -1
+		}
+		if n.rank == own && !n.slowSyncs && (found < 0 || n.leaderWeight < p.nodes[found].leaderWeight) {
 			found = c.node
 		}
 	}

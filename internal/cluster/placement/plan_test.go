@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
 
@@ -217,39 +218,47 @@ func TestMostUrgentFirst(t *testing.T) {
 	}
 }
 
-func TestTransfereeIsCaughtUp(t *testing.T) {
-	c := still(t, 3, 1, 3)
-	c.groups[fsm.Meta].leader, c.groups[1].leader = "n00", "n01"
-	c.edit(func(s *State) error { return s.SetStatus("n01", Draining) })
-	c.groups[1].at("n00").CaughtUp = false
-	if got := c.plans(); !strings.Contains(got, "transfer leader of partition 1: n01 -> n02 (node is draining)") {
-		t.Error(got)
-	}
-	c.groups[1].at("n02").CaughtUp = false
-	if got := c.plans(); strings.Contains(got, "transfer") {
-		t.Error(got)
+// One node leads all nine partitions. The planner gives them only to nodes of its rank.
+func TestLeadersAreBalancedWithinARank(t *testing.T) {
+	for name, tc := range map[string]struct {
+		n01   Condition
+		zones []string
+		lags  bool
+		want  [2]int // The transfers to n01 and n02.
+	}{
+		"all are fit":         {want: [2]int{3, 3}},
+		"a slow disk":         {n01: Condition{SlowDisk: true}, want: [2]int{0, 4}},
+		"slow syncs":          {n01: Condition{SyncTime: time.Second}, want: [2]int{0, 4}},
+		"a full disk":         {n01: Condition{DiskFull: true}, want: [2]int{0, 4}},
+		"just returned":       {n01: Condition{Returned: true}, want: [2]int{0, 4}},
+		"in the best zone":    {zones: []string{"n00"}},
+		"not in the best one": {zones: []string{"n01"}},
+		"a member is behind":  {lags: true},
+	} {
+		c := still(t, 3, 9, 3)
+		c.s.LeaderZones = tc.zones
+		for i := range c.s.Nodes {
+			c.s.Nodes[i].Zone = c.s.Nodes[i].ID
+		}
+		for _, g := range c.groups {
+			g.leader, g.at("n01").CaughtUp = "n00", !tc.lags
+		}
+		c.conditions["n01"] = tc.n01
+		if got := c.plans(); [2]int{strings.Count(got, "-> n01"), strings.Count(got, "-> n02")} != tc.want {
+			t.Errorf("%s: %s", name, got)
+		}
 	}
 }
 
-// A node that is out of disk space gives up its leaderships if another node can take them.
-func TestFullDisksLeadNothing(t *testing.T) {
+// Until the upgrade from release 1.3.0 is finalized, the planner moves leaderships off a full disk.
+func TestFullDiskBeforeVersion5(t *testing.T) {
 	c := still(t, 3, 1, 3)
-	c.groups[fsm.Meta].leader, c.groups[1].leader = "n01", "n01"
-	plan := func(outOfSpace ...string) string {
-		r := c.reports()
-		for _, id := range outOfSpace {
-			node := r[id]
-			node.DiskUsed, node.DiskFree = 1, 0
-			r[id] = node
-		}
-		return texts(Plan(c.s, r, c.now, c.limits))
-	}
-	if got := plan("n01", "n00"); strings.Count(got, "n01 -> n02 (node's disk is full)") != 2 {
-		t.Error(got)
-	}
-	expect(t, "all are full", plan("n00", "n01", "n02"), "")
-	c.groups[fsm.Meta].leader, c.groups[1].leader = "n02", "n02"
-	expect(t, "it gets none", plan("n01", "n00"), "")
+	c.groups[1].leader = "n01"
+	c.conditions["n00"], c.conditions["n01"] = Condition{DiskFull: true}, Condition{DiskFull: true}
+	c.s.Version = op.V4
+	expect(t, "version 4", c.plans(), "transfer leader of partition 1: n01 -> n02 (node's disk is full)")
+	c.s.Version = op.V5
+	expect(t, "version 5", c.plans(), "")
 }
 
 // Unknown leaders delay balancing, because they may be on the nodes that seem underloaded.

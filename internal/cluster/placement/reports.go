@@ -12,6 +12,7 @@ type Reports map[string]NodeReport
 
 // NodeReport is the status that a node reported.
 type NodeReport struct {
+	Condition
 	Age       time.Duration // The time since the last response, or since the node was first polled.
 	Unheard   bool          // The node has never responded. It is not live, but can become dead.
 	DiskUsed  int64         // Used bytes of the data directory's file system.
@@ -30,9 +31,6 @@ func (n *NodeReport) full() bool {
 	all := float64(n.DiskUsed + n.DiskFree)
 	return all > 0 && float64(n.DiskUsed) >= all*diskFullPct/100
 }
-
-// outOfSpace reports whether the disk is so full that the node refuses writes.
-func (n *NodeReport) outOfSpace() bool { return n.DiskUsed > 0 && n.DiskFree == 0 }
 
 // ReplicaReport is the status of one replica, which may belong to the meta group. Only a leader
 // sets the fields after Members.
@@ -60,7 +58,7 @@ type Limits struct {
 	DeadAfter     time.Duration
 	ChangesAtOnce int // Concurrent membership changes in the cluster. Half are reserved for repairs.
 	CopiesAtOnce  int // Concurrent incoming copies per node.
-	Transfers     int // Leadership transfers per pass.
+	Transfers     int // Leadership transfers per pass; 0 disables.
 	// Tolerated imbalance, in percent of the average. A difference of 1 is always tolerated.
 	SlackPct int
 

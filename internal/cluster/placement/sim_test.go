@@ -17,22 +17,23 @@ import (
 // cluster simulates groups whose leaders reconcile, nodes that report and fail, and a planner that
 // runs every few ticks. A tick is 20 s.
 type cluster struct {
-	t        testing.TB
-	rnd      *rand.Rand
-	s        *State
-	limits   Limits
-	down     map[string]time.Duration // The dead nodes and their times of death.
-	ids      []uint32
-	groups   map[uint32]*fakeGroup
-	terms    map[uint32]uint64
-	made     map[string]int // The number of decisions by reason.
-	joined   int
-	now      op.Timestamp
-	world    *world          // The workload, or nil.
-	machines *machines       // The source of the Workloads, or nil. It needs world.
-	sick     map[string]bool // Nodes on which new replicas never catch up.
-	changing int             // The number of splits and merges in flight.
-	used     map[uint32]bool // All partition IDs ever used.
+	t          testing.TB
+	rnd        *rand.Rand
+	s          *State
+	limits     Limits
+	down       map[string]time.Duration // The dead nodes and their times of death.
+	ids        []uint32
+	groups     map[uint32]*fakeGroup
+	terms      map[uint32]uint64
+	made       map[string]int // The number of decisions by reason.
+	joined     int
+	now        op.Timestamp
+	world      *world          // The workload, or nil.
+	machines   *machines       // The source of the Workloads, or nil. It needs world.
+	sick       map[string]bool // Nodes on which new replicas never catch up.
+	conditions map[string]Condition
+	changing   int             // The number of splits and merges in flight.
+	used       map[uint32]bool // All partition IDs ever used.
 }
 
 const tick = 20 * time.Second
@@ -43,7 +44,8 @@ func newCluster(t testing.TB, seed uint64, nodes, zones, partitions, replication
 		t.Fatal(err)
 	}
 	c := &cluster{t: t, rnd: rand.New(rand.NewPCG(seed, 2)), s: s, limits: DefaultLimits(), down: map[string]time.Duration{},
-		groups: map[uint32]*fakeGroup{}, terms: map[uint32]uint64{}, made: map[string]int{}, sick: map[string]bool{}, used: map[uint32]bool{}}
+		groups: map[uint32]*fakeGroup{}, terms: map[uint32]uint64{}, made: map[string]int{}, sick: map[string]bool{}, used: map[uint32]bool{},
+		conditions: map[string]Condition{}}
 	c.limits.WholeBytes, c.limits.LoadAlone = 0, true // As with explicit settings; see byDefault.
 	c.found(fsm.Meta, s.MetaGoal())
 	for i := range s.Ranges {
@@ -85,11 +87,24 @@ func (c *cluster) tick() {
 			}
 			c.elect(id, g)
 		}
+		c.handOver(id, g, goals[id])
 		if g.measured += tick; g.measuring != g.leader {
 			g.measuring, g.measured = g.leader, tick
 		}
 	}
 	c.endChanges()
+}
+
+// handOver lets the leader of a group, if it has one, apply State.Handover.
+func (c *cluster) handOver(id uint32, g *fakeGroup, goal Goal) {
+	l := Leadership{Group: id, Self: g.leader, Members: g.conf, Goal: goal.Voters, Condition: func(node string) Condition { return c.conditions[node] }}
+	if len(c.s.Ranges) == 1 {
+		l.PartitionLeader = c.groups[c.s.Ranges[0].ID].leader
+	}
+	if h := c.s.Handover(&l); g.leader != "" && len(h.To) > 0 {
+		g.leader = h.To[0]
+		c.terms[id]++
+	}
 }
 
 func (c *cluster) elect(id uint32, g *fakeGroup) {
@@ -115,7 +130,7 @@ func (c *cluster) elect(id uint32, g *fakeGroup) {
 func (c *cluster) reports() Reports {
 	r := Reports{}
 	for i := range c.s.Nodes {
-		r[c.s.Nodes[i].ID] = NodeReport{Age: c.down[c.s.Nodes[i].ID]}
+		r[c.s.Nodes[i].ID] = NodeReport{Age: c.down[c.s.Nodes[i].ID], Condition: c.conditions[c.s.Nodes[i].ID]}
 	}
 	for _, id := range c.ids {
 		g := c.groups[id]

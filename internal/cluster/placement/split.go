@@ -131,7 +131,9 @@ func (p *planner) loadExcess(i int) excess {
 
 // cannotSpread returns why a second leader would not relieve the leader of a range, or "".
 func (p *planner) cannotSpread(g *group) string {
-	hasSpareCPU := func(n node) bool { return n.live && n.mayLead() && n.workload.CPUPct <= spareCPUPct }
+	hasSpareCPU := func(n node) bool {
+		return n.live && n.rank.Settled() == p.nodes[g.leader].rank.Settled() && n.workload.CPUPct <= spareCPUPct
+	}
 	switch {
 	case p.usable <= 1:
 		return wholeOneNode

@@ -28,6 +28,7 @@ type State struct {
 	Ranges      []Range           // Sorted by position. They tile the key space.
 	Changes     []Change          // The changes in flight, sorted by Range.
 	Cooldowns   []Cooldown
+	LeaderZones []string `json:",omitempty"` // The zones that should lead, best first. It needs cluster version 5.
 }
 
 // NodeStatus is the membership status of a node. The values are stored, so they must not change.
@@ -84,6 +85,7 @@ func (s *State) Clone() *State {
 	c := *s
 	c.Nodes = slices.Clone(s.Nodes)
 	c.MetaVoters = slices.Clone(s.MetaVoters)
+	c.LeaderZones = slices.Clone(s.LeaderZones)
 	c.Ranges = slices.Clone(s.Ranges)
 	c.Changes, c.Cooldowns = slices.Clone(s.Changes), slices.Clone(s.Cooldowns)
 	for i := range c.Ranges {

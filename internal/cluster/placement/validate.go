@@ -30,6 +30,12 @@ func (s *State) check() error {
 	if s.Version < op.V3 && len(s.MetaVoters) > metaVotersBase {
 		return fmt.Errorf("the meta group has %d voters, want at most %d before cluster version 3", len(s.MetaVoters), metaVotersBase)
 	}
+	if s.Version < op.V5 && len(s.LeaderZones) > 0 {
+		return fmt.Errorf("there are leader zones at cluster version %s, want none before %s", s.Version, op.V5)
+	}
+	if err := checkLeaderZones(s.LeaderZones); err != nil {
+		return fmt.Errorf("invalid leader zones: %w", err)
+	}
 	if err := s.checkNodes(); err != nil {
 		return err
 	}

@@ -30,8 +30,9 @@ type node struct {
 	left         bool
 	zone         int
 	addr         string
-	full         bool      // The disk is too full for new replicas.
-	outOfSpace   bool      // The disk is too full for writes.
+	full         bool // The disk is too full for new replicas.
+	rank         Rank
+	slowSyncs    bool      // The disk is too slow for an election that is not needed.
 	fresh        bool      // The node has recently gained a leadership whose load is not yet known.
 	copies       int       // The number of incoming copies.
 	copyBytes    int64     // The bytes of the incoming copies.
@@ -59,7 +60,8 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 			own += boolToInt(report.Replicas[j].Range != fsm.Meta)
 		}
 		v.nodes[i] = node{id: n.ID, zone: zone, addr: n.PeerAddr, reported: own, active: n.Status == Active, left: n.Status == Left,
-			live: known && report.live(limits), dead: known && report.Age >= limits.DeadAfter, full: report.full(), outOfSpace: report.outOfSpace()}
+			live: known && report.live(limits), dead: known && report.Age >= limits.DeadAfter, full: report.full(),
+			rank: s.Rank(n.ID, report.Condition), slowSyncs: report.SyncTime > SlowSync}
 		v.active += boolToInt(v.nodes[i].active)
 		if v.nodes[i].live && !v.nodes[i].left {
 			v.nodes[i].opsPerSec, v.nodes[i].workload = report.OpsPerSec, report.Workload

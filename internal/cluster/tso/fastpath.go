@@ -2,7 +2,6 @@ package tso
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -33,9 +32,6 @@ const (
 	revokeRetryMax = 20 * time.Millisecond
 	// revokeTimeout is how long a new leader tries to revoke before it rereads the cluster state.
 	revokeTimeout = 5 * time.Second
-	// roundsApartMax is for how many controller rounds the meta group and the only partition may
-	// have different leaders.
-	roundsApartMax = 10
 )
 
 // NextLocal allocates n consecutive timestamps on the fast path and returns the first. ok is false
@@ -48,8 +44,7 @@ func (s *Service) NextLocal(epoch partition.LeaderEpoch, n int) (first op.Timest
 func (s *Service) RevokeFastPath() { s.oracle.revoke() }
 
 // MaintainFastPath enables the fast path if this node leads the only partition, and disables it if
-// the cluster no longer qualifies. If another node keeps leading the partition, it transfers the
-// meta leadership there. The controller calls it once per round on the meta leader.
+// the cluster no longer qualifies. The controller calls it once per round on the meta leader.
 func (s *Service) MaintainFastPath(ctx context.Context, state *placement.State) {
 	if len(state.Ranges) != 1 {
 		s.oracle.revoke()
@@ -57,10 +52,8 @@ func (s *Service) MaintainFastPath(ctx context.Context, state *placement.State) 
 	}
 	r := s.local.replica(state.Ranges[0].ID)
 	if r == nil || !r.Leads() {
-		s.followPartitionLeader(ctx, state)
 		return
 	}
-	s.roundsApart = 0
 	epoch, whole := r.LeaderEpoch()
 	if !whole || s.oracle.enabled(epoch) {
 		return
@@ -71,27 +64,6 @@ func (s *Service) MaintainFastPath(ctx context.Context, state *placement.State) 
 	}
 	if _, now, err := s.local.readMeta(); err == nil && len(now.Ranges) == 1 {
 		s.oracle.enable(epoch, revocations)
-	}
-}
-
-// followPartitionLeader transfers the meta leadership to the leader of the only partition, once
-// the two have been apart for roundsApartMax rounds.
-func (s *Service) followPartitionLeader(ctx context.Context, state *placement.State) {
-	leader := s.deps.Routes.KnownLeader(state.Ranges[0].ID)
-	active := slices.ContainsFunc(state.Nodes, func(m placement.Node) bool { return m.ID == leader && m.Status == placement.Active })
-	// This node is known as the leader before it is ready to serve the partition.
-	if leader == s.cfg.NodeID || !active || !slices.Contains(state.MetaVoters, leader) || s.cfg.KeepLeaders {
-		s.roundsApart = 0
-		return
-	}
-	s.roundsApart++
-	if s.roundsApart < roundsApartMax {
-		return
-	}
-	s.roundsApart = 0
-	s.deps.Logger.Info().Str("to", leader).Msg("transferring meta leadership to the leader of the only partition")
-	if err := s.deps.TransferMeta(ctx, leader); err != nil {
-		s.deps.Logger.Debug().Err(err).Str("to", leader).Msg("meta leadership transfer failed")
 	}
 }
 

@@ -55,7 +55,7 @@ type fixture struct {
 	log   logtest.Buffer
 	bound bound
 
-	voters, transfers           shared[[]string]
+	voters                      shared[[]string]
 	metaLeader, partitionLeader shared[string]
 }
 
@@ -100,10 +100,6 @@ func (f *fixture) add(id string) {
 		RevokeAt: func(_ context.Context, node string, _ uint32) bool {
 			f.nodes[node].revokeCalls.Add(1)
 			return node == f.partitionLeader.get()
-		},
-		TransferMeta: func(_ context.Context, to string) error {
-			f.transfers.set(append(f.transfers.get(), to))
-			return nil
 		},
 	})
 	n.local = n

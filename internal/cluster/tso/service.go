@@ -42,8 +42,6 @@ type Config struct {
 	// MaxJump is how far the wall clocks may be ahead of the bound. A running leader does not follow
 	// them any further, and for a new leader a greater distance is a fatal error.
 	MaxJump time.Duration
-	// KeepLeaders prevents the transfer of the meta leadership for the fast path.
-	KeepLeaders bool
 	// StateKey is the key of the cluster state in the meta store.
 	StateKey string
 }
@@ -78,8 +76,6 @@ type Deps struct {
 	// RevokeAt makes a node call RevokeFastPath. It reports whether a quorum has confirmed that the
 	// node leads the partition.
 	RevokeAt func(ctx context.Context, node string, partition uint32) bool
-	// TransferMeta transfers the leadership of the meta group from this node to another.
-	TransferMeta func(ctx context.Context, to string) error
 	// OnFatal is called with an error after which the node must stop.
 	OnFatal func(error)
 }
@@ -107,10 +103,6 @@ type Service struct {
 	// lastFetch is how long the last request to the leader took.
 	lastFetch atomic.Int64
 	voters    voterMemory
-
-	// roundsApart counts consecutive rounds in which another node led the only partition. Only
-	// MaintainFastPath uses it.
-	roundsApart int
 }
 
 var errNoMetaReplica = errors.New("the meta replica is not open on this node")

@@ -3,8 +3,6 @@ package tso
 import (
 	"context"
 	"errors"
-	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -149,43 +147,6 @@ func TestMaintainFastPath(t *testing.T) {
 			a.MaintainFastPath(f.ctx, two)
 			if _, ok := a.NextLocal(epoch, 1); ok {
 				t.Error("the fast path is enabled with two partitions")
-			}
-		})
-	}
-}
-
-// The meta leadership moves after roundsApartMax consecutive rounds, and only to another active voter.
-func TestFollowPartitionLeader(t *testing.T) {
-	for name, tc := range map[string]struct {
-		change func(*fakeNode)
-		want   string
-	}{
-		"another node":         {func(*fakeNode) {}, "b"},
-		"this node, not ready": {func(n *fakeNode) { n.f.partitionLeader.set("a"); n.lacks = []uint32{1} }, ""},
-		"no leader":            {func(n *fakeNode) { n.f.partitionLeader.set("") }, ""},
-		"draining":             {func(n *fakeNode) { n.f.state.Nodes[1].Status = placement.Draining }, ""},
-		"not a voter":          {func(n *fakeNode) { n.f.state.MetaVoters = []string{"a", "c"} }, ""},
-		"leaders are kept":     {func(n *fakeNode) { n.cfg.KeepLeaders = true }, ""},
-	} {
-		onFixture(t, "abc", func(f *fixture) {
-			f.onePartition()
-			a := f.lead("a")
-			rounds := func(n int) {
-				for range n {
-					a.MaintainFastPath(f.ctx, f.state)
-				}
-			}
-			for _, leader := range slices.Repeat([]string{"b", "a", "b", ""}, 2) {
-				f.partitionLeader.set(leader)
-				rounds(roundsApartMax - 1)
-			}
-			f.partitionLeader.set("b")
-			tc.change(a)
-			rounds(roundsApartMax)
-			first := strings.Join(f.transfers.get(), "")
-			rounds(roundsApartMax - 1)
-			if all := strings.Join(f.transfers.get(), ""); first != tc.want || all != tc.want || f.logged("transfer failed") > 0 {
-				t.Errorf("%s: the transfers went to %q, and then to %q", name, first, all)
 			}
 		})
 	}

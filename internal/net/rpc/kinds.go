@@ -47,6 +47,7 @@ const (
 
 	ClusterSummary Kind = 0x70 // Return what changed in the meta leader's view of all groups (nodestatus).
 	NodeWorkload   Kind = 0x71 // Return the node's CPU use and a sample of its transactions (nodestatus).
+	PauseBalancing Kind = 0x77 // Make the meta leader postpone the balancing of leaders (controller).
 
 	TimestampsUnconfirmed Kind = 0x57 // Allocate timestamps whose term the caller confirms (tso).
 	ConfirmMetaTerm       Kind = 0x58 // Report whether the node knows no newer term of the meta group (tso).

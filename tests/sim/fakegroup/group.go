@@ -175,6 +175,9 @@ func (r *replica) TransferLeadership(ctx context.Context, to string) error {
 	return nil
 }
 
+// StepDown has no effect. It is needed only after a transfer has waited for a disk, and this group has none.
+func (r *replica) StepDown() {}
+
 func (r *replica) AddNonvoter(ctx context.Context, p raftgroup.Peer) error {
 	return r.edit(ctx, func(all []raftgroup.Peer) []raftgroup.Peer {
 		if i := index(all, p.ID); i >= 0 {

@@ -21,6 +21,8 @@ type cachedStatus struct {
 	at       time.Duration // start of the last successful poll
 	reported time.Duration // when a Summary last stood in for a poll; 0 if none has
 	failures int           // consecutive rounds of the survey in which the poll has failed
+	// returnedUntil is until when the node counts as just returned; 0 if it has never become unreachable.
+	returnedUntil time.Duration
 }
 
 // get returns a node's entry, and whether the node has ever responded to a poll.
@@ -71,6 +73,7 @@ type peerStatus struct {
 	mu       sync.Mutex
 	at       version
 	stats    nodeStats
+	speed    diskSpeed
 	replicas map[uint32]timedReport
 }
 
@@ -101,6 +104,13 @@ func (s *peerStatus) version() version {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.at
+}
+
+// disk returns the usage and the speed of the node's disk.
+func (s *peerStatus) disk() (nodeStats, diskSpeed) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stats, s.speed
 }
 
 // replica returns the report of a replica, or nil if the node has none.
@@ -137,6 +147,7 @@ func (s *peerStatus) report(now time.Duration) placement.NodeReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.stats.report()
+	r.Condition = conditionOf(s.stats, s.speed)
 	for _, seen := range s.replicas {
 		r.Replicas = append(r.Replicas, seen.at(now))
 	}
@@ -153,7 +164,7 @@ func (s *peerStatus) apply(resp *statusResponse, began time.Duration) {
 	case resp.version.incarnation != s.at.incarnation || resp.since > s.at.seq || resp.version.seq < s.at.seq:
 		return // The response does not continue the cached version. The next poll catches up.
 	}
-	s.at, s.stats = resp.version, resp.stats
+	s.at, s.stats, s.speed = resp.version, resp.stats, resp.speed
 	for _, r := range resp.changed {
 		s.replicas[r.Range] = timedReport{ReplicaReport: r, since: began - r.Measured}
 	}

@@ -1,5 +1,6 @@
 // Package nodestatus exchanges status reports between nodes: which replicas a node has, how far
-// they have applied their logs, and their size and load.
+// they have applied their logs, and their size and load. A report also says whether the node's disk is
+// full or slow.
 //
 // A partition leader polls its members once a second to learn which are live and caught up. The
 // meta leader polls every node to get the planner's input. Every node also surveys the cluster: it
@@ -29,6 +30,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup"
@@ -82,6 +84,7 @@ type Monitor struct {
 	sizes         atomic.Pointer[map[uint32]rangeSize]
 	used          atomic.Uint64 // bytes in the store and the log
 	cpu           cpuMeter
+	syncs         syncMeter
 	sampler       sampler
 	workloads     atomic.Pointer[map[string]*placement.Workload] // by node ID; only on the meta leader
 	pollRequested chan struct{}
@@ -105,11 +108,12 @@ func (m *Monitor) Peers() []string {
 	return slices.DeleteFunc(m.cfg.Router.State().Members(), func(id string) bool { return id == m.cfg.NodeID })
 }
 
-// Run estimates partition sizes, measures the workload and surveys the other nodes until ctx is done.
+// Run estimates partition sizes, measures the workload and the disk, and surveys the other nodes until ctx is done.
 func (m *Monitor) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.survey(ctx) })
 	wg.Go(func() { m.watchWorkloads(ctx) })
+	wg.Go(func() { m.watchSyncs(ctx) })
 	for ok := true; ok; ok = clock.Pause(ctx, sizesInterval) {
 		m.updateSizes()
 	}
@@ -165,8 +169,8 @@ func (m *Monitor) LastSeen(node string) (ago time.Duration, ok bool) {
 	return m.cfg.Clock.Mono() - max(seen.at, seen.reported), polled || seen.reported > 0
 }
 
-// Unreachable reports whether a node has stopped responding to this node's own polls. The result is
-// only displayed to clients and operators; placement does not depend on it.
+// Unreachable reports whether a node has stopped responding to this node's own polls. The placement of
+// replicas does not depend on the result.
 func (m *Monitor) Unreachable(node string) bool {
 	seen, _ := m.cache.get(node)
 	return seen.failures >= unreachableAfter
@@ -210,7 +214,9 @@ func (m *Monitor) polledNodes() (nodes []string, all bool) {
 // Local returns this node's report. Unless fresh is set, it may be up to refreshInterval old.
 func (m *Monitor) Local(fresh bool) placement.NodeReport {
 	m.Refresh(fresh)
-	return m.local.report(m.cfg.Clock.Mono())
+	report := m.local.report(m.cfg.Clock.Mono())
+	report.Condition = m.Condition(m.cfg.NodeID)
+	return report
 }
 
 // handleStatus returns the changes of the local status since the requested version.
@@ -218,7 +224,11 @@ func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResp
 	// A full request may come from an operator right after a change. The caller sets its leader
 	// hints from the response, and must not replace a newer hint with a former leader.
 	m.Refresh(req.since.incarnation == 0 || m.leadershipChanged())
-	return m.local.since(req.since, m.cfg.Clock.Mono()), nil
+	resp := m.local.since(req.since, m.cfg.Clock.Mono())
+	if m.cfg.Router.Version().Get() >= op.V5 {
+		resp.speed = m.syncs.read()
+	}
+	return resp, nil
 }
 
 // Reports returns the cached report of each member. A member that has not responded since the given
@@ -234,7 +244,7 @@ func (m *Monitor) Reports(s *placement.State, since time.Duration) placement.Rep
 			report = m.Local(false)
 		case ok && seen.at >= since:
 			report = seen.status.report(now)
-			report.Age = now - seen.at
+			report.Age, report.Condition = now-seen.at, m.Condition(id)
 		}
 		report.Workload = m.workloadOf(id)
 		r[id] = report

@@ -25,6 +25,7 @@ type statusResponse struct {
 	stats   nodeStats
 	changed []placement.ReplicaReport
 	removed []uint32
+	speed   diskSpeed `codec:"omitempty"`
 }
 
 // summaryResponse holds the groups that changed.

@@ -113,10 +113,19 @@ func (m *Monitor) probe(ctx context.Context, nodes []string) {
 		if responded {
 			m.cache.update(node, func(seen *cachedStatus) { seen.failures = 0 })
 		} else if ctx.Err() == nil { // Shutting down is not the other node's failure.
-			m.cache.update(node, func(seen *cachedStatus) { seen.failures++ })
+			m.recordFailure(node)
 		}
 		m.setHintsFromPoll(node, remote[node], responded)
 		return responded
+	})
+}
+
+func (m *Monitor) recordFailure(node string) {
+	m.cache.update(node, func(seen *cachedStatus) {
+		seen.failures++
+		if seen.failures >= unreachableAfter && seen.status != nil {
+			seen.returnedUntil = m.cfg.Clock.Mono() + returnedFor
+		}
 	})
 }
 

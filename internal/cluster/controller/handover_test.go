@@ -1,0 +1,240 @@
+package controller_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
+)
+
+// impaired is a cluster of three nodes with the default timeouts, whose disks can become slow or full. Node i is in
+// the zone zi. All times in its tests are virtual.
+type impaired struct {
+	*clustertest.Cluster
+	t      *testing.T
+	groups int
+	delay  [3]atomic.Int64 // of each log sync
+	full   [3]atomic.Bool
+}
+
+func runImpaired(t *testing.T, partitions int, test func(t *testing.T, c *impaired)) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := &impaired{Cluster: clustertest.New(t, dir, 3, partitions, 1), t: t, groups: partitions + 1}
+		c.Tune = func(i int, cfg *node.Config) {
+			cfg.Timing, cfg.Zone, cfg.DiskReserveBytes = raftgroup.Timing{}, fmt.Sprint("z", i), 1<<30
+			cfg.Log.Sync = func(*os.File) error {
+				time.Sleep(time.Duration(c.delay[i].Load()))
+				return nil
+			}
+			cfg.DiskFree = func() (uint64, error) {
+				if c.full[i].Load() {
+					return 1<<30 - 1, nil
+				}
+				return 1 << 40, nil
+			}
+		}
+		defer c.Close()
+		defer c.slow(0, 0, 1, 2)
+		c.OpenAll()
+		time.Sleep(12 * time.Second) // The leaders settle.
+		test(t, c)
+	})
+}
+
+func (c *impaired) slow(delay time.Duration, nodes ...int) {
+	for _, i := range nodes {
+		c.delay[i].Store(int64(delay))
+	}
+}
+
+// led returns the number of groups that a node leads.
+func (c *impaired) led(i int) int { return len(c.Nodes[i].Stats().Led) }
+
+// terms returns the sum of the terms of all groups.
+func (c *impaired) terms() (sum uint64) {
+	for id := range uint32(c.groups) {
+		sum += c.Nodes[c.AwaitLeader(id)].Replica(id).Group().Status().Term
+	}
+	return sum
+}
+
+// load writes through a node until stop is called, which returns the errors.
+func (c *impaired) load(via int) (stop func() error) {
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var wg sync.WaitGroup
+	var errs []error
+	wg.Go(func() {
+		for i := 0; clock.Pause(ctx, 300*time.Millisecond); i++ {
+			errs = append(errs, c.Nodes[via].Router().Do(c.t.Context(), []op.Op{clustertest.Set(fmt.Sprint("k", i), "v")})[0].Err)
+		}
+	})
+	return func() error {
+		cancel()
+		wg.Wait()
+		return errors.Join(errs...)
+	}
+}
+
+// expectLeader fails the test unless a node leads all groups after a time, and no group has an election afterwards.
+func (c *impaired) expectLeader(i int, after time.Duration) {
+	c.t.Helper()
+	time.Sleep(after)
+	led, terms := c.led(i), c.terms()
+	time.Sleep(5 * time.Second)
+	if now := c.terms(); led != c.groups || now != terms {
+		c.t.Fatalf("after %v, node %d leads %d of %d groups; the sum of the terms went from %d to %d", after, i, led, c.groups, terms, now)
+	}
+}
+
+func (c *impaired) prefer(zones ...string) {
+	c.t.Helper()
+	if err := c.Nodes[1].Operator().SetLeaderZones(c.t.Context(), zones); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// The node with the slow disk is the meta leader. It leads nothing after 20 s and gets nothing back.
+func TestLeadersLeaveSlowDisk(t *testing.T) {
+	for _, tc := range []struct {
+		delay      time.Duration
+		partitions int
+		idle       bool
+	}{{200 * time.Millisecond, 3, true}, {time.Second, 1, false}, {time.Second, 3, false}, {2500 * time.Millisecond, 1, false}} {
+		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
+			if tc.partitions > 1 {
+				longtest.SkipInInnerLoop(t)
+			}
+			runImpaired(t, tc.partitions, func(t *testing.T, c *impaired) {
+				slow := c.AwaitLeader(fsm.Meta)
+				via, stop := (slow+1)%3, func() error { return nil }
+				if !tc.idle {
+					stop = c.load(via)
+				}
+				c.slow(tc.delay, slow)
+				time.Sleep(20 * time.Second)
+				_ = stop() // Writes may fail until the leaders have moved.
+				if led := c.led(slow); led > 0 {
+					t.Fatalf("the slow node leads %d groups", led)
+				}
+				time.Sleep(10 * time.Second) // The meta group may follow the only partition.
+				terms, began := c.terms(), time.Now()
+				for i := range 10 {
+					c.Do(via, clustertest.Set(fmt.Sprint("k", i), "v"))
+				}
+				if took := time.Since(began); took >= tc.delay {
+					t.Errorf("ten writes took %v", took)
+				}
+				time.Sleep(20 * time.Second)
+				if now := c.terms(); now != terms || c.led(slow) > 0 {
+					t.Errorf("the sum of the terms went from %d to %d, and the slow node leads %d groups", terms, now, c.led(slow))
+				}
+				err := c.Nodes[via].Operator().Lead(t.Context(), 1, c.Nodes[slow].Stats().NodeID)
+				if !errors.Is(err, router.ErrTryAgain) || !strings.Contains(err.Error(), "has a slow disk") {
+					t.Errorf("a transfer to the slow node returned %v", err)
+				}
+			})
+		})
+	}
+}
+
+// An operator moves the leaders off a node at the moment at which its disk becomes slow.
+func TestBalancerAvoidsSlowDisk(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	runImpaired(t, 3, func(t *testing.T, c *impaired) {
+		for id := uint32(1); id <= 3; id++ {
+			c.Wait(func() error { return c.Nodes[0].Operator().Lead(t.Context(), id, fmt.Sprint("n", id/2)) })
+		}
+		c.slow(800*time.Millisecond, 2)
+		terms := c.terms()
+		time.Sleep(30 * time.Second)
+		if now := c.terms(); now != terms {
+			t.Errorf("the sum of the terms went from %d to %d", terms, now)
+		}
+	})
+}
+
+// The preferred node has a slow disk for five of every ten seconds. Its leaders leave once, and return after the end.
+func TestAlternatingDiskDoesNotFlap(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	runImpaired(t, 1, func(t *testing.T, c *impaired) {
+		c.prefer("z0", "z1")
+		c.expectLeader(0, 5*time.Second)
+		terms, stop := c.terms(), c.load(1)
+		for range 9 {
+			c.slow(time.Second, 0)
+			time.Sleep(5 * time.Second)
+			c.slow(0, 0)
+			time.Sleep(5 * time.Second)
+		}
+		_ = stop() // Writes may fail until the leaders have moved.
+		if elections := int(c.terms() - terms); elections > 2*c.groups || c.led(1) != c.groups {
+			t.Errorf("there were %d elections, and the second zone leads %d groups", elections, c.led(1))
+		}
+		c.expectLeader(0, 65*time.Second)
+	})
+}
+
+func TestEquallySlowDisksMoveNothing(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	runImpaired(t, 3, func(t *testing.T, c *impaired) {
+		terms := c.terms()
+		c.slow(900*time.Millisecond, 0, 1, 2)
+		stop := c.load(1)
+		time.Sleep(30 * time.Second)
+		c.slow(0, 0, 1, 2)
+		time.Sleep(15 * time.Second)
+		_ = stop()
+		if now := c.terms(); now != terms {
+			t.Errorf("the sum of the terms went from %d to %d", terms, now)
+		}
+	})
+}
+
+// Each fault makes another node the best one.
+func TestLeadersHaveTheBestRank(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	runImpaired(t, 2, func(t *testing.T, c *impaired) {
+		c.prefer("z0", "z1")
+		c.expectLeader(0, 5*time.Second)
+		c.slow(120*time.Millisecond, 0)
+		c.expectLeader(1, 20*time.Second)
+		c.full[1].Store(true)
+		c.expectLeader(2, 15*time.Second)
+		c.full[2].Store(true)
+		c.expectLeader(0, 15*time.Second)
+		c.full[1].Store(false)
+		c.full[2].Store(false)
+		c.expectLeader(1, 15*time.Second)
+	})
+}
+
+func TestLeadersReturnToTheirZone(t *testing.T) {
+	runImpaired(t, 2, func(t *testing.T, c *impaired) {
+		c.prefer("z2", "z1")
+		c.expectLeader(2, 5*time.Second)
+		c.Stop(2)
+		c.expectLeader(1, 8*time.Second)
+		c.Open(2)
+		c.expectLeader(1, 20*time.Second)
+		c.expectLeader(2, 10*time.Second)
+		c.prefer("z0")
+		c.expectLeader(0, 5*time.Second)
+	})
+}

@@ -1,0 +1,65 @@
+package nodestatus
+
+import (
+	"context"
+	"runtime"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/placement"
+)
+
+const (
+	// returnedFor is how long a node counts as just returned after it was last unreachable.
+	returnedFor = 30 * time.Second
+	// peerSpeedFor is how long the disk speed of another node serves for comparison.
+	peerSpeedFor = syncWindow * PollInterval
+)
+
+// Condition returns the condition of this node or the last known one of another node. It does not block.
+func (m *Monitor) Condition(node string) placement.Condition {
+	if node == m.cfg.NodeID {
+		return conditionOf(m.diskStats(), m.syncs.read())
+	}
+	seen, polled := m.cache.get(node)
+	if !polled {
+		return placement.Condition{}
+	}
+	c := conditionOf(seen.status.disk())
+	c.Returned = m.cfg.Clock.Mono() < seen.returnedUntil
+	return c
+}
+
+func conditionOf(stats nodeStats, speed diskSpeed) placement.Condition {
+	return placement.Condition{DiskFull: stats.diskUsed > 0 && stats.diskFree == 0, SlowDisk: speed.slow, SyncTime: speed.low}
+}
+
+// watchSyncs gives the syncMeter a reading once per PollInterval until ctx is done.
+func (m *Monitor) watchSyncs(ctx context.Context) {
+	for {
+		due := time.Now().Add(PollInterval)
+		if !clock.Pause(ctx, PollInterval) {
+			return
+		}
+		// A timer wakes its goroutine ahead of the others. Gosched queues it behind them, as the end of a long system
+		// call does.
+		runtime.Gosched()
+		cpuWait := time.Since(due)
+		now := m.cfg.Clock.Mono()
+		m.syncs.add(now, m.cfg.Log.SyncProgress(), cpuWait, m.peerSyncTimes(now))
+	}
+}
+
+// peerSyncTimes returns diskSpeed.high of the other nodes that have recently reported one.
+func (m *Monitor) peerSyncTimes(now time.Duration) (times []time.Duration) {
+	for _, node := range m.Peers() {
+		seen, polled := m.cache.get(node)
+		if !polled || now-seen.at > peerSpeedFor {
+			continue
+		}
+		if _, speed := seen.status.disk(); speed.high > 0 {
+			times = append(times, speed.high)
+		}
+	}
+	return times
+}
