@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"kahuna/commands/command"
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -112,6 +113,10 @@ func (e *evaluation) run(ctx context.Context, c *command.Call) error {
 
 // execute runs s as one transaction, or within the surrounding one.
 func (e *evaluation) execute(ctx context.Context, c *command.Call, s *script.Script) error {
+	if s.NoWrite && !c.InTxn {
+		c.Work.SetReadOnly(true)
+		defer c.Work.SetReadOnly(false)
+	}
 	if e.readOnly && !c.InTxn {
 		return c.ReadTogether(ctx, func(at *command.Call) error { return e.once(ctx, at, s) })
 	}
@@ -126,6 +131,7 @@ func (e *evaluation) execute(ctx context.Context, c *command.Call, s *script.Scr
 // once runs one attempt of s.
 func (e *evaluation) once(ctx context.Context, tx *command.Call, s *script.Script) error {
 	session := sessionOf(tx.Host)
+	ctx = session.Work.Context(ctx) // A shipped or shared transaction has another context than its session.
 	host := &scriptHost{ctx: ctx, s: session, tx: tx, db: e.db, readOnly: e.readOnly || s.NoWrite}
 	err := script.ErrRounded
 	if !session.txn.exact.has(s.SHA) {
@@ -137,6 +143,9 @@ func (e *evaluation) once(ctx context.Context, tx *command.Call, s *script.Scrip
 		}
 		host.db = e.db
 		err = session.h.lua.RunExact(ctx, s, host, e.keys, e.args, tx.W)
+	}
+	if errors.Is(err, cpugate.ErrGone) {
+		return fmt.Errorf("%w: %w", router.ErrTryAgain, err)
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: the connection or the server is closing", router.ErrTryAgain)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/commands/command"
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/feed/invalidation"
 	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/redis/acl"
@@ -45,7 +46,8 @@ type Options struct {
 	Follow  func(l invalidation.Listener) (stop func())
 	Scripts ScriptOptions
 	Auth    auth.Options
-	Audit   *audit.Log // nil disables the audit log
+	Audit   *audit.Log    // nil disables the audit log
+	Gate    *cpugate.Gate // admits long scripts; nil admits all
 	// UsersTimeout, if not 0, makes sessions unconfirmed until ConfirmUsers. It limits their wait for that.
 	UsersTimeout time.Duration
 
@@ -67,6 +69,7 @@ type Handler struct {
 	clients  clientList
 	auth     *auth.Service
 	audit    *audit.Log
+	gate     *cpugate.Gate
 	hub      *pubsub.Hub
 	tracking *tracking.Table
 	lua      *script.Engine
@@ -87,14 +90,14 @@ func NewHandler(o Options) *Handler {
 			Cluster: o.Cluster, Operators: o.Operators, Backups: o.Backups, Health: o.Health, ClockAhead: o.ClockAhead,
 			Limits: o.Limits.WithDefaults(), Table: command.NewTable(Rows()), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
 		},
-		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, settings: o.Settings, scriptLog: o.Scripts.Log,
+		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, gate: o.Gate, settings: o.Settings, scriptLog: o.Scripts.Log,
 		clients: clientList{byID: map[int64]*Session{}}, usersCheck: newUsersCheck(o.UsersTimeout),
 	}
 	h.Config = h.allSettings
 	h.Table.Each(func(row *command.Row) { row.Stats = h.Stats.Register(row.FullName()) })
 	h.auth = auth.New(o.Auth, auth.Deps{Catalog: h.Table.Catalog(), Now: o.Now, After: o.After, Rand: o.Rand, OnLoad: h.closeUnauthorized})
 	h.tracking = h.newTracking(o.Follow)
-	h.lua = script.New(script.Options{Limits: o.Scripts.Limits, Now: o.Now, Rand: o.Rand, Version: o.Scripts.Version})
+	h.lua = script.New(script.Options{Limits: o.Scripts.Limits, Now: o.Now, Rand: o.Rand, Version: o.Scripts.Version, Gate: o.Gate})
 	h.scripts = script.NewCache(h.lua, o.Scripts.Store, o.Scripts.CacheBytes)
 	h.tunables = append(builtinTunables(h), o.Tunables...)
 	return h
@@ -107,6 +110,7 @@ func (h *Handler) Auth() *auth.Service { return h.auth }
 // and of subscribers that have lost permission for one of their channels.
 func (h *Handler) closeUnauthorized(deleted bool) {
 	if deleted {
+		h.gate.Retain(func(name string) bool { return h.auth.Users.Get(name) != nil })
 		for _, s := range h.clients.all() {
 			if !s.auth.deletingUsers.Load() && s.auth.entry.Load().User() == nil {
 				s.kill()
@@ -157,7 +161,7 @@ func (h *Handler) newSession(conn command.Conn) *Session {
 	s.Client = command.Client{Env: h.Env, Host: host{s}, Conn: conn}
 	s.auth.s, s.txn.s, s.pubsub.s, s.tracking.s, s.info.s = s, s, s, s, s
 	s.audit.s, s.block.s = s, s
-	s.Memory.Account = conn.Memory
+	s.Memory.Account, s.Work.Owner = conn.Memory, gateOwner{s}
 	s.info.since = h.Now()
 	s.info.seen.Store(s.info.since.UnixMilli())
 	s.info.queued.Store(-1)
@@ -165,6 +169,12 @@ func (h *Handler) newSession(conn command.Conn) *Session {
 	s.auth.resetUser()
 	return s
 }
+
+// gateOwner is the cpugate.Owner of a Session.
+type gateOwner struct{ s *Session }
+
+func (o gateOwner) UserName() string { return o.s.auth.userName() }
+func (o gateOwner) Gone() bool       { return o.s.Conn.Gone != nil && o.s.Conn.Gone() }
 
 // clientList is the set of open sessions.
 type clientList struct {

@@ -74,6 +74,8 @@ func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) boo
 
 // serve executes commands until one closes the session or suspends it.
 func (s *Session) serve(x *execution, cmds []Request) bool {
+	x.ctx = s.Work.Context(x.ctx)
+	s.Work.BeginBatch()
 	for i := range cmds {
 		if s.closing {
 			break

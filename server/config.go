@@ -6,6 +6,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/base/memory"
 )
 
@@ -33,6 +34,8 @@ type Config struct {
 	PushBytesMax int64
 	// Memory limits the commands and replies of all connections together. It may be nil.
 	Memory *memory.Pool
+	// Gate admits the handshakes of a NewTLSListener. It may be nil.
+	Gate *cpugate.Gate
 	// IdleTimeout closes a connection that sends nothing for this long. It is off by default.
 	IdleTimeout time.Duration
 	// AuthTimeout limits the time from connecting to authenticating, including the TLS handshake.

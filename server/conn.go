@@ -52,10 +52,7 @@ type conn struct {
 
 func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
 	now := time.Now()
-	c := &conn{srv: s, id: id, nc: nc, raw: nc, port: port, opened: now, active: now, lastBig: now}
-	if layered, ok := nc.(interface{ NetConn() net.Conn }); ok {
-		c.raw = layered.NetConn()
-	}
+	c := &conn{srv: s, id: id, nc: nc, raw: innermost(nc), port: port, opened: now, active: now, lastBig: now}
 	c.ctx, c.cancel = context.WithCancelCause(s.base)
 	c.out.conn, c.out.free.L = c, &c.out.mu
 	c.scanner.budget = &s.input
@@ -252,7 +249,7 @@ func (c *conn) handshake() (ConnInfo, error) {
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	if err := secure.HandshakeContext(ctx); err != nil {
+	if err := shakeHands(ctx, secure, c.srv.cfg.Gate); err != nil {
 		return info, err
 	}
 	state := secure.ConnectionState()

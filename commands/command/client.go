@@ -45,6 +45,7 @@ type Client struct {
 	Host   Host
 	Conn   Conn
 	Memory Memory
+	Work   Work
 	// Written is nil unless the client uses CLIENT TRACKING.
 	Written *Written
 

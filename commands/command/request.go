@@ -327,6 +327,10 @@ func (l *replacedDetector) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 
 // Perform executes any request. After an error, the caller must discard what Perform has written.
 func (c *Call) Perform(ctx context.Context, r *Request) error {
+	if !c.InTxn && r.Row != nil && r.Row.Has("readonly") {
+		c.Work.SetReadOnly(true)
+		defer c.Work.SetReadOnly(false)
+	}
 	switch {
 	case r.Err != "":
 		return resp.Error(r.Err)

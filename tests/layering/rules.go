@@ -82,7 +82,7 @@ var layers = []layer{
 	{packages: in(redis, "acl"), deterministic: true},
 	{packages: []string{"internal/op", redis + "/resp"}, deterministic: true},
 	{packages: in(base, "chunk", "codec", "glob"), deterministic: true},
-	{packages: in(base, "async/workerpool", "fs/reread")},
+	{packages: in(base, "async/workerpool", "cpugate", "fs/reread")},
 	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "logbuffer", "memory", "recent", "socket", "async/lastknown", "async/notify", "async/taskgroup", "text", "yield")},
 }
 

@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/app/certs"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
+	"kahuna/server"
 )
 
 // ports holds the server's listeners.
@@ -80,13 +81,13 @@ func (p *ports) secure(cfg *config.Config, log zerolog.Logger) error {
 		return err
 	}
 	if cfg.ListenTLS {
-		p.client = tls.NewListener(p.client, source.Config())
+		p.client = server.NewTLSListener(p.client, source.Config())
 	}
 	if cfg.AdminTLS {
 		p.adminTLS = source.Config()
 	}
 	if cfg.ClusterTLS {
-		p.cluster = tls.NewListener(p.cluster, source.Config())
+		p.cluster = server.NewTLSListener(p.cluster, source.Config())
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/membership"
@@ -76,6 +77,7 @@ type Config struct {
 	BootID   string               // identifies this boot of the machine; empty for the kernel's
 	DiskFree func() (uint64, error)
 	Logger   zerolog.Logger
+	Gate     *cpugate.Gate // admits long reads; nil admits all
 
 	// CPU is described in nodestatus.Config.
 	CPU func() (used time.Duration, cores int)

@@ -27,7 +27,8 @@ func (h replicaHost) config(id uint32) partition.Config {
 	cfg.Limits.Waiters = h.waiters
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
 		cfg.Timestamps, cfg.Limits.Caches, cfg.Limits.Prefetch = n.router, n.caches, h.prefetch
-		cfg.Limits.Reads = h.reads // Reads of metadata must not queue behind those of clients.
+		// Reads of metadata must not queue behind those of clients.
+		cfg.Limits.Reads, cfg.Limits.Gate, cfg.Limits.GateWait = h.reads, n.cfg.Gate, n.router.GateWait()
 	}
 	return cfg
 }

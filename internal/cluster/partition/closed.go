@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // Replica reads. A follower serves reads at a closed timestamp: one at or below which it has all
@@ -71,7 +72,15 @@ func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Res
 	if c == nil || c.asOf < since || !whole || state.Index < c.index {
 		return nil, false
 	}
-	slot, err := r.cfg.Limits.Reads.acquire(r.ctx, ops)
+	err := r.cfg.Limits.runGated(r.ctx, false, func(observer fsm.RecordObserver) {
+		results, ok = r.readClosedAt(max(c.at, state.Last), ops, restored, observer)
+	})
+	return results, err == nil && ok && r.machine.ReadEpoch() == state.ReadEpoch() // see readAdmitted
+}
+
+// readClosedAt runs the reads of ReadClosed. restored is the earlier result of Machine.Stable.
+func (r *Replica) readClosedAt(at op.Timestamp, ops []op.Op, restored uint64, observer fsm.RecordObserver) (results []op.Result, ok bool) {
+	slot, err := r.cfg.Limits.Reads.acquire(r.ctx)
 	if err != nil {
 		return nil, false
 	}
@@ -81,11 +90,11 @@ func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Res
 	if again, whole := r.machine.Stable(); !whole || again != restored {
 		return nil, false
 	}
-	at := max(c.at, state.Last)
+	store := fsm.Observed(snap, observer)
 	results = make([]op.Result, len(ops))
 	size := 0
 	for i, o := range ops {
-		res, err := r.machine.Read(snap, at, o)
+		res, err := r.machine.Read(store, at, o)
 		// The router charges large results to the client's memory only if the leader serves them.
 		size += res.DataBytes()
 		if err != nil || res.Status != op.OK || size > readBytesMax {
@@ -93,5 +102,5 @@ func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Res
 		}
 		results[i] = res
 	}
-	return results, r.machine.ReadEpoch() == state.ReadEpoch() // see readStore
+	return results, true
 }

@@ -116,7 +116,7 @@ func TestClosedReadsThatGoToTheLeader(t *testing.T) {
 		// The wait for a read slot lies between the two checks for a snapshot.
 		w.cfg.Limits.Reads = NewReadSlots(1)
 		for _, interrupt := range []func(){w.restore, w.machine.InvalidateReads} {
-			slot, _ := w.cfg.Limits.Reads.acquire(t.Context(), []op.Op{get})
+			slot, _ := w.cfg.Limits.Reads.acquire(t.Context())
 			served := make(chan bool, 1)
 			go func() { served <- w.servesLocally(1, get) }()
 			synctest.Wait()

@@ -57,11 +57,15 @@ func (r *reader) startClockIfNeeded(p *PreparedRead) {
 // read at a fresh timestamp, which is at unless that is 0.
 func (r *reader) readLatest(ctx context.Context, p *PreparedRead) (results []op.Result, at op.Timestamp, err error) {
 	ops, clock := p.ops, p.clock
-	results, expiry, ok := r.machine.ReadCached(ops)
+	results, expiry, ok, err := r.readCached(ctx, mvcc.Latest, ops)
+	if err != nil {
+		results, err = withoutTurn(len(ops), err)
+		return results, 0, err
+	}
 	if ok {
 		r.annotate(ops, results)
 	} else {
-		results, expiry, err = r.readThrottled(ctx, mvcc.Latest, ops, p.restores)
+		results, expiry, err = r.readStore(ctx, mvcc.Latest, ops, p.restores)
 	}
 	if p.uncached {
 		r.uncachedExpire.Store(expiry != 0)

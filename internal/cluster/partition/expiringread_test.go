@@ -187,7 +187,7 @@ func TestTransactionCommitsDuringAnExpiringRead(t *testing.T) {
 				t.Errorf("with the fast path: %t, the read returns %+v", fastPath, got)
 			}
 			// The negative control is the state as the read's own timestamp would judge it.
-			if got, expiry, ok := w.machine.ReadCached(getsOf("session", "flag")); !ok || expiry != w.expiry || !impossible(got) {
+			if got, expiry, ok := w.machine.ReadCached(getsOf("session", "flag"), nil); !ok || expiry != w.expiry || !impossible(got) {
 				t.Errorf("the unchecked read returns %+v until %d, %t", got, expiry, ok)
 			}
 		})

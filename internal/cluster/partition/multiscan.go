@@ -2,9 +2,11 @@ package partition
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -16,15 +18,14 @@ type Part struct {
 }
 
 // ScanPartitions runs an ordered Scan at a timestamp over sorted parts of several partitions. If ok
-// is false, the caller must read each partition separately, which yields the specific error.
+// is false, the caller must read each partition separately, which yields the specific error. The status
+// is op.Again if the scan has had no turn at the CPU gate.
 func ScanPartitions(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part) (res op.Result, ok bool) {
 	restores, epochs := make([]uint64, len(parts)), make([]uint64, len(parts))
-	stats := make([]*counters, len(parts))
 	var unsure atomic.Bool
 	var asking sync.WaitGroup // concurrently, so that the leadership checks share messages
 	for i, p := range parts {
 		restores[i], epochs[i] = p.Replica.machine.Restores(), p.Replica.machine.ReadEpoch()
-		stats[i] = &p.Replica.stats
 		asking.Go(func() {
 			if p.Replica.prepareRead(ctx, at, Confirmer{}) != nil {
 				unsure.Store(true)
@@ -35,8 +36,12 @@ func ScanPartitions(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Pa
 	if unsure.Load() {
 		return res, false
 	}
-	b := beginScan(stats...)
-	defer b.delay(ctx) // runs after the snapshot is closed
+	limits := &parts[0].Replica.cfg.Limits
+	turn, err := limits.Gate.Enter(ctx, limits.GateWait)
+	if err != nil {
+		return op.Result{Status: op.Again}, errors.Is(err, cpugate.ErrBusy)
+	}
+	defer turn.Leave()
 	all := make([]fsm.Part, len(parts))
 	for i, p := range parts {
 		all[i] = fsm.Part{Machine: p.Replica.machine, From: p.From, To: p.To, Ticket: p.Replica.machine.CacheTicket()}
@@ -49,10 +54,10 @@ func ScanPartitions(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Pa
 		}
 		p.Replica.stats.reads.Add(1)
 	}
-	res, err := fsm.ScanPartitions(snap, at, o, all)
+	res, err = fsm.ScanPartitions(snap, at, o, all)
 	for i, p := range parts {
 		if p.Replica.machine.ReadEpoch() != epochs[i] {
-			return res, false // see readStore
+			return res, false // see readAdmitted
 		}
 	}
 	return res, err == nil && res.Status == op.OK

@@ -126,31 +126,35 @@ func (r *reader) readAt(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op
 
 // readPreparedAt is readAt after prepareRead.
 func (r *reader) readPreparedAt(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, error) {
-	if results, ok := r.readCachedAt(at, ops, restores); ok {
+	results, _, ok, err := r.readCached(ctx, at, ops)
+	if err != nil {
+		return withoutTurn(len(ops), err)
+	}
+	if ok && r.machine.Restores() == restores {
+		estimateRemaining(at, ops, results)
+		r.annotate(ops, results)
 		return results, nil
 	}
-	results, _, err := r.readThrottled(ctx, at, ops, restores)
+	results, _, err = r.readStore(ctx, at, ops, restores)
 	return results, err
 }
 
-// readThrottled is readStore, but delays the results of a scan while there are writes.
-func (r *reader) readThrottled(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, op.Timestamp, error) {
-	if _, ok := ops[0].(*op.Scan); ok {
-		b := beginScan(&r.stats)
-		defer b.delay(ctx)
+// readCached serves reads from the record cache, if possible. The results lack what annotate adds, and
+// are valid only before expiry, unless that is 0. An error is one of runGated.
+func (r *reader) readCached(ctx context.Context, at op.Timestamp, ops []op.Op) (results []op.Result, expiry op.Timestamp, ok bool, err error) {
+	read := func(observer fsm.RecordObserver) {
+		if at == mvcc.Latest {
+			results, expiry, ok = r.machine.ReadCached(ops, observer)
+		} else {
+			results, ok = r.machine.ReadCachedAt(at, ops, observer)
+		}
 	}
-	return r.readStore(ctx, at, ops, restores)
-}
-
-// readCachedAt serves reads at a timestamp from the record cache, if possible.
-func (r *reader) readCachedAt(at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, bool) {
-	results, ok := r.machine.ReadCachedAt(at, ops)
-	if !ok || r.machine.Restores() != restores {
-		return nil, false
+	if readsCollection(ops) {
+		err = r.cfg.Limits.runGated(ctx, false, read)
+	} else {
+		read(nil)
 	}
-	estimateRemaining(at, ops, results)
-	r.annotate(ops, results)
-	return results, true
+	return results, expiry, ok, err
 }
 
 // estimateRemaining shortens the holds in LockInfo results by the time from their grant to a read's
@@ -206,12 +210,31 @@ func (r *reader) awaitResolution(ctx context.Context, results []op.Result) bool 
 }
 
 // readSnapshot is one attempt of readStore.
-func (r *reader) readSnapshot(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) (_ []op.Result, expiry op.Timestamp, _ error) {
-	slot, err := r.cfg.Limits.Reads.acquire(ctx, ops)
-	if err != nil {
-		return nil, 0, err
+func (r *reader) readSnapshot(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64) (results []op.Result, expiry op.Timestamp, err error) {
+	limits, ranges := &r.cfg.Limits, IsRangeRead(ops)
+	refusal := limits.runGated(ctx, ranges, func(observer fsm.RecordObserver) {
+		if !ranges {
+			var slot readSlot
+			slot, err = limits.Reads.acquire(ctx)
+			if err != nil {
+				return
+			}
+			defer slot.release()
+		}
+		if ops[0].Kind() == op.KindVersion { // A transaction validates its reads while it holds latches.
+			observer = nil
+		}
+		results, expiry, err = r.readAdmitted(ctx, at, ops, restores, observer)
+	})
+	if refusal != nil {
+		results, err = withoutTurn(len(ops), refusal)
+		return results, 0, err
 	}
-	defer slot.release()
+	return results, expiry, err
+}
+
+// readAdmitted is readSnapshot once the node's limits allow the reads.
+func (r *reader) readAdmitted(ctx context.Context, at op.Timestamp, ops []op.Op, restores uint64, observer fsm.RecordObserver) (_ []op.Result, expiry op.Timestamp, err error) {
 	if ops[0].Kind() == op.KindChanges {
 		r.stats.changePages.Add(1)
 	}
@@ -226,7 +249,7 @@ func (r *reader) readSnapshot(ctx context.Context, at op.Timestamp, ops []op.Op,
 	results := make([]op.Result, len(ops))
 	size, unread := 0, 0
 	caching := fsm.Caching(snap, ticket)
-	points := &mvcc.Provisional{Reader: caching}
+	points := &mvcc.Provisional{Reader: fsm.Observed(caching, observer)}
 	for i, o := range ops {
 		if size >= readBytesMax {
 			ops, results, unread = ops[:i], results[:i], len(ops)-i

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -221,22 +220,6 @@ func TestLargeResultsAreCutOff(t *testing.T) {
 		results, err = w.ReadEach(t.Context(), Confirmer{}, []SnapshotRead{{at, large}, {at, getsOf("a", "a")}})
 		if err != nil || len(results) != 10 || !results[7].Found || results[9].Status != op.Again {
 			t.Errorf("ReadEach: %d results, %v", len(results), err)
-		}
-	})
-}
-
-func TestRangeReadsLeaveSlotsForPointReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		slots := NewReadSlots(1)
-		gets := func(ops ...op.Op) bool {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			_, err := slots.acquire(ctx, ops)
-			return err == nil
-		}
-		got := [4]bool{gets(scanByName()), gets(scanByName()), gets(getsOf("a")...), gets(getsOf("a")...)}
-		if got != [4]bool{true, false, true, false} {
-			t.Error(got)
 		}
 	})
 }

@@ -10,42 +10,35 @@ import (
 // with op.Again. The router repeats those.
 const readBytesMax = 2 << 20
 
-// ReadSlots limits the concurrent reads from a node's store. The size of a result is unknown until
-// it has been read, so this limit bounds the memory of results that are not charged to a client
-// yet. A nil ReadSlots has no limit.
-type ReadSlots struct {
-	// Range reads can take long, so they do not share slots with point reads.
-	points, ranges chan struct{}
-}
+// ReadSlots limits the concurrent short reads from a node's store. The size of a result is unknown
+// until it has been read, so this limit bounds the memory of results that are not charged to a client
+// yet. The CPU gate does the same for range reads. A nil ReadSlots has no limit.
+type ReadSlots struct{ slots chan struct{} }
 
-// NewReadSlots returns slots for n point reads and n other reads, or nil if n is 0.
+// NewReadSlots returns n slots, or nil if n is 0.
 func NewReadSlots(n int) *ReadSlots {
 	if n == 0 {
 		return nil
 	}
-	return &ReadSlots{points: make(chan struct{}, n), ranges: make(chan struct{}, n)}
+	return &ReadSlots{make(chan struct{}, n)}
 }
 
 // readSlot is a slot that is in use. The zero value needs no release.
 type readSlot chan struct{}
 
-// acquire waits for a slot in which to run ops.
-func (s *ReadSlots) acquire(ctx context.Context, ops []op.Op) (readSlot, error) {
+// acquire waits for a slot.
+func (s *ReadSlots) acquire(ctx context.Context) (readSlot, error) {
 	if s == nil {
 		return nil, nil
 	}
-	slots := s.ranges
-	if op.All(ops, op.PointRead) {
-		slots = s.points
-	}
 	select {
-	case slots <- struct{}{}: // avoids ctx.Done, which may start a timer
-		return slots, nil
+	case s.slots <- struct{}{}: // avoids ctx.Done, which may start a timer
+		return s.slots, nil
 	default:
 	}
 	select {
-	case slots <- struct{}{}:
-		return slots, nil
+	case s.slots <- struct{}{}:
+		return s.slots, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/base/histogram"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/cluster/partition/locktable"
@@ -74,6 +75,10 @@ type Limits struct {
 	Caches   *fsm.Caches
 	Reads    *ReadSlots
 	Prefetch PrefetchSlots
+	Gate     *cpugate.Gate
+
+	// GateWait is how long a read waits at Gate before it gets op.Again; 0 means no limit.
+	GateWait time.Duration
 }
 
 // Metrics accumulates what leaders measure. The replicas of a node share one, so that the values

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/placement"
@@ -126,7 +127,7 @@ func (g *changePage) readPart(o *op.Changes) {
 		}
 		o.UpTo = upTo
 		read := *o
-		ctx, cancel := context.WithTimeout(g.ctx, g.r.timeout)
+		ctx, cancel := newPassContext(g.ctx, time.Now().Add(g.r.timeout))
 		out := g.r.runPart(ctx, g.at, &read, waitForIntents)
 		cancel()
 		if errors.Is(out.Err, ErrParted) && g.ctx.Err() == nil {

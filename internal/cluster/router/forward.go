@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/net/rpc"
@@ -33,9 +34,21 @@ func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwar
 	r.running.Go(func() {
 		defer close(f.done)
 		// These reads may take long or block, so they have no attempt timeout.
-		f.results, f.err = callLeader(ctx, r, b.id, readMethod, readRequest{partition: b.id, at: at, ops: b.ops}, len(b.ops))
+		f.results, f.err = r.readAtLeader(ctx, readRequest{partition: b.id, at: at, ops: b.ops})
 	})
 	return f
+}
+
+// readAtLeader sends reads that share no message with those of other clients.
+func (r *Router) readAtLeader(ctx context.Context, req readRequest) ([]op.Result, error) {
+	client := cpugate.ClientOf(ctx)
+	if err := client.Check(); err != nil {
+		return nil, err
+	}
+	if r.version.Get() < op.V5 {
+		return callLeader(ctx, r, req.partition, readMethod, req, len(req.ops))
+	}
+	return callLeader(ctx, r, req.partition, readForUserMethod, forUser[readRequest]{client.User(), req}, len(req.ops))
 }
 
 // afterDeadline ends the wait for a batch of the given size after its deadline or the end of ctx.

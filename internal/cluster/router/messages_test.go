@@ -39,6 +39,9 @@ func TestMessageEncoding(t *testing.T) {
 	scan, part := &op.Scan{Space: op.SpaceKey, ByName: true, Limit: 3}, placement.Range{ID: 7, From: atSlot(1), To: atSlot(2)}
 	checkMessage(t, scanRequest{5, []op.Op{scan}, []scanPart{{partition: part.ID, from: part.From, to: part.To}}}, []byte{5}, fsm.AppendBatch(nil, fsm.RequestBatch{scan}),
 		[]byte{7}, op.AppendPosition(nil, part.From), op.AppendPosition(nil, part.To))
+	checkMessage(t, forUser[readRequest]{"u", readRequest{partition: 7, at: 5, ops: ops}}, []byte{1, 'u', 7, 5}, batch)
+	checkMessage(t, forUser[scanRequest]{"u", scanRequest{5, []op.Op{scan}, []scanPart{{partition: 7}}}}, []byte{1, 'u', 5},
+		fsm.AppendBatch(nil, fsm.RequestBatch{scan}), []byte{7}, op.AppendPosition(nil, op.Position{}), op.AppendPosition(nil, op.Position{}))
 	checkMessage(t, scanResponse{})
 	checkMessage(t, shipRequest{7, op.RequestID{Incarnation: 5, Slot: 2, Seq: 9}, []byte("x")}, []byte{7, 5, 9, 2, 'x'})
 	checkMessage(t, closeRequest{[]uint32{7, 8}}, []byte{7, 8})

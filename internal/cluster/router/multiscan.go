@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -46,11 +47,36 @@ func (p *orderedScan) scanByNode(ctx context.Context, s *op.Scan, take func(*op.
 }
 
 // scanPartitions scans partitions that one node leads. The response is empty if the node cannot.
-func (r *Router) scanPartitions(ctx context.Context, node string, req scanRequest) (scanResponse, error) {
-	if node == r.self {
-		return r.scanLocal(ctx, req)
+func (r *Router) scanPartitions(ctx context.Context, node string, req scanRequest) (resp scanResponse, err error) {
+	client := cpugate.ClientOf(ctx)
+	for client.Check() == nil {
+		before := noteTimeLeft(ctx)
+		switch {
+		case node == r.self:
+			resp, err = r.scanLocal(ctx, req)
+		case r.version.Get() < op.V5:
+			resp, err = scanMethod.Call(ctx, r.endpoint, node, req)
+		default:
+			resp, err = scanForUserMethod.Call(ctx, r.endpoint, node, forUser[scanRequest]{client.User(), req})
+		}
+		if err != nil || len(resp.Items) != 1 {
+			return resp, err
+		}
+		before.restore()
+		if resp.Items[0].Status != op.Again {
+			return resp, nil
+		}
 	}
-	return scanMethod.Call(ctx, r.endpoint, node, req)
+	return scanResponse{}, cpugate.ErrGone
+}
+
+// scanForOldNode is scanLocal for a caller at cluster version 4, which would take op.Again for an empty page.
+func (r *Router) scanForOldNode(ctx context.Context, req scanRequest) (scanResponse, error) {
+	resp, err := r.scanLocal(ctx, req)
+	if len(resp.Items) == 1 && resp.Items[0].Status == op.Again {
+		return scanResponse{}, nil
+	}
+	return resp, err
 }
 
 func (r *Router) scanLocal(ctx context.Context, req scanRequest) (resp scanResponse, err error) {

@@ -115,7 +115,11 @@ func (q *request) reset(indexes []int, err error) {
 
 // send runs each range operation alone, and the operations between two of them as one task.
 func (q *request) send(ctx context.Context, until time.Time, todo []int) {
-	ctx, cancel := context.WithDeadline(ctx, until)
+	withDeadline := context.WithDeadline
+	if slices.ContainsFunc(todo, func(i int) bool { return q.ops[i].ReadOnly() }) {
+		withDeadline = newPassContext
+	}
+	ctx, cancel := withDeadline(ctx, until)
 	defer cancel()
 	for size := 0; len(todo) > 0 && !passFull(ctx, size); {
 		n := 0

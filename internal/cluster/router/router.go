@@ -81,6 +81,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 	r.shipper.r = r
 	r.senders = workerpool.New(ctx, (*windowSlot).run)
 	server{r}.register()
+	server{r}.registerForUser()
 	return r
 }
 

@@ -102,7 +102,7 @@ func (s *scripted) listen(e *rpc.Endpoint) {
 	shipMethod.Handle(e, func(ctx context.Context, req shipRequest) (rpc.Raw, error) {
 		return s.receive(ctx, message{partition: req.partition, id: req.id})
 	})
-	readMethod.Handle(e, func(ctx context.Context, req readRequest) (rpc.Raw, error) {
+	read := func(ctx context.Context, req readRequest) (rpc.Raw, error) {
 		if _, probe := req.ops[0].(*op.LockInfo); probe {
 			if s.deposed.Load() {
 				return rpc.Raw{codeNotLeader}, nil
@@ -110,13 +110,15 @@ func (s *scripted) listen(e *rpc.Endpoint) {
 			return results(op.Result{})
 		}
 		return s.receive(ctx, message{partition: req.partition, at: req.at, ops: req.ops})
-	})
-	scanMethod.Handle(e, func(ctx context.Context, req scanRequest) (scanResponse, error) {
+	}
+	readMethod.Handle(e, read)
+	readForUserMethod.Handle(e, asUser(read))
+	scanForUserMethod.Handle(e, asUser(func(ctx context.Context, req scanRequest) (scanResponse, error) {
 		if s.scanTogether == nil {
 			return scanResponse{}, nil
 		}
 		return s.scanTogether(ctx, req)
-	})
+	}))
 	readSnapshotsMethod.Handle(e, func(ctx context.Context, req readSnapshotsRequest) (rpc.Raw, error) {
 		all := rpc.Raw{codeResults}
 		for _, read := range req.reads {

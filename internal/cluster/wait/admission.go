@@ -72,7 +72,7 @@ func (t *KeyTable) probablyExists(key string) bool {
 	if replica == nil {
 		return false
 	}
-	results, _, cached := replica.Machine().ReadCached([]op.Op{read})
+	results, _, cached := replica.Machine().ReadCached([]op.Op{read}, nil)
 	return cached && results[0].Found
 }
 

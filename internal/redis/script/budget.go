@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/redis/script/lua"
 )
 
@@ -22,10 +23,16 @@ type budget struct {
 	work          int64         // the steps of this interval, without those for commands
 	earlierWork   int64         // the same for the previous interval
 	inCommand     bool          // a command is running, so time does not count
+
+	turn   cpugate.Turn  // never held during a command
+	waited time.Duration // the client's wait at the CPU gate that no later command may deduct
 }
 
 const (
 	checkSteps = 4096 // steps between checks of the limits
+
+	// shortSteps is how many steps a run takes without a turn at the CPU gate: about half a millisecond.
+	shortSteps = 4 * checkSteps
 
 	// stepTimeMax is the most time that one step counts. A usual step takes a few dozen nanoseconds.
 	// An interval that takes longer than its steps allow has waited for the CPU or the garbage
@@ -55,10 +62,42 @@ func (m *budget) addSteps(n int64) error {
 	}
 	m.steps += checkSteps - m.left
 	m.left = checkSteps
-	if !m.inCommand {
-		m.endInterval()
+	if m.inCommand {
+		return m.check()
 	}
-	return m.check()
+	m.endInterval()
+	if err := m.check(); err != nil {
+		return err
+	}
+	return m.takeTurn()
+}
+
+// takeTurn makes a long run wait for a turn at the CPU gate, or for its next one. The wait counts against no limit.
+func (m *budget) takeTurn() (err error) {
+	gate := m.engine.gate
+	if gate == nil || m.steps < shortSteps {
+		return nil
+	}
+	if m.turn.Held() {
+		if !m.turn.Expired() {
+			return nil
+		}
+		err = m.turn.Yield(m.ctx)
+	} else {
+		m.turn, err = gate.Enter(m.ctx, 0)
+	}
+	m.intervalStart, m.waited = m.engine.now(), cpugate.ClientOf(m.ctx).Waited()
+	return err
+}
+
+// withoutGateWait returns the duration of a command without its wait at this node's CPU gate.
+func (m *budget) withoutGateWait(took time.Duration) time.Duration {
+	if took < time.Millisecond {
+		return took
+	}
+	earlier := m.waited
+	m.waited = cpugate.ClientOf(m.ctx).Waited()
+	return took - (m.waited - earlier)
 }
 
 // endInterval charges the time since the last check. A function charges its steps before or after its
@@ -102,6 +141,7 @@ const (
 
 // beginCommand stops the run's time, and returns the argument for endCommand.
 func (m *budget) beginCommand() time.Time {
+	m.turn.Leave()
 	m.inCommand = true
 	return m.engine.now()
 }
@@ -112,7 +152,7 @@ func (m *budget) endCommand(began time.Time) error {
 	took := m.engine.now().Sub(began)
 	m.inCommand = false
 	m.intervalStart = m.intervalStart.Add(took + callSteps*stepTime)
-	steps := max(int64(took/stepTime), 0)
+	steps := max(int64(m.withoutGateWait(took)/stepTime), 0)
 	paid := min(steps, m.credit)
 	m.credit -= paid
 	return m.addSteps(max(callSteps, min(steps-paid, m.engine.limits.Steps/slowCommandsMin)))

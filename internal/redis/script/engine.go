@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script/lua"
 )
@@ -30,6 +31,7 @@ type Options struct {
 	Now     func() time.Time // the clock for the time limit
 	Rand    func() uint64    // seeds math.random for each run; nil means a fixed seed
 	Version string           // redis.REDIS_VERSION, such as "7.4.0"
+	Gate    *cpugate.Gate    // admits long runs, for the client of their context; nil admits all
 }
 
 // Engine runs scripts. It is safe for concurrent use and needs no closing.
@@ -38,6 +40,7 @@ type Engine struct {
 	now     func() time.Time
 	rand    func() uint64
 	version string
+	gate    *cpugate.Gate
 	pool    sync.Pool     // of clean *machine
 	used    atomic.Int64  // bytes granted to running scripts
 	kills   atomic.Uint64 // number of calls of Kill
@@ -46,7 +49,7 @@ type Engine struct {
 
 // New returns an Engine.
 func New(o Options) *Engine {
-	e := &Engine{limits: o.Limits.withDefaults(), now: o.Now, rand: o.Rand, version: o.Version}
+	e := &Engine{limits: o.Limits.withDefaults(), now: o.Now, rand: o.Rand, version: o.Version, gate: o.Gate}
 	if e.rand == nil {
 		e.rand = func() uint64 { return 0 }
 	}
@@ -74,7 +77,7 @@ func (e *Engine) UsedBytes() int64 { return e.used.Load() }
 var ErrRounded = lua.ErrRounded
 
 // Run runs s and appends exactly one reply to w, which is an error reply if the script failed. If
-// Run returns an error, it comes from the Host or ctx, wraps ErrLimit or is ErrRounded, and nothing
+// Run returns an error, it comes from the Host, ctx or the gate, wraps ErrLimit or is ErrRounded, and nothing
 // was appended. Run does not retain keys or args.
 func (e *Engine) Run(ctx context.Context, s *Script, host Host, keys, args [][]byte, w *resp.Writer) error {
 	return e.run(ctx, s, false, host, keys, args, w)

@@ -93,6 +93,7 @@ func (m *machine) end() {
 
 // run runs the script and appends its reply.
 func (m *machine) run(s *Script, exact bool, keys, args [][]byte, w *resp.Writer) error {
+	defer m.turn.Leave()
 	var result lua.Value
 	err := m.state.Run(&m.budget, func(th *lua.Thread) {
 		if exact {

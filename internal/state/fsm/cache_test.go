@@ -30,14 +30,14 @@ func TestReadsFromTheCacheSeeOneState(t *testing.T) {
 	r := newReplica(t, op.Position{}, loadEnd)
 	r.do(RequestBatch{set("b", "1"), set("c", "2")})
 	both := []op.Op{get("b"), get("c")}
-	if got, _, ok := r.ReadCached(both); !ok || string(got[0].Value) != "1" || string(got[1].Value) != "2" {
+	if got, _, ok := r.ReadCached(both, nil); !ok || string(got[0].Value) != "1" || string(got[1].Value) != "2" {
 		t.Fatalf("what was just written is not in the cache: %v", got)
 	}
 	r.cache.beginBatch()
-	if got, _, ok := r.ReadCached(both); ok {
+	if got, _, ok := r.ReadCached(both, nil); ok {
 		t.Errorf("in the middle of a batch two reads got %v", got)
 	}
-	if _, _, ok := r.ReadCached(both[:1]); !ok {
+	if _, _, ok := r.ReadCached(both[:1], nil); !ok {
 		t.Error("a single read does not need to wait for the end of a batch")
 	}
 	r.cache.endBatch()
@@ -52,11 +52,11 @@ func TestHolderListFromTheCacheIsOneState(t *testing.T) {
 		r.doAtV2(testTerm, &op.LockAcquire{Name: []byte("b"), Owner: owner, TTLMilli: 1000, Shared: true})
 	}
 	info := []op.Op{&op.LockInfo{Name: []byte("b")}}
-	if got, _, ok := r.ReadCached(info); !ok || len(got[0].Lock.Holds) != holders {
+	if got, _, ok := r.ReadCached(info, nil); !ok || len(got[0].Lock.Holds) != holders {
 		t.Fatal("the holders are not in the cache")
 	}
 	r.cache.beginBatch()
-	if _, _, ok := r.ReadCached(info); ok {
+	if _, _, ok := r.ReadCached(info, nil); ok {
 		t.Error("the cache served a holder list in the middle of a batch")
 	}
 	r.cache.endBatch()

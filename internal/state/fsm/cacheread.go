@@ -55,8 +55,8 @@ func (r *provisionalReader) release() {
 // records see one state, between two batches. A read of a single record may see a write that is
 // committed but not yet in the store.
 //
-// The results are valid only before expiry, unless that is 0. See mvcc.Provisional.
-func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, expiry op.Timestamp, ok bool) {
+// The results are valid only before expiry, unless that is 0. See mvcc.Provisional. observer may be nil.
+func (m *Machine) ReadCached(ops []op.Op, observer RecordObserver) (results []op.Result, expiry op.Timestamp, ok bool) {
 	generation := m.cache.generation.Load()
 	if len(ops) > 1 && generation%2 != 0 {
 		return nil, 0, false
@@ -64,7 +64,7 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, expiry op.Timest
 	r := provisionalReaders.Get().(*provisionalReader)
 	defer r.release()
 	r.cache = cacheReader{c: m.cache, generation: generation}
-	r.Provisional = mvcc.Provisional{Reader: m.state.Load().Flushes.Pending.Reader(&r.cache)}
+	r.Provisional = mvcc.Provisional{Reader: m.state.Load().Flushes.Pending.Reader(Observed(&r.cache, observer))}
 	results, ok = m.readAll(&r.Provisional, mvcc.Latest, ops)
 	if !ok {
 		return nil, 0, false
@@ -166,9 +166,10 @@ func (noFallback) WalkLive(_, _ []byte, _ op.Timestamp, _ func(key, value []byte
 
 // ReadCachedAt serves reads at a timestamp if the cache alone can answer all of them. The caller
 // must ensure that all writes at or below the timestamp are applied and that no more can follow.
-func (m *Machine) ReadCachedAt(at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
+// observer may be nil.
+func (m *Machine) ReadCachedAt(at op.Timestamp, ops []op.Op, observer RecordObserver) (results []op.Result, ok bool) {
 	absent := absenceReader{cacheReader{c: m.cache, generation: m.cache.generation.Load()}}
-	r := m.state.Load().Flushes.Pending.Reader(timestampReader{absent, m.cache, at})
+	r := m.state.Load().Flushes.Pending.Reader(Observed(timestampReader{absent, m.cache, at}, observer))
 	return m.readAll(r, at, ops)
 }
 

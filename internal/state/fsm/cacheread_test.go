@@ -20,8 +20,8 @@ func TestCachedReadDuringResolutionOfAPipeline(t *testing.T) {
 	}
 	read := func() (served int) {
 		get := []op.Op{&op.Get{Key: n.Key}}
-		latest, _, _ := r.ReadCached(get)
-		snapshot, _ := r.ReadCachedAt(commit, get)
+		latest, _, _ := r.ReadCached(get, nil)
+		snapshot, _ := r.ReadCachedAt(commit, get, nil)
 		for _, res := range append(latest, snapshot...) {
 			served++
 			if string(res.Value) != "3" {
@@ -48,12 +48,12 @@ func TestCachedReadDuringResolutionOfAPipeline(t *testing.T) {
 func TestCachedPagesAreReadOnlyBetweenBatches(t *testing.T) {
 	r, ops := replicaAt(t, op.V3), []op.Op{&op.GetRaw{Key: []byte("list"), Values: true}}
 	r.one(pushPaged("list"))
-	if res, _, ok := r.ReadCached(ops); !ok || len(res[0].Value) != 1+pagedBytes {
+	if res, _, ok := r.ReadCached(ops, nil); !ok || len(res[0].Value) != 1+pagedBytes {
 		t.Errorf("between batches: %d results", len(res))
 	}
 	r.cache.beginBatch()
 	defer r.cache.endBatch()
-	_, _, ok := r.ReadCached(ops)
+	_, _, ok := r.ReadCached(ops, nil)
 	expectEqual(t, "served during a batch", ok, false)
 }
 
@@ -68,7 +68,7 @@ func TestExpiryHint(t *testing.T) {
 func TestCachedReadAtATimestamp(t *testing.T) {
 	r := replicaAt(t, op.V3)
 	served := func(ts op.Timestamp) bool {
-		_, ok := r.ReadCachedAt(ts, []op.Op{get("a")})
+		_, ok := r.ReadCachedAt(ts, []op.Op{get("a")}, nil)
 		return ok
 	}
 	r.one(set("a", "1"))
@@ -87,7 +87,7 @@ func TestCachedReadAtATimestamp(t *testing.T) {
 func TestCachedAbsenceAtATimestamp(t *testing.T) {
 	r := replicaAt(t, op.V3)
 	absent := func(key string, ts op.Timestamp) bool {
-		results, ok := r.ReadCachedAt(ts, []op.Op{get(key)})
+		results, ok := r.ReadCachedAt(ts, []op.Op{get(key)}, nil)
 		return ok && !results[0].Found
 	}
 	r.do(RequestBatch{set("deleted", "1"), &op.Delete{Key: []byte("missing")}})

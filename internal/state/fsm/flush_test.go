@@ -82,10 +82,10 @@ func TestFlushHidesKeysAtOnce(t *testing.T) {
 	before := r.now
 	r.flushDatabase0()
 	flushed := r.now
-	if res, _, ok := r.ReadCached([]op.Op{get("k1")}); !ok || res[0].Found {
+	if res, _, ok := r.ReadCached([]op.Op{get("k1")}, nil); !ok || res[0].Found {
 		t.Errorf("the cache answers %+v, %t", res, ok)
 	}
-	if res, ok := r.ReadCachedAt(flushed, []op.Op{get("k1")}); !ok || res[0].Found {
+	if res, ok := r.ReadCachedAt(flushed, []op.Op{get("k1")}, nil); !ok || res[0].Found {
 		t.Errorf("at the flush, the cache answers %+v, %t", res, ok)
 	}
 	if rec, err := r.Current(op.Key([]byte("k1"))); err != nil || rec.LiveAt(flushed) {

@@ -160,7 +160,7 @@ func TestDeletedKeysLeaveNothing(t *testing.T) {
 	for _, p := range storetest.Pairs(t, r.store, storage.KindCurrent, storage.KindHistory, storage.KindChunk, storage.KindExpiry) {
 		t.Errorf("left: %s", p)
 	}
-	if got, _, ok := r.ReadCached([]op.Op{&op.LockInfo{Name: lock.Name}}); ok && got[0].Found {
+	if got, _, ok := r.ReadCached([]op.Op{&op.LockInfo{Name: lock.Name}}, nil); ok && got[0].Found {
 		t.Error("the cache has the lock")
 	}
 	if again := r.one(lock); again.Int <= token {

@@ -168,7 +168,7 @@ func TestMergeDropsStaleCache(t *testing.T) {
 	if res := left.one(get("hello")); string(res.Value) != "new" {
 		t.Errorf("the log has %q", res.Value)
 	}
-	if res, _, ok := left.ReadCached([]op.Op{get("hello")}); ok && string(res[0].Value) != "new" {
+	if res, _, ok := left.ReadCached([]op.Op{get("hello")}, nil); ok && string(res[0].Value) != "new" {
 		t.Errorf("the cache returns %q", res[0].Value)
 	}
 }

@@ -283,7 +283,7 @@ func (h *listHistory) sameChanges(r mvcc.Reader, o *op.Changes) {
 func (h *listHistory) compareSettled(snap mvcc.Reader, key []byte, at op.Timestamp) {
 	h.t.Helper()
 	p := h.parts[h.owner(key)]
-	got, ok := p.ReadCachedAt(at, []op.Op{&op.Get{Key: key}})
+	got, ok := p.ReadCachedAt(at, []op.Op{&op.Get{Key: key}}, nil)
 	if !ok {
 		return
 	}

@@ -86,7 +86,7 @@ func TestReadsSinceTheSafePoint(t *testing.T) {
 				t.Errorf("%T since %d, with the safe point %d: status %d, want %d", o, since, safe, got, want)
 			}
 		}
-		if _, ok := r.ReadCachedAt(since, []op.Op{get("a")}); ok != (want == op.OK) {
+		if _, ok := r.ReadCachedAt(since, []op.Op{get("a")}, nil); ok != (want == op.OK) {
 			t.Errorf("the cache serves a read at %d: %v", since, ok)
 		}
 	}
