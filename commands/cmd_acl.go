@@ -84,8 +84,8 @@ func parseACLDelUser(p *command.Parser) command.Request {
 			there, err := handlerOf(c.Host).auth.DeleteUser(ctx, string(name))
 			switch {
 			case err != nil && n > 0: // err may wrongly claim that nothing was changed
-				return fmt.Errorf("%w: the command was interrupted after deleting %d of the users; run it again to delete the rest",
-					router.ErrUncertain, n)
+				return fmt.Errorf("%w: the command was interrupted after deleting %d of the users; run it again to delete the rest: %s",
+					router.ErrUncertain, n, router.Cause(err))
 			case err != nil:
 				return err
 			case there:

@@ -40,8 +40,8 @@ func parseFlush(all bool) func(p *command.Parser) command.Request {
 			f := flush{call: c, databases: databases, async: async}
 			err := f.run(ctx)
 			if err != nil && f.deleted > 0 { // err may wrongly claim that nothing was changed
-				err = fmt.Errorf("%w: the flush was interrupted after deleting at least %d keys; run it again to delete the rest",
-					router.ErrUncertain, f.deleted)
+				err = fmt.Errorf("%w: the flush was interrupted after deleting at least %d keys; run it again to delete the rest: %s",
+					router.ErrUncertain, f.deleted, router.Cause(err))
 			}
 			return c.ReplyOKUnless(err)
 		}}

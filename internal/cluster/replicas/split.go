@@ -28,6 +28,9 @@ type rangeEvent struct{ left, right uint32 }
 
 // RangeChanged queues the splits and merges that a partition has applied. It does not block.
 func (m *Manager) RangeChanged(id uint32, c fsm.RangeChange) {
+	for _, requests := range c.FinalRequests {
+		m.cfg.Router.KeepRequests(requests)
+	}
 	m.events.mu.Lock()
 	defer m.events.mu.Unlock()
 	for _, child := range c.Children {

@@ -75,6 +75,7 @@ func (r *Table) learn(e *extent) {
 		state.Ranges = slices.Concat(old.State.Ranges[:at:at], parts, old.State.Ranges[at+replaced:])
 		next := newRoutes(&state, old.Version)
 		next.LearnedUntil = r.mono() + learnedFor
+		next.rememberFormer(old)
 		if !r.routes.CompareAndSwap(old, next) {
 			continue
 		}

@@ -38,7 +38,7 @@ func EncodeResponse(r *partition.Replica, results []op.Result, err error) []byte
 	switch {
 	case err == nil:
 		b := []byte{codeResults}
-		if slices.ContainsFunc(results, func(res op.Result) bool { return res.Status == op.Moved }) {
+		if r != nil && slices.ContainsFunc(results, func(res op.Result) bool { return res.Status == op.Moved }) {
 			b = codec.AppendBytes([]byte{codeMoved}, extentOf(r).append(nil))
 		}
 		for i := range results {

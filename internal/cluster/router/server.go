@@ -23,6 +23,9 @@ func (s server) register() {
 
 func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {
 	r := s.replica(req.partition)
+	if results := s.merged.results(&req); results != nil {
+		return EncodeResponse(s.mergedInto(req.partition), results, nil), nil
+	}
 	if r == nil {
 		return s.NoReplicaResponse(req.partition), nil
 	}
@@ -34,7 +37,7 @@ func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {
 	if err != nil {
 		return EncodeResponse(r, nil, err), nil
 	}
-	results, err := p.Await(ctx)
+	results, err := s.awaitForwarded(ctx, p, &req)
 	return EncodeResponse(r, results, err), nil
 }
 

@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -158,7 +159,7 @@ func (s *Shipper) cancel(ctx context.Context, id uint32, request op.RequestID, u
 	ctx, stop := context.WithTimeout(ctx, max(time.Until(until), r.AttemptTimeout()))
 	defer stop()
 	var backoff Backoff
-	for !r.Merged(id) {
+	for {
 		results, err := r.await(ctx, r.queue(id, queueWrites).put(0, []op.Op{&op.CancelRequest{Request: request}}, time.Time{}), 0)
 		switch {
 		case err != nil || results[0].Status.Retryable():
@@ -166,14 +167,13 @@ func (s *Shipper) cancel(ctx context.Context, id uint32, request op.RequestID, u
 			return op.Result{Status: op.Again}, nil
 		case len(results[0].Value) > 0:
 			return results[0], nil
-		default: // The reply was too large to be recorded, or the record is gone.
-			return op.Result{}, partition.ErrUncertain
+		default:
+			return op.Result{}, fmt.Errorf("%w: the response was lost, and partition %d has not kept the reply", partition.ErrUncertain, id)
 		}
 		if !backoff.Pause(ctx, r.Table, id) {
-			break
+			return op.Result{}, fmt.Errorf("%w: the response was lost, and partition %d did not report the outcome in time", partition.ErrUncertain, id)
 		}
 	}
-	return op.Result{}, partition.ErrUncertain
 }
 
 // takeID returns an unused request ID. If all slots are in use, it adds those of a new incarnation.

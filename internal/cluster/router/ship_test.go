@@ -24,7 +24,7 @@ func TestShippedTransactionRunsAtMostOnce(t *testing.T) {
 		"its reply was not kept": {cancelled: op.Result{Done: true}, ships: 1, err: ErrUncertain},
 		"its record is gone":     {cancelled: op.Result{Status: op.NotFound}, ships: 1, err: ErrUncertain},
 		"the cancellation fails": {cancelled: op.Result{Status: op.Again}, ships: 1, err: ErrUncertain},
-		"its partition is gone":  {merged: true, ships: 1, err: ErrUncertain},
+		"its partition is gone":  {merged: true, cancelled: op.Result{Done: true, Value: []byte("first")}, ships: 1, reply: "first"},
 	} {
 		runScripted(t, twoRanges, func(s *scripted) {
 			var ships []op.RequestID
@@ -41,7 +41,6 @@ func TestShippedTransactionRunsAtMostOnce(t *testing.T) {
 				}
 				if test.merged {
 					s.setRanges(oneRange)
-					s.SetHint(2, "leader")
 				}
 				return nil, errResponseLost
 			})

@@ -26,6 +26,9 @@ type Routes struct {
 	Slots *[op.Slots]uint32
 	// ClusterAddrs holds the cluster-port address of each member that has one.
 	ClusterAddrs map[string]string
+
+	// former has the partitions that have most recently left the range map, oldest first.
+	former []formerPartition
 }
 
 func newRoutes(s *placement.State, version uint64) *Routes {
@@ -143,7 +146,7 @@ func (t *Table) RemoteLeader(id uint32) string {
 	if node := t.hints.get(id); node != "" && node != t.self {
 		return node
 	}
-	members := t.routes.Load().Members(id)
+	members := t.routes.Load().lastMembers(id)
 	for range members {
 		if node := members[t.rotation.Add(1)%uint64(len(members))]; node != t.self {
 			return node
@@ -177,6 +180,7 @@ type Table struct {
 	last     hints                  // The most recent result of LastLeader for each partition.
 	rotation atomic.Uint64          // Rotates through the members of a group without a known leader.
 	events   leaderEvents
+	merged   mergedRequests
 }
 
 // NewTable returns an empty routing table. replica returns the local replica of a partition, or
@@ -194,7 +198,9 @@ func (t *Table) Routes() *Routes { return t.routes.Load() }
 // SetRoutes replaces the range map with a version of the cluster state.
 func (t *Table) SetRoutes(s *placement.State, version uint64) {
 	t.version.Raise(s.Version)
-	t.routes.Store(newRoutes(s, version))
+	next := newRoutes(s, version)
+	next.rememberFormer(t.routes.Load())
+	t.routes.Store(next)
 }
 
 // Hint returns the cached leader of a partition, or "". It may be out of date.

@@ -51,6 +51,8 @@ type effects struct {
 	rangeChanged bool
 	children     []uint32 // the partitions that the batch splits off
 	subsumed     []uint32 // the partitions that the batch subsumes
+	// finalRequests has the deduplication tables of those partitions.
+	finalRequests []*FinalRequests
 	// flushed is set if the batch begins a flush.
 	flushed bool
 	// checksumWanted is set if the last entry contains a Checksum, which ends the batch.

@@ -88,9 +88,14 @@ func (n *dedupTable) setLast(incarnation op.Timestamp, slot byte, seq uint64) {
 	slots[slot] = seq
 }
 
+// rowGetter reads the rows of a deduplication table.
+type rowGetter interface {
+	Get(key []byte) (value []byte, found bool, err error)
+}
+
 // lookup reports whether the batches under a request id must not run. If so, it returns their count
 // results: the stored ones, or Unknown.
-func (n *dedupTable) lookup(b mvcc.Reader, at *RequestID, count int) (results []op.Result, known bool, err error) {
+func (n *dedupTable) lookup(b rowGetter, at *RequestID, count int) (results []op.Result, known bool, err error) {
 	last := n.last[at.Incarnation][at.Slot]
 	if at.Incarnation > n.evicted && at.Seq > last {
 		return nil, false, nil

@@ -63,6 +63,8 @@ type RangeChange struct {
 	Children []uint32
 	// Subsumed are the partitions that were merged into this one. Their replicas must be removed.
 	Subsumed []uint32
+	// FinalRequests has the deduplication tables of the subsumed partitions.
+	FinalRequests []*FinalRequests
 }
 
 // Gained returns the part of the range that the partition serves now and did not serve before, if
@@ -270,7 +272,7 @@ func (m *Machine) notify(before *State) {
 	}
 	clear(a.changes)
 	if m.OnRange != nil && a.rangeChanged {
-		m.OnRange(RangeChange{*before, a.children, a.subsumed})
+		m.OnRange(RangeChange{*before, a.children, a.subsumed, a.finalRequests})
 	}
 	if m.OnFlush != nil && a.flushed {
 		m.OnFlush()

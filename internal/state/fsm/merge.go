@@ -22,8 +22,8 @@ import (
 //   - The timestamp of the Merge was requested after the freeze, so it is above everything that the
 //     right partition has written, served or closed.
 //   - The right partition's deduplication table is dropped. Request ids are per partition, and
-//     nothing addressed to the right one runs any more. A sender that does not yet know the outcome
-//     of its write reports it as uncertain.
+//     nothing addressed to the right one runs any more. The node gets a copy (see FinalRequests) for
+//     the senders that do not yet know the outcome of a write.
 //
 // Invariants:
 //
@@ -92,6 +92,11 @@ func (a *applier) merge(b *entryBatch, o *op.Merge, ts op.Timestamp) (op.Result,
 	a.rangeChanged = true
 	switch {
 	case whole:
+		requests, err := loadFinalRequests(b, o.Right)
+		if err != nil {
+			return op.Result{}, err
+		}
+		a.finalRequests = append(a.finalRequests, requests)
 		v := max(s.Version, right.Version)
 		a.upgrade(s, v, ts)
 		a.upgrade(&right, v, ts)
