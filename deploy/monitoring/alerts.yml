@@ -34,6 +34,27 @@ groups:
         annotations:
           summary: Prometheus cannot scrape a Kahuna node.
           runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunanometrics'
+      - alert: KahunaSecretsDiffer
+        expr: kahuna_cluster_secret_mismatches > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: A Kahuna node has another cluster secret than its peers, and cannot reconnect to them.
+          runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunasecretsdiffer'
+      - alert: KahunaDiskReplaced
+        expr: max by (job, node) (kahuna_replaced_disk_replicas_missing) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk of the Kahuna node {{ $labels.node }} was replaced. Replicas still to be copied: {{ $value }}.'
+          runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunadiskreplaced'
+      - alert: KahunaWaitsToStop
+        expr: kahuna_waiting_to_stop == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A Kahuna node was told to stop, but its cluster cannot lose it yet.
+          runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunawaitstostop'
       - alert: KahunaUnderReplicated
         expr: max by (job) (kahuna_partitions_under_replicated) > 0
         for: 15m

@@ -310,3 +310,39 @@ tests:
             exp_annotations:
               summary: A Kahuna node reaches another only through a third node.
               runbook: docs/operations/runbook.md#kahunabrokenlink
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_cluster_secret_mismatches{job="bad",instance="n1"}', values: 0x80 2x9}
+      - {series: 'kahuna_cluster_secret_mismatches{job="good",instance="n1"}', values: 0x89 2}
+    alert_rule_test:
+      - alertname: KahunaSecretsDiffer
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: n1}
+            exp_annotations:
+              summary: A Kahuna node has another cluster secret than its peers, and cannot reconnect to them.
+              runbook: docs/operations/runbook.md#kahunasecretsdiffer
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_replaced_disk_replicas_missing{job="bad",instance="n1",node="n3"}', values: 0x80 4x9}
+      - {series: 'kahuna_replaced_disk_replicas_missing{job="good",instance="n1",node="n3"}', values: 0x89 4}
+    alert_rule_test:
+      - alertname: KahunaDiskReplaced
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, node: n3}
+            exp_annotations:
+              summary: 'The disk of the Kahuna node n3 was replaced. Replicas still to be copied: 4.'
+              runbook: docs/operations/runbook.md#kahunadiskreplaced
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_waiting_to_stop{job="bad",instance="n1"}', values: 0x80 1x9}
+      - {series: 'kahuna_waiting_to_stop{job="good",instance="n1"}', values: 0x89 1}
+    alert_rule_test:
+      - alertname: KahunaWaitsToStop
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: A Kahuna node was told to stop, but its cluster cannot lose it yet.
+              runbook: docs/operations/runbook.md#kahunawaitstostop

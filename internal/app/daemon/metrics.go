@@ -3,6 +3,7 @@ package daemon
 import (
 	"math"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,6 +13,7 @@ import (
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/redis/stats"
 )
 
@@ -73,7 +75,9 @@ func (k *kahunaNode) Collector() prometheus.Collector { return collector(k.scrap
 
 func (k *kahunaNode) scrape() (e scrape) {
 	s := k.node.Stats()
-	k.clusterMetrics(&e)
+	report := k.health.Cached()
+	k.clusterMetrics(&e, report)
+	k.maintenanceMetrics(&e, report)
 	k.partitionMetrics(&e, &s)
 	k.storageMetrics(&e, &s)
 	k.clientMetrics(&e)
@@ -103,11 +107,10 @@ func (k *kahunaNode) scrape() (e scrape) {
 }
 
 // clusterMetrics describes the whole cluster as this node sees it.
-func (k *kahunaNode) clusterMetrics(e *scrape) {
-	r := k.health.Cached()
+func (k *kahunaNode) clusterMetrics(e *scrape, r *health.Report) {
 	e.gauge("cluster_health", "The verdict of kahuna status: 0 healthy, 1 degraded, 2 unavailable.", float64(r.Verdict.Severity()))
 	e.gauge("nodes", "Members of the cluster.", float64(len(r.Nodes)))
-	e.gauge("nodes_down", "Members of the cluster that this node cannot reach.", float64(len(r.NodesDown())))
+	e.gauge("nodes_down", "Members of the cluster that this node cannot reach, except those that a new node has replaced.", float64(len(r.NodesDown())))
 	var leaderless, underReplicated float64
 	for _, p := range r.Partitions {
 		leaderless += oneIf(p.Leader == "")
@@ -119,6 +122,9 @@ func (k *kahunaNode) clusterMetrics(e *scrape) {
 		underReplicated)
 	lag, down := map[string]uint64{}, map[string]bool{} // Names need not be unique.
 	for _, n := range r.Nodes {
+		if n.Replaced {
+			continue
+		}
 		name := text.Escape(n.Name)
 		lag[name] = max(lag[name], n.Lag)
 		down[name] = down[name] || !n.Up
@@ -131,6 +137,21 @@ func (k *kahunaNode) clusterMetrics(e *scrape) {
 	}
 	e.counter("leader_changes_total", "Elections in the cluster that this node has observed, including leadership transfers.",
 		float64(k.health.Elections()))
+}
+
+// maintenanceMetrics describes the states that a rotation, a replacement or a restart passes through.
+func (k *kahunaNode) maintenanceMetrics(e *scrape, r *health.Report) {
+	e.gauge("cluster_secret_mismatches", "Members that refuse this node's cluster secret on a new connection.", float64(len(r.SecretMismatches)))
+	missing := map[string]int{} // A disk can be replaced twice.
+	for _, p := range r.Replacements {
+		missing[text.Escape(p.Node)] += p.Replicas - p.Restored
+	}
+	restoring := e.add("replaced_disk_replicas_missing", "Replicas that are not restored yet after the node has started with an empty disk.", "node")
+	for name, replicas := range missing {
+		restoring.gauge(float64(replicas), name)
+	}
+	waits := slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.ID == k.node.Identity().Node() && n.StopReason != "" })
+	e.gauge("waiting_to_stop", "1 while this node delays its shutdown under shutdown-wait-ms, because the cluster needs it.", oneIf(waits))
 }
 
 func (k *kahunaNode) partitionMetrics(e *scrape, s *node.Stats) {
