@@ -34,8 +34,8 @@ func (m measured) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return measuredDoer{m.fake, m.bytes}.Do(ctx, ops)
 }
 
-func (m measured) RunPipelined(ctx context.Context, _ *coord.Pipeline, ops []op.Op, _ bool) []op.Outcome {
-	return m.Do(ctx, ops)
+func (m measured) RunPipelined(ctx context.Context, _ *coord.Pipeline, b coord.Batch) ([]op.Outcome, bool) {
+	return m.Do(ctx, plainOps(b)), false
 }
 
 func (m measured) Snapshot(ctx context.Context, at op.Timestamp) (command.Doer, op.Timestamp, error) {

@@ -100,16 +100,24 @@ func (f *fake) Do(_ context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-func (f *fake) RunPipelined(ctx context.Context, _ *coord.Pipeline, ops []op.Op, _ bool) []op.Outcome {
+// RunPipelined leaves every transaction to run alone.
+func (f *fake) RunPipelined(ctx context.Context, _ *coord.Pipeline, b coord.Batch) ([]op.Outcome, bool) {
+	ops := plainOps(b)
+	if len(ops) == 0 {
+		return nil, false
+	}
 	if f.runLength > 0 {
 		ops = ops[:min(len(ops), f.runLength)]
 	}
-	return f.Do(ctx, ops)
+	return f.Do(ctx, ops), false
 }
 
-// RunSteps leaves every step to run alone.
-func (f *fake) RunSteps(context.Context, *coord.Pipeline, []coord.Step, bool) ([][]byte, error) {
-	return nil, nil
+// plainOps returns the operations before the first transaction of a batch.
+func plainOps(b coord.Batch) []op.Op {
+	if n := slices.Index(b.Ops, nil); n >= 0 {
+		return b.Ops[:n]
+	}
+	return b.Ops
 }
 
 // Wait retries after every call of Do.

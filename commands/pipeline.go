@@ -11,16 +11,24 @@ import (
 	"kahuna/txn/coord"
 )
 
-// batch holds pipelined requests that will be executed in one Backend call.
+// batch holds pipelined requests until the backend runs them. A request is plain, a transaction, or only a reply.
 type batch struct {
 	requests []command.Request
 	lines    []batchedLine // of each request
-	ops      []op.Op
-	reads    int  // read operations in ops; each can return a whole value
-	closed   bool // a later operation must wait for a local request in the batch
-	compound bool // a request is not plain; see pipeline_steps.go
+	ops      []op.Op       // as in coord.Batch; a request that is only a reply has no element
+	at       []int         // the index in requests of each element of ops
+	reads    int           // read operations in ops; each can return a whole value
+	closed   bool          // a later operation must wait for a local request in the batch
+	compound bool          // a request is a transaction; see pipeline_steps.go
 	order    coord.Pipeline
-	call     *command.Call // writes the replies; it is kept for the next batch
+
+	// During a flush, ran elements of ops have run. The first requests have their replies, and are in the statistics.
+	ran, replied, recorded int
+	x                      *execution // of the flush
+
+	// These are kept for the next batch, which saves their allocation.
+	call *command.Call // writes the replies
+	step func(i int) coord.Step
 }
 
 // add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
@@ -57,11 +65,15 @@ func (s *Session) runAlone(x *execution, r command.Request) {
 // queue is nil unless the command is EXEC.
 func (s *Session) append(x *execution, r command.Request, queue *multiQueue) {
 	b, l := &s.batch, &s.h.Limits
+	switch {
+	case !isPlain(&r):
+		b.ops, b.at, b.compound = append(b.ops, nil), append(b.at, len(b.requests)), true
+	case len(r.Ops) > 0:
+		b.ops, b.at = append(b.ops, r.Ops[0]), append(b.at, len(b.requests))
+	}
 	b.requests = append(b.requests, r)
 	b.lines = append(b.lines, batchedLine{commandLine{r.Row, x.args, s.txn.command.db}, queue})
-	b.compound = b.compound || !isPlain(&r)
 	for _, o := range r.Ops {
-		b.ops = append(b.ops, o)
 		if o.ReadOnly() {
 			b.reads++
 		}
@@ -122,74 +134,113 @@ func (s *Session) recordCalls(x *execution, first [][]byte, requests ...command.
 	x.began = now
 }
 
-// flush executes the batch and writes its replies.
+// flush executes the batch and writes its replies. docs/internals/pipelines.md describes the whole path.
 func (s *Session) flush(x *execution) {
 	b := &s.batch
 	if len(b.requests) == 0 {
 		return
 	}
-	b.order.CanShare = len(b.ops) > 1 && s.batchesTransactions()
-	done := 0
-	if !b.compound {
-		done = s.runPlain(x, b.lines[0].args, b.requests, b.ops)
+	multi := s.txn.multi // A later command may be in the middle of its dispatch, possibly inside MULTI.
+	s.txn.multi = nil
+	if b.call == nil || b.call.W != x.w {
+		b.call, b.step = s.NewCall(x.w), s.step
 	}
-	if done < len(b.requests) {
-		s.runTransactions(x, done)
+	b.x = x
+	s.tracking.remember(b.requests...)
+	for b.ran < len(b.ops) && !s.inDoubt {
+		s.runNext(x)
 	}
-	b.order.EndBatch()
-	clear(b.requests)
-	clear(b.lines)
-	clear(b.ops)
-	b.requests, b.lines, b.ops = b.requests[:0], b.lines[:0], b.ops[:0]
-	b.reads, b.closed, b.compound = 0, false, false
+	if s.inDoubt {
+		b.refuseRest()
+	}
+	s.replyBefore(x, len(b.requests), nil)
+	s.tracking.confirm(b.requests...)
+	s.recordReplied(x)
+	s.txn.multi = multi
+	b.reset()
 	s.sendIfLarge(x)
 }
 
-// runPlain executes requests of at most one operation each and writes their replies. first is the command line of the
-// first one. It returns how many have run. The others are contended, and should run as steps.
-func (s *Session) runPlain(x *execution, first [][]byte, requests []command.Request, ops []op.Op) (done int) {
-	s.tracking.remember(requests...)
-	done = len(requests) - s.runOps(x, requests, ops)
-	s.tracking.confirm(requests...)
-	if done > 0 {
-		s.recordCalls(x, first, requests[:done]...)
+// runNext lets the backend run as many of the next commands as it chooses, and writes their replies.
+func (s *Session) runNext(x *execution) {
+	b := &s.batch
+	if b.compound {
+		s.replyBefore(x, b.at[b.ran], nil)
+		s.recordReplied(x)
 	}
-	return done
-}
-
-// runOps lets the backend run some of the operations at a time, and sends large replies before it continues.
-func (s *Session) runOps(x *execution, requests []command.Request, ops []op.Op) (contended int) {
 	stopBytes := sendBytes
 	if s.tracking.state.Load() != nil {
 		stopBytes = 0 // sending could put an invalidation before the reply that it invalidates
 	}
-	if s.batch.call == nil || s.batch.call.W != x.w {
-		s.batch.call = s.NewCall(x.w)
+	out, asSteps := s.runFirst(s.Memory.Context(x.ctx, stopBytes), b.ops[b.ran:])
+	switch {
+	case len(out) == 0:
+		s.runTransaction(x, b.at[b.ran])
+	case asSteps:
+		for i := range out {
+			s.replyToStep(x, b.at[b.ran+i], &out[i])
+		}
+	default:
+		s.replyBefore(x, b.at[b.ran+len(out)-1]+1, out)
 	}
-	c := s.batch.call
-	for len(ops) > 0 && !s.inDoubt {
-		out := s.runFirst(s.Memory.Context(x.ctx, stopBytes), ops)
-		if len(out) == 0 {
-			return len(requests)
+	b.ran += max(len(out), 1)
+	clear(out)
+	if b.compound || asSteps {
+		s.recordReplied(x)
+	}
+	if b.ran < len(b.ops) && stopBytes > 0 {
+		s.sendIfLarge(x)
+	}
+}
+
+// runTransaction executes the request at an index of the batch by itself.
+func (s *Session) runTransaction(x *execution, at int) {
+	b := &s.batch
+	args, current := x.args, s.txn.command
+	x.args, s.txn.command = b.lines[at].args, b.lines[at].commandLine
+	s.perform(x, &b.requests[at])
+	x.args, s.txn.command = args, current
+	b.replied, b.recorded = at+1, at+1
+}
+
+// replyBefore writes the missing replies below an index of the batch. out has the outcomes of their operations.
+func (s *Session) replyBefore(x *execution, end int, out []op.Outcome) {
+	b := &s.batch
+	s.writeReplies(x.ctx, b.call, b.requests[b.replied:end], out)
+	b.replied = end
+}
+
+// recordReplied updates the statistics for the requests that have got their replies since the last call.
+func (s *Session) recordReplied(x *execution) {
+	b := &s.batch
+	if b.recorded < b.replied {
+		s.recordCalls(x, b.lines[b.recorded].args, b.requests[b.recorded:b.replied]...)
+		b.recorded = b.replied
+	}
+}
+
+// refuseRest replaces the requests that have no reply yet with errors, unless they affect nothing.
+func (b *batch) refuseRest() {
+	for i := b.replied; i < len(b.requests); i++ {
+		r := &b.requests[i]
+		if r.Err != "" || r.Effect == command.AffectsNothing {
+			continue
 		}
-		n := 0
-		for left := len(out); left > 0; n++ {
-			left -= len(requests[n].Ops)
-		}
-		s.writeReplies(x.ctx, c, requests[:n], out)
-		clear(out)
-		requests, ops = requests[n:], ops[len(out):]
-		if len(ops) > 0 && stopBytes > 0 {
-			s.sendIfLarge(x)
+		*r = command.Request{Err: errAfterUncertain, Row: r.Row}
+		if b.lines[i].queue != nil {
+			r.Err = discardedBecause(errAfterUncertain)
 		}
 	}
-	for i := range requests {
-		if r := &requests[i]; s.inDoubt && r.Err == "" && r.Effect != command.AffectsNothing {
-			*r = command.Request{Err: errAfterUncertain, Row: r.Row}
-		}
-	}
-	s.writeReplies(x.ctx, c, requests, nil)
-	return 0
+}
+
+func (b *batch) reset() {
+	b.order.EndBatch()
+	clear(b.requests)
+	clear(b.lines)
+	clear(b.ops)
+	b.requests, b.lines, b.ops, b.at = b.requests[:0], b.lines[:0], b.ops[:0], b.at[:0]
+	b.reads, b.closed, b.compound = 0, false, false
+	b.ran, b.replied, b.recorded, b.x = 0, 0, 0, nil
 }
 
 // sendBytes is the amount of buffered replies at which a long pipeline starts sending.

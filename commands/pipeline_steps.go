@@ -10,8 +10,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// A script or an EXEC joins the batch like a plain command. When the batch is flushed, it shares a commit
-// with its neighbours as a coord.Step if it can, and otherwise runs alone.
+// A script, an EXEC or a write with a precondition joins the batch like a plain command. The coordinator's planner
+// decides whether it shares a commit with its neighbours as a coord.Step.
 
 // batchedLine is the command of a request in the batch. It has no meaning if the request is passive.
 type batchedLine struct {
@@ -19,14 +19,8 @@ type batchedLine struct {
 	queue *multiQueue // of EXEC
 }
 
-const (
-	// stepBytesMax and sequenceBytesMax limit the arguments of a step and of the steps that run together.
-	stepBytesMax     = 64 << 10
-	sequenceBytesMax = 256 << 10
-	// plainStepsMax is the most adjacent plain commands that run as steps. More are cheaper with a commit
-	// of their own.
-	plainStepsMax = 32
-)
+// batchedQueueBytesMax limits the commands of an EXEC that waits in the batch, where no account covers them.
+const batchedQueueBytesMax = 64 << 10
 
 // isPassive reports whether a request only writes a reply, such as QUEUED.
 func isPassive(r *command.Request) bool {
@@ -51,10 +45,10 @@ func (s *Session) batchesTransactions() bool {
 // conditional writes do so only to keep the transactions around them together.
 func (s *Session) joinsBatch(r *command.Request) bool {
 	row := r.Row
-	if r.Block != nil || r.Lease != nil || row == nil || !row.RunsAnywhere() || !s.batchesTransactions() {
-		return r.ConditionalWrite() != nil
+	if r.Block != nil || r.UsesLessor() || row == nil || !row.RunsAnywhere() || !s.batchesTransactions() {
+		return false
 	}
-	return isWritingScript(row) || s.batch.compound && (r.Run == nil || row.Has("write") || row.Group == "scripting")
+	return isWritingScript(row) || r.IsConditional() || s.batch.compound && (r.Run == nil || row.Has("write") || row.Group == "scripting")
 }
 
 // batchDirect adds the reply of MULTI, or an EXEC, to the batch. It returns false if the command must
@@ -85,7 +79,7 @@ func (s *Session) batchDirect(x *execution, row *command.Row) bool {
 
 // queueJoinsBatch reports whether the EXEC of a queue may wait in the batch.
 func (s *Session) queueJoinsBatch(q *multiQueue) bool {
-	if q == nil || q.broken || len(q.lines) == 0 || q.bytes > stepBytesMax || len(s.txn.watched) > 0 {
+	if q == nil || q.broken || len(q.lines) == 0 || q.bytes > batchedQueueBytesMax || len(s.txn.watched) > 0 {
 		return false
 	}
 	writes := false
@@ -101,7 +95,7 @@ func (s *Session) queueJoinsBatch(q *multiQueue) bool {
 // mayBeStep reports whether a command can run in a step. The coordinator finds the other reasons against
 // that while it runs. A script must be saved, so that a leader on another node finds it.
 func (s *Session) mayBeStep(l *commandLine, r *command.Request) bool {
-	if l.row == nil || !l.row.RunsAnywhere() || r.Lease != nil || r.NeedsTS || r.Local != nil && !isPassive(r) {
+	if l.row == nil || !l.row.RunsAnywhere() || r.UsesLessor() || r.NeedsTS || r.Local != nil && !isPassive(r) {
 		return false
 	}
 	switch l.row.Name {
@@ -116,9 +110,10 @@ func (s *Session) mayBeStep(l *commandLine, r *command.Request) bool {
 	})
 }
 
-// step returns the request at an index of the batch as a step, and the size of its arguments.
-func (s *Session) step(x *execution, at int) (step coord.Step, bytes int, ok bool) {
+// step is coord.Batch.Step for the commands that a flush has yet to run.
+func (s *Session) step(index int) (step coord.Step) {
 	b := &s.batch
+	x, at := b.x, b.at[b.ran+index]
 	run := &shippedRun{local: true}
 	run.proto = x.w.Proto()
 	if q := b.lines[at].queue; q != nil {
@@ -126,15 +121,16 @@ func (s *Session) step(x *execution, at int) (step coord.Step, bytes int, ok boo
 	} else {
 		run.lines, run.requests = []commandLine{b.lines[at].commandLine}, b.requests[at:at+1]
 	}
+	ok := s.batchesTransactions()
 	for i := range run.lines {
 		l := &run.lines[i]
 		for _, a := range l.args {
-			bytes += len(a)
+			step.Bytes += len(a)
 		}
-		if bytes > stepBytesMax || !s.mayBeStep(l, &run.requests[i]) {
-			return step, 0, false
-		}
-		step.Keys = l.appendKeys(step.Keys)
+		step.Keys, ok = l.appendKeys(step.Keys), ok && s.mayBeStep(l, &run.requests[i])
+	}
+	if !ok {
+		return step
 	}
 	step.Encode = func() []byte { return s.encodeShipment(run.proto, run.multi, run.lines...) }
 	step.Run = func(tx coord.Doer) ([]byte, error) {
@@ -145,155 +141,24 @@ func (s *Session) step(x *execution, at int) (step coord.Step, bytes int, ok boo
 		s.Memory.ReleaseTo(held)
 		return reply, err
 	}
-	return step, bytes, true
+	return step
 }
 
-// stepSequence is adjacent requests of the batch, apart from passive ones, that can all be steps.
-type stepSequence struct {
-	steps []coord.Step
-	at    []int // the index of each step in the batch
-	end   int   // the index after the last transaction, or 0 if there is none
-}
-
-// sequenceFrom returns the sequence that begins at an index of the batch.
-func (s *Session) sequenceFrom(x *execution, from int) (q stepSequence) {
-	bytes, plain := 0, 0
-	for i := from; i < len(s.batch.requests) && bytes <= sequenceBytesMax; i++ {
-		r := &s.batch.requests[i]
-		if isPassive(r) {
-			continue
-		}
-		step, size, ok := s.step(x, i)
-		if !ok {
-			break
-		}
-		q.steps, q.at, bytes, plain = append(q.steps, step), append(q.at, i), bytes+size, plain+1
-		if !isPlain(r) || s.batch.order.Contended {
-			q.end, plain = i+1, 0
-		}
-		if plain > plainStepsMax {
-			q.steps, q.at = q.steps[:len(q.steps)-plain], q.at[:len(q.at)-plain]
-			break
-		}
-	}
-	return q
-}
-
-// skipTo removes the steps below an index of the batch.
-func (q *stepSequence) skipTo(i int) {
-	n, _ := slices.BinarySearch(q.at, i)
-	q.steps, q.at = q.steps[n:], q.at[n:]
-}
-
-// runTransactions executes the batch from an index on, with steps where possible, and writes the replies.
-func (s *Session) runTransactions(x *execution, from int) {
-	// A later command may be in the middle of its dispatch, possibly inside MULTI.
-	args, current, multi := x.args, s.txn.command, s.txn.multi
-	s.txn.multi = nil
+// replyToStep writes the replies up to that of the step at an index of the batch, and publishes its messages.
+func (s *Session) replyToStep(x *execution, at int, out *op.Outcome) {
 	b := &s.batch
-	var q stepSequence
-	for i := from; i < len(b.requests); {
-		x.args, s.txn.command = b.lines[i].args, b.lines[i].commandLine
-		if isPassive(&b.requests[i]) {
-			i = s.runWhile(x, i, isPassive)
-			continue
-		}
-		if i >= q.end && !s.inDoubt && b.skip(i+1, isPassive) < len(b.requests) {
-			q = s.sequenceFrom(x, i)
-		}
-		next := i
-		if i < q.end && !s.inDoubt {
-			q.skipTo(i)
-			next = s.runSteps(x, &q)
-		}
-		if next == i {
-			next = s.runSeparately(x, i)
-		}
-		i = next
+	s.replyBefore(x, at, nil)
+	offset := x.w.Len()
+	if out.Err != nil {
+		x.w.Error(command.ErrorText(out.Err))
+	} else {
+		var reply command.LeaderReply
+		reply, s.pubsub.outbox = s.decodeLeaderReply(out.Value)
+		s.pubsub.publishOutbox()
+		reply.Write(x.w)
 	}
-	x.args, s.txn.command, s.txn.multi = args, current, multi
-}
-
-// skip returns the index of the first request from an index on for which match is false, or the number of requests.
-func (b *batch) skip(from int, match func(*command.Request) bool) int {
-	for from < len(b.requests) && match(&b.requests[from]) {
-		from++
+	b.replied, b.requests[at].Failed = at+1, command.IsError(x.w, offset)
+	if queue := b.lines[at].queue; queue != nil && !b.requests[at].Failed {
+		s.h.countQueued(queue, s.h.Now().Sub(x.began))
 	}
-	return from
-}
-
-// runWhile executes the plain requests from an index on for which match is true, and returns the index of the next.
-func (s *Session) runWhile(x *execution, from int, match func(*command.Request) bool) (next int) {
-	requests := s.batch.requests[from:s.batch.skip(from, match)]
-	var ops []op.Op
-	for i := range requests {
-		ops = append(ops, requests[i].Ops...)
-	}
-	return from + s.runPlain(x, x.args, requests, ops)
-}
-
-// runSeparately executes the request at an index without a step, together with the following ones if they
-// are plain or conditional like it. It returns the index of the next request.
-func (s *Session) runSeparately(x *execution, at int) (next int) {
-	b := &s.batch
-	if isPlain(&b.requests[at]) {
-		return s.runWhile(x, at, isPlain)
-	}
-	next = at + 1
-	if b.requests[at].ConditionalWrite() != nil && !s.inDoubt {
-		n, ops := conditionalOps(b.requests[at:])
-		next = at + n
-		if n > 1 && s.commitConditional(x, b.requests[at:next], ops) {
-			return next
-		}
-	}
-	for i := at; i < next; i++ {
-		r, line := &b.requests[i], &b.lines[i]
-		if s.inDoubt {
-			*r = command.Request{Err: errAfterUncertain, Row: r.Row}
-		}
-		if s.inDoubt && line.queue != nil {
-			r.Err = discardedBecause(errAfterUncertain)
-		}
-		x.args, s.txn.command = line.args, line.commandLine
-		s.perform(x, r)
-	}
-	return next
-}
-
-// runSteps executes the first steps of a sequence with one commit, and writes the replies up to the last
-// of them. It returns the index of the next request, which is that of the first step if none has run.
-func (s *Session) runSteps(x *execution, q *stepSequence) (next int) {
-	b := &s.batch
-	replies, err := s.h.Backend.RunSteps(s.Memory.Context(x.ctx, 0), &b.order, q.steps, s.h.events.enabled())
-	first, c := q.at[0], s.NewCall(x.w)
-	next = first
-	for k, encoded := range replies {
-		at := q.at[k]
-		s.writeReplies(x.ctx, c, b.requests[next:at], nil)
-		next = at + 1
-		offset := x.w.Len()
-		if err != nil {
-			x.w.Error(command.ErrorText(err))
-		} else {
-			s.finishStep(x, encoded)
-		}
-		b.requests[at].Failed = command.IsError(x.w, offset)
-		if queue := b.lines[at].queue; queue != nil && !b.requests[at].Failed {
-			s.h.countQueued(queue, s.h.Now().Sub(x.began))
-		}
-	}
-	if next > first {
-		s.recordCalls(x, x.args, b.requests[first:next]...)
-	}
-	s.sendIfLarge(x)
-	return next
-}
-
-// finishStep writes the reply of a committed step and publishes its messages.
-func (s *Session) finishStep(x *execution, encoded []byte) {
-	var reply command.LeaderReply
-	reply, s.pubsub.outbox = s.decodeLeaderReply(encoded)
-	s.pubsub.publishOutbox()
-	reply.Write(x.w)
 }

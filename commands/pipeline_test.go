@@ -69,100 +69,52 @@ func TestNothingFollowsAnUncertainWrite(t *testing.T) {
 	}
 }
 
-// uncertainAlone is a Backend on which a batch of conditional writes conflicts, and all else is uncertain.
-type uncertainAlone struct{ *fake }
-
-func (b uncertainAlone) Atomic(context.Context, []op.Op, []op.ReadVersion) ([]op.Result, bool, error) {
-	b.fail = router.ErrUncertain
-	return nil, false, coord.ErrConflict
-}
-
-func TestNothingFollowsAnUncertainConditionalWrite(t *testing.T) {
-	r := newFixture(command.Limits{})
-	r.Backend = uncertainAlone{r.fake}
-	got := r.client(1, 2).send(lines("KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1")...)
-	if !strings.HasPrefix(got, "-UNCERTAIN") || !strings.HasSuffix(got, errAfterUncertain+"\r\n") {
-		t.Errorf("got %q", got)
-	}
-}
-
-// countsTransactions is a Backend that notes the operations of each transaction, and refuses all or none of them.
-type countsTransactions struct {
+// stepsAt is a backend that runs one operation at a time. From the key "hot" on, it runs all commands as steps.
+type stepsAt struct {
 	*fake
-	sizes *[]int
-	done  bool
+	offered *[]int // the number of steps in each commit
 }
 
-func (b countsTransactions) Atomic(_ context.Context, ops []op.Op, _ []op.ReadVersion) ([]op.Result, bool, error) {
-	*b.sizes = append(*b.sizes, len(ops))
-	results := make([]op.Result, len(ops))
-	for i := range results {
-		results[i] = op.Result{Done: true, Rev: uint64(i)}
+func (b stepsAt) RunPipelined(ctx context.Context, p *coord.Pipeline, batch coord.Batch) (out []op.Outcome, asSteps bool) {
+	if first := batch.Step(0); first.Run == nil || string(first.Keys[0]) != "hot" {
+		batch.Ops = batch.Ops[:1]
+		return b.fake.RunPipelined(ctx, p, batch)
 	}
-	return results, b.done, nil
-}
-
-func TestConditionalWritesShareATransaction(t *testing.T) {
-	large := strings.Repeat("v", conditionalBytesMax*2/3)
-	for commands, want := range map[string][]int{
-		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1;KSET c 1 IFHELD l 1":                         {6},
-		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1;KSET a 2 IFHELD l 1;KSET c 1 IFHELD l 1":     {4, 4},
-		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1;SET c 1;KDEL d IFHELD l 1;KDEL e IFHELD l 1": {4, 4},
-		"KSET a 1 LEASE 5 IFHELD l 1;KSET b 1 LEASE 5 IFHELD l 1":                             {6},
-		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 2":                                             nil,
-		"KSET a 1 IFHELD l 1;KSET b 1 IFHELD m 1":                                             nil,
-		"KSET a 1 LEASE 5;KSET b 1 LEASE 6":                                                   nil,
-		"KSET a 1 LEASE 5;KSET b 1 LEASE 5 IFHELD l 1":                                        nil,
-		"KSET a " + large + " IFHELD l 1;KSET b " + large + " IFHELD l 1":                     nil,
-	} {
-		r, sizes := newFixture(command.Limits{}), []int(nil)
-		r.Backend = countsTransactions{r.fake, &sizes, true}
-		got := r.client(1, 2).send(lines(commands)...)
-		if !slices.Equal(sizes, want) || strings.Count(got, "\r\n") != strings.Count(commands, ";")+1 {
-			t.Errorf("%.80s: transactions of %v operations, want %v; the replies are %q", commands, sizes, want, got)
-		}
+	for i := 0; i < len(batch.Ops) && batch.Step(i).Run != nil; i++ {
+		var o op.Outcome
+		_, o.Err = b.transact(ctx, nil, func(tx command.Doer) (err error) {
+			o.Value, err = batch.Step(i).Run(tx)
+			return err
+		})
+		out = append(out, o)
 	}
-	for done, want := range map[bool]string{true: ":1\r\n:3\r\n", false: "$-1\r\n$-1\r\n"} {
-		r := newFixture(command.Limits{})
-		r.Backend = countsTransactions{r.fake, new([]int), done}
-		if got := r.client(1, 2).send(lines("KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1")...); got != want {
-			t.Errorf("done: %t; got %q, want %q", done, got, want)
-		}
-	}
-}
-
-// contendedAt is a backend that runs one operation at a time, and asks for steps when it reaches the key "hot".
-type contendedAt struct {
-	*fake
-	offered *[]int // the number of steps in each call of RunSteps
-}
-
-func (b contendedAt) RunPipelined(ctx context.Context, p *coord.Pipeline, ops []op.Op, _ bool) []op.Outcome {
-	if p.CanShare && !p.Contended && string(ops[0].Target().Key) == "hot" {
-		p.Contended = true
-		return nil
-	}
-	return b.Do(ctx, ops[:1])
-}
-
-func (b contendedAt) RunSteps(_ context.Context, _ *coord.Pipeline, steps []coord.Step, _ bool) ([][]byte, error) {
-	*b.offered = append(*b.offered, len(steps))
-	return nil, nil
+	*b.offered = append(*b.offered, len(out))
+	return out, true
 }
 
 // Each command runs and is counted once, although the batch changes to steps in its middle.
-func TestContendedRestOfABatchRunsAsSteps(t *testing.T) {
-	for first, want := range map[string][]int{"PING": {3}, "KSET k 1 IFHELD l 1": {3}, "CLIENT TRACKING ON": nil} {
+func TestRestOfABatchRunsAsSteps(t *testing.T) {
+	for first, want := range map[string][]int{"PING": {4}, "KSET k 1 IFHELD l 1": {4}, "CLIENT TRACKING ON": nil} {
 		r, offered := newFixture(command.Limits{}), []int(nil)
-		r.Backend = contendedAt{r.fake, &offered}
+		r.Backend = stepsAt{r.fake, &offered}
 		c := r.listener(1, 3)
-		got := c.send(lines(first + ";INCR a;ECHO x;INCR hot;INCR a;INCR hot")...)
-		if !strings.HasSuffix(got, ":1\r\n$1\r\nx\r\n:1\r\n:2\r\n:2\r\n") || !slices.Equal(offered, want) {
+		got := c.send(lines(first + ";INCR a;ECHO x;INCR hot;INCR a;ECHO y;KDEL a IFHELD l 1;INCR hot")...)
+		if !strings.HasSuffix(got, ":1\r\n$1\r\nx\r\n:1\r\n:2\r\n$1\r\ny\r\n:0\r\n:2\r\n") || !slices.Equal(offered, want) {
 			t.Errorf("after %s: got %q, with %v steps instead of %v", first, got, offered, want)
 		}
 		if stats := c.send(lines("INFO commandstats")...); !strings.Contains(stats, "cmdstat_incr:calls=4,") {
 			t.Errorf("after %s: %s", first, stats)
 		}
+	}
+}
+
+// A transaction that runs alone ends the pipeline too if it is uncertain.
+func TestNothingFollowsAnUncertainTransaction(t *testing.T) {
+	r := newFixture(command.Limits{})
+	r.fake.fail = router.ErrUncertain
+	got := r.client(1, 2).send(lines("KSET a 1 IFHELD l 1;KSET b 1 IFHELD l 1;SET c 1")...)
+	if strings.Count(got, "-UNCERTAIN") != 1 || strings.Count(got, errAfterUncertain) != 2 {
+		t.Errorf("got %q", got)
 	}
 }
 
@@ -172,9 +124,12 @@ type uncertainSteps struct {
 	calls *int
 }
 
-func (b uncertainSteps) RunSteps(context.Context, *coord.Pipeline, []coord.Step, bool) ([][]byte, error) {
+func (b uncertainSteps) RunPipelined(ctx context.Context, p *coord.Pipeline, batch coord.Batch) ([]op.Outcome, bool) {
+	if len(batch.Ops) == 1 {
+		return b.fake.RunPipelined(ctx, p, batch)
+	}
 	*b.calls++
-	return make([][]byte, 2), router.ErrUncertain
+	return []op.Outcome{{Err: router.ErrUncertain}, {Err: router.ErrUncertain}}, true
 }
 
 // Several commands follow the uncertain ones, so that they could share a commit again.

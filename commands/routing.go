@@ -8,6 +8,7 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/txn/coord"
 )
 
 // After READONLY on the cluster port, local replicas serve reads within one partition if they are
@@ -37,19 +38,20 @@ func endReplicaReads(s *Session, x *execution) {
 	x.w.SimpleString("OK")
 }
 
-// runFirst executes the first operations of a batch and returns their outcomes, as RunPipelined does.
-func (s *Session) runFirst(ctx context.Context, ops []op.Op) []op.Outcome {
+// runFirst executes the first commands of a batch and returns their outcomes, as RunPipelined does. A session with
+// replica reads has no transactions in its batch.
+func (s *Session) runFirst(ctx context.Context, ops []op.Op) (out []op.Outcome, asSteps bool) {
 	if s.Replicas != nil && s.tracking.state.Load() == nil && (len(ops) == 1 || op.All(ops, op.ReplicaRead)) {
 		out, _ := s.h.Cluster.ReadReplicas(ctx, s.Replicas, ops, false)
 		if done := command.FirstDeferred(out); done > 0 {
-			return out[:done]
+			return out[:done], false
 		}
 		out, _ = s.h.Cluster.ReadReplicas(ctx, s.Replicas, ops[:1], false)
-		return out
+		return out, false
 	}
 	s.AdvanceReplicaSession()
 	// Each leader publishes the events of its keys, and those of a shared commit in no common order.
-	return s.h.Backend.RunPipelined(ctx, &s.batch.order, ops, s.h.events.enabled())
+	return s.h.Backend.RunPipelined(ctx, &s.batch.order, coord.Batch{Ops: ops, Step: s.batch.step, SeparateWrites: s.h.events.enabled()})
 }
 
 // hasReplica reports whether a local replica of the slot may serve this command.

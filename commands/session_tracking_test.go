@@ -19,10 +19,9 @@ type during struct {
 	then func()
 }
 
-func (d during) RunPipelined(ctx context.Context, p *coord.Pipeline, ops []op.Op, separate bool) []op.Outcome {
-	out := d.Backend.RunPipelined(ctx, p, ops, separate)
-	d.then()
-	return out
+func (d during) RunPipelined(ctx context.Context, p *coord.Pipeline, b coord.Batch) ([]op.Outcome, bool) {
+	defer d.then()
+	return d.Backend.RunPipelined(ctx, p, b)
 }
 
 func invalidationFor(keys ...string) (text string) {

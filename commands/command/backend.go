@@ -19,11 +19,9 @@ type Doer = coord.Doer
 // Backend executes commands on the cluster.
 type Backend interface {
 	Doer
-	// RunPipelined runs the first of a connection's operations, in order for every observer, and
+	// RunPipelined runs the first of a connection's commands, in order for every observer, and
 	// returns their outcomes. See coord.Coordinator.RunPipelined.
-	RunPipelined(ctx context.Context, p *coord.Pipeline, ops []op.Op, separateWrites bool) []op.Outcome
-	// RunSteps runs the first transactions of a pipeline with one commit. See coord.Coordinator.RunSteps.
-	RunSteps(ctx context.Context, p *coord.Pipeline, steps []coord.Step, separateWrites bool) (replies [][]byte, err error)
+	RunPipelined(ctx context.Context, p *coord.Pipeline, b coord.Batch) (out []op.Outcome, asSteps bool)
 	// Transact runs a job as one strictly serializable transaction, here or through Handler.Execute
 	// on another node.
 	Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error)

@@ -36,7 +36,7 @@ func (pre *Preconditions) TakeLease(p *Parser, n op.Name) bool {
 
 // Request returns the request for a write under the preconditions.
 func (pre Preconditions) Request(write op.Op, reply ReplyFunc) Request {
-	return Request{Lease: &LeaseHooks{conditional: &ConditionalWrite{pre, write, reply}}, Run: func(ctx context.Context, c *Call) error {
+	return Request{Lease: &LeaseHooks{conditional: true}, Run: func(ctx context.Context, c *Call) error {
 		res, err := pre.Run(ctx, c, write)
 		if err == nil {
 			reply(c.W, ReplyInput{Results: []op.Outcome{{Result: res}}})
@@ -113,7 +113,7 @@ func TakeLeaseID(p *Parser) op.LeaseID { return op.LeaseID(p.Positive(math.MaxIn
 // LeaseHooks let a command share a batch with others, although it needs more than one operation.
 type LeaseHooks struct {
 	// conditional is set, together with Request.Run, for a write of a key with LEASE or IFHELD.
-	conditional *ConditionalWrite
+	conditional bool
 	// Applied runs between the operation and the reply. Its error replaces the reply.
 	Applied func(ctx context.Context, c *Call, res *op.Result) error
 	// RefusedInTxn, if set, is the reply in a transaction.
@@ -132,16 +132,8 @@ func (c *Call) AwaitLeaseEnd(ctx context.Context, id op.LeaseID, res *op.Result)
 	return c.Lessor.Finish(ctx, id)
 }
 
-// ConditionalWrite is a write of a key with LEASE or IFHELD.
-type ConditionalWrite struct {
-	Preconditions
-	Write op.Op
-	Reply ReplyFunc
-}
+// IsConditional reports whether the request is a write of a key with LEASE or IFHELD.
+func (r *Request) IsConditional() bool { return r.Lease != nil && r.Lease.conditional }
 
-func (r *Request) ConditionalWrite() *ConditionalWrite {
-	if r.Lease == nil {
-		return nil
-	}
-	return r.Lease.conditional
-}
+// UsesLessor reports whether the request needs the lessor of its client's node.
+func (r *Request) UsesLessor() bool { return r.Lease != nil && !r.Lease.conditional }

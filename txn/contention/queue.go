@@ -7,14 +7,17 @@ import (
 	"sync"
 )
 
-// ErrNotRun is returned by Queue.Do for an item that has left the queue before a batch took it.
-var ErrNotRun = errors.New("contention: the item has left the queue without running")
+// Queue.Do returns these errors for an item that has left the queue before a batch took it.
+var (
+	ErrNotRun  = errors.New("contention: the item has left the queue without running")
+	ErrEvicted = errors.New("contention: the item was evicted from the queue")
+)
 
 // Queue runs items in batches, such that no key is in two running batches.
 //
 // An item whose keys are free starts a batch at once. Any other waits. When a batch ends, the items that it
-// has held up form the next one, in their order of arrival. So items wait only for others that are connected to
-// them by keys, and a later item never passes an earlier one on a common key.
+// has held up form the next ones, in their order of arrival: one batch for each set that is connected by keys. So
+// items wait only for others that are connected to them, and a later item never passes an earlier one on a common key.
 //
 // The exported fields must be set before the first call. A Queue is safe for concurrent use.
 type Queue[T any] struct {
@@ -39,6 +42,8 @@ type keyState struct {
 	unfinished int    // those of them whose callers still wait
 	running    bool   // a running batch has the key
 	heldIn     uint64 // the last pass in which an item with this key had to stay
+	// link leads to the key that stands for all that are connected to this one. It is nil outside dispatch.
+	link *keyState
 }
 
 // Item is a request in a Queue.
@@ -50,6 +55,7 @@ type Item[T any] struct {
 	Met [][]byte
 
 	states   []*keyState
+	taken    bool // dispatch has put it into a running batch
 	finished bool // only the goroutine of the item's batch uses it
 	err      error
 	done     chan struct{}
@@ -120,6 +126,17 @@ func (q *Queue[T]) withdraw(it *Item[T]) {
 	}
 }
 
+// Evict finishes all items that wait for a batch with ErrEvicted.
+func (q *Queue[T]) Evict() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, it := range q.waiting {
+		it.Finish(ErrEvicted)
+		q.remove(it)
+	}
+	q.waiting = nil
+}
+
 // start runs a batch. The caller holds q.mu.
 func (q *Queue[T]) start(batch []*Item[T]) {
 	setRunning(batch, true)
@@ -155,7 +172,7 @@ func (q *Queue[T]) end(batch []*Item[T]) {
 		if it.finished {
 			q.remove(it)
 		} else {
-			again = append(again, it)
+			it.taken, again = false, append(again, it)
 		}
 	}
 	q.waiting = slices.Insert(q.waiting, 0, again...)
@@ -172,25 +189,59 @@ func (q *Queue[T]) remove(it *Item[T]) {
 
 // dispatch starts batches until every waiting item is held up. The caller holds q.mu.
 func (q *Queue[T]) dispatch() {
-	for batch := q.take(); len(batch) > 0; batch = q.take() {
-		q.start(batch)
+	for batches := q.take(); len(batches) > 0; batches = q.take() {
+		for _, batch := range batches {
+			q.start(batch)
+		}
 	}
 }
 
-// take removes the items that neither a running batch nor an earlier waiting item holds up, within WeightMax.
-func (q *Queue[T]) take() (batch []*Item[T]) {
+// take removes the items that neither a running batch nor an earlier waiting item holds up, and returns them as
+// batches. It leaves the rest of a connected set that exceeds WeightMax.
+func (q *Queue[T]) take() (batches [][]*Item[T]) {
 	q.scans++
-	weight := 0
 	holds := func(s *keyState) bool { return s.running || s.heldIn == q.scans }
-	q.waiting = slices.DeleteFunc(q.waiting, func(it *Item[T]) bool {
-		if !slices.ContainsFunc(it.states, holds) && (len(batch) == 0 || weight+it.Weight <= q.WeightMax) {
-			batch, weight = append(batch, it), weight+it.Weight
-			return true
-		}
+	var ready []*Item[T]
+	for _, it := range q.waiting {
+		held := slices.ContainsFunc(it.states, holds)
 		for _, s := range it.states {
-			s.heldIn = q.scans
+			if held {
+				s.heldIn = q.scans
+			} else if from, to := s.root(), it.states[0].root(); from != to {
+				from.link = to
+			}
 		}
-		return false
-	})
-	return batch
+		if !held {
+			ready = append(ready, it)
+		}
+	}
+	index, weight := map[*keyState]int{}, map[*keyState]int{}
+	for _, it := range ready {
+		set := new(keyState) // An item without keys is connected to no other.
+		if len(it.states) > 0 {
+			set = it.states[0].root()
+		}
+		weight[set] += it.Weight
+		if i, ok := index[set]; !ok {
+			index[set], batches, it.taken = len(batches), append(batches, []*Item[T]{it}), true
+		} else if weight[set] <= q.WeightMax {
+			batches[i], it.taken = append(batches[i], it), true
+		}
+	}
+	for _, it := range ready {
+		for _, s := range it.states {
+			s.link = nil
+		}
+	}
+	q.waiting = slices.DeleteFunc(q.waiting, func(it *Item[T]) bool { return it.taken })
+	return batches
+}
+
+// root follows the links of a key, and shortens them.
+func (s *keyState) root() *keyState {
+	if s.link == nil {
+		return s
+	}
+	s.link = s.link.root()
+	return s.link
 }

@@ -3,6 +3,7 @@ package contention
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -82,6 +83,7 @@ func (r *rig) expect(want string) {
 	for len(r.started) > 0 {
 		got = append(got, <-r.started)
 	}
+	slices.Sort(got)
 	if strings.Join(got, ", ") != want {
 		r.t.Fatalf("the batches %q have started, want %q", got, want)
 	}
@@ -95,6 +97,38 @@ func TestOnlyConnectedItemsWait(t *testing.T) {
 		r.end("a1", "a2 ac3 c4")
 		r.end("a2 ac3 c4", "")
 		r.end("b2", "")
+	})
+}
+
+// Keys that one item has connected form separate batches again after it.
+func TestBatchesFollowConnections(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.q.WeightMax = 10
+		r.add(r.t.Context(), "abcd1", "a2", "b2", "c2", "a3", "d3", "dc4")
+		r.expect("abcd1")
+		r.end("abcd1", "a2 a3, b2, c2 d3 dc4")
+		r.add(r.t.Context(), "a5", "b5")
+		r.end("b2", "b5")
+		r.end("a2 a3", "a5")
+		for _, batch := range []string{"a5", "b5", "c2 d3 dc4"} {
+			r.end(batch, "")
+		}
+	})
+}
+
+func TestEvictionSparesRunningBatches(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.add(r.t.Context(), "a1", "ab2", "b3")
+		r.expect("a1")
+		r.q.Evict()
+		if first, second := <-r.results, <-r.results; first != ErrEvicted || second != ErrEvicted {
+			t.Errorf("the waiting items have ended with %v and %v", first, second)
+		}
+		r.add(r.t.Context(), "a4", "b4")
+		r.expect("b4")
+		r.end("a1", "a4")
+		r.end("a4", "")
+		r.end("b4", "")
 	})
 }
 

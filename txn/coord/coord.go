@@ -125,6 +125,11 @@ func New(r Router, o Options) *Coordinator {
 	c.driver = commit.NewDriver(r, c.running)
 	c.sharing.init(c)
 	c.pipelines.init(c)
+	c.outage.begin = func() {
+		c.pipelines.queue.Evict()
+		c.sharing.outgoing.Evict()
+		c.sharing.incoming.Evict()
+	}
 	if o.Abandoned != nil {
 		c.every(abandonedInterval, c.finishAbandoned)
 	}

@@ -59,7 +59,7 @@ func (m *Message) ReceiptKey() []byte { return m.m.receipt.key }
 // SharingEncodings returns a message and a response as nodes exchange them.
 func SharingEncodings() (request, response []byte) {
 	m := &message{receipt: receipt{key: []byte("r"), until: 5}, members: []*member{
-		{keys: [][]byte{[]byte("a"), []byte("b")}, pipeline: true, steps: []byte("steps"), count: 2,
+		{keys: [][]byte{[]byte("a"), []byte("b")}, withAnyPipeline: true, steps: []byte("steps"), count: 2,
 			reply: memberReply{replies: []byte("replies"), met: true}}}}
 	return codec.Append(nil, m), m.encodeReplies()
 }
@@ -85,4 +85,19 @@ func (c *Coordinator) RecordReply(replica *partition.Replica, request op.Request
 func (c *Coordinator) ValidateOnReplica(replica *partition.Replica, seen op.ReadVersion) error {
 	_, err := (&leaderRun{c: c, replica: replica}).validate(context.Background(), []op.ReadVersion{seen})
 	return err
+}
+
+// RunOps runs the first of some plain commands.
+func (c *Coordinator) RunOps(ctx context.Context, p *Pipeline, ops []op.Op, separateWrites bool) []op.Outcome {
+	out, _ := c.RunPipelined(ctx, p, Batch{Ops: ops, SeparateWrites: separateWrites})
+	return out
+}
+
+// RunSteps runs the first of some transactions, and returns their replies and their common error.
+func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, separateWrites bool) (replies [][]byte, err error) {
+	out, _ := c.RunPipelined(ctx, p, Batch{Ops: make([]op.Op, len(steps)), Step: func(i int) Step { return steps[i] }, SeparateWrites: separateWrites})
+	for i := range out {
+		replies, err = append(replies, out[i].Value), out[i].Err
+	}
+	return replies, err
 }

@@ -441,7 +441,7 @@ func TestFailureOfQueuedPipelines(t *testing.T) {
 		errs := make([]error, 3)
 		var all sync.WaitGroup
 		for i, words := range []string{"c", "a", "d"} {
-			all.Go(func() { _, errs[i] = s.c.pipelines.commit(s.ctx, opsOf(words), false) })
+			all.Go(func() { _, errs[i] = s.c.pipelines.commit(s.ctx, opsOf(words)) })
 			time.Sleep(time.Microsecond)
 		}
 		all.Wait()
@@ -451,16 +451,7 @@ func TestFailureOfQueuedPipelines(t *testing.T) {
 		return errs[2]
 	}
 	play(t, []scenario{
-		{"refused", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {down}}, nil, "part(c); part(a,d); part(..."},
-		{"during an outage", func(s *scriptedRouter) error {
-			s.c.outage.watch()
-			time.Sleep(outageDelay + time.Millisecond)
-			if _, err := s.c.pipelines.commit(s.ctx, opsOf("a b"), false); err != commit.ErrNotPrepared {
-				s.t.Errorf("a pipeline on the unavailable partition ends with %v", err)
-			}
-			_, err := s.c.pipelines.commit(s.ctx, opsOf("a"), false)
-			return err
-		}, outcomes{"read(b)": {down}}, nil, "read(a) read(b); read(a); part(a); " + appliedA},
+		{"refused", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {down}}, errSharedAttempt, "part(c); part(a,d); reply"},
 		{"in doubt", three, outcomes{"part(c)": {conflicting}, "part(a,d)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, "part(c); part(a,d); abort(a); reply"},
 	})
 }

@@ -23,8 +23,9 @@ type Job struct {
 	// only run as Ops or Run.
 	Encode func() []byte
 
-	ofSteps  bool      // Run and Encode are those of several steps
-	receipts []op.Name // that Run will read
+	ofSteps   bool      // Run and Encode are those of several steps
+	ofMembers bool      // they are those of a shared commit
+	receipts  []op.Name // that Run will read
 }
 
 // Outcome is how a Job ended.

@@ -26,7 +26,8 @@ import (
 // entry before it is proposed, or one that is requested during the validating read. If cluster time
 // has jumped or drifted, the attempt is repeated.
 //
-// A transaction is declined if it uses another partition, a lock, a range or the history, or is too large.
+// A transaction is declined if it uses another partition, a range or the history, a lock or a lease other than in a
+// precondition, or is too large.
 
 // errNeedsApplied means that a transaction needs the timestamp of a write that is in flight.
 var errNeedsApplied = errors.New("the transaction needs the timestamps of writes in flight")

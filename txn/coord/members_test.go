@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 	"kahuna/txn/commit"
 	"kahuna/txn/contention"
 )
@@ -37,6 +38,12 @@ func runWords(d Doer, command string) (reply []byte, err error) {
 			err = oneByOne(&op.Set{Key: []byte("d"), Value: make([]byte, stepBytesMax)})(d)
 		case "!lock":
 			err = oneByOne(&op.LockInfo{Name: []byte("d")})(d)
+		case "!reads":
+			for i := 0; i < stepRequestsMax && err == nil; i++ {
+				err = oneByOne(opsOf(fmt.Sprint("{b}:", i, "?"))...)(d)
+			}
+		case "!held":
+			err = oneByOne(&op.LockHeld{Name: []byte("d"), Token: 1})(d)
 		case "!scan":
 			err = oneByOne(&op.Scan{Space: op.SpaceKey, Limit: 1})(d)
 		case "!timestamp":
@@ -107,6 +114,7 @@ func TestMembersAreIndependent(t *testing.T) {
 		{"one declines", members("[a] alone", "a", "b !declines"), nil, nil, onlyA},
 		{"one is unknown", members("alone [a]", "!unknown", "a"), nil, nil, "read(a); part(a); " + appliedA},
 		{"one uses a lock", members("[a] alone", "a", "b !lock"), nil, nil, onlyA},
+		{"one sends too many reads", members("[a] alone", "a", "b !reads"), nil, nil, "read(a); read(b); read({b}); part(a); " + appliedA},
 		{"one scans", members("[a] alone", "a", "b !scan"), nil, nil, onlyA},
 		{"one needs a timestamp", members("[a] alone", "a", "b !timestamp"), nil, nil, onlyA},
 		{"the first may need one", members("[a]", "a !timestamp"), nil, nil, "read(a); part(a); " + appliedA},
@@ -155,7 +163,9 @@ func TestJobsThatShare(t *testing.T) {
 		{"an undeclared key", contended(sharedJob("", "a")), nil, nil, shared},
 		{"another key", contended(sharedJob("d", "d")), nil, nil, "read(d); part(d); reply; apply(d) decidetxn(d); forget(d)"},
 		{"declined", contended(sharedJob("a", "a !declines")), nil, nil, alone},
-		{"refused", contended(sharedJob("a", "a")), outcomes{"part(a)": {down, usual}}, nil, "read(a); part(a); " + alone},
+		{"refused", contended(sharedJob("a", "a")), outcomes{"part(a)": {down, usual}}, nil, "read(a); part(a); " + shared},
+		{"refused each time", contended(sharedJob("a", "a")), outcomes{"part(a)": {down, down, down, down, usual}}, nil,
+			strings.Repeat("read(a); part(a); ", shareAttempts) + alone},
 		{"unavailable", contended(sharedJob("a b", "a b")), outcomes{"read(b)": {down}}, router.ErrClusterDown,
 			"read(a) read(b); reply"},
 		{"in doubt", contended(sharedJob("a", "a")), outcomes{"part(a)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, "read(a); part(a); abort(a); reply"},
@@ -231,12 +241,12 @@ func TestOutcomesOfAReceivedMessage(t *testing.T) {
 		{"after a later message", valid, ofSeq(3), partition.ErrUncertain, "read(d); reply"},
 		{"expired", receive(message{receipt: old, members: b}), nil, errNotDone, "read(d); reply"},
 		{"no receipt", receive(message{members: b}), nil, errNotDone, "reply"},
-		{"an unreadable receipt", valid, outcomes{"read(d)": {down}}, errNotDone, "read(d); reply"},
+		{"an unreadable receipt", valid, outcomes{"read(d)": {down}}, ErrContended, "read(d); reply"},
 		{"in doubt", valid, outcomes{"part(b)": {uncertain}, "abort(d)": {down}}, partition.ErrUncertain, parts + "abort(d); reply"},
-		{"a conflict makes only the keys of clients contended", func(s *scriptedRouter) error {
+		{"a conflict makes no key contended", func(s *scriptedRouter) error {
 			err := valid(s)
-			if got := s.c.contended.Among(keysOf("b", "d")); len(got) != 1 || string(got[0]) != "b" {
-				s.t.Errorf("the contended keys are %s", got)
+			if s.c.contended.Active() {
+				s.t.Errorf("the contended keys are %s", s.c.contended.Among(keysOf("b", "d")))
 			}
 			return err
 		}, outcomes{"part(b)": {conflicting}, "part(d)": {conflicting}}, ErrContended, parts + "reply"},
@@ -275,7 +285,28 @@ func TestOutcomesOfPipelinedSteps(t *testing.T) {
 		{"the first runs alone", run("a !declines,b,d,c", false, 0), nil, nil, read + "reply"},
 		{"the second runs alone", run("a,b !declines,d,c", false, 1), nil, nil, read + "part(a); " + appliedA},
 		{"a read in advance has failed", run("a,b,d,c", false, 1), outcomes{"read(b)": {down, usual}}, nil, read + "part(a); " + appliedA},
-		{"a failure separates the batch", run("a,a,a,a", false, 0, 0), outcomes{"part(a)": {down}}, nil, "read(a); part(a); reply"},
+		{"a failure separates the batch", run("a,a,a,a", false, 0, 0), outcomes{"part(a)": {down}}, nil, "read(a); part(a); read(a); reply"},
+		{"an unavailable key fails its transactions", run("a,a,a,a", false, 1), outcomes{"read(a)": {down}}, router.ErrClusterDown, "read(a); reply"},
 		{"in doubt", run("a,b,d,c", false, 4), outcomes{"part(a,d)": {uncertain}, "abort(a)": {down}}, commit.ErrInDoubt, read + parts + "abort(a); reply"},
+	})
+}
+
+// The expiry of a hold can be late, so a step compares the time of the hold itself. The router finds the hold at any time.
+func TestStepUnderAHoldThatRunsOut(t *testing.T) {
+	run := func(ttlMilli int64, want string) func(*scriptedRouter) error {
+		return func(s *scriptedRouter) error {
+			now, _ := s.Now(s.ctx, 1)
+			lock, granting := op.Lock([]byte("d")), s.c.newTx(now, time.Now())
+			granting.set.add(lock, &op.Outcome{})
+			_, _ = fsm.RunOn(view{t: granting, now: 1}, &op.LockAcquire{Name: lock.Key, Owner: lock.Key, TTLMilli: 1})
+			_, _ = fsm.RunOn(view{t: granting, now: now}, &op.LockExtend{Name: lock.Key, Owner: lock.Key, TTLMilli: ttlMilli})
+			s.Set("read(d)", stored(5, string(granting.set.find(lock).next.Value)))
+			return members(want, "!held a")(s)
+		}
+	}
+	play(t, []scenario{
+		{"long after the commit", run(1000, "[!]"), nil, nil, "read(d); read(a); pending(a); validate(d); commitrecord(a); reply..."},
+		{"before the commit", run(3, "[!]"), nil, ErrContended, "read(d); read(a); pending(a); reply..."},
+		{"before the step", run(1, "alone"), nil, nil, "read(d); reply"},
 	})
 }

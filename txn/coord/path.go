@@ -164,14 +164,21 @@ func (x *execution) attempt(ctx context.Context, p path) error {
 
 // noteConflict takes the keys that a conflicting attempt has used and written. The next attempt shares a commit
 // if it can, and otherwise waits for latches.
+//
+// A conflict does not show its key. If the job has written undeclared keys, only those become contended. A job that
+// shared a commit because of a declared key would not know the others, so no queue could connect it with its rivals.
 func (x *execution) noteConflict(used, written [][]byte, latches *latchSet) {
 	x.keys, x.latched = used, true
 	if latches != nil {
 		x.keys = append(x.keys, latches.keys...)
 	}
-	if x.c.crosses(used) {
-		x.c.contended.Add(written)
+	if !x.c.crosses(used) || x.job.ofMembers {
+		return
 	}
+	if undeclared := without(written, x.job.Keys); len(undeclared) > 0 {
+		written = undeclared
+	}
+	x.c.contended.Add(written)
 }
 
 // backOff waits before the retry of a conflict, and reports whether there is time for one. Latches cover neither
@@ -243,6 +250,11 @@ func (c *Coordinator) directTxn(ctx context.Context, fresh bool) (commit.Txn, er
 	}
 	id, _, err := c.ids.Stocked(ctx)
 	return commit.Txn{ID: id.TS, From: id.Now(), Timeout: c.o.Deadline}, err
+}
+
+// without returns the keys that are not among others.
+func without(keys, others [][]byte) [][]byte {
+	return queuedKeys(slices.Concat(others, keys))[len(queuedKeys(others)):]
 }
 
 func writtenKeys(ops []op.Op) [][]byte {

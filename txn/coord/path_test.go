@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/commit/committest"
+	"kahuna/txn/contention"
 )
 
 // The ends of the traces of parallel commits.
@@ -227,35 +229,70 @@ func TestIntentsSignalContentionOfPipelines(t *testing.T) {
 	})
 }
 
-// A contended pipeline returns to its caller once, at full length, and without a further attempt.
-func TestContendedPipelineAsksForSteps(t *testing.T) {
-	run := func(p Pipeline, contended, words string, want int) func(*scriptedRouter) error {
+// The planner runs plain commands as steps if their keys are contended, or if transactions are near.
+func TestChoiceBetweenOperationsAndSteps(t *testing.T) {
+	// A word that begins with + is a transaction, and one that begins with - is a transaction that cannot be a step.
+	run := func(contended, commands string, want int, wantSteps bool) func(*scriptedRouter) error {
 		return func(s *scriptedRouter) error {
 			s.serve()
 			s.c.Contend(strings.Fields(contended)...)
-			if out := s.c.RunPipelined(s.ctx, &p, opsOf(words), false); len(out) != want || want == 0 && (!p.Contended || p.limit != 0) {
-				s.t.Errorf("got %d outcomes, want %d; the state is %+v", len(out), want, p)
+			words := strings.Fields(commands)
+			b := Batch{Ops: opsOf(commands), Step: func(i int) Step {
+				word := strings.TrimLeft(words[i], "+-")
+				step := Step{Keys: keysOf(word[:1]), Bytes: len(word), Encode: func() []byte { return []byte(word) }}
+				if words[i][0] != '-' {
+					step.Run = func(d Doer) ([]byte, error) { return runWords(d, word[:1]) }
+				}
+				return step
+			}}
+			for i, word := range words {
+				if strings.ContainsAny(word, "+-") {
+					b.Ops[i] = nil
+				}
 			}
-			p.EndBatch()
-			if p.Contended {
-				s.t.Error("the next batch is contended too")
+			if out, asSteps := s.c.RunPipelined(s.ctx, new(Pipeline), b); len(out) != want || asSteps != wantSteps {
+				s.t.Errorf("got %d outcomes, as steps: %t; want %d, %t", len(out), asSteps, want, wantSteps)
 			}
 			return nil
 		}
 	}
-	const parts = "part(a,d) part(b,c); "
-	can, conflict := Pipeline{CanShare: true}, outcomes{"part(a,d)": {conflicting}, "part(b,c)": {conflicting}}
+	const read, parts = "read(a) read(b) read(d) read(c); ", "part(a,d) part(b,c); "
+	once, many := []op.Outcome{conflicting, usual}, strings.Repeat("a ", longRun)
 	play(t, []scenario{
-		{"no contention", run(can, "", "a b d c", 4), nil, nil, parts + "..."},
-		{"a contended key", run(can, "d", "a b d c", 0), nil, nil, "reply"},
-		{"a conflict", run(can, "", "a b d c", 0), conflict, nil, parts + "reply"},
-		{"reads", run(can, "d", "a? b? d? c?", 4), nil, nil, "get(a) ..."},
-		{"the caller has no steps", run(Pipeline{}, "d", "a b d c", 4), nil, nil, parts + "..."},
-		{"it has asked before", run(Pipeline{CanShare: true, Contended: true}, "d", "a b d c", 4), nil, nil, parts + "..."},
-		{"an uncertain commit is not repeated", run(can, "", "a b d c", 4),
+		{"no contention", run("", "a b d c", 4, false), nil, nil, parts + "..."},
+		{"a contended key", run("d", "a b d c", 4, true), nil, nil, read + parts + "..."},
+		{"a conflict", run("", "a b d c", 4, true), outcomes{"part(a,d)": once, "part(b,c)": once}, nil, parts + read + parts + "..."},
+		{"contended reads", run("d", "a? b? d? c?", 4, false), nil, nil, "get(a) ..."},
+		{"an uncertain commit is not repeated", run("", "a b d c", 4, false),
 			outcomes{"part(a,d)": {{Result: op.Result{Done: true, Intent: &op.Intent{Txn: 3}}}}, "part(b,c)": {uncertain}, "abort(a)": {down}}, nil,
 			parts + "abort(a); reply"},
+		{"around a transaction", run("", "a b +d c", 4, true), nil, nil, read + parts + "..."},
+		{"before one that cannot be a step", run("", "a b d c -a", 4, false), nil, nil, parts + "..."},
+		{"such a one is left to the caller", run("", "-a +a", 0, false), nil, nil, "reply"},
+		{"and so is a single one", run("", "+a", 0, false), nil, nil, "reply"},
+		{"a few plain commands before it", run("", many+"+a", longRun+1, true), nil, nil, "..."},
+		{"many before it", run("", many+"a +a", 1, false), nil, nil, "set(a); reply"},
+		{"many behind it", run("", "+a "+many+"a +a", longRun+1, true), nil, nil, "..."},
+		{"large arguments", run("", "+a +a +a"+strings.Repeat("x", joinedStepsBytesMax), 2, true), nil, nil, "..."},
 	})
+}
+
+// Renewals and releases do not wait for the commit of another connection's pipeline.
+func TestRenewalsPassTheQueueOfPipelines(t *testing.T) {
+	play(t, []scenario{{"held up", func(s *scriptedRouter) error {
+		release := make(chan struct{})
+		defer close(release)
+		s.c.pipelines.queue.Run = func(batch []*contention.Item[*queuedPipeline]) {
+			<-release
+			batch[0].Finish(router.ErrUncertain)
+		}
+		go s.c.RunOps(s.ctx, new(Pipeline), opsOf("a b d c"), false)
+		synctest.Wait()
+		s.serve()
+		s.c.Contend("a", "b", "c", "d")
+		ops := []op.Op{&op.LockExtend{Name: []byte("a")}, &op.LockRelease{Name: []byte("b")}, &op.LockExtend{Name: []byte("d")}, &op.LockExtend{Name: []byte("c")}}
+		return s.c.RunOps(s.ctx, new(Pipeline), ops, false)[3].Err
+	}, nil, nil, "part(a,d) part(b,c); reply..."}})
 }
 
 func TestJoiningOfPipelinedCommands(t *testing.T) {
@@ -264,7 +301,7 @@ func TestJoiningOfPipelinedCommands(t *testing.T) {
 		return func(s *scriptedRouter) error {
 			got, p := "", new(Pipeline)
 			for ops := opsOf(words); len(ops) > 0; {
-				for _, out := range s.c.RunPipelined(s.ctx, p, ops, separateWrites) {
+				for _, out := range s.c.RunOps(s.ctx, p, ops, separateWrites) {
 					ops, got = ops[1:], got+map[[2]bool]string{{}: "+", {true}: "-", {true, true}: "?"}[[2]bool{out.Err != nil, errors.Is(out.Err, router.ErrUncertain)}]
 				}
 			}
@@ -286,9 +323,15 @@ func TestJoiningOfPipelinedCommands(t *testing.T) {
 		{"a failed read", run("a? b? d?", false, "+++"), outcomes{"get(b)": {down, usual}}, nil, "get(a) get(b) get(d); get(b); get(d); reply"},
 		{"a conflict", run("a b d c", false, "++++"), outcomes{"part(a,d)": {conflicting}, "part(b,c)": {conflicting}}, nil, parts + separate},
 		{"in doubt", run("a b d c", false, "????"), outcomes{"part(a,d)": {uncertain}, "abort(a)": {down}}, nil, parts + "abort(a); reply"},
-		{"a partition is down", run("a b d c", false, "+-+-"), outcomes{"part(a,d)": {conflicting}, "part(b,c)": {down}, "txnread(b)": {down}}, nil,
-			parts + "txnread(a) txnread(b); set(a); set(d); reply"},
-		{"a partition is down for a run", run("a b d", false, "-+-"), outcomes{"set(a)": {down}}, nil, "set(a); txnread(b) txnread(d); set(b); reply"},
-		{"the oracle is down", run("a b d", false, "---"), outcomes{"set(a)": {down}, "now": {down}}, nil, "set(a); txnread(b) txnread(d); reply"},
+		{"a partition is down", run("a b d c", false, "+-+-"), outcomes{"part(a,d)": {conflicting}, "part(b,c)": {down}, "read(b)": {down}, "read(c)": {down}}, nil,
+			parts + "read(a) read(b) read(d) read(c); set(a); set(d); reply"},
+		{"a partition is down for a run", run("a b d", false, "-+-"), outcomes{"set(a)": {down}, "read(d)": {down}}, nil, "set(a); read(b) read(d); set(b); reply"},
+		{"the oracle is down", run("a b d", false, "---"), outcomes{"set(a)": {down}, "now": {down}}, nil, "set(a); read(b) read(d); reply"},
+		{"reads do not need it", run("a? b? d?", false, "+++"), outcomes{"now": {down}}, nil, "get(a); get(b); get(d); reply"},
+		{"a suspected outage", func(s *scriptedRouter) error {
+			defer s.c.outage.watch()()
+			time.Sleep(outageDelay + time.Millisecond)
+			return run("a b d c", false, "+-++")(s)
+		}, outcomes{"read(b)": {down}}, nil, "read(a) read(b) read(d) read(c); set(a); set(d); set(c); reply"},
 	})
 }

@@ -5,41 +5,45 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
-	"kahuna/internal/base/chunk"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
-	"kahuna/internal/state/fsm"
 	"kahuna/txn/commit"
+	"kahuna/txn/contention"
 )
 
-// Pipeline is the state of one connection's pipelined commands, which take effect in the order sent
-// for every observer. The zero value is ready to use. It is not safe for concurrent use.
+// This file plans pipelines. docs/internals/pipelines.md follows a command from the socket to the log.
 //
-// A run is a sequence of adjacent commands in one partition. Each run could wait for the one before
-// it, but that costs a commit for every change of partition. plan therefore joins several runs:
+// The commands of a connection take effect in the order sent, for every observer. A run is a sequence of adjacent
+// commands in one partition. Each run could wait for the one before it, but that costs a commit for every change of
+// partition, and one for every transaction. The planner therefore joins commands:
 //
 //   - Reads are served at one fresh timestamp.
-//   - Writes share a commit, in which each command keeps its own result, timestamp and versions. Single
-//     operations do that in a direct commit (see op.Pipeline), and transactions as steps.
+//   - Plain writes form one direct commit (see op.Pipeline).
+//   - Transactions, and plain writes whose keys are contended, become the steps of one Job (see steps.go).
 //
-// A shared commit that fails has changed nothing, and its commands run again in smaller ones, or run by
-// run. A failure halves the number of commands that the connection joins, and each success raises it.
-type Pipeline struct {
-	// CanShare is set by the caller if it can run the plain commands of the current batch as steps.
-	CanShare bool
-	// Contended is set when RunPipelined has asked for that. Steps share commits with other nodes.
-	Contended bool
+// Each command keeps its own result, timestamp and versions. A commit that fails has changed nothing, so the planner
+// tries again with half as many commands. What it does not join runs one run or one transaction at a time.
 
+// Batch is the commands that a connection has received and not yet run.
+type Batch struct {
+	// Ops has the operation of each plain command, and nil for each transaction.
+	Ops []op.Op
+	// Step describes the command at an index of Ops as a transaction. It may be nil if all commands are plain.
+	Step func(i int) Step
+	// SeparateWrites keeps writes to different partitions from being joined.
+	SeparateWrites bool
+}
+
+// Pipeline is the planner's state for one connection. The zero value is ready to use. It is not safe for concurrent use.
+type Pipeline struct {
 	// limit is the most commands that are joined, or 0 if nothing has failed recently.
 	limit float64
-	// down has the errors of the partitions that did not respond during the current batch. An entry
-	// for the meta group means that the oracle did not, which prevents joining.
-	down map[uint32]error
-	// separateSteps is set after a commit of steps has failed during the current batch.
-	separateSteps bool
+	// separate is set if a failure has shown that no commands of the current batch should be joined.
+	separate bool
+	// unavailable fails the later commands of the current batch, so that each does not wait for the request timeout.
+	unavailable unavailable
 	// single holds the outcome of a run of one command, which is the usual case.
 	single [1]op.Outcome
 }
@@ -48,8 +52,11 @@ const (
 	// The fewest runs for which joining them is cheaper than one run after the other.
 	readRunsMin  = 3
 	writeRunsMin = 4
-	// longRun is the number of commands from which a run commits in its partition instead of joining others.
+	// longRun is the number of commands from which a run commits in its partition instead of joining others. It is
+	// also the most adjacent plain commands that become steps for the sake of the transactions around them.
 	longRun = 32
+	// joinedStepsBytesMax limits the arguments of the steps that are joined.
+	joinedStepsBytesMax = 256 << 10
 	// The factors by which the limit grows after joined commands, and after others.
 	joinedGrowth   = 1.25
 	separateGrowth = 1.05
@@ -58,14 +65,90 @@ const (
 	pipelineTimeout = time.Second
 )
 
-// EndBatch forgets what the Pipeline has learned about the current batch.
-func (p *Pipeline) EndBatch() { p.down, p.separateSteps, p.Contended = nil, false, false }
+// errNoTimestamp reports that the oracle did not respond within pipelineTimeout.
+var errNoTimestamp = errors.New("coord: no timestamp for joined commands")
 
-func (p *Pipeline) markDown(id uint32, err error) {
-	if p.down == nil {
-		p.down = map[uint32]error{}
+// EndBatch forgets what the Pipeline has learned about the current batch.
+func (p *Pipeline) EndBatch() { p.separate, p.unavailable = false, unavailable{} }
+
+// RunPipelined runs the first commands of a batch and returns their outcomes, which are valid until the next call
+// with p. If asSteps is set, each has only an error, or the reply of Step.Run as its Value. If there is no outcome,
+// the first command is a transaction that the caller must run alone.
+//
+// The caller continues with the other commands. One that fails does not fail the others, but the caller must not
+// continue after router.ErrUncertain, because that write may yet take effect.
+func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, b Batch) (out []op.Outcome, asSteps bool) {
+	began, plain := time.Now(), slices.Index(b.Ops, nil)
+	if plain < 0 {
+		plain = len(b.Ops)
 	}
-	p.down[id] = err
+	if out, asSteps = c.runJoined(ctx, p, b, plain, began); len(out) > 0 {
+		return out, asSteps
+	}
+	p.adjust(0, 0)
+	if err := p.checkFirst(b); err != nil {
+		return []op.Outcome{{Err: err}}, plain == 0
+	}
+	if plain == 0 {
+		return nil, false
+	}
+	out = c.router.DoFirstRun(ctx, b.Ops[:plain], p.single[:])
+	c.countWrites(b.Ops, out, false)
+	if errors.Is(out[len(out)-1].Err, router.ErrClusterDown) && len(out) < len(b.Ops) {
+		c.probeBatch(ctx, p, b, len(out), began)
+	}
+	return out, false
+}
+
+// runJoined makes attempts until some of the first commands have run together, or none should be joined. The first
+// plain commands of the batch have operations.
+func (c *Coordinator) runJoined(ctx context.Context, p *Pipeline, b Batch, plain int, began time.Time) (out []op.Outcome, asSteps bool) {
+	var err error
+	for attempt, triedSteps := 0, false; !p.separate && len(b.Ops) > 1; attempt++ {
+		ops := c.planOps(p, b.Ops[:plain], b.SeparateWrites)
+		var steps []Step
+		if b.Step != nil && !triedSteps {
+			steps = c.planSteps(p, b, plain, c.areContended(ops))
+		}
+		joined := len(ops)
+		switch {
+		case len(steps) > 0:
+			joined, triedSteps = len(steps), true
+			out, err = c.commitSteps(ctx, steps, b.SeparateWrites)
+			p.separate = err != nil && !errors.Is(err, errRunsAlone) // Each step meets the cause by itself, or avoids it.
+		case len(ops) == 0:
+			return nil, false
+		case ops[0].ReadOnly():
+			out, err = c.readJoined(ctx, ops)
+		case err == errSharedAttempt || len(ops) > queuedOpsMax || op.AllUrgent(ops): // Renewals wait for no other connection.
+			out, err = c.commitPipelined(ctx, ops)
+		case p.unavailable.keys == nil && c.hint(c.outage.suspected()):
+			c.probeBatch(ctx, p, b, 0, began)
+			continue
+		default:
+			out, err = c.pipelines.commit(ctx, ops)
+		}
+		if errors.Is(err, router.ErrUncertain) {
+			return slices.Repeat([]op.Outcome{{Err: err}}, joined), len(steps) > 0
+		}
+		// A first conflict has made the keys contended, which changes the plan. Nor do the failures of others count.
+		if err == errSharedAttempt || err == contention.ErrEvicted || attempt == 0 && errors.Is(err, ErrConflict) {
+			continue
+		}
+		p.adjust(joined, len(out))
+		if len(out) > 0 {
+			return out, len(steps) > 0
+		}
+		p.separate = p.separate || err == errNoTimestamp
+		if showsOutage(err) || err == errNoTimestamp && !ops[0].ReadOnly() { // Separate reads need no timestamp.
+			c.probeBatch(ctx, p, b, 0, began)
+		}
+	}
+	return nil, false
+}
+
+func showsOutage(err error) bool {
+	return errors.Is(err, router.ErrClusterDown) || errors.Is(err, commit.ErrNotPrepared) || errors.Is(err, commit.ErrAborted)
 }
 
 // adjust adapts the limit after done of the joined commands have run.
@@ -83,129 +166,95 @@ func (p *Pipeline) adjust(joined, done int) {
 	}
 }
 
-// planned describes a command to plan.
+// planOps returns the operations at the start of ops that should be joined. They are all reads, or begin and end
+// with a write.
+func (c *Coordinator) planOps(p *Pipeline, ops []op.Op, separateWrites bool) []op.Op {
+	reads, runsMin := len(ops) > 0 && ops[0].ReadOnly(), writeRunsMin
+	if reads {
+		runsMin = readRunsMin
+	}
+	if len(ops) < runsMin || !reads && separateWrites || len(c.router.State().Ranges) == 1 {
+		return nil
+	}
+	key, bytes := make([][]byte, 1), 0
+	joined, _ := c.countJoined(p, len(ops), runsMin, false, func(i int) (planned, bool) {
+		o := ops[i]
+		key[0], bytes = o.Target().Key, bytes+op.Size(o)
+		alone := op.Is(o, op.Standalone|op.Precondition) || reads && !o.ReadOnly() || bytes > router.BatchBytesMax
+		return planned{keys: key, follows: !reads && o.ReadOnly()}, !alone && p.unavailable.check(!reads, key[0]) == nil
+	})
+	return ops[:joined]
+}
+
+// areContended reports whether joined operations should share commits with other nodes, which only steps can.
+func (c *Coordinator) areContended(ops []op.Op) bool {
+	return len(ops) > 0 && !ops[0].ReadOnly() && c.sharing.serves() && c.hint(c.contended.Active() && c.contended.Any(writtenKeys(ops)))
+}
+
+// planSteps returns the first commands of a batch as steps if they should be joined in that way. That needs a
+// transaction among them, unless they are contended.
+func (c *Coordinator) planSteps(p *Pipeline, b Batch, plain int, contended bool) (steps []Step) {
+	if !contended && (plain == len(b.Ops) || plain > longRun) {
+		return nil
+	}
+	bytes, adjacentPlain := 0, 0
+	joined, firstRun := c.countJoined(p, len(b.Ops), writeRunsMin, b.SeparateWrites, func(i int) (planned, bool) {
+		step := b.Step(i)
+		steps, bytes, adjacentPlain = append(steps, step), bytes+step.Bytes, adjacentPlain+1
+		if b.Ops[i] == nil || contended {
+			adjacentPlain = 0
+		}
+		fits := bytes <= joinedStepsBytesMax && adjacentPlain <= longRun
+		return planned{keys: step.Keys}, step.Run != nil && fits && p.unavailable.check(true, step.Keys...) == nil
+	})
+	joined = cmp.Or(joined, firstRun)
+	if joined < 2 || joined <= plain && !contended {
+		return nil
+	}
+	return steps[:joined]
+}
+
+// planned describes a command to countJoined.
 type planned struct {
 	keys [][]byte
 	// follows marks a read among writes. It is joined only if a write comes after it, and is no reason to join.
 	follows bool
 }
 
-// plan returns how many of a pipeline's first n commands to join, or 0, and the length of its first run. command
-// returns false for a command that cannot be joined.
-func (c *Coordinator) plan(p *Pipeline, n, runsMin int, command func(i int) (planned, bool)) (joined, firstRun int) {
+// countJoined returns how many of a batch's first n commands to join across runs, or 0, and the length of the first
+// run. With oneRun it looks no further than that. command returns false for a command that cannot be joined.
+func (c *Coordinator) countJoined(p *Pipeline, n, runsMin int, oneRun bool, command func(i int) (planned, bool)) (joined, firstRun int) {
 	var current uint32
 	runs, counted := 0, false // counted is whether the current run is in runs
 	for i := range min(n, int(cmp.Or(p.limit, op.PipelineOpsMax))) {
 		next, ok := command(i)
-		for _, key := range next.keys {
-			id := c.router.Partition(op.Key(key))
-			ok = ok && p.down[id] == nil
-			counted = counted && id == current
-			current = id
-			if ok && !counted && !next.follows {
-				runs, counted = runs+1, true
-			}
-		}
 		if !ok {
 			break
 		}
+		for _, key := range next.keys {
+			id := c.router.Partition(op.Key(key))
+			counted = counted && id == current
+			current = id
+			if !counted && !next.follows {
+				runs, counted = runs+1, true
+			}
+		}
 		if runs <= 1 {
 			firstRun = i + 1
+		} else if oneRun || firstRun >= longRun {
+			return 0, firstRun
 		}
 		if !next.follows {
 			joined = i + 1
 		}
 	}
-	if c.hint(runs < runsMin || firstRun >= longRun) || p.down[fsm.Meta] != nil {
+	if c.hint(runs < runsMin) {
 		return 0, firstRun
 	}
 	return joined, firstRun
 }
 
-// planOps returns the operations at the start of ops that should run together. They are all reads, or begin and end
-// with a write.
-func (c *Coordinator) planOps(p *Pipeline, ops []op.Op) []op.Op {
-	reads, runsMin := ops[0].ReadOnly(), writeRunsMin
-	if reads {
-		runsMin = readRunsMin
-	}
-	if len(ops) < runsMin || len(c.router.State().Ranges) == 1 {
-		return nil
-	}
-	key, bytes := make([][]byte, 1), 0
-	joined, _ := c.plan(p, len(ops), runsMin, func(i int) (planned, bool) {
-		o := ops[i]
-		key[0], bytes = o.Target().Key, bytes+op.Size(o)
-		alone := op.Is(o, op.Standalone|op.Precondition) || reads && !o.ReadOnly() || bytes > router.BatchBytesMax
-		return planned{keys: key, follows: !reads && o.ReadOnly()}, !alone
-	})
-	return ops[:joined]
-}
-
-// RunPipelined runs the first of a batch of operations and returns their outcomes. The
-// caller continues with the others. An operation that fails does not fail the others, but the caller
-// must not continue after router.ErrUncertain, because that write may yet take effect. The outcomes are
-// valid until the next call with p.
-//
-// It returns no outcome if it sets p.Contended, which happens at most once in a batch.
-//
-// If separateWrites is true, writes to different partitions do not share a commit.
-func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, ops []op.Op, separateWrites bool) []op.Outcome {
-	for ops[0].ReadOnly() || !separateWrites {
-		joined := c.planOps(p, ops)
-		if len(joined) == 0 {
-			break
-		}
-		out, err := c.runJoined(ctx, joined, p.CanShare && !p.Contended && c.sharing.serves())
-		if err == errContendedKey {
-			p.Contended = true
-			return nil
-		}
-		p.adjust(len(joined), len(out))
-		switch {
-		case len(out) > 0:
-			return out
-		case errors.Is(err, errNoTimestamp):
-			p.markDown(fsm.Meta, err)
-		case errors.Is(err, router.ErrClusterDown), errors.Is(err, commit.ErrNotPrepared), errors.Is(err, commit.ErrAborted):
-			c.findDown(ctx, p, ops)
-		}
-	}
-	p.adjust(0, 0)
-	if p.down != nil {
-		if err := p.down[c.router.Partition(ops[0].Target())]; err != nil {
-			return []op.Outcome{{Err: err}}
-		}
-	}
-	out := c.router.DoFirstRun(ctx, ops, p.single[:])
-	c.countWrites(ops, out, false)
-	if err := out[len(out)-1].Err; errors.Is(err, router.ErrClusterDown) && len(out) < len(ops) {
-		c.findDown(ctx, p, ops[len(out):])
-		p.markDown(c.router.Partition(ops[0].Target()), err)
-	}
-	return out
-}
-
-// errNoTimestamp reports that the oracle did not respond within pipelineTimeout.
-var errNoTimestamp = errors.New("coord: no timestamp for joined commands")
-
-// runJoined returns the outcomes of the first operations. The others have changed nothing, and err may tell why.
-func (c *Coordinator) runJoined(ctx context.Context, ops []op.Op, canShare bool) ([]op.Outcome, error) {
-	if ops[0].ReadOnly() {
-		return c.readJoined(ctx, ops)
-	}
-	results, err := c.pipelines.commit(ctx, ops, canShare)
-	if errors.Is(err, router.ErrUncertain) {
-		return slices.Repeat([]op.Outcome{{Err: err}}, len(ops)), nil
-	}
-	out := make([]op.Outcome, len(results))
-	for i := range results {
-		out[i].Result = results[i]
-	}
-	c.countWrites(ops, out, true)
-	return out, err
-}
-
+// readJoined returns the outcomes of the first reads. err may tell why the others have none.
 func (c *Coordinator) readJoined(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
 	defer cancel()
@@ -222,55 +271,29 @@ func (c *Coordinator) readJoined(ctx context.Context, ops []op.Op) ([]op.Outcome
 	return out, nil
 }
 
-// RunSteps runs the first steps of a pipeline with one commit and returns their replies. The caller
-// continues with the others. If there is no reply, nothing was changed and the caller must run the first
-// step alone. The only error is router.ErrUncertain, which is then the outcome of len(replies) steps.
-//
-// separateWrites is as for RunPipelined.
-func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, separateWrites bool) (replies [][]byte, err error) {
-	if p.separateSteps || p.down != nil {
-		return nil, nil
+// probeBatch finds what is unavailable for the commands of a batch from an index on.
+func (c *Coordinator) probeBatch(ctx context.Context, p *Pipeline, b Batch, from int, began time.Time) {
+	var names []op.Name
+	write := false
+	for i, o := range b.Ops[from:] {
+		write = write || o == nil || !o.ReadOnly()
+		if o == nil {
+			names = append(names, keyNames(b.Step(from+i).Keys)...)
+		} else if !op.Is(o, op.FanOut) {
+			names = append(names, o.Target())
+		}
 	}
-	n, firstRun := c.plan(p, len(steps), writeRunsMin, func(i int) (planned, bool) { return planned{keys: steps[i].Keys}, true })
-	if n == 0 || separateWrites {
-		n = firstRun
-	}
-	if n < 2 {
-		p.adjust(0, 0)
-		return nil, nil
-	}
-	replies, err = c.commitSteps(ctx, steps[:n], separateWrites)
-	switch {
-	case errors.Is(err, router.ErrUncertain):
-		return make([][]byte, n), err
-	case err != nil && !errors.Is(err, errRunsAlone):
-		p.separateSteps = true // Each step reports the failure, unless its own partitions are available.
-	}
-	p.adjust(n, len(replies))
-	return replies, nil
+	c.probe(ctx, &p.unavailable, began, write, names)
 }
 
-// findDown finds all partitions of ops that are unavailable, so that a batch does not wait for the request timeout in
-// each of its runs. A partition with writes also needs the oracle.
-func (c *Coordinator) findDown(ctx context.Context, p *Pipeline, ops []op.Op) {
-	skipped := func(o op.Op) bool { return op.Is(o, op.FanOut) || p.down[c.router.Partition(o.Target())] != nil }
-	ops = slices.DeleteFunc(slices.Clone(ops), skipped)
-	var reads []op.Op // Unlike those of probe, they meet no intent, so only their own partitions can fail them.
-	for _, names := range chunk.ByID(targets(ops), c.router.Partition) {
-		reads = append(reads, &op.TxnRead{Primary: names[0]})
-	}
-	for i, out := range c.router.Do(ctx, reads) {
-		if errors.Is(out.Err, router.ErrClusterDown) {
-			p.markDown(c.router.Partition(reads[i].Target()), out.Err)
-		}
-	}
-	askOracle := sync.OnceValues(func() (op.Timestamp, error) { return c.router.Now(ctx, 1) })
-	for _, o := range ops {
-		if o.ReadOnly() || skipped(o) {
-			continue
-		}
-		if _, err := askOracle(); err != nil {
-			p.markDown(c.router.Partition(o.Target()), err)
-		}
+// checkFirst returns the error of the first command of a batch if a probe has found that it cannot run.
+func (p *Pipeline) checkFirst(b Batch) error {
+	switch o := b.Ops[0]; {
+	case p.unavailable.keys == nil:
+		return nil
+	case o == nil:
+		return p.unavailable.check(true, b.Step(0).Keys...)
+	default:
+		return p.unavailable.check(!o.ReadOnly(), o.Target().Key)
 	}
 }

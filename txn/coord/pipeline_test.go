@@ -24,7 +24,7 @@ import (
 func pipelined(c *coord.Coordinator, p *coord.Pipeline, ops ...op.Op) (out []op.Outcome) {
 	defer p.EndBatch()
 	for len(out) < len(ops) {
-		out = append(out, c.RunPipelined(context.Background(), p, ops[len(out):], false)...)
+		out = append(out, c.RunOps(context.Background(), p, ops[len(out):], false)...)
 	}
 	return out
 }

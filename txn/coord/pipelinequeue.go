@@ -10,7 +10,6 @@ import (
 	"kahuna/internal/base/chunk"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
-	"kahuna/txn/commit"
 	"kahuna/txn/contention"
 )
 
@@ -24,8 +23,8 @@ type pipelineQueue struct {
 }
 
 type queuedPipeline struct {
-	ops     []op.Op
-	results []op.Result
+	ops []op.Op
+	out []op.Outcome
 }
 
 // queuedOpsMax is the longest pipeline that shares a commit with others. A longer one gains little.
@@ -48,50 +47,30 @@ func (q *pipelineQueue) init(c *Coordinator) {
 	q.queue.Run, q.queue.Go, q.queue.WeightMax = q.run, c.running.Go, op.PipelineOpsMax
 }
 
-// commit tries to commit a pipeline's commands together with others, and else alone. With canShare it returns
-// errContendedKey as soon as it finds their keys contended, because further attempts would disturb the shared commits.
-func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op, canShare bool) ([]op.Result, error) {
-	shares := func() bool {
-		return canShare && q.c.hint(q.c.contended.Active() && q.c.contended.Any(writtenKeys(ops)))
-	}
-	p, err := &queuedPipeline{ops: ops}, contention.ErrNotRun
-	if len(ops) <= queuedOpsMax && !shares() {
-		err = q.enqueue(ctx, p)
-	}
-	if err == contention.ErrNotRun && !shares() {
-		p.results, err = q.c.commitPipelined(ctx, ops)
-	}
-	if err == contention.ErrNotRun || errors.Is(err, ErrConflict) && shares() {
-		return nil, errContendedKey
-	}
-	return p.results, err
+// errSharedAttempt means that the common commit of several pipelines has failed and changed nothing.
+var errSharedAttempt = errors.New("coord: the commit of several pipelines has failed")
+
+// commit makes one attempt to commit a pipeline's commands together with others.
+func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
+	p, weight := &queuedPipeline{ops: ops}, batchWeight(len(ops), chunk.Weight(ops, op.Size))
+	err := q.queue.Do(ctx, &contention.Item[*queuedPipeline]{Value: p, Keys: [][]byte{anyPipeline}, Weight: weight})
+	return p.out, err
 }
 
-func (q *pipelineQueue) enqueue(ctx context.Context, p *queuedPipeline) error {
-	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
-	defer cancel()
-	if q.c.hint(q.c.outage.suspected()) && len(q.c.probe(ctx, targets(p.ops))) > 0 {
-		return commit.ErrNotPrepared
-	}
-	weight := batchWeight(len(p.ops), chunk.Weight(p.ops, op.Size))
-	return q.queue.Do(ctx, &contention.Item[*queuedPipeline]{Value: p, Keys: [][]byte{anyPipeline}, Weight: weight})
-}
-
-// run commits a batch. After a failure that has changed nothing, each pipeline makes its own attempt.
 func (q *pipelineQueue) run(batch []*contention.Item[*queuedPipeline]) {
-	defer q.c.outage.watch().Stop()
+	defer q.c.outage.watch()()
 	var ops []op.Op
 	for _, it := range batch {
 		ops = append(ops, it.Value.ops...)
 	}
-	results, err := q.c.commitPipelined(q.c.ctx, ops)
+	out, err := q.c.commitPipelined(q.c.ctx, ops)
 	if err != nil && len(batch) > 1 && !errors.Is(err, router.ErrUncertain) {
-		err = contention.ErrNotRun
+		err = errSharedAttempt
 	}
 	for _, it := range batch {
 		if err == nil {
 			n := len(it.Value.ops)
-			it.Value.results, results = results[:n], results[n:]
+			it.Value.out, out = out[:n], out[n:]
 		}
 		it.Finish(err)
 	}
@@ -99,7 +78,7 @@ func (q *pipelineQueue) run(batch []*contention.Item[*queuedPipeline]) {
 
 // commitPipelined makes one attempt at a direct commit of a pipeline's commands. The first must be a
 // write.
-func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Result, error) {
+func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
 	deadline := time.Now().Add(pipelineTimeout)
 	brief, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -122,5 +101,10 @@ func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Re
 	if err != nil {
 		return nil, err
 	}
-	return res.Results, nil
+	out := make([]op.Outcome, len(ops))
+	for i := range out {
+		out[i].Result = res.Results[i]
+	}
+	c.countWrites(ops, out, true)
+	return out, nil
 }

@@ -48,11 +48,12 @@ type sharing struct {
 
 // member is one Job in a message. Nodes exchange it in the order of its fields.
 type member struct {
-	keys     [][]byte // distinct
-	pipeline bool
-	steps    []byte      // as from encodeSteps
-	count    uint32      // of the steps
-	reply    memberReply `codec:"-"`
+	keys [][]byte // distinct
+	// withAnyPipeline lets the member share a commit with pipelines that have none of its keys.
+	withAnyPipeline bool
+	steps           []byte      // as from encodeSteps
+	count           uint32      // of the steps
+	reply           memberReply `codec:"-"`
 }
 
 // memberReply is the outcome of a member. Nodes exchange it in the order of its fields.
@@ -74,6 +75,8 @@ const (
 	messageRepliesBytesMax = 128 << 10
 	// gatherTimeMax limits the pause in which a node gathers the members of its next message.
 	gatherTimeMax = 50 * time.Millisecond
+	// shareAttempts is how often a job enters the queue before it runs alone.
+	shareAttempts = 4
 )
 
 func (s *sharing) init(c *Coordinator) {
@@ -91,25 +94,34 @@ func (c *Coordinator) AbortSharedCommits() { c.sharing.abort() }
 func (s *sharing) serves() bool { return s.execute.Load() != nil }
 
 // share runs the job as a member of a shared commit.
-func (x *execution) share(ctx context.Context) error {
-	m := &member{keys: queuedKeys(x.keys), pipeline: x.job.ofSteps, steps: x.job.Encode()}
+func (x *execution) share(ctx context.Context) (err error) {
+	m := &member{keys: queuedKeys(x.keys), steps: x.job.Encode()}
 	if m.steps == nil || len(m.steps) > batchBytesMax {
 		return errDeclined
 	}
-	s, keys := &x.c.sharing, m.keys
-	if x.c.outage.suspected() {
-		if err := x.c.awaitKeys(ctx, keys); err != nil {
-			return err
-		}
-	}
-	if m.pipeline {
-		keys = append(slices.Clip(keys), anyPipeline)
-	} else {
+	if !x.job.ofSteps {
 		m.steps = codec.AppendBytes(nil, m.steps)
 	}
 	m.count = uint32(len(decodeList(m.steps)))
-	it := &contention.Item[*member]{Value: m, Keys: keys, Weight: m.weight()}
-	err := s.outgoing.Do(ctx, it)
+	var it *contention.Item[*member]
+	began := time.Now()
+	for range shareAttempts {
+		suspected := x.c.hint(x.c.outage.suspected())
+		if suspected {
+			if err := x.c.awaitKeys(ctx, began, m.keys); err != nil {
+				return err
+			}
+		}
+		m.withAnyPipeline, m.reply = x.job.ofSteps && !suspected, memberReply{}
+		it = &contention.Item[*member]{Value: m, Keys: m.keys, Weight: m.weight()}
+		if m.withAnyPipeline {
+			it.Keys = append(slices.Clip(m.keys), anyPipeline)
+		}
+		err = x.c.sharing.outgoing.Do(ctx, it)
+		if !wasHeldUp(err) {
+			break
+		}
+	}
 	if errors.Is(err, router.ErrUncertain) {
 		return err
 	}
@@ -117,10 +129,10 @@ func (x *execution) share(ctx context.Context) error {
 		// An attempt without latches would conflict with the shared commits. One that held latches while it waited for
 		// a partition would stall them.
 		x.latched = true
-		return cmp.Or(x.c.awaitKeys(ctx, m.keys), errDeclined)
+		return cmp.Or(x.c.awaitKeys(ctx, began, m.keys), errDeclined)
 	}
 	if m.reply.met || slices.ContainsFunc(it.Met, isKey) {
-		x.stayContended()
+		x.stayContended(it.Met)
 	}
 	x.out = Outcome{Done: true, Reply: m.reply.replies}
 	if !x.job.ofSteps {
@@ -129,22 +141,30 @@ func (x *execution) share(ctx context.Context) error {
 	return nil
 }
 
+// wasHeldUp reports whether a member or a message has failed for a reason that may lie with the others in its queue or
+// its commit. Its jobs then try to share a commit again. If they ran alone, they would lengthen the queues for
+// the latches, in which the next shared commits would be held up too.
+func wasHeldUp(err error) bool {
+	return err == contention.ErrEvicted || errors.Is(err, ErrConflict) || errors.Is(err, router.ErrClusterDown)
+}
+
 func isKey(key []byte) bool { return len(key) > 0 }
 
 func (m *member) weight() int {
 	return batchWeight(int(m.count), len(m.steps)+chunk.Weight(m.keys, func(key []byte) int { return len(key) }))
 }
 
-// stayContended keeps the keys of a job contended after it has met another in a queue. Pipelines overlap on
+// stayContended keeps the keys of a job contended after it has met another in a queue, and adds those on which
+// it has met others on this node. Pipelines overlap on
 // other keys each time, so theirs all become contended. Jobs in one partition are faster there, so they let
 // the contention end.
-func (x *execution) stayContended() {
+func (x *execution) stayContended(met [][]byte) {
 	switch {
 	case !x.c.crosses(x.keys):
 	case x.job.ofSteps:
 		x.c.contended.Add(x.keys)
 	default:
-		x.c.contended.Add(x.c.contended.Among(x.keys))
+		x.c.contended.Add(queuedKeys(slices.Concat(met, x.c.contended.Among(x.keys))))
 	}
 }
 
@@ -153,13 +173,7 @@ func (x *execution) stayContended() {
 // The clients that get a reply soon send their next job, while the leader still resolves the intents. A pause
 // therefore costs little, and lets these jobs join the next message instead of the one after it.
 func (s *sharing) send(batch []*contention.Item[*member]) {
-	if s.c.outage.suspected() {
-		batch = s.declineUnavailable(batch)
-	}
-	if len(batch) == 0 {
-		return
-	}
-	defer s.c.outage.watch().Stop()
+	defer s.c.outage.watch()()
 	m, began := &message{}, time.Now()
 	for _, it := range batch {
 		m.members = append(m.members, it.Value)
@@ -172,7 +186,7 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 	}
 	for _, it := range batch {
 		switch reply := &it.Value.reply; {
-		case err != nil && local && len(reply.replies) == 0: // It was no part of the commit, which may be uncertain.
+		case errors.Is(err, router.ErrUncertain) && local && len(reply.replies) == 0: // It was no part of the commit.
 			it.Finish(errDeclined)
 		case err != nil || !reply.again:
 			it.Finish(err)
@@ -181,28 +195,8 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 	clock.Pause(s.ctx, min(time.Since(began)/4, gatherTimeMax))
 }
 
-// declineUnavailable declines the members whose keys cannot be read soon, and returns the others. Such members
-// have joined the queue before a partition failed, or before the node suspected that.
-func (s *sharing) declineUnavailable(batch []*contention.Item[*member]) (others []*contention.Item[*member]) {
-	ctx, cancel := context.WithTimeout(s.ctx, outageDelay)
-	defer cancel()
-	var keys [][]byte
-	for _, it := range batch {
-		keys = append(keys, it.Value.keys...)
-	}
-	unavailable := s.c.probe(ctx, expectedNames(keys, false))
-	for _, it := range batch {
-		if slices.ContainsFunc(it.Value.keys, func(key []byte) bool { return unavailable[string(key)] != nil }) {
-			it.Finish(errDeclined)
-		} else {
-			others = append(others, it)
-		}
-	}
-	return others
-}
-
 // ship runs a message at the leader of the meta group. It returns errDeclined if the message has not taken effect
-// there and never will, and ErrContended if it would fail on this node too.
+// there and never will, and ErrContended if it was held up there.
 func (s *sharing) ship(m *message) error {
 	c := s.c
 	if c.o.Shipper == nil || c.o.Shipper.LeadsMeta() {
@@ -212,10 +206,18 @@ func (s *sharing) ship(m *message) error {
 	if err != nil {
 		return err
 	}
-	res, err := c.o.Shipper.ShipToMeta(s.ctx, func(id op.RequestID) []byte {
+	// The response may take as long as a latch is held. Without the oracle, neither it nor the receipt can be expected.
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	defer c.every(outageDelay, func(ctx context.Context) {
+		if _, err := c.router.Now(ctx, 1); err != nil {
+			cancel()
+		}
+	})()
+	res, err := c.o.Shipper.ShipToMeta(ctx, func(id op.RequestID) []byte {
 		m.receipt = c.newReceipt(id, stocked.Now(), m.keys())
 		return codec.Append(nil, m)
-	}, func(op.RequestID) (op.Result, error) { return c.cancelReceipt(s.ctx, m.receipt) })
+	}, func(op.RequestID) (op.Result, error) { return c.cancelReceipt(ctx, m.receipt) })
 	switch {
 	case errors.Is(err, partition.ErrUncertain):
 		return commit.ErrInDoubt
@@ -235,7 +237,7 @@ func (s *sharing) ship(m *message) error {
 }
 
 // receive runs a message of another node. The result is Done if it has been committed, and Value then has the replies.
-// The status is op.Conflict if all its attempts have conflicted.
+// The status is op.Conflict if the message was held up.
 func (s *sharing) receive(ctx context.Context, id op.RequestID, body []byte) (op.Result, error) {
 	m, err := codec.Decode[message](body)
 	if err != nil || slices.Contains(m.members, nil) || len(m.receipt.key) == 0 {
@@ -246,7 +248,7 @@ func (s *sharing) receive(ctx context.Context, id op.RequestID, body []byte) (op
 	switch {
 	case errors.Is(err, router.ErrUncertain):
 		return op.Result{}, partition.ErrUncertain
-	case errors.Is(err, ErrConflict):
+	case wasHeldUp(err):
 		return op.Result{Status: op.Conflict}, nil
 	case err != nil:
 		return op.Result{}, nil
@@ -257,10 +259,18 @@ func (s *sharing) receive(ctx context.Context, id op.RequestID, body []byte) (op
 // enqueue runs a message on this node. Any error but router.ErrUncertain means that nothing was changed.
 func (s *sharing) enqueue(ctx context.Context, m *message) error {
 	it := &contention.Item[*message]{Value: m, Keys: m.keys(), Weight: chunk.Weight(m.members, (*member).weight)}
-	if slices.ContainsFunc(m.members, func(b *member) bool { return b.pipeline }) {
-		it.Keys = append(it.Keys, anyPipeline)
+	if !slices.ContainsFunc(m.members, func(b *member) bool { return b.withAnyPipeline }) {
+		return s.incoming.Do(ctx, it)
 	}
-	return s.incoming.Do(ctx, it)
+	// All later pipelines wait for this message, so it must not wait long for one of its keys.
+	it.Keys = append(it.Keys, anyPipeline)
+	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
+	defer cancel()
+	err := s.incoming.Do(ctx, it)
+	if err == contention.ErrNotRun {
+		return ErrContended
+	}
+	return err
 }
 
 // keys returns the distinct keys of the members.
@@ -282,7 +292,8 @@ func (m *message) encodeReplies() []byte {
 // commit runs a batch of the incoming queue as one Job. It holds the keys until the intents are resolved, because
 // the next batch would wait for that anyway.
 func (s *sharing) commit(batch []*contention.Item[*message]) {
-	ctx, job := s.ctx, &Job{ofSteps: true}
+	defer s.c.outage.watch()()
+	ctx, job := s.ctx, &Job{ofSteps: true, ofMembers: true}
 	for _, it := range batch {
 		job.Keys = append(job.Keys, it.Keys...)
 		if r := it.Value.receipt; r.key != nil {
@@ -296,7 +307,7 @@ func (s *sharing) commit(batch []*contention.Item[*message]) {
 	job.Run = func(d Doer) error {
 		t := d.(*tx)
 		log = t.beginSteps(log)
-		for ran = 0; ran < len(batch) && !log.crowded(&t.set); ran++ {
+		for ran = 0; ran < len(batch) && (ran == 0 || !s.c.hint(log.crowded(&t.set))); ran++ {
 			it := batch[ran]
 			if err := s.runMessage(ctx, t, it.Value, slices.ContainsFunc(it.Met, isKey)); err != nil {
 				return err
@@ -306,7 +317,7 @@ func (s *sharing) commit(batch []*contention.Item[*message]) {
 	}
 	x := s.c.newExecution(job)
 	x.declined, x.latched = ^pathSnapshot, s.disturbed.Any(job.Keys)
-	x.impatient = pipelines // They may have no key in common, and all later pipelines wait for this commit.
+	x.impatient = pipelines // They may have no key in common. The outage that they then suspect divides them by their keys.
 	out, err := x.run(ctx)
 	if x.conflicts > 0 && x.latched {
 		s.disturbed.Add(job.Keys)
@@ -335,7 +346,7 @@ func (s *sharing) runMessage(ctx context.Context, t *tx, m *message, met bool) e
 	}
 	room := messageRepliesBytesMax
 	for i, b := range m.members {
-		b.reply = memberReply{met: met, again: i > 0 && (t.steps.crowded(&t.set) || room < messageRepliesBytesMax/2)}
+		b.reply = memberReply{met: met, again: i > 0 && (s.c.hint(t.steps.crowded(&t.set)) || room < messageRepliesBytesMax/2)}
 		if !b.reply.again {
 			b.reply.replies, _ = t.runSteps(ctx, s.execute.Load().steps(ctx, b.steps), room, false)
 			room -= len(b.reply.replies)

@@ -145,6 +145,9 @@ func TestContendedJobsShareCommits(t *testing.T) {
 		"an undeclared hot key": func(w *sharers, i int) (string, error) {
 			return w.submit(w.t.Context(), i, 1, fmt.Sprint("{a}", i, " b"))
 		},
+		"a hot key beside an undeclared one": func(w *sharers, i int) (string, error) {
+			return w.submit(w.t.Context(), i, 1, fmt.Sprint("a {b}", i, " b"))
+		},
 		"known operations": func(w *sharers, i int) (string, error) {
 			own := fmt.Sprint("own", i)
 			out, err := w.coords[i%3].Run(w.t.Context(), &coord.Job{Ops: increments(1, own, "b"), Encode: func() []byte { return []byte(own + " b") }})
@@ -330,7 +333,7 @@ func TestUnresolvableIntentDoesNotStallOtherKeys(t *testing.T) {
 		"pipelines": func(w *sharers, node int, key string) (err error) {
 			ops, p := increments(2, "{b}"+key, key), new(coord.Pipeline)
 			for len(ops) > 0 && err == nil {
-				out := w.coords[node].RunPipelined(w.t.Context(), p, ops, false)
+				out := w.coords[node].RunOps(w.t.Context(), p, ops, false)
 				ops, err = ops[len(out):], out[len(out)-1].Err
 			}
 			return err

@@ -12,9 +12,12 @@ import (
 // Each step that has written gets a timestamp: the last one the commit timestamp, and each earlier one
 // the timestamp before, as in an op.Pipeline.
 type stepLog struct {
-	steps  [][]stepWrite // of the steps that have written
-	writes int
-	ran    int // the steps that have ended, including those that could not share the commit
+	steps    [][]stepWrite // of the steps that have written
+	writes   int
+	ran      int // the steps that have ended, including those that could not share the commit
+	requests int // the reads that the running step has sent
+	// prefetchedFor has the kinds of precondition whose names were read in advance for all keys.
+	prefetchedFor []op.Kind
 
 	attempt int       // 0 for the first
 	ranMax  int       // the most steps of this attempt
@@ -37,6 +40,8 @@ const (
 	// stepCacheBytesMax is the size of the values and pages read at which no more steps start. The client's
 	// connection is charged for them only while the step that has read them runs.
 	stepCacheBytesMax = 4 << 20
+	// stepRequestsMax is the most reads that one step may send, because the other steps wait for each.
+	stepRequestsMax = 32
 	// stepsTime is the time after which no more steps start, because others may wait for the keys. It grows by
 	// a multiple of the prefetch's duration, which is about what a step needs for an undeclared key.
 	stepsTime        = 50 * time.Millisecond

@@ -7,6 +7,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition/keyqueue"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -17,13 +18,16 @@ import (
 // own versions, revisions and timestamps (steplog.go). The commit is atomic and the timestamps ascend,
 // so every observer sees the steps in order.
 //
-// A step cannot share a commit if it uses a lock, a range or the commit timestamp of an earlier step, or is large
-// or slow. It has then changed nothing, and the later steps of its pipeline do not run.
+// A step cannot share a commit if it uses a range or the commit timestamp of an earlier step, a lock or a lease other
+// than in a precondition that holds (precondition.go), or is large or long. It
+// has then changed nothing, and the later steps of its pipeline do not run.
 
 // Step is a command of a pipeline that runs as a transaction.
 type Step struct {
-	Keys [][]byte // as in Job
-	// Run makes one attempt and returns the reply, like the function that an Executor returns.
+	Keys  [][]byte // as in Job
+	Bytes int      // of the arguments
+	// Run makes one attempt and returns the reply, like the function that an Executor returns. It is nil if the
+	// command must run alone.
 	Run func(tx Doer) (reply []byte, err error)
 	// Encode is as in Job.
 	Encode func() []byte
@@ -39,8 +43,9 @@ const (
 	shippedRepliesBytesMax = 15 << 10
 )
 
-// commitSteps runs the first steps of a pipeline as one Job, and returns their replies.
-func (c *Coordinator) commitSteps(ctx context.Context, steps []Step, leaderOnly bool) (replies [][]byte, err error) {
+// commitSteps runs the first steps of a pipeline as one Job, and returns their replies as the values of outcomes.
+func (c *Coordinator) commitSteps(ctx context.Context, steps []Step, leaderOnly bool) (replies []op.Outcome, err error) {
+	ctx = router.WithMeter(ctx, &router.Meter{Account: router.AccountOf(ctx)}) // No operation of a commit may be deferred.
 	run := pipelineAttempts(ctx, steps, stepRepliesBytesMax)
 	var encoded []byte
 	job := &Job{ofSteps: true, Encode: func() []byte { return encodeSteps(steps) }, Run: func(d Doer) (err error) {
@@ -63,7 +68,11 @@ func (c *Coordinator) commitSteps(ctx context.Context, steps []Step, leaderOnly 
 	if out.Reply != nil {
 		encoded = out.Reply
 	}
-	replies = decodeList(encoded)
+	list := decodeList(encoded)
+	replies = make([]op.Outcome, len(list))
+	for i := range list {
+		replies[i].Value = list[i]
+	}
 	c.stats.add(len(replies), x.crossed, x.shared)
 	return replies, nil
 }
@@ -91,6 +100,7 @@ func (t *tx) runSteps(ctx context.Context, steps []Step, room int, anyFirst bool
 			return replies, errRunsAlone
 		}
 		t.set.beginStep()
+		t.steps.requests = 0
 		reply, failure := steps[i].Run(t)
 		if failure == nil {
 			t.err = t.flush(ctx)

@@ -97,7 +97,7 @@ func (t *tx) admit(o op.Op) error {
 		return nil
 	case needsTimestamps(o):
 		return t.NeedTimestamps()
-	case op.Is(o, op.Standalone):
+	case op.Is(o, op.Standalone), hasLeaseTimes(o.Target()) && !t.takesPrecondition(o):
 		return t.needOwnSnapshot()
 	case t.leader != nil && op.Size(o) > t.c.o.BytesMax:
 		return errDeclined
@@ -142,6 +142,10 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		return t.count(ctx, o, 0)
 	case *op.CountDatabase:
 		return t.count(ctx, &o.Count, o.DB)
+	case *op.LockHeld, *op.LeaseAttach:
+		if t.steps != nil {
+			return t.checkInStep(ctx, o)
+		}
 	case *op.Restore: // The pages that it reads are not part of a reply, and the cache is bounded.
 		ctx = router.WithMeter(ctx, nil)
 	}
@@ -240,8 +244,22 @@ func (t *tx) read(ctx context.Context, o op.Op) (op.Result, error) {
 	if err := t.takeSnapshot(ctx); err != nil {
 		return op.Result{}, err
 	}
-	out := t.c.router.ReadAt(ctx, t.snap, []op.Op{o}, true)[0]
+	out := t.readAt(ctx, t.snap, []op.Op{o})[0]
 	return out.Result, out.Err
+}
+
+// readAt sends reads. Those of a step are limited in number, and wait no longer than its reads in advance.
+func (t *tx) readAt(ctx context.Context, at op.Timestamp, ops []op.Op) []op.Outcome {
+	if t.steps == nil {
+		return t.c.router.ReadAt(ctx, at, ops, true)
+	}
+	t.steps.requests++
+	if t.steps.requests > stepRequestsMax {
+		return slices.Repeat([]op.Outcome{{Err: errRunsAlone}}, len(ops))
+	}
+	ctx, cancel := context.WithTimeout(ctx, prefetchTimeout)
+	defer cancel()
+	return t.c.router.ReadAt(ctx, at, ops, true)
 }
 
 // readRange reads a range. A collected version implies a newer one, and so a conflict.
@@ -290,9 +308,6 @@ func (t *tx) touchAll(ctx context.Context, ids []op.Name) error {
 
 // readNames reads names into the working set with one request.
 func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
-	if err := t.needOwnSnapshot(); err != nil && slices.ContainsFunc(fresh, hasLeaseTimes) {
-		return err
-	}
 	if t.leader != nil {
 		return t.leader.readNames(ctx, fresh)
 	}
@@ -338,7 +353,7 @@ func versionReads(ids []op.Name) []op.Op {
 
 // readVersions reads the records of names at a timestamp.
 func (t *tx) readVersions(ctx context.Context, at op.Timestamp, ids []op.Name) ([]op.Outcome, error) {
-	out := t.c.router.ReadAt(ctx, at, versionReads(ids), true)
+	out := t.readAt(ctx, at, versionReads(ids))
 	for i := range out {
 		if out[i].Err != nil {
 			return nil, out[i].Err

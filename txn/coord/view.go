@@ -53,7 +53,15 @@ func (v view) Peek(id op.Name) (mvcc.Record, bool, error) {
 	if v.t.set.find(id) != nil {
 		return v.Get(id)
 	}
-	res, err := v.t.readRange(v.ctx, &op.Version{Name: id, Full: true})
+	if v.t.leader != nil {
+		r, _, err := v.t.leader.readCurrent(v.ctx, id)
+		return r, r.LiveAt(v.now), err
+	}
+	p, ok := v.t.set.prefetched[keyOf(id)]
+	res, err := p.out.Result, p.out.Err
+	if !ok || v.t.steps == nil || res.Status != op.OK {
+		res, err = v.t.readRange(v.ctx, &op.Version{Name: id, Full: true})
+	}
 	return mvcc.Record{TS: res.TS, Rev: res.Rev, Type: res.Key().Type, Value: res.Value}, res.Found, err
 }
 

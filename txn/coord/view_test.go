@@ -135,7 +135,7 @@ func TestKeysThatStayContended(t *testing.T) {
 		return func(s *scriptedRouter) error {
 			s.c.Contend("a")
 			time.Sleep(contention.Memory / 2)
-			new(s.c.newExecution(&Job{Keys: keysOf(keys...), ofSteps: ofSteps})).stayContended()
+			new(s.c.newExecution(&Job{Keys: keysOf(keys...), ofSteps: ofSteps})).stayContended(nil)
 			time.Sleep(contention.Memory / 2)
 			if got := fmt.Sprintf("%s", s.c.contended.Among(keysOf(keys...))); got != want {
 				s.t.Errorf("the contended keys are %s, want %s", got, want)
@@ -154,7 +154,7 @@ func TestCountersOfCommits(t *testing.T) {
 	play(t, []scenario{{"each path", func(s *scriptedRouter) error {
 		s.serve()
 		_, _, _ = exec("a d")(s), exec("a b")(s), exec("b c")(s)
-		s.c.RunPipelined(s.ctx, new(Pipeline), opsOf("a b? b d c"), false)
+		s.c.RunOps(s.ctx, new(Pipeline), opsOf("a b? b d c"), false)
 		s.c.Contend("a")
 		err := sharedJob("a", "a")(s)
 		if got := s.c.Stats(); got.Commits != 7 || got.Crossing != 6 || got.Shared != 1 {
@@ -200,7 +200,7 @@ func TestGuardsOfPages(t *testing.T) {
 func TestOperationsThatEndJoining(t *testing.T) {
 	play(t, []scenario{{"each", func(s *scriptedRouter) error {
 		for _, o := range []op.Op{&op.LockHeld{Name: []byte("a")}, &op.History{Key: []byte("a")}, &op.Set{Key: []byte("a"), Value: make([]byte, router.BatchBytesMax)}} {
-			if joined := s.c.planOps(new(Pipeline), append(append(opsOf("a b d c"), o), opsOf("b")...)); len(joined) != 4 {
+			if joined := s.c.planOps(new(Pipeline), append(append(opsOf("a b d c"), o), opsOf("b")...), false); len(joined) != 4 {
 				s.t.Errorf("%d operations are joined around %T", len(joined), o)
 			}
 		}

@@ -39,6 +39,7 @@ func TestContendedTransactions(t *testing.T) {
 		testContendedMoves(s)
 		testContendedSequence(s)
 		testContendedPipelines(s)
+		testContendedPreconditions(s)
 		testContendedMessages(s)
 		testContendedEvents(s)
 		s.expect(0, "0", "EXISTS {a}denied")
@@ -334,4 +335,24 @@ func TestTransactionsStarveNoCommand(t *testing.T) {
 			readers.Wait()
 		}
 	})
+}
+
+// Each block writes under a lock or on a lease of its own client. One client has lost its lock.
+func testContendedPreconditions(s *simulated) {
+	options := make([]string, contenders)
+	s.contend("preconditions", 1, func(c *pipeClient, i int) {
+		options[i] = "IFHELD fence# " + plain(c.do("LOCK fence# me 60000"))
+		if i%3 == 2 {
+			options[i] = "LEASE " + plain(c.do("LEASE GRANT 60000"))
+		}
+		if i == 0 {
+			c.do("UNLOCK fence# me")
+		}
+	}, func(c *pipeClient, i int) {
+		reply := c.do("MULTI", "KSET {a}fenced# v "+options[i], "INCR {b}fenced", "EXEC")
+		if len(reply.Parts) != 2 || reply.Parts[0].Nil() != (i == 0) {
+			s.t.Errorf("client %d: EXEC returned %s", i, plain(reply))
+		}
+	})
+	s.expect(0, fmt.Sprint(contendingCalls), "GET {b}fenced")
 }

@@ -43,6 +43,7 @@ func TestPipelinedTransactions(t *testing.T) {
 	onLayouts(t, func(s *simulated) {
 		testSharedCommits(s)
 		testSameAsSeparateCommands(s)
+		testPipelinedPreconditions(s)
 		testExpiryOfEarlierStep(s)
 		testOrderOfEvents(s) // It enables notifications, which end groups at each change of partition.
 	})
@@ -77,6 +78,29 @@ func testSharedCommits(s *simulated) {
 				s.t.Errorf("node %d: %d calls of %q needed %d log entries", node, calls, form, entries)
 			}
 		}
+		c.Close()
+	}
+}
+
+// Writes under a lock and on a lease share commits. They end with the lock and with the lease.
+func testPipelinedPreconditions(s *simulated) {
+	const calls = 100
+	for node := range 2 {
+		c := s.dial(node)
+		lease, token := plain(c.do("LEASE GRANT 600000")), plain(c.do("LOCK fence# me 600000"))
+		var writes, keys []string
+		for i := range calls {
+			keys = append(keys, fmt.Sprint("leased#.", i/2))
+			writes = append(writes, "KSET "+keys[i]+" v LEASE "+lease+" IFHELD fence# "+token)
+		}
+		before := s.logEntries()
+		c.want(2, writes...)
+		if entries := s.logEntries() - before; entries >= calls {
+			s.t.Errorf("node %d: %d writes with preconditions needed %d log entries", node, calls, entries)
+		}
+		c.want("nil", "UNLOCK fence# me", writes[0], writes[1], writes[2], writes[3])
+		c.want(calls, "EXISTS "+strings.Join(keys, " "))
+		c.want(0, "LEASE REVOKE "+lease, "EXISTS "+strings.Join(keys, " "))
 		c.Close()
 	}
 }

@@ -1,0 +1,123 @@
+package coord_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
+	"kahuna/txn/coord"
+)
+
+// conditional runs one step for each of the world's keys, which writes the key under a precondition. after runs at the
+// end of each step. It returns how many steps have committed, and checks that no other has.
+func (w *world) conditional(precondition func(key []byte) op.Op, after func(step int)) int {
+	w.t.Helper()
+	value := fmt.Sprint(clustertest.Now(w.t, w.n))
+	var steps []coord.Step
+	for i, key := range w.keys {
+		steps = append(steps, coord.Step{Keys: byteKeys(key), Run: func(tx coord.Doer) ([]byte, error) {
+			out := tx.Do(w.t.Context(), []op.Op{precondition([]byte(key))})[0]
+			if out.Err == nil && out.Done {
+				out = tx.Do(w.t.Context(), []op.Op{set(key, value)})[0]
+			}
+			after(i)
+			return []byte("OK"), out.Err
+		}})
+	}
+	replies, err := w.c.RunSteps(w.t.Context(), new(coord.Pipeline), steps, false)
+	for i, got := range w.values(w.keys...) {
+		if err != nil || (got == value) != (i < len(replies)) {
+			w.t.Errorf("key %d is %s after %d steps with the value %s and the error %v", i, got, len(replies), value, err)
+		}
+	}
+	return len(replies)
+}
+
+// onBothProtocols runs a test with keys in several partitions, and with keys whose steps run at their leader. All names
+// that begin with the tag are in the partition of the first key.
+func onBothProtocols(t *testing.T, test func(w *world, tag string)) {
+	for _, oneEntry := range []bool{false, true} {
+		scriptedOn(t, []int{4}, func(w *world) {
+			tag := "{" + w.keys[0] + "}"
+			w.reconfigure(func(o *coord.Options) { o.Shipper, o.Retry = w.n.Router().Shipper(), time.Second })
+			if oneEntry {
+				w.keys = []string{tag + "0", tag + "1", tag + "2", tag + "3"}
+			}
+			counted := w.hooks.count()
+			test(w, tag)
+			if (counted("prewrite") == 0) != oneEntry {
+				w.t.Errorf("in one partition: %t; the steps have sent %d prewrites", oneEntry, counted("prewrite"))
+			}
+		})
+	}
+}
+
+// atLast returns the hook that calls f once, after the last step.
+func atLast(f func()) func(int) {
+	done := false
+	return func(step int) {
+		if step == 3 && !done {
+			done = true
+			f()
+		}
+	}
+}
+
+func TestStepsUnderALock(t *testing.T) {
+	onBothProtocols(t, func(w *world, tag string) {
+		name, owner := []byte(tag+"lock"), []byte("me")
+		var token op.Timestamp
+		acquire := func(ttl int64) {
+			w.must(&op.LockRelease{Name: name, Owner: owner})
+			token = op.Timestamp(w.must(&op.LockAcquire{Name: name, Owner: owner, TTLMilli: ttl})[0].Int)
+		}
+		expect := func(what string, want int, after func(int)) {
+			w.t.Helper()
+			if got := w.conditional(func([]byte) op.Op { return &op.LockHeld{Name: name, Token: token} }, after); got != want {
+				w.t.Errorf("%s: %d steps have committed, want %d", what, got, want)
+			}
+		}
+		extend := func() { w.must(&op.LockExtend{Name: name, Owner: owner, TTLMilli: 60000}) }
+		acquire(60000)
+		expect("held", 4, func(int) {})
+		expect("extended once", 4, atLast(extend))
+		attempts := 0
+		expect("extended during every attempt", 0, func(step int) {
+			if step == 0 {
+				attempts++
+				extend()
+			}
+		})
+		if attempts != 3 {
+			w.t.Errorf("the steps gave up after %d attempts", attempts)
+		}
+		expect("released before the commit", 0, atLast(func() { w.must(&op.LockRelease{Name: name, Owner: owner}) }))
+		expect("not held", 0, func(int) {})
+	})
+}
+
+func TestStepsOnALease(t *testing.T) {
+	onBothProtocols(t, func(w *world, tag string) {
+		partition := w.n.Router().Partition
+		id := op.LeaseID(clustertest.Now(w.t, w.n))
+		for partition(id.Name()) != partition(op.Key([]byte(tag))) {
+			id++
+		}
+		w.must(&op.LeaseGrant{ID: id, TTLMilli: 60000})
+		expect := func(what string, want int, after func(int)) {
+			w.t.Helper()
+			attach := func(key []byte) op.Op { return &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Key(key)}} }
+			if got := w.conditional(attach, after); got != want {
+				w.t.Errorf("%s: %d steps have committed, want %d", what, got, want)
+			}
+		}
+		expect("renewed", 4, atLast(func() { w.must(&op.LeaseRenew{ID: id}) }))
+		if names := w.must(&op.LeaseNames{ID: id, Limit: 10})[0].Items; len(names) != 4 {
+			w.t.Errorf("the lease has %d attachments", len(names))
+		}
+		expect("sealed before the commit", 0, atLast(func() { w.must(&op.LeaseSeal{ID: id}) }))
+		expect("sealed", 0, func(int) {})
+	})
+}
