@@ -14,17 +14,13 @@ const (
 	reachTimeout = 10 * time.Second // to find a server that responds
 	unreachable  = 3 * time.Second  // to establish the first connection
 	callTimeout  = 6 * time.Second  // for one reply; a server replies within 5 s even without a quorum
-	waitSlack    = 3 * time.Second  // added to a wait, for its final reply
-	// Longer waits are split, because servers accept at most a day. A waiter that retries promptly
-	// keeps its position in the queue.
-	waitAtOnce = 12 * time.Hour
 )
 
 // first is the retry policy for a request that may be the first one. Every request can be retried,
 // because it names its owner and a lock acquired without a reply is released later.
 var first = Policy{Attempt: callTimeout, Unreachable: unreachable, Repeatable: true, Harmless: true}
 
-// holder acquires locks and tracks their tokens and leases.
+// claim acquires locks and tracks their tokens and leases.
 //
 // Several locks are acquired all or nothing. Without a wait, one transaction requests them all, and
 // the granted ones are released if any is refused. With a wait, they are acquired in name order,
@@ -32,7 +28,7 @@ var first = Policy{Attempt: callTimeout, Unreachable: unreachable, Repeatable: t
 //
 // A stalled server can apply a request arbitrarily late, when the owner may have a later hold. Each
 // request therefore names the hold that it may change; see token.go.
-type holder struct {
+type claim struct {
 	lock       LockRequest
 	pool       *Pool
 	tokens     map[string]int64 // of the holds that were granted and not released
@@ -43,12 +39,12 @@ type holder struct {
 	freed      time.Time        // until then an unanswered UNLOCK may still be applied
 }
 
-func newHolder(l LockRequest, p *Pool) *holder {
-	return &holder{lock: l, pool: p, tokens: map[string]int64{}, replaces: map[string]int64{}}
+func newClaim(l LockRequest, p *Pool) *claim {
+	return &claim{lock: l, pool: p, tokens: map[string]int64{}, replaces: map[string]int64{}}
 }
 
 // scope returns the context beyond which the locks cannot be kept.
-func (h *holder) scope() context.Context {
+func (h *claim) scope() context.Context {
 	if h.lock.Lease != nil {
 		return h.lock.Lease.Context()
 	}
@@ -58,7 +54,7 @@ func (h *holder) scope() context.Context {
 // acquire acquires all locks or none. On success most of each lease remains. Its error is a
 // *HeldError, a client error or the cause of ctx. The caller must call finish even after an error,
 // because a late grant may have succeeded.
-func (h *holder) acquire(ctx context.Context) error {
+func (h *claim) acquire(ctx context.Context) error {
 	until := time.Now().Add(h.lock.Wait)
 	if h.lock.Wait > 0 {
 		if err := h.reach(ctx); err != nil {
@@ -71,29 +67,29 @@ func (h *holder) acquire(ctx context.Context) error {
 			return err
 		}
 		if len(held) == 0 {
-			h.ends, err = h.renewal(h.grants(h.lock.Names)).freshen(ctx, h.ends)
+			h.ends, err = h.pool.freshen(ctx, h.renewal(h.grants(h.lock.Names)), h.ends)
 			if !errors.Is(err, errTaken) {
 				return err
 			}
 			held = h.lock.Names // a lease expired since its grant
 		}
 		if time.Until(until) <= 0 {
-			return &HeldError{held, h.lock.Wait}
+			return &HeldError{Names: held, Wait: h.lock.Wait}
 		}
 	}
 }
 
 // reach checks that a server responds, so that a long wait does not hide a wrong address. A short
 // wait does not shorten this check.
-func (h *holder) reach(ctx context.Context) error {
+func (h *claim) reach(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, min(reachTimeout, max(unreachable, h.lock.Wait)))
 	defer cancel()
-	return h.pool.try(ctx, h.lock.Names[0], first, func(ctx context.Context, c *Client) error { return c.probe(ctx) })
+	return h.pool.try(ctx, h.lock.Names[0], first, h.pool.probe)
 }
 
 // acquireOnce makes one attempt at all locks. If other owners hold some, it returns their names and
 // holds none.
-func (h *holder) acquireOnce(ctx context.Context, until time.Time) (held []string, err error) {
+func (h *claim) acquireOnce(ctx context.Context, until time.Time) (held []string, err error) {
 	switch {
 	case len(h.lock.Names) == 1:
 		return h.one(ctx, h.lock.Names[0], until)
@@ -107,7 +103,7 @@ func (h *holder) acquireOnce(ctx context.Context, until time.Time) (held []strin
 }
 
 // inOrder waits for the locks one by one, sorted by name.
-func (h *holder) inOrder(ctx context.Context, until time.Time) (held []string, err error) {
+func (h *claim) inOrder(ctx context.Context, until time.Time) (held []string, err error) {
 	sleep(ctx, time.Until(h.freed)) // Before cluster version 4, an earlier UNLOCK could release the next grant.
 	names := slices.Compact(slices.Sorted(slices.Values(h.lock.Names)))
 	for i, name := range names {
@@ -127,20 +123,14 @@ func (h *holder) inOrder(ctx context.Context, until time.Time) (held []string, e
 }
 
 // withKeepAlive renews names while do runs. If one is lost, it cancels do and returns errTaken.
-func (h *holder) withKeepAlive(ctx context.Context, names []string, do func(context.Context) error) error {
+func (h *claim) withKeepAlive(ctx context.Context, names []string, do func(context.Context) error) error {
 	if len(names) == 0 {
 		return do(ctx)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	held, ends := h.grants(names), h.ends
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		cancel(h.renewal(held).keepAlive(ctx, ends, func(time.Time) {}))
-	}()
+	h.pool.renewer.add(ctx, h.renewal(h.grants(names)), h.ends, func(time.Time) {}, cancel)
 	err := do(ctx)
 	cancel(nil)
-	<-done
 	if errors.Is(context.Cause(ctx), errTaken) {
 		return errTaken
 	}
@@ -148,26 +138,24 @@ func (h *holder) withKeepAlive(ctx context.Context, names []string, do func(cont
 }
 
 // one acquires one lock. It returns the name if another owner still holds it at until.
-func (h *holder) one(ctx context.Context, name string, until time.Time) (held []string, err error) {
+func (h *claim) one(ctx context.Context, name string, until time.Time) (held []string, err error) {
 	ctx, cancel := h.bound(ctx, until)
 	defer cancel()
 	policy := first
 	if h.lock.Wait > 0 {
 		policy.Attempt, policy.Unreachable = 0, 0 // ctx bounds the wait, and a server has responded before
 	}
+	w := &wait{until: until, slack: waitSlack}
 	err = h.pool.try(ctx, name, policy, func(ctx context.Context, c *Client) error {
-		if err := c.probe(ctx); err != nil {
+		if err := h.pool.probe(ctx, c); err != nil {
 			return err
 		}
-		do := c.Do
-		if time.Until(until) >= aliveInterval {
-			do = func(ctx context.Context, args ...string) (Reply, error) { return h.pool.doWhileAlive(ctx, c, args...) }
-		}
+		ctx, stop := h.pool.whileLeading(ctx, c.next)
+		defer stop()
 		err := h.takeOver(ctx, c, []string{name}, func(replace bool) error {
-			sent := time.Now()
-			r, err := do(ctx, h.lockCommand(name, until, replace)...)
+			r, earliest, err := w.run(ctx, c, func(wait []string) []string { return h.lockCommand(name, wait, replace) })
 			if err == nil {
-				held = h.granted(name, r, sent)
+				held = h.granted(name, r, earliest)
 			}
 			return err
 		})
@@ -180,15 +168,16 @@ func (h *holder) one(ctx context.Context, name string, until time.Time) (held []
 }
 
 // bound limits ctx to a wait that ends at until, or to one request if there is no wait.
-func (h *holder) bound(ctx context.Context, until time.Time) (context.Context, context.CancelFunc) {
+func (h *claim) bound(ctx context.Context, until time.Time) (context.Context, context.CancelFunc) {
 	if h.lock.Wait == 0 {
 		return context.WithTimeout(ctx, reachTimeout)
 	}
 	return context.WithTimeout(ctx, max(0, time.Until(until))+waitSlack)
 }
 
-// granted records a reply to LOCK. It returns the name if the lock was not granted.
-func (h *holder) granted(name string, r Reply, sent time.Time) (held []string) {
+// granted records a reply to LOCK, whose TTL began no earlier than sent. It returns the name if the lock was
+// not granted.
+func (h *claim) granted(name string, r Reply, sent time.Time) (held []string) {
 	if r.Nil() {
 		delete(h.tokens, name)
 		return []string{name}
@@ -207,7 +196,7 @@ type grant struct {
 	token int64
 }
 
-func (h *holder) grants(names []string) []grant {
+func (h *claim) grants(names []string) []grant {
 	all := make([]grant, len(names))
 	for i, name := range names {
 		all[i] = grant{name, h.tokens[name]}
@@ -217,13 +206,15 @@ func (h *holder) grants(names []string) []grant {
 
 // tryAll requests all locks in one transaction and returns those held by other owners. It may have
 // acquired the rest.
-func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
+func (h *claim) tryAll(ctx context.Context) (held []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	err = h.pool.try(ctx, h.lock.Names[0], first, func(ctx context.Context, c *Client) error {
-		if err := c.probe(ctx); err != nil {
+		if err := h.pool.probe(ctx, c); err != nil {
 			return err
 		}
+		ctx, stop := h.pool.whileLeading(ctx, c.next)
+		defer stop()
 		err := h.takeOver(ctx, c, h.lock.Names, func(replace bool) (err error) {
 			held, err = h.lockAll(ctx, c, replace)
 			return err
@@ -237,7 +228,7 @@ func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
 }
 
 // lockAll sends the transaction of tryAll. It records the grants even if another LOCK has failed.
-func (h *holder) lockAll(ctx context.Context, c *Client, replace bool) (held []string, err error) {
+func (h *claim) lockAll(ctx context.Context, c *Client, replace bool) (held []string, err error) {
 	var names []string
 	var commands [][]string
 	requested := map[string]bool{} // With REPLACE, a second LOCK for a name would fail.
@@ -245,7 +236,7 @@ func (h *holder) lockAll(ctx context.Context, c *Client, replace bool) (held []s
 		if !requested[name] {
 			requested[name] = true
 			names = append(names, name)
-			commands = append(commands, h.lockCommand(name, time.Time{}, replace))
+			commands = append(commands, h.lockCommand(name, nil, replace))
 		}
 	}
 	sent := time.Now()
@@ -275,16 +266,13 @@ func (c *Client) transact(ctx context.Context, commands [][]string) ([]Reply, er
 	return exec.Parts, nil
 }
 
-// lockCommand returns a LOCK command that waits until the given time, or not at all if that is
-// zero.
-func (h *holder) lockCommand(name string, until time.Time, replace bool) []string {
+// lockCommand returns a LOCK command with the options of a wait, which may be nil.
+func (h *claim) lockCommand(name string, wait []string, replace bool) []string {
 	args := []string{"LOCK", name, h.lock.Owner, millis(h.lock.TTL)}
 	if h.lock.Lease != nil {
 		args = []string{"LOCK", name, h.lock.Owner, "0", "LEASE", decimal(h.lock.Lease.id)}
 	}
-	if wait := min(time.Until(until), waitAtOnce); wait >= time.Millisecond {
-		args = append(args, "WAIT", millis(wait))
-	}
+	args = append(args, wait...)
 	switch {
 	case h.lock.Shared:
 		args = append(args, "SHARED")
@@ -300,25 +288,26 @@ func (h *holder) lockCommand(name string, until time.Time, replace bool) []strin
 func millis(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 
 // renewal returns the renewal of held. It fails with errTaken if a lock is no longer held.
-func (h *holder) renewal(held []grant) renewal {
-	command := func(g grant, withToken bool) []string {
-		if h.lock.Lease != nil { // LOCKEXTEND would detach the hold
-			return []string{"LOCKINFO", g.name}
-		}
-		return g.appendToken([]string{"LOCKEXTEND", g.name, h.lock.Owner, millis(h.lock.TTL)}, withToken)
-	}
-	return renewal{h.pool, held[0].name, h.lock.TTL, func(ctx context.Context, c *Client) error {
-		replies, err := c.forGrants(ctx, held, command)
-		for i, r := range replies {
-			if r.Err() != nil {
-				return r.Err()
+func (h *claim) renewal(held []grant) renewal {
+	commands := func(withToken bool) (all [][]string) {
+		for _, g := range held {
+			if h.lock.Lease != nil { // LOCKEXTEND would detach the hold
+				all = append(all, []string{"LOCKINFO", g.name})
+			} else {
+				all = append(all, g.appendToken([]string{"LOCKEXTEND", g.name, h.lock.Owner, millis(h.lock.TTL)}, withToken))
 			}
-			if !held[i].confirmedBy(r) {
+		}
+		return all
+	}
+	confirm := func(replies []Reply) error {
+		for i, r := range replies {
+			if r.Err() == nil && !held[i].confirmedBy(r) {
 				return errTaken
 			}
 		}
-		return err
-	}}
+		return firstError(replies)
+	}
+	return renewal{name: held[0].name, ttl: h.lock.TTL, commands: commands, confirm: confirm}
 }
 
 // confirmedBy reports whether a reply to LOCKEXTEND or LOCKINFO has the grant's token. Another

@@ -17,11 +17,11 @@ import (
 )
 
 // left returns a lower bound of the remaining lease.
-func left(h *holder) time.Duration { return time.Until(h.ends) }
+func left(h *claim) time.Duration { return time.Until(h.ends) }
 
 func TestTryOnce(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
-		a, b := f.holder(t, "a", 0, "x"), f.holder(t, "b", 0, "x")
+		a, b := f.claim(t, "a", 0, "x"), f.claim(t, "b", 0, "x")
 		if err := a.acquire(t.Context()); err != nil || a.tokens["x"] == 0 || left(a) != 15*time.Second {
 			t.Errorf("a free lock: %v, token %d, %v left", err, a.tokens["x"], left(a))
 		}
@@ -41,7 +41,7 @@ func TestTryOnce(t *testing.T) {
 func TestWaitedForLeaseIsFresh(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("x", "other", time.Minute)
-		h := f.holder(t, "a", time.Hour, "x")
+		h := f.claim(t, "a", time.Hour, "x")
 		defer h.close()
 		if err := h.acquire(t.Context()); err != nil || time.Since(f.began) < time.Minute {
 			t.Errorf("%v after %v", err, time.Since(f.began))
@@ -55,7 +55,7 @@ func TestWaitedForLeaseIsFresh(t *testing.T) {
 func TestWaitIsOver(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("x", "other", time.Hour)
-		h := f.holder(t, "a", time.Minute, "x")
+		h := f.claim(t, "a", time.Minute, "x")
 		defer h.close()
 		held := (*HeldError)(nil)
 		if err := h.acquire(t.Context()); !errors.As(err, &held) || !strings.Contains(err.Error(), "after 1m0s") || time.Since(f.began) > 61*time.Second {
@@ -90,7 +90,7 @@ func TestWaitAtAStoppedServer(t *testing.T) {
 			})
 			return ours, nil
 		}
-		h := newHolder(LockRequest{Names: []string{"x"}, Owner: "a", TTL: 15 * time.Second, Wait: time.Hour}, NewPool(o))
+		h := newClaim(LockRequest{Names: []string{"x"}, Owner: "a", TTL: 15 * time.Second, Wait: time.Hour}, NewPool(o))
 		defer h.close()
 		if err := h.acquire(t.Context()); err != nil || time.Since(f.began) > 3*time.Minute {
 			t.Errorf("%v after %v", err, time.Since(f.began))
@@ -102,7 +102,7 @@ func TestWaitAtAStoppedServer(t *testing.T) {
 func TestWaitIsCancelled(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("x", "other", time.Hour)
-		h := f.holder(t, "a", 2*time.Hour, "x")
+		h := f.claim(t, "a", 2*time.Hour, "x")
 		defer h.close()
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(time.Minute, func() { cancel(errEnough) })
@@ -134,7 +134,7 @@ func TestCallsAreRepeated(t *testing.T) {
 						}
 						return ""
 					}
-					h := f.holder(t, "a", 0, names...)
+					h := f.claim(t, "a", 0, names...)
 					defer h.close()
 					if err := h.acquire(t.Context()); err != nil {
 						t.Error(err)
@@ -166,7 +166,7 @@ func TestRefusal(t *testing.T) {
 				}
 				return ""
 			}
-			h := f.holder(t, "a", time.Minute, names...)
+			h := f.claim(t, "a", time.Minute, names...)
 			defer h.close()
 			if err := h.acquire(t.Context()); err == nil || err.Error() != "NOPERM no" {
 				t.Errorf("%v", err)
@@ -190,7 +190,7 @@ func TestWithoutQuorum(t *testing.T) {
 					}
 					return ""
 				}
-				h := f.holder(t, "a", wait, names...)
+				h := f.claim(t, "a", wait, names...)
 				defer h.close()
 				if err := h.acquire(t.Context()); err == nil || err.Error() != "CLUSTERDOWN no leader" {
 					t.Errorf("%v, wait %v: %v", names, wait, err)
@@ -203,7 +203,7 @@ func TestWithoutQuorum(t *testing.T) {
 func TestSeveralAllOrNothing(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("y", "other", time.Minute)
-		h := f.holder(t, "a", 0, "z", "y", "x")
+		h := f.claim(t, "a", 0, "z", "y", "x")
 		defer h.close()
 		held := (*HeldError)(nil)
 		if err := h.acquire(t.Context()); !errors.As(err, &held) || !slices.Equal(held.Names, []string{"y"}) {
@@ -223,7 +223,7 @@ func TestSeveralAllOrNothing(t *testing.T) {
 func TestSeveralAreKeptWhileWaiting(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("y", "other", 5*time.Minute)
-		h := f.holder(t, "a", time.Hour, "y", "x")
+		h := f.claim(t, "a", time.Hour, "y", "x")
 		defer h.close()
 		done := make(chan error)
 		go func() { done <- h.acquire(t.Context()) }()
@@ -244,7 +244,7 @@ func TestSeveralAreKeptWhileWaiting(t *testing.T) {
 func TestSeveralBeginAgain(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("y", "other", 5*time.Minute)
-		h := f.holder(t, "a", time.Hour, "x", "y")
+		h := f.claim(t, "a", time.Hour, "x", "y")
 		defer h.close()
 		time.AfterFunc(time.Minute, func() { f.take("x", "thief", time.Minute) })
 		if err := h.acquire(t.Context()); err != nil || f.owner("x") != "a" || f.owner("y") != "a" {
@@ -269,7 +269,7 @@ func TestSeveralDoNotDeadlock(t *testing.T) {
 			names = names[:2+r.IntN(3)]
 			owner := fmt.Sprint("owner", i)
 			all.Go(func() {
-				h := f.holder(t, owner, 24*time.Hour, names...)
+				h := f.claim(t, owner, 24*time.Hour, names...)
 				defer h.close()
 				for range 5 {
 					if err := h.acquire(t.Context()); err != nil {
@@ -305,7 +305,7 @@ func TestNoServer(t *testing.T) {
 		o := (&fake{}).options()
 		o.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errEnough }
 		for _, wait := range []time.Duration{0, time.Hour} {
-			h := newHolder(LockRequest{Names: []string{"x"}, Owner: "a", TTL: time.Second, Wait: wait}, NewPool(o))
+			h := newClaim(LockRequest{Names: []string{"x"}, Owner: "a", TTL: time.Second, Wait: wait}, NewPool(o))
 			err := h.acquire(t.Context())
 			if err == nil || !strings.Contains(err.Error(), "no server can be reached") || time.Since(began) > 10*time.Second {
 				t.Errorf("%v after %v", err, time.Since(began))

@@ -6,8 +6,30 @@ import (
 	"time"
 )
 
-// aliveInterval is the interval of liveness checks while a request is unanswered.
-const aliveInterval = 3 * time.Second
+// A frozen server or a load balancer that has dropped a connection leaves the socket open, so only the absence of
+// replies reveals it. The pool has two ways to notice that:
+//
+//   - If it knows how long a request takes, it leaves a connection that stays silent for longer (doPatiently).
+//   - Otherwise it sends PING on another connection (whileAlive). Behind a load balancer, that may reach another node.
+//
+// The second also lets the pool leave a frozen leader as soon as the cluster has replaced it.
+
+const (
+	// aliveInterval is the interval of liveness checks while a request is unanswered. leaderInterval replaces it
+	// at a node that leads a partition.
+	aliveInterval  = 3 * time.Second
+	leaderInterval = 500 * time.Millisecond
+	// leaderSuspected is how long a leader may leave a PING unanswered before the pool asks for its successor.
+	leaderSuspected = 750 * time.Millisecond
+
+	// repeatPatience is the silence after which a request is repeated if that is safe.
+	repeatPatience = aliveInterval + callTimeout
+	// writePatience is the silence after which the outcome of a write is unknown. A server that lacks memory may
+	// take 25 s to refuse one.
+	writePatience = 30 * time.Second
+	// slowBytesPerSecond is the speed of the slowest link, for the time that sending a request takes.
+	slowBytesPerSecond = 100_000
+)
 
 // errSilent aborts a request at an unresponsive server.
 var errSilent = errors.New("the server stopped responding")
@@ -45,70 +67,146 @@ func withoutEffect(err error) error {
 	return err
 }
 
-// doWhileAlive is Do on a connected Client, but fails if the server stops replying to PING. The
-// connection alone does not reveal a frozen server, because its kernel keeps the socket open.
-func (p *Pool) doWhileAlive(ctx context.Context, c *Client, args ...string) (Reply, error) {
-	addr := c.next
+// doPatiently is Do on a connected Client, but fails if nothing arrives for the given time.
+func (c *Client) doPatiently(ctx context.Context, patience time.Duration, args ...string) (Reply, error) {
+	for _, a := range args {
+		patience += time.Duration(len(a)/slowBytesPerSecond) * time.Second
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(aliveInterval, func() {
-		check := p.joinCheck(addr)
+	silence := time.AfterFunc(patience, func() { cancel(errSilent) })
+	defer silence.Stop()
+	conn := c.conn
+	conn.received = func() { silence.Reset(patience) }
+	defer func() { conn.received = nil }()
+	return c.Do(ctx, args...)
+}
+
+// doWhileAlive is Do on a connected Client for a request that may take any time.
+func (p *Pool) doWhileAlive(ctx context.Context, c *Client, args ...string) (Reply, error) {
+	ctx, stop := p.whileAlive(ctx, c.next)
+	defer stop()
+	return c.Do(ctx, args...)
+}
+
+// doBounded is Do on a connected Client for a request that blocks for at most one slice of a wait.
+func (p *Pool) doBounded(ctx context.Context, c *Client, repeatable bool, args ...string) (Reply, error) {
+	watch, patience := p.whileAlive, writePatience
+	if repeatable {
+		watch, patience = p.whileLeading, repeatPatience
+	}
+	ctx, stop := watch(ctx, c.next)
+	defer stop()
+	return c.doPatiently(ctx, patience, args...)
+}
+
+// whileAlive returns a context that also ends when the server at an address stops replying to PING.
+func (p *Pool) whileAlive(ctx context.Context, addr int) (_ context.Context, stop func()) {
+	role := p.roleOf(addr)
+	ctx, cancel := context.WithCancelCause(ctx)
+	watchdog := time.AfterFunc(role.checkInterval(), func() {
+		check := p.joinCheck(addr, role)
 		defer p.leaveCheck(check)
 		select {
 		case <-ctx.Done():
-		case <-check.ctx.Done():
+		case <-check.silent:
 			cancel(errSilent)
 		}
 	})
-	defer watchdog.Stop()
-	return c.Do(ctx, args...)
+	return ctx, func() {
+		watchdog.Stop()
+		cancel(nil)
+	}
+}
+
+// whileLeading is whileAlive for a request with a timeout of its own. It checks only a leader.
+func (p *Pool) whileLeading(ctx context.Context, addr int) (_ context.Context, stop func()) {
+	if !p.roleOf(addr).leads() {
+		return ctx, func() {}
+	}
+	return p.whileAlive(ctx, addr)
+}
+
+func (r role) checkInterval() time.Duration {
+	if r.leads() {
+		return leaderInterval
+	}
+	return aliveInterval
 }
 
 // livenessCheck pings one server over one connection, for all requests that wait there.
 type livenessCheck struct {
-	ctx      context.Context // ends when the server is silent or no request is left
-	cancel   context.CancelFunc
-	requests int // guarded by Pool.mu
+	silent chan struct{} // closed when the server is silent
+	// Pool.mu guards these.
+	requests int
+	left     time.Time // when the last request left
 }
 
 // joinCheck returns the check of the address with an index, and starts it if necessary. The caller
 // must call leaveCheck.
-func (p *Pool) joinCheck(addr int) *livenessCheck {
+func (p *Pool) joinCheck(addr int, r role) *livenessCheck {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	check := p.checks[addr]
-	if check == nil || check.ctx.Err() != nil {
-		check = &livenessCheck{}
-		check.ctx, check.cancel = context.WithCancel(context.Background())
-		p.checks[addr] = check
-		o := p.o
-		o.Addrs = o.Addrs[addr : addr+1]
-		go check.run(New(o))
+	if p.checks[addr] == nil {
+		p.checks[addr] = &livenessCheck{silent: make(chan struct{})}
+		go p.runCheck(addr, r)
 	}
-	check.requests++
-	return check
+	p.checks[addr].requests++
+	return p.checks[addr]
 }
 
 func (p *Pool) leaveCheck(check *livenessCheck) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	check.requests--
-	if check.requests == 0 {
-		check.cancel()
-	}
+	check.left = time.Now()
 }
 
-func (l *livenessCheck) run(c *Client) {
+func (p *Pool) runCheck(addr int, r role) {
+	o := p.o
+	o.Addrs = o.Addrs[addr : addr+1]
+	c := New(o)
 	defer c.Close()
-	defer l.cancel()
-	for !c.silent(l.ctx) && sleep(l.ctx, aliveInterval) {
+	for {
+		silent := p.isSilent(c, addr, r)
+		if !silent {
+			r = p.roleOf(addr)
+			sleep(p.open, r.checkInterval())
+		}
+		if p.endCheck(addr, silent) {
+			return
+		}
 	}
 }
 
-// silent reports whether the server sends no reply at all. An error reply counts as a reply.
-func (c *Client) silent(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+// endCheck ends the check of an address if the server is silent or no request has needed the check for a while.
+func (p *Pool) endCheck(addr int, silent bool) (ended bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	check := p.checks[addr]
+	closed := p.open.Err() != nil
+	if !silent && !closed && (check.requests > 0 || time.Since(check.left) < aliveInterval) {
+		return false
+	}
+	if silent && !closed {
+		close(check.silent)
+	}
+	p.checks[addr] = nil
+	return true
+}
+
+// isSilent reports whether the server of c sends no reply at all. An error reply counts as a reply. A leader
+// has only until another node has replaced it.
+func (p *Pool) isSilent(c *Client, addr int, r role) bool {
+	ctx, cancel := context.WithTimeout(p.open, callTimeout)
 	defer cancel()
+	if r.leads() {
+		suspicion := time.AfterFunc(leaderSuspected, func() {
+			p.awaitSuccessor(ctx, addr, r)
+			cancel()
+		})
+		defer suspicion.Stop()
+	}
 	err := c.Try(ctx, Policy{Repeatable: true, Harmless: true}, c.ping)
 	_, replied := errors.AsType[*ServerError](err)
 	return err != nil && !replied

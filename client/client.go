@@ -24,6 +24,11 @@ type Options struct {
 	// Dial opens connections. The default uses TCP keep-alives that detect a dead host within about
 	// 20 s, even while a command blocks.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// Label is the default of LockRequest.Label for all locks and elections of a Pool.
+	Label string
+	// NoRouting makes a Pool send all requests to its current address instead of their leaders. A request
+	// then takes a round trip more, but the failure of another node does not leave its outcome unknown.
+	NoRouting bool
 }
 
 const dialTimeoutDefault = 2 * time.Second
@@ -76,11 +81,28 @@ func (c *Client) Pipeline(ctx context.Context, commands ...[]string) ([]Reply, e
 	}
 	replies, err := c.conn.exchange(ctx, commands)
 	if err != nil {
-		addr := c.Addr()
-		c.leave()
-		return nil, &BrokenError{addr, err}
+		return nil, c.abandon(err)
 	}
 	return replies, nil
+}
+
+// stream is Pipeline for many commands. With an error, it returns the replies that have arrived.
+func (c *Client) stream(ctx context.Context, commands [][]string) ([]Reply, error) {
+	if err := c.connect(ctx); err != nil {
+		return nil, err
+	}
+	replies, err := c.conn.stream(ctx, commands)
+	if err != nil {
+		return replies, c.abandon(err)
+	}
+	return replies, nil
+}
+
+// abandon leaves a connection that has failed with err, and returns the error of its request.
+func (c *Client) abandon(err error) error {
+	addr := c.Addr()
+	c.leave()
+	return &BrokenError{addr, err}
 }
 
 // leave closes the connection and advances to the next address.

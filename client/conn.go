@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -12,9 +13,26 @@ type conn struct {
 	net     net.Conn
 	in      *bufio.Reader
 	replied time.Time // when the last exchange succeeded
+	// received, if it is not nil, is called whenever a part of a reply has arrived.
+	received func()
+	// plainWaits is set if the server has refused the options for the slices of a wait.
+	plainWaits bool
 }
 
-func newConn(nc net.Conn) *conn { return &conn{net: nc, in: bufio.NewReader(nc)} }
+func newConn(nc net.Conn) *conn {
+	c := &conn{net: nc}
+	c.in = bufio.NewReader(c)
+	return c
+}
+
+// Read implements io.Reader for c.in.
+func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.net.Read(b)
+	if n > 0 && c.received != nil {
+		c.received()
+	}
+	return n, err
+}
 
 // past is a deadline that interrupts a blocked read or write.
 var past = time.Unix(1, 0)
@@ -22,6 +40,32 @@ var past = time.Unix(1, 0)
 // exchange sends commands and reads their replies. After an error, including the end of ctx, the
 // connection is unusable.
 func (c *conn) exchange(ctx context.Context, commands [][]string) ([]Reply, error) {
+	return c.within(ctx, func() ([]Reply, error) {
+		if _, err := c.net.Write(encode(commands)); err != nil {
+			return nil, err
+		}
+		return c.readReplies(len(commands))
+	})
+}
+
+// stream is exchange for many commands. It reads while it writes, so that full buffers cannot block both sides.
+func (c *conn) stream(ctx context.Context, commands [][]string) ([]Reply, error) {
+	return c.within(ctx, func() ([]Reply, error) {
+		written := make(chan error)
+		go func() {
+			_, err := c.net.Write(encode(commands))
+			written <- err
+		}()
+		replies, err := c.readReplies(len(commands))
+		if err != nil {
+			c.net.SetDeadline(past) // ends the write; fails only on a closed connection
+		}
+		return replies, cmp.Or(err, <-written)
+	})
+}
+
+// within calls roundTrip, and interrupts it when ctx ends.
+func (c *conn) within(ctx context.Context, roundTrip func() ([]Reply, error)) ([]Reply, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
@@ -34,7 +78,7 @@ func (c *conn) exchange(ctx context.Context, commands [][]string) ([]Reply, erro
 		defer close(interrupted)
 		c.net.SetDeadline(past) // fails only on a closed connection
 	})
-	replies, err := c.roundTrip(commands)
+	replies, err := roundTrip()
 	if !stop() {
 		<-interrupted // otherwise it could interrupt a later exchange
 		if err == nil {
@@ -46,15 +90,13 @@ func (c *conn) exchange(ctx context.Context, commands [][]string) ([]Reply, erro
 	return replies, err
 }
 
-func (c *conn) roundTrip(commands [][]string) ([]Reply, error) {
-	if _, err := c.net.Write(encode(commands)); err != nil {
-		return nil, err
-	}
-	replies := make([]Reply, len(commands))
+// readReplies reads n replies. With an error, it returns those before it.
+func (c *conn) readReplies(n int) ([]Reply, error) {
+	replies := make([]Reply, n)
 	for i := range replies {
 		var err error
 		if replies[i], err = read(c.in); err != nil {
-			return nil, err
+			return replies[:i], err
 		}
 	}
 	c.replied = time.Now()

@@ -4,6 +4,7 @@
 //
 //   - Keys: [Pool.Get], [Pool.Set], [Pool.Delete], [Pool.List] and [Pool.Watch].
 //   - Locks that renew themselves: [Mutex], [RWMutex], [Semaphore] and [Pool.Acquire].
+//   - Who holds a lock and who waits: [Pool.Holders] and [Pool.Waiters].
 //   - Leases and leader election: [Pool.Grant], [Pool.Adopt] and [Election].
 //   - Sequences and transactions: [Sequence] and [Pool.Txn].
 //   - Any other command: [Pool.Do].

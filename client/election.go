@@ -23,7 +23,8 @@ type Election struct {
 // TTLDefault.
 func (p *Pool) Election(name string, ttl time.Duration) *Election { return &Election{p, name, ttl} }
 
-// Leadership is the time for which one candidate leads. Resign must be called even after its end.
+// Leadership is the time for which one candidate leads. After its end, Resign saves the next candidate the
+// rest of the TTL.
 type Leadership struct {
 	e     *Election
 	lease *Lease
@@ -51,6 +52,10 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 }
 
 func (e *Election) campaign(ctx context.Context, value string) (*Leadership, error) {
+	if err := e.pool.beginAcquiring(); err != nil {
+		return nil, err
+	}
+	defer e.pool.acquiring.Done()
 	lease, err := e.pool.Grant(ctx, e.ttl)
 	if err != nil {
 		return nil, err
@@ -69,9 +74,10 @@ func (e *Election) campaign(ctx context.Context, value string) (*Leadership, err
 }
 
 // keepPublished restores the key until the leadership ends. It ends the leadership if it cannot
-// confirm the key for a TTL.
+// confirm the key for a TTL. The lease of a lost leadership then expires, which gives the leader's work time to stop.
 func (l *Leadership) keepPublished() {
 	leading, ttl := l.Context(), l.lease.ttl
+	defer func() { l.lease.stop(context.Cause(leading)) }()
 	deadline := time.Now().Add(ttl)
 	for sleep(leading, min(ttl/6, keyCheckInterval)) {
 		ctx, cancel := context.WithDeadline(leading, deadline)
@@ -132,7 +138,7 @@ func (l *Leadership) write(ctx context.Context, keys keyspace, value *string) er
 			return err
 		}
 		// Either the key has changed since it was read, or the leadership has ended.
-		_, err = l.hold.h.renewal(l.hold.grants).renew(ctx, first)
+		_, err = l.e.pool.renew(ctx, l.hold.h.renewal(l.hold.grants))
 		if errors.Is(err, errTaken) {
 			l.hold.cancel(errTaken)
 		}

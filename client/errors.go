@@ -28,6 +28,7 @@ const (
 	errTaken        lostError = "the lock is no longer held by this owner"
 	errLockOverdue  lostError = "the lock could not be renewed in time"
 	errLeaseEnded   lostError = "the lease has ended"
+	errAdopted      lostError = "another process has adopted the lease"
 	errLeaseOverdue lostError = "the lease could not be renewed in time"
 	errUnpublished  lostError = "the leader's key could not be published in time"
 )
@@ -36,17 +37,35 @@ const (
 type HeldError struct {
 	Names []string
 	Wait  time.Duration
+	// Holders hold the first of these locks. It is empty if the server has not named them within a second.
+	Holders []Holder
 }
 
-func (e *HeldError) Error() string {
+func (e *HeldError) Error() string { return fmt.Sprintf("locks %q: %s", e.Names, e.Reason()) }
+
+// Reason returns the text of the error without the names of the locks. It names up to three holders.
+func (e *HeldError) Reason() string {
+	const namedMax = 3
+	reason := "held by another owner"
 	if e.Wait > 0 {
-		return fmt.Sprintf("locks %q: still held by another owner after %v", e.Names, e.Wait)
+		reason = fmt.Sprintf("still %s after %v", reason, e.Wait)
 	}
-	return fmt.Sprintf("locks %q: held by another owner", e.Names)
+	separator := ": "
+	for _, h := range e.Holders[:min(len(e.Holders), namedMax)] {
+		reason += fmt.Sprintf("%s%q", separator, h.Owner)
+		separator = ", "
+	}
+	if more := len(e.Holders) - namedMax; more > 0 {
+		reason += fmt.Sprintf(" and %d more", more)
+	}
+	return reason
 }
 
 // Is reports whether target is ErrHeld.
 func (e *HeldError) Is(target error) bool { return target == ErrHeld }
+
+// anotherHolder is part of the reply to the previous holder of an adopted lease.
+const anotherHolder = " has another holder"
 
 // ServerError is an error reply.
 type ServerError struct{ Text string }
@@ -59,7 +78,7 @@ func (e *ServerError) Is(target error) bool {
 	case ErrCollected:
 		return e.Prefix() == "ERR" && strings.Contains(e.Text, "was collected")
 	case ErrLost:
-		return strings.HasPrefix(e.Text, "ERR lease ") && strings.Contains(e.Text, " has ended")
+		return strings.HasPrefix(e.Text, "ERR lease ") && (strings.Contains(e.Text, " has ended") || strings.Contains(e.Text, anotherHolder))
 	}
 	return false
 }
@@ -111,6 +130,11 @@ func Uncertain(err error) bool {
 	if server, ok := errors.AsType[*ServerError](err); ok {
 		return server.Prefix() == "UNCERTAIN"
 	}
+	return broken(err)
+}
+
+// broken reports whether a request has had no reply.
+func broken(err error) bool {
 	_, ok := errors.AsType[*BrokenError](err)
 	return ok
 }

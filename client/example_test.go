@@ -36,7 +36,7 @@ func ExampleMutex() {
 
 func ExampleRWMutex() {
 	ctx := context.Background()
-	pool := client.NewPool(client.Options{Addrs: strings.Split(os.Getenv("KAHUNA_ADDR"), ",")})
+	pool := client.NewPool(client.Options{Addrs: strings.Split(os.Getenv("KAHUNA_ADDR"), ","), Label: "report"})
 	defer pool.Close()
 
 	schema := pool.RWMutex("schema", 0)
@@ -48,8 +48,14 @@ func ExampleRWMutex() {
 		defer reader.Unlock(ctx)
 	}
 	_, err := schema.TryLock(ctx)
-	fmt.Println(err)
-	// Output: locks ["schema"]: held by another owner
+	if held, ok := errors.AsType[*client.HeldError](err); ok {
+		for _, holder := range held.Holders {
+			fmt.Println("held by", holder.Label)
+		}
+	}
+	// Output:
+	// held by report
+	// held by report
 }
 
 func ExampleSemaphore() {

@@ -56,14 +56,14 @@ func (f *fake) options() Options {
 	}}
 }
 
-// holder returns a holder that uses this server.
-func (f *fake) holder(t *testing.T, owner string, wait time.Duration, names ...string) *holder {
-	h := newHolder(LockRequest{Names: names, Owner: owner, TTL: 15 * time.Second, Wait: wait}, NewPool(f.options()))
+// claim returns a claim that uses this server.
+func (f *fake) claim(t *testing.T, owner string, wait time.Duration, names ...string) *claim {
+	h := newClaim(LockRequest{Names: names, Owner: owner, TTL: 15 * time.Second, Wait: wait}, NewPool(f.options()))
 	t.Cleanup(h.close)
 	return h
 }
 
-func (h *holder) close() { h.pool.Close() }
+func (h *claim) close() { h.pool.Close() }
 
 func (f *fake) serve(c net.Conn) {
 	defer c.Close()

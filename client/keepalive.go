@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -29,65 +28,12 @@ func checkTTL(ttl time.Duration) (time.Duration, error) {
 	return ttl.Truncate(time.Millisecond), nil
 }
 
-// renewal renews locks or a lease.
-type renewal struct {
-	pool *Pool
-	name string // selects the server; see Pool.try
-	ttl  time.Duration
-	// send makes one attempt. Its error is ErrLost if there is nothing left to renew.
-	send func(context.Context, *Client) error
-}
-
-// renew returns the new expiry, counted from before the successful request.
-func (r renewal) renew(ctx context.Context, policy Policy) (ends time.Time, err error) {
-	err = r.pool.tryReserved(ctx, r.name, policy, func(ctx context.Context, c *Client) error {
-		ends = time.Now().Add(r.ttl)
-		return r.send(ctx, c)
-	})
-	return ends, err
-}
-
-// freshen renews unless most of the lease remains. After a wait, the time of the grant is unknown.
-func (r renewal) freshen(ctx context.Context, ends time.Time) (time.Time, error) {
-	if time.Until(ends) > r.ttl*5/6 {
-		return ends, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
-	defer cancel()
-	fresh, err := r.renew(ctx, first)
-	if err != nil {
-		return ends, err
-	}
-	return fresh, nil
-}
-
-// keepAlive renews a lease that lasts until at least ends, and calls renewed with each new expiry.
-// It returns when ctx ends, or with ErrLost. It retries all other errors, even after the expiry,
-// because only the server knows whether the lease has ended.
-func (r renewal) keepAlive(ctx context.Context, ends time.Time, renewed func(ends time.Time)) error {
-	attempt := min(r.ttl/6, callTimeout)
-	for sleep(ctx, time.Until(ends)-r.ttl*2/3) {
-		fresh, err := r.renew(ctx, Policy{Attempt: attempt, Repeatable: true})
-		switch {
-		case err == nil:
-			ends = fresh
-			renewed(ends)
-		case errors.Is(err, ErrLost):
-			return err
-		default:
-			sleep(ctx, attempt)
-		}
-	}
-	return context.Cause(ctx)
-}
-
-// keeper runs a renewal in the background and maintains the context of a Hold or Lease.
+// keeper has the renewer repeat a renewal, and maintains the context of a Hold or Lease.
 type keeper struct {
 	parent  context.Context
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	halt    context.CancelFunc // stops the renewal
-	halted  chan struct{}
 	renewed chan time.Time
 	margin  time.Duration
 	overdue error // the cause of ctx if no renewal succeeds in time
@@ -99,20 +45,14 @@ type keeper struct {
 }
 
 // keep starts r. The renewal and the context end with parent.
-func keep(parent context.Context, r renewal, ends time.Time, overdue error) *keeper {
-	k := &keeper{parent: parent, halted: make(chan struct{}), renewed: make(chan time.Time, 1), margin: Margin(r.ttl), overdue: overdue, ends: ends}
+func (p *Pool) keep(parent context.Context, r renewal, ends time.Time, overdue error) *keeper {
+	k := &keeper{parent: parent, renewed: make(chan time.Time, 1), margin: Margin(r.ttl), overdue: overdue, ends: ends}
 	k.ctx, k.cancel = context.WithCancelCause(parent)
 	renewing, halt := context.WithCancel(parent)
 	k.halt = halt
 	k.timer = time.AfterFunc(time.Until(ends)-k.margin, k.check)
-	go func() {
-		defer close(k.halted)
-		defer halt()
-		defer k.timer.Stop()
-		if err := r.keepAlive(renewing, ends, k.extend); errors.Is(err, ErrLost) {
-			k.cancel(err)
-		}
-	}()
+	context.AfterFunc(renewing, func() { k.timer.Stop() })
+	p.renewer.add(renewing, r, ends, k.extend, k.stop)
 	return k
 }
 
@@ -141,11 +81,10 @@ func (k *keeper) extend(ends time.Time) {
 	k.renewed <- ends
 }
 
-// stop cancels the context and waits until the renewal has stopped.
-func (k *keeper) stop() {
-	k.cancel(ErrReleased)
+// stop cancels the context and ends the renewal. An attempt that is in flight may still be applied.
+func (k *keeper) stop(cause error) {
+	k.cancel(cause)
 	k.halt()
-	<-k.halted
 }
 
 // Context returns a context that is cancelled before the lease could expire, when a renewal finds

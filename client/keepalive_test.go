@@ -11,12 +11,16 @@ import (
 // renewal.
 func kept(t *testing.T, f *fake, ctx context.Context, renewed func(left time.Duration)) error {
 	t.Helper()
-	h := f.holder(t, "a", 0, "x")
+	h := f.claim(t, "a", 0, "x")
 	defer h.close()
 	if err := h.acquire(ctx); err != nil {
 		t.Fatal(err)
 	}
-	return h.renewal(h.grants(h.lock.Names)).keepAlive(ctx, h.ends, func(ends time.Time) { renewed(time.Until(ends)) })
+	ctx, lost := context.WithCancelCause(ctx)
+	defer lost(nil)
+	h.pool.renewer.add(ctx, h.renewal(h.grants(h.lock.Names)), h.ends, func(ends time.Time) { renewed(time.Until(ends)) }, lost)
+	<-ctx.Done()
+	return context.Cause(ctx)
 }
 
 func TestRenewsAtAThird(t *testing.T) {

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -14,7 +15,12 @@ type Lease struct {
 	pool *Pool
 	id   int64
 	ttl  time.Duration
+	// holder tells this process from earlier and later holders of the lease. It is 0 for the one that granted it.
+	holder int64
 }
+
+// unknownHolder is the holder of a lease that was adopted at a server of release 1.3.0 or earlier.
+const unknownHolder = -1
 
 // Grant creates a lease. ttl is how long it outlives this process; 0 means TTLDefault. ctx bounds
 // only this call. Leases need cluster version 2.
@@ -28,7 +34,7 @@ func (p *Pool) Grant(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	// A lease whose reply was lost has no names and expires.
 	err = p.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
 		ends = time.Now().Add(ttl)
-		r, err := p.doWhileAlive(ctx, c, "LEASE", "GRANT", millis(ttl))
+		r, err := p.doBounded(ctx, c, true, "LEASE", "GRANT", millis(ttl))
 		if err == nil {
 			p.reserve(c)
 		}
@@ -41,37 +47,64 @@ func (p *Pool) Grant(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	return l.start(ctx, ends)
 }
 
-// Adopt continues a live lease of the same user, such as one that an earlier process has granted, and
-// frees it from any connection. The lease keeps its length, its keys and its locks. Its earlier holder
-// must not revoke it. If it has ended, the error matches ErrLost. ctx bounds only this call.
+// Adopt continues a live lease of the same user, such as one that another process has granted, and
+// frees it from any connection. The lease keeps its length, its keys and its locks. Its previous holder
+// loses it at its next renewal, and can no longer revoke it. If the lease has ended, the error matches
+// ErrLost. ctx bounds only this call.
 func (p *Pool) Adopt(ctx context.Context, id int64) (*Lease, error) {
 	l := &Lease{pool: p, id: id}
-	var ends time.Time
+	var sent time.Time
 	err := p.retry(ctx, decimal(id), true, func(ctx context.Context, c *Client) error {
-		ctx, cancel := context.WithTimeout(ctx, 2*callTimeout)
-		defer cancel()
-		if err := l.unbind(ctx, c); err != nil {
-			return err
+		sent = time.Now()
+		err := l.adopt(ctx, c)
+		if unsupported(err) {
+			err = l.adoptWithoutHolder(ctx, c)
 		}
-		sent := time.Now()
-		if err := l.readLength(ctx, c); err != nil {
-			return err
+		if err == nil {
+			p.reserve(c)
 		}
-		ends = sent.Add(l.ttl)
-		p.reserve(c)
-		return nil
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return l.start(ctx, ends)
+	return l.start(ctx, sent.Add(l.ttl))
+}
+
+func (l *Lease) adopt(ctx context.Context, c *Client) error {
+	r, err := l.pool.doBounded(ctx, c, true, "LEASE", "ADOPT", decimal(l.id))
+	l.holder, l.ttl = r.number("holder"), time.Duration(r.number("ttl-ms"))*time.Millisecond
+	switch {
+	case err != nil:
+		return err
+	case r.Nil():
+		return errLeaseEnded
+	case l.ttl < TTLMin:
+		return l.errTooShort()
+	}
+	return nil
+}
+
+func (l *Lease) errTooShort() error {
+	return fmt.Errorf("lease %d lasts about %v, which is too short to renew; use at least %v", l.id, l.ttl, TTLMin)
+}
+
+// adoptWithoutHolder is adopt for a server that lacks LEASE ADOPT.
+func (l *Lease) adoptWithoutHolder(ctx context.Context, c *Client) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*callTimeout)
+	defer cancel()
+	l.holder = unknownHolder
+	if err := l.unbind(ctx, c); err != nil {
+		return err
+	}
+	return l.readLength(ctx, c)
 }
 
 // unbind frees the lease from any connection, by binding it to that of c and closing that.
 func (l *Lease) unbind(ctx context.Context, c *Client) error {
 	_, err := c.Do(ctx, "LEASE", "RENEW", decimal(l.id), "CONNECTION")
 	switch {
-	case unsupported(err) || serverErrorHas(err, "ERR value is not an integer"):
+	case unsupported(err):
 		return nil // Below cluster version 4 the lease stays bound. Release 1.2.0 takes the option for a length.
 	case err == nil:
 		c.Close()
@@ -94,7 +127,7 @@ func (l *Lease) readLength(ctx context.Context, c *Client) error {
 		l.ttl = time.Duration(replies[1].number("ttl-ms")) * time.Millisecond
 		switch took := time.Since(sent); {
 		case l.ttl+took < TTLMin-time.Millisecond:
-			return fmt.Errorf("lease %d lasts about %v, which is too short to renew; use at least %v", l.id, l.ttl, TTLMin)
+			return l.errTooShort()
 		case took <= l.ttl/4:
 			return nil
 		case attempt == lengthAttempts:
@@ -108,18 +141,32 @@ const lengthAttempts = 5
 
 // start begins to renew a lease that lasts until at least ends.
 func (l *Lease) start(ctx context.Context, ends time.Time) (*Lease, error) {
-	r := renewal{l.pool, decimal(l.id), l.ttl, l.renew}
-	ends, err := r.freshen(ctx, ends)
+	r := renewal{name: decimal(l.id), ttl: l.ttl, confirm: confirmLease}
+	r.commands = func(withHolder bool) [][]string { return [][]string{l.command("RENEW", withHolder)} }
+	ends, err := l.pool.freshen(ctx, r, ends)
 	if err != nil {
 		return nil, interrupted(ctx, err)
 	}
-	l.keeper = keep(l.pool.open, r, ends, errLeaseOverdue)
+	l.keeper = l.pool.keep(l.pool.open, r, ends, errLeaseOverdue)
 	return l, nil
 }
 
-func (l *Lease) renew(ctx context.Context, c *Client) error {
-	r, err := c.Do(ctx, "LEASE", "RENEW", decimal(l.id))
-	if err == nil && r.Int == 0 {
+// command returns a subcommand of LEASE for this lease, with the option HOLDER if it is wanted and the holder is known.
+func (l *Lease) command(name string, withHolder bool) []string {
+	args := []string{"LEASE", name, decimal(l.id)}
+	if withHolder && l.holder != unknownHolder {
+		args = append(args, "HOLDER", decimal(l.holder))
+	}
+	return args
+}
+
+// confirmLease checks the reply to LEASE RENEW.
+func confirmLease(replies []Reply) error {
+	err := replies[0].Err()
+	switch {
+	case serverErrorHas(err, anotherHolder):
+		return errAdopted
+	case err == nil && replies[0].Int == 0:
 		return errLeaseEnded
 	}
 	return err
@@ -128,16 +175,26 @@ func (l *Lease) renew(ctx context.Context, c *Client) error {
 // ID returns the lease's ID.
 func (l *Lease) ID() int64 { return l.id }
 
-// TTL returns the lease's length. That of an adopted lease is measured, and can be slightly too short.
+// TTL returns the lease's length. For a lease that was adopted at a server before release 1.4.0, it is measured,
+// and can be slightly too short.
 func (l *Lease) TTL() time.Duration { return l.ttl }
 
 // Revoke cancels the lease's context and removes its keys and locks. It works even if ctx has
 // ended, and takes at most two seconds. After an error the lease expires. Revoking a lease that has
-// ended is not an error.
+// ended or that another process has adopted changes nothing, and is not an error.
 func (l *Lease) Revoke(ctx context.Context) error {
-	l.stop()
+	l.stop(ErrReleased)
+	if errors.Is(context.Cause(l.ctx), errAdopted) { // A server of an earlier release would not refuse the request.
+		return nil
+	}
 	return release(ctx, l.pool.tryReserved, decimal(l.id), releaseLimit(l.Expiry()), func(ctx context.Context, c *Client) error {
-		_, err := c.Do(ctx, "LEASE", "REVOKE", decimal(l.id))
+		_, err := c.Do(ctx, l.command("REVOKE", true)...)
+		if unsupported(err) {
+			_, err = c.Do(ctx, l.command("REVOKE", false)...)
+		}
+		if serverErrorHas(err, anotherHolder) {
+			return nil
+		}
 		return err
 	})
 }

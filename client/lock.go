@@ -1,11 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -28,9 +27,13 @@ type LockRequest struct {
 	// Lease, if set, replaces TTL: the locks are released together with the lease's other names.
 	// The Hold then polls LOCKINFO instead of renewing, to detect a LOCKBREAK.
 	Lease *Lease
+	// Label says who or what holds the locks, for people and for Pool.Holders. The default owner becomes
+	// LABEL@HOST:PID:RANDOM and stays unique. The default is Options.Label.
+	Label string
 }
 
-func (r *LockRequest) complete() (err error) {
+// complete checks r and applies the defaults.
+func (r *LockRequest) complete(label string) (err error) {
 	switch {
 	case len(r.Names) == 0:
 		return errors.New("LockRequest.Names is empty; name at least one lock")
@@ -38,33 +41,26 @@ func (r *LockRequest) complete() (err error) {
 		return fmt.Errorf("the wait (%v) and the permits (%d) must not be negative", r.Wait, r.Permits)
 	case r.Shared && r.Permits > 0:
 		return errors.New("LockRequest has both Shared and Permits; set only one")
+	case r.Owner != "" && r.Label != "":
+		return errors.New("LockRequest has both Owner and Label; set only one")
 	case r.Lease != nil:
 		r.TTL = r.Lease.ttl
 	}
 	r.Names, r.Wait = slices.Clone(r.Names), min(r.Wait, Forever)
 	if r.Owner == "" {
-		r.Owner = NewOwner()
+		if r.Owner, err = labelledOwner(cmp.Or(r.Label, label)); err != nil {
+			return err
+		}
 	}
 	r.TTL, err = checkTTL(r.TTL)
 	return err
-}
-
-// NewOwner returns a unique owner ID made of the host name, the process ID and random bytes.
-func NewOwner() string {
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown"
-	}
-	var b [8]byte
-	rand.Read(b[:]) // never fails
-	return fmt.Sprintf("%s:%d:%x", host, os.Getpid(), b)
 }
 
 // Hold is the possession of one or more locks. It renews them until Unlock, which must be called
 // even if the locks were lost. It is safe for concurrent use.
 type Hold struct {
 	*keeper
-	h      *holder
+	h      *claim
 	grants []grant
 
 	unlock   sync.Once
@@ -79,22 +75,31 @@ type Hold struct {
 // unanswered request can still be granted.
 func (p *Pool) Acquire(ctx context.Context, r LockRequest) (*Hold, error) {
 	unique := r.Owner == ""
-	if err := errors.Join(r.complete(), ctx.Err()); err != nil {
+	if err := errors.Join(r.complete(p.o.Label), ctx.Err()); err != nil {
 		return nil, err
 	}
-	h := newHolder(r, p)
+	if err := p.beginAcquiring(); err != nil {
+		return nil, err
+	}
+	defer p.acquiring.Done()
+	h := newClaim(r, p)
 	h.unique = unique
 	acquiring, cancel := within(ctx, h.scope())
 	defer cancel()
-	if err := h.acquire(acquiring); err != nil {
-		h.finish(ctx)
-		if cause := context.Cause(h.scope()); cause != nil {
-			return nil, cause
-		}
-		return nil, interrupted(ctx, err)
+	err := h.acquire(acquiring)
+	if err == nil && h.scope().Err() == nil {
+		grants := h.grants(r.Names)
+		return &Hold{keeper: p.keep(h.scope(), h.renewal(grants), h.ends, errLockOverdue), h: h, grants: grants}, nil
 	}
-	grants := h.grants(r.Names)
-	return &Hold{keeper: keep(h.scope(), h.renewal(grants), h.ends, errLockOverdue), h: h, grants: grants}, nil
+	h.finish(ctx)
+	if cause := context.Cause(h.scope()); cause != nil {
+		return nil, cause
+	}
+	err = interrupted(ctx, err)
+	if held, ok := errors.AsType[*HeldError](err); ok {
+		p.nameHolders(ctx, held)
+	}
+	return nil, err
 }
 
 // Token returns the fencing token of the first lock. Every later grant of that lock has a larger
@@ -125,7 +130,7 @@ func (h *Hold) Expiry() time.Time {
 // takes at most two seconds. After an error the locks expire. Later calls return the same result.
 func (h *Hold) Unlock(ctx context.Context) error {
 	h.unlock.Do(func() {
-		h.stop()
+		h.stop(ErrReleased)
 		h.h.ends = h.Expiry()
 		h.unlocked = h.h.finish(ctx)
 	})

@@ -10,14 +10,8 @@ import (
 	"time"
 )
 
-const (
-	idleMax = 64 // idle connections that a Pool keeps to each address
-	// idleTrusted is how long after its last reply a connection is used without a PING first.
-	idleTrusted = 500 * time.Millisecond
-)
-
-// Pool is a client that is safe for concurrent use. Each request in flight has its own connection,
-// and one more is reserved for renewals, so blocked requests never delay a renewal.
+// Pool is a client that is safe for concurrent use. Each request in flight has its own connection.
+// The renewals of all holds and leases share one more, so blocked requests never delay a renewal.
 //
 // A request for a key, lock or sequence goes to the node that leads its partition, once the pool has
 // found that node among its addresses. All other requests go to the current address, until it fails or
@@ -28,9 +22,14 @@ type Pool struct {
 	open  context.Context // cancelled by Close
 	close context.CancelCauseFunc
 
-	mu     sync.Mutex
-	next   int // index of the current address
-	routes routes
+	renewer   renewer
+	acquiring sync.WaitGroup // the calls of Acquire and Campaign
+	gates     []dialGate     // one for each address
+
+	mu       sync.Mutex
+	next     int // index of the current address
+	routes   routes
+	trimming *time.Timer // nil unless trimIdle is due
 	// These have one element for each address, which may be nil.
 	idle     [][]*Client
 	reserved []*conn // for renewals; nil while in use
@@ -43,6 +42,10 @@ func NewPool(o Options) *Pool {
 	n := len(o.Addrs)
 	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), checks: make([]*livenessCheck, n)}
 	p.routes.nodes = make([]string, n)
+	p.renewer.pool, p.renewer.schedules = p, map[*schedule]struct{}{}
+	for range n {
+		p.gates = append(p.gates, newDialGate())
+	}
 	p.keyspace.send = p.call
 	p.open, p.close = context.WithCancelCause(context.Background())
 	if len(o.Addrs) == 0 {
@@ -51,10 +54,22 @@ func NewPool(o Options) *Pool {
 	return p
 }
 
-// Close interrupts all requests, stops all renewals and cancels the contexts of holds and leases.
-// Those that were not released before expire on the server.
+// Close interrupts all requests, stops all renewals and cancels the contexts of holds and leases. Those expire
+// on the server unless they are released, which also works after Close. Close waits up to two seconds until the
+// interrupted acquisitions and campaigns have released what they may have been granted.
 func (p *Pool) Close() {
+	p.mu.Lock()
 	p.close(ErrClosed)
+	p.mu.Unlock()
+	released := make(chan struct{})
+	go func() {
+		p.acquiring.Wait()
+		close(released)
+	}()
+	select {
+	case <-released:
+	case <-time.After(releaseTimeout):
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for addr, c := range p.reserved {
@@ -66,40 +81,15 @@ func (p *Pool) Close() {
 	clear(p.reserved)
 }
 
-// dropIdle closes the idle connections to the address with an index. The caller holds p.mu.
-func (p *Pool) dropIdle(addr int) {
-	for _, c := range p.idle[addr] {
-		c.Close()
-	}
-	p.idle[addr] = nil
-}
-
-// get returns a Client for the address with an index, or for the current address.
-func (p *Pool) get(addr int) *Client {
+// beginAcquiring makes Close wait until the caller has called p.acquiring.Done. It fails if the pool is closed.
+func (p *Pool) beginAcquiring() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if addr == currentAddr {
-		addr = p.next
+	if err := context.Cause(p.open); err != nil {
+		return err
 	}
-	if last := len(p.idle[addr]) - 1; last >= 0 {
-		c := p.idle[addr][last]
-		p.idle[addr] = p.idle[addr][:last]
-		return c
-	}
-	c := New(p.o)
-	c.next = addr
-	return c
-}
-
-func (p *Pool) put(c *Client) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	inUse := c.next == p.next || p.routes.nodes[c.next] != ""
-	if c.conn == nil || !inUse || len(p.idle[c.next]) >= idleMax || p.open.Err() != nil {
-		c.Close()
-		return
-	}
-	p.idle[c.next] = append(p.idle[c.next], c)
+	p.acquiring.Add(1)
+	return nil
 }
 
 // failOver stops using an address that has failed. If it is the current one, to replaces it. failOver
@@ -125,31 +115,45 @@ func (p *Pool) try(ctx context.Context, name string, policy Policy, do func(cont
 }
 
 // tryAt is try for the address with an index. If that fails, it continues at the current address. The
-// pool follows the connection's failovers.
+// pool follows the connection's failovers. Close ends the request unless ctx comes from despiteClose.
 func (p *Pool) tryAt(ctx context.Context, addr int, policy Policy, do func(context.Context, *Client) error) error {
-	if err := context.Cause(p.open); err != nil {
-		return err
+	if ctx.Value(despiteCloseKey{}) == nil {
+		if err := context.Cause(p.open); err != nil {
+			return err
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = within(ctx, p.open)
+		defer cancel()
 	}
-	ctx, cancel := within(ctx, p.open)
-	defer cancel()
 	c := p.get(addr)
 	defer p.put(c)
 	at, routed := c.next, addr != currentAddr
+	// disconnected is set if an attempt has lost its connection. With one address, c.next does not show that.
+	disconnected := false
 	follow := func() {
-		if at == c.next || errors.Is(ctx.Err(), context.Canceled) { // a cancellation is not the server's fault
+		if at == c.next && !disconnected || errors.Is(ctx.Err(), context.Canceled) { // a cancellation is not the server's fault
 			return
 		}
 		current := p.failOver(at, c.next)
 		if routed && c.conn == nil {
 			c.next = current
 		}
-		at, routed = c.next, false
+		at, routed, disconnected = c.next, false, false
 	}
 	defer follow()
-	return c.Try(ctx, policy, func(ctx context.Context) error {
+	return c.Try(ctx, policy, func(attempt context.Context) error {
 		follow()
-		return do(ctx, c)
+		err := do(attempt, c)
+		disconnected = err != nil && c.conn == nil && ctx.Err() == nil
+		return err
 	})
+}
+
+type despiteCloseKey struct{}
+
+// despiteClose returns a context for a release, which neither the end of ctx nor Close interrupts.
+func despiteClose(ctx context.Context) context.Context {
+	return context.WithValue(context.WithoutCancel(ctx), despiteCloseKey{}, true)
 }
 
 // within returns a context that also ends with other, and then has its cause.
@@ -174,7 +178,7 @@ func (p *Pool) retry(ctx context.Context, name string, repeatable bool, do func(
 	}
 	var uncertain error
 	err := p.try(ctx, name, policy, func(ctx context.Context, c *Client) error {
-		if err := c.probe(ctx); err != nil {
+		if err := p.probe(ctx, c); err != nil {
 			return err
 		}
 		err := do(ctx, c)
@@ -201,10 +205,10 @@ func interrupted(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w", ended, err)
 }
 
-// call sends one command.
+// call sends one command that blocks for at most one slice of a wait.
 func (p *Pool) call(ctx context.Context, repeatable bool, args ...string) (r Reply, err error) {
 	err = p.retry(ctx, nameOf(args), repeatable, func(ctx context.Context, c *Client) (err error) {
-		r, err = p.doWhileAlive(ctx, c, args...)
+		r, err = p.doBounded(ctx, c, repeatable, args...)
 		return err
 	})
 	return r, err
@@ -230,11 +234,15 @@ func checkStateless(args []string) error {
 
 // Do sends any command that does not change the state of its connection. It may block. Do retries
 // only errors that guarantee no effect. An error reply is returned as a *ServerError.
-func (p *Pool) Do(ctx context.Context, args ...string) (Reply, error) {
+func (p *Pool) Do(ctx context.Context, args ...string) (r Reply, err error) {
 	if err := checkStateless(args); err != nil {
 		return Reply{}, err
 	}
-	return p.call(ctx, false, args...)
+	err = p.retry(ctx, nameOf(args), false, func(ctx context.Context, c *Client) (err error) {
+		r, err = p.doWhileAlive(ctx, c, args...)
+		return err
+	})
+	return r, err
 }
 
 // sleep waits for d. It returns false if ctx ends first.

@@ -285,6 +285,8 @@ func TestBadRequestsAreNotSent(t *testing.T) {
 			failure(p.Mutex("x", 15).Lock(ctx)),
 			failure(p.Semaphore("x", 0, 0).Acquire(ctx)),
 			failure(p.Acquire(ctx, LockRequest{})),
+			failure(p.Acquire(ctx, LockRequest{Names: []string{"x"}, Owner: "a", Label: "b"})),
+			failure(p.Acquire(ctx, LockRequest{Names: []string{"x"}, Label: strings.Repeat("x", LabelBytesMax+1)})),
 			failure(p.Grant(ctx, -time.Second)),
 			failure(NewPool(Options{}).Get(ctx, "k")),
 		} {
@@ -295,7 +297,7 @@ func TestBadRequestsAreNotSent(t *testing.T) {
 	})
 }
 
-func TestAdopt(t *testing.T) {
+func TestAdoptAtAnOldServer(t *testing.T) {
 	const ok, null = ":1\r\n", "$-1\r\n"
 	remaining := func(millis int) string { return fmt.Sprintf("*2\r\n+ttl-ms\r\n:%d\r\n", millis) }
 	for name, c := range map[string]struct {
@@ -309,7 +311,8 @@ func TestAdopt(t *testing.T) {
 	} {
 		pooled(t, func(t *testing.T, f *fake, p *Pool) {
 			f.before = func(call string) string {
-				return map[string]string{"LEASE RENEW 7 CONNECTION": c.bind, "LEASE RENEW 7": ok, "LEASE INFO 7": c.info}[call]
+				return map[string]string{"LEASE ADOPT 7": "-ERR unknown subcommand 'ADOPT'\r\n",
+					"LEASE RENEW 7 CONNECTION": c.bind, "LEASE RENEW 7": ok, "LEASE INFO 7": c.info}[call]
 			}
 			lease, err := p.Adopt(t.Context(), 7)
 			if (err == nil) != (c.err == "") || !strings.Contains(fmt.Sprint(err), c.err) || errors.Is(err, ErrLost) != (name == "ended") {

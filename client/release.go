@@ -19,19 +19,19 @@ func releaseLimit(ends time.Time) time.Duration {
 // tryFunc is Pool.try or Pool.tryReserved.
 type tryFunc func(context.Context, string, Policy, func(context.Context, *Client) error) error
 
-// release retries an idempotent request for a short time, even if ctx has ended.
+// release retries an idempotent request for a short time, even if ctx has ended or the pool is closed.
 func release(ctx context.Context, try tryFunc, name string, timeout time.Duration, do func(context.Context, *Client) error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	ctx, cancel := context.WithTimeout(despiteClose(ctx), timeout)
 	defer cancel()
 	return try(ctx, name, Policy{Attempt: timeout / 2, Repeatable: true}, do)
 }
 
 // release releases the locks that were granted. After an error they expire with their leases.
-func (h *holder) release(ctx context.Context) error { return h.unlock(ctx, false) }
+func (h *claim) release(ctx context.Context) error { return h.unlock(ctx, false) }
 
 // unlock is release. With all, it also releases the locks that an unanswered LOCK may have acquired.
-func (h *holder) unlock(ctx context.Context, all bool) error {
-	if len(h.tokens) == 0 && !all {
+func (h *claim) unlock(ctx context.Context, all bool) error {
+	if len(h.tokens) == 0 && !all || errors.Is(context.Cause(h.scope()), errAdopted) { // The lease's new holder has its locks.
 		return nil
 	}
 	try, timeout := h.pool.try, releaseTimeout
@@ -62,7 +62,7 @@ func (h *holder) unlock(ctx context.Context, all bool) error {
 
 // toRelease returns the holds for unlock. One without a token stands for any hold of the owner, which
 // is safe only for an owner that is never used again. For another owner the token is looked up.
-func (h *holder) toRelease(ctx context.Context, c *Client, all bool) (grants []grant, err error) {
+func (h *claim) toRelease(ctx context.Context, c *Client, all bool) (grants []grant, err error) {
 	for _, g := range h.grants(h.lock.Names) {
 		if g.token == 0 && all && !h.unique {
 			switch err := h.lookUp(ctx, c, []string{g.name}); {
@@ -81,7 +81,7 @@ func (h *holder) toRelease(ctx context.Context, c *Client, all bool) (grants []g
 
 // finish is the last release. If it fails, or an unanswered LOCK may be applied after it, it is
 // repeated in the background. That is safe only for an owner that is never used again.
-func (h *holder) finish(ctx context.Context) error {
+func (h *claim) finish(ctx context.Context) error {
 	err := h.unlock(ctx, h.unanswered)
 	if h.unique && (h.unanswered || Unchanged(err) || Uncertain(err)) {
 		go h.releaseLate()
@@ -91,7 +91,7 @@ func (h *holder) finish(ctx context.Context) error {
 
 // releaseLate repeats the release until one succeeds after the server's request timeout. It gives
 // up when the locks have expired anyway.
-func (h *holder) releaseLate() {
+func (h *claim) releaseLate() {
 	ctx := h.scope()
 	if h.lock.Lease == nil {
 		var cancel context.CancelFunc

@@ -71,6 +71,14 @@ func (r *Reply) number(name string) int64 {
 	return 0
 }
 
+// text returns a string field of a map, or "" if it is absent.
+func (r *Reply) text(name string) string {
+	if f := r.Field(name); f != nil {
+		return f.Text
+	}
+	return ""
+}
+
 // checkPage checks that r is a position and a list of entries with at least three elements each.
 func (r *Reply) checkPage(command string) error {
 	if len(r.Parts) != 2 || slices.ContainsFunc(r.Parts[1].Parts, func(entry Reply) bool { return len(entry.Parts) < 3 }) {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -49,32 +50,64 @@ func (p *Pool) nextReserved(addr int) int {
 	return addr
 }
 
-// tryReserved is try for the requests of a holder. Each attempt prefers the reserved connection,
-// which stays open after an error reply. A holder's requests alone do not refresh the routes.
+// tryReserved is try for the requests of a holder. A holder's requests alone do not refresh the routes.
 func (p *Pool) tryReserved(ctx context.Context, name string, policy Policy, do func(context.Context, *Client) error) error {
+	unanswered := false
 	return p.tryAt(ctx, p.leaderOf(name), policy, func(ctx context.Context, c *Client) error {
-		reserved := p.takeReserved(c.next)
-		if reserved == nil {
-			err := do(ctx, c)
-			switch {
-			case err == nil:
-				p.reserve(c)
-			case c.conn == nil && Unchanged(err):
-				// No server accepts a new connection, and the grant may have come from another address.
-				c.next = p.nextReserved(c.next)
-			}
-			return err
-		}
-		ctx, cancel := withGrace(ctx)
-		defer cancel()
-		err := do(ctx, reserved)
-		p.reserve(reserved)
-		p.put(reserved)
-		if Unchanged(err) || Uncertain(err) {
-			c.leave()
-		}
+		err := p.useReserved(ctx, c, unanswered, do)
+		unanswered = broken(err)
 		return err
 	})
+}
+
+// onceReserved makes one attempt of tryReserved. After a failure, the pool continues at the next address.
+func (p *Pool) onceReserved(name string, timeout time.Duration, unanswered bool, do func(context.Context, *Client) error) error {
+	var failed error
+	closed := p.tryAt(context.Background(), p.leaderOf(name), Policy{Attempt: timeout}, func(ctx context.Context, c *Client) error {
+		failed = p.useReserved(ctx, c, unanswered, do)
+		if (Unchanged(failed) || Uncertain(failed)) && c.conn != nil {
+			c.leave()
+		}
+		return nil
+	})
+	return cmp.Or(closed, failed)
+}
+
+// useReserved calls do with the reserved connection to the address of c, which stays open after an error reply.
+// If that connection is missing or in use, it calls do with c.
+//
+// After an unanswered attempt it opens a new connection instead, because a load balancer or a firewall may have
+// dropped all open ones, and a TTL has no time to try each.
+func (p *Pool) useReserved(ctx context.Context, c *Client, unanswered bool, do func(context.Context, *Client) error) error {
+	var reserved *Client
+	if unanswered {
+		c.Close()
+	} else {
+		reserved = p.takeReserved(c.next)
+	}
+	if reserved == nil {
+		err := do(ctx, c)
+		switch {
+		case err == nil:
+			p.reserve(c)
+			if unanswered {
+				c.Close()
+			}
+		case c.conn == nil && Unchanged(err):
+			// No server accepts a new connection, and the grant may have come from another address.
+			c.next = p.nextReserved(c.next)
+		}
+		return err
+	}
+	ctx, cancel := withGrace(ctx)
+	defer cancel()
+	err := do(ctx, reserved)
+	p.reserve(reserved)
+	p.put(reserved)
+	if Unchanged(err) || Uncertain(err) {
+		c.leave()
+	}
+	return err
 }
 
 // withGrace returns a context that has the deadline of ctx and is cancelled cancelGrace after it.

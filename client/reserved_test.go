@@ -36,7 +36,7 @@ func (f *fake) limited(limit int64) (*Pool, *atomic.Int64) {
 	return NewPool(o), open
 }
 
-func TestWaitersShareOneLivenessCheck(t *testing.T) {
+func TestBlockedRequestsShareOneLivenessCheck(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		var waiters sync.WaitGroup
 		defer waiters.Wait()
@@ -44,7 +44,7 @@ func TestWaitersShareOneLivenessCheck(t *testing.T) {
 		defer p.Close()
 		f.take("x", "other", time.Hour)
 		for range 10 {
-			waiters.Go(func() { p.Mutex("x", 0).Lock(t.Context()) })
+			waiters.Go(func() { p.Do(t.Context(), "LOCK", "x", NewOwner(), "1000", "WAIT", "60000") })
 		}
 		time.Sleep(10 * time.Second)
 		if n := open.Load(); n != 11 {
@@ -122,6 +122,11 @@ func TestLeaderStaysVisibleOrStepsDown(t *testing.T) {
 			last := writes[len(writes)-1]
 			if !errors.Is(cause, c.cause) || c.writes > 0 && len(writes) != c.writes || !strings.HasPrefix(last, "KSET e second LEASE 7 IFHELD e 1") {
 				t.Errorf("%s: the leadership ended with %v after %q", name, cause, writes)
+			}
+			renewals := len(f.called("LEASE RENEW"))
+			time.Sleep(TTLDefault)
+			if renewed := len(f.called("LEASE RENEW")) > renewals; renewed != (c.cause == nil) {
+				t.Errorf("%s: the lease is renewed: %t", name, renewed)
 			}
 		})
 	}

@@ -12,7 +12,8 @@ import (
 )
 
 // Any node serves any request, but forwards it unless it leads the partition. The routes only save
-// that round trip, so one that is missing or outdated does no harm.
+// that round trip, so one that is missing or outdated does no harm. A route to a leader that freezes must
+// not delay a request for longer than the election does; see awaitSuccessor.
 //
 // The pool never connects to an address that a server reports, which may be unreachable from here. It
 // asks each of its own addresses for the ID of its node, and the current address for the leaders.
@@ -24,6 +25,8 @@ const (
 	routesRequests = 8
 	// routesRefusedInterval replaces routesInterval if the user may not read the routes.
 	routesRefusedInterval = 10 * time.Minute
+	// successorInterval is how often the pool asks for the successor of a leader that does not respond.
+	successorInterval = 100 * time.Millisecond
 )
 
 // currentAddr stands for the index of the pool's current address.
@@ -47,20 +50,71 @@ type slotLeader struct {
 	node string
 }
 
+func (p *Pool) usesRoutes() bool { return len(p.o.Addrs) > 1 && !p.o.NoRouting }
+
+// leaderAt returns the ID of a slot's leader, or "".
+func leaderAt(leaders []slotLeader, slot int64) string {
+	i, _ := slices.BinarySearchFunc(leaders, slot, func(l slotLeader, slot int64) int { return cmp.Compare(l.last, slot) })
+	if i == len(leaders) {
+		return ""
+	}
+	return leaders[i].node
+}
+
+// role is what the routes have said about the node at an address.
+type role struct {
+	node    string
+	leaders []slotLeader
+}
+
+func (p *Pool) roleOf(addr int) role {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return role{p.routes.nodes[addr], p.routes.leaders}
+}
+
+func (r role) leads() bool {
+	return r.node != "" && slices.ContainsFunc(r.leaders, func(l slotLeader) bool { return l.node == r.node })
+}
+
+// replacedIn reports whether newer routes give one of the node's partitions another leader.
+func (r role) replacedIn(newer []slotLeader) bool {
+	return slices.ContainsFunc(r.leaders, func(l slotLeader) bool {
+		successor := leaderAt(newer, l.last)
+		return l.node == r.node && successor != "" && successor != r.node
+	})
+}
+
+// awaitSuccessor returns when ctx ends, or when another address reports that a leader has been replaced. Meanwhile, no
+// further requests are routed to that leader.
+func (p *Pool) awaitSuccessor(ctx context.Context, suspect int, r role) {
+	p.mu.Lock()
+	p.routes.nodes[suspect] = ""
+	p.mu.Unlock()
+	for addr := (suspect + 1) % len(p.o.Addrs); ; addr = (addr + 1) % len(p.o.Addrs) {
+		if addr == suspect {
+			continue
+		}
+		if p.readRoutes(ctx, addr, true) == nil && r.replacedIn(p.roleOf(addr).leaders) || !sleep(ctx, successorInterval) {
+			return
+		}
+	}
+}
+
 // leaderOf returns the index of the address of a name's leader, or currentAddr.
 func (p *Pool) leaderOf(name string) int {
-	if name == "" || len(p.o.Addrs) < 2 {
+	if name == "" || !p.usesRoutes() {
 		return currentAddr
 	}
 	slot := int64(op.Slot([]byte(name)))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := &p.routes
-	i, _ := slices.BinarySearchFunc(r.leaders, slot, func(l slotLeader, slot int64) int { return cmp.Compare(l.last, slot) })
-	if i == len(r.leaders) || r.leaders[i].node == r.nodes[p.next] {
+	leader := leaderAt(r.leaders, slot)
+	if leader == "" || leader == r.nodes[p.next] {
 		return currentAddr
 	}
-	if addr := slices.Index(r.nodes, r.leaders[i].node); addr >= 0 {
+	if addr := slices.Index(r.nodes, leader); addr >= 0 {
 		return addr
 	}
 	return currentAddr
@@ -68,7 +122,7 @@ func (p *Pool) leaderOf(name string) int {
 
 // refreshRoutesIfDue counts a request that could use a route, and may start a refresh in the background.
 func (p *Pool) refreshRoutesIfDue() {
-	if len(p.o.Addrs) < 2 {
+	if !p.usesRoutes() {
 		return
 	}
 	p.mu.Lock()
@@ -88,7 +142,7 @@ func (p *Pool) refreshRoutes(current int) {
 	var err error
 	for addr := range p.o.Addrs {
 		asking.Go(func() {
-			if failed := p.readRoutes(addr, addr == current); addr == current {
+			if failed := p.readRoutes(p.open, addr, addr == current); addr == current {
 				err = failed
 			}
 		})
@@ -104,10 +158,10 @@ func (p *Pool) refreshRoutes(current int) {
 }
 
 // readRoutes reads the ID of the node at an address and, if withLeaders is set, the leaders.
-func (p *Pool) readRoutes(addr int, withLeaders bool) error {
+func (p *Pool) readRoutes(ctx context.Context, addr int, withLeaders bool) error {
 	c := p.get(addr)
 	defer p.put(c)
-	ctx, cancel := context.WithTimeout(p.open, c.o.DialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.o.DialTimeout)
 	defer cancel()
 	commands := [][]string{{"CLUSTER", "MYID"}}
 	if withLeaders {

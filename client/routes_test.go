@@ -125,6 +125,56 @@ func TestFailedLeaderIsAvoided(t *testing.T) {
 	})
 }
 
+// freezer returns a function that makes a node silent. It must be called before the first request.
+func freezer(p *Pool, node string) func() {
+	n, direct := &balancer{}, p.o
+	through := n.through(direct)
+	p.o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr == node {
+			return through.Dial(ctx, network, addr)
+		}
+		return direct.Dial(ctx, network, addr)
+	}
+	return n.freeze
+}
+
+// A request at a frozen leader continues as soon as another node leads, and waits for a leader that is only slow.
+func TestFrozenLeaderIsLeftAfterTheElection(t *testing.T) {
+	for name, send := range map[string]func(context.Context, *Pool) error{
+		"Next":    func(ctx context.Context, p *Pool) error { _, err := p.Sequence(lowName).Next(ctx); return err },
+		"Lock":    func(ctx context.Context, p *Pool) error { _, err := p.Mutex(lowName, 0).Lock(ctx); return err },
+		"TryLock": func(ctx context.Context, p *Pool) error { _, err := p.Mutex(lowName, 0).TryLock(ctx); return err },
+		"Set": func(ctx context.Context, p *Pool) error {
+			if _, err := p.Set(ctx, lowName, "v"); !Uncertain(err) {
+				return fmt.Errorf("the outcome is known: %v", err)
+			}
+			return nil
+		},
+	} {
+		for _, election := range []time.Duration{1100 * time.Millisecond, 4 * time.Second} {
+			routed(t, []string{"n0", "n1", "n2"}, func(t *testing.T, c fakeCluster, p *Pool) {
+				stop := freezer(p, "n1")
+				warm(t, p)
+				stop()
+				began := time.Now()
+				time.AfterFunc(election, func() { c.lead("n2", "n2") })
+				err := send(t.Context(), p)
+				if took := time.Since(began); err != nil || took < election || took > election+300*time.Millisecond {
+					t.Errorf("%s: %v after %v, and the election took %v", name, err, took, election)
+				}
+			})
+		}
+	}
+}
+
+func TestNoRouting(t *testing.T) {
+	routed(t, []string{"n0", "n1", "n2"}, func(t *testing.T, c fakeCluster, p *Pool) {
+		p.o.NoRouting = true
+		warm(t, p)
+		c.want(t, "CLUSTER", nil)
+	})
+}
+
 func TestRefusedRoutesAreNotReadAgainSoon(t *testing.T) {
 	routed(t, []string{"n0", "n1"}, func(t *testing.T, c fakeCluster, p *Pool) {
 		c["n0"].script(map[string][]string{"KSET": {":1\r\n"}})

@@ -22,7 +22,8 @@ func serverErrorHas(err error, texts ...string) bool {
 
 // unsupported reports whether a server has refused an option of a later release or cluster version.
 func unsupported(err error) bool {
-	return serverErrorHas(err, "ERR wrong number of arguments", "ERR syntax error", " requires cluster version ")
+	return serverErrorHas(err, "ERR wrong number of arguments", "ERR syntax error", "ERR unknown subcommand",
+		"ERR value is not an integer", " requires cluster version ")
 }
 
 // appendToken appends the option TOKEN if it is wanted and the token is known.
@@ -53,7 +54,7 @@ func (c *Client) forGrants(ctx context.Context, grants []grant, command func(g g
 // takeOver calls lock, which sends LOCK for the names, with or without REPLACE. If the owner already
 // has a hold, takeOver finds its token and calls lock again. The new hold then has a token that no
 // earlier request of the owner can name.
-func (h *holder) takeOver(ctx context.Context, c *Client, names []string, lock func(replace bool) error) error {
+func (h *claim) takeOver(ctx context.Context, c *Client, names []string, lock func(replace bool) error) error {
 	replace := !h.unique || !h.freed.IsZero() // otherwise all requests of the owner are for this hold
 	for {
 		err := lock(replace)
@@ -76,7 +77,7 @@ func (h *holder) takeOver(ctx context.Context, c *Client, names []string, lock f
 }
 
 // lookUp reads the tokens of the owner's holds into h.replaces. A lock that it does not hold gets 0.
-func (h *holder) lookUp(ctx context.Context, c *Client, names []string) error {
+func (h *claim) lookUp(ctx context.Context, c *Client, names []string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for _, name := range names {
@@ -85,13 +86,9 @@ func (h *holder) lookUp(ctx context.Context, c *Client, names []string) error {
 			return err
 		}
 		h.replaces[name] = 0
-		holders := info.Field("holders")
-		if holders == nil {
-			continue
-		}
-		for _, hold := range holders.Parts {
-			if owner := hold.Field("owner"); owner != nil && owner.Text == h.lock.Owner {
-				h.replaces[name] = hold.number("token")
+		for _, holder := range parseHolders(info) {
+			if holder.Owner == h.lock.Owner {
+				h.replaces[name] = holder.Token
 			}
 		}
 	}

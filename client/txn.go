@@ -50,7 +50,7 @@ func (p *Pool) attempt(ctx context.Context, fn func(tx *Tx) error) (again bool, 
 	var result error
 	// The transaction's own error is not returned to retry, which would repeat it.
 	err = p.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
-		r, err := p.doWhileAlive(ctx, c, "BEGIN")
+		r, err := p.doBounded(ctx, c, true, "BEGIN")
 		if err == nil {
 			tx.c, tx.start = c, r.Int
 			committing, result = tx.run(ctx, fn)

@@ -5,11 +5,7 @@ import (
 	"errors"
 	"iter"
 	"slices"
-	"time"
 )
-
-// watchBlock is how long each request of a watch waits for a change.
-const watchBlock = 30 * time.Second
 
 // Commit holds the changes of one transaction under a watched prefix. A key appears twice if the
 // transaction wrote it just after it had expired: first deleted, and then with its new value.
@@ -101,7 +97,7 @@ func (p *Pool) WatchWith(ctx context.Context, prefix string, since int64, option
 					return
 				}
 			}
-			args = append(request, "SINCE", decimal(r.Parts[0].Int), "BLOCK", millis(watchBlock))
+			args = append(request, "SINCE", decimal(r.Parts[0].Int), "BLOCK", millis(waitSlice))
 		}
 	}
 }

@@ -47,6 +47,7 @@ func lockCommand() *cli.Command {
 		&cli.BoolFlag{Name: "shared", Usage: "acquire the locks in shared mode"},
 		&cli.UintFlag{Name: "permits", Usage: "use the lock as a semaphore with this many permits; all holders must pass the same number", DefaultText: "exclusive"},
 		&cli.StringFlag{Name: "owner", Usage: "owner ID; a restarted job with the same ID gets its locks back immediately. Never share an ID between concurrent jobs", DefaultText: "HOST:PID:RANDOM"},
+		&cli.StringFlag{Name: "label", Usage: "text that others see in the owner ID, which becomes LABEL@HOST:PID:RANDOM and stays unique"},
 		graceFlag(), onLostFlag("lock"),
 		&cli.IntFlag{Name: "E", Usage: "exit code when another owner holds a lock", Value: exit.Busy},
 	}, clientFlags()...)
@@ -64,7 +65,7 @@ func onLostFlag(noun string) cli.Flag {
 }
 
 func lock(c *invocation) error {
-	r := client.LockRequest{Names: distinct(c.args), Owner: c.String("owner"), Wait: c.Duration("wait"),
+	r := client.LockRequest{Names: distinct(c.args), Owner: c.String("owner"), Label: c.String("label"), Wait: c.Duration("wait"),
 		Shared: c.Bool("shared"), Permits: int(c.Uint("permits"))}
 	if err := checkLock(c, r); err != nil {
 		return usage(fmt.Errorf("%w; see kahuna lock --help", err))
@@ -80,9 +81,9 @@ func lock(c *invocation) error {
 	}
 	names := text.Escape(strings.Join(held.Names, ", "))
 	if held.Wait > 0 {
-		return exit.With(c.Int("E"), fmt.Errorf("%s: still held by another owner after %v", names, held.Wait))
+		return exit.With(c.Int("E"), fmt.Errorf("%s: %s", names, held.Reason()))
 	}
-	return exit.With(c.Int("E"), fmt.Errorf("%s: held by another owner (wait with --wait)", names))
+	return exit.With(c.Int("E"), fmt.Errorf("%s: %s (wait with --wait)", names, held.Reason()))
 }
 
 // runOptions returns the options that kahuna lock and kahuna lease share.
@@ -121,6 +122,10 @@ func checkLock(c *invocation, r client.LockRequest) error {
 		return errors.New("--shared and --permits cannot be used together")
 	case c.IsSet("permits") && r.Permits < 1:
 		return errors.New("--permits must be at least 1")
+	case r.Owner != "" && r.Label != "":
+		return errors.New("--owner and --label cannot be used together")
+	case len(r.Label) > client.LabelBytesMax:
+		return fmt.Errorf("--label has %d bytes; use at most %d", len(r.Label), client.LabelBytesMax)
 	case c.Int("E") < 0 || c.Int("E") > 255:
 		return errors.New("-E must be from 0 to 255")
 	}

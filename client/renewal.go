@@ -1,0 +1,90 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// renewal describes how locks or a lease are renewed.
+type renewal struct {
+	name string // selects the server; see Pool.try
+	ttl  time.Duration
+	// commands returns the commands of one attempt. They name the hold or the holder only if named is set.
+	commands func(named bool) [][]string
+	// confirm checks their replies, which may be error replies. Its error is ErrLost if there is nothing left to renew.
+	confirm func([]Reply) error
+}
+
+// timeout returns the time for one attempt in the background.
+func (r renewal) timeout() time.Duration { return min(r.ttl/6, callTimeout) }
+
+// renewAll pipelines one attempt of each renewal, and returns their errors. It repeats those that the server of an
+// earlier release refuses without their options.
+func (c *Client) renewAll(ctx context.Context, renewals []renewal) []error {
+	errs := c.pipelineRenewals(ctx, renewals, true)
+	var refused []renewal
+	for i, err := range errs {
+		if unsupported(err) {
+			refused = append(refused, renewals[i])
+		}
+	}
+	if len(refused) == 0 || c.conn == nil {
+		return errs
+	}
+	again := c.pipelineRenewals(ctx, refused, false)
+	for i, err := range errs {
+		if unsupported(err) {
+			errs[i], again = again[0], again[1:]
+		}
+	}
+	return errs
+}
+
+// pipelineRenewals sends the commands of renewals. The replies that arrive before a failure count.
+func (c *Client) pipelineRenewals(ctx context.Context, renewals []renewal, named bool) []error {
+	var commands [][]string
+	counts := make([]int, len(renewals))
+	for i, r := range renewals {
+		own := r.commands(named)
+		commands, counts[i] = append(commands, own...), len(own)
+	}
+	replies, failed := c.stream(ctx, commands)
+	if err := firstError(replies); serverErrorHas(err, tooManyClients) { // The server has closed the connection.
+		return slices.Repeat([]error{err}, len(renewals))
+	}
+	errs := make([]error, len(renewals))
+	for i, r := range renewals {
+		if len(replies) < counts[i] {
+			errs[i], replies = failed, nil
+			continue
+		}
+		errs[i], replies = r.confirm(replies[:counts[i]]), replies[counts[i]:]
+	}
+	return errs
+}
+
+// renew renews at once. It returns the new expiry, counted from before the successful request.
+func (p *Pool) renew(ctx context.Context, r renewal) (ends time.Time, err error) {
+	err = p.tryReserved(ctx, r.name, first, func(ctx context.Context, c *Client) error {
+		ctx, stop := p.whileLeading(ctx, c.next)
+		defer stop()
+		ends = time.Now().Add(r.ttl)
+		return c.renewAll(ctx, []renewal{r})[0]
+	})
+	return ends, err
+}
+
+// freshen renews unless most of the lease remains. After a wait, the time of the grant is unknown.
+func (p *Pool) freshen(ctx context.Context, r renewal, ends time.Time) (time.Time, error) {
+	if time.Until(ends) > r.ttl*5/6 {
+		return ends, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	defer cancel()
+	fresh, err := p.renew(ctx, r)
+	if err != nil {
+		return ends, err
+	}
+	return fresh, nil
+}

@@ -1,0 +1,271 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"kahuna/internal/op"
+)
+
+const (
+	batchMax       = 1000 // renewals in one batch
+	batchParts     = 32   // into which a failed batch is split
+	partSendersMax = 64   // parts that are in flight at a time
+)
+
+// renewer keeps all holds and leases of a pool alive. It sends the renewals that are due together as one
+// pipeline to each server. It has goroutines only while batches are in flight.
+//
+// Replies come in order, so one name in an unavailable partition holds up its whole batch. The renewals of a failed
+// batch are therefore repeated in parts of neighbouring names, each on its own connection. Two such splits isolate
+// a name, and a TTL has time for four attempts.
+type renewer struct {
+	pool *Pool
+
+	mu        sync.Mutex // guards the fields below and those of the schedules
+	schedules map[*schedule]struct{}
+	timer     *time.Timer
+	wakes     time.Time     // when the timer fires; zero if it is not set
+	parts     [][]*schedule // those that wait for a sender, the most urgent first
+	senders   int           // goroutines that send parts
+}
+
+// schedule is the state of one renewal that the renewer repeats.
+type schedule struct {
+	renewal
+	ctx     context.Context // the renewal ends with it
+	slot    uint16
+	renewed func(ends time.Time)
+	lost    func(error)
+
+	due        time.Time // zero while the renewal is in a batch
+	batchMax   int       // the size of its next batch
+	failures   int       // since the last success
+	unanswered bool      // the last attempt got no reply
+}
+
+// add renews something that lasts until at least ends, until ctx ends. It calls renewed with each new expiry, and
+// lost with an ErrLost, which ends the renewal. It retries all other errors, even after the expiry, because only
+// the server knows whether the lease has ended.
+func (r *renewer) add(ctx context.Context, what renewal, ends time.Time, renewed func(ends time.Time), lost func(error)) {
+	s := &schedule{renewal: what, ctx: ctx, slot: op.Slot([]byte(what.name)), renewed: renewed, lost: lost, batchMax: batchMax}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.schedules[s] = struct{}{}
+	r.setDue(s, ends.Add(-s.ttl*2/3))
+	context.AfterFunc(ctx, func() { r.remove(s) })
+}
+
+func (r *renewer) remove(s *schedule) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.schedules, s)
+	if len(r.schedules) == 0 {
+		r.timer.Stop()
+		r.wakes = time.Time{}
+	}
+}
+
+// setDue plans the next attempt of a renewal. The caller holds mu.
+func (r *renewer) setDue(s *schedule, due time.Time) {
+	s.due = due
+	if _, kept := r.schedules[s]; !kept || !r.wakes.IsZero() && !due.Before(r.wakes) {
+		return
+	}
+	r.wakes = due
+	if r.timer == nil {
+		r.timer = time.AfterFunc(time.Until(due), r.dispatch)
+		return
+	}
+	r.timer.Reset(time.Until(due))
+}
+
+// dispatch starts the batches for the renewals that are due or nearly due.
+func (r *renewer) dispatch() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	type group struct{ addr, batchMax int }
+	groups := map[group][]*schedule{}
+	r.wakes = time.Time{}
+	now := time.Now()
+	for s := range r.schedules {
+		switch {
+		case s.due.IsZero():
+		case s.due.Sub(now) > s.earliness():
+			r.setDue(s, s.due)
+		default:
+			s.due = time.Time{}
+			g := group{r.pool.leaderOf(s.name), s.batchMax}
+			groups[g] = append(groups[g], s)
+		}
+	}
+	for g, ready := range groups {
+		slices.SortFunc(ready, comparePositions)
+		for batch := range slices.Chunk(ready, g.batchMax) {
+			if g.batchMax == batchMax {
+				go r.send(batch)
+			} else {
+				r.parts = append(r.parts, batch)
+			}
+		}
+	}
+	free := partSendersMax - r.senders
+	if len(r.parts) > free {
+		r.sortParts()
+	}
+	for range min(free, len(r.parts)) {
+		r.senders++
+		go r.sendParts()
+	}
+}
+
+// earliness returns how long before it is due a renewal joins a batch.
+func (s *schedule) earliness() time.Duration {
+	if s.failures > 0 {
+		return s.timeout() / 16
+	}
+	return s.ttl / 12
+}
+
+// comparePositions is the cluster's order of names, in which each partition is one range.
+func comparePositions(a, b *schedule) int {
+	return cmp.Or(cmp.Compare(a.slot, b.slot), cmp.Compare(a.name, b.name))
+}
+
+// sortParts puts the parts first that are the likeliest to be in an available partition: those with few failures,
+// and among them those near a name without a failure. The caller holds mu.
+func (r *renewer) sortParts() {
+	var healthy []*schedule
+	for s := range r.schedules {
+		if s.failures == 0 {
+			healthy = append(healthy, s)
+		}
+	}
+	slices.SortFunc(healthy, comparePositions)
+	distances := make(map[*schedule]int, len(r.parts))
+	for _, part := range r.parts {
+		s, distance := part[0], math.MaxInt
+		i, _ := slices.BinarySearchFunc(healthy, s, comparePositions)
+		if i > 0 {
+			distance = int(s.slot - healthy[i-1].slot)
+		}
+		if i < len(healthy) {
+			distance = min(distance, int(healthy[i].slot-s.slot))
+		}
+		distances[s] = distance
+	}
+	slices.SortStableFunc(r.parts, func(a, b []*schedule) int {
+		return cmp.Or(cmp.Compare(a[0].failures, b[0].failures), cmp.Compare(distances[a[0]], distances[b[0]]))
+	})
+}
+
+func (r *renewer) sendParts() {
+	for part := r.nextPart(); part != nil; part = r.nextPart() {
+		r.send(part)
+	}
+}
+
+// nextPart returns the most urgent part. If there is none, its caller no longer counts as a sender.
+func (r *renewer) nextPart() []*schedule {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.parts) == 0 {
+		r.parts = nil
+		r.senders--
+		return nil
+	}
+	part := r.parts[0]
+	r.parts = r.parts[1:]
+	return part
+}
+
+// batchResult is the outcome of one attempt at a batch.
+type batchResult struct {
+	began time.Time
+	// dispatched is set if the server has received the renewals, so that one of their partitions may be at fault.
+	dispatched bool
+	errs       []error // for each renewal
+}
+
+// send makes one attempt at each renewal of a batch, and plans the next ones.
+func (r *renewer) send(batch []*schedule) {
+	batch = slices.DeleteFunc(batch, func(s *schedule) bool { return s.ctx.Err() != nil })
+	if len(batch) == 0 {
+		return
+	}
+	result := r.attempt(batch)
+	for i, s := range batch {
+		switch err := result.errs[i]; {
+		case s.ctx.Err() != nil:
+		case errors.Is(err, ErrLost):
+			s.lost(err)
+		case err == nil:
+			s.renewed(result.began.Add(s.ttl))
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, s := range batch {
+		if err := result.errs[i]; !errors.Is(err, ErrLost) {
+			r.setDue(s, s.record(err, &result))
+		}
+	}
+}
+
+// record notes the outcome of an attempt, and returns when the next one is due. The caller holds renewer.mu.
+func (s *schedule) record(err error, result *batchResult) (due time.Time) {
+	s.unanswered = broken(err)
+	if err == nil {
+		s.failures, s.batchMax = 0, batchMax
+		return result.began.Add(s.ttl / 3)
+	}
+	s.failures++
+	switch {
+	case !Unchanged(err) && !Uncertain(err):
+		return time.Now().Add(s.timeout())
+	case strings.Contains(err.Error(), tooManyClients): // There are no connections for parts.
+		s.batchMax = batchMax
+	case result.dispatched:
+		s.batchMax = (len(result.errs) + batchParts - 1) / batchParts
+	}
+	// The short pause lets the other parts of a batch time out too, so that all are planned together.
+	return time.Now().Add(max(s.timeout()/16, s.timeout()/4-time.Since(result.began)))
+}
+
+// attempt sends a batch to one server. If that fails, the pool moves on to the next server.
+func (r *renewer) attempt(batch []*schedule) batchResult {
+	renewals := make([]renewal, len(batch))
+	timeout, unanswered := callTimeout, false
+	for i, s := range batch {
+		renewals[i] = s.renewal
+		timeout, unanswered = min(timeout, s.timeout()), unanswered || s.unanswered
+	}
+	result := batchResult{began: time.Now()}
+	exchange := func(ctx context.Context, c *Client) error {
+		if err := c.connect(ctx); err != nil {
+			return err
+		}
+		// The PING tells a failed server from a failed partition, which saves splitting the batch.
+		if len(batch) > 1 && time.Since(c.conn.replied) >= idleTrusted {
+			if err := c.ping(ctx); Unchanged(err) || Uncertain(err) {
+				return err
+			}
+		}
+		result.dispatched, result.errs = true, c.renewAll(ctx, renewals)
+		if i := slices.IndexFunc(result.errs, func(err error) bool { return Unchanged(err) || Uncertain(err) }); i >= 0 {
+			return result.errs[i]
+		}
+		return nil
+	}
+	err := r.pool.onceReserved(batch[0].name, timeout, unanswered, exchange)
+	if !result.dispatched {
+		result.errs = slices.Repeat([]error{err}, len(batch))
+	}
+	return result
+}

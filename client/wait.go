@@ -1,0 +1,64 @@
+package client
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// waitSlice is the longest time for which one request of a wait or a watch blocks.
+	waitSlice = 3 * time.Second
+	// waitSlack is the time for the reply after that.
+	waitSlack = 3 * time.Second
+)
+
+// wait is the wait for one lock. It consists of short requests, because only an overdue reply reveals a frozen node
+// or a dropped connection behind a load balancer. The options WAITED and KEEP give them one place in the queue.
+// Release 1.3.0 lacks these options, but keeps the place of an owner that asks again at once.
+type wait struct {
+	until time.Time
+	began time.Time     // when the first request was sent; zero before that
+	slack time.Duration // the time for a reply after the end of its slice
+}
+
+// run sends LOCK on a connected Client until the lock is granted, the wait ends or a request fails. command returns
+// the request for some options. run also returns the earliest time at which the TTL of a grant can have begun.
+func (w *wait) run(ctx context.Context, c *Client, command func(options []string) []string) (Reply, time.Time, error) {
+	for {
+		sent := time.Now()
+		slice := min(w.until.Sub(sent), waitSlice)
+		if slice < time.Millisecond {
+			r, err := c.doPatiently(ctx, callTimeout, command(nil)...)
+			return r, sent, err
+		}
+		last := w.until.Sub(sent) < waitSlice+time.Millisecond
+		var place []string
+		if !c.conn.plainWaits {
+			place = w.placeOptions(sent, last)
+		}
+		if w.began.IsZero() {
+			w.began = sent
+		}
+		r, err := c.doPatiently(ctx, slice+w.slack, command(append([]string{"WAIT", millis(slice)}, place...))...)
+		switch {
+		case len(place) > 0 && serverErrorHas(err, "ERR syntax error"):
+			c.conn.plainWaits = true
+		case err != nil:
+			w.slack = callTimeout // The next server may be slow rather than frozen.
+			return r, w.began, err
+		case !r.Nil() || last:
+			return r, w.began, nil
+		}
+	}
+}
+
+// placeOptions returns the options that keep the place in the queue, for a request that is sent now.
+func (w *wait) placeOptions(now time.Time, last bool) (options []string) {
+	if !w.began.IsZero() {
+		options = append(options, "WAITED", millis(now.Sub(w.began)))
+	}
+	if !last {
+		options = append(options, "KEEP")
+	}
+	return options
+}
