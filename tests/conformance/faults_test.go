@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 func TestConformance(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	t.Parallel()
 	go pythons() // the packages build while the cluster starts
 	go nodes()
@@ -21,18 +23,26 @@ func TestConformance(t *testing.T) {
 	crowd := startCrowd(t, k, agents)
 	crowd.awaitProgress(agents)
 
+	// With this TTL a holder has 9 s for a renewal. An election can take 2, and the rest is for a starved machine.
+	const ttl = client.TTLDefault
 	plain := func(run func(*scenario)) plan {
-		return plan{ttl: 3 * time.Second, setup: func() ([]string, []func()) { return k.addrs, nil }, run: run}
+		return plan{ttl: ttl, setup: func() ([]string, []func()) { return k.addrs, nil }, run: run}
 	}
 	var running sync.WaitGroup
-	// The scenarios of a group run one after the other. Those of the last two mostly wait.
+	// The scenarios of a group run one after the other. All but those of the first mostly wait.
 	for _, group := range [][]struct {
 		name string
 		run  func(*scenario)
 	}{
 		{{"LockModes", lockModes}, {"LargeNumbers", largeNumbers}, {"SlowWatch", slowWatch}, {"LostReplies", lostReplies}, {"ErrorReplies", errorReplies}},
-		{{"LongWait", longWait}, {"Leases", leases}, {"Election", election}, {"CancelledWait", cancelledWait}},
-		{{"CutOff", cutOff}, {"OlderCluster", olderCluster}, {"DelayedRelease", delayedRelease}},
+		{{"LongWait", longWait}, {"Election", election}},
+		{{"Leases", leases}, {"Adoption", adoption}, {"CancelledWait", cancelledWait}},
+		{{"OlderCluster", olderCluster}, {"DelayedRelease", delayedRelease}},
+		{{"CutOff", cutOff}},
+		{{"DelayedReplies", delayedReplies}},
+		{{"ForgetfulBalancer", forgetfulBalancer}},
+		{{"StuckRenewal", stuckRenewal}},
+		{{"ManyHolds", manyHolds}},
 	} {
 		running.Go(func() {
 			for _, s := range group {
@@ -42,8 +52,6 @@ func TestConformance(t *testing.T) {
 	}
 	running.Wait()
 
-	// With this TTL a holder has about 5 s for a renewal, of which an election can take 2.
-	const ttl = 9 * time.Second
 	for _, fault := range []struct {
 		name string
 		plan plan
@@ -126,6 +134,7 @@ func (c *cluster) limitClients() ([]string, []func()) {
 func survive(s *scenario) {
 	c, ttl := s.connect(s.addrs...), s.ttl.Milliseconds()
 	lock, busy, election, prefix := s.name("lock"), s.name("busy"), s.name("election"), s.name("watched/")
+	behindBalancer := s.name("behind the balancer")
 	hold := s.do(request{Op: "lock", On: c, Name: lock, TTL: ttl})
 	lease := s.do(request{Op: "lease", On: c, TTL: ttl})
 	leadership := s.do(request{Op: "campaign", On: c, Name: election, Value: "leader", TTL: ttl})
@@ -134,10 +143,15 @@ func survive(s *scenario) {
 
 	s.operator.do("LOCK", busy, "operator", fmt.Sprint(longTTL))
 	waiter := s.agent.start(request{Op: "lock", On: c, Name: busy, TTL: longTTL, Wait: forever})
+	balanced, balancer := s.connectByProxy()
+	s.operator.do("LOCK", behindBalancer, "operator", fmt.Sprint(longTTL))
+	balancedWaiter := s.agent.start(request{Op: "lock", On: balanced, Name: behindBalancer, TTL: longTTL, Wait: forever})
 	since := s.operator.do("TIMESTAMP").Int
 	watch := s.agent.start(request{Op: "pull", On: s.do(request{Op: "watch", On: c, Name: prefix, Since: since}).ID, Count: 2})
 	s.operator.do("KSET", prefix+"before", "1", "NX")
 	s.awaitWaiters(busy, 1)
+	s.awaitWaiters(behindBalancer, 1)
+	balancer.redirect(s.addrs[1])
 
 	began := time.Now()
 	s.step() // injects the fault
@@ -145,6 +159,10 @@ func survive(s *scenario) {
 	s.operator.do("KSET", prefix+"after", "2", "NX")
 	s.operator.do("UNLOCK", busy, "operator")
 	s.expectHolders(busy, s.await(waiter, "").Value)
+	if s.follows("slices") {
+		s.operator.do("UNLOCK", behindBalancer, "operator")
+		s.expectHolders(behindBalancer, s.await(balancedWaiter, "").Value)
+	}
 	if got, want := s.await(watch, "").Value, strings.Join(s.commitsSince(prefix, since), "\n"); got != want {
 		s.Fatalf("the watch reported %q, want %q", got, want)
 	}

@@ -67,6 +67,22 @@ func leases(s *scenario) {
 	s.fails(request{Op: "ended", On: hold.ID}, lost)
 }
 
+// adoption continues a lease in another client. The previous holder loses it, and cannot end it.
+func adoption(s *scenario) {
+	previous, next, name := s.connect(s.addrs...), s.connect(s.addrs...), s.name("attached")
+	granted := s.do(request{Op: "lease", On: previous, TTL: s.ttl.Milliseconds()})
+	s.do(request{Op: "set", On: previous, Name: name, Value: "up", Lease: granted.ID})
+	adopted := s.do(request{Op: "adopt", On: next, Value: granted.Value})
+	if s.follows("holder") {
+		s.fails(request{Op: "ended", On: granted.ID}, lost)
+		s.do(request{Op: "release", On: granted.ID})
+	}
+	s.expectValid(adopted, func() bool { return s.operator.do("KGET", name).Text == "up" })
+	s.do(request{Op: "release", On: adopted.ID})
+	s.expect(request{Op: "get", On: next, Name: name}, "")
+	s.fails(request{Op: "adopt", On: next, Value: granted.Value}, lost)
+}
+
 func election(s *scenario) {
 	c, name := s.connect(s.addrs...), s.name("election")
 	observer := request{Op: "pull", On: s.do(request{Op: "observe", On: c, Name: name}).ID, Count: 1}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"iter"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -139,6 +140,14 @@ func (a *goAgent) onPool(ctx context.Context, pool *client.Pool, r request) (any
 		return hold.Token(), nil
 	case "lease":
 		lease, err := pool.Grant(ctx, ttl)
+		if err != nil {
+			return nil, err
+		}
+		a.objects.Store(r.ID, lease)
+		return lease.ID(), nil
+	case "adopt":
+		id, _ := strconv.ParseInt(r.Value, 10, 64)
+		lease, err := pool.Adopt(ctx, id)
 		if err != nil {
 			return nil, err
 		}

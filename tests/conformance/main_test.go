@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -36,7 +37,12 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	code := framework.Main(m, root, &program)
+	var code int
+	if longtest.InnerLoop() {
+		code = m.Run() // the tests that need no server
+	} else {
+		code = framework.Main(m, root, &program)
+	}
 	os.RemoveAll(scratch)
 	os.Exit(code)
 }
@@ -66,13 +72,13 @@ type missingTool string
 
 func (m missingTool) Error() string { return string(m) }
 
-// installed returns the result of an installer. It returns nothing if a tool is missing, unless
-// framework.Required is true.
+// installed returns the result of an installer. If a tool is missing, it returns nothing and records a
+// skipped subtest, unless framework.Required is true.
 func installed(t *testing.T, install func() ([]installation, error)) []installation {
 	t.Helper()
 	all, err := install()
 	if _, missing := err.(missingTool); missing && !framework.Required() {
-		t.Log(err)
+		t.Run("missing", func(t *testing.T) { t.Skip(err) })
 		return nil
 	}
 	if err != nil {
@@ -183,6 +189,7 @@ func (in installation) copy(t *testing.T, file string) string {
 // startServer starts a server that is killed when the test ends.
 func startServer(t *testing.T, dir string, args ...string) *framework.Server {
 	t.Helper()
+	longtest.SkipInInnerLoop(t)
 	if err := framework.NoteSources(root); err != nil {
 		t.Fatal(err)
 	}

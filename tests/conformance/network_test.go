@@ -2,10 +2,12 @@ package conformance
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"time"
 
 	"kahuna/client"
+	"kahuna/tests/framework/wire"
 )
 
 // The scenarios in this file delay, drop and answer single commands with a proxy.
@@ -140,8 +142,126 @@ func cutOff(s *scenario) {
 	s.expect(request{Op: "valid", On: hold.ID}, "false")
 }
 
-// olderCluster answers the options of cluster version 4 as release 1.2.0 does, and as a cluster does
-// before its upgrade is finalized.
+// delayedReplies lets one renewal through and delays its reply. The TTL must count from before the
+// request, because the server may have applied it at once.
+func delayedReplies(s *scenario) {
+	type renewed struct {
+		object  response
+		arrival chan time.Time
+	}
+	var all []renewed
+	for _, r := range []request{{Op: "lock", Name: s.name("lock")}, {Op: "lease"}} {
+		c, p := s.connectByProxy()
+		r.On, r.TTL = c, s.ttl.Milliseconds()
+		object, arrival, cut := s.do(r), make(chan time.Time, 1), false
+		p.setFilter(func(c command) bool {
+			if cut || c.args[0] != "LOCKEXTEND" && c.args[0] != "LEASE" {
+				return !cut
+			}
+			cut = true
+			arrival <- time.Now()
+			c.client.replyDelay.Store(int64(s.ttl / 10)) // an attempt has a sixth of the TTL
+			return true
+		})
+		all = append(all, renewed{object, arrival})
+	}
+	for _, r := range all {
+		s.until("the client sends a renewal", func() bool { return len(r.arrival) > 0 })
+		// A delay of the test only makes this answer more certain.
+		time.Sleep(time.Until((<-r.arrival).Add(s.ttl - client.Margin(s.ttl))))
+		s.expect(request{Op: "valid", On: r.object.ID}, "false")
+	}
+}
+
+// forgetfulBalancer makes all connections of a client silent, while new ones work.
+func forgetfulBalancer(s *scenario) {
+	if !s.follows("slices") {
+		s.Skip("the client does not wait in slices")
+	}
+	c, p := s.connectByProxy()
+	lock, busy, election := s.name("lock"), s.name("busy"), s.name("election")
+	for _, name := range []string{busy, election} {
+		s.operator.do("LOCK", name, "operator", fmt.Sprint(longTTL))
+	}
+	waiter := s.agent.start(request{Op: "lock", On: c, Name: busy, TTL: longTTL, Wait: forever})
+	candidate := s.agent.start(request{Op: "campaign", On: c, Name: election, Value: "standby", TTL: longTTL})
+	s.awaitWaiters(election, 1)
+	s.awaitWaiters(busy, 1)
+	later, err := net.Dial("tcp", s.addrs[0])
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer later.Close()
+	later.Write(wire.Encode("LOCK", busy, "later", "1", "WAIT", fmt.Sprint(longTTL)))
+	s.awaitWaiters(busy, 2)
+	hold := s.do(request{Op: "lock", On: c, Name: lock, TTL: s.ttl.Milliseconds()})
+
+	began := time.Now()
+	p.forget()
+	s.operator.do("UNLOCK", election, "operator") // the grant gets no further than the balancer
+	s.expectHolders(election, s.await(candidate, "").Value)
+	time.Sleep(time.Until(began.Add(s.ttl))) // only what was renewed since is still valid
+	s.expectHeld(lock, hold)
+	s.until("the waiter has its place again", func() bool {
+		queue := s.operator.do("LOCKQUEUE", busy).Parts
+		return len(queue) == 2 && queue[1].Field("owner").Text == "later"
+	})
+	later.Close()
+	s.operator.do("UNLOCK", busy, "operator")
+	s.expectHolders(busy, s.await(waiter, "").Value)
+}
+
+// acquireMany acquires locks with the scenario's TTL, a few at a time.
+func (s *scenario) acquireMany(c, count int) map[string]response {
+	const atOnce = 10
+	holds := map[string]response{}
+	for len(holds) < count {
+		var calls []*call
+		for i := len(holds); i < min(count, len(holds)+atOnce); i++ {
+			calls = append(calls, s.agent.start(request{Op: "lock", On: c, Name: s.name(fmt.Sprint(i)), TTL: s.ttl.Milliseconds()}))
+		}
+		for _, call := range calls {
+			holds[call.Name] = s.await(call, "")
+		}
+	}
+	return holds
+}
+
+// stuckRenewal stalls each connection at the renewal of one lock, as an unavailable partition does.
+func stuckRenewal(s *scenario) {
+	c, p := s.connectByProxy()
+	holds, stuck := s.acquireMany(c, 5), s.name("2")
+	p.setFilter(func(c command) bool {
+		if slices.Contains(c.args, stuck) {
+			c.client.silent.Store(true)
+		}
+		return !c.client.silent.Load()
+	})
+	began := time.Now()
+	s.fails(request{Op: "ended", On: holds[stuck].ID}, lost)
+	delete(holds, stuck)
+	time.Sleep(time.Until(began.Add(s.ttl)))
+	for name, hold := range holds {
+		s.expectHeld(name, hold)
+	}
+}
+
+// manyHolds checks that many holds outlast their TTL on a few connections.
+func manyHolds(s *scenario) {
+	const count, connectionsMax = 150, 6
+	c, p := s.connectByProxy()
+	holds := s.acquireMany(c, count)
+	time.Sleep(s.ttl)
+	if s.follows("renewer") {
+		s.until("the client needs only a few connections", func() bool { return p.connections() <= connectionsMax })
+	}
+	for name, hold := range holds {
+		s.expectHeld(name, hold)
+	}
+}
+
+// olderCluster answers newer options as the releases 1.2.0 and 1.3.0 do, and as a cluster does before its
+// upgrade to 1.3.0 is finalized.
 func olderCluster(s *scenario) {
 	for _, refusal := range []string{"ERR wrong number of arguments for 'unlock' command", "ERR UNLOCK with TOKEN requires cluster version 4"} {
 		c, p := s.connectByProxy()
@@ -151,7 +271,7 @@ func olderCluster(s *scenario) {
 			case slices.Contains(c.args, "TOKEN"):
 				c.reject(refusal)
 				return false
-			case slices.Contains(c.args, "EXACT"), slices.Contains(c.args, "REPLACE"):
+			case slices.Contains(c.args, "EXACT"), slices.Contains(c.args, "REPLACE"), slices.Contains(c.args, "KEEP"), slices.Contains(c.args, "WAITED"):
 				c.reject("ERR syntax error")
 				return false
 			case c.args[0] == "LOCKEXTEND" && len(renewals) == 0:
@@ -160,7 +280,7 @@ func olderCluster(s *scenario) {
 			return true
 		})
 		name := s.name(refusal)
-		hold := s.do(request{Op: "lock", On: c, Name: name, TTL: s.ttl.Milliseconds()})
+		hold := s.do(request{Op: "lock", On: c, Name: name, TTL: s.ttl.Milliseconds(), Wait: forever})
 		s.until("the hold is renewed or lost", func() bool {
 			return len(renewals) > 0 || s.do(request{Op: "valid", On: hold.ID}).Value == "false"
 		})

@@ -1,15 +1,21 @@
 package conformance
 
 import (
+	"bytes"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"kahuna/client"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework/docrun"
 )
 
@@ -20,7 +26,61 @@ const documentedAddr = "127.0.0.1:6379"
 // of a release. Only these are repeated; see plan.execute.
 var starved = regexp.MustCompile(`(Unavailable|Uncertain|Lost|LockHeld)Error`)
 
-// TestPackages runs the packages' own tests, which cover what is particular to a language.
+// lostLock matches the failures that are never repeated.
+var lostLock = regexp.MustCompile(`could not be renewed|renewal of .* was stopped`)
+
+// TestRules runs the packages' tests with a fake clock and a scripted server.
+func TestRules(t *testing.T) {
+	t.Parallel()
+	check := func(in installation, file string) {
+		t.Run(in.name, func(t *testing.T) {
+			t.Parallel()
+			output, err := run(in.dir, in.interpreter, file)
+			if err != nil || !ranTests.MatchString(output) {
+				t.Fatal(output, err)
+			}
+		})
+	}
+	// These tests do not depend on the Redis library, so one version of it suffices.
+	if all := installed(t, pythons); len(all) > 0 {
+		all[0].copy(t, "../../clients/python/tests/simulation.py")
+		check(all[0], all[0].copy(t, "../../clients/python/tests/test_rules.py"))
+	}
+	if all := installed(t, nodes); len(all) > 0 {
+		tests := filepath.Join(all[0].dir, "node_modules", "kahuna-client", "test")
+		if err := os.CopyFS(tests, os.DirFS("../../clients/node/test")); err != nil && !errors.Is(err, fs.ErrExist) {
+			t.Fatal(err)
+		}
+		check(all[0], filepath.Join(tests, "rules.test.js"))
+	}
+}
+
+// ranTests matches the summary of unittest or node:test if there was a test.
+var ranTests = regexp.MustCompile(`Ran [1-9]\d* tests|pass [1-9]`)
+
+// TestRootManifest checks that the manifest for git URLs describes the package in clients/node.
+func TestRootManifest(t *testing.T) {
+	type manifest struct {
+		Name, Version, Main, Types                 string
+		Exports                                    map[string]map[string]string
+		Engines, PeerDependencies, DevDependencies map[string]string
+	}
+	read := func(dir string) (m manifest) {
+		text, err := os.ReadFile(filepath.Join(root, dir, "package.json"))
+		if err == nil {
+			err = json.Unmarshal(bytes.ReplaceAll(text, []byte("./clients/node/"), []byte("./")), &m)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m
+	}
+	if got, want := read("."), read("clients/node"); !reflect.DeepEqual(got, want) {
+		t.Errorf("package.json has %+v, but clients/node/package.json has %+v", got, want)
+	}
+}
+
+// TestPackages runs the packages' tests that need a server. They cover what is particular to a language.
 func TestPackages(t *testing.T) {
 	t.Parallel()
 	env := "KAHUNA_ADDR=" + startServer(t, t.TempDir()).Listen
@@ -32,7 +92,7 @@ func TestPackages(t *testing.T) {
 				if err == nil {
 					return
 				}
-				if round == rounds || !starved.MatchString(err.Error()) {
+				if round == rounds || !starved.MatchString(err.Error()) || lostLock.MatchString(err.Error()) {
 					t.Fatalf("round %d: %v", round, err)
 				}
 				t.Logf("round %d: %v", round, err)
@@ -46,6 +106,7 @@ func TestPackages(t *testing.T) {
 		check(in, in.interpreter, in.copy(t, "../../clients/node/test/client.test.js"))
 		tsc := filepath.Join(os.Getenv("TEST_BROWSER_MODULES"), ".bin", "tsc")
 		check(in, tsc, "--noEmit", "--strict", "--module", "nodenext", "--target", "esnext", "--types", "node", in.copy(t, "../../clients/node/test/types.ts"))
+		check(in, tsc, "--noEmit", "--strict", "--module", "node16", "--target", "es2022", "--types", "node", in.copy(t, "../../clients/node/test/types.cts"))
 	}
 }
 
@@ -125,6 +186,7 @@ func main() {
 
 // TestGuideExamples runs the example of each package's README, and the code of its guide as one program.
 func TestGuideExamples(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
 	t.Parallel()
 	sections := []string{"Connecting", "Locks", "Leases and elections", "Keys and watches", "Sequences"}
 	for _, l := range []struct {

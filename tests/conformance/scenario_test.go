@@ -15,7 +15,7 @@ const longTTL = 3_600_000
 
 // plan describes one scenario and its faults.
 type plan struct {
-	// ttl is the TTL of the holds that must be renewed or must expire, in the first round.
+	// ttl is the TTL of the holds that must be renewed or must expire.
 	ttl time.Duration
 	// setup runs before each round. It returns the addresses for the agents, and the steps. The test's
 	// own connections avoid the first of several addresses, which is that of the node that fails.
@@ -30,8 +30,8 @@ const rounds = 3
 
 // execute runs a plan on all agents at the same time.
 //
-// A wrong answer fails the test at once. But on a starved machine a correct client can also lose a
-// lock or give up on a request. Such an agent runs the scenario again, with twice the TTL.
+// A wrong answer or a lost lock fails the test at once. But on a starved machine a correct client can
+// give up on a request, such as a release after two seconds. Such an agent runs the scenario again.
 func (p plan) execute(t *testing.T, agents []*agent) {
 	for round := 1; len(agents) > 0 && !t.Failed(); round++ {
 		addrs, steps := p.setup()
@@ -43,7 +43,7 @@ func (p plan) execute(t *testing.T, agents []*agent) {
 		var running sync.WaitGroup
 		stalled := make([]*agent, len(agents))
 		for i, a := range agents {
-			s := &scenario{agent: a, addrs: addrs, ttl: p.ttl << (round - 1), barriers: barriers}
+			s := &scenario{agent: a, addrs: addrs, ttl: p.ttl, barriers: barriers}
 			running.Go(func() {
 				defer s.leave()
 				t.Run(a.name, func(t *testing.T) {
@@ -102,7 +102,7 @@ func (s *scenario) play(t *testing.T, run func(*scenario), last bool) (again boo
 		case stall:
 			again = !last
 			if last {
-				t.Errorf("in the last round, with a TTL of %v: %s", s.ttl, reason)
+				t.Errorf("in the last round: %s", reason)
 			} else {
 				t.Logf("repeating the scenario: %s", reason)
 			}
@@ -131,6 +131,14 @@ func (s *scenario) leave() {
 // stalled ends the scenario for a reason that a starved machine can cause.
 func (s *scenario) stalled(format string, args ...any) { panic(stall(fmt.Sprintf(format, args...))) }
 
+// goLacks lists the rules that the Go client does not follow.
+var goLacks = []string{"slices", "renewer", "holder"}
+
+// follows reports whether the agent's client has a rule.
+func (s *scenario) follows(rule string) bool {
+	return s.agent.name != "go" || !slices.Contains(goLacks, rule)
+}
+
 // name returns a name that no other scenario, agent or round uses.
 func (s *scenario) name(suffix string) string { return s.Name() + "/" + suffix }
 
@@ -140,7 +148,7 @@ func (s *scenario) await(c *call, kind string) response {
 	r := c.wait()
 	switch r.Error {
 	case kind:
-	case unavailable, uncertain, lost:
+	case unavailable, uncertain:
 		s.stalled("%s %s: %s", c.Op, c.Name, r.Message)
 	default:
 		s.Fatalf("%s %s: got %+v, want the error %q", c.Op, c.Name, r, kind)
@@ -228,7 +236,7 @@ func (s *scenario) expectValid(object response, onServer func() bool) {
 	s.Helper()
 	exists := onServer() // first, so that an expiry between the two questions is no contradiction
 	if s.do(request{Op: "valid", On: object.ID}).Value != "true" {
-		s.fails(request{Op: "ended", On: object.ID}, "")
+		s.Fatalf("the client has lost %s: %s", object.Value, s.agent.start(request{Op: "ended", On: object.ID}).wait().Message)
 	}
 	if !exists {
 		s.Fatalf("the client trusts %s, which has ended on the server", object.Value)

@@ -46,6 +46,8 @@ async function execute(r) {
     }
     case "lease":
       return keep(await on.lease({ ttlMs: r.ttl })).id;
+    case "adopt":
+      return keep(await on.adopt(BigInt(r.value))).id;
     case "campaign":
       return keep(await on.election(r.name, { ttlMs: r.ttl }).campaign(r.value, { signal })).token;
     case "proclaim":

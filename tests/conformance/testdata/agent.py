@@ -61,6 +61,8 @@ async def execute(r):
             return (await keep(r, lock.acquire(None if r["wait"] < 0 else r["wait"] / 1000))).token
         case "lease":
             return (await keep(r, on.lease(ttl))).id
+        case "adopt":
+            return (await keep(r, on.adopt(int(r["value"])))).id
         case "campaign":
             return (await keep(r, on.election(name, ttl=ttl).campaign(r["value"]))).token
         case "proclaim":
