@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/http"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,7 @@ import (
 	"kahuna/internal/app/console"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/base/logbuffer"
 	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/backup"
@@ -47,6 +49,7 @@ import (
 // server, and connects them.
 func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log Logger) (*kahunaNode, error) {
 	k := &kahunaNode{cfg: cfg, log: log.Logger, logBuffer: log.buffer, memory: pool, failed: make(chan error, 1)}
+	k.gate = cpugate.New(runtime.GOMAXPROCS(0))
 	k.audit = audit.New(log.Sample(nil)) // The log level does not apply to the audit log.
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
@@ -89,7 +92,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	k.background(k.health.Run)
 	k.console = console.New(console.Options{Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log})
 	serving := cfg.Server
-	serving.Logger = log
+	serving.Logger, serving.Gate = log, k.gate
 	if k.memory != nil {
 		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytes/16, int64(cfg.Server.PushBufferBytes))
 	}
@@ -175,6 +178,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Scripts:    scriptOptions(cfg, n, k.log),
 		Auth:       users,
 		Audit:      k.audit,
+		Gate:       k.gate,
 		Share:      k.settings.Set,
 		Health:     k.health,
 		Cluster:    clusterView{n.Operator(), n.Router().ReplicaReader()},
@@ -224,6 +228,7 @@ type kahunaNode struct {
 	log     zerolog.Logger
 	audit   *audit.Log
 	backups *backup.Scheduler
+	gate    *cpugate.Gate
 	memory  *memory.Pool // nil without a budget
 
 	logBuffer *logbuffer.Writer // nil in a simulation

@@ -34,8 +34,8 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 	return node.Config{
 		Settings: s, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Logger: log,
 		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) },
-		CPU:      cpuUse,
-		Resolve:  transport.Resolve, MemberCallers: k.network.MemberCallers,
+		CPU:      cpuUse, Gate: k.gate,
+		Resolve: transport.Resolve, MemberCallers: k.network.MemberCallers,
 		Register: k.register, OnChanges: k.changed, OnLease: k.leaseDue, OnFatal: k.fail, OnJoined: k.network.Reconnect,
 		ClientAddr: advertised(cfg, ports.client.Addr(), cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster.Addr(), cfg.AdvertiseClusterPort),
 		Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",

@@ -13,6 +13,7 @@ import (
 
 	"kahuna/commands/scripttest"
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/cluster/clustertest"
@@ -21,6 +22,9 @@ import (
 	"kahuna/internal/redis/resp"
 	"kahuna/raftgroup/wal"
 )
+
+// simulatedCores is the number of places at each server's CPU gate.
+const simulatedCores = 2
 
 // simulated is a cluster of whole servers in virtual time. Nodes talk over a simulated network, and
 // clients over pipes.
@@ -60,7 +64,7 @@ func simulate(t *testing.T, cfg *config.Config, nodes int, test func(s *simulate
 func (s *simulated) start(i int) {
 	base, cfg, log := s.Config(i), *s.cfg, zerolog.New(&s.log)
 	cfg.DataDir, cfg.Name, cfg.Join = base.DataDir, base.Name, base.Join
-	k := &kahunaNode{cfg: &cfg, log: log, memory: newClientPool(&cfg)}
+	k := &kahunaNode{cfg: &cfg, log: log, memory: newClientPool(&cfg), gate: cpugate.New(simulatedCores)}
 	k.audit = audit.New(log)
 	clients := newPipeListener(10 * i)
 	ports := &ports{client: clients, cluster: newPipeListener(10*i + 1), peer: clients, admin: clients}

@@ -9,8 +9,8 @@ import (
 
 // These methods require cluster version 5.
 var (
-	readForUserMethod = rpc.NewMethod[forUser[readRequest], rpc.Raw](0x32)
-	scanForUserMethod = rpc.NewMethod[forUser[scanRequest], scanResponse](0x33)
+	readForUserMethod = rpc.NewMethod[forUser[readRequest], rpc.Raw](rpc.ReadForUser)
+	scanForUserMethod = rpc.NewMethod[forUser[scanRequest], scanResponse](rpc.ScanForUser)
 )
 
 // forUser adds to a request the user whose turn at the leader's CPU gate it takes.
@@ -23,7 +23,7 @@ func (m *forUser[T]) Valid() bool { return any(&m.request).(interface{ Valid() b
 
 func (s server) registerForUser() {
 	readForUserMethod.Handle(s.endpoint, asUser(s.read))
-	scanForUserMethod.Handle(s.endpoint, asUser(s.scanLocal))
+	scanForUserMethod.Handle(s.endpoint, asUser(s.scanAtGate))
 }
 
 // asUser adapts the handler of a request to forUser.

@@ -53,7 +53,7 @@ func (r *Router) scanPartitions(ctx context.Context, node string, req scanReques
 		before := noteTimeLeft(ctx)
 		switch {
 		case node == r.self:
-			resp, err = r.scanLocal(ctx, req)
+			resp, err = r.scanAtGate(ctx, req)
 		case r.version.Get() < op.V5:
 			resp, err = scanMethod.Call(ctx, r.endpoint, node, req)
 		default:
@@ -70,16 +70,17 @@ func (r *Router) scanPartitions(ctx context.Context, node string, req scanReques
 	return scanResponse{}, cpugate.ErrGone
 }
 
-// scanForOldNode is scanLocal for a caller at cluster version 4, which would take op.Again for an empty page.
-func (r *Router) scanForOldNode(ctx context.Context, req scanRequest) (scanResponse, error) {
-	resp, err := r.scanLocal(ctx, req)
+// scanLocal is scanAtGate for a caller at cluster version 4, which would take op.Again for an empty page.
+func (r *Router) scanLocal(ctx context.Context, req scanRequest) (scanResponse, error) {
+	resp, err := r.scanAtGate(ctx, req)
 	if len(resp.Items) == 1 && resp.Items[0].Status == op.Again {
 		return scanResponse{}, nil
 	}
 	return resp, err
 }
 
-func (r *Router) scanLocal(ctx context.Context, req scanRequest) (resp scanResponse, err error) {
+// scanAtGate scans partitions that this node leads. The status is op.Again if the scan has had no turn.
+func (r *Router) scanAtGate(ctx context.Context, req scanRequest) (resp scanResponse, err error) {
 	led := make([]partition.Part, len(req.parts))
 	for i, p := range req.parts {
 		led[i] = partition.Part{Replica: r.replica(p.partition), From: p.from, To: p.to}

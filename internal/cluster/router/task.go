@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -23,6 +24,7 @@ type task struct {
 	moved     bool  // Whether a partition has rejected a key that it no longer owns.
 	oversized bool  // Whether a partition has rejected an operation as op.Oversized.
 	failed    bool  // Whether a whole batch has failed.
+	gated     bool  // Whether a leader has spent the last round on a long read, or on its wait for a turn.
 	intents   IntentResolver
 	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
 	// See coalesce.go.
@@ -108,7 +110,8 @@ func (b *batch) isLocalRead() bool { return b.err == nil && b.pending == nil }
 // round sends each remaining operation once. It submits all writes and forwarded batches first, and
 // runs the local reads while those are in flight.
 func (t *task) round() {
-	t.cause, t.freed = nil, false
+	t.cause, t.freed, t.gated = nil, false, false
+	before := noteTimeLeft(t.ctx)
 	batches, rest := t.buildBatches()
 	for _, b := range batches {
 		t.submit(b)
@@ -122,6 +125,9 @@ func (t *task) round() {
 	}
 	slices.Sort(rest)
 	t.remaining = rest
+	if t.gated {
+		before.restore()
+	}
 }
 
 // readLocal runs the batches that are reads at local leaders, and appends the operations to retry to
@@ -248,6 +254,9 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 	if err != nil {
 		return t.failBatch(b, err, rest)
 	}
+	if first := results[0].Status; b.reads && (first == op.Again || first == op.OK && partition.IsRangeRead(b.ops)) {
+		t.gated = true
+	}
 	t.adjustBatchLimit(results)
 	results = b.expand(results)
 	for k, i := range b.index {
@@ -328,6 +337,8 @@ func finalError(err error, reads bool) error {
 		return fmt.Errorf("%w: the partition's write queue is full", ErrTryAgain)
 	case errors.Is(err, partition.ErrStopped):
 		return fmt.Errorf("%w: the node is stopping", ErrTryAgain)
+	case errors.Is(err, cpugate.ErrGone):
+		return fmt.Errorf("%w: %w", ErrTryAgain, err)
 	case errors.Is(err, mvcc.ErrDamaged):
 		return fmt.Errorf("%w: %w", ErrFault, err)
 	}

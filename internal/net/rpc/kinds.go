@@ -24,6 +24,8 @@ const (
 	ReadSnapshots    Kind = 0x2d // Serve reads that each have their own timestamp (router).
 	WatchUpdate      Kind = 0x2e // Set the prefixes of a watch subscription (watch).
 	WatchPoll        Kind = 0x2f // Wait until a watched prefix changes (watch).
+	ReadForUser      Kind = 0x32 // Read, in the turn of a user at the CPU gate (router).
+	ScanForUser      Kind = 0x33 // ScanPartitions, in the same way (router).
 	TxnStatus        Kind = 0x31 // Return the status of an interactive transaction (coord).
 	Write            Kind = 0x3d // Propose forwarded writes at the leader (router).
 	UpgradeRoster    Kind = 0x3c // List the members for which a node of an old cluster waits (upgrade).
