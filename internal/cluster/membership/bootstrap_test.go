@@ -43,17 +43,20 @@ func TestNoBootstrapAfterJoinRequest(t *testing.T) {
 	})
 }
 
-// beforeJoin calls fn before each join request.
+// beforeJoin calls fn before each join request, and withholds the response.
 type beforeJoin struct {
 	raftgroup.Network
 	fn func()
 }
 
 func (n beforeJoin) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
-	if rpc.Kind(request[0]) == rpc.Join {
-		n.fn()
+	if rpc.Kind(request[0]) != rpc.Join {
+		return n.Network.Call(ctx, addr, request)
 	}
-	return n.Network.Call(ctx, addr, request)
+	n.fn()
+	_, _ = n.Network.Call(ctx, addr, request)
+	<-ctx.Done()
+	return nil, ctx.Err()
 }
 
 // openLosingJoinResponse opens node 1, and cuts the link from node 0 at its first join request.

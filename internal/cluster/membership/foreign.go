@@ -8,6 +8,7 @@ import (
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 )
 
@@ -57,14 +58,16 @@ func (m *Manager) WatchForeign(ctx context.Context) {
 }
 
 // suspectAddresses returns the addresses of the join list and of the members, except those at which a
-// member responds.
+// member responds directly.
 func (m *Manager) suspectAddresses(ctx context.Context) []string {
 	addrs := addressesOf(m.resolveJoin(ctx))
 	responding := []string{m.cfg.Self.PeerAddr}
+	broken := m.cfg.Endpoint.BrokenLinks()
 	for _, node := range m.cfg.Router.State().Nodes {
+		relayed := slices.ContainsFunc(broken, func(l rpc.BrokenLink) bool { return l.To == node.ID })
 		switch {
 		case node.Status == placement.Left:
-		case m.cfg.Status.Unreachable(node.ID):
+		case relayed || m.cfg.Status.Unreachable(node.ID):
 			addrs = append(addrs, node.PeerAddr)
 		default:
 			responding = append(responding, node.PeerAddr)

@@ -34,7 +34,7 @@ func (q *request) tryFastPath(ctx context.Context, until time.Time, ops []op.Op,
 		if o.ReadOnly() && !op.Is(o, op.PointRead) {
 			return false
 		}
-		s = r.queue(id, queueKindFor(o.ReadOnly(), at)).put(at, []op.Op{o}, until)
+		s = r.queue(id, queueKindFor(ops, o.ReadOnly(), at)).put(at, []op.Op{o}, until)
 	case o.ReadOnly():
 		return q.tryLocalRead(ctx, replica, ops, out)
 	default:

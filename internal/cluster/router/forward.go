@@ -27,13 +27,12 @@ type pendingBatch interface {
 func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwarded {
 	until, _ := ctx.Deadline()
 	if !b.reads || op.All(b.ops, op.PointRead) {
-		return r.queue(b.id, queueKindFor(b.reads, at)).put(at, b.ops, until)
+		return r.queue(b.id, queueKindFor(b.ops, b.reads, at)).put(at, b.ops, until)
 	}
 	f := &forwarded{done: make(chan struct{})}
 	f.lateAt.Store(&until)
 	r.running.Go(func() {
 		defer close(f.done)
-		// These reads may take long or block, so they have no attempt timeout.
 		f.results, f.err = r.readAtLeader(ctx, readRequest{partition: b.id, at: at, ops: b.ops})
 	})
 	return f
@@ -77,8 +76,10 @@ func (r *Router) afterDeadline(ctx context.Context, s pendingBatch, bytes int) (
 }
 
 // queueKindFor returns the kind of forward queue for writes, or for reads at a timestamp.
-func queueKindFor(reads bool, at op.Timestamp) queueKind {
+func queueKindFor(ops []op.Op, reads bool, at op.Timestamp) queueKind {
 	switch {
+	case !reads && op.AllUrgent(ops):
+		return queueUrgentWrites
 	case !reads:
 		return queueWrites
 	case at == mvcc.Latest:

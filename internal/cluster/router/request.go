@@ -40,6 +40,8 @@ type request struct {
 	// after a timeout cannot reach it.
 	out       []op.Outcome
 	confirmer partition.Confirmer // For the reads at local leaders.
+	// refusals holds, by index, the error of each LockAcquire that runs as a LockRenew. See fulldisk.go.
+	refusals map[int]error
 }
 
 // run runs operations and returns their outcomes.
@@ -53,22 +55,18 @@ func (q *request) run(ctx context.Context) []op.Outcome {
 	if err := r.checkVersion(ops); err != nil {
 		return slices.Repeat([]op.Outcome{{Err: err}}, len(ops))
 	}
-	todo := make([]int, 0, len(ops))
-	for i, o := range ops {
-		q.out[i].Err = r.checkDisk(o)
-		if q.out[i].Err == nil {
-			todo = append(todo, i)
-		}
-	}
+	todo := q.checkDisk(ctx)
 	var bill bill
 	for len(todo) > 0 {
 		q.pass(ctx, todo)
+		q.resendRenewals(ctx, todo)
 		stop := bill.charge(ctx, q, todo)
 		if stop || q.how == inOrder {
 			break
 		}
 		todo = slices.DeleteFunc(todo, func(i int) bool { return q.out[i].Err != ErrDeferred })
 	}
+	q.restoreRefusals()
 	return q.out
 }
 

@@ -332,7 +332,7 @@ func finalError(err error, reads bool) error {
 	case errors.Is(err, partition.ErrUncertain) && !reads:
 		return errOutcomeUnknown
 	case errors.Is(err, errDiskLow):
-		return fmt.Errorf("%w: the disk of the partition's leader is nearly full; free space there and retry"+Unchanged, ErrTryAgain)
+		return errLeaderDiskFull
 	case errors.Is(err, partition.ErrQueueFull):
 		return fmt.Errorf("%w: the partition's write queue is full", ErrTryAgain)
 	case errors.Is(err, partition.ErrStopped):

@@ -56,7 +56,7 @@ type Slice struct {
 // WaitSlice is WaitThen for one part of a longer wait.
 func (s *Service) WaitSlice(ctx context.Context, o *op.LockAcquire, slice Slice, then func(op.Outcome)) {
 	if err := s.deps.CheckDisk(); err != nil {
-		then(op.Outcome{Err: err})
+		s.running.Go(func() { then(s.router.Reacquire(s.ctx, o, err)) })
 		return
 	}
 	var c condition = lockCondition{o}
