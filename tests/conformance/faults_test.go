@@ -159,10 +159,8 @@ func survive(s *scenario) {
 	s.operator.do("KSET", prefix+"after", "2", "NX")
 	s.operator.do("UNLOCK", busy, "operator")
 	s.expectHolders(busy, s.await(waiter, "").Value)
-	if s.follows("slices") {
-		s.operator.do("UNLOCK", behindBalancer, "operator")
-		s.expectHolders(behindBalancer, s.await(balancedWaiter, "").Value)
-	}
+	s.operator.do("UNLOCK", behindBalancer, "operator")
+	s.expectHolders(behindBalancer, s.await(balancedWaiter, "").Value)
 	if got, want := s.await(watch, "").Value, strings.Join(s.commitsSince(prefix, since), "\n"); got != want {
 		s.Fatalf("the watch reported %q, want %q", got, want)
 	}

@@ -73,10 +73,8 @@ func adoption(s *scenario) {
 	granted := s.do(request{Op: "lease", On: previous, TTL: s.ttl.Milliseconds()})
 	s.do(request{Op: "set", On: previous, Name: name, Value: "up", Lease: granted.ID})
 	adopted := s.do(request{Op: "adopt", On: next, Value: granted.Value})
-	if s.follows("holder") {
-		s.fails(request{Op: "ended", On: granted.ID}, lost)
-		s.do(request{Op: "release", On: granted.ID})
-	}
+	s.fails(request{Op: "ended", On: granted.ID}, lost)
+	s.do(request{Op: "release", On: granted.ID})
 	s.expectValid(adopted, func() bool { return s.operator.do("KGET", name).Text == "up" })
 	s.do(request{Op: "release", On: adopted.ID})
 	s.expect(request{Op: "get", On: next, Name: name}, "")

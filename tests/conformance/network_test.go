@@ -175,9 +175,6 @@ func delayedReplies(s *scenario) {
 
 // forgetfulBalancer makes all connections of a client silent, while new ones work.
 func forgetfulBalancer(s *scenario) {
-	if !s.follows("slices") {
-		s.Skip("the client does not wait in slices")
-	}
 	c, p := s.connectByProxy()
 	lock, busy, election := s.name("lock"), s.name("busy"), s.name("election")
 	for _, name := range []string{busy, election} {
@@ -252,9 +249,7 @@ func manyHolds(s *scenario) {
 	c, p := s.connectByProxy()
 	holds := s.acquireMany(c, count)
 	time.Sleep(s.ttl)
-	if s.follows("renewer") {
-		s.until("the client needs only a few connections", func() bool { return p.connections() <= connectionsMax })
-	}
+	s.until("the client needs only a few connections", func() bool { return p.connections() <= connectionsMax })
 	for name, hold := range holds {
 		s.expectHeld(name, hold)
 	}

@@ -131,14 +131,6 @@ func (s *scenario) leave() {
 // stalled ends the scenario for a reason that a starved machine can cause.
 func (s *scenario) stalled(format string, args ...any) { panic(stall(fmt.Sprintf(format, args...))) }
 
-// goLacks lists the rules that the Go client does not follow.
-var goLacks = []string{"slices", "renewer", "holder"}
-
-// follows reports whether the agent's client has a rule.
-func (s *scenario) follows(rule string) bool {
-	return s.agent.name != "go" || !slices.Contains(goLacks, rule)
-}
-
 // name returns a name that no other scenario, agent or round uses.
 func (s *scenario) name(suffix string) string { return s.Name() + "/" + suffix }
 

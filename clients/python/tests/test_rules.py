@@ -211,7 +211,8 @@ class Waits(unittest.TestCase):
             wait = server.calls[-1]
             server.calls.clear()
             if error is kahuna.ClosedError:
-                await client.close()
+                with mock.patch.object(client._pool.runtime, "join"):  # threads have no such wait
+                    await client.close()
             else:
                 (cancel or waiter).cancel()
                 await asyncio.sleep(0.1)

@@ -91,19 +91,20 @@ class Endpoint:
         self.connection_class = pool.connection_class
         self.connection_class(**self.settings)  # rejects an unknown option now
         self.address = f"{self.settings.get('host')}:{self.settings.get('port', 6379)}"
-        self._tls: tuple[list[int], Any] = ([], None)  # the times of the files, and the context
+        self._tls: tuple[list[int], Any] = ([], None)  # the process and the times of the files, and the context
 
     def tls_context(self, create: Callable[[], Any]) -> Any:
         """Return the TLS context that the connections share until a certificate file changes.
 
-        redis-py creates one for each connection, which takes up to 0.1 s of CPU time.
+        redis-py creates one for each connection, which takes up to 0.1 s of CPU time. A forked child
+        gets its own, because gevent may have replaced the module ssl there.
         """
-        times = []
+        version = [os.getpid()]
         for name in _TLS_FILES:
             with contextlib.suppress(OSError):
-                times.append(os.stat(self.settings.get(name) or "").st_mtime_ns)
-        if self._tls[1] is None or self._tls[0] != times:
-            self._tls = (times, create())
+                version.append(os.stat(self.settings.get(name) or "").st_mtime_ns)
+        if self._tls[1] is None or self._tls[0] != version:
+            self._tls = (version, create())
         return self._tls[1]
 
 

@@ -161,8 +161,9 @@ class Pool:
         Only a few links are opened at a time, unless the call is urgent. The other calls take the next
         link that becomes free. They fail if the server gives no reply at all for timeout seconds.
         """
-        if not self.runtime.attach():
+        if not self.runtime.attach():  # the connections and tasks of an earlier event loop have ended with it
             self._close_spare()
+            self.renewer = self._new_renewer(self)
         queue = server.queues[holder]
         began = time.monotonic()
         join = queue.append
