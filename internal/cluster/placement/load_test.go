@@ -149,7 +149,7 @@ func TestMergeInZones(t *testing.T) {
 		if nodes := len(c.s.Nodes); len(c.s.Ranges) > nodes {
 			t.Errorf("seed %d: %d ranges for %d nodes in %d zones: %v", seed, len(c.s.Ranges), nodes, zones, c.made)
 		}
-		if n := c.made["two replicas share a zone"]; n > 0 {
+		if n := c.made[whySpread]; n > 0 {
 			t.Errorf("seed %d: %d replicas had to be parted", seed, n)
 		}
 	}
@@ -281,6 +281,7 @@ func TestBalanceBySize(t *testing.T) {
 func TestFullDiskGetsNothing(t *testing.T) {
 	c := still(t, 3, 12, 3)
 	c.join("")
+	c.s.Node("m01").Zone = "" // Another zone would get a meta vote.
 	c.tick()
 	r := c.reports()
 	full := r["m01"]

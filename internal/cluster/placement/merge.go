@@ -114,8 +114,8 @@ func (p *planner) planMerge(i int, why string) bool {
 	return true
 }
 
-// colocate moves one replica of right to a node of left. The move must not put more replicas into
-// one zone, or repair would undo it and the two would never meet.
+// colocate moves one replica of right to a node of left. The move must not raise the
+// crowding, or repair would undo it and the two would never meet.
 func (p *planner) colocate(left, right *group) bool {
 	if !p.mayMove() || !p.pool.canCopy(right) {
 		return false
@@ -134,5 +134,5 @@ func (p *planner) colocate(left, right *group) bool {
 
 func (p *planner) canColocate(g *group, from, to int) bool {
 	return p.pool.accepts(&p.nodes[to]) && !slices.Contains(g.avoid, to) && !p.clashes(g, to, from) && g.survives(from, to) &&
-		p.replicasInZone(g, from, p.nodes[to].zone) <= p.replicasInZone(g, from, p.nodes[from].zone)
+		p.crowding(g, from, p.nodes[to].zone) <= p.crowdingAt(g, from)
 }

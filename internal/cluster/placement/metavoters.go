@@ -7,7 +7,7 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// metaVoters keeps an odd number of live voters in the meta group, and changes them only if needed.
+// metaVoters keeps the right number of live voters in the meta group, and spreads them over the zones.
 func (p *planner) metaVoters() {
 	g := p.meta()
 	switch {
@@ -21,31 +21,59 @@ func (p *planner) metaVoters() {
 		p.reassign(g, -1, "too few voters")
 	case len(g.wanted) > g.want:
 		p.dropVoter(g, anyNode)
+	case p.crowded(g):
+		p.spread(g)
+	case len(p.ranges()) == 1:
+		p.joinPartition(g, &p.groups[0])
 	}
 }
 
-// dropVoter removes a voter that matches is. It prefers draining nodes, then unreachable ones, and
-// takes the leader last.
+// joinPartition moves a meta vote to a replica of the only partition, if that does not raise the crowding. The TSO's
+// fast path needs one node to lead both groups.
+func (p *planner) joinPartition(g, partition *group) {
+	if partition.busy || !partition.converged() {
+		return
+	}
+	for _, to := range partition.wanted {
+		if !p.mayVote(g, to, -1) || !p.follows(g, to) {
+			continue
+		}
+		for _, from := range g.leaderLast() {
+			if !partition.wants(from) && p.crowding(g, from, p.nodes[to].zone) <= p.crowdingAt(g, from) && g.survives(from, to) {
+				p.move(g, from, to, "the only partition has a replica there")
+				return
+			}
+		}
+	}
+}
+
+// mayVote reports whether a node can take the meta vote of from, or a new one if from is -1.
+func (p *planner) mayVote(g *group, n, from int) bool {
+	return p.nodes[n].live && p.nodes[n].active && !g.wants(n) && !p.clashes(g, n, from)
+}
+
+// dropVoter removes a voter that matches is. It prefers draining nodes, then unreachable ones, then
+// crowded zones, and then followers.
 func (p *planner) dropVoter(g *group, is func(*node) bool) {
 	order := g.leaderLast()
 	slices.SortStableFunc(order, func(a, b int) int {
 		x, y := &p.nodes[a], &p.nodes[b]
-		return cmp.Or(cmp.Compare(boolToInt(x.active), boolToInt(y.active)), cmp.Compare(boolToInt(x.live), boolToInt(y.live)))
+		return cmp.Or(cmp.Compare(boolToInt(x.active), boolToInt(y.active)), cmp.Compare(boolToInt(x.live), boolToInt(y.live)),
+			cmp.Compare(p.crowdingAt(g, b), p.crowdingAt(g, a)))
 	})
 	p.dropFirst(g, order, is, "too many voters")
 }
 
-// pickVoter chooses a new voter, preferring a caught-up node and then a zone with few voters. It
+// pickVoter chooses a new voter, preferring a caught-up node and then the least crowded zone. It
 // returns -1 if there is none.
 func (p *planner) pickVoter(g *group, from int) int {
 	found := -1
 	better := func(a, b int) int {
 		return cmp.Or(cmp.Compare(boolToInt(p.follows(g, b)), boolToInt(p.follows(g, a))),
-			cmp.Compare(p.replicasInZone(g, from, p.nodes[a].zone), p.replicasInZone(g, from, p.nodes[b].zone)))
+			cmp.Compare(p.crowding(g, from, p.nodes[a].zone), p.crowding(g, from, p.nodes[b].zone)))
 	}
 	for i := range p.nodes {
-		n := &p.nodes[i]
-		if n.live && n.active && !g.wants(i) && !p.clashes(g, i, from) && (found < 0 || better(i, found) < 0) {
+		if p.mayVote(g, i, from) && !p.exceedsHalf(g, from, p.nodes[i].zone) && (found < 0 || better(i, found) < 0) {
 			found = i
 		}
 	}

@@ -14,7 +14,7 @@ import (
 //     and active.
 //   - At most limits.ChangesAtOnce ranges and one meta voter are in flight.
 //   - A group changes by one replica at a time, and only while it has a leader and a live quorum.
-//   - A live replica on an active node moves only to separate zones, to prepare a merge, or to even
+//   - A live replica on an active node moves only to spread over the zones, to prepare a merge, or to even
 //     out weights that differ by more than the slack. A changed range then cools down, so the plan
 //     converges.
 //   - A merged range is far from the conditions for a split and vice versa, so nothing oscillates.

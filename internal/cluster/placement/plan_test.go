@@ -158,7 +158,7 @@ func TestZonesStayApart(t *testing.T) {
 	if replicas, _ := c.counts(); replicas["m6"] == 0 {
 		t.Error("those that joined have nothing", replicas)
 	}
-	if n := c.made["two replicas share a zone"]; n > 0 {
+	if n := c.made[whySpread]; n > 0 {
 		t.Errorf("%d times two replicas came into one zone", n)
 	}
 }

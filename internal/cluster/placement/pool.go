@@ -16,7 +16,7 @@ type pool struct {
 }
 
 func newPool(v *view) pool {
-	p := pool{v: v, zones: make([][]int, v.zones)}
+	p := pool{v: v, zones: make([][]int, len(v.zones))}
 	p.lowest = func(a, b int) int {
 		x, y := &v.nodes[a], &v.nodes[b]
 		return cmp.Or(cmp.Compare(x.weight, y.weight), cmp.Compare(a, b))
@@ -69,19 +69,20 @@ func (p *pool) update(n int) {
 }
 
 // pick chooses the node to replace from, or to add if from is -1: the lightest node in a zone with
-// the fewest other replicas. It returns -1 if there is none.
+// the least crowding. It returns -1 if there is none.
 func (p *pool) pick(g *group, from int) int {
 	found, least := -1, 0
 	if !p.canCopy(g) {
 		return -1
 	}
 	for _, zone := range p.zones {
-		shared := p.v.replicasInZone(g, from, p.v.nodes[zone[0]].zone)
-		if found >= 0 && shared >= least {
+		z := p.v.nodes[zone[0]].zone
+		crowding := p.v.crowding(g, from, z)
+		if found >= 0 && crowding >= least || p.v.exceedsHalf(g, from, z) {
 			continue
 		}
 		if n := p.firstEligible(zone, g, from); n >= 0 {
-			found, least = n, shared
+			found, least = n, crowding
 		}
 		if found >= 0 && least == 0 {
 			break
@@ -91,9 +92,9 @@ func (p *pool) pick(g *group, from int) int {
 }
 
 // pickBelow chooses the lightest node to which moving the replica on from evens out the weights
-// without putting more replicas into one zone. It returns -1 if there is none.
+// without raising the crowding. It returns -1 if there is none.
 func (p *pool) pickBelow(g *group, from int, slack int64) int {
-	allowed := p.v.replicasInZone(g, from, p.v.nodes[from].zone)
+	allowed := p.v.crowdingAt(g, from)
 	found := -1
 	if !p.canCopy(g) {
 		return -1
@@ -103,7 +104,7 @@ func (p *pool) pickBelow(g *group, from int, slack int64) int {
 		if !evens(zone[0]) {
 			break
 		}
-		if p.v.replicasInZone(g, from, p.v.nodes[zone[0]].zone) > allowed {
+		if p.v.crowding(g, from, p.v.nodes[zone[0]].zone) > allowed {
 			continue
 		}
 		if n := p.firstEligible(zone, g, from); n >= 0 && evens(n) && (found < 0 || p.lowest(n, found) < 0) {

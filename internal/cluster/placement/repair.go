@@ -11,12 +11,12 @@ const (
 	hasDraining
 	hasFew
 	hasMany
-	sharesZone
+	isCrowded
 	healthy
 )
 
-// repair replaces dead and draining replicas, adds missing ones, drops surplus ones and separates
-// those that share a zone. Among equally urgent ranges, the one closest to losing its quorum goes
+// repair replaces dead and draining replicas, adds missing ones, drops surplus ones and spreads
+// them over the zones. Among equally urgent ranges, the one closest to losing its quorum goes
 // first.
 func (p *planner) repair() {
 	p.pool = newPool(p.view)
@@ -57,7 +57,7 @@ func (p *planner) problem(g *group) int {
 	case len(g.wanted) > g.want:
 		return hasMany
 	case p.crowded(g):
-		return sharesZone
+		return isCrowded
 	}
 	return healthy
 }
@@ -87,8 +87,8 @@ func (p *planner) fix(g *group, problem int) bool {
 		return p.reassign(g, -1, "too few replicas")
 	case hasMany:
 		return p.drop(g)
-	case sharesZone:
-		return p.diversify(g)
+	case isCrowded:
+		return p.spread(g)
 	}
 	return false
 }
@@ -129,7 +129,7 @@ func (p *planner) drop(g *group) bool {
 	slices.SortStableFunc(order, func(a, b int) int {
 		x, y := &p.nodes[a], &p.nodes[b]
 		return cmp.Or(cmp.Compare(boolToInt(x.live), boolToInt(y.live)), cmp.Compare(boolToInt(a == g.leader), boolToInt(b == g.leader)),
-			cmp.Compare(p.replicasInZone(g, b, y.zone), p.replicasInZone(g, a, x.zone)), cmp.Compare(y.weight, x.weight))
+			cmp.Compare(p.crowdingAt(g, b), p.crowdingAt(g, a)), cmp.Compare(y.weight, x.weight))
 	})
 	return p.dropFirst(g, order, anyNode, "too many replicas")
 }
@@ -151,31 +151,4 @@ func boolToInt(b bool) int {
 		return 1
 	}
 	return 0
-}
-
-// crowded reports whether the replicas are in fewer zones than they could be.
-func (p *planner) crowded(g *group) bool {
-	distinct := 0
-	for i, n := range g.wanted {
-		alone := true
-		for _, other := range g.wanted[:i] {
-			alone = alone && p.nodes[n].zone != p.nodes[other].zone
-		}
-		distinct += boolToInt(alone)
-	}
-	return distinct < min(len(g.wanted), p.open)
-}
-
-// diversify moves a replica that shares its zone to a zone without one.
-func (p *planner) diversify(g *group) bool {
-	for _, from := range g.leaderLast() {
-		if p.replicasInZone(g, from, p.nodes[from].zone) == 0 {
-			continue
-		}
-		if to := p.pool.pick(g, from); to >= 0 && p.replicasInZone(g, from, p.nodes[to].zone) == 0 && g.survives(from, to) {
-			p.move(g, from, to, "two replicas share a zone")
-			return true
-		}
-	}
-	return false
 }

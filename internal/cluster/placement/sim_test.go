@@ -426,7 +426,7 @@ func TestSimulation(t *testing.T) {
 			made[why] += n
 		}
 	}
-	for _, why := range []string{"node is dead", "node is draining", "too few replicas", "too many replicas", "two replicas share a zone",
+	for _, why := range []string{"node is dead", "node is draining", "too few replicas", "too many replicas", whySpread,
 		whyRedirect, "node is draining and no other node can take the replica", "balancing replicas",
 		"balancing leaders", "too few voters", "too many voters",
 		"node is leaving and has no replicas left"} {

@@ -132,16 +132,3 @@ func (s *State) ActiveNodes() (n int) {
 	}
 	return n
 }
-
-// metaVotersBase is the size of the meta group, given enough nodes, unless the replication factor is
-// higher. Release 1.1.0 accepts no larger one.
-const metaVotersBase = 5
-
-// metaVotersFor returns how many voters the meta group should have if this many nodes can vote.
-func (s *State) metaVotersFor(nodes int) int {
-	most := metaVotersBase
-	if s.Version >= op.V3 {
-		most = max(most, s.Replication)
-	}
-	return odd(min(most, max(nodes, 1)))
-}

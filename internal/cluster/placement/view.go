@@ -7,18 +7,18 @@ import (
 
 // view joins a State with the Reports. It refers to nodes by their index in State.Nodes.
 type view struct {
-	s          *State
-	limits     Limits
-	index      map[string]int // Node indexes by ID.
-	nodes      []node
-	groups     []group        // In the order of State.Ranges, followed by the meta group.
-	groupIndex map[uint32]int // Indexes in groups by ID.
-	usable     int            // The number of live, active nodes.
-	active     int            // The number of active nodes, live or not.
-	unmeasured bool           // Some live node has reported no Workload.
-	zones      int            // The number of zones.
-	open       int            // The number of zones with a live, active node.
-	mean       mean
+	s           *State
+	limits      Limits
+	index       map[string]int // Node indexes by ID.
+	nodes       []node
+	groups      []group        // In the order of State.Ranges, followed by the meta group.
+	groupIndex  map[uint32]int // Indexes in groups by ID.
+	usable      int            // The number of live, active nodes.
+	active      int            // The number of active nodes, live or not.
+	unmeasured  bool           // Some live node has reported no Workload.
+	zones       []zone
+	activeZones ZoneSizes
+	mean        mean
 }
 
 // node is the planner's view of a node. Its counters include the decisions made so far.
@@ -45,21 +45,22 @@ type node struct {
 
 func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 	v := &view{s: s, limits: limits, index: make(map[string]int, len(s.Nodes)), nodes: make([]node, len(s.Nodes))}
-	zones, open := map[string]int{}, map[int]bool{}
+	zones := map[string]int{} // Indexes in v.zones by name.
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		v.index[n.ID] = i
-		zone, ok := zones[n.Zone]
+		z, ok := zones[n.Zone]
 		if !ok {
-			zone = len(zones)
-			zones[n.Zone] = zone
+			z = len(zones)
+			zones[n.Zone] = z
+			v.zones = append(v.zones, zone{rank: s.Rank(n.ID, Condition{}).Zone})
 		}
 		report, known := r[n.ID]
 		own := 0
 		for j := range report.Replicas {
 			own += boolToInt(report.Replicas[j].Range != fsm.Meta)
 		}
-		v.nodes[i] = node{id: n.ID, zone: zone, addr: n.PeerAddr, reported: own, active: n.Status == Active, left: n.Status == Left,
+		v.nodes[i] = node{id: n.ID, zone: z, addr: n.PeerAddr, reported: own, active: n.Status == Active, left: n.Status == Left,
 			live: known && report.live(limits), dead: known && report.Age >= limits.DeadAfter, full: report.full(),
 			rank: s.Rank(n.ID, report.Condition), slowSyncs: report.SyncTime > SlowSync}
 		v.active += boolToInt(v.nodes[i].active)
@@ -69,11 +70,10 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 		}
 		if v.nodes[i].live && v.nodes[i].active {
 			v.usable++
-			open[zone] = true
+			v.zones[z].usable++
 		}
 	}
-	v.zones = len(zones)
-	v.open = len(open)
+	v.activeZones = s.ActiveZones()
 	v.addGroups(r)
 	v.weigh()
 	v.applyCooldowns(now)
@@ -123,7 +123,13 @@ func (v *view) addGroups(r Reports) {
 	v.groupIndex = v.s.rangeIndexes()
 	v.groupIndex[fsm.Meta] = len(v.s.Ranges)
 	reports := v.bestReports(r)
-	alive := v.count(func(n *node) bool { return n.active && !n.dead })
+	alive, aliveZones := 0, ZoneSizes{}
+	for i := range v.nodes {
+		if v.nodes[i].active && !v.nodes[i].dead {
+			alive++
+			aliveZones[v.s.Nodes[i].Zone]++
+		}
+	}
 	indexes := make([]int, 0, 3*len(v.groups))
 	peers := make([]peer, 0, 3*len(v.groups))
 	add := func(g *group, id uint32, want, least int, wanted []string) {
@@ -148,7 +154,8 @@ func (v *view) addGroups(r Reports) {
 		want := v.s.Wanted(r)
 		add(&v.groups[i], r.ID, min(want, v.active), min(want, alive), r.Replicas)
 	}
-	add(v.meta(), fsm.Meta, v.s.metaVotersFor(v.active), v.s.metaVotersFor(alive), v.s.MetaVoters)
+	voters := v.s.metaVotersFor(v.activeZones)
+	add(v.meta(), fsm.Meta, voters, min(voters, v.s.metaVotersFor(aliveZones)), v.s.MetaVoters)
 }
 
 func (v *view) indexOf(id string) int {
@@ -169,15 +176,6 @@ func (v *view) appendConf(peers []peer, report *source) []peer {
 		peers = append(peers, p)
 	}
 	return peers
-}
-
-func (v *view) count(ok func(*node) bool) (n int) {
-	for i := range v.nodes {
-		if ok(&v.nodes[i]) {
-			n++
-		}
-	}
-	return n
 }
 
 func (v *view) ranges() []group { return v.groups[:len(v.groups)-1] }
