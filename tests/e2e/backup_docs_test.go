@@ -115,7 +115,7 @@ func TestDocumentedBackupAndRestore(t *testing.T) {
 	if out := sh.Run("kahuna restore sunday.kahuna --data-dir unskipped"); !strings.Contains(out, "warning: sequences will repeat") {
 		t.Errorf("without --sequence-skip, the output is %q", out)
 	}
-	if out := sh.Run(restore[0]); strings.Contains(out, "warning") {
+	if out := sh.Run(restore[0]); strings.Count(out, "warning") != 1 || !strings.Contains(out, "warning: locks") {
 		t.Errorf("with --sequence-skip, the output is %q", out)
 	}
 	check(startDocumented(t, sh, restore[1]))

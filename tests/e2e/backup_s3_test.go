@@ -93,7 +93,7 @@ func testRestoreToATime(t *testing.T, s3 *s3server.Server) {
 	s.Kill()
 
 	sh.Replace = append(sh.Replace, "2026-01-02T15:04:05Z", at.Format(time.RFC3339Nano))
-	if out := sh.Run(restore[0]); !strings.Contains(out, "encrypted") || strings.Contains(out, "warning") {
+	if out := sh.Run(restore[0]); !strings.Contains(out, "encrypted") || strings.Count(out, "warning") != strings.Count(out, "warning: locks") {
 		t.Errorf("the output is:\n%s", out)
 	}
 	check(connect(t, start(t, framework.ServerConfig{Dir: filepath.Join(sh.Dir, "restored")}).Listen))

@@ -261,7 +261,10 @@ func restore(c *invocation) error {
 			c.warn("a sequence was deleted or moved back after that time, so the backups may lack the last numbers that it issued before; " +
 				"check the sequences with SEQSCAN, and advance them with SEQSET before clients connect")
 		}
-		return printNewCluster(c, cfg, done, "after "+archive.FormatTime(last.ID))
+		c.warn("locks that the old cluster granted after %s are free again, although their holders may still be working. "+
+			"Stop the old cluster and its clients, and wait for the longest lease before clients connect", archive.FormatTime(cmp.Or(at, last.ID)))
+		warnOfSequences(c, done, "after "+archive.FormatTime(last.ID))
+		return printNewCluster(c, cfg, done)
 	})
 }
 
@@ -282,18 +285,24 @@ func recoverDirectories(c *invocation) error {
 		} else if err != nil {
 			return err
 		}
-		fmt.Fprintln(c.out, escaper(text.Escape).join(report, "\n"))
-		return printNewCluster(c, cfg, done, "in lost writes")
+		fmt.Fprintln(c.out, escaper(text.Escape).join(report.Lines, "\n"))
+		if !report.Lossless {
+			warnOfSequences(c, done, "in lost writes")
+		}
+		return printNewCluster(c, cfg, done)
 	})
 }
 
-// printNewCluster prints the content of a new data directory, and warns of sequences that may
-// repeat the numbers issued at a time.
-func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored, issued string) error {
+// warnOfSequences warns that the sequences may repeat the numbers issued at a time.
+func warnOfSequences(c *invocation, done backup.Restored, issued string) {
 	if done.Sequences > 0 && !c.IsSet("sequence-skip") {
 		c.warn("sequences will repeat the numbers that the old cluster issued %s. Run this command again with --sequence-skip N, "+
 			"where N exceeds how many any sequence issued, or advance them with SEQSET before clients connect", issued)
 	}
+}
+
+// printNewCluster prints the content of a new data directory.
+func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored) error {
 	warnOfClock(c, done)
 	if done.Released > 0 {
 		c.warn("%d keys and locks were released, because their leases are lost", done.Released)

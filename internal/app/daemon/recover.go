@@ -19,15 +19,15 @@ import (
 
 // Recover creates the data directory cfg.DataDir from the surviving data directories o.Dirs, which
 // it does not change. It returns what was recovered, and a report of what may be lost.
-func Recover(ctx context.Context, cfg config.Config, o recovery.Options, load backup.LoadOptions, log Logger) (done backup.Restored, report []string, err error) {
+func Recover(ctx context.Context, cfg config.Config, o recovery.Options, load backup.LoadOptions, log Logger) (done backup.Restored, report recovery.Report, err error) {
 	for _, dir := range o.Dirs {
 		if isInside(cfg.DataDir, dir) {
-			return done, nil, exit.With(exit.Config, fmt.Errorf("data-dir = %q is in the surviving directory %s, which must not change; "+
+			return done, report, exit.With(exit.Config, fmt.Errorf("data-dir = %q is in the surviving directory %s, which must not change; "+
 				"choose a new directory with --data-dir", cfg.DataDir, dir))
 		}
 		unlock, err := lockForReading(dir)
 		if err != nil {
-			return done, nil, err
+			return done, report, err
 		}
 		defer unlock()
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -93,17 +94,44 @@ func isNewest(r *replica, all []*replica) bool {
 }
 
 // intersectsEveryQuorum reports whether so many of a partition's voters survive that one of them
-// has each committed entry.
-func intersectsEveryQuorum(r *replica, all []*replica) bool {
-	voters, survive := 0, 0
+// has each committed entry. state is the surviving cluster state, or nil.
+//
+// If the voters were being changed, the lost nodes may have continued with a configuration that no
+// survivor has seen. The survivors must then intersect the quorums of each one on the way.
+func intersectsEveryQuorum(r *replica, all []*replica, state *placement.State) bool {
+	var voters []string
 	for _, m := range r.end.Members {
-		if !m.Voter {
-			continue
-		}
-		voters++
-		if slices.ContainsFunc(all, func(other *replica) bool { return other.id == r.id && other.survivor.node == m.ID && !other.damaged }) {
-			survive++
+		if m.Voter {
+			voters = append(voters, m.ID)
 		}
 	}
-	return voters > 0 && survive+voters/2+1 > voters
+	target := targetVoters(state, r.id)
+	if target == nil {
+		target = voters
+	}
+	staying := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return !slices.Contains(target, id) })
+	both := slices.Compact(slices.Sorted(slices.Values(slices.Concat(voters, target))))
+	survives := func(id string) bool {
+		return slices.ContainsFunc(all, func(other *replica) bool { return other.id == r.id && other.survivor.node == id && !other.damaged })
+	}
+	for _, configuration := range [][]string{voters, target, staying, both} {
+		lost := slices.DeleteFunc(slices.Clone(configuration), survives)
+		if len(lost) > len(configuration)/2 {
+			return false
+		}
+	}
+	return len(voters) > 0
+}
+
+// targetVoters returns the planned voters of a group, or nil if they are unknown.
+func targetVoters(state *placement.State, id uint32) []string {
+	switch {
+	case state == nil:
+		return nil
+	case id == fsm.Meta:
+		return state.MetaVoters
+	case state.FindRange(id) == nil:
+		return nil
+	}
+	return state.FindRange(id).Replicas
 }

@@ -25,6 +25,7 @@ import (
 
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -62,9 +63,8 @@ type recovery struct {
 	unverified ranges
 }
 
-// Salvage writes what can be recovered from the directories to w, as a full backup. The report says
-// where each range comes from and what may be lost, one sentence per line.
-func Salvage(ctx context.Context, o Options, w io.Writer) (report []string, err error) {
+// Salvage writes what can be recovered from the directories to w, as a full backup.
+func Salvage(ctx context.Context, o Options, w io.Writer) (report Report, err error) {
 	r := &recovery{o: o}
 	defer func() {
 		for _, s := range r.survivors {
@@ -73,7 +73,7 @@ func Salvage(ctx context.Context, o Options, w io.Writer) (report []string, err 
 		err = errors.Join(err, os.RemoveAll(o.Scratch))
 	}()
 	if err := r.open(ctx); err != nil {
-		return nil, err
+		return report, err
 	}
 	return r.report(), r.writeBackup(ctx, w)
 }
@@ -93,10 +93,17 @@ func (r *recovery) open(ctx context.Context) error {
 		replicas, r.end = append(replicas, s.replicas...), max(r.end, s.bound)
 	}
 	for _, rep := range replicas {
-		rep.complete, r.end = isNewest(rep, replicas) && intersectsEveryQuorum(rep, replicas), max(r.end, rep.state.Last)
+		r.end = max(r.end, rep.state.Last)
 		if rep.id == fsm.Meta && (r.meta == nil || compareLogs(rep, r.meta) > 0) {
 			r.meta = rep
 		}
+	}
+	var state *placement.State
+	if r.meta != nil {
+		state = r.meta.survivor.clusterState()
+	}
+	for _, rep := range replicas {
+		rep.complete = isNewest(rep, replicas) && intersectsEveryQuorum(rep, replicas, state)
 	}
 	r.ranges = chooseReplicas(slices.DeleteFunc(replicas, func(rep *replica) bool { return rep.id == fsm.Meta }))
 	if missing := r.missing(); len(missing) > 0 && !r.o.AllowMissing {

@@ -79,8 +79,9 @@ func (f fixture) transferBriefly() {
 
 // recovered is the outcome of a recovery.
 type recovered struct {
-	values map[string]string
-	report string
+	values   map[string]string
+	report   string
+	lossless bool
 }
 
 func (f fixture) recover(allowMissing bool, dirs ...string) (recovered, error) {
@@ -101,7 +102,7 @@ func (f fixture) recoverWith(o recovery.Options) (got recovered, err error) {
 	if err != nil {
 		return got, err
 	}
-	got = recovered{map[string]string{}, strings.Join(report, "\n")}
+	got = recovered{map[string]string{}, strings.Join(report.Lines, "\n"), report.Lossless}
 	return got, in.Contents(func(rows []op.RowVersion) error {
 		for _, row := range rows {
 			got.values[string(row.Name.Key)] = string(row.Value)

@@ -9,6 +9,14 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
+// Report describes the outcome of a recovery.
+type Report struct {
+	// Lines say where each range comes from and what may be lost.
+	Lines []string
+	// Lossless is set if the survivors provably have every acknowledged write.
+	Lossless bool
+}
+
 // missing describes the parts of the cluster that have no surviving replica.
 func (r *recovery) missing() (parts []string) {
 	if r.meta == nil {
@@ -45,7 +53,8 @@ func (r *recovery) placementOf(rg *keyRange) string {
 	return " (" + strings.Join(parts, "; ") + ")"
 }
 
-func (r *recovery) report() (lines []string) {
+func (r *recovery) report() Report {
+	var lines []string
 	for _, s := range r.survivors {
 		lines = append(lines, s.warnings...)
 	}
@@ -77,8 +86,10 @@ func (r *recovery) report() (lines []string) {
 	if r.completed+r.aborted > 0 {
 		lines = append(lines, fmt.Sprintf("Of the transactions in flight, %d were completed and %d were rolled back.", r.completed, r.aborted))
 	}
-	if r.cut > 0 || slices.ContainsFunc(r.ranges, func(rg *keyRange) bool { return rg.replica == nil || !rg.replica.complete }) {
+	incomplete := r.cut > 0 || slices.ContainsFunc(r.ranges, func(rg *keyRange) bool { return rg.replica == nil || !rg.replica.complete })
+	if incomplete {
 		lines = append(lines, "A lock that was granted by a lost write is not held in the new cluster. Stop the old cluster's clients before they reconnect.")
 	}
-	return lines
+	// Without a complete meta group, the cluster may have moved a partition off the survivors.
+	return Report{Lines: lines, Lossless: !incomplete && r.meta != nil && r.meta.complete}
 }
