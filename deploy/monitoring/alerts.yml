@@ -76,6 +76,20 @@ groups:
         annotations:
           summary: Syncs of the Raft log are slow.
           runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunaslowdisk'
+      - alert: KahunaSlowNode
+        expr: max by (job, node) (kahuna_node_slow_disk) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of the Kahuna node {{ $labels.node }} is much slower than the others.
+          runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunaslownode'
+      - alert: KahunaZoneNeeded
+        expr: min by (job, zone) (kahuna_zone_needed) == 1 and on (job) max by (job) (kahuna_zones) >= 3
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The Kahuna cluster would stop without the zone {{ $labels.zone }}.
+          runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunazoneneeded'
       - alert: KahunaSlowCommits
         expr: histogram_quantile(0.99, rate(kahuna_commit_duration_seconds_bucket[5m])) > 0.5
         for: 10m

@@ -346,3 +346,30 @@ tests:
             exp_annotations:
               summary: A Kahuna node was told to stop, but its cluster cannot lose it yet.
               runbook: docs/operations/runbook.md#kahunawaitstostop
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_node_slow_disk{job="bad",instance="n1",node="n3"}', values: 0x80 1x9}
+      - {series: 'kahuna_node_slow_disk{job="good",instance="n1",node="n3"}', values: 0x88 1 1}
+    alert_rule_test:
+      - alertname: KahunaSlowNode
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, node: n3}
+            exp_annotations:
+              summary: The disk of the Kahuna node n3 is much slower than the others.
+              runbook: docs/operations/runbook.md#kahunaslownode
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_zones{job="bad",instance="n1"}', values: 3x90}
+      - {series: 'kahuna_zone_needed{job="bad",instance="n1",zone="east"}', values: 0x70 1x19}
+      - {series: 'kahuna_zone_needed{job="bad",instance="n1",zone="west"}', values: 0x85 1x4}
+      - {series: 'kahuna_zones{job="two sites",instance="n1"}', values: 2x90}
+      - {series: 'kahuna_zone_needed{job="two sites",instance="n1",zone="east"}', values: 1x90}
+    alert_rule_test:
+      - alertname: KahunaZoneNeeded
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, zone: east}
+            exp_annotations:
+              summary: The Kahuna cluster would stop without the zone east.
+              runbook: docs/operations/runbook.md#kahunazoneneeded

@@ -24,7 +24,7 @@ func formatStatus(r *health.Report) string {
 	if len(r.Nodes) == 0 {
 		return b.String()
 	}
-	fmt.Fprintf(&b, "Fault tolerance: %s may be lost\n", text.Count(r.FaultTolerance, "node"))
+	fmt.Fprintf(&b, "Fault tolerance: %s\n", text.Escape(r.Tolerance()))
 	if step := r.NextStep(); step != "" {
 		fmt.Fprintf(&b, "Next step: %s\n", text.Escape(step))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/app/version"
+	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
 )
@@ -47,6 +48,9 @@ func (k *kahunaNode) clusterFields(s *node.Stats, state *placement.State) (all [
 	}
 	add("cluster_version", s.ClusterVersion)
 	add("fault_tolerance", s.FaultTolerance)
+	zones := k.node.Status().ZoneTolerance(state)
+	add("zone_tolerance", int(oneIf(zones.Tolerant)))
+	add("zones_needed", text.Escape(strings.Join(zones.Needed, ",")))
 	add("replica_changes_in_flight", state.InFlight(placement.SetReplicas))
 	add("splits_in_flight", state.InFlight(placement.Split))
 	add("merges_in_flight", state.InFlight(placement.Merge))

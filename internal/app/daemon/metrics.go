@@ -77,6 +77,7 @@ func (k *kahunaNode) scrape() (e scrape) {
 	s := k.node.Stats()
 	report := k.health.Cached()
 	k.clusterMetrics(&e, report)
+	zoneMetrics(&e, report)
 	k.maintenanceMetrics(&e, report)
 	k.partitionMetrics(&e, &s)
 	k.storageMetrics(&e, &s)
@@ -120,7 +121,7 @@ func (k *kahunaNode) clusterMetrics(e *scrape, r *health.Report) {
 		leaderless)
 	e.gauge("partitions_under_replicated", "Partitions of the cluster, including the meta group, with a replica that is missing, unreachable or catching up.",
 		underReplicated)
-	lag, down := map[string]uint64{}, map[string]bool{} // Names need not be unique.
+	lag, down, slow := map[string]uint64{}, map[string]bool{}, map[string]bool{} // Names need not be unique.
 	for _, n := range r.Nodes {
 		if n.Replaced {
 			continue
@@ -128,12 +129,15 @@ func (k *kahunaNode) clusterMetrics(e *scrape, r *health.Report) {
 		name := text.Escape(n.Name)
 		lag[name] = max(lag[name], n.Lag)
 		down[name] = down[name] || !n.Up
+		slow[name] = slow[name] || n.Up && n.SlowDisk
 	}
 	replicaLag := e.add("replica_lag_entries", "Log entries by which the slowest replica of a node is behind; 0 while all are caught up.", "node")
 	nodeDown := e.add("node_down", "1 if this node cannot reach the member.", "node")
+	slowDisk := e.add("node_slow_disk", "1 if the member gives up its leaderships because its disk is much slower than most.", "node")
 	for name, entries := range lag {
 		replicaLag.gauge(float64(entries), name)
 		nodeDown.gauge(oneIf(down[name]), name)
+		slowDisk.gauge(oneIf(slow[name]), name)
 	}
 	e.counter("leader_changes_total", "Elections in the cluster that this node has observed, including leadership transfers.",
 		float64(k.health.Elections()))

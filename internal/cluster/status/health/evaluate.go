@@ -41,6 +41,8 @@ func (v *view) evaluate() *Report {
 	r.Operations = v.operations(r)
 	r.Verdict, r.Reason = v.verdict(r)
 	r.CaughtUp = r.Verdict == Healthy || r.Verdict == Degraded && v.lacksOnlyNodes()
+	r.ZoneTolerance = nodestatus.ZoneToleranceOf(v.state, v.groups)
+	r.addSlowDisks()
 	v.warn(r)
 	return r
 }
@@ -286,8 +288,9 @@ func (v *view) warn(r *Report) {
 	case r.Verdict == Healthy && r.FaultTolerance == 0:
 		add("some partitions have fewer than three replicas and do not survive the loss of a node")
 	}
-	if active := v.state.ActiveNodes(); (min(active, 5)-1)/2 > (v.state.Replication-1)/2 {
-		factor := min(active-1+active%2, 5)
+	r.Warnings = append(r.Warnings, v.zoneWarnings(r)...)
+	active := v.state.ActiveNodes()
+	if factor := min(active-1+active%2, 5); factor/2 > (v.state.Replication-1)/2 && v.suitsZones(factor) {
 		add("%d nodes could tolerate the loss of %d, but replication-factor is %d; run CONFIG SET replication-factor %d",
 			active, factor/2, v.state.Replication, factor)
 	}

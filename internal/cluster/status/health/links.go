@@ -33,6 +33,7 @@ func (v *view) addBrokenLinks(r *Report, reported []rpc.BrokenLink) {
 	pairs = slices.Compact(slices.Sorted(slices.Values(pairs)))
 	// The loss of a relay may separate the ends of a link, so each link counts as the loss of one end.
 	r.FaultTolerance = max(0, r.FaultTolerance-len(pairs))
+	r.ZoneTolerance.Tolerant = false // A zone may hold every relay.
 	r.CaughtUp = r.CaughtUp && r.FaultTolerance > 0
 
 	first := r.BrokenLinks[0]

@@ -32,6 +32,9 @@ func (r *Report) NextStep() string {
 		l := r.BrokenLinks[0]
 		return "Repair the network between the peer ports of " + l.From + " and " + l.To + ". Keep " + l.Relay +
 			" running meanwhile (runbook: KahunaBrokenLink)."
+	case len(r.slowDisks()) > 0:
+		return "Check the disk of " + strings.Join(r.slowDisks(), ", ") + ", and repair or replace it. The other nodes take over " +
+			"the leaderships meanwhile, so keep them running (runbook: KahunaSlowNode)."
 	case len(r.Replacements) > 0:
 		return "Wait for the copies before you stop a node. A higher copy-bytes-per-second speeds them up (runbook: KahunaDiskReplaced)."
 	case len(r.PartitionsWith(Degraded)) > 0:

@@ -1,6 +1,9 @@
 package health
 
-import "kahuna/internal/base/text"
+import (
+	"kahuna/internal/base/text"
+	"kahuna/internal/cluster/status/nodestatus"
+)
 
 // Verdict summarizes the health of a cluster or a partition.
 type Verdict string
@@ -34,6 +37,8 @@ type Report struct {
 	Warnings []string `json:"warnings"`
 	// FaultTolerance is how many more nodes may be lost.
 	FaultTolerance int `json:"fault_tolerance"`
+	// ZoneTolerance is what the loss of a zone would cost.
+	ZoneTolerance nodestatus.ZoneTolerance `json:"zone_tolerance,omitzero"`
 	// CaughtUp is set if all nodes are up, and all replicas for which there are nodes have caught up. If
 	// such a cluster is degraded, it stays so until an operator acts. It is not set while broken links
 	// leave no fault tolerance.
@@ -85,6 +90,9 @@ type Node struct {
 	Leaders     int    `json:"leaders"`
 	Replicas    int    `json:"replicas"`
 	Lag         uint64 `json:"lag_entries"` // of its replica that is furthest behind
+	// SlowDisk is set if the node gives up its leaderships because of its disk. SyncMilli is the recent duration of its log syncs.
+	SlowDisk  bool  `json:"slow_disk,omitempty"`
+	SyncMilli int64 `json:"sync_ms,omitempty"`
 	// Resources are the last that the node has reported. They are zero if it has reported none.
 	Resources
 }
@@ -208,6 +216,8 @@ func (n *Node) State() string {
 		state = "waits to stop"
 	case n.Up && n.WritesRefused:
 		state = "disk full"
+	case n.Up && n.SlowDisk:
+		state = "slow disk"
 	case n.Up:
 		state = "up"
 	case n.SilentMilli > 0:

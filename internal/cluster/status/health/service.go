@@ -179,6 +179,8 @@ func (s *Service) view(up func(node string) bool) *view {
 		if ago, ok := s.deps.Status.LastSeen(id); ok && !n.Up {
 			n.SilentMilli = max(1, ago.Milliseconds())
 		}
+		condition := s.deps.Status.Condition(id)
+		n.SlowDisk, n.SyncMilli = condition.SlowDisk, condition.SyncTime.Milliseconds()
 		v.nodes[id] = n
 	}
 	v.groups = s.deps.Status.Groups(state, func(node string) bool { return !v.up(node) })
