@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strconv"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -209,6 +210,39 @@ func TestRotateSecrets(t *testing.T) {
 		t.Errorf("the status is:\n%s", out)
 	}
 	l.checkCounter(3)
+}
+
+// A secret that is replaced on one node breaks no open connection, so only the status can show it.
+func TestDifferingSecretsAreReported(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 3)
+	l := load(t, s)
+	l.stopWriters() // A write can need a connection that is not open yet.
+	awaitStatus := func(parts ...string) {
+		t.Helper()
+		await(t, func() error {
+			out, _ := s.shells[0].Try("kahuna status --config kahuna.toml")
+			if slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(out, part) }) {
+				return fmt.Errorf("the status is:\n%s", out)
+			}
+			return nil
+		})
+	}
+	s.distribute(t, "secret.new", rand.Text())
+	s.shells[2].Run("mv secret.new secret")
+	l.reload(2)
+	awaitStatus("degraded: ", "the cluster secret of n3 differs from that of n1", "Next step: Give all nodes the same cluster-secret-file")
+	await(t, func() error {
+		if scrape := s.scrape(t, 2); !strings.Contains(scrape, "\nkahuna_cluster_secret_mismatches 2\n") {
+			return fmt.Errorf("the metrics are:\n%s", scrape)
+		}
+		return nil
+	})
+	for i, sh := range s.shells[:2] {
+		sh.Run("mv secret.new secret")
+		l.reload(i)
+	}
+	awaitStatus("healthy: 3 nodes up")
 }
 
 // authority is a CA that the commands of security.md create.

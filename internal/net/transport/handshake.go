@@ -65,6 +65,9 @@ func IsForeign(err error) bool {
 	return refused && strings.HasPrefix(refusal.Reason, differentClusters)
 }
 
+// IsWrongSecret reports whether a call failed because the peer shares no cluster secret with this node.
+func IsWrongSecret(err error) bool { return errors.Is(err, ErrRefused{Reason: wrongSecret}) }
+
 // dialHandshake performs the dialer's side of the handshake and returns the listener's identity.
 func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, error) {
 	h := hello{version: version{versionMajor, versionMinor}, mode: s.mode, purpose: purpose, ident: s.identity}

@@ -80,7 +80,7 @@ func (n *Network) CheckSecret(ctx context.Context, addr string) (accepted bool, 
 	}
 	s, err := p.open(ctx, purposeCalls, n.cfg.Limits.UnackedTimeout)
 	switch {
-	case errors.Is(err, ErrRefused{Reason: wrongSecret}):
+	case IsWrongSecret(err):
 		return false, nil
 	case err != nil:
 		return false, err

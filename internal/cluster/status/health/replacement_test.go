@@ -104,11 +104,14 @@ func TestEmptyNodeIsReadyOnceItsClusterCanLoseAnother(t *testing.T) {
 
 func TestTwoVotersWaitForTheirThird(t *testing.T) {
 	v := replacedView(t)
+	peers := map[string]stopState{"n2": stopNone, "new": stopNone}
+	if helps, reason := v.checkStop("n1", peers); !helps || reason == nil || !strings.Contains(reason.Error(), "replaced disk of n3") {
+		t.Errorf("while the old member votes, waiting helps: %v, reason: %v", helps, reason)
+	}
 	for i := range v.groups {
 		v.restore(i, "new")
 	}
 	v.restore(2, "")
-	peers := map[string]stopState{"n2": stopNone, "new": stopNone}
 	if helps, reason := v.checkStop("n1", peers); !helps || reason == nil || !strings.Contains(reason.Error(), "only 2 voters") {
 		t.Errorf("waiting helps: %v, reason: %v", helps, reason)
 	}

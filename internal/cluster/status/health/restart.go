@@ -136,16 +136,23 @@ func (v *view) checkStop(self string, peers map[string]stopState) (helps bool, r
 		if remaining := len(voters) - 1 - len(lacking); 2*remaining > len(voters) {
 			continue
 		}
-		why := "down, stopping or not known to have caught up: " + text.List(v.names(lacking))
-		if len(lacking) == 0 {
-			why = fmt.Sprintf("it has only %s until the next replica is copied", text.Count(len(voters), "voter"))
-		}
-		reason = fmt.Errorf("%s needs this node for a majority; %s", placement.GroupName(v.groups[i].ID), why)
+		reason = fmt.Errorf("%s needs this node for a majority; %s", placement.GroupName(v.groups[i].ID), v.describeLack(len(voters), lacking))
 		if someoneStays && v.majorityUp(voters) {
 			return true, reason
 		}
 	}
 	return false, reason
+}
+
+// describeLack says why a group with this many voters cannot spare another one.
+func (v *view) describeLack(voters int, lacking []string) string {
+	switch {
+	case len(lacking) == 0:
+		return fmt.Sprintf("it has only %s until the next replica is copied", text.Count(voters, "voter"))
+	case len(lacking) == 1 && v.replaced(lacking[0]):
+		return "its replica on the replaced disk of " + v.state.DisplayName(successor(v.state, lacking[0])) + " is not restored yet"
+	}
+	return "down, stopping or not known to have caught up: " + text.List(v.names(lacking))
 }
 
 // attainable returns how many voters the i-th group will have with the current nodes.

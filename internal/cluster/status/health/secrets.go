@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -120,7 +121,14 @@ func (v *view) addSecretMismatches(r *Report, refusals map[string][]string) {
 		return
 	}
 	slices.SortFunc(r.SecretMismatches, func(a, b SecretMismatch) int { return slices.Compare(a[:], b[:]) })
-	odd := slices.MaxFunc(slices.Sorted(maps.Keys(differing)), func(a, b string) int { return len(differing[a]) - len(differing[b]) })
+	// Among equals, the odd node is one that has refused another node's secret.
+	odd := slices.MaxFunc(slices.Sorted(maps.Keys(differing)), func(a, b string) int {
+		return cmp.Or(len(differing[a])-len(differing[b]), len(refusals[b])-len(refusals[a]))
+	})
+	if v.up(odd) { // A failover can need connections that are not open yet.
+		r.FaultTolerance = max(0, r.FaultTolerance-1)
+		r.ZoneTolerance.Tolerant = false
+	}
 	r.Degrade(fmt.Sprintf("the cluster secret of %s differs from that of %s, so they cannot open new connections to each other",
 		v.state.DisplayName(odd), text.List(v.names(differing[odd]))))
 }

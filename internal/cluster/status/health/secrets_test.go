@@ -68,7 +68,7 @@ func TestSecretMismatchNamesTheOddNode(t *testing.T) {
 		v := healthyView(t, 3)
 		r := v.evaluate()
 		v.addSecretMismatches(r, refusals)
-		if r.Verdict != Degraded || !strings.HasPrefix(r.Reason, "the cluster secret of n2 differs from that of n1, n3") ||
+		if r.Verdict != Degraded || r.FaultTolerance != 0 || !strings.HasPrefix(r.Reason, "the cluster secret of n2 differs from that of n1, n3") ||
 			fmt.Sprint(r.SecretMismatches) != "[[n1 n2] [n2 n3]]" || !strings.Contains(r.NextStep(), "cluster-secret-file") {
 			t.Errorf("%v: %s: %s, %v; %s", refusals, r.Verdict, r.Reason, r.SecretMismatches, r.NextStep())
 		}

@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/transport"
 )
 
 // Deps is what a Service needs from the rest of the node. None of the functions may block.
@@ -210,13 +211,16 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 			return false
 		}
 		other, err := summaryRPC.Call(ctx, s.endpoint, id, req)
-		if err == nil {
-			s.mu.Lock()
-			defer s.mu.Unlock()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		switch {
+		case err == nil:
 			s.resources[id] = other.Resources
 			summaries = append(summaries, &other)
 			samples = append(samples, other.Traffic)
 			found.add(id, &other)
+		case transport.IsWrongSecret(err): // The poll has used an older connection. The peer cannot send its own finding.
+			found.secretRefusals[s.deps.NodeID] = append(found.secretRefusals[s.deps.NodeID], id)
 		}
 		return true
 	})
