@@ -211,6 +211,8 @@ func TestHelmOptionalFields(t *testing.T) {
 		{"--kube-version 1.30.0 --set preStopSeconds=0", "preStop", false},
 		{"--kube-version 1.30.0 --set terminationGracePeriodSeconds=3", "preStop", false},
 		{"", "NetworkPolicy", false},
+		{"", "PrometheusRule", false},
+		{"--set prometheusRule.enabled=true", "groups: - name: kahuna rules:", true},
 		{policy, "[{port: peer}] from: - podSelector:", true},
 		{policy, "{port: redis-cluster}] - ports: [{port: admin}]", true},
 		{policy + ",networkPolicy.clients[0].ipBlock.cidr=192.0.2.0/24", "{port: redis-cluster}] from: - ipBlock: cidr: 192.0.2.0/24", true},
@@ -220,6 +222,12 @@ func TestHelmOptionalFields(t *testing.T) {
 		if text := strings.Join(strings.Fields(read(t, r.sh.Dir, "rendered")), " "); strings.Contains(text, c.text) != c.rendered {
 			t.Errorf("with %q, the chart has %q: %v", c.flags, c.text, !c.rendered)
 		}
+	}
+}
+
+func TestChartHasTheCurrentAlerts(t *testing.T) {
+	if read(t, root, "deploy/helm/kahuna/files/alerts.yml") != read(t, root, "deploy/monitoring/alerts.yml") {
+		t.Error("the chart's copy of the alerts is out of date: run go generate ./tests/deploy")
 	}
 }
 

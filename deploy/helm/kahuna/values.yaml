@@ -93,6 +93,12 @@ serviceMonitor:
   interval: 15s
   tlsConfig: {} # with settings.admin-listen-tls
 
+# The shipped alerts, for the Prometheus operator. They cover every cluster that a Prometheus scrapes, so enable
+# them in only one of its releases.
+prometheusRule:
+  enabled: false
+  labels: {}
+
 # Admits only the nodes to the peer port. Each list has NetworkPolicy peers; an empty one admits everybody.
 networkPolicy:
   enabled: false
