@@ -2,14 +2,17 @@ package commands
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/auth"
+	"kahuna/internal/redis/resp"
 )
 
 func aclRow() command.Row {
@@ -26,6 +29,10 @@ func aclRow() command.Row {
 			{Name: "deluser", Arity: -3, Audit: command.AuditArgs, Flags: admin, Syntax: "username [username ...]", Since: "6.0.0",
 				Complexity: command.Linear("connections"), Parse: parseACLDelUser,
 				Summary: "Delete users and close their connections. Returns the number of users deleted."},
+			{Name: "setlimit", Arity: 5, Audit: command.AuditArgs, Flags: admin, Syntax: "username CLIENTS count", MinVersion: op.V5,
+				Parse: parseACLSetLimit, Summary: "Limit a user's connections to each node. 0 removes the limit. Existing connections stay open."},
+			{Name: "getlimit", Arity: 3, Flags: admin, Syntax: "username", Parse: parseACLGetLimit,
+				Summary: "Return a user's limits as a map, or nil if the user does not exist."},
 			{Name: "list", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: command.Linear("users"),
 				Parse: command.NoArgs(runACLList), Summary: "List all users with their rules, one line per user."},
 			{Name: "users", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: command.Linear("users"),
@@ -107,6 +114,34 @@ func parseACLGetUser(p *command.Parser) command.Request {
 			return
 		}
 		c.Reply(describeUser(u))
+	}}
+}
+
+func parseACLSetLimit(p *command.Parser) command.Request {
+	name := p.Next()
+	if !p.Is("CLIENTS") {
+		p.Fail("ERR unknown limit '" + command.QuoteArg(p.Next(), 128) + "'; the only limit is CLIENTS")
+	}
+	clients := p.Between(0, math.MaxInt32, "ERR the limit must be an integer from 0 to 2147483647; 0 means no limit")
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		err := handlerOf(c.Host).auth.SetClientsMax(ctx, string(name), uint32(clients))
+		if errors.Is(err, auth.ErrNoUser) {
+			return resp.Error("ERR User '" + command.QuoteArg(name, 128) + "' not found; create it with ACL SETUSER")
+		}
+		return c.ReplyOKUnless(err)
+	}}
+}
+
+func parseACLGetLimit(p *command.Parser) command.Request {
+	name := string(p.Next())
+	return command.Request{Local: func(c *command.Call) {
+		users := handlerOf(c.Host).auth
+		e := users.Users.Get(name)
+		if e == nil {
+			c.W.Null()
+			return
+		}
+		c.Reply(command.Map{{"clients", users.ClientsMax(e)}})
 	}}
 }
 

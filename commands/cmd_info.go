@@ -8,7 +8,6 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/redis/pubsub"
-	"kahuna/internal/redis/stats"
 )
 
 func parseInfo(p *command.Parser) command.Request {
@@ -33,7 +32,7 @@ func infoText(s *Session, req [][]byte) string {
 			continue
 		}
 		if section.long != nil {
-			section.fields = section.long(h.Stats)
+			section.fields = section.long(s)
 		}
 		if section.lazy != nil {
 			section.fields = section.lazy(s)
@@ -52,8 +51,8 @@ func infoText(s *Session, req [][]byte) string {
 type infoSection struct {
 	name   string
 	fields []command.Field
-	long   func(*stats.Stats) []command.Field // replaces fields in sections that are not shown by default
-	lazy   func(*Session) []command.Field     // replaces fields in default sections that may block
+	long   func(*Session) []command.Field // replaces fields in sections that are not shown by default
+	lazy   func(*Session) []command.Field // replaces fields in default sections that may block
 }
 
 func infoSections(s *Session, i *command.NodeInfo) []infoSection {
@@ -99,9 +98,10 @@ func infoSections(s *Session, i *command.NodeInfo) []infoSection {
 			command.IntField("tracking_total_prefixes", tracked.Prefixes)}},
 		{name: "Replication", fields: []command.Field{{"role", "master"}, {"connected_slaves", "0"}, {"master_repl_offset", "0"}}},
 		{name: "Modules"},
-		{name: "Commandstats", long: commandStats},
+		{name: "Commandstats", long: func(*Session) []command.Field { return commandStats(h.Stats) }},
 		{name: "Errorstats", fields: errorsByPrefix},
-		{name: "Latencystats", long: latencyStats},
+		{name: "Latencystats", long: func(*Session) []command.Field { return latencyStats(h.Stats) }},
+		{name: "Users", long: userFields},
 		{name: "CPU", fields: []command.Field{{"used_cpu_sys", seconds(i.CPUSystem)}, {"used_cpu_user", seconds(i.CPUUser)}}},
 		{name: "Cluster", fields: append(cluster, i.Extra...)},
 		{name: "Keyspace", lazy: keyspaceFields},

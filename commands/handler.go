@@ -110,7 +110,8 @@ func (h *Handler) Auth() *auth.Service { return h.auth }
 // and of subscribers that have lost permission for one of their channels.
 func (h *Handler) closeUnauthorized(deleted bool) {
 	if deleted {
-		h.gate.Retain(func(name string) bool { return h.auth.Users.Get(name) != nil })
+		h.gate.Retain(h.userExists)
+		h.Stats.Users.Retain(h.userExists)
 		for _, s := range h.clients.all() {
 			if !s.auth.deletingUsers.Load() && s.auth.entry.Load().User() == nil {
 				s.kill()
@@ -127,6 +128,7 @@ func (h *Handler) closeUnauthorized(deleted bool) {
 // Open returns the session for a new connection. The caller must close it.
 func (h *Handler) Open(conn command.Conn) *Session {
 	s := h.newSession(conn)
+	s.admission.open(s)
 	h.clients.add(s)
 	return s
 }

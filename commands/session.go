@@ -20,13 +20,14 @@ type Session struct {
 	command.Client
 	h *Handler
 
-	auth     sessionAuth
-	audit    sessionAudit
-	block    sessionBlock
-	txn      sessionTxn
-	pubsub   sessionPubSub
-	tracking sessionTracking
-	info     clientInfo
+	auth      sessionAuth
+	admission sessionAdmission
+	audit     sessionAudit
+	block     sessionBlock
+	txn       sessionTxn
+	pubsub    sessionPubSub
+	tracking  sessionTracking
+	info      clientInfo
 
 	execution execution         // of the current call of Serve
 	onError   func(text string) // noteError, which would otherwise be allocated for each call of Serve
@@ -76,11 +77,14 @@ func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) boo
 func (s *Session) serve(x *execution, cmds []Request) bool {
 	x.ctx = s.Work.Context(x.ctx)
 	s.Work.BeginBatch()
+	s.admission.beginBatch(x)
+	defer s.admission.endBatch()
 	for i := range cmds {
 		if s.closing {
 			break
 		}
 		x.args = cmds[i].Args
+		s.admission.commands++
 		switch {
 		case s.replyMode != nil:
 			s.replyMode.serve(s, x, cmds[i].Refused)
@@ -114,6 +118,7 @@ func (s *Session) Close() {
 		s.h.Lessor.Unbind(s.Leases)
 	}
 	s.CloseBackup()
+	s.admission.leave()
 	s.h.clients.remove(s)
 }
 
@@ -125,6 +130,10 @@ func (s *Session) dispatch(x *execution) {
 		return
 	}
 	s.info.command.Store(row)
+	if refusal := s.admission.admit(row); refusal != "" {
+		s.add(x, command.Request{Err: refusal})
+		return
+	}
 	if s.waitForUnpause(x, row) {
 		return
 	}
@@ -273,7 +282,7 @@ func (s *Session) Listening() bool {
 
 // Unauthenticated reports whether the client still has to authenticate. Only the connection's
 // goroutine may call it.
-func (s *Session) Unauthenticated() bool { return !s.auth.authenticated() }
+func (s *Session) Unauthenticated() bool { return !s.auth.authenticated() || s.admission.overLimit }
 
 // kill closes the connection from another goroutine. The session disappears from the client list
 // immediately.

@@ -70,7 +70,10 @@ func (a *sessionAuth) authenticate(ctx context.Context, user string, password []
 	e, err := a.s.h.auth.Authenticate(ctx, a.s.Conn.Remote, user, password)
 	switch err {
 	case nil:
-		a.setUser(e, true)
+		err = a.s.admission.logIn(e)
+		if err == nil {
+			a.setUser(e, true)
+		}
 	case auth.ErrWrongPass, auth.ErrThrottled:
 		a.logDenial(auth.Denial{Reason: "auth", Context: a.logContext(), User: command.QuoteArg([]byte(user), 128), Object: name})
 		a.s.audit.failedLogin(user, name, err)
@@ -88,6 +91,7 @@ func (a *sessionAuth) setUser(e *acl.Entry, known bool) {
 func (a *sessionAuth) resetUser() {
 	e := a.s.h.auth.Users.Default()
 	a.setUser(e, e.User().Open())
+	a.s.admission.reset()
 }
 
 // authenticated reports whether the session may use its user's permissions.
@@ -157,9 +161,11 @@ func (a *sessionAuth) reauthorize(q *multiQueue, i int) command.Request {
 }
 
 // mayRun reports whether the user may run a command that has no keys, given by its full name.
-func (a *sessionAuth) mayRun(command string) bool {
-	number, _ := a.s.h.auth.Catalog.Number(command)
-	return a.entry.Load().User().Allows(&acl.Request{Command: number})
+func (a *sessionAuth) mayRun(command string) bool { return a.s.h.mayRun(a.entry.Load(), command) }
+
+func (h *Handler) mayRun(e *acl.Entry, command string) bool {
+	number, _ := h.auth.Catalog.Number(command)
+	return e.User().Allows(&acl.Request{Command: number})
 }
 
 // maySubscribe reports whether the user may receive messages for a channel or pattern. Any

@@ -31,8 +31,8 @@ func TestThrottledAuthWaits(t *testing.T) {
 	c := r.client(1, 2)
 	c.do(t, "ACL SETUSER ann on >pw")
 	waited = nil
-	for range 5 { // these attempts are not delayed
-		c.do(t, "AUTH ann wrong")
+	for _, n := range "1122334455" { // these attempts are not delayed
+		c.do(t, "AUTH ann wrong"+string(n))
 	}
 	if len(waited) != 0 {
 		t.Errorf("waited %v", waited)

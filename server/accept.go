@@ -51,10 +51,11 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 	}
 }
 
-// admit starts serving a connection, or rejects it if the server has MaxClients connections.
+// admit starts serving a connection. If the server has MaxClients connections, the new one gets a
+// reserved place or is rejected.
 func (s *Server) admit(nc net.Conn, port PortKind) {
-	if s.open.Add(1) > s.MaxClients() {
-		s.open.Add(-1)
+	ordinary := s.takePlace()
+	if !ordinary && s.cfg.ReservedClients == 0 {
 		s.reject(nc)
 		return
 	}
@@ -63,20 +64,41 @@ func (s *Server) admit(nc net.Conn, port PortKind) {
 		tcp.SetNoDelay(true)
 		tcp.SetKeepAliveConfig(keepAlive(s.KeepAlive()))
 	}
+	if !ordinary {
+		s.reserve(c)
+	}
 	if !s.register(c) {
-		s.open.Add(-1)
+		s.vacate(c)
 		c.end(ErrClosed)
 		return
 	}
-	s.count.accepted.Add(1)
+	if ordinary {
+		s.count.accepted.Add(1)
+	}
 	go c.work(c.begin)
+}
+
+// takePlace counts a connection, unless the server has MaxClients.
+func (s *Server) takePlace() bool {
+	if s.open.Add(1) > s.MaxClients() {
+		s.open.Add(-1)
+		return false
+	}
+	return true
+}
+
+// errMaxClients matches Redis.
+const errMaxClients = "ERR max number of clients reached"
+
+func (s *Server) countRejection(nc net.Conn) {
+	s.count.rejected.Add(1)
+	s.sampled.Warn().Int64("max_clients", s.MaxClients()).Str("remote", address(nc.RemoteAddr())).
+		Msg("rejected a connection: too many clients; raise clients-max or close unused connections")
 }
 
 // reject sends the "max number of clients" error and closes the connection.
 func (s *Server) reject(nc net.Conn) {
-	s.count.rejected.Add(1)
-	s.sampled.Warn().Int64("max_clients", s.MaxClients()).Str("remote", address(nc.RemoteAddr())).
-		Msg("rejected a connection: too many clients; raise clients-max or close unused connections")
+	s.countRejection(nc)
 	end := func() {
 		nc.Close()
 		s.rejecting.Add(-1)
@@ -92,7 +114,7 @@ func (s *Server) reject(nc net.Conn) {
 
 func sendMaxClientsError(nc net.Conn) {
 	var w resp.Writer
-	w.Error("ERR max number of clients reached")
+	w.Error(errMaxClients)
 	nc.SetDeadline(time.Now().Add(rejectTime))
 	if _, err := nc.Write(w.Bytes()); err != nil {
 		return

@@ -15,6 +15,8 @@ func (c *conn) sendCloseReason(why error) {
 	case errors.Is(why, errDone):
 		c.needsLinger = true
 		return
+	case errors.Is(why, errReserved):
+		perr = &protocolError{c.reserved.Reject()}
 	case errors.As(why, &perr):
 		c.srv.count.protocolErrors.Add(1)
 	case errors.Is(why, errInputMemory):

@@ -22,6 +22,8 @@ type Config struct {
 
 	// MaxClients limits the connections on both ports together. The default is 10,000.
 	MaxClients int
+	// ReservedClients is the number of places above MaxClients; see Reserved. The default is none.
+	ReservedClients int
 	// MaxRequestBytes limits the wire size of one command. The default is 16 MiB.
 	MaxRequestBytes int
 	// InputBytesMax limits the input buffers of all connections together. The default is 1 GiB.

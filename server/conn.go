@@ -38,6 +38,9 @@ type conn struct {
 	account *memory.Account // nil without Config.Memory
 	spare   int             // bytes taken from srv.spare
 
+	reserved *Reserved // nil for an ordinary connection
+	bytes    byteCounters
+
 	suspension  atomic.Pointer[suspension] // set while a command blocks
 	readErr     error                      // ended reading; earlier commands are still served
 	needsLinger bool                       // the client needs time to read the last reply
@@ -102,6 +105,9 @@ func (c *conn) begin() error {
 			return err
 		}
 		return errDone
+	}
+	if c.reserved != nil {
+		c.reserved.since = time.Now()
 	}
 	c.session = c.srv.handler.Open(info)
 	return c.loop()
@@ -215,6 +221,9 @@ func (c *conn) read() error {
 		if c.srv.draining() {
 			return ErrClosed
 		}
+		if c.reserved.lost() {
+			return errReserved
+		}
 		n, full, err := c.scanner.fill(&c.source)
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			c.readErr = err
@@ -237,7 +246,7 @@ func (c *conn) handshake() (ConnInfo, error) {
 	info := ConnInfo{
 		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port, Memory: c.account,
 		Kill: func() { c.end(ErrKilled) }, Push: c.out.push, Collect: c.out.collect, Flush: func() error { return c.out.send(false) },
-		Suspend: c.suspend, Gone: c.gone,
+		Suspend: c.suspend, Gone: c.gone, Reserved: c.reserved, CountBytes: c.bytes.set,
 	}
 	secure, ok := c.nc.(*tls.Conn)
 	if !ok {

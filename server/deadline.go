@@ -37,6 +37,9 @@ func (c *conn) disarm() {
 // wakeAt returns when an idle connection must next be closed or trimmed, or zero for never.
 func (c *conn) wakeAt() time.Time {
 	at := c.closeAt()
+	if lost := c.reserved.closeAt(); !lost.IsZero() {
+		at = earlier(at, lost)
+	}
 	if c.large() {
 		at = earlier(at, c.active.Add(trimAfter))
 	}
@@ -92,7 +95,7 @@ func (c *conn) trim(now time.Time) {
 
 // arrived records that n bytes were read.
 func (c *conn) arrived(n int, full bool) {
-	c.srv.count.bytesIn.Add(int64(n))
+	countBytes(&c.srv.count.bytesIn, &c.bytes.in, n)
 	c.active = time.Now()
 	c.frameBytes += n
 	c.filled = full

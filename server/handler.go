@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"crypto/tls"
+	"sync/atomic"
 
 	"kahuna/internal/base/memory"
 	"kahuna/internal/redis/resp"
@@ -47,6 +48,12 @@ type ConnInfo struct {
 	Local  string
 	Port   PortKind
 	TLS    *tls.ConnectionState // the state after the handshake; nil without TLS
+
+	// Reserved is nil unless the connection exceeds Config.MaxClients.
+	Reserved *Reserved
+	// CountBytes makes the server add the bytes that it receives and sends from now on to two counters,
+	// which may be nil.
+	CountBytes func(in, out *atomic.Int64)
 
 	// Memory is the connection's account. The server charges commands to it, and releases their
 	// memory and that of their replies after each batch.

@@ -175,7 +175,7 @@ func (o *output) write(data []byte) error {
 		chunk := data[:min(len(data), writeChunkBytes)]
 		o.armWrite()
 		n, err := o.conn.sink.Write(chunk)
-		o.conn.srv.count.bytesOut.Add(int64(n))
+		countBytes(&o.conn.srv.count.bytesOut, &o.conn.bytes.out, n)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			o.dropSlow("closed a slow client: it did not read its replies within the write timeout")
 			return ErrSlowClient

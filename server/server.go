@@ -20,7 +20,7 @@ type Server struct {
 	cfg         Config
 	handler     Handler
 	count       counters
-	open        atomic.Int64 // the number of open connections
+	open        atomic.Int64 // the number of open connections, without the reserved ones
 	lastID      atomic.Int64
 	input       budget
 	spare       budget       // large buffers that are kept between batches
@@ -35,8 +35,9 @@ type Server struct {
 	tasks     *taskgroup.Stopper
 	rejecting atomic.Int64 // the rejections in progress
 
-	mu    sync.Mutex
-	conns map[int64]*conn
+	mu       sync.Mutex
+	conns    map[int64]*conn
+	reserved []*Reserved // oldest first
 
 	openPollerOnce  sync.Once
 	closePollerOnce sync.Once
@@ -131,6 +132,6 @@ func (s *Server) forget(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c.id)
 	s.mu.Unlock()
-	s.open.Add(-1)
+	s.vacate(c)
 	s.tasks.Leave()
 }

@@ -30,11 +30,30 @@ type counters struct {
 	protocolErrors, panics, slowClients, timedOut, bytesIn, bytesOut atomic.Int64
 }
 
+// byteCounters are the counters of ConnInfo.CountBytes.
+type byteCounters struct{ in, out atomic.Pointer[atomic.Int64] }
+
+func (b *byteCounters) set(in, out *atomic.Int64) {
+	b.in.Store(in)
+	b.out.Store(out)
+}
+
+// countBytes adds n to a counter of the server and to that of a session, if it has one.
+func countBytes(total *atomic.Int64, session *atomic.Pointer[atomic.Int64], n int) {
+	total.Add(int64(n))
+	if counter := session.Load(); counter != nil {
+		counter.Add(int64(n))
+	}
+}
+
 // Stats returns a snapshot of the counters.
 func (s *Server) Stats() Stats {
 	c := &s.count
+	s.mu.Lock()
+	reserved := int64(len(s.reserved))
+	s.mu.Unlock()
 	return Stats{
-		Connections:      s.open.Load(),
+		Connections:      s.open.Load() + reserved,
 		ConnectionsTotal: c.accepted.Load(),
 		Rejected:         c.rejected.Load(),
 		AcceptErrors:     c.acceptErrors.Load(),

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/memory"
@@ -111,6 +112,20 @@ type Conn struct {
 	Suspend func(interrupt func(cause error)) (resume func())
 	// Gone, if not nil, reports whether the client has disconnected. Any goroutine may call it.
 	Gone func() bool
+	// CountBytes, if not nil, sets the counters for the connection's traffic. They may be nil.
+	CountBytes func(in, out *atomic.Int64)
+	// Reserved is nil unless the connection exceeds clients-max.
+	Reserved Reserved
+	// CertificateUsers are the names in the client's verified certificate that may select its user.
+	CertificateUsers []string
+}
+
+// Reserved is the place of a connection that only an administrator may use. See server.Reserved.
+type Reserved interface {
+	Promote() bool
+	LoggedIn()
+	Administers()
+	Reject() string
 }
 
 // AdvanceReplicaSession records that the client may have seen the latest state of any key. Replicas

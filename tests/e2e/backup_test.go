@@ -18,6 +18,7 @@ func TestBackupAndRestore(t *testing.T) {
 	expect(t, c, `+"OK"`, "SET", "stays", "1")
 	expect(t, c, `+"OK"`, "ACL", "SETUSER", "app", "on", ">secret-of-app", "+@all", "~*")
 	id := do(t, c, "BACKUP", "TO", first).String()
+	expect(t, c, `+"OK"`, "ACL", "SETLIMIT", "app", "CLIENTS", "7")
 	expect(t, c, `+"OK"`, "MSET", "stays", "2", "later", "x")
 	expect(t, c, "1", "SEQNEXT", "orders", "IDEM", "one")
 	token := do(t, c, "LOCK", "held", "me", "60000").String()
@@ -83,4 +84,5 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Errorf("the next token is %s, after %s", next, token)
 	}
 	expect(t, c, `+"OK"`, "AUTH", "app", "secret-of-app")
+	expect(t, c, `[$"clients" 7]`, "ACL", "GETLIMIT", "app")
 }

@@ -40,15 +40,16 @@ type Config struct {
 	Console       bool
 	PprofRemote   bool
 
-	RequirePass    string
-	ProtectedMode  bool
-	ListenTLS      bool
-	AdminTLS       bool
-	ClusterTLS     bool
-	TLSCertFile    string
-	TLSKeyFile     string
-	TLSCACertFile  string
-	TLSAuthClients string // no, optional or yes
+	RequirePass        string
+	ProtectedMode      bool
+	ListenTLS          bool
+	AdminTLS           bool
+	ClusterTLS         bool
+	TLSCertFile        string
+	TLSKeyFile         string
+	TLSCACertFile      string
+	TLSAuthClients     string // no, optional or yes
+	TLSAuthClientsUser string // off, cn or uri
 
 	LogLevel  string // debug, info, warn or error
 	LogFormat string // text or json
@@ -96,7 +97,7 @@ func Default() *Config {
 		Scripts: script.DefaultLimits(), Transactions: coord.DefaultOptions(),
 
 		Listen: "127.0.0.1:6379", ClusterListen: "127.0.0.1:6380", PeerListen: "127.0.0.1:6381", AdminListen: "127.0.0.1:6382",
-		Console: true, ProtectedMode: true, TLSAuthClients: TLSClientsNo,
+		Console: true, ProtectedMode: true, TLSAuthClients: TLSClientsNo, TLSAuthClientsUser: TLSUserOff,
 		LogLevel: "info", LogFormat: "text",
 		ShutdownTimeout: 10 * time.Second, PipelineCommandsMax: server.DefaultPipelineCommands, ScriptsCacheBytesMax: 16 * mib,
 		UpgradeFinalize: "auto", BusyPoll: true, ChangesRecentBytes: mib,
@@ -146,6 +147,13 @@ func (c *Config) validate() error {
 	return c.validateTLS()
 }
 
+// Values of tls-auth-clients-user.
+const (
+	TLSUserOff = "off"
+	TLSUserCN  = "cn"
+	TLSUserURI = "uri"
+)
+
 // Values of tls-auth-clients.
 const (
 	TLSClientsNo       = "no"
@@ -162,6 +170,9 @@ func (c *Config) validateTLS() error {
 	}
 	if c.TLSAuthClients != TLSClientsNo && c.TLSCACertFile == "" {
 		return fmt.Errorf("tls-auth-clients = %q: needs tls-ca-cert-file to verify client certificates", c.TLSAuthClients)
+	}
+	if c.TLSAuthClientsUser != TLSUserOff && c.TLSAuthClients == TLSClientsNo {
+		return fmt.Errorf("tls-auth-clients-user = %q: needs client certificates; set tls-auth-clients to yes or optional", c.TLSAuthClientsUser)
 	}
 	return nil
 }

@@ -116,6 +116,9 @@ func security(c *Config) []Setting {
 		{Key: "tls-auth-clients", value: choice(&c.TLSAuthClients, TLSClientsNo, TLSClientsOptional, TLSClientsYes),
 			Help: "Client certificates: yes requires one, optional verifies one if presented, no does not request " +
 				"one."},
+		{Key: "tls-auth-clients-user", value: choice(&c.TLSAuthClientsUser, TLSUserOff, TLSUserCN, TLSUserURI),
+			Help: "Log a client in as the user that its certificate names: cn uses the common name, and uri the alternative " +
+				"names of that type. A client whose certificate names no enabled user starts as the default user."},
 	}
 }
 

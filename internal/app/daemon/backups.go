@@ -9,7 +9,7 @@ import (
 )
 
 // backupMetaPrefixes selects the entries of the meta store that backups and recovery carry.
-var backupMetaPrefixes = []string{auth.KeyPrefix}
+var backupMetaPrefixes = []string{auth.KeyPrefix, auth.LimitsPrefix}
 
 func backupPlan(cfg *config.Config, nodeID string) (plan backup.Plan, err error) {
 	plan.KeepChains = cfg.BackupKeepChains

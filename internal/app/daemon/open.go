@@ -92,7 +92,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	k.background(k.health.Run)
 	k.console = console.New(console.Options{Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log})
 	serving := cfg.Server
-	serving.Logger, serving.Gate = log, k.gate
+	serving.Logger, serving.Gate, serving.ReservedClients = log, k.gate, reservedClients
 	if k.memory != nil {
 		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytes/16, int64(cfg.Server.PushBufferBytes))
 	}
@@ -105,7 +105,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 		}
 		return handler.Auth().Refusal(remote)
 	}
-	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
+	k.server = server.New(serving, sessions{handler, sessionLimits(cfg), cfg.TLSAuthClientsUser})
 	k.coord.Serve(handler.Execute)
 }
 

@@ -2,12 +2,17 @@ package daemon
 
 import (
 	"context"
+	"crypto/tls"
 
 	"kahuna/commands"
 	"kahuna/commands/command"
+	"kahuna/internal/app/config"
 	"kahuna/internal/redis/resp"
 	"kahuna/server"
 )
+
+// reservedClients is how many administrators can connect when clients-max is reached.
+const reservedClients = 16
 
 // session adapts a commands.Session to server.Session.
 type session struct {
@@ -37,14 +42,36 @@ func (s *session) Limits() server.Limits {
 
 // sessions adapts the command handler to package server.
 type sessions struct {
-	handler *commands.Handler
-	limits  server.Limits
+	handler   *commands.Handler
+	limits    server.Limits
+	userField string // the setting tls-auth-clients-user
 }
 
 func (s sessions) Open(info server.ConnInfo) server.Session {
 	conn := command.Conn{
 		ID: info.ID, Remote: info.Remote, Local: info.Local, Cluster: info.Port == server.PortCluster, Memory: info.Memory,
 		Kill: info.Kill, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend, Gone: info.Gone,
+		CountBytes: info.CountBytes, CertificateUsers: certificateUsers(info.TLS, s.userField),
+	}
+	if info.Reserved != nil {
+		conn.Reserved = info.Reserved
 	}
 	return &session{s.handler.Open(conn), s.limits, nil}
+}
+
+// certificateUsers returns the values of a field of the client's certificate, if that was verified.
+func certificateUsers(state *tls.ConnectionState, field string) (names []string) {
+	if state == nil || len(state.VerifiedChains) == 0 {
+		return nil
+	}
+	leaf := state.VerifiedChains[0][0]
+	switch {
+	case field == config.TLSUserCN && leaf.Subject.CommonName != "":
+		names = append(names, leaf.Subject.CommonName)
+	case field == config.TLSUserURI:
+		for _, uri := range leaf.URIs {
+			names = append(names, uri.String())
+		}
+	}
+	return names
 }

@@ -44,6 +44,9 @@ func (e *Entry) User() *User {
 // Name returns the user's name, even after deletion.
 func (e *Entry) Name() string { return e.name }
 
+// ID returns the Record.ID of the user, or 0 for the default user.
+func (e *Entry) ID() uint64 { return e.id }
+
 // Record is a stored user. Version changes with every update. ID differs between successive users
 // of the same name, so a node that missed a deletion does not mistake the new user for the old one.
 type Record struct {

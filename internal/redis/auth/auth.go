@@ -79,14 +79,16 @@ type Service struct {
 	deps     Deps
 	fallback fallback
 	throttle throttle
-	loading  sync.Mutex  // keeps Load from replacing newer users with older ones
-	loaded   atomic.Bool // Options.Member has returned true, and the users were loaded
+	limits   atomic.Pointer[map[string]limits] // by user name
+	loading  sync.Mutex                        // keeps Load from replacing newer users with older ones
+	loaded   atomic.Bool                       // Options.Member has returned true, and the users were loaded
 }
 
 // New returns a Service that knows only the default user. Call Load and then Follow.
 func New(opts Options, deps Deps) *Service {
 	s := &Service{Catalog: deps.Catalog, opts: opts, deps: deps}
 	s.Users = acl.NewUsers(acl.NewUnrestricted(deps.Catalog, acl.Default))
+	s.limits.Store(&map[string]limits{})
 	s.Configure(opts.Password)
 	s.Protected.Store(opts.Protected)
 	s.Log.SetMaxLen(defaultLogLen)
@@ -102,22 +104,21 @@ const (
 // Authenticate returns the named user if password is correct. After repeated failures from the
 // address remote or for this user, it waits before it checks the password.
 func (s *Service) Authenticate(ctx context.Context, remote, user string, password []byte) (*acl.Entry, error) {
-	src := newSource(remote, user)
-	wait, ok := s.throttle.begin(src, s.deps.Now())
-	if !ok {
+	a := newAttempt(remote, user, password)
+	if !s.throttle.begin(&a, s.deps.Now()) {
 		return nil, ErrThrottled
 	}
-	if wait > 0 {
+	if a.wait > 0 {
 		select {
-		case <-s.deps.After(wait):
+		case <-s.deps.After(a.wait):
 		case <-ctx.Done():
-			s.throttle.end(src, true, true, s.deps.Now())
+			s.throttle.end(&a, false, s.deps.Now())
 			return nil, ctx.Err()
 		}
 	}
 	e := s.Users.Get(user)
 	accepted := e.User().Authenticate(password) // The check of an unknown user takes the same time.
-	s.throttle.end(src, wait > 0, accepted, s.deps.Now())
+	s.throttle.end(&a, !accepted, s.deps.Now())
 	if !accepted {
 		return nil, ErrWrongPass
 	}
@@ -150,7 +151,7 @@ func encodeUser(id uint64, rules string) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{userFormat}, id), rules...)
 }
 
-// Load reads the users from this node's copy of the meta store. The error reports a user with a
+// Load reads the users and their limits from this node's copy of the meta store. The error reports a user with a
 // corrupt entry, which loses its permissions, and one with invalid rules, which keeps its previous ones.
 func (s *Service) Load() error {
 	s.loading.Lock()
@@ -160,7 +161,7 @@ func (s *Service) Load() error {
 		return err
 	}
 	list := make([]acl.Record, len(found))
-	var errs []error
+	errs := []error{s.loadLimits()}
 	for i := range found {
 		if list[i], err = decodeUser(found[i]); err != nil {
 			errs = append(errs, err)
@@ -208,7 +209,7 @@ func (s *Service) SetUser(ctx context.Context, name string, rules []string) erro
 		case err != nil:
 			return err
 		}
-		s.awaitUser(ctx, name, func(present uint64) bool { return present >= version })
+		s.awaitUser(ctx, KeyPrefix, name, func(present uint64) bool { return present >= version })
 		return nil
 	}
 }
@@ -255,16 +256,17 @@ func (s *Service) DeleteUser(ctx context.Context, name string) (bool, error) {
 		case err != nil:
 			return false, err
 		}
-		s.awaitUser(ctx, name, func(present uint64) bool { return present != entry.Version })
+		s.discardLimits(ctx, name)
+		s.awaitUser(ctx, KeyPrefix, name, func(present uint64) bool { return present != entry.Version })
 		return true, nil
 	}
 }
 
-// awaitUser waits until the other nodes and this one have loaded a committed change of a user. It gives
-// up on this one after localApplyTimeout, because the node may be partitioned from the others.
-func (s *Service) awaitUser(ctx context.Context, name string, applied func(version uint64) bool) {
+// awaitUser waits until the other nodes and this one have loaded a committed change of a user's entry
+// under a prefix. It gives up on this one after localApplyTimeout, because the node may be partitioned from the others.
+func (s *Service) awaitUser(ctx context.Context, prefix, name string, applied func(version uint64) bool) {
 	if s.opts.AwaitPeers != nil {
-		s.opts.AwaitPeers(ctx, KeyPrefix+name)
+		s.opts.AwaitPeers(ctx, prefix+name)
 	}
 	timeout := s.deps.After(localApplyTimeout)
 	for {

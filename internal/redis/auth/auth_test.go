@@ -13,13 +13,19 @@ func TestThrottle(t *testing.T) {
 	var th throttle
 	now := time.Unix(1000, 0)
 	src := newSource("192.0.2.1:5", "ann")
+	var guesses uint64
+	begin := func(src source) (*attempt, bool) {
+		guesses++
+		a := &attempt{source: src, fingerprint: guesses}
+		return a, th.begin(a, now)
+	}
 	try := func(src source) time.Duration {
-		wait, ok := th.begin(src, now)
+		a, ok := begin(src)
 		if !ok {
 			t.Fatal("refused")
 		}
-		th.end(src, wait > 0, false, now)
-		return wait
+		th.end(a, true, now)
+		return a.wait
 	}
 	for i := range freeFailures {
 		if w := try(src); w != 0 {
@@ -32,25 +38,56 @@ func TestThrottle(t *testing.T) {
 	for range 20 {
 		try(src)
 	}
-	if w, _ := th.begin(newSource("192.0.2.9:1", "ann"), now); w != maxSharedDelay {
-		t.Errorf("the user from another address waits %v", w)
+	if a, _ := begin(newSource("192.0.2.9:1", "ann")); a.wait != maxSharedDelay {
+		t.Errorf("the user from another address waits %v", a.wait)
 	}
-	if w, _ := th.begin(newSource("192.0.2.9:1", "bob"), now); w != 0 {
-		t.Errorf("another user from another address waits %v", w)
+	if a, _ := begin(newSource("192.0.2.9:1", "bob")); a.wait != 0 {
+		t.Errorf("another user from another address waits %v", a.wait)
 	}
 	for i := range maxWaiting + 1 {
-		if w, ok := th.begin(src, now); ok != (i < maxWaiting) || ok && w != maxDelay {
-			t.Errorf("number %d at once: %v, %v", i, w, ok)
+		if a, ok := begin(src); ok != (i < maxWaiting) || ok && a.wait != maxDelay {
+			t.Errorf("number %d at once: %v, %v", i, a.wait, ok)
 		}
 	}
 	now = now.Add(failureWindow)
-	if w, ok := th.begin(src, now); w != 0 || !ok {
-		t.Errorf("after a while: %v, %v", w, ok)
+	if a, ok := begin(src); a.wait != 0 || !ok {
+		t.Errorf("after a while: %v, %v", a.wait, ok)
 	}
 	for i := range 2 * maxSources {
 		try(newSource(fmt.Sprintf("[2001:db8::%x]:1", i), strings.Repeat("x", 1000)+fmt.Sprint(i)))
 	}
 	if len(th.failed) > maxSources+2 {
 		t.Errorf("%d are remembered", len(th.failed))
+	}
+}
+
+// Processes with outdated passwords delay nobody, and earn a guesser nothing.
+func TestRepeatedPasswordCountsOnce(t *testing.T) {
+	var th throttle
+	now := time.Unix(1000, 0)
+	begin := func(password string) (*attempt, bool) {
+		a := newAttempt("192.0.2.1:5", "ann", []byte(password))
+		return &a, th.begin(&a, now)
+	}
+	fail := func(password string) {
+		a, _ := begin(password)
+		th.end(a, true, now)
+	}
+	for i := range 100 {
+		fail(fmt.Sprint("old", i%3))
+	}
+	if a, ok := begin("new"); !ok || a.wait != 0 {
+		t.Errorf("the new password waits for %v (%v)", a.wait, ok)
+	}
+	for i := range 10 {
+		fail(fmt.Sprint("guess", i))
+	}
+	for range 2 * maxWaiting {
+		begin("old1")
+	}
+	for i := range maxWaiting + 1 {
+		if a, ok := begin(fmt.Sprint("next", i)); ok != (i < maxWaiting) || a.wait != maxDelay {
+			t.Errorf("guess %d waits for %v (%v)", i, a.wait, ok)
+		}
 	}
 }

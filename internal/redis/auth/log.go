@@ -17,7 +17,7 @@ const (
 type Denial struct {
 	ID      int64
 	Count   int64
-	Reason  string // command, key, channel or auth
+	Reason  string // command, key, channel, auth or tls-cert
 	Context string // toplevel, multi or lua
 	Object  string // the command, or the key or channel that was denied
 	User    string

@@ -1,8 +1,10 @@
 package auth
 
 import (
+	"hash/maphash"
 	"math"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +17,7 @@ const (
 	maxSharedDelay = 200 * time.Millisecond // for the same user or the same address only
 	failureWindow  = time.Minute            // the count resets after this long without a failure
 	maxWaiting     = 4                      // delayed attempts per user and address; more are refused
+	maxKnownWrong  = 16                     // wrong passwords that are remembered per user and address
 	maxSources     = 4096                   // entries in the table
 )
 
@@ -22,6 +25,9 @@ const (
 // maximum delay per address and per user alone. Many addresses or many user names therefore help an
 // attacker little, and a legitimate client is delayed only slightly. A correct password waits as
 // long as a wrong one, so the delay reveals nothing.
+//
+// A password that has already failed for an address and user is no new guess. Its repetitions neither
+// count nor take a waiting place, so a process with an outdated password does not delay its neighbours.
 type throttle struct {
 	mu     sync.Mutex
 	failed map[source]*failures
@@ -34,6 +40,7 @@ type failures struct {
 	count   int
 	last    time.Time
 	waiting int
+	wrong   []uint64 // the fingerprints of the last wrong passwords; only for an address and user
 }
 
 // newSource uses the host of remote and a copy of the start of user, which can be arbitrarily long.
@@ -44,37 +51,63 @@ func newSource(remote, user string) source {
 	return source{remote, strings.Clone(user[:min(len(user), 128)])}
 }
 
-// begin returns how long to wait before checking a password, or false if the attempt is refused. If
-// ok is true, the caller must call end.
-func (th *throttle) begin(src source, now time.Time) (wait time.Duration, ok bool) {
+// fingerprintSeed makes fingerprints useless outside this process.
+var fingerprintSeed = maphash.MakeSeed()
+
+// attempt is one login.
+type attempt struct {
+	source
+	fingerprint uint64 // of the whole user name and the password
+
+	// begin sets these fields.
+	wait  time.Duration // before the password may be checked
+	place *failures     // in which the attempt has a waiting place, or nil
+}
+
+func newAttempt(remote, user string, password []byte) attempt {
+	fingerprint := maphash.Comparable(fingerprintSeed, [2]string{user, string(password)})
+	return attempt{source: newSource(remote, user), fingerprint: fingerprint}
+}
+
+// begin reports whether an attempt may proceed. If so, the caller must call end.
+func (th *throttle) begin(a *attempt, now time.Time) bool {
 	th.mu.Lock()
 	defer th.mu.Unlock()
-	both := th.failed[src]
-	wait = max(both.delay(now, maxDelay), th.failed[source{address: src.address}].delay(now, maxSharedDelay),
-		th.failed[source{user: src.user}].delay(now, maxSharedDelay))
-	if wait == 0 || both == nil {
-		return wait, true
+	both := th.failed[a.source]
+	a.wait = max(both.delay(now, maxDelay), th.failed[source{address: a.address}].delay(now, maxSharedDelay),
+		th.failed[source{user: a.user}].delay(now, maxSharedDelay))
+	if a.wait == 0 || both == nil || slices.Contains(both.wrong, a.fingerprint) {
+		return true
 	}
 	if both.waiting >= maxWaiting {
-		return 0, false
+		return false
 	}
 	both.waiting++
-	return wait, true
+	a.place = both
+	return true
 }
 
 // end records the result of an attempt.
-func (th *throttle) end(src source, waited, accepted bool, now time.Time) {
+func (th *throttle) end(a *attempt, failed bool, now time.Time) {
 	th.mu.Lock()
 	defer th.mu.Unlock()
-	if both := th.failed[src]; waited && both != nil && both.waiting > 0 {
-		both.waiting--
+	if a.place != nil {
+		a.place.waiting--
 	}
-	if accepted {
+	if !failed {
 		return
 	}
-	for _, key := range []source{src, {address: src.address}, {user: src.user}} {
-		th.failuresOf(key, now).record(now)
+	both := th.failuresOf(a.source, now)
+	if slices.Contains(both.wrong, a.fingerprint) {
+		return
 	}
+	if len(both.wrong) == maxKnownWrong {
+		both.wrong = slices.Delete(both.wrong, 0, 1)
+	}
+	both.wrong = append(both.wrong, a.fingerprint)
+	both.record(now)
+	th.failuresOf(source{address: a.address}, now).record(now)
+	th.failuresOf(source{user: a.user}, now).record(now)
 }
 
 // failuresOf returns the entry for key, creating it if necessary.

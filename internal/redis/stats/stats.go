@@ -1,6 +1,6 @@
 // Package stats records what the clients of one node do: per-command counters and latency
-// histograms, error counts, the slow log and the MONITOR feed. It redacts secrets from every
-// command line that it stores or shows.
+// histograms, error counts, each user's usage, the slow log and the MONITOR feed. It redacts secrets
+// from every command line that it stores or shows.
 package stats
 
 import "sync/atomic"
@@ -10,6 +10,7 @@ type Stats struct {
 	Errors   Errors
 	SlowLog  SlowLog
 	Monitors Monitors
+	Users    Users
 	// Hits and Misses count the keys that read commands have and have not found.
 	Hits, Misses atomic.Int64
 	// Expired counts the expired keys that were deleted or replaced in the partitions led here.
@@ -49,7 +50,7 @@ func (s *Stats) Commands() (all []Command) {
 	return all
 }
 
-// Reset zeroes the command, error and key counters. It keeps the slow log.
+// Reset zeroes the command, error and key counters. It keeps the slow log and the users' usage.
 func (s *Stats) Reset() {
 	s.Errors.reset()
 	s.Hits.Store(0)
