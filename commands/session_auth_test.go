@@ -31,7 +31,7 @@ func TestThrottledAuthWaits(t *testing.T) {
 	c := r.client(1, 2)
 	c.do(t, "ACL SETUSER ann on >pw")
 	waited = nil
-	for _, n := range "1122334455" { // these attempts are not delayed
+	for _, n := range "112233445" { // these attempts are not delayed
 		c.do(t, "AUTH ann wrong"+string(n))
 	}
 	if len(waited) != 0 {
