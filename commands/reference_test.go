@@ -126,6 +126,9 @@ that breaks before the reply arrives in the same way.
 		"\n## Access\n\n" + header +
 		cells("´NOAUTH´, ´WRONGPASS´", "The connection is not authenticated, or the credentials are wrong.", "Send valid credentials.") +
 		cells("´NOPERM´", "The user has no permission for the command, key or channel.", "See ´ACL LOG´ and change the user's rules.") +
+		cells("´ERR max number of clients reached´", "The node has ´clients-max´ connections, or the user that the error names has reached its "+
+			"[limit](../operations/sharing.md#limit-a-users-connections). The command did not run, and the connection closes.",
+			"Use another node, close unused connections, or raise the limit.") +
 		cells("´DENIED´", "Protected mode refuses remote clients while the default user has no password.",
 			"Set a password or turn ´protected-mode´ off.") +
 		prose(`

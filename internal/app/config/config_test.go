@@ -83,7 +83,7 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 		"data-dir": "/d", "listen": ":1", "cluster-listen": ":1", "peer-listen": ":1", "admin-listen": ":1", "advertise-host": "h", "zone": "z",
 		"cluster-secret-file": "/s", "cluster-secret-alternate-file": "/s", "backup-encryption-key-alternate": "k", "peer-tls-cert-file": "/c", "peer-tls-key-file": "/k", "peer-tls-ca-file": "/a",
 		"requirepass": "p", "protected-mode": "false", "listen-tls": "true", "cluster-listen-tls": "true",
-		"tls-cert-file": "b", "tls-key-file": "b", "tls-ca-cert-file": "b", "tls-auth-clients": "yes",
+		"tls-cert-file": "b", "tls-key-file": "b", "tls-ca-cert-file": "b", "tls-auth-clients-user": "CN", "tls-auth-clients": "yes",
 		"memory-bytes-max": "268435456", "bootstrap-expect": "1", "admin-listen-tls": "true", "ready-after-catch-up": "true",
 		"backup-target": "/b", "backup-full-schedule": "0 3 * * *", "backup-incremental-schedule": "10m", "backup-encryption-key": "0123456789abcdef",
 		"backup-s3-endpoint": "http://127.0.0.1:1", "backup-s3-region": "r", "backup-s3-access-key": "a", "backup-s3-secret-key": "s",
@@ -106,6 +106,9 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 		roomy := "queue-bytes-max = 4294967296\n" // so that the largest request-bytes-max is allowed
 		if s.Key == "queue-bytes-max" {
 			roomy = ""
+		}
+		if s.Key == "tls-auth-clients-user" {
+			roomy += "tls-auth-clients = \"yes\"\n"
 		}
 		for _, needed := range []string{"tls-cert-file", "tls-key-file", "tls-ca-cert-file"} {
 			if needed != s.Key {
