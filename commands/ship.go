@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/base/codec"
@@ -27,8 +26,9 @@ import (
 // client to kill it.
 
 const (
-	// shippedRunMax is how long a shipped command may run before it is declined.
-	shippedRunMax = 250 * time.Millisecond
+	// shippedStepsMax is how many script steps a shipped command may take before it is declined. A timeout would
+	// repeat commands on a node that is already short of CPU time.
+	shippedStepsMax = 4_000_000
 	// shippedReplyBytesMax is the size of the largest reply that a leader sends back.
 	shippedReplyBytesMax = 4 << 20
 )
@@ -169,8 +169,7 @@ func (h *Handler) Execute(ctx context.Context, encoded []byte) func(tx coord.Doe
 }
 
 func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (reply []byte, err error) {
-	ctx, cancel := context.WithTimeout(ctx, shippedRunMax)
-	defer cancel()
+	ctx = script.WithAllowance(ctx, shippedStepsMax)
 	w := &resp.Writer{}
 	w.SetProto(r.proto)
 	c := s.TxnCall(w, tx)

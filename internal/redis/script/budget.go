@@ -60,8 +60,12 @@ func (m *budget) addSteps(n int64) error {
 	if m.left >= 0 {
 		return nil
 	}
-	m.steps += checkSteps - m.left
+	spent := checkSteps - m.left
+	m.steps += spent
 	m.left = checkSteps
+	if err := spendAllowance(m.ctx, spent); err != nil {
+		return err
+	}
 	if m.inCommand {
 		return m.check()
 	}

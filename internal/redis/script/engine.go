@@ -77,7 +77,7 @@ func (e *Engine) UsedBytes() int64 { return e.used.Load() }
 var ErrRounded = lua.ErrRounded
 
 // Run runs s and appends exactly one reply to w, which is an error reply if the script failed. If
-// Run returns an error, it comes from the Host, ctx or the gate, wraps ErrLimit or is ErrRounded, and nothing
+// Run returns an error, it comes from the Host, ctx or the gate, wraps ErrLimit or is ErrRounded or ErrAllowance, and nothing
 // was appended. Run does not retain keys or args.
 func (e *Engine) Run(ctx context.Context, s *Script, host Host, keys, args [][]byte, w *resp.Writer) error {
 	return e.run(ctx, s, false, host, keys, args, w)
