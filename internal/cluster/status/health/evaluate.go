@@ -42,7 +42,6 @@ func (v *view) evaluate() *Report {
 	r.Verdict, r.Reason = v.verdict(r)
 	r.CaughtUp = r.Verdict == Healthy || r.Verdict == Degraded && v.lacksOnlyNodes()
 	r.ZoneTolerance = nodestatus.ZoneToleranceOf(v.state, v.groups)
-	r.addSlowDisks()
 	v.warn(r)
 	return r
 }
@@ -185,6 +184,8 @@ func (v *view) verdict(r *Report) (Verdict, string) {
 		return Degraded, "the disk is nearly full on " + text.List(full)
 	case len(degraded) > 0 && len(r.Replacements) > 0:
 		return Degraded, "the disk of " + r.Replacements[0].Node + " was replaced: " + r.Replacements[0].progress()
+	case len(r.slowDisks()) > 0: // It is also why a replica is behind.
+		return Degraded, r.describeSlowDisks()
 	case len(degraded) > 0:
 		return Degraded, describe(degraded, Degraded)
 	case clockAheadMilli(r.Nodes) > clockAheadDegradedMilli:
@@ -288,6 +289,7 @@ func (v *view) warn(r *Report) {
 	case r.Verdict == Healthy && r.FaultTolerance == 0:
 		add("some partitions have fewer than three replicas and do not survive the loss of a node")
 	}
+	r.Warnings = append(r.Warnings, r.diskWarnings()...)
 	r.Warnings = append(r.Warnings, v.zoneWarnings(r)...)
 	active := v.state.ActiveNodes()
 	if factor := min(active-1+active%2, 5); factor/2 > (v.state.Replication-1)/2 && v.suitsZones(factor) {

@@ -12,34 +12,34 @@ func (r *Report) slowDisks() []string {
 	return nodesWhere(r, func(n *Node) bool { return n.Up && n.SlowDisk })
 }
 
-// addSlowDisks degrades the report if some disks are much slower than the rest. It warns if at least half of them are
-// slow, because no leader moves then.
-func (r *Report) addSlowDisks() {
+// describeSlowDisks returns a sentence about the slowDisks.
+func (r *Report) describeSlowDisks() string {
 	var slow []string
-	var up, aboveLimit int
-	var longest int64
 	for i := range r.Nodes {
-		n := &r.Nodes[i]
-		if !n.Up {
-			continue
-		}
-		up++
-		isAbove := n.SyncMilli > placement.SlowSync.Milliseconds()
-		switch {
-		case n.SlowDisk && isAbove:
+		switch n := &r.Nodes[i]; {
+		case !n.Up || !n.SlowDisk:
+		case n.syncsSlowly():
 			slow = append(slow, fmt.Sprintf("%s (a sync takes %s)", n.Name, text.Millis(n.SyncMilli)))
-		case n.SlowDisk:
+		default:
 			slow = append(slow, n.Name+" (within the last minute)")
-		case isAbove:
-			aboveLimit++
-			longest = max(longest, n.SyncMilli)
 		}
 	}
-	if len(slow) > 0 {
-		r.Degrade("the disk is slow on " + text.List(slow))
+	return "the disk is slow on " + text.List(slow)
+}
+
+func (n *Node) syncsSlowly() bool { return n.SyncMilli > placement.SlowSync.Milliseconds() }
+
+// diskWarnings names the slowDisks unless the reason does. It also warns if at least half of the disks are slow,
+// because no leader moves then.
+func (r *Report) diskWarnings() (warnings []string) {
+	if len(r.slowDisks()) > 0 && r.Reason != r.describeSlowDisks() {
+		warnings = append(warnings, r.describeSlowDisks())
 	}
-	if aboveLimit > 0 && 2*aboveLimit >= up {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("the disks of %d of %d nodes are slow, and writes wait for syncs of up to %s; "+
-			"moving leaders would not help, so check the storage (runbook: KahunaSlowDisk)", aboveLimit, up, text.Millis(longest)))
+	up := nodesWhere(r, func(n *Node) bool { return n.Up })
+	slow := nodesWhere(r, func(n *Node) bool { return n.Up && !n.SlowDisk && n.syncsSlowly() })
+	if len(slow) > 0 && 2*len(slow) >= len(up) {
+		warnings = append(warnings, fmt.Sprintf("the disks of %d of %d nodes are slow, and writes wait for syncs of over %v; "+
+			"moving leaders would not help, so check the storage (runbook: KahunaSlowDisk)", len(slow), len(up), placement.SlowSync))
 	}
+	return warnings
 }
