@@ -58,6 +58,8 @@ func TestInterruptedWriteSurvivesAMerge(t *testing.T) {
 			kind               rpc.Kind
 			line, reply, value string
 		}{
+			{rpc.Write, "FLUSHALL", "OK", "nil"},
+			{rpc.Write, "INCR a", "2", "2"},
 			{rpc.RunAtLeader, `EVAL "return redis.call('incr', 'a') * 10" 1 a`, "20", "2"},
 		} {
 			for _, delivered := range []bool{true, false} {

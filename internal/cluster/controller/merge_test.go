@@ -410,7 +410,7 @@ func TestStaleChangesAreNotExecuted(t *testing.T) {
 		if err := n.Controller().Execute(t.Context(), &old); err != nil {
 			t.Error(err)
 		}
-		if _, err := n.Operator().Merge(t.Context(), 1, 2); err != nil || !n.Router().Merged(2) || n.Router().Merged(1) || n.Router().Merged(3) {
+		if _, err := n.Operator().Merge(t.Context(), 1, 2); err != nil || len(n.Router().State().Ranges) != 1 {
 			t.Error(err)
 		}
 	})

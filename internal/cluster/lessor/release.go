@@ -37,8 +37,8 @@ func (s *Service) Revoke(ctx context.Context, seal *op.LeaseSeal, binding *op.Ti
 	}
 	out.Int = released
 	if err != nil {
-		out.Err = fmt.Errorf("%w: lease %d is revoked, but its names may not be released yet; repeat LEASE REVOKE until it returns nil",
-			router.ErrUncertain, id)
+		out.Err = fmt.Errorf("%w: lease %d is revoked, but its names may not be released yet; repeat LEASE REVOKE until it returns nil: %s",
+			router.ErrUncertain, id, router.Cause(err))
 	}
 	return out
 }
@@ -190,7 +190,7 @@ func (s *Service) countReleased(ctx context.Context, id op.LeaseID) (int64, erro
 func (s *Service) Prune(ctx context.Context, id op.LeaseID) error {
 	_, err := s.jobs.await(ctx, jobKey{id, locktable.PruneLease})
 	if err != nil && !errors.Is(err, router.ErrClusterDown) {
-		return fmt.Errorf("%w: cannot count the names of lease %d now", router.ErrTryAgain, id)
+		return fmt.Errorf("%w: cannot count the names of lease %d now: %s", router.ErrTryAgain, id, router.Cause(err))
 	}
 	return err
 }

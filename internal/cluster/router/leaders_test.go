@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/state/fsm"
 )
 
 func TestMonitorReportsChangesOfTheLeader(t *testing.T) {
@@ -30,17 +29,6 @@ func TestMonitorReportsChangesOfTheLeader(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		if len(current) != 1 || !errors.Is(<-current, ErrClusterDown) || len(late) > 0 {
 			t.Error("after the timeout, only the wait that has lasted that long must end")
-		}
-	})
-}
-
-// A write to a partition that counts as merged is given up as uncertain.
-func TestMerged(t *testing.T) {
-	runScripted(t, oneRange, func(s *scripted) {
-		for id, want := range map[uint32]bool{fsm.Meta: false, 1: false, 2: true, 3: false} { // 3 is the next ID.
-			if s.Merged(id) != want {
-				t.Errorf("Merged(%d) is %v", id, !want)
-			}
 		}
 	})
 }

@@ -305,9 +305,6 @@ func (q *forwardQueue) sendWrites(s *windowSlot, m *writeMessage) ([]op.Result, 
 			m.reached = true
 		case !m.reached:
 			return nil, err
-		case q.r.Merged(q.id):
-			// The deduplication table ended with the partition, so the outcome cannot be found out.
-			return nil, fmt.Errorf("%w: the partition was merged while the write was in flight", partition.ErrUncertain)
 		}
 		if !backoff.Pause(q.r.ctx, q.r.Table, q.id) || !time.Now().Before(m.retryUntil) {
 			return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
@@ -339,6 +336,9 @@ func (r *Router) replaceIncarnation(m *writeMessage) error {
 
 // attemptWrite sends a message to the partition's leader, which may by now be this node.
 func (r *Router) attemptWrite(m *writeMessage) ([]op.Result, error) {
+	if results := r.merged.results(&m.writeRequest); results != nil {
+		return results, nil
+	}
 	node := r.RemoteLeader(m.partition)
 	if node == "" {
 		return r.writeLocal(m)
@@ -368,5 +368,5 @@ func (r *Router) writeLocal(m *writeMessage) ([]op.Result, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, m.timeLeft())
 	defer cancel()
-	return p.Await(ctx)
+	return r.awaitForwarded(ctx, p, &m.writeRequest)
 }

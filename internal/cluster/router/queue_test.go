@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -100,25 +101,37 @@ func TestEvictedRequestID(t *testing.T) {
 	}
 }
 
-// The partition that has taken over the key does not know the request ID.
-func TestWriteInFlightDuringAMergeIsUncertain(t *testing.T) {
-	onBothPaths(t, set(highKey), func(s *scripted, ops []op.Op) {
-		s.script(func(_ context.Context, m message) (rpc.Raw, error) {
-			switch {
-			case m.number == 0:
-				s.setRanges(oneRange)
-				return nil, errResponseLost
-			case m.partition == 2:
-				return rpc.Raw{codeNotLeader}, nil
+// The partition that has taken over the key does not know the request ID, so the write must not go there
+// until a last member of the merged partition has reported that it was not applied.
+func TestWriteInFlightDuringAMerge(t *testing.T) {
+	for name, test := range map[string]struct {
+		answer    *op.Result // Of the last members; nil if they have no copy of the table.
+		err       error
+		successor bool // Whether the write is sent to the partition that has taken over the key.
+	}{
+		"applied":     {answer: &done},
+		"not applied": {answer: &op.Result{Status: op.Moved}, successor: true},
+		"unknown":     {err: ErrUncertain},
+	} {
+		onBothPaths(t, set(highKey), func(s *scripted, ops []op.Op) {
+			s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+				switch {
+				case m.number == 0:
+					s.setRanges([]placement.Range{{ID: 1, Epoch: 2}})
+					return nil, errResponseLost
+				case m.partition != 2:
+					return allAre(m, done)
+				case test.answer == nil:
+					return rpc.Raw{codeNotLeader}, nil
+				}
+				return allAre(m, *test.answer)
+			})
+			s.expectError(name, s.Do(s.ctx, ops), test.err)
+			if all := s.received(); (all[len(all)-1].partition == 1) != test.successor {
+				t.Errorf("%s: the last message went to partition %d", name, all[len(all)-1].partition)
 			}
-			return allAre(m, done)
 		})
-		began := time.Now()
-		s.expectError("merged", s.Do(s.ctx, ops), ErrUncertain)
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("the write waited %v for a partition that no longer exists", took)
-		}
-	})
+	}
 }
 
 // hold makes the leader keep all messages until the function that it returns is called.

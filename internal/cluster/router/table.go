@@ -155,12 +155,6 @@ func (t *Table) RemoteLeader(id uint32) string {
 	return ""
 }
 
-// Merged reports whether a partition has been merged away, as far as this node knows.
-func (t *Table) Merged(id uint32) bool {
-	routes := t.routes.Load()
-	return routes.Version > 0 && id != fsm.Meta && routes.ByID[id] == nil && !routes.State.MayExist(id)
-}
-
 // State returns the cluster state, including the range map, as this node knows it.
 func (t *Table) State() *placement.State { return t.routes.Load().State }
 
