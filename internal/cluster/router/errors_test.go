@@ -69,3 +69,13 @@ func TestCallAfterItsDeadlineIsNotUncertain(t *testing.T) {
 		}
 	})
 }
+
+func TestUncertainWriteKeepsItsReason(t *testing.T) {
+	err := finalError(fmt.Errorf("%w: %w", partition.ErrUncertain, errResponseLost), false)
+	if want := errOutcomeUnknown.Error() + " (the response was lost)"; !errors.Is(err, ErrUncertain) || err.Error() != want {
+		t.Errorf("the error is %q, want %q", err, want)
+	}
+	if got, want := Cause(err), "an internal write was not confirmed: the response was lost"; got != want {
+		t.Errorf("it is quoted as %q, want %q", got, want)
+	}
+}

@@ -50,7 +50,7 @@ func (q *request) tryFastPath(ctx context.Context, until time.Time, ops []op.Op,
 	}
 	switch {
 	case errors.Is(err, partition.ErrUncertain) && !o.ReadOnly():
-		out.Err = errOutcomeUnknown
+		out.Err = outcomeUnknown(err)
 		return true
 	case err != nil || mustResend(results[0].Status):
 		return false

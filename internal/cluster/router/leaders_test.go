@@ -4,7 +4,6 @@ import (
 	"errors"
 	"testing"
 	"time"
-
 )
 
 func TestMonitorReportsChangesOfTheLeader(t *testing.T) {

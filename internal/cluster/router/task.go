@@ -330,7 +330,7 @@ func finalError(err error, reads bool) error {
 	case errors.Is(err, ErrTooLarge):
 		return err
 	case errors.Is(err, partition.ErrUncertain) && !reads:
-		return errOutcomeUnknown
+		return outcomeUnknown(err)
 	case errors.Is(err, errDiskLow):
 		return errLeaderDiskFull
 	case errors.Is(err, partition.ErrQueueFull):
