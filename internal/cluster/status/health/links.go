@@ -41,7 +41,7 @@ func (v *view) addBrokenLinks(r *Report, reported []rpc.BrokenLink) {
 	if len(pairs) > 1 {
 		problem += fmt.Sprintf("; %s affected in all", text.Count(len(pairs), "link"))
 	}
-	r.Degrade(problem + "; check the routes and firewalls between the peer ports, and keep the relay running")
+	r.Degrade(problem)
 }
 
 // describeEnds names the two nodes of a link, in the same order for both directions.

@@ -19,13 +19,16 @@ func TestBrokenLinksDegradeTheReport(t *testing.T) {
 		reason    string
 	}{
 		{nil, 2, ""},
-		{both[:1], 1, "the link from 1 to 0 is broken (no answer), and 2 relays its traffic; check"},
-		{both, 1, "the link from 0 to 1 is broken (no answer), and 2 relays its traffic; check"},
+		{both[:1], 1, "the link from 1 to 0 is broken (no answer), and 2 relays its traffic"},
+		{both, 1, "the link from 0 to 1 is broken (no answer), and 2 relays its traffic"},
 		{append(both, brokenLink("3", "4", "2"), brokenLink("3", "1", "2")), 0, "3 links affected in all"},
 	} {
 		v, _ := restartView("uuuuu", true)
 		r := &Report{Verdict: Healthy, FaultTolerance: 2, CaughtUp: true}
 		v.addBrokenLinks(r, c.links)
+		if step := r.NextStep(); strings.Contains(step, "Keep 2 running") != (c.links != nil) {
+			t.Errorf("links %v: the next step is %q", c.links, step)
+		}
 		if (r.Verdict == Healthy) != (c.links == nil) || !strings.Contains(r.Reason, c.reason) || len(r.BrokenLinks) != len(c.links) ||
 			r.FaultTolerance != c.tolerance || r.CaughtUp != (c.tolerance > 0) {
 			t.Errorf("links %v: got %+v", c.links, r)
