@@ -1,5 +1,5 @@
 import { Redis } from "ioredis";
-import { onAbort } from "./lifetime.js";
+import { onAbort, onTimeout } from "./lifetime.js";
 
 /** @typedef {string | Buffer | bigint | number} Arg */
 
@@ -103,12 +103,7 @@ export class Connection {
    */
   async call(commands, timeoutMs, signal, replies) {
     const abort = () => this.close(new Error("the request was interrupted"));
-    // After a blocked event loop, timers run before sockets are read. setImmediate runs after both.
-    /** @type {NodeJS.Immediate | undefined} */
-    let expiry;
-    const timer = setTimeout(() => {
-      expiry = setImmediate(() => this.close(new Error(`no reply within ${Math.round(timeoutMs)} ms`)));
-    }, timeoutMs);
+    const stopTimer = onTimeout(timeoutMs, () => this.close(new Error(`no reply within ${Math.round(timeoutMs)} ms`)));
     const unwatch = onAbort(signal, abort);
     try {
       if (signal.aborted) abort();
@@ -118,8 +113,7 @@ export class Connection {
         this.#exchange(commands, replies).then(resolve, reject);
       });
     } finally {
-      clearTimeout(timer);
-      clearImmediate(expiry);
+      stopTimer();
       unwatch();
     }
   }

@@ -50,6 +50,19 @@ export function sleep(ms, signal) {
   });
 }
 
+/**
+ * Calls callback when a server has had ms to reply. The time for which the event loop was blocked is
+ * not the server's fault, so a timer that fires late starts again for that long.
+ * @param {number} ms
+ * @param {() => void} callback
+ * @returns {() => void} a function that undoes this
+ */
+export function onTimeout(ms, callback) {
+  const deadline = now() + ms;
+  let timer = setTimeout(() => (timer = setTimeout(callback, Math.max(0, Math.min(now() - deadline, ms)))), ms);
+  return () => clearTimeout(timer);
+}
+
 /** A state that ends once: explicitly, at a deadline, with its parent or with a caller's signal. */
 export class Lifetime {
   /** The message of the error at the deadline. */

@@ -2,7 +2,7 @@
 
 import { Connection, settingsFor } from "./connection.js";
 import { ClosedError } from "./errors.js";
-import { Lifetime, now, onAbort } from "./lifetime.js";
+import { Lifetime, now, onAbort, onTimeout } from "./lifetime.js";
 
 /** The time for one reply. A server replies within 5 s even without a quorum. */
 export const CALL_TIMEOUT_MS = 6000;
@@ -55,7 +55,7 @@ class Server {
    */
   #queues = new Map([true, false].map((holder) => [holder, new Set()]));
   /** When the last reply arrived. */
-  #replied = -Infinity;
+  replied = -Infinity;
 
   /** @param {import("ioredis").RedisOptions} settings */
   constructor(settings) {
@@ -82,17 +82,17 @@ class Server {
       /** @param {Connection} [taken] */
       const leave = (taken) => {
         queue?.delete(leave);
-        clearTimeout(timer);
+        stopTimer();
         unwatch();
         if (taken) resolve(taken);
         else reject(new Error(`no connection within ${Math.round(timeoutMs)} ms`));
       };
       const expire = () => {
-        const left = this.#replied + timeoutMs - now();
-        if (left > 0) timer = setTimeout(expire, left);
+        const left = this.replied + timeoutMs - now();
+        if (left > 0) stopTimer = onTimeout(left, expire);
         else leave();
       };
-      let timer = setTimeout(expire, timeoutMs);
+      let stopTimer = onTimeout(timeoutMs, expire);
       const unwatch = onAbort(signal, () => leave());
       queue?.add(leave);
     });
@@ -130,8 +130,8 @@ class Server {
    * @returns {void}
    */
   answered(connection) {
-    this.#replied = now();
-    connection.replied = this.#replied;
+    this.replied = now();
+    connection.replied = this.replied;
     if (this.#opening.delete(connection)) this.#serveQueues();
   }
 

@@ -121,7 +121,8 @@ export class Request {
   #signal;
   #holder;
   #index;
-  /** Whether any server has replied. */
+  #began = now();
+  /** Whether any server has replied since then, to any request. */
   #reached = false;
 
   /**
@@ -284,7 +285,7 @@ export class Request {
       server.answered(connection);
     } catch (caught) {
       const error = signal.aborted ? new Error("the request was interrupted") : /** @type {Error} */ (caught);
-      this.#reached ||= isReply(error);
+      this.#reached ||= isReply(error) || server.replied > this.#began;
       connection?.close();
       if (connection && !isReply(error) && !signal.aborted) server.distrust(this.#holder && connection.replied > -Infinity);
       failure = classify(server.address, error, this.dispatched);

@@ -96,6 +96,20 @@ simulated("connections are opened a few at a time", async (client, server) => {
   await acquiring;
 });
 
+simulated("a wait for a connection is no sign of a wrong address", async (client, server) => {
+  server.delayMs = 1500;
+  const acquiring = acquireMany(client, 300, 600_000);
+  await sleep(11_000);
+  server.on("PING", SILENCE, 4);
+  await acquiring;
+});
+
+simulated("a blocked event loop does not count against the server", async (client, server) => {
+  const calls = Array.from({ length: 20 }, () => client.set("k", "v"));
+  server.pauseClient(20_000);
+  await Promise.all(calls);
+});
+
 simulated("an unavailable partition costs only its own holds", async (client, server) => {
   const holds = (await acquireMany(client, 1000)).sort((a, b) => slotOf(a.name) - slotOf(b.name));
   const down = new Set();

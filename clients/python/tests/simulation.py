@@ -52,6 +52,7 @@ class FakeConnection:
         call = Call(time.monotonic(), self, [[arg.decode() for arg in command] for command in commands])
         self.server.calls.append(call)
         self._exchange = asyncio.create_task(self._answer(call, replies))
+        await asyncio.sleep(0)  # a pause of the client can come here, before the timeout begins
         await asyncio.wait([self._exchange], timeout=timeout)
         if not self._exchange.done() or self._exchange.cancelled():
             raise BrokenError("no reply")

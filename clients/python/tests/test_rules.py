@@ -118,6 +118,21 @@ class Renewer(unittest.TestCase):
         await acquiring
 
     @simulated
+    async def test_a_wait_for_a_connection_is_no_sign_of_a_wrong_address(self, client: Client, server: Server) -> None:
+        server.delay = 1.5
+        acquiring = asyncio.create_task(acquire_many(client, 300, ttl=600))
+        await asyncio.sleep(11)
+        server.on("PING", SILENCE, times=4)
+        await acquiring
+
+    @simulated
+    async def test_a_blocked_event_loop_does_not_count_against_the_server(self, client: Client, server: Server) -> None:
+        calls = asyncio.gather(*(client.set("k", "v") for _ in range(20)))
+        await asyncio.sleep(0)
+        server.pause_client(20)
+        await calls
+
+    @simulated
     async def test_an_unavailable_partition_costs_only_its_own_holds(self, client: Client, server: Server) -> None:
         holds = sorted(await acquire_many(client, 1000), key=lambda hold: _position(hold.name.encode()))
         down = set()

@@ -246,7 +246,10 @@ class AsyncConnection:
         # A cancelled redis-py call first waits for its socket to close, and can then raise another
         # error than CancelledError. A separate task keeps both from the caller.
         self._exchange = self._start(self._send_and_read(commands, replies))
+        deadline = time.monotonic() + timeout
         await asyncio.wait([self._exchange], timeout=timeout)
+        if not self._exchange.done():  # the time for which the loop was blocked is not the server's fault
+            await asyncio.wait([self._exchange], timeout=min(time.monotonic() - deadline, timeout))
         if not self._exchange.done():
             raise BrokenError(f"no reply within {timeout:.1f} s")
         if self._exchange.cancelled():

@@ -179,7 +179,10 @@ class Pool:
             join = queue.appendleft
             woken = False
             try:
+                deadline = time.monotonic() + left
                 woken = await turn.wait(left)
+                # The time for which this process did not run is not the server's fault.
+                woken = woken or await turn.wait(min(time.monotonic() - deadline, timeout))
             finally:
                 if not woken:
                     with self._mutex:

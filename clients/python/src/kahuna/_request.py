@@ -122,7 +122,8 @@ class Request:
         self.dispatched = False  # whether the last attempt got as far as sending its commands
         self.unanswered = False  # whether an attempt may still take effect
         self._index = pool.current
-        self._reached = False  # whether any server has replied
+        self._began = time.monotonic()
+        self._reached = False  # whether any server has replied since then, to any request
 
     async def run(
         self,
@@ -235,7 +236,7 @@ class Request:
             link = await self.pool.take(server, self.holder, min(timeout, self.pool.probe_timeout), urgent)
             await self._call(server, link, commands, effect, timeout, replies)
         except (BrokenError, ReplyError) as error:
-            self._reached = self._reached or isinstance(error, ReplyError)
+            self._reached = self._reached or isinstance(error, ReplyError) or server.replied > self._began
             failure = _classify(address, error, self.dispatched)
         except BaseException:  # the task was cancelled, or a signal handler has raised an exception
             self.unanswered = self.unanswered or self.dispatched
