@@ -12,6 +12,7 @@ import (
 
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/status/health"
+	"kahuna/internal/redis/acl"
 )
 
 // statusListMax is how many partitions or operations are listed, so that the status fits a screen.
@@ -37,6 +38,7 @@ func formatStatus(r *health.Report) string {
 	b.WriteString("\n")
 	writeNodeTable(&b, r.Nodes)
 	b.WriteString("\n")
+	writeUserTable(&b, r.Users)
 	var problems []string
 	for _, p := range r.NeedAttention() {
 		problems = append(problems, p.Name()+" "+p.Problem)
@@ -67,6 +69,21 @@ func writeNodeTable(b *strings.Builder, nodes []health.Node) {
 			text.Escape(cmp.Or(n.Build, "-")), text.Escape(cmp.Or(n.Zone, "-")), n.Leaders, n.Replicas, n.Lag, disk, memory)
 	}
 	table.Flush() // A Builder does not fail.
+}
+
+// writeUserTable writes nothing if all clients use the default user.
+func writeUserTable(b *strings.Builder, users []health.User) {
+	if !slices.ContainsFunc(users, func(u health.User) bool { return u.Name != acl.Default }) {
+		return
+	}
+	table := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "USER\tCONNECTIONS\tCOMMANDS/S\tRECEIVED/S\tSENT/S\tIN PROGRESS\tLONG WORK")
+	for _, u := range users {
+		fmt.Fprintf(table, "%s\t%d\t%.0f\t%s\t%s\t%.2f\t%.2f cores\n", text.Escape(u.Name), u.Connections, u.Commands,
+			humanize.IBytes(uint64(u.BytesIn)), humanize.IBytes(uint64(u.BytesOut)), u.CommandTime, u.LongWork)
+	}
+	table.Flush() // A Builder does not fail.
+	b.WriteString("\n")
 }
 
 // writeTransactions writes nothing for a cluster without recent commits or contention.

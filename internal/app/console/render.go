@@ -162,6 +162,8 @@ func toInt(n any) int64 {
 		return n
 	case uint64:
 		return int64(n)
+	case float64:
+		return int64(n)
 	}
 	panic(fmt.Sprintf("console: %T is not an integer", n)) // A template turns this into an error.
 }

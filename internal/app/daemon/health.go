@@ -48,6 +48,7 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 			}
 			return top
 		},
+		Users:  func() []health.UserTotals { return userTotals(h) },
 		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings, CheckSecret: k.network.CheckSecret,
 	}
 }

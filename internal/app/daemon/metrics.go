@@ -97,6 +97,7 @@ func (k *kahunaNode) scrape() (e scrape) {
 	build := e.add("build_info", "Always 1. The labels identify the binary.", "version", "go_version")
 	build.gauge(1, version.Get().Name(), runtime.Version())
 	k.commandMetrics(&e)
+	k.userMetrics(&e)
 	k.backupMetrics(&e)
 	k.certificateMetrics(&e)
 	k.logMetrics(&e)

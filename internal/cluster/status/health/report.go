@@ -72,6 +72,9 @@ type Report struct {
 	Commits       Commits        `json:"commits"`
 	ContendedKeys []ContendedKey `json:"contended_keys,omitempty"` // most contended first; see ShowContendedKeys
 
+	// Users are the busiest users of the last seconds on the nodes that have responded, busiest first.
+	Users []User `json:"users,omitempty"`
+
 	contention map[string]uint64 // by stored name
 }
 

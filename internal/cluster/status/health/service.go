@@ -32,6 +32,8 @@ type Deps struct {
 	Commits    func() Commits
 	Contention func(n int) []Contention
 	Backup     func() Backup
+	// Users returns the totals of the users that have used the node.
+	Users func() []UserTotals
 	// Foreign returns the addresses at which this node has found nodes of other clusters.
 	Foreign func() []string
 	// Settings describes the differences between the members' settings. Problems degrade the cluster.
@@ -51,6 +53,7 @@ type Service struct {
 	events    eventLog
 	traffic   trafficLog
 	commits   commitLog
+	users     userLog
 	resources map[string]Resources // the last that each other member has reported
 	quorumAt  time.Time            // when the meta group was last seen with a quorum
 	stop      stopState
@@ -68,6 +71,7 @@ type summary struct {
 	Foreign     []string         `json:",omitempty"`
 	Commits     Commits          `json:",omitzero"`
 	Contention  []Contention     `json:",omitempty"`
+	Users       []User           `json:",omitempty"`
 	Stop        stopState        `json:",omitempty"`
 	BrokenLinks []rpc.BrokenLink `json:",omitempty"`
 	// SecretRefusedBy has the IDs of the peers that have refused the node's cluster secret.
@@ -87,6 +91,7 @@ func (s *Service) Start(deps Deps) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deps = &deps
+	s.users.add(deps.Users, deps.Clock.Mono())
 }
 
 // Run records traffic and events until ctx is done.
@@ -101,6 +106,7 @@ func (s *Service) Run(ctx context.Context) {
 		now = s.deps.Clock.Wall()
 		s.traffic.add(traffic, now)
 		s.commits.add(s.deps.Commits())
+		s.users.add(s.deps.Users, s.deps.Clock.Mono())
 		if v != nil {
 			s.events.observe(v, now.UnixMilli())
 			s.noteQuorum(v, now)
@@ -121,6 +127,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 	deps := s.deps
 	if deps != nil {
 		own.Commits = s.commits.recent(deps.Commits())
+		own.Users = s.users.recent(deps.Users(), deps.Clock.Mono())
 	}
 	own.Stop = s.stop
 	if req.Traffic {
@@ -228,6 +235,7 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	for _, node := range summaries {
 		r.addTransactions(node)
 	}
+	r.Users = sumUsers(summaries)
 	if traffic {
 		r.Traffic = combine(samples, began.Add(-SampleInterval/4).UnixMilli())
 	}
