@@ -1,8 +1,11 @@
 package rpc
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -264,7 +267,31 @@ func (p *prober) report(previous string, directErr error) {
 	}
 }
 
-// ping returns nil if a node answers through a relay, or directly if relay is "".
+// connector is an optional interface of a network that has several connections to each peer.
+type connector interface {
+	// Connect opens all connections to a peer that are not open.
+	Connect(ctx context.Context, addr string) error
+}
+
+// connect returns an error unless calls of all kinds can be sent to a node. A ping alone uses only one
+// connection.
+func (e *Endpoint) connect(ctx context.Context, node string) error {
+	c, ok := e.net.(connector)
+	if !ok {
+		return nil
+	}
+	addr, err := e.address(node)
+	if err != nil {
+		return err
+	}
+	if err := c.Connect(ctx, addr); err != nil {
+		return fmt.Errorf("cannot open another connection: %w", err)
+	}
+	return nil
+}
+
+// ping returns nil if a node answers through a relay, or directly if relay is "", and if all connections of
+// that path are open.
 func (e *Endpoint) ping(ctx context.Context, relay, node string) error {
 	addr, err := e.address(node)
 	if err != nil {
@@ -278,11 +305,10 @@ func (e *Endpoint) ping(ctx context.Context, relay, node string) error {
 		return err
 	}
 	// Release 1.3.0 does not know the method, but its refusal is an answer too.
-	if len(response) > 0 && string(response[1:]) == unknownKind {
-		return nil
+	if _, err := responseBody(addr, response); err != nil && !bytes.HasSuffix(response, []byte(unknownKind)) {
+		return err
 	}
-	_, err = responseBody(addr, response)
-	return err
+	return e.connect(ctx, cmp.Or(relay, node))
 }
 
 var errNoAnswer = errors.New("no answer within " + probeInterval.String())

@@ -101,8 +101,13 @@ func relayKind(kind byte) Kind {
 	return Relay
 }
 
-// handleRelay passes a call on to its recipient.
+// handleRelay passes a call on to its recipient. For a ping, it first checks its own connections.
 func (e *Endpoint) handleRelay(ctx context.Context, request []byte) ([]byte, error) {
+	if rest, node, _ := splitRecipient(request); len(rest) > 0 && Kind(rest[0]) == Ping {
+		if err := e.connect(ctx, string(node)); err != nil {
+			return nil, err
+		}
+	}
 	return e.passOn(request, func(addr string) ([]byte, error) { return e.net.Call(ctx, addr, request) })
 }
 

@@ -50,6 +50,14 @@ func (p meshPort) Call(ctx context.Context, addr string, request []byte) ([]byte
 	return p.Network.Call(ctx, addr, request)
 }
 
+// Connect fails like a call on the data lane.
+func (p meshPort) Connect(_ context.Context, addr string) (err error) {
+	if f := p.m.intercept.Load(); f != nil {
+		_, err = (*f)(p.LocalAddr(), addr, echo+1)
+	}
+	return err
+}
+
 func withMesh(t *testing.T, ids string, test func(t *testing.T, m *mesh)) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &mesh{Net: simnet.New(1), t: t, endpoints: map[string]*rpc.Endpoint{}}
@@ -267,6 +275,22 @@ func TestOutageIsNoBrokenLink(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Only the control lane is open on three links, so e is the only node that can relay.
+func TestLinkThatAdmitsNoNewConnectionIsBroken(t *testing.T) {
+	withMesh(t, "abcde", func(t *testing.T, m *mesh) {
+		m.intercept.Store(new(func(from, to string, kind rpc.Kind) ([]byte, error) {
+			if link := from + to; (link == "ab" || link == "ac" || link == "db") && !rpc.IsControl(byte(kind)) {
+				return nil, raftgroup.ErrUnreachable
+			}
+			return nil, nil
+		}))
+		m.awaitPath(failoverMax)
+		if m.relay() != "e" {
+			t.Errorf("the relay is %q, want e", m.relay())
+		}
+	})
 }
 
 func TestOnlyRelayAmongManyIsFound(t *testing.T) {

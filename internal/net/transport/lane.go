@@ -1,11 +1,13 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/taskgroup"
 	"kahuna/raftgroup"
 )
 
@@ -48,6 +50,20 @@ func (p *peer) laneFor(request []byte) *lane {
 		return &p.lanes[laneBulk]
 	}
 	return &p.lanes[laneData]
+}
+
+// Connect opens those lanes to a peer that are not open. A firewall that admits no new connections can
+// leave one lane working while the others cannot be opened.
+func (n *Network) Connect(ctx context.Context, addr string) error {
+	p, err := n.peer(addr)
+	if err != nil {
+		return err
+	}
+	errs := taskgroup.Map([]int{laneControl, laneData, laneBulk}, func(kind int) error {
+		_, err := p.lanes[kind].connected(ctx)
+		return err
+	})
+	return cmp.Or(errs...)
 }
 
 // limits returns the limits of the lane's connection. The bulk lane may stall as long as a stream,

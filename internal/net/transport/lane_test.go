@@ -110,3 +110,34 @@ func TestPeerDown(t *testing.T) {
 		}
 	})
 }
+
+// An open lane keeps working when no further one can be dialed. Connect reveals that, and a call on such a
+// lane fails unsent at its send deadline.
+func TestLaneThatCannotBeOpened(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, h := newPipes(), sizedHandler{down: make(chan string, 16)}
+		a, b := p.node(t, "a", h), p.node(t, "b", h)
+		defer p.close(t, b)
+		defer p.close(t, a)
+		if _, err := a.Call(t.Context(), "b", []byte{heartbeatKind, 0}); err != nil {
+			t.Fatal(err)
+		}
+		p.set(func() { p.hole = true })
+		sendBy := time.Now().Add(100 * time.Millisecond)
+		ctx, data := raftgroup.WithSendDeadline(t.Context(), sendBy), []byte{raftgroup.KindLast + 1, 0}
+		if _, err := a.Call(ctx, "b", data); !errors.Is(err, raftgroup.ErrUnreachable) || !time.Now().Equal(sendBy) {
+			t.Errorf("%v after its send deadline, the call ended with %v", time.Since(sendBy), err)
+		}
+		if _, err := a.Call(ctx, "b", []byte{heartbeatKind, 0}); err != nil {
+			t.Errorf("a call on the open lane ended with %v", err)
+		}
+		if err := a.Connect(t.Context(), "b"); !errors.Is(err, raftgroup.ErrUnreachable) {
+			t.Errorf("Connect returned %v", err)
+		}
+		p.set(func() { p.hole = false })
+		time.Sleep(redialMax)
+		if err := a.Connect(t.Context(), "b"); err != nil {
+			t.Errorf("after the fault, Connect returned %v", err)
+		}
+	})
+}
