@@ -3,12 +3,15 @@ package op
 import "slices"
 
 // IsUrgent reports whether an operation only renews or releases locks and leases. That holds for an Urgent
-// operation, for a transaction of such operations, and for the clean-up whose intents would block them.
+// operation, for a transaction of such operations, and for the recovery and clean-up of intents that would
+// block them.
 func IsUrgent(o Op) bool {
 	switch o := o.(type) {
 	case *Resolve:
 		return !slices.ContainsFunc(o.Names, func(n Name) bool { return !isLockOrLease(n) })
 	case *DecideTxn:
+		return isLockOrLease(o.Primary)
+	case *PushTxn:
 		return isLockOrLease(o.Primary)
 	case *DeleteRecord:
 		return isLockOrLease(o.Primary)

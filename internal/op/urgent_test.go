@@ -10,11 +10,11 @@ func TestUrgentOperations(t *testing.T) {
 		true: {
 			extend, &LockRenew{}, &LockRelease{}, &LeaseRenew{}, &LeaseSeal{}, pipeline(&LockRelease{}),
 			&Multi{Ops: []Op{&LeaseDelete{}, &LeaseDetach{}, &LeaseRelease{}}}, &CommitMulti{Multi: Multi{Ops: []Op{extend}}},
-			&Resolve{Names: []Name{lock}}, &DecideTxn{Primary: lock}, &DeleteRecord{Primary: lock},
+			&Resolve{Names: []Name{lock}}, &DecideTxn{Primary: lock}, &DeleteRecord{Primary: lock}, &PushTxn{Primary: lock},
 		},
 		false: {
 			set, &LockAcquire{}, &LockExpire{}, &LeaseGrant{}, &LockInfo{}, pipeline(set), &Multi{}, &Multi{Ops: []Op{extend, set}},
-			&Resolve{Names: []Name{lock, key}}, &DecideTxn{Primary: key}, &DeleteRecord{Primary: key},
+			&Resolve{Names: []Name{lock, key}}, &DecideTxn{Primary: key}, &DeleteRecord{Primary: key}, &PushTxn{Primary: key},
 		},
 	} {
 		for _, o := range ops {
