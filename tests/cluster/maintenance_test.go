@@ -43,7 +43,7 @@ func buildPrevious(dir string) (string, error) {
 	return framework.Build(sources, dir)
 }
 
-// upgradeWithRollback also breaks a link and slows a disk before the upgrade is finalized.
+// upgradeWithRollback also breaks a link before the upgrade is finalized, and slows a disk afterwards.
 func upgradeWithRollback(t *trial) error {
 	previous := t.Program(0)
 	install := func(program string, nodes ...int) func() error {
@@ -65,13 +65,13 @@ func upgradeWithRollback(t *trial) error {
 			return t.Cut(nemesis.Between([]int{meta}, []int{other}))
 		},
 		t.Heal,
+		install(previous, 1), install(program, 1),
+		func() error { return t.do("NODE", "FINALIZE") },
 		func() error {
 			meta, _ := t.leaders()
 			t.DelaySyncs(meta, time.Second)
 			return t.within(slowLeaderBound, "the leaders had moved", t.leadersOn(t.Others(meta)...))
 		},
-		t.Heal, install(previous, 1), install(program, 1),
-		func() error { return t.do("NODE", "FINALIZE") },
 	} {
 		if err := step(); err != nil {
 			return err
