@@ -198,7 +198,7 @@ func (f unnotifiedFeed) AwaitChanges(ctx context.Context, o *op.Changes, done fu
 	nothing := *o
 	nothing.Prefix = []byte("nothing")
 	f.fakeFeed.AwaitChanges(ctx, &nothing, func(out op.Outcome) {
-		out.TS = o.Since
+		out.TS, out.Found = o.Since, true
 		done(out)
 	})
 }

@@ -36,8 +36,8 @@ type Feed interface {
 	// such a position, so the caller need not read first.
 	HasRead(position op.Timestamp) bool
 	// AwaitChanges returns immediately and calls done exactly once, from any goroutine, with the
-	// next changes. If the deadline of ctx passes, the outcome has no changes. If ctx is cancelled,
-	// it has router.ErrTryAgain.
+	// next changes. If the deadline of ctx passes, the outcome has no changes, and has Found set if it may
+	// lack some that preceded the call. If ctx is cancelled, it has router.ErrTryAgain.
 	AwaitChanges(ctx context.Context, o *op.Changes, done func(op.Outcome))
 }
 

@@ -102,7 +102,7 @@ func isEmptyPage(out *op.Outcome) bool {
 
 func (w *changesRequest) finish(ctx context.Context, c *command.Call, out op.Outcome) error {
 	if out.Err == nil && out.TS == 0 { // unblocked as a timeout
-		out.TS = w.query.Since
+		out.TS, out.Found = w.query.Since, true
 	}
 	if w.unread {
 		out = w.readAfterWait(ctx, c.Feed, out)
@@ -113,12 +113,12 @@ func (w *changesRequest) finish(ctx context.Context, c *command.Call, out op.Out
 	return w.reply(c.W, &out)
 }
 
-// readAfterWait returns the outcome of a request that has waited without reading. A wait that has timed out
-// or was cancelled may have missed changes that preceded the request, so the request reads them now. A
+// readAfterWait returns the outcome of a request that has waited without reading. A wait that has ended
+// early may have missed changes that preceded the request, so the request reads them now. A
 // shell pipe cancels the wait by closing its sending half, and still expects them.
 func (w *changesRequest) readAfterWait(ctx context.Context, feed command.Feed, waited op.Outcome) op.Outcome {
 	switch {
-	case isEmptyPage(&waited):
+	case isEmptyPage(&waited) && waited.Found:
 		w.query.Since = waited.TS
 		return feed.Changes(ctx, &w.query)
 	case errors.Is(waited.Err, router.ErrTryAgain):

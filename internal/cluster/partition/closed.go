@@ -78,7 +78,21 @@ func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Res
 	return results, err == nil && ok && r.machine.ReadEpoch() == state.ReadEpoch() // see readAdmitted
 }
 
-// readClosedAt runs the reads of ReadClosed. restored is the earlier result of Machine.Stable.
+// ReadApplied runs a read on the local replica at the last timestamp that it has applied, which it returns.
+// ok is false if the read has failed, or would have to wait for an intent or at the CPU gate.
+func (r *Replica) ReadApplied(o op.Op) (result op.Result, at op.Timestamp, ok bool) {
+	restored, whole := r.machine.Stable()
+	state := r.machine.State()
+	meter := &readMeter{ctx: r.ctx, gate: r.cfg.Limits.Gate}
+	defer meter.turn.Leave()
+	results, ok := r.readClosedAt(state.Last, []op.Op{o}, restored, meter)
+	if !whole || !ok || r.machine.ReadEpoch() != state.ReadEpoch() {
+		return op.Result{}, 0, false
+	}
+	return results[0], state.Last, true
+}
+
+// readClosedAt runs reads at a closed timestamp. restored is the earlier result of Machine.Stable.
 func (r *Replica) readClosedAt(at op.Timestamp, ops []op.Op, restored uint64, observer fsm.RecordObserver) (results []op.Result, ok bool) {
 	slot, err := r.cfg.Limits.Reads.acquire(r.ctx)
 	if err != nil {

@@ -48,6 +48,25 @@ func (r *Router) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 	return r.ChangesUpTo(ctx, o, at)
 }
 
+// AppliedChanges returns the changes above o.Since from the applied state of a local replica, without a
+// quorum. The page holds every change in (Since, TS], but TS may be in the past. ok is false unless one
+// replica has the whole range, and the page reaches the last entry that the replica has applied.
+func (r *Router) AppliedChanges(o *op.Changes) (page op.Result, ok bool) {
+	parts := r.State().Parts(rangeOf(o))
+	if len(parts) != 1 {
+		return page, false
+	}
+	replica := r.replica(parts[0].ID)
+	if replica == nil {
+		return page, false
+	}
+	part := *o
+	part.From, part.To = parts[0].From, parts[0].To
+	page, at, ok := replica.ReadApplied(&part)
+	return page, ok && page.Next == nil && page.TS == at
+}
+
+// ChangesUpTo is Changes at a timestamp that the oracle has already allocated.
 func (r *Router) ChangesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp) op.Outcome {
 	g := changePage{r: r, ctx: ctx, at: at, page: fsm.NewOldest(int(o.Limit), int(o.MaxBytes), at, changeSize, changeOrder)}
 	taskgroup.Each(r.State().Parts(rangeOf(o)), rangeParallelism, func(p placement.Range) {

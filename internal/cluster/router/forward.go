@@ -33,7 +33,14 @@ func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwar
 	f.lateAt.Store(&until)
 	r.running.Go(func() {
 		defer close(f.done)
-		f.results, f.err = r.readAtLeader(ctx, readRequest{partition: b.id, at: at, ops: b.ops})
+		req := readRequest{partition: b.id, at: at, ops: b.ops}
+		if b.ops[0].Kind() == op.KindChanges && len(b.ops) == 1 { // A watcher waits for this read.
+			req.confirmer = r.Confirmer(b.id)
+		}
+		f.results, f.err = r.readAtLeader(ctx, req)
+		if !r.Confirms(req.confirmer) {
+			f.results, f.err = nil, partition.ErrNotLeader
+		}
 	})
 	return f
 }

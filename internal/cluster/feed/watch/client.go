@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/net/longpoll"
+	"kahuna/internal/op"
 )
 
 const (
@@ -23,7 +24,7 @@ type client struct {
 
 	mu            sync.Mutex // Guards the fields below and those of the subscriptions.
 	lastID        uint64
-	entries       map[uint64]*indexEntry
+	topics        map[uint64]*topic
 	subscriptions map[*subscription]struct{}
 }
 
@@ -45,7 +46,7 @@ type registration struct {
 }
 
 func newClient(ctx context.Context, self string, deps Deps) *client {
-	c := &client{deps: deps, entries: map[uint64]*indexEntry{}, subscriptions: map[*subscription]struct{}{}}
+	c := &client{deps: deps, topics: map[uint64]*topic{}, subscriptions: map[*subscription]struct{}{}}
 	c.polls = longpoll.NewClient(self).NewPool(ctx, c.nodes, c.subscribe)
 	return c
 }
@@ -53,7 +54,7 @@ func newClient(ctx context.Context, self string, deps Deps) *client {
 func (c *client) nodes() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.entries) == 0 {
+	if len(c.topics) == 0 {
 		return nil
 	}
 	return c.deps.Others()
@@ -64,7 +65,7 @@ func (c *client) subscribe(sub *longpoll.Subscription) longpoll.Subscriber {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &subscription{Subscription: sub, c: c}
-	for id := range c.entries {
+	for id := range c.topics {
 		s.pending = append(s.pending, registration{id: id})
 	}
 	c.subscriptions[s] = struct{}{}
@@ -72,13 +73,13 @@ func (c *client) subscribe(sub *longpoll.Subscription) longpoll.Subscriber {
 }
 
 // add registers a prefix at the other nodes and returns its ID. When add returns, each node has
-// either acknowledged the prefix, or the entry is woken once it does.
-func (c *client) add(entry *indexEntry) (id uint64) {
+// either acknowledged the prefix, or the topic is notified once it does.
+func (c *client) add(t *topic) (id uint64) {
 	var acked sync.WaitGroup
 	c.mu.Lock()
 	c.lastID++
 	id = c.lastID
-	c.entries[id] = entry
+	c.topics[id] = t
 	for s := range c.subscriptions {
 		r := registration{id: id}
 		if s.open { // A node that may be down must not delay the first read.
@@ -97,7 +98,7 @@ func (c *client) add(entry *indexEntry) (id uint64) {
 func (c *client) remove(id uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.entries, id)
+	delete(c.topics, id)
 	for s := range c.subscriptions {
 		s.removed = append(s.removed, id)
 	}
@@ -109,8 +110,12 @@ func (s *subscription) Send(ctx context.Context, first bool) error {
 	s.c.mu.Lock()
 	n := min(len(s.pending), updateBatch)
 	for _, r := range s.pending[:n] {
-		if e := s.c.entries[r.id]; e != nil {
-			req.prefixes = append(req.prefixes, watchedPrefix{r.id, e.space, e.prefix})
+		switch t := s.c.topics[r.id]; {
+		case t == nil:
+		case s.c.deps.Router.Version().Get() < op.V5:
+			req.prefixes = append(req.prefixes, watchedPrefix{r.id, t.query.space, t.query.prefix})
+		default:
+			req.queries = append(req.queries, watchedQuery{r.id, t.query, t.began})
 		}
 	}
 	s.c.mu.Unlock()
@@ -130,11 +135,11 @@ func (s *subscription) acknowledge(n int) {
 	defer s.c.mu.Unlock()
 	s.open = true
 	for _, r := range s.pending[:n] {
-		switch e := s.c.entries[r.id]; {
+		switch t := s.c.topics[r.id]; {
 		case r.acked != nil:
 			r.acked.Done()
-		case e != nil:
-			e.wake()
+		case t != nil:
+			t.notify(notification{missed: true})
 		default: // A poll with the removal may have overtaken the update, so send it again.
 			s.removed = append(s.removed, r.id)
 		}
@@ -150,15 +155,23 @@ func (s *subscription) Poll(ctx context.Context, _ uint64) error {
 	req := pollRequest{session: s.ID, timeout: pollTimeout, removed: s.removed}
 	s.removed = nil
 	s.c.mu.Unlock()
-	changed, err := pollMethod.Call(ctx, s.c.deps.Endpoint, s.Server, pollTimeout+s.c.deps.Router.AttemptTimeout(), req)
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	for _, id := range changed {
-		if e := s.c.entries[id]; e != nil {
-			e.wake()
+	response, err := pollMethod.Call(ctx, s.c.deps.Endpoint, s.Server, pollTimeout+s.c.deps.Router.AttemptTimeout(), req)
+	s.c.notify(response)
+	return err
+}
+
+// notify passes the notifications of a session to their topics.
+func (c *client) notify(r pollResponse) {
+	for _, id := range r.changed {
+		r.notifications = append(r.notifications, notification{id: id, missed: true})
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range r.notifications {
+		if t := c.topics[n.id]; t != nil {
+			t.notify(n)
 		}
 	}
-	return err
 }
 
 // OnLost releases the topics that wait in add. The next subscription to the node notifies every

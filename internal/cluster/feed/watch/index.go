@@ -29,14 +29,14 @@ type length struct{ bytes, prefixes int }
 type indexEntry struct {
 	space  op.Space
 	prefix string
-	wake   func()
+	wake   func(at op.Timestamp)
 }
 
 func newPrefixIndex() *prefixIndex { return &prefixIndex{spaces: map[op.Space]*prefixes{}} }
 
 // add registers a prefix. wake runs on the apply goroutine after a change of a matching key is in
-// the store. It must not block or call the index.
-func (t *prefixIndex) add(space op.Space, prefix string, wake func()) *indexEntry {
+// the store, with the timestamp of the change. It must not block or call the index.
+func (t *prefixIndex) add(space op.Space, prefix string, wake func(at op.Timestamp)) *indexEntry {
 	w := &indexEntry{space, prefix, wake}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,19 +96,20 @@ func (t *prefixIndex) observe(changes []mvcc.Change) {
 				break
 			}
 			for w := range s.all[string(n.Key[:l.bytes])] {
-				w.wake()
+				w.wake(changes[i].Record.TS)
 			}
 		}
 	}
 }
 
+// wakeAll wakes all entries with the timestamp 0.
 func (t *prefixIndex) wakeAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, s := range t.spaces {
 		for _, watches := range s.all {
 			for w := range watches {
-				w.wake()
+				w.wake(0)
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func TestIndexAgainstModel(t *testing.T) {
 		switch k := rng.IntN(4); {
 		case k == 0:
 			var w *indexEntry
-			w = index.add(op.SpaceKey+op.Space(rng.IntN(2)), word(5), func() { woken[w] = true })
+			w = index.add(op.SpaceKey+op.Space(rng.IntN(2)), word(5), func(op.Timestamp) { woken[w] = true })
 			all = append(all, w)
 		case k == 1 && len(all) > 0:
 			i := rng.IntN(len(all))
@@ -56,7 +56,7 @@ func TestIndexAgainstModel(t *testing.T) {
 func TestEmptyIndexDoesNotAllocate(t *testing.T) {
 	index := newPrefixIndex()
 	changes := []mvcc.Change{{Name: op.Key([]byte("k"))}}
-	index.remove(index.add(op.SpaceKey, "", func() {}))
+	index.remove(index.add(op.SpaceKey, "", func(op.Timestamp) {}))
 	if n := testing.AllocsPerRun(100, func() { index.observe(changes) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}

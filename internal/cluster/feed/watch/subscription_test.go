@@ -15,7 +15,11 @@ import (
 func TestWireFormat(t *testing.T) {
 	id := longpoll.ID{Node: "a", Number: 300}
 	prefixes := []watchedPrefix{{5, op.SpaceKey, "w/"}, {6, op.SpaceLock, ""}}
-	rpctest.Golden(t, updateRequest{id, true, prefixes}, "0161ac02 01 02 050102772f 060200")
+	rpctest.Golden(t, updateRequest{id, true, prefixes, nil}, "0161ac02 01 02 050102772f 060200")
+	rpctest.Golden(t, pollResponse{changed: []uint64{2, 200}}, "0202c801")
+	q := query{space: op.SpaceKey, prefix: "w", limit: 3, maxBytes: 4, from: 5, to: 6, meta: true}
+	rpctest.GoldenUnframed(t, updateRequest{id, false, nil, []watchedQuery{{2, q, 9}}}, "0161ac02 00 00 01 02 01017703040506000001 09")
+	rpctest.GoldenUnframed(t, pollResponse{notifications: []notification{{id: 2, at: 8, missed: true, since: 7}}}, "00 01 0208010700")
 	rpctest.Golden(t, pollRequest{id, pollTimeout, []uint64{2, 200}}, "0161ac02 904e 0202c801")
 }
 
@@ -24,7 +28,7 @@ func TestWireFormat(t *testing.T) {
 func TestFirstUpdateEndsPoll(t *testing.T) {
 	for _, number := range []uint64{1, 2} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newServer(newPrefixIndex())
+			s := newServer(newPrefixIndex(), nil)
 			defer s.sessions.Close()
 			open := func(number uint64) {
 				if _, err := s.handleUpdate(t.Context(), updateRequest{session: longpoll.ID{Node: "a", Number: number}, first: true}); err != nil {
@@ -45,7 +49,7 @@ func TestFirstUpdateEndsPoll(t *testing.T) {
 // A prefix that is removed while its registration is in flight must not stay at the other node.
 func TestRemoveDuringRegistration(t *testing.T) {
 	c := newClient(t.Context(), "a", Deps{})
-	c.entries[7] = &indexEntry{}
+	c.topics[7] = &topic{}
 	s := c.subscribe(longpoll.NewClient("a").Subscribe("b")).(*subscription)
 	if c.remove(7); len(s.removed) != 1 {
 		t.Error("the removal is not sent")

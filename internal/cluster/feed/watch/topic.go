@@ -2,7 +2,6 @@ package watch
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sort"
 	"time"
@@ -25,7 +24,11 @@ const (
 // so that its backlog does not delay the others.
 const lagMilliMax = 5000
 
-// query is what the watchers of a topic have in common.
+// confirmationDelay is how long a topic waits before a read that probably finds nothing. The watchers that
+// return after a change thus share it.
+const confirmationDelay = time.Millisecond
+
+// query is what the watchers of a topic have in common. Nodes exchange it in the order of its fields.
 type query struct {
 	space    op.Space
 	prefix   string
@@ -52,26 +55,49 @@ func (q *query) changes(since op.Timestamp) *op.Changes {
 	}
 }
 
-// topic reads the change feed for all watchers of one query. It works in rounds. A round takes the
-// present watchers, reads from the oldest of their positions, and gives each its part of the page.
+// watcher is one call of AwaitChanges. The code that removes it from its topic calls then.
+type watcher struct {
+	since op.Timestamp // The watcher has seen all changes up to this timestamp.
+	state watcherState
+	then  func(op.Outcome)
+}
+
+// watcherState says whether a watcher can rely on notifications.
+//
+//	state        event                                            next state
+//	unconfirmed  a round begins                                   confirming
+//	confirming   the round's read reaches the present             confirmed
+//	any          changes may have been missed; a refresh is due   unconfirmed
+type watcherState int
+
+const (
+	unconfirmed watcherState = iota
+	confirming
+	confirmed
+)
+
+// topic serves all watchers of one query. It reads in rounds. A round takes the watchers that need a
+// read, reads from the oldest of their positions, and gives each its part of the page.
 //
 // Invariants:
 //
-//  1. Unless dirty is set, for every change above at, a notification is in the wake channel, is in flight,
-//     or will be sent when a subscription is opened again or a new leader starts.
-//  2. There is no change in (quietSince, at]. A watcher that joins with a position in that interval
-//     therefore needs no read before the next notification.
-//  3. A watcher gets changes only from a read that began after it joined. Its page thus has every
-//     change that preceded the request, up to the limits, like the page of a read of its own.
+//  1. Every change above the position of a confirmed watcher is at or below changedAt, or its notification
+//     is in flight, or will be sent when a subscription is opened again or a new leader starts.
+//  2. There is no change in (quietSince, at].
+//  3. A watcher gets changes from a read at a fresh timestamp that began after it joined, or after such a
+//     read has confirmed that it had all changes. Its page thus has every change that preceded the
+//     request, up to the limits, like the page of a read of its own.
 type topic struct {
 	s          *Service
 	query      query
+	began      op.Timestamp // The position of the first watcher.
 	wake       chan struct{}
-	at         op.Timestamp // The topic has read up to this timestamp.
+	at         op.Timestamp // The topic has had pages up to this timestamp.
 	quietSince op.Timestamp
+	changedAt  op.Timestamp // The latest change of which the topic was notified.
+	pushed     notification // The notification with the latest page. Its page is nil before the first.
 	watchers   map[*watcher]struct{}
-	dirty      bool // The topic has taken a notification, and has not read up to the present since.
-	reading    bool // A round is running.
+	delayed    *time.Timer // Asks for the next round. It is nil unless a watcher has begun to wait for that.
 }
 
 // admits reports whether a watcher at a position may join. The caller holds the service's mutex.
@@ -82,19 +108,53 @@ func (t *topic) admits(since op.Timestamp) bool {
 // join adds a watcher. The caller holds the service's mutex.
 func (t *topic) join(w *watcher) {
 	t.watchers[w] = struct{}{}
-	if !t.skipQuiet(w) || t.dirty && !t.reading {
-		t.signal()
+	if w.since >= t.quietSince {
+		w.since = max(w.since, t.at)
+	}
+	t.requestRead(w)
+}
+
+// notify serves the watchers that a notification concerns, or asks for a round.
+func (t *topic) notify(n notification) {
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	t.changedAt = max(t.changedAt, n.at)
+	if n.missed {
+		for w := range t.watchers {
+			w.state = unconfirmed
+		}
+	}
+	if n.page != nil && (t.pushed.page == nil || n.page.TS > t.pushed.page.TS) {
+		t.pushed = n
+		t.advance(n.since, n.page)
+	}
+	t.dispatch()
+}
+
+// dispatch offers the pushed page to the watchers that may take it, and asks for a round if a watcher
+// needs one. The caller holds the service's mutex.
+func (t *topic) dispatch() {
+	for w := range t.watchers {
+		if t.pushed.page != nil && w.state == confirmed && w.since >= t.pushed.since {
+			t.offer(w, t.pushed.page)
+		}
+		t.requestRead(w)
 	}
 }
 
-// skipQuiet moves a watcher past the interval without changes. It returns false if the watcher is behind
-// that interval, and so needs a read.
-func (t *topic) skipQuiet(w *watcher) bool {
-	if w.since < t.quietSince {
-		return false
+// requestRead asks for a round if a watcher needs one. The caller holds the service's mutex.
+func (t *topic) requestRead(w *watcher) {
+	switch {
+	case !t.needsRead(w):
+	case w.since < t.changedAt:
+		t.signal()
+	case w.state == unconfirmed && t.delayed == nil:
+		t.delayed = time.AfterFunc(confirmationDelay, t.signal)
 	}
-	w.since = max(w.since, t.at)
-	return true
+}
+
+func (t *topic) needsRead(w *watcher) bool {
+	return t.has(w) && (w.state != confirmed || w.since < t.changedAt)
 }
 
 func (t *topic) signal() { notify.Send(t.wake) }
@@ -110,14 +170,15 @@ func (t *topic) leave(ctx context.Context, w *watcher) {
 	if len(t.watchers) == 0 {
 		t.signal() // Makes run switch to the linger timeout.
 	}
-	w.then(endOfWait(ctx, w.since))
+	w.then(endOfWait(ctx, w))
 }
 
-// run registers the prefix and reads after each notification, until the topic is idle.
+// run registers the query and reads whenever a watcher needs that, until the topic is idle.
 func (t *topic) run() {
-	entry := t.s.index.add(t.query.space, t.query.prefix, t.signal)
-	defer t.s.index.remove(entry)
-	defer t.s.client.remove(t.s.client.add(entry))
+	id := t.s.client.add(t)
+	defer t.s.client.remove(id)
+	t.s.local.addQuery(watchedQuery{id, t.query, t.began})
+	defer t.s.local.remove(id)
 	for {
 		t.read()
 		select {
@@ -126,6 +187,7 @@ func (t *topic) run() {
 			if t.removeIfIdle() {
 				return
 			}
+			t.notify(notification{missed: true}) // A read moves the watchers' positions ahead of the safe point.
 		case <-t.s.ctx.Done():
 			t.fail(op.Outcome{Err: errStopping})
 			return
@@ -164,11 +226,16 @@ func (t *topic) read() {
 	round := t.beginRound()
 	defer t.endRound()
 	for backoff := router.BackoffMin; ; backoff = min(2*backoff, time.Second) {
-		since, wanted := t.position(&round)
-		if !wanted {
+		since, upTo := t.interval(&round)
+		if len(round) == 0 {
 			return
 		}
-		out := t.s.Changes(t.s.ctx, t.query.changes(since))
+		var out op.Outcome
+		if upTo == 0 {
+			out = t.s.router.Changes(t.s.ctx, t.query.changes(since))
+		} else {
+			out = t.s.router.ChangesUpTo(t.s.ctx, t.query.changes(since), upTo)
+		}
 		switch {
 		case transient(out.Err), out.Err != nil && t.s.ctx.Err() != nil:
 			if !clock.Pause(t.s.ctx, backoff) {
@@ -188,36 +255,43 @@ func (t *topic) read() {
 }
 
 // beginRound returns the watchers that a round serves.
-func (t *topic) beginRound() []*watcher {
+func (t *topic) beginRound() (round []*watcher) {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	t.dirty, t.reading = true, true
-	return slices.Collect(maps.Keys(t.watchers))
+	if t.delayed != nil {
+		t.delayed.Stop()
+		t.delayed = nil
+	}
+	for w := range t.watchers {
+		if w.state == unconfirmed {
+			w.state = confirming
+		}
+		round = append(round, w)
+	}
+	return round
 }
 
 // endRound asks for another round if a watcher needs one.
 func (t *topic) endRound() {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	t.reading = false
-	for w := range t.watchers {
-		if !t.skipQuiet(w) || t.dirty {
-			t.signal()
-		}
-	}
+	t.dispatch()
 }
 
-// position removes the watchers that have left from a round, and returns the oldest position of the
-// others. wanted is false if there are none.
-func (t *topic) position(round *[]*watcher) (since op.Timestamp, wanted bool) {
+// interval removes the watchers that need no read from a round, and returns what to read for the others.
+// upTo is 0 if the read needs a fresh timestamp.
+func (t *topic) interval(round *[]*watcher) (since, upTo op.Timestamp) {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	*round = slices.DeleteFunc(*round, func(w *watcher) bool { return !t.has(w) })
-	since = op.MaxTimestamp
+	*round = slices.DeleteFunc(*round, func(w *watcher) bool { return !t.needsRead(w) })
+	since, upTo = op.MaxTimestamp, t.changedAt
 	for _, w := range *round {
 		since = min(since, w.since)
+		if w.state != confirmed {
+			upTo = 0
+		}
 	}
-	return since, len(*round) > 0
+	return since, upTo
 }
 
 func (t *topic) has(w *watcher) bool {
@@ -226,7 +300,7 @@ func (t *topic) has(w *watcher) bool {
 }
 
 // deliver gives the watchers of a round their parts of the page that was read from since. It reports
-// whether the page reaches the present, which ends the round.
+// whether the page reaches the timestamp of the read, which ends the round.
 func (t *topic) deliver(round []*watcher, since op.Timestamp, page *op.Result) (complete bool) {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
@@ -241,20 +315,28 @@ func (t *topic) deliver(round []*watcher, since op.Timestamp, page *op.Result) (
 	complete = !page.Found
 	t.advance(since, page)
 	for _, w := range round {
-		from := sort.Search(len(page.Items), func(i int) bool { return page.Items[i].TS > w.since })
-		switch {
-		case from == len(page.Items):
-			w.since = max(w.since, page.TS)
-		case complete || from == 0: // The end of a full page would be shorter than the watcher's own page.
-			t.answer(w, op.Result{Done: true, Items: page.Items[from:], TS: page.TS})
+		t.offer(w, page)
+		if complete && w.state == confirming {
+			w.state = confirmed
 		}
 	}
-	t.dirty = !complete
 	return complete
+}
+
+// offer answers a watcher from a page that begins at or before its position, or moves it past the page.
+func (t *topic) offer(w *watcher, page *op.Result) {
+	from := sort.Search(len(page.Items), func(i int) bool { return page.Items[i].TS > w.since })
+	switch {
+	case from == len(page.Items):
+		w.since = max(w.since, page.TS)
+	case !page.Found || from == 0: // The end of a full page would be shorter than the watcher's own page.
+		t.answer(w, op.Result{Done: true, Items: page.Items[from:], TS: page.TS})
+	}
 }
 
 // advance records what a page that was read from since shows about the feed.
 func (t *topic) advance(since op.Timestamp, page *op.Result) {
+	t.s.readUpTo = max(t.s.readUpTo, page.TS)
 	switch {
 	case page.TS <= t.at:
 		return
@@ -286,6 +368,5 @@ func (t *topic) failLocked(out op.Outcome) {
 		delete(t.watchers, w)
 		w.then(out)
 	}
-	t.dirty = true // A later watcher needs the read that failed.
-	t.signal()     // Makes run switch to the linger timeout.
+	t.signal() // Makes run switch to the linger timeout.
 }

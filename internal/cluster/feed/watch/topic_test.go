@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"kahuna/internal/op"
 )
@@ -31,10 +32,16 @@ type scriptedFeed struct {
 	t     *testing.T
 	g     *topic
 	reads chan op.Timestamp
+	upTo  op.Timestamp // of the last read, or 0 if it took a fresh timestamp
 	pages chan op.Result
 }
 
 func (f *scriptedFeed) Changes(ctx context.Context, o *op.Changes) op.Outcome {
+	return f.ChangesUpTo(ctx, o, 0)
+}
+
+func (f *scriptedFeed) ChangesUpTo(ctx context.Context, o *op.Changes, upTo op.Timestamp) op.Outcome {
+	f.upTo = upTo
 	f.reads <- o.Since
 	select {
 	case page := <-f.pages:
@@ -84,9 +91,31 @@ func (f *scriptedFeed) watch(since op.Timestamp) *string {
 	return page
 }
 
+// settle lets the topic begin its next round.
+func settle() {
+	time.Sleep(5 * time.Millisecond)
+	synctest.Wait()
+}
+
+// confirm ends the read that new watchers need, which finds nothing.
+func (f *scriptedFeed) confirm(since, upTo op.Timestamp) {
+	f.t.Helper()
+	f.wantRead(since)
+	if f.upTo != 0 {
+		f.t.Fatalf("a new watcher is read up to %d, want a fresh timestamp", f.upTo-start)
+	}
+	f.answer(upTo, false)
+}
+
+// push notifies the topic of changes, with a page that covers (since, upTo].
+func (f *scriptedFeed) push(since, upTo op.Timestamp, changes ...op.Timestamp) {
+	page := pageOf(upTo, false, changes)
+	f.g.notify(notification{at: start + changes[len(changes)-1], since: start + since, page: &page})
+}
+
 func (f *scriptedFeed) wantRead(since op.Timestamp) {
 	f.t.Helper()
-	synctest.Wait()
+	settle()
 	if len(f.reads) != 1 {
 		f.t.Fatalf("%d reads are waiting, want one", len(f.reads))
 	}
@@ -97,7 +126,7 @@ func (f *scriptedFeed) wantRead(since op.Timestamp) {
 
 func (f *scriptedFeed) wantNoRead() {
 	f.t.Helper()
-	synctest.Wait()
+	settle()
 	if len(f.reads) > 0 {
 		f.t.Fatalf("unexpected read from %d", <-f.reads-start)
 	}
@@ -105,12 +134,16 @@ func (f *scriptedFeed) wantNoRead() {
 
 // answer ends the read with a page. more is set if the limits have cut it.
 func (f *scriptedFeed) answer(upTo op.Timestamp, more bool, changes ...op.Timestamp) {
+	f.pages <- pageOf(upTo, more, changes)
+	synctest.Wait()
+}
+
+func pageOf(upTo op.Timestamp, more bool, changes []op.Timestamp) op.Result {
 	page := op.Result{TS: start + upTo, Found: more}
 	for _, ts := range changes {
 		page.Items = append(page.Items, op.Item{TS: start + ts})
 	}
-	f.pages <- page
-	synctest.Wait()
+	return page
 }
 
 func (f *scriptedFeed) wantPage(got *string, want string) {
@@ -123,20 +156,15 @@ func (f *scriptedFeed) wantPage(got *string, want string) {
 func TestWatchersAtDifferentPositionsShareARead(t *testing.T) {
 	withTopic(t, func(f *scriptedFeed) {
 		a, b, c := f.watch(0), f.watch(15), f.watch(25)
-		f.wantNoRead()
-		f.g.signal()
 		f.wantRead(0)
 		f.answer(30, false, 10, 20)
 		f.wantPage(a, "10 20 to 30")
 		f.wantPage(b, "20 to 30")
 		f.wantPage(c, "")
 
-		// A watcher that has seen the last change needs no read, even after further empty ones.
-		f.g.signal()
-		f.wantRead(30)
-		f.answer(40, false)
+		// The read for a watcher that has seen the last change skips the quiet interval.
 		f.watch(20)
-		f.wantNoRead()
+		f.confirm(30, 40)
 
 		late := f.watch(19)
 		f.wantRead(19)
@@ -149,7 +177,6 @@ func TestWatchersAtDifferentPositionsShareARead(t *testing.T) {
 func TestWatcherIsNotAnsweredByAnEarlierRead(t *testing.T) {
 	withTopic(t, func(f *scriptedFeed) {
 		f.watch(0)
-		f.g.signal()
 		f.wantRead(0)
 		late := f.watch(0)
 		f.answer(20, false, 10)
@@ -163,7 +190,6 @@ func TestWatcherIsNotAnsweredByAnEarlierRead(t *testing.T) {
 func TestEachWatcherGetsAFullPage(t *testing.T) {
 	withTopic(t, func(f *scriptedFeed) {
 		a, b := f.watch(0), f.watch(10)
-		f.g.signal()
 		f.wantRead(0)
 		f.answer(20, true, 10, 20)
 		f.wantPage(a, "10 20 to 20")
@@ -180,22 +206,10 @@ func TestEachWatcherGetsAFullPage(t *testing.T) {
 	})
 }
 
-func TestNotificationWithoutWatchersIsRemembered(t *testing.T) {
-	withTopic(t, func(f *scriptedFeed) {
-		f.g.signal()
-		f.wantNoRead()
-		w := f.watch(0)
-		f.wantRead(0)
-		f.answer(20, false, 10)
-		f.wantPage(w, "10 to 20")
-	})
-}
-
 // A read from a later position says nothing about the changes before it.
 func TestUnreadIntervalIsNotQuiet(t *testing.T) {
 	withTopic(t, func(f *scriptedFeed) {
 		f.watch(20)
-		f.g.signal()
 		f.wantRead(20)
 		f.answer(30, false)
 		w := f.watch(0)
@@ -208,7 +222,6 @@ func TestUnreadIntervalIsNotQuiet(t *testing.T) {
 func TestCollectedPositionFailsOnlyItsWatcher(t *testing.T) {
 	withTopic(t, func(f *scriptedFeed) {
 		a, b := f.watch(0), f.watch(10)
-		f.g.signal()
 		f.wantRead(0)
 		f.pages <- op.Result{Status: op.Collected}
 		f.wantRead(10)
@@ -222,10 +235,10 @@ func TestWatcherFarBehindReadsAlone(t *testing.T) {
 	withTopic(t, func(f *scriptedFeed) {
 		far := start.Add(2*lagMilliMax) - start
 		f.watch(0)
-		f.g.signal()
 		f.wantRead(0)
 		f.answer(far+10, false, far)
 		f.watch(far)
+		f.confirm(far+10, far+15)
 		behind := f.watch(0)
 		f.wantRead(0)
 		if n := f.g.s.Waiting(); n != 1 {
@@ -242,7 +255,6 @@ func TestWatcherFarBehindReadsAlone(t *testing.T) {
 func TestWatcherThatJoinsDuringABacklogIsServed(t *testing.T) {
 	withTopic(t, func(f *scriptedFeed) {
 		f.watch(0)
-		f.g.signal()
 		f.wantRead(0)
 		late := f.watch(10)
 		f.answer(10, true, 10)
@@ -265,7 +277,6 @@ func TestWatcherIsAnsweredOnce(t *testing.T) {
 		ctx, cancel := context.WithCancel(f.t.Context())
 		answers := 0
 		f.g.s.AwaitChanges(ctx, &op.Changes{Since: start}, func(op.Outcome) { answers++ })
-		f.g.signal()
 		f.wantRead(0)
 		f.answer(20, false, 10)
 		cancel()
@@ -274,4 +285,81 @@ func TestWatcherIsAnsweredOnce(t *testing.T) {
 			f.t.Errorf("the watcher got %d answers", answers)
 		}
 	})
+}
+
+func TestPushedPageNeedsNoRead(t *testing.T) {
+	withTopic(t, func(f *scriptedFeed) {
+		a, b := f.watch(0), f.watch(15)
+		f.confirm(0, 5)
+		f.push(0, 25, 10, 20)
+		f.wantPage(a, "10 20 to 25")
+		f.wantPage(b, "20 to 25")
+		if !f.g.s.HasRead(start + 25) {
+			f.t.Error("the service does not know the position of the page")
+		}
+	})
+}
+
+// A pushed page may be older than a change that preceded the request.
+func TestPushedPageWaitsForTheConfirmation(t *testing.T) {
+	withTopic(t, func(f *scriptedFeed) {
+		w := f.watch(0)
+		f.wantRead(0)
+		f.push(0, 10, 10)
+		f.wantPage(w, "")
+		f.answer(30, false, 10, 20)
+		f.wantPage(w, "10 20 to 30")
+
+		w = f.watch(30)
+		f.wantRead(30)
+		f.push(10, 50, 20, 50)
+		f.answer(40, false)
+		f.wantPage(w, "50 to 50")
+	})
+}
+
+func TestPushedPageAfterAGapIsReadAgain(t *testing.T) {
+	withTopic(t, func(f *scriptedFeed) {
+		w := f.watch(0)
+		f.confirm(0, 5)
+		f.push(10, 20, 20)
+		f.wantRead(5)
+		if f.upTo != start+20 {
+			f.t.Errorf("the read is up to %d, want the notified timestamp", f.upTo)
+		}
+		f.answer(20, false, 10, 20)
+		f.wantPage(w, "10 20 to 20")
+	})
+}
+
+func TestMissedChangesNeedAFreshTimestamp(t *testing.T) {
+	withTopic(t, func(f *scriptedFeed) {
+		f.watch(0)
+		f.wantRead(0)
+		f.g.notify(notification{missed: true}) // The read in flight may precede them.
+		f.answer(5, false)
+		f.confirm(5, 10)
+		f.g.notify(notification{at: start + 10})
+		f.wantNoRead()
+		f.g.notify(notification{at: start + 15, missed: true})
+		f.confirm(10, 20)
+	})
+}
+
+func TestTimeoutSaysWhetherChangesMayBeMissing(t *testing.T) {
+	for _, isConfirmed := range []bool{false, true} {
+		withTopic(t, func(f *scriptedFeed) {
+			ctx, cancel := context.WithTimeout(f.t.Context(), time.Second)
+			defer cancel()
+			got := make(chan op.Outcome, 1)
+			f.g.s.AwaitChanges(ctx, &op.Changes{Since: start}, func(out op.Outcome) { got <- out })
+			f.wantRead(0)
+			if isConfirmed {
+				f.answer(5, false)
+			}
+			if out := <-got; out.Found == isConfirmed {
+				f.t.Errorf("confirmed %t: the empty page has Found %t", isConfirmed, out.Found)
+			}
+		})
+	}
 }

@@ -1,12 +1,14 @@
 // Package watch implements blocking reads of the change feed, for KCHANGES ... BLOCK.
 //
-// Notifications carry no data. A leader reports only that a key with some prefix has changed, and
-// the watcher then reads the changes with Router.Changes. A spurious notification therefore costs
-// one read, and a lost subscription is repaired by one read after it is opened again.
+// Watchers with the same query share a topic. A topic registers in a session at every node, its own
+// included, because each node reports only the changes of the partitions that it leads.
 //
-// Watchers with the same query share a topic, which reads once for all of them. A topic registers
-// its prefix in the local prefix index and, through long-poll subscriptions, in the index of every
-// other node, because each node sees only the changes of the partitions that it leads.
+// A notification has the timestamp of the latest change. If the query lies in one partition, it usually
+// has the changes too, as a page that the leader has read from its applied state. The topic passes that
+// page on without asking a quorum. Otherwise the topic reads at the notified timestamp.
+//
+// A page states which interval it covers, so no notification can make a watcher skip a change. A spurious
+// one costs one read, and a lost subscription is repaired by one read after it is opened again.
 package watch
 
 import (
@@ -16,8 +18,10 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -26,6 +30,9 @@ import (
 // Router reads pages of the change feed.
 type Router interface {
 	Changes(context.Context, *op.Changes) op.Outcome
+	ChangesUpTo(context.Context, *op.Changes, op.Timestamp) op.Outcome
+	AppliedChanges(*op.Changes) (op.Result, bool)
+	Version() *clusterversion.Tracker
 	AttemptTimeout() time.Duration
 	Covers(o *op.Changes, partition uint32) bool
 	Leaders() *router.LeaderMonitor
@@ -47,6 +54,7 @@ type Service struct {
 	index  *prefixIndex
 	client *client
 	server *server
+	local  *session // The session of this node's own topics.
 	// refresh is how often a topic reads without a notification, so that the safe point does not
 	// overtake its position.
 	refresh time.Duration
@@ -63,12 +71,6 @@ type Service struct {
 	stopOutages func()
 }
 
-// watcher is one call of Await. The code that removes it from its topic calls then.
-type watcher struct {
-	since op.Timestamp // The watcher has seen all changes up to this timestamp.
-	then  func(op.Outcome)
-}
-
 var errStopping = fmt.Errorf("%w: the node is stopping", router.ErrTryAgain)
 
 // New returns the service of the node with the given ID and registers its RPC handlers.
@@ -81,10 +83,25 @@ func New(self string, deps Deps) *Service {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.client = newClient(s.ctx, self, deps)
-	s.server = newServer(s.index)
+	s.server = newServer(s.index, s.router)
+	changed := make(chan struct{}, 1)
+	s.local = newSession(s.index, s.router, func() { notify.Send(changed) })
+	s.running.Go(func() { s.pollLocal(changed) })
 	updateMethod.Handle(deps.Endpoint, s.server.handleUpdate)
 	pollMethod.Handle(deps.Endpoint, s.server.handlePoll)
 	return s
+}
+
+// pollLocal notifies the topics of the changes that this node reports, until the service is closed.
+func (s *Service) pollLocal(changed <-chan struct{}) {
+	for {
+		select {
+		case <-changed:
+			s.client.notify(s.local.take())
+		case <-s.ctx.Done():
+			return
+		}
+	}
 }
 
 // Close ends all waits with router.ErrTryAgain and waits for the service's goroutines.
@@ -137,7 +154,9 @@ func (s *Service) HasRead(position op.Timestamp) bool {
 
 // AwaitChanges waits in the background for the first page of changes above o.Since, which must not
 // be 0 or in the future. It calls then once, from any goroutine; then must not block. The page is empty if the
-// deadline of ctx passes, and the outcome is router.ErrTryAgain if ctx is cancelled. A leader
+// deadline of ctx passes. It then has Found set if it may lack changes that preceded the call.
+//
+// The outcome is router.ErrTryAgain if ctx is cancelled. A leader
 // change does not end the wait, but the request timeout without a leader ends it with
 // router.ErrClusterDown.
 func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome)) {
@@ -152,7 +171,8 @@ func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.
 	t := s.topics[q]
 	switch {
 	case t == nil:
-		t = &topic{s: s, query: q, wake: make(chan struct{}, 1), at: w.since, quietSince: w.since, watchers: map[*watcher]struct{}{}}
+		t = &topic{s: s, query: q, began: w.since, wake: make(chan struct{}, 1), at: w.since, quietSince: w.since,
+			watchers: map[*watcher]struct{}{}}
 		s.topics[q] = t
 		if len(s.topics) == 1 {
 			s.stopOutages = s.router.Leaders().OnOutage(s.failTopics)
@@ -180,7 +200,7 @@ func (s *Service) catchUp(ctx context.Context, o op.Changes, then func(op.Outcom
 	case out.Err != nil && s.ctx.Err() != nil:
 		then(op.Outcome{Err: errStopping})
 	case out.Err != nil && ctx.Err() != nil:
-		then(endOfWait(ctx, o.Since))
+		then(endOfWait(ctx, &watcher{since: o.Since}))
 	case out.Err != nil || out.Status != op.OK || len(out.Items) > 0:
 		then(out)
 	default:
@@ -203,11 +223,10 @@ func (s *Service) failTopics(partition uint32, err error) {
 // transient reports whether a read failed for a reason that watchers do not see, such as a split.
 func transient(err error) bool { return errors.Is(err, router.ErrTryAgain) }
 
-// endOfWait returns the outcome for a watcher whose context is done, and which has seen all changes
-// up to a timestamp.
-func endOfWait(ctx context.Context, upTo op.Timestamp) op.Outcome {
+// endOfWait returns the outcome for a watcher whose context is done.
+func endOfWait(ctx context.Context, w *watcher) op.Outcome {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return op.Outcome{Err: fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain)}
 	}
-	return op.Outcome{Result: op.Result{Done: true, TS: upTo}}
+	return op.Outcome{Result: op.Result{Done: true, TS: w.since, Found: w.state != confirmed}}
 }

@@ -386,8 +386,13 @@ func TestCatchUpSurvivesTimeoutAndFailover(t *testing.T) {
 
 // Watchers that continue from the end of each page receive the whole history.
 func TestWatchersReceiveHistory(t *testing.T) {
+	t.Run("pushed pages", func(t *testing.T) { testWatchersReceiveHistory(t, 1) })
 	longtest.SkipIfShort(t)
-	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+	t.Run("several partitions", func(t *testing.T) { testWatchersReceiveHistory(t, 4) })
+}
+
+func testWatchersReceiveHistory(t *testing.T, partitions int) {
+	clustertest.Run(t, 3, partitions, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
 		begin := clustertest.Now(t, c.Nodes[0])
 		var stop atomic.Bool
