@@ -13,8 +13,9 @@ import (
 
 func leaseRows() []command.Row {
 	sub := []command.Row{
-		{Name: "grant", Arity: -3, Flags: "write denyoom fast", Syntax: "ttl-milliseconds [CONNECTION]", Parse: parseLeaseGrant,
-			Summary: "Create a lease and return its ID. With CONNECTION the server renews it until this connection closes."},
+		{Name: "grant", Arity: -3, Flags: "write denyoom fast", Syntax: "ttl-milliseconds [CONNECTION] [NEAR name]", Parse: parseLeaseGrant,
+			Summary: "Create a lease and return its ID. With CONNECTION the server renews it until this connection closes. " +
+				"With NEAR the lease is stored in the partition of that key or lock, where attaching is faster."},
 		{Name: "renew", Arity: -3, Flags: "write fast", Syntax: "id [ttl-milliseconds] [CONNECTION | HOLDER holder]", Parse: parseLeaseRenew,
 			Summary: "Restart a lease, optionally with a new length. Returns 1, or 0 if it has ended. With CONNECTION the " +
 				"server renews it from now on for this connection, and no longer for an earlier one. With HOLDER it fails if " +
@@ -50,6 +51,7 @@ const (
 func parseLeaseGrant(p *command.Parser) command.Request {
 	o := &op.LeaseGrant{User: p.Host.Caller().User, TTLMilli: p.TTL()}
 	r := command.One(o, command.ReplyInt)
+	near := parseNear(p)
 	if p.Is("CONNECTION") {
 		if p.Host.Queuing() {
 			p.Fail(errConnectionInTxn)
@@ -59,21 +61,38 @@ func parseLeaseGrant(p *command.Parser) command.Request {
 			return c.Lessor.Bind(boundLeases(c), o.ID, o.TTLMilli)
 		}}
 	}
+	if near == nil {
+		near = parseNear(p)
+	}
 	p.End()
 	if p.Err != "" {
 		return r
 	}
-	o.ID = p.Lessor.CachedID()
+	if near == nil {
+		o.ID = p.Lessor.CachedID()
+	}
 	if o.ID != 0 {
 		return r
 	}
 	return command.Request{Run: func(ctx context.Context, c *command.Call) (err error) {
-		o.ID, err = c.Lessor.NewID(ctx)
+		if near == nil {
+			o.ID, err = c.Lessor.NewID(ctx)
+		} else {
+			o.ID, err = c.Lessor.NewIDNear(ctx, op.Lock(near))
+		}
 		if err != nil {
 			return err
 		}
 		return c.Perform(ctx, &r)
 	}}
+}
+
+// parseNear parses the option NEAR. It returns nil without it.
+func parseNear(p *command.Parser) []byte {
+	if !p.Is("NEAR") {
+		return nil
+	}
+	return p.Qualify(p.Name())
 }
 
 func parseLeaseRenew(p *command.Parser) command.Request {

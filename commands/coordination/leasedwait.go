@@ -10,39 +10,67 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
+	"kahuna/txn/coord"
 )
 
-// provisionalTTL is how long a hold granted to LOCK ... WAIT ... LEASE lasts if this node fails to
+// interimTTL is how long a hold granted to LOCK ... WAIT ... LEASE lasts if this node fails to
 // attach it.
-const provisionalTTL = 5 * time.Second
+const interimTTL = 5 * time.Second
 
-// leasedWait is a LOCK ... WAIT ... LEASE. The lock's leader grants a waiter without a transaction,
-// so it cannot check the lease. It grants a provisional hold, which this node attaches before it
-// replies or else releases.
+// leasedWait is a LOCK ... WAIT ... LEASE. Its first write checks the lease, and acquires the lock if
+// that is free. Otherwise it queues an interim request. If the lease is in the lock's partition, the
+// leader attaches the hold in the entry of the grant. If not, it grants an interim hold, which this
+// node attaches before it replies or else releases.
 type leasedWait struct {
 	attach  op.LeaseAttach
-	acquire op.LockAcquire // provisional
+	acquire op.LockAcquire // interim
+	began   time.Time
 	ended   context.Context
 	stop    func()
 }
 
-// beginLeasedWait checks the lease and starts to watch it. Unless it fails, wait must follow.
-func beginLeasedWait(ctx context.Context, c *command.Call, o *op.LockAcquire) (*leasedWait, error) {
-	w := &leasedWait{acquire: *o}
-	w.acquire.TTLMilli = provisionalTTL.Milliseconds()
+// beginLeasedWait starts to watch the lease and makes the first write. If it returns a leasedWait,
+// wait must follow. Otherwise it has written the reply or returns an error.
+func beginLeasedWait(ctx context.Context, c *command.Call, o *op.LockAcquire, slice wait.Slice) (*leasedWait, error) {
+	w := &leasedWait{acquire: *o, began: time.Now()}
+	w.acquire.TTLMilli = interimTTL.Milliseconds()
 	w.attach = op.LeaseAttach{Member: op.Member{ID: o.Lease, Name: op.Holder(o.Name, o.Owner)}, Caller: c.Host.Caller(), Waits: true}
 	w.ended, w.stop = c.Lessor.Watch(o.Lease)
-	if _, err := (command.Preconditions{Attach: &w.attach}).Run(ctx, c, nil); err != nil {
-		w.stop()
-		return nil, err
+	grant, err := w.tryAcquire(ctx, c, o, slice)
+	if err == nil && !grant.Done {
+		return w, nil
 	}
-	return w, nil
+	w.stop()
+	switch {
+	case err != nil:
+		return nil, err
+	case clientGone(c)():
+		releaseGrant(ctx, c, o, &grant)
+		return nil, command.ErrClientGone
+	}
+	c.ReplyTo(ctx, &grant, command.ReplyIntOrNil)
+	return nil, nil
 }
 
-// wait queues the provisional request until ctx or the lease ends.
+// tryAcquire checks the lease and returns the result of o, which does not overtake waiters. It leaves
+// o to the queue in two cases. A later slice of a wait may have a position or a grant there. And
+// transactions that contend for the lock would delay each other and its holder.
+func (w *leasedWait) tryAcquire(ctx context.Context, c *command.Call, o *op.LockAcquire, slice wait.Slice) (op.Result, error) {
+	pre := command.Preconditions{Attach: &w.attach}
+	if slice.Waited == 0 && !c.Lessor.Writing(o.Target()) {
+		if res, err := pre.Run(ctx, c, o); !errors.Is(err, coord.ErrConflict) {
+			return res, err
+		}
+	}
+	_, err := pre.Run(ctx, c, nil)
+	return op.Result{}, err
+}
+
+// wait queues the interim request until ctx or the lease ends.
 func (w *leasedWait) wait(ctx context.Context, b command.Backend, slice wait.Slice, done func(op.Outcome)) {
 	ctx, cancel := context.WithCancel(ctx)
 	unwatch := context.AfterFunc(w.ended, cancel)
+	slice.Waited += time.Since(w.began) // The duration of the first write must not change the order.
 	b.Wait(ctx, &w.acquire, slice, func(out op.Outcome) {
 		unwatch()
 		w.stop()
@@ -55,7 +83,7 @@ func (w *leasedWait) wait(ctx context.Context, b command.Backend, slice wait.Sli
 func (w *leasedWait) finish(ctx context.Context, c *command.Call, out op.Outcome) op.Outcome {
 	o := &w.acquire
 	if out.Err != nil || !out.Done {
-		if w.ended.Err() != nil && !isUncertain(out.Err) {
+		if (w.ended.Err() != nil || out.Status == op.LeaseEnded) && !isUncertain(out.Err) {
 			out.Err = c.Lessor.Finish(ctx, o.Lease)
 			if out.Err == nil {
 				out.Err = c.Limits.StatusError(op.LeaseEnded, &w.attach)
@@ -63,9 +91,12 @@ func (w *leasedWait) finish(ctx context.Context, c *command.Call, out op.Outcome
 		}
 		return out
 	}
+	if wait.Attached(o, &out.Result) {
+		return out
+	}
 	renew := new(op.LockRenew(*o))
 	renew.TTLMilli = 0
-	// This node may stall until the provisional hold has expired and the owner has a new one.
+	// This node may stall until the interim hold has expired and the owner has a new one.
 	renew.Token, renew.Replace = op.Timestamp(out.Int), false
 	res, err := command.Preconditions{Attach: &w.attach}.Run(ctx, c, renew)
 	if err == nil && !res.Done {

@@ -197,7 +197,7 @@ func awaitLock(ctx context.Context, c *command.Call, o *op.LockAcquire, timeout 
 	var leased *leasedWait
 	if o.Lease != 0 {
 		var err error
-		if leased, err = beginLeasedWait(ctx, c, o); err != nil {
+		if leased, err = beginLeasedWait(ctx, c, o, slice); leased == nil {
 			return nil, err
 		}
 		w.Begin = func(ctx context.Context, done func(op.Outcome)) { leased.wait(ctx, backend, slice, done) }
@@ -221,7 +221,7 @@ func awaitLock(ctx context.Context, c *command.Call, o *op.LockAcquire, timeout 
 }
 
 // releaseGrant releases a grant that the client will not get, but not a hold that the owner already
-// had. If that fails, the hold's time runs out.
+// had. If that fails, the hold ends with its time or its lease.
 func releaseGrant(ctx context.Context, c *command.Call, o *op.LockAcquire, grant *op.Result) {
 	if !grant.Found {
 		c.Backend.Do(ctx, []op.Op{op.ReleaseGrant(o, grant, c.Backend.ClusterVersion())})

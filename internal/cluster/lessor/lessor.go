@@ -100,6 +100,21 @@ func (s *Service) NewID(ctx context.Context) (op.LeaseID, error) {
 	return op.LeaseID(id), err
 }
 
+// NewIDNear is NewID for a lease in the partition that now owns a name. The ID alone determines where
+// a lease is stored, so it skips IDs. Each costs a timestamp, so after idsAhead of them it accepts any
+// partition.
+func (s *Service) NewIDNear(ctx context.Context, near op.Name) (op.LeaseID, error) {
+	for tries := 1; ; tries++ {
+		id, err := s.NewID(ctx)
+		if err != nil || tries == idsAhead || s.router.Partition(id.Name()) == s.router.Partition(near) {
+			return id, err
+		}
+	}
+}
+
+// Writing reports whether a Write of this node that spans partitions is using a name.
+func (s *Service) Writing(n op.Name) bool { return s.names.inUse(n) }
+
 // conflictAttempts is how often a transaction is passed to the coordinator, which itself retries
 // conflicts for a few seconds.
 const conflictAttempts = 3

@@ -41,6 +41,13 @@ func (t *nameMutexes) lock(ctx context.Context, n op.Name) (unlock func(), err e
 	}
 }
 
+// inUse reports whether a name is locked.
+func (t *nameMutexes) inUse(n op.Name) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byName[mutexKey{n.Space, string(n.Key)}] != nil
+}
+
 // use changes the number of a name's users and returns its mutex.
 func (t *nameMutexes) use(key mutexKey, delta int) chan struct{} {
 	t.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -67,6 +68,9 @@ func (s *Service) WaitSlice(ctx context.Context, o *op.LockAcquire, slice Slice,
 	r.earlier = slice.Waited
 	r.enqueue(slice.Waited == 0) // A direct call does not carry the time waited.
 }
+
+// Attached reports whether the leader has attached the hold that it granted to an interim request.
+func Attached(o *op.LockAcquire, grant *op.Result) bool { return locktable.Attached(o, grant) }
 
 // keptLockCondition is the lockCondition of a Slice with Keep.
 type keptLockCondition struct{ lockCondition }

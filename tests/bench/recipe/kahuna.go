@@ -34,7 +34,7 @@ func Kahuna(addrs []string) Connect {
 		if near == "" {
 			return s, nil
 		}
-		lease, err := s.do("LEASE", "GRANT", sessionMilli)
+		lease, err := s.do("LEASE", "GRANT", sessionMilli, "NEAR", near)
 		if err != nil {
 			conn.Close()
 			return nil, err

@@ -220,6 +220,9 @@ const endWait = 2 * time.Second
 // release it. Calls with Replace do not share a grant: the earliest receives it, and the others get
 // the status Exists.
 //
+// For a request with a lease, see Attached. Its status is LeaseEnded if a grant has found that lease
+// ended.
+//
 // After a retryable rejection, handle it as for any operation and call again; the position is
 // kept for detachGrace.
 //

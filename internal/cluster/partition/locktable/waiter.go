@@ -21,6 +21,8 @@ type waiter struct {
 	state    waiterState
 	grant    grantPhase
 	standing standing
+	// leaseFull is set once the lease had no room for the hold, which only the waiter's node can make.
+	leaseFull bool
 
 	inFlight int        // number of proposals in flight
 	failed   error      // the worst error of those proposals so far

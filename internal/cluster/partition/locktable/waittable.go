@@ -179,17 +179,15 @@ func (w *waitTable) propose(waiters []*waiter, enter bool) {
 	batch := make(fsm.RequestBatch, len(waiters))
 	for i, p := range waiters {
 		p.inFlight++
-		request := p.request
-		if enter {
-			batch[i] = &request
-		} else {
-			batch[i] = asRenew(&request)
-		}
+		batch[i] = w.operation(p, enter)
 	}
 	asked := w.mono()
 	err := w.submit(batch, func(results []op.Result, err error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
+		if err == nil {
+			results = lockResults(waiters, batch, results)
+		}
 		w.ended(waiters, enter, asked, results, err)
 		w.grant(waiters[0].queue)
 	})
