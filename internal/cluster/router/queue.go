@@ -17,7 +17,7 @@ import (
 )
 
 // forwardQueue batches the requests for one partition and sends them to its leader. Requests that
-// wait at the same time share a message, and up to windowSize messages are in flight.
+// wait at the same time share a message, and several messages can be in flight (window.go).
 //
 // A message with writes carries a request ID. If its outcome is unknown, the queue resends it to
 // the current leader until the outcome is known or the timeout passes, and the partition's
@@ -34,10 +34,11 @@ type forwardQueue struct {
 	waiting []*forwarded
 	free    []*windowSlot
 	// sentAt holds the time at which each slot started its message, or zero for a free slot.
-	sentAt  [windowSize]time.Time
+	sentAt  [slotsMax]time.Time
 	latency time.Duration // The moving average of the time that a message takes.
-	// recheck, unless it is nil, calls dispatch when the messages in flight are overdue.
-	recheck *time.Timer
+	// recheck, unless it is nil, calls dispatch at recheckAt, when the messages in flight are overdue.
+	recheck   *time.Timer
+	recheckAt time.Time
 }
 
 // needsRequestID reports whether a batch goes through a forward queue even on the leader. That
@@ -117,7 +118,7 @@ func (r *Router) queue(id uint32, kind queueKind) *forwardQueue {
 	q, ok := r.queues.Load(queueKey{id, kind})
 	if !ok {
 		fresh := &forwardQueue{r: r, id: id, kind: kind}
-		for i := range windowSize {
+		for i := range slotsMax {
 			fresh.free = append(fresh.free, &windowSlot{queue: fresh, index: byte(i)})
 		}
 		q, _ = r.queues.LoadOrStore(queueKey{id, kind}, fresh)

@@ -72,7 +72,7 @@ func TestRefusedWrite(t *testing.T) {
 				q := s.queue(1, queueWrites)
 				q.mu.Lock()
 				defer q.mu.Unlock()
-				if got := s.received(); len(got) > sent || len(q.free) < windowSize || lost > 0 && got[sent-1].id != got[0].id {
+				if got := s.received(); len(got) > sent || len(q.free) < slotsMax || lost > 0 && got[sent-1].id != got[0].id {
 					t.Errorf("after code %d, the write is still sent, or was sent with another ID", code)
 				}
 			})
@@ -313,7 +313,7 @@ func TestImpatientCallerDoesNotEndASharedMessage(t *testing.T) {
 	for _, o := range []op.Op{set(lowKey), get(lowKey)} {
 		runScripted(t, oneRange, func(s *scripted) {
 			s.script(func(ctx context.Context, m message) (rpc.Raw, error) {
-				if !clock.Pause(ctx, time.Second) {
+				if !clock.Pause(ctx, 400*time.Millisecond) {
 					return nil, ctx.Err()
 				}
 				return allAre(m, done)
@@ -323,12 +323,12 @@ func TestImpatientCallerDoesNotEndASharedMessage(t *testing.T) {
 			fillWindow(&calls, patient)
 			calls.Go(patient)
 			// The first deadline is too close for the next message, and the second passes while it is in flight.
-			for _, timeout := range []time.Duration{time.Second + deadlineMargin/2, 1500 * time.Millisecond} {
+			for _, timeout := range []time.Duration{400*time.Millisecond + deadlineMargin/2, 600 * time.Millisecond} {
 				calls.Go(func() {
 					ctx, cancel := context.WithTimeout(s.ctx, timeout)
 					defer cancel()
 					err := s.Do(ctx, []op.Op{o, o})[0].Err
-					if err == nil || errors.Is(err, ErrUncertain) != (!o.ReadOnly() && timeout == 1500*time.Millisecond) {
+					if err == nil || errors.Is(err, ErrUncertain) != (!o.ReadOnly() && timeout == 600*time.Millisecond) {
 						t.Errorf("a %T with a timeout of %v ended with %v", o, timeout, err)
 					}
 				})

@@ -116,6 +116,26 @@ func TestRenewalsOvertakeOtherWrites(t *testing.T) {
 	})
 }
 
+// The logs of all groups share a sync, so an entry can take two of them, and a write two entries.
+func TestSlowSyncsEverywhereFailNoWrite(t *testing.T) {
+	for _, partitions := range []int{1, 3} {
+		withDisks(t, partitions, func(t *testing.T, c *clustertest.Cluster, d *disks) {
+			for id := range partitions {
+				c.Wait(func() error {
+					return c.Nodes[0].Operator().Lead(t.Context(), uint32(id+1), c.Nodes[id].Identity().Node())
+				})
+			}
+			d.syncTime.Store(int64(900 * time.Millisecond))
+			defer repeat(36, 700*time.Millisecond, func(i int) {
+				if out := c.Nodes[i%3].Router().Do(t.Context(), []op.Op{clustertest.Set(fmt.Sprint(i), "v")})[0]; out.Err != nil {
+					t.Errorf("%d partitions, node %d: %v", partitions, i%3, out.Err)
+				}
+			})()
+			time.Sleep(40 * time.Second)
+		})
+	}
+}
+
 func TestRenewalsContinueOnAFullDisk(t *testing.T) {
 	withDisks(t, 1, func(t *testing.T, c *clustertest.Cluster, d *disks) {
 		leader := c.AwaitLeader(1)

@@ -9,6 +9,8 @@ import (
 // A message costs both nodes far more than a request in it. If the leader is near, a forward queue
 // therefore lets its requests wait for the message in flight and share the next one. It overlaps
 // messages if the leader is distant, if many requests wait, or if the messages in flight are overdue.
+// A slow leader gets further messages at long intervals. Otherwise a request would wait for a slot as long
+// as it then waits for its response.
 
 // windowSlot is the right to have one message in flight. seq increases with each write message.
 type windowSlot struct {
@@ -21,23 +23,23 @@ type windowSlot struct {
 // requestSlot returns the slot of the request IDs. The two write queues of a partition use different ones.
 func (s *windowSlot) requestSlot() byte {
 	if s.queue.kind == queueUrgentWrites {
-		return windowSize + s.index
+		return slotsMax + s.index
 	}
 	return s.index
 }
 
-// windowSize is how many messages of one queue may be in flight. Requests that arrive while the
-// window is full form larger messages.
-const windowSize = 4
-
 const (
+	// windowSize is how many messages of one queue may be in flight to a leader that responds promptly.
+	// Requests that arrive while the window is full form larger messages.
+	windowSize = 4
+	// holdsPerTimeout divides the request timeout into the longest wait for a message in flight.
+	holdsPerTimeout = 10
+	// slotsMax is the number of slots. Those beyond the window last for a whole request timeout.
+	slotsMax = windowSize + holdsPerTimeout
 	// overlapBatches is how many waiting batches are worth a message of their own.
 	overlapBatches = 32
 	// overdueFactor times the average latency is the age at which a message is overdue.
 	overdueFactor = 4
-	// holdMax limits how long requests wait for a fast message. Slow messages are spread evenly over the
-	// window instead, because waiting for one would double a latency that is already high.
-	holdMax = 20 * time.Millisecond
 )
 
 // dispatch starts another sender if the waiting requests need one. It requires q.mu.
@@ -47,14 +49,7 @@ func (q *forwardQueue) dispatch() {
 		return
 	}
 	if hold := q.holdTime(); hold > 0 {
-		if q.recheck == nil {
-			q.recheck = time.AfterFunc(hold, func() {
-				q.mu.Lock()
-				defer q.mu.Unlock()
-				q.recheck = nil
-				q.dispatch()
-			})
-		}
+		q.recheckAfter(hold)
 		return
 	}
 	s := q.free[n-1]
@@ -62,19 +57,47 @@ func (q *forwardQueue) dispatch() {
 	q.r.senders.Go(s)
 }
 
+// recheckAfter makes sure that dispatch runs again within d. It requires q.mu.
+func (q *forwardQueue) recheckAfter(d time.Duration) {
+	now := time.Now()
+	if q.recheckAt.After(now) && q.recheckAt.Sub(now) <= d {
+		return
+	}
+	q.recheckAt = now.Add(d)
+	if q.recheck != nil {
+		q.recheck.Reset(d)
+		return
+	}
+	q.recheck = time.AfterFunc(d, func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.dispatch()
+	})
+}
+
 // holdTime returns for how much longer the waiting requests should wait for a message in flight. It
 // requires q.mu.
 func (q *forwardQueue) holdTime() time.Duration {
 	var newest time.Time
+	inFlight := 0
 	for _, at := range q.sentAt {
+		if at.IsZero() {
+			continue
+		}
+		inFlight++
 		if at.After(newest) {
 			newest = at
 		}
 	}
-	if newest.IsZero() || len(q.waiting) >= overlapBatches || !q.r.endpoint.Near(q.r.KnownLeader(q.id)) {
+	hold := q.r.timeout / holdsPerTimeout
+	switch {
+	case inFlight >= windowSize:
+	case inFlight == 0 || len(q.waiting) >= overlapBatches || !q.r.endpoint.Near(q.r.KnownLeader(q.id)):
 		return 0
+	default:
+		hold = min(hold, overdueFactor*q.latency)
 	}
-	return min(overdueFactor*q.latency, max(holdMax, q.latency/windowSize)) - time.Since(newest)
+	return hold - time.Since(newest)
 }
 
 // finish records the latency of a slot's message. It reports whether the slot should send another,
