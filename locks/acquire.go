@@ -71,7 +71,7 @@ func expiryAfter(h *foundHold, o *op.LockAcquire) expiry {
 		return expiry{ttlMilli: max(h.TTLMilli, o.TTLMilli)}
 	case o.TTLMilli == 0:
 		return expiry{lease: o.Lease}
-	case h.TTLMilli == 0: // A provisional request must not give an attached hold a time limit.
+	case h.TTLMilli == 0: // A request for an interim hold must not give an attached hold a time limit.
 		return expiry{lease: h.Lease}
 	}
 	return expiry{max(h.TTLMilli, o.TTLMilli), h.Lease}

@@ -11,7 +11,7 @@ import (
 var (
 	// ErrNeedsTime is returned when a read at Latest meets a version with an expiry, which can only
 	// be evaluated against a timestamp. The caller repeats the read at a fresh timestamp. See also
-	// Provisional.
+	// AssumeLive.
 	ErrNeedsTime = errors.New("mvcc: the read needs a timestamp")
 	// ErrCollected is returned when the value of the version that a read selects is no longer
 	// stored.
@@ -97,7 +97,7 @@ func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
 		return Record{Rev: s.Rev, TS: s.TS}, false, nil
 	}
 	if s.ExpireAt > 0 && a.at == Latest {
-		p, ok := provisionalOf(a.r)
+		p, ok := assumeLiveOf(a.r)
 		if !ok {
 			return Record{}, false, ErrNeedsTime
 		}

@@ -38,7 +38,7 @@ type LockAcquire struct {
 	Shared   bool
 	Permits  uint32 // 0 and 1 both mean one holder
 	// Lease with a TTLMilli of 0 attaches the hold to a lease. The transaction must include a
-	// LeaseAttach. With a positive TTLMilli the hold is provisional: it ends with the lease or after
+	// LeaseAttach. With a positive TTLMilli it is an interim hold: it ends with the lease or after
 	// that time, and a hold that the owner already has keeps its attachment.
 	Lease LeaseID
 	// Token is the token that the owner's hold must have, if there is such a hold. 0 accepts any hold,

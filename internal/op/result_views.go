@@ -1,7 +1,7 @@
 package op
 
 // A Result has room for three numbers, whose meaning depends on the operation. The views in this file
-// visitName and type them. Each operation documents which view its result has.
+// give them names and types. Each operation documents which view its result has.
 
 // KeyResult describes a key.
 type KeyResult struct {

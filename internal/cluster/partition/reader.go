@@ -249,7 +249,7 @@ func (r *reader) readAdmitted(ctx context.Context, at op.Timestamp, ops []op.Op,
 	results := make([]op.Result, len(ops))
 	size, unread := 0, 0
 	caching := fsm.Caching(snap, ticket)
-	points := &mvcc.Provisional{Reader: fsm.Observed(caching, observer)}
+	points := &mvcc.AssumeLive{Reader: fsm.Observed(caching, observer)}
 	for i, o := range ops {
 		if size >= readBytesMax {
 			ops, results, unread = ops[:i], results[:i], len(ops)-i

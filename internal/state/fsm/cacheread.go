@@ -37,17 +37,17 @@ func (r cacheReader) unchanged() bool {
 	return r.generation%2 == 0 && r.c.generation.Load() == r.generation
 }
 
-// provisionalReader holds the readers of one ReadCached. No result refers to them, so they are reused.
-type provisionalReader struct {
-	mvcc.Provisional
+// cachedReader holds the readers of one ReadCached. No result refers to them, so they are reused.
+type cachedReader struct {
+	mvcc.AssumeLive
 	cache cacheReader
 }
 
-var provisionalReaders = sync.Pool{New: func() any { return new(provisionalReader) }}
+var cachedReaders = sync.Pool{New: func() any { return new(cachedReader) }}
 
-func (r *provisionalReader) release() {
-	*r = provisionalReader{}
-	provisionalReaders.Put(r)
+func (r *cachedReader) release() {
+	*r = cachedReader{}
+	cachedReaders.Put(r)
 }
 
 // ReadCached serves reads of the current state if the cache alone can answer all of them. The
@@ -55,17 +55,17 @@ func (r *provisionalReader) release() {
 // records see one state, between two batches. A read of a single record may see a write that is
 // committed but not yet in the store.
 //
-// The results are valid only before expiry, unless that is 0. See mvcc.Provisional. observer may be nil.
+// The results are valid only before expiry, unless that is 0. See mvcc.AssumeLive. observer may be nil.
 func (m *Machine) ReadCached(ops []op.Op, observer RecordObserver) (results []op.Result, expiry op.Timestamp, ok bool) {
 	generation := m.cache.generation.Load()
 	if len(ops) > 1 && generation%2 != 0 {
 		return nil, 0, false
 	}
-	r := provisionalReaders.Get().(*provisionalReader)
+	r := cachedReaders.Get().(*cachedReader)
 	defer r.release()
 	r.cache = cacheReader{c: m.cache, generation: generation}
-	r.Provisional = mvcc.Provisional{Reader: m.state.Load().Flushes.Pending.Reader(Observed(&r.cache, observer))}
-	results, ok = m.readAll(&r.Provisional, mvcc.Latest, ops)
+	r.AssumeLive = mvcc.AssumeLive{Reader: m.state.Load().Flushes.Pending.Reader(Observed(&r.cache, observer))}
+	results, ok = m.readAll(&r.AssumeLive, mvcc.Latest, ops)
 	if !ok {
 		return nil, 0, false
 	}

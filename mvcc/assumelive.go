@@ -4,22 +4,22 @@ import (
 	"kahuna/internal/op"
 )
 
-// Provisional is a Reader on which a read at Latest takes the versions with an expiry time to be
+// AssumeLive is a Reader on which a read at Latest takes the versions with an expiry time to be
 // live, instead of failing with ErrNeedsTime. The results are valid only before Expiry, which the
 // caller must check.
-type Provisional struct {
+type AssumeLive struct {
 	Reader
 	// Expiry is the earliest expiry time of those versions, or 0 if there were none.
 	Expiry op.Timestamp
 }
 
-// provisionalOf returns the Provisional that r is or wraps.
-func provisionalOf(r Reader) (p *Provisional, ok bool) {
+// assumeLiveOf returns the AssumeLive that r is or wraps.
+func assumeLiveOf(r Reader) (p *AssumeLive, ok bool) {
 	f, wraps := r.(*flushReader)
 	if wraps {
 		r = f.r
 	}
-	p, ok = r.(*Provisional)
+	p, ok = r.(*AssumeLive)
 	return p, ok
 }
 
