@@ -79,6 +79,9 @@ type LeaseRenew struct {
 	Binding Timestamp `codec:"-" since:"4"`
 	// Rebind gives the lease a new binding, which the result has in TS.
 	Rebind bool `codec:"-" since:"4"`
+	// KeepSlack makes SetSlack only compare the binding. A connection may still be renewing the lease,
+	// and relies on its slack.
+	KeepSlack bool `codec:"-" since:"5"`
 }
 
 func (*LeaseRenew) Kind() Kind     { return KindLeaseRenew }

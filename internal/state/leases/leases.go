@@ -8,7 +8,7 @@
 //
 // Invariants:
 //
-//  1. Every key or hold that has a lease's ID has an attachment, except for a provisional hold (see
+//  1. Every key or hold that has a lease's ID has an attachment, except for an interim hold (see
 //     op.LockAcquire), which also has a time limit. Both are written in one transaction.
 //  2. A sealed lease is never renewed, and no name becomes attached to it.
 //  3. The transaction that deletes a lease's record also deletes its attachments and releases the
@@ -113,10 +113,10 @@ func renew(v mvcc.View, o *op.LeaseRenew) (op.Result, error) {
 	if !res.Done {
 		return res, err
 	}
-	if o.SetSlack {
-		if o.Binding != l.Binding {
-			return op.Result{Status: op.Mismatch}, nil
-		}
+	if o.SetSlack && o.Binding != l.Binding {
+		return op.Result{Status: op.Mismatch}, nil
+	}
+	if o.SetSlack && !o.KeepSlack {
 		l.SlackMilli = o.SlackMilli
 	}
 	l.Renewed, l.Started = v.Now(), 0
