@@ -33,6 +33,7 @@ func Recover(ctx context.Context, cfg config.Config, o recovery.Options, load ba
 	}
 	err = createDataDir(ctx, cfg, func(cfg *config.Config) (err error) {
 		o.Scratch, o.MetaPrefixes = filepath.Join(cfg.DataDir, "survivors"), backupMetaPrefixes
+		o.BoundAhead = cfg.TSO.BoundAhead
 		path := filepath.Join(cfg.DataDir, "salvaged.kahuna")
 		err = target.WriteFile(path, "recover", func(w io.Writer) (err error) {
 			report, err = recovery.Salvage(ctx, o, w)

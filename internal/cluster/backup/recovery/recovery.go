@@ -46,6 +46,8 @@ type Options struct {
 	// evidence that they do.
 	WholeTransactions bool
 	MetaPrefixes      []string // The key prefixes of the meta store entries to recover.
+	// BoundAhead is the tso.Config.BoundAhead of the old cluster, or 0 for the default.
+	BoundAhead time.Duration
 }
 
 // recovery is the state that can be salvaged from a set of data directories.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/cluster/tso"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -24,9 +25,14 @@ import (
 // If the evidence cannot show whether a replica was idle or lagged, the report says so, and
 // Options.WholeTransactions places the cut at the replica's end.
 
-// stoppedEarlier is how far the TSO bound of a survivor must trail the newest to show that the node
-// stopped before the others. It exceeds both the bound's lead and the usual replication delay.
-const stoppedEarlier = 10 * time.Second
+// replicationDelay is more than a running survivor usually lags.
+const replicationDelay = 7 * time.Second
+
+// stoppedEarlier returns how far the TSO bound of a survivor must trail the newest to show that the node
+// stopped before the others.
+func (o *Options) stoppedEarlier() time.Duration {
+	return max(o.BoundAhead, tso.DefaultBoundAhead) + replicationDelay
+}
 
 // resolveTransactions sets the cut, and resolves all intents in the chosen replicas.
 func (r *recovery) resolveTransactions(ctx context.Context) error {
@@ -37,9 +43,10 @@ func (r *recovery) resolveTransactions(ctx context.Context) error {
 	// lagging has the timestamp after which a replica may lack transactions.
 	lagging := map[*replica]op.Timestamp{}
 	lags := func(rep *replica, after op.Timestamp) { lagging[rep] = earlier(lagging[rep], max(after, 1)) }
+	margin := r.o.stoppedEarlier().Milliseconds()
 	for rep := range ev.logFrom {
-		if bound := rep.survivor.bound; !rep.complete && bound.Add(stoppedEarlier.Milliseconds()) < r.newestBound() {
-			lags(rep, max(rep.state.Last, bound.Add(-stoppedEarlier.Milliseconds())))
+		if bound := rep.survivor.bound; !rep.complete && bound.Add(margin) < r.newestBound() {
+			lags(rep, max(rep.state.Last, bound.Add(-margin)))
 		}
 	}
 	for _, t := range ev.transactions {
