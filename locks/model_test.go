@@ -53,8 +53,8 @@ func (g *game) step() {
 	case 0, 1, 2, 3, 4:
 		g.acquire(owner, i)
 	case 5, 6:
-		res := g.run(&op.LockRelease{Name: name, Owner: owner})
-		g.ended(res, i)
+		token, i := g.token(i)
+		g.ended(g.run(&op.LockRelease{Name: name, Owner: owner, Token: token}), i)
 	case 7:
 		g.extend(owner, i)
 	case 8:
@@ -67,33 +67,64 @@ func (g *game) step() {
 
 func (g *game) run(o op.Op) op.Result { return viewtest.Exec(g.t, g.v, o, Run) }
 
-func (g *game) acquire(owner []byte, i int) {
-	mode := uint32(g.r.IntN(4))
+// token returns 0, the token of hold i or another one. named is i unless the token excludes that hold.
+func (g *game) token(i int) (token op.Timestamp, named int) {
+	switch n := g.r.IntN(4); {
+	case n == 0:
+		return g.top + 1, -1
+	case n == 1 && i >= 0:
+		return g.holds[i].Token, i
+	}
+	return 0, i
+}
+
+// request returns a LockAcquire with a random combination of its options.
+func (g *game) request(owner []byte, i int) (o *op.LockAcquire, mode uint32) {
+	mode = uint32(g.r.IntN(4))
 	if g.r.IntN(2) == 0 {
 		mode = g.mode
 	}
-	ttl := 1 + g.r.Int64N(100)
-	o := &op.LockAcquire{Name: name, Owner: owner, TTLMilli: ttl, Shared: mode == 0, Permits: mode}
+	o = &op.LockAcquire{Name: name, Owner: owner, TTLMilli: 1 + g.r.Int64N(100), Shared: mode == 0, Permits: mode}
 	if mode <= 1 {
 		o.Permits = uint32(g.r.IntN(2))
 	}
+	o.Token, _ = g.token(i)
+	o.Replace = g.r.IntN(3) == 0
+	if g.r.IntN(2) == 0 {
+		o.Lease = op.LeaseID(1 + g.r.IntN(2))
+		o.TTLMilli *= g.r.Int64N(2)
+	}
+	return o, mode
+}
+
+func (g *game) acquire(owner []byte, i int) {
+	o, mode := g.request(owner, i)
 	res := g.run(o)
+	next := op.Hold{Owner: owner, Token: g.v.Now(), Granted: g.v.Now(), TTLMilli: o.TTLMilli, Lease: o.Lease}
+	if i >= 0 && o.TTLMilli > 0 {
+		old := &g.holds[i]
+		next.TTLMilli = max(o.TTLMilli, old.TTLMilli)
+		if o.Lease != 0 { // A request for an interim hold keeps the attachment, and adds no time limit.
+			next.Lease, next.TTLMilli = old.Lease, next.TTLMilli*min(old.TTLMilli, 1)
+		}
+	}
 	held := len(g.holds) > 0
 	status, token := op.OK, op.Timestamp(0)
 	switch {
 	case held && max(mode, 1) != max(g.mode, 1):
 		status = op.Mismatch
-	case i >= 0 && mode == g.mode:
-		h := &g.holds[i]
-		g.past = append(g.past, h.Granted)
-		h.Granted, h.TTLMilli = g.v.Now(), max(ttl, h.TTLMilli)
-		token = h.Token
-	case i >= 0 && len(g.holds) == 1:
-		g.past = append(g.past, g.holds[0].Granted)
-		ttl, g.holds = max(ttl, g.holds[0].TTLMilli), nil
-		token = g.granted(owner, mode, ttl)
+	case i >= 0 && (o.Replace || o.Token != 0) && o.Token != g.holds[i].Token:
+		status = op.Exists
+	case i >= 0 && mode == g.mode && !o.Replace:
+		g.past = append(g.past, g.holds[i].Granted)
+		next.Token = g.holds[i].Token
+		g.holds[i], token = next, next.Token
+	case i >= 0 && (mode == g.mode || len(g.holds) == 1):
+		g.past = append(g.past, g.holds[i].Granted)
+		g.holds = slices.Delete(g.holds, i, i+1)
+		token = g.granted(next, mode)
 	case i < 0 && (!held || mode == 0 && g.mode == 0 || mode > 0 && g.mode > 0 && len(g.holds) < int(g.mode)):
-		token = g.granted(owner, mode, ttl)
+		token = g.granted(next, mode)
 	}
 	if res.Status != status || res.Done != (token > 0) || op.Timestamp(res.Int) != token || res.Found != (i >= 0 && status == op.OK) {
 		g.t.Fatalf("%+v on %+v (mode %d): %+v, want status %d token %d", o, g.holds, g.mode, res, status, token)
@@ -101,15 +132,14 @@ func (g *game) acquire(owner []byte, i int) {
 }
 
 // granted records a new grant, whose token must be larger than all earlier ones.
-func (g *game) granted(owner []byte, mode uint32, ttl int64) op.Timestamp {
-	token := g.v.Now()
-	if token <= g.top {
-		g.t.Fatalf("token %d after %d", token, g.top)
+func (g *game) granted(h op.Hold, mode uint32) op.Timestamp {
+	if h.Token <= g.top {
+		g.t.Fatalf("token %d after %d", h.Token, g.top)
 	}
-	g.top, g.mode = token, mode
-	g.holds = append(g.holds, op.Hold{Owner: owner, Token: token, Granted: token, TTLMilli: ttl})
+	g.top, g.mode = h.Token, mode
+	g.holds = append(g.holds, h)
 	g.grants++
-	return token
+	return h.Token
 }
 
 func (g *game) ended(res op.Result, i int) {
@@ -124,7 +154,8 @@ func (g *game) ended(res op.Result, i int) {
 
 func (g *game) extend(owner []byte, i int) {
 	ttl := 1 + g.r.Int64N(100)
-	res := g.run(&op.LockExtend{Name: name, Owner: owner, TTLMilli: ttl})
+	token, i := g.token(i)
+	res := g.run(&op.LockExtend{Name: name, Owner: owner, TTLMilli: ttl, Token: token})
 	if i < 0 {
 		if res.Done {
 			g.t.Fatalf("%s extended what it does not hold", owner)
@@ -133,7 +164,7 @@ func (g *game) extend(owner []byte, i int) {
 	}
 	h := &g.holds[i]
 	g.past = append(g.past, h.Granted)
-	h.Granted, h.TTLMilli = g.v.Now(), ttl
+	h.Granted, h.TTLMilli, h.Lease = g.v.Now(), ttl, 0
 	if !res.Done || op.Timestamp(res.Int) != h.Token {
 		g.t.Fatalf("extended to %+v, token %d expected", res, h.Token)
 	}
@@ -153,6 +184,9 @@ func (g *game) expire(owner []byte, i int) {
 
 func (g *game) breakLock(owner []byte, i int) {
 	o := &op.LockBreak{Name: name, Owner: owner, AnyOwner: g.r.IntN(3) == 0}
+	if !o.AnyOwner {
+		o.Token, i = g.token(i)
+	}
 	want := int64(0)
 	switch {
 	case o.AnyOwner:
@@ -178,7 +212,7 @@ func (g *game) check() {
 	}
 	s := res.Lock
 	if !slices.EqualFunc(s.Holds, g.holds, func(a, b op.Hold) bool {
-		return bytes.Equal(a.Owner, b.Owner) && a.Token == b.Token && a.Granted == b.Granted && a.TTLMilli == b.TTLMilli
+		return bytes.Equal(a.Owner, b.Owner) && a.Token == b.Token && a.Granted == b.Granted && a.TTLMilli == b.TTLMilli && a.Lease == b.Lease
 	}) {
 		g.t.Fatalf("held by %+v, want %+v", s.Holds, g.holds)
 	}

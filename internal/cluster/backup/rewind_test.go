@@ -3,6 +3,7 @@ package backup_test
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -67,6 +68,47 @@ func TestResetClock(t *testing.T) {
 			if max(c.SeenAt, c.ActiveAt) > now.UnixMilli() {
 				t.Errorf("at time %d, a consumer is %+v", now.UnixMilli(), c)
 			}
+		}
+	})
+}
+
+// A lease's key and holds follow it to its new ID, whether a hold is in the lock's record or has its own.
+func TestResetClockKeepsAttachments(t *testing.T) {
+	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
+		if err := old.TSO().Advance(t.Context(), clustertest.Now(t, old).Add(24*3_600_000)); err != nil {
+			t.Fatal(err)
+		}
+		lease, key, lock := op.LeaseID(clustertest.Now(t, old)), []byte("k"), []byte("lock")
+		attach := func(n op.Name) op.Op { return &op.LeaseAttach{Member: op.Member{ID: lease, Name: n}} }
+		do(t, old, &op.LeaseGrant{ID: lease, TTLMilli: 60_000}, attach(op.Key(key)), &op.Set{Key: key, Lease: lease})
+		const holds = 3
+		for i := range holds {
+			owner := fmt.Appendf(nil, "%03000d", i)
+			do(t, old, attach(op.Holder(lock, owner)), &op.LockAcquire{Name: lock, Owner: owner, Shared: true, Lease: lease})
+		}
+		path := filepath.Join(t.TempDir(), "backup")
+		save(t, old, path, 0)
+
+		n := fresh(2)
+		if _, err := restore(t, n, backup.LoadOptions{ResetClock: true}, path); err != nil {
+			t.Fatal(err)
+		}
+		now := clustertest.Now(t, n)
+		renamed := op.LeaseOf(export(t, n, op.SpaceLease, now)[0].Name.Key)
+		var ids []op.LeaseID
+		for _, row := range export(t, n, op.SpaceKey, now) {
+			ids = append(ids, row.Lease)
+		}
+		for _, h := range do(t, n, &op.LockInfo{Name: lock})[0].Lock.Holds {
+			ids = append(ids, h.Lease)
+		}
+		for _, row := range export(t, n, op.SpaceAttach, now) {
+			if len(row.Name.Sub) > 0 {
+				ids = append(ids, op.LeaseOf(row.Name.Key))
+			}
+		}
+		if want := slices.Repeat([]op.LeaseID{renamed}, 2*(1+holds)); renamed == lease || !slices.Equal(ids, want) {
+			t.Errorf("lease %d has become %d, and its key, holds and attachments have %d", lease, renamed, ids)
 		}
 	})
 }
