@@ -41,12 +41,12 @@ func (e Events) Each(fn func(position uint64, event Event)) {
 	}
 }
 
-// writeBytesMax limits the value and the events of a write together, so that they fit into an operation.
-const writeBytesMax = 4<<20 + 4<<10
+// WriteBytesMax limits the value and the events of a write together, so that they fit into an operation.
+const WriteBytesMax = 4<<20 + 4<<10
 
 // Beside returns the events for the write of a value: e, or only EventsLost if there is no room for e.
 func (e Events) Beside(value []byte) Events {
-	if len(e) == 0 || len(e)+len(value) <= writeBytesMax {
+	if len(e) == 0 || len(e)+len(value) <= WriteBytesMax {
 		return e
 	}
 	return appendEvent(nil, 0, EventsLost)

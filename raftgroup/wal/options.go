@@ -33,6 +33,9 @@ const (
 	fillPieceBytes  = 16 << 10  // zeros per write call
 )
 
+// The largest call ends within 32 bits of the start of the largest segment.
+const _ = uint32(maxSegmentBytes + maxCallBytes)
+
 // Options configures a Log.
 type Options struct {
 	Dir string

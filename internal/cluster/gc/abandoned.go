@@ -37,6 +37,9 @@ const (
 	abandonedScanMax = 1 << 14 // The records that one call reads.
 )
 
+// An aborted record outlasts the time after which its intent counts as abandoned.
+const _ = uint64(txnLifetimeMax - intentGrace)
+
 // abandonedCursor is where the next scan continues. The scans go round the store, so that
 // transactions that cannot be finished do not hide the others. Zero values mean the beginning.
 type abandonedCursor struct {

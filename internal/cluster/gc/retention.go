@@ -12,6 +12,8 @@ import (
 // that no open snapshot is collected.
 const MinRetention = 10 * time.Minute
 
+const _ = uint64(MinRetention - txnLifetimeMax)
+
 // MaxRetention is the longest retention that can be set.
 const MaxRetention = 3650 * 24 * time.Hour
 

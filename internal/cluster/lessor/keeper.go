@@ -25,6 +25,9 @@ const (
 	KeptMax = 1 << 20
 )
 
+// The slack of the shortest lease covers the time until its next renewal, and one retry.
+const _ = uint64(slackMin - intervalMin - renewRetry)
+
 func interval(ttlMilli int64) time.Duration {
 	return min(max(time.Duration(ttlMilli/3)*time.Millisecond, intervalMin), intervalMax)
 }

@@ -64,8 +64,7 @@ func (t *Table) AwaitElection(ctx context.Context, id uint32, serving func() boo
 	}
 }
 
-// The delay between retries doubles from BackoffMin to BackoffMax. The grace period that a new
-// leader gives to reconnecting lock waiters (package partition) must exceed BackoffMax.
+// The delay between retries doubles from BackoffMin to BackoffMax.
 const (
 	BackoffMin = time.Millisecond
 	BackoffMax = 50 * time.Millisecond

@@ -66,6 +66,9 @@ type Limits struct {
 	StreamStallTimeout  time.Duration // without progress in a stream or on the bulk lane
 }
 
+// DefaultFrameBytesMax is the default of Limits.FrameBytesMax.
+const DefaultFrameBytesMax = 16 << 20
+
 const (
 	frameBytesMin  = 1 << 10 // lower bound of FrameBytesMax
 	frameBytesTop  = 1 << 30 // upper bound of FrameBytesMax
@@ -74,7 +77,7 @@ const (
 )
 
 func (l Limits) withDefaults() Limits {
-	l.FrameBytesMax = cmp.Or(l.FrameBytesMax, 16<<20)
+	l.FrameBytesMax = cmp.Or(l.FrameBytesMax, DefaultFrameBytesMax)
 	l.CallsInFlightMax = cmp.Or(l.CallsInFlightMax, 4096)
 	l.WaitsInFlightMax = cmp.Or(l.WaitsInFlightMax, 16384)
 	l.HandledBytesMax = cmp.Or(l.HandledBytesMax, 256<<20)

@@ -53,7 +53,7 @@ func (c *changeItems) add(v *mvcc.Version) (err error) {
 }
 
 // value returns the whole value of a version that is not a tombstone. It omits that of a collection if
-// the page would exceed resultBytesMax.
+// the page would exceed ResultBytesMax.
 func (c *changeItems) value(v *mvcc.Version) (value []byte, lost bool, err error) {
 	if c.o.KeysOnly || v.Lost() {
 		return nil, true, nil
@@ -62,7 +62,7 @@ func (c *changeItems) value(v *mvcc.Version) (value []byte, lost bool, err error
 		return nil, false, err
 	}
 	it := op.Item{Value: v.Value, TS: v.TS, ExpireAt: v.VisibleUntil(), Type: ItemType(v.Type)}
-	if collection.IsHead(it.Type, it.Value) && c.bytes+collection.Size(it.Type, it.Value) > resultBytesMax {
+	if collection.IsHead(it.Type, it.Value) && c.bytes+collection.Size(it.Type, it.Value) > ResultBytesMax {
 		return nil, true, nil
 	}
 	err = c.item(v.Name.Key, &it)
@@ -98,7 +98,7 @@ func (c *changeItems) previous(prev, v *mvcc.Version) (p op.PreviousValue, err e
 	switch {
 	case prev.TS == 0 || lapsed && !v.Deleted:
 		return op.PreviousValue{Deleted: true}, nil
-	case c.bytes+prev.ValueBytes() > resultBytesMax: // One transaction can delete any amount of data.
+	case c.bytes+prev.ValueBytes() > ResultBytesMax: // One transaction can delete any amount of data.
 		return op.PreviousValue{Lost: true}, nil
 	}
 	p.Type = ItemType(prev.Type)

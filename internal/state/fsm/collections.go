@@ -55,12 +55,12 @@ func flattenResult(v mvcc.View, key []byte, res *op.Result, bytesMax int) (err e
 // because it reads or returns too much.
 func oversized(rules op.ClusterVersion, o op.Op, res *op.Result, err error) bool {
 	return rules >= op.V2 && op.Is(o, op.Paged) &&
-		(errors.Is(err, mvcc.ErrNoRoom) || err == nil && op.ResultSize(res) > resultBytesMax)
+		(errors.Is(err, mvcc.ErrNoRoom) || err == nil && op.ResultSize(res) > ResultBytesMax)
 }
 
 // oversized also reports whether the writes in a.work exceed an empty entry.
 func (a *applier) oversized(o op.Op, res *op.Result, err error) bool {
-	if err == nil && op.Is(o, op.Paged) && a.work.Bytes() > entryWriteBytesMax {
+	if err == nil && op.Is(o, op.Paged) && a.work.Bytes() > EntryWriteBytesMax {
 		err = mvcc.ErrNoRoom
 	}
 	return oversized(a.next.Version, o, res, err)
@@ -152,7 +152,7 @@ func (f *flattener) history(key []byte, res *op.Result) error {
 		if err := f.item(key, &res.Items[i]); err != nil {
 			return err
 		}
-		if f.bytes > resultBytesMax {
+		if f.bytes > ResultBytesMax {
 			*res = op.Result{Status: op.TooLarge}
 			break
 		}

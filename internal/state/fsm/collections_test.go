@@ -108,8 +108,8 @@ func TestWhichOperationsSpendBudget(t *testing.T) {
 }
 
 func TestOnlyPagedOperationsAreOversized(t *testing.T) {
-	value, push := make([]byte, resultBytesMax+1), pushPaged("list")
-	largest := resultBytesMax - op.ResultSize(&op.Result{})
+	value, push := make([]byte, ResultBytesMax+1), pushPaged("list")
+	largest := ResultBytesMax - op.ResultSize(&op.Result{})
 	for what, c := range map[string]struct {
 		rules           op.ClusterVersion
 		o               op.Op
@@ -122,8 +122,8 @@ func TestOnlyPagedOperationsAreOversized(t *testing.T) {
 		"no room for a string":    {op.V2, set("a", ""), 0, 0, mvcc.ErrNoRoom, false},
 		"the largest result":      {op.V2, push, largest, 0, nil, false},
 		"a larger result":         {op.V2, push, largest + 1, 0, nil, true},
-		"large writes":            {op.V2, push, 0, entryWriteBytesMax, nil, true},
-		"large writes and damage": {op.V2, push, 0, entryWriteBytesMax, mvcc.ErrDamaged, false},
+		"large writes":            {op.V2, push, 0, EntryWriteBytesMax, nil, true},
+		"large writes and damage": {op.V2, push, 0, EntryWriteBytesMax, mvcc.ErrDamaged, false},
 	} {
 		var a applier
 		a.next.Version = c.rules

@@ -21,7 +21,7 @@ import (
 //     not run and gets those results. A lower number does not run either and gets Unknown.
 //   - Retryable rejections and no-op entries are recorded too. The sender retries those operations
 //     under a new id, so a delayed copy with the old id must not run.
-//   - Above incarnationsMax incarnations, the oldest is evicted. From then on, every incarnation up
+//   - Above IncarnationsMax incarnations, the oldest is evicted. From then on, every incarnation up
 //     to that one gets Unknown.
 
 // RequestID identifies a forwarded message, which covers consecutive request batches of an entry.
@@ -34,8 +34,8 @@ type RequestID struct {
 }
 
 const (
-	// twice the maximum number of nodes, because restarts leave old incarnations behind
-	incarnationsMax  = 8192
+	// IncarnationsMax is twice the maximum number of nodes, because restarts leave old incarnations behind
+	IncarnationsMax  = 8192
 	keptResultsBytes = 16 << 10 // larger results are not kept; a retry gets Unknown
 	keptResultsAll   = 1 << 20  // shared by all incarnations; lowers the limit above 64 of them
 )
@@ -134,7 +134,7 @@ func (n *dedupTable) record(b *entryBatch, at *RequestID, results []op.Result) {
 			break
 		}
 	}
-	if n.last[at.Incarnation] == nil && len(n.last) >= incarnationsMax {
+	if n.last[at.Incarnation] == nil && len(n.last) >= IncarnationsMax {
 		n.evictOldest(b)
 	}
 	b.Set(dedupKey(n.id, at.Incarnation, at.Slot), value)

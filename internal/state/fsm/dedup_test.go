@@ -109,14 +109,14 @@ func TestRequestIDsOfStaleTermEntries(t *testing.T) {
 
 func TestIncarnationsAreEvicted(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	for i := range incarnationsMax + 1 {
+	for i := range IncarnationsMax + 1 {
 		r.numbered(RequestID{Incarnation: op.Timestamp(i + 1), Seq: 1}, RequestBatch{incr(fmt.Sprint(i))})
 	}
 	r.restart()
 	if got := r.numbered(RequestID{Incarnation: 1, Seq: 2}, RequestBatch{incr("0")}); got[0].Status != op.Unknown {
 		t.Errorf("one that is forgotten: %+v", got)
 	}
-	if got := r.numbered(RequestID{Incarnation: 2, Seq: 1}, RequestBatch{incr("1")}); got[0].Int != 1 || len(r.applier.dedup.last) != incarnationsMax {
+	if got := r.numbered(RequestID{Incarnation: 2, Seq: 1}, RequestBatch{incr("1")}); got[0].Int != 1 || len(r.applier.dedup.last) != IncarnationsMax {
 		t.Errorf("one that is not: %+v, of %d", got, len(r.applier.dedup.last))
 	}
 }
@@ -189,7 +189,7 @@ func TestKeptResultsAreBounded(t *testing.T) {
 			t.Fatalf("%+v", got.Status)
 		}
 	}
-	if bytes := kept * keptResultsBytes; kept == 0 || 4<<20+bytes > entryWriteBytesMax {
+	if bytes := kept * keptResultsBytes; kept == 0 || 4<<20+bytes > EntryWriteBytesMax {
 		t.Errorf("%d of %d results are kept", kept, bundles)
 	}
 }

@@ -4,7 +4,9 @@ import (
 	"errors"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/internal/storage"
+	"kahuna/locks"
 	"kahuna/mvcc"
 )
 
@@ -14,17 +16,17 @@ import (
 // else shares its batch, so it is the same on every replica.
 //
 // An entry joins a batch while the batch is below batchBytesMax and batchKeysMax. It adds at most
-// entryWriteBytesMax, where every key counts as at least mvcc.RowBytes. The largest value fits into
+// EntryWriteBytesMax, where every key counts as at least mvcc.RowBytes. The largest value fits into
 // one entry. About 300 KiB of the smallest batch that a store supports then remain for the
 // partition's record, which includes the bounds of its latest children.
 const (
 	batchBytesMax      = 256 << 10
 	batchKeysMax       = 4096
-	entryWriteBytesMax = 4<<20 + 256<<10
+	EntryWriteBytesMax = 4<<20 + 256<<10
 )
 
 // Every row of a value repeats its key, so the largest value under a long key needs more than
-// entryWriteBytesMax. An entry of longEntryBytes or more may contain such a key. It starts a batch
+// EntryWriteBytesMax. An entry of longEntryBytes or more may contain such a key. It starts a batch
 // of its own, and from cluster version 2 on it may also use the batchBytesMax that this frees.
 const longEntryBytes = 2 << 10
 
@@ -35,16 +37,24 @@ func joinsBatch(b *storage.Batch, e *LogEntry) bool {
 	return b.Bytes() < batchBytesMax && b.Len() < batchKeysMax && !isLong(e)
 }
 
-// resultBytesMax limits the results of one entry. A few bytes of log can read many large values,
+// ResultBytesMax limits the results of one entry. A few bytes of log can read many large values,
 // which every replica holds in memory while it applies the entry. Results for another node must
 // also fit into one network frame.
-const resultBytesMax = 12 << 20
+const ResultBytesMax = 12 << 20
 
 // heldBytesMax limits the writes that a Multi buffers before it is known whether they fit into the
 // entry. Without it, setting expiry times on a thousand large values would make every replica hold
-// all of them. It is far above entryWriteBytesMax, so a Multi that reaches it would be refused
+// all of them. It is far above EntryWriteBytesMax, so a Multi that reaches it would be refused
 // anyway, unless it deletes its own writes again.
 const heldBytesMax = 32 << 20
+
+// Each of these differences fails to compile if it is negative.
+const (
+	_ = uint64(heldBytesMax - EntryWriteBytesMax - batchBytesMax) // A Multi that fits is not refused.
+	_ = uint64(ResultBytesMax - locks.InfoBytesMax)               // The largest LOCKINFO fits into a result.
+	_ = uint64(ResultBytesMax - op.WriteBytesMax)                 // So does the largest value.
+	_ = uint64(op.WriteBytesMax - collection.FlatBytesMax)        // A flat collection can be written.
+)
 
 // entryBatch is one entry's view of a storage batch. It counts the entry's writes and results, and
 // keeps the caches up to date.
@@ -85,13 +95,13 @@ func (b *entryBatch) fits(bytes int) bool {
 	if b.long && b.writer.Version >= op.V2 {
 		bytes -= batchBytesMax
 	}
-	return b.bytes+bytes <= entryWriteBytesMax
+	return b.bytes+bytes <= EntryWriteBytesMax
 }
 
 // checkResultRoom returns ErrNoRoom if a result does not fit after the earlier results of the
 // entry. It must be called before the operation's writes are added to the batch.
 func (b *entryBatch) checkResultRoom(bytes int) error {
-	if b.resultBytes > 0 && b.resultBytes+bytes > resultBytesMax {
+	if b.resultBytes > 0 && b.resultBytes+bytes > ResultBytesMax {
 		return mvcc.ErrNoRoom
 	}
 	return nil

@@ -270,7 +270,7 @@ func TestResultsOfAnEntryAreBounded(t *testing.T) {
 	for i := range res {
 		resultBytes += len(res[i].Value)
 	}
-	if res[0].Status != op.OK || resultBytes == 0 || resultBytes > resultBytesMax || res[len(res)-1].Status != op.Again {
+	if res[0].Status != op.OK || resultBytes == 0 || resultBytes > ResultBytesMax || res[len(res)-1].Status != op.Again {
 		t.Errorf("%d result bytes, and the last result has status %d", resultBytes, res[len(res)-1].Status)
 	}
 	if res := r.one(&op.Multi{Ops: ops}); res.Status != op.TooLarge {
@@ -351,9 +351,9 @@ func TestExactWriteLimit(t *testing.T) {
 		rules             op.ClusterVersion
 		entryBytes, limit int
 	}{
-		{op.V1, longEntryBytes, entryWriteBytesMax},
-		{op.V2, longEntryBytes - 1, entryWriteBytesMax},
-		{op.V2, longEntryBytes, entryWriteBytesMax + batchBytesMax},
+		{op.V1, longEntryBytes, EntryWriteBytesMax},
+		{op.V2, longEntryBytes - 1, EntryWriteBytesMax},
+		{op.V2, longEntryBytes, EntryWriteBytesMax + batchBytesMax},
 	} {
 		b := r.emptyBatch(c.entryBytes)
 		b.writer.Version = c.rules
@@ -371,7 +371,7 @@ func TestExactResultLimit(t *testing.T) {
 	for _, c := range []struct {
 		earlier, bytes int
 		want           op.Status
-	}{{0, resultBytesMax + 1, op.OK}, {1, resultBytesMax - 1, op.OK}, {1, resultBytesMax, op.Again}} {
+	}{{0, ResultBytesMax + 1, op.OK}, {1, ResultBytesMax - 1, op.OK}, {1, ResultBytesMax, op.Again}} {
 		b := entryBatch{resultBytes: c.earlier}
 		if res, err := b.bounded(op.Result{}, b.checkResultRoom(c.bytes)); err != nil || res.Status != c.want {
 			t.Errorf("%+v: status %d, %v", c, res.Status, err)

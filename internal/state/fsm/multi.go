@@ -82,7 +82,7 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, behind []u
 			return op.Result{}, err
 		}
 		resultBytes += op.ResultSize(&r)
-		if resultBytes > resultBytesMax || a.work.Held() > heldBytesMax {
+		if resultBytes > ResultBytesMax || a.work.Held() > heldBytesMax {
 			return op.Result{}, mvcc.ErrNoRoom
 		}
 		if !r.Done && op.Is(sub, op.Precondition) {

@@ -186,7 +186,7 @@ func lookRevision(v *mvcc.At, o *op.GetRaw) (res op.Result, err error) {
 
 // history lists the revisions up to from, newest first. If a revision has several versions, which
 // differ in their expiry time, it lists the newest. The status is TooLarge if the values exceed
-// resultBytesMax.
+// ResultBytesMax.
 func history(v *mvcc.At, o *op.History, from uint64) (res op.Result, err error) {
 	var last uint64
 	bytes := 0
@@ -197,7 +197,7 @@ func history(v *mvcc.At, o *op.History, from uint64) (res op.Result, err error) 
 		if len(res.Items) == int(o.Limit) {
 			return false, nil
 		}
-		if bytes += len(r.Value); bytes > resultBytesMax {
+		if bytes += len(r.Value); bytes > ResultBytesMax {
 			res = op.Result{Status: op.TooLarge}
 			return false, nil
 		}

@@ -18,9 +18,8 @@ import (
 const (
 	forwardedWaitMax = 50 * time.Millisecond
 	// The key stays open for half as long as the write latch has waited, within these bounds.
-	// openMax exceeds the router's longest delay between retries.
 	openMin = 5 * time.Millisecond
-	openMax = 100 * time.Millisecond
+	OpenMax = 100 * time.Millisecond
 )
 
 // waitingWrites is the state of a write latch.
@@ -211,7 +210,7 @@ func (t *Latches) releaseWrites(u *latch) {
 		t.leave(u)
 		return
 	}
-	time.AfterFunc(min(max(time.Since(w.since)/2, openMin), openMax), func() {
+	time.AfterFunc(min(max(time.Since(w.since)/2, openMin), OpenMax), func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.leave(u)

@@ -142,7 +142,7 @@ func TestForwardedMessageDoesNotWaitLongForOneKey(t *testing.T) {
 		if next.ended() {
 			t.Error("the next latch has closed the key at once")
 		}
-		time.Sleep(openMax)
+		time.Sleep(OpenMax)
 		if !next.granted() {
 			t.Error("the key stays open")
 		}
