@@ -147,7 +147,12 @@ func (k *kahunaNode) clusterMetrics(e *scrape, r *health.Report) {
 // maintenanceMetrics describes the states that a rotation, a replacement or a restart passes through.
 func (k *kahunaNode) maintenanceMetrics(e *scrape, r *health.Report) {
 	e.gauge("cluster_secret_mismatches", "Members that refuse this node's cluster secret on a new connection.", float64(len(r.SecretMismatches)))
-	missing := map[string]int{} // A disk can be replaced twice.
+	missing := map[string]int{} // Names need not be unique, and a disk can be replaced twice.
+	for _, n := range r.Nodes {
+		if !n.Replaced {
+			missing[text.Escape(n.Name)] = 0
+		}
+	}
 	for _, p := range r.Replacements {
 		missing[text.Escape(p.Node)] += p.Replicas - p.Restored
 	}
