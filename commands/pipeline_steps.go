@@ -10,10 +10,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// A script, an EXEC or a write with a precondition joins the batch like a plain command. The coordinator's planner
-// decides whether it shares a commit with its neighbours as a coord.Step.
-
-// batchedLine is the command of a request in the batch. It has no meaning if the request is passive.
+// batchedLine is the command of a request in the batch. It has no meaning if the request is only a reply.
 type batchedLine struct {
 	commandLine
 	queue *multiQueue // of EXEC
@@ -21,11 +18,6 @@ type batchedLine struct {
 
 // batchedQueueBytesMax limits the commands of an EXEC that waits in the batch, where no account covers them.
 const batchedQueueBytesMax = 64 << 10
-
-// isPassive reports whether a request only writes a reply, such as QUEUED.
-func isPassive(r *command.Request) bool {
-	return r.Err != "" || r.Local != nil && r.Effect == command.AffectsNothing
-}
 
 // isPlain reports whether a request needs no more than a place among the operations of a batch.
 func isPlain(r *command.Request) bool { return r.Block == nil && r.Run == nil && len(r.Ops) <= 1 }
@@ -95,7 +87,7 @@ func (s *Session) queueJoinsBatch(q *multiQueue) bool {
 // mayBeStep reports whether a command can run in a step. The coordinator finds the other reasons against
 // that while it runs. A script must be saved, so that a leader on another node finds it.
 func (s *Session) mayBeStep(l *commandLine, r *command.Request) bool {
-	if l.row == nil || !l.row.RunsAnywhere() || r.UsesLessor() || r.NeedsTS || r.Local != nil && !isPassive(r) {
+	if l.row == nil || !l.row.RunsAnywhere() || r.UsesLessor() || r.NeedsTS || r.Local != nil && r.Effect != command.AffectsNothing {
 		return false
 	}
 	switch l.row.Name {

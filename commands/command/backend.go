@@ -25,9 +25,6 @@ type Backend interface {
 	// Transact runs a job as one strictly serializable transaction, here or through Handler.Execute
 	// on another node.
 	Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error)
-	// Atomic runs ops as one transaction and returns one result for each. If a watched key has
-	// changed, done is false and nothing is written.
-	Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error)
 	// Snapshot returns a Doer that reads at timestamp at, or at the current time if at is 0, and
 	// the timestamp that it uses.
 	Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.Timestamp, error)

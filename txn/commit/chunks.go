@@ -27,10 +27,8 @@ const (
 	// recordInlineBytes is the most, by nameWeight, that the record's list of names may have to
 	// share an operation with the largest write.
 	recordInlineBytes = 32 << 10
-)
 
-// A chunk fits into a log entry together with a record, and a record can list the names of a chunk.
-const (
+	// A chunk fits into a log entry together with a record, and a record can list the names of a chunk.
 	_ = uint64(router.EntryBytesMax - writesChunkBytes - namesChunkBytes)
 	_ = uint64(txn.RecordBytesMax - namesChunkBytes)
 )

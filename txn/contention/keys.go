@@ -15,7 +15,7 @@ const (
 	Memory = 2 * time.Second
 	// halfLife is the period at which the counts are halved.
 	halfLife = 10 * time.Second
-	// bytesMax bounds the memory of a Keys. entryBytes is what a key takes in addition to its name.
+	// bytesMax bounds the memory of a Keys before an Add. entryBytes is what a key takes in addition to its name.
 	bytesMax   = 4 << 20
 	entryBytes = 96
 )
@@ -50,29 +50,23 @@ func (k *Keys) Add(keys [][]byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.decay(now)
-	for _, key := range keys {
-		e := k.entries[string(key)]
-		if e == nil {
-			e = k.insert(key)
-		}
-		e.until = until
-		e.count++
-	}
-	k.until.Store(&until)
-}
-
-// insert adds an entry. It makes room by halving the counts, which drops the least contended keys.
-func (k *Keys) insert(key []byte) *entry {
-	for k.bytes > bytesMax {
+	for k.bytes > bytesMax { // This drops the least contended keys.
 		k.halve(1)
 	}
 	if k.entries == nil {
 		k.entries = map[string]*entry{}
 	}
-	e := &entry{}
-	k.entries[string(key)] = e
-	k.bytes += entryBytes + len(key)
-	return e
+	for _, key := range keys {
+		e := k.entries[string(key)]
+		if e == nil {
+			e = &entry{}
+			k.entries[string(key)] = e
+			k.bytes += entryBytes + len(key)
+		}
+		e.until = until
+		e.count++
+	}
+	k.until.Store(&until)
 }
 
 // decay halves the counts once for each halfLife that has passed.

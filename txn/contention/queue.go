@@ -7,11 +7,8 @@ import (
 	"sync"
 )
 
-// Queue.Do returns these errors for an item that has left the queue before a batch took it.
-var (
-	ErrNotRun  = errors.New("contention: the item has left the queue without running")
-	ErrEvicted = errors.New("contention: the item was evicted from the queue")
-)
+// ErrNotRun is returned by Queue.Do for an item that has left the queue before a batch took it.
+var ErrNotRun = errors.New("contention: the item has left the queue without running")
 
 // Queue runs items in batches, such that no key is in two running batches.
 //
@@ -42,14 +39,14 @@ type keyState struct {
 	unfinished int    // those of them whose callers still wait
 	running    bool   // a running batch has the key
 	heldIn     uint64 // the last pass in which an item with this key had to stay
-	// link leads to the key that stands for all that are connected to this one. It is nil outside dispatch.
+	// link leads to the key that stands for all that are connected to this one. Only dispatch uses it.
 	link *keyState
 }
 
 // Item is a request in a Queue.
 type Item[T any] struct {
 	Value  T
-	Keys   [][]byte // distinct
+	Keys   [][]byte // distinct; an item without keys runs at once, and its batch must finish it
 	Weight int
 	// Met is set by Do to the keys that an unfinished item had when this one arrived.
 	Met [][]byte
@@ -74,7 +71,7 @@ func (q *Queue[T]) Do(ctx context.Context, it *Item[T]) error {
 	select {
 	case <-it.done:
 	case <-ctx.Done():
-		q.withdraw(it)
+		q.withdraw(func(other *Item[T]) bool { return other == it })
 		<-it.done
 	}
 	q.mu.Lock()
@@ -114,32 +111,30 @@ func (q *Queue[T]) add(it *Item[T]) {
 	}
 }
 
-// withdraw finishes an item with ErrNotRun, unless a batch has taken it.
-func (q *Queue[T]) withdraw(it *Item[T]) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if i := slices.Index(q.waiting, it); i >= 0 {
-		q.waiting = slices.Delete(q.waiting, i, i+1)
-		it.Finish(ErrNotRun)
-		q.remove(it)
-		q.dispatch()
-	}
-}
+// Evict finishes all items that wait for a batch with ErrNotRun.
+func (q *Queue[T]) Evict() { q.withdraw(func(*Item[T]) bool { return true }) }
 
-// Evict finishes all items that wait for a batch with ErrEvicted.
-func (q *Queue[T]) Evict() {
+// withdraw finishes the waiting items that match with ErrNotRun.
+func (q *Queue[T]) withdraw(matches func(*Item[T]) bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, it := range q.waiting {
-		it.Finish(ErrEvicted)
-		q.remove(it)
+		if matches(it) {
+			it.Finish(ErrNotRun)
+			q.remove(it)
+		}
 	}
-	q.waiting = nil
+	q.waiting = slices.DeleteFunc(q.waiting, matches)
+	q.dispatch()
 }
 
 // start runs a batch. The caller holds q.mu.
 func (q *Queue[T]) start(batch []*Item[T]) {
-	setRunning(batch, true)
+	for _, it := range batch {
+		for _, s := range it.states {
+			s.running = true
+		}
+	}
 	started := q.Go(func() {
 		q.Run(batch)
 		q.mu.Lock()
@@ -156,19 +151,13 @@ func (q *Queue[T]) start(batch []*Item[T]) {
 	q.end(batch)
 }
 
-func setRunning[T any](batch []*Item[T], running bool) {
-	for _, it := range batch {
-		for _, s := range it.states {
-			s.running = running
-		}
-	}
-}
-
 // end frees the keys of a batch. The caller holds q.mu.
 func (q *Queue[T]) end(batch []*Item[T]) {
-	setRunning(batch, false)
 	var again []*Item[T]
 	for _, it := range batch {
+		for _, s := range it.states {
+			s.running = false
+		}
 		if it.finished {
 			q.remove(it)
 		} else {
@@ -189,52 +178,45 @@ func (q *Queue[T]) remove(it *Item[T]) {
 
 // dispatch starts batches until every waiting item is held up. The caller holds q.mu.
 func (q *Queue[T]) dispatch() {
-	for batches := q.take(); len(batches) > 0; batches = q.take() {
+	for ready := q.connectReady(); len(ready) > 0; ready = q.connectReady() {
+		batches, weights := map[*keyState][]*Item[T]{}, map[*keyState]int{}
+		for _, it := range ready {
+			set := it.states[0].root()
+			weights[set] += it.Weight
+			if batches[set] == nil || weights[set] <= q.WeightMax {
+				batches[set], it.taken = append(batches[set], it), true
+			}
+		}
+		q.waiting = slices.DeleteFunc(q.waiting, func(it *Item[T]) bool { return it.taken })
 		for _, batch := range batches {
 			q.start(batch)
 		}
 	}
 }
 
-// take removes the items that neither a running batch nor an earlier waiting item holds up, and returns them as
-// batches. It leaves the rest of a connected set that exceeds WeightMax.
-func (q *Queue[T]) take() (batches [][]*Item[T]) {
+// connectReady returns the items that neither a running batch nor an earlier waiting item holds up, and links their keys.
+func (q *Queue[T]) connectReady() (ready []*Item[T]) {
 	q.scans++
-	holds := func(s *keyState) bool { return s.running || s.heldIn == q.scans }
-	var ready []*Item[T]
 	for _, it := range q.waiting {
-		held := slices.ContainsFunc(it.states, holds)
+		held := slices.ContainsFunc(it.states, func(s *keyState) bool { return s.running || s.heldIn == q.scans })
 		for _, s := range it.states {
+			s.link = nil
 			if held {
 				s.heldIn = q.scans
-			} else if from, to := s.root(), it.states[0].root(); from != to {
-				from.link = to
 			}
 		}
 		if !held {
 			ready = append(ready, it)
 		}
 	}
-	index, weight := map[*keyState]int{}, map[*keyState]int{}
-	for _, it := range ready {
-		set := new(keyState) // An item without keys is connected to no other.
-		if len(it.states) > 0 {
-			set = it.states[0].root()
-		}
-		weight[set] += it.Weight
-		if i, ok := index[set]; !ok {
-			index[set], batches, it.taken = len(batches), append(batches, []*Item[T]{it}), true
-		} else if weight[set] <= q.WeightMax {
-			batches[i], it.taken = append(batches[i], it), true
-		}
-	}
 	for _, it := range ready {
 		for _, s := range it.states {
-			s.link = nil
+			if from, to := s.root(), it.states[0].root(); from != to {
+				from.link = to
+			}
 		}
 	}
-	q.waiting = slices.DeleteFunc(q.waiting, func(it *Item[T]) bool { return it.taken })
-	return batches
+	return ready
 }
 
 // root follows the links of a key, and shortens them.

@@ -121,7 +121,7 @@ func TestEvictionSparesRunningBatches(t *testing.T) {
 		r.add(r.t.Context(), "a1", "ab2", "b3")
 		r.expect("a1")
 		r.q.Evict()
-		if first, second := <-r.results, <-r.results; first != ErrEvicted || second != ErrEvicted {
+		if first, second := <-r.results, <-r.results; first != ErrNotRun || second != ErrNotRun {
 			t.Errorf("the waiting items have ended with %v and %v", first, second)
 		}
 		r.add(r.t.Context(), "a4", "b4")

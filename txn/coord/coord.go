@@ -80,7 +80,7 @@ type Coordinator struct {
 	driver    *commit.Driver
 	ids       tso.IDCache
 	sharing   sharing
-	pipelines pipelineQueue
+	pipelines contention.Queue[*queuedPipeline]
 	outage    outage
 	stats     counters
 	txns      registry
@@ -123,12 +123,16 @@ func New(r Router, o Options) *Coordinator {
 	c.running = taskgroup.NewStopper(context.Background())
 	c.ctx = c.running.Context()
 	c.driver = commit.NewDriver(r, c.running)
-	c.sharing.init(c)
-	c.pipelines.init(c)
+	s := &c.sharing
+	s.c = c
+	s.ctx, s.abort = context.WithCancel(c.ctx)
+	s.outgoing.Run, s.outgoing.Go, s.outgoing.WeightMax = s.send, c.running.Go, op.PipelineOpsMax
+	s.incoming.Run, s.incoming.Go, s.incoming.WeightMax = s.commit, c.running.Go, op.PipelineOpsMax
+	c.pipelines.Run, c.pipelines.Go, c.pipelines.WeightMax = c.runQueued, c.running.Go, op.PipelineOpsMax
 	c.outage.begin = func() {
-		c.pipelines.queue.Evict()
-		c.sharing.outgoing.Evict()
-		c.sharing.incoming.Evict()
+		c.pipelines.Evict()
+		s.outgoing.Evict()
+		s.incoming.Evict()
 	}
 	if o.Abandoned != nil {
 		c.every(abandonedInterval, c.finishAbandoned)

@@ -15,10 +15,8 @@
 // read intents, or validated at the commit timestamp C, which also prevents later writes at or below C.
 // So the reads hold at C, the writes appear at C, and C lies between the request and the reply.
 //
-// Several transactions can share a commit as its steps (steps.go). Each keeps its own reply and
-// timestamp. The commands of a pipeline do so (pipeline.go), and so do transactions of any nodes that
-// contend for keys across partitions (sharing.go). Contenders that cannot share a commit wait for latches
-// (latches.go).
+// Several transactions can share a commit as its steps (steps.go): those of a pipeline (pipeline.go), and those
+// that contend for keys across partitions (sharing.go). Other contenders wait for latches (latches.go).
 //
 // An interactive transaction (Tx) is a function that its client drives. A pessimistic one also takes
 // advisory locks on what it touches, and may advance its snapshot. S is then the timestamp of the last

@@ -441,7 +441,7 @@ func TestFailureOfQueuedPipelines(t *testing.T) {
 		errs := make([]error, 3)
 		var all sync.WaitGroup
 		for i, words := range []string{"c", "a", "d"} {
-			all.Go(func() { _, errs[i] = s.c.pipelines.commit(s.ctx, opsOf(words)) })
+			all.Go(func() { _, errs[i] = s.c.commitQueued(s.ctx, opsOf(words)) })
 			time.Sleep(time.Microsecond)
 		}
 		all.Wait()

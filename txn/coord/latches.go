@@ -81,7 +81,7 @@ func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name, impatient 
 		l.taken = append(l.taken, names[0])
 		l.mu.Unlock()
 		for {
-			out := l.poll(ctx, names)
+			out := l.c.do(ctx, &op.KeyLatch{Txn: l.id, Names: names}) // It waits about a second.
 			if out.Err != nil {
 				return out.Err
 			}
@@ -97,8 +97,8 @@ func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name, impatient 
 	}
 	l.setIdle(0)
 	for _, names := range parts[:idle] {
-		// Poll only once. If the leader has lost the latch, a wait out of order could deadlock.
-		if err := l.poll(ctx, names).Err; err != nil {
+		// Ask only once. If the leader has lost the latch, a wait out of order could deadlock.
+		if err := l.c.do(ctx, &op.KeyLatch{Txn: l.id, Names: names}).Err; err != nil {
 			return err
 		}
 	}
@@ -119,11 +119,6 @@ func nameKeys(names []op.Name) [][]byte {
 		keys[i] = names[i].Key
 	}
 	return keys
-}
-
-// poll waits about a second for the latch on names of one partition.
-func (l *latchSet) poll(ctx context.Context, names []op.Name) op.Outcome {
-	return l.c.do(ctx, &op.KeyLatch{Txn: l.id, Names: names})
 }
 
 func (l *latchSet) setIdle(n int) {

@@ -25,9 +25,6 @@ import (
 // If the ID is not recent, the estimate is therefore compared with a fresh timestamp: that of the log
 // entry before it is proposed, or one that is requested during the validating read. If cluster time
 // has jumped or drifted, the attempt is repeated.
-//
-// A transaction is declined if it uses another partition, a range or the history, a lock or a lease other than in a
-// precondition, or is too large.
 
 // errNeedsApplied means that a transaction needs the timestamp of a write that is in flight.
 var errNeedsApplied = errors.New("the transaction needs the timestamps of writes in flight")

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -27,10 +28,10 @@ const (
 	outageDelay = 900 * time.Millisecond
 	// outageMemory is how long the suspicion outlasts its cause.
 	outageMemory = 10 * time.Second
-)
 
-// A commit that ends with one of these timeouts has raised the suspicion.
-const _ = uint64(min(prefetchTimeout, pipelineTimeout) - outageDelay - 1)
+	// A commit that ends with one of these timeouts has raised the suspicion.
+	_ = uint64(min(prefetchTimeout, pipelineTimeout, keyqueue.RemoteTTL/2) - outageDelay - 1)
+)
 
 func (o *outage) suspected() bool {
 	until := o.until.Load()
@@ -61,7 +62,7 @@ type unavailable struct {
 }
 
 // check returns the error of a command on keys, or nil if it can run. A write also needs the oracle.
-func (u *unavailable) check(write bool, keys ...[]byte) (err error) {
+func (u *unavailable) check(write bool, keys [][]byte) (err error) {
 	for _, key := range keys {
 		err = cmp.Or(err, u.keys[string(key)])
 	}
@@ -107,5 +108,5 @@ func (c *Coordinator) probe(ctx context.Context, u *unavailable, began time.Time
 func (c *Coordinator) awaitKeys(ctx context.Context, began time.Time, keys [][]byte) error {
 	var u unavailable
 	c.probe(ctx, &u, began, true, expectedNames(keys, false))
-	return u.check(true, keys...)
+	return u.check(true, keys)
 }

@@ -72,6 +72,7 @@ func (c *Coordinator) newExecution(j *Job) execution {
 	}
 	known := j.Run == nil
 	writes := !known || op.FirstWrite(j.Ops) >= 0
+	standalone := func(o op.Op) bool { return op.Is(o, op.Standalone) }
 	simple := known && len(j.Ops) > 0 && c.withinLimits(j.Ops) && !slices.ContainsFunc(j.Ops, standalone)
 	x.declineUnless(pathShared, writes && j.Encode != nil && len(j.Watches) == 0 && c.sharing.serves())
 	x.declineUnless(pathEntry, simple && c.o.SingleEntry)
@@ -85,8 +86,6 @@ func (x *execution) declineUnless(p path, suits bool) {
 		x.declined |= p
 	}
 }
-
-func standalone(o op.Op) bool { return op.Is(o, op.Standalone) }
 
 // withinLimits reports whether operations are too few and too small to exceed the limits of a
 // transaction. Only a snapshot transaction enforces the limits, so others must not commit more just
@@ -175,7 +174,8 @@ func (x *execution) noteConflict(used, written [][]byte, latches *latchSet) {
 	if !x.c.crosses(used) || x.job.ofMembers {
 		return
 	}
-	if undeclared := without(written, x.job.Keys); len(undeclared) > 0 {
+	declared := queuedKeys(x.job.Keys)
+	if undeclared := queuedKeys(slices.Concat(declared, written))[len(declared):]; len(undeclared) > 0 {
 		written = undeclared
 	}
 	x.c.contended.Add(written)
@@ -250,11 +250,6 @@ func (c *Coordinator) directTxn(ctx context.Context, fresh bool) (commit.Txn, er
 	}
 	id, _, err := c.ids.Stocked(ctx)
 	return commit.Txn{ID: id.TS, From: id.Now(), Timeout: c.o.Deadline}, err
-}
-
-// without returns the keys that are not among others.
-func without(keys, others [][]byte) [][]byte {
-	return queuedKeys(slices.Concat(others, keys))[len(queuedKeys(others)):]
 }
 
 func writtenKeys(ops []op.Op) [][]byte {

@@ -197,38 +197,6 @@ func TestQueuedKeysAreDistinctAndLimited(t *testing.T) {
 	}
 }
 
-// A pipeline makes its keys contended if it meets an intent, unless that is of this node's previous pipeline.
-func TestIntentsSignalContentionOfPipelines(t *testing.T) {
-	const parts = "part(a,d) part(b,c); "
-	const committed = parts + "apply(a,d) apply(b,c) decidetxn(a); forget(a) forget(b); reply"
-	pipeline := func(meets func(previous op.TxnID) op.Outcome, want bool) func(*scriptedRouter) error {
-		return func(s *scriptedRouter) error {
-			s.c.pipelines.lastID.Store(7)
-			s.Set("part(a,d)", meets(7))
-			ops := opsOf("a b d c")
-			_, err := s.c.commitPipelined(s.ctx, ops)
-			if got := s.c.contended.Any(writtenKeys(ops)); got != want {
-				s.t.Errorf("contended: %v, want %v", got, want)
-			}
-			time.Sleep(time.Second)
-			return err
-		}
-	}
-	passed := func(offset op.TxnID) func(op.TxnID) op.Outcome {
-		return func(previous op.TxnID) op.Outcome {
-			out := withRecord(op.TxnState{At: 9, Names: namesOf("a", "d"), Anchors: namesOf("a", "b")})
-			out.Intent = &op.Intent{Txn: previous + offset}
-			return out
-		}
-	}
-	play(t, []scenario{
-		{"no intent", pipeline(func(op.TxnID) op.Outcome { return usual }, false), nil, nil, committed},
-		{"the previous pipeline", pipeline(passed(0), false), nil, nil, committed},
-		{"another transaction", pipeline(passed(1), true), nil, nil, committed},
-		{"a conflict", pipeline(func(op.TxnID) op.Outcome { return conflicting }, true), nil, ErrConflict, parts + "undo(b,c); forget(b); reply"},
-	})
-}
-
 // The planner runs plain commands as steps if their keys are contended, or if transactions are near.
 func TestChoiceBetweenOperationsAndSteps(t *testing.T) {
 	// A word that begins with + is a transaction, and one that begins with - is a transaction that cannot be a step.
@@ -282,7 +250,7 @@ func TestRenewalsPassTheQueueOfPipelines(t *testing.T) {
 	play(t, []scenario{{"held up", func(s *scriptedRouter) error {
 		release := make(chan struct{})
 		defer close(release)
-		s.c.pipelines.queue.Run = func(batch []*contention.Item[*queuedPipeline]) {
+		s.c.pipelines.Run = func(batch []*contention.Item[*queuedPipeline]) {
 			<-release
 			batch[0].Finish(router.ErrUncertain)
 		}

@@ -47,7 +47,7 @@ const (
 	locksMax      = 16384       // locks per transaction; further names are not locked
 
 	lockTTL           = 4 * time.Second // how long the locks outlive their node
-	lockRenewInterval = time.Second
+	lockRenewInterval = lockTTL / 4
 )
 
 // full reports whether the transaction takes no further locks.

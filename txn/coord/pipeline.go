@@ -10,21 +10,11 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/commit"
-	"kahuna/txn/contention"
 )
 
-// This file plans pipelines. docs/internals/pipelines.md follows a command from the socket to the log.
-//
-// The commands of a connection take effect in the order sent, for every observer. A run is a sequence of adjacent
-// commands in one partition. Each run could wait for the one before it, but that costs a commit for every change of
-// partition, and one for every transaction. The planner therefore joins commands:
-//
-//   - Reads are served at one fresh timestamp.
-//   - Plain writes form one direct commit (see op.Pipeline).
-//   - Transactions, and plain writes whose keys are contended, become the steps of one Job (see steps.go).
-//
-// Each command keeps its own result, timestamp and versions. A commit that fails has changed nothing, so the planner
-// tries again with half as many commands. What it does not join runs one run or one transaction at a time.
+// This file plans pipelines. The commands of a connection take effect in the order sent, for every observer. Each run
+// of adjacent commands in one partition could wait for the one before it, and so could each transaction. The planner
+// joins them where that saves commits. docs/internals/pipelines.md follows a command from the socket to the log.
 
 // Batch is the commands that a connection has received and not yet run.
 type Batch struct {
@@ -86,8 +76,10 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, b Batch) (o
 		return out, asSteps
 	}
 	p.adjust(0, 0)
-	if err := p.checkFirst(b); err != nil {
-		return []op.Outcome{{Err: err}}, plain == 0
+	if p.unavailable.keys != nil {
+		if err := p.unavailable.check(b.needs(0)); err != nil {
+			return []op.Outcome{{Err: err}}, plain == 0
+		}
 	}
 	if plain == 0 {
 		return nil, false
@@ -108,7 +100,7 @@ func (c *Coordinator) runJoined(ctx context.Context, p *Pipeline, b Batch, plain
 		ops := c.planOps(p, b.Ops[:plain], b.SeparateWrites)
 		var steps []Step
 		if b.Step != nil && !triedSteps {
-			steps = c.planSteps(p, b, plain, c.areContended(ops))
+			steps = c.planSteps(p, b, plain, ops)
 		}
 		joined := len(ops)
 		switch {
@@ -126,13 +118,13 @@ func (c *Coordinator) runJoined(ctx context.Context, p *Pipeline, b Batch, plain
 			c.probeBatch(ctx, p, b, 0, began)
 			continue
 		default:
-			out, err = c.pipelines.commit(ctx, ops)
+			out, err = c.commitQueued(ctx, ops)
 		}
 		if errors.Is(err, router.ErrUncertain) {
 			return slices.Repeat([]op.Outcome{{Err: err}}, joined), len(steps) > 0
 		}
 		// A first conflict has made the keys contended, which changes the plan. Nor do the failures of others count.
-		if err == errSharedAttempt || err == contention.ErrEvicted || attempt == 0 && errors.Is(err, ErrConflict) {
+		if err == errSharedAttempt || attempt == 0 && errors.Is(err, ErrConflict) {
 			continue
 		}
 		p.adjust(joined, len(out))
@@ -140,15 +132,12 @@ func (c *Coordinator) runJoined(ctx context.Context, p *Pipeline, b Batch, plain
 			return out, len(steps) > 0
 		}
 		p.separate = p.separate || err == errNoTimestamp
-		if showsOutage(err) || err == errNoTimestamp && !ops[0].ReadOnly() { // Separate reads need no timestamp.
+		unanswered := errors.Is(err, router.ErrClusterDown) || errors.Is(err, commit.ErrNotPrepared) || errors.Is(err, commit.ErrAborted)
+		if unanswered || err == errNoTimestamp && !ops[0].ReadOnly() { // Separate reads need no timestamp.
 			c.probeBatch(ctx, p, b, 0, began)
 		}
 	}
 	return nil, false
-}
-
-func showsOutage(err error) bool {
-	return errors.Is(err, router.ErrClusterDown) || errors.Is(err, commit.ErrNotPrepared) || errors.Is(err, commit.ErrAborted)
 }
 
 // adjust adapts the limit after done of the joined commands have run.
@@ -177,35 +166,31 @@ func (c *Coordinator) planOps(p *Pipeline, ops []op.Op, separateWrites bool) []o
 		return nil
 	}
 	key, bytes := make([][]byte, 1), 0
-	joined, _ := c.countJoined(p, len(ops), runsMin, false, func(i int) (planned, bool) {
+	joined, _ := c.countJoined(p, len(ops), runsMin, false, func(i int) (keys [][]byte, follows, ok bool) {
 		o := ops[i]
 		key[0], bytes = o.Target().Key, bytes+op.Size(o)
 		alone := op.Is(o, op.Standalone|op.Precondition) || reads && !o.ReadOnly() || bytes > router.BatchBytesMax
-		return planned{keys: key, follows: !reads && o.ReadOnly()}, !alone && p.unavailable.check(!reads, key[0]) == nil
+		return key, !reads && o.ReadOnly(), !alone && p.unavailable.check(!reads, key) == nil
 	})
 	return ops[:joined]
 }
 
-// areContended reports whether joined operations should share commits with other nodes, which only steps can.
-func (c *Coordinator) areContended(ops []op.Op) bool {
-	return len(ops) > 0 && !ops[0].ReadOnly() && c.sharing.serves() && c.hint(c.contended.Active() && c.contended.Any(writtenKeys(ops)))
-}
-
 // planSteps returns the first commands of a batch as steps if they should be joined in that way. That needs a
-// transaction among them, unless they are contended.
-func (c *Coordinator) planSteps(p *Pipeline, b Batch, plain int, contended bool) (steps []Step) {
+// transaction among them, or contention on the writes that planOps has chosen: only steps share commits across nodes.
+func (c *Coordinator) planSteps(p *Pipeline, b Batch, plain int, ops []op.Op) (steps []Step) {
+	contended := len(ops) > 0 && !ops[0].ReadOnly() && c.sharing.serves() && c.hint(c.contended.Active() && c.contended.Any(writtenKeys(ops)))
 	if !contended && (plain == len(b.Ops) || plain > longRun) {
 		return nil
 	}
 	bytes, adjacentPlain := 0, 0
-	joined, firstRun := c.countJoined(p, len(b.Ops), writeRunsMin, b.SeparateWrites, func(i int) (planned, bool) {
+	joined, firstRun := c.countJoined(p, len(b.Ops), writeRunsMin, b.SeparateWrites, func(i int) (keys [][]byte, follows, ok bool) {
 		step := b.Step(i)
 		steps, bytes, adjacentPlain = append(steps, step), bytes+step.Bytes, adjacentPlain+1
 		if b.Ops[i] == nil || contended {
 			adjacentPlain = 0
 		}
 		fits := bytes <= joinedStepsBytesMax && adjacentPlain <= longRun
-		return planned{keys: step.Keys}, step.Run != nil && fits && p.unavailable.check(true, step.Keys...) == nil
+		return step.Keys, false, step.Run != nil && fits && p.unavailable.check(true, step.Keys) == nil
 	})
 	joined = cmp.Or(joined, firstRun)
 	if joined < 2 || joined <= plain && !contended {
@@ -214,28 +199,22 @@ func (c *Coordinator) planSteps(p *Pipeline, b Batch, plain int, contended bool)
 	return steps[:joined]
 }
 
-// planned describes a command to countJoined.
-type planned struct {
-	keys [][]byte
-	// follows marks a read among writes. It is joined only if a write comes after it, and is no reason to join.
-	follows bool
-}
-
 // countJoined returns how many of a batch's first n commands to join across runs, or 0, and the length of the first
-// run. With oneRun it looks no further than that. command returns false for a command that cannot be joined.
-func (c *Coordinator) countJoined(p *Pipeline, n, runsMin int, oneRun bool, command func(i int) (planned, bool)) (joined, firstRun int) {
+// run. With oneRun it looks no further than that. command returns the keys of a command, whether it is a read among
+// writes, and whether it can be joined. Such a read is joined only if a write comes after it, and is no reason to join.
+func (c *Coordinator) countJoined(p *Pipeline, n, runsMin int, oneRun bool, command func(i int) ([][]byte, bool, bool)) (joined, firstRun int) {
 	var current uint32
 	runs, counted := 0, false // counted is whether the current run is in runs
 	for i := range min(n, int(cmp.Or(p.limit, op.PipelineOpsMax))) {
-		next, ok := command(i)
+		keys, follows, ok := command(i)
 		if !ok {
 			break
 		}
-		for _, key := range next.keys {
+		for _, key := range keys {
 			id := c.router.Partition(op.Key(key))
 			counted = counted && id == current
 			current = id
-			if !counted && !next.follows {
+			if !counted && !follows {
 				runs, counted = runs+1, true
 			}
 		}
@@ -244,7 +223,7 @@ func (c *Coordinator) countJoined(p *Pipeline, n, runsMin int, oneRun bool, comm
 		} else if oneRun || firstRun >= longRun {
 			return 0, firstRun
 		}
-		if !next.follows {
+		if !follows {
 			joined = i + 1
 		}
 	}
@@ -273,27 +252,19 @@ func (c *Coordinator) readJoined(ctx context.Context, ops []op.Op) ([]op.Outcome
 
 // probeBatch finds what is unavailable for the commands of a batch from an index on.
 func (c *Coordinator) probeBatch(ctx context.Context, p *Pipeline, b Batch, from int, began time.Time) {
-	var names []op.Name
-	write := false
-	for i, o := range b.Ops[from:] {
-		write = write || o == nil || !o.ReadOnly()
-		if o == nil {
-			names = append(names, keyNames(b.Step(from+i).Keys)...)
-		} else if !op.Is(o, op.FanOut) {
-			names = append(names, o.Target())
-		}
+	var all [][]byte
+	anyWrite := false
+	for i := from; i < len(b.Ops); i++ {
+		write, keys := b.needs(i)
+		anyWrite, all = anyWrite || write, append(all, keys...)
 	}
-	c.probe(ctx, &p.unavailable, began, write, names)
+	c.probe(ctx, &p.unavailable, began, anyWrite, keyNames(queuedKeys(all)))
 }
 
-// checkFirst returns the error of the first command of a batch if a probe has found that it cannot run.
-func (p *Pipeline) checkFirst(b Batch) error {
-	switch o := b.Ops[0]; {
-	case p.unavailable.keys == nil:
-		return nil
-	case o == nil:
-		return p.unavailable.check(true, b.Step(0).Keys...)
-	default:
-		return p.unavailable.check(!o.ReadOnly(), o.Target().Key)
+// needs returns the keys of a command, and whether it may write.
+func (b Batch) needs(i int) (write bool, keys [][]byte) {
+	if o := b.Ops[i]; o != nil {
+		return !o.ReadOnly(), [][]byte{o.Target().Key}
 	}
+	return true, b.Step(i).Keys
 }

@@ -3,9 +3,6 @@ package coord
 import (
 	"context"
 	"errors"
-	"slices"
-	"sync/atomic"
-	"time"
 
 	"kahuna/internal/base/chunk"
 	"kahuna/internal/cluster/router"
@@ -13,22 +10,17 @@ import (
 	"kahuna/txn/contention"
 )
 
-// pipelineQueue lets the short pipelines of this node's connections share a direct commit. Their commands
-// are concurrent, so they may form one pipeline. They then cannot conflict with each other, and they share
-// the prepares, the records and the resolution.
-type pipelineQueue struct {
-	c      *Coordinator
-	queue  contention.Queue[*queuedPipeline]
-	lastID atomic.Uint64 // of this node's latest commit of a pipeline
-}
-
+// queuedPipeline is a short pipeline in Coordinator.pipelines. Those of a node's connections are concurrent, so they may
+// form one pipeline. They then cannot conflict with each other, and share the prepares, the records and the resolution.
 type queuedPipeline struct {
 	ops []op.Op
 	out []op.Outcome
 }
 
-// queuedOpsMax is the longest pipeline that shares a commit with others. A longer one gains little.
-const queuedOpsMax = op.PipelineOpsMax / 4
+const (
+	queuedOpsMax  = op.PipelineOpsMax / 4 // the longest pipeline that shares a commit with others; a longer one gains little
+	batchBytesMax = 512 << 10             // limits the size of the commands in a batch
+)
 
 // anyPipeline is a key that no command has. Every pipeline in a contention.Queue has it, so that all of them
 // form batches, whatever their keys.
@@ -39,31 +31,23 @@ func batchWeight(commands, bytes int) int {
 	return max(commands, bytes/(batchBytesMax/op.PipelineOpsMax))
 }
 
-// batchBytesMax limits the size of the commands in a batch.
-const batchBytesMax = 512 << 10
-
-func (q *pipelineQueue) init(c *Coordinator) {
-	q.c = c
-	q.queue.Run, q.queue.Go, q.queue.WeightMax = q.run, c.running.Go, op.PipelineOpsMax
-}
-
 // errSharedAttempt means that the common commit of several pipelines has failed and changed nothing.
 var errSharedAttempt = errors.New("coord: the commit of several pipelines has failed")
 
-// commit makes one attempt to commit a pipeline's commands together with others.
-func (q *pipelineQueue) commit(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
+// commitQueued makes one attempt to commit a pipeline's commands together with others.
+func (c *Coordinator) commitQueued(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
 	p, weight := &queuedPipeline{ops: ops}, batchWeight(len(ops), chunk.Weight(ops, op.Size))
-	err := q.queue.Do(ctx, &contention.Item[*queuedPipeline]{Value: p, Keys: [][]byte{anyPipeline}, Weight: weight})
+	err := c.pipelines.Do(ctx, &contention.Item[*queuedPipeline]{Value: p, Keys: [][]byte{anyPipeline}, Weight: weight})
 	return p.out, err
 }
 
-func (q *pipelineQueue) run(batch []*contention.Item[*queuedPipeline]) {
-	defer q.c.outage.watch()()
+func (c *Coordinator) runQueued(batch []*contention.Item[*queuedPipeline]) {
+	defer c.outage.watch()()
 	var ops []op.Op
 	for _, it := range batch {
 		ops = append(ops, it.Value.ops...)
 	}
-	out, err := q.c.commitPipelined(q.c.ctx, ops)
+	out, err := c.commitPipelined(c.ctx, ops)
 	if err != nil && len(batch) > 1 && !errors.Is(err, router.ErrUncertain) {
 		err = errSharedAttempt
 	}
@@ -79,24 +63,20 @@ func (q *pipelineQueue) run(batch []*contention.Item[*queuedPipeline]) {
 // commitPipelined makes one attempt at a direct commit of a pipeline's commands. The first must be a
 // write.
 func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
-	deadline := time.Now().Add(pipelineTimeout)
-	brief, cancel := context.WithDeadline(ctx, deadline)
+	timeout := pipelineTimeout
+	if op.AllUrgent(ops) { // One at a time, they would take longer than their locks last.
+		timeout = c.o.Deadline
+	}
+	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	txn, err := c.directTxn(brief, false)
 	if err != nil {
 		return nil, errNoTimestamp
 	}
-	// The intents of the commit before this one may just be unresolved. Any others mean contention.
-	previous := op.TxnID(c.pipelines.lastID.Swap(uint64(txn.ID)))
-	contended := func(out op.Outcome) bool {
-		return out.Status == op.Conflict || out.Intent != nil && out.Intent.Txn != previous
-	}
-	res, err := c.driver.Pipelined(ctx, txn, ops, time.Until(deadline))
-	if slices.ContainsFunc(res.Point, contended) {
-		c.contended.Add(writtenKeys(ops))
-	}
+	res, err := c.driver.Pipelined(ctx, txn, ops, timeout)
 	if errors.Is(err, ErrConflict) {
 		c.stats.conflicts.Add(1)
+		c.contended.Add(writtenKeys(ops))
 	}
 	if err != nil {
 		return nil, err

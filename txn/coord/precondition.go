@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 	"kahuna/locks"
 )
 
@@ -27,11 +28,7 @@ func (t *tx) checkInStep(ctx context.Context, o op.Op) (op.Result, error) {
 		counted.Ahead = stepWritesMax // The counter lacks the attachments of this commit, and perhaps of the previous one.
 		o = &counted
 	}
-	n, err := t.touch(ctx, o.Target())
-	if err != nil {
-		return op.Result{}, err
-	}
-	res, err := t.runRule(view{t: t, ctx: ctx, now: t.clock()}, n, o)
+	res, err := fsm.RunOn(view{t: t, ctx: ctx, now: t.clock()}, o)
 	if err == nil && !res.Done {
 		err = errRunsAlone
 	}
@@ -45,7 +42,7 @@ func (v view) RunOut(_ []byte, h *locks.Hold) bool {
 	}
 	end := h.Granted.Add(h.TTLMilli)
 	v.t.set.expireAt(end)
-	return end <= v.now
+	return end <= v.t.clock()
 }
 
 // prefetchFor reads the names of a precondition with one request. The other steps are likely to have similar ones, so

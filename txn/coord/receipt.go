@@ -42,10 +42,8 @@ const (
 	receiptPause = 20 * time.Millisecond
 	// receiptKeyTries limits the search for a key in one of the message's partitions.
 	receiptKeyTries = 1 << 12
-)
 
-// A sender can read the record after the longest wait for the response, and a commit ends within the margin.
-const (
+	// A sender can read the record after the longest wait for the response, and a commit ends within the margin.
 	_ = uint64(receiptLifetime - keyqueue.WaitMax - backgroundTimeout - receiptMargin)
 	_ = uint64(receiptMargin - defaultDeadline)
 )

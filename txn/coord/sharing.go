@@ -21,18 +21,9 @@ import (
 // sharing lets the jobs that contend for keys across partitions share commits, whatever their connections and
 // nodes. One at a time, each would hold its keys for several rounds of log entries.
 //
-//  1. A job with a contended key waits in its node's outgoing queue. The jobs that have met there go to the leader of
-//     the meta group in one message.
-//  2. That node queues the messages of all nodes by their keys. It runs those that have met as the steps of one Job
-//     on a snapshot, and commits it like any other.
-//  3. The replies go back. A job that could not be a step has changed nothing, and runs alone.
-//
-// All nodes must send jobs with common keys to the same place. The leader of a contended key would not be
-// that place for jobs that contend for several keys, or for pipelines that overlap at random. Every commit needs the
-// leader of the meta group for its timestamps anyway, so no job depends on more nodes than it would alone.
-//
-// Only speed depends on that choice. A node commits its own messages if it cannot reach the leader. Its commits
-// then take turns with those of the other nodes through latches.
+// A job with a contended key waits in its node's outgoing queue, and the jobs that have met there go to the leader of
+// the meta group in one message. Its incoming queue joins the messages that meet, and runs their jobs as the steps of
+// one Job. Only speed depends on that place (ADR 32), so a node commits its own messages if it cannot reach it.
 //
 // A message takes effect at most once, and its sender learns the outcome even if the leader fails: see receipt.go.
 type sharing struct {
@@ -79,13 +70,6 @@ const (
 	shareAttempts = 4
 )
 
-func (s *sharing) init(c *Coordinator) {
-	s.c = c
-	s.ctx, s.abort = context.WithCancel(c.ctx)
-	s.outgoing.Run, s.outgoing.Go, s.outgoing.WeightMax = s.send, c.running.Go, op.PipelineOpsMax
-	s.incoming.Run, s.incoming.Go, s.incoming.WeightMax = s.commit, c.running.Go, op.PipelineOpsMax
-}
-
 // AbortSharedCommits ends the shared commits that this node runs or waits for, and all later ones. A job in one of
 // them does not end with its own context, so a node that stops must call this before it waits for its clients.
 func (c *Coordinator) AbortSharedCommits() { c.sharing.abort() }
@@ -118,7 +102,7 @@ func (x *execution) share(ctx context.Context) (err error) {
 			it.Keys = append(slices.Clip(m.keys), anyPipeline)
 		}
 		err = x.c.sharing.outgoing.Do(ctx, it)
-		if !wasHeldUp(err) {
+		if !wasHeldUp(err) || ctx.Err() != nil {
 			break
 		}
 	}
@@ -145,7 +129,8 @@ func (x *execution) share(ctx context.Context) (err error) {
 // its commit. Its jobs then try to share a commit again. If they ran alone, they would lengthen the queues for
 // the latches, in which the next shared commits would be held up too.
 func wasHeldUp(err error) bool {
-	return err == contention.ErrEvicted || errors.Is(err, ErrConflict) || errors.Is(err, router.ErrClusterDown)
+	heldUp := err == contention.ErrNotRun || errors.Is(err, ErrConflict) || errors.Is(err, router.ErrClusterDown)
+	return heldUp && !errors.Is(err, router.ErrUncertain)
 }
 
 func isKey(key []byte) bool { return len(key) > 0 }
@@ -155,9 +140,8 @@ func (m *member) weight() int {
 }
 
 // stayContended keeps the keys of a job contended after it has met another in a queue, and adds those on which
-// it has met others on this node. Pipelines overlap on
-// other keys each time, so theirs all become contended. Jobs in one partition are faster there, so they let
-// the contention end.
+// it has met others on this node. Pipelines overlap on other keys each time, so theirs all become contended. Jobs in
+// one partition are faster there, so they let the contention end.
 func (x *execution) stayContended(met [][]byte) {
 	switch {
 	case !x.c.crosses(x.keys):
@@ -188,7 +172,7 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 		switch reply := &it.Value.reply; {
 		case errors.Is(err, router.ErrUncertain) && local && len(reply.replies) == 0: // It was no part of the commit.
 			it.Finish(errDeclined)
-		case err != nil || !reply.again:
+		case err != nil || !reply.again || it == batch[0]:
 			it.Finish(err)
 		}
 	}
@@ -266,11 +250,7 @@ func (s *sharing) enqueue(ctx context.Context, m *message) error {
 	it.Keys = append(it.Keys, anyPipeline)
 	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
 	defer cancel()
-	err := s.incoming.Do(ctx, it)
-	if err == contention.ErrNotRun {
-		return ErrContended
-	}
-	return err
+	return s.incoming.Do(ctx, it)
 }
 
 // keys returns the distinct keys of the members.

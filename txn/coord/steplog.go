@@ -46,10 +46,8 @@ const (
 	// a multiple of the prefetch's duration, which is about what a step needs for an undeclared key.
 	stepsTime        = 50 * time.Millisecond
 	stepsPrefetchMax = 8
-)
 
-// The steps fit into a log entry, and leave room for the replies that a receipt records.
-const (
+	// The steps fit into a log entry, and leave room for the replies that a receipt records.
 	_ = uint64(router.EntryBytesMax - stepBytesMax)
 	_ = uint64(leaderNamesMax - stepReadsMax)
 	_ = uint64(stepBytesMax/2 - messageRepliesBytesMax)

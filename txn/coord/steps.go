@@ -18,9 +18,7 @@ import (
 // own versions, revisions and timestamps (steplog.go). The commit is atomic and the timestamps ascend,
 // so every observer sees the steps in order.
 //
-// A step cannot share a commit if it uses a range or the commit timestamp of an earlier step, a lock or a lease other
-// than in a precondition that holds (precondition.go), or is large or long. It
-// has then changed nothing, and the later steps of its pipeline do not run.
+// A command that is unfit for a step (see tx.admit and stepLog) changes nothing, and ends the steps of its pipeline.
 
 // Step is a command of a pipeline that runs as a transaction.
 type Step struct {
@@ -68,10 +66,8 @@ func (c *Coordinator) commitSteps(ctx context.Context, steps []Step, leaderOnly 
 	if out.Reply != nil {
 		encoded = out.Reply
 	}
-	list := decodeList(encoded)
-	replies = make([]op.Outcome, len(list))
-	for i := range list {
-		replies[i].Value = list[i]
+	for _, reply := range decodeList(encoded) {
+		replies = append(replies, op.Outcome{Result: op.Result{Value: reply}})
 	}
 	c.stats.add(len(replies), x.crossed, x.shared)
 	return replies, nil
@@ -130,9 +126,6 @@ func encodeSteps(steps []Step) (b []byte) {
 		command := steps[i].Encode()
 		if command == nil {
 			return nil
-		}
-		if b == nil { // The steps of a pipeline tend to have similar sizes.
-			b = make([]byte, 0, min(len(steps)*(len(command)+8), batchBytesMax))
 		}
 		b = codec.AppendBytes(b, command)
 	}
