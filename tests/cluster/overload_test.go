@@ -225,9 +225,9 @@ func (t *trial) gateSeconds(user string) (sum float64) {
 	for _, i := range t.Members() {
 		info, _ := t.Info(i, "users") // The sum of a missing reply is 0.
 		for field := range strings.SplitSeq(info["user_"+user], ",") {
-			if value, ok := strings.CutPrefix(field, "work_seconds="); ok {
-				seconds, _ := strconv.ParseFloat(value, 64)
-				sum += seconds
+			if value, ok := strings.CutPrefix(field, "long_work_usec="); ok {
+				micros, _ := strconv.ParseFloat(value, 64)
+				sum += micros / 1e6
 			}
 		}
 	}
