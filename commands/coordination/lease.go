@@ -115,6 +115,7 @@ func parseLeaseRenew(p *command.Parser) command.Request {
 		}
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error { return rebindLease(ctx, c, o) }}
 	}
+	o.KeepSlack = o.SetSlack && p.Backend.ClusterVersion() >= op.V5
 	r := command.One(o, command.ReplyDone)
 	r.Lease = &command.LeaseHooks{Applied: func(ctx context.Context, c *command.Call, res *op.Result) error {
 		return c.AwaitLeaseEnd(ctx, o.ID, res)
