@@ -32,23 +32,18 @@ func (r *Router) Reacquire(ctx context.Context, o *op.LockAcquire, refusal error
 	return q.out[0]
 }
 
-// checkDisk fails the operations that this node's disk refuses, and returns the indexes of the others.
-func (q *request) checkDisk(ctx context.Context) (todo []int) {
-	todo = make([]int, 0, len(q.ops))
+// checkDisk fails the operations that this node's disk refuses.
+func (q *request) checkDisk(ctx context.Context) {
 	var refused []int
 	for i, o := range q.ops {
 		q.out[i].Err = q.r.checkDisk(o)
-		if q.out[i].Err == nil {
-			todo = append(todo, i)
-		} else {
+		if q.out[i].Err != nil {
 			refused = append(refused, i)
 		}
 	}
-	if len(refused) > 0 {
-		todo = append(todo, q.admitRenewals(ctx, refused)...)
-		slices.Sort(todo)
+	for _, i := range q.admitRenewals(ctx, refused) {
+		q.out[i].Err = nil
 	}
-	return todo
 }
 
 // resendRenewals runs the renewals again that the leader's disk has refused in a pass. It does so only if

@@ -55,7 +55,13 @@ func (q *request) run(ctx context.Context) []op.Outcome {
 	if err := r.checkVersion(ops); err != nil {
 		return slices.Repeat([]op.Outcome{{Err: err}}, len(ops))
 	}
-	todo := q.checkDisk(ctx)
+	q.checkDisk(ctx)
+	todo := make([]int, 0, len(ops))
+	for i := range ops {
+		if q.out[i].Err == nil {
+			todo = append(todo, i)
+		}
+	}
 	var bill bill
 	for len(todo) > 0 {
 		q.pass(ctx, todo)
