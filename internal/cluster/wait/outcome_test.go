@@ -141,7 +141,7 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 			return nil, ctx.Err()
 		}
 	})
-	rpctest.Handle(e, rpc.Read, func(_ context.Context, body []byte) ([]byte, error) {
+	read := func(_ context.Context, body []byte) ([]byte, error) {
 		if bytes.Contains(body, op.Append(nil, &op.LockInfo{Name: []byte{0}})) { // A probe of the leader monitor.
 			return respond(op.Result{})
 		}
@@ -150,7 +150,9 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 			return router.EncodeResponse(nil, nil, mvcc.ErrDamaged), nil
 		}
 		return respond(page)
-	})
+	}
+	rpctest.Handle(e, rpc.Read, read)
+	rpctest.Handle(e, rpc.ReadForUser, read)
 	rpctest.Handle(e, rpc.Write, func(_ context.Context, body []byte) ([]byte, error) {
 		if l.unreachable.Load() {
 			return nil, rpc.Refuse(errResponseLost)
