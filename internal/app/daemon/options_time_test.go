@@ -77,13 +77,11 @@ func (g *optionGame) passDeadline() {
 		return
 	}
 	g.history = append(g.history, "(time passes)")
-	n, affectQueues := 0, 0
+	n, affectsQueues := 0, false
 	for ; n < len(all) && (n == 0 || all[n].at.Sub(all[n-1].at) < 2*optionLateness); n++ {
-		if !all[n].isKey {
-			affectQueues++
-		}
+		affectsQueues = affectsQueues || !all[n].isKey
 	}
-	if affectQueues > 1 {
+	if n > 1 && affectsQueues {
 		g.hangUpAll()
 	}
 	if early := time.Until(all[0].at) - optionLateness; early > 0 {

@@ -186,12 +186,13 @@ func (g *optionGame) serveNext(name string) bool {
 			continue
 		}
 		if prediction == "" {
-			first := w.calls[0]
-			got := g.await(first)
+			granted := max(0, slices.IndexFunc(w.calls, func(c *waitingCall) bool { return g.await(c).Err() == "" }))
+			first := w.calls[granted]
+			got := first.reply
 			prediction = g.model.apply(w.request, circumstances{now: first.replied}, got)
 			g.compare(w.request.line, prediction, got)
 			g.count["grants to waiters"]++
-			w.calls = w.calls[1:]
+			w.calls = slices.Delete(w.calls, granted, granted+1)
 			if w.request.has("REPLACE") {
 				prediction = "!already holds"
 				g.count["joined calls with REPLACE"] += len(w.calls)
