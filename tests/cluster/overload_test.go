@@ -38,8 +38,9 @@ var (
 	// crowd is the number of clients that overload the CPU.
 	crowd = 200 * runtime.NumCPU()
 
-	scan   = []string{"KEYS", "*nothing*"}
-	script = []string{"EVAL", "local n = 0 for i = 1, 1000000 do n = n + i end return n", "0"}
+	scan = []string{"KEYS", "*nothing*"}
+	// The script is read-only, because any other runs to its end after its client has left.
+	script = []string{"EVAL_RO", "local n = 0 for i = 1, 1000000 do n = n + i end return n", "0"}
 )
 
 func overloads() []impairment {
