@@ -28,3 +28,11 @@ func TestCommandRequiresClusterVersion(t *testing.T) {
 		t.Errorf("SET at version 5: %q", got)
 	}
 }
+
+func TestNewLengthWithHolderRequiresClusterVersion(t *testing.T) {
+	r := newFixture(command.Limits{})
+	r.fake.behind = true
+	if got := r.send(t, "LEASE RENEW 7 1000 HOLDER 0"); !strings.Contains(got, "requires cluster version 5") {
+		t.Errorf("at version 4: %q", got)
+	}
+}
