@@ -39,7 +39,7 @@ func (w *Workload) NewConn(name, addr string) *Conn {
 func (t *Conn) Name() string { return t.name }
 
 // send sends the commands in one write. It returns Acked if it received every reply, and Rejected
-// if it could not connect.
+// if it could not connect or the node had no room for the connection.
 func (t *Conn) send(commands ...[]string) (replies []*wire.Reply, end Outcome) {
 	if t.conn == nil {
 		c, err := t.Dial()
@@ -57,6 +57,10 @@ func (t *Conn) send(commands ...[]string) (replies []*wire.Reply, end Outcome) {
 		if err != nil {
 			t.Close()
 			return replies, Unknown
+		}
+		if len(replies) == 0 && r.Err() == "ERR max number of clients reached" { // The node closes the connection.
+			t.Close()
+			return nil, Rejected
 		}
 		replies = append(replies, r)
 	}
@@ -201,7 +205,11 @@ func (t *Conn) Txn(mode TxnMode, ops []op.Op, rng *rand.Rand) (values []string, 
 	switch mode {
 	case Plain:
 		if r, end = t.Call(commands[0]...); end == Acked {
-			replies = append(replies, r)
+			if len(replies) == 0 && r.Err() == "ERR max number of clients reached" { // The node closes the connection.
+			t.Close()
+			return nil, Rejected
+		}
+		replies = append(replies, r)
 		}
 	case Exec:
 		replies, end = t.exec(commands...)
@@ -231,6 +239,10 @@ func (t *Conn) interactive(mode TxnMode, commands [][]string, rng *rand.Rand) ([
 		if end != Acked {
 			t.Close()
 			return nil, 0, Rejected
+		}
+		if len(replies) == 0 && r.Err() == "ERR max number of clients reached" { // The node closes the connection.
+			t.Close()
+			return nil, Rejected
 		}
 		replies = append(replies, r)
 		if rng.IntN(3) == 0 {
