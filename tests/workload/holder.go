@@ -11,14 +11,10 @@ import (
 // HolderTTL is the length of a Holder's lock.
 const HolderTTL = 15 * time.Second
 
-const (
-	// holderPause is the time between two requests of a Holder. It bounds the error of a measured outage.
-	holderPause = 250 * time.Millisecond
-	// holderTimeout is the time after which a Holder repeats a request on a new connection, as the clients do.
-	holderTimeout = HolderTTL / 6
-)
+// holderPause is the time between two requests of a Holder. It bounds the error of a measured outage.
+const holderPause = 250 * time.Millisecond
 
-// Holder keeps one lock through one node, and never tries another node.
+// Holder keeps one lock through one node, and never tries another node. It waits for the reply to each request.
 type Holder struct {
 	addr, lock string
 	conn       *wire.Conn
@@ -57,7 +53,7 @@ func (h *Holder) send(name string) (a checker.Renewal) {
 	a.Sent = time.Since(h.began)
 	defer func() { a.Returned = time.Since(h.began) }()
 	if h.conn == nil {
-		conn, err := wire.Dial(h.addr, holderTimeout)
+		conn, err := wire.Dial(h.addr, callTimeout)
 		if err != nil {
 			return a
 		}
