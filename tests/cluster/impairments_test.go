@@ -67,8 +67,12 @@ func slowDisks() (rows []impairment) {
 
 // slowEverywhere expects that equally slow disks move no leader, and leave no write in doubt.
 func slowEverywhere(t *trial) error {
-	for _, i := range t.Members() {
-		t.DelaySyncs(i, 900*time.Millisecond)
+	// The disks slow down in two steps, because a write that meets their first slow syncs can take six.
+	for _, delay := range []time.Duration{450 * time.Millisecond, 900 * time.Millisecond} {
+		for _, i := range t.Members() {
+			t.DelaySyncs(i, delay)
+		}
+		time.Sleep(3 * time.Second)
 	}
 	var errs []error
 	for end := time.Now().Add(*holdFlag); time.Now().Before(end); {

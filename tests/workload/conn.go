@@ -206,10 +206,10 @@ func (t *Conn) Txn(mode TxnMode, ops []op.Op, rng *rand.Rand) (values []string, 
 	case Plain:
 		if r, end = t.Call(commands[0]...); end == Acked {
 			if len(replies) == 0 && r.Err() == "ERR max number of clients reached" { // The node closes the connection.
-			t.Close()
-			return nil, Rejected
-		}
-		replies = append(replies, r)
+				t.Close()
+				return nil, Rejected
+			}
+			replies = append(replies, r)
 		}
 	case Exec:
 		replies, end = t.exec(commands...)

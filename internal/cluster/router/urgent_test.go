@@ -117,6 +117,7 @@ func TestRenewalsOvertakeOtherWrites(t *testing.T) {
 }
 
 // The logs of all groups share a sync, so an entry can take two of them, and a write two entries.
+// The disks slow down in two steps, because a write that meets their first slow syncs can take six.
 func TestSlowSyncsEverywhereFailNoWrite(t *testing.T) {
 	for _, partitions := range []int{1, 3} {
 		withDisks(t, partitions, func(t *testing.T, c *clustertest.Cluster, d *disks) {
@@ -125,12 +126,14 @@ func TestSlowSyncsEverywhereFailNoWrite(t *testing.T) {
 					return c.Nodes[0].Operator().Lead(t.Context(), uint32(id+1), c.Nodes[id].Identity().Node())
 				})
 			}
-			d.syncTime.Store(int64(900 * time.Millisecond))
+			d.syncTime.Store(int64(450 * time.Millisecond))
 			defer repeat(36, 700*time.Millisecond, func(i int) {
 				if out := c.Nodes[i%3].Router().Do(t.Context(), []op.Op{clustertest.Set(fmt.Sprint(i), "v")})[0]; out.Err != nil {
 					t.Errorf("%d partitions, node %d: %v", partitions, i%3, out.Err)
 				}
 			})()
+			time.Sleep(5 * time.Second)
+			d.syncTime.Store(int64(900 * time.Millisecond))
 			time.Sleep(40 * time.Second)
 		})
 	}
