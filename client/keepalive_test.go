@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -20,6 +21,7 @@ func kept(t *testing.T, f *fake, ctx context.Context, renewed func(left time.Dur
 	defer lost(nil)
 	h.pool.renewer.add(ctx, h.renewal(h.grants(h.lock.Names)), h.ends, func(ends time.Time) { renewed(time.Until(ends)) }, lost)
 	<-ctx.Done()
+	synctest.Wait() // orders the calls of renewed before the caller's checks
 	return context.Cause(ctx)
 }
 

@@ -119,7 +119,7 @@ func TestLeadersLeaveSlowDisk(t *testing.T) {
 	}{{200 * time.Millisecond, 3, true}, {time.Second, 1, false}, {time.Second, 3, false}, {2500 * time.Millisecond, 1, false}} {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
 			if tc.partitions > 1 {
-				longtest.SkipInInnerLoop(t)
+				longtest.SkipIfShort(t)
 			}
 			runImpaired(t, tc.partitions, func(t *testing.T, c *impaired) {
 				slow := c.AwaitLeader(fsm.Meta)
@@ -156,7 +156,7 @@ func TestLeadersLeaveSlowDisk(t *testing.T) {
 
 // An operator moves the leaders off a node at the moment at which its disk becomes slow.
 func TestBalancerAvoidsSlowDisk(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	runImpaired(t, 3, func(t *testing.T, c *impaired) {
 		for id := uint32(1); id <= 3; id++ {
 			c.Wait(func() error { return c.Nodes[0].Operator().Lead(t.Context(), id, fmt.Sprint("n", id/2)) })
@@ -172,7 +172,7 @@ func TestBalancerAvoidsSlowDisk(t *testing.T) {
 
 // The preferred node has a slow disk for five of every ten seconds. Its leaders leave once, and return after the end.
 func TestAlternatingDiskDoesNotFlap(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	runImpaired(t, 1, func(t *testing.T, c *impaired) {
 		c.prefer("z0", "z1")
 		c.expectLeader(0, 5*time.Second)
@@ -192,7 +192,7 @@ func TestAlternatingDiskDoesNotFlap(t *testing.T) {
 }
 
 func TestEquallySlowDisksMoveNothing(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	runImpaired(t, 3, func(t *testing.T, c *impaired) {
 		terms := c.terms()
 		c.slow(900*time.Millisecond, 0, 1, 2)
@@ -209,7 +209,7 @@ func TestEquallySlowDisksMoveNothing(t *testing.T) {
 
 // Each fault makes another node the best one.
 func TestLeadersHaveTheBestRank(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	runImpaired(t, 2, func(t *testing.T, c *impaired) {
 		c.prefer("z0", "z1")
 		c.expectLeader(0, 5*time.Second)
