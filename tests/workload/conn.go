@@ -205,10 +205,6 @@ func (t *Conn) Txn(mode TxnMode, ops []op.Op, rng *rand.Rand) (values []string, 
 	switch mode {
 	case Plain:
 		if r, end = t.Call(commands[0]...); end == Acked {
-			if len(replies) == 0 && r.Err() == "ERR max number of clients reached" { // The node closes the connection.
-				t.Close()
-				return nil, Rejected
-			}
 			replies = append(replies, r)
 		}
 	case Exec:
@@ -239,10 +235,6 @@ func (t *Conn) interactive(mode TxnMode, commands [][]string, rng *rand.Rand) ([
 		if end != Acked {
 			t.Close()
 			return nil, 0, Rejected
-		}
-		if len(replies) == 0 && r.Err() == "ERR max number of clients reached" { // The node closes the connection.
-			t.Close()
-			return nil, Rejected
 		}
 		replies = append(replies, r)
 		if rng.IntN(3) == 0 {
