@@ -52,7 +52,8 @@ func slowDisks() (rows []impairment) {
 		impairment{name: "a slow disk and a drain", inject: func(t *trial) error {
 			meta, other := t.leaders()
 			t.DelaySyncs(meta, time.Second)
-			return errors.Join(t.do("NODE", "DRAIN", framework.Name(other)), t.expectLeadersOn(t.Others(meta, other)...),
+			// A drain that begins before the disk counts as slow leaves no healthy majority.
+			return errors.Join(t.expectStatus(other, "slow"), t.do("NODE", "DRAIN", framework.Name(other)), t.expectLeadersOn(t.Others(meta, other)...),
 				t.do("NODE", "DRAIN", framework.Name(other), "OFF"))
 		}},
 		impairment{name: "a slow disk in the preferred zone", cluster: framework.ClusterConfig{Zones: []string{"a", "b", "c"}},

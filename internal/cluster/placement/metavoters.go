@@ -16,7 +16,9 @@ func (p *planner) metaVoters() {
 		p.redirect(g)
 	case p.replace(g, dead, "node is dead"), p.replace(g, draining, "node is draining"):
 	case len(g.wanted) > g.least && p.first(g.wanted, draining) >= 0:
-		p.dropVoter(g, draining)
+		if p.mayShrink(g) {
+			p.dropVoter(g, draining)
+		}
 	case len(g.wanted) < g.want:
 		p.reassign(g, -1, "too few voters")
 	case len(g.wanted) > g.want:

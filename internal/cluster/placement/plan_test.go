@@ -136,6 +136,18 @@ func TestDrainKeepsTheQuorum(t *testing.T) {
 	}
 }
 
+func TestDrainWaitsForASlowDisk(t *testing.T) {
+	c := still(t, 3, 1, 3)
+	c.groups[1].leader, c.groups[fsm.Meta].leader = "n00", "n00"
+	c.conditions["n01"] = Condition{SlowDisk: true}
+	c.edit(func(s *State) error { return s.SetStatus("n02", Draining) })
+	expect(t, "while another disk is slow", c.plans(), "")
+	delete(c.conditions, "n01")
+	if got := c.plans(); !strings.Contains(got, "remove meta group voter on n02") || !strings.Contains(got, "remove replica of partition 1 on n02") {
+		t.Error(got)
+	}
+}
+
 // Replicas stay in different zones while joining nodes are balanced.
 func TestZonesStayApart(t *testing.T) {
 	c := newCluster(t, 3, 6, 3, 30, 3)

@@ -119,7 +119,14 @@ func (p *planner) evacuate(g *group) bool {
 		return true
 	}
 	const why = "node is draining and no other node can take the replica"
-	return len(g.wanted) > g.least && p.dropFirst(g, g.leaderLast(), draining, why)
+	return p.mayShrink(g) && p.dropFirst(g, g.leaderLast(), draining, why)
+}
+
+// mayShrink reports whether a draining node may leave a group without a replacement. It may not while a
+// voter that stays has a slow disk, because every commit of the smaller group could wait for that disk.
+func (p *planner) mayShrink(g *group) bool {
+	staysSlow := func(n *node) bool { return n.active && n.live && n.rank.Fitness == OnSlowDisk }
+	return len(g.wanted) > g.least && p.first(g.wanted, staysSlow) < 0
 }
 
 // drop removes a surplus replica. It prefers unreachable nodes, then followers, then shared zones,
