@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -98,9 +99,15 @@ func (row impairment) launch(t *testing.T) *framework.Cluster {
 	return launchWith(t, o)
 }
 
-// awaitBalance waits until each partition has a leader of its own, so that the balancer has finished.
+// awaitBalance waits until the replicas have stopped moving and each partition has a leader of its own.
 func (t *trial) awaitBalance() {
+	const plannerRounds = 3 * time.Second
 	if err := t.Await(nemesis.RecoverMax, func() error {
+		before := t.replicas()
+		time.Sleep(plannerRounds)
+		if err := t.Placed(); err != nil || !reflect.DeepEqual(t.replicas(), before) {
+			return errors.Join(errors.New("the replicas are still moving"), err)
+		}
 		leaders := t.Leaders()
 		delete(leaders, metaGroup)
 		if len(slices.Compact(slices.Sorted(maps.Values(leaders)))) < trialPartitions {
