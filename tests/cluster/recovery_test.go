@@ -84,7 +84,10 @@ func formatMedian(took []time.Duration) string {
 		return ""
 	}
 	slices.Sort(took)
-	if median := took[len(took)/2]; median < recoveryWindow-time.Second {
+	switch median := took[len(took)/2]; {
+	case median == 0:
+		return "no such write"
+	case median < recoveryWindow-time.Second:
 		return fmt.Sprintf("%.1f s", median.Seconds())
 	}
 	return fmt.Sprintf("over %.0f s", recoveryWindow.Seconds())
