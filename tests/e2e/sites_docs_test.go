@@ -108,9 +108,12 @@ func TestDocumentedThreeSites(t *testing.T) {
 		t.Errorf("the token was %s and is %s", token, got)
 	}
 	s.awaitStatus("the cluster depends on zones east, north")
-	if info := do(t, s.conn, "INFO", "cluster").Text; !strings.Contains(info, "zone_tolerance:0\r\nzones_needed:east,north\r\n") {
-		t.Errorf("INFO has:\n%s", info)
-	}
+	s.await(func() error { // Unlike the status, INFO asks no other node, and shows the last poll.
+		if info := do(t, s.conn, "INFO", "cluster").Text; !strings.Contains(info, "zone_tolerance:0\r\nzones_needed:east,north\r\n") {
+			return fmt.Errorf("INFO has:\n%s", info)
+		}
+		return nil
+	})
 }
 
 func TestDocumentedTwoSites(t *testing.T) {
