@@ -179,7 +179,7 @@ func (f *fake) do(args []string, gone <-chan struct{}) string {
 	switch {
 	case args[0] == "PING":
 		return "+PONG\r\n"
-	case args[0] == "CLUSTER":
+	case args[0] == "CLUSTER" || args[0] == "TIMESTAMP":
 		return "-NOPERM no\r\n"
 	case f.old && slices.Contains(args, "TOKEN"):
 		return "-ERR wrong number of arguments for 'unlock' command\r\n"

@@ -24,7 +24,10 @@ const (
 //
 // Replies come in order, so one name in an unavailable partition holds up its whole batch. The renewals of a failed
 // batch are therefore repeated in parts of neighbouring names, each on its own connection. Two such splits isolate
-// a name, and a TTL has time for four attempts.
+// a name.
+//
+// A TTL has time for four attempts. An attempt that follows an unanswered one first asks for a timestamp, which needs a
+// majority but no disk. If the server has one, its disks may just be slow, and the renewals get twice the time.
 type renewer struct {
 	pool *Pool
 
@@ -93,11 +96,14 @@ func (r *renewer) dispatch() {
 	type group struct{ addr, batchMax int }
 	groups := map[group][]*schedule{}
 	r.wakes = time.Time{}
-	now := time.Now()
+	now, retrying := time.Now(), false
+	for s := range r.schedules {
+		retrying = retrying || s.failures > 0 && !s.due.IsZero() && !s.due.After(now)
+	}
 	for s := range r.schedules {
 		switch {
 		case s.due.IsZero():
-		case s.due.Sub(now) > s.earliness():
+		case s.due.Sub(now) > s.earliness(retrying):
 			r.setDue(s, s.due)
 		default:
 			s.due = time.Time{}
@@ -125,12 +131,16 @@ func (r *renewer) dispatch() {
 	}
 }
 
-// earliness returns how long before it is due a renewal joins a batch.
-func (s *schedule) earliness() time.Duration {
-	if s.failures > 0 {
+// earliness returns how long before it is due a renewal joins a batch. A failed one joins only other retries, or the
+// first parts that have timed out would take all senders.
+func (s *schedule) earliness(retrying bool) time.Duration {
+	switch {
+	case s.failures == 0:
+		return s.ttl / 12
+	case retrying:
 		return s.timeout() / 16
 	}
-	return s.ttl / 12
+	return 0
 }
 
 // comparePositions is the cluster's order of names, in which each partition is one range.
@@ -248,14 +258,8 @@ func (r *renewer) attempt(batch []*schedule) batchResult {
 	}
 	result := batchResult{began: time.Now()}
 	exchange := func(ctx context.Context, c *Client) error {
-		if err := c.connect(ctx); err != nil {
+		if err := once(ctx, timeout, func(ctx context.Context) error { return c.precheck(ctx, len(batch), unanswered) }); err != nil {
 			return err
-		}
-		// The PING tells a failed server from a failed partition, which saves splitting the batch.
-		if len(batch) > 1 && time.Since(c.conn.replied) >= idleTrusted {
-			if err := c.ping(ctx); Unchanged(err) || Uncertain(err) {
-				return err
-			}
 		}
 		result.dispatched, result.errs = true, c.renewAll(ctx, renewals)
 		if i := slices.IndexFunc(result.errs, func(err error) bool { return Unchanged(err) || Uncertain(err) }); i >= 0 {
@@ -263,9 +267,32 @@ func (r *renewer) attempt(batch []*schedule) batchResult {
 		}
 		return nil
 	}
-	err := r.pool.onceReserved(batch[0].name, timeout, unanswered, exchange)
+	limit := timeout
+	if unanswered {
+		limit = min(2*timeout, callTimeout)
+	}
+	err := r.pool.onceReserved(batch[0].name, limit, unanswered, exchange)
 	if !result.dispatched {
 		result.errs = slices.Repeat([]error{err}, len(batch))
 	}
 	return result
+}
+
+// precheck connects and checks the server before it gets a batch of renewals. That tells a failed server from a failed
+// partition, which saves splitting the batch.
+func (c *Client) precheck(ctx context.Context, renewals int, unanswered bool) error {
+	if err := c.connect(ctx); err != nil {
+		return err
+	}
+	var err error
+	switch {
+	case unanswered:
+		_, err = c.Do(ctx, "TIMESTAMP")
+	case renewals > 1 && time.Since(c.conn.replied) >= idleTrusted:
+		err = c.ping(ctx)
+	}
+	if Unchanged(err) || Uncertain(err) {
+		return err
+	}
+	return nil // The user may lack the permission for these commands.
 }

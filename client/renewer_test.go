@@ -94,6 +94,42 @@ func TestUnavailablePartitionSparesOtherHolds(t *testing.T) {
 	}
 }
 
+// While the disks are slow, a renewal takes longer than the first attempt waits.
+func TestSlowRenewalsKeepTheHolds(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		hold := mustLock(t, p)
+		f.intercept(func(call string) string {
+			if strings.HasPrefix(call, "LOCKEXTEND") {
+				f.stall(4500 * time.Millisecond)
+			}
+			return ""
+		})
+		time.Sleep(time.Minute)
+		if err := context.Cause(hold.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// Servers that are cut off from the majority get no more time than the first attempt.
+func TestHolderPassesThreeServersWithoutMajority(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		hold, cutOff := mustLock(t, p), 3
+		f.intercept(func(call string) string {
+			if cutOff == 0 || call == "PING" {
+				return ""
+			}
+			cutOff--
+			f.stall(5 * time.Second)
+			return "-CLUSTERDOWN no leader\r\n"
+		})
+		time.Sleep(time.Minute)
+		if err := context.Cause(hold.Context()); err != nil || cutOff != 0 {
+			t.Errorf("%v after %d failures", err, 3-cutOff)
+		}
+	})
+}
+
 // Each reply confirms its own hold, and a refusal or a loss concerns no other.
 func TestBatchKeepsRepliesApart(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {

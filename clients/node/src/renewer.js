@@ -59,6 +59,8 @@ export class Schedule {
   due = Infinity;
   /** The failures since the last success. */
   failures = 0;
+  /** Whether an attempt since the last success may still take effect. */
+  unanswered = false;
   batchMax = BATCH_MAX;
 
   /**
@@ -85,6 +87,7 @@ export class Schedule {
     this.lifetime.overdue = `${what} could not be renewed in time`;
     this.lifetime.deadline = sent + ttlMs - Math.min(ttlMs / 10, 1000);
     this.failures = 0;
+    this.unanswered = false;
     this.batchMax = BATCH_MAX;
     this.due = sent + this.intervalMs;
   }
@@ -98,6 +101,7 @@ export class Schedule {
   fail(error, request, batchSize) {
     this.lifetime.overdue = `${this.subject.what} could not be renewed in time: ${error.message}`;
     this.failures++;
+    this.unanswered ||= request.unanswered;
     if (request.dispatched) this.batchMax = Math.ceil(batchSize / PARTS);
     else if (error.message.includes("max number of clients")) this.batchMax = BATCH_MAX; // there are no connections for the parts
     // The short pause lets the other parts of a batch time out too, so that all are planned together.
@@ -110,7 +114,8 @@ export class Schedule {
  *
  * Replies come in order, so one name in an unavailable partition holds up its whole batch. The
  * renewals of a failed batch are therefore repeated in parts of neighbouring names, each on its own
- * connection. Two such splits isolate a name, and the TTL has time for four attempts.
+ * connection. Two such splits isolate a name. The TTL has time for four attempts, or for three if the
+ * second is patient (see Request).
  */
 export class Renewer {
   #pool;
@@ -168,7 +173,9 @@ export class Renewer {
   #dispatch() {
     const all = [...this.#schedules];
     const time = now();
-    const ready = all.filter((s) => s.due <= time + (s.failures > 0 ? s.timeoutMs / 16 : s.intervalMs / 4));
+    // A failed renewal joins only other retries, or the first parts that have timed out would take all senders.
+    const retrying = all.some((s) => s.failures > 0 && s.due <= time);
+    const ready = all.filter((s) => (s.failures > 0 ? retrying && s.due <= time + s.timeoutMs / 16 : s.due <= time + s.intervalMs / 4));
     /** @type {Schedule[][]} */
     const batches = [];
     for (const schedule of ready.sort((a, b) => a.batchMax - b.batchMax || byPosition(a, b))) {
@@ -204,7 +211,7 @@ export class Renewer {
    */
   async #send(batch) {
     const { signal } = this.#pool.lifetime;
-    const request = new Request(this.#pool, { holder: true });
+    const request = new Request(this.#pool, { holder: true, patient: batch.some((schedule) => schedule.unanswered) });
     const timeoutMs = Math.min(...batch.map((schedule) => schedule.timeoutMs));
     let steps = batch.flatMap((schedule) => {
       if (schedule.lifetime.signal.aborted) return [];

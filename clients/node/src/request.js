@@ -120,6 +120,7 @@ export class Request {
   #scope;
   #signal;
   #holder;
+  #patient;
   #index;
   #began = now();
   /** Whether any server has replied since then, to any request. */
@@ -127,14 +128,17 @@ export class Request {
 
   /**
    * @param {import("./pool.js").Pool} pool
-   * @param {{scope?: Lifetime, signal?: AbortSignal, holder?: boolean}} [options] The request ends
-   * with scope and signal. That of a holder may use reserved connections.
+   * @param {{scope?: Lifetime, signal?: AbortSignal, holder?: boolean, patient?: boolean}} [options] The request ends
+   * with scope and signal. That of a holder may use reserved connections. A patient one first asks for a
+   * timestamp, which needs a majority but no disk. If the server has one, its disks may just be slow, and
+   * the commands get twice the time.
    */
-  constructor(pool, { scope = pool.lifetime, signal, holder = false } = {}) {
+  constructor(pool, { scope = pool.lifetime, signal, holder = false, patient = false } = {}) {
     this.#pool = pool;
     this.#scope = scope;
     this.#signal = signal;
     this.#holder = holder;
+    this.#patient = patient;
     this.#index = pool.current;
   }
 
@@ -272,7 +276,10 @@ export class Request {
       // PING detects a dead connection or a frozen server before a write is sent to it, whose outcome
       // would be unknown. A single renewal or release has nothing to gain from that.
       const trustedMs = this.#holder && commands.length === 1 ? Infinity : IDLE_TRUSTED_MS;
-      if (now() - connection.replied >= trustedMs) {
+      if (this.#patient) {
+        await awaitMajority(connection, timeoutMs, signal);
+        server.answered(connection);
+      } else if (now() - connection.replied >= trustedMs) {
         await ping(connection, probeMs, signal);
         server.answered(connection);
       }
@@ -281,7 +288,7 @@ export class Request {
       this.dispatched = true;
       this.sent = now();
       this.firstSent = Math.min(this.firstSent, this.sent);
-      await connection.call(commands, timeoutMs, signal, replies);
+      await connection.call(commands, this.#patient ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs, signal, replies);
       server.answered(connection);
     } catch (caught) {
       const error = signal.aborted ? new Error("the request was interrupted") : /** @type {Error} */ (caught);
@@ -314,4 +321,17 @@ async function ping(connection, timeoutMs, signal) {
   await connection.call([["PING"]], timeoutMs, signal, replies);
   // A user without permission for PING gets a reply too.
   if (isReply(replies[0]) && !/^NOPERM .*'ping'/.test(replies[0].message)) throw replies[0];
+}
+
+/**
+ * @param {import("./connection.js").Connection} connection
+ * @param {number} timeoutMs
+ * @param {AbortSignal} signal
+ * @returns {Promise<void>}
+ */
+async function awaitMajority(connection, timeoutMs, signal) {
+  /** @type {any[]} */
+  const replies = [];
+  await connection.call([["TIMESTAMP"]], timeoutMs, signal, replies);
+  if (isReply(replies[0]) && TEMPORARY.test(replies[0].message)) throw replies[0];
 }

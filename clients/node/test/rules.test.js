@@ -125,6 +125,23 @@ simulated("an unavailable partition costs only its own holds", async (client, se
   }
 });
 
+simulated("slow disks cost no hold", async (client, server) => {
+  const holds = await acquireMany(client, 1000);
+  server.script = ([name]) => {
+    server.delayMs = name === "LOCKEXTEND" ? 4500 : 1;
+    return name === "TIMESTAMP" ? errorReply("NOPERM no 'timestamp'") : undefined;
+  };
+  await sleep(60_000);
+  assert(holds.every(({ signal }) => !signal.aborted));
+});
+
+simulated("servers without a majority get no more time", async (client, server) => {
+  const [hold] = await acquireMany(client, 1);
+  server.calls = [];
+  server.script = ([name]) => (name !== "PING" && new Set(server.calls.map(({ connection }) => connection)).size <= 3 ? SILENCE : undefined);
+  assert(!(await lostWithin(hold, 30_000)));
+});
+
 test("names are ordered as in the cluster", () => {
   const slots = ["123456789", "a{123456789}b", "{}123456789", "{123456789"].map(slotOf);
   assert.deepEqual(slots.map((slot) => slot === 0x31c3), [true, true, false, false]);

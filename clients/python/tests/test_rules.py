@@ -146,6 +146,30 @@ class Renewer(unittest.TestCase):
             await asyncio.sleep(15)
             self.assertEqual({hold.name for hold in holds if not hold.valid}, down)
 
+    @simulated
+    async def test_slow_disks_cost_no_hold(self, client: Client, server: Server) -> None:
+        holds = await acquire_many(client, 1000)
+
+        def slow_writes(command: list[str]) -> object:
+            server.delay = 4.5 if command[0] == "LOCKEXTEND" else 0.001
+            return "NOPERM no 'timestamp'" if command[0] == "TIMESTAMP" else NotImplemented
+
+        server.script = slow_writes
+        await asyncio.sleep(60)
+        self.assertTrue(all(hold.valid for hold in holds))
+
+    @simulated
+    async def test_servers_without_a_majority_get_no_more_time(self, client: Client, server: Server) -> None:
+        (hold,) = await acquire_many(client, 1)
+        server.calls.clear()
+
+        def cut_off(command: list[str]) -> object:
+            connections = {call.connection for call in server.calls}
+            return SILENCE if command[0] != "PING" and len(connections) <= 3 else NotImplemented
+
+        server.script = cut_off
+        self.assertFalse(await hold.wait(30))
+
     def test_names_are_ordered_as_in_the_cluster(self) -> None:
         slots = [_position(name)[0] for name in (b"123456789", b"a{123456789}b", b"{}123456789", b"{123456789")]
         self.assertEqual([slot == 0x31C3 for slot in slots], [True, True, False, False])

@@ -45,6 +45,7 @@ class Renewal:
         self.renewed = -math.inf  # when the last successful renewal was sent
         self.due = math.inf  # infinite while it is in a batch
         self.failures = 0  # since the last success
+        self.unanswered = False  # whether an attempt since then may still take effect
         self.batch_max = _BATCH_MAX
 
     def succeed(self, sent: float) -> None:
@@ -52,12 +53,14 @@ class Renewal:
         self.lifetime.overdue = f"{self.what} could not be renewed in time"
         self.lifetime.deadline = sent + self.ttl - min(self.ttl / 10, 1.0)
         self.failures = 0
+        self.unanswered = False
         self.batch_max = _BATCH_MAX
         self.due = sent + self.interval
 
     def fail(self, error: KahunaError, request: Request, batch_size: int) -> None:
         self.lifetime.overdue = f"{self.what} could not be renewed in time: {error}"
         self.failures += 1
+        self.unanswered = self.unanswered or request.unanswered
         if request.dispatched:
             self.batch_max = math.ceil(batch_size / _PARTS)
         elif TOO_MANY_CLIENTS in str(error):  # there are no connections for the parts
@@ -71,7 +74,8 @@ class Renewer:
 
     Replies come in order, so one name in an unavailable partition holds up its whole batch. The
     renewals of a failed batch are therefore repeated in parts of neighbouring names, each on its own
-    connection. Two such splits isolate a name, and the TTL has time for four attempts.
+    connection. Two such splits isolate a name. The TTL has time for four attempts, or for three if
+    the second is patient (see Request).
 
     One thread or task plans the batches and ends what is overdue. It never waits for a server. Senders
     exist only while there are batches.
@@ -135,7 +139,10 @@ class Renewer:
 
     def _dispatch(self, renewals: list[Renewal], now: float) -> None:
         """Start the batches for the renewals that are due or nearly due."""
-        ready = [r for r in renewals if r.due <= now + (r.timeout / 16 if r.failures else r.interval / 4)]
+        ready = [r for r in renewals if not r.failures and r.due <= now + r.interval / 4]
+        # A failed renewal joins only other retries, or the first parts that have timed out would take all senders.
+        if any(r.failures and r.due <= now for r in renewals):
+            ready += [r for r in renewals if r.failures and r.due <= now + r.timeout / 16]
         ready.sort(key=lambda r: (r.batch_max, r.position))
         for renewal in ready:
             renewal.due = math.inf
@@ -168,7 +175,7 @@ class Renewer:
 
     async def _send(self, batch: list[Renewal]) -> None:
         """Make one attempt at each renewal. The dialogues advance together, by one command at a time."""
-        request = Request(self._pool, self.lifetime, holder=True)
+        request = Request(self._pool, self.lifetime, holder=True, patient=any(r.unanswered for r in batch))
         timeout = min(renewal.timeout for renewal in batch)
         dialogues = {renewal: renewal.dialogue() for renewal in batch if renewal.lifetime.error() is None}
         commands = {renewal: next(dialogue) for renewal, dialogue in dialogues.items()}

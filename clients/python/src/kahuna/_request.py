@@ -111,9 +111,15 @@ class Wait(NamedTuple):
 
 
 class Request:
-    """Sends commands for one caller. After a failure it continues at the next server."""
+    """Sends commands for one caller. After a failure it continues at the next server.
 
-    def __init__(self, pool: Pool, scope: Lifetime | None = None, *, holder: bool = False) -> None:
+    A patient request first asks for a timestamp, which needs a majority but no disk. If the server has
+    one, its disks may just be slow, and the commands get twice the time.
+    """
+
+    def __init__(
+        self, pool: Pool, scope: Lifetime | None = None, *, holder: bool = False, patient: bool = False
+    ) -> None:
         self.pool = pool
         self.scope = scope or pool.lifetime  # its end interrupts the request
         self.holder = holder  # whether the request may use reserved connections
@@ -121,6 +127,7 @@ class Request:
         self.sent = -math.inf  # when the last attempt was sent
         self.dispatched = False  # whether the last attempt got as far as sending its commands
         self.unanswered = False  # whether an attempt may still take effect
+        self._patient = patient
         self._index = pool.current
         self._began = time.monotonic()
         self._reached = False  # whether any server has replied since then, to any request
@@ -257,7 +264,10 @@ class Request:
                 # PING detects a dead connection or a frozen server before a write is sent to it, whose
                 # outcome would be unknown. A single renewal or release has nothing to gain from that.
                 trusted = math.inf if self.holder and len(commands) == 1 else _IDLE_TRUSTED
-                if time.monotonic() - link.replied >= trusted:
+                if self._patient:
+                    await self._await_majority(server, link, timeout)
+                    timeout = min(2 * timeout, CALL_TIMEOUT)
+                elif time.monotonic() - link.replied >= trusted:
                     await self._ping(server, link, min(timeout, pool.probe_timeout))
                 if self.scope.error() is not None:
                     raise BrokenError("the request was interrupted")
@@ -286,5 +296,12 @@ class Request:
         await link.connection.call([[b"PING"]], timeout, replies)
         # A user without permission for PING gets a reply too.
         if isinstance(replies[0], ReplyError) and "'ping'" not in str(replies[0]):
+            raise replies[0]
+        self.pool.replied(server, link)
+
+    async def _await_majority(self, server: Server, link: Link, timeout: float) -> None:
+        replies: list[Any] = []
+        await link.connection.call([[b"TIMESTAMP"]], timeout, replies)
+        if isinstance(replies[0], ReplyError) and str(replies[0]).startswith(_TEMPORARY):
             raise replies[0]
         self.pool.replied(server, link)
