@@ -56,7 +56,7 @@ type Host struct {
 
 // NewHost returns a host without groups, which starts serving peers at once.
 func NewHost(cfg HostConfig) *Host {
-	cfg.Timing = cfg.Timing.withDefaults()
+	cfg.Timing = cfg.Timing.WithDefaults()
 	h := &Host{cfg: cfg, groups: map[uint32]*Group{}, refusals: rate.Sometimes{Interval: time.Minute}}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.confirmTerms)

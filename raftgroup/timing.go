@@ -32,7 +32,8 @@ type Timing struct {
 	TrailingLogs uint64
 }
 
-func (t Timing) withDefaults() Timing {
+// WithDefaults returns t with the defaults in its zero fields.
+func (t Timing) WithDefaults() Timing {
 	t.HeartbeatTimeout = cmp.Or(t.HeartbeatTimeout, DefaultHeartbeatTimeout)
 	t.ElectionTimeout = cmp.Or(t.ElectionTimeout, max(time.Second, t.HeartbeatTimeout))
 	t.LeaseTimeout = cmp.Or(t.LeaseTimeout, t.HeartbeatTimeout)

@@ -43,8 +43,10 @@ type Config struct {
 	Limits         placement.Limits
 	KeepLeaders    bool // skip the planned leadership transfers and the handover loop
 	RequestTimeout time.Duration
-	Clock          clock.Clock
-	Logger         zerolog.Logger
+	// ElectionTimeout is the time that Raft allows for a transfer.
+	ElectionTimeout time.Duration
+	Clock           clock.Clock
+	Logger          zerolog.Logger
 
 	Endpoint   *rpc.Endpoint
 	Router     *router.Router

@@ -127,6 +127,12 @@ func (c *Controller) handOver(ctx context.Context, all []*handover) {
 func (c *Controller) tryHandover(ctx context.Context, h *handover, to string) bool {
 	log := c.cfg.Logger.With().
 		Uint32("partition", h.replica.ID()).Str("to", c.cfg.Router.State().DisplayName(to)).Str("reason", h.Why).Logger()
+	// A transfer waits for this node's syncs. If it is bound to time out, it only delays the election.
+	if syncTime := c.condition(c.cfg.NodeID).SyncTime; h.Force && syncTime >= c.cfg.ElectionTimeout {
+		log.Warn().Dur("sync-ms", syncTime).Msg("the disk is too slow to transfer a leadership; stepping down")
+		h.replica.Group().StepDown()
+		return true
+	}
 	err := h.replica.TransferLeadership(ctx, to)
 	h.failed = err != nil
 	switch {
@@ -136,7 +142,6 @@ func (c *Controller) tryHandover(ctx context.Context, h *handover, to string) bo
 	case !h.replica.Group().Status().Leader:
 		return true
 	case h.Force:
-		// A transfer waits for this node's syncs, so it times out on a slow disk.
 		log.Warn().Err(err).Msg("failed to transfer a leadership; stepping down")
 		h.replica.Group().StepDown()
 		return true

@@ -154,6 +154,27 @@ func TestLeadersLeaveSlowDisk(t *testing.T) {
 	}
 }
 
+// A client renews a lock of 15 s after 5 s, and reports it lost a second before its end.
+func TestVerySlowLeaderLeavesWithinARenewal(t *testing.T) {
+	longtest.SkipIfShort(t)
+	for _, onset := range []time.Duration{100 * time.Millisecond, 500 * time.Millisecond} {
+		runImpaired(t, 1, func(t *testing.T, c *impaired) {
+			slow := c.AwaitLeader(1)
+			stop := c.load((slow + 1) % 3)
+			time.Sleep(10*time.Second + onset)
+			c.slow(2500*time.Millisecond, slow)
+			began := time.Now()
+			for c.led((slow+1)%3)+c.led((slow+2)%3) < c.groups && time.Since(began) < time.Minute {
+				time.Sleep(100 * time.Millisecond)
+			}
+			if took := time.Since(began); took > 8500*time.Millisecond {
+				t.Errorf("the leaders have moved after %v", took)
+			}
+			_ = stop() // Writes may fail until the leaders have moved.
+		})
+	}
+}
+
 // An operator moves the leaders off a node at the moment at which its disk becomes slow.
 func TestBalancerAvoidsSlowDisk(t *testing.T) {
 	longtest.SkipIfShort(t)

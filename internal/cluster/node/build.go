@@ -143,7 +143,7 @@ func (n *Node) buildPlacement() {
 	}
 	n.controller = controller.New(controller.Config{
 		NodeID: id, Limits: cfg.Limits, KeepLeaders: cfg.KeepLeaders, RequestTimeout: cfg.Router.Timeout,
-		Clock: cfg.Clock, Logger: cfg.Logger,
+		ElectionTimeout: cfg.Timing.WithDefaults().ElectionTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Replicas: &n.set,
 		Membership: n.membership, Now: n.tso.Approximate, EnableFastPath: n.tso.MaintainFastPath, OnFatal: n.fatal,
 	})
