@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/clock"
@@ -29,6 +30,9 @@ type proposer struct {
 	resolving sync.WaitGroup
 	// annotate adds what only the leader knows to the results of a request batch.
 	annotate func(ops []op.Op, results []op.Result)
+
+	// lastProposed is the time.Duration on the monotonic clock at which the last entry was proposed.
+	lastProposed atomic.Int64
 
 	overlap requestOverlap
 	// Only proposeDraft uses these, for one entry at a time; see deferExpiries.
@@ -154,6 +158,7 @@ func (pr *proposer) proposeDraft(d *draft) (spacing time.Duration) {
 	}
 	pr.appending.begin(e.data, d.distant || spacing > 0)
 	e.raft = pr.group.Propose(e.data)
+	pr.lastProposed.Store(int64(e.proposed))
 	for _, p := range e.batches {
 		pr.cfg.Observer.Proposed(p.Ops, d.first+op.Timestamp(d.count)-1)
 	}

@@ -124,7 +124,8 @@ func Open(cfg Config) (*Replica, error) {
 		Ctx: r.ctx, Running: &r.running, Clock: cfg.Clock, Store: cfg.Store, Machine: machine, Queue: queue,
 		Metrics: &cfg.Metrics.Metrics, WaitersPerLock: cfg.Limits.LockWaiters, Quota: cfg.Limits.Waiters,
 		Submit: r.proposer.submit, ConfirmLeadership: confirm, AdvanceLeaseClock: func() { r.ProposeEmpty() },
-		Reroute: cfg.Host.Reroute, LeaseDue: cfg.Observer.LeaseDue, Fatal: r.fatal,
+		LastProposed: func() time.Duration { return time.Duration(r.proposer.lastProposed.Load()) },
+		Reroute:      cfg.Host.Reroute, LeaseDue: cfg.Observer.LeaseDue, Fatal: r.fatal,
 	})
 	r.proposer = proposer{
 		core:      &r.core,

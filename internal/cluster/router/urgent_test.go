@@ -117,7 +117,6 @@ func TestRenewalsOvertakeOtherWrites(t *testing.T) {
 }
 
 // The logs of all groups share a sync, so an entry can take two of them, and a write two entries.
-// The disks slow down in two steps, because a write that meets their first slow syncs can take six.
 func TestSlowSyncsEverywhereFailNoWrite(t *testing.T) {
 	for _, partitions := range []int{1, 3} {
 		withDisks(t, partitions, func(t *testing.T, c *clustertest.Cluster, d *disks) {
@@ -126,10 +125,14 @@ func TestSlowSyncsEverywhereFailNoWrite(t *testing.T) {
 					return c.Nodes[0].Operator().Lead(t.Context(), uint32(id+1), c.Nodes[id].Identity().Node())
 				})
 			}
-			d.syncTime.Store(int64(450 * time.Millisecond))
+			for i := range 12 { // Held locks make the leaders advance the lease clock.
+				c.Do(0, acquire(fmt.Sprint(i), "holder"))
+			}
 			defer repeat(36, 700*time.Millisecond, func(i int) {
-				if out := c.Nodes[i%3].Router().Do(t.Context(), []op.Op{clustertest.Set(fmt.Sprint(i), "v")})[0]; out.Err != nil {
-					t.Errorf("%d partitions, node %d: %v", partitions, i%3, out.Err)
+				began := time.Now()
+				out := c.Nodes[i%3].Router().Do(t.Context(), []op.Op{clustertest.Set(fmt.Sprint(i), "v")})[0]
+				if took := time.Since(began); out.Err != nil || took > 4400*time.Millisecond {
+					t.Errorf("%d partitions, node %d: %v after %v", partitions, i%3, out.Err, took)
 				}
 			})()
 			time.Sleep(5 * time.Second)

@@ -17,7 +17,7 @@ func (s *Table) Run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		if l.recordDue() {
+		if l.recordDue(s.deps.LastProposed) {
 			s.deps.AdvanceLeaseClock()
 		}
 		batch, wait := l.expired()
@@ -35,8 +35,9 @@ func (s *Table) Run() {
 	}
 }
 
-// recordDue reports whether it is time to advance the lease clock, and schedules the next time.
-func (l *leases) recordDue() bool {
+// recordDue reports whether it is time to advance the lease clock, and schedules the next time. Every entry
+// advances it, so a busy partition needs no empty one, which would delay the next entry on a slow disk.
+func (l *leases) recordDue(lastProposed func() time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.clock.Mono()
@@ -45,6 +46,10 @@ func (l *leases) recordDue() bool {
 		return false
 	case !l.timing():
 		l.nextRecord = 0
+		return false
+	}
+	if due := lastProposed() + recordInterval; due > now {
+		l.nextRecord = due
 		return false
 	}
 	l.nextRecord = now + recordInterval

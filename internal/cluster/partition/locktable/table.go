@@ -57,6 +57,7 @@ type Deps struct {
 	Submit            func(*proposal.Pending) error // queues a request for the log
 	ConfirmLeadership func(context.Context) error   // asks a quorum
 	AdvanceLeaseClock func()                        // proposes an empty entry
+	LastProposed      func() time.Duration          // when the last entry with requests was proposed, on the monotonic clock
 	Reroute           func([]op.Op)                 // see partition.Host
 	LeaseDue          func(op.LeaseID, LeaseTask)   // see partition.Observer
 	Fatal             func(error)                   // stops the node
