@@ -68,12 +68,8 @@ func slowDisks() (rows []impairment) {
 
 // slowEverywhere expects that equally slow disks move no leader, and leave no write in doubt.
 func slowEverywhere(t *trial) error {
-	// The disks slow down in two steps, because a write that meets their first slow syncs can take six.
-	for _, delay := range []time.Duration{450 * time.Millisecond, 900 * time.Millisecond} {
-		for _, i := range t.Members() {
-			t.DelaySyncs(i, delay)
-		}
-		time.Sleep(3 * time.Second)
+	for _, i := range t.Members() {
+		t.DelaySyncs(i, 900*time.Millisecond)
 	}
 	var errs []error
 	for end := time.Now().Add(*holdFlag); time.Now().Before(end); {

@@ -270,7 +270,7 @@ func partitions(c *Config) []Setting {
 			Help: "Maximum size of the writes queued for one partition's log. Beyond it, writes reply TRYAGAIN."},
 		{Key: "clock-bound-ms", value: milliseconds(&c.TSO.BoundAhead, 100*time.Millisecond, time.Minute),
 			Help: "How far ahead the timestamp oracle persists its upper bound. After a crash of a majority, " +
-				"requests wait for up to this long. Lower values write more log entries."},
+				"requests wait for up to this long. While the disks are slow, the oracle extends it to at most 6 s. Lower values write more log entries."},
 		{Key: "clock-jump-ms-max", value: milliseconds(&c.TSO.MaxJump, time.Minute, 3650*day),
 			Help: "Cluster time does not follow wall clocks that are further ahead of it than this, because it can never " +
 				"go back. A node that would start the timestamp oracle there stops. Must exceed the longest downtime of the " +

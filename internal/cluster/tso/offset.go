@@ -60,7 +60,8 @@ func (s *Service) Ahead() (ahead time.Duration, wall time.Time) {
 }
 
 // storedOffset returns a lower limit of the offset, from the bound in the local meta replica. A node
-// accepts commands before it has heard from the leader, and they run once it has.
+// accepts commands before it has heard from the leader, and they run once it has. Just after slow syncs
+// the result can be a few seconds too high, so that a command refuses a valid time.
 func (s *Service) storedOffset() time.Duration {
 	bound, _, err := s.local.readMeta()
 	if err != nil {

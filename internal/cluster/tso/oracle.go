@@ -43,9 +43,10 @@ type oracle struct {
 	term  uint64       // The term of the current leadership, or 0 on a follower.
 	last  op.Timestamp // The last allocated timestamp.
 	bound op.Timestamp // The bound in the log.
-	// ahead is how far ahead the oracle sets the bound. It raises the bound when half of that is left.
-	ahead time.Duration
-	time  timeBase
+	reach reach        // How far ahead the oracle sets the bound.
+	// raiseTook is how long the last proposal of a bound in this term has taken.
+	raiseTook time.Duration
+	time      timeBase
 	// stepOrigin is the origin above which this node's wall clock has stepped forward since the last poll.
 	stepOrigin time.Duration
 	proposal   *obstacle // The proposal of a higher bound that is in flight, or nil.
@@ -54,6 +55,18 @@ type oracle struct {
 
 	fastPath    partition.LeaderEpoch // The leader epoch that may use the fast path, or zero.
 	revocations uint64                // How many times the fast path was revoked.
+}
+
+// reach is how far ahead the oracle sets the bound. The oracle raises the bound when half of that distance is left, and
+// stops if the proposal takes longer. The distance therefore grows while the disks are slow.
+type reach struct{ least, most time.Duration }
+
+// raisesPerDistance lets a proposal take three times as long as the previous one before the oracle stops.
+const raisesPerDistance = 6
+
+// distance returns the distance of the next bound after a proposal that has taken took.
+func (r reach) distance(took time.Duration) time.Duration {
+	return max(r.least, min(raisesPerDistance*took, r.most))
 }
 
 // burstMilli is how far the counter may carry timestamps ahead of cluster time before allocations wait.
@@ -75,7 +88,7 @@ type leadership struct {
 	bound     op.Timestamp  // The bound in the log.
 	highWater op.Timestamp  // No earlier leader has returned a higher timestamp.
 	origin    time.Duration // The origin of cluster time, unless the high-water mark is ahead of it.
-	ahead     time.Duration // See oracle.ahead.
+	reach     reach
 }
 
 // lead starts allocating above the high-water mark.
@@ -86,7 +99,7 @@ func (o *oracle) lead(l leadership) error {
 	if err := o.checkJump(l.bound, l.origin+mono); err != nil {
 		return err
 	}
-	o.term, o.bound, o.ahead = l.term, l.bound, l.ahead
+	o.term, o.bound, o.reach, o.raiseTook = l.term, l.bound, l.reach, 0
 	o.revokeLocked()
 	o.last = l.highWater
 	o.time = timeBase{origin: max(l.origin, timeOf(l.highWater)-mono), since: mono}
@@ -267,19 +280,20 @@ func (o *oracle) requestPoll() *obstacle {
 
 // keepBoundAhead starts raising the bound if it is too close to now. The caller must hold mu.
 func (o *oracle) keepBoundAhead(now op.Timestamp) {
-	if now.Add(o.ahead.Milliseconds()/2) > o.bound && o.proposal == nil {
+	ahead := o.reach.distance(o.raiseTook).Milliseconds()
+	if now.Add(ahead/2) > o.bound && o.proposal == nil {
 		o.proposal = newObstacle()
 		o.running.Add(1)
-		go o.raiseBound(o.term, now.Add(o.ahead.Milliseconds()), o.proposal)
+		go o.raiseBound(o.term, now.Add(ahead), o.proposal)
 	}
 }
 
 // maintain sets the distance of the bound and raises it if necessary, so that an allocation after a
 // pause need not wait.
-func (o *oracle) maintain(ahead time.Duration) {
+func (o *oracle) maintain(r reach) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.ahead = ahead
+	o.reach = r
 	if o.term != 0 {
 		o.keepBoundAhead(o.approximateLocked())
 	}
@@ -331,10 +345,14 @@ func (o *oracle) revokeLocked() {
 // raiseBound proposes a higher bound and completes r.
 func (o *oracle) raiseBound(term uint64, until op.Timestamp, r *obstacle) {
 	defer o.running.Done()
+	began := o.clock.Mono()
 	bound, err := o.raise(until)
 	o.mu.Lock()
-	if err == nil && o.term == term {
-		o.bound = max(o.bound, bound)
+	if o.term == term {
+		o.raiseTook = o.clock.Mono() - began
+		if err == nil {
+			o.bound = max(o.bound, bound)
+		}
 	}
 	o.proposal = nil
 	o.mu.Unlock()

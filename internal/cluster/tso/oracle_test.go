@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,9 +19,14 @@ type bound struct {
 	mu  sync.Mutex
 	at  op.Timestamp
 	err error
+	// takes is the time.Duration of a proposal.
+	takes atomic.Int64
 }
 
 func (b *bound) raise(until op.Timestamp) (op.Timestamp, error) {
+	if until != 0 {
+		time.Sleep(time.Duration(b.takes.Load()))
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.err != nil {
@@ -64,7 +70,7 @@ func newOracle(c clock.Clock, b *bound) *oracle {
 }
 
 func leadAtBound(o *oracle, term uint64, bound op.Timestamp) error {
-	return o.lead(leadership{term: term, bound: bound, highWater: bound, origin: wallOrigin(o.clock).low, ahead: 2 * time.Second})
+	return o.lead(leadership{term: term, bound: bound, highWater: bound, origin: wallOrigin(o.clock).low, reach: reach{least: 2 * time.Second}})
 }
 
 // pollOf returns the poll of a cluster whose other nodes' clocks are ahead of c by the given amounts.
@@ -335,7 +341,7 @@ func TestOracleStaysBelowTheBound(t *testing.T) {
 		defer close(results)
 		o.raise = func(until op.Timestamp) (op.Timestamp, error) { return until, <-results }
 		lead := func(term uint64) {
-			if err := o.lead(leadership{term: term, bound: now + 10, origin: wallOrigin(c).low, ahead: time.Second}); err != nil {
+			if err := o.lead(leadership{term: term, bound: now + 10, origin: wallOrigin(c).low, reach: reach{least: time.Second}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -441,12 +447,12 @@ func TestOracleLimits(t *testing.T) {
 		}
 		o.follow()
 		before := b.at
-		o.maintain(10_000 * 24 * time.Hour)
+		o.maintain(reach{least: 10_000 * 24 * time.Hour})
 		synctest.Wait()
 		if b.at != before {
 			t.Error("a follower has raised the bound")
 		}
-		if err := o.lead(leadership{term: 3, bound: op.MaxTimestamp, highWater: op.MaxTimestamp - 2, ahead: time.Second}); err != nil {
+		if err := o.lead(leadership{term: 3, bound: op.MaxTimestamp, highWater: op.MaxTimestamp - 2, reach: reach{least: time.Second}}); err != nil {
 			t.Fatal(err)
 		}
 		if g, wait, err := o.take(2); err == nil {

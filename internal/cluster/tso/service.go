@@ -28,6 +28,9 @@ import (
 // DefaultBoundAhead is the default of Config.BoundAhead.
 const DefaultBoundAhead = 3 * time.Second
 
+// slowBoundAhead is the distance up to which the bound moves ahead while the disks are slow.
+const slowBoundAhead = 2 * DefaultBoundAhead
+
 // DefaultConfig returns the defaults of the fields that are settings.
 func DefaultConfig() Config {
 	return Config{BoundAhead: DefaultBoundAhead, MaxJump: 366 * 24 * time.Hour}
@@ -191,23 +194,29 @@ func (s *Service) Advance(ctx context.Context, to op.Timestamp) error {
 	return s.oracle.advance(to)
 }
 
-// boundAhead returns how far ahead the oracle should set the bound. In a cluster where no witness outlasts
-// a crash of the leader, the next leader always waits for the bound. The distance is then a third of
+// reach returns how far ahead the oracle should set the bound. In a cluster where no witness outlasts
+// a crash of the leader, the next leader always waits for the bound. The least distance is then a third of
 // Config.BoundAhead, but that does not take it below a second.
-func (s *Service) boundAhead() time.Duration {
-	ahead := s.cfg.BoundAhead
-	if len(s.deps.Routes.State().MetaVoters) <= 1 {
-		return max(ahead/3, min(ahead, time.Second))
+func (s *Service) reach() reach {
+	state, r := s.deps.Routes.State(), reach{least: s.cfg.BoundAhead, most: s.boundAheadMax()}
+	if len(state.MetaVoters) <= 1 {
+		r.least = max(r.least/3, min(r.least, time.Second))
 	}
-	return ahead
+	if state.Version < op.V5 { // A leader of an earlier release would not wait that long after a crash.
+		r.most = DefaultBoundAhead
+	}
+	return r
 }
+
+// boundAheadMax returns the greatest distance of a bound, also if another node has set it with the default settings.
+func (s *Service) boundAheadMax() time.Duration { return max(s.cfg.BoundAhead, slowBoundAhead) }
 
 // maintainBound keeps the bound ahead of cluster time until ctx ends.
 func (s *Service) maintainBound(ctx context.Context) {
 	for {
-		ahead := s.boundAhead()
-		s.oracle.maintain(ahead)
-		if !clock.Pause(ctx, ahead/4) {
+		r := s.reach()
+		s.oracle.maintain(r)
+		if !clock.Pause(ctx, r.least/4) {
 			return
 		}
 	}
@@ -224,7 +233,7 @@ func (s *Service) confirmLeadership(ctx context.Context) error {
 
 // raiseBound raises the timestamp bound through the meta group's log and returns the new bound.
 func (s *Service) raiseBound(until op.Timestamp) (op.Timestamp, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, max(s.cfg.BoundAhead, DefaultBoundAhead))
+	ctx, cancel := context.WithTimeout(s.ctx, s.boundAheadMax())
 	defer cancel()
 	r := s.local.replica(fsm.Meta)
 	if r == nil {

@@ -88,7 +88,7 @@ func (s *Service) succeed(ctx context.Context, term uint64, past predecessor, po
 		}
 	}
 	defer s.deps.Routes.LeaderChanged(fsm.Meta)
-	if err := s.oracle.lead(leadership{term: term, bound: past.bound, highWater: past.highWater, origin: origin, ahead: s.boundAhead()}); err != nil {
+	if err := s.oracle.lead(leadership{term: term, bound: past.bound, highWater: past.highWater, origin: origin, reach: s.reach()}); err != nil {
 		return err
 	}
 	s.logGap(past.bound, origin+s.deps.Clock.Mono())
@@ -138,8 +138,7 @@ func (p predecessor) wait(now time.Duration) time.Duration {
 
 // newPredecessor derives the predecessor from the bound and the witnesses.
 func (s *Service) newPredecessor(bound op.Timestamp, e evidence) predecessor {
-	// The previous leader may have had a larger clock-bound-ms than this node.
-	p := predecessor{bound: bound, highWater: bound, excess: max(s.cfg.BoundAhead, DefaultBoundAhead), origin: e.origin}
+	p := predecessor{bound: bound, highWater: bound, excess: s.boundAheadMax(), origin: e.origin}
 	if e.complete {
 		p.highWater = min(max(e.seen, e.reserved), bound)
 		p.excess = min(timeOf(p.highWater)-timeOf(e.seen), p.excess)

@@ -19,12 +19,12 @@ func TestNewPredecessor(t *testing.T) {
 		highWater  op.Timestamp
 		excess     time.Duration
 	}{
-		"incomplete":          {time.Second, evidence{seen: at(100)}, at(9000), DefaultBoundAhead},
+		"incomplete":          {time.Second, evidence{seen: at(100)}, at(9000), slowBoundAhead},
 		"large setting":       {time.Minute, evidence{}, at(9000), time.Minute},
 		"seen":                {time.Second, evidence{seen: at(100), reserved: at(50), complete: true}, at(100), 0},
 		"reserved":            {time.Second, evidence{seen: at(100), reserved: at(250), complete: true}, at(250), 150 * ms},
 		"reserved past bound": {time.Second, evidence{seen: at(8900), reserved: at(9050), complete: true}, at(9000), 100 * ms},
-		"reserved long ago":   {time.Second, evidence{seen: at(0), reserved: at(8000), complete: true}, at(8000), DefaultBoundAhead},
+		"reserved long ago":   {time.Second, evidence{seen: at(0), reserved: at(8000), complete: true}, at(8000), slowBoundAhead},
 	} {
 		s := &Service{cfg: Config{BoundAhead: tc.boundAhead}}
 		tc.known.origin = 7
