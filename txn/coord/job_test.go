@@ -62,6 +62,35 @@ func TestJobInOnePartition(t *testing.T) {
 	})
 }
 
+// No read waits for a read intent, so the leader must not repeat its read until the intent is gone.
+func TestJobMeetsAReadIntent(t *testing.T) {
+	scripted(t, func(w *world) {
+		w.primaryLast()
+		a, b := w.keys[0], w.keys[1]
+		w.must(set(a, "0"))
+		o := options()
+		o.Shipper = w.n.Router().Shipper()
+		counted := &hookedRouter{Router: w.n.Router()}
+		c, requests := coord.New(counted, o), 0
+		defer c.Close()
+		counted.set(func(string, []op.Op) error {
+			if requests++; requests > 10 {
+				return errors.New("the job has made ten requests")
+			}
+			return nil
+		}, nil)
+		w.hooks.once("commit", func() error {
+			_, err := c.Run(context.Background(), &coord.Job{Keys: [][]byte{[]byte(a)}, Run: func(tx coord.Doer) error {
+				return tx.Do(context.Background(), []op.Op{get(a)})[0].Err
+			}})
+			return err
+		})
+		if _, err := w.atomic(set(b, "1"), get(a)); err != nil || requests == 0 {
+			w.t.Errorf("%v after %d requests", err, requests)
+		}
+	})
+}
+
 // A transaction in one partition has no effect if a key that it has read has changed.
 func TestChangedReadInOnePartition(t *testing.T) {
 	scripted(t, func(w *world) {

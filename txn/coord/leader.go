@@ -342,16 +342,23 @@ func hasLeaseTimes(n op.Name) bool {
 	return n.Space != op.SpaceKey && n.Space != op.SpaceSeq && n.Space != op.SpaceIdem
 }
 
-// readCurrent is Latch.Read, but waits for the transaction behind an intent.
+// readCurrent is Latch.Read, but waits for the transaction behind an intent. A read does not wait for a read intent, so
+// it leaves the job to a path whose writes do.
 func (a *atLeader) readCurrent(ctx context.Context, id op.Name) (mvcc.Record, bool, error) {
+	var awaited op.TxnID
 	for {
 		r, inFlight, err := a.latch.Read(ctx, id)
 		if err == keyqueue.ErrKeyBusy {
 			a.busy = id.Key
 		}
-		if _, blocked := err.(*mvcc.IntentError); !blocked {
+		blocked, ok := err.(*mvcc.IntentError)
+		if !ok {
 			return r, inFlight, err
 		}
+		if blocked.Intent.Txn == awaited {
+			return r, false, errDeclined
+		}
+		awaited = blocked.Intent.Txn
 		if err := a.t.c.do(ctx, &op.Version{Name: id}).Err; err != nil {
 			return r, false, err
 		}
