@@ -15,20 +15,24 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// dataCommands returns the commands of the scripts that package commands compares with Redis. It leaves out those
-// that concern the connection or the node.
+// isDataCommand reports whether a command, which may be unknown, concerns neither the connection nor the node.
+func isDataCommand(row *command.Row) bool {
+	withoutKeys := strings.Fields("multi exec discard unwatch select flushall flushdb dbsize keys script ping echo " +
+		"begin commit rollback txnstatus timestamp lease krange kprefix")
+	return row == nil || row.HasKeys && row.Group != "pubsub" || slices.Contains(withoutKeys, row.Name)
+}
+
+// dataCommands returns the data commands of the scripts that package commands compares with Redis.
 func dataCommands(t *testing.T) (all []scripttest.Step) {
 	names := []string{"redis", "lists", "lockpatterns", "hashes", "bitmaps", "scripting"}
 	if longtest.InnerLoop() {
 		names = names[:3]
 	}
 	table := command.NewTable(commands.Rows())
-	withoutKeys := strings.Fields("multi exec discard unwatch select flushall flushdb dbsize keys script ping echo")
 	for _, name := range names {
 		all = append(all, scripttest.Step{Args: []string{"SELECT", "0"}}, scripttest.Step{Args: []string{"FLUSHALL"}})
 		for _, step := range scripttest.Load(t, "../../../commands/testdata/"+name+".script") {
-			row := table.Find([]byte(step.Args[0]))
-			if row == nil || row.HasKeys && row.Group != "pubsub" || slices.Contains(withoutKeys, row.Name) {
+			if isDataCommand(table.Find([]byte(step.Args[0]))) {
 				all = append(all, step)
 			}
 		}
@@ -64,16 +68,8 @@ func recorded(replies []string) scripttest.Call {
 	}
 }
 
-// No reply depends on the hints of the coordinator. The expected replies are those of single commands on one partition.
-func TestRepliesDoNotDependOnHints(t *testing.T) {
-	steps := dataCommands(t)
-	var want []string
-	simulate(t, config.Default(), 1, func(s *simulated) {
-		c := s.dial(0)
-		defer c.Close()
-		want = c.play(steps, func() int { return 1 })
-	})
-
+// withRandomHints runs a test on three nodes with four partitions, whose coordinators invert a third of their hints.
+func withRandomHints(t *testing.T, test func(s *simulated, below func(int) int)) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
 	var mu sync.Mutex
@@ -86,7 +82,19 @@ func TestRepliesDoNotDependOnHints(t *testing.T) {
 	cfg := config.Default()
 	cfg.Partitions = 4
 	cfg.Transactions.InvertHint = func() bool { return below(3) == 0 }
-	simulate(t, cfg, 3, func(s *simulated) {
+	simulate(t, cfg, 3, func(s *simulated) { test(s, below) })
+}
+
+// No reply depends on the hints of the coordinator. The expected replies are those of single commands on one partition.
+func TestRepliesDoNotDependOnHints(t *testing.T) {
+	steps := dataCommands(t)
+	var want []string
+	simulate(t, config.Default(), 1, func(s *simulated) {
+		c := s.dial(0)
+		defer c.Close()
+		want = c.play(steps, func() int { return 1 })
+	})
+	withRandomHints(t, func(s *simulated, below func(int) int) {
 		node := below(3)
 		c := s.dial(node)
 		defer c.Close()
