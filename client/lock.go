@@ -48,7 +48,8 @@ func (r *LockRequest) complete(label string) (err error) {
 	}
 	r.Names, r.Wait = slices.Clone(r.Names), min(r.Wait, Forever)
 	if r.Owner == "" {
-		if r.Owner, err = labelledOwner(cmp.Or(r.Label, label)); err != nil {
+		r.Owner, err = labelledOwner(cmp.Or(r.Label, label))
+		if err != nil {
 			return err
 		}
 	}

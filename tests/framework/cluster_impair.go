@@ -29,7 +29,8 @@ func (c *Cluster) UnblockLog(i int) {
 // makeImpairable changes cmd so that its syncs wait for n.syncDelay and its output passes through n.log.
 func (n *node) makeImpairable(cmd *exec.Cmd, logPath string) (err error) {
 	if n.log == nil {
-		if n.log, err = newLogPipe(logPath); err != nil {
+		n.log, err = newLogPipe(logPath)
+		if err != nil {
 			return err
 		}
 	}

@@ -59,7 +59,8 @@ func (c *Cluster) Start(i int) error {
 		}
 		logPath = ""
 	}
-	if n.proc, err = StartProcess(cmd, logPath); err != nil {
+	n.proc, err = StartProcess(cmd, logPath)
+	if err != nil {
 		return err
 	}
 	n.paused, n.member = false, true

@@ -43,7 +43,8 @@ func loadGolden(t *testing.T, name string) (steps []goldenStep) {
 			if rest, second := strings.CutPrefix(line, "b: "); second {
 				line, s.client = rest, 1
 			}
-			if s.Args, err = scripttest.Words(line); err != nil {
+			s.Args, err = scripttest.Words(line)
+			if err != nil {
 				t.Fatal(err)
 			}
 			if isDataCommand(table.Find([]byte(s.Args[0]))) && !slices.Contains(idleTimeCommands, strings.ToUpper(s.Args[0])) {

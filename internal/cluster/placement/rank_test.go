@@ -98,7 +98,8 @@ func TestLeaderZones(t *testing.T) {
 	s.Version = op.V5
 	for text, want := range map[string][]string{"": nil, " east , west": {"east", "west"}} {
 		var err error
-		if s.LeaderZones, err = ParseLeaderZones(text); err != nil {
+		s.LeaderZones, err = ParseLeaderZones(text)
+		if err != nil {
 			t.Fatal(err)
 		}
 		encoded := s.Encode()

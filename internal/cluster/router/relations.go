@@ -25,6 +25,6 @@ const (
 	_ = uint64(fsm.ResultBytesMax - responseBytesMax)
 
 	// A request ID has one byte for its slot, and a partition remembers the IDs of all nodes across a restart.
-	_ = byte(windowSize - 1)
+	_ = byte(2*slotsMax - 1)
 	_ = uint64(fsm.IncarnationsMax - 2*placement.MaxNodes)
 )

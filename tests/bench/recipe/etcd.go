@@ -28,7 +28,8 @@ func Etcd(addrs []string) Connect {
 		if near == "" {
 			return s, nil
 		}
-		if s.session, err = concurrency.NewSession(c, concurrency.WithTTL(int(sessionTTL.Seconds()))); err != nil {
+		s.session, err = concurrency.NewSession(c, concurrency.WithTTL(int(sessionTTL.Seconds())))
+		if err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 		return s, nil
