@@ -33,6 +33,7 @@ type node struct {
 	inside        atomic.Int32
 	faults        atomic.Int32
 	slow          atomic.Pointer[chan struct{}] // OnLeader waits for it
+	writeTime     atomic.Int64                  // the time.Duration of a write of entries to the log
 	hang          atomic.Pointer[chan struct{}] // writes of entries to the log wait for it
 	refusal       atomic.Pointer[error]         // error that log writes return
 	onTerm        atomic.Pointer[func(uint64)]  // called before a term is stored
@@ -109,6 +110,7 @@ type faultyLog struct {
 }
 
 func (h *faultyLog) StoreLogs(entries []*raft.Log) error {
+	time.Sleep(time.Duration(h.n.writeTime.Load()))
 	if gate := h.n.hang.Load(); gate != nil {
 		<-*gate
 	}

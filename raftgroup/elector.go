@@ -198,7 +198,7 @@ func (e *elector) poll(v *view, leader raft.ServerAddress, term uint64) bool {
 			open++
 			calls.Go(func() {
 				var resp raft.RequestPreVoteResponse
-				grants <- t.call(ctx, kindPreVote, to, req, &resp) == nil && resp.Granted
+				grants <- t.call(ctx, kindPreVote, to, req, &resp, 0) == nil && resp.Granted
 			})
 		}
 	}

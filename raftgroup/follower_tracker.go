@@ -30,6 +30,8 @@ type followerLog struct {
 	term, match uint64
 	// stored is like term and match, but a failed request does not reset it.
 	stored storedIndex
+	// appendTime is how long the last append with entries has taken, also if it failed.
+	appendTime time.Duration
 	// heartbeat is the latest heartbeat response, and at is its arrival time.
 	heartbeat heartbeatResponse
 	at        time.Time
@@ -97,6 +99,18 @@ func (p *followerTracker) recordAppend(
 	l.term, l.match = req.Term, req.PrevLogEntry+uint64(len(req.Entries))
 	l.stored.record(l.term, l.match)
 	return before
+}
+
+func (p *followerTracker) recordAppendTime(addr raft.ServerAddress, took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.of(addr).appendTime = took
+}
+
+func (p *followerTracker) appendTime(addr raft.ServerAddress) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.of(addr).appendTime
 }
 
 // recordSnapshot records that a follower has installed a snapshot.

@@ -44,6 +44,7 @@ func (t *groupTransport) AppendEntries(
 	case len(req.Entries) == 0:
 		return t.appendWith(send, to, req, resp)
 	case len(flights) == 0:
+		t.fillAppend(to, req)
 		t.delayNonQuorum(to, req)
 		t.speeds.begin(string(to), time.Now())
 	default:

@@ -80,14 +80,14 @@ func (t *groupTransport) maySendAhead(to raft.ServerAddress, req *raft.AppendEnt
 		!t.speeds.mayDelay(string(to), t.g.voters.load())
 }
 
-// sendAhead is transport.send for an append, given the flights that take has returned. Like
+// sendAhead is transport.sendAppend, given the flights that take has returned. Like
 // limitAppendSize, it may truncate req to the entries that the response covers.
 func (t *groupTransport) sendAhead(
 	to raft.ServerAddress, flights []*flight, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	more := t.maySendAhead(to, req)
 	if len(flights) == 0 && !more {
-		return t.send(kindAppend, to, req, resp)
+		return t.sendAppend(to, req, resp)
 	}
 	own := len(flights) == 0 || len(req.Entries) == 0
 	if own {
@@ -174,7 +174,7 @@ func (t *groupTransport) launch(to raft.ServerAddress, req raft.AppendEntriesReq
 	f := &flight{req: req, sent: time.Now(), done: make(chan struct{})}
 	send := func() {
 		defer close(f.done)
-		f.err = t.send(kindAppend, to, &f.req, &f.resp)
+		f.err = t.sendAppend(to, &f.req, &f.resp)
 	}
 	if !t.tasks.Go(send) {
 		f.err = errTransportClosed

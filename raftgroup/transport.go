@@ -92,7 +92,7 @@ func (t *transport) AppendEntries(
 	_ raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if !isHeartbeat(req) {
-		return t.appendWith(func() error { return t.send(kindAppend, to, req, resp) }, to, req, resp)
+		return t.appendWith(func() error { return t.sendAppend(to, req, resp) }, to, req, resp)
 	}
 	err := t.sendHeartbeat(to, req, resp)
 	if err == nil {
@@ -161,15 +161,30 @@ func (t *transport) InstallSnapshot(
 }
 
 func (t *transport) send(kind byte, to raft.ServerAddress, req, resp any) error {
-	return t.call(t.ctx, kind, to, req, resp)
+	return t.call(t.ctx, kind, to, req, resp, 0)
+}
+
+// slowAppendMax limits the additional time for an append to a follower with a slow disk.
+const slowAppendMax = 3 * callTimeout
+
+// sendAppend gives a follower as much additional time as its last append has taken. Otherwise the appends to a slow
+// disk would all time out, although the follower stores them.
+func (t *transport) sendAppend(to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if len(req.Entries) == 0 {
+		return t.send(kindAppend, to, req, resp)
+	}
+	began := time.Now()
+	err := t.call(t.ctx, kindAppend, to, req, resp, min(t.followers.appendTime(to), slowAppendMax))
+	t.followers.recordAppendTime(to, time.Since(began))
+	return err
 }
 
 // call sends a request. All groups share the link to a peer, so the timeout allows for all their
 // requests in flight.
-func (t *transport) call(ctx context.Context, kind byte, to raft.ServerAddress, req, resp any) error {
+func (t *transport) call(ctx context.Context, kind byte, to raft.ServerAddress, req, resp any, extra time.Duration) error {
 	request := encodeRequest(putRequest(nil, kind, t.group), req)
 	defer t.mux.addSending(to, -len(request))
-	ctx, cancel := context.WithTimeout(ctx, t.mux.callTimeout+TransferTime(t.mux.addSending(to, len(request))))
+	ctx, cancel := context.WithTimeout(ctx, t.mux.callTimeout+extra+TransferTime(t.mux.addSending(to, len(request))))
 	defer cancel()
 	response, err := t.mux.net.Call(ctx, string(to), request)
 	if err != nil {

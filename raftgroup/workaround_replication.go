@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -55,5 +56,30 @@ func limitAppendSize(req *raft.AppendEntriesRequest) {
 			req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.Entries[i-1].Index)
 			return
 		}
+	}
+}
+
+// fillEntriesMax limits the entries of a request that fillAppend has extended.
+const fillEntriesMax = 8192
+
+// fillAppend extends a request that Raft has limited to Timing.MaxAppendEntries. Each request costs a sync, so a
+// follower with a slow disk would fall ever further behind, and its group would stop when it needs that follower.
+// As with limitAppendSize, Raft continues after the last entry of req.
+func (t *groupTransport) fillAppend(to raft.ServerAddress, req *raft.AppendEntriesRequest) {
+	inst := t.g.instance.Load()
+	if inst == nil || len(req.Entries) < t.g.host.cfg.Timing.MaxAppendEntries || t.followers.matched(to, req.Term) != req.PrevLogEntry {
+		return
+	}
+	entries, size := slices.Clip(req.Entries), entryBytes(req.Entries)
+	last := min(inst.raft.LastIndex(), req.PrevLogEntry+fillEntriesMax)
+	for index := lastOf(req).index + 1; index <= last && size < appendBytesMax; index++ {
+		e := new(raft.Log)
+		if t.g.store.log.GetLog(index, e) != nil {
+			break
+		}
+		entries, size = append(entries, e), size+len(e.Data)
+	}
+	if leads(inst) == req.Term { // Otherwise another leader may have replaced entries meanwhile.
+		req.Entries = entries
 	}
 }

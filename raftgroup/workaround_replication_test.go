@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -129,6 +130,27 @@ func TestLargeEntriesReachLaggingFollower(t *testing.T) {
 		c.caughtUp(leader, c.nodes...)
 		if n := c.wires.sent(kindInstall); n > 0 {
 			t.Errorf("%d snapshots were sent; the test is vacuous", n)
+		}
+	})
+}
+
+// A follower whose writes take longer than callTimeout can replace the other follower within a few of them.
+func TestSlowFollowerKeepsUp(t *testing.T) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		const writeTime = callTimeout + 200*time.Millisecond
+		leader := c.leader()
+		slow, fast := c.others(leader)[0], c.others(leader)[1]
+		slow.writeTime.Store(int64(writeTime))
+		defer slow.writeTime.Store(0)
+		for range 2000 {
+			leader.propose("x")
+			time.Sleep(5 * time.Millisecond)
+		}
+		fast.stop()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*writeTime)
+		defer cancel()
+		if _, _, err := leader.group.Propose([]byte("last")).Wait(ctx); err != nil {
+			t.Error(err)
 		}
 	})
 }
