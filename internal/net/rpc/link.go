@@ -204,12 +204,18 @@ func (p *prober) probe(ctx context.Context) round {
 	return r
 }
 
+// possibleRelays returns the nodes that could replace the current path of a link, in order.
+func (e *Endpoint) possibleRelays(l *link) []string {
+	current := l.path.Load().relay
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(*e.addresses.Load())), func(node string) bool {
+		return node == e.self || node == l.node || node == current || e.link(node).broken.Load() != nil
+	})
+}
+
 // candidates returns the nodes to try as a new relay. It moves on to others only while no round speaks
 // against the current path, so that a candidate that has answered once is asked again.
 func (p *prober) candidates() []string {
-	nodes := slices.DeleteFunc(slices.Sorted(maps.Keys(*p.e.addresses.Load())), func(node string) bool {
-		return node == p.e.self || node == p.link.node || node == p.relay() || p.e.link(node).broken.Load() != nil
-	})
+	nodes := p.e.possibleRelays(p.link)
 	if len(nodes) <= candidatesMax {
 		return nodes
 	}

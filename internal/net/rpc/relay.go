@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
+	"slices"
 	"time"
 
 	"kahuna/raftgroup"
@@ -47,16 +49,36 @@ func (e *Endpoint) exchange(ctx context.Context, addr, node string, request []by
 	return nil, explain(ctx, err)
 }
 
-// stream is like exchange for a request with a body.
+// stream is like exchange for a request with a body. A stream needs a new connection, which a link may refuse while
+// the open ones work and the probes succeed. A stream that could not be sent therefore tries a relay too.
 func (e *Endpoint) stream(ctx context.Context, addr, node string, request []byte, body io.Reader) ([]byte, error) {
 	request = appendRecipient(request, node)
-	p := e.link(node).path.Load()
+	l := e.link(node)
+	p := l.path.Load()
 	callCtx, end := p.bind(ctx)
 	defer end()
-	response, err := e.sendVia(p.relay, addr, request, func(addr string, request []byte) ([]byte, error) {
-		return e.net.Stream(callCtx, addr, request, body)
-	})
+	watched := &watchedReader{Reader: body}
+	send := func(addr string, request []byte) ([]byte, error) {
+		return e.net.Stream(callCtx, addr, slices.Clone(request), watched)
+	}
+	response, err := e.sendVia(p.relay, addr, request, send)
+	if p.relay == "" && node != "" && errors.Is(err, raftgroup.ErrUnreachable) && !watched.used {
+		if relays := e.possibleRelays(l); len(relays) > 0 {
+			response, err = e.sendVia(relays[rand.N(len(relays))], addr, request, send)
+		}
+	}
 	return response, explain(ctx, err)
+}
+
+// watchedReader records whether it was read.
+type watchedReader struct {
+	io.Reader
+	used bool
+}
+
+func (r *watchedReader) Read(p []byte) (int, error) {
+	r.used = true
+	return r.Reader.Read(p)
 }
 
 // callVia sends a request that ends with its recipient through a relay, or to addr if relay is "".

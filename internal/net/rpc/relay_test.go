@@ -28,6 +28,8 @@ type mesh struct {
 	handled atomic.Int64
 	// intercept, if set, can replace the result of a call before it is sent.
 	intercept atomic.Pointer[func(from, to string, kind rpc.Kind) ([]byte, error)]
+	// refuseStream, if set, gets the body of each stream from a to b, which then fails.
+	refuseStream atomic.Pointer[func(body io.Reader)]
 	// relayed counts the requests that were sent to a relay.
 	relayed atomic.Int64
 }
@@ -48,6 +50,15 @@ func (p meshPort) Call(ctx context.Context, addr string, request []byte) ([]byte
 		}
 	}
 	return p.Network.Call(ctx, addr, request)
+}
+
+// Stream fails from a to b while mesh.refuseStream is set.
+func (p meshPort) Stream(ctx context.Context, addr string, request []byte, body io.Reader) ([]byte, error) {
+	if refused := p.m.refuseStream.Load(); refused != nil && p.LocalAddr() == "a" && addr == "b" {
+		(*refused)(body)
+		return nil, raftgroup.ErrUnreachable
+	}
+	return p.Network.Stream(ctx, addr, request, body)
 }
 
 // Connect fails like a call on the data lane.
@@ -162,6 +173,23 @@ func TestRelayCarriesAllTraffic(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The open connections work, so no probe finds the link broken.
+func TestStreamWithoutAConnectionIsRelayed(t *testing.T) {
+	withMesh(t, "abc", func(t *testing.T, m *mesh) {
+		request := string([]byte{raftgroup.KindFirst, 'x'})
+		stream := func(refuse func(io.Reader)) ([]byte, error) {
+			m.refuseStream.Store(&refuse)
+			return m.endpoints["a"].Raft().Stream(t.Context(), "b", []byte(request), strings.NewReader("body"))
+		}
+		if got, err := stream(func(io.Reader) {}); err != nil || string(got) != request+"body" {
+			t.Errorf("the stream returned %q, %v", got, err)
+		}
+		if got, err := stream(func(body io.Reader) { body.Read(make([]byte, 1)) }); err == nil {
+			t.Errorf("the rest of a body was relayed: %q", got)
+		}
+	})
 }
 
 func TestRelayRefusesOnlyWhatItHasNotSent(t *testing.T) {
