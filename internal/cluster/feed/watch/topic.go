@@ -108,10 +108,16 @@ func (t *topic) admits(since op.Timestamp) bool {
 // join adds a watcher. The caller holds the service's mutex.
 func (t *topic) join(w *watcher) {
 	t.watchers[w] = struct{}{}
+	t.skipQuiet(w)
+	t.requestRead(w)
+}
+
+// skipQuiet moves a watcher past the interval without changes. That keeps it ahead of the safe point while the
+// reads for other watchers postpone the refresh. The caller holds the service's mutex.
+func (t *topic) skipQuiet(w *watcher) {
 	if w.since >= t.quietSince {
 		w.since = max(w.since, t.at)
 	}
-	t.requestRead(w)
 }
 
 // notify serves the watchers that a notification concerns, or asks for a round.
@@ -138,6 +144,7 @@ func (t *topic) dispatch() {
 		if t.pushed.page != nil && w.state == confirmed && w.since >= t.pushed.since {
 			t.offer(w, t.pushed.page)
 		}
+		t.skipQuiet(w)
 		t.requestRead(w)
 	}
 }

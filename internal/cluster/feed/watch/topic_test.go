@@ -272,6 +272,20 @@ func TestWatcherThatJoinsDuringABacklogIsServed(t *testing.T) {
 	})
 }
 
+func TestWatcherAdvancesWithTheReadsOfOthers(t *testing.T) {
+	withTopic(t, func(f *scriptedFeed) {
+		first := f.watch(0)
+		f.confirm(0, 10)
+		f.watch(10)
+		f.confirm(10, 20)
+		settle()
+		f.g.notify(notification{missed: true})
+		f.wantRead(20)
+		f.answer(30, false, 25)
+		f.wantPage(first, "25 to 30")
+	})
+}
+
 func TestWatcherIsAnsweredOnce(t *testing.T) {
 	withTopic(t, func(f *scriptedFeed) {
 		ctx, cancel := context.WithCancel(f.t.Context())
