@@ -11,7 +11,7 @@ import (
 // replicas; CheckReachable reports them.
 func (s *State) Complete() error {
 	active := s.ActiveNodes()
-	if len(s.MetaVoters) < s.metaVotersFor(s.ActiveZones()) {
+	if len(s.MetaVoters) < s.WantedMetaVoters() {
 		return fmt.Errorf("the meta group has only %d voters with %d active nodes", len(s.MetaVoters), active)
 	}
 	for i := range s.Ranges {

@@ -42,6 +42,9 @@ func (z ZoneSizes) Halves(voters int) bool {
 // higher. Release 1.1.0 accepts no larger one.
 const metaVotersBase = 5
 
+// WantedMetaVoters returns how many voters the meta group should have with the active nodes.
+func (s *State) WantedMetaVoters() int { return s.metaVotersFor(s.ActiveZones()) }
+
 // metaVotersFor returns how many voters the meta group should have if the nodes of these zones can vote.
 func (s *State) metaVotersFor(zones ZoneSizes) int {
 	most := metaVotersBase

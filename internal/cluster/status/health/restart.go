@@ -159,8 +159,8 @@ func (v *view) describeLack(voters int, lacking []string) string {
 func (v *view) attainable(i int) int {
 	_, wanted := v.assigned(i)
 	active := v.state.ActiveNodes()
-	if i == 0 && active >= 3 {
-		wanted = max(wanted, 3) // The planner assigns the voters of the meta group one at a time.
+	if i == 0 {
+		wanted = max(wanted, min(3, v.state.WantedMetaVoters())) // The planner assigns the voters of the meta group one at a time.
 	}
 	return min(wanted, active)
 }

@@ -1,10 +1,12 @@
 package health
 
 import (
+	"fmt"
 	"testing"
 
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
+	"kahuna/internal/op"
 )
 
 // restartView returns a view with one group, which has a voter for each letter: u is up, b is behind,
@@ -70,6 +72,21 @@ func TestCheckCaughtUp(t *testing.T) {
 		if err := v.checkCaughtUp("other"); err != nil {
 			t.Errorf("%+v: a node without replicas: %v", c, err)
 		}
+	}
+}
+
+// Two sites with one vote each give the meta group two voters, although there are three nodes.
+func TestNodesDoNotWaitForAVoterThatIsNotPlanned(t *testing.T) {
+	v, peers := restartView("uu", true)
+	v.state.Version, v.state.Replication = op.V5, 2
+	for id, zone := range []string{"east", "west", "east"} {
+		v.state.Nodes = append(v.state.Nodes, placement.Node{ID: fmt.Sprint(id), Zone: zone, Status: placement.Active})
+	}
+	if err := v.checkCaughtUp("2"); err != nil {
+		t.Errorf("the third node is not ready: %v", err)
+	}
+	if _, err := v.checkStop("0", peers); err != nil {
+		t.Errorf("a voter may not stop: %v", err)
 	}
 }
 
