@@ -123,13 +123,14 @@ const (
 func (s *State) Handover(l *Leadership) Handover {
 	own := s.Rank(l.Self, l.Condition(l.Self)).Settled()
 	better := slices.DeleteFunc(s.successors(l), func(id string) bool { return s.rankIn(l, id).Compare(own) >= 0 })
+	slow := l.Condition(l.Self).SlowDisk // A full disk may be slow too.
 	switch {
 	case own.Fitness == Stopping:
 		return Handover{To: better, Why: "the node " + own.Fitness.String()}
 	case own.Fitness == OnSlowDisk && !l.othersHaveQuorum():
 		return Handover{} // An election would wait for this node's disk, and might time out again and again.
 	case len(better) > 0 && s.rankIn(l, better[0]).Fitness < own.Fitness:
-		return Handover{To: better, Why: "the node " + own.Fitness.String(), Force: own.Fitness == OnSlowDisk}
+		return Handover{To: better, Why: "the node " + own.Fitness.String(), Force: slow && l.othersHaveQuorum()}
 	case l.SendingSnapshot:
 		return Handover{} // The next leader would start the snapshot again.
 	case len(better) > 0:

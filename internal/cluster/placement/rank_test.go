@@ -63,6 +63,8 @@ func TestHandover(t *testing.T) {
 		"slow, the others are full": {func(r *ranked) { r.set(slow, "a"); r.set(full, "b", "c") }, ""},
 		"slow, another is draining": {func(r *ranked) { r.set(slow, "a"); r.Nodes[1].Status = Draining }, "c b" + forSlow},
 		"full":                      {func(r *ranked) { r.set(full, "a"); r.set(slow, "b") }, "c b" + forFull},
+		"full and slow":             {func(r *ranked) { r.set(Condition{DiskFull: true, SlowDisk: true}, "a") }, "b c after 0s, force true: the node has a full disk"},
+		"full and slow, but needed": {func(r *ranked) { r.set(Condition{DiskFull: true, SlowDisk: true}, "a"); r.lags(1) }, "c" + forFull},
 		"full, another lags":        {func(r *ranked) { r.set(full, "a"); r.lags(1) }, "c" + forFull},
 		"full, another is outgoing": {func(r *ranked) { r.set(full, "a"); r.Goal = r.Goal[:2] }, "b" + forFull},
 		"all are full":              {func(r *ranked) { r.set(full, "a", "b", "c") }, ""},

@@ -125,7 +125,7 @@ func (p *planner) evacuate(g *group) bool {
 // mayShrink reports whether a draining node may leave a group without a replacement. It may not while a
 // voter that stays has a slow disk, because every commit of the smaller group could wait for that disk.
 func (p *planner) mayShrink(g *group) bool {
-	staysSlow := func(n *node) bool { return n.active && n.live && n.rank.Fitness == OnSlowDisk }
+	staysSlow := func(n *node) bool { return n.active && n.live && n.slowDisk }
 	return len(g.wanted) > g.least && p.first(g.wanted, staysSlow) < 0
 }
 

@@ -32,6 +32,7 @@ type node struct {
 	addr         string
 	full         bool // The disk is too full for new replicas.
 	rank         Rank
+	slowDisk     bool      // As Condition.SlowDisk.
 	slowSyncs    bool      // The disk is too slow for an election that is not needed.
 	fresh        bool      // The node has recently gained a leadership whose load is not yet known.
 	copies       int       // The number of incoming copies.
@@ -62,7 +63,7 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 		}
 		v.nodes[i] = node{id: n.ID, zone: z, addr: n.PeerAddr, reported: own, active: n.Status == Active, left: n.Status == Left,
 			live: known && report.live(limits), dead: known && report.Age >= limits.DeadAfter, full: report.full(),
-			rank: s.Rank(n.ID, report.Condition), slowSyncs: report.SyncTime > SlowSync}
+			rank: s.Rank(n.ID, report.Condition), slowDisk: report.SlowDisk, slowSyncs: report.SyncTime > SlowSync}
 		v.active += boolToInt(v.nodes[i].active)
 		if v.nodes[i].live && !v.nodes[i].left {
 			v.nodes[i].opsPerSec, v.nodes[i].workload = report.OpsPerSec, report.Workload
