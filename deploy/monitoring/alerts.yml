@@ -84,7 +84,7 @@ groups:
           summary: The disk of the Kahuna node {{ $labels.node }} is much slower than the others.
           runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunaslownode'
       - alert: KahunaZoneNeeded
-        expr: min by (job, zone) (kahuna_zone_needed) == 1 and on (job) max by (job) (kahuna_zones) >= 3
+        expr: min by (job, zone) (kahuna_zone_needed) == 1 and on (job) (max by (job) (kahuna_zones) >= 3 or max by (job) (kahuna_zone_loss_recoverable) == 0)
         for: 15m
         labels: {severity: warning}
         annotations:

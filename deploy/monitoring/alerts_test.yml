@@ -365,11 +365,19 @@ tests:
       - {series: 'kahuna_zone_needed{job="bad",instance="n1",zone="west"}', values: 0x85 1x4}
       - {series: 'kahuna_zones{job="two sites",instance="n1"}', values: 2x90}
       - {series: 'kahuna_zone_needed{job="two sites",instance="n1",zone="east"}', values: 1x90}
+      - {series: 'kahuna_zone_loss_recoverable{job="two sites",instance="n1"}', values: 1x90}
+      - {series: 'kahuna_zones{job="unequal sites",instance="n1"}', values: 2x90}
+      - {series: 'kahuna_zone_needed{job="unequal sites",instance="n1",zone="east"}', values: 1x90}
+      - {series: 'kahuna_zone_loss_recoverable{job="unequal sites",instance="n1"}', values: 0x90}
     alert_rule_test:
       - alertname: KahunaZoneNeeded
         eval_time: 90m
         exp_alerts:
           - exp_labels: {severity: warning, job: bad, zone: east}
+            exp_annotations:
+              summary: The Kahuna cluster would stop without the zone east.
+              runbook: docs/operations/runbook.md#kahunazoneneeded
+          - exp_labels: {severity: warning, job: unequal sites, zone: east}
             exp_annotations:
               summary: The Kahuna cluster would stop without the zone east.
               runbook: docs/operations/runbook.md#kahunazoneneeded
