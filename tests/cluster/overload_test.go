@@ -36,7 +36,7 @@ const (
 
 var (
 	// crowd is the number of clients that overload the CPU.
-	crowd = 200 * runtime.NumCPU()
+	crowd = 200 * runtime.GOMAXPROCS(0)
 
 	scan = []string{"KEYS", "*nothing*"}
 	// The script is read-only, because any other runs to its end after its client has left.
@@ -208,14 +208,14 @@ func (t *trial) expectLogins(user string) error {
 // competeFor lets a user with many connections and one with few repeat a command.
 func (t *trial) competeFor(command []string) error {
 	stopHeavy := t.flood("heavy", crowd, time.Hour, command)
-	stopLight := t.flood("light", 2*runtime.NumCPU()*t.Size(), time.Hour, command)
+	stopLight := t.flood("light", 2*runtime.GOMAXPROCS(0)*t.Size(), time.Hour, command)
 	if err := errors.Join(t.overload(stopHeavy), stopLight()); err != nil {
 		return err
 	}
 	heavy, light := t.gateSeconds("heavy"), t.gateSeconds("light")
 	share := light / (heavy + light)
 	t.test.Logf("the second user got %.0f%% of %.0f s of long work", 100*share, heavy+light)
-	if !(share >= gateShare) {
+	if *boundsFlag && !(share >= gateShare) {
 		return fmt.Errorf("the second user got %.1f s of long work and the first %.1f s, want a share of %v", light, heavy, gateShare)
 	}
 	return nil

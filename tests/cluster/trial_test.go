@@ -201,9 +201,10 @@ func (t *trial) watch(d time.Duration) int {
 	return t.LeaderChanges - before
 }
 
-// expectNoElection lets d pass, and returns an error if a leader changes.
+// expectNoElection lets d pass, and returns an error if a leader changes. That is a bound on time, because
+// a stall of the machine causes an election too.
 func (t *trial) expectNoElection(d time.Duration) error {
-	if changes := t.watch(d); changes > 0 {
+	if changes := t.watch(d); changes > 0 && *boundsFlag {
 		return fmt.Errorf("%d leaders changed within %v, want none", changes, d)
 	}
 	return nil

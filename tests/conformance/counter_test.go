@@ -95,7 +95,7 @@ func (o *operator) versions(key string, since int64) (all []string) {
 func pausedHolder(s *scenario) {
 	c, lock := s.connect(s.addrs...), s.name("lock")
 	since := s.operator.do("TIMESTAMP").Int
-	hold := s.do(request{Op: "lock", On: c, Name: lock, TTL: s.ttl.Milliseconds()})
+	hold := s.do(request{Op: "lock", On: c, Name: lock, TTL: s.ttl.Milliseconds(), Wait: forever})
 	fenced, unfenced := s.name("fenced"), s.name("unfenced")
 	read := map[string]string{}
 	for _, key := range []string{fenced, unfenced} {

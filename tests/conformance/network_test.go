@@ -184,6 +184,7 @@ func forgetfulBalancer(s *scenario) {
 	candidate := s.agent.start(request{Op: "campaign", On: c, Name: election, Value: "standby", TTL: longTTL})
 	s.awaitWaiters(election, 1)
 	s.awaitWaiters(busy, 1)
+	time.Sleep(2 * time.Second) // WAITED restores a place only to within the delay of a request
 	later, err := net.Dial("tcp", s.addrs[0])
 	if err != nil {
 		s.Fatal(err)

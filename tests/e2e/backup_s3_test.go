@@ -170,7 +170,11 @@ func testWrongS3Settings(t *testing.T, s3 *s3server.Server) {
 	c := connect(t, s.Listen)
 	status := awaitBackupStatus(t, c, backupFailed)
 	now := do(t, c, "BACKUP", "NOW").String()
-	all := fmt.Sprint(status, now, s.Log(), do(t, c, "CONFIG", "GET", "backup-*"))
+	settings := do(t, c, "CONFIG", "GET", "backup-*")
+	if _, err := s.Stop(); err != nil { // The log is then complete.
+		t.Fatal(err)
+	}
+	all := fmt.Sprint(status, now, s.Log(), settings)
 	if !strings.Contains(now, "ERR cannot write to s3://") || !strings.Contains(s.Log(), "the backup target does not work") || strings.Contains(all, wrong) {
 		t.Errorf("a wrong secret key gives %s", all)
 	}
