@@ -147,9 +147,14 @@ func TestSlowFollowerKeepsUp(t *testing.T) {
 			time.Sleep(5 * time.Millisecond)
 		}
 		fast.stop()
-		ctx, cancel := context.WithTimeout(t.Context(), 3*writeTime)
+		last := leader.group.Propose([]byte("last"))
+		for range 30 { // Every append has new entries, so none is answered without a write.
+			time.Sleep(writeTime / 10)
+			leader.group.Propose([]byte("later"))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		if _, _, err := leader.group.Propose([]byte("last")).Wait(ctx); err != nil {
+		if _, _, err := last.Wait(ctx); err != nil {
 			t.Error(err)
 		}
 	})
