@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"os/exec"
-	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -154,8 +153,12 @@ func brokenLinks() (rows []impairment) {
 				return err
 			}
 			t.watch(*holdFlag)
-			if after := t.replicas(); !reflect.DeepEqual(after, before) {
-				return fmt.Errorf("the replicas moved from %v to %v", before, after)
+			// The balancer may move a replica for its load, but never a node's last one.
+			after := t.replicas()
+			for _, node := range slices.Concat(slices.Collect(maps.Values(before))...) {
+				if !slices.Contains(slices.Concat(slices.Collect(maps.Values(after))...), node) {
+					return fmt.Errorf("node %s has lost its replicas: they moved from %v to %v", node, before, after)
+				}
 			}
 			return t.expectStatus(meta, "degraded")
 		}})
