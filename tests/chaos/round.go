@@ -207,6 +207,8 @@ func (rd *round) start(k int) error {
 	rd.feeds = []*workload.Feed{
 		workload.NewFeed(w, w.Prefix(), from),
 		workload.NewFeed(w, rd.bank.Prefix(), from),
+		workload.NewKeyFeed(w, w.Registers[0], from),
+		workload.NewKeyFeed(w, w.Registers[1], from),
 		workload.NewLockFeed(w, w.Prefix(), from),
 	}
 	for _, f := range rd.feeds {

@@ -15,6 +15,7 @@ type Feed struct {
 	w      *Workload
 	prefix string
 	locks  bool
+	exact  bool // The prefix is one key.
 
 	mu    sync.Mutex
 	pages []checker.Page
@@ -23,6 +24,13 @@ type Feed struct {
 // NewFeed returns a feed of the key changes after from.
 func NewFeed(w *Workload, prefix string, from op.Timestamp) *Feed {
 	return &Feed{w: w, prefix: prefix, pages: []checker.Page{{Next: from}}}
+}
+
+// NewKeyFeed returns a feed of one key's changes after from. Its leader pushes the pages on any number of partitions.
+func NewKeyFeed(w *Workload, key string, from op.Timestamp) *Feed {
+	f := NewFeed(w, key, from)
+	f.exact = true
+	return f
 }
 
 // NewLockFeed returns a feed of the lock changes after from.
@@ -51,6 +59,9 @@ func (f *Feed) Step(c *Client) {
 	}
 	if f.locks {
 		args = append(args, "LOCKS")
+	}
+	if f.exact {
+		args = append(args, "EXACT")
 	}
 	r, ok := c.call(args...)
 	if !ok {
@@ -88,7 +99,7 @@ func (f *Feed) Check(versions map[string][]op.Item) []string {
 		return checker.LockFeed(f.pages, f.w.Events())
 	}
 	versions = maps.Clone(versions)
-	maps.DeleteFunc(versions, func(key string, _ []op.Item) bool { return !strings.HasPrefix(key, f.prefix) })
+	maps.DeleteFunc(versions, func(key string, _ []op.Item) bool { return !strings.HasPrefix(key, f.prefix) || f.exact && key != f.prefix })
 	return checker.Feed(f.pages, versions)
 }
 
