@@ -99,7 +99,9 @@ func (f *Feed) Check(versions map[string][]op.Item) []string {
 		return checker.LockFeed(f.pages, f.w.Events())
 	}
 	versions = maps.Clone(versions)
-	maps.DeleteFunc(versions, func(key string, _ []op.Item) bool { return !strings.HasPrefix(key, f.prefix) || f.exact && key != f.prefix })
+	maps.DeleteFunc(versions, func(key string, _ []op.Item) bool {
+		return !strings.HasPrefix(key, f.prefix) || f.exact && key != f.prefix
+	})
 	return checker.Feed(f.pages, versions)
 }
 
