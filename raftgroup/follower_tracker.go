@@ -30,13 +30,20 @@ type followerLog struct {
 	term, match uint64
 	// stored is like term and match, but a failed request does not reset it.
 	stored storedIndex
-	// appendTime is how long the last append with entries has taken, also if it failed.
-	appendTime time.Duration
+	pace   appendPace
 	// heartbeat is the latest heartbeat response, and at is its arrival time.
 	heartbeat heartbeatResponse
 	at        time.Time
 	// reachable is notified by each heartbeat response.
 	reachable notify.Broadcast
+}
+
+// appendPace describes a follower's last append with entries.
+type appendPace struct {
+	term   uint64
+	failed bool
+	// took is its duration. It is 0 after a single failure, which may have been a lost message.
+	took time.Duration
 }
 
 // storedIndex is the end of a follower's log, as far as the leader of a term knows.
@@ -101,16 +108,24 @@ func (p *followerTracker) recordAppend(
 	return before
 }
 
-func (p *followerTracker) recordAppendTime(addr raft.ServerAddress, took time.Duration) {
+func (p *followerTracker) recordAppendTime(addr raft.ServerAddress, term uint64, took time.Duration, failed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.of(addr).appendTime = took
+	l := p.of(addr)
+	if failedBefore := l.pace.term == term && l.pace.failed; failed && !failedBefore {
+		took = 0
+	}
+	l.pace = appendPace{term: term, failed: failed, took: took}
 }
 
-func (p *followerTracker) appendTime(addr raft.ServerAddress) time.Duration {
+// appendTime returns appendPace.took, or 0 for the first append of a term.
+func (p *followerTracker) appendTime(addr raft.ServerAddress, term uint64) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.of(addr).appendTime
+	if pace := p.of(addr).pace; pace.term == term {
+		return pace.took
+	}
+	return 0
 }
 
 // recordSnapshot records that a follower has installed a snapshot.

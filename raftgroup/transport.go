@@ -174,8 +174,8 @@ func (t *transport) sendAppend(to raft.ServerAddress, req *raft.AppendEntriesReq
 		return t.send(kindAppend, to, req, resp)
 	}
 	began := time.Now()
-	err := t.call(t.ctx, kindAppend, to, req, resp, min(t.followers.appendTime(to), slowAppendMax))
-	t.followers.recordAppendTime(to, time.Since(began))
+	err := t.call(t.ctx, kindAppend, to, req, resp, min(t.followers.appendTime(to, req.Term), slowAppendMax))
+	t.followers.recordAppendTime(to, req.Term, time.Since(began), err != nil)
 	return err
 }
 
