@@ -17,11 +17,12 @@ const (
 	V3                       // release 1.2.0
 	V4                       // release 1.3.0
 	V5                       // release 1.4.0
+	V6                       // release 1.5.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
 	Oldest = V4
 	// Newest is the highest version that this build supports.
-	Newest = V5
+	Newest = V6
 )
 
 // Number returns 1 for V1, 2 for V2, and so on.
