@@ -155,3 +155,19 @@ var (
 		WatchWith(context.Context, string, int64, client.WatchOptions) iter.Seq2[client.Commit, error]
 	} = (*client.Pool)(nil)
 )
+
+// What release 1.4.0 added.
+var (
+	_ = client.Options{Label: "", NoRouting: true}
+	_ = client.LockRequest{Label: ""}
+	_ = client.HeldError{Holders: []client.Holder{{Owner: "", Label: "", Token: int64(0), TTL: time.Second, Lease: int64(0)}}}
+	_ = client.Waiter{Owner: "", Label: "", Mode: "", Waited: time.Second}
+
+	_ func() string = client.NewOwner
+	_ func() string = new(client.HeldError).Reason
+
+	_ interface {
+		Holders(context.Context, string) ([]client.Holder, error)
+		Waiters(context.Context, string) ([]client.Waiter, error)
+	} = (*client.Pool)(nil)
+)

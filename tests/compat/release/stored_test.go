@@ -175,6 +175,9 @@ func recordKilled(t *testing.T, recorded string) {
 	writeStreams(s)
 	writeSharedCommits(s)
 	writeMovedLease(s)
+	writeAdoptedLease(s)
+	s.must("ACL SETLIMIT jobs CLIENTS 7")
+	s.must("CONFIG SET leader-zones east,west")
 	s.must("SCRIPT LOAD return(7)")
 	id := s.must("BACKUP TO " + filepath.Join(backups, "full")).Int
 	s.must("PARTITION SPLIT 1")
