@@ -9,7 +9,6 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/resp"
@@ -29,7 +28,7 @@ func aclRow() command.Row {
 			{Name: "deluser", Arity: -3, Audit: command.AuditArgs, Flags: admin, Syntax: "username [username ...]", Since: "6.0.0",
 				Complexity: command.Linear("connections"), Parse: parseACLDelUser,
 				Summary: "Delete users and close their connections. Returns the number of users deleted."},
-			{Name: "setlimit", Arity: 5, Audit: command.AuditArgs, Flags: admin, Syntax: "username CLIENTS count", MinVersion: op.V5,
+			{Name: "setlimit", Arity: 5, Audit: command.AuditArgs, Flags: admin, Syntax: "username CLIENTS count",
 				Parse: parseACLSetLimit, Summary: "Limit a user's connections to each node. 0 removes the limit. Existing connections stay open."},
 			{Name: "getlimit", Arity: 3, Flags: admin, Syntax: "username", Parse: parseACLGetLimit,
 				Summary: "Return a user's limits as a map, or nil if the user does not exist."},

@@ -209,17 +209,13 @@ func (h *Handler) notify(classes uint32, letter byte, event string, c *mvcc.Chan
 	if bit := strings.IndexByte(eventClasses, letter); bit < 0 || classes&(1<<bit) == 0 {
 		return
 	}
-	var origin *op.Origin
-	if h.Backend.ClusterVersion() >= op.V5 {
-		origin = c.Origin
-	}
 	db, key := command.Itoa(int64(op.DatabaseOf(c.Name.Key))), op.ClientName(c.Name.Key)
 	if classes&class('K') != 0 {
 		channel := append([]byte("__keyspace@"+db+"__:"), key...)
-		h.hub.PublishEvent(pubsub.Message{Channel: channel, Payload: []byte(event), Origin: origin})
+		h.hub.PublishEvent(pubsub.Message{Channel: channel, Payload: []byte(event), Origin: c.Origin})
 	}
 	if classes&class('E') != 0 {
 		channel := []byte("__keyevent@" + db + "__:" + event)
-		h.hub.PublishEvent(pubsub.Message{Channel: channel, Payload: slices.Clone(key), Origin: origin})
+		h.hub.PublishEvent(pubsub.Message{Channel: channel, Payload: slices.Clone(key), Origin: c.Origin})
 	}
 }

@@ -115,10 +115,7 @@ func parseLeaseRenew(p *command.Parser) command.Request {
 		}
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error { return rebindLease(ctx, c, o) }}
 	}
-	if o.SetSlack && o.TTLMilli > 0 { // Without KeepSlack, a shorter lease could end before its connection renews it.
-		p.Require(op.V5, "LEASE RENEW with a length and HOLDER")
-	}
-	o.KeepSlack = o.SetSlack && p.Backend.ClusterVersion() >= op.V5
+	o.KeepSlack = o.SetSlack // Otherwise a shorter lease could end before its connection renews it.
 	r := command.One(o, command.ReplyDone)
 	r.Lease = &command.LeaseHooks{Applied: func(ctx context.Context, c *command.Call, res *op.Result) error {
 		return c.AwaitLeaseEnd(ctx, o.ID, res)

@@ -20,7 +20,7 @@ const (
 	V6                       // release 1.5.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
-	Oldest = V4
+	Oldest = V5
 	// Newest is the highest version that this build supports.
 	Newest = V6
 )

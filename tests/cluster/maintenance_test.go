@@ -14,7 +14,7 @@ import (
 )
 
 // previousCommit is the commit of the release from which a rolling upgrade must work.
-const previousCommit = "b44f5e9f"
+const previousCommit = "167c9401"
 
 func maintenance() []impairment {
 	return []impairment{

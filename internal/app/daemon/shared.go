@@ -42,7 +42,7 @@ func declaredValues(cfg *config.Config) settings.Values {
 	own := settings.Values{
 		electionSetting:  milliseconds(cfg.Timing.HeartbeatTimeout),
 		backupKeySetting: fingerprint(cfg.BackupEncryptionKey),
-		// Nodes of release 1.3.0 do not declare these two, and so are not compared.
+		// These two are also declared if they are not given, so that such a node differs from one that has them.
 		splitBytesSetting: "",
 		splitLoadSetting:  "",
 	}

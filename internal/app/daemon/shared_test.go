@@ -172,15 +172,6 @@ func TestSplitSettingsAreComparedWithTheirPresence(t *testing.T) {
 		for _, name := range []string{splitBytesSetting, splitLoadSetting} {
 			s.expectStatus(0, health.Healthy, name+" on n2 differs")
 		}
-
-		// The other nodes declare what a node of release 1.3.0 does.
-		old := declaredValues(configWith(t))
-		delete(old, splitBytesSetting)
-		delete(old, splitLoadSetting)
-		s.servers[0].settings.Configure(old)
-		s.servers[1].settings.Configure(old)
-		time.Sleep(3 * time.Second)
-		s.expectStatus(2, health.Healthy, "")
 	})
 }
 

@@ -21,8 +21,7 @@ func TransferLeader(ctx context.Context, e *rpc.Endpoint, id uint32, from, to st
 // them off a disk that is becoming slow, its node notices that in this time.
 const balancingPause = 15 * time.Second
 
-// PauseBalancing asks the meta leader not to balance leaders for balancingPause. A failure is harmless, and a node of
-// release 1.3.0 refuses the request.
+// PauseBalancing asks the meta leader not to balance leaders for balancingPause. A failure is harmless.
 func PauseBalancing(ctx context.Context, e *rpc.Endpoint, metaLeader string) {
 	_, _ = pauseRPC.CallWithin(ctx, e, metaLeader, nodestatus.PollTimeout, rpc.Empty{})
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // handleLeaders shows that this node responds. Its list is empty, because no supported release reads
-// it. Release 1.2.0 still fills it, so the response keeps its type.
+// it. The response keeps its type, which the previous release decodes.
 func (m *Manager) handleLeaders(_ context.Context, req leadersRequest) (ids leadersResponse, err error) {
 	if req.transferee && m.stopping.Load() {
 		return ids, rpc.Refuse(partition.ErrStopped)

@@ -20,7 +20,6 @@ import (
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup"
@@ -245,7 +244,7 @@ func (s *Service) SetLeaderZones(ctx context.Context, zones []string) error {
 			return meta.ErrNoChange
 		}
 		state.LeaderZones = zones
-		return state.Version.Require(op.V5, "leader-zones")
+		return nil
 	})
 }
 

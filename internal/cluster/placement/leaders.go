@@ -3,8 +3,6 @@ package placement
 import (
 	"cmp"
 	"slices"
-
-	"kahuna/internal/op"
 )
 
 // balanceLeaders evens out the leaderships, by count and by load, among nodes of the same rank. Moves to a better
@@ -51,9 +49,6 @@ func (p *planner) byLeaderWeight() []int {
 // transfer plans a leadership transfer for a range if that evens out the weights. It leaves a range alone while a
 // live member is behind, because the next leader would start its snapshot again.
 func (p *planner) transfer(g *group, slack int64) bool {
-	if p.s.Version < op.V5 && p.nodes[g.leader].rank.Fitness == OnFullDisk {
-		return p.relieve(g)
-	}
 	if g.touched || !g.converged() || slices.ContainsFunc(g.conf, func(c peer) bool { return c.live && !c.caughtUp }) {
 		return false
 	}
@@ -65,18 +60,6 @@ func (p *planner) transfer(g *group, slack int64) bool {
 	p.nodes[to].leaderWeight += g.leaderWeight
 	p.decisions = append(p.decisions, Decision{Kind: TransferLeader, Range: g.id, From: from.id, To: p.nodes[to].id, Why: "balancing leaders"})
 	return true
-}
-
-// relieve plans to move a leadership off a full disk. A leader of release 1.3.0 does not hand over by itself.
-func (p *planner) relieve(g *group) bool {
-	for _, c := range g.conf {
-		if c.voter && c.live && c.caughtUp && g.wants(c.node) && p.nodes[c.node].rank.Fitness < OnFullDisk {
-			decision := Decision{Kind: TransferLeader, Range: g.id, From: p.name(g.leader), To: p.name(c.node), Why: "node's disk is full"}
-			p.decisions = append(p.decisions, decision)
-			return true
-		}
-	}
-	return false
 }
 
 // loadUnknown reports whether recent transfers have made the measured loads too unreliable to

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
 
@@ -260,17 +259,6 @@ func TestLeadersAreBalancedWithinARank(t *testing.T) {
 			t.Errorf("%s: %s", name, got)
 		}
 	}
-}
-
-// Until the upgrade from release 1.3.0 is finalized, the planner moves leaderships off a full disk.
-func TestFullDiskBeforeVersion5(t *testing.T) {
-	c := still(t, 3, 1, 3)
-	c.groups[1].leader = "n01"
-	c.conditions["n00"], c.conditions["n01"] = Condition{DiskFull: true}, Condition{DiskFull: true}
-	c.s.Version = op.V4
-	expect(t, "version 4", c.plans(), "transfer leader of partition 1: n01 -> n02 (node's disk is full)")
-	c.s.Version = op.V5
-	expect(t, "version 5", c.plans(), "")
 }
 
 // Unknown leaders delay balancing, because they may be on the nodes that seem underloaded.

@@ -28,7 +28,7 @@ type State struct {
 	Ranges      []Range           // Sorted by position. They tile the key space.
 	Changes     []Change          // The changes in flight, sorted by Range.
 	Cooldowns   []Cooldown
-	LeaderZones []string `json:",omitempty"` // The zones that should lead, best first. It needs cluster version 5.
+	LeaderZones []string `json:",omitempty"` // The zones that should lead, best first.
 }
 
 // NodeStatus is the membership status of a node. The values are stored, so they must not change.

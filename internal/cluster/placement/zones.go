@@ -53,7 +53,6 @@ func (s *State) metaVotersFor(zones ZoneSizes) int {
 	}
 	voters := odd(max(1, min(most, zones.votes(most))))
 	switch {
-	case s.Version < op.V5: // A planner of release 1.3.0 would undo the following.
 	case zones.Halves(s.Replication) && zones.Halves(metaVotersBase-1):
 		return max(s.Replication, metaVotersBase-1)
 	case zones.Halves(s.Replication):
@@ -88,7 +87,7 @@ func (v *view) crowdingAt(g *group, n int) int { return v.crowding(g, n, v.nodes
 // exceedsHalf reports whether one more vote would give one of two sites a quorum. Not even the replacement of a dead
 // voter may do that, because the other site would then miss commits.
 func (v *view) exceedsHalf(g *group, without, zone int) bool {
-	return v.s.Version >= op.V5 && v.activeZones.Halves(g.want) && v.replicasInZone(g, without, zone) >= g.want/2
+	return v.activeZones.Halves(g.want) && v.replicasInZone(g, without, zone) >= g.want/2
 }
 
 // crowded reports whether some vote of a group would cost less on a live node of another zone.

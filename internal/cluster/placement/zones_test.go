@@ -14,7 +14,7 @@ import (
 // inZones returns a settled cluster whose nodes have joined one at a time. Each letter of zones is the zone of a node.
 func inZones(t testing.TB, seed uint64, zones string, partitions, replication int) *cluster {
 	c := newCluster(t, seed, 1, 0, partitions, replication)
-	c.s.Version, c.s.Nodes[0].Zone = op.V5, zones[:1]
+	c.s.Version, c.s.Nodes[0].Zone = op.Newest, zones[:1]
 	for i, zone := range zones[1:] {
 		id := fmt.Sprintf("n%02d", i+1)
 		c.edit(func(s *State) error { return s.Join(Node{ID: id, PeerAddr: "addr-" + id, Zone: string(zone)}) })
@@ -69,14 +69,6 @@ func TestVotesAreSpreadOverZones(t *testing.T) {
 		if err := c.s.Complete(); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
-	}
-}
-
-// A planner of release 1.3.0 wants as many meta voters as possible, and an odd number.
-func TestMetaVotersBeforeVersion5(t *testing.T) {
-	s := State{Version: op.V4, Replication: 4}
-	if two, three := s.metaVotersFor(ZoneSizes{"a": 2, "b": 2}), s.metaVotersFor(ZoneSizes{"a": 3, "b": 1, "c": 1}); two != 3 || three != 5 {
-		t.Errorf("there are %d voters in two zones and %d in three", two, three)
 	}
 }
 

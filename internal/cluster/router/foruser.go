@@ -7,7 +7,6 @@ import (
 	"kahuna/internal/net/rpc"
 )
 
-// These methods require cluster version 5.
 var (
 	readForUserMethod = rpc.NewMethod[forUser[readRequest], rpc.Raw](rpc.ReadForUser)
 	scanForUserMethod = rpc.NewMethod[forUser[scanRequest], scanResponse](rpc.ScanForUser)

@@ -51,9 +51,6 @@ func (r *Router) readAtLeader(ctx context.Context, req readRequest) ([]op.Result
 	if err := client.Check(); err != nil {
 		return nil, err
 	}
-	if r.version.Get() < op.V5 {
-		return callLeader(ctx, r, req.partition, readMethod, req, len(req.ops))
-	}
 	return callLeader(ctx, r, req.partition, readForUserMethod, forUser[readRequest]{client.User(), req}, len(req.ops))
 }
 

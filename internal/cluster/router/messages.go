@@ -18,7 +18,6 @@ var (
 	readMethod          = rpc.NewMethod[readRequest, rpc.Raw](rpc.Read)
 	readSnapshotsMethod = rpc.NewMethod[readSnapshotsRequest, rpc.Raw](rpc.ReadSnapshots)
 
-	scanMethod  = rpc.NewMethod[scanRequest, scanResponse](rpc.ScanPartitions)
 	closeMethod = rpc.NewMethod[closeRequest, closeResponse](rpc.CloseTimestamp)
 )
 

@@ -51,12 +51,9 @@ func (r *Router) scanPartitions(ctx context.Context, node string, req scanReques
 	client := cpugate.ClientOf(ctx)
 	for client.Check() == nil {
 		before := noteTimeLeft(ctx)
-		switch {
-		case node == r.self:
+		if node == r.self {
 			resp, err = r.scanAtGate(ctx, req)
-		case r.version.Get() < op.V5:
-			resp, err = scanMethod.Call(ctx, r.endpoint, node, req)
-		default:
+		} else {
 			resp, err = scanForUserMethod.Call(ctx, r.endpoint, node, forUser[scanRequest]{client.User(), req})
 		}
 		if err != nil || len(resp.Items) != 1 {
@@ -68,15 +65,6 @@ func (r *Router) scanPartitions(ctx context.Context, node string, req scanReques
 		}
 	}
 	return scanResponse{}, cpugate.ErrGone
-}
-
-// scanLocal is scanAtGate for a caller at cluster version 4, which would take op.Again for an empty page.
-func (r *Router) scanLocal(ctx context.Context, req scanRequest) (scanResponse, error) {
-	resp, err := r.scanAtGate(ctx, req)
-	if len(resp.Items) == 1 && resp.Items[0].Status == op.Again {
-		return scanResponse{}, nil
-	}
-	return resp, err
 }
 
 // scanAtGate scans partitions that this node leads. The status is op.Again if the scan has had no turn.

@@ -87,7 +87,7 @@ func TestNodeWithoutAReplicaRefusesRequests(t *testing.T) {
 				t.Errorf("request %d ended with %v", i, err)
 			}
 		}
-		if resp, err := node.scanLocal(s.ctx, scanRequest{parts: []scanPart{{partition: 1}}}); err != nil || len(resp.Items) > 0 {
+		if resp, err := node.scanAtGate(s.ctx, scanRequest{parts: []scanPart{{partition: 1}}}); err != nil || len(resp.Items) > 0 {
 			t.Errorf("the scan returned %+v, %v", resp, err)
 		}
 	})

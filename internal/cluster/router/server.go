@@ -17,7 +17,6 @@ func (s server) register() {
 	shipMethod.Handle(s.endpoint, s.shipper.handle)
 	readMethod.Handle(s.endpoint, s.read)
 	readSnapshotsMethod.Handle(s.endpoint, s.readSnapshots)
-	scanMethod.Handle(s.endpoint, s.scanLocal)
 	closeMethod.Handle(s.endpoint, s.closeTimestamp)
 }
 

@@ -202,9 +202,6 @@ func (s *Service) reach() reach {
 	if len(state.MetaVoters) <= 1 {
 		r.least = max(r.least/3, min(r.least, time.Second))
 	}
-	if state.Version < op.V5 { // A leader of an earlier release would not wait that long after a crash.
-		r.most = DefaultBoundAhead
-	}
 	return r
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
 
@@ -87,34 +86,32 @@ func TestBoundStaysAhead(t *testing.T) {
 
 // Slow proposals move the bound further ahead, but only as far as the next leader waits for it.
 func TestSlowProposalsDoNotStopTheOracle(t *testing.T) {
-	for version, wantMost := range map[op.ClusterVersion]time.Duration{op.V4: DefaultBoundAhead, op.V5: slowBoundAhead} {
-		onFixture(t, "ab", func(f *fixture) {
-			a := f.nodes["a"]
-			a.cfg.BoundAhead, f.state.Version = DefaultBoundAhead, version
-			f.takeOver()
-			observe := func(proposal time.Duration) (slowest, most time.Duration) {
-				f.bound.takes.Store(int64(proposal))
-				for range 400 {
-					slowest = max(slowest, timed(func() { next(f.t, a.oracle, 1) }))
-					synctest.Wait()
-					bound, _, _ := a.readMeta()
-					most = max(most, timeOf(bound)-timeOf(f.in(0)))
-					time.Sleep(50 * ms)
-				}
-				return slowest, most
+	onFixture(t, "ab", func(f *fixture) {
+		a := f.nodes["a"]
+		a.cfg.BoundAhead = DefaultBoundAhead
+		f.takeOver()
+		observe := func(proposal time.Duration) (slowest, most time.Duration) {
+			f.bound.takes.Store(int64(proposal))
+			for range 400 {
+				slowest = max(slowest, timed(func() { next(f.t, a.oracle, 1) }))
+				synctest.Wait()
+				bound, _, _ := a.readMeta()
+				most = max(most, timeOf(bound)-timeOf(f.in(0)))
+				time.Sleep(50 * ms)
 			}
-			observe(2500 * ms)
-			if slowest, _ := observe(2500 * ms); (slowest == 0) != (version == op.V5) {
-				t.Errorf("version %v: an allocation has waited for %v", version, slowest)
-			}
-			if _, most := observe(0); most != wantMost {
-				t.Errorf("version %v: the bound was %v ahead when the disks recovered, want %v", version, most, wantMost)
-			}
-			if _, most := observe(0); most != DefaultBoundAhead {
-				t.Errorf("version %v: the bound stays %v ahead", version, most)
-			}
-		})
-	}
+			return slowest, most
+		}
+		observe(2500 * ms)
+		if slowest, _ := observe(2500 * ms); slowest != 0 {
+			t.Errorf("an allocation has waited for %v", slowest)
+		}
+		if _, most := observe(0); most != slowBoundAhead {
+			t.Errorf("the bound was %v ahead when the disks recovered, want %v", most, slowBoundAhead)
+		}
+		if _, most := observe(0); most != DefaultBoundAhead {
+			t.Errorf("the bound stays %v ahead", most)
+		}
+	})
 }
 
 // A bound counts only if the log has it.

@@ -4,7 +4,8 @@ import "kahuna/raftgroup"
 
 // Kind is the number of an RPC method, and the first byte of its requests. Numbers up to
 // raftgroup.KindLast belong to Raft. Nodes of different versions exchange these numbers, so a
-// number is never changed or reused. Releases up to 1.1.0 used 0x20, 0x30, 0x54 and 0x83 to 0x85.
+// number is never changed or reused. Releases up to 1.1.0 used 0x20, 0x30, 0x54 and 0x83 to 0x85,
+// and releases up to 1.4.0 used 0x55.
 type Kind byte
 
 // All RPC methods. The package in parentheses declares the request and response types.
@@ -25,7 +26,7 @@ const (
 	WatchUpdate      Kind = 0x2e // Set the prefixes of a watch subscription (watch).
 	WatchPoll        Kind = 0x2f // Wait until a watched prefix changes (watch).
 	ReadForUser      Kind = 0x32 // Read, in the turn of a user at the CPU gate (router).
-	ScanForUser      Kind = 0x33 // ScanPartitions, in the same way (router).
+	ScanForUser      Kind = 0x33 // Scan several partitions that the node leads, in the turn of a user (router).
 	TxnStatus        Kind = 0x31 // Return the status of an interactive transaction (coord).
 	Write            Kind = 0x3d // Propose forwarded writes at the leader (router).
 	UpgradeRoster    Kind = 0x3c // List the members for which a node of an old cluster waits (upgrade).
@@ -35,7 +36,6 @@ const (
 	WallClock        Kind = 0x51 // Read the node's wall clock (tso).
 	WaitUpdate       Kind = 0x52 // Add and remove the waiters of a subscription (wait).
 	WaitCancel       Kind = 0x53 // Cancel a Wait call whose client has gone (wait).
-	ScanPartitions   Kind = 0x55 // Scan several partitions that the node leads (router).
 	ConfigApplied    Kind = 0x56 // Notify the meta leader of a configuration change (controller).
 	ScanPosition     Kind = 0x60 // Return the name that a scan cursor stands for (cursor).
 	PubSubNames      Kind = 0x61 // List the node's subscribed channels or patterns (pubsub).

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -310,8 +309,7 @@ func (e *Endpoint) ping(ctx context.Context, relay, node string) error {
 	if err != nil {
 		return err
 	}
-	// Release 1.3.0 does not know the method, but its refusal is an answer too.
-	if _, err := responseBody(addr, response); err != nil && !bytes.HasSuffix(response, []byte(unknownKind)) {
+	if _, err := responseBody(addr, response); err != nil {
 		return err
 	}
 	return e.connect(ctx, cmp.Or(relay, node))

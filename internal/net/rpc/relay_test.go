@@ -327,20 +327,3 @@ func TestOnlyRelayAmongManyIsFound(t *testing.T) {
 		m.awaitPath(failoverMax + 3*time.Second)
 	})
 }
-
-// Release 1.3.0 refuses Ping and the relay kinds. It can be a recipient, but not a relay.
-func TestRelayWithOldNodes(t *testing.T) {
-	withMesh(t, "abcd", func(t *testing.T, m *mesh) {
-		m.intercept.Store(new(func(from, to string, kind rpc.Kind) ([]byte, error) {
-			if to == "b" && kind == rpc.Ping && from != "a" || to == "c" && kind == rpc.RelayControl {
-				return []byte("\x02unknown RPC method; the node may run an older version"), nil
-			}
-			return nil, nil
-		}))
-		m.CutBoth("a", "b")
-		m.awaitPath(failoverMax)
-		if m.relay() != "d" {
-			t.Errorf("the relay is %q, want d", m.relay())
-		}
-	})
-}

@@ -63,7 +63,7 @@ func (s *Service) ClientsMax(e *acl.Entry) int64 {
 	return int64(l.clients)
 }
 
-// SetClientsMax sets the result of ClientsMax. It returns as SetUser does. It requires cluster version 5.
+// SetClientsMax sets the result of ClientsMax. It returns as SetUser does.
 func (s *Service) SetClientsMax(ctx context.Context, name string, clients uint32) error {
 	id, err := s.storedID(ctx, name)
 	if err != nil {

@@ -27,8 +27,7 @@ type Message struct {
 	Shard   bool
 	Channel []byte
 	Payload []byte
-	// Origin orders a keyspace event among those of its key. It is nil for other messages, and must be nil
-	// before cluster version 5.
+	// Origin orders a keyspace event among those of its key. It is nil for other messages.
 	Origin *op.Origin
 }
 

@@ -13,7 +13,7 @@ import (
 const (
 	tagChannel    = iota
 	tagShard      // a message on a shard channel
-	tagNewOrigin  // a keyspace event, whose origin follows the tag; since cluster version 5
+	tagNewOrigin  // a keyspace event, whose origin follows the tag
 	tagSameOrigin // a keyspace event with the origin of the previous event
 )
 

@@ -55,11 +55,6 @@ func linked(a, b int, cut []netns.Link) bool {
 	return !slices.Contains(cut, netns.Link{From: a, To: b}) && !slices.Contains(cut, netns.Link{From: b, To: a})
 }
 
-// isComplete reports whether all links between the nodes work.
-func isComplete(nodes []int, cut []netns.Link) bool {
-	return !slices.ContainsFunc(cut, func(l netns.Link) bool { return slices.Contains(nodes, l.From) && slices.Contains(nodes, l.To) })
-}
-
 // withinTwoHops reports whether any two of the nodes are linked with each other or with a third of them.
 func withinTwoHops(nodes []int, cut []netns.Link) bool {
 	for _, a := range nodes {

@@ -142,10 +142,6 @@ func (n *Nemesis) available(affected map[int]bool, hard bool) []int {
 	if !withinTwoHops(left, n.cut) {
 		return nil
 	}
-	// Until an upgrade is finalized, a node may run release 1.3.0, which does not relay.
-	if !isComplete(left, n.cut) && !n.isFinalized() {
-		return nil
-	}
 	return left
 }
 

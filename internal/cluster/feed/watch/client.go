@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kahuna/internal/net/longpoll"
-	"kahuna/internal/op"
 )
 
 const (
@@ -110,11 +109,7 @@ func (s *subscription) Send(ctx context.Context, first bool) error {
 	s.c.mu.Lock()
 	n := min(len(s.pending), updateBatch)
 	for _, r := range s.pending[:n] {
-		switch t := s.c.topics[r.id]; {
-		case t == nil:
-		case s.c.deps.Router.Version().Get() < op.V5:
-			req.prefixes = append(req.prefixes, watchedPrefix{r.id, t.query.space, t.query.prefix})
-		default:
+		if t := s.c.topics[r.id]; t != nil {
 			req.queries = append(req.queries, watchedQuery{r.id, t.query, t.began})
 		}
 	}
@@ -162,9 +157,6 @@ func (s *subscription) Poll(ctx context.Context, _ uint64) error {
 
 // notify passes the notifications of a session to their topics.
 func (c *client) notify(r pollResponse) {
-	for _, id := range r.changed {
-		r.notifications = append(r.notifications, notification{id: id, missed: true})
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range r.notifications {

@@ -29,9 +29,6 @@ func (s *server) handleUpdate(_ context.Context, req updateRequest) (rpc.Empty, 
 	if err != nil {
 		return rpc.Empty{}, err
 	}
-	for _, p := range req.prefixes {
-		session.State.addPrefix(p)
-	}
 	for _, q := range req.queries {
 		session.State.addQuery(q)
 	}

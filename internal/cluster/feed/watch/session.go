@@ -32,8 +32,7 @@ type session struct {
 // sessionEntry is one topic of a session.
 type sessionEntry struct {
 	indexed *indexEntry
-	// query is nil if the topic's node expects only IDs, as it does below cluster version 5.
-	query *query
+	query   query
 	// since is where the next page begins, and notified is when the last notification was taken.
 	since    op.Timestamp
 	notified time.Time
@@ -43,18 +42,12 @@ func newSession(index *prefixIndex, router Router, wake func()) *session {
 	return &session{index: index, router: router, wake: wake, entries: map[uint64]*sessionEntry{}, changed: map[uint64]notification{}}
 }
 
-func (s *session) addPrefix(p watchedPrefix) { s.add(p.id, p.space, p.prefix, &sessionEntry{}) }
-
 func (s *session) addQuery(q watchedQuery) {
-	s.add(q.id, q.query.space, q.query.prefix, &sessionEntry{query: &q.query, since: q.since})
-}
-
-func (s *session) add(id uint64, space op.Space, prefix string, e *sessionEntry) {
 	s.entriesMu.Lock()
 	defer s.entriesMu.Unlock()
-	if s.entries != nil && s.entries[id] == nil {
-		e.indexed = s.index.add(space, prefix, func(at op.Timestamp) { s.markChanged(id, at) })
-		s.entries[id] = e
+	if s.entries != nil && s.entries[q.id] == nil {
+		indexed := s.index.add(q.query.space, q.query.prefix, func(at op.Timestamp) { s.markChanged(q.id, at) })
+		s.entries[q.id] = &sessionEntry{indexed: indexed, query: q.query, since: q.since}
 	}
 }
 
@@ -104,11 +97,7 @@ func (s *session) take() (r pollResponse) {
 	defer s.entriesMu.Unlock()
 	room := pagesBytesMax
 	for id, n := range changed {
-		switch e := s.entries[id]; {
-		case e == nil:
-		case e.query == nil:
-			r.changed = append(r.changed, id)
-		default:
+		if e := s.entries[id]; e != nil {
 			room -= s.addPage(&n, e, min(room, pageBytesMax))
 			r.notifications = append(r.notifications, n)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
@@ -14,13 +15,20 @@ import (
 // Released builds send and expect these bytes.
 func TestWireFormat(t *testing.T) {
 	id := longpoll.ID{Node: "a", Number: 300}
-	prefixes := []watchedPrefix{{5, op.SpaceKey, "w/"}, {6, op.SpaceLock, ""}}
-	rpctest.Golden(t, updateRequest{id, true, prefixes, nil}, "0161ac02 01 02 050102772f 060200")
-	rpctest.Golden(t, pollResponse{changed: []uint64{2, 200}}, "0202c801")
 	q := query{space: op.SpaceKey, prefix: "w", limit: 3, maxBytes: 4, from: 5, to: 6, meta: true}
-	rpctest.GoldenUnframed(t, updateRequest{id, false, nil, []watchedQuery{{2, q, 9}}}, "0161ac02 00 00 01 02 01017703040506000001 09")
+	rpctest.GoldenUnframed(t, updateRequest{id, false, 0, []watchedQuery{{2, q, 9}}}, "0161ac02 00 00 01 02 01017703040506000001 09")
 	rpctest.GoldenUnframed(t, pollResponse{notifications: []notification{{id: 2, at: 8, missed: true, since: 7}}}, "00 01 0208010700")
 	rpctest.Golden(t, pollRequest{id, pollTimeout, []uint64{2, 200}}, "0161ac02 904e 0202c801")
+}
+
+// The server would never notify the topics of a request of cluster version 4.
+func TestUpdateWithPrefixesIsRefused(t *testing.T) {
+	const node, number, first = "\x01a", "\x02", "\x01"
+	for prefixes, want := range map[string]bool{"\x00": true, "\x01": false, "\x01\x05\x01\x02w/": false} {
+		if _, err := codec.Decode[updateRequest]([]byte(node + number + first + prefixes)); (err == nil) != want {
+			t.Errorf("the prefixes %q were decoded with the error %v", prefixes, err)
+		}
+	}
 }
 
 // A poll ends immediately when a first update replaces its session: one that was delayed in the

@@ -21,7 +21,6 @@ import (
 	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -32,7 +31,6 @@ type Router interface {
 	Changes(context.Context, *op.Changes) op.Outcome
 	ChangesUpTo(context.Context, *op.Changes, op.Timestamp) op.Outcome
 	AppliedChanges(*op.Changes) (op.Result, bool)
-	Version() *clusterversion.Tracker
 	AttemptTimeout() time.Duration
 	Covers(o *op.Changes, partition uint32) bool
 	Leaders() *router.LeaderMonitor

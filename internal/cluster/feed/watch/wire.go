@@ -15,23 +15,20 @@ var (
 
 // updateRequest adds topics to a session, which it opens if first is set.
 type updateRequest struct {
-	session  longpoll.ID
-	first    bool
-	prefixes []watchedPrefix
-	// queries takes the place of prefixes from cluster version 5 on.
-	queries []watchedQuery `codec:"omitempty"`
+	session longpoll.ID
+	first   bool
+	// reserved is 0. It is the length of a list that only cluster version 4 and earlier fill.
+	reserved uint64
+	queries  []watchedQuery `codec:"omitempty"`
 }
+
+// Valid refuses a node of release 1.4.0 that has not yet learned of cluster version 5. That node then subscribes again.
+func (m *updateRequest) Valid() bool { return m.reserved == 0 }
 
 type watchedQuery struct {
 	id    uint64
 	query query
 	since op.Timestamp // where the first page begins
-}
-
-type watchedPrefix struct {
-	id     uint64
-	space  op.Space
-	prefix string
 }
 
 // pollRequest removes topics from a session and waits for a change of the others.
@@ -44,9 +41,7 @@ type pollRequest struct {
 func (m *pollRequest) Valid() bool { return m.timeout <= time.Minute }
 
 type pollResponse struct {
-	// changed holds the IDs of the watched prefixes that have changed.
-	changed []uint64
-	// notifications are for the watched queries.
+	reserved      uint64         // as in updateRequest
 	notifications []notification `codec:"omitempty"`
 }
 

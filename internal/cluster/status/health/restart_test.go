@@ -6,7 +6,6 @@ import (
 
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
-	"kahuna/internal/op"
 )
 
 // restartView returns a view with one group, which has a voter for each letter: u is up, b is behind,
@@ -78,7 +77,7 @@ func TestCheckCaughtUp(t *testing.T) {
 // Two sites with one vote each give the meta group two voters, although there are three nodes.
 func TestNodesDoNotWaitForAVoterThatIsNotPlanned(t *testing.T) {
 	v, peers := restartView("uu", true)
-	v.state.Version, v.state.Replication = op.V5, 2
+	v.state.Replication = 2
 	for id, zone := range []string{"east", "west", "east"} {
 		v.state.Nodes = append(v.state.Nodes, placement.Node{ID: fmt.Sprint(id), Zone: zone, Status: placement.Active})
 	}

@@ -30,7 +30,6 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup"
@@ -225,9 +224,7 @@ func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResp
 	// hints from the response, and must not replace a newer hint with a former leader.
 	m.Refresh(req.since.incarnation == 0 || m.leadershipChanged())
 	resp := m.local.since(req.since, m.cfg.Clock.Mono())
-	if m.cfg.Router.Version().Get() >= op.V5 {
-		resp.speed = m.syncs.read()
-	}
+	resp.speed = m.syncs.read()
 	return resp, nil
 }
 

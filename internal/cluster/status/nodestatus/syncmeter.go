@@ -22,7 +22,7 @@ const (
 	cpuWaitFactor = 4
 )
 
-// diskSpeed is what a node publishes about its log syncs. It is sent from cluster version 5 on.
+// diskSpeed is what a node publishes about its log syncs.
 //
 // The duration of a sync is an interval. Both ends are the same for a steady disk. After a change, one end follows the
 // latest sync and the other the median. A node compares its own lower end with the upper ends of the others, so no
