@@ -308,6 +308,12 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 			r.Value = rec.Value
 		}
 		return r
+	case *op.Multi: // Only a precondition and a write.
+		res := op.Result{Sub: []op.Result{s.run(o.Ops[0], now), {}}}
+		if res.Sub[0].Done {
+			res.Done, res.Sub[1] = true, s.run(o.Ops[1], now)
+		}
+		return res
 	case *op.DeleteExpired:
 		return s.sweep(o, now)
 	case *op.Scan:

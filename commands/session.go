@@ -220,6 +220,10 @@ func (s *Session) execute(x *execution, row *command.Row) {
 		s.AdvanceReplicaSession()
 		return
 	}
+	if r.Lease != nil && r.Lease.OutsideTxn != nil {
+		r = *r.Lease.OutsideTxn
+		r.Row = row
+	}
 	s.add(x, r)
 }
 

@@ -44,6 +44,21 @@ func Info(v mvcc.View, name []byte, bytesMax int) (op.Result, error) {
 	return op.Result{Found: true, Lock: &s}, nil
 }
 
+// infoFor is Info for an operation. With an owner, it reads at most two records, however many holders
+// the lock has.
+func infoFor(v mvcc.View, o *op.LockInfo) (op.Result, error) {
+	if len(o.Owner) == 0 {
+		return Info(v, o.Name, InfoBytesMax)
+	}
+	l, h, err := loadHold(v, o.Name, o.Owner)
+	if h == nil {
+		return op.Result{}, err
+	}
+	hold := h.Hold.Hold
+	hold.Owner = bytes.Clone(hold.Owner)
+	return op.Result{Found: true, Lock: &op.LockState{Shared: l.Shared, Permits: l.Permits, Holds: []op.Hold{hold}}}, nil
+}
+
 // peeking returns the View through which to read many holder records. They need not be in a
 // transaction's read set, because the lock's record changes whenever one of them does.
 func peeking(v mvcc.View) mvcc.View {

@@ -183,6 +183,19 @@ func TestInfoIsBounded(t *testing.T) {
 	}
 }
 
+func TestInfoOfOneOwnerReadsNoOtherHolder(t *testing.T) {
+	v := withHolders(t, op.V2, 100)
+	v.Begin(v.Now() + 1)
+	r := readSet{View: v}
+	res, _, err := Run(&r, &op.LockInfo{Name: name, Owner: worker(99)})
+	if err != nil || len(res.Lock.Holds) != 1 || string(res.Lock.Holds[0].Owner) != string(worker(99)) || r.peeks > 0 {
+		t.Errorf("got %+v, %v after %d other holders", res.Lock, err, r.peeks)
+	}
+	if res, _, err := Run(&r, &op.LockInfo{Name: name, Owner: worker(100)}); err != nil || res.Found {
+		t.Errorf("another owner: got %+v, %v", res, err)
+	}
+}
+
 // An empty owner is a holder like any other, although an unset link is empty too.
 func TestListedEmptyOwner(t *testing.T) {
 	f := listed(t)

@@ -57,8 +57,10 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 		res, err = Break(v, o)
 	case *op.LockExpire:
 		res, err = Expire(v, o)
-	case *op.LockInfo, *op.LockInfoAt:
-		res, err = Info(v, o.Target().Key, InfoBytesMax)
+	case *op.LockInfo:
+		res, err = infoFor(v, o)
+	case *op.LockInfoAt:
+		res, err = Info(v, o.Name, InfoBytesMax)
 	case *op.LockImport:
 		res, err = Import(v, o)
 	case *op.LockHeld:

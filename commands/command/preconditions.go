@@ -8,13 +8,16 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Preconditions are the options IFHELD and LEASE of a write. Each is nil if it was not given.
+// Preconditions are the options IFHELD, LEASE and HOLDER of a write. Each is nil if it was not given.
 type Preconditions struct {
 	Held   *op.LockHeld
 	Attach *op.LeaseAttach
+	Holder *op.LeaseHeld
 }
 
-func (pre *Preconditions) Any() bool { return pre.Held != nil || pre.Attach != nil }
+func (pre *Preconditions) Any() bool {
+	return pre.Held != nil || pre.Attach != nil || pre.Holder != nil
+}
 
 // TakeIfHeld consumes the option IFHELD and reports whether it was next.
 func (pre *Preconditions) TakeIfHeld(p *Parser) bool {
@@ -53,6 +56,9 @@ func (pre Preconditions) AppendOps(ops []op.Op, write op.Op) []op.Op {
 	if pre.Attach != nil {
 		ops = append(ops, pre.Attach)
 	}
+	if pre.Holder != nil {
+		ops = append(ops, pre.Holder)
+	}
 	if write != nil {
 		ops = append(ops, write)
 	}
@@ -62,6 +68,9 @@ func (pre Preconditions) AppendOps(ops []op.Op, write op.Op) []op.Op {
 // Run runs the operations of AppendOps atomically. If the lock is not held, the result is that of a
 // failed condition.
 func (pre Preconditions) Run(ctx context.Context, c *Call, write op.Op) (op.Result, error) {
+	if c.Holder != nil && pre.Attach != nil {
+		pre.Holder = &op.LeaseHeld{ID: pre.Attach.ID, Caller: pre.Attach.Caller, Binding: *c.Holder}
+	}
 	ops := pre.AppendOps(nil, write)
 	at, res, err := c.runConditional(ctx, ops)
 	if err == nil && res.Status == op.LeaseFull { // Stale attachments may fill the lease.
@@ -118,6 +127,8 @@ type LeaseHooks struct {
 	Applied func(ctx context.Context, c *Call, res *op.Result) error
 	// RefusedInTxn, if set, is the reply in a transaction.
 	RefusedInTxn string
+	// OutsideTxn, if set, replaces the request unless that is part of a transaction.
+	OutsideTxn *Request
 }
 
 // AwaitLeaseEnd waits until the names of a lease are released if res shows that it is sealed. A

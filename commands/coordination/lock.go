@@ -18,16 +18,18 @@ func lockRows() []command.Row {
 	rows := slices.Concat(
 		command.Keyed(1, 1, 1, "RW access update",
 			command.Row{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
-				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds [WAITED milliseconds] [KEEP]] [SHARED | PERMITS count] [LEASE id] [REPLACE token]", Parse: parseLock,
+				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds [WAITED milliseconds] [KEEP]] [SHARED | PERMITS count] [LEASE id [HOLDER holder]] [REPLACE token]",
+				Parse:  parseLockAsHolder,
 				Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
 					"owner that already holds it gets the same token. WAIT queues in arrival order. WAITED and KEEP let several calls " +
 					"share one place in the queue. SHARED allows many shared " +
 					"holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same " +
-					"count. With LEASE, ttl-milliseconds must be 0 and the hold lasts as long as that lease. With REPLACE, a " +
-					"hold that the owner has must have that token (0 allows none), and is exchanged for one with a new token."},
-			command.Row{Name: "unlock", Arity: -3, Flags: "write fast", Syntax: "name owner [TOKEN token]", Parse: parseUnlock,
+					"count. With LEASE, ttl-milliseconds must be 0 and the hold lasts as long as that lease. With HOLDER it " +
+					"fails if the lease has another holder. With REPLACE, a hold that the owner has must have that token (0 allows none), and is exchanged for one with a new token."},
+			command.Row{Name: "unlock", Arity: -3, Flags: "write fast", Syntax: "name owner [TOKEN token] [LEASE id HOLDER holder]", Parse: parseUnlock,
 				Summary: "Release a lock. Returns 1, or 0 if owner does not hold it. With TOKEN, only the hold with that " +
-					"fencing token is released, so a request that arrives late cannot end a later hold."},
+					"fencing token is released, so a request that arrives late cannot end a later hold. With LEASE and HOLDER it " +
+					"fails if that lease has another holder, and returns 0 if the lease has ended."},
 			command.Row{Name: "lockextend", Arity: -4, Flags: "write fast", Syntax: "name owner ttl-milliseconds [TOKEN token]",
 				Parse: parseLockExtend,
 				Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the " +
@@ -38,9 +40,10 @@ func lockRows() []command.Row {
 					"With TOKEN, only the hold with that fencing token is removed."},
 		),
 		command.Keyed(1, 1, 1, "RO access",
-			command.Row{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", Parse: parseLockInfo,
+			command.Row{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [OWNER owner | ASOF time]", Parse: parseLockInfo,
 				Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. " +
-					"ASOF shows an earlier state."}),
+					"OWNER lists only that holder, at a cost that does not depend on the others, and returns nil if owner " +
+					"does not hold the lock. ASOF shows an earlier state."}),
 		lockViewRows(),
 		[]command.Row{{Name: "lockscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
 			Complexity: data.ScanComplexity, Parse: data.ParseScan(op.SpaceLock), Summary: "Iterate over the names of held locks, like SCAN."}},
@@ -108,7 +111,22 @@ func parseSlice(p *command.Parser) (slice wait.Slice) {
 const permitsMax = 1 << 20
 
 func parseUnlock(p *command.Parser) command.Request {
-	return command.One(&op.LockRelease{Name: p.Lookup(), Owner: p.Name(), Token: parseToken(p)}, command.ReplyDone)
+	o := &op.LockRelease{Name: p.Lookup(), Owner: p.Name()}
+	var held *op.LeaseHeld
+	for p.More() {
+		switch {
+		case o.Token == 0 && p.Is("TOKEN"):
+			o.Token = op.Timestamp(p.Positive(math.MaxInt64))
+		case held == nil && p.Is("LEASE"):
+			held = &op.LeaseHeld{ID: command.TakeLeaseID(p), Caller: p.Host.Caller(), Binding: takeHolder(p)}
+		default:
+			p.Fail(command.ErrSyntax)
+		}
+	}
+	if held == nil || p.EmptyName {
+		return command.One(o, command.ReplyDone)
+	}
+	return releaseAsHolder(p, held, o)
 }
 
 func parseLockExtend(p *command.Parser) command.Request {
@@ -136,11 +154,16 @@ func parseLockBreak(p *command.Parser) command.Request {
 
 func parseLockInfo(p *command.Parser) command.Request {
 	name, at := p.Lookup(), p.OptionalAsOf()
+	o := &op.LockInfo{Name: name}
+	if !at.Given && p.Is("OWNER") {
+		o.Owner = p.Name()
+		p.Require(op.V6, "LOCKINFO with OWNER")
+	}
 	p.End()
 	if at.Given {
 		return historicalRequest(p, at, command.One(&op.LockInfoAt{Name: name}, replyHistoricalLock(name)))
 	}
-	return command.One(&op.LockInfo{Name: name}, func(w *resp.Writer, a command.ReplyInput) {
+	return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
 		if !a.First().Found || a.First().Lock == nil {
 			w.Null()
 			return

@@ -13,6 +13,7 @@ const (
 	KindLeaseAttached   Kind = 159
 	KindLeaseUnattached Kind = 160
 	KindLockHeld        Kind = 161
+	KindLeaseHeld       Kind = 162
 )
 
 func init() {
@@ -28,6 +29,7 @@ func init() {
 	register[LeaseAttached](Info{Flags: PointRead, MinVersion: V2})
 	register[LeaseUnattached](Info{Flags: Deletes | Precondition, MinVersion: V2})
 	register[LockHeld](Info{Flags: Deletes | Precondition, MinVersion: V2})
+	register[LeaseHeld](Info{Flags: Urgent | Precondition, MinVersion: V6})
 }
 
 // Caller is the user on whose behalf a lease operation runs. Unless Admin is set, the status is
@@ -204,3 +206,17 @@ type LockHeld struct {
 func (*LockHeld) Kind() Kind     { return KindLockHeld }
 func (o *LockHeld) Target() Name { return Lock(o.Name) }
 func (o *LockHeld) size() int    { return headBytes + len(o.Name) }
+
+// LeaseHeld is the condition HOLDER of LOCK and UNLOCK. Like LockHeld, it changes nothing but counts as a
+// write. Result: Done if the lease's record exists and has the binding, even if it is sealed. The status
+// is Mismatch if it has another binding.
+type LeaseHeld struct {
+	write
+	ID      LeaseID
+	Caller  Caller
+	Binding Timestamp
+}
+
+func (*LeaseHeld) Kind() Kind     { return KindLeaseHeld }
+func (o *LeaseHeld) Target() Name { return o.ID.Name() }
+func (o *LeaseHeld) size() int    { return headBytes + len(o.Caller.User) }

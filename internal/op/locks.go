@@ -140,11 +140,13 @@ func (o *LockExpire) size() int    { return headBytes + len(o.Name) + len(o.Owne
 type LockInfo struct {
 	read
 	Name []byte
+	// Owner, if set, restricts the result to this owner's hold. Without that hold, Found is false.
+	Owner []byte `codec:"-" since:"6"`
 }
 
 func (*LockInfo) Kind() Kind     { return KindLockInfo }
 func (o *LockInfo) Target() Name { return Lock(o.Name) }
-func (o *LockInfo) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *LockInfo) size() int    { return headBytes + nameSize(o.Target()) + len(o.Owner) }
 
 // LockInfoAt is LockInfo for historical reads. The leader adds neither the waiters nor the
 // remaining times, so each hold has the full length of its lease.

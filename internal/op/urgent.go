@@ -4,9 +4,11 @@ import "slices"
 
 // IsUrgent reports whether an operation only renews or releases locks and leases. That holds for an Urgent
 // operation, for a transaction of such operations, and for the recovery and clean-up of intents that would
-// block them.
+// block them. It also holds for LockInfo, because clients check the holds on a lease among their renewals.
 func IsUrgent(o Op) bool {
 	switch o := o.(type) {
+	case *LockInfo:
+		return true
 	case *Resolve:
 		return !slices.ContainsFunc(o.Names, func(n Name) bool { return !isLockOrLease(n) })
 	case *DecideTxn:
@@ -29,6 +31,19 @@ func IsUrgent(o Op) bool {
 // AllUrgent reports whether there are operations, and IsUrgent holds for all of them.
 func AllUrgent(ops []Op) bool {
 	return len(ops) > 0 && !slices.ContainsFunc(ops, func(o Op) bool { return !IsUrgent(o) })
+}
+
+// WithoutTrailingReads returns ops up to its last write if all of these operations are urgent, and otherwise
+// ops. The reads then need no log entry, and cannot take the priority from the renewals before them.
+func WithoutTrailingReads(ops []Op) []Op {
+	n := len(ops)
+	for n > 0 && ops[n-1].ReadOnly() {
+		n--
+	}
+	if n < len(ops) && AllUrgent(ops[:n]) {
+		return ops[:n]
+	}
+	return ops
 }
 
 func isLockOrLease(n Name) bool {

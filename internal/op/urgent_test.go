@@ -9,11 +9,12 @@ func TestUrgentOperations(t *testing.T) {
 	for want, ops := range map[bool][]Op{
 		true: {
 			extend, &LockRenew{}, &LockRelease{}, &LeaseRenew{}, &LeaseSeal{}, pipeline(&LockRelease{}),
+			&LockInfo{}, &Multi{Ops: []Op{&LeaseHeld{}, &LockRelease{}}},
 			&Multi{Ops: []Op{&LeaseDelete{}, &LeaseDetach{}, &LeaseRelease{}}}, &CommitMulti{Multi: Multi{Ops: []Op{extend}}},
 			&Resolve{Names: []Name{lock}}, &DecideTxn{Primary: lock}, &DeleteRecord{Primary: lock}, &PushTxn{Primary: lock},
 		},
 		false: {
-			set, &LockAcquire{}, &LockExpire{}, &LeaseGrant{}, &LockInfo{}, pipeline(set), &Multi{}, &Multi{Ops: []Op{extend, set}},
+			set, &LockAcquire{}, &LockExpire{}, &LeaseGrant{}, &Get{}, pipeline(set), &Multi{}, &Multi{Ops: []Op{extend, set}},
 			&Resolve{Names: []Name{lock, key}}, &DecideTxn{Primary: key}, &DeleteRecord{Primary: key}, &PushTxn{Primary: key},
 		},
 	} {
@@ -21,6 +22,21 @@ func TestUrgentOperations(t *testing.T) {
 			if IsUrgent(o) != want || AllUrgent([]Op{extend, o}) != want {
 				t.Errorf("%#v is urgent: %v, want %v", o, IsUrgent(o), want)
 			}
+		}
+	}
+}
+
+func TestWithoutTrailingReads(t *testing.T) {
+	renew, info, get, set := &LeaseRenew{}, &LockInfo{}, &Get{}, &Set{}
+	for _, c := range []struct {
+		ops  []Op
+		want int
+	}{
+		{[]Op{renew, get, info}, 1}, {[]Op{info, renew, info, renew, get}, 4},
+		{[]Op{info, get}, 2}, {[]Op{renew, set, get}, 3}, {[]Op{renew, get, set}, 3},
+	} {
+		if got := len(WithoutTrailingReads(c.ops)); got != c.want {
+			t.Errorf("%#v: got %d operations, want %d", c.ops, got, c.want)
 		}
 	}
 }

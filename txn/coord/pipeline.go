@@ -169,7 +169,7 @@ func (c *Coordinator) planOps(p *Pipeline, ops []op.Op, separateWrites bool) []o
 	joined, _ := c.countJoined(p, len(ops), runsMin, false, func(i int) (keys [][]byte, follows, ok bool) {
 		o := ops[i]
 		key[0], bytes = o.Target().Key, bytes+op.Size(o)
-		alone := op.Is(o, op.Standalone|op.Precondition) || reads && !o.ReadOnly() || bytes > router.BatchBytesMax
+		alone := op.Is(o, op.Standalone|op.Precondition) || o.Kind() == op.KindMulti || reads && !o.ReadOnly() || bytes > router.BatchBytesMax
 		return key, !reads && o.ReadOnly(), !alone && p.unavailable.check(!reads, key) == nil
 	})
 	return ops[:joined]

@@ -93,7 +93,16 @@ type referenceLease struct {
 	unbound bool
 }
 
-const leaseEnded = "!has ended"
+const (
+	leaseEnded    = "!has ended"
+	anotherHolder = "!another holder"
+)
+
+// otherHolder reports whether a request names a holder that its lease does not have.
+func (m *reference) otherHolder(r *request) bool {
+	l, lives := m.leases[r.number("id")]
+	return lives && r.has("HOLDER") && r.number("holder") != l.holder
+}
 
 func (m *reference) clone() *reference {
 	c := *m
@@ -113,8 +122,8 @@ type circumstances struct {
 
 // apply changes the model by a request, and returns the prediction of its reply.
 func (m *reference) apply(r *request, c circumstances, got *resp.Reply) string {
-	if l, lives := m.leases[r.number("id")]; lives && r.has("HOLDER") && r.number("holder") != l.holder {
-		return "!another holder"
+	if m.otherHolder(r) {
+		return anotherHolder
 	}
 	switch r.command {
 	case "lock":
@@ -213,6 +222,9 @@ func (m *reference) changeHold(r *request, c circumstances) string {
 	withToken := r.has("TOKEN")
 	named := func(h referenceHold) bool {
 		return (r.args["owner"] == "" || h.owner == r.args["owner"]) && (!withToken || h.token == r.number("token"))
+	}
+	if _, lives := m.leases[r.number("id")]; r.has("LEASE") && !lives {
+		return "0"
 	}
 	if r.command != "lockextend" {
 		return fmt.Sprint(m.removeHolds(r.args["name"], named))

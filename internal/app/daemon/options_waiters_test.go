@@ -71,6 +71,10 @@ func (g *optionGame) wait() {
 		g.expect(c, leaseEnded)
 		return
 	}
+	if g.model.otherHolder(r) {
+		g.expect(c, anotherHolder)
+		return
+	}
 	w := g.waiterOf(name, r.args["owner"])
 	if w != nil && sameRequest(w.request, r) {
 		w.calls = append(w.calls, c)

@@ -106,10 +106,15 @@ func (s *Service) NewID(ctx context.Context) (op.LeaseID, error) {
 func (s *Service) NewIDNear(ctx context.Context, near op.Name) (op.LeaseID, error) {
 	for tries := 1; ; tries++ {
 		id, err := s.NewID(ctx)
-		if err != nil || tries == idsAhead || s.router.Partition(id.Name()) == s.router.Partition(near) {
+		if err != nil || tries == idsAhead || s.SharePartition(id.Name(), near) {
 			return id, err
 		}
 	}
+}
+
+// SharePartition reports whether one partition owns both names, as far as this node knows.
+func (s *Service) SharePartition(a, b op.Name) bool {
+	return s.router.Partition(a) == s.router.Partition(b)
 }
 
 // Writing reports whether a Write of this node that spans partitions is using a name.

@@ -111,13 +111,15 @@ func (r *Router) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 
 // DoFirstRun runs operations in order for as long as they are in one partition, and returns their
 // outcomes, at least one. The others have not run. A split, a failure or large results can end the
-// run early. A range operation is a run of its own. The outcomes are stored in buf if they fit.
+// run early, and so do reads that follow only renewals. A range operation is a run of its own. The
+// outcomes are stored in buf if they fit.
 func (r *Router) DoFirstRun(ctx context.Context, ops []op.Op, buf []op.Outcome) []op.Outcome {
 	routes := r.routes.Load()
 	n, id := 1, routes.Find(ops[0])
 	for n < len(ops) && !op.Is(ops[0], op.FanOut) && !op.Is(ops[n], op.FanOut) && routes.Find(ops[n]) == id {
 		n++
 	}
+	n = len(op.WithoutTrailingReads(ops[:n]))
 	if len(buf) < n {
 		buf = make([]op.Outcome, n)
 	}

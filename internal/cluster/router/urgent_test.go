@@ -100,6 +100,12 @@ func TestRenewalsOvertakeOtherWrites(t *testing.T) {
 		for i, n := range c.Nodes {
 			name := fmt.Sprint(i)
 			holders.Go(func() {
+				check := &op.LockInfo{Name: []byte(name)}
+				mixed := []op.Op{check, extend(name), check, extend(name), clustertest.Get("k")}
+				began := time.Now()
+				if out := n.Router().DoFirstRun(t.Context(), mixed, nil); len(out) != 4 || !out[3].Done || time.Since(began) > 5*syncTime {
+					t.Errorf("node %d: renewals among reads took %v and ended with %+v", i, time.Since(began), out)
+				}
 				pipeline := append(slices.Repeat([]op.Op{extend(name)}, 100), release(name))
 				for _, ops := range [][]op.Op{{extend(name)}, pipeline} {
 					began := time.Now()

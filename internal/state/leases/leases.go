@@ -37,6 +37,8 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 		res, err = seal(v, o)
 	case *op.LeaseGet:
 		res, err = get(v, o)
+	case *op.LeaseHeld:
+		res, err = held(v, o)
 	case *op.LeaseDelete:
 		res.Done, err = deleteLive(v, o.Target())
 	case *op.LeaseAttach:
@@ -157,6 +159,17 @@ func get(v mvcc.View, o *op.LeaseGet) (op.Result, error) {
 	} else if res.Found {
 		res.Int = int64(l.Cause)
 	}
+	return res, err
+}
+
+// held accepts a sealed lease, which nobody can adopt. Its last holder can thus release a lock while the
+// release of the whole lease waits for another partition.
+func held(v mvcc.View, o *op.LeaseHeld) (op.Result, error) {
+	l, res, err := load(v, o.ID, &o.Caller)
+	if res.Found && l.Binding != o.Binding {
+		return op.Result{Status: op.Mismatch}, nil
+	}
+	res.Done = res.Found
 	return res, err
 }
 

@@ -36,6 +36,7 @@ func runAny(v mvcc.View, o op.Op) (op.Result, bool, error) {
 //	renew ID CALLER TTL-MS [slack MS [binding TIME] [rebind]]
 //	seal ID CALLER [renewed TIME]
 //	get ID CALLER, delete ID
+//	held ID CALLER [binding TIME]
 //	attach ID NAME CALLER [waits] [ahead N]
 //	detach|attached|unattached|release ID NAME
 //	set ID KEY, lock ID LOCK OWNER
@@ -63,6 +64,12 @@ func parse(a *viewtest.Args) op.Op {
 		return o
 	case "get":
 		return &op.LeaseGet{ID: id, Caller: caller(a)}
+	case "held":
+		o := &op.LeaseHeld{ID: id, Caller: caller(a)}
+		if a.Is("binding") {
+			o.Binding = parseTime(a)
+		}
+		return o
 	case "delete":
 		return &op.LeaseDelete{ID: id}
 	case "attach":
