@@ -37,6 +37,7 @@ type claim struct {
 	unique     bool             // no other request has this owner
 	unanswered bool             // a LOCK may still be applied
 	freed      time.Time        // until then an unanswered UNLOCK may still be applied
+	noHolder   bool             // a server has refused the option HOLDER of LOCK
 }
 
 func newClaim(l LockRequest, p *Pool) *claim {
@@ -128,7 +129,8 @@ func (h *claim) withKeepAlive(ctx context.Context, names []string, do func(conte
 		return do(ctx)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	h.pool.renewer.add(ctx, h.renewal(h.grants(names)), h.ends, func(time.Time) {}, cancel)
+	r := h.renewal(h.grants(names))
+	h.pool.renewerOf(r).add(ctx, r, h.ends, func(time.Time) {}, cancel)
 	err := do(ctx)
 	cancel(nil)
 	if errors.Is(context.Cause(ctx), errTaken) {
@@ -153,6 +155,7 @@ func (h *claim) one(ctx context.Context, name string, until time.Time) (held []s
 		ctx, stop := h.pool.whileLeading(ctx, c.next)
 		defer stop()
 		err := h.takeOver(ctx, c, []string{name}, func(replace bool) error {
+			w.newerOption = h.namesHolder()
 			r, earliest, err := w.run(ctx, c, func(wait []string) []string { return h.lockCommand(name, wait, replace) })
 			if err == nil {
 				held = h.granted(name, r, earliest)
@@ -272,6 +275,9 @@ func (h *claim) lockCommand(name string, wait []string, replace bool) []string {
 	if h.lock.Lease != nil {
 		args = []string{"LOCK", name, h.lock.Owner, "0", "LEASE", decimal(h.lock.Lease.id)}
 	}
+	if h.namesHolder() {
+		args = append(args, "HOLDER", decimal(h.lock.Lease.holder))
+	}
 	args = append(args, wait...)
 	switch {
 	case h.lock.Shared:
@@ -285,6 +291,9 @@ func (h *claim) lockCommand(name string, wait []string, replace bool) []string {
 	return args
 }
 
+// namesHolder reports whether LOCK has the option HOLDER, with which it fails after an adoption of the lease.
+func (h *claim) namesHolder() bool { return h.lock.Lease.knowsHolder() && !h.noHolder }
+
 func millis(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 
 // renewal returns the renewal of held. It fails with errTaken if a lock is no longer held.
@@ -292,7 +301,7 @@ func (h *claim) renewal(held []grant) renewal {
 	commands := func(withToken bool) (all [][]string) {
 		for _, g := range held {
 			if h.lock.Lease != nil { // LOCKEXTEND would detach the hold
-				all = append(all, []string{"LOCKINFO", g.name})
+				all = append(all, h.infoCommand(g.name, withToken))
 			} else {
 				all = append(all, g.appendToken([]string{"LOCKEXTEND", g.name, h.lock.Owner, millis(h.lock.TTL)}, withToken))
 			}
@@ -307,7 +316,15 @@ func (h *claim) renewal(held []grant) renewal {
 		}
 		return firstError(replies)
 	}
-	return renewal{name: held[0].name, ttl: h.lock.TTL, commands: commands, confirm: confirm}
+	return renewal{name: held[0].name, ttl: h.lock.TTL, check: h.lock.Lease != nil, commands: commands, confirm: confirm}
+}
+
+// infoCommand returns a LOCKINFO command. With ownOnly, it does not list the other holders.
+func (h *claim) infoCommand(name string, ownOnly bool) []string {
+	if ownOnly {
+		return []string{"LOCKINFO", name, "OWNER", h.lock.Owner}
+	}
+	return []string{"LOCKINFO", name}
 }
 
 // confirmedBy reports whether a reply to LOCKEXTEND or LOCKINFO has the grant's token. Another

@@ -73,40 +73,41 @@ func (e *Election) campaign(ctx context.Context, value string) (*Leadership, err
 	return l, nil
 }
 
-// keepPublished restores the key until the leadership ends. It ends the leadership if it cannot
-// confirm the key for a TTL. The lease of a lost leadership then expires, which gives the leader's work time to stop.
+// keepPublished restores the key until the leadership ends. A read of the key that is only slow ends nothing. The lease
+// of a lost leadership expires, which gives the leader's work time to stop.
 func (l *Leadership) keepPublished() {
-	leading, ttl := l.Context(), l.lease.ttl
+	leading, interval := l.Context(), min(l.lease.ttl/6, keyCheckInterval)
 	defer func() { l.lease.stop(context.Cause(leading)) }()
-	deadline := time.Now().Add(ttl)
-	for sleep(leading, min(ttl/6, keyCheckInterval)) {
-		ctx, cancel := context.WithDeadline(leading, deadline)
-		err := l.restoreKey(ctx)
-		cancel()
-		switch {
-		case err == nil:
-			deadline = time.Now().Add(ttl)
-		case errors.Is(err, ErrLost):
+	for sleep(leading, interval) {
+		key, err := l.send(leading, true, "KGET", l.e.name, "META")
+		if Unchanged(err) || Uncertain(err) || err == nil && !key.Nil() && key.number("lease") == l.lease.ID() {
+			continue
+		}
+		if err := l.restoreKey(leading, interval); err != nil {
 			l.hold.cancel(err)
-		case time.Until(deadline) <= 0:
-			l.hold.cancel(fmt.Errorf("%w: %v", errUnpublished, err))
 		}
 	}
 }
 
-// restoreKey publishes the value unless the key is attached to the leader's lease.
-func (l *Leadership) restoreKey(ctx context.Context) error {
-	r, err := l.send(ctx, true, "KGET", l.e.name, "META")
-	if err != nil || !r.Nil() && r.number("lease") == l.lease.ID() {
-		return err
+// restoreKey tries for a TTL to publish the value. Its error matches ErrLost.
+func (l *Leadership) restoreKey(ctx context.Context, pause time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, l.lease.ttl)
+	defer cancel()
+	for {
+		err := l.publish(ctx)
+		if err == nil || errors.Is(err, ErrLost) {
+			return err
+		}
+		if !sleep(ctx, pause) {
+			return fmt.Errorf("%w: %v", errUnpublished, err)
+		}
 	}
-	return l.publish(ctx)
 }
 
-// send sends a command of the leadership, which can be repeated, over the reserved connection.
+// send sends a command of the leadership, which can be repeated, apart from the renewals.
 func (l *Leadership) send(ctx context.Context, _ bool, args ...string) (r Reply, err error) {
 	policy := Policy{Attempt: min(l.lease.ttl/3, callTimeout), Unreachable: reachTimeout, Repeatable: true}
-	err = l.e.pool.tryReserved(ctx, l.e.name, policy, func(ctx context.Context, c *Client) (err error) {
+	err = l.e.pool.tryApart(ctx, l.e.name, policy, func(ctx context.Context, c *Client) (err error) {
 		r, err = c.Do(ctx, args...)
 		return err
 	})

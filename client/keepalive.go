@@ -36,7 +36,7 @@ type keeper struct {
 	halt    context.CancelFunc // stops the renewal
 	renewed chan time.Time
 	margin  time.Duration
-	overdue error // the cause of ctx if no renewal succeeds in time
+	overdue error // the cause of ctx if no renewal succeeds in time; nil for a check, which has no deadline
 
 	mu      sync.Mutex
 	ends    time.Time
@@ -47,12 +47,15 @@ type keeper struct {
 // keep starts r. The renewal and the context end with parent.
 func (p *Pool) keep(parent context.Context, r renewal, ends time.Time, overdue error) *keeper {
 	k := &keeper{parent: parent, renewed: make(chan time.Time, 1), margin: Margin(r.ttl), overdue: overdue, ends: ends}
+	if r.check {
+		k.overdue = nil
+	}
 	k.ctx, k.cancel = context.WithCancelCause(parent)
 	renewing, halt := context.WithCancel(parent)
 	k.halt = halt
 	k.timer = time.AfterFunc(time.Until(ends)-k.margin, k.check)
 	context.AfterFunc(renewing, func() { k.timer.Stop() })
-	p.renewer.add(renewing, r, ends, k.extend, k.stop)
+	p.renewerOf(r).add(renewing, r, ends, k.extend, k.stop)
 	return k
 }
 
@@ -60,7 +63,7 @@ func (p *Pool) keep(parent context.Context, r renewal, ends time.Time, overdue e
 func (k *keeper) check() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if time.Until(k.ends) > k.margin {
+	if k.overdue == nil || time.Until(k.ends) > k.margin {
 		return
 	}
 	k.cancel(k.overdue)

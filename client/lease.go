@@ -49,8 +49,8 @@ func (p *Pool) Grant(ctx context.Context, ttl time.Duration) (*Lease, error) {
 
 // Adopt continues a live lease of the same user, such as one that another process has granted, and
 // frees it from any connection. The lease keeps its length, its keys and its locks. Its previous holder
-// loses it at its next renewal, and can no longer revoke it. If the lease has ended, the error matches
-// ErrLost. ctx bounds only this call.
+// loses it at its next renewal, and can no longer revoke it or release its locks. If the lease has ended,
+// the error matches ErrLost. ctx bounds only this call.
 func (p *Pool) Adopt(ctx context.Context, id int64) (*Lease, error) {
 	l := &Lease{pool: p, id: id}
 	var sent time.Time
@@ -141,8 +141,7 @@ const lengthAttempts = 5
 
 // start begins to renew a lease that lasts until at least ends.
 func (l *Lease) start(ctx context.Context, ends time.Time) (*Lease, error) {
-	r := renewal{name: decimal(l.id), ttl: l.ttl, confirm: confirmLease}
-	r.commands = func(withHolder bool) [][]string { return [][]string{l.command("RENEW", withHolder)} }
+	r := l.renewal()
 	ends, err := l.pool.freshen(ctx, r, ends)
 	if err != nil {
 		return nil, interrupted(ctx, err)
@@ -151,10 +150,26 @@ func (l *Lease) start(ctx context.Context, ends time.Time) (*Lease, error) {
 	return l, nil
 }
 
+func (l *Lease) renewal() renewal {
+	commands := func(withHolder bool) [][]string { return [][]string{l.command("RENEW", withHolder)} }
+	return renewal{name: decimal(l.id), ttl: l.ttl, commands: commands, confirm: confirmLease}
+}
+
+// knowsHolder reports whether there is a lease, and commands can name its holder.
+func (l *Lease) knowsHolder() bool { return l != nil && l.holder != unknownHolder }
+
+// confirmHolder renews the lease. Its error matches ErrLost if the lease has ended or has another holder. It precedes
+// a LOCK or UNLOCK below cluster version 6, where these cannot check the holder themselves.
+func (l *Lease) confirmHolder(ctx context.Context, c *Client) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return c.renewAll(ctx, []renewal{l.renewal()})[0]
+}
+
 // command returns a subcommand of LEASE for this lease, with the option HOLDER if it is wanted and the holder is known.
 func (l *Lease) command(name string, withHolder bool) []string {
 	args := []string{"LEASE", name, decimal(l.id)}
-	if withHolder && l.holder != unknownHolder {
+	if withHolder && l.knowsHolder() {
 		args = append(args, "HOLDER", decimal(l.holder))
 	}
 	return args

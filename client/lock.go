@@ -25,7 +25,8 @@ type LockRequest struct {
 	Shared  bool
 	Permits int // semaphore size; 0 means exclusive
 	// Lease, if set, replaces TTL: the locks are released together with the lease's other names.
-	// The Hold then polls LOCKINFO instead of renewing, to detect a LOCKBREAK.
+	// The Hold then polls LOCKINFO instead of renewing, to detect a LOCKBREAK. It lasts as long as
+	// the Lease even if the polls fail.
 	Lease *Lease
 	// Label says who or what holds the locks, for people and for Pool.Holders. The default owner becomes
 	// LABEL@HOST:PID:RANDOM and stays unique. The default is Options.Label.

@@ -23,6 +23,7 @@ type Pool struct {
 	close context.CancelCauseFunc
 
 	renewer   renewer
+	checker   renewer        // so that checks share no batch and no sender with renewals
 	acquiring sync.WaitGroup // the calls of Acquire and Campaign
 	gates     []dialGate     // one for each address
 
@@ -43,6 +44,7 @@ func NewPool(o Options) *Pool {
 	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), checks: make([]*livenessCheck, n)}
 	p.routes.nodes = make([]string, n)
 	p.renewer.pool, p.renewer.schedules = p, map[*schedule]struct{}{}
+	p.checker.pool, p.checker.schedules = p, map[*schedule]struct{}{}
 	for range n {
 		p.gates = append(p.gates, newDialGate())
 	}

@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 )
 
@@ -43,11 +45,10 @@ func (h *claim) unlock(ctx context.Context, all bool) error {
 		if err != nil || len(grants) == 0 {
 			return err
 		}
-		replies, err := c.forGrants(ctx, grants, func(g grant, withToken bool) []string {
-			return g.appendToken([]string{"UNLOCK", g.name, h.lock.Owner}, withToken)
-		})
-		for i := range replies {
-			err = errors.Join(err, replies[i].Err())
+		if h.lock.Lease.knowsHolder() {
+			err = h.unlockAsHolder(ctx, c, grants)
+		} else {
+			err = h.unlockGrants(ctx, c, grants)
 		}
 		if err != nil {
 			h.freed = time.Now().Add(callTimeout)
@@ -58,6 +59,50 @@ func (h *claim) unlock(ctx context.Context, all bool) error {
 		clear(h.tokens)
 	}
 	return err
+}
+
+func (h *claim) unlockCommand(g grant, withToken bool) []string {
+	return g.appendToken([]string{"UNLOCK", g.name, h.lock.Owner}, withToken)
+}
+
+func (h *claim) unlockGrants(ctx context.Context, c *Client, grants []grant) error {
+	replies, err := c.forGrants(ctx, grants, h.unlockCommand)
+	for i := range replies {
+		err = errors.Join(err, replies[i].Err())
+	}
+	return err
+}
+
+// unlocksMax is the most releases in one pipeline of unlockAsHolder. Each lock outside the lease's partition takes a
+// transaction, so one attempt may not have time for all.
+const unlocksMax = 32
+
+// unlockAsHolder is unlockGrants for holds on a lease. It leaves them alone once another process has adopted the lease.
+// It forgets the tokens of the released holds, so that the next attempt continues with the others.
+func (h *claim) unlockAsHolder(ctx context.Context, c *Client, grants []grant) error {
+	lease := h.lock.Lease
+	for part := range slices.Chunk(grants, unlocksMax) {
+		commands := make([][]string, len(part))
+		for i, g := range part {
+			commands[i] = append(h.unlockCommand(g, true), "LEASE", decimal(lease.id), "HOLDER", decimal(lease.holder))
+		}
+		replies, err := c.Pipeline(ctx, commands...)
+		if err = cmp.Or(err, firstError(replies)); unsupported(err) {
+			if err = lease.confirmHolder(ctx, c); err == nil {
+				err = h.unlockGrants(ctx, c, part)
+			}
+		}
+		if errors.Is(err, ErrLost) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		for _, g := range part {
+			delete(h.tokens, g.name)
+		}
+	}
+	return nil
 }
 
 // toRelease returns the holds for unlock. One without a token stands for any hold of the owner, which

@@ -10,14 +10,34 @@ import (
 type renewal struct {
 	name string // selects the server; see Pool.try
 	ttl  time.Duration
+	// check is set if the commands only read holds that a lease keeps alive, to detect a LOCKBREAK. Such a
+	// renewal has no deadline, and stays apart from the others; see Pool.useApart.
+	check bool
 	// commands returns the commands of one attempt. They name the hold or the holder only if named is set.
 	commands func(named bool) [][]string
 	// confirm checks their replies, which may be error replies. Its error is ErrLost if there is nothing left to renew.
 	confirm func([]Reply) error
 }
 
+// checkTimeoutMin is the least time for one attempt at a check, which need not fit into a TTL.
+const checkTimeoutMin = 2 * time.Second
+
 // timeout returns the time for one attempt in the background.
-func (r renewal) timeout() time.Duration { return min(r.ttl/6, callTimeout) }
+func (r renewal) timeout() time.Duration {
+	timeout := min(r.ttl/6, callTimeout)
+	if r.check {
+		return max(timeout, checkTimeoutMin)
+	}
+	return timeout
+}
+
+// renewerOf returns the renewer that repeats r.
+func (p *Pool) renewerOf(r renewal) *renewer {
+	if r.check {
+		return &p.checker
+	}
+	return &p.renewer
+}
 
 // renewAll pipelines one attempt of each renewal, and returns their errors. It repeats those that the server of an
 // earlier release refuses without their options.
@@ -66,7 +86,11 @@ func (c *Client) pipelineRenewals(ctx context.Context, renewals []renewal, named
 
 // renew renews at once. It returns the new expiry, counted from before the successful request.
 func (p *Pool) renew(ctx context.Context, r renewal) (ends time.Time, err error) {
-	err = p.tryReserved(ctx, r.name, first, func(ctx context.Context, c *Client) error {
+	try := p.tryReserved
+	if r.check {
+		try = p.tryApart
+	}
+	err = try(ctx, r.name, first, func(ctx context.Context, c *Client) error {
 		ctx, stop := p.whileLeading(ctx, c.next)
 		defer stop()
 		ends = time.Now().Add(r.ttl)
@@ -77,7 +101,7 @@ func (p *Pool) renew(ctx context.Context, r renewal) (ends time.Time, err error)
 
 // freshen renews unless most of the lease remains. After a wait, the time of the grant is unknown.
 func (p *Pool) freshen(ctx context.Context, r renewal, ends time.Time) (time.Time, error) {
-	if time.Until(ends) > r.ttl*5/6 {
+	if r.check || time.Until(ends) > r.ttl*5/6 {
 		return ends, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)

@@ -271,7 +271,12 @@ func (r *renewer) attempt(batch []*schedule) batchResult {
 	if unanswered {
 		limit = min(2*timeout, callTimeout)
 	}
-	err := r.pool.onceReserved(batch[0].name, limit, unanswered, exchange)
+	var err error
+	if s := batch[0]; s.check {
+		err = r.pool.onceApart(s.name, limit, s.failures, exchange)
+	} else {
+		err = r.pool.onceReserved(s.name, limit, unanswered, exchange)
+	}
 	if !result.dispatched {
 		result.errs = slices.Repeat([]error{err}, len(batch))
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 )
 
@@ -107,6 +108,53 @@ func (p *Pool) useReserved(ctx context.Context, c *Client, unanswered bool, do f
 	if Unchanged(err) || Uncertain(err) {
 		c.leave()
 	}
+	return err
+}
+
+// tryApart is try for the checks of a holder. Their failures do not move the pool, and with it the renewals, to another
+// address.
+func (p *Pool) tryApart(ctx context.Context, name string, policy Policy, do func(context.Context, *Client) error) error {
+	if err := context.Cause(p.open); err != nil {
+		return err
+	}
+	ctx, cancel := within(ctx, p.open)
+	defer cancel()
+	c := p.get(p.leaderOf(name))
+	defer p.put(c)
+	return c.Try(ctx, policy, func(ctx context.Context) error { return p.useApart(ctx, c, do) })
+}
+
+// onceApart makes one attempt of tryApart. Each earlier failure moves it to the next address, on a new connection.
+func (p *Pool) onceApart(name string, timeout time.Duration, failures int, do func(context.Context, *Client) error) error {
+	c := p.get(p.leaderOf(name))
+	defer p.put(c)
+	if failures > 0 {
+		c.Close()
+		c.next = (c.next + failures) % len(p.o.Addrs)
+	}
+	return once(p.open, timeout, func(ctx context.Context) error { return p.useApart(ctx, c, do) })
+}
+
+// useApart calls do with c, so that a slow check does not occupy the reserved connection. It borrows that connection only
+// if the server refuses another, because a LOCKBREAK must be detected then too.
+func (p *Pool) useApart(ctx context.Context, c *Client, do func(context.Context, *Client) error) error {
+	err := do(ctx, c)
+	if !Unchanged(err) || !strings.Contains(err.Error(), tooManyClients) {
+		return err
+	}
+	c.Close()
+	reserved := p.takeReserved(c.next)
+	if reserved == nil {
+		reserved = p.takeReserved(p.nextReserved(c.next))
+	}
+	if reserved == nil {
+		return err
+	}
+	ctx, cancel := withGrace(ctx)
+	defer cancel()
+	err = do(ctx, reserved)
+	p.reserve(reserved)
+	p.put(reserved)
 	return err
 }
 

@@ -57,9 +57,16 @@ func (c *Client) forGrants(ctx context.Context, grants []grant, command func(g g
 func (h *claim) takeOver(ctx context.Context, c *Client, names []string, lock func(replace bool) error) error {
 	replace := !h.unique || !h.freed.IsZero() // otherwise all requests of the owner are for this hold
 	for {
+		if h.noHolder && !h.unique { // The owner's hold may belong to the lease's next holder.
+			if err := h.lock.Lease.confirmHolder(ctx, c); err != nil {
+				return err
+			}
+		}
 		err := lock(replace)
 		h.unanswered = h.unanswered || Uncertain(err)
 		switch {
+		case h.namesHolder() && unsupported(err):
+			h.noHolder = true
 		case !replace:
 			return err
 		case serverErrorHas(err, "ERR the owner already holds lock "):
@@ -81,7 +88,10 @@ func (h *claim) lookUp(ctx context.Context, c *Client, names []string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for _, name := range names {
-		info, err := c.Do(ctx, "LOCKINFO", name)
+		info, err := c.Do(ctx, h.infoCommand(name, true)...)
+		if unsupported(err) {
+			info, err = c.Do(ctx, h.infoCommand(name, false)...)
+		}
 		if err != nil {
 			return err
 		}

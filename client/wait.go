@@ -19,6 +19,9 @@ type wait struct {
 	until time.Time
 	began time.Time     // when the first request was sent; zero before that
 	slack time.Duration // the time for a reply after the end of its slice
+	// newerOption is set while the command has an option that is newer than WAITED and KEEP. A syntax error is then
+	// left to the caller.
+	newerOption bool
 }
 
 // run sends LOCK on a connected Client until the lock is granted, the wait ends or a request fails. command returns
@@ -41,8 +44,13 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 		}
 		r, err := c.doPatiently(ctx, slice+w.slack, command(append([]string{"WAIT", millis(slice)}, place...))...)
 		switch {
-		case len(place) > 0 && serverErrorHas(err, "ERR syntax error"):
+		case len(place) > 0 && !w.newerOption && serverErrorHas(err, "ERR syntax error"):
 			c.conn.plainWaits = true
+		case unsupported(err):
+			if w.began.Equal(sent) { // The wait has not begun, and a request without WAITED takes fewer writes.
+				w.began = time.Time{}
+			}
+			return r, sent, err
 		case err != nil:
 			w.slack = callTimeout // The next server may be slow rather than frozen.
 			return r, w.began, err

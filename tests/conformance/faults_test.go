@@ -39,6 +39,7 @@ func TestConformance(t *testing.T) {
 		{{"Leases", leases}, {"Adoption", adoption}, {"CancelledWait", cancelledWait}},
 		{{"OlderCluster", olderCluster}, {"DelayedRelease", delayedRelease}},
 		{{"CutOff", cutOff}},
+		{{"ReleaseAfterAdoption", releaseAfterAdoption}, {"UnansweredChecks", unansweredChecks}},
 		{{"DelayedReplies", delayedReplies}},
 		{{"ForgetfulBalancer", forgetfulBalancer}},
 		{{"StuckRenewal", stuckRenewal}},

@@ -1,11 +1,15 @@
 package conformance
 
 import (
+	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"kahuna/client"
 )
 
 // The scenarios in this file need no fault.
@@ -67,18 +71,73 @@ func leases(s *scenario) {
 	s.fails(request{Op: "ended", On: hold.ID}, lost)
 }
 
-// adoption continues a lease in another client. The previous holder loses it, and cannot end it.
+// adoption continues a lease in another client. The previous holder loses it, and can neither end it nor
+// change its locks, before or after it learns of the adoption.
 func adoption(s *scenario) {
 	previous, next, name := s.connect(s.addrs...), s.connect(s.addrs...), s.name("attached")
 	granted := s.do(request{Op: "lease", On: previous, TTL: s.ttl.Milliseconds()})
 	s.do(request{Op: "set", On: previous, Name: name, Value: "up", Lease: granted.ID})
+	early := s.do(request{Op: "lock", On: previous, Name: s.name("early"), Lease: granted.ID})
+	late := s.do(request{Op: "lock", On: previous, Name: s.name("late"), Lease: granted.ID})
 	adopted := s.do(request{Op: "adopt", On: next, Value: granted.Value})
+	s.do(request{Op: "release", On: early.ID})
+	s.fails(request{Op: "lock", On: previous, Name: s.name("new"), Lease: granted.ID}, lost)
 	s.fails(request{Op: "ended", On: granted.ID}, lost)
+	s.do(request{Op: "release", On: late.ID})
 	s.do(request{Op: "release", On: granted.ID})
+	s.expectHolders(s.name("early"), early.Value)
+	s.expectHolders(s.name("late"), late.Value)
+	s.expectHolders(s.name("new"))
 	s.expectValid(adopted, func() bool { return s.operator.do("KGET", name).Text == "up" })
 	s.do(request{Op: "release", On: adopted.ID})
 	s.expect(request{Op: "get", On: next, Name: name}, "")
 	s.fails(request{Op: "adopt", On: next, Value: granted.Value}, lost)
+}
+
+// releaseAfterAdoption delivers a release that was sent before an adoption, and lets an adopted leader resign.
+func releaseAfterAdoption(s *scenario) {
+	c, p := s.connectByProxy()
+	lock, election := s.name("lock"), s.name("election")
+	lease := s.do(request{Op: "lease", On: c, TTL: longTTL})
+	hold := s.do(request{Op: "lock", On: c, Name: lock, Lease: lease.ID})
+	unlock := p.intercept("UNLOCK")
+	release := s.agent.start(request{Op: "release", On: hold.ID})
+	delayed := s.caught(unlock)
+	p.setFilter(func(c command) bool { return c.args[0] != "UNLOCK" })
+	s.operator.do("LEASE", "ADOPT", lease.Value)
+	p.setFilter(nil)
+	if _, err := s.operator.c.Do(s.Context(), delayed.args...); !errors.Is(err, client.ErrLost) {
+		s.Errorf("the late %q ended with %v", delayed.args, err)
+	}
+	release.wait()
+	s.expectHolders(lock, hold.Value)
+
+	leader := s.do(request{Op: "campaign", On: c, Name: election, Value: "leader", TTL: longTTL})
+	s.operator.do("LEASE", "ADOPT", fmt.Sprint(s.operator.do("KGET", election, "META").Field("lease").Int))
+	s.do(request{Op: "release", On: leader.ID})
+	s.expectHolders(election, leader.Value)
+}
+
+// unansweredChecks keeps a hold on a lease and a leadership for longer than their TTL, while no read gets a reply.
+func unansweredChecks(s *scenario) {
+	c, p := s.connectByProxy()
+	lock, election := s.name("lock"), s.name("election")
+	lease := s.do(request{Op: "lease", On: c, TTL: s.ttl.Milliseconds()})
+	hold := s.do(request{Op: "lock", On: c, Name: lock, Lease: lease.ID})
+	leader := s.do(request{Op: "campaign", On: c, Name: election, Value: "leader", TTL: s.ttl.Milliseconds()})
+	p.setFilter(func(c command) bool {
+		if c.args[0] == "LOCKINFO" && !slices.Contains(c.args, "OWNER") {
+			s.Errorf("the check %q lists all holders", c.args)
+		}
+		c.client.silent.Store(c.args[0] == "LOCKINFO" || c.args[0] == "KGET")
+		return !c.client.silent.Load()
+	})
+	time.Sleep(s.ttl * 4 / 3)
+	p.setFilter(nil)
+	s.expectHeld(lock, hold)
+	s.expectHeld(election, leader)
+	s.operator.do("LOCKBREAK", lock)
+	s.fails(request{Op: "ended", On: hold.ID}, lost)
 }
 
 func election(s *scenario) {

@@ -44,14 +44,16 @@ class Publication {
    * Writes the value. The write names the version that it replaces, so a late one cannot undo a later
    * proclaim.
    * @param {boolean} always whether to write even if the key has the value already
+   * @param {() => void} [missing] is called if the key is not attached to the leader's lease
    * @returns {import("./request.js").Dialogue}
    */
-  *publish(always) {
+  *publish(always, missing) {
     const { name, token } = this.#claim;
     for (; ; always = false) {
       yield* this.#claim.confirm();
       const key = fields((yield { effect: "read", args: ["KGET", name, "META"] }) ?? []);
-      if (!always && key.lease === this.#lease && Buffer.isBuffer(key.value) && key.value.equals(this.value)) return;
+      if (key.lease !== this.#lease) missing?.();
+      else if (!always && Buffer.isBuffer(key.value) && key.value.equals(this.value)) return;
       const condition = key.timestamp === undefined ? ["NX"] : ["IFTS", key.timestamp];
       const args = ["KSET", name, this.value, ...condition, "LEASE", this.#lease, "IFHELD", name, token];
       if ((yield { effect: "idempotent", args }) !== null) return;
@@ -163,7 +165,8 @@ export class Election {
     try {
       const renewal = await claim.acquire(until, signal, {
         intervalMs: Math.min(this.#ttlMs / 6, KEY_CHECK_INTERVAL_MS),
-        renew: () => publication.publish(false),
+        publishes: true,
+        renew: (doubt) => publication.publish(false, doubt),
         free: () => renewalOf(lease).release(),
       });
       // After a loss, the lease expires. To revoke it would leave the leader's work no time to stop.

@@ -7,7 +7,7 @@ import { Keys } from "./keys.js";
 import { now, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS } from "./pool.js";
 import { checkTtl, RELEASE_MAX_MS, RELEASE_MIN_MS, Renewable, Renewal, renewalOf, runWith } from "./renewal.js";
-import { checkOptions, fields, isTransient, Request, SLICE_SLACK_MS } from "./request.js";
+import { checkOptions, fields, isTransient, isUnsupported, Request, SLICE_SLACK_MS } from "./request.js";
 
 /** @typedef {import("./keys.js").Value} Value */
 /** @typedef {import("./request.js").Dialogue} Dialogue */
@@ -125,16 +125,18 @@ export class Claim {
    * Acquires the lock and starts to renew it. After an error it releases what may have been granted.
    * @param {number | undefined} until
    * @param {AbortSignal | undefined} signal
-   * @param {Partial<import("./renewer.js").Subject>} [leadership] replaces the commands of the
-   * renewal, the first of which is then sent at once
+   * @param {Partial<import("./renewer.js").Subject>} [leadership] replaces the commands of the renewal
    * @returns {Promise<Renewal>}
    */
   async acquire(until, signal, leadership) {
     const request = new Request(this.pool, { scope: this.#scope, signal });
-    const args = ["LOCK", this.name, this.owner, ...(this.#lease ? [0, "LEASE", this.#lease.id] : [this.ttlMs]), ...this.#mode];
+    const options = this.#lease ? [0, ...this.#mode, "LEASE", this.#lease.id] : [this.ttlMs, ...this.#mode];
+    const lease = this.#lease && renewalOf(this.#lease);
+    /** @type {import("./request.js").Limits} */
+    const limits = until === undefined ? {} : { deadline: until + SLICE_SLACK_MS, wait: ["WAIT", until] };
     try {
       do {
-        const token = await request.run("grant", args, until === undefined ? {} : { deadline: until + SLICE_SLACK_MS, wait: ["WAIT", until] });
+        const token = await request.run("grant", ["LOCK", this.name, this.owner, ...options], { ...limits, newestOption: lease?.holder });
         this.#unanswered = request.unanswered;
         if (token === null) continue;
         this.token = token;
@@ -142,13 +144,14 @@ export class Claim {
           what: this.what,
           name: this.name,
           ttlMs: this.ttlMs,
+          lease,
           renew: () => this.#renew(),
           free: (timeoutMs) => this.#release(timeoutMs),
           ...leadership,
         });
         try {
           // A slice can return a grant from before it was sent.
-          return await renewal.start(leadership ? -Infinity : request.firstSent, signal);
+          return await renewal.start(request.firstSent, signal);
         } catch (error) {
           if (!(error instanceof LostError)) throw error; // otherwise the hold has expired since its grant
         }
@@ -188,7 +191,7 @@ export class Claim {
    * @returns {Dialogue}
    */
   *confirm() {
-    const info = yield { effect: "read", args: ["LOCKINFO", this.name] };
+    const info = yield { effect: "read", args: ["LOCKINFO", this.name], newOptions: ["OWNER", this.owner] };
     if (!holdersOf(info).some(({ token }) => token === this.token)) throw this.taken();
   }
 
@@ -217,14 +220,31 @@ export class Claim {
   }
 
   /**
+   * Sends UNLOCK. On a lease, it changes nothing once another process has adopted the lease.
    * @param {number} timeoutMs
    * @param {Value[]} newOptions
    * @returns {Promise<boolean>}
    */
   async #unlock(timeoutMs, newOptions) {
     const request = new Request(this.pool, { scope: this.pool.process, holder: this.token !== 0n });
-    const limits = { deadline: now() + timeoutMs, attemptMs: timeoutMs / 2, newOptions };
-    return (await request.run("idempotent", ["UNLOCK", this.name, this.owner], limits)) === 1n || request.unanswered;
+    const limits = { deadline: now() + timeoutMs, attemptMs: timeoutMs / 2 };
+    /** @type {(args: Value[], newOptions?: Value[]) => Promise<boolean>} */
+    const done = async (args, newOptions) => (await request.run("idempotent", args, { ...limits, newOptions })) === 1n;
+    const unlock = ["UNLOCK", this.name, this.owner];
+    if (!this.#lease) return (await done(unlock, newOptions)) || request.unanswered;
+    const { id } = this.#lease;
+    const { holder } = renewalOf(this.#lease);
+    try {
+      const released = await done([...unlock, ...newOptions, "LEASE", id, ...holder]).catch(async (error) => {
+        if (!isUnsupported(error)) throw error;
+        // Below cluster version 6, a renewal checks the holder just before the release.
+        return (await done(["LEASE", "RENEW", id], holder)) && done(unlock, newOptions);
+      });
+      return released || request.unanswered;
+    } catch (error) {
+      if (error instanceof LostError) return false;
+      throw error;
+    }
   }
 
   /**

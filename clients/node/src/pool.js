@@ -7,7 +7,7 @@ import { Lifetime, now, onAbort, onTimeout } from "./lifetime.js";
 /** The time for one reply. A server replies within 5 s even without a quorum. */
 export const CALL_TIMEOUT_MS = 6000;
 /** The time to connect and get the reply to PING, if there is another address to try. */
-const PROBE_TIMEOUT_MS = 2000;
+export const PROBE_TIMEOUT_MS = 2000;
 const OPENING_MAX = 4;
 const IDLE_MAX = 64;
 export const RESERVED_MAX = 8;
@@ -207,6 +207,8 @@ export class Pool {
     this.probeTimeoutMs = addresses.length > 1 ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
     this.servers = addresses.map((address) => new Server(settingsFor(address, options)));
     this.renewer = newRenewer(this);
+    /** A second renewer, so that checks share no batch and no sender with renewals. */
+    this.checker = newRenewer(this);
   }
 
   /**

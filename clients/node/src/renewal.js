@@ -2,7 +2,7 @@
 
 import { LostError } from "./errors.js";
 import { Lifetime, now } from "./lifetime.js";
-import { Schedule } from "./renewer.js";
+import { Check, Schedule } from "./renewer.js";
 import { fields, Request } from "./request.js";
 
 const TTL_DEFAULT_MS = 15_000;
@@ -29,6 +29,11 @@ export class Renewal {
   #released;
   /** @type {Promise<boolean> | undefined} */
   #release;
+  /**
+   * For a lease, the option with which a command fails after an adoption.
+   * @type {import("./connection.js").Arg[]}
+   */
+  holder = [];
 
   /**
    * @param {import("./pool.js").Pool} pool
@@ -41,7 +46,7 @@ export class Renewal {
     this.#released = new LostError(`${subject.what} was released`);
     this.ttlMs = subject.ttlMs;
     this.lifetime = new Lifetime(parent);
-    this.#schedule = new Schedule(this.lifetime, subject);
+    this.#schedule = new (subject.lease ? Check : Schedule)(this.lifetime, subject);
   }
 
   /**
@@ -51,11 +56,12 @@ export class Renewal {
    * @returns {Promise<this>}
    */
   async start(sent, signal) {
+    const { lease, publishes } = this.#subject;
     try {
       // After a wait, the time of the grant is unknown.
-      if (now() - sent > this.ttlMs / 6) {
+      if (lease ? publishes : now() - sent > this.ttlMs / 6) {
         const request = new Request(this.#pool, { scope: this.lifetime, signal, holder: true });
-        await request.follow(this.#subject.renew());
+        await request.follow(this.#schedule.dialogue());
         sent = request.sent;
       }
       this.lifetime.signal.throwIfAborted();
@@ -64,14 +70,15 @@ export class Renewal {
       throw error;
     }
     this.#schedule.succeed(sent);
-    this.#pool.renewer.add(this.#schedule);
+    (lease ? this.#pool.checker : this.#pool.renewer).add(this.#schedule);
     return this;
   }
 
   /** @returns {Promise<boolean>} the result of Subject.free, which is called only once */
   release() {
     this.lifetime.end(this.#released);
-    this.#release ??= this.#subject.free(Math.min(RELEASE_MAX_MS, Math.max(this.#schedule.renewed + this.ttlMs - now(), RELEASE_MIN_MS)));
+    const { renewed } = (this.#subject.lease ?? this).#schedule;
+    this.#release ??= this.#subject.free(Math.min(RELEASE_MAX_MS, Math.max(renewed + this.ttlMs - now(), RELEASE_MIN_MS)));
     return this.#release;
   }
 
@@ -218,8 +225,8 @@ export async function adoptLease(pool, id, signal) {
  * @returns {Renewal}
  */
 function leaseRenewal(pool, id, ttlMs, holder) {
-  const newOptions = ["HOLDER", holder]; // with this option, a command fails after an adoption
-  return new Renewal(pool, pool.lifetime, {
+  const newOptions = ["HOLDER", holder];
+  const renewal = new Renewal(pool, pool.lifetime, {
     what: `lease ${id}`,
     name: String(id),
     ttlMs,
@@ -237,4 +244,6 @@ function leaseRenewal(pool, id, ttlMs, holder) {
       }
     },
   });
+  renewal.holder = newOptions;
+  return renewal;
 }

@@ -1,8 +1,8 @@
 // The renewer, which keeps all holds and leases of a client alive.
 
-import { KahunaError, LostError } from "./errors.js";
+import { KahunaError, LostError, ServerError } from "./errors.js";
 import { now, onAbort, TIMER_MAX_MS } from "./lifetime.js";
-import { CALL_TIMEOUT_MS } from "./pool.js";
+import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS } from "./pool.js";
 import { isTransient, Request } from "./request.js";
 
 const BATCH_MAX = 1000;
@@ -11,6 +11,7 @@ const PARTS = 32;
 /** The number of such parts that are in flight at once. */
 const SENDERS_MAX = 64;
 const SLOTS = 16384;
+const TOO_MANY_CLIENTS = "max number of clients";
 
 /**
  * @param {string} name
@@ -40,7 +41,11 @@ const byPosition = (a, b) => a.slot - b.slot || Buffer.compare(a.name, b.name);
  * @property {string} name the name by which the cluster finds its partition
  * @property {number} ttlMs
  * @property {number} [intervalMs] the time between renewals, if it is not a third of the TTL
- * @property {() => import("./request.js").Dialogue} renew throws LostError if there is nothing left to renew
+ * @property {import("./renewal.js").Renewal} [lease] keeps the subject alive, which makes its schedule a Check
+ * @property {boolean} [publishes] whether the check also keeps a key. The first check is then sent at once, and
+ * a server's rejection of a check starts the deadline.
+ * @property {(doubt: () => void) => import("./request.js").Dialogue} renew throws LostError if there is nothing
+ * left to renew. After a call of doubt, the subject ends unless a renewal succeeds within a TTL.
  * @property {(timeoutMs: number) => Promise<boolean>} free returns false if it is certain that there
  * was nothing to release
  */
@@ -78,14 +83,34 @@ export class Schedule {
   }
 
   /**
+   * Returns the request for a batch that begins with this schedule.
+   * @param {import("./pool.js").Pool} pool
+   * @param {boolean} patient
+   * @returns {Request}
+   */
+  request(pool, patient) {
+    return new Request(pool, { holder: true, patient });
+  }
+
+  /** @returns {import("./request.js").Dialogue} */
+  dialogue() {
+    return this.subject.renew(() => this.doubt());
+  }
+
+  /** @returns {void} */
+  doubt() {
+    this.lifetime.deadline = Math.min(this.lifetime.deadline, now() + this.subject.ttlMs);
+  }
+
+  /**
    * @param {number} sent
    * @returns {void}
    */
   succeed(sent) {
-    const { what, ttlMs } = this.subject;
+    const { what, ttlMs, lease } = this.subject;
     this.renewed = sent;
     this.lifetime.overdue = `${what} could not be renewed in time`;
-    this.lifetime.deadline = sent + ttlMs - Math.min(ttlMs / 10, 1000);
+    this.lifetime.deadline = lease ? Infinity : sent + ttlMs - Math.min(ttlMs / 10, 1000);
     this.failures = 0;
     this.unanswered = false;
     this.batchMax = BATCH_MAX;
@@ -103,9 +128,50 @@ export class Schedule {
     this.failures++;
     this.unanswered ||= request.unanswered;
     if (request.dispatched) this.batchMax = Math.ceil(batchSize / PARTS);
-    else if (error.message.includes("max number of clients")) this.batchMax = BATCH_MAX; // there are no connections for the parts
+    else if (error.message.includes(TOO_MANY_CLIENTS)) this.batchMax = BATCH_MAX; // there are no connections for the parts
     // The short pause lets the other parts of a batch time out too, so that all are planned together.
     this.due = Math.max(now() + this.timeoutMs / 16, request.sent + this.timeoutMs / 4);
+  }
+}
+
+/**
+ * The schedule on which a hold on a lease is read, to detect a LOCKBREAK.
+ *
+ * The lease alone keeps the hold alive. So a check has no deadline, and its failures do not move the
+ * renewals to another server. It uses a reserved connection only if the server has refused a new one.
+ */
+export class Check extends Schedule {
+  #refused = false;
+
+  /**
+   * @param {import("./lifetime.js").Lifetime} lifetime
+   * @param {Subject} subject
+   */
+  constructor(lifetime, subject) {
+    super(lifetime, subject);
+    this.timeoutMs = Math.max(this.timeoutMs, PROBE_TIMEOUT_MS);
+  }
+
+  /**
+   * @param {import("./pool.js").Pool} pool
+   * @param {boolean} patient
+   * @returns {Request}
+   */
+  request(pool, patient) {
+    const borrows = this.failures > 0 && this.#refused;
+    return new Request(pool, { holder: borrows, patient, skip: borrows ? 0 : this.failures });
+  }
+
+  /**
+   * @param {Error} error
+   * @param {Request} request
+   * @param {number} batchSize
+   * @returns {void}
+   */
+  fail(error, request, batchSize) {
+    super.fail(error, request, batchSize);
+    this.#refused = error.message.includes(TOO_MANY_CLIENTS);
+    if (this.subject.publishes && error instanceof ServerError) this.doubt();
   }
 }
 
@@ -211,11 +277,11 @@ export class Renewer {
    */
   async #send(batch) {
     const { signal } = this.#pool.lifetime;
-    const request = new Request(this.#pool, { holder: true, patient: batch.some((schedule) => schedule.unanswered) });
+    const request = batch[0].request(this.#pool, batch.some((schedule) => schedule.unanswered));
     const timeoutMs = Math.min(...batch.map((schedule) => schedule.timeoutMs));
     let steps = batch.flatMap((schedule) => {
       if (schedule.lifetime.signal.aborted) return [];
-      const dialogue = schedule.subject.renew();
+      const dialogue = schedule.dialogue();
       return [{ schedule, dialogue, command: /** @type {import("./request.js").Command} */ (dialogue.next().value) }];
     });
     while (steps.length > 0 && !signal.aborted) {

@@ -81,6 +81,12 @@ function classify(address, cause, sent) {
 export const isTransient = (error) => error instanceof UnavailableError || error instanceof UncertainError;
 
 /**
+ * @param {unknown} error
+ * @returns {boolean} whether a server has refused an option of a later release or cluster version
+ */
+export const isUnsupported = (error) => error instanceof ServerError && UNSUPPORTED.test(error.message);
+
+/**
  * What a command does, which decides whether it is repeated when its outcome is unknown. A "grant"
  * is idempotent, and its connection is reserved after a reply other than nil. A "write" is never
  * repeated if it may have taken effect.
@@ -104,6 +110,8 @@ export const isTransient = (error) => error instanceof UnavailableError || error
  * @property {[keyword: string, until: number]} [wait] a blocking option, and until when the caller
  * waits; the command blocks for one slice of that time
  * @property {Arg[]} [newOptions] options that are left out if the cluster is too old for them
+ * @property {Arg[]} [newestOption] such an option that follows the arguments. A refusal does not name
+ * the option, so this one is left out first.
  */
 
 /** Sends commands for one caller. After a failure it continues at the next server. */
@@ -121,6 +129,7 @@ export class Request {
   #signal;
   #holder;
   #patient;
+  #movesPool;
   #index;
   #began = now();
   /** Whether any server has replied since then, to any request. */
@@ -128,18 +137,20 @@ export class Request {
 
   /**
    * @param {import("./pool.js").Pool} pool
-   * @param {{scope?: Lifetime, signal?: AbortSignal, holder?: boolean, patient?: boolean}} [options] The request ends
-   * with scope and signal. That of a holder may use reserved connections. A patient one first asks for a
-   * timestamp, which needs a majority but no disk. If the server has one, its disks may just be slow, and
-   * the commands get twice the time.
+   * @param {{scope?: Lifetime, signal?: AbortSignal, holder?: boolean, patient?: boolean, skip?: number}} [options]
+   * The request ends with scope and signal. That of a holder may use reserved connections. A patient one first
+   * asks for a timestamp, which needs a majority but no disk. If the server has one, its disks may just be slow,
+   * and the commands get twice the time. One with skip begins that many servers after the current one, and its
+   * failures move no other request.
    */
-  constructor(pool, { scope = pool.lifetime, signal, holder = false, patient = false } = {}) {
+  constructor(pool, { scope = pool.lifetime, signal, holder = false, patient = false, skip } = {}) {
     this.#pool = pool;
     this.#scope = scope;
     this.#signal = signal;
     this.#holder = holder;
     this.#patient = patient;
-    this.#index = pool.current;
+    this.#movesPool = skip === undefined;
+    this.#index = (pool.current + (skip ?? 0)) % pool.servers.length;
   }
 
   /**
@@ -179,7 +190,7 @@ export class Request {
    */
   async #retry(effect, args, limits, signal) {
     const patience = now() + this.#pool.timeoutMs;
-    const { deadline = patience, wait, newOptions = [] } = limits;
+    const { deadline = patience, wait, newOptions = [], newestOption = [] } = limits;
     const attemptMs = args.map(checkArg).reduce((ms, bytes) => ms + bytes * MS_PER_BYTE, limits.attemptMs ?? CALL_TIMEOUT_MS);
     let slackMs = SLICE_SLACK_MS;
     /** @type {Error | undefined} */ let failure;
@@ -189,13 +200,14 @@ export class Request {
       const blockMs = wait ? Math.ceil(Math.min(wait[1] - began, SLICE_MS)) : 0;
       const blocks = wait !== undefined && blockMs > 0;
       const options = this.supported(args[0], [...newOptions, ...(blocks ? this.#placeOptions(wait, began) : [])]);
-      const command = [...args, ...(blocks ? [wait[0], blockMs] : []), ...options];
+      const newest = this.supported(newestOption[0], newestOption);
+      const command = [...args, ...newest, ...(blocks ? [wait[0], blockMs] : []), ...options];
       let timeoutMs = blocks ? blockMs + slackMs : attemptMs;
       // Giving up early would make a write uncertain.
       if (effect !== "write") timeoutMs = Math.min(timeoutMs, Math.max(deadline - began, attemptMs / 2));
       const [reply] = await this.attempt([command], effect, timeoutMs, signal);
       if (!(reply instanceof KahunaError)) return reply;
-      if (options.length > 0 && this.refusesOptions(args[0], reply)) continue;
+      if (newest.length + options.length > 0 && this.refusesOptions(newest[0] ?? args[0], reply)) continue;
       if (reply instanceof ServerError && uncertain) break; // the earlier attempt can still take effect
       if (!isTransient(reply)) throw reply;
       failure = reply;
@@ -243,7 +255,7 @@ export class Request {
    * @returns {boolean}
    */
   refusesOptions(name, error) {
-    const refuses = error instanceof ServerError && UNSUPPORTED.test(error.message);
+    const refuses = isUnsupported(error);
     if (refuses) this.#pool.refused.set(name, now());
     return refuses;
   }
@@ -251,7 +263,7 @@ export class Request {
   /** @returns {void} */
   failOver() {
     const following = (this.#index + 1) % this.#pool.servers.length;
-    if (this.#pool.current === this.#index) this.#pool.current = following;
+    if (this.#movesPool && this.#pool.current === this.#index) this.#pool.current = following;
     this.#index = following;
   }
 

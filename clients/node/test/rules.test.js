@@ -7,6 +7,8 @@ import { ClosedError, UncertainError } from "../src/index.js";
 import { slotOf } from "../src/renewer.js";
 import { errorReply, LEASE, SILENCE, simulated, sleep, TOKEN } from "./simulation.js";
 
+const ADOPTED = errorReply("ERR lease 42 has another holder, which has adopted or bound it");
+
 const acquireMany = (client, length, ttlMs) => Promise.all(Array.from({ length }, (_, i) => client.mutex(`lock/${i}`, { ttlMs }).acquire()));
 const releaseAll = (holds) => Promise.all(holds.map((hold) => hold.release()));
 const renewalCalls = (server) => server.calls.filter(({ commands }) => commands[0][0] === "LOCKEXTEND").length;
@@ -74,10 +76,84 @@ simulated("a lost leadership lets its lease expire", async (client, server) => {
 
 simulated("an adopted lease is lost to the next holder", async (client, server) => {
   const lease = await client.adopt(LEASE);
-  server.on("LEASE", errorReply("ERR lease 42 has another holder, which has adopted or bound it"));
+  server.on("LEASE", ADOPTED);
   assert(await lostWithin(lease, 2100));
   await lease.release();
   assert.deepEqual(server.received("LEASE").slice(1), ["RENEW", "REVOKE"].map((verb) => ["LEASE", verb, "42", "HOLDER", "9"]));
+});
+
+/** Makes the server answer like release 1.4.0. */
+function refuseVersion6(server) {
+  const previous = server.script;
+  const refused = (command) => command[0] !== "LEASE" && command.some((arg) => arg === "HOLDER" || arg === "OWNER");
+  server.script = (command) => (refused(command) ? errorReply("ERR syntax error") : previous(command));
+}
+
+simulated("LOCK and UNLOCK name the holder", async (client, server) => {
+  const lock = client.rwlock("a", { lease: await client.adopt(LEASE) }).read;
+  server.on("UNLOCK", ADOPTED);
+  await assert.rejects(lock.run(() => {}, { timeoutMs: 0 }), { name: "LostError" });
+  assert.deepEqual(server.received("LOCK")[0].slice(3), ["0", "SHARED", "LEASE", "42", "HOLDER", "9"]);
+  assert.deepEqual(server.received("UNLOCK").map((command) => command.slice(3)), [["TOKEN", "7", "LEASE", "42", "HOLDER", "9"]]);
+});
+
+simulated("an older server confirms the holder before UNLOCK", async (client, server) => {
+  const lease = await client.lease({ ttlMs: 600_000 });
+  refuseVersion6(server);
+  for (const [renewed, released] of [[1n, true], [0n, false], [ADOPTED, false]]) {
+    const hold = await client.mutex("a", { lease }).acquire();
+    assert.match(server.received("LOCK").at(-1).join(" "), / 0 LEASE 42 WAIT .* KEEP$/);
+    server.on("LEASE RENEW 42 HOLDER 0", renewed);
+    await hold.release();
+    assert.equal(server.received("UNLOCK").at(-1).slice(3).join(" ") === "TOKEN 7", released);
+  }
+});
+
+simulated("a check names its owner if the server allows", async (client, server) => {
+  const hold = await client.mutex("a", { lease: await client.lease({ ttlMs: 9000 }) }).acquire();
+  refuseVersion6(server);
+  assert(!(await lostWithin(hold, 4000)));
+  assert.deepEqual(server.received("LOCKINFO"), [["LOCKINFO", "a", "OWNER", hold.owner], ["LOCKINFO", "a"]]);
+});
+
+simulated("slow checks delay and end nothing", async (client, server) => {
+  server.on("KGET", ["value", Buffer.from("me"), "lease", LEASE, "timestamp", 1n]);
+  const lease = await client.lease({ ttlMs: 6000 });
+  const held = [lease, await client.election("e", { ttlMs: 6000 }).campaign("me")];
+  server.on("LOCKINFO", SILENCE);
+  server.on("LOCK", null, 1);
+  held.push(await client.mutex("a", { lease }).acquire(), await client.mutex("b", { ttlMs: 6000 }).acquire());
+  server.calls = [];
+  await sleep(61_000);
+  assert(held.every(({ signal }) => !signal.aborted));
+  const renewals = server.calls.filter(({ commands }) => ["LEASE", "LOCKEXTEND"].includes(commands[0][0]));
+  assert(renewals.every(({ commands }) => commands.every(([name]) => name !== "LOCKINFO")));
+  // After a move to the other server, the later renewals would use none of the first connections.
+  assert(new Set(renewals.map(({ connection }) => connection)).size <= 2 && renewals.at(-1).connection === renewals[0].connection);
+  server.on("LOCKINFO", null);
+  assert(await lostWithin(held[2], 5000));
+});
+
+simulated("a check borrows the reserved connection only at the limit", async (client, server) => {
+  const hold = await client.mutex("a", { lease: await client.lease({ ttlMs: 9000 }) }).acquire();
+  const reserved = server.calls.at(-1).connection;
+  await sleep(20_000);
+  assert(!server.calls.some(({ connection, commands }) => connection === reserved && commands[0][0] === "LOCKINFO"));
+  server.on("LOCKINFO", null);
+  const broken = server.script;
+  server.script = (command) => (server.calls.at(-1).connection === reserved ? broken(command) : errorReply("ERR max number of clients reached"));
+  assert(await lostWithin(hold, 5000));
+  assert.match(hold.signal.reason.message, /no longer held/);
+});
+
+simulated("a leader that cannot publish steps down", async (client, server) => {
+  for (const [key, write] of [[null, SILENCE], [errorReply("NOPERM no permission"), 1n]]) {
+    server.script = () => undefined;
+    const leadership = await client.election("e", { ttlMs: 6000 }).campaign("me");
+    server.on("KGET", key);
+    server.on("KSET", write);
+    assert.deepEqual([await lostWithin(leadership, 6000), await lostWithin(leadership, 1100)], [false, true]);
+  }
 });
 
 simulated("many holds share a connection", async (client, server) => {
@@ -215,7 +291,7 @@ simulated("an interrupted wait closes its connection and releases", async (clien
     server.calls = [];
     await interrupt();
     assert(wait.connection.closed);
-    assert(server.received(`UNLOCK e ${wait.commands[0][2]}`).length > 0);
+    assert.deepEqual(server.received("UNLOCK")[0], ["UNLOCK", "e", wait.commands[0][2], "LEASE", "42", "HOLDER", "0"]);
     assert.equal(server.received("LEASE REVOKE").length, 1);
     await waiter;
   }

@@ -12,6 +12,10 @@ import kahuna
 from kahuna._renewer import _position
 from kahuna.aio import Client, Hold
 
+AS_HOLDER = ["LEASE", "42", "HOLDER", "0"]
+ADOPTED = "lease 42 has another holder, which has adopted or bound it"
+PUBLISHED = [b"value", b"me", b"lease", Server.LEASE, b"timestamp", 1]
+
 
 async def acquire_many(client: Client, count: int, ttl: float = 15) -> list[Hold]:
     return await asyncio.gather(*(client.mutex(f"lock/{i}", ttl=ttl).acquire() for i in range(count)))
@@ -90,12 +94,98 @@ class Loss(unittest.TestCase):
     @simulated
     async def test_an_adopted_lease_is_lost_to_the_next_holder(self, client: Client, server: Server) -> None:
         lease = await client.adopt(Server.LEASE)
-        server.on("LEASE", "lease 42 has another holder, which has adopted or bound it")
+        server.on("LEASE", ADOPTED)
         self.assertTrue(await lease.wait(2.1))
         await lease.release()
         self.assertEqual(
             server.received("LEASE")[1:], [["LEASE", verb, "42", "HOLDER", "9"] for verb in ("RENEW", "REVOKE")]
         )
+
+
+def refuse_version_6(server: Server) -> None:
+    """Answer like release 1.4.0."""
+    previous = server.script
+
+    def script(command: list[str]) -> object:
+        refused = command[0] != "LEASE" and {"HOLDER", "OWNER"}.intersection(command)
+        return "syntax error" if refused else previous(command)
+
+    server.script = script
+
+
+class Adoption(unittest.TestCase):
+    @simulated
+    async def test_lock_and_unlock_name_the_holder(self, client: Client, server: Server) -> None:
+        lock = client.rwlock("a", lease=await client.adopt(Server.LEASE)).read
+        server.on("UNLOCK", ADOPTED)
+        with self.assertRaises(kahuna.LostError):
+            async with lock.acquire(0):
+                pass
+        self.assertEqual(server.received("LOCK")[0][3:], ["0", "SHARED", "LEASE", "42", "HOLDER", "9"])
+        self.assertEqual([c[3:] for c in server.received("UNLOCK")], [["TOKEN", "7", "LEASE", "42", "HOLDER", "9"]])
+
+    @simulated
+    async def test_an_older_server_confirms_the_holder_before_unlock(self, client: Client, server: Server) -> None:
+        lease = await client.lease(600)
+        refuse_version_6(server)
+        for renewed, released in ((1, True), (0, False), (ADOPTED, False)):
+            hold = await client.mutex("a", lease=lease).acquire()
+            self.assertRegex(" ".join(server.received("LOCK")[-1]), " 0 LEASE 42 WAIT .* KEEP$")
+            server.on("LEASE RENEW 42 HOLDER 0", renewed)
+            await hold.release()
+            self.assertEqual(server.received("UNLOCK")[-1][3:] == ["TOKEN", "7"], released)
+
+
+class Checks(unittest.TestCase):
+    @simulated
+    async def test_a_check_names_its_owner_if_the_server_allows(self, client: Client, server: Server) -> None:
+        hold = await client.mutex("a", lease=await client.lease(9)).acquire()
+        refuse_version_6(server)
+        self.assertFalse(await hold.wait(4))
+        self.assertEqual(server.received("LOCKINFO"), [["LOCKINFO", "a", "OWNER", hold.owner], ["LOCKINFO", "a"]])
+
+    @simulated
+    async def test_slow_checks_delay_and_end_nothing(self, client: Client, server: Server) -> None:
+        server.on("KGET", PUBLISHED)
+        lease = await client.lease(6)
+        held = [lease, await client.election("e", ttl=6).campaign("me")]
+        server.on("LOCKINFO", SILENCE)
+        server.on("LOCK", None, times=1)
+        held += [await client.mutex("a", lease=lease).acquire(), await client.mutex("b", ttl=6).acquire()]
+        server.calls.clear()
+        await asyncio.sleep(61)
+        self.assertEqual([each.valid for each in held], [True] * 4)
+        renewals = [call for call in server.calls if call.commands[0][0] in ("LEASE", "LOCKEXTEND")]
+        self.assertTrue(all(call.connection.address == "first:1" for call in renewals))
+        self.assertTrue(all(command[0] != "LOCKINFO" for call in renewals for command in call.commands))
+        checks = [call for call in server.calls if call.commands[0][0] == "LOCKINFO"]
+        self.assertEqual({call.connection.address for call in checks}, {"first:1", "second:1"})
+        server.on("LOCKINFO", None)
+        self.assertTrue(await held[2].wait(5))
+
+    @simulated
+    async def test_a_check_borrows_the_reserved_connection_only_at_the_limit(
+        self, client: Client, server: Server
+    ) -> None:
+        hold = await client.mutex("a", lease=await client.lease(9)).acquire()
+        reserved = server.calls[-1].connection
+        await asyncio.sleep(20)
+        self.assertNotIn(reserved, [call.connection for call in server.calls if call.commands[0][0] == "LOCKINFO"])
+        server.on("LOCKINFO", None)
+        broken = server.script
+        full = "max number of clients reached"
+        server.script = lambda command: broken(command) if server.calls[-1].connection is reserved else full
+        self.assertTrue(await hold.wait(5))
+        self.assertRaisesRegex(kahuna.LostError, "no longer held", hold.check)
+
+    @simulated
+    async def test_a_leader_that_cannot_publish_steps_down(self, client: Client, server: Server) -> None:
+        for key, write in ((None, SILENCE), ("NOPERM no permission", 1)):
+            server.script = lambda _: NotImplemented
+            leadership = await client.election("e", ttl=6).campaign("me")
+            server.on("KGET", key)
+            server.on("KSET", write)
+            self.assertEqual([await leadership.wait(6), await leadership.wait(1.1)], [False, True])
 
 
 class Renewer(unittest.TestCase):
@@ -256,7 +346,7 @@ class Waits(unittest.TestCase):
                 (cancel or waiter).cancel()
                 await asyncio.sleep(0.1)
             self.assertFalse(wait.connection.open)
-            self.assertEqual(server.received("UNLOCK")[0], ["UNLOCK", "e", wait.commands[0][2]])
+            self.assertEqual(server.received("UNLOCK")[0], ["UNLOCK", "e", wait.commands[0][2], *AS_HOLDER])
             self.assertEqual(len(server.received("LEASE REVOKE")), 1)
             with self.assertRaises(error):
                 await waiter

@@ -1,15 +1,16 @@
 """Leader election."""
 
 import contextlib
-import math
 import time
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
+from typing import cast
 
 from ._keys import Entry, Keys
 from ._lifetime import Cancellation, Lifetime, cancellable
 from ._locks import Claim, Hold, Lock, check_label, deadline_after
 from ._pool import Pool
 from ._renewal import Lease, Pending, check_ttl, grant_lease
+from ._renewer import Check
 from ._request import Arg, Command, Dialogue, Effect, Request, encode, fields
 from .errors import CollectedError, LostError, ServerError, UnavailableError, UncertainError
 
@@ -24,26 +25,33 @@ class Leadership(Hold):
         super().__init__(claim, token)
         self._lease = lease
         self._value = value
-        self._renewal.interval = min(self.ttl / 6, _KEY_CHECK_INTERVAL)
+        self._check = cast(Check, self._renewal)
+        self._check.interval = min(self.ttl / 6, _KEY_CHECK_INTERVAL)
+        self._check.needs_replies = True
+
+    def _must_renew_first(self, sent: float) -> bool:
+        return True  # the first check publishes the value
 
     async def _start(self, sent: float, scope: Lifetime) -> None:
-        await super()._start(-math.inf, scope)  # the first renewal publishes the value
+        await super()._start(sent, scope)
         # After a loss, the lease expires. To revoke it would leave the leader's work no time to stop.
         self._lifetime.on_end(self._lease._lifetime.end)
 
     def _renew(self) -> Dialogue:
         yield from self._confirm()
-        yield from self._publish(always=False)
+        yield from self._publish(always=False, missing=self._check.doubt)
 
-    def _publish(self, always: bool) -> Dialogue:
-        """Write the leader's value unless the key has it already.
+    def _publish(self, always: bool, missing: Callable[[], None] = lambda: None) -> Dialogue:
+        """Write the leader's value unless the key has it already. Call missing if the lease lacks the key.
 
         The write names the version that it replaces, so a late one cannot undo a later proclaim.
         """
         while True:
             reply = yield Command(Effect.READ, ("KGET", self.name, "META"))
             key = fields(reply or [])
-            if not always and key.get(b"lease") == self._lease.id and key.get(b"value") == self._value:
+            if key.get(b"lease") != self._lease.id:
+                missing()
+            elif not always and key.get(b"value") == self._value:
                 return
             condition: list[Arg] = ["IFTS", key[b"timestamp"]] if key else ["NX"]
             args: list[Arg] = ["KSET", self.name, self._value, *condition]

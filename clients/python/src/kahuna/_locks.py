@@ -18,8 +18,22 @@ from ._keys import Fence, Keys
 from ._lifetime import Cancellation, Lifetime, cancellable
 from ._pool import CALL_TIMEOUT, Pool
 from ._renewal import RELEASE_MAX, RELEASE_MIN, Lease, Pending, Renewable, check_ttl
-from ._request import SLICE_SLACK, Arg, Command, Dialogue, Effect, Request, Wait, decode, encode, fields, millis
-from .errors import ConditionError, KahunaError, LockHeldError, LostError, UnavailableError, UncertainError
+from ._renewer import Check, Renewal
+from ._request import (
+    SLICE_SLACK,
+    Arg,
+    Command,
+    Dialogue,
+    Effect,
+    Request,
+    Wait,
+    decode,
+    encode,
+    fields,
+    is_unsupported,
+    millis,
+)
+from .errors import ConditionError, KahunaError, LockHeldError, LostError, ServerError, UnavailableError, UncertainError
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -99,14 +113,15 @@ class Claim:
 
     async def ask(self, until: float | None) -> None:
         """Send LOCK, which blocks for one slice of a wait, and record the token of a grant."""
-        lock = self.lock
-        duration: list[Arg] = [millis(lock.ttl)] if lock._lease is None else [0, "LEASE", lock._lease.id]
-        args = ("LOCK", lock.name, self.owner, *duration, *lock._mode)
-        if until is None:
-            self.token = await self.request.run(Effect.GRANT, *args)
-        else:
-            wait = Wait("WAIT", until)
-            self.token = await self.request.run(Effect.GRANT, *args, deadline=until + SLICE_SLACK, wait=wait)
+        lock, lease = self.lock, self.lock._lease
+        options = [millis(lock.ttl), *lock._mode] if lease is None else [0, *lock._mode, "LEASE", lease.id]
+        self.token = await self.request.run(
+            Effect.GRANT,
+            *("LOCK", lock.name, self.owner, *options),
+            deadline=None if until is None else until + SLICE_SLACK,
+            wait=None if until is None else Wait("WAIT", until),
+            newest_option=() if lease is None else lease._holder,
+        )
 
     async def held_error(self) -> LockHeldError:
         """Return the error for a lock that others hold. It names them if the server does so in time."""
@@ -137,14 +152,26 @@ class Claim:
                 self.pool.runtime.spawn(self._release_late())
 
     async def _unlock(self, timeout: float, token: int | None) -> bool:
+        """Send UNLOCK. On a lease, it changes nothing once another process has adopted the lease."""
         request = Request(self.pool, self._process, holder=self.token is not None)
-        reply = await request.run(
-            Effect.IDEMPOTENT,
-            *("UNLOCK", self.lock.name, self.owner),
-            deadline=time.monotonic() + timeout,
-            attempt=timeout / 2,
-            new_options=[] if token is None else ["TOKEN", token],
+        run = functools.partial(
+            request.run, Effect.IDEMPOTENT, deadline=time.monotonic() + timeout, attempt=timeout / 2
         )
+        unlock = ("UNLOCK", self.lock.name, self.owner)
+        named: list[Arg] = [] if token is None else ["TOKEN", token]
+        if (lease := self.lock._lease) is None:
+            return bool(await run(*unlock, new_options=named)) or request.unanswered
+        try:
+            try:
+                reply = await run(*unlock, *named, "LEASE", lease.id, *lease._holder)
+            except ServerError as error:
+                if not is_unsupported(error):
+                    raise
+                # Below cluster version 6, a renewal checks the holder just before the release.
+                held = await run("LEASE", "RENEW", lease.id, new_options=lease._holder)
+                reply = held and await run(*unlock, new_options=named)
+        except LostError:
+            return False
         return bool(reply) or request.unanswered
 
     async def _release_late(self) -> None:
@@ -167,7 +194,9 @@ class Hold(Renewable):
     """The possession of a lock. It is renewed until its release."""
 
     def __init__(self, claim: Claim, token: int) -> None:
-        super().__init__(claim.pool, claim.scope, f"lock {claim.lock.name!r}", claim.lock.name, claim.lock.ttl)
+        lock = claim.lock
+        schedule = Renewal if lock._lease is None else Check
+        super().__init__(claim.pool, claim.scope, f"lock {lock.name!r}", lock.name, lock.ttl, schedule)
         self._claim = claim
         self.name = claim.lock.name
         self.owner = claim.owner
@@ -182,7 +211,7 @@ class Hold(Renewable):
 
     def _confirm(self) -> Dialogue:
         """Raise LostError unless the server lists this hold."""
-        info = yield Command(Effect.READ, ("LOCKINFO", self.name))
+        info = yield Command(Effect.READ, ("LOCKINFO", self.name), ("OWNER", self.owner))
         if all(holder.token != self.token for holder in _holders(info)):
             raise self._taken()
 
@@ -193,6 +222,9 @@ class Hold(Renewable):
         args = ("LOCKEXTEND", self.name, self.owner, millis(self.ttl))
         if (yield Command(Effect.IDEMPOTENT, args, ("TOKEN", self.token))) != self.token:
             raise self._taken()
+
+    def _renewed(self) -> float:
+        return (self._claim.lock._lease or self)._renewal.renewed
 
     async def _free(self, timeout: float) -> bool:
         return await self._claim.release(timeout)

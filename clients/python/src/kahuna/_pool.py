@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from ._renewer import Renewer
 
 CALL_TIMEOUT = 6.0  # for one reply; a server replies within 5 s even without a quorum
-_PROBE_TIMEOUT = 2.0  # to connect and get the reply to PING, if there is another address to try
+PROBE_TIMEOUT = 2.0  # to connect and get the reply to PING, if there is another address to try
 _CLOSE_TIMEOUT = 2.5  # for the releases of the acquisitions that close interrupts
 _OPENING_MAX = 4
 _IDLE_MAX = 64
@@ -98,7 +98,7 @@ class Pool:
         self.runtime = runtime
         self.timeout = timeout
         self.current = 0  # the index of the server that new requests try first
-        self.probe_timeout = _PROBE_TIMEOUT if len(addresses) > 1 else CALL_TIMEOUT
+        self.probe_timeout = PROBE_TIMEOUT if len(addresses) > 1 else CALL_TIMEOUT
         self.refused: dict[object, float] = {}  # when a server last refused a command's new options
         self._new_renewer = new_renewer
         self._closed = False
@@ -110,10 +110,14 @@ class Pool:
         self.servers = [Server(endpoint) for endpoint in endpoints]
         self.lifetime = Lifetime(self.runtime)  # ends with close
         self.process = Lifetime(self.runtime)  # ends only in a forked child; it is the scope of releases
-        self.renewer = self._new_renewer(self)
+        self._new_renewers()
         self._acquisitions: dict[Event, Hashable] = {}  # the end of each one in progress, and its caller
         # It guards the links of all servers, and is reentrant because a signal handler may call close.
         self._mutex = threading.RLock()
+
+    def _new_renewers(self) -> None:
+        self.renewer = self._new_renewer(self)
+        self.checker = self._new_renewer(self)  # so that checks share no batch and no sender with renewals
 
     def after_fork(self) -> None:
         """Give a forked child its own connections and lifetimes."""
@@ -163,7 +167,7 @@ class Pool:
         """
         if not self.runtime.attach():  # the connections and tasks of an earlier event loop have ended with it
             self._close_spare()
-            self.renewer = self._new_renewer(self)
+            self._new_renewers()
         queue = server.queues[holder]
         began = time.monotonic()
         join = queue.append
@@ -196,7 +200,7 @@ class Pool:
         elif server.idle:
             link = server.idle.pop()
         else:
-            link = Link(self.runtime.connection(server.endpoint, timeout), timeout >= _PROBE_TIMEOUT)
+            link = Link(self.runtime.connection(server.endpoint, timeout), timeout >= PROBE_TIMEOUT)
             server.opening.add(link)
         server.busy.add(link)
         server.wake()

@@ -12,7 +12,7 @@ from typing import Any, Generic, Self, TypeVar
 
 from ._lifetime import Lifetime
 from ._pool import Pool
-from ._renewer import Renewal
+from ._renewer import Check, Renewal
 from ._request import Command, Dialogue, Effect, Request, fields, millis
 from .errors import KahunaError, LostError
 
@@ -34,12 +34,14 @@ def check_ttl(ttl: float) -> float:
 class Renewable(abc.ABC):
     """Something that a server keeps for a TTL, and that this client renews in the background."""
 
-    def __init__(self, pool: Pool, parent: Lifetime, what: str, name: str, ttl: float) -> None:
+    def __init__(
+        self, pool: Pool, parent: Lifetime, what: str, name: str, ttl: float, schedule: type[Renewal] = Renewal
+    ) -> None:
         self.ttl = ttl
         self._pool = pool
         self._what = what
         self._lifetime = Lifetime(pool.runtime, parent)
-        self._renewal = Renewal(self._lifetime, what, name, ttl, self._renew)
+        self._renewal = schedule(self._lifetime, what, name, ttl, self._renew)
         self._released = LostError(f"{what} was released")  # the end of the lifetime unless it is lost
         self._release_began = False
         self._ended_early = False  # whether the release found nothing to release
@@ -54,16 +56,24 @@ class Renewable(abc.ABC):
     async def _free(self, timeout: float) -> bool:
         """Send the release. Return False if it is certain that there was nothing to release."""
 
+    def _must_renew_first(self, sent: float) -> bool:
+        """Report whether too much of the TTL may have passed. After a wait, the time of the grant is unknown."""
+        return not isinstance(self._renewal, Check) and time.monotonic() - sent > self.ttl / 6
+
+    def _renewed(self) -> float:
+        """Return the time from which the TTL counts."""
+        return self._renewal.renewed
+
     async def _start(self, sent: float, scope: Lifetime) -> None:
         """Begin to renew a grant that was first requested at the given time, unless scope has ended."""
         try:
-            if time.monotonic() - sent > self.ttl / 6:  # after a wait, the time of the grant is unknown
+            if self._must_renew_first(sent):
                 request = Request(self._pool, scope, holder=True)
                 await request.follow(self._renew())
                 sent = request.sent
             scope.check()
             self._renewal.succeed(sent)
-            self._pool.renewer.add(self._renewal)
+            (self._pool.checker if isinstance(self._renewal, Check) else self._pool.renewer).add(self._renewal)
         except BaseException:
             self._lifetime.end(self._released)
             raise
@@ -107,7 +117,7 @@ class Renewable(abc.ABC):
             return
         self._release_began = True
         self._lifetime.end(self._released)
-        timeout = min(RELEASE_MAX, max(self._renewal.renewed + self.ttl - time.monotonic(), RELEASE_MIN))
+        timeout = min(RELEASE_MAX, max(self._renewed() + self.ttl - time.monotonic(), RELEASE_MIN))
         self._ended_early = not await self._pool.runtime.shield(self._free(timeout))
 
     async def _release_quietly(self) -> None:

@@ -10,9 +10,9 @@ from collections.abc import Callable
 
 from ._connection import TOO_MANY_CLIENTS
 from ._lifetime import Lifetime
-from ._pool import CALL_TIMEOUT, Pool
+from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, Pool
 from ._request import Command, Dialogue, Effect, Request, advance, encode
-from .errors import KahunaError, LostError, UnavailableError, UncertainError
+from .errors import KahunaError, LostError, ServerError, UnavailableError, UncertainError
 
 _BATCH_MAX = 1000
 _PARTS = 32  # into which a failed batch is split
@@ -48,10 +48,17 @@ class Renewal:
         self.unanswered = False  # whether an attempt since then may still take effect
         self.batch_max = _BATCH_MAX
 
+    def request(self, pool: Pool, scope: Lifetime, patient: bool) -> Request:
+        """Return the request for a batch that begins with this renewal."""
+        return Request(pool, scope, holder=True, patient=patient)
+
+    def _deadline(self) -> float:
+        return self.renewed + self.ttl - min(self.ttl / 10, 1.0)
+
     def succeed(self, sent: float) -> None:
         self.renewed = sent
         self.lifetime.overdue = f"{self.what} could not be renewed in time"
-        self.lifetime.deadline = sent + self.ttl - min(self.ttl / 10, 1.0)
+        self.lifetime.deadline = self._deadline()
         self.failures = 0
         self.unanswered = False
         self.batch_max = _BATCH_MAX
@@ -67,6 +74,40 @@ class Renewal:
             self.batch_max = _BATCH_MAX
         # The short pause lets the other parts of a batch time out too, so that all are planned together.
         self.due = max(time.monotonic() + self.timeout / 16, request.sent + self.timeout / 4)
+
+
+class Check(Renewal):
+    """The schedule on which a hold on a lease is read, to detect a LOCKBREAK.
+
+    The lease alone keeps the hold alive. So a check has no deadline, and its failures do not move the
+    renewals to another server. It uses a reserved connection only if the server has refused a new one.
+    """
+
+    def __init__(self, lifetime: Lifetime, what: str, name: str, ttl: float, dialogue: Callable[[], Dialogue]) -> None:
+        super().__init__(lifetime, what, name, ttl, dialogue)
+        self.timeout = max(self.timeout, PROBE_TIMEOUT)
+        self.needs_replies = False  # whether a server's rejection of the check starts the deadline
+        self._borrows = False
+
+    def request(self, pool: Pool, scope: Lifetime, patient: bool) -> Request:
+        return Request(pool, scope, holder=self._borrows, patient=patient, skip=0 if self._borrows else self.failures)
+
+    def _deadline(self) -> float:
+        return math.inf
+
+    def doubt(self) -> None:
+        """End the hold unless a check succeeds within a TTL."""
+        self.lifetime.deadline = min(self.lifetime.deadline, time.monotonic() + self.ttl)
+
+    def succeed(self, sent: float) -> None:
+        super().succeed(sent)
+        self._borrows = False
+
+    def fail(self, error: KahunaError, request: Request, batch_size: int) -> None:
+        super().fail(error, request, batch_size)
+        self._borrows = TOO_MANY_CLIENTS in str(error)
+        if self.needs_replies and isinstance(error, ServerError):
+            self.doubt()
 
 
 class Renewer:
@@ -175,7 +216,7 @@ class Renewer:
 
     async def _send(self, batch: list[Renewal]) -> None:
         """Make one attempt at each renewal. The dialogues advance together, by one command at a time."""
-        request = Request(self._pool, self.lifetime, holder=True, patient=any(r.unanswered for r in batch))
+        request = batch[0].request(self._pool, self.lifetime, patient=any(r.unanswered for r in batch))
         timeout = min(renewal.timeout for renewal in batch)
         dialogues = {renewal: renewal.dialogue() for renewal in batch if renewal.lifetime.error() is None}
         commands = {renewal: next(dialogue) for renewal, dialogue in dialogues.items()}

@@ -54,6 +54,11 @@ def millis(seconds: float) -> int:
     return math.ceil(seconds * 1000)
 
 
+def is_unsupported(error: KahunaError) -> bool:
+    """Report whether a server has refused an option of a later release or cluster version."""
+    return isinstance(error, ServerError) and any(text in str(error) for text in _UNSUPPORTED)
+
+
 def _classify(address: str, error: BrokenError | ReplyError, sent: bool) -> KahunaError:
     """Convert the error of a connection. sent is whether the request may have reached the server."""
     text = str(error)
@@ -115,10 +120,18 @@ class Request:
 
     A patient request first asks for a timestamp, which needs a majority but no disk. If the server has
     one, its disks may just be slow, and the commands get twice the time.
+
+    A request with skip begins that many servers after the current one, and its failures move no other request.
     """
 
     def __init__(
-        self, pool: Pool, scope: Lifetime | None = None, *, holder: bool = False, patient: bool = False
+        self,
+        pool: Pool,
+        scope: Lifetime | None = None,
+        *,
+        holder: bool = False,
+        patient: bool = False,
+        skip: int | None = None,
     ) -> None:
         self.pool = pool
         self.scope = scope or pool.lifetime  # its end interrupts the request
@@ -128,7 +141,8 @@ class Request:
         self.dispatched = False  # whether the last attempt got as far as sending its commands
         self.unanswered = False  # whether an attempt may still take effect
         self._patient = patient
-        self._index = pool.current
+        self._moves_pool = skip is None
+        self._index = (pool.current + (skip or 0)) % len(pool.servers)
         self._began = time.monotonic()
         self._reached = False  # whether any server has replied since then, to any request
 
@@ -140,6 +154,7 @@ class Request:
         attempt: float = CALL_TIMEOUT,
         wait: Wait | None = None,
         new_options: Sequence[Arg] = (),
+        newest_option: Sequence[Arg] = (),
     ) -> Any:
         """Send a command until it succeeds, must not be repeated, or the deadline has passed.
 
@@ -167,11 +182,14 @@ class Request:
             if effect is not Effect.WRITE:  # giving up early would make a write uncertain
                 timeout = min(timeout, max(deadline - now, attempt / 2))
             options = self.supported(args[0], optional)
-            (reply,) = await self.attempt([command + [encode(arg) for arg in blocking] + options], effect, timeout)
+            newest = self.supported(newest_option[0], newest_option) if newest_option else []
+            sent = command + newest + [encode(arg) for arg in blocking] + options
+            (reply,) = await self.attempt([sent], effect, timeout)
             if not isinstance(reply, KahunaError):
                 return reply
             failure = reply
-            if options and self.refuses_options(args[0], failure):
+            # A refusal does not name the option, so the newest one is left out first.
+            if (newest or options) and self.refuses_options(newest_option[0] if newest else args[0], failure):
                 continue
             if not isinstance(failure, UnavailableError | UncertainError):
                 if uncertain is None or isinstance(failure, LostError):
@@ -219,7 +237,7 @@ class Request:
 
     def refuses_options(self, name: Arg, error: KahunaError) -> bool:
         """Report and remember whether an error says that the server does not know a command's new options."""
-        refuses = isinstance(error, ServerError) and any(text in str(error) for text in _UNSUPPORTED)
+        refuses = is_unsupported(error)
         if refuses:
             self.pool.refused[name] = time.monotonic()
         return refuses
@@ -228,7 +246,7 @@ class Request:
         if self.scope.error() is not None:  # an interruption says nothing about the server
             return
         following = (self._index + 1) % len(self.pool.servers)
-        if self.pool.current == self._index:
+        if self._moves_pool and self.pool.current == self._index:
             self.pool.current = following
         self._index = following
 
