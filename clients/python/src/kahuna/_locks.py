@@ -120,7 +120,7 @@ class Claim:
             *("LOCK", lock.name, self.owner, *options),
             deadline=None if until is None else until + SLICE_SLACK,
             wait=None if until is None else Wait("WAIT", until),
-            newest_option=() if lease is None else lease._holder,
+            newest_option=[] if lease is None else lease._holder,
         )
 
     async def held_error(self) -> LockHeldError:

@@ -13,7 +13,7 @@ from typing import Any, Generic, Self, TypeVar
 from ._lifetime import Lifetime
 from ._pool import Pool
 from ._renewer import Check, Renewal
-from ._request import Command, Dialogue, Effect, Request, fields, millis
+from ._request import Arg, Command, Dialogue, Effect, Request, fields, millis
 from .errors import KahunaError, LostError
 
 TTL_DEFAULT = 15.0
@@ -199,7 +199,7 @@ class Lease(Renewable):
         super().__init__(pool, parent, f"lease {lease_id}", str(lease_id), ttl)
         self.id = lease_id
         self._process = pool.process
-        self._holder = ("HOLDER", holder)  # with this option, a command fails after an adoption
+        self._holder: list[Arg] = ["HOLDER", holder]  # with this option, a command fails after an adoption
 
     def _renew(self) -> Dialogue:
         if not (yield Command(Effect.IDEMPOTENT, ("LEASE", "RENEW", self.id), self._holder)):
