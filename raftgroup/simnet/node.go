@@ -48,6 +48,9 @@ func (s *Node) Call(ctx context.Context, addr string, request []byte) ([]byte, e
 		sess.resetBy = addr
 	}
 	f := s.net.draw(s.addr, addr, false)
+	if s.net.heldBack(ctx, addr, request, f.lost) {
+		f.lost = true
+	}
 	if f.again && request[0] <= raftgroup.KindLast {
 		s.handleAgain(addr, request, f.late)
 	}

@@ -8,7 +8,8 @@
 // fails within a second once its route works, like a connection that is reset. A request can be delayed,
 // or duplicated late even if the original was lost or the caller has left. A stream can be interrupted,
 // which the receiver sees as an error or as io.EOF. A stream whose response is lost fails at the sender.
-// A node that is down rejects calls at once.
+// A node that is down rejects calls at once. A Tap can record or hold back any call, which Deliver
+// then delivers at any later time.
 package simnet
 
 import (
@@ -73,6 +74,7 @@ type Net struct {
 	cut      map[route]bool
 	faults   Faults
 	counters Counters
+	tap      Tap
 }
 
 // New returns a network without nodes or faults.

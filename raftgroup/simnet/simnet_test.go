@@ -297,3 +297,23 @@ func TestSameSeedSameFaults(t *testing.T) {
 		t.Errorf("the seed does not matter: %d the same", same)
 	}
 }
+
+func TestHeldBackCallIsDeliveredLater(t *testing.T) {
+	inPair(t, func(t *testing.T, p *pair) {
+		var held Request
+		p.SetTap(func(r Request) bool { held = r; return true })
+		if _, err := p.call(time.Second); !errors.Is(err, context.DeadlineExceeded) || p.echo.calls.Load() != 0 {
+			t.Fatalf("%v, %d calls", err, p.echo.calls.Load())
+		}
+		p.Down("a")
+		p.Down("b")
+		if err := p.Deliver(held); err != ErrDown {
+			t.Errorf("delivery to a node that is down: %v", err)
+		}
+		restarted, began := &echo{hold: make(chan struct{})}, time.Now()
+		p.Node("b").Serve(restarted)
+		if err := p.Deliver(held); err != nil || restarted.calls.Load() != 1 || time.Since(began) != time.Second {
+			t.Errorf("%v, %d calls, timed out after %v", err, restarted.calls.Load(), time.Since(began))
+		}
+	})
+}
