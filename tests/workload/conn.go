@@ -41,16 +41,8 @@ func (t *Conn) Name() string { return t.name }
 // send sends the commands in one write. It returns Acked if it received every reply, and Rejected
 // if it could not connect or the node had no room for the connection.
 func (t *Conn) send(commands ...[]string) (replies []*wire.Reply, end Outcome) {
-	if t.conn == nil {
-		c, err := t.Dial()
-		if err != nil {
-			return nil, Rejected
-		}
-		t.conn = wire.New(c, callTimeout)
-	}
-	if err := t.conn.Send(commands...); err != nil {
-		t.Close()
-		return nil, Unknown
+	if end := t.write(commands...); end != Acked {
+		return nil, end
 	}
 	for range commands {
 		r, err := t.conn.Receive()
@@ -65,6 +57,22 @@ func (t *Conn) send(commands ...[]string) (replies []*wire.Reply, end Outcome) {
 		replies = append(replies, r)
 	}
 	return replies, Acked
+}
+
+// write is send without waiting for the replies. It returns Acked if it has sent the commands.
+func (t *Conn) write(commands ...[]string) Outcome {
+	if t.conn == nil {
+		c, err := t.Dial()
+		if err != nil {
+			return Rejected
+		}
+		t.conn = wire.New(c, callTimeout)
+	}
+	if err := t.conn.Send(commands...); err != nil {
+		t.Close()
+		return Unknown
+	}
+	return Acked
 }
 
 // Close closes the connection, which rolls back an open transaction. The next call reconnects.
