@@ -39,6 +39,9 @@ type Caller struct {
 	Admin bool
 }
 
+// MayUse reports whether the caller may use a lease.
+func (c *Caller) MayUse(l *LeaseState) bool { return c.Admin || string(c.User) == string(l.User) }
+
 // Member is a Key or a Holder together with a lease to which it may be attached.
 type Member struct {
 	ID   LeaseID

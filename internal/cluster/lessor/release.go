@@ -51,6 +51,9 @@ func (s *Service) sealBound(ctx context.Context, seal *op.LeaseSeal, binding op.
 		if err != nil || !version.Live {
 			return op.Outcome{Err: err}
 		}
+		if !seal.Caller.MayUse(&state) {
+			return op.Outcome{Result: op.Result{Status: op.LeaseDenied}}
+		}
 		if state.Binding != binding && !state.Sealed {
 			return op.Outcome{Result: op.Result{Status: op.Mismatch}}
 		}

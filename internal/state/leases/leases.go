@@ -19,7 +19,6 @@
 package leases
 
 import (
-	"bytes"
 	"fmt"
 
 	"kahuna/internal/op"
@@ -78,7 +77,7 @@ func load(v mvcc.View, id op.LeaseID, caller *op.Caller) (l lease, res op.Result
 	if l.LeaseState, err = op.DecodeLease(rec.Value); err != nil {
 		return l, res, fmt.Errorf("%w: lease %d", mvcc.ErrDamaged, id)
 	}
-	if !caller.Admin && !bytes.Equal(caller.User, l.User) {
+	if !caller.MayUse(&l.LeaseState) {
 		return l, op.Result{Status: op.LeaseDenied}, nil
 	}
 	return l, op.Result{Found: true, Done: !l.Sealed}, nil
