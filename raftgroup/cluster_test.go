@@ -82,9 +82,10 @@ func (n *node) start() {
 		n.c.t.Fatal(err)
 	}
 	n.host = NewHost(HostConfig{NodeID: n.id, Network: testEndpoint{n.c.wires, n.id}, Timing: n.c.timing, SnapshotBytesPerSec: n.c.rate, Piggyback: n.piggyback,
-		Logger:  zerolog.New(zerolog.NewTestWriter(n.c.t)).With().Str("node", n.id).Logger(),
-		Logs:    func(group uint32) LogStore { return &faultyLog{LogStore: n.log.Group(group), n: n} },
-		OnFault: func(uint32, error) { n.faults.Add(1) }})
+		Logger:        zerolog.New(zerolog.NewTestWriter(n.c.t)).With().Str("node", n.id).Logger(),
+		Logs:          func(group uint32) LogStore { return &faultyLog{LogStore: n.log.Group(group), n: n} },
+		TransferTerms: func() bool { return true },
+		OnFault:       func(uint32, error) { n.faults.Add(1) }})
 	var bootstrap []Peer
 	if slices.ContainsFunc(n.c.peers, func(p Peer) bool { return p.ID == n.id }) {
 		bootstrap = n.c.peers
@@ -626,6 +627,39 @@ func TestTransferThatDoesNotEndRestartsTheReplica(t *testing.T) {
 		})
 		c.wires.set(func() { c.wires.before = nil })
 		c.leader().propose("in the end")
+	})
+}
+
+func TestLateTransferDeposesNoLeader(t *testing.T) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		first := c.leader()
+		second := c.others(first)[0]
+		sent := make(chan []byte, 2)
+		c.wires.set(func() {
+			c.wires.before = func(_, _ string, request []byte) error {
+				if request[0] == kindTimeoutNow {
+					sent <- slices.Clone(request)
+				}
+				return nil
+			}
+		})
+		for _, to := range []*node{second, first} {
+			if err := c.leader().group.TransferLeadership(t.Context(), to.id); err != nil {
+				t.Fatal(err)
+			}
+			c.until("the transfer has ended", func() bool { return to.group.Status().Ready })
+		}
+		c.caughtUp(first, second)
+		term := first.group.Term()
+		for _, to := range []*node{second, first} {
+			if _, err := to.host.mux.HandleCall(t.Context(), <-sent); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Minute)
+		if s := first.group.Status(); !s.Ready || s.Term != term {
+			t.Errorf("the leader of term %d has the status %+v", term, s)
+		}
 	})
 }
 

@@ -17,12 +17,19 @@ import (
 // length prefix. A snapshot follows its request as a stream (snapshot_stream.go). Existing values
 // must never change.
 const (
-	kindAppend     byte = 0x01
-	kindVote       byte = 0x02
-	kindPreVote    byte = 0x03
+	// Late copy: it names a term, and Raft skips the entries that it has (see adjustAppend).
+	kindAppend byte = 0x01
+	// Late copy: it names a term, in which a replica votes once.
+	kindVote byte = 0x02
+	// Late copy: it names a term, and at most postpones the replica's own campaign.
+	kindPreVote byte = 0x03
+	// Late copy: it names a term (see transferRequest). Without one it starts an election, which is safe.
 	kindTimeoutNow byte = 0x04
-	kindInstall    byte = 0x05 // valid only with Network.Stream
-	kindConfirm    byte = 0x06 // no group; a list of group (4 bytes), term (8 bytes)
+	// Late copy: it names a term, and Raft never sees a snapshot that is behind the replica (see hasSnapshot).
+	kindInstall byte = 0x05 // valid only with Network.Stream
+	// Late copy: it only reads. The watermarks of a Piggyback only rise.
+	kindConfirm byte = 0x06 // no group; a list of group (4 bytes), term (8 bytes)
+	// Late copy: it names a term, and at most postpones an election by one heartbeat timeout.
 	kindHeartbeats byte = 0x07 // no group; the sender's header, then the same list
 )
 
@@ -83,6 +90,8 @@ func encodeRequest(b []byte, command any) []byte {
 		return codec.AppendUint(b, m.Term, m.LastLogIndex, m.LastLogTerm)
 	case *raft.TimeoutNowRequest:
 		return putHeader(b, m.RPCHeader)
+	case *transferRequest:
+		return codec.AppendUint(putHeader(b, m.RPCHeader), m.term)
 	case *raft.InstallSnapshotRequest:
 		b = putHeader(b, m.RPCHeader)
 		b = append(b, byte(m.SnapshotVersion))
@@ -143,13 +152,25 @@ func decodeRequest(kind byte, b []byte) (any, error) {
 		m.Term, m.LastLogIndex, m.LastLogTerm = d.Uint(), d.Uint(), d.Uint()
 		command = m
 	case kindTimeoutNow:
-		command = &raft.TimeoutNowRequest{RPCHeader: decodeHeader(d)}
+		command = decodeTimeoutNow(d)
 	case kindInstall:
 		command = decodeInstall(d)
 	default:
 		return nil, fmt.Errorf("%w: kind %#x", codec.ErrMalformed, kind)
 	}
 	return command, d.End()
+}
+
+func decodeTimeoutNow(d *codec.Decoder) any {
+	m := raft.TimeoutNowRequest{RPCHeader: decodeHeader(d)}
+	if !d.More() {
+		return &m
+	}
+	term := d.Uint()
+	if term == 0 {
+		d.Fail()
+	}
+	return &transferRequest{m, term}
 }
 
 // decodeAppend accepts only entries that are contiguous and follow the previous entry. Raft sends

@@ -164,6 +164,11 @@ func (t *transport) process(in *inbound) raft.RPCResponse {
 			return raft.RPCResponse{}
 		}
 		return t.processElection(in.ctx, newTimeoutNow())
+	case *transferRequest:
+		if m.term < t.state.Term() {
+			return raft.RPCResponse{Error: errTransferOutdated}
+		}
+		return t.processElection(in.ctx, &m.TimeoutNowRequest)
 	default:
 		return t.processElection(in.ctx, m)
 	}

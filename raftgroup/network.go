@@ -11,9 +11,10 @@ import (
 // kind. This package uses KindFirst to KindLast and leaves the rest to other users of the network.
 //
 // An implementation must deliver a message whole and unchanged, or not at all. It may delay and
-// reorder messages, and a message may be handled although the caller got an error. It may duplicate
-// this package's messages, but must deliver all others at most once. If one of those others or its
-// response is lost, the call must fail soon after the peer is reachable again, as a TCP connection does.
+// reorder messages, and a message may be handled although the caller got an error. It may deliver a
+// message again, but the caller must get the response to the first delivery, or an error. If a message
+// of another package or its response is lost, the call must fail soon after the peer is reachable
+// again, as a TCP connection does.
 type Network interface {
 	// LocalAddr returns the address at which peers reach this node.
 	LocalAddr() string

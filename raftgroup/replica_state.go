@@ -15,6 +15,8 @@ type replicaState interface {
 	EntryTerm(index uint64) (term uint64, ok bool)
 	// Commit returns the commit index that the replica knows.
 	Commit() uint64
+	// Term returns the current term.
+	Term() uint64
 	// HoldTerm keeps the replica from entering a newer term until release is called, which must be
 	// soon. It fails if the replica is not a follower or its term is below term.
 	HoldTerm(term uint64) (release func(), ok bool)
@@ -61,6 +63,8 @@ func (w groupState) Commit() uint64 {
 	}
 	return 0
 }
+
+func (w groupState) Term() uint64 { return w.g.Term() }
 
 // HoldTerm also fails while a newer term is stored but Raft has not adopted it yet.
 func (w groupState) HoldTerm(term uint64) (release func(), ok bool) {

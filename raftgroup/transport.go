@@ -140,6 +140,9 @@ func (t *transport) RequestPreVote(
 
 // TimeoutNow makes another replica campaign at once.
 func (t *transport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	if supported := t.mux.transferTerms; supported != nil && supported() {
+		return t.send(kindTimeoutNow, to, &transferRequest{*req, t.state.Term()}, resp)
+	}
 	return t.send(kindTimeoutNow, to, req, resp)
 }
 

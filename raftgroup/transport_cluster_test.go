@@ -172,6 +172,7 @@ func (v view) Initialized() bool             { return true }
 
 func (v view) LastPosition() raftgroup.Place { return raftgroup.Place{} }
 func (v view) CampaignIfDemoted()            {}
+func (v view) Term() uint64                  { return 0 }
 func (v view) AnyVoter() raft.ServerID       { return "" }
 
 func (v view) Silent() (raft.ServerAddress, bool) {

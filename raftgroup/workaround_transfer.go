@@ -20,6 +20,15 @@ func (i *instance) refusedByTransfer() {
 	}
 }
 
+// transferRequest is a TimeoutNow request with its sender's term. Raft's own request has none, so a late
+// copy would depose the leader of any later term.
+type transferRequest struct {
+	raft.TimeoutNowRequest
+	term uint64
+}
+
+var errTransferOutdated = errors.New("the leadership transfer is from an earlier term")
+
 // transferPause is how long a voter is not offered leadership after a failed transfer. It exceeds
 // Raft's longest replication backoff.
 const transferPause = time.Minute

@@ -14,6 +14,7 @@ import (
 const statusTimeout = 2 * time.Second
 
 // The request of statusRPC is the start timestamp of a transaction.
+// Late copy: it only reads.
 var statusRPC = rpc.NewMethod[rpc.Uint, statusResponse](rpc.TxnStatus)
 
 type statusResponse Status

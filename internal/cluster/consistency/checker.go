@@ -15,8 +15,9 @@
 //     has restarted or has installed a snapshot, counts for neither side.
 //  2. A replica is discarded only by a leader that belongs to the agreeing majority, and only right
 //     after that majority of the current voters has confirmed that it still has its state.
-//  3. A replica accepts a discard only for the last check that it has applied, so a delayed request
-//     cannot take away a replica on which a later check relies.
+//  3. A replica accepts a discard only for the last check that it has applied, and only in the term and
+//     with the members that the leader has verified. A late request therefore cannot take away a replica
+//     on which a later check, leader or quorum relies.
 //  4. A discarded replica keeps its log, term and vote, and the group keeps its members.
 package consistency
 

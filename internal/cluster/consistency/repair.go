@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
 
@@ -25,6 +26,7 @@ func (c *Checker) handleRepair(ctx context.Context, req checkID) (rpc.Empty, err
 }
 
 func (c *Checker) repair(ctx context.Context, r *partition.Replica, id checkID) error {
+	term := r.Group().Status().Term
 	members, err := r.Group().CommittedMembers(ctx)
 	if err != nil {
 		return err
@@ -45,10 +47,14 @@ func (c *Checker) repair(ctx context.Context, r *partition.Replica, id checkID) 
 		}
 		return errTransferred
 	}
+	req := discardRequest{checkID: id}
+	if c.deps.Router.Version().Get() >= op.V6 {
+		req.Term, req.Members = term, members
+	}
 	// All of them go now. One that stayed could become leader and send its state to the others.
 	var errs []error
 	for _, node := range v.minority {
-		_, err := discardRPC.Call(ctx, c.deps.Endpoint, node, id)
+		_, err := discardRPC.Call(ctx, c.deps.Endpoint, node, req)
 		c.deps.OnDiscarded(node, id.Partition)
 		errs = append(errs, err)
 	}
@@ -56,16 +62,21 @@ func (c *Checker) repair(ctx context.Context, r *partition.Replica, id checkID) 
 }
 
 // handleDiscard discards the local replica, which the leader has found to differ in a check.
-func (c *Checker) handleDiscard(ctx context.Context, req checkID) (rpc.Empty, error) {
-	snap := c.snapshots.find(req)
+func (c *Checker) handleDiscard(ctx context.Context, req discardRequest) (rpc.Empty, error) {
+	snap := c.snapshots.find(req.checkID)
 	if snap == nil {
 		return rpc.Empty{}, fmt.Errorf("the replica has no checksum for index %d", req.Index)
+	}
+	if r := c.deps.Replicas.Get(req.Partition); r != nil && req.Term != 0 {
+		if s := r.Group().Status(); s.Term != req.Term || !slices.Equal(s.Peers, req.Members) {
+			return rpc.Empty{}, fmt.Errorf("the leader or the members have changed since the repair began in term %d", req.Term)
+		}
 	}
 	err := c.deps.Discard(req.Partition, snap.Epoch, func() error {
 		if c.snapshots.last(req.Partition) != snap || !snap.Current() {
 			return fmt.Errorf("a later check or a snapshot has superseded the check at index %d", req.Index)
 		}
-		return ctx.Err() // The leader's confirmation of the majority has expired.
+		return ctx.Err() // The leader has given up.
 	})
 	if err == nil {
 		c.rebuilds.Add(1)

@@ -11,16 +11,31 @@ import (
 )
 
 var (
+	// Late copy: it starts a check that no node collects, which changes no data. A repair in progress may have to
+	// be repeated.
 	proposeRPC = rpc.NewJSONMethod[checkID, proposeResponse](rpc.ChecksumPropose)
-	digestRPC  = rpc.NewJSONMethod[checkID, digestResponse](rpc.ChecksumGet)
-	repairRPC  = rpc.NewJSONMethod[checkID, rpc.Empty](rpc.ChecksumRepair)
-	discardRPC = rpc.NewJSONMethod[checkID, rpc.Empty](rpc.ChecksumDiscard)
+	// Late copy: it only reads the state at the index that it names.
+	digestRPC = rpc.NewJSONMethod[checkID, digestResponse](rpc.ChecksumGet)
+	// Late copy: it names a check, and the leader verifies the majority again before it discards a replica.
+	repairRPC = rpc.NewJSONMethod[checkID, rpc.Empty](rpc.ChecksumRepair)
+	// Late copy: it names a check, and the term and the members for which the leader has verified the majority.
+	// The replica refuses it if one of them has changed, or if its state has been replaced.
+	discardRPC = rpc.NewJSONMethod[discardRequest, rpc.Empty](rpc.ChecksumDiscard)
 )
 
 // checkID identifies a check by its log entry. The index is 0 in the request that starts one.
 type checkID struct {
 	Partition uint32 `json:"partition"`
 	Index     uint64 `json:"index"`
+}
+
+// discardRequest asks a replica to discard the state that differed in a check.
+type discardRequest struct {
+	checkID
+	// Term and Members describe the group in which the leader has verified the majority. They are omitted
+	// below op.V6.
+	Term    uint64           `json:"term,omitempty"`
+	Members []raftgroup.Peer `json:"members,omitempty"`
 }
 
 // proposeResponse describes a check that has started.

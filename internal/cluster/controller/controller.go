@@ -171,12 +171,21 @@ func (c *Controller) plan(ctx context.Context, extra bool) error {
 	var errs []error
 	for _, decision := range decisions {
 		if decision.Kind == placement.TransferLeader && !c.cfg.KeepLeaders {
-			err := TransferLeader(ctx, c.cfg.Endpoint, decision.Range, decision.From, decision.To)
-			// Nothing was changed, for example because the leader moved.
-			if !errors.Is(err, raftgroup.ErrUnreachable) {
-				errs = append(errs, err)
-			}
+			errs = append(errs, c.requestTransfer(ctx, s, reports[decision.From].Replicas, decision))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// requestTransfer requests a planned leadership transfer. replicas is the report of the leader's node.
+func (c *Controller) requestTransfer(ctx context.Context, s *placement.State, replicas []placement.ReplicaReport, d placement.Decision) error {
+	i := slices.IndexFunc(replicas, func(r placement.ReplicaReport) bool { return r.Range == d.Range })
+	if i < 0 {
+		return nil
+	}
+	err := TransferLeader(ctx, c.cfg.Endpoint, s.Version, &replicas[i], d.From, d.To)
+	if errors.Is(err, raftgroup.ErrUnreachable) { // Nothing was changed, for example because the leader moved.
+		return nil
+	}
+	return err
 }

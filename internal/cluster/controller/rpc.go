@@ -6,17 +6,27 @@ import (
 )
 
 var (
-	transferRPC      = rpc.NewJSONMethod[transferRequest, rpc.Empty](rpc.TransferLeader)
-	pauseRPC         = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.PauseBalancing)
+	// Late copy: it runs once, and names the leader's term.
+	transferRPC = rpc.NewJSONMethod[transferRequest, rpc.Empty](rpc.TransferLeader).Once()
+	// Late copy: it is a hint that postpones the balancing of leaders by balancingPause. Elections and handovers
+	// go on.
+	pauseRPC = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.PauseBalancing)
+	// Late copy: it is a hint to poll a node and to plan from its current report.
 	configAppliedRPC = rpc.NewMethod[configAppliedRequest, rpc.Empty](rpc.ConfigApplied)
-	checkpointRPC    = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.Checkpoint)
-	mergeRPC         = rpc.NewJSONMethod[mergeRequest, mergeResponse](rpc.MergePhase)
+	// Late copy: it only makes the current state durable.
+	checkpointRPC = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.Checkpoint)
+	// Late copy: a freeze names the right epoch, which the end of the attempt raises. An unfreeze names a left
+	// epoch that is fenced, so it ends no later freeze. It can raise the right epoch, which at worst makes a split
+	// or merge in flight start again. The other phases only read or checkpoint.
+	mergeRPC = rpc.NewJSONMethod[mergeRequest, mergeResponse](rpc.MergePhase)
 )
 
 // transferRequest asks the leader of a partition to transfer its leadership. It is JSON.
 type transferRequest struct {
 	Range uint32 `json:"range"`
 	To    string `json:"to"`
+	// Term is the term in which the caller has seen the node lead. It is 0 below op.V6.
+	Term uint64 `json:"term,omitempty"`
 }
 
 // configAppliedRequest names the node that has changed the members of a group.

@@ -10,7 +10,8 @@ import (
 
 // The expected bytes come from the encoders of the released build.
 func TestWireFormat(t *testing.T) {
-	rpctest.GoldenJSON(t, transferRequest{7, "b"}, `{"range":7,"to":"b"}`)
+	rpctest.GoldenJSON(t, transferRequest{7, "b", 0}, `{"range":7,"to":"b"}`)
+	rpctest.GoldenJSON(t, transferRequest{7, "b", 3}, `{"range":7,"to":"b","term":3}`)
 	rpctest.GoldenUnframed(t, configAppliedRequest("ab"), "6162")
 	rpctest.GoldenJSON(t, mergeRequest{actFreeze, 2, 1, 3, op.Position{Slot: 5, Name: []byte("k")}, 40, 6},
 		`{"act":"freeze","right":2,"left":1,"epoch":3,"from":{"Slot":5,"Name":"aw=="},"index":40,"at":6}`)

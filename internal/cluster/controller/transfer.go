@@ -7,13 +7,20 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 )
 
-// TransferLeader asks node from to transfer its leadership of a partition to node to.
-func TransferLeader(ctx context.Context, e *rpc.Endpoint, id uint32, from, to string) error {
-	_, err := transferRPC.Call(ctx, e, from, transferRequest{Range: id, To: to})
+// TransferLeader asks node from to transfer a leadership to node to. led is the report in which from
+// claims that leadership, and the node refuses the request in a later term.
+func TransferLeader(ctx context.Context, e *rpc.Endpoint, v op.ClusterVersion, led *placement.ReplicaReport, from, to string) error {
+	req := transferRequest{Range: led.Range, To: to}
+	if v >= op.V6 {
+		req.Term = led.Term
+	}
+	_, err := transferRPC.Call(ctx, e, from, req)
 	return err
 }
 
@@ -43,6 +50,9 @@ func (c *Controller) handleTransfer(ctx context.Context, req transferRequest) (r
 	}
 	if !c.cfg.Membership.AcceptsLeadership(ctx, req.To) {
 		return rpc.Empty{}, rpc.Refuse(errTransferee)
+	}
+	if term := r.Group().Status().Term; req.Term != 0 && req.Term != term {
+		return rpc.Empty{}, rpc.Refuse(fmt.Errorf("the request is for term %d, but the partition is in term %d", req.Term, term))
 	}
 	return rpc.Empty{}, r.TransferLeadership(ctx, req.To)
 }

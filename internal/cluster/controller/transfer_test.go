@@ -9,7 +9,11 @@ import (
 
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/controller"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/raftgroup"
 )
 
 // A stopping node transfers all its leaderships even if one voter is unreachable, and writes find
@@ -64,6 +68,24 @@ func TestNoTransferToStoppingNode(t *testing.T) {
 		}
 		if !c.Nodes[leader].Replica(1).Leads() {
 			t.Error("the leadership moved")
+		}
+	})
+}
+
+// The node leads again, so only the term shows that the request is outdated.
+func TestTransferOfAnEarlierTermIsRefused(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(1)
+		n, to := c.Nodes[leader], c.Nodes[(leader+1)%3].Stats().NodeID
+		transfer := func(term uint64) error {
+			return controller.TransferLeader(t.Context(), n.Endpoint(), op.V6, &placement.ReplicaReport{Range: 1, Term: term}, n.Stats().NodeID, to)
+		}
+		term := n.Replica(1).Group().Status().Term
+		if err := transfer(term - 1); !errors.Is(err, raftgroup.ErrUnreachable) || !n.Replica(1).Leads() {
+			t.Errorf("the request of the previous term ended with %v", err)
+		}
+		if err := transfer(term); err != nil {
+			t.Errorf("the request of the current term ended with %v", err)
 		}
 	})
 }

@@ -18,6 +18,7 @@ const (
 	recheckMax = 10 * time.Second
 )
 
+// Late copy: it is idempotent, because the end of a lease is final and its ID is never reused.
 var endedMethod = rpc.NewMethod[endedLeases, rpc.Empty](rpc.LeasesEnded)
 
 type endedLeases []op.LeaseID

@@ -227,6 +227,9 @@ func (b *bootstrapper) vote(req voteRequest) (int, error) {
 }
 
 func (b *bootstrapper) handleVote(_ context.Context, req voteRequest) (peer, error) {
+	if !slices.ContainsFunc(req.View, func(n peer) bool { return n.ID == b.m.cfg.Self.ID }) {
+		return b.self(), errors.New("another node has taken its address")
+	}
 	_, err := b.vote(req)
 	return b.self(), err
 }

@@ -43,26 +43,26 @@ func TestNoBootstrapAfterJoinRequest(t *testing.T) {
 	})
 }
 
-// beforeJoin calls fn before each join request, and withholds the response.
-type beforeJoin struct {
+// afterJoin calls fn after each join request, and withholds the response.
+type afterJoin struct {
 	raftgroup.Network
 	fn func()
 }
 
-func (n beforeJoin) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
+func (n afterJoin) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	if rpc.Kind(request[0]) != rpc.Join {
 		return n.Network.Call(ctx, addr, request)
 	}
-	n.fn()
 	_, _ = n.Network.Call(ctx, addr, request)
+	n.fn()
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-// openLosingJoinResponse opens node 1, and cuts the link from node 0 at its first join request.
+// openLosingJoinResponse opens node 1, and cuts the link from node 0 after its first join request.
 func openLosingJoinResponse(c *clustertest.Cluster) {
 	cfg := c.Config(1)
-	cfg.Network = beforeJoin{cfg.Network, sync.OnceFunc(func() { c.Net.Cut(clustertest.Address(0), clustertest.Address(1)) })}
+	cfg.Network = afterJoin{cfg.Network, sync.OnceFunc(func() { c.Net.Cut(clustertest.Address(0), clustertest.Address(1)) })}
 	c.OpenWith(1, cfg)
 }
 

@@ -180,8 +180,15 @@ func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err
 			return nil, fmt.Errorf("the cluster is at version %s, but the joining node supports only version %s: %w",
 				version, req.MaxVersion, errBuildTooOld)
 		}
+		known := s.Node(node.ID)
+		if !own && (known == nil || known.Status != placement.Left && !sameNode(*known, node)) {
+			// A newer process that registers after this call makes the write conflict.
+			if err := m.confirm(ctx, req); err != nil {
+				return nil, err
+			}
+		}
 		duplicate = ""
-		if known := s.Node(node.ID); own && m.announced.Load() && known != nil && known.PeerAddr != node.PeerAddr {
+		if own && m.announced.Load() && known != nil && known.PeerAddr != node.PeerAddr {
 			duplicate = known.PeerAddr
 		}
 		if err := s.Join(node); err != nil {
@@ -198,6 +205,26 @@ func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err
 			Msg("another process uses this node's ID, so writes may be lost; if the data directory was copied, stop the process that uses the copy")
 	}
 	return state, err
+}
+
+// confirm returns nil if the node at the request's address describes itself as the request does. A late
+// request of an earlier process would otherwise take back the node's addresses, name or zone. That of a
+// node that has since been wiped would make the new member at its address leave. Builds below op.V6
+// cannot confirm, and are trusted.
+func (m *Manager) confirm(ctx context.Context, req joinRequest) error {
+	if req.MaxVersion < op.V6 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout/2)
+	defer cancel()
+	now, err := describeRPC.CallAddress(ctx, m.cfg.Endpoint, req.PeerAddr, rpc.Empty{})
+	if err == nil && !sameNode(now, req.Node) {
+		err = errors.New("another process answers there")
+	}
+	if err != nil {
+		return rpc.Refuse(fmt.Errorf("cannot reach the joining node at the address %s that it advertises; check its advertise-host: %w", req.PeerAddr, err))
+	}
+	return nil
 }
 
 // joinListed asks the nodes in the join list to admit this node.
@@ -333,7 +360,7 @@ func (m *Manager) handleJoin(ctx context.Context, req joinRequest) (resp joinRes
 			"set its peer-listen or advertise-host to an address of its machine", node.PeerAddr))
 	case known != nil && known.Status != placement.Left:
 		// If all nodes have new addresses, they must find each other before they can commit them.
-		m.cfg.Endpoint.AddAddress(node.ID, node.PeerAddr)
+		m.cfg.Endpoint.AddAddressIfCurrent(ctx, node.ID, node.PeerAddr)
 	}
 	return m.admit(ctx, req)
 }

@@ -105,6 +105,7 @@ func New(cfg Config) *Manager {
 	probeRPC.Handle(cfg.Endpoint, m.bootstrap.handleProbe)
 	voteRPC.Handle(cfg.Endpoint, m.bootstrap.handleVote)
 	joinRPC.Handle(cfg.Endpoint, m.handleJoin)
+	describeRPC.Handle(cfg.Endpoint, func(context.Context, rpc.Empty) (placement.Node, error) { return m.cfg.Self, nil })
 	leadersRPC.Handle(cfg.Endpoint, m.handleLeaders)
 	return m
 }

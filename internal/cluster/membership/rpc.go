@@ -8,10 +8,18 @@ import (
 )
 
 var (
-	joinRPC    = rpc.NewJSONMethod[joinRequest, joinResponse](rpc.Join)
+	// Late copy: it changes nothing unless the node confirms that it still has that description (see confirm).
+	joinRPC = rpc.NewJSONMethod[joinRequest, joinResponse](rpc.Join)
+	// Late copy: it only reads.
 	leadersRPC = rpc.NewMethod[leadersRequest, leadersResponse](rpc.Leaders)
-	probeRPC   = rpc.NewJSONMethod[probeRequest, probeResponse](rpc.BootstrapProbe)
-	voteRPC    = rpc.NewJSONMethod[voteRequest, peer](rpc.BootstrapVote)
+	// Late copy: it is a hint that makes an empty node probe the sender for proberTTL, which can only delay a
+	// bootstrap.
+	probeRPC = rpc.NewJSONMethod[probeRequest, probeResponse](rpc.BootstrapProbe)
+	// Late copy: it names the voter, and is idempotent. A further vote can only bar a candidate, and the invariant
+	// of bootstrapper holds for any order of votes.
+	voteRPC = rpc.NewJSONMethod[voteRequest, peer](rpc.BootstrapVote)
+	// Late copy: it only reads.
+	describeRPC = rpc.NewJSONMethod[rpc.Empty, placement.Node](rpc.DescribeNode)
 )
 
 // peer identifies a node that may have no cluster yet. Like the other bootstrap messages, it is JSON.

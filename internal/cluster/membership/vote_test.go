@@ -52,3 +52,13 @@ func TestCandidateEitherWinsOrVotes(t *testing.T) {
 		t.Errorf("after winning and a restart: vote %v, may bootstrap %v", err, restarted.m.MayBootstrap())
 	}
 }
+
+// The request was for a node that had this address before. The vote would bar all other candidates.
+func TestNoVoteForAnotherNode(t *testing.T) {
+	v, a := voter(t, t.TempDir()), peer{"a", "a:1"}
+	v.m.cfg.Self.ID, v.m.cfg.Self.PeerAddr = "new", "b:1"
+	_, err := v.handleVote(t.Context(), voteRequest{a, []peer{a, {"wiped", "b:1"}}})
+	if got := v.m.cfg.Identity.stored().Candidates; err == nil || len(got) > 0 {
+		t.Errorf("voted for %v: %v", got, err)
+	}
+}

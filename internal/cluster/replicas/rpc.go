@@ -9,7 +9,10 @@ import (
 )
 
 var (
+	// Late copy: it only reads.
 	awaitReplicaRPC = rpc.NewMethod[partitionRequest, rpc.Empty](rpc.AwaitReplica)
+	// Late copy: it reads, and revokes the fast path of the TSO. That is always safe, and the meta leader enables
+	// it again in its next round.
 	groupMembersRPC = rpc.NewJSONMethod[partitionRequest, membersResponse](rpc.GroupMembers)
 )
 

@@ -8,7 +8,9 @@ import (
 )
 
 var (
+	// Late copy: see readMethod.
 	readForUserMethod = rpc.NewMethod[forUser[readRequest], rpc.Raw](rpc.ReadForUser)
+	// Late copy: it only reads.
 	scanForUserMethod = rpc.NewMethod[forUser[scanRequest], scanResponse](rpc.ScanForUser)
 )
 

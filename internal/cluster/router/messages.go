@@ -13,11 +13,18 @@ import (
 )
 
 var (
-	// The responses of these methods have the format of EncodeResponse.
-	writeMethod         = rpc.NewMethod[writeRequest, rpc.Raw](rpc.Write)
-	readMethod          = rpc.NewMethod[readRequest, rpc.Raw](rpc.Read)
+	// The responses of the first three methods have the format of EncodeResponse.
+
+	// Late copy: it has a request ID, which the log applies once. A request that a node refuses leaves no record
+	// there, so each attempt also runs once.
+	writeMethod = rpc.NewMethod[writeRequest, rpc.Raw](rpc.Write).Once()
+	// Late copy: it reads, which at most raises the max read timestamp to one that was allocated. An op.KeyLatch
+	// or op.PessimisticLock is a hint that can delay or abort other transactions; the log validates every commit.
+	readMethod = rpc.NewMethod[readRequest, rpc.Raw](rpc.Read)
+	// Late copy: see readMethod.
 	readSnapshotsMethod = rpc.NewMethod[readSnapshotsRequest, rpc.Raw](rpc.ReadSnapshots)
 
+	// Late copy: it carries no timestamp. The leader closes a fresh one, as for any read.
 	closeMethod = rpc.NewMethod[closeRequest, closeResponse](rpc.CloseTimestamp)
 )
 

@@ -25,6 +25,7 @@ import (
 type scripted struct {
 	*Router
 	t        *testing.T
+	net      *rpctest.Network
 	clock    atomic.Uint64 // The last timestamp.
 	diskFull atomic.Bool
 	noTime   atomic.Bool // Whether the allocation of timestamps fails.
@@ -61,6 +62,7 @@ func runScripted(t *testing.T, ranges []placement.Range, test func(s *scripted))
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		s, net, began := &scripted{t: t}, rpctest.NewNetwork("self", "leader"), time.Now()
+		s.net = net
 		s.clock.Store(1 << 40)
 		s.listen(net.Start("leader").Endpoint)
 		table := NewTable("self", func(uint32) *partition.Replica { return nil }, func() time.Duration { return time.Since(began) })

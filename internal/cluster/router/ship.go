@@ -33,7 +33,7 @@ type Shipper struct {
 	mu   sync.Mutex
 	free []op.RequestID // the slots without a request in flight, each with its last Seq
 	// received holds the last Seq that each slot of another node has sent here. A request that
-	// changed nothing leaves no record, so only this keeps a repeated message from running it again.
+	// changed nothing leaves no record. Below op.V6, only this keeps a repeated message from running it again.
 	received map[op.RequestID]uint64
 }
 
@@ -242,7 +242,9 @@ func (s *Shipper) repeated(id op.RequestID) bool {
 	return false
 }
 
-var shipMethod = rpc.NewMethod[shipRequest, rpc.Raw](rpc.RunAtLeader)
+// Late copy: it has a request ID, which the sender cancels in the log or in a receipt if it gets no response.
+// A request that was refused or changed nothing leaves no record there, so it also runs once.
+var shipMethod = rpc.NewMethod[shipRequest, rpc.Raw](rpc.RunAtLeader).Once()
 
 type shipRequest struct {
 	partition uint32

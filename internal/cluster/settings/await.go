@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/net/rpc"
 )
 
+// Late copy: it carries no value, and only makes the node load what the meta log has committed.
 var awaitRPC = rpc.NewMethod[awaitRequest, rpc.Empty](rpc.AwaitSettings)
 
 // awaitRequest asks a node to respond once it has applied the committed changes of a meta store entry.

@@ -116,6 +116,7 @@ func (s *Service) fetchSpacing() time.Duration {
 	return roundTrip / fetchesPerRoundTrip
 }
 
+// Late copy: it allocates timestamps that no node uses.
 var timestampsMethod = rpc.NewMethod[timestampsRequest, timestampsResponse](rpc.Timestamps)
 
 type timestampsRequest struct {

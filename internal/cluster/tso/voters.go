@@ -36,8 +36,10 @@ const (
 )
 
 var (
+	// Late copy: it allocates timestamps that no node uses.
 	unconfirmedMethod = rpc.NewMethod[rpc.Uint, unconfirmedResponse](rpc.TimestampsUnconfirmed)
 	// confirmTermMethod returns 1 if the node knows no term of the meta group above the requested one.
+	// Late copy: it only reads.
 	confirmTermMethod = rpc.NewMethod[rpc.Uint, rpc.Uint](rpc.ConfirmMetaTerm)
 )
 

@@ -29,6 +29,8 @@ const (
 )
 
 // wallClockMethod returns a node's wall clock in Unix milliseconds.
+// Late copy: the witness keeps the highest timestamp. A late one makes it underestimate cluster time, which is
+// safe, and never makes it complete.
 var wallClockMethod = rpc.NewMethod[wallClockRequest, rpc.Uint](rpc.WallClock)
 
 type wallClockRequest struct {

@@ -104,8 +104,10 @@ func (s *Service) StoreWatermarks(watermarks [2]uint64) {
 
 var (
 	// queryWitnessMethod returns a node's record to a new leader.
+	// Late copy: it only reads.
 	queryWitnessMethod = rpc.NewMethod[witnessQuery, record](rpc.QueryWitness)
 	// syncWitnessMethod allocates a timestamp on the leader and returns the leader's record.
+	// Late copy: it allocates a timestamp that no node uses. Only the process that has sent it gets the record.
 	syncWitnessMethod = rpc.NewMethod[rpc.Empty, record](rpc.SyncWitness)
 )
 

@@ -41,6 +41,7 @@ func refusal(node, release string) error {
 // version.
 const previousRelease = "1.4.0"
 
+// Late copy: it reads, and records the sender's address only if the sender still answers there.
 var rosterRPC = rpc.NewJSONMethod[rosterRequest, roster](rpc.UpgradeRoster)
 
 // rosterRequest identifies the caller, whose address may have changed since the cluster last ran.
@@ -63,12 +64,12 @@ type waiting struct {
 	reason error
 }
 
-func (s *Service) handleRoster(_ context.Context, req rosterRequest) (roster, error) {
+func (s *Service) handleRoster(ctx context.Context, req rosterRequest) (roster, error) {
 	w := s.waiting.Load()
 	if w == nil {
 		return roster{Node: s.cfg.Self.ID, Oldest: s.cfg.Oldest}, nil
 	}
-	s.deps.Endpoint.AddAddress(req.Node, req.Addr)
+	s.deps.Endpoint.AddAddressIfCurrent(ctx, req.Node, req.Addr)
 	return w.roster, nil
 }
 

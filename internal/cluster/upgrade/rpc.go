@@ -11,8 +11,11 @@ import (
 
 // The messages are JSON, so that builds of all later versions can exchange them.
 var (
+	// Late copy: it only reads.
 	buildRPC = rpc.NewJSONMethod[buildRequest, Build](rpc.BuildInfo)
-	pinRPC   = rpc.NewJSONMethod[pinRequest, rpc.Empty](rpc.PinVersion)
+	// Late copy: it names a version, and the pin only rises. The node checks its build and settings when the
+	// request arrives, and a finalization that fails reports that nodes may be pinned.
+	pinRPC = rpc.NewJSONMethod[pinRequest, rpc.Empty](rpc.PinVersion)
 )
 
 // buildRequest asks for a node's Build. The node responds once it knows that the cluster has

@@ -14,13 +14,19 @@ import (
 
 var (
 	// waitMethod is a direct call. Its response is in the format of router.EncodeResponse.
+	// Late copy: provisional, until the log decides how a wait ends.
 	waitMethod = rpc.NewMethod[waitRequest, rpc.Raw](rpc.Wait)
 	// cancelMethod ends a direct call. Its request is the call's encoded condition.
+	// Late copy: provisional, until the log decides how a wait ends.
 	cancelMethod = rpc.NewMethod[rpc.Raw, rpc.Empty](rpc.WaitCancel)
-	leaveMethod  = rpc.NewMethod[leaveRequest, rpc.Empty](rpc.WaitLeave)
+	// Late copy: provisional, until the log decides how a wait ends.
+	leaveMethod = rpc.NewMethod[leaveRequest, rpc.Empty](rpc.WaitLeave)
+	// Late copy: provisional, until the log decides how a wait ends.
 	updateMethod = longpoll.NewMethod[updateRequest, rpc.Empty](rpc.WaitUpdate)
-	pollMethod   = longpoll.NewMethod[pollRequest, pollResponse](rpc.WaitPoll)
+	// Late copy: provisional, until the log decides how a wait ends.
+	pollMethod = longpoll.NewMethod[pollRequest, pollResponse](rpc.WaitPoll)
 	// keysMethod is KeyTable.answer.
+	// Late copy: provisional, until the log decides how a wait ends.
 	keysMethod = rpc.NewMethod[keyRequest, rpc.Raw](rpc.WaitAdmit)
 )
 

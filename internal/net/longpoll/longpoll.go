@@ -13,6 +13,11 @@
 //     a later one has a new number. So a response that is lost is always followed by OnLost.
 //  3. Each side calls OnLost exactly once per session. Users restore consistency there.
 //  4. A session that receives no request for its TTL expires.
+//
+// By invariant 2, a request that arrives after its caller has given up belongs to an ended subscription.
+// If it is a first request, it replaces the node's current session, whose client then gets OnLost. A
+// second copy of a request can belong to the current session, so users need Method.Once or
+// Session.Repeated.
 package longpoll
 
 import (
@@ -46,6 +51,9 @@ func NewMethod[Req, Resp any](k rpc.Kind) Method[Req, Resp] {
 	codec.Register(visitResponse[Resp])
 	return Method[Req, Resp]{rpc.NewMethod[Req, response[Resp]](k)}
 }
+
+// Once is like rpc.Method.Once.
+func (m Method[Req, Resp]) Once() Method[Req, Resp] { return Method[Req, Resp]{m.rpc.Once()} }
 
 // Call calls the method on a node and waits at most timeout for the response.
 func (m Method[Req, Resp]) Call(ctx context.Context, e *rpc.Endpoint, node string, timeout time.Duration, req Req) (Resp, error) {

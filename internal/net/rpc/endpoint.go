@@ -5,6 +5,9 @@
 // Callers and Raft groups address nodes by ID. Only the Endpoint knows their addresses, so a node
 // can change its address while it is a member of groups. If the link to a node is broken, the Endpoint
 // sends its calls through a third node (link.go, relay.go).
+//
+// A request can arrive twice and after any delay. The declaration of each method states why that is
+// harmless, in a comment that starts with "Late copy:".
 package rpc
 
 import (
@@ -35,6 +38,7 @@ const (
 	statusOK      byte = 0
 	statusFailed  byte = 1 // The text of the error follows.
 	statusRefused byte = 2 // Like statusFailed, but the handler changed nothing.
+	statusStale   byte = 3 // The stamp is of another generation. The current one follows (8 bytes).
 )
 
 var errWrongRecipient = errors.New("the request is for a node that is no longer at this address")
@@ -49,6 +53,10 @@ type Endpoint struct {
 	links     sync.Map                          // *link by node ID.
 	monitor   atomic.Pointer[linkMonitor]       // Nil before MonitorLinks.
 	running   *taskgroup.Stopper                // The running handlers.
+
+	stamps   func() bool // Nil before StampWhen.
+	slots    slotPool    // For the stamps that this node sends.
+	received stampTable
 }
 
 // New returns the endpoint of the node with ID self. It accepts no calls before Serve.
@@ -93,6 +101,18 @@ func (e *Endpoint) AddAddress(node, addr string) {
 	}
 }
 
+// AddAddressIfCurrent is AddAddress for an address from a request, which the node may have left since. It
+// changes nothing unless the node answers there.
+func (e *Endpoint) AddAddressIfCurrent(ctx context.Context, node, addr string) {
+	if (*e.addresses.Load())[node] == addr {
+		return
+	}
+	response, err := e.net.Call(ctx, addr, appendRecipient([]byte{byte(Ping)}, node))
+	if err == nil && len(response) > 0 && response[0] == statusOK {
+		e.AddAddress(node, addr)
+	}
+}
+
 func (e *Endpoint) address(node string) (string, error) {
 	if node == e.self {
 		return e.net.LocalAddr(), nil
@@ -103,9 +123,14 @@ func (e *Endpoint) address(node string) (string, error) {
 	return "", fmt.Errorf("%w: node %s has no known address", raftgroup.ErrUnreachable, node)
 }
 
-// send sends a request that starts with its Kind, and returns the body of the response.
-func (e *Endpoint) send(ctx context.Context, addr, node string, request []byte) ([]byte, error) {
-	response, err := e.exchange(ctx, addr, node, request)
+// send sends a request that starts with its Kind, and returns the body of the response. once is set
+// for a Method.Once.
+func (e *Endpoint) send(ctx context.Context, addr, node string, request []byte, once bool) (response []byte, err error) {
+	if once && node != "" && e.stamps != nil && e.stamps() {
+		response, err = e.sendStamped(node, request, func(stamped []byte) ([]byte, error) { return e.exchange(ctx, addr, node, stamped) })
+	} else {
+		response, err = e.exchange(ctx, addr, node, appendRecipient(request, node))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -135,13 +160,17 @@ func appendRecipient(request []byte, node string) []byte {
 	return append(append(request, node...), byte(len(node)))
 }
 
-// splitRecipient is the inverse of appendRecipient. ok is false if the request is malformed.
+// splitRecipient is the inverse of appendRecipient. It leaves a stamp at the end of rest. ok is false if
+// the request is malformed.
 func splitRecipient(request []byte) (rest, node []byte, ok bool) {
 	end := len(request) - 1
-	if end < 0 || int(request[end]) > end {
+	if end < 0 {
 		return nil, nil, false
 	}
-	from := end - int(request[end])
+	from := end - int(request[end]&^stampedFlag)
+	if from < 0 || isStamped(request) && from < stampBytes {
+		return nil, nil, false
+	}
 	return request[:from], request[from:end], true
 }
 
@@ -157,6 +186,7 @@ const unknownKind = "unknown RPC method; the node may run an older version"
 // HandleCall dispatches a request to its handler or to Raft.
 func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 	isRaft := len(request) > 0 && request[0] <= raftgroup.KindLast
+	stamped := isStamped(request)
 	request, mine := e.cutRecipient(request)
 	switch {
 	case !mine && isRaft:
@@ -169,6 +199,12 @@ func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, erro
 			return nil, err
 		}
 		return raft.HandleCall(ctx, request)
+	case stamped:
+		var s stamp
+		request, s = cutStamp(request)
+		if response := e.received.admit(s); response != nil {
+			return response, nil
+		}
 	}
 	if len(request) == 0 || e.handlers[request[0]] == nil {
 		return append([]byte{statusRefused}, unknownKind...), nil
@@ -249,7 +285,7 @@ func (v raftView) Call(ctx context.Context, node string, request []byte) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	return v.e.exchange(ctx, addr, node, request)
+	return v.e.exchange(ctx, addr, node, appendRecipient(request, node))
 }
 
 func (v raftView) Stream(ctx context.Context, node string, request []byte, body io.Reader) ([]byte, error) {

@@ -42,6 +42,8 @@ type link struct {
 	node      string
 	roundTrip roundTrip
 	path      atomic.Pointer[path]
+	// generation is the last known generation of the node's stampTable, or 0.
+	generation atomic.Uint64
 	// broken is set while calls use a relay and the direct link does not answer.
 	broken atomic.Pointer[BrokenLink]
 	// probing is set while a prober runs.
@@ -317,4 +319,5 @@ func (e *Endpoint) ping(ctx context.Context, relay, node string) error {
 
 var errNoAnswer = errors.New("no answer within " + probeInterval.String())
 
+// Late copy: a ping changes nothing.
 func handlePing(context.Context, []byte) ([]byte, error) { return []byte{statusOK}, nil }

@@ -25,6 +25,7 @@ func Refuse(err error) error { return fmt.Errorf("%w: %w", raftgroup.ErrUnreacha
 type Method[Req, Resp any] struct {
 	kind Kind
 	json bool
+	once bool
 }
 
 // NewMethod returns the method with number k. Package codec derives the encoding of the messages from
@@ -34,6 +35,13 @@ func NewMethod[Req, Resp any](k Kind) Method[Req, Resp] { return Method[Req, Res
 // NewJSONMethod is like NewMethod, but encodes all messages except Empty, Uint and Raw as JSON.
 func NewJSONMethod[Req, Resp any](k Kind) Method[Req, Resp] {
 	return Method[Req, Resp]{kind: k, json: true}
+}
+
+// Once returns m with stamped requests (see once.go). A node passes each to the handler at most once, and
+// none that was sent to it before it restarted. CallAddress sends no stamp.
+func (m Method[Req, Resp]) Once() Method[Req, Resp] {
+	m.once = true
+	return m
 }
 
 // alwaysBinary reports whether m points to one of this package's messages.
@@ -84,7 +92,7 @@ func (m Method[Req, Resp]) CallAddress(ctx context.Context, e *Endpoint, addr st
 
 func (m Method[Req, Resp]) call(ctx context.Context, e *Endpoint, addr, node string, req *Req) (Resp, error) {
 	var zero Resp
-	body, err := e.send(ctx, addr, node, appendMessage(append(make([]byte, 0, 128), byte(m.kind)), req, m.json))
+	body, err := e.send(ctx, addr, node, appendMessage(append(make([]byte, 0, 128), byte(m.kind)), req, m.json), m.once)
 	if err != nil {
 		return zero, err
 	}

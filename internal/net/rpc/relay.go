@@ -22,14 +22,15 @@ import (
 //   - The relay sends the request once, over its direct link. It never answers for the recipient.
 //   - The relay refuses a request only if it has sent nothing. Any other failure leaves the outcome
 //     unknown.
+//
+// Late copy: a relay changes nothing itself, so the recipient gets a late copy of the original request.
 
 // errPathChanged ends the calls in flight on a path that has failed. They may have been handled.
 var errPathChanged = errors.New("the path to the node failed during the call")
 
-// exchange sends a request over the current path to a node, and returns the whole response. It takes
-// ownership of the request. A request without a node ID is never relayed.
+// exchange sends a request that ends with its recipient over the current path, and returns the whole
+// response. A request without a node ID is never relayed.
 func (e *Endpoint) exchange(ctx context.Context, addr, node string, request []byte) ([]byte, error) {
-	request = appendRecipient(request, node)
 	if node == "" || node == e.self {
 		return e.net.Call(ctx, addr, request)
 	}
@@ -100,7 +101,12 @@ func (e *Endpoint) sendVia(relay, addr string, request []byte, send func(addr st
 	relayed := make([]byte, 0, len(request)+len(relay)+2)
 	relayed = append(relayed, byte(relayKind(request[0])))
 	relayed = append(relayed, request...)
-	response, err := send(relayAddr, appendRecipient(relayed, relay))
+	var response []byte
+	if isStamped(request) { // The relay must not pass on a copy of a request that it has refused.
+		response, err = e.sendStamped(relay, relayed, func(stamped []byte) ([]byte, error) { return send(relayAddr, stamped) })
+	} else {
+		response, err = send(relayAddr, appendRecipient(relayed, relay))
+	}
 	if err != nil {
 		return nil, err
 	}

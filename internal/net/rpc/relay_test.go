@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,6 +33,8 @@ type mesh struct {
 	refuseStream atomic.Pointer[func(body io.Reader)]
 	// relayed counts the requests that were sent to a relay.
 	relayed atomic.Int64
+	// lastRelayed is the last of those requests.
+	lastRelayed atomic.Pointer[[]byte]
 }
 
 type meshPort struct {
@@ -43,6 +46,7 @@ func (p meshPort) Call(ctx context.Context, addr string, request []byte) ([]byte
 	kind := rpc.Kind(request[0])
 	if kind == rpc.Relay {
 		p.m.relayed.Add(1)
+		p.m.lastRelayed.Store(new(slices.Clone(request)))
 	}
 	if f := p.m.intercept.Load(); f != nil {
 		if response, err := (*f)(p.LocalAddr(), addr, kind); response != nil || err != nil {

@@ -46,6 +46,7 @@ const (
 )
 
 // positionRPC returns the name that a node stores for a cursor, or nothing.
+// Late copy: it only reads.
 var positionRPC = rpc.NewMethod[rpc.Uint, rpc.Raw](rpc.ScanPosition)
 
 // Of returns the cursor of a position. Nodes of different versions must agree on it.

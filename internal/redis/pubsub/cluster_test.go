@@ -100,3 +100,24 @@ func TestWireFormat(t *testing.T) {
 	rpctest.Golden(t, membersRequest{kind: Shard, names: [][]byte{[]byte("a")}}, "02 01 0161")
 	rpctest.Golden(t, membersResponse{0, 300}, "02 00 ac02")
 }
+
+// A restart loses the numbers of the batches that the node has delivered.
+func TestRestartedNodeIgnoresOldBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := rpctest.NewNetwork("a", "b")
+		net.Stamp = true
+		a, repeat := connect(t, net, "a"), net.Record()
+		connect(t, net, "b")
+		a.Publish(Message{Channel: []byte("c"), Payload: []byte("old")})
+		synctest.Wait()
+		var got []string
+		s := connect(t, net, "b").Subscriber(func(m *Message, _ []byte) { got = append(got, string(m.Payload)) })
+		s.Subscribe(Channel, []byte("c"))
+		repeat(t.Context())
+		a.Publish(Message{Channel: []byte("c"), Payload: []byte("new")})
+		synctest.Wait()
+		if !slices.Equal(got, []string{"new"}) {
+			t.Errorf("the subscriber has received %q", got)
+		}
+	})
+}

@@ -60,11 +60,17 @@ func (h *Hub) deliverEncoded(body []byte) error {
 }
 
 var (
-	batchRPC     = rpc.NewMethod[batch, rpc.Empty](rpc.PublishBatch)
-	namesRPC     = rpc.NewMethod[namesRequest, namesResponse](rpc.PubSubNames)
-	membersRPC   = rpc.NewMethod[membersRequest, membersResponse](rpc.PubSubMembers)
+	// Late copy: it has a number within its stream, and the node ignores it after a higher one. A restart loses
+	// those numbers, so it also runs once.
+	batchRPC = rpc.NewMethod[batch, rpc.Empty](rpc.PublishBatch).Once()
+	// Late copy: it only reads.
+	namesRPC = rpc.NewMethod[namesRequest, namesResponse](rpc.PubSubNames)
+	// Late copy: it only reads.
+	membersRPC = rpc.NewMethod[membersRequest, membersResponse](rpc.PubSubMembers)
+	// Late copy: it only reads.
 	receiversRPC = rpc.NewMethod[publishRequest, membersResponse](rpc.PubSubReceivers)
 
+	// Late copy: it only reads.
 	undeliveredRPC = rpc.NewMethod[op.Origin, undeliveredResponse](rpc.UndeliveredEvents)
 )
 

@@ -9,7 +9,9 @@ import (
 	"kahuna/internal/net/rpc"
 )
 
-var pollMethod = longpoll.NewMethod[pollRequest, pollResponse](rpc.InvalidationPoll)
+// Late copy: it runs once, so it takes keys only from a session that its client has ended. A first poll can
+// end the current session, and the listener then gets Lost.
+var pollMethod = longpoll.NewMethod[pollRequest, pollResponse](rpc.InvalidationPoll).Once()
 
 // pollRequest waits for changed keys. It opens the session if first is set.
 type pollRequest struct {

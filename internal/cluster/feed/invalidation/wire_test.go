@@ -2,11 +2,14 @@ package invalidation
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 )
 
 // Released builds send and expect these bytes.
@@ -16,4 +19,28 @@ func TestWireFormat(t *testing.T) {
 	rpctest.Golden(t, pollResponse{keys: []string{"k"}, proved: true, requestedAt: 123456, proofs: proofs},
 		"00 01 016b00 01 c0c407 01 03 c801 07016d 0000")
 	rpctest.Golden(t, pollResponse{overflow: true}, "01 00 00")
+}
+
+// The listener would never learn of the keys in the response to a copy.
+func TestCopyOfAPollTakesNoKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := rpctest.NewNetwork("a", "b")
+		net.Stamp = true
+		a, repeat := net.Start("a").Endpoint, net.Record()
+		s := New("b", Deps{Endpoint: net.Start("b").Endpoint, Mono: func() time.Duration { return 0 }, Replicas: func() []*partition.Replica { return nil }})
+		defer s.Close()
+		poll := func(first bool) []string {
+			resp, err := pollMethod.Call(t.Context(), a, "b", time.Minute, pollRequest{session: longpoll.ID{Node: "a"}, first: first, timeout: pollTimeout})
+			if err != nil {
+				t.Error(err)
+			}
+			return resp.keys
+		}
+		poll(true)
+		s.Observe([]mvcc.Change{{Name: op.Key([]byte("k"))}})
+		repeat(t.Context())
+		if keys := poll(false); len(keys) != 1 {
+			t.Errorf("the poll returned %q", keys)
+		}
+	})
 }

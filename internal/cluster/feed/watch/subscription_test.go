@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -52,6 +53,40 @@ func TestFirstUpdateEndsPoll(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A copy of the first update would drop the later topics, and one of a poll would take notifications.
+func TestCopiesChangeNoSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := rpctest.NewNetwork("a", "b")
+		net.Stamp = true
+		a, b, repeat := net.Start("a").Endpoint, net.Start("b").Endpoint, net.Record()
+		s, id := newServer(newPrefixIndex(), nil), longpoll.ID{Node: "a", Number: 1}
+		defer s.sessions.Close()
+		updateMethod.Handle(b, s.handleUpdate)
+		pollMethod.Handle(b, s.handlePoll)
+		poll := func(ctx context.Context) pollResponse {
+			resp, err := pollMethod.Call(ctx, a, "b", time.Minute, pollRequest{session: id, timeout: time.Second})
+			if err != nil {
+				t.Error(err)
+			}
+			return resp
+		}
+		for topic := range uint64(2) {
+			req := updateRequest{session: id, first: topic == 0, queries: []watchedQuery{{id: topic, query: query{space: op.SpaceKey}}}}
+			if _, err := updateMethod.Call(t.Context(), a, "b", time.Minute, req); err != nil {
+				t.Fatal(err)
+			}
+		}
+		poll(t.Context())
+		for session := range s.sessions.All() {
+			session.markChanged(1, 0)
+		}
+		repeat(t.Context())
+		if got := poll(t.Context()); len(got.notifications) != 1 {
+			t.Errorf("the poll returned %+v", got)
+		}
+	})
 }
 
 // A prefix that is removed while its registration is in flight must not stay at the other node.

@@ -9,8 +9,11 @@ import (
 )
 
 var (
-	updateMethod = longpoll.NewMethod[updateRequest, rpc.Empty](rpc.WatchUpdate)
-	pollMethod   = longpoll.NewMethod[pollRequest, pollResponse](rpc.WatchPoll)
+	// Late copy: it runs once, and names a session that its client has ended. A first update can end the current
+	// session, and the next one then makes all topics read again.
+	updateMethod = longpoll.NewMethod[updateRequest, rpc.Empty](rpc.WatchUpdate).Once()
+	// Late copy: it runs once, so it takes notifications only from a session that its client has ended.
+	pollMethod = longpoll.NewMethod[pollRequest, pollResponse](rpc.WatchPoll).Once()
 )
 
 // updateRequest adds topics to a session, which it opens if first is set.

@@ -61,6 +61,7 @@ type Service struct {
 	stopReason string
 }
 
+// Late copy: it only reads.
 var summaryRPC = rpc.NewJSONMethod[summaryRequest, summary](rpc.NodeSummary)
 
 type summaryRequest struct{ Traffic bool }

@@ -35,6 +35,7 @@ const (
 type Totals [op.Databases]fsm.DatabaseCounts
 
 // countsRPC returns one element for each initialised replica of a node.
+// Late copy: it only reads.
 var countsRPC = rpc.NewMethod[rpc.Empty, []fsm.KeyCounts](rpc.KeyCounts)
 
 func init() {

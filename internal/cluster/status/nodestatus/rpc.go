@@ -10,7 +10,9 @@ import (
 )
 
 var (
-	statusRPC  = rpc.NewMethod[statusRequest, statusResponse](rpc.NodeStatus)
+	// Late copy: it only reads.
+	statusRPC = rpc.NewMethod[statusRequest, statusResponse](rpc.NodeStatus)
+	// Late copy: it only reads.
 	summaryRPC = rpc.NewMethod[statusRequest, summaryResponse](rpc.ClusterSummary)
 )
 

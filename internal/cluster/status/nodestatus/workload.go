@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
+// Late copy: it only reads.
 var workloadRPC = rpc.NewMethod[rpc.Empty, placement.Workload](rpc.NodeWorkload)
 
 const (

@@ -17,8 +17,15 @@ type Network struct {
 	// Calls counts the requests that were sent.
 	Calls atomic.Int64
 
+	// Stamp makes the endpoints stamp their requests, as a cluster at the newest version does.
+	Stamp bool
+
 	ids      []string
 	handlers sync.Map // raftgroup.NetworkHandler by ID; nil for a frozen node
+
+	mu        sync.Mutex
+	recording bool
+	recorded  []call
 }
 
 // NewNetwork returns a network of nodes that are unreachable until they are started.
@@ -31,6 +38,7 @@ func (n *Network) Start(id string) rpc.Peers {
 	for _, other := range n.ids {
 		e.AddAddress(other, other)
 	}
+	e.StampWhen(func() bool { return n.Stamp })
 	e.Serve()
 	others := slices.DeleteFunc(slices.Clone(n.ids), func(other string) bool { return other == id })
 	return rpc.Peers{Endpoint: e, IDs: func() []string { return others }}
@@ -38,6 +46,26 @@ func (n *Network) Start(id string) rpc.Peers {
 
 // Freeze makes calls to a node block until their context ends.
 func (n *Network) Freeze(id string) { n.handlers.Store(id, nil) }
+
+type call struct {
+	addr    string
+	request []byte
+}
+
+// Record makes the network keep all requests from now on. repeat delivers those so far again, in order.
+func (n *Network) Record() (repeat func(context.Context)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.recording = true
+	return func(ctx context.Context) {
+		n.mu.Lock()
+		calls := slices.Clone(n.recorded)
+		n.mu.Unlock()
+		for _, c := range calls {
+			_, _ = n.deliver(ctx, c.addr, slices.Clone(c.request)) // No caller waits for a copy.
+		}
+	}
+}
 
 // Loopback returns the network of a single node. Calls to any other address fail.
 func Loopback(addr string) raftgroup.Network { return port{new(Network), addr} }
@@ -52,7 +80,16 @@ func (p port) Serve(h raftgroup.NetworkHandler) { p.net.handlers.Store(p.id, h) 
 
 func (p port) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	p.net.Calls.Add(1)
-	h, started := p.net.handlers.Load(addr)
+	p.net.mu.Lock()
+	if p.net.recording {
+		p.net.recorded = append(p.net.recorded, call{addr, slices.Clone(request)})
+	}
+	p.net.mu.Unlock()
+	return p.net.deliver(ctx, addr, request)
+}
+
+func (n *Network) deliver(ctx context.Context, addr string, request []byte) ([]byte, error) {
+	h, started := n.handlers.Load(addr)
 	switch {
 	case !started:
 		return nil, raftgroup.ErrUnreachable

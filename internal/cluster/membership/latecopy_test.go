@@ -1,0 +1,44 @@
+package membership_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"testing"
+
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
+	"kahuna/internal/op"
+)
+
+// The requests come from earlier processes of a node, and from a node that had its address.
+func TestLateJoinChangesNothing(t *testing.T) {
+	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
+		e, id := c.Nodes[0].Endpoint(), c.Nodes[1].Stats().NodeID
+		before := c.Nodes[0].Router().State()
+		for what, change := range map[string]func(*placement.Node){
+			"former address": func(n *placement.Node) { n.PeerAddr = clustertest.Address(9) },
+			"former name":    func(n *placement.Node) { n.Name = "former" },
+			"wiped node":     func(n *placement.Node) { n.ID = fmt.Sprintf("%040x", 99) },
+		} {
+			req := struct {
+				placement.Node
+				MaxVersion op.ClusterVersion
+			}{*before.Node(id), op.Newest}
+			change(&req.Node)
+			body, _ := json.Marshal(req)
+			ctx, cancel := context.WithTimeout(t.Context(), c.Nodes[0].Router().Timeout())
+			_, err := rpctest.CallAddress(ctx, c.Nodes[1].Endpoint(), clustertest.Address(0), rpc.Join, body)
+			cancel()
+			if now := c.Nodes[0].Router().State().Nodes; err == nil || !slices.Equal(now, before.Nodes) {
+				t.Fatalf("%s: the request ended with %v, and the nodes are %+v", what, err, now)
+			}
+			if _, err := rpctest.Call(t.Context(), e, id, rpc.Ping, nil); err != nil {
+				t.Fatalf("%s: the node is unreachable: %v", what, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,3 @@
+package rpc
+
+const SlotsMax = slotsMax
