@@ -178,6 +178,18 @@ func TestSlowChecksDelayAndEndNothing(t *testing.T) {
 	})
 }
 
+func TestGrantAfterAWaitNeedsNoCheck(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.serveLeases(func(call string) string {
+			if strings.HasPrefix(call, "LOCK ") {
+				f.stall(waitSlice)
+			}
+			return replyTo("LOCKINFO", "-TRYAGAIN\r\n")(call)
+		})
+		mustAttach(t, p, LockRequest{Names: []string{"x"}, Wait: Forever})
+	})
+}
+
 func TestCheckBorrowsTheReservedConnectionAtTheLimit(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		p, _ := f.limited(2)

@@ -116,6 +116,12 @@ simulated("a check names its owner if the server allows", async (client, server)
   assert.deepEqual(server.received("LOCKINFO"), [["LOCKINFO", "a", "OWNER", hold.owner], ["LOCKINFO", "a"]]);
 });
 
+simulated("checks share no batch with renewals", async (client, server) => {
+  await client.mutex("a", { lease: await client.lease({ ttlMs: 9000 }) }).acquire();
+  await sleep(10_000);
+  assert(server.calls.every(({ commands }) => commands.length === 1));
+});
+
 simulated("slow checks delay and end nothing", async (client, server) => {
   server.on("KGET", ["value", Buffer.from("me"), "lease", LEASE, "timestamp", 1n]);
   const lease = await client.lease({ ttlMs: 6000 });
@@ -126,10 +132,8 @@ simulated("slow checks delay and end nothing", async (client, server) => {
   server.calls = [];
   await sleep(61_000);
   assert(held.every(({ signal }) => !signal.aborted));
-  const renewals = server.calls.filter(({ commands }) => ["LEASE", "LOCKEXTEND"].includes(commands[0][0]));
-  assert(renewals.every(({ commands }) => commands.every(([name]) => name !== "LOCKINFO")));
-  // After a move to the other server, the later renewals would use none of the first connections.
-  assert(new Set(renewals.map(({ connection }) => connection)).size <= 2 && renewals.at(-1).connection === renewals[0].connection);
+  const addresses = (name) => new Set(server.calls.filter(({ commands }) => commands[0][0] === name).map(({ connection }) => connection.address));
+  assert.deepEqual([addresses("LEASE"), addresses("LOCKINFO")], [new Set(["first:1"]), new Set(["first:1", "second:1"])]);
   server.on("LOCKINFO", null);
   assert(await lostWithin(held[2], 5000));
 });

@@ -5,6 +5,7 @@ import { setImmediate as settle } from "node:timers/promises";
 import { test } from "node:test";
 import { Connection } from "../src/connection.js";
 import { Client } from "../src/index.js";
+import { Pool } from "../src/pool.js";
 
 /** As a reply: this command, and those behind it on the connection, get none. */
 export const SILENCE = Symbol("silence");
@@ -13,6 +14,13 @@ export const LEASE = 42n;
 
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 export const errorReply = (message) => Object.assign(new Error(message), { name: "ReplyError" });
+
+// Each connection gets the address of its server.
+const serverPrototype = Object.getPrototypeOf(new Pool(["any:1"], 1, {}, () => undefined).servers[0]);
+const { take } = serverPrototype;
+serverPrototype.take = async function (...args) {
+  return Object.assign(await take.apply(this, args), { address: this.address });
+};
 
 class Clock {
   now = 1_000_000;

@@ -145,6 +145,12 @@ class Checks(unittest.TestCase):
         self.assertEqual(server.received("LOCKINFO"), [["LOCKINFO", "a", "OWNER", hold.owner], ["LOCKINFO", "a"]])
 
     @simulated
+    async def test_checks_share_no_batch_with_renewals(self, client: Client, server: Server) -> None:
+        await client.mutex("a", lease=await client.lease(9)).acquire()
+        await asyncio.sleep(10)
+        self.assertEqual({len(call.commands) for call in server.calls}, {1})
+
+    @simulated
     async def test_slow_checks_delay_and_end_nothing(self, client: Client, server: Server) -> None:
         server.on("KGET", PUBLISHED)
         lease = await client.lease(6)
@@ -157,7 +163,6 @@ class Checks(unittest.TestCase):
         self.assertEqual([each.valid for each in held], [True] * 4)
         renewals = [call for call in server.calls if call.commands[0][0] in ("LEASE", "LOCKEXTEND")]
         self.assertTrue(all(call.connection.address == "first:1" for call in renewals))
-        self.assertTrue(all(command[0] != "LOCKINFO" for call in renewals for command in call.commands))
         checks = [call for call in server.calls if call.commands[0][0] == "LOCKINFO"]
         self.assertEqual({call.connection.address for call in checks}, {"first:1", "second:1"})
         server.on("LOCKINFO", None)
