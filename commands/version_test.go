@@ -28,3 +28,14 @@ func TestCommandRequiresClusterVersion(t *testing.T) {
 		t.Errorf("SET at version 6: %q", got)
 	}
 }
+
+func TestLockOptionsRequireVersion6(t *testing.T) {
+	r := newFixture(command.Limits{})
+	r.fake.behind = true
+	c := r.client(1, 2)
+	for _, line := range []string{"LOCK l me 0 LEASE 1 HOLDER 0", "UNLOCK l me LEASE 1 HOLDER 0", "LOCKINFO l OWNER me"} {
+		if got := c.do(t, line); !strings.Contains(got, "requires cluster version 6") {
+			t.Errorf("%s at version 5: %q", line, got)
+		}
+	}
+}
