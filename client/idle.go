@@ -8,9 +8,10 @@ import (
 
 const (
 	// A Pool keeps idleMax idle connections to each address, and idleKept of them for longer than idleTimeout.
+	// That is not the interval of default renewals, each of which hides one connection from trimIdle.
 	idleMax     = 64
 	idleKept    = 4
-	idleTimeout = 5 * time.Second
+	idleTimeout = 4 * time.Second
 	// idleTrusted is how long after its last reply a connection is used without a PING first.
 	idleTrusted = 500 * time.Millisecond
 
