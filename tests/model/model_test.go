@@ -12,12 +12,12 @@ import (
 )
 
 var (
-	guardPattern     = regexp.MustCompile(`(?m)^#define GUARD_(\w+) +(\d+)`)
+	guardPattern     = regexp.MustCompile(`(?m)^#define ((?:GUARD|FAULT)_\w+) +(\d+)`)
 	violationPattern = regexp.MustCompile(`assertion violated .*`)
 	statesPattern    = regexp.MustCompile(`\S+ states, stored`)
 )
 
-// Each model has no violation, and has one without any single guard.
+// Each model has no violation. It has one without any single guard, and one for each fault of an earlier design.
 func TestModels(t *testing.T) {
 	longtest.SkipIfShort(t)
 	models, err := filepath.Glob("*.pml")
@@ -49,9 +49,9 @@ func checkModel(t *testing.T, model string) {
 		report := verify(t, dir, guard[2])
 		violation := violationPattern.FindString(report)
 		if violation == "" {
-			t.Errorf("the model has no violation without the guard %s:\n%s", guard[1], report)
+			t.Errorf("the model has no violation in the variant %s:\n%s", guard[1], report)
 		}
-		t.Logf("without %s: %s", guard[1], violation)
+		t.Logf("%s: %s", guard[1], violation)
 	}
 }
 
