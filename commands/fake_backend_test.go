@@ -121,18 +121,26 @@ func plainOps(b coord.Batch) []op.Op {
 }
 
 // Wait retries after every call of Do.
-func (f *fake) Wait(ctx context.Context, o *op.LockAcquire, _ wait.Slice, done func(op.Outcome)) {
-	go func() { done(f.wait(ctx, o)) }()
+func (f *fake) Wait(ctx context.Context, l wait.Lock, done func(op.Outcome)) {
+	go func() { done(f.wait(ctx, l)) }()
 }
 
-func (f *fake) wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
+func (f *fake) LockSince() op.Timestamp { return 0 }
+
+func (f *fake) wait(ctx context.Context, l wait.Lock) op.Outcome {
 	for {
 		f.mu.Lock()
 		out, moved := op.Outcome{Err: f.fail}, f.moved
-		if f.fail == nil {
-			out.Result = f.state.run(o, f.tick())
+		if f.fail == nil && l.Attach == nil {
+			out.Result = f.state.run(l.Acquire, f.tick())
 		}
 		f.mu.Unlock()
+		if out.Err == nil && l.Attach != nil {
+			out = l.Attach(ctx, l.Acquire)
+			f.mu.Lock()
+			moved = f.moved // The attempt itself has closed the earlier channel.
+			f.mu.Unlock()
+		}
 		if out.Err != nil || out.Done || out.Status != op.OK {
 			return out
 		}

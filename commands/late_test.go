@@ -3,7 +3,6 @@ package commands
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"kahuna/commands/command"
 )
@@ -18,30 +17,6 @@ func TestLateBreakSparesTheNextHold(t *testing.T) {
 	if got := c.do(t, breakFirst); got != ":0\r\n" || c.do(t, "LOCKEXTEND l o 60000") != second {
 		t.Errorf("the repeated %s returned %q, or ended the next hold", breakFirst, got)
 	}
-}
-
-// A node stalls between the grant of a waiter and its attachment to a lease, until the owner has a
-// later hold.
-func TestLateAttachmentSparesTheNextHold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newFixture(command.Limits{})
-		c, b := r.client(1, 2), r.blocking(2)
-		id := strings.Trim(c.do(t, "LEASE GRANT 60000"), ":\r\n")
-		c.do(t, "LOCK l other 60000")
-		b.s.Serve(t.Context(), bytesOf("LOCK l o 0 WAIT 5000 LEASE "+id), &b.w)
-		c.do(t, "UNLOCK l other")
-		<-b.resumed
-		c.do(t, "LOCKBREAK l")
-		token := c.do(t, "LOCK l o 60000")
-		b.s.Resume(t.Context(), &b.w)
-		if got := string(b.w.Bytes()); !strings.Contains(got, "with another token") {
-			t.Errorf("the stalled waiter got %q", got)
-		}
-		c.do(t, "LEASE REVOKE "+id)
-		if got := c.do(t, "LOCKEXTEND l o 60000"); got != token {
-			t.Errorf("the hold %q is now %q", token, got)
-		}
-	})
 }
 
 func TestLeaseIsNotBoundForAClientThatHasGone(t *testing.T) {

@@ -1,7 +1,9 @@
 package commands
 
 import (
+	"bytes"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -69,6 +71,7 @@ func (s *Session) append(x *execution, r command.Request, queue *multiQueue) {
 	case !isPlain(&r):
 		b.ops, b.at, b.compound = append(b.ops, nil), append(b.at, len(b.requests)), true
 	case len(r.Ops) > 0:
+		b.passOwnBarrier(r.Ops[0])
 		b.ops, b.at = append(b.ops, r.Ops[0]), append(b.at, len(b.requests))
 	}
 	b.requests = append(b.requests, r)
@@ -81,6 +84,18 @@ func (s *Session) append(x *execution, r command.Request, queue *multiQueue) {
 	b.closed = b.closed || r.Effect == command.AffectsClients
 	if len(b.requests) >= l.BatchOps || b.reads >= l.BatchReads || r.Local != nil && r.Effect == command.AffectsAll {
 		s.flush(x)
+	}
+}
+
+// passOwnBarrier exempts a LOCK from the barrier that an earlier UNLOCK of the batch may raise. A client that
+// has closed only its sending half would otherwise seem to have given it up.
+func (b *batch) passOwnBarrier(o op.Op) {
+	acquire, ok := o.(*op.LockAcquire)
+	if ok && slices.ContainsFunc(b.ops, func(earlier op.Op) bool {
+		release, ok := earlier.(*op.LockRelease)
+		return ok && bytes.Equal(release.Name, acquire.Name) && bytes.Equal(release.Owner, acquire.Owner)
+	}) {
+		acquire.Since = 0
 	}
 }
 

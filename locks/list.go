@@ -51,10 +51,11 @@ func decodeHolder(rec mvcc.Record) (h holder, err error) {
 	return h, nil
 }
 
-// DecodeHold decodes a holder record, which may be stale. The owner aliases the record's value.
-func DecodeHold(rec mvcc.Record) (Hold, error) {
+// DecodeHold decodes a holder record. The record is stale unless list is the State.List of its lock. The
+// owner aliases the record's value.
+func DecodeHold(rec mvcc.Record) (_ Hold, list op.Timestamp, _ error) {
 	h, err := decodeHolder(rec)
-	return h.Hold, err
+	return h.Hold, h.list, err
 }
 
 // readHolder returns an owner's holder record, which may be stale.

@@ -241,7 +241,7 @@ func TestListedHoldRestartsItsLease(t *testing.T) {
 	holder := op.Holder(name, f.owner(1))
 	started := func() int64 {
 		rec, _, _ := f.v.Get(holder)
-		h, err := DecodeHold(rec)
+		h, _, err := DecodeHold(rec)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -42,6 +42,14 @@ func (s *State) Holders() int { return len(s.Holds) + s.list.count }
 // HasList reports whether some holders have their own records.
 func (s *State) HasList() bool { return s.list.count > 0 }
 
+// List returns the ID of the holder list and its first owner, or 0 and nil if there is no list.
+func (s *State) List() (id op.Timestamp, first []byte) {
+	if !s.HasList() {
+		return 0, nil
+	}
+	return s.list.id, s.list.first
+}
+
 // Inline returns the mode and the holds that the record itself contains.
 func (s *State) Inline() op.LockState {
 	l := op.LockState{Shared: s.Shared, Permits: s.Permits, Holds: make([]op.Hold, len(s.Holds))}

@@ -64,7 +64,7 @@ func (a allocation) result() op.Result {
 // of the sequence.
 func lookupIdem(v mvcc.View, o *op.SeqNext, created op.Timestamp) (res op.Result, known bool, err error) {
 	rec, found, err := v.Get(idem(o))
-	if err != nil || !found {
+	if err != nil || !found || len(rec.Value) == 0 { // A record without a value is the barrier of a lock.
 		return op.Result{}, false, err
 	}
 	a, err := decodeAllocation(rec.Value)

@@ -34,11 +34,10 @@ type Backend interface {
 	TxnStatus(ctx context.Context, start op.Timestamp) (coord.Status, error)
 	// Timestamps allocates n consecutive timestamps and returns the first.
 	Timestamps(ctx context.Context, n int) (op.Timestamp, error)
-	// Wait queues o for its lock in arrival order and returns immediately. It calls then exactly
-	// once, from any goroutine; then must not block. If the deadline of ctx passes, the outcome
-	// reports that the lock was not acquired. If ctx is cancelled, the request is withdrawn and the
-	// owner does not keep the lock.
-	Wait(ctx context.Context, o *op.LockAcquire, slice wait.Slice, done func(op.Outcome))
+	// Wait waits for a lock in arrival order, and returns immediately. See wait.Service.AwaitLock.
+	Wait(ctx context.Context, l wait.Lock, done func(op.Outcome))
+	// LockSince returns the op.LockAcquire.Since for a command that has just arrived.
+	LockSince() op.Timestamp
 	// ClusterVersion returns the cluster version as this node knows it. It must be cheap.
 	ClusterVersion() op.ClusterVersion
 	// Info describes the node. It must not block.

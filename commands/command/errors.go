@@ -98,6 +98,7 @@ var statusCause = map[op.Status]error{
 	op.Moved:     fmt.Errorf("%w: the partition is being moved, split or merged", router.ErrTryAgain),
 	op.Blocked:   fmt.Errorf("%w: the key is locked by an uncommitted transaction", router.ErrTryAgain),
 	op.Again:     fmt.Errorf("%w: the leader is changing", router.ErrTryAgain),
+	op.Barred:    fmt.Errorf("%w: the owner has sent UNLOCK for the lock in the meantime", router.ErrTryAgain),
 	op.Oversized: fmt.Errorf("%w: the operation does not fit into one log entry", router.ErrTryAgain),
 	op.Conflict:  coord.ErrConflict,
 	op.Aborted:   coord.ErrConflict,

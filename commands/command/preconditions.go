@@ -68,9 +68,6 @@ func (pre Preconditions) AppendOps(ops []op.Op, write op.Op) []op.Op {
 // Run runs the operations of AppendOps atomically. If the lock is not held, the result is that of a
 // failed condition.
 func (pre Preconditions) Run(ctx context.Context, c *Call, write op.Op) (op.Result, error) {
-	if c.Holder != nil && pre.Attach != nil {
-		pre.Holder = &op.LeaseHeld{ID: pre.Attach.ID, Caller: pre.Attach.Caller, Binding: *c.Holder}
-	}
 	ops := pre.AppendOps(nil, write)
 	at, res, err := c.runConditional(ctx, ops)
 	if err == nil && res.Status == op.LeaseFull { // Stale attachments may fill the lease.

@@ -177,8 +177,6 @@ type Call struct {
 	Ships bool
 	// ReplyUnused is set if a script ignores any reply but an error.
 	ReplyUnused bool
-	// Holder, if set, is the binding that a lease must have for the call to attach a name to it.
-	Holder *op.Timestamp
 }
 
 // One runs a single operation.

@@ -2,8 +2,6 @@ package coordination
 
 import (
 	"context"
-	"slices"
-	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/op"
@@ -13,50 +11,16 @@ import (
 // The option HOLDER makes LOCK and UNLOCK conditional on op.LeaseHeld. The previous holder of an adopted
 // lease then cannot change the locks that the lease keeps for its successor.
 
+const holderOption = "the option HOLDER of LOCK and UNLOCK"
+
 // takeHolder consumes the option HOLDER, which must be next.
 func takeHolder(p *command.Parser) op.Timestamp {
 	binding, given := parseHolder(p)
 	if !given {
 		p.Fail(command.ErrSyntax)
 	}
-	p.Require(op.V6, "the option HOLDER of LOCK and UNLOCK")
+	p.Require(op.V6, holderOption)
 	return binding
-}
-
-// parseLockAsHolder is parseLock with the option HOLDER, which must follow LEASE and its ID.
-func parseLockAsHolder(p *command.Parser) command.Request {
-	const firstOption = 3
-	args := p.Args
-	at := firstOption + slices.IndexFunc(args[firstOption:], func(a []byte) bool { return command.EqualFold(a, "HOLDER") })
-	if at < firstOption+2 || !command.EqualFold(args[at-2], "LEASE") {
-		return parseLock(p)
-	}
-	p.Args = args[at:]
-	binding := takeHolder(p)
-	p.Args = slices.Concat(args[:at], p.Args)
-	return asHolder(parseLock(p), binding)
-}
-
-// asHolder returns a request that runs all steps of a LOCK with Call.Holder set.
-func asHolder(r command.Request, binding op.Timestamp) command.Request {
-	with := func(c *command.Call) *command.Call {
-		held := *c
-		held.Holder = &binding
-		return &held
-	}
-	held := command.Request{Run: func(ctx context.Context, c *command.Call) error { return r.Run(ctx, with(c)) }}
-	if r.Block == nil {
-		return held
-	}
-	held.Block = func(ctx context.Context, c *command.Call, received time.Time) (*command.Wait, error) {
-		w, err := r.Block(ctx, with(c), received)
-		if w != nil {
-			finish := w.Finish
-			w.Finish = func(ctx context.Context, c *command.Call, out op.Outcome) error { return finish(ctx, with(c), out) }
-		}
-		return w, err
-	}
-	return held
 }
 
 // releaseAsHolder returns the request for UNLOCK with LEASE and HOLDER.

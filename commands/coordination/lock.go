@@ -8,10 +8,10 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/commands/data"
-	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
+	"kahuna/locks"
 )
 
 func lockRows() []command.Row {
@@ -19,7 +19,7 @@ func lockRows() []command.Row {
 		command.Keyed(1, 1, 1, "RW access update",
 			command.Row{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
 				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds [WAITED milliseconds] [KEEP]] [SHARED | PERMITS count] [LEASE id [HOLDER holder]] [REPLACE token]",
-				Parse:  parseLockAsHolder,
+				Parse:  parseLock,
 				Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
 					"owner that already holds it gets the same token. WAIT queues in arrival order. WAITED and KEEP let several calls " +
 					"share one place in the queue. SHARED allows many shared " +
@@ -55,7 +55,7 @@ func lockRows() []command.Row {
 }
 
 func parseLock(p *command.Parser) command.Request {
-	o := &op.LockAcquire{Name: p.Name(), Owner: p.Name()}
+	o := &op.LockAcquire{Name: p.Name(), Owner: p.Name(), Since: p.Backend.LockSince()}
 	untimed := slices.ContainsFunc(p.Args, func(a []byte) bool { return command.EqualFold(a, "LEASE") })
 	if !untimed {
 		o.TTLMilli = p.TTL()
@@ -63,18 +63,22 @@ func parseLock(p *command.Parser) command.Request {
 		p.Fail(errLeaseTTL)
 	}
 	waitMilli, mode, pre := int64(-1), false, command.Preconditions{}
-	var slice wait.Slice
+	waiting := wait.Lock{Acquire: o}
 	for p.More() {
 		switch {
 		case waitMilli < 0 && p.Is("WAIT"):
 			waitMilli = p.WaitMilli()
-			slice = parseSlice(p)
+			parseSlice(p, &waiting)
 		case !mode && p.Is("SHARED"):
 			mode, o.Shared = true, true
 		case !mode && p.Is("PERMITS"):
 			mode, o.Permits = true, uint32(p.Positive(permitsMax))
 		case pre.TakeLease(p, op.Holder(o.Name, o.Owner)):
 			o.Lease = pre.Attach.ID
+			if binding, given := parseHolder(p); given {
+				p.Require(op.V6, holderOption)
+				pre.Holder = &op.LeaseHeld{ID: o.Lease, Caller: pre.Attach.Caller, Binding: binding}
+			}
 		case !o.Replace && p.Is("REPLACE"):
 			o.Replace = true
 			o.Token = op.Timestamp(p.AtLeast(0, command.ErrNotPositive))
@@ -82,13 +86,17 @@ func parseLock(p *command.Parser) command.Request {
 			p.Fail(command.ErrSyntax)
 		}
 	}
+	if o.Lease != 0 && o.Since != 0 && p.Conn.Gone != nil && p.Conn.Gone() {
+		// The command may have waited in the socket of a stalled node, so its client's UNLOCK may be older than it.
+		o.Since = o.Since.Add(-locks.SinceAgeMax.Milliseconds() / 2)
+	}
 	r := command.One(o, command.ReplyIntOrNil)
 	if pre.Any() {
 		r = command.Request{Run: pre.Request(o, command.ReplyIntOrNil).Run}
 	}
 	if waitMilli > 0 {
 		r.Block = func(ctx context.Context, c *command.Call, _ time.Time) (*command.Wait, error) {
-			return awaitLock(ctx, c, o, time.Duration(waitMilli)*time.Millisecond, slice)
+			return awaitLock(ctx, c, waiting, pre, time.Duration(waitMilli)*time.Millisecond)
 		}
 	}
 	return r
@@ -98,13 +106,12 @@ func parseLock(p *command.Parser) command.Request {
 const waitedMax = 100 * 365 * 24 * time.Hour
 
 // parseSlice parses the options that may follow WAIT.
-func parseSlice(p *command.Parser) (slice wait.Slice) {
+func parseSlice(p *command.Parser, l *wait.Lock) {
 	if p.Is("WAITED") {
 		waited := p.Between(0, waitedMax.Milliseconds(), "ERR WAITED must be the milliseconds since the wait began")
-		slice.Waited = time.Duration(waited) * time.Millisecond
+		l.Waited = time.Duration(waited) * time.Millisecond
 	}
-	slice.Keep = p.Is("KEEP")
-	return slice
+	l.Keep = p.Is("KEEP")
 }
 
 // permitsMax is the maximum size of a semaphore.
@@ -210,43 +217,4 @@ func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
 	})
 	command.Write(w, command.Map{{"name", op.ClientName(name)}, {"mode", mode}, {"permits", permits},
 		{"holders", holders}, {"waiting", waiting}})
-}
-
-// awaitLock executes LOCK ... WAIT.
-func awaitLock(ctx context.Context, c *command.Call, o *op.LockAcquire, timeout time.Duration, slice wait.Slice) (*command.Wait, error) {
-	backend := c.Backend
-	w := &command.Wait{Timeout: timeout, Grants: true}
-	w.Begin = func(ctx context.Context, done func(op.Outcome)) { backend.Wait(ctx, o, slice, done) }
-	var leased *leasedWait
-	if o.Lease != 0 {
-		var err error
-		if leased, err = beginLeasedWait(ctx, c, o, slice); leased == nil {
-			return nil, err
-		}
-		w.Begin = func(ctx context.Context, done func(op.Outcome)) { leased.wait(ctx, backend, slice, done) }
-	}
-	w.Finish = func(ctx context.Context, c *command.Call, out op.Outcome) error {
-		if out.Err == nil && out.Done {
-			if err := c.Host.Reauthorize(); err != nil {
-				releaseGrant(ctx, c, o, &out.Result)
-				out = op.Outcome{Err: err}
-			}
-		}
-		if leased != nil {
-			out = leased.finish(ctx, c, out)
-		}
-		r := command.One(o, command.ReplyIntOrNil)
-		r.Write(ctx, c, []op.Outcome{out}, 0)
-		return nil
-	}
-	yield.Times(1) // let a client that is about to release the lock run first
-	return w, nil
-}
-
-// releaseGrant releases a grant that the client will not get, but not a hold that the owner already
-// had. If that fails, the hold ends with its time or its lease.
-func releaseGrant(ctx context.Context, c *command.Call, o *op.LockAcquire, grant *op.Result) {
-	if !grant.Found {
-		c.Backend.Do(ctx, []op.Op{op.ReleaseGrant(o, grant, c.Backend.ClusterVersion())})
-	}
 }

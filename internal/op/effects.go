@@ -9,7 +9,7 @@ const (
 
 func init() {
 	register[Effects](Info{MinVersion: V2})
-	register[CancelRequest](Info{Flags: WhenDiskFull | Unsampled, MinVersion: V2})
+	register[CancelRequest](Info{Flags: Urgent | Unsampled, MinVersion: V2})
 	register[Reject](Info{Flags: WhenDiskFull | Unsampled, MinVersion: V2})
 	register[KeyLatch](Info{Flags: Unsampled, MinVersion: V2})
 }
@@ -67,11 +67,11 @@ func (o *Effects) size() int {
 	return n
 }
 
-// CancelRequest makes sure that the Effects of a request are not applied from now on. It is sent to
+// CancelRequest makes sure that the operation of a request is not applied from now on. It is sent to
 // the partition that received the request, whatever its range is now.
 //
-// Result: Found. Done if the Effects were applied earlier, and then Value is their Reply. The status
-// is Unknown if the partition no longer knows.
+// Result: that of the operation if it was Done earlier, and otherwise only Found. For Effects, Value is
+// their Reply. The status is Unknown if the partition no longer knows.
 type CancelRequest struct {
 	write
 	Request RequestID

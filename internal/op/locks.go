@@ -1,6 +1,10 @@
 package op
 
-import "kahuna/internal/base/codec"
+import (
+	"slices"
+
+	"kahuna/internal/base/codec"
+)
 
 const (
 	KindLock       Kind = 10
@@ -46,6 +50,9 @@ type LockAcquire struct {
 	Token Timestamp `codec:"-" since:"4"`
 	// Replace exchanges the hold with Token for a new grant. If Token is 0, the owner must have no hold.
 	Replace bool `codec:"-" since:"4"`
+	// Since, if set, is a timestamp from before the command arrived at its node. In the log, the status
+	// is Barred if the owner may have given up the command since then; see locks.CheckBarrier.
+	Since Timestamp `codec:"-" since:"6"`
 }
 
 func (*LockAcquire) Kind() Kind     { return KindLock }
@@ -70,7 +77,49 @@ func (o *LockRenew) size() int    { return (*LockAcquire)(o).size() }
 
 func visitLockRenew(w *codec.Wire, o *LockRenew) { visitLockAcquire(w, (*LockAcquire)(o)) }
 
-// LockRelease releases an owner's hold on a lock. Result: Done.
+// RewriteAcquires replaces each LockAcquire, also inside a transaction, with the result of f. It copies
+// what it changes, and reports whether there was anything.
+func RewriteAcquires(ops []Op, f func(*LockAcquire) Op) (result []Op, changed bool) {
+	for i, o := range ops {
+		rewritten := rewriteAcquires(o, f)
+		if rewritten == o {
+			continue
+		}
+		if !changed {
+			ops, changed = slices.Clone(ops), true
+		}
+		ops[i] = rewritten
+	}
+	return ops, changed
+}
+
+func rewriteAcquires(o Op, f func(*LockAcquire) Op) Op {
+	if acquire, ok := o.(*LockAcquire); ok {
+		return f(acquire)
+	}
+	m := MultiOf(o)
+	if m == nil {
+		return o
+	}
+	ops, changed := RewriteAcquires(m.Ops, f)
+	if !changed {
+		return o
+	}
+	var copied Op
+	switch o := o.(type) {
+	case *Multi:
+		copied = new(*o)
+	case *Prepare:
+		copied = new(*o)
+	case *CommitMulti:
+		copied = new(*o)
+	}
+	MultiOf(copied).Ops = ops
+	return copied
+}
+
+// LockRelease releases an owner's hold on a lock. Result: Done. If it releases nothing in
+// the log, it raises the owner's barrier, whose timestamp is then TS.
 type LockRelease struct {
 	write
 	Name  []byte
@@ -127,8 +176,8 @@ type LockExpire struct {
 
 // ReleaseGrant returns the operation that ends a new hold of which its client will not learn. It
 // names the grant, so it cannot end a later hold of the same owner.
-func ReleaseGrant(request *LockAcquire, grant *Result, v ClusterVersion) *LockExpire {
-	return &LockExpire{Name: request.Name, Owner: request.Owner, Granted: Timestamp(grant.Int), Cause: EndUnlock.At(v)}
+func ReleaseGrant(request *LockAcquire, grant *Result) *LockExpire {
+	return &LockExpire{Name: request.Name, Owner: request.Owner, Granted: Timestamp(grant.Int), Cause: EndUnlock}
 }
 
 func (*LockExpire) Kind() Kind     { return KindLockExpire }

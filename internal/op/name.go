@@ -10,7 +10,7 @@ const (
 	SpaceKey    Space = 1 // strings and the heads of collections
 	SpaceLock   Space = 2 // locks
 	SpaceSeq    Space = 3 // sequences
-	SpaceIdem   Space = 4 // results of SEQNEXT ... IDEM; Key is the sequence, Sub the idempotency key
+	SpaceIdem   Space = 4 // expiring records without history: results of SEQNEXT ... IDEM, receipts, and barriers of locks
 	SpaceTxn    Space = 5 // primary keys of interactive transactions (TxnPrimary); they hold no values
 	SpaceHold   Space = 6 // holders of locks that have many; Key is the lock, Sub the owner
 	SpacePage   Space = 7 // pages of collections; Key is the collection, Sub the generation and page number
@@ -40,6 +40,19 @@ func Seq(name []byte) Name  { return Name{Space: SpaceSeq, Key: name} }
 
 // Holder returns the Name of an owner's holder record for a lock.
 func Holder(lock, owner []byte) Name { return Name{Space: SpaceHold, Key: lock, Sub: owner} }
+
+// barrierPrefix separates the barriers of a lock from the idempotency keys of a sequence with its name.
+const barrierPrefix = "\x00\xffbarrier\x00"
+
+// Barrier returns the Name of an owner's barrier for a lock.
+func Barrier(lock, owner []byte) Name {
+	return Name{Space: SpaceIdem, Key: lock, Sub: append([]byte(barrierPrefix), owner...)}
+}
+
+// IsBarrier reports whether n is the Name of a barrier.
+func (n Name) IsBarrier() bool {
+	return n.Space == SpaceIdem && bytes.HasPrefix(n.Sub, []byte(barrierPrefix))
+}
 
 // Slot returns the hash slot of n.Key.
 func (n Name) Slot() uint16 { return Slot(n.Key) }

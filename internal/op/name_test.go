@@ -102,7 +102,7 @@ func TestTimestampsOfOperations(t *testing.T) {
 
 func TestRetryableStatuses(t *testing.T) {
 	for s := range Status(255) {
-		if want := s == Moved || s == Blocked || s == Again || s == Oversized; s.Retryable() != want {
+		if want := s == Moved || s == Blocked || s == Again || s == Barred || s == Oversized; s.Retryable() != want {
 			t.Errorf("status %d: %v", s, s.Retryable())
 		}
 	}

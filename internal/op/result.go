@@ -3,7 +3,7 @@ package op
 // Status says how an operation ended. The numbers are sent between nodes and must not change.
 //
 // OK and the values from WrongType on are final: the operation was applied at its position in the
-// log. Moved, Blocked and Again are retryable rejections: the operation changed nothing and must be
+// log. Moved, Blocked, Again and Barred are retryable rejections: the operation changed nothing and must be
 // sent again. A transport failure, whose outcome is unknown, is a Go error and not a Status.
 type Status byte
 
@@ -14,6 +14,8 @@ const (
 	Blocked Status = 2 // another transaction's intent (Result.Intent) must be resolved first
 	// retry: for example, the term changed or an earlier operation of the batch was rejected
 	Again Status = 3
+	// Barred means that a barrier has refused a LockAcquire. Result.TS is the time of the refusal.
+	Barred Status = 4
 
 	WrongType      Status = 16
 	NotInteger     Status = 17
@@ -56,7 +58,7 @@ const (
 )
 
 // Retryable reports whether the operation was rejected without effect and must be sent again.
-func (s Status) Retryable() bool { return s >= Moved && s <= Again || s == Oversized }
+func (s Status) Retryable() bool { return s >= Moved && s <= Barred || s == Oversized }
 
 // Superseded reports whether a read of the current value at a fresh timestamp found a NOREV version
 // that has been replaced in the meantime. The caller must retry at a later timestamp.

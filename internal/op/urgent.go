@@ -47,5 +47,5 @@ func WithoutTrailingReads(ops []Op) []Op {
 }
 
 func isLockOrLease(n Name) bool {
-	return n.Space == SpaceLock || n.Space == SpaceHold || n.Space == SpaceLease || n.Space == SpaceAttach
+	return n.Space == SpaceLock || n.Space == SpaceHold || n.Space == SpaceLease || n.Space == SpaceAttach || n.IsBarrier()
 }

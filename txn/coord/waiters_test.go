@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -19,7 +20,7 @@ func lockAs(name, owner string, shared bool) *op.LockAcquire {
 func (w *world) queueWriter(name string) (leave func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	left := make(chan struct{})
-	w.n.Waits().WaitThen(ctx, lockAs(name, "writer", false), func(op.Outcome) { close(left) })
+	w.n.Waits().AwaitLock(ctx, wait.Lock{Acquire: lockAs(name, "writer", false)}, func(op.Outcome) { close(left) })
 	synctest.Wait()
 	return func() {
 		cancel()

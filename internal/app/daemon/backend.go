@@ -44,8 +44,10 @@ func (b backend) Timestamps(ctx context.Context, n int) (op.Timestamp, error) {
 
 func (b backend) ClusterVersion() op.ClusterVersion { return b.node.Router().Version().Get() }
 
-func (b backend) Wait(ctx context.Context, o *op.LockAcquire, slice wait.Slice, then func(op.Outcome)) {
-	b.node.Waits().WaitSlice(ctx, o, slice, then)
+func (b backend) LockSince() op.Timestamp { return b.node.Router().Since() }
+
+func (b backend) Wait(ctx context.Context, l wait.Lock, then func(op.Outcome)) {
+	b.node.Waits().AwaitLock(ctx, l, then)
 }
 
 func (b backend) Keyspace(ledOnly bool) keyspace.Totals {

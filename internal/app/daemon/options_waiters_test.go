@@ -3,6 +3,7 @@ package daemon
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 
 // optionWaiter is an owner in the queue of a lock. Its calls have the same mode, lease and REPLACE.
 type optionWaiter struct {
-	request *request  // with the longest TTL of the calls
+	request *request  // of its first call
 	since   time.Time // determines its position
 	calls   []*waitingCall
 	// keptUntil is when a waiter without calls stops blocking those behind it.
@@ -78,9 +79,6 @@ func (g *optionGame) wait() {
 	w := g.waiterOf(name, r.args["owner"])
 	if w != nil && sameRequest(w.request, r) {
 		w.calls = append(w.calls, c)
-		if r.number("ttl-milliseconds") > w.request.number("ttl-milliseconds") {
-			w.request = r
-		}
 		g.count["joined calls"]++
 		return
 	}
@@ -182,6 +180,32 @@ func (g *optionGame) serveQueues() {
 	}
 }
 
+// grantedFirst returns the waiter with the lowest token among those at the front of a queue that have one. Waiters
+// that get the lock together can do so in any order.
+func (g *optionGame) grantedFirst(queue []*optionWaiter) *optionWaiter {
+	first, lowest := queue[0], int64(math.MaxInt64)
+	for i, w := range queue {
+		var token int64
+		for _, c := range w.calls {
+			if i == 0 {
+				g.await(c)
+			}
+			select {
+			case <-c.done:
+				token = max(token, c.reply.Int)
+			default:
+			}
+		}
+		if token == 0 || g.model.refusal(w.request, false) != "" {
+			break
+		}
+		if token < lowest {
+			first, lowest = w, token
+		}
+	}
+	return first
+}
+
 // serveNext ends the calls of the first waiter that the lock does not block, and reports whether there is one.
 func (g *optionGame) serveNext(name string) bool {
 	for i, w := range g.queues[name] {
@@ -190,10 +214,16 @@ func (g *optionGame) serveNext(name string) bool {
 			continue
 		}
 		if prediction == "" {
+			w = g.grantedFirst(g.queues[name][i:])
 			granted := max(0, slices.IndexFunc(w.calls, func(c *waitingCall) bool { return g.await(c).Err() == "" }))
 			first := w.calls[granted]
-			got := first.reply
-			prediction = g.model.apply(w.request, circumstances{now: first.replied}, got)
+			got, request := first.reply, first.request
+			for _, c := range w.calls { // Without REPLACE each call acquires the lock, and the longest TTL counts.
+				if !request.has("REPLACE") && c.request.number("ttl-milliseconds") > request.number("ttl-milliseconds") {
+					request = c.request
+				}
+			}
+			prediction = g.model.apply(request, circumstances{now: first.replied}, got)
 			g.compare(w.request.line, prediction, got)
 			g.count["grants to waiters"]++
 			w.calls = slices.Delete(w.calls, granted, granted+1)

@@ -90,6 +90,9 @@ func (c *Client) User() string {
 	return c.Owner.UserName()
 }
 
+// Gone reports whether the client has disconnected. It returns false if c is nil.
+func (c *Client) Gone() bool { return c != nil && c.Owner.Gone() }
+
 // BeginBatch restarts the times that Check and Waited use.
 func (c *Client) BeginBatch() {
 	c.mu.Lock()

@@ -118,7 +118,7 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run,
-		n.checker.Run, n.gc.Run, n.upgrade.Run, n.keyspace.Run, n.tso.Run, n.monitorLinks} {
+		n.checker.Run, n.gc.Run, n.upgrade.Run, n.keyspace.Run, n.tso.Run, n.monitorLinks, n.router.RefreshSince} {
 		n.running.Go(func() { run(ctx) })
 	}
 	return nil

@@ -44,7 +44,6 @@ func (h replicaHost) AdmitSnapshot(id uint32, s *fsm.State) error {
 }
 func (h replicaHost) PrepareSnapshot(s *fsm.State) error { return h.n.replicas.DestroySubsumedBy(s) }
 func (h replicaHost) CheckDiskSpace() error              { return h.n.disk.Check() }
-func (h replicaHost) Reroute(ops []op.Op)                { h.n.router.DoAsync(ops) }
 func (h replicaHost) Fatal(err error)                    { h.n.fatal(err) }
 
 func (h replicaHost) LeadershipGained(id uint32, term uint64) {

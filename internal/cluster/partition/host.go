@@ -22,9 +22,6 @@ type Host interface {
 	PrepareSnapshot(s *fsm.State) error
 	// CheckDiskSpace returns an error if the disk is too full for more data.
 	CheckDiskSpace() error
-	// Reroute runs operations at the current leader of their partition and discards the results. It
-	// must not block.
-	Reroute(ops []op.Op)
 	// Fatal reports that the stored partition is unreadable, so the replica cannot serve as leader.
 	// It must not block.
 	Fatal(err error)
@@ -71,7 +68,6 @@ func (Nop) OracleIsNear() bool                                     { return true
 func (Nop) AdmitSnapshot(uint32, *fsm.State) error                 { return nil }
 func (Nop) PrepareSnapshot(*fsm.State) error                       { return nil }
 func (Nop) CheckDiskSpace() error                                  { return nil }
-func (Nop) Reroute([]op.Op)                                        {}
 func (Nop) Fatal(error)                                            {}
 func (Nop) LeadershipGained(uint32, uint64)                        {}
 func (Nop) Serving(uint32)                                         {}

@@ -10,15 +10,16 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
 )
 
-// Wait is WaitAsync for a caller that blocks.
+// Wait is Table.Wait for a caller that blocks.
 func (r *Replica) Wait(ctx context.Context, o *op.LockAcquire) (op.Result, error) {
 	got := make(chan op.Outcome, 1)
-	r.locks.WaitAsync(ctx, o, 0, func(res op.Result, err error) { got <- op.Outcome{Result: res, Err: err} })
+	r.locks.Wait(ctx, locktable.Call{Acquire: o}, func(res op.Result, err error) { got <- op.Outcome{Result: res, Err: err} })
 	out := <-got
 	return out.Result, out.Err
 }
@@ -155,7 +156,7 @@ func TestWaitInSlices(t *testing.T) {
 	})
 }
 
-// A client that leaves at any stage of its grant does not leave the lock held.
+// A caller that leaves at any stage of its grant learns of it.
 func TestCancelDuringGrant(t *testing.T) {
 	longtest.SkipIfShort(t)
 	for after := range 8 {
@@ -239,8 +240,7 @@ func TestTimeoutConfirmsLeadership(t *testing.T) {
 	})
 }
 
-// A waiter that timed out without calling Leave may still be granted the lock. When its owner asks
-// again, the lease runs from that call, even if the owner has acquired the lock by another request.
+// When a waiter that has timed out asks again, the lease runs from that call, even if the owner has acquired the lock by another request.
 func TestEarlierGrantRestartsLease(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		onLeader(t, func(t *testing.T, r *Replica) {

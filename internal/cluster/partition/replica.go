@@ -125,7 +125,7 @@ func Open(cfg Config) (*Replica, error) {
 		Metrics: &cfg.Metrics.Metrics, WaitersPerLock: cfg.Limits.LockWaiters, Quota: cfg.Limits.Waiters,
 		Submit: r.proposer.submit, ConfirmLeadership: confirm, AdvanceLeaseClock: func() { r.ProposeEmpty() },
 		LastProposed: func() time.Duration { return time.Duration(r.proposer.lastProposed.Load()) },
-		Reroute:      cfg.Host.Reroute, LeaseDue: cfg.Observer.LeaseDue, Fatal: r.fatal,
+		LeaseDue:     cfg.Observer.LeaseDue, Fatal: r.fatal,
 	})
 	r.proposer = proposer{
 		core:      &r.core,

@@ -73,6 +73,7 @@ func (q *request) run(ctx context.Context) []op.Outcome {
 		todo = slices.DeleteFunc(todo, func(i int) bool { return q.out[i].Err != ErrDeferred })
 	}
 	q.restoreRefusals()
+	q.noteBarriers()
 	return q.out
 }
 

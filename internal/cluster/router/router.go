@@ -58,6 +58,7 @@ type Router struct {
 	queues     sync.Map // The *forwardQueue of each queueKey.
 	senders    *workerpool.Pool[*windowSlot]
 	senderID   atomic.Uint64
+	since      atomic.Uint64 // See Since.
 	timers     timerPool
 	reads      ReplicaReader
 	leaders    *LeaderMonitor

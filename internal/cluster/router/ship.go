@@ -67,7 +67,11 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 			}
 		} else if b := body(); b != nil {
 			res, err = s.ship(ctx, id, func(op.RequestID) []byte { return b }, func(request op.RequestID) (op.Result, error) {
-				return s.cancel(ctx, id, request, until)
+				res, err := s.Cancel(ctx, id, request, until)
+				if res.Done && len(res.Value) == 0 {
+					return op.Result{}, errNotKept(id)
+				}
+				return res, err
 			})
 		}
 		if end := finalError(err, false); end != nil {
@@ -119,17 +123,25 @@ func (s *Shipper) ShipToMeta(ctx context.Context, body func(op.RequestID) []byte
 	return s.ship(ctx, fsm.Meta, body, lost)
 }
 
-// ship sends a request to the leader once. If the response is lost, it calls lost before it reuses the request's slot.
+// ship sends a request to the leader once. lost is as for WithRequestID.
 func (s *Shipper) ship(ctx context.Context, id uint32, body func(op.RequestID) []byte, lost func(op.RequestID) (op.Result, error)) (op.Result, error) {
 	node := s.r.RemoteLeader(id)
 	if node == "" {
 		return op.Result{}, partition.ErrNotLeader
 	}
+	return s.WithRequestID(ctx, func(request op.RequestID) (op.Result, error) {
+		return s.call(ctx, node, shipRequest{id, request, body(request)})
+	}, lost)
+}
+
+// WithRequestID calls send with an unused request ID. If that returns partition.ErrUncertain, it calls lost
+// before it reuses the request's slot.
+func (s *Shipper) WithRequestID(ctx context.Context, send, lost func(op.RequestID) (op.Result, error)) (op.Result, error) {
 	request, err := s.takeID(ctx)
 	if err != nil {
 		return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
 	}
-	res, err := s.call(ctx, node, shipRequest{id, request, body(request)})
+	res, err := send(request)
 	if errors.Is(err, partition.ErrUncertain) {
 		res, err = lost(request)
 	} else if res.Status == op.Unknown {
@@ -152,28 +164,32 @@ func (s *Shipper) call(ctx context.Context, node string, req shipRequest) (op.Re
 	return results[0], nil
 }
 
-// cancel determines the outcome of a request whose response was lost. The status is op.Again if the
+// Cancel determines the outcome of a request whose response was lost. The status is op.Again if the
 // request has not taken effect and never will.
-func (s *Shipper) cancel(ctx context.Context, id uint32, request op.RequestID, until time.Time) (op.Result, error) {
+func (s *Shipper) Cancel(ctx context.Context, id uint32, request op.RequestID, until time.Time) (op.Result, error) {
 	r := s.r
 	ctx, stop := context.WithTimeout(ctx, max(time.Until(until), r.AttemptTimeout()))
 	defer stop()
 	var backoff Backoff
 	for {
-		results, err := r.await(ctx, r.queue(id, queueWrites).put(0, []op.Op{&op.CancelRequest{Request: request}}, time.Time{}), 0)
+		results, err := r.await(ctx, r.queue(id, queueUrgentWrites).put(0, []op.Op{&op.CancelRequest{Request: request}}, time.Time{}), 0)
 		switch {
 		case err != nil || results[0].Status.Retryable():
 		case results[0].Status == op.OK && !results[0].Done:
 			return op.Result{Status: op.Again}, nil
-		case len(results[0].Value) > 0:
+		case results[0].Done:
 			return results[0], nil
 		default:
-			return op.Result{}, fmt.Errorf("%w: the response was lost, and partition %d has not kept the reply", partition.ErrUncertain, id)
+			return op.Result{}, errNotKept(id)
 		}
 		if !backoff.Pause(ctx, r.Table, id) {
 			return op.Result{}, fmt.Errorf("%w: the response was lost, and partition %d did not report the outcome in time", partition.ErrUncertain, id)
 		}
 	}
+}
+
+func errNotKept(id uint32) error {
+	return fmt.Errorf("%w: the response was lost, and partition %d has not kept the reply", partition.ErrUncertain, id)
 }
 
 // takeID returns an unused request ID. If all slots are in use, it adds those of a new incarnation.

@@ -92,7 +92,7 @@ func TestRejectedCancellationIsRepeated(t *testing.T) {
 			}
 			return op.Result{Done: true, Value: []byte("reply")}
 		})
-		if res, err := s.shipper.cancel(s.ctx, 1, op.RequestID{Incarnation: 1, Seq: 1}, time.Now()); err != nil || string(res.Value) != "reply" {
+		if res, err := s.shipper.Cancel(s.ctx, 1, op.RequestID{Incarnation: 1, Seq: 1}, time.Now()); err != nil || string(res.Value) != "reply" {
 			t.Errorf("the outcome is %+v, %v", res, err)
 		}
 	})

@@ -20,7 +20,7 @@ type task struct {
 	ctx       context.Context
 	remaining []int // The indexes of the operations without an outcome, in order.
 	cause     error // Why the last round left some operations without an outcome.
-	freed     bool  // Whether the last round resolved an intent.
+	freed     bool  // Whether the last round resolved an intent or passed a barrier.
 	moved     bool  // Whether a partition has rejected a key that it no longer owns.
 	oversized bool  // Whether a partition has rejected an operation as op.Oversized.
 	failed    bool  // Whether a whole batch has failed.
@@ -276,6 +276,10 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 		if res.Status == op.Oversized {
 			t.out[i] = op.Outcome{Result: res}
 			t.oversized = true
+			return append(rest, b.index[k+1:]...)
+		}
+		if res.Status == op.Barred && !t.passBarrier(res.TS) {
+			t.out[i].Err = errGivenUp
 			return append(rest, b.index[k+1:]...)
 		}
 		if res.Status.Retryable() {

@@ -92,9 +92,8 @@ func TestNoGrantAfterTimeout(t *testing.T) {
 	})
 }
 
-// Locks granted to the waiters of a dead node are soon released. The first lock is the exception,
-// because the response with its grant may have arrived.
-func TestGrantsToDeadNodeAreReleased(t *testing.T) {
+// The long waiters of a dead node get no locks.
+func TestWatchesOfADeadNodeAreSkipped(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		near, far := (at+1)%3, (at+2)%3
@@ -112,9 +111,9 @@ func TestGrantsToDeadNodeAreReleased(t *testing.T) {
 		}
 		c.Stop(near)
 		time.Sleep(10 * time.Second)
-		for i, l := range queues[1:] {
+		for i, l := range queues {
 			if got := c.Do(far, l.ask("other")); !got[0].Done {
-				t.Errorf("lock %d is held by a waiter of the dead node", i+1)
+				t.Errorf("lock %d is held by a waiter of the dead node", i)
 			}
 		}
 	})

@@ -161,7 +161,7 @@ func (sub *subscription) Send(ctx context.Context, first bool) error {
 	}
 	for _, w := range batch {
 		r := w.request
-		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, r.remaining(), r.seniority(), framedCondition{r.condition}})
+		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, remaining(r.ctx), r.seniority(), framedCondition{r.condition}})
 	}
 	s := sub.c.s
 	_, err := updateMethod.Call(ctx, s.deps.Endpoint, sub.Server, s.router.AttemptTimeout(), req)
@@ -249,7 +249,7 @@ func (sub *subscription) deliver(w *remoteWaiter, encoded []byte) {
 		if res.Done {
 			r.condition.release(r.s, &res)
 		}
-	case succeeded(&res, err) && !r.cancelled():
+	case succeeded(&res, err) && !cancelled(r.ctx):
 		r.then(op.Outcome{Result: res})
 	default:
 		r.finishAsync(r.answered(res, err))
@@ -267,7 +267,7 @@ func (sub *subscription) contextDone(w *remoteWaiter) {
 	case w.state == unsent:
 		sub.abandonLocked(w, r.ctx.Err())
 	default:
-		if r.endedEarly() {
+		if endedEarly(r.ctx) {
 			sub.cancelLocked(w)
 		}
 		time.AfterFunc(r.resultTimeout(), func() { sub.abandon(w, r.ctx.Err()) })
@@ -286,7 +286,7 @@ func (sub *subscription) abandon(w *remoteWaiter, cause error) {
 
 func (sub *subscription) abandonLocked(w *remoteWaiter, cause error) {
 	w.stop()
-	w.request.finishAsync(unanswered(sub.Server, cause, w.state == sent))
+	w.request.finishAsync(unanswered(cause, w.state == sent))
 	if w.state == unsent {
 		delete(sub.waiters, w.number)
 		return
@@ -315,6 +315,6 @@ func (sub *subscription) OnLost(err error, _ bool) {
 			continue
 		}
 		sub.c.s.router.ForgetHint(w.partition, sub.Server)
-		w.request.finishAsync(unanswered(sub.Server, err, w.state == sent))
+		w.request.finishAsync(unanswered(err, w.state == sent))
 	}
 }

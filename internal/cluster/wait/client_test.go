@@ -46,7 +46,7 @@ func TestRemoteWaiterInEveryOrderOfEvents(t *testing.T) {
 			sub, got := l.manualSubscription(), make(chan op.Outcome, 9)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			r := l.s.newRequest(ctx, lockCondition{wanted}, func(out op.Outcome) { got <- out })
+			r := l.s.newRequest(ctx, grantCondition{turnCondition{acquire: wanted}}, func(out op.Outcome) { got <- out })
 			sub.c.enqueue("leader", 1, r)
 			w := r.remote
 

@@ -9,6 +9,11 @@ import (
 
 const WakeTimeout = wakeTimeout
 
+// WaitThen is AwaitLock without options.
+func (s *Service) WaitThen(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
+	s.AwaitLock(ctx, Lock{Acquire: o}, then)
+}
+
 // Call is one call of a waiter at a replica, without the retries of a request.
 type Call struct {
 	Outcome chan op.Outcome

@@ -157,8 +157,8 @@ func TestWaitsWithoutQuorumFail(t *testing.T) {
 		}
 		time.Sleep(4 * time.Second)
 		for i, got := range locks {
-			want := router.ErrUncertain // The leader may have granted the lock.
-			if i%len(c.Nodes) == at {
+			want := router.ErrUncertain                   // The leader may have granted the lock.
+			if i%len(c.Nodes) == at || i < len(c.Nodes) { // A watch changes nothing.
 				want = router.ErrClusterDown
 			}
 			if len(got) == 0 {
@@ -179,8 +179,7 @@ func TestWaitsWithoutQuorumFail(t *testing.T) {
 	})
 }
 
-// A grant whose response is lost and whose lease ends before the waiter returns is not reported as
-// a refusal.
+// A grant whose response is lost and whose TTL ends before the waiter learns of it is neither a token nor a refusal.
 func TestLostGrantIsUncertain(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)

@@ -2,10 +2,11 @@ package wait
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"slices"
 	"time"
 
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
@@ -13,193 +14,282 @@ import (
 )
 
 const (
-	// finalAttemptTimeout is how long after its deadline a request may still try to take the lock.
-	// Clients wait only a little longer for the reply (3 s in package lockrun).
+	// finalAttemptTimeout is how long after its deadline a request may still write. Clients wait only a
+	// little longer for the reply (3 s in package lockrun).
 	finalAttemptTimeout = 2500 * time.Millisecond
-	// historyMargin is how far before the start of a request its grant is looked for. Timestamps
-	// jump ahead when the TSO gets a new leader.
-	historyMargin = 10 * time.Second
-	// Limits of a page of a lock's history.
-	historyItems = 1024
-	historyBytes = 1 << 20
+	// freshWait is the age up to which a wait at another node begins with a call instead of a watch.
+	freshWait = time.Second
 )
 
-// Wait acquires a lock, and waits for it in FIFO order until ctx ends with
-// context.DeadlineExceeded. A grant that is then in flight is returned. A result without a grant
-// means that this call has not acquired the lock and will not; if that is not known, the error is
-// router.ErrUncertain.
+var (
+	errMayHold  = fmt.Errorf("%w: the lock may have been granted; ask again with the same owner", router.ErrUncertain)
+	errNoAnswer = fmt.Errorf("%w: the lock's leader did not answer before the end of the wait"+router.Unchanged, router.ErrClusterDown)
+)
+
+// Lock is a LOCK ... WAIT.
+type Lock struct {
+	Acquire *op.LockAcquire
+	// Waited is how long the client has waited before, which determines the position in the queue.
+	Waited time.Duration
+	// Keep announces another command. After the deadline, the waiter then blocks those behind it for a
+	// short time instead of being skipped.
+	Keep bool
+	// Client is the command's connection, or nil.
+	Client *cpugate.Client
+	// Preconditions and Attach are required if Acquire has a lease. The former check that lease and attach the hold.
+	Preconditions []op.Op
+	// Attach runs an operation on the lock in one transaction with the preconditions. The wait goes on after
+	// router.ErrTryAgain.
+	Attach func(context.Context, op.Op) op.Outcome
+}
+
+// AwaitLock acquires a lock, and waits for it in FIFO order until ctx ends with
+// context.DeadlineExceeded. It does not block. It calls then once, from any goroutine; then must not
+// block. Unless the error is router.ErrUncertain, the outcome is final: the request takes no effect
+// afterwards, and has had none if it has no grant.
 //
 // A leader change does not end the wait, but the request timeout without a leader does. If ctx is
-// cancelled, the owner leaves the queue, and a grant that is in flight is released. An owner that
-// asks again soon after leaving gets its old position.
+// cancelled, the owner leaves the queue, and a grant that is in flight is released.
+func (s *Service) AwaitLock(ctx context.Context, l Lock, then func(op.Outcome)) {
+	w := &lockWait{Lock: l, s: s, ctx: ctx, then: then, started: s.deps.Mono()}
+	switch err := s.deps.CheckDisk(); {
+	case err != nil:
+		s.running.Go(func() { then(s.router.Reacquire(s.ctx, l.Acquire, err)) })
+	case s.router.Version().Get() < op.V6:
+		w.awaitGrant()
+	case l.Waited < freshWait:
+		w.call(directCallsMax)
+	default:
+		w.call(0)
+	}
+}
+
+// Wait is AwaitLock for a caller that blocks, and a lock without a lease.
 func (s *Service) Wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 	got := make(chan op.Outcome, 1)
-	s.WaitThen(ctx, o, func(out op.Outcome) { got <- out })
+	s.AwaitLock(ctx, Lock{Acquire: o}, func(out op.Outcome) { got <- out })
 	return <-got
 }
 
-// WaitThen is like Wait but does not block. It calls then once, from any goroutine; then must not
-// block.
-func (s *Service) WaitThen(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
-	s.WaitSlice(ctx, o, Slice{}, then)
+// lockWait is a Lock on its client's node. It makes one attempt at a time, of three kinds:
+//
+//   - A call is a write that the leader holds back until the waiter's turn. The grant can therefore
+//     share a log entry with the release. A call to another node has a request ID, and lasts for at most one slice.
+//   - A watch keeps the position and only reports the turn. It needs no goroutine and no RPC of its own.
+//   - A write is an ordinary one, which follows such a report.
+//
+// Only calls and writes change the lock. The next attempt begins when the log has decided the last one,
+// or the leader has answered that it will not propose it. If neither happens, the outcome is uncertain.
+//
+//	from   result                                      to
+//	call   the slice is over, or the call has failed   watch
+//	watch  the waiter before this one gets the lock    call
+//	watch  it is this waiter's turn                    write
+//	write  another owner was faster, or ErrTryAgain    watch
+//
+// An attempt that fails at the deadline is followed by a last write.
+type lockWait struct {
+	Lock
+	s       *Service
+	ctx     context.Context
+	then    func(op.Outcome)
+	started time.Duration // On the monotonic clock.
+	backoff router.Backoff
 }
 
-// Slice describes a call that is one part of a client's longer wait.
-type Slice struct {
-	// Waited is how long ago that wait began. It determines the position in the queue. The lease of a
-	// grant may have started at any time since then.
-	Waited time.Duration
-	// Keep announces another call. After the deadline, the waiter then blocks those behind it for a
-	// short time instead of being skipped. It has no effect below cluster version 5.
-	Keep bool
+func (w *lockWait) seniority() time.Duration { return w.Waited + w.s.deps.Mono() - w.started }
+
+func (w *lockWait) partition() uint32 { return w.s.router.Partition(w.Acquire.Target()) }
+
+// fitsOneEntry reports whether the lock's leader can make the grant alone.
+func (w *lockWait) fitsOneEntry() bool {
+	return w.Acquire.Lease == 0 || w.s.router.Partition(w.Acquire.Lease.Name()) == w.partition()
 }
 
-// WaitSlice is WaitThen for one part of a longer wait.
-func (s *Service) WaitSlice(ctx context.Context, o *op.LockAcquire, slice Slice, then func(op.Outcome)) {
-	if err := s.deps.CheckDisk(); err != nil {
-		s.running.Go(func() { then(s.router.Reacquire(s.ctx, o, err)) })
+// call makes a call, or a watch if that is not possible. A call to another node is possible while fewer than
+// limit direct calls are in flight.
+func (w *lockWait) call(limit int64) {
+	s, id := w.s, w.partition()
+	if !w.fitsOneEntry() {
+		w.watch()
 		return
 	}
-	var c condition = lockCondition{o}
-	if slice.Keep && s.router.Version().Get() >= op.V5 {
-		c = keptLockCondition{lockCondition{o}}
+	if replica := s.deps.Replica(id); replica != nil && replica.Leads() {
+		w.callLocal(replica)
+		return
 	}
-	r := s.newRequest(ctx, c, then)
-	r.earlier = slice.Waited
-	r.enqueue(slice.Waited == 0) // A direct call does not carry the time waited.
-}
-
-// Attached reports whether the leader has attached the hold that it granted to an interim request.
-func Attached(o *op.LockAcquire, grant *op.Result) bool { return locktable.Attached(o, grant) }
-
-// keptLockCondition is the lockCondition of a Slice with Keep.
-type keptLockCondition struct{ lockCondition }
-
-// keepsPosition reports whether a waiter that times out must stay in the queue for its next call.
-func keepsPosition(c condition) bool {
-	_, kept := c.(keptLockCondition)
-	return kept
-}
-
-// lockCondition is met when the leader has granted a lock. Package locktable has the queues.
-type lockCondition struct{ acquire *op.LockAcquire }
-
-func (c lockCondition) name() op.Name { return c.acquire.Target() }
-
-func (c lockCondition) enter(ctx context.Context, _ *Service, at *partition.Replica, waited time.Duration, then func(op.Result, error)) {
-	at.Locks().WaitAsync(ctx, c.acquire, waited, then)
-}
-
-func (c lockCondition) leave(_ *Service, at *partition.Replica) {
-	at.Locks().Leave(c.acquire.Name, c.acquire.Owner)
-}
-
-// release leaves the lock alone if the owner held it before, or has asked for it again since.
-func (c lockCondition) release(s *Service, res *op.Result) {
-	if !res.Found {
-		s.router.DoAsync([]op.Op{op.ReleaseGrant(c.acquire, res, s.router.Version().Get())})
+	node := s.router.Leaders().Leader(id)
+	if node == "" || node == s.self || s.directCalls.Load() >= limit {
+		w.watch()
+		return
 	}
-}
-
-// acquire returns the operation of a request for a lock, and nil for any other request. Only a
-// request for a lock changes anything, so only its outcome can be uncertain.
-func (r *request) acquire() *op.LockAcquire {
-	if c, ok := r.condition.(keptLockCondition); ok {
-		return c.acquire
-	}
-	c, _ := r.condition.(lockCondition)
-	return c.acquire
-}
-
-// finish completes the request. After an uncertain attempt, it reports that the lock was not
-// granted only if that attempt has not acquired the lock and no longer can.
-func (r *request) finish(out op.Outcome) {
-	if r.uncertain && out.Err == nil && !out.Done && (r.mayBeQueued() || r.mayHaveHeld()) {
-		out = r.fail(nil)
-	}
-	r.then(out)
-}
-
-// mayBeQueued reports whether an attempt without an answer may still wait at the leader. The queue
-// of a node that no longer leads grants nothing.
-func (r *request) mayBeQueued() bool {
-	if r.lostAt == "" || r.s.deps.Mono() > r.lostUntil {
-		return false
-	}
-	leader := r.s.router.KnownLeader(r.partition())
-	return leader == "" || leader == r.lostAt
-}
-
-// mayHaveHeld reads the lock's history, and reports whether the owner may have been granted the
-// lock during the request. Such a hold has since expired or been released as undelivered.
-func (r *request) mayHaveHeld() bool {
-	ctx, cancel := r.afterDeadline()
-	defer cancel()
-	now, err := r.s.router.Now(ctx, 1)
-	if err != nil {
-		return true
-	}
-	began, slot := now.Add(-(r.waited() + historyMargin).Milliseconds()), op.Slot(r.acquire().Name)
-	query := op.Changes{
-		Space: op.SpaceLock, Prefix: r.acquire().Name, Since: began, Limit: historyItems, MaxBytes: historyBytes,
-		From: op.Position{Slot: slot}, To: op.Position{Slot: (slot + 1) % op.Slots},
-	}
-	for {
-		page := r.s.router.ChangesUpTo(ctx, &query, now)
-		if page.Err != nil || page.Status != op.OK ||
-			slices.ContainsFunc(page.Items, func(it op.Item) bool { return r.grantedIn(&it, began) }) {
-			return true
-		}
-		if !page.Found {
-			return false
-		}
-		query.Since = page.TS
-	}
-}
-
-// grantedIn reports whether a version of a lock may show a grant to the owner after a timestamp.
-func (r *request) grantedIn(it *op.Item, after op.Timestamp) bool {
-	if it.Deleted || string(it.Key) != string(r.acquire().Name) {
-		return false
-	}
-	state, err := op.DecodeLock(it.Value)
-	return err != nil || slices.ContainsFunc(state.Holds, func(h op.Hold) bool {
-		return h.Token > after && string(h.Owner) == string(r.acquire().Owner)
+	s.directCalls.Add(1)
+	s.running.Go(func() {
+		res, err := w.callRemote(node, id)
+		s.directCalls.Add(-1)
+		w.called(res, err)
 	})
 }
 
-// afterDeadline returns the context for the requests that determine the outcome of a wait.
-func (r *request) afterDeadline() (context.Context, context.CancelFunc) {
-	end := time.Now()
-	if deadline, ok := r.ctx.Deadline(); ok && deadline.Before(end) {
-		end = deadline
-	}
-	return context.WithDeadline(context.WithoutCancel(r.ctx), end.Add(finalAttemptTimeout))
+func (w *lockWait) callLocal(replica *partition.Replica) {
+	call := locktable.Call{Acquire: w.Acquire, Preconditions: w.Preconditions, Waited: w.seniority()}
+	replica.Locks().Wait(w.ctx, call, func(res op.Result, err error) {
+		if res.Done && !cancelled(w.ctx) {
+			w.then(op.Outcome{Result: res})
+			return
+		}
+		w.s.running.Go(func() {
+			if err == nil && timedOut(&res) && !w.Keep {
+				replica.Locks().Leave(w.Acquire.Name, w.Acquire.Owner)
+			}
+			w.called(res, err)
+		})
+	})
 }
 
-// finalOutcome completes a request whose context ended after its last attempt. If that attempt has
-// no result, it tries once to take the lock without waiting, so that the log decides the outcome.
-// Only a request for a lock has a deadline.
-func (r *request) finalOutcome(last *attempt) op.Outcome {
+// called continues after a call.
+func (w *lockWait) called(res op.Result, err error) {
 	switch {
-	case r.cancelled():
-		return r.fail(errCancelled)
-	case last.sliceEnded:
-		return op.Outcome{Result: last.res}
+	case errors.Is(err, partition.ErrUncertain), err == errMayHold:
+		w.finish(op.Outcome{Err: errMayHold})
+	case err == nil && !res.Status.Retryable() && (!timedOut(&res) || w.ctx.Err() != nil):
+		w.finish(op.Outcome{Result: res})
+	case w.ctx.Err() != nil:
+		w.write()
+	default:
+		w.watch()
 	}
-	ctx, cancel := r.afterDeadline()
-	defer cancel()
-	out := r.s.router.Do(ctx, []op.Op{r.acquire()})[0]
-	if out.Err != nil {
-		return r.fail(out.Err)
-	}
-	return out
 }
 
-// fail returns an outcome with err, or with ErrUncertain if the lock may have been granted.
-func (r *request) fail(err error) op.Outcome {
-	if r.uncertain {
-		err = fmt.Errorf("%w: the lock may have been granted; ask again with the same owner", router.ErrUncertain)
+func (w *lockWait) condition() turnCondition {
+	return turnCondition{acquire: w.Acquire, keep: w.Keep, early: w.fitsOneEntry()}
+}
+
+func (w *lockWait) watch() {
+	r := w.s.newRequest(w.ctx, w.condition(), func(out op.Outcome) { w.s.running.Go(func() { w.watched(out) }) })
+	r.earlier = w.seniority()
+	r.enqueue(false)
+}
+
+// watched continues after a watch.
+func (w *lockWait) watched(out op.Outcome) {
+	switch {
+	case out.Done && !out.Found && w.ctx.Err() == nil:
+		w.call(2 * directCallsMax) // The waiters at the back of the queue may have taken the others.
+	case out.Done || out.Err == errCancelled:
+		w.write()
+	default:
+		w.finish(out)
 	}
-	return op.Outcome{Err: err}
+}
+
+// write tries to acquire the lock without waiting, unless the client has gone.
+func (w *lockWait) write() {
+	out := op.Outcome{Err: errCancelled}
+	if !cancelled(w.ctx) {
+		out = w.do(w.Acquire)
+	}
+	refused := out.Err == nil && out.Status == op.OK && !out.Done
+	again := refused || errors.Is(out.Err, router.ErrTryAgain) && !w.Client.Gone()
+	if again && w.s.ctx.Err() == nil && w.backoff.Pause(w.ctx, w.s.router.Table, w.partition()) && w.ctx.Err() == nil {
+		w.watch()
+		return
+	}
+	if !out.Done && !(refused && w.Keep) {
+		w.condition().release(w.s, nil)
+	}
+	w.finish(out)
+}
+
+// renew repeats the request for a hold that it has been granted some time ago. The client thus gets a token only
+// while it is valid, and a TTL that starts now.
+func (w *lockWait) renew(grant *op.Result) op.Outcome {
+	renew := op.LockRenew(*w.Acquire)
+	renew.Token, renew.Replace = op.Timestamp(grant.Int), false // The owner may have a later hold by now.
+	if out := w.do(&renew); out.Done {
+		out.Found = grant.Found
+		return out
+	}
+	w.s.releaseGrant(w.Acquire, grant)
+	return op.Outcome{Err: errMayHold}
+}
+
+// do runs an acquisition as an ordinary write.
+func (w *lockWait) do(o op.Op) op.Outcome {
+	ctx, cancel := w.writeContext(finalAttemptTimeout)
+	defer cancel()
+	switch {
+	case ctx.Err() != nil:
+		return op.Outcome{Err: errNoAnswer}
+	case w.Acquire.Lease != 0:
+		return w.Attach(ctx, o)
+	}
+	return w.s.router.Do(ctx, []op.Op{o})[0]
+}
+
+// writeContext returns the context of a write, which ends some time after the deadline. It outlasts the client,
+// so that a grant can be released.
+func (w *lockWait) writeContext(after time.Duration) (context.Context, context.CancelFunc) {
+	ctx := cpugate.WithClient(w.s.ctx, w.Client)
+	if deadline, ok := w.ctx.Deadline(); ok {
+		return context.WithDeadline(ctx, deadline.Add(after))
+	}
+	return ctx, func() {}
+}
+
+// finish reports the outcome. It releases a grant whose client has gone.
+func (w *lockWait) finish(out op.Outcome) {
+	switch {
+	case !cancelled(w.ctx) || out.Err != nil:
+	case out.Done:
+		w.s.releaseGrant(w.Acquire, &out.Result)
+		out = op.Outcome{Err: errMayHold} // The release may fail.
+	default:
+		out = op.Outcome{Err: errCancelled}
+	}
+	w.then(out)
+}
+
+// releaseGrant releases a hold of which no client will learn. It leaves the lock alone if the owner held it
+// before, or has asked for it again since.
+func (s *Service) releaseGrant(o *op.LockAcquire, grant *op.Result) {
+	if !grant.Found {
+		s.router.DoAsync([]op.Op{op.ReleaseGrant(o, grant)})
+	}
+}
+
+// turnCondition is met when it is a waiter's turn to acquire a lock. Package locktable has the queues.
+type turnCondition struct {
+	acquire *op.LockAcquire
+	keep    bool // See Lock.Keep.
+	early   bool // See locktable.Call.Early.
+}
+
+// keepsPosition reports whether a waiter that times out must stay in the queue for its next command.
+func keepsPosition(c condition) bool {
+	lock, ok := c.(interface{ keeps() bool })
+	return ok && lock.keeps()
+}
+
+func (c turnCondition) keeps() bool { return c.keep }
+
+func (c turnCondition) name() op.Name { return c.acquire.Target() }
+
+func (c turnCondition) enter(ctx context.Context, _ *Service, at *partition.Replica, waited time.Duration, then func(op.Result, error)) {
+	at.Locks().Wait(ctx, locktable.Call{Acquire: c.acquire, Waited: waited, Watch: true, Early: c.early}, then)
+}
+
+func (c turnCondition) leave(_ *Service, at *partition.Replica) {
+	at.Locks().Leave(c.acquire.Name, c.acquire.Owner)
+}
+
+func (c turnCondition) release(s *Service, _ *op.Result) {
+	s.running.Go(func() {
+		id := s.router.Partition(c.name())
+		if replica := s.deps.Replica(id); replica != nil && replica.Leads() {
+			c.leave(s, replica)
+		} else if node := s.router.Leaders().Leader(id); node != "" {
+			s.leaveAt(node, leaveRequest{id, c})
+		}
+	})
 }

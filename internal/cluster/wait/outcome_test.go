@@ -26,12 +26,12 @@ var (
 	errResponseLost = errors.New("the response was lost")
 )
 
-// scriptedLeader is another node at which a Service waits for the lock wanted.
+// scriptedLeader is another node at which a Service waits for the lock wanted, at cluster version 5.
 type scriptedLeader struct {
 	s *Service
 	// attempt responds to an attempt. ctx ends with the attempt's timeout or its cancellation.
 	attempt func(ctx context.Context, number int) (rpc.Raw, error)
-	// history has the results of reads, such as the pages of the lock's history. The last one is repeated.
+	// history has the results of reads. The last one is repeated.
 	history []op.Result
 
 	// unreachable makes the leader refuse updates and writes, as if they had not arrived.
@@ -76,7 +76,7 @@ func withScriptedLeader(t *testing.T, test func(t *testing.T, l *scriptedLeader)
 			Table: router.NewTable("self", noReplica, mono), Endpoint: endpoint, Timestamps: l, CheckDisk: func(op.Op) error { return nil },
 			MergedInto: noReplica,
 		})
-		r.SetRoutes(&placement.State{Version: op.Newest, Ranges: []placement.Range{{ID: 1, Replicas: []string{"leader"}}}}, 1)
+		r.SetRoutes(&placement.State{Version: op.V5, Ranges: []placement.Range{{ID: 1, Replicas: []string{"leader"}}}}, 1)
 		r.SetHint(1, "leader")
 		l.s = New(ctx, "self", Deps{Router: r, Endpoint: endpoint, Replica: noReplica, Mono: mono, CheckDisk: func() error { return nil }})
 		defer r.Close()
@@ -157,7 +157,7 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 		if l.unreachable.Load() {
 			return nil, rpc.Refuse(errResponseLost)
 		}
-		if bytes.Contains(body, op.Append(nil, op.ReleaseGrant(wanted, &grant, op.Newest))) {
+		if bytes.Contains(body, op.Append(nil, op.ReleaseGrant(wanted, &grant))) {
 			l.releases.Add(1)
 		}
 		return respond(op.Result{})
@@ -178,70 +178,21 @@ func afterEnd(ctx context.Context, res op.Result) (rpc.Raw, error) {
 	return respond(res)
 }
 
-// A wait that has lost an attempt reports that the lock was not granted only if that attempt has left the
-// queue, and the lock's history has no grant to the owner.
-func TestRefusalAfterALostAttempt(t *testing.T) {
-	page := func(name, owner string, token op.Timestamp) op.Result {
-		state := op.LockState{Holds: []op.Hold{{Owner: []byte(owner), Token: token}}}
-		return op.Result{TS: scriptedNow, Items: []op.Item{{Key: []byte(name), TS: scriptedNow, Value: op.AppendLock(nil, &state)}}}
-	}
-	const long = 2 * sessionTTL
-	granted := page("l", "me", scriptedNow)
-	for name, test := range map[string]struct {
-		response  rpc.Raw
-		err       error
-		timeout   time.Duration
-		history   []op.Result
-		noTime    bool
-		uncertain bool
-	}{
-		"it may still be queued":       {err: errResponseLost, timeout: time.Second, uncertain: true},
-		"it was not sent":              {err: rpc.Refuse(errResponseLost), timeout: time.Second, history: []op.Result{granted}},
-		"it has left no trace":         {err: errResponseLost, timeout: long},
-		"it was granted":               {err: errResponseLost, timeout: long, history: []op.Result{granted}, uncertain: true},
-		"its response was malformed":   {response: rpc.Raw{99}, timeout: time.Second, history: []op.Result{granted}, uncertain: true},
-		"the grant is on a later page": {err: errResponseLost, timeout: long, history: []op.Result{{TS: scriptedNow - 1}, granted}, uncertain: true},
-		"the history is gone":          {err: errResponseLost, timeout: long, history: []op.Result{{Status: op.Collected}}, uncertain: true},
-		"the history is unreadable":    {err: errResponseLost, timeout: long, history: []op.Result{damaged}, uncertain: true},
-		"there is no timestamp":        {err: errResponseLost, timeout: long, noTime: true, uncertain: true},
-		"it was granted at the start":  {err: errResponseLost, timeout: long, history: []op.Result{page("l", "me", scriptedNow.Add(-long.Milliseconds()))}, uncertain: true},
-		"the timestamps have jumped":   {err: errResponseLost, timeout: long, history: []op.Result{page("l", "me", scriptedNow.Add(-(long + historyMargin/2).Milliseconds()))}, uncertain: true},
-		"another owner was granted":    {err: errResponseLost, timeout: long, history: []op.Result{page("l", "other", scriptedNow)}},
-		"another lock was granted":     {err: errResponseLost, timeout: long, history: []op.Result{page("ll", "me", scriptedNow)}},
-		"the grant is an old one":      {err: errResponseLost, timeout: long, history: []op.Result{page("l", "me", 1)}},
-	} {
+// Nothing can cancel such an attempt, so any other reply could become false.
+func TestLostAttemptIsUncertainAtVersion5(t *testing.T) {
+	for lost, uncertain := range map[error]bool{errResponseLost: true, rpc.Refuse(errResponseLost): false} {
 		withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
-			l.noTime.Store(test.noTime)
-			if test.history != nil {
-				l.history = test.history
-			}
-			l.attempt = func(ctx context.Context, number int) (rpc.Raw, error) {
+			l.attempt = func(_ context.Context, number int) (rpc.Raw, error) {
 				if number == 1 {
-					return test.response, test.err
+					return nil, lost
 				}
-				return afterEnd(ctx, op.Result{})
+				return respond(grant)
 			}
-			if out := l.wait(t.Context(), test.timeout); out.Done || errors.Is(out.Err, router.ErrUncertain) != test.uncertain || !test.uncertain && out.Err != nil {
-				t.Errorf("%s: the wait ended with %v, granted %v", name, out.Err, out.Done)
+			if out := l.wait(t.Context(), time.Minute); out.Done == uncertain || errors.Is(out.Err, router.ErrUncertain) != uncertain {
+				t.Errorf("after %q, the wait ended with %v, granted %v", lost, out.Err, out.Done)
 			}
 		})
 	}
-}
-
-// A lost attempt can be granted as long as its node may lead.
-func TestLostAttemptMayBeQueuedUntilAnotherNodeLeads(t *testing.T) {
-	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
-		r := l.s.newRequest(t.Context(), lockCondition{wanted}, nil)
-		r.evaluate(unanswered("leader", errResponseLost, true))
-		r.evaluate(&attempt{err: partition.ErrUncertain}) // A later answer says nothing about the lost attempt.
-		time.Sleep(sessionTTL - time.Second)
-		for leader, want := range map[string]bool{"leader": true, "": true, "another": false} {
-			l.s.router.SetHint(1, leader)
-			if r.mayBeQueued() != want {
-				t.Errorf("with the leader %q, mayBeQueued is %v", leader, !want)
-			}
-		}
-	})
 }
 
 // onBothTransports runs a test in which the leader responds with last to a direct call, and one in which
@@ -384,20 +335,6 @@ func TestLeaderThatBecomesUnreachable(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestGrantAfterALostAttemptIsCertain(t *testing.T) {
-	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
-		l.attempt = func(_ context.Context, number int) (rpc.Raw, error) {
-			if number == 1 {
-				return nil, errResponseLost
-			}
-			return respond(grant)
-		}
-		if out := l.wait(t.Context(), time.Second); !out.Done || out.Err != nil {
-			t.Errorf("the wait ended with %v, granted %v", out.Err, out.Done)
-		}
-	})
 }
 
 func TestLastingRefusalEndsTheWait(t *testing.T) {

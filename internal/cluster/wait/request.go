@@ -27,12 +27,6 @@ type request struct {
 	backoff   router.Backoff
 	intents   router.IntentResolver
 
-	// uncertain records that a grant may have been proposed and its outcome is unknown.
-	uncertain bool
-	// lostAt is the node of the last attempt that got no answer. It may have that attempt in its
-	// queue until lostUntil.
-	lostAt    string
-	lostUntil time.Duration
 	// stalled is when the attempts began to fail for lack of a timestamp, or zero.
 	stalled time.Time
 	// queued is the last attempt that kept its position in a queue.
@@ -49,8 +43,6 @@ type attempt struct {
 	sliceEnded bool
 	// cause is why the attempt has no answer, or nil.
 	cause error
-	// lostAt is the node that may have received the attempt but has not answered, or "".
-	lostAt string
 	// dequeue, if not nil, removes the waiter from that leader's queue.
 	dequeue func()
 }
@@ -74,14 +66,14 @@ func (r *request) seniority() time.Duration { return r.earlier + r.waited() }
 
 // leave gives up the position that an attempt has left, unless the client will call again.
 func (r *request) leave(a *attempt) {
-	if !keepsPosition(r.condition) || r.cancelled() {
+	if !keepsPosition(r.condition) || cancelled(r.ctx) {
 		a.leave()
 	}
 }
 
-// remaining returns the time until the deadline, and at least a millisecond.
-func (r *request) remaining() time.Duration {
-	if deadline, ok := r.ctx.Deadline(); ok {
+// remaining returns the time until the deadline of a wait, and at least a millisecond.
+func remaining(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
 		return max(time.Until(deadline), time.Millisecond)
 	}
 	return unboundedWait
@@ -113,6 +105,10 @@ var errLeaderChanged = errors.New("the partition has a new leader")
 // partition, or with router.ErrClusterDown when none has for the request timeout.
 func (r *request) afterLeaderChange(id uint32, node string, then func(cause error)) (stop func() bool) {
 	return r.s.router.Leaders().AfterChange(id, node, time.Now().Add(-r.waited()), func(err error) {
+		if err == nil && node != "" && r.grants() {
+			time.AfterFunc(answerGrace, func() { then(errLeaderChanged) })
+			return
+		}
 		then(cmp.Or(err, errLeaderChanged))
 	})
 }
@@ -127,7 +123,7 @@ func (r *request) awaitLeader(id uint32) {
 		mu.Lock()
 		defer mu.Unlock()
 		unwatch()
-		r.finishAsync(unanswered("", cause, false))
+		r.finishAsync(unanswered(cause, false))
 	})
 	unwatch = context.AfterFunc(r.ctx, func() {
 		if unfollow() {
@@ -153,7 +149,7 @@ func succeeded(res *op.Result, err error) bool {
 
 // callLeader waits for one slice in a direct call.
 func (r *request) callLeader(node string, id uint32) *attempt {
-	s, req := r.s, waitRequest{partition: id, timeout: min(waitSlice, r.remaining()), condition: r.condition}
+	s, req := r.s, waitRequest{partition: id, timeout: min(waitSlice, remaining(r.ctx)), condition: r.condition}
 	s.directCalls.Add(1)
 	defer s.directCalls.Add(-1)
 	// The call outlives the slice and the request, because a grant may be on its way.
@@ -163,7 +159,7 @@ func (r *request) callLeader(node string, id uint32) *attempt {
 	defer abort(nil)
 	defer r.afterLeaderChange(id, node, abort)()
 	defer context.AfterFunc(r.ctx, func() {
-		if r.endedEarly() {
+		if endedEarly(r.ctx) {
 			s.cancelAt(node, r.condition)
 			time.AfterFunc(r.resultTimeout(), cancel) // In case the leader does not act on it.
 		}
@@ -171,7 +167,7 @@ func (r *request) callLeader(node string, id uint32) *attempt {
 	var a *attempt
 	if resp, err := waitMethod.Call(ctx, s.deps.Endpoint, node, req); err != nil {
 		s.router.ForgetHint(id, node)
-		a = unanswered(node, cmp.Or(context.Cause(ctx), err), !errors.Is(err, raftgroup.ErrUnreachable))
+		a = unanswered(cmp.Or(context.Cause(ctx), err), !errors.Is(err, raftgroup.ErrUnreachable))
 	} else {
 		a = r.answered(s.decodeResult(id, node, resp))
 	}
@@ -187,7 +183,7 @@ func (r *request) answered(res op.Result, err error) *attempt {
 		return &attempt{err: errors.Join(partition.ErrUncertain, err)}
 	case err != nil:
 		return &attempt{err: err}
-	case !r.cancelled():
+	case !cancelled(r.ctx):
 		return &attempt{res: res, sliceEnded: r.stillWaiting(&res)}
 	case res.Done:
 		r.condition.release(r.s, &res)
@@ -197,9 +193,9 @@ func (r *request) answered(res op.Result, err error) *attempt {
 }
 
 // unanswered returns the attempt for a request that a node has not answered.
-func unanswered(node string, cause error, mayHaveArrived bool) *attempt {
+func unanswered(cause error, mayHaveArrived bool) *attempt {
 	if mayHaveArrived {
-		return &attempt{err: fmt.Errorf("%w: %w", partition.ErrUncertain, cause), cause: cause, lostAt: node}
+		return &attempt{err: fmt.Errorf("%w: %w", partition.ErrUncertain, cause), cause: cause}
 	}
 	return &attempt{err: fmt.Errorf("%w: %w", partition.ErrNotLeader, cause), cause: cause}
 }
@@ -225,19 +221,20 @@ func (s *Service) decodeResult(id uint32, node string, encoded []byte) (op.Resul
 	return results[0], nil
 }
 
-func (r *request) cancelled() bool { return errors.Is(r.ctx.Err(), context.Canceled) }
+// cancelled reports whether the client of a wait has gone.
+func cancelled(ctx context.Context) bool { return errors.Is(ctx.Err(), context.Canceled) }
 
-// endedEarly reports whether the request's context, which is done, ended before the timeout that
+// endedEarly reports whether the context of a wait, which is done, ended before the timeout that
 // the leader has.
-func (r *request) endedEarly() bool {
-	deadline, bounded := r.ctx.Deadline()
+func endedEarly(ctx context.Context) bool {
+	deadline, bounded := ctx.Deadline()
 	return !bounded || time.Now().Before(deadline)
 }
 
 // resultTimeout returns how long an attempt waits for the leader's result after the request's
 // context has ended.
 func (r *request) resultTimeout() time.Duration {
-	if r.cancelled() {
+	if cancelled(r.ctx) {
 		return r.s.router.AttemptTimeout()
 	}
 	return r.s.router.Timeout()
@@ -254,7 +251,7 @@ func (r *request) finishAsync(a *attempt) { r.s.running.Go(func() { r.finishAtte
 // finishAttempt completes the request or starts its next attempt.
 func (r *request) finishAttempt(a *attempt) {
 	if out, done := r.evaluate(a); done {
-		r.finish(out)
+		r.then(out)
 		return
 	}
 	if errors.Is(a.err, errLeaderChanged) {
@@ -268,10 +265,18 @@ func (r *request) finishAttempt(a *attempt) {
 		if r.queued != nil && r.queued != a {
 			r.leave(r.queued)
 		}
-		r.finish(r.finalOutcome(a))
+		r.then(r.finalOutcome(a))
 		return
 	}
 	r.enqueue(false)
+}
+
+// finalOutcome returns the outcome of a request whose context has ended after its last attempt.
+func (r *request) finalOutcome(last *attempt) op.Outcome {
+	if last.sliceEnded && !cancelled(r.ctx) {
+		return op.Outcome{Result: last.res}
+	}
+	return op.Outcome{Err: errCancelled}
 }
 
 // evaluate returns the outcome of the request, or false if it needs another attempt.
@@ -282,6 +287,9 @@ func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 		}
 		return op.Outcome{Result: a.res}, !a.sliceEnded
 	}
+	if err := r.endOfGrant(a); err != nil {
+		return op.Outcome{Err: err}, true
+	}
 	switch {
 	case a.err == nil && a.res.Status == op.Moved:
 		if replica := r.s.deps.Replica(r.partition()); replica != nil {
@@ -289,21 +297,15 @@ func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 		}
 	case a.err == nil && a.res.Status == op.Blocked:
 		_, _ = r.intents.Resolve(r.ctx, r.s.router, a.res.Intent) // If this fails, the next attempt meets the intent again.
-	case errors.Is(a.err, partition.ErrUncertain) && r.acquire() != nil:
-		r.uncertain = true
-		if a.lostAt != "" {
-			r.lostAt, r.lostUntil = a.lostAt, r.s.deps.Mono()+sessionTTL
-		}
 	case errors.Is(a.err, locktable.ErrTooManyWaiters):
-		return r.fail(fmt.Errorf("%w: too many owners wait for this lock or at its leader; "+
-			"retry later, or raise lock-waiters-max or waiters-max", router.ErrTryAgain)), true
+		return op.Outcome{Err: errTooManyWaiters}, true
 	}
 	if r.s.ctx.Err() != nil { // partition.ErrStopped can also mean that only the replica was removed.
-		return r.fail(errStopping), true
+		return op.Outcome{Err: errStopping}, true
 	}
 	if err := r.clusterDown(a); err != nil {
 		a.leave()
-		return r.fail(err), true
+		return op.Outcome{Err: err}, true
 	}
 	return out, false
 }

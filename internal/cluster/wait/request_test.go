@@ -14,7 +14,6 @@ import (
 )
 
 // A request that times out gives up its queue position even if a later attempt reached no leader.
-// A leader grants nothing between two calls, so the error is not ErrUncertain.
 func TestTimeoutLeavesEarlierQueuePosition(t *testing.T) {
 	writable, replica := func(op.Op) error { return router.ErrTryAgain }, func(uint32) *partition.Replica { return nil }
 	s := &Service{ctx: t.Context(), router: router.New(t.Context(), router.Config{Timeout: time.Second},
@@ -25,7 +24,7 @@ func TestTimeoutLeavesEarlierQueuePosition(t *testing.T) {
 	for _, queued := range []bool{false, true} {
 		left := false
 		var out op.Outcome
-		w := &request{s: s, ctx: ctx, condition: lockCondition{&op.LockAcquire{Name: []byte("l")}}, then: func(o op.Outcome) { out = o }}
+		w := &request{s: s, ctx: ctx, condition: turnCondition{acquire: &op.LockAcquire{Name: []byte("l")}}, then: func(o op.Outcome) { out = o }}
 		if queued {
 			w.queued = &attempt{sliceEnded: true, dequeue: func() { left = true }}
 		}

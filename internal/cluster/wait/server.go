@@ -39,6 +39,7 @@ func newServer(service *Service) *server {
 	}
 	s := &server{Service: service, calls: map[string][]*context.CancelCauseFunc{}}
 	s.sessions = longpoll.NewServer(sessionTTL, open, (*session).close)
+	lockMethod.Handle(deps.Endpoint, s.handleLock)
 	waitMethod.Handle(deps.Endpoint, s.handleWait)
 	cancelMethod.Handle(deps.Endpoint, s.handleCancel)
 	leaveMethod.Handle(deps.Endpoint, s.handleLeave)
@@ -79,7 +80,7 @@ func (s *server) removeCallLocked(key string, cancel *context.CancelCauseFunc) {
 }
 
 // withTimeout returns the context of a wait. Cancelling it with the cause context.DeadlineExceeded
-// ends the wait like its timeout: a grant in flight is returned instead of released.
+// ends the wait like its timeout: the waiter keeps its position for a short time.
 func withTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(d, func() { cancel(context.DeadlineExceeded) })

@@ -18,9 +18,13 @@ import (
 // Released builds send and expect these bytes.
 func TestWireFormat(t *testing.T) {
 	id := longpoll.ID{Node: "a", Number: 300}
-	acquire := lockCondition{&op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}}
+	o := &op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}
+	acquire := grantCondition{turnCondition{acquire: o}}
+	rpctest.Golden(t, leaveRequest{3, turnCondition{acquire: o, early: true}}, "03 00fe 00 01 0a016c016fd00f0000")
+	rpctest.Golden(t, lockRequest{3, op.RequestID{Incarnation: 300, Slot: 2, Seq: 7}, waitSlice, 123456, true, nil, o},
+		"03 ac02 02 07 8827 c0c407 01 00 0a016c016fd00f0000")
 	rpctest.Golden(t, waitRequest{3, waitSlice, acquire}, "03 8827 0a016c016fd00f0000")
-	rpctest.Golden(t, waitRequest{3, waitSlice, keptLockCondition{acquire}}, "03 8827 00ff 0a016c016fd00f0000")
+	rpctest.Golden(t, waitRequest{3, waitSlice, grantCondition{turnCondition{acquire: o, keep: true}}}, "03 8827 00ff 0a016c016fd00f0000")
 	rpctest.Golden(t, leaveRequest{3, acquire}, "03 0a016c016fd00f0000")
 	rpctest.Golden(t, updateRequest{id, true, []newWaiter{{5, 3, time.Hour, 123456, framedCondition{acquire}}}, []uint64{2, 200}, nil},
 		"0161ac02 01 01 05 03 80dddb01 c0c407 090a016c016fd00f0000 0202c801")
@@ -84,7 +88,7 @@ func TestLateFirstUpdateEndsPoll(t *testing.T) {
 // A request can arrive after the node has dropped its replica, and a cancellation after its call has ended.
 func TestRequestsThatArriveLate(t *testing.T) {
 	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
-		s, c := l.s.server, lockCondition{wanted}
+		s, c := l.s.server, turnCondition{acquire: wanted}
 		direct, _ := s.handleWait(t.Context(), waitRequest{1, time.Second, c})
 		for _, response := range [][]byte{direct, s.report(&waiter{})} {
 			if _, err := s.decodeResult(1, "self", response); !errors.Is(err, partition.ErrNotLeader) {

@@ -34,11 +34,12 @@ func runSliceTest(t *testing.T, test func(s sliceTest)) {
 }
 
 // start begins a wait and returns when it is queued.
-func (s sliceTest) start(owner string, timeout time.Duration, slice wait.Slice) (<-chan op.Outcome, context.CancelFunc) {
+func (s sliceTest) start(owner string, timeout time.Duration, slice wait.Lock) (<-chan op.Outcome, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(s.Context(), timeout)
 	s.Cleanup(cancel)
 	got := make(chan op.Outcome, 1)
-	s.c.Nodes[s.node].Waits().WaitSlice(ctx, ownerAsks(owner), slice, func(out op.Outcome) { got <- out })
+	slice.Acquire = ownerAsks(owner)
+	s.c.Nodes[s.node].Waits().AwaitLock(ctx, slice, func(out op.Outcome) { got <- out })
 	time.Sleep(100 * time.Millisecond)
 	return got, cancel
 }
@@ -63,11 +64,11 @@ func (s sliceTest) expectGrant(owner string, got <-chan op.Outcome) {
 func TestKeepHoldsThePositionBetweenSlices(t *testing.T) {
 	runSliceTest(t, func(s sliceTest) {
 		for _, waited := range []time.Duration{0, time.Second} {
-			early, _ := s.start("early", time.Second, wait.Slice{Waited: waited, Keep: true})
-			late, _ := s.start("late", time.Minute, wait.Slice{})
+			early, _ := s.start("early", time.Second, wait.Lock{Waited: waited, Keep: true})
+			late, _ := s.start("late", time.Minute, wait.Lock{})
 			<-early
 			s.release("first")
-			early, _ = s.start("early", time.Second, wait.Slice{Waited: waited + time.Second, Keep: true})
+			early, _ = s.start("early", time.Second, wait.Lock{Waited: waited + time.Second, Keep: true})
 			s.expectGrant("early", early)
 			s.release("early")
 			s.expectGrant("late", late)
@@ -79,12 +80,12 @@ func TestKeepHoldsThePositionBetweenSlices(t *testing.T) {
 
 func TestKeepDoesNotOutlastItsClient(t *testing.T) {
 	runSliceTest(t, func(s sliceTest) {
-		silent, _ := s.start("silent", time.Second, wait.Slice{Keep: true})
+		silent, _ := s.start("silent", time.Second, wait.Lock{Keep: true})
 		<-silent
 		time.Sleep(time.Second)
-		_, cancelDirect := s.start("gone", time.Minute, wait.Slice{Keep: true})
-		_, cancelSubscribed := s.start("gone too", time.Minute, wait.Slice{Waited: time.Millisecond, Keep: true})
-		late, _ := s.start("late", time.Minute, wait.Slice{})
+		_, cancelDirect := s.start("gone", time.Minute, wait.Lock{Keep: true})
+		_, cancelSubscribed := s.start("gone too", time.Minute, wait.Lock{Waited: 2 * time.Second, Keep: true})
+		late, _ := s.start("late", time.Minute, wait.Lock{})
 		cancelDirect()
 		cancelSubscribed()
 		s.release("first")
@@ -94,9 +95,9 @@ func TestKeepDoesNotOutlastItsClient(t *testing.T) {
 
 func TestWaitedRestoresThePosition(t *testing.T) {
 	runSliceTest(t, func(s sliceTest) {
-		s.start("late", time.Minute, wait.Slice{})
+		s.start("late", time.Minute, wait.Lock{})
 		time.Sleep(10 * time.Second)
-		early, _ := s.start("early", time.Minute, wait.Slice{Waited: 11 * time.Second})
+		early, _ := s.start("early", time.Minute, wait.Lock{Waited: 11 * time.Second})
 		s.release("first")
 		s.expectGrant("early", early)
 	})

@@ -1,7 +1,7 @@
 // Package wait runs the blocking commands across the cluster: LOCK ... WAIT, pops and stream reads.
 //
 // Every wait queue is in the memory of a partition's leader. A request waits there for one
-// condition: the grant of a lock (lock.go), elements in a key (keys.go), or new entries of a stream
+// condition: its turn for a lock (lock.go), elements in a key (keys.go), or new entries of a stream
 // (entries.go). This package queues the request, and queues it again after a leader change, a split,
 // a merge or a broken connection. A request reaches the leader in one of three ways:
 //
@@ -14,9 +14,11 @@
 // A request that waits at another node follows the partition's leader through
 // router.LeaderMonitor. While there is no leader, it sends nothing and needs no goroutine.
 //
-// The client's node owns the request, and repeats it until it has a result. The leader may
-// therefore drop a waiter at any time. If a success cannot be delivered, one of the two nodes
-// releases it.
+// A request changes no data: the leader only wakes the waiter, whose node then writes. The client's node
+// owns the request, and repeats it until it has a result. The leader may therefore drop a waiter at any
+// time, and a request that arrives late or twice can only delay other waiters.
+//
+// A wait for a lock can also leave its write with the leader (lock_call.go). That write has a request ID.
 package wait
 
 import (
@@ -47,6 +49,9 @@ const (
 var (
 	errStopping  = fmt.Errorf("%w: the node is stopping", router.ErrTryAgain)
 	errCancelled = fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain)
+
+	errTooManyWaiters = fmt.Errorf("%w: too many owners wait for this lock or at its leader; "+
+		"retry later, or raise lock-waiters-max or waiters-max", router.ErrTryAgain)
 )
 
 // condition is what a request waits for. It also identifies the request's waiter in the queue.
@@ -61,7 +66,7 @@ type condition interface {
 	enter(ctx context.Context, s *Service, at *partition.Replica, waited time.Duration, then func(op.Result, error))
 	// leave gives up a position that a local leader has kept.
 	leave(s *Service, at *partition.Replica)
-	// release undoes a result with Done that cannot be delivered. Any node may call it. It does not
+	// release gives up a result with Done that will not be used. Any node may call it. It does not
 	// block.
 	release(s *Service, res *op.Result)
 }

@@ -12,21 +12,29 @@ import (
 	"kahuna/internal/op"
 )
 
+// Except for lockMethod, these methods only maintain the queues, and a waiter that is woken checks its condition
+// with a read or a write of its own. A late copy can therefore only delay or reorder waiters, or make them enter
+// again. The exception is a grantCondition, which the leader refuses from cluster version 6 on.
 var (
-	// waitMethod is a direct call. Its response is in the format of router.EncodeResponse.
-	// Late copy: provisional, until the log decides how a wait ends.
+	// lockMethod is a call for a lock. Its response, like that of waitMethod, is in the format of router.EncodeResponse.
+	// Late copy: it has a request ID, which the sender cancels in the log if it gets no response. A call that the
+	// leader answers without proposing it leaves no record there, so it also runs once.
+	lockMethod = rpc.NewMethod[lockRequest, rpc.Raw](rpc.WaitLock).Once()
+	// waitMethod is a direct call.
+	// Late copy: it adds a waiter, which is skipped if it does not act on its wake-up.
 	waitMethod = rpc.NewMethod[waitRequest, rpc.Raw](rpc.Wait)
 	// cancelMethod ends a direct call. Its request is the call's encoded condition.
-	// Late copy: provisional, until the log decides how a wait ends.
+	// Late copy: it can end a later call with the same condition, whose request then enters again.
 	cancelMethod = rpc.NewMethod[rpc.Raw, rpc.Empty](rpc.WaitCancel)
-	// Late copy: provisional, until the log decides how a wait ends.
+	// Late copy: it can take the position from a waiter between two calls, which then enters again.
 	leaveMethod = rpc.NewMethod[leaveRequest, rpc.Empty](rpc.WaitLeave)
-	// Late copy: provisional, until the log decides how a wait ends.
+	// Late copy: it names a session, which ignores the waiters that it has seen. A first update opens a session
+	// that nobody polls, whose waiters are skipped.
 	updateMethod = longpoll.NewMethod[updateRequest, rpc.Empty](rpc.WaitUpdate)
-	// Late copy: provisional, until the log decides how a wait ends.
+	// Late copy: it names a session and has a number, so a copy takes no results.
 	pollMethod = longpoll.NewMethod[pollRequest, pollResponse](rpc.WaitPoll)
 	// keysMethod is KeyTable.answer.
-	// Late copy: provisional, until the log decides how a wait ends.
+	// Late copy: it only reads.
 	keysMethod = rpc.NewMethod[keyRequest, rpc.Raw](rpc.WaitAdmit)
 )
 
@@ -36,18 +44,25 @@ func init() {
 	codec.RegisterPair((*framedCondition).encode, (*framedCondition).decode)
 }
 
-// A lockCondition is encoded as its operation, whose kind is not 0. The other conditions have a
-// prefix. That of a keyCondition is followed by a type, which is neither 0 nor 255.
+// A grantCondition is encoded as its operation, whose kind is not 0. The other conditions have a
+// prefix. That of a keyCondition is followed by a type, which is neither 0 nor above 253.
 var (
 	keyConditionPrefix   = []byte{0}
 	entryConditionPrefix = []byte{0, 0}
-	keptLockPrefix       = []byte{0, 255} // Needs op.V5.
+	turnConditionPrefix  = []byte{0, 254} // Needs op.V6.
+	keptGrantPrefix      = []byte{0, 255}
 )
 
-func (c lockCondition) Append(b []byte) []byte { return op.Append(b, c.acquire) }
+func (c turnCondition) Append(b []byte) []byte {
+	b = append(b, turnConditionPrefix...)
+	return op.Append(codec.AppendBool(codec.AppendBool(b, c.keep), c.early), c.acquire)
+}
 
-func (c keptLockCondition) Append(b []byte) []byte {
-	return c.lockCondition.Append(append(b, keptLockPrefix...))
+func (c grantCondition) Append(b []byte) []byte {
+	if c.keep {
+		b = append(b, keptGrantPrefix...)
+	}
+	return op.Append(b, c.acquire)
 }
 
 func (c *keyCondition) Append(b []byte) []byte {
@@ -66,24 +81,27 @@ func visitCondition(w *codec.Wire, c *condition) {
 		w.In.Take(len(entryConditionPrefix))
 		*c = &entryCondition{}
 		w.Value(*c)
-	case bytes.HasPrefix(w.In.Rest(), keptLockPrefix):
-		w.In.Take(len(keptLockPrefix))
-		*c = keptLockCondition{decodeLockCondition(w)}
+	case bytes.HasPrefix(w.In.Rest(), turnConditionPrefix):
+		w.In.Take(len(turnConditionPrefix))
+		*c = turnCondition{keep: w.In.Bool(), early: w.In.Bool(), acquire: decodeAcquire(w)}
+	case bytes.HasPrefix(w.In.Rest(), keptGrantPrefix):
+		w.In.Take(len(keptGrantPrefix))
+		*c = grantCondition{turnCondition{keep: true, acquire: decodeAcquire(w)}}
 	case bytes.HasPrefix(w.In.Rest(), keyConditionPrefix):
 		w.In.Take(len(keyConditionPrefix))
 		*c = &keyCondition{}
 		w.Value(*c)
 	default:
-		*c = decodeLockCondition(w)
+		*c = grantCondition{turnCondition{acquire: decodeAcquire(w)}}
 	}
 }
 
-func decodeLockCondition(w *codec.Wire) lockCondition {
+func decodeAcquire(w *codec.Wire) *op.LockAcquire {
 	var o op.Op
 	w.Value(&o)
 	acquire, ok := o.(*op.LockAcquire)
 	w.Require(ok)
-	return lockCondition{acquire}
+	return acquire
 }
 
 func visitKeyCondition(w *codec.Wire, c *keyCondition) {
@@ -117,6 +135,21 @@ type waitRequest struct {
 }
 
 func (m *waitRequest) Valid() bool { return m.timeout <= time.Minute }
+
+// lockRequest is the write of a locktable.Call, which waits for at most timeout.
+type lockRequest struct {
+	partition     uint32
+	id            op.RequestID
+	timeout       time.Duration `codec:"ms"`
+	waited        time.Duration `codec:"uint"`
+	keep          bool          // Whether the waiter keeps its position after the timeout.
+	preconditions []op.Op
+	acquire       op.Op
+}
+
+func (m *lockRequest) Valid() bool {
+	return m.id.Incarnation != 0 && m.id.Seq != 0 && m.timeout <= waitSlice && m.waited >= 0 && m.acquire.Kind() == op.KindLock
+}
 
 // leaveRequest gives up the queue position that a call has left.
 type leaveRequest struct {

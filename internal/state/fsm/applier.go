@@ -36,6 +36,7 @@ type applier struct {
 	entry        *LogEntry         // the entry being applied
 	entryVersion op.ClusterVersion // its version, or op.V1 if it is from another term
 	cause        op.Op             // the operation being applied
+	began        op.Timestamp      // its first timestamp
 	origin       *op.Origin        // of the latest change
 
 	effects
@@ -186,6 +187,9 @@ func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, err
 	if errors.Is(err, collection.ErrOverBudget) {
 		r, err = op.Result{Status: a.overBudget(o)}, nil
 	}
+	if errors.Is(err, locks.ErrBarred) {
+		r, err = op.Result{Status: op.Barred, TS: ts}, nil
+	}
 	if err == nil {
 		err = leases.Count(b.writer, a.changes[before:])
 	}
@@ -211,7 +215,7 @@ func outcome(r op.Result, err error) (op.Result, error) {
 }
 
 func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
-	a.cause = o
+	a.cause, a.began = o, ts
 	w := b.writer
 	switch o := o.(type) {
 	case *op.Multi:

@@ -106,11 +106,20 @@ func (a *applier) replay(w *op.Write) error {
 }
 
 func (a *applier) cancelRequest(b *entryBatch, o *op.CancelRequest) (op.Result, error) {
-	if known, is, err := a.recorded(b, o.Request); err != nil || is {
-		return known, err
+	known, is, err := a.recorded(b, o.Request)
+	if err == nil && !is {
+		a.record(b, o.Request, op.Result{Found: true})
 	}
-	a.record(b, o.Request, op.Result{Found: true})
-	return op.Result{Found: true}, nil
+	return cancelled(known), err
+}
+
+// cancelled returns the result of a CancelRequest that has found a recorded result, or none. A recorded
+// rejection must not look like one of the CancelRequest itself.
+func cancelled(recorded op.Result) op.Result {
+	if recorded.Done || recorded.Status == op.Unknown {
+		return recorded
+	}
+	return op.Result{Found: true}
 }
 
 // recorded returns the outcome of a request if the deduplication table bars it from being applied.

@@ -58,7 +58,7 @@ func (f *FinalRequests) Results(id RequestID, batches []RequestBatch) []op.Resul
 		results[i] = op.Result{Found: true}
 		shipped := RequestID{Incarnation: cancel.Request.Incarnation, Slot: cancel.Request.Slot, Seq: cancel.Request.Seq}
 		if recorded, known := f.lookup(shipped, 1); known {
-			results[i] = recorded[0]
+			results[i] = cancelled(recorded[0])
 		}
 	}
 	return results

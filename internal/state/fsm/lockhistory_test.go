@@ -99,7 +99,9 @@ func TestLockHistoryHasCausesFromVersion3(t *testing.T) {
 		_, grant := acquire("expires")
 		r.one(&op.LockExpire{Name: name, Owner: []byte("expires"), Granted: op.Timestamp(grant.Int)})
 		request, grant := acquire("left")
-		r.one(op.ReleaseGrant(request, grant, version))
+		release := op.ReleaseGrant(request, grant)
+		release.Cause = release.Cause.At(version)
+		r.one(release)
 		acquire("broken")
 		// The next grant is in the same version as the break, and renewals follow.
 		r.one(&op.Multi{Ops: []op.Op{&op.LockBreak{Name: name, AnyOwner: true},

@@ -10,7 +10,7 @@ import (
 // run runs an operation on the applier's working set.
 func (a *applier) run(o op.Op) (op.Result, error) {
 	if a.next.Version >= op.V2 && isTimed(o.Target().Space) {
-		return runOn(leaseView{&a.work, a}, o)
+		return a.runTimed(o)
 	}
 	if a.isBudgeted(o) {
 		return a.runBudgeted(&a.work, o)
@@ -19,6 +19,30 @@ func (a *applier) run(o op.Op) (op.Result, error) {
 		return op.Result{}, err
 	}
 	return runOn(&a.work, o)
+}
+
+// runTimed runs an operation on a lock or a lease. Barriers exist only here, and not on the working set of a
+// coordinator, because they order a command with those that are on their way to the log.
+func (a *applier) runTimed(o op.Op) (op.Result, error) {
+	if acquire, ok := o.(*op.LockAcquire); ok && acquire.Since != 0 {
+		if err := locks.CheckBarrier(a.barriers(), acquire, a.began); err != nil {
+			return op.Result{}, err
+		}
+	}
+	res, err := runOn(leaseView{&a.work, a}, o)
+	if release, ok := o.(*op.LockRelease); ok && err == nil && !res.Done && a.next.Version >= op.V6 {
+		res.TS, err = locks.RaiseBarrier(&a.work, release)
+	}
+	return res, err
+}
+
+// barriers returns the view in which to look for barriers, or nil if the counters show that there are none.
+// That saves most acquisitions a read.
+func (a *applier) barriers() mvcc.Peeker {
+	if s := &a.next; s.Live[op.SpaceIdem] == 0 && s.Intents == 0 && !s.Uncounted {
+		return nil
+	}
+	return &a.work
 }
 
 // isTimed reports whether the lease clock times the records of a space.

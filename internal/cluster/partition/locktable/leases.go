@@ -57,6 +57,7 @@ type leaseLoad struct {
 type heldLock struct {
 	lockMode
 	inline []*lease
+	list   op.Timestamp // the ID of its holder list, or 0
 }
 
 // holdKey identifies a stored hold. An owner can have a hold in the lock's record and a stale
@@ -72,6 +73,7 @@ type lease struct {
 	holdKey
 	token   op.Timestamp
 	granted op.Timestamp
+	list    op.Timestamp  // the holder list of a listed hold
 	ends    time.Duration // on the monotonic clock
 	index   int           // position in the heap
 	seen    uint64        // the value of leases.changes when the lock's record last had the hold
@@ -137,9 +139,10 @@ func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) 
 		l.released(l.byHold[key], rec.TS)
 	case key.listed:
 		var h locks.Hold
-		h, err = locks.DecodeHold(rec)
+		var list op.Timestamp
+		h, list, err = locks.DecodeHold(rec)
 		if err == nil {
-			l.setHold(key, &h, c)
+			l.setHold(key, &h, c).list = list
 		}
 	case rec.Deleted:
 		l.setLock(key.name, &locks.State{}, rec.TS, c)
@@ -174,9 +177,10 @@ func (l *leases) setLock(name string, s *locks.State, at op.Timestamp, c *fsm.Le
 	}
 	if s.Holders() == 0 {
 		delete(l.byLock, name)
-	} else {
-		l.byLock[name] = heldLock{modeOf(s), inline}
+		return
 	}
+	list, _ := s.List()
+	l.byLock[name] = heldLock{modeOf(s), inline, list}
 }
 
 // setHold returns the lease of a hold. A hold whose grant is unchanged keeps its deadline.
@@ -242,12 +246,17 @@ func (l *leases) mode(name []byte) lockMode {
 	return l.byLock[string(name)].lockMode
 }
 
-// mayHold reports whether an owner may hold a lock. A false result is certain.
-func (l *leases) mayHold(name, owner []byte) bool {
+// token returns the token of an owner's hold, or 0 if the owner does not hold the lock.
+func (l *leases) token(name, owner []byte) op.Timestamp {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.byHold[holdKey{name: string(name), owner: string(owner)}] != nil ||
-		l.byHold[holdKey{name: string(name), owner: string(owner), listed: true}] != nil
+	if e := l.byHold[holdKey{name: string(name), owner: string(owner)}]; e != nil {
+		return e.token
+	}
+	if e := l.byHold[holdKey{name: string(name), owner: string(owner), listed: true}]; e != nil && e.list == l.byLock[e.name].list {
+		return e.token
+	}
+	return 0
 }
 
 // lead loads the leases of a range. They resume when it returns, because no owner can extend its

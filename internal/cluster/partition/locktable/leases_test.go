@@ -163,7 +163,7 @@ func TestReleaseDuringLeaseLoad(t *testing.T) {
 	}
 	l.endLoad(r)
 	for name, want := range map[string]string{"a": "", "b": "p", "c": "o"} {
-		if held := l.mode([]byte(name)).holders > 0; held != (want != "") || held && !l.mayHold([]byte(name), []byte(want)) {
+		if held := l.mode([]byte(name)).holders > 0; held != (want != "") || held && l.token([]byte(name), []byte(want)) == 0 {
 			t.Errorf("%s: held %v, want %q", name, held, want)
 		}
 	}

@@ -36,9 +36,10 @@ func (t lockMode) size() uint32 {
 	return t.permits
 }
 
-// admits reports whether o can be granted. holds says whether its owner is already a holder.
-func (t lockMode) admits(o *op.LockAcquire, holds bool) bool {
-	return holds && (t.holders == 1 || t.shared == o.Shared) || t.fits(requestedMode(o))
+// answers reports whether the log has a final result for o whatever the queue says: the request
+// clashes, or its owner is a holder who need not wait for others. token is that of the owner's hold, or 0.
+func (t lockMode) answers(o *op.LockAcquire, token op.Timestamp) bool {
+	return t.clashes(o) || token != 0 && (t.shared == o.Shared || t.holders == 1 || o.Replace && o.Token != token)
 }
 
 // fits reports whether the lock has room for more holders.
@@ -59,10 +60,4 @@ func (t lockMode) plus(more lockMode) lockMode {
 	}
 	t.holders += more.holders
 	return t
-}
-
-// freer reports whether a holder has left or the mode has changed, so that a waiter may now get the
-// lock.
-func (t lockMode) freer(before lockMode) bool {
-	return t.holders < before.holders || t.shared != before.shared || t.permits != before.permits
 }

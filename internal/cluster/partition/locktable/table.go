@@ -7,8 +7,10 @@
 //     after leaders have served for the full length of the lease since the grant was proposed, on
 //     their monotonic clocks. A crash, a pause or a clock jump can lengthen a lease but never
 //     shorten it.
-//  2. Waiters get a lock in order of arrival (see waitTable). The wait queues only decide what to
-//     propose, so losing them with the leader neither releases nor grants a lock.
+//  2. Waiters get a lock in order of arrival (see waitTable). The wait queues only decide when a write
+//     is proposed, so losing them with the leader neither releases nor grants a lock.
+//
+// docs/internals/locks.md follows a request through this package and its neighbours.
 package locktable
 
 import (
@@ -58,7 +60,6 @@ type Deps struct {
 	ConfirmLeadership func(context.Context) error   // asks a quorum
 	AdvanceLeaseClock func()                        // proposes an empty entry
 	LastProposed      func() time.Duration          // when the last entry with requests was proposed, on the monotonic clock
-	Reroute           func([]op.Op)                 // see partition.Host
 	LeaseDue          func(op.LeaseID, LeaseTask)   // see partition.Observer
 	Fatal             func(error)                   // stops the node
 }
@@ -76,18 +77,16 @@ func New(deps Deps) *Table {
 	s := &Table{deps: deps}
 	s.leases = newLeases(deps.Clock, deps.Machine.State, deps.Metrics, deps.LeaseDue)
 	s.waiters = &waitTable{
-		waits:    &deps.Metrics.LockWait,
-		mono:     deps.Clock.Mono,
-		version:  deps.Machine.Version,
-		after:    func(d time.Duration, f func()) { time.AfterFunc(d, f) },
-		owns:     deps.Machine.Owns,
-		held:     s.leases.mode,
-		holds:    s.leases.mayHold,
-		submit:   s.submitAsync,
-		perLock:  deps.WaitersPerLock,
-		quota:    cmp.Or(deps.Quota, &WaiterQuota{Max: math.MaxInt64}),
-		batchOps: grantBatch,
-		queues:   waitQueues{},
+		waits:   &deps.Metrics.LockWait,
+		mono:    deps.Clock.Mono,
+		after:   func(d time.Duration, f func()) { time.AfterFunc(d, f) },
+		owns:    deps.Machine.Owns,
+		held:    s.leases.mode,
+		token:   s.leases.token,
+		submit:  deps.Submit,
+		perLock: deps.WaitersPerLock,
+		quota:   cmp.Or(deps.Quota, &WaiterQuota{Max: math.MaxInt64}),
+		queues:  map[string]*waitQueue{},
 	}
 	return s
 }
@@ -159,29 +158,6 @@ func (s *Table) Submit(p *proposal.Pending) error {
 	return err
 }
 
-// submitAsync submits a batch for the wait table without blocking. ended is called on the goroutine
-// that completes entries. If it is nil, a batch that fails here is rerouted to the current leader.
-func (s *Table) submitAsync(u fsm.RequestBatch, ended func([]op.Result, error)) error {
-	p := proposal.New(u)
-	p.OnDone = ended
-	if ended != nil {
-		return s.deps.Submit(p)
-	}
-	p.OnDone = func(results []op.Result, err error) { s.rerouteIfFailed(u, results, err) }
-	err := s.deps.Submit(p)
-	if err != nil {
-		s.deps.Reroute(u)
-	}
-	return err
-}
-
-// rerouteIfFailed sends a batch to the current leader unless it was applied here.
-func (s *Table) rerouteIfFailed(u fsm.RequestBatch, results []op.Result, err error) {
-	if err != nil || results[0].Status.Retryable() {
-		s.deps.Reroute(u)
-	}
-}
-
 // Annotate completes LockInfo results, also inside a Multi, with what only the leader knows: the
 // remaining time of each lease and the number of waiters. It also answers LockQueue.
 func (s *Table) Annotate(ops []op.Op, results []op.Result) {
@@ -200,134 +176,53 @@ func (s *Table) Annotate(ops []op.Op, results []op.Result) {
 	}
 }
 
-// endWait limits how long a call that has timed out waits for its proposals in flight.
+// Wait queues a call for its lock, without a goroutine. It calls then exactly once, from any goroutine;
+// then must not block or call the replica.
+//
+// The result is one of these:
+//
+//   - For a write, that of its LockAcquire if the lock was granted or the status is final.
+//   - For a watch, Done. Found is set unless the watch was woken early.
+//   - A retryable status. The waiter keeps its position for detachGrace.
+//   - Found without Done, if the owner has since requested the lock in another mode.
+//   - The zero Result, if ctx has ended with the cause context.DeadlineExceeded. The waiter keeps its
+//     position for detachGrace, so a long wait can be made of several calls.
+//
+// If ctx ends with another cause, the waiter is skipped, but can reclaim its position within absenceGrace.
+// The end of ctx does not stop a write that is already proposed.
+//
+// The errors are those of Submit, ErrTooManyWaiters, that of ctx, and ErrUncertain. Only after
+// ErrUncertain may this call have acquired the lock.
+func (s *Table) Wait(ctx context.Context, request Call, then func(op.Result, error)) {
+	c := &call{Call: request, ctx: ctx, then: then}
+	s.waiters.add(c, func() { s.contextEnded(c) })
+}
+
+// endWait limits how long a call that has timed out waits for a quorum.
 const endWait = 2 * time.Second
 
-// WaitAsync acquires a lock, waiting in first-come, first-served order without a goroutine. The
-// lease starts at the grant. WaitAsync calls then exactly once, from any goroutine; then must not
-// block or call the replica. waited is how long the owner has already waited elsewhere, such as at
-// the previous leader, and determines its position in the queue.
-//
-// If the deadline of ctx passes, or ctx is cancelled with the cause context.DeadlineExceeded, the
-// result is a grant that is in flight, and otherwise that of a failed LockAcquire. The owner
-// then keeps its position for detachGrace but is not granted the lock, so a long wait can be made of
-// several calls. If ctx is cancelled with another cause, the waiter is skipped from then on and a
-// grant in flight is released, but the owner can still reclaim its position within absenceGrace.
-// Leave does the same between two calls.
-//
-// Found without Done means that the owner has since requested the lock in another mode, which
-// replaces this wait. Found with Done means that the owner already held the lock, or that another
-// call of the same owner received the same grant. A caller that cannot use such a grant must not
-// release it. Calls with Replace do not share a grant: the earliest receives it, and the others get
-// the status Exists.
-//
-// For a request with a lease, see Attached. Its status is LeaseEnded if a grant has found that lease
-// ended.
-//
-// After a retryable rejection, handle it as for any operation and call again; the position is
-// kept for detachGrace.
-//
-// The errors are those of Submit, ErrTooManyWaiters, ctx.Err() after cancellation, and
-// ErrUncertain. Only after ErrUncertain may the owner hold the lock; it can ask again to get its
-// token.
-func (s *Table) WaitAsync(ctx context.Context, o *op.LockAcquire, waited time.Duration, then func(op.Result, error)) {
-	c := &caller{}
-	var stop atomic.Pointer[func() bool]
-	c.callback = func(e waitResult) { // called with the wait table's mutex held
-		if stop := stop.Load(); stop != nil { // otherwise the end of ctx would start a needless goroutine
-			(*stop)()
-		}
-		if e.err == nil && cancelled(ctx) {
-			s.deps.Running.Go(func() { then(s.finish(ctx, c, e)) })
-			return
-		}
-		then(e.public(), e.err)
-	}
-	switch err := s.waiters.addCaller(o, waited, c); {
-	case errors.Is(err, errMoved):
-		then(op.Result{Status: op.Moved}, nil)
+// contextEnded ends a call. Only a leader may report that the lock was not available, so it first
+// confirms the leadership.
+func (s *Table) contextEnded(c *call) {
+	if c.gone() {
+		s.waiters.cancel(c)
 		return
-	case err != nil:
-		then(op.Result{}, err)
-		return
-	}
-	stopping := context.AfterFunc(ctx, func() {
-		if s.waiters.useChannel(c) {
-			then(s.timeOut(ctx, c))
-		}
-	})
-	stop.Store(&stopping)
-}
-
-// errMoved means that another partition now owns the lock.
-var errMoved = errors.New("the lock has moved to another partition")
-
-// timeOut finishes a call whose context has ended.
-func (s *Table) timeOut(ctx context.Context, c *caller) (op.Result, error) {
-	var unconfirmed error
-	if !cancelled(ctx) {
-		unconfirmed = s.confirm(c)
-	}
-	s.waiters.leave(c, cancelled(ctx))
-	timer := time.NewTimer(endWait)
-	defer timer.Stop()
-	select {
-	case got := <-c.end:
-		if got.err == nil && !got.result.Done && got.result.Status == op.OK {
-			got.err = unconfirmed
-		}
-		return s.finish(ctx, c, got)
-	case <-timer.C:
-		s.waiters.abandon(c)
-		return op.Result{}, proposal.ErrUncertain
-	}
-}
-
-// finish converts a waitResult to the result of WaitAsync. It releases a grant whose client has gone.
-func (s *Table) finish(ctx context.Context, c *caller, e waitResult) (op.Result, error) {
-	if e.err != nil || !cancelled(ctx) {
-		return e.public(), e.err
-	}
-	if e.alone && e.result.Done && !e.result.Found {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endWait)
-		defer cancel()
-		u := fsm.RequestBatch{op.ReleaseGrant(&c.waiter.request, &e.result, s.deps.Machine.Version())}
-		var results []op.Result
-		p := proposal.New(u)
-		err := s.Submit(p)
-		if err == nil {
-			results, err = p.Await(ctx)
-		}
-		s.rerouteIfFailed(u, results, err)
-		if err != nil {
-			return op.Result{}, proposal.ErrUncertain
-		}
-	}
-	return op.Result{}, ctx.Err()
-}
-
-// cancelled reports whether the caller has gone, as opposed to having run out of time.
-func cancelled(ctx context.Context) bool {
-	return errors.Is(ctx.Err(), context.Canceled) && !errors.Is(context.Cause(ctx), context.DeadlineExceeded)
-}
-
-// confirm makes sure that only a leader reports that an owner did not get a lock. A refusal in the
-// log during the call proves that; otherwise it uses ReadIndex.
-func (s *Table) confirm(c *caller) error {
-	if s.waiters.refusedByLog(c) {
-		return nil
 	}
 	ctx, cancel := context.WithTimeout(s.deps.Ctx, endWait)
 	defer cancel()
-	if err := s.deps.ConfirmLeadership(ctx); ctx.Err() == nil {
-		return err
+	err := s.deps.ConfirmLeadership(ctx)
+	if ctx.Err() != nil {
+		err = proposal.ErrNotLeader
 	}
-	return proposal.ErrNotLeader
+	if !s.waiters.timeOut(c, err) {
+		<-ctx.Done()
+		s.waiters.abandon(c)
+	}
 }
 
 // Leave declares that an owner has stopped waiting, so its waiter is skipped from now on. It has no
-// effect while a call for that owner is running.
-func (s *Table) Leave(name, owner []byte) { s.waiters.dismiss(name, owner) }
+// effect while the waiter has a call.
+func (s *Table) Leave(name, owner []byte) { s.waiters.leave(name, owner) }
 
 // Waiters returns the number of lock waiters at this replica, including absent ones.
 func (s *Table) Waiters() int { return int(s.waiters.count.Load()) }

@@ -1,7 +1,8 @@
 package locktable
 
 import (
-	"errors"
+	"bytes"
+	"context"
 	"math"
 	"slices"
 	"sync"
@@ -12,50 +13,38 @@ import (
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
-	"kahuna/locks"
-	"kahuna/mvcc"
 )
 
-// waitTable holds the leader's wait queues for the locks of a partition. It observes every applied
-// change of a lock and proposes a LockAcquire for the waiters that are next in line: one writer,
-// several readers, or as many as there are free permits. Waiters do not poll and cost no log
-// entries.
+// waitTable holds the leader's wait queues for the locks of a partition. This file admits and ends their
+// calls, and turns.go decides whose turn it is.
 //
-// The table only decides what to propose. The state machine decides which owner gets a lock, so no
-// mistake here can break mutual exclusion.
+// The table proposes the write of a call at most once, and nothing else. The state machine decides which
+// owner gets a lock, and refuses the copies of a write by its request ID. So no mistake here can break
+// mutual exclusion or repeat a request, and the timers affect only the order of waiters.
 //
 // Invariants:
 //
-//  1. No waiter gets the lock before an earlier one, unless it is a holder converting to another
-//     mode or the earlier one is absent.
-//  2. A non-empty queue always has a reason to make progress: a grant is in flight; or the first
-//     waiter conflicts with the holders; or the first waiter is detached, until its caller returns or
-//     detachGrace ends; or FailoverGrace is running.
-//  3. The owner of a waiter without proposals in flight either does not hold the lock, as applied,
-//     or is known from the log to hold it in another mode. A waiter therefore needs no entry to
-//     find out whether it is a holder: the table sees that change when it is applied.
-//  4. A caller gets no "nothing was changed" result until its waiter's proposals have ended.
-//  5. Nothing is proposed for a waiter without a caller, so such a result stays true.
-//  6. At most one caller receives the grant of a request with Replace.
+//  1. No waiter is served before an earlier one, unless the earlier one is absent.
+//  2. A non-empty queue always has a reason to make progress: a waiter is served; or the first waiter
+//     conflicts with the holders; or it is detached; or FailoverGrace is running.
+//  3. A call that ends without the result of the log, or ErrUncertain, was not proposed.
 type waitTable struct {
-	waits *histogram.Durations
-	// must not block or call ended synchronously
-	submit   func(u fsm.RequestBatch, ended func([]op.Result, error)) error
-	mono     func() time.Duration
-	version  func() op.ClusterVersion
-	after    func(d time.Duration, f func())     // calls f later, on another goroutine
-	owns     func(name []byte) bool              // whether the partition owns the lock, as applied
-	held     func(name []byte) lockMode          // how the lock is held, as applied
-	holds    func(name, owner []byte) (may bool) // see leases.mayHold
-	perLock  int
-	quota    *WaiterQuota
-	batchOps int
-	count    atomic.Int64 // number of waiters; at 0, lock operations skip the table
-	mu       sync.Mutex   // guards the fields below; never held across a wait
-	leading  bool
-	queues   waitQueues
-	lastSeq  uint64
-	unready  []*span // ranges whose leases are still being loaded
+	waits   *histogram.Durations
+	submit  func(*proposal.Pending) error // must not block or finish the request synchronously
+	mono    func() time.Duration
+	after   func(d time.Duration, f func())       // calls f later, on another goroutine
+	owns    func(name []byte) bool                // whether the partition owns the lock, as applied
+	held    func(name []byte) lockMode            // how the lock is held, as applied
+	token   func(name, owner []byte) op.Timestamp // see leases.token
+	perLock int
+	quota   *WaiterQuota
+	count   atomic.Int64 // number of waiters; at 0, lock operations skip the table
+
+	mu      sync.Mutex // guards the fields below; never held across a wait
+	leading bool
+	queues  map[string]*waitQueue
+	lastSeq uint64
+	unready []*span // ranges whose leases are still being loaded
 	// began is the start of the leadership or of a gained range while FailoverGrace is running, and
 	// longAgo otherwise.
 	began time.Duration
@@ -65,8 +54,8 @@ type waitTable struct {
 type span struct{ from, to op.Position }
 
 const (
-	// detachGrace is how long a waiter whose call has timed out blocks those behind it. A node
-	// that waits on behalf of its client calls again, or calls Leave, within this time.
+	// detachGrace is how long a waiter without a call blocks those behind it. A node that waits on
+	// behalf of its client calls again, writes, or calls Leave within this time.
 	detachGrace = time.Second
 	// FailoverGrace is how long a new leader, or one that has gained a range, withholds free locks
 	// from waiters of the previous leader. The longest waiter may be the last to return: nodes
@@ -76,8 +65,6 @@ const (
 	// absenceGrace is how long an absent owner can reclaim its position. Client libraries resend a
 	// command on a new connection after a read timeout.
 	absenceGrace = 5 * time.Second
-	// grantBatch is the maximum number of grants in one request batch.
-	grantBatch = 128
 )
 
 // WaiterQuota limits the number of lock waiters across all partitions of a node.
@@ -96,243 +83,159 @@ func (q *WaiterQuota) take() bool {
 
 func (q *WaiterQuota) put() { q.taken.Add(-1) }
 
-// observe receives the changes that the state machine has applied.
-func (w *waitTable) observe(changes []mvcc.Change) {
-	if w.count.Load() == 0 {
-		return
-	}
-	for i := range changes {
-		if c := &changes[i]; isLockRecord(c.Name) {
-			w.changed(c)
-		}
-	}
-}
-
-func (w *waitTable) changed(c *mvcc.Change) {
+// add adds a call to its owner's waiter, or ends it. It runs contextEnded when the call's context ends.
+func (w *waitTable) add(c *call, contextEnded func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	l := w.queues[string(c.Name.Key)]
+	o := c.Acquire
+	if !w.leading || slices.ContainsFunc(w.unready, func(s *span) bool { return fsm.InRange(o.Name, s.from, s.to) }) {
+		c.end(op.Result{}, proposal.ErrNotLeader)
+		return
+	}
+	if !w.owns(o.Name) { // a queue here would never move, and would keep its owners from the right one
+		c.end(op.Result{Status: op.Moved}, nil)
+		return
+	}
+	p := w.find(o.Name, o.Owner)
+	if p != nil && !p.sameMode(o) {
+		if c.Request != nil { // It may be a late copy. A live sender returns with a watch.
+			c.end(op.Result{Status: op.Again}, nil)
+			return
+		}
+		w.remove(p, op.Result{Found: true}, nil)
+		w.advance(p.queue)
+		p = nil
+	}
+	if p == nil {
+		p = w.newWaiter(c)
+	}
+	if p == nil {
+		c.end(op.Result{}, ErrTooManyWaiters)
+		return
+	}
+	c.waiter, c.stop = p, context.AfterFunc(c.ctx, contextEnded)
+	p.calls, p.woken = append(p.calls, c), false
+	p.setState(attended)
+	w.answerOutOfTurn(p)
+	w.advance(p.queue)
+}
+
+// find returns an owner's waiter, or nil. This and the following methods require w.mu unless they lock it.
+func (w *waitTable) find(name, owner []byte) *waiter {
+	if l := w.queues[string(name)]; l != nil {
+		return l.byOwner[string(owner)]
+	}
+	return nil
+}
+
+// newWaiter returns an absent waiter for a call, or nil if a limit is reached.
+func (w *waitTable) newWaiter(c *call) *waiter {
+	o := c.Acquire
+	l := w.queues[string(o.Name)]
+	if l != nil && w.perLock > 0 && len(l.byOwner) >= w.perLock || !w.quota.take() {
+		return nil
+	}
+	w.count.Add(1)
 	if l == nil {
-		return
+		l = &waitQueue{name: string(o.Name), held: w.held(o.Name), byOwner: map[string]*waiter{}, grantFrom: w.began}
+		w.queues[l.name] = l
 	}
-	before := l.held
-	var state op.LockState // the holds in the changed record
-	if c.Name.Space == op.SpaceHold {
-		if !c.Record.Deleted {
-			state.Holds = []op.Hold{{Owner: c.Name.Sub}}
-		}
-	} else if s, err := locks.Decode(c.Record); err == nil && !c.Record.Deleted {
-		state, l.held = s.Inline(), modeOf(&s)
-	} else {
-		l.held = lockMode{}
-	}
-	l.arrive(&state)
-	if l.held.freer(before) {
-		w.grant(l)
-	}
-	w.serveHolders(l, &state)
+	w.lastSeq++
+	p := &waiter{queue: l, since: w.mono() - c.Waited, seq: w.lastSeq, request: *o}
+	p.request.Name, p.request.Owner = bytes.Clone(o.Name), bytes.Clone(o.Owner)
+	l.byOwner[string(o.Owner)] = p
+	return p
 }
 
-// serveHolders proposes a renewal for waiters whose owners have acquired the lock through another
-// request, such as a resent command, so that they get their token.
-func (w *waitTable) serveHolders(l *waitQueue, state *op.LockState) {
-	for i := range state.Holds {
-		p := l.byOwner[string(state.Holds[i].Owner)]
-		if p != nil && p.element != nil && p.inFlight == 0 && p.standing != converting && p.state == attended {
-			w.proposeRenew(p)
-		}
+// remove removes a waiter, and ends the calls that still wait with a result.
+func (w *waitTable) remove(p *waiter, res op.Result, err error) {
+	for _, c := range p.calls {
+		c.end(res, err)
 	}
-}
-
-// grant proposes the lock for the next waiters. This and the following methods require
-// w.mu unless they lock it.
-func (w *waitTable) grant(l *waitQueue) {
-	t, doubtful := l.expected()
-	w.grantAs(l, t, doubtful)
-}
-
-// grantAs is grant on the assumption that the lock is held as t.
-func (w *waitTable) grantAs(l *waitQueue, t lockMode, blocked bool) {
-	if l.ended {
-		return
-	}
-	grants, others := l.ready(t, blocked)
-	for _, p := range grants {
-		l.quit(p)
-		p.grant = grantProposed
-		l.granting = lockMode{shared: p.request.Shared, permits: max(p.request.Permits, 1), holders: l.granting.holders + 1}
-	}
-	for batch := range slices.Chunk(grants, w.batchOps) {
-		w.propose(batch, true)
-	}
-	for _, p := range others {
-		w.proposeRenew(p)
-	}
-}
-
-// proposeRenew proposes a LockRenew, which succeeds only if the owner holds the lock.
-func (w *waitTable) proposeRenew(p *waiter) { w.propose([]*waiter{p}, false) }
-
-// propose submits one LockAcquire (if enter) or LockRenew per waiter. If the submission is refused,
-// their calls fail, which prevents a retry loop.
-func (w *waitTable) propose(waiters []*waiter, enter bool) {
-	batch := make(fsm.RequestBatch, len(waiters))
-	for i, p := range waiters {
-		p.inFlight++
-		batch[i] = w.operation(p, enter)
-	}
-	asked := w.mono()
-	err := w.submit(batch, func(results []op.Result, err error) {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if err == nil {
-			results = lockResults(waiters, batch, results)
-		}
-		w.ended(waiters, enter, asked, results, err)
-		w.grant(waiters[0].queue)
-	})
-	if err != nil {
-		w.ended(waiters, enter, asked, nil, err)
-	}
-}
-
-// ended handles the results of a proposal for waiters of one queue. asked is the time of the
-// proposal.
-func (w *waitTable) ended(waiters []*waiter, enter bool, asked time.Duration, results []op.Result, err error) {
-	for i, p := range waiters {
-		p.inFlight--
-		if enter {
-			p.queue.grantEnded(p)
-		}
-		switch {
-		case p.state == finished:
-			if err == nil {
-				w.releaseUndelivered(p, &results[i]) // another proposal has already finished the waiter
-			}
-			continue
-		case err != nil:
-			p.failed = worseError(p.failed, err)
-		case results[i].Status.Retryable():
-			p.rejected = &results[i]
-		case results[i].Done || results[i].Status != op.OK:
-			w.complete(p, results[i], asked)
-			continue
-		default:
-			p.refused(&results[i])
-		}
-		if p.inFlight == 0 {
-			w.reconcile(p)
-		}
-	}
-}
-
-// worseError returns the error with the weaker guarantee.
-func worseError(a, b error) error {
-	if a == nil || errors.Is(b, proposal.ErrUncertain) {
-		return b
-	}
-	return a
-}
-
-// reconcile runs when a waiter's last proposal has ended without a grant. It ends the calls that
-// have failed or timed out, and requeues the waiter if it still waits.
-func (w *waitTable) reconcile(p *waiter) {
-	failed, rejected := p.failed, p.rejected
-	p.failed, p.rejected = nil, nil
-	if p.queue.ended && failed == nil {
-		failed = proposal.ErrNotLeader
-	}
-	var end waitResult
-	switch {
-	case failed != nil:
-		end.err = failed
-	case rejected != nil:
-		end.result = *rejected
-	case p.state == displaced:
-		end = superseded
-	}
-	w.endCalls(p, end, func(c *caller) bool { return failed != nil || rejected != nil || c.leaving })
-	w.checkIdle(p)
-	p.queue.join(p)
-}
-
-// endCalls ends the selected calls of a waiter without a grant.
-func (w *waitTable) endCalls(p *waiter, e waitResult, selected func(*caller) bool) {
-	for _, c := range slices.Clone(p.callers) {
-		if selected(c) {
-			c.deliver(e)
-			w.detach(c)
-		}
-	}
-}
-
-// complete finishes a waiter with a grant or a final error status. A grant without a caller is kept
-// if the waiter is detached, and released otherwise.
-func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
-	if r.Done {
-		// A caller that arrived after the grant was proposed must ask again. The lease may have started
-		// before its call, and it expects one that starts no earlier.
-		late := func(c *caller) bool { return c.arrivedAt > asked && !c.cancelled }
-		w.endCalls(p, waitResult{result: op.Result{Status: op.Again}}, late)
-	}
-	if r.Done && p.request.Replace {
-		// The grant has a new token, so the log would refuse the same request of every other caller.
-		first := p.firstCaller()
-		w.endCalls(p, waitResult{result: op.Result{Status: op.Exists}}, func(c *caller) bool { return c != first })
-	}
-	live := p.live()
-	if r.Done && !r.Found && live > 0 {
-		w.waits.Observe(w.mono() - p.since)
-	}
-	switch {
-	case r.Done && p.handle(grantArrived):
-		p.granted, p.grantProposed = &r, asked
-		p.queue.quit(p)
-		return
-	case len(p.callers) == 0:
-		w.releaseUndelivered(p, &r)
-	}
-	for i, c := range p.callers {
-		c.deliver(waitResult{result: r, alone: live == 1 && !c.cancelled || live == 0 && i == 0})
-	}
-	w.remove(p)
-}
-
-// releaseUndelivered ends a hold that no caller has learned of. The LockExpire names the grant, so
-// it cannot end a later hold of the same owner. If it never reaches the log, the hold ends with its
-// lease. It does nothing unless r, which may be nil, has begun a hold.
-func (w *waitTable) releaseUndelivered(p *waiter, r *op.Result) {
-	if r != nil && r.Done && !r.Found {
-		_ = w.submit(fsm.RequestBatch{op.ReleaseGrant(&p.request, r, w.version())}, nil)
-	}
-}
-
-func asRenew(o *op.LockAcquire) *op.LockRenew {
-	return new(op.LockRenew(*o))
-}
-
-// remove finishes a waiter.
-func (w *waitTable) remove(p *waiter) {
-	p.handle(removed)
-	w.unlist(p)
-}
-
-// unlist takes a waiter out of its queue and releases its quota.
-func (w *waitTable) unlist(p *waiter) {
+	p.calls = nil
+	p.setState(removed)
 	l := p.queue
-	l.quit(p)
-	if l.ended || l.byOwner[string(p.request.Owner)] != p {
-		return
-	}
 	delete(l.byOwner, string(p.request.Owner))
 	w.count.Add(-1)
 	w.quota.put()
 	if len(l.byOwner) == 0 {
-		delete(w.queues, string(l.name))
+		delete(w.queues, l.name)
 	}
 }
 
-// waiting returns the number of owners that wait for a lock.
+// detach keeps the position of a waiter without calls for detachGrace.
+func (w *waitTable) detach(p *waiter) {
+	p.setState(detached)
+	w.unlessChanged(p, detachGrace, w.skip)
+}
+
+// skip makes a waiter without calls absent.
+func (w *waitTable) skip(p *waiter) {
+	p.setState(absent)
+	w.unlessChanged(p, absenceGrace, func(p *waiter) { w.remove(p, op.Result{}, nil) })
+	w.advance(p.queue)
+}
+
+// unlessChanged calls f after a grace period, unless the waiter's state has been set again by then.
+func (w *waitTable) unlessChanged(p *waiter, grace time.Duration, f func(*waiter)) {
+	changes := p.changes
+	w.after(grace, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if p.changes == changes {
+			f(p)
+		}
+	})
+}
+
+// dequeue ends a call that waits for its turn, and passes its waiter to ifLast if that has no other call.
+func (w *waitTable) dequeue(c *call, err error, ifLast func(*waiter)) {
+	p := c.waiter
+	if p == nil {
+		return
+	}
+	c.end(op.Result{}, err)
+	p.calls = slices.DeleteFunc(p.calls, func(other *call) bool { return other == c })
+	if len(p.calls) == 0 {
+		ifLast(p)
+	}
+}
+
+// cancel ends a call whose caller has gone, unless it is proposed.
+func (w *waitTable) cancel(c *call) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.dequeue(c, c.ctx.Err(), w.skip)
+}
+
+// timeOut ends a call whose time is over with err, which may be nil. It returns false if the call is proposed
+// and still has no result.
+func (w *waitTable) timeOut(c *call, err error) (ended bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if c.waiter != nil { // FailoverGrace must not make the call miss a free lock.
+		w.open(c.waiter.queue)
+	}
+	w.dequeue(c, err, w.detach)
+	return c.then == nil
+}
+
+// abandon ends a proposed call without its result.
+func (w *waitTable) abandon(c *call) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c.end(op.Result{}, proposal.ErrUncertain)
+}
+
+func (w *waitTable) leave(name, owner []byte) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if p := w.find(name, owner); p != nil && (p.state == detached || p.state == served && p.woken) {
+		w.skip(p)
+	}
+}
+
+// waiting returns the number of owners that wait for a lock, not counting absent ones.
 func (w *waitTable) waiting(name []byte) int {
 	if w.count.Load() == 0 {
 		return 0
@@ -340,22 +243,22 @@ func (w *waitTable) waiting(name []byte) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if l := w.queues[string(name)]; l != nil {
-		return l.present()
+		return l.waiting.Len() + l.serving.holders
 	}
 	return 0
 }
 
-// list returns the first waiters of a lock, and the number of grants that are proposed but not applied.
-func (w *waitTable) list(name []byte, limit int) (waiters []op.Result, proposed int64) {
+// list returns the first waiters of a lock, and the number of those that are being served.
+func (w *waitTable) list(name []byte, limit int) (waiters []op.Result, serving int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if l := w.queues[string(name)]; l != nil {
-		return l.list(limit, w.mono()), int64(l.granting.holders - l.arrived)
+		return l.list(limit, w.mono()), int64(l.serving.holders)
 	}
 	return nil, 0
 }
 
-// lead starts to accept callers.
+// lead starts to accept calls.
 func (w *waitTable) lead() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -363,8 +266,7 @@ func (w *waitTable) lead() {
 	w.beginFailoverGrace()
 }
 
-// follow fails all callers with the given error. Those with proposals in flight get the results of
-// the proposals first.
+// follow fails all calls with an error. Those that are proposed get their results instead.
 func (w *waitTable) follow(why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -374,26 +276,31 @@ func (w *waitTable) follow(why error) {
 	}
 }
 
-// narrow fails the callers that wait for locks which the partition no longer owns. They retry at
-// the new owner.
+// narrow fails the calls for locks that the partition no longer owns. They retry at the new owner.
 func (w *waitTable) narrow(owns func(name []byte) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, l := range w.queues {
-		if !owns(l.name) {
+	for name, l := range w.queues {
+		if !owns([]byte(name)) {
 			w.endQueue(l, proposal.ErrNotLeader)
 		}
 	}
 }
 
-// block refuses waiters in a range until unblock.
+func (w *waitTable) endQueue(l *waitQueue, why error) {
+	for _, p := range l.byOwner {
+		w.remove(p, op.Result{}, why)
+	}
+}
+
+// block refuses calls in a range until unblock.
 func (w *waitTable) block(s *span) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unready = append(w.unready, s)
 }
 
-// unblock accepts waiters in a range again. They return from its previous partition, so
+// unblock accepts calls in a range again. Its waiters return from its previous partition, so
 // FailoverGrace applies as after a leader change.
 func (w *waitTable) unblock(s *span) {
 	w.mu.Lock()
@@ -402,19 +309,25 @@ func (w *waitTable) unblock(s *span) {
 	w.beginFailoverGrace()
 }
 
-func (w *waitTable) endQueue(l *waitQueue, why error) {
-	l.ended = true
-	delete(w.queues, string(l.name))
-	for _, p := range l.byOwner {
-		w.count.Add(-1)
-		w.quota.put()
-		p.handle(queueEnded)
-		if p.inFlight > 0 {
-			continue
+// beginFailoverGrace gives waiters time to return from the previous leader.
+func (w *waitTable) beginFailoverGrace() {
+	began := w.mono()
+	w.began = began
+	w.after(FailoverGrace, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.began != began {
+			return
 		}
-		p.handle(proposalsEnded)
-		for _, c := range p.callers {
-			c.deliver(waitResult{err: why})
+		w.began = longAgo
+		for _, l := range w.queues {
+			w.open(l)
 		}
-	}
+	})
+}
+
+// open lifts FailoverGrace from a queue.
+func (w *waitTable) open(l *waitQueue) {
+	l.grantFrom = longAgo
+	w.advance(l)
 }

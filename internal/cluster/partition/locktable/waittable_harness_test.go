@@ -2,11 +2,13 @@ package locktable
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"testing"
 	"time"
 
 	"kahuna/internal/base/histogram"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/locks"
@@ -24,7 +26,6 @@ type harness struct {
 	log     []loggedBatch // proposed
 	applied []loggedBatch // applied, with the result not yet delivered
 	refuse  error         // if not nil, proposals fail with it
-	kept    bool          // an undelivered grant may remain until its lease ends
 	grants  map[string]op.Timestamp
 	onGrant func(o op.Op, batch *loggedBatch)
 	tick    int
@@ -37,20 +38,21 @@ type timer struct {
 }
 
 type loggedBatch struct {
-	ops     fsm.RequestBatch
-	ended   func([]op.Result, error)
-	results []op.Result
-	plain   bool // not proposed by the table
-	seen    uint64
-	tick    int // when it was proposed
+	ops      fsm.RequestBatch
+	id       *fsm.RequestID
+	ended    func([]op.Result, error)
+	results  []op.Result
+	plain    bool   // not proposed by the table
+	position uint64 // see harness.position
+	tick     int    // when it was proposed
 }
 
 var testLock = []byte("l")
 
 func newHarness(t *testing.T) *harness {
 	r := &harness{t: t, view: viewtest.New(), grants: map[string]op.Timestamp{}}
-	r.w = &waitTable{waits: new(histogram.Durations), mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &WaiterQuota{Max: 1000}, batchOps: 3,
-		version: r.view.Version, queues: map[string]*waitQueue{}}
+	r.w = &waitTable{waits: new(histogram.Durations), mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, token: r.token,
+		submit: r.submit, perLock: 100, quota: &WaiterQuota{Max: 1000}, queues: map[string]*waitQueue{}}
 	r.w.after = func(d time.Duration, f func()) { r.timers = append(r.timers, timer{r.clock.mono + d, f}) }
 	r.w.lead()
 	return r
@@ -64,25 +66,37 @@ func (r *harness) held([]byte) lockMode {
 	return lockMode{shared: state.Shared, permits: max(state.Permits, 1), holders: len(state.Holds)}
 }
 
-func (r *harness) holds(_, owner []byte) bool {
-	state := r.state()
-	return state != nil && slices.ContainsFunc(state.Holds, func(h op.Hold) bool { return bytes.Equal(h.Owner, owner) })
+func (r *harness) token(_, owner []byte) op.Timestamp {
+	if state := r.state(); state != nil {
+		for _, h := range state.Holds {
+			if bytes.Equal(h.Owner, owner) {
+				return h.Token
+			}
+		}
+	}
+	return 0
 }
 
-func (r *harness) submit(u fsm.RequestBatch, ended func([]op.Result, error)) error {
-	if r.refuse != nil {
-		r.kept = r.kept || ended == nil
-		return r.refuse
+func (r *harness) submit(p *proposal.Pending) error {
+	if r.refuse == nil {
+		r.log = append(r.log, loggedBatch{ops: p.Ops, id: p.RequestID, ended: p.OnDone, position: r.position(p.Ops[0]), tick: r.tick})
 	}
-	r.log = append(r.log, loggedBatch{ops: u, ended: ended, seen: r.w.lastSeq, tick: r.tick})
-	return nil
+	return r.refuse
+}
+
+// position returns the seq of the waiter for which an operation is proposed, or a higher one if there is none.
+func (r *harness) position(o op.Op) uint64 {
+	if p := r.w.find(testLock, []byte(ownerOf(o))); p != nil && (p.state == served || p.woken) {
+		return p.seq
+	}
+	return r.w.lastSeq + 1
 }
 
 // plain proposes an operation as Submit does. *got holds the result once it is delivered.
 func (r *harness) plain(o op.Op) (got *op.Result) {
 	got = &op.Result{Status: op.Again}
 	batch, _ := r.w.preventOvertaking(fsm.RequestBatch{o})
-	r.log = append(r.log, loggedBatch{ops: batch, plain: true, seen: r.w.lastSeq, tick: r.tick, ended: func(results []op.Result, err error) {
+	r.log = append(r.log, loggedBatch{ops: batch, plain: true, position: r.position(o), tick: r.tick, ended: func(results []op.Result, err error) {
 		if err == nil {
 			*got = results[0]
 		}
@@ -167,19 +181,37 @@ func (r *harness) pass(d time.Duration) {
 	}
 }
 
-// enter adds a call that receives its result on its channel.
-func (w *waitTable) enter(o *op.LockAcquire) (*caller, error) {
-	c := &caller{end: make(chan waitResult, 1)}
-	return c, w.addCaller(o, 0, c)
+// caller is a call whose context the test ends.
+type caller struct {
+	*call
+	cancel  context.CancelCauseFunc
+	outcome chan op.Outcome
 }
 
-func (r *harness) enter(o *op.LockAcquire) *caller {
-	r.t.Helper()
-	c, err := r.w.enter(o)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+func (r *harness) add(request Call) *caller {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	c := &caller{call: &call{Call: request, ctx: ctx}, cancel: cancel, outcome: make(chan op.Outcome, 1)}
+	c.then = func(res op.Result, err error) { c.outcome <- op.Outcome{Result: res, Err: err} }
+	r.w.add(c.call, func() {})
 	return c
+}
+
+func (r *harness) enter(o *op.LockAcquire) *caller { return r.add(Call{Acquire: o}) }
+
+// watch adds a watch for an exclusive lock.
+func (r *harness) watch(owner string, early bool) *caller {
+	return r.add(Call{Acquire: exclusive(owner), Watch: true, Early: early})
+}
+
+// end ends the context of a call, because its caller has gone or its time is over.
+func (r *harness) end(c *caller, gone bool) {
+	if gone {
+		c.cancel(nil)
+		r.w.cancel(c.call)
+		return
+	}
+	c.cancel(context.DeadlineExceeded)
+	r.w.timeOut(c.call, nil)
 }
 
 // wait enters a call for an exclusive lock and drains the log.
@@ -222,20 +254,26 @@ func ownerOf(o op.Op) string {
 	return ""
 }
 
-// got consumes a caller's result: "token", "no", "refused", "retry", an error, or "" if there is
-// none yet.
+// got consumes a caller's result: "token", "turn", "soon", "no", "refused", "retry", "gone", an error, or "" if
+// there is none yet.
 func (c *caller) got() string {
 	select {
-	case e := <-c.end:
+	case e := <-c.outcome:
 		switch {
-		case e.err != nil:
-			return e.err.Error()
-		case e.result.Status.Retryable():
+		case e.Err == context.Canceled:
+			return "gone"
+		case e.Err != nil:
+			return e.Err.Error()
+		case e.Status.Retryable():
 			return "retry"
-		case e.result.Status != op.OK:
+		case e.Status != op.OK:
 			return "refused"
-		case e.result.Done:
+		case e.Done && !c.Watch:
 			return "token"
+		case e.Done && e.Found:
+			return "turn"
+		case e.Done:
+			return "soon"
 		}
 		return "no"
 	default:
@@ -246,7 +284,7 @@ func (c *caller) got() string {
 func (r *harness) want(c *caller, want string) {
 	r.t.Helper()
 	if got := c.got(); got != want {
-		r.t.Errorf("%s got %q, want %q", c.waiter.request.Owner, got, want)
+		r.t.Errorf("%s got %q, want %q", c.Acquire.Owner, got, want)
 	}
 }
 

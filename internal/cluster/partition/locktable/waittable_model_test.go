@@ -2,7 +2,6 @@ package locktable
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -17,49 +16,43 @@ import (
 // unlock, while the log advances step by step and refuses or loses proposals. The table's
 // invariants are checked after each step.
 func TestWaitersModel(t *testing.T) {
-	served, returned, lost, replaced := 0, 0, 0, 0
+	served, woken, lost, replaced := 0, 0, 0, 0
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			g := newGame(t, seed)
-			for range 400 {
+			for range 500 {
 				g.step()
 			}
 			g.finish()
-			served, returned, lost = served+g.served, returned+g.returned, lost+g.lost
+			served, woken, lost = served+g.served, woken+g.woken, lost+g.lost
 			replaced += len(g.replacements)
 		})
 	}
-	if served < 1000 || returned < 50 || lost < 200 || replaced < 200 {
-		t.Errorf("%d calls served, %d with Replace, %d grants given back, %d proposals lost: the games are too quiet",
-			served, replaced, returned, lost)
+	if served < 1000 || woken < 200 || lost < 100 || replaced < 200 {
+		t.Errorf("%d calls served, %d with Replace, %d watches woken, %d proposals lost: the games are too quiet",
+			served, replaced, woken, lost)
 	}
 }
 
 type game struct {
 	*harness
-	r        *rand.Rand
-	faults   bool
-	calls    map[*caller]*call
-	notified map[string]bool // owners that received a grant and have not released it
-	// owners whose hold was renewed after their client had gone, so it cannot be released
-	unknown                map[string]bool
-	replacements           map[int64]bool // the tokens that calls with Replace have received
-	served, returned, lost int
+	r                   *rand.Rand
+	faults              bool
+	calls               []*attempt
+	replacements        map[int64]bool // the tokens that calls with Replace have received
+	served, woken, lost int
 }
 
-// call is a call that has not ended.
-type call struct {
-	owner  string
-	number uint64 // its waiter's seq
-	tick   int    // when it began
-	gone   bool   // the client has gone, so a grant must be released
-	over   bool   // the call has timed out
+// attempt is a call that has not ended.
+type attempt struct {
+	*caller
+	tick int  // when it began
+	over bool // its context has ended
 }
 
 func newGame(t *testing.T, seed uint64) *game {
-	g := &game{harness: newHarness(t), r: rand.New(rand.NewPCG(seed, 7)), faults: seed%2 == 1, calls: map[*caller]*call{}, notified: map[string]bool{}, unknown: map[string]bool{}}
+	g := &game{harness: newHarness(t), r: rand.New(rand.NewPCG(seed, 7)), faults: seed%2 == 1, replacements: map[int64]bool{}}
 	g.onGrant = g.checkOrder
-	g.replacements = map[int64]bool{}
 	return g
 }
 
@@ -90,11 +83,11 @@ func (g *game) step() {
 	case n < 65:
 		g.call(g.ask())
 	case n < 70:
-		g.hold(g.ask())
+		g.plain(g.ask())
 	case n < 85:
 		g.letGo(string(rune('a' + g.r.IntN(7))))
 	case n < 93:
-		g.end(g.r.IntN(2) == 0)
+		g.endOne(g.r.IntN(2) == 0)
 	case n < 97:
 		g.pass(time.Duration(g.r.Int64N(int64(2 * time.Second))))
 	case g.faults:
@@ -102,50 +95,42 @@ func (g *game) step() {
 	}
 	g.collect()
 	if l := g.w.queues[string(testLock)]; l != nil {
-		for owner, p := range l.byOwner {
-			if !consistent(p) {
-				g.t.Fatalf("the state of %s does not match its fields: %+v", owner, *p)
-			}
-		}
+		g.checkQueue(l)
 	}
 }
 
-// consistent reports whether a waiter in the table is what its state says.
-func consistent(p *waiter) bool {
-	return p.state <= absent &&
-		(p.state == attended) == (len(p.callers) > 0) &&
-		(p.state == unclaimed) == (p.granted != nil) &&
-		(p.element == nil || p.state.hasPosition() && p.grant == noGrant) &&
-		(p.element != nil || !p.state.hasPosition() || p.inFlight > 0) &&
-		(p.state != departed || p.inFlight > 0) &&
-		(p.state != absent || p.inFlight == 0)
+// checkQueue checks that the waiters are what their states say, and that the queue is not stuck.
+func (g *game) checkQueue(l *waitQueue) {
+	serving := 0
+	for owner, p := range l.byOwner {
+		if p.state == removed || (p.state == attended) != (len(p.calls) > 0) || (p.element != nil) != (p.state == attended || p.state == detached) {
+			g.t.Fatalf("the state of %s does not match its fields: %+v", owner, *p)
+		}
+		if p.state == served {
+			serving++
+		}
+	}
+	if serving != l.serving.holders {
+		g.t.Fatalf("%d waiters are served, and the queue counts %d", serving, l.serving.holders)
+	}
+	if p := l.first(); p != nil && p.state == attended && serving == 0 && l.held.holders == 0 && p.since >= l.grantFrom {
+		g.t.Fatalf("%s waits for a free lock", p.request.Owner)
+	}
 }
 
+// call adds a write or a watch.
 func (g *game) call(o *op.LockAcquire) {
-	c, waited := &caller{end: make(chan waitResult, 1)}, time.Duration(0)
+	c := Call{Acquire: o, Watch: g.r.IntN(4) == 0}
+	c.Early = c.Watch && g.r.IntN(2) == 0
 	if g.faults && g.r.IntN(2) == 0 {
-		waited = time.Duration(g.r.Int64N(int64(10 * time.Second))) // at the previous leader
+		c.Waited = time.Duration(g.r.Int64N(int64(10 * time.Second))) // at the previous leader
 	}
-	if err := g.w.addCaller(o, waited, c); err != nil {
-		g.t.Fatal(err)
-	}
-	g.calls[c] = &call{owner: string(o.Owner), number: c.waiter.seq, tick: g.tick}
-}
-
-// hold locks without waiting.
-func (g *game) hold(o *op.LockAcquire) {
-	batch, _ := g.w.preventOvertaking(fsm.RequestBatch{o})
-	g.log = append(g.log, loggedBatch{ops: batch, plain: true, seen: g.w.lastSeq, tick: g.tick, ended: func(results []op.Result, err error) {
-		if err == nil && results[0].Done {
-			g.notified[string(o.Owner)] = true
-		}
-	}})
+	g.calls = append(g.calls, &attempt{caller: g.add(c), tick: g.tick})
 }
 
 // letGo releases an owner's hold. A release is urgent, so it can overtake any proposal, and the grants
 // that anticipate it can overtake the release.
 func (g *game) letGo(owner string) {
-	delete(g.notified, owner)
 	batch, at := fsm.RequestBatch{&op.LockRelease{Name: testLock, Owner: []byte(owner)}}, len(g.log)
 	if g.r.IntN(2) == 0 {
 		g.w.anticipate(batch)
@@ -156,12 +141,12 @@ func (g *game) letGo(owner string) {
 	g.log = slices.Insert(g.log, at, loggedBatch{ops: batch, plain: true})
 }
 
-// end ends a call by timeout or cancellation.
-func (g *game) end(gone bool) {
-	for _, c := range slices.SortedFunc(maps.Keys(g.calls), func(a, b *caller) int { return int(a.waiter.seq) - int(b.waiter.seq) }) {
-		if k := g.calls[c]; !k.over && g.r.IntN(3) == 0 {
-			k.over, k.gone = true, gone
-			g.w.leave(c, gone)
+// endOne ends a call by timeout or cancellation.
+func (g *game) endOne(gone bool) {
+	for _, c := range g.calls {
+		if !c.over && g.r.IntN(3) == 0 {
+			c.over = true
+			g.end(c.caller, gone)
 			return
 		}
 	}
@@ -173,7 +158,6 @@ func (g *game) fault() {
 	if g.r.IntN(10) == 0 {
 		g.w.follow(proposal.ErrNotLeader)
 		g.w.lead()
-		g.kept = true // detached waiters find their grants at the next leader
 		return
 	}
 	if g.r.IntN(4) == 0 {
@@ -205,37 +189,32 @@ func (g *game) fault() {
 	}
 }
 
-// collect receives the results of calls, as Wait does.
+// collect receives the results of calls. The owner of a woken watch writes.
 func (g *game) collect() {
-	for c, k := range g.calls {
-		select {
-		case e := <-c.end:
-			delete(g.calls, c)
-			if !e.result.Done {
-				continue
-			}
-			g.served++
-			g.checkReplacement(c, e.result.Int)
-			if !k.gone {
-				g.notified[k.owner] = true
-			} else if e.result.Found {
-				g.unknown[k.owner] = true
-			} else if e.alone {
-				g.returned++
-				g.log = append(g.log, loggedBatch{ops: fsm.RequestBatch{op.ReleaseGrant(&c.waiter.request, &e.result, op.Newest)}, plain: true})
-			}
-		default:
+	g.calls = slices.DeleteFunc(g.calls, func(c *attempt) bool {
+		if len(c.outcome) == 0 {
+			return false
 		}
-	}
+		switch e := <-c.outcome; {
+		case !e.Done:
+		case !c.Watch:
+			g.served++
+			g.checkReplacement(c.Acquire, e.Int)
+		case e.Found:
+			g.woken++
+			g.plain(c.Acquire)
+		}
+		return true
+	})
 }
 
 // checkReplacement checks that no two calls with Replace receive the same token.
-func (g *game) checkReplacement(c *caller, token int64) {
-	if !c.waiter.request.Replace {
+func (g *game) checkReplacement(o *op.LockAcquire, token int64) {
+	if !o.Replace {
 		return
 	}
 	if g.replacements[token] {
-		g.t.Fatalf("two calls of %s with Replace got the token %d", c.waiter.request.Owner, token)
+		g.t.Fatalf("two calls of %s with Replace got the token %d", o.Owner, token)
 	}
 	g.replacements[token] = true
 }
@@ -245,29 +224,17 @@ func (g *game) checkOrder(o op.Op, u *loggedBatch) {
 	if g.faults {
 		return // a lost proposal lets later waiters pass
 	}
-	if owner := g.overtaken(o, u); owner != "" {
+	if owner := g.overtaken(u); owner != "" {
 		g.t.Fatalf("%s gets the lock before the earlier waiter %s", ownerOf(o), owner)
 	}
 }
 
 // overtaken returns an owner that is still waiting although it should have come before this grant,
 // or "".
-func (g *game) overtaken(o op.Op, u *loggedBatch) string {
-	requestID := u.seen + 1
-	if !u.plain {
-		for c, k := range g.calls {
-			if k.owner == ownerOf(o) {
-				requestID = min(requestID, c.waiter.seq)
-			}
-		}
-		if requestID > u.seen {
-			return "" // its caller is gone
-		}
-	}
-	for c, k := range g.calls {
-		p := c.waiter
-		if k.number < requestID && !k.over && p.element != nil && p.state == attended && !g.excused(k, p, u) {
-			return k.owner
+func (g *game) overtaken(u *loggedBatch) string {
+	for _, c := range g.calls {
+		if p := c.waiter; p != nil && p.seq < u.position && !g.excused(c, u) {
+			return string(p.request.Owner)
 		}
 	}
 	return ""
@@ -279,14 +246,14 @@ func TestOvertakingIsFound(t *testing.T) {
 		g := newGame(t, 0)
 		var overtaken []string
 		g.onGrant = func(o op.Op, u *loggedBatch) {
-			if owner := g.overtaken(o, u); owner != "" {
+			if owner := g.overtaken(u); owner != "" {
 				overtaken = append(overtaken, owner)
 			}
 		}
 		g.lock(exclusive("a"))
 		for _, owner := range []string{"b", "c", "d"} {
 			g.tick++
-			g.call(exclusive(owner))
+			g.calls = append(g.calls, &attempt{caller: g.enter(exclusive(owner)), tick: g.tick})
 		}
 		if l := g.w.queues[string(testLock)]; unfair {
 			l.waiting.MoveToFront(l.waiting.Back())
@@ -302,9 +269,9 @@ func TestOvertakingIsFound(t *testing.T) {
 
 // excused reports whether a grant may overtake a waiter: its call came after the proposal, or it
 // uses a different number of permits.
-func (g *game) excused(k *call, p *waiter, u *loggedBatch) bool {
-	t, _ := p.queue.expected()
-	return t.clashes(&p.request) || k.tick > u.tick
+func (g *game) excused(c *attempt, u *loggedBatch) bool {
+	t, _ := c.waiter.queue.expected()
+	return t.clashes(c.Acquire) || c.tick > u.tick
 }
 
 // finish releases all holders until every waiter is served, and checks the remaining state.
@@ -323,10 +290,6 @@ func (g *game) finish() {
 			g.t.Fatalf("%d calls wait for a free lock", len(g.calls))
 		}
 		for _, h := range state.Holds {
-			// A grant may stay undelivered only if its owner got ErrUncertain.
-			if !g.notified[string(h.Owner)] && !g.unknown[string(h.Owner)] && g.lost == 0 && !g.kept {
-				g.t.Fatalf("%s holds the lock but never received the grant", h.Owner)
-			}
 			g.letGo(string(h.Owner))
 		}
 	}

@@ -20,10 +20,10 @@ func TestOneWaitingCallWithReplaceGetsTheGrant(t *testing.T) {
 	r.pass(time.Millisecond)
 	second := r.enter(replacing("b", 0))
 	r.unlock("a")
-	if e := <-first.end; !e.result.Done || e.public().Found {
+	if e := <-first.outcome; !e.Done || e.Found {
 		t.Errorf("the first call got %+v, want a grant of its own", e)
 	}
-	if e := <-second.end; e.result.Status != op.Exists {
+	if e := <-second.outcome; e.Status != op.Exists {
 		t.Errorf("the second call got %+v, want the status Exists", e)
 	}
 	r.wantHolders("b ")
@@ -42,10 +42,22 @@ func TestOneCallReplacesAHold(t *testing.T) {
 
 func TestGrantWithReplaceSkipsACancelledCall(t *testing.T) {
 	r := newHarness(t)
+	r.lock(exclusive("a"))
 	first, second := r.enter(replacing("b", 0)), r.enter(replacing("b", 0))
-	r.w.leave(first, true)
-	r.drain()
-	r.want(first, "refused")
+	r.end(first, true)
+	r.unlock("a")
+	r.want(first, "gone")
 	r.want(second, "token")
+	r.wantEmpty()
+}
+
+// A reader that cannot upgrade yet still learns at once that it has named the wrong hold.
+func TestReplacementOfAnotherHoldDoesNotWait(t *testing.T) {
+	r := newHarness(t)
+	r.lock(shared("a"))
+	token := r.lock(shared("b")).Int
+	c := r.enter(replacing("b", token+1))
+	r.drain()
+	r.want(c, "refused")
 	r.wantEmpty()
 }

@@ -1,7 +1,6 @@
 package locktable
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -109,9 +108,9 @@ func TestReadersGoOnWhenTheWriterLeaves(t *testing.T) {
 	w, r2 := r.wait("w"), r.enter(shared("r2"))
 	r.drain()
 	r.want(r2, "")
-	r.w.leave(w, true)
+	r.end(w, true)
 	r.drain()
-	r.want(w, "no")
+	r.want(w, "gone")
 	r.want(r2, "token")
 }
 
@@ -174,7 +173,7 @@ func TestHolderWaitsAgain(t *testing.T) {
 	first := r.lock(exclusive("o"))
 	r.wait("w")
 	c := r.wait("o")
-	if e := <-c.end; !e.result.Done || !e.result.Found || e.result.Int != first.Int {
+	if e := <-c.outcome; !e.Done || !e.Found || e.Int != first.Int {
 		t.Errorf("%+v after %+v", e, first)
 	}
 }
@@ -184,7 +183,7 @@ func TestPositionIsKept(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
-	r.w.leave(w, false)
+	r.end(w, false)
 	r.want(w, "no")
 	r.pass(detachGrace - 1)
 	entries := r.view.Now()
@@ -205,48 +204,15 @@ func TestNoGrantAfterRefusal(t *testing.T) {
 		r := newHarness(t)
 		r.lock(exclusive("o"))
 		w, v := r.enter(ask("w")), r.enter(ask("v"))
-		r.w.leave(w, false)
+		r.end(w, false)
 		r.want(w, "no")
 		r.unlock("o")
 		r.wantHolders("")
-		r.w.dismiss(testLock, []byte("w"))
+		r.w.leave(testLock, []byte("w"))
 		r.drain()
 		r.want(v, "token")
 		r.wantHolders("v ")
 	}
-}
-
-// A grant that outlasts one call of a wait is delivered to the next.
-func TestGrantBetweenSlices(t *testing.T) {
-	r := newHarness(t)
-	r.lock(exclusive("o"))
-	w := r.wait("w")
-	r.release("o")
-	r.w.abandon(w)
-	r.drain()
-	r.wantHolders("w ")
-	if w = r.enter(exclusive("w")); w.got() != "token" {
-		t.Error("the caller got no result")
-	}
-	r.unlock("w")
-	r.wantEmpty()
-}
-
-// A grant whose owner does not return is released, and the next waiter gets the lock.
-func TestUndeliveredGrantIsReleased(t *testing.T) {
-	r := newHarness(t)
-	r.lock(exclusive("o"))
-	w, v := r.wait("w"), r.wait("v")
-	r.release("o")
-	r.w.abandon(w)
-	r.drain()
-	r.wantHolders("w ")
-	r.pass(detachGrace)
-	r.drain()
-	r.want(v, "token")
-	r.wantHolders("v ")
-	r.unlock("v")
-	r.wantEmpty()
 }
 
 // A disconnected waiter is skipped at once, and regains its position if it returns in time.
@@ -255,7 +221,7 @@ func TestDisconnectedWaiterIsSkipped(t *testing.T) {
 		r := newHarness(t)
 		r.lock(exclusive("o"))
 		w, v := r.wait("w"), r.wait("v")
-		r.w.leave(w, true)
+		r.end(w, true)
 		if n := r.w.waiting(testLock); n != 1 {
 			t.Errorf("%d wait", n)
 		}
@@ -269,7 +235,7 @@ func TestDisconnectedWaiterIsSkipped(t *testing.T) {
 			r.want(v, "token")
 			r.want(again, "")
 		}
-		r.want(w, "no")
+		r.want(w, "gone")
 	}
 }
 
@@ -320,8 +286,8 @@ func TestAbsentOwnerDoesNotBlock(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w := r.wait("w")
-	r.w.leave(w, false)
-	r.w.dismiss(testLock, []byte("w"))
+	r.end(w, false)
+	r.w.leave(testLock, []byte("w"))
 	r.unlock("o")
 	r.wantHolders("")
 	if res := r.lock(exclusive("p")); !res.Done {
@@ -336,53 +302,10 @@ func TestAbsentOwnerDoesNotBlock(t *testing.T) {
 func TestAbsentOwnerTakesItWithoutWaiting(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
-	r.w.leave(r.wait("w"), true)
+	r.end(r.wait("w"), true)
 	r.unlock("o")
 	r.lock(exclusive("w"))
 	r.want(r.wait("w"), "token")
-}
-
-// A grant in flight is released if its client leaves, unless the owner has asked again.
-func TestGrantToCancelledCallIsReleased(t *testing.T) {
-	r := newHarness(t)
-	r.lock(exclusive("o"))
-	w, v := r.wait("w"), r.wait("v")
-	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
-	r.apply() // w's grant is in flight
-	r.w.leave(w, true)
-	r.want(w, "")
-	r.apply()
-	r.wantHolders("w ")
-	r.deliver()
-	r.deliver()
-	e := <-w.end
-	if !e.alone || !e.result.Done || e.result.Found {
-		t.Fatalf("%+v", e)
-	}
-	r.run(op.ReleaseGrant(&w.waiter.request, &e.result, op.Newest)) // as Wait does
-	r.want(v, "token")
-	r.run(op.ReleaseGrant(&w.waiter.request, &e.result, op.Newest))
-	r.wantHolders("v ")
-}
-
-// A grant is not released if another call of the same owner received it, or if the owner already
-// held the lock.
-func TestSharedGrantIsNotReleased(t *testing.T) {
-	r := newHarness(t)
-	r.lock(exclusive("o"))
-	w := r.wait("w")
-	again := r.wait("w")
-	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
-	r.apply()
-	r.w.leave(w, true)
-	r.drain()
-	if e := <-w.end; e.alone {
-		t.Error("the first call releases a grant that the second received")
-	}
-	if e := <-again.end; !e.alone || !e.result.Done {
-		t.Errorf("the second call got %+v", e)
-	}
-	r.wantHolders("w ")
 }
 
 // When the leadership ends, idle waiters fail at once, and those with proposals in flight get their
@@ -409,9 +332,7 @@ func TestLeadershipEnds(t *testing.T) {
 		r.want(w, want)
 		r.drain()
 		r.wantEmpty()
-		if _, err := r.w.enter(exclusive("x")); !errors.Is(err, proposal.ErrNotLeader) {
-			t.Errorf("a follower takes a caller: %v", err)
-		}
+		r.want(r.enter(exclusive("x")), proposal.ErrNotLeader.Error())
 		r.w.lead()
 		x := r.wait("x")
 		r.pass(time.Hour)
@@ -423,7 +344,7 @@ func TestLeadershipEnds(t *testing.T) {
 	}
 }
 
-// A refused proposal ends the call. The waiter is paused and keeps its position.
+// A refused proposal ends the call. The waiter keeps its position.
 func TestRefusedProposal(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
@@ -441,8 +362,8 @@ func TestRefusedProposal(t *testing.T) {
 	r.want(v, "token")
 }
 
-// If the caller of a paused waiter does not return, the next waiter is served.
-func TestPausedWaiterTimesOut(t *testing.T) {
+// If the caller of a rejected write does not return, the next waiter is served.
+func TestDetachedWaiterTimesOut(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
@@ -483,20 +404,13 @@ func TestLimitsOfWaiters(t *testing.T) {
 	r.lock(exclusive("o"))
 	first := r.wait("1")
 	r.wait("2")
-	if _, err := r.w.enter(exclusive("3")); !errors.Is(err, ErrTooManyWaiters) {
-		t.Errorf("a third waits: %v", err)
-	}
+	r.want(r.wait("3"), ErrTooManyWaiters.Error())
 	r.wait("1") // again
-	other := func(name string) error {
-		_, err := r.w.enter(&op.LockAcquire{Name: []byte(name), Owner: []byte("o"), TTLMilli: 1})
-		return err
+	other := func(name string) *caller {
+		return r.enter(&op.LockAcquire{Name: []byte(name), Owner: []byte("x"), TTLMilli: 1})
 	}
-	if err := other("m"); err != nil {
-		t.Error(err)
-	}
-	if err := other("n"); !errors.Is(err, ErrTooManyWaiters) {
-		t.Errorf("a fourth on the node: %v", err)
-	}
+	r.want(other("m"), "")
+	r.want(other("n"), ErrTooManyWaiters.Error())
 	if r.w.quota.taken.Load() != 3 {
 		t.Errorf("%d taken", r.w.quota.taken.Load())
 	}
@@ -507,10 +421,7 @@ func TestLimitsOfWaiters(t *testing.T) {
 func TestManyNamesLeaveNothing(t *testing.T) {
 	r := newHarness(t)
 	for i := range 20_000 {
-		c, err := r.w.enter(&op.LockAcquire{Name: fmt.Append(nil, i), Owner: []byte("o"), TTLMilli: 1})
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := r.enter(&op.LockAcquire{Name: fmt.Append(nil, i), Owner: []byte("o"), TTLMilli: 1})
 		for _, u := range r.log {
 			u.ended([]op.Result{{Done: true, Int: 1}}, nil)
 		}
@@ -558,26 +469,6 @@ func TestHolderByAnotherRequest(t *testing.T) {
 	r.wantEmpty()
 }
 
-// A grant that starts and ends between two calls of a wait is not delivered, because another owner
-// holds the lock by then.
-func TestGrantThatEndsBetweenSlices(t *testing.T) {
-	r := newHarness(t)
-	r.lock(exclusive("o"))
-	w, v := r.wait("w"), r.wait("v")
-	r.release("o")
-	r.w.abandon(w)
-	r.drain()
-	r.wantHolders("w ")
-	r.run(&op.LockExpire{Name: testLock, Owner: []byte("w"), Granted: r.grants["w"]})
-	r.want(v, "token")
-	w = r.wait("w")
-	r.want(w, "")
-	r.unlock("v")
-	r.want(w, "token")
-	r.unlock("w")
-	r.wantEmpty()
-}
-
 // A request without waiting gets a free permit, even while the last waiter's grant is applied but
 // undelivered.
 func TestFreePermitDuringGrant(t *testing.T) {
@@ -609,10 +500,7 @@ func TestQueueOrderAfterMerge(t *testing.T) {
 	r.w.block(came)
 	r.w.unblock(came)
 	back := func(owner string, waited time.Duration) *caller {
-		c := &caller{end: make(chan waitResult, 1)}
-		if err := r.w.addCaller(exclusive(owner), waited, c); err != nil {
-			t.Fatal(err)
-		}
+		c := r.add(Call{Acquire: exclusive(owner), Waited: waited})
 		r.drain()
 		return c
 	}
@@ -635,10 +523,7 @@ func TestQueueOrderAfterLeaderChange(t *testing.T) {
 		r.w.follow(proposal.ErrNotLeader)
 		r.w.lead()
 		return r, func(owner string, waited time.Duration) *caller {
-			c := &caller{end: make(chan waitResult, 1)}
-			if err := r.w.addCaller(exclusive(owner), waited, c); err != nil {
-				t.Fatal(err)
-			}
+			c := r.add(Call{Acquire: exclusive(owner), Waited: waited})
 			r.drain()
 			return c
 		}
@@ -667,7 +552,7 @@ func TestQueueOrderAfterLeaderChange(t *testing.T) {
 	r.unlock("new")
 	b = back("b", time.Minute)
 	r.want(b, "")
-	r.w.leave(b, false)
+	r.end(b, false)
 	r.drain()
 	r.want(b, "token")
 
@@ -692,15 +577,10 @@ func TestCallAfterGrantRestartsLease(t *testing.T) {
 		r.clock.mono += 900 * time.Millisecond
 		second := r.enter(exclusive("w"))
 		if !stays {
-			r.w.leave(first, true)
+			r.end(first, true)
 		}
 		r.drain()
-		if got := second.got(); got == "retry" {
-			second = r.wait("w")
-			r.want(second, "token")
-		} else if got != "token" {
-			t.Errorf("the second call got %q", got)
-		}
+		r.want(second, "token")
 		if r.state().Holds[0].Granted == granted {
 			t.Error("the lease began before the second one asked")
 		}
@@ -726,9 +606,7 @@ func TestLeaseOfTwoCalls(t *testing.T) {
 func TestNoWaitersUntilLeasesAreLoaded(t *testing.T) {
 	r, gained := newHarness(t), &span{}
 	r.w.block(gained)
-	if _, err := r.w.enter(exclusive("w")); !errors.Is(err, proposal.ErrNotLeader) {
-		t.Errorf("a waiter gets %v during the load", err)
-	}
+	r.want(r.wait("w"), proposal.ErrNotLeader.Error())
 	r.w.unblock(gained)
 	r.want(r.wait("w"), "token")
 }

@@ -1,0 +1,235 @@
+package wait_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/wait"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/raftgroup/simnet"
+)
+
+// recordWaits records the requests that can queue a waiter, and holds back the first calls for locks. It returns
+// the function that delivers all of them.
+func recordWaits(t *testing.T, c *clustertest.Cluster, holdBack int) (deliver func()) {
+	var mu sync.Mutex
+	var recorded []simnet.Request
+	c.Net.SetTap(func(r simnet.Request) bool {
+		kind := rpc.Kind(r.Body[0])
+		if kind != rpc.WaitLock && kind != rpc.Wait && kind != rpc.WaitUpdate {
+			return false
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		recorded = append(recorded, r)
+		return len(recorded) <= holdBack
+	})
+	return func() {
+		c.Net.SetTap(nil)
+		if len(recorded) == 0 {
+			t.Fatal("no request was recorded")
+		}
+		for _, r := range recorded {
+			_ = c.Net.Deliver(r)
+		}
+		time.Sleep(time.Second)
+	}
+}
+
+func transfer(t *testing.T, c *clustertest.Cluster, id uint32, to int) {
+	t.Helper()
+	if from := c.AwaitLeader(id); from != to {
+		if err := c.Nodes[from].Replica(id).Group().TransferLeadership(t.Context(), c.Nodes[to].Stats().NodeID); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// warmUp makes a node learn what it needs for a call, so that its next one is a single request.
+func warmUp(t *testing.T, c *clustertest.Cluster, node int) {
+	<-awaitLock(t.Context(), c, node, &op.LockAcquire{Name: []byte("warm"), Owner: []byte("up"), TTLMilli: 1})
+}
+
+func TestAnsweredWaitNeverRunsAgain(t *testing.T) {
+	for name, between := range map[string]func(t *testing.T, c *clustertest.Cluster, at int){
+		"nothing": func(*testing.T, *clustertest.Cluster, int) {},
+		"two elections": func(t *testing.T, c *clustertest.Cluster, at int) {
+			transfer(t, c, 1, (at+2)%3)
+		},
+		"a restart of the leader": func(_ *testing.T, c *clustertest.Cluster, at int) {
+			c.Stop(at)
+			c.Open(at)
+			c.WaitReady(at)
+		},
+		"a split and a merge": func(_ *testing.T, c *clustertest.Cluster, at int) {
+			c.Merge(at, 1, c.Split(at, 1, clustertest.Position("l")))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+				for _, granted := range []bool{true, false} {
+					for holdBack := range 2 {
+						at := c.AwaitLeader(1)
+						warmUp(t, c, (at+1)%3)
+						if !granted {
+							c.Do(at, ownerAsks("first"))
+						}
+						deliver := recordWaits(t, c, holdBack)
+						ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+						if out := c.Nodes[(at+1)%3].Waits().Wait(ctx, ownerAsks("late")); out.Err != nil || out.Done != granted {
+							t.Fatalf("the wait ended with %v, granted %v", out.Err, out.Done)
+						}
+						cancel()
+						c.Do(at, &op.LockBreak{Name: []byte("l"), AnyOwner: true})
+						between(t, c, at)
+						time.Sleep(time.Second)
+						transfer(t, c, 1, at)
+						time.Sleep(time.Second)
+						deliver()
+						if info := c.Do(at, &op.LockInfo{Name: []byte("l")})[0]; info.Found {
+							t.Fatalf("granted %v, %d calls held back: a late request has acquired the lock", granted, holdBack)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+// The log has the grant, whose response is lost together with the leader. The wait must neither miss nor repeat it.
+func TestLeaderFailsDuringGrant(t *testing.T) {
+	for _, keep := range []bool{false, true} {
+		clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+			at := c.AwaitLeader(1)
+			near, got := (at+1)%3, make(chan op.Outcome, 1)
+			c.Do(at, ownerAsks("first"))
+			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+			defer cancel()
+			c.Nodes[near].Waits().AwaitLock(ctx, wait.Lock{Acquire: ownerAsks("second"), Keep: keep}, func(out op.Outcome) { got <- out })
+			time.Sleep(100 * time.Millisecond)
+			c.Net.Cut(clustertest.Address(at), clustertest.Address(near))
+			c.Do(at, &op.LockRelease{Name: []byte("l"), Owner: []byte("first")})
+			token := c.Do(at, &op.LockInfo{Name: []byte("l")})[0].Lock.Holds[0].Token
+			c.Net.Isolate(clustertest.Address(at))
+			if out := <-got; out.Err != nil || !out.Done || out.Found || op.Timestamp(out.Int) != token {
+				t.Errorf("keep %v: the wait ended with %+v, want the token %d", keep, out, token)
+			}
+			c.Net.Heal()
+		})
+	}
+}
+
+func runAtVersion5(t *testing.T, test func(t *testing.T, c *clustertest.Cluster)) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartAt(t, dir, 3, 1, op.V5)
+		defer c.Close()
+		test(t, c)
+	})
+}
+
+// A rolling upgrade moves the leadership and ends with its finalization.
+func TestWaitsOutlastAnUpgrade(t *testing.T) {
+	runAtVersion5(t, func(t *testing.T, c *clustertest.Cluster) {
+		l := newQueue(t, c, "l")
+		l.join(t.Context(), 6, 0, 1, 2)
+		time.Sleep(6 * time.Second)
+		l.join(t.Context(), 6, 0, 1, 2)
+		transfer(t, c, 1, (c.AwaitLeader(1)+1)%3)
+		time.Sleep(time.Second)
+		l.pass(0, 0, 3)
+		c.Finalize()
+		l.pass(0, 3, 6)
+		transfer(t, c, 1, (c.AwaitLeader(1)+1)%3)
+		time.Sleep(time.Second)
+		l.pass(0, 6, 12)
+	})
+}
+
+func TestWaitOfVersion5IsRefusedAfterTheUpgrade(t *testing.T) {
+	runAtVersion5(t, func(t *testing.T, c *clustertest.Cluster) {
+		at, deliver := c.AwaitLeader(1), recordWaits(t, c, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if out := c.Nodes[(at+1)%3].Waits().Wait(ctx, ownerAsks("late")); !errors.Is(out.Err, router.ErrUncertain) {
+			t.Errorf("the wait ended with %v, granted %v", out.Err, out.Done)
+		}
+		c.Finalize()
+		deliver()
+		if info := c.Do(at, &op.LockInfo{Name: []byte("l")})[0]; info.Found {
+			t.Error("the late request has acquired the lock")
+		}
+	})
+}
+
+// The waiters at the back of a long queue only watch, but each has left its write with the leader before its turn.
+func TestLongQueueTakesOneEntryPerGrant(t *testing.T) {
+	const waiters = 20
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		at, l := c.AwaitLeader(1), newQueue(t, c, "l")
+		l.join(t.Context(), waiters, (at+1)%3)
+		time.Sleep(6 * time.Second)
+		_, _, before := c.Nodes[at].Replica(1).Stats()
+		for i := range waiters {
+			l.pass(at, i, i+1)
+			time.Sleep(10 * time.Millisecond)
+		}
+		if _, _, after := c.Nodes[at].Replica(1).Stats(); after-before > waiters+1 {
+			t.Errorf("%d grants took %d entries", waiters, after-before)
+		}
+	})
+}
+
+// LOCKBREAK leaves the holder records of a lock with many holders behind.
+func TestBrokenHolderWaitsItsTurn(t *testing.T) {
+	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
+		reader := func(i int) *op.LockAcquire {
+			o := ownerAsks(fmt.Sprintf("%036d", i))
+			o.Shared = true
+			return o
+		}
+		for i := range 200 {
+			c.Do(0, reader(i))
+		}
+		c.Do(0, &op.LockBreak{Name: []byte("l"), AnyOwner: true}, ownerAsks("first"))
+		_, _, before := c.Nodes[0].Replica(1).Stats()
+		got := awaitLock(t.Context(), c, 0, reader(7))
+		time.Sleep(time.Second)
+		if _, _, after := c.Nodes[0].Replica(1).Stats(); len(got) > 0 || after != before {
+			t.Errorf("%d waits have ended, after %d entries", len(got), after-before)
+		}
+		c.Do(0, &op.LockRelease{Name: []byte("l"), Owner: []byte("first")})
+		if out := <-got; !out.Done {
+			t.Errorf("the wait ended with %+v", out)
+		}
+	})
+}
+
+// The node stalls between an interim grant and its attachment, until the owner has a later hold.
+func TestLateAttachmentSparesTheNextHold(t *testing.T) {
+	runAtVersion5(t, func(t *testing.T, c *clustertest.Cluster) {
+		o, got := ownerAsks("o"), make(chan op.Outcome, 1)
+		o.TTLMilli, o.Lease = 0, 7
+		var later op.Outcome
+		attach := func(_ context.Context, renew op.Op) op.Outcome {
+			later = c.Do(0, &op.LockBreak{Name: o.Name, AnyOwner: true}, ownerAsks("o"))[1]
+			return c.Do(0, renew)[0]
+		}
+		c.Nodes[0].Waits().AwaitLock(t.Context(), wait.Lock{Acquire: o, Attach: attach}, func(out op.Outcome) { got <- out })
+		out := <-got
+		time.Sleep(time.Second)
+		hold := c.Do(0, &op.LockInfo{Name: o.Name})[0].Lock.Holds[0]
+		if !errors.Is(out.Err, router.ErrUncertain) || hold.Lease != 0 || hold.Token != op.Timestamp(later.Int) {
+			t.Errorf("the wait ended with %+v, and the hold with the token %d is now %+v", out, later.Int, hold)
+		}
+	})
+}
