@@ -47,7 +47,11 @@ func appendsOf(t *testing.T, seed uint64) {
 		load.Run(clientsOfLists, func() []workload.Target { return w.targets(nil) }, appends.Step)
 		time.Sleep(time.Second)
 		err := w.injectFaults(appendFaults)
+		if err == nil { // Faults and held-back requests can leave the clients little time.
+			err = await(10*time.Minute, func() error { return load.Counts().AtLeast(workload.Counts{"append exec": 40}) })
+		}
 		load.Stop()
+		w.late.drain()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -91,6 +91,7 @@ func contend(t *testing.T, seed uint64) (load *workload.Workload, found []string
 			}
 		}
 		load.Stop()
+		w.late.drain()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -44,6 +44,7 @@ func simulateOver(t *testing.T, seed uint64, faultsMax int, wrap func(*target) w
 		time.Sleep(time.Second)
 		r.err = w.injectFaults(faultsMax)
 		w.load.Stop()
+		w.late.drain()
 		if r.err == nil {
 			r.err = w.finish()
 		}
@@ -77,7 +78,7 @@ func (w *world) countNet() {
 // minimums is what all seeds together must have exercised.
 var minimums = workload.Counts{"leader changes": 4, "Set": 100, "Get": 100, "Incr": 50, "LockAcquire": 20, "SeqNext": 50, "timestamps": 50,
 	"transfers": 20, "account reads": 20, "rejected": 1, "splits": 1, "merges": 1, "unknown": 1, "lost": 50, "answers lost": 1, "duplicated": 5, "delayed": 100,
-	"acked by n0": 100, "acked by n1": 100, "acked by n2": 100}
+	"late requests": 100, "late requests, first copy": 10, "late waits": 5, "acked by n0": 100, "acked by n1": 100, "acked by n2": 100}
 
 func TestNodes(t *testing.T) {
 	longtest.SkipInInnerLoop(t)

@@ -76,7 +76,8 @@ type world struct {
 	boots      []int // number of reboots, by node
 	copies     int
 	dying      sync.WaitGroup
-	fabric     *fakegroup.Fabric  // fake groups, or nil for Raft
+	fabric     *fakegroup.Fabric // fake groups, or nil for Raft
+	late       *lateNet
 	ids        []string           // node ids
 	servers    []*daemon.Embedded // of the nodes that were opened last; nil without sessions
 
@@ -136,6 +137,7 @@ func newWorldWith(t *testing.T, dir string, seed uint64, o worldOptions) *world 
 		w.serve(i)
 	}
 	w.load = workload.New("", seed)
+	w.late = newLateNet(w, seed)
 	return w
 }
 
@@ -226,6 +228,7 @@ func (w *world) start(i int) {
 }
 
 func (w *world) close() {
+	w.late.close()
 	for i := range nodes {
 		w.stop(i)
 	}

@@ -1,0 +1,89 @@
+package nodesim
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/tests/sim/fakegroup"
+	"kahuna/tests/workload"
+)
+
+var lockSeeds = flag.Int("lock-seeds", 6, "number of seeds of TestLockChanges; -short runs the first")
+
+const lockClients = 10
+
+// lockMinimums is what each run of TestLockChanges exercises. The run lasts until it has.
+var lockMinimums = workload.Counts{"LOCK done": 100, "LOCK refused": 20, "LOCKEXTEND done": 5, "UNLOCK done": 50, "LEASE REVOKE done": 5,
+	"LEASE REVOKE refused": 1, "lock slices": 10, "waits abandoned": 5, "late waits": 50, "late waits, first copy": 5, "late requests": 100}
+
+// Every change of a lock is explained by a request that is open or uncertain, however late the requests
+// between nodes arrive, and through changes of leader, splits, merges and restarts.
+func TestLockChanges(t *testing.T) {
+	first, last := uint64(1), uint64(*lockSeeds)
+	if longtest.InnerLoop() {
+		last = 1
+	}
+	if *seedFlag > 0 {
+		first, last = *seedFlag, *seedFlag
+	}
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			load, found := changeLocks(t, seed)
+			if len(found) > 0 {
+				t.Errorf("%s\nto repeat: go test ./tests/sim/nodesim -run TestLockChanges -seed %d -count 5", workload.Summary(found), seed)
+			}
+			t.Log(load.Counts())
+		})
+	}
+}
+
+// changeLocks runs one seed, and returns the violations. Every fifth seed runs over Raft.
+func changeLocks(t *testing.T, seed uint64) (load *workload.Workload, found []string) {
+	dir := disktest.Dir(t)
+	var locks *workload.LockChanges
+	synctest.Test(t, func(t *testing.T) {
+		o := worldOptions{sessions: true}
+		if seed%5 != 0 {
+			o.fabric = fakegroup.New(seed, fakegroup.Options{Delay: 4 * time.Millisecond})
+		}
+		w := newWorldWith(t, dir, seed, o)
+		defer w.close()
+		load = w.load
+		c := load.NewClient(w.conns()...)
+		defer c.Close()
+		var hold workload.Hold
+		err := await(recoverMax, func() (err error) { hold, err = c.Hold(); return err })
+		locks = workload.NewLockChanges(load, hold.At)
+		load.Run(lockClients, w.conns, locks.Step)
+		load.Go(load.NewClient(w.conns()...), 200*time.Millisecond, locks.Uncontended)
+		for _, kind := range [][]fault{networkFaults, slices.Concat(splitFaults, mergeFaults), killFaults, networkFaults} {
+			time.Sleep(time.Second)
+			if err == nil {
+				err = w.inject(kind[w.rng.IntN(len(kind))])
+			}
+		}
+		if err == nil {
+			err = await(10*time.Minute, func() error { return load.Counts().AtLeast(lockMinimums) })
+		}
+		load.Stop()
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.late.drain()
+		if err := await(2*recoverMax, func() error { return locks.Finish(c) }); err != nil {
+			t.Error(err)
+		}
+		for _, n := range w.Nodes {
+			clustertest.AwaitIdle(t, n)
+		}
+	})
+	return load, append(locks.Check(), load.Failures()...)
+}
