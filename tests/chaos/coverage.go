@@ -43,6 +43,9 @@ func (r *runner) minimums() workload.Counts {
 			minimums[nemesis.SharedKills(p)] = 1
 		}
 	}
+	if r.counts["fault: "+nemesis.LateDelivery.Name] > 0 {
+		minimums[nemesis.LateBytes] = 1
+	}
 	injected := 0
 	for what, n := range r.counts {
 		if strings.HasPrefix(what, "fault: ") {

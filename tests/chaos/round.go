@@ -36,12 +36,14 @@ type round struct {
 	ttlLocks   *workload.TTLLocks
 	leases     *workload.Leases
 	owners     *workload.ReusedOwners
+	locks      *workload.LockChanges
 	caches     []*workload.Cache
 	feeds      []*workload.Feed
 
-	client   *workload.Client // sets the round up and reads its final state
-	hold     workload.Hold    // protects the round's history from MVCC GC
-	versions map[string][]op.Item
+	client    *workload.Client // sets the round up and reads its final state
+	hold      workload.Hold    // protects the round's history from MVCC GC
+	versions  map[string][]op.Item
+	upgrading bool // the round began before the upgrade was finalized
 }
 
 // roundMinimums is what every round must have exercised.
@@ -51,6 +53,7 @@ var roundMinimums = workload.Counts{
 	"dependencies ww": 5, "dependencies wr": 5, "dependencies rw": 5,
 	"bank transfers": 5, "bank reads": 10, "historical reads": 10, "replica reads": 10, "cache hits": 10, "invalidations": 5,
 	"expiring keys": 5, "TTL lock grants": 3, "feed pages": 10, "feed changes": 50, "acked around faults": 1,
+	"LOCK done": 10, "UNLOCK done": 5, "lock versions: grant": 10,
 }
 
 func prefixOf(round int) string { return fmt.Sprintf("%d.", round) }
@@ -60,6 +63,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 	rd := &round{
 		r:          r,
 		load:       w,
+		upgrading:  len(r.stages) > 0,
 		appends:    workload.NewAppends(w),
 		contended:  workload.NewContendedAppends(w),
 		journal:    workload.NewJournal(w),
@@ -83,7 +87,6 @@ func (r *runner) runRound(k int, end time.Time) error {
 	if err != nil {
 		return err
 	}
-	upgrading := len(r.stages) > 0
 	for n := 0; n < batchesPerRound && (time.Now().Before(end) || n < 2) && err == nil; n++ {
 		if err = r.advanceUpgrade(k); err == nil {
 			err = r.inject(k, r.schedule.Next())
@@ -92,7 +95,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 	err = errors.Join(err, r.nemesis.Heal())
 	r.nemesis.Pause(calmMilli, calmMilli) // a short round may have had hardly any time without faults
 	w.Stop()
-	if upgrading { // Older releases move cluster time ahead at each change of leader.
+	if rd.upgrading { // Older releases move cluster time ahead at each change of leader.
 		rd.ttlLocks.Excuse(0)
 	}
 	w.Count("leader changes", r.cluster.LeaderChanges-changes)
@@ -204,6 +207,10 @@ func (rd *round) start(k int) error {
 	for range 2 {
 		run(1, 100, rd.owners.NewStep())
 	}
+	rd.locks = workload.NewLockChanges(w, from)
+	rd.locks.BeforeV6 = rd.upgrading
+	run(6, 100, rd.locks.Step)
+	run(4, 300, rd.locks.Uncontended)
 	rd.feeds = []*workload.Feed{
 		workload.NewFeed(w, w.Prefix(), from),
 		workload.NewFeed(w, rd.bank.Prefix(), from),
@@ -243,6 +250,8 @@ func (rd *round) finish() (err error) {
 		rd.stream.Finish,
 		rd.expiry.Finish,
 		rd.leases.Finish,
+		rd.locks.Finish,
+		rd.locks.Clear,
 		func(c *workload.Client) (err error) { now, err = c.Timestamp(); return err },
 		func(c *workload.Client) error { return rd.catchUpFeeds(c, now) },
 	); err != nil {
@@ -311,6 +320,9 @@ func (rd *round) check() error {
 		rd.pipelines.Check(), rd.historical.Check(), rd.replicas.Check(),
 		rd.leases.Check(), rd.stream.Check(), rd.owners.Check(), rd.contended.Check(), rd.journal.Check())
 	found = append(found, rd.ttlLocks.Check()...)
+	if !rd.upgrading { // Below cluster version 6, a wait can take effect after its reply.
+		found = append(found, rd.locks.Check()...)
+	}
 	for _, cache := range rd.caches {
 		found = append(found, cache.Check(rd.versions)...)
 	}
