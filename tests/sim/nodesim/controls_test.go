@@ -118,39 +118,42 @@ func TestBugsAreCaught(t *testing.T) {
 
 var removeFixes = flag.Bool("remove-fixes", false, "run TestRemovedFixesAreCaught, which compiles the program once for each fix")
 
-// The short run finds the bugs that a target cannot plant, because they lie inside a node. Each is
-// planted by compiling the simulator without a line of the product.
+// The default runs find the bugs that a target cannot plant, because they lie inside a node. Each is
+// planted by compiling the simulator with other code in place of its fix.
 func TestRemovedFixesAreCaught(t *testing.T) {
 	if !*removeFixes {
 		t.Skip("skipped without -remove-fixes")
 	}
-	for bug, fix := range map[string]struct{ file, line, test, sign string }{
-		"cached read returns an earlier version of a pipeline": {"mvcc/pipeline.go", "\tw.Batch = current\n", "TestContention", " violations:"},
+	for bug, fix := range map[string]struct{ file, code, instead, test, sign string }{
+		"cached read returns an earlier version of a pipeline": {"mvcc/pipeline.go", "\tw.Batch = current\n", "", "TestContention/^1$", " violations:"},
+		"late wait takes effect after its reply": {"internal/cluster/wait/lock_call.go", "shipper.Cancel(ctx, id, request, until)",
+			"op.Result{}, fmt.Errorf(\"%w at %v\", partition.ErrNotLeader, until)", "TestLockChanges", "no request explains the grant"},
 	} {
 		t.Run(bug, func(t *testing.T) {
-			overlay := overlayWithout(t, filepath.Join("../../..", fix.file), fix.line)
-			out, err := exec.Command("go", "test", "-overlay", overlay, "-short", "-count", "1", "-run", fix.test, ".").CombinedOutput()
+			overlay := overlayReplacing(t, filepath.Join("../../..", fix.file), fix.code, fix.instead)
+			out, err := exec.Command("go", "test", "-overlay", overlay, "-count", "1", "-run", fix.test, ".").CombinedOutput()
 			if err == nil || !strings.Contains(string(out), fix.sign) {
 				t.Errorf("not caught: %v\n%.2000s", err, out)
 			}
+			t.Logf("%d seeds failed", strings.Count(string(out), "    --- FAIL"))
 		})
 	}
 }
 
-// overlayWithout returns the argument of go test -overlay that removes a line from a file.
-func overlayWithout(t *testing.T, file, line string) string {
+// overlayReplacing returns the argument of go test -overlay that replaces code in a file.
+func overlayReplacing(t *testing.T, file, code, instead string) string {
 	source, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, after, found := strings.Cut(string(source), line)
+	before, after, found := strings.Cut(string(source), code)
 	if !found {
-		t.Fatalf("%s no longer has the line %q; name the line that now holds the fix", file, line)
+		t.Fatalf("%s no longer contains %q; name the code that now holds the fix", file, code)
 	}
 	dir := t.TempDir()
 	changed, overlay := filepath.Join(dir, "changed.go"), filepath.Join(dir, "overlay.json")
 	replacements, _ := json.Marshal(map[string]any{"Replace": map[string]string{file: changed}}) // Maps of strings always encode.
-	for path, content := range map[string][]byte{changed: []byte(before + after), overlay: replacements} {
+	for path, content := range map[string][]byte{changed: []byte(before + instead + after), overlay: replacements} {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
