@@ -35,13 +35,13 @@ type claim struct {
 	replaces   map[string]int64 // the last known token of the owner's hold, whoever acquired it
 	ends       time.Time        // lower bound of the earliest lease expiry
 	unique     bool             // no other request has this owner
-	unanswered bool             // a LOCK may still be applied
+	unanswered map[string]bool  // the names for which a LOCK may still be applied
 	freed      time.Time        // until then an unanswered UNLOCK may still be applied
 	noHolder   bool             // a server has refused the option HOLDER of LOCK
 }
 
 func newClaim(l LockRequest, p *Pool) *claim {
-	return &claim{lock: l, pool: p, tokens: map[string]int64{}, replaces: map[string]int64{}}
+	return &claim{lock: l, pool: p, tokens: map[string]int64{}, replaces: map[string]int64{}, unanswered: map[string]bool{}}
 }
 
 // scope returns the context beyond which the locks cannot be kept.

@@ -28,6 +28,9 @@ func (f *fake) serveLeases(override func(call string) string) {
 		if strings.HasPrefix(call, "LEASE GRANT") {
 			return ":7\r\n"
 		}
+		if strings.HasPrefix(call, "UNLOCK") && !strings.Contains(call, " TOKEN ") {
+			return ":0\r\n" // An unanswered LOCK is not granted.
+		}
 		const one = ":1\r\n"
 		command, _, _ := strings.Cut(call, " ")
 		return map[string]string{"LEASE": one, "LOCK": one, "UNLOCK": one, "KSET": one, "LOCKINFO": listedReply, "KGET": publishedReply}[command]

@@ -42,7 +42,7 @@ type fakeLock struct {
 func bubble(t *testing.T, test func(t *testing.T, f *fake)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{locks: map[string]*fakeLock{}, began: time.Now()}
+		f := &fake{locks: map[string]*fakeLock{}, token: noHoldToken, began: time.Now()}
 		test(t, f)
 		f.joined.Wait()
 	})

@@ -73,8 +73,8 @@ type Hold struct {
 // hold a lock after r.Wait, the error is a *HeldError.
 //
 // After any error, Acquire releases what it may have acquired, which can take two seconds beyond
-// the end of ctx. Unless r names an owner, the release is repeated in the background if an
-// unanswered request can still be granted.
+// the end of ctx. It also gives up its unanswered requests, so that they are not granted later. Unless r
+// names an owner, it then repeats the release in the background.
 func (p *Pool) Acquire(ctx context.Context, r LockRequest) (*Hold, error) {
 	unique := r.Owner == ""
 	if err := errors.Join(r.complete(p.o.Label), ctx.Err()); err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 )
@@ -31,7 +32,10 @@ func release(ctx context.Context, try tryFunc, name string, timeout time.Duratio
 // release releases the locks that were granted. After an error they expire with their leases.
 func (h *claim) release(ctx context.Context) error { return h.unlock(ctx, false) }
 
-// unlock is release. With all, it also releases the locks that an unanswered LOCK may have acquired.
+// unlock is release. With all, it also gives up the unanswered LOCK requests.
+//
+// From cluster version 6, an UNLOCK that returns 0 raises a barrier, after which those requests cannot be granted. A
+// unique owner therefore repeats UNLOCK until it returns 0. For a fixed owner, see resolveUnanswered.
 func (h *claim) unlock(ctx context.Context, all bool) error {
 	if len(h.tokens) == 0 && !all || errors.Is(context.Cause(h.scope()), errAdopted) { // The lease's new holder has its locks.
 		return nil
@@ -40,46 +44,56 @@ func (h *claim) unlock(ctx context.Context, all bool) error {
 	if len(h.tokens) > 0 {
 		try, timeout = h.pool.tryReserved, releaseLimit(h.ends)
 	}
-	err := release(ctx, try, h.lock.Names[0], timeout, func(ctx context.Context, c *Client) error {
-		grants, err := h.toRelease(ctx, c, all)
-		if err != nil || len(grants) == 0 {
-			return err
+	return release(ctx, try, h.lock.Names[0], timeout, func(ctx context.Context, c *Client) error {
+		if all && !h.unique {
+			if err := h.resolveUnanswered(ctx, c); err != nil {
+				return err
+			}
 		}
-		if h.lock.Lease.knowsHolder() {
-			err = h.unlockAsHolder(ctx, c, grants)
-		} else {
-			err = h.unlockGrants(ctx, c, grants)
+		for {
+			released, err := h.unlockOnce(ctx, c, h.toRelease(all))
+			if err != nil {
+				h.freed = time.Now().Add(callTimeout)
+				return err
+			}
+			clear(h.tokens)
+			if !released {
+				return nil
+			}
 		}
-		if err != nil {
-			h.freed = time.Now().Add(callTimeout)
-		}
-		return err
 	})
-	if err == nil {
-		clear(h.tokens)
+}
+
+// unlockOnce sends one UNLOCK for each grant. It reports whether any has ended a hold.
+func (h *claim) unlockOnce(ctx context.Context, c *Client, grants []grant) (released bool, err error) {
+	switch {
+	case len(grants) == 0:
+		return false, nil
+	case h.lock.Lease.knowsHolder():
+		return h.unlockAsHolder(ctx, c, grants)
 	}
-	return err
+	replies, err := c.forGrants(ctx, grants, h.unlockCommand)
+	for i := range replies {
+		err = errors.Join(err, replies[i].Err())
+	}
+	return anyReleased(replies), err
+}
+
+func anyReleased(replies []Reply) bool {
+	return slices.ContainsFunc(replies, func(r Reply) bool { return r.Int == 1 })
 }
 
 func (h *claim) unlockCommand(g grant, withToken bool) []string {
 	return g.appendToken([]string{"UNLOCK", g.name, h.lock.Owner}, withToken)
 }
 
-func (h *claim) unlockGrants(ctx context.Context, c *Client, grants []grant) error {
-	replies, err := c.forGrants(ctx, grants, h.unlockCommand)
-	for i := range replies {
-		err = errors.Join(err, replies[i].Err())
-	}
-	return err
-}
-
 // unlocksMax is the most releases in one pipeline of unlockAsHolder. Each lock outside the lease's partition takes a
 // transaction, so one attempt may not have time for all.
 const unlocksMax = 32
 
-// unlockAsHolder is unlockGrants for holds on a lease. It leaves them alone once another process has adopted the lease.
+// unlockAsHolder is unlockOnce for holds on a lease. It leaves them alone once another process has adopted the lease.
 // It forgets the tokens of the released holds, so that the next attempt continues with the others.
-func (h *claim) unlockAsHolder(ctx context.Context, c *Client, grants []grant) error {
+func (h *claim) unlockAsHolder(ctx context.Context, c *Client, grants []grant) (released bool, err error) {
 	lease := h.lock.Lease
 	for part := range slices.Chunk(grants, unlocksMax) {
 		commands := make([][]string, len(part))
@@ -89,53 +103,90 @@ func (h *claim) unlockAsHolder(ctx context.Context, c *Client, grants []grant) e
 		replies, err := c.Pipeline(ctx, commands...)
 		if err = cmp.Or(err, firstError(replies)); unsupported(err) {
 			if err = lease.confirmHolder(ctx, c); err == nil {
-				err = h.unlockGrants(ctx, c, part)
+				replies, err = c.forGrants(ctx, part, h.unlockCommand)
+				err = cmp.Or(err, firstError(replies))
 			}
 		}
 		if errors.Is(err, ErrLost) {
-			return nil
+			return false, nil
 		}
 		if err != nil {
-			return err
+			return false, err
 		}
+		released = released || anyReleased(replies)
 		for _, g := range part {
 			delete(h.tokens, g.name)
 		}
 	}
-	return nil
+	return released, nil
 }
 
 // toRelease returns the holds for unlock. One without a token stands for any hold of the owner, which
-// is safe only for an owner that is never used again. For another owner the token is looked up.
-func (h *claim) toRelease(ctx context.Context, c *Client, all bool) (grants []grant, err error) {
+// is safe only for an owner that is never used again.
+func (h *claim) toRelease(all bool) (grants []grant) {
 	for _, g := range h.grants(h.lock.Names) {
-		if g.token == 0 && all && !h.unique {
-			switch err := h.lookUp(ctx, c, []string{g.name}); {
-			case Unchanged(err) || Uncertain(err):
-				return nil, err
-			case err == nil: // After a refusal, the hold is left to expire.
-				g.token = h.replaces[g.name]
-			}
-		}
-		if g.token != 0 || all && h.unique {
+		if all && h.unique && h.unanswered[g.name] {
+			grants = append(grants, grant{name: g.name})
+		} else if g.token != 0 {
 			grants = append(grants, g)
 		}
 	}
-	return grants, nil
+	return grants
 }
 
-// finish is the last release. If it fails, or an unanswered LOCK may be applied after it, it is
-// repeated in the background. That is safe only for an owner that is never used again.
+// resolveUnanswered stops the unanswered LOCK requests of a fixed owner, and then adds the holds that they may have
+// acquired to h.tokens. Such a hold may belong to another process with the same owner. A lock is therefore looked up
+// at most once, and only if this claim has no token for it.
+func (h *claim) resolveUnanswered(ctx context.Context, c *Client) error {
+	if err := h.raiseBarriers(ctx, c); err != nil {
+		return err
+	}
+	for name := range h.unanswered {
+		if h.tokens[name] == 0 {
+			switch err := h.lookUp(ctx, c, []string{name}); {
+			case Unchanged(err) || Uncertain(err):
+				return err
+			case err == nil: // After a refusal, the hold is left to expire.
+				h.tokens[name] = h.replaces[name]
+			}
+		}
+		delete(h.unanswered, name)
+	}
+	return nil
+}
+
+// noHoldToken is a token that no hold has.
+const noHoldToken = 1
+
+// raiseBarriers sends an UNLOCK that matches no hold for each unanswered LOCK. It returns only errors that another
+// attempt may avoid. A server that refuses TOKEN has no barriers, so the request is not repeated without the option.
+func (h *claim) raiseBarriers(ctx context.Context, c *Client) error {
+	var commands [][]string
+	for _, name := range slices.Sorted(maps.Keys(h.unanswered)) {
+		commands = append(commands, h.unlockCommand(grant{name, noHoldToken}, true))
+	}
+	if len(commands) == 0 {
+		return nil
+	}
+	replies, err := c.Pipeline(ctx, commands...)
+	if err = cmp.Or(err, firstError(replies)); Unchanged(err) || Uncertain(err) {
+		return err
+	}
+	return nil
+}
+
+// finish is the last release. If it fails, it is repeated in the background. The same applies to a unique owner after
+// any unanswered LOCK, because no barrier stops one that has not reached its node, or one below cluster version 6.
 func (h *claim) finish(ctx context.Context) error {
-	err := h.unlock(ctx, h.unanswered)
-	if h.unique && (h.unanswered || Unchanged(err) || Uncertain(err)) {
+	err := h.unlock(ctx, len(h.unanswered) > 0)
+	if len(h.unanswered) > 0 || h.unique && (Unchanged(err) || Uncertain(err)) {
 		go h.releaseLate()
 	}
 	return err
 }
 
 // releaseLate repeats the release until one succeeds after the server's request timeout. It gives
-// up when the locks have expired anyway.
+// up when the locks have expired anyway. A fixed owner may have a later hold by now, so it only raises its barriers.
 func (h *claim) releaseLate() {
 	ctx := h.scope()
 	if h.lock.Lease == nil {
@@ -143,12 +194,13 @@ func (h *claim) releaseLate() {
 		ctx, cancel = context.WithTimeout(ctx, callTimeout+h.lock.TTL)
 		defer cancel()
 	}
-	if h.unanswered {
-		clear(h.tokens) // A late LOCK gets another token.
-	}
 	timedOut := time.Now().Add(callTimeout)
 	for pause := releaseLeast; sleep(ctx, pause); pause = min(2*pause, callTimeout) {
-		if last := time.Until(timedOut) <= 0; h.unlock(ctx, h.unanswered) == nil && last {
+		if !h.unique {
+			if release(ctx, h.pool.try, h.lock.Names[0], releaseTimeout, h.raiseBarriers) == nil {
+				return
+			}
+		} else if last := time.Until(timedOut) <= 0; h.unlock(ctx, len(h.unanswered) > 0) == nil && last {
 			return
 		}
 	}

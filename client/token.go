@@ -63,7 +63,9 @@ func (h *claim) takeOver(ctx context.Context, c *Client, names []string, lock fu
 			}
 		}
 		err := lock(replace)
-		h.unanswered = h.unanswered || Uncertain(err)
+		if Uncertain(err) {
+			h.abandon(c, names)
+		}
 		switch {
 		case h.namesHolder() && unsupported(err):
 			h.noHolder = true
@@ -80,6 +82,17 @@ func (h *claim) takeOver(ctx context.Context, c *Client, names []string, lock fu
 		default:
 			return err
 		}
+	}
+}
+
+// abandon records that a LOCK for the names may still be applied. It closes the connection even after the reply
+// UNCERTAIN, because a barrier stops only the requests of closed connections.
+func (h *claim) abandon(c *Client, names []string) {
+	for _, name := range names {
+		h.unanswered[name] = true
+	}
+	if c.conn != nil {
+		c.leave()
 	}
 }
 

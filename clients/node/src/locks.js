@@ -210,7 +210,7 @@ export class Claim {
   async #release(timeoutMs) {
     let again = this.#unanswered;
     try {
-      return await this.#unlock(timeoutMs, this.token === 0n ? [] : ["TOKEN", this.token]);
+      return await this.#releaseNow(timeoutMs, this.token === 0n ? [] : ["TOKEN", this.token]);
     } catch (error) {
       again ||= isTransient(error);
       throw error;
@@ -220,36 +220,56 @@ export class Claim {
   }
 
   /**
-   * Sends UNLOCK. On a lease, it changes nothing once another process has adopted the lease.
+   * Releases the lock and gives up the unanswered LOCK requests. From cluster version 6, those
+   * cannot be granted after an UNLOCK that returns 0.
    * @param {number} timeoutMs
    * @param {Value[]} newOptions
-   * @returns {Promise<boolean>}
+   * @returns {Promise<boolean>} whether the lock may have been held
    */
-  async #unlock(timeoutMs, newOptions) {
+  async #releaseNow(timeoutMs, newOptions) {
     const request = new Request(this.pool, { scope: this.pool.process, holder: this.token !== 0n });
     const limits = { deadline: now() + timeoutMs, attemptMs: timeoutMs / 2 };
+    const released = await this.#unlock(request, limits, newOptions);
+    if (released === null) return false;
+    const held = released || request.unanswered;
+    let again = this.#unanswered && (released || newOptions.length > 0);
+    while (again && now() < limits.deadline) {
+      // A late grant has a new token. After an error, #releaseLate tries again.
+      again = await this.#unlock(request, limits, []).then(Boolean, () => false);
+    }
+    return held;
+  }
+
+  /**
+   * Sends UNLOCK.
+   * @param {Request} request
+   * @param {import("./request.js").Limits} limits
+   * @param {Value[]} newOptions
+   * @returns {Promise<boolean | null>} whether it has ended a hold, or null if the lease has ended or was adopted
+   */
+  async #unlock(request, limits, newOptions) {
     /** @type {(args: Value[], newOptions?: Value[]) => Promise<boolean>} */
     const done = async (args, newOptions) => (await request.run("idempotent", args, { ...limits, newOptions })) === 1n;
     const unlock = ["UNLOCK", this.name, this.owner];
-    if (!this.#lease) return (await done(unlock, newOptions)) || request.unanswered;
+    if (!this.#lease) return done(unlock, newOptions);
     const { id } = this.#lease;
     const { holder } = renewalOf(this.#lease);
     try {
-      const released = await done([...unlock, ...newOptions, "LEASE", id, ...holder]).catch(async (error) => {
+      return await done([...unlock, ...newOptions, "LEASE", id, ...holder]).catch(async (error) => {
         if (!isUnsupported(error)) throw error;
         // Below cluster version 6, a renewal checks the holder just before the release.
         return (await done(["LEASE", "RENEW", id], holder)) && done(unlock, newOptions);
       });
-      return released || request.unanswered;
     } catch (error) {
-      if (error instanceof LostError) return false;
+      if (error instanceof LostError) return null;
       throw error;
     }
   }
 
   /**
-   * Repeats the release until one succeeds after the server's request timeout. It names no token,
-   * because a late grant has a new one. It gives up when the lock has expired.
+   * Repeats the release until one succeeds after the server's request timeout. An earlier UNLOCK does
+   * not stop a LOCK that has not reached its node, or one below cluster version 6. The release names no
+   * token, because a late grant has a new one. It ends when the lock has expired.
    * @returns {Promise<void>}
    */
   async #releaseLate() {
@@ -258,7 +278,7 @@ export class Claim {
     for (let pause = RELEASE_MIN_MS; (await sleep(pause, this.#scope.signal)) && now() < expired; pause = Math.min(2 * pause, CALL_TIMEOUT_MS)) {
       const last = now() >= timedOut;
       try {
-        await this.#unlock(RELEASE_MAX_MS, []);
+        await this.#releaseNow(RELEASE_MAX_MS, []);
         if (last) return;
       } catch {
         // The next round tries again.

@@ -313,6 +313,8 @@ export class Request {
       if (i >= replies.length) return failure;
       return isReply(replies[i]) ? classify(server.address, replies[i], true) : replies[i];
     });
+    // UNLOCK stops a LOCK only if its connection is closed.
+    if (effect === "grant" && results[0] instanceof UncertainError) connection?.close();
     // After a grant, its connection replaces the reserved ones, which may have broken while idle.
     const granted = effect === "grant" && results[0] !== null && !(results[0] instanceof KahunaError);
     if (connection) server.put(connection, granted ? 1 : this.#holder ? RESERVED_MAX : 0);

@@ -322,6 +322,30 @@ simulated("a release is repeated while a grant can be late", async (client, serv
   assert(commands[0][0] === "UNLOCK" && at - aborted >= 6000 && at - aborted < 15_000);
 });
 
+simulated("an unanswered LOCK is given up", async (client, server) => {
+  for (const failure of [SILENCE, errorReply("UNCERTAIN no quorum")]) {
+    for (const [retry, firstOptions] of [[null, []], [TOKEN, ["TOKEN", "7"]]]) {
+      server.calls = [];
+      server.on("LOCK", retry);
+      server.on("LOCK", failure, 1);
+      server.on("UNLOCK", 1n, 2);
+      const run = client.mutex("a").run(() => {}, { timeoutMs: 10_000 });
+      await (retry === null ? assert.rejects(run, { name: "LockHeldError" }) : run);
+      assert(server.calls.find(({ commands }) => commands[0][0] === "LOCK").connection.closed);
+      assert.deepEqual(server.received("UNLOCK").map((command) => command.slice(3)), [firstOptions, [], []]);
+      await sleep(60_000);
+    }
+  }
+});
+
+simulated("a lost hold still gives up its unanswered LOCK", async (client, server) => {
+  server.on("LOCK", SILENCE, 1);
+  server.on("UNLOCK", 1n, 1); // the late grant
+  server.on("UNLOCK", 0n, 1);
+  await assert.rejects(client.mutex("a").run(() => {}), { name: "LostError" });
+  assert.deepEqual(server.received("UNLOCK").map((command) => command.slice(3)), [["TOKEN", "7"], [], []]);
+});
+
 simulated("a write is repeated only if it changed nothing", async (client, server) => {
   for (const reply of [SILENCE, errorReply("UNCERTAIN no quorum")]) {
     server.on("KSET", reply, 1);

@@ -73,6 +73,7 @@ class Server {
       "LEASE GRANT": LEASE,
       "LEASE ADOPT": ["holder", 9n, "ttl-ms", 6000n],
       KGET: null,
+      UNLOCK: command.includes("TOKEN") ? 1n : 0n, // an unanswered LOCK is not granted
     };
     const name = [command.slice(0, 2).join(" "), command[0]].find((key) => key in replies);
     return name === undefined ? 1n : replies[name];

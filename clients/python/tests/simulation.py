@@ -99,6 +99,7 @@ class Server:
             "LEASE GRANT": self.LEASE,
             "LEASE ADOPT": [b"holder", 9, b"ttl-ms", 6000],
             "KGET": None,
+            "UNLOCK": int("TOKEN" in command),  # an unanswered LOCK is not granted
         }
         return replies.get(" ".join(command[:2]), replies.get(command[0], 1))
 

@@ -1,6 +1,7 @@
 """The rules for renewal, loss, waits and retries. These tests need no server."""
 
 import asyncio
+import contextlib
 import os
 import time
 import unittest
@@ -365,6 +366,31 @@ class Waits(unittest.TestCase):
         await asyncio.sleep(60)
         self.assertEqual(server.calls[-1].commands[0][0], "UNLOCK")
         self.assertTrue(6 <= server.calls[-1].at - cancelled < 15)
+
+    @simulated
+    async def test_an_unanswered_lock_is_given_up(self, client: Client, server: Server) -> None:
+        for failure in (SILENCE, "UNCERTAIN no quorum"):
+            for retry, first_options in ((None, []), (Server.TOKEN, ["TOKEN", "7"])):
+                server.calls.clear()
+                server.on("LOCK", retry)
+                server.on("LOCK", failure, times=1)
+                server.on("UNLOCK", 1, times=2)
+                with contextlib.suppress(kahuna.LockHeldError):
+                    await (await client.mutex("a").acquire(10)).release()
+                lock = next(call for call in server.calls if call.commands[0][0] == "LOCK")
+                self.assertFalse(lock.connection.open)
+                self.assertEqual([c[3:] for c in server.received("UNLOCK")], [first_options, [], []])
+                await asyncio.sleep(60)
+
+    @simulated
+    async def test_a_lost_hold_still_gives_up_its_unanswered_lock(self, client: Client, server: Server) -> None:
+        server.on("LOCK", SILENCE, times=1)
+        server.on("UNLOCK", 1, times=1)  # the late grant
+        server.on("UNLOCK", 0, times=1)
+        with self.assertRaises(kahuna.LostError):
+            async with client.mutex("a"):
+                pass
+        self.assertEqual([c[3:] for c in server.received("UNLOCK")], [["TOKEN", "7"], [], []])
 
     @simulated
     async def test_a_forked_child_sends_nothing_for_its_parent(self, client: Client, server: Server) -> None:

@@ -143,7 +143,7 @@ class Claim:
         """Release the lock, and go on in the background if it can still be held or granted."""
         again = self.request.unanswered
         try:
-            return await self._unlock(timeout, self.token)
+            return await self._release(timeout, self.token)
         except (UnavailableError, UncertainError):
             again = True
             raise
@@ -151,16 +151,31 @@ class Claim:
             if again and self.scope.error() is None:
                 self.pool.runtime.spawn(self._release_late())
 
-    async def _unlock(self, timeout: float, token: int | None) -> bool:
-        """Send UNLOCK. On a lease, it changes nothing once another process has adopted the lease."""
+    async def _release(self, timeout: float, token: int | None) -> bool:
+        """Release the lock and give up the unanswered LOCK requests. Report whether the lock may have been held.
+
+        From cluster version 6, those requests cannot be granted after an UNLOCK that returns 0.
+        """
+        deadline = time.monotonic() + timeout
         request = Request(self.pool, self._process, holder=self.token is not None)
-        run = functools.partial(
-            request.run, Effect.IDEMPOTENT, deadline=time.monotonic() + timeout, attempt=timeout / 2
-        )
+        unlock = functools.partial(self._unlock, request, deadline, timeout / 2)
+        released = await unlock(token)
+        if released is None:
+            return False
+        held = released or request.unanswered
+        if self.request.unanswered and (released or token is not None):
+            with contextlib.suppress(KahunaError):  # _release_late tries again
+                while time.monotonic() < deadline and await unlock(None):  # a late grant has a new token
+                    pass
+        return held
+
+    async def _unlock(self, request: Request, deadline: float, attempt: float, token: int | None) -> bool | None:
+        """Send UNLOCK and report whether it has ended a hold. Return None if the lease has ended or was adopted."""
+        run = functools.partial(request.run, Effect.IDEMPOTENT, deadline=deadline, attempt=attempt)
         unlock = ("UNLOCK", self.lock.name, self.owner)
         named: list[Arg] = [] if token is None else ["TOKEN", token]
         if (lease := self.lock._lease) is None:
-            return bool(await run(*unlock, new_options=named)) or request.unanswered
+            return bool(await run(*unlock, new_options=named))
         try:
             try:
                 reply = await run(*unlock, *named, "LEASE", lease.id, *lease._holder)
@@ -171,20 +186,21 @@ class Claim:
                 held = await run("LEASE", "RENEW", lease.id, new_options=lease._holder)
                 reply = held and await run(*unlock, new_options=named)
         except LostError:
-            return False
-        return bool(reply) or request.unanswered
+            return None
+        return bool(reply)
 
     async def _release_late(self) -> None:
         """Repeat the release until one succeeds after the server's request timeout.
 
-        It names no token, because a late grant has a new one. It gives up when the lock has expired.
+        An earlier UNLOCK does not stop a LOCK that has not reached its node, or one below cluster version 6.
+        The release names no token, because a late grant has a new one. It ends when the lock has expired.
         """
         timed_out = time.monotonic() + CALL_TIMEOUT
         expired = timed_out + self.lock.ttl if self.lock._lease is None else math.inf
         pause = RELEASE_MIN
         while await self.scope.wait(pause) is None and (now := time.monotonic()) < expired:
             with contextlib.suppress(KahunaError):
-                await self._unlock(RELEASE_MAX, None)
+                await self._release(RELEASE_MAX, None)
                 if now >= timed_out:
                     return
             pause = min(2 * pause, CALL_TIMEOUT)

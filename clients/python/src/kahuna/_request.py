@@ -304,6 +304,8 @@ class Request:
         pool.replied(server, link)
         if self.scope.error() is not None:  # the end of the scope can still interrupt the link
             pool.drop(server, link)
+        elif effect is Effect.GRANT and isinstance(replies[0], ReplyError) and str(replies[0]).startswith("UNCERTAIN"):
+            pool.drop(server, link)  # UNLOCK stops a LOCK only if its connection is closed
         elif effect is Effect.GRANT and replies[0] is not None and not isinstance(replies[0], ReplyError):
             pool.put(server, link, 1)  # it replaces the reserved links, which may have broken while idle
         else:
