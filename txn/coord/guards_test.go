@@ -361,9 +361,9 @@ func TestContainmentOfRanges(t *testing.T) {
 
 // A page of a lease's names has those that the transaction has attached.
 func TestOwnAttachmentsInAPage(t *testing.T) {
-	page := func(after string, done bool, want string) func(*scriptedRouter) error {
+	page := func(after string, done bool, limit uint32, want string) func(*scriptedRouter) error {
 		return inTx(func(s *scriptedRouter, t *tx) {
-			o := &op.LeaseNames{ID: 7, After: []byte(after), Limit: 9}
+			o := &op.LeaseNames{ID: 7, After: []byte(after), Limit: limit}
 			attach := func(space op.Space, key []byte, sub string) *name {
 				n := &name{id: op.Name{Space: space, Key: key, Sub: []byte(sub)}, written: true}
 				t.set.addName(n)
@@ -388,9 +388,10 @@ func TestOwnAttachmentsInAPage(t *testing.T) {
 		})
 	}
 	play(t, []scenario{
-		{"all", page("", true, "amz"), nil, nil, "leasenames(..."},
-		{"the first", page("", false, "am"), nil, nil, "leasenames(..."},
-		{"the last", page("a", true, "mz"), nil, nil, "leasenames(..."},
+		{"all", page("", true, 9, "amz"), nil, nil, "leasenames(..."},
+		{"more than the limit", page("", true, 2, "am"), nil, nil, "leasenames(..."},
+		{"the first", page("", false, 9, "am"), nil, nil, "leasenames(..."},
+		{"the last", page("a", true, 9, "mz"), nil, nil, "leasenames(..."},
 	})
 }
 

@@ -33,5 +33,8 @@ func (t *tx) leaseNames(ctx context.Context, o *op.LeaseNames) (op.Result, error
 		}
 	}
 	slices.SortFunc(res.Items, func(a, b op.Item) int { return bytes.Compare(a.Key, b.Key) })
+	if limit := max(int(o.Limit), 1); len(res.Items) > limit {
+		res.Items, res.Done = res.Items[:limit], false
+	}
 	return res, t.set.recordScan(seen, nil)
 }
