@@ -175,8 +175,14 @@ func (w *waitTable) preventOvertaking(u fsm.RequestBatch) (result fsm.RequestBat
 func (w *waitTable) anticipate(u fsm.RequestBatch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, o := range u {
+	w.anticipateAll(u)
+}
+
+func (w *waitTable) anticipateAll(ops []op.Op) {
+	for _, o := range ops {
 		switch o := o.(type) {
+		case *op.Multi:
+			w.anticipateAll(o.Ops)
 		case *op.LockRelease:
 			w.freedBy(o.Name, o.Owner)
 		case *op.LockExpire:

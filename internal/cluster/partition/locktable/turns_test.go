@@ -121,3 +121,14 @@ func TestProposedWriteOutlastsItsCaller(t *testing.T) {
 	r.want(w, "token")
 	r.wantEmpty()
 }
+
+// UNLOCK with HOLDER is such a transaction.
+func TestReleaseInATransactionIsAnticipated(t *testing.T) {
+	r := newHarness(t)
+	r.lock(exclusive("o"))
+	r.wait("w")
+	r.w.anticipate([]op.Op{&op.Multi{Ops: []op.Op{&op.LeaseHeld{}, &op.LockRelease{Name: testLock, Owner: []byte("o")}}}})
+	if len(r.log) != 1 {
+		t.Errorf("%d proposals follow the release, want 1", len(r.log))
+	}
+}
