@@ -72,12 +72,8 @@ func TestReleaseAsHolderNeedsTheLeasesUser(t *testing.T) {
 	})
 }
 
-// The waiter's node attaches a hold to a lease in another partition, and checks the holder again then.
 func TestWaiterOfPreviousHolderAttachesNoHold(t *testing.T) {
-	withLeaseAndLock(t, func(s *simulated, c *pipeClient, id string, together bool) {
-		if together {
-			return
-		}
+	withLeaseAndLock(t, func(s *simulated, c *pipeClient, id string, _ bool) {
 		c.do("LOCK d other 60000")
 		waiter, ended := s.dial(0), make(chan struct{})
 		defer waiter.Close()

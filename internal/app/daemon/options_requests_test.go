@@ -72,7 +72,7 @@ func (g *optionGame) value(r *request, parameter string) any {
 	case "token":
 		return g.token(r)
 	case "id":
-		return g.leaseFor(r)
+		return g.leaseID()
 	case "holder":
 		return mostly(g, max(0, g.model.leases[r.number("id")].holder), 7)
 	case "value":
@@ -154,25 +154,6 @@ func (g *optionGame) leaseID() int64 {
 		return oneOf(g, slices.Sorted(maps.Keys(g.model.issued))...)
 	}
 	return oneOf(g, slices.Sorted(maps.Keys(g.model.leases))...)
-}
-
-// leaseFor returns the lease of a request. The holder of a lease does not change while a waiter names it,
-// because the outcome of that wait would depend on the partitions.
-func (g *optionGame) leaseFor(r *request) int64 {
-	id := g.leaseID()
-	if r.command != "lease adopt" && !slices.Contains(r.words, "CONNECTION") {
-		return id
-	}
-	for _, queue := range g.queues {
-		for _, w := range queue {
-			for _, c := range w.calls {
-				if slices.Contains(c.request.words, "HOLDER") && c.request.number("id") == id {
-					return 1 // It has ended.
-				}
-			}
-		}
-	}
-	return id
 }
 
 // carrier is a way to send commands. send returns one reply for each.

@@ -27,7 +27,7 @@ func TestOptionsTogether(t *testing.T) {
 	for _, v := range []optionVariant{
 		{seed: 1, nodes: 1, partitions: 1},
 		{seed: 2, nodes: 1, partitions: 4, db: 5},
-		{seed: 4, nodes: 3, partitions: 4},
+		{seed: 3, nodes: 3, partitions: 4},
 	} {
 		t.Run(fmt.Sprintf("%d nodes, %d partitions", v.nodes, v.partitions), func(t *testing.T) {
 			if v.nodes > 1 {

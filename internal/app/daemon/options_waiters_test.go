@@ -184,12 +184,13 @@ func (g *optionGame) serveQueues() {
 // that get the lock together can do so in any order.
 func (g *optionGame) grantedFirst(queue []*optionWaiter) *optionWaiter {
 	first, lowest := queue[0], int64(math.MaxInt64)
-	for i, w := range queue {
+	for _, c := range first.calls {
+		g.await(c)
+	}
+	time.Sleep(optionPause)
+	for _, w := range queue {
 		var token int64
 		for _, c := range w.calls {
-			if i == 0 {
-				g.await(c)
-			}
 			select {
 			case <-c.done:
 				token = max(token, c.reply.Int)
@@ -212,6 +213,14 @@ func (g *optionGame) serveNext(name string) bool {
 		prediction := g.model.refusal(w.request, i > 0)
 		if prediction == "nil" || len(w.calls) == 0 {
 			continue
+		}
+		if k := slices.IndexFunc(w.calls, func(c *waitingCall) bool { return g.model.otherHolder(c.request) }); k >= 0 {
+			g.expect(w.calls[k], anotherHolder) // The lease was adopted during the wait.
+			w.calls = slices.Delete(w.calls, k, k+1)
+			if len(w.calls) == 0 {
+				g.dismiss(w, "")
+			}
+			return true
 		}
 		if prediction == "" {
 			w = g.grantedFirst(g.queues[name][i:])
