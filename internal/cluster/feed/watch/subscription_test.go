@@ -18,7 +18,7 @@ func TestWireFormat(t *testing.T) {
 	id := longpoll.ID{Node: "a", Number: 300}
 	q := query{space: op.SpaceKey, prefix: "w", limit: 3, maxBytes: 4, from: 5, to: 6, meta: true}
 	rpctest.GoldenUnframed(t, updateRequest{id, false, 0, []watchedQuery{{2, q, 9}}}, "0161ac02 00 00 01 02 01017703040506000001 09")
-	rpctest.GoldenUnframed(t, pollResponse{notifications: []notification{{id: 2, at: 8, missed: true, since: 7}}}, "00 01 0208010700")
+	rpctest.GoldenUnframed(t, pollResponse{reserved: 0, notifications: []notification{{id: 2, at: 8, missed: true, since: 7}}}, "00 01 0208010700")
 	rpctest.Golden(t, pollRequest{id, pollTimeout, []uint64{2, 200}}, "0161ac02 904e 0202c801")
 }
 
