@@ -125,7 +125,7 @@ func (f *fake) Wait(ctx context.Context, l wait.Lock, done func(op.Outcome)) {
 	go func() { done(f.wait(ctx, l)) }()
 }
 
-func (f *fake) LockSince() op.Timestamp { return 0 }
+func (f *fake) LockSince([]byte) op.Timestamp { return 0 }
 
 func (f *fake) wait(ctx context.Context, l wait.Lock) op.Outcome {
 	for {

@@ -36,8 +36,8 @@ type Backend interface {
 	Timestamps(ctx context.Context, n int) (op.Timestamp, error)
 	// Wait waits for a lock in arrival order, and returns immediately. See wait.Service.AwaitLock.
 	Wait(ctx context.Context, l wait.Lock, done func(op.Outcome))
-	// LockSince returns the op.LockAcquire.Since for a command that has just arrived.
-	LockSince() op.Timestamp
+	// LockSince returns the op.LockAcquire.Since for a command on a lock that has just arrived.
+	LockSince(lock []byte) op.Timestamp
 	// ClusterVersion returns the cluster version as this node knows it. It must be cheap.
 	ClusterVersion() op.ClusterVersion
 	// Info describes the node. It must not block.

@@ -55,7 +55,8 @@ func lockRows() []command.Row {
 }
 
 func parseLock(p *command.Parser) command.Request {
-	o := &op.LockAcquire{Name: p.Name(), Owner: p.Name(), Since: p.Backend.LockSince()}
+	o := &op.LockAcquire{Name: p.Name(), Owner: p.Name()}
+	o.Since = p.Backend.LockSince(o.Name)
 	untimed := slices.ContainsFunc(p.Args, func(a []byte) bool { return command.EqualFold(a, "LEASE") })
 	if !untimed {
 		o.TTLMilli = p.TTL()

@@ -33,7 +33,9 @@ func awaitLock(ctx context.Context, c *command.Call, l wait.Lock, pre command.Pr
 	w.Finish = func(ctx context.Context, c *command.Call, out op.Outcome) error {
 		if out.Err == nil && out.Done {
 			if err := c.Host.Reauthorize(); err != nil {
-				releaseGrant(ctx, c, o, &out.Result)
+				if !releaseGrant(ctx, c, o, &out.Result) {
+					err = fmt.Errorf("%w: the lock was granted, but the user may no longer acquire it; release it with UNLOCK", router.ErrUncertain)
+				}
 				out = op.Outcome{Err: err}
 			}
 		} else if leased != nil {
@@ -47,12 +49,10 @@ func awaitLock(ctx context.Context, c *command.Call, l wait.Lock, pre command.Pr
 	return w, nil
 }
 
-// releaseGrant releases a grant that the client will not get, but not a hold that the owner already
-// had. If that fails, the hold ends with its time or its lease.
-func releaseGrant(ctx context.Context, c *command.Call, o *op.LockAcquire, grant *op.Result) {
-	if !grant.Found {
-		c.Backend.Do(ctx, []op.Op{op.ReleaseGrant(o, grant)})
-	}
+// releaseGrant releases a grant that the client will not get, but not a hold that the owner already had. It
+// returns false if the hold may remain, because the release has failed or the hold was renewed meanwhile.
+func releaseGrant(ctx context.Context, c *command.Call, o *op.LockAcquire, grant *op.Result) bool {
+	return grant.Found || c.Backend.Do(ctx, []op.Op{op.ReleaseGrant(o, grant)})[0].Done
 }
 
 // leasedWait is a LOCK ... WAIT ... LEASE. Its first write checks the lease, and acquires the lock if

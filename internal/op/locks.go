@@ -77,6 +77,17 @@ func (o *LockRenew) size() int    { return (*LockAcquire)(o).size() }
 
 func visitLockRenew(w *codec.Wire, o *LockRenew) { visitLockAcquire(w, (*LockAcquire)(o)) }
 
+// AcquireOf returns the request of a LockAcquire or a LockRenew, and nil for any other operation.
+func AcquireOf(o Op) *LockAcquire {
+	switch o := o.(type) {
+	case *LockAcquire:
+		return o
+	case *LockRenew:
+		return (*LockAcquire)(o)
+	}
+	return nil
+}
+
 // RewriteAcquires replaces each LockAcquire, also inside a transaction, with the result of f. It copies
 // what it changes, and reports whether there was anything.
 func RewriteAcquires(ops []Op, f func(*LockAcquire) Op) (result []Op, changed bool) {

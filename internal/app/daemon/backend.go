@@ -44,7 +44,7 @@ func (b backend) Timestamps(ctx context.Context, n int) (op.Timestamp, error) {
 
 func (b backend) ClusterVersion() op.ClusterVersion { return b.node.Router().Version().Get() }
 
-func (b backend) LockSince() op.Timestamp { return b.node.Router().Since() }
+func (b backend) LockSince(lock []byte) op.Timestamp { return b.node.Router().Since(lock) }
 
 func (b backend) Wait(ctx context.Context, l wait.Lock, then func(op.Outcome)) {
 	b.node.Waits().AwaitLock(ctx, l, then)

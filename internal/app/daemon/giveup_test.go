@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
+	"kahuna/locks"
 	"kahuna/raftgroup/simnet"
 )
 
@@ -46,12 +47,12 @@ func withFollower(t *testing.T, test func(s *simulated, c *pipeClient, follower 
 // only if its client still waits. The lease near f is in another partition than the lock.
 func TestUnlockStopsALockThatWasGivenUp(t *testing.T) {
 	withFollower(t, func(s *simulated, c *pipeClient, follower int) {
-		options := []string{"600000", "600000 WAIT 60000"}
+		pipelines := []string{"LOCK d me 600000", "LOCK d me 600000 WAIT 60000", "SET f 1;SET d 1;SET f 2;LOCK d me 600000", "MULTI;SET f 1;LOCK d me 600000;EXEC"}
 		for _, near := range []string{"d", "f"} {
-			lease := "0 LEASE " + plain(c.do("LEASE GRANT 600000 NEAR "+near))
-			options = append(options, lease, lease+" WAIT 60000", lease+" HOLDER 0 WAIT 60000 WAITED 5", lease+" WAIT 60000 WAITED 5000")
+			lock := "LOCK d me 0 LEASE " + plain(c.do("LEASE GRANT 600000 NEAR "+near))
+			pipelines = append(pipelines, lock, lock+" WAIT 60000", lock+" HOLDER 0 WAIT 60000 WAITED 5", lock+" WAIT 60000 WAITED 5000")
 		}
-		for _, option := range options {
+		for _, pipeline := range pipelines {
 			for _, givesUp := range []bool{true, false} {
 				var gone, overtaken atomic.Bool
 				s.Net.SetTap(func(r simnet.Request) bool {
@@ -62,10 +63,10 @@ func TestUnlockStopsALockThatWasGivenUp(t *testing.T) {
 					}
 					return false
 				})
-				reply := serveOnce(s, follower, &gone, "LOCK d me "+option)
+				reply := serveOnce(s, follower, &gone, strings.Split(pipeline, ";")...)
 				held := !c.do("LOCKINFO d").Nil()
-				if !overtaken.Load() || held == givesUp || strings.HasPrefix(reply, "-TRYAGAIN") != givesUp {
-					t.Errorf("%s, given up %v: the reply is %q, and the lock is held: %v", option, givesUp, reply, held)
+				if !overtaken.Load() || held == givesUp || strings.Contains(reply, "TRYAGAIN") != givesUp {
+					t.Errorf("%s, given up %v: the reply is %q, and the lock is held: %v", pipeline, givesUp, reply, held)
 				}
 				c.do("LOCKBREAK d")
 			}
@@ -92,9 +93,11 @@ func TestHalfClosedClientGetsItsLock(t *testing.T) {
 	withFollower(t, func(s *simulated, c *pipeClient, follower int) {
 		var gone atomic.Bool
 		gone.Store(true)
-		time.Sleep(10 * time.Minute)
+		time.Sleep(locks.SinceAgeMax + time.Second)
+		c.want(0, "UNLOCK a me")
+		time.Sleep(time.Second)
 		for _, lines := range [][]string{
-			{"LOCK a me 1000"}, {"LOCK b me 0 LEASE " + plain(c.do("LEASE GRANT 600000"))},
+			{"LOCK a me 1000"}, {"LOCK g me 1000"}, {"LOCK b me 0 LEASE " + plain(c.do("LEASE GRANT 600000"))},
 			{"UNLOCK c me"}, {"LOCK c me 1000"}, {"UNLOCK d me", "LOCK d me 1000"}, {"UNLOCK e me", "SET f v", "LOCK e me 1000"},
 		} {
 			if replies := serveOnce(s, follower, &gone, lines...); strings.ContainsAny(replies, "-$") {

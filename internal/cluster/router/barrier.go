@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"kahuna/internal/base/clock"
@@ -16,13 +17,18 @@ import (
 // errGivenUp is the outcome of a barred operation whose client has disconnected.
 var errGivenUp = fmt.Errorf("%w: the client closed its connection, and its owner has sent UNLOCK for the lock"+Unchanged, ErrTryAgain)
 
-// Since returns the op.LockAcquire.Since for a command that has just arrived, or 0 before cluster version 6.
-// Any timestamp that the node has seen is correct. An older one only makes a retry more likely.
-func (r *Router) Since() op.Timestamp {
+// Since returns the op.LockAcquire.Since for a command on a lock that has just arrived, or 0 before cluster
+// version 6. Any timestamp that the node has seen is safe. An older one can be barred by an earlier UNLOCK,
+// which costs a retry, or fails the command of a client that has closed its sending half.
+func (r *Router) Since(lock []byte) op.Timestamp {
 	if r.version.Get() < op.V6 {
 		return 0
 	}
-	return op.Timestamp(max(r.since.Load(), 1))
+	since := op.Timestamp(max(r.since.Load(), 1))
+	if replica := r.replica(r.Partition(op.Lock(lock))); replica != nil {
+		since = max(since, replica.Machine().Newest())
+	}
+	return since
 }
 
 func (r *Router) raiseSince(ts op.Timestamp) {
@@ -52,18 +58,24 @@ func (q *request) noteBarriers() {
 	}
 }
 
-// passBarrier handles an operation that was barred at a timestamp. If the client still waits,
-// it prepares the operations for another attempt and returns true.
-func (t *task) passBarrier(at op.Timestamp) bool {
+// passBarrier handles the operation with index i, which was barred at a timestamp. If its client is known to
+// wait still, it prepares the operations for another attempt and returns true. A commit of several clients'
+// pipelines has no client, so it fails, and each of them continues alone.
+func (t *task) passBarrier(i int, at op.Timestamp) bool {
 	t.r.raiseSince(at)
-	if cpugate.ClientOf(t.ctx).Gone() {
+	if client := cpugate.ClientOf(t.ctx); client == nil || client.Gone() {
 		return false
 	}
-	t.ops, _ = op.RewriteAcquires(t.ops, func(o *op.LockAcquire) op.Op {
+	t.ops, _ = op.RewriteAcquires(slices.Clone(t.ops), func(o *op.LockAcquire) op.Op {
 		again := *o
 		again.Since = at
 		return &again
 	})
+	if renew, ok := t.ops[i].(*op.LockRenew); ok { // See fulldisk.go.
+		again := *renew
+		again.Since = at
+		t.ops[i] = &again
+	}
 	t.freed = true
 	return true
 }

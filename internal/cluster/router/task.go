@@ -278,7 +278,7 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 			t.oversized = true
 			return append(rest, b.index[k+1:]...)
 		}
-		if res.Status == op.Barred && !t.passBarrier(res.TS) {
+		if res.Status == op.Barred && !t.passBarrier(i, res.TS) {
 			t.out[i].Err = errGivenUp
 			return append(rest, b.index[k+1:]...)
 		}

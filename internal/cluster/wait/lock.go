@@ -162,7 +162,7 @@ func (w *lockWait) called(res op.Result, err error) {
 }
 
 func (w *lockWait) condition() turnCondition {
-	return turnCondition{acquire: w.Acquire, keep: w.Keep, early: w.fitsOneEntry()}
+	return turnCondition{acquire: w.Acquire, keep: w.Keep, oneEntry: w.fitsOneEntry()}
 }
 
 func (w *lockWait) watch() {
@@ -205,7 +205,7 @@ func (w *lockWait) write() {
 // while it is valid, and a TTL that starts now.
 func (w *lockWait) renew(grant *op.Result) op.Outcome {
 	renew := op.LockRenew(*w.Acquire)
-	renew.Token, renew.Replace = op.Timestamp(grant.Int), false // The owner may have a later hold by now.
+	renew.Token, renew.Replace, renew.Since = op.Timestamp(grant.Int), false, 0 // The token protects a later hold.
 	if out := w.do(&renew); out.Done {
 		out.Found = grant.Found
 		return out
@@ -260,9 +260,9 @@ func (s *Service) releaseGrant(o *op.LockAcquire, grant *op.Result) {
 
 // turnCondition is met when it is a waiter's turn to acquire a lock. Package locktable has the queues.
 type turnCondition struct {
-	acquire *op.LockAcquire
-	keep    bool // See Lock.Keep.
-	early   bool // See locktable.Call.Early.
+	acquire  *op.LockAcquire
+	keep     bool // See Lock.Keep.
+	oneEntry bool // See locktable.Call.OneEntry.
 }
 
 // keepsPosition reports whether a waiter that times out must stay in the queue for its next command.
@@ -276,7 +276,7 @@ func (c turnCondition) keeps() bool { return c.keep }
 func (c turnCondition) name() op.Name { return c.acquire.Target() }
 
 func (c turnCondition) enter(ctx context.Context, _ *Service, at *partition.Replica, waited time.Duration, then func(op.Result, error)) {
-	at.Locks().Wait(ctx, locktable.Call{Acquire: c.acquire, Waited: waited, Watch: true, Early: c.early}, then)
+	at.Locks().Wait(ctx, locktable.Call{Acquire: c.acquire, Waited: waited, Watch: true, OneEntry: c.oneEntry}, then)
 }
 
 func (c turnCondition) leave(_ *Service, at *partition.Replica) {

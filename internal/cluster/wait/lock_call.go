@@ -45,9 +45,11 @@ func (w *lockWait) callRemote(node string, id uint32) (op.Result, error) {
 // send sends a call and waits for its response. It gives up when another node leads, or the wait is ended early.
 func (w *lockWait) send(ctx context.Context, node string, id uint32, request op.RequestID) (op.Result, error) {
 	s, left := w.s, remaining(w.ctx)+time.Millisecond // The leader receives whole milliseconds.
-	req := lockRequest{partition: id, id: request, timeout: min(waitSlice, left), waited: w.seniority()}
+	req := lockRequest{partition: id, id: request, timeout: left, keep: w.Keep, waited: w.seniority()}
 	req.preconditions, req.acquire = w.Preconditions, w.Acquire
-	req.keep = w.Keep || left > waitSlice
+	if left > waitSlice+freshWait { // A short rest is not worth another attempt.
+		req.timeout, req.keep = waitSlice, true
+	}
 	ctx, cancel := context.WithTimeout(ctx, req.timeout+finalAttemptTimeout)
 	defer cancel()
 	ctx, abort := context.WithCancelCause(ctx)

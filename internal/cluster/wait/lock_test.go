@@ -79,17 +79,17 @@ func TestCancelledRemoteWaiterIsSkipped(t *testing.T) {
 // The leader would keep the position of a waiter that did not leave, and delay the next one.
 func TestTimedOutWaiterDoesNotDelayTheNext(t *testing.T) {
 	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
-		for node := range 2 {
-			l := newQueue(t, c, fmt.Sprint("l", node))
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		for i, timeout := range []time.Duration{time.Second, time.Second, 5 * time.Second, 5 * time.Second, 7 * time.Second, 7 * time.Second} {
+			node, l := i%2, newQueue(t, c, fmt.Sprint("l", i))
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			l.join(ctx, 1, node)
 			l.join(t.Context(), 1, node)
-			time.Sleep(time.Second)
+			time.Sleep(timeout)
 			began := time.Now()
 			l.pass(node, 1, 2)
 			if took := time.Since(began); took > promptly {
-				t.Errorf("through node %d, the next waiter got the lock after %v", node, took)
+				t.Errorf("after a wait of %v through node %d, the next waiter got the lock after %v", timeout, node, took)
 			}
 		}
 	})

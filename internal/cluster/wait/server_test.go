@@ -20,7 +20,7 @@ func TestWireFormat(t *testing.T) {
 	id := longpoll.ID{Node: "a", Number: 300}
 	o := &op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}
 	acquire := grantCondition{turnCondition{acquire: o}}
-	rpctest.Golden(t, leaveRequest{3, turnCondition{acquire: o, early: true}}, "03 00fe 00 01 0a016c016fd00f0000")
+	rpctest.Golden(t, leaveRequest{3, turnCondition{acquire: o, oneEntry: true}}, "03 00fe 00 01 0a016c016fd00f0000")
 	rpctest.Golden(t, lockRequest{3, op.RequestID{Incarnation: 300, Slot: 2, Seq: 7}, waitSlice, 123456, true, nil, o},
 		"03 ac02 02 07 8827 c0c407 01 00 0a016c016fd00f0000")
 	rpctest.Golden(t, waitRequest{3, waitSlice, acquire}, "03 8827 0a016c016fd00f0000")

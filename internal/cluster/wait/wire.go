@@ -55,7 +55,7 @@ var (
 
 func (c turnCondition) Append(b []byte) []byte {
 	b = append(b, turnConditionPrefix...)
-	return op.Append(codec.AppendBool(codec.AppendBool(b, c.keep), c.early), c.acquire)
+	return op.Append(codec.AppendBool(codec.AppendBool(b, c.keep), c.oneEntry), c.acquire)
 }
 
 func (c grantCondition) Append(b []byte) []byte {
@@ -83,7 +83,7 @@ func visitCondition(w *codec.Wire, c *condition) {
 		w.Value(*c)
 	case bytes.HasPrefix(w.In.Rest(), turnConditionPrefix):
 		w.In.Take(len(turnConditionPrefix))
-		*c = turnCondition{keep: w.In.Bool(), early: w.In.Bool(), acquire: decodeAcquire(w)}
+		*c = turnCondition{keep: w.In.Bool(), oneEntry: w.In.Bool(), acquire: decodeAcquire(w)}
 	case bytes.HasPrefix(w.In.Rest(), keptGrantPrefix):
 		w.In.Take(len(keptGrantPrefix))
 		*c = grantCondition{turnCondition{keep: true, acquire: decodeAcquire(w)}}
@@ -148,7 +148,7 @@ type lockRequest struct {
 }
 
 func (m *lockRequest) Valid() bool {
-	return m.id.Incarnation != 0 && m.id.Seq != 0 && m.timeout <= waitSlice && m.waited >= 0 && m.acquire.Kind() == op.KindLock
+	return m.id.Incarnation != 0 && m.id.Seq != 0 && m.timeout <= time.Minute && m.waited >= 0 && m.acquire.Kind() == op.KindLock
 }
 
 // leaveRequest gives up the queue position that a call has left.

@@ -23,7 +23,9 @@ func TestBarrierRefusesEarlierRequestsOfItsOwner(t *testing.T) {
 	r, acquire := withBarriers(t)
 	barrier := r.one(release("a")).TS
 	r.restart()
-	for _, o := range []op.Op{acquire("a", barrier-1), &op.Multi{Ops: []op.Op{acquire("b", barrier-1), acquire("a", barrier-1)}}} {
+	late := acquire("a", barrier-1)
+	// The leader may have turned the request into a LockRenew, which could convert a later hold.
+	for _, o := range []op.Op{late, (*op.LockRenew)(late), &op.Multi{Ops: []op.Op{acquire("b", barrier-1), late}}} {
 		if res := r.one(o); res.Status != op.Barred || res.TS <= barrier || r.read(&op.LockInfo{Name: testLock}).Found {
 			t.Errorf("a request from before the barrier at %d got %+v", barrier, res)
 		}

@@ -24,7 +24,7 @@ func (a *applier) run(o op.Op) (op.Result, error) {
 // runTimed runs an operation on a lock or a lease. Barriers exist only here, and not on the working set of a
 // coordinator, because they order a command with those that are on their way to the log.
 func (a *applier) runTimed(o op.Op) (op.Result, error) {
-	if acquire, ok := o.(*op.LockAcquire); ok && acquire.Since != 0 {
+	if acquire := op.AcquireOf(o); acquire != nil && acquire.Since != 0 {
 		if err := locks.CheckBarrier(a.barriers(), acquire, a.began); err != nil {
 			return op.Result{}, err
 		}

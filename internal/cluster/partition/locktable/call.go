@@ -23,8 +23,9 @@ type Call struct {
 	Request *op.RequestID
 	// Watch is set if nothing is to be proposed. The owner's next LockAcquire does not count as overtaking.
 	Watch bool
-	// Early also wakes a watch when the waiter before it gets the lock, so that a write can replace it in time.
-	Early bool
+	// OneEntry is set for a watch whose waiter can be granted the lock in one log entry. It is also woken early, when
+	// the waiter before it gets the lock, so that a write can replace it in time.
+	OneEntry bool
 }
 
 // call is a Call in the table. The table's mutex guards the fields below Call.
@@ -40,6 +41,8 @@ type call struct {
 func (c *call) gone() bool {
 	return c.ctx.Err() != nil && !errors.Is(context.Cause(c.ctx), context.DeadlineExceeded)
 }
+
+func (c *call) needsTransaction() bool { return c.Watch && !c.OneEntry }
 
 // end delivers the result, unless the call has ended.
 func (c *call) end(res op.Result, err error) {

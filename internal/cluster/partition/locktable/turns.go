@@ -13,6 +13,10 @@ import (
 // The table observes every applied change of a lock, and serves the waiters that are next in line: one
 // writer, several readers, or as many as there are free permits. Waiters do not poll.
 
+// transactionsMax limits the woken waiters of a lock whose grants span partitions. These transactions run one at
+// a time, so a further waiter could be skipped before its own begins.
+const transactionsMax = 4
+
 // advance serves the waiters whose turn it is. This and the following methods require w.mu unless they lock it.
 func (w *waitTable) advance(l *waitQueue) {
 	if t, doubtful := l.expected(); !doubtful {
@@ -28,6 +32,9 @@ func (w *waitTable) advanceAs(l *waitQueue, t lockMode) {
 		if t.clashes(&p.request) || p.since < l.grantFrom || !t.fits(mode) {
 			break
 		}
+		if l.serving.holders >= transactionsMax && slices.ContainsFunc(p.calls, (*call).needsTransaction) {
+			break
+		}
 		t = t.plus(mode)
 		p.setState(served)
 		w.serve(p)
@@ -36,7 +43,7 @@ func (w *waitTable) advanceAs(l *waitQueue, t lockMode) {
 	if p == nil || w.answerOutOfTurn(p) || l.serving.holders <= serving {
 		return
 	}
-	if p.state == attended && !slices.ContainsFunc(p.calls, func(c *call) bool { return !c.Early }) {
+	if p.state == attended && !slices.ContainsFunc(p.calls, func(c *call) bool { return !c.Watch || c.needsTransaction() }) {
 		for _, c := range p.calls {
 			c.end(op.Result{Done: true}, nil)
 		}

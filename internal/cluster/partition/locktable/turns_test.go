@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"fmt"
 	"testing"
 
 	"kahuna/internal/op"
@@ -130,5 +131,35 @@ func TestReleaseInATransactionIsAnticipated(t *testing.T) {
 	r.w.anticipate([]op.Op{&op.Multi{Ops: []op.Op{&op.LeaseHeld{}, &op.LockRelease{Name: testLock, Owner: []byte("o")}}}})
 	if len(r.log) != 1 {
 		t.Errorf("%d proposals follow the release, want 1", len(r.log))
+	}
+}
+
+func TestReadersThatNeedTransactionsAreWokenAFewAtATime(t *testing.T) {
+	r := newHarness(t)
+	r.lock(exclusive("o"))
+	var readers []*caller
+	for i := range 3 * transactionsMax {
+		readers = append(readers, r.add(Call{Acquire: shared(fmt.Sprint(i)), Watch: true}))
+	}
+	r.unlock("o")
+	for i, c := range readers {
+		if i+transactionsMax < len(readers) {
+			r.want(readers[i+transactionsMax], "")
+		}
+		r.want(c, "turn")
+		r.lock(c.Acquire)
+	}
+	r.wantEmpty()
+}
+
+func TestOwnerThatHasLeftLosesItsTurn(t *testing.T) {
+	r := newHarness(t)
+	r.lock(exclusive("o"))
+	r.watch("w", false)
+	r.watch("v", false)
+	r.unlock("o")
+	r.w.leave(testLock, []byte("w"))
+	if res := r.lock(exclusive("w")); res.Done {
+		t.Error("it has passed the next waiter")
 	}
 }

@@ -230,7 +230,8 @@ func (w *waitTable) abandon(c *call) {
 func (w *waitTable) leave(name, owner []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if p := w.find(name, owner); p != nil && (p.state == detached || p.state == served && p.woken) {
+	if p := w.find(name, owner); p != nil && (p.state == detached || p.woken) {
+		p.woken = false
 		w.skip(p)
 	}
 }

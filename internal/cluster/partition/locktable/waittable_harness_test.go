@@ -199,8 +199,8 @@ func (r *harness) add(request Call) *caller {
 func (r *harness) enter(o *op.LockAcquire) *caller { return r.add(Call{Acquire: o}) }
 
 // watch adds a watch for an exclusive lock.
-func (r *harness) watch(owner string, early bool) *caller {
-	return r.add(Call{Acquire: exclusive(owner), Watch: true, Early: early})
+func (r *harness) watch(owner string, oneEntry bool) *caller {
+	return r.add(Call{Acquire: exclusive(owner), Watch: true, OneEntry: oneEntry})
 }
 
 // end ends the context of a call, because its caller has gone or its time is over.

@@ -121,7 +121,7 @@ func (g *game) checkQueue(l *waitQueue) {
 // call adds a write or a watch.
 func (g *game) call(o *op.LockAcquire) {
 	c := Call{Acquire: o, Watch: g.r.IntN(4) == 0}
-	c.Early = c.Watch && g.r.IntN(2) == 0
+	c.OneEntry = c.Watch && g.r.IntN(2) == 0
 	if g.faults && g.r.IntN(2) == 0 {
 		c.Waited = time.Duration(g.r.Int64N(int64(10 * time.Second))) // at the previous leader
 	}
