@@ -59,3 +59,30 @@ func (n *Net) Deliver(r Request) error {
 	}
 	return err
 }
+
+// LoseCancellations makes a cut route also lose the news that a caller has gone. The handler then runs until
+// the call's deadline, if it has one. By default, it ends with its caller.
+func (n *Net) LoseCancellations() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.losesCancellations = true
+}
+
+// handlerContext returns the context of the call's handler at addr.
+func (s *session) handlerContext(addr string) context.Context {
+	n := s.node.net
+	n.mu.Lock()
+	loses := n.losesCancellations
+	n.mu.Unlock()
+	deadline, ok := s.ctx.Deadline()
+	if !loses || !ok {
+		return s.ctx
+	}
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(s.ctx), deadline)
+	context.AfterFunc(s.ctx, func() {
+		if !n.isCut(s.node.addr, addr) {
+			cancel()
+		}
+	})
+	return ctx
+}

@@ -58,7 +58,7 @@ func (s *Node) Call(ctx context.Context, addr string, request []byte) ([]byte, e
 		return nil, err
 	}
 	answer := make(chan result, 1)
-	err = s.net.deliver(sess.ctx, addr, answer, func(ctx context.Context, h raftgroup.NetworkHandler) ([]byte, error) {
+	err = s.net.deliver(sess.handlerContext(addr), addr, answer, func(ctx context.Context, h raftgroup.NetworkHandler) ([]byte, error) {
 		return h.HandleCall(ctx, clone(request))
 	})
 	if err != nil {

@@ -75,6 +75,8 @@ type Net struct {
 	faults   Faults
 	counters Counters
 	tap      Tap
+	// losesCancellations is set by LoseCancellations.
+	losesCancellations bool
 }
 
 // New returns a network without nodes or faults.

@@ -69,10 +69,10 @@ func (x *LockChanges) Step(c *Client) {
 	}
 	switch c.Rng.IntN(10) {
 	case 0:
-		q, _ := r.giveUp(r.newLock(0))
+		q, _ := r.giveUp(r.newLock(0), nil)
 		r.record(q)
 	case 1:
-		r.abandon()
+		x.Abandon(c, nil)
 	default:
 		r.use()
 	}
@@ -195,9 +195,10 @@ func (r *lockRun) sendAsPreviousHolder() {
 	}
 }
 
-// abandon gives up a wait for a lock of its own, whose hold would last. Another owner holds the lock meanwhile.
-func (r *lockRun) abandon() {
-	r.lock, r.owner = string(r.c.Unique(r.prefix+"abandoned")), "waiter"
+// Abandon gives up a wait for a new lock, whose hold would last. Another owner holds the lock meanwhile. If
+// beforeClose is not nil, it gets the lock and the waiter's node just before the client closes the connection.
+func (x *LockChanges) Abandon(c *Client, beforeClose func(lock, node string)) {
+	r := &lockRun{LockChanges: x, c: c, lock: string(c.Unique(x.prefix + "abandoned")), owner: "waiter"}
 	blocker := *r
 	blocker.owner = "blocker"
 	q := checker.LockRequest{Command: checker.Lock, Mode: "exclusive", TTLMilli: lastingMilli}
@@ -207,7 +208,7 @@ func (r *lockRun) abandon() {
 	if !r.oneIn(3) && r.grantLease(lastingMilli) {
 		q.Lease, q.TTLMilli = r.lease, 0
 	}
-	q, shown := r.giveUp(q)
+	q, shown := r.giveUp(q, beforeClose)
 	q.Abandoned = shown
 	if shown {
 		r.w.Count("waits abandoned", 1)
@@ -218,7 +219,7 @@ func (r *lockRun) abandon() {
 
 // giveUp starts a wait, closes its connection, and sends UNLOCK through another node. It returns the
 // request, and whether LOCKQUEUE has shown a waiter and the UNLOCK has had its reply.
-func (r *lockRun) giveUp(q checker.LockRequest) (_ checker.LockRequest, shown bool) {
+func (r *lockRun) giveUp(q checker.LockRequest, beforeClose func(lock, node string)) (_ checker.LockRequest, shown bool) {
 	node := r.c.conn()
 	waiting := &Conn{Dial: node.Dial, w: r.w, name: node.name}
 	q.Lock, q.Owner, q.Node, q.Waits = r.lock, r.owner, node.name, true
@@ -230,6 +231,9 @@ func (r *lockRun) giveUp(q checker.LockRequest) (_ checker.LockRequest, shown bo
 	r.pause()
 	queue, ok := r.c.call("LOCKQUEUE", r.lock)
 	r.pause()
+	if beforeClose != nil {
+		beforeClose(q.Lock, q.Node)
+	}
 	waiting.Close()
 	return q, r.unlock() && ok && len(queue.Parts) > 0
 }

@@ -48,6 +48,7 @@ func newLateNet(w *world, seed uint64) *lateNet {
 	l := &lateNet{w: w, patient: seed%8 == 2, rng: rand.New(rand.NewPCG(seed, 2)), recorded: map[lateClass]time.Time{}}
 	l.due, l.flush = context.WithCancel(context.Background())
 	w.Net.SetTap(l.tap)
+	w.Net.LoseCancellations()
 	return l
 }
 

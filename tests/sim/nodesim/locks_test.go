@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/fakegroup"
 	"kahuna/tests/workload"
 )
@@ -64,8 +65,9 @@ func changeLocks(t *testing.T, seed uint64) (load *workload.Workload, found []st
 		locks = workload.NewLockChanges(load, hold.At)
 		load.Run(lockClients, w.conns, locks.Step)
 		load.Go(load.NewClient(w.conns()...), 200*time.Millisecond, locks.Uncontended)
-		for _, kind := range [][]fault{networkFaults, slices.Concat(splitFaults, mergeFaults), killFaults, networkFaults} {
-			time.Sleep(time.Second)
+		lost := []fault{lostWaiter(locks, c)}
+		for _, kind := range [][]fault{lost, networkFaults, slices.Concat(splitFaults, mergeFaults), killFaults, networkFaults} {
+			time.Sleep(500 * time.Millisecond)
 			if err == nil {
 				err = w.inject(kind[w.rng.IntN(len(kind))])
 			}
@@ -86,4 +88,24 @@ func changeLocks(t *testing.T, seed uint64) (load *workload.Workload, found []st
 		}
 	})
 	return load, append(locks.Check(), load.Failures()...)
+}
+
+// lostWaiter cuts off a node whose client then gives up a wait, and kills it after the lock's release. The
+// leader thus keeps the wait, and no node releases its grant.
+func lostWaiter(locks *workload.LockChanges, c *workload.Client) fault {
+	return fault{"waiter's node cut off and killed", func(w *world) {
+		lost := -1
+		for tries := 0; lost < 0; tries++ {
+			if tries == 100 {
+				w.t.Fatal("no client has waited at a node other than the lock's leader")
+			}
+			locks.Abandon(c, func(lock, node string) {
+				if i := int(node[1] - '0'); i != w.Leader(w.Nodes[i].Router().Partition(op.Lock([]byte(lock)))) {
+					lost = i
+					w.isolate(i)
+				}
+			})
+		}
+		w.kill(lost)
+	}}
 }
