@@ -233,3 +233,23 @@ func TestLateAttachmentSparesTheNextHold(t *testing.T) {
 		}
 	})
 }
+
+// A node can hear of the new leader before it has the old one's answer.
+func TestTransferLeavesNoWaitUncertainAtVersion5(t *testing.T) {
+	runAtVersion5(t, func(t *testing.T, c *clustertest.Cluster) {
+		l := newQueue(t, c, "l")
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		l.join(ctx, 9, 0, 1, 2) // It reports the errors of the waits.
+		c.Net.SetFaults(simnet.Faults{DelayMax: 40 * time.Millisecond})
+		for range 20 {
+			time.Sleep(2 * time.Second)
+			transfer(t, c, 1, (c.AwaitLeader(1)+1)%3)
+		}
+		c.Net.SetFaults(simnet.Faults{})
+		time.Sleep(2 * time.Second)
+		if n := c.Nodes[c.AwaitLeader(1)].Replica(1).Locks().WaitersFor(l.name); n != 9 {
+			t.Errorf("%d of 9 owners still wait", n)
+		}
+	})
+}
