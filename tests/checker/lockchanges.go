@@ -71,9 +71,8 @@ type LockHold struct {
 // requests' times to the versions' timestamps.
 //
 // A request can take effect from its call until its reply, and at any later time if it is Uncertain.
-// It may do so several times, for example by a grant and an attachment. One that is Refused or Failed
-// has no effect, except that a wait with a lease may fail after its interim grant. A LOCK may release
-// its grant, unless a client has received the token.
+// It may do so several times, for example by a grant and its renewal. One that is Refused or Failed
+// has no effect. A LOCK may release its grant, unless a client has received the token.
 //
 // LockChanges also checks that each token in a reply was granted, and that the last version has no
 // hold of an Abandoned wait.
@@ -137,8 +136,7 @@ func withTimestamps(requests []LockRequest, clock []Range) (timed []timedRequest
 
 // effectiveAt reports whether the request may have had an effect at a timestamp.
 func (r *timedRequest) effectiveAt(ts int64) bool {
-	interim := r.Outcome == Failed && r.Waits && r.Lease != 0
-	return (r.Outcome == Done || r.Outcome == Uncertain || interim) && r.after < ts && ts < r.before
+	return (r.Outcome == Done || r.Outcome == Uncertain) && r.after < ts && ts < r.before
 }
 
 // matches reports whether the request's TOKEN allows it to change a hold.
@@ -156,11 +154,11 @@ func (r *timedRequest) produces(was, now LockHold) bool {
 		return false
 	case held && !restart && !r.Replace && was.Mode == now.Mode:
 		return false
-	case r.Lease != 0: // An interim request keeps the lease of an existing hold.
-		return now.Lease == r.Lease || r.Waits && held && now.Lease == was.Lease
+	case r.Lease != 0:
+		return now.Lease == r.Lease
 	}
-	// An existing hold keeps a longer TTL. That of an interim hold is not visible.
-	return now.TTLMilli == r.TTLMilli || now.TTLMilli > r.TTLMilli && (now.TTLMilli == was.TTLMilli || was.Lease != 0)
+	// An existing hold keeps a longer TTL.
+	return now.TTLMilli == r.TTLMilli || now.TTLMilli > r.TTLMilli && now.TTLMilli == was.TTLMilli
 }
 
 type grantID struct {

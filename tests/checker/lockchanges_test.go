@@ -86,7 +86,7 @@ func TestLockChanges(t *testing.T) {
 		"token without a grant": {func(c *lockCase) { c.requests[3].Granted = 56 }, "which no version has"},
 		"expiry":                {func(c *lockCase) { c.change(105, "expiry", LockHold{}) }, ""},
 		"client has gone":       {func(c *lockCase) { c.grantAndRelease(Uncertain, 900, 0) }, ""},
-		"interim hold":          {func(c *lockCase) { c.grantAndRelease(Failed, 0, 8) }, ""},
+		"held on a lease":       {func(c *lockCase) { c.grantAndRelease(Failed, 0, 8) }, "the grant at 103"},
 		"held despite an error": {func(c *lockCase) { c.grantAndRelease(Failed, 900, 0) }, "the grant at 103"},
 		"held despite nil":      {func(c *lockCase) { c.grantAndRelease(Refused, 0, 8) }, "the grant at 103"},
 		"revoked": {func(c *lockCase) {
