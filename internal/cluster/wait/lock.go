@@ -60,7 +60,7 @@ func (s *Service) AwaitLock(ctx context.Context, l Lock, then func(op.Outcome)) 
 	case l.Waited < freshWait:
 		w.call(directCallsMax)
 	default:
-		w.call(0)
+		w.call(0) // Only at this node: a call to another one would probably last for a whole slice.
 	}
 }
 
@@ -150,7 +150,7 @@ func (w *lockWait) callLocal(replica *partition.Replica) {
 // called continues after a call.
 func (w *lockWait) called(res op.Result, err error) {
 	switch {
-	case errors.Is(err, partition.ErrUncertain), err == errMayHold:
+	case errors.Is(err, partition.ErrUncertain), errors.Is(err, router.ErrUncertain):
 		w.finish(op.Outcome{Err: errMayHold})
 	case err == nil && !res.Status.Retryable() && (!timedOut(&res) || w.ctx.Err() != nil):
 		w.finish(op.Outcome{Result: res})

@@ -77,13 +77,12 @@ const (
 
 	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
 
-	Wait     = Kind(raftgroup.KindWait)     // Wait for a lock or a key (wait).
-	WaitPoll = Kind(raftgroup.KindWait + 1) // Wait for a subscription's results (wait).
-
-	WaitAdmit   Kind = 0x82                          // Admit a blocking command, or read its keys (wait).
-	RunAtLeader      = Kind(raftgroup.KindWait + 8)  // Run a transaction under a latch at the leader (router).
-	WaitLock         = Kind(raftgroup.KindWait + 10) // Acquire a lock when it is the waiter's turn (wait).
-	RelayWait        = Kind(raftgroup.KindWait + 9)  // Like Relay, for a call that blocks (rpc).
+	Wait        = Kind(raftgroup.KindWait)      // Wait for a key, a change, or the turn at a lock (wait).
+	WaitPoll    = Kind(raftgroup.KindWait + 1)  // Wait for a subscription's results (wait).
+	WaitAdmit   = Kind(0x82)                    // Admit a blocking command, or read its keys (wait).
+	RunAtLeader = Kind(raftgroup.KindWait + 8)  // Run a transaction under a latch at the leader (router).
+	RelayWait   = Kind(raftgroup.KindWait + 9)  // Like Relay, for a call that blocks (rpc).
+	WaitLock    = Kind(raftgroup.KindWait + 10) // Acquire a lock when it is the waiter's turn (wait).
 )
 
 // IsControl reports whether calls of a kind prove liveness or are needed to replace a leader. The
