@@ -91,9 +91,17 @@ func (s *Server) takePlace() bool {
 const errMaxClients = "ERR max number of clients reached"
 
 func (s *Server) countRejection(nc net.Conn) {
+	now := time.Now()
 	s.count.rejected.Add(1)
+	s.count.lastRejection.Store(&now)
 	s.sampled.Warn().Int64("max_clients", s.MaxClients()).Str("remote", address(nc.RemoteAddr())).
 		Msg("rejected a connection: too many clients; raise clients-max or close unused connections")
+}
+
+// RejectedWithin reports whether the server has rejected a connection because of MaxClients within a time.
+func (s *Server) RejectedWithin(d time.Duration) bool {
+	last := s.count.lastRejection.Load()
+	return last != nil && time.Since(*last) < d
 }
 
 // reject sends the "max number of clients" error and closes the connection.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/base/memory"
 )
@@ -28,6 +29,8 @@ type Stats struct {
 type counters struct {
 	accepted, rejected, acceptErrors, commands, batches, refused     atomic.Int64
 	protocolErrors, panics, slowClients, timedOut, bytesIn, bytesOut atomic.Int64
+
+	lastRejection atomic.Pointer[time.Time] // because of MaxClients
 }
 
 // byteCounters are the counters of ConnInfo.CountBytes.

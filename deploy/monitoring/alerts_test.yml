@@ -152,6 +152,18 @@ tests:
               runbook: docs/operations/runbook.md#kahunaclienterrors
   - interval: 1m
     input_series:
+      - {series: 'kahuna_connections_rejected_total{job="bad",instance="n1"}', values: 0x80 1+5x9}
+      - {series: 'kahuna_connections_rejected_total{job="good",instance="n1"}', values: 0x85 3x4}
+    alert_rule_test:
+      - alertname: KahunaClientsRefused
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: A Kahuna node keeps refusing new clients.
+              runbook: docs/operations/runbook.md#kahunaclientsrefused
+  - interval: 1m
+    input_series:
       - {series: 'kahuna_disk_free_bytes{job="bad",instance="n1"}', values: 3000-10x90}
       - {series: 'kahuna_disk_reserve_bytes{job="bad",instance="n1"}', values: 100x90}
       - {series: 'kahuna_disk_free_bytes{job="good",instance="n1"}', values: 3000-1x90}

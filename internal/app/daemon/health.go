@@ -19,6 +19,7 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 	window, build := h.Stats.NewWindow(), version.Get().Name()
 	return health.Deps{
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
+		Logger: k.log, RefusedClient: k.server.RejectedWithin,
 		Resources: func() health.Resources {
 			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytes}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()

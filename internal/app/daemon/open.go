@@ -88,8 +88,6 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	})
 	k.background(k.backups.Run)
 	k.background(n.Membership().WatchForeign)
-	k.health.Start(k.healthDeps(handler))
-	k.background(k.health.Run)
 	k.console = console.New(console.Options{Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log})
 	serving := cfg.Server
 	serving.Logger, serving.Gate, serving.ReservedClients = log, k.gate, reservedClients
@@ -106,6 +104,8 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 		return handler.Auth().Refusal(remote)
 	}
 	k.server = server.New(serving, sessions{handler, sessionLimits(cfg), cfg.TLSAuthClientsUser})
+	k.health.Start(k.healthDeps(handler))
+	k.background(k.health.Run)
 	k.coord.Serve(handler.Execute)
 }
 

@@ -16,6 +16,7 @@ import (
 	"kahuna/commands"
 	"kahuna/commands/command"
 	"kahuna/internal/app/config"
+	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/redis/resp"
 )
 
@@ -70,6 +71,20 @@ func TestLimitOnAUsersConnections(t *testing.T) {
 		admin.do("ACL SETLIMIT default CLIENTS 1")
 		s.expect(0, tooManyClients+" for user 'default'", "GET k")
 		s.expect(0, "PONG", "AUTH app pw", "PING")
+	})
+}
+
+func TestStatusShowsANodeThatRefusesClients(t *testing.T) {
+	simulate(t, configWith(t, "clients-max", "1"), 3, func(s *simulated) {
+		s.keep(1, "PING")
+		s.expectStatus(0, health.Healthy, "")
+		s.expect(1, tooManyClients, "GET k")
+		s.expectStatus(0, health.Degraded, "refused at clients-max within the last minute on "+s.Config(1).Name)
+		time.Sleep(time.Minute)
+		s.expectStatus(0, health.Healthy, "")
+		if !strings.Contains(s.log.String(), "refused at clients-max") {
+			t.Errorf("the verdict was not logged: %s", s.log.String())
+		}
 	})
 }
 

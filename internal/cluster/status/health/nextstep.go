@@ -12,6 +12,9 @@ func (r *Report) NextStep() string {
 	switch {
 	case r.Verdict == Healthy:
 		return ""
+	case len(r.ForeignNodes) > 0: // The nodes that are down may be the ones that it has replaced.
+		return "Find out whether the other cluster at " + strings.Join(r.ForeignNodes, ", ") + " has replaced this one. Until then, start no " +
+			"node and create no new cluster from this one. Stop the cluster that must go, and empty its data directories (runbook: KahunaForeignCluster)."
 	case len(r.SecretMismatches) > 0: // It is also why nodes are down or links are broken.
 		return "Give all nodes the same cluster-secret-file, which takes effect without a restart. Restart no node until then " +
 			"(runbook: KahunaSecretsDiffer)."
@@ -37,9 +40,13 @@ func (r *Report) NextStep() string {
 			"the leaderships meanwhile, so keep them running (runbook: KahunaSlowNode)."
 	case len(r.Replacements) > 0:
 		return "Wait for the copies before you stop a node. A higher copy-bytes-per-second speeds them up (runbook: KahunaDiskReplaced)."
+	case len(r.PartitionsWith(Degraded)) > 0 && r.CaughtUp:
+		return "Add a node, or lower the number of replicas with CONFIG SET replication-factor (runbook: KahunaUnderReplicated)."
 	case len(r.PartitionsWith(Degraded)) > 0:
 		return "Wait for the replicas to catch up before you stop a node. If the lag does not fall, check that node's disk and network " +
 			"(runbook: KahunaUnderReplicated)."
+	case len(r.RefusingClients) > 0:
+		return "Close unused connections, limit the user that has the most, or raise clients-max (runbook: KahunaClientsRefused)."
 	}
 	return "Correct the cause above. The nodes' logs have the details."
 }

@@ -64,6 +64,11 @@ type Report struct {
 	// BrokenLinks are those that the responding nodes have found.
 	BrokenLinks []BrokenLink `json:"broken_links,omitempty"`
 
+	// ForeignNodes are the peer addresses at which the responding nodes have found nodes of another cluster.
+	ForeignNodes []string `json:"foreign_nodes,omitempty"`
+	// RefusingClients are the responding nodes that have refused a client at clients-max in the last minute.
+	RefusingClients []string `json:"refusing_clients,omitempty"`
+
 	// SecretMismatches are the pairs that the responding nodes have found.
 	SecretMismatches []SecretMismatch `json:"secret_mismatches,omitempty"`
 	Replacements     []Replacement    `json:"replacements,omitempty"`
@@ -164,7 +169,7 @@ type Sample struct {
 	P99Micro       int64   `json:"p99_us"`
 }
 
-// Degrade records a problem that fails no request. It becomes the reason of a healthy report, and a
+// Degrade records a problem that stops no partition. It becomes the reason of a healthy report, and a
 // warning in any other.
 func (r *Report) Degrade(problem string) {
 	if r.Verdict == Healthy {

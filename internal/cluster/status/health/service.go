@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
@@ -19,6 +21,9 @@ import (
 	"kahuna/internal/net/transport"
 )
 
+// refusalWindow is how long a refused client degrades the cluster.
+const refusalWindow = time.Minute
+
 // Deps is what a Service needs from the rest of the node. None of the functions may block.
 type Deps struct {
 	NodeID    string
@@ -26,6 +31,9 @@ type Deps struct {
 	Status    *nodestatus.Monitor
 	State     func() *placement.State
 	Resources func() Resources
+	Logger    zerolog.Logger
+	// RefusedClient reports whether the node has refused a client at clients-max within a time.
+	RefusedClient func(within time.Duration) bool
 	// Traffic returns the client commands since its previous call.
 	Traffic func() Traffic
 	// Commits returns the counters since the node's start, and Contention its n most contended names.
@@ -77,6 +85,7 @@ type summary struct {
 	BrokenLinks []rpc.BrokenLink `json:",omitempty"`
 	// SecretRefusedBy has the IDs of the peers that have refused the node's cluster secret.
 	SecretRefusedBy []string `json:",omitempty"`
+	RefusedClient   bool     `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -95,8 +104,9 @@ func (s *Service) Start(deps Deps) {
 	s.users.add(deps.Users, deps.Clock.Mono())
 }
 
-// Run records traffic and events until ctx is done.
+// Run records traffic and events, and logs the changes of the verdict, until ctx is done.
 func (s *Service) Run(ctx context.Context) {
+	verdicts := verdictLog{log: s.deps.Logger}
 	for {
 		now := s.deps.Clock.Wall()
 		if !clock.Pause(ctx, now.Truncate(SampleInterval).Add(SampleInterval).Sub(now)) {
@@ -110,16 +120,11 @@ func (s *Service) Run(ctx context.Context) {
 		s.users.add(s.deps.Users, s.deps.Clock.Mono())
 		if v != nil {
 			s.events.observe(v, now.UnixMilli())
-			s.noteQuorum(v, now)
 		}
 		s.mu.Unlock()
-	}
-}
-
-// noteQuorum requires s.mu.
-func (s *Service) noteQuorum(v *view, now time.Time) {
-	if hasQuorum(&v.groups[0]) {
-		s.quorumAt = now
+		if v != nil {
+			verdicts.observe(s.report(v, s.ownFindings()), s.deps.Clock.Mono())
+		}
 	}
 }
 
@@ -139,6 +144,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 	own.SecretRefusedBy = s.secrets.refusing()
 	if deps != nil {
 		own.Resources, own.Foreign = s.ownResources(), deps.Foreign()
+		own.RefusedClient = deps.RefusedClient(refusalWindow)
 		own.Contention = deps.Contention(contendedKeysSent)
 	}
 	return own
@@ -152,25 +158,32 @@ func (s *Service) ownResources() Resources {
 	return own
 }
 
-// findings are the faults that nodes have found between each other.
+// findings are the faults that the nodes report for one Report. They are not cached.
 type findings struct {
 	foreign []string
 	links   []rpc.BrokenLink
+	// refusing has the IDs of the nodes with summary.RefusedClient.
+	refusing []string
 	// secretRefusals has each node's summary.SecretRefusedBy by its ID.
 	secretRefusals map[string][]string
 }
 
 func (s *Service) ownFindings() findings {
-	return findings{
-		foreign: slices.Clone(s.deps.Foreign()), links: s.endpoint.BrokenLinks(),
-		secretRefusals: map[string][]string{s.deps.NodeID: s.secrets.refusing()},
-	}
+	f := findings{secretRefusals: map[string][]string{}}
+	f.add(s.deps.NodeID, &summary{
+		Foreign: s.deps.Foreign(), BrokenLinks: s.endpoint.BrokenLinks(),
+		SecretRefusedBy: s.secrets.refusing(), RefusedClient: s.deps.RefusedClient(refusalWindow),
+	})
+	return f
 }
 
 func (f *findings) add(node string, other *summary) {
 	f.foreign = append(f.foreign, other.Foreign...)
 	f.links = append(f.links, other.BrokenLinks...)
 	f.secretRefusals[node] = other.SecretRefusedBy
+	if other.RefusedClient {
+		f.refusing = append(f.refusing, node)
+	}
 }
 
 func (s *Service) reachable(node string) bool { return !s.deps.Status.Unreachable(node) }
@@ -189,7 +202,7 @@ func (s *Service) view(up func(node string) bool) *view {
 			n.SilentMilli = max(1, ago.Milliseconds())
 		}
 		condition := s.deps.Status.Condition(id)
-		n.SlowDisk, n.SyncMilli = condition.SlowDisk, condition.SyncTime.Milliseconds()
+		n.SlowDisk, n.SyncMilli, n.WritesRefused = condition.SlowDisk, condition.SyncTime.Milliseconds(), condition.DiskFull
 		v.nodes[id] = n
 	}
 	v.groups = s.deps.Status.Groups(state, func(node string) bool { return !v.up(node) })
@@ -254,6 +267,7 @@ func (s *Service) report(v *view, found findings) *Report {
 	defer s.mu.Unlock()
 	for id, resources := range s.resources {
 		if n := v.nodes[id]; n != nil {
+			resources.WritesRefused = n.WritesRefused // Only Report refreshes the resources, so they can be old.
 			n.Resources = resources
 		} else {
 			delete(s.resources, id)
@@ -265,17 +279,22 @@ func (s *Service) report(v *view, found findings) *Report {
 	r := v.evaluate()
 	r.SeenBy, r.Time, r.Events, r.Backup = v.state.DisplayName(s.deps.NodeID), now.UnixMilli(), s.events.newestFirst(), backup
 	if len(found.foreign) > 0 {
-		addrs := slices.Compact(slices.Sorted(slices.Values(found.foreign)))
-		r.Degrade("another cluster runs at " + text.List(addrs) + " and grants the same locks; see KahunaForeignCluster in the runbook")
+		r.ForeignNodes = slices.Compact(slices.Sorted(slices.Values(found.foreign)))
+		r.Degrade("another cluster runs at " + text.List(r.ForeignNodes) + " and grants the same locks; see KahunaForeignCluster in the runbook")
 	}
 	for _, problem := range problems {
 		r.Degrade(problem)
 	}
 	v.addSecretMismatches(r, found.secretRefusals) // It comes first, because it also breaks links.
 	v.addBrokenLinks(r, found.links)
+	if len(found.refusing) > 0 {
+		r.RefusingClients = v.names(found.refusing)
+		r.Degrade("new clients were refused at clients-max within the last minute on " + text.List(r.RefusingClients))
+	}
 	r.Warnings = append(r.Warnings, warnings...)
-	s.noteQuorum(v, now)
-	if r.Stale && !s.quorumAt.IsZero() {
+	if !r.Stale {
+		s.quorumAt = now
+	} else if !s.quorumAt.IsZero() {
 		r.StaleMilli = max(1, now.Sub(s.quorumAt).Milliseconds())
 	}
 	if backup.Running {

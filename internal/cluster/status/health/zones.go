@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"kahuna/internal/base/text"
 )
@@ -48,6 +49,11 @@ func (v *view) zoneWarnings(r *Report) (warnings []string) {
 	default:
 		add("the cluster stops without %s, because replication-factor %d puts too many replicas there; see docs/operations/sites.md",
 			describeZones(z.Needed), factor)
+	}
+	for i, zone := range z.Zones {
+		if j := slices.IndexFunc(z.Zones[:i], func(other string) bool { return strings.EqualFold(zone, other) }); j >= 0 {
+			add("zones %s and %s count as two although they differ only in case; if they are one site, give its nodes the same zone", z.Zones[j], zone)
+		}
 	}
 	if empty := slices.DeleteFunc(slices.Clone(v.state.LeaderZones), func(zone string) bool { return sizes[zone] > 0 }); len(empty) > 0 {
 		add("no active node is in %s of leader-zones; correct it with CONFIG SET leader-zones", describeZones(empty))

@@ -41,6 +41,7 @@ func TestZoneTolerance(t *testing.T) {
 		{"   ", 3, nil, "1 node may be lost", ""},
 		{"aaa", 3, nil, "1 node may be lost", ""},
 		{"abc", 3, nil, anyZone, ""},
+		{"abA", 3, nil, anyZone, "zones A and a count as two"},
 		{"abcaa", 3, nil, anyZone, ""},
 		{"abcab", 3, nil, anyZone, "run CONFIG SET replication-factor 5"},
 		{"abc", 3, func(v *view) { v.stop("n3") }, "0 nodes may be lost; the cluster depends on zones a, b", ""},
