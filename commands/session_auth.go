@@ -19,6 +19,8 @@ type sessionAuth struct {
 	entry atomic.Pointer[acl.Entry]
 	// loggedIn is true if the client gave the user's password, or needed none.
 	loggedIn bool
+	// needsAuth is true if the client's certificate names a disabled user. An open default user does not admit such a client.
+	needsAuth bool
 	// unconfirmed is true if the session was opened under users that may be outdated; see session_unconfirmed.go.
 	unconfirmed bool
 	// deletingUsers is set during ACL DELUSER. It keeps this connection open until the reply is
@@ -90,13 +92,13 @@ func (a *sessionAuth) setUser(e *acl.Entry, known bool) {
 // resetUser switches to the default user, as for a new connection.
 func (a *sessionAuth) resetUser() {
 	e := a.s.h.auth.Users.Default()
-	a.setUser(e, e.User().Open())
+	a.setUser(e, !a.needsAuth && e.User().Open())
 	a.s.admission.reset()
 }
 
 // authenticated reports whether the session may use its user's permissions.
 func (a *sessionAuth) authenticated() bool {
-	return a.loggedIn || a.s.h.auth.Users.Default().User().Open()
+	return a.loggedIn || !a.needsAuth && a.s.h.auth.Users.Default().User().Open()
 }
 
 // userName may be called from any goroutine.

@@ -118,7 +118,7 @@ func security(c *Config) []Setting {
 				"one."},
 		{Key: "tls-auth-clients-user", value: choice(&c.TLSAuthClientsUser, TLSUserOff, TLSUserCN, TLSUserURI),
 			Help: "Log a client in as the user that its certificate names: cn uses the common name, and uri the alternative " +
-				"names of that type. A client whose certificate names no enabled user starts as the default user."},
+				"names of that type. A client whose certificate names no user starts as the default user."},
 	}
 }
 

@@ -209,8 +209,12 @@ func (k *kahunaNode) leads(node string) bool {
 	return slices.ContainsFunc(router.State().Ranges, func(r placement.Range) bool { return router.KnownLeader(r.ID) == node })
 }
 
-// findings returns the differences between the nodes' settings, for kahuna status.
+// findings returns the differences between the nodes' settings, and unsafe settings of this node, for kahuna status.
 func (k *kahunaNode) findings() (problems, warnings []string) {
+	user := k.handler.Load().Auth().Users.Default().User()
+	if k.cfg.TLSAuthClientsUser != config.TLSUserOff && user.Open() && user.Unrestricted() {
+		warnings = append(warnings, "certificates select users, but any client can become the default user, which has all rights and no password; set requirepass")
+	}
 	for _, d := range k.settings.Differences() {
 		if d.Severe {
 			problems = append(problems, d.Text)

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -79,7 +80,7 @@ func TestStatusShowsANodeThatRefusesClients(t *testing.T) {
 		s.keep(1, "PING")
 		s.expectStatus(0, health.Healthy, "")
 		s.expect(1, tooManyClients, "GET k")
-		s.expectStatus(0, health.Degraded, "refused at clients-max within the last minute on "+s.Config(1).Name)
+		s.expectStatus(0, health.Degraded, "refused at clients-max within the last minute on n1")
 		time.Sleep(time.Minute)
 		s.expectStatus(0, health.Healthy, "")
 		if !strings.Contains(s.log.String(), "refused at clients-max") {
@@ -151,5 +152,35 @@ func TestCertificateSelectsTheUser(t *testing.T) {
 		if log := plain(admin.do("ACL LOG 1")); !strings.Contains(log, "reason tls-cert") || !strings.Contains(log, "username nobody") {
 			t.Errorf("the log has %q", log)
 		}
+	})
+}
+
+func TestDisabledCertificateUserDoesNotBecomeTheDefaultUser(t *testing.T) {
+	cfg := configWith(t)
+	cfg.TLSAuthClientsUser = config.TLSUserCN
+	simulate(t, cfg, 3, func(s *simulated) {
+		admin := s.keep(0, "ACL SETUSER bob off +@all", "ACL SETUSER ann on >pw +@all ~*")
+		for i, c := range []struct{ name, lines, want string }{
+			{"nobody", "GET k", "$-1"},
+			{"bob", "GET k", "-NOAUTH"},
+			{"bob", "HELLO 2", "-NOAUTH"},
+			{"bob", "RESET, GET k", "-NOAUTH"},
+			{"bob", "AUTH ann pw, GET k", "$-1"},
+		} {
+			session := s.servers[0].handler.Load().Open(command.Conn{ID: int64(1000 + i), CertificateUsers: []string{c.name}})
+			defer session.Close()
+			var last []byte
+			for line := range strings.SplitSeq(c.lines, ", ") {
+				var w resp.Writer
+				session.Serve(t.Context(), []commands.Request{{Args: bytes.Fields([]byte(line))}}, &w)
+				last = w.Bytes()
+			}
+			if !bytes.HasPrefix(last, []byte(c.want)) {
+				t.Errorf("%s: %s returned %q", c.name, c.lines, last)
+			}
+		}
+		s.expectStatus(0, health.Healthy, "any client can become the default user")
+		admin.want("OK", "CONFIG SET requirepass secret")
+		s.expectStatus(0, health.Healthy, "")
 	})
 }
