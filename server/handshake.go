@@ -3,7 +3,9 @@ package server
 import (
 	"context"
 	"crypto/tls"
+	"io"
 	"net"
+	"syscall"
 
 	"kahuna/internal/base/cpugate"
 )
@@ -32,6 +34,8 @@ type handshakeConn struct {
 	ctx  context.Context
 	gate *cpugate.Gate
 	turn cpugate.Turn
+	// answered is set by the first write. From then on, a client may send its commands and close its sending half.
+	answered bool
 }
 
 // NetConn returns the underlying connection.
@@ -50,11 +54,26 @@ func (c *handshakeConn) Read(p []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	if !c.answered && c.hungUp() { // A crowd that gives up and retries would otherwise keep itself out.
+		return 0, io.EOF
+	}
 	return n, nil
 }
 
+func (c *handshakeConn) hungUp() bool {
+	sc, ok := c.Conn.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	socket, err := sc.SyscallConn()
+	return err == nil && hungUp(socket)
+}
+
 func (c *handshakeConn) Write(p []byte) (int, error) {
-	c.turn.Leave()
+	if c.gate != nil {
+		c.answered = true
+		c.turn.Leave()
+	}
 	return c.Conn.Write(p)
 }
 
