@@ -30,10 +30,13 @@ type Store interface {
 const maxCachedScripts = 10_000
 
 // Cache holds the scripts compiled on this node and falls back to a Store for the others. It evicts
-// the least recently used. It is safe for concurrent use and never blocks while holding its lock.
+// the least recently used. It is safe for concurrent use and never blocks while holding mu.
 type Cache struct {
 	engine *Engine
 	store  Store
+	// saving is held during a save of EVAL. All saves change one index, so concurrent ones would only repeat
+	// each other's work while their clients wait.
+	saving sync.Mutex
 
 	mu         sync.Mutex
 	bySHA      map[string]*list.Element // of *Script
@@ -66,15 +69,20 @@ func (c *Cache) Size() (scripts, bytes int) {
 }
 
 // SaveDuring records a use of s and calls run. It concurrently saves s to the store, unless s is already
-// saved or the rate limit is exceeded. If the save fails, the next call tries again.
+// saved, another save is running, or the rate limit is exceeded. If s stays unsaved, the next call tries again.
 func (c *Cache) SaveDuring(ctx context.Context, s *Script, run func() error) error {
 	c.store.Use(ctx, s.SHA)
-	if s.saved.Load() || !c.saves.AllowN(c.engine.now(), 1) || s.saved.Swap(true) {
+	if s.saved.Load() || !c.saving.TryLock() {
 		return run()
 	}
-	var saving sync.WaitGroup
-	defer saving.Wait()
-	saving.Go(func() {
+	if !c.saves.AllowN(c.engine.now(), 1) || s.saved.Swap(true) {
+		c.saving.Unlock()
+		return run()
+	}
+	var save sync.WaitGroup
+	defer save.Wait()
+	save.Go(func() {
+		defer c.saving.Unlock()
 		if c.store.Save(ctx, s.SHA, s.Body) != nil {
 			s.saved.Store(false)
 		}
