@@ -34,6 +34,8 @@ func fillAllKinds(t *testing.T, c *wire.Conn) (check func(*wire.Conn)) {
 	expect(t, c, `+"OK"`, "MSET", "{a}x", "1", "{b}x", "2")
 	expect(t, c, `+"OK"`, "ACL", "SETUSER", "app", "on", ">secret-of-app", "+@all", "~*")
 	expect(t, c, "1", "SEQNEXT", "orders")
+	expect(t, c, `+"OK"`, "CONFIG", "SET", "notify-keyspace-events", "xE")
+	expect(t, c, `+"OK"`, "CONFIG", "SET", "history-retention-ms", "604800000")
 	token := do(t, c, "LOCK", "held", "me", "600000")
 	lease := do(t, c, "LEASE", "GRANT", "600000").String()
 	expect(t, c, "1", "KSET", "leased", "v", "LEASE", lease)
@@ -48,6 +50,8 @@ func fillAllKinds(t *testing.T, c *wire.Conn) (check func(*wire.Conn)) {
 		if got := do(t, c, "ZRANGE", "ranking", "0", "-1", "WITHSCORES").String(); got != members {
 			t.Errorf("the sorted set is %.200s", got)
 		}
+		expect(t, c, `[$"notify-keyspace-events" $"xE"]`, "CONFIG", "GET", "notify-keyspace-events")
+		expect(t, c, `[$"history-retention-ms" $"604800000"]`, "CONFIG", "GET", "history-retention-ms")
 		expect(t, c, `$"v"`, "GET", "leased")
 		expect(t, c, "1", "LEASE", "REVOKE", lease)
 		expect(t, c, "0", "EXISTS", "leased")

@@ -19,6 +19,7 @@ func TestBackupAndRestore(t *testing.T) {
 	expect(t, c, `+"OK"`, "ACL", "SETUSER", "app", "on", ">secret-of-app", "+@all", "~*")
 	id := do(t, c, "BACKUP", "TO", first).String()
 	expect(t, c, `+"OK"`, "ACL", "SETLIMIT", "app", "CLIENTS", "7")
+	expect(t, c, `+"OK"`, "CONFIG", "SET", "leader-zones", "east")
 	expect(t, c, `+"OK"`, "MSET", "stays", "2", "later", "x")
 	expect(t, c, "1", "SEQNEXT", "orders", "IDEM", "one")
 	token := do(t, c, "LOCK", "held", "me", "60000").String()
@@ -44,7 +45,8 @@ func TestBackupAndRestore(t *testing.T) {
 	if left, _ := os.ReadDir(filepath.Dir(fresh)); len(left) > 0 {
 		t.Errorf("failures have left %v", left)
 	}
-	if code, out, says := command(t, "restore", first, second, "--data-dir", fresh, "--replication-factor", "5"); code != 0 || !strings.HasPrefix(out, "2 keys, 1 sequences and 1 locks are in ") {
+	if code, out, says := command(t, "restore", first, second, "--data-dir", fresh, "--replication-factor", "5"); code != 0 || !strings.HasPrefix(out, "2 keys, 1 sequences and 1 locks are in ") ||
+		!strings.Contains(says, `had leader-zones = "east"`) || !strings.Contains(says, `had replication-factor = "3"`) {
 		t.Fatalf("restore: exit code %d, %q, %q", code, out, says)
 	}
 	// The directory may be a mount point, such as a new ext4 disk, so restore must fill it and not

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -294,7 +295,7 @@ func recoverDirectories(c *invocation) error {
 }
 
 // warnOfSequences warns that the sequences may repeat the numbers issued at a time.
-func warnOfSequences(c *invocation, done backup.Restored, issued string) {
+func warnOfSequences(c *invocation, done daemon.Restored, issued string) {
 	if done.Sequences > 0 && !c.IsSet("sequence-skip") {
 		c.warn("sequences will repeat the numbers that the old cluster issued %s. Run this command again with --sequence-skip N, "+
 			"where N exceeds how many any sequence issued, or advance them with SEQSET before clients connect", issued)
@@ -302,7 +303,7 @@ func warnOfSequences(c *invocation, done backup.Restored, issued string) {
 }
 
 // printNewCluster prints the content of a new data directory.
-func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored) error {
+func printNewCluster(c *invocation, cfg *config.Config, done daemon.Restored) error {
 	warnOfClock(c, done)
 	if done.Released > 0 {
 		c.warn("%d keys and locks were released, because their leases are lost", done.Released)
@@ -314,6 +315,9 @@ func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored) er
 	if done.Exhausted > 0 {
 		c.warn("--sequence-skip has exhausted %d sequences; SEQSET ... FORCE moves one back", done.Exhausted)
 	}
+	for _, name := range slices.Sorted(maps.Keys(done.Unapplied)) {
+		fmt.Fprintf(c.log, "the old cluster had %s = %q; if that suits the new nodes, set it again with CONFIG SET\n", text.Escape(name), done.Unapplied[name])
+	}
 	dir, start := filepath.Clean(cfg.DataDir), "kahuna server"
 	if cfg.File != "" { // It has the passwords and the settings for joining other nodes.
 		start += " --config " + text.ShellWord(cfg.File)
@@ -324,7 +328,7 @@ func printNewCluster(c *invocation, cfg *config.Config, done backup.Restored) er
 }
 
 // warnOfClock warns if the new cluster is ahead of the wall clock, or behind the old cluster.
-func warnOfClock(c *invocation, done backup.Restored) {
+func warnOfClock(c *invocation, done daemon.Restored) {
 	const costs = "Restart all clients, and reset the highest fencing token at every resource that checks one; see docs/operations/clocks.md"
 	switch {
 	case done.Rewound > 0:

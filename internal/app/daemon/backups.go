@@ -5,11 +5,7 @@ import (
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/target"
 	"kahuna/internal/cluster/status/health"
-	"kahuna/internal/redis/auth"
 )
-
-// backupMetaPrefixes selects the entries of the meta store that backups and recovery carry.
-var backupMetaPrefixes = []string{auth.KeyPrefix, auth.LimitsPrefix}
 
 func backupPlan(cfg *config.Config, nodeID string) (plan backup.Plan, err error) {
 	plan.KeepChains = cfg.BackupKeepChains

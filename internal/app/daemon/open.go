@@ -75,7 +75,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	k.loops = taskgroup.NewStopper(context.Background())
 	k.startCoordinator()
 	k.backups = backup.NewScheduler(backup.Options{
-		Node: n, NodeName: nodeName(cfg), DataDir: cfg.DataDir, MetaPrefixes: backupMetaPrefixes,
+		Node: n, NodeName: nodeName(cfg), DataDir: cfg.DataDir, Meta: backupMeta,
 		EncryptionKey: cfg.BackupEncryptionKey, Logger: log,
 	}, plan)
 	k.backups.Remote = k.remoteBackupPlan

@@ -19,7 +19,7 @@ import (
 
 // Recover creates the data directory cfg.DataDir from the surviving data directories o.Dirs, which
 // it does not change. It returns what was recovered, and a report of what may be lost.
-func Recover(ctx context.Context, cfg config.Config, o recovery.Options, load backup.LoadOptions, log Logger) (done backup.Restored, report recovery.Report, err error) {
+func Recover(ctx context.Context, cfg config.Config, o recovery.Options, load backup.LoadOptions, log Logger) (done Restored, report recovery.Report, err error) {
 	for _, dir := range o.Dirs {
 		if isInside(cfg.DataDir, dir) {
 			return done, report, exit.With(exit.Config, fmt.Errorf("data-dir = %q is in the surviving directory %s, which must not change; "+
@@ -32,7 +32,7 @@ func Recover(ctx context.Context, cfg config.Config, o recovery.Options, load ba
 		defer unlock()
 	}
 	err = createDataDir(ctx, cfg, func(cfg *config.Config) (err error) {
-		o.Scratch, o.MetaPrefixes = filepath.Join(cfg.DataDir, "survivors"), backupMetaPrefixes
+		o.Scratch, o.Meta = filepath.Join(cfg.DataDir, "survivors"), backupMeta
 		o.BoundAhead = cfg.TSO.BoundAhead
 		path := filepath.Join(cfg.DataDir, "salvaged.kahuna")
 		err = target.WriteFile(path, "recover", func(w io.Writer) (err error) {

@@ -20,8 +20,15 @@ import (
 	"kahuna/internal/cluster/membership"
 )
 
+// Restored describes a new data directory.
+type Restored struct {
+	backup.Restored
+	// Unapplied has the settings of the old cluster that the new one lacks, by name.
+	Unapplied map[string]string
+}
+
 // Restore creates the data directory cfg.DataDir from a chain of backups.
-func Restore(ctx context.Context, cfg config.Config, chain archive.Chain, o backup.LoadOptions, log Logger) (done backup.Restored, err error) {
+func Restore(ctx context.Context, cfg config.Config, chain archive.Chain, o backup.LoadOptions, log Logger) (done Restored, err error) {
 	err = createDataDir(ctx, cfg, func(cfg *config.Config) (err error) {
 		done, err = loadBackups(ctx, cfg, chain, o, log)
 		return err
@@ -120,7 +127,7 @@ func moveIntoPlace(from, to string) error {
 }
 
 // loadBackups opens a new node and loads the backups into it.
-func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o backup.LoadOptions, log Logger) (done backup.Restored, err error) {
+func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o backup.LoadOptions, log Logger) (done Restored, err error) {
 	dir, err := lockDataDir(cfg.DataDir)
 	if err != nil {
 		return done, err
@@ -149,7 +156,11 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 			return done, errInterrupted
 		}
 	}
-	return backup.Load(ctx, n.node, chain, o)
+	if done.Restored, err = backup.Load(ctx, n.node, chain, o); err != nil {
+		return done, err
+	}
+	done.Unapplied, err = n.restoreSettings(ctx)
+	return done, err
 }
 
 var errInterrupted = errors.New("interrupted; the temporary files were removed")

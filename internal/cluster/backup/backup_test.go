@@ -49,7 +49,8 @@ func onNodes(t *testing.T, test func(t *testing.T, old *node.Node, fresh func(pa
 }
 
 func saver(n *node.Node) *backup.Saver {
-	return backup.NewSaver(backup.Options{Node: n, NodeName: "n1", MetaPrefixes: []string{"acl/"}, Logger: zerolog.Nop()})
+	users := func(list func(string) ([]archive.MetaEntry, error)) ([]archive.MetaEntry, error) { return list("acl/") }
+	return backup.NewSaver(backup.Options{Node: n, NodeName: "n1", Meta: users, Logger: zerolog.Nop()})
 }
 
 func do(t *testing.T, n *node.Node, ops ...op.Op) []op.Outcome {

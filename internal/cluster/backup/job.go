@@ -72,17 +72,32 @@ func (j *job) startFile(ctx context.Context, since op.Timestamp) (err error) {
 	if err != nil {
 		return err
 	}
-	for _, prefix := range o.MetaPrefixes {
-		entries, err := o.Node.Meta().List(ctx, prefix)
-		if err != nil {
-			return err
-		}
-		for _, e := range entries {
-			j.encoder.Meta(archive.MetaEntry{Key: e.Key, Value: e.Value})
-		}
+	if err := j.addMeta(ctx); err != nil {
+		return err
 	}
 	j.pager = Pager{Read: j.snap.read, Since: since}
 	j.update(func(i *Info) { i.ID, i.Since, i.Names, i.Bytes = header.ID, since, 0, 0 })
+	return nil
+}
+
+func (j *job) addMeta(ctx context.Context) error {
+	o := &j.saver.o
+	if o.Meta == nil {
+		return nil
+	}
+	entries, err := o.Meta(func(prefix string) (found []archive.MetaEntry, err error) {
+		stored, err := o.Node.Meta().List(ctx, prefix)
+		for _, e := range stored {
+			found = append(found, archive.MetaEntry{Key: e.Key, Value: e.Value})
+		}
+		return found, err
+	})
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		j.encoder.Meta(e)
+	}
 	return nil
 }
 

@@ -41,9 +41,9 @@ type Node interface {
 type Options struct {
 	Node          Node
 	NodeName      string
-	DataDir       string   // A backup on the same disk stops at the disk's reserve.
-	MetaPrefixes  []string // The key prefixes of the meta store entries to back up.
-	EncryptionKey string   // If it is not empty, all backups are encrypted with it.
+	DataDir       string               // A backup on the same disk stops at the disk's reserve.
+	Meta          archive.MetaSelector // If it is nil, no entry of the meta store is backed up.
+	EncryptionKey string               // If it is not empty, all backups are encrypted with it.
 	Logger        zerolog.Logger
 }
 

@@ -24,6 +24,12 @@ type retentionOverride struct {
 	SetAt op.Timestamp `json:"set_at"`
 }
 
+// StoredRetention returns the retention of SetRetention in a value of HistoryKey, or 0.
+func StoredRetention(value []byte) (time.Duration, error) {
+	s, err := decodeHistory(value)
+	return time.Duration(s.Retention.Milli) * time.Millisecond, err
+}
+
 // retentionOf returns the retention that applies with an override, which may be zero.
 func (h *History) retentionOf(o retentionOverride) time.Duration {
 	if o.Milli == 0 {

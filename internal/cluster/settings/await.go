@@ -26,7 +26,7 @@ const (
 // CatchUp waits until the users, and the settings without a Storage, are on this node at least as new as
 // the cluster's were at the call.
 func (s *Service) CatchUp(ctx context.Context) error {
-	return s.catchUp(ctx, s.deps.UsersPrefix, recordKey)
+	return s.catchUp(ctx, s.deps.UsersPrefix, RecordKey)
 }
 
 func (s *Service) catchUp(ctx context.Context, prefixes ...string) error {

@@ -14,8 +14,8 @@ import (
 // the password's hash, and the Storage loads the rules of the stored default user.
 const Password = "requirepass"
 
-// recordKey is the meta store entry that holds the record.
-const recordKey = "settings"
+// RecordKey is the meta store entry that holds the record.
+const RecordKey = "settings"
 
 // record is the stored form of the cluster's settings.
 type record struct {
@@ -39,9 +39,15 @@ func decodeRecord(value []byte) (record, error) {
 		return r, nil
 	}
 	if err := json.Unmarshal(value, &r); err != nil {
-		return r, fmt.Errorf("%w: cannot decode the metadata entry %q: %w", router.ErrFault, recordKey, err)
+		return r, fmt.Errorf("%w: cannot decode the metadata entry %q: %w", router.ErrFault, RecordKey, err)
 	}
 	return r, nil
+}
+
+// StoredValues returns the values of Service.Set in a stored record. Settings with a Storage are not among them.
+func StoredValues(value []byte) (Values, error) {
+	r, err := decodeRecord(value)
+	return r.Set, err
 }
 
 // encode returns the same bytes for equal records.

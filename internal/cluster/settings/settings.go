@@ -159,7 +159,7 @@ func (s *Service) update(ctx context.Context, change func(*record)) error {
 	if err := s.deps.Serving(); err != nil {
 		return err
 	}
-	err := s.deps.Meta.Change(ctx, recordKey, func(value []byte) ([]byte, error) {
+	err := s.deps.Meta.Change(ctx, RecordKey, func(value []byte) ([]byte, error) {
 		state, _, err := s.deps.Meta.State(ctx)
 		if err != nil {
 			return nil, err
@@ -232,7 +232,7 @@ func (s *Service) readLocal() (*placement.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	entry, _, err := s.deps.Meta.LocalGet(recordKey)
+	entry, _, err := s.deps.Meta.LocalGet(RecordKey)
 	if err != nil {
 		return nil, err
 	}
@@ -303,7 +303,7 @@ func (s *Service) Set(ctx context.Context, name, value string) error {
 	}
 	storage := s.deps.Settings[i].Storage
 	if storage == nil {
-		storage = &Storage{Key: recordKey, Store: func(ctx context.Context, value string) error {
+		storage = &Storage{Key: RecordKey, Store: func(ctx context.Context, value string) error {
 			return s.update(ctx, func(r *record) { r.Set[name] = value })
 		}}
 	}

@@ -79,6 +79,9 @@ type MetaEntry struct {
 	Value []byte `json:"value"`
 }
 
+// MetaSelector returns the entries that a backup holds. list returns the stored entries whose keys have a prefix.
+type MetaSelector func(list func(prefix string) ([]MetaEntry, error)) ([]MetaEntry, error)
+
 type trailer struct {
 	Names int64 `json:"names"` // The number of rows in the file.
 }

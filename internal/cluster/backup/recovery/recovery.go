@@ -45,7 +45,7 @@ type Options struct {
 	// WholeTransactions drops all writes that could belong to an incomplete transaction, also without
 	// evidence that they do.
 	WholeTransactions bool
-	MetaPrefixes      []string // The key prefixes of the meta store entries to recover.
+	Meta              archive.MetaSelector // If it is nil, no entry of the meta store is recovered.
 	// BoundAhead is the tso.Config.BoundAhead of the old cluster, or 0 for the default.
 	BoundAhead time.Duration
 }
@@ -207,21 +207,27 @@ func (r *recovery) read(rg *keyRange, o op.Op) (op.Result, error) {
 }
 
 func (r *recovery) addMeta(e *archive.Encoder) error {
-	if r.meta == nil {
+	if r.meta == nil || r.o.Meta == nil {
 		return nil
 	}
-	for _, prefix := range r.o.MetaPrefixes {
-		for list, done := (&op.MetaList{Prefix: []byte(prefix), Limit: 1000}), false; !done; {
-			res, err := r.meta.survivor.read(mvcc.Latest, nil, list)
-			if err != nil {
-				return err
-			}
-			for _, item := range res.Items {
-				e.Meta(archive.MetaEntry{Key: string(item.Key), Value: item.Value})
-				list.After = item.Key
-			}
-			done = res.Done
-		}
+	entries, err := r.o.Meta(r.listMeta)
+	for _, entry := range entries {
+		e.Meta(entry)
 	}
-	return nil
+	return err
+}
+
+func (r *recovery) listMeta(prefix string) (found []archive.MetaEntry, _ error) {
+	for list, done := (&op.MetaList{Prefix: []byte(prefix), Limit: 1000}), false; !done; {
+		res, err := r.meta.survivor.read(mvcc.Latest, nil, list)
+		if err != nil {
+			return nil, err
+		}
+		for _, item := range res.Items {
+			found = append(found, archive.MetaEntry{Key: string(item.Key), Value: item.Value})
+			list.After = item.Key
+		}
+		done = res.Done
+	}
+	return found, nil
 }
