@@ -461,3 +461,25 @@ func TestWatermarkAdvancesBeforeRemoval(t *testing.T) {
 	}
 	check(t, l.Close())
 }
+
+func TestRemovedFileIsReported(t *testing.T) {
+	for _, name := range []string{segmentPath("", 1), watermarkName} {
+		dir := t.TempDir()
+		synctest.Test(t, func(t *testing.T) {
+			l := open(t, options(dir))
+			write := func(index uint64) string {
+				check(t, l.Group(1).StoreLogs(run(index, index, 1, 10)))
+				time.Sleep(2 * watermarkInterval)
+				return l.Stats().MissingFile
+			}
+			if got := write(1); got != "" {
+				t.Errorf("%s is missing from a complete log", got)
+			}
+			check(t, os.Remove(dir+"/"+name))
+			if got := write(2); got != name {
+				t.Errorf("after the removal of %s, the missing file is %q", name, got)
+			}
+			check(t, l.Close())
+		})
+	}
+}

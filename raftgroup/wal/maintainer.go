@@ -1,6 +1,10 @@
 package wal
 
 import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 )
@@ -110,12 +114,37 @@ func (m *maintainer) saveWatermark(first uint64) error {
 	durable := m.log.durable
 	m.log.mu.Unlock()
 	m.watermarkAfter = time.Now().Add(watermarkInterval)
+	m.checkNames()
 	err := m.log.watermark.save(watermark{seq: durable, first: first})
 	if err != nil && isNoSpace(err) {
 		m.log.o.Logger.Warn().Err(err).Msg("cannot update the write-ahead log watermark; free disk space")
 		return nil
 	}
 	return err
+}
+
+// checkNames sets Stats.MissingFile. It does not stop the log, because the open files may be the only copy of the
+// data, and a running node can still make a backup.
+func (m *maintainer) checkNames() {
+	m.log.mu.Lock()
+	segments, known := slices.Clone(m.log.segs), m.log.stats.MissingFile != ""
+	m.log.mu.Unlock()
+	if known {
+		return
+	}
+	paths := []string{filepath.Join(m.log.o.Dir, watermarkName)}
+	for _, s := range segments {
+		paths = append(paths, segmentPath(m.log.o.Dir, s.number))
+	}
+	for _, path := range paths {
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			m.log.o.Logger.Error().Str("file", path).Msg("a file of the write-ahead log was removed, so the node cannot restart; make a backup now, and then replace the node")
+			m.log.mu.Lock()
+			m.log.stats.MissingFile = filepath.Base(path)
+			m.log.mu.Unlock()
+			return
+		}
+	}
 }
 
 // removeDead removes the dead segments, after the watermark says that the log starts after them.

@@ -13,13 +13,30 @@ import (
 // hangingAfter is how long the reading of a file takes before the status warns of it.
 const hangingAfter = 5 * time.Second
 
+// problemWindow is how long a refused client or a duplicate of the node degrades the cluster.
+const problemWindow = time.Minute
+
+// problems implements health.Deps.Problems.
+func (k *kahunaNode) problems() (found []string) {
+	if addr := k.node.Membership().Duplicate(problemWindow); addr != "" {
+		found = append(found, "runs twice, also at "+addr+", so writes may be lost; stop the process that uses a copy of the data directory")
+	}
+	if file := k.node.MissingLogFile(); file != "" {
+		found = append(found, "has lost the file "+file+" of its log, and cannot restart; make a backup now, and then replace the node")
+	}
+	if k.server.RejectedWithin(problemWindow) {
+		found = append(found, "has refused new clients at clients-max within the last minute; close unused connections or raise the limit")
+	}
+	return found
+}
+
 // healthDeps connects the health service to the node and the command statistics.
 func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 	cfg, n := k.cfg, k.node
 	window, build := h.Stats.NewWindow(), version.Get().Name()
 	return health.Deps{
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
-		Logger: k.log, RefusedClient: k.server.RejectedWithin,
+		Logger: k.log, Problems: k.problems,
 		Resources: func() health.Resources {
 			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytes}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()

@@ -80,10 +80,10 @@ func TestStatusShowsANodeThatRefusesClients(t *testing.T) {
 		s.keep(1, "PING")
 		s.expectStatus(0, health.Healthy, "")
 		s.expect(1, tooManyClients, "GET k")
-		s.expectStatus(0, health.Degraded, "refused at clients-max within the last minute on n1")
+		s.expectStatus(0, health.Degraded, "n1 has refused new clients at clients-max")
 		time.Sleep(time.Minute)
 		s.expectStatus(0, health.Healthy, "")
-		if !strings.Contains(s.log.String(), "refused at clients-max") {
+		if !strings.Contains(s.log.String(), "n1 has refused new clients") {
 			t.Errorf("the verdict was not logged: %s", s.log.String())
 		}
 	})

@@ -201,10 +201,25 @@ func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err
 		m.announced.Store(true)
 	}
 	if err == nil && duplicate != "" {
+		m.duplicate.Store(&duplicateSeen{duplicate, m.cfg.Clock.Mono()})
 		m.cfg.Logger.Error().Str("peer", duplicate).
 			Msg("another process uses this node's ID, so writes may be lost; if the data directory was copied, stop the process that uses the copy")
 	}
 	return state, err
+}
+
+// duplicateSeen describes another process with this node's ID.
+type duplicateSeen struct {
+	addr string
+	at   time.Duration // on the monotonic clock
+}
+
+// Duplicate returns the peer address of another process that has used this node's ID within a time, or "".
+func (m *Manager) Duplicate(within time.Duration) string {
+	if seen := m.duplicate.Load(); seen != nil && m.cfg.Clock.Mono()-seen.at < within {
+		return seen.addr
+	}
+	return ""
 }
 
 // confirm returns nil if the node at the request's address describes itself as the request does. A late

@@ -91,6 +91,8 @@ type Manager struct {
 	// announced is set once this process has written its address to the cluster state. If the state
 	// has another address after that, a second process uses this node's ID.
 	announced atomic.Bool
+	// duplicate is the last such finding, or nil.
+	duplicate atomic.Pointer[duplicateSeen]
 	served    atomic.Int64 // when the node could last serve, on the monotonic clock; 0 if never
 
 	mu      sync.Mutex

@@ -218,6 +218,9 @@ func (n *Node) Replicas() []*partition.Replica { return n.set.All() }
 // Identity returns the IDs of this node and of its cluster.
 func (n *Node) Identity() *membership.Identity { return n.cfg.Identity }
 
+// MissingLogFile returns wal.Stats.MissingFile.
+func (n *Node) MissingLogFile() string { return n.log.Stats().MissingFile }
+
 // Store returns the store that all replicas of this node share.
 func (n *Node) Store() *storage.Store { return n.store }
 

@@ -104,6 +104,13 @@ groups:
         annotations:
           summary: Over 1% of the commands fail because of the Kahuna cluster.
           runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunaclienterrors'
+      - alert: KahunaClientsRefused
+        expr: increase(kahuna_connections_rejected_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A Kahuna node keeps refusing new clients.
+          runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunaclientsrefused'
       - alert: KahunaDiskFilling
         expr: kahuna_disk_free_bytes < 2 * kahuna_disk_reserve_bytes or predict_linear(kahuna_disk_free_bytes[1h], 4 * 3600) < kahuna_disk_reserve_bytes
         for: 30m

@@ -45,8 +45,6 @@ func (r *Report) NextStep() string {
 	case len(r.PartitionsWith(Degraded)) > 0:
 		return "Wait for the replicas to catch up before you stop a node. If the lag does not fall, check that node's disk and network " +
 			"(runbook: KahunaUnderReplicated)."
-	case len(r.RefusingClients) > 0:
-		return "Close unused connections, limit the user that has the most, or raise clients-max (runbook: KahunaClientsRefused)."
 	}
 	return "Correct the cause above. The nodes' logs have the details."
 }

@@ -66,8 +66,6 @@ type Report struct {
 
 	// ForeignNodes are the peer addresses at which the responding nodes have found nodes of another cluster.
 	ForeignNodes []string `json:"foreign_nodes,omitempty"`
-	// RefusingClients are the responding nodes that have refused a client at clients-max in the last minute.
-	RefusingClients []string `json:"refusing_clients,omitempty"`
 
 	// SecretMismatches are the pairs that the responding nodes have found.
 	SecretMismatches []SecretMismatch `json:"secret_mismatches,omitempty"`

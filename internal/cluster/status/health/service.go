@@ -21,9 +21,6 @@ import (
 	"kahuna/internal/net/transport"
 )
 
-// refusalWindow is how long a refused client degrades the cluster.
-const refusalWindow = time.Minute
-
 // Deps is what a Service needs from the rest of the node. None of the functions may block.
 type Deps struct {
 	NodeID    string
@@ -32,8 +29,9 @@ type Deps struct {
 	State     func() *placement.State
 	Resources func() Resources
 	Logger    zerolog.Logger
-	// RefusedClient reports whether the node has refused a client at clients-max within a time.
-	RefusedClient func(within time.Duration) bool
+	// Problems describes the faults of this node that degrade the cluster. Each text continues a sentence that begins
+	// with the node's name, and says what to do.
+	Problems func() []string
 	// Traffic returns the client commands since its previous call.
 	Traffic func() Traffic
 	// Commits returns the counters since the node's start, and Contention its n most contended names.
@@ -85,7 +83,7 @@ type summary struct {
 	BrokenLinks []rpc.BrokenLink `json:",omitempty"`
 	// SecretRefusedBy has the IDs of the peers that have refused the node's cluster secret.
 	SecretRefusedBy []string `json:",omitempty"`
-	RefusedClient   bool     `json:",omitempty"`
+	Problems        []string `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -144,7 +142,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 	own.SecretRefusedBy = s.secrets.refusing()
 	if deps != nil {
 		own.Resources, own.Foreign = s.ownResources(), deps.Foreign()
-		own.RefusedClient = deps.RefusedClient(refusalWindow)
+		own.Problems = deps.Problems()
 		own.Contention = deps.Contention(contendedKeysSent)
 	}
 	return own
@@ -162,17 +160,17 @@ func (s *Service) ownResources() Resources {
 type findings struct {
 	foreign []string
 	links   []rpc.BrokenLink
-	// refusing has the IDs of the nodes with summary.RefusedClient.
-	refusing []string
+	// problems has each node's summary.Problems by its ID.
+	problems map[string][]string
 	// secretRefusals has each node's summary.SecretRefusedBy by its ID.
 	secretRefusals map[string][]string
 }
 
 func (s *Service) ownFindings() findings {
-	f := findings{secretRefusals: map[string][]string{}}
+	f := findings{problems: map[string][]string{}, secretRefusals: map[string][]string{}}
 	f.add(s.deps.NodeID, &summary{
 		Foreign: s.deps.Foreign(), BrokenLinks: s.endpoint.BrokenLinks(),
-		SecretRefusedBy: s.secrets.refusing(), RefusedClient: s.deps.RefusedClient(refusalWindow),
+		SecretRefusedBy: s.secrets.refusing(), Problems: s.deps.Problems(),
 	})
 	return f
 }
@@ -181,9 +179,7 @@ func (f *findings) add(node string, other *summary) {
 	f.foreign = append(f.foreign, other.Foreign...)
 	f.links = append(f.links, other.BrokenLinks...)
 	f.secretRefusals[node] = other.SecretRefusedBy
-	if other.RefusedClient {
-		f.refusing = append(f.refusing, node)
-	}
+	f.problems[node] = other.Problems
 }
 
 func (s *Service) reachable(node string) bool { return !s.deps.Status.Unreachable(node) }
@@ -287,9 +283,10 @@ func (s *Service) report(v *view, found findings) *Report {
 	}
 	v.addSecretMismatches(r, found.secretRefusals) // It comes first, because it also breaks links.
 	v.addBrokenLinks(r, found.links)
-	if len(found.refusing) > 0 {
-		r.RefusingClients = v.names(found.refusing)
-		r.Degrade("new clients were refused at clients-max within the last minute on " + text.List(r.RefusingClients))
+	for _, n := range r.Nodes {
+		for _, problem := range found.problems[n.ID] {
+			r.Degrade(n.Name + " " + problem)
+		}
 	}
 	r.Warnings = append(r.Warnings, warnings...)
 	if !r.Stale {
