@@ -52,6 +52,8 @@ type clientConn struct {
 	pending  map[uint64]*call
 	inFlight [classes]int
 	free     []*call
+	// owedSince is when the first call was abandoned after the last response, or zero.
+	owedSince time.Time
 }
 
 // call is a request that waits for its response.
@@ -116,14 +118,17 @@ func (l *clientConn) deliver(id uint64, a answer) {
 	if !l.responded.Swap(true) {
 		l.lane.markHealthy()
 	}
-	if c := l.remove(id); c != nil {
+	l.mu.Lock()
+	c := l.remove(id)
+	l.owedSince = time.Time{}
+	l.mu.Unlock()
+	if c != nil {
 		c.done <- a
 	}
 }
 
+// remove requires l.mu.
 func (l *clientConn) remove(id uint64) *call {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	c := l.pending[id]
 	if c != nil {
 		delete(l.pending, id)
@@ -232,12 +237,30 @@ func (l *clientConn) begin(class int) (uint64, *call, error) {
 
 // abandon unregisters a call. It returns the response if one has arrived meanwhile.
 func (l *clientConn) abandon(id uint64, c *call) (a answer, answered bool) {
+	l.mu.Lock()
 	answered = l.remove(id) == nil
+	if !answered {
+		l.closeIfSilent()
+	}
+	l.mu.Unlock()
 	if answered {
 		a = <-c.done // The goroutine that removed the call sends at once.
 	}
 	l.recycle(c)
 	return a, answered
+}
+
+// closeIfSilent is called for each abandoned call, and requires l.mu. The peer responds even to such a call, as soon as its
+// handler has ended. If no response at all follows, the connection is of no use. TCP does not notice that behind a
+// proxy, which still acknowledges the requests.
+func (l *clientConn) closeIfSilent() {
+	limit, large := l.lane.limits().WriteTimeout, l.largeAt.Load()
+	switch {
+	case l.owedSince.IsZero() || large != nil && large.After(l.owedSince):
+		l.owedSince = time.Now()
+	case time.Since(l.owedSince) >= limit:
+		l.w.fail(fmt.Errorf("no response for %v", limit)) // The writer closes the connection.
+	}
 }
 
 func (l *clientConn) recycle(c *call) {

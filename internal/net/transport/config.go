@@ -61,7 +61,7 @@ type Limits struct {
 	PeersMax            int // known peer addresses
 	DialTimeout         time.Duration
 	HandshakeTimeout    time.Duration
-	WriteTimeout        time.Duration // without progress in writing calls or responses
+	WriteTimeout        time.Duration // without progress in writing calls or responses, or without a response that is due
 	UnackedTimeout      time.Duration // for TCP to acknowledge data on a call connection
 	StreamStallTimeout  time.Duration // without progress in a stream or on the bulk lane
 }
