@@ -48,7 +48,7 @@ type Config struct {
 	FrameTimeout time.Duration
 	// WriteTimeout limits the time for a client to accept each MiB of replies. The default is 60 s.
 	WriteTimeout time.Duration
-	// KeepAlive is the idle time before TCP keepalive probes start. The default is 300 s.
+	// KeepAlive is the idle time before TCP keepalive probes start. The default is 300 s, and a negative value turns them off.
 	KeepAlive time.Duration
 }
 

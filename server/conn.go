@@ -38,8 +38,9 @@ type conn struct {
 	account *memory.Account // nil without Config.Memory
 	spare   int             // bytes taken from srv.spare
 
-	reserved *Reserved // nil for an ordinary connection
-	bytes    byteCounters
+	reserved   *Reserved // nil for an ordinary connection
+	bytes      byteCounters
+	lossWithin time.Duration // the bound of detectLoss, or 0
 
 	suspension  atomic.Pointer[suspension] // set while a command blocks
 	readErr     error                      // ended reading; earlier commands are still served
@@ -246,7 +247,7 @@ func (c *conn) handshake() (ConnInfo, error) {
 	info := ConnInfo{
 		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port, Memory: c.account,
 		Kill: func() { c.end(ErrKilled) }, Push: c.out.push, Collect: c.out.collect, Flush: func() error { return c.out.send(false) },
-		Suspend: c.suspend, Gone: c.gone, Reserved: c.reserved, CountBytes: c.bytes.set,
+		Suspend: c.suspend, Gone: c.gone, Reserved: c.reserved, CountBytes: c.bytes.set, DetectLoss: c.detectLoss,
 	}
 	secure, ok := c.nc.(*tls.Conn)
 	if !ok {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/base/memory"
 	"kahuna/internal/redis/resp"
@@ -93,4 +94,7 @@ type ConnInfo struct {
 	// Linux it asks the socket, so it also works while nothing reads from the connection. Any
 	// goroutine may call it.
 	Gone func() bool
+	// DetectLoss makes the connection end if the client's machine does not respond for a time. It never extends an
+	// earlier bound. Only Serve and Resume may call it.
+	DetectLoss func(within time.Duration)
 }

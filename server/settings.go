@@ -1,7 +1,6 @@
 package server
 
 import (
-	"net"
 	"sync/atomic"
 	"time"
 )
@@ -57,10 +56,3 @@ func (s *Server) PushBufferBytes() int64 { return s.live.pushBytes.Load() }
 
 // SetPushBufferBytes changes Config.PushBufferBytes.
 func (s *Server) SetPushBufferBytes(n int64) { s.live.pushBytes.Store(n) }
-
-func keepAlive(idle time.Duration) net.KeepAliveConfig {
-	if idle <= 0 {
-		return net.KeepAliveConfig{}
-	}
-	return net.KeepAliveConfig{Enable: true, Idle: idle, Interval: max(idle/3, time.Second), Count: 3}
-}

@@ -112,6 +112,8 @@ type Conn struct {
 	Suspend func(interrupt func(cause error)) (resume func())
 	// Gone, if not nil, reports whether the client has disconnected. Any goroutine may call it.
 	Gone func() bool
+	// DetectLoss, if not nil, makes the connection end if the client's machine does not respond for a time.
+	DetectLoss func(within time.Duration)
 	// CountBytes, if not nil, sets the counters for the connection's traffic. They may be nil.
 	CountBytes func(in, out *atomic.Int64)
 	// Reserved is nil unless the connection exceeds clients-max.

@@ -3,6 +3,7 @@ package coordination
 import (
 	"context"
 	"encoding/hex"
+	"time"
 
 	"kahuna/commands/command"
 	"kahuna/commands/data"
@@ -58,6 +59,7 @@ func parseLeaseGrant(p *command.Parser) command.Request {
 		}
 		o.SlackMilli = lessor.SlackMilli(o.TTLMilli)
 		r.Lease = &command.LeaseHooks{RefusedInTxn: errConnectionInTxn, Applied: func(_ context.Context, c *command.Call, _ *op.Result) error {
+			detectLoss(c, o.TTLMilli)
 			return c.Lessor.Bind(boundLeases(c), o.ID, o.TTLMilli)
 		}}
 	}
@@ -166,11 +168,28 @@ func rebindLease(ctx context.Context, c *command.Call, o *op.LeaseRenew) error {
 	if err := c.Limits.FirstError([]op.Op{o}, out); err != nil {
 		return err
 	}
+	if out[0].Done {
+		detectLoss(c, out[0].Int)
+	}
 	if err := c.AwaitLeaseEnd(ctx, o.ID, &out[0].Result); err != nil {
 		return err
 	}
 	c.ReplyTo(ctx, &out[0].Result, command.ReplyDone)
 	return nil
+}
+
+// A connection with a bound lease ends if its client's machine is silent for the lease's length, within these limits.
+// The lower one lets it outlast a few lost packets.
+const (
+	silenceMinMilli = 10_000
+	silenceMaxMilli = 600_000
+)
+
+// detectLoss keeps the node from renewing a lease for a machine that has vanished.
+func detectLoss(c *command.Call, ttlMilli int64) {
+	if c.Conn.DetectLoss != nil {
+		c.Conn.DetectLoss(time.Duration(min(max(ttlMilli, silenceMinMilli), silenceMaxMilli)) * time.Millisecond)
+	}
 }
 
 // boundLeases returns the set of leases that are bound to the connection of a call.

@@ -139,6 +139,9 @@ func clients(c *Config) []Setting {
 				"lowers the value if the open file limit is too small for it."},
 		{Key: "idle-timeout-ms", value: milliseconds(&c.Server.IdleTimeout, 0, 365*day),
 			Help: "Close a connection that is idle this long. 0 disables."},
+		{Key: "tcp-keepalive", value: secondsOrOff(&c.Server.KeepAlive, 32767),
+			Help: "Seconds without traffic before the server probes a client's machine. It closes the connection of a machine " +
+				"that is silent for twice as long. 0 disables, except for connections with a bound lease."},
 		{Key: "write-timeout-ms", value: milliseconds(&c.Server.WriteTimeout, time.Second, day),
 			Help: "Close a connection that reads none of its pending replies for this long. The replies stay in " +
 				"memory until then."},

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -56,6 +57,12 @@ func wholeMilliseconds(p *int64, min, max time.Duration) number {
 func milliseconds(p *time.Duration, min, max time.Duration) number {
 	return number{min: min.Milliseconds(), max: max.Milliseconds(), unit: millisecondUnit,
 		set: func(n int64) { *p = time.Duration(n) * time.Millisecond }, get: func() int64 { return p.Milliseconds() }}
+}
+
+// secondsOrOff binds a duration that is given in seconds, as in Redis. It is negative for the value 0.
+func secondsOrOff(p *time.Duration, most int64) number {
+	return number{max: most, get: func() int64 { return int64(*p / time.Second) },
+		set: func(n int64) { *p = cmp.Or(time.Duration(n)*time.Second, -1) }}
 }
 
 func sizeOrAuto(p *int64, min, max int64) number {

@@ -1,12 +1,15 @@
 package daemon
 
 import (
+	"bytes"
 	"fmt"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"kahuna/commands"
+	"kahuna/commands/command"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
@@ -106,5 +109,26 @@ func TestSplitSeparatesAWaiterFromItsLease(t *testing.T) {
 		time.Sleep(6 * time.Second) // An interim hold would have expired.
 		c.want(1, "LEASE REVOKE "+lease)
 		c.want("nil", "LOCKINFO l")
+	})
+}
+
+func TestBoundLeaseLimitsTheSilenceOfItsConnection(t *testing.T) {
+	simulate(t, configWith(t), 1, func(s *simulated) {
+		id := s.reply(0, "LEASE GRANT 45000")
+		for line, want := range map[string]time.Duration{
+			"LEASE GRANT 3000":                  0,
+			"LEASE GRANT 3000 CONNECTION":       10 * time.Second,
+			"LEASE GRANT 86400000 CONNECTION":   10 * time.Minute,
+			"LEASE RENEW " + id + " CONNECTION": 45 * time.Second,
+		} {
+			var got time.Duration
+			session := s.servers[0].handler.Load().Open(command.Conn{ID: 1000, DetectLoss: func(d time.Duration) { got = d }})
+			var w resp.Writer
+			session.Serve(s.t.Context(), []commands.Request{{Args: bytes.Fields([]byte(line))}}, &w)
+			session.Close()
+			if got != want {
+				t.Errorf("%s returned %q and set a bound of %v, want %v", line, w.Bytes(), got, want)
+			}
+		}
 	})
 }

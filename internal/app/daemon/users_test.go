@@ -172,7 +172,7 @@ func TestDisabledCertificateUserDoesNotBecomeTheDefaultUser(t *testing.T) {
 			var last []byte
 			for line := range strings.SplitSeq(c.lines, ", ") {
 				var w resp.Writer
-				session.Serve(t.Context(), []commands.Request{{Args: bytes.Fields([]byte(line))}}, &w)
+				session.Serve(s.t.Context(), []commands.Request{{Args: bytes.Fields([]byte(line))}}, &w)
 				last = w.Bytes()
 			}
 			if !bytes.HasPrefix(last, []byte(c.want)) {

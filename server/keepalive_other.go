@@ -1,0 +1,10 @@
+//go:build !linux
+
+package server
+
+import (
+	"syscall"
+	"time"
+)
+
+func limitUnacknowledged(syscall.RawConn, time.Duration) {}
