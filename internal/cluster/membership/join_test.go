@@ -223,7 +223,16 @@ func TestCopiedNodeIsLogged(t *testing.T) {
 		c.Nodes = append(c.Nodes, nil)
 		c.OpenWith(3, copied)
 		time.Sleep(time.Minute)
+		for _, i := range []int{2, 3} {
+			if c.Nodes[i].Membership().Duplicate(10*time.Second) == "" {
+				t.Errorf("process %d has not found the other one lately", i)
+			}
+		}
 		c.Stop(3)
+		time.Sleep(20 * time.Second)
+		if addr := c.Nodes[2].Membership().Duplicate(10 * time.Second); addr != "" {
+			t.Errorf("the stopped process at %s still counts", addr)
+		}
 		if !strings.Contains(log.String(), "another process uses this node's ID") {
 			t.Errorf("the duplicate node was not logged:\n%s", &log)
 		}

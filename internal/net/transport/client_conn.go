@@ -255,10 +255,13 @@ func (l *clientConn) abandon(id uint64, c *call) (a answer, answered bool) {
 // proxy, which still acknowledges the requests.
 func (l *clientConn) closeIfSilent() {
 	limit, large := l.lane.limits().WriteTimeout, l.largeAt.Load()
+	recent := time.Now().Add(-limit)
 	switch {
-	case l.owedSince.IsZero() || large != nil && large.After(l.owedSince):
+	case l.owedSince.IsZero():
 		l.owedSince = time.Now()
-	case time.Since(l.owedSince) >= limit:
+	case l.owedSince.After(recent):
+	case large != nil && large.After(recent) || l.w.busySince(recent): // The response waits behind a large frame.
+	default:
 		l.w.fail(fmt.Errorf("no response for %v", limit)) // The writer closes the connection.
 	}
 }

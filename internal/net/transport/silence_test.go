@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -62,6 +63,39 @@ func TestSlowCallsKeepTheirConnection(t *testing.T) {
 		}
 		if dials := len(p.dialed()); dials != 1 {
 			t.Errorf("%d connections were opened", dials)
+		}
+	})
+}
+
+// narrowConn sends 32 KiB per second.
+type narrowConn struct{ net.Conn }
+
+func (c narrowConn) Write(p []byte) (int, error) {
+	time.Sleep(time.Duration(len(p)) * time.Second / (32 << 10))
+	return c.Conn.Write(p)
+}
+
+func TestLongUploadKeepsItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPipes()
+		p.wrap = func(c net.Conn) net.Conn { return narrowConn{c} }
+		a, b := p.node(t, "a", newHandler()), p.node(t, "b", newHandler())
+		defer p.close(t, a)
+		defer p.close(t, b)
+		uploaded := make(chan error, 1)
+		go func() {
+			_, err := a.Call(t.Context(), "b", []byte(otherKind+"echo "+strings.Repeat("x", 2<<20)))
+			uploaded <- err
+		}()
+		time.Sleep(time.Second)
+		for range 5 {
+			if callForASecond(a, "echo "+strings.Repeat("x", 70<<10)) == nil {
+				t.Error("a call has passed the upload")
+			}
+			time.Sleep(10 * time.Second)
+		}
+		if err := <-uploaded; err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -27,6 +27,7 @@ type writer struct {
 	spare   []byte    // the next buf
 	writing bool      // a write is in progress
 	err     error     // why the writer has stopped
+	largeAt time.Time // when the last write of several pieces ended
 }
 
 const (
@@ -99,6 +100,9 @@ func (w *writer) run() error {
 		err := writeAll(w.conn, b, w.timeout)
 		w.mu.Lock()
 		w.err = cmp.Or(w.err, err)
+		if len(b) > pieceBytes {
+			w.largeAt = time.Now()
+		}
 		w.recycleLocked(b)
 	}
 	return w.err
@@ -117,6 +121,13 @@ func (w *writer) recycleLocked(b []byte) {
 	if cap(b) <= spareBytesMax {
 		w.spare = b
 	}
+}
+
+// busySince reports whether a write is in progress, or a large one has ended after t.
+func (w *writer) busySince(t time.Time) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.writing || w.largeAt.After(t)
 }
 
 // fail stops the writer. Only the first error is kept.
