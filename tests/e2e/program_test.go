@@ -137,13 +137,13 @@ func TestNewerFormatIsRefused(t *testing.T) {
 			}
 			writeFile(t, path, "store-format 4\n")
 		}},
-		{"node", "6", func(t *testing.T, dir string) {
+		{"node", "7", func(t *testing.T, dir string) {
 			path := filepath.Join(dir, "node.json")
 			b, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			writeFile(t, path, strings.Replace(string(b), `"format":5`, `"format":6`, 1))
+			writeFile(t, path, strings.Replace(string(b), `"format":6`, `"format":7`, 1))
 		}},
 		{"log's mark", "2", func(t *testing.T, dir string) { renewHeader(t, filepath.Join(dir, "log", "mark")) }},
 		{"log's file", "2", func(t *testing.T, dir string) { renewHeader(t, logfile.Current(readLog(t, dir)).Path) }},
