@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -137,8 +138,10 @@ func export(t *testing.T, n *node.Node, sp op.Space, at op.Timestamp) (all []op.
 	}
 }
 
+// same checks that a restore has kept all rows except the barriers of locks.
 func same(t *testing.T, old, restored []string) {
 	t.Helper()
+	old = slices.DeleteFunc(slices.Clone(old), func(row string) bool { return strings.Contains(row, `\xffbarrier`) })
 	if a, b := strings.Join(old, "\n"), strings.Join(restored, "\n"); a != b {
 		t.Errorf("there was\n%s\nand it was restored as\n%s", a, b)
 	}

@@ -225,6 +225,10 @@ func (l *loader) row(ctx context.Context, r op.Row) error {
 	case op.SpaceHold:
 		l.keepHolder(&r)
 		return nil
+	case op.SpaceIdem:
+		if r.Name.IsBarrier() { // It concerns only the requests that were sent to the old cluster.
+			return nil
+		}
 	case op.SpaceSeq:
 		if err := l.skip(&r); err != nil {
 			return err
