@@ -15,8 +15,8 @@ const keptMilli = 15 * 60 * 1000
 
 // auditTime bounds the attempts to find no leftovers and all replicas at the same index. The nodes may be killed in the
 // middle of a change. An abandoned transaction takes 30 seconds to clean up, and the receipts of shared commits are
-// deleted one by one for two minutes.
-const auditTime = 4 * time.Minute
+// deleted one by one for two minutes. The barriers of locks are deleted in the same way for ten minutes.
+const auditTime = 12 * time.Minute
 
 // audit kills all nodes, checks their stores, and restarts them.
 func (r *runner) audit() error {
