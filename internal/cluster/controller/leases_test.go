@@ -250,9 +250,6 @@ func TestLeasesOfTransactions(t *testing.T) {
 func TestLeaseClockEntries(t *testing.T) {
 	runTuned(t, 1, false, nil, func(t *testing.T, c *clustertest.Cluster) {
 		m := c.Nodes[0].Replica(1).Machine()
-		for m.Safe() == 0 { // The first round of garbage collection writes an entry too.
-			time.Sleep(time.Second)
-		}
 		entriesIn := func(d time.Duration) uint64 {
 			before := m.Applied()
 			time.Sleep(d)
