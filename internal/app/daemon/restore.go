@@ -156,7 +156,8 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 			return done, errInterrupted
 		}
 	}
-	if done.Restored, err = backup.Load(ctx, n.node, chain, o); err != nil {
+	done.Restored, err = backup.Load(ctx, n.node, chain, o)
+	if err != nil {
 		return done, err
 	}
 	done.Unapplied, err = n.restoreSettings(ctx)
