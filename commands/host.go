@@ -45,6 +45,8 @@ func (h host) Queuing() bool { return h.s.txn.multi != nil }
 
 func (h host) Tracking() bool { return h.s.tracking.state.Load() != nil }
 
+func (h host) SeesLentSlots() bool { return h.s.seesLentSlots() }
+
 func (h host) Transact(ctx context.Context, c *command.Call, run func(coord.Doer) error) error {
 	_, err := h.run(ctx, c, &coord.Job{Keys: h.s.txn.command.appendKeys(nil), Run: run})
 	return err

@@ -4,8 +4,10 @@ import (
 	"context"
 	"net"
 	"strconv"
+	"strings"
 
 	"kahuna/commands/command"
+	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -59,6 +61,18 @@ func (s *Session) hasReplica(row *command.Row, slot uint16) bool {
 	return s.Replicas != nil && s.txn.multi == nil && row.Has("readonly") && s.h.Cluster.Follows(slot)
 }
 
+// seesLentSlots reports whether CLUSTER NODES shows lent slots to this client. Only Redisson needs them, but it does
+// not name itself. For another library, a lent slot would only add a hop and a node that can fail.
+func (s *Session) seesLentSlots() bool {
+	library := strings.ToLower(s.info.library())
+	return s.Conn.Cluster && (library == "" || strings.Contains(library, "redisson"))
+}
+
+// borrows reports whether CLUSTER NODES may have told this client that the slot is lent to this node.
+func (s *Session) borrows(slot uint16) bool {
+	return slot >= operator.FirstLendableSlot && s.seesLentSlots() && operator.Borrower(slot) == s.h.Cluster.Topology().Self
+}
+
 // redirection returns the MOVED error for a command whose keys are all led by other nodes, or "" to
 // execute it here. A node that leads one of the keys executes the whole command. A transaction
 // stays on the node where it began.
@@ -71,7 +85,7 @@ func (s *Session) redirection(row *command.Row, args [][]byte) string {
 	for i := first; i <= last; i += step {
 		at := op.Slot(op.DB(0).Qualify(args[i]))
 		addr := s.h.Cluster.Redirect(at)
-		if addr == "" || s.hasReplica(row, at) {
+		if addr == "" || s.hasReplica(row, at) || s.borrows(at) {
 			return ""
 		}
 		if to == "" {

@@ -140,6 +140,69 @@ func TestDBSizeOfSeparateRanges(t *testing.T) {
 	}
 }
 
+// keyInSlot returns a key that hashes to a slot.
+func keyInSlot(slot uint16) string {
+	for i := 0; ; i++ {
+		if key := fmt.Sprint("k", i); op.Slot([]byte(key)) == slot {
+			return key
+		}
+	}
+}
+
+// secondLeads is a cluster in which the second node leads every slot.
+type secondLeads struct{ *fakeCluster }
+
+func (secondLeads) Redirect(uint16) string { return "10.0.0.2:6380" }
+
+func (c secondLeads) Topology() operator.Topology {
+	t := c.fakeCluster.Topology()
+	t.Slots = []operator.SlotRange{{To: op.Slots - 1, Node: 1, Led: true}}
+	return t
+}
+
+// CLUSTER NODES gives every node a slot if the client may be Redisson, and the node serves that slot. Nothing else changes.
+func TestLentSlots(t *testing.T) {
+	const lent, led = "16383,0-16380 16382,16381", ",0-16383,"
+	own, ofThird := keyInSlot(16383), keyInSlot(16381)
+	for _, c := range []struct {
+		name, library string
+		clusterPort   bool
+		slots, get    string
+	}{
+		{"no library", "", true, lent, "$-1\r\n"},
+		{"Redisson", "Redisson(app)", true, lent, "$-1\r\n"},
+		{"Lettuce", "Lettuce", true, led, "-MOVED 16383 10.0.0.2:6380\r\n"},
+		{"the main port", "", false, led, "$-1\r\n"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := newFixture(command.Limits{})
+			r.Cluster = secondLeads{r.cluster}
+			s := &client{s: r.Open(command.Conn{ID: 1, Cluster: c.clusterPort})}
+			s.send([]string{"CLIENT", "SETINFO", "lib-name", c.library})
+			var slots []string
+			for line := range strings.Lines(s.do(t, "CLUSTER NODES")) {
+				if _, ranges, found := strings.Cut(line, " connected"); found {
+					slots = append(slots, strings.TrimSpace(ranges))
+				}
+			}
+			if got := strings.Join(slots, ","); got != c.slots {
+				t.Errorf("the nodes have the slots %q, want %q", got, c.slots)
+			}
+			if got := s.do(t, "GET "+own); got != c.get {
+				t.Errorf("GET in the slot of this node: got %q, want %q", got, c.get)
+			}
+			if got := s.do(t, "GET "+ofThird); strings.HasPrefix(got, "-MOVED") != c.clusterPort {
+				t.Errorf("GET in the slot of the third node: %q", got)
+			}
+			for _, line := range []string{"CLUSTER SLOTS", "CLUSTER SHARDS"} {
+				if got := s.do(t, line); !strings.Contains(got, ":0\r\n:16383\r\n") {
+					t.Errorf("%s does not give all slots to the leader: %q", line, got)
+				}
+			}
+		})
+	}
+}
+
 // A node without a known address reports the one to which the client connected.
 func TestOwnAddress(t *testing.T) {
 	r := newFixture(command.Limits{})

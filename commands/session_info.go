@@ -85,6 +85,13 @@ func (ci *clientInfo) mode() string {
 	return "standalone"
 }
 
+// library returns the name that the client has set with CLIENT SETINFO.
+func (ci *clientInfo) library() string {
+	ci.mu.Lock()
+	defer ci.mu.Unlock()
+	return ci.libName
+}
+
 func (ci *clientInfo) getName() string {
 	ci.mu.Lock()
 	defer ci.mu.Unlock()

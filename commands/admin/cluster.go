@@ -27,7 +27,8 @@ func clusterRow() command.Row {
 		{Name: "shards", Arity: 2, Since: "7.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterShards),
 			Summary: "Return the slots of each node, as one map of slots and nodes per node."},
 		{Name: "nodes", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterNodes),
-			Summary: "List the nodes in the text format of Redis Cluster. NODE LIST shows more."},
+			Summary: "List the nodes in the text format of Redis Cluster. On the cluster port, each node that leads nothing has one " +
+				"slot, unless the client has named a library other than Redisson with CLIENT SETINFO. NODE LIST shows more."},
 		{Name: "info", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterInfo),
 			Summary: "Return the cluster's state in the format of Redis Cluster. cluster_state is ok while this node knows a " +
 				"leader for every slot."},
@@ -112,7 +113,7 @@ func runClusterShards(c *command.Call) {
 func shardNode(c *command.Call, t *operator.Topology, index int) command.Map {
 	host, port := endpoint(c, t, index)
 	health := "online"
-	if unreachable(t, index) {
+	if t.IsUnreachable(index) {
 		health = "fail"
 	}
 	return command.Map{{"id", t.Nodes[index].ID}, {"port", port}, {"ip", host}, {"endpoint", host}, {"role", "master"},
@@ -120,13 +121,11 @@ func shardNode(c *command.Call, t *operator.Topology, index int) command.Map {
 		{"health", health}}
 }
 
-// unreachable reports whether a node has stopped responding to this one.
-func unreachable(t *operator.Topology, index int) bool {
-	return index < len(t.Unreachable) && t.Unreachable[index]
-}
-
 func runClusterNodes(c *command.Call) {
 	t := c.Cluster.Topology()
+	if c.Host.SeesLentSlots() {
+		t.LendSlots()
+	}
 	of := data.SlotsOf(&t)
 	var b strings.Builder
 	for index := range t.Nodes {
@@ -144,7 +143,7 @@ func nodeLine(c *command.Call, b *strings.Builder, t *operator.Topology, index i
 	switch {
 	case index == t.Self:
 		flags = "myself,master"
-	case unreachable(t, index):
+	case t.IsUnreachable(index):
 		flags, link = "master,fail?", "disconnected"
 	}
 	fmt.Fprintf(b, "%s %s:%d@%s %s - 0 0 %d %s", n.ID, host, port, cmp.Or(bus, "0"), flags, t.Epoch, link)

@@ -67,6 +67,8 @@ type Host interface {
 	Queuing() bool
 	// Tracking reports whether CLIENT TRACKING is on.
 	Tracking() bool
+	// SeesLentSlots reports whether the client gets the slot map of operator.Topology.LendSlots.
+	SeesLentSlots() bool
 	// Transact runs the current command as a transaction. If c.Ships is set, another node may run the
 	// command instead, and the error is then its LeaderReply.
 	Transact(ctx context.Context, c *Call, run func(coord.Doer) error) error

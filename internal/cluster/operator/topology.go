@@ -27,6 +27,11 @@ type Topology struct {
 	Epoch       uint64           // version of the cluster state
 }
 
+// IsUnreachable reports whether the node at an index of Nodes has stopped responding to this one.
+func (t *Topology) IsUnreachable(index int) bool {
+	return index < len(t.Unreachable) && t.Unreachable[index]
+}
+
 // Redirect returns the cluster address of the node that serves a slot, or "" if that is this node
 // or unknown. It does not block. The result is a hint, which the other node checks again.
 func (s *Service) Redirect(slot uint16) string {
