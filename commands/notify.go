@@ -30,8 +30,20 @@ type notifications struct {
 	classes atomic.Uint32 // the enabled classes
 }
 
-// enabled reports whether any event is published.
-func (n *notifications) enabled() bool { return n.classes.Load()&(class('K')|class('E')) != 0 }
+// filter returns the classes that are published, or nil if no command can cause an event of theirs.
+func (n *notifications) filter() op.EventFilter {
+	classes := n.classes.Load()
+	channels, ofNoCommand := class('K')|class('E'), class('x')|class('e')|class('d')|class('m')
+	if classes&channels == 0 || classes&^(channels|ofNoCommand) == 0 {
+		return nil
+	}
+	return func(letter byte) bool { return hasClass(classes, letter) }
+}
+
+func hasClass(classes uint32, letter byte) bool {
+	bit := strings.IndexByte(eventClasses, letter)
+	return bit >= 0 && classes&(1<<bit) != 0
+}
 
 func class(letter byte) uint32 { return 1 << strings.IndexByte(eventClasses, letter) }
 
@@ -206,7 +218,7 @@ func eventOf(c *mvcc.Change) (event string, letter byte) {
 
 // notify queues the enabled messages for an event of a change.
 func (h *Handler) notify(classes uint32, letter byte, event string, c *mvcc.Change) {
-	if bit := strings.IndexByte(eventClasses, letter); bit < 0 || classes&(1<<bit) == 0 {
+	if !hasClass(classes, letter) {
 		return
 	}
 	db, key := command.Itoa(int64(op.DatabaseOf(c.Name.Key))), op.ClientName(c.Name.Key)

@@ -52,8 +52,7 @@ func (s *Session) runFirst(ctx context.Context, ops []op.Op) (out []op.Outcome, 
 		return out, false
 	}
 	s.AdvanceReplicaSession()
-	// Each leader publishes the events of its keys, and those of a shared commit in no common order.
-	return s.h.Backend.RunPipelined(ctx, &s.batch.order, coord.Batch{Ops: ops, Step: s.batch.step, SeparateWrites: s.h.events.enabled()})
+	return s.h.Backend.RunPipelined(ctx, &s.batch.order, coord.Batch{Ops: ops, Step: s.batch.step, Events: s.h.events.filter()})
 }
 
 // hasReplica reports whether a local replica of the slot may serve this command.

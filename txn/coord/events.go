@@ -32,6 +32,16 @@ func (t *tx) runRule(v view, n *name, o op.Op) (op.Result, error) {
 	return res, nil
 }
 
+// stepHasExcludedEvent reports whether the running step has caused one of the excludedEvents.
+func (t *tx) stepHasExcludedEvent() bool {
+	for _, was := range t.set.undoLog {
+		if t.excludedEvents.PublishesAny(was.n.events) {
+			return true
+		}
+	}
+	return false
+}
+
 // live reports whether the name exists after the transaction's writes so far.
 func (n *name) live() bool {
 	if n.written {

@@ -87,15 +87,23 @@ func (c *Coordinator) ValidateOnReplica(replica *partition.Replica, seen op.Read
 	return err
 }
 
+// eventsIf returns a filter that publishes the events of strings if on is set.
+func eventsIf(on bool) op.EventFilter {
+	if !on {
+		return nil
+	}
+	return func(class byte) bool { return class == '$' }
+}
+
 // RunOps runs the first of some plain commands.
-func (c *Coordinator) RunOps(ctx context.Context, p *Pipeline, ops []op.Op, separateWrites bool) []op.Outcome {
-	out, _ := c.RunPipelined(ctx, p, Batch{Ops: ops, SeparateWrites: separateWrites})
+func (c *Coordinator) RunOps(ctx context.Context, p *Pipeline, ops []op.Op, events bool) []op.Outcome {
+	out, _ := c.RunPipelined(ctx, p, Batch{Ops: ops, Events: eventsIf(events)})
 	return out
 }
 
 // RunSteps runs the first of some transactions, and returns their replies and their common error.
-func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, separateWrites bool) (replies [][]byte, err error) {
-	out, _ := c.RunPipelined(ctx, p, Batch{Ops: make([]op.Op, len(steps)), Step: func(i int) Step { return steps[i] }, SeparateWrites: separateWrites})
+func (c *Coordinator) RunSteps(ctx context.Context, p *Pipeline, steps []Step, events bool) (replies [][]byte, err error) {
+	out, _ := c.RunPipelined(ctx, p, Batch{Ops: make([]op.Op, len(steps)), Step: func(i int) Step { return steps[i] }, Events: eventsIf(events)})
 	for i := range out {
 		replies, err = append(replies, out[i].Value), out[i].Err
 	}

@@ -258,7 +258,7 @@ func TestOutcomesOfAReceivedMessage(t *testing.T) {
 }
 
 func TestOutcomesOfPipelinedSteps(t *testing.T) {
-	run := func(commands string, separateWrites bool, want ...int) func(*scriptedRouter) error {
+	run := func(commands string, events bool, want ...int) func(*scriptedRouter) error {
 		return func(s *scriptedRouter) (err error) {
 			var steps []Step
 			for command := range strings.SplitSeq(commands, ",") {
@@ -267,7 +267,7 @@ func TestOutcomesOfPipelinedSteps(t *testing.T) {
 			var got []int
 			for p := new(Pipeline); len(got) < len(want) && err == nil; {
 				var replies [][]byte
-				replies, err = s.c.RunSteps(s.ctx, p, steps, separateWrites)
+				replies, err = s.c.RunSteps(s.ctx, p, steps, events)
 				got = append(got, len(replies))
 			}
 			if !slices.Equal(got, want) {
@@ -280,8 +280,8 @@ func TestOutcomesOfPipelinedSteps(t *testing.T) {
 	play(t, []scenario{
 		{"all", run("a,b,d,c", false, 4), nil, nil, read + parts + "reply; apply(a,d) apply(b,c) decidetxn(a); forget(a) forget(b)"},
 		{"few runs", run("a,b", false, 0), nil, nil, "reply"},
-		{"separate writes", run("a,b,d,c", true, 0), nil, nil, "reply"},
-		{"separate writes need the leader", run("a,d", true, 0), nil, nil, "read(a) read(d); reply"},
+		{"writes with events", run("a,b,d,c", true, 0), nil, nil, read + "reply"},
+		{"writes with events need the leader", run("a,d", true, 0), nil, nil, "read(a) read(d); reply"},
 		{"the first runs alone", run("a !declines,b,d,c", false, 0), nil, nil, read + "reply"},
 		{"the second runs alone", run("a,b !declines,d,c", false, 1), nil, nil, read + "part(a); " + appliedA},
 		{"a read in advance has failed", run("a,b,d,c", false, 1), outcomes{"read(b)": {down, usual}}, nil, read + "part(a); " + appliedA},

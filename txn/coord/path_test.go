@@ -265,11 +265,11 @@ func TestRenewalsPassTheQueueOfPipelines(t *testing.T) {
 
 func TestJoiningOfPipelinedCommands(t *testing.T) {
 	// run checks the outcomes of a batch: + for success, ? for an uncertain one, and - for any other error.
-	run := func(words string, separateWrites bool, want string) func(*scriptedRouter) error {
+	run := func(words string, events bool, want string) func(*scriptedRouter) error {
 		return func(s *scriptedRouter) error {
 			got, p := "", new(Pipeline)
 			for ops := opsOf(words); len(ops) > 0; {
-				for _, out := range s.c.RunOps(s.ctx, p, ops, separateWrites) {
+				for _, out := range s.c.RunOps(s.ctx, p, ops, events) {
 					ops, got = ops[1:], got+map[[2]bool]string{{}: "+", {true}: "-", {true, true}: "?"}[[2]bool{out.Err != nil, errors.Is(out.Err, router.ErrUncertain)}]
 				}
 			}
@@ -283,7 +283,7 @@ func TestJoiningOfPipelinedCommands(t *testing.T) {
 	const applied = "reply; apply(a,d) apply(b,c) decidetxn(a); forget(a) forget(b)"
 	play(t, []scenario{
 		{"joined", run("a b d c", false, "++++"), nil, nil, parts + applied},
-		{"separate writes", run("a b d c", true, "++++"), nil, nil, separate},
+		{"writes with events", run("a b d c", true, "++++"), nil, nil, separate},
 		{"few runs", run("a d b c", false, "++++"), nil, nil, "set(a); set(d); set(b); set(c); reply"},
 		{"reads are no reason to join", run("a b? d c?", false, "++++"), nil, nil, "set(a); get(b); set(d); get(c); reply"},
 		{"reads", run("a? b? d? c", true, "++++"), nil, nil, "get(a) get(b) get(d); set(c); reply"},

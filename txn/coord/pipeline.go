@@ -22,9 +22,30 @@ type Batch struct {
 	Ops []op.Op
 	// Step describes the command at an index of Ops as a transaction. It may be nil if all commands are plain.
 	Step func(i int) Step
-	// SeparateWrites keeps writes to different partitions from being joined.
-	SeparateWrites bool
+	// Events selects the keyspace events that must keep the order of their commands. Each leader publishes the events
+	// of its keys, and those of a commit with intents in no common order. A command that causes such an event
+	// therefore shares a commit only within one log entry.
+	Events op.EventFilter
+
+	// firstPublishes is set if an attempt has shown that the first command causes an event.
+	firstPublishes bool
 }
+
+// predict returns the likelihood that a command causes an event. That of a transaction is known only once it has run.
+func (b *Batch) predict(i int) op.Likelihood {
+	switch {
+	case b.Events == nil:
+		return op.EventNever
+	case i == 0 && b.firstPublishes:
+		return op.EventUsual
+	case b.Ops[i] == nil:
+		return op.EventPossible
+	}
+	return b.Events.Predict(b.Ops[i])
+}
+
+// needsStep reports whether a command can be joined across runs only as a step, which is undone if it causes an event.
+func (b *Batch) needsStep(i int) bool { return b.Ops[i] == nil || b.predict(i) == op.EventPossible }
 
 // Pipeline is the planner's state for one connection. The zero value is ready to use. It is not safe for concurrent use.
 type Pipeline struct {
@@ -32,6 +53,8 @@ type Pipeline struct {
 	limit float64
 	// separate is set if a failure has shown that no commands of the current batch should be joined.
 	separate bool
+	// nextPublishes is set if the last steps have ended before a command that causes an event.
+	nextPublishes bool
 	// unavailable fails the later commands of the current batch, so that each does not wait for the request timeout.
 	unavailable unavailable
 	// single holds the outcome of a run of one command, which is the usual case.
@@ -59,7 +82,9 @@ const (
 var errNoTimestamp = errors.New("coord: no timestamp for joined commands")
 
 // EndBatch forgets what the Pipeline has learned about the current batch.
-func (p *Pipeline) EndBatch() { p.separate, p.unavailable = false, unavailable{} }
+func (p *Pipeline) EndBatch() {
+	p.separate, p.nextPublishes, p.unavailable = false, false, unavailable{}
+}
 
 // RunPipelined runs the first commands of a batch and returns their outcomes, which are valid until the next call
 // with p. If asSteps is set, each has only an error, or the reply of Step.Run as its Value. If there is no outcome,
@@ -72,7 +97,8 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, b Batch) (o
 	if plain < 0 {
 		plain = len(b.Ops)
 	}
-	if out, asSteps = c.runJoined(ctx, p, b, plain, began); len(out) > 0 {
+	b.firstPublishes, p.nextPublishes = p.nextPublishes, false
+	if out, asSteps = c.runJoined(ctx, p, &b, plain, began); len(out) > 0 {
 		return out, asSteps
 	}
 	p.adjust(0, 0)
@@ -87,17 +113,17 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, b Batch) (o
 	out = c.router.DoFirstRun(ctx, b.Ops[:plain], p.single[:])
 	c.countWrites(b.Ops, out, false)
 	if errors.Is(out[len(out)-1].Err, router.ErrClusterDown) && len(out) < len(b.Ops) {
-		c.probeBatch(ctx, p, b, len(out), began)
+		c.probeBatch(ctx, p, &b, len(out), began)
 	}
 	return out, false
 }
 
 // runJoined makes attempts until some of the first commands have run together, or none should be joined. The first
 // plain commands of the batch have operations.
-func (c *Coordinator) runJoined(ctx context.Context, p *Pipeline, b Batch, plain int, began time.Time) (out []op.Outcome, asSteps bool) {
+func (c *Coordinator) runJoined(ctx context.Context, p *Pipeline, b *Batch, plain int, began time.Time) (out []op.Outcome, asSteps bool) {
 	var err error
 	for attempt, triedSteps := 0, false; !p.separate && len(b.Ops) > 1; attempt++ {
-		ops := c.planOps(p, b.Ops[:plain], b.SeparateWrites)
+		ops := c.planOps(p, b, plain)
 		var steps []Step
 		if b.Step != nil && !triedSteps {
 			steps = c.planSteps(p, b, plain, ops)
@@ -106,8 +132,13 @@ func (c *Coordinator) runJoined(ctx context.Context, p *Pipeline, b Batch, plain
 		switch {
 		case len(steps) > 0:
 			joined, triedSteps = len(steps), true
-			out, err = c.commitSteps(ctx, steps, b.SeparateWrites)
+			var metEvent bool
+			out, metEvent, err = c.commitSteps(ctx, steps, b.Events, len(steps) <= len(ops))
 			p.separate = err != nil && !errors.Is(err, errRunsAlone) // Each step meets the cause by itself, or avoids it.
+			p.nextPublishes = metEvent && len(out) > 0
+			if metEvent && len(out) == 0 && !b.firstPublishes { // The steps of the first run can still share a log entry.
+				b.firstPublishes, triedSteps = true, false
+			}
 		case len(ops) == 0:
 			return nil, false
 		case ops[0].ReadOnly():
@@ -155,57 +186,76 @@ func (p *Pipeline) adjust(joined, done int) {
 	}
 }
 
-// planOps returns the operations at the start of ops that should be joined. They are all reads, or begin and end
-// with a write.
-func (c *Coordinator) planOps(p *Pipeline, ops []op.Op, separateWrites bool) []op.Op {
+// planOps returns the operations at the start of a batch that should be joined. They are all reads, or begin and end
+// with a write. None can cause an event.
+func (c *Coordinator) planOps(p *Pipeline, b *Batch, plain int) []op.Op {
+	ops := b.Ops[:plain]
 	reads, runsMin := len(ops) > 0 && ops[0].ReadOnly(), writeRunsMin
 	if reads {
 		runsMin = readRunsMin
 	}
-	if len(ops) < runsMin || !reads && separateWrites || len(c.router.State().Ranges) == 1 {
+	if len(ops) < runsMin || len(c.router.State().Ranges) == 1 {
 		return nil
 	}
 	key, bytes := make([][]byte, 1), 0
-	joined, _ := c.countJoined(p, len(ops), runsMin, false, func(i int) (keys [][]byte, follows, ok bool) {
+	joined, _ := c.countJoined(p, len(ops), runsMin, nil, func(i int) (keys [][]byte, follows, ok bool) {
 		o := ops[i]
 		key[0], bytes = o.Target().Key, bytes+op.Size(o)
 		alone := op.Is(o, op.Standalone|op.Precondition) || o.Kind() == op.KindMulti || reads && !o.ReadOnly() || bytes > router.BatchBytesMax
-		return key, !reads && o.ReadOnly(), !alone && p.unavailable.check(!reads, key) == nil
+		return key, !reads && o.ReadOnly(), !alone && b.predict(i) == op.EventNever && p.unavailable.check(!reads, key) == nil
 	})
 	return ops[:joined]
 }
 
 // planSteps returns the first commands of a batch as steps if they should be joined in that way. That needs a
-// transaction among them, or contention on the writes that planOps has chosen: only steps share commits across nodes.
-func (c *Coordinator) planSteps(p *Pipeline, b Batch, plain int, ops []op.Op) (steps []Step) {
+// command among them that needsStep, or contention on the writes that planOps has chosen: only steps share commits across nodes.
+func (c *Coordinator) planSteps(p *Pipeline, b *Batch, plain int, ops []op.Op) (steps []Step) {
 	contended := len(ops) > 0 && !ops[0].ReadOnly() && c.sharing.serves() && c.hint(c.contended.Active() && c.contended.Any(writtenKeys(ops)))
-	if !contended && (plain == len(b.Ops) || plain > longRun) {
+	firstStep := 0
+	for firstStep < min(plain, longRun+1) && !b.needsStep(firstStep) {
+		firstStep++
+	}
+	if !contended && (firstStep == len(b.Ops) || firstStep > longRun) {
 		return nil
 	}
+	n := len(b.Ops)
+	if contended && b.Events != nil { // The node that runs a shared commit does not look for events.
+		n = len(ops)
+	}
+	publishes := func(i int) bool { return b.predict(i) == op.EventUsual }
 	bytes, adjacentPlain := 0, 0
-	joined, firstRun := c.countJoined(p, len(b.Ops), writeRunsMin, b.SeparateWrites, func(i int) (keys [][]byte, follows, ok bool) {
+	joined, firstRun := c.countJoined(p, n, writeRunsMin, publishes, func(i int) (keys [][]byte, follows, ok bool) {
 		step := b.Step(i)
 		steps, bytes, adjacentPlain = append(steps, step), bytes+step.Bytes, adjacentPlain+1
-		if b.Ops[i] == nil || contended {
+		if contended || b.needsStep(i) {
 			adjacentPlain = 0
 		}
 		fits := bytes <= joinedStepsBytesMax && adjacentPlain <= longRun
 		return step.Keys, false, step.Run != nil && fits && p.unavailable.check(true, step.Keys) == nil
 	})
-	joined = cmp.Or(joined, firstRun)
-	if joined < 2 || joined <= plain && !contended {
+	if joined == 0 { // Plain commands in one run need no steps.
+		joined, firstStep = firstRun, plain
+	}
+	if joined < 2 || joined <= firstStep && !contended {
 		return nil
 	}
 	return steps[:joined]
 }
 
 // countJoined returns how many of a batch's first n commands to join across runs, or 0, and the length of the first
-// run. With oneRun it looks no further than that. command returns the keys of a command, whether it is a read among
-// writes, and whether it can be joined. Such a read is joined only if a write comes after it, and is no reason to join.
-func (c *Coordinator) countJoined(p *Pipeline, n, runsMin int, oneRun bool, command func(i int) ([][]byte, bool, bool)) (joined, firstRun int) {
+// run. oneRun, if not nil, reports whether a command can be joined only within the first run. command returns the keys
+// of a command, whether it is a read among writes, and whether it can be joined. Such a read is joined only if a write
+// comes after it, and is no reason to join.
+func (c *Coordinator) countJoined(p *Pipeline, n, runsMin int, oneRun func(i int) bool,
+	command func(i int) ([][]byte, bool, bool)) (joined, firstRun int) {
 	var current uint32
 	runs, counted := 0, false // counted is whether the current run is in runs
+	confined := false         // whether oneRun holds for any command so far
 	for i := range min(n, int(cmp.Or(p.limit, op.PipelineOpsMax))) {
+		confined = confined || oneRun != nil && oneRun(i)
+		if confined && runs > 1 {
+			break
+		}
 		keys, follows, ok := command(i)
 		if !ok {
 			break
@@ -220,7 +270,7 @@ func (c *Coordinator) countJoined(p *Pipeline, n, runsMin int, oneRun bool, comm
 		}
 		if runs <= 1 {
 			firstRun = i + 1
-		} else if oneRun || firstRun >= longRun {
+		} else if confined || firstRun >= longRun {
 			return 0, firstRun
 		}
 		if !follows {
@@ -251,7 +301,7 @@ func (c *Coordinator) readJoined(ctx context.Context, ops []op.Op) ([]op.Outcome
 }
 
 // probeBatch finds what is unavailable for the commands of a batch from an index on.
-func (c *Coordinator) probeBatch(ctx context.Context, p *Pipeline, b Batch, from int, began time.Time) {
+func (c *Coordinator) probeBatch(ctx context.Context, p *Pipeline, b *Batch, from int, began time.Time) {
 	var all [][]byte
 	anyWrite := false
 	for i := from; i < len(b.Ops); i++ {
@@ -262,7 +312,7 @@ func (c *Coordinator) probeBatch(ctx context.Context, p *Pipeline, b Batch, from
 }
 
 // needs returns the keys of a command, and whether it may write.
-func (b Batch) needs(i int) (write bool, keys [][]byte) {
+func (b *Batch) needs(i int) (write bool, keys [][]byte) {
 	if o := b.Ops[i]; o != nil {
 		return !o.ReadOnly(), [][]byte{o.Target().Key}
 	}

@@ -16,6 +16,8 @@ type stepLog struct {
 	writes   int
 	ran      int // the steps that have ended, including those that could not share the commit
 	requests int // the reads that the running step has sent
+	// metEvent is set if the last step has caused one of the transaction's excludedEvents.
+	metEvent bool
 	// prefetchedFor has the kinds of precondition whose names were read in advance for all keys.
 	prefetchedFor []op.Kind
 

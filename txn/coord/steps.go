@@ -42,15 +42,18 @@ const (
 )
 
 // commitSteps runs the first steps of a pipeline as one Job, and returns their replies as the values of outcomes.
-func (c *Coordinator) commitSteps(ctx context.Context, steps []Step, leaderOnly bool) (replies []op.Outcome, err error) {
+// events is as in Batch, and silent means that no step can cause one. metEvent reports whether an event has ended the steps.
+func (c *Coordinator) commitSteps(ctx context.Context, steps []Step, events op.EventFilter, silent bool) (replies []op.Outcome, metEvent bool, err error) {
 	ctx = router.WithMeter(ctx, &router.Meter{Account: router.AccountOf(ctx)}) // No operation of a commit may be deferred.
 	run := pipelineAttempts(ctx, steps, stepRepliesBytesMax)
 	var encoded []byte
 	job := &Job{ofSteps: true, Encode: func() []byte { return encodeSteps(steps) }, Run: func(d Doer) (err error) {
-		if leaderOnly && d.(*tx).leader == nil {
-			return errRunsAlone
+		t := d.(*tx)
+		if t.leader == nil {
+			t.excludedEvents = events
 		}
 		encoded, err = run(d)
+		metEvent = t.steps.metEvent
 		return err
 	}}
 	for i := range steps {
@@ -58,10 +61,10 @@ func (c *Coordinator) commitSteps(ctx context.Context, steps []Step, leaderOnly 
 	}
 	job.Keys = queuedKeys(job.Keys)
 	x := c.newExecution(job)
-	x.declineUnless(pathShared, !leaderOnly)
+	x.declineUnless(pathShared, events == nil || silent)
 	out, err := x.run(ctx)
 	if err != nil {
-		return nil, err
+		return nil, metEvent, err
 	}
 	if out.Reply != nil {
 		encoded = out.Reply
@@ -70,7 +73,7 @@ func (c *Coordinator) commitSteps(ctx context.Context, steps []Step, leaderOnly 
 		replies = append(replies, op.Outcome{Result: op.Result{Value: reply}})
 	}
 	c.stats.add(len(replies), x.crossed, x.shared)
-	return replies, nil
+	return replies, metEvent, nil
 }
 
 // pipelineAttempts returns the function that makes each attempt of a pipeline's steps. The replies, which are
@@ -102,7 +105,8 @@ func (t *tx) runSteps(ctx context.Context, steps []Step, room int, anyFirst bool
 			t.err = t.flush(ctx)
 		}
 		fits := len(replies)+len(reply)+binary.MaxVarintLen32 <= room || anyFirst && i == 0
-		if t.err == nil && (reply == nil || !fits || !t.steps.admits(&t.set)) {
+		t.steps.metEvent = failure == nil && t.stepHasExcludedEvent()
+		if t.err == nil && (reply == nil || !fits || t.steps.metEvent || !t.steps.admits(&t.set)) {
 			t.err = errRunsAlone
 		}
 		if t.err != nil {

@@ -41,6 +41,8 @@ type tx struct {
 	avoidsContention bool
 	contendedKeys    [][]byte
 	prefetchTime     time.Duration // spent on reading names in advance
+	// excludedEvents selects the keyspace events that a step must not cause; see Batch.Events.
+	excludedEvents op.EventFilter
 
 	readIntents bool            // the commit has sent intents for names that were only read
 	resolved    <-chan struct{} // closed when the intents are resolved; nil if no commit has sent any

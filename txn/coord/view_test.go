@@ -200,7 +200,7 @@ func TestGuardsOfPages(t *testing.T) {
 func TestOperationsThatEndJoining(t *testing.T) {
 	play(t, []scenario{{"each", func(s *scriptedRouter) error {
 		for _, o := range []op.Op{&op.LockHeld{Name: []byte("a")}, &op.History{Key: []byte("a")}, &op.Set{Key: []byte("a"), Value: make([]byte, router.BatchBytesMax)}} {
-			if joined := s.c.planOps(new(Pipeline), append(append(opsOf("a b d c"), o), opsOf("b")...), false); len(joined) != 4 {
+			if joined := s.c.planOps(new(Pipeline), &Batch{Ops: append(append(opsOf("a b d c"), o), opsOf("b")...)}, 6); len(joined) != 4 {
 				s.t.Errorf("%d operations are joined around %T", len(joined), o)
 			}
 		}

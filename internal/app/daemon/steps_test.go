@@ -45,7 +45,9 @@ func TestPipelinedTransactions(t *testing.T) {
 		testSameAsSeparateCommands(s)
 		testPipelinedPreconditions(s)
 		testExpiryOfEarlierStep(s)
-		testOrderOfEvents(s) // It enables notifications, which end groups at each change of partition.
+		testOrderOfEvents(s) // It enables notifications, so it comes after the tests that need none.
+		testWritesWithoutEvents(s)
+		testEventsAmongJoinedWrites(s)
 	})
 }
 
@@ -125,6 +127,62 @@ func testOrderOfEvents(s *simulated) {
 	}
 	if got != want {
 		s.t.Errorf("the events are in the order %s, want %s", got, want)
+	}
+}
+
+// Writes share commits unless they cause an event, even if another outcome would have caused one.
+func testWritesWithoutEvents(s *simulated) {
+	const calls = 60
+	c := s.dial(1)
+	defer c.Close()
+	incr := c.loadScript("return redis.call('incr', KEYS[1])") + " 1 "
+	for _, test := range [][2]string{
+		{"Egx", "INCR f@"}, {"Egx", "HSET g@ a 1 b 2 c 3; HDEL g@ a"}, {"Egx", incr + "h@"}, {"Egx", "MULTI; INCR i@; EXEC"},
+		{"En", "HDEL g@ b"}, {"Ex", "DEL f@"}, {"KEA", "SEQNEXT j@"},
+	} {
+		c.do("CONFIG SET notify-keyspace-events " + test[0])
+		var pipeline []string
+		for i := range calls {
+			pipeline = append(pipeline, strings.Split(strings.ReplaceAll(test[1], "@", fmt.Sprint("#.", i)), "; ")...)
+		}
+		before := s.logEntries()
+		c.want(1, pipeline...)
+		if entries := s.logEntries() - before; entries >= calls/2 {
+			s.t.Errorf("with %s, %d calls of %q needed %d log entries", test[0], calls, test[1], entries)
+		}
+	}
+}
+
+// The events of a pipeline keep their order if the writes between them are joined.
+func testEventsAmongJoinedWrites(s *simulated) {
+	const events = 24
+	c, subscriber := s.dial(1), s.dial(2)
+	defer c.Close()
+	defer subscriber.Close()
+	c.do("CONFIG SET notify-keyspace-events Egx")
+	subscriber.do("SUBSCRIBE __keyevent@0__:del")
+	forms := []string{"DEL @", "HDEL @ f", c.loadScript("return redis.call('del', KEYS[1])") + " 1 @"}
+	var creations, pipeline, want, got []string
+	for i := range events {
+		key := fmt.Sprint("doomed.", i)
+		creations, want = append(creations, "HSET "+key+" f v"), append(want, key)
+		for k := range 8 * (i % 2) {
+			pipeline = append(pipeline, fmt.Sprint("INCR between.", i, ".", k))
+		}
+		pipeline = append(pipeline, strings.ReplaceAll(forms[i/8], "@", key))
+	}
+	c.want(1, creations...)
+	c.want(1, pipeline...)
+	_ = subscriber.SetReadDeadline(time.Now().Add(time.Minute))
+	for range want {
+		message, err := resp.ReadReply(subscriber.in)
+		if err != nil {
+			s.t.Fatalf("after the events of %q: %v", got, err)
+		}
+		got = append(got, message.Parts[2].Text)
+	}
+	if !slices.Equal(got, want) {
+		s.t.Errorf("the events are in the order %s", got)
 	}
 }
 
