@@ -117,11 +117,19 @@ func (a *sessionAuth) authorize(row *command.Row, args [][]byte) string {
 		return errNoAuth
 	}
 	why, at := checkACL(user, row, args)
-	if why == acl.Allowed {
+	if why == acl.Allowed || a.probesForCluster(row, args) {
 		return ""
 	}
 	a.logPermissionDenied(why, a.logContext(), row, args[at])
 	return "NOPERM " + deniedText(user, row, why, args[at], false)
+}
+
+// probesForCluster reports whether a command is CONFIG GET databases on the main port, from a user that may run CLUSTER
+// NODES. StackExchange.Redis takes a server that answers CLUSTER NODES for a Redis Cluster, unless it learns of several
+// databases. That number is a constant, so the user may read it. On the cluster port, the library's guess is right.
+func (a *sessionAuth) probesForCluster(row *command.Row, args [][]byte) bool {
+	return !a.s.Conn.Cluster && len(args) == 3 && row.FullName() == "config|get" &&
+		command.Lower(args[2]) == "databases" && a.mayRun("cluster|nodes")
 }
 
 // authorizeInScript returns the error for the script to raise if the user may not execute the

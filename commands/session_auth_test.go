@@ -178,6 +178,38 @@ func TestDenialsAreCounted(t *testing.T) {
 	}
 }
 
+// On the main port, CONFIG GET databases needs only the permission for CLUSTER NODES. No other setting is readable that way.
+func TestNumberOfDatabasesIsReadable(t *testing.T) {
+	const recommended, databases, denied = "+@all -@admin -@dangerous", "*2\r\n$9\r\ndatabases\r\n$2\r\n16\r\n", "-NOPERM"
+	for _, c := range []struct {
+		rules       string
+		clusterPort bool
+		line, want  string
+	}{
+		{recommended, false, "CONFIG GET databases", databases},
+		{recommended, false, "config get DATABASES", databases},
+		{recommended, false, "CONFIG GET databases requirepass", denied},
+		{recommended, false, "CONFIG GET data*", denied},
+		{recommended, false, "CONFIG SET databases 16", denied},
+		{recommended, false, "ACL GETUSER databases", denied},
+		{recommended, true, "CONFIG GET databases", denied},
+		{"+@read +@write", false, "CONFIG GET databases", denied},
+	} {
+		r := newFixture(command.Limits{})
+		r.send(t, "ACL SETUSER app on >pw ~* "+c.rules)
+		s := &client{s: r.Open(command.Conn{ID: 1, Cluster: c.clusterPort})}
+		s.do(t, "AUTH app pw")
+		if got := s.do(t, c.line); !strings.HasPrefix(got, c.want) {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+	r := newFixture(command.Limits{})
+	r.send(t, "CONFIG SET requirepass secret")
+	if got := r.send(t, "CONFIG GET databases"); !strings.HasPrefix(got, "-NOAUTH") {
+		t.Errorf("without a login: %q", got)
+	}
+}
+
 // heap returns the size of the live heap.
 func heap() uint64 {
 	runtime.GC()
