@@ -36,7 +36,7 @@ func startDemo(t *testing.T, temp string, args ...string) *demo {
 	if err := depend(); err != nil {
 		t.Fatal(err)
 	}
-	d := &demo{cmd: exec.Command(program, append([]string{"demo"}, args...)...), notices: make(chan string, 100)}
+	d := &demo{cmd: exec.Command(program, append([]string{"demo", "--port", "0"}, args...)...), notices: make(chan string, 100)}
 	d.cmd.Env = append(os.Environ(), "TMPDIR="+temp)
 	stdout, err := d.cmd.StdoutPipe()
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"kahuna/internal/app/config"
 	"kahuna/internal/app/demo"
 )
 
@@ -21,7 +22,8 @@ func demoCommand() *cli.Command {
 		&cli.IntFlag{Name: "nodes", Usage: fmt.Sprintf("number of nodes, 1 to %d", demo.NodesMax), DefaultText: fmt.Sprintf("as many as --dir has, else %d", demo.NodesDefault)},
 		&cli.StringFlag{Name: "dir", Usage: "keep the cluster in this directory, or resume the one stored there", DefaultText: "a temporary directory"},
 		&cli.BoolFlag{Name: "load", Usage: "run a small workload of locks, keys and sequences, to look at in the console"},
-		&cli.IntFlag{Name: "port", Usage: "first port; each node uses four", DefaultText: "free ports"},
+		&cli.IntFlag{Name: "port", Usage: "first port; each node uses four; 0 picks free ports",
+			DefaultText: "a server's default ports for the first node if they are free, and free ports otherwise"},
 	}
 	command := clientCommand("demo", "", "run a local cluster for experiments until Ctrl-C", flags, counted(0, 0, runDemo))
 	command.Description = demoDescription
@@ -40,8 +42,13 @@ func runDemo(c *invocation) error {
 	// time.
 	ctx, release := signal.NotifyContext(c.ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer release()
-	err = demo.Run(ctx, demo.Options{Binary: binary, Environ: c.environ, Nodes: c.Int("nodes"), Dir: c.String("dir"), Port: c.Int("port"),
-		Load: c.Bool("load"), Out: c.out, Notices: c.log})
+	o := demo.Options{Binary: binary, Environ: c.environ, Nodes: c.Int("nodes"), Dir: c.String("dir"), Port: c.Int("port"),
+		Load: c.Bool("load"), Out: c.out, Notices: c.log}
+	if !c.IsSet("port") { // Clients then need no address.
+		server := config.Default()
+		o.Preferred = []string{server.Listen, server.ClusterListen, server.PeerListen, server.AdminListen}
+	}
+	err = demo.Run(ctx, o)
 	if errors.Is(err, demo.ErrOptions) {
 		return usage(err)
 	}

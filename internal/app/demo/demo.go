@@ -25,9 +25,12 @@ type Options struct {
 	Nodes   int      // 1 to NodesMax; 0 means the number in Dir, or NodesDefault
 	Dir     string   // empty means a temporary directory
 	Port    int      // first port, with 4 per node; 0 picks free ports
-	Load    bool     // run a small workload
-	Out     io.Writer
-	Notices io.Writer // gets a line when a node dies or restarts
+	// Preferred has the client, cluster, peer and admin addresses whose ports the first node of a new cluster takes if
+	// Port is 0 and all of them are free. It may be nil.
+	Preferred []string
+	Load      bool // run a small workload
+	Out       io.Writer
+	Notices   io.Writer // gets a line when a node dies or restarts
 }
 
 // Limits and timeouts.

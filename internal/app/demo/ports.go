@@ -53,6 +53,8 @@ func (c *cluster) newPorts(path string) ([]nodePorts, error) {
 		for i := range count {
 			all[i/portsOfNode][i%portsOfNode] = c.o.Port + i
 		}
+	} else {
+		all[0] = freeOrNone(c.o.Preferred)
 	}
 	if err := probe(all); err != nil {
 		return nil, err
@@ -62,6 +64,18 @@ func (c *cluster) newPorts(path string) ([]nodePorts, error) {
 		return nil, err
 	}
 	return all, os.WriteFile(path, b, 0o600)
+}
+
+// freeOrNone returns the ports of a node's addresses, or zeros if any of them is in use.
+func freeOrNone(addrs []string) (ports nodePorts) {
+	for i, addr := range addrs {
+		_, port, _ := net.SplitHostPort(addr)
+		ports[i], _ = strconv.Atoi(port)
+	}
+	if len(addrs) == 0 || probe([]nodePorts{ports}) != nil {
+		return nodePorts{}
+	}
+	return ports
 }
 
 // probe replaces each port 0 with one that is free at this moment. It returns an error if another
