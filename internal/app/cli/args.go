@@ -16,7 +16,15 @@ func normalize(args []string) []string {
 	if len(args) > 2 && args[1] == "server" {
 		return append(args[:2:2], normalizeSettings(args[2:])...)
 	}
-	// Connection flags before the subcommand move behind it.
+	args = moveConnectionFlags(args)
+	if len(args) > 2 && args[1] == "cli" {
+		return append(args[:2:2], normalizeSend(args[2:])...)
+	}
+	return args
+}
+
+// moveConnectionFlags moves the connection flags before the subcommand behind it.
+func moveConnectionFlags(args []string) []string {
 	end := 1
 	for end < len(args) && strings.HasPrefix(args[end], "-") {
 		name, _, hasValue := strings.Cut(strings.TrimLeft(args[end], "-"), "=")

@@ -74,7 +74,7 @@ func (p program) app() *cli.App {
 		Action:         noCommand,
 		Metadata:       map[string]any{"program": p},
 		Commands: []*cli.Command{serverCommand(), lockCommand(), locksCommand(), leaseCommand(),
-			seqCommand(), kvCommand(), pingCommand(), statusCommand(),
+			seqCommand(), kvCommand(), sendCommand(), pingCommand(), statusCommand(),
 			backupCommand(), restoreCommand(), recoverCommand(), importCommand(), rolloutCommand(), demoCommand(),
 			completionCommand(), manCommand(), versionCommand()},
 	}

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/urfave/cli/v2"
+
 	"kahuna/client"
 	"kahuna/internal/app/config"
 )
@@ -89,6 +91,26 @@ func (c *invocation) clientOptions() (o client.Options, err error) {
 		}
 	}
 	return o, nil
+}
+
+// operatorOptions is clientOptions with the server's own password, if the command line has none. That
+// goes to an address of --addr only if --config is given too.
+func operatorOptions(c *invocation) (client.Options, error) {
+	o, err := c.clientOptions()
+	if err != nil || o.Password != "" || c.option("addr") != "" && !c.IsSet("config") {
+		return o, err
+	}
+	own, err := c.ownServer(true)
+	if err != nil {
+		return o, usage(err)
+	}
+	o.Password = own.RequirePass
+	return o, nil
+}
+
+// operatorConfigFlag returns the flag of the subcommands that use operatorOptions.
+func operatorConfigFlag() cli.Flag {
+	return &cli.StringFlag{Name: "config", Usage: "the server's settings file, for its address, TLS files and password [$KAHUNA_CONFIG]", DefaultText: "none"}
 }
 
 func (c *invocation) credentials(url access) (user, password string, err error) {

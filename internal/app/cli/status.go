@@ -33,7 +33,7 @@ func statusCommand() *cli.Command {
 		&cli.BoolFlag{Name: "wait", Usage: "wait until all nodes are up and all replicas have caught up"},
 		&cli.DurationFlag{Name: "interval", Usage: "time between the reports of --watch and --wait", Value: statusIntervalDefault},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for each server", Value: statusTimeoutDefault}, jsonFlag(),
-		&cli.StringFlag{Name: "config", Usage: "the server's settings file, for its address, TLS files and password [$KAHUNA_CONFIG]", DefaultText: "none"},
+		operatorConfigFlag(),
 	}, clientFlags()...)
 	command := clientCommand("status", "", "show the health of the cluster", flags, counted(0, 0, status))
 	command.Description = "Exit codes: 0 healthy; 1 degraded; 2 something is unavailable, or no server responds;\n" +
@@ -44,7 +44,7 @@ func statusCommand() *cli.Command {
 var verdictCodes = map[health.Verdict]int{health.Degraded: exit.Degraded, health.Unavailable: exit.Down}
 
 func status(c *invocation) error {
-	o, err := statusOptions(c)
+	o, err := operatorOptions(c)
 	switch {
 	case err != nil:
 		return err
@@ -69,21 +69,6 @@ func status(c *invocation) error {
 		err = exit.With(verdictCodes[report.Verdict], nil)
 	}
 	return err
-}
-
-// statusOptions is clientOptions with the server's own password, if the command line has none. That
-// goes to an address of --addr only if --config is given too.
-func statusOptions(c *invocation) (client.Options, error) {
-	o, err := c.clientOptions()
-	if err != nil || o.Password != "" || c.option("addr") != "" && !c.IsSet("config") {
-		return o, err
-	}
-	own, err := c.ownServer(true)
-	if err != nil {
-		return o, usage(err)
-	}
-	o.Password = own.RequirePass
-	return o, nil
 }
 
 func watchStatus(c *invocation, o client.Options) error {

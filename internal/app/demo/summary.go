@@ -16,6 +16,7 @@ func (c *cluster) printSummary(w io.Writer) {
 	first := c.nodes[0].ports
 	fmt.Fprintf(&b, "\nFor cluster-aware clients:  redis-cli -c -p %d\n", first[1])
 	fmt.Fprintf(&b, "From a shell:               kahuna kv set color green --addr %s\n", strings.Join(c.addresses(), ","))
+	fmt.Fprintf(&b, "Any command:                kahuna cli --addr %s NODE LIST\n", strings.Join(c.addresses(), ","))
 	fmt.Fprintf(&b, "Status:                     kahuna status --addr %s\n", strings.Join(c.addresses(), ","))
 	fmt.Fprintf(&b, "Console:                    http://%s/ui/\n", c.nodes[len(c.nodes)-1].ports.address(3))
 	fmt.Fprintf(&b, "Metrics:                    curl http://%s/metrics\n", c.nodes[0].ports.address(3))
