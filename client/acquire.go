@@ -33,7 +33,7 @@ type claim struct {
 	pool       *Pool
 	tokens     map[string]int64 // of the holds that were granted and not released
 	replaces   map[string]int64 // the last known token of the owner's hold, whoever acquired it
-	ends       time.Time        // lower bound of the earliest lease expiry
+	ends       time.Time        // lower bound of the earliest lease expiry, on the pool's clock
 	unique     bool             // no other request has this owner
 	unanswered map[string]bool  // the names for which a LOCK may still be applied
 	freed      time.Time        // until then an unanswered UNLOCK may still be applied
@@ -147,7 +147,7 @@ func (h *claim) one(ctx context.Context, name string, until time.Time) (held []s
 	if h.lock.Wait > 0 {
 		policy.Attempt, policy.Unreachable = 0, 0 // ctx bounds the wait, and a server has responded before
 	}
-	w := &wait{until: until, slack: waitSlack}
+	w := &wait{clock: h.pool.clock, until: until, slack: waitSlack}
 	err = h.pool.try(ctx, name, policy, func(ctx context.Context, c *Client) error {
 		if err := h.pool.probe(ctx, c); err != nil {
 			return err
@@ -242,7 +242,7 @@ func (h *claim) lockAll(ctx context.Context, c *Client, replace bool) (held []st
 			commands = append(commands, h.lockCommand(name, nil, replace))
 		}
 	}
-	sent := time.Now()
+	sent := h.pool.clock.now()
 	results, err := c.transact(ctx, commands)
 	for i, r := range results {
 		if r.Err() == nil {

@@ -34,16 +34,17 @@ const (
 // errSilent aborts a request at an unresponsive server.
 var errSilent = errors.New("the server stopped responding")
 
-// probe connects to a server that responds, and tries each address at most once. It checks a new or
+// probe connects to a server that responds, and tries each target at most once. It checks a new or
 // idle connection with PING. A dead or frozen server is thus detected before a write is sent to it,
 // whose outcome would be unknown.
 func (c *Client) probe(ctx context.Context) error {
-	for left := len(c.o.Addrs); ; left-- {
+	for tried := 1; ; tried++ {
 		if err := c.connect(ctx); err != nil || time.Since(c.conn.replied) < idleTrusted {
 			return err
 		}
-		var timeout time.Duration // the last address gets the whole timeout of ping
-		if left > 1 {
+		last := tried >= c.targets()
+		var timeout time.Duration // the last target gets the whole timeout of ping
+		if !last {
 			timeout = c.o.DialTimeout
 			if deadline, ok := ctx.Deadline(); ok {
 				timeout = min(timeout, time.Until(deadline)/2)
@@ -53,7 +54,7 @@ func (c *Client) probe(ctx context.Context) error {
 		if !Uncertain(err) && !Unchanged(err) {
 			return nil // any other error reply shows that the server responds
 		}
-		if left == 1 || c.conn != nil || ctx.Err() != nil {
+		if last || c.conn != nil || ctx.Err() != nil {
 			return withoutEffect(err)
 		}
 	}
@@ -165,7 +166,7 @@ func (p *Pool) leaveCheck(check *livenessCheck) {
 func (p *Pool) runCheck(addr int, r role) {
 	o := p.o
 	o.Addrs = o.Addrs[addr : addr+1]
-	c := New(o)
+	c := newClient(o, p.resolvers[addr:addr+1])
 	defer c.Close()
 	for {
 		silent := p.isSilent(c, addr, r)

@@ -21,8 +21,12 @@ type Options struct {
 	DB          int      // the database, selected on every new connection
 	TLS         *tls.Config
 	DialTimeout time.Duration // per address, including TLS and AUTH; 0 means 2 s
+	// GetPassword, if it is set, replaces Password, so that a running client can get a changed one. Each new
+	// connection calls it, possibly concurrently. Its error makes the server count as unreachable.
+	GetPassword func(ctx context.Context) (string, error)
 	// Dial opens connections. The default uses TCP keep-alives that detect a dead host within about
-	// 20 s, even while a command blocks.
+	// 20 s, even while a command blocks. With the default, the client fails over between the IP addresses
+	// of a host name. Any other Dial gets the elements of Addrs, and resolves names itself.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Label is the default of LockRequest.Label for all locks and elections of a Pool.
 	Label string
@@ -36,13 +40,16 @@ const dialTimeoutDefault = 2 * time.Second
 // Client talks to one of several servers. It connects on first use and reconnects as needed. It is
 // not safe for concurrent use.
 type Client struct {
-	o    Options
-	next int // the address to try first
-	conn *conn
+	o         Options
+	resolvers []*resolver // one for each address
+	next      int         // the address to try first
+	conn      *conn
 }
 
 // New returns a Client that is not connected yet.
-func New(o Options) *Client {
+func New(o Options) *Client { return newClient(o, newResolvers(o)) }
+
+func newClient(o Options, resolvers []*resolver) *Client {
 	if o.DialTimeout <= 0 {
 		o.DialTimeout = dialTimeoutDefault
 	}
@@ -50,7 +57,7 @@ func New(o Options) *Client {
 		d := &net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 5 * time.Second, Count: 3}}
 		o.Dial = d.DialContext
 	}
-	return &Client{o: o}
+	return &Client{o: o, resolvers: resolvers}
 }
 
 // Close closes the connection.
@@ -101,14 +108,33 @@ func (c *Client) stream(ctx context.Context, commands [][]string) ([]Reply, erro
 // abandon leaves a connection that has failed with err, and returns the error of its request.
 func (c *Client) abandon(err error) error {
 	addr := c.Addr()
+	if errors.Is(err, context.Canceled) { // The target is not at fault.
+		c.Close()
+	}
 	c.leave()
 	return &BrokenError{addr, err}
 }
 
-// leave closes the connection and advances to the next address.
+// leave closes the connection, demotes its target and advances to the next address.
 func (c *Client) leave() {
+	c.demote()
 	c.Close()
 	c.next = (c.next + 1) % len(c.o.Addrs)
+}
+
+// demote makes new connections try the target of the connection last.
+func (c *Client) demote() {
+	if c.conn != nil {
+		c.resolvers[c.next].demote(c.conn.target)
+	}
+}
+
+// targets returns the number of known targets of all addresses.
+func (c *Client) targets() (n int) {
+	for _, r := range c.resolvers {
+		n += r.count()
+	}
+	return n
 }
 
 // connect tries each address once.
@@ -116,17 +142,17 @@ func (c *Client) connect(ctx context.Context) error {
 	if c.conn != nil {
 		return nil
 	}
+	for _, r := range c.resolvers {
+		r.prefetch()
+	}
 	var failed []error
 	for left := len(c.o.Addrs); left > 0; left-- {
-		timeout := c.o.DialTimeout
+		var share time.Duration
 		if deadline, ok := ctx.Deadline(); ok {
-			timeout = min(timeout, time.Until(deadline)/time.Duration(left))
+			share = time.Until(deadline) / time.Duration(left)
 		}
-		err := c.dial(ctx, timeout)
-		if err == nil {
-			return nil
-		}
-		if refusal := (*ServerError)(nil); errors.As(err, &refusal) && !Unchanged(err) {
+		err := once(ctx, share, c.dial)
+		if err == nil || refused(err) {
 			return err
 		}
 		failed = append(failed, err)
@@ -138,17 +164,52 @@ func (c *Client) connect(ctx context.Context) error {
 	return &UnreachableError{errors.Join(failed...)}
 }
 
-// dial connects to the current address.
-func (c *Client) dial(ctx context.Context, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+// refused reports whether a server has rejected the settings of a connection, as any other server would.
+func refused(err error) bool {
+	_, replied := errors.AsType[*ServerError](err)
+	return replied && !Unchanged(err)
+}
+
+// dial connects to the current address. It tries each of its targets once, until ctx ends.
+func (c *Client) dial(ctx context.Context) error {
+	r := c.resolvers[c.next]
+	targets, err := r.resolve(ctx, c.o.DialTimeout)
+	if err != nil {
+		return err
+	}
+	var failed []error
+	for i, target := range targets {
+		err := c.dialTarget(ctx, target)
+		if err == nil || refused(err) {
+			return err
+		}
+		failed = append(failed, err)
+		// A later target that has had only the rest of the time stays first for the next attempt.
+		ended := endOf(ctx) != nil
+		if !ended || i == 0 && !errors.Is(ctx.Err(), context.Canceled) {
+			r.demote(target)
+		}
+		if ended {
+			break
+		}
+	}
+	return errors.Join(failed...)
+}
+
+func (c *Client) dialTarget(ctx context.Context, target string) error {
+	ctx, cancel := context.WithTimeout(ctx, c.o.DialTimeout)
 	defer cancel()
-	nc, err := c.o.Dial(ctx, "tcp", c.Addr())
+	password, err := c.password(ctx)
+	if err != nil {
+		return err
+	}
+	nc, err := c.o.Dial(ctx, "tcp", target)
 	if err != nil {
 		return err
 	}
 	if nc, err = c.secure(ctx, nc); err == nil {
-		c.conn = newConn(nc)
-		err = c.authenticate(ctx)
+		c.conn = newConn(nc, target)
+		err = c.authenticate(ctx, password)
 	}
 	if err != nil {
 		nc.Close()
@@ -156,6 +217,17 @@ func (c *Client) dial(ctx context.Context, timeout time.Duration) error {
 		return fmt.Errorf("%s: %w", c.Addr(), err)
 	}
 	return nil
+}
+
+func (c *Client) password(ctx context.Context) (string, error) {
+	if c.o.GetPassword == nil {
+		return c.o.Password, nil
+	}
+	password, err := c.o.GetPassword(ctx)
+	if err != nil {
+		return "", fmt.Errorf("cannot get the password: %v", err) // Its kind is not the outcome of this request.
+	}
+	return password, nil
 }
 
 func (c *Client) secure(ctx context.Context, nc net.Conn) (net.Conn, error) {
@@ -171,13 +243,13 @@ func (c *Client) secure(ctx context.Context, nc net.Conn) (net.Conn, error) {
 	return secured, secured.HandshakeContext(ctx)
 }
 
-func (c *Client) authenticate(ctx context.Context) error {
+func (c *Client) authenticate(ctx context.Context, password string) error {
 	var setup [][]string
 	switch {
-	case c.o.Password != "" && c.o.User != "":
-		setup = append(setup, []string{"AUTH", c.o.User, c.o.Password})
-	case c.o.Password != "":
-		setup = append(setup, []string{"AUTH", c.o.Password})
+	case password != "" && c.o.User != "":
+		setup = append(setup, []string{"AUTH", c.o.User, password})
+	case password != "":
+		setup = append(setup, []string{"AUTH", password})
 	}
 	if c.o.DB != 0 {
 		setup = append(setup, []string{"SELECT", strconv.Itoa(c.o.DB)})

@@ -12,6 +12,7 @@ import (
 type conn struct {
 	net     net.Conn
 	in      *bufio.Reader
+	target  string    // what was dialed; see resolver
 	replied time.Time // when the last exchange succeeded
 	// received, if it is not nil, is called whenever a part of a reply has arrived.
 	received func()
@@ -19,8 +20,8 @@ type conn struct {
 	plainWaits bool
 }
 
-func newConn(nc net.Conn) *conn {
-	c := &conn{net: nc}
+func newConn(nc net.Conn, target string) *conn {
+	c := &conn{net: nc, target: target}
 	c.in = bufio.NewReader(c)
 	return c
 }

@@ -56,7 +56,7 @@ func (e *Election) campaign(ctx context.Context, value string) (*Leadership, err
 		return nil, err
 	}
 	defer e.pool.acquiring.Done()
-	lease, err := e.pool.Grant(ctx, e.ttl)
+	lease, err := e.pool.grant(ctx, e.ttl, e.name)
 	if err != nil {
 		return nil, err
 	}

@@ -44,6 +44,7 @@ func bubble(t *testing.T, test func(t *testing.T, f *fake)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{locks: map[string]*fakeLock{}, token: noHoldToken, began: time.Now()}
 		test(t, f)
+		synctest.Wait() // A renewal that has just begun may still be dialing.
 		f.joined.Wait()
 	})
 }

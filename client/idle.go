@@ -58,7 +58,7 @@ func (p *Pool) get(addr int) *Client {
 		p.idle[addr] = p.idle[addr][:last]
 		return c
 	}
-	c := New(p.o)
+	c := newClient(p.o, p.resolvers)
 	c.next = addr
 	return c
 }

@@ -30,6 +30,7 @@ func checkTTL(ttl time.Duration) (time.Duration, error) {
 
 // keeper has the renewer repeat a renewal, and maintains the context of a Hold or Lease.
 type keeper struct {
+	clock   *clock
 	parent  context.Context
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -39,23 +40,23 @@ type keeper struct {
 	overdue error // the cause of ctx if no renewal succeeds in time; nil for a check, which has no deadline
 
 	mu      sync.Mutex
-	ends    time.Time
+	ends    time.Time // on the clock
 	timer   *time.Timer
 	persist bool
 }
 
 // keep starts r. The renewal and the context end with parent.
 func (p *Pool) keep(parent context.Context, r renewal, ends time.Time, overdue error) *keeper {
-	k := &keeper{parent: parent, renewed: make(chan time.Time, 1), margin: Margin(r.ttl), overdue: overdue, ends: ends}
+	k := &keeper{clock: p.clock, parent: parent, renewed: make(chan time.Time, 1), margin: Margin(r.ttl), overdue: overdue, ends: ends}
 	if r.check {
 		k.overdue = nil
 	}
 	k.ctx, k.cancel = context.WithCancelCause(parent)
 	renewing, halt := context.WithCancel(parent)
 	k.halt = halt
-	k.timer = time.AfterFunc(time.Until(ends)-k.margin, k.check)
+	k.timer = time.AfterFunc(k.clock.until(ends)-k.margin, k.check)
 	context.AfterFunc(renewing, func() { k.timer.Stop() })
-	p.renewerOf(r).add(renewing, r, ends, k.extend, k.stop)
+	p.renewerOf(r).add(renewing, r, ends, k.expires, k.stop)
 	return k
 }
 
@@ -63,7 +64,7 @@ func (p *Pool) keep(parent context.Context, r renewal, ends time.Time, overdue e
 func (k *keeper) check() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.overdue == nil || time.Until(k.ends) > k.margin {
+	if k.overdue == nil || k.clock.until(k.ends) > k.margin {
 		return
 	}
 	k.cancel(k.overdue)
@@ -72,16 +73,17 @@ func (k *keeper) check() {
 	}
 }
 
-func (k *keeper) extend(ends time.Time) {
+// expires records the expiry after a renewal or a suspend.
+func (k *keeper) expires(ends time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.ends = ends
-	k.timer.Reset(time.Until(ends) - k.margin)
+	k.timer.Reset(k.clock.until(ends) - k.margin)
 	select {
 	case <-k.renewed:
 	default:
 	}
-	k.renewed <- ends
+	k.renewed <- k.clock.standard(ends)
 }
 
 // stop cancels the context and ends the renewal. An attempt that is in flight may still be applied.
@@ -108,15 +110,15 @@ func (c keptContext) Err() error {
 	return c.Context.Err()
 }
 
-// Expiry returns the earliest time at which the lease can expire without another renewal.
+// Expiry returns the earliest time at which the lease can expire without another renewal or a suspend.
 func (k *keeper) Expiry() time.Time {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.ends
+	return k.clock.standard(k.ends)
 }
 
-// Renewed returns a channel that receives the new expiry after a renewal. It buffers only the
-// latest one and is never closed.
+// Renewed returns a channel that receives the new expiry after a renewal, and after a suspend of
+// the machine, which can make it earlier. It buffers only the latest one and is never closed.
 func (k *keeper) Renewed() <-chan time.Time { return k.renewed }
 
 // RenewUntilReleased keeps the renewal going after the context was cancelled for lack of one. It

@@ -25,6 +25,11 @@ const unknownHolder = -1
 // Grant creates a lease. ttl is how long it outlives this process; 0 means TTLDefault. ctx bounds
 // only this call. Leases need cluster version 2.
 func (p *Pool) Grant(ctx context.Context, ttl time.Duration) (*Lease, error) {
+	return p.grant(ctx, ttl, "")
+}
+
+// grant is Grant. Unless near is empty, the server stores the lease in the partition of that lock.
+func (p *Pool) grant(ctx context.Context, ttl time.Duration, near string) (*Lease, error) {
 	ttl, err := checkTTL(ttl)
 	if err != nil {
 		return nil, err
@@ -32,9 +37,16 @@ func (p *Pool) Grant(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	l := &Lease{pool: p, ttl: ttl}
 	var ends time.Time
 	// A lease whose reply was lost has no names and expires.
-	err = p.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
-		ends = time.Now().Add(ttl)
-		r, err := p.doBounded(ctx, c, true, "LEASE", "GRANT", millis(ttl))
+	err = p.retry(ctx, near, true, func(ctx context.Context, c *Client) error {
+		ends = p.clock.now().Add(ttl)
+		args := []string{"LEASE", "GRANT", millis(ttl)}
+		if near != "" {
+			args = append(args, "NEAR", near)
+		}
+		r, err := p.doBounded(ctx, c, true, args...)
+		if near != "" && unsupported(err) { // NEAR came with release 1.4.0.
+			r, err = p.doBounded(ctx, c, true, args[:3]...)
+		}
 		if err == nil {
 			p.reserve(c)
 		}
@@ -55,7 +67,7 @@ func (p *Pool) Adopt(ctx context.Context, id int64) (*Lease, error) {
 	l := &Lease{pool: p, id: id}
 	var sent time.Time
 	err := p.retry(ctx, decimal(id), true, func(ctx context.Context, c *Client) error {
-		sent = time.Now()
+		sent = p.clock.now()
 		err := l.adopt(ctx, c)
 		if unsupported(err) {
 			err = l.adoptWithoutHolder(ctx, c)
@@ -202,7 +214,7 @@ func (l *Lease) Revoke(ctx context.Context) error {
 	if errors.Is(context.Cause(l.ctx), errAdopted) { // A server of an earlier release would not refuse the request.
 		return nil
 	}
-	return release(ctx, l.pool.tryReserved, decimal(l.id), releaseLimit(l.Expiry()), func(ctx context.Context, c *Client) error {
+	return release(ctx, l.pool.tryReserved, decimal(l.id), releaseLimit(time.Until(l.Expiry())), func(ctx context.Context, c *Client) error {
 		_, err := c.Do(ctx, l.command("REVOKE", true)...)
 		if unsupported(err) {
 			_, err = c.Do(ctx, l.command("REVOKE", false)...)

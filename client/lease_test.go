@@ -80,3 +80,16 @@ func TestOldServerGetsNoHolder(t *testing.T) {
 		}
 	})
 }
+
+func TestElectionGrantsItsLeaseNearItsLock(t *testing.T) {
+	const near = "LEASE GRANT 15000 NEAR e"
+	for reply, want := range map[string][]string{"": {near}, "-ERR syntax error\r\n": {near, "LEASE GRANT 15000"}} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.serveLeases(replyTo(near, reply))
+			_, err := p.Election("e", 0).Campaign(t.Context(), "me")
+			if got := f.called("LEASE GRANT"); err != nil || !slices.Equal(got, want) {
+				t.Errorf("%v after %q, want %q", err, got, want)
+			}
+		})
+	}
+}

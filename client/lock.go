@@ -133,7 +133,7 @@ func (h *Hold) Expiry() time.Time {
 func (h *Hold) Unlock(ctx context.Context) error {
 	h.unlock.Do(func() {
 		h.stop(ErrReleased)
-		h.h.ends = h.Expiry()
+		h.h.ends = h.clock.now().Add(time.Until(h.Expiry()))
 		h.unlocked = h.h.finish(ctx)
 	})
 	return h.unlocked

@@ -18,9 +18,11 @@ import (
 // stops responding and the next one replaces it.
 type Pool struct {
 	keyspace
-	o     Options
-	open  context.Context // cancelled by Close
-	close context.CancelCauseFunc
+	o         Options
+	resolvers []*resolver // one for each address
+	clock     *clock
+	open      context.Context // cancelled by Close
+	close     context.CancelCauseFunc
 
 	renewer   renewer
 	checker   renewer        // so that checks share no batch and no sender with renewals
@@ -42,6 +44,7 @@ func NewPool(o Options) *Pool {
 	o.Addrs = slices.Clone(o.Addrs)
 	n := len(o.Addrs)
 	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), checks: make([]*livenessCheck, n)}
+	p.resolvers, p.clock = newResolvers(o), newClock()
 	p.routes.nodes = make([]string, n)
 	p.renewer.pool, p.renewer.schedules = p, map[*schedule]struct{}{}
 	p.checker.pool, p.checker.schedules = p, map[*schedule]struct{}{}
@@ -195,12 +198,17 @@ func (p *Pool) retry(ctx context.Context, name string, repeatable bool, do func(
 	return interrupted(ctx, err)
 }
 
+// endOf is ctx.Err, but also reads the clock, because the deadline of a connection can fire before that of ctx.
+func endOf(ctx context.Context) error {
+	if end, bounded := ctx.Deadline(); ctx.Err() == nil && bounded && time.Until(end) <= 0 {
+		return context.DeadlineExceeded
+	}
+	return ctx.Err()
+}
+
 // interrupted adds the error of ctx to err if ctx has ended.
 func interrupted(ctx context.Context, err error) error {
-	ended := ctx.Err()
-	if end, bounded := ctx.Deadline(); ended == nil && bounded && time.Until(end) <= 0 {
-		ended = context.DeadlineExceeded // the connection's deadline can fire first
-	}
+	ended := endOf(ctx)
 	if err == nil || ended == nil || errors.Is(err, ended) {
 		return err
 	}

@@ -328,3 +328,24 @@ func TestAdoptAtAnOldServer(t *testing.T) {
 		})
 	}
 }
+
+func TestEachConnectionGetsTheCurrentPassword(t *testing.T) {
+	balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
+		passwords := []string{"old", "", "new"}
+		p.o.GetPassword = func(context.Context) (string, error) {
+			password := passwords[0]
+			passwords = passwords[1:]
+			if password == "" {
+				return "", &ServerError{"ERR the store of passwords has failed"}
+			}
+			return password, nil
+		}
+		f.script(map[string][]string{"AUTH": {"+OK\r\n"}})
+		hold := mustLock(t, p)
+		n.forget()
+		time.Sleep(time.Minute)
+		if got := f.called("AUTH"); hold.Context().Err() != nil || !slices.Equal(got, []string{"AUTH old", "AUTH new"}) {
+			t.Errorf("%v after %q", context.Cause(hold.Context()), got)
+		}
+	})
+}

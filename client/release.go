@@ -15,8 +15,8 @@ const (
 	releaseLeast   = 200 * time.Millisecond
 )
 
-func releaseLimit(ends time.Time) time.Duration {
-	return min(releaseTimeout, max(time.Until(ends), releaseLeast))
+func releaseLimit(left time.Duration) time.Duration {
+	return min(releaseTimeout, max(left, releaseLeast))
 }
 
 // tryFunc is Pool.try or Pool.tryReserved.
@@ -42,7 +42,7 @@ func (h *claim) unlock(ctx context.Context, all bool) error {
 	}
 	try, timeout := h.pool.try, releaseTimeout
 	if len(h.tokens) > 0 {
-		try, timeout = h.pool.tryReserved, releaseLimit(h.ends)
+		try, timeout = h.pool.tryReserved, releaseLimit(h.pool.clock.until(h.ends))
 	}
 	return release(ctx, try, h.lock.Names[0], timeout, func(ctx context.Context, c *Client) error {
 		if all && !h.unique {

@@ -93,7 +93,7 @@ func (p *Pool) renew(ctx context.Context, r renewal) (ends time.Time, err error)
 	err = try(ctx, r.name, first, func(ctx context.Context, c *Client) error {
 		ctx, stop := p.whileLeading(ctx, c.next)
 		defer stop()
-		ends = time.Now().Add(r.ttl)
+		ends = p.clock.now().Add(r.ttl)
 		return c.renewAll(ctx, []renewal{r})[0]
 	})
 	return ends, err
@@ -101,7 +101,7 @@ func (p *Pool) renew(ctx context.Context, r renewal) (ends time.Time, err error)
 
 // freshen renews unless most of the lease remains. After a wait, the time of the grant is unknown.
 func (p *Pool) freshen(ctx context.Context, r renewal, ends time.Time) (time.Time, error) {
-	if r.check || time.Until(ends) > r.ttl*5/6 {
+	if r.check || p.clock.until(ends) > r.ttl*5/6 {
 		return ends, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)

@@ -34,30 +34,32 @@ type renewer struct {
 	mu        sync.Mutex // guards the fields below and those of the schedules
 	schedules map[*schedule]struct{}
 	timer     *time.Timer
-	wakes     time.Time     // when the timer fires; zero if it is not set
+	wakes     time.Time     // when the next renewal is due; zero if all are in batches
+	suspended time.Duration // the length of the suspends that the schedules know of
 	parts     [][]*schedule // those that wait for a sender, the most urgent first
 	senders   int           // goroutines that send parts
 }
 
-// schedule is the state of one renewal that the renewer repeats.
+// schedule is the state of one renewal that the renewer repeats. Its times are those of the pool's clock.
 type schedule struct {
 	renewal
 	ctx     context.Context // the renewal ends with it
 	slot    uint16
-	renewed func(ends time.Time)
+	expires func(ends time.Time)
 	lost    func(error)
 
-	due        time.Time // zero while the renewal is in a batch
-	batchMax   int       // the size of its next batch
-	failures   int       // since the last success
-	unanswered bool      // the last attempt got no reply
+	ends     time.Time
+	due      time.Time // zero while the renewal is in a batch
+	batchMax int       // the size of its next batch
+	failures int       // since the last success
+	err      error     // of the last attempt
 }
 
-// add renews something that lasts until at least ends, until ctx ends. It calls renewed with each new expiry, and
-// lost with an ErrLost, which ends the renewal. It retries all other errors, even after the expiry, because only
-// the server knows whether the lease has ended.
-func (r *renewer) add(ctx context.Context, what renewal, ends time.Time, renewed func(ends time.Time), lost func(error)) {
-	s := &schedule{renewal: what, ctx: ctx, slot: op.Slot([]byte(what.name)), renewed: renewed, lost: lost, batchMax: batchMax}
+// add renews something that lasts until at least ends, until ctx ends. It calls expires after each renewal and each
+// suspend, and lost with an ErrLost, which ends the renewal. Neither may block. It retries all other errors, even after
+// the expiry, because only the server knows whether the lease has ended.
+func (r *renewer) add(ctx context.Context, what renewal, ends time.Time, expires func(ends time.Time), lost func(error)) {
+	s := &schedule{renewal: what, ctx: ctx, slot: op.Slot([]byte(what.name)), expires: expires, lost: lost, ends: ends, batchMax: batchMax}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.schedules[s] = struct{}{}
@@ -82,21 +84,46 @@ func (r *renewer) setDue(s *schedule, due time.Time) {
 		return
 	}
 	r.wakes = due
-	if r.timer == nil {
-		r.timer = time.AfterFunc(time.Until(due), r.dispatch)
-		return
-	}
-	r.timer.Reset(time.Until(due))
+	r.setTimer()
 }
 
-// dispatch starts the batches for the renewals that are due or nearly due.
-func (r *renewer) dispatch() {
+// setTimer makes the timer fire when a renewal is due, or when it is time to look for a suspend. The caller holds mu.
+func (r *renewer) setTimer() {
+	wait := clockInterval
+	if !r.wakes.IsZero() {
+		wait = min(wait, r.pool.clock.until(r.wakes))
+	}
+	if r.timer == nil {
+		r.timer = time.AfterFunc(wait, r.tick)
+		return
+	}
+	r.timer.Reset(wait)
+}
+
+func (r *renewer) tick() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if len(r.schedules) == 0 {
+		return
+	}
+	if suspended := r.pool.clock.suspendedAt(time.Now()); suspended != r.suspended {
+		r.suspended = suspended
+		for s := range r.schedules {
+			s.expires(s.ends)
+		}
+	}
+	if !r.wakes.IsZero() && r.pool.clock.until(r.wakes) <= 0 {
+		r.dispatch()
+	}
+	r.setTimer()
+}
+
+// dispatch starts the batches for the renewals that are due or nearly due. The caller holds mu.
+func (r *renewer) dispatch() {
 	type group struct{ addr, batchMax int }
 	groups := map[group][]*schedule{}
 	r.wakes = time.Time{}
-	now, retrying := time.Now(), false
+	now, retrying := r.pool.clock.now(), false
 	for s := range r.schedules {
 		retrying = retrying || s.failures > 0 && !s.due.IsZero() && !s.due.After(now)
 	}
@@ -210,53 +237,51 @@ func (r *renewer) send(batch []*schedule) {
 		return
 	}
 	result := r.attempt(batch)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.pool.clock.now()
 	for i, s := range batch {
 		switch err := result.errs[i]; {
 		case s.ctx.Err() != nil:
 		case errors.Is(err, ErrLost):
 			s.lost(err)
-		case err == nil:
-			s.renewed(result.began.Add(s.ttl))
-		}
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for i, s := range batch {
-		if err := result.errs[i]; !errors.Is(err, ErrLost) {
-			r.setDue(s, s.record(err, &result))
+		default:
+			r.setDue(s, s.record(err, &result, now))
 		}
 	}
 }
 
 // record notes the outcome of an attempt, and returns when the next one is due. The caller holds renewer.mu.
-func (s *schedule) record(err error, result *batchResult) (due time.Time) {
-	s.unanswered = broken(err)
+func (s *schedule) record(err error, result *batchResult, now time.Time) (due time.Time) {
+	s.err = err
 	if err == nil {
-		s.failures, s.batchMax = 0, batchMax
+		s.failures, s.batchMax, s.ends = 0, batchMax, result.began.Add(s.ttl)
+		s.expires(s.ends)
 		return result.began.Add(s.ttl / 3)
 	}
 	s.failures++
 	switch {
 	case !Unchanged(err) && !Uncertain(err):
-		return time.Now().Add(s.timeout())
+		return now.Add(s.timeout())
 	case strings.Contains(err.Error(), tooManyClients): // There are no connections for parts.
 		s.batchMax = batchMax
 	case result.dispatched:
 		s.batchMax = (len(result.errs) + batchParts - 1) / batchParts
 	}
 	// The short pause lets the other parts of a batch time out too, so that all are planned together.
-	return time.Now().Add(max(s.timeout()/16, s.timeout()/4-time.Since(result.began)))
+	return now.Add(max(s.timeout()/16, s.timeout()/4-now.Sub(result.began)))
 }
 
 // attempt sends a batch to one server. If that fails, the pool moves on to the next server.
 func (r *renewer) attempt(batch []*schedule) batchResult {
 	renewals := make([]renewal, len(batch))
-	timeout, unanswered := callTimeout, false
+	timeout, unanswered, fresh := callTimeout, false, false
 	for i, s := range batch {
 		renewals[i] = s.renewal
-		timeout, unanswered = min(timeout, s.timeout()), unanswered || s.unanswered
+		timeout = min(timeout, s.timeout())
+		unanswered, fresh = unanswered || broken(s.err), fresh || wantsNewConnection(s.err)
 	}
-	result := batchResult{began: time.Now()}
+	result := batchResult{began: r.pool.clock.now()}
 	exchange := func(ctx context.Context, c *Client) error {
 		if err := once(ctx, timeout, func(ctx context.Context) error { return c.precheck(ctx, len(batch), unanswered) }); err != nil {
 			return err
@@ -275,7 +300,7 @@ func (r *renewer) attempt(batch []*schedule) batchResult {
 	if s := batch[0]; s.check {
 		err = r.pool.onceApart(s.name, limit, s.failures, exchange)
 	} else {
-		err = r.pool.onceReserved(s.name, limit, unanswered, exchange)
+		err = r.pool.onceReserved(s.name, limit, fresh, exchange)
 	}
 	if !result.dispatched {
 		result.errs = slices.Repeat([]error{err}, len(batch))

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 	"time"
 )
@@ -32,7 +33,7 @@ func (p *Pool) takeReserved(addr int) *Client {
 	if p.reserved[addr] == nil {
 		return nil
 	}
-	c := New(p.o)
+	c := newClient(p.o, p.resolvers)
 	c.next, c.conn = addr, p.reserved[addr]
 	p.reserved[addr] = nil
 	return c
@@ -53,19 +54,26 @@ func (p *Pool) nextReserved(addr int) int {
 
 // tryReserved is try for the requests of a holder. A holder's requests alone do not refresh the routes.
 func (p *Pool) tryReserved(ctx context.Context, name string, policy Policy, do func(context.Context, *Client) error) error {
-	unanswered := false
+	var last error
 	return p.tryAt(ctx, p.leaderOf(name), policy, func(ctx context.Context, c *Client) error {
-		err := p.useReserved(ctx, c, unanswered, do)
-		unanswered = broken(err)
-		return err
+		last = p.useReserved(ctx, c, wantsNewConnection(last), do)
+		return last
 	})
 }
 
+// wantsNewConnection reports whether a holder opens a connection for the attempt after an error. If there was no
+// reply, a load balancer or a firewall may have dropped all open connections, and a TTL has no time to try each. If a
+// node is unavailable, only a new connection reaches another one behind a load balancer or a host name.
+func wantsNewConnection(err error) bool {
+	_, unreachable := errors.AsType[*UnreachableError](err)
+	return Uncertain(err) || Unchanged(err) && !unreachable && !serverErrorHas(err, tooManyClients)
+}
+
 // onceReserved makes one attempt of tryReserved. After a failure, the pool continues at the next address.
-func (p *Pool) onceReserved(name string, timeout time.Duration, unanswered bool, do func(context.Context, *Client) error) error {
+func (p *Pool) onceReserved(name string, timeout time.Duration, fresh bool, do func(context.Context, *Client) error) error {
 	var failed error
 	closed := p.tryAt(context.Background(), p.leaderOf(name), Policy{Attempt: timeout}, func(ctx context.Context, c *Client) error {
-		failed = p.useReserved(ctx, c, unanswered, do)
+		failed = p.useReserved(ctx, c, fresh, do)
 		if (Unchanged(failed) || Uncertain(failed)) && c.conn != nil {
 			c.leave()
 		}
@@ -75,13 +83,10 @@ func (p *Pool) onceReserved(name string, timeout time.Duration, unanswered bool,
 }
 
 // useReserved calls do with the reserved connection to the address of c, which stays open after an error reply.
-// If that connection is missing or in use, it calls do with c.
-//
-// After an unanswered attempt it opens a new connection instead, because a load balancer or a firewall may have
-// dropped all open ones, and a TTL has no time to try each.
-func (p *Pool) useReserved(ctx context.Context, c *Client, unanswered bool, do func(context.Context, *Client) error) error {
+// If that connection is missing or in use, it calls do with c. With fresh, it opens a new connection instead.
+func (p *Pool) useReserved(ctx context.Context, c *Client, fresh bool, do func(context.Context, *Client) error) error {
 	var reserved *Client
-	if unanswered {
+	if fresh {
 		c.Close()
 	} else {
 		reserved = p.takeReserved(c.next)
@@ -91,7 +96,7 @@ func (p *Pool) useReserved(ctx context.Context, c *Client, unanswered bool, do f
 		switch {
 		case err == nil:
 			p.reserve(c)
-			if unanswered {
+			if fresh {
 				c.Close()
 			}
 		case c.conn == nil && Unchanged(err):
@@ -103,11 +108,13 @@ func (p *Pool) useReserved(ctx context.Context, c *Client, unanswered bool, do f
 	ctx, cancel := withGrace(ctx)
 	defer cancel()
 	err := do(ctx, reserved)
-	p.reserve(reserved)
-	p.put(reserved)
 	if Unchanged(err) || Uncertain(err) {
+		reserved.demote()
+		c.Close()
 		c.leave()
 	}
+	p.reserve(reserved)
+	p.put(reserved)
 	return err
 }
 
@@ -132,7 +139,11 @@ func (p *Pool) onceApart(name string, timeout time.Duration, failures int, do fu
 		c.Close()
 		c.next = (c.next + failures) % len(p.o.Addrs)
 	}
-	return once(p.open, timeout, func(ctx context.Context) error { return p.useApart(ctx, c, do) })
+	err := once(p.open, timeout, func(ctx context.Context) error { return p.useApart(ctx, c, do) })
+	if wantsNewConnection(err) {
+		c.demote()
+	}
+	return err
 }
 
 // useApart calls do with c, so that a slow check does not occupy the reserved connection. It borrows that connection only

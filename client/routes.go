@@ -188,7 +188,7 @@ func (p *Pool) readRoutes(ctx context.Context, addr int, withLeaders bool) error
 // pipelineHere is Pipeline, but does not try another address.
 func (c *Client) pipelineHere(ctx context.Context, commands [][]string) ([]Reply, error) {
 	if c.conn == nil {
-		if err := c.dial(ctx, c.o.DialTimeout); err != nil {
+		if err := c.dial(ctx); err != nil {
 			return nil, &UnreachableError{err}
 		}
 	}

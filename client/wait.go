@@ -16,8 +16,9 @@ const (
 // or a dropped connection behind a load balancer. The options WAITED and KEEP give them one place in the queue.
 // Release 1.3.0 lacks these options, but keeps the place of an owner that asks again at once.
 type wait struct {
+	clock *clock
 	until time.Time
-	began time.Time     // when the first request was sent; zero before that
+	began time.Time     // when the first request was sent, on the clock; zero before that
 	slack time.Duration // the time for a reply after the end of its slice
 	// newerOption is set while the command has an option that is newer than WAITED and KEEP. A syntax error is then
 	// left to the caller.
@@ -28,13 +29,13 @@ type wait struct {
 // the request for some options. run also returns the earliest time at which the TTL of a grant can have begun.
 func (w *wait) run(ctx context.Context, c *Client, command func(options []string) []string) (Reply, time.Time, error) {
 	for {
-		sent := time.Now()
-		slice := min(w.until.Sub(sent), waitSlice)
+		sent, left := w.clock.now(), time.Until(w.until)
+		slice := min(left, waitSlice)
 		if slice < time.Millisecond {
 			r, err := c.doPatiently(ctx, callTimeout, command(nil)...)
 			return r, sent, err
 		}
-		last := w.until.Sub(sent) < waitSlice+time.Millisecond
+		last := left < waitSlice+time.Millisecond
 		var place []string
 		if !c.conn.plainWaits {
 			place = w.placeOptions(sent, last)

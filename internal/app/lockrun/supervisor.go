@@ -20,16 +20,17 @@ type command interface {
 
 // supervisor watches a command and its leases until the command exits.
 type supervisor struct {
-	o       Options
-	noun    string // "lock" or "lease"
-	p       command
-	typed   func() bool      // whether the terminal signals the command directly
-	ends    time.Time        // lease expiry
-	renewed <-chan time.Time // new expiry times
-	taken   chan error       // a lock was lost
-	lost    error            // why the lock was lost, or nil
-	termAt  *time.Timer
-	killAt  *time.Timer
+	o         Options
+	noun      string // "lock" or "lease"
+	p         command
+	typed     func() bool      // whether the terminal signals the command directly
+	ends      time.Time        // lease expiry
+	renewed   <-chan time.Time // new expiry times
+	taken     chan error       // a lock was lost
+	lost      error            // why the lock was lost, or nil
+	graceEnds time.Time        // zero before SIGTERM
+	termAt    *time.Timer
+	killAt    *time.Timer
 }
 
 func newSupervisor(o Options, noun string, ends time.Time, p command, typed func() bool) *supervisor {
@@ -91,12 +92,16 @@ func (w *supervisor) killIfStopping() {
 	}
 }
 
-// renew records a new lease expiry. It does not cancel a termination in progress.
+// renew records a new lease expiry, which a suspend of the machine can have made earlier. It can shorten a
+// termination in progress, but does not cancel it.
 func (w *supervisor) renew(ends time.Time) {
 	w.ends = ends
-	if w.lost == nil {
+	switch {
+	case w.lost == nil:
 		w.termAt.Reset(w.untilTerm())
 		w.killAt.Reset(w.untilKill())
+	case !w.graceEnds.IsZero():
+		w.killAt.Reset(min(w.untilKill(), time.Until(w.graceEnds)))
 	}
 }
 
@@ -116,7 +121,8 @@ func (w *supervisor) lose(why error) {
 		w.p.kill()
 	default:
 		w.logf("%v; stopping the command", why)
-		w.killAt.Reset(min(left, w.o.Grace))
+		w.graceEnds = time.Now().Add(min(left, w.o.Grace))
+		w.killAt.Reset(time.Until(w.graceEnds))
 		w.p.terminate()
 	}
 }

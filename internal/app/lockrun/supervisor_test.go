@@ -175,3 +175,20 @@ func TestSupervisorResume(t *testing.T) {
 		}
 	})
 }
+
+// A suspend of the machine makes the expiry earlier. A command whose lease has ended gets no grace period.
+func TestSupervisorAfterSuspend(t *testing.T) {
+	for lostFirst, want := range map[bool]string{false: "kill@2", true: "term@1 kill@2"} {
+		done, _ := supervise(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
+			time.Sleep(time.Second)
+			if lostFirst {
+				w.taken <- client.ErrLost
+			}
+			time.Sleep(time.Second)
+			r.renewed <- time.Now().Add(-time.Hour)
+		})
+		if done != want {
+			t.Errorf("%s; want %s", done, want)
+		}
+	}
+}
