@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -67,6 +68,7 @@ func (c *invocation) clientOptions() (o client.Options, err error) {
 	if err != nil {
 		return o, usage(err)
 	}
+	o.GetPassword = c.rereadPassword(url, o.Password)
 	db := strings.TrimSpace(c.optionOr("db", url.db))
 	o.DB, err = strconv.Atoi(cmp.Or(db, "0"))
 	if err != nil || o.DB < 0 {
@@ -111,6 +113,18 @@ func operatorOptions(c *invocation) (client.Options, error) {
 // operatorConfigFlag returns the flag of the subcommands that use operatorOptions.
 func operatorConfigFlag() cli.Flag {
 	return &cli.StringFlag{Name: "config", Usage: "the server's settings file, for its address, TLS files and password [$KAHUNA_CONFIG]", DefaultText: "none"}
+}
+
+// rereadPassword returns a function that reads the password file again, or nil if there is no regular file. A pipe can
+// be read only once. While the file is unreadable, the function returns the first password.
+func (c *invocation) rereadPassword(url access, first string) func(context.Context) (string, error) {
+	if info, err := os.Stat(c.option("password-file")); err != nil || !info.Mode().IsRegular() || first == "" {
+		return nil
+	}
+	return func(context.Context) (string, error) {
+		_, password, _ := c.credentials(url)
+		return cmp.Or(password, first), nil
+	}
 }
 
 func (c *invocation) credentials(url access) (user, password string, err error) {
