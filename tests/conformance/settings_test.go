@@ -1,20 +1,34 @@
 package conformance
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/pem"
-	"net/http/httptest"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 )
 
-// writeCertificate stores a self-signed certificate for 127.0.0.1 and its key.
-func writeCertificate(t *testing.T) (certFile, keyFile string) {
-	https := httptest.NewTLSServer(nil)
-	https.Close()
-	key, err := x509.MarshalPKCS8PrivateKey(https.TLS.Certificates[0].PrivateKey)
+// writeCertificate stores a self-signed certificate for an IP address or a host name, and its key.
+func writeCertificate(t *testing.T, host string) (certFile, keyFile string) {
+	must := func(der []byte, err error) []byte {
+		if err != nil {
+			t.Fatal(err)
+		}
+		return der
+	}
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "conformance"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
+	if ip := net.ParseIP(host); ip != nil {
+		template.IPAddresses = []net.IP{ip}
+	} else {
+		template.DNSNames = []string{host}
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,13 +39,14 @@ func writeCertificate(t *testing.T) (certFile, keyFile string) {
 		}
 		return file
 	}
-	return write("CERTIFICATE", https.Certificate().Raw), write("PRIVATE KEY", key)
+	return write("CERTIFICATE", must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))),
+		write("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key)))
 }
 
 // TestConnectionSettings checks TLS, users and databases.
 func TestConnectionSettings(t *testing.T) {
 	t.Parallel()
-	cert, key := writeCertificate(t)
+	cert, key := writeCertificate(t, "127.0.0.1")
 	addrs := []string{startServer(t, t.TempDir(), "--listen-tls", "--tls-cert-file", cert, "--tls-key-file", key).Listen}
 	options, err := optionsOf(request{Addrs: addrs, CA: cert, DB: 3})
 	if err != nil {

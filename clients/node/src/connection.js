@@ -1,7 +1,14 @@
-import { Redis } from "ioredis";
+import { createConnection, isIP } from "node:net";
+import { connect as connectTls } from "node:tls";
+import { AbstractConnector, Redis } from "ioredis";
 import { onAbort, onTimeout } from "./lifetime.js";
 
 /** @typedef {string | Buffer | bigint | number} Arg */
+
+/**
+ * The options of ioredis. The password can be a function, which each new connection calls.
+ * @typedef {Omit<import("ioredis").RedisOptions, "password"> & {password?: string | (() => string | Promise<string>)}} Settings
+ */
 
 /**
  * This package decides about retries, timeouts and the form of replies.
@@ -37,17 +44,18 @@ export const isReply = (reply) => reply?.name === "ReplyError";
 /**
  * Lets ioredis interpret an address and its options. This opens no connection.
  * @param {string | Redis} address
- * @param {import("ioredis").RedisOptions} options
- * @returns {import("ioredis").RedisOptions}
+ * @param {Settings} options
+ * @returns {Settings}
  */
 export function settingsFor(address, options) {
   const known = { ...new Redis({ lazyConnect: true }).options, ...FIXED_OPTIONS };
   const unknown = Object.keys(options).find((name) => !(name in known) && !OPTIONS_WITHOUT_DEFAULT.includes(name));
   if (unknown !== undefined) throw new TypeError(`the option ${unknown} is unknown; use timeoutMs, label or an option of ioredis`);
+  const { password } = options;
   let settings;
   if (typeof address === "string" && /^rediss?:\/\/|^[^,/]+:\d+$/.test(address)) {
     const url = address.includes("://") ? address : `redis://${address}`;
-    settings = new Redis(url, { ...options, lazyConnect: true }).options;
+    settings = new Redis(url, { ...options, password: typeof password === "function" ? undefined : password, lazyConnect: true }).options;
   } else if (typeof address === "object" && address?.isCluster === false) {
     settings = { ...address.options, ...options };
   } else {
@@ -56,7 +64,34 @@ export function settingsFor(address, options) {
   if (settings.keyPrefix) {
     throw new TypeError(`ioredis does not add the keyPrefix ${settings.keyPrefix} to Kahuna's commands; set it to "" and prefix the names`);
   }
-  return { ...settings, ...FIXED_OPTIONS };
+  return { ...settings, ...FIXED_OPTIONS, password: typeof password === "function" ? password : settings.password };
+}
+
+/**
+ * @param {Settings} settings
+ * @returns {string | undefined} the host name, unless the settings have an IP address or their own way to connect
+ */
+export function nameIn({ host, path, sentinels, Connector }) {
+  return !host || isIP(host) || path || sentinels || Connector ? undefined : host;
+}
+
+/**
+ * Returns a connector for ioredis that opens its socket with a function.
+ * @param {() => import("node:net").Socket} open
+ * @returns {import("ioredis").RedisOptions["Connector"]}
+ */
+function connectorFor(open) {
+  return class extends AbstractConnector {
+    constructor() {
+      super(0);
+    }
+
+    /** @returns {Promise<import("node:net").Socket>} */
+    async connect() {
+      this.stream = open().once("error", (error) => (this.firstError = error));
+      return this.stream;
+    }
+  };
 }
 
 /**
@@ -73,18 +108,64 @@ function convert(reply) {
 export class Connection {
   /** When the last reply arrived. */
   replied = -Infinity;
+  /**
+   * The address of the resolver that this connection has reached, or else has tried first.
+   * @type {string | undefined}
+   */
+  peer;
   #redis;
+  #getPassword;
   /** @type {Error | undefined} */
   #failure;
   /** @type {((error: Error) => void) | undefined} */
   #reject;
 
-  /** @param {import("ioredis").RedisOptions} settings */
-  constructor(settings) {
-    this.#redis = new Redis(settings);
+  /**
+   * @param {Settings} settings
+   * @param {import("./resolver.js").Resolver} [resolver]
+   */
+  constructor({ password, ...settings }, resolver) {
+    this.#getPassword = typeof password === "function" ? password : undefined;
+    const Connector = resolver ? connectorFor(() => this.#openSocket(resolver)) : settings.Connector;
+    this.#redis = new Redis({ ...settings, password: typeof password === "function" ? undefined : password, Connector });
     // ioredis reports a failed SELECT only here, and would continue in database 0.
     this.#redis.on("error", (error) => this.close(error));
     this.#redis.on("end", () => this.close(new Error("the server closed the connection")));
+  }
+
+  /**
+   * Connects to the addresses of a resolver. Node.js passes over one that refuses the connection or does not
+   * accept it at once. The host stays the name, for which the server's certificate must be.
+   * @param {import("./resolver.js").Resolver} resolver
+   * @returns {import("node:net").Socket}
+   */
+  #openSocket(resolver) {
+    const { host, port = 6379, tls } = this.#redis.options;
+    const addresses = resolver.addresses.map((address) => ({ address, family: isIP(address) }));
+    /** @type {import("node:net").LookupFunction} */
+    const lookup = (_, { all }, done) => setImmediate(() => (all ? done(null, addresses) : done(null, addresses[0].address, addresses[0].family)));
+    const socket = tls ? connectTls({ host, port, lookup, ...tls }) : createConnection({ host, port, lookup });
+    this.peer = addresses[0].address;
+    return socket.once("connect", () => {
+      if (socket.remoteAddress !== this.peer) resolver.demote(this.peer);
+      this.peer = socket.remoteAddress;
+    });
+  }
+
+  /** @returns {Promise<void>} */
+  async #connect() {
+    if (this.#getPassword) {
+      let password;
+      try {
+        password = await this.#getPassword();
+      } catch (cause) {
+        throw new Error(`the password function failed: ${cause}`, { cause });
+      }
+      if (typeof password !== "string") throw new Error(`the password function returned a value of type ${typeof password}; return a string`);
+      if (this.#failure) throw this.#failure;
+      this.#redis.options.password = password;
+    }
+    await this.#redis.connect();
   }
 
   /** @returns {boolean} */
@@ -124,7 +205,7 @@ export class Connection {
    * @returns {Promise<void>}
    */
   async #exchange(commands, replies) {
-    if (this.#redis.status === "wait") await this.#redis.connect();
+    if (this.#redis.status === "wait") await this.#connect();
     const { stream } = this.#redis;
     stream.cork(); // the server commits the commands together that it reads together
     const calls = commands.map(async ([name, ...args]) => {

@@ -1,8 +1,9 @@
 // Leader election.
 
+import { now } from "./clock.js";
 import { CollectedError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
 import { Keys } from "./keys.js";
-import { now, onAbort, sleep } from "./lifetime.js";
+import { onAbort, sleep } from "./lifetime.js";
 import { checkLabel, Claim, deadlineOf, Hold } from "./locks.js";
 import { checkTtl, grantLease, renewalOf, runWith } from "./renewal.js";
 import { checkArg, fields, isTransient, Request } from "./request.js";
@@ -139,7 +140,7 @@ export class Election {
     let joined = false;
     for (;;) {
       try {
-        const lease = await grantLease(this.#pool, this.#ttlMs, signal);
+        const lease = await grantLease(this.#pool, this.#ttlMs, signal, this.#name);
         joined = true;
         return await this.#stand(lease, value, until, signal);
       } catch (error) {

@@ -37,9 +37,10 @@ export class Client extends Keys {
 
   /**
    * @param {Address | Address[]} [addresses]
-   * @param {import("ioredis").RedisOptions & {timeoutMs?: number, label?: string}} [options] Those of
-   * ioredis, such as username, password, db and tls. A request is retried for timeoutMs, by default 10 s.
-   * label names this client in the owners of its locks, unless a lock or election has its own.
+   * @param {import("./connection.js").Settings & {timeoutMs?: number, label?: string}} [options] Those of
+   * ioredis, such as username, password, db and tls. password can be a function, which each new connection
+   * calls. A request is retried for timeoutMs, by default 10 s. label names this client in the owners of its
+   * locks, unless a lock or election has its own.
    */
   constructor(addresses = "127.0.0.1:6379", { timeoutMs = 10_000, label, ...options } = {}) {
     const pool = new Pool([addresses].flat(), timeoutMs, options, (created) => new Renewer(created));

@@ -1,11 +1,6 @@
 import { setMaxListeners } from "node:events";
+import { now, setAlarm, TIMER_MAX_MS } from "./clock.js";
 import { LostError } from "./errors.js";
-
-/** The longest delay that a timer accepts. */
-export const TIMER_MAX_MS = 2 ** 31 - 1;
-
-/** @returns {number} the monotonic clock, in milliseconds */
-export const now = () => performance.now();
 
 /**
  * The callbacks of each signal. They share one listener, because Node.js warns of more than ten.
@@ -70,8 +65,7 @@ export class Lifetime {
   #controller = new AbortController();
   #parent;
   #deadline = Infinity;
-  /** @type {NodeJS.Timeout | undefined} */
-  #timer;
+  #cancelAlarm = () => {};
 
   /**
    * @param {Lifetime} [parent]
@@ -96,8 +90,8 @@ export class Lifetime {
    * @returns {AbortSignal}
    */
   get signal() {
-    if (this.#parent?.signal.aborted) this.#controller.abort(this.#parent.signal.reason);
-    if (now() >= this.#deadline && !this.#controller.signal.aborted) this.#controller.abort(new LostError(this.overdue));
+    if (this.#parent?.signal.aborted) this.#abort(this.#parent.signal.reason);
+    if (now() >= this.#deadline && !this.#controller.signal.aborted) this.#abort(new LostError(this.overdue));
     return this.#controller.signal;
   }
 
@@ -109,10 +103,8 @@ export class Lifetime {
   /** @param {number} deadline */
   set deadline(deadline) {
     this.#deadline = deadline;
-    clearTimeout(this.#timer);
-    if (this.signal.aborted) return;
-    // A timer can fire a little early, so it sets the deadline again.
-    this.#timer = setTimeout(() => (this.deadline = deadline), Math.min(deadline - now(), TIMER_MAX_MS)).unref();
+    this.#cancelAlarm();
+    if (!this.signal.aborted && deadline < Infinity) this.#cancelAlarm = setAlarm(deadline, () => this.end(), false);
   }
 
   /**
@@ -121,7 +113,15 @@ export class Lifetime {
    * @returns {void}
    */
   end(reason) {
-    clearTimeout(this.#timer);
-    if (!this.signal.aborted) this.#controller.abort(reason);
+    if (!this.signal.aborted) this.#abort(reason);
+  }
+
+  /**
+   * @param {unknown} reason
+   * @returns {void}
+   */
+  #abort(reason) {
+    this.#cancelAlarm();
+    this.#controller.abort(reason);
   }
 }

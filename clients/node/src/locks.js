@@ -2,9 +2,10 @@
 
 import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
+import { now } from "./clock.js";
 import { ConditionError, LockHeldError, LostError } from "./errors.js";
 import { Keys } from "./keys.js";
-import { now, sleep } from "./lifetime.js";
+import { sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS } from "./pool.js";
 import { checkTtl, RELEASE_MAX_MS, RELEASE_MIN_MS, Renewable, Renewal, renewalOf, runWith } from "./renewal.js";
 import { checkOptions, fields, isTransient, isUnsupported, Request, SLICE_SLACK_MS } from "./request.js";

@@ -1,8 +1,10 @@
 // The connections of a client, and the state that its requests share.
 
-import { Connection, settingsFor } from "./connection.js";
+import { now } from "./clock.js";
+import { Connection, nameIn, settingsFor } from "./connection.js";
 import { ClosedError } from "./errors.js";
-import { Lifetime, now, onAbort, onTimeout } from "./lifetime.js";
+import { Lifetime, onAbort, onTimeout } from "./lifetime.js";
+import { Resolver } from "./resolver.js";
 
 /** The time for one reply. A server replies within 5 s even without a quorum. */
 export const CALL_TIMEOUT_MS = 6000;
@@ -57,10 +59,21 @@ class Server {
   /** When the last reply arrived. */
   replied = -Infinity;
 
-  /** @param {import("ioredis").RedisOptions} settings */
+  /** @param {import("./connection.js").Settings} settings */
   constructor(settings) {
     this.#settings = settings;
     this.address = `${settings.host}:${settings.port}`;
+    const name = nameIn(settings);
+    this.resolver = name === undefined ? undefined : new Resolver(name, Number(settings.family ?? 0));
+  }
+
+  /**
+   * @param {boolean} holder
+   * @returns {boolean} whether a call finds an open connection
+   */
+  hasSpare(holder) {
+    const open = (/** @type {Connection} */ connection) => !connection.closed;
+    return (holder && this.#reserved.some(open)) || this.#idle.some(open);
   }
 
   /**
@@ -71,10 +84,11 @@ class Server {
    * @param {number} timeoutMs
    * @param {AbortSignal} signal
    * @param {boolean} urgent
+   * @param {boolean} fresh whether a new connection is preferred
    * @returns {Promise<Connection>}
    */
-  async take(holder, timeoutMs, signal, urgent) {
-    const connection = this.#takeNow(holder, urgent);
+  async take(holder, timeoutMs, signal, urgent, fresh) {
+    const connection = (fresh ? this.#open(urgent) : undefined) ?? this.#takeNow(holder, urgent);
     if (connection) return connection;
     signal.throwIfAborted();
     const queue = this.#queues.get(holder);
@@ -107,8 +121,16 @@ class Server {
     for (let spare; (spare = (holder ? this.#reserved.pop() : undefined) ?? this.#idle.pop()); ) {
       if (!spare.closed) return spare;
     }
+    return this.#open(urgent);
+  }
+
+  /**
+   * @param {boolean} urgent
+   * @returns {Connection | undefined}
+   */
+  #open(urgent) {
     if (!urgent && this.#opening.size >= OPENING_MAX) return undefined;
-    const connection = new Connection(this.#settings);
+    const connection = new Connection(this.#settings, this.resolver);
     this.#opening.add(connection);
     return connection;
   }
@@ -193,22 +215,38 @@ export class Pool {
   refused = new Map();
   /** @type {Set<Promise<unknown>>} */
   #acquisitions = new Set();
+  /** Whether the names have been looked up once. */
+  #resolving = false;
 
   /**
    * @param {(string | import("ioredis").Redis)[]} addresses
    * @param {number} timeoutMs
-   * @param {import("ioredis").RedisOptions} options
+   * @param {import("./connection.js").Settings} options
    * @param {(pool: Pool) => import("./renewer.js").Renewer} newRenewer
    */
   constructor(addresses, timeoutMs, options, newRenewer) {
     if (addresses.length === 0) throw new RangeError("the list of addresses is empty; give at least one HOST:PORT");
     if (!(timeoutMs > 0)) throw new RangeError(`timeoutMs is ${timeoutMs}; give a positive number`);
     this.timeoutMs = timeoutMs;
-    this.probeTimeoutMs = addresses.length > 1 ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
     this.servers = addresses.map((address) => new Server(settingsFor(address, options)));
     this.renewer = newRenewer(this);
     /** A second renewer, so that checks share no batch and no sender with renewals. */
     this.checker = newRenewer(this);
+  }
+
+  /** @returns {number} */
+  get probeTimeoutMs() {
+    const hasOther = this.servers.length > 1 || (this.servers[0].resolver?.addresses.length ?? 1) > 1;
+    return hasOther ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
+  }
+
+  /**
+   * Looks up all names at the first request, so that a later failover needs no lookup.
+   * @returns {void}
+   */
+  resolveOnce() {
+    if (!this.#resolving) this.servers.forEach((server) => server.resolver?.refresh());
+    this.#resolving = true;
   }
 
   /**

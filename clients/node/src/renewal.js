@@ -1,7 +1,9 @@
 // What holds and leases share: renewal, the detection of a loss, and release.
 
+import { types } from "node:util";
+import { now } from "./clock.js";
 import { LostError } from "./errors.js";
-import { Lifetime, now } from "./lifetime.js";
+import { Lifetime } from "./lifetime.js";
 import { Check, Schedule } from "./renewer.js";
 import { fields, Request } from "./request.js";
 
@@ -144,6 +146,7 @@ export async function runWith(held, work) {
   try {
     held.signal.throwIfAborted();
     result = await work(held);
+    if (types.isGeneratorObject(result)) throw new TypeError("the body of a generator would run after the release; iterate over it inside the function");
   } catch (error) {
     const { reason } = held.signal;
     await held.release().catch(() => {});
@@ -191,12 +194,14 @@ export class Lease extends Renewable {
  * @param {import("./pool.js").Pool} pool
  * @param {number} ttlMs
  * @param {AbortSignal} [signal]
+ * @param {string} [near] a lock in whose partition the server stores the lease
  * @returns {Promise<Lease>}
  */
-export async function grantLease(pool, ttlMs, signal) {
+export async function grantLease(pool, ttlMs, signal, near) {
+  const newestOption = near === undefined ? [] : ["NEAR", near];
   const grant = new Request(pool, { signal });
   // A lease whose reply was lost has no names and expires.
-  const id = await grant.run("grant", ["LEASE", "GRANT", ttlMs]).catch((error) => {
+  const id = await grant.run("grant", ["LEASE", "GRANT", ttlMs], { newestOption }).catch((error) => {
     signal?.throwIfAborted();
     throw error;
   });

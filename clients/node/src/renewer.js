@@ -1,9 +1,10 @@
 // The renewer, which keeps all holds and leases of a client alive.
 
+import { now, setAlarm } from "./clock.js";
 import { KahunaError, LostError, ServerError } from "./errors.js";
-import { now, onAbort, TIMER_MAX_MS } from "./lifetime.js";
+import { onAbort } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS } from "./pool.js";
-import { isTransient, Request } from "./request.js";
+import { isTransient, Request, TOO_MANY_CLIENTS, wantsNewConnection } from "./request.js";
 
 const BATCH_MAX = 1000;
 /** The number of parts into which a failed batch is split. */
@@ -11,7 +12,6 @@ const PARTS = 32;
 /** The number of such parts that are in flight at once. */
 const SENDERS_MAX = 64;
 const SLOTS = 16384;
-const TOO_MANY_CLIENTS = "max number of clients";
 
 /**
  * @param {string} name
@@ -53,7 +53,7 @@ const byPosition = (a, b) => a.slot - b.slot || Buffer.compare(a.name, b.name);
 /**
  * The times of one hold or lease.
  *
- * The TTL counts on the monotonic clock from before the request was sent, so it ends here no later
+ * The TTL counts from before the request was sent, so it ends here no later
  * than on the server. A renewal is due after a third of it. Without one, the loss is reported a
  * tenth of the TTL, at most one second, before its end.
  */
@@ -66,6 +66,8 @@ export class Schedule {
   failures = 0;
   /** Whether an attempt since the last success may still take effect. */
   unanswered = false;
+  /** Whether the next attempt opens a connection. */
+  fresh = false;
   batchMax = BATCH_MAX;
 
   /**
@@ -113,6 +115,7 @@ export class Schedule {
     this.lifetime.deadline = lease ? Infinity : sent + ttlMs - Math.min(ttlMs / 10, 1000);
     this.failures = 0;
     this.unanswered = false;
+    this.fresh = false;
     this.batchMax = BATCH_MAX;
     this.due = sent + this.intervalMs;
   }
@@ -127,6 +130,7 @@ export class Schedule {
     this.lifetime.overdue = `${this.subject.what} could not be renewed in time: ${error.message}`;
     this.failures++;
     this.unanswered ||= request.unanswered;
+    this.fresh = wantsNewConnection(error);
     if (request.dispatched) this.batchMax = Math.ceil(batchSize / PARTS);
     else if (error.message.includes(TOO_MANY_CLIENTS)) this.batchMax = BATCH_MAX; // there are no connections for the parts
     // The short pause lets the other parts of a batch time out too, so that all are planned together.
@@ -193,10 +197,9 @@ export class Renewer {
    */
   #parts = [];
   #senders = 0;
-  /** When the timer fires. */
+  /** When the alarm rings. */
   #planned = Infinity;
-  /** @type {NodeJS.Timeout | undefined} */
-  #timer;
+  #cancelAlarm = () => {};
 
   /** @param {import("./pool.js").Pool} pool */
   constructor(pool) {
@@ -216,7 +219,7 @@ export class Renewer {
     onAbort(signal, () => {
       this.#schedules.delete(schedule);
       if (this.#schedules.size > 0) return;
-      clearTimeout(this.#timer); // it would keep the process alive
+      this.#cancelAlarm(); // it would keep the process alive
       this.#planned = Infinity;
     });
   }
@@ -227,9 +230,9 @@ export class Renewer {
    */
   #plan(schedule) {
     if (schedule.due >= this.#planned || !this.#schedules.has(schedule)) return;
-    clearTimeout(this.#timer);
+    this.#cancelAlarm();
     this.#planned = schedule.due;
-    this.#timer = setTimeout(() => this.#dispatch(), Math.max(0, Math.min(schedule.due - now(), TIMER_MAX_MS)));
+    this.#cancelAlarm = setAlarm(schedule.due, () => this.#dispatch(), true);
   }
 
   /**
@@ -278,6 +281,7 @@ export class Renewer {
   async #send(batch) {
     const { signal } = this.#pool.lifetime;
     const request = batch[0].request(this.#pool, batch.some((schedule) => schedule.unanswered));
+    request.fresh = batch.some((schedule) => schedule.fresh);
     const timeoutMs = Math.min(...batch.map((schedule) => schedule.timeoutMs));
     let steps = batch.flatMap((schedule) => {
       if (schedule.lifetime.signal.aborted) return [];

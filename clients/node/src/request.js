@@ -1,8 +1,9 @@
 // Requests: their arguments, retries and failover.
 
+import { now } from "./clock.js";
 import { isReply } from "./connection.js";
 import { CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
-import { Lifetime, now, sleep } from "./lifetime.js";
+import { Lifetime, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, RESERVED_MAX } from "./pool.js";
 
 /** @typedef {import("./connection.js").Arg} Arg */
@@ -24,6 +25,7 @@ const UNSUPPORTED_RECHECK_MS = 60_000;
 const PAUSE_FIRST_MS = 20;
 const PAUSE_MAX_MS = 1000;
 
+export const TOO_MANY_CLIENTS = "max number of clients";
 const TEMPORARY = /^(TRYAGAIN|CLUSTERDOWN|MASTERDOWN|LOADING|ERR max number of clients reached)/;
 const UNSUPPORTED = /wrong number of arguments|syntax error|not an integer|requires cluster version/;
 
@@ -81,6 +83,13 @@ function classify(address, cause, sent) {
 export const isTransient = (error) => error instanceof UnavailableError || error instanceof UncertainError;
 
 /**
+ * Behind a load balancer or a name with several addresses, only a new connection reaches another node.
+ * @param {any} error
+ * @returns {boolean} whether the attempt after an error should open a connection
+ */
+export const wantsNewConnection = (error) => isTransient(error) && !error.message.includes(TOO_MANY_CLIENTS);
+
+/**
  * @param {unknown} error
  * @returns {boolean} whether a server has refused an option of a later release or cluster version
  */
@@ -124,6 +133,8 @@ export class Request {
   dispatched = false;
   /** Whether an attempt may still take effect. */
   unanswered = false;
+  /** Whether the next attempt prefers a new connection. */
+  fresh = false;
   #pool;
   #scope;
   #signal;
@@ -191,7 +202,7 @@ export class Request {
   async #retry(effect, args, limits, signal) {
     const patience = now() + this.#pool.timeoutMs;
     const { deadline = patience, wait, newOptions = [], newestOption = [] } = limits;
-    const attemptMs = args.map(checkArg).reduce((ms, bytes) => ms + bytes * MS_PER_BYTE, limits.attemptMs ?? CALL_TIMEOUT_MS);
+    const attemptMs = [...args, ...newestOption].map(checkArg).reduce((ms, bytes) => ms + bytes * MS_PER_BYTE, limits.attemptMs ?? CALL_TIMEOUT_MS);
     let slackMs = SLICE_SLACK_MS;
     /** @type {Error | undefined} */ let failure;
     /** @type {Error | undefined} */ let uncertain;
@@ -278,13 +289,15 @@ export class Request {
    */
   async attempt(commands, effect, timeoutMs, signal, urgent = false) {
     const server = this.#pool.servers[this.#index];
-    const probeMs = Math.min(timeoutMs, this.#pool.probeTimeoutMs);
     /** @type {any[]} */ const replies = [];
     /** @type {Error | undefined} */ let failure;
     /** @type {import("./connection.js").Connection | undefined} */ let connection;
     this.dispatched = false;
     try {
-      connection = await server.take(this.#holder, probeMs, signal, urgent);
+      this.#pool.resolveOnce();
+      if (server.resolver && (this.fresh || !server.hasSpare(this.#holder))) await server.resolver.resolve(timeoutMs, signal);
+      const probeMs = Math.min(timeoutMs, this.#pool.probeTimeoutMs);
+      connection = await server.take(this.#holder, probeMs, signal, urgent, this.fresh);
       // PING detects a dead connection or a frozen server before a write is sent to it, whose outcome
       // would be unknown. A single renewal or release has nothing to gain from that.
       const trustedMs = this.#holder && commands.length === 1 ? Infinity : IDLE_TRUSTED_MS;
@@ -315,6 +328,10 @@ export class Request {
     });
     // UNLOCK stops a LOCK only if its connection is closed.
     if (effect === "grant" && results[0] instanceof UncertainError) connection?.close();
+    // The node of this connection would fail the next request too.
+    if (!this.#holder && results[0] instanceof UnavailableError) connection?.close();
+    if (results.some(isTransient) && !signal.aborted) server.resolver?.demote(connection?.peer);
+    this.fresh = results.some(wantsNewConnection);
     // After a grant, its connection replaces the reserved ones, which may have broken while idle.
     const granted = effect === "grant" && results[0] !== null && !(results[0] instanceof KahunaError);
     if (connection) server.put(connection, granted ? 1 : this.#holder ? RESERVED_MAX : 0);

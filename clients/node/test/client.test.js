@@ -1,9 +1,12 @@
 // What is particular to Node.js. tests/conformance runs this against the server at KAHUNA_ADDR.
+// The server at KAHUNA_TLS_PORT has the certificate in KAHUNA_CA, which is for localhost.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { randomUUID } from "node:crypto";
+import { randomInt, randomUUID } from "node:crypto";
+import dns from "node:dns";
 import { getEventListeners, once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { createServer } from "node:net";
 import { after, test } from "node:test";
@@ -149,6 +152,45 @@ test("the settings of an existing client and of a URL", async () => {
     own.close();
   }
   existing.disconnect();
+});
+
+async function timestampAt(address, options) {
+  const own = new Client(address, { timeoutMs: PATIENCE_MS, ...options });
+  return own.timestamp().finally(() => own.close());
+}
+
+test("a name whose first address is frozen needs one lookup", { skip: process.platform !== "linux" }, async (t) => {
+  const [host, port] = ADDR.split(":");
+  const frozen = createServer((socket) => socket.on("error", () => {}).resume());
+  await once(frozen.listen(port, `127.${randomInt(1, 255)}.${randomInt(255)}.4`), "listening");
+  t.after(() => frozen.close());
+  const { mock } = t.mock.method(dns, "lookup", () => {}); // as if the thread pool were full
+  mock.mockImplementationOnce((_, __, done) => done(null, [{ address: frozen.address().address }, { address: host }]));
+  assert((await timestampAt(`localhost:${port}`)) > 0n);
+});
+
+test("the certificate must be for the host", async () => {
+  const { KAHUNA_TLS_PORT: port, KAHUNA_CA: ca } = process.env;
+  const tls = { ca: readFileSync(ca) };
+  assert((await timestampAt(`localhost:${port}`, { tls })) > 0n);
+  await assert.rejects(timestampAt(`127.0.0.1:${port}`, { tls, timeoutMs: 10 }), { name: "UnavailableError" });
+  await assert.rejects(timestampAt(`rediss://localhost:${port}`, { timeoutMs: 10 }), { name: "UnavailableError" });
+});
+
+test("each connection gets the current password", async (t) => {
+  const username = randomUUID();
+  let password = "old";
+  await operator.call("ACL", "SETUSER", username, "on", ">old", "+@all");
+  const own = new Client(ADDR, { timeoutMs: PATIENCE_MS, username, password: async () => password });
+  t.after(() => own.close());
+  const first = await own.timestamp();
+  await operator.call("ACL", "SETUSER", username, "<old", ">new");
+  password = "new";
+  await operator.call("CLIENT", "KILL", "USER", username);
+  assert((await own.timestamp()) > first);
+  for (const broken of [() => Promise.reject(new Error()), () => null]) {
+    await assert.rejects(timestampAt(ADDR, { password: broken, timeoutMs: 10 }), { name: "UnavailableError", message: /the password function/ });
+  }
 });
 
 test("invalid arguments", async () => {

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { getEventListeners, once } from "node:events";
 import { test } from "node:test";
-import { ClosedError, UncertainError } from "../src/index.js";
+import { Client, ClosedError, UncertainError } from "../src/index.js";
 import { slotOf } from "../src/renewer.js";
 import { errorReply, LEASE, SILENCE, simulated, sleep, TOKEN } from "./simulation.js";
 
@@ -368,4 +368,78 @@ simulated("a refusal leaves an earlier attempt uncertain", async (client, server
   server.on("SEQNEXT", SILENCE, 1);
   await assert.rejects(client.sequence("s").next(), UncertainError);
   assert.deepEqual(...server.received("SEQNEXT"));
+});
+
+simulated("a long suspend shows before any timer has fired", async (client, server) => {
+  const lease = await client.lease();
+  const held = [await client.mutex("b", { lease }).acquire(), lease, await client.mutex("a").acquire()];
+  server.suspendedMs += 14_000;
+  assert(held.every(({ signal }) => signal.aborted));
+});
+
+simulated("a suspend counts against the TTL", async (client, server) => {
+  for (const [suspendedMs, lostMs] of [[3_600_000, 250], [10_000, 4000]]) {
+    server.script = () => undefined;
+    const { signal } = await client.mutex("a").acquire();
+    const sent = server.calls.at(-1).at;
+    server.script = () => SILENCE;
+    server.suspendedMs += suspendedMs;
+    await once(signal, "abort");
+    assert(Math.abs(performance.now() - sent - lostMs) <= 2);
+  }
+});
+
+simulated("a hold outlasts short suspends and steps of the wall clock", async (client, server) => {
+  const hold = await client.mutex("a").acquire();
+  for (const steppedMs of [3_600_000, -3_600_000, 0]) {
+    Object.assign(server, { steppedMs, suspendedMs: server.suspendedMs + 11_000 });
+    assert(!(await lostWithin(hold, 1000)));
+  }
+  assert.equal(renewalCalls(server), 3);
+});
+
+simulated("requests and renewals fail over within a name", async (_, server) => {
+  for (const reply of [SILENCE, errorReply("CLUSTERDOWN no majority")]) {
+    const [holder, newcomer] = [new Client("all:1"), new Client("all:1")];
+    server.failAt([], reply);
+    const hold = await holder.mutex("a").acquire();
+    server.failAt(["10.0.0.1", "10.0.0.2"], reply);
+    await newcomer.set("k", "v");
+    assert(!(await lostWithin(hold, 60_000)));
+    await Promise.all([holder.close(), newcomer.close()]);
+  }
+});
+
+simulated("a holder needs no name service", async (client, server) => {
+  const hold = await client.mutex("a").acquire();
+  server.lookupsHang = true;
+  server.failAt(["10.0.0.1"], SILENCE);
+  assert(!(await lostWithin(hold, 60_000)));
+});
+
+simulated(
+  "a holder follows a changed name",
+  async (client, server) => {
+    const hold = await client.mutex("a").acquire();
+    server.names.second = ["10.0.0.9"];
+    server.failAt(["10.0.0.2"], SILENCE);
+    assert(!(await lostWithin(hold, 60_000)));
+  },
+  "second:1",
+);
+
+simulated("a name without addresses is reported", async (client, server) => {
+  server.lookupsHang = true;
+  await assert.rejects(client.get("k"), { name: "UnavailableError", message: /the lookup of \w+ timed out/ });
+});
+
+simulated("an election grants its lease near its lock", async (client, server) => {
+  server.on("LEASE GRANT 6000 NEAR", errorReply("ERR syntax error"), 1);
+  await client.election("e", { ttlMs: 6000 }).run("me", () => {});
+  assert.deepEqual(server.received("LEASE").map((command) => command.slice(1).join(" ")), ["GRANT 6000 NEAR e", "GRANT 6000", "REVOKE 42 HOLDER 0"]);
+});
+
+simulated("run refuses a generator, whose body would run after the release", async (client, server) => {
+  for (const work of [function* () {}, async function* () {}]) await assert.rejects(client.mutex("a").run(work), TypeError);
+  assert.equal(server.received("UNLOCK").length, 2);
 });

@@ -1,6 +1,8 @@
 // A fake clock and a scripted server, for tests that need neither a network nor real time.
 
 import assert from "node:assert/strict";
+import dns from "node:dns";
+import os from "node:os";
 import { setImmediate as settle } from "node:timers/promises";
 import { test } from "node:test";
 import { Connection } from "../src/connection.js";
@@ -15,11 +17,13 @@ export const LEASE = 42n;
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 export const errorReply = (message) => Object.assign(new Error(message), { name: "ReplyError" });
 
-// Each connection gets the address of its server.
+// Each connection gets the address of its server, and the IP address that it would try first.
 const serverPrototype = Object.getPrototypeOf(new Pool(["any:1"], 1, {}, () => undefined).servers[0]);
 const { take } = serverPrototype;
 serverPrototype.take = async function (...args) {
-  return Object.assign(await take.apply(this, args), { address: this.address });
+  const connection = await take.apply(this, args);
+  connection.peer ??= this.resolver.addresses[0];
+  return Object.assign(connection, { address: this.address });
 };
 
 class Clock {
@@ -57,14 +61,20 @@ class Server {
   calls = [];
   connections = new Set();
   silent = new Set();
+  /** The IP addresses of names. Other names have the first one. */
+  names = { all: ["10.0.0.1", "10.0.0.2", "10.0.0.3"], second: ["10.0.0.2"] };
+  lookupsHang = false;
+  /** How far the wall clock has been stepped, and how long the machine has slept with its timers stopped. */
+  steppedMs = 0;
+  suspendedMs = 0;
   #clock;
 
   constructor(clock) {
     this.#clock = clock;
   }
 
-  #answer(command) {
-    const scripted = this.script(command);
+  #answer(command, connection) {
+    const scripted = this.script(command, connection);
     if (scripted !== undefined) return scripted;
     const replies = {
       LOCK: TOKEN,
@@ -84,7 +94,7 @@ class Server {
     const commands = sent.map((command) => command.map(String));
     this.connections.add(connection);
     this.calls.push({ at: this.#clock.now, connection, commands });
-    const answers = commands.map((command) => (this.silent.has(connection) ? SILENCE : this.#answer(command)));
+    const answers = commands.map((command) => (this.silent.has(connection) ? SILENCE : this.#answer(command, connection)));
     const [first] = commands;
     const blockedMs = first.includes("WAIT") && answers[0] === null ? Number(first[first.indexOf("WAIT") + 1]) : 0;
     // A server may hold back the replies before a missing one too.
@@ -107,6 +117,16 @@ class Server {
     this.script = (command) => (begins(command, prefix) && times-- > 0 ? reply : previous(command));
   }
 
+  /** Gives all commands at some IP addresses one reply. */
+  failAt(peers, reply) {
+    this.script = (_, { peer }) => (peers.includes(peer) ? reply : undefined);
+  }
+
+  /** Replaces dns.lookup. */
+  lookup = (host, _, done) => {
+    if (!this.lookupsHang) done(null, (this.names[host] ?? ["10.0.0.1"]).map((address) => ({ address })));
+  };
+
   received(prefix) {
     return this.calls.flatMap(({ commands }) => commands.filter((command) => begins(command, prefix)));
   }
@@ -124,13 +144,20 @@ class Server {
 
 const begins = (command, prefix) => prefix.split(" ").every((word, i) => command[i] === word);
 
+let tests = 0;
+
 /** Declares a test that gets a client of a scripted server, and runs in virtual time. */
 export function simulated(name, run, addresses = ["first:1", "second:1"]) {
-  test(name, async () => {
+  test(name, async (t) => {
     const clock = new Clock();
     const server = new Server(clock);
-    const original = { setTimeout, clearTimeout, call: Connection.prototype.call };
+    const epoch = ++tests * 1e10;
+    const original = { setTimeout, clearTimeout, dateNow: Date.now, call: Connection.prototype.call };
     performance.now = () => clock.now;
+    // The wall clock jumps at the start, so that the package reads the uptime of this test.
+    Date.now = () => clock.now + server.steppedMs + server.suspendedMs + epoch;
+    t.mock.method(os, "uptime", () => (clock.now + server.suspendedMs) / 1000);
+    t.mock.method(dns, "lookup", server.lookup);
     globalThis.setTimeout = clock.setTimeout;
     globalThis.clearTimeout = (timer) => clock.timers.delete(timer);
     Connection.prototype.call = function (...args) {
@@ -141,6 +168,7 @@ export function simulated(name, run, addresses = ["first:1", "second:1"]) {
       await clock.run(run(client, server).finally(() => client.close()));
     } finally {
       delete performance.now;
+      Date.now = original.dateNow;
       globalThis.setTimeout = original.setTimeout;
       globalThis.clearTimeout = original.clearTimeout;
       Connection.prototype.call = original.call;

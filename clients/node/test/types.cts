@@ -2,4 +2,4 @@
 
 import { Client, type Holder } from "kahuna-client";
 
-export const holders: Promise<Holder[]> = new Client("127.0.0.1:6379", { label: "app" }).mutex("lock").holders();
+export const holders: Promise<Holder[]> = new Client("127.0.0.1:6379", { label: "app", password: async () => "secret" }).mutex("lock").holders();

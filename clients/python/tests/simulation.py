@@ -5,6 +5,7 @@ import dataclasses
 import functools
 import math
 import selectors
+import socket
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -12,6 +13,7 @@ from unittest import mock
 
 import kahuna
 from kahuna._connection import BrokenError, Commands, Endpoint, ReplyError
+from kahuna._resolver import Resolver
 from kahuna._runtime import AsyncRuntime
 
 SILENCE = object()  # as a reply: this command, and those behind it on the connection, get none
@@ -39,9 +41,10 @@ class Call:
 
 
 class FakeConnection:
-    def __init__(self, server: "Server", address: str) -> None:
+    def __init__(self, server: "Server", address: str, peer: str) -> None:
         self.server = server
         self.address = address
+        self.peer = peer
         self.open = True
         self.silent = False
         self._exchange: asyncio.Task[None] | None = None
@@ -59,6 +62,7 @@ class FakeConnection:
         self._exchange.result()
 
     async def _answer(self, call: Call, replies: list[Any]) -> None:
+        self.server.answering = self
         answers = [SILENCE if self.silent else self.server.answer(command) for command in call.commands]
         if SILENCE in answers:  # a server may hold back the earlier replies too
             await asyncio.Event().wait()
@@ -86,6 +90,10 @@ class Server:
         self.delay = 0.001  # of each reply
         self.calls: list[Call] = []
         self.connections: list[FakeConnection] = []
+        self.names = {"all": ["10.0.0.1", "10.0.0.2", "10.0.0.3"], "second": ["10.0.0.2"]}  # others have the first
+        self.lookups_hang = False
+        self.answering: Any = None  # the connection of the command that script gets
+        self.suspended = 0.0  # how long the client's machine has slept, with its timers stopped
         self._clock = clock
 
     def answer(self, command: list[str]) -> Any:
@@ -129,9 +137,23 @@ class Server:
         """Let time pass without running any task."""
         self._clock.now += seconds
 
-    def connect(self, endpoint: Endpoint, _: float) -> FakeConnection:
-        self.connections.append(FakeConnection(self, endpoint.address))
+    def fail_at(self, peers: list[str], reply: Any) -> None:
+        """Give all commands at some IP addresses one reply."""
+        self.script = lambda _: reply if self.answering.peer in peers else NotImplemented
+
+    def connect(self, endpoint: Endpoint, resolver: Resolver, _: float) -> FakeConnection:
+        self.connections.append(FakeConnection(self, endpoint.address, resolver.addresses[0]))
         return self.connections[-1]
+
+    def getaddrinfo(self, host: str, *_: object) -> list[Any]:
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (ip, 0)) for ip in self.names.get(host, ["10.0.0.1"])]
+
+    def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]]:
+        ended = AsyncRuntime().event()
+        if not self.lookups_hang:
+            function()
+            ended.set()
+        return ended.wait
 
 
 def simulated(test: Callable[[Any, kahuna.aio.Client, Server], Awaitable[None]]) -> Callable[[Any], None]:
@@ -147,6 +169,9 @@ def simulated(test: Callable[[Any, kahuna.aio.Client, Server], Awaitable[None]])
         server = Server(clock)
         with (
             mock.patch("time.monotonic", lambda: clock.now),
+            mock.patch("kahuna._clock.now", lambda: clock.now + server.suspended),
+            mock.patch("socket.getaddrinfo", server.getaddrinfo),
+            mock.patch.object(AsyncRuntime, "offload", server.offload),
             mock.patch.object(AsyncRuntime, "connection", server.connect),
             asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(clock)) as runner,
         ):

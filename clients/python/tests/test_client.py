@@ -1,15 +1,24 @@
-"""What is particular to Python. tests/conformance runs this against the server at KAHUNA_ADDR."""
+"""What is particular to Python. tests/conformance runs this against the server at KAHUNA_ADDR.
+
+The server at KAHUNA_TLS_PORT has the certificate in KAHUNA_CA, which is for localhost.
+"""
 
 import asyncio
+import concurrent.futures
+import contextlib
+import functools
 import gc
 import os
+import random
 import signal
 import socket
+import sys
 import threading
 import time
 import unittest
 import uuid
 import warnings
+from unittest import mock
 
 import redis
 import redis.asyncio
@@ -99,6 +108,57 @@ class Threads(unittest.TestCase):
         self.assertEqual(len(self.lock(self.lock.holders)()), 1)
         self.assertEqual(self.lock.holders(), [])
         self.assertRaises(TypeError, self.lock, asyncio.sleep)
+
+    def test_a_block_ends_its_own_hold_in_any_thread(self):
+        slots = self.client.semaphore(self.name, 3, ttl=LONG)
+
+        def statement():
+            with slots as hold:
+                yield hold
+
+        def stack():
+            with contextlib.ExitStack() as exits:
+                yield exits.enter_context(slots)
+
+        for block in (statement, stack):
+            blocks = [block() for _ in range(3)]
+            holds = [next(each) for each in blocks]
+            next(blocks[1], None)
+            self.assertEqual([hold.valid for hold in holds], [True, False, True])
+            with concurrent.futures.ThreadPoolExecutor() as other:
+                other.submit(next, blocks[2], None).result()
+            self.assertEqual([hold.valid for hold in holds], [True, False, False])
+            del blocks  # closes the first generator
+            self.assertFalse(holds[0].valid)
+
+    def test_a_decorated_function_must_finish_its_work(self):
+        def generator():
+            yield
+
+        async def async_generator():
+            yield
+
+        for hidden in (
+            functools.partial(asyncio.sleep, 0),
+            generator,
+            async_generator,
+            contextlib.contextmanager(generator),
+            contextlib.asynccontextmanager(async_generator),
+        ):
+            self.assertRaisesRegex(TypeError, "after the release", self.lock(lambda hidden=hidden: hidden()))
+
+    def test_on_lost_runs_a_coroutine_and_needs_no_thread(self):
+        hold, errors = self.lock.acquire(), []
+
+        async def stop(error):
+            await asyncio.sleep(0)
+            errors.append(type(error))
+
+        hold.on_lost(stop)
+        operator("LOCKBREAK", self.name)
+        with mock.patch.object(threading.Thread, "start", side_effect=RuntimeError("can't start new thread")):
+            self.assertRaises(kahuna.LostError, hold.set, self.name, "late")
+        self.assertEqual(errors, [kahuna.LostError])
 
     def test_labels_and_the_cancellation_of_one_wait(self):
         cancel, errors = kahuna.Cancellation(), []
@@ -217,6 +277,74 @@ class Threads(unittest.TestCase):
         self.assertEqual(list(sequence.reserve(3)), [10, 8, 6])
         sequence.alter(step=-5, cycle=True)
         self.assertEqual([sequence.next(key=key) for key in "aab"], [1, 1, 10])
+
+
+def timestamp_with_threads(address, **options):
+    with kahuna.Client(address, **options) as client:
+        return client.timestamp()
+
+
+def timestamp_with_full_executor(address, **options):
+    async def main():
+        loop, done = asyncio.get_running_loop(), threading.Event()
+        loop.set_default_executor(concurrent.futures.ThreadPoolExecutor(1))
+        loop.run_in_executor(None, done.wait)
+        try:
+            async with kahuna.aio.Client(address, **options) as client:
+                return await client.timestamp()
+        finally:
+            done.set()
+
+    return asyncio.run(main())
+
+
+class Connections(unittest.TestCase):
+    clients = (timestamp_with_threads, timestamp_with_full_executor)
+
+    @unittest.skipUnless(sys.platform == "linux", "it needs several loopback addresses")
+    def test_a_name_whose_first_addresses_refuse_and_are_frozen(self):
+        host, port = ADDR.split(":")
+        refusing, frozen = (f"127.{random.randrange(1, 255)}.{random.randrange(255)}.{last}" for last in (2, 3))
+        self.enterContext(socket.socket()).bind((refusing, int(port)))
+        self.enterContext(socket.create_server((frozen, int(port))))
+        real = socket.getaddrinfo
+
+        def getaddrinfo(name, *args):
+            return [r for ip in ((refusing, frozen, host) if name == "localhost" else [name]) for r in real(ip, *args)]
+
+        with mock.patch("socket.getaddrinfo", getaddrinfo), concurrent.futures.ThreadPoolExecutor() as both:
+            calls = [both.submit(timestamp, f"localhost:{port}", timeout=PATIENCE) for timestamp in self.clients]
+            self.assertTrue(all(call.result() > 0 for call in calls))
+
+    def test_the_certificate_must_be_for_the_host(self):
+        port, tls = os.environ["KAHUNA_TLS_PORT"], {"ssl": True, "ssl_ca_certs": os.environ["KAHUNA_CA"]}
+        for timestamp in self.clients:
+            self.assertTrue(timestamp(f"localhost:{port}", timeout=PATIENCE, **tls))
+            for wrong in (f"127.0.0.1:{port}", f"rediss://127.0.0.1:{port}"):
+                self.assertRaises(kahuna.UnavailableError, timestamp, wrong, timeout=0.01, **tls)
+                self.assertTrue(timestamp(wrong, timeout=PATIENCE, ssl_check_hostname=False, **tls))
+            self.assertTrue(timestamp(f"127.0.0.1:{port}", timeout=PATIENCE, ssl=True, ssl_cert_reqs="none"))
+        existing = redis.Redis("127.0.0.1", int(port), **tls)
+        self.assertRaises(kahuna.UnavailableError, timestamp_with_threads, existing, timeout=0.01)
+
+    def test_each_connection_gets_the_current_password(self):
+        user, passwords = uuid.uuid4().hex, ["old"]
+
+        async def current():
+            return passwords[0]
+
+        operator("ACL", "SETUSER", user, "on", ">old", "+@all")
+        with kahuna.Client(ADDR, timeout=PATIENCE, username=user, password=lambda: passwords[0]) as client:
+            first = client.timestamp()
+            operator("ACL", "SETUSER", user, "<old", ">new")
+            operator("CLIENT", "KILL", "USER", user)
+            passwords[0] = "new"
+            self.assertGreater(client.timestamp(), first)
+        self.assertTrue(timestamp_with_full_executor(ADDR, timeout=PATIENCE, username=user, password=current))
+        for timestamp in self.clients:
+            for broken in (lambda: 1 / 0, lambda: None):
+                with self.assertRaisesRegex(kahuna.UnavailableError, "the password function"):
+                    timestamp(ADDR, timeout=0.01, password=broken)
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):

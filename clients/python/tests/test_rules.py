@@ -1,8 +1,13 @@
 """The rules for renewal, loss, waits and retries. These tests need no server."""
 
+import ast
 import asyncio
 import contextlib
+import functools
+import graphlib
 import os
+import pathlib
+import sys
 import time
 import unittest
 from unittest import mock
@@ -10,6 +15,7 @@ from unittest import mock
 from simulation import SILENCE, Server, simulated
 
 import kahuna
+from kahuna import _clock
 from kahuna._renewer import _position
 from kahuna.aio import Client, Hold
 
@@ -436,6 +442,187 @@ class Retries(unittest.TestCase):
             await client.sequence("s").next()
         first, second = server.received("SEQNEXT")
         self.assertEqual(first, second)
+
+
+class Suspend(unittest.TestCase):
+    @unittest.skipUnless(sys.platform == "linux", "only Linux has CLOCK_BOOTTIME")
+    def test_the_clock_is_the_one_that_counts_a_suspend(self) -> None:
+        with mock.patch("time.clock_gettime", {time.CLOCK_BOOTTIME: 5.0}.get):
+            self.assertEqual(_clock.now(), 5)
+
+    @simulated
+    async def test_a_long_suspend_ends_holds_before_their_timers(self, client: Client, server: Server) -> None:
+        lease = await client.lease()
+        held = [lease, await client.mutex("a").acquire(), await client.mutex("b", lease=lease).acquire()]
+        errors: list[Exception] = []
+        for each in held:
+            each.on_lost(errors.append)
+        await asyncio.sleep(1)
+        server.suspended += 13
+        self.assertEqual([each.valid for each in held], [False] * 3)
+        await asyncio.sleep(0.3)
+        self.assertEqual(len(errors), 3)
+
+    @simulated
+    async def test_a_short_suspend_makes_the_renewal_due(self, client: Client, server: Server) -> None:
+        hold = await client.mutex("a").acquire()
+        for _ in range(3):
+            await asyncio.sleep(1)
+            server.suspended += 11
+        self.assertFalse(await hold.wait(20))
+
+
+class Names(unittest.TestCase):
+    @simulated
+    async def test_requests_and_renewals_fail_over_within_a_name(self, _: Client, server: Server) -> None:
+        for reply in (SILENCE, "CLUSTERDOWN no majority"):
+            async with Client("all:1") as holder, Client("all:1") as new:
+                server.fail_at([], reply)
+                hold = await holder.mutex("a").acquire()
+                server.fail_at(["10.0.0.1", "10.0.0.2"], reply)
+                await new.set("k", "v")
+                self.assertFalse(await hold.wait(60))
+
+    @simulated
+    async def test_a_holder_needs_no_name_service(self, client: Client, server: Server) -> None:
+        hold = await client.mutex("a").acquire()
+        server.lookups_hang = True
+        server.fail_at(["10.0.0.1"], SILENCE)
+        self.assertFalse(await hold.wait(60))
+
+    @simulated
+    async def test_a_holder_follows_a_changed_name(self, _: Client, server: Server) -> None:
+        async with Client("second:1") as client:
+            hold = await client.mutex("a").acquire()
+            server.names["second"] = ["10.0.0.9"]
+            server.fail_at(["10.0.0.2"], SILENCE)
+            self.assertFalse(await hold.wait(60))
+
+    @simulated
+    async def test_a_name_without_addresses_is_reported(self, client: Client, server: Server) -> None:
+        server.lookups_hang = True
+        with self.assertRaisesRegex(kahuna.UnavailableError, "cannot resolve"):
+            await client.get("k")
+
+    @simulated
+    async def test_an_election_grants_its_lease_near_its_lock(self, client: Client, server: Server) -> None:
+        server.on("LEASE GRANT 6000 NEAR", "syntax error", times=1)
+        await (await client.election("e", ttl=6).campaign("me")).release()
+        self.assertEqual(
+            [" ".join(command[1:]) for command in server.received("LEASE")],
+            ["GRANT 6000 NEAR e", "GRANT 6000", "REVOKE 42 HOLDER 0"],
+        )
+
+
+class NoThreads(unittest.TestCase):
+    @simulated
+    async def test_the_planner_renews_and_reports_a_loss_itself(self, client: Client, server: Server) -> None:
+        holds, lost = await acquire_many(client, 3), []
+        holds[0].on_lost(lambda _: lost.append(time.monotonic()))
+        with mock.patch.object(client._pool.runtime, "spawn", return_value=False):
+            self.assertFalse(await holds[0].wait(61))
+            renewed = server.calls[-1].at
+            server.script = lambda _: SILENCE
+            await asyncio.sleep(20)
+        self.assertAlmostEqual(lost[0] - renewed, 14, delta=0.05)
+
+    @simulated
+    async def test_a_grant_that_cannot_be_renewed_is_released(self, client: Client, server: Server) -> None:
+        with (
+            mock.patch.object(client._pool.runtime, "spawn", return_value=False),
+            self.assertRaisesRegex(RuntimeError, "no thread could start"),
+        ):
+            await client.mutex("a").acquire()
+        self.assertEqual(len(server.received("UNLOCK")), 1)
+
+
+class Blocks(unittest.TestCase):
+    @simulated
+    async def test_a_block_ends_its_own_hold_in_any_task(self, client: Client, server: Server) -> None:
+        slots = client.semaphore("a", 3)
+
+        async def statement():
+            async with slots as hold:
+                yield hold
+
+        async def stack():
+            async with contextlib.AsyncExitStack() as exits:
+                yield await exits.enter_async_context(slots)
+
+        for block in (statement, stack):
+            blocks = [block() for _ in range(3)]
+            holds = [await anext(each) for each in blocks]
+            await anext(blocks[1], None)
+            self.assertEqual([hold.valid for hold in holds], [True, False, True])
+            await asyncio.ensure_future(anext(blocks[2], None))
+            self.assertEqual([hold.valid for hold in holds], [True, False, False])
+            await blocks[0].aclose()
+            self.assertFalse(holds[0].valid)
+
+    @simulated
+    async def test_a_second_explicit_block_is_refused(self, client: Client, server: Server) -> None:
+        slots = client.semaphore("a", 3)
+
+        class Wrapper:
+            async def __aenter__(self):
+                return await slots.__aenter__()
+
+            async def __aexit__(self, *error):
+                await slots.__aexit__(*error)
+
+        async with Wrapper() as first:
+            with self.assertRaisesRegex(RuntimeError, r"enter lock.acquire\(\)"):
+                async with Wrapper():
+                    self.fail("the block has begun")
+            async with slots:
+                pass
+            self.assertEqual((first.valid, len(server.received("UNLOCK"))), (True, 2))
+        self.assertFalse(first.valid)
+
+    @simulated
+    async def test_a_decorated_function_must_finish_its_work(self, client: Client, server: Server) -> None:
+        for work in (functools.partial(asyncio.sleep, 1), functools.partial(client.watch, "k")):
+
+            @client.mutex("a")
+            async def forgets_to_run(work=work):
+                return work()
+
+            with self.assertRaisesRegex(TypeError, "after the release"):
+                await forgets_to_run()
+
+    @simulated
+    async def test_on_lost_runs_a_coroutine_that_may_close_the_client(self, client: Client, server: Server) -> None:
+        hold, ran = await client.mutex("a").acquire(), []
+
+        async def stop(error):
+            await client.close()
+            ran.append(type(error))
+
+        def generator(_):
+            yield
+
+        hold.on_lost(stop)
+        hold.on_lost(lambda error: stop(error))
+        self.assertRaises(TypeError, hold.on_lost, generator)
+        self.assertRaises(TypeError, hold.on_lost, None)
+        server.on("LOCKEXTEND", None)
+        await asyncio.sleep(6)
+        self.assertEqual(ran, [kahuna.LostError] * 2)
+
+
+class Structure(unittest.TestCase):
+    def test_the_modules_import_no_cycle(self) -> None:
+        graph = {
+            path.stem: [
+                module
+                for node in ast.walk(ast.parse(path.read_text()))
+                if isinstance(node, ast.ImportFrom) and node.level == 1
+                for module in ([node.module] if node.module else [name.name for name in node.names])
+            ]
+            for path in pathlib.Path(kahuna.__file__).parent.glob("*.py")
+        }
+        self.assertIn("_pool", graph["_renewer"])
+        graphlib.TopologicalSorter(graph).prepare()  # raises CycleError
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ from . import aio
 from ._blocking import Client, Election, Hold, Leadership, Lease, Lock, RWLock, Sequence
 from ._keys import Change, Commit, Entry, Fence, Snapshot
 from ._lifetime import Cancellation
-from ._locks import Holder, Waiter
+from ._owners import Holder, Waiter
 from .errors import (
     CancelledError,
     ClosedError,

@@ -2,13 +2,15 @@
 
 import functools
 import inspect
+import sys
 from collections.abc import AsyncGenerator, Callable, Iterator
 from typing import Any, Generic, ParamSpec, Self, TypeVar
 
 from . import aio
+from ._blocks import deferred_error, finished, is_generator_function
 from ._keys import Commit, Entry, Fence, Snapshot
 from ._lifetime import Cancellation
-from ._locks import Holder, Waiter
+from ._owners import Holder, Waiter
 from ._renewal import TTL_DEFAULT, Renewable
 from ._request import Arg
 from ._runtime import ThreadRuntime, run_blocking
@@ -49,7 +51,10 @@ class _Renewable(Generic[R]):
         return run_blocking(self._core.wait(timeout))
 
     def on_lost(self, callback: Callable[[KahunaError], object]) -> None:
-        """Call callback once, in another thread, if it ends for any other reason than its release."""
+        """Call callback once, in another thread, if it ends for any other reason than its release.
+
+        If callback returns a coroutine, that thread runs it in an event loop of its own.
+        """
         self._core.on_lost(callback)
 
     def release(self) -> None:
@@ -119,25 +124,20 @@ class Lock:
 
     def __enter__(self) -> Hold:
         hold = self.acquire().__enter__()
-        self._core._open_block(hold._core)
+        run_blocking(self._core._open_block(sys._getframe(1), hold._core))
         return hold
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        run_blocking(self._core._close_block()._exit(failed=kind is not None))
+        run_blocking(self._core._blocks.close(sys._getframe(1))._exit(failed=kind is not None))
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
-        deferred: list[Callable[[object], bool]] = [
-            inspect.iscoroutinefunction,
-            inspect.isgeneratorfunction,
-            inspect.isasyncgenfunction,
-        ]
-        if any(test(function) for test in deferred):
-            raise TypeError(f"the body of {function!r} would run after the release; acquire the lock inside it")
+        if inspect.iscoroutinefunction(function) or is_generator_function(function):
+            raise deferred_error(function)
 
         @functools.wraps(function)
         def locked(*args: P.args, **kwargs: P.kwargs) -> T:
             with self.acquire():
-                return function(*args, **kwargs)
+                return finished(function, function(*args, **kwargs))
 
         return locked
 
@@ -230,8 +230,9 @@ class Client:
 
     addresses is one address or a list of them. Each is HOST:PORT, a redis:// or rediss:// URL, or a
     redis.Redis whose connection settings are copied. options are those of redis-py, such as
-    username, password, db and ssl. A request is retried for timeout seconds. label names this
-    client in the owners of its locks, unless a lock or election has its own.
+    username, password, db and ssl. password can be a function, which each new connection calls. A
+    request is retried for timeout seconds. label names this client in the owners of its locks, unless
+    a lock or election has its own.
     """
 
     def __init__(

@@ -2,16 +2,20 @@
 
 import asyncio
 import contextlib
+import inspect
 import os
 import select
 import socket
-import time
+import ssl
 import urllib.parse
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from typing import Any, Protocol
 
 import redis
 import redis.asyncio
+
+from . import _clock
+from ._resolver import Resolver, is_name
 
 Commands = Sequence[Sequence[bytes]]
 
@@ -60,6 +64,10 @@ def _converting_errors() -> Iterator[None]:
 class Connection(Protocol):
     """A connection with one call at a time. It connects on first use."""
 
+    @property
+    def peer(self) -> str | None:
+        """The address of the resolver that it has tried last."""
+
     async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
         """Send commands together, and append each reply or ReplyError to replies as it arrives.
 
@@ -89,9 +97,42 @@ class Endpoint:
         if redis.VERSION[0] >= 5:
             self.settings["protocol"] = 2
         self.connection_class = pool.connection_class
+        if issubclass(self.connection_class, redis.SSLConnection | redis.asyncio.SSLConnection):
+            self.settings["ssl_check_hostname"] = _checks_hostname(address, options, self.settings)
+        password = options.get("password", self.settings.get("password"))
+        self._get_password = password if callable(password) else None
+        if self._get_password is not None:
+            self.settings["password"] = None
+        host = self.settings.get("host", "localhost")
+        # The name that this package resolves. A connection class of the program resolves its own.
+        self.name: str | None = host if self.connection_class in _CLASSES and is_name(host) else None
         self.connection_class(**self.settings)  # rejects an unknown option now
         self.address = f"{self.settings.get('host')}:{self.settings.get('port', 6379)}"
         self._tls: tuple[list[int], Any] = ([], None)  # the process and the times of the files, and the context
+
+    def new_connection(self, resolver: Resolver | None, socket_timeout: float | None, connect_timeout: float) -> Any:
+        """Return a connection of redis-py that is not connected yet."""
+        settings = self.settings | {"socket_timeout": socket_timeout, "socket_connect_timeout": connect_timeout}
+        if self.connection_class not in _CLASSES:
+            return self.connection_class(**settings)
+        connection = _CLASSES[self.connection_class](**settings)
+        connection.endpoint = self
+        connection.resolver = resolver
+        return connection
+
+    async def set_password(self, connection: Any, *, can_await: bool) -> None:
+        """Give a connection of redis-py the current password, if the program has a function for it."""
+        if self._get_password is None:
+            return
+        try:
+            password = self._get_password()
+            if can_await and inspect.isawaitable(password):
+                password = await password
+        except Exception as error:
+            raise BrokenError(f"the password function failed: {error!r}") from error
+        if not isinstance(password, str | bytes):
+            raise BrokenError(f"the password function returned a {type(password).__name__}; return a str")
+        connection.password = password
 
     def tls_context(self, create: Callable[[], Any]) -> Any:
         """Return the TLS context that the connections share until a certificate file changes.
@@ -129,12 +170,57 @@ def _template(redis_class: Any, address: Any, options: dict[str, Any]) -> Any:
     raise TypeError(f"an address must be a str, or a {expected} without further options; got {type(address)}")
 
 
-class _SharingSSLConnection(redis.SSLConnection):  # type: ignore[misc]
+def _checks_hostname(address: Any, options: dict[str, Any], settings: dict[str, Any]) -> bool:
+    """Report whether the server's certificate must be for its host. Only the program can turn that off.
+
+    Before version 6, redis-py has the default False, which its clients do not tell from a choice.
+    """
+    if settings.get("ssl_cert_reqs", "required") in (None, "none", ssl.CERT_NONE):
+        return False
+    chosen = settings if redis.VERSION[0] >= 6 or (isinstance(address, str) and "://" in address) else options
+    return bool(chosen.get("ssl_check_hostname", True))
+
+
+class _Resolving:
+    """The part of a connection of redis-py that takes its addresses from a Resolver.
+
+    The connection passes over an address that refuses it. One that is silent takes the whole timeout,
+    and the request then demotes it.
+    """
+
+    host: str  # stays the name, for which the server's certificate must be
+    endpoint: Endpoint
+    resolver: Resolver | None
+    peer: str | None = None
+
+    def _addresses(self) -> list[str]:
+        return [self.host] if self.resolver is None else self.resolver.addresses
+
+    def _pass_over(self, error: OSError, addresses: list[str]) -> None:
+        if self.resolver is None or self.peer == addresses[-1] or isinstance(error, TimeoutError | ssl.SSLError):
+            raise error
+        self.resolver.demote(self.peer)
+
+
+class _TCPConnection(_Resolving, redis.Connection):  # type: ignore[misc]
+    def _connect(self) -> Any:
+        name, addresses = self.host, self._addresses()
+        for address in addresses:
+            self.host = self.peer = address
+            try:
+                return super()._connect()
+            except OSError as error:
+                self._pass_over(error, addresses)
+            finally:
+                self.host = name
+
+
+class _TLSConnection(redis.SSLConnection, _TCPConnection):  # type: ignore[misc]
     """A blocking TLS connection that takes its context from an Endpoint."""
 
-    endpoint: Endpoint
-
     def _connect(self) -> Any:
+        if self.ssl_validate_ocsp or self.ssl_validate_ocsp_stapled:  # redis-py checks these while it creates a context
+            return super()._connect()
         first: list[Any] = []
 
         def create() -> Any:
@@ -144,41 +230,73 @@ class _SharingSSLConnection(redis.SSLConnection):  # type: ignore[misc]
         context = self.endpoint.tls_context(create)
         if first:
             return first[0]
-        with redis.Connection._connect(self) as plain:  # wrap_socket takes over the descriptor
+        with _TCPConnection._connect(self) as plain:  # wrap_socket takes over the descriptor
             return context.wrap_socket(plain, server_hostname=self.host)
 
 
+class _AsyncTCPConnection(_Resolving, redis.asyncio.Connection):  # type: ignore[misc]
+    def _tls_arguments(self) -> dict[str, Any]:
+        return {}
+
+    async def _connect(self) -> None:
+        addresses = self._addresses()
+        for address in addresses:
+            self.peer = address
+            try:
+                self._reader, self._writer = await asyncio.open_connection(address, self.port, **self._tls_arguments())
+                break
+            except OSError as error:
+                self._pass_over(error, addresses)
+        sock = self._writer.get_extra_info("socket")
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option, value in self.socket_keepalive_options.items():
+            sock.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+class _AsyncTLSConnection(_AsyncTCPConnection, redis.asyncio.SSLConnection):  # type: ignore[misc]
+    def _tls_arguments(self) -> dict[str, Any]:
+        return {"ssl": self.endpoint.tls_context(self.ssl_context.get), "server_hostname": self.host}
+
+
+# The classes that replace those of redis-py.
+_CLASSES: dict[Any, Any] = {
+    redis.Connection: _TCPConnection,
+    redis.SSLConnection: _TLSConnection,
+    redis.asyncio.Connection: _AsyncTCPConnection,
+    redis.asyncio.SSLConnection: _AsyncTLSConnection,
+}
+
+
 class ThreadConnection:
-    def __init__(self, endpoint: Endpoint, timeout: float) -> None:
-        settings = endpoint.settings | {"socket_timeout": timeout, "socket_connect_timeout": timeout}
-        # redis-py checks OCSP only while it creates a context.
-        ocsp = settings.get("ssl_validate_ocsp") or settings.get("ssl_validate_ocsp_stapled")
-        if endpoint.connection_class is redis.SSLConnection and not ocsp:
-            self._connection = _SharingSSLConnection(**settings)
-            self._connection.endpoint = endpoint
-        else:
-            self._connection = endpoint.connection_class(**settings)
+    def __init__(self, endpoint: Endpoint, resolver: Resolver | None, timeout: float) -> None:
+        self._endpoint = endpoint
+        self._connection = endpoint.new_connection(resolver, timeout, timeout)
         self._socket: socket.socket | None = None
         self._interrupted = False
         self._pid = os.getpid()
 
+    @property
+    def peer(self) -> str | None:
+        return getattr(self._connection, "peer", None)
+
     async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
-        deadline = time.monotonic() + timeout
+        deadline = _clock.now() + timeout
         packed = memoryview(b"".join(part for args in commands for part in self._connection.pack_command(*args)))
         chunks = [packed[i : i + _CHUNK_BYTES] for i in range(0, len(packed), _CHUNK_BYTES)]
         with _converting_errors():
             if self._socket is None:
                 self._check()
+                await self._endpoint.set_password(self._connection, can_await=False)
                 self._connection.connect()
                 self._socket = self._connection._sock
             self._check()
             self._connection.send_packed_command(chunks, check_health=False)
         for _ in commands:
             while not self._read(replies):
-                if time.monotonic() >= deadline:
+                if _clock.now() >= deadline:
                     raise BrokenError(f"no reply within {timeout:.1f} s")
                 # This waits outside redis-py, which would swallow the TimeoutError of a signal handler.
-                _await_readable(self._socket, max(0, deadline - time.monotonic()))
+                _await_readable(self._socket, max(0, deadline - _clock.now()))
 
     def _check(self) -> None:
         if self._interrupted or os.getpid() != self._pid:
@@ -227,18 +345,23 @@ _inherited: list["AsyncConnection"] = []
 
 class AsyncConnection:
     def __init__(
-        self, endpoint: Endpoint, timeout: float, start: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
+        self,
+        endpoint: Endpoint,
+        resolver: Resolver | None,
+        timeout: float,
+        start: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
     ) -> None:
-        # call bounds the whole exchange.
-        settings = endpoint.settings | {"socket_timeout": None, "socket_connect_timeout": timeout}
-        self._connection = endpoint.connection_class(**settings)
-        if hasattr(self._connection, "ssl_context"):
-            self._connection.ssl_context = endpoint.tls_context(lambda: self._connection.ssl_context)
+        self._endpoint = endpoint
+        self._connection = endpoint.new_connection(resolver, None, timeout)  # call bounds the whole exchange
         self._start = start
         self._exchange: asyncio.Task[None] | None = None
         self._socket: Any = None
         self._interrupted = False
         self._pid = os.getpid()
+
+    @property
+    def peer(self) -> str | None:
+        return getattr(self._connection, "peer", None)
 
     async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
         if self._interrupted:
@@ -246,10 +369,10 @@ class AsyncConnection:
         # A cancelled redis-py call first waits for its socket to close, and can then raise another
         # error than CancelledError. A separate task keeps both from the caller.
         self._exchange = self._start(self._send_and_read(commands, replies))
-        deadline = time.monotonic() + timeout
+        deadline = _clock.now() + timeout
         await asyncio.wait([self._exchange], timeout=timeout)
         if not self._exchange.done():  # the time for which the loop was blocked is not the server's fault
-            await asyncio.wait([self._exchange], timeout=min(time.monotonic() - deadline, timeout))
+            await asyncio.wait([self._exchange], timeout=min(_clock.now() - deadline, timeout))
         if not self._exchange.done():
             raise BrokenError(f"no reply within {timeout:.1f} s")
         if self._exchange.cancelled():
@@ -260,6 +383,7 @@ class AsyncConnection:
         packed = [b"".join(part for args in commands for part in self._connection.pack_command(*args))]
         with _converting_errors():
             if self._socket is None:
+                await self._endpoint.set_password(self._connection, can_await=True)
                 await self._connection.connect()
                 self._socket = self._connection._writer.get_extra_info("socket")
             await self._connection.send_packed_command(packed, check_health=False)

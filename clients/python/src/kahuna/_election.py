@@ -1,16 +1,15 @@
 """Leader election."""
 
 import contextlib
-import time
 from collections.abc import AsyncGenerator, Callable
 from typing import cast
 
+from . import _clock
 from ._keys import Entry, Keys
 from ._lifetime import Cancellation, Lifetime, cancellable
 from ._locks import Claim, Hold, Lock, check_label, deadline_after
-from ._pool import Pool
 from ._renewal import Lease, Pending, check_ttl, grant_lease
-from ._renewer import Check
+from ._renewer import Check, RenewingPool
 from ._request import Arg, Command, Dialogue, Effect, Request, encode, fields
 from .errors import CollectedError, LostError, ServerError, UnavailableError, UncertainError
 
@@ -84,7 +83,7 @@ class Election:
     name. Both are attached to one lease, so they disappear together.
     """
 
-    def __init__(self, pool: Pool, name: str, ttl: float, label: str | None) -> None:
+    def __init__(self, pool: RenewingPool, name: str, ttl: float, label: str | None) -> None:
         self.name = name
         self.ttl = check_ttl(ttl)
         self._pool = pool
@@ -101,12 +100,12 @@ class Election:
             joined = False
             while True:
                 try:
-                    lease = await grant_lease(self._pool, self.ttl, wait)
+                    lease = await grant_lease(self._pool, self.ttl, wait, near=self.name)
                     joined = True
                     return await self._stand(lease, value, until, cancel)
                 except (LostError, UnavailableError, UncertainError):
                     wait.check()
-                    if not joined or until is None or time.monotonic() >= until:
+                    if not joined or until is None or _clock.now() >= until:
                         raise
                 # A candidate whose lease has ended joins the queue again, however long the outage is.
                 await wait.wait(_REJOIN_PAUSE)

@@ -4,9 +4,9 @@ import contextlib
 import copy
 import math
 import os
-import time
 from collections.abc import Callable, Iterator
 
+from . import _clock
 from ._runtime import Runtime
 from .errors import CancelledError, KahunaError, LostError
 
@@ -20,7 +20,7 @@ class Lifetime:
 
     def __init__(self, runtime: Runtime, parent: "Lifetime | None" = None) -> None:
         self.runtime = runtime
-        self.deadline = math.inf  # on the monotonic clock
+        self.deadline = math.inf  # a time of _clock.now
         self.overdue = ""  # the message of the error at the deadline
         self._parent = parent
         self._callbacks: dict[object, Callable[[KahunaError], object]] = {}
@@ -43,7 +43,7 @@ class Lifetime:
         if not self._errors:
             if self._parent is not None and (error := self._parent.error()) is not None:
                 self._errors.append(error)
-            elif time.monotonic() >= self.deadline:
+            elif _clock.now() >= self.deadline:
                 self._errors.append(LostError(self.overdue))
         return self._errors[0] if self._errors else None
 
@@ -78,8 +78,8 @@ class Lifetime:
 
     async def wait(self, timeout: float = math.inf) -> KahunaError | None:
         """Wait for the end and return its reason, or None after the timeout."""
-        until = time.monotonic() + timeout
-        while (error := self.error()) is None and (now := time.monotonic()) < until:
+        until = _clock.now() + timeout
+        while (error := self.error()) is None and (now := _clock.now()) < until:
             await self._ended.wait(min(until, self._earliest_deadline()) - now)
         return error
 

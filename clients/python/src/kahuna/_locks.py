@@ -5,20 +5,21 @@ import functools
 import inspect
 import math
 import os
-import re
 import secrets
 import socket
-import time
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
-from dataclasses import dataclass
-from types import TracebackType
+import sys
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from types import FrameType, TracebackType
 from typing import Any, ParamSpec, TypeVar
 
+from . import _clock
+from ._blocks import Blocks, finished
 from ._keys import Fence, Keys
 from ._lifetime import Cancellation, Lifetime, cancellable
-from ._pool import CALL_TIMEOUT, Pool
-from ._renewal import RELEASE_MAX, RELEASE_MIN, Lease, Pending, Renewable, check_ttl
-from ._renewer import Check, Renewal
+from ._owners import Holder, Waiter
+from ._pool import CALL_TIMEOUT
+from ._renewal import RELEASE_MAX, RELEASE_MIN, Lease, Pending, Renewable, check_ttl, log
+from ._renewer import Check, Renewal, RenewingPool
 from ._request import (
     SLICE_SLACK,
     Arg,
@@ -39,7 +40,6 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _LABEL_BYTES_MAX = 200
-_LABELLED = re.compile(r"(.*)@[^@]*:\d+:[0-9a-f]+", re.DOTALL)
 _WAITERS_MAX = 1000  # the most that a server lists
 # For the message of LockHeldError: the time to ask for the holders, and how many it names.
 _HOLDERS_TIMEOUT = 1.0
@@ -52,36 +52,6 @@ def check_label(label: str | None) -> str | None:
     if label is not None and not 0 < len(encode(label)) <= _LABEL_BYTES_MAX:
         raise ValueError(f"the label has {len(encode(label))} bytes; give 1 to {_LABEL_BYTES_MAX}")
     return label
-
-
-@dataclass(frozen=True)
-class _Owner:
-    owner: str
-
-    @property
-    def label(self) -> str | None:
-        """The label in the owner, if it has one."""
-        match = _LABELLED.fullmatch(self.owner)
-        return match[1] if match else None
-
-
-@dataclass(frozen=True)
-class Holder(_Owner):
-    """An owner that holds a lock."""
-
-    token: int
-    ttl: float | None
-    """The seconds until the hold expires, or None if it is attached to a lease."""
-    lease: int | None
-
-
-@dataclass(frozen=True)
-class Waiter(_Owner):
-    """An owner that waits for a lock."""
-
-    mode: str
-    """exclusive, shared or permits."""
-    waited: float
 
 
 def _holders(info: Any) -> list[Holder]:
@@ -129,7 +99,7 @@ class Claim:
         holders: list[Holder] = []
         with contextlib.suppress(KahunaError):
             request = Request(self.pool, self.request.scope)
-            deadline = time.monotonic() + _HOLDERS_TIMEOUT
+            deadline = _clock.now() + _HOLDERS_TIMEOUT
             info = await request.run(Effect.READ, "LOCKINFO", name, deadline=deadline, attempt=_HOLDERS_TIMEOUT)
             holders = _holders(info)
         names = ", ".join(repr(holder.owner) for holder in holders[:_HOLDERS_NAMED]) or "another owner"
@@ -148,15 +118,15 @@ class Claim:
             again = True
             raise
         finally:
-            if again and self.scope.error() is None:
-                self.pool.runtime.spawn(self._release_late())
+            if again and self.scope.error() is None and not self.pool.runtime.spawn(self._release_late):
+                log.warning("no thread could start to repeat the release of lock %r", self.lock.name)
 
     async def _release(self, timeout: float, token: int | None) -> bool:
         """Release the lock and give up the unanswered LOCK requests. Report whether the lock may have been held.
 
         From cluster version 6, those requests cannot be granted after an UNLOCK that returns 0.
         """
-        deadline = time.monotonic() + timeout
+        deadline = _clock.now() + timeout
         request = Request(self.pool, self._process, holder=self.token is not None)
         unlock = functools.partial(self._unlock, request, deadline, timeout / 2)
         released = await unlock(token)
@@ -165,7 +135,7 @@ class Claim:
         held = released or request.unanswered
         if self.request.unanswered and (released or token is not None):
             with contextlib.suppress(KahunaError):  # _release_late tries again
-                while time.monotonic() < deadline and await unlock(None):  # a late grant has a new token
+                while _clock.now() < deadline and await unlock(None):  # a late grant has a new token
                     pass
         return held
 
@@ -195,10 +165,10 @@ class Claim:
         An earlier UNLOCK does not stop a LOCK that has not reached its node, or one below cluster version 6.
         The release names no token, because a late grant has a new one. It ends when the lock has expired.
         """
-        timed_out = time.monotonic() + CALL_TIMEOUT
+        timed_out = _clock.now() + CALL_TIMEOUT
         expired = timed_out + self.lock.ttl if self.lock._lease is None else math.inf
         pause = RELEASE_MIN
-        while await self.scope.wait(pause) is None and (now := time.monotonic()) < expired:
+        while await self.scope.wait(pause) is None and (now := _clock.now()) < expired:
             with contextlib.suppress(KahunaError):
                 await self._release(RELEASE_MAX, None)
                 if now >= timed_out:
@@ -281,7 +251,13 @@ class Lock:
     """
 
     def __init__(
-        self, pool: Pool, name: str, ttl: float, lease: Lease | None, label: str | None, mode: Sequence[Arg] = ()
+        self,
+        pool: RenewingPool,
+        name: str,
+        ttl: float,
+        lease: Lease | None,
+        label: str | None,
+        mode: Sequence[Arg] = (),
     ) -> None:
         self.name = name
         self.ttl = check_ttl(ttl) if lease is None else lease.ttl
@@ -289,7 +265,7 @@ class Lock:
         self._lease = lease
         self._label = check_label(label)
         self._mode = mode
-        self._entered: list[tuple[Hashable, Hold]] = []  # the caller and the hold of each open with block
+        self._blocks: Blocks[Hold] = Blocks(name)
 
     def acquire(self, timeout: float | None = None, *, cancel: Cancellation | None = None) -> Pending[Hold]:
         """Wait for the lock, or raise LockHeldError after timeout seconds. 0 tries once.
@@ -324,7 +300,7 @@ class Lock:
                             # A slice can return a grant from before it was sent.
                             await hold._start(claim.request.first_sent, wait)
                             return hold
-                    if until is None or time.monotonic() >= until:
+                    if until is None or _clock.now() >= until:
                         raise await claim.held_error()
             except BaseException as error:
                 if claim.token is not None or claim.request.unanswered:
@@ -334,32 +310,28 @@ class Lock:
                     wait.check()  # a closed client, a lost lease or a cancellation is the cause of any other error
                 raise
 
-    def _open_block(self, hold: Hold) -> None:
-        self._entered.append((self._pool.runtime.caller(), hold))
+    async def _open_block(self, frame: FrameType, hold: Hold) -> None:
+        try:
+            self._blocks.open(frame, hold)
+        except RuntimeError:
+            await hold._release_quietly()
+            raise
 
-    def _close_block(self) -> Hold:
-        """Return the hold of the with block that ends.
-
-        That is the caller's innermost one. Some frameworks end a block in another thread or task, which
-        gets the oldest.
-        """
-        entered = self._entered.copy()
-        own = [entry for entry in entered if entry[0] == self._pool.runtime.caller()]
-        for entry in own[::-1] + entered:
-            with contextlib.suppress(ValueError):  # another thread has removed it
-                self._entered.remove(entry)
-                return entry[1]
-        raise RuntimeError(f"lock {self.name!r} has no open with block")
-
-    async def __aenter__(self) -> Hold:
-        hold = await self.acquire().__aenter__()
-        self._open_block(hold)
+    async def _enter(self, frame: FrameType) -> Hold:
+        hold = await self.acquire()
+        await hold._enter()
+        await self._open_block(frame, hold)
+        hold._guard_task()
         return hold
 
-    async def __aexit__(
+    # These two are not coroutine functions, so that they see the frame of their caller.
+    def __aenter__(self) -> Coroutine[Any, Any, Hold]:
+        return self._enter(sys._getframe(1))
+
+    def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        await self._close_block().__aexit__(kind, error, traceback)
+    ) -> Coroutine[Any, Any, None]:
+        return self._blocks.close(sys._getframe(1)).__aexit__(kind, error, traceback)
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         if not inspect.iscoroutinefunction(function):
@@ -369,7 +341,7 @@ class Lock:
         async def locked(*args: P.args, **kwargs: P.kwargs) -> T:
             async with self.acquire():
                 result: T = await function(*args, **kwargs)
-                return result
+                return finished(function, result)
 
         return locked
 
@@ -380,12 +352,12 @@ def deadline_after(timeout: float | None) -> float | None:
         return math.inf
     if not timeout >= 0:
         raise ValueError(f"the timeout is {timeout}; give seconds that are not negative, or None to wait forever")
-    return time.monotonic() + timeout if timeout > 0 else None
+    return _clock.now() + timeout if timeout > 0 else None
 
 
 class RWLock:
     """A lock for one writer or any number of readers, who are served in arrival order."""
 
-    def __init__(self, pool: Pool, name: str, ttl: float, lease: Lease | None, label: str | None) -> None:
+    def __init__(self, pool: RenewingPool, name: str, ttl: float, lease: Lease | None, label: str | None) -> None:
         self.read = Lock(pool, name, ttl, lease, label, ["SHARED"])
         self.write = Lock(pool, name, ttl, lease, label)

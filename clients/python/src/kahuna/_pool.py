@@ -4,20 +4,19 @@ import collections
 import contextlib
 import math
 import os
+import socket
 import threading
-import time
 import weakref
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from . import _clock
 from ._connection import BrokenError, Connection, Endpoint
 from ._lifetime import Lifetime
+from ._resolver import Resolver
 from ._runtime import Event, Runtime
 from .errors import ClosedError
-
-if TYPE_CHECKING:
-    from ._renewer import Renewer
 
 CALL_TIMEOUT = 6.0  # for one reply; a server replies within 5 s even without a quorum
 PROBE_TIMEOUT = 2.0  # to connect and get the reply to PING, if there is another address to try
@@ -45,6 +44,7 @@ class Server:
     """The links to one address."""
 
     endpoint: Endpoint
+    resolver: Resolver | None  # None unless the address has a host name
     idle: list[Link] = field(default_factory=list)
     reserved: list[Link] = field(default_factory=list)  # for renewals and releases only
     busy: set[Link] = field(default_factory=set)
@@ -55,8 +55,11 @@ class Server:
     )
     replied: float = -math.inf
 
+    def has_spare(self, holder: bool) -> bool:
+        return bool(holder and self.reserved) or bool(self.idle)
+
     def can_serve(self, holder: bool) -> bool:
-        return bool(holder and self.reserved) or bool(self.idle) or len(self.opening) < _OPENING_MAX
+        return self.has_spare(holder) or len(self.opening) < _OPENING_MAX
 
     def wake(self) -> None:
         """Wake the first request of each queue for which there is a link."""
@@ -71,7 +74,7 @@ def _close_all(links: list[Link]) -> None:
 
 
 def _trim(links: list[Link], kept: int) -> None:
-    while len(links) > kept and time.monotonic() - links[0].replied > _SPARE_TIMEOUT:
+    while len(links) > kept and _clock.now() - links[0].replied > _SPARE_TIMEOUT:
         links.pop(0).connection.close()
 
 
@@ -82,14 +85,7 @@ class Pool:
     connection on which a lock or lease was granted is reserved for renewals and releases.
     """
 
-    def __init__(
-        self,
-        runtime: Runtime,
-        addresses: Any,
-        timeout: float,
-        options: dict[str, Any],
-        new_renewer: "Callable[[Pool], Renewer]",
-    ) -> None:
+    def __init__(self, runtime: Runtime, addresses: Any, timeout: float, options: dict[str, Any]) -> None:
         addresses = addresses if isinstance(addresses, list | tuple) else [addresses]
         if not addresses:
             raise ValueError("the list of addresses is empty; give at least one HOST:PORT")
@@ -98,26 +94,35 @@ class Pool:
         self.runtime = runtime
         self.timeout = timeout
         self.current = 0  # the index of the server that new requests try first
-        self.probe_timeout = PROBE_TIMEOUT if len(addresses) > 1 else CALL_TIMEOUT
         self.refused: dict[object, float] = {}  # when a server last refused a command's new options
-        self._new_renewer = new_renewer
         self._closed = False
         self._begin([Endpoint(runtime.redis_class, address, options) for address in addresses])
         _pools.add(self)
 
     def _begin(self, endpoints: list[Endpoint]) -> None:
         """Create the state that belongs to one process."""
-        self.servers = [Server(endpoint) for endpoint in endpoints]
+        self.servers = [Server(endpoint, self._new_resolver(endpoint)) for endpoint in endpoints]
+        self._resolving = False  # whether the names have been looked up once
         self.lifetime = Lifetime(self.runtime)  # ends with close
         self.process = Lifetime(self.runtime)  # ends only in a forked child; it is the scope of releases
-        self._new_renewers()
+        self._reset_tasks()
         self._acquisitions: dict[Event, Hashable] = {}  # the end of each one in progress, and its caller
         # It guards the links of all servers, and is reentrant because a signal handler may call close.
         self._mutex = threading.RLock()
 
-    def _new_renewers(self) -> None:
-        self.renewer = self._new_renewer(self)
-        self.checker = self._new_renewer(self)  # so that checks share no batch and no sender with renewals
+    def _new_resolver(self, endpoint: Endpoint) -> Resolver | None:
+        if endpoint.name is None:
+            return None
+        return Resolver(endpoint.name, endpoint.settings.get("socket_type", 0), self.runtime.offload)
+
+    def _reset_tasks(self) -> None:
+        """Create the state of the threads or tasks that a subclass runs. A fork or a new event loop has ended them."""
+
+    @property
+    def probe_timeout(self) -> float:
+        resolver = self.servers[0].resolver
+        has_other = len(self.servers) > 1 or (resolver is not None and len(resolver.addresses) > 1)
+        return PROBE_TIMEOUT if has_other else CALL_TIMEOUT
 
     def after_fork(self) -> None:
         """Give a forked child its own connections and lifetimes."""
@@ -143,11 +148,11 @@ class Pool:
         if self.process.inherited:  # the parent had closed it
             return
         self.lifetime.end(ClosedError("the client is closed; its locks and leases are no longer renewed"))
-        deadline = time.monotonic() + _CLOSE_TIMEOUT
+        deadline = _clock.now() + _CLOSE_TIMEOUT
         try:
             for ended, caller in self._acquisitions.copy().items():
                 if caller != self.runtime.caller():  # a signal handler cannot wait for its own thread
-                    await ended.wait(deadline - time.monotonic())
+                    await ended.wait(deadline - _clock.now())
         finally:
             self._closed = True
             self._close_spare()
@@ -159,23 +164,40 @@ class Pool:
                 _close_all(server.idle)
                 _close_all(server.reserved)
 
-    async def take(self, server: Server, holder: bool, timeout: float, urgent: bool) -> Link:
-        """Return a link for one call. A new one is not connected yet.
+    async def _resolve(self, server: Server, timeout: float) -> None:
+        """Prepare the addresses for a new link. The first link also has the names for a later failover looked up."""
+        if not self._resolving:
+            self._resolving = True
+            for other in self.servers:
+                if other.resolver is not None:
+                    other.resolver.refresh()
+        if server.resolver is not None:
+            try:
+                await server.resolver.resolve(timeout)
+            except socket.gaierror as error:
+                raise BrokenError(str(error)) from error
+
+    async def take(self, server: Server, holder: bool, timeout: float, *, urgent: bool, fresh: bool) -> Link:
+        """Return a link for one call. A new one is not connected yet. With fresh, a new one is preferred.
 
         Only a few links are opened at a time, unless the call is urgent. The other calls take the next
         link that becomes free. They fail if the server gives no reply at all for timeout seconds.
         """
         if not self.runtime.attach():  # the connections and tasks of an earlier event loop have ended with it
             self._close_spare()
-            self._new_renewers()
+            self._reset_tasks()
+        if fresh or not server.has_spare(holder):
+            await self._resolve(server, timeout)
+        timeout = min(timeout, self.probe_timeout)
         queue = server.queues[holder]
-        began = time.monotonic()
+        began = _clock.now()
         join = queue.append
         while True:
             with self._mutex:
                 if urgent or server.can_serve(holder):
-                    return self._take_now(server, holder, timeout)
-                left = max(began, server.replied) + timeout - time.monotonic()
+                    opens = fresh and (urgent or len(server.opening) < _OPENING_MAX)
+                    return self._take_now(server, holder, timeout, opens)
+                left = max(began, server.replied) + timeout - _clock.now()
                 if left <= 0:
                     raise BrokenError(f"no connection within {timeout:.1f} s")
                 turn = self.runtime.event()
@@ -183,10 +205,10 @@ class Pool:
             join = queue.appendleft
             woken = False
             try:
-                deadline = time.monotonic() + left
+                deadline = _clock.now() + left
                 woken = await turn.wait(left)
                 # The time for which this process did not run is not the server's fault.
-                woken = woken or await turn.wait(min(time.monotonic() - deadline, timeout))
+                woken = woken or await turn.wait(min(_clock.now() - deadline, timeout))
             finally:
                 if not woken:
                     with self._mutex:
@@ -194,14 +216,14 @@ class Pool:
                             queue.remove(turn)
                         server.wake()
 
-    def _take_now(self, server: Server, holder: bool, timeout: float) -> Link:
-        if holder and server.reserved:
-            link = server.reserved.pop()
-        elif server.idle:
-            link = server.idle.pop()
-        else:
-            link = Link(self.runtime.connection(server.endpoint, timeout), timeout >= PROBE_TIMEOUT)
+    def _take_now(self, server: Server, holder: bool, timeout: float, opens: bool) -> Link:
+        if opens or not server.has_spare(holder):
+            link = Link(self.runtime.connection(server.endpoint, server.resolver, timeout), timeout >= PROBE_TIMEOUT)
             server.opening.add(link)
+        elif holder and server.reserved:
+            link = server.reserved.pop()
+        else:
+            link = server.idle.pop()
         server.busy.add(link)
         server.wake()
         return link
@@ -209,7 +231,7 @@ class Pool:
     def replied(self, server: Server, link: Link) -> None:
         """Record that a link has had a reply."""
         with self._mutex:
-            link.replied = server.replied = time.monotonic()
+            link.replied = server.replied = _clock.now()
             server.opening.discard(link)
             server.wake()
 

@@ -3,16 +3,17 @@
 import abc
 import asyncio
 import copy
+import inspect
 import logging
 import math
-import time
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
+from . import _clock
+from ._blocks import is_generator, is_generator_function
 from ._lifetime import Lifetime
-from ._pool import Pool
-from ._renewer import Check, Renewal
+from ._renewer import Check, Renewal, RenewingPool
 from ._request import Arg, Command, Dialogue, Effect, Request, fields, millis
 from .errors import KahunaError, LostError
 
@@ -35,7 +36,7 @@ class Renewable(abc.ABC):
     """Something that a server keeps for a TTL, and that this client renews in the background."""
 
     def __init__(
-        self, pool: Pool, parent: Lifetime, what: str, name: str, ttl: float, schedule: type[Renewal] = Renewal
+        self, pool: RenewingPool, parent: Lifetime, what: str, name: str, ttl: float, schedule: type[Renewal] = Renewal
     ) -> None:
         self.ttl = ttl
         self._pool = pool
@@ -58,7 +59,7 @@ class Renewable(abc.ABC):
 
     def _must_renew_first(self, sent: float) -> bool:
         """Report whether too much of the TTL may have passed. After a wait, the time of the grant is unknown."""
-        return not isinstance(self._renewal, Check) and time.monotonic() - sent > self.ttl / 6
+        return not isinstance(self._renewal, Check) and _clock.now() - sent > self.ttl / 6
 
     def _renewed(self) -> float:
         """Return the time from which the TTL counts."""
@@ -92,18 +93,37 @@ class Renewable(abc.ABC):
         return await self._lifetime.wait(math.inf if timeout is None else timeout) is not None
 
     def on_lost(self, callback: Callable[[KahunaError], object]) -> None:
-        """Call callback once, in the background, if it ends for any other reason than its release."""
+        """Call callback once, in the background, if it ends for any other reason than its release.
+
+        If callback returns a coroutine, that runs as a task.
+        """
+        if not callable(callback) or is_generator_function(callback):
+            raise TypeError(f"a call of {callback!r} would not run it; pass a function or a coroutine function")
 
         def report(error: KahunaError) -> None:
-            if error is not self._released:
-                self._pool.runtime.spawn(self._report_loss(callback, error))
+            async def call_later() -> None:
+                self._report_loss(callback, error)
+
+            if error is not self._released and not self._pool.runtime.spawn(call_later):
+                self._report_loss(callback, error)
 
         self._lifetime.on_end(report)
 
-    async def _report_loss(self, callback: Callable[[KahunaError], object], error: KahunaError) -> None:
+    def _report_loss(self, callback: Callable[[KahunaError], object], error: KahunaError) -> None:
+        if self._lifetime.inherited:
+            return
         try:
-            if not self._lifetime.inherited:
-                callback(error)
+            result = callback(error)
+            if inspect.isawaitable(result):
+                self._pool.runtime.run_callback(self._await_callback(result))
+            elif is_generator(result):
+                log.error("the on_lost callback of %s returned a generator, whose body does not run", self._what)
+        except Exception:
+            log.exception("the on_lost callback of %s failed", self._what)
+
+    async def _await_callback(self, result: Awaitable[object]) -> None:
+        try:
+            await result
         except Exception:
             log.exception("the on_lost callback of %s failed", self._what)
 
@@ -117,7 +137,7 @@ class Renewable(abc.ABC):
             return
         self._release_began = True
         self._lifetime.end(self._released)
-        timeout = min(RELEASE_MAX, max(self._renewed() + self.ttl - time.monotonic(), RELEASE_MIN))
+        timeout = min(RELEASE_MAX, max(self._renewed() + self.ttl - _clock.now(), RELEASE_MIN))
         self._ended_early = not await self._pool.runtime.shield(self._free(timeout))
 
     async def _release_quietly(self) -> None:
@@ -144,9 +164,13 @@ class Renewable(abc.ABC):
 
     async def __aenter__(self) -> Self:
         await self._enter()
+        self._guard_task()
+        return self
+
+    def _guard_task(self) -> None:
+        """Make a loss cancel the current task, until the end of the async with block."""
         self._body = asyncio.current_task()
         self.on_lost(self._cancel_body)
-        return self
 
     def _cancel_body(self, _: KahunaError) -> None:
         if self._body is not None:
@@ -195,7 +219,7 @@ class Pending(Coroutine[Any, Any, R], Generic[R]):
 class Lease(Renewable):
     """A lease, which keeps keys and locks alive. Its end or release removes them at one timestamp."""
 
-    def __init__(self, pool: Pool, parent: Lifetime, lease_id: int, ttl: float, holder: int) -> None:
+    def __init__(self, pool: RenewingPool, parent: Lifetime, lease_id: int, ttl: float, holder: int) -> None:
         super().__init__(pool, parent, f"lease {lease_id}", str(lease_id), ttl)
         self.id = lease_id
         self._process = pool.process
@@ -211,7 +235,7 @@ class Lease(Renewable):
             reply = await request.run(
                 Effect.IDEMPOTENT,
                 *("LEASE", "REVOKE", self.id),
-                deadline=time.monotonic() + timeout,
+                deadline=_clock.now() + timeout,
                 attempt=timeout / 2,
                 new_options=self._holder,
             )
@@ -220,16 +244,19 @@ class Lease(Renewable):
         return reply is not None or request.unanswered
 
 
-async def grant_lease(pool: Pool, ttl: float, scope: Lifetime | None = None) -> Lease:
+async def grant_lease(pool: RenewingPool, ttl: float, scope: Lifetime | None = None, near: str | None = None) -> Lease:
+    """Grant a lease. With near, the server stores it in the partition of that lock."""
     parent = pool.lifetime
     request = Request(pool, scope)
+    option = [] if near is None else ["NEAR", near]
     # A lease whose reply was lost has no names and expires.
-    lease = Lease(pool, parent, await request.run(Effect.GRANT, "LEASE", "GRANT", millis(ttl)), ttl, holder=0)
+    lease_id = await request.run(Effect.GRANT, "LEASE", "GRANT", millis(ttl), newest_option=option)
+    lease = Lease(pool, parent, lease_id, ttl, holder=0)
     await lease._start(request.sent, request.scope)
     return lease
 
 
-async def adopt_lease(pool: Pool, lease_id: int) -> Lease:
+async def adopt_lease(pool: RenewingPool, lease_id: int) -> Lease:
     request = Request(pool)
     reply = await request.run(Effect.GRANT, "LEASE", "ADOPT", lease_id)
     if reply is None:

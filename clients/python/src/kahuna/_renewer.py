@@ -2,21 +2,23 @@
 
 import asyncio
 import binascii
+import functools
 import itertools
 import math
 import threading
-import time
 from collections.abc import Callable
 
+from . import _clock
 from ._connection import TOO_MANY_CLIENTS
 from ._lifetime import Lifetime
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, Pool
-from ._request import Command, Dialogue, Effect, Request, advance, encode
-from .errors import KahunaError, LostError, ServerError, UnavailableError, UncertainError
+from ._request import Command, Dialogue, Effect, Request, advance, encode, is_transient, wants_new_connection
+from .errors import KahunaError, LostError, ServerError
 
 _BATCH_MAX = 1000
 _PARTS = 32  # into which a failed batch is split
 _SENDERS_MAX = 64  # for the parts of failed batches
+_ATTEMPT_MIN = 0.01
 _SLOTS = 16384
 
 
@@ -29,7 +31,7 @@ def _position(name: bytes) -> tuple[int, bytes]:
 class Renewal:
     """The schedule of one hold or lease.
 
-    The TTL counts on the monotonic clock from before the request was sent, so it ends here no later
+    The TTL counts from before the request was sent, so it ends here no later
     than on the server. A renewal is due after a third of it. Without one, the loss is reported a
     tenth of the TTL, at most one second, before its end.
     """
@@ -46,6 +48,7 @@ class Renewal:
         self.due = math.inf  # infinite while it is in a batch
         self.failures = 0  # since the last success
         self.unanswered = False  # whether an attempt since then may still take effect
+        self.fresh = False  # whether the next attempt opens a connection
         self.batch_max = _BATCH_MAX
 
     def request(self, pool: Pool, scope: Lifetime, patient: bool) -> Request:
@@ -61,6 +64,7 @@ class Renewal:
         self.lifetime.deadline = self._deadline()
         self.failures = 0
         self.unanswered = False
+        self.fresh = False
         self.batch_max = _BATCH_MAX
         self.due = sent + self.interval
 
@@ -68,12 +72,13 @@ class Renewal:
         self.lifetime.overdue = f"{self.what} could not be renewed in time: {error}"
         self.failures += 1
         self.unanswered = self.unanswered or request.unanswered
+        self.fresh = wants_new_connection(error)
         if request.dispatched:
             self.batch_max = math.ceil(batch_size / _PARTS)
         elif TOO_MANY_CLIENTS in str(error):  # there are no connections for the parts
             self.batch_max = _BATCH_MAX
         # The short pause lets the other parts of a batch time out too, so that all are planned together.
-        self.due = max(time.monotonic() + self.timeout / 16, request.sent + self.timeout / 4)
+        self.due = max(_clock.now() + self.timeout / 16, request.sent + self.timeout / 4)
 
 
 class Check(Renewal):
@@ -97,7 +102,7 @@ class Check(Renewal):
 
     def doubt(self) -> None:
         """End the hold unless a check succeeds within a TTL."""
-        self.lifetime.deadline = min(self.lifetime.deadline, time.monotonic() + self.ttl)
+        self.lifetime.deadline = min(self.lifetime.deadline, _clock.now() + self.ttl)
 
     def succeed(self, sent: float) -> None:
         super().succeed(sent)
@@ -118,8 +123,8 @@ class Renewer:
     connection. Two such splits isolate a name. The TTL has time for four attempts, or for three if
     the second is patient (see Request).
 
-    One thread or task plans the batches and ends what is overdue. It never waits for a server. Senders
-    exist only while there are batches.
+    One thread or task plans the batches and ends what is overdue. Senders exist only while there
+    are batches. The planner waits for a server only if no thread can start for a sender.
     """
 
     def __init__(self, pool: Pool) -> None:
@@ -136,11 +141,11 @@ class Renewer:
     def add(self, renewal: Renewal) -> None:
         """Renew something until its lifetime ends."""
         with self._mutex:
+            self._planning = self._planning or self._pool.runtime.spawn(self._plan)
+            if not self._planning:
+                raise RuntimeError(f"no thread could start to renew {renewal.what}; raise the limit on processes")
             self._renewals.add(renewal)
             self._reschedule(renewal)
-            if not self._planning:
-                self._pool.runtime.spawn(self._plan())
-                self._planning = True
         renewal.lifetime.on_end(lambda _: self._remove(renewal))
 
     def _remove(self, renewal: Renewal) -> None:
@@ -156,27 +161,37 @@ class Renewer:
     async def _plan(self) -> None:
         try:
             while not self.lifetime.inherited:
-                now = time.monotonic()
+                now = _clock.now()
                 with self._mutex:
                     renewals = list(self._renewals)
                     if not renewals:
                         self._planning = False
                         return
                     self._wake = self._pool.runtime.event()
-                    overdue = [r for r in renewals if r.lifetime.deadline <= now]
+                    overdue = {r for r in renewals if r.lifetime.deadline <= now}
                     if any(r.due <= now for r in renewals):
                         self._dispatch(renewals, now)
+                    own = None if self._start_senders() else self._parts.pop()
                     self._planned = min(min(r.due, r.lifetime.deadline) for r in renewals)
                 for renewal in overdue:
                     if (error := renewal.lifetime.error()) is not None:
                         renewal.lifetime.end(error)
                         self._remove(renewal)
-                await self._wake.wait(self._planned - time.monotonic())
-        except (Exception, asyncio.CancelledError) as error:  # no thread could start, or the event loop ends
+                if own is None:
+                    await self._sleep()
+                else:  # an attempt takes up to four timeouts, and must not delay the report of a loss
+                    left = min((r.lifetime.deadline for r in renewals if r not in overdue), default=now) - now
+                    await self._send(own, max(left / 4, _ATTEMPT_MIN))
+        except (Exception, asyncio.CancelledError) as error:  # the event loop ends
             self._planning = False
             for renewal in self._renewals.copy():
                 renewal.lifetime.end(LostError(f"the renewal of {renewal.what} was stopped: {error!r}"))
             raise
+
+    async def _sleep(self) -> None:
+        while (left := self._planned - _clock.now()) > 0 and not self.lifetime.inherited:
+            if await self._wake.wait(min(left, _clock.POLL_INTERVAL)):
+                return
 
     def _dispatch(self, renewals: list[Renewal], now: float) -> None:
         """Start the batches for the renewals that are due or nearly due."""
@@ -189,17 +204,19 @@ class Renewer:
             renewal.due = math.inf
         for size, group in itertools.groupby(ready, key=lambda r: r.batch_max):
             while batch := list(itertools.islice(group, size)):
-                if size == _BATCH_MAX:
-                    self._pool.runtime.spawn(self._send(batch))
-                else:
+                if size < _BATCH_MAX or not self._pool.runtime.spawn(functools.partial(self._send, batch)):
                     self._parts.append(batch)
-        free = _SENDERS_MAX - self._senders
-        if len(self._parts) > free:
+        if len(self._parts) > _SENDERS_MAX - self._senders:
             distance = _distances_to_healthy(renewals)
             self._parts.sort(key=lambda part: (part[0].failures, distance.get(part[0], 0)), reverse=True)
-        for _ in range(min(free, len(self._parts))):
-            self._pool.runtime.spawn(self._send_parts())
+
+    def _start_senders(self) -> bool:
+        """Start senders for the parts that wait. Return False if a thread could not start."""
+        for _ in range(min(_SENDERS_MAX - self._senders, len(self._parts))):
+            if not self._pool.runtime.spawn(self._send_parts):
+                return False
             self._senders += 1
+        return True
 
     async def _send_parts(self) -> None:
         try:
@@ -214,16 +231,17 @@ class Renewer:
             self._senders -= 1
             raise
 
-    async def _send(self, batch: list[Renewal]) -> None:
+    async def _send(self, batch: list[Renewal], timeout_max: float = math.inf) -> None:
         """Make one attempt at each renewal. The dialogues advance together, by one command at a time."""
         request = batch[0].request(self._pool, self.lifetime, patient=any(r.unanswered for r in batch))
-        timeout = min(renewal.timeout for renewal in batch)
+        request.fresh = any(renewal.fresh for renewal in batch)
+        timeout = min(timeout_max, *(renewal.timeout for renewal in batch))
         dialogues = {renewal: renewal.dialogue() for renewal in batch if renewal.lifetime.error() is None}
         commands = {renewal: next(dialogue) for renewal, dialogue in dialogues.items()}
         while commands and self.lifetime.error() is None:
             encoded = [[*map(encode, c.args), *request.supported(c.args[0], c.new_options)] for c in commands.values()]
             replies = await request.attempt(encoded, Effect.IDEMPOTENT, timeout, urgent=True)
-            if any(isinstance(reply, UnavailableError | UncertainError) for reply in replies):
+            if any(map(is_transient, replies)):
                 request.fail_over()
             following: dict[Renewal, Command] = {}
             for (renewal, command), sent, reply in zip(commands.items(), encoded, replies, strict=True):
@@ -248,6 +266,14 @@ class Renewer:
                         renewal.succeed(request.first_sent)
                         self._reschedule(renewal)
             commands = following
+
+
+class RenewingPool(Pool):
+    """A pool with the renewers for its holds and leases."""
+
+    def _reset_tasks(self) -> None:
+        self.renewer = Renewer(self)
+        self.checker = Renewer(self)  # so that checks share no batch and no sender with renewals
 
 
 def _distances_to_healthy(renewals: list[Renewal]) -> dict[Renewal, float]:

@@ -3,10 +3,10 @@
 import enum
 import math
 import random
-import time
 from collections.abc import Generator, Sequence
 from typing import Any, NamedTuple
 
+from . import _clock
 from ._connection import TOO_MANY_CLIENTS, BrokenError, Commands, ReplyError
 from ._lifetime import Lifetime
 from ._pool import CALL_TIMEOUT, RESERVED_MAX, Link, Pool, Server
@@ -79,6 +79,19 @@ def _classify(address: str, error: BrokenError | ReplyError, sent: bool) -> Kahu
     return failure
 
 
+def is_transient(reply: object) -> bool:
+    """Report whether another attempt, or another server, may have more success."""
+    return isinstance(reply, UnavailableError | UncertainError)
+
+
+def wants_new_connection(error: object) -> bool:
+    """Report whether the attempt after an error should open a connection.
+
+    Behind a load balancer or a name with several addresses, only a new connection reaches another node.
+    """
+    return is_transient(error) and TOO_MANY_CLIENTS not in str(error)
+
+
 class Effect(enum.Enum):
     """What a command does, which decides whether it is repeated when its outcome is unknown."""
 
@@ -140,10 +153,11 @@ class Request:
         self.sent = -math.inf  # when the last attempt was sent
         self.dispatched = False  # whether the last attempt got as far as sending its commands
         self.unanswered = False  # whether an attempt may still take effect
+        self.fresh = False  # whether the next attempt prefers a new connection
         self._patient = patient
         self._moves_pool = skip is None
         self._index = (pool.current + (skip or 0)) % len(pool.servers)
-        self._began = time.monotonic()
+        self._began = _clock.now()
         self._reached = False  # whether any server has replied since then, to any request
 
     async def run(
@@ -162,7 +176,7 @@ class Request:
         """
         command = [encode(arg) for arg in args]
         attempt += sum(map(len, command)) * _SECONDS_PER_BYTE
-        patience = time.monotonic() + self.pool.timeout
+        patience = _clock.now() + self.pool.timeout
         deadline = patience if deadline is None else deadline
         pause = _PAUSE_FIRST
         slack = SLICE_SLACK
@@ -170,7 +184,7 @@ class Request:
         while True:
             if uncertain is None:
                 self.scope.check()
-            now = time.monotonic()
+            now = _clock.now()
             blocking: list[Arg] = []
             optional = list(new_options)
             timeout = attempt
@@ -191,17 +205,17 @@ class Request:
             # A refusal does not name the option, so the newest one is left out first.
             if (newest or options) and self.refuses_options(newest_option[0] if newest else args[0], failure):
                 continue
-            if not isinstance(failure, UnavailableError | UncertainError):
+            if not is_transient(failure):
                 if uncertain is None or isinstance(failure, LostError):
                     raise failure
                 break  # the earlier attempt can still take effect
             if isinstance(failure, UncertainError) and effect is not Effect.READ:
                 uncertain = failure
-            if isinstance(failure, UncertainError) and time.monotonic() - now >= timeout:
+            if isinstance(failure, UncertainError) and _clock.now() - now >= timeout:
                 slack = min(2 * slack, _SLICE_SLACK_MAX)
             self.fail_over()
             # A long wait must not hide a wrong address.
-            left = (deadline if self._reached or not wait else min(deadline, patience)) - time.monotonic()
+            left = (deadline if self._reached or not wait else min(deadline, patience)) - _clock.now()
             if left <= 0 or (uncertain is not None and effect is Effect.WRITE):
                 break
             # Jitter keeps the clients of a failed server from reconnecting all at once.
@@ -231,7 +245,7 @@ class Request:
 
     def supported(self, name: Arg, options: Sequence[Arg]) -> list[bytes]:
         """Encode the new options of a command, or leave them out if a server has refused them lately."""
-        if time.monotonic() - self.pool.refused.get(name, -math.inf) <= _UNSUPPORTED_RECHECK:
+        if _clock.now() - self.pool.refused.get(name, -math.inf) <= _UNSUPPORTED_RECHECK:
             return []
         return [encode(option) for option in options]
 
@@ -239,7 +253,7 @@ class Request:
         """Report and remember whether an error says that the server does not know a command's new options."""
         refuses = is_unsupported(error)
         if refuses:
-            self.pool.refused[name] = time.monotonic()
+            self.pool.refused[name] = _clock.now()
         return refuses
 
     def fail_over(self) -> None:
@@ -256,9 +270,9 @@ class Request:
         address = server.endpoint.address
         self.dispatched = False
         replies: list[Any] = []
-        failure = None
+        failure = link = None
         try:
-            link = await self.pool.take(server, self.holder, min(timeout, self.pool.probe_timeout), urgent)
+            link = await self.pool.take(server, self.holder, timeout, urgent=urgent, fresh=self.fresh)
             await self._call(server, link, commands, effect, timeout, replies)
         except (BrokenError, ReplyError) as error:
             self._reached = self._reached or isinstance(error, ReplyError) or server.replied > self._began
@@ -269,6 +283,9 @@ class Request:
         results = [_classify(address, reply, True) if isinstance(reply, ReplyError) else reply for reply in replies]
         results += [failure] * (len(commands) - len(results))
         self.unanswered = self.unanswered or any(isinstance(result, UncertainError) for result in results)
+        self.fresh = any(map(wants_new_connection, results))
+        if any(map(is_transient, results)) and link and server.resolver and self.scope.error() is None:
+            server.resolver.demote(link.connection.peer)
         return results
 
     async def _call(
@@ -285,13 +302,13 @@ class Request:
                 if self._patient:
                     await self._await_majority(server, link, timeout)
                     timeout = min(2 * timeout, CALL_TIMEOUT)
-                elif time.monotonic() - link.replied >= trusted:
+                elif _clock.now() - link.replied >= trusted:
                     await self._ping(server, link, min(timeout, pool.probe_timeout))
                 if self.scope.error() is not None:
                     raise BrokenError("the request was interrupted")
                 self._reached = True
                 self.dispatched = True
-                self.sent = time.monotonic()
+                self.sent = _clock.now()
                 self.first_sent = min(self.first_sent, self.sent)
                 await link.connection.call(commands, timeout, replies)
             finally:
@@ -306,6 +323,8 @@ class Request:
             pool.drop(server, link)
         elif effect is Effect.GRANT and isinstance(replies[0], ReplyError) and str(replies[0]).startswith("UNCERTAIN"):
             pool.drop(server, link)  # UNLOCK stops a LOCK only if its connection is closed
+        elif not self.holder and isinstance(replies[0], ReplyError) and str(replies[0]).startswith(_TEMPORARY):
+            pool.drop(server, link)  # its node would fail the next request too
         elif effect is Effect.GRANT and replies[0] is not None and not isinstance(replies[0], ReplyError):
             pool.put(server, link, 1)  # it replaces the reserved links, which may have broken while idle
         else:

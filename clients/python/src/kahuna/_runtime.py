@@ -6,15 +6,17 @@ thread, without an event loop.
 """
 
 import asyncio
+import contextlib
 import os
 import threading
-from collections.abc import Awaitable, Coroutine, Hashable
+from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import Any, Protocol, TypeVar, cast
 
 import redis
 import redis.asyncio
 
 from ._connection import AsyncConnection, Connection, Endpoint, ThreadConnection
+from ._resolver import Resolver
 
 T = TypeVar("T")
 
@@ -34,7 +36,7 @@ class Runtime(Protocol):
 
     def event(self) -> Event: ...
 
-    def connection(self, endpoint: Endpoint, timeout: float) -> Connection: ...
+    def connection(self, endpoint: Endpoint, resolver: Resolver | None, timeout: float) -> Connection: ...
 
     def caller(self) -> Hashable:
         """Identify the current thread or task."""
@@ -42,8 +44,17 @@ class Runtime(Protocol):
     def attach(self) -> bool:
         """Prepare a request. Return False if the existing connections can no longer be used."""
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run work in the background."""
+    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
+        """Run work in the background. Return False if no thread can start."""
+
+    def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]] | None:
+        """Call a blocking function in a new thread. Return a wait for its end, or None if no thread can start.
+
+        The executor of an event loop does not serve here, because the program can fill it.
+        """
+
+    def run_callback(self, callback: Coroutine[Any, Any, None]) -> None:
+        """Run a coroutine of the program on an event loop. join does not wait for it, so it may close the client."""
 
     async def shield(self, work: Coroutine[Any, Any, T]) -> T:
         """Run work to its end, even if the calling task is cancelled."""
@@ -59,6 +70,22 @@ def run_blocking(work: Awaitable[T]) -> T:
     except StopIteration as stop:
         return cast(T, stop.value)
     raise RuntimeError("a blocking call was suspended")
+
+
+def _start_thread(function: Callable[[], object], then: Callable[[], object] = lambda: None) -> bool:
+    """Call function and then in a new thread. Return False if none can start, as at a limit on processes."""
+
+    def run() -> None:
+        try:
+            function()
+        finally:
+            then()
+
+    try:
+        threading.Thread(target=run, name="kahuna", daemon=True).start()
+    except (RuntimeError, MemoryError):
+        return False
+    return True
 
 
 class _ThreadEvent:
@@ -78,8 +105,8 @@ class ThreadRuntime:
     def event(self) -> Event:
         return _ThreadEvent()
 
-    def connection(self, endpoint: Endpoint, timeout: float) -> Connection:
-        return ThreadConnection(endpoint, timeout)
+    def connection(self, endpoint: Endpoint, resolver: Resolver | None, timeout: float) -> Connection:
+        return ThreadConnection(endpoint, resolver, timeout)
 
     def caller(self) -> Hashable:
         return threading.get_ident()
@@ -87,8 +114,15 @@ class ThreadRuntime:
     def attach(self) -> bool:
         return True
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        threading.Thread(target=run_blocking, args=(work,), name="kahuna", daemon=True).start()
+    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
+        return _start_thread(lambda: run_blocking(work()))
+
+    def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]] | None:
+        ended = _ThreadEvent()
+        return ended.wait if _start_thread(function, ended.set) else None
+
+    def run_callback(self, callback: Coroutine[Any, Any, None]) -> None:
+        asyncio.run(callback)
 
     async def shield(self, work: Coroutine[Any, Any, T]) -> T:
         return await work
@@ -125,14 +159,15 @@ class AsyncRuntime:
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
+        self._callbacks: set[asyncio.Task[None]] = set()  # the loop has only weak references to them
         self._loop: asyncio.AbstractEventLoop | None = None  # the loop of the last request
         self._pid = os.getpid()  # the process of that loop
 
     def event(self) -> Event:
         return _AsyncEvent()
 
-    def connection(self, endpoint: Endpoint, timeout: float) -> Connection:
-        return AsyncConnection(endpoint, timeout, self._start)
+    def connection(self, endpoint: Endpoint, resolver: Resolver | None, timeout: float) -> Connection:
+        return AsyncConnection(endpoint, resolver, timeout, self._start)
 
     def caller(self) -> Hashable:
         return asyncio.current_task()
@@ -159,8 +194,24 @@ class AsyncRuntime:
         if not task.cancelled():
             task.exception()
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        self._start(work)
+    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
+        self._start(work())
+        return True
+
+    def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]] | None:
+        loop = asyncio.get_running_loop()
+        ended = _AsyncEvent()
+
+        def report() -> None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(ended.set)
+
+        return ended.wait if _start_thread(function, report) else None
+
+    def run_callback(self, callback: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(callback)
+        self._callbacks.add(task)
+        task.add_done_callback(self._callbacks.discard)
 
     async def shield(self, work: Coroutine[Any, Any, T]) -> T:
         return await asyncio.shield(self._start(work))

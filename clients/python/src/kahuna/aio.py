@@ -5,9 +5,8 @@ from typing import Any, Self
 from ._election import Election, Leadership
 from ._keys import Keys
 from ._locks import Hold, Lock, RWLock, check_label
-from ._pool import Pool
 from ._renewal import TTL_DEFAULT, Lease, Pending, adopt_lease, check_ttl, grant_lease
-from ._renewer import Renewer
+from ._renewer import RenewingPool
 from ._runtime import AsyncRuntime, Runtime
 from ._sequence import Sequence
 
@@ -19,16 +18,18 @@ class Client(Keys):
 
     addresses is one address or a list of them. Each is HOST:PORT, a redis:// or rediss:// URL, or a
     redis.asyncio.Redis whose connection settings are copied. options are those of redis-py, such as
-    username, password, db and ssl. A request is retried for timeout seconds. label names this
-    client in the owners of its locks, unless a lock or election has its own.
+    username, password, db and ssl. password can be a function or a coroutine function, which each new
+    connection calls. A request is retried for timeout seconds. label names this client in the owners of
+    its locks, unless a lock or election has its own.
     """
 
     _runtime: type[Runtime] = AsyncRuntime
+    _pool: RenewingPool
 
     def __init__(
         self, addresses: Any = "127.0.0.1:6379", *, timeout: float = 10.0, label: str | None = None, **options: Any
     ) -> None:
-        super().__init__(Pool(self._runtime(), addresses, timeout, options, Renewer))
+        super().__init__(RenewingPool(self._runtime(), addresses, timeout, options))
         self._label = check_label(label)
 
     def _label_or(self, label: str | None) -> str | None:

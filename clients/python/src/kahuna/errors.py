@@ -1,10 +1,8 @@
 """The errors of this package. The class of an error states the outcome of the request."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from ._locks import Holder
+from ._owners import Holder
 
 
 class KahunaError(Exception):
@@ -34,7 +32,7 @@ class ConditionError(KahunaError):
 class LockHeldError(KahunaError, TimeoutError):
     """Another owner still held the lock at the end of the wait."""
 
-    holders: "Sequence[Holder]" = ()
+    holders: Sequence[Holder] = ()
     """The holders just after the wait. It is empty if they have left or could not be read."""
 
 
