@@ -1,7 +1,8 @@
 // Package compat tests unmodified client libraries against the real server.
 //
-// Clients that cannot be installed are replayed from recorded handshakes (testdata/handshakes).
+// The recorded handshakes in testdata/handshakes cover clients that are not installed.
 // redis-py runs if it is installed (Debian: python3-redis), and ioredis and node-redis if
-// TEST_NODE_MODULES names a node_modules directory with them. The Go clients are a separate
-// module, in clients.
+// TEST_NODE_MODULES names a node_modules directory with them. The Java libraries run if Maven is
+// installed, redis-rs if Cargo is, and Celery and RQ if TEST_PYTHON_LIBRARIES names a directory with
+// them. The Go clients are a separate module, in clients.
 package compat

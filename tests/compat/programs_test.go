@@ -11,16 +11,23 @@ import (
 	"kahuna/tests/framework"
 )
 
+// debianPython is the interpreter that Debian's packages are for.
+const debianPython = "/usr/bin/python3"
+
+// need skips the test unless probe succeeds. It fails the test instead if framework.Required is true.
+func need(t *testing.T, what string, probe *exec.Cmd) {
+	t.Helper()
+	if out, err := probe.CombinedOutput(); err != nil && framework.Required() {
+		t.Fatalf("the test needs %s: %v\n%s", what, err, out)
+	} else if err != nil {
+		t.Skipf("the test needs %s: %v\n%s", what, err, out)
+	}
+}
+
 // redisPython returns an interpreter that has redis-py.
 func redisPython(t *testing.T) string {
-	python := "/usr/bin/python3" // the one that Debian's packages are for
-	if err := exec.Command(python, "-c", "import redis").Run(); err != nil {
-		if framework.Required() {
-			t.Fatal("redis-py is not installed")
-		}
-		t.Skip("redis-py is not installed (Debian: apt-get install python3-redis)")
-	}
-	return python
+	need(t, "redis-py (Debian: apt-get install python3-redis)", exec.Command(debianPython, "-c", "import redis"))
+	return debianPython
 }
 
 // TestRedisPy runs a program that uses redis-py.
@@ -71,12 +78,7 @@ func TestLibraries(t *testing.T) {
 		{"Sidekiq", "ruby-sidekiq", `ruby -e 'gem "sidekiq", "~> 6"'`, "ruby testdata/clients/sidekiq.rb"},
 	} {
 		t.Run(l.name, func(t *testing.T) {
-			if exec.Command("sh", "-c", l.has).Run() != nil {
-				if framework.Required() {
-					t.Fatal("not installed: " + l.packages)
-				}
-				t.Skip("not installed (Debian: apt-get install " + l.packages + ")")
-			}
+			need(t, "Debian's "+l.packages, exec.Command("sh", "-c", l.has))
 			program(t, nil, "sh", "-c", l.run+` "$1"`, "sh", addr)
 		})
 	}

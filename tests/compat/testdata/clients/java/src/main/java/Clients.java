@@ -1,0 +1,73 @@
+import io.lettuce.core.ClientOptions;
+import io.lettuce.core.RedisClient;
+import io.lettuce.core.RedisURI;
+import io.lettuce.core.api.sync.RedisCommands;
+import io.lettuce.core.cluster.ClusterClientOptions;
+import io.lettuce.core.cluster.ClusterTopologyRefreshOptions;
+import io.lettuce.core.cluster.RedisClusterClient;
+import io.lettuce.core.cluster.api.sync.RedisAdvancedClusterCommands;
+import java.time.Duration;
+import java.util.List;
+import java.util.Set;
+import org.redisson.Redisson;
+import org.redisson.api.RedissonClient;
+import org.redisson.config.Config;
+import org.redisson.config.ShardedSubscriptionMode;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+import redis.clients.jedis.DefaultJedisClientConfig;
+import redis.clients.jedis.HostAndPort;
+import redis.clients.jedis.HostAndPortMapper;
+import redis.clients.jedis.UnifiedJedis;
+
+/** Creates clients with the settings of docs/guide/java.md, whose class Kahuna has those for the main port. */
+final class Clients {
+    private static final int TIMEOUT_MILLI = (int) Kahuna.TIMEOUT.toMillis();
+
+    static Config redissonConfig(HostAndPort at) {
+        Config config = Kahuna.redisson(at.getHost(), at.getPort()).setLockWatchdogTimeout(Load.TTL.toMillis());
+        config.useSingleServer().setConnectionMinimumIdleSize(2).setConnectTimeout(TIMEOUT_MILLI).setSubscriptionTimeout(TIMEOUT_MILLI);
+        return config.setNettyThreads(2);
+    }
+
+    static RedissonClient redisson(HostAndPort at) {
+        return Redisson.create(redissonConfig(at));
+    }
+
+    static RedissonClient redissonCluster(List<HostAndPort> nodes) {
+        Config config = new Config().setLockWatchdogTimeout(Load.TTL.toMillis()).setNettyThreads(2);
+        config.useClusterServers().addNodeAddress(nodes.stream().map(node -> "redis://" + node).toArray(String[]::new))
+                .setShardedSubscriptionMode(ShardedSubscriptionMode.OFF)
+                .setScanInterval(500).setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(2)
+                .setTimeout(TIMEOUT_MILLI).setConnectTimeout(TIMEOUT_MILLI).setSubscriptionTimeout(TIMEOUT_MILLI).setRetryAttempts(0);
+        return Redisson.create(config);
+    }
+
+    static UnifiedJedis jedisCluster(List<HostAndPort> nodes, int attempts, HostAndPortMapper mapper) {
+        var config = DefaultJedisClientConfig.builder().timeoutMillis(TIMEOUT_MILLI).hostAndPortMapper(mapper).build();
+        return redis.clients.jedis.RedisClusterClient.builder().nodes(Set.copyOf(nodes)).maxAttempts(attempts).clientConfig(config).build();
+    }
+
+    static RedisCommands<String, String> lettuce(HostAndPort at, ClientOptions options) {
+        RedisClient client = RedisClient.create(uri(at));
+        client.setOptions(options);
+        return client.connect().sync();
+    }
+
+    static RedisAdvancedClusterCommands<String, String> lettuceCluster(List<HostAndPort> nodes) {
+        RedisClusterClient client = RedisClusterClient.create(nodes.stream().map(Clients::uri).toList());
+        client.setOptions(ClusterClientOptions.builder(Kahuna.LETTUCE_OPTIONS)
+                .topologyRefreshOptions(ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(1)).build())
+                .build());
+        return client.connect().sync();
+    }
+
+    static LettuceConnectionFactory spring(HostAndPort at) {
+        LettuceConnectionFactory connections = Kahuna.spring(at.getHost(), at.getPort());
+        connections.afterPropertiesSet();
+        return connections;
+    }
+
+    private static RedisURI uri(HostAndPort at) {
+        return RedisURI.builder().withHost(at.getHost()).withPort(at.getPort()).withTimeout(Kahuna.TIMEOUT).build();
+    }
+}

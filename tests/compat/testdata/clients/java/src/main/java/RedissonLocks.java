@@ -1,0 +1,118 @@
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Function;
+import org.redisson.Redisson;
+import org.redisson.api.RLock;
+import org.redisson.api.RedissonClient;
+import org.redisson.api.listener.SetObjectListener;
+import redis.clients.jedis.HostAndPort;
+import redis.clients.jedis.Jedis;
+
+/** Checks Redisson's locks. Two clients compete for each. */
+final class RedissonLocks {
+    private static final Map<String, Function<RedissonClient, RLock>> KINDS = Map.of(
+            "plain", client -> client.getLock("plain"),
+            "fair", client -> client.getFairLock("fair"),
+            "fenced", client -> client.getFencedLock("fenced"),
+            "spin", client -> client.getSpinLock("spin"),
+            "write", client -> client.getReadWriteLock("write").writeLock());
+
+    static void add(Load load, HostAndPort balancer, HostAndPort follower, List<HostAndPort> cluster) throws Exception {
+        RedissonClient single = Clients.redisson(balancer);
+        RedissonClient clustered = Clients.redissonCluster(cluster);
+        listen(follower, clustered);
+        holdThroughFailover(load, clustered, single);
+        contend(load, "redisson-lock-single", List.of(single, Clients.redisson(follower)));
+        contend(load, "redisson-lock-cluster", List.of(clustered, Clients.redissonCluster(cluster)));
+        load.afterwards(() -> awaitWakeUp("single-to-cluster", single, clustered));
+        load.afterwards(() -> awaitWakeUp("cluster-to-single", clustered, single));
+        load.afterwards(() -> awaitRenewal(balancer));
+    }
+
+    /** Checks that a listener in cluster mode runs several times for one event, as the guide says. */
+    private static void listen(HostAndPort at, RedissonClient clustered) throws Exception {
+        try (var admin = new Jedis(at.getHost(), at.getPort(), (int) Kahuna.TIMEOUT.toMillis())) {
+            admin.configSet("notify-keyspace-events", "E$");
+            var attempts = new AtomicInteger();
+            Load.await("a second call of a listener", () -> {
+                var calls = new CountDownLatch(2);
+                var bucket = clustered.getBucket("observed-" + attempts.incrementAndGet());
+                bucket.addListener((SetObjectListener) name -> calls.countDown());
+                bucket.set("value");
+                return calls.await(5, TimeUnit.SECONDS);
+            });
+            admin.configSet("notify-keyspace-events", "");
+        }
+    }
+
+    private static void holdThroughFailover(Load load, RedissonClient holder, RedissonClient rival) {
+        KINDS.forEach((kind, lockOf) -> {
+            RLock held = lockOf.apply(holder);
+            RLock wanted = lockOf.apply(rival);
+            Load.require(held.tryLock(), "the new " + kind + " lock is not free");
+            load.afterwards(() -> {
+                Load.await("a reply for the rival", () -> {
+                    Load.require(!wanted.tryLock(), "the " + kind + " lock was lost in the failover");
+                    return true;
+                });
+                release(held);
+                Load.await("the " + kind + " lock after its release", wanted::tryLock);
+            });
+        });
+    }
+
+    /** Runs the guide's fenced lock in two clients, and checks mutual exclusion and the order of the tokens. */
+    private static void contend(Load load, String name, List<RedissonClient> clients) {
+        var holders = new AtomicInteger();
+        var lastToken = new AtomicLong();
+        clients.forEach(client -> load.repeat(name + "-" + clients.indexOf(client), () -> {
+            try {
+                return Fenced.run(client, name, token -> {
+                    Load.require(token > lastToken.getAndSet(token), "token " + token + " is not the largest");
+                    Load.workAlone(holders);
+                });
+            } finally {
+                release(client.getFencedLock(name));
+            }
+        }));
+    }
+
+    private static void release(RLock lock) throws InterruptedException {
+        Load.await("the release of " + lock.getName(), () -> {
+            while (lock.isHeldByCurrentThread()) {
+                lock.unlock();
+            }
+            return true;
+        });
+    }
+
+    /** Checks that a release wakes a waiter long before the lock's TTL would. */
+    private static void awaitWakeUp(String name, RedissonClient holder, RedissonClient waiter) throws InterruptedException {
+        var attempts = new AtomicInteger();
+        Load.await("the wake-up " + name, () -> {
+            RLock held = holder.getLock(name + attempts.incrementAndGet());
+            held.lock();
+            var granted = waiter.getLock(held.getName()).lockAsync();
+            Thread.sleep(500); // The waiter subscribes meanwhile.
+            held.unlock();
+            granted.get(10, TimeUnit.SECONDS);
+            return true;
+        });
+    }
+
+    /** Waits until the watchdog has extended a lock. It starts again if a stall lets the lock expire. */
+    private static void awaitRenewal(HostAndPort at) throws InterruptedException {
+        RedissonClient client = Redisson.create(Clients.redissonConfig(at).setLockWatchdogTimeout(3000));
+        var attempts = new AtomicInteger();
+        Load.await("a renewal", () -> {
+            RLock lock = client.getLock("renewed-" + attempts.incrementAndGet());
+            lock.lock();
+            Thread.sleep(3100);
+            return lock.isHeldByCurrentThread();
+        });
+    }
+}
