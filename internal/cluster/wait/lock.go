@@ -196,7 +196,7 @@ func (w *lockWait) write() {
 		return
 	}
 	if !out.Done && !(refused && w.Keep) {
-		w.condition().release(w.s, nil)
+		w.condition().leaveQueue(w.s) // After the reply, LOCKINFO must not count this waiter.
 	}
 	w.finish(out)
 }
@@ -283,13 +283,14 @@ func (c turnCondition) leave(_ *Service, at *partition.Replica) {
 	at.Locks().Leave(c.acquire.Name, c.acquire.Owner)
 }
 
-func (c turnCondition) release(s *Service, _ *op.Result) {
-	s.running.Go(func() {
-		id := s.router.Partition(c.name())
-		if replica := s.deps.Replica(id); replica != nil && replica.Leads() {
-			c.leave(s, replica)
-		} else if node := s.router.Leaders().Leader(id); node != "" {
-			s.leaveAt(node, leaveRequest{id, c})
-		}
-	})
+func (c turnCondition) release(s *Service, _ *op.Result) { s.running.Go(func() { c.leaveQueue(s) }) }
+
+// leaveQueue gives up the waiter's position at the current leader. It blocks for at most leaveTimeout.
+func (c turnCondition) leaveQueue(s *Service) {
+	id := s.router.Partition(c.name())
+	if replica := s.deps.Replica(id); replica != nil && replica.Leads() {
+		c.leave(s, replica)
+	} else if node := s.router.Leaders().Leader(id); node != "" {
+		s.leaveAt(node, leaveRequest{id, c})
+	}
 }

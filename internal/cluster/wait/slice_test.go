@@ -8,6 +8,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
+	"kahuna/raftgroup/simnet"
 )
 
 // sliceTest has a lock that the owner "first" holds, and starts waits for it at one node.
@@ -100,5 +101,28 @@ func TestWaitedRestoresThePosition(t *testing.T) {
 		early, _ := s.start("early", time.Minute, wait.Lock{Waited: 11 * time.Second})
 		s.release("first")
 		s.expectGrant("early", early)
+	})
+}
+
+// A wait that is refused or times out has left the queue when its outcome arrives.
+func TestEndedWaitIsNotCounted(t *testing.T) {
+	runSliceTest(t, func(s sliceTest) {
+		leader := s.c.AwaitLeader(1)
+		s.c.Net.SetFaults(simnet.Faults{Latency: 5 * time.Millisecond})
+		for _, permits := range []uint32{0, 2} { // The second clashes with the hold.
+			for _, waited := range []time.Duration{0, time.Second} {
+				for _, timeout := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
+					ctx, cancel := context.WithTimeout(s.Context(), timeout)
+					o, got := ownerAsks("second"), make(chan op.Outcome, 1)
+					o.Permits = permits
+					s.c.Nodes[s.node].Waits().AwaitLock(ctx, wait.Lock{Acquire: o, Waited: waited}, func(out op.Outcome) { got <- out })
+					out := <-got
+					cancel()
+					if waiters := s.c.Nodes[leader].Replica(1).Locks().WaitersFor(o.Name); out.Done || waiters > 0 {
+						s.Errorf("%d permits, %v waited, timeout %v: %d waiters remain after %+v", permits, waited, timeout, waiters, out)
+					}
+				}
+			}
+		}
 	})
 }
