@@ -47,7 +47,7 @@ func (sb *sessionBlock) perform(x *execution, r command.Request, received time.T
 	sb.s.AdvanceReplicaSession()
 	if wait == nil {
 		sb.s.complete(x, &r, offset, err)
-		sb.s.sendIfLarge(x)
+		sb.s.sendIfDue(x)
 		return
 	}
 	sb.suspend(x, wait.Timeout, wait.Begin, &blockedCommand{grants: wait.Grants, write: func(x *execution, out op.Outcome) {
@@ -110,7 +110,7 @@ func (sb *sessionBlock) finish(x *execution, b *blockedCommand) {
 	if b.muted {
 		x.w.Truncate(offset)
 	}
-	sb.s.sendIfLarge(x)
+	sb.s.sendIfDue(x)
 }
 
 // active reports whether the session has a blocked command.

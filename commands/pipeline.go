@@ -114,7 +114,7 @@ func (s *Session) perform(x *execution, r *command.Request) {
 	s.tracking.remember(*r)
 	err := s.NewCall(x.w).Perform(x.ctx, r)
 	s.complete(x, r, offset, err)
-	s.sendIfLarge(x)
+	s.sendIfDue(x)
 }
 
 // complete ends a request that ran on its own and whose reply starts at offset.
@@ -173,7 +173,7 @@ func (s *Session) flush(x *execution) {
 	s.recordReplied(x)
 	s.txn.multi = multi
 	b.reset()
-	s.sendIfLarge(x)
+	s.sendIfDue(x)
 }
 
 // runNext lets the backend run as many of the next commands as it chooses, and writes their replies.
@@ -204,7 +204,7 @@ func (s *Session) runNext(x *execution) {
 		s.recordReplied(x)
 	}
 	if b.ran < len(b.ops) && stopBytes > 0 {
-		s.sendIfLarge(x)
+		s.sendIfDue(x)
 	}
 }
 
@@ -261,11 +261,19 @@ func (b *batch) reset() {
 // sendBytes is the amount of buffered replies at which a long pipeline starts sending.
 const sendBytes = 1 << 20
 
-// sendIfLarge sends the buffered replies if they exceed sendBytes, which bounds the memory of a
+// sendIfDue sends the buffered replies if they exceed sendBytes, which bounds the memory of a
 // pipeline of large values. Call it only between replies. It ignores errors, because the context
 // ends when the connection fails.
-func (s *Session) sendIfLarge(x *execution) {
-	if x.w.Len() >= sendBytes && s.Conn.Flush != nil && s.replyMode == nil {
+//
+// It also sends them during a batch of long reads. A client that has closed its connection then resets it, unlike one
+// that has closed only its sending half. Nothing is sent after a reset, so that the batch's writes still run.
+func (s *Session) sendIfDue(x *execution) {
+	switch {
+	case s.Conn.Flush == nil || s.replyMode != nil:
+	case x.w.Len() < sendBytes && !s.Work.ProbeDue():
+	case x.w.Len() < sendBytes && s.Conn.Reset != nil && s.Conn.Reset():
+		s.Work.Abandon()
+	default:
 		_ = s.Conn.Flush()
 	}
 	s.Memory.ReleaseTo(x.w.Len())

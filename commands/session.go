@@ -201,7 +201,7 @@ func (s *Session) execute(x *execution, row *command.Row) {
 		s.recordCalls(x, x.args, command.Request{Row: row, Failed: command.IsError(x.w, offset)})
 		s.tracking.afterDirect(row, x.w)
 		if row.Name == "exec" {
-			s.sendIfLarge(x)
+			s.sendIfDue(x)
 		}
 		return
 	}

@@ -353,7 +353,7 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 		x.w.SetProto(proto)
 	}
 	t.s.complete(x, r, offset, err)
-	t.s.sendIfLarge(x)
+	t.s.sendIfDue(x)
 }
 
 // reserveStep reserves memory for what the interactive transaction keeps of the current command.

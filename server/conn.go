@@ -247,7 +247,7 @@ func (c *conn) handshake() (ConnInfo, error) {
 	info := ConnInfo{
 		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port, Memory: c.account,
 		Kill: func() { c.end(ErrKilled) }, Push: c.out.push, Collect: c.out.collect, Flush: func() error { return c.out.send(false) },
-		Suspend: c.suspend, Gone: c.gone, Reserved: c.reserved, CountBytes: c.bytes.set, DetectLoss: c.detectLoss,
+		Suspend: c.suspend, Gone: c.gone, Reset: c.reset, Reserved: c.reserved, CountBytes: c.bytes.set, DetectLoss: c.detectLoss,
 	}
 	secure, ok := c.nc.(*tls.Conn)
 	if !ok {

@@ -94,6 +94,9 @@ type ConnInfo struct {
 	// Linux it asks the socket, so it also works while nothing reads from the connection. Any
 	// goroutine may call it.
 	Gone func() bool
+	// Reset reports whether the client has reset the connection. A client that has closed its connection does that when
+	// it receives data. Reset always returns false except on Linux.
+	Reset func() bool
 	// DetectLoss makes the connection end if the client's machine does not respond for a time. It never extends an
 	// earlier bound. Only Serve and Resume may call it.
 	DetectLoss func(within time.Duration)

@@ -92,10 +92,16 @@ func (h *poller) close() {
 }
 
 // hungUp reports whether the peer has closed or reset its side of a socket, even behind unread input.
-func hungUp(socket syscall.RawConn) bool {
+func hungUp(socket syscall.RawConn) bool { return pollNow(socket, unix.POLLRDHUP) }
+
+// wasReset reports whether the peer has reset a socket.
+func wasReset(socket syscall.RawConn) bool { return pollNow(socket, 0) }
+
+// pollNow reports whether a socket has failed or has one of the events.
+func pollNow(socket syscall.RawConn, events int16) bool {
 	var ready uintptr
 	_ = socket.Control(func(fd uintptr) {
-		event, noWait := unix.PollFd{Fd: int32(fd), Events: unix.POLLRDHUP}, unix.Timespec{}
+		event, noWait := unix.PollFd{Fd: int32(fd), Events: events}, unix.Timespec{}
 		for errno := unix.EINTR; errno == unix.EINTR; { // A raw call, for the reason given in package socket.
 			ready, _, errno = unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&event)), 1, uintptr(unsafe.Pointer(&noWait)), 0, 0, 0)
 		}

@@ -18,4 +18,5 @@ func (*poller) rearm(syscall.RawConn, int64, bool) {}
 func (*poller) forget(syscall.RawConn)             {}
 func (*poller) close()                             {}
 
-func hungUp(syscall.RawConn) bool { return false }
+func hungUp(syscall.RawConn) bool   { return false }
+func wasReset(syscall.RawConn) bool { return false }

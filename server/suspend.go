@@ -63,6 +63,9 @@ func (c *conn) gone() bool {
 	return c.ctx.Err() != nil || c.socket != nil && hungUp(c.socket)
 }
 
+// reset implements ConnInfo.Reset.
+func (c *conn) reset() bool { return c.socket != nil && wasReset(c.socket) }
+
 // interruptSuspended interrupts the blocked command, if there is one. Any goroutine may call it.
 func (c *conn) interruptSuspended(cause error) {
 	if p := c.suspension.Load(); p != nil {

@@ -102,7 +102,7 @@ type Conn struct {
 	// Kill, if not nil, closes the connection from another goroutine. It must not block.
 	Kill func()
 	// Flush, if not nil, sends the replies written so far and empties the Writer. Serve calls it
-	// between replies when the Writer has grown large.
+	// between replies when the Writer has grown large, or the commands take long.
 	Flush func() error
 	// Push, if not nil, sends out-of-band data from any goroutine without blocking. Collect moves
 	// pushed data that is still unsent into the Writer of the running Serve.
@@ -114,6 +114,8 @@ type Conn struct {
 	Suspend func(interrupt func(cause error)) (resume func())
 	// Gone, if not nil, reports whether the client has disconnected. Any goroutine may call it.
 	Gone func() bool
+	// Reset, if not nil, reports whether the client has reset the connection, and so receives no more replies.
+	Reset func() bool
 	// DetectLoss, if not nil, makes the connection end if the client's machine does not respond for a time.
 	DetectLoss func(within time.Duration)
 	// CountBytes, if not nil, sets the counters for the connection's traffic. They may be nil.

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 
 	"kahuna/commands"
 	"kahuna/commands/command"
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/redis/resp"
 )
@@ -119,4 +121,48 @@ func TestReadsOfDepartedClientsEnd(t *testing.T) {
 		clients.Wait()
 		s.expect(0, "3", "GET n")
 	})
+}
+
+// A long pipeline of reads ends soon after its client has closed the connection, although the close may be hidden
+// behind unread commands. Its writes still run. A client that has closed only its sending half gets every reply.
+func TestPipelineOfLongReads(t *testing.T) {
+	const reads = 40
+	for _, closed := range []bool{false, true} {
+		simulate(t, configWith(t), 1, func(s *simulated) {
+			var w resp.Writer
+			var sent []byte
+			reset := func() bool { return closed && len(sent) > 0 }
+			session := s.servers[0].handler.Load().OpenLocal(command.Conn{
+				Gone: func() bool { return !closed || reset() }, Reset: reset,
+				Flush: func() error {
+					sent = append(sent, w.Bytes()...)
+					w.Reset()
+					return nil
+				},
+			}, nil)
+			defer session.Close()
+			read := commands.Request{Args: [][]byte{[]byte("KEYS"), []byte("*")}}
+			pipeline := append(slices.Repeat([]commands.Request{read}, reads), commands.Request{Args: [][]byte{[]byte("INCR"), []byte("n")}})
+			ctx, stop := context.WithCancel(s.t.Context())
+			var others sync.WaitGroup
+			for range simulatedCores { // A read waits for its turn for up to 400 ms.
+				others.Go(func() {
+					for turn, _ := s.servers[0].gate.Enter(ctx, 0); turn.Held(); _ = turn.Yield(ctx) {
+						if !clock.Pause(ctx, 400*time.Millisecond) {
+							turn.Leave()
+							return
+						}
+					}
+				})
+			}
+			synctest.Wait()
+			session.Serve(s.t.Context(), pipeline, &w)
+			stop()
+			others.Wait()
+			replies := string(append(sent, w.Bytes()...))
+			if answered := strings.Count(replies, "*0\r\n"); closed && answered > reads/2 || !closed && answered != reads || !strings.HasSuffix(replies, ":1\r\n") {
+				t.Errorf("closed %t: the replies are %q", closed, replies)
+			}
+		})
+	}
 }

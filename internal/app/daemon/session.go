@@ -51,7 +51,7 @@ func (s sessions) Open(info server.ConnInfo) server.Session {
 	conn := command.Conn{
 		ID: info.ID, Remote: info.Remote, Local: info.Local, Cluster: info.Port == server.PortCluster, Memory: info.Memory,
 		Kill: info.Kill, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend, Gone: info.Gone,
-		CountBytes: info.CountBytes, DetectLoss: info.DetectLoss, CertificateUsers: certificateUsers(info.TLS, s.userField),
+		Reset: info.Reset, CountBytes: info.CountBytes, DetectLoss: info.DetectLoss, CertificateUsers: certificateUsers(info.TLS, s.userField),
 	}
 	if info.Reserved != nil {
 		conn.Reserved = info.Reserved

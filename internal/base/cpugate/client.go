@@ -16,13 +16,16 @@ const (
 )
 
 // A client that has closed only its sending half looks like one that has gone, and still expects its
-// replies. Its reads therefore end only after one of these times.
+// replies. A read therefore ends only after one of these times, unless the client was abandoned.
 const (
 	// goneWaitMax applies to the waits for turns, which occur only under overload.
 	goneWaitMax = time.Second
-	// goneRunMax applies to the time since the first long read of a batch of commands.
+	// goneRunMax applies to the time since the command's first turn.
 	goneRunMax = 5 * time.Second
 )
+
+// probeInterval is how often a batch of long reads tests whether its client still accepts replies.
+const probeInterval = time.Second
 
 // ErrGone ends a read whose client has disconnected.
 var ErrGone = errors.New("the client closed the connection during a long read; keep it open until the reply arrives")
@@ -43,8 +46,12 @@ type Client struct {
 
 	mu       sync.Mutex
 	readOnly bool
-	since    time.Time // of the first Check in the batch, or zero
-	waited   time.Duration
+	// abandoned is set if the client is certain to receive no more replies.
+	abandoned bool
+	since     time.Time // of the first Check in the command, or zero
+	probed    time.Time // of the last probe or the first Check in the batch, or zero
+	// waited is the batch's wait for turns, and waitedBefore the part of it before the command.
+	waited, waitedBefore time.Duration
 
 	// Gate.mu guards these fields.
 	user *user
@@ -93,19 +100,37 @@ func (c *Client) User() string {
 // Gone reports whether the client has disconnected. It returns false if c is nil.
 func (c *Client) Gone() bool { return c != nil && c.Owner.Gone() }
 
-// BeginBatch restarts the times that Check and Waited use.
+// BeginBatch restarts the times that ProbeDue and Waited use.
 func (c *Client) BeginBatch() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.since, c.waited = time.Time{}, 0
+	c.probed, c.waited = time.Time{}, 0
+}
+
+// ProbeDue returns true once per probeInterval while a batch has long reads.
+func (c *Client) ProbeDue() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.probed.IsZero() || time.Since(c.probed) < probeInterval {
+		return false
+	}
+	c.probed = time.Now()
+	return true
+}
+
+// Abandon makes all later long reads end at once.
+func (c *Client) Abandon() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.abandoned = true
 }
 
 // SetReadOnly records whether the current command is certain to change nothing. Only such a command
-// ends when its client has gone.
+// ends when its client has gone. SetReadOnly restarts the times that Check uses.
 func (c *Client) SetReadOnly(readOnly bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.readOnly = readOnly
+	c.readOnly, c.since, c.waitedBefore = readOnly, time.Time{}, c.waited
 }
 
 // Check returns ErrGone if the client's long work should end.
@@ -125,7 +150,10 @@ func (c *Client) mayEnd() bool {
 	if c.since.IsZero() {
 		c.since = time.Now()
 	}
-	return c.waited >= goneWaitMax || time.Since(c.since) >= goneRunMax
+	if c.probed.IsZero() {
+		c.probed = c.since
+	}
+	return c.abandoned || c.waited-c.waitedBefore >= goneWaitMax || time.Since(c.since) >= goneRunMax
 }
 
 // Waited returns how long the current batch has waited for turns on this node.

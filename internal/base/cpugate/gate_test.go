@@ -209,7 +209,7 @@ func TestOnlyReadsOfDepartedClientsEnd(t *testing.T) {
 			}
 			turn.Leave()
 			time.Sleep(2 * rest)
-			client.BeginBatch()
+			client.SetReadOnly(c.readOnly) // The next command has its own times.
 			if !errors.Is(err, c.want) || g.free != 1 || client.Check() != nil {
 				t.Errorf("%s: %v, with %d free places", c.name, err, g.free)
 			}
