@@ -14,14 +14,14 @@ type requestFaults struct {
 
 // draw draws the faults of a request. The number of random values does not depend on the enabled
 // faults, so a run with one fault disabled stays comparable.
-func (n *Net) draw(from, to string, stream bool) requestFaults {
+func (n *Net) draw(from, to string, bytes int, stream bool) requestFaults {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f := requestFaults{
-		lost:  n.rng.Float64() < n.faults.Loss || n.cut[route{from, to}],
+		lost:  n.rng.Float64() < n.faults.Loss || n.drops(from, to, bytes),
 		again: n.rng.Float64() < n.faults.Duplicate && !stream,
 		late:  time.Duration(n.rng.Int64N(int64(lateMax))),
-		delay: n.delay(),
+		delay: n.delay() + n.transferTime(bytes),
 		cutAt: -1,
 	}
 	cut, offset := n.rng.Float64() < n.faults.StreamCut, n.rng.Int64N(1<<(1+n.rng.IntN(cutOffsetMax)))
@@ -44,6 +44,26 @@ func (n *Net) count(f requestFaults, stream bool) {
 	}
 }
 
+// drops reports whether a route loses all messages of a size. It requires n.mu.
+func (n *Net) drops(from, to string, bytes int) bool {
+	exceeds := func(addr string) bool { return n.narrow[addr] > 0 && bytes > n.narrow[addr] }
+	return n.cut[route{from, to}] || exceeds(from) || exceeds(to)
+}
+
+// transferTime requires n.mu.
+func (n *Net) transferTime(bytes int) time.Duration {
+	if n.faults.BytesPerSec <= 0 {
+		return 0
+	}
+	return time.Duration(bytes) * time.Second / time.Duration(n.faults.BytesPerSec)
+}
+
+func (n *Net) chunkTime(bytes int) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.transferTime(bytes)
+}
+
 // delay returns the latency of one message. It requires n.mu.
 func (n *Net) delay() time.Duration {
 	part := n.rng.Float64()
@@ -55,10 +75,10 @@ func (n *Net) delay() time.Duration {
 }
 
 // drawAnswer draws the faults of a response.
-func (n *Net) drawAnswer(from, to string) (lost bool, delay time.Duration) {
+func (n *Net) drawAnswer(from, to string, bytes int) (lost bool, delay time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	lost = n.rng.Float64() < n.faults.AnswerLoss || n.cut[route{from, to}]
+	lost = n.rng.Float64() < n.faults.AnswerLoss || n.drops(from, to, bytes)
 	if lost {
 		n.counters.AnswersLost++
 	}

@@ -47,7 +47,7 @@ func (s *Node) Call(ctx context.Context, addr string, request []byte) ([]byte, e
 	if len(request) > 0 && request[0] > raftgroup.KindLast {
 		sess.resetBy = addr
 	}
-	f := s.net.draw(s.addr, addr, false)
+	f := s.net.draw(s.addr, addr, len(request), false)
 	if s.net.heldBack(ctx, addr, request, f.lost) {
 		f.lost = true
 	}
@@ -91,7 +91,7 @@ func (s *Node) Stream(ctx context.Context, addr string, request []byte, body io.
 		return nil, err
 	}
 	defer sess.close()
-	f := s.net.draw(s.addr, addr, true)
+	f := s.net.draw(s.addr, addr, chunkBytes, true)
 	if err := sess.carry(f.lost, f.delay); err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ func (s *session) carry(lost bool, delay time.Duration) error {
 func (s *session) await(addr string, answer <-chan result, stream bool) ([]byte, error) {
 	select {
 	case r := <-answer:
-		lost, delay := s.node.net.drawAnswer(addr, s.node.addr)
+		lost, delay := s.node.net.drawAnswer(addr, s.node.addr, len(r.response))
 		if lost && stream {
 			return nil, ErrReset
 		}
@@ -104,6 +104,9 @@ func (s *Node) pump(sess *session, addr string, w *io.PipeWriter, body io.Reader
 		}
 		if f.cutAt >= 0 && sent+int64(n) > f.cutAt {
 			return s.breakOff(w, buf[:f.cutAt-sent], f.asEnd)
+		}
+		if took := s.net.chunkTime(n); took > 0 && !clock.Pause(sess.ctx, took) {
+			return sess.ended()
 		}
 		sent += int64(n)
 		_, werr := w.Write(buf[:n])

@@ -49,6 +49,8 @@ type Faults struct {
 	StreamCut  float64       // a stream is interrupted, if it is long enough
 	Latency    time.Duration // fixed extra latency of a request or response
 	DelayMax   time.Duration // largest extra latency of a request or response
+	// BytesPerSec, if positive, makes each request and each stream take the time for its size.
+	BytesPerSec int
 }
 
 // Counters count messages since New.
@@ -72,6 +74,7 @@ type Net struct {
 	rng      *rand.Rand
 	nodes    map[string]*Node
 	cut      map[route]bool
+	narrow   map[string]int // the size of the largest message that passes, by node
 	faults   Faults
 	counters Counters
 	tap      Tap
@@ -82,6 +85,7 @@ type Net struct {
 // New returns a network without nodes or faults.
 func New(seed uint64) *Net {
 	n := &Net{rng: rand.New(rand.NewPCG(seed, 0x6e6574)), nodes: map[string]*Node{}, cut: map[route]bool{}}
+	n.narrow = map[string]int{}
 	n.tasks = taskgroup.NewStopper(context.Background())
 	return n
 }
@@ -161,6 +165,20 @@ func (n *Net) Cut(from, to string) {
 	n.cut[route{from, to}] = true
 }
 
+// Restore undoes Cut.
+func (n *Net) Restore(from, to string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.cut, route{from, to})
+}
+
+// Narrow drops all messages above a size from and to a node, and all its streams, as a wrong MTU does.
+func (n *Net) Narrow(addr string, bytesMax int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.narrow[addr] = bytesMax
+}
+
 // CutBoth cuts both directions between two nodes.
 func (n *Net) CutBoth(a, b string) {
 	n.mu.Lock()
@@ -204,6 +222,7 @@ func (n *Net) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cut)
+	clear(n.narrow)
 	n.faults = Faults{}
 }
 

@@ -280,7 +280,7 @@ func TestSameSeedSameFaults(t *testing.T) {
 		defer n.Close()
 		n.SetFaults(Faults{Loss: 0.3, Duplicate: 0.3, StreamCut: 0.3, DelayMax: time.Second})
 		for i := range 100 {
-			fates = append(fates, n.draw("a", "b", i%3 == 0))
+			fates = append(fates, n.draw("a", "b", 0, i%3 == 0))
 		}
 		return fates
 	}
