@@ -115,6 +115,8 @@ type Status struct {
 	CatchingUp bool
 	// SendingSnapshot is set while a leader sends a snapshot.
 	SendingSnapshot bool
+	// SendingBytes is the largest size of the requests in flight from a leader's node to one member, in all groups.
+	SendingBytes int
 	// SnapshotIndex is the index of the last snapshot, or 0 if there is none.
 	SnapshotIndex uint64
 	Peers         []Peer

@@ -35,6 +35,8 @@ type elector struct {
 	wake    chan struct{}
 	// downTerm is the term whose leader was reported down and has sent nothing since, or 0.
 	downTerm atomic.Uint64
+	// announced is the newest leader that has sent a request for a term that Raft had not stored yet, or nil.
+	announced atomic.Pointer[announcedLeader]
 
 	mu sync.Mutex
 	// polling is set while this replica's pre-vote is in flight.
@@ -66,9 +68,23 @@ func (e *elector) peerDown(addr raft.ServerAddress) {
 	}
 }
 
-// heard records a request from the leader of a term.
-func (e *elector) heard(term uint64) {
-	if e.downTerm.Load() == term && e.downTerm.CompareAndSwap(term, 0) {
+// announcedLeader is the leader of a term. Raft accepts it only after storing the term. With a slow or hung
+// disk, the node would send its clients' requests to the previous leader until then.
+type announcedLeader struct {
+	term     uint64
+	id, addr string
+}
+
+// heard records a request from a leader.
+func (e *elector) heard(m *raft.AppendEntriesRequest) {
+	if e.downTerm.Load() == m.Term && e.downTerm.CompareAndSwap(m.Term, 0) {
+		e.inst.group.leaderChanged()
+	}
+	known := e.announced.Load()
+	if m.Term <= e.inst.raft.CurrentTerm() || known != nil && m.Term <= known.term {
+		return
+	}
+	if e.announced.CompareAndSwap(known, &announcedLeader{m.Term, string(m.ID), string(m.Addr)}) {
 		e.inst.group.leaderChanged()
 	}
 }

@@ -110,8 +110,8 @@ func TestReportOfADownLeaderEnds(t *testing.T) {
 		}{
 			{"a report of another node", func() { e.peerDown(raft.ServerAddress(c.others(l)[1].id)) }, l.id},
 			{"a report of the leader", func() { e.peerDown(raft.ServerAddress(l.id)) }, ""},
-			{"a request of an earlier term", func() { e.heard(term - 1) }, ""},
-			{"a request of the leader", func() { e.heard(term) }, l.id},
+			{"a request of an earlier term", func() { e.heard(&raft.AppendEntriesRequest{Term: term - 1}) }, ""},
+			{"a request of the leader", func() { e.heard(&raft.AppendEntriesRequest{Term: term}) }, l.id},
 			{"a report in an earlier term", func() { e.downTerm.Store(term - 1) }, l.id},
 		} {
 			step.do()

@@ -25,6 +25,8 @@ type Group struct {
 	instance atomic.Pointer[instance]
 	// ready is the term whose barrier has been applied, or 0.
 	ready atomic.Uint64
+	// yieldedTerm is the last term whose leadership this replica has tried to give up, or 0.
+	yieldedTerm atomic.Uint64
 	// abstaining is set while the state is being replaced. The replica then neither votes nor
 	// confirms reads.
 	abstaining atomic.Bool
@@ -114,11 +116,18 @@ func (g *Group) leaderChanged() {
 	}
 }
 
-// Leader returns the leader that this replica knows. It returns empty strings if there is none or
-// the network has reported it down.
+// Leader returns the leader that this replica knows. It returns empty strings if there is none, if
+// the network has reported it down, or if it is this replica and has stepped down.
 func (g *Group) Leader() (id, addr string) {
 	inst := g.instance.Load()
-	if inst == nil || inst.elector.leaderDown() {
+	if inst == nil {
+		return "", ""
+	}
+	term := inst.raft.CurrentTerm()
+	if next := inst.elector.announced.Load(); next != nil && next.term > term {
+		return next.id, next.addr
+	}
+	if inst.elector.leaderDown() || term == inst.transport.silentTerm.Load() {
 		return "", ""
 	}
 	a, i := inst.raft.LeaderWithID()
@@ -142,7 +151,7 @@ func (g *Group) Status() Status {
 		return s
 	}
 	s.LeaderID, s.LeaderAddr = g.Leader()
-	s.Leader = leads(inst) != 0
+	s.Leader = serves(inst) != 0
 	s.Term = inst.raft.CurrentTerm()
 	s.Ready = s.Leader && g.ready.Load() == s.Term
 	s.Commit = inst.raft.CommitIndex()
@@ -165,6 +174,7 @@ func (g *Group) addFollowers(s *Status, t *groupTransport) {
 			continue
 		}
 		s.Replicated = min(s.Replicated, t.followers.matched(raft.ServerAddress(p.Addr), s.Term))
+		s.SendingBytes = max(s.SendingBytes, g.host.mux.addSending(raft.ServerAddress(p.Addr), 0))
 		stored := t.followers.storedBy(raft.ServerAddress(p.Addr), s.Term, s.First)
 		behind := stored.index < s.SnapshotIndex || stored.index+g.host.cfg.Timing.TrailingLogs < s.Applied
 		if behind && stored.index+1 >= s.First {

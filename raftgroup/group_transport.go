@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// groupTransport adds the leader's side of replication to a transport: the stall check, delayed
+// groupTransport adds the leader's side of replication to a transport: stepping down, delayed
 // batches, sending ahead, resending and waiting for the unstable log.
 type groupTransport struct {
 	*transport
@@ -23,15 +23,12 @@ type groupTransport struct {
 	silentTerm atomic.Uint64
 }
 
-// AppendEntries sends entries or a heartbeat, unless the local log has stalled or the leader is
-// stepping down. It withholds a follower's acknowledgement until the entries are also durable
-// locally, because Raft counts its own log as soon as it has appended.
+// AppendEntries sends entries or a heartbeat, unless the leader is stepping down. It withholds a
+// follower's acknowledgement until the entries are also durable locally, because Raft counts its own
+// log as soon as it has appended.
 func (t *groupTransport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	if t.g.store.log.stall.exceeds(stallLimit * t.g.host.cfg.Timing.HeartbeatTimeout) {
-		return errStalled
-	}
 	if req.Term == t.silentTerm.Load() {
 		return errSteppingDown
 	}

@@ -16,7 +16,6 @@ type groupLog struct {
 	appending func(index uint64, data []byte) // may be nil
 	stored    func(data []byte)               // may be nil
 	admit     func(bytes int) error           // HostConfig.AdmitEntries; may be nil
-	stall     stall
 	unstable  unstableLog
 	backlog   applyBacklog
 	// asyncAppender returns the instance that may replicate the entries while they are being
@@ -64,9 +63,7 @@ func (l *groupLog) StoreLogs(entries []*raft.Log) error {
 	if err := l.unstable.flush(); err != nil {
 		return err
 	}
-	l.stall.begin()
 	err := l.LogStore.StoreLogs(entries)
-	l.stall.end()
 	l.notifyStored(entries)
 	cut := l.truncated.Swap(false)
 	if err != nil && (cut || entries[0].Type == raft.LogConfiguration && l.leads()) {
@@ -95,21 +92,16 @@ func (l *groupLog) append(to appender, inst *instance, entries []*raft.Log) erro
 	if err := l.unstable.add(entries); err != nil {
 		return err
 	}
-	l.stall.begin()
-	end := func() {
-		l.stall.end()
-		l.notifyStored(entries)
-	}
 	err := to.Append(entries, func(err error) {
 		if err != nil {
 			l.onLost(inst)
 		}
 		l.unstable.end(len(entries), err)
-		end()
+		l.notifyStored(entries)
 	})
 	if err != nil {
 		l.unstable.undoAdd(len(entries))
-		end()
+		l.notifyStored(entries)
 	}
 	return err
 }

@@ -37,6 +37,9 @@ type HostConfig struct {
 	// OnLeaderChange is called when the result of Group.Leader may have changed, and when a local
 	// leader has become ready. It must not block or call the group. It may be nil.
 	OnLeaderChange func(group uint32)
+	// OnDeposed is called when a voter has lost a leadership that it had not tried to give up. It must
+	// not block. It may be nil.
+	OnDeposed func(group uint32)
 	// OnFault is called once for each group that stops after a fatal error. It runs on a goroutine
 	// of the group, so it must not call Close. It may be nil.
 	OnFault func(group uint32, err error)

@@ -46,7 +46,7 @@ func (t *transport) handle(ctx context.Context, command any) raft.RPCResponse {
 func (t *transport) tryHeartbeat(command any) (r raft.RPCResponse, ok bool) {
 	m, is := command.(*raft.AppendEntriesRequest)
 	if e := t.elector.Load(); is && e != nil {
-		e.heard(m.Term)
+		e.heard(m)
 	}
 	beat := t.heartbeat.Load()
 	if !is || !isHeartbeat(m) || beat == nil {

@@ -222,6 +222,9 @@ func TestStepDown(t *testing.T) {
 		old.propose("before")
 		c.caughtUp(old, c.nodes...)
 		old.group.StepDown()
+		if s := old.group.Status(); s.Leader || s.LeaderID != "" {
+			t.Errorf("the status is %+v", s)
+		}
 		next := c.leader(c.others(old)...)
 		next.propose("after")
 		old.group.StepDown() // It is a follower now.

@@ -20,23 +20,32 @@ func (w *leaderWatcher) run() {
 	defer w.stepDown()
 	for {
 		inst := w.group.instance.Load()
-		if leads(inst) != w.term {
+		if serves(inst) != w.term {
+			w.reportDeposed(inst)
 			w.stepDown()
 		}
 		retry := inst != nil && inst.releaseHold()
-		if term := leads(inst); term != 0 && w.term == 0 {
+		if term := serves(inst); term != 0 && w.term == 0 {
 			if w.becomeReady(inst, term) {
 				w.term = term
 				if f := w.group.cfg.OnLeader; f != nil {
 					f(term)
 				}
 			} else {
-				retry = retry || leads(inst) != 0
+				retry = retry || serves(inst) != 0
 			}
 		}
 		if !w.awaitChange(inst, retry) {
 			return
 		}
+	}
+}
+
+// reportDeposed calls OnDeposed if the leadership that has ended was taken from this replica.
+func (w *leaderWatcher) reportDeposed(inst *instance) {
+	g := w.group
+	if f := g.host.cfg.OnDeposed; f != nil && inst != nil && w.term > g.yieldedTerm.Load() && newView(g.voters.self, inst.configuration()).self {
+		f(g.cfg.ID)
 	}
 }
 
@@ -93,7 +102,7 @@ func (w *leaderWatcher) becomeReady(inst *instance, term uint64) bool {
 		}
 		return false
 	}
-	if w.group.failure() != nil || leads(inst) != term {
+	if w.group.failure() != nil || serves(inst) != term {
 		return false
 	}
 	inst.refusingSince.Store(nil)

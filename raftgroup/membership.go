@@ -113,6 +113,7 @@ func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
 	if err := inst.transfers.begin(toID); err != nil {
 		return err
 	}
+	g.yieldedTerm.Store(inst.raft.CurrentTerm())
 	err = await(ctx, inst, inst.raft.LeadershipTransferToServer(raft.ServerID(toID), raft.ServerAddress(peers[i].Addr)))
 	inst.transfers.end(toID, err)
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {

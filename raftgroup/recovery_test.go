@@ -142,6 +142,8 @@ func (k *faultInjector) step() {
 	case what < 11:
 		go func(g *Group) { _ = g.Compact() }(n.group)
 	case l == nil:
+	case what == 11 && k.gates[l] != nil:
+		l.group.StepDown()
 	case what < 13:
 		go func(g *Group) { _ = g.TransferLeadership(context.Background(), other.id) }(l.group)
 	case what < 16:

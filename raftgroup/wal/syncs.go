@@ -12,8 +12,8 @@ type SyncProgress struct {
 	// Count is the number of syncs that have ended since Open, and Total is the sum of their durations.
 	Count uint64
 	Total time.Duration
-	// Running is the age of the sync in progress, or 0.
-	Running time.Duration
+	// Last is the duration of the last sync that has ended. Running is the age of the sync in progress, or 0.
+	Last, Running time.Duration
 }
 
 // syncTimer times the writer's syncs. It is safe for concurrent use.
@@ -38,6 +38,7 @@ func (t *syncTimer) end() {
 	t.began = time.Time{}
 	t.ended.Count++
 	t.ended.Total += took
+	t.ended.Last = took
 	t.durations.Observe(took)
 }
 

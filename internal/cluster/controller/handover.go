@@ -37,6 +37,7 @@ type pendingHandover struct {
 func (c *Controller) runHandovers(ctx context.Context) {
 	pending := map[uint32]pendingHandover{}
 	for !c.cfg.KeepLeaders && clock.Pause(ctx, nodestatus.PollInterval) && !c.cfg.Membership.RefusesLeadership() {
+		c.leaveStalled(ctx)
 		now, previous := c.cfg.Clock.Mono(), pending
 		pending = map[uint32]pendingHandover{}
 		var due []*handover
@@ -58,6 +59,17 @@ func (c *Controller) runHandovers(ctx context.Context) {
 				pending[h.replica.ID()] = pendingHandover{why: h.Why, due: c.cfg.Clock.Mono() + handoverRetry}
 			}
 		}
+	}
+}
+
+// leaveStalled steps down in the groups in which this node has stalled. A transfer would wait
+// for the entries that make no progress. The node's lower rank moves its other leaderships.
+func (c *Controller) leaveStalled(ctx context.Context) {
+	stuck, penalty := c.cfg.Status.FindStalls(ctx)
+	for _, r := range stuck {
+		c.cfg.Logger.Warn().Uint32("partition", r.ID()).Dur("penalty-ms", penalty).
+			Msg("this leader makes no progress although the other voters could; stepping down; check this node's disk and network, including the MTU")
+		r.Group().StepDown()
 	}
 }
 
@@ -106,17 +118,20 @@ func (c *Controller) condition(node string) placement.Condition {
 	return condition
 }
 
-// handOver executes handovers concurrently. It skips the successors that are stopping or do not respond now.
+// handOver executes handovers concurrently. It skips the successors that are stopping, do not respond now, or have
+// fallen in rank since their last poll.
 func (c *Controller) handOver(ctx context.Context, all []*handover) {
 	var successors []string
 	for _, h := range all {
 		successors = append(successors, h.To...)
 	}
 	slices.Sort(successors)
-	refusing := nodestatus.CallEach(ctx, slices.Compact(successors), c.cfg.Membership.AcceptsLeadership)
+	refusing := nodestatus.CallEach(ctx, slices.Compact(successors), func(ctx context.Context, node string) bool {
+		return c.cfg.Membership.AcceptsLeadership(ctx, node) && c.cfg.Status.Poll(ctx, node)
+	})
 	taskgroup.Each(all, handoversAtOnce, func(h *handover) {
-		for _, to := range h.To {
-			if !slices.Contains(refusing, to) && ctx.Err() == nil && c.tryHandover(ctx, h, to) {
+		for _, to := range c.cfg.Router.State().Handover(c.leadership(h.replica)).To {
+			if slices.Contains(h.To, to) && !slices.Contains(refusing, to) && ctx.Err() == nil && c.tryHandover(ctx, h, to) {
 				return
 			}
 		}

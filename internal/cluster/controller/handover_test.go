@@ -17,9 +17,11 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
 	"kahuna/raftgroup"
 )
 
@@ -257,5 +259,79 @@ func TestLeadersReturnToTheirZone(t *testing.T) {
 		c.expectLeader(2, 10*time.Second)
 		c.prefer("z0")
 		c.expectLeader(0, 5*time.Second)
+	})
+}
+
+func (c *impaired) condition(i int) placement.Condition {
+	return c.Nodes[i].Status().Condition(c.Nodes[i].Identity().Node())
+}
+
+// The leader's heartbeats pass in each case, and its groups make no progress.
+func TestStalledLeaderGivesWay(t *testing.T) {
+	for name, stall := range map[string]func(c *impaired, leader int) (end func()){
+		"small MTU": func(c *impaired, leader int) func() {
+			c.Net.Narrow(clustertest.Address(leader), 1400)
+			return c.Net.Heal
+		},
+		"blocked state machine": func(c *impaired, leader int) func() {
+			gate := make(chan struct{})
+			c.Nodes[leader].Replica(1).Machine().Observe(func([]mvcc.Change) { <-gate })
+			return func() { close(gate) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runImpaired(t, 1, func(t *testing.T, c *impaired) {
+				leader := c.AwaitLeader(1)
+				defer stall(c, leader)()
+				go c.Nodes[leader].Router().Do(t.Context(), []op.Op{clustertest.Set("large", strings.Repeat("v", 3000))})
+				time.Sleep(12 * time.Second)
+				if led := c.led(leader); led > 0 || !c.condition(leader).Stalled {
+					t.Fatalf("the node leads %d groups, and its condition is %+v", led, c.condition(leader))
+				}
+				c.Do((leader+1)%3, clustertest.Set("small", "v"))
+			})
+		})
+	}
+}
+
+// A leader stays if the other voters could not commit either.
+func TestLeaderStaysIfOthersAreNoBetter(t *testing.T) {
+	for name, impair := range map[string]func(c *impaired, a, b int){
+		"slow followers": func(c *impaired, a, b int) { c.slow(6*time.Second, a, b) },
+		"no quorum of others": func(c *impaired, a, b int) {
+			c.Stop(a)
+			c.slow(6*time.Second, 3-a-b)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runImpaired(t, 1, func(t *testing.T, c *impaired) {
+				leader := c.AwaitLeader(1)
+				impair(c, (leader+1)%3, (leader+2)%3)
+				stop := c.load(leader)
+				time.Sleep(20 * time.Second)
+				_ = stop() // The writes time out.
+				if led := c.led(leader); led != c.groups || c.condition(leader).Stalled {
+					t.Errorf("the node leads %d groups, and its condition is %+v", led, c.condition(leader))
+				}
+			})
+		})
+	}
+}
+
+// A node in the preferred zone is cut off for too short a time to count as unreachable.
+func TestDeposedLeaderWaitsLongerEachTime(t *testing.T) {
+	runImpaired(t, 1, func(t *testing.T, c *impaired) {
+		c.prefer("z0", "z1")
+		c.expectLeader(0, 5*time.Second)
+		if c.condition(1).Deposed || c.condition(2).Deposed {
+			t.Fatal("a transfer counts as a failure")
+		}
+		for _, penalty := range []time.Duration{30 * time.Second, time.Minute} {
+			c.Net.Isolate(clustertest.Address(0))
+			time.Sleep(1500 * time.Millisecond)
+			c.Net.Heal()
+			c.expectLeader(1, penalty-6*time.Second)
+			c.expectLeader(0, 8*time.Second)
+		}
 	})
 }

@@ -76,14 +76,18 @@ func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
 			return n.disk.CheckSpool(bytes)
 		},
 		OnLeaderChange: table.LeaderChanged,
-		OnFault:        func(id uint32, err error) { n.fatal(fmt.Errorf("partition %d: %w", id, err)) },
+		OnDeposed: func(id uint32) {
+			n.cfg.Logger.Warn().Uint32("partition", id).Dur("penalty-ms", n.status.NoteDeposed()).
+				Msg("lost a leadership without a transfer; this node receives no leaderships during the penalty")
+		},
+		OnFault: func(id uint32, err error) { n.fatal(fmt.Errorf("partition %d: %w", id, err)) },
 	}))
 }
 
 func (n *Node) buildMembership() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.status = nodestatus.New(nodestatus.Config{
-		NodeID: id, Clock: cfg.Clock, Limits: cfg.Limits, CPU: cfg.CPU,
+		NodeID: id, Clock: cfg.Clock, Limits: cfg.Limits, CPU: cfg.CPU, ElectionTimeout: cfg.Timing.WithDefaults().ElectionTimeout,
 		Endpoint: n.endpoint, Store: n.store, Log: n.log, Replicas: &n.set, Router: n.router, Disk: n.disk,
 	})
 	n.membership = membership.New(membership.Config{

@@ -19,6 +19,10 @@ type Condition struct {
 	DiskFull bool
 	// SlowDisk is set if the node's log syncs are, or recently were, much slower than those of most nodes.
 	SlowDisk bool
+	// Stalled is set if the node has recently led a group that made no progress although its other voters could have.
+	Stalled bool
+	// Deposed is set if the node has recently lost a leadership that it had not given up.
+	Deposed bool
 	// Returned is set if the observer could not reach the node a short time ago.
 	Returned bool
 	// SyncTime is the recent duration of the node's log syncs, or 0 if it is unknown.
@@ -32,6 +36,7 @@ const (
 	Fit Fitness = iota
 	JustReturned
 	BeingDrained
+	JustStalled
 	OnSlowDisk
 	OnFullDisk
 	Stopping
@@ -39,7 +44,7 @@ const (
 
 // String returns a phrase that follows "the node".
 func (f Fitness) String() string {
-	return [...]string{"is fit", "has just returned", "is draining", "has a slow disk", "has a full disk", "is stopping"}[f]
+	return [...]string{"is fit", "has just returned", "is draining", "has recently stalled as a leader", "has a slow disk", "has a full disk", "is stopping"}[f]
 }
 
 // Rank says how well a node is suited to lead. A lower rank is better. Safety never depends on it.
@@ -76,9 +81,11 @@ func (s *State) Rank(id string, c Condition) Rank {
 		r.Fitness = OnFullDisk
 	case c.SlowDisk:
 		r.Fitness = OnSlowDisk
+	case c.Stalled:
+		r.Fitness = JustStalled
 	case n == nil || n.Status != Active:
 		r.Fitness = BeingDrained
-	case c.Returned:
+	case c.Returned || c.Deposed:
 		r.Fitness = JustReturned
 	}
 	return r
@@ -123,11 +130,11 @@ const (
 func (s *State) Handover(l *Leadership) Handover {
 	own := s.Rank(l.Self, l.Condition(l.Self)).Settled()
 	better := slices.DeleteFunc(s.successors(l), func(id string) bool { return s.rankIn(l, id).Compare(own) >= 0 })
-	slow := l.Condition(l.Self).SlowDisk // A full disk may be slow too.
+	slow := l.Condition(l.Self).SlowDisk || l.Condition(l.Self).Stalled // A full disk may be slow too.
 	switch {
 	case own.Fitness == Stopping:
 		return Handover{To: better, Why: "the node " + own.Fitness.String()}
-	case own.Fitness == OnSlowDisk && !l.othersHaveQuorum():
+	case (own.Fitness == OnSlowDisk || own.Fitness == JustStalled) && !l.othersHaveQuorum():
 		return Handover{} // An election would wait for this node's disk, and might time out again and again.
 	case len(better) > 0 && s.rankIn(l, better[0]).Fitness < own.Fitness:
 		return Handover{To: better, Why: "the node " + own.Fitness.String(), Force: slow && l.othersHaveQuorum()}

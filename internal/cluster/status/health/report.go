@@ -99,6 +99,8 @@ type Node struct {
 	// SlowDisk is set if the node gives up its leaderships because of its disk. SyncMilli is the recent duration of its log syncs.
 	SlowDisk  bool  `json:"slow_disk,omitempty"`
 	SyncMilli int64 `json:"sync_ms,omitempty"`
+	// Stalled is set if the node gives up its leaderships because it has recently made no progress as a leader.
+	Stalled bool `json:"stalled,omitempty"`
 	// Resources are the last that the node has reported. They are zero if it has reported none.
 	Resources
 }

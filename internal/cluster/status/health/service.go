@@ -199,6 +199,7 @@ func (s *Service) view(up func(node string) bool) *view {
 		}
 		condition := s.deps.Status.Condition(id)
 		n.SlowDisk, n.SyncMilli, n.WritesRefused = condition.SlowDisk, condition.SyncTime.Milliseconds(), condition.DiskFull
+		n.Stalled = condition.Stalled
 		v.nodes[id] = n
 	}
 	v.groups = s.deps.Status.Groups(state, func(node string) bool { return !v.up(node) })

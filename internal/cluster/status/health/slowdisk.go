@@ -30,10 +30,14 @@ func (r *Report) describeSlowDisks() string {
 func (n *Node) syncsSlowly() bool { return n.SyncMilli > placement.SlowSync.Milliseconds() }
 
 // diskWarnings names the slowDisks unless the reason does. It also warns if at least half of the disks are slow,
-// because no leader moves then.
+// because no leader moves then, and of the other nodes that have stalled as leaders.
 func (r *Report) diskWarnings() (warnings []string) {
 	if len(r.slowDisks()) > 0 && r.Reason != r.describeSlowDisks() {
 		warnings = append(warnings, r.describeSlowDisks())
+	}
+	if stalled := nodesWhere(r, func(n *Node) bool { return n.Up && n.Stalled && !n.SlowDisk }); len(stalled) > 0 {
+		warnings = append(warnings, "writes have recently stalled under the leadership of "+text.List(stalled)+
+			", so other nodes lead; check the disk and the network there, including the MTU (runbook: KahunaSlowNode)")
 	}
 	up := nodesWhere(r, func(n *Node) bool { return n.Up })
 	slow := nodesWhere(r, func(n *Node) bool { return n.Up && !n.SlowDisk && n.syncsSlowly() })

@@ -73,7 +73,7 @@ type peerStatus struct {
 	mu       sync.Mutex
 	at       version
 	stats    nodeStats
-	speed    diskSpeed
+	own      ownVerdicts
 	replicas map[uint32]timedReport
 }
 
@@ -106,11 +106,11 @@ func (s *peerStatus) version() version {
 	return s.at
 }
 
-// disk returns the usage and the speed of the node's disk.
-func (s *peerStatus) disk() (nodeStats, diskSpeed) {
+// verdicts returns the node's statistics and its verdicts about itself.
+func (s *peerStatus) verdicts() (nodeStats, ownVerdicts) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.stats, s.speed
+	return s.stats, s.own
 }
 
 // replica returns the report of a replica, or nil if the node has none.
@@ -147,7 +147,7 @@ func (s *peerStatus) report(now time.Duration) placement.NodeReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.stats.report()
-	r.Condition = conditionOf(s.stats, s.speed)
+	r.Condition = conditionOf(s.stats, s.own)
 	for _, seen := range s.replicas {
 		r.Replicas = append(r.Replicas, seen.at(now))
 	}
@@ -164,7 +164,7 @@ func (s *peerStatus) apply(resp *statusResponse, began time.Duration) {
 	case resp.version.incarnation != s.at.incarnation || resp.since > s.at.seq || resp.version.seq < s.at.seq:
 		return // The response does not continue the cached version. The next poll catches up.
 	}
-	s.at, s.stats, s.speed = resp.version, resp.stats, resp.speed
+	s.at, s.stats, s.own = resp.version, resp.stats, resp.own
 	for _, r := range resp.changed {
 		s.replicas[r.Range] = timedReport{ReplicaReport: r, since: began - r.Measured}
 	}

@@ -19,19 +19,26 @@ const (
 // Condition returns the condition of this node or the last known one of another node. It does not block.
 func (m *Monitor) Condition(node string) placement.Condition {
 	if node == m.cfg.NodeID {
-		return conditionOf(m.diskStats(), m.syncs.read())
+		return conditionOf(m.diskStats(), m.ownVerdicts())
 	}
 	seen, polled := m.cache.get(node)
 	if !polled {
 		return placement.Condition{}
 	}
-	c := conditionOf(seen.status.disk())
+	c := conditionOf(seen.status.verdicts())
 	c.Returned = m.cfg.Clock.Mono() < seen.returnedUntil
 	return c
 }
 
-func conditionOf(stats nodeStats, speed diskSpeed) placement.Condition {
-	return placement.Condition{DiskFull: stats.diskUsed > 0 && stats.diskFree == 0, SlowDisk: speed.slow, SyncTime: speed.low}
+func (m *Monitor) ownVerdicts() ownVerdicts {
+	return ownVerdicts{speed: m.syncs.read(), failure: m.penalty.read(m.cfg.Clock.Mono())}
+}
+
+func conditionOf(stats nodeStats, own ownVerdicts) placement.Condition {
+	return placement.Condition{
+		DiskFull: stats.diskUsed > 0 && stats.diskFree == 0, SlowDisk: own.speed.slow, SyncTime: own.speed.low,
+		Stalled: own.failure == stalled, Deposed: own.failure == deposed,
+	}
 }
 
 // watchSyncs gives the syncMeter a reading once per PollInterval until ctx is done.
@@ -57,8 +64,8 @@ func (m *Monitor) peerSyncTimes(now time.Duration) (times []time.Duration) {
 		if !polled || now-seen.at > peerSpeedFor {
 			continue
 		}
-		if _, speed := seen.status.disk(); speed.high > 0 {
-			times = append(times, speed.high)
+		if _, own := seen.status.verdicts(); own.speed.high > 0 {
+			times = append(times, own.speed.high)
 		}
 	}
 	return times

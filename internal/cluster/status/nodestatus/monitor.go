@@ -1,6 +1,6 @@
 // Package nodestatus exchanges status reports between nodes: which replicas a node has, how far
 // they have applied their logs, and their size and load. A report also says whether the node's disk is
-// full or slow.
+// full or slow, and whether the node has recently failed as a leader.
 //
 // A partition leader polls its members once a second to learn which are live and caught up. The
 // meta leader polls every node to get the planner's input. Every node also surveys the cluster: it
@@ -30,6 +30,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup"
@@ -57,6 +58,8 @@ type Config struct {
 	NodeID string
 	Clock  clock.Clock
 	Limits placement.Limits
+	// ElectionTimeout is also the shortest time without progress that counts as a stall.
+	ElectionTimeout time.Duration
 	// CPU returns the CPU time that the process has used, and the number of cores that it may use. If it is
 	// nil, the node neither reports nor fetches workloads.
 	CPU func() (used time.Duration, cores int)
@@ -84,6 +87,8 @@ type Monitor struct {
 	used          atomic.Uint64 // bytes in the store and the log
 	cpu           cpuMeter
 	syncs         syncMeter
+	leaderships   leaderships
+	penalty       penalty
 	sampler       sampler
 	workloads     atomic.Pointer[map[string]*placement.Workload] // by node ID; only on the meta leader
 	pollRequested chan struct{}
@@ -224,7 +229,13 @@ func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResp
 	// hints from the response, and must not replace a newer hint with a former leader.
 	m.Refresh(req.since.incarnation == 0 || m.leadershipChanged())
 	resp := m.local.since(req.since, m.cfg.Clock.Mono())
-	resp.speed = m.syncs.read()
+	resp.own = m.ownVerdicts()
+	// A leader that waits for a commit must learn of a slow sync here before the next reading.
+	progress := m.cfg.Log.SyncProgress()
+	resp.own.speed.high = max(resp.own.speed.high, progress.Last, progress.Running)
+	if m.cfg.Router.Version().Get() < op.V6 {
+		resp.own.failure = noFailure
+	}
 	return resp, nil
 }
 

@@ -27,7 +27,14 @@ type statusResponse struct {
 	stats   nodeStats
 	changed []placement.ReplicaReport
 	removed []uint32
-	speed   diskSpeed `codec:"omitempty"`
+	own     ownVerdicts `codec:"omitempty"`
+}
+
+// ownVerdicts is what a node has found out about itself.
+type ownVerdicts struct {
+	speed diskSpeed
+	// failure is left out before cluster version 6.
+	failure leaderFailure `codec:"omitempty"`
 }
 
 // summaryResponse holds the groups that changed.

@@ -15,8 +15,9 @@ func TestWireFormat(t *testing.T) {
 	rpctest.Golden(t, statusResponse{
 		version: version{300, 1}, full: true, changed: []placement.ReplicaReport{{Range: 7, Applied: 1, Empty: true}},
 	}, "ac02 01 01 00 000000 00 01 0704000100 00")
-	rpctest.GoldenUnframed(t, statusResponse{version: version{300, 1}, speed: diskSpeed{low: 1, high: 2, slow: true}},
+	rpctest.GoldenUnframed(t, statusResponse{version: version{300, 1}, own: ownVerdicts{speed: diskSpeed{low: 1, high: 2, slow: true}}},
 		"ac02 01 00 00 000000 00 00 00 020401")
+	rpctest.GoldenUnframed(t, statusResponse{version: version{300, 1}, own: ownVerdicts{failure: stalled}}, "ac02 01 00 00 000000 00 00 00 000000 02")
 	rpctest.Golden(t, statusResponse{
 		version: version{300, 5}, since: 2, stats: nodeStats{1000, 2000, 40}, removed: []uint32{9},
 		changed: []placement.ReplicaReport{{
