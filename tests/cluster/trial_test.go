@@ -47,7 +47,7 @@ func TestImpairments(t *testing.T) {
 	if *holdFlag == 0 {
 		t.Skip("long test; run it with -hold 90s")
 	}
-	for _, row := range slices.Concat(slowDisks(), brokenLinks(), lostZones(), maintenance(), overloads()) {
+	for _, row := range slices.Concat(kernelFaults(), maintenance(), overloads()) {
 		t.Run(row.name, row.run)
 	}
 }
@@ -210,20 +210,19 @@ func (t *trial) expectNoElection(d time.Duration) error {
 	return nil
 }
 
-// alternate injects and heals a fault in turn, for period each, until the fault has been held. It
-// returns the number of leader changes.
-func (t *trial) alternate(period time.Duration, inject func() error) (changes int, err error) {
+// alternate injects and heals a fault in turn, for period each, until the fault has been held.
+func (t *trial) alternate(period time.Duration, inject func() error) error {
 	for end := time.Now().Add(*holdFlag); time.Now().Before(end); {
 		if err := inject(); err != nil {
-			return changes, err
+			return err
 		}
-		changes += t.watch(period)
+		t.watch(period)
 		if err := t.Heal(); err != nil {
-			return changes, err
+			return err
 		}
-		changes += t.watch(period)
+		t.watch(period)
 	}
-	return changes, nil
+	return nil
 }
 
 const metaGroup = "0"
