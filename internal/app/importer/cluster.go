@@ -115,11 +115,15 @@ func (p *pass) slots(ctx context.Context) (all [][]string, err error) {
 	total := 0
 	for _, master := range p.shards {
 		master.use(p.o.Source.DB) // The server may have closed an idle connection.
-		reply, err := master.do(ctx, "CLUSTER", "NODES")
+		// Kahuna shows lent slots to a client that names no library. A source may refuse the name.
+		replies, err := master.send(ctx, []string{"CLIENT", "SETINFO", "LIB-NAME", "kahuna-import"}, []string{"CLUSTER", "NODES"})
+		if err == nil {
+			err = master.failed(replies[1].Err())
+		}
 		if err != nil {
 			return nil, err
 		}
-		ranges := ownSlots(reply.Text)
+		ranges := ownSlots(replies[1].Text)
 		for _, r := range ranges {
 			if strings.HasPrefix(r, "[") {
 				return nil, master.failed(fmt.Errorf("%w: a slot is migrating (%.100s); import when the resharding has ended", errSourceChanged, r))
