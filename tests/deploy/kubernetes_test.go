@@ -31,7 +31,7 @@ type deployment struct {
 
 func TestKubernetes(t *testing.T) {
 	if !*kubernetes {
-		t.Skip("pass -kubernetes; see docs/operations/containers.md")
+		t.Skip("pass -kubernetes; see docs/internals/testing.md")
 	}
 	for _, name := range strings.Fields("etcd kube-apiserver kube-controller-manager kubectl helm openssl redis-cli git") {
 		if _, err := exec.LookPath(name); err != nil {

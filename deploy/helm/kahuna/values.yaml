@@ -81,7 +81,9 @@ serviceAccount:
 
 zones:
   # The machines' label over whose values the pods are spread. Each node takes its zone setting from its
-  # pod's label of this name, if the pod has one. Empty turns both off.
+  # pod's label of this name, if the pod has one. Empty turns both off. Kubernetes copies only its standard
+  # zone and region labels to pods, and only with PodTopologyLabelsAdmission, by default from 1.35. Without a
+  # zone, two replicas of a partition may share a zone once there are more than three pods.
   label: topology.kubernetes.io/zone
   whenUnsatisfiable: ScheduleAnyway # or DoNotSchedule
 topologySpreadConstraints: [] # replaces the constraint that zones defines
@@ -107,14 +109,15 @@ networkPolicy:
 
 updateStrategy:
   type: RollingUpdate # or OnDelete, with which a Job replaces the pods in a strict order
-# How long a new pod must be ready before a rolling update continues.
+# How long a new pod must be ready before a rolling update continues. Older versions of Kubernetes ignore it.
 minReadySeconds: 10
 # A node that its cluster cannot lose keeps running for this long, less 30 seconds.
 terminationGracePeriodSeconds: 300
 # How long a deleted pod keeps accepting connections, while services stop sending them. Needs Kubernetes 1.30.
 preStopSeconds: 5
 
-# The Job that replaces the pods if updateStrategy.type is OnDelete.
+# The Job that replaces the pods if updateStrategy.type is OnDelete. It continues after Helm's --timeout.
+# Kubernetes deletes it 20 seconds after it ends, so that the same values can start it again.
 rollout:
   imageTag: "" # image.tag by default; it must be 1.2.0 or later
   activeDeadlineSeconds: 3600

@@ -17,7 +17,7 @@ func scaled(budget, small, large int64) int64 {
 }
 
 // scale lowers the settings that the operator has not given, to fit the memory budget.
-// docs/operations/sizing.md lists the values.
+// docs/reference/resources.md lists the values.
 func (c *Config) scale(settings []Setting) {
 	for _, s := range settings {
 		if s.small == 0 || c.Given(s.Key) {

@@ -143,7 +143,7 @@ func (c *Checker) conclude(ctx context.Context, r *Report) {
 	case v.differ && len(v.majority) == 0:
 		r.Status = Mismatch
 		r.Detail = "no majority of the voters has the same checksum, so no replica was changed; " +
-			"see \"Replicas differ\" in the troubleshooting guide"
+			"see KahunaReplicasDiffer in the runbook"
 	case v.differ:
 		r.Status, r.Detail = Rebuilding, "rebuilding from the majority: "+c.names(v.minority)
 		if _, err := callLeader(ctx, c, repairRPC, checkID{r.Partition, r.Index}); err != nil {

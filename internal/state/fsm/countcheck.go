@@ -87,7 +87,7 @@ func CheckSnapshot(r io.Reader) (State, error) {
 
 // miscountedCopy explains why a partition was not copied.
 func miscountedCopy(id uint32, err error) error {
-	return fmt.Errorf("partition %d: %w; run PARTITION CHECK %d, and see \"A partition has lost records\" in the troubleshooting guide", id, err, id)
+	return fmt.Errorf("partition %d: %w; run PARTITION CHECK %d, and see \"A partition has lost records\" in the runbook", id, err, id)
 }
 
 // exportCheck runs CheckCounts once for each backup, before the replica's first page. A scan may outlast
