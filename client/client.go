@@ -44,6 +44,8 @@ type Client struct {
 	resolvers []*resolver // one for each address
 	next      int         // the address to try first
 	conn      *conn
+	// keepOverdue, if it is not nil, takes over a connection whose replies are late. Otherwise the Client closes it.
+	keepOverdue func(addr int, c *conn)
 }
 
 // New returns a Client that is not connected yet.
@@ -108,9 +110,14 @@ func (c *Client) stream(ctx context.Context, commands [][]string) ([]Reply, erro
 // abandon leaves a connection that has failed with err, and returns the error of its request.
 func (c *Client) abandon(err error) error {
 	addr := c.Addr()
-	if errors.Is(err, context.Canceled) { // The target is not at fault.
-		c.Close()
+	if !errors.Is(err, context.Canceled) { // After a cancellation, the target is not at fault.
+		c.demote()
 	}
+	if c.keepOverdue != nil && !c.conn.unusable {
+		c.keepOverdue(c.next, c.conn)
+		c.conn = nil
+	}
+	c.Close()
 	c.leave()
 	return &BrokenError{addr, err}
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"time"
 )
 
@@ -18,6 +19,8 @@ type conn struct {
 	received func()
 	// plainWaits is set if the server has refused the options for the slices of a wait.
 	plainWaits bool
+	unread     int  // replies to the commands that were sent
+	unusable   bool // set by any error but a timeout before the first byte of a reply
 }
 
 func newConn(nc net.Conn, target string) *conn {
@@ -38,11 +41,11 @@ func (c *conn) Read(b []byte) (int, error) {
 // past is a deadline that interrupts a blocked read or write.
 var past = time.Unix(1, 0)
 
-// exchange sends commands and reads their replies. After an error, including the end of ctx, the
-// connection is unusable.
+// exchange sends commands and reads their replies. It first discards the late replies of earlier exchanges.
 func (c *conn) exchange(ctx context.Context, commands [][]string) ([]Reply, error) {
 	return c.within(ctx, func() ([]Reply, error) {
 		if _, err := c.net.Write(encode(commands)); err != nil {
+			c.unusable = true
 			return nil, err
 		}
 		return c.readReplies(len(commands))
@@ -61,7 +64,9 @@ func (c *conn) stream(ctx context.Context, commands [][]string) ([]Reply, error)
 		if err != nil {
 			c.net.SetDeadline(past) // ends the write; fails only on a closed connection
 		}
-		return replies, cmp.Or(err, <-written)
+		unsent := <-written
+		c.unusable = c.unusable || unsent != nil
+		return replies, cmp.Or(err, unsent)
 	})
 }
 
@@ -72,6 +77,7 @@ func (c *conn) within(ctx context.Context, roundTrip func() ([]Reply, error)) ([
 	}
 	deadline, _ := ctx.Deadline() // the zero time means no deadline
 	if err := c.net.SetDeadline(deadline); err != nil {
+		c.unusable = true
 		return nil, err
 	}
 	interrupted := make(chan struct{})
@@ -91,13 +97,20 @@ func (c *conn) within(ctx context.Context, roundTrip func() ([]Reply, error)) ([
 	return replies, err
 }
 
-// readReplies reads n replies. With an error, it returns those before it.
+// readReplies returns the replies to the last n commands. With an error, it returns those before it.
 func (c *conn) readReplies(n int) ([]Reply, error) {
-	replies := make([]Reply, n)
-	for i := range replies {
-		var err error
-		if replies[i], err = read(c.in); err != nil {
-			return replies[:i], err
+	replies := make([]Reply, 0, n)
+	for c.unread += n; c.unread > 0; c.unread-- {
+		if _, err := c.in.Peek(1); errors.Is(err, os.ErrDeadlineExceeded) {
+			return replies, err
+		}
+		reply, err := read(c.in)
+		if err != nil {
+			c.unusable = true
+			return replies, err
+		}
+		if c.unread <= n {
+			replies = append(replies, reply)
 		}
 	}
 	c.replied = time.Now()

@@ -36,6 +36,7 @@ type Pool struct {
 	// These have one element for each address, which may be nil.
 	idle     [][]*Client
 	reserved []*conn // for renewals; nil while in use
+	overdue  []*conn // reserved connections whose replies are late
 	checks   []*livenessCheck
 }
 
@@ -44,6 +45,7 @@ func NewPool(o Options) *Pool {
 	o.Addrs = slices.Clone(o.Addrs)
 	n := len(o.Addrs)
 	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), checks: make([]*livenessCheck, n)}
+	p.overdue = make([]*conn, n)
 	p.resolvers, p.clock = newResolvers(o), newClock()
 	p.routes.nodes = make([]string, n)
 	p.renewer.pool, p.renewer.schedules = p, map[*schedule]struct{}{}
@@ -75,6 +77,7 @@ func (p *Pool) Close() {
 	case <-released:
 	case <-time.After(releaseTimeout):
 	}
+	p.closeOverdue()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for addr, c := range p.reserved {

@@ -11,9 +11,12 @@ import (
 // Waiters, in this process or in others, can use up the connections that a server accepts. A holder
 // must still be able to renew and release. So the connection on which a lock or lease was granted
 // becomes the pool's reserved connection to that server, and no other request may use it.
+//
+// If a request times out on that connection, the next attempt opens a new one, which the server may refuse. The old
+// connection therefore stays open as the overdue one, until a request of a holder succeeds.
 
-// cancelGrace is how long a cancelled request may still use the reserved connection. To interrupt
-// the request is to close the connection.
+// cancelGrace is how long a cancelled request may still use the reserved connection. An interruption
+// makes the connection overdue.
 const cancelGrace = 100 * time.Millisecond
 
 // reserve makes the connection of c the reserved one. c gets the previous one, if there is any.
@@ -25,18 +28,73 @@ func (p *Pool) reserve(c *Client) {
 	}
 }
 
-// takeReserved returns a Client with the reserved connection to the address with an index, or nil
-// if that connection is in use or does not exist.
-func (p *Pool) takeReserved(addr int) *Client {
+// keepOverdue makes c the overdue connection to the address with an index, and closes the previous one.
+func (p *Pool) keepOverdue(addr int, c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.reserved[addr] == nil {
+	if p.open.Err() == nil {
+		p.overdue[addr], c = c, p.overdue[addr]
+	}
+	if c != nil {
+		c.net.Close()
+	}
+}
+
+func (p *Pool) closeOverdue() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.overdue {
+		if c != nil {
+			c.net.Close()
+		}
+	}
+	clear(p.overdue)
+}
+
+// take returns a Client with the connection to the address with an index in p.reserved or p.overdue, or nil
+// if that connection is in use or does not exist.
+func (p *Pool) take(from []*conn, addr int) *Client {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if from[addr] == nil {
 		return nil
 	}
 	c := newClient(p.o, p.resolvers)
-	c.next, c.conn = addr, p.reserved[addr]
-	p.reserved[addr] = nil
+	c.next, c.conn = addr, from[addr]
+	from[addr] = nil
 	return c
+}
+
+// takeIfRefused replaces c if err says that its server accepts no more connections. It closes c and returns a Client with
+// the first reserved or overdue connection from the address of c on. It returns nil if there is none, or after any other error.
+func (p *Pool) takeIfRefused(c *Client, err error) *Client {
+	if !Unchanged(err) || !strings.Contains(err.Error(), tooManyClients) {
+		return nil
+	}
+	for i := range p.o.Addrs {
+		for _, from := range [][]*conn{p.reserved, p.overdue} {
+			if taken := p.take(from, (c.next+i)%len(from)); taken != nil {
+				c.Close()
+				return taken
+			}
+		}
+	}
+	return nil
+}
+
+// useTaken calls do with a Client from take, and gives its connection back.
+func (p *Pool) useTaken(ctx context.Context, taken *Client, do func(context.Context, *Client) error) error {
+	ctx, cancel := withGrace(ctx)
+	defer cancel()
+	taken.keepOverdue = p.keepOverdue
+	err := do(ctx, taken)
+	taken.keepOverdue = nil
+	if Unchanged(err) || Uncertain(err) {
+		taken.demote()
+	}
+	p.reserve(taken)
+	p.put(taken)
+	return err
 }
 
 // nextReserved returns the index of the first address after addr that has a reserved connection. It
@@ -84,15 +142,24 @@ func (p *Pool) onceReserved(name string, timeout time.Duration, fresh bool, do f
 
 // useReserved calls do with the reserved connection to the address of c, which stays open after an error reply.
 // If that connection is missing or in use, it calls do with c. With fresh, it opens a new connection instead.
-func (p *Pool) useReserved(ctx context.Context, c *Client, fresh bool, do func(context.Context, *Client) error) error {
+// If the server refuses a new connection, it calls do again with any reserved or overdue one.
+func (p *Pool) useReserved(ctx context.Context, c *Client, fresh bool, do func(context.Context, *Client) error) (err error) {
+	defer func() {
+		if err == nil {
+			p.closeOverdue()
+		}
+	}()
 	var reserved *Client
 	if fresh {
 		c.Close()
 	} else {
-		reserved = p.takeReserved(c.next)
+		reserved = p.take(p.reserved, c.next)
 	}
 	if reserved == nil {
-		err := do(ctx, c)
+		err = do(ctx, c)
+		reserved = p.takeIfRefused(c, err)
+	}
+	if reserved == nil {
 		switch {
 		case err == nil:
 			p.reserve(c)
@@ -105,16 +172,12 @@ func (p *Pool) useReserved(ctx context.Context, c *Client, fresh bool, do func(c
 		}
 		return err
 	}
-	ctx, cancel := withGrace(ctx)
-	defer cancel()
-	err := do(ctx, reserved)
+	c.next = reserved.next
+	err = p.useTaken(ctx, reserved, do)
 	if Unchanged(err) || Uncertain(err) {
-		reserved.demote()
 		c.Close()
 		c.leave()
 	}
-	p.reserve(reserved)
-	p.put(reserved)
 	return err
 }
 
@@ -150,22 +213,12 @@ func (p *Pool) onceApart(name string, timeout time.Duration, failures int, do fu
 // if the server refuses another, because a LOCKBREAK must be detected then too.
 func (p *Pool) useApart(ctx context.Context, c *Client, do func(context.Context, *Client) error) error {
 	err := do(ctx, c)
-	if !Unchanged(err) || !strings.Contains(err.Error(), tooManyClients) {
-		return err
+	if reserved := p.takeIfRefused(c, err); reserved != nil {
+		return p.useTaken(ctx, reserved, do)
 	}
-	c.Close()
-	reserved := p.takeReserved(c.next)
-	if reserved == nil {
-		reserved = p.takeReserved(p.nextReserved(c.next))
+	if serverErrorHas(err, tooManyClients) {
+		c.Close()
 	}
-	if reserved == nil {
-		return err
-	}
-	ctx, cancel := withGrace(ctx)
-	defer cancel()
-	err = do(ctx, reserved)
-	p.reserve(reserved)
-	p.put(reserved)
 	return err
 }
 

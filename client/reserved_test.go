@@ -14,8 +14,12 @@ import (
 )
 
 // limited returns a Pool on a server that accepts limit connections, and the number that are open.
-func (f *fake) limited(limit int64) (*Pool, *atomic.Int64) {
+// The server has the address "fake", or those that are given.
+func (f *fake) limited(limit int64, addrs ...string) (*Pool, *atomic.Int64) {
 	o, open := f.options(), &atomic.Int64{}
+	if len(addrs) > 0 {
+		o.Addrs = addrs
+	}
 	o.Dial = func(context.Context, string, string) (net.Conn, error) {
 		ours, theirs := net.Pipe()
 		if open.Add(1) <= limit {
@@ -80,6 +84,75 @@ func TestWaitersLeaveRenewalsAConnection(t *testing.T) {
 			}
 		}
 	})
+}
+
+// slowOnce delays the first reply to a command, and replaces it unless reply is empty.
+func (f *fake) slowOnce(command string, d time.Duration, reply string) {
+	slow := true
+	f.intercept(func(call string) string {
+		if !slow || !strings.HasPrefix(call, command) {
+			return ""
+		}
+		slow = false
+		f.stall(d)
+		return reply
+	})
+}
+
+func TestSlowReplyAtTheLimitKeepsTheConnection(t *testing.T) {
+	for _, addrs := range []string{"a", "a b c"} {
+		bubble(t, func(t *testing.T, f *fake) {
+			p, open := f.limited(100, strings.Fields(addrs)...)
+			defer p.Close()
+			hold := mustLock(t, p)
+			time.Sleep(time.Second)
+			open.Add(100)
+			for addr := range p.o.Addrs {
+				p.failOver(addr, addr) // closes the idle connections
+			}
+			f.slowOnce("LOCKEXTEND", 4*time.Second, "$-1\r\n") // As the reply to a later renewal, it would end the hold.
+			time.Sleep(time.Minute)
+			f.slowOnce("UNLOCK", 1500*time.Millisecond, "")
+			if lost, err := context.Cause(hold.Context()), hold.Unlock(t.Context()); lost != nil || err != nil {
+				t.Errorf("%s: the hold has ended with %v, and its release with %v", addrs, lost, err)
+			}
+		})
+	}
+}
+
+func TestOverdueConnectionIsClosed(t *testing.T) {
+	balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
+		mustLock(t, p)
+		n.forget()
+		time.Sleep(time.Minute)
+		if open := n.open.Load(); open != 1 {
+			t.Errorf("%d connections are open after a new one has answered, want 1", open)
+		}
+		n.freeze()
+		time.Sleep(time.Minute)
+		if p.Close(); n.open.Load() != 0 {
+			t.Errorf("%d connections are open after Close", n.open.Load())
+		}
+	})
+}
+
+func TestPartOfAReplyMakesAConnectionUnusable(t *testing.T) {
+	for part, want := range map[string]bool{"": false, "*2\r\n:1\r\n": true} {
+		bubble(t, func(t *testing.T, f *fake) {
+			ours, theirs := net.Pipe()
+			defer ours.Close()
+			f.joined.Go(func() {
+				request(bufio.NewReader(theirs))
+				io.WriteString(theirs, part)
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			c := newConn(ours, "")
+			if _, err := c.exchange(ctx, [][]string{{"PING"}}); err == nil || c.unusable != want {
+				t.Errorf("after %q, the error is %v and unusable is %t", part, err, c.unusable)
+			}
+		})
+	}
 }
 
 func TestLeaderStaysVisibleOrStepsDown(t *testing.T) {

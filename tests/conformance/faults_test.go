@@ -61,8 +61,7 @@ func TestConformance(t *testing.T) {
 		{"LeaderKilled", plan{ttl, k.killLeader, survive}},
 		{"LeaderFrozen", plan{ttl, k.freezeLeader, survive}},
 		{"RollingRestart", plan{ttl, k.restartAll, survive}},
-		// A renewal that times out closes the holder's only connection, so the TTL gives each attempt 5 s.
-		{"ClientsMax", plan{2 * ttl, k.limitClients, renewAtLimit}},
+		{"ClientsMax", plan{ttl, k.limitClients, renewAtLimit}},
 	} {
 		t.Run(fault.name, func(t *testing.T) { fault.plan.execute(t, agents) })
 		crowd.awaitProgress(agents)

@@ -104,6 +104,9 @@ function convert(reply) {
   return typeof reply === "string" ? BigInt(reply) : reply;
 }
 
+/** A reply is late. The connection still works, and ioredis matches that reply to its own command. */
+export class OverdueError extends Error {}
+
 /** A connection with one call at a time. It connects on first use and never reconnects. */
 export class Connection {
   /** When the last reply arrived. */
@@ -175,7 +178,8 @@ export class Connection {
 
   /**
    * Sends commands together, and appends each reply or error reply to replies as it arrives. Strings
-   * in a reply are Buffers, and integers are bigints. After an error the caller must close the connection.
+   * in a reply are Buffers, and integers are bigints. After any error but an OverdueError, the caller must
+   * close the connection.
    * @param {Arg[][]} commands
    * @param {number} timeoutMs
    * @param {AbortSignal} signal
@@ -184,7 +188,7 @@ export class Connection {
    */
   async call(commands, timeoutMs, signal, replies) {
     const abort = () => this.close(new Error("the request was interrupted"));
-    const stopTimer = onTimeout(timeoutMs, () => this.close(new Error(`no reply within ${Math.round(timeoutMs)} ms`)));
+    const stopTimer = onTimeout(timeoutMs, () => this.#reject?.(new OverdueError(`no reply within ${Math.round(timeoutMs)} ms`)));
     const unwatch = onAbort(signal, abort);
     try {
       if (signal.aborted) abort();

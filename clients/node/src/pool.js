@@ -37,7 +37,9 @@ function trim(connections, kept) {
  * The connections to one address. Each request in flight has its own.
  *
  * Waiters, in this process or in others, can use up the connections that a server accepts. So the
- * connection on which a lock or lease was granted is reserved for renewals and releases.
+ * connection on which a lock or lease was granted is reserved for renewals and releases. If one of them
+ * times out, the server may refuse a new connection. The old one therefore stays open as the overdue
+ * one, until a request of a holder succeeds.
  */
 class Server {
   #settings;
@@ -46,6 +48,8 @@ class Server {
   #idle = [];
   /** @type {Connection[]} */
   #reserved = [];
+  /** @type {Connection | undefined} */
+  #overdue;
   /**
    * The connections in use that have had no reply yet.
    * @type {Set<Connection>}
@@ -179,6 +183,29 @@ class Server {
   }
 
   /**
+   * Closes the overdue connection.
+   * @param {Connection} [connection] takes its place
+   * @returns {void}
+   */
+  replaceOverdue(connection) {
+    this.#overdue?.close();
+    this.#overdue = connection;
+    if (this.#closed) connection?.close();
+  }
+
+  /**
+   * Makes the overdue connection a reserved one, unless a holder finds another.
+   * @returns {boolean} whether a holder now finds an open connection
+   */
+  recallOverdue() {
+    if (this.#overdue && !this.hasSpare(true)) {
+      this.#reserved.push(this.#overdue);
+      this.#overdue = undefined;
+    }
+    return this.hasSpare(true);
+  }
+
+  /**
    * Closes the spare connections that a request could take next, after its own has broken. They have
    * probably broken too, and each would cost the request another timeout.
    * @param {boolean} holder
@@ -197,6 +224,7 @@ class Server {
     this.#closed = true;
     closeAll(this.#idle);
     closeAll(this.#reserved);
+    this.replaceOverdue();
   }
 }
 

@@ -1,7 +1,7 @@
 // Requests: their arguments, retries and failover.
 
 import { now } from "./clock.js";
-import { isReply } from "./connection.js";
+import { isReply, OverdueError } from "./connection.js";
 import { CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
 import { Lifetime, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, RESERVED_MAX } from "./pool.js";
@@ -271,15 +271,18 @@ export class Request {
     return refuses;
   }
 
-  /** @returns {void} */
-  failOver() {
-    const following = (this.#index + 1) % this.#pool.servers.length;
+  /**
+   * @param {number} [distance]
+   * @returns {void}
+   */
+  failOver(distance = 1) {
+    const following = (this.#index + distance) % this.#pool.servers.length;
     if (this.#movesPool && this.#pool.current === this.#index) this.#pool.current = following;
     this.#index = following;
   }
 
   /**
-   * Sends commands together and once.
+   * Sends commands together and once. If the server refuses a new connection, a holder uses any reserved or overdue one.
    * @param {Arg[][]} commands
    * @param {Effect} effect
    * @param {number} timeoutMs
@@ -288,7 +291,9 @@ export class Request {
    * @returns {Promise<any[]>} a reply or a KahunaError for each command
    */
   async attempt(commands, effect, timeoutMs, signal, urgent = false) {
-    const server = this.#pool.servers[this.#index];
+    const { servers } = this.#pool;
+    const server = servers[this.#index];
+    let overdue = false;
     /** @type {any[]} */ const replies = [];
     /** @type {Error | undefined} */ let failure;
     /** @type {import("./connection.js").Connection | undefined} */ let connection;
@@ -318,8 +323,11 @@ export class Request {
     } catch (caught) {
       const error = signal.aborted ? new Error("the request was interrupted") : /** @type {Error} */ (caught);
       this.#reached ||= isReply(error) || server.replied > this.#began;
-      connection?.close();
-      if (connection && !isReply(error) && !signal.aborted) server.distrust(this.#holder && connection.replied > -Infinity);
+      const accepted = this.#holder && connection !== undefined && connection.replied > -Infinity;
+      overdue = accepted && error instanceof OverdueError;
+      if (overdue) server.replaceOverdue(connection);
+      else connection?.close();
+      if (connection && !isReply(error) && !signal.aborted) server.distrust(accepted);
       failure = classify(server.address, error, this.dispatched);
     }
     const results = commands.map((_, i) => {
@@ -334,9 +342,14 @@ export class Request {
     this.fresh = results.some(wantsNewConnection);
     // After a grant, its connection replaces the reserved ones, which may have broken while idle.
     const granted = effect === "grant" && results[0] !== null && !(results[0] instanceof KahunaError);
-    if (connection) server.put(connection, granted ? 1 : this.#holder ? RESERVED_MAX : 0);
+    if (connection && !overdue) server.put(connection, granted ? 1 : this.#holder ? RESERVED_MAX : 0);
     this.unanswered ||= results.some((result) => result instanceof UncertainError);
-    return results;
+    if (this.#holder && !results.some(isTransient)) servers.forEach((each) => each.replaceOverdue());
+    if (!this.#holder || this.dispatched || !failure?.message.includes(TOO_MANY_CLIENTS)) return results;
+    const distance = servers.findIndex((_, i) => servers[(this.#index + i) % servers.length].recallOverdue());
+    if (distance < 0) return results;
+    this.failOver(distance);
+    return this.attempt(commands, effect, timeoutMs, signal, urgent);
   }
 }
 

@@ -2,7 +2,10 @@
 
 import assert from "node:assert/strict";
 import { getEventListeners, once } from "node:events";
+import { createServer } from "node:net";
+import { createInterface } from "node:readline";
 import { test } from "node:test";
+import { Connection, OverdueError, settingsFor } from "../src/connection.js";
 import { Client, ClosedError, UncertainError } from "../src/index.js";
 import { slotOf } from "../src/renewer.js";
 import { errorReply, LEASE, SILENCE, simulated, sleep, TOKEN } from "./simulation.js";
@@ -80,6 +83,46 @@ simulated("an adopted lease is lost to the next holder", async (client, server) 
   assert(await lostWithin(lease, 2100));
   await lease.release();
   assert.deepEqual(server.received("LEASE").slice(1), ["RENEW", "REVOKE"].map((verb) => ["LEASE", verb, "42", "HOLDER", "9"]));
+});
+
+simulated("a slow reply at the limit keeps the connection", async (client, server) => {
+  const hold = await client.mutex("a", { ttlMs: 15_000 }).acquire();
+  const reserved = server.calls.at(-1).connection;
+  const delays = { LOCKEXTEND: [2600, 1, 1, 6000], UNLOCK: [1500] };
+  server.script = ([name], connection) => {
+    server.delayMs = delays[name]?.shift() ?? 1;
+    return connection === reserved ? undefined : errorReply("ERR max number of clients reached");
+  };
+  assert(!(await lostWithin(hold, 60_000)));
+  await hold.release();
+  assert.deepEqual(delays, { LOCKEXTEND: [], UNLOCK: [] });
+});
+
+simulated("an overdue connection is closed", async (client, server) => {
+  const open = () => [...server.connections].filter(({ closed }) => !closed).length;
+  const hold = await client.mutex("a", { ttlMs: 15_000 }).acquire();
+  server.dropConnections();
+  assert(!(await lostWithin(hold, 60_000)));
+  assert.equal(open(), 1);
+  server.script = () => SILENCE;
+  assert(await lostWithin(hold, 60_000));
+  await client.close();
+  assert.equal(open(), 0);
+});
+
+test("a connection discards a late reply", async (t) => {
+  const replies = { first: "$5\r\nfirst\r\n", last: "$4\r\nlate\r\n$4\r\nlast\r\n" };
+  const listener = createServer((socket) => createInterface(socket).on("line", (line) => socket.write(replies[line] ?? "")));
+  t.after(() => listener.close());
+  await once(listener.listen(0, "127.0.0.1"), "listening");
+  const connection = new Connection(settingsFor(`127.0.0.1:${listener.address().port}`, {}));
+  t.after(() => connection.close());
+  const { signal } = new AbortController();
+  const received = [];
+  await connection.call([["ECHO", "first"]], 60_000, signal, received);
+  await assert.rejects(connection.call([["ECHO", "late"]], 10, signal, []), OverdueError);
+  await connection.call([["ECHO", "last"]], 60_000, signal, received);
+  assert.deepEqual(received.map(String), ["first", "last"]);
 });
 
 /** Makes the server answer like release 1.4.0. */

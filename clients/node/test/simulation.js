@@ -5,7 +5,7 @@ import dns from "node:dns";
 import os from "node:os";
 import { setImmediate as settle } from "node:timers/promises";
 import { test } from "node:test";
-import { Connection } from "../src/connection.js";
+import { Connection, OverdueError } from "../src/connection.js";
 import { Client } from "../src/index.js";
 import { Pool } from "../src/pool.js";
 
@@ -68,6 +68,8 @@ class Server {
   steppedMs = 0;
   suspendedMs = 0;
   #clock;
+  /** When each connection has had its last reply, or will have it. */
+  #answered = new Map();
 
   constructor(clock) {
     this.#clock = clock;
@@ -98,12 +100,14 @@ class Server {
     const [first] = commands;
     const blockedMs = first.includes("WAIT") && answers[0] === null ? Number(first[first.indexOf("WAIT") + 1]) : 0;
     // A server may hold back the replies before a missing one too.
-    const delayMs = answers.includes(SILENCE) ? Infinity : blockedMs + this.delayMs;
+    const queuedMs = Math.max((this.#answered.get(connection) ?? 0) - this.#clock.now, 0);
+    const delayMs = answers.includes(SILENCE) ? Infinity : queuedMs + blockedMs + this.delayMs;
+    this.#answered.set(connection, this.#clock.now + delayMs);
     return new Promise((resolve, reject) => {
       const end = () => {
         clearTimeout(timer);
         signal.removeEventListener("abort", end);
-        if (signal.aborted || delayMs > timeoutMs) reject(new Error("no reply"));
+        if (signal.aborted || delayMs > timeoutMs) reject(new (signal.aborted ? Error : OverdueError)("no reply"));
         else resolve(replies.push(...answers));
       };
       const timer = setTimeout(end, Math.min(delayMs, timeoutMs));

@@ -12,7 +12,7 @@ from typing import Any
 from unittest import mock
 
 import kahuna
-from kahuna._connection import BrokenError, Commands, Endpoint, ReplyError
+from kahuna._connection import BrokenError, Commands, Endpoint, OverdueError, ReplyError
 from kahuna._resolver import Resolver
 from kahuna._runtime import AsyncRuntime
 
@@ -54,14 +54,18 @@ class FakeConnection:
             raise BrokenError("the request was interrupted")
         call = Call(time.monotonic(), self, [[arg.decode() for arg in command] for command in commands])
         self.server.calls.append(call)
-        self._exchange = asyncio.create_task(self._answer(call, replies))
+        self._exchange = asyncio.create_task(self._answer(call, replies, self._exchange))
         await asyncio.sleep(0)  # a pause of the client can come here, before the timeout begins
         await asyncio.wait([self._exchange], timeout=timeout)
-        if not self._exchange.done() or self._exchange.cancelled():
+        if not self._exchange.done():
+            raise OverdueError("no reply")
+        if self._exchange.cancelled():
             raise BrokenError("no reply")
         self._exchange.result()
 
-    async def _answer(self, call: Call, replies: list[Any]) -> None:
+    async def _answer(self, call: Call, replies: list[Any], last: asyncio.Task[None] | None) -> None:
+        if last is not None:
+            await last
         self.server.answering = self
         answers = [SILENCE if self.silent else self.server.answer(command) for command in call.commands]
         if SILENCE in answers:  # a server may hold back the earlier replies too

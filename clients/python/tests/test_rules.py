@@ -7,7 +7,9 @@ import functools
 import graphlib
 import os
 import pathlib
+import socket
 import sys
+import threading
 import time
 import unittest
 from unittest import mock
@@ -16,7 +18,9 @@ from simulation import SILENCE, Server, simulated
 
 import kahuna
 from kahuna import _clock
+from kahuna._connection import Endpoint, OverdueError
 from kahuna._renewer import _position
+from kahuna._runtime import AsyncRuntime, ThreadRuntime
 from kahuna.aio import Client, Hold
 
 AS_HOLDER = ["LEASE", "42", "HOLDER", "0"]
@@ -107,6 +111,66 @@ class Loss(unittest.TestCase):
         self.assertEqual(
             server.received("LEASE")[1:], [["LEASE", verb, "42", "HOLDER", "9"] for verb in ("RENEW", "REVOKE")]
         )
+
+
+class LateReplies(unittest.TestCase):
+    @simulated
+    async def test_a_slow_reply_at_the_limit_keeps_the_connection(self, client: Client, server: Server) -> None:
+        hold = await client.mutex("a", ttl=15).acquire()
+        reserved = server.calls[-1].connection
+        delays = {"LOCKEXTEND": [2.6, 0, 0, 6], "UNLOCK": [1.5]}
+
+        def script(command: list[str]) -> object:
+            waiting = delays.get(command[0])
+            server.delay = waiting.pop(0) if waiting else 0.001
+            return NotImplemented if server.answering is reserved else "max number of clients reached"
+
+        server.script = script
+        self.assertFalse(await hold.wait(60))
+        await hold.release()
+        self.assertEqual(delays, {"LOCKEXTEND": [], "UNLOCK": []})
+
+    @simulated
+    async def test_an_overdue_connection_is_closed(self, client: Client, server: Server) -> None:
+        hold = await client.mutex("a", ttl=15).acquire()
+        server.drop_connections()
+        self.assertFalse(await hold.wait(60))
+        self.assertEqual(sum(connection.open for connection in server.connections), 1)
+        server.script = lambda _: SILENCE
+        self.assertTrue(await hold.wait(60))
+        await client.close()
+        await asyncio.sleep(10)
+        self.assertFalse(any(connection.open for connection in server.connections))
+
+    def test_a_connection_discards_a_late_reply(self) -> None:
+        def serve(listener: socket.socket, timed_out: threading.Event) -> None:
+            with listener.accept()[0] as peer, peer.makefile("rb") as lines:
+                for header in lines:
+                    args = [lines.readline() for _ in range(2 * int(header[1:]))]
+                    if args[-1] == b"late\r\n":
+                        timed_out.wait()
+                    peer.sendall(b"+" + args[-1])
+
+        async def run(runtime: AsyncRuntime | ThreadRuntime, port: int, timed_out: threading.Event) -> list[bytes]:
+            connection = runtime.connection(Endpoint(runtime.redis_class, f"127.0.0.1:{port}", {}), None, 60)
+            replies: list[bytes] = []
+            try:
+                await connection.call([[b"ECHO", b"first"]], 60, replies)
+                for _ in range(2):
+                    with self.assertRaises(OverdueError):
+                        await connection.call([[b"ECHO", b"late"]] * 2, 0.01, [])
+                timed_out.set()
+                await connection.call([[b"ECHO", b"last"]], 60, replies)
+            finally:
+                connection.close()
+                await runtime.join()
+            return replies
+
+        for runtime in (ThreadRuntime(), AsyncRuntime()):
+            with socket.create_server(("127.0.0.1", 0)) as listener:
+                timed_out = threading.Event()
+                threading.Thread(target=serve, args=(listener, timed_out), daemon=True).start()
+                self.assertEqual(asyncio.run(run(runtime, listener.getsockname()[1], timed_out)), [b"first", b"last"])
 
 
 def refuse_version_6(server: Server) -> None:

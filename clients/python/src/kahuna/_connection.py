@@ -38,6 +38,10 @@ class BrokenError(Exception):
     """A connection failed or gave no reply in time."""
 
 
+class OverdueError(BrokenError):
+    """A reply is late. The connection still works, and its next call discards that reply."""
+
+
 class ReplyError(Exception):
     """An error reply."""
 
@@ -71,8 +75,8 @@ class Connection(Protocol):
     async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
         """Send commands together, and append each reply or ReplyError to replies as it arrives.
 
-        After any exception, the caller must close the connection. ReplyError is raised only if the
-        server has refused the connection itself.
+        After any exception but OverdueError, the caller must close the connection. ReplyError is raised
+        only if the server has refused the connection itself.
         """
 
     def interrupt(self) -> None:
@@ -272,6 +276,7 @@ class ThreadConnection:
         self._endpoint = endpoint
         self._connection = endpoint.new_connection(resolver, timeout, timeout)
         self._socket: socket.socket | None = None
+        self._unread = 0  # replies to the commands that were sent
         self._interrupted = False
         self._pid = os.getpid()
 
@@ -291,12 +296,14 @@ class ThreadConnection:
                 self._socket = self._connection._sock
             self._check()
             self._connection.send_packed_command(chunks, check_health=False)
-        for _ in commands:
-            while not self._read(replies):
+        self._unread += len(commands)
+        while self._unread:
+            while not self._read(replies if self._unread <= len(commands) else []):
                 if _clock.now() >= deadline:
-                    raise BrokenError(f"no reply within {timeout:.1f} s")
+                    raise OverdueError(f"no reply within {timeout:.1f} s")
                 # This waits outside redis-py, which would swallow the TimeoutError of a signal handler.
                 _await_readable(self._socket, max(0, deadline - _clock.now()))
+            self._unread -= 1
 
     def _check(self) -> None:
         if self._interrupted or os.getpid() != self._pid:
@@ -368,18 +375,20 @@ class AsyncConnection:
             raise BrokenError("the request was interrupted")
         # A cancelled redis-py call first waits for its socket to close, and can then raise another
         # error than CancelledError. A separate task keeps both from the caller.
-        self._exchange = self._start(self._send_and_read(commands, replies))
+        self._exchange = self._start(self._send_and_read(commands, replies, self._exchange))
         deadline = _clock.now() + timeout
         await asyncio.wait([self._exchange], timeout=timeout)
         if not self._exchange.done():  # the time for which the loop was blocked is not the server's fault
             await asyncio.wait([self._exchange], timeout=min(_clock.now() - deadline, timeout))
         if not self._exchange.done():
-            raise BrokenError(f"no reply within {timeout:.1f} s")
+            raise OverdueError(f"no reply within {timeout:.1f} s")
         if self._exchange.cancelled():
             raise BrokenError("the request was interrupted")
         self._exchange.result()
 
-    async def _send_and_read(self, commands: Commands, replies: list[Any]) -> None:
+    async def _send_and_read(self, commands: Commands, replies: list[Any], last: "asyncio.Task[None] | None") -> None:
+        if last is not None:
+            await last  # it reads its own late replies
         packed = [b"".join(part for args in commands for part in self._connection.pack_command(*args))]
         with _converting_errors():
             if self._socket is None:

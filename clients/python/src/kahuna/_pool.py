@@ -47,6 +47,7 @@ class Server:
     resolver: Resolver | None  # None unless the address has a host name
     idle: list[Link] = field(default_factory=list)
     reserved: list[Link] = field(default_factory=list)  # for renewals and releases only
+    overdue: list[Link] = field(default_factory=list)  # at most one link of a holder, whose replies are late
     busy: set[Link] = field(default_factory=set)
     opening: set[Link] = field(default_factory=set)  # the busy links that have had no reply yet
     # The requests that wait for a link, by whether they may take a reserved one.
@@ -82,7 +83,9 @@ class Pool:
     """The connections of a client. Each request in flight has its own.
 
     Waiters, in this process or in others, can use up the connections that a server accepts. So the
-    connection on which a lock or lease was granted is reserved for renewals and releases.
+    connection on which a lock or lease was granted is reserved for renewals and releases. If one of
+    them times out, the server may refuse a new connection. The old one therefore stays open as the
+    overdue one, until a request of a holder succeeds.
     """
 
     def __init__(self, runtime: Runtime, addresses: Any, timeout: float, options: dict[str, Any]) -> None:
@@ -131,7 +134,7 @@ class Pool:
         inherited = self.servers
         self._begin([server.endpoint for server in inherited])
         for server in inherited:
-            _close_all([*server.idle, *server.reserved, *server.busy])
+            _close_all([*server.idle, *server.reserved, *server.overdue, *server.busy])
 
     @contextlib.contextmanager
     def acquisition(self) -> Iterator[None]:
@@ -163,6 +166,12 @@ class Pool:
             for server in self.servers:
                 _close_all(server.idle)
                 _close_all(server.reserved)
+            self.close_overdue()
+
+    def close_overdue(self) -> None:
+        with self._mutex:
+            for server in self.servers:
+                _close_all(server.overdue)
 
     async def _resolve(self, server: Server, timeout: float) -> None:
         """Prepare the addresses for a new link. The first link also has the names for a later failover looked up."""
@@ -260,6 +269,25 @@ class Pool:
             server.opening.discard(link)
             link.connection.close()
             server.wake()
+
+    def keep_overdue(self, server: Server, link: Link) -> None:
+        """Take back a link whose replies are late. It replaces the previous one."""
+        with self._mutex:
+            server.busy.discard(link)
+            _close_all(server.overdue)
+            server.overdue.append(link)
+            if self._closed:
+                self.close_overdue()
+
+    def find_reserved(self, index: int) -> int | None:
+        """Return how many servers after index the first one with a reserved link is. An overdue link becomes one."""
+        with self._mutex:
+            for distance, server in enumerate(self.servers[index:] + self.servers[:index]):
+                if server.overdue and not server.reserved:
+                    server.reserved.append(server.overdue.pop())
+                if server.reserved:
+                    return distance
+        return None
 
     def distrust(self, server: Server, holder: bool) -> None:
         """Close the spare links that a request could take next, after its own has broken.

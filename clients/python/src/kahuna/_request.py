@@ -7,7 +7,7 @@ from collections.abc import Generator, Sequence
 from typing import Any, NamedTuple
 
 from . import _clock
-from ._connection import TOO_MANY_CLIENTS, BrokenError, Commands, ReplyError
+from ._connection import TOO_MANY_CLIENTS, BrokenError, Commands, OverdueError, ReplyError
 from ._lifetime import Lifetime
 from ._pool import CALL_TIMEOUT, RESERVED_MAX, Link, Pool, Server
 from .errors import CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
@@ -256,16 +256,19 @@ class Request:
             self.pool.refused[name] = _clock.now()
         return refuses
 
-    def fail_over(self) -> None:
+    def fail_over(self, distance: int = 1) -> None:
         if self.scope.error() is not None:  # an interruption says nothing about the server
             return
-        following = (self._index + 1) % len(self.pool.servers)
+        following = (self._index + distance) % len(self.pool.servers)
         if self._moves_pool and self.pool.current == self._index:
             self.pool.current = following
         self._index = following
 
     async def attempt(self, commands: Commands, effect: Effect, timeout: float, *, urgent: bool = False) -> list[Any]:
-        """Send commands together and once. Return a reply or a KahunaError for each."""
+        """Send commands together and once. Return a reply or a KahunaError for each.
+
+        If the server refuses a new connection, a holder uses any reserved or overdue one.
+        """
         server = self.pool.servers[self._index]
         address = server.endpoint.address
         self.dispatched = False
@@ -286,6 +289,12 @@ class Request:
         self.fresh = any(map(wants_new_connection, results))
         if any(map(is_transient, results)) and link and server.resolver and self.scope.error() is None:
             server.resolver.demote(link.connection.peer)
+        if self.holder and not any(map(is_transient, results)):
+            self.pool.close_overdue()
+        refused = self.holder and TOO_MANY_CLIENTS in str(failure) and not self.dispatched
+        if refused and (distance := self.pool.find_reserved(self._index)) is not None:
+            self.fail_over(distance)
+            return await self.attempt(commands, effect, timeout, urgent=urgent)
         return results
 
     async def _call(
@@ -314,9 +323,13 @@ class Request:
             finally:
                 unwatch()
         except BaseException as error:
-            pool.drop(server, link)
+            accepted = self.holder and link.replied > -math.inf
+            if accepted and isinstance(error, OverdueError) and self.scope.error() is None:
+                pool.keep_overdue(server, link)
+            else:
+                pool.drop(server, link)
             if isinstance(error, BrokenError) and self.scope.error() is None:
-                pool.distrust(server, self.holder and link.replied > -math.inf)
+                pool.distrust(server, accepted)
             raise
         pool.replied(server, link)
         if self.scope.error() is not None:  # the end of the scope can still interrupt the link
