@@ -249,7 +249,7 @@ func (p *Parser) ResolveExpiry(o ExpiryOption) op.Expiry {
 	return p.Expiry(o.mode, o.unit, o.arg)
 }
 
-// TTL consumes a lease duration in milliseconds.
+// TTL consumes the TTL of a lock or lease, in milliseconds.
 func (p *Parser) TTL() int64 {
 	ttl := p.Expiry(op.ExpiryIn, Milli, p.Next()).Milli
 	if most := p.Limits.LockTTLMilli; ttl > most {

@@ -20,7 +20,7 @@ func lockRows() []command.Row {
 			command.Row{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
 				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds [WAITED milliseconds] [KEEP]] [SHARED | PERMITS count] [LEASE id [HOLDER holder]] [REPLACE token]",
 				Parse:  parseLock,
-				Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
+				Summary: "Acquire a lock with a TTL. Returns the fencing token, or nil if another owner holds the lock. An " +
 					"owner that already holds it gets the same token. WAIT queues in arrival order. WAITED and KEEP let several calls " +
 					"share one place in the queue. SHARED allows many shared " +
 					"holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same " +
@@ -32,7 +32,7 @@ func lockRows() []command.Row {
 					"fails if that lease has another holder, and returns 0 if the lease has ended."},
 			command.Row{Name: "lockextend", Arity: -4, Flags: "write fast", Syntax: "name owner ttl-milliseconds [TOKEN token]",
 				Parse: parseLockExtend,
-				Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the " +
+				Summary: "Reset a lock's TTL to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the " +
 					"lock. With TOKEN, only the hold with that fencing token is extended."},
 			command.Row{Name: "lockbreak", Arity: -2, Audit: command.AuditArgs, Flags: "write admin", Syntax: "name [owner [TOKEN token]]",
 				Parse: parseLockBreak,

@@ -44,7 +44,7 @@ func leaseCommand() *cli.Command {
 	var keys keyList
 	flags := append([]cli.Flag{
 		&cli.GenericFlag{Name: "key", Usage: "a key as `NAME=VALUE` that exists while the command runs; can be repeated", Value: &keys, DefaultText: "none"},
-		&cli.DurationFlag{Name: "ttl", Usage: "lease duration: how long the keys stay if this process dies", Value: client.TTLDefault},
+		&cli.DurationFlag{Name: "ttl", Usage: "time to live: how long the keys stay if this process dies", Value: client.TTLDefault},
 		&cli.Int64Flag{Name: "id", Usage: "continue the live lease with this `ID` instead of granting one", DefaultText: "a new lease"},
 		graceFlag(), onLostFlag("lease"),
 	}, clientFlags()...)

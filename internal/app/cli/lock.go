@@ -24,8 +24,8 @@ resource), KAHUNA_LOCK_OWNER and KAHUNA_LOCK_TTL_MS. Several locks are acquired 
 In the foreground of a terminal, SIGINT and SIGQUIT are not forwarded, because the terminal already
 delivers them to the command. Send SIGTERM to stop it from another process.
 
-The lease is renewed every third of its TTL. If it cannot be renewed, the command and its descendants get
-SIGTERM, then SIGKILL after the grace period, before the lease expires. Processes that outlive a command
+The lock is renewed every third of its TTL. If it cannot be renewed, the command and its descendants get
+SIGTERM, then SIGKILL after the grace period, before the lock expires. Processes that outlive a command
 that exits on its own are not stopped and no longer protected.
 
 kill -9 of kahuna lock kills the command (on Linux) but not its descendants, which continue without the
@@ -43,7 +43,7 @@ EXAMPLES:
 func lockCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.DurationFlag{Name: "wait", Usage: "how long to wait for locks held by other owners", DefaultText: "try once"},
-		&cli.DurationFlag{Name: "ttl", Usage: "lease duration: how long the locks stay held if this process dies", Value: client.TTLDefault},
+		&cli.DurationFlag{Name: "ttl", Usage: "time to live: how long the locks stay held if this process dies", Value: client.TTLDefault},
 		&cli.BoolFlag{Name: "shared", Usage: "acquire the locks in shared mode"},
 		&cli.UintFlag{Name: "permits", Usage: "use the lock as a semaphore with this many permits; all holders must pass the same number", DefaultText: "exclusive"},
 		&cli.StringFlag{Name: "owner", Usage: "owner ID; a restarted job with the same ID gets its locks back immediately. Never share an ID between concurrent jobs", DefaultText: "HOST:PID:RANDOM"},

@@ -222,8 +222,8 @@ func data(c *Config) []Setting {
 		{Key: "value-bytes-max", value: integer(&c.Commands.ValueBytes, 1*kib, 4*mib),
 			Help: "Maximum size of a value. Large values delay the writes queued behind them."},
 		{Key: "lock-ttl-ms-max", value: wholeMilliseconds(&c.Commands.LockTTLMilli, time.Second, 3650*day),
-			Help: "Maximum lease that LOCK and LOCKEXTEND accept. A crashed holder blocks the lock for the rest of " +
-				"its lease."},
+			Help: "Maximum TTL that LOCK and LOCKEXTEND accept. A crashed holder blocks the lock for the rest of " +
+				"its TTL."},
 		{Key: "lock-wait-ms-max", value: wholeMilliseconds(&c.Commands.LockWaitMilli, time.Second, 30*day),
 			Help: "Maximum WAIT that LOCK accepts."},
 		{Key: "lock-waiters-max", value: integer(&c.Partition.LockWaiters, 1, 1<<20),
