@@ -79,6 +79,7 @@ func (s *Session) redirection(row *command.Row, args [][]byte) string {
 	if !row.HasKeys || s.txn.interactive != nil || len(s.txn.watched) > 0 || s.txn.multi != nil && len(s.txn.multi.requests) > 0 {
 		return ""
 	}
+	s.h.Stats.NoteRouting()
 	first, last, step := row.KeyPositions(args)
 	to, slot := "", uint16(0)
 	for i := first; i <= last; i += step {

@@ -80,6 +80,7 @@ func endpoint(c *command.Call, t *operator.Topology, index int) (host string, po
 }
 
 func runClusterSlots(c *command.Call) {
+	c.Stats.NoteRouting() // The Go client routes by this reply on the main port.
 	t := c.Cluster.Topology()
 	c.W.Array(len(t.Slots))
 	for _, r := range t.Slots {

@@ -59,7 +59,7 @@ func FlagHelp() string {
 // shownDefault returns the default for readers. Durations and sizes are repeated in a larger unit.
 func (s Setting) shownDefault() string {
 	text := s.Default()
-	if text == "" {
+	if text == "" || s.onlyIfGiven {
 		return "none"
 	}
 	n, _ := strconv.ParseInt(text, 10, 64)

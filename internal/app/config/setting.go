@@ -8,6 +8,8 @@ type Setting struct {
 	value   value
 	// small, if not 0, is the default with the smallest memory budget.
 	small int64
+	// onlyIfGiven is set if the value has no effect unless the operator sets it.
+	onlyIfGiven bool
 }
 
 // section is a set of related settings.

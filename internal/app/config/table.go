@@ -310,11 +310,11 @@ func clusterSettings(c *Config) []Setting {
 		{Key: "upgrade-finalize", value: choice(&c.UpgradeFinalize, "auto", "manual"),
 			Help: "When the cluster version rises after an upgrade: auto, as soon as every member runs the new build, or " +
 				"manual, on NODE FINALIZE. One member with manual is enough. Nodes can be rolled back until then."},
-		{Key: "split-ops-per-second", value: integer(&c.Limits.SplitLoad, 0, 1<<30),
+		{Key: "split-ops-per-second", value: integer(&c.Limits.SplitLoad, 0, 1<<30), onlyIfGiven: true,
 			Help: "Split a partition that sustains this many reads and writes per second for a minute, if there are " +
-				"other nodes and a split halves the load. By default the leader must also be short of CPU, " +
-				"and few transactions may cross the border. Setting this at all, even to its default, removes these two conditions. " +
-				"Set it on all nodes or on none. 0 disables."},
+				"other nodes and a split halves the load. Without this setting, a partition is split if its leader is saturated, " +
+				"other nodes can take its load, and few transactions would cross the border. " +
+				"Set it on all nodes or on none. 0 disables all splits by load."},
 		{Key: "split-bytes", value: integer(&c.Limits.SplitBytes, 0, 1024*gib),
 			Help: "Split a partition that reaches this size. Smaller partitions move faster. By default " +
 				"a partition that every node holds stays whole up to 5 GiB. Setting this at all, even to its default, removes that exception. " +

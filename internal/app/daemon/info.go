@@ -80,9 +80,3 @@ func cpuTime() (user, system time.Duration) {
 	}
 	return time.Duration(used.Utime.Nano()), time.Duration(used.Stime.Nano())
 }
-
-// cpuUse returns the CPU time used by the process, and the number of cores that it may use.
-func cpuUse() (used time.Duration, cores int) {
-	user, system := cpuTime()
-	return user + system, runtime.GOMAXPROCS(0)
-}

@@ -94,6 +94,7 @@ func (k *kahunaNode) scrape() (e scrape) {
 	expiries := e.add("lease_expiries_total", "Leases that ran out at this node: kind is lock for a hold, and lease for LEASE GRANT.", "kind")
 	expiries.counter(float64(s.Leading.LockExpiries.Load()), "lock")
 	expiries.counter(float64(s.Leading.LeaseExpiries.Load()), "lease")
+	e.counter("peer_calls_total", "Calls to other nodes, including Raft messages and forwarded requests.", float64(k.node.Endpoint().Calls()))
 	build := e.add("build_info", "Always 1. The labels identify the binary.", "version", "go_version")
 	build.gauge(1, version.Get().Name(), runtime.Version())
 	k.commandMetrics(&e)

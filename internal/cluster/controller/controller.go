@@ -73,9 +73,10 @@ type Controller struct {
 	leadingSince time.Duration
 	// pausedUntil is the monotonic time until which the planner does not balance leaders.
 	pausedUntil   atomic.Int64
-	whole         wholeLog      // Only the planner uses it.
-	configApplied chan struct{} // wakes the planner
-	changePlanned chan struct{} // wakes the executor
+	whole         wholeLog                               // Only the planner uses it.
+	bottlenecks   atomic.Pointer[[]placement.Bottleneck] // nil unless this node plans
+	configApplied chan struct{}                          // wakes the planner
+	changePlanned chan struct{}                          // wakes the executor
 }
 
 // New returns a Controller and registers its RPC handlers.
@@ -117,6 +118,7 @@ func (c *Controller) runPlanner(ctx context.Context) {
 		}
 		if !c.cfg.Replicas.Leads(fsm.Meta) {
 			c.leadingSince = 0
+			c.bottlenecks.Store(nil)
 			continue
 		}
 		if c.leadingSince == 0 {
@@ -146,7 +148,7 @@ func (c *Controller) plan(ctx context.Context, extra bool) error {
 		c.cfg.EnableFastPath(ctx, s)
 	}
 	reports := c.cfg.Status.Reports(s, c.leadingSince)
-	c.logWhole(s, reports, now)
+	c.explainWhole(s, reports, now)
 	limits := c.cfg.Limits
 	if c.cfg.Clock.Mono() < time.Duration(c.pausedUntil.Load()) {
 		limits.Transfers = 0

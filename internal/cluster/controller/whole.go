@@ -17,14 +17,24 @@ type wholeLog struct {
 	epochs map[placement.Whole]uint64 // the partition's epoch when the reason was logged
 }
 
-// logWhole logs why partitions over a split limit are not split. It logs a reason once, and again only after the
-// partition's range has changed.
-func (c *Controller) logWhole(s *placement.State, reports placement.Reports, now op.Timestamp) {
+// Bottlenecks returns the saturated leaders of the cluster if this node leads the meta group. It does not block.
+func (c *Controller) Bottlenecks() []placement.Bottleneck {
+	if found := c.bottlenecks.Load(); found != nil {
+		return *found
+	}
+	return nil
+}
+
+// explainWhole updates the Bottlenecks, and logs why partitions over a split limit are not split. It logs a reason
+// once, and again only after the partition's range has changed.
+func (c *Controller) explainWhole(s *placement.State, reports placement.Reports, now op.Timestamp) {
 	l, mono := &c.whole, c.cfg.Clock.Mono()
 	if mono < l.next {
 		return
 	}
 	l.next = mono + wholeInterval
+	found := placement.Bottlenecks(s, reports, now, c.cfg.Limits)
+	c.bottlenecks.Store(&found)
 	epochs := make(map[uint32]uint64, len(s.Ranges))
 	for i := range s.Ranges {
 		epochs[s.Ranges[i].ID] = s.Ranges[i].Epoch

@@ -87,8 +87,9 @@ func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
 func (n *Node) buildMembership() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.status = nodestatus.New(nodestatus.Config{
-		NodeID: id, Clock: cfg.Clock, Limits: cfg.Limits, CPU: cfg.CPU, ElectionTimeout: cfg.Timing.WithDefaults().ElectionTimeout,
-		Endpoint: n.endpoint, Store: n.store, Log: n.log, Replicas: &n.set, Router: n.router, Disk: n.disk,
+		NodeID: id, Clock: cfg.Clock, Limits: cfg.Limits, CPU: cfg.CPU, RoutingClients: cfg.RoutingClients,
+		ElectionTimeout: cfg.Timing.WithDefaults().ElectionTimeout,
+		Endpoint:        n.endpoint, Store: n.store, Log: n.log, Replicas: &n.set, Router: n.router, Disk: n.disk,
 	})
 	n.membership = membership.New(membership.Config{
 		Self: placement.Node{

@@ -79,8 +79,9 @@ type Config struct {
 	Logger   zerolog.Logger
 	Gate     *cpugate.Gate // admits long reads; nil admits all
 
-	// CPU is described in nodestatus.Config.
-	CPU func() (used time.Duration, cores int)
+	// CPU and RoutingClients are described in nodestatus.Config.
+	CPU            func() (used, waited time.Duration, cores int)
+	RoutingClients func() bool
 	// Resolve and MemberCallers are described in membership.Config.
 	Resolve       func(ctx context.Context, addr string) ([][]string, error)
 	MemberCallers func() []string

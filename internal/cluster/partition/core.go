@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -33,7 +34,19 @@ type core struct {
 
 // counters count the log entries proposed, the operations written and read, and the op.Changes
 // among the reads.
-type counters struct{ entries, ops, reads, changePages atomic.Uint64 }
+type counters struct {
+	entries, ops, reads, changePages atomic.Uint64
+	// applying and backlog are the time.Durations behind Load.Applying and Load.Backlog.
+	applying, backlog atomic.Int64
+}
+
+func (c *counters) work() work {
+	writes := c.ops.Load()
+	return work{
+		ops: float64(c.reads.Load() + writes), writes: float64(writes),
+		applying: time.Duration(c.applying.Load()).Seconds(), backlog: time.Duration(c.backlog.Load()).Seconds(),
+	}
+}
 
 // Frozen reports whether this replica has applied a freeze that is still in force.
 func (c *core) Frozen() bool { return c.machine.FrozenFor().By != 0 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -17,6 +18,11 @@ type Load struct {
 	Measured     time.Duration // time measured under the current leader and range; 0 if unknown
 	OpsPerSec    float64       // reads and writes, as a moving average with a half-life of loadHalfLife
 	WritesPerSec float64
+	// Applying is the share of the time in which the state machine applies entries, which it does on one core.
+	Applying float64
+	// Backlog is the share of the time in which writes wait for an earlier entry. Each moment is weighted with the
+	// amount of writes, which counts fully from backlogOps or backlogBytes.
+	Backlog float64
 	// HalfLoad is a split point with about half of the load on each side. It is zero if none is
 	// known or needed.
 	HalfLoad op.Position
@@ -37,7 +43,37 @@ const (
 	// sampleBytes is the length to which a sampled key is cut. A split point need not be an
 	// existing key.
 	sampleBytes = 128
+	// A leader always has an entry in flight as soon as one client writes continuously. It is the limit only if so
+	// much waits that larger entries no longer save time.
+	backlogOps   = 384
+	backlogBytes = 384 << 10
 )
+
+// work holds the counters of a replica, or their rates. Times are in seconds.
+type work struct{ ops, writes, applying, backlog float64 }
+
+// backlogMeter measures Load.Backlog. Only the propose goroutine uses it.
+type backlogMeter struct {
+	began      time.Duration // when the last entry was taken from the queue
+	ops, bytes int           // of that entry
+}
+
+// taken notes the batches of the next entry.
+func (m *backlogMeter) taken(batches []*proposal.Pending, now time.Duration) {
+	*m = backlogMeter{began: now}
+	for _, p := range batches {
+		m.ops, m.bytes = m.ops+len(p.Ops), m.bytes+len(p.Encoded)
+	}
+}
+
+// waited returns the weighted time for which the last entry has kept the queued writes waiting.
+func (m *backlogMeter) waited(ops, bytes int, now time.Duration) time.Duration {
+	if ops == 0 || m.ops == 0 {
+		return 0
+	}
+	weight := min(1, max(float64(m.ops+ops)/backlogOps, float64(m.bytes+bytes)/backlogBytes))
+	return time.Duration(weight * float64(now-m.began))
+}
 
 // loadStats measures the load on a replica. Only the goroutine that calls Measure uses the fields
 // after offered.
@@ -49,14 +85,13 @@ type loadStats struct {
 
 	term, epoch uint64
 	since, at   time.Duration
-	ops, writes uint64 // the counters at the time at
+	counted     work // the counters at the time at
 	// The rates are exponentially decayed sums. Dividing by weight gives the averages.
-	opsRate    float64
-	writesRate float64
-	weight     float64
-	lastQuiet  time.Duration // when the load was last below the threshold
-	kept       []op.Position
-	next       int
+	rates     work
+	weight    float64
+	lastQuiet time.Duration // when the load was last below the threshold
+	kept      []op.Position
+	next      int
 }
 
 // sample gives each operation the same chance to be in fresh at the next measurement, whatever its batch. The
@@ -89,25 +124,39 @@ func positionOf(o op.Op) (op.Position, bool) {
 	return op.Position{Slot: op.Slot(key), Name: bytes.Clone(key[:min(len(key), sampleBytes)])}, len(key) > 0
 }
 
-func (m *loadStats) restart(term, epoch uint64, now time.Duration, ops, writes uint64) {
-	m.term, m.epoch, m.since, m.lastQuiet, m.at, m.ops, m.writes = term, epoch, now, now, now, ops, writes
-	m.opsRate, m.writesRate, m.weight, m.kept, m.next = 0, 0, 0, nil, 0
+func (m *loadStats) restart(term, epoch uint64, now time.Duration, counted work) {
+	m.term, m.epoch, m.since, m.lastQuiet, m.at, m.counted = term, epoch, now, now, now, counted
+	m.rates, m.weight, m.kept, m.next = work{}, 0, nil, 0
 	for i := range m.fresh {
 		m.fresh[i].Store(nil)
 	}
 	m.offered.Store(0)
 }
 
-func (m *loadStats) advance(now time.Duration, ops, writes uint64) {
+func (m *loadStats) advance(now time.Duration, counted work) {
 	passed := now - m.at
 	if passed <= 0 {
 		return
 	}
 	old := math.Exp2(-passed.Seconds() / loadHalfLife.Seconds())
-	m.opsRate = m.opsRate*old + (1-old)*float64(ops-m.ops)/passed.Seconds()
-	m.writesRate = m.writesRate*old + (1-old)*float64(writes-m.writes)/passed.Seconds()
+	decay := func(rate, added float64) float64 { return rate*old + (1-old)*added/passed.Seconds() }
+	m.rates = work{
+		ops:      decay(m.rates.ops, counted.ops-m.counted.ops),
+		writes:   decay(m.rates.writes, counted.writes-m.counted.writes),
+		applying: decay(m.rates.applying, counted.applying-m.counted.applying),
+		backlog:  decay(m.rates.backlog, counted.backlog-m.counted.backlog),
+	}
 	m.weight = m.weight*old + 1 - old
-	m.at, m.ops, m.writes = now, ops, writes
+	m.at, m.counted = now, counted
+}
+
+// averages returns the load without its split points.
+func (m *loadStats) averages() Load {
+	weight := max(m.weight, 1e-9)
+	return Load{
+		Measured: m.at - m.since, OpsPerSec: m.rates.ops / weight, WritesPerSec: m.rates.writes / weight,
+		Applying: m.rates.applying / weight, Backlog: m.rates.backlog / weight,
+	}
 }
 
 // sustained reports whether the load has been high at every measurement for the duration lasting. A

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -15,14 +16,14 @@ import (
 // The rates are accurate soon after measuring starts, follow changes and decay to zero.
 func TestRates(t *testing.T) {
 	var m loadStats
-	m.restart(3, 1, time.Hour, 1000, 500)
+	m.restart(3, 1, time.Hour, work{ops: 1000, writes: 500})
 	now, ops, writes := time.Hour, uint64(1000), uint64(500)
 	rate := func(seconds int, opsPerSec, writesPerSec uint64) (float64, float64) {
 		for range seconds {
 			now, ops, writes = now+time.Second, ops+opsPerSec, writes+writesPerSec
-			m.advance(now, ops, writes)
+			m.advance(now, work{ops: float64(ops), writes: float64(writes)})
 		}
-		return m.opsRate / m.weight, m.writesRate / m.weight
+		return m.averages().OpsPerSec, m.averages().WritesPerSec
 	}
 	near := func(what string, got, want float64) {
 		if got < want-1-want/100 || got > want+1+want/100 {
@@ -36,8 +37,27 @@ func TestRates(t *testing.T) {
 	near("less", all, 90)
 	all, _ = rate(20, 0, 0)
 	near("half as much after the half-life", all, 45)
-	m.advance(now, ops+1000, writes)
-	near("no time has passed", m.opsRate/m.weight, all)
+	m.advance(now, work{ops: float64(ops + 1000)})
+	near("no time has passed", m.averages().OpsPerSec, all)
+}
+
+// Time counts as a backlog only while writes wait, and in proportion to their amount.
+func TestBacklog(t *testing.T) {
+	for name, test := range map[string]struct {
+		entryOps, entryBytes, queuedOps, queuedBytes int
+		want                                         time.Duration
+	}{
+		"one client with large writes": {1000, 1 << 20, 0, 0, 0},
+		"few clients":                  {3, 100, 3, 100, time.Second / 64},
+		"many operations":              {1000, 100, 1, 100, time.Second},
+		"many bytes":                   {1, 100, 1, 1 << 20, time.Second},
+	} {
+		var m backlogMeter
+		m.taken([]*proposal.Pending{{Ops: make([]op.Op, test.entryOps), Encoded: make([]byte, test.entryBytes)}}, time.Hour)
+		if got := m.waited(test.queuedOps, test.queuedBytes, time.Hour+time.Second); got != test.want {
+			t.Errorf("%s: got %v, want %v", name, got, test.want)
+		}
+	}
 }
 
 // A load is sustained only if it is high at every measurement. Bursts are not.
@@ -50,12 +70,12 @@ func TestSustainedLoad(t *testing.T) {
 		"bursts": {func(i int) uint64 { return uint64(i%120/115) * 10_000 }, 0},
 	} {
 		var m loadStats
-		m.restart(1, 1, time.Hour, 0, 0)
+		m.restart(1, 1, time.Hour, work{})
 		ops, from := uint64(0), 0
 		for i := 1; i < 600 && from == 0; i++ {
 			ops += c.did(i)
-			m.advance(m.at+time.Second, ops, 0)
-			if m.sustained(m.opsRate/m.weight >= 1000, time.Minute) {
+			m.advance(m.at+time.Second, work{ops: float64(ops)})
+			if m.sustained(m.averages().OpsPerSec >= 1000, time.Minute) {
 				from = i
 			}
 		}

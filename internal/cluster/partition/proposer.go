@@ -78,12 +78,16 @@ func (pr *proposer) submit(p *proposal.Pending) error {
 func (pr *proposer) propose() {
 	defer close(pr.entries)
 	defer pr.overlap.drain()
+	var backlog backlogMeter
 	for {
 		pr.appending.wait()
+		ops, bytes := pr.queue.Size()
+		pr.stats.backlog.Add(int64(backlog.waited(ops, bytes, pr.cfg.Clock.Mono())))
 		taken := pr.queue.Take()
 		if len(taken) == 0 {
 			return
 		}
+		backlog.taken(taken, pr.cfg.Clock.Mono())
 		d := pr.newDraft(taken)
 		if d.distant {
 			pr.proposeOverlapping(d)

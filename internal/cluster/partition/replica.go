@@ -144,7 +144,7 @@ func Open(cfg Config) (*Replica, error) {
 	if cfg.ID == fsm.Meta {
 		machine.OnMeta = cfg.Observer.MetaChanged
 	}
-	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg, committed: r.proposer.committed}
+	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg, committed: r.proposer.committed, stats: &r.stats}
 	group := raftgroup.GroupConfig{
 		ID:             cfg.ID,
 		Machine:        sm,
@@ -371,15 +371,14 @@ func (r *Replica) PessimisticLocks() int { return r.pessimistic.Held() }
 // duration lasting, Measure also looks for a split point.
 func (r *Replica) Measure(now time.Duration, busy uint64, lasting time.Duration) Load {
 	state := r.machine.State()
-	ops, writes := r.stats.reads.Load(), r.stats.ops.Load()
 	m := &r.load
 	if term := r.term.Load(); term == 0 || term != m.term || state.Epoch != m.epoch {
-		m.restart(term, state.Epoch, now, ops+writes, writes)
+		m.restart(term, state.Epoch, now, r.stats.work())
 		return Load{}
 	}
-	m.advance(now, ops+writes, writes)
+	m.advance(now, r.stats.work())
 	m.keep(&state)
-	l := Load{Measured: m.at - m.since, OpsPerSec: m.opsRate / max(m.weight, 1e-9), WritesPerSec: m.writesRate / max(m.weight, 1e-9)}
+	l := m.averages()
 	if l.OpsPerSec >= float64(busy) {
 		l.FirstSlot, l.LastSlot = middleSlots(m.kept)
 	}

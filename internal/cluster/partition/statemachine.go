@@ -16,6 +16,7 @@ type stateMachine struct {
 	// committed is called for each entry before it is applied.
 	committed func(data []byte)
 	cfg       *Config
+	stats     *counters
 	// spools is set while snapshots go to the spool file because streaming ingestion has failed.
 	spools atomic.Bool
 }
@@ -47,7 +48,9 @@ func (m *stateMachine) Apply(entries []raftgroup.Entry) ([]any, error) {
 		m.members.update(m.cfg.Node, e.Members)
 		batch[i] = fsm.LogEntry{Index: e.Index, Term: e.Term, Data: e.Data, Members: m.members.all, Member: m.members.self}
 	}
+	began := m.cfg.Clock.Mono()
 	results, err := m.Machine.Apply(batch)
+	m.stats.applying.Add(int64(m.cfg.Clock.Mono() - began))
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ func (p *planner) movableOf(nodes []int) [][]*group {
 	ranges := p.ranges()
 	for i := range ranges {
 		g := &ranges[i]
-		if g.touched || g.coolingDown || !g.movable() || !g.converged() || p.problem(g) < isCrowded {
+		if g.touched || g.coolingDown || g.splitPending || !g.movable() || !g.converged() || p.problem(g) < isCrowded {
 			continue
 		}
 		for _, n := range g.wanted {

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"sort"
 
 	"kahuna/internal/op"
@@ -16,8 +17,9 @@ import (
 type cost int64
 
 const (
-	cheap  cost = 20_000 // A split may create a border up to this cost.
-	costly cost = 80_000 // A merge removes a border from this cost.
+	negligible cost = 10_000 // Up to this cost, an even split matters more than a cheaper border.
+	cheap      cost = 20_000 // A split may create a border up to this cost.
+	costly     cost = 80_000 // A merge removes a border from this cost.
 	// costOpsMin is the least rate of operations that a cost refers to, so that rare transactions in an
 	// idle cluster cause no merge.
 	costOpsMin = 1000
@@ -95,8 +97,8 @@ func (b borders) existing() []cost {
 
 // cheapest returns the cheapest position at which range i can be split, and its cost. The candidates are the
 // position that halves the load, and the slots of the leader's SplitWindow. Of equal candidates, it returns
-// the one that is nearest to the first.
-func (b borders) cheapest(i int) (best op.Position, lowest cost) {
+// the one whose left side comes nearest to having the share left of the load.
+func (b borders) cheapest(i int, left float64) (best op.Position, lowest cost) {
 	g, r := &b.groups[i], &b.s.Ranges[i]
 	half := g.load.HalfLoad
 	// The sum of change[:slot+1] is the cost of a border at the start of the slot.
@@ -116,14 +118,15 @@ func (b borders) cheapest(i int) (best op.Position, lowest cost) {
 			lowest += s.cost(opsPerSec)
 		}
 	}
-	distance := func(at op.Position) uint16 { return max(at.Slot, half.Slot) - min(at.Slot, half.Slot) }
 	window := b.nodes[g.leader].workload.window(g.id)
+	target := window.slotAt(left, half.Slot)
+	distance := func(at op.Position) uint16 { return max(at.Slot, target) - min(at.Slot, target) }
 	best = half
 	var sum cost
 	for slot := range uint16(op.Slots) {
 		sum += change[slot]
 		at := op.Position{Slot: slot}
-		better := sum < lowest || sum == lowest && distance(at) < distance(best)
+		better := cmp.Or(cmp.Compare(max(sum, negligible), max(lowest, negligible)), cmp.Compare(distance(at), distance(best))) < 0
 		if better && window.First <= slot && slot <= window.Last && r.SplitsAt(at) {
 			best, lowest = at, sum
 		}

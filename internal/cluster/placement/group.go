@@ -24,6 +24,7 @@ type group struct {
 	touched      bool           // This pass has made a decision for the group.
 	busy         bool           // A split or merge is in flight, so the members must not change.
 	coolingDown  bool           // The range is in cooldown, so only repairs may change it.
+	splitPending bool           // The range will be split soon, so the balancer moves none of its replicas.
 	stuck        bool           // The new replica has not caught up in time.
 	newNode      int            // The node of the new replica.
 	avoid        []int          // Nodes that must not get a replica.

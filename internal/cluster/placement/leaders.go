@@ -34,6 +34,20 @@ func (p *planner) balanceLeaders() {
 			}
 		}
 	}
+	if room > 0 && room == p.limits.Transfers {
+		p.transferAlongChains(led, slack, room)
+		p.moveToIdleNode(led, slack)
+	}
+}
+
+// relieves reports whether the weights become more even if the node from loses, and the node to gains, the weight of
+// a range's leadership. The meta leader also gives a range to a node that is lighter only by its own work.
+func (p *planner) relieves(g *group, from, to int, slack int64) bool {
+	more, less, meta := p.nodes[from].leaderWeight, p.nodes[to].leaderWeight, p.meta()
+	if from == meta.leader && meta.leaderWeight > 0 && more-less > max(slack, g.leaderWeight+meta.leaderWeight/2) {
+		return true
+	}
+	return evens(g.leaderWeight, more, less, slack)
 }
 
 // byLeaderWeight orders the nodes by descending leader weight.
@@ -46,20 +60,30 @@ func (p *planner) byLeaderWeight() []int {
 	return order
 }
 
-// transfer plans a leadership transfer for a range if that evens out the weights. It leaves a range alone while a
-// live member is behind, because the next leader would start its snapshot again.
+// transfer plans a leadership transfer for a range if that evens out the weights.
 func (p *planner) transfer(g *group, slack int64) bool {
-	if g.touched || !g.converged() || slices.ContainsFunc(g.conf, func(c peer) bool { return c.live && !c.caughtUp }) {
+	if !p.mayTransfer(g) {
 		return false
 	}
-	from, to := &p.nodes[g.leader], p.successor(g)
-	if to < 0 || !evens(g.leaderWeight, from.leaderWeight, p.nodes[to].leaderWeight, slack) || p.loadUnknown(g, to) {
+	to := p.successors(g)
+	if len(to) == 0 || !p.relieves(g, g.leader, to[0], slack) || p.loadUnknown(g, to[0]) {
 		return false
 	}
+	p.planTransfer(g, to[0])
+	return true
+}
+
+// mayTransfer is false while a live member is behind, because the next leader would start its snapshot again.
+func (p *planner) mayTransfer(g *group) bool {
+	return !g.touched && g.converged() && !slices.ContainsFunc(g.conf, func(c peer) bool { return c.live && !c.caughtUp })
+}
+
+func (p *planner) planTransfer(g *group, to int) {
+	from := &p.nodes[g.leader]
+	g.touched = true
 	from.leaderWeight -= g.leaderWeight
 	p.nodes[to].leaderWeight += g.leaderWeight
 	p.decisions = append(p.decisions, Decision{Kind: TransferLeader, Range: g.id, From: from.id, To: p.nodes[to].id, Why: "balancing leaders"})
-	return true
 }
 
 // loadUnknown reports whether recent transfers have made the measured loads too unreliable to
@@ -68,12 +92,12 @@ func (p *planner) loadUnknown(g *group, to int) bool {
 	return p.mean.ops > 0 && (g.load.Measured < freshFor || p.nodes[to].fresh)
 }
 
-// successor returns the live voter of the leader's rank with the least leader weight, or -1. It also returns -1 if
+// successors returns the live voters of the leader's rank, by ascending leader weight. It returns none if
 // the leader is not fit or a voter has a better rank.
-func (p *planner) successor(g *group) int {
-	found, own := -1, p.nodes[g.leader].rank.Settled()
+func (p *planner) successors(g *group) (found []int) {
+	own := p.nodes[g.leader].rank.Settled()
 	if own.Fitness != Fit {
-		return -1
+		return nil
 	}
 	for _, c := range g.conf {
 		if !c.live || c.node == g.leader {
@@ -81,11 +105,12 @@ func (p *planner) successor(g *group) int {
 		}
 		n := &p.nodes[c.node]
 		if n.rank.Compare(own) < 0 {
-			return -1
+			return nil
 		}
-		if n.rank == own && !n.slowSyncs && (found < 0 || n.leaderWeight < p.nodes[found].leaderWeight) {
-			found = c.node
+		if n.rank == own && !n.slowSyncs {
+			found = append(found, c.node)
 		}
 	}
+	slices.SortStableFunc(found, func(a, b int) int { return cmp.Compare(p.nodes[a].leaderWeight, p.nodes[b].leaderWeight) })
 	return found
 }

@@ -6,7 +6,7 @@ import "slices"
 const (
 	whyIdle    = "both are small and idle"
 	whyCrossed = "many transactions cross their border"
-	whyNoGain  = "every node holds both, and their border saves no CPU that is needed"
+	whyNoGain  = "one leader can serve both"
 )
 
 // merge merges neighbours whose border does not pay, down to the minimum number of ranges. It first
@@ -49,9 +49,13 @@ func (p *planner) settled(i int) bool {
 // farBelow reports whether a value is far below its split limit. A limit of 0 means none.
 func farBelow(what, limit uint64) bool { return limit == 0 || what*mergeBelow <= limit }
 
+// smallTogether reports whether range i and its right neighbour would be far from a split even at a saturated leader.
 func (p *planner) smallTogether(i int) bool {
-	a, b := p.groups[i].load, p.groups[i+1].load
-	return farBelow(a.Bytes+b.Bytes, p.limits.SplitBytes) && farBelow(a.OpsPerSec+b.OpsPerSec, p.limits.SplitLoad)
+	left, right := &p.groups[i], &p.groups[i+1]
+	busy, _ := p.limits.BusyRange()
+	shares := p.shares(left) + p.shares(right)
+	light := farBelow(left.load.OpsPerSec+right.load.OpsPerSec, busy) || !p.limits.LoadAlone && shares > 0 && shares <= splitShares/2
+	return light && farBelow(left.load.Bytes+right.load.Bytes, p.limits.SplitBytes)
 }
 
 // everywhere reports whether every node holds range i. Unreachable nodes count, so that an outage does not
@@ -76,21 +80,27 @@ func (p *planner) borderLoss(i int, c cost) string {
 		return "" // No replica has to move, so planMerge need not keep the balancer from the two.
 	case c >= costly:
 		return whyCrossed
-	case p.everywhere(i) && !p.needsTwoLeaders(left, right):
+	case !p.everywhere(i) && p.limits.LoadAlone:
+		return ""
+	case max(left.load.Measured, right.load.Measured) < p.limits.MergeAfter:
+		return "" // The balancer may spread the halves of a recent split.
+	case !p.needsTwoLeaders(left, right):
 		return whyNoGain
 	}
 	return ""
 }
 
-// needsTwoLeaders reports whether a merge could leave the leader of left without CPU to spare at the recent
-// peak. It attributes the CPU use of a node to the ranges that it leads, in proportion to their load.
+// needsTwoLeaders reports whether a merge could leave the leader of left without capacity to spare at the recent
+// peak. It attributes the utilization of a node to the ranges that it leads, in proportion to their load.
 func (p *planner) needsTwoLeaders(left, right *group) bool {
 	own, other := &p.nodes[left.leader], &p.nodes[right.leader]
-	peak := own.workload.PeakCPUPct
+	peak := own.workload.PeakPct
 	if ops := right.load.OpsPerSec; other != own {
-		peak += other.workload.PeakCPUPct * (ops + 1) / (max(ops, other.opsPerSec) + 1)
+		peak += other.workload.PeakPct * (ops + 1) / (max(ops, other.opsPerSec) + 1)
 	}
-	return p.active > 1 && peak > spareCPUPct
+	// A backlog vanishes as soon as the disks keep up, so its absence does not show how much more they can take.
+	nearBacklog := p.backlogOps > 0 && 2*(left.load.OpsPerSec+right.load.OpsPerSec) > p.backlogOps
+	return p.active > 1 && (peak > SparePct || nearBacklog)
 }
 
 // planMerge merges range i with its right neighbour, moves the neighbour's replicas towards it, or
@@ -122,7 +132,7 @@ func (p *planner) colocate(left, right *group) bool {
 	}
 	for _, from := range right.leaderLast() {
 		for _, to := range left.wanted {
-			if !left.wants(from) && !right.wants(to) && p.canColocate(right, from, to) {
+			if !left.wants(from) && !right.wants(to) && p.canMove(right, from, to) {
 				p.move(right, from, to, "preparing a merge")
 				p.budget--
 				return true
@@ -132,7 +142,8 @@ func (p *planner) colocate(left, right *group) bool {
 	return false
 }
 
-func (p *planner) canColocate(g *group, from, to int) bool {
+// canMove reports whether a replica can move between two nodes without raising the crowding.
+func (p *planner) canMove(g *group, from, to int) bool {
 	return p.pool.accepts(&p.nodes[to]) && !slices.Contains(g.avoid, to) && !p.clashes(g, to, from) && g.survives(from, to) &&
 		p.crowding(g, from, p.nodes[to].zone) <= p.crowdingAt(g, from)
 }

@@ -68,9 +68,11 @@ type Limits struct {
 	AvoidFor      time.Duration // How long a node gets no replica of a range after failing to catch up.
 	Cooldown      time.Duration // The cooldown after a change.
 
-	SplitLoad  uint64        // The operations per second from which a range may be split; 0 disables.
-	SplitAfter time.Duration // How long that load must last.
-	// LoadAlone splits a range at SplitLoad regardless of CPU use and of the transactions that cross the border.
+	// SplitLoad is the operations per second at which LoadAlone splits a range. 0 disables all splits by load.
+	SplitLoad  uint64
+	SplitAfter time.Duration // How long that load, or the saturation of a leader, must last.
+	// LoadAlone splits a range at SplitLoad, regardless of its leader's saturation and of the transactions that
+	// cross the border.
 	LoadAlone  bool
 	SplitBytes uint64 // The size at which a range is split; 0 disables.
 	// WholeBytes is the size below which SplitBytes does not apply to a range that every node holds. It may be 0.

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"kahuna/internal/op"
@@ -9,9 +10,9 @@ import (
 
 // The reasons for a split.
 const (
-	whySize = "size is over the limit"
-	whyLoad = "load is over the limit"
-	whyCPU  = "its leader is short of CPU, another node is not, and few transactions cross the border"
+	whySize      = "size is over the limit"
+	whyLoad      = "load is over the limit"
+	whySaturated = "its leader is saturated, another node is not, and few transactions cross the border"
 )
 
 // The reasons for leaving a range whole although it is over a limit.
@@ -19,9 +20,12 @@ const (
 	wholeEverywhere = "every node holds it, so a split would spread no data"
 	wholeOneNode    = "no other node can take a part of its load"
 	wholeManyRanges = "the nodes have enough partitions to balance the load"
-	wholeUnmeasured = "some nodes have not reported their CPU use"
-	wholeSpareCPU   = "its leader is not short of CPU"
-	wholeAllBusy    = "no other node has CPU to spare"
+	wholeUnmeasured = "some nodes have not reported their utilization"
+	wholeAllBusy    = "no other node has capacity to spare"
+	wholeSameDisks  = "every node holds it, so a split would relieve no disk"
+	wholeForwarded  = "every node holds it and no client routes by key, so a split would only add forwarding"
+	wholeDisabled   = "split-ops-per-second is 0"
+	wholeBelowLimit = "its load is below split-ops-per-second"
 	wholeCrossed    = "transactions or pipelines would cross every border that divides its load"
 	wholeHotKey     = "no border divides its load, as with one hot key"
 	wholeLargeKey   = "no border divides its size, as with one large key"
@@ -29,19 +33,20 @@ const (
 
 // split splits the ranges for which that pays, those furthest over their limit first.
 func (p *planner) split() {
-	room := p.limits.SplitsAtOnce - p.changing
-	if room <= 0 {
-		return
-	}
+	room := max(0, p.limits.SplitsAtOnce-p.changing)
 	var found []excess
 	for i := range p.ranges() {
 		g := &p.groups[i]
-		if !g.measured() || g.touched || g.coolingDown || !g.converged() || !g.movable() || p.problem(g) < hasFew {
+		if !g.measured() || g.touched || !g.converged() || !g.movable() || p.problem(g) < hasFew {
 			continue
 		}
-		if e := p.sizeExcess(i); e.splits() {
-			found = append(found, e)
-		} else if e := p.loadExcess(i); e.splits() {
+		e := p.sizeExcess(i)
+		if !e.splits() {
+			e = p.loadExcess(i)
+		}
+		// A move would copy both halves, and its cooldown would delay the split.
+		g.splitPending = e.early || e.why == whySaturated
+		if e.splits() && !g.coolingDown {
 			found = append(found, e)
 		}
 	}
@@ -71,6 +76,9 @@ func LeftWhole(s *State, r Reports, now op.Timestamp, limits Limits) (all []Whol
 		if size.splits() || load.splits() {
 			continue
 		}
+		if w := p.nodes[p.groups[i].leader].workload; !limits.LoadAlone && w != nil && w.Pressure.Lasted < limits.SplitAfter {
+			load.why = "" // The load may be a burst.
+		}
 		for _, why := range []string{size.why, load.why} {
 			if why != "" {
 				all = append(all, Whole{p.groups[i].id, why})
@@ -87,6 +95,8 @@ type excess struct {
 	at  op.Position
 	pct uint64 // The size or load in percent of the limit.
 	why string
+	// early is set if a split would relieve a saturated leader, but the measurements are too short to decide.
+	early bool
 }
 
 func (e excess) splits() bool { return e.g != nil }
@@ -103,49 +113,94 @@ func (p *planner) sizeExcess(i int) excess {
 	case !r.SplitsAt(g.load.HalfSize):
 		return excess{why: wholeLargeKey}
 	}
-	return excess{g, g.load.HalfSize, g.load.Bytes * 100 / l.SplitBytes, whySize}
+	return excess{g: g, at: g.load.HalfSize, pct: g.load.Bytes * 100 / l.SplitBytes, why: whySize}
 }
 
 // loadExcess decides whether range i is split because of its load.
 func (p *planner) loadExcess(i int) excess {
 	g, r, l := &p.groups[i], &p.s.Ranges[i], &p.limits
-	if l.SplitLoad == 0 || g.load.OpsPerSec < l.SplitLoad || g.load.Measured < l.SplitAfter {
+	busy, _ := l.BusyRange()
+	switch {
+	case busy == 0 || g.load.OpsPerSec < busy:
 		return excess{}
-	}
-	if why := p.cannotSpread(g); why != "" {
-		return excess{why: why}
-	}
-	if !r.SplitsAt(g.load.HalfLoad) {
+	case l.LoadAlone && g.load.Measured < l.SplitAfter:
+		return excess{}
+	case !l.LoadAlone && p.nodes[g.leader].workload.Saturated() == "":
+		return excess{}
+	case p.usable <= 1:
+		return excess{why: wholeOneNode}
+	case len(p.ranges())+p.changing >= p.usable*l.RangesPerNode:
+		return excess{why: wholeManyRanges}
+	case !l.LoadAlone:
+		return p.saturationExcess(i)
+	case !r.SplitsAt(g.load.HalfLoad):
 		return excess{why: wholeHotKey}
 	}
-	pct := g.load.OpsPerSec * 100 / l.SplitLoad
-	if l.LoadAlone {
-		return excess{g, g.load.HalfLoad, pct, whyLoad}
+	return excess{g: g, at: g.load.HalfLoad, pct: g.load.OpsPerSec * 100 / l.SplitLoad, why: whyLoad}
+}
+
+// splitShares is the load, as view.shares, from which the range of a saturated leader is split. Transfers relieve
+// the leader of smaller ranges, and more ranges than nodes would only make the batches smaller.
+const splitShares = 1.3
+
+// saturationExcess decides whether range i, whose leader is saturated, is split.
+func (p *planner) saturationExcess(i int) excess {
+	g, r := &p.groups[i], &p.s.Ranges[i]
+	if why := p.cannotRelieve(i); why != "" {
+		return excess{why: why}
 	}
-	at, cost := newBorders(p.view).cheapest(i)
+	shares := p.shares(g)
+	switch {
+	case shares > 0 && shares < splitShares:
+		return excess{why: wholeManyRanges}
+	case min(g.load.Measured, p.nodes[g.leader].workload.Pressure.Lasted) < p.limits.SplitAfter:
+		return excess{early: true}
+	case !r.SplitsAt(g.load.HalfLoad):
+		return excess{why: wholeHotKey}
+	case shares == 0:
+		return excess{early: true}
+	}
+	at, cost := newBorders(p.view).cheapest(i, leftShare(shares))
 	if cost > cheap {
 		return excess{why: wholeCrossed}
 	}
-	return excess{g, at, pct, whyCPU}
+	return excess{g: g, at: at, pct: uint64(100 * shares / splitShares), why: whySaturated}
 }
 
-// cannotSpread returns why a second leader would not relieve the leader of a range, or "".
-func (p *planner) cannotSpread(g *group) string {
-	hasSpareCPU := func(n node) bool {
-		return n.live && n.rank.Settled() == p.nodes[g.leader].rank.Settled() && n.workload.CPUPct <= spareCPUPct
+// leftShare returns the part of a range's load that its left side should get. Each side gets a whole number of
+// shares if possible, so that repeated splits end with one equal range for each node, whatever their number.
+func leftShare(shares float64) float64 {
+	if shares < 2 {
+		return 1 / shares
+	}
+	whole := math.Round(shares)
+	return math.Floor(whole/2) / whole
+}
+
+// cannotRelieve returns why a second leader would not relieve the saturated leader of range i, or "".
+func (p *planner) cannotRelieve(i int) string {
+	leader := &p.nodes[p.groups[i].leader]
+	rank, resource := leader.rank.Settled(), leader.workload.Saturated()
+	someNode := func(has func(*Workload) bool) bool {
+		return slices.ContainsFunc(p.nodes, func(n node) bool { return n.workload != nil && n.rank.Settled() == rank && has(n.workload) })
 	}
 	switch {
-	case p.usable <= 1:
+	case p.ranks[rank] <= 1:
 		return wholeOneNode
-	case len(p.ranges())+p.changing >= p.usable*p.limits.RangesPerNode:
-		return wholeManyRanges
-	case p.limits.LoadAlone:
-		return ""
 	case p.unmeasured:
 		return wholeUnmeasured
-	case p.nodes[g.leader].workload.CPUPct < busyCPUPct:
-		return wholeSpareCPU
-	case !slices.ContainsFunc(p.nodes, hasSpareCPU):
+	case !someNode(func(w *Workload) bool { return w.Saturated() == "" }):
+		return wholeAllBusy
+	case p.usable > p.s.Wanted(&p.s.Ranges[i]):
+		return ""
+	// From here on, each node logs and applies all writes whether or not the range is split.
+	case resource == Log:
+		return wholeSameDisks
+	case resource == StateMachine && leader.workload.CPUPct <= SparePct:
+		return "" // Each half gets a core, and the idle ones pay for the forwarding.
+	case !p.routing:
+		return wholeForwarded
+	case !someNode(func(w *Workload) bool { return w.CPUPct <= SparePct }):
 		return wholeAllBusy
 	}
 	return ""

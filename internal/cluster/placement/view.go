@@ -15,10 +15,14 @@ type view struct {
 	groupIndex  map[uint32]int // Indexes in groups by ID.
 	usable      int            // The number of live, active nodes.
 	active      int            // The number of active nodes, live or not.
-	unmeasured  bool           // Some live node has reported no Workload.
+	unmeasured  bool           // Some live node has reported no complete Workload.
+	routing     bool           // Some live node reports Pressure.RoutingClients.
+	backlogOps  uint64         // The least Pressure.BacklogOpsPerSec that a live node reports, or 0.
+	ranks       map[Rank]int   // The number of live, active nodes by settled rank.
 	zones       []zone
 	activeZones ZoneSizes
 	mean        mean
+	total       total
 }
 
 // node is the planner's view of a node. Its counters include the decisions made so far.
@@ -45,7 +49,7 @@ type node struct {
 }
 
 func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
-	v := &view{s: s, limits: limits, index: make(map[string]int, len(s.Nodes)), nodes: make([]node, len(s.Nodes))}
+	v := &view{s: s, limits: limits, index: make(map[string]int, len(s.Nodes)), nodes: make([]node, len(s.Nodes)), ranks: map[Rank]int{}}
 	zones := map[string]int{} // Indexes in v.zones by name.
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
@@ -67,11 +71,12 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 		v.active += boolToInt(v.nodes[i].active)
 		if v.nodes[i].live && !v.nodes[i].left {
 			v.nodes[i].opsPerSec, v.nodes[i].workload = report.OpsPerSec, report.Workload
-			v.unmeasured = v.unmeasured || report.Workload == nil
+			v.addWorkload(report.Workload)
 		}
 		if v.nodes[i].live && v.nodes[i].active {
 			v.usable++
 			v.zones[z].usable++
+			v.ranks[v.nodes[i].rank.Settled()]++
 		}
 	}
 	v.activeZones = s.ActiveZones()
@@ -79,6 +84,18 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 	v.weigh()
 	v.applyCooldowns(now)
 	return v
+}
+
+// addWorkload adds the workload of a live node, which may be nil.
+func (v *view) addWorkload(w *Workload) {
+	if w == nil || w.Pressure.Cores == 0 {
+		v.unmeasured = true
+		return
+	}
+	v.routing = v.routing || w.Pressure.RoutingClients
+	if ops := w.Pressure.BacklogOpsPerSec; ops > 0 && (v.backlogOps == 0 || ops < v.backlogOps) {
+		v.backlogOps = ops
+	}
 }
 
 // bestReports picks one report for each of v.groups: that of the leader with the highest term, or else

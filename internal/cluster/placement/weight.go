@@ -40,6 +40,53 @@ func newMean(groups []group) (m mean) {
 	return mean{average(m.bytes, meanBytes), average(m.ops, meanOps), average(m.writes, meanOps)}
 }
 
+// total is the load of all ranges. It is extrapolated from those that have been measured for freshFor, and is zero
+// if more than an eighth have not.
+type total struct{ ops, writes uint64 }
+
+func newTotal(groups []group) (t total) {
+	all, known := uint64(len(groups)), uint64(0)
+	for i := range groups {
+		if l := groups[i].load; l != nil && l.Measured >= freshFor {
+			known++
+			t.ops, t.writes = t.ops+l.OpsPerSec, t.writes+l.WritesPerSec
+		}
+	}
+	if known == 0 || known < all-all/8 {
+		return total{}
+	}
+	return total{t.ops * all / known, t.writes * all / known}
+}
+
+const (
+	// Allocating the timestamps of the writes costs the meta leader about as much as leading one in metaCostRatio
+	// of them. That counts from metaWritesMin writes a second.
+	metaCostRatio = 40
+	metaWritesMin = 1000
+)
+
+// metaLoad returns the work of the meta leader as a share of the load of all ranges.
+func (v *view) metaLoad() float64 {
+	if len(v.ranges()) == 1 || v.total.writes < metaWritesMin {
+		return 0 // The only partition takes its timestamps without messages.
+	}
+	return float64(v.total.writes) / float64(max(v.total.ops, v.total.writes)) / metaCostRatio
+}
+
+// shares returns the load of a range as a multiple of what each node of its leader's rank would lead if all were
+// equally busy. A meta leader whose own work is half of that does not count as a node. It returns 0 if the total
+// is unknown.
+func (v *view) shares(g *group) float64 {
+	if v.total.ops == 0 {
+		return 0
+	}
+	nodes := float64(v.ranks[v.nodes[g.leader].rank.Settled()])
+	if v.metaLoad()*nodes >= 0.5 {
+		nodes--
+	}
+	return nodes * float64(g.load.OpsPerSec) / float64(v.total.ops)
+}
+
 // share returns the weight of a value relative to its mean, capped at 1000 units.
 func share(what, mean uint64) int64 {
 	if mean == 0 {
@@ -48,9 +95,10 @@ func share(what, mean uint64) int64 {
 	return int64(min(what/mean*unit+what%mean*unit/mean, 1000*unit))
 }
 
-// weigh computes the weights of groups and nodes. The meta group is negligible.
+// weigh computes the weights of groups and nodes.
 func (v *view) weigh() {
-	v.mean = newMean(v.ranges())
+	v.mean, v.total = newMean(v.ranges()), newTotal(v.ranges())
+	led := int64(0)
 	for i := range v.ranges() {
 		g := &v.groups[i]
 		g.weight, g.leaderWeight = unit, unit
@@ -69,8 +117,13 @@ func (v *view) weigh() {
 		if g.leader >= 0 {
 			node := &v.nodes[g.leader]
 			node.leaderWeight += g.leaderWeight
+			led += g.leaderWeight
 			node.fresh = node.fresh || v.mean.ops > 0 && g.load.Measured < freshFor
 		}
+	}
+	if meta := v.meta(); meta.leader >= 0 {
+		meta.leaderWeight = int64(float64(led) * v.metaLoad())
+		v.nodes[meta.leader].leaderWeight += meta.leaderWeight
 	}
 }
 

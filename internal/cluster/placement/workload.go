@@ -1,16 +1,36 @@
 package placement
 
+import "time"
+
 // Workload is what a node measures to show whether a border between two ranges pays. Nodes send it
 // to the meta leader, so the declarations in this file are a wire format.
 type Workload struct {
-	// CPUPct is the share of the node's cores that its process has used during about the last minute.
+	// CPUPct is the share of the node's cores that its process has used, or has waited for, during about the
+	// last minute.
 	CPUPct uint64
-	// PeakCPUPct is the highest CPUPct during the last Limits.MergeAfter.
-	PeakCPUPct uint64
+	// PeakPct is the highest utilization during the last Limits.MergeAfter. It counts the ranges that the node
+	// leads as if they were one.
+	PeakPct uint64
 	// Samples describe the node's recent writing transactions and pipelines that had several keys.
 	Samples []Sample
 	// Windows has an entry for each busy range that the node leads.
 	Windows []SplitWindow
+	// Pressure is zero if the node or the meta leader runs release 1.4.0.
+	Pressure Pressure `codec:"omitempty"`
+}
+
+// Pressure holds the measures that show whether a node is saturated although it has idle cores.
+type Pressure struct {
+	// Cores is the number of cores that the process may use.
+	Cores uint64
+	// ApplyPct and BacklogPct are the highest partition.Load.Applying and Backlog of the ranges that the node leads.
+	ApplyPct, BacklogPct uint64
+	// Lasted is for how long the node has had no capacity to spare.
+	Lasted time.Duration `codec:"ms"`
+	// BacklogOpsPerSec is the rate that the node led when Log last limited it, or 0 if that was long ago.
+	BacklogOpsPerSec uint64
+	// RoutingClients is set if the node has recently served a client that sends requests to their leaders.
+	RoutingClients bool
 }
 
 // Sample stands for the transactions and pipelines that resemble a sampled one.
@@ -28,13 +48,6 @@ type SplitWindow struct {
 	First, Last uint16
 }
 
-// A node is short of CPU from busyCPUPct, and has CPU to spare up to spareCPUPct. The two are far apart,
-// so that neither a measurement error nor the effect of a split causes a merge.
-const (
-	busyCPUPct  = 75
-	spareCPUPct = 50
-)
-
 // window returns the SplitWindow of a range, or the zero value, which allows no split.
 func (w *Workload) window(id uint32) SplitWindow {
 	for _, window := range w.Windows {
@@ -43,4 +56,15 @@ func (w *Workload) window(id uint32) SplitWindow {
 		}
 	}
 	return SplitWindow{}
+}
+
+// slotAt estimates the slot before which a range has a share of its load. half is the slot for one half.
+func (w SplitWindow) slotAt(share float64, half uint16) uint16 {
+	switch {
+	case half < w.First || half > w.Last:
+		return half
+	case share < 0.5:
+		return half - uint16(float64(half-w.First)*min(1, 4*(0.5-share)))
+	}
+	return half + uint16(float64(w.Last-half)*min(1, 4*(share-0.5)))
 }

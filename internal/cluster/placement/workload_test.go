@@ -14,8 +14,9 @@ import (
 
 // machines simulates the nodes' CPU use and the transactions of their clients.
 type machines struct {
-	capacity     uint64 // The operations per second that a node can lead.
-	floorPct     uint64 // The CPU use of a node that leads nothing.
+	capacity     uint64   // The operations per second that a node can lead.
+	floorPct     uint64   // The CPU use of a node that leads nothing.
+	pressure     Pressure // What every node reports.
 	transactions []Sample
 	used         map[string]map[op.Timestamp]uint64 // The CPU use by node and time.
 }
@@ -36,7 +37,7 @@ func (m *machines) report(c *cluster, reports Reports) {
 	samples := m.transactions // The first live node has all clients.
 	for i := range c.s.Nodes {
 		id := c.s.Nodes[i].ID
-		n, w := reports[id], &Workload{}
+		n, w := reports[id], &Workload{Pressure: m.pressure}
 		for j := range n.Replicas {
 			if r := &n.Replicas[j]; r.Leads && c.s.FindRange(r.Range) != nil {
 				r.OpsPerSec += extra[r.Range]
@@ -51,7 +52,7 @@ func (m *machines) report(c *cluster, reports Reports) {
 		m.used[id][c.now] = w.CPUPct
 		for at, pct := range m.used[id] {
 			if at.Add(c.limits.MergeAfter.Milliseconds()) >= c.now {
-				w.PeakCPUPct = max(w.PeakCPUPct, pct)
+				w.PeakPct = max(w.PeakPct, pct)
 			}
 		}
 		for _, s := range samples {
@@ -74,7 +75,7 @@ func (w *world) window(r *Range) SplitWindow {
 	return SplitWindow{r.ID, slotAt(1) + 1, slotAt(3)}
 }
 
-// busyOps is a load above the default of Limits.SplitLoad.
+// busyOps is a load at which simulated nodes are saturated.
 const busyOps = 1 << 17
 
 // byDefault returns a cluster with the default limits, whose leaders have measured for a long time. A load of busyOps
@@ -83,6 +84,7 @@ func byDefault(t *testing.T, nodes, partitions int, w *world, transactions ...Sa
 	c := loaded(t, nodes, partitions, w)
 	c.limits, c.s.MinRanges = DefaultLimits(), 1
 	c.machines = &machines{capacity: busyOps, transactions: transactions, used: map[string]map[op.Timestamp]uint64{}}
+	c.machines.pressure = Pressure{Cores: 1, Lasted: time.Hour, RoutingClients: true}
 	for _, g := range c.groups {
 		g.measuring, g.measured = g.leader, time.Hour
 	}
@@ -149,25 +151,31 @@ func TestSizeSplitsOnlyToSpreadData(t *testing.T) {
 }
 
 func TestLoadSplitsOnlyWhenItPays(t *testing.T) {
-	at := func(slot int) string { return fmt.Sprintf("split partition 1 at slot %d (%s)", slot, whyCPU) }
+	at := func(slot int) string { return fmt.Sprintf("split partition 1 at slot %d (%s)", slot, whySaturated) }
+	const third = 5462 // Three nodes need a third and two thirds.
 	w := even(busyOps, 0)
 	for name, test := range map[string]struct {
 		tune         func(*cluster)
 		transactions []Sample
 		want         string
 	}{
-		"no transactions":     {want: at(8192)},
-		"few cross":           {transactions: []Sample{pair(0, 16000, 1)}, want: at(8192)},
+		"no transactions":     {want: at(third)},
+		"few cross":           {transactions: []Sample{pair(0, 16000, 1)}, want: at(third)},
+		"very few cross":      {transactions: []Sample{{[]uint16{0, 9000}, busyOps / 10}}, want: at(third)},
 		"all cross":           {transactions: []Sample{pair(0, 16000, 3)}, want: wholeCrossed},
 		"a border beside":     {transactions: []Sample{pair(100, 9000, 50), pair(9500, 16000, 50)}, want: at(9001)},
-		"a border below":      {transactions: []Sample{pair(7000, 16000, 50)}, want: at(7000)},
-		"from the middle":     {transactions: []Sample{pair(8192, 16000, 50)}, want: at(8192)},
+		"a border below":      {transactions: []Sample{pair(5000, 16000, 50)}, want: at(5000)},
+		"from the border":     {transactions: []Sample{pair(third, 16000, 50)}, want: at(third)},
 		"a node is down":      {tune: func(c *cluster) { c.machines.floorPct, c.down[c.follower(1)] = 60, time.Minute }, want: wholeAllBusy},
 		"an uneven border":    {transactions: []Sample{pair(3000, 13000, 50)}, want: wholeCrossed},
-		"one hash tag":        {transactions: []Sample{pair(8192, 8192, 50)}, want: at(8192)},
-		"spare CPU":           {tune: func(c *cluster) { c.machines.capacity *= 2 }, want: wholeSpareCPU},
+		"one hash tag":        {transactions: []Sample{pair(third, third, 50)}, want: at(third)},
+		"spare CPU":           {tune: func(c *cluster) { c.machines.capacity *= 2 }},
+		"a burst":             {tune: func(c *cluster) { c.machines.pressure.Lasted = c.limits.SplitAfter - 1 }},
+		"plain clients":       {tune: func(c *cluster) { c.machines.pressure.RoutingClients = false }, want: wholeForwarded},
+		"release 1.4.0":       {tune: func(c *cluster) { c.machines.pressure.Cores = 0 }, want: wholeUnmeasured},
+		"disabled":            {tune: func(c *cluster) { c.limits.SplitLoad = 0 }},
 		"all are busy":        {tune: func(c *cluster) { c.machines.floorPct = 60 }, want: wholeAllBusy},
-		"no workload reports": {tune: func(c *cluster) { c.machines = nil }, want: wholeUnmeasured},
+		"no workload reports": {tune: func(c *cluster) { c.machines = nil }},
 		"an explicit limit": {
 			tune:         func(c *cluster) { c.limits.LoadAlone, c.machines.capacity = true, 10*busyOps },
 			transactions: []Sample{pair(0, 16000, 50)}, want: "split partition 1 at slot 8192 (" + whyLoad + ")",
@@ -183,10 +191,60 @@ func TestLoadSplitsOnlyWhenItPays(t *testing.T) {
 	expect(t, "inside a hash tag", byDefault(t, 3, 1, inOneSlot, pair(24, 24, 50)).splitsAndMerges(), wholeCrossed)
 }
 
+// Each resource has its own conditions for a split, and a bottleneck names the one that is not met.
+func TestBottlenecks(t *testing.T) {
+	busy := even(busyOps, 0)
+	hotKey := newWorld(1, func(i int) (uint64, uint64) { return uint64(boolToInt(i == 9)) * busyOps, 0 })
+	cpu := Workload{CPUPct: 80, Pressure: Pressure{Cores: 1}}
+	apply := Workload{CPUPct: 5, Pressure: Pressure{Cores: 64, ApplyPct: 90}}
+	stalled := Workload{CPUPct: 1, Pressure: Pressure{Cores: 64, ApplyPct: 90}}
+	backlog := Workload{CPUPct: 20, Pressure: Pressure{Cores: 8, BacklogPct: 90}}
+	for name, test := range map[string]struct {
+		c        *cluster
+		leader   Workload
+		resource Resource
+		why      string
+		limit    uint64 // An explicit split-ops-per-second.
+	}{
+		"one node":                     {c: byDefault(t, 1, 1, busy), leader: cpu, resource: CPU, why: wholeOneNode},
+		"CPU on three nodes":           {c: byDefault(t, 3, 1, busy), leader: cpu, resource: CPU, why: wholeForwarded},
+		"CPU on four":                  {c: byDefault(t, 4, 1, busy), leader: cpu, resource: CPU},
+		"state machine on three":       {c: byDefault(t, 3, 1, busy), leader: apply, resource: StateMachine},
+		"a stalled store on three":     {c: byDefault(t, 3, 1, busy), leader: stalled, resource: Log, why: wholeSameDisks},
+		"backlog on three":             {c: byDefault(t, 3, 1, busy), leader: backlog, resource: Log, why: wholeSameDisks},
+		"backlog on four":              {c: byDefault(t, 4, 1, busy), leader: backlog, resource: Log},
+		"a hot key":                    {c: byDefault(t, 9, 1, hotKey), leader: cpu, resource: CPU, why: wholeHotKey},
+		"crossed":                      {c: byDefault(t, 9, 1, busy, pair(0, 16000, 9)), leader: cpu, resource: CPU, why: wholeCrossed},
+		"a partition for each node":    {c: byDefault(t, 4, 4, busy), leader: cpu, resource: CPU, why: wholeManyRanges},
+		"an explicit limit":            {c: byDefault(t, 4, 1, busy), leader: cpu, resource: CPU, why: wholeBelowLimit, limit: 2 * busyOps},
+		"busy with something else":     {c: byDefault(t, 4, 1, even(0, 0)), leader: cpu},
+		"not saturated at a high rate": {c: byDefault(t, 4, 1, busy), leader: Workload{CPUPct: 70, Pressure: cpu.Pressure}},
+	} {
+		c, want := test.c, []Bottleneck(nil)
+		c.machines.capacity, c.machines.pressure.RoutingClients = 10*busyOps, false
+		if test.limit > 0 {
+			c.limits.LoadAlone, c.limits.SplitLoad = true, test.limit
+		}
+		reports, leader := c.reports(), c.groups[1].leader
+		w := reports[leader].Workload
+		w.CPUPct, w.Pressure = test.leader.CPUPct, test.leader.Pressure
+		w.Pressure.Lasted = time.Hour
+		if test.resource != "" {
+			want = []Bottleneck{{leader, test.resource, 1, test.why}}
+		}
+		if got := Bottlenecks(c.s, reports, c.now, c.limits); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
+		if plan := texts(Plan(c.s, reports, c.now, c.limits)); strings.Contains(plan, "split") != (want != nil && test.why == "") {
+			t.Errorf("%s: the plan is %q", name, plan)
+		}
+	}
+}
+
 func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 	twoHotKeys := newWorld(1, func(i int) (uint64, uint64) { return uint64(boolToInt(i == 10 || i == 16000)) * busyOps / 2, 0 })
 	busy, large := even(busyOps, 0), even(0, 3<<30)
-	noSplits := func(c *cluster) { c.limits.SplitLoad, c.machines.floorPct = busyOps, 20 }
+	noSplits := func(c *cluster) { c.limits.SplitLoad, c.machines.floorPct = 0, 20 }
 	for name, test := range map[string]struct {
 		c    *cluster
 		tune func(*cluster)
@@ -205,7 +263,8 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 		"an explicit load":         {c: byDefault(t, 3, 4, busy, pair(0, 8000, 20)), tune: func(c *cluster) { c.limits.LoadAlone, c.limits.SplitLoad = true, busyOps }, want: 4},
 		"too large to become one":  {c: byDefault(t, 3, 4, even(busyOps, 6<<30), pair(0, 16000, 10)), tune: noSplits, want: 4},
 		"large on five nodes":      {c: byDefault(t, 5, 2, even(0, 512<<20), pair(0, 16000, 1)), want: 2},
-		"idle on five nodes":       {c: byDefault(t, 5, 4, even(0, 0)), want: 4},
+		"idle on five nodes":       {c: byDefault(t, 5, 4, even(0, 0)), want: 1},
+		"idle, with a load limit":  {c: byDefault(t, 5, 4, even(0, 0)), tune: func(c *cluster) { c.limits.LoadAlone = true }, want: 4},
 		"idle, with no load limit": {c: byDefault(t, 3, 2, large), tune: func(c *cluster) { c.limits.LoadAlone, c.limits.SplitLoad = true, 0 }, want: 1},
 		"distant hot keys":         {c: byDefault(t, 3, 6, twoHotKeys, pair(10, 16000, 100)), want: 1},
 	} {
@@ -214,7 +273,7 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 		}
 		test.c.run(2 * time.Hour)
 		test.c.expectRanges(name, test.want)
-		if n := test.c.made[whySize] + test.c.made[whyLoad] + test.c.made[whyCPU]; n > 0 {
+		if n := test.c.made[whySize] + test.c.made[whyLoad] + test.c.made[whySaturated]; n > 0 {
 			t.Errorf("%s: %d splits", name, n)
 		}
 	}
@@ -291,7 +350,7 @@ func TestBordersDoNotOscillate(t *testing.T) {
 			made[why] += n
 		}
 	}
-	for _, why := range []string{whySize, whyCPU, whyIdle, whyCrossed, whyNoGain} {
+	for _, why := range []string{whySize, whySaturated, whyIdle, whyCrossed, whyNoGain} {
 		if made[why] == 0 {
 			t.Errorf("in no run a decision was made because %s: %v", why, made)
 		}

@@ -53,6 +53,7 @@ type Endpoint struct {
 	links     sync.Map                          // *link by node ID.
 	monitor   atomic.Pointer[linkMonitor]       // Nil before MonitorLinks.
 	running   *taskgroup.Stopper                // The running handlers.
+	calls     atomic.Uint64                     // The number of calls to other nodes.
 
 	stamps   func() bool // Nil before StampWhen.
 	slots    slotPool    // For the stamps that this node sends.
@@ -82,6 +83,9 @@ func (e *Endpoint) Serve() { e.net.Serve(e) }
 
 // Close refuses further calls, cancels the running handlers and waits for them.
 func (e *Endpoint) Close() { e.running.Stop() }
+
+// Calls returns how many calls this node has made to other nodes, including those of Raft.
+func (e *Endpoint) Calls() uint64 { return e.calls.Load() }
 
 // SetAddresses replaces the addresses of all nodes. The endpoint takes ownership of the map.
 func (e *Endpoint) SetAddresses(byNode map[string]string) { e.addresses.Store(&byNode) }

@@ -48,7 +48,7 @@ const (
 	KeyCounts Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
 
 	ClusterSummary Kind = 0x70 // Return what changed in the meta leader's view of all groups (nodestatus).
-	NodeWorkload   Kind = 0x71 // Return the node's CPU use and a sample of its transactions (nodestatus).
+	NodeWorkload   Kind = 0x71 // Return the node's utilization and a sample of its transactions (nodestatus).
 	PauseBalancing Kind = 0x77 // Make the meta leader postpone the balancing of leaders (controller).
 
 	TimestampsUnconfirmed Kind = 0x57 // Allocate timestamps whose term the caller confirms (tso).

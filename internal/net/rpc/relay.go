@@ -34,6 +34,7 @@ func (e *Endpoint) exchange(ctx context.Context, addr, node string, request []by
 	if node == "" || node == e.self {
 		return e.net.Call(ctx, addr, request)
 	}
+	e.calls.Add(1)
 	l := e.link(node)
 	p := l.path.Load()
 	callCtx, end := p.bind(ctx)

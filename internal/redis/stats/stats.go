@@ -18,6 +18,7 @@ type Stats struct {
 	// LatencyTracking is the setting latency-tracking.
 	LatencyTracking atomic.Bool
 
+	routing     atomic.Bool
 	percentiles atomic.Pointer[[]float64]
 	counters    []*Counter
 }
@@ -31,6 +32,16 @@ func New() *Stats {
 	s.SetPercentiles([]float64{50, 99, 99.9})
 	return s
 }
+
+// NoteRouting records a request of a client that sends its commands to the leaders of their keys.
+func (s *Stats) NoteRouting() {
+	if !s.routing.Load() { // Most calls then leave the cache line shared.
+		s.routing.Store(true)
+	}
+}
+
+// TakeRouting reports whether NoteRouting was called since the previous call.
+func (s *Stats) TakeRouting() bool { return s.routing.Swap(false) }
 
 // Register returns a new counter for the named command. Call it before s is shared.
 func (s *Stats) Register(name string) *Counter {

@@ -203,7 +203,14 @@ func (q *Queue) Stop(reason error) []*Pending {
 
 // Waiting returns the number of queued operations.
 func (q *Queue) Waiting() int {
+	ops, _ := q.Size()
+	return ops
+}
+
+// Size returns the number of queued operations and their encoded size.
+func (q *Queue) Size() (ops, bytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.urgent.size.ops + q.ordinary.size.ops
+	all := q.urgent.size.plus(q.ordinary.size)
+	return all.ops, all.bytes
 }

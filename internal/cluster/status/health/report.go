@@ -64,6 +64,9 @@ type Report struct {
 	// BrokenLinks are those that the responding nodes have found.
 	BrokenLinks []BrokenLink `json:"broken_links,omitempty"`
 
+	// Bottlenecks are the leaders that limit the throughput.
+	Bottlenecks []Bottleneck `json:"bottlenecks,omitempty"`
+
 	// ForeignNodes are the peer addresses at which the responding nodes have found nodes of another cluster.
 	ForeignNodes []string `json:"foreign_nodes,omitempty"`
 

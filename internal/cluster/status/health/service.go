@@ -32,6 +32,8 @@ type Deps struct {
 	// Problems describes the faults of this node that degrade the cluster. Each text continues a sentence that begins
 	// with the node's name, and says what to do.
 	Problems func() []string
+	// Bottlenecks returns the saturated leaders of the cluster on the meta leader, and none on other nodes.
+	Bottlenecks func() []placement.Bottleneck
 	// Traffic returns the client commands since its previous call.
 	Traffic func() Traffic
 	// Commits returns the counters since the node's start, and Contention its n most contended names.
@@ -82,8 +84,9 @@ type summary struct {
 	Stop        stopState        `json:",omitempty"`
 	BrokenLinks []rpc.BrokenLink `json:",omitempty"`
 	// SecretRefusedBy has the IDs of the peers that have refused the node's cluster secret.
-	SecretRefusedBy []string `json:",omitempty"`
-	Problems        []string `json:",omitempty"`
+	SecretRefusedBy []string               `json:",omitempty"`
+	Problems        []string               `json:",omitempty"`
+	Bottlenecks     []placement.Bottleneck `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -142,7 +145,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 	own.SecretRefusedBy = s.secrets.refusing()
 	if deps != nil {
 		own.Resources, own.Foreign = s.ownResources(), deps.Foreign()
-		own.Problems = deps.Problems()
+		own.Problems, own.Bottlenecks = deps.Problems(), deps.Bottlenecks()
 		own.Contention = deps.Contention(contendedKeysSent)
 	}
 	return own
@@ -158,8 +161,9 @@ func (s *Service) ownResources() Resources {
 
 // findings are the faults that the nodes report for one Report. They are not cached.
 type findings struct {
-	foreign []string
-	links   []rpc.BrokenLink
+	foreign     []string
+	links       []rpc.BrokenLink
+	bottlenecks []placement.Bottleneck
 	// problems has each node's summary.Problems by its ID.
 	problems map[string][]string
 	// secretRefusals has each node's summary.SecretRefusedBy by its ID.
@@ -170,7 +174,7 @@ func (s *Service) ownFindings() findings {
 	f := findings{problems: map[string][]string{}, secretRefusals: map[string][]string{}}
 	f.add(s.deps.NodeID, &summary{
 		Foreign: s.deps.Foreign(), BrokenLinks: s.endpoint.BrokenLinks(),
-		SecretRefusedBy: s.secrets.refusing(), Problems: s.deps.Problems(),
+		SecretRefusedBy: s.secrets.refusing(), Problems: s.deps.Problems(), Bottlenecks: s.deps.Bottlenecks(),
 	})
 	return f
 }
@@ -178,6 +182,9 @@ func (s *Service) ownFindings() findings {
 func (f *findings) add(node string, other *summary) {
 	f.foreign = append(f.foreign, other.Foreign...)
 	f.links = append(f.links, other.BrokenLinks...)
+	if len(other.Bottlenecks) > 0 { // Two nodes may report them during an election.
+		f.bottlenecks = other.Bottlenecks
+	}
 	f.secretRefusals[node] = other.SecretRefusedBy
 	f.problems[node] = other.Problems
 }
@@ -290,6 +297,7 @@ func (s *Service) report(v *view, found findings) *Report {
 		}
 	}
 	r.Warnings = append(r.Warnings, warnings...)
+	v.addBottlenecks(r, found.bottlenecks)
 	if !r.Stale {
 		s.quorumAt = now
 	} else if !s.quorumAt.IsZero() {

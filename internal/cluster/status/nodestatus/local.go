@@ -24,6 +24,7 @@ type localStatus struct {
 	stats    nodeStats
 	replicas map[uint32]*localReplica
 	windows  []placement.SplitWindow
+	led      ledLoad
 }
 
 type localReplica struct {
@@ -43,10 +44,14 @@ func (m *Monitor) Refresh(force bool) {
 	}
 	s.fresh = max(now, 1)
 	open := map[uint32]bool{}
-	s.stats, s.windows = m.diskStats(), nil
+	s.stats, s.windows, s.led = m.diskStats(), nil, ledLoad{}
+	busy, lasting := m.cfg.Limits.BusyRange()
 	for _, r := range m.cfg.Replicas.All() {
 		open[r.ID()] = true
-		load := r.Measure(now, max(1, m.cfg.Limits.SplitLoad), m.cfg.Limits.SplitAfter)
+		load := r.Measure(now, max(1, busy), lasting)
+		if r.ID() != fsm.Meta {
+			s.led.add(&load)
+		}
 		s.update(m.reportOf(r, &load), now)
 		if load.LastSlot > 0 {
 			s.windows = append(s.windows, placement.SplitWindow{Range: r.ID(), First: load.FirstSlot, Last: load.LastSlot})

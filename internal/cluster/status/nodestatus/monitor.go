@@ -60,9 +60,12 @@ type Config struct {
 	Limits placement.Limits
 	// ElectionTimeout is also the shortest time without progress that counts as a stall.
 	ElectionTimeout time.Duration
-	// CPU returns the CPU time that the process has used, and the number of cores that it may use. If it is
-	// nil, the node neither reports nor fetches workloads.
-	CPU func() (used time.Duration, cores int)
+	// CPU returns the times for which the threads of the process have run and have waited for a core, and the number
+	// of cores that it may use. If it is nil, the node neither reports nor fetches workloads.
+	CPU func() (used, waited time.Duration, cores int)
+	// RoutingClients reports whether a client that routes by key has made a request since the previous call.
+	// It may be nil.
+	RoutingClients func() bool
 
 	Endpoint *rpc.Endpoint
 	Store    *storage.Store
@@ -85,7 +88,7 @@ type Monitor struct {
 	source        summarySource
 	sizes         atomic.Pointer[map[uint32]rangeSize]
 	used          atomic.Uint64 // bytes in the store and the log
-	cpu           cpuMeter
+	utilization   utilizationMeter
 	syncs         syncMeter
 	leaderships   leaderships
 	penalty       penalty
@@ -102,7 +105,7 @@ func New(cfg Config) *Monitor {
 	statusRPC.Handle(cfg.Endpoint, m.handleStatus)
 	summaryRPC.Handle(cfg.Endpoint, m.handleSummary)
 	if cfg.CPU != nil {
-		workloadRPC.Handle(cfg.Endpoint, func(context.Context, rpc.Empty) (placement.Workload, error) { return m.workload(), nil })
+		workloadRPC.Handle(cfg.Endpoint, m.handleWorkload)
 	}
 	return m
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
@@ -14,29 +16,71 @@ import (
 
 func TestWorkloadWireFormat(t *testing.T) {
 	rpctest.Golden(t, placement.Workload{
-		CPUPct: 40, PeakCPUPct: 90, Samples: []placement.Sample{{Slots: []uint16{5, 300}, KeysPerMinute: 128}},
+		CPUPct: 40, PeakPct: 90, Samples: []placement.Sample{{Slots: []uint16{5, 300}, KeysPerMinute: 128}},
 		Windows: []placement.SplitWindow{{Range: 7, First: 3, Last: 600}},
 	}, "28 5a 01 0205ac02 8001 01 0703d804")
+	rpctest.GoldenUnframed(t, placement.Workload{Pressure: placement.Pressure{
+		Cores: 2, ApplyPct: 3, BacklogPct: 4, Lasted: 5 * time.Millisecond, BacklogOpsPerSec: 6, RoutingClients: true,
+	}}, "00 00 00 00 020304050601")
+	rpctest.Golden(t, workloadRequest{}, "")
+	rpctest.GoldenUnframed(t, workloadRequest{withPressure: true}, "01")
 }
 
-func TestCPUMeterRemembersThePeak(t *testing.T) {
-	var c cpuMeter
-	now, used := time.Hour, time.Hour
+// A meta leader of release 1.4.0 gets a workload that it can decode.
+func TestPressureOnlyOnRequest(t *testing.T) {
+	m := &Monitor{cfg: Config{Clock: clock.Real()}}
+	m.utilization.add(reading{cores: 4}, time.Hour)
+	for req, want := range map[workloadRequest]uint64{{}: 0, {withPressure: true}: 4} {
+		if w, err := m.handleWorkload(t.Context(), req); err != nil || w.Pressure != (placement.Pressure{Cores: want}) {
+			t.Errorf("the response to %+v is %+v, %v", req, w, err)
+		}
+	}
+}
+
+func TestUtilizationMeter(t *testing.T) {
+	var u utilizationMeter
+	r := reading{at: time.Hour, used: time.Hour, cores: 4}
 	run := func(d time.Duration, busyCores int, want string) {
 		t.Helper()
 		for range d / workloadInterval {
-			c.add(used, 4, now, 15*time.Minute)
-			now += workloadInterval
-			used += workloadInterval * time.Duration(busyCores)
+			u.add(r, 15*time.Minute)
+			r.at += workloadInterval
+			r.used += workloadInterval * time.Duration(busyCores)
 		}
-		if got := fmt.Sprint(c.read()); got != want {
-			t.Errorf("after %v with %d busy cores, the use and its peak are %s, want %s", d, busyCores, got, want)
+		if w := u.read(); fmt.Sprint(w.CPUPct, w.PeakPct, w.Pressure) != want {
+			t.Errorf("after %v with %d busy cores, the workload is %+v, want %s", d, busyCores, w, want)
 		}
 	}
-	run(workloadInterval, 4, "0 0")
-	run(5*time.Minute, 4, "100 100")
-	run(14*time.Minute, 1, "25 100")
-	run(5*time.Minute, 1, "25 25")
+	run(workloadInterval, 4, "0 0 {4 0 0 0s 0 false}")
+	r.routing = true
+	run(5*time.Minute, 4, "100 100 {4 0 0 4m40s 0 true}")
+	r.routing = false
+	run(14*time.Minute, 1, "25 100 {4 0 0 0s 0 false}")
+	run(5*time.Minute, 1, "25 25 {4 0 0 0s 0 false}")
+
+	// Two partitions are no limit on two cores, but would be as one.
+	r.led.add(&partition.Load{Applying: 0.4})
+	r.led.add(&partition.Load{Applying: 0.4})
+	run(time.Minute, 1, "25 80 {4 40 0 0s 0 false}")
+	r.led = ledLoad{}
+	r.led.add(&partition.Load{OpsPerSec: 700, Backlog: 0.9})
+	run(time.Minute, 1, "25 90 {4 0 90 1m0s 700 false}")
+	r.led = ledLoad{}
+	run(time.Hour, 1, "25 25 {4 0 0 0s 700 false}")
+	run(backlogMemory, 1, "25 25 {4 0 0 0s 0 false}")
+}
+
+func TestWaitsForACoreCount(t *testing.T) {
+	for _, test := range []struct{ usedPct, waitedPct, want uint64 }{{30, 0, 30}, {30, 50, 80}, {3, 90, 15}} {
+		var u utilizationMeter
+		for i := range time.Duration(100) {
+			at := i * workloadInterval
+			u.add(reading{at: at, used: at * time.Duration(test.usedPct) / 100, waited: at * time.Duration(test.waitedPct) / 100, cores: 1}, 0)
+		}
+		if got := u.read().CPUPct; got != test.want {
+			t.Errorf("%+v: got %d", test, got)
+		}
+	}
 }
 
 func TestSamplerEstimatesRates(t *testing.T) {
