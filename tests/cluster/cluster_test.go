@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -61,11 +62,12 @@ type rounds struct {
 	ttlLocks  *workload.TTLLocks  // may be nil
 	minimums  workload.Counts
 	lockWait  time.Duration // see workload.Conn
+	pause     time.Duration // workload.Workload.Pause; 0 selects a short one
 }
 
 // start starts the clients of all workloads.
 func (n *rounds) start(w *workload.Workload) {
-	w.Pause = 40 * time.Millisecond
+	w.Pause = cmp.Or(n.pause, 40*time.Millisecond)
 	n.Observer, n.load = w, w
 	w.Run(clients, n.targets, (*workload.Client).Mixed)
 	n.leases = workload.NewLeases(w)

@@ -7,6 +7,7 @@
 //	go test ./tests/cluster -run HotLock -hot-lock 1 -v       faults under a contended lock
 //	go test ./tests/cluster -run Impair -hold 90s -timeout 2h lasting faults and overload
 //	go test ./tests/cluster -run Recovery -recovery 1 -v      measure the time to recover, beside etcd's
+//	go test ./tests/cluster -run Growth -growth 15m -v        grow from three nodes to nine under load
 //	go test ./tests/cluster -run Idle -idle -v                measure idle partitions
 //	go test ./tests/cluster -run Replace -replace-mib 300 -v  measure the replacement of a node
 //
