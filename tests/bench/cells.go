@@ -103,7 +103,10 @@ func (r *stageRun) measureCell(ctx context.Context, j job, plan load.Plan, label
 	if err != nil {
 		return report.Round{Failure: err.Error()}
 	}
-	var m meter
+	m, scales := meter{clusters: t.group.setup.Clusters}, t.group.part == report.Scale
+	if scales {
+		m.begin.readCounts(ctx, t.inst)
+	}
 	var profiling sync.WaitGroup
 	window := load.Window{
 		Begin: func() {
@@ -113,7 +116,11 @@ func (r *stageRun) measureCell(ctx context.Context, j job, plan load.Plan, label
 		},
 		End: func() { m.end.readUsage(t.inst); m.end.readSyncs(ctx, t.inst) },
 	}
-	round := roundOf(load.Run(ctx, plan, workers, window), m)
+	result := load.Run(ctx, plan, workers, window)
+	if scales {
+		m.end.readCounts(ctx, t.inst)
+	}
+	round := roundOf(result, m)
 	profiling.Wait()
 	if round.Layout = layout; layout != nil {
 		after, err := t.inst.Layout()

@@ -167,7 +167,7 @@ func TestNothingInstalledIsAFailure(t *testing.T) {
 func TestWrongFlags(t *testing.T) {
 	for _, args := range [][]string{{"--systems", "mysql"}, {"--systems", ""}, {"--workloads", "("}, {"--workloads", "nothing"},
 		{"--rounds", "-1"}, {"--seconds", "NaN"}, {"--seconds", "1e9"}, {"--clients", "0"}, {"--clients", "99999"}, {"--rate", "-1"}, {"--nodes", "0"}, {"--nodes", "1,1"}, {"--nodes", "x"},
-		{"--parts", "x"}, {"--parts", "keys", "--systems", "redis"}, {"--scale-nodes", "10"}, {"--round-trips", "1"}, {"--round-trips", "1s"},
+		{"--parts", "x"}, {"--parts", "keys", "--systems", "redis"}, {"--scale-nodes", "10"}, {"--grow", "-1s"}, {"--round-trips", "1"}, {"--round-trips", "1s"},
 		{"--many-keys", "10000"}, {"--large-keys", "0"}, {"--sustain", "1500ms"}, {"--baseline-parts", "x"}, {"--nope"}, {"x"}} {
 		var progress bytes.Buffer
 		if code := run(t.Context(), args, io.Discard, &progress); code != exitUsage || progress.Len() == 0 {

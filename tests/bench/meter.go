@@ -11,7 +11,10 @@ import (
 )
 
 // meter holds the counters at both ends of the measured time.
-type meter struct{ begin, end counters }
+type meter struct {
+	begin, end counters
+	clusters   int // as report.Setup.Clusters
+}
 
 // counters is the resource usage of the servers and of this program. Unknown values are nil or not
 // ok.
@@ -20,6 +23,7 @@ type counters struct {
 	nodes          []time.Duration // the CPU time of each server process
 	syncs          float64
 	syncsOK        bool
+	counts         *system.Counts // only in the part "scale"
 }
 
 // readUsage is called right at each end of the measured time.
@@ -43,6 +47,13 @@ func (c *counters) readSyncs(ctx context.Context, inst *system.Instance) {
 	c.syncs, c.syncsOK = inst.Syncs(ctx)
 }
 
+// readCounts scrapes the metrics of all nodes.
+func (c *counters) readCounts(ctx context.Context, inst *system.Instance) {
+	if counts, err := inst.Counts(ctx); err == nil {
+		c.counts = &counts
+	}
+}
+
 // roundOf computes the metrics of a round.
 func roundOf(r load.Result, m meter) report.Round {
 	out := report.Round{Note: r.FirstWrong, Series: r.Series, Metrics: report.Metrics{
@@ -61,6 +72,7 @@ func roundOf(r load.Result, m meter) report.Round {
 	out.Metrics[report.P999Ms] = milliseconds(r.Latency.Quantile(0.999))
 	out.Metrics[report.MaxMs] = milliseconds(r.Latency.Max())
 	m.add(out.Metrics, ops)
+	m.addCounts(out.Metrics, r)
 	return out
 }
 
@@ -73,7 +85,7 @@ func (m meter) add(out report.Metrics, ops float64) {
 		}
 	}
 	for i := 0; i < len(m.end.nodes) && len(m.end.nodes) == len(m.begin.nodes); i++ {
-		out[report.BusiestCPU] = max(out[report.BusiestCPU], microseconds(m.end.nodes[i]-m.begin.nodes[i])/ops)
+		out[report.BusiestCPU] = max(out[report.BusiestCPU], microseconds(m.end.nodes[i]-m.begin.nodes[i])/ops*float64(max(1, m.clusters)))
 	}
 	if m.begin.client != nil && m.end.client != nil {
 		out[report.ClientCPU] = microseconds(m.end.client.CPU-m.begin.client.CPU) / ops
@@ -84,3 +96,20 @@ func (m meter) add(out report.Metrics, ops float64) {
 }
 
 func microseconds(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
+
+// addCounts adds the counts per operation. They cover the warm-up too, because a scrape of saturated nodes takes too
+// long to mark the measured time.
+func (m meter) addCounts(out report.Metrics, r load.Result) {
+	begin, end := m.begin.counts, m.end.counts
+	if begin == nil || end == nil || r.All == 0 {
+		return
+	}
+	out[report.AllSyncs] = (end.Syncs - begin.Syncs) / float64(r.All)
+	if end.PeerCalls > 0 {
+		out[report.PeerCalls] = (end.PeerCalls - begin.PeerCalls) / float64(r.All)
+	}
+	// The few entries of the background work say nothing about a workload that only reads.
+	if written := end.Written - begin.Written; written >= float64(r.All) {
+		out[report.EntryOps] = written / (end.Entries - begin.Entries)
+	}
+}

@@ -35,7 +35,8 @@ type options struct {
 	rounds        int            // 0: the default of each part
 	clients       int
 	nodes         []int // cluster sizes of the part "compare"
-	scaleNodes    []int
+	scaleNodes    int
+	grow          time.Duration
 	roundTrips    []time.Duration
 	manyKeys      int
 	largeKeys     int
@@ -56,10 +57,10 @@ type options struct {
 
 // rawOptions holds the flags that parseOptions converts.
 type rawOptions struct {
-	parts, baselineParts          string
-	systems, workloads            string
-	nodes, scaleNodes, roundTrips string
-	seconds                       float64
+	parts, baselineParts string
+	systems, workloads   string
+	nodes, roundTrips    string
+	seconds              float64
 }
 
 var allSystems = []string{system.Kahuna, system.KahunaLeader, system.KahunaTwo, system.Redis, system.Etcd, system.EtcdLeader,
@@ -69,7 +70,8 @@ const partsHelp = `comma-separated parts to run, or "all":
 recipes:   locks, sessions, fenced writes and watches on 3 nodes of Kahuna, ZooKeeper and etcd
 compare:   the systems side by side, at the sizes of --nodes
 partitions: 3 nodes with one partition and with six, also with transactions that contend across them
-scale:     CPU per SET, GET and lock at the sizes of --scale-nodes, with a partition and --clients clients per node
+scale:     the capacity of --scale-nodes nodes for SET, GET and locks, against as many nodes in clusters of three,
+           with --clients routed or plain clients per node; one cluster starts from default settings
 delay:     3 nodes with the delays of --round-trips between them
 keys:      GET and scans of one node with 10,000 keys and with --many-keys
 sustained: pipelined SET on 3 nodes with --large-keys for the time of --sustain, and again ten minutes later
@@ -90,14 +92,15 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 5, by part)")
 	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")
 	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the part compare; Redis runs only with 1")
-	fs.StringVar(&raw.scaleNodes, "scale-nodes", "3,9", "comma-separated cluster sizes of the part scale")
+	fs.IntVar(&o.scaleNodes, "scale-nodes", 9, "size of the large cluster in the part scale: 6 or 9")
+	fs.DurationVar(&o.grow, "grow", 15*time.Minute, "longest time for which the part scale lets a cluster with default settings split under load; 0 omits that cluster")
 	fs.StringVar(&raw.roundTrips, "round-trips", "20ms", "comma-separated round-trip times between the nodes in the part delay")
 	fs.IntVar(&o.manyKeys, "many-keys", 10_000_000, "number of keys in the part keys")
 	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the part sustained")
 	fs.DurationVar(&o.sustain, "sustain", time.Minute, "duration of each pass of the part sustained, in whole seconds")
 	fs.BoolVar(&o.noCollection, "no-collection", false, "skip the second pass of the part sustained")
 	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop")
-	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s and --no-collection")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --grow 0 and --no-collection")
 	fs.BoolVar(&o.noIdle, "no-idle", false, "do not measure an idle node in the part compare")
 	fs.StringVar(&o.kahuna, "kahuna", "", "path of a kahuna binary (default: build this module)")
 	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary; each kahuna system gets a counterpart that runs it in the same rounds")
@@ -134,6 +137,10 @@ func (o *options) checkNumbers(seconds float64) error {
 		return fmt.Errorf("--rate must be 0 to %d, got %g", int64(rateMax), o.rate)
 	case o.clients < 1 || o.clients > clientsMax:
 		return fmt.Errorf("--clients must be 1 to %d, got %d", clientsMax, o.clients)
+	case o.scaleNodes != 6 && o.scaleNodes != 9:
+		return fmt.Errorf("--scale-nodes must be 6 or 9, got %d", o.scaleNodes)
+	case o.grow < 0 || o.grow > sustainMax:
+		return fmt.Errorf("--grow must be 0 to %v, got %v", sustainMax, o.grow)
 	case o.manyKeys <= workload.Keys || o.manyKeys > workload.KeysMax:
 		return fmt.Errorf("--many-keys must be %d to %d, got %d", workload.Keys+1, workload.KeysMax, o.manyKeys)
 	case o.largeKeys < 1 || o.largeKeys > workload.KeysMax:
@@ -148,19 +155,18 @@ func (o *options) checkNumbers(seconds float64) error {
 func (o *options) convert(raw rawOptions) error {
 	if o.quick {
 		raw.seconds, o.rounds = 0.5, 1
-		o.sustain, o.noCollection = 2*time.Second, true
+		o.sustain, o.grow, o.noCollection = 2*time.Second, 0, true
 	}
 	o.measure = time.Duration(raw.seconds * float64(time.Second))
 	if raw.parts == "all" {
 		raw.parts = strings.Join(allParts, ",")
 	}
-	var errs [7]error
+	var errs [6]error
 	o.parts, errs[0] = parseList("--parts", raw.parts, oneOf(allParts))
 	o.systems, errs[1] = parseList("--systems", raw.systems, oneOf(allSystems))
 	o.nodes, errs[2] = parseList("--nodes", raw.nodes, parseNodes)
-	o.scaleNodes, errs[3] = parseList("--scale-nodes", raw.scaleNodes, parseNodes)
 	o.roundTrips, errs[4] = parseList("--round-trips", raw.roundTrips, parseRoundTrip)
-	o.baselineParts, errs[6] = parseList("--baseline-parts", raw.baselineParts, oneOf(allParts))
+	o.baselineParts, errs[3] = parseList("--baseline-parts", raw.baselineParts, oneOf(allParts))
 	if raw.workloads != "" {
 		if o.workloads, errs[5] = regexp.Compile(raw.workloads); errs[5] != nil {
 			errs[5] = fmt.Errorf("--workloads: %w", errs[5])

@@ -113,16 +113,26 @@ func (o *options) partitionsStages() []stage {
 	return []stage{s}
 }
 
-// scaleStages measures clusters with a partition and a full set of clients per node. Each build has
-// its own stage, because the idle nodes of the other would take a good part of a small machine.
+// scaleStages measures a large cluster with a partition for each node, and one that starts from default settings.
+// Their controls are as many nodes in independent clusters of three, which crowd the machine alike. Each node has a
+// full set of clients. Each setup has its own stage, because idle nodes would take a good part of a small machine.
 func (o *options) scaleStages() (stages []stage) {
-	for _, name := range o.included(system.Kahuna, system.Baseline) {
-		s := stage{rounds: 3, measure: 1500 * time.Millisecond}
-		for _, nodes := range o.scaleNodes {
-			workloads := o.selected(o.clients*nodes, workload.IDSet, workload.IDGet, workload.IDLock)
-			s.groups = append(s.groups, group{part: report.Scale, setup: smallSetup(nodes, nodes), systems: []string{name}, workloads: workloads})
+	const controlNodes = 3
+	nodes := o.scaleNodes
+	setups := []report.Setup{smallSetup(controlNodes, 1), smallSetup(controlNodes, controlNodes), smallSetup(nodes, nodes)}
+	setups[0].Clusters, setups[1].Clusters = nodes/controlNodes, nodes/controlNodes
+	if o.grow > 0 {
+		setups = append(setups, report.Setup{Nodes: nodes, Partitions: 1, Keys: workload.Keys, Splits: true})
+	}
+	workloads := o.selected(o.clients*nodes, workload.IDSet, workload.IDGet, workload.IDLock)
+	for _, program := range o.included(system.Kahuna, system.Baseline) {
+		for _, setup := range setups {
+			systems := []string{system.Counterpart(system.KahunaRouted, program), program}
+			if setup.Splits {
+				systems = systems[:1]
+			}
+			stages = append(stages, stage{rounds: 3, measure: 1500 * time.Millisecond, groups: []group{{report.Scale, setup, systems, workloads}}})
 		}
-		stages = append(stages, s)
 	}
 	return stages
 }

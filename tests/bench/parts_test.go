@@ -37,9 +37,11 @@ func TestStages(t *testing.T) {
 		"--baseline old --parts compare --workloads ^get$": {
 			"5x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline redis] get/50",
 			"5x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna-leader baseline-leader etcd-leader] get/50"},
-		"--baseline old --parts scale --workloads set --seconds 1 --rounds 2": {
-			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [kahuna] set/150; 9 nodes, 9 partitions, 10,000 keys: [kahuna] set/450",
-			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [baseline] set/150; 9 nodes, 9 partitions, 10,000 keys: [baseline] set/450"},
+		"--parts scale --workloads set --seconds 1 --rounds 2": {
+			"2x1s; 3 clusters of 3 nodes, 1 partition, 10,000 keys: [kahuna-routed kahuna] set/450",
+			"2x1s; 3 clusters of 3 nodes, 3 partitions, 10,000 keys: [kahuna-routed kahuna] set/450",
+			"2x1s; 9 nodes, 9 partitions, 10,000 keys: [kahuna-routed kahuna] set/450",
+			"2x1s; 9 nodes, 1 partition at the start, 10,000 keys: [kahuna-routed] set/450"},
 		"--parts recipes --workloads ^mutex$|watch-1": {
 			"3x1.5s; 3 nodes, 1 partition, 10,000 keys: [kahuna zookeeper etcd] mutex/50 watch-1/1" +
 				"; 3 nodes, 6 partitions, 10,000 keys: [kahuna] mutex/50 watch-1/1"},
@@ -64,8 +66,8 @@ func TestStages(t *testing.T) {
 			t.Errorf("%s:\ngot  %q\nwant %q", flags, got, want)
 		}
 	}
-	if got := describeStages(t, "--baseline old --parts all"); len(got) != 10 {
-		t.Errorf("all parts have %d stages, want 10: %q", len(got), got)
+	if got := describeStages(t, "--baseline old --parts all"); len(got) != 16 {
+		t.Errorf("all parts have %d stages, want 16: %q", len(got), got)
 	}
 }
 

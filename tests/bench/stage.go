@@ -34,8 +34,9 @@ type stageRun struct {
 
 // serversKey identifies the servers that several targets of a stage may share.
 type serversKey struct {
-	name  string // as returned by system.Servers
-	setup report.Setup
+	name    string // as returned by system.Servers
+	setup   report.Setup
+	oneCore bool // as system.System.OneCore
 }
 
 // target is a system of a group, with its servers and its driver.
@@ -54,6 +55,7 @@ func (b *bench) runStage(ctx context.Context, s stage) (reports []*report.Report
 	r := b.newStageRun(s)
 	defer func() { err = errors.Join(err, r.stop()) }()
 	reports = r.setUp(ctx)
+	r.grow(ctx)
 	r.runRounds(ctx)
 	r.measureEnd()
 	return reports, ctx.Err()
@@ -100,7 +102,7 @@ func (r *stageRun) start(ctx context.Context, g *group) *report.Report {
 }
 
 func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
-	if t.inst, err = r.servers(ctx, serversKey{system.Servers(t.found.Name), t.group.setup}); err != nil {
+	if t.inst, err = r.servers(ctx, serversKey{system.Servers(t.found.Name), t.group.setup, t.group.part == report.Scale}); err != nil {
 		return err
 	}
 	t.found.Version = t.inst.System.Version(ctx)
@@ -111,9 +113,10 @@ func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
 	}
 	last := time.Now()
 	t.driver, err = workload.NewDriver(t.found.Name, workload.Cluster{
-		Addrs:  t.inst.Addrs,
-		Keys:   t.group.setup.Keys,
-		Leader: func() string { return t.inst.Addrs[t.leader] },
+		Addrs:    t.inst.Addrs,
+		Clusters: t.group.setup.Clusters,
+		Keys:     t.group.setup.Keys,
+		Leader:   func() string { return t.inst.Addrs[t.leader] },
 		Prepared: func(done int) {
 			if time.Since(last) >= loadProgressInterval && t.group.setup.Keys > workload.Keys {
 				last = time.Now()
@@ -133,7 +136,8 @@ func (r *stageRun) servers(ctx context.Context, key serversKey) (*system.Instanc
 	if err != nil {
 		return nil, err
 	}
-	s.Name, s.Nodes, s.Partitions = key.name, key.setup.Nodes, key.setup.Partitions
+	s.Name, s.Nodes, s.Partitions = key.name, key.setup.Nodes*max(1, key.setup.Clusters), key.setup.Partitions
+	s.Clusters, s.OneCore = key.setup.Clusters, key.oneCore
 	s.NoSplits, s.RoundTrip = !key.setup.Splits, key.setup.RoundTrip
 	if system.HasTwoPartitions(key.name) {
 		s.Partitions = 2
@@ -204,11 +208,15 @@ func (r *stageRun) prepare(ctx context.Context) {
 	}
 }
 
-// arrange waits until a Kahuna cluster is balanced, directs clients that belong at the leader to
-// the current one, and returns the layout. It returns nil for other systems.
+// arrange waits until a Kahuna cluster is balanced, or only placed if it chooses its own partitions. It directs
+// clients that belong at the leader to the current one, and returns the layout. It returns nil for other systems.
 func (t *target) arrange(ctx context.Context) (*system.Layout, error) {
 	if !t.inst.HasLayout() {
 		return nil, nil
+	}
+	if t.grows() {
+		layout, err := t.inst.Placed(ctx)
+		return &layout, err
 	}
 	layout, err := t.inst.Balance(ctx, 0)
 	if err == nil && system.AtLeader(t.found.Name) {

@@ -78,6 +78,7 @@ var ErrNoReply = errors.New("load: still no reply")
 // that of the pipeline.
 type Result struct {
 	Right, Wrong uint64
+	All          uint64 // the right operations, including those before and after the measured time
 	Elapsed      time.Duration
 	Latency      *hist.Histogram
 	FirstWrong   string // the first wrong reply, also of the warm-up
@@ -175,6 +176,7 @@ func (p *part) run(w Worker, s *schedule, pace pace) {
 			}
 			return
 		}
+		p.result.All += t.right + uint64(len(t.latencies))
 		if s.phase.Load() == measuring {
 			for _, latency := range t.latencies {
 				p.latency.Record(latency, 1)
@@ -219,6 +221,7 @@ func sum(parts []part, elapsed time.Duration, series []uint64) Result {
 	for i := range parts {
 		r := &parts[i].result
 		total.Right += r.Right
+		total.All += r.All
 		total.Wrong += r.Wrong
 		for at, n := range r.Series {
 			total.Series[at] += n

@@ -122,14 +122,14 @@ func workloadLabel(r *report.Report, row report.Row) string {
 	return first.ID
 }
 
-// scaleFigure has a panel for each workload, with the CPU per operation at each cluster size.
+// scaleFigure has a panel for each workload, with the busiest node's CPU time per operation in each cluster.
 func scaleFigure(r *report.Run) figure {
 	f := figure{name: "scale"}
 	rows := report.Rows(r.Part(report.Scale)...)
 	for _, id := range []string{workload.IDSet, workload.IDGet} {
-		f.addBars(bars{title: "Server CPU per " + strings.ToUpper(id), axis: "microseconds, all nodes together", metric: report.ServerCPU, unit: 1,
+		f.addBars(bars{title: "CPU per " + strings.ToUpper(id), axis: "microseconds at the busiest node", metric: report.BusiestCPU, unit: 1,
 			rows:  slices.DeleteFunc(slices.Clone(rows), func(row report.Row) bool { return row.Cells[0].ID != id }),
-			label: func(row report.Row) string { return fmt.Sprint(row.Setup.Nodes, " nodes") }})
+			label: report.Row.ScaleLabel})
 	}
 	return f
 }

@@ -16,7 +16,7 @@ import (
 func cell(system, id string, v float64) *report.Cell {
 	c := report.NewCell(system, workload.Workload{ID: id})
 	c.Add(report.Round{Series: []uint64{9000, 3000, 12000},
-		Metrics: report.Metrics{report.OpsPerSecond: 1000 * v, report.P50Ms: v, report.ServerCPU: v, report.Operations: 10}})
+		Metrics: report.Metrics{report.OpsPerSecond: 1000 * v, report.P50Ms: v, report.BusiestCPU: v, report.Operations: 10}})
 	return c
 }
 
@@ -26,7 +26,7 @@ func TestWrite(t *testing.T) {
 	run := &report.Run{Reports: []*report.Report{
 		{Part: report.Compare, Setup: report.Setup{Nodes: 3},
 			Cells: []*report.Cell{cell(system.Kahuna, "set", 12.3), cell(system.KahunaLeader, "set", 23.4), failed}},
-		{Part: report.Scale, Setup: report.Setup{Nodes: 9}, Cells: []*report.Cell{cell(system.Kahuna, "get", 151), cell(system.Baseline, "get", 66.6)}},
+		{Part: report.Scale, Setup: report.Setup{Nodes: 9, Partitions: 9}, Cells: []*report.Cell{cell(system.Kahuna, "get", 151), cell(system.Baseline, "get", 66.6)}},
 		{Part: report.Delay, Setup: report.Setup{RoundTrip: time.Millisecond}, Cells: []*report.Cell{cell(system.Kahuna, "lock", 4.5)}},
 		{Part: report.Sustained, Sustained: cell(system.Kahuna, "set-p16", 8)},
 	}}
@@ -35,7 +35,7 @@ func TestWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, texts := range map[string][]string{"throughput": {"3 nodes", "12.3", "23.4", "set (leader)"},
-		"scale": {"9 nodes", "151", "Kahuna"}, "delay": {"3 nodes, 1 ms round trip", "4.5"}, "sustained": {"half the mean: 4.0"}} {
+		"scale": {"9 nodes, 9 partitions, plain", "151", "Kahuna"}, "delay": {"3 nodes, 1 ms round trip", "4.5"}, "sustained": {"half the mean: 4.0"}} {
 		b, err := os.ReadFile(filepath.Join(dir, name+".png"))
 		if err == nil {
 			_, err = png.DecodeConfig(bytes.NewReader(b))

@@ -20,12 +20,16 @@ const (
 	P999Ms       Metric = "p999_ms"
 	MaxMs        Metric = "max_ms"
 	ServerCPU    Metric = "server_cpu_us_per_op"  // all processes of the system
-	BusiestCPU   Metric = "busiest_cpu_us_per_op" // the process that has used the most
+	BusiestCPU   Metric = "busiest_cpu_us_per_op" // the process that has used the most, per operation of its cluster
 	ClientCPU    Metric = "client_cpu_us_per_op"  // the bench itself
 	WrittenBytes Metric = "written_bytes_per_op"  // to the storage layer
 	Syncs        Metric = "fsyncs_per_op"
-	Operations   Metric = "operations"
-	Errors       Metric = "errors" // error replies and wrong ones
+	// These count the events of all nodes of Kahuna.
+	AllSyncs   Metric = "all_fsyncs_per_op"
+	PeerCalls  Metric = "peer_calls_per_op"
+	EntryOps   Metric = "ops_per_entry"
+	Operations Metric = "operations"
+	Errors     Metric = "errors" // error replies and wrong ones
 )
 
 // Metrics are the figures of one round, or their medians.
@@ -140,10 +144,12 @@ type Machine struct {
 type Report struct {
 	Part string `json:"part"`
 	Setup
-	Rounds   int       `json:"rounds"`
-	SecondsS float64   `json:"seconds_per_cell"`
-	Systems  []*System `json:"systems"`
-	Cells    []*Cell   `json:"cells"`
+	Rounds   int     `json:"rounds"`
+	SecondsS float64 `json:"seconds_per_cell"`
+	// GrownS is how long a cluster with default settings took under load until its last change of layout.
+	GrownS  float64   `json:"grown_s,omitempty"`
+	Systems []*System `json:"systems"`
+	Cells   []*Cell   `json:"cells"`
 	// The passes of a sustained run, before and during collection. Each has one round, with a series.
 	Sustained  *Cell `json:"sustained,omitempty"`
 	Collecting *Cell `json:"collecting,omitempty"`

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -21,7 +22,9 @@ const (
 
 // Setup describes the clusters of a report.
 type Setup struct {
-	Nodes      int           `json:"nodes"`
+	Nodes int `json:"nodes"`
+	// Clusters, if it is not 0, is the number of independent clusters with this setup that run at once.
+	Clusters   int           `json:"clusters,omitempty"`
 	Partitions int           `json:"partitions"` // at the start
 	Keys       int           `json:"keys"`
 	RoundTrip  time.Duration `json:"round_trip_ns,omitempty"` // added between the nodes
@@ -31,6 +34,9 @@ type Setup struct {
 // String describes the setup, for example "3 nodes, 1 partition, 10,000 keys".
 func (s Setup) String() string {
 	text := count(s.Nodes, "node") + ", " + count(s.Partitions, "partition")
+	if s.Clusters > 0 {
+		text = count(s.Clusters, "cluster") + " of " + text
+	}
 	if s.Splits {
 		text += " at the start"
 	}
@@ -72,6 +78,7 @@ func (r *Run) Part(part string) (reports []*Report) {
 			merged = &Report{Part: part, Setup: one.Setup, Rounds: one.Rounds, SecondsS: one.SecondsS}
 			bySetup[one.Setup], reports = merged, append(reports, merged)
 		}
+		merged.GrownS = cmp.Or(merged.GrownS, one.GrownS)
 		merged.Systems = append(merged.Systems, one.Systems...)
 		merged.Cells = append(merged.Cells, one.Cells...)
 	}

@@ -103,6 +103,10 @@ func (r *Run) writeSummary(b *strings.Builder) {
 		reports := r.Part(part[0])
 		if rows := Rows(reports...); len(rows) > 0 {
 			fmt.Fprintf(b, "### %s\n\nMedian of %s of %g s.\n\n", part[1], count(reports[0].Rounds, "round"), reports[0].SecondsS)
+			if part[0] == Scale {
+				writeScale(b, reports)
+				continue
+			}
 			writeRows(b, part[0], rows)
 			writeIdle(b, reports[0].System(system.Kahuna))
 		}
@@ -133,9 +137,6 @@ func writeRows(b *strings.Builder, part string, rows []Row) {
 	for _, program := range columns {
 		header = append(header, ProgramTitle(program))
 	}
-	if part == Scale {
-		header = append(header, "Busiest node")
-	}
 	header = append(header, "Disk bytes", "Median ms", "p99 ms")
 	row(b, header...)
 	row(b, append([]string{"--:", "--:", "---", "---"}, slices.Repeat([]string{"--:"}, len(header)-4)...)...)
@@ -145,12 +146,9 @@ func writeRows(b *strings.Builder, part string, rows []Row) {
 		for _, program := range columns {
 			line = append(line, r.Cell(program).rateAndCPU())
 		}
-		busiest, disk, p50, p99 := "", "", "", ""
+		disk, p50, p99 := "", "", ""
 		if c := r.Cell(system.Kahuna); c.OK() {
-			busiest, disk, p50, p99 = c.show(BusiestCPU), c.diskBytes(), c.show(P50Ms), c.show(P99Ms)
-		}
-		if part == Scale {
-			line = append(line, busiest)
+			disk, p50, p99 = c.diskBytes(), c.show(P50Ms), c.show(P99Ms)
 		}
 		row(b, append(line, disk, p50, p99)...)
 	}

@@ -37,7 +37,7 @@ func TestSummary(t *testing.T) {
 		"| 3 |  | `set` | 50 at the leader | 1,400 (16.2) |  |  | - | 0.500 | 1.25 |\n",
 		"| 3 |  | `set` | 50 spread | 1,000 (16.2) |  |  | - | 0.500 | 1.25 |\n",
 		"An idle node uses 150 MiB of memory and 3.0% of a core.\n",
-		"| 9 |  | `set` | 50 spread | 1.00 (140) | - | - | 0.500 | 1.25 |\n",
+		"| 9 nodes, 0 partitions, plain | `set` | 140 | - |",
 		"| 10,000,000 | 3 to 4 | `get` | 50 | 50.0 (16.2) | - | 0.500 | 1.25 |\n",
 		"| 20 ms |  | `set-c1` | 1 at the leader | 48.0 (16.2) |  |  |  |\n",
 		"| Workload | 1 partition | 6 partitions | Ratio |\n",

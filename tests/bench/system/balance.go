@@ -12,15 +12,22 @@ import (
 
 const (
 	replicationFactor = 3 // the server's default
-	balanceTimeout    = 2 * time.Minute
+	balanceTimeout    = 5 * time.Minute
 	balancePoll       = 250 * time.Millisecond
 )
 
 // Balance waits until every partition of a Kahuna cluster has its replicas, no node leads more than
-// its share, and that layout has lasted for the given time. The planner moves one leadership at a
-// time and only if that helps, so it can stop short of an even layout. Balance then requests the
-// remaining transfers.
+// its share, and that layout has lasted for the given time.
 func (i *Instance) Balance(ctx context.Context, stable time.Duration) (Layout, error) {
+	return i.awaitLayout(ctx, stable, func(l Layout) bool { return l.balanced(len(i.Addrs)) })
+}
+
+// Placed waits until every partition of a Kahuna cluster has its replicas and a leader.
+func (i *Instance) Placed(ctx context.Context) (Layout, error) {
+	return i.awaitLayout(ctx, 0, func(Layout) bool { return true })
+}
+
+func (i *Instance) awaitLayout(ctx context.Context, stable time.Duration, even func(Layout) bool) (Layout, error) {
 	ctx, cancel := context.WithTimeout(ctx, balanceTimeout)
 	defer cancel()
 	var last Layout
@@ -28,17 +35,16 @@ func (i *Instance) Balance(ctx context.Context, stable time.Duration) (Layout, e
 	for {
 		l, err := i.Layout()
 		if err == nil {
-			err = l.checkPlaced(len(i.Addrs))
+			err = l.checkPlaced(i.clusterSize())
 		}
 		if err != nil || !l.Equal(last) {
 			last, since = l, time.Now()
 		}
 		if err == nil && time.Since(since) >= stable {
-			if l.balanced(len(i.Addrs)) {
+			if even(l) {
 				return l, nil
 			}
-			err = errors.Join(fmt.Errorf("uneven %s", l), i.transferLeaders(l))
-			since = time.Now()
+			err = fmt.Errorf("uneven %s", l)
 		}
 		if exited := i.Exited(); exited != nil {
 			return l, exited
@@ -80,56 +86,12 @@ func (l Layout) balanced(nodes int) bool {
 	return slices.Max(led) <= l.share(nodes)
 }
 
-// transferLeaders requests the transfers that balance the layout.
-func (i *Instance) transferLeaders(l Layout) error {
-	leaders, ok := l.balancedLeaders(len(i.Addrs))
-	if !ok {
-		return errors.New("the replicas allow no even assignment of leaders")
+// Leaders returns the number of nodes that lead a partition.
+func (l Layout) Leaders() int {
+	leaders := map[int]bool{}
+	for _, p := range l.Partitions {
+		leaders[p.Leader] = true
 	}
-	var errs []error
-	for n, p := range l.Partitions {
-		if leaders[n] != p.Leader {
-			_, err := call(i.Addrs[0], "PARTITION", "LEADER", fmt.Sprint(p.ID), nodeName(leaders[n]))
-			errs = append(errs, err)
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// balancedLeaders returns a leader for each partition such that no node exceeds its share. It finds
-// a bipartite matching by augmenting paths, and tries the current leaders first.
-func (l Layout) balancedLeaders(nodes int) (leaders []int, ok bool) {
-	leaders = slices.Repeat([]int{noLeader}, len(l.Partitions))
-	led := make([]int, nodes)
-	var assign func(p int, visited []bool) bool
-	makeRoom := func(node int, visited []bool) bool {
-		if led[node] < l.share(nodes) {
-			led[node]++
-			return true
-		}
-		for other, leader := range leaders {
-			if leader == node && assign(other, visited) {
-				return true
-			}
-		}
-		return false
-	}
-	assign = func(p int, visited []bool) bool {
-		for _, node := range append([]int{l.Partitions[p].Leader}, l.Partitions[p].Replicas...) {
-			if visited[node] {
-				continue
-			}
-			if visited[node] = true; makeRoom(node, visited) {
-				leaders[p] = node
-				return true
-			}
-		}
-		return false
-	}
-	for p := range l.Partitions {
-		if !assign(p, make([]bool, nodes)) {
-			return nil, false
-		}
-	}
-	return leaders, true
+	delete(leaders, noLeader)
+	return len(leaders)
 }

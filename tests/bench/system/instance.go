@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync"
 	"syscall"
@@ -88,7 +87,7 @@ func (i *Instance) startNodes(ctx context.Context, nodes [][]string) error {
 				return err
 			}
 		}
-		p, err := framework.StartProcess(exec.Command(i.System.Program, i.System.args(i.System, data, nodes, n)...), i.logPath(n))
+		p, err := framework.StartProcess(i.System.command(data, nodes, n), i.logPath(n))
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -65,16 +66,32 @@ func nodeName(n int) string {
 // HasLayout reports whether the instance is a Kahuna cluster.
 func (i *Instance) HasLayout() bool { return i.System.kahuna }
 
-// Layout reads the layout of a Kahuna cluster. Each node reports its own leaderships, so they are
-// never a cached view of another node.
-func (i *Instance) Layout() (l Layout, err error) {
-	list, err := call(i.Addrs[0], "PARTITION", "LIST")
+// clusterSize returns the number of nodes in each of the instance's clusters.
+func (i *Instance) clusterSize() int { return len(i.Addrs) / max(1, i.System.Clusters) }
+
+// Layout reads the layout of a Kahuna cluster. That of several clusters has all their partitions, and the meta
+// leader of the last.
+func (i *Instance) Layout() (all Layout, err error) {
+	for first := 0; first < len(i.Addrs); first += i.clusterSize() {
+		l, err := i.layoutOf(first)
+		if err != nil {
+			return all, err
+		}
+		all = Layout{Partitions: append(all.Partitions, l.Partitions...), MetaLeader: l.MetaLeader, Pending: cmp.Or(all.Pending, l.Pending)}
+	}
+	return all, nil
+}
+
+// layoutOf reads the layout of the cluster that begins with a node. Each node reports its own leaderships, so they
+// are never a cached view of another node.
+func (i *Instance) layoutOf(first int) (l Layout, err error) {
+	list, err := call(i.Addrs[first], "PARTITION", "LIST")
 	if err != nil {
 		return l, err
 	}
 	leaders := map[int]int{}
-	for n, addr := range i.Addrs {
-		info, err := call(addr, "INFO", "cluster")
+	for n := first; n < first+i.clusterSize(); n++ {
+		info, err := call(i.Addrs[n], "INFO", "cluster")
 		if err != nil {
 			return l, err
 		}
@@ -138,4 +155,26 @@ func parsePartition(entry value, leaders map[int]int) (p Partition, err error) {
 		p.Replicas = append(p.Replicas, n)
 	}
 	return p, nil
+}
+
+// SlotRange is a run of slots, and the address of the cluster port of the node that leads them.
+type SlotRange struct {
+	First, Last int
+	Addr        string
+}
+
+// Slots returns the slot map of the Kahuna node at addr.
+func Slots(addr string) (ranges []SlotRange, err error) {
+	reply, err := call(addr, "CLUSTER", "SLOTS")
+	for _, entry := range reply.items {
+		if len(entry.items) < 3 || len(entry.items[2].items) < 2 {
+			return nil, errors.New("CLUSTER SLOTS returned an entry without a node")
+		}
+		first, firstErr := strconv.Atoi(entry.items[0].text)
+		last, lastErr := strconv.Atoi(entry.items[1].text)
+		node := entry.items[2].items
+		ranges = append(ranges, SlotRange{first, last, node[0].text + ":" + node[1].text})
+		err = errors.Join(err, firstErr, lastErr)
+	}
+	return ranges, err
 }

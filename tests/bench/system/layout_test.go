@@ -1,8 +1,8 @@
 package system
 
 import (
+	"context"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -10,9 +10,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// fakeCluster serves the commands that read and change a layout.
+// fakeCluster serves the commands that read a layout.
 type fakeCluster struct {
-	mu     sync.Mutex
 	layout Layout
 }
 
@@ -36,8 +35,6 @@ func startFakeCluster(t *testing.T, nodes int, l Layout) *Instance {
 }
 
 func (f *fakeCluster) handle(node int, c redcon.Conn, args [][]byte) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	groups := append([]Partition{{Leader: f.layout.MetaLeader}}, f.layout.Partitions...)
 	switch string(args[1]) {
 	case "cluster":
@@ -60,9 +57,6 @@ func (f *fakeCluster) handle(node int, c redcon.Conn, args [][]byte) {
 				c.WriteBulkString(nodeName(n))
 			}
 		}
-	case "LEADER":
-		f.layout.Partitions[args[2][0]-'1'].Leader = int(args[3][1] - '0')
-		c.WriteString("OK")
 	}
 }
 
@@ -126,26 +120,25 @@ func TestCheckPlaced(t *testing.T) {
 	}
 }
 
-func TestBalanceTransfersAlongAChain(t *testing.T) {
-	if chain().balanced(5) {
-		t.Fatal("the uneven layout counts as balanced")
+func TestBalanceWaitsForEvenLeaders(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // Each call looks once.
+	if _, err := startFakeCluster(t, 5, chain()).Balance(ctx, 0); err == nil || !strings.Contains(err.Error(), "uneven") {
+		t.Errorf("an uneven layout gives the error %v", err)
 	}
-	l, err := startFakeCluster(t, 5, chain()).Balance(t.Context(), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	seen := map[int]bool{}
-	for _, p := range l.Partitions {
-		if seen[p.Leader] || !slices.Contains(p.Replicas, p.Leader) {
-			t.Errorf("invalid leader of partition %d: %s", p.ID, l)
-		}
-		seen[p.Leader] = true
+	even := chain()
+	even.Partitions[1].Leader, even.Partitions[2].Leader = 1, 4
+	if l, err := startFakeCluster(t, 5, even).Balance(ctx, 0); err != nil || l.Leaders() != 5 {
+		t.Errorf("got %s, %v", l, err)
 	}
 }
 
-func TestNoBalanceWithoutReplicasOnEveryNode(t *testing.T) {
-	l := Layout{Partitions: slices.Repeat([]Partition{{Replicas: []int{0, 1, 2}}}, 4)}
-	if leaders, ok := l.balancedLeaders(4); ok {
-		t.Errorf("three nodes lead four partitions evenly: %v", leaders)
+func TestCountsAreSummed(t *testing.T) {
+	var c Counts
+	for range 2 {
+		c.add("# TYPE kahuna_log_entries_total counter\nkahuna_log_entries_total 2\nkahuna_peer_calls_total 1e+01\nkahuna_nodes 3\n")
+	}
+	if c != (Counts{Entries: 4, PeerCalls: 20}) {
+		t.Errorf("got %+v", c)
 	}
 }

@@ -21,6 +21,10 @@ const (
 	KahunaLeader   = Kahuna + leaderSuffix
 	BaselineLeader = Baseline + leaderSuffix
 	EtcdLeader     = Etcd + leaderSuffix
+	// KahunaRouted and BaselineRouted use the servers of Kahuna and Baseline with clients that send each command to
+	// the cluster port of its leader.
+	KahunaRouted   = Kahuna + routedSuffix
+	BaselineRouted = Baseline + routedSuffix
 	// EtcdShared uses the servers of Etcd with clients that share a few connections, which is
 	// etcd's fastest setup. No other system has a counterpart, so it runs only on request.
 	EtcdShared = "etcd-shared"
@@ -28,6 +32,7 @@ const (
 
 const (
 	leaderSuffix = "-leader"
+	routedSuffix = "-routed"
 	twoSuffix    = "-two"
 )
 
@@ -47,6 +52,9 @@ func Servers(name string) string {
 
 // AtLeader reports whether all clients of a system connect to the leader.
 func AtLeader(name string) bool { return strings.HasSuffix(name, leaderSuffix) }
+
+// Routed reports whether the clients of a system route by key.
+func Routed(name string) bool { return strings.HasSuffix(name, routedSuffix) }
 
 // HasTwoPartitions reports whether a system is KahunaTwo or BaselineTwo.
 func HasTwoPartitions(name string) bool { return strings.HasSuffix(name, twoSuffix) }

@@ -17,6 +17,11 @@ type System struct {
 	Name    string
 	Program string // path of the executable
 	Nodes   int    // 0 and 1: one
+	// Clusters divides the nodes of Kahuna into this many independent clusters of consecutive nodes. 0 means one.
+	Clusters int
+	// OneCore gives each node one core's worth of threads and a lower priority than the clients. Requests then
+	// queue at the nodes, as they do if the clients have machines of their own.
+	OneCore bool
 	// Partitions is the initial number of partitions of a Kahuna cluster. If it is set, the caller
 	// waits with Instance.Balance. 0 leaves the number to the server.
 	Partitions int
@@ -49,6 +54,17 @@ func (s System) peerAddr(addrs []string) string {
 	return proxyHost + ":" + port
 }
 
+// command returns the command that starts node n.
+func (s System) command(dir string, nodes [][]string, n int) *exec.Cmd {
+	args := s.args(s, dir, nodes, n)
+	if !s.OneCore {
+		return exec.Command(s.Program, args...)
+	}
+	cmd := exec.Command("nice", append([]string{"-n", "5", s.Program}, args...)...)
+	cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1")
+	return cmd
+}
+
 // NewKahuna is the server of this repository.
 func NewKahuna(program string) System {
 	return System{Name: Kahuna, Program: program, kahuna: true, ports: 4, peer: 2, metrics: 3, version: []string{"version"},
@@ -58,8 +74,8 @@ func NewKahuna(program string) System {
 func kahunaArgs(s System, dir string, nodes [][]string, n int) []string {
 	a := nodes[n]
 	args := append(framework.ServerArgs(dir, a[0], a[1], a[2], a[3]), "--node-name", nodeName(n))
-	if n > 0 {
-		args = append(args, "--join", s.peerAddr(nodes[0]))
+	if first := n - n%(len(nodes)/max(1, s.Clusters)); n > first {
+		args = append(args, "--join", s.peerAddr(nodes[first]))
 	}
 	if s.Partitions > 0 {
 		args = append(args, "--partitions", fmt.Sprint(s.Partitions))

@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"kahuna/tests/bench/load"
 	"kahuna/tests/bench/system"
@@ -24,6 +25,8 @@ type Driver interface {
 type Cluster struct {
 	Addrs []string // for clients, one per node
 	Keys  int      // the number of keys that Prepare writes and the workloads use
+	// Clusters is the number of independent clusters of consecutive nodes. 0 means one.
+	Clusters int
 	// Leader returns the address of Kahuna's leader. The driver of a system with all clients at the
 	// leader calls it for each connection.
 	Leader func() string
@@ -35,7 +38,9 @@ type Cluster struct {
 func NewDriver(name string, c Cluster) (Driver, error) {
 	switch name {
 	case system.Kahuna, system.Baseline:
-		return newRESPDriver(c, kahunaDialect{}), nil
+		return copies{newRESPDriver(c, kahunaDialect{}), c}, nil
+	case system.KahunaRouted, system.BaselineRouted:
+		return copies{newRoutedDriver(c), c}, nil
 	case system.KahunaLeader, system.BaselineLeader:
 		d := newRESPDriver(c, kahunaDialect{})
 		d.addr = func(int) string { return c.Leader() }
@@ -54,6 +59,26 @@ func NewDriver(name string, c Cluster) (Driver, error) {
 		return newEtcdDriver(c.Addrs, c.Keys, name == system.Etcd)
 	}
 	return nil, fmt.Errorf("no driver for %q", name)
+}
+
+// addrsByCluster returns the addresses of each independent cluster.
+func (c Cluster) addrsByCluster() [][]string {
+	return slices.Collect(slices.Chunk(c.Addrs, len(c.Addrs)/max(1, c.Clusters)))
+}
+
+// copies drives one or more independent clusters of Kahuna. Each of them gets all keys.
+type copies struct {
+	Driver
+	cluster Cluster
+}
+
+func (d copies) Prepare(ctx context.Context) error {
+	for _, addrs := range d.cluster.addrsByCluster() {
+		if err := NewKahunaDriver(addrs, d.cluster.Keys, d.cluster.Prepared).Prepare(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // twoPartitions drives a system with two partitions, which runs only where the second one matters.

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"kahuna/tests/bench/load"
+	"kahuna/tests/bench/report"
+	"kahuna/tests/bench/system"
+	"kahuna/tests/bench/workload"
+)
+
+const (
+	// growStep is the time between two looks at the layout of a growing cluster.
+	growStep = 10 * time.Second
+	// growRest is longer than the planner's pause between two steps.
+	growRest = 150 * time.Second
+)
+
+// grows reports whether the target is the cluster of the part "scale" that has default settings.
+func (t *target) grows() bool { return t.group.part == report.Scale && t.group.setup.Splits }
+
+// grow keeps the targets that grow under load until they have chosen their layout.
+func (r *stageRun) grow(ctx context.Context) {
+	for _, t := range r.targets {
+		if !t.grows() || t.lost {
+			continue
+		}
+		if err := r.growTarget(ctx, t); err != nil && ctx.Err() == nil {
+			r.lose(t, fmt.Errorf("grow under load: %w", err))
+		}
+	}
+}
+
+// growTarget runs the first workload until every node leads, the layout rests, or the time of --grow has passed.
+func (r *stageRun) growTarget(ctx context.Context, t *target) error {
+	began, changed := time.Now(), time.Now()
+	var last system.Layout
+	for time.Since(began) < r.options.grow && time.Since(changed) < growRest && (last.Leaders() < len(t.inst.Addrs) || last.Pending != "") {
+		workers, err := workload.Workers(ctx, t.driver, t.group.workloads[0])
+		if err != nil {
+			return err
+		}
+		round := roundOf(load.Run(ctx, load.Plan{Measure: growStep, Grace: grace}, workers, load.Window{Begin: func() {}, End: func() {}}), meter{})
+		if round.Validate(); round.Failure != "" {
+			return fmt.Errorf("after %v: %s", time.Since(began).Round(time.Second), round.Failure)
+		}
+		layout, err := t.inst.Layout()
+		if err != nil {
+			return err
+		}
+		if !layout.Equal(last) {
+			changed, t.report.GrownS = time.Now(), time.Since(began).Seconds()
+			r.say("%s: %s: %s", t.found.Name, layout, round.Line())
+		}
+		last = layout
+	}
+	return nil
+}
