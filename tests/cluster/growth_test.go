@@ -31,8 +31,8 @@ var (
 const (
 	growthNodes   = 9
 	growthClients = 450
-	// growthPause is the longest pause of a checker's client. It keeps the history small enough to be checked.
-	growthPause = 500 * time.Millisecond
+	// growthPause is the longest pause of a checker's client. It keeps their own load far from saturating a node.
+	growthPause = 2 * time.Second
 )
 
 // TestGrowth adds six nodes to a saturated cluster of three that has default settings and one core for each node. The
