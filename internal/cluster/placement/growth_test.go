@@ -26,9 +26,9 @@ type writers struct {
 	// onDisk makes the log the limit. Every replica then costs as much as the leader.
 	onDisk bool
 
-	history    map[string][]uint64 // The utilization of each node in each tick.
-	backlogOps map[string]uint64
-	capacity   float64 // The highest rate that the current layout allows, in the unit of demand.
+	history  map[string][]uint64 // The utilization of each node in each tick.
+	limitOps map[string]uint64
+	capacity float64 // The highest rate that the current layout allows, in the unit of demand.
 }
 
 // nodeOps is the rate that one node can lead.
@@ -85,9 +85,9 @@ func (w *writers) measure(c *cluster, id string, n *NodeReport, pct uint64) {
 		n.Workload.CPUPct = pct
 	}
 	if p.BacklogPct > 0 {
-		w.backlogOps[id] = n.OpsPerSec
+		w.limitOps[id] = n.OpsPerSec
 	}
-	p.BacklogOpsPerSec = w.backlogOps[id]
+	p.LimitOpsPerSec = w.limitOps[id]
 	past := append(w.history[id], n.Workload.UtilizationPct())
 	w.history[id] = past
 	n.Workload.PeakPct = slices.Max(past[max(0, len(past)-1-int(c.limits.MergeAfter/tick)):])
@@ -101,7 +101,7 @@ func grown(t *testing.T, seed uint64, nodes int, w *writers) *cluster {
 	c := newCluster(t, seed, 3, 0, 1, 3)
 	c.settle()
 	c.limits, c.world = DefaultLimits(), uniform()
-	w.history, w.backlogOps = map[string][]uint64{}, map[string]uint64{}
+	w.history, w.limitOps = map[string][]uint64{}, map[string]uint64{}
 	for i := 3; i < nodes; i++ {
 		c.edit(func(s *State) error { return s.Join(Node{ID: fmt.Sprint("m", i), PeerAddr: fmt.Sprint("m", i)}) })
 	}

@@ -98,9 +98,9 @@ func (p *planner) needsTwoLeaders(left, right *group) bool {
 	if ops := right.load.OpsPerSec; other != own {
 		peak += other.workload.PeakPct * (ops + 1) / (max(ops, other.opsPerSec) + 1)
 	}
-	// A backlog vanishes as soon as the disks keep up, so its absence does not show how much more they can take.
-	nearBacklog := p.backlogOps > 0 && 2*(left.load.OpsPerSec+right.load.OpsPerSec) > p.backlogOps
-	return p.active > 1 && (peak > SparePct || nearBacklog)
+	// Waits vanish as soon as the disks or cores keep up, so their absence does not show how much more these can take.
+	nearLimit := p.limitOps > 0 && 2*(left.load.OpsPerSec+right.load.OpsPerSec) > p.limitOps
+	return p.active > 1 && (peak > SparePct || nearLimit)
 }
 
 // planMerge merges range i with its right neighbour, moves the neighbour's replicas towards it, or

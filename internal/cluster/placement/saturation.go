@@ -13,9 +13,9 @@ const (
 	SparePct     = 50
 )
 
-// busyOpsMin is the least rate at which a range can be the cause of its leader's saturation. It also gives the
+// BusyOpsMin is the least rate at which a range can be the cause of its leader's saturation. It also gives the
 // leader enough samples to find a split point within a minute.
-const busyOpsMin = 200
+const BusyOpsMin = 200
 
 // BusyRange returns the rate from which a leader looks for a point that divides the load of a range, and for how
 // long that rate must have lasted.
@@ -24,7 +24,7 @@ func (l *Limits) BusyRange() (opsPerSec uint64, lasting time.Duration) {
 		return l.SplitLoad, l.SplitAfter
 	}
 	// The planner waits for SplitAfter itself, and must know the point by then.
-	return min(l.SplitLoad, busyOpsMin), l.SplitAfter / 2
+	return min(l.SplitLoad, BusyOpsMin), l.SplitAfter / 2
 }
 
 // Resource is what limits a saturated leader. Its value continues a sentence that begins with the node's name.
@@ -69,7 +69,7 @@ func Bottlenecks(s *State, r Reports, now op.Timestamp, limits Limits) (all []Bo
 	p := planner{view: newView(s, r, now, limits), now: now}
 	busiest := map[int]int{} // Range indexes by node index.
 	for i, g := range p.ranges() {
-		if !g.measured() || g.load.OpsPerSec < busyOpsMin {
+		if !g.measured() || g.load.OpsPerSec < BusyOpsMin {
 			continue
 		}
 		if other, found := busiest[g.leader]; !found || g.load.OpsPerSec > p.groups[other].load.OpsPerSec {

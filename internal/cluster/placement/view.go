@@ -17,7 +17,7 @@ type view struct {
 	active      int            // The number of active nodes, live or not.
 	unmeasured  bool           // Some live node has reported no complete Workload.
 	routing     bool           // Some live node reports Pressure.RoutingClients.
-	backlogOps  uint64         // The least Pressure.BacklogOpsPerSec that a live node reports, or 0.
+	limitOps    uint64         // The least Pressure.LimitOpsPerSec that a live node reports, or 0.
 	ranks       map[Rank]int   // The number of live, active nodes by settled rank.
 	zones       []zone
 	activeZones ZoneSizes
@@ -93,8 +93,8 @@ func (v *view) addWorkload(w *Workload) {
 		return
 	}
 	v.routing = v.routing || w.Pressure.RoutingClients
-	if ops := w.Pressure.BacklogOpsPerSec; ops > 0 && (v.backlogOps == 0 || ops < v.backlogOps) {
-		v.backlogOps = ops
+	if ops := w.Pressure.LimitOpsPerSec; ops > 0 && (v.limitOps == 0 || ops < v.limitOps) {
+		v.limitOps = ops
 	}
 }
 

@@ -9,7 +9,7 @@ type Workload struct {
 	// last minute.
 	CPUPct uint64
 	// PeakPct is the highest utilization during the last Limits.MergeAfter. It counts the ranges that the node
-	// leads as if they were one.
+	// leads as if they were one, and omits the waits for a core while the node has capacity to spare.
 	PeakPct uint64
 	// Samples describe the node's recent writing transactions and pipelines that had several keys.
 	Samples []Sample
@@ -27,8 +27,9 @@ type Pressure struct {
 	ApplyPct, BacklogPct uint64
 	// Lasted is for how long the node has had no capacity to spare.
 	Lasted time.Duration `codec:"ms"`
-	// BacklogOpsPerSec is the rate that the node led when Log last limited it, or 0 if that was long ago.
-	BacklogOpsPerSec uint64
+	// LimitOpsPerSec is the rate that the node led when a backlog or waits for a core last saturated it, or 0
+	// if that was long ago.
+	LimitOpsPerSec uint64
 	// RoutingClients is set if the node has recently served a client that sends requests to their leaders.
 	RoutingClients bool
 }

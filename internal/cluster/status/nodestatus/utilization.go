@@ -17,9 +17,9 @@ const (
 	waitsPerUseMax = 4
 	// routingMemory is how long a request of a client that routes by key counts.
 	routingMemory = time.Minute
-	// backlogMemory is how long a node reports the rate at which its log was the limit. A steady load that needs
+	// limitMemory is how long a node reports Pressure.LimitOpsPerSec. A steady load that needs
 	// two leaders is therefore merged and split again at most once in this time.
-	backlogMemory = 24 * time.Hour
+	limitMemory = 24 * time.Hour
 )
 
 // ledLoad summarizes the loads of the partitions that a node leads.
@@ -49,10 +49,11 @@ type utilizationMeter struct {
 	mu      sync.Mutex
 	last    reading // zero before the first
 	cpu     float64 // the share of the cores, with a half-life of cpuHalfLife
+	used    float64 // as cpu, but without the waits
 	current placement.Workload
 	// spareAt is the time of the last reading at which the node had capacity to spare.
-	spareAt                    time.Duration
-	routingUntil, backlogUntil time.Duration
+	spareAt                  time.Duration
+	routingUntil, limitUntil time.Duration
 	// peaks holds the recent utilizations that no later one has reached, so it is in descending order.
 	peaks []peak
 }
@@ -76,6 +77,7 @@ func (u *utilizationMeter) add(r reading, keep time.Duration) {
 		share := (used + waited).Seconds() / passed / float64(r.cores)
 		old := math.Exp2(-passed / cpuHalfLife.Seconds())
 		u.cpu = old*u.cpu + (1-old)*min(share, 1)
+		u.used = old*u.used + (1-old)*min(used.Seconds()/passed/float64(r.cores), 1)
 	}
 	u.last = r
 
@@ -90,14 +92,21 @@ func (u *utilizationMeter) add(r reading, keep time.Duration) {
 		u.routingUntil = r.at + routingMemory
 	}
 	p.RoutingClients = r.at < u.routingUntil
+	resource := w.Saturated()
+	waits := resource == placement.Log || resource == placement.CPU && percent(u.used) <= placement.SparePct
 	switch {
-	case w.Saturated() == placement.Log && p.Lasted >= 2*cpuHalfLife:
-		p.BacklogOpsPerSec, u.backlogUntil = uint64(r.led.opsPerSec), r.at+backlogMemory
-	case r.at >= u.backlogUntil:
-		p.BacklogOpsPerSec = 0
+	case waits && p.Lasted >= 2*cpuHalfLife && r.led.opsPerSec >= placement.BusyOpsMin:
+		p.LimitOpsPerSec, u.limitUntil = uint64(r.led.opsPerSec), r.at+limitMemory
+	case r.at >= u.limitUntil:
+		p.LimitOpsPerSec = 0
 	}
 
-	latest := peak{percent(max(u.cpu, r.led.applyingSum, r.led.backlogSum)), r.at}
+	// The planner adds the peaks of two leaders. Their waits for a core would not add up in a merge.
+	cpu := u.cpu
+	if w.CPUPct <= placement.SparePct {
+		cpu = u.used
+	}
+	latest := peak{percent(max(cpu, r.led.applyingSum, r.led.backlogSum)), r.at}
 	u.peaks = slices.DeleteFunc(u.peaks, func(p peak) bool { return p.pct <= latest.pct || r.at-p.at > keep })
 	u.peaks = append(u.peaks, latest)
 	w.PeakPct = u.peaks[0].pct

@@ -20,7 +20,7 @@ func TestWorkloadWireFormat(t *testing.T) {
 		Windows: []placement.SplitWindow{{Range: 7, First: 3, Last: 600}},
 	}, "28 5a 01 0205ac02 8001 01 0703d804")
 	rpctest.GoldenUnframed(t, placement.Workload{Pressure: placement.Pressure{
-		Cores: 2, ApplyPct: 3, BacklogPct: 4, Lasted: 5 * time.Millisecond, BacklogOpsPerSec: 6, RoutingClients: true,
+		Cores: 2, ApplyPct: 3, BacklogPct: 4, Lasted: 5 * time.Millisecond, LimitOpsPerSec: 6, RoutingClients: true,
 	}}, "00 00 00 00 020304050601")
 	rpctest.Golden(t, workloadRequest{}, "")
 	rpctest.GoldenUnframed(t, workloadRequest{withPressure: true}, "01")
@@ -67,18 +67,19 @@ func TestUtilizationMeter(t *testing.T) {
 	run(time.Minute, 1, "25 90 {4 0 90 1m0s 700 false}")
 	r.led = ledLoad{}
 	run(time.Hour, 1, "25 25 {4 0 0 0s 700 false}")
-	run(backlogMemory, 1, "25 25 {4 0 0 0s 0 false}")
+	run(limitMemory, 1, "25 25 {4 0 0 0s 0 false}")
 }
 
 func TestWaitsForACoreCount(t *testing.T) {
-	for _, test := range []struct{ usedPct, waitedPct, want uint64 }{{30, 0, 30}, {30, 50, 80}, {3, 90, 15}} {
+	for _, test := range []struct{ usedPct, waitedPct, want, peak, limit uint64 }{{30, 0, 30, 30, 0}, {30, 50, 80, 80, 900}, {3, 90, 15, 3, 0}, {80, 0, 80, 80, 0}} {
 		var u utilizationMeter
 		for i := range time.Duration(100) {
 			at := i * workloadInterval
-			u.add(reading{at: at, used: at * time.Duration(test.usedPct) / 100, waited: at * time.Duration(test.waitedPct) / 100, cores: 1}, 0)
+			u.add(reading{at: at, used: at * time.Duration(test.usedPct) / 100, waited: at * time.Duration(test.waitedPct) / 100, cores: 1,
+				led: ledLoad{opsPerSec: 900}}, 0)
 		}
-		if got := u.read().CPUPct; got != test.want {
-			t.Errorf("%+v: got %d", test, got)
+		if got := u.read(); got.CPUPct != test.want || got.PeakPct != test.peak || got.Pressure.LimitOpsPerSec != test.limit {
+			t.Errorf("%+v: got %+v", test, got)
 		}
 	}
 }
