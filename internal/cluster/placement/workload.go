@@ -27,7 +27,7 @@ type Pressure struct {
 	ApplyPct, BacklogPct uint64
 	// Lasted is for how long the node has had no capacity to spare.
 	Lasted time.Duration `codec:"ms"`
-	// LimitOpsPerSec is the rate that the node led when a backlog or waits for a core last saturated it, or 0
+	// LimitOpsPerSec is the highest rate that the node led when a backlog or waits for a core last saturated it, or 0
 	// if that was long ago.
 	LimitOpsPerSec uint64
 	// RoutingClients is set if the node has recently served a client that sends requests to their leaders.

@@ -96,7 +96,11 @@ func (u *utilizationMeter) add(r reading, keep time.Duration) {
 	waits := resource == placement.Log || resource == placement.CPU && percent(u.used) <= placement.SparePct
 	switch {
 	case waits && p.Lasted >= 2*cpuHalfLife && r.led.opsPerSec >= placement.BusyOpsMin:
-		p.LimitOpsPerSec, u.limitUntil = uint64(r.led.opsPerSec), r.at+limitMemory
+		if u.limitUntil-limitMemory < u.spareAt { // The rate is from an earlier saturation.
+			p.LimitOpsPerSec = 0
+		}
+		// The highest rate counts, because the averages still show a saturation while the load ends.
+		p.LimitOpsPerSec, u.limitUntil = max(p.LimitOpsPerSec, uint64(r.led.opsPerSec)), r.at+limitMemory
 	case r.at >= u.limitUntil:
 		p.LimitOpsPerSec = 0
 	}

@@ -65,6 +65,8 @@ func TestUtilizationMeter(t *testing.T) {
 	r.led = ledLoad{}
 	r.led.add(&partition.Load{OpsPerSec: 700, Backlog: 0.9})
 	run(time.Minute, 1, "25 90 {4 0 90 1m0s 700 false}")
+	r.led.opsPerSec = 300
+	run(time.Minute, 1, "25 90 {4 0 90 2m0s 700 false}")
 	r.led = ledLoad{}
 	run(time.Hour, 1, "25 25 {4 0 0 0s 700 false}")
 	run(limitMemory, 1, "25 25 {4 0 0 0s 0 false}")
