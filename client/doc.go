@@ -21,10 +21,10 @@
 //
 // # Timing of locks and leases
 //
-// The client measures a lease from before it sent the request, so the lease expires here no later
+// The client measures a TTL from before it sent the request, so the TTL ends here no later
 // than on the server. Its clock counts a suspend of the machine on Linux and macOS, and ignores steps
-// of the wall clock. It renews the lease every third of its length. If no renewal succeeds, it cancels
-// the context of the [Hold] or [Lease] a tenth of the length, at most one second, before the expiry.
+// of the wall clock. It renews after every third of the TTL. If no renewal succeeds, it cancels
+// the context of the [Hold] or [Lease] a tenth of the TTL, at most one second, before the expiry.
 // A process can still be paused between checking the context and acting. The fencing token covers
 // that case: see [Hold.Token] and [IfHeld].
 package client
