@@ -5,7 +5,7 @@
 //	go test ./tests/cluster -minutes 60 -nodes 5 -timeout 0   a long run
 //	go test ./tests/cluster -seed 17                          repeat a run's choices
 //	go test ./tests/cluster -run HotLock -hot-lock 1 -v       faults under a contended lock
-//	go test ./tests/cluster -run Impair -hold 90s -timeout 2h lasting faults and overload
+//	go test ./tests/cluster -run Impair -hold 20s -timeout 1h lasting faults and overload
 //	go test ./tests/cluster -run Recovery -recovery 1 -v      measure the time to recover, beside etcd's
 //	go test ./tests/cluster -run Growth -growth 15m -v        grow from three nodes to nine under load
 //	go test ./tests/cluster -run Idle -idle -v                measure idle partitions

@@ -45,7 +45,7 @@ const (
 // client of each node must keep a lock in each partition, unless the fault takes that node away.
 func TestImpairments(t *testing.T) {
 	if *holdFlag == 0 {
-		t.Skip("long test; run it with -hold 90s")
+		t.Skip("long test; run it with -hold 20s")
 	}
 	for _, row := range slices.Concat(kernelFaults(), maintenance(), overloads()) {
 		t.Run(row.name, row.run)
