@@ -279,5 +279,5 @@ func takeAllConnections(t *trial) error {
 			}
 		}
 	}
-	return errors.Join(t.expectLogins("operator"), t.expectStatus(0, "healthy"), t.expectNoElection(*holdFlag))
+	return errors.Join(t.expectLogins("operator"), t.expectStatus(0, "refused new clients"), t.expectNoElection(*holdFlag))
 }
