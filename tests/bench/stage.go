@@ -102,7 +102,8 @@ func (r *stageRun) start(ctx context.Context, g *group) *report.Report {
 }
 
 func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
-	if t.inst, err = r.servers(ctx, serversKey{system.Servers(t.found.Name), t.group.setup, t.group.part == report.Scale}); err != nil {
+	t.inst, err = r.servers(ctx, serversKey{system.Servers(t.found.Name), t.group.setup, t.group.part == report.Scale})
+	if err != nil {
 		return err
 	}
 	t.found.Version = t.inst.System.Version(ctx)
