@@ -21,10 +21,10 @@ const metricsHead = `# Metrics
 
 Each node serves these at /metrics on admin-listen, together with the standard go_* and process_*
 metrics. Names that end in _total are counters, those that end in _duration_seconds are histograms,
-and the rest are gauges.
+and the rest are gauges. The labels of a metric follow its name in braces.
 
-| Metric | Labels | Description |
-|---|---|---|
+| Metric | Description |
+|---|---|
 `
 
 // The reference page lists every metric.
@@ -45,7 +45,11 @@ func TestMetricsReference(t *testing.T) {
 		if m == nil {
 			t.Fatalf("cannot parse %v", f.desc)
 		}
-		fmt.Fprintf(&want, "| `%s` | %s | %s |\n", m[1], m[3], m[2])
+		name, help, labels := m[1], m[2], m[3]
+		if labels != "" {
+			name += "{" + labels + "}"
+		}
+		fmt.Fprintf(&want, "| `%s` | %s |\n", name, help)
 	}
 	if *rewrite {
 		if err := os.WriteFile(page, []byte(want.String()), 0o644); err != nil {
