@@ -105,7 +105,7 @@ that breaks before the reply arrives in the same way.
 			"Repeat the command later or on another node.") +
 		cells("´UNCERTAIN´", "The write was proposed, but its outcome was not observed. It may or may not take effect.",
 			"Read before repeating, or repeat with the same lock owner or ´IDEM´ key. After ´COMMIT´, use ´TXNSTATUS´.") +
-		cells("´LOADING´", "The node has not joined a cluster yet, or its cluster is being upgraded from version 4 or earlier. It closes the connection.",
+		cells("´LOADING´", "The node has not joined a cluster yet, or its cluster is being upgraded with downtime. The node closes the connection.",
 			"Reconnect later or use another node. ´/readyz´ on the admin port gives the reason.") +
 		cells("´ERR ... requires cluster version 6´", "The upgrade of the cluster is not finalized. Nothing was changed.",
 			"Finish the [upgrade](../operations/upgrade.md).") +
