@@ -17,7 +17,7 @@ import (
 // the change feed and conflict detection.
 //
 // Breaking a lock deletes only the lock's record. Its holder records become stale: their list id is
-// not that of any later list. The leader deletes a stale record when its lease ends.
+// not that of any later list. The leader deletes a stale record when its TTL ends.
 
 // list is the head of a holder list. The zero value is the empty list.
 type list struct {

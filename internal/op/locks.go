@@ -209,7 +209,7 @@ func (o *LockInfo) Target() Name { return Lock(o.Name) }
 func (o *LockInfo) size() int    { return headBytes + nameSize(o.Target()) + len(o.Owner) }
 
 // LockInfoAt is LockInfo for historical reads. The leader adds neither the waiters nor the
-// remaining times, so each hold has the full length of its lease.
+// remaining times, so each hold has its full TTL.
 type LockInfoAt struct {
 	read
 	Name []byte

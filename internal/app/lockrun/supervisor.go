@@ -18,7 +18,7 @@ type command interface {
 	end() <-chan struct{} // closed when it has exited
 }
 
-// supervisor watches a command and its leases until the command exits.
+// supervisor watches a command and its locks until the command exits.
 type supervisor struct {
 	o         Options
 	noun      string // "lock" or "lease"
@@ -140,7 +140,7 @@ func (w *supervisor) pass(s syscall.Signal) {
 	}
 }
 
-// resume continues the command after a stop, unless its leases have expired meanwhile.
+// resume continues the command after a stop, unless its locks have expired meanwhile.
 func (w *supervisor) resume() {
 	if w.untilKill() <= 0 {
 		w.lose(w.notRenewed())

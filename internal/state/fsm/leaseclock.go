@@ -10,7 +10,7 @@ import (
 )
 
 // LeaseClock measures, in milliseconds, the time for which the partition's locks have been served
-// by a leader. Each hold stores the reading at which its lease began, so a new leader can compute
+// by a leader. Each hold stores the reading at which its TTL began, so a new leader can compute
 // the remaining time of every lease without any write per lock.
 //
 // Each entry carries the time for which its leader had been serving in the term, on the leader's
@@ -56,7 +56,7 @@ const (
 	leaseSegmentBytesMax = 16 << 10 // the total length of their bounds
 )
 
-// Remaining returns the time for which a hold's lease must still run after the last applied entry.
+// Remaining returns the time for which a hold's TTL must still run after the last applied entry.
 func (c *LeaseClock) Remaining(lock []byte, h *locks.Hold) (milli int64) {
 	return c.remaining(lock, h.TTLMilli, h.Started)
 }
