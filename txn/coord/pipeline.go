@@ -9,7 +9,6 @@ import (
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
-	"kahuna/txn/commit"
 )
 
 // This file plans pipelines. The commands of a connection take effect in the order sent, for every observer. Each run
@@ -78,9 +77,6 @@ const (
 	pipelineTimeout = time.Second
 )
 
-// errNoTimestamp reports that the oracle did not respond within pipelineTimeout.
-var errNoTimestamp = errors.New("coord: no timestamp for joined commands")
-
 // EndBatch forgets what the Pipeline has learned about the current batch.
 func (p *Pipeline) EndBatch() {
 	p.separate, p.nextPublishes, p.unavailable = false, false, unavailable{}
@@ -98,7 +94,7 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, b Batch) (o
 		plain = len(b.Ops)
 	}
 	b.firstPublishes, p.nextPublishes = p.nextPublishes, false
-	if out, asSteps = c.runJoined(ctx, p, &b, plain, began); len(out) > 0 {
+	if out, asSteps = c.runJoined(ctx, p, b, plain, began); len(out) > 0 {
 		return out, asSteps
 	}
 	p.adjust(0, 0)
@@ -116,59 +112,6 @@ func (c *Coordinator) RunPipelined(ctx context.Context, p *Pipeline, b Batch) (o
 		c.probeBatch(ctx, p, &b, len(out), began)
 	}
 	return out, false
-}
-
-// runJoined makes attempts until some of the first commands have run together, or none should be joined. The first
-// plain commands of the batch have operations.
-func (c *Coordinator) runJoined(ctx context.Context, p *Pipeline, b *Batch, plain int, began time.Time) (out []op.Outcome, asSteps bool) {
-	var err error
-	for attempt, triedSteps := 0, false; !p.separate && len(b.Ops) > 1; attempt++ {
-		ops := c.planOps(p, b, plain)
-		var steps []Step
-		if b.Step != nil && !triedSteps {
-			steps = c.planSteps(p, b, plain, ops)
-		}
-		joined := len(ops)
-		switch {
-		case len(steps) > 0:
-			joined, triedSteps = len(steps), true
-			var metEvent bool
-			out, metEvent, err = c.commitSteps(ctx, steps, b.Events, len(steps) <= len(ops))
-			p.separate = err != nil && !errors.Is(err, errRunsAlone) // Each step meets the cause by itself, or avoids it.
-			p.nextPublishes = metEvent && len(out) > 0
-			if metEvent && len(out) == 0 && !b.firstPublishes { // The steps of the first run can still share a log entry.
-				b.firstPublishes, triedSteps = true, false
-			}
-		case len(ops) == 0:
-			return nil, false
-		case ops[0].ReadOnly():
-			out, err = c.readJoined(ctx, ops)
-		case err == errSharedAttempt || len(ops) > queuedOpsMax || op.AllUrgent(ops): // Renewals wait for no other connection.
-			out, err = c.commitPipelined(ctx, ops)
-		case p.unavailable.keys == nil && c.hint(c.outage.suspected()):
-			c.probeBatch(ctx, p, b, 0, began)
-			continue
-		default:
-			out, err = c.commitQueued(ctx, ops)
-		}
-		if errors.Is(err, router.ErrUncertain) {
-			return slices.Repeat([]op.Outcome{{Err: err}}, joined), len(steps) > 0
-		}
-		// A first conflict has made the keys contended, which changes the plan. Nor do the failures of others count.
-		if err == errSharedAttempt || attempt == 0 && errors.Is(err, ErrConflict) {
-			continue
-		}
-		p.adjust(joined, len(out))
-		if len(out) > 0 {
-			return out, len(steps) > 0
-		}
-		p.separate = p.separate || err == errNoTimestamp
-		unanswered := errors.Is(err, router.ErrClusterDown) || errors.Is(err, commit.ErrNotPrepared) || errors.Is(err, commit.ErrAborted)
-		if unanswered || err == errNoTimestamp && !ops[0].ReadOnly() { // Separate reads need no timestamp.
-			c.probeBatch(ctx, p, b, 0, began)
-		}
-	}
-	return nil, false
 }
 
 // adjust adapts the limit after done of the joined commands have run.
@@ -281,23 +224,6 @@ func (c *Coordinator) countJoined(p *Pipeline, n, runsMin int, oneRun func(i int
 		return 0, firstRun
 	}
 	return joined, firstRun
-}
-
-// readJoined returns the outcomes of the first reads. err may tell why the others have none.
-func (c *Coordinator) readJoined(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
-	defer cancel()
-	now, err := c.router.Now(ctx, 1)
-	if err != nil {
-		return nil, errNoTimestamp
-	}
-	out := c.router.ReadAt(ctx, now, ops, true)
-	for i := range out {
-		if out[i].Err != nil || op.Superseded(ops[i], &out[i].Result) {
-			return out[:i], out[i].Err
-		}
-	}
-	return out, nil
 }
 
 // probeBatch finds what is unavailable for the commands of a batch from an index on.
