@@ -182,6 +182,9 @@ type Outcome struct {
 	Err error
 }
 
+// Succeeded reports whether the operation has a result with the status OK.
+func (o *Outcome) Succeeded() bool { return o.Err == nil && o.Status == OK }
+
 // DataBytes estimates the memory of the keys and values in r.
 func (r *Result) DataBytes() int {
 	const itemBytes = 32 // in addition to an item's key and value

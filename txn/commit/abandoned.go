@@ -5,8 +5,8 @@ import (
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/gc"
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/txn/staging"
 )
 
 // FinishAbandoned finishes transactions whose coordinators appear to be gone.
@@ -46,7 +46,7 @@ func (d *Driver) finish(t gc.Transaction) {
 	r := record{d: d, id: t.ID, primary: t.Primary}
 	state, err := r.push(ctx, ifOverdue)
 	if err == nil && state.Status == op.TxnStaging {
-		state, err = router.RecoverStaging(ctx, d.router, t.ID, state)
+		state, err = staging.Recover(ctx, d.router, t.ID, state)
 	}
 	if err != nil || state == nil || !state.Status.Final() {
 		return
@@ -76,7 +76,7 @@ func (d *Driver) finish(t gc.Transaction) {
 
 // deletePart deletes the abandoned record of a part, unless the primary's record still depends on it.
 func (d *Driver) deletePart(ctx context.Context, t gc.Transaction) {
-	records, _, err := router.ReadParts(ctx, d.router, t.ID, t.State.Anchors)
+	records, _, err := staging.ReadParts(ctx, d.router, t.ID, t.State.Anchors)
 	if err == nil && (records[0] == nil || records[0].Status.Final()) {
 		d.do(ctx, &op.DeleteRecord{Txn: t.ID, Primary: t.Primary})
 	}

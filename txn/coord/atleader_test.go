@@ -40,7 +40,7 @@ func TestGuardsAtTheLeader(t *testing.T) {
 		n := c.Nodes[0]
 		w := &leading{world: &world{t: t, n: n, hooks: &hookedRouter{Router: n.Router()}}, replica: n.Replica(1)}
 		o := coord.DefaultOptions()
-		o.Shipper = n.Router().Shipper()
+		o.Shipper = n.Shipper()
 		w.c = coord.New(w.hooks, o)
 		defer w.c.Close()
 		w.must(set("k", "1"))

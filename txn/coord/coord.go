@@ -9,6 +9,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/ship"
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
@@ -39,7 +40,7 @@ type Options struct {
 	SingleEntry     bool          // commit on one partition with one log entry
 	Direct          bool          // use direct and parallel commits where possible
 	// Shipper runs transactions at the leaders of their partitions. If it is nil, all run on snapshots.
-	Shipper *router.Shipper
+	Shipper *ship.Shipper
 	// Abandoned lists abandoned transactions, whose coordinators appear to be gone, for this coordinator
 	// to finish. It may be nil.
 	Abandoned func(ctx context.Context) ([]gc.Transaction, error)

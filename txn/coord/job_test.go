@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/clustertest"
-	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/ship"
 	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
 	"kahuna/txn/coord"
@@ -39,7 +39,7 @@ func (w *world) runOn(o coord.Options, ops ...op.Op) (prewritten bool) {
 // versions there as on a snapshot.
 func TestJobInOnePartition(t *testing.T) {
 	scripted(t, func(w *world) {
-		for k, shipper := range []*router.Shipper{w.n.Router().Shipper(), nil} {
+		for k, shipper := range []*ship.Shipper{w.n.Shipper(), nil} {
 			at := func(i int) string { return fmt.Sprintf("{%s}%d", w.keys[k], i) }
 			bytes := func(i int) []byte { return []byte(at(i)) }
 			w.must(set(at(1), "1"), set(at(2), "2"), set(at(3), "3"), set(at(4), "4"))
@@ -69,7 +69,7 @@ func TestJobMeetsAReadIntent(t *testing.T) {
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, "0"))
 		o := options()
-		o.Shipper = w.n.Router().Shipper()
+		o.Shipper = w.n.Shipper()
 		counted := &hookedRouter{Router: w.n.Router()}
 		c, requests := coord.New(counted, o), 0
 		defer c.Close()
@@ -113,7 +113,7 @@ func TestManyReadsAndOneWrite(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		o := options()
 		o.BytesMax = 8 << 10
-		o.Shipper = w.n.Router().Shipper()
+		o.Shipper = w.n.Shipper()
 		ops := []op.Op{set(w.keys[0], "1")}
 		for i := range 20 {
 			ops = append(ops, get(fmt.Sprintf("{%s}%01000d", w.keys[0], i)))
@@ -247,7 +247,7 @@ func TestJobsCopyAValueInFlight(t *testing.T) {
 		leader := c.AwaitLeader(1)
 		c.Net.SetFaults(simnet.Faults{Latency: 5 * time.Millisecond})
 		o := coord.DefaultOptions()
-		o.Shipper = c.Nodes[leader].Router().Shipper()
+		o.Shipper = c.Nodes[leader].Shipper()
 		tc := coord.New(c.Nodes[leader].Router(), o)
 		defer tc.Close()
 		const jobs = 20

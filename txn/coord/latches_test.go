@@ -38,7 +38,7 @@ func onCrowd(t *testing.T, c *clustertest.Cluster, test func(w *crowd)) {
 	w := &crowd{t: t, c: c}
 	for _, n := range c.Nodes {
 		o := coord.DefaultOptions()
-		o.Shipper = n.Router().Shipper()
+		o.Shipper = n.Shipper()
 		co := coord.New(n.Router(), o)
 		defer co.Close()
 		co.Serve(func(_ context.Context, key []byte) func(coord.Doer) ([]byte, error) {

@@ -61,7 +61,7 @@ func TestJobMayExceedTheLimitWithPages(t *testing.T) {
 func TestJobsWithManyPagesTakeTurns(t *testing.T) {
 	onLargeStore(t, false, func(t *testing.T, n *node.Node, _ *coord.Coordinator) {
 		o := coord.DefaultOptions()
-		o.Shipper = n.Router().Shipper()
+		o.Shipper = n.Shipper()
 		c := coord.New(n.Router(), o)
 		defer c.Close()
 		defer clustertest.AwaitIdle(t, n) // Close would interrupt the clean-up.

@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
+	"kahuna/txn/staging"
 )
 
 // These tests script the interleavings that the guards of tests/model prevent.
@@ -233,9 +234,9 @@ func TestRecoveryWaitsForEntriesInFlight(t *testing.T) {
 	eachParallelCommit(t, func(w *committer) {
 		err := w.setBoth(func(p *parts) {
 			p.deliver(0)
-			id, staging := p.record(0)
-			r := inFlightRouter{w.n.Router(), func() { p.deliver(1) }, staging.Deadline + 1}
-			state, err := router.RecoverStaging(w.t.Context(), r, id, staging)
+			id, primary := p.record(0)
+			r := inFlightRouter{w.n.Router(), func() { p.deliver(1) }, primary.Deadline + 1}
+			state, err := staging.Recover(w.t.Context(), r, id, primary)
 			if err != nil || state.Status != op.TxnCommitted {
 				w.t.Errorf("recovery returns %+v, %v", state, err)
 			}
@@ -249,14 +250,14 @@ func TestAbortBeatsRecovery(t *testing.T) {
 	eachParallelCommit(t, func(w *committer) {
 		err := w.setBoth(func(p *parts) {
 			p.deliver(0, 1)
-			id, staging := p.record(0)
+			id, primary := p.record(0)
 			p.loseResponses()
 			recovering := &hookedRouter{Router: w.n.Router()}
 			recovering.once("decide", func() error {
-				w.must(&op.PushTxn{Txn: id, Primary: staging.Anchors[0], Abort: true})
+				w.must(&op.PushTxn{Txn: id, Primary: primary.Anchors[0], Abort: true})
 				return nil
 			})
-			state, err := router.RecoverStaging(w.t.Context(), recovering, id, staging)
+			state, err := staging.Recover(w.t.Context(), recovering, id, primary)
 			if err != nil || state.Status != op.TxnAborted {
 				w.t.Errorf("recovery returns %+v, %v", state, err)
 			}

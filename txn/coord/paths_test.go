@@ -38,7 +38,7 @@ func TestPathsMatchOneEntry(t *testing.T) {
 		defer clustertest.Close(t, reference)
 		w := &twins{world: newWorld(t, n), reference: reference, rng: rand.New(rand.NewPCG(1, 2))}
 		defer w.other.Close()
-		w.reconfigure(func(o *coord.Options) { o.Shipper, o.Retry = n.Router().Shipper(), coord.DefaultOptions().Retry })
+		w.reconfigure(func(o *coord.Options) { o.Shipper, o.Retry = n.Shipper(), coord.DefaultOptions().Retry })
 		defer w.c.Close()
 		w.c.Serve(func(_ context.Context, command []byte) func(coord.Doer) ([]byte, error) { return w.executor(command) })
 

@@ -41,7 +41,7 @@ func onBothProtocols(t *testing.T, test func(w *world, tag string)) {
 	for _, oneEntry := range []bool{false, true} {
 		scriptedOn(t, []int{4}, func(w *world) {
 			tag := "{" + w.keys[0] + "}"
-			w.reconfigure(func(o *coord.Options) { o.Shipper, o.Retry = w.n.Router().Shipper(), time.Second })
+			w.reconfigure(func(o *coord.Options) { o.Shipper, o.Retry = w.n.Shipper(), time.Second })
 			if oneEntry {
 				w.keys = []string{tag + "0", tag + "1", tag + "2", tag + "3"}
 			}

@@ -198,7 +198,7 @@ func (s *sharing) ship(m *message) error {
 			cancel()
 		}
 	})()
-	res, err := c.o.Shipper.ShipToMeta(ctx, func(id op.RequestID) []byte {
+	res, err := c.o.Shipper.ToMeta(ctx, func(id op.RequestID) []byte {
 		m.receipt = c.newReceipt(id, stocked.Now(), m.keys())
 		return codec.Append(nil, m)
 	}, func(op.RequestID) (op.Result, error) { return c.cancelReceipt(ctx, m.receipt) })

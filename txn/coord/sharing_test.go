@@ -40,7 +40,7 @@ func withSharers(t *testing.T, test func(w *sharers)) {
 		w := &sharers{crowd: &crowd{t: t, c: c}, home: c.AwaitLeader(fsm.Meta)}
 		for _, n := range c.Nodes {
 			o, r := coord.DefaultOptions(), &hookedRouter{Router: n.Router()}
-			o.Shipper, o.Abandoned = n.Router().Shipper(), n.GC().AbandonedTransactions
+			o.Shipper, o.Abandoned = n.Shipper(), n.GC().AbandonedTransactions
 			co := coord.New(r, o)
 			defer co.Close()
 			co.Serve(func(_ context.Context, words []byte) func(coord.Doer) ([]byte, error) {

@@ -39,7 +39,7 @@ func TestTransactionEvents(t *testing.T) {
 				defer clustertest.Close(t, n)
 				o := coord.DefaultOptions()
 				if c.shipped {
-					o.Shipper = n.Router().Shipper()
+					o.Shipper = n.Shipper()
 				}
 				co := coord.New(n.Router(), o)
 				defer co.Close()

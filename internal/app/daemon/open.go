@@ -143,7 +143,7 @@ func (k *kahunaNode) startCoordinator() {
 	options.Abandoned = n.GC().AbandonedTransactions
 	options.RemoteStatus = k.txnStatus.Remote
 	options.Sample = n.Status().Sample
-	options.Shipper = n.Router().Shipper()
+	options.Shipper = n.Shipper()
 	coordinator := coord.New(n.Router(), options)
 	n.Router().OnOversized(coordinator.RunOversized)
 	k.coord = coordinator

@@ -41,7 +41,7 @@ func withHandlers(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, 
 // startHandler returns a command handler for a simulated node, and the function that stops it.
 func startHandler(t *testing.T, n *node.Node) (_ *commands.Handler, stop func()) {
 	o := coord.DefaultOptions()
-	o.Shipper = n.Router().Shipper()
+	o.Shipper = n.Shipper()
 	co := coord.New(n.Router(), o)
 	h := commands.NewHandler(commands.Options{
 		Backend: backend{co, n, func() command.NodeInfo { return command.NodeInfo{} }}, Feed: n.Watch(),

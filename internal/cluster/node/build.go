@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/ship"
 	"kahuna/internal/cluster/status/keyspace"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/cluster/tso"
@@ -47,6 +48,7 @@ func (n *Node) buildRouting(ctx context.Context) {
 	cfg.Router.HeartbeatTimeout = cfg.Timing.HeartbeatTimeout
 	n.router = router.New(ctx, cfg.Router,
 		router.Deps{Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.CheckOp})
+	n.shipper = ship.New(n.router, n.endpoint)
 	n.endpoint.StampWhen(func() bool { return n.router.Version().Get() >= op.V6 })
 	n.meta = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.set.Get(fsm.Meta) }})
 }
@@ -123,7 +125,7 @@ func (n *Node) buildServices(ctx context.Context) {
 		Router: n.router, Endpoint: n.endpoint, Others: n.status.Peers, HistoryRetention: min(cfg.GC.Retention, gc.MinRetention),
 	})
 	n.waits = wait.New(ctx, id, wait.Deps{
-		Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
+		Router: n.router, Shipper: n.shipper, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
 	})
 	n.upgrade = upgrade.New(upgrade.Config{
 		Self: n.membership.Self(), Join: cfg.Join, Oldest: min(op.Oldest, op.Newest-op.ClusterVersion(cfg.VersionsBehind)),

@@ -22,6 +22,7 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/ship"
 	"kahuna/internal/cluster/status/keyspace"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/cluster/tso"
@@ -47,6 +48,7 @@ type Node struct {
 
 	tso          *tso.Service
 	router       *router.Router
+	shipper      *ship.Shipper
 	meta         *meta.Store
 	status       *nodestatus.Monitor
 	membership   *membership.Manager
@@ -232,6 +234,9 @@ func (n *Node) TSO() *tso.Service { return n.tso }
 
 // Router returns the router, which runs operations at the leaders of their partitions.
 func (n *Node) Router() *router.Router { return n.router }
+
+// Shipper returns the shipper, which runs whole transactions at the leaders of their partitions.
+func (n *Node) Shipper() *ship.Shipper { return n.shipper }
 
 // Meta returns the store of the cluster's metadata.
 func (n *Node) Meta() *meta.Store { return n.meta }

@@ -12,12 +12,13 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
+	"kahuna/txn/staging"
 )
 
 // The resolution of an intent can be uncertain while the operation that met the intent has certainly failed.
 func TestTimeoutDoesNotQuoteAnUncertainStep(t *testing.T) {
 	for _, step := range []error{errOutcomeUnknown, fmt.Errorf("%w: leadership lost", raftgroup.ErrUncertain)} {
-		err := new(Router).timeoutError(3, step)
+		err := new(Router).TimeoutError(3, step)
 		const want = "cluster down: partition 3 did not respond within 0s: an internal write was not confirmed in time"
 		if !errors.Is(err, ErrClusterDown) || errors.Is(err, ErrUncertain) || err.Error() != want {
 			t.Errorf("after %q, the error is %q", step, err)
@@ -27,7 +28,7 @@ func TestTimeoutDoesNotQuoteAnUncertainStep(t *testing.T) {
 
 func TestCauseMakesNoClaimAboutTheEffect(t *testing.T) {
 	for _, step := range []error{
-		new(Router).timeoutError(3, nil), finalError(errDiskLow, false), ErrDeferred, memory.ErrExhausted,
+		new(Router).TimeoutError(3, nil), FinalError(ErrDiskLow, false), ErrDeferred, memory.ErrExhausted,
 		errors.Join(ErrDeferred, ErrDeferred), errOutcomeUnknown, partition.ErrUncertain,
 	} {
 		got := Cause(step)
@@ -44,10 +45,9 @@ func TestNothingIsSentWithoutATimestamp(t *testing.T) {
 	runScripted(t, twoRanges, func(s *scripted) {
 		s.scriptOps(alwaysDone)
 		s.noTime.Store(true)
-		_, shipped := s.Shipper().Run(s.ctx, []byte(lowKey), nil, func() []byte { return []byte("body") })
-		_, _, parts := ReadParts(s.ctx, s.Router, 5, []op.Name{op.Key([]byte(lowKey))})
+		_, _, parts := staging.ReadParts(s.ctx, s.Router, 5, []op.Name{op.Key([]byte(lowKey))})
 		s.expectError("without a timestamp", []op.Outcome{
-			{Err: shipped}, {Err: parts}, s.doRange(&op.CountDatabase{Count: *count}), s.doRange(&op.Changes{Since: 1}),
+			{Err: parts}, s.doRange(&op.CountDatabase{Count: *count}), s.doRange(&op.Changes{Since: 1}),
 		}, ErrClusterDown)
 		if _, err := s.CloseTimestamp(s.ctx, 1); err == nil {
 			t.Error("a timestamp was closed")
@@ -64,14 +64,14 @@ func TestCallAfterItsDeadlineIsNotUncertain(t *testing.T) {
 		s.hold(func(message) op.Result { return done })
 		ctx, cancel := context.WithCancel(s.ctx)
 		cancel()
-		if _, err := s.shipper.call(ctx, "leader", shipRequest{1, op.RequestID{Incarnation: 1, Seq: 1}, nil}); !errors.Is(err, partition.ErrNotLeader) {
+		if _, err := CallNode(ctx, s.Router, 1, "leader", readMethod, readRequest{partition: 1, ops: []op.Op{get(lowKey)}}, 1); !errors.Is(err, partition.ErrNotLeader) {
 			t.Errorf("the call ended with %v", err)
 		}
 	})
 }
 
 func TestUncertainWriteKeepsItsReason(t *testing.T) {
-	err := finalError(fmt.Errorf("%w: %w", partition.ErrUncertain, errResponseLost), false)
+	err := FinalError(fmt.Errorf("%w: %w", partition.ErrUncertain, errResponseLost), false)
 	if want := errOutcomeUnknown.Error() + " (the response was lost)"; !errors.Is(err, ErrUncertain) || err.Error() != want {
 		t.Errorf("the error is %q, want %q", err, want)
 	}

@@ -28,7 +28,7 @@ func (q *request) tryFastPath(ctx context.Context, until time.Time, ops []op.Op,
 	}
 	id := r.routes.Load().Find(o)
 	replica := r.replica(id)
-	var s pendingBatch
+	var s PendingBatch
 	switch {
 	case replica == nil || !replica.Leads() || needsRequestID(id, o.ReadOnly()):
 		if o.ReadOnly() && !op.Is(o, op.PointRead) {
@@ -44,7 +44,7 @@ func (q *request) tryFastPath(ctx context.Context, until time.Time, ops []op.Op,
 		}
 		s = pending
 	}
-	results, err := r.await(ctx, s, size)
+	results, err := r.Await(ctx, s, size)
 	if release, is := o.(*op.LockRelease); is && replica != nil && replica.Locks().WaitersFor(release.Name) > 0 {
 		yield.Times(nextOwnerYields)
 	}
@@ -93,8 +93,8 @@ func (t *timerPool) put(timer *time.Timer) {
 	t.pool.Put(timer)
 }
 
-// await waits for the result of a batch of the given size, until the request timeout.
-func (r *Router) await(ctx context.Context, s pendingBatch, bytes int) ([]op.Result, error) {
+// Await waits for the result of a batch of the given size, until the request timeout.
+func (r *Router) Await(ctx context.Context, s PendingBatch, bytes int) ([]op.Result, error) {
 	timer := r.timers.get(r.timeout)
 	defer r.timers.put(timer)
 	select {

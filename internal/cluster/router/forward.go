@@ -15,8 +15,8 @@ import (
 	"kahuna/raftgroup"
 )
 
-// pendingBatch is a batch that was submitted to a local replica or forwarded to another node.
-type pendingBatch interface {
+// PendingBatch is a batch that was submitted to a local replica or forwarded to another node.
+type PendingBatch interface {
 	Done() <-chan struct{}
 	// Withdraw cancels the batch if it has not been sent, and reports whether it did.
 	Withdraw() bool
@@ -45,6 +45,16 @@ func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwar
 	return f
 }
 
+// WriteUrgent makes one attempt to write to the log of a partition, ahead of ordinary writes. Its errors are those
+// of package partition.
+func (r *Router) WriteUrgent(ctx context.Context, id uint32, o op.Op) (op.Result, error) {
+	results, err := r.Await(ctx, r.queue(id, queueUrgentWrites).put(0, []op.Op{o}, time.Time{}), 0)
+	if err != nil {
+		return op.Result{}, err
+	}
+	return results[0], nil
+}
+
 // readAtLeader sends reads that share no message with those of other clients.
 func (r *Router) readAtLeader(ctx context.Context, req readRequest) ([]op.Result, error) {
 	client := cpugate.ClientOf(ctx)
@@ -57,7 +67,7 @@ func (r *Router) readAtLeader(ctx context.Context, req readRequest) ([]op.Result
 // afterDeadline ends the wait for a batch of the given size after its deadline or the end of ctx.
 // A batch that is late because of its size or the size of its response gets more time, so that a
 // slow link does not fail every large request.
-func (r *Router) afterDeadline(ctx context.Context, s pendingBatch, bytes int) ([]op.Result, error) {
+func (r *Router) afterDeadline(ctx context.Context, s PendingBatch, bytes int) ([]op.Result, error) {
 	extra := raftgroup.TransferTime(bytes)
 	if f, ok := s.(*forwarded); ok && f.receiving() {
 		extra = raftgroup.TransferTime(responseBytesMax)
@@ -92,19 +102,18 @@ func queueKindFor(ops []op.Op, reads bool, at op.Timestamp) queueKind {
 	return queueSnapshotReads
 }
 
-// callLeader sends a request with ops operations to the leader of a partition, if that is another
-// node.
+// callLeader is CallNode for the leader of a partition, if that is another node.
 func callLeader[Req any](ctx context.Context, r *Router, id uint32, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
 	node := r.RemoteLeader(id)
 	if node == "" {
 		return nil, partition.ErrNotLeader
 	}
-	return callNode(ctx, r, id, node, m, req, ops)
+	return CallNode(ctx, r, id, node, m, req, ops)
 }
 
-// callNode is callLeader for a given node. It gives up when another node leads. The error is
-// partition.ErrUncertain if the request may have run.
-func callNode[Req any](ctx context.Context, r *Router, id uint32, node string, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
+// CallNode sends a request with ops operations to the node that leads a partition. It gives up when another
+// node leads. The error is partition.ErrUncertain if the request may have run.
+func CallNode[Req any](ctx context.Context, r *Router, id uint32, node string, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, errors.Join(partition.ErrNotLeader, err)
 	}

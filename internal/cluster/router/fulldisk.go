@@ -18,7 +18,7 @@ import (
 //   - An urgent operation in a batch that a remote leader has refused as a whole. It is sent again
 //     without the others.
 
-// errLeaderDiskFull is the outcome of the operations that a leader has refused with errDiskLow.
+// errLeaderDiskFull is the outcome of the operations that a leader has refused with ErrDiskLow.
 var errLeaderDiskFull = fmt.Errorf("%w: the disk of the partition's leader is nearly full; free space there and retry"+Unchanged, ErrTryAgain)
 
 // Reacquire runs a LockAcquire that a full disk has refused, if its owner already holds the lock. Otherwise

@@ -1,7 +1,6 @@
 package router_test
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,10 +8,7 @@ import (
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/net/rpc"
-	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 )
 
@@ -80,42 +76,4 @@ func follower(c *clustertest.Cluster) (i int) {
 		i++
 	}
 	return i
-}
-
-// A transaction that changes nothing leaves no record, so only the leader's memory keeps a duplicate
-// of its request from running it after the client has had its reply.
-func TestDuplicateOfAShippedTransactionDoesNotRun(t *testing.T) {
-	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		leader := c.AwaitLeader(1)
-		runs := 0
-		for _, n := range c.Nodes {
-			n.Router().Shipper().Serve(func(context.Context, *partition.Replica, op.RequestID, []byte) (op.Result, error) {
-				runs++
-				return op.Result{Done: true}, nil
-			})
-		}
-		for i, step := range []struct {
-			node           int
-			partition, seq byte
-			runs           int
-		}{{leader, 1, 2, 1}, {leader, 1, 2, 1}, {leader, 1, 1, 1}, {(leader + 1) % 3, 1, 3, 1}, {leader, 1, 3, 2},
-			{leader, 9, 4, 2}, {leader, 1, 4, 2}} { // The node has refused the first copy, and could run the second.
-			request := []byte{step.partition, 7, step.seq, 0} // The partition, the incarnation, the number and the slot.
-			_, err := rpctest.Call(t.Context(), c.Nodes[(leader+2)%3].Endpoint(), c.Nodes[step.node].Stats().NodeID, rpc.RunAtLeader, request)
-			if err != nil || runs != step.runs {
-				t.Errorf("after request %d, there were %d runs, want %d: %v", i, runs, step.runs, err)
-			}
-		}
-	})
-}
-
-// The fast path must not return a rejection as the result.
-func TestLocalReadWaitsForAnIntent(t *testing.T) {
-	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
-		clustertest.Do(t, n, clustertest.Set("k", "old"))
-		clustertest.Do(t, n, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("k", "new")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
-		if out := n.Router().Do(t.Context(), []op.Op{clustertest.Get("k")})[0]; string(out.Value) != "old" {
-			t.Errorf("behind an abandoned transaction, the read returned %+v", out)
-		}
-	})
 }

@@ -2,10 +2,13 @@ package router
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"kahuna/internal/op"
+	"kahuna/txn/staging"
 )
 
 // IntentResolver resolves the intents that block one request. The zero value is ready to use.
@@ -43,9 +46,11 @@ func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Inte
 		// While a part's partition is unavailable, the coordinator may still abort the transaction.
 		attempt, cancel := context.WithTimeout(ctx, r.AttemptTimeout())
 		defer cancel()
-		state, err = RecoverStaging(attempt, r, intent.Txn, state)
+		state, err = staging.Recover(attempt, r, intent.Txn, state)
 	}
 	switch {
+	case errors.Is(err, staging.ErrRejected):
+		return false, fmt.Errorf("%w: %w", ErrTryAgain, err)
 	case err != nil || state == nil:
 		return false, err
 	case !state.Status.Final():

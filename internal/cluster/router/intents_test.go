@@ -169,7 +169,7 @@ func TestRangeReadOutlastsShortTransactions(t *testing.T) {
 				}
 				return m.at == mvcc.Latest && blocked < 100
 			}))
-			if out := s.doRange(o); !succeeded(&out) || blocked != 2 {
+			if out := s.doRange(o); !out.Succeeded() || blocked != 2 {
 				t.Errorf("%T returned %+v after %d reads of the current state", o, out, blocked)
 			}
 		})

@@ -15,9 +15,6 @@ func TestCopyOfARefusedRequestDoesNotRun(t *testing.T) {
 		repeat := s.net.Record()
 		s.script(func(context.Context, message) (rpc.Raw, error) { return rpc.Raw{codeDiskLow}, nil })
 		s.expectError("the write", s.Do(s.ctx, []op.Op{set(lowKey)}), ErrTryAgain)
-		if _, err := s.shipper.ship(s.ctx, 1, func(op.RequestID) []byte { return nil }, nil); err != errDiskLow {
-			t.Errorf("the shipped transaction ended with %v", err)
-		}
 		s.script(func(_ context.Context, m message) (rpc.Raw, error) { return allAre(m, done) })
 		repeat(s.ctx)
 		s.listen(s.net.Start("leader").Endpoint) // The leader restarts.

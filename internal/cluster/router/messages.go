@@ -5,6 +5,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router/scanmerge"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -82,14 +83,8 @@ func (m *readSnapshotsRequest) Valid() bool {
 // scanRequest asks for one page of an ordered snapshot scan over parts of several partitions.
 type scanRequest struct {
 	at    op.Timestamp
-	scan  []op.Op    // One op.Scan.
-	parts []scanPart `codec:"rest"`
-}
-
-// scanPart is a range within one partition.
-type scanPart struct {
-	partition uint32
-	from, to  op.Position
+	scan  []op.Op          // One op.Scan.
+	parts []scanmerge.Part `codec:"rest"`
 }
 
 func (m *scanRequest) Valid() bool {

@@ -9,6 +9,7 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router/scanmerge"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -37,13 +38,12 @@ func TestMessageEncoding(t *testing.T) {
 	reads := []partition.SnapshotRead{{At: 5, Ops: ops}, {At: 6, Ops: ops}}
 	checkMessage(t, readSnapshotsRequest{partition: 7, reads: reads}, []byte{7, 2, 5}, batch, []byte{6}, batch)
 	scan, part := &op.Scan{Space: op.SpaceKey, ByName: true, Limit: 3}, placement.Range{ID: 7, From: atSlot(1), To: atSlot(2)}
-	checkMessage(t, scanRequest{5, []op.Op{scan}, []scanPart{{partition: part.ID, from: part.From, to: part.To}}}, []byte{5}, fsm.AppendBatch(nil, fsm.RequestBatch{scan}),
+	checkMessage(t, scanRequest{5, []op.Op{scan}, []scanmerge.Part{{Partition: part.ID, From: part.From, To: part.To}}}, []byte{5}, fsm.AppendBatch(nil, fsm.RequestBatch{scan}),
 		[]byte{7}, op.AppendPosition(nil, part.From), op.AppendPosition(nil, part.To))
 	checkMessage(t, forUser[readRequest]{"u", readRequest{partition: 7, at: 5, ops: ops}}, []byte{1, 'u', 7, 5}, batch)
-	checkMessage(t, forUser[scanRequest]{"u", scanRequest{5, []op.Op{scan}, []scanPart{{partition: 7}}}}, []byte{1, 'u', 5},
+	checkMessage(t, forUser[scanRequest]{"u", scanRequest{5, []op.Op{scan}, []scanmerge.Part{{Partition: 7}}}}, []byte{1, 'u', 5},
 		fsm.AppendBatch(nil, fsm.RequestBatch{scan}), []byte{7}, op.AppendPosition(nil, op.Position{}), op.AppendPosition(nil, op.Position{}))
 	checkMessage(t, scanResponse{})
-	checkMessage(t, shipRequest{7, op.RequestID{Incarnation: 5, Slot: 2, Seq: 9}, []byte("x")}, []byte{7, 5, 9, 2, 'x'})
 	checkMessage(t, closeRequest{[]uint32{7, 8}}, []byte{7, 8})
 	checkMessage(t, closeResponse{5, []uint64{0, 4}}, []byte{5, 0, 4})
 }

@@ -349,7 +349,7 @@ func (r *Router) attemptWrite(m *writeMessage) ([]op.Result, error) {
 	if !m.reached {
 		ctx = raftgroup.WithSendDeadline(ctx, m.sendBy)
 	}
-	return callNode(ctx, r, m.partition, node, writeMethod, m.writeRequest, m.ops)
+	return CallNode(ctx, r, m.partition, node, writeMethod, m.writeRequest, m.ops)
 }
 
 func (r *Router) writeLocal(m *writeMessage) ([]op.Result, error) {

@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router/scanmerge"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -20,10 +21,7 @@ const rangeParallelism = 8
 func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, how mode) op.Outcome {
 	switch o := o.(type) {
 	case *op.Scan:
-		if o.ByName {
-			return r.scanOrdered(ctx, at, o, how)
-		}
-		return r.scan(ctx, at, o, how)
+		return scanmerge.Page(ctx, &scanReader{r, at, how}, o)
 	case *op.Count:
 		return r.count(ctx, at, o, how, func(part op.Count) op.Op { return &part })
 	case *op.CountDatabase:
@@ -81,42 +79,6 @@ func (r *Router) forEachPart(ctx context.Context, from, to op.Position, fn func(
 	return last
 }
 
-func (r *Router) scan(ctx context.Context, at op.Timestamp, o *op.Scan, how mode) (all op.Outcome) {
-	all.Done = true
-	size := 0
-	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (out op.Outcome, more bool) {
-		if len(all.Items) >= int(o.Limit) || o.MaxBytes > 0 && size >= int(o.MaxBytes) {
-			all.Next = &from
-			return out, false
-		}
-		s := *o
-		s.From, s.To, s.Limit = from, to, o.Limit-uint32(len(all.Items))
-		if o.MaxBytes > 0 {
-			s.MaxBytes = o.MaxBytes - uint32(size)
-		}
-		out = r.runPart(ctx, at, &s, how)
-		if !succeeded(&out) {
-			return out, false
-		}
-		for i := range out.Items {
-			size += len(out.Items[i].Key) + len(out.Items[i].Value)
-		}
-		all.Items, all.Next = append(all.Items, out.Items...), out.Next
-		return out, out.Next == nil
-	})
-	return orFailed(all, failed)
-}
-
-func succeeded(out *op.Outcome) bool { return out.Err == nil && out.Status == op.OK }
-
-// orFailed returns the outcome of the last part if it failed, and the combined outcome otherwise.
-func orFailed(all, last op.Outcome) op.Outcome {
-	if !succeeded(&last) {
-		return last
-	}
-	return all
-}
-
 // countDatabase reads several partitions at one timestamp. A sum of their current states could miss a
 // key that is renamed meanwhile, or count it twice.
 func (r *Router) countDatabase(ctx context.Context, at op.Timestamp, o *op.CountDatabase, how mode) op.Outcome {
@@ -146,9 +108,9 @@ func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, how mo
 		last := r.forEachPart(ctx, p.From, p.To, func(from, to op.Position) (op.Outcome, bool) {
 			out := r.runPart(ctx, at, wrap(op.Count{Space: o.Space, From: from, To: to}), how)
 			sum.Add(out.Int)
-			return out, succeeded(&out)
+			return out, out.Succeeded()
 		})
-		if !succeeded(&last) {
+		if !last.Succeeded() {
 			failed.CompareAndSwap(nil, &last)
 		}
 	})
@@ -162,7 +124,7 @@ func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, how 
 		e := *o
 		e.From, e.To = from, to
 		out := r.runPart(ctx, at, build(e), how)
-		if succeeded(&out) && out.Next == nil && !fsm.IsEnd(to) && fsm.Compare(to, o.To) != 0 {
+		if out.Succeeded() && out.Next == nil && !fsm.IsEnd(to) && fsm.Compare(to, o.To) != 0 {
 			out.Next = &to
 		}
 		return out, false
@@ -173,10 +135,10 @@ func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, how 
 func (r *Router) beginFlush(ctx context.Context, o *op.BeginFlush, how mode) op.Outcome {
 	return r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
 		out := r.runPart(ctx, 0, &op.BeginFlush{From: from, To: to, Databases: o.Databases}, how)
-		if succeeded(&out) && out.Done {
+		if out.Succeeded() && out.Done {
 			out = r.deleteAll(ctx, out.Items)
 		}
-		return out, succeeded(&out) && out.Done
+		return out, out.Succeeded() && out.Done
 	})
 }
 
@@ -188,7 +150,7 @@ func (r *Router) deleteAll(ctx context.Context, keys []op.Item) op.Outcome {
 		deletes[i] = &op.Delete{Key: keys[i].Key}
 	}
 	for _, out := range r.Do(ctx, deletes) {
-		if !succeeded(&out) {
+		if !out.Succeeded() {
 			return out
 		}
 	}

@@ -11,7 +11,6 @@ import (
 
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -39,79 +38,6 @@ func TestMetaWriteSurvivesItsLeader(t *testing.T) {
 				}
 			}
 			time.Sleep(time.Second)
-		}
-	})
-}
-
-// fixedTime is a timestamp source that needs no quorum.
-type fixedTime op.Timestamp
-
-func (f fixedTime) Next(context.Context, int) (op.Timestamp, error) { return op.Timestamp(f), nil }
-
-// onFullDisk returns another router for the replicas of a node. Its disk is full.
-func onFullDisk(t *testing.T, n *node.Node) *router.Router {
-	return router.New(t.Context(), router.DefaultConfig(), router.Deps{
-		Table: n.Router().Table, Endpoint: rpc.New(nil, "other"), Timestamps: fixedTime(clustertest.Now(t, n)),
-		CheckDisk: func(op.Op) error { return router.ErrTryAgain },
-	})
-}
-
-func TestCommitAtTheLeader(t *testing.T) {
-	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
-		key := []byte("k")
-		for _, r := range []*router.Router{onFullDisk(t, n), n.Router()} {
-			res, err := r.Shipper().Run(t.Context(), key, func(replica *partition.Replica) (op.Result, error) {
-				latch, err := replica.Latches().Acquire(t.Context(), [][]byte{key}, false)
-				if err != nil {
-					return op.Result{}, err
-				}
-				return r.Shipper().Commit(t.Context(), latch, &op.Effects{Versions: []op.ReadVersion{{Name: op.Key(key)}}}, nil)
-			}, nil)
-			if full := r != n.Router(); res.Done == full || errors.Is(err, router.ErrTryAgain) != full {
-				t.Errorf("the disk is full: %v, and the commit returned %+v, %v", full, res, err)
-			}
-			if n.Replica(1).Latches().InUse() {
-				t.Error("the commit has kept its latch")
-			}
-		}
-	})
-}
-
-// The entry of a leader that has lost its quorum may still commit.
-func TestCommitWithoutAQuorumIsUncertain(t *testing.T) {
-	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
-		leader := c.AwaitLeader(1)
-		latch, err := c.Nodes[leader].Replica(1).Latches().Acquire(t.Context(), [][]byte{[]byte("k")}, false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.Net.Isolate(clustertest.Address(leader))
-		if res, err := c.Nodes[leader].Router().Shipper().Commit(t.Context(), latch, &op.Effects{}, nil); !errors.Is(err, partition.ErrUncertain) {
-			t.Errorf("the commit returned %+v, %v", res, err)
-		}
-	})
-}
-
-// The sender runs a shipped transaction again after any error but ErrUncertain.
-func TestErrorOfAShippedTransactionReachesTheSender(t *testing.T) {
-	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
-		leader := c.AwaitLeader(fsm.Meta)
-		here, there := c.Nodes[1-leader].Router().Shipper(), c.Nodes[leader].Router().Shipper()
-		if here.LeadsMeta() || !there.LeadsMeta() {
-			t.Error("the wrong node claims to lead the meta group")
-		}
-		for _, failure := range []error{partition.ErrUncertain, partition.ErrNotLeader} {
-			there.Serve(func(context.Context, *partition.Replica, op.RequestID, []byte) (op.Result, error) {
-				return op.Result{}, failure
-			})
-			lost := false
-			_, err := here.ShipToMeta(t.Context(), func(op.RequestID) []byte { return nil }, func(op.RequestID) (op.Result, error) {
-				lost = true
-				return op.Result{}, partition.ErrUncertain
-			})
-			if !errors.Is(err, failure) || lost != (failure == partition.ErrUncertain) {
-				t.Errorf("%q became %q, and lost is %v", failure, err, lost)
-			}
 		}
 	})
 }
@@ -178,11 +104,23 @@ func TestSnapshotReadsThroughAFollower(t *testing.T) {
 	})
 }
 
+// fixedTime is a timestamp source that needs no quorum.
+type fixedTime op.Timestamp
+
+func (f fixedTime) Next(context.Context, int) (op.Timestamp, error) { return op.Timestamp(f), nil }
+
+// withFixedTime returns another router for the replicas of a node.
+func withFixedTime(t *testing.T, n *node.Node) *router.Router {
+	return router.New(t.Context(), router.DefaultConfig(), router.Deps{
+		Table: n.Router().Table, Endpoint: rpc.New(nil, "other"), Timestamps: fixedTime(clustertest.Now(t, n)),
+	})
+}
+
 // Only a leader with a quorum knows that no write below a timestamp will follow.
 func TestOnlyAConfirmedLeaderClosesATimestamp(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(1)
-		atLeader, atFollower := onFullDisk(t, c.Nodes[leader]), onFullDisk(t, c.Nodes[(leader+1)%3])
+		atLeader, atFollower := withFixedTime(t, c.Nodes[leader]), withFixedTime(t, c.Nodes[(leader+1)%3])
 		expect := func(step string, r *router.Router, closed bool) {
 			t.Helper()
 			if got, err := r.CloseTimestamp(t.Context(), 9, 1); err != nil || got[0] != 0 || (got[1] != 0) != closed {

@@ -100,7 +100,7 @@ func (q *request) pass(ctx context.Context, todo []int) {
 	switch {
 	case len(todo) == 1 && q.tryFastPath(ctx, until, q.ops[first:first+1], &q.out[first]):
 	case len(todo) == 1 && !time.Now().Before(until): // The fast path used up the time, and the operation is in no log.
-		q.out[first].Err = q.r.timeoutError(q.r.Routes().Find(q.ops[first]), partition.ErrNotLeader)
+		q.out[first].Err = q.r.TimeoutError(q.r.Routes().Find(q.ops[first]), partition.ErrNotLeader)
 	default:
 		q.send(ctx, until, todo)
 	}

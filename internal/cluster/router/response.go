@@ -30,8 +30,8 @@ const (
 	codeLatchTimeout byte = 20
 )
 
-// errDiskLow reports that the leader's disk is nearly full. Nothing was changed.
-var errDiskLow = errors.New("the leader's disk is nearly full")
+// ErrDiskLow reports that the leader's disk is nearly full. Nothing was changed.
+var ErrDiskLow = errors.New("the leader's disk is nearly full")
 
 // EncodeResponse encodes the results or the error of a batch that a local replica has run.
 func EncodeResponse(r *partition.Replica, results []op.Result, err error) []byte {
@@ -45,6 +45,10 @@ func EncodeResponse(r *partition.Replica, results []op.Result, err error) []byte
 			b = op.AppendResult(b, &results[i])
 		}
 		return b
+	case errors.Is(err, ErrDiskLow):
+		return []byte{codeDiskLow}
+	case errors.Is(err, keyqueue.ErrTimeout):
+		return []byte{codeLatchTimeout}
 	case errors.Is(err, partition.ErrUncertain):
 		return []byte{codeUncertain}
 	case errors.Is(err, partition.ErrQueueFull):
@@ -107,7 +111,7 @@ func (r *Router) DecodeResponse(id uint32, node string, response []byte, ops int
 	case codeLatchTimeout:
 		return nil, keyqueue.ErrTimeout
 	case codeDiskLow:
-		return nil, errDiskLow
+		return nil, ErrDiskLow
 	}
 	return nil, rpc.ErrBadResponse
 }

@@ -7,7 +7,9 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/cluster/partition/locktable"
+	"kahuna/internal/cluster/router/scanmerge"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -16,7 +18,8 @@ import (
 // Any other error is sent as "not the leader", upon which the caller repeats a write as a new one.
 func TestErrorsSurviveTheResponse(t *testing.T) {
 	runScripted(t, oneRange, func(s *scripted) {
-		for _, want := range []error{partition.ErrUncertain, partition.ErrQueueFull, partition.ErrNoTimestamp, locktable.ErrTooManyWaiters, mvcc.ErrDamaged} {
+		for _, want := range []error{partition.ErrUncertain, partition.ErrQueueFull, partition.ErrNoTimestamp, locktable.ErrTooManyWaiters, mvcc.ErrDamaged,
+			ErrDiskLow, keyqueue.ErrTimeout} {
 			if _, err := s.DecodeResponse(1, "leader", EncodeResponse(nil, nil, fmt.Errorf("wrapped: %w", want)), 1); !errors.Is(err, want) {
 				t.Errorf("%q became %q", want, err)
 			}
@@ -36,11 +39,6 @@ func TestMalformedWriteRequestsAreRejected(t *testing.T) {
 			t.Errorf("request %d: %v", i, err)
 		}
 	}
-	for i, id := range []op.RequestID{{Incarnation: 1, Seq: 1}, {Seq: 1}, {Incarnation: 1}} {
-		if _, err := codec.Decode[shipRequest](codec.Append(nil, &shipRequest{id: id})); (err == nil) != (i == 0) {
-			t.Errorf("shipped request %d: %v", i, err)
-		}
-	}
 }
 
 // These requests bypass the log, so they must not carry writes.
@@ -51,7 +49,7 @@ func TestMalformedReadRequestsAreRejected(t *testing.T) {
 			t.Errorf("snapshot reads %d: Valid is %v", i, m.Valid())
 		}
 	}
-	scan, parts := []op.Op{&op.Scan{Space: op.SpaceKey, ByName: true}}, []scanPart{{}}
+	scan, parts := []op.Op{&op.Scan{Space: op.SpaceKey, ByName: true}}, []scanmerge.Part{{}}
 	for i, m := range []scanRequest{
 		{1, scan, parts}, {mvcc.Latest, scan, parts}, {1, nil, parts}, {1, scan, nil}, {1, writes, parts}, {1, []op.Op{&op.Scan{Space: op.SpaceKey}}, parts},
 	} {
@@ -66,7 +64,7 @@ func TestLeaderRefusesForwardedWritesOnAFullDisk(t *testing.T) {
 		s.diskFull.Store(true)
 		s.replica = func(uint32) *partition.Replica { return new(partition.Replica) }
 		response, _ := server{s.Router}.write(s.ctx, writeRequest{partition: 1, batches: []fsm.RequestBatch{{get(lowKey)}, {get(lowKey), set(lowKey)}}})
-		if _, err := s.DecodeResponse(1, "self", response, 3); err != errDiskLow {
+		if _, err := s.DecodeResponse(1, "self", response, 3); err != ErrDiskLow {
 			t.Errorf("the write ended with %v", err)
 		}
 	})
@@ -76,18 +74,16 @@ func TestLeaderRefusesForwardedWritesOnAFullDisk(t *testing.T) {
 func TestNodeWithoutAReplicaRefusesRequests(t *testing.T) {
 	runScripted(t, oneRange, func(s *scripted) {
 		s.mergedInto = func(uint32) *partition.Replica { return nil }
-		s.Shipper().Serve(nil)
 		node := server{s.Router}
 		write, _ := node.write(s.ctx, writeRequest{partition: 1})
 		read, _ := node.read(s.ctx, readRequest{partition: 1})
 		snapshots, _ := node.readSnapshots(s.ctx, readSnapshotsRequest{partition: 1})
-		shipped, _ := node.shipper.handle(s.ctx, shipRequest{partition: 1, id: op.RequestID{Incarnation: 1, Seq: 1}})
-		for i, response := range [][]byte{write, read, snapshots, shipped} {
+		for i, response := range [][]byte{write, read, snapshots} {
 			if _, err := s.DecodeResponse(1, "self", response, 1); err != partition.ErrNotLeader {
 				t.Errorf("request %d ended with %v", i, err)
 			}
 		}
-		if resp, err := node.scanAtGate(s.ctx, scanRequest{parts: []scanPart{{partition: 1}}}); err != nil || len(resp.Items) > 0 {
+		if resp, err := node.scanAtGate(s.ctx, scanRequest{parts: []scanmerge.Part{{Partition: 1}}}); err != nil || len(resp.Items) > 0 {
 			t.Errorf("the scan returned %+v, %v", resp, err)
 		}
 	})

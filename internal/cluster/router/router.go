@@ -63,7 +63,6 @@ type Router struct {
 	reads      ReplicaReader
 	leaders    *LeaderMonitor
 	oversized  atomic.Pointer[OversizedFunc]
-	shipper    Shipper
 }
 
 // New returns a router and registers its RPC handlers. Its background work stops when ctx ends.
@@ -79,7 +78,6 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 	}
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
 	r.leaders = newLeaderMonitor(r, cfg.HeartbeatTimeout)
-	r.shipper.r = r
 	r.senders = workerpool.New(ctx, (*windowSlot).run)
 	server{r}.register()
 	server{r}.registerForUser()
@@ -88,6 +86,9 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 
 // Timeout returns the time limit of a request.
 func (r *Router) Timeout() time.Duration { return r.timeout }
+
+// CheckDisk returns an error while this node's disk is too full for an operation.
+func (r *Router) CheckDisk(o op.Op) error { return r.checkDisk(o) }
 
 // ReplicaReader returns the reader that serves READONLY connections from local replicas.
 func (r *Router) ReplicaReader() *ReplicaReader { return &r.reads }

@@ -42,9 +42,9 @@ type scripted struct {
 type message struct {
 	number    int // It counts from 0 after each call of script.
 	partition uint32
-	id        op.RequestID // Of writes and shipped transactions.
+	id        op.RequestID // Of writes.
 	at        op.Timestamp // Of reads.
-	ops       []op.Op      // Empty for a shipped transaction.
+	ops       []op.Op
 }
 
 // Keys in the lower and the upper half of the slots.
@@ -100,9 +100,6 @@ func (s *scripted) listen(e *rpc.Endpoint) {
 	writeMethod.Handle(e, func(ctx context.Context, req writeRequest) (rpc.Raw, error) {
 		id := op.RequestID{Incarnation: req.id.Incarnation, Slot: req.id.Slot, Seq: req.id.Seq}
 		return s.receive(ctx, message{partition: req.partition, id: id, ops: slices.Concat(req.batches...)})
-	})
-	shipMethod.Handle(e, func(ctx context.Context, req shipRequest) (rpc.Raw, error) {
-		return s.receive(ctx, message{partition: req.partition, id: req.id})
 	})
 	read := func(ctx context.Context, req readRequest) (rpc.Raw, error) {
 		if _, probe := req.ops[0].(*op.LockInfo); probe {
@@ -180,7 +177,7 @@ func results(all ...op.Result) (rpc.Raw, error) {
 
 // allAre responds with the same result for each operation of a message.
 func allAre(m message, res op.Result) (rpc.Raw, error) {
-	return results(slices.Repeat([]op.Result{res}, max(len(m.ops), 1))...)
+	return results(slices.Repeat([]op.Result{res}, len(m.ops))...)
 }
 
 var (

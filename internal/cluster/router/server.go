@@ -14,7 +14,6 @@ type server struct{ *Router }
 
 func (s server) register() {
 	writeMethod.Handle(s.endpoint, s.write)
-	shipMethod.Handle(s.endpoint, s.shipper.handle)
 	readMethod.Handle(s.endpoint, s.read)
 	readSnapshotsMethod.Handle(s.endpoint, s.readSnapshots)
 	closeMethod.Handle(s.endpoint, s.closeTimestamp)

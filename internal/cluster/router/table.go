@@ -186,6 +186,9 @@ func NewTable(nodeID string, replica func(id uint32) *partition.Replica, mono fu
 	return r
 }
 
+// Replica returns the local replica of a partition, or nil.
+func (t *Table) Replica(id uint32) *partition.Replica { return t.replica(id) }
+
 // Routes returns the current snapshot of the range map.
 func (t *Table) Routes() *Routes { return t.routes.Load() }
 

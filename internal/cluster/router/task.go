@@ -59,7 +59,7 @@ func (t *task) giveUp() {
 	for _, i := range t.remaining {
 		id := routes.Find(t.ops[i])
 		if byPartition[id] == nil {
-			byPartition[id] = t.r.timeoutError(id, t.cause)
+			byPartition[id] = t.r.TimeoutError(id, t.cause)
 		}
 		t.out[i].Err = byPartition[id]
 	}
@@ -67,8 +67,8 @@ func (t *task) giveUp() {
 
 const noLeader = "no leader is reachable from this node"
 
-// timeoutError returns the error for an operation on a partition that is in no log at its deadline.
-func (r *Router) timeoutError(id uint32, cause error) error {
+// TimeoutError returns the error for an operation on a partition that is in no log at its deadline.
+func (r *Router) TimeoutError(id uint32, cause error) error {
 	switch {
 	case cause == nil, cause == partition.ErrNotLeader && r.leadsWithLatches(id):
 		return fmt.Errorf("%w: the operation was not applied within %v"+Unchanged, ErrTryAgain, r.timeout)
@@ -99,7 +99,7 @@ type batch struct {
 	coalesced map[int]*op.Multi // The coalesced operations, by index in ops.
 	reads     bool
 	full      bool
-	pending   pendingBatch           // Nil for reads at the local leader.
+	pending   PendingBatch           // Nil for reads at the local leader.
 	read      partition.PreparedRead // For those reads. It is set when preparing is done.
 	preparing sync.WaitGroup
 	err       error
@@ -119,7 +119,7 @@ func (t *task) round() {
 	rest = t.readLocal(batches, rest)
 	for _, b := range batches {
 		if !b.isLocalRead() {
-			results, err := t.await(b)
+			results, err := t.Await(b)
 			rest = t.finishBatch(b, results, err, rest)
 		}
 	}
@@ -234,7 +234,7 @@ func (t *task) submit(b *batch) {
 	}
 }
 
-func (t *task) await(b *batch) ([]op.Result, error) {
+func (t *task) Await(b *batch) ([]op.Result, error) {
 	if b.err == errOversized {
 		return []op.Result{{Status: op.Oversized}}, nil
 	}
@@ -318,7 +318,7 @@ func (t *task) conflicts(intent *op.Intent, again bool) bool {
 // failBatch handles the error of a whole batch. It appends the operations to rest if they can be
 // retried, and fails them otherwise.
 func (t *task) failBatch(b *batch, err error, rest []int) []int {
-	end := finalError(err, b.reads)
+	end := FinalError(err, b.reads)
 	if end == nil {
 		t.cause = err
 		return append(rest, b.index...)
@@ -328,14 +328,14 @@ func (t *task) failBatch(b *batch, err error, rest []int) []int {
 	return rest
 }
 
-// finalError returns the error for the caller, or nil if err is nil or the batch can be sent again.
-func finalError(err error, reads bool) error {
+// FinalError returns the error for the caller, or nil if err is nil or the batch can be sent again.
+func FinalError(err error, reads bool) error {
 	switch {
 	case errors.Is(err, ErrTooLarge):
 		return err
 	case errors.Is(err, partition.ErrUncertain) && !reads:
 		return outcomeUnknown(err)
-	case errors.Is(err, errDiskLow):
+	case errors.Is(err, ErrDiskLow):
 		return errLeaderDiskFull
 	case errors.Is(err, partition.ErrQueueFull):
 		return fmt.Errorf("%w: the partition's write queue is full", ErrTryAgain)

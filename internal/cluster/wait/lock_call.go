@@ -21,7 +21,7 @@ import (
 func (w *lockWait) callRemote(node string, id uint32) (op.Result, error) {
 	ctx, cancel := w.writeContext(2 * finalAttemptTimeout) // The second half is for the cancellation.
 	defer cancel()
-	shipper := w.s.router.Shipper()
+	shipper := w.s.deps.Shipper
 	var lost error
 	send := func(request op.RequestID) (res op.Result, _ error) {
 		res, lost = w.send(ctx, node, id, request)

@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/ship"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
@@ -78,7 +79,7 @@ func withScriptedLeader(t *testing.T, test func(t *testing.T, l *scriptedLeader)
 		})
 		r.SetRoutes(&placement.State{Version: op.V5, Ranges: []placement.Range{{ID: 1, Replicas: []string{"leader"}}}}, 1)
 		r.SetHint(1, "leader")
-		l.s = New(ctx, "self", Deps{Router: r, Endpoint: endpoint, Replica: noReplica, Mono: mono, CheckDisk: func() error { return nil }})
+		l.s = New(ctx, "self", Deps{Router: r, Shipper: ship.New(r, endpoint), Endpoint: endpoint, Replica: noReplica, Mono: mono, CheckDisk: func() error { return nil }})
 		defer r.Close()
 		defer l.s.Close()
 		defer cancel()

@@ -30,6 +30,7 @@ import (
 	"kahuna/internal/base/async/workerpool"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/ship"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -74,6 +75,7 @@ type condition interface {
 // Deps is what a Service needs from the rest of the node.
 type Deps struct {
 	Router   *router.Router
+	Shipper  *ship.Shipper
 	Endpoint *rpc.Endpoint
 	// Replica returns the local replica of a partition, or nil.
 	Replica func(id uint32) *partition.Replica

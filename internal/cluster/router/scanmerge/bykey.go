@@ -1,4 +1,4 @@
-package router
+package scanmerge
 
 import (
 	"bytes"
@@ -9,32 +9,30 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// orderedScan builds one page of a scan in key order from the partitions of a range. Keys are
+// byKey builds one page of a scan in key order from the partitions of a range. Keys are
 // spread over slots by hash, so any partition may hold any part of the page. Each partition is
 // asked for roughly its share of the page, and for no key beyond what the earlier responses cover.
 // If the shares do not fill the page, because the keys are skewed, every partition is asked again
 // for the whole remainder.
 //
 // Invariant: items holds every key of the range up to and including the covered key.
-type orderedScan struct {
-	r     *Router
-	at    op.Timestamp
+type byKey struct {
+	r     Reader
 	o     op.Scan // The part of the scan that remains.
-	how   mode
 	items []op.Item
 	size  int // The size of items in bytes.
 	limit int
 	again bool // Whether the shares did not fill the page.
 }
 
-// scanOrdered returns one page in key order. If more keys may follow, Next holds the last key that
+// pageByKey returns one page in key order. If more keys may follow, Next holds the last key that
 // the page covers.
-func (r *Router) scanOrdered(ctx context.Context, at op.Timestamp, o *op.Scan, how mode) op.Outcome {
-	p := &orderedScan{r: r, at: at, o: *o, how: how, limit: max(int(o.Limit), 1)}
+func pageByKey(ctx context.Context, r Reader, o *op.Scan) op.Outcome {
+	p := &byKey{r: r, o: *o, limit: max(int(o.Limit), 1)}
 	for {
 		covered, failed := p.round(ctx)
 		switch {
-		case !succeeded(&failed):
+		case !failed.Succeeded():
 			return failed
 		case covered == nil || p.full():
 			return p.page(o, covered)
@@ -45,7 +43,7 @@ func (r *Router) scanOrdered(ctx context.Context, at op.Timestamp, o *op.Scan, h
 
 // round scans every partition once. It returns the last key up to which items is complete, or nil
 // if it is complete to the end.
-func (p *orderedScan) round(ctx context.Context) (covered []byte, failed op.Outcome) {
+func (p *byKey) round(ctx context.Context) (covered []byte, failed op.Outcome) {
 	var found [][]op.Item // One sorted list per response.
 	s := p.o
 	take := func(res *op.Result) {
@@ -56,18 +54,18 @@ func (p *orderedScan) round(ctx context.Context) (covered []byte, failed op.Outc
 		}
 	}
 	for _, left := range p.scanByNode(ctx, &s, take) {
-		failed = p.r.forEachPart(ctx, left.from, left.to, func(from, to op.Position) (op.Outcome, bool) {
+		failed = p.r.ForEachPart(ctx, left.From, left.To, func(from, to op.Position) (op.Outcome, bool) {
 			s.From, s.To = from, to
 			s.Limit = uint32(p.share(slotCount(from, to)))
 			read := s
-			out := p.r.runPart(ctx, p.at, &read, p.how)
-			if !succeeded(&out) {
+			out := p.r.Scan(ctx, &read)
+			if !out.Succeeded() {
 				return out, false
 			}
 			take(&out.Result)
 			return out, true
 		})
-		if !succeeded(&failed) {
+		if !failed.Succeeded() {
 			break
 		}
 	}
@@ -75,8 +73,34 @@ func (p *orderedScan) round(ctx context.Context) (covered []byte, failed op.Outc
 	return covered, failed
 }
 
+// scanByNode scans the partitions of the range node by node and passes each result to take. It returns the ranges
+// that must be scanned partition by partition. With 16 partitions, that takes about eight times the CPU time.
+func (p *byKey) scanByNode(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []Part) {
+	byNode := p.r.PartsByLeader(&p.o)
+	if byNode == nil {
+		return []Part{{From: p.o.From, To: p.o.To}}
+	}
+	for node, parts := range byNode {
+		count := 0
+		for i := range parts {
+			count += slotCount(parts[i].From, parts[i].To)
+		}
+		if node == "" || len(parts) == 1 || count <= fsm.FewSlots {
+			left = append(left, parts...)
+			continue
+		}
+		s.Limit = uint32(p.share(count))
+		if res := p.r.ScanTogether(ctx, node, s, parts); res != nil {
+			take(res)
+		} else {
+			left = append(left, parts...)
+		}
+	}
+	return left
+}
+
 // add appends the sorted items of a round, up to the covered key.
-func (p *orderedScan) add(found []op.Item, covered []byte) {
+func (p *byKey) add(found []op.Item, covered []byte) {
 	n := len(found)
 	for covered != nil && n > 0 && bytes.Compare(found[n-1].Key, covered) > 0 {
 		n--
@@ -117,13 +141,13 @@ func mergePair(a, b []op.Item) []op.Item {
 	return append(append(all, a...), b...)
 }
 
-func (p *orderedScan) full() bool {
+func (p *byKey) full() bool {
 	return len(p.items) >= p.limit || p.o.MaxBytes > 0 && p.size >= int(p.o.MaxBytes)
 }
 
 // share returns how many keys to request from the given number of slots: their expected share of
 // the page plus three standard deviations, so that almost every page takes one round.
-func (p *orderedScan) share(of int) int {
+func (p *byKey) share(of int) int {
 	missing := p.limit - len(p.items)
 	all := slotCount(p.o.From, p.o.To)
 	if p.again || all == 0 {
@@ -142,7 +166,7 @@ func slotCount(from, to op.Position) int {
 }
 
 // page truncates the items to the limits of the scan.
-func (p *orderedScan) page(o *op.Scan, covered []byte) (all op.Outcome) {
+func (p *byKey) page(o *op.Scan, covered []byte) (all op.Outcome) {
 	all.Done, all.Items = true, p.items
 	size := 0
 	for i := range all.Items {

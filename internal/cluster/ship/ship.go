@@ -1,4 +1,11 @@
-package router
+// Package ship runs transactions at the leader of their partition. If that is another node, it ships a
+// description of the transaction there.
+//
+// A shipped transaction takes effect at most once. It has a request ID, which its op.Effects record
+// in the partition's deduplication table. If the response is lost, the Shipper writes an
+// op.CancelRequest to the same partition. That returns the recorded reply, or makes sure that the
+// transaction never takes effect, so that it can be shipped again under a new ID.
+package ship
 
 import (
 	"context"
@@ -12,6 +19,7 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/keyqueue"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -19,16 +27,10 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Shipper runs transactions at the leader of their partition. If that is another node, it ships a
-// description of the transaction there.
-//
-// A shipped transaction takes effect at most once. It has a request ID, which its op.Effects record
-// in the partition's deduplication table. If the response is lost, the Shipper writes an
-// op.CancelRequest to the same partition. That returns the recorded reply, or makes sure that the
-// transaction never takes effect, so that it can be shipped again under a new ID.
+// Shipper sends the transactions of one node, and receives those of the others.
 type Shipper struct {
-	r     *Router
-	serve atomic.Pointer[ShipHandler]
+	r     *router.Router
+	serve atomic.Pointer[Handler]
 
 	mu   sync.Mutex
 	free []op.RequestID // the slots without a request in flight, each with its last Seq
@@ -37,15 +39,19 @@ type Shipper struct {
 	received map[op.RequestID]uint64
 }
 
-// ShipHandler runs a shipped transaction on a local replica. Its errors are those of package
+// Handler runs a shipped transaction on a local replica. Its errors are those of package
 // partition. A retryable status, or any error but ErrUncertain, means that nothing was changed.
-type ShipHandler func(ctx context.Context, replica *partition.Replica, id op.RequestID, body []byte) (op.Result, error)
+type Handler func(ctx context.Context, replica *partition.Replica, id op.RequestID, body []byte) (op.Result, error)
 
-// Shipper returns the router's Shipper.
-func (r *Router) Shipper() *Shipper { return &r.shipper }
+// New returns a Shipper and registers its RPC handler.
+func New(r *router.Router, endpoint *rpc.Endpoint) *Shipper {
+	s := &Shipper{r: r}
+	shipMethod.Handle(endpoint, s.handle)
+	return s
+}
 
 // Serve sets the handler for the transactions that other nodes ship here.
-func (s *Shipper) Serve(h ShipHandler) { s.serve.Store(&h) }
+func (s *Shipper) Serve(h Handler) { s.serve.Store(&h) }
 
 // Run calls local if this node leads the partition of key, and otherwise ships the result of body to
 // the leader. It retries while nothing was changed and the leader is unavailable.
@@ -54,13 +60,13 @@ func (s *Shipper) Serve(h ShipHandler) { s.serve.Store(&h) }
 // caller then waits with an op.KeyLatch, which has no time limit.
 func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Replica) (op.Result, error), body func() []byte) (op.Result, error) {
 	r := s.r
-	until := time.Now().Add(r.timeout)
-	var backoff Backoff
+	until := time.Now().Add(r.Timeout())
+	var backoff router.Backoff
 	var atLeader time.Duration // total time of the attempts that a leader accepted
 	for {
 		id, began := r.Partition(op.Key(key)), time.Now()
 		res, err := op.Result{Status: op.Unsupported}, error(nil)
-		if replica := r.replica(id); replica != nil && replica.Leads() {
+		if replica := r.Replica(id); replica != nil && replica.Leads() {
 			res, err = local(replica)
 			if res.Status == op.Moved {
 				r.Learn(replica)
@@ -74,7 +80,7 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 				return res, err
 			})
 		}
-		if end := finalError(err, false); end != nil {
+		if end := router.FinalError(err, false); end != nil {
 			return res, end
 		}
 		if err == nil && !res.Status.Retryable() {
@@ -86,24 +92,24 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 		if time.Now().Before(until) && backoff.Pause(ctx, r.Table, id) {
 			continue
 		}
-		if atLeader > r.timeout/2 && ctx.Err() == nil {
+		if atLeader > r.Timeout()/2 && ctx.Err() == nil {
 			return op.Result{Status: op.Unsupported}, nil
 		}
-		return res, r.timeoutError(id, err)
+		return res, r.TimeoutError(id, err)
 	}
 }
 
 // Commit submits the effects of a transaction and waits for their result. It releases the latch.
 func (s *Shipper) Commit(ctx context.Context, latch *keyqueue.Latch, o *op.Effects, records []mvcc.Record) (op.Result, error) {
 	defer latch.Release()
-	if s.r.checkDisk(o) != nil {
-		return op.Result{}, errDiskLow
+	if s.r.CheckDisk(o) != nil {
+		return op.Result{}, router.ErrDiskLow
 	}
 	p, err := latch.Submit(o, records)
 	if err != nil {
 		return op.Result{}, err
 	}
-	results, err := s.r.await(ctx, p, op.Size(o))
+	results, err := s.r.Await(ctx, p, op.Size(o))
 	if err != nil {
 		return op.Result{}, err
 	}
@@ -112,14 +118,14 @@ func (s *Shipper) Commit(ctx context.Context, latch *keyqueue.Latch, o *op.Effec
 
 // LeadsMeta reports whether this node leads the meta group.
 func (s *Shipper) LeadsMeta() bool {
-	replica := s.r.replica(fsm.Meta)
+	replica := s.r.Replica(fsm.Meta)
 	return replica != nil && replica.Leads()
 }
 
-// ShipToMeta sends a request to the ShipHandler of the node that leads the meta group, once. The request is not
+// ToMeta sends a request to the Handler of the node that leads the meta group, once. The request is not
 // recorded in a deduplication table, so lost must determine its outcome if there is no response. Any error
 // but partition.ErrUncertain means that nothing was changed.
-func (s *Shipper) ShipToMeta(ctx context.Context, body func(op.RequestID) []byte, lost func(op.RequestID) (op.Result, error)) (op.Result, error) {
+func (s *Shipper) ToMeta(ctx context.Context, body func(op.RequestID) []byte, lost func(op.RequestID) (op.Result, error)) (op.Result, error) {
 	return s.ship(ctx, fsm.Meta, body, lost)
 }
 
@@ -155,9 +161,9 @@ func (s *Shipper) WithRequestID(ctx context.Context, send, lost func(op.RequestI
 }
 
 func (s *Shipper) call(ctx context.Context, node string, req shipRequest) (op.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, keyqueue.WaitMax+s.r.timeout)
+	ctx, cancel := context.WithTimeout(ctx, keyqueue.WaitMax+s.r.Timeout())
 	defer cancel()
-	results, err := callNode(ctx, s.r, req.partition, node, shipMethod, req, 1)
+	results, err := router.CallNode(ctx, s.r, req.partition, node, shipMethod, req, 1)
 	if err != nil {
 		return op.Result{}, err
 	}
@@ -170,15 +176,15 @@ func (s *Shipper) Cancel(ctx context.Context, id uint32, request op.RequestID, u
 	r := s.r
 	ctx, stop := context.WithTimeout(ctx, max(time.Until(until), r.AttemptTimeout()))
 	defer stop()
-	var backoff Backoff
+	var backoff router.Backoff
 	for {
-		results, err := r.await(ctx, r.queue(id, queueUrgentWrites).put(0, []op.Op{&op.CancelRequest{Request: request}}, time.Time{}), 0)
+		res, err := r.WriteUrgent(ctx, id, &op.CancelRequest{Request: request})
 		switch {
-		case err != nil || results[0].Status.Retryable():
-		case results[0].Status == op.OK && !results[0].Done:
+		case err != nil || res.Status.Retryable():
+		case res.Status == op.OK && !res.Done:
 			return op.Result{Status: op.Again}, nil
-		case results[0].Done:
-			return results[0], nil
+		case res.Done:
+			return res, nil
 		default:
 			return op.Result{}, errNotKept(id)
 		}
@@ -219,25 +225,19 @@ func (s *Shipper) takeID(ctx context.Context) (op.RequestID, error) {
 }
 
 func (s *Shipper) handle(ctx context.Context, req shipRequest) (rpc.Raw, error) {
-	replica, serve := s.r.replica(req.partition), s.serve.Load()
+	replica, serve := s.r.Replica(req.partition), s.serve.Load()
 	// A refusal is final too: the sender then runs the transaction elsewhere.
 	if s.repeated(req.id) {
-		return EncodeResponse(replica, nil, partition.ErrUncertain), nil
+		return router.EncodeResponse(replica, nil, partition.ErrUncertain), nil
 	}
 	if replica == nil || serve == nil {
 		return s.r.NoReplicaResponse(req.partition), nil
 	}
 	if !replica.Leads() {
-		return EncodeResponse(replica, nil, partition.ErrNotLeader), nil
+		return router.EncodeResponse(replica, nil, partition.ErrNotLeader), nil
 	}
 	res, err := (*serve)(ctx, replica, req.id, req.body)
-	switch {
-	case errors.Is(err, errDiskLow):
-		return []byte{codeDiskLow}, nil
-	case errors.Is(err, keyqueue.ErrTimeout):
-		return []byte{codeLatchTimeout}, nil
-	}
-	return EncodeResponse(replica, []op.Result{res}, err), nil
+	return router.EncodeResponse(replica, []op.Result{res}, err), nil
 }
 
 // receivedMax limits Shipper.received, which grows with every restart of another node.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"kahuna/internal/cluster/router/scanmerge"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -32,9 +33,9 @@ func TestScanByNode(t *testing.T) {
 				s.SetHint(2, "leader")
 			}
 			s.scanTogether = func(_ context.Context, req scanRequest) (scanResponse, error) {
-				whole := func(p scanPart) bool {
-					want := twoRanges[p.partition-1]
-					return p.from.Slot == want.From.Slot && p.to.Slot == want.To.Slot
+				whole := func(p scanmerge.Part) bool {
+					want := twoRanges[p.Partition-1]
+					return p.From.Slot == want.From.Slot && p.To.Slot == want.To.Slot
 				}
 				if req.at != test.at || len(req.parts) != 2 || !whole(req.parts[0]) || !whole(req.parts[1]) {
 					t.Errorf("%s: the request is %+v", name, req)

@@ -1,7 +1,10 @@
-package router
+// Package staging decides a parallel commit in place of its coordinator. A transaction whose record is staging has
+// committed if the records of all its parts exist. See docs/internals/transactions.md.
+package staging
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -9,7 +12,10 @@ import (
 	"kahuna/txn"
 )
 
-// RecordAccess reads and writes transaction records. *Router implements it.
+// ErrRejected reports that a partition has not served a request for a record. The caller may try again.
+var ErrRejected = errors.New("a request for a transaction record was rejected")
+
+// RecordAccess reads and writes transaction records. *router.Router implements it.
 type RecordAccess interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
 	ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome
@@ -44,26 +50,26 @@ func recordOf(out *op.Outcome) (*op.TxnState, error) {
 	case out.Err != nil:
 		return nil, out.Err
 	case out.Status != op.OK:
-		return nil, fmt.Errorf("%w: a request for a transaction record ended with status %d", ErrTryAgain, out.Status)
+		return nil, fmt.Errorf("%w with status %d", ErrRejected, out.Status)
 	case !out.Found:
 		return nil, nil
 	}
 	return out.Txn, nil
 }
 
-// RecoverStaging decides a parallel commit if all its parts have been applied or its deadline has passed.
+// Recover decides a parallel commit if all its parts have been applied or its deadline has passed.
 // It returns the primary's record, which alone is reliable, because the coordinator may have aborted the
 // transaction meanwhile. The record is nil if the transaction has been finished.
-func RecoverStaging(ctx context.Context, r RecordAccess, id op.TxnID, staging *op.TxnState) (*op.TxnState, error) {
-	others, now, err := ReadParts(ctx, r, id, staging.Anchors[1:])
+func Recover(ctx context.Context, r RecordAccess, id op.TxnID, primary *op.TxnState) (*op.TxnState, error) {
+	others, now, err := ReadParts(ctx, r, id, primary.Anchors[1:])
 	if err != nil {
 		return nil, err
 	}
-	applied := slices.DeleteFunc(append([]*op.TxnState{staging}, others...), func(p *op.TxnState) bool { return p == nil })
+	applied := slices.DeleteFunc(append([]*op.TxnState{primary}, others...), func(p *op.TxnState) bool { return p == nil })
 	var o op.Op = txn.Decision(id, applied)
-	if len(applied) < len(staging.Anchors) && now <= staging.Deadline {
+	if len(applied) < len(primary.Anchors) && now <= primary.Deadline {
 		// The part may still come. Or the coordinator has deleted its record, which the primary's shows.
-		o = &op.TxnRead{Txn: id, Primary: staging.Anchors[0]}
+		o = &op.TxnRead{Txn: id, Primary: primary.Anchors[0]}
 	}
 	return recordOf(&r.Do(ctx, []op.Op{o})[0])
 }
