@@ -44,11 +44,3 @@ func (k *kahunaNode) backupHealth() health.Backup {
 	}
 	return h
 }
-
-func (k *kahunaNode) backupMetrics(e *scrape) {
-	status := k.backups.LocalStatus()
-	e.gauge("backup_last_success_timestamp_seconds", "Unix time at which the cluster last completed a backup to backup-target; 0 if it never has.",
-		float64(status.LastSuccessMilli)/1000)
-	e.gauge("backup_failing", "1 from a failed backup or check of backup-target until the next successful backup.",
-		oneIf(status.LastError != ""))
-}

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"kahuna/commands"
+	"kahuna/internal/app/metrics"
+	"kahuna/internal/app/nodeinfo"
 	"kahuna/internal/app/version"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fs/reread"
@@ -38,7 +40,7 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
 		Logger: k.log, Problems: k.problems, Bottlenecks: n.Controller().Bottlenecks,
 		Resources: func() health.Resources {
-			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytes}
+			r := health.Resources{Build: build, MemoryBytes: nodeinfo.Memory().Used, MemoryBytesMax: cfg.MemoryBytes}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()
 			r.Mappings, r.MappingsMax = n.Store().Mappings()
 			r.HangingFiles = reread.Hanging(hangingAfter)
@@ -69,4 +71,15 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 		Users:  func() []health.UserTotals { return userTotals(h) },
 		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings, CheckSecret: k.network.CheckSecret,
 	}
+}
+
+func userTotals(h *commands.Handler) (all []health.UserTotals) {
+	for _, u := range h.UserUsage() {
+		all = append(all, health.UserTotals{
+			Name: metrics.UserLabel(u.Name), Connections: u.Connections, Commands: float64(u.Commands),
+			BytesIn: float64(u.BytesIn), BytesOut: float64(u.BytesOut),
+			CommandTime: u.CommandTime.Seconds(), LongWork: u.LongWork.Seconds(), LongWorkWait: u.LongWorkWait.Seconds(),
+		})
+	}
+	return all
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/app/metrics"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -17,7 +18,7 @@ var rewrite = flag.Bool("rewrite", false, "write the metrics reference instead o
 
 const metricsHead = `# Metrics
 
-<!-- Generated from internal/app/daemon by go generate. -->
+<!-- Generated from internal/app/metrics by go generate ./internal/app/daemon. -->
 
 Each node serves these at /metrics on admin-listen, together with the standard go_* and process_*
 metrics. Names that end in _total are counters, those that end in _duration_seconds are histograms,
@@ -30,20 +31,23 @@ and the rest are gauges. The labels of a metric follow its name in braces.
 // The reference page lists every metric.
 func TestMetricsReference(t *testing.T) {
 	const page = "../../../docs/reference/metrics.md"
-	var all scrape
-	simulate(t, config.Default(), 1, func(s *simulated) { all = s.servers[0].scrape() })
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector(func() scrape { return all }))
-	if _, err := registry.Gather(); err != nil {
-		t.Error(err)
-	}
+	var all []*prometheus.Desc
+	simulate(t, config.Default(), 1, func(s *simulated) {
+		collector := s.servers[0].Collector().(*metrics.Collector)
+		all = collector.Descriptions()
+		registry := prometheus.NewRegistry()
+		registry.MustRegister(collector)
+		if _, err := registry.Gather(); err != nil {
+			t.Error(err)
+		}
+	})
 	var want strings.Builder
 	want.WriteString(metricsHead)
 	fields := regexp.MustCompile(`fqName: "(.*)", help: "(.*?)", .*variableLabels: \{(.*)\}\}`)
-	for _, f := range all {
-		m := fields.FindStringSubmatch(f.desc.String())
+	for _, desc := range all {
+		m := fields.FindStringSubmatch(desc.String())
 		if m == nil {
-			t.Fatalf("cannot parse %v", f.desc)
+			t.Fatalf("cannot parse %v", desc)
 		}
 		name, help, labels := m[1], m[2], m[3]
 		if labels != "" {

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"runtime"
 	"runtime/debug"
@@ -13,12 +14,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
 	"kahuna/commands"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/console"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/app/metrics"
+	"kahuna/internal/app/nodeinfo"
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/base/logbuffer"
@@ -160,7 +164,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Member: k.mayAdmit, AwaitPeers: k.settings.AwaitUser,
 	}
 	return commands.Options{
-		Backend:    backend{k.coord, n, k.info(ports)},
+		Backend:    backend{k.coord, n, k.infoSource(ports).Read},
 		History:    n.GC().History(),
 		Leases:     k.lessor.Load(),
 		Feed:       n.Watch(),
@@ -186,6 +190,24 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Backups:    k.backups,
 
 		UsersTimeout: cfg.Router.Timeout,
+	}
+}
+
+func (k *kahunaNode) infoSource(ports *ports) *nodeinfo.Source {
+	port := func(l net.Listener) int { return l.Addr().(*net.TCPAddr).Port }
+	return &nodeinfo.Source{
+		Name: nodeName(k.cfg), RunID: randomID(), Started: time.Now(),
+		Port: port(ports.client), ClusterPort: port(ports.cluster), PeerPort: port(ports.peer), AdminPort: port(ports.admin),
+		Config: k.cfg, Node: k.node, Relay: k.relay, Server: func() *server.Server { return k.server },
+	}
+}
+
+//go:generate go test -run ^TestMetricsReference$ . -rewrite
+
+func (k *kahunaNode) Collector() prometheus.Collector {
+	return &metrics.Collector{
+		Config: k.cfg, Node: k.node, Coordinator: k.coord, Handler: k.handler.Load(), Server: k.server, Health: k.health,
+		Backups: k.backups, Hub: k.hub, Relay: k.relay, Gate: k.gate, LogBuffer: k.logBuffer,
 	}
 }
 

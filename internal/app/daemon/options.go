@@ -8,6 +8,7 @@ import (
 	"kahuna/commands"
 	"kahuna/commands/command"
 	"kahuna/internal/app/config"
+	"kahuna/internal/app/nodeinfo"
 	"kahuna/internal/app/version"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fs/diskfree"
@@ -61,16 +62,12 @@ func historyBytesMax(cfg *config.Config) int64 {
 	return int64(size / 4)
 }
 
-// redisVersion is the Redis version reported to clients and scripts. It is the newest one whose
-// string, hash and list commands all exist; 7.4 added expiry for hash fields.
-const redisVersion = "7.2.0"
-
 func scriptOptions(cfg *config.Config, n *node.Node, log zerolog.Logger) commands.ScriptOptions {
 	levels := [...]zerolog.Level{zerolog.DebugLevel, zerolog.DebugLevel, zerolog.InfoLevel, zerolog.WarnLevel}
 	limits := cfg.Scripts
 	limits.ReplyBytes = cfg.Commands.ReplyBytes
 	return commands.ScriptOptions{
-		Version: redisVersion, Limits: limits, Store: meta.NewScripts(n.Meta()), CacheBytes: cfg.ScriptsCacheBytesMax,
+		Version: nodeinfo.RedisVersion, Limits: limits, Store: meta.NewScripts(n.Meta()), CacheBytes: cfg.ScriptsCacheBytesMax,
 		Log: func(level int, line string) { log.WithLevel(levels[level]).Str("from", "script").Msg(line) },
 	}
 }

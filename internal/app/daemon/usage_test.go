@@ -53,7 +53,7 @@ func TestUsageByUser(t *testing.T) {
 				}
 			}
 		}
-		if len(connections) != stats.LabelledUsersMax+1 || connections[otherUsers] != 3 || connections["heavy"] != 1 {
+		if len(connections) != stats.LabelledUsersMax+1 || connections["other users"] != 3 || connections["heavy"] != 1 {
 			t.Errorf("the connections are %v", connections)
 		}
 	})

@@ -6,12 +6,14 @@ import (
 	"os"
 	"runtime"
 	"time"
+
+	"kahuna/internal/app/nodeinfo"
 )
 
 // cpuUse implements nodestatus.Config.CPU. The waits count, because a process that shares its cores or has a CPU
 // quota is short of CPU long before it uses all of them.
 func cpuUse() (used, waited time.Duration, cores int) {
-	user, system := cpuTime()
+	user, system := nodeinfo.CPUTime()
 	return user + system, runQueueTime(os.DirFS("/proc/self/task")), runtime.GOMAXPROCS(0)
 }
 

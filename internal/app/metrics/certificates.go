@@ -1,4 +1,4 @@
-package daemon
+package metrics
 
 import (
 	"crypto/x509"
@@ -10,8 +10,8 @@ import (
 
 // certificateMetrics adds the expiry of the configured certificates. It reads the files on every
 // scrape, so replaced certificates show without a restart.
-func (k *kahunaNode) certificateMetrics(e *scrape) {
-	cfg := k.cfg
+func (c *Collector) certificateMetrics(e *scrape) {
+	cfg := c.Config
 	files := map[string]string{
 		"peer-tls-cert-file": cfg.PeerTLSCertFile, "peer-tls-ca-file": cfg.PeerTLSCAFile, "backup-s3-ca-file": cfg.BackupS3.CAFile,
 	}

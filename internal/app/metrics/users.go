@@ -1,36 +1,23 @@
-package daemon
+package metrics
 
 import (
 	"strconv"
 	"strings"
 
-	"kahuna/commands"
 	"kahuna/internal/base/cpugate"
-	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/redis/stats"
 )
 
 // otherUsers is the label of the users that have none of their own. No user's name contains a space.
 const otherUsers = "other users"
 
-// userLabel returns a printable form of a user's name. Different names have different labels.
-func userLabel(name string) string {
+// UserLabel returns a printable form of a user's name. Different names have different labels.
+func UserLabel(name string) string {
 	quoted := strconv.Quote(name)
 	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
 }
 
-func userTotals(h *commands.Handler) (all []health.UserTotals) {
-	for _, u := range h.UserUsage() {
-		all = append(all, health.UserTotals{
-			Name: userLabel(u.Name), Connections: u.Connections, Commands: float64(u.Commands),
-			BytesIn: float64(u.BytesIn), BytesOut: float64(u.BytesOut),
-			CommandTime: u.CommandTime.Seconds(), LongWork: u.LongWork.Seconds(), LongWorkWait: u.LongWorkWait.Seconds(),
-		})
-	}
-	return all
-}
-
-func (k *kahunaNode) userMetrics(e *scrape) {
+func (c *Collector) userMetrics(e *scrape) {
 	connections := e.add("user_connections", "Client connections by user. Users beyond the first 100 are summed as other users.", "user")
 	rejected := e.add("user_connections_rejected_total", "Connections refused because of ACL SETLIMIT.", "user")
 	calls := e.add("user_commands_total", "Commands received, by user.", "user")
@@ -51,15 +38,15 @@ func (k *kahunaNode) userMetrics(e *scrape) {
 		waited.counter(u.LongWorkWait.Seconds(), label)
 	}
 	var others stats.UserUsage
-	for _, u := range k.handler.Load().UserUsage() {
+	for _, u := range c.Handler.UserUsage() {
 		if u.Labelled {
-			add(&u, userLabel(u.Name))
+			add(&u, UserLabel(u.Name))
 		} else {
 			others.Add(&u)
 		}
 	}
 	add(&others, otherUsers)
-	long := k.gate.Usage()
+	long := c.Gate.Usage()
 	for _, name := range []string{cpugate.Node, cpugate.Handshakes} {
 		worked.counter(long[name].Held.Seconds(), name)
 		waited.counter(long[name].Waited.Seconds(), name)

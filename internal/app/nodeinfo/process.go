@@ -1,15 +1,17 @@
-package daemon
+package nodeinfo
 
 import (
 	"fmt"
 	"os"
 	gometrics "runtime/metrics"
+	"syscall"
+	"time"
 
 	"kahuna/commands/command"
 )
 
-// memoryInfo returns the memory usage of the process.
-func memoryInfo() command.MemoryInfo {
+// Memory returns the memory usage of the process.
+func Memory() command.MemoryInfo {
 	samples := []gometrics.Sample{
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},
@@ -27,4 +29,13 @@ func memoryInfo() command.MemoryInfo {
 		m.Resident = resident * int64(os.Getpagesize())
 	}
 	return m
+}
+
+// CPUTime returns the CPU time used by the process.
+func CPUTime() (user, system time.Duration) {
+	var used syscall.Rusage
+	if syscall.Getrusage(syscall.RUSAGE_SELF, &used) != nil {
+		return 0, 0
+	}
+	return time.Duration(used.Utime.Nano()), time.Duration(used.Stime.Nano())
 }
