@@ -2,7 +2,6 @@ package nodesim
 
 import (
 	"flag"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,15 +24,7 @@ const clientsOfLists = 8
 // failures, leader changes, splits and merges, and leave nothing behind.
 func TestAppendsOverFakeGroups(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
-	for seed := uint64(1); seed <= uint64(*appendSeeds); seed++ {
-		if *seedFlag > 0 && *seedFlag != seed {
-			continue
-		}
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			appendsOf(t, seed)
-		})
-	}
+	eachSeed(t, *appendSeeds, appendsOf)
 }
 
 func appendsOf(t *testing.T, seed uint64) {
@@ -41,12 +32,12 @@ func appendsOf(t *testing.T, seed uint64) {
 	var load *workload.Workload
 	var appends *workload.Appends
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, dir, seed, fakegroup.New(seed, fakegroup.Options{Delay: 4 * time.Millisecond}))
+		w := newWorld(t, dir, seed, worldOptions{groups: &fakegroup.Options{}})
 		defer w.close()
 		load, appends = w.load, workload.NewAppends(w.load)
-		load.Run(clientsOfLists, func() []workload.Target { return w.targets(nil) }, appends.Step)
+		load.Run(clientsOfLists, w.targets, appends.Step)
 		time.Sleep(time.Second)
-		err := w.injectFaults(appendFaults)
+		err := w.injectEach(w.draw()[:appendFaults])
 		if err == nil { // Faults and held-back requests can leave the clients little time.
 			err = await(10*time.Minute, func() error { return load.Counts().AtLeast(workload.Counts{"append exec": 40}) })
 		}
@@ -58,7 +49,7 @@ func appendsOf(t *testing.T, seed uint64) {
 		for _, n := range w.Nodes {
 			clustertest.AwaitIdle(t, n)
 		}
-		c := load.NewClient(w.targets(nil)...)
+		c := load.NewClient(w.targets()...)
 		if err := await(2*recoverMax, func() error { return appends.Finish(c) }); err != nil {
 			t.Error(err)
 		}

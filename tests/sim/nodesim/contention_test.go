@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
-	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/state/fsm"
@@ -36,28 +35,18 @@ const (
 // Pipelines, MULTI, scripts and interactive transactions that contend for a few keys, over RESP sessions
 // on all nodes, are strictly serializable and keep the order of each connection while nodes are killed.
 func TestContention(t *testing.T) {
-	first, last := uint64(1), uint64(*contentionSeeds)
-	if longtest.InnerLoop() {
-		last = 1
-	}
-	if *seedFlag > 0 {
-		first, last = *seedFlag, *seedFlag
-	}
-	for seed := first; seed <= last; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			load, found := contend(t, seed)
-			if len(found) > 0 {
-				t.Errorf("%s\nto repeat: go test ./tests/sim/nodesim -run TestContention -seed %d -count 5", workload.Summary(found), seed)
-			}
-			least := workload.Counts{"dependencies ww": 200, "dependencies wr": 200, "dependencies rw": 200, "pipelined plain": 50,
-				"pipelined exec": 50, "pipelined script": 50, "single exec": 10, "single script": 10, "acked by n0": 50, "acked by n1": 50, "acked by n2": 50}
-			if err := load.Counts().AtLeast(least); err != nil {
-				t.Error(err)
-			}
-			t.Log(load.Counts())
-		})
-	}
+	eachSeed(t, *contentionSeeds, func(t *testing.T, seed uint64) {
+		load, found := contend(t, seed)
+		if len(found) > 0 {
+			t.Error(workload.Summary(found))
+		}
+		least := workload.Counts{"dependencies ww": 200, "dependencies wr": 200, "dependencies rw": 200, "pipelined plain": 50,
+			"pipelined exec": 50, "pipelined script": 50, "single exec": 10, "single script": 10, "acked by n0": 50, "acked by n1": 50, "acked by n2": 50}
+		if err := load.Counts().AtLeast(least); err != nil {
+			t.Error(err)
+		}
+		t.Log(load.Counts())
+	})
 }
 
 // contend runs one seed, and returns the violations. Odd seeds pause the state machines within their
@@ -67,17 +56,14 @@ func contend(t *testing.T, seed uint64) (load *workload.Workload, found []string
 	dir := disktest.Dir(t)
 	var appends *workload.Appends
 	synctest.Test(t, func(t *testing.T) {
-		others := slices.Clone(faults)
-		groups := fakegroup.Options{Delay: 4 * time.Millisecond, LateReads: lateReads}
-		o := worldOptions{fabric: fakegroup.New(seed, groups), sessions: true}
+		o := worldOptions{groups: &fakegroup.Options{LateReads: lateReads}, sessions: true}
 		if seed%2 == 1 {
-			others = slices.DeleteFunc(others, func(f fault) bool { return hasFault(mergeFaults, f.name) })
 			o.tune = pauseInBatches
 		}
 		if seed%4 == 0 {
 			o.invertHint = func() bool { return rand.N(8) == 0 }
 		}
-		w := newWorldWith(t, dir, seed, o)
+		w := newWorld(t, dir, seed, o)
 		defer w.close()
 		load, appends = w.load, workload.NewAppends(w.load)
 		load.Run(1, w.conns, appends.Pipeline)
@@ -85,7 +71,8 @@ func contend(t *testing.T, seed uint64) (load *workload.Workload, found []string
 		err := w.awaitPipelined(calmTxns)
 		load.Run(contenders, w.conns, appends.Contend)
 		err = cmp.Or(err, w.awaitPipelined(calmTxns+contendedTxns))
-		for _, f := range []fault{killFaults[w.rng.IntN(len(killFaults))], others[w.rng.IntN(len(others))]} {
+		others := slices.DeleteFunc(w.draw(), func(f fault) bool { return f.kind == mergeFault && seed%2 == 1 })
+		for _, f := range []fault{w.draw(processFault)[0], others[0]} {
 			if err == nil {
 				err = w.inject(f)
 			}
@@ -115,10 +102,6 @@ func (w *world) awaitPipelined(n int) error {
 		}
 		return nil
 	})
-}
-
-func hasFault(all []fault, name string) bool {
-	return slices.ContainsFunc(all, func(f fault) bool { return f.name == name })
 }
 
 // pauseInBatches makes a node's state machines sleep after each write to their caches. A batch otherwise

@@ -100,14 +100,17 @@ func TestBugsAreCaught(t *testing.T) {
 		"transactions are not isolated":           "the balances sum to ",
 	} {
 		t.Run(bug, func(t *testing.T) {
+			t.Parallel()
 			var found string
-			for seed := range uint64(6) { // a bug need not show in every run
-				r := simulate(t, seed+1, 2, func(t *target) workload.Target { return &buggy{target: t, bug: bug} })
-				if r.err != nil {
-					t.Fatal(r.err)
+			run := mixedRun{faults: 2, wrap: func(t *target) workload.Target { return &buggy{target: t, bug: bug} }}
+			for seed := range uint64(30) { // a bug need not show in every run
+				w, err := run.simulate(t, seed+1)
+				if err != nil {
+					t.Fatal(err)
 				}
-				found = strings.Join(r.load.Check(t.TempDir()), "\n")
+				found = strings.Join(w.check(t.TempDir()), "\n")
 				if found != "" && strings.Contains(found, sign) {
+					t.Logf("caught with seed %d", seed+1)
 					return
 				}
 			}

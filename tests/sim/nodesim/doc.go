@@ -1,11 +1,12 @@
-// Package nodesim simulates three whole nodes in virtual time over a faulty network. It runs the
-// product's code from the router and the transaction coordinator down to the store on disk.
+// Package nodesim simulates three or five whole nodes in virtual time, with faulty networks, disks and
+// clocks. It runs the product's code from the router and the transaction coordinator down to the store.
 //
-// A run injects faults, splits and merges while the clients of package workload use all nodes.
-// After healing, the cluster must serve again, all leases must expire, and each store must be
-// consistent. Package fakegroup can replace Raft, which makes a run ten times cheaper and changes
-// leaders more often. TestContention and TestLockChanges also run the servers' RESP sessions, and are
-// the only runs of -short. Every run records requests between nodes, and delivers them late.
+// A run injects faults from one list while the clients of package workload use all nodes. After
+// healing, the cluster must serve again, all leases must expire, each store must be consistent, and all
+// replicas must be identical. A vacuous run also fails. Package fakegroup can replace Raft, which makes
+// a run ten times cheaper and changes leaders more often. TestContention and TestLockChanges also run
+// the servers' RESP sessions, and are the only runs of -short. Every run records requests between
+// nodes, and delivers them late.
 //
 //	go test ./tests/sim/nodesim -run 'TestNodes$' -seeds 50
 //	go test ./tests/sim/nodesim -run 'TestNodes$' -seed 17
@@ -14,5 +15,5 @@
 //	go test ./tests/sim/nodesim -run TestLockChanges -lock-seeds 300
 //
 // The seed determines the faults and the choices of the clients and the network, but not goroutine
-// scheduling.
+// scheduling. Repeat a failing seed with -count.
 package nodesim

@@ -46,6 +46,9 @@ type lateClass struct {
 
 func newLateNet(w *world, seed uint64) *lateNet {
 	l := &lateNet{w: w, patient: seed%8 == 2, rng: rand.New(rand.NewPCG(seed, 2)), recorded: map[lateClass]time.Time{}}
+	if w.fabric == nil {
+		l.patient = seed%8 == 0 // Idle Raft groups are too expensive for the default seeds.
+	}
 	l.due, l.flush = context.WithCancel(context.Background())
 	w.Net.SetTap(l.tap)
 	w.Net.LoseCancellations()

@@ -2,14 +2,11 @@ package nodesim
 
 import (
 	"flag"
-	"fmt"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
-	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 	"kahuna/tests/sim/fakegroup"
@@ -27,23 +24,13 @@ var lockMinimums = workload.Counts{"LOCK done": 100, "LOCK refused": 20, "LOCKEX
 // Every change of a lock is explained by a request that is open or uncertain, however late the requests
 // between nodes arrive, and through changes of leader, splits, merges and restarts.
 func TestLockChanges(t *testing.T) {
-	first, last := uint64(1), uint64(*lockSeeds)
-	if longtest.InnerLoop() {
-		last = 1
-	}
-	if *seedFlag > 0 {
-		first, last = *seedFlag, *seedFlag
-	}
-	for seed := first; seed <= last; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			load, found := changeLocks(t, seed)
-			if len(found) > 0 {
-				t.Errorf("%s\nto repeat: go test ./tests/sim/nodesim -run TestLockChanges -seed %d -count 5", workload.Summary(found), seed)
-			}
-			t.Log(load.Counts())
-		})
-	}
+	eachSeed(t, *lockSeeds, func(t *testing.T, seed uint64) {
+		load, found := changeLocks(t, seed)
+		if len(found) > 0 {
+			t.Error(workload.Summary(found))
+		}
+		t.Log(load.Counts())
+	})
 }
 
 // changeLocks runs one seed, and returns the violations. Every fifth seed runs over Raft.
@@ -53,9 +40,9 @@ func changeLocks(t *testing.T, seed uint64) (load *workload.Workload, found []st
 	synctest.Test(t, func(t *testing.T) {
 		o := worldOptions{sessions: true}
 		if seed%5 != 0 {
-			o.fabric = fakegroup.New(seed, fakegroup.Options{Delay: 4 * time.Millisecond})
+			o.groups = &fakegroup.Options{}
 		}
-		w := newWorldWith(t, dir, seed, o)
+		w := newWorld(t, dir, seed, o)
 		defer w.close()
 		load = w.load
 		c := load.NewClient(w.conns()...)
@@ -65,11 +52,11 @@ func changeLocks(t *testing.T, seed uint64) (load *workload.Workload, found []st
 		locks = workload.NewLockChanges(load, hold.At)
 		load.Run(lockClients, w.conns, locks.Step)
 		load.Go(load.NewClient(w.conns()...), 200*time.Millisecond, locks.Uncontended)
-		lost := []fault{lostWaiter(locks, c)}
-		for _, kind := range [][]fault{lost, networkFaults, slices.Concat(splitFaults, mergeFaults), killFaults, networkFaults} {
+		for _, f := range []fault{lostWaiter(locks, c), w.draw(networkFault)[0], w.draw(splitFault, mergeFault)[0], w.draw(processFault)[0],
+			w.draw(networkFault)[0]} {
 			time.Sleep(500 * time.Millisecond)
 			if err == nil {
-				err = w.inject(kind[w.rng.IntN(len(kind))])
+				err = w.inject(f)
 			}
 		}
 		if err == nil {
@@ -93,7 +80,7 @@ func changeLocks(t *testing.T, seed uint64) (load *workload.Workload, found []st
 // lostWaiter cuts off a node whose client then gives up a wait, and kills it after the lock's release. The
 // leader thus keeps the wait, and no node releases its grant.
 func lostWaiter(locks *workload.LockChanges, c *workload.Client) fault {
-	return fault{"waiter's node cut off and killed", func(w *world) {
+	return fault{name: "waiter's node cut off and killed", do: func(w *world) {
 		lost := -1
 		for tries := 0; lost < 0; tries++ {
 			if tries == 100 {

@@ -1,9 +1,15 @@
 package nodesim
 
 import (
+	"bytes"
+	"cmp"
+	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,50 +17,178 @@ import (
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/fakegroup"
 	"kahuna/tests/workload"
 )
 
 var (
-	seedsFlag = flag.Int("seeds", 1, "number of seeds to run, starting at 1")
+	seedsFlag = flag.Int("seeds", 2, "number of seeds of TestNodes")
+	fakeSeeds = flag.Int("fake-seeds", 48, "number of seeds of TestNodesOverFakeGroups")
 	seedFlag  = flag.Uint64("seed", 0, "run only this seed")
 )
 
-const clients = 6
-
-// run is the result of one seed.
-type run struct {
-	load *workload.Workload
-	err  error
+// eachSeed makes the test parallel, and runs the seeds from 1 to n as parallel subtests. It runs only the first
+// under -short, and only the seed of -seed if there is one.
+func eachSeed(t *testing.T, n int, run func(t *testing.T, seed uint64)) {
+	t.Parallel()
+	first, last, test := uint64(1), uint64(n), t.Name()
+	if longtest.InnerLoop() {
+		last = 1
+	}
+	if *seedFlag > 0 {
+		first, last = *seedFlag, *seedFlag
+	}
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			defer func() {
+				if t.Failed() {
+					t.Logf("to repeat: go test ./tests/sim/nodesim -run '%s$' -seed %d -count 5", test, seed)
+				}
+			}()
+			run(t, seed)
+		})
+	}
 }
 
-// simulate runs one seed over Raft in a bubble, with faultsMax faults. If wrap is not nil, it
-// replaces each target.
-func simulate(t *testing.T, seed uint64, faultsMax int, wrap func(*target) workload.Target) run {
-	return simulateOver(t, seed, faultsMax, wrap, func() *fakegroup.Fabric { return nil })
+// Registers, counters, locks, sequences, timestamps and transfers keep their guarantees through every fault.
+func TestNodes(t *testing.T) {
+	longtest.SkipInInnerLoop(t)
+	eachSeed(t, *seedsFlag, func(t *testing.T, seed uint64) {
+		counts := checkMixed(t, seed, mixedRun{size: sizeOf(seed)})
+		if err := errors.Join(counts.AtLeast(minimums), counts.AtLeast(minimumsOfRaft)); err != nil {
+			t.Error(err)
+		}
+		if isDistant(seed) && counts["distant leaders"] == 0 {
+			t.Error("vacuous run: no leader has found its followers distant")
+		}
+		t.Log(counts)
+	})
 }
 
-func simulateOver(t *testing.T, seed uint64, faultsMax int, wrap func(*target) workload.Target, groups func() *fakegroup.Fabric) (r run) {
+// The same holds over fake groups, in many short runs.
+func TestNodesOverFakeGroups(t *testing.T) {
+	longtest.SkipIfShort(t)
+	var mu sync.Mutex
+	sums := workload.Counts{}
+	t.Cleanup(func() {
+		if err := sums.AtLeast(minimums); err != nil && *seedFlag == 0 {
+			t.Error(err)
+		}
+		t.Log(sums)
+	})
+	eachSeed(t, *fakeSeeds, func(t *testing.T, seed uint64) {
+		counts := checkMixed(t, seed, mixedRun{size: sizeOf(seed), fake: true, faults: 2})
+		mu.Lock()
+		defer mu.Unlock()
+		sums.Add(counts)
+	})
+}
+
+// sizeOf gives every fifth seed five nodes, beginning with the first.
+func sizeOf(seed uint64) int {
+	if seed%5 == 1 {
+		return 5
+	}
+	return 3
+}
+
+// mixedRun describes a run of the mixed workload.
+type mixedRun struct {
+	size   int
+	fake   bool                          // fake groups replace Raft
+	faults int                           // 0 for all
+	wrap   func(*target) workload.Target // replaces each target; may be nil
+}
+
+// checkMixed runs and checks one seed, and returns its counters. It saves the history and the log of a failure.
+func checkMixed(t *testing.T, seed uint64, r mixedRun) workload.Counts {
+	w, err := r.simulate(t, seed)
+	kept, dirErr := os.MkdirTemp("", fmt.Sprintf("kahuna-nodesim-%d-", seed))
+	if dirErr != nil {
+		t.Fatal(dirErr)
+	}
+	if found := w.check(kept); err != nil || len(found) > 0 || t.Failed() {
+		t.Fatalf("%v\n%s\nhistory and log in %s (%v, %v)", err, workload.Summary(found), kept,
+			w.load.Save(filepath.Join(kept, "history.txt")), os.WriteFile(filepath.Join(kept, "log.json"), w.log.Bytes(), 0o600))
+	}
+	if err := os.Remove(kept); err != nil {
+		t.Error(err)
+	}
+	counts := w.counts()
+	counts.Add(coverage(w.load.Events()))
+	return counts
+}
+
+// clientsOfEachKind is the number of clients that wait for the router's timeout, and also of those that give up
+// after callTimeout. The latter keep the cluster busy while a node is cut off.
+const (
+	clientsOfEachKind = 3
+	callTimeout       = 700 * time.Millisecond
+)
+
+// simulate runs one seed in a bubble, and returns the closed world.
+func (r mixedRun) simulate(t *testing.T, seed uint64) (w *world, err error) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, dir, seed, groups())
+		o := worldOptions{size: r.size}
+		if r.fake {
+			o.groups = &fakegroup.Options{}
+		}
+		w = newWorld(t, dir, seed, o)
 		defer w.close()
-		r.load = w.load
-		w.load.Run(clients, func() []workload.Target { return w.targets(wrap) }, (*workload.Client).Mixed)
+		for range clientsOfEachKind {
+			w.startMixed(0, r.wrap)
+			w.startMixed(callTimeout, r.wrap)
+		}
 		time.Sleep(time.Second)
-		r.err = w.injectFaults(faultsMax)
+		plan := w.draw()
+		err = w.injectWithEffect(plan[:cmp.Or(r.faults, len(plan))])
 		w.load.Stop()
 		w.late.drain()
-		if r.err == nil {
-			r.err = w.finish()
+		if err == nil {
+			err = w.finish()
 		}
-		w.countNet()
 	})
-	return r
+	return w, err
+}
+
+// startMixed starts a client of the mixed workload that also writes batches and reads at past timestamps.
+func (w *world) startMixed(timeout time.Duration, wrap func(*target) workload.Target) {
+	var plain []*target
+	var targets []workload.Target
+	for i := range w.size {
+		t := w.target(i)
+		t.timeout = timeout
+		plain, targets = append(plain, t), append(targets, t)
+		if wrap != nil {
+			targets[i] = wrap(t)
+		}
+	}
+	var past []op.Timestamp
+	w.load.Go(w.load.NewClient(targets...), w.load.Pause, func(c *workload.Client) {
+		t, key := plain[c.Rng.IntN(w.size)], c.Pick(w.load.Registers)
+		switch n := c.Rng.IntN(100); {
+		case n < 3:
+			t.record(c, 0, &op.Set{Key: key, Value: c.Unique("v")}, &op.Set{Key: key, Value: c.Unique("v")})
+		case n < 10:
+			if len(past) == 0 || c.Rng.IntN(4) > 0 {
+				at, end := t.Timestamps(1)
+				if end != workload.Acked {
+					return
+				}
+				past = append(past, at)
+			}
+			t.record(c, past[len(past)-1-c.Rng.IntN(min(len(past), 20))], &op.Get{Key: key})
+		default:
+			c.Mixed()
+		}
+	})
 }
 
 // finish waits until all locks are free, checks the stores, and reads the final state.
-func (w *world) finish() error {
+func (w *world) finish() (err error) {
 	if err := await(recoverMax, func() error { return w.load.LocksFree(w.ask) }); err != nil {
 		return err
 	}
@@ -62,51 +196,33 @@ func (w *world) finish() error {
 	for _, n := range w.Nodes {
 		clustertest.AwaitIdle(w.t, n)
 	}
-	if err := w.converge(); err != nil {
+	if err := await(catchUpMax, w.compare); err != nil {
 		return err
 	}
-	return w.load.Finish(w.ask)
+	if err := w.load.Finish(w.ask); err != nil {
+		return err
+	}
+	w.versions, err = workload.Versions(w.ask, w.load.Registers)
+	return err
 }
 
-func (w *world) countNet() {
-	c := w.Net.Counters()
-	for what, n := range map[string]int{"lost": c.Lost, "answers lost": c.AnswersLost, "duplicated": c.Duplicated, "delayed": c.Delayed} {
-		w.load.Count(what, n)
-	}
-}
-
-// minimums is what all seeds together must have exercised.
-var minimums = workload.Counts{"leader changes": 4, "Set": 100, "Get": 100, "Incr": 50, "LockAcquire": 20, "SeqNext": 50, "timestamps": 50,
-	"transfers": 20, "account reads": 20, "rejected": 1, "splits": 1, "merges": 1, "unknown": 1, "lost": 50, "answers lost": 1, "duplicated": 5, "delayed": 100,
-	"late requests": 100, "late requests, first copy": 10, "late waits": 5, "acked by n0": 100, "acked by n1": 100, "acked by n2": 100}
-
-func TestNodes(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
-	from, to := uint64(1), uint64(*seedsFlag)
-	if *seedFlag > 0 {
-		from, to = *seedFlag, *seedFlag
-	}
-	seen := workload.Counts{}
-	for seed := from; seed <= to && !t.Failed(); seed++ {
-		began := time.Now()
-		r := simulate(t, seed, len(faults), nil)
-		took := time.Since(began)
-		kept := filepath.Join(os.TempDir(), "kahuna-nodesim")
-		if err := os.MkdirAll(kept, 0o700); err != nil {
-			t.Fatal(err)
+// check returns the violations of the mixed workload. Each write with an unknown outcome can double the search
+// for a linearization. If its value is in no final version, it has had no effect, so the checkers see a read
+// without a reply in its place. That only makes them stricter.
+func (w *world) check(dir string) []string {
+	for _, e := range w.load.Events() {
+		set, ok := e.Op.(*op.Set)
+		if !ok || e.Known() || w.versions == nil {
+			continue
 		}
-		found := r.load.Check(kept)
-		if r.err != nil || len(found) > 0 {
-			path := filepath.Join(kept, "history.txt")
-			t.Errorf("seed %d: %v\n%s\nto repeat: go test ./tests/sim/nodesim -run TestNodes -seed %d -count 5\nhistory in %s (%v)", seed, r.err,
-				workload.Summary(found), seed, path, r.load.Save(path))
-			return
+		if !slices.ContainsFunc(w.versions[string(set.Key)], func(v op.Item) bool { return bytes.Equal(v.Value, set.Value) }) {
+			e.Op = &op.Get{Key: set.Key}
+			defer func() { e.Op = set }()
 		}
-		_ = os.Remove(kept) // empty unless an earlier run failed
-		seen.Add(r.load.Counts())
-		t.Logf("seed %d, %v: %d operations checked: %s", seed, took.Round(time.Millisecond), r.load.Checked(), r.load.Counts())
 	}
-	if err := seen.AtLeast(minimums); err != nil {
-		t.Error(err)
-	}
+	return w.load.Check(dir)
 }
+
+// catchUpMax bounds how long a replica may take to catch up. A lost snapshot stream times out after
+// 30 seconds, and the same fault may lose the next one.
+const catchUpMax = 90 * time.Second

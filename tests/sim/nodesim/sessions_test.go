@@ -3,7 +3,6 @@ package nodesim
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"net"
 	"sync"
 	"time"
@@ -83,8 +82,8 @@ func (c bufferedConn) Write(b []byte) (int, error) {
 
 // conns returns one client's RESP connections to all nodes.
 func (w *world) conns() (all []workload.Target) {
-	for i := range nodes {
-		c := w.load.NewConn(fmt.Sprint("n", i), "")
+	for i := range w.size {
+		c := w.load.NewConn(nodeName(i), "")
 		c.Dial = func() (net.Conn, error) {
 			time.Sleep(time.Millisecond)
 			in := w.instance(i)

@@ -1,10 +1,12 @@
 package nodesim
 
 import (
+	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -12,20 +14,21 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/daemon"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
+	"kahuna/raftgroup/simnet"
 	"kahuna/tests/sim/datadir"
 	"kahuna/tests/sim/fakegroup"
 	"kahuna/tests/workload"
 	"kahuna/txn/coord"
 )
-
-const nodes = 3
 
 // instance is a running node.
 type instance struct {
@@ -66,34 +69,37 @@ func (i *instance) enter() bool {
 // world is a cluster and its clients.
 type world struct {
 	*clustertest.Cluster
-	partitions int // initial number
+	size       int           // number of nodes
+	partitions int           // initial number
+	latency    time.Duration // of every message
+	oracle     oracleFaults
+	log        bytes.Buffer // of all nodes
+	logger     zerolog.Logger
 	t          *testing.T
 	dir        string
 	load       *workload.Workload
 	rng        *rand.Rand
 	clocks     []*clock.Skewed
 	dirs       []string
-	boots      []int // number of reboots, by node
+	disks      []*disk // of the nodes that were opened last
+	boots      []int   // number of reboots, by node
 	copies     int
 	dying      sync.WaitGroup
 	fabric     *fakegroup.Fabric // fake groups, or nil for Raft
 	late       *lateNet
-	ids        []string           // node ids
-	servers    []*daemon.Embedded // of the nodes that were opened last; nil without sessions
+	ids        []string             // node ids
+	servers    []*daemon.Embedded   // of the nodes that were opened last; nil without sessions
+	versions   map[string][]op.Item // of the registers, after finish
 
 	mu        sync.Mutex
 	instances []*instance // nil if the node is not running
 	leaders   map[uint32]int
 }
 
-// newWorld starts a cluster over Raft or over fake groups.
-func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *world {
-	return newWorldWith(t, dir, seed, worldOptions{fabric: fabric})
-}
-
-// worldOptions are the options of newWorldWith.
+// worldOptions are the options of newWorld.
 type worldOptions struct {
-	fabric *fakegroup.Fabric // nil for Raft
+	size   int                // number of nodes; 0 for three
+	groups *fakegroup.Options // nil for Raft
 	// invertHint is coord.Options.InvertHint of the servers.
 	invertHint func() bool
 	// sessions makes the nodes whole servers, which world.conns reaches over RESP.
@@ -101,45 +107,73 @@ type worldOptions struct {
 	tune     func(*node.Config) // may be nil
 }
 
-func newWorldWith(t *testing.T, dir string, seed uint64, o worldOptions) *world {
-	fabric, partitions := o.fabric, 3
+// isDistant reports whether the nodes of a run over Raft are so far apart that their messages overlap.
+func isDistant(seed uint64) bool { return seed%2 == 0 }
+
+// newWorld starts a cluster in which every node has a replica of every partition.
+func newWorld(t *testing.T, dir string, seed uint64, o worldOptions) *world {
+	size, partitions := cmp.Or(o.size, 3), 3
 	if seed%3 == 0 {
 		partitions = 1 // allows the co-located TSO fast path
 	}
-	w := &world{Cluster: clustertest.New(t, dir, nodes, partitions, seed), partitions: partitions, t: t, dir: dir, rng: rand.New(rand.NewPCG(seed, 1)), fabric: fabric,
-		instances: make([]*instance, nodes), leaders: map[uint32]int{}}
-	for i := range nodes {
+	w := &world{Cluster: clustertest.New(t, dir, size, partitions, seed), size: size, partitions: partitions, t: t, dir: dir,
+		load: workload.New("", seed), rng: rand.New(rand.NewPCG(seed, 1)), leaders: map[uint32]int{}, instances: make([]*instance, size),
+		disks: make([]*disk, size), boots: make([]int, size), servers: make([]*daemon.Embedded, size)}
+	w.logger = zerolog.New(zerolog.SyncWriter(&w.log)).Level(zerolog.InfoLevel).Hook(zerolog.HookFunc(w.observeLog))
+	if o.groups != nil {
+		o.groups.Delay = 4 * time.Millisecond
+		w.fabric = fakegroup.New(seed, *o.groups)
+	} else if isDistant(seed) {
+		w.latency = time.Millisecond
+		w.setFaults(simnet.Faults{})
+	}
+	for i := range size {
 		w.clocks = append(w.clocks, clustertest.Clock())
 		w.dirs = append(w.dirs, filepath.Join(dir, fmt.Sprint(i)))
 	}
-	w.boots = make([]int, nodes)
-	w.servers = make([]*daemon.Embedded, nodes)
-	w.Tune = func(i int, cfg *node.Config) {
-		cfg.Clock, cfg.DataDir, cfg.Log.SegmentBytes = w.clocks[i], w.dirs[i], 8<<20
-		cfg.KeepLeaders = true
-		cfg.BootID = fmt.Sprint("boot ", w.boots[i])
-		if fabric != nil {
-			// small, because thousands of nodes are opened
-			cfg.Groups, cfg.Log.SegmentBytes, cfg.Store.MemTableBytes = fabric.Groups, 1<<20, 1<<20
-		}
-		if o.sessions {
-			settings := config.Default()
-			settings.Settings, settings.Transactions.InvertHint = cfg.Settings, o.invertHint
-			w.servers[i] = daemon.Embed(settings, cfg)
-		}
-		if o.tune != nil {
-			o.tune(cfg)
-		}
-	}
+	w.Tune = func(i int, cfg *node.Config) { w.configure(i, cfg, o) }
 	w.OpenAll()
-	for i := range nodes {
+	w.load.Count("installs", -w.load.Seen("installs")) // Those of new replicas do not count.
+	for i := range size {
 		w.ids = append(w.ids, w.Nodes[i].Stats().NodeID)
 		w.serve(i)
 	}
-	w.load = workload.New("", seed)
 	w.late = newLateNet(w, seed)
 	return w
 }
+
+// configure adjusts the configuration of a node that is about to open.
+func (w *world) configure(i int, cfg *node.Config, o worldOptions) {
+	w.disks[i] = newDisk(w.rng.Uint64())
+	cfg.Clock, cfg.DataDir, cfg.BootID = w.clocks[i], w.dirs[i], fmt.Sprint("boot ", w.boots[i])
+	cfg.Network, cfg.Logger = oracleNetwork{cfg.Network, w}, w.logger.With().Str("node", nodeName(i)).Logger()
+	cfg.Replication, cfg.KeepLeaders, cfg.Log.SegmentBytes = w.size, true, 64<<10
+	if w.fabric != nil {
+		cfg.Groups, cfg.Store.MemTableBytes = w.fabric.Groups, 1<<20 // small, because thousands of nodes are opened
+	} else {
+		// Logs are short, so that a lagging replica needs a snapshot. The budget limits a message to 16 entries.
+		cfg.Log.Sync, cfg.Timing.TrailingLogs, cfg.MemoryBytes = w.disks[i].sync, 10, 512<<20
+		cfg.Partition.Limits = proposal.Limits{QueueOps: 256, QueueBytes: 1 << 20, EntryOps: 16, EntryBytes: 64 << 10}
+	}
+	if o.sessions {
+		settings := config.Default()
+		settings.Settings, settings.Transactions.InvertHint = cfg.Settings, o.invertHint
+		w.servers[i] = daemon.Embed(settings, cfg)
+	}
+	if o.tune != nil {
+		o.tune(cfg)
+	}
+}
+
+// observeLog gives a log event the time base of the history, and counts the installations of snapshots.
+func (w *world) observeLog(e *zerolog.Event, _ zerolog.Level, message string) {
+	e.Stringer("at", w.load.Now())
+	if message == "a snapshot was installed" {
+		w.load.Count("installs", 1)
+	}
+}
+
+func nodeName(i int) string { return fmt.Sprint("n", i) }
 
 // serve makes an opened node available to clients.
 func (w *world) serve(i int) {
@@ -186,11 +220,26 @@ func (w *world) stop(i int) {
 		in.cancel()
 		in.close()
 		w.Stop(i)
+		w.load.Count("stops", 1)
 	}
 }
 
-// kill stops a node as kill -9 does. Only the current content of its files survives.
-func (w *world) kill(i int) {
+// kill stops nodes at one moment, as kill -9 does. Only the current content of their files survives.
+func (w *world) kill(nodes ...int) {
+	for _, i := range nodes {
+		w.crash(i, false)
+	}
+}
+
+// cutPower is like kill, but the nodes also lose what they have not synced.
+func (w *world) cutPower(nodes ...int) {
+	for _, i := range nodes {
+		w.crash(i, true)
+	}
+}
+
+// crash lets a node continue with a copy of its files, and closes the isolated instance in the background.
+func (w *world) crash(i int, power bool) {
 	in := w.leave(i)
 	if in == nil {
 		return
@@ -206,6 +255,16 @@ func (w *world) kill(i int) {
 	if err := datadir.Copy(old, w.dirs[i]); err != nil {
 		w.t.Fatal(err)
 	}
+	if power {
+		w.boots[i]++ // The store rolls back to its durable state.
+		lost, err := w.disks[i].loseUnsynced(filepath.Join(w.dirs[i], "log"))
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		w.load.Count("writes lost by a power cut", lost)
+	}
+	w.load.Count("kills", 1)
+	w.disks[i].setSyncTime(0, syncTime) // The restart waits until this instance is closed.
 	w.Net.Down(clustertest.Address(i))
 	if w.fabric != nil {
 		w.fabric.Kill(w.ids[i])
@@ -215,6 +274,9 @@ func (w *world) kill(i int) {
 	w.dying.Go(func() {
 		in.close()
 		_ = in.node.Close() // errors of a killed instance do not matter
+		if err := os.RemoveAll(old); err != nil {
+			w.t.Error(err)
+		}
 	})
 }
 
@@ -229,7 +291,7 @@ func (w *world) start(i int) {
 
 func (w *world) close() {
 	w.late.close()
-	for i := range nodes {
+	for i := range w.size {
 		w.stop(i)
 	}
 	w.dying.Wait()
@@ -239,102 +301,10 @@ func (w *world) close() {
 	}
 }
 
-// isolate cuts a node off from all others.
-func (w *world) isolate(i int) {
-	w.Net.Isolate(clustertest.Address(i))
-	if w.fabric != nil {
-		w.fabric.Cut(w.ids[i], true)
-	}
-}
-
-// noteLeaders counts leader changes.
-func (w *world) noteLeaders() {
-	for id := range uint32(w.partitions + 1) {
-		if now := w.Leader(id); now >= 0 {
-			if before, known := w.leaders[id]; known && before != now {
-				w.load.Count("leader changes", 1)
-			}
-			w.leaders[id] = now
-		}
-	}
-}
-
-// target is one client's access to a node.
-type target struct {
-	workload.Local
-	w     *world
-	i     int
-	locks int // LOCK requests so far
-}
-
-// lockWait is how long every second LOCK waits.
-const lockWait = 2 * time.Second
-
-func (w *world) target(i int) *target {
-	t := &target{w: w, i: i}
-	t.Local = workload.Local{NodeName: fmt.Sprint("n", i), Call: func(f workload.LocalFunc) workload.Outcome {
-		return t.call(func(ctx context.Context, in *instance) error { return f(ctx, in.node.Router(), in.coord) })
-	}}
-	return t
-}
-
-// targets returns one client's targets. If wrap is not nil, it replaces each of them.
-func (w *world) targets(wrap func(*target) workload.Target) (all []workload.Target) {
-	for i := range nodes {
-		if all = append(all, w.target(i)); wrap != nil {
-			all[i] = wrap(w.target(i))
-		}
-	}
-	return all
-}
-
-// call runs f on the node and classifies its error.
-func (t *target) call(f func(ctx context.Context, in *instance) error) workload.Outcome {
-	in := t.w.instance(t.i)
-	if in == nil || !in.enter() {
-		return workload.Rejected
-	}
-	defer in.calls.Done()
-	err := f(in.ctx, in)
-	switch {
-	case in.dead.Load():
-		return workload.Unknown
-	case err == nil:
-		return workload.Acked
-	case errors.Is(err, router.ErrUncertain):
-		return workload.Unknown
-	case errors.Is(err, router.ErrTryAgain), errors.Is(err, router.ErrClusterDown), errors.Is(err, coord.ErrConflict),
-		errors.Is(err, coord.ErrTimedOut), errors.Is(err, coord.ErrRolledBack):
-		return workload.Rejected
-	case in.ctx.Err() == nil:
-		t.w.load.Fail("node %d returned an undocumented error: %v", t.i, err)
-	}
-	return workload.Unknown
-}
-
-func (t *target) Do(o op.Op) (res op.Result, end workload.Outcome) {
-	ask, lock := o.(*op.LockAcquire)
-	if lock {
-		t.locks++
-	}
-	if !lock || t.locks%2 == 1 {
-		return t.Local.Do(o)
-	}
-	end = t.call(func(ctx context.Context, in *instance) error {
-		ctx, cancel := context.WithTimeout(ctx, lockWait)
-		defer cancel()
-		out := in.node.Waits().Wait(ctx, ask)
-		t.w.load.Count("locks waited for", 1)
-		res = out.Result
-		return out.Err
-	})
-	return res, end
-}
-
 // ask retries an operation on all nodes until one acknowledges it.
 func (w *world) ask(o op.Op) (res op.Result, err error) {
 	for range 600 {
-		for i := range nodes {
+		for i := range w.size {
 			in := w.instance(i)
 			if in == nil {
 				continue

@@ -1,4 +1,4 @@
-package sim
+package nodesim
 
 import (
 	"testing"
@@ -7,6 +7,20 @@ import (
 	"kahuna/tests/checker/history"
 	"kahuna/tests/workload"
 )
+
+// minimums is what each run of TestNodes must have exercised, and what the runs over fake groups must have
+// exercised together.
+var minimums = workload.Counts{
+	"acked": 1000, "acked by n0": 100, "acked by n1": 100, "acked by n2": 100, "rejected": 1, "unknown": 5,
+	"set": 100, "compare-and-set": 30, "compare-and-set failed": 5, "delete": 10, "get found": 100, "get not found": 5, "past found": 50,
+	"Incr": 100, "SeqNext": 100, "next repeated": 10, "next repeated elsewhere": 2, "timestamps": 50, "transfers": 20, "account reads": 20,
+	"lock": 20, "lock refused": 10, "lock after expiry": 2, "lock seen": 2, "extend": 10, "release": 2,
+	"kills": 5, "leader changes": 8, "splits": 1, "merges": 1, "lost": 50, "answers lost": 1, "delayed": 100,
+	"late requests": 100, "late requests, first copy": 10, "late waits": 5,
+}
+
+// minimumsOfRaft is what each run of TestNodes must have exercised in addition.
+var minimumsOfRaft = workload.Counts{"duplicated": 5, "log truncations": 4, "installs": 2}
 
 // coverage counts the situations that occur in a history, so that a vacuous run can be detected.
 func coverage(events []*history.Event) workload.Counts {
@@ -65,7 +79,7 @@ func coverage(events []*history.Event) workload.Counts {
 }
 
 func TestEmptyRunIsVacuous(t *testing.T) {
-	for _, f := range []workload.Counts{minimums, minimumsOfAll, minimumsOfMany} {
+	for _, f := range []workload.Counts{minimums, minimumsOfRaft} {
 		if coverage(nil).AtLeast(f) == nil {
 			t.Error("an empty run meets the minimums")
 		}
