@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"kahuna/tests/chaos/round"
 	"kahuna/tests/checker/audit"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
@@ -18,8 +19,11 @@ const keptMilli = 15 * 60 * 1000
 // deleted one by one for two minutes. The barriers of locks are deleted in the same way for ten minutes.
 const auditTime = 12 * time.Minute
 
-// audit kills all nodes, checks their stores, and restarts them.
+// audit kills all nodes, checks their stores, and restarts them. A quick run has no time for that.
 func (r *runner) audit() error {
+	if r.o.quick {
+		return nil
+	}
 	began := time.Now()
 	var report audit.Report
 	for {
@@ -32,14 +36,14 @@ func (r *runner) audit() error {
 			return err
 		}
 		if len(report.Violations) > 0 {
-			return &violation{report.Violations}
+			return round.Violation(report.Violations)
 		}
 		unfinished := append(report.Left, report.Behind...)
 		if len(unfinished) == 0 {
 			break
 		}
 		if time.Since(began) > auditTime {
-			return &violation{unfinished}
+			return round.Violation(unfinished)
 		}
 		r.logf("audit: %d items are unfinished, retrying; the first: %.150s", len(unfinished), unfinished[0])
 		if err := r.restart(); err != nil {

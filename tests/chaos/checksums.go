@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kahuna/tests/chaos/round"
 	"kahuna/tests/framework/nemesis"
 	"kahuna/tests/framework/wire"
 )
@@ -21,7 +22,7 @@ func (r *runner) compareReplicas() error {
 		return err
 	})
 	if len(differences) > 0 {
-		return &violation{differences}
+		return round.Violation(differences)
 	}
 	return err
 }

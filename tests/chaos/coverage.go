@@ -52,7 +52,7 @@ func (r *runner) minimums() workload.Counts {
 			injected += n
 		}
 	}
-	if injected < 3*len(r.faults) { // the run was too short to reach every fault
+	if !r.o.quick && injected < 3*len(r.faults) { // the run was too short to reach every fault
 		return minimums
 	}
 	if r.o.only == "" {

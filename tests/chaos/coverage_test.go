@@ -28,4 +28,8 @@ func TestRunWithoutEffectFails(t *testing.T) {
 			t.Errorf("a run passes without %q", what)
 		}
 	}
+	r.o.quick, r.counts = true, workload.Counts{"leader changes": 1, "acked around faults": 1, "fault: " + nemesis.Move: 1}
+	if r.counts.AtLeast(r.minimums()) == nil {
+		t.Error("a quick run passes although it has left out a fault")
+	}
 }

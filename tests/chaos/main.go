@@ -3,6 +3,10 @@
 //
 //	go run ./tests/chaos --minutes 60 --seed 17
 //
+// CI makes a quick run, which injects each process and network fault once:
+//
+//	go run ./tests/chaos --quick --nodes 5
+//
 // It exits with code 0 if it found no violation and the run was not vacuous: leaders changed, the
 // faults had an effect, and clients made progress around each fault. A failed run keeps the
 // histories, logs and data directories, and prints where. Ctrl-C stops the run and cleans up.
@@ -21,29 +25,36 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"kahuna/tests/chaos/round"
 )
 
 // options holds the flags.
 type options struct {
-	minutes    float64
-	seed       uint64
-	nodes      int
-	spare      int
-	partitions int
-	diskMiB    int64
-	distance   int
-	from       string
-	keep       string
-	only       string
-	root       string
+	minutes     float64
+	seed        uint64
+	nodes       int
+	spare       int
+	replication int
+	quick       bool
+	partitions  int
+	diskMiB     int64
+	distance    int
+	from        string
+	keep        string
+	only        string
+	root        string
 }
 
 func main() {
 	o := options{}
 	flag.Float64Var(&o.minutes, "minutes", 5, "how long to inject faults; the last round and the final audit take longer")
+	flag.BoolVar(&o.quick, "quick", false, "inject each process and network fault once, under the basic workloads and without an audit;"+
+		" every node has every partition, and --minutes, --spare, --replication, --disk-mib and --from have no effect")
 	flag.Uint64Var(&o.seed, "seed", 0, "random seed (default: a random one)")
 	flag.IntVar(&o.nodes, "nodes", 4, "initial number of nodes, 3 to 9")
 	flag.IntVar(&o.spare, "spare", 1, "number of spare nodes that can join")
+	flag.IntVar(&o.replication, "replication", 3, "replication factor; replicas can move only if there are more nodes")
 	flag.IntVar(&o.partitions, "partitions", 4, "initial number of data partitions")
 	flag.Int64Var(&o.diskMiB, "disk-mib", 640, "size of each node's disk; 0 uses plain directories and disables disk faults")
 	flag.IntVar(&o.distance, "distance-ms", 0, "delay every packet between nodes by this many milliseconds, or up to twice as many")
@@ -59,6 +70,9 @@ func start(o options) int {
 	if o.seed == 0 {
 		o.seed = rand.Uint64()
 	}
+	if o.quick {
+		o.minutes, o.spare, o.replication, o.diskMiB, o.from = 0, 0, o.nodes, 0, ""
+	}
 	if o.keep == "" {
 		o.keep = filepath.Join(os.TempDir(), fmt.Sprintf("kahuna-chaos-%d", o.seed))
 	}
@@ -68,13 +82,13 @@ func start(o options) int {
 	switch {
 	case err == nil:
 		return 0
-	case ctx.Err() != nil && !errors.As(err, new(*violation)):
+	case ctx.Err() != nil && !errors.As(err, new(round.Violation)):
 		fmt.Println("chaos: interrupted; cleaned up")
 		return 130
 	}
-	fmt.Printf("chaos: FAILED: %v\nto repeat: go run ./tests/chaos --seed %d --minutes %g --nodes %d --spare %d"+
+	fmt.Printf("chaos: FAILED: %v\nto repeat: go run ./tests/chaos --seed %d --quick=%t --minutes %g --nodes %d --spare %d --replication %d"+
 		" --partitions %d --disk-mib %d --distance-ms %d --from %q --faults %q\n",
-		err, o.seed, o.minutes, o.nodes, o.spare, o.partitions, o.diskMiB, o.distance, o.from, o.only)
+		err, o.seed, o.quick, o.minutes, o.nodes, o.spare, o.replication, o.partitions, o.diskMiB, o.distance, o.from, o.only)
 	return 1
 }
 

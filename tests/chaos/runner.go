@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"kahuna/tests/chaos/round"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
 	"kahuna/tests/framework/skew"
@@ -20,8 +21,8 @@ import (
 	"kahuna/tests/workload"
 )
 
-// replication is the replication factor. Replicas can move only if there are more nodes.
-const replication = 3
+// placeMax bounds the time to place all replicas, which a change of members may have left to be moved.
+const placeMax = 3 * nemesis.RecoverMax
 
 // retention is the shortest allowed history retention, so that a long run includes MVCC GC.
 const retention = 10 * time.Minute
@@ -39,7 +40,7 @@ type runner struct {
 	stages   []upgradeStage    // the remaining steps of the upgrade, with --from
 	skipped  map[string]string // reasons of the unsupported faults, by name
 
-	round   *round // current or last round
+	round   *round.Round // current or last round
 	counts  workload.Counts
 	effects map[string]effect // by fault name
 	checked int
@@ -50,11 +51,6 @@ type runner struct {
 
 // effect is what happened while a fault was active, alone or in combination.
 type effect struct{ changes, failed int }
-
-// violation is a broken guarantee, as opposed to a failure of the test framework.
-type violation struct{ found []string }
-
-func (v *violation) Error() string { return workload.Summary(v.found) }
 
 func newRunner(ctx context.Context, o options) (r *runner, err error) {
 	only, err := regexp.Compile(o.only)
@@ -83,14 +79,14 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 		Program:       before,
 		ProgramArgs:   map[string][]string{now: {"--upgrade-finalize", "manual"}},
 		DiskBytes:     o.diskMiB << 20,
-		Clocks:        true,
-		Traps:         true,
-		Impairable:    true,
+		Clocks:        !o.quick,
+		Traps:         !o.quick,
+		Impairable:    !o.quick,
 		DistanceMilli: o.distance,
 		Stopping:      ctx.Done(),
 		Args: []string{
 			"--partitions", fmt.Sprint(o.partitions),
-			"--replication-factor", fmt.Sprint(replication),
+			"--replication-factor", fmt.Sprint(o.replication),
 			"--log-segment-bytes", "8388608",
 			"--memtable-bytes", "33554432",
 			"--checkpoint-interval-ms", "2000",
@@ -105,11 +101,15 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 	r.nemesis = &nemesis.Nemesis{
 		Cluster:     r.cluster,
 		Rng:         rng,
-		Replication: min(replication, o.nodes),
-		Lasting:     true,
+		Replication: min(o.replication, o.nodes),
+		Lasting:     !o.quick,
 		Builds:      [2]string{before, now},
 	}
-	for _, f := range nemesis.All() {
+	faults := nemesis.All()
+	if o.quick {
+		faults = nemesis.Basic
+	}
+	for _, f := range faults {
 		switch why := r.unsupported(f); {
 		case why != "":
 			r.skipped[f.Name] = why
@@ -138,8 +138,13 @@ func (r *runner) unsupported(f nemesis.Fault) string {
 	return f.Unsupported(r.nemesis)
 }
 
-// build compiles the two binaries of a rolling upgrade, both with a settable wall clock.
+// build compiles the two binaries of a rolling upgrade, both with a settable wall clock. That recompiles every package,
+// so a quick run gets only the ordinary binary.
 func (r *runner) build() (before, now string, err error) {
+	if r.o.quick {
+		before, err = framework.Build(r.o.root, r.builds)
+		return before, "", err
+	}
 	r.logf("building two binaries with a settable clock; the first time this recompiles the standard library")
 	if now, err = r.buildOf(r.o.root, "now"); err != nil {
 		return "", "", err
@@ -177,7 +182,7 @@ func (r *runner) close() (err error) {
 	return errors.Join(err, os.RemoveAll(r.builds))
 }
 
-func (r *runner) awaitPlaced() error { return r.cluster.Await(3*nemesis.RecoverMax, r.cluster.Placed) }
+func (r *runner) awaitPlaced() error { return r.cluster.Await(placeMax, r.cluster.Placed) }
 
 // logf prints a progress line.
 func (r *runner) logf(format string, args ...any) {

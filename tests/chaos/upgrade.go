@@ -68,7 +68,7 @@ func (r *runner) advanceUpgrade(k int) error {
 		stage := r.stages[0]
 		r.stages = r.stages[1:]
 		begin := func(n *nemesis.Nemesis) ([]int, bool, error) { return nil, true, stage.run(n) }
-		if err := r.inject(k, []nemesis.Fault{{Name: stage.name, Begin: begin}}); err != nil {
+		if err := r.inject(k, nemesis.Fault{Name: stage.name, Begin: begin}); err != nil {
 			return err
 		}
 	}

@@ -1,9 +1,6 @@
-// Package cluster runs real processes in network namespaces, injects network and process faults
-// under the mixed workload, and checks the history. It also holds measurements that run on request.
+// Package cluster runs real processes in network namespaces, in scenarios that the random faults of the chaos test
+// do not reach. It also holds measurements. Most of its tests run only on request, and -seed repeats their choices.
 //
-//	go test ./tests/cluster                                   a short run
-//	go test ./tests/cluster -minutes 60 -nodes 5 -timeout 0   a long run
-//	go test ./tests/cluster -seed 17                          repeat a run's choices
 //	go test ./tests/cluster -run HotLock -hot-lock 1 -v       faults under a contended lock
 //	go test ./tests/cluster -run Impair -hold 20s -timeout 1h lasting faults and overload
 //	go test ./tests/cluster -run Recovery -recovery 1 -v      measure the time to recover, beside etcd's

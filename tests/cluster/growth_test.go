@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"kahuna/internal/op"
+	"kahuna/tests/chaos/round"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
 	"kahuna/tests/framework/wire"
-	"kahuna/tests/workload"
 )
 
 var (
@@ -36,7 +36,7 @@ const (
 )
 
 // TestGrowth adds six nodes to a saturated cluster of three that has default settings and one core for each node. The
-// cluster must spread the load by itself, and merge again after the load has gone. The workloads of TestFaults run all
+// cluster must spread the load by itself, and merge again after the load has gone. The basic workloads run all
 // the time. No write of the load may fail, and no partitions may merge while it lasts.
 func TestGrowth(t *testing.T) {
 	if *growthFlag == 0 {
@@ -49,10 +49,7 @@ func TestGrowth(t *testing.T) {
 		o.Args = []string{"--merge-after-ms", fmt.Sprint(mergeAfter.Milliseconds())}
 	}
 	rng, seed := newRand(t)
-	n := &rounds{
-		Nemesis: &nemesis.Nemesis{Cluster: launchWith(t, o), Rng: rng, Replication: 3}, pause: growthPause,
-		minimums: workload.Counts{"Set": 30, "Get": 30, "LockAcquire": 10, "transfers": 5, "leases": 3},
-	}
+	n := &nemesis.Nemesis{Cluster: launchWith(t, o), Rng: rng, Replication: 3}
 	g := &growth{Cluster: n.Cluster, test: t, began: time.Now(), load: startRoutedWrites(n.Cluster)}
 	defer g.load.stop()
 	for i := o.Nodes; i < growthNodes; i++ {
@@ -63,14 +60,16 @@ func TestGrowth(t *testing.T) {
 	if err := n.Await(framework.PlaceMax, n.Placed); err != nil {
 		t.Fatal(err, n.Logs())
 	}
-	n.start(workload.New("g.", seed))
-	n.round(t, []nemesis.Fault{{Name: "growth", Begin: func(*nemesis.Nemesis) ([]int, bool, error) {
+	r := round.New(n, "g.", seed)
+	r.Load.Pause = growthPause
+	r.StartBasic()
+	runRound(t, r, nemesis.Fault{Name: "growth", Begin: func(*nemesis.Nemesis) ([]int, bool, error) {
 		if err := g.spread(); err != nil {
 			return nil, false, err
 		}
 		// Each of up to eight merges may have to wait for the previous one and for its cooldown.
 		return nil, false, g.merge(growthNodes * (mergeAfter + 2*time.Minute))
-	}}}, 1, seed)
+	}})
 }
 
 // growth follows the layout of a cluster under load.

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/tests/chaos/round"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
-	"kahuna/tests/workload"
 )
 
 // TestHotLock injects each fault while a few clients hand one lock to each other without
@@ -20,19 +20,16 @@ func TestHotLock(t *testing.T) {
 	rng, seed := newRand(t)
 	p := launchWith(t, framework.ClusterConfig{Nodes: *nodesFlag, DiskBytes: 1 << 30, Args: []string{"--partitions", "1", "--replication-factor", fmt.Sprint(*nodesFlag),
 		"--memtable-bytes", "33554432", "--log-segment-bytes", "8388608", "--disk-reserve-bytes", fmt.Sprint(nemesis.Reserve)}})
-	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, minimums: workload.Counts{"grants": 20}, lockWait: time.Second}
+	n := &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}
 	checked, grants := 0, 0
-	plan := slices.Repeat(n.possible(nemesis.Basic, nemesis.More, nemesis.Disks), *hotLockFlag)
+	faults := slices.DeleteFunc(slices.Concat(nemesis.Basic, nemesis.Disks), func(f nemesis.Fault) bool { return f.Unsupported != nil && f.Unsupported(n) != "" })
+	plan := slices.Repeat(faults, *hotLockFlag)
 	for k, f := range plan {
-		w := workload.New(fmt.Sprintf("%d.", k), seed+uint64(k))
-		w.Pause = time.Nanosecond
-		n.Observer, n.load = w, w
-		w.Run(4, n.targets, (*workload.Client).HotLock)
-		n.round(t, []nemesis.Fault{f}, k, seed)
-		if t.Failed() {
-			return
-		}
-		checked, grants = checked+w.Checked(), grants+w.Seen("grants")
+		r := round.New(n, fmt.Sprintf("%d.", k), seed+uint64(k))
+		r.LockWait = time.Second
+		r.StartHotLock()
+		runRound(t, r, f)
+		checked, grants = checked+r.Load.Checked(), grants+r.Load.Seen("grants")
 	}
 	if p.LeaderChanges == 0 {
 		t.Error("vacuous: no leader has changed")

@@ -10,14 +10,15 @@ import (
 	"sync"
 	"testing"
 
+	"kahuna/tests/chaos/round"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/inject"
+	"kahuna/tests/framework/nemesis"
 	"kahuna/tests/framework/netns"
 )
 
 var (
 	seedFlag      = flag.Uint64("seed", 0, "random seed (default: a random one)")
-	minutesFlag   = flag.Float64("minutes", 0, "how long to inject faults (default: one short round)")
 	nodesFlag     = flag.Int("nodes", 3, "number of nodes, 3 to 5")
 	holdFlag      = flag.Duration("hold", 0, "how long TestImpairments holds each fault; 0 skips it")
 	boundsFlag    = flag.Bool("bounds", true, "let TestImpairments check the bounds on time and rate, which need an idle machine")
@@ -50,6 +51,17 @@ func newRand(t *testing.T) (*rand.Rand, uint64) {
 	}
 	t.Logf("seed %d", seed)
 	return rand.New(rand.NewPCG(seed, 0)), seed
+}
+
+// runRound injects a fault into a round whose clients are running, and ends the test if the round fails.
+func runRound(t *testing.T, r *round.Round, fault nemesis.Fault) {
+	t.Helper()
+	defer r.Close()
+	kept := filepath.Join(os.TempDir(), "kahuna-cluster-failed")
+	if err := r.Run(kept, func() error { return r.Inject(fault) }); err != nil {
+		t.Fatalf("%s: %v\nto repeat, pass the logged seed as -seed\nhistory in %s (%v)\n%s", fault.Name, err, kept, r.Save(kept), r.Logs())
+	}
+	t.Logf("%d operations checked: %s", r.Load.Checked(), r.Load.Counts())
 }
 
 // launch starts a cluster of n nodes for the test, or skips the test if that is unsupported.

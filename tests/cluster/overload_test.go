@@ -164,7 +164,7 @@ func (t *trial) flood(user string, clients int, timeout time.Duration, pipeline 
 					return true
 				}
 				if strings.HasPrefix(r.Err(), "ERR") || strings.HasPrefix(r.Err(), "NOPERM") {
-					t.load.Fail("%s returned %s", pipeline[0][0], r.Err())
+					t.Load.Fail("%s returned %s", pipeline[0][0], r.Err())
 					<-ctx.Done()
 				}
 			}

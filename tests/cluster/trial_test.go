@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/tests/chaos/round"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
 	"kahuna/tests/workload"
@@ -41,7 +42,7 @@ const (
 	rateBound = 10 * time.Second
 )
 
-// TestImpairments holds each impairment on a new cluster under the workloads of TestFaults. Meanwhile a
+// TestImpairments holds each impairment on a new cluster under the basic workloads of the chaos test. Meanwhile a
 // client of each node must keep a lock in each partition, unless the fault takes that node away.
 func TestImpairments(t *testing.T) {
 	if *holdFlag == 0 {
@@ -54,7 +55,7 @@ func TestImpairments(t *testing.T) {
 
 // trial is one run of an impairment.
 type trial struct {
-	*rounds
+	*round.Round
 	test    *testing.T
 	excused map[int]bool  // the nodes whose clients cannot reach a majority
 	slowest time.Duration // the longest time for which a client of another node could not renew
@@ -63,18 +64,17 @@ type trial struct {
 func (row impairment) run(test *testing.T) {
 	rng, seed := newRand(test)
 	n := &nemesis.Nemesis{Cluster: row.launch(test), Rng: rng, Replication: 3}
-	minimums := workload.Counts{"Set": 30, "Get": 30, "LockAcquire": 10, "leases": 3}
-	t := &trial{rounds: &rounds{Nemesis: n, minimums: minimums}, test: test, excused: map[int]bool{}}
+	t := &trial{Round: round.New(n, "i.", seed), test: test, excused: map[int]bool{}}
 	t.awaitBalance()
 	if row.prepare != nil {
 		if err := row.prepare(t); err != nil {
 			test.Fatal(err)
 		}
 	}
-	t.start(workload.New("i.", seed))
-	t.round(test, []nemesis.Fault{{Name: row.name, Begin: func(*nemesis.Nemesis) ([]int, bool, error) {
+	t.StartBasic()
+	runRound(test, t.Round, nemesis.Fault{Name: row.name, Begin: func(*nemesis.Nemesis) ([]int, bool, error) {
 		return nil, false, t.endure(row)
-	}}}, 1, seed)
+	}})
 	test.Logf("the slowest renewal took %v", t.slowest.Round(time.Millisecond))
 }
 
@@ -165,7 +165,7 @@ func (t *trial) judge(i int, holder *workload.Holder, outageMax time.Duration) e
 func (t *trial) rate() float64 {
 	acked := func() (sum int) {
 		for _, i := range t.Members() {
-			sum += t.load.Acked(framework.Name(i))
+			sum += t.Load.Acked(framework.Name(i))
 		}
 		return sum
 	}

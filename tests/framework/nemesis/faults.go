@@ -10,7 +10,7 @@ import (
 	"kahuna/tests/framework/netns"
 )
 
-// Basic are the faults that every run includes.
+// Basic are the faults that need only processes and a network.
 var Basic = []Fault{
 	{Name: "isolate a leader", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
@@ -26,10 +26,6 @@ var Basic = []Fault{
 		return []int{l}, false, nil
 	}},
 	{Name: "kill all nodes", Begin: func(n *Nemesis) ([]int, bool, error) { n.Kill(n.Members()...); return nil, true, nil }},
-}
-
-// More are the other faults that need only processes and a network.
-var More = []Fault{
 	{Name: "partition into halves", Begin: func(n *Nemesis) ([]int, bool, error) {
 		nodes := n.shuffled()
 		few, many := nodes[:(len(nodes)-1)/2], nodes[(len(nodes)-1)/2:]

@@ -6,7 +6,7 @@ import (
 
 // All returns every fault.
 func All() (all []Fault) {
-	for _, some := range [][]Fault{Basic, More, {LateDelivery}, Commits(), Clocks, Disks, Corruptions, Membership} {
+	for _, some := range [][]Fault{Basic, {LateDelivery}, Commits(), Clocks, Disks, Corruptions, Membership} {
 		all = append(all, some...)
 	}
 	return all
