@@ -24,6 +24,8 @@ const (
 	retentionDelay = 62 * time.Second
 	// collectionLag is the mean time from the end of a version's retention to its collection.
 	collectionLag = 15 * time.Second
+	// advancesPerRetention is how often a cluster raises its safe point within one retention.
+	advancesPerRetention = 64
 )
 
 // sustainedRun is the cluster of a sustained stage between its two passes.
@@ -76,7 +78,7 @@ func (r *sustainedRun) collect(ctx context.Context) {
 		return
 	}
 	age, err := t.inst.SafePointAge(ctx)
-	if err == nil && age > retention+collectionLag {
+	if err == nil && age > retention+retention/advancesPerRetention+collectionLag {
 		err = fmt.Errorf("the safe point is %v old with a retention of %v", age, retention)
 	}
 	if err != nil {
