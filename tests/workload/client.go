@@ -104,32 +104,17 @@ func (c *Client) call(args ...any) (*wire.Reply, bool) {
 	return r, c.ok(end)
 }
 
-// Try runs attempt on the current node or, with Failover, on all nodes in random order until one
-// does not reject it.
-func (c *Client) Try(attempt func(Target) Outcome) (end Outcome) {
-	if !c.w.Failover {
-		end = attempt(c.target())
-		c.ok(end)
-		return end
-	}
-	for _, i := range c.Rng.Perm(len(c.targets)) {
-		if end = attempt(c.targets[i]); end != Rejected {
-			break
-		}
-	}
-	return end
-}
-
-// do runs an operation and records each attempt.
-func (c *Client) do(o op.Op) (res op.Result, end Outcome) {
-	end = c.Try(func(t Target) (end Outcome) {
-		e := &history.Event{Client: c.ID, Node: t.Name(), Op: o, Call: c.w.Now()}
-		if res, end = t.Do(o); end == Unknown && o.ReadOnly() {
-			return Rejected // a read without a reply constrains nothing
-		}
+// do runs an operation on the current node, and records it.
+func (c *Client) do(o op.Op) (op.Result, Outcome) {
+	t := c.target()
+	e := &history.Event{Client: c.ID, Node: t.Name(), Op: o, Call: c.w.Now()}
+	res, end := t.Do(o)
+	if end == Unknown && o.ReadOnly() {
+		end = Rejected // a read without a reply constrains nothing
+	} else {
 		c.w.Record(e, res, end)
-		return end
-	})
+	}
+	c.ok(end)
 	return res, end
 }
 

@@ -76,8 +76,6 @@ const (
 type Workload struct {
 	// Pause is the longest time that a client started by Run sleeps between two steps.
 	Pause time.Duration
-	// Failover makes a client offer each operation to all nodes until one does not reject it.
-	Failover bool
 	// The keys of the mixed workload. There are few, so that clients contend.
 	Registers, Counters, Sequences, Locks []string
 

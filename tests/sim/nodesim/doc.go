@@ -2,7 +2,7 @@
 // clocks. It runs the product's code from the router and the transaction coordinator down to the store.
 //
 // A run injects faults from one list while the clients of package workload use all nodes. After
-// healing, the cluster must serve again, all leases must expire, each store must be consistent, and all
+// healing, the cluster must serve again, all locks must expire, each store must be consistent, and all
 // replicas must be identical. A vacuous run also fails. Package fakegroup can replace Raft, which makes
 // a run ten times cheaper and changes leaders more often. TestContention and TestLockChanges also run
 // the servers' RESP sessions, and are the only runs of -short. Every run records requests between
