@@ -48,7 +48,7 @@ func TestResolveFollowsTheRecord(t *testing.T) {
 		"a part can no longer come":    {primary: staging(past), secondLook: true, decided: aborted, want: "decide-abort remove"},
 		"a part's record is damaged":   {primary: staging(past), part: damaged, secondLook: true, want: "fail"},
 		"the record is damaged":        {primary: damaged, prewritten: past, secondLook: true, want: "fail"},
-		"a part's record is not known": {primary: staging(past), part: op.Result{Status: op.Collected}, secondLook: true, want: "fail"},
+		"a part's record is not known": {primary: staging(past), part: op.Result{Status: op.Collected}, secondLook: true, want: "retry"},
 	} {
 		runScripted(t, twoRanges, func(s *scripted) {
 			var steps []string
@@ -80,7 +80,9 @@ func TestResolveFollowsTheRecord(t *testing.T) {
 			if wait {
 				steps = append(steps, "wait")
 			}
-			if err != nil {
+			if errors.Is(err, ErrTryAgain) {
+				steps = append(steps, "retry")
+			} else if err != nil {
 				steps = append(steps, "fail")
 			}
 			if got := strings.Join(steps, " "); got != test.want {

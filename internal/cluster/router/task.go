@@ -119,7 +119,7 @@ func (t *task) round() {
 	rest = t.readLocal(batches, rest)
 	for _, b := range batches {
 		if !b.isLocalRead() {
-			results, err := t.Await(b)
+			results, err := t.await(b)
 			rest = t.finishBatch(b, results, err, rest)
 		}
 	}
@@ -234,7 +234,7 @@ func (t *task) submit(b *batch) {
 	}
 }
 
-func (t *task) Await(b *batch) ([]op.Result, error) {
+func (t *task) await(b *batch) ([]op.Result, error) {
 	if b.err == errOversized {
 		return []op.Result{{Status: op.Oversized}}, nil
 	}
