@@ -73,27 +73,7 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 		return nil, errors.Join(err, r.close())
 	}
 	r.began = time.Now()
-	r.cluster, err = framework.NewCluster(framework.ClusterConfig{
-		Nodes:         o.nodes,
-		Spare:         o.spare,
-		Program:       before,
-		ProgramArgs:   map[string][]string{now: {"--upgrade-finalize", "manual"}},
-		DiskBytes:     o.diskMiB << 20,
-		Clocks:        !o.quick,
-		Traps:         !o.quick,
-		Impairable:    !o.quick,
-		DistanceMilli: o.distance,
-		Stopping:      ctx.Done(),
-		Args: []string{
-			"--partitions", fmt.Sprint(o.partitions),
-			"--replication-factor", fmt.Sprint(o.replication),
-			"--log-segment-bytes", "8388608",
-			"--memtable-bytes", "33554432",
-			"--checkpoint-interval-ms", "2000",
-			"--disk-reserve-bytes", fmt.Sprint(nemesis.Reserve),
-			"--history-retention-ms", fmt.Sprint(retention.Milliseconds()),
-		},
-	})
+	r.cluster, err = framework.NewCluster(r.clusterConfig(before, now))
 	if err != nil {
 		return nil, errors.Join(err, r.close())
 	}
@@ -105,8 +85,47 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 		Lasting:     !o.quick,
 		Builds:      [2]string{before, now},
 	}
+	r.selectFaults(only)
+	if len(r.faults) == 0 {
+		return nil, errors.Join(fmt.Errorf("--faults: no fault matches %q", o.only), r.close())
+	}
+	r.schedule = nemesis.NewSchedule(rng, r.faults)
+	if o.from != "" {
+		r.stages = upgradeStages(before, now)
+	}
+	return r, nil
+}
+
+// clusterConfig describes a cluster that starts with the program before, and may be upgraded to now.
+func (r *runner) clusterConfig(before, now string) framework.ClusterConfig {
+	o := r.o
+	return framework.ClusterConfig{
+		Nodes:         o.nodes,
+		Spare:         o.spare,
+		Program:       before,
+		ProgramArgs:   map[string][]string{now: {"--upgrade-finalize", "manual"}},
+		DiskBytes:     o.diskMiB << 20,
+		Clocks:        !o.quick,
+		Traps:         !o.quick,
+		Impairable:    !o.quick,
+		DistanceMilli: o.distance,
+		Stopping:      r.ctx.Done(),
+		Args: []string{
+			"--partitions", fmt.Sprint(o.partitions),
+			"--replication-factor", fmt.Sprint(o.replication),
+			"--log-segment-bytes", "8388608",
+			"--memtable-bytes", "33554432",
+			"--checkpoint-interval-ms", "2000",
+			"--disk-reserve-bytes", fmt.Sprint(nemesis.Reserve),
+			"--history-retention-ms", fmt.Sprint(retention.Milliseconds()),
+		},
+	}
+}
+
+// selectFaults selects the faults whose names match, and notes those that this run cannot inject.
+func (r *runner) selectFaults(only *regexp.Regexp) {
 	faults := nemesis.All()
-	if o.quick {
+	if r.o.quick {
 		faults = nemesis.Basic
 	}
 	for _, f := range faults {
@@ -118,14 +137,6 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 			r.faults = append(r.faults, f)
 		}
 	}
-	if len(r.faults) == 0 {
-		return nil, errors.Join(fmt.Errorf("--faults: no fault matches %q", o.only), r.close())
-	}
-	r.schedule = nemesis.NewSchedule(rng, r.faults)
-	if o.from != "" {
-		r.stages = upgradeStages(before, now)
-	}
-	return r, nil
 }
 
 func (r *runner) unsupported(f nemesis.Fault) string {
