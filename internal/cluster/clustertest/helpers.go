@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 
@@ -16,6 +17,23 @@ func Run(t *testing.T, nodes, partitions int, test func(t *testing.T, c *Cluster
 	synctest.Test(t, func(t *testing.T) {
 		c := Start(t, dir, nodes, partitions)
 		defer c.Close()
+		test(t, c)
+	})
+}
+
+// RunSteady is Run for a test that measures delays. The nodes lead the partitions in turn, and the controller
+// moves no leadership. In Run, it balances the leaders within the first seconds, which delays requests.
+func RunSteady(t *testing.T, nodes, partitions int, test func(t *testing.T, c *Cluster)) {
+	t.Helper()
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := New(t, dir, nodes, partitions, 1)
+		defer c.Close()
+		c.Tune = func(_ int, cfg *node.Config) { cfg.KeepLeaders = true }
+		c.OpenAll()
+		for i := range partitions {
+			c.lead(uint32(i+1), i%nodes)
+		}
 		test(t, c)
 	})
 }
@@ -63,6 +81,21 @@ func Get(key string) *op.Get { return &op.Get{Key: []byte(key)} }
 // Position returns the position of a key in the range map.
 func Position(key string) *op.Position {
 	return &op.Position{Slot: op.Slot([]byte(key)), Name: []byte(key)}
+}
+
+// lead makes node i the leader of a partition, and waits until all nodes know that.
+func (c *Cluster) lead(id uint32, i int) {
+	c.t.Helper()
+	leader := c.Nodes[i].Stats().NodeID
+	c.Wait(func() error { return c.Nodes[i].Operator().Lead(c.t.Context(), id, leader) })
+	c.Wait(func() error {
+		for k, n := range c.Nodes {
+			if n.Router().KnownLeader(id) != leader {
+				return fmt.Errorf("node %d does not know that node %d leads partition %d", k, i, id)
+			}
+		}
+		return nil
+	})
 }
 
 // Split splits a partition through node i, retrying until it succeeds, and returns the child.

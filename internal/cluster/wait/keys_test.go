@@ -240,10 +240,9 @@ const roundTrip = 20 * time.Millisecond
 // A waiter begins its attempt before the push has committed if its keys are in one partition, and
 // otherwise one read later. The tags a and b are in different ones.
 func TestWokenWaiterNeedsNoAdmission(t *testing.T) {
-	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.RunSteady(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		const low = "{a}low"
 		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
-		time.Sleep(15 * time.Second) // The leaders settle.
 		leader := c.AwaitLeader(c.Nodes[0].Router().Partition(op.Key([]byte(low))))
 		follower := (leader + 1) % 3
 		for high, reserved := range map[string][]bool{"{a}high": {true, false}, "{b}high": {false}} {
@@ -401,7 +400,7 @@ func TestNoAttemptOnAbsentKey(t *testing.T) {
 
 // If elements arrive while a command is admitted, it makes an attempt only if earlier waiters leave one.
 func TestPushDuringAdmission(t *testing.T) {
-	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.RunSteady(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(jobsPartition(c))
 		waiters := blockOn(t, c, leader, leader)
 		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})

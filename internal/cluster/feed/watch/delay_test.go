@@ -20,7 +20,7 @@ func TestDelayOfAWatcher(t *testing.T) {
 		later      time.Duration
 	}{{1, false, 0}, {4, true, 0}, {4, false, 2 * roundTrip}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			clustertest.Run(t, 3, c.partitions, func(t *testing.T, cluster *clustertest.Cluster) {
+			clustertest.RunSteady(t, 3, c.partitions, func(t *testing.T, cluster *clustertest.Cluster) {
 				cluster.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
 				for i, n := range cluster.Nodes {
 					since := clustertest.Now(t, n)
