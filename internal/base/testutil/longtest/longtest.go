@@ -32,3 +32,16 @@ func SkipInInnerLoop(t testing.TB) {
 		t.Skip("skipped with -short, unless REQUIRE_RIG is 1")
 	}
 }
+
+// Full reports whether REQUIRE_RIG=1 selects the full suite, as .ci/run does.
+func Full() bool { return os.Getenv("REQUIRE_RIG") == "1" }
+
+// SkipUnlessFull skips a test that compiles an old release, builds a package or needs the libraries
+// of another language, unless the full suite runs. -short also skips it.
+func SkipUnlessFull(t testing.TB) {
+	t.Helper()
+	SkipIfShort(t)
+	if !Full() {
+		t.Skip("part of the full suite; set REQUIRE_RIG=1 to run it")
+	}
+}
