@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"strconv"
 	"testing"
@@ -14,21 +13,13 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Redis starts a redis-server on a free loopback port for the duration of the test. If redis-server
-// is not installed, it skips the test, or fails it when REQUIRE_RIG is 1. flags are added to its
-// command line.
+// Redis starts a redis-server on a free loopback port for the duration of the test, which becomes part
+// of the full suite. flags are added to the command line.
 func Redis(t testing.TB, flags ...string) (addr string) {
 	t.Helper()
-	longtest.SkipInInnerLoop(t)
-	path, err := exec.LookPath("redis-server")
-	if err != nil {
-		if os.Getenv("REQUIRE_RIG") == "1" {
-			t.Fatal("redis-server is not installed")
-		}
-		t.Skip("redis-server is not installed")
-	}
+	longtest.Need(t, "redis-server")
 	port := FreePort(t)
-	cmd := exec.Command(path, append([]string{"--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", t.TempDir(),
+	cmd := exec.Command("redis-server", append([]string{"--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", t.TempDir(),
 		"--daemonize", "no"}, flags...)...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

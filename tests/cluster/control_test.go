@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/chaos/round"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
@@ -12,6 +13,7 @@ import (
 
 // A round must report writes that none of its clients has made. The spare gives each client a second connection.
 func TestRoundFindsPlantedWrites(t *testing.T) {
+	longtest.SkipUnlessFull(t)
 	rng, seed := newRand(t)
 	r := round.New(&nemesis.Nemesis{Cluster: launchWith(t, framework.ClusterConfig{Nodes: 1, Spare: 1}), Rng: rng}, "p.", seed)
 	defer r.Close()

@@ -12,9 +12,7 @@ import (
 
 	"kahuna/tests/chaos/round"
 	"kahuna/tests/framework"
-	"kahuna/tests/framework/inject"
 	"kahuna/tests/framework/nemesis"
-	"kahuna/tests/framework/netns"
 )
 
 var (
@@ -64,7 +62,7 @@ func runRound(t *testing.T, r *round.Round, fault nemesis.Fault) {
 	t.Logf("%d operations checked: %s", r.Load.Checked(), r.Load.Counts())
 }
 
-// launch starts a cluster of n nodes for the test, or skips the test if that is unsupported.
+// launch starts a cluster of n nodes for the test.
 func launch(t *testing.T, n int, args ...string) *framework.Cluster {
 	t.Helper()
 	return launchIn(t, "", n, args...)
@@ -83,7 +81,7 @@ func launchWith(t *testing.T, o framework.ClusterConfig) *framework.Cluster {
 	}
 	o.Program = cmp.Or(o.Program, *programFlag, program)
 	f, err := framework.NewCluster(o)
-	if (errors.Is(err, netns.ErrNone) || errors.Is(err, inject.ErrUnsupported)) && !framework.Required() || errors.Is(err, framework.ErrNoLoop) {
+	if errors.Is(err, framework.ErrNoLoop) {
 		t.Skip(err)
 	}
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // loses power during the next attempt, and again once it has the only replica. It must keep every
 // value.
 func TestLargeSnapshotUnderFaults(t *testing.T) {
-	longtest.SkipIfShort(t)
+	longtest.SkipUnlessFull(t)
 	const mib = 96
 	p := launchWith(t, framework.ClusterConfig{Nodes: 2, DiskBytes: 1 << 30, Args: []string{"--replication-factor", "1", "--split-bytes", "0",
 		"--memtable-bytes", "33554432", "--log-segment-bytes", "8388608"}})

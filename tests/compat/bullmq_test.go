@@ -2,13 +2,10 @@ package compat
 
 import (
 	"testing"
-
-	"kahuna/internal/base/testutil/longtest"
 )
 
 // TestBullMQ runs BullMQ through a follower, and kills the leader of all partitions meanwhile.
 func TestBullMQ(t *testing.T) {
-	longtest.SkipIfShort(t)
 	modules := nodeLibraries(t)
 	nodes, admin := startPlacedCluster(t)
 	partitions := []string{"0", "1"}

@@ -8,19 +8,18 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/framework"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // debianPython is the interpreter that Debian's packages are for.
 const debianPython = "/usr/bin/python3"
 
-// need skips the test unless probe succeeds. It fails the test instead if framework.Required is true.
+// need makes the test part of the full suite, and fails it unless probe succeeds.
 func need(t *testing.T, what string, probe *exec.Cmd) {
 	t.Helper()
-	if out, err := probe.CombinedOutput(); err != nil && framework.Required() {
+	longtest.SkipUnlessFull(t)
+	if out, err := probe.CombinedOutput(); err != nil {
 		t.Fatalf("the test needs %s: %v\n%s", what, err, out)
-	} else if err != nil {
-		t.Skipf("the test needs %s: %v\n%s", what, err, out)
 	}
 }
 
@@ -44,9 +43,10 @@ func TestNode(t *testing.T) {
 }
 
 func nodeModules(t *testing.T) []string {
+	longtest.Need(t, "node")
 	modules := os.Getenv("TEST_NODE_MODULES")
 	if modules == "" {
-		t.Skip("TEST_NODE_MODULES names no node_modules directory with ioredis and redis")
+		t.Fatal("TEST_NODE_MODULES names no node_modules directory with ioredis and redis")
 	}
 	return filepath.SplitList(modules)
 }
@@ -54,6 +54,7 @@ func nodeModules(t *testing.T) []string {
 // TestOtherLanguages runs programs that use the clients of other languages as Debian has them,
 // those that are installed.
 func TestOtherLanguages(t *testing.T) {
+	longtest.SkipUnlessFull(t)
 	for _, l := range []struct{ name, packages, has, run string }{
 		{"PHP", "php-cli php-redis php-predis", "php -r 'exit(class_exists(\"Redis\") && stream_resolve_include_path(\"Predis/autoload.php\") ? 0 : 1);'", "php testdata/clients/php.php"},
 		{"Ruby", "ruby-redis", "ruby -e 'gem \"redis\", \"~> 4\"'", "ruby testdata/clients/ruby.rb"},
@@ -90,9 +91,10 @@ func TestNodeLibraries(t *testing.T) {
 }
 
 func nodeLibraries(t *testing.T) string {
+	longtest.Need(t, "node")
 	modules := os.Getenv("TEST_NODE_LIBRARIES")
 	if modules == "" {
-		t.Skip("TEST_NODE_LIBRARIES names no node_modules directory with ioredis, bullmq, redis-semaphore and rate-limiter-flexible")
+		t.Fatal("TEST_NODE_LIBRARIES names no node_modules directory with ioredis, bullmq, redis-semaphore and rate-limiter-flexible")
 	}
 	return modules
 }

@@ -16,8 +16,10 @@ import (
 func TestConformance(t *testing.T) {
 	longtest.SkipInInnerLoop(t)
 	t.Parallel()
-	go pythons() // the packages build while the cluster starts
-	go nodes()
+	if longtest.Full() { // The packages build while the cluster starts.
+		go pythons()
+		go nodes()
+	}
 	k := startCluster(t)
 	agents := startAgents(t)
 	crowd := startCrowd(t, k, agents)

@@ -72,15 +72,15 @@ type missingTool string
 
 func (m missingTool) Error() string { return string(m) }
 
-// installed returns the result of an installer. If a tool is missing, it returns nothing and records a
-// skipped subtest, unless framework.Required is true.
+// installed returns the result of an installer. Outside the full suite, it returns nothing and records a
+// skipped subtest.
 func installed(t *testing.T, install func() ([]installation, error)) []installation {
 	t.Helper()
-	all, err := install()
-	if _, missing := err.(missingTool); missing && !framework.Required() {
-		t.Run("missing", func(t *testing.T) { t.Skip(err) })
+	if !longtest.Full() {
+		t.Run("packages", func(t *testing.T) { longtest.SkipUnlessFull(t) })
 		return nil
 	}
+	all, err := install()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,21 +9,17 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/framework"
-	"kahuna/tests/framework/docrun"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // TestBrowser runs browser.js against three nodes. TEST_BROWSER_MODULES names a node_modules
 // directory with playwright-core.
 func TestBrowser(t *testing.T) {
 	t.Parallel()
-	docrun.Need(t, "chromium")
-	docrun.Need(t, "redis-cli")
+	longtest.Need(t, "chromium", "node", "redis-cli")
 	modules := os.Getenv("TEST_BROWSER_MODULES")
-	if modules == "" && framework.Required() {
-		t.Fatal("TEST_BROWSER_MODULES is not set")
-	} else if modules == "" {
-		t.Skip("TEST_BROWSER_MODULES names no node_modules directory with playwright-core")
+	if modules == "" {
+		t.Fatal("TEST_BROWSER_MODULES names no node_modules directory with playwright-core")
 	}
 	var nodes []map[string]any
 	var join []string

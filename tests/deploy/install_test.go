@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kahuna/internal/app/version"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework/docrun"
 )
 
@@ -100,9 +101,10 @@ func checkNotices(t *testing.T, sh *docrun.Shell, command string) {
 	}
 }
 
-// optional skips a test if a program is missing, even in CI, which does not install it.
+// optional is longtest.Need for a program that CI does not install. It skips the test if the program is missing.
 func optional(t *testing.T, program string) {
 	t.Helper()
+	longtest.SkipUnlessFull(t)
 	if _, err := exec.LookPath(program); err != nil {
 		t.Skip(err)
 	}

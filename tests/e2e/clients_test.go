@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"kahuna/commands/scripttest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -178,15 +179,12 @@ func ownCommands(t *testing.T, ctx context.Context, c *redis.Client, p string) {
 
 // TestRedisCLI runs the stock redis-cli.
 func TestRedisCLI(t *testing.T) {
-	path, err := exec.LookPath("redis-cli")
-	if err != nil {
-		skipOrFail(t, "redis-cli is not installed")
-	}
+	longtest.Need(t, "redis-cli")
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	_, port, _ := net.SplitHostPort(s.Listen)
 	cli := func(input string, args ...string) string {
 		t.Helper()
-		cmd := exec.Command(path, append([]string{"-p", port}, args...)...)
+		cmd := exec.Command("redis-cli", append([]string{"-p", port}, args...)...)
 		cmd.Stdin = strings.NewReader(input)
 		out, err := cmd.CombinedOutput()
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -127,9 +128,7 @@ func TestExamples(t *testing.T) {
 	})
 	t.Run("rate limit", func(t *testing.T) {
 		e := &examples{t, e.s, e.goes}
-		if _, err := exec.LookPath("redis-cli"); err != nil {
-			skipOrFail(t, "redis-cli is not installed")
-		}
+		longtest.Need(t, "redis-cli")
 		e.runs("", 0, "rate-limit.sh", "ann", "2", "600")
 		e.runs("true\n", 0, "rate", "ann", "2", "600")
 		e.runs("", 75, "rate-limit.sh", "ann", "2", "600")

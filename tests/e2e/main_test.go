@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 	"kahuna/tests/workload/durability"
@@ -52,10 +53,10 @@ func newRand(t *testing.T) (*rand.Rand, uint64) {
 	return rand.New(rand.NewPCG(seed, 0)), seed
 }
 
-// skipOrFail skips a test that lacks a prerequisite, or fails it if framework.Required is true.
+// skipOrFail skips a test that lacks a feature of the kernel, or fails it in the full suite.
 func skipOrFail(t *testing.T, format string, args ...any) {
 	t.Helper()
-	if framework.Required() {
+	if longtest.Full() {
 		t.Fatalf(format, args...)
 	}
 	t.Skipf(format, args...)

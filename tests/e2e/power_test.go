@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/workload/durability"
 )
@@ -19,6 +20,7 @@ import (
 // disk creates a disk, or skips the test.
 func disk(t *testing.T, bytes int64) *framework.Disk {
 	t.Helper()
+	longtest.SkipUnlessFull(t)
 	dir := t.TempDir()
 	// otherwise other tests' mount namespaces keep the disk alive after a cut
 	if err := framework.Share(dir); err != nil {
@@ -34,7 +36,7 @@ func disk(t *testing.T, bytes int64) *framework.Disk {
 		t.Skip(err) // a kernel limitation, so it is not required
 	}
 	if err != nil {
-		skipOrFail(t, "a disk can't be made: %v", err)
+		t.Fatalf("a disk can't be made: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := d.Close(); err != nil {

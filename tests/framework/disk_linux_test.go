@@ -11,7 +11,7 @@ import (
 
 // Every cut loses the unsynced data, even while other files are synced, and keeps the synced data.
 func TestCut(t *testing.T) {
-	longtest.SkipIfShort(t)
+	longtest.SkipUnlessFull(t)
 	dir := t.TempDir()
 	if err := Share(dir); err != nil {
 		t.Skip(err)

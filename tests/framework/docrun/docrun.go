@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -141,15 +142,8 @@ func Commands(block string) (commands [][]string) {
 	return commands
 }
 
-// Need skips the test unless all programs are installed. It fails the test instead if
-// framework.Required is true.
+// Need is longtest.Need.
 func Need(t testing.TB, programs ...string) {
 	t.Helper()
-	for _, name := range programs {
-		if _, err := exec.LookPath(name); err != nil && framework.Required() {
-			t.Fatal(err)
-		} else if err != nil {
-			t.Skip(err)
-		}
-	}
+	longtest.Need(t, programs...)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os"
 	"testing"
 	"time"
 
@@ -16,11 +15,8 @@ import (
 // A slow node's packets arrive late. Other nodes are unaffected, and the delay can be removed. A
 // distance remains.
 func TestSlow(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipUnlessFull(t)
 	n, err := New(2)
-	if errors.Is(err, ErrNone) && os.Getenv("REQUIRE_RIG") != "1" {
-		t.Skip(err)
-	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ package longtest
 import (
 	"flag"
 	"os"
+	"os/exec"
 	"testing"
 )
 
@@ -43,5 +44,16 @@ func SkipUnlessFull(t testing.TB) {
 	SkipIfShort(t)
 	if !Full() {
 		t.Skip("part of the full suite; set REQUIRE_RIG=1 to run it")
+	}
+}
+
+// Need is SkipUnlessFull for a test that runs other programs. It fails the test if one is not installed.
+func Need(t testing.TB, programs ...string) {
+	t.Helper()
+	SkipUnlessFull(t)
+	for _, name := range programs {
+		if _, err := exec.LookPath(name); err != nil {
+			t.Fatalf("%v; install it as .ci/run does", err)
+		}
 	}
 }
