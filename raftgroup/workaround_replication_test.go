@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // With one of three nodes down, a write needs the other follower. A lost message must not delay it
@@ -156,6 +158,35 @@ func TestSlowFollowerKeepsUp(t *testing.T) {
 		defer cancel()
 		if _, _, err := last.Wait(ctx); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// The log of a deposed leader can have its successor's entries, which must not go out in a request of the old term.
+func TestAppendIsFilledOnlyInItsTerm(t *testing.T) {
+	inCluster(t, 3, 0, Timing{MaxAppendEntries: 1}, func(t *testing.T, c *cluster) {
+		first := c.leader()
+		second := c.others(first)[0]
+		first.propose("entry")
+		term := leads(first.group.instance.Load())
+		filled := func() bool {
+			// Nothing is known of this follower in any term, so a request from the start of the log matches it.
+			req := &raft.AppendEntriesRequest{Term: term, Entries: []*raft.Log{{Index: 1}}}
+			first.group.instance.Load().transport.fillAppend("new", req)
+			return len(req.Entries) > 1
+		}
+		if !filled() {
+			t.Fatal("the leader did not fill a request of its term")
+		}
+		for _, next := range []*node{second, first} {
+			if err := c.leader().group.TransferLeadership(t.Context(), next.id); err != nil {
+				t.Fatal(err)
+			}
+			c.leader(next).propose("entry")
+			c.caughtUp(next, c.nodes...)
+			if filled() {
+				t.Errorf("%s filled a request of term %d while %s leads a later term", first.id, term, next.id)
+			}
 		}
 	})
 }
