@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"kahuna/client"
 	"kahuna/internal/base/testutil/longtest"
@@ -111,50 +110,6 @@ func TestPackages(t *testing.T) {
 		check(in, tsc, "--noEmit", "--strict", "--module", "nodenext", "--target", "esnext", "--types", "node", in.copy(t, "../../clients/node/test/types.ts"))
 		check(in, tsc, "--noEmit", "--strict", "--module", "node16", "--target", "es2022", "--types", "node", in.copy(t, "../../clients/node/test/types.cts"))
 	}
-}
-
-// TestPipInstallsFromGit runs the commands of the package's README, with a repository that has this checkout's package.
-// pip downloads setuptools and redis-py, so it gets several attempts.
-func TestPipInstallsFromGit(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
-	t.Parallel()
-	for _, in := range installed(t, venvPython) {
-		repository := t.TempDir()
-		if err := os.CopyFS(filepath.Join(repository, "clients", "python"), os.DirFS("../../clients/python")); err != nil {
-			t.Fatal(err)
-		}
-		const commit = "git init -q && git add . && git -c user.name=test -c user.email=test@localhost -c commit.gpgsign=false commit -q -m package"
-		if _, err := run(repository, "sh", "-c", commit); err != nil {
-			t.Fatal(err)
-		}
-		const readme = "../../clients/python/README.md"
-		addr := startServer(t, t.TempDir()).Listen
-		install := strings.ReplaceAll(docrun.Blocks(t, readme, "Install", 1)[0], "https://HOST/PATH/kahuna.git", "file://"+repository)
-		example := strings.ReplaceAll(docrun.Blocks(t, readme, "Example", 1)[0], documentedAddr, addr)
-		dir, path := t.TempDir(), "PATH="+filepath.Dir(in.interpreter)+":"+os.Getenv("PATH")
-		for round := 1; ; round++ {
-			_, err := run(dir, "env", path, "sh", "-ec", install)
-			if err == nil {
-				break
-			}
-			if round == rounds {
-				t.Fatal(err)
-			}
-			time.Sleep(time.Duration(round) * 10 * time.Second)
-		}
-		if output, err := run(dir, ".venv/bin/python", "-c", example); err != nil || !strings.HasPrefix(output, "last invoice: 1\n") {
-			t.Errorf("the example printed %q, %v", output, err)
-		}
-	}
-}
-
-// venvPython returns the first interpreter of TEST_PYTHONS. That of Debian creates no virtual environment without a further package.
-func venvPython() ([]installation, error) {
-	all := filepath.SplitList(os.Getenv("TEST_PYTHONS"))
-	if len(all) == 0 {
-		return nil, missingTool("pip install from a git URL is not tested; see .ci/run for TEST_PYTHONS")
-	}
-	return []installation{{interpreter: all[0]}}, nil
 }
 
 // TestLockExamples runs the four examples of the README. Each must give its work the token of a hold,

@@ -147,7 +147,8 @@ export class Connection {
     const addresses = resolver.addresses.map((address) => ({ address, family: isIP(address) }));
     /** @type {import("node:net").LookupFunction} */
     const lookup = (_, { all }, done) => setImmediate(() => (all ? done(null, addresses) : done(null, addresses[0].address, addresses[0].family)));
-    const socket = tls ? connectTls({ host, port, lookup, ...tls }) : createConnection({ host, port, lookup });
+    const tlsOptions = typeof tls === "object" ? tls : {}; // ioredis has replaced the name of a profile with its options.
+    const socket = tls ? connectTls({ host, port, lookup, ...tlsOptions }) : createConnection({ host, port, lookup });
     this.peer = addresses[0].address;
     return socket.once("connect", () => {
       if (socket.remoteAddress !== this.peer) resolver.demote(this.peer);
