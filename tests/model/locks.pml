@@ -5,6 +5,10 @@
  * The client may give up: it closes its connection, and sends UNLOCK until that returns 0. Another process with
  * the same owner may send such an UNLOCK too, while the client keeps waiting.
  *
+ * The node sees the close after any delay, and until then cannot tell these two cases apart. Giving up therefore works
+ * only if the node has seen the close, or has replied, before the last UNLOCK. GUARD_UNLOCK_LAST is that condition. The
+ * server does not enforce it, and without it a late close leaves a lasting hold.
+ *
  * The client's node makes up to two calls, and can stop at any point. A call can be lost, can arrive at any time,
  * and can arrive twice unless the recipient drops the copy. A response can be lost. The leader may propose a queued
  * call at any time, which covers every order of the queue, every wake-up, and the options WAITED and KEEP. It may also
@@ -25,8 +29,9 @@
 #define GUARD_AWAIT_CANCEL      8 /* without its result, the reply is UNCERTAIN */
 #define GUARD_RAISE_BARRIER     9 /* an UNLOCK that finds no hold raises the owner's barrier */
 #define GUARD_REFUSE_OLD       10 /* the log refuses a call that is older than the lifetime of a barrier */
-#define GUARD_STOP_IF_GONE     11 /* a node does not repeat a barred call for a client that has gone */
+#define GUARD_STOP_IF_GONE     11 /* a node does not repeat a barred call once it has seen the close */
 #define GUARD_REPEAT_IF_THERE  12 /* but it does for a client that still waits */
+#define GUARD_UNLOCK_LAST      13 /* the client's last UNLOCK follows the reply, or the arrival of the close */
 
 #define FAULT_LATE_WAIT        101 /* an answered wait runs again, although no message is duplicated */
 #define FAULT_UNLOCK_OVERTAKES 102 /* an UNLOCK overtakes its owner's LOCK, although nothing fails */
@@ -68,7 +73,8 @@ chan proposals = [2] of { mtype, byte };
 /* What the client has seen, and what has happened. */
 mtype reply = NONE;
 byte effects;
-bool received, gone, gaveUp;
+bool received, gaveUp;
+bool gone; /* the node has seen the close */
 
 #define ANSWERED    (response != NONE && response != DROPPED)
 #define ANY_QUEUED  (queued[1] || queued[2])
@@ -224,8 +230,13 @@ inline unlock() {
 
 proctype Client() {
 end:
-	atomic { received && (!V5 || ANY_QUEUED || len(proposals) > 0) -> gone = true };
-	atomic { unlock(); gaveUp = true }
+	if
+	:: atomic { received && (!V5 || ANY_QUEUED || len(proposals) > 0) -> gone = true }
+	:: !V5 && reply != NONE
+	:: received && !ON(GUARD_UNLOCK_LAST)
+	fi;
+	atomic { unlock(); gaveUp = true };
+	gone = true /* a late close */
 }
 
 proctype SameOwner() {
