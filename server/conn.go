@@ -38,9 +38,9 @@ type conn struct {
 	account *memory.Account // nil without Config.Memory
 	spare   int             // bytes taken from srv.spare
 
-	reserved   *Reserved // nil for an ordinary connection
-	bytes      byteCounters
-	lossWithin time.Duration // the bound of detectLoss, or 0
+	reserved  *Reserved // nil for an ordinary connection
+	bytes     byteCounters
+	outageMax time.Duration // the outage that detectLoss tolerates, or 0
 
 	suspension  atomic.Pointer[suspension] // set while a command blocks
 	readErr     error                      // ended reading; earlier commands are still served

@@ -97,7 +97,7 @@ type ConnInfo struct {
 	// Reset reports whether the client has reset the connection. A client that has closed its connection does that when
 	// it receives data. Reset always returns false except on Linux.
 	Reset func() bool
-	// DetectLoss makes the connection end if the client's machine does not respond for a time. It never extends an
-	// earlier bound. Only Serve and Resume may call it.
-	DetectLoss func(within time.Duration)
+	// DetectLoss makes the connection survive a network outage of the given length, and end if the client's machine
+	// stays silent. It never extends an earlier length. Only Serve and Resume may call it.
+	DetectLoss func(outage time.Duration)
 }

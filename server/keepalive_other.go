@@ -8,3 +8,5 @@ import (
 )
 
 func limitUnacknowledged(syscall.RawConn, time.Duration) {}
+
+func limitBackoff(syscall.RawConn, time.Duration) bool { return false }

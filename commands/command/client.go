@@ -116,8 +116,8 @@ type Conn struct {
 	Gone func() bool
 	// Reset, if not nil, reports whether the client has reset the connection, and so receives no more replies.
 	Reset func() bool
-	// DetectLoss, if not nil, makes the connection end if the client's machine does not respond for a time.
-	DetectLoss func(within time.Duration)
+	// DetectLoss, if not nil, makes the connection end if the client's machine is silent for longer than an outage explains.
+	DetectLoss func(outage time.Duration)
 	// CountBytes, if not nil, sets the counters for the connection's traffic. They may be nil.
 	CountBytes func(in, out *atomic.Int64)
 	// Reserved is nil unless the connection exceeds clients-max.

@@ -178,7 +178,7 @@ func rebindLease(ctx context.Context, c *command.Call, o *op.LeaseRenew) error {
 	return nil
 }
 
-// A connection with a bound lease ends if its client's machine is silent for the lease's length, within these limits.
+// A connection with a bound lease survives a network outage of the lease's length, within these limits.
 // The lower one lets it outlast a few lost packets.
 const (
 	silenceMinMilli = 10_000
