@@ -6,6 +6,7 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/redis/pubsub"
+	"kahuna/internal/redis/resp"
 )
 
 const (
@@ -172,6 +173,9 @@ func parsePubsubNumsub(kind pubsub.Kind) func(p *command.Parser) command.Request
 	return func(p *command.Parser) command.Request {
 		names := p.Words()
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+			if kind == pubsub.Shard && isRedissonProbe(c, names) {
+				return resp.Error(errRedissonProbe)
+			}
 			counts, err := sessionOf(c.Host).pubsub.subscriberCounts(ctx, kind, names)
 			if err != nil {
 				return err
@@ -184,6 +188,17 @@ func parsePubsubNumsub(kind pubsub.Kind) func(p *command.Parser) command.Request
 			return nil
 		}}
 	}
+}
+
+const errRedissonProbe = "ERR PUBSUB SHARDNUMSUB without a channel, or with only the channel 0, is refused so that Redisson " +
+	"does not use shard channels; add a channel, or name your library with CLIENT SETINFO LIB-NAME"
+
+// isRedissonProbe reports whether a PUBSUB SHARDNUMSUB may be the call by which Redisson detects shard channels. If
+// that call succeeds, Redisson's waiters use them. Redisson drops such subscriptions when their slots move to a
+// master that it already knows, which every change of leader does. Its older releases pass no channel.
+func isRedissonProbe(c *command.Call, channels [][]byte) bool {
+	probe := len(channels) == 0 || len(channels) == 1 && string(channels[0]) == "0"
+	return probe && !c.InTxn && c.Host.SeesLentSlots()
 }
 
 func parsePubsubNumpat(*command.Parser) command.Request {

@@ -263,3 +263,26 @@ func TestTransactionsCountReceiversOnAllNodes(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyRedissonsProbeIsRefused(t *testing.T) {
+	for _, c := range []struct {
+		library, line        string
+		clusterPort, refused bool
+	}{
+		{"", "PUBSUB SHARDNUMSUB 0", true, true},
+		{"", "PUBSUB SHARDNUMSUB", true, true},
+		{"Redisson(app)", "PUBSUB SHARDNUMSUB 0", true, true},
+		{"Lettuce", "PUBSUB SHARDNUMSUB 0", true, false},
+		{"", "PUBSUB SHARDNUMSUB 0", false, false},
+		{"", "PUBSUB SHARDNUMSUB 1", true, false},
+		{"", "PUBSUB SHARDNUMSUB 0 1", true, false},
+		{"", "PUBSUB NUMSUB 0", true, false},
+		{"", "MULTI;PUBSUB SHARDNUMSUB 0;EXEC", true, false},
+	} {
+		s := &client{s: newFixture(command.Limits{}).Open(command.Conn{ID: 1, Cluster: c.clusterPort})}
+		s.send([]string{"CLIENT", "SETINFO", "lib-name", c.library})
+		if got := s.send(lines(c.line)...); strings.Contains(got, "-ERR") != c.refused {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}

@@ -12,7 +12,6 @@ import java.util.Set;
 import org.redisson.Redisson;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
-import org.redisson.config.ShardedSubscriptionMode;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.HostAndPort;
@@ -36,7 +35,6 @@ final class Clients {
     static RedissonClient redissonCluster(List<HostAndPort> nodes) {
         Config config = new Config().setLockWatchdogTimeout(Load.TTL.toMillis()).setNettyThreads(2);
         config.useClusterServers().addNodeAddress(nodes.stream().map(node -> "redis://" + node).toArray(String[]::new))
-                .setShardedSubscriptionMode(ShardedSubscriptionMode.OFF)
                 .setScanInterval(500).setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(2)
                 .setTimeout(TIMEOUT_MILLI).setConnectTimeout(TIMEOUT_MILLI).setSubscriptionTimeout(TIMEOUT_MILLI).setRetryAttempts(0);
         return Redisson.create(config);

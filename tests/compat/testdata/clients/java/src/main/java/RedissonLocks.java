@@ -26,6 +26,7 @@ final class RedissonLocks {
         RedissonClient clustered = Clients.redissonCluster(cluster);
         listen(follower, clustered);
         holdThroughFailover(load, clustered, single);
+        waitThroughFailover(load, clustered);
         contend(load, "redisson-lock-single", List.of(single, Clients.redisson(follower)));
         contend(load, "redisson-lock-cluster", List.of(clustered, Clients.redissonCluster(cluster)));
         load.afterwards(() -> awaitWakeUp("single-to-cluster", single, clustered));
@@ -63,6 +64,16 @@ final class RedissonLocks {
                 Load.await("the " + kind + " lock after its release", wanted::tryLock);
             });
         });
+    }
+
+    /** Checks that a waiter keeps its subscription. A semaphore has no TTL, so only a message ends the wait. */
+    private static void waitThroughFailover(Load load, RedissonClient client) {
+        var semaphore = client.getSemaphore("awaited");
+        var acquired = semaphore.acquireAsync();
+        load.afterwards(() -> Load.await("the wake-up of a waiter from before the failover", () -> {
+            semaphore.release(); // Redisson may still be subscribing again, so one release is not enough.
+            return acquired.isDone();
+        }));
     }
 
     /** Runs the guide's fenced lock in two clients, and checks mutual exclusion and the order of the tokens. */
