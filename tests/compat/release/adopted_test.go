@@ -18,6 +18,9 @@ func writeAdoptedLease(s *server) {
 	holder := s.must(fmt.Sprint("LEASE ADOPT ", lease)).Parts[1].Int
 	s.must(fmt.Sprint("LEASE RENEW ", lease, " 2592000000 HOLDER ", holder))
 	s.must(fmt.Sprint("KSET adopted v LEASE ", lease))
+	s.must(fmt.Sprint("LOCK kept kim 0 LEASE ", lease, " HOLDER ", holder))
+	s.must(fmt.Sprint("LOCK freed kim 0 LEASE ", lease, " HOLDER ", holder))
+	s.must(fmt.Sprint("UNLOCK freed kim LEASE ", lease, " HOLDER ", holder))
 	s.must(fmt.Sprint("MSET lease-id ", lease, " lease-holder ", holder))
 	s.must("SELECT 0")
 }

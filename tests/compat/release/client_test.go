@@ -171,3 +171,6 @@ var (
 		Waiters(context.Context, string) ([]client.Waiter, error)
 	} = (*client.Pool)(nil)
 )
+
+// What release 1.5.0 added.
+var _ = client.Options{GetPassword: func(context.Context) (string, error) { return "", nil }}

@@ -19,13 +19,14 @@ var (
 		"INCRBY counter 41", "SETRANGE large 99999 !", "SET \xff\x00binary \x00\xfe",
 		"LOCK exclusive alice 2592000000", "LOCK shared bob 2592000000 SHARED", "LOCK shared carol 2592000000 SHARED",
 		"LOCK semaphore dave 2592000000 PERMITS 3", "LOCK released erin 60000", "UNLOCK released erin",
+		"UNLOCK barred leo", // An UNLOCK without a hold raises a barrier.
 		"SEQCREATE orders START 100 STEP 10", "SEQNEXT orders COUNT 3",
 		"ACL SETUSER jobs on >secret +@read ~jobs:*",
 	}
 	secondWrites = []string{
 		"KSET config three", "DEL gone", "HDEL hash a", "LPOP list", "INCR counter", "SEQNEXT orders",
 		"MULTI", "SET {a}x 1", "SET {b}x 2", "SET {c}x 3", "SEQNEXT transfers", "EXEC",
-		"BEGIN", "INCR {a}x", "INCR {b}x", "COMMIT",
+		"BEGIN", "INCR {a}x", "INCR {b}x", "COMMIT", "UNLOCK barred mia",
 	}
 )
 
@@ -178,6 +179,7 @@ func recordKilled(t *testing.T, recorded string) {
 	writeAdoptedLease(s)
 	s.must("ACL SETLIMIT jobs CLIENTS 7")
 	s.must("CONFIG SET leader-zones east,west")
+	s.must("CONFIG SET notify-keyspace-events Ex")
 	s.must("SCRIPT LOAD return(7)")
 	id := s.must("BACKUP TO " + filepath.Join(backups, "full")).Int
 	s.must("PARTITION SPLIT 1")
