@@ -37,8 +37,8 @@ func forEachOrder(events []string, from int, f func(order []string)) {
 	}
 }
 
-// In any order of events, an attempt has one outcome. A failure is uncertain if and only if the waiter was sent,
-// and a grant that the request does not get is released.
+// In any order of events, an attempt has one outcome. A watch changes nothing, so no failure is uncertain.
+// A turn that the request does not get is given up.
 func TestRemoteWaiterInEveryOrderOfEvents(t *testing.T) {
 	granted := errors.New("granted")
 	forEachOrder([]string{"send", "cancel", "new leader", "grant", "lose"}, 0, func(order []string) {
@@ -46,7 +46,7 @@ func TestRemoteWaiterInEveryOrderOfEvents(t *testing.T) {
 			sub, got := l.manualSubscription(), make(chan op.Outcome, 9)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			r := l.s.newRequest(ctx, grantCondition{turnCondition{acquire: wanted}}, func(out op.Outcome) { got <- out })
+			r := l.s.newRequest(ctx, turnCondition{acquire: wanted}, func(out op.Outcome) { got <- out })
 			sub.c.enqueue("leader", 1, r)
 			w := r.remote
 
@@ -60,7 +60,6 @@ func TestRemoteWaiterInEveryOrderOfEvents(t *testing.T) {
 					if queued != (want == nil) {
 						t.Errorf("%q: the update has %d waiters", order, len(batch))
 					}
-					failure = router.ErrUncertain
 				case "cancel":
 					cancel()
 					if want != nil { // The end of the attempt came too late to stop this callback.
@@ -79,7 +78,7 @@ func TestRemoteWaiterInEveryOrderOfEvents(t *testing.T) {
 					if !queued {
 						break
 					}
-					encoded, _ := respond(grant)
+					encoded, _ := respond(turn)
 					sub.deliver(sub.take(w.number), encoded)
 					if want == nil && ctx.Err() == nil {
 						want = granted
@@ -98,9 +97,9 @@ func TestRemoteWaiterInEveryOrderOfEvents(t *testing.T) {
 			}
 			time.Sleep(2 * router.DefaultTimeout)
 			out := <-got
-			if len(got) > 0 || out.Done != (want == granted) || !out.Done && !errors.Is(out.Err, want) || l.releases.Load() != releases {
+			if len(got) > 0 || out.Done != (want == granted) || !out.Done && !errors.Is(out.Err, want) || l.leaves.Load() != releases {
 				t.Errorf("%q: granted %v, %v, %d further outcomes and %d releases; want %v and %d releases",
-					order, out.Done, out.Err, len(got), l.releases.Load(), want, releases)
+					order, out.Done, out.Err, len(got), l.leaves.Load(), want, releases)
 			}
 		})
 	})
@@ -109,12 +108,11 @@ func TestRemoteWaiterInEveryOrderOfEvents(t *testing.T) {
 func TestWaitersBeyondOneUpdateAreSent(t *testing.T) {
 	const waiters = 3 * updateBatch
 	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
-		l.attempt = func(context.Context, int) (rpc.Raw, error) { return respond(grant) }
+		l.attempt = func(context.Context, int) (rpc.Raw, error) { return respond(turn) }
 		l.updateTime = time.Millisecond
-		l.s.directCalls.Store(directCallsMax)
 		got := make(chan op.Outcome, waiters)
 		for range waiters {
-			l.s.WaitThen(t.Context(), wanted, func(out op.Outcome) { got <- out })
+			l.s.newRequest(t.Context(), turnCondition{acquire: wanted}, func(out op.Outcome) { got <- out }).enqueue(false)
 		}
 		time.Sleep(time.Second)
 		if len(got) != waiters || l.attempts.Load() != waiters {

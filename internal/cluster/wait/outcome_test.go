@@ -24,14 +24,19 @@ import (
 var (
 	wanted          = &op.LockAcquire{Name: []byte("l"), Owner: []byte("me"), TTLMilli: 1000}
 	grant           = op.Result{Done: true, Int: 77}
+	turn            = op.Result{Done: true, Found: true}
 	errResponseLost = errors.New("the response was lost")
 )
 
-// scriptedLeader is another node at which a Service waits for the lock wanted, at cluster version 5.
+// scriptedLeader is another node at which a Service waits for the lock wanted.
 type scriptedLeader struct {
 	s *Service
-	// attempt responds to an attempt. ctx ends with the attempt's timeout or its cancellation.
+	// attempt responds to a call or a watch. ctx ends with the attempt's timeout or its cancellation.
 	attempt func(ctx context.Context, number int) (rpc.Raw, error)
+	// acquire, unless it is nil, responds to an ordinary write that acquires the lock.
+	acquire func() (rpc.Raw, error)
+	// logged is what the cancellation of a call finds in the log, and renewed is the result of renewing that grant.
+	logged, renewed op.Result
 	// history has the results of reads. The last one is repeated.
 	history []op.Result
 
@@ -44,6 +49,7 @@ type scriptedLeader struct {
 	// flags is the response to a keyRequest.
 	flags []byte
 
+	call                              atomic.Pointer[lockRequest] // The last one.
 	attempts, pages, releases, leaves atomic.Int32
 	cancels                           sync.Map // The function that ends an attempt, by waiter number, or 0 for a direct call.
 	results                           chan waitResult
@@ -77,7 +83,7 @@ func withScriptedLeader(t *testing.T, test func(t *testing.T, l *scriptedLeader)
 			Table: router.NewTable("self", noReplica, mono), Endpoint: endpoint, Timestamps: l, CheckDisk: func(op.Op) error { return nil },
 			MergedInto: noReplica,
 		})
-		r.SetRoutes(&placement.State{Version: op.V5, Ranges: []placement.Range{{ID: 1, Replicas: []string{"leader"}}}}, 1)
+		r.SetRoutes(&placement.State{Version: op.Newest, Ranges: []placement.Range{{ID: 1, Replicas: []string{"leader"}}}}, 1)
 		r.SetHint(1, "leader")
 		l.s = New(ctx, "self", Deps{Router: r, Shipper: ship.New(r, endpoint), Endpoint: endpoint, Replica: noReplica, Mono: mono, CheckDisk: func() error { return nil }})
 		defer r.Close()
@@ -105,6 +111,10 @@ func (l *scriptedLeader) cancel(waiter uint64) {
 }
 
 func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
+	lockMethod.Handle(e, func(ctx context.Context, req lockRequest) (rpc.Raw, error) {
+		l.call.Store(&req)
+		return l.begin(ctx, 0, req.timeout)()
+	})
 	waitMethod.Handle(e, func(ctx context.Context, req waitRequest) (rpc.Raw, error) { return l.begin(ctx, 0, req.timeout)() })
 	cancelMethod.Handle(e, func(context.Context, rpc.Raw) (rpc.Empty, error) {
 		l.cancel(0)
@@ -154,15 +164,26 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 	}
 	rpctest.Handle(e, rpc.Read, read)
 	rpctest.Handle(e, rpc.ReadForUser, read)
-	rpctest.Handle(e, rpc.Write, func(_ context.Context, body []byte) ([]byte, error) {
-		if l.unreachable.Load() {
-			return nil, rpc.Refuse(errResponseLost)
-		}
-		if bytes.Contains(body, op.Append(nil, op.ReleaseGrant(wanted, &grant))) {
-			l.releases.Add(1)
-		}
-		return respond(op.Result{})
-	})
+	rpctest.Handle(e, rpc.Write, l.handleWrite)
+}
+
+func (l *scriptedLeader) handleWrite(_ context.Context, body []byte) ([]byte, error) {
+	has := func(o op.Op) bool { return bytes.Contains(body, op.Append(nil, o)) }
+	renewal := op.LockRenew(*wanted)
+	renewal.Token = op.Timestamp(grant.Int)
+	switch call := l.call.Load(); {
+	case l.unreachable.Load():
+		return nil, rpc.Refuse(errResponseLost)
+	case call != nil && has(&op.CancelRequest{Request: call.id}):
+		return respond(l.logged)
+	case has(&renewal):
+		return respond(l.renewed)
+	case has(op.ReleaseGrant(wanted, &grant)):
+		l.releases.Add(1)
+	case has(wanted) && l.acquire != nil:
+		return l.acquire()
+	}
+	return respond(op.Result{})
 }
 
 // wait waits for the lock until a timeout.
@@ -179,25 +200,43 @@ func afterEnd(ctx context.Context, res op.Result) (rpc.Raw, error) {
 	return respond(res)
 }
 
-// Nothing can cancel such an attempt, so any other reply could become false.
-func TestLostAttemptIsUncertainAtVersion5(t *testing.T) {
-	for lost, uncertain := range map[error]bool{errResponseLost: true, rpc.Refuse(errResponseLost): false} {
+// after returns a function that responds with a result after a delay.
+func after(delay time.Duration, res op.Result) func() (rpc.Raw, error) {
+	return func() (rpc.Raw, error) {
+		time.Sleep(delay)
+		return respond(res)
+	}
+}
+
+func TestLogDecidesALostCall(t *testing.T) {
+	later := op.Result{Done: true, Int: grant.Int + 1}
+	for name, test := range map[string]struct {
+		lost, err       error
+		logged, renewed op.Result
+		token           int64
+	}{
+		"granted":             {lost: errResponseLost, logged: grant, renewed: grant, token: grant.Int},
+		"granted and expired": {lost: errResponseLost, logged: grant, err: router.ErrUncertain},
+		"not granted":         {lost: errResponseLost, token: later.Int},
+		"forgotten":           {lost: errResponseLost, logged: op.Result{Status: op.Collected}, err: router.ErrUncertain},
+		"never sent":          {lost: rpc.Refuse(errResponseLost), logged: op.Result{Status: op.Collected}, token: later.Int},
+	} {
 		withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+			l.logged, l.renewed, l.acquire = test.logged, test.renewed, after(0, later)
 			l.attempt = func(_ context.Context, number int) (rpc.Raw, error) {
 				if number == 1 {
-					return nil, lost
+					return nil, test.lost
 				}
-				return respond(grant)
+				return respond(turn)
 			}
-			if out := l.wait(t.Context(), time.Minute); out.Done == uncertain || errors.Is(out.Err, router.ErrUncertain) != uncertain {
-				t.Errorf("after %q, the wait ended with %v, granted %v", lost, out.Err, out.Done)
+			if out := l.wait(t.Context(), time.Minute); out.Int != test.token || !errors.Is(out.Err, test.err) {
+				t.Errorf("%s: the wait ended with %v and the token %d", name, out.Err, out.Int)
 			}
 		})
 	}
 }
 
-// onBothTransports runs a test in which the leader responds with last to a direct call, and one in which
-// it does so to a waiter of a subscription.
+// onBothTransports runs a test in which the leader responds with last to a call, and one in which it does so to a watch.
 func onBothTransports(t *testing.T, last func(ctx context.Context) (rpc.Raw, error), test func(t *testing.T, l *scriptedLeader)) {
 	for retries := range 2 {
 		withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
@@ -212,10 +251,30 @@ func onBothTransports(t *testing.T, last func(ctx context.Context) (rpc.Raw, err
 	}
 }
 
+// onBothWrites runs a test in which the leader takes some time to commit a call, and one in which it takes
+// that time for the write that follows a watch.
+func onBothWrites(t *testing.T, delay time.Duration, res op.Result, test func(t *testing.T, l *scriptedLeader)) {
+	for _, watches := range []bool{false, true} {
+		withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+			l.logged, l.acquire = res, after(delay, res)
+			l.attempt = func(ctx context.Context, number int) (rpc.Raw, error) {
+				switch {
+				case !watches:
+					return l.acquire()
+				case number == 1:
+					return respond(op.Result{Status: op.Again})
+				}
+				return respond(turn)
+			}
+			test(t, l)
+		})
+	}
+}
+
 func TestGrantInFlightAtTheDeadlineIsReturned(t *testing.T) {
-	onBothTransports(t, func(ctx context.Context) (rpc.Raw, error) { return afterEnd(ctx, grant) }, func(t *testing.T, l *scriptedLeader) {
-		if out := l.wait(t.Context(), time.Second); !out.Done || out.Err != nil {
-			t.Errorf("the wait ended with %v, granted %v", out.Err, out.Done)
+	onBothWrites(t, 2*time.Second, grant, func(t *testing.T, l *scriptedLeader) {
+		if out := l.wait(t.Context(), time.Second); out.Int != grant.Int || out.Err != nil {
+			t.Errorf("the wait ended with %v and the token %d", out.Err, out.Int)
 		}
 	})
 }
@@ -223,28 +282,21 @@ func TestGrantInFlightAtTheDeadlineIsReturned(t *testing.T) {
 func TestGrantToACancelledWaitIsReleased(t *testing.T) {
 	for name, test := range map[string]struct {
 		res      op.Result
-		delay    time.Duration
 		releases int32
 		err      error
 	}{
-		"no grant":                   {err: router.ErrTryAgain},
-		"a grant":                    {res: grant, releases: 1, err: router.ErrUncertain},
-		"a hold that the owner had":  {res: op.Result{Done: true, Found: true, Int: grant.Int}, err: router.ErrUncertain},
-		"a grant after it has ended": {res: grant, delay: 2 * time.Second, releases: 1, err: router.ErrUncertain},
+		"no grant":                  {err: router.ErrTryAgain},
+		"a grant":                   {res: grant, releases: 1, err: router.ErrUncertain},
+		"a hold that the owner had": {res: op.Result{Done: true, Found: true, Int: grant.Int}, err: router.ErrUncertain},
 	} {
-		late := func(ctx context.Context) (rpc.Raw, error) {
-			<-ctx.Done()
-			time.Sleep(test.delay)
-			return respond(test.res)
-		}
-		onBothTransports(t, late, func(t *testing.T, l *scriptedLeader) {
+		onBothWrites(t, 2*time.Second, test.res, func(t *testing.T, l *scriptedLeader) {
 			ctx, cancel := context.WithCancel(t.Context())
 			time.AfterFunc(time.Second, cancel)
 			began := time.Now()
 			out := l.wait(ctx, time.Hour)
 			took := time.Since(began)
 			time.Sleep(3 * time.Second)
-			if out.Done || !errors.Is(out.Err, test.err) || l.releases.Load() != test.releases || took > time.Second+test.delay {
+			if out.Done || !errors.Is(out.Err, test.err) || l.releases.Load() != test.releases || took > 2*time.Second+router.BackoffMax {
 				t.Errorf("%s: after %v, the wait ended with %v, granted %v, and %d releases", name, took, out.Err, out.Done, l.releases.Load())
 			}
 		})
@@ -255,8 +307,8 @@ func TestGrantToACancelledWaitIsReleased(t *testing.T) {
 func TestTimedOutCallLeavesTheQueue(t *testing.T) {
 	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
 		l.attempt = func(ctx context.Context, _ int) (rpc.Raw, error) { return afterEnd(ctx, op.Result{}) }
-		if out := l.wait(t.Context(), time.Second); out.Done || out.Err != nil || l.leaves.Load() != 1 {
-			t.Errorf("the wait ended with %v, granted %v, and has left the queue %d times", out.Err, out.Done, l.leaves.Load())
+		if out := l.wait(t.Context(), time.Second); out.Done || out.Err != nil || l.call.Load().keep || l.attempts.Load() != 1 {
+			t.Errorf("the wait ended with %v, granted %v, after %d attempts and the call %+v", out.Err, out.Done, l.attempts.Load(), l.call.Load())
 		}
 	})
 }
@@ -271,9 +323,10 @@ func TestLongWaitStaysInTheQueue(t *testing.T) {
 			case 2: // One failure does not end the wait.
 				return router.EncodeResponse(nil, nil, partition.ErrNoTimestamp), nil
 			}
-			return respond(grant)
+			return respond(turn)
 		}
-		if out := l.wait(t.Context(), time.Hour); !out.Done || l.leaves.Load() > 0 {
+		l.acquire = after(0, grant)
+		if out := l.wait(t.Context(), time.Hour); !out.Done || !l.call.Load().keep || l.leaves.Load() > 0 {
 			t.Errorf("the wait ended with %v, granted %v, and has left the queue %d times", out.Err, out.Done, l.leaves.Load())
 		}
 	})
@@ -302,22 +355,24 @@ func TestNoWaitOnAFullDisk(t *testing.T) {
 }
 
 // The request gets one outcome, and not a second one when the leader's result arrives after all.
-func TestGrantLongAfterTheDeadlineIsReleased(t *testing.T) {
+func TestTurnLongAfterTheDeadlineIsGivenUp(t *testing.T) {
 	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
 		l.attempt = func(ctx context.Context, number int) (rpc.Raw, error) {
 			if number == 1 {
 				return respond(op.Result{Status: op.Again})
 			}
 			time.Sleep(2 * router.DefaultTimeout)
-			return respond(grant)
+			return respond(turn)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		got := make(chan op.Outcome, 9)
 		l.s.WaitThen(ctx, wanted, func(out op.Outcome) { got <- out })
+		out := <-got
+		l.leaves.Store(0)
 		time.Sleep(4 * router.DefaultTimeout)
-		if out := <-got; len(got) > 0 || !errors.Is(out.Err, router.ErrUncertain) || l.releases.Load() != 1 {
-			t.Errorf("the wait ended with %v and %d further outcomes, and there were %d releases", out.Err, len(got), l.releases.Load())
+		if len(got) > 0 || !errors.Is(out.Err, router.ErrClusterDown) || l.leaves.Load() != 1 {
+			t.Errorf("the wait ended with %v and %d further outcomes, and then left the queue %d times", out.Err, len(got), l.leaves.Load())
 		}
 	})
 }
