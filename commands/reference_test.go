@@ -107,7 +107,7 @@ that breaks before the reply arrives in the same way.
 			"Read before repeating, or repeat with the same lock owner or ´IDEM´ key. After ´COMMIT´, use ´TXNSTATUS´.") +
 		cells("´LOADING´", "The node has not joined a cluster yet, or its cluster is being upgraded with downtime. The node closes the connection.",
 			"Reconnect later or use another node. ´/readyz´ on the admin port gives the reason.") +
-		cells("´ERR ... requires cluster version 6´", "The upgrade of the cluster is not finalized. Nothing was changed.",
+		cells("´ERR ... requires cluster version N´", "The upgrade of the cluster is not finalized. Nothing was changed.",
 			"Finish the [upgrade](../operations/upgrade.md).") +
 		cells("´"+command.ErrClockAhead+"´",
 			"An absolute time would give a wrong result, because the clocks were ahead and have been set back. Nothing was changed.",

@@ -82,10 +82,9 @@ func (n *node) start() {
 		n.c.t.Fatal(err)
 	}
 	n.host = NewHost(HostConfig{NodeID: n.id, Network: testEndpoint{n.c.wires, n.id}, Timing: n.c.timing, SnapshotBytesPerSec: n.c.rate, Piggyback: n.piggyback,
-		Logger:        zerolog.New(zerolog.NewTestWriter(n.c.t)).With().Str("node", n.id).Logger(),
-		Logs:          func(group uint32) LogStore { return &faultyLog{LogStore: n.log.Group(group), n: n} },
-		TransferTerms: func() bool { return true },
-		OnFault:       func(uint32, error) { n.faults.Add(1) }})
+		Logger:  zerolog.New(zerolog.NewTestWriter(n.c.t)).With().Str("node", n.id).Logger(),
+		Logs:    func(group uint32) LogStore { return &faultyLog{LogStore: n.log.Group(group), n: n} },
+		OnFault: func(uint32, error) { n.faults.Add(1) }})
 	var bootstrap []Peer
 	if slices.ContainsFunc(n.c.peers, func(p Peer) bool { return p.ID == n.id }) {
 		bootstrap = n.c.peers

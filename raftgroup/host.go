@@ -29,9 +29,6 @@ type HostConfig struct {
 	// AdmitSpool is called with the size of a received snapshot's spool file whenever that grows.
 	// An error rejects the snapshot. It may be nil.
 	AdmitSpool func(group uint32, bytes int64) error
-	// TransferTerms reports whether all nodes can read the term in a leadership transfer. It must not
-	// block. If it is nil, transfers name no term.
-	TransferTerms func() bool
 	// Piggyback adds two numbers to the leadership checks of one group.
 	Piggyback Piggyback
 	// OnLeaderChange is called when the result of Group.Leader may have changed, and when a local
@@ -66,7 +63,6 @@ func NewHost(cfg HostConfig) *Host {
 	h := &Host{cfg: cfg, groups: map[uint32]*Group{}, refusals: rate.Sometimes{Interval: time.Minute}}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.confirmTerms)
-	h.mux.transferTerms = cfg.TransferTerms
 	h.mux.limiter = newLimiter(cfg.SnapshotBytesPerSec)
 	h.reads = &readBatcher{host: h, peers: map[string]*peerReads{}, slow: map[string]bool{}}
 	h.reads.running = workerpool.NewFuncs(h.ctx)

@@ -42,7 +42,6 @@ type termQuery struct {
 type mux struct {
 	net            Network
 	confirmTerms   func([]termQuery) []bool
-	transferTerms  func() bool // See HostConfig.TransferTerms.
 	callTimeout    time.Duration
 	idleTimeout    time.Duration
 	installTimeout time.Duration

@@ -140,10 +140,7 @@ func (t *transport) RequestPreVote(
 
 // TimeoutNow makes another replica campaign at once.
 func (t *transport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	if supported := t.mux.transferTerms; supported != nil && supported() {
-		return t.send(kindTimeoutNow, to, &transferRequest{*req, t.state.Term()}, resp)
-	}
-	return t.send(kindTimeoutNow, to, req, resp)
+	return t.send(kindTimeoutNow, to, &transferRequest{*req, t.state.Term()}, resp)
 }
 
 // InstallSnapshot streams a snapshot. It ignores req.Size, because the stream marks its own end.

@@ -11,15 +11,12 @@ import (
 // The option HOLDER makes LOCK and UNLOCK conditional on op.LeaseHeld. The previous holder of an adopted
 // lease then cannot change the locks that the lease keeps for its successor.
 
-const holderOption = "the option HOLDER of LOCK and UNLOCK"
-
 // takeHolder consumes the option HOLDER, which must be next.
 func takeHolder(p *command.Parser) op.Timestamp {
 	binding, given := parseHolder(p)
 	if !given {
 		p.Fail(command.ErrSyntax)
 	}
-	p.Require(op.V6, holderOption)
 	return binding
 }
 

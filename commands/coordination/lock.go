@@ -77,7 +77,6 @@ func parseLock(p *command.Parser) command.Request {
 		case pre.TakeLease(p, op.Holder(o.Name, o.Owner)):
 			o.Lease = pre.Attach.ID
 			if binding, given := parseHolder(p); given {
-				p.Require(op.V6, holderOption)
 				pre.Holder = &op.LeaseHeld{ID: o.Lease, Caller: pre.Attach.Caller, Binding: binding}
 			}
 		case !o.Replace && p.Is("REPLACE"):
@@ -87,7 +86,7 @@ func parseLock(p *command.Parser) command.Request {
 			p.Fail(command.ErrSyntax)
 		}
 	}
-	if o.Lease != 0 && o.Since != 0 && p.Conn.Gone != nil && p.Conn.Gone() {
+	if o.Lease != 0 && p.Conn.Gone != nil && p.Conn.Gone() {
 		// The command may have waited in the socket of a stalled node, so its client's UNLOCK may be older than it.
 		o.Since = o.Since.Add(-locks.SinceAgeMax.Milliseconds() / 2)
 	}
@@ -165,7 +164,6 @@ func parseLockInfo(p *command.Parser) command.Request {
 	o := &op.LockInfo{Name: name}
 	if !at.Given && p.Is("OWNER") {
 		o.Owner = p.Name()
-		p.Require(op.V6, "LOCKINFO with OWNER")
 	}
 	p.End()
 	if at.Given {

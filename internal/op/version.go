@@ -18,11 +18,12 @@ const (
 	V4                       // release 1.3.0
 	V5                       // release 1.4.0
 	V6                       // release 1.5.0
+	V7                       // release 1.6.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
-	Oldest = V5
+	Oldest = V6
 	// Newest is the highest version that this build supports.
-	Newest = V6
+	Newest = V7
 )
 
 // Number returns 1 for V1, 2 for V2, and so on.

@@ -22,7 +22,7 @@ func prefixOf(round int) string { return fmt.Sprintf("%d.", round) }
 func (r *runner) runRound(k int, end time.Time) error {
 	rd := round.New(r.nemesis, prefixOf(k), r.o.seed+uint64(k)<<32)
 	defer rd.Close()
-	r.round, rd.PlaceMax, rd.Upgrading = rd, placeMax, len(r.stages) > 0
+	r.round, rd.PlaceMax = rd, placeMax
 	var hold workload.Hold // protects the round's history from MVCC GC
 	if err := rd.Retry(
 		r.archive.Verify,

@@ -16,9 +16,6 @@ import (
 // owners, so an owner acquires a lock many times and on several connections at once. Finish reads
 // every version of the locks, which Check compares with the requests. It needs Conns to several nodes.
 type LockChanges struct {
-	// BeforeV6 leaves out the options that need cluster version 6.
-	BeforeV6 bool
-
 	w      *Workload
 	prefix string
 
@@ -121,7 +118,7 @@ func (r *lockRun) newLock(token int64) checker.LockRequest {
 	}
 	if r.oneIn(3) && r.grantLease(leaseMilli) {
 		q.Lease, q.TTLMilli = r.lease, 0
-		if !r.BeforeV6 && r.oneIn(2) {
+		if r.oneIn(2) {
 			q.Holder = "0"
 		}
 	}
@@ -181,7 +178,7 @@ func (r *lockRun) revoke() {
 func (r *lockRun) sendAsPreviousHolder() {
 	q := checker.LockRequest{Command: checker.LeaseRevoke, Lease: r.lease, Holder: "0"}
 	switch {
-	case r.BeforeV6 || r.oneIn(2):
+	case r.oneIn(2):
 		q = r.send(q)
 	case r.oneIn(2):
 		q.Command = checker.Unlock

@@ -8,7 +8,6 @@ import (
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
 
@@ -47,10 +46,7 @@ func (c *Checker) repair(ctx context.Context, r *partition.Replica, id checkID) 
 		}
 		return errTransferred
 	}
-	req := discardRequest{checkID: id}
-	if c.deps.Router.Version().Get() >= op.V6 {
-		req.Term, req.Members = term, members
-	}
+	req := discardRequest{checkID: id, Term: term, Members: members}
 	// All of them go now. One that stayed could become leader and send its state to the others.
 	var errs []error
 	for _, node := range v.minority {
@@ -67,7 +63,7 @@ func (c *Checker) handleDiscard(ctx context.Context, req discardRequest) (rpc.Em
 	if snap == nil {
 		return rpc.Empty{}, fmt.Errorf("the replica has no checksum for index %d", req.Index)
 	}
-	if r := c.deps.Replicas.Get(req.Partition); r != nil && req.Term != 0 {
+	if r := c.deps.Replicas.Get(req.Partition); r != nil {
 		if s := r.Group().Status(); s.Term != req.Term || !slices.Equal(s.Peers, req.Members) {
 			return rpc.Empty{}, fmt.Errorf("the leader or the members have changed since the repair began in term %d", req.Term)
 		}

@@ -32,8 +32,7 @@ type checkID struct {
 // discardRequest asks a replica to discard the state that differed in a check.
 type discardRequest struct {
 	checkID
-	// Term and Members describe the group in which the leader has verified the majority. They are omitted
-	// below op.V6.
+	// Term and Members describe the group in which the leader has verified the majority.
 	Term    uint64           `json:"term,omitempty"`
 	Members []raftgroup.Peer `json:"members,omitempty"`
 }

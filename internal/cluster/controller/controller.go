@@ -185,7 +185,7 @@ func (c *Controller) requestTransfer(ctx context.Context, s *placement.State, re
 	if i < 0 {
 		return nil
 	}
-	err := TransferLeader(ctx, c.cfg.Endpoint, s.Version, &replicas[i], d.From, d.To)
+	err := TransferLeader(ctx, c.cfg.Endpoint, &replicas[i], d.From, d.To)
 	if errors.Is(err, raftgroup.ErrUnreachable) { // Nothing was changed, for example because the leader moved.
 		return nil
 	}

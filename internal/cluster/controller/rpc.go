@@ -25,7 +25,7 @@ var (
 type transferRequest struct {
 	Range uint32 `json:"range"`
 	To    string `json:"to"`
-	// Term is the term in which the caller has seen the node lead. It is 0 below op.V6.
+	// Term is the term in which the caller has seen the node lead.
 	Term uint64 `json:"term,omitempty"`
 }
 

@@ -10,16 +10,12 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 )
 
 // TransferLeader asks node from to transfer a leadership to node to. led is the report in which from
 // claims that leadership, and the node refuses the request in a later term.
-func TransferLeader(ctx context.Context, e *rpc.Endpoint, v op.ClusterVersion, led *placement.ReplicaReport, from, to string) error {
-	req := transferRequest{Range: led.Range, To: to}
-	if v >= op.V6 {
-		req.Term = led.Term
-	}
+func TransferLeader(ctx context.Context, e *rpc.Endpoint, led *placement.ReplicaReport, from, to string) error {
+	req := transferRequest{Range: led.Range, To: to, Term: led.Term}
 	_, err := transferRPC.Call(ctx, e, from, req)
 	return err
 }
@@ -51,7 +47,7 @@ func (c *Controller) handleTransfer(ctx context.Context, req transferRequest) (r
 	if !c.cfg.Membership.AcceptsLeadership(ctx, req.To) {
 		return rpc.Empty{}, rpc.Refuse(errTransferee)
 	}
-	if term := r.Group().Status().Term; req.Term != 0 && req.Term != term {
+	if term := r.Group().Status().Term; req.Term != term {
 		return rpc.Empty{}, rpc.Refuse(fmt.Errorf("the request is for term %d, but the partition is in term %d", req.Term, term))
 	}
 	return rpc.Empty{}, r.TransferLeadership(ctx, req.To)

@@ -12,7 +12,6 @@ import (
 	"kahuna/internal/cluster/controller"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
 
@@ -78,7 +77,7 @@ func TestTransferOfAnEarlierTermIsRefused(t *testing.T) {
 		leader := c.AwaitLeader(1)
 		n, to := c.Nodes[leader], c.Nodes[(leader+1)%3].Stats().NodeID
 		transfer := func(term uint64) error {
-			return controller.TransferLeader(t.Context(), n.Endpoint(), op.V6, &placement.ReplicaReport{Range: 1, Term: term}, n.Stats().NodeID, to)
+			return controller.TransferLeader(t.Context(), n.Endpoint(), &placement.ReplicaReport{Range: 1, Term: term}, n.Stats().NodeID, to)
 		}
 		term := n.Replica(1).Group().Status().Term
 		if err := transfer(term - 1); !errors.Is(err, raftgroup.ErrUnreachable) || !n.Replica(1).Leads() {

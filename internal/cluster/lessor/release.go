@@ -144,8 +144,8 @@ func RevokeIn(ctx context.Context, tx coord.Doer, id op.LeaseID, cause op.EndCau
 }
 
 // releaseOps returns the operations that delete a lease. The names come last, so that their intents
-// block clients for the shortest time. A stale hold is released too: its owner may get an interim
-// hold until the commit, or have left a holder record.
+// block clients for the shortest time. A stale hold is released too: its owner may have an interim
+// hold from cluster version 5, or have left a holder record.
 func releaseOps(id op.LeaseID, list *Page, cause op.EndCause) []op.Op {
 	ops, release := []op.Op{&op.LeaseDelete{ID: id}}, slices.Clone(list.Attached)
 	for _, n := range slices.Concat(list.Attached, list.Stale) {

@@ -224,12 +224,8 @@ func (m *Manager) Duplicate(within time.Duration) string {
 
 // confirm returns nil if the node at the request's address describes itself as the request does. A late
 // request of an earlier process would otherwise take back the node's addresses, name or zone. That of a
-// node that has since been wiped would make the new member at its address leave. Builds below op.V6
-// cannot confirm, and are trusted.
+// node that has since been wiped would make the new member at its address leave.
 func (m *Manager) confirm(ctx context.Context, req joinRequest) error {
-	if req.MaxVersion < op.V6 {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout/2)
 	defer cancel()
 	now, err := describeRPC.CallAddress(ctx, m.cfg.Endpoint, req.PeerAddr, rpc.Empty{})

@@ -49,7 +49,6 @@ func (n *Node) buildRouting(ctx context.Context) {
 	n.router = router.New(ctx, cfg.Router,
 		router.Deps{Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.CheckOp})
 	n.shipper = ship.New(n.router, n.endpoint)
-	n.endpoint.StampWhen(func() bool { return n.router.Version().Get() >= op.V6 })
 	n.meta = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.set.Get(fsm.Meta) }})
 }
 
@@ -61,7 +60,6 @@ func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
 	n.cfg.Timing.MaxAppendEntries = n.cfg.appendEntriesMax()
 	return partition.Raft(raftgroup.NewHost(raftgroup.HostConfig{
 		NodeID: id, Network: n.endpoint.Raft(), Logger: n.cfg.Logger, Timing: n.cfg.Timing, Piggyback: piggyback,
-		TransferTerms:       func() bool { return table.Version().Get() >= op.V6 },
 		SnapshotBytesPerSec: n.cfg.Limits.CopyBytesPerSec,
 		Logs:                func(id uint32) raftgroup.LogStore { return n.log.Group(id) },
 		// The meta group is small, and a node needs it to serve even reads.

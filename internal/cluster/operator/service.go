@@ -176,7 +176,7 @@ func (s *Service) Lead(ctx context.Context, id uint32, node string) error {
 	case !o.Live(to.ID):
 		return refused("node %s is unreachable", o.DisplayName(to.ID))
 	}
-	err = controller.TransferLeader(ctx, s.cfg.Endpoint, o.State.Version, report, leader, to.ID)
+	err = controller.TransferLeader(ctx, s.cfg.Endpoint, report, leader, to.ID)
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):
 		return fmt.Errorf("%w: the leadership transfer failed: %w", router.ErrTryAgain, err)

@@ -15,7 +15,7 @@ type Workload struct {
 	Samples []Sample
 	// Windows has an entry for each busy range that the node leads.
 	Windows []SplitWindow
-	// Pressure is zero if the node or the meta leader runs release 1.4.0.
+	// Pressure is zero until the node has taken its first reading.
 	Pressure Pressure `codec:"omitempty"`
 }
 

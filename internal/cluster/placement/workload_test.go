@@ -172,7 +172,7 @@ func TestLoadSplitsOnlyWhenItPays(t *testing.T) {
 		"spare CPU":           {tune: func(c *cluster) { c.machines.capacity *= 2 }},
 		"a burst":             {tune: func(c *cluster) { c.machines.pressure.Lasted = c.limits.SplitAfter - 1 }},
 		"plain clients":       {tune: func(c *cluster) { c.machines.pressure.RoutingClients = false }, want: wholeForwarded},
-		"release 1.4.0":       {tune: func(c *cluster) { c.machines.pressure.Cores = 0 }, want: wholeUnmeasured},
+		"no reading yet":      {tune: func(c *cluster) { c.machines.pressure.Cores = 0 }, want: wholeUnmeasured},
 		"disabled":            {tune: func(c *cluster) { c.limits.SplitLoad = 0 }},
 		"all are busy":        {tune: func(c *cluster) { c.machines.floorPct = 60 }, want: wholeAllBusy},
 		"no workload reports": {tune: func(c *cluster) { c.machines = nil }},

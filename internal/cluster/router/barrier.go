@@ -17,13 +17,10 @@ import (
 // errGivenUp is the outcome of a barred operation whose client has disconnected.
 var errGivenUp = fmt.Errorf("%w: the client closed its connection, and its owner has sent UNLOCK for the lock"+Unchanged, ErrTryAgain)
 
-// Since returns the op.LockAcquire.Since for a command on a lock that has just arrived, or 0 before cluster
-// version 6. Any timestamp that the node has seen is safe. An older one can be barred by an earlier UNLOCK,
+// Since returns the op.LockAcquire.Since for a command on a lock that has just arrived.
+// Any timestamp that the node has seen is safe. An older one can be barred by an earlier UNLOCK,
 // which costs a retry, or fails the command of a client that has closed its sending half.
 func (r *Router) Since(lock []byte) op.Timestamp {
-	if r.version.Get() < op.V6 {
-		return 0
-	}
 	since := op.Timestamp(max(r.since.Load(), 1))
 	if replica := r.replica(r.Partition(op.Lock(lock))); replica != nil {
 		since = max(since, replica.Machine().Newest())

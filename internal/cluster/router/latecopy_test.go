@@ -11,7 +11,6 @@ import (
 // A refusal leaves no record in the log, and the client learns that nothing was changed.
 func TestCopyOfARefusedRequestDoesNotRun(t *testing.T) {
 	runScripted(t, oneRange, func(s *scripted) {
-		s.net.Stamp = true
 		repeat := s.net.Record()
 		s.script(func(context.Context, message) (rpc.Raw, error) { return rpc.Raw{codeDiskLow}, nil })
 		s.expectError("the write", s.Do(s.ctx, []op.Op{set(lowKey)}), ErrTryAgain)

@@ -11,37 +11,9 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/ship"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
-
-// A transaction that changes nothing leaves no record, so only the leader's memory keeps a duplicate
-// of its request from running it after the client has had its reply.
-func TestDuplicateOfAShippedTransactionDoesNotRun(t *testing.T) {
-	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		leader := c.AwaitLeader(1)
-		runs := 0
-		for _, n := range c.Nodes {
-			n.Shipper().Serve(func(context.Context, *partition.Replica, op.RequestID, []byte) (op.Result, error) {
-				runs++
-				return op.Result{Done: true}, nil
-			})
-		}
-		for i, step := range []struct {
-			node           int
-			partition, seq byte
-			runs           int
-		}{{leader, 1, 2, 1}, {leader, 1, 2, 1}, {leader, 1, 1, 1}, {(leader + 1) % 3, 1, 3, 1}, {leader, 1, 3, 2},
-			{leader, 9, 4, 2}, {leader, 1, 4, 2}} { // The node has refused the first copy, and could run the second.
-			request := []byte{step.partition, 7, step.seq, 0} // The partition, the incarnation, the number and the slot.
-			_, err := rpctest.Call(t.Context(), c.Nodes[(leader+2)%3].Endpoint(), c.Nodes[step.node].Stats().NodeID, rpc.RunAtLeader, request)
-			if err != nil || runs != step.runs {
-				t.Errorf("after request %d, there were %d runs, want %d: %v", i, runs, step.runs, err)
-			}
-		}
-	})
-}
 
 // The fast path must not return a rejection as the result.
 func TestLocalReadWaitsForAnIntent(t *testing.T) {

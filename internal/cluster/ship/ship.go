@@ -34,9 +34,6 @@ type Shipper struct {
 
 	mu   sync.Mutex
 	free []op.RequestID // the slots without a request in flight, each with its last Seq
-	// received holds the last Seq that each slot of another node has sent here. A request that
-	// changed nothing leaves no record. Below op.V6, only this keeps a repeated message from running it again.
-	received map[op.RequestID]uint64
 }
 
 // Handler runs a shipped transaction on a local replica. Its errors are those of package
@@ -226,10 +223,6 @@ func (s *Shipper) takeID(ctx context.Context) (op.RequestID, error) {
 
 func (s *Shipper) handle(ctx context.Context, req shipRequest) (rpc.Raw, error) {
 	replica, serve := s.r.Replica(req.partition), s.serve.Load()
-	// A refusal is final too: the sender then runs the transaction elsewhere.
-	if s.repeated(req.id) {
-		return router.EncodeResponse(replica, nil, partition.ErrUncertain), nil
-	}
 	if replica == nil || serve == nil {
 		return s.r.NoReplicaResponse(req.partition), nil
 	}
@@ -238,24 +231,6 @@ func (s *Shipper) handle(ctx context.Context, req shipRequest) (rpc.Raw, error) 
 	}
 	res, err := (*serve)(ctx, replica, req.id, req.body)
 	return router.EncodeResponse(replica, []op.Result{res}, err), nil
-}
-
-// receivedMax limits Shipper.received, which grows with every restart of another node.
-const receivedMax = 1 << 16
-
-// repeated reports whether this request, or a later one of its slot, has already arrived.
-func (s *Shipper) repeated(id op.RequestID) bool {
-	slot := op.RequestID{Incarnation: id.Incarnation, Slot: id.Slot}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if id.Seq <= s.received[slot] {
-		return true
-	}
-	if s.received == nil || len(s.received) == receivedMax {
-		s.received = map[op.RequestID]uint64{}
-	}
-	s.received[slot] = id.Seq
-	return false
 }
 
 // Late copy: it has a request ID, which the sender cancels in the log or in a receipt if it gets no response.

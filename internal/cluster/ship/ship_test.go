@@ -122,18 +122,6 @@ func TestShippedTransactionTimesOut(t *testing.T) {
 	}
 }
 
-func TestLeaderRemembersTheRequestsOfEachSlot(t *testing.T) {
-	var s Shipper
-	ids := []op.RequestID{{Incarnation: 1, Seq: 1}, {Incarnation: 1, Slot: 1, Seq: 1}, {Incarnation: 2, Seq: 1}}
-	for _, want := range []bool{false, true} {
-		for _, id := range ids {
-			if s.repeated(id) != want {
-				t.Errorf("repeated(%v) is %v", id, !want)
-			}
-		}
-	}
-}
-
 // A transaction that went on without a timestamp would use 0 as its request's incarnation.
 func TestNothingIsShippedWithoutATimestamp(t *testing.T) {
 	runScripted(t, func(s *scripted) {
@@ -149,7 +137,6 @@ func TestNothingIsShippedWithoutATimestamp(t *testing.T) {
 // A refusal leaves no record in the log, and the client learns that nothing was changed.
 func TestCopyOfARefusedTransactionDoesNotRun(t *testing.T) {
 	runScripted(t, func(s *scripted) {
-		s.net.Stamp = true
 		repeat := s.net.Record()
 		s.script(func(context.Context, message) (rpc.Raw, error) {
 			return router.EncodeResponse(nil, nil, router.ErrDiskLow), nil

@@ -257,7 +257,7 @@ func (sub *subscription) deliver(w *remoteWaiter, encoded []byte) {
 }
 
 // contextDone handles the end of a request's context. The attempt finishes with the leader's result
-// if that arrives in time, because a grant may be in flight.
+// if that arrives in time, because a wake-up may be in flight.
 func (sub *subscription) contextDone(w *remoteWaiter) {
 	r := w.request
 	sub.c.mu.Lock()

@@ -2,7 +2,6 @@ package wait_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -11,7 +10,6 @@ import (
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -128,18 +126,12 @@ func TestLeaderFailsDuringGrant(t *testing.T) {
 	}
 }
 
-func runAtVersion5(t *testing.T, test func(t *testing.T, c *clustertest.Cluster)) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.StartAt(t, dir, 3, 1, op.V5)
-		defer c.Close()
-		test(t, c)
-	})
-}
-
 // A rolling upgrade moves the leadership and ends with its finalization.
 func TestWaitsOutlastAnUpgrade(t *testing.T) {
-	runAtVersion5(t, func(t *testing.T, c *clustertest.Cluster) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartAt(t, dir, 3, 1, op.Oldest)
+		defer c.Close()
 		l := newQueue(t, c, "l")
 		l.join(t.Context(), 6, 0, 1, 2)
 		time.Sleep(6 * time.Second)
@@ -152,22 +144,6 @@ func TestWaitsOutlastAnUpgrade(t *testing.T) {
 		transfer(t, c, 1, (c.AwaitLeader(1)+1)%3)
 		time.Sleep(time.Second)
 		l.pass(0, 6, 12)
-	})
-}
-
-func TestWaitOfVersion5IsRefusedAfterTheUpgrade(t *testing.T) {
-	runAtVersion5(t, func(t *testing.T, c *clustertest.Cluster) {
-		at, deliver := c.AwaitLeader(1), recordWaits(t, c, 1)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if out := c.Nodes[(at+1)%3].Waits().Wait(ctx, ownerAsks("late")); !errors.Is(out.Err, router.ErrUncertain) {
-			t.Errorf("the wait ended with %v, granted %v", out.Err, out.Done)
-		}
-		c.Finalize()
-		deliver()
-		if info := c.Do(at, &op.LockInfo{Name: []byte("l")})[0]; info.Found {
-			t.Error("the late request has acquired the lock")
-		}
 	})
 }
 
@@ -214,29 +190,9 @@ func TestBrokenHolderWaitsItsTurn(t *testing.T) {
 	})
 }
 
-// The node stalls between an interim grant and its attachment, until the owner has a later hold.
-func TestLateAttachmentSparesTheNextHold(t *testing.T) {
-	runAtVersion5(t, func(t *testing.T, c *clustertest.Cluster) {
-		o, got := ownerAsks("o"), make(chan op.Outcome, 1)
-		o.TTLMilli, o.Lease = 0, 7
-		var later op.Outcome
-		attach := func(_ context.Context, renew op.Op) op.Outcome {
-			later = c.Do(0, &op.LockBreak{Name: o.Name, AnyOwner: true}, ownerAsks("o"))[1]
-			return c.Do(0, renew)[0]
-		}
-		c.Nodes[0].Waits().AwaitLock(t.Context(), wait.Lock{Acquire: o, Attach: attach}, func(out op.Outcome) { got <- out })
-		out := <-got
-		time.Sleep(time.Second)
-		hold := c.Do(0, &op.LockInfo{Name: o.Name})[0].Lock.Holds[0]
-		if !errors.Is(out.Err, router.ErrUncertain) || hold.Lease != 0 || hold.Token != op.Timestamp(later.Int) {
-			t.Errorf("the wait ended with %+v, and the hold with the token %d is now %+v", out, later.Int, hold)
-		}
-	})
-}
-
 // A node can hear of the new leader before it has the old one's answer.
-func TestTransferLeavesNoWaitUncertainAtVersion5(t *testing.T) {
-	runAtVersion5(t, func(t *testing.T, c *clustertest.Cluster) {
+func TestTransferLeavesNoWaitUncertain(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		l := newQueue(t, c, "l")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

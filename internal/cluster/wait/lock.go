@@ -55,8 +55,6 @@ func (s *Service) AwaitLock(ctx context.Context, l Lock, then func(op.Outcome)) 
 	switch err := s.deps.CheckDisk(); {
 	case err != nil:
 		s.running.Go(func() { then(s.router.Reacquire(s.ctx, l.Acquire, err)) })
-	case s.router.Version().Get() < op.V6:
-		w.awaitGrant()
 	case l.Waited < freshWait:
 		w.call(directCallsMax)
 	default:
@@ -267,11 +265,9 @@ type turnCondition struct {
 
 // keepsPosition reports whether a waiter that times out must stay in the queue for its next command.
 func keepsPosition(c condition) bool {
-	lock, ok := c.(interface{ keeps() bool })
-	return ok && lock.keeps()
+	lock, ok := c.(turnCondition)
+	return ok && lock.keep
 }
-
-func (c turnCondition) keeps() bool { return c.keep }
 
 func (c turnCondition) name() op.Name { return c.acquire.Target() }
 

@@ -105,10 +105,6 @@ var errLeaderChanged = errors.New("the partition has a new leader")
 // partition, or with router.ErrClusterDown when none has for the request timeout.
 func (r *request) afterLeaderChange(id uint32, node string, then func(cause error)) (stop func() bool) {
 	return r.s.router.Leaders().AfterChange(id, node, time.Now().Add(-r.waited()), func(err error) {
-		if err == nil && node != "" && r.grants() {
-			time.AfterFunc(answerGrace, func() { then(errLeaderChanged) })
-			return
-		}
 		then(cmp.Or(err, errLeaderChanged))
 	})
 }
@@ -152,7 +148,7 @@ func (r *request) callLeader(node string, id uint32) *attempt {
 	s, req := r.s, waitRequest{partition: id, timeout: min(waitSlice, remaining(r.ctx)), condition: r.condition}
 	s.directCalls.Add(1)
 	defer s.directCalls.Add(-1)
-	// The call outlives the slice and the request, because a grant may be on its way.
+	// The call outlives the slice and the request, because a wake-up may be on its way.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), req.timeout+s.router.Timeout())
 	defer cancel()
 	ctx, abort := context.WithCancelCause(ctx)
@@ -286,9 +282,6 @@ func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 			r.leave(a)
 		}
 		return op.Outcome{Result: a.res}, !a.sliceEnded
-	}
-	if err := r.endOfGrant(a); err != nil {
-		return op.Outcome{Err: err}, true
 	}
 	switch {
 	case a.err == nil && a.res.Status == op.Moved:

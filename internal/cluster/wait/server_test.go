@@ -19,15 +19,12 @@ import (
 func TestWireFormat(t *testing.T) {
 	id := longpoll.ID{Node: "a", Number: 300}
 	o := &op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}
-	acquire := grantCondition{turnCondition{acquire: o}}
+	acquire := turnCondition{acquire: o, keep: true}
 	rpctest.Golden(t, leaveRequest{3, turnCondition{acquire: o, oneEntry: true}}, "03 00fe 00 01 0a016c016fd00f0000")
 	rpctest.Golden(t, lockRequest{3, op.RequestID{Incarnation: 300, Slot: 2, Seq: 7}, waitSlice, 123456, true, nil, o},
 		"03 ac02 02 07 8827 c0c407 01 00 0a016c016fd00f0000")
-	rpctest.Golden(t, waitRequest{3, waitSlice, acquire}, "03 8827 0a016c016fd00f0000")
-	rpctest.Golden(t, waitRequest{3, waitSlice, grantCondition{turnCondition{acquire: o, keep: true}}}, "03 8827 00ff 0a016c016fd00f0000")
-	rpctest.Golden(t, leaveRequest{3, acquire}, "03 0a016c016fd00f0000")
 	rpctest.Golden(t, updateRequest{id, true, []newWaiter{{5, 3, time.Hour, 123456, framedCondition{acquire}}}, []uint64{2, 200}, nil},
-		"0161ac02 01 01 05 03 80dddb01 c0c407 090a016c016fd00f0000 0202c801")
+		"0161ac02 01 01 05 03 80dddb01 c0c407 0d 00fe 01 00 0a016c016fd00f0000 0202c801")
 	rpctest.Golden(t, pollRequest{id, 9, waitSlice}, "0161ac02 09 8827")
 	rpctest.Golden(t, pollResponse{{200, []byte{1}}}, "01 c801 0101")
 	key := keyCondition{queueID{key: "k", typ: op.TypeList}, "a", 300}

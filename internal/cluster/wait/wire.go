@@ -14,7 +14,7 @@ import (
 
 // Except for lockMethod, these methods only maintain the queues, and a waiter that is woken checks its condition
 // with a read or a write of its own. A late copy can therefore only delay or reorder waiters, or make them enter
-// again. The exception is a grantCondition, which the leader refuses from cluster version 6 on.
+// again.
 var (
 	// lockMethod is a call for a lock. Its response, like that of waitMethod, is in the format of router.EncodeResponse.
 	// Late copy: it has a request ID, which the sender cancels in the log if it gets no response. A call that the
@@ -44,25 +44,16 @@ func init() {
 	codec.RegisterPair((*framedCondition).encode, (*framedCondition).decode)
 }
 
-// A grantCondition is encoded as its operation, whose kind is not 0. The other conditions have a
-// prefix. That of a keyCondition is followed by a type, which is neither 0 nor above 253.
+// Each condition has a prefix. That of a keyCondition is followed by a type, which is neither 0 nor above 253.
 var (
 	keyConditionPrefix   = []byte{0}
 	entryConditionPrefix = []byte{0, 0}
-	turnConditionPrefix  = []byte{0, 254} // Needs op.V6.
-	keptGrantPrefix      = []byte{0, 255}
+	turnConditionPrefix  = []byte{0, 254}
 )
 
 func (c turnCondition) Append(b []byte) []byte {
 	b = append(b, turnConditionPrefix...)
 	return op.Append(codec.AppendBool(codec.AppendBool(b, c.keep), c.oneEntry), c.acquire)
-}
-
-func (c grantCondition) Append(b []byte) []byte {
-	if c.keep {
-		b = append(b, keptGrantPrefix...)
-	}
-	return op.Append(b, c.acquire)
 }
 
 func (c *keyCondition) Append(b []byte) []byte {
@@ -84,15 +75,12 @@ func visitCondition(w *codec.Wire, c *condition) {
 	case bytes.HasPrefix(w.In.Rest(), turnConditionPrefix):
 		w.In.Take(len(turnConditionPrefix))
 		*c = turnCondition{keep: w.In.Bool(), oneEntry: w.In.Bool(), acquire: decodeAcquire(w)}
-	case bytes.HasPrefix(w.In.Rest(), keptGrantPrefix):
-		w.In.Take(len(keptGrantPrefix))
-		*c = grantCondition{turnCondition{keep: true, acquire: decodeAcquire(w)}}
 	case bytes.HasPrefix(w.In.Rest(), keyConditionPrefix):
 		w.In.Take(len(keyConditionPrefix))
 		*c = &keyCondition{}
 		w.Value(*c)
 	default:
-		*c = grantCondition{turnCondition{acquire: decodeAcquire(w)}}
+		w.Require(false)
 	}
 }
 

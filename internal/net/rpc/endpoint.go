@@ -55,8 +55,7 @@ type Endpoint struct {
 	running   *taskgroup.Stopper                // The running handlers.
 	calls     atomic.Uint64                     // The number of calls to other nodes.
 
-	stamps   func() bool // Nil before StampWhen.
-	slots    slotPool    // For the stamps that this node sends.
+	slots    slotPool // For the stamps that this node sends.
 	received stampTable
 }
 
@@ -130,7 +129,7 @@ func (e *Endpoint) address(node string) (string, error) {
 // send sends a request that starts with its Kind, and returns the body of the response. once is set
 // for a Method.Once.
 func (e *Endpoint) send(ctx context.Context, addr, node string, request []byte, once bool) (response []byte, err error) {
-	if once && node != "" && e.stamps != nil && e.stamps() {
+	if once && node != "" {
 		response, err = e.sendStamped(node, request, func(stamped []byte) ([]byte, error) { return e.exchange(ctx, addr, node, stamped) })
 	} else {
 		response, err = e.exchange(ctx, addr, node, appendRecipient(request, node))

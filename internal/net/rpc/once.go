@@ -37,10 +37,6 @@ var (
 	errRestarting = errors.New("the node restarted several times during the call")
 )
 
-// StampWhen makes the endpoint stamp the requests of a Method.Once while supported returns true, which
-// means that all nodes can read stamps. It must be called before the first call.
-func (e *Endpoint) StampWhen(supported func() bool) { e.stamps = supported }
-
 // appendStamp appends a stamp and a recipient to a request.
 func appendStamp(b []byte, s stamp, node string) []byte {
 	for _, field := range [...]uint64{s.generation, s.slot, s.seq} {

@@ -21,7 +21,10 @@ var onceMethod = rpc.NewMethod[rpc.Raw, rpc.Raw](echo).Once()
 func TestOnceRunsNoCopy(t *testing.T) {
 	for stamp, want := range map[bool]string{true: "[refuse run after]", false: "[refuse run refuse run refuse run after]"} {
 		net := rpctest.NewNetwork("a", "b")
-		net.Stamp = stamp
+		method := rpc.NewMethod[rpc.Raw, rpc.Raw](echo)
+		if stamp {
+			method = onceMethod
+		}
 		a, repeat := net.Start("a").Endpoint, net.Record()
 		var handled []string
 		startB := func() {
@@ -34,7 +37,7 @@ func TestOnceRunsNoCopy(t *testing.T) {
 			})
 		}
 		call := func(body string, want error) {
-			if got, err := onceMethod.Call(t.Context(), a, "b", rpc.Raw(body)); !errors.Is(err, want) || err == nil && string(got) != body {
+			if got, err := method.Call(t.Context(), a, "b", rpc.Raw(body)); !errors.Is(err, want) || err == nil && string(got) != body {
 				t.Errorf("the call %q returned %q, %v", body, got, err)
 			}
 		}
@@ -54,7 +57,6 @@ func TestOnceRunsNoCopy(t *testing.T) {
 // The recipient sees so many slots that it forgets its table. It still runs each call once.
 func TestOnceWithAFullTable(t *testing.T) {
 	net := rpctest.NewNetwork("a", "b")
-	net.Stamp = true
 	handled, repeat := 0, net.Record()
 	onceMethod.Handle(net.Start("b").Endpoint, func(context.Context, rpc.Raw) (rpc.Raw, error) {
 		handled++
@@ -75,7 +77,6 @@ func TestOnceWithAFullTable(t *testing.T) {
 func TestOnceCallsOverlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := rpctest.NewNetwork("a", "b", "frozen")
-		net.Stamp = true
 		net.Freeze("frozen")
 		a := net.Start("a").Endpoint
 		onceMethod.Handle(net.Start("b").Endpoint, func(_ context.Context, body rpc.Raw) (rpc.Raw, error) {
@@ -103,7 +104,6 @@ func TestOnceCallsOverlap(t *testing.T) {
 func TestRelayDropsACopyOfARefusedRequest(t *testing.T) {
 	withMesh(t, "abc", func(t *testing.T, m *mesh) {
 		a := m.endpoints["a"]
-		a.StampWhen(func() bool { return true })
 		m.CutBoth("a", "b")
 		m.awaitPath(failoverMax)
 		if _, err := onceMethod.Call(t.Context(), a, "b", nil); err != nil {

@@ -105,7 +105,6 @@ func TestWireFormat(t *testing.T) {
 func TestRestartedNodeIgnoresOldBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := rpctest.NewNetwork("a", "b")
-		net.Stamp = true
 		a, repeat := connect(t, net, "a"), net.Record()
 		connect(t, net, "b")
 		a.Publish(Message{Channel: []byte("c"), Payload: []byte("old")})

@@ -25,8 +25,6 @@ type Round struct {
 	LockWait time.Duration
 	// PlaceMax bounds the time that the healed cluster takes to place all replicas.
 	PlaceMax time.Duration
-	// Upgrading reports that the round begins before an upgrade is finalized.
-	Upgrading bool
 
 	// The workloads fill in the remaining fields.
 	ttlLocks  *workload.TTLLocks

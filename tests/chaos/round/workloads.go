@@ -44,12 +44,7 @@ func (r *Round) startBasic(extra int) {
 	r.start(1+extra, w.Pause, pipelines.Step)
 	r.start(1+extra, 5*w.Pause/2, r.ttlLocks.Step)
 	r.finishers = append(r.finishers, leases.Finish, queue.Finish, stream.Finish)
-	r.checkers = append(r.checkers, leases.Check, queue.Check, stream.Check, pipelines.Check, func() []string {
-		if r.Upgrading { // Older releases move cluster time ahead at each change of leader.
-			r.ttlLocks.Excuse(0)
-		}
-		return r.ttlLocks.Check()
-	})
+	r.checkers = append(r.checkers, leases.Check, queue.Check, stream.Check, pipelines.Check, r.ttlLocks.Check)
 	maps.Copy(r.awaited, leases.Minimums())
 	maps.Copy(r.awaited, workload.Counts{"Set": 30, "Get": 30, "Incr": 20, "LockAcquire": 10, "SeqNext": 20, "timestamps": 20,
 		"transfers": 5, "account reads": 5, "TTL lock grants": 3, "pipelined writes": 1, "jobs taken by ZPOPMIN": 1,
@@ -70,7 +65,6 @@ func (r *Round) StartAll(partitions int) error {
 	appends, contended, journal, bank := workload.NewAppends(w), workload.NewContendedAppends(w), workload.NewJournal(w), workload.NewBank(w)
 	historical, replicas, expiry := workload.NewHistorical(w), workload.NewReplicaReads(w), workload.NewExpiry(w)
 	owners, locks := workload.NewReusedOwners(w), workload.NewLockChanges(w, from)
-	locks.BeforeV6 = r.Upgrading
 	shared := r.Traps().SharedCommits()
 	countShared := func(*workload.Client) error {
 		w.Count(workload.SharedCommits, r.Traps().SharedCommits()-shared)
@@ -90,10 +84,7 @@ func (r *Round) StartAll(partitions int) error {
 		w.Go(r.newClient(framework.ClusterPort), 60*ms, replicas.NewStep())
 	}
 	r.finishers = append(r.finishers, countShared, appends.Finish, contended.Finish, journal.Finish, bank.Finish, expiry.Finish, locks.Finish, locks.Clear)
-	r.checkers = append(r.checkers, appends.Check, contended.Check, journal.Check, bank.Check, historical.Check, replicas.Check, owners.Check)
-	if !r.Upgrading { // Below cluster version 6, a wait can take effect after its reply.
-		r.checkers = append(r.checkers, locks.Check)
-	}
+	r.checkers = append(r.checkers, appends.Check, contended.Check, journal.Check, bank.Check, historical.Check, replicas.Check, owners.Check, locks.Check)
 	feeds := []*workload.Feed{
 		workload.NewFeed(w, w.Prefix(), from),
 		workload.NewFeed(w, bank.Prefix(), from),

@@ -25,7 +25,6 @@ func TestWireFormat(t *testing.T) {
 func TestCopyOfAPollTakesNoKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := rpctest.NewNetwork("a", "b")
-		net.Stamp = true
 		a, repeat := net.Start("a").Endpoint, net.Record()
 		s := New("b", Deps{Endpoint: net.Start("b").Endpoint, Mono: func() time.Duration { return 0 }, Replicas: func() []*partition.Replica { return nil }})
 		defer s.Close()

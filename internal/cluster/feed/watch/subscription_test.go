@@ -59,7 +59,6 @@ func TestFirstUpdateEndsPoll(t *testing.T) {
 func TestCopiesChangeNoSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := rpctest.NewNetwork("a", "b")
-		net.Stamp = true
 		a, b, repeat := net.Start("a").Endpoint, net.Start("b").Endpoint, net.Record()
 		s, id := newServer(newPrefixIndex(), nil), longpoll.ID{Node: "a", Number: 1}
 		defer s.sessions.Close()

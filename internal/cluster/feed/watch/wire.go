@@ -25,7 +25,6 @@ type updateRequest struct {
 	queries  []watchedQuery `codec:"omitempty"`
 }
 
-// Valid refuses a node of release 1.4.0 that has not yet learned of cluster version 5. That node then subscribes again.
 func (m *updateRequest) Valid() bool { return m.reserved == 0 }
 
 type watchedQuery struct {

@@ -30,7 +30,6 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup"
@@ -236,9 +235,6 @@ func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResp
 	// A leader that waits for a commit must learn of a slow sync here before the next reading.
 	progress := m.cfg.Log.SyncProgress()
 	resp.own.speed.high = max(resp.own.speed.high, progress.Last, progress.Running)
-	if m.cfg.Router.Version().Get() < op.V6 {
-		resp.own.failure = noFailure
-	}
 	return resp, nil
 }
 

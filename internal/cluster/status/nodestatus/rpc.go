@@ -32,8 +32,7 @@ type statusResponse struct {
 
 // ownVerdicts is what a node has found out about itself.
 type ownVerdicts struct {
-	speed diskSpeed
-	// failure is left out before cluster version 6.
+	speed   diskSpeed
 	failure leaderFailure `codec:"omitempty"`
 }
 

@@ -16,8 +16,7 @@ import (
 // Late copy: it only reads.
 var workloadRPC = rpc.NewMethod[workloadRequest, placement.Workload](rpc.NodeWorkload)
 
-// workloadRequest is empty if it comes from release 1.4.0, which cannot decode a Pressure. That release ignores
-// the content of the request.
+// workloadRequest always asks for the Pressure, which release 1.5.0 would otherwise leave out.
 type workloadRequest struct {
 	withPressure bool `codec:"omitempty"`
 }
@@ -47,12 +46,8 @@ func (m *Monitor) takeReading() reading {
 	return r
 }
 
-func (m *Monitor) handleWorkload(_ context.Context, req workloadRequest) (placement.Workload, error) {
-	w := m.workload()
-	if !req.withPressure {
-		w.Pressure = placement.Pressure{}
-	}
-	return w, nil
+func (m *Monitor) handleWorkload(context.Context, workloadRequest) (placement.Workload, error) {
+	return m.workload(), nil
 }
 
 // fetchWorkloads returns the workloads of the members that respond, by node ID.

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc/rpctest"
@@ -24,17 +23,6 @@ func TestWorkloadWireFormat(t *testing.T) {
 	}}, "00 00 00 00 020304050601")
 	rpctest.Golden(t, workloadRequest{}, "")
 	rpctest.GoldenUnframed(t, workloadRequest{withPressure: true}, "01")
-}
-
-// A meta leader of release 1.4.0 gets a workload that it can decode.
-func TestPressureOnlyOnRequest(t *testing.T) {
-	m := &Monitor{cfg: Config{Clock: clock.Real()}}
-	m.utilization.add(reading{cores: 4}, time.Hour)
-	for req, want := range map[workloadRequest]uint64{{}: 0, {withPressure: true}: 4} {
-		if w, err := m.handleWorkload(t.Context(), req); err != nil || w.Pressure != (placement.Pressure{Cores: want}) {
-			t.Errorf("the response to %+v is %+v, %v", req, w, err)
-		}
-	}
 }
 
 func TestUtilizationMeter(t *testing.T) {

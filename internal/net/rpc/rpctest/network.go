@@ -17,9 +17,6 @@ type Network struct {
 	// Calls counts the requests that were sent.
 	Calls atomic.Int64
 
-	// Stamp makes the endpoints stamp their requests, as a cluster at the newest version does.
-	Stamp bool
-
 	ids      []string
 	handlers sync.Map // raftgroup.NetworkHandler by ID; nil for a frozen node
 
@@ -38,7 +35,6 @@ func (n *Network) Start(id string) rpc.Peers {
 	for _, other := range n.ids {
 		e.AddAddress(other, other)
 	}
-	e.StampWhen(func() bool { return n.Stamp })
 	e.Serve()
 	others := slices.DeleteFunc(slices.Clone(n.ids), func(other string) bool { return other == id })
 	return rpc.Peers{Endpoint: e, IDs: func() []string { return others }}
