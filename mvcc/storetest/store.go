@@ -12,16 +12,19 @@ import (
 	"kahuna/internal/storage"
 )
 
-// shortMemTableBytes is the size of memtables under -short. Allocating one of the default size takes
-// longer than most tests. A batch must still hold one chunk of a value.
-var shortMemTableBytes int64 = 5 << 20
+// smallMemTableBytes is the size of memtables in most tests. Allocating one of the default size takes
+// longer than they do. A batch must still hold one chunk of a value.
+const smallMemTableBytes = 5 << 20
 
-// AllowLargeBatches makes Open use memtables of the default size until the test ends, even under
-// -short. A batch may take 15% of a memtable. The test must not be parallel.
+// largeBatches is set while a test that has called AllowLargeBatches runs.
+var largeBatches bool
+
+// AllowLargeBatches makes Open use memtables of the default size until the test ends. A batch may take
+// 15% of a memtable. The test must not be parallel.
 func AllowLargeBatches(t testing.TB) {
-	before := shortMemTableBytes
-	shortMemTableBytes = storage.DefaultMemTableBytes
-	t.Cleanup(func() { shortMemTableBytes = before })
+	before := largeBatches
+	largeBatches = true
+	t.Cleanup(func() { largeBatches = before })
 }
 
 // Open opens a store in a directory and closes it at the end of the test.
@@ -29,9 +32,10 @@ func Open(t testing.TB, dir string) *storage.Store {
 	t.Helper()
 	fault := func(err error) { t.Errorf("the store has a fault: %v", err) }
 	options := storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault}
-	if testing.Short() {
-		options.MemTableBytes = shortMemTableBytes
-		options.FlushBytes = shortMemTableBytes / 2 // Close then builds its table in a smaller buffer.
+	_, benchmark := t.(*testing.B)
+	if !largeBatches && !benchmark {
+		options.MemTableBytes = smallMemTableBytes
+		options.FlushBytes = smallMemTableBytes / 2 // Close then builds its table in a smaller buffer.
 	}
 	s, err := storage.Open(options)
 	if err != nil {
