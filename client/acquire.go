@@ -52,6 +52,15 @@ func (h *claim) scope() context.Context {
 	return h.pool.open
 }
 
+// patience returns the time for the reply to a request for all locks. A lease or a second lock can be in another
+// partition, and the request then takes several writes.
+func (h *claim) patience() time.Duration {
+	if h.lock.Lease != nil || len(h.lock.Names) > 1 {
+		return writePatience
+	}
+	return callTimeout
+}
+
 // acquire acquires all locks or none. On success most of each lease remains. Its error is a
 // *HeldError, a client error or the cause of ctx. The caller must call finish even after an error,
 // because a late grant may have succeeded.
@@ -141,18 +150,21 @@ func (h *claim) withKeepAlive(ctx context.Context, names []string, do func(conte
 
 // one acquires one lock. It returns the name if another owner still holds it at until.
 func (h *claim) one(ctx context.Context, name string, until time.Time) (held []string, err error) {
-	ctx, cancel := h.bound(ctx, until)
+	bounded, cancel := h.bound(ctx, until)
 	defer cancel()
 	policy := first
 	if h.lock.Wait > 0 {
-		policy.Attempt, policy.Unreachable = 0, 0 // ctx bounds the wait, and a server has responded before
+		policy.Attempt, policy.Unreachable = 0, 0 // The context bounds the wait, and a server has responded before.
 	}
-	w := &wait{clock: h.pool.clock, until: until, slack: waitSlack}
-	err = h.pool.try(ctx, name, policy, func(ctx context.Context, c *Client) error {
-		if err := h.pool.probe(ctx, c); err != nil {
+	w := h.newWait(name, until)
+	err = h.pool.try(bounded, name, policy, func(attempt context.Context, c *Client) error {
+		if err := h.pool.probe(attempt, c); err != nil {
 			return err
 		}
-		ctx, stop := h.pool.whileLeading(ctx, c.next)
+		if w.slack == writePatience { // A transaction that was sent in time may finish after the bound.
+			attempt = ctx
+		}
+		ctx, stop := h.pool.monitor(attempt, c.next, w.slack)
 		defer stop()
 		err := h.takeOver(ctx, c, []string{name}, func(replace bool) error {
 			w.newerOption = h.namesHolder()
@@ -168,6 +180,19 @@ func (h *claim) one(ctx context.Context, name string, until time.Time) (held []s
 		return err
 	})
 	return held, err
+}
+
+// newWait returns the wait for one lock. Its grant is a transaction if the lease is in another partition. A split can
+// cause that even for a lease that was granted near the lock.
+func (h *claim) newWait(name string, until time.Time) *wait {
+	w := &wait{clock: h.pool.clock, until: until, slack: waitSlack, overdueSlack: callTimeout}
+	if lease := h.lock.Lease; lease != nil {
+		w.overdueSlack = writePatience
+		if lease.near != name {
+			w.slack = writePatience
+		}
+	}
+	return w
 }
 
 // bound limits ctx to a wait that ends at until, or to one request if there is no wait.
@@ -210,13 +235,15 @@ func (h *claim) grants(names []string) []grant {
 // tryAll requests all locks in one transaction and returns those held by other owners. It may have
 // acquired the rest.
 func (h *claim) tryAll(ctx context.Context) (held []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	bounded, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
-	err = h.pool.try(ctx, h.lock.Names[0], first, func(ctx context.Context, c *Client) error {
-		if err := h.pool.probe(ctx, c); err != nil {
+	err = h.pool.try(bounded, h.lock.Names[0], first, func(attempt context.Context, c *Client) error {
+		if err := h.pool.probe(attempt, c); err != nil {
 			return err
 		}
-		ctx, stop := h.pool.whileLeading(ctx, c.next)
+		ctx, cancel := context.WithTimeout(ctx, writePatience)
+		defer cancel()
+		ctx, stop := h.pool.whileAlive(ctx, c.next)
 		defer stop()
 		err := h.takeOver(ctx, c, h.lock.Names, func(replace bool) (err error) {
 			held, err = h.lockAll(ctx, c, replace)

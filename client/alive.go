@@ -24,8 +24,8 @@ const (
 
 	// repeatPatience is the silence after which a request is repeated if that is safe.
 	repeatPatience = aliveInterval + callTimeout
-	// writePatience is the silence after which the outcome of a write is unknown. A server that lacks memory may
-	// take 25 s to refuse one.
+	// writePatience is the silence after which the outcome of a write is unknown. A transaction across partitions
+	// may take 25 s on the slowest healthy disks, and a server that lacks memory takes as long to refuse a write.
 	writePatience = 30 * time.Second
 	// slowBytesPerSecond is the speed of the slowest link, for the time that sending a request takes.
 	slowBytesPerSecond = 100_000
@@ -73,14 +73,23 @@ func (c *Client) doPatiently(ctx context.Context, patience time.Duration, args .
 	for _, a := range args {
 		patience += time.Duration(len(a)/slowBytesPerSecond) * time.Second
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	silence := time.AfterFunc(patience, func() { cancel(errSilent) })
-	defer silence.Stop()
-	conn := c.conn
-	conn.received = func() { silence.Reset(patience) }
-	defer func() { conn.received = nil }()
+	ctx, stop := c.whileReceiving(ctx, patience)
+	defer stop()
 	return c.Do(ctx, args...)
+}
+
+// whileReceiving returns a context that also ends when nothing arrives on the connection of c for the given time.
+func (c *Client) whileReceiving(ctx context.Context, patience time.Duration) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	silence := time.AfterFunc(patience, func() { cancel(errSilent) })
+	c.conn.received = func() { silence.Reset(patience) }
+	return ctx, func() {
+		if c.conn != nil {
+			c.conn.received = nil
+		}
+		silence.Stop()
+		cancel(nil)
+	}
 }
 
 // doWhileAlive is Do on a connected Client for a request that may take any time.
@@ -92,13 +101,21 @@ func (p *Pool) doWhileAlive(ctx context.Context, c *Client, args ...string) (Rep
 
 // doBounded is Do on a connected Client for a request that blocks for at most one slice of a wait.
 func (p *Pool) doBounded(ctx context.Context, c *Client, repeatable bool, args ...string) (Reply, error) {
-	watch, patience := p.whileAlive, writePatience
+	patience := writePatience
 	if repeatable {
-		watch, patience = p.whileLeading, repeatPatience
+		patience = repeatPatience
 	}
-	ctx, stop := watch(ctx, c.next)
+	ctx, stop := p.monitor(ctx, c.next, patience)
 	defer stop()
 	return c.doPatiently(ctx, patience, args...)
+}
+
+// monitor is whileAlive if that finds a frozen server sooner than the request's own patience, and otherwise whileLeading.
+func (p *Pool) monitor(ctx context.Context, addr int, patience time.Duration) (_ context.Context, stop func()) {
+	if patience > repeatPatience {
+		return p.whileAlive(ctx, addr)
+	}
+	return p.whileLeading(ctx, addr)
 }
 
 // whileAlive returns a context that also ends when the server at an address stops replying to PING.
@@ -211,6 +228,17 @@ func (p *Pool) isSilent(c *Client, addr int, r role) bool {
 	err := c.Try(ctx, Policy{Repeatable: true, Harmless: true}, c.ping)
 	_, replied := errors.AsType[*ServerError](err)
 	return err != nil && !replied
+}
+
+// pingIfIdle connects, and checks a new or idle connection. Unlike probe, it leaves the failover to its caller.
+func (c *Client) pingIfIdle(ctx context.Context) error {
+	if err := c.connect(ctx); err != nil || time.Since(c.conn.replied) < idleTrusted {
+		return err
+	}
+	if err := c.ping(ctx); Unchanged(err) || Uncertain(err) {
+		return err
+	}
+	return nil // The user may lack the permission for PING.
 }
 
 func (c *Client) ping(ctx context.Context) error {

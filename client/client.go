@@ -114,6 +114,7 @@ func (c *Client) abandon(err error) error {
 		c.demote()
 	}
 	if c.keepOverdue != nil && !c.conn.unusable {
+		c.conn.received = nil
 		c.keepOverdue(c.next, c.conn)
 		c.conn = nil
 	}

@@ -104,11 +104,21 @@ func (l *Leadership) restoreKey(ctx context.Context, pause time.Duration) error 
 	}
 }
 
-// send sends a command of the leadership, which can be repeated, apart from the renewals.
-func (l *Leadership) send(ctx context.Context, _ bool, args ...string) (r Reply, err error) {
+// send sends a command of the leadership, which can be repeated, apart from the renewals. A write gets the
+// time of a transaction, because a split can separate the key from the lease.
+func (l *Leadership) send(ctx context.Context, read bool, args ...string) (r Reply, err error) {
 	policy := Policy{Attempt: min(l.lease.ttl/3, callTimeout), Unreachable: reachTimeout, Repeatable: true}
-	err = l.e.pool.tryApart(ctx, l.e.name, policy, func(ctx context.Context, c *Client) (err error) {
-		r, err = c.Do(ctx, args...)
+	err = l.e.pool.tryApart(ctx, l.e.name, policy, func(attempt context.Context, c *Client) (err error) {
+		if read {
+			r, err = c.Do(attempt, args...)
+			return err
+		}
+		if err := c.pingIfIdle(attempt); err != nil {
+			return err
+		}
+		ctx, cancel := within(ctx, l.e.pool.open)
+		defer cancel()
+		r, err = l.e.pool.doBounded(ctx, c, false, args...)
 		return err
 	})
 	return r, err

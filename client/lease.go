@@ -15,6 +15,8 @@ type Lease struct {
 	pool *Pool
 	id   int64
 	ttl  time.Duration
+	// near is the lock of the campaign that has granted the lease in that lock's partition. It is empty for other leases.
+	near string
 	// holder tells this process from earlier and later holders of the lease. It is 0 for the one that granted it.
 	holder int64
 }
@@ -34,7 +36,7 @@ func (p *Pool) grant(ctx context.Context, ttl time.Duration, near string) (*Leas
 	if err != nil {
 		return nil, err
 	}
-	l := &Lease{pool: p, ttl: ttl}
+	l := &Lease{pool: p, ttl: ttl, near: near}
 	var ends time.Time
 	// A lease whose reply was lost has no names and expires.
 	err = p.retry(ctx, near, true, func(ctx context.Context, c *Client) error {
@@ -207,21 +209,24 @@ func (l *Lease) ID() int64 { return l.id }
 func (l *Lease) TTL() time.Duration { return l.ttl }
 
 // Revoke cancels the lease's context and removes its keys and locks. It works even if ctx has
-// ended, and takes at most two seconds. After an error the lease expires. Revoking a lease that has
+// ended, and waits like Hold.Unlock. After an error the lease expires. Revoking a lease that has
 // ended or that another process has adopted changes nothing, and is not an error.
 func (l *Lease) Revoke(ctx context.Context) error {
 	l.stop(ErrReleased)
 	if errors.Is(context.Cause(l.ctx), errAdopted) { // A server of an earlier release would not refuse the request.
 		return nil
 	}
-	return release(ctx, l.pool.tryReserved, decimal(l.id), releaseLimit(time.Until(l.Expiry())), func(ctx context.Context, c *Client) error {
-		_, err := c.Do(ctx, l.command("REVOKE", true)...)
-		if unsupported(err) {
-			_, err = c.Do(ctx, l.command("REVOKE", false)...)
-		}
-		if serverErrorHas(err, anotherHolder) {
-			return nil
-		}
-		return err
-	})
+	r := release{try: l.pool.tryReserved, name: decimal(l.id), search: releaseLimit(time.Until(l.Expiry())), patience: writePatience}
+	return l.pool.awaitRelease(ctx, r.search, func(ctx context.Context) error { return l.pool.release(ctx, r, l.revokeOnce) })
+}
+
+func (l *Lease) revokeOnce(ctx context.Context, c *Client) error {
+	_, err := c.Do(ctx, l.command("REVOKE", true)...)
+	if unsupported(err) {
+		_, err = c.Do(ctx, l.command("REVOKE", false)...)
+	}
+	if serverErrorHas(err, anotherHolder) {
+		return nil
+	}
+	return err
 }

@@ -93,7 +93,11 @@ func (p *Pool) Acquire(ctx context.Context, r LockRequest) (*Hold, error) {
 		grants := h.grants(r.Names)
 		return &Hold{keeper: p.keep(h.scope(), h.renewal(grants), h.ends, errLockOverdue), h: h, grants: grants}, nil
 	}
-	h.finish(ctx)
+	cancel() // The caller waits for the release only briefly.
+	// A campaign revokes its lease instead, which also gives up the unanswered requests.
+	if r.Lease == nil || r.Lease.near == "" {
+		h.finish(acquiring, releaseTimeout)
+	}
 	if cause := context.Cause(h.scope()); cause != nil {
 		return nil, cause
 	}
@@ -128,13 +132,13 @@ func (h *Hold) Expiry() time.Time {
 	return h.keeper.Expiry()
 }
 
-// Unlock cancels the hold's context and releases the locks. It works even if ctx has ended, and
+// Unlock cancels the hold's context and releases the locks. It fails after two seconds if no server
+// responds, and otherwise waits for the reply of a slow one. It works even if ctx has ended, and then
 // takes at most two seconds. After an error the locks expire. Later calls return the same result.
 func (h *Hold) Unlock(ctx context.Context) error {
 	h.unlock.Do(func() {
 		h.stop(ErrReleased)
-		h.h.ends = h.clock.now().Add(time.Until(h.Expiry()))
-		h.unlocked = h.h.finish(ctx)
+		h.unlocked = h.h.finish(ctx, releaseLimit(time.Until(h.Expiry())))
 	})
 	return h.unlocked
 }

@@ -159,9 +159,9 @@ func (p *Pool) tryAt(ctx context.Context, addr int, policy Policy, do func(conte
 
 type despiteCloseKey struct{}
 
-// despiteClose returns a context for a release, which neither the end of ctx nor Close interrupts.
+// despiteClose returns a context for a release, which Close does not interrupt.
 func despiteClose(ctx context.Context) context.Context {
-	return context.WithValue(context.WithoutCancel(ctx), despiteCloseKey{}, true)
+	return context.WithValue(ctx, despiteCloseKey{}, true)
 }
 
 // within returns a context that also ends with other, and then has its cause.
@@ -169,6 +169,20 @@ func within(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// forAtLeast returns a context that ends with ctx, but not before d has passed.
+func forAtLeast(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	late, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	earliest := time.Now().Add(d)
+	stop := context.AfterFunc(ctx, func() {
+		sleep(late, time.Until(earliest))
+		cancel(context.Cause(ctx))
+	})
+	return late, func() {
 		stop()
 		cancel(nil)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Upper and lower bound of the time spent on a release. In between, the remaining lease applies.
+// Upper and lower bound of the time that a release has to find a server. In between, the remaining lease applies.
 const (
 	releaseTimeout = 2 * time.Second
 	releaseLeast   = 200 * time.Millisecond
@@ -22,29 +22,89 @@ func releaseLimit(left time.Duration) time.Duration {
 // tryFunc is Pool.try or Pool.tryReserved.
 type tryFunc func(context.Context, string, Policy, func(context.Context, *Client) error) error
 
-// release retries an idempotent request for a short time, even if ctx has ended or the pool is closed.
-func release(ctx context.Context, try tryFunc, name string, timeout time.Duration, do func(context.Context, *Client) error) error {
-	ctx, cancel := context.WithTimeout(despiteClose(ctx), timeout)
-	defer cancel()
-	return try(ctx, name, Policy{Attempt: timeout / 2, Repeatable: true}, do)
+// release describes how an idempotent request that ends locks or a lease is sent.
+//
+// A release that is repeated while the server still works on it adds to the backlog that has delayed it. So only the
+// search for a server has a short timeout, and a server that responds gets the time of the slowest healthy cluster.
+type release struct {
+	try      tryFunc
+	name     string        // selects the server
+	search   time.Duration // to find a server that responds; each gets half of it
+	patience time.Duration // for a reply of that server
 }
 
-// release releases the locks that were granted. After an error they expire with their leases.
-func (h *claim) release(ctx context.Context) error { return h.unlock(ctx, false) }
+// release retries do until the search or ctx ends, even if the pool is closed. The search starts over once after
+// a slow failure, because that server may have frozen or lost its majority.
+func (p *Pool) release(ctx context.Context, r release, do func(context.Context, *Client) error) error {
+	searching, cancel := context.WithCancelCause(despiteClose(ctx))
+	defer cancel(nil)
+	deadline := time.Now().Add(r.search)
+	timer := time.AfterFunc(r.search, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
+	restarted := false
+	return r.try(searching, r.name, Policy{Attempt: r.search / 2, Repeatable: true}, func(attempt context.Context, c *Client) error {
+		if err := c.pingIfIdle(attempt); err != nil {
+			return err
+		}
+		timer.Stop()
+		ctx, stopMonitor := p.monitor(ctx, c.next, r.patience)
+		defer stopMonitor()
+		ctx, stop := c.whileReceiving(ctx, r.patience)
+		defer stop()
+		err := do(ctx, c)
+		if endOf(attempt) != nil && !restarted {
+			restarted = true
+			deadline = time.Now().Add(r.search)
+		}
+		timer.Reset(time.Until(deadline))
+		return err
+	})
+}
+
+// errReleasePending is the result of a release whose caller has stopped waiting.
+var errReleasePending = &BrokenError{"the cluster", errors.New("the release is not confirmed yet, and may still take effect")}
+
+// awaitRelease starts run and returns its result. It waits only for limit if ctx has ended, or if limit shows that the
+// lease is about to expire. run then continues in the background, until the pool is closed.
+func (p *Pool) awaitRelease(ctx context.Context, limit time.Duration, run func(context.Context) error) error {
+	result := make(chan error, 1)
+	go func() {
+		open, cancel := within(context.WithoutCancel(ctx), p.open)
+		defer cancel()
+		running, stop := forAtLeast(open, limit)
+		defer stop()
+		result <- run(running)
+	}()
+	waiting, cancel := forAtLeast(ctx, limit)
+	defer cancel()
+	if limit < releaseTimeout {
+		defer time.AfterFunc(limit, cancel).Stop()
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-waiting.Done():
+		return errReleasePending
+	}
+}
+
+// release releases the locks that were granted, unless ctx has ended. After an error, finish tries again.
+func (h *claim) release(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return h.unlock(ctx, false, releaseTimeout)
+}
 
 // unlock is release. With all, it also gives up the unanswered LOCK requests.
 //
 // From cluster version 6, an UNLOCK that returns 0 raises a barrier, after which those requests cannot be granted. A
 // unique owner therefore repeats UNLOCK until it returns 0. For a fixed owner, see resolveUnanswered.
-func (h *claim) unlock(ctx context.Context, all bool) error {
+func (h *claim) unlock(ctx context.Context, all bool, search time.Duration) error {
 	if len(h.tokens) == 0 && !all || errors.Is(context.Cause(h.scope()), errAdopted) { // The lease's new holder has its locks.
 		return nil
 	}
-	try, timeout := h.pool.try, releaseTimeout
-	if len(h.tokens) > 0 {
-		try, timeout = h.pool.tryReserved, releaseLimit(h.pool.clock.until(h.ends))
-	}
-	return release(ctx, try, h.lock.Names[0], timeout, func(ctx context.Context, c *Client) error {
+	return h.sendRelease(ctx, search, func(ctx context.Context, c *Client) error {
 		if all && !h.unique {
 			if err := h.resolveUnanswered(ctx, c); err != nil {
 				return err
@@ -62,6 +122,15 @@ func (h *claim) unlock(ctx context.Context, all bool) error {
 			}
 		}
 	})
+}
+
+// sendRelease is Pool.release for the locks of the claim.
+func (h *claim) sendRelease(ctx context.Context, search time.Duration, do func(context.Context, *Client) error) error {
+	r := release{try: h.pool.try, name: h.lock.Names[0], search: search, patience: h.patience()}
+	if len(h.tokens) > 0 {
+		r.try = h.pool.tryReserved
+	}
+	return h.pool.release(ctx, r, do)
 }
 
 // unlockOnce sends one UNLOCK for each grant. It reports whether any has ended a hold.
@@ -177,12 +246,25 @@ func (h *claim) raiseBarriers(ctx context.Context, c *Client) error {
 
 // finish is the last release. If it fails, it is repeated in the background. The same applies to a unique owner after
 // any unanswered LOCK, because no barrier stops one that has not reached its node, or one below cluster version 6.
-func (h *claim) finish(ctx context.Context) error {
-	err := h.unlock(ctx, len(h.unanswered) > 0)
-	if len(h.unanswered) > 0 || h.unique && (Unchanged(err) || Uncertain(err)) {
-		go h.releaseLate()
+func (h *claim) finish(ctx context.Context, limit time.Duration) error {
+	run := func(ctx context.Context) error {
+		err := h.unlock(ctx, len(h.unanswered) > 0, limit)
+		if len(h.unanswered) > 0 || h.unique && (Unchanged(err) || Uncertain(err)) {
+			go h.releaseLate()
+		}
+		return err
 	}
-	return err
+	if h.unique {
+		return h.pool.awaitRelease(ctx, limit, run)
+	}
+	// The release of a fixed owner must end with this call, or it could find the owner's next hold.
+	call, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	return h.pool.awaitRelease(ctx, limit, func(ctx context.Context) error {
+		running, stop := within(call, ctx)
+		defer stop()
+		return run(running)
+	})
 }
 
 // releaseLate repeats the release until one succeeds after the server's request timeout. It gives
@@ -197,10 +279,10 @@ func (h *claim) releaseLate() {
 	timedOut := time.Now().Add(callTimeout)
 	for pause := releaseLeast; sleep(ctx, pause); pause = min(2*pause, callTimeout) {
 		if !h.unique {
-			if release(ctx, h.pool.try, h.lock.Names[0], releaseTimeout, h.raiseBarriers) == nil {
+			if h.sendRelease(ctx, releaseTimeout, h.raiseBarriers) == nil {
 				return
 			}
-		} else if last := time.Until(timedOut) <= 0; h.unlock(ctx, len(h.unanswered) > 0) == nil && last {
+		} else if last := time.Until(timedOut) <= 0; h.unlock(ctx, len(h.unanswered) > 0, releaseTimeout) == nil && last {
 			return
 		}
 	}

@@ -37,7 +37,7 @@ func TestUnansweredLockIsGivenUp(t *testing.T) {
 			h.unique = !test.fixed
 			h.acquire(t.Context())
 			sent := len(f.called(""))
-			err := h.finish(t.Context())
+			err := h.finish(t.Context(), releaseTimeout)
 			if got := f.called("")[sent:]; err != nil || !slices.Equal(got, test.want) || f.owner("x") != "" {
 				t.Errorf("%s: got %q and error %v, want %q; x is held by %q", name, got, err, test.want, f.owner("x"))
 			}

@@ -98,7 +98,7 @@ func (h *claim) abandon(c *Client, names []string) {
 
 // lookUp reads the tokens of the owner's holds into h.replaces. A lock that it does not hold gets 0.
 func (h *claim) lookUp(ctx context.Context, c *Client, names []string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, h.patience())
 	defer cancel()
 	for _, name := range names {
 		info, err := c.Do(ctx, h.infoCommand(name, true)...)

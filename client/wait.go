@@ -8,8 +8,9 @@ import (
 const (
 	// waitSlice is the longest time for which one request of a wait or a watch blocks.
 	waitSlice = 3 * time.Second
-	// waitSlack is the time for the reply after that.
-	waitSlack = 3 * time.Second
+	// waitSlack is the time for the reply after a lock's slice. It covers a grant that is in flight at the end of the
+	// slice: one write takes up to 4.5 s on the slowest healthy disks.
+	waitSlack = 5 * time.Second
 )
 
 // wait is the wait for one lock. It consists of short requests, because only an overdue reply reveals a frozen node
@@ -20,6 +21,8 @@ type wait struct {
 	until time.Time
 	began time.Time     // when the first request was sent, on the clock; zero before that
 	slack time.Duration // the time for a reply after the end of its slice
+	// overdueSlack replaces slack after an overdue reply.
+	overdueSlack time.Duration
 	// newerOption is set while the command has an option that is newer than WAITED and KEEP. A syntax error is then
 	// left to the caller.
 	newerOption bool
@@ -32,7 +35,7 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 		sent, left := w.clock.now(), time.Until(w.until)
 		slice := min(left, waitSlice)
 		if slice < time.Millisecond {
-			r, err := c.doPatiently(ctx, callTimeout, command(nil)...)
+			r, err := c.doPatiently(ctx, max(callTimeout, w.slack), command(nil)...)
 			return r, sent, err
 		}
 		last := left < waitSlice+time.Millisecond
@@ -53,7 +56,9 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 			}
 			return r, sent, err
 		case err != nil:
-			w.slack = callTimeout // The next server may be slow rather than frozen.
+			if w.clock.now().Sub(sent) >= slice+w.slack { // The server may be slow rather than frozen.
+				w.slack = w.overdueSlack
+			}
 			return r, w.began, err
 		case !r.Nil() || last:
 			return r, w.began, nil

@@ -53,13 +53,13 @@ func TestGrantOfALaterSliceIsRenewedFirst(t *testing.T) {
 // A waiter whose connection goes silent asks again with the time that it has waited, and so keeps its place. If
 // the lock was granted on the silent connection, it gets that grant.
 func TestWaiterLeavesASilentConnection(t *testing.T) {
-	for _, heldFor := range []time.Duration{11 * time.Second, 16 * time.Second} {
+	for _, heldFor := range []time.Duration{11 * time.Second, 17500 * time.Millisecond} {
 		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
 			f.take("x", "other", heldFor)
 			time.AfterFunc(10*time.Second, n.forget)
 			hold := mustLock(t, p)
 			last := f.waitOptions()[len(f.waitOptions())-1]
-			if time.Since(f.began) > 17*time.Second || !strings.HasPrefix(last, "WAIT 3000 WAITED 150") || f.owner("x") != hold.Owner() {
+			if time.Since(f.began) > 18*time.Second || !strings.HasPrefix(last, "WAIT 3000 WAITED 170") || f.owner("x") != hold.Owner() {
 				t.Errorf("after %v and %q, the lock is held by %q", time.Since(f.began), last, f.owner("x"))
 			}
 		})
