@@ -35,15 +35,17 @@ func Lock(ctx context.Context, o Options, r client.LockRequest) error {
 // Key is a key that exists while the command runs.
 type Key struct{ Name, Value string }
 
-// setupTimeout bounds granting a lease and writing its keys.
-const setupTimeout = 10 * time.Second
+const (
+	// grantTimeout bounds the grant of a lease and its first renewal. Each takes up to 4.5 s on the slowest healthy disks.
+	grantTimeout = 10 * time.Second
+	// attachTimeout bounds the transaction that writes the keys. It takes up to 25 s there, and may wait for another one.
+	attachTimeout = time.Minute
+)
 
 // Lease grants a lease for o.TTL, or adopts the one with an ID other than 0. It then attaches keys to
 // the lease in one transaction, runs the command and revokes the lease. Its errors are those of Lock.
 func Lease(ctx context.Context, o Options, id int64, keys []Key) error {
 	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
-		ctx, cancel := context.WithTimeout(ctx, setupTimeout)
-		defer cancel()
 		lease, err := grantOrAdopt(ctx, pool, o.TTL, id)
 		if err != nil {
 			return nil, err
@@ -65,6 +67,8 @@ func Lease(ctx context.Context, o Options, id int64, keys []Key) error {
 }
 
 func grantOrAdopt(ctx context.Context, pool *client.Pool, ttl time.Duration, id int64) (*client.Lease, error) {
+	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
+	defer cancel()
 	if id == 0 {
 		return pool.Grant(ctx, ttl)
 	}
@@ -79,6 +83,9 @@ func attach(ctx context.Context, pool *client.Pool, lease *client.Lease, keys []
 	if len(keys) == 0 {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
+	defer cancel()
+	defer context.AfterFunc(lease.Context(), cancel)() // An outage ends the lease before the timeout.
 	return pool.Txn(ctx, func(tx *client.Tx) error {
 		for _, k := range keys {
 			if _, err := tx.Set(ctx, k.Name, k.Value, client.WithLease(lease.ID())); err != nil {

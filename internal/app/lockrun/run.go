@@ -83,12 +83,27 @@ func run(ctx context.Context, o Options, acquire acquirer) error {
 	if err == nil {
 		status, err = runHeld(o, h, signals, terminal)
 	}
-	if failed := h.release(ctx); failed != nil && err == nil {
+	interrupted := err != nil || slices.Contains(ending, os.Signal(syscall.Signal(status-128)))
+	if failed := release(ctx, h, signals, interrupted); failed != nil && err == nil {
 		fmt.Fprintf(o.Log, "kahuna: failed to release the %s; it expires within %v: %s\n", h.noun, o.TTL, text.Escape(failed.Error()))
 	}
 	if status != 0 {
 		return exit.With(status, nil)
 	}
+	return err
+}
+
+// release releases h. It waits for a slow cluster unless the run was interrupted or a terminating signal arrives.
+func release(ctx context.Context, h *held, signals <-chan os.Signal, interrupted bool) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if interrupted {
+		cancel() // The client still tries for two seconds.
+	}
+	untilSignal(ctx, signals, func(ctx context.Context) error {
+		err = h.release(ctx)
+		return nil
+	})
 	return err
 }
 
