@@ -27,7 +27,7 @@ func clusterRow() command.Row {
 		{Name: "shards", Arity: 2, Since: "7.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterShards),
 			Summary: "Return the slots of each node, as one map of slots and nodes per node."},
 		{Name: "nodes", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterNodes),
-			Summary: "List the nodes in the text format of Redis Cluster. On the cluster port, each node that leads nothing has one " +
+			Summary: "List the nodes in the text format of Redis Cluster. On the cluster port, each reachable node has at least one " +
 				"slot, unless the client has named a library other than Redisson with CLIENT SETINFO. NODE LIST shows more."},
 		{Name: "info", Arity: 2, Since: "3.0.0", Complexity: command.Linear("partitions"), Parse: command.NoArgs(runClusterInfo),
 			Summary: "Return the cluster's state in the format of Redis Cluster. cluster_state is ok while this node knows a " +

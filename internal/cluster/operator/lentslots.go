@@ -13,7 +13,8 @@ import (
 // would not do, because Redisson prefers replicas for its reads, which would then be stale.
 //
 // The node at index i borrows the last slot but i. All nodes thus report the same map, and a change of leader moves no
-// lent slot.
+// lent slot. A node that leads partitions borrows too. Redisson closes its client for a master that loses all its slots,
+// and keeps using that closed client if the same map gives the master other slots.
 
 // FirstLendableSlot is the lowest slot that can be lent. It limits the borrowers to the first 64 members.
 const FirstLendableSlot = op.Slots - 64
@@ -21,18 +22,13 @@ const FirstLendableSlot = op.Slots - 64
 // Borrower returns the index in Topology.Nodes of the node that may borrow a slot from FirstLendableSlot on.
 func Borrower(slot uint16) int { return op.Slots - 1 - int(slot) }
 
-// LendSlots gives a slot to each usable node that would otherwise have none.
+// LendSlots gives each usable node its slot.
 func (t *Topology) LendSlots() {
-	hasOwn := make([]bool, len(t.Nodes))
-	for _, r := range t.Slots {
-		// A node whose slots can all be lent to others needs to borrow too.
-		hasOwn[r.Node] = hasOwn[r.Node] || r.From < FirstLendableSlot
-	}
 	// A node that is cut off must not make its clients forget the majority.
 	cutOff := t.lacksMajority()
 	for slot := uint16(FirstLendableSlot); slot < op.Slots; slot++ {
 		i := Borrower(slot)
-		if i >= len(t.Nodes) || hasOwn[i] {
+		if i >= len(t.Nodes) {
 			continue
 		}
 		// Redisson does not start unless it can connect to every master that has slots.
@@ -56,6 +52,9 @@ func (t *Topology) lacksMajority() bool {
 // assign gives one slot to a node, and splits the range that contains the slot.
 func (t *Topology) assign(slot uint16, node int) {
 	i := slices.IndexFunc(t.Slots, func(r SlotRange) bool { return slot <= r.To })
+	if t.Slots[i].Node == node {
+		return
+	}
 	before, after := t.Slots[i], t.Slots[i]
 	parts := []SlotRange{{From: slot, To: slot, Node: node}}
 	if before.From < slot {

@@ -33,7 +33,7 @@ func TestLendSlots(t *testing.T) {
 		{"this node is cut off", func(all *operator.Topology) { all.Unreachable = []bool{false, true, true} }, toBoth},
 		{"every node leads", func(all *operator.Topology) {
 			all.Slots = []operator.SlotRange{{To: 9}, {From: 10, To: 19, Node: 1}, {From: 20, To: op.Slots - 1, Node: 2}}
-		}, "0-9:0 10-19:1 20-16383:2"},
+		}, "0-9:0 10-19:1 20-16381:2 16382-16382:1 16383-16383:0"},
 		{"a leader's only slot is lent", func(all *operator.Topology) {
 			all.Slots = []operator.SlotRange{{To: 16380}, {From: 16381, To: 16381, Node: 1}, {From: 16382, To: 16383}}
 		}, toBoth},
