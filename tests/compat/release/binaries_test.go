@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -22,7 +23,7 @@ var binaries = flag.String("binaries", "", "take the releases from this `directo
 var built = map[string]string{}
 
 // releasedBinary builds a release from the repository's history, once, in the temporary directory of
-// the build under test. It skips the test during a recording.
+// the build under test. It skips the test during a recording, and builds only in the full suite.
 func releasedBinary(t *testing.T, release string) string {
 	if *record != "" {
 		t.Skip("nothing to record")
@@ -33,6 +34,7 @@ func releasedBinary(t *testing.T, release string) string {
 	if *binaries != "" {
 		return filepath.Join(*binaries, "kahuna-"+release)
 	}
+	longtest.SkipUnlessFull(t)
 	if built[release] != "" {
 		return built[release]
 	}

@@ -8,10 +8,11 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// TestUpgradeOfAllNodesAtOnce takes a cluster of each release before the previous one through the two
-// attempts that must change nothing, and then kills and upgrades it.
+// TestUpgradeOfAllNodesAtOnce takes a cluster through the two attempts that must change nothing, and then
+// kills and upgrades it. It compiles only the oldest and the newest release that need such an upgrade.
+// TestStoredData covers the data of those in between.
 func TestUpgradeOfAllNodesAtOnce(t *testing.T) {
-	for _, release := range releases[:len(releases)-1] {
+	for _, release := range []string{releases[0], releases[len(releases)-2]} {
 		t.Run(release, func(t *testing.T) { testUpgradeOfAllNodesAtOnce(t, release) })
 	}
 }

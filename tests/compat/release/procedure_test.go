@@ -10,7 +10,6 @@ import (
 
 // TestUpgradeProcedure runs the documented upgrade on a cluster of the release.
 func TestUpgradeProcedure(t *testing.T) {
-	docrun.Need(t, "install")
 	steps := docrun.Blocks(t, "../../../docs/operations/upgrade.md", "Upgrade a cluster", 2)
 	old, nodes := releasedBinary(t, previous), newMembers(t, 3)
 	for _, m := range nodes {
