@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -25,7 +24,7 @@ func TestMain(m *testing.M) {
 // run starts a server for the examples, unless -short skips them or -run selects only tests.
 func run(m *testing.M) (int, error) {
 	os.Unsetenv("KAHUNA_ADDR")
-	if longtest.InnerLoop() {
+	if testing.Short() {
 		err := flag.Set("test.skip", "^Example")
 		return m.Run(), err
 	}

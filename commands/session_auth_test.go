@@ -220,7 +220,7 @@ func heap() uint64 {
 
 // Denied keys and user names can be as long as a command, so they must not be retained.
 func TestDeniedNamesAreNotRetained(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	r := newFixture(command.Limits{})
 	r.after = func(time.Duration) <-chan time.Time {
 		c := make(chan time.Time)

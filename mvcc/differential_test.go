@@ -17,7 +17,7 @@ import (
 // and final state must match, because the rules of keys, locks and sequences are tested only on the
 // latter.
 func TestWorkingAgainstView(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			d := &pair{t: t, r: rand.New(rand.NewPCG(seed, 5)), view: viewtest.New(), run: newRun(t, seed)}

@@ -36,7 +36,7 @@ func (c counted) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []b
 // Validating a range visits only its own names and one or two more per slot. Otherwise a
 // transaction that read by prefix could not commit in time in a large partition.
 func TestUnchangedRangeSkipsOtherNames(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	s := storetest.Open(t, disktest.Dir(t))
 	written := map[string]op.Timestamp{}
 	slots := map[uint16]bool{}

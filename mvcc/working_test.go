@@ -207,7 +207,7 @@ func (m metered) Delete(key []byte) {
 // A writer asks for at least the room that it uses, and an intent also for that of its resolution.
 // Otherwise the store would refuse the batch, or an intent could never be removed.
 func TestRoomCoversWrites(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	lengths := []int{1, 1024, 1025, 2<<20 + 1}
 	for _, name := range []string{"k", strings.Repeat("\x00", 2000)} {
 		for i := range len(lengths) * len(lengths) {

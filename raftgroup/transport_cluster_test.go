@@ -363,7 +363,7 @@ func TestStaleReplicaIsFilledByASnapshotOverACutStream(t *testing.T) {
 // Acknowledgements are lost while followers compact their logs. Under these conditions
 // hashicorp/raft installs an older snapshot over newer state.
 func TestClusterUnderFaults(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	var total simnet.Counters
 	faults := simnet.Faults{Loss: 0.02, AnswerLoss: 0.05, Duplicate: 0.1, StreamCut: 0.3, DelayMax: 20 * time.Millisecond}
 	seeds := uint64(20)

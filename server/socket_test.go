@@ -125,7 +125,7 @@ func TestSocketBlocksAndResumes(t *testing.T) {
 }
 
 func TestSocketTimesOut(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	b := startSocketServer(t, Config{IdleTimeout: time.Second})
 	b.dial().expectClosed(t)
 	if n := b.Stats().TimedOut; n != 1 {

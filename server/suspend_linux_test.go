@@ -85,7 +85,7 @@ func TestSuspendedSocketsHaveNoGoroutine(t *testing.T) {
 // A suspended command is interrupted by Kill, by Shutdown, and by a disconnect, even behind an
 // unread pipeline.
 func TestSuspendedSocketsEnd(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	p := newParking()
 	infos := make(chan ConnInfo, 10)
 	r, dial := startTCP(t, Config{}, &funcHandler{serve: p.serve, open: func(s *funcSession) { infos <- s.info }})

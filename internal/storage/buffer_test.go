@@ -117,7 +117,7 @@ func TestReplacedWritesNeedNoFlush(t *testing.T) {
 // While a flush is blocked, commits continue until the active table is full, then wait for the
 // flush or a fatal error.
 func TestCommitsWaitForTheFlush(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, fault := range []bool{false, true} {
 		dir := disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {

@@ -32,7 +32,7 @@ func fillAndDelete(t *testing.T, s *Store, n int) {
 
 // A forced compaction frees the space of deleted keys and keeps the others.
 func TestForcedCompaction(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for name, memtable := range map[string]int64{"on several levels": testMemTable, "on the first level only": 8 * testMemTable} {
 		t.Run(name, func(t *testing.T) { reclaim(t, memtable) })
 	}
@@ -67,7 +67,7 @@ func reclaim(t *testing.T, memtable int64) {
 // Close does not wait for a long compaction. It makes all data durable and keeps the directory
 // locked.
 func TestCloseDuringCompaction(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	o := testOptions(disktest.Dir(t))
 	s := mustOpen(t, o)
 	fillAndDelete(t, s, 1000)

@@ -167,7 +167,7 @@ func flipInPlace(t *testing.T, path string, at int64, bits byte) {
 
 // A missing file is damage unless its content is known to be elsewhere.
 func TestMissingFiles(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir, _ := runDir(t)
 	mems, _, err := badgerx.ListFiles(dir)
 	must(t, err)

@@ -75,7 +75,7 @@ func requireDamage(t *testing.T, dir string) {
 
 // A compaction that cannot create a table stops the store, which then opens with all its keys.
 func TestCompactionCannotCreateTable(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	d := &fakeDisk{dir: disktest.Dir(t)}
 	synctest.Test(t, func(t *testing.T) {
 		s, keys := pendingCompaction(t, d)
@@ -98,7 +98,7 @@ func TestCompactionCannotCreateTable(t *testing.T) {
 // A compaction that has skipped a damaged block must not replace its input. After a crash, the next
 // Open would find no trace of the damage.
 func TestCompactionKeepsDamagedInput(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	// Each block holds one value and ends with the length of its checksum.
 	for name, afterValue := range map[string]func(tail []byte) int{
 		"in a value":                  func([]byte) int { return -100 },
@@ -140,7 +140,7 @@ func withFiles(t *testing.T, dir, other string, names ...string) string {
 
 // After a failed sync of MANIFEST, the file has a compaction's record and the directory has its input.
 func TestAbortedCompactionRecord(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	d := &fakeDisk{dir: disktest.Dir(t)}
 	synctest.Test(t, func(t *testing.T) {
 		s, keys := pendingCompaction(t, d)

@@ -137,7 +137,7 @@ func TestCrashLeavesHistoryOfPrefix(t *testing.T) {
 
 // The owner takes no checkpoint here, so only the compactor's own protect the files that it removes.
 func TestPowerCutAfterHistoryCompaction(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := mustOpen(t, testOptions(dir))

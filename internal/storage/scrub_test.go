@@ -84,7 +84,7 @@ func TestScrubRateAndErrors(t *testing.T) {
 
 // A table that a compaction deletes before or during its verification is not damaged.
 func TestScrubBesideACompaction(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	s := mustOpen(t, testOptions(disktest.Dir(t)))
 	fillLevel0(t, s, 1)
 	must(t, s.Close()) // This writes a table.

@@ -320,7 +320,7 @@ func TestFatalErrorStopsStore(t *testing.T) {
 
 // Badger retries a flush to a failing disk forever, but commits and Close must return.
 func TestCloseWithFailingDisk(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := filepath.Join(t.TempDir(), "store")
 	faulted := make(chan struct{})
 	o := testOptions(dir)

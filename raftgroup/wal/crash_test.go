@@ -117,7 +117,7 @@ func sameState(l *Log, models []*model) error {
 
 // No acknowledged write is lost, whichever part of the last batch is missing.
 func TestCrashBetweenWriteAndSync(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const steps = 800
 	seed := time.Now().UnixNano()
 	t.Logf("seed %d", seed)

@@ -150,7 +150,7 @@ func randomBytes(r *rand.Rand, n int) []byte {
 // TestModel runs several groups concurrently against in-memory models, with tiny segments that keep
 // the collector busy. It repeatedly reopens the log, after Close and from a simulated crash.
 func TestModel(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, size := range []int64{4 << 10, 16 << 10} {
 		for i := range 4 {
 			seed := time.Now().UnixNano() + int64(i)

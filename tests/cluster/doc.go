@@ -8,5 +8,5 @@
 //	go test ./tests/cluster -run Idle -idle -v                measure idle partitions
 //	go test ./tests/cluster -run Replace -replace-mib 300 -v  measure the replacement of a node
 //
-// The tests need root, ip and nft. Those that no flag selects run with REQUIRE_RIG=1.
+// The tests need root, ip and nft. Those that no flag selects run with TEST_FULL=1.
 package cluster

@@ -25,7 +25,7 @@ import (
 // A program's arguments are a load balancer that prefers the leader, a follower's main port, the
 // list of cluster ports, and the list of their proxies.
 func TestFailover(t *testing.T) {
-	longtest.SkipIfShort(t)
+	longtest.SkipUnlessFull(t)
 	nodes, admin := startPlacedCluster(t)
 	var mainPorts, clusterPorts, proxies []string
 	for _, node := range nodes {

@@ -11,14 +11,12 @@ import (
 
 	"kahuna/commands/scripttest"
 	"kahuna/internal/base/testutil/disktest"
-	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
 // TestRandomCommandsWhilePartitionsChange runs the comparisons with Redis through a follower, while
 // partitions split and merge.
 func TestRandomCommandsWhilePartitionsChange(t *testing.T) {
-	longtest.SkipIfShort(t)
 	redis := scripttest.Redis(t)
 	nodes := startCluster(t, 3)
 	admin := scripttest.Dial(t, nodes[0].Listen)

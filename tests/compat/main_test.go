@@ -1,11 +1,11 @@
 package compat
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"testing"
 
-	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -17,7 +17,8 @@ var addr, clusterAddr string
 var kahunaPath string
 
 func TestMain(m *testing.M) {
-	if longtest.InnerLoop() {
+	flag.Parse()
+	if testing.Short() {
 		return
 	}
 	code, err := runAll(m)

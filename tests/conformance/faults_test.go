@@ -14,7 +14,7 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	t.Parallel()
 	if longtest.Full() { // The packages build while the cluster starts.
 		go pythons()

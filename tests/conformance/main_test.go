@@ -2,6 +2,8 @@ package conformance
 
 import (
 	"context"
+	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -38,7 +40,8 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	var code int
-	if longtest.InnerLoop() {
+	flag.Parse()
+	if testing.Short() {
 		code = m.Run() // the tests that need no server
 	} else {
 		code = framework.Main(m, root, &program)
@@ -66,11 +69,6 @@ func run(dir string, argv ...string) (string, error) {
 	}
 	return string(out), nil
 }
-
-// missingTool is the error for a prerequisite that is not installed.
-type missingTool string
-
-func (m missingTool) Error() string { return string(m) }
 
 // installed returns the result of an installer. Outside the full suite, it returns nothing and records a
 // skipped subtest.
@@ -109,7 +107,7 @@ func copySource(language string, names ...string) (string, error) {
 // pythons builds the wheel and installs it, for Debian's interpreter and those in TEST_PYTHONS.
 var pythons = sync.OnceValues(func() (all []installation, err error) {
 	if _, err := run("", debianPython, "-c", "import setuptools, pip, redis, wheel"); err != nil {
-		return nil, missingTool("Python is not tested; install python3-redis, python3-pip, python3-setuptools and python3-wheel")
+		return nil, errors.New("a Python package is missing; install python3-redis, python3-pip, python3-setuptools and python3-wheel")
 	}
 	source, err := copySource("python", "pyproject.toml")
 	if err != nil {
@@ -135,7 +133,7 @@ var pythons = sync.OnceValues(func() (all []installation, err error) {
 var nodes = sync.OnceValues(func() (all []installation, err error) {
 	tools, libraries := os.Getenv("TEST_BROWSER_MODULES"), filepath.SplitList(os.Getenv("TEST_NODE_MODULES"))
 	if tools == "" || len(libraries) == 0 {
-		return nil, missingTool("Node.js is not tested; see .ci/run for TEST_NODE_MODULES and TEST_BROWSER_MODULES")
+		return nil, errors.New("TEST_NODE_MODULES or TEST_BROWSER_MODULES is empty; set them as .ci/run does")
 	}
 	source, err := copySource("node", "package.json", "tsconfig.json")
 	if err != nil {
@@ -189,7 +187,7 @@ func (in installation) copy(t *testing.T, file string) string {
 // startServer starts a server that is killed when the test ends.
 func startServer(t *testing.T, dir string, args ...string) *framework.Server {
 	t.Helper()
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	if err := framework.NoteSources(root); err != nil {
 		t.Fatal(err)
 	}

@@ -188,7 +188,7 @@ func main() {
 
 // TestGuideExamples runs the example of each package's README, and the code of its guide as one program.
 func TestGuideExamples(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	t.Parallel()
 	sections := []string{"Connecting", "Locks", "Leases and elections", "Keys and watches", "Sequences"}
 	for _, l := range []struct {

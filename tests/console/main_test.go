@@ -1,7 +1,6 @@
 package console
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
 	"testing"
@@ -14,7 +13,6 @@ import (
 var program string
 
 func TestMain(m *testing.M) {
-	flag.Parse()
 	os.Exit(framework.Main(m, filepath.Join("..", ".."), &program))
 }
 

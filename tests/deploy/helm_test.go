@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework/docrun"
 )
 
@@ -85,7 +86,7 @@ type release struct {
 
 func newRelease(t *testing.T) *release {
 	t.Parallel()
-	docrun.Need(t, "helm")
+	longtest.Need(t, "helm")
 	r := &release{t: t, sh: docrun.NewShell(t, program), claims: t.TempDir(),
 		secrets: map[string]map[string]string{"auth": {"password": password + "\n", "cluster-secret": clusterSecret}}}
 	r.sh.Replace = []string{"deploy/helm/kahuna", filepath.Join(root, "deploy/helm/kahuna"), "helm install", "helm template --namespace prod",
@@ -304,7 +305,7 @@ func TestHelmRejectsBadValues(t *testing.T) {
 
 func TestHelmClusterWithTLS(t *testing.T) {
 	r := newRelease(t)
-	docrun.Need(t, "openssl")
+	longtest.Need(t, "openssl")
 	n := newNetwork(t)
 	r.sh.Run(fmt.Sprintf("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test "+
 		"-addext subjectAltName=IP:%s,IP:%s,IP:%s -keyout key -out cert", n.host(0), n.host(1), n.host(2)))

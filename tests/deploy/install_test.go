@@ -28,7 +28,7 @@ func expect(t *testing.T, sh *docrun.Shell, command, want string) {
 // The deb is built, installed under a temporary root, and started as its unit says.
 func TestInstallFromDeb(t *testing.T) {
 	t.Parallel()
-	docrun.Need(t, "dpkg", "dpkg-deb", "sha256sum")
+	longtest.Need(t, "dpkg", "dpkg-deb", "sha256sum")
 	n := newNetwork(t)
 	system := t.TempDir()
 	sh := docrun.NewShell(t, filepath.Join(system, "usr/bin/kahuna"))
@@ -152,7 +152,7 @@ func awaitNotification(t *testing.T, systemd net.PacketConn, prefix string) {
 // The sources are committed to a new repository, cloned from its URL and installed.
 func TestInstallFromGit(t *testing.T) {
 	t.Parallel()
-	docrun.Need(t, "git")
+	longtest.Need(t, "git")
 	n := newNetwork(t)
 	bin, origin := t.TempDir(), t.TempDir()
 	sh := docrun.NewShell(t, filepath.Join(bin, "kahuna"))

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
-	"kahuna/tests/framework/docrun"
 	"kahuna/tests/framework/wire"
 )
 
@@ -29,7 +29,7 @@ func readMonitoring(t *testing.T, name string) string {
 
 func promtool(t *testing.T, stdin string, args ...string) {
 	t.Helper()
-	docrun.Need(t, "promtool")
+	longtest.Need(t, "promtool")
 	cmd := exec.Command("promtool", args...)
 	cmd.Stdin = strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); err != nil {

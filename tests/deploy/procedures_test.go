@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework/docrun"
 )
 
@@ -19,7 +20,7 @@ type site struct {
 }
 
 func newSite(t *testing.T, machines int) *site {
-	docrun.Need(t, "openssl")
+	longtest.Need(t, "openssl")
 	steps := docrun.Blocks(t, page("deploy.md"), "Three nodes", 4)
 	s := &site{network: newNetwork(t), start: steps[2], check: steps[3]}
 	for i := range machines {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
 	"kahuna/tests/framework/wire"
@@ -153,7 +154,7 @@ const addNode = "kahuna server --config /etc/kahuna/kahuna.toml --node-name n%d 
 
 func TestRotateSecrets(t *testing.T) {
 	t.Parallel()
-	docrun.Need(t, "redis-cli")
+	longtest.Need(t, "redis-cli")
 	s := newSite(t, 4)
 	s.distribute(t, "backup-key", rand.Text())
 	s.configure(t, `backup-encryption-key-file = "/etc/kahuna/backup-key"`+"\n")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
@@ -26,7 +27,7 @@ import (
 
 // TestS3 runs all tests that need an S3 server, which is slow to start.
 func TestS3(t *testing.T) {
-	docrun.Need(t, s3server.Program)
+	longtest.Need(t, s3server.Program)
 	s3, err := s3server.Start()
 	if err != nil {
 		t.Fatal(err)

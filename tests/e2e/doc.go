@@ -2,9 +2,9 @@
 // cuts, damaged files, full disks, failed system calls and invalid input.
 //
 //	go test ./tests/e2e
-//	REQUIRE_RIG=1 go test ./tests/e2e -cuts 200 -run PowerCut -timeout 1h
+//	TEST_FULL=1 go test ./tests/e2e -cuts 200 -run PowerCut -timeout 1h
 //
-// The tests that need root, loop devices or other programs run only with REQUIRE_RIG=1.
+// The tests that need root, loop devices or other programs run only with TEST_FULL=1.
 // Each test prints its seed. -seed repeats the clients' choices and the faults, but not their
 // timing.
 package e2e

@@ -39,7 +39,6 @@ var program string
 var depend = sync.OnceValue(func() error { return framework.NoteSources(root) })
 
 func TestMain(m *testing.M) {
-	flag.Parse()
 	os.Exit(framework.Main(m, root, &program))
 }
 

@@ -5,13 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
 )
 
 // TestStreamsGuide runs each transaction of the guide twice, as a client does after a lost reply.
 func TestStreamsGuide(t *testing.T) {
-	docrun.Need(t, "redis-cli")
+	longtest.Need(t, "redis-cli")
 	const page = "../../docs/guide/streams.md"
 	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--partitions", "4"}})
 	c, sh := connect(t, s.Listen), docrun.NewShell(t, program)

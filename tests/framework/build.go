@@ -8,6 +8,7 @@ package framework
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"io/fs"
 	"os"
@@ -15,8 +16,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"kahuna/internal/base/testutil/longtest"
+	"testing"
 )
 
 // Root returns the directory of the kahuna module. It also works from the nested test modules.
@@ -62,8 +62,9 @@ func GoBuild(ctx context.Context, src, out string, flags ...string) error {
 
 // Main builds the binary, stores its path in *program, runs the tests and returns the exit code.
 // Under go test -short it does none of that.
-func Main(tests interface{ Run() int }, root string, program *string) int {
-	if longtest.InnerLoop() {
+func Main(tests *testing.M, root string, program *string) int {
+	flag.Parse()
+	if testing.Short() {
 		return 0
 	}
 	dir, err := os.MkdirTemp("", "kahuna-program-")
@@ -93,6 +94,3 @@ func NoteSources(root string) error {
 		return err
 	})
 }
-
-// Required reports whether a missing prerequisite must fail a test instead of skipping it.
-func Required() bool { return os.Getenv("REQUIRE_RIG") == "1" }

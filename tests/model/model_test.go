@@ -58,15 +58,7 @@ func checkModel(t *testing.T, model string) {
 // buildVerifier compiles a model and returns the directory of its verifier.
 func buildVerifier(t *testing.T, model string) string {
 	t.Helper()
-	for _, tool := range []string{"spin", "gcc"} {
-		_, err := exec.LookPath(tool)
-		if err != nil && os.Getenv("REQUIRE_RIG") == "1" {
-			t.Fatal(err)
-		}
-		if err != nil {
-			t.Skip(err)
-		}
-	}
+	longtest.Need(t, "spin", "gcc")
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(".")); err != nil {
 		t.Fatal(err)

@@ -126,7 +126,7 @@ func TestDirectAbortAfterUncertainCommit(t *testing.T) {
 // If another node has finished the transaction and deleted its record, an uncertain commit stays
 // uncertain.
 func TestDirectRecordDeletedBeforeRecovery(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	scripted(t, func(w *world) {
 		w.primaryLast()
 		a, b := w.keys[0], w.keys[1]
@@ -212,7 +212,7 @@ func TestDirectLocksAndSequences(t *testing.T) {
 // Large reads do not make a transaction too large: results that do not fit in an entry's response
 // are read from a snapshot.
 func TestAtomicReadsOfLargeValues(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		var reads []op.Op

@@ -90,7 +90,7 @@ func (w *world) stepByStep(c *coord.Coordinator, o coord.BeginOptions) (op.Times
 // For any fault at any phase, the transaction is atomic, its result and status are true, and nothing
 // is left behind.
 func TestFaultInEveryPhase(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for way := range ways {
 		for _, partitions := range []int{4, 16} {
 			if way > 0 && partitions > 4 {

@@ -296,7 +296,7 @@ func TestLimits(t *testing.T) {
 
 // Any node can report a transaction's status from its start timestamp.
 func TestStatus(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		a, b := w.keys[0], w.keys[1]
 		elsewhere := coord.New(w.n.Router(), options()) // as if on another node

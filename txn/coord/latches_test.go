@@ -219,7 +219,7 @@ func TestContendersAcrossPartitionsWaitForLatches(t *testing.T) {
 
 // The queue is longer than the commit deadline, the request timeout and keyqueue.WaitMax.
 func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for name, keys := range map[string][]string{"one partition": {"a"}, "two partitions": {"a", "b"}} {
 		t.Run(name, func(t *testing.T) {
 			withCrowd(t, 2, func(w *crowd) {
@@ -242,7 +242,7 @@ func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
 // A job queue's script that extends a lock declares only a key that all other scripts use. It queues at
 // that key's leader, again for a snapshot, and once more after a conflict.
 func TestJobWithUndeclaredKeysDoesNotStarve(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withCrowd(t, 4, func(w *crowd) {
 		const contenders = 12
 		w.work = 10 * time.Millisecond
@@ -301,7 +301,7 @@ func TestLatchedKeysAreReadTogether(t *testing.T) {
 // Plain writes do not wait for the whole queue, neither on the hot keys nor on the other keys of the
 // transactions in it.
 func TestPlainWritesOutlastALongQueue(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withCrowd(t, 2, func(w *crowd) {
 		w.work = 400 * time.Millisecond
 		incr := func(key string) op.Op { return &op.Incr{Key: []byte(key), Delta: 1} }

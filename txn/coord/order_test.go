@@ -150,7 +150,7 @@ func TestCausalReverse(t *testing.T) {
 
 // A snapshot is repeatable while plain writes and commits are in flight.
 func TestSnapshotThatChanges(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		w.must(set(a, "0"), set(b, "0"))

@@ -198,7 +198,7 @@ func TestPartAfterTheDeadline(t *testing.T) {
 // The primary's part arrives before a long deadline, but after a reader has removed the other intent. The
 // aborted record rejects it, and is collected only after the deadline.
 func TestPrimaryPartAfterAnAbort(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, delay := range []time.Duration{30 * time.Second, gc.MinRecordRetention + time.Minute} {
 		eachParallelCommit(t, func(w *committer) {
 			w.o.Deadline = time.Hour

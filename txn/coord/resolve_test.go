@@ -73,7 +73,7 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 // An intent whose coordinator died before writing a record is removed soon. The aborted record
 // stays and rejects late operations.
 func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Open(t, clustertest.Config(dir, 4))

@@ -71,7 +71,7 @@ func TestCollectionOfVersionThatALiveSnapshotNeeds(t *testing.T) {
 // A write gets the revision that the transaction returned, even if the key's tombstone was
 // collected meanwhile. Otherwise a later IFREV could match a different value.
 func TestRevisionAfterTombstoneGC(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withLeastHistory(t, func(t *testing.T, n *node.Node, w *world, kept time.Duration) {
 		a := w.keys[0]
 		w.must(set(a, "1"), &op.Delete{Key: []byte(a)})

@@ -79,7 +79,7 @@ func (w *crowd) keyOfEachPartition(partitions int) map[uint32]string {
 // A read of an expiring key takes the round trips of a plain read, and a job on one key those of a
 // plain write. Two probes of one peer are a quarter of a round trip apart.
 func TestRoundTrips(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, partitions := range []int{1, 3} {
 		withDistantCrowd(t, partitions, func(w *crowd) {
 			for id, key := range w.keyOfEachPartition(partitions) {
@@ -124,7 +124,7 @@ func TestRoundTrips(t *testing.T) {
 // A commit across partitions takes one round trip each to forward, for a timestamp and to replicate. A
 // script first reads its keys.
 func TestRoundTripsAcrossPartitions(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withDistantCrowd(t, 2, func(w *crowd) {
 		keys := w.keyOfEachPartition(2)
 		a, b := keys[1], keys[2]
@@ -171,7 +171,7 @@ func TestRoundTripsAcrossPartitions(t *testing.T) {
 // Fifty clients run EXEC over two partitions. Those whose first write is to one key take two rounds of
 // entries, and do not queue for that key.
 func TestRoundTripsUnderLoad(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const clients, rounds = 50, 8
 	withDistantCrowd(t, 2, func(w *crowd) {
 		keys := w.keyOfEachPartition(2)

@@ -60,7 +60,7 @@ func TestStatusOfALongerTransaction(t *testing.T) {
 // A node with a longer record retention than others, or than before its restart, does not report a
 // transaction with a deleted record as aborted.
 func TestStatusOfARemovedRecord(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	scriptedOn(t, []int{4}, func(w *world) {
 		reached := false // the transaction's own node has forgotten it
 		longer := asking(w.c, &reached)

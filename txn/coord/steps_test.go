@@ -19,7 +19,7 @@ import (
 
 // The leader commits five increments as steps, and its response to the sender is lost.
 func TestLostResponseOfShippedSteps(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withCrowd(t, 1, func(w *crowd) {
 		for _, c := range []struct {
 			key       string

@@ -73,7 +73,7 @@ func TestTerminalGetsNoControlCharacters(t *testing.T) {
 }
 
 func TestPasswordsAreNotPrinted(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	url := "redis://ann:hunter2,hunter2@" + nettest.RefusingAddr(t)
 	for _, test := range []struct{ env, args []string }{
 		{[]string{"KAHUNA_ADDR=" + url}, []string{"kv", "get", "k"}},

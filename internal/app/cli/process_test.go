@@ -34,7 +34,7 @@ const testTimeout = 2 * time.Minute
 // spawn starts `kahuna server` on free ports with its data in dir.
 func spawn(t *testing.T, dir string, env ...string) *process {
 	t.Helper()
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*testTimeout)
 	t.Cleanup(cancel)
 	p := &process{t: t, lines: make(chan map[string]any, 100)}
@@ -231,7 +231,7 @@ func TestHangupReloadsSettings(t *testing.T) {
 }
 
 func TestCheckStartsNothing(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	for _, c := range []struct {
 		args, env, want string

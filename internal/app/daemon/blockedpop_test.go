@@ -12,7 +12,7 @@ import (
 // A blocked pop takes from the first of its keys that has elements, whichever key wakes it. The tags a
 // and b are in different partitions.
 func TestBlockedPopOfSeveralKeys(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	cfg := configWith(t, "partitions", "2")
 	simulate(t, cfg, 3, func(s *simulated) {
 		producer := s.dial(0)

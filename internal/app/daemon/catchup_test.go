@@ -48,7 +48,7 @@ func (c *pipeClient) expectClosed() {
 }
 
 func TestRestartedNodeWaitsForUsers(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, line := range []string{"CONFIG SET requirepass secret", "ACL SETUSER default off"} {
 		simulate(t, configWith(t), 3, func(s *simulated) {
 			s.missChange(line)
@@ -62,7 +62,7 @@ func TestRestartedNodeWaitsForUsers(t *testing.T) {
 }
 
 func TestNodeWithoutMajorityAdmitsClients(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		for i, line := range []string{"SET k v", "CONFIG SET requirepass secret"} {
 			s.missChange(line)
@@ -89,7 +89,7 @@ func (s *simulated) pendingReply(c *pipeClient, lines ...string) string {
 }
 
 func TestWaitingCommandNeedsCurrentUsers(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t, "request-timeout-ms", "60000"), 3, func(s *simulated) {
 		s.missChange("SET k old")
 		c := s.dial(2)
@@ -132,7 +132,7 @@ func TestUnconfirmedUsersReachNoData(t *testing.T) {
 }
 
 func TestEventsLostBeforeCatchUpAreReported(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		for i, led := range []bool{false, true} {
 			s.missChange(fmt.Sprint("CONFIG SET notify-keyspace-events E", "$g"[:i+1]))

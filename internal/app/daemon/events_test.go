@@ -24,7 +24,7 @@ import (
 
 // Transactions and scripts publish Redis's events, however they are committed.
 func TestTransactionEvents(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		partitions int
 		shipped    bool

@@ -11,7 +11,6 @@ import (
 	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 	"kahuna/internal/app/config"
-	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/resp"
 )
 
@@ -25,7 +24,7 @@ func isDataCommand(row *command.Row) bool {
 // dataCommands returns the data commands of the scripts that package commands compares with Redis.
 func dataCommands(t *testing.T) (all []scripttest.Step) {
 	names := []string{"redis", "lists", "lockpatterns", "hashes", "bitmaps", "scripting"}
-	if longtest.InnerLoop() {
+	if testing.Short() {
 		names = names[:3]
 	}
 	table := command.NewTable(commands.Rows())

@@ -24,7 +24,7 @@ func (s *simulated) requestStop(i int) <-chan error {
 }
 
 func TestNodesThatStopTogetherTakeTurns(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t, "ready-after-catch-up", "true"), 3, func(s *simulated) {
 		waits := []<-chan error{s.requestStop(0), s.requestStop(1)}
 		time.Sleep(15 * time.Second)
@@ -56,7 +56,7 @@ func TestNodesThatStopTogetherTakeTurns(t *testing.T) {
 }
 
 func TestStopWaitsOnlyWhileThatHelps(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		s.stop(0)
 		if err := <-s.requestStop(1); err == nil {
@@ -69,7 +69,7 @@ func TestStopWaitsOnlyWhileThatHelps(t *testing.T) {
 }
 
 func TestNodeWithEmptyDiskIsReadyAfterItsCopies(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t, "ready-after-catch-up", "true", "copy-bytes-per-second", "1MiB"), 3, func(s *simulated) {
 		for i := range 16 {
 			s.expect(0, "", fmt.Sprintf("SETRANGE k%d %d x", i, 256<<10))

@@ -108,7 +108,7 @@ func TestNodeWithoutPasswordServesNobody(t *testing.T) {
 }
 
 func TestMembersWithoutPasswordKeepServing(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		s.startWith(0, "requirepass", "secret")
 		s.startWith(1)
@@ -123,7 +123,7 @@ func TestMembersWithoutPasswordKeepServing(t *testing.T) {
 
 // CONFIG SET returns only when the leader has the value, whichever nodes take part.
 func TestEventsAreSetForTheCluster(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		subscriber := s.dial(0)
 		defer subscriber.Close()
@@ -176,7 +176,7 @@ func TestSplitSettingsAreComparedWithTheirPresence(t *testing.T) {
 }
 
 func TestReplicationFactorChanges(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t, "partitions", "2"), 7, func(s *simulated) {
 		s.expectStatus(0, health.Healthy, "run CONFIG SET replication-factor 5")
 		s.expect(0, "must be between 1 and 9", "CONFIG SET replication-factor 10")
@@ -201,7 +201,7 @@ func TestReplicationFactorChanges(t *testing.T) {
 
 // The node that has just stopped still counts as live, so the planner may choose to keep its replicas.
 func TestReplicationFactorIsLoweredWithNodeDown(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t, "partitions", "3"), 3, func(s *simulated) {
 		s.expect(2, "OK", "MSET a 1 b 2 c 3")
 		s.stop(1)
@@ -223,7 +223,7 @@ func TestReplicationFactorIsLoweredWithNodeDown(t *testing.T) {
 
 // Release 1.1.0 cannot read a cluster state with more than five meta voters.
 func TestMetaGroupGrowsOnlyAtVersion3(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	simulate(t, configWith(t), 0, func(s *simulated) {
 		s.Version = op.V2
 		for i := range s.servers {
@@ -240,7 +240,7 @@ func TestMetaGroupGrowsOnlyAtVersion3(t *testing.T) {
 }
 
 func TestEveryNodeReportsBackups(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	mount := filepath.Join(t.TempDir(), "mount")
 	if err := os.Mkdir(mount, 0o700); err != nil {
 		t.Fatal(err)

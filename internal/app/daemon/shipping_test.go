@@ -164,7 +164,7 @@ func TestScriptsOnALargeHash(t *testing.T) {
 }
 
 func TestDatabasesAreSeparate(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withHandlers(t, func(t *testing.T, cluster *clustertest.Cluster, _, follower *commands.Handler) {
 		zero, one := converse(t, follower), converse(t, follower)
 		var many strings.Builder

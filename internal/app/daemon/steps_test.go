@@ -39,7 +39,7 @@ func (c *pipeClient) loadScript(body string) string {
 
 // The parts share their clusters, which cost more to start than to test.
 func TestPipelinedTransactions(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	onLayouts(t, func(s *simulated) {
 		testSharedCommits(s)
 		testSameAsSeparateCommands(s)
@@ -324,7 +324,7 @@ func (s *simulated) awaitReply(c *pipeClient, line string) (reply *resp.Reply) {
 }
 
 func TestPipelinedTransactionsKeepTheirOrder(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	onLayouts(t, func(s *simulated) {
 		s.Net.SetFaults(simnet.Faults{Latency: 2 * time.Millisecond, DelayMax: 3 * time.Millisecond})
 		writer, reader := s.dial(1), s.dial(2)

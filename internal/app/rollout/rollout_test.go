@@ -109,7 +109,7 @@ func (c *fakeCluster) servePod(w http.ResponseWriter, r *http.Request, i int) {
 }
 
 func TestRollout(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	token := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(token, []byte("token"), 0o600); err != nil {
 		t.Fatal(err)

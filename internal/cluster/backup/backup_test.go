@@ -291,7 +291,7 @@ func TestLeasesOutlastARestore(t *testing.T) {
 
 // A backup contains all of a transaction or none of it.
 func TestBackupIsConsistent(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
 		c := coord.New(old.Router(), coord.DefaultOptions())

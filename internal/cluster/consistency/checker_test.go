@@ -91,7 +91,7 @@ func rebuilds(c *clustertest.Cluster) (counts []uint64) {
 }
 
 func TestPlantedDifferenceIsRepaired(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	run(t, nil, func(t *testing.T, c *clustertest.Cluster) {
 		keys := c.NewKeys()
 		keys.Write(0, 50, "k%d")
@@ -151,7 +151,7 @@ func TestNothingIsDiscardedWithoutMajority(t *testing.T) {
 
 // A discarded replica has a complete log, but must not lead, also after a restart.
 func TestDiscardedReplicaDoesNotLead(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	run(t, nil, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, clustertest.Set("k", "v"))
 		leader := c.AwaitLeader(1)
@@ -180,7 +180,7 @@ func TestDiscardedReplicaDoesNotLead(t *testing.T) {
 }
 
 func TestBackgroundCheck(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for interval, want := range map[time.Duration]uint64{4 * time.Second: 1, 0: 0} {
 		run(t, func(cfg *node.Config) { cfg.Consistency.Interval = interval }, func(t *testing.T, c *clustertest.Cluster) {
 			c.Do(0, clustertest.Set("k", "v"))
@@ -196,7 +196,7 @@ func TestBackgroundCheck(t *testing.T) {
 
 // Hashing obeys the rate, may take longer than any timeout, and does not delay writes.
 func TestSlowHashing(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	slow := func(cfg *node.Config) {
 		cfg.Limits.CopyBytesPerSec = 32 << 10
 	}
@@ -221,7 +221,7 @@ func TestSlowHashing(t *testing.T) {
 }
 
 func TestNoFalseAlarm(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	run(t, func(cfg *node.Config) { cfg.Consistency.Interval = time.Second }, func(t *testing.T, c *clustertest.Cluster) {
 		var stop atomic.Bool
 		var wg sync.WaitGroup

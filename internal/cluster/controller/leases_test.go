@@ -114,7 +114,7 @@ func runTuned(t *testing.T, nodes int, v1 bool, tune func(int, *node.Config), te
 
 // Transfers, splits and merges keep the remaining time, while the wall clocks jump.
 func TestLeasesSurviveOrderlyChanges(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	wall := map[int]*clock.Skewed{}
 	runTuned(t, 3, false, func(i int, cfg *node.Config) { wall[i] = cfg.Clock.(*clock.Skewed) }, func(t *testing.T, c *clustertest.Cluster) {
 		d := lockAll(t, c)

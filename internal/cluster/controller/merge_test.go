@@ -35,7 +35,7 @@ func gone(t *testing.T, c *clustertest.Cluster, id uint32) {
 // Splits and merges, at slot boundaries and within a slot, keep all data on every node, also across
 // a restart. Partition IDs are not reused.
 func TestMerge(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, nodes := range []int{1, 3} {
 		clustertest.Run(t, nodes, 2, func(t *testing.T, c *clustertest.Cluster) {
 			n := c.NewKeys()
@@ -327,7 +327,7 @@ func TestNodeThatMissedAMerge(t *testing.T) {
 // A leader is partitioned after its last write commits and before it learns that. When it returns,
 // the partition has moved away and been merged. The write must not run again.
 func TestInDoubtWriteBeforeMerge(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)

@@ -66,7 +66,7 @@ func TestDeadNodeIsReported(t *testing.T) {
 
 // A fourth node receives the replicas of a dead one.
 func TestDeadNodeIsReplaced(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 4, 6, func(t *testing.T, c *clustertest.Cluster) {
 		for i := range 40 {
 			c.Do(i%4, clustertest.Set(fmt.Sprint("k", i), fmt.Sprint(i)))

@@ -20,7 +20,7 @@ import (
 
 // Splits at a slot, at a key and in the middle keep all data on every node, also across a restart.
 func TestSplit(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, nodes := range []int{1, 3} {
 		clustertest.Run(t, nodes, 1, func(t *testing.T, c *clustertest.Cluster) {
 			n := c.NewKeys()

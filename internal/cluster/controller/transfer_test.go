@@ -18,7 +18,7 @@ import (
 // A stopping node transfers all its leaderships even if one voter is unreachable, and writes find
 // the new leaders immediately.
 func TestDrainLeaders(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for name, cut := range map[string]bool{"all are there": false, "one is cut off": true} {
 		t.Run(name, func(t *testing.T) {
 			clustertest.Run(t, 3, 6, func(t *testing.T, c *clustertest.Cluster) {

@@ -57,7 +57,7 @@ func TestWritesRefusedOnLowDisk(t *testing.T) {
 // A disk that is nearly full of expired keys frees itself, as long as there is room to write the
 // deletions.
 func TestExpiryFreesFullDisk(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var free atomic.Uint64

@@ -198,7 +198,7 @@ func TestHoldsAreLimited(t *testing.T) {
 // A partition without a quorum does not stop expiry and collection in the others, even on a node
 // that has a replica of it.
 func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)

@@ -162,7 +162,7 @@ func TestDeletionsOnLowDisk(t *testing.T) {
 // A follower with a full disk stops storing entries, still serves reads through the leader, and
 // catches up when there is space.
 func TestFollowerOnFullDisk(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Int32 // 1 + the index of the node whose disk is full

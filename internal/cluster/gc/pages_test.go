@@ -68,7 +68,7 @@ func TestAbandonedPagesAreCollected(t *testing.T) {
 
 // Only the TSO leader knows the time without a request, and the sweep needs it for keys that expire.
 func TestSweepOnAnotherNodeThanTheTSOLeader(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)

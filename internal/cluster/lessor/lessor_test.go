@@ -57,7 +57,7 @@ func TestRevocationReleasesOnlyWhatIsAttached(t *testing.T) {
 }
 
 func TestLargeRevocationIsOneCommitDespiteAHotKey(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	names := 2500
 	if !testing.Short() {
 		names = 10_000
@@ -169,7 +169,7 @@ func TestTransactionsAndRenewalsDoNotConflict(t *testing.T) {
 }
 
 func TestLeaseKeepsItsTimeThroughSplitsMergesAndRestarts(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	run(t, 3, 1, func(t *testing.T, w *world) {
 		const ttl = 40 * time.Second
 		began := time.Now()

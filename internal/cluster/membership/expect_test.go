@@ -77,7 +77,7 @@ func stillWaiting(t *testing.T, c *clustertest.Cluster, reason string) {
 
 // Nodes start and restart in a random order, and always form exactly one cluster.
 func TestBootstrapInAnyOrder(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for name, lists := range map[string][][]int{
 		"same list":          {{0, 1, 2}, {0, 1, 2}, {0, 1, 2}},
 		"first node only":    {{0}, {0}, {0}},

@@ -196,7 +196,7 @@ func TestJoinFromALoopbackAddress(t *testing.T) {
 // Two processes on copies of one data directory would vote as one node, so this is logged. Without
 // a copy nothing is logged.
 func TestCopiedNodeIsLogged(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var log logtest.Buffer
 		logged := func(i int) node.Config {
@@ -261,7 +261,7 @@ func TestWaitingForALeaderIsLogged(t *testing.T) {
 // A node that started without --join and stopped before it created a cluster has a meta log that
 // looks like a prefix of any other. It must not join with that log.
 func TestNoJoinAfterUnfinishedBootstrap(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	unmade := 0
 	for _, after := range []time.Duration{0, time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond, 50 * time.Millisecond} {
 		t.Run(after.String(), func(t *testing.T) {

@@ -63,7 +63,7 @@ func TestUnreachableNodesAreReported(t *testing.T) {
 
 // A node is ready while it serves some partition, also after a restart, and not when it serves none.
 func TestReadyWithoutOnePartition(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		// Each partition keeps two replicas, so it loses its majority with either of them.
 		shrink := func(id uint32) {

@@ -62,7 +62,7 @@ func testScripts(t *testing.T, n *node.Node) {
 
 // Save evicts only scripts that are not pinned.
 func TestPinnedScripts(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
 		s, ctx := meta.NewScripts(n.Meta()), t.Context()
 		must := func(err error) {

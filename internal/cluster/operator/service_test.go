@@ -68,7 +68,7 @@ func TestFindByName(t *testing.T) {
 // A node is drained, reactivated, and then leaves and stops, without data loss. A request that
 // would lose a quorum is refused.
 func TestDrainAndLeave(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		for i := range 20 {
 			c.Do(0, clustertest.Set(fmt.Sprint("k", i), fmt.Sprint(i)))
@@ -161,7 +161,7 @@ func TestDeadNodeLeaves(t *testing.T) {
 
 // An operator can move replicas and leaderships, and invalid requests are refused.
 func TestMoveAndLead(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 4, 4, func(t *testing.T, c *clustertest.Cluster) {
 		n, ctx := c.Nodes[0], t.Context()
 		all := overview(t, n)

@@ -45,7 +45,7 @@ func newLarge(t *testing.T) *cluster {
 //
 //	go test ./internal/cluster/placement -run TestLargeCluster -large-nodes 1000 -large-partitions 100000 -v
 func TestLargeCluster(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	c := newLarge(t)
 	c.limits.ChangesAtOnce, c.limits.CopyBytesPerSec = *largeNodes, 1<<40 // Scaled to the cluster.
 	few := max(1, *largeNodes/100)

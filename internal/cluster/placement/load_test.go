@@ -299,7 +299,7 @@ func TestFullDiskGetsNothing(t *testing.T) {
 // unique and the ranges tiled, and every plan must keep quorums and limits. Under load, ranges
 // split until none that can be halved is over the limit; without load, they merge again.
 func TestSplittingSimulation(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	made := map[string]int{}
 	for seed := range uint64(max(3, *seeds/16)) {
 		rnd := rand.New(rand.NewPCG(seed, 4))

@@ -218,7 +218,7 @@ func (g *fakeGroup) disturb(rnd *rand.Rand) {
 
 // No action loses a live quorum, and the group reaches the goal once the disturbances end.
 func TestReconcileConverges(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for seed := range uint64(3000) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		g := &fakeGroup{leader: "a", conf: []Member{{ID: "a", Voter: true, CaughtUp: true, Live: true}}}

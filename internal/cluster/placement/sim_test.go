@@ -391,7 +391,7 @@ var seeds = flag.Int("seeds", 50, "how many clusters are simulated")
 // Nodes die, return, lose their disks, join, drain and leave. No plan costs a quorum or exceeds a
 // limit, and the cluster converges when the failures end.
 func TestSimulation(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	made := map[string]int{}
 	for seed := range uint64(*seeds) {
 		rnd := rand.New(rand.NewPCG(seed, 3))

@@ -311,7 +311,7 @@ func TestBurstsKeepTheirSplit(t *testing.T) {
 // Under a steady workload with measurement errors, the borders stop changing. The workloads are drawn around the
 // thresholds.
 func TestBordersDoNotOscillate(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	made := map[string]int{}
 	for seed := range uint64(*seeds) {
 		rnd := rand.New(rand.NewPCG(seed, 5))

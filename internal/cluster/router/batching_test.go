@@ -110,7 +110,7 @@ func TestWritesToADistantQuorumOverlap(t *testing.T) {
 
 // The partitions that a node leads confirm their leadership for a read together.
 func TestReadOfManyPartitionsTakesFewRoundTrips(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const partitions, roundTrip = 24, 20 * time.Millisecond
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {

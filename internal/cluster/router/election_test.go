@@ -155,7 +155,7 @@ var harmlessFaults = map[string]linkFault{
 }
 
 func TestHealthyLeaderIsNotDeposed(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withDefaultTiming(t, 4, nil, func(t *testing.T, c *clustertest.Cluster) {
 		leader, before := c.AwaitLeader(fsm.Meta), terms(c)
 		a, b := clustertest.Address(leader), clustertest.Address((leader+1)%3)
@@ -190,7 +190,7 @@ func (l slowLink) Call(ctx context.Context, addr string, request []byte) ([]byte
 // A large write succeeds through a follower and at the leader, although its transfer takes longer
 // than the request timeout.
 func TestLargeWriteOnSlowLinks(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	slow := func(n raftgroup.Network) raftgroup.Network { return slowLink{n} }
 	withDefaultTiming(t, 1, slow, func(t *testing.T, c *clustertest.Cluster) {
 		leader, before := c.AwaitLeader(1), terms(c)

@@ -22,7 +22,7 @@ import (
 // Across repeated changes of leader, every write succeeds and takes effect once. Forwarded writes
 // are resent with their request IDs, and a deposed leader resolves its in-doubt proposals.
 func TestWritesSurviveLeaderChanges(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, cut := range []bool{false, true} {
 		t.Run(fmt.Sprint("cut off ", cut), func(t *testing.T) {
 			clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) { changeLeaders(t, c, cut) })

@@ -196,7 +196,7 @@ func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 
 // A writer creates each key before it deletes the previous one, so there are always one or two.
 func TestCountOfADatabaseIsAtomic(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 32, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, clustertest.Set("0", "v"))
 		c.Net.SetFaults(simnet.Faults{Latency: time.Millisecond})

@@ -168,7 +168,7 @@ func (w *world) expectOffset(want time.Duration) {
 
 // No change of leader moves cluster time, and only one without witnesses waits for the bound.
 func TestLeaderChangesKeepRealTime(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	crashLeader := func(w *world) {
 		leader := w.leader()
 		w.crash(leader)
@@ -209,7 +209,7 @@ func TestLeaderChangesKeepRealTime(t *testing.T) {
 // While the wall clocks are an hour back, only the witnesses keep a new leader above the last timestamp.
 // Each case takes that timestamp on another path.
 func TestWitnessesKnowEveryPath(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for name, tc := range map[string]struct {
 		layout
 		latency time.Duration

@@ -71,7 +71,7 @@ func (c *cluster) expectUnchanged(t *testing.T, i int) {
 }
 
 func TestOldClusterWaitsForAllMembers(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for manual, want := range map[bool]op.ClusterVersion{false: op.Newest, true: op.Oldest} {
 		onOldCluster(t, func(t *testing.T, c *cluster) {
 			c.stop(0, 1, 2)

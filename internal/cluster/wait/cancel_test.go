@@ -18,7 +18,7 @@ import (
 // A client that cancels a remote wait never ends up holding the lock unknowingly, at any point of
 // the grant's delivery.
 func TestCancelRacesWithRemoteGrant(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for what, waited := range map[string]time.Duration{"direct call": time.Second, "subscription": 7 * time.Second} {
 		t.Run(what, func(t *testing.T) { cancelDuringGrant(t, waited) })
 	}

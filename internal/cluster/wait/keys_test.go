@@ -467,7 +467,7 @@ func TestKeyWaiterWakesAfterBrokenLink(t *testing.T) {
 
 // Changes of the layout give no error and keep the order, also for a push that follows at once.
 func TestKeyWaitersSurviveLayoutChanges(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var child uint32
 		transfer := func() {

@@ -199,7 +199,7 @@ func (m *member) propose(from, to int) {
 // Three nodes elect a leader and replicate. The leader is killed and the others continue. It
 // returns far behind and catches up through a snapshot stream.
 func TestRaftOverTCP(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	members := startMembers(t, 3)
 	first := leaderOf(t, members...)
 	first.propose(0, 1000)

@@ -164,7 +164,7 @@ func TestCatchableLimits(t *testing.T) {
 
 // Large scripts run, and those beyond the limits of Lua are rejected.
 func TestLargeChunks(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	numbered := func(n int, format string) string {
 		var b strings.Builder
 		for i := range n {

@@ -10,7 +10,7 @@ import (
 
 // The cost of adding an entry must not grow with the length of the log.
 func TestSlowLogDoesNotCopyItself(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const kept = 10_000
 	var log SlowLog
 	log.SetMaxLen(kept)

@@ -11,7 +11,7 @@ import (
 
 // Each kind of large operation is interrupted after a number of pages that does not depend on its size.
 func TestBudgetInterruptsLargeOperations(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const n = 120_000
 	list, set, sorted := filled(t, op.TypeList, n), filled(t, op.TypeSet, n), filled(t, op.TypeSortedSet, n)
 	for name, c := range map[string]struct {

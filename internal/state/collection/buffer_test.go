@@ -99,7 +99,7 @@ func TestTransactionWritesEachPageOnce(t *testing.T) {
 
 // The source has trims and buffered changes. Sweep spares the copy until its head must have committed.
 func TestStagedCopy(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	m := newRun(t, op.TypeList, 7, 90)
 	for m.growing = true; len(flatOf(m.kind, m.model)) < 2*stagedBytesMin; {
 		m.step()

@@ -253,7 +253,7 @@ func newRun(t testing.TB, kind op.Type, seed uint64, longPct int) *modelRun {
 }
 
 func TestModel(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, kind := range kinds {
 		for _, longPct := range []int{3, 90} {
 			t.Run(fmt.Sprintf("type %d, %d%% long", kind, longPct), func(t *testing.T) {

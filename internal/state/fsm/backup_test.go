@@ -11,7 +11,7 @@ import (
 // One Export examines a bounded number of keys even if none has changed, so a remote caller does
 // not time out.
 func TestExportOfUnchangedKeysIsBounded(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	const keys, answers = exportSeenMax + 1000, 10
 	for i := 0; i < keys; i += 1000 {

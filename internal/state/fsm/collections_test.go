@@ -25,7 +25,7 @@ func replicaAt(t *testing.T, v op.ClusterVersion) *replica {
 // An operation that exceeds the work budget changes nothing and does not reject the writes of others.
 // Version 2 has no budget.
 func TestWorkBudget(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const length = 200_000
 	key := []byte("list")
 	search := &op.ListFind{Key: key, Element: []byte("missing"), Rank: 1}

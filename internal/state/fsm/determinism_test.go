@@ -34,7 +34,7 @@ func (r *replica) play(log []LogEntry, cut func() int) (all []string) {
 // The same log produces the same bytes and results, regardless of batching, restarts and replayed
 // entries.
 func TestSameLogSameBytes(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	seen := map[op.Status]int{}
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -67,7 +67,7 @@ func TestFiledVersionsAreDeterministic(t *testing.T) {
 // Reads at and above the safe point return the same with filed versions as without, also when the
 // partition is upgraded midway. In the end, collection leaves nothing of either kind.
 func TestFiledVersionsReadTheSame(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	rnd := rand.New(rand.NewPCG(3, 4))
 	plain, filed := replicaAt(t, op.V2), replicaAt(t, op.V2)
 	both := func(o op.Op) {

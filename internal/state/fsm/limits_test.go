@@ -36,7 +36,7 @@ func (r *replica) until(ops ...op.Op) (entries int, last op.Result) {
 // A small entry can cause large writes. Writes that exceed a storage batch would stop every
 // replica.
 func TestSmallEntriesWithLargeWrites(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	storetest.AllowLargeBatches(t)
 	r := newReplica(t, op.Position{}, op.Position{})
 	var expire, app []op.Op
@@ -225,7 +225,7 @@ func TestManyLargeRecords(t *testing.T) {
 // An intent that is too large to resolve in an entry of its own must be refused. It would block its
 // key permanently.
 func TestEveryIntentCanBeResolved(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	storetest.AllowLargeBatches(t)
 	laid := 0
 	for _, bytes := range []int{1 << 10, 4 << 10, 8 << 10} {
@@ -283,7 +283,7 @@ func TestResultsOfAnEntryAreBounded(t *testing.T) {
 
 // A Multi that changes many large values is refused before all of them are in memory.
 func TestChangedValuesAreNotAllHeld(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	storetest.AllowLargeBatches(t)
 	const values = 24
 	r := newReplica(t, op.Position{}, op.Position{})

@@ -241,7 +241,7 @@ func TestLockHistoryBoundsItsWork(t *testing.T) {
 
 // A history with a version that has too many holders to return fails. It does not skip the version.
 func TestLockHistoryOfTooManyHolders(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const ownerBytes = 16 << 10
 	r := replicaAt(t, op.V3)
 	for i := range locks.InfoBytesMax/ownerBytes + 1 {

@@ -314,7 +314,7 @@ func (h *listHistory) behind() {
 // The key index and the slots yield the same page at every timestamp. The index lists exactly the
 // stored keys, also after a snapshot.
 func TestKeyIndexAgainstSlots(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for seed := range seeds(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, seed)

@@ -30,7 +30,7 @@ func evictAll(v *View, capacity int) {
 }
 
 func TestCacheIsBoundedAndCurrent(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const capacity = 256 << 10
 	for _, valueBytes := range []int{1, 300, 2 * entryBytesMax} {
 		c := New(capacity)
@@ -171,7 +171,7 @@ func TestFillWorksDuringOtherWrites(t *testing.T) {
 // Readers fill a small cache from a store while batches change it. Each batch increments counters
 // that it reads through the cache, so one stale record loses an increment.
 func TestConcurrentFills(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const keys, batches, perBatch = 200, 1500, 40
 	var store [keys]atomic.Uint64
 	record := func(n uint64) Record {

@@ -96,7 +96,7 @@ func (v *memView) idle() int64 {
 
 // A consumer that polls rarely writes, and never appears idle until it stops.
 func TestPollingRarelyWrites(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const duration = 10 * seenAheadMax
 	for _, interval := range []int64{20, 100, 5000} {
 		v := newView(t).fill(0)

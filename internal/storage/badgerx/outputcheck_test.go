@@ -78,7 +78,7 @@ func TestBadgerAloneLosesTable(t *testing.T) {
 }
 
 func TestMissingTableAbortsCompaction(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, c := range []struct {
 		name    string
 		options func(badger.Options) badger.Options

@@ -316,7 +316,7 @@ func TestDeletedTableIsNoDamage(t *testing.T) {
 
 // Reads beside flushes and compactions report no damage.
 func TestReadsBesideCompactions(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	o := testOptions(disktest.Dir(t)).WithLogger(newFailures().logger()).WithMemTableSize(64 << 10).WithValueThreshold(1 << 10).
 		WithNumLevelZeroTables(1).WithNumCompactors(2)
 	db := open(t, o)

@@ -292,7 +292,7 @@ func randomBound(rnd *rand.Rand, name []byte, now op.Timestamp) []byte {
 
 // Whatever is flushed, hidden, compacted and reopened, every range has exactly the visible rows.
 func TestAgainstModel(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const names = 60
 	s, rnd, resets := newTestStore(t), rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
 	randomEdit := func() {
@@ -359,7 +359,7 @@ func TestAgainstModel(t *testing.T) {
 
 // In a steady state, files expire whole, runs stay few, and the hidden rows are a small share.
 func TestSteadyState(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const kept = 300 // flushes
 	s := newTestStore(t)
 	for i := range 2 * kept / 10 {

@@ -62,7 +62,7 @@ func stopped(t *testing.T, and func(c *clustertest.Cluster)) []*Store {
 // Stores pass the audit after a merge, whether or not the subsumed partition's state is deleted
 // yet.
 func TestAuditOfAMerge(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, frozenOnly := range []bool{false, true} {
 		stores := stopped(t, func(c *clustertest.Cluster) {
 			if frozenOnly {
@@ -125,7 +125,7 @@ func TestAudit(t *testing.T) {
 
 // A store's counts and indexes must match its data.
 func TestCounts(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	good := stopped(t, func(*clustertest.Cluster) {})[1]
 	name := op.Name{Space: op.SpaceKey, Key: []byte("k1")}
 	home := partitionOf(good, name)

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -140,10 +139,4 @@ func Commands(block string) (commands [][]string) {
 		}
 	}
 	return commands
-}
-
-// Need is longtest.Need.
-func Need(t testing.TB, programs ...string) {
-	t.Helper()
-	longtest.Need(t, programs...)
 }

@@ -18,7 +18,7 @@ import (
 // TestTearTail tears the log of a process that was killed between batches. It must not tear one
 // that was killed within a batch, because no batch starts after an incomplete one.
 func TestTearTail(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	for _, missing := range []int{0, 4096} {
 		t.Run(fmt.Sprintf("%d bytes missing", missing), func(t *testing.T) {
 			dir := killed(t, missing)

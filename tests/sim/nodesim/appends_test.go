@@ -23,7 +23,7 @@ const clientsOfLists = 8
 // Transactions of every mode, mixed with plain writes, stay strictly serializable through node
 // failures, leader changes, splits and merges, and leave nothing behind.
 func TestAppendsOverFakeGroups(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	eachSeed(t, *appendSeeds, appendsOf)
 }
 

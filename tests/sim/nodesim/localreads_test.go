@@ -48,7 +48,7 @@ func readLocally(n *node.Node, id uint32, get *op.Get) (op.Result, error) {
 
 // The checker catches reads that rely on local leadership, and the product's reads pass the same schedule.
 func TestCatchesLocalReads(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	eachSeed(t, 5, func(t *testing.T, seed uint64) {
 		events, served := readAtDeposed(t, seed, readLocally)
 		if found := checker.Registers(events, checker.SearchMax, ""); len(found) == 0 || !strings.Contains(found[0], "not linearizable") {

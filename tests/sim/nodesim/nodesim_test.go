@@ -33,7 +33,7 @@ var (
 func eachSeed(t *testing.T, n int, run func(t *testing.T, seed uint64)) {
 	t.Parallel()
 	first, last, test := uint64(1), uint64(n), t.Name()
-	if longtest.InnerLoop() {
+	if testing.Short() {
 		last = 1
 	}
 	if *seedFlag > 0 {
@@ -54,7 +54,7 @@ func eachSeed(t *testing.T, n int, run func(t *testing.T, seed uint64)) {
 
 // Registers, counters, locks, sequences, timestamps and transfers keep their guarantees through every fault.
 func TestNodes(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	eachSeed(t, *seedsFlag, func(t *testing.T, seed uint64) {
 		counts := checkMixed(t, seed, mixedRun{size: sizeOf(seed)})
 		if err := errors.Join(counts.AtLeast(minimums), counts.AtLeast(minimumsOfRaft)); err != nil {

@@ -88,7 +88,7 @@ func checkAppends(t *testing.T, load *workload.Workload, appends *workload.Appen
 
 // Transfers between accounts on all partitions preserve the total in every snapshot.
 func TestBank(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const accounts, total = 8, 800
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

@@ -51,7 +51,7 @@ func (b bound) check(c cost) error {
 }
 
 func TestCostDoesNotGrow(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	const seconds = 5
 	var small cost
 	run(t, shape{nodes: smallNodes, partitions: smallNodes}, func(c *cluster) { small = c.idle(seconds) })

@@ -18,7 +18,7 @@ import (
 // A node that relies on the meta leader's summary shows the same failures and leaders as one that
 // polls all others. The cases share a cluster, and each leaves it healthy.
 func TestViewsFollowTheSummary(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	run(t, shape{nodes: 15, partitions: 15}, func(c *cluster) {
 		for _, test := range []func(*cluster){stoppedNode, stuckReplica, linkToMetaLeader, linkToRemoteLeader, stoppedMetaLeader, isolatedNode} {
 			test(c)

@@ -1,14 +1,18 @@
-// Package longtest skips slow tests under go test -short.
+// Package longtest assigns tests to the three suites, each of which includes the one before:
+//
+//	go test -short        no slow tests and no server processes
+//	go test               all tests that need only Go
+//	TEST_FULL=1 go test   the full suite
 package longtest
 
 import (
-	"flag"
 	"os"
 	"os/exec"
 	"testing"
 )
 
-// SkipIfShort skips the test under go test -short.
+// SkipIfShort skips the test under go test -short. It suits a test that starts a server process or
+// takes half a second.
 func SkipIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
@@ -16,34 +20,16 @@ func SkipIfShort(t testing.TB) {
 	}
 }
 
-// InnerLoop reports whether the tests run under go test -short without REQUIRE_RIG=1. CI runs the race
-// detector with both. TestMain may call it.
-func InnerLoop() bool {
-	if !flag.Parsed() {
-		flag.Parse()
-	}
-	return testing.Short() && os.Getenv("REQUIRE_RIG") != "1"
-}
+// Full reports whether TEST_FULL=1 selects the full suite, as .ci/run does.
+func Full() bool { return os.Getenv("TEST_FULL") == "1" }
 
-// SkipInInnerLoop skips a test that starts a server process or takes half a second. Unlike with
-// SkipIfShort, the race detector in CI still runs it.
-func SkipInInnerLoop(t testing.TB) {
-	t.Helper()
-	if InnerLoop() {
-		t.Skip("skipped with -short, unless REQUIRE_RIG is 1")
-	}
-}
-
-// Full reports whether REQUIRE_RIG=1 selects the full suite, as .ci/run does.
-func Full() bool { return os.Getenv("REQUIRE_RIG") == "1" }
-
-// SkipUnlessFull skips a test that compiles an old release, builds a package or needs the libraries
-// of another language, unless the full suite runs. -short also skips it.
+// SkipUnlessFull skips the test outside the full suite, and under -short. It suits a test that needs root,
+// the repository's history, a download or another language's tools.
 func SkipUnlessFull(t testing.TB) {
 	t.Helper()
 	SkipIfShort(t)
 	if !Full() {
-		t.Skip("part of the full suite; set REQUIRE_RIG=1 to run it")
+		t.Skip("part of the full suite; set TEST_FULL=1 to run it")
 	}
 }
 

@@ -130,7 +130,7 @@ func (f fixture) recoverWhole(dirs ...string) recovered {
 
 // The followers are cut off in the middle of transactions, with different delays per message.
 func TestRecoverFromOneReplica(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withCluster(t, 3, 3, func(f fixture) {
 		f.Net.SetFaults(simnet.Faults{DelayMax: 5 * time.Millisecond})
 		stop := f.transfer()
@@ -156,7 +156,7 @@ func TestRecoverFromOneReplica(t *testing.T) {
 
 // With one replica per partition, an old copy of a node lacks its part of later transactions.
 func TestRecoverRangesThatEndAtDifferentTimes(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withCluster(t, 2, 1, func(f fixture) {
 		f.transferBriefly()
 		for i := 1; i < accounts; i++ { // Afterwards no part of the accounts balances by chance.
@@ -217,7 +217,7 @@ func TestRecoverAfterCrash(t *testing.T) {
 // One range survives only on a node that stopped early, and the other logs no longer show the
 // transactions that it lacks.
 func TestRecoverWithoutEvidence(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withCluster(t, 4, 3, func(f fixture) {
 		early := -1
 		f.Wait(func() error {
@@ -248,7 +248,7 @@ func TestRecoverWithoutEvidence(t *testing.T) {
 
 // A range without recent writes looks like one whose replica lags, once the other logs are truncated.
 func TestRangeThatMayLagIsReported(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	withCluster(t, 3, 3, func(f fixture) {
 		f.WaitPlaced()
 		f.transferBriefly()

@@ -18,7 +18,7 @@ import (
 
 // withTwoSites runs a test with the replication factor 4. The even nodes are in one zone, and the odd ones in another.
 func withTwoSites(t *testing.T, nodes int, test func(f fixture)) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, nodes, 2, 1)

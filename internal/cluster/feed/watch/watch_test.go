@@ -298,7 +298,7 @@ func await(t *testing.T, n *node.Node, space op.Space, prefix string, since op.T
 // A change immediately wakes the watchers of its prefix on every node, and no others. A watcher
 // that times out gets a timestamp to continue from.
 func TestWaitingForChanges(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		begin := clustertest.Now(t, c.Nodes[0])
 		var waiting []<-chan op.Outcome

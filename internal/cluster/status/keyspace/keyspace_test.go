@@ -13,7 +13,7 @@ import (
 
 // Every node reports the cluster's totals, although none of the five has all partitions.
 func TestTotalsOnEveryNode(t *testing.T) {
-	longtest.SkipInInnerLoop(t)
+	longtest.SkipIfShort(t)
 	clustertest.Run(t, 5, 3, func(t *testing.T, c *clustertest.Cluster) {
 		base := c.Nodes[0].Router().State().Ranges[0].ID
 		soon := clustertest.Now(t, c.Nodes[0]).UnixMilli() + time.Hour.Milliseconds()
