@@ -182,15 +182,11 @@ func (h *claim) one(ctx context.Context, name string, until time.Time) (held []s
 	return held, err
 }
 
-// newWait returns the wait for one lock. Its grant is a transaction if the lease is in another partition. A split can
-// cause that even for a lease that was granted near the lock.
+// newWait returns the wait for one lock. Its grant is a transaction if the lease is in another partition.
 func (h *claim) newWait(name string, until time.Time) *wait {
-	w := &wait{clock: h.pool.clock, until: until, slack: waitSlack, overdueSlack: callTimeout}
-	if lease := h.lock.Lease; lease != nil {
-		w.overdueSlack = writePatience
-		if lease.near != name {
-			w.slack = writePatience
-		}
+	w := &wait{clock: h.pool.clock, until: until, slack: waitSlack, onLease: h.lock.Lease != nil}
+	if w.onLease && h.lock.Lease.near != name {
+		w.slack = writePatience
 	}
 	return w
 }

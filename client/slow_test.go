@@ -53,6 +53,7 @@ func TestSlowRequestsAreNotRepeated(t *testing.T) {
 		{"TTL", "LOCK ", Forever, waitSlice + slowestWrite, 1},
 		{"TTL", "LOCK ", time.Second, time.Second + slowestWrite, 1},
 		{"TTL", "LOCK ", 0, slowestWrite, 1},
+		{"TTL", "LOCK ", 0, slowestTransaction, 2}, // The request waits for a fenced write.
 		{"TTL", "UNLOCK", 0, slowestWrite, 1},
 		{"lease", "LOCK ", Forever, waitSlice + slowestTransaction, 1},
 		{"lease", "LOCK ", time.Second, time.Second + slowestTransaction, 1},
@@ -120,6 +121,25 @@ func TestWaitOnALeaseEndsAtASilentServer(t *testing.T) {
 			time.AfterFunc(time.Millisecond, func() { fault(n) })
 			if _, err := acquireX(t.Context(), p, "lease", time.Second); !Uncertain(err) || !about(time.Since(f.began), want) {
 				t.Errorf("%v after %v, want an unknown outcome after %v", err, time.Since(f.began), want)
+			}
+		})
+	}
+}
+
+func TestWaiterLeavesASecondSilentConnection(t *testing.T) {
+	for kind, want := range map[string]time.Duration{"TTL": (11 + 8) * time.Second, "election": (11 + 33) * time.Second} {
+		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
+			f.serveLeases(func(call string) string {
+				if !strings.HasPrefix(call, "LOCK ") || time.Since(f.began) > 13*time.Second {
+					return replyTo("LOCKEXTEND", ":1\r\n")(call)
+				}
+				f.stall(waitSlice)
+				return "$-1\r\n"
+			})
+			time.AfterFunc(time.Second, n.forget)
+			time.AfterFunc(12*time.Second, n.forget)
+			if _, err := acquireX(t.Context(), p, kind, Forever); err != nil || time.Since(f.began) > want+time.Second {
+				t.Errorf("%s: %v after %v, want a grant within %v", kind, err, time.Since(f.began), want)
 			}
 		})
 	}

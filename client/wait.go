@@ -21,8 +21,8 @@ type wait struct {
 	until time.Time
 	began time.Time     // when the first request was sent, on the clock; zero before that
 	slack time.Duration // the time for a reply after the end of its slice
-	// overdueSlack replaces slack after an overdue reply.
-	overdueSlack time.Duration
+	// onLease is set if an overdue reply may mean that a split has made every grant a transaction.
+	onLease bool
 	// newerOption is set while the command has an option that is newer than WAITED and KEEP. A syntax error is then
 	// left to the caller.
 	newerOption bool
@@ -35,7 +35,7 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 		sent, left := w.clock.now(), time.Until(w.until)
 		slice := min(left, waitSlice)
 		if slice < time.Millisecond {
-			r, err := c.doPatiently(ctx, max(callTimeout, w.slack), command(nil)...)
+			r, err := w.send(ctx, c, max(callTimeout, w.slack), command(nil))
 			return r, sent, err
 		}
 		last := left < waitSlice+time.Millisecond
@@ -46,7 +46,7 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 		if w.began.IsZero() {
 			w.began = sent
 		}
-		r, err := c.doPatiently(ctx, slice+w.slack, command(append([]string{"WAIT", millis(slice)}, place...))...)
+		r, err := w.send(ctx, c, slice+w.slack, command(append([]string{"WAIT", millis(slice)}, place...)))
 		switch {
 		case len(place) > 0 && !w.newerOption && serverErrorHas(err, "ERR syntax error"):
 			c.conn.plainWaits = true
@@ -56,14 +56,25 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 			}
 			return r, sent, err
 		case err != nil:
-			if w.clock.now().Sub(sent) >= slice+w.slack { // The server may be slow rather than frozen.
-				w.slack = w.overdueSlack
-			}
 			return r, w.began, err
 		case !r.Nil() || last:
 			return r, w.began, nil
 		}
 	}
+}
+
+// send sends one request. If its reply is overdue, the server may be waiting for a transaction, so the next request
+// gets the time for one.
+func (w *wait) send(ctx context.Context, c *Client, patience time.Duration, command []string) (Reply, error) {
+	sent := time.Now()
+	r, err := c.doPatiently(ctx, patience, command...)
+	switch {
+	case broken(err) && time.Since(sent) >= waitSlack:
+		w.slack = writePatience
+	case err == nil && !w.onLease:
+		w.slack = waitSlack
+	}
+	return r, err
 }
 
 // placeOptions returns the options that keep the place in the queue, for a request that is sent now.
