@@ -5,6 +5,7 @@ import { CollectedError, LostError, ServerError, UnavailableError, UncertainErro
 import { Keys } from "./keys.js";
 import { onAbort, sleep } from "./lifetime.js";
 import { checkLabel, Claim, deadlineOf, Hold } from "./locks.js";
+import { awaitBriefly, RELEASE_MAX_MS } from "./release.js";
 import { checkTtl, grantLease, renewalOf, runWith } from "./renewal.js";
 import { checkArg, fields, isTransient, Request } from "./request.js";
 
@@ -177,7 +178,7 @@ export class Election {
       else onAbort(ended, stopLease);
       return new Leadership(renewal, claim, publication);
     } catch (error) {
-      await lease.release().catch(() => {}); // after an error it expires
+      await awaitBriefly(lease.release(), RELEASE_MAX_MS).catch(() => {}); // after an error it expires
       throw error;
     }
   }

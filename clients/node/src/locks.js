@@ -6,9 +6,10 @@ import { now } from "./clock.js";
 import { ConditionError, LockHeldError, LostError } from "./errors.js";
 import { Keys } from "./keys.js";
 import { sleep } from "./lifetime.js";
-import { CALL_TIMEOUT_MS } from "./pool.js";
-import { checkTtl, RELEASE_MAX_MS, RELEASE_MIN_MS, Renewable, Renewal, renewalOf, runWith } from "./renewal.js";
-import { checkOptions, fields, isTransient, isUnsupported, Request, SLICE_SLACK_MS } from "./request.js";
+import { CALL_TIMEOUT_MS, TRANSACTION_TIMEOUT_MS } from "./pool.js";
+import { awaitBriefly, RELEASE_MAX_MS, RELEASE_MIN_MS, releaseLimits, releaseScope } from "./release.js";
+import { checkTtl, Renewable, Renewal, renewalOf, runWith } from "./renewal.js";
+import { checkOptions, fields, isTransient, isUnsupported, LOCK_SLACK_MS, Request } from "./request.js";
 
 /** @typedef {import("./keys.js").Value} Value */
 /** @typedef {import("./request.js").Dialogue} Dialogue */
@@ -134,9 +135,11 @@ export class Claim {
     const options = this.#lease ? [0, ...this.#mode, "LEASE", this.#lease.id] : [this.ttlMs, ...this.#mode];
     const lease = this.#lease && renewalOf(this.#lease);
     /** @type {import("./request.js").Limits} */
-    const limits = until === undefined ? {} : { deadline: until + SLICE_SLACK_MS, wait: ["WAIT", until] };
+    const limits = until === undefined ? {} : { deadline: until + LOCK_SLACK_MS, wait: ["WAIT", until] };
     try {
       do {
+        // The grant is a transaction if the lease is in another partition. A split can cause that for any lease.
+        if (lease && (lease.near !== this.name || request.overdue)) limits.replyMs = TRANSACTION_TIMEOUT_MS;
         const token = await request.run("grant", ["LOCK", this.name, this.owner, ...options], { ...limits, newestOption: lease?.holder });
         this.#unanswered = request.unanswered;
         if (token === null) continue;
@@ -160,7 +163,8 @@ export class Claim {
       throw await this.#heldError(signal);
     } catch (error) {
       this.#unanswered = request.unanswered;
-      if (this.token !== 0n || this.#unanswered) await this.#release(RELEASE_MAX_MS).catch(() => {});
+      // A campaign revokes its lease instead, which also gives up the unanswered requests.
+      if (!leadership && (this.token !== 0n || this.#unanswered)) await awaitBriefly(this.#release(RELEASE_MAX_MS), RELEASE_MAX_MS).catch(() => {});
       signal?.throwIfAborted();
       this.#scope.signal.throwIfAborted();
       throw error;
@@ -228,29 +232,35 @@ export class Claim {
    * @returns {Promise<boolean>} whether the lock may have been held
    */
   async #releaseNow(timeoutMs, newOptions) {
-    const request = new Request(this.pool, { scope: this.pool.process, holder: this.token !== 0n });
-    const limits = { deadline: now() + timeoutMs, attemptMs: timeoutMs / 2 };
-    const released = await this.#unlock(request, limits, newOptions);
-    if (released === null) return false;
-    const held = released || request.unanswered;
-    let again = this.#unanswered && (released || newOptions.length > 0);
-    while (again && now() < limits.deadline) {
-      // A late grant has a new token. After an error, #releaseLate tries again.
-      again = await this.#unlock(request, limits, []).then(Boolean, () => false);
+    const scope = releaseScope(this.pool, timeoutMs);
+    try {
+      const request = new Request(this.pool, { scope, holder: this.token !== 0n });
+      const released = await this.#unlock(request, timeoutMs, newOptions);
+      if (released === null) return false;
+      const held = released || request.unanswered;
+      const deadline = now() + timeoutMs;
+      let again = this.#unanswered && (released || newOptions.length > 0);
+      while (again && now() < deadline) {
+        // A late grant has a new token. After an error, #releaseLate tries again.
+        again = await this.#unlock(request, timeoutMs, []).then(Boolean, () => false);
+      }
+      return held;
+    } finally {
+      scope.end(null);
     }
-    return held;
   }
 
   /**
    * Sends UNLOCK.
    * @param {Request} request
-   * @param {import("./request.js").Limits} limits
+   * @param {number} searchMs
    * @param {Value[]} newOptions
    * @returns {Promise<boolean | null>} whether it has ended a hold, or null if the lease has ended or was adopted
    */
-  async #unlock(request, limits, newOptions) {
+  async #unlock(request, searchMs, newOptions) {
+    const replyMs = this.#lease ? TRANSACTION_TIMEOUT_MS : CALL_TIMEOUT_MS;
     /** @type {(args: Value[], newOptions?: Value[]) => Promise<boolean>} */
-    const done = async (args, newOptions) => (await request.run("idempotent", args, { ...limits, newOptions })) === 1n;
+    const done = async (args, newOptions) => (await request.run("idempotent", args, { ...releaseLimits(searchMs, replyMs), newOptions })) === 1n;
     const unlock = ["UNLOCK", this.name, this.owner];
     if (!this.#lease) return done(unlock, newOptions);
     const { id } = this.#lease;

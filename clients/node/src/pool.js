@@ -8,6 +8,8 @@ import { Resolver } from "./resolver.js";
 
 /** The time for one reply. A server replies within 5 s even without a quorum. */
 export const CALL_TIMEOUT_MS = 6000;
+/** A transaction across partitions takes up to 25 s on the slowest healthy disks. */
+export const TRANSACTION_TIMEOUT_MS = 30_000;
 /** The time to connect and get the reply to PING, if there is another address to try. */
 export const PROBE_TIMEOUT_MS = 2000;
 const OPENING_MAX = 4;
@@ -232,8 +234,6 @@ class Server {
 export class Pool {
   /** It ends with close. */
   lifetime = new Lifetime();
-  /** It never ends, and is the scope of releases. */
-  process = new Lifetime();
   /** The index of the server that new requests try first. */
   current = 0;
   /**

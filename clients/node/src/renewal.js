@@ -4,14 +4,13 @@ import { types } from "node:util";
 import { now } from "./clock.js";
 import { LostError } from "./errors.js";
 import { Lifetime } from "./lifetime.js";
+import { TRANSACTION_TIMEOUT_MS } from "./pool.js";
+import { awaitBriefly, RELEASE_MAX_MS, RELEASE_MIN_MS, releaseLimits, releaseScope } from "./release.js";
 import { Check, Schedule } from "./renewer.js";
 import { fields, Request } from "./request.js";
 
 const TTL_DEFAULT_MS = 15_000;
 const TTL_MIN_MS = 500;
-/** The bounds of the time spent on a release. In between, the remaining lease applies. */
-export const RELEASE_MAX_MS = 2000;
-export const RELEASE_MIN_MS = 200;
 
 /**
  * @param {number} [ttlMs]
@@ -36,6 +35,11 @@ export class Renewal {
    * @type {import("./connection.js").Arg[]}
    */
   holder = [];
+  /**
+   * For a lease, the lock of the campaign that has granted it in that lock's partition.
+   * @type {string | undefined}
+   */
+  near;
 
   /**
    * @param {import("./pool.js").Pool} pool
@@ -79,8 +83,11 @@ export class Renewal {
   /** @returns {Promise<boolean>} the result of Subject.free, which is called only once */
   release() {
     this.lifetime.end(this.#released);
+    if (this.#release) return this.#release;
     const { renewed } = (this.#subject.lease ?? this).#schedule;
-    this.#release ??= this.#subject.free(Math.min(RELEASE_MAX_MS, Math.max(renewed + this.ttlMs - now(), RELEASE_MIN_MS)));
+    const timeoutMs = Math.min(RELEASE_MAX_MS, Math.max(renewed + this.ttlMs - now(), RELEASE_MIN_MS));
+    const release = this.#subject.free(timeoutMs);
+    this.#release = timeoutMs < RELEASE_MAX_MS ? awaitBriefly(release, timeoutMs) : release;
     return this.#release;
   }
 
@@ -116,8 +123,8 @@ export class Renewable {
   }
 
   /**
-   * Stops renewing and releases it, also after a loss or close. This takes about two seconds at most.
-   * After an error it ends with its TTL at the latest.
+   * Stops renewing and releases it, also after a loss or close. It fails after about two seconds if no
+   * server responds, and otherwise waits for a slow one. After an error it ends with its TTL at the latest.
    * @returns {Promise<void>}
    */
   async release() {
@@ -205,7 +212,9 @@ export async function grantLease(pool, ttlMs, signal, near) {
     signal?.throwIfAborted();
     throw error;
   });
-  return new Lease(await leaseRenewal(pool, id, ttlMs, 0n).start(grant.sent, signal), id);
+  const renewal = leaseRenewal(pool, id, ttlMs, 0n);
+  renewal.near = near;
+  return new Lease(await renewal.start(grant.sent, signal), id);
 }
 
 /**
@@ -239,13 +248,16 @@ function leaseRenewal(pool, id, ttlMs, holder) {
       if ((yield { effect: "idempotent", args: ["LEASE", "RENEW", id], newOptions }) === 0n) throw new LostError(`lease ${id} has ended`);
     },
     async free(timeoutMs) {
-      const request = new Request(pool, { scope: pool.process, holder: true });
+      const scope = releaseScope(pool, timeoutMs);
+      const request = new Request(pool, { scope, holder: true });
       try {
-        const limits = { deadline: now() + timeoutMs, attemptMs: timeoutMs / 2, newOptions };
+        const limits = { ...releaseLimits(timeoutMs, TRANSACTION_TIMEOUT_MS), newOptions };
         return (await request.run("idempotent", ["LEASE", "REVOKE", id], limits)) !== null || request.unanswered;
       } catch (error) {
         if (error instanceof LostError) return false; // another process has adopted it
         throw error;
+      } finally {
+        scope.end(null);
       }
     },
   });

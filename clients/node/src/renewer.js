@@ -290,7 +290,7 @@ export class Renewer {
     });
     while (steps.length > 0 && !signal.aborted) {
       const commands = steps.map(({ command }) => [...command.args, ...request.supported(command.args[0], command.newOptions)]);
-      const replies = await request.attempt(commands, "idempotent", timeoutMs, signal, true);
+      const replies = await request.attempt(commands, "idempotent", timeoutMs, signal, { urgent: true });
       if (replies.some(isTransient)) request.failOver();
       steps = steps.flatMap((step, i) => {
         const { schedule, dialogue, command } = step;

@@ -4,7 +4,7 @@ import { now } from "./clock.js";
 import { isReply, OverdueError } from "./connection.js";
 import { CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
 import { Lifetime, sleep } from "./lifetime.js";
-import { CALL_TIMEOUT_MS, RESERVED_MAX } from "./pool.js";
+import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS, RESERVED_MAX, TRANSACTION_TIMEOUT_MS } from "./pool.js";
 
 /** @typedef {import("./connection.js").Arg} Arg */
 
@@ -13,9 +13,16 @@ import { CALL_TIMEOUT_MS, RESERVED_MAX } from "./pool.js";
  * connection and its server still work, so a longer wait consists of several requests.
  */
 const SLICE_MS = 3000;
-/** The time for the reply after the end of a slice. It doubles whenever it was not enough. */
-export const SLICE_SLACK_MS = 3000;
-const SLICE_SLACK_MAX_MS = 24_000;
+/**
+ * The time for the reply after a lock's slice. It covers a grant that is in flight at the end of the
+ * slice: one write takes up to 4.5 s on the slowest healthy disks.
+ */
+export const LOCK_SLACK_MS = 5000;
+/** The time for the reply after a watch's slice. It doubles whenever it was not enough. */
+const WATCH_SLACK_MS = 3000;
+const WATCH_SLACK_MAX_MS = 24_000;
+/** It is longer than a slice, so that an idle waiter sends no PING. */
+const LIVENESS_INTERVAL_MS = 4000;
 /** The additional time that a server gives a large request. */
 const MS_PER_BYTE = 8000 / 2 ** 20;
 /** How long after its last reply a connection is used without a PING first. */
@@ -47,6 +54,12 @@ export function checkArg(arg) {
   if (typeof arg === "bigint" || Number.isSafeInteger(arg)) return 0;
   throw new TypeError(`cannot send ${arg}; use a string, a Buffer, a bigint or a safe integer`);
 }
+
+/**
+ * @param {Arg[]} args
+ * @returns {number} the additional time for their size
+ */
+const transferMs = (args) => args.map(checkArg).reduce((ms, bytes) => ms + bytes * MS_PER_BYTE, 0);
 
 /**
  * Rejects a misspelled option, which would otherwise drop a condition or a time limit silently.
@@ -116,6 +129,11 @@ export const isUnsupported = (error) => error instanceof ServerError && UNSUPPOR
  * @typedef {object} Limits
  * @property {number} [deadline] no attempt starts after this time
  * @property {number} [attemptMs] the time for one reply
+ * @property {number} [replyMs] replaces that time, so that deadline and attemptMs bound only the search for a
+ * server that responds. A write gets the time of a transaction. So does any command but a watch after an overdue
+ * reply, because it may be waiting for a transaction.
+ * @property {number} [extensionMs] the first attempt that fails slowly after it was sent moves the deadline to
+ * this much later
  * @property {[keyword: string, until: number]} [wait] a blocking option, and until when the caller
  * waits; the command blocks for one slice of that time
  * @property {Arg[]} [newOptions] options that are left out if the cluster is too old for them
@@ -133,6 +151,8 @@ export class Request {
   dispatched = false;
   /** Whether an attempt may still take effect. */
   unanswered = false;
+  /** Whether an attempt has waited in vain for its reply. */
+  overdue = false;
   /** Whether the next attempt prefers a new connection. */
   fresh = false;
   #pool;
@@ -201,9 +221,12 @@ export class Request {
    */
   async #retry(effect, args, limits, signal) {
     const patience = now() + this.#pool.timeoutMs;
-    const { deadline = patience, wait, newOptions = [], newestOption = [] } = limits;
-    const attemptMs = [...args, ...newestOption].map(checkArg).reduce((ms, bytes) => ms + bytes * MS_PER_BYTE, limits.attemptMs ?? CALL_TIMEOUT_MS);
-    let slackMs = SLICE_SLACK_MS;
+    const { wait, newOptions = [], newestOption = [] } = limits;
+    let { deadline = patience, extensionMs = 0 } = limits;
+    let replyMs = effect === "write" ? TRANSACTION_TIMEOUT_MS : limits.replyMs;
+    const attemptMs = (limits.attemptMs ?? CALL_TIMEOUT_MS) + transferMs([...args, ...newestOption]);
+    const watches = wait?.[0] === "BLOCK";
+    let slackMs = watches ? WATCH_SLACK_MS : LOCK_SLACK_MS;
     /** @type {Error | undefined} */ let failure;
     /** @type {Error | undefined} */ let uncertain;
     for (let pause = PAUSE_FIRST_MS; !signal.aborted; pause = Math.min(2 * pause, PAUSE_MAX_MS, attemptMs / 2)) {
@@ -216,14 +239,23 @@ export class Request {
       let timeoutMs = blocks ? blockMs + slackMs : attemptMs;
       // Giving up early would make a write uncertain.
       if (effect !== "write") timeoutMs = Math.min(timeoutMs, Math.max(deadline - began, attemptMs / 2));
-      const [reply] = await this.attempt([command], effect, timeoutMs, signal);
+      const [reply] = await this.attempt([command], effect, timeoutMs, signal, { replyMs: replyMs && replyMs + Math.max(blockMs, 0) });
       if (!(reply instanceof KahunaError)) return reply;
       if (newest.length + options.length > 0 && this.refusesOptions(newest[0] ?? args[0], reply)) continue;
       if (reply instanceof ServerError && uncertain) break; // the earlier attempt can still take effect
       if (!isTransient(reply)) throw reply;
       failure = reply;
       if (failure instanceof UncertainError && effect !== "read") uncertain = failure;
-      if (failure instanceof UncertainError && now() - began >= timeoutMs - 1) slackMs = Math.min(2 * slackMs, SLICE_SLACK_MAX_MS);
+      const slow = this.dispatched && now() - began >= timeoutMs - 1;
+      if (slow && failure instanceof UncertainError) {
+        this.overdue = true;
+        if (watches) slackMs = Math.min(2 * slackMs, WATCH_SLACK_MAX_MS);
+        else replyMs ??= TRANSACTION_TIMEOUT_MS;
+      }
+      if (slow && extensionMs > 0) {
+        deadline = now() + extensionMs;
+        extensionMs = 0;
+      }
       if (signal.aborted) break;
       this.failOver();
       // A long wait must not hide a wrong address.
@@ -287,10 +319,10 @@ export class Request {
    * @param {Effect} effect
    * @param {number} timeoutMs
    * @param {AbortSignal} signal
-   * @param {boolean} [urgent] see Server.take
+   * @param {{urgent?: boolean, replyMs?: number}} [options] see Server.take and Limits
    * @returns {Promise<any[]>} a reply or a KahunaError for each command
    */
-  async attempt(commands, effect, timeoutMs, signal, urgent = false) {
+  async attempt(commands, effect, timeoutMs, signal, { urgent = false, replyMs } = {}) {
     const { servers } = this.#pool;
     const server = servers[this.#index];
     let overdue = false;
@@ -304,8 +336,8 @@ export class Request {
       const probeMs = Math.min(timeoutMs, this.#pool.probeTimeoutMs);
       connection = await server.take(this.#holder, probeMs, signal, urgent, this.fresh);
       // PING detects a dead connection or a frozen server before a write is sent to it, whose outcome
-      // would be unknown. A single renewal or release has nothing to gain from that.
-      const trustedMs = this.#holder && commands.length === 1 ? Infinity : IDLE_TRUSTED_MS;
+      // would be unknown. A single renewal has nothing to gain from that.
+      const trustedMs = this.#holder && commands.length === 1 && replyMs === undefined ? Infinity : IDLE_TRUSTED_MS;
       if (this.#patient) {
         await awaitMajority(connection, timeoutMs, signal);
         server.answered(connection);
@@ -318,7 +350,9 @@ export class Request {
       this.dispatched = true;
       this.sent = now();
       this.firstSent = Math.min(this.firstSent, this.sent);
-      await connection.call(commands, this.#patient ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs, signal, replies);
+      const callMs = replyMs ?? (this.#patient ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs);
+      if (callMs >= TRANSACTION_TIMEOUT_MS) await this.#callWhileAlive(connection, commands, callMs, signal, replies);
+      else await connection.call(commands, callMs, signal, replies);
       server.answered(connection);
     } catch (caught) {
       const error = signal.aborted ? new Error("the request was interrupted") : /** @type {Error} */ (caught);
@@ -349,7 +383,46 @@ export class Request {
     const distance = servers.findIndex((_, i) => servers[(this.#index + i) % servers.length].recallOverdue());
     if (distance < 0) return results;
     this.failOver(distance);
-    return this.attempt(commands, effect, timeoutMs, signal, urgent);
+    return this.attempt(commands, effect, timeoutMs, signal, { urgent, replyMs });
+  }
+
+  /**
+   * Makes a call that may take long, and gives it up early if the server is frozen.
+   * @param {import("./connection.js").Connection} connection
+   * @param {Arg[][]} commands
+   * @param {number} timeoutMs
+   * @param {AbortSignal} signal
+   * @param {any[]} replies
+   * @returns {Promise<void>}
+   */
+  async #callWhileAlive(connection, commands, timeoutMs, signal, replies) {
+    const call = new Lifetime(undefined, signal);
+    const extraMs = transferMs(commands.flat());
+    const monitor = async () => {
+      for (let pause = extraMs + LIVENESS_INTERVAL_MS; await sleep(pause, call.signal); pause = LIVENESS_INTERVAL_MS) {
+        if (!(await this.#isAlive(call.signal))) call.end(new Error("the server stopped responding"));
+      }
+    };
+    void monitor();
+    try {
+      await connection.call(commands, extraMs + timeoutMs, call.signal, replies);
+    } catch (error) {
+      throw call.signal.reason ?? error;
+    } finally {
+      call.end(null);
+    }
+  }
+
+  /**
+   * @param {AbortSignal} signal
+   * @returns {Promise<boolean>} whether the server answers or promptly refuses a PING on another connection
+   */
+  async #isAlive(signal) {
+    const check = new Request(this.#pool);
+    check.#index = this.#index;
+    check.fresh = true; // an idle connection may have been dropped
+    const [reply] = await check.attempt([["PING"]], "read", PROBE_TIMEOUT_MS, signal);
+    return !isTransient(reply) || now() - check.#began < PROBE_TIMEOUT_MS / 2;
   }
 }
 

@@ -10,6 +10,7 @@ import { Client, ClosedError, UncertainError } from "../src/index.js";
 import { slotOf } from "../src/renewer.js";
 import { errorReply, LEASE, SILENCE, simulated, sleep, TOKEN } from "./simulation.js";
 
+const PUBLISHED = ["value", Buffer.from("me"), "lease", LEASE, "timestamp", 1n];
 const ADOPTED = errorReply("ERR lease 42 has another holder, which has adopted or bound it");
 
 const acquireMany = (client, length, ttlMs) => Promise.all(Array.from({ length }, (_, i) => client.mutex(`lock/${i}`, { ttlMs }).acquire()));
@@ -295,11 +296,11 @@ simulated(
 
 simulated("slices keep the place through silence", async (client, server) => {
   [null, SILENCE, null].forEach((reply) => server.on("LOCK", reply, 1));
-  await client.mutex("a").acquire({ timeoutMs: 14_000 });
+  await client.mutex("a").acquire({ timeoutMs: 16_000 });
   const locks = server.received("LOCK");
   assert.equal(new Set(locks.map((lock) => lock[2])).size, 1);
   assert.deepEqual(locks[0].slice(4), ["WAIT", "3000", "KEEP"]);
-  assert.deepEqual(locks.slice(1).map((lock) => Math.floor(lock[7] / 1000)), [3, 9, 12]);
+  assert.deepEqual(locks.slice(1).map((lock) => Math.floor(lock[7] / 1000)), [3, 11, 14]);
   assert.deepEqual(locks.map((lock) => lock.at(-1) === "KEEP"), [true, true, true, false]);
 });
 
@@ -332,15 +333,19 @@ simulated("an interrupted wait closes its connection and releases", async (clien
     [{ signal: controller.signal }, () => sleep(100, controller.abort()), { name: "AbortError" }],
     [{}, () => client.close(), ClosedError],
   ]) {
-    const waiter = assert.rejects(client.election("e").campaign("me", options), error);
+    const candidate = assert.rejects(client.election("e").campaign("me", options), error);
+    await sleep(1000);
+    const campaign = server.calls.at(-1);
+    const waiter = assert.rejects(acquireAs("lease", client, options), error);
     await sleep(1000);
     const wait = server.calls.at(-1);
     server.calls = [];
     await interrupt();
-    assert(wait.connection.closed);
-    assert.deepEqual(server.received("UNLOCK")[0], ["UNLOCK", "e", wait.commands[0][2], "LEASE", "42", "HOLDER", "0"]);
+    assert(wait.connection.closed && campaign.connection.closed);
+    assert.deepEqual(server.received("UNLOCK")[0], ["UNLOCK", "a", wait.commands[0][2], "LEASE", "42", "HOLDER", "0"]);
     assert.equal(server.received("LEASE REVOKE").length, 1);
-    await waiter;
+    await Promise.all([candidate, waiter]);
+    await sleep(20_000); // the repeated releases end
   }
 });
 
@@ -485,4 +490,115 @@ simulated("an election grants its lease near its lock", async (client, server) =
 simulated("run refuses a generator, whose body would run after the release", async (client, server) => {
   for (const work of [function* () {}, async function* () {}]) await assert.rejects(client.mutex("a").run(work), TypeError);
   assert.equal(server.received("UNLOCK").length, 2);
+});
+
+// The tests below check each timeout with the slowest healthy cluster, and with the fault that it detects.
+
+const SLOWEST_WRITE_MS = 4500;
+const SLOWEST_TRANSACTION_MS = 25_000;
+
+/** Acquires the lock a with a "ttl", on a "lease" or in an "election". */
+async function acquireAs(kind, client, options) {
+  const ttlMs = 3_600_000;
+  if (kind === "election") return client.election("a", { ttlMs }).campaign("me", options);
+  return client.mutex("a", kind === "lease" ? { lease: await client.lease({ ttlMs }) } : {}).acquire(options);
+}
+
+async function takes(ms, work) {
+  const began = performance.now();
+  await work;
+  const took = performance.now() - began;
+  assert(Math.abs(took - ms) < 600, `it took ${took} ms instead of ${ms}`);
+}
+
+for (const [kind, command, timeoutMs, delayMs, requests] of [
+  ["ttl", "LOCK a", 100_000, 3000 + SLOWEST_WRITE_MS, 1],
+  ["ttl", "LOCK a", 1000, 1000 + SLOWEST_WRITE_MS, 1],
+  ["ttl", "LOCK a", 0, SLOWEST_WRITE_MS, 1],
+  ["ttl", "UNLOCK a", 0, SLOWEST_WRITE_MS, 1],
+  ["ttl", "KSET k", 0, SLOWEST_TRANSACTION_MS, 1],
+  ["lease", "LOCK a", 100_000, 3000 + SLOWEST_TRANSACTION_MS, 1],
+  ["lease", "LOCK a", 1000, 1000 + SLOWEST_TRANSACTION_MS, 1],
+  ["lease", "LOCK a", 0, SLOWEST_TRANSACTION_MS, 1],
+  ["lease", "UNLOCK a", 0, SLOWEST_TRANSACTION_MS, 1],
+  ["election", "LOCK a", 100_000, 3000 + SLOWEST_WRITE_MS, 1],
+  ["election", "LEASE REVOKE", 0, SLOWEST_TRANSACTION_MS, 1],
+  // Only an overdue reply reveals these transactions.
+  ["election", "LOCK a", 100_000, 3000 + SLOWEST_TRANSACTION_MS, 2],
+  ["election", "KSET a", 0, SLOWEST_TRANSACTION_MS, 2],
+  ["ttl", "LOCK a", 0, SLOWEST_TRANSACTION_MS, 2],
+  ["ttl", "KGET k", 0, SLOWEST_TRANSACTION_MS, 2],
+]) {
+  simulated(`${command} may take ${delayMs} ms (${kind}, wait of ${timeoutMs} ms)`, async (client, server) => {
+    server.delaysMs = { [command]: delayMs };
+    const hold = await acquireAs(kind, client, { timeoutMs });
+    server.on("KGET a", PUBLISHED);
+    await hold.set("k", "v");
+    await client.get("k");
+    await hold.release();
+    await sleep(20_000);
+    assert.equal(server.received(command).length, requests);
+  });
+}
+
+simulated("holds outlast slow writes", async (client, server) => {
+  server.delayMs = SLOWEST_WRITE_MS;
+  server.delaysMs = { PING: 1, TIMESTAMP: 1 };
+  server.on("KGET", PUBLISHED);
+  server.on("KGET", null, 1);
+  await client.mutex("b").run(() => client.election("a").run("me", () => sleep(60_000)));
+});
+
+simulated("only a wait on a lease keeps the long slack", async (client, server) => {
+  for (const [kind, seconds] of Object.entries({ ttl: 8 + 3 + 8, election: 8 + 3 + 33, lease: 33 + 3 + 33 })) {
+    for (const reply of [SILENCE, null, SILENCE]) server.on("LOCK", reply, 1);
+    await takes(seconds * 1000, acquireAs(kind, client).then((hold) => hold.release()));
+  }
+});
+
+simulated("a write leaves a silent server", async (client, server) => {
+  for (const [ping, ms] of [[1n, 30_000], [errorReply("ERR max number of clients reached"), 30_000], [SILENCE, 6000]]) {
+    server.on("PING", 1n);
+    await client.get("opens a connection");
+    server.dropConnections();
+    server.on("PING", ping);
+    await takes(ms, assert.rejects(client.set("k", "v"), UncertainError));
+  }
+});
+
+simulated("a release leaves a silent server", async (client, server) => {
+  for (const [kind, frozen, idleMs, ms] of [
+    ["ttl", false, 1000, 1000],
+    ["ttl", false, 0, 6000],
+    ["election", false, 0, 30_000],
+    ["lease", true, 1000, 2000],
+    ["lease", true, 0, 6000 + 2000],
+  ]) {
+    server.on("PING", 1n);
+    const hold = await acquireAs(kind, client);
+    await sleep(idleMs);
+    server.dropConnections();
+    server.on("PING", frozen ? SILENCE : 1n);
+    await takes(ms, frozen ? assert.rejects(hold.release()) : hold.release());
+  }
+});
+
+for (const kind of ["lease", "election"]) {
+  simulated(`an aborted wait leaves a slow release (${kind})`, async (client, server) => {
+    server.delaysMs = { "LOCK a": 3000, "UNLOCK a": SLOWEST_TRANSACTION_MS, "LEASE REVOKE": SLOWEST_TRANSACTION_MS };
+    const controller = new AbortController();
+    setTimeout(() => controller.abort(), 1000);
+    await takes(1000 + 2000, assert.rejects(acquireAs(kind, client, { signal: controller.signal }), { name: "AbortError" }));
+    await sleep(20_000);
+    assert.equal(server.received("UNLOCK").length + server.received("LEASE REVOKE").length, 1);
+  });
+}
+
+simulated("close ends a slow release", async (client, server) => {
+  server.delaysMs = { "UNLOCK a": SLOWEST_TRANSACTION_MS };
+  const before = await acquireAs("lease", client);
+  const after = await acquireAs("lease", client);
+  setTimeout(() => client.close(), 5000);
+  await takes(5000, assert.rejects(before.release(), UncertainError));
+  await takes(2000, assert.rejects(after.release(), UncertainError));
 });

@@ -57,6 +57,8 @@ class Server {
   script = () => undefined;
   /** The delay of each reply. */
   delayMs = 1;
+  /** Replaces delayMs, by the first two words of a command. */
+  delaysMs = {};
   /** The commands that were sent together, with their time and connection. */
   calls = [];
   connections = new Set();
@@ -101,7 +103,7 @@ class Server {
     const blockedMs = first.includes("WAIT") && answers[0] === null ? Number(first[first.indexOf("WAIT") + 1]) : 0;
     // A server may hold back the replies before a missing one too.
     const queuedMs = Math.max((this.#answered.get(connection) ?? 0) - this.#clock.now, 0);
-    const delayMs = answers.includes(SILENCE) ? Infinity : queuedMs + blockedMs + this.delayMs;
+    const delayMs = answers.includes(SILENCE) ? Infinity : queuedMs + blockedMs + (this.delaysMs[first.slice(0, 2).join(" ")] ?? this.delayMs);
     this.#answered.set(connection, this.#clock.now + delayMs);
     return new Promise((resolve, reject) => {
       const end = () => {

@@ -56,6 +56,9 @@ class FakeConnection:
         self.server.calls.append(call)
         self._exchange = asyncio.create_task(self._answer(call, replies, self._exchange))
         await asyncio.sleep(0)  # a pause of the client can come here, before the timeout begins
+        await self.resume(timeout)
+
+    async def resume(self, timeout: float) -> None:
         await asyncio.wait([self._exchange], timeout=timeout)
         if not self._exchange.done():
             raise OverdueError("no reply")
@@ -72,7 +75,7 @@ class FakeConnection:
             await asyncio.Event().wait()
         first = call.commands[0]
         blocked = int(first[first.index("WAIT") + 1]) / 1000 if "WAIT" in first and answers[0] is None else 0
-        await asyncio.sleep(blocked + self.server.delay)
+        await asyncio.sleep(blocked + self.server.delays.get(" ".join(first[:2]), self.server.delay))
         replies += answers
 
     def interrupt(self) -> None:
@@ -92,6 +95,7 @@ class Server:
     def __init__(self, clock: _SkippingSelector) -> None:
         self.script: Callable[[list[str]], Any] = lambda _: NotImplemented
         self.delay = 0.001  # of each reply
+        self.delays: dict[str, float] = {}  # replaces delay, by the first two words of a command
         self.calls: list[Call] = []
         self.connections: list[FakeConnection] = []
         self.names = {"all": ["10.0.0.1", "10.0.0.2", "10.0.0.3"], "second": ["10.0.0.2"]}  # others have the first

@@ -159,8 +159,10 @@ class LateReplies(unittest.TestCase):
                 for _ in range(2):
                     with self.assertRaises(OverdueError):
                         await connection.call([[b"ECHO", b"late"]] * 2, 0.01, [])
+                with self.assertRaises(OverdueError):
+                    await connection.call([[b"ECHO", b"last"]], 0.01, replies)
                 timed_out.set()
-                await connection.call([[b"ECHO", b"last"]], 60, replies)
+                await connection.resume(60)
             finally:
                 connection.close()
                 await runtime.join()
@@ -374,11 +376,11 @@ class Waits(unittest.TestCase):
         server.on("LOCK", None, times=1)
         server.on("LOCK", SILENCE, times=1)
         server.on("LOCK", None, times=1)
-        await client.mutex("a").acquire(timeout=14)
+        await client.mutex("a").acquire(timeout=16)
         locks = server.received("LOCK")
         self.assertEqual({lock[2] for lock in locks}, {locks[0][2]})
         self.assertEqual(locks[0][4:], ["WAIT", "3000", "KEEP"])
-        self.assertEqual([int(lock[7]) // 1000 for lock in locks[1:]], [3, 9, 12])
+        self.assertEqual([int(lock[7]) // 1000 for lock in locks[1:]], [3, 11, 14])
         self.assertEqual([lock[-1] == "KEEP" for lock in locks], [True, True, True, False])
 
     @simulated
@@ -411,7 +413,10 @@ class Waits(unittest.TestCase):
         cancellation = kahuna.Cancellation()
         for error in (asyncio.CancelledError, kahuna.CancelledError, kahuna.ClosedError):
             cancel = cancellation if error is kahuna.CancelledError else None
-            waiter = asyncio.create_task(client.election("e").campaign("me", cancel=cancel))
+            candidate = asyncio.create_task(client.election("e").campaign("me", cancel=cancel))
+            await asyncio.sleep(1)
+            campaign = server.calls[-1]
+            waiter = asyncio.create_task(client.mutex("a", lease=await client.lease(3600)).acquire(cancel=cancel))
             await asyncio.sleep(1)
             wait = server.calls[-1]
             server.calls.clear()
@@ -419,13 +424,16 @@ class Waits(unittest.TestCase):
                 with mock.patch.object(client._pool.runtime, "join"):  # threads have no such wait
                     await client.close()
             else:
+                (cancel or candidate).cancel()
                 (cancel or waiter).cancel()
                 await asyncio.sleep(0.1)
-            self.assertFalse(wait.connection.open)
-            self.assertEqual(server.received("UNLOCK")[0], ["UNLOCK", "e", wait.commands[0][2], *AS_HOLDER])
+            self.assertFalse(wait.connection.open or campaign.connection.open)
+            self.assertEqual(server.received("UNLOCK")[0], ["UNLOCK", "a", wait.commands[0][2], *AS_HOLDER])
             self.assertEqual(len(server.received("LEASE REVOKE")), 1)
-            with self.assertRaises(error):
-                await waiter
+            for task in (candidate, waiter):
+                with self.assertRaises(error):
+                    await task
+            await asyncio.sleep(20)  # the repeated releases end
 
     @simulated
     async def test_a_release_is_repeated_while_a_grant_can_be_late(self, client: Client, server: Server) -> None:
@@ -672,6 +680,130 @@ class Blocks(unittest.TestCase):
         server.on("LOCKEXTEND", None)
         await asyncio.sleep(6)
         self.assertEqual(ran, [kahuna.LostError] * 2)
+
+
+SLOWEST_WRITE = 4.5
+SLOWEST_TRANSACTION = 25
+
+
+async def acquire_as(kind: str, client: Client, timeout: float | None = None) -> Hold:
+    """Acquire the lock a with a "ttl", on a "lease" or in an "election"."""
+    if kind == "election":
+        return await client.election("a", ttl=3600).campaign("me", timeout)
+    lease = await client.lease(3600) if kind == "lease" else None
+    return await client.mutex("a", lease=lease).acquire(timeout)
+
+
+class Timeouts(unittest.TestCase):
+    """Each timeout with the slowest healthy cluster, and with the fault that it detects."""
+
+    @contextlib.contextmanager
+    def takes(self, seconds: float, error: type[BaseException] | None = None):
+        began = time.monotonic()
+        with contextlib.nullcontext() if error is None else self.assertRaises(error):
+            yield
+        self.assertAlmostEqual(time.monotonic() - began, seconds, delta=0.6)
+
+    @simulated
+    async def test_slow_requests_are_not_repeated(self, client: Client, server: Server) -> None:
+        for kind, command, timeout, delay, requests in (
+            ("ttl", "LOCK a", None, 3 + SLOWEST_WRITE, 1),
+            ("ttl", "LOCK a", 1, 1 + SLOWEST_WRITE, 1),
+            ("ttl", "LOCK a", 0, SLOWEST_WRITE, 1),
+            ("ttl", "UNLOCK a", 0, SLOWEST_WRITE, 1),
+            ("ttl", "KSET k", 0, SLOWEST_TRANSACTION, 1),
+            ("lease", "LOCK a", None, 3 + SLOWEST_TRANSACTION, 1),
+            ("lease", "LOCK a", 1, 1 + SLOWEST_TRANSACTION, 1),
+            ("lease", "LOCK a", 0, SLOWEST_TRANSACTION, 1),
+            ("lease", "UNLOCK a", 0, SLOWEST_TRANSACTION, 1),
+            ("election", "LOCK a", None, 3 + SLOWEST_WRITE, 1),
+            ("election", "LEASE REVOKE", None, SLOWEST_TRANSACTION, 1),
+            # Only an overdue reply reveals these transactions.
+            ("election", "LOCK a", None, 3 + SLOWEST_TRANSACTION, 2),
+            ("election", "KSET a", None, SLOWEST_TRANSACTION, 2),
+            ("ttl", "LOCK a", 0, SLOWEST_TRANSACTION, 2),
+            ("ttl", "KGET k", 0, SLOWEST_TRANSACTION, 2),
+        ):
+            with self.subTest(kind=kind, command=command, timeout=timeout, delay=delay):
+                server.calls.clear()
+                server.delays = {command: delay}
+                server.on("KGET a", None)
+                async with asyncio.timeout(100):
+                    hold = await acquire_as(kind, client, timeout)
+                server.on("KGET a", PUBLISHED)
+                await hold.set("k", "v")
+                await client.get("k")
+                await hold.release()
+                await asyncio.sleep(20)
+                self.assertEqual(len(server.received(command)), requests)
+
+    @simulated
+    async def test_holds_outlast_slow_writes(self, client: Client, server: Server) -> None:
+        server.delay = SLOWEST_WRITE
+        server.delays = {"PING": 0, "TIMESTAMP": 0}
+        server.on("KGET", PUBLISHED)
+        server.on("KGET", None, times=1)
+        async with client.mutex("b"), client.election("a").campaign("me"):
+            await asyncio.sleep(60)
+
+    @simulated
+    async def test_only_a_wait_on_a_lease_keeps_the_long_slack(self, client: Client, server: Server) -> None:
+        for kind, seconds in (("ttl", 8 + 3 + 8), ("election", 8 + 3 + 33), ("lease", 33 + 3 + 33)):
+            for reply in (SILENCE, None, SILENCE):
+                server.on("LOCK", reply, times=1)
+            with self.takes(seconds):
+                await (await acquire_as(kind, client)).release()
+
+    @simulated
+    async def test_a_write_leaves_a_silent_server(self, client: Client, server: Server) -> None:
+        for ping, seconds in ((1, 30), ("max number of clients reached", 30), (SILENCE, 6)):
+            server.on("PING", 1)
+            await client.get("opens a connection")
+            server.drop_connections()
+            server.on("PING", ping)
+            with self.takes(seconds, kahuna.UncertainError):
+                await client.set("k", "v")
+
+    @simulated
+    async def test_a_release_leaves_a_silent_server(self, client: Client, server: Server) -> None:
+        for kind, frozen, idle, seconds in (
+            ("ttl", False, 1, 1),
+            ("ttl", False, 0, 6),
+            ("election", False, 0, 30),
+            ("lease", True, 1, 2),
+            ("lease", True, 0, 6 + 2),
+        ):
+            server.on("PING", 1)
+            hold = await acquire_as(kind, client)
+            await asyncio.sleep(idle)
+            server.drop_connections()
+            server.on("PING", SILENCE if frozen else 1)
+            with self.takes(seconds, kahuna.KahunaError if frozen else None):
+                await hold.release()
+
+    @simulated
+    async def test_a_cancelled_task_leaves_a_slow_release(self, client: Client, server: Server) -> None:
+        for kind, grant in (("lease", 0), ("lease", 3), ("election", 0), ("election", 3)):
+            server.calls.clear()
+            server.delays = {"LOCK a": grant, "UNLOCK a": SLOWEST_TRANSACTION, "LEASE REVOKE": SLOWEST_TRANSACTION}
+            with self.takes(1 + 2, TimeoutError):
+                async with asyncio.timeout(1), await acquire_as(kind, client):
+                    await asyncio.sleep(10)
+            await asyncio.sleep(20)
+            self.assertEqual(len(server.received("UNLOCK") + server.received("LEASE REVOKE")), 1)
+            await asyncio.sleep(100)
+
+    @simulated
+    async def test_close_ends_a_slow_release(self, client: Client, server: Server) -> None:
+        server.delays = {"UNLOCK a": SLOWEST_TRANSACTION}
+        before, after = await acquire_as("lease", client), await acquire_as("lease", client)
+        with self.takes(2, kahuna.UncertainError):
+            release = asyncio.create_task(before.release())
+            await asyncio.sleep(1)
+            await client.close()
+            await release
+        with self.takes(2, kahuna.UncertainError):
+            await after.release()
 
 
 class Structure(unittest.TestCase):

@@ -79,6 +79,9 @@ class Connection(Protocol):
         only if the server has refused the connection itself.
         """
 
+    async def resume(self, timeout: float) -> None:
+        """Go on with the call that has just raised OverdueError."""
+
     def interrupt(self) -> None:
         """Make the current and all later calls fail. Unlike the other methods, any thread may call it.
 
@@ -277,6 +280,8 @@ class ThreadConnection:
         self._connection = endpoint.new_connection(resolver, timeout, timeout)
         self._socket: socket.socket | None = None
         self._unread = 0  # replies to the commands that were sent
+        self._expected = 0  # how many of them the last call has sent
+        self._replies: list[Any] = []  # those of the last call
         self._interrupted = False
         self._pid = os.getpid()
 
@@ -297,13 +302,20 @@ class ThreadConnection:
             self._check()
             self._connection.send_packed_command(chunks, check_health=False)
         self._unread += len(commands)
+        self._expected = len(commands)
+        self._replies = replies
+        await self.resume(max(0, deadline - _clock.now()))
+
+    async def resume(self, timeout: float) -> None:
+        deadline = _clock.now() + timeout
         while self._unread:
-            while not self._read(replies if self._unread <= len(commands) else []):
+            while not self._read(self._replies if self._unread <= self._expected else []):
                 if _clock.now() >= deadline:
                     raise OverdueError(f"no reply within {timeout:.1f} s")
                 # This waits outside redis-py, which would swallow the TimeoutError of a signal handler.
                 _await_readable(self._socket, max(0, deadline - _clock.now()))
             self._unread -= 1
+        self._replies = []  # an idle connection must not keep a large reply alive
 
     def _check(self) -> None:
         if self._interrupted or os.getpid() != self._pid:
@@ -376,6 +388,10 @@ class AsyncConnection:
         # A cancelled redis-py call first waits for its socket to close, and can then raise another
         # error than CancelledError. A separate task keeps both from the caller.
         self._exchange = self._start(self._send_and_read(commands, replies, self._exchange))
+        await self.resume(timeout)
+
+    async def resume(self, timeout: float) -> None:
+        assert self._exchange is not None
         deadline = _clock.now() + timeout
         await asyncio.wait([self._exchange], timeout=timeout)
         if not self._exchange.done():  # the time for which the loop was blocked is not the server's fault

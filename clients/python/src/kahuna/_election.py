@@ -115,7 +115,7 @@ class Election:
             lock = Lock(self._pool, self.name, self.ttl, lease, self._label)
             return await lock._acquire(until, cancel, lambda claim, token: Leadership(claim, token, lease, value))
         except BaseException:
-            await lease._release_quietly()
+            await lease._release_quietly(brief=True)
             raise
 
     async def leader(self) -> Entry | None:

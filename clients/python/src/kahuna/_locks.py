@@ -17,11 +17,12 @@ from ._blocks import Blocks, finished
 from ._keys import Fence, Keys
 from ._lifetime import Cancellation, Lifetime, cancellable
 from ._owners import Holder, Waiter
-from ._pool import CALL_TIMEOUT
-from ._renewal import RELEASE_MAX, RELEASE_MIN, Lease, Pending, Renewable, check_ttl, log
+from ._pool import CALL_TIMEOUT, TRANSACTION_TIMEOUT
+from ._release import RELEASE_MAX, RELEASE_MIN, release_briefly, release_scope
+from ._renewal import Lease, Pending, Renewable, check_ttl, log
 from ._renewer import Check, Renewal, RenewingPool
 from ._request import (
-    SLICE_SLACK,
+    LOCK_SLACK,
     Arg,
     Command,
     Dialogue,
@@ -85,10 +86,13 @@ class Claim:
         """Send LOCK, which blocks for one slice of a wait, and record the token of a grant."""
         lock, lease = self.lock, self.lock._lease
         options = [millis(lock.ttl), *lock._mode] if lease is None else [0, *lock._mode, "LEASE", lease.id]
+        # The grant is a transaction if the lease is in another partition. A split can cause that for any lease.
+        far = lease is not None and (lease._near != lock.name or self.request.overdue)
         self.token = await self.request.run(
             Effect.GRANT,
             *("LOCK", lock.name, self.owner, *options),
-            deadline=None if until is None else until + SLICE_SLACK,
+            deadline=None if until is None else until + LOCK_SLACK,
+            reply_timeout=TRANSACTION_TIMEOUT if far else None,
             wait=None if until is None else Wait("WAIT", until),
             newest_option=[] if lease is None else lease._holder,
         )
@@ -126,22 +130,24 @@ class Claim:
 
         From cluster version 6, those requests cannot be granted after an UNLOCK that returns 0.
         """
-        deadline = _clock.now() + timeout
-        request = Request(self.pool, self._process, holder=self.token is not None)
-        unlock = functools.partial(self._unlock, request, deadline, timeout / 2)
-        released = await unlock(token)
-        if released is None:
-            return False
-        held = released or request.unanswered
-        if self.request.unanswered and (released or token is not None):
-            with contextlib.suppress(KahunaError):  # _release_late tries again
-                while _clock.now() < deadline and await unlock(None):  # a late grant has a new token
-                    pass
-        return held
+        with release_scope(self.pool, self._process, timeout) as scope:
+            request = Request(self.pool, scope, holder=self.token is not None)
+            unlock = functools.partial(self._unlock, request, timeout)
+            released = await unlock(token)
+            if released is None:
+                return False
+            held = released or request.unanswered
+            if self.request.unanswered and (released or token is not None):
+                deadline = _clock.now() + timeout
+                with contextlib.suppress(KahunaError):  # _release_late tries again
+                    while _clock.now() < deadline and await unlock(None):  # a late grant has a new token
+                        pass
+            return held
 
-    async def _unlock(self, request: Request, deadline: float, attempt: float, token: int | None) -> bool | None:
+    async def _unlock(self, request: Request, search: float, token: int | None) -> bool | None:
         """Send UNLOCK and report whether it has ended a hold. Return None if the lease has ended or was adopted."""
-        run = functools.partial(request.run, Effect.IDEMPOTENT, deadline=deadline, attempt=attempt)
+        reply_timeout = CALL_TIMEOUT if self.lock._lease is None else TRANSACTION_TIMEOUT
+        run = functools.partial(request.release, search=search, reply_timeout=reply_timeout)
         unlock = ("UNLOCK", self.lock.name, self.owner)
         named: list[Arg] = [] if token is None else ["TOKEN", token]
         if (lease := self.lock._lease) is None:
@@ -303,9 +309,11 @@ class Lock:
                     if until is None or _clock.now() >= until:
                         raise await claim.held_error()
             except BaseException as error:
-                if claim.token is not None or claim.request.unanswered:
+                # A campaign revokes its lease instead, which also gives up the unanswered requests.
+                campaigns = self._lease is not None and self._lease._near is not None
+                if not campaigns and (claim.token is not None or claim.request.unanswered):
                     with contextlib.suppress(KahunaError):
-                        await self._pool.runtime.shield(claim.release(RELEASE_MAX))
+                        await release_briefly(self._pool.runtime, claim.release, RELEASE_MAX)
                 if isinstance(error, KahunaError):
                     wait.check()  # a closed client, a lost lease or a cancellation is the cause of any other error
                 raise

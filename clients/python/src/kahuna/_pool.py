@@ -19,6 +19,7 @@ from ._runtime import Event, Runtime
 from .errors import ClosedError
 
 CALL_TIMEOUT = 6.0  # for one reply; a server replies within 5 s even without a quorum
+TRANSACTION_TIMEOUT = 30.0  # a transaction across partitions takes up to 25 s on the slowest healthy disks
 PROBE_TIMEOUT = 2.0  # to connect and get the reply to PING, if there is another address to try
 _CLOSE_TIMEOUT = 2.5  # for the releases of the acquisitions that close interrupts
 _OPENING_MAX = 4

@@ -6,6 +6,7 @@ import copy
 import inspect
 import logging
 import math
+import sys
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
@@ -13,15 +14,14 @@ from typing import Any, Generic, Self, TypeVar
 from . import _clock
 from ._blocks import is_generator, is_generator_function
 from ._lifetime import Lifetime
+from ._pool import TRANSACTION_TIMEOUT
+from ._release import RELEASE_MAX, RELEASE_MIN, release_briefly, release_scope
 from ._renewer import Check, Renewal, RenewingPool
 from ._request import Arg, Command, Dialogue, Effect, Request, fields, millis
 from .errors import KahunaError, LostError
 
 TTL_DEFAULT = 15.0
 TTL_MIN = 0.5
-# The bounds of the time spent on a release. In between, the remaining lease applies.
-RELEASE_MAX = 2.0
-RELEASE_MIN = 0.2
 
 log = logging.getLogger("kahuna")
 
@@ -128,21 +128,31 @@ class Renewable(abc.ABC):
             log.exception("the on_lost callback of %s failed", self._what)
 
     async def release(self) -> None:
-        """Stop renewing and release it, also after a loss or close. This takes about two seconds at most.
+        """Stop renewing and release it, also after a loss or close.
 
+        It fails after about two seconds if no server responds, and otherwise waits for a slow one.
         After an error it ends with its TTL at the latest. A second call does nothing, and neither
         does a call in a forked child.
         """
+        await self._release(brief=False)
+
+    async def _release(self, brief: bool) -> None:
         if self._release_began or self._lifetime.inherited:
             return
         self._release_began = True
         self._lifetime.end(self._released)
         timeout = min(RELEASE_MAX, max(self._renewed() + self.ttl - _clock.now(), RELEASE_MIN))
-        self._ended_early = not await self._pool.runtime.shield(self._free(timeout))
+        # The caller may be handling a KeyboardInterrupt, a SystemExit or the cancellation of its task.
+        interrupted = not isinstance(sys.exception(), Exception | None)
+        if brief or interrupted or timeout < RELEASE_MAX:
+            found = await release_briefly(self._pool.runtime, self._free, timeout)
+        else:
+            found = await self._pool.runtime.shield(self._free(timeout))
+        self._ended_early = not found
 
-    async def _release_quietly(self) -> None:
+    async def _release_quietly(self, brief: bool = False) -> None:
         try:
-            await self.release()
+            await self._release(brief)
         except KahunaError as error:
             log.warning("%s could not be released, and ends with its TTL at the latest: %s", self._what, error)
 
@@ -223,6 +233,7 @@ class Lease(Renewable):
         super().__init__(pool, parent, f"lease {lease_id}", str(lease_id), ttl)
         self.id = lease_id
         self._process = pool.process
+        self._near: str | None = None  # the lock of the campaign that has granted it in that lock's partition
         self._holder: list[Arg] = ["HOLDER", holder]  # with this option, a command fails after an adoption
 
     def _renew(self) -> Dialogue:
@@ -230,15 +241,15 @@ class Lease(Renewable):
             raise LostError(f"lease {self.id} has ended")
 
     async def _free(self, timeout: float) -> bool:
-        request = Request(self._pool, self._process, holder=True)
         try:
-            reply = await request.run(
-                Effect.IDEMPOTENT,
-                *("LEASE", "REVOKE", self.id),
-                deadline=_clock.now() + timeout,
-                attempt=timeout / 2,
-                new_options=self._holder,
-            )
+            with release_scope(self._pool, self._process, timeout) as scope:
+                request = Request(self._pool, scope, holder=True)
+                reply = await request.release(
+                    *("LEASE", "REVOKE", self.id),
+                    search=timeout,
+                    reply_timeout=TRANSACTION_TIMEOUT,
+                    new_options=self._holder,
+                )
         except LostError:  # another process has adopted it
             return False
         return reply is not None or request.unanswered
@@ -252,6 +263,7 @@ async def grant_lease(pool: RenewingPool, ttl: float, scope: Lifetime | None = N
     # A lease whose reply was lost has no names and expires.
     lease_id = await request.run(Effect.GRANT, "LEASE", "GRANT", millis(ttl), newest_option=option)
     lease = Lease(pool, parent, lease_id, ttl, holder=0)
+    lease._near = near
     await lease._start(request.sent, request.scope)
     return lease
 

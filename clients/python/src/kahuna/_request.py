@@ -1,5 +1,6 @@
 """Requests: their encoding, retries and failover."""
 
+import contextlib
 import enum
 import math
 import random
@@ -9,7 +10,7 @@ from typing import Any, NamedTuple
 from . import _clock
 from ._connection import TOO_MANY_CLIENTS, BrokenError, Commands, OverdueError, ReplyError
 from ._lifetime import Lifetime
-from ._pool import CALL_TIMEOUT, RESERVED_MAX, Link, Pool, Server
+from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, RESERVED_MAX, TRANSACTION_TIMEOUT, Link, Pool, Server
 from .errors import CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
 
 Arg = str | bytes | int
@@ -17,9 +18,13 @@ Arg = str | bytes | int
 # A request blocks for one slice at most. Only a reply on its own connection shows that this
 # connection and its server still work, so a longer wait consists of several requests.
 SLICE = 3.0
-# The time for the reply after the end of a slice. It doubles whenever it was not enough.
-SLICE_SLACK = 3.0
-_SLICE_SLACK_MAX = 24.0
+# The time for the reply after a lock's slice. It covers a grant that is in flight at the end of the
+# slice: one write takes up to 4.5 s on the slowest healthy disks.
+LOCK_SLACK = 5.0
+# The time for the reply after a watch's slice. It doubles whenever it was not enough.
+_WATCH_SLACK = 3.0
+_WATCH_SLACK_MAX = 24.0
+_LIVENESS_INTERVAL = 4.0  # longer than a slice, so that an idle waiter sends no PING
 _SECONDS_PER_BYTE = 8 / (1 << 20)  # the additional time that a server gives a large request
 _IDLE_TRUSTED = 0.5  # how long after its last reply a connection is used without a PING first
 _PAUSE_FIRST = 0.02
@@ -52,6 +57,10 @@ def fields(reply: list[Any]) -> dict[bytes, Any]:
 
 def millis(seconds: float) -> int:
     return math.ceil(seconds * 1000)
+
+
+def _transfer_time(commands: Commands) -> float:
+    return sum(len(arg) for command in commands for arg in command) * _SECONDS_PER_BYTE
 
 
 def is_unsupported(error: KahunaError) -> bool:
@@ -153,6 +162,7 @@ class Request:
         self.sent = -math.inf  # when the last attempt was sent
         self.dispatched = False  # whether the last attempt got as far as sending its commands
         self.unanswered = False  # whether an attempt may still take effect
+        self.overdue = False  # whether an attempt has waited in vain for its reply
         self.fresh = False  # whether the next attempt prefers a new connection
         self._patient = patient
         self._moves_pool = skip is None
@@ -166,6 +176,8 @@ class Request:
         *args: Arg,
         deadline: float | None = None,
         attempt: float = CALL_TIMEOUT,
+        reply_timeout: float | None = None,
+        extension: float = 0,
         wait: Wait | None = None,
         new_options: Sequence[Arg] = (),
         newest_option: Sequence[Arg] = (),
@@ -173,13 +185,22 @@ class Request:
         """Send a command until it succeeds, must not be repeated, or the deadline has passed.
 
         With wait, the command blocks for one slice of the wait.
+
+        With reply_timeout, the deadline and attempt bound only the search for a server that responds.
+        A write gets the time of a transaction for its reply. So does any command but a watch after an
+        overdue reply, because it may be waiting for a transaction.
+
+        The first attempt that fails slowly after it was sent moves the deadline to extension seconds later.
         """
         command = [encode(arg) for arg in args]
-        attempt += sum(map(len, command)) * _SECONDS_PER_BYTE
+        attempt += _transfer_time([command])
+        if effect is Effect.WRITE:
+            reply_timeout = TRANSACTION_TIMEOUT
         patience = _clock.now() + self.pool.timeout
         deadline = patience if deadline is None else deadline
         pause = _PAUSE_FIRST
-        slack = SLICE_SLACK
+        watches = wait is not None and wait.keyword == "BLOCK"
+        slack = _WATCH_SLACK if watches else LOCK_SLACK
         uncertain: KahunaError | None = None
         while True:
             if uncertain is None:
@@ -187,6 +208,7 @@ class Request:
             now = _clock.now()
             blocking: list[Arg] = []
             optional = list(new_options)
+            block = 0.0
             timeout = attempt
             if wait is not None and wait.until > now:
                 block = min(wait.until - now, SLICE)
@@ -198,7 +220,8 @@ class Request:
             options = self.supported(args[0], optional)
             newest = self.supported(newest_option[0], newest_option) if newest_option else []
             sent = command + newest + [encode(arg) for arg in blocking] + options
-            (reply,) = await self.attempt([sent], effect, timeout)
+            limit = None if reply_timeout is None else block + reply_timeout
+            (reply,) = await self.attempt([sent], effect, timeout, reply_timeout=limit)
             if not isinstance(reply, KahunaError):
                 return reply
             failure = reply
@@ -212,7 +235,14 @@ class Request:
             if isinstance(failure, UncertainError) and effect is not Effect.READ:
                 uncertain = failure
             if isinstance(failure, UncertainError) and _clock.now() - now >= timeout:
-                slack = min(2 * slack, _SLICE_SLACK_MAX)
+                self.overdue = True
+                if watches:
+                    slack = min(2 * slack, _WATCH_SLACK_MAX)
+                elif reply_timeout is None:
+                    reply_timeout = TRANSACTION_TIMEOUT
+            if extension and self.dispatched and _clock.now() - now >= timeout:
+                deadline = _clock.now() + extension
+                extension = 0
             self.fail_over()
             # A long wait must not hide a wrong address.
             left = (deadline if self._reached or not wait else min(deadline, patience)) - _clock.now()
@@ -227,6 +257,23 @@ class Request:
             raise UncertainError(f"{what} may or may not take effect: {uncertain}") from uncertain.__cause__
         self.scope.check()
         raise UnavailableError(f"{what} failed, and nothing was changed: {failure}") from failure.__cause__
+
+    async def release(self, *args: Arg, search: float, reply_timeout: float, new_options: Sequence[Arg] = ()) -> Any:
+        """Run a command that ends a lock or a lease.
+
+        A release that is repeated while the server still works on it adds to the backlog that has delayed
+        it. So only the search for a server has a short timeout. The search starts over once after a slow
+        failure, because that server may have frozen or lost its majority.
+        """
+        return await self.run(
+            Effect.IDEMPOTENT,
+            *args,
+            deadline=_clock.now() + search,
+            attempt=search / 2,
+            reply_timeout=reply_timeout,
+            extension=search,
+            new_options=new_options,
+        )
 
     async def follow(self, dialogue: Dialogue) -> None:
         """Run the commands of a dialogue."""
@@ -264,7 +311,15 @@ class Request:
             self.pool.current = following
         self._index = following
 
-    async def attempt(self, commands: Commands, effect: Effect, timeout: float, *, urgent: bool = False) -> list[Any]:
+    async def attempt(
+        self,
+        commands: Commands,
+        effect: Effect,
+        timeout: float,
+        *,
+        urgent: bool = False,
+        reply_timeout: float | None = None,
+    ) -> list[Any]:
         """Send commands together and once. Return a reply or a KahunaError for each.
 
         If the server refuses a new connection, a holder uses any reserved or overdue one.
@@ -276,7 +331,7 @@ class Request:
         failure = link = None
         try:
             link = await self.pool.take(server, self.holder, timeout, urgent=urgent, fresh=self.fresh)
-            await self._call(server, link, commands, effect, timeout, replies)
+            await self._call(server, link, commands, effect, timeout, reply_timeout, replies)
         except (BrokenError, ReplyError) as error:
             self._reached = self._reached or isinstance(error, ReplyError) or server.replied > self._began
             failure = _classify(address, error, self.dispatched)
@@ -294,11 +349,18 @@ class Request:
         refused = self.holder and TOO_MANY_CLIENTS in str(failure) and not self.dispatched
         if refused and (distance := self.pool.find_reserved(self._index)) is not None:
             self.fail_over(distance)
-            return await self.attempt(commands, effect, timeout, urgent=urgent)
+            return await self.attempt(commands, effect, timeout, urgent=urgent, reply_timeout=reply_timeout)
         return results
 
     async def _call(
-        self, server: Server, link: Link, commands: Commands, effect: Effect, timeout: float, replies: list[Any]
+        self,
+        server: Server,
+        link: Link,
+        commands: Commands,
+        effect: Effect,
+        timeout: float,
+        reply_timeout: float | None,
+        replies: list[Any],
     ) -> None:
         """Use a link for commands, and give it back to the pool."""
         pool = self.pool
@@ -306,8 +368,8 @@ class Request:
             unwatch = self.scope.on_end(lambda _: link.connection.interrupt())
             try:
                 # PING detects a dead connection or a frozen server before a write is sent to it, whose
-                # outcome would be unknown. A single renewal or release has nothing to gain from that.
-                trusted = math.inf if self.holder and len(commands) == 1 else _IDLE_TRUSTED
+                # outcome would be unknown. A single renewal has nothing to gain from that.
+                trusted = math.inf if self.holder and len(commands) == 1 and reply_timeout is None else _IDLE_TRUSTED
                 if self._patient:
                     await self._await_majority(server, link, timeout)
                     timeout = min(2 * timeout, CALL_TIMEOUT)
@@ -319,7 +381,10 @@ class Request:
                 self.dispatched = True
                 self.sent = _clock.now()
                 self.first_sent = min(self.first_sent, self.sent)
-                await link.connection.call(commands, timeout, replies)
+                if reply_timeout is not None and reply_timeout >= TRANSACTION_TIMEOUT:
+                    await self._call_while_alive(link, commands, reply_timeout, replies)
+                else:
+                    await link.connection.call(commands, reply_timeout or timeout, replies)
             finally:
                 unwatch()
         except BaseException as error:
@@ -342,6 +407,28 @@ class Request:
             pool.put(server, link, 1)  # it replaces the reserved links, which may have broken while idle
         else:
             pool.put(server, link, RESERVED_MAX if self.holder else 0)
+
+    async def _call_while_alive(self, link: Link, commands: Commands, timeout: float, replies: list[Any]) -> None:
+        """Make a call that may take long, and give it up early if the server is frozen."""
+        transfer = _transfer_time(commands)
+        deadline = _clock.now() + transfer + timeout
+        with contextlib.suppress(OverdueError):
+            return await link.connection.call(commands, transfer + _LIVENESS_INTERVAL, replies)
+        alive = True
+        while alive and _clock.now() < deadline:
+            alive = await self._is_alive()
+            left = max(0, deadline - _clock.now()) if alive else 0  # the reply may have arrived meanwhile
+            with contextlib.suppress(OverdueError):
+                return await link.connection.resume(min(left, _LIVENESS_INTERVAL))
+        raise OverdueError(f"no reply within {_clock.now() - self.sent:.1f} s")
+
+    async def _is_alive(self) -> bool:
+        """Report whether the server answers or promptly refuses a PING on another connection."""
+        check = Request(self.pool, self.scope)
+        check._index = self._index
+        check.fresh = True  # an idle connection may have been dropped
+        (reply,) = await check.attempt([[b"PING"]], Effect.READ, PROBE_TIMEOUT)
+        return not is_transient(reply) or _clock.now() - check._began < PROBE_TIMEOUT / 2
 
     async def _ping(self, server: Server, link: Link, timeout: float) -> None:
         replies: list[Any] = []
