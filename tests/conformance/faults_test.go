@@ -13,22 +13,39 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 )
 
-func TestConformance(t *testing.T) {
+// renewedTTL gives a holder 9 s for a renewal. An election can take 2, and the rest is for a starved machine.
+const renewedTTL = client.TTLDefault
+
+// suite is a cluster with its agents, which increment the counter until the test ends.
+type suite struct {
+	*cluster
+	agents []*agent
+	crowd  *crowd
+}
+
+func startSuite(t *testing.T) suite {
 	longtest.SkipIfShort(t)
-	t.Parallel()
 	if longtest.Full() { // The packages build while the cluster starts.
 		go pythons()
 		go nodes()
 	}
-	k := startCluster(t)
-	agents := startAgents(t)
-	crowd := startCrowd(t, k, agents)
-	crowd.awaitProgress(agents)
+	k := suite{cluster: startCluster(t), agents: startAgents(t)}
+	k.crowd = startCrowd(t, k.cluster, k.agents)
+	k.crowd.awaitProgress(k.agents)
+	return k
+}
 
-	// With this TTL a holder has 9 s for a renewal. An election can take 2, and the rest is for a starved machine.
-	const ttl = client.TTLDefault
+// runAlone runs a plan whose fault affects all agents, and waits until they make progress again.
+func (k suite) runAlone(name string, p plan) {
+	k.t.Run(name, func(t *testing.T) { p.execute(t, k.agents) })
+	k.crowd.awaitProgress(k.agents)
+}
+
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	k := startSuite(t)
 	plain := func(run func(*scenario)) plan {
-		return plan{ttl: ttl, setup: func() ([]string, []func()) { return k.addrs, nil }, run: run}
+		return plan{ttl: renewedTTL, setup: func() ([]string, []func()) { return k.addrs, nil }, run: run}
 	}
 	var running sync.WaitGroup
 	// The scenarios of a group run one after the other. All but those of the first mostly wait.
@@ -41,7 +58,8 @@ func TestConformance(t *testing.T) {
 		{{"Leases", leases}, {"Adoption", adoption}, {"CancelledWait", cancelledWait}},
 		{{"OlderCluster", olderCluster}, {"DelayedRelease", delayedRelease}},
 		{{"CutOff", cutOff}},
-		{{"ReleaseAfterAdoption", releaseAfterAdoption}, {"UnansweredChecks", unansweredChecks}},
+		{{"ReleaseAfterAdoption", releaseAfterAdoption}},
+		{{"UnansweredChecks", unansweredChecks}},
 		{{"DelayedReplies", delayedReplies}},
 		{{"ForgetfulBalancer", forgetfulBalancer}},
 		{{"StuckRenewal", stuckRenewal}},
@@ -49,26 +67,25 @@ func TestConformance(t *testing.T) {
 	} {
 		running.Go(func() {
 			for _, s := range group {
-				t.Run(s.name, func(t *testing.T) { plain(s.run).execute(t, agents) })
+				t.Run(s.name, func(t *testing.T) { plain(s.run).execute(t, k.agents) })
 			}
 		})
 	}
 	running.Wait()
 
-	for _, fault := range []struct {
-		name string
-		plan plan
-	}{
-		{"HolderPaused", plan{2 * time.Second, k.pause(agents), pausedHolder}},
-		{"LeaderKilled", plan{ttl, k.killLeader, survive}},
-		{"LeaderFrozen", plan{ttl, k.freezeLeader, survive}},
-		{"RollingRestart", plan{ttl, k.restartAll, survive}},
-		{"ClientsMax", plan{ttl, k.limitClients, renewAtLimit}},
-	} {
-		t.Run(fault.name, func(t *testing.T) { fault.plan.execute(t, agents) })
-		crowd.awaitProgress(agents)
-	}
-	crowd.check()
+	k.runAlone("HolderPaused", plan{2 * time.Second, k.pause(k.agents), pausedHolder})
+	k.runAlone("ClientsMax", plan{renewedTTL, k.limitClients, renewAtLimit})
+	k.crowd.check()
+}
+
+// Each of these scenarios waits for a whole TTL, so they run beside the others on a second cluster.
+func TestConformanceWhileNodesFail(t *testing.T) {
+	t.Parallel()
+	k := startSuite(t)
+	k.runAlone("LeaderKilled", plan{renewedTTL, k.killLeader, survive})
+	k.runAlone("LeaderFrozen", plan{renewedTTL, k.freezeLeader, survive})
+	k.runAlone("RollingRestart", plan{renewedTTL, k.restartAll, survive})
+	k.crowd.check()
 }
 
 // pause returns the setup of a plan whose steps pause and resume the agents.

@@ -89,6 +89,7 @@ func startDocumented(t *testing.T, sh *docrun.Shell, block string) *wire.Conn {
 }
 
 func TestDocumentedBackupAndRestore(t *testing.T) {
+	t.Parallel()
 	backup, restore := docrun.Blocks(t, backupPage, "Back up", 1), docrun.Blocks(t, backupPage, "Restore", 2)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
@@ -151,6 +152,7 @@ func fingerprint(t *testing.T, dir string) string {
 
 // TestDocumentedRecovery kills a cluster of three nodes and recovers it from two of their disks.
 func TestDocumentedRecovery(t *testing.T) {
+	t.Parallel()
 	blocks, mnt := docrun.Blocks(t, recoverPage, "Recover", 2), t.TempDir()
 	var servers []*framework.Server
 	for i := range 3 {

@@ -27,6 +27,7 @@ import (
 
 // TestS3 runs all tests that need an S3 server, which is slow to start.
 func TestS3(t *testing.T) {
+	t.Parallel()
 	longtest.Need(t, s3server.Program)
 	s3, err := s3server.Start()
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 // TestBackupAndRestore restores a lost cluster from its backups.
 func TestBackupAndRestore(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	first, second, fresh := filepath.Join(dir, "monday"), filepath.Join(dir, "tuesday"), filepath.Join(dir, "new", "data")
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})

@@ -11,6 +11,7 @@ import (
 
 // TestCalls runs the CLI's single-request subcommands in sequence against one server.
 func TestCalls(t *testing.T) {
+	t.Parallel()
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for _, c := range []struct {
 		args   string

@@ -120,6 +120,7 @@ func fillFromTheFuture(t *testing.T, c *wire.Conn) (check func(*wire.Conn)) {
 }
 
 func TestDocumentedClockReset(t *testing.T) {
+	t.Parallel()
 	blocks := docrun.Blocks(t, filepath.Join(root, "docs/operations/clocks.md"), "Reset cluster time", 3)
 	sh := docrun.NewShell(t, program)
 	s := startAhead(t, sh)
@@ -151,6 +152,7 @@ func TestDocumentedClockReset(t *testing.T) {
 
 // The import fails, and leaves no key without its expiry time.
 func TestImportWhileClusterTimeIsAhead(t *testing.T) {
+	t.Parallel()
 	source := scripttest.Redis(t)
 	s := startAhead(t, docrun.NewShell(t, program))
 	do(t, connect(t, source), "EVAL", "redis.call('HSET', 'h', 'f', 'v') redis.call('EXPIRE', 'h', 3600) redis.call('SET', 's', 'v', 'EX', 3600)", "0")

@@ -112,6 +112,7 @@ func trioKey(i int) string { return fmt.Sprint("key:", i) }
 // TestClusterClient checks that a cluster-aware client finds the leaders, follows a leadership
 // transfer, and finds the new leaders after a node is killed.
 func TestClusterClient(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
 	k := startTrio(t, ctx)

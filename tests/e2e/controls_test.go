@@ -13,6 +13,7 @@ import (
 // TestChecksReject is the negative control of the durability workload. It corrupts the data in
 // every way that the other tests look for, and requires a violation for each.
 func TestChecksReject(t *testing.T) {
+	t.Parallel()
 	_, seed := newRand(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	w := durability.New("", 8, seed)
@@ -84,6 +85,7 @@ func findKey(t *testing.T, c *wire.Conn, begin string) string {
 // TestChecksRejectOlderData starts a server on an old copy of the data and requires the checks to
 // miss the later writes.
 func TestChecksRejectOlderData(t *testing.T) {
+	t.Parallel()
 	_, seed := newRand(t)
 	o := framework.ServerConfig{Dir: t.TempDir(), Args: small}
 	w := durability.New("", 8, seed)

@@ -67,6 +67,7 @@ func tail(s string) string { return s[max(0, len(s)-1500):] }
 // TestBitFlip flips one bit in a copy of the data directory, after a clean stop and after kill -9.
 // A server on the copy must either refuse to start and say why, or serve all acknowledged writes.
 func TestBitFlip(t *testing.T) {
+	t.Parallel()
 	r, seed := newRand(t)
 	flips := *flipsFlag
 	t.Run("stopped", func(t *testing.T) { flipBits(t, r, seed, flips/2, false) })
@@ -198,6 +199,7 @@ func copyOf(t *testing.T, dir string) string {
 
 // TestLostLog removes or overwrites acknowledged parts of the log. The server must refuse to start.
 func TestLostLog(t *testing.T) {
+	t.Parallel()
 	r, seed := newRand(t)
 	original, w := madeData(t, r, seed, true)
 	mark, _ := readMark(t, original)

@@ -7,4 +7,7 @@
 // The tests that need root, loop devices or other programs run only with TEST_FULL=1.
 // Each test prints its seed. -seed repeats the clients' choices and the faults, but not their
 // timing.
+//
+// Tests that mostly wait for their own servers are parallel. A test must stay serial if it depends on a
+// short TTL, reuses a port or mounts a disk.
 package e2e

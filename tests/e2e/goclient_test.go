@@ -15,6 +15,7 @@ import (
 // TestGoClientFailover kills the node that a Pool uses while it holds a lock, leads an election,
 // watches a key and runs transactions.
 func TestGoClientFailover(t *testing.T) {
+	t.Parallel()
 	const workers, rounds, ttl = 3, 6, time.Minute
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()

@@ -13,6 +13,7 @@ import (
 // TestKill kills a server at random moments under load and during start-up, and restarts it on the
 // same data. Acknowledged writes must survive, others must be atomic, and no number may go back.
 func TestKill(t *testing.T) {
+	t.Parallel()
 	r, seed := newRand(t)
 	kills := *killsFlag
 	t.Run("default settings", func(t *testing.T) { killOften(t, r, seed, kills/3, nil) })

@@ -12,6 +12,7 @@ import (
 // TestWatch checks that `kahuna kv watch` prints past and live changes under a prefix, and exits
 // after --count changes.
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	kv := func(args ...string) {
 		t.Helper()

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/nettest"
+	"kahuna/internal/op"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/logfile"
 	"kahuna/tests/workload/durability"
@@ -34,6 +35,7 @@ func command(t *testing.T, args ...string) (code int, stdout, stderr string) {
 }
 
 func TestCommandLine(t *testing.T) {
+	t.Parallel()
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for _, c := range []struct {
 		args   string
@@ -93,6 +95,7 @@ func TestBusyPortIsRefused(t *testing.T) {
 
 // TestSettings checks the precedence of the sources of a setting.
 func TestSettings(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "kahuna.toml")
 	writeFile(t, file, "clients-max = 101\nwatches-max = 102\nname-bytes-max = 103\n")
 	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--config", file, "--name-bytes-max", "301"},
@@ -121,10 +124,12 @@ func writeFile(t *testing.T, path, text string) {
 // TestNewerFormatIsRefused checks that a server refuses files of a newer format and leaves them
 // unchanged.
 func TestNewerFormatIsRefused(t *testing.T) {
+	t.Parallel()
 	original := t.TempDir()
 	s := start(t, framework.ServerConfig{Dir: original, Args: small})
 	expect(t, connect(t, s.Listen), `+"OK"`, "SET", "a", "b")
 	stop(t, s)
+	version := op.Newest.Number()
 	for _, c := range []struct {
 		name  string
 		newer string // the unknown format
@@ -137,13 +142,13 @@ func TestNewerFormatIsRefused(t *testing.T) {
 			}
 			writeFile(t, path, "store-format 4\n")
 		}},
-		{"node", "7", func(t *testing.T, dir string) {
+		{"node", fmt.Sprint(version + 1), func(t *testing.T, dir string) {
 			path := filepath.Join(dir, "node.json")
 			b, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			writeFile(t, path, strings.Replace(string(b), `"format":6`, `"format":7`, 1))
+			writeFile(t, path, strings.Replace(string(b), fmt.Sprint(`"format":`, version), fmt.Sprint(`"format":`, version+1), 1))
 		}},
 		{"log's mark", "2", func(t *testing.T, dir string) { renewHeader(t, filepath.Join(dir, "log", "mark")) }},
 		{"log's file", "2", func(t *testing.T, dir string) { renewHeader(t, logfile.Current(readLog(t, dir)).Path) }},

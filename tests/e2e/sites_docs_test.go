@@ -90,6 +90,7 @@ func (s *sites) awaitLeader(name string) {
 }
 
 func TestDocumentedThreeSites(t *testing.T) {
+	t.Parallel()
 	blocks, s := docrun.Blocks(t, sitesPage, "Three sites", 3), startSites(t, "east", "west", "north")
 	if reply := do(t, s.conn, "CONFIG", "SET", "leader-zones", "east,,west"); !strings.Contains(reply.Err(), "zone 2 of the list") {
 		t.Errorf("an empty zone gives %s", reply)
@@ -117,6 +118,7 @@ func TestDocumentedThreeSites(t *testing.T) {
 }
 
 func TestDocumentedTwoSites(t *testing.T) {
+	t.Parallel()
 	blocks, s := docrun.Blocks(t, sitesPage, "Two sites", 4), startSites(t, "east1", "east2", "west1", "west2")
 	s.awaitReply(docrun.Commands(blocks[0])[0]...)
 	s.awaitStatus(blocks[1])
@@ -133,6 +135,7 @@ func TestDocumentedTwoSites(t *testing.T) {
 }
 
 func TestDocumentedCopyOfASite(t *testing.T) {
+	t.Parallel()
 	blocks, s := docrun.Blocks(t, sitesPage, "One site and a copy", 1), startSites(t, "east")
 	s.sh.Run("kahuna backup latest.kahuna")
 	s.awaitReply("LOCK", "late", "me", "600000")

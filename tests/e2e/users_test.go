@@ -25,6 +25,7 @@ import (
 // TestUsers checks a password and a restricted user, before and after a kill. The log must contain
 // no password.
 func TestUsers(t *testing.T) {
+	t.Parallel()
 	const password, other = "pass-of-default", "pass-of-app"
 	o := framework.ServerConfig{Dir: t.TempDir(), Env: []string{"KAHUNA_REQUIREPASS=" + password}}
 	s := start(t, o)
@@ -90,6 +91,7 @@ func denied(t *testing.T, err error, prefix string) {
 // TestTLS checks TLS on one listener only, then client certificates, and then replacing the
 // server's certificate at run time.
 func TestTLS(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t)
 	dir := t.TempDir()
 	cert, key, issuer := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "ca.pem")

@@ -25,7 +25,10 @@ func eachRelease(t *testing.T, test func(t *testing.T, recorded string)) {
 		all = all[len(all)-1:]
 	}
 	for _, name := range all {
-		t.Run(name, func(t *testing.T) { test(t, "testdata/"+name+"/") })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, "testdata/"+name+"/")
+		})
 	}
 }
 
