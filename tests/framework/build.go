@@ -28,10 +28,11 @@ func Root() (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// Build compiles the kahuna binary of the module at root into dir and returns its path.
+// Build compiles the kahuna binary of the module at root into dir and returns its path. It omits debug
+// information, which slows the linker, and does not run git. Stack traces and profiles keep their symbols.
 func Build(root, dir string) (string, error) {
 	path := filepath.Join(dir, "kahuna")
-	return path, GoBuild(context.Background(), root, path)
+	return path, GoBuild(context.Background(), root, path, "-ldflags=-s", "-buildvcs=false")
 }
 
 // Export extracts the sources of a git revision of the repository at root into dir.
