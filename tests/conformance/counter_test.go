@@ -181,6 +181,7 @@ func (c *crowd) delay(command command, addr string) bool {
 	if command.args[0] != "UNLOCK" || c.releases.Add(1)%releasePeriod != 0 {
 		return false
 	}
+	command.client.Close() // Otherwise the client would wait for the reply instead of repeating the release.
 	time.AfterFunc(releaseDelay, func() {
 		if conn, err := wire.Dial(addr, patience); err == nil { // the node can be down
 			conn.Do(command.args...)

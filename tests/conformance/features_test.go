@@ -109,6 +109,7 @@ func releaseAfterAdoption(s *scenario) {
 	if _, err := s.operator.c.Do(s.Context(), delayed.args...); !errors.Is(err, client.ErrLost) {
 		s.Errorf("the late %q ended with %v", delayed.args, err)
 	}
+	delayed.client.Close()
 	release.wait()
 	s.expectHolders(lock, hold.Value)
 

@@ -86,6 +86,7 @@ func delayedRelease(s *scenario) {
 	if !slices.Equal(late.args[3:], []string{"TOKEN", first.Value}) {
 		s.Errorf("the release %q does not name the token %s", late.args, first.Value)
 	}
+	late.client.Close()
 	release.wait() // after an error, the client goes on in the background
 	second := s.do(lock)
 	s.operator.do(late.args...)
