@@ -289,14 +289,17 @@ func (q *forwardQueue) sendWrites(s *windowSlot, m *writeMessage) ([]op.Result, 
 		return nil, err
 	}
 	var backoff Backoff
-	for {
+	for replaced := false; ; {
 		results, err := q.r.attemptWrite(m)
 		switch {
+		case err == nil && replaced && m.onlyCancels():
+			return results, nil // The status Unknown is about the cancelled requests.
 		case err == nil && evictedID(results) && !m.reached:
 			// The partition has evicted this incarnation and rejects all its request IDs.
 			if err := q.r.replaceIncarnation(m); err != nil {
 				return nil, err
 			}
+			replaced = true
 			continue
 		case err == nil && evictedID(results):
 			return nil, fmt.Errorf("%w: the partition has evicted the request ID of the resent write", partition.ErrUncertain)
@@ -313,7 +316,15 @@ func (q *forwardQueue) sendWrites(s *windowSlot, m *writeMessage) ([]op.Result, 
 	}
 }
 
-func evictedID(results []op.Result) bool { return results[0].Status == op.Unknown }
+// evictedID reports whether a partition may have refused a message for its request ID. An op.CancelRequest can also
+// have the status Unknown in a message that was applied.
+func evictedID(results []op.Result) bool {
+	return !slices.ContainsFunc(results, func(res op.Result) bool { return res.Status != op.Unknown })
+}
+
+func (m *writeMessage) onlyCancels() bool {
+	return !slices.ContainsFunc(slices.Concat(m.batches...), func(o op.Op) bool { return o.Kind() != op.KindCancelRequest })
+}
 
 // AttemptTimeout returns how long an RPC that waits in no queue, such as a probe, may take. A node that is
 // cut off or has stopped does not respond.

@@ -101,6 +101,25 @@ func TestEvictedRequestID(t *testing.T) {
 	}
 }
 
+// A cancellation has the status Unknown if the partition has forgotten the cancelled request. Its own message was applied.
+func TestForgottenRequestIsNoEvictedMessage(t *testing.T) {
+	forgotten, release := &op.CancelRequest{Request: op.RequestID{Incarnation: 1, Seq: 1}}, &op.LockRelease{Name: []byte("l"), Owner: []byte("o")}
+	for want, ops := range map[int][]op.Op{1: {forgotten, release}, 2: {forgotten}} {
+		runScripted(t, oneRange, func(s *scripted) {
+			s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+				if m.number > 5 {
+					return allAre(m, done)
+				}
+				return EncodeResponse(nil, []op.Result{{Status: op.Unknown}, done}[:len(ops)], nil), nil
+			})
+			results, err := s.Await(s.ctx, s.queue(1, queueUrgentWrites).put(0, ops, time.Time{}), 0)
+			if sent := len(s.received()); err != nil || results[0].Status != op.Unknown || sent != want {
+				t.Errorf("%d operations took %d messages, and ended with %+v, %v", len(ops), sent, results, err)
+			}
+		})
+	}
+}
+
 // The partition that has taken over the key does not know the request ID, so the write must not go there
 // until a last member of the merged partition has reported that it was not applied.
 func TestWriteInFlightDuringAMerge(t *testing.T) {
