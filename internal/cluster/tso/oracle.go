@@ -49,8 +49,10 @@ type oracle struct {
 	time      timeBase
 	// stepOrigin is the origin above which this node's wall clock has stepped forward since the last poll.
 	stepOrigin time.Duration
-	proposal   *obstacle // The proposal of a higher bound that is in flight, or nil.
-	poll       *obstacle // The poll of the wall clocks that allocations wait for, or nil.
+	proposal   *obstacle     // Ends with the next proposal of a higher bound. It is nil unless one is in flight.
+	proposals  int           // How many are in flight.
+	proposed   time.Duration // When the last one began, on the monotonic clock.
+	poll       *obstacle     // The poll of the wall clocks that allocations wait for, or nil.
 	running    sync.WaitGroup
 
 	fastPath    partition.LeaderEpoch // The leader epoch that may use the fast path, or zero.
@@ -279,13 +281,22 @@ func (o *oracle) requestPoll() *obstacle {
 }
 
 // keepBoundAhead starts raising the bound if it is too close to now. The caller must hold mu.
+//
+// Slow proposals overlap. One that began only after the last had ended could miss the next log entry, and two entries
+// of a slow disk take more than half of the greatest distance.
 func (o *oracle) keepBoundAhead(now op.Timestamp) {
-	ahead := o.reach.distance(o.raiseTook).Milliseconds()
-	if now.Add(ahead/2) > o.bound && o.proposal == nil {
-		o.proposal = newObstacle()
-		o.running.Add(1)
-		go o.raiseBound(o.term, now.Add(ahead), o.proposal)
+	ahead := o.reach.distance(o.raiseTook)
+	margin := min(max(ahead, raisesPerDistance*o.raiseTook)/2, ahead*3/4)
+	if now.Add(margin.Milliseconds()) <= o.bound || o.proposals > 0 && o.clock.Mono()-o.proposed < ahead/4 {
+		return
 	}
+	if o.proposals == 0 {
+		o.proposal = newObstacle()
+	}
+	o.proposals++
+	o.proposed = o.clock.Mono()
+	o.running.Add(1)
+	go o.raiseBound(o.term, now.Add(ahead.Milliseconds()))
 }
 
 // maintain sets the distance of the bound and raises it if necessary, so that an allocation after a
@@ -342,8 +353,8 @@ func (o *oracle) revokeLocked() {
 	o.revocations++
 }
 
-// raiseBound proposes a higher bound and completes r.
-func (o *oracle) raiseBound(term uint64, until op.Timestamp, r *obstacle) {
+// raiseBound proposes a higher bound and resumes the allocations that wait for one.
+func (o *oracle) raiseBound(term uint64, until op.Timestamp) {
 	defer o.running.Done()
 	began := o.clock.Mono()
 	bound, err := o.raise(until)
@@ -354,7 +365,12 @@ func (o *oracle) raiseBound(term uint64, until op.Timestamp, r *obstacle) {
 			o.bound = max(o.bound, bound)
 		}
 	}
+	r := o.proposal
 	o.proposal = nil
+	o.proposals--
+	if o.proposals > 0 {
+		o.proposal = newObstacle()
+	}
 	o.mu.Unlock()
 	r.err = err
 	close(r.done)

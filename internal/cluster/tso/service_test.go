@@ -101,8 +101,9 @@ func TestSlowProposalsDoNotStopTheOracle(t *testing.T) {
 			}
 			return slowest, most
 		}
-		observe(2500 * ms)
-		if slowest, _ := observe(2500 * ms); slowest != 0 {
+		const twoEntries = 4 * 900 * ms
+		observe(twoEntries)
+		if slowest, _ := observe(twoEntries); slowest != 0 {
 			t.Errorf("an allocation has waited for %v", slowest)
 		}
 		if _, most := observe(0); most != slowBoundAhead {
