@@ -28,7 +28,7 @@ func awaitLock(ctx context.Context, c *command.Call, l wait.Lock, pre command.Pr
 		if leased == nil {
 			return nil, err
 		}
-		w.Begin = leased.wait
+		w.Begin, w.Timeout = leased.wait, max(timeout-time.Since(leased.began), min(timeout, queuedMin))
 	}
 	w.Finish = func(ctx context.Context, c *command.Call, out op.Outcome) error {
 		if out.Err == nil && out.Done {
@@ -54,6 +54,9 @@ func awaitLock(ctx context.Context, c *command.Call, l wait.Lock, pre command.Pr
 func releaseGrant(ctx context.Context, c *command.Call, o *op.LockAcquire, grant *op.Result) bool {
 	return grant.Found || c.Backend.Do(ctx, []op.Op{op.ReleaseGrant(o, grant)})[0].Done
 }
+
+// queuedMin is the time in the queue that a wait keeps if its first write has taken all of its timeout.
+const queuedMin = time.Second
 
 // leasedWait is a LOCK ... WAIT ... LEASE. Its first write checks the lease, and acquires the lock if
 // that is free. Otherwise it waits until the lease ends at the latest.
@@ -96,13 +99,28 @@ func beginLeasedWait(ctx context.Context, c *command.Call, l wait.Lock, pre comm
 // transactions that contend for the lock would delay each other and its holder.
 func (w *leasedWait) tryAcquire(ctx context.Context) (op.Result, error) {
 	c, o := w.call, w.lock.Acquire
-	if w.lock.Waited == 0 && !c.Lessor.Writing(o.Target()) {
+	if w.lock.Waited > 0 {
+		if marked, err := c.Lessor.Announces(ctx, w.pre.Attach, w.pre.Holder); marked || err != nil {
+			return op.Result{}, err // An earlier slice has made the write.
+		}
+		return op.Result{}, w.markLease(ctx)
+	}
+	contended, err := c.Lessor.Contended(ctx, o)
+	if err != nil {
+		return op.Result{}, err
+	}
+	if !contended {
 		if res, err := w.pre.Run(ctx, c, o); !errors.Is(err, coord.ErrConflict) {
 			return res, err
 		}
 	}
-	_, err := w.pre.Run(ctx, c, nil)
-	return op.Result{}, err
+	return op.Result{}, w.markLease(ctx)
+}
+
+// markLease checks the lease, and records that it has a waiter.
+func (w *leasedWait) markLease(ctx context.Context) error {
+	_, err := w.pre.Run(ctx, w.call, nil)
+	return err
 }
 
 // wait waits until ctx or the lease ends.

@@ -14,12 +14,14 @@
 package lessor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/partition/locktable"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
@@ -117,8 +119,42 @@ func (s *Service) SharePartition(a, b op.Name) bool {
 	return s.router.Partition(a) == s.router.Partition(b)
 }
 
-// Writing reports whether a Write of this node that spans partitions is using a name.
-func (s *Service) Writing(n op.Name) bool { return s.names.inUse(n) }
+// Contended reports whether an acquisition on a lease would need an intent on a lock that others are using. It would
+// probably fail, and its intent would delay their grants and releases. The result is only a hint.
+func (s *Service) Contended(ctx context.Context, o *op.LockAcquire) (bool, error) {
+	if s.names.inUse(o.Target()) {
+		return true, nil
+	}
+	if s.SharePartition(o.Lease.Name(), o.Target()) {
+		return false, nil
+	}
+	out := s.router.Try(ctx, []op.Op{&op.LockQueue{Name: o.Name, Limit: 1}, &op.Version{Name: o.Target()}})
+	queue, record := &out[0], &out[1]
+	taken := record.Found && !o.Shared && o.Permits <= 1
+	return len(queue.Sub) > 0 || queue.Int > 0 || record.Status == op.Conflict || taken, unavailable(cmp.Or(queue.Err, record.Err))
+}
+
+// unavailable returns the error of a read that can save a write, if that write would fail too after a second timeout.
+func unavailable(err error) error {
+	if errors.Is(err, router.ErrClusterDown) {
+		return err
+	}
+	return nil
+}
+
+// Released reports whether a release finds no hold, and has then raised its barrier. It writes no intent, so the
+// repetition of a slow release does not delay the lock's next holder. After false, the caller must run the release.
+func (s *Service) Released(ctx context.Context, o *op.LockRelease) (bool, error) {
+	info := &op.LockInfo{Name: o.Name, Owner: o.Owner}
+	barrier := &op.LockRelease{Name: o.Name, Owner: o.Owner, Token: 1} // No hold has this token.
+	for _, ops := range [][]op.Op{{info}, {barrier, info}} {           // A grant can come between the first read and the barrier.
+		results, err := do(ctx, s.router, ops...)
+		if err != nil || results[len(ops)-1].Found {
+			return false, unavailable(err)
+		}
+	}
+	return true, nil
+}
 
 // conflictAttempts is how often a transaction is passed to the coordinator, which itself retries
 // conflicts for a few seconds.

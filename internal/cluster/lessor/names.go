@@ -39,6 +39,30 @@ type Page struct {
 	Next     []byte    // the argument for the next page; nil on the last
 }
 
+func (p *Page) staleHolds() []op.Name {
+	return slices.DeleteFunc(slices.Clone(p.Stale), func(n op.Name) bool { return n.Space != op.SpaceHold })
+}
+
+// existing returns the names that have a record.
+func existing(ctx context.Context, d coord.Doer, names []op.Name) (found []op.Name, err error) {
+	for batch := range slices.Chunk(names, readBatch) {
+		ops := make([]op.Op, len(batch))
+		for i, n := range batch {
+			ops[i] = &op.Version{Name: n}
+		}
+		results, err := do(ctx, d, ops...)
+		if err != nil {
+			return nil, err
+		}
+		for i, n := range batch {
+			if results[i].Found {
+				found = append(found, n)
+			}
+		}
+	}
+	return found, nil
+}
+
 // ReadPage reads up to limit names of a lease, starting after the Next of an earlier page.
 func ReadPage(ctx context.Context, d coord.Doer, id op.LeaseID, after []byte, limit int) (p Page, err error) {
 	list, err := do(ctx, d, &op.LeaseNames{ID: id, After: after, Limit: uint32(limit)})

@@ -123,7 +123,11 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 	if err != nil {
 		return -1, err
 	}
-	ops := releaseOps(id, &list, lease[0].EndCause())
+	leftover, err := existing(ctx, s.router, list.staleHolds())
+	if err != nil {
+		return -1, err
+	}
+	ops := releaseOps(id, &list, leftover, lease[0].EndCause())
 	results, done, err := s.coord.AtomicDisjoint(ctx, ops)
 	if err != nil || !done {
 		return -1, err
@@ -138,23 +142,18 @@ func RevokeIn(ctx context.Context, tx coord.Doer, id op.LeaseID, cause op.EndCau
 	if err != nil {
 		return 0, err
 	}
-	ops := releaseOps(id, &list, cause)
+	ops := releaseOps(id, &list, list.staleHolds(), cause)
 	results, err := do(ctx, tx, ops...)
 	return countDone(ops, results), err
 }
 
 // releaseOps returns the operations that delete a lease. The names come last, so that their intents
-// block clients for the shortest time. A stale hold is released too: its owner may have an interim
-// hold from cluster version 5, or have left a holder record.
-func releaseOps(id op.LeaseID, list *Page, cause op.EndCause) []op.Op {
-	ops, release := []op.Op{&op.LeaseDelete{ID: id}}, slices.Clone(list.Attached)
+// block clients for the shortest time. leftover has the stale holds that may have left a holder record. The locks of
+// the other stale holds need no intent, which would contend with their next holders.
+func releaseOps(id op.LeaseID, list *Page, leftover []op.Name, cause op.EndCause) []op.Op {
+	ops, release := []op.Op{&op.LeaseDelete{ID: id}}, slices.Concat(list.Attached, leftover)
 	for _, n := range slices.Concat(list.Attached, list.Stale) {
 		ops = append(ops, &op.LeaseDetach{Member: op.Member{ID: id, Name: n}})
-	}
-	for _, n := range list.Stale {
-		if n.Space == op.SpaceHold {
-			release = append(release, n)
-		}
 	}
 	slices.SortFunc(release, func(a, b op.Name) int {
 		return cmp.Or(cmp.Compare(a.Space, b.Space), bytes.Compare(a.Key, b.Key))

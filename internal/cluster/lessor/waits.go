@@ -55,7 +55,7 @@ func NewWaits(peers rpc.Peers) *Waits {
 }
 
 // Watch returns a context that is cancelled when a lease has ended. The caller must then send a
-// LeaseAttach with Waits set, and finally call stop.
+// LeaseAttach with Waits set unless Announces returns true, and finally call stop.
 func (s *Service) Watch(id op.LeaseID) (ended context.Context, stop func()) {
 	w := s.waits
 	w.mu.Lock()
@@ -77,6 +77,13 @@ func (s *Service) Watch(id op.LeaseID) (ended context.Context, stop func()) {
 			delete(w.byID, id)
 		}
 	}
+}
+
+// Announces reports whether a lease passes a waiter's preconditions, and its leader will announce its end. held may be nil.
+func (s *Service) Announces(ctx context.Context, attach *op.LeaseAttach, held *op.LeaseHeld) (bool, error) {
+	state, _, err := s.readLease(ctx, attach.ID)
+	passes := err == nil && !state.Sealed && attach.Caller.MayUse(&state) && (held == nil || held.Binding == state.Binding)
+	return passes && state.Waited, unavailable(err)
 }
 
 // check reads a watched lease and schedules the next check.

@@ -1,0 +1,107 @@
+package lessor_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"kahuna/internal/cluster/lessor"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+)
+
+// farLock returns an acquisition on a new lease, for a lock in another partition.
+func (w *world) farLock() *op.LockAcquire {
+	o := &op.LockAcquire{Owner: []byte("me"), Lease: w.grant(time.Hour, 0)}
+	for i := 0; o.Name == nil || w.lessor().SharePartition(o.Lease.Name(), o.Target()); i++ {
+		o.Name = fmt.Append(nil, "lock", i)
+	}
+	return o
+}
+
+// is returns a function that checks the result of a predicate.
+func (w *world) is(what string, want bool) func(bool, error) {
+	return func(got bool, err error) {
+		w.t.Helper()
+		if got != want || err != nil {
+			w.t.Errorf("%s: got %v and the error %v, want %v", what, got, err, want)
+		}
+	}
+}
+
+func TestContendedLock(t *testing.T) {
+	run(t, 1, 2, func(t *testing.T, w *world) {
+		o := w.farLock()
+		w.is("a free lock", false)(w.lessor().Contended(t.Context(), o))
+		w.Do(0, &op.LockAcquire{Name: o.Name, Owner: []byte("reader"), TTLMilli: 60000, Shared: true})
+		w.is("a writer behind a reader", true)(w.lessor().Contended(t.Context(), o))
+		o.Shared = true
+		w.is("a second reader", false)(w.lessor().Contended(t.Context(), o))
+		go w.Nodes[0].Waits().Wait(t.Context(), &op.LockAcquire{Name: o.Name, Owner: []byte("writer"), TTLMilli: 60000})
+		time.Sleep(time.Second)
+		w.is("a reader behind a waiter", true)(w.lessor().Contended(t.Context(), o))
+	})
+}
+
+func TestOnlyAMarkedLeaseOfItsHolderSavesTheWrite(t *testing.T) {
+	run(t, 1, 1, func(t *testing.T, w *world) {
+		w.idle.Store(true)
+		s, ctx, id := w.lessor(), t.Context(), w.grant(time.Hour, 0)
+		attach := &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Holder([]byte("l"), []byte("me"))}, Waits: true}
+		w.is("a new lease", false)(s.Announces(ctx, attach, nil))
+		w.Do(0, attach)
+		w.is("a marked lease", true)(s.Announces(ctx, attach, &op.LeaseHeld{ID: id}))
+		w.is("another holder", false)(s.Announces(ctx, attach, &op.LeaseHeld{ID: id, Binding: 7}))
+		w.is("another user", false)(s.Announces(ctx, &op.LeaseAttach{Member: attach.Member, Caller: op.Caller{User: []byte("other")}}, nil))
+		w.Do(0, &op.LeaseSeal{ID: id})
+		w.is("a sealed lease", false)(s.Announces(ctx, attach, nil))
+	})
+}
+
+func TestReleaseWithoutAHoldOnlyRaisesItsBarrier(t *testing.T) {
+	run(t, 1, 2, func(t *testing.T, w *world) {
+		o := &op.LockAcquire{Name: []byte("l"), Owner: []byte("me"), TTLMilli: 60000}
+		o.Since = w.Nodes[0].Router().Since(o.Name)
+		release := &op.LockRelease{Name: o.Name, Owner: o.Owner}
+		w.is("a free lock", true)(w.lessor().Released(t.Context(), release))
+		if out := w.Nodes[0].Router().Do(t.Context(), []op.Op{o})[0]; out.Done {
+			t.Error("a request from before the release has acquired the lock")
+		}
+
+		grant := func() { w.Do(0, &op.LockAcquire{Name: o.Name, Owner: o.Owner, TTLMilli: 60000}) }
+		overtaken := lessor.New(&interruptedRouter{w.Nodes[0].Router(), grant}, w.coords[0], lessor.NewWaits(rpc.Peers{}))
+		defer overtaken.Close()
+		w.is("a grant just before the barrier", false)(overtaken.Released(t.Context(), release))
+		w.is("a hold", false)(w.lessor().Released(t.Context(), release))
+		w.expect(0, 1)
+	})
+}
+
+// recordingCoordinator records the operations that release leases.
+type recordingCoordinator struct {
+	lessor.Coordinator
+	ops []op.Op
+}
+
+func (c *recordingCoordinator) AtomicDisjoint(ctx context.Context, ops []op.Op) ([]op.Result, bool, error) {
+	c.ops = append(c.ops, ops...)
+	return c.Coordinator.AtomicDisjoint(ctx, ops)
+}
+
+func TestRevocationLeavesAReleasedLockAlone(t *testing.T) {
+	run(t, 1, 2, func(t *testing.T, w *world) {
+		w.idle.Store(true)
+		o, c := w.farLock(), &recordingCoordinator{Coordinator: w.coords[0]}
+		w.write(lockOps(o.Lease, string(o.Name), "me"))
+		w.Do(0, &op.LockRelease{Name: o.Name, Owner: o.Owner})
+		s := lessor.New(w.Nodes[0].Router(), c, lessor.NewWaits(rpc.Peers{}))
+		defer s.Close()
+		w.must(s.Revoke(t.Context(), &op.LeaseSeal{ID: o.Lease}, nil).Err)
+		if len(c.ops) == 0 || slices.ContainsFunc(c.ops, func(o op.Op) bool { return o.Kind() == op.KindLeaseRelease }) {
+			t.Errorf("the revocation has committed %+v", c.ops)
+		}
+		w.expectNoLeases()
+	})
+}
