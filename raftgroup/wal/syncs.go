@@ -45,6 +45,9 @@ func (t *syncTimer) end() {
 // SyncTimes returns the durations of the syncs that made batches durable.
 func (l *Log) SyncTimes() *histogram.Durations { return &l.syncs.durations }
 
+// Latest returns the duration of the last sync, or of the running one if that has already taken longer.
+func (p SyncProgress) Latest() time.Duration { return max(p.Last, p.Running) }
+
 // SyncProgress returns the current progress. It does not wait for the disk.
 func (l *Log) SyncProgress() SyncProgress {
 	l.syncs.mu.Lock()

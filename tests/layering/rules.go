@@ -67,7 +67,7 @@ var layers = []layer{
 	{packages: in(cluster, "partition")},
 	{packages: in(cluster, "partition/keyqueue", "partition/locktable")},
 	{packages: in(cluster, "partition/proposal")},
-	{packages: in(cluster, "upgrade/clusterversion")},
+	{packages: in(cluster, "upgrade/clusterversion", "pace")},
 	{packages: in(network, "longpoll")},
 	{packages: in(network, "rpc", "transport")},
 	{packages: []string{"raftgroup"}},

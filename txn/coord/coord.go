@@ -8,6 +8,7 @@ import (
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/ship"
 	"kahuna/internal/cluster/tso"
@@ -22,10 +23,11 @@ type Router interface {
 	commit.Router
 	DoFirstRun(ctx context.Context, ops []op.Op, buf []op.Outcome) []op.Outcome
 	Timeout() time.Duration
+	Pace() *pace.Meter
 	Version() *clusterversion.Tracker
 }
 
-// Options configure a Coordinator.
+// Options configure a Coordinator. It adds the estimates of package pace to Deadline, Retry and Timeout.
 type Options struct {
 	Deadline time.Duration // time allowed from the start to the commit point
 	Retry    time.Duration // how long conflicts are retried
@@ -130,6 +132,7 @@ func New(r Router, o Options) *Coordinator {
 	s.outgoing.Run, s.outgoing.Go, s.outgoing.WeightMax = s.send, c.running.Go, op.PipelineOpsMax
 	s.incoming.Run, s.incoming.Go, s.incoming.WeightMax = s.commit, c.running.Go, op.PipelineOpsMax
 	c.pipelines.Run, c.pipelines.Go, c.pipelines.WeightMax = c.runQueued, c.running.Go, op.PipelineOpsMax
+	c.outage.pace = r.Pace()
 	c.outage.begin = func() {
 		c.pipelines.Evict()
 		s.outgoing.Evict()
@@ -191,6 +194,14 @@ func (c *Coordinator) every(interval time.Duration, f func(ctx context.Context))
 func (c *Coordinator) hint(observed bool) bool {
 	return observed != (c.o.InvertHint != nil && c.o.InvertHint())
 }
+
+// paced returns a timeout plus the time that this cluster needs for a commit.
+func (c *Coordinator) paced(timeout time.Duration) time.Duration {
+	return timeout + c.router.Pace().Commit()
+}
+
+// retryTime returns how long conflicts are retried.
+func (c *Coordinator) retryTime() time.Duration { return c.o.Retry + c.router.Pace().Contention() }
 
 // do runs one operation on the current state.
 func (c *Coordinator) do(ctx context.Context, o op.Op) op.Outcome {

@@ -42,7 +42,7 @@ type Tx struct {
 // Begin starts an interactive transaction.
 func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 	if o.Timeout == 0 {
-		o.Timeout = min(c.o.Timeout, c.o.TimeoutMax)
+		o.Timeout = min(c.o.Timeout+c.router.Pace().Contention(), c.o.TimeoutMax)
 	}
 	if o.Timeout > c.o.TimeoutMax {
 		return nil, fmt.Errorf("%w: the timeout of a transaction is too large (limit %d ms)", router.ErrTooLarge, c.o.TimeoutMax.Milliseconds())

@@ -159,7 +159,7 @@ func (j *join) judge() joinState {
 
 // readJoined returns the outcomes of the first reads. err may tell why the others have none.
 func (c *Coordinator) readJoined(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.paced(pipelineTimeout))
 	defer cancel()
 	now, err := c.router.Now(ctx, 1)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"kahuna/internal/base/chunk"
 	"kahuna/internal/cluster/partition/keyqueue"
@@ -50,8 +51,8 @@ func queuedKeys(all [][]byte) [][]byte {
 	return keys
 }
 
-// acquireLatches waits for the latches on keys. If impatient is set, it returns ErrContended when one of them
-// takes more than about a second.
+// acquireLatches waits for the latches on keys. If impatient is set, it returns ErrContended once the wait
+// is long enough to suspect an outage.
 func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte, impatient bool) (*latchSet, error) {
 	id, err := c.router.Now(ctx, 1)
 	if err != nil {
@@ -75,7 +76,7 @@ func (c *Coordinator) acquireLatches(ctx context.Context, keys [][]byte, impatie
 // acquireAll acquires the latch on the names of each partition. A wait needs no limit, because every holder before it
 // has one. During a long wait the earlier latches are idle, so that writes to their keys do not time out.
 func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name, impatient bool) error {
-	idle := 0
+	idle, patience := 0, time.Now().Add(l.c.paced(outageDelay))
 	for i, names := range parts {
 		l.mu.Lock()
 		l.taken = append(l.taken, names[0])
@@ -88,7 +89,7 @@ func (l *latchSet) acquireAll(ctx context.Context, parts [][]op.Name, impatient 
 			if out.Done {
 				break
 			}
-			if impatient || ctx.Err() != nil {
+			if impatient && time.Now().After(patience) || ctx.Err() != nil {
 				return ErrContended
 			}
 			idle = i

@@ -94,7 +94,7 @@ const recordedReplyBytes = 1 << 10
 // op.Unsupported if the transaction cannot run here, and Int then counts the pages that it has used.
 func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 	l.applied = len(l.job.Watches) > 0
-	for until := time.Now().Add(l.c.o.Retry); ; l.retried = true {
+	for until := time.Now().Add(l.c.retryTime()); ; l.retried = true {
 		res, err := l.attempt(ctx)
 		switch {
 		case err == errDeclined || res.Status == op.TooLarge || res.Status == op.Oversized:
@@ -240,7 +240,7 @@ func (l *leaderRun) validate(ctx context.Context, seen []op.ReadVersion) (readAt
 	if len(seen) == 0 {
 		return 0, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.c.o.Retry)
+	ctx, cancel := context.WithTimeout(ctx, l.c.paced(l.c.o.Retry))
 	defer cancel()
 	results, err := l.replica.Read(ctx, mvcc.Latest, versionChecks(seen))
 	if err != nil {

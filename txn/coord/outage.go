@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -18,13 +19,15 @@ import (
 // for such a commit leave their queues. While it lasts, they probe their keys before they enter a queue, and
 // contended pipelines wait only for those with which they share a key. A false suspicion costs only time.
 type outage struct {
-	begin   func()       // is called when a suspicion begins
+	begin   func() // is called when a suspicion begins
+	pace    *pace.Meter
 	overdue atomic.Int32 // the running commits and probes that have exceeded outageDelay
 	until   atomic.Pointer[time.Time]
 }
 
 const (
-	// outageDelay is the duration from which a shared commit or a probe raises the suspicion.
+	// outageDelay is the duration from which a shared commit or a probe raises the suspicion, in addition to the
+	// time for a commit.
 	outageDelay = 900 * time.Millisecond
 	// outageMemory is how long the suspicion outlasts its cause.
 	outageMemory = 10 * time.Second
@@ -40,7 +43,7 @@ func (o *outage) suspected() bool {
 
 // watch raises the suspicion unless the caller calls done within outageDelay.
 func (o *outage) watch() (done func()) {
-	timer := time.AfterFunc(outageDelay, func() {
+	timer := time.AfterFunc(outageDelay+o.pace.Commit(), func() {
 		begins := !o.suspected()
 		o.overdue.Add(1)
 		if begins {
@@ -77,7 +80,8 @@ func (u *unavailable) check(write bool, keys [][]byte) (err error) {
 // transactions. It uses what is left of the request timeout since began, but at least outageDelay.
 func (c *Coordinator) probe(ctx context.Context, u *unavailable, began time.Time, write bool, names []op.Name) {
 	defer c.outage.watch()()
-	ctx, cancel := context.WithTimeout(router.WithMeter(ctx, nil), max(c.router.Timeout()-time.Since(began), outageDelay))
+	left := max(c.router.Timeout()-time.Since(began), outageDelay)
+	ctx, cancel := pace.WithTimeout(router.WithMeter(ctx, nil), left, c.router.Pace().Contention)
 	defer cancel()
 	var asking sync.WaitGroup
 	defer asking.Wait()

@@ -187,7 +187,7 @@ func (x *execution) backOff(ctx context.Context) bool {
 	x.c.stats.conflicts.Add(1)
 	x.conflicts++
 	if x.conflicts == 1 {
-		x.until = time.Now().Add(x.c.o.Retry)
+		x.until = time.Now().Add(x.c.retryTime())
 		return x.c.o.Retry > 0
 	}
 	wait := min(time.Millisecond<<min(x.conflicts-2, 10), 100*time.Millisecond)
@@ -246,10 +246,10 @@ func (x *execution) direct(ctx context.Context, latches *latchSet) error {
 func (c *Coordinator) directTxn(ctx context.Context, fresh bool) (commit.Txn, error) {
 	if fresh {
 		id, err := c.router.Now(ctx, 1)
-		return commit.Txn{ID: id, From: id, Timeout: c.o.Deadline}, err
+		return commit.Txn{ID: id, From: id, Timeout: c.paced(c.o.Deadline)}, err
 	}
 	id, _, err := c.ids.Stocked(ctx)
-	return commit.Txn{ID: id.TS, From: id.Now(), Timeout: c.o.Deadline}, err
+	return commit.Txn{ID: id.TS, From: id.Now(), Timeout: c.paced(c.o.Deadline)}, err
 }
 
 func writtenKeys(ops []op.Op) [][]byte {

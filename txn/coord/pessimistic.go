@@ -166,7 +166,7 @@ func (l *lockSet) confirm(ctx context.Context) error {
 	if l == nil {
 		return nil
 	}
-	for _, out := range l.t.c.router.Do(ctx, l.requests(op.PessimisticConfirm, 2*l.t.c.o.Deadline)) {
+	for _, out := range l.t.c.router.Do(ctx, l.requests(op.PessimisticConfirm, 2*l.t.c.paced(l.t.c.o.Deadline))) {
 		if out.Status == op.Conflict {
 			return ErrConflict
 		}

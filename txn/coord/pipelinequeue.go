@@ -67,6 +67,7 @@ func (c *Coordinator) commitPipelined(ctx context.Context, ops []op.Op) ([]op.Ou
 	if op.AllUrgent(ops) { // One at a time, they would take longer than their locks last.
 		timeout = c.o.Deadline
 	}
+	timeout = c.paced(timeout)
 	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	txn, err := c.directTxn(brief, false)

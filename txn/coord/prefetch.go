@@ -85,7 +85,7 @@ func (c *Coordinator) prefetch(ctx context.Context, at op.Timestamp, names []op.
 		return nil
 	}
 	ctx = router.WithMeter(ctx, &router.Meter{Account: router.AccountOf(ctx), StopBytes: prefetchBytesMax})
-	ctx, cancel := context.WithTimeout(ctx, prefetchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.paced(prefetchTimeout))
 	defer cancel()
 	read := make(map[string]prefetched, len(names))
 	for i, out := range c.router.ReadAt(ctx, at, versionReads(names), true) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/op"
@@ -45,7 +46,7 @@ const (
 
 	// A sender can read the record after the longest wait for the response, and a commit ends within the margin.
 	_ = uint64(receiptLifetime - keyqueue.WaitMax - backgroundTimeout - receiptMargin)
-	_ = uint64(receiptMargin - defaultDeadline)
+	_ = uint64(receiptMargin - defaultDeadline - pace.CommitMax)
 )
 
 // errReceiptExpired means that the record of a message may have expired, so that its absence proves nothing.
@@ -131,7 +132,7 @@ func (c *Coordinator) cancelReceipt(ctx context.Context, r receipt) (res op.Resu
 		return t.writeReceipt(ctx, r, nil)
 	}}
 	// The node that has failed may also have led the record's partition, which can abort an attempt.
-	for until := time.Now().Add(c.o.Retry); ; {
+	for until := time.Now().Add(c.paced(c.o.Retry)); ; {
 		x := c.newExecution(job)
 		x.declined = ^pathSnapshot
 		if _, err = x.run(ctx); err == nil {

@@ -248,7 +248,7 @@ func (s *sharing) enqueue(ctx context.Context, m *message) error {
 	}
 	// All later pipelines wait for this message, so it must not wait long for one of its keys.
 	it.Keys = append(it.Keys, anyPipeline)
-	ctx, cancel := context.WithTimeout(ctx, pipelineTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.c.paced(pipelineTimeout))
 	defer cancel()
 	return s.incoming.Do(ctx, it)
 }
@@ -308,7 +308,7 @@ func (s *sharing) commit(batch []*contention.Item[*message]) {
 	if out.resolved != nil {
 		select {
 		case <-out.resolved:
-		case <-time.After(pipelineTimeout):
+		case <-time.After(s.c.paced(pipelineTimeout)):
 		}
 	}
 }

@@ -259,7 +259,7 @@ func (t *tx) readAt(ctx context.Context, at op.Timestamp, ops []op.Op) []op.Outc
 	if t.steps.requests > stepRequestsMax {
 		return slices.Repeat([]op.Outcome{{Err: errRunsAlone}}, len(ops))
 	}
-	ctx, cancel := context.WithTimeout(ctx, prefetchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, t.c.paced(prefetchTimeout))
 	defer cancel()
 	return t.c.router.ReadAt(ctx, at, ops, true)
 }

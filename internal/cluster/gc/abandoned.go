@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -38,7 +39,7 @@ const (
 )
 
 // An aborted record outlasts the time after which its intent counts as abandoned.
-const _ = uint64(txnLifetimeMax - intentGrace)
+const _ = uint64(txnLifetimeMax - intentGrace - pace.CommitMax)
 
 // abandonedCursor is where the next scan continues. The scans go round the store, so that
 // transactions that cannot be finished do not hide the others. Zero values mean the beginning.
@@ -79,11 +80,12 @@ func (c *Collector) abandonedIntents(r mvcc.Reader, space op.Space, now op.Times
 	if from.Space != 0 {
 		at = op.Position{Slot: from.Slot(), Name: from.Key}
 	}
+	grace := intentGrace + c.deps.Router.Pace().Commit()
 	err = mvcc.Intents(r, space, at, func(i op.Intent) (bool, error) {
 		if bytes.Equal(i.Name.Key, from.Key) && bytes.Compare(i.Name.Sub, from.Sub) < 0 {
 			return true, nil // The previous call covered it.
 		}
-		if now <= i.Prewritten.Add(intentGrace.Milliseconds()) || !c.leadsKey(i.Name) {
+		if now <= i.Prewritten.Add(grace.Milliseconds()) || !c.leadsKey(i.Name) {
 			return true, nil
 		}
 		if len(found) == abandonedBatch {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/controller"
@@ -46,8 +47,10 @@ func (n *Node) buildRouting(ctx context.Context) {
 	})
 	n.groups = n.newGroups(id, table)
 	cfg.Router.HeartbeatTimeout = cfg.Timing.HeartbeatTimeout
-	n.router = router.New(ctx, cfg.Router,
-		router.Deps{Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.CheckOp})
+	n.router = router.New(ctx, cfg.Router, router.Deps{
+		Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.CheckOp,
+		OwnSync: func() time.Duration { return n.log.SyncProgress().Latest() },
+	})
 	n.shipper = ship.New(n.router, n.endpoint)
 	n.meta = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.set.Get(fsm.Meta) }})
 }

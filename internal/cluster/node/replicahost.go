@@ -21,7 +21,7 @@ func (h replicaHost) config(id uint32) partition.Config {
 	n := h.n
 	cfg := partition.Config{
 		ID: id, Node: n.cfg.Identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Logger: n.cfg.Logger,
-		Version: n.router.Version(), Metrics: &n.metrics, Host: h, Observer: h,
+		Version: n.router.Version(), Pace: n.router.Pace(), Metrics: &n.metrics, Host: h, Observer: h,
 		Limits: n.cfg.Partition,
 	}
 	cfg.Limits.Waiters = h.waiters

@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/base/histogram"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/partition/proposal"
@@ -40,6 +41,8 @@ type Config struct {
 	Timestamps TimestampSource
 	// Version is the cluster version as this node knows it. Nil means version 1.
 	Version *clusterversion.Tracker
+	// Pace lengthens the timeouts that wait for writes. It may be nil.
+	Pace *pace.Meter
 	// Node is this node's id in the Raft group.
 	Node      string
 	Bootstrap []raftgroup.Peer
@@ -122,7 +125,7 @@ func Open(cfg Config) (*Replica, error) {
 	confirm := func(ctx context.Context) error { return r.confirmLeadership(ctx, Confirmer{}) }
 	r.locks = locktable.New(locktable.Deps{
 		Ctx: r.ctx, Running: &r.running, Clock: cfg.Clock, Store: cfg.Store, Machine: machine, Queue: queue,
-		Metrics: &cfg.Metrics.Metrics, WaitersPerLock: cfg.Limits.LockWaiters, Quota: cfg.Limits.Waiters,
+		Metrics: &cfg.Metrics.Metrics, WaitersPerLock: cfg.Limits.LockWaiters, Quota: cfg.Limits.Waiters, Pace: cfg.Pace,
 		Submit: r.proposer.submit, ConfirmLeadership: confirm, AdvanceLeaseClock: func() { r.ProposeEmpty() },
 		LastProposed: func() time.Duration { return time.Duration(r.proposer.lastProposed.Load()) },
 		LeaseDue:     cfg.Observer.LeaseDue, Fatal: r.fatal,
@@ -130,7 +133,7 @@ func Open(cfg Config) (*Replica, error) {
 	r.proposer = proposer{
 		core:      &r.core,
 		queue:     queue,
-		latches:   keyqueue.NewLatches(keyqueue.Deps{Ctx: r.ctx, Machine: machine, Queue: queue, Leads: r.Leads}),
+		latches:   keyqueue.NewLatches(keyqueue.Deps{Ctx: r.ctx, Machine: machine, Queue: queue, Leads: r.Leads, Pace: cfg.Pace}),
 		appending: newAppendGate(),
 		entries:   make(chan entry, raftgroup.InFlightMax),
 		annotate:  r.locks.Annotate,

@@ -7,9 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -146,7 +146,7 @@ func (g *changePage) readPart(o *op.Changes) {
 		}
 		o.UpTo = upTo
 		read := *o
-		ctx, cancel := newPassContext(g.ctx, time.Now().Add(g.r.timeout))
+		ctx, cancel := pace.WithTimeout(g.ctx, g.r.timeout, nil)
 		out := g.r.runPart(ctx, g.at, &read, waitForIntents)
 		cancel()
 		if errors.Is(out.Err, ErrParted) && g.ctx.Err() == nil {

@@ -17,7 +17,7 @@ const nextOwnerYields = 3
 
 // tryFastPath runs the only one of ops without the bookkeeping of a task. It handles the common case
 // in which the leader is known and nothing blocks the operation. If it returns false, the operation
-// is in no log and the caller must run it as a task. It returns by until.
+// is in no log and the caller must run it as a task. out then has the status of a rejection, if there was one.
 //
 // The caller may reuse ops. A queue may keep a batch after its deadline, so it gets a copy.
 func (q *request) tryFastPath(ctx context.Context, until time.Time, ops []op.Op, out *op.Outcome) (ended bool) {
@@ -52,7 +52,10 @@ func (q *request) tryFastPath(ctx context.Context, until time.Time, ops []op.Op,
 	case errors.Is(err, partition.ErrUncertain) && !o.ReadOnly():
 		out.Err = outcomeUnknown(err)
 		return true
-	case err != nil || mustResend(results[0].Status):
+	case err != nil:
+		return false
+	case mustResend(results[0].Status):
+		out.Status = results[0].Status
 		return false
 	}
 	*out = op.Outcome{Result: results[0]}
@@ -67,7 +70,11 @@ func (q *request) tryLocalRead(ctx context.Context, replica *partition.Replica, 
 	} else {
 		within.end()
 	}
-	if err != nil || mustResend(results[0].Status) {
+	if err != nil {
+		return false
+	}
+	if mustResend(results[0].Status) {
+		out.Status = results[0].Status
 		return false
 	}
 	*out = op.Outcome{Result: results[0]}

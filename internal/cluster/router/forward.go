@@ -66,16 +66,21 @@ func (r *Router) readAtLeader(ctx context.Context, req readRequest) ([]op.Result
 
 // afterDeadline ends the wait for a batch of the given size after its deadline or the end of ctx.
 // A batch that is late because of its size or the size of its response gets more time, so that a
-// slow link does not fail every large request.
+// slow link does not fail every large request. So does a batch that has waited for the commit of a transaction.
 func (r *Router) afterDeadline(ctx context.Context, s PendingBatch, bytes int) ([]op.Result, error) {
 	extra := raftgroup.TransferTime(bytes)
 	if f, ok := s.(*forwarded); ok && f.receiving() {
 		extra = raftgroup.TransferTime(responseBytesMax)
 	}
+	p, local := s.(*proposal.Pending)
+	latched := local && p.Latched
+	if latched {
+		extra += r.pace.Contention()
+	}
 	if extra == 0 || errors.Is(ctx.Err(), context.Canceled) {
 		return nil, proposal.Abandon(s)
 	}
-	if s.Withdraw() {
+	if !latched && s.Withdraw() {
 		return nil, partition.ErrNotLeader
 	}
 	timer := time.NewTimer(extra)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/op"
 	"kahuna/txn/staging"
 )
@@ -44,7 +45,7 @@ func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Inte
 			return false, nil
 		}
 		// While a part's partition is unavailable, the coordinator may still abort the transaction.
-		attempt, cancel := context.WithTimeout(ctx, r.AttemptTimeout())
+		attempt, cancel := pace.WithTimeout(ctx, r.AttemptTimeout(), r.pace.Commit)
 		defer cancel()
 		state, err = staging.Recover(attempt, r, intent.Txn, state)
 	}
@@ -88,15 +89,15 @@ func readRecord(ctx context.Context, r *Router, intent *op.Intent) (*op.TxnState
 	return pushTxn(ctx, r, intent)
 }
 
-// RecordDelay is how long after writing an intent a transaction may still create its record. Some
-// transactions write intents first.
+// RecordDelay is how long after writing an intent a transaction may still create its record, in addition to the
+// time for a commit. Some transactions write intents first.
 const RecordDelay = 2 * time.Second
 
 // mayCreateRecord reports whether a transaction without a record is within RecordDelay. The delay
 // counts from the prewrite, because the transaction may have started much earlier.
 func mayCreateRecord(ctx context.Context, r *Router, intent *op.Intent) (bool, error) {
 	now, err := r.Now(ctx, 1)
-	return now <= intent.Prewritten.Add(RecordDelay.Milliseconds()), err
+	return now <= intent.Prewritten.Add((RecordDelay + r.pace.Commit()).Milliseconds()), err
 }
 
 // pushTxn aborts a transaction that has no record or is past its deadline, and returns its state.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/memory"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 )
@@ -97,10 +98,13 @@ func (q *request) pass(ctx context.Context, todo []int) {
 	q.reset(todo, ErrDeferred)
 	until := time.Now().Add(q.r.timeout)
 	first := todo[0]
-	switch {
-	case len(todo) == 1 && q.tryFastPath(ctx, until, q.ops[first:first+1], &q.out[first]):
+	switch out := &q.out[first]; {
+	case len(todo) == 1 && q.tryFastPath(ctx, until, q.ops[first:first+1], out):
+	case out.Status != op.OK: // The leader has rejected the operation, which a task sends again.
+		out.Status = op.OK
+		q.send(ctx, time.Now().Add(max(time.Until(until), q.r.pace.Commit())), todo)
 	case len(todo) == 1 && !time.Now().Before(until): // The fast path used up the time, and the operation is in no log.
-		q.out[first].Err = q.r.TimeoutError(q.r.Routes().Find(q.ops[first]), partition.ErrNotLeader)
+		out.Err = q.r.TimeoutError(q.r.Routes().Find(q.ops[first]), partition.ErrNotLeader)
 	default:
 		q.send(ctx, until, todo)
 	}
@@ -119,12 +123,8 @@ func (q *request) reset(indexes []int, err error) {
 }
 
 // send runs each range operation alone, and the operations between two of them as one task.
-func (q *request) send(ctx context.Context, until time.Time, todo []int) {
-	withDeadline := context.WithDeadline
-	if slices.ContainsFunc(todo, func(i int) bool { return q.ops[i].ReadOnly() }) {
-		withDeadline = newPassContext
-	}
-	ctx, cancel := withDeadline(ctx, until)
+func (q *request) send(parent context.Context, until time.Time, todo []int) {
+	ctx, cancel := pace.WithDeadline(parent, until, nil)
 	defer cancel()
 	for size := 0; len(todo) > 0 && !passFull(ctx, size); {
 		n := 0

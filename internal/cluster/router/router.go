@@ -10,6 +10,7 @@ import (
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/async/workerpool"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -42,6 +43,8 @@ type Deps struct {
 	MergedInto func(id uint32) *partition.Replica
 	// CheckDisk returns an error while the disk is too full for an operation.
 	CheckDisk func(op.Op) error
+	// OwnSync is pace.Meter.OwnSync.
+	OwnSync func() time.Duration
 }
 
 // Router sends operations to the leaders of their partitions and retries them as needed.
@@ -54,6 +57,7 @@ type Router struct {
 	mergedInto func(id uint32) *partition.Replica
 	checkDisk  func(op.Op) error
 	timeout    time.Duration
+	pace       pace.Meter
 	running    taskgroup.Group
 	queues     sync.Map // The *forwardQueue of each queueKey.
 	senders    *workerpool.Pool[*windowSlot]
@@ -75,6 +79,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 		mergedInto: deps.MergedInto,
 		checkDisk:  deps.CheckDisk,
 		timeout:    cfg.Timeout,
+		pace:       pace.Meter{OwnSync: deps.OwnSync},
 	}
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
 	r.leaders = newLeaderMonitor(r, cfg.HeartbeatTimeout)
@@ -86,6 +91,9 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 
 // Timeout returns the time limit of a request.
 func (r *Router) Timeout() time.Duration { return r.timeout }
+
+// Pace returns this node's estimates of the time for writes.
+func (r *Router) Pace() *pace.Meter { return &r.pace }
 
 // CheckDisk returns an error while this node's disk is too full for an operation.
 func (r *Router) CheckDisk(o op.Op) error { return r.checkDisk(o) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/partition"
@@ -17,15 +18,18 @@ import (
 // task runs some single-partition operations of a request.
 type task struct {
 	request
-	ctx       context.Context
-	remaining []int // The indexes of the operations without an outcome, in order.
-	cause     error // Why the last round left some operations without an outcome.
-	freed     bool  // Whether the last round resolved an intent or passed a barrier.
-	moved     bool  // Whether a partition has rejected a key that it no longer owns.
-	oversized bool  // Whether a partition has rejected an operation as op.Oversized.
-	failed    bool  // Whether a whole batch has failed.
-	gated     bool  // Whether a leader has spent the last round on a long read, or on its wait for a turn.
-	intents   IntentResolver
+	ctx        context.Context
+	remaining  []int // The indexes of the operations without an outcome, in order.
+	cause      error // Why the last round left some operations without an outcome.
+	freed      bool  // Whether the last round resolved an intent or passed a barrier.
+	moved      bool  // Whether a partition has rejected a key that it no longer owns.
+	oversized  bool  // Whether a partition has rejected an operation as op.Oversized.
+	failed     bool  // Whether a whole batch has failed.
+	gated      bool  // Whether a leader has spent the last round on a long read, or on its wait for a turn.
+	unresolved bool  // Whether the last attempt to resolve an intent has failed.
+	intents    IntentResolver
+	// rejected is when a leader first rejected an operation, or zero.
+	rejected time.Time
 	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
 	// See coalesce.go.
 	batchLimit int
@@ -261,8 +265,11 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 	results = b.expand(results)
 	for k, i := range b.index {
 		res := results[k]
+		if res.Status.Retryable() {
+			t.allowRetry()
+		}
 		if res.Status == op.Blocked {
-			if t.conflicts(res.Intent, t.out[i].Intent != nil) {
+			if t.conflicts(res.Intent, t.out[i].Intent, b.reads) {
 				res = op.Result{Status: op.Conflict}
 			}
 			t.out[i].Intent = results[k].Intent
@@ -296,12 +303,18 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 }
 
 // conflicts reports whether an intent ends the operation that it has blocked. Otherwise it resolves the intent, unless
-// its transaction is still running. again is set if the operation was blocked before.
-func (t *task) conflicts(intent *op.Intent, again bool) bool {
-	if again && t.how == passOneIntent {
+// its transaction is still running. earlier is the intent that has blocked the operation before, or nil.
+func (t *task) conflicts(intent, earlier *op.Intent, read bool) bool {
+	if earlier != nil && t.how == passOneIntent {
+		return true
+	}
+	// On a busy name, the next intent can be there each time that the read has resolved the last one.
+	if earlier != nil && t.how == failOnIntents && read && earlier.Txn != intent.Txn && earlier.Name.Equal(intent.Name) {
 		return true
 	}
 	running, err := t.intents.Resolve(t.ctx, t.r, intent)
+	t.unresolved = err != nil
+	t.allowRetry()
 	switch {
 	case err != nil:
 		t.cause = err

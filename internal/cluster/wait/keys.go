@@ -201,7 +201,7 @@ func (s *Service) shareLog(keys [][]byte) bool {
 // time. Redis serves a blocked client then, so a later push to an earlier key does not count. The read
 // of the key itself waits for a push in flight.
 func (w *keyWait) wasFirstFilled(up wakeUp) bool {
-	ctx, cancel := context.WithTimeout(w.ctx, wakeTimeout)
+	ctx, cancel := context.WithTimeout(w.ctx, w.s.wakeTime())
 	defer cancel()
 	flags := w.askLeaders(ctx, w.Keys[:up.key+1], max(up.version, w.ticket))
 	return flags[up.key] == keyFilled && bytes.Count(flags, []byte{keyAbsent}) == up.key
@@ -232,7 +232,7 @@ func (w *keyWait) end(woken []wakeUp, complete bool, err error) {
 // attempt tries all keys, and reports whether the command is complete. It first lets earlier
 // waiters take their elements, for at most wakeTimeout.
 func (w *keyWait) attempt(ctx context.Context) (complete bool, err error) {
-	admitCtx, cancel := context.WithTimeout(ctx, wakeTimeout)
+	admitCtx, cancel := context.WithTimeout(ctx, w.s.wakeTime())
 	defer cancel()
 	for {
 		flags, unanswered := w.admit(admitCtx)

@@ -19,7 +19,7 @@ import (
 
 const (
 	// wakeTimeout is how long a waiter without a call keeps its position, and how long an attempt
-	// waits for earlier waiters to be served.
+	// waits for earlier waiters to be served. See wakeTime.
 	wakeTimeout = time.Second
 	// readRetryInterval is the pause after a failed read of a key.
 	readRetryInterval = 100 * time.Millisecond
@@ -163,6 +163,9 @@ func (t *KeyTable) leave(c *keyCondition) {
 		t.advance(q)
 	}
 }
+
+// wakeTime returns wakeTimeout plus the time in which a woken waiter can commit.
+func (s *Service) wakeTime() time.Duration { return wakeTimeout + s.router.Pace().Commit() }
 
 // expire removes a waiter that has had no call for wakeTimeout. If it was woken, its node may be
 // frozen, so the node's other waiters must also enter again.
@@ -324,7 +327,7 @@ func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState, at o
 	w.stop()
 	w.then(op.Result{Done: state == woken, Found: state == woken && q.contents == filled, TS: at}, nil)
 	w.state, w.then = state, nil
-	w.stop = time.AfterFunc(wakeTimeout, func() { t.expire(q, w) }).Stop
+	w.stop = time.AfterFunc(t.s.wakeTime(), func() { t.expire(q, w) }).Stop
 }
 
 // evict removes the matching waiters of a queue.

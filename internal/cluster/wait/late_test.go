@@ -39,7 +39,7 @@ func recordWaits(t *testing.T, c *clustertest.Cluster, holdBack int) (deliver fu
 		for _, r := range recorded {
 			_ = c.Net.Deliver(r)
 		}
-		time.Sleep(time.Second)
+		time.Sleep(1050 * time.Millisecond) // The leader has then skipped the waiters of late updates.
 	}
 }
 
@@ -206,6 +206,26 @@ func TestTransferLeavesNoWaitUncertain(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if n := c.Nodes[c.AwaitLeader(1)].Replica(1).Locks().WaitersFor(l.name); n != 9 {
 			t.Errorf("%d of 9 owners still wait", n)
+		}
+	})
+}
+
+// A woken waiter has the time for a write only if its node is there to receive the wake-up.
+func TestTurnThatNoNodePollsIsSoonGivenUp(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		at := c.AwaitLeader(1)
+		deliver, got := recordWaits(t, c, 0), make(chan op.Outcome, 1)
+		c.Nodes[(at+1)%3].Waits().AwaitLock(t.Context(), wait.Lock{Acquire: ownerAsks("late"), Waited: time.Hour}, func(out op.Outcome) { got <- out })
+		<-got
+		c.Do(at, &op.LockBreak{Name: []byte("l"), AnyOwner: true})
+		time.Sleep(20 * time.Second) // The session ends, so the late update opens another.
+		waiters := func() int { return c.Nodes[at].Replica(1).Locks().WaitersFor([]byte("l")) }
+		go deliver()
+		time.Sleep(900 * time.Millisecond)
+		before := waiters()
+		time.Sleep(200 * time.Millisecond)
+		if after := waiters(); before != 1 || after != 0 {
+			t.Errorf("the lock had %d waiters, and then %d", before, after)
 		}
 	})
 }

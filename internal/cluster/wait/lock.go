@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/cpugate"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
@@ -14,8 +15,8 @@ import (
 )
 
 const (
-	// finalAttemptTimeout is how long after its deadline a request may still write. Clients wait only a
-	// little longer for the reply (3 s in package lockrun).
+	// finalAttemptTimeout is how long after its deadline a request may still write, in addition to the time that
+	// a slow cluster needs for that. Clients wait only a little longer for the reply.
 	finalAttemptTimeout = 2500 * time.Millisecond
 	// freshWait is the age up to which a wait at another node begins with a call instead of a watch.
 	freshWait = time.Second
@@ -174,6 +175,8 @@ func (w *lockWait) watched(out op.Outcome) {
 	switch {
 	case out.Done && !out.Found && w.ctx.Err() == nil:
 		w.call(2 * directCallsMax) // The waiters at the back of the queue may have taken the others.
+	case out.Done && !out.Found && w.Keep && !cancelled(w.ctx): // A write could not succeed, and would delay the next slice.
+		w.finish(op.Outcome{})
 	case out.Done || out.Err == errCancelled:
 		w.write()
 	default:
@@ -230,7 +233,7 @@ func (w *lockWait) do(o op.Op) op.Outcome {
 func (w *lockWait) writeContext(after time.Duration) (context.Context, context.CancelFunc) {
 	ctx := cpugate.WithClient(w.s.ctx, w.Client)
 	if deadline, ok := w.ctx.Deadline(); ok {
-		return context.WithDeadline(ctx, deadline.Add(after))
+		return pace.WithDeadline(ctx, deadline.Add(after), w.s.router.Pace().Contention)
 	}
 	return ctx, func() {}
 }

@@ -50,7 +50,7 @@ func (w *lockWait) send(ctx context.Context, node string, id uint32, request op.
 	if left > waitSlice+freshWait { // A short rest is not worth another attempt.
 		req.timeout, req.keep = waitSlice, true
 	}
-	ctx, cancel := context.WithTimeout(ctx, req.timeout+finalAttemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, req.timeout+finalAttemptTimeout+s.router.Pace().Write())
 	defer cancel()
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)

@@ -2,6 +2,7 @@ package wait
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -113,7 +114,8 @@ func (l *scriptedLeader) cancel(waiter uint64) {
 func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 	lockMethod.Handle(e, func(ctx context.Context, req lockRequest) (rpc.Raw, error) {
 		l.call.Store(&req)
-		return l.begin(ctx, 0, req.timeout)()
+		response, err := l.begin(ctx, 0, req.timeout)()
+		return response, cmp.Or(ctx.Err(), err) // A caller that has given up gets no response.
 	})
 	waitMethod.Handle(e, func(ctx context.Context, req waitRequest) (rpc.Raw, error) { return l.begin(ctx, 0, req.timeout)() })
 	cancelMethod.Handle(e, func(context.Context, rpc.Raw) (rpc.Empty, error) {
@@ -218,8 +220,8 @@ func TestLogDecidesALostCall(t *testing.T) {
 		"granted":             {lost: errResponseLost, logged: grant, renewed: grant, token: grant.Int},
 		"granted and expired": {lost: errResponseLost, logged: grant, err: router.ErrUncertain},
 		"not granted":         {lost: errResponseLost, token: later.Int},
-		"forgotten":           {lost: errResponseLost, logged: op.Result{Status: op.Collected}, err: router.ErrUncertain},
-		"never sent":          {lost: rpc.Refuse(errResponseLost), logged: op.Result{Status: op.Collected}, token: later.Int},
+		"forgotten":           {lost: errResponseLost, logged: op.Result{Status: op.Unknown}, err: router.ErrUncertain},
+		"never sent":          {lost: rpc.Refuse(errResponseLost), logged: op.Result{Status: op.Unknown}, token: later.Int},
 	} {
 		withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
 			l.logged, l.renewed, l.acquire = test.logged, test.renewed, after(0, later)
@@ -275,6 +277,31 @@ func TestGrantInFlightAtTheDeadlineIsReturned(t *testing.T) {
 	onBothWrites(t, 2*time.Second, grant, func(t *testing.T, l *scriptedLeader) {
 		if out := l.wait(t.Context(), time.Second); out.Int != grant.Int || out.Err != nil {
 			t.Errorf("the wait ended with %v and the token %d", out.Err, out.Int)
+		}
+	})
+}
+
+func TestGrantAfterTheDeadlineHasTheTimeOfASlowCluster(t *testing.T) {
+	for sync, want := range map[time.Duration]error{time.Millisecond: router.ErrUncertain, 900 * time.Millisecond: nil} {
+		onBothWrites(t, 4500*time.Millisecond, grant, func(t *testing.T, l *scriptedLeader) {
+			l.s.router.Pace().Set(sync, 0)
+			if out := l.wait(t.Context(), 10*time.Millisecond); out.Done != (want == nil) || !errors.Is(out.Err, want) {
+				t.Errorf("with syncs of %v, the wait ended with %v, granted %v", sync, out.Err, out.Done)
+			}
+		})
+	}
+}
+
+func TestSliceThatIsWokenEarlyAtItsEndWritesNothing(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		l.attempt = func(ctx context.Context, _ int) (rpc.Raw, error) { return afterEnd(ctx, op.Result{Done: true}) }
+		l.acquire = after(0, grant)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		got := make(chan op.Outcome, 1)
+		l.s.AwaitLock(ctx, Lock{Acquire: wanted, Waited: time.Hour, Keep: true}, func(out op.Outcome) { got <- out })
+		if out := <-got; out.Done || out.Err != nil || l.leaves.Load() > 0 {
+			t.Errorf("the slice ended with %v, granted %v, and has left the queue %d times", out.Err, out.Done, l.leaves.Load())
 		}
 	})
 }

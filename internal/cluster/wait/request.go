@@ -206,7 +206,7 @@ func (s *Service) cancelAt(node string, c condition) {
 // leaveAt gives up a queue position, which delays the waiters behind it. If that fails, the leader
 // skips the waiter a little later.
 func (s *Service) leaveAt(node string, req leaveRequest) {
-	_, _ = leaveMethod.CallWithin(s.ctx, s.deps.Endpoint, node, leaveTimeout, req)
+	_, _ = leaveMethod.CallWithin(s.ctx, s.deps.Endpoint, node, leaveTimeout+s.router.Pace().RoundTrip(), req)
 }
 
 func (s *Service) decodeResult(id uint32, node string, encoded []byte) (op.Result, error) {

@@ -18,6 +18,9 @@ const (
 	// sessionTTL is one poll and a grace period. It is short because a session holds queue
 	// positions and undelivered results.
 	sessionTTL = waitSlice + 2*time.Second
+	// pollGrace is how long a turn for a lock waits for a poll, in addition to two round trips. A node that does not
+	// poll has probably failed, so its waiters do not get the time for a write.
+	pollGrace = time.Second
 	// resultsBatch is the maximum number of results in one response.
 	resultsBatch = 4096
 )
@@ -175,6 +178,8 @@ type waiter struct {
 	err     error
 	// cancelled is set if the other node has ended the wait early. session.mu guards it until the waiter finishes.
 	cancelled bool
+	// unpolled gives up a turn after pollGrace. It is nil for any other result. session.mu guards it.
+	unpolled *time.Timer
 }
 
 func (s *session) enqueue(w *waiter) {
@@ -205,6 +210,10 @@ func (s *session) finish(w *waiter, res op.Result, err error) {
 	if open {
 		delete(s.waiters, w.number)
 		s.finished = append(s.finished, w)
+	}
+	if _, lock := w.condition.(turnCondition); lock && open && res.Done && res.Found {
+		grace := pollGrace + 2*s.service.router.Pace().RoundTrip()
+		w.unpolled = time.AfterFunc(grace, func() { w.condition.leave(s.service, w.replica) })
 	}
 	s.mu.Unlock()
 	w.cancel(nil)
@@ -273,6 +282,11 @@ func (s *session) takeFinished() []*waiter {
 	s.finished = nil
 	if len(taken) > resultsBatch {
 		taken, s.finished = taken[:resultsBatch], taken[resultsBatch:]
+	}
+	for _, w := range taken {
+		if w.unpolled != nil {
+			w.unpolled.Stop()
+		}
 	}
 	return taken
 }

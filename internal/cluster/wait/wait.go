@@ -43,7 +43,7 @@ const (
 	waitSlice = 5 * time.Second
 	// unboundedWait is the timeout sent for a request without a deadline, which is then renewed.
 	unboundedWait = time.Hour
-	// leaveTimeout is how long a reply waits for the leader to remove the waiter from the queue.
+	// leaveTimeout is how long a reply waits for the leader to remove the waiter from the queue, in addition to a round trip.
 	leaveTimeout = 250 * time.Millisecond
 )
 

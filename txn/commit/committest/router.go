@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -22,6 +23,8 @@ import (
 // Router is a commit.Router without a cluster. It records each call, and applies every operation unless the test
 // has given it another outcome. The keys a and d are in one partition, and b and c in another.
 type Router struct {
+	pace pace.Meter
+
 	Last  op.Timestamp // the last timestamp that it has allocated
 	state placement.State
 
@@ -220,6 +223,7 @@ func (s *Router) Now(context.Context, int) (op.Timestamp, error) {
 
 func (s *Router) Partition(n op.Name) uint32 { return s.state.Find(n.Key).ID }
 func (s *Router) State() *placement.State    { return &s.state }
+func (s *Router) Pace() *pace.Meter          { return &s.pace }
 func (s *Router) Timeout() time.Duration     { return router.DefaultTimeout }
 
 // Set changes the outcomes for a description.

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -45,6 +46,7 @@ type Deps struct {
 	Machine *fsm.Machine
 	Queue   *proposal.Queue
 	Leads   func() bool
+	Pace    *pace.Meter
 }
 
 // NewLatches returns an empty table.

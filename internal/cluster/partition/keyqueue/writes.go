@@ -17,7 +17,8 @@ import (
 // it leaves the key open for a while, so that the retries get through.
 const (
 	forwardedWaitMax = 50 * time.Millisecond
-	// The key stays open for half as long as the write latch has waited, within these bounds.
+	// The key stays open for half as long as the write latch has waited, within these bounds. The upper one grows
+	// by the time for a write, because a rejection passes through the log.
 	openMin = 5 * time.Millisecond
 	OpenMax = 100 * time.Millisecond
 )
@@ -54,6 +55,7 @@ func (t *Latches) Admit(p *proposal.Pending) error {
 			w.timer = time.AfterFunc(forwardedWaitMax, func() { t.rejectForwarded(w) })
 		}
 	}
+	p.Latched = true
 	w.batches = append(w.batches, p)
 	return nil
 }
@@ -210,7 +212,7 @@ func (t *Latches) releaseWrites(u *latch) {
 		t.leave(u)
 		return
 	}
-	time.AfterFunc(min(max(time.Since(w.since)/2, openMin), OpenMax), func() {
+	time.AfterFunc(min(max(time.Since(w.since)/2, openMin), OpenMax+t.deps.Pace.Write()), func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.leave(u)

@@ -24,6 +24,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/histogram"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -52,6 +53,7 @@ type Deps struct {
 	Machine *fsm.Machine
 	Queue   *proposal.Queue
 	Metrics *Metrics
+	Pace    *pace.Meter
 
 	WaitersPerLock int          // 0 means no limit
 	Quota          *WaiterQuota // nil means no limit
@@ -80,6 +82,7 @@ func New(deps Deps) *Table {
 		waits:   &deps.Metrics.LockWait,
 		mono:    deps.Clock.Mono,
 		after:   func(d time.Duration, f func()) { time.AfterFunc(d, f) },
+		pace:    deps.Pace,
 		owns:    deps.Machine.Owns,
 		held:    s.leases.mode,
 		token:   s.leases.token,
@@ -198,7 +201,7 @@ func (s *Table) Wait(ctx context.Context, request Call, then func(op.Result, err
 	s.waiters.add(c, func() { s.contextEnded(c) })
 }
 
-// endWait limits how long a call that has timed out waits for a quorum.
+// endWait limits how long a call that has timed out waits for a quorum, in addition to the time for its write.
 const endWait = 2 * time.Second
 
 // contextEnded ends a call. Only a leader may report that the lock was not available, so it first
@@ -208,7 +211,7 @@ func (s *Table) contextEnded(c *call) {
 		s.waiters.cancel(c)
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.deps.Ctx, endWait)
+	ctx, cancel := pace.WithTimeout(s.deps.Ctx, endWait, s.deps.Pace.Write)
 	defer cancel()
 	err := s.deps.ConfirmLeadership(ctx)
 	if ctx.Err() != nil {

@@ -3,6 +3,7 @@ package locktable
 import (
 	"math"
 	"slices"
+	"time"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -93,7 +94,8 @@ func (w *waitTable) serve(p *waiter) {
 		}
 	}
 	if p.woken && p.state == served {
-		w.unlessChanged(p, detachGrace, w.skip)
+		commits := 1 + time.Duration(min(p.queue.serving.holders, transactionsMax)) // The last holder may revoke its lease first.
+		w.unlessChanged(p, func() time.Duration { return turnGrace + commits*w.pace.Commit() }, w.skip)
 	}
 }
 

@@ -3,7 +3,9 @@ package locktable
 import (
 	"fmt"
 	"testing"
+	"time"
 
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/op"
 )
 
@@ -33,7 +35,7 @@ func TestWokenWaiterThatDoesNotWriteIsSkipped(t *testing.T) {
 		r.watch("w", false)
 		v := r.wait("v")
 		r.unlock("o")
-		r.pass(detachGrace - 1)
+		r.pass(turnGrace - 1)
 		r.drain()
 		r.want(v, "")
 		if leaves {
@@ -46,14 +48,14 @@ func TestWokenWaiterThatDoesNotWriteIsSkipped(t *testing.T) {
 	}
 }
 
-// If every write takes longer than detachGrace, some owner must still get the lock.
+// If every write takes longer than turnGrace, some owner must still get the lock.
 func TestSlowWriteKeepsItsTurnWhileTheLockIsFree(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
 	r.watch("w", false)
 	v := r.watch("v", false)
 	r.unlock("o")
-	r.pass(detachGrace)
+	r.pass(turnGrace)
 	r.want(v, "turn")
 	if res := r.lock(exclusive("w")); !res.Done {
 		t.Errorf("the first owner got %+v", res)
@@ -162,4 +164,42 @@ func TestOwnerThatHasLeftLosesItsTurn(t *testing.T) {
 	if res := r.lock(exclusive("w")); res.Done {
 		t.Error("it has passed the next waiter")
 	}
+}
+
+// The cluster slows down after the waiter's time has begun.
+func TestWaiterHasTheTimeOfASlowCluster(t *testing.T) {
+	slow := new(pace.Meter)
+	slow.Set(900*time.Millisecond, 0)
+	for early, grace := range map[bool]time.Duration{false: turnGrace + 2*slow.Commit(), true: detachGrace + slow.Write()} {
+		r := newHarness(t)
+		r.lock(exclusive("o"))
+		r.wait("first")
+		r.watch("w", early)
+		v := r.wait("v")
+		r.unlock("o")
+		r.unlock("first")
+		r.w.pace = slow
+		r.pass(grace - 1)
+		r.drain()
+		r.want(v, "")
+		r.pass(1)
+		r.drain()
+		r.want(v, "token")
+	}
+}
+
+func TestNewLeaderWaitsForDistantWaiters(t *testing.T) {
+	const roundTrip = 200 * time.Millisecond
+	r := newHarness(t)
+	r.pass(time.Hour)
+	r.w.pace = new(pace.Meter)
+	r.w.pace.Set(0, roundTrip)
+	r.w.lead()
+	near := r.add(Call{Acquire: exclusive("near"), Waited: time.Minute})
+	r.pass(FailoverGrace + failoverRoundTrips*roundTrip - 1)
+	r.drain()
+	r.want(near, "")
+	r.pass(1)
+	r.drain()
+	r.want(near, "token")
 }

@@ -41,7 +41,7 @@ type waiter struct {
 //	attended  its calls have timed out or were answered out of turn  detached
 //	attended  its callers have gone                                  absent
 //	served    its write has not got the lock                         detached
-//	served    detachGrace has passed since its watch was woken       absent
+//	served    turnGrace has passed since its watch was woken         absent
 //	detached  detachGrace has passed, or Table.Leave                 absent
 //	absent    absenceGrace has passed                                removed
 type waiterState uint8

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/histogram"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -36,6 +37,7 @@ type waitTable struct {
 	owns    func(name []byte) bool                // whether the partition owns the lock, as applied
 	held    func(name []byte) lockMode            // how the lock is held, as applied
 	token   func(name, owner []byte) op.Timestamp // see leases.token
+	pace    *pace.Meter
 	perLock int
 	quota   *WaiterQuota
 	count   atomic.Int64 // number of waiters; at 0, lock operations skip the table
@@ -55,13 +57,18 @@ type span struct{ from, to op.Position }
 
 const (
 	// detachGrace is how long a waiter without a call blocks those behind it. A node that waits on
-	// behalf of its client calls again, writes, or calls Leave within this time.
+	// behalf of its client calls again or calls Leave within this time, plus that of a write.
 	detachGrace = time.Second
+	// turnGrace is how long a woken waiter keeps its turn, in addition to the time for its commit. Its write may spend the
+	// default request timeout behind a backlog. If the next waiter were woken meanwhile, their intents would block each other.
+	turnGrace = 5 * time.Second
 	// FailoverGrace is how long a new leader, or one that has gained a range, withholds free locks
 	// from waiters of the previous leader. The longest waiter may be the last to return: nodes
 	// retry at intervals of up to 50 ms and may try the wrong node first.
 	FailoverGrace = 150 * time.Millisecond
-	longAgo       = math.MinInt64
+	// failoverRoundTrips are added to FailoverGrace: a node learns of the change, finds the leader, and subscribes there.
+	failoverRoundTrips = 4
+	longAgo            = math.MinInt64
 	// absenceGrace is how long an absent owner can reclaim its position. Client libraries resend a
 	// command on a new connection after a read timeout.
 	absenceGrace = 5 * time.Second
@@ -166,26 +173,34 @@ func (w *waitTable) remove(p *waiter, res op.Result, err error) {
 // detach keeps the position of a waiter without calls for detachGrace.
 func (w *waitTable) detach(p *waiter) {
 	p.setState(detached)
-	w.unlessChanged(p, detachGrace, w.skip)
+	w.unlessChanged(p, func() time.Duration { return detachGrace + w.pace.Write() }, w.skip)
 }
 
 // skip makes a waiter without calls absent.
 func (w *waitTable) skip(p *waiter) {
 	p.setState(absent)
-	w.unlessChanged(p, absenceGrace, func(p *waiter) { w.remove(p, op.Result{}, nil) })
+	w.unlessChanged(p, func() time.Duration { return absenceGrace }, func(p *waiter) { w.remove(p, op.Result{}, nil) })
 	w.advance(p.queue)
 }
 
-// unlessChanged calls f after a grace period, unless the waiter's state has been set again by then.
-func (w *waitTable) unlessChanged(p *waiter, grace time.Duration, f func(*waiter)) {
-	changes := p.changes
-	w.after(grace, func() {
+// unlessChanged calls f after a grace period, unless the waiter's state has been set again by then. It asks for the
+// period again at its end, because the cluster may have become slower.
+func (w *waitTable) unlessChanged(p *waiter, grace func() time.Duration, f func(*waiter)) {
+	changes, began := p.changes, w.mono()
+	var check func()
+	check = func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if p.changes == changes {
-			f(p)
+		if p.changes != changes {
+			return
 		}
-	})
+		if left := began + grace() - w.mono(); left > 0 {
+			w.after(left, check)
+			return
+		}
+		f(p)
+	}
+	w.after(grace(), check)
 }
 
 // dequeue ends a call that waits for its turn, and passes its waiter to ifLast if that has no other call.
@@ -314,7 +329,7 @@ func (w *waitTable) unblock(s *span) {
 func (w *waitTable) beginFailoverGrace() {
 	began := w.mono()
 	w.began = began
-	w.after(FailoverGrace, func() {
+	w.after(FailoverGrace+failoverRoundTrips*w.pace.RoundTrip(), func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.began != began {

@@ -36,6 +36,7 @@ type Pending struct {
 	WhenFrozen bool           // accepted even if the partition is frozen
 	Expiry     bool           // ends a lease that has run out
 	Urgent     bool           // overtakes the ordinary batches; see Queue
+	Latched    bool           // was submitted behind a transaction that holds one of its keys
 	// AcceptsTimestamp, unless it is nil, must accept the first timestamp of the request's log entry.
 	AcceptsTimestamp TimestampCheck
 	// OnDone is called by Finish. Only the replica's own requests have it.

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/cluster/placement"
@@ -70,6 +71,8 @@ type version struct{ incarnation, seq uint64 }
 
 // peerStatus is the cached status of another node. It accepts responses in any order.
 type peerStatus struct {
+	roundTrip atomic.Int64 // the time.Duration of the last poll
+
 	mu       sync.Mutex
 	at       version
 	stats    nodeStats

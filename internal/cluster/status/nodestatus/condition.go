@@ -41,7 +41,7 @@ func conditionOf(stats nodeStats, own ownVerdicts) placement.Condition {
 	}
 }
 
-// watchSyncs gives the syncMeter a reading once per PollInterval until ctx is done.
+// watchSyncs gives the syncMeter and the pace.Meter a reading once per PollInterval until ctx is done.
 func (m *Monitor) watchSyncs(ctx context.Context) {
 	for {
 		due := time.Now().Add(PollInterval)
@@ -53,20 +53,24 @@ func (m *Monitor) watchSyncs(ctx context.Context) {
 		runtime.Gosched()
 		cpuWait := time.Since(due)
 		now := m.cfg.Clock.Mono()
-		m.syncs.add(now, m.cfg.Log.SyncProgress(), cpuWait, m.peerSyncTimes(now))
+		syncs, roundTrips := m.peerTimes(now)
+		m.syncs.add(now, m.cfg.Log.SyncProgress(), cpuWait, syncs)
+		// This node counts as fast, so that one slow disk among three changes nothing.
+		m.cfg.Router.Pace().Set(upperMedian(append(syncs, 0)), upperMedian(roundTrips))
 	}
 }
 
-// peerSyncTimes returns diskSpeed.high of the other nodes that have recently reported one.
-func (m *Monitor) peerSyncTimes(now time.Duration) (times []time.Duration) {
+// peerTimes returns diskSpeed.high of the other nodes that have recently reported one, and the durations of the recent polls.
+func (m *Monitor) peerTimes(now time.Duration) (syncs, roundTrips []time.Duration) {
 	for _, node := range m.Peers() {
 		seen, polled := m.cache.get(node)
 		if !polled || now-seen.at > peerSpeedFor {
 			continue
 		}
 		if _, own := seen.status.verdicts(); own.speed.high > 0 {
-			times = append(times, own.speed.high)
+			syncs = append(syncs, own.speed.high)
 		}
+		roundTrips = append(roundTrips, time.Duration(seen.status.roundTrip.Load()))
 	}
-	return times
+	return syncs, roundTrips
 }

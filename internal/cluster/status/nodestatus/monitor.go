@@ -194,6 +194,7 @@ func (m *Monitor) fetch(ctx context.Context, node string, status *peerStatus) er
 	resp, err := statusRPC.Call(ctx, m.cfg.Endpoint, node, statusRequest{since: status.version()})
 	if err == nil {
 		status.apply(&resp, began)
+		status.roundTrip.Store(int64(m.cfg.Clock.Mono() - began))
 	}
 	return err
 }
@@ -233,8 +234,7 @@ func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResp
 	resp := m.local.since(req.since, m.cfg.Clock.Mono())
 	resp.own = m.ownVerdicts()
 	// A leader that waits for a commit must learn of a slow sync here before the next reading.
-	progress := m.cfg.Log.SyncProgress()
-	resp.own.speed.high = max(resp.own.speed.high, progress.Last, progress.Running)
+	resp.own.speed.high = max(resp.own.speed.high, m.cfg.Log.SyncProgress().Latest())
 	return resp, nil
 }
 

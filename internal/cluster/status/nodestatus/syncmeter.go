@@ -98,8 +98,11 @@ func speedOf(readings []syncReading) diskSpeed {
 	return speed
 }
 
-// upperMedian sorts values and returns a median that fewer than half of them exceed.
+// upperMedian sorts values and returns a median that fewer than half of them exceed, or 0 if there are none.
 func upperMedian(values []time.Duration) time.Duration {
+	if len(values) == 0 {
+		return 0
+	}
 	slices.Sort(values)
 	return values[len(values)/2]
 }

@@ -1,0 +1,98 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+)
+
+const slowSync = 900 * time.Millisecond
+
+func blockedByTxn(id op.TxnID) op.Result {
+	return op.Result{Status: op.Blocked, Intent: &op.Intent{Txn: id, Name: op.Key([]byte(lowKey)), Primary: op.Key([]byte(highKey))}}
+}
+
+// scriptIntents makes each write take a time. An operation on a key meets the intents of some committed transactions in turn.
+func (s *scripted) scriptIntents(write time.Duration, intents op.TxnID) {
+	s.scriptOps(func(_ message, o op.Op) op.Result {
+		if !o.ReadOnly() {
+			time.Sleep(write)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		switch o.(type) {
+		case *op.TxnRead:
+			return op.Result{Found: true, Txn: &op.TxnState{Status: op.TxnCommitted, At: 1}}
+		case *op.Resolve:
+			intents--
+		default:
+			if intents > 0 {
+				return blockedByTxn(intents)
+			}
+		}
+		return done
+	})
+}
+
+func TestWriteBehindIntentsHasTheTimeOfASlowCluster(t *testing.T) {
+	for name, test := range map[string]struct {
+		sync, within time.Duration
+		intents      op.TxnID
+		done         bool
+	}{
+		"slow disks":         {slowSync, time.Minute, 3, true},
+		"endless contention": {slowSync, 2 * time.Minute, 1000, false},
+		"a backlog":          {time.Millisecond, DefaultTimeout, 3, false},
+	} {
+		runScripted(t, oneRange, func(s *scripted) {
+			s.Pace().Set(test.sync, 0)
+			s.scriptIntents(5*slowSync, test.intents)
+			began := time.Now()
+			out := s.Do(s.ctx, []op.Op{set(lowKey)})[0]
+			if took := time.Since(began); out.Done != test.done || took > test.within {
+				t.Errorf("%s: the write ended after %v with %v", name, took, out.Err)
+			}
+			time.Sleep(time.Minute)
+		})
+	}
+}
+
+func TestOutageOfASlowClusterFailsAtTheRequestTimeout(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		s.Pace().Set(slowSync, 0)
+		s.script(func(context.Context, message) (rpc.Raw, error) { return rpc.Raw{codeNotLeader}, nil })
+		began := time.Now()
+		out := s.Do(s.ctx, []op.Op{set(lowKey)})[0]
+		if took := time.Since(began); !errors.Is(out.Err, ErrClusterDown) || took > DefaultTimeout {
+			t.Errorf("the write ended after %v with %v", took, out.Err)
+		}
+	})
+}
+
+func TestReadThatDoesNotWaitStopsAtTheNextIntent(t *testing.T) {
+	for intents, want := range map[op.TxnID]op.Status{1: op.OK, 2: op.Conflict} {
+		runScripted(t, oneRange, func(s *scripted) {
+			s.scriptIntents(time.Millisecond, intents)
+			if out := s.Try(s.ctx, []op.Op{&op.Version{Name: op.Key([]byte(lowKey))}})[0]; out.Err != nil || out.Status != want {
+				t.Errorf("behind %d intents, the read ended with %+v", intents, out)
+			}
+		})
+	}
+}
+
+// An intent without a record may be that of a slow commit, or of a coordinator that has failed.
+func TestRecordHasTheTimeOfASlowCommit(t *testing.T) {
+	runScripted(t, oneRange, func(s *scripted) {
+		s.Pace().Set(slowSync, 0)
+		for age, want := range map[time.Duration]bool{10 * slowSync: true, RecordDelay + s.Pace().Commit(): false} {
+			intent := &op.Intent{Prewritten: op.Timestamp(s.clock.Load()).Add(-age.Milliseconds() - 1)}
+			if got, err := mayCreateRecord(s.ctx, s.Router, intent); got != want || err != nil {
+				t.Errorf("after %v, mayCreateRecord returned %v, %v", age, got, err)
+			}
+		}
+	})
+}

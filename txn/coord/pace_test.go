@@ -1,0 +1,66 @@
+package coord
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/cluster/upgrade/clusterversion"
+	"kahuna/internal/op"
+	"kahuna/txn/commit/committest"
+)
+
+// onBothPaces runs a test on a cluster with fast disks, and on one whose syncs take 0.9 s.
+func onBothPaces(t *testing.T, test func(t *testing.T, c *Coordinator, slow bool)) {
+	for slow, sync := range map[bool]time.Duration{false: time.Millisecond, true: 900 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &scriptedRouter{Router: committest.NewRouter(nil), version: clusterversion.New(op.Newest)}
+			s.Pace().Set(sync, 0)
+			c := New(s, DefaultOptions())
+			defer c.Close()
+			test(t, c, slow)
+		})
+	}
+}
+
+// slowCommit is the time for three writes with such syncs.
+const slowCommit = 13500 * time.Millisecond
+
+// The intents of a failed coordinator block their keys until the deadline, so only a slow cluster may have a late one.
+func TestDeadlineOfACommit(t *testing.T) {
+	onBothPaces(t, func(t *testing.T, c *Coordinator, slow bool) {
+		direct, _ := c.directTxn(t.Context(), false)
+		x, _ := c.begin(t.Context())
+		buffered, _ := x.timeLimits(t.Context())
+		for _, timeout := range []time.Duration{direct.Timeout, buffered.Timeout} {
+			if slow && timeout < slowCommit || !slow && timeout > 2100*time.Millisecond {
+				t.Errorf("slow %v: a commit has %v", slow, timeout)
+			}
+		}
+	})
+}
+
+func TestSlowCommitIsNoOutageOnASlowCluster(t *testing.T) {
+	onBothPaces(t, func(t *testing.T, c *Coordinator, slow bool) {
+		defer c.outage.watch()()
+		time.Sleep(slowCommit)
+		early := c.outage.suspected()
+		time.Sleep(slowCommit)
+		if late := c.outage.suspected(); early == slow || !late {
+			t.Errorf("slow %v: the suspicion is %v, and later %v", slow, early, late)
+		}
+	})
+}
+
+func TestOnlyTheDefaultTimeoutGrowsOnASlowCluster(t *testing.T) {
+	onBothPaces(t, func(t *testing.T, c *Coordinator, slow bool) {
+		for timeout, expires := range map[time.Duration]bool{0: !slow, 5 * time.Second: true} {
+			x, _ := c.Begin(t.Context(), BeginOptions{Timeout: timeout})
+			time.Sleep(slowCommit)
+			if _, err := x.Commit(t.Context()); errors.Is(err, ErrTimedOut) != expires {
+				t.Errorf("slow %v, timeout %v: the commit returned %v", slow, timeout, err)
+			}
+		}
+	})
+}
