@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
@@ -23,15 +24,13 @@ import (
 	"kahuna/tests/sim/datadir"
 )
 
-var churnSeeds = flag.Int("churn-seeds", 0, "how many seeds TestChurn runs, from 1 on; 0: none")
+var churnSeeds = flag.Int("churn-seeds", 1, "number of seeds of TestChurn")
 
 // TestChurn randomly splits, merges and moves partitions on five nodes while clients increment
 // counters. Messages are lost, and one node at a time is partitioned, stopped or killed during a
 // change. Afterwards every increment is applied once and all replicas are equal.
 func TestChurn(t *testing.T) {
-	if *churnSeeds == 0 {
-		t.Skip("-churn-seeds says how many to run")
-	}
+	longtest.SkipIfShort(t)
 	done := map[string]int{}
 	for seed := uint64(1); seed <= uint64(*churnSeeds); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -39,12 +38,16 @@ func TestChurn(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { newChurn(t, dir, seed, done).run() })
 		})
 	}
-	for _, what := range []string{"split", "merge", "move", "cut off", "stopped", "killed", "counted"} {
-		if done[what] == 0 {
-			t.Errorf("nothing was %s: %v", what, done)
-		}
+	if missing := missingEvents(done); len(missing) > 0 {
+		t.Errorf("vacuous run: the events %q did not occur", missing)
 	}
 	t.Log(done)
+}
+
+// missingEvents returns the events that TestChurn requires and that done has not counted.
+func missingEvents(done map[string]int) []string {
+	required := []string{"split", "merge", "move", "cut off", "stopped", "killed", "counted"}
+	return slices.DeleteFunc(required, func(event string) bool { return done[event] > 0 })
 }
 
 const churnNodes = 5
@@ -90,10 +93,14 @@ func (h *churn) run() {
 		rng := rand.New(rand.NewPCG(h.rng.Uint64(), uint64(i)))
 		clients.Go(func() { h.count(rng, i) })
 	}
-	for range 40 {
+	// Scheduling decides which changes succeed, so the run continues until every event has occurred.
+	const stepsMin, stepsMax = 40, 400
+	complete := false
+	for step := 0; step < stepsMin || !complete && step < stepsMax; step++ {
 		h.disturb()
 		h.change()
 		time.Sleep(time.Duration(h.rng.IntN(3000)) * time.Millisecond)
+		h.locked(func() { complete = len(missingEvents(h.done)) == 0 })
 	}
 	h.comeBack()
 	h.c.Net.SetFaults(simnet.Faults{})
@@ -170,13 +177,13 @@ func (h *churn) disturb() {
 		if h.away < 0 {
 			h.away = h.rng.IntN(churnNodes)
 			h.c.Net.Isolate(clustertest.Address(h.away))
-			h.done["cut off"]++
+			h.locked(func() { h.done["cut off"]++ })
 		}
 	case 6:
 		if h.away < 0 {
 			h.away = h.rng.IntN(churnNodes)
 			h.locked(func() { h.c.Stop(h.away) })
-			h.done["stopped"]++
+			h.locked(func() { h.done["stopped"]++ })
 		}
 	}
 }
@@ -249,6 +256,7 @@ func (h *churn) kill(i int) {
 		node = h.c.Nodes[i]
 		h.killed[node] = true
 		h.c.Net.Down(clustertest.Address(i))
+		synctest.Wait() // The node must not write during the copy.
 		from, to := h.c.Config(i).DataDir, filepath.Join(h.dir, fmt.Sprint("copy", h.done["killed"]))
 		if err := datadir.Copy(from, to); err != nil {
 			h.t.Fatal(err)
