@@ -36,7 +36,7 @@ const (
 	notJoined  // Nothing was changed, and the first commands should run separately.
 )
 
-// errNoTimestamp reports that the oracle did not respond within pipelineTimeout.
+// errNoTimestamp reports that the oracle did not respond in time; see pipelineTimeout.
 var errNoTimestamp = errors.New("coord: no timestamp for joined commands")
 
 // join is the state of runJoined.

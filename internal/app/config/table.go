@@ -148,7 +148,8 @@ func clients(c *Config) []Setting {
 		{Key: "request-timeout-ms", value: milliseconds(&c.Router.Timeout, 100*time.Millisecond, time.Hour),
 			Help: "Maximum time a command waits for a leader or for queue space before it fails. Higher values hide " +
 				"longer elections, but waiting commands hold memory. A request above 64 KiB that has been sent gets " +
-				"8 s more per MiB, and one that waits for memory in a queue that advances gets five times as long."},
+				"8 s more per MiB, and one that waits for memory in a queue that advances gets five times as long. " +
+				"With slow disks or distant nodes, a command that waits for a transaction gets more time."},
 		{Key: "election-timeout-ms", value: milliseconds(&c.Timing.HeartbeatTimeout, 100*time.Millisecond, time.Minute),
 			Help: "Time without contact after which followers replace a frozen or unreachable leader. A leader whose " +
 				"process has ended is replaced at once. Use the same value on all nodes: at least five round trips " +

@@ -25,7 +25,8 @@ func slowestHealthy() []impairment {
 			})
 		}},
 		{name: "contention between distant sites", inject: func(t *trial) {
-			t.contend(func() { t.Net.SetFaults(simnet.Faults{Latency: 100 * time.Millisecond}) })
+			t.Net.SetFaults(simnet.Faults{Latency: 100 * time.Millisecond})
+			t.contend(func() {})
 		}},
 	}
 }
@@ -52,7 +53,7 @@ func (t *trial) contend(slowDown func()) {
 	c := &contention{trial: t, ctx: ctx, began: time.Now()}
 	var queues []*lockQueue
 	for name, use := range lockUsers {
-		q := &lockQueue{contention: c, use: use, names: t.names(name)}
+		q := &lockQueue{contention: c, use: use, names: t.names(name), seen: map[string]bool{}}
 		t.keep(0, "LOCK "+q.names[0]+" first 3600000").Close()
 		q.join(0, earlyWaiters)
 		queues = append(queues, q)
@@ -197,6 +198,7 @@ type lockQueue struct {
 	*contention
 	names []string
 	use   lockUser
+	seen  map[string]bool // the owners that LOCKQUEUE has listed
 
 	mu    sync.Mutex
 	order []int // the waiters that have held the lock
@@ -218,11 +220,9 @@ func (q *lockQueue) join(from, to int) {
 			})
 		})
 		q.as("observer", i, func(u user) {
-			began := time.Now()
-			isNew := func(w client.Reply) bool { return w.Field("waited-ms").Int <= time.Since(began).Milliseconds() }
-			for clock.Pause(arrived, 100*time.Millisecond) {
-				if slices.ContainsFunc(u.do("LOCKQUEUE %s", q.names[0]).Parts, isNew) {
-					break
+			for known := len(q.seen); len(q.seen) == known && clock.Pause(arrived, 100*time.Millisecond); {
+				for _, w := range u.do("LOCKQUEUE %s", q.names[0]).Parts {
+					q.seen[w.Field("owner").Text] = true
 				}
 			}
 		})

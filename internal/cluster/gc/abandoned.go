@@ -27,8 +27,8 @@ type Transaction struct {
 // txnLifetimeMax, after which no prewrite of its transaction can arrive.
 //
 // An intent is abandoned intentGrace after its prewrite, regardless of the transaction's age. The
-// record is written within router.RecordDelay of the intent or not at all. If it comes later all
-// the same, it finds an aborted record and is refused.
+// record is written within router.RecordDelay of the intent or not at all. Both times grow by that for a commit.
+// If the record comes later all the same, it finds an aborted record and is refused.
 const (
 	RecordGrace    = 5 * time.Second
 	intentGrace    = router.RecordDelay + RecordGrace

@@ -42,6 +42,8 @@ func TestContendedLock(t *testing.T) {
 		go w.Nodes[0].Waits().Wait(t.Context(), &op.LockAcquire{Name: o.Name, Owner: []byte("writer"), TTLMilli: 60000})
 		time.Sleep(time.Second)
 		w.is("a reader behind a waiter", true)(w.lessor().Contended(t.Context(), o))
+		o.Owner = []byte("reader")
+		w.is("the holder", false)(w.lessor().Contended(t.Context(), o))
 	})
 }
 
@@ -54,6 +56,7 @@ func TestOnlyAMarkedLeaseOfItsHolderSavesTheWrite(t *testing.T) {
 		w.Do(0, attach)
 		w.is("a marked lease", true)(s.Announces(ctx, attach, &op.LeaseHeld{ID: id}))
 		w.is("another holder", false)(s.Announces(ctx, attach, &op.LeaseHeld{ID: id, Binding: 7}))
+		w.is("another lock", false)(s.Announces(ctx, &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Holder([]byte("m"), []byte("me"))}}, nil))
 		w.is("another user", false)(s.Announces(ctx, &op.LeaseAttach{Member: attach.Member, Caller: op.Caller{User: []byte("other")}}, nil))
 		w.Do(0, &op.LeaseSeal{ID: id})
 		w.is("a sealed lease", false)(s.Announces(ctx, attach, nil))

@@ -128,8 +128,13 @@ func (s *Service) Contended(ctx context.Context, o *op.LockAcquire) (bool, error
 	if s.SharePartition(o.Lease.Name(), o.Target()) {
 		return false, nil
 	}
-	out := s.router.Try(ctx, []op.Op{&op.LockQueue{Name: o.Name, Limit: 1}, &op.Version{Name: o.Target()}})
-	queue, record := &out[0], &out[1]
+	out := s.router.Try(ctx, []op.Op{
+		&op.LockQueue{Name: o.Name, Limit: 1}, &op.Version{Name: o.Target()}, &op.LockInfo{Name: o.Name, Owner: o.Owner},
+	})
+	queue, record, ownHold := &out[0], &out[1], &out[2]
+	if ownHold.Found { // A holder needs no place in the queue, which may be full.
+		return false, nil
+	}
 	taken := record.Found && !o.Shared && o.Permits <= 1
 	return len(queue.Sub) > 0 || queue.Int > 0 || record.Status == op.Conflict || taken, unavailable(cmp.Or(queue.Err, record.Err))
 }

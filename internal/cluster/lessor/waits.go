@@ -79,11 +79,16 @@ func (s *Service) Watch(id op.LeaseID) (ended context.Context, stop func()) {
 	}
 }
 
-// Announces reports whether a lease passes a waiter's preconditions, and its leader will announce its end. held may be nil.
+// Announces reports whether a lease passes a waiter's preconditions and lists its hold, and whether its
+// leader will announce its end. held may be nil.
 func (s *Service) Announces(ctx context.Context, attach *op.LeaseAttach, held *op.LeaseHeld) (bool, error) {
 	state, _, err := s.readLease(ctx, attach.ID)
 	passes := err == nil && !state.Sealed && attach.Caller.MayUse(&state) && (held == nil || held.Binding == state.Binding)
-	return passes && state.Waited, unavailable(err)
+	if !passes || !state.Waited {
+		return false, unavailable(err)
+	}
+	listed, err := existing(ctx, s.router, []op.Name{attach.ID.Attachment(attach.Name)})
+	return len(listed) > 0, unavailable(err)
 }
 
 // check reads a watched lease and schedules the next check.

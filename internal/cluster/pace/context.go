@@ -43,12 +43,12 @@ func WithTimeout(parent context.Context, d time.Duration, estimate func() time.D
 	return WithDeadline(parent, time.Now().Add(d), estimate)
 }
 
-// end returns the context's own deadline. It requires c.mu.
+// end returns the context's own deadline, which never moves back. It requires c.mu.
 func (c *Context) end() time.Time {
-	if c.estimate == nil {
-		return c.until
+	if c.estimate != nil && c.inner.Err() == nil {
+		c.until = c.from.Add(max(c.estimate(), c.until.Sub(c.from)))
 	}
-	return c.from.Add(max(c.estimate(), c.until.Sub(c.from)))
+	return c.until
 }
 
 func (c *Context) expire() {
@@ -79,9 +79,7 @@ func (c *Context) Extend(d time.Duration) {
 func (c *Context) Allow(estimate func() time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.inner.Err() == nil {
-		c.from, c.estimate = time.Now(), estimate
-	}
+	c.from, c.estimate = time.Now(), estimate
 }
 
 // Deadline returns the deadline as it is now.

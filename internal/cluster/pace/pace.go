@@ -4,7 +4,7 @@
 // suits both: it would either abort all commits of the second, or let a failed node block the keys of the first for
 // a long time. A timeout that waits for writes is therefore a fixed time plus an estimate of this package.
 //
-// The estimates follow the disks and the links, and not the latency of requests, so a backlog or an election does
+// The estimates follow the disks and the links, and not the latency of writes, so a backlog of writes or an election does
 // not raise them. Nodes need not agree on them, because no safety argument rests on a timeout.
 package pace
 
@@ -24,7 +24,14 @@ const (
 	// commitsPerContention is the number of other commits that a request outwaits.
 	commitsPerContention = 4
 
-	// WriteMax and CommitMax bound the estimates, so that the timeouts of a node with a hung disk still end.
+	// ownReadingsMax is how many readings the other nodes take to report a slowdown that they share with this one.
+	ownReadingsMax = 3
+	// ownSlack is the difference between disks that does not matter.
+	ownSlack = 20 * time.Millisecond
+
+	// roundTripMax bounds the effect of nodes that are short of CPU, and so answer late.
+	roundTripMax = 250 * time.Millisecond
+	// WriteMax and CommitMax bound the estimates, so that the timeouts still end while disks hang.
 	WriteMax  = 5 * time.Second
 	CommitMax = writesPerCommit * WriteMax
 )
@@ -35,12 +42,19 @@ type Meter struct {
 	OwnSync func() time.Duration
 
 	sync, roundTrip atomic.Int64
+	// slower counts the consecutive readings in which OwnSync was far above the usual time.
+	slower atomic.Int64
 }
 
-// Set records how long a sync of the other nodes usually takes, and a round trip to them.
+// Set records a reading: how long a sync takes on most nodes, and a round trip to them. The caller takes one each second.
 func (m *Meter) Set(sync, roundTrip time.Duration) {
 	m.sync.Store(int64(sync))
-	m.roundTrip.Store(int64(roundTrip))
+	m.roundTrip.Store(int64(min(roundTrip, roundTripMax)))
+	if m.OwnSync != nil && m.OwnSync() > 2*sync+ownSlack {
+		m.slower.Add(1)
+	} else {
+		m.slower.Store(0)
+	}
 }
 
 // RoundTrip returns the time for a call to another node that waits for nothing there.
@@ -57,7 +71,7 @@ func (m *Meter) Write() time.Duration {
 		return 0
 	}
 	sync := time.Duration(m.sync.Load())
-	if m.OwnSync != nil {
+	if m.OwnSync != nil && m.slower.Load() <= ownReadingsMax { // Otherwise the others commit without this disk.
 		sync = max(sync, m.OwnSync())
 	}
 	return min(syncsPerWrite*sync+roundTripsPerWrite*m.RoundTrip(), WriteMax)

@@ -215,7 +215,8 @@ func (pr *proposer) buildEntry(d *draft) entry {
 	return entry{batches: batches, taken: d.taken, data: data, ticket: d.ticket, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
 }
 
-// renewalGrace is how long clients have to renew their leases after an outage of the oracle.
+// renewalGrace is how long clients have to renew their leases after an outage of the oracle, in addition to the
+// time for a write.
 const renewalGrace = time.Second
 
 // deferExpiries withdraws the expiries among batches for renewalGrace after the oracle has returned.
@@ -223,7 +224,7 @@ const renewalGrace = time.Second
 // The leader proposes a withdrawn expiry again a little later.
 func (pr *proposer) deferExpiries(batches []*proposal.Pending) {
 	if pr.oracleFailed {
-		pr.oracleFailed, pr.expiriesFrom = false, pr.cfg.Clock.Mono()+renewalGrace
+		pr.oracleFailed, pr.expiriesFrom = false, pr.cfg.Clock.Mono()+renewalGrace+pr.cfg.Pace.Write()
 	}
 	if pr.expiriesFrom == 0 || pr.cfg.Clock.Mono() >= pr.expiriesFrom {
 		pr.expiriesFrom = 0

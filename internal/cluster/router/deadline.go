@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"kahuna/internal/cluster/pace"
@@ -38,9 +39,14 @@ func (t *task) allowRetry() {
 	if t.rejected.IsZero() {
 		t.rejected = time.Now()
 	}
-	if pass := pace.ContextOf(t.ctx); pass != nil && !t.unresolved && time.Since(t.rejected) < t.r.pace.Contention() {
+	if pass := pace.ContextOf(t.ctx); pass != nil && time.Since(t.rejected) < t.r.pace.Contention() {
 		pass.Allow(t.r.pace.Commit)
 	}
+}
+
+// metOutage reports whether the pass runs only by allowRetry, and an intent depends on a partition that is unavailable.
+func (t *task) metOutage() bool {
+	return errors.Is(t.cause, ErrClusterDown) && !t.rejected.IsZero() && time.Since(t.rejected) >= t.r.timeout
 }
 
 // GateWait returns how long a leader lets a read wait at the CPU gate before it responds with op.Again.

@@ -61,16 +61,24 @@ func TestWriteBehindIntentsHasTheTimeOfASlowCluster(t *testing.T) {
 	}
 }
 
+// The partition without a leader has the key, or the record of an intent on the key.
 func TestOutageOfASlowClusterFailsAtTheRequestTimeout(t *testing.T) {
-	runScripted(t, oneRange, func(s *scripted) {
-		s.Pace().Set(slowSync, 0)
-		s.script(func(context.Context, message) (rpc.Raw, error) { return rpc.Raw{codeNotLeader}, nil })
-		began := time.Now()
-		out := s.Do(s.ctx, []op.Op{set(lowKey)})[0]
-		if took := time.Since(began); !errors.Is(out.Err, ErrClusterDown) || took > DefaultTimeout {
-			t.Errorf("the write ended after %v with %v", took, out.Err)
-		}
-	})
+	for _, key := range []string{highKey, lowKey} {
+		runScripted(t, twoRanges, func(s *scripted) {
+			s.Pace().Set(slowSync, 0)
+			s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+				if m.partition == 1 {
+					return allAre(m, blockedByTxn(1))
+				}
+				return rpc.Raw{codeNotLeader}, nil
+			})
+			began := time.Now()
+			out := s.Do(s.ctx, []op.Op{set(key)})[0]
+			if took := time.Since(began); !errors.Is(out.Err, ErrClusterDown) || took > DefaultTimeout {
+				t.Errorf("the write of %q ended after %v with %v", key, took, out.Err)
+			}
+		})
+	}
 }
 
 func TestReadThatDoesNotWaitStopsAtTheNextIntent(t *testing.T) {

@@ -25,7 +25,7 @@ const (
 	inOrder
 )
 
-// request is one call of the router. It runs in passes, each within the request timeout. A pass ends
+// request is one call of the router. It runs in passes, each with the timeout of deadline.go. A pass ends
 // early, and leaves the operations that have not run with ErrDeferred, in two cases:
 //
 //   - The results have reached passBytes, and must be charged to the client's Meter.

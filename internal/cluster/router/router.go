@@ -145,7 +145,8 @@ func (r *Router) DoFirstRun(ctx context.Context, ops []op.Op, buf []op.Outcome) 
 }
 
 // Try is like Do, but an operation that finds the intent of a running transaction returns
-// op.Conflict instead of waiting. Result.Intent is the last intent that an operation has met, even if it was resolved.
+// op.Conflict instead of waiting. So does a read that finds the intents of two transactions in turn on one name.
+// Result.Intent is the last intent that an operation has met, even if it was resolved.
 func (r *Router) Try(ctx context.Context, ops []op.Op) []op.Outcome {
 	return r.run(ctx, mvcc.Latest, ops, failOnIntents)
 }

@@ -18,16 +18,15 @@ import (
 // task runs some single-partition operations of a request.
 type task struct {
 	request
-	ctx        context.Context
-	remaining  []int // The indexes of the operations without an outcome, in order.
-	cause      error // Why the last round left some operations without an outcome.
-	freed      bool  // Whether the last round resolved an intent or passed a barrier.
-	moved      bool  // Whether a partition has rejected a key that it no longer owns.
-	oversized  bool  // Whether a partition has rejected an operation as op.Oversized.
-	failed     bool  // Whether a whole batch has failed.
-	gated      bool  // Whether a leader has spent the last round on a long read, or on its wait for a turn.
-	unresolved bool  // Whether the last attempt to resolve an intent has failed.
-	intents    IntentResolver
+	ctx       context.Context
+	remaining []int // The indexes of the operations without an outcome, in order.
+	cause     error // Why the last round left some operations without an outcome.
+	freed     bool  // Whether the last round resolved an intent or passed a barrier.
+	moved     bool  // Whether a partition has rejected a key that it no longer owns.
+	oversized bool  // Whether a partition has rejected an operation as op.Oversized.
+	failed    bool  // Whether a whole batch has failed.
+	gated     bool  // Whether a leader has spent the last round on a long read, or on its wait for a turn.
+	intents   IntentResolver
 	// rejected is when a leader first rejected an operation, or zero.
 	rejected time.Time
 	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
@@ -50,7 +49,7 @@ func (t *task) run() {
 			backoff = Backoff{}
 			continue
 		}
-		if !backoff.Pause(t.ctx, t.r.Table, t.r.Routes().Find(t.ops[t.remaining[0]])) {
+		if t.metOutage() || !backoff.Pause(t.ctx, t.r.Table, t.r.Routes().Find(t.ops[t.remaining[0]])) {
 			t.giveUp()
 			return
 		}
@@ -313,7 +312,6 @@ func (t *task) conflicts(intent, earlier *op.Intent, read bool) bool {
 		return true
 	}
 	running, err := t.intents.Resolve(t.ctx, t.r, intent)
-	t.unresolved = err != nil
 	t.allowRetry()
 	switch {
 	case err != nil:

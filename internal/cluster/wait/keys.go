@@ -230,7 +230,7 @@ func (w *keyWait) end(woken []wakeUp, complete bool, err error) {
 }
 
 // attempt tries all keys, and reports whether the command is complete. It first lets earlier
-// waiters take their elements, for at most wakeTimeout.
+// waiters take their elements, for at most wakeTime.
 func (w *keyWait) attempt(ctx context.Context) (complete bool, err error) {
 	admitCtx, cancel := context.WithTimeout(ctx, w.s.wakeTime())
 	defer cancel()

@@ -237,7 +237,7 @@ func (t *KeyTable) Observe(changes []mvcc.Change) {
 func (t *KeyTable) PartitionChanged(id uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.graceEnd = time.Now().Add(locktable.FailoverGrace)
+	t.graceEnd = time.Now().Add(locktable.FailoverTime(t.s.router.Pace()))
 	t.evictReaders(id)
 	for _, q := range t.queues {
 		r := q.replica

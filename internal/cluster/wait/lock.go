@@ -16,7 +16,7 @@ import (
 
 const (
 	// finalAttemptTimeout is how long after its deadline a request may still write, in addition to the time that
-	// a slow cluster needs for that. Clients wait only a little longer for the reply.
+	// a slow cluster needs for that.
 	finalAttemptTimeout = 2500 * time.Millisecond
 	// freshWait is the age up to which a wait at another node begins with a call instead of a watch.
 	freshWait = time.Second
@@ -284,7 +284,7 @@ func (c turnCondition) leave(_ *Service, at *partition.Replica) {
 
 func (c turnCondition) release(s *Service, _ *op.Result) { s.running.Go(func() { c.leaveQueue(s) }) }
 
-// leaveQueue gives up the waiter's position at the current leader. It blocks for at most leaveTimeout.
+// leaveQueue gives up the waiter's position at the current leader. It blocks only briefly; see leaveTimeout.
 func (c turnCondition) leaveQueue(s *Service) {
 	id := s.router.Partition(c.name())
 	if replica := s.deps.Replica(id); replica != nil && replica.Leads() {

@@ -254,6 +254,7 @@ func (s *session) close() {
 	s.mu.Lock()
 	waiters, finished := s.waiters, s.finished
 	s.waiters, s.finished = nil, nil
+	stopPollGrace(finished)
 	s.mu.Unlock()
 	for _, w := range waiters {
 		w.cancel(nil)
@@ -283,10 +284,15 @@ func (s *session) takeFinished() []*waiter {
 	if len(taken) > resultsBatch {
 		taken, s.finished = taken[:resultsBatch], taken[resultsBatch:]
 	}
-	for _, w := range taken {
+	stopPollGrace(taken)
+	return taken
+}
+
+// stopPollGrace requires session.mu.
+func stopPollGrace(finished []*waiter) {
+	for _, w := range finished {
 		if w.unpolled != nil {
 			w.unpolled.Stop()
 		}
 	}
-	return taken
 }

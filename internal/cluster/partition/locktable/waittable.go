@@ -74,6 +74,11 @@ const (
 	absenceGrace = 5 * time.Second
 )
 
+// FailoverTime returns FailoverGrace plus the round trips of a returning waiter.
+func FailoverTime(m *pace.Meter) time.Duration {
+	return FailoverGrace + failoverRoundTrips*m.RoundTrip()
+}
+
 // WaiterQuota limits the number of lock waiters across all partitions of a node.
 type WaiterQuota struct {
 	Max   int64
@@ -329,7 +334,7 @@ func (w *waitTable) unblock(s *span) {
 func (w *waitTable) beginFailoverGrace() {
 	began := w.mono()
 	w.began = began
-	w.after(FailoverGrace+failoverRoundTrips*w.pace.RoundTrip(), func() {
+	w.after(FailoverTime(w.pace), func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.began != began {

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"kahuna/internal/cluster/placement"
@@ -71,13 +70,30 @@ type version struct{ incarnation, seq uint64 }
 
 // peerStatus is the cached status of another node. It accepts responses in any order.
 type peerStatus struct {
-	roundTrip atomic.Int64 // the time.Duration of the last poll
-
 	mu       sync.Mutex
 	at       version
 	stats    nodeStats
 	own      ownVerdicts
 	replicas map[uint32]timedReport
+	polls    []time.Duration // the durations of the last pollsKept polls
+}
+
+const pollsKept = 3
+
+func (s *peerStatus) notePoll(took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.polls = append(s.polls[max(0, len(s.polls)+1-pollsKept):], took)
+}
+
+// roundTrip returns the duration of the shortest recent poll, or 0. Unlike rpc.Endpoint.RoundTrip, it rises within seconds.
+func (s *peerStatus) roundTrip() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.polls) == 0 {
+		return 0
+	}
+	return slices.Min(s.polls)
 }
 
 type nodeStats struct{ diskUsed, diskFree, opsPerSec uint64 }

@@ -55,12 +55,11 @@ func (m *Monitor) watchSyncs(ctx context.Context) {
 		now := m.cfg.Clock.Mono()
 		syncs, roundTrips := m.peerTimes(now)
 		m.syncs.add(now, m.cfg.Log.SyncProgress(), cpuWait, syncs)
-		// This node counts as fast, so that one slow disk among three changes nothing.
-		m.cfg.Router.Pace().Set(upperMedian(append(syncs, 0)), upperMedian(roundTrips))
+		m.cfg.Router.Pace().Set(upperMedian(append(syncs, m.syncs.read().high)), upperMedian(roundTrips))
 	}
 }
 
-// peerTimes returns diskSpeed.high of the other nodes that have recently reported one, and the durations of the recent polls.
+// peerTimes returns diskSpeed.high of the other nodes that have recently reported one, and the round trips to them.
 func (m *Monitor) peerTimes(now time.Duration) (syncs, roundTrips []time.Duration) {
 	for _, node := range m.Peers() {
 		seen, polled := m.cache.get(node)
@@ -70,7 +69,7 @@ func (m *Monitor) peerTimes(now time.Duration) (syncs, roundTrips []time.Duratio
 		if _, own := seen.status.verdicts(); own.speed.high > 0 {
 			syncs = append(syncs, own.speed.high)
 		}
-		roundTrips = append(roundTrips, time.Duration(seen.status.roundTrip.Load()))
+		roundTrips = append(roundTrips, seen.status.roundTrip())
 	}
 	return syncs, roundTrips
 }

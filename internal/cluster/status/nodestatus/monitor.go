@@ -10,8 +10,8 @@
 //
 // The meta leader also fetches each node's placement.Workload, at a longer interval.
 //
-// A status is a hint. Each decision based on it is checked again where it is executed, and no read
-// or write depends on it.
+// A status is a hint. Each decision based on it is checked again where it is executed, and no result
+// of a read or write depends on it.
 package nodestatus
 
 import (
@@ -194,7 +194,7 @@ func (m *Monitor) fetch(ctx context.Context, node string, status *peerStatus) er
 	resp, err := statusRPC.Call(ctx, m.cfg.Endpoint, node, statusRequest{since: status.version()})
 	if err == nil {
 		status.apply(&resp, began)
-		status.roundTrip.Store(int64(m.cfg.Clock.Mono() - began))
+		status.notePoll(m.cfg.Clock.Mono() - began)
 	}
 	return err
 }
