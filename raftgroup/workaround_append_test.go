@@ -31,7 +31,7 @@ func (g *fakeState) last() uint64              { return uint64(len(g.terms) - 1)
 func (g *fakeState) Silent() (raft.ServerAddress, bool) { return "", false }
 func (g *fakeState) LastPosition() logPosition          { return logPosition{} }
 func (g *fakeState) CampaignIfDemoted()                 {}
-func (g *fakeState) Term() uint64                       { return 0 }
+func (g *fakeState) Term() uint64                       { return 1 }
 func (g *fakeState) AnyVoter() raft.ServerID            { return "" }
 
 func (g *fakeState) Commit() uint64 { return g.applied }
