@@ -3,7 +3,7 @@
 // the interactive ones, which lock keys one by one and so need wound-wait to avoid deadlock.
 //
 // Both exist only in the leader's memory. Every commit is validated when it is applied, so a table
-// that is lost or wrong costs a retry and nothing else. See docs/adr/0023-key-queues.md.
+// that is lost or wrong costs a retry and nothing else. See docs/internals/transactions.md.
 package keyqueue
 
 import (
