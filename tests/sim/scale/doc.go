@@ -2,8 +2,7 @@
 // time, with as many partitions as nodes and three replicas of each, and counts the calls and bytes
 // on the network and the entries in the logs.
 //
-// The default tests compare two small clusters. This prints the tables of
-// docs/internals/scaling.md:
+// The default tests compare two small clusters. This prints the costs of larger ones:
 //
 //	go test ./tests/sim/scale -run TestTables -v -nodes 3,9,27,100
 //
