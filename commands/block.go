@@ -21,14 +21,15 @@ var (
 // blockedCommand is a command that is waiting for an outcome. Earlier commands of its pipeline have
 // been answered; later ones wait.
 type blockedCommand struct {
-	ctx    *waitContext
-	out    op.Outcome
-	write  func(x *execution, out op.Outcome)
-	args   [][]byte
-	began  time.Time
-	grants bool      // see command.Wait
-	muted  bool      // CLIENT REPLY suppresses the reply
-	rest   []Request // the remaining commands of the pipeline
+	ctx         *waitContext
+	out         op.Outcome
+	write       func(x *execution, out op.Outcome)
+	args        [][]byte
+	began       time.Time
+	grants      bool      // see command.Wait
+	muted       bool      // CLIENT REPLY suppresses the reply
+	bindsLeases bool      // leases are bound to the connection
+	rest        []Request // the remaining commands of the pipeline
 }
 
 // sessionBlock suspends a session while one of its commands waits.
@@ -65,6 +66,7 @@ func (sb *sessionBlock) perform(x *execution, r command.Request, received time.T
 func (sb *sessionBlock) suspend(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)), b *blockedCommand) {
 	sb.s.flush(x)
 	b.ctx, b.args, b.began, b.muted = newWaitContext(d), x.args, x.began, sb.s.replyMode != nil
+	b.bindsLeases = sb.s.bindsLeases()
 	sb.blocked.Store(b)
 	if sb.s.Conn.Suspend == nil {
 		stop := context.AfterFunc(x.ctx, func() { b.ctx.cancel(nil) })
@@ -84,7 +86,7 @@ func (sb *sessionBlock) suspend(x *execution, d time.Duration, begin func(ctx co
 }
 
 // finish writes the reply of a blocked command. If the wait has failed because the client
-// has gone or the server stops, it closes the connection instead, as Redis does. Client libraries
+// has gone, or the node stops or is cut off, it closes the connection instead, as Redis does. Client libraries
 // reconnect after that, but some treat an error reply as fatal.
 func (sb *sessionBlock) finish(x *execution, b *blockedCommand) {
 	sb.blocked.Store(nil)

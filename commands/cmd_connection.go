@@ -61,7 +61,7 @@ func parseHello(p *command.Parser) command.Request {
 // hello executes HELLO. Like AUTH, it is not batched.
 func hello(ctx context.Context, c *command.Call, a *helloOptions) error {
 	s := sessionOf(c.Host)
-	if a.auth {
+	if a.auth && !s.h.sentinel {
 		if err := s.auth.authenticate(ctx, a.user, a.password, "HELLO"); err != nil {
 			return err
 		}

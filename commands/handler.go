@@ -78,17 +78,21 @@ type Handler struct {
 	pause    pause
 
 	usersCheck usersCheck
+	cutOff     atomic.Bool // see SetCutOff
+	sentinel   bool        // the handler is that of a Sentinel
 
 	scriptLog func(level int, line string)
 }
 
 // NewHandler returns a Handler. It starts no goroutines and needs no closing.
-func NewHandler(o Options) *Handler {
+func NewHandler(o Options) *Handler { return newHandler(o, Rows()) }
+
+func newHandler(o Options, rows []command.Row) *Handler {
 	h := &Handler{
 		Env: &command.Env{
 			Backend: o.Backend, History: o.History, Feed: o.Feed, KeyWaits: o.KeyWaits, Lessor: o.Leases,
 			Cluster: o.Cluster, Operators: o.Operators, Backups: o.Backups, Health: o.Health, ClockAhead: o.ClockAhead,
-			Limits: o.Limits.WithDefaults(), Table: command.NewTable(Rows()), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
+			Limits: o.Limits.WithDefaults(), Table: command.NewTable(rows), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
 		},
 		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, gate: o.Gate, settings: o.Settings, scriptLog: o.Scripts.Log,
 		clients: clientList{byID: map[int64]*Session{}}, usersCheck: newUsersCheck(o.UsersTimeout),
@@ -105,6 +109,13 @@ func NewHandler(o Options) *Handler {
 
 // Auth returns the service that holds the users.
 func (h *Handler) Auth() *auth.Service { return h.auth }
+
+// CloseClients closes all connections immediately.
+func (h *Handler) CloseClients() {
+	for _, s := range h.clients.all() {
+		s.kill()
+	}
+}
 
 // closeUnauthorized runs after the users have changed. It closes the connections of deleted users,
 // and of subscribers that have lost permission for one of their channels.

@@ -24,6 +24,7 @@ type Session struct {
 	admission sessionAdmission
 	audit     sessionAudit
 	block     sessionBlock
+	cutOff    sessionCutOff
 	txn       sessionTxn
 	pubsub    sessionPubSub
 	tracking  sessionTracking
@@ -126,6 +127,9 @@ func (s *Session) Close() {
 func (s *Session) dispatch(x *execution) {
 	row, err := s.h.Table.Resolve(x.args)
 	if err != "" {
+		if s.h.sentinel && s.h.Table.Find(x.args[0]) == nil {
+			err += sentinelHint
+		}
 		s.reject(x, err)
 		return
 	}
@@ -163,6 +167,9 @@ func (s *Session) dispatch(x *execution) {
 			s.reject(x, to)
 			return
 		}
+	}
+	if s.refuseCutOff(x, row) {
+		return
 	}
 	if s.auth.unconfirmed && !s.awaitConfirmation(x, row) {
 		return
@@ -281,8 +288,10 @@ func (s *Session) drainPushes() {
 // Listening reports whether the client waits for messages or has bound leases to its connection,
 // and is therefore exempt from the idle timeout. Only the connection's goroutine may call it.
 func (s *Session) Listening() bool {
-	return s.monitoring || s.Leases != nil && s.h.Lessor.Binds(s.Leases) || s.pubsub.total() > 0
+	return s.monitoring || s.bindsLeases() || s.pubsub.total() > 0
 }
+
+func (s *Session) bindsLeases() bool { return s.Leases != nil && s.h.Lessor.Binds(s.Leases) }
 
 // Unauthenticated reports whether the client still has to authenticate. Only the connection's
 // goroutine may call it.

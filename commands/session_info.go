@@ -79,6 +79,9 @@ func (ci *clientInfo) kind() string {
 
 // mode returns the server mode that the client sees. It depends on the port.
 func (ci *clientInfo) mode() string {
+	if ci.s.h.sentinel {
+		return "sentinel"
+	}
 	if ci.s.Conn.Cluster {
 		return "cluster"
 	}

@@ -40,9 +40,7 @@ func (c *usersCheck) pending() bool {
 // were outdated, it closes all connections. It must be called once, and only with Options.UsersTimeout.
 func (h *Handler) ConfirmUsers(outdated bool) {
 	if outdated {
-		for _, s := range h.clients.all() {
-			s.kill()
-		}
+		h.CloseClients()
 	}
 	h.usersCheck.outdated = outdated
 	close(h.usersCheck.done)
@@ -79,6 +77,12 @@ func (s *Session) awaitConfirmation(x *execution, row *command.Row) bool {
 		s.auth.unconfirmed = false
 		return true
 	}
+	s.refuse(x, row, refusal)
+	return false
+}
+
+// refuse is like reject, but EXEC gets the error unchanged, so that the client sees a fault of the node.
+func (s *Session) refuse(x *execution, row *command.Row, refusal string) {
 	if row.Name == "exec" {
 		s.txn.discardMulti()
 		s.txn.releaseEnded()
@@ -87,7 +91,6 @@ func (s *Session) awaitConfirmation(x *execution, row *command.Row) bool {
 	}
 	row.Stats.Reject()
 	s.add(x, command.Request{Err: refusal})
-	return false
 }
 
 // reachesNoData reports whether a command only concerns the connections or the status of the node.

@@ -20,7 +20,7 @@ type Config struct {
 	// nil, every client is served.
 	Refuse func(remote string) string
 
-	// MaxClients limits the connections on both ports together. The default is 10,000.
+	// MaxClients limits the connections on all ports together. The default is 10,000.
 	MaxClients int
 	// ReservedClients is the number of places above MaxClients; see Reserved. The default is none.
 	ReservedClients int

@@ -46,11 +46,13 @@ type conn struct {
 	readErr     error                      // ended reading; earlier commands are still served
 	needsLinger bool                       // the client needs time to read the last reply
 	ended       atomic.Bool
+	woken       atomic.Bool // ConnInfo.Wake was called
 
 	opened, active, lastBig time.Time
 	frameSince              time.Time // when the partial command began to arrive; zero if none
 	frameBytes              int
 	armed                   time.Time // the current read deadline
+	lastReadAt              time.Time // when a closing connection stops reading; zero before Limits.Closing
 	filled                  bool      // the last read filled the buffer
 }
 
@@ -216,11 +218,21 @@ func (c *conn) read() error {
 		c.scanner.resize(2 * size) // If the budget refuses, the old size still works.
 	}
 	c.scanner.releaseIdle()
+	if c.limits.Closing && c.lastReadAt.IsZero() {
+		c.lastReadAt = time.Now().Add(lastReadTime)
+	}
 	for c.readErr == nil {
 		c.arm()
 		// Check after arm: Shutdown starts draining first and then sets a deadline in the past.
 		if c.srv.draining() {
 			return ErrClosed
+		}
+		if c.woken.Load() {
+			c.woken.Store(false)
+			return nil
+		}
+		if c.limits.Closing && !time.Now().Before(c.lastReadAt) {
+			return errDone
 		}
 		if c.reserved.lost() {
 			return errReserved
@@ -247,7 +259,7 @@ func (c *conn) handshake() (ConnInfo, error) {
 	info := ConnInfo{
 		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port, Memory: c.account,
 		Kill: func() { c.end(ErrKilled) }, Push: c.out.push, Collect: c.out.collect, Flush: func() error { return c.out.send(false) },
-		Suspend: c.suspend, Gone: c.gone, Reset: c.reset, Reserved: c.reserved, CountBytes: c.bytes.set, DetectLoss: c.detectLoss,
+		Wake: c.wake, Suspend: c.suspend, Gone: c.gone, Reset: c.reset, Reserved: c.reserved, CountBytes: c.bytes.set, DetectLoss: c.detectLoss,
 	}
 	secure, ok := c.nc.(*tls.Conn)
 	if !ok {

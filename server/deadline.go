@@ -12,6 +12,8 @@ const (
 	commandsIdleMax  = 64          // the command slots that an idle connection keeps
 	lingerTime       = time.Second // the time for a client to read the final error
 	lingerBytes      = 1 << 20
+	// lastReadTime is how long a closing connection reads the commands that wait in its socket.
+	lastReadTime = 10 * time.Millisecond
 )
 
 // A connection uses one read deadline for all of its timeouts. The deadline is moved only when it
@@ -34,11 +36,20 @@ func (c *conn) disarm() {
 	c.nc.SetReadDeadline(time.Time{})
 }
 
+// wake implements ConnInfo.Wake.
+func (c *conn) wake() {
+	c.woken.Store(true)
+	c.raw.SetReadDeadline(longAgo)
+}
+
 // wakeAt returns when an idle connection must next be closed or trimmed, or zero for never.
 func (c *conn) wakeAt() time.Time {
 	at := c.closeAt()
 	if lost := c.reserved.closeAt(); !lost.IsZero() {
 		at = earlier(at, lost)
+	}
+	if c.limits.Closing {
+		at = earlier(at, c.lastReadAt)
 	}
 	if c.large() {
 		at = earlier(at, c.active.Add(trimAfter))

@@ -14,8 +14,9 @@ import (
 type PortKind uint8
 
 const (
-	PortMain    PortKind = iota // serves every command and never replies MOVED
-	PortCluster                 // serves only the partitions that this node leads
+	PortMain     PortKind = iota // serves every command and never replies MOVED
+	PortCluster                  // serves only the partitions that this node leads
+	PortSentinel                 // only names the node to connect to
 )
 
 // Handler opens sessions. The command layer implements it.
@@ -63,6 +64,8 @@ type ConnInfo struct {
 	// Kill closes the connection immediately and discards unsent replies. Any goroutine may call
 	// it.
 	Kill func()
+	// Wake makes an idle connection call Session.Limits again. Any goroutine may call it.
+	Wake func()
 	// Push queues out-of-band data. Any goroutine may call it, and it does not block. It calls fn
 	// immediately with a Writer for the client's protocol version; fn must not block or call into
 	// the connection.

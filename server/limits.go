@@ -25,6 +25,8 @@ type Limits struct {
 	Unauthenticated bool
 	// KeepIdle disables Config.IdleTimeout, for example for a subscriber.
 	KeepIdle bool
+	// Closing ends the connection after the commands that have already arrived.
+	Closing bool
 	// BulkBytes is the maximum size of an argument. The default is 8 MiB and the upper bound 512
 	// MiB. A larger argument is read and discarded, and its command has Refused set.
 	BulkBytes int

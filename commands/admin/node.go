@@ -124,9 +124,15 @@ func joinFlags(settings []command.Setting, peers []string) (flags string) {
 			if _, port, _ := net.SplitHostPort(s.Value); !sameHost {
 				flags += " --" + s.Name + " :" + port
 			}
+		case "sentinel-listen":
+			if _, port, _ := net.SplitHostPort(s.Value); port != "" && sameHost {
+				flags += " --sentinel-listen 127.0.0.1:0"
+			} else if port != "" {
+				flags += " --sentinel-listen :" + port
+			}
 		case "requirepass-file", "backup-encryption-key-file": // The value is empty if the secret was given directly.
 			flags += " --" + s.Name + " " + text.ShellWord(cmp.Or(s.Value, "SECRET-FILE"))
-		case "listen-tls", "cluster-listen-tls", "admin-listen-tls":
+		case "listen-tls", "cluster-listen-tls", "admin-listen-tls", "cut-off-closes-clients":
 			if s.Value == "true" {
 				flags += " --" + s.Name
 			}

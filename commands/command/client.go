@@ -101,6 +101,8 @@ type Conn struct {
 	Memory *memory.Account
 	// Kill, if not nil, closes the connection from another goroutine. It must not block.
 	Kill func()
+	// Wake, if not nil, makes the server call Session.Dismissed although the connection is idle. It must not block.
+	Wake func()
 	// Flush, if not nil, sends the replies written so far and empties the Writer. Serve calls it
 	// between replies when the Writer has grown large, or the commands take long.
 	Flush func() error

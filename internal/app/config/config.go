@@ -40,6 +40,10 @@ type Config struct {
 	Console       bool
 	PprofRemote   bool
 
+	SentinelListen        string // "" for no Sentinel port
+	AdvertiseSentinelPort int
+	CutOffClosesClients   bool
+
 	RequirePass        string
 	ProtectedMode      bool
 	ListenTLS          bool

@@ -77,6 +77,9 @@ func listeners(c *Config) []Setting {
 			Help: "Address for Redis clients. Serves every command and never redirects."},
 		{Key: "cluster-listen", value: address(&c.ClusterListen),
 			Help: "Address for Redis Cluster clients. Replies MOVED for keys whose leader is another node."},
+		{Key: "sentinel-listen", value: optionalAddress(&c.SentinelListen),
+			Help: "Address for Redis Sentinel clients, usually with port 26379. It names a healthy node as the master \"kahuna\", " +
+				"needs no login and serves no data. Implies cut-off-closes-clients. Empty disables."},
 		{Key: "peer-listen", value: address(&c.PeerListen),
 			Help: "Address for the other nodes."},
 		{Key: "admin-listen", value: address(&c.AdminListen),
@@ -101,7 +104,7 @@ func security(c *Config) []Setting {
 			Help: "Accept only local clients while the default user has no password. If false, any client that can " +
 				"connect has full access."},
 		{Key: "listen-tls", value: boolean(&c.ListenTLS),
-			Help: "Require TLS on listen."},
+			Help: "Require TLS on listen and sentinel-listen."},
 		{Key: "cluster-listen-tls", value: boolean(&c.ClusterTLS),
 			Help: "Require TLS on cluster-listen."},
 		{Key: "admin-listen-tls", value: boolean(&c.AdminTLS),
@@ -139,6 +142,9 @@ func clients(c *Config) []Setting {
 				"lowers the value if the open file limit is too small for it."},
 		{Key: "idle-timeout-ms", value: milliseconds(&c.Server.IdleTimeout, 0, 365*day),
 			Help: "Close a connection that is idle this long. 0 disables."},
+		{Key: "cut-off-closes-clients", value: boolean(&c.CutOffClosesClients),
+			Help: "Close client connections while this node is cut off from the majority, so that their libraries connect to " +
+				"another node. Connections with a bound lease stay open. Always on with sentinel-listen."},
 		{Key: "tcp-keepalive", value: secondsOrOff(&c.Server.KeepAlive, 32767),
 			Help: "Seconds without traffic before the server probes a client's machine. It closes the connection of a machine " +
 				"that is silent for twice as long. 0 disables, except for connections with a bound lease."},
@@ -285,12 +291,14 @@ func partitions(c *Config) []Setting {
 func clusterSettings(c *Config) []Setting {
 	return []Setting{
 		{Key: "advertise-host", value: host(&c.AdvertiseHost),
-			Help: "Host name or IP address at which other nodes and Redis Cluster clients reach this node. Defaults " +
+			Help: "Host name or IP address at which other nodes, and clients in cluster or Sentinel mode, reach this node. Defaults " +
 				"to the listeners' addresses. Required if peer-listen is a wildcard address."},
 		{Key: "advertise-port", value: integer(&c.AdvertisePort, 0, 65535),
 			Help: "Port at which clients reach listen, for example through a port mapping. 0 means the port of listen."},
 		{Key: "advertise-cluster-port", value: integer(&c.AdvertiseClusterPort, 0, 65535),
 			Help: "Port at which Redis Cluster clients reach cluster-listen. 0 means the port of cluster-listen."},
+		{Key: "advertise-sentinel-port", value: integer(&c.AdvertiseSentinelPort, 0, 65535),
+			Help: "Port at which clients reach sentinel-listen. 0 means the port of sentinel-listen."},
 		{Key: "advertise-peer-port", value: integer(&c.AdvertisePeerPort, 0, 65535),
 			Help: "Port at which other nodes reach peer-listen. 0 means the port of peer-listen."},
 		{Key: "zone", value: nodeName(&c.Zone),

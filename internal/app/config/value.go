@@ -186,6 +186,10 @@ func address(p *string) value {
 	return stringValue{p: p, check: isAddress, what: "HOST:PORT (an empty HOST: all interfaces; PORT 0: any free one)"}
 }
 
+func optionalAddress(p *string) value {
+	return stringValue{p: p, check: func(s string) bool { return s == "" || isAddress(s) }, what: address(p).allowed() + ", or empty"}
+}
+
 func isAddress(s string) bool {
 	_, port, err := net.SplitHostPort(s)
 	if err != nil {

@@ -38,7 +38,7 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 	window, build := h.Stats.NewWindow(), version.Get().Name()
 	return health.Deps{
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
-		Logger: k.log, Problems: k.problems, Bottlenecks: n.Controller().Bottlenecks,
+		SentinelMaster: k.sentinel.MasterName, Logger: k.log, Problems: k.problems, Bottlenecks: n.Controller().Bottlenecks,
 		Resources: func() health.Resources {
 			r := health.Resources{Build: build, MemoryBytes: nodeinfo.Memory().Used, MemoryBytesMax: cfg.MemoryBytes}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()

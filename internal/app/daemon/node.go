@@ -12,7 +12,7 @@ import (
 	"kahuna/server"
 )
 
-// clients serves client connections on both ports. *server.Server implements it.
+// clients serves client connections on all ports. *server.Server implements it.
 type clients interface {
 	// Serve takes ownership of l and serves it until Shutdown. It then returns server.ErrClosed,
 	// immediately if Shutdown was called first.
@@ -38,6 +38,8 @@ type runningNode interface {
 	// DrainLeaders transfers this node's leaderships to other nodes until ctx ends. Clients are
 	// still served.
 	DrainLeaders(ctx context.Context)
+	// HandOverMaster makes the Sentinel ports name another node, if they name this one.
+	HandOverMaster(ctx context.Context)
 	// AbortCommands ends the work that commands wait for even after their connections have ended.
 	AbortCommands()
 	// Close stops the node and makes the store durable. The clients must have been shut down.

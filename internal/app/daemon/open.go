@@ -34,6 +34,7 @@ import (
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/sentinel"
 	"kahuna/internal/cluster/settings"
 	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/cluster/upgrade/clusterversion"
@@ -107,7 +108,12 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 		}
 		return handler.Auth().Refusal(remote)
 	}
-	k.server = server.New(serving, sessions{handler, sessionLimits(cfg), cfg.TLSAuthClientsUser})
+	handlers := sessions{handler: handler, limits: sessionLimits(cfg), userField: cfg.TLSAuthClientsUser}
+	if ports.sentinel != nil {
+		handlers.sentinel = commands.NewSentinel(handler, n.Identity().Node(), k.sentinel.Await, n.Status().Unreachable)
+	}
+	k.server = server.New(serving, handlers)
+	k.startFailover(ports, handlers.sentinel)
 	k.health.Start(k.healthDeps(handler))
 	k.background(k.health.Run)
 	k.coord.Serve(handler.Execute)
@@ -257,6 +263,8 @@ type kahunaNode struct {
 
 	// replicasCaughtUp is set once Ready has seen all replicas caught up.
 	replicasCaughtUp atomic.Bool
+	// outOfContact is the last result of watchContact.
+	outOfContact atomic.Bool
 
 	catchUp  catchUp
 	reloaded sync.Map           // a reloadedSetting for each key that a reload has changed
@@ -270,6 +278,7 @@ type kahunaNode struct {
 	health     *health.Service
 	leaseWaits *lessor.Waits
 	settings   *settings.Service
+	sentinel   *sentinel.Service
 }
 
 // background runs a loop until the services stop.
@@ -286,6 +295,7 @@ func (k *kahunaNode) register(peers rpc.Peers) {
 	k.health = health.New(peers.Endpoint)
 	k.leaseWaits = lessor.NewWaits(peers)
 	k.settings = settings.New(peers)
+	k.sentinel = sentinel.New(peers.Endpoint)
 }
 
 // changed forwards applied changes to the command handler. Replicas start before the handler
@@ -344,6 +354,8 @@ func (k *kahunaNode) Console() http.Handler { return k.console }
 func (k *kahunaNode) Clients() clients { return k.server }
 
 func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().DrainLeaders(ctx) }
+
+func (k *kahunaNode) HandOverMaster(ctx context.Context) { k.sentinel.HandOver(ctx) }
 
 func (k *kahunaNode) AbortCommands() { k.coord.AbortSharedCommits() }
 

@@ -19,22 +19,29 @@ import (
 // ports holds the server's listeners.
 type ports struct {
 	client, cluster, peer, admin net.Listener
+	// sentinel is nil without sentinel-listen. Once it is closed, reopenSentinel listens on its address again.
+	sentinel       net.Listener
+	reopenSentinel func() (net.Listener, error)
 
 	adminTLS *tls.Config // nil without TLS
 }
 
-// listenAddresses returns the settings of the client, cluster, peer and admin listeners, in this order.
+// listenAddresses returns the settings of the client, cluster, peer, admin and Sentinel listeners, in this order.
 func listenAddresses(cfg *config.Config) []config.Value {
-	return []config.Value{
+	all := []config.Value{
 		{Key: "listen", Text: cfg.Listen}, {Key: "cluster-listen", Text: cfg.ClusterListen},
 		{Key: "peer-listen", Text: cfg.PeerListen}, {Key: "admin-listen", Text: cfg.AdminListen},
 	}
+	if cfg.SentinelListen != "" {
+		all = append(all, config.Value{Key: "sentinel-listen", Text: cfg.SentinelListen})
+	}
+	return all
 }
 
 // bind opens all listeners or none, so that a port conflict is reported before anything starts.
 func bind(ctx context.Context, cfg *config.Config) (*ports, error) {
 	p, bound := new(ports), map[string]string{}
-	listeners := []*net.Listener{&p.client, &p.cluster, &p.peer, &p.admin}
+	listeners := []*net.Listener{&p.client, &p.cluster, &p.peer, &p.admin, &p.sentinel}
 	for i, l := range listenAddresses(cfg) {
 		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", l.Text)
 		if err != nil {
@@ -80,8 +87,16 @@ func (p *ports) secure(cfg *config.Config, log zerolog.Logger) error {
 	if err != nil {
 		return err
 	}
-	if cfg.ListenTLS {
-		p.client = server.NewTLSListener(p.client, source.Config())
+	forClients := func(l net.Listener) net.Listener {
+		if l == nil || !cfg.ListenTLS {
+			return l
+		}
+		return server.NewTLSListener(l, source.Config())
+	}
+	p.client, p.sentinel = forClients(p.client), forClients(p.sentinel)
+	p.reopenSentinel = func() (net.Listener, error) {
+		l, err := net.Listen("tcp", p.sentinel.Addr().String())
+		return forClients(l), err
 	}
 	if cfg.AdminTLS {
 		p.adminTLS = source.Config()
@@ -99,7 +114,7 @@ var clientCertificates = map[string]tls.ClientAuthType{
 
 // close closes all listeners. Closing a listener twice is harmless.
 func (p *ports) close() {
-	for _, l := range []net.Listener{p.client, p.cluster, p.peer, p.admin} {
+	for _, l := range []net.Listener{p.client, p.cluster, p.peer, p.admin, p.sentinel} {
 		if l != nil {
 			l.Close()
 		}

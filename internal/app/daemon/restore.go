@@ -91,6 +91,7 @@ func isolate(cfg *config.Config) {
 	cfg.Router.Timeout, cfg.Limits.SplitBytes, cfg.Limits.SplitLoad = max(cfg.Router.Timeout, 10*time.Minute), 0, 0
 	cfg.BootstrapExpect, cfg.BackupTarget, cfg.GC.Restoring = 0, "", true
 	cfg.AdvertiseHost, cfg.AdvertisePort, cfg.AdvertiseClusterPort, cfg.AdvertisePeerPort = "", 0, 0, 0
+	cfg.SentinelListen = ""
 	for _, address := range []*string{&cfg.Listen, &cfg.ClusterListen, &cfg.PeerListen, &cfg.AdminListen} {
 		*address = "127.0.0.1:0"
 	}

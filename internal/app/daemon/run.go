@@ -193,27 +193,28 @@ func (r *running) start(group *sync.WaitGroup, serve func() error) {
 	})
 }
 
-// drainLeadersTimeout is how long a stopping node waits for leadership transfers.
-const drainLeadersTimeout = 2 * time.Second
+// handOverTimeout is how long a stopping node waits for each handover.
+const handOverTimeout = 2 * time.Second
 
 // drain transfers leaderships first, so that the remaining clients are routed to the new leaders.
-// It then lets running commands finish within the shutdown timeout.
+// It then hands over as the Sentinel master, and lets running commands finish within the shutdown timeout.
 func (r *running) drain(n runningNode) {
 	r.draining.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), r.cfg.ShutdownTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, n.AbortCommands)()
-	drainLeaders(ctx, n)
+	handOver(ctx, n.DrainLeaders)
+	handOver(ctx, n.HandOverMaster)
 	if err := n.Clients().Shutdown(ctx); err != nil {
 		r.log.Warn().Err(err).Msg("shutdown timeout expired; running commands were aborted")
 	}
-	drainLeaders(context.Background(), n) // the node may have become a leader again meanwhile
+	handOver(context.Background(), n.DrainLeaders) // the node may have become a leader again meanwhile
 }
 
-func drainLeaders(ctx context.Context, n runningNode) {
-	ctx, cancel := context.WithTimeout(ctx, drainLeadersTimeout)
+func handOver(ctx context.Context, step func(context.Context)) {
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
-	n.DrainLeaders(ctx)
+	step(ctx)
 }
 
 // stopAllowance is the time for the steps of a shutdown that no setting limits, such as closing the store.
@@ -283,7 +284,11 @@ func (r *running) untilStopped(ctx context.Context, n runningNode, started time.
 }
 
 func (r *running) logReady(took time.Duration) {
-	r.log.Info().
+	line := r.log.Info()
+	if r.ports.sentinel != nil {
+		line = line.Stringer("sentinel-listen", r.ports.sentinel.Addr())
+	}
+	line.
 		Stringer("listen", r.ports.client.Addr()).
 		Stringer("cluster-listen", r.ports.cluster.Addr()).
 		Stringer("peer-listen", r.ports.peer.Addr()).

@@ -37,12 +37,14 @@ func (s *session) Limits() server.Limits {
 	l := s.limits
 	l.KeepIdle = s.Listening()
 	l.Unauthenticated = s.Unauthenticated()
+	l.Closing = s.Dismissed()
 	return l
 }
 
 // sessions adapts the command handler to package server.
 type sessions struct {
 	handler   *commands.Handler
+	sentinel  *commands.Sentinel // nil without a Sentinel port
 	limits    server.Limits
 	userField string // the setting tls-auth-clients-user
 }
@@ -50,11 +52,15 @@ type sessions struct {
 func (s sessions) Open(info server.ConnInfo) server.Session {
 	conn := command.Conn{
 		ID: info.ID, Remote: info.Remote, Local: info.Local, Cluster: info.Port == server.PortCluster, Memory: info.Memory,
-		Kill: info.Kill, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend, Gone: info.Gone,
+		Kill: info.Kill, Wake: info.Wake, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend, Gone: info.Gone,
 		Reset: info.Reset, CountBytes: info.CountBytes, DetectLoss: info.DetectLoss, CertificateUsers: certificateUsers(info.TLS, s.userField),
 	}
 	if info.Reserved != nil {
 		conn.Reserved = info.Reserved
+	}
+	if info.Port == server.PortSentinel {
+		conn.CertificateUsers, conn.Unmetered = nil, true
+		return &session{s.sentinel.Open(conn), sentinelLimits, nil}
 	}
 	return &session{s.handler.Open(conn), s.limits, nil}
 }

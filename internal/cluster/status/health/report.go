@@ -64,6 +64,9 @@ type Report struct {
 	// BrokenLinks are those that the responding nodes have found.
 	BrokenLinks []BrokenLink `json:"broken_links,omitempty"`
 
+	// SentinelMaster is the node that the Sentinel ports name, or "".
+	SentinelMaster string `json:"sentinel_master,omitempty"`
+
 	// Bottlenecks are the leaders that limit the throughput.
 	Bottlenecks []Bottleneck `json:"bottlenecks,omitempty"`
 

@@ -40,6 +40,8 @@ type Deps struct {
 	Commits    func() Commits
 	Contention func(n int) []Contention
 	Backup     func() Backup
+	// SentinelMaster returns Report.SentinelMaster. It may be nil.
+	SentinelMaster func() string
 	// Users returns the totals of the users that have used the node.
 	Users func() []UserTotals
 	// Foreign returns the addresses at which this node has found nodes of other clusters.
@@ -282,6 +284,9 @@ func (s *Service) report(v *view, found findings) *Report {
 	}
 	r := v.evaluate()
 	r.SeenBy, r.Time, r.Events, r.Backup = v.state.DisplayName(s.deps.NodeID), now.UnixMilli(), s.events.newestFirst(), backup
+	if s.deps.SentinelMaster != nil {
+		r.SentinelMaster = s.deps.SentinelMaster()
+	}
 	if len(found.foreign) > 0 {
 		r.ForeignNodes = slices.Compact(slices.Sorted(slices.Values(found.foreign)))
 		r.Degrade("another cluster runs at " + text.List(r.ForeignNodes) + " and grants the same locks; see KahunaForeignCluster in the runbook")

@@ -1,0 +1,261 @@
+// Package sentinel chooses the node that the Sentinel ports name as the master.
+//
+// The choice is an entry of the meta store, so all nodes give the same answer. It is independent of the
+// Raft leaders, because some libraries repeat their running writes at every switch. Every node serves
+// every command, so an outdated answer is safe.
+package sentinel
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/status/nodestatus"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+const (
+	recordKey = "sentinel"
+	// checkInterval is the longest time between two checks of the master.
+	checkInterval = 250 * time.Millisecond
+	// switchTime is how long a stopping master serves after its handover, while the clients learn of it.
+	switchTime = 250 * time.Millisecond
+	// A caller of Await polls at awaitPoll, for at most awaitMax.
+	awaitPoll = 20 * time.Millisecond
+	awaitMax  = 2 * time.Second
+)
+
+// Addresses are the advertised addresses of a node. An empty host stands for the host that the client has dialed.
+type Addresses struct{ Client, Sentinel string }
+
+// Record is the entry of the meta store, in JSON.
+type Record struct {
+	// Master is the ID of the master. There is none unless it is a key of Nodes.
+	Master string
+	// Nodes has the members with a Sentinel port, by ID. Each writes its own element.
+	Nodes map[string]Addresses
+}
+
+// MasterAddr returns the master's address for clients, or "".
+func (r *Record) MasterAddr() string { return r.Nodes[r.Master].Client }
+
+// kindEligible asks whether a node can be the master.
+const kindEligible rpc.Kind = 0xba
+
+// Late copy: it only reads.
+var eligibleRPC = rpc.NewJSONMethod[rpc.Empty, eligibleResponse](kindEligible)
+
+type eligibleResponse struct{ Eligible bool }
+
+// Deps is what a Service needs from the rest of the node.
+type Deps struct {
+	NodeID string
+	// Own is zero if this node has no Sentinel port.
+	Own    Addresses
+	Meta   *meta.Store
+	Router *router.Router
+	Status *nodestatus.Monitor
+	Logger zerolog.Logger
+	// Serving reports whether the node admits clients and is in contact with its cluster.
+	Serving func() bool
+	// OnSwitch receives the old and the new address of the master. It must not block.
+	OnSwitch func(from, to string)
+}
+
+// Service runs on every node, because a node without a Sentinel port can lead the meta group.
+type Service struct {
+	endpoint *rpc.Endpoint
+	deps     Deps
+	current  atomic.Pointer[Record] // nil while the local replica may be outdated
+	stopping atomic.Bool
+	// announced is the last address of a master that Run has seen.
+	announced string
+}
+
+// New returns a Service and registers its RPC handler. Only Start may be called next.
+func New(endpoint *rpc.Endpoint) *Service {
+	s := &Service{endpoint: endpoint}
+	eligibleRPC.Handle(endpoint, func(context.Context, rpc.Empty) (eligibleResponse, error) {
+		return eligibleResponse{s.eligible()}, nil
+	})
+	return s
+}
+
+// Start connects the service to its node. The caller must call Run.
+func (s *Service) Start(deps Deps) { s.deps = deps }
+
+// Run follows the record until ctx ends. On the meta leader, it also replaces the master.
+func (s *Service) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed := s.deps.Meta.Changed()
+		var due <-chan time.Time
+		if r, _, err := s.local(); err != nil || len(r.Nodes) > 0 || s.deps.Own != (Addresses{}) {
+			due = time.After(checkInterval)
+			if err := s.step(ctx); err != nil {
+				s.deps.Logger.Debug().Err(err).Msg("cannot update the Sentinel record; retrying")
+			}
+		}
+		select {
+		case <-changed:
+		case <-due:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// step makes at most one change to the record.
+func (s *Service) step(ctx context.Context) error {
+	d := &s.deps
+	if d.Router.Version().Get() < op.V7 || !d.Serving() {
+		s.current.Store(nil)
+		return nil
+	}
+	if s.current.Load() == nil {
+		if err := d.Meta.CatchUp(ctx, recordKey); err != nil {
+			return err
+		}
+	}
+	r, version, err := s.local()
+	if err != nil {
+		return err
+	}
+	if r.Nodes[d.NodeID] != d.Own {
+		r.Nodes[d.NodeID] = d.Own
+		return s.write(ctx, r, version)
+	}
+	s.publish(r)
+	if d.Router.KnownLeader(fsm.Meta) != d.NodeID || s.keeps(ctx, r) {
+		return nil
+	}
+	_, err = s.replace(ctx, r, version)
+	return err
+}
+
+// local returns the record in the local replica. It omits former members, so the next write removes them.
+func (s *Service) local() (r Record, version uint64, err error) {
+	r.Nodes = map[string]Addresses{}
+	entry, found, err := s.deps.Meta.LocalGet(recordKey)
+	if err != nil || !found {
+		return r, 0, err
+	}
+	state, _, err := s.deps.Meta.LocalState()
+	if err != nil || state == nil {
+		return r, 0, err
+	}
+	err = json.Unmarshal(entry.Value, &r)
+	members := state.Members()
+	maps.DeleteFunc(r.Nodes, func(id string, a Addresses) bool { return a == Addresses{} || !slices.Contains(members, id) })
+	return r, entry.Version, err
+}
+
+func (s *Service) write(ctx context.Context, r Record, version uint64) error {
+	value, err := json.Marshal(r)
+	if err == nil {
+		_, err = s.deps.Meta.Put(ctx, recordKey, value, version)
+	}
+	return err
+}
+
+// publish makes r the answer of this node, and announces a switch.
+func (s *Service) publish(r Record) {
+	s.current.Store(&r)
+	addr := r.MasterAddr()
+	if addr == "" || addr == s.announced {
+		return
+	}
+	s.deps.Logger.Info().Str("node", s.deps.Router.State().DisplayName(r.Master)).Str("address", addr).Msg("the Sentinel ports name a master")
+	if s.announced != "" {
+		s.deps.OnSwitch(s.announced, addr)
+	}
+	s.announced = addr
+}
+
+// eligible reports whether this node can be the master.
+func (s *Service) eligible() bool {
+	if s.current.Load() == nil || s.stopping.Load() { // Before Start, current is nil.
+		return false
+	}
+	self := s.deps.Router.State().Node(s.deps.NodeID)
+	return self != nil && self.Status == placement.Active && s.deps.Serving()
+}
+
+// ask returns the result of eligible on a node. A node may answer calls although its own calls fail, and only it knows that.
+func (s *Service) ask(ctx context.Context, node string) (eligible bool, err error) {
+	if node == s.deps.NodeID {
+		return s.eligible(), nil
+	}
+	resp, err := eligibleRPC.CallWithin(ctx, s.endpoint, node, nodestatus.PollTimeout, rpc.Empty{})
+	return resp.Eligible, err
+}
+
+// keeps reports whether the master stays. One lost call does not replace it, and neither do polls
+// that failed while this node was cut off.
+func (s *Service) keeps(ctx context.Context, r Record) bool {
+	if r.MasterAddr() == "" {
+		return false
+	}
+	eligible, err := s.ask(ctx, r.Master)
+	return eligible || err != nil && !s.deps.Status.Unreachable(r.Master)
+}
+
+// replace names another master if it finds an eligible node. It prefers the meta leader, which allocates the timestamps.
+func (s *Service) replace(ctx context.Context, r Record, version uint64) (found bool, err error) {
+	candidates := slices.Sorted(maps.Keys(r.Nodes))
+	if i := slices.Index(candidates, s.deps.Router.KnownLeader(fsm.Meta)); i > 0 {
+		candidates[0], candidates[i] = candidates[i], candidates[0]
+	}
+	for _, id := range candidates {
+		if id == r.Master || s.deps.Status.Unreachable(id) {
+			continue
+		}
+		if eligible, _ := s.ask(ctx, id); eligible {
+			r.Master = id
+			return true, s.write(ctx, r, version)
+		}
+	}
+	return false, nil
+}
+
+// HandOver makes this node ineligible. If it is the master, it names another node and gives the clients time to switch.
+func (s *Service) HandOver(ctx context.Context) {
+	s.stopping.Store(true)
+	r, version, err := s.local()
+	if err != nil || r.Master != s.deps.NodeID {
+		return
+	}
+	if found, _ := s.replace(ctx, r, version); found { // If the write has failed, the meta leader replaces this node.
+		clock.Pause(ctx, switchTime)
+	}
+}
+
+// Await returns a current record with a master, or nil if this node does not get one soon. The caller must not modify it.
+func (s *Service) Await(ctx context.Context) *Record {
+	for deadline := time.Now().Add(awaitMax); ; {
+		if r := s.current.Load(); r != nil && r.MasterAddr() != "" {
+			return r
+		}
+		if !time.Now().Before(deadline) || !clock.Pause(ctx, awaitPoll) {
+			return nil
+		}
+	}
+}
+
+// MasterName returns the display name of the master according to the local replica, or "".
+func (s *Service) MasterName() string {
+	r, _, err := s.local()
+	if err != nil || r.MasterAddr() == "" {
+		return ""
+	}
+	return s.deps.Router.State().DisplayName(r.Master)
+}
