@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"kahuna/commands/command"
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/feed/invalidation"
@@ -46,6 +48,7 @@ type Options struct {
 	Follow  func(l invalidation.Listener) (stop func())
 	Scripts ScriptOptions
 	Auth    auth.Options
+	Logger  zerolog.Logger
 	Audit   *audit.Log    // nil disables the audit log
 	Gate    *cpugate.Gate // admits long scripts; nil admits all
 	// UsersTimeout, if not 0, makes sessions unconfirmed until ConfirmUsers. It limits their wait for that.
@@ -81,6 +84,7 @@ type Handler struct {
 	cutOff     atomic.Bool // see SetCutOff
 	sentinel   bool        // the handler is that of a Sentinel
 
+	log       zerolog.Logger
 	scriptLog func(level int, line string)
 }
 
@@ -95,7 +99,7 @@ func newHandler(o Options, rows []command.Row) *Handler {
 			Limits: o.Limits.WithDefaults(), Table: command.NewTable(rows), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
 		},
 		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, gate: o.Gate, settings: o.Settings, scriptLog: o.Scripts.Log,
-		clients: clientList{byID: map[int64]*Session{}}, usersCheck: newUsersCheck(o.UsersTimeout),
+		clients: clientList{byID: map[int64]*Session{}}, usersCheck: newUsersCheck(o.UsersTimeout), log: o.Logger,
 	}
 	h.Config = h.allSettings
 	h.Table.Each(func(row *command.Row) { row.Stats = h.Stats.Register(row.FullName()) })

@@ -136,9 +136,13 @@ func (a *sessionAdmission) refuseReserved() string {
 func (a *sessionAdmission) refuseUser(e *acl.Entry) string {
 	h := a.s.h
 	a.s.closing = true
-	h.Stats.Users.Of(e.Name()).Rejected.Add(1)
+	name, limit := command.QuoteArg([]byte(e.Name()), 128), h.auth.ClientsMax(e)
+	if total, report := h.Stats.Users.Of(e.Name()).Reject(h.Now()); report {
+		h.log.Warn().Str("user", name).Int64("limit", limit).Int64("refused", total).
+			Msg("refusing connections of a user at its limit; close unused connections or raise the limit with ACL SETLIMIT")
+	}
 	return fmt.Sprintf("ERR max number of clients reached for user '%s' (limit %d per node); close unused connections or raise the limit with ACL SETLIMIT",
-		command.QuoteArg([]byte(e.Name()), 128), h.auth.ClientsMax(e))
+		name, limit)
 }
 
 // join counts the connection for a user instead of its previous one, unless that exceeds the user's limit.

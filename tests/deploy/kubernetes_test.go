@@ -33,7 +33,7 @@ func TestKubernetes(t *testing.T) {
 	if !*kubernetes {
 		t.Skip("pass -kubernetes; see docs/internals/testing.md")
 	}
-	for _, name := range strings.Fields("etcd kube-apiserver kube-controller-manager kubectl helm openssl redis-cli git") {
+	for _, name := range strings.Fields("etcd kube-apiserver kube-controller-manager kubectl helm openssl git") {
 		if _, err := exec.LookPath(name); err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +41,7 @@ func TestKubernetes(t *testing.T) {
 	d := &deployment{kubelet: newKubelet(startControlPlane(t))}
 	d.password.Store(password)
 	d.sh.Replace = []string{"CHART", filepath.Join(root, "deploy/helm/kahuna") + " -f values.yaml",
-		"redis-cli", "redis-cli -e -h " + d.network.host(0)}
+		"kahuna cli", "kahuna cli --addr " + d.network.host(0)}
 	// The long timeouts allow for a busy machine. The kubelet detects the loss of a majority.
 	const values = "auth: {existingSecret: kahuna}\nsettings: {request-timeout-ms: 1m, election-timeout-ms: 3s, partitions: 2}\n"
 	write(t, filepath.Join(d.sh.Dir, "values-1.2.0.yaml"), values)

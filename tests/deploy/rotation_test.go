@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"kahuna/client"
-	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
 	"kahuna/tests/framework/wire"
@@ -154,12 +153,10 @@ const addNode = "kahuna server --config /etc/kahuna/kahuna.toml --node-name n%d 
 
 func TestRotateSecrets(t *testing.T) {
 	t.Parallel()
-	longtest.Need(t, "redis-cli")
 	s := newSite(t, 4)
 	s.distribute(t, "backup-key", rand.Text())
 	s.configure(t, `backup-encryption-key-file = "/etc/kahuna/backup-key"`+"\n")
 	l, first := load(t, s), s.shells[0]
-	first.Replace = append(first.Replace, "redis-cli", "redis-cli -e -u redis://"+s.addr(0, "6379"))
 
 	steps, next := docrun.Blocks(t, page("rotate.md"), "Passwords", 3), rand.Text()
 	s.distribute(t, "password.new", next+"\n")

@@ -81,7 +81,7 @@ func clientCommand(name, arguments, text string, flags []cli.Flag, action action
 			}
 			in := newInvocation(parsed)
 			in.args, in.rest = args, rest
-			return action(in)
+			return in.hintLogin(action(in))
 		},
 	}
 }

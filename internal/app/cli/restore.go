@@ -253,6 +253,7 @@ func restore(c *invocation) error {
 		if err != nil {
 			return err
 		}
+		passToOwner(c, cfg.DataDir)
 		last := chain.Last()
 		fmt.Fprintf(c.log, "restored the state at %s from backup %d\n", archive.FormatTime(cmp.Or(at, last.ID)), last.ID)
 		if done.Inexact > 0 {
@@ -286,6 +287,7 @@ func recoverDirectories(c *invocation) error {
 		} else if err != nil {
 			return err
 		}
+		passToOwner(c, cfg.DataDir)
 		fmt.Fprintln(c.out, escaper(text.Escape).join(report.Lines, "\n"))
 		if !report.Lossless {
 			warnOfSequences(c, done, "in lost writes")

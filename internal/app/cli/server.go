@@ -102,6 +102,9 @@ func serveWithLog(c *invocation, cfg *config.Config, log daemon.Logger, load fun
 	}
 	if c.Bool("check") {
 		daemon.LogCheckWarnings(cfg, log.Logger)
+		if uid, _, ok := serviceOwner(cfg.DataDir); ok {
+			log.Warn().Int("uid", uid).Msg("root can read files that the owner of data-dir cannot; repeat the check as that user, with sudo -u")
+		}
 		return checkSettings(c, cfg)
 	}
 	reloads, stop := reloadOnHangup(load, log.Logger)

@@ -125,7 +125,7 @@ func fetchStatus(ctx context.Context, o client.Options, timeout time.Duration) (
 		if replied && !client.Unchanged(err) && !client.Uncertain(err) {
 			return answer{addr: addr, rejected: fmt.Errorf("CLUSTER STATUS at %s failed: %w", addr, err)}
 		}
-		return answer{addr: addr, report: report, failure: hintTLS(&one, err)}
+		return answer{addr: addr, report: report, failure: hintCertificate(hintTLS(&one, err))}
 	}))
 }
 

@@ -170,6 +170,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Member: k.mayAdmit, AwaitPeers: k.settings.AwaitUser,
 	}
 	return commands.Options{
+		Logger:     k.log,
 		Backend:    backend{k.coord, n, k.infoSource(ports).Read},
 		History:    n.GC().History(),
 		Leases:     k.lessor.Load(),

@@ -21,11 +21,11 @@ type Users struct {
 // UserCounters counts what the connections of one user do.
 type UserCounters struct {
 	BytesIn, BytesOut atomic.Int64
-	// Rejected counts the connections that the user's limit has refused.
-	Rejected atomic.Int64
 
-	connections, commands, nanos atomic.Int64
-	labelled                     bool
+	connections, rejected, commands, nanos atomic.Int64
+	labelled                               bool
+	// reported is when Reject last asked for a log line, or nil.
+	reported atomic.Pointer[time.Time]
 }
 
 // UserUsage is the usage of one user at one node since the node's start.
@@ -94,7 +94,7 @@ func (u *Users) Usage() []UserUsage {
 	all := make([]UserUsage, 0, len(u.byName))
 	for name, c := range u.byName {
 		all = append(all, UserUsage{
-			Name: name, Labelled: c.labelled, Connections: c.connections.Load(), Rejected: c.Rejected.Load(),
+			Name: name, Labelled: c.labelled, Connections: c.connections.Load(), Rejected: c.rejected.Load(),
 			Commands: c.commands.Load(), BytesIn: c.BytesIn.Load(), BytesOut: c.BytesOut.Load(), CommandTime: time.Duration(c.nanos.Load()),
 		})
 	}
@@ -114,6 +114,17 @@ func (c *UserCounters) Connect(limit int64) bool {
 			return true
 		}
 	}
+}
+
+// Reject counts a connection that the user's limit has refused, and returns their number. report is set at most
+// once a minute, so that clients that retry cannot flood the log.
+func (c *UserCounters) Reject(now time.Time) (total int64, report bool) {
+	total = c.rejected.Add(1)
+	last := c.reported.Load()
+	if last != nil && now.Sub(*last) < time.Minute {
+		return total, false
+	}
+	return total, c.reported.CompareAndSwap(last, &now)
 }
 
 // Disconnect undoes a successful Connect.

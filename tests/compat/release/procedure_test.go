@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"kahuna/internal/app/version"
 	"kahuna/tests/framework/docrun"
 )
 
@@ -24,10 +25,14 @@ func TestUpgradeProcedure(t *testing.T) {
 			t.Fatal(err)
 		}
 		sh.Replace = []string{
-			"sudo install kahuna", "install " + binary, "/usr/local/bin/kahuna", installed, "sudo systemctl restart kahuna", "",
+			"sudo dpkg -i kahuna_" + version.Number + `_"$(dpkg --print-architecture)".deb`, "install " + binary + " " + installed,
+			"sudo -u kahuna ", "", "sudo systemctl restart kahuna", "",
 			"/etc/kahuna/kahuna.toml", settings, "sudo kahuna", "kahuna", "--wait", "--wait --interval 300ms",
 		}
 		sh.Run(steps[0])
+		if out, err := sh.Try(steps[1]); err == nil {
+			t.Errorf("the last step succeeds while the old release runs: %s", out)
+		}
 		m.spawn(installed)
 		sh.Run(steps[1])
 		m.await("the release", "GET", "written-by")

@@ -3,12 +3,16 @@ package health
 import (
 	"slices"
 	"strings"
+
+	"kahuna/internal/cluster/placement"
 )
 
 // NextStep says what an operator should do about the verdict, or "" for a healthy cluster. It follows
 // docs/operations/runbook.md.
 func (r *Report) NextStep() string {
 	down := strings.Join(r.NodesDown(), ", ")
+	drained := nodesWhere(r, func(n *Node) bool { return n.Status == placement.Draining.String() })
+	lacksNodes := len(r.PartitionsWith(Degraded)) > 0 && r.CaughtUp
 	switch {
 	case r.Verdict == Healthy:
 		return ""
@@ -29,7 +33,7 @@ func (r *Report) NextStep() string {
 	case r.Verdict == Unavailable:
 		return "An election takes a few seconds. If this lasts, read the logs of the nodes and check the network between them " +
 			"(runbook: KahunaUnavailable)."
-	case down != "":
+	case down != "" && !lacksNodes: // With lacksNodes, only drained nodes can be down.
 		return "Restart " + down + ", or replace what will not return. Do not stop another node meanwhile (runbook: KahunaNodeDown)."
 	case len(r.BrokenLinks) > 0:
 		l := r.BrokenLinks[0]
@@ -40,7 +44,10 @@ func (r *Report) NextStep() string {
 			"the leaderships meanwhile, so keep them running (runbook: KahunaSlowNode)."
 	case len(r.Replacements) > 0:
 		return "Wait for the copies before you stop a node. A higher copy-bytes-per-second speeds them up (runbook: KahunaDiskReplaced)."
-	case len(r.PartitionsWith(Degraded)) > 0 && r.CaughtUp:
+	case lacksNodes && len(drained) > 0:
+		return "When " + drained[0] + " runs again after its maintenance, end the drain with NODE DRAIN " + drained[0] + " OFF, or add a node. " +
+			"Do not stop another node meanwhile (runbook: KahunaUnderReplicated)."
+	case lacksNodes:
 		return "Add a node, or lower the number of replicas with CONFIG SET replication-factor (runbook: KahunaUnderReplicated)."
 	case len(r.PartitionsWith(Degraded)) > 0:
 		return "Wait for the replicas to catch up before you stop a node. If the lag does not fall, check that node's disk and network " +
