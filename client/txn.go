@@ -19,23 +19,57 @@ var errTxDone = errors.New("the transaction has ended; use a Tx only inside its 
 type Tx struct {
 	keyspace
 	pool   *Pool
+	o      TxnOptions
 	c      *Client
 	start  int64
 	failed error // why this attempt cannot commit
 	retry  bool  // another attempt may avoid that failure
+	// rejected is the first error of a command after which the server would still commit the others.
+	rejected error
 }
 
-// Txn runs fn in a serializable transaction and commits it. If fn returns an error, Txn rolls back
+// TxnOptions configures TxnWith.
+type TxnOptions struct {
+	// Pessimistic locks each key at its first use, so that other writers wait instead of causing a conflict.
+	Pessimistic bool
+	// Timeout makes the server abort an attempt that lasts longer. Such an attempt is not repeated. 0 means the
+	// server's default. The context limits all attempts together.
+	Timeout time.Duration
+	// ContinueOnError lets the function handle an error reply or a failed condition, and commit its other commands.
+	// Otherwise such an error rolls back even if the function returns nil.
+	ContinueOnError bool
+}
+
+func (o TxnOptions) begin() []string {
+	args := []string{"BEGIN"}
+	if o.Pessimistic {
+		args = append(args, "PESSIMISTIC")
+	}
+	if o.Timeout > 0 {
+		args = append(args, "TIMEOUT", millis(max(o.Timeout, time.Millisecond)))
+	}
+	return args
+}
+
+// Txn is TxnWith with ContinueOnError.
+func (p *Pool) Txn(ctx context.Context, fn func(tx *Tx) error) error {
+	return p.TxnWith(ctx, TxnOptions{ContinueOnError: true}, fn)
+}
+
+// TxnWith runs fn in a serializable transaction and commits it. If fn returns an error, TxnWith rolls back
 // and returns that error.
 //
-// After a conflict or a server failure, Txn runs fn again until ctx ends, so fn must have no other
-// effects. If the outcome of the commit is unknown, Txn asks TXNSTATUS, and thus commits at most
+// After a conflict or a server failure, TxnWith runs fn again until ctx ends, so fn must have no other
+// effects. If the outcome of the commit is unknown, TxnWith asks TXNSTATUS, and thus commits at most
 // once. Its error is Uncertain only if no server could tell the outcome before ctx ended.
-func (p *Pool) Txn(ctx context.Context, fn func(tx *Tx) error) error {
+func (p *Pool) TxnWith(ctx context.Context, o TxnOptions, fn func(tx *Tx) error) error {
+	if o.Timeout < 0 {
+		return fmt.Errorf("TxnOptions.Timeout is %v; give a positive duration, or 0 for the default", o.Timeout)
+	}
 	ctx, cancel := within(ctx, p.open)
 	defer cancel()
 	for pause := conflictPauseFirst; ; pause = min(2*pause, pauseMax) {
-		again, err := p.attempt(ctx, fn)
+		again, err := p.attempt(ctx, o, fn)
 		if !again || !sleep(ctx, pause/2+rand.N(pause/2)) {
 			return interrupted(ctx, err)
 		}
@@ -43,14 +77,14 @@ func (p *Pool) Txn(ctx context.Context, fn func(tx *Tx) error) error {
 }
 
 // attempt runs fn once. It reports whether the attempt was aborted and another one may succeed.
-func (p *Pool) attempt(ctx context.Context, fn func(tx *Tx) error) (again bool, err error) {
-	tx := &Tx{pool: p}
+func (p *Pool) attempt(ctx context.Context, o TxnOptions, fn func(tx *Tx) error) (again bool, err error) {
+	tx := &Tx{pool: p, o: o}
 	tx.send = func(ctx context.Context, _ bool, args ...string) (Reply, error) { return tx.Do(ctx, args...) }
 	var committing bool
 	var result error
 	// The transaction's own error is not returned to retry, which would repeat it.
 	err = p.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
-		r, err := p.doBounded(ctx, c, true, "BEGIN")
+		r, err := p.doBounded(ctx, c, true, o.begin()...)
 		if err == nil {
 			tx.c, tx.start = c, r.Int
 			committing, result = tx.run(ctx, fn)
@@ -83,7 +117,7 @@ func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, 
 	}()
 	err = fn(tx)
 	if err == nil {
-		err = ctx.Err()
+		err = cmp.Or(tx.rejected, ctx.Err())
 	}
 	committing = err == nil && tx.failed == nil
 	if committing {
@@ -124,6 +158,37 @@ func (p *Pool) awaitOutcome(ctx context.Context, start int64, unknown error) (ag
 	}
 }
 
+// Start returns the timestamp at which the attempt began. Pool.GetAt reads a key at that time without a lock or a conflict.
+func (tx *Tx) Start() int64 { return tx.start }
+
+// reject returns err, and keeps the attempt from committing after it unless the function may continue.
+func (tx *Tx) reject(err error) error {
+	if !tx.o.ContinueOnError {
+		tx.rejected = cmp.Or(tx.rejected, err)
+	}
+	return err
+}
+
+// Set writes a key and returns its new revision, or ErrCondition.
+func (tx *Tx) Set(ctx context.Context, key, value string, options ...WriteOption) (revision int64, err error) {
+	revision, err = tx.keyspace.Set(ctx, key, value, options...)
+	return revision, tx.reject(err)
+}
+
+// Delete deletes a key. It returns false if the key does not exist or a condition failed. Without ContinueOnError,
+// a condition that keeps the key is also ErrCondition.
+func (tx *Tx) Delete(ctx context.Context, key string, conditions ...WriteOption) (deleted bool, err error) {
+	deleted, err = tx.keyspace.Delete(ctx, key, conditions...)
+	if deleted || err != nil || len(conditions) == 0 || tx.o.ContinueOnError {
+		return deleted, err
+	}
+	exists, err := tx.Do(ctx, "EXISTS", key)
+	if exists.Int == 1 {
+		err = tx.reject(ErrCondition)
+	}
+	return false, err
+}
+
 // Do runs a command in the transaction. If it fails because of a conflict or a server failure, all
 // later commands fail too, and Txn starts over whatever its function returns.
 func (tx *Tx) Do(ctx context.Context, args ...string) (Reply, error) {
@@ -131,11 +196,11 @@ func (tx *Tx) Do(ctx context.Context, args ...string) (Reply, error) {
 		return Reply{}, tx.failed
 	}
 	if err := checkStateless(args); err != nil {
-		return Reply{}, err
+		return Reply{}, tx.reject(err)
 	}
 	r, err := tx.pool.doWhileAlive(ctx, tx.c, args...)
 	if !aborted(err) && !Uncertain(err) {
-		return r, err
+		return r, tx.reject(err)
 	}
 	// If ctx is not that of Txn, its end must not cause endless retries.
 	tx.failed = interrupted(ctx, withoutEffect(err))

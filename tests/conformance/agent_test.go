@@ -28,6 +28,7 @@ type request struct {
 	Fence   int    `json:"fence"` // a hold, or 0
 	// Cancellable announces a "cancel". A Python thread can be cancelled only if it is the main one.
 	Cancellable bool `json:"cancellable"`
+	Pessimistic bool `json:"pessimistic"`
 
 	Addrs    []string `json:"addrs"`
 	User     string   `json:"user"`

@@ -78,11 +78,12 @@ func TestConformance(t *testing.T) {
 	k.crowd.check()
 }
 
-// Each of these scenarios waits for a whole TTL, so they run beside the others on a second cluster.
+// Most of these scenarios wait for a whole TTL, so they run beside the others on a second cluster.
 func TestConformanceWhileNodesFail(t *testing.T) {
 	t.Parallel()
 	k := startSuite(t)
 	k.runAlone("LeaderKilled", plan{renewedTTL, k.killLeader, survive})
+	k.runAlone("Transfers", plan{renewedTTL, k.killLeader, transfers})
 	k.runAlone("LeaderFrozen", plan{renewedTTL, k.freezeLeader, survive})
 	k.runAlone("RollingRestart", plan{renewedTTL, k.restartAll, survive})
 	k.crowd.check()

@@ -175,6 +175,14 @@ func (a *goAgent) onPool(ctx context.Context, pool *client.Pool, r request) (any
 			options = append(options, fence.(client.WriteOption))
 		}
 		return pool.Set(ctx, r.Name, r.Value, options...)
+	case "transfer":
+		o := client.TxnOptions{Pessimistic: r.Pessimistic, Timeout: time.Duration(r.Wait) * time.Millisecond}
+		return "", pool.TxnWith(ctx, o, func(tx *client.Tx) error { // It ignores errors, which must not matter.
+			tx.Do(ctx, "DECR", r.Name+"from")
+			to, _ := tx.Get(ctx, r.Name+"to")
+			tx.Set(ctx, r.Name+"to", incremented(to.Value, r.Value))
+			return nil
+		})
 	case "next":
 		return pool.Sequence(r.Name).Next(ctx)
 	case "reserve":

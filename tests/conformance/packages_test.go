@@ -190,7 +190,7 @@ func main() {
 func TestGuideExamples(t *testing.T) {
 	longtest.SkipIfShort(t)
 	t.Parallel()
-	sections := []string{"Connecting", "Locks", "Leases and elections", "Keys and watches", "Sequences"}
+	sections := []string{"Connecting", "Locks", "Leases and elections", "Keys and watches", "Sequences", "Transactions"}
 	for _, l := range []struct {
 		language, file, end string
 		install             func() ([]installation, error)

@@ -24,6 +24,9 @@ export class ServerError extends KahunaError {}
 /** The requested history is no longer retained. Start again from the current state. */
 export class CollectedError extends ServerError {}
 
+/** A transaction conflicted with other writers until its timeout. Nothing was changed. */
+export class ConflictError extends ServerError {}
+
 /** A condition of a write failed. Nothing was changed. */
 export class ConditionError extends KahunaError {}
 

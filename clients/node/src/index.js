@@ -1,4 +1,4 @@
-// Locks, leases, elections, watches and sequences for Kahuna. Tokens, revisions, timestamps, IDs and
+// Locks, leases, elections, watches, sequences and transactions for Kahuna. Tokens, revisions, timestamps, IDs and
 // the numbers of a sequence are bigints.
 
 import { Election } from "./election.js";
@@ -9,12 +9,14 @@ import { adoptLease, checkTtl, grantLease } from "./renewal.js";
 import { Renewer } from "./renewer.js";
 import { checkOptions } from "./request.js";
 import { Sequence } from "./sequence.js";
+import { transact } from "./transaction.js";
 
 export * from "./errors.js";
 export { Election, Leadership } from "./election.js";
 export { Hold, Lock } from "./locks.js";
 export { Lease } from "./renewal.js";
 export { Sequence } from "./sequence.js";
+export { Transaction } from "./transaction.js";
 
 /** @typedef {import("./keys.js").Change} Change */
 /** @typedef {import("./keys.js").Commit} Commit */
@@ -24,6 +26,7 @@ export { Sequence } from "./sequence.js";
 /** @typedef {import("./locks.js").Waiter} Waiter */
 /** @typedef {import("./locks.js").LockOptions} LockOptions */
 /** @typedef {import("./locks.js").WaitOptions} WaitOptions */
+/** @typedef {import("./transaction.js").TransactionOptions} TransactionOptions */
 
 /**
  * HOST:PORT, a redis:// or rediss:// URL, or an ioredis client whose connection settings are copied.
@@ -120,6 +123,18 @@ export class Client extends Keys {
    */
   sequence(name) {
     return new Sequence(this.#pool, name);
+  }
+
+  /**
+   * Calls work in a serializable transaction, commits it at most once, and returns the result. An error rolls
+   * back. After a conflict or a server failure, work runs again, so it must have no other effects.
+   * @template T
+   * @param {(tx: import("./transaction.js").Transaction) => T | Promise<T>} work
+   * @param {TransactionOptions} [options]
+   * @returns {Promise<T>}
+   */
+  transaction(work, options = {}) {
+    return transact(this.#pool, work, options);
   }
 
   /**

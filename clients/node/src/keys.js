@@ -67,13 +67,13 @@ function conditionArgs({ ifRevision, ifHeld }) {
   return [...(ifRevision === undefined ? [] : ["IFREV", ifRevision]), ...(ifHeld === undefined ? [] : ["IFHELD", ifHeld.name, ifHeld.token])];
 }
 
-/** The key operations of a client. */
-export class Keys {
-  #pool;
+/** The key operations that a client and a transaction share. */
+export class Keyspace {
+  #send;
 
-  /** @param {import("./pool.js").Pool} pool */
-  constructor(pool) {
-    this.#pool = pool;
+  /** @param {(effect: "read" | "write", args: Value[], signal?: AbortSignal) => Promise<any>} send */
+  constructor(send) {
+    this.#send = send;
   }
 
   /**
@@ -85,7 +85,7 @@ export class Keys {
   async get(key, options = {}) {
     checkOptions(options, "at", "signal");
     const { at, signal } = options;
-    const reply = await new Request(this.#pool, { signal }).run("read", ["KGET", key, "META", ...(at === undefined ? [] : ["ASOF", at])]);
+    const reply = await this.#send("read", ["KGET", key, "META", ...(at === undefined ? [] : ["ASOF", at])], signal);
     if (reply === null) return null;
     const { value, revision } = fields(reply);
     return entry(key, value, revision);
@@ -105,7 +105,7 @@ export class Keys {
     const args = ["KSET", key, value, ...conditionArgs(options)];
     if (options.lease !== undefined) args.push("LEASE", options.lease.id);
     if (options.ttlMs !== undefined) args.push("PX", Math.ceil(options.ttlMs));
-    const revision = await new Request(this.#pool, { signal: options.signal }).run("write", args);
+    const revision = await this.#send("write", args, options.signal);
     if (revision === null) throw new ConditionError(`a condition for writing key ${JSON.stringify(key)} failed; nothing was changed`);
     return revision;
   }
@@ -118,7 +118,18 @@ export class Keys {
    */
   async delete(key, options = {}) {
     checkOptions(options, "ifRevision", "ifHeld", "signal");
-    return (await new Request(this.#pool, { signal: options.signal }).run("write", ["KDEL", key, ...conditionArgs(options)])) === 1n;
+    return (await this.#send("write", ["KDEL", key, ...conditionArgs(options)], options.signal)) === 1n;
+  }
+}
+
+/** The key operations of a client. */
+export class Keys extends Keyspace {
+  #pool;
+
+  /** @param {import("./pool.js").Pool} pool */
+  constructor(pool) {
+    super((effect, args, signal) => new Request(pool, { signal }).run(effect, args));
+    this.#pool = pool;
   }
 
   /**

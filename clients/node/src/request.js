@@ -2,7 +2,7 @@
 
 import { now } from "./clock.js";
 import { isReply, OverdueError } from "./connection.js";
-import { CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
+import { CollectedError, ConflictError, KahunaError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
 import { Lifetime, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS, RESERVED_MAX, TRANSACTION_TIMEOUT_MS } from "./pool.js";
 
@@ -85,6 +85,7 @@ function classify(address, cause, sent) {
   if (!isReply(cause)) return new (sent ? UncertainError : UnavailableError)(`${address} did not answer: ${text}`, { cause });
   if (text.startsWith("UNCERTAIN")) return new UncertainError(`${address}: ${text}`);
   if (TEMPORARY.test(text)) return new UnavailableError(`${address}: ${text}`);
+  if (/^CONFLICT\b/.test(text)) return new ConflictError(text);
   if (/^ERR lease \S+ has (ended|another holder)/.test(text)) return new LostError(text);
   return /^ERR the .*was collected/.test(text) ? new CollectedError(text) : new ServerError(text);
 }
@@ -111,8 +112,8 @@ export const isUnsupported = (error) => error instanceof ServerError && UNSUPPOR
 /**
  * What a command does, which decides whether it is repeated when its outcome is unknown. A "grant"
  * is idempotent, and its connection is reserved after a reply other than nil. A "write" is never
- * repeated if it may have taken effect.
- * @typedef {"read" | "idempotent" | "grant" | "write"} Effect
+ * repeated if it may have taken effect. A "begin" is a read after which the request keeps its connection until unpin.
+ * @typedef {"read" | "begin" | "idempotent" | "grant" | "write"} Effect
  */
 
 /**
@@ -165,6 +166,11 @@ export class Request {
   #began = now();
   /** Whether any server has replied since then, to any request. */
   #reached = false;
+  /**
+   * The connection on which the request has begun a transaction.
+   * @type {import("./connection.js").Connection | undefined}
+   */
+  #pinned;
 
   /**
    * @param {import("./pool.js").Pool} pool
@@ -245,7 +251,7 @@ export class Request {
       if (reply instanceof ServerError && uncertain) break; // the earlier attempt can still take effect
       if (!isTransient(reply)) throw reply;
       failure = reply;
-      if (failure instanceof UncertainError && effect !== "read") uncertain = failure;
+      if (failure instanceof UncertainError && effect !== "read" && effect !== "begin") uncertain = failure;
       const slow = this.dispatched && now() - began >= timeoutMs - 1;
       if (slow && failure instanceof UncertainError) {
         this.overdue = true;
@@ -376,7 +382,8 @@ export class Request {
     this.fresh = results.some(wantsNewConnection);
     // After a grant, its connection replaces the reserved ones, which may have broken while idle.
     const granted = effect === "grant" && results[0] !== null && !(results[0] instanceof KahunaError);
-    if (connection && !overdue) server.put(connection, granted ? 1 : this.#holder ? RESERVED_MAX : 0);
+    if (effect === "begin" && !(results[0] instanceof KahunaError)) this.#pinned = connection;
+    else if (connection && !overdue) server.put(connection, granted ? 1 : this.#holder ? RESERVED_MAX : 0);
     this.unanswered ||= results.some((result) => result instanceof UncertainError);
     if (this.#holder && !results.some(isTransient)) servers.forEach((each) => each.replaceOverdue());
     if (!this.#holder || this.dispatched || !failure?.message.includes(TOO_MANY_CLIENTS)) return results;
@@ -384,6 +391,52 @@ export class Request {
     if (distance < 0) return results;
     this.failOver(distance);
     return this.attempt(commands, effect, timeoutMs, signal, { urgent, replyMs });
+  }
+
+  /**
+   * Sends a command of a transaction. It never repeats the command or replaces the connection, because the command
+   * would then run outside the transaction.
+   * @param {Arg[]} args
+   * @param {number} timeoutMs
+   * @returns {Promise<any>}
+   */
+  async sendPinned(args, timeoutMs) {
+    const server = this.#pool.servers[this.#index];
+    const connection = this.#pinned;
+    const { signal } = this.#scope;
+    args.forEach(checkArg);
+    signal.throwIfAborted();
+    if (!connection) throw new UnavailableError("the connection of the transaction is closed; nothing was changed");
+    /** @type {any[]} */ const replies = [];
+    try {
+      await this.#callWhileAlive(connection, [args], timeoutMs, signal, replies);
+      server.answered(connection);
+      if (isReply(replies[0])) throw replies[0];
+      return replies[0];
+    } catch (caught) {
+      const error = signal.aborted ? new Error("the request was interrupted") : /** @type {Error} */ (caught);
+      const failure = classify(server.address, error, true);
+      const interrupted = !this.#pinned || signal.aborted;
+      if (isTransient(failure) && !interrupted) {
+        this.unpin(false);
+        server.distrust(false);
+        server.resolver?.demote(connection.peer);
+        this.failOver();
+      }
+      throw failure;
+    }
+  }
+
+  /**
+   * Gives up the connection of a transaction. Without reuse it is closed, which rolls the transaction back.
+   * @param {boolean} reuse
+   * @returns {void}
+   */
+  unpin(reuse) {
+    if (!this.#pinned) return;
+    if (!reuse) this.#pinned.close();
+    this.#pool.servers[this.#index].put(this.#pinned, 0);
+    this.#pinned = undefined;
   }
 
   /**

@@ -232,3 +232,25 @@ test("sequence settings", async () => {
   await sequence.alter({ step: -5, cycle: true });
   for (const [key, want] of [["a", 1n], ["a", 1n], ["b", 10n]]) assert.equal(await sequence.next({ key }), want);
 });
+
+test("a fenced transaction ends with its hold", async () => {
+  const name = randomUUID();
+  await client.set(name, 1);
+  for (const write of [(tx, ifHeld) => tx.set(name, 5, { ifHeld }), (tx, ifHeld) => tx.delete(name, { ifHeld })]) {
+    const hold = await client.mutex(name, LONG).acquire();
+    const work = async (tx) => {
+      assert.equal(await tx.delete(`${name}/absent`, { ifHeld: hold }), false);
+      await tx.call("INCR", name);
+      await write(tx, hold);
+      await operator.call("LOCKBREAK", name);
+    };
+    await assert.rejects(client.transaction(work), ConditionError);
+    assert.equal((await client.get(name)).value, "1");
+  }
+});
+
+test("ioredis does not transform the replies in a transaction", async () => {
+  const name = randomUUID();
+  const replies = await client.transaction((tx) => Promise.all([tx.call("hset", name, "f", 1), tx.call("hgetall", name), tx.get(name, { at: tx.start })]));
+  assert.deepEqual(replies, [1n, [Buffer.from("f"), Buffer.from("1")], null]);
+});

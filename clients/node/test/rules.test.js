@@ -602,3 +602,98 @@ simulated("close ends a slow release", async (client, server) => {
   await takes(5000, assert.rejects(before.release(), UncertainError));
   await takes(2000, assert.rejects(after.release(), UncertainError));
 });
+
+const WHOLE_TRANSACTION = "BEGIN KSET KSET COMMIT";
+
+/**
+ * @param {import("../src/index.js").Transaction} tx
+ * @returns {Promise<string>}
+ */
+async function ignoreErrors(tx) {
+  await Promise.allSettled([tx.set("a", 1), tx.set("b", 1)]);
+  return "result";
+}
+
+/**
+ * @param {{calls: {commands: string[][]}[]}} server
+ * @returns {string} the names of the commands since the last call, without PING
+ */
+function drain(server) {
+  const names = server.calls.splice(0).map(({ commands }) => commands[0][0]);
+  return names.filter((name) => name !== "PING").join(" ");
+}
+
+simulated("an aborted transaction is repeated from its start", async (client, server) => {
+  server.on("TXNSTATUS", ["aborted", null]);
+  for (const [command, reply, first, moves] of [
+    ["BEGIN", SILENCE, "BEGIN", true],
+    ["KSET", errorReply("CONFLICT any cause"), "BEGIN KSET ROLLBACK", false],
+    ["KSET", errorReply("UNCERTAIN"), "BEGIN KSET", true],
+    ["KSET", errorReply("TRYAGAIN"), "BEGIN KSET", true],
+    ["COMMIT", errorReply("CONFLICT"), WHOLE_TRANSACTION, false],
+    ["COMMIT", errorReply("CLUSTERDOWN"), WHOLE_TRANSACTION, true],
+    ["COMMIT", errorReply("UNCERTAIN"), `${WHOLE_TRANSACTION} TXNSTATUS`, true],
+  ]) {
+    server.on(command, reply, 1);
+    assert.equal(await client.transaction(ignoreErrors, { pessimistic: true, timeoutMs: 40_000 }), "result");
+    assert.deepEqual(server.received("BEGIN")[1], ["BEGIN", "PESSIMISTIC", "TIMEOUT", "40000"]);
+    assert.equal(server.calls[0].connection.address !== server.calls.at(-1).connection.address, moves);
+    assert.equal(drain(server), `${first} ${WHOLE_TRANSACTION}`);
+  }
+});
+
+simulated("an uncertain commit is not repeated", async (client, server) => {
+  server.on("COMMIT", errorReply("UNCERTAIN"));
+  server.on("TXNSTATUS 1", ["committed", 2n]);
+  server.on("TXNSTATUS 1", ["pending", null], 250); // for longer than the client's timeout
+  assert.equal(await client.transaction(ignoreErrors), "result");
+  for (const status of [["pending", null], ["unknown", null], errorReply("NOPERM"), errorReply("CLUSTERDOWN")]) {
+    server.on("TXNSTATUS", status);
+    await assert.rejects(client.transaction(ignoreErrors), /UncertainError.*ask TXNSTATUS 1/);
+  }
+  assert.equal(server.received("BEGIN").length, 5);
+});
+
+simulated("conflicts end at the timeout", async (client, server) => {
+  server.on("COMMIT", errorReply("CONFLICT"));
+  for (const timeoutMs of [undefined, 3000]) {
+    const began = performance.now();
+    await assert.rejects(client.transaction(ignoreErrors, { timeoutMs }), /ConflictError/);
+    assert(Math.abs(performance.now() - began - (timeoutMs ?? 10_000)) < 100);
+  }
+});
+
+simulated("an ignored error rolls a transaction back", async (client, server) => {
+  for (const [name, reply] of Object.entries({ ServerError: errorReply("WRONGTYPE"), ConditionError: null })) {
+    server.on("KSET a", reply);
+    await assert.rejects(client.transaction(ignoreErrors), { name });
+    assert.equal(drain(server), "BEGIN KSET ROLLBACK");
+  }
+  await assert.rejects((await client.transaction((tx) => tx)).set("b", 1), /has ended/);
+});
+
+simulated("a connection that may be in a transaction is closed", async (client, server) => {
+  server.on("COMMIT", errorReply("NOPERM"));
+  server.on("ROLLBACK", errorReply("NOPERM"));
+  for (const [work, error, sent] of [
+    [ignoreErrors, /NOPERM/, WHOLE_TRANSACTION],
+    [(tx) => tx.call("commit"), RangeError, "BEGIN ROLLBACK"],
+    [function* () {}, /generator/, "BEGIN ROLLBACK"],
+    [(tx) => void ignoreErrors(tx), /await them all/, "BEGIN KSET"],
+  ]) {
+    await assert.rejects(client.transaction(work), error);
+    assert(server.calls.at(-1).connection.closed);
+    assert.equal(drain(server), sent);
+  }
+});
+
+simulated("an aborted signal makes a transaction uncertain only during the commit", async (client, server) => {
+  for (const [command, name] of Object.entries({ KSET: "AbortError", COMMIT: "UncertainError" })) {
+    server.on(command, SILENCE, 1);
+    const controller = new AbortController();
+    setTimeout(() => controller.abort(), 1000);
+    await assert.rejects(client.transaction(ignoreErrors, { signal: controller.signal }), { name });
+    assert(server.calls.at(-1).connection.closed);
+    assert(drain(server).endsWith(command));
+  }
+});

@@ -44,6 +44,33 @@ class Threads(unittest.TestCase):
         self.name = uuid.uuid4().hex
         self.lock = self.client.mutex(self.name, ttl=LONG)
 
+    def test_transaction_ends_with_its_hold(self) -> None:
+        def work(tx: kahuna.Transaction) -> None:
+            self.assertFalse(tx.delete(self.name + "absent", if_held=hold.fence))
+            tx.call("INCR", self.name)
+            write(tx)
+            operator("LOCKBREAK", self.name)
+
+        fenced = [
+            lambda tx: tx.set(self.name, 5, if_held=hold.fence),
+            lambda tx: tx.delete(self.name, if_held=hold.fence),
+        ]
+        self.client.set(self.name, 1)
+        while fenced:
+            write, hold = fenced.pop(), self.lock.acquire()
+            self.assertRaises(kahuna.ConditionError, self.client.transaction, work)
+            self.assertEqual(self.client.get(self.name).text, "1")
+
+    def test_transaction_commits_only_finished_work(self) -> None:
+        def interrupted(tx: kahuna.Transaction) -> None:
+            tx.set(self.name, 1)
+            raise KeyboardInterrupt
+
+        self.assertRaises(KeyboardInterrupt, self.client.transaction, interrupted, pessimistic=True)
+        self.assertRaises(TypeError, self.client.transaction, lambda tx: asyncio.sleep(tx.set(self.name, 1)))
+        self.assertRaises(RuntimeError, self.client.transaction(lambda tx: tx).set, self.name, 1)
+        self.assertIsNone(self.client.transaction(lambda tx: tx.get(self.name), pessimistic=True))
+
     def test_block_releases_after_its_own_error(self):
         with self.assertRaises(ZeroDivisionError), self.lock.acquire():
             raise ZeroDivisionError

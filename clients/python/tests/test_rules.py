@@ -21,7 +21,7 @@ from kahuna import _clock
 from kahuna._connection import Endpoint, OverdueError
 from kahuna._renewer import _position
 from kahuna._runtime import AsyncRuntime, ThreadRuntime
-from kahuna.aio import Client, Hold
+from kahuna.aio import Client, Hold, Transaction
 
 AS_HOLDER = ["LEASE", "42", "HOLDER", "0"]
 ADOPTED = "lease 42 has another holder, which has adopted or bound it"
@@ -514,6 +514,112 @@ class Retries(unittest.TestCase):
             await client.sequence("s").next()
         first, second = server.received("SEQNEXT")
         self.assertEqual(first, second)
+
+
+async def ignore_errors(tx: Transaction) -> str:
+    for key in "ab":
+        with contextlib.suppress(kahuna.KahunaError):
+            await tx.set(key, 1)
+    return "result"
+
+
+def drain(server: Server) -> str:
+    """Return the names of the commands since the last call, without PING."""
+    names = [command[0] for command in server.received("") if command != ["PING"]]
+    server.calls.clear()
+    return " ".join(names)
+
+
+class Transactions(unittest.TestCase):
+    WHOLE = "BEGIN KSET KSET COMMIT"
+
+    @simulated
+    async def test_an_aborted_attempt_is_repeated_from_its_start(self, client: Client, server: Server) -> None:
+        server.on("TXNSTATUS", [b"aborted", None])
+        for command, reply, first, moves in [
+            ("BEGIN", SILENCE, "BEGIN", True),
+            ("KSET", "CONFLICT any cause", "BEGIN KSET ROLLBACK", False),
+            ("KSET", "UNCERTAIN", "BEGIN KSET", True),
+            ("KSET", "TRYAGAIN", "BEGIN KSET", True),
+            ("COMMIT", "CONFLICT", self.WHOLE, False),
+            ("COMMIT", "CLUSTERDOWN", self.WHOLE, True),
+            ("COMMIT", "UNCERTAIN", self.WHOLE + " TXNSTATUS", True),
+        ]:
+            server.on(command, reply, 1)
+            self.assertEqual(await client.transaction(ignore_errors, pessimistic=True, timeout=40), "result")
+            self.assertEqual(server.received("BEGIN")[1], ["BEGIN", "PESSIMISTIC", "TIMEOUT", "40000"])
+            self.assertEqual(server.calls[0].connection.address != server.calls[-1].connection.address, moves)
+            self.assertEqual(drain(server), f"{first} {self.WHOLE}")
+
+    @simulated
+    async def test_an_uncertain_commit_is_not_repeated(self, client: Client, server: Server) -> None:
+        server.on("COMMIT", "UNCERTAIN")
+        server.on("TXNSTATUS 1", [b"committed", 2])
+        server.on("TXNSTATUS 1", [b"pending", None], 250)  # for longer than the client's timeout
+        self.assertEqual(await client.transaction(ignore_errors), "result")
+        for status in ([b"pending", None], [b"unknown", None], "NOPERM", "CLUSTERDOWN"):
+            server.on("TXNSTATUS", status)
+            with self.assertRaisesRegex(kahuna.UncertainError, "ask TXNSTATUS 1"):
+                await client.transaction(ignore_errors)
+        self.assertEqual(len(server.received("BEGIN")), 5)
+
+    @simulated
+    async def test_conflicts_end_at_the_timeout(self, client: Client, server: Server) -> None:
+        server.on("COMMIT", "CONFLICT")
+        for timeout in (None, 3):
+            began = time.monotonic()
+            with self.assertRaises(kahuna.ConflictError):
+                await client.transaction(ignore_errors, timeout=timeout)
+            self.assertAlmostEqual(time.monotonic() - began, timeout or 10, delta=0.1)
+
+    @simulated
+    async def test_an_ignored_error_rolls_back(self, client: Client, server: Server) -> None:
+        for reply, error in (("WRONGTYPE", kahuna.ServerError), (None, kahuna.ConditionError)):
+            server.on("KSET a", reply)
+            with self.assertRaises(error):
+                await client.transaction(ignore_errors)
+            self.assertEqual(drain(server), "BEGIN KSET ROLLBACK")
+
+    @simulated
+    async def test_a_connection_that_may_be_in_a_transaction_is_closed(self, client: Client, server: Server) -> None:
+        async def unawaited(tx: Transaction) -> None:
+            tx.set("a", 1).close()
+
+        async def impatient(tx: Transaction) -> None:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(tx.get("a"), 1)
+
+        server.on("KGET", SILENCE)
+        server.on("COMMIT", "NOPERM")
+        server.on("ROLLBACK", "NOPERM")
+        for function, error, sent in [
+            (ignore_errors, kahuna.ServerError, self.WHOLE),
+            (lambda tx: tx.call("commit"), ValueError, "BEGIN ROLLBACK"),
+            (lambda tx: tx.call("select 1"), ValueError, "BEGIN ROLLBACK"),
+            (unawaited, RuntimeError, "BEGIN"),
+            (impatient, kahuna.CancelledError, "BEGIN KGET"),
+            (lambda _: asyncio.sleep(5), TimeoutError, "BEGIN"),
+        ]:
+            with self.assertRaises(error):
+                await asyncio.wait_for(client.transaction(function), 2)
+            self.assertEqual(drain(server), sent)
+            self.assertFalse(server.connections[-1].open)
+
+    @simulated
+    async def test_a_cancellation_is_uncertain_only_during_the_commit(self, client: Client, server: Server) -> None:
+        for command, error in (("KSET", kahuna.CancelledError), ("COMMIT", kahuna.UncertainError)):
+            server.on(command, SILENCE, 1)
+            cancel = kahuna.Cancellation()
+            asyncio.get_running_loop().call_later(1, cancel.cancel)
+            with self.assertRaises(error):
+                await client.transaction(ignore_errors, cancel=cancel)
+            self.assertEqual(drain(server).split()[-1], command)
+
+    @simulated
+    async def test_concurrent_calls_take_turns(self, client: Client, server: Server) -> None:
+        server.on("KSET", "CONFLICT", 1)
+        self.assertEqual(await client.transaction(lambda tx: asyncio.gather(tx.set("a", 1), tx.get("b"))), [1, None])
+        self.assertEqual(len(server.received("KGET")), 1)
 
 
 class Suspend(unittest.TestCase):

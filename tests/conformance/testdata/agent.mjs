@@ -23,6 +23,20 @@ function describe(item) {
   return [item.timestamp, ...item.changes.map((c) => (c.deleted ? c.key : `${c.key}=${c.value}`))].join(" ");
 }
 
+/**
+ * Tries its last write again after an error, which must not reach the server.
+ * @param {import("kahuna-client").Transaction} tx
+ * @param {string} prefix
+ * @param {string} name
+ * @returns {Promise<void>}
+ */
+async function transfer(tx, prefix, name) {
+  await tx.call("DECR", `${prefix}from`);
+  const count = parseInt((await tx.get(`${prefix}to`))?.value ?? "0");
+  const write = () => tx.set(`${prefix}to`, `${count + 1} ${name}`);
+  await write().catch(write);
+}
+
 async function execute(r) {
   const on = objects.get(r.on);
   const lease = objects.get(r.lease);
@@ -63,6 +77,8 @@ async function execute(r) {
       return describe(await on.get(r.name));
     case "set":
       return on.set(r.name, r.value, { ifHeld: objects.get(r.fence), lease });
+    case "transfer":
+      return on.transaction((tx) => transfer(tx, r.name, r.value), { pessimistic: r.pessimistic, timeoutMs: r.wait });
     case "next":
       return on.sequence(r.name).next();
     case "reserve": {

@@ -42,6 +42,16 @@ def describe(item):
     return " ".join([str(item.timestamp), *(c.key if c.deleted else f"{c.key}={c.text}" for c in item.changes)])
 
 
+async def transfer(tx: kahuna.Transaction | kahuna.aio.Transaction, prefix: str, name: str) -> None:
+    await result(tx.call("DECR", prefix + "from"))
+    to = await result(tx.get(prefix + "to"))
+    value = f"{int(to.text.split()[0]) + 1 if to else 1} {name}"
+    try:
+        await result(tx.set(prefix + "to", value))
+    except kahuna.KahunaError:
+        await result(tx.set(prefix + "to", value))  # this must not reach the server
+
+
 async def execute(r):
     on, name, ttl, lease = objects.get(r["on"]), r["name"], r["ttl"] / 1000, objects.get(r["lease"])
     match r["op"]:
@@ -80,6 +90,10 @@ async def execute(r):
         case "set":
             fence = objects[r["fence"]].fence if r["fence"] else None
             return await result(on.set(name, r["value"], if_held=fence, lease=lease))
+        case "transfer":
+            run = result if ASYNC else lambda work: list(work.__await__())
+            options = {"pessimistic": r["pessimistic"], "timeout": r["wait"] / 1000}
+            await result(on.transaction(lambda tx: run(transfer(tx, name, r["value"])), **options))
         case "next":
             return await result(on.sequence(name).next())
         case "reserve":

@@ -1,10 +1,10 @@
-"""Locks, leases, elections, watches and sequences for Kahuna.
+"""Locks, leases, elections, watches, sequences and transactions for Kahuna.
 
 Client is for threads, and kahuna.aio.Client has the same methods for asyncio. Times are in seconds.
 """
 
 from . import aio
-from ._blocking import Client, Election, Hold, Leadership, Lease, Lock, RWLock, Sequence
+from ._blocking import Client, Election, Hold, Leadership, Lease, Lock, RWLock, Sequence, Transaction
 from ._keys import Change, Commit, Entry, Fence, Snapshot
 from ._lifetime import Cancellation
 from ._owners import Holder, Waiter
@@ -13,6 +13,7 @@ from .errors import (
     ClosedError,
     CollectedError,
     ConditionError,
+    ConflictError,
     KahunaError,
     LockHeldError,
     LostError,
@@ -30,6 +31,7 @@ __all__ = [
     "CollectedError",
     "Commit",
     "ConditionError",
+    "ConflictError",
     "Election",
     "Entry",
     "Fence",
@@ -45,6 +47,7 @@ __all__ = [
     "Sequence",
     "ServerError",
     "Snapshot",
+    "Transaction",
     "UnavailableError",
     "UncertainError",
     "Waiter",

@@ -217,6 +217,44 @@ class Sequence:
         run_blocking(self._core.alter(step=step, minimum=minimum, maximum=maximum, cycle=cycle))
 
 
+class Transaction:
+    """One attempt of a transaction. It reads one snapshot plus its own writes.
+
+    After a call has raised an error, the attempt cannot commit.
+    """
+
+    def __init__(self, core: aio.Transaction) -> None:
+        self._core = core
+        self.start = core.start
+        """The timestamp at which the attempt began."""
+
+    def get(self, key: str, *, at: int | None = None) -> Entry | None:
+        """Return a key, or None. A read at a timestamp takes no lock and causes no conflict."""
+        return run_blocking(self._core.get(key, at=at))
+
+    def set(
+        self,
+        key: str,
+        value: Arg,
+        *,
+        if_revision: int | None = None,
+        if_held: Fence | None = None,
+        lease: Lease | None = None,
+        ttl: float | None = None,
+    ) -> int:
+        """Write a key and return its revision, or raise ConditionError. The options are those of Client.set."""
+        write = self._core.set(key, value, if_revision=if_revision, if_held=if_held, lease=_core_of(lease), ttl=ttl)
+        return run_blocking(write)
+
+    def delete(self, key: str, *, if_revision: int | None = None, if_held: Fence | None = None) -> bool:
+        """Delete a key, or raise ConditionError. Return False if the key does not exist."""
+        return run_blocking(self._core.delete(key, if_revision=if_revision, if_held=if_held))
+
+    def call(self, command: str, *args: Arg) -> Any:
+        """Run any command on keys, locks or sequences. The reply is bytes, an int, None or a list."""
+        return run_blocking(self._core.call(command, *args))
+
+
 class _ThreadClient(aio.Client):
     _runtime = ThreadRuntime
 
@@ -327,6 +365,27 @@ class Client:
         return _iterate(
             self._core.watch(prefix, since=since, exact=exact, keys_only=keys_only, meta=meta, cancel=cancel)
         )
+
+    def transaction(
+        self,
+        function: Callable[[Transaction], T],
+        *,
+        pessimistic: bool = False,
+        timeout: float | None = None,
+        cancel: Cancellation | None = None,
+    ) -> T:
+        """Call function in a serializable transaction, commit it at most once, and return the result.
+
+        An exception rolls back. After a conflict or a server failure, function runs again, so it must have no
+        other effects. A pessimistic transaction locks each key at its first use, so that other writers wait.
+        The server aborts an attempt that lasts longer than timeout, and no attempt starts after that time.
+        The defaults are the server's timeout for transactions, and the client's timeout.
+        """
+
+        async def attempt(core: aio.Transaction) -> T:
+            return function(Transaction(core))
+
+        return run_blocking(self._core.transaction(attempt, pessimistic=pessimistic, timeout=timeout, cancel=cancel))
 
     def close(self) -> None:
         """End all waits and other requests, and stop all renewals. What is not released expires on the server."""

@@ -3,7 +3,7 @@
 import itertools
 import math
 import operator
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -82,16 +82,16 @@ def _conditions(if_revision: int | None, if_held: Fence | None) -> list[Arg]:
     return args
 
 
-class Keys:
-    """The key operations of a client."""
+class Keyspace:
+    """The key operations that a client and a transaction share. send takes an Effect and a command."""
 
-    def __init__(self, pool: Pool) -> None:
-        self._pool = pool
+    def __init__(self, send: Callable[..., Awaitable[Any]]) -> None:
+        self._send = send
 
     async def get(self, key: str, *, at: int | None = None) -> Entry | None:
         """Return a key, now or at a timestamp, or None if it does not exist."""
         options: list[Arg] = [] if at is None else ["ASOF", at]
-        reply = await Request(self._pool).run(Effect.READ, "KGET", key, "META", *options)
+        reply = await self._send(Effect.READ, "KGET", key, "META", *options)
         if reply is None:
             return None
         meta = fields(reply)
@@ -117,14 +117,22 @@ class Keys:
             options += ["LEASE", lease.id]
         if ttl is not None:
             options += ["PX", millis(ttl)]
-        revision: int | None = await Request(self._pool).run(Effect.WRITE, "KSET", key, value, *options)
+        revision: int | None = await self._send(Effect.WRITE, "KSET", key, value, *options)
         if revision is None:
             raise ConditionError(f"a condition for writing key {key!r} failed; nothing was changed")
         return revision
 
     async def delete(self, key: str, *, if_revision: int | None = None, if_held: Fence | None = None) -> bool:
         """Delete a key. Return False if it does not exist or a condition failed."""
-        return bool(await Request(self._pool).run(Effect.WRITE, "KDEL", key, *_conditions(if_revision, if_held)))
+        return bool(await self._send(Effect.WRITE, "KDEL", key, *_conditions(if_revision, if_held)))
+
+
+class Keys(Keyspace):
+    """The key operations of a client."""
+
+    def __init__(self, pool: Pool) -> None:
+        super().__init__(lambda *args: Request(pool).run(*args))
+        self._pool = pool
 
     async def timestamp(self) -> int:
         """Return a unique timestamp that is larger than that of every earlier commit."""

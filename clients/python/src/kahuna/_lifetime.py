@@ -85,7 +85,7 @@ class Lifetime:
 
 
 class Cancellation:
-    """Ends the waits, campaigns and watches that get it as their argument cancel."""
+    """Ends the waits, campaigns, watches and transactions that get it as their argument cancel."""
 
     def __init__(self) -> None:
         self._cancelled = False

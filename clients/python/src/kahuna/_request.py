@@ -4,14 +4,14 @@ import contextlib
 import enum
 import math
 import random
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from typing import Any, NamedTuple
 
 from . import _clock
 from ._connection import TOO_MANY_CLIENTS, BrokenError, Commands, OverdueError, ReplyError
 from ._lifetime import Lifetime
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, RESERVED_MAX, TRANSACTION_TIMEOUT, Link, Pool, Server
-from .errors import CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
+from .errors import CollectedError, ConflictError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
 
 Arg = str | bytes | int
 
@@ -78,6 +78,8 @@ def _classify(address: str, error: BrokenError | ReplyError, sent: bool) -> Kahu
         failure = UncertainError(f"{address}: {text}")
     elif text.startswith(_TEMPORARY):
         failure = UnavailableError(f"{address}: {text}")
+    elif text.partition(" ")[0] == "CONFLICT":
+        failure = ConflictError(text)
     elif text.startswith("lease ") and (" has ended" in text or " has another holder" in text):
         failure = LostError(text)
     elif text.startswith("the ") and "was collected" in text:
@@ -397,6 +399,10 @@ class Request:
                 pool.distrust(server, accepted)
             raise
         pool.replied(server, link)
+        self._give_back(server, link, effect, replies)
+
+    def _give_back(self, server: Server, link: Link, effect: Effect, replies: list[Any]) -> None:
+        pool = self.pool
         if self.scope.error() is not None:  # the end of the scope can still interrupt the link
             pool.drop(server, link)
         elif effect is Effect.GRANT and isinstance(replies[0], ReplyError) and str(replies[0]).startswith("UNCERTAIN"):
@@ -444,3 +450,77 @@ class Request:
         if isinstance(replies[0], ReplyError) and str(replies[0]).startswith(_TEMPORARY):
             raise replies[0]
         self.pool.replied(server, link)
+
+
+class Session(Request):
+    """A request that keeps the connection on which run has begun a transaction.
+
+    It never repeats a later command or replaces the connection, because the command would then run outside the
+    transaction. redis-py would reconnect after a failure, so the session gives the connection up.
+    """
+
+    def __init__(self, pool: Pool, scope: Lifetime, reply_timeout: float) -> None:
+        super().__init__(pool, scope)
+        self.reply_timeout = reply_timeout
+        self._link: Link | None = None
+        self._unwatch: Callable[[], object] = lambda: None
+
+    def _give_back(self, server: Server, link: Link, effect: Effect, replies: list[Any]) -> None:
+        if isinstance(replies[0], ReplyError):
+            super()._give_back(server, link, effect, replies)
+            return
+        self._link = link
+        self._unwatch = self.scope.on_end(lambda _: link.connection.interrupt())
+
+    async def send(self, *args: Arg) -> Any:
+        """Send a command once, and return its reply."""
+        command = [encode(arg) for arg in args]
+        self.scope.check()
+        if (link := self._link) is None:
+            raise UnavailableError("the connection of the transaction is closed; nothing was changed")
+        server = self.pool.servers[self._index]
+        replies: list[Any] = []
+        self.sent = _clock.now()
+        try:
+            await self._call_while_alive(link, [command], self.reply_timeout, replies)
+        except BrokenError as error:
+            replies = [error]
+        except ReplyError as error:  # redis-py has disconnected
+            replies = [BrokenError(str(error))]
+        except BaseException:
+            self.close()
+            raise
+        if not isinstance(replies[0], BrokenError | ReplyError):
+            self.pool.replied(server, link)
+            return replies[0]
+        failure = _classify(server.endpoint.address, replies[0], True)
+        interrupted = self._link is None or self.scope.error() is not None
+        if is_transient(failure) and not interrupted:
+            self.close()
+            self.pool.distrust(server, False)
+            if server.resolver:
+                server.resolver.demote(link.connection.peer)
+            self.fail_over()
+        raise failure
+
+    async def end(self, command: str) -> None:
+        """Send COMMIT or ROLLBACK. The pool gets the connection back only if the transaction has certainly ended."""
+        try:
+            await self.send(command)
+        except BaseException as error:
+            self.close(reuse=isinstance(error, ConflictError))
+            raise
+        self.close(reuse=True)
+
+    def close(self, *, reuse: bool = False) -> None:
+        """Give the connection up. Without reuse it is closed, which rolls the transaction back."""
+        if (link := self._link) is None:
+            return
+        self._link = None
+        self._unwatch()
+        server = self.pool.servers[self._index]
+        if reuse and self.scope.error() is None:
+            self.pool.put(server, link, 0)
+        else:
+            link.connection.interrupt()
+            self.pool.drop(server, link)

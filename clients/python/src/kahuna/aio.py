@@ -1,16 +1,21 @@
 """The Kahuna client for asyncio. The errors and the result types are in package kahuna."""
 
-from typing import Any, Self
+from collections.abc import Awaitable, Callable
+from typing import Any, Self, TypeVar
 
 from ._election import Election, Leadership
 from ._keys import Keys
+from ._lifetime import Cancellation, cancellable
 from ._locks import Hold, Lock, RWLock, check_label
 from ._renewal import TTL_DEFAULT, Lease, Pending, adopt_lease, check_ttl, grant_lease
 from ._renewer import RenewingPool
 from ._runtime import AsyncRuntime, Runtime
 from ._sequence import Sequence
+from ._transaction import Transaction, transact
 
-__all__ = ["Client", "Election", "Hold", "Leadership", "Lease", "Lock", "RWLock", "Sequence"]
+__all__ = ["Client", "Election", "Hold", "Leadership", "Lease", "Lock", "RWLock", "Sequence", "Transaction"]
+
+T = TypeVar("T")
 
 
 class Client(Keys):
@@ -70,6 +75,24 @@ class Client(Keys):
     def sequence(self, name: str) -> Sequence:
         """Return a sequence."""
         return Sequence(self._pool, name)
+
+    async def transaction(
+        self,
+        function: Callable[[Transaction], Awaitable[T]],
+        *,
+        pessimistic: bool = False,
+        timeout: float | None = None,
+        cancel: Cancellation | None = None,
+    ) -> T:
+        """Call function in a serializable transaction, commit it at most once, and return the result.
+
+        An exception rolls back. After a conflict or a server failure, function runs again, so it must have no
+        other effects. A pessimistic transaction locks each key at its first use, so that other writers wait.
+        The server aborts an attempt that lasts longer than timeout, and no attempt starts after that time.
+        The defaults are the server's timeout for transactions, and the client's timeout.
+        """
+        with cancellable(self._pool.lifetime, cancel) as scope:
+            return await transact(self._pool, scope, function, pessimistic, timeout)
 
     async def close(self) -> None:
         """End all waits and other requests, and stop all renewals. What is not released expires on the server."""

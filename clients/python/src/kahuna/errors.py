@@ -25,6 +25,10 @@ class CollectedError(ServerError):
     """The requested history is no longer retained. Start again from the current state."""
 
 
+class ConflictError(ServerError):
+    """A transaction conflicted with other writers until its timeout. Nothing was changed."""
+
+
 class ConditionError(KahunaError):
     """A condition of a write failed. Nothing was changed."""
 
@@ -37,7 +41,7 @@ class LockHeldError(KahunaError, TimeoutError):
 
 
 class CancelledError(KahunaError):
-    """A Cancellation has ended the wait, campaign or watch."""
+    """A Cancellation has ended the wait, campaign, watch or transaction."""
 
 
 class LostError(KahunaError):

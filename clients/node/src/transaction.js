@@ -1,0 +1,302 @@
+// Transactions.
+
+import { types } from "node:util";
+import { now } from "./clock.js";
+import { ConditionError, ConflictError, UnavailableError, UncertainError } from "./errors.js";
+import { Keyspace } from "./keys.js";
+import { Lifetime, onAbort, sleep } from "./lifetime.js";
+import { TRANSACTION_TIMEOUT_MS } from "./pool.js";
+import { checkOptions, Request } from "./request.js";
+
+/** @typedef {import("./keys.js").Value} Value */
+/** @typedef {Omit<import("./keys.js").Conditions, "signal">} Conditions */
+
+/**
+ * @typedef {object} TransactionOptions
+ * @property {boolean} [pessimistic] lock each key at its first use, so that other writers wait
+ * @property {number} [timeoutMs] The server aborts an attempt that lasts longer, and no attempt starts after
+ * this time. The defaults are the server's timeout for transactions, and the client's timeoutMs.
+ * @property {AbortSignal} [signal] rolls back, unless the commit has begun
+ */
+
+const PAUSE_FIRST_MS = 2;
+const PAUSE_MAX_MS = 250;
+const STATUS_INTERVAL_MS = 100;
+/** The commands that would end the transaction, or change its connection for later requests. */
+const STATEFUL = /^(BEGIN|COMMIT|ROLLBACK|MULTI|EXEC|DISCARD|WATCH|RESET|QUIT|AUTH|HELLO|SELECT|CLIENT|READONLY|MONITOR|[PS]?(UN)?SUBSCRIBE)$/;
+
+/**
+ * @param {UncertainError} error
+ * @returns {UnavailableError}
+ */
+const aborted = ({ message, cause }) => new UnavailableError(`the transaction was aborted, and nothing was changed: ${message}`, { cause });
+
+/**
+ * One attempt of a transaction. It reads one snapshot plus its own writes. Concurrent calls run one after the
+ * other. After a call has thrown an error, the attempt cannot commit.
+ */
+export class Transaction {
+  #attempt;
+  #keys;
+
+  /**
+   * @param {Attempt} attempt
+   * @param {bigint} start
+   */
+  constructor(attempt, start) {
+    /** The timestamp at which the attempt began. */
+    this.start = start;
+    this.#attempt = attempt;
+    this.#keys = new Keyspace((_, args, signal) => {
+      if (signal) throw new TypeError("a command of a transaction takes no signal; pass it to client.transaction");
+      return attempt.send(args);
+    });
+  }
+
+  /**
+   * Returns a key, or null. A read at a timestamp takes no lock and causes no conflict.
+   * @param {string} key
+   * @param {{at?: bigint}} [options]
+   * @returns {Promise<import("./keys.js").Entry | null>}
+   */
+  get(key, options) {
+    return this.#attempt.enqueue(() => this.#keys.get(key, options));
+  }
+
+  /**
+   * Writes a key and returns its revision, or throws ConditionError.
+   * @param {string} key
+   * @param {Value} value
+   * @param {Conditions & {lease?: {id: bigint}, ttlMs?: number}} [options]
+   * @returns {Promise<bigint>}
+   */
+  set(key, value, options) {
+    return this.#attempt.enqueue(() => this.#keys.set(key, value, options));
+  }
+
+  /**
+   * Deletes a key, or throws ConditionError. Returns false if the key does not exist.
+   * @param {string} key
+   * @param {Conditions} [options]
+   * @returns {Promise<boolean>}
+   */
+  delete(key, options = {}) {
+    return this.#attempt.enqueue(async () => {
+      if (await this.#keys.delete(key, options)) return true;
+      const conditional = options.ifRevision !== undefined || options.ifHeld !== undefined;
+      if (!conditional || !(await this.#attempt.send(["EXISTS", key]))) return false;
+      throw new ConditionError(`a condition for deleting key ${JSON.stringify(key)} failed; nothing was changed`);
+    });
+  }
+
+  /**
+   * Runs any command on keys, locks or sequences.
+   * @param {string} command
+   * @param {...Value} args
+   * @returns {Promise<any>} a Buffer, a bigint, null or an array
+   */
+  call(command, ...args) {
+    return this.#attempt.enqueue(() => {
+      const name = command.toUpperCase();
+      if (STATEFUL.test(name)) throw new RangeError(`a transaction cannot run ${name}; use a command on data`);
+      return this.#attempt.send([name, ...args]);
+    });
+  }
+}
+
+/** The connection and the state behind a Transaction. */
+export class Attempt {
+  /**
+   * Why the attempt cannot commit.
+   * @type {unknown}
+   */
+  #failure;
+  /** Whether the program's function has ended. */
+  #returned = false;
+  #unfinished = 0;
+  /**
+   * The end of the last call.
+   * @type {Promise<unknown>}
+   */
+  #last = Promise.resolve();
+  #request;
+  #signal;
+  #replyMs;
+
+  /**
+   * @param {import("./pool.js").Pool} pool
+   * @param {Lifetime} scope
+   * @param {number} replyMs
+   */
+  constructor(pool, scope, replyMs) {
+    this.#request = new Request(pool, { scope });
+    this.#signal = scope.signal;
+    this.#replyMs = replyMs;
+  }
+
+  /** @returns {boolean} whether the attempt was aborted, and another one may succeed */
+  get repeatable() {
+    return this.#failure instanceof ConflictError || this.#failure instanceof UnavailableError;
+  }
+
+  /**
+   * @template T
+   * @param {(tx: Transaction) => T | Promise<T>} work
+   * @param {Value[]} begin the command
+   * @param {number} deadline
+   * @returns {Promise<T>}
+   */
+  async run(work, begin, deadline) {
+    const start = await this.#request.run("begin", begin, { deadline });
+    const unwatch = onAbort(this.#signal, () => this.#request.unpin(false));
+    try {
+      const result = await this.#callFunction(work, start);
+      if (this.#failure !== undefined) throw this.#failure;
+      if (types.isGeneratorObject(result)) throw new TypeError("the function returned a generator, which would run after the commit; return a value");
+      await this.#commit(start);
+      return result;
+    } catch (error) {
+      await this.#end("ROLLBACK").catch(() => {}); // closing the connection rolls back too
+      throw error;
+    } finally {
+      unwatch();
+    }
+  }
+
+  /**
+   * @template T
+   * @param {(tx: Transaction) => T | Promise<T>} work
+   * @param {bigint} start
+   * @returns {Promise<T>}
+   */
+  async #callFunction(work, start) {
+    try {
+      return await work(new Transaction(this, start));
+    } finally {
+      this.#returned = true;
+      if (this.#unfinished > 0) {
+        this.#failure ??= new TypeError("the function ended before its commands; await them all");
+        this.#request.unpin(false);
+      }
+    }
+  }
+
+  /**
+   * Runs a call of the program after its earlier calls.
+   * @template T
+   * @param {() => Promise<T>} call
+   * @returns {Promise<T>}
+   */
+  enqueue(call) {
+    if (this.#returned) return Promise.reject(new TypeError("the transaction has ended; use it only inside its function"));
+    this.#unfinished++;
+    const result = this.#last.then(async () => {
+      try {
+        if (this.#failure !== undefined) throw this.#failure;
+        return await call();
+      } catch (error) {
+        this.#failure ??= error;
+        throw this.#failure;
+      } finally {
+        this.#unfinished--;
+      }
+    });
+    this.#last = result.catch(() => {});
+    return result;
+  }
+
+  /**
+   * @param {Value[]} args
+   * @returns {Promise<any>}
+   */
+  async send(args) {
+    try {
+      return await this.#request.sendPinned(args, this.#replyMs);
+    } catch (error) {
+      this.#signal.throwIfAborted();
+      throw error instanceof UncertainError ? aborted(error) : error;
+    }
+  }
+
+  /**
+   * Sends COMMIT or ROLLBACK. The pool gets the connection back only if the transaction has certainly ended.
+   * @param {string} command
+   * @returns {Promise<void>}
+   */
+  async #end(command) {
+    try {
+      await this.#request.sendPinned([command], this.#replyMs);
+      this.#request.unpin(true);
+    } catch (error) {
+      this.#request.unpin(error instanceof ConflictError);
+      throw error;
+    }
+  }
+
+  /**
+   * @param {bigint} start
+   * @returns {Promise<void>}
+   */
+  async #commit(start) {
+    try {
+      await this.#end("COMMIT");
+    } catch (error) {
+      if (error instanceof UncertainError && (await this.#hasCommitted(start, error))) return;
+      this.#failure = error instanceof UncertainError ? aborted(error) : error;
+      throw this.#failure;
+    }
+  }
+
+  /**
+   * Waits for the outcome of a COMMIT, or throws UncertainError.
+   * @param {bigint} start
+   * @param {UncertainError} cause
+   * @returns {Promise<boolean>}
+   */
+  async #hasCommitted(start, cause) {
+    for (const deadline = now() + this.#replyMs; now() < deadline; await sleep(STATUS_INTERVAL_MS, this.#signal)) {
+      const reply = await this.#request.run("read", ["TXNSTATUS", start], { deadline }).catch(() => ["unknown"]);
+      const status = String(reply[0]);
+      if (status === "committed" || status === "aborted") return status === "committed";
+      if (status !== "pending") break;
+    }
+    throw new UncertainError(`the outcome of the transaction is unknown; ask TXNSTATUS ${start}: ${cause.message}`, { cause: this.#signal.reason ?? cause });
+  }
+}
+
+/**
+ * Implements Client.transaction.
+ * @template T
+ * @param {import("./pool.js").Pool} pool
+ * @param {(tx: Transaction) => T | Promise<T>} work
+ * @param {TransactionOptions} options
+ * @returns {Promise<T>}
+ */
+export async function transact(pool, work, options) {
+  checkOptions(options, "pessimistic", "timeoutMs", "signal");
+  const { pessimistic, timeoutMs = pool.timeoutMs, signal } = options;
+  /** @type {Value[]} */
+  const begin = pessimistic ? ["BEGIN", "PESSIMISTIC"] : ["BEGIN"];
+  if (options.timeoutMs !== undefined) {
+    if (!Number.isFinite(timeoutMs) || timeoutMs <= 0) throw new RangeError(`timeoutMs is ${timeoutMs}; give a positive, finite number`);
+    begin.push("TIMEOUT", Math.ceil(timeoutMs));
+  }
+  const deadline = now() + timeoutMs;
+  const scope = new Lifetime(pool.lifetime, signal);
+  try {
+    for (let pause = PAUSE_FIRST_MS; ; pause = Math.min(2 * pause, PAUSE_MAX_MS)) {
+      const attempt = new Attempt(pool, scope, Math.max(options.timeoutMs ?? 0, TRANSACTION_TIMEOUT_MS));
+      try {
+        return await attempt.run(work, begin, deadline);
+      } catch (error) {
+        // The function may have wrapped or replaced the error, or got it from another request.
+        if (!attempt.repeatable) throw error;
+        await sleep(Math.min((pause * (1 + Math.random())) / 2, deadline - now()), scope.signal);
+        scope.signal.throwIfAborted();
+        if (now() >= deadline) throw error;
+      }
+    }
+  } finally {
+    scope.end(null);
+  }
+}
