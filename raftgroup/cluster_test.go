@@ -283,7 +283,7 @@ func TestDeposedLeaderDoesNotRead(t *testing.T) {
 		}
 		c.wires.isolate(old.id, true)
 		// Simulate an election timeout.
-		if _, err := rest[0].host.mux.HandleCall(t.Context(), encodeRequest(putRequest(nil, kindTimeoutNow, 7), timeoutNow(old))); err != nil {
+		if _, err := rest[0].host.mux.HandleCall(t.Context(), encodeRequest(putRequest(nil, kindTimeoutNow, 7), &transferRequest{*timeoutNow(old), old.group.Term()})); err != nil {
 			t.Fatal(err)
 		}
 		next := c.leader(rest...)

@@ -88,8 +88,6 @@ func encodeRequest(b []byte, command any) []byte {
 	case *raft.RequestPreVoteRequest:
 		b = putHeader(b, m.RPCHeader)
 		return codec.AppendUint(b, m.Term, m.LastLogIndex, m.LastLogTerm)
-	case *raft.TimeoutNowRequest:
-		return putHeader(b, m.RPCHeader)
 	case *transferRequest:
 		return codec.AppendUint(putHeader(b, m.RPCHeader), m.term)
 	case *raft.InstallSnapshotRequest:
@@ -152,25 +150,13 @@ func decodeRequest(kind byte, b []byte) (any, error) {
 		m.Term, m.LastLogIndex, m.LastLogTerm = d.Uint(), d.Uint(), d.Uint()
 		command = m
 	case kindTimeoutNow:
-		command = decodeTimeoutNow(d)
+		command = &transferRequest{raft.TimeoutNowRequest{RPCHeader: decodeHeader(d)}, d.Uint()}
 	case kindInstall:
 		command = decodeInstall(d)
 	default:
 		return nil, fmt.Errorf("%w: kind %#x", codec.ErrMalformed, kind)
 	}
 	return command, d.End()
-}
-
-func decodeTimeoutNow(d *codec.Decoder) any {
-	m := raft.TimeoutNowRequest{RPCHeader: decodeHeader(d)}
-	if !d.More() {
-		return &m
-	}
-	term := d.Uint()
-	if term == 0 {
-		d.Fail()
-	}
-	return &transferRequest{m, term}
 }
 
 // decodeAppend accepts only entries that are contiguous and follow the previous entry. Raft sends

@@ -33,7 +33,7 @@ func requests() map[byte]any {
 		},
 		kindVote:       &raft.RequestVoteRequest{RPCHeader: someHeader, Term: 8, LastLogIndex: 5, LastLogTerm: 4, LeadershipTransfer: true},
 		kindPreVote:    &raft.RequestPreVoteRequest{RPCHeader: someHeader, Term: 8, LastLogIndex: 5, LastLogTerm: 4},
-		kindTimeoutNow: &raft.TimeoutNowRequest{RPCHeader: someHeader},
+		kindTimeoutNow: &transferRequest{raft.TimeoutNowRequest{RPCHeader: someHeader}, 8},
 		kindInstall: &raft.InstallSnapshotRequest{
 			RPCHeader: someHeader, SnapshotVersion: 1, Term: 9, LastLogIndex: 700, LastLogTerm: 8, Configuration: someConfiguration(), ConfigurationIndex: 3,
 		},
@@ -184,10 +184,9 @@ func FuzzHandleCall(f *testing.F) {
 // Nodes of different releases exchange these bytes.
 func TestTransferRequestFormat(t *testing.T) {
 	plain := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("a"), Addr: []byte("b")}}
-	for want, m := range map[string]any{"\x03\x01a\x01b": &plain, "\x03\x01a\x01b\x07": &transferRequest{plain, 7}} {
-		decoded, err := decodeRequest(kindTimeoutNow, []byte(want))
-		if got := encodeRequest(nil, m); string(got) != want || err != nil || !reflect.DeepEqual(decoded, m) {
-			t.Errorf("%+v is encoded as %q, and %q is decoded as %+v, %v", m, got, want, decoded, err)
-		}
+	want, m := "\x03\x01a\x01b\x07", &transferRequest{plain, 7}
+	decoded, err := decodeRequest(kindTimeoutNow, []byte(want))
+	if got := encodeRequest(nil, m); string(got) != want || err != nil || !reflect.DeepEqual(decoded, m) {
+		t.Errorf("%+v is encoded as %q, and %q is decoded as %+v, %v", m, got, want, decoded, err)
 	}
 }

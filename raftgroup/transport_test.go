@@ -70,6 +70,7 @@ func TestEveryCallReachesRaftAndComesBack(t *testing.T) {
 		r.replica.terms, r.replica.first, r.replica.applied = repeat(2, 300), 1, 0
 		appended := all[kindAppend].(*raft.AppendEntriesRequest)
 		appended.LeaderCommitIndex = 302
+		timeout := &raft.TimeoutNowRequest{RPCHeader: someHeader}
 		for _, c := range []struct {
 			req, resp, answer any
 			call              func(resp any) error
@@ -83,8 +84,8 @@ func TestEveryCallReachesRaftAndComesBack(t *testing.T) {
 			{all[kindPreVote], &raft.RequestPreVoteResponse{}, &raft.RequestPreVoteResponse{Term: 8, Granted: true}, func(resp any) error {
 				return r.RequestPreVote("a", self, all[kindPreVote].(*raft.RequestPreVoteRequest), resp.(*raft.RequestPreVoteResponse))
 			}},
-			{all[kindTimeoutNow], &raft.TimeoutNowResponse{}, &raft.TimeoutNowResponse{}, func(resp any) error {
-				return r.TimeoutNow("a", self, all[kindTimeoutNow].(*raft.TimeoutNowRequest), resp.(*raft.TimeoutNowResponse))
+			{timeout, &raft.TimeoutNowResponse{}, &raft.TimeoutNowResponse{}, func(resp any) error {
+				return r.TimeoutNow("a", self, timeout, resp.(*raft.TimeoutNowResponse))
 			}},
 		} {
 			seen := r.expect(c.answer)
@@ -225,7 +226,7 @@ func TestAbstainingReplicaStaysOutOfElections(t *testing.T) {
 		if err := handle(kindPreVote, &raft.RequestPreVoteRequest{Term: 7}, preVote); err != nil || preVote.Granted || preVote.Term != 7 {
 			t.Errorf("%+v, %v", preVote, err)
 		}
-		if err := handle(kindTimeoutNow, &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{}); !errors.Is(err, ErrRemote) {
+		if err := handle(kindTimeoutNow, &transferRequest{term: 7}, &raft.TimeoutNowResponse{}); !errors.Is(err, ErrRemote) {
 			t.Error(err)
 		}
 		if err := r.RequestVote("b", self, &raft.RequestVoteRequest{}, vote); err != errAbstaining {
