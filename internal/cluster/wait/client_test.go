@@ -112,7 +112,7 @@ func TestWaitersBeyondOneUpdateAreSent(t *testing.T) {
 		l.updateTime = time.Millisecond
 		got := make(chan op.Outcome, waiters)
 		for range waiters {
-			l.s.newRequest(t.Context(), turnCondition{acquire: wanted}, func(out op.Outcome) { got <- out }).enqueue(false)
+			l.s.newRequest(t.Context(), turnCondition{acquire: wanted}, func(out op.Outcome) { got <- out }).enqueue()
 		}
 		time.Sleep(time.Second)
 		if len(got) != waiters || l.attempts.Load() != waiters {

@@ -96,7 +96,7 @@ func (t *tails) ask(tl *tail, at entryPosition) {
 	tl.asked, tl.cancel = c, cancel
 	t.s.newRequest(ctx, c, func(out op.Outcome) {
 		t.s.running.Go(func() { t.wake(tl, c, out) })
-	}).enqueue(true)
+	}).enqueue()
 }
 
 // wake handles the outcome of a request, and starts the next one if readers remain.

@@ -108,7 +108,7 @@ func TestReaders(t *testing.T) {
 			cancelled.want(t, fmt.Sprint(router.ErrTryAgain, ": the wait was cancelled"), promptly)
 			c.Do(0, clustertest.Set(key, "text"))
 			c.Do(0, &op.Delete{Key: []byte(key)})
-			time.Sleep(12 * time.Second) // longer than a direct call
+			time.Sleep(12 * time.Second) // longer than a poll
 			early.wantNone(t)
 
 			c.Do(0, addEntry(key, 2), &op.Delete{Key: []byte(key)}) // The reader gets what the deletion removes.

@@ -114,7 +114,7 @@ func (w *keyWait) block(ctx context.Context, done func(error)) {
 	w.unwatch = context.AfterFunc(ctx, func() { w.notify(0, op.Outcome{}) })
 	w.mu.Unlock()
 	for _, r := range requests {
-		r.enqueue(len(w.Keys) == 1) // Requests for several keys share the messages of a subscription.
+		r.enqueue()
 	}
 }
 
@@ -165,7 +165,7 @@ func (w *keyWait) run() {
 		}
 		for _, up := range woken {
 			w.requests[up.key] = w.newRequest(up.key)
-			w.requests[up.key].enqueue(len(w.Keys) == 1)
+			w.requests[up.key].enqueue()
 		}
 	}
 }

@@ -154,7 +154,7 @@ func jobsPartition(c *clustertest.Cluster) uint32 {
 	return c.Nodes[0].Router().Partition(op.Key([]byte(jobs)))
 }
 
-// Waiters are served in order across nodes, in direct calls and after those have ended. A cancelled
+// Waiters are served in order across nodes, during the first poll and later ones. A cancelled
 // waiter takes nothing.
 func TestKeyWaitersAreServedInOrder(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
@@ -451,7 +451,7 @@ func TestWaiterLeavesAllQueues(t *testing.T) {
 // A waiter whose node was unreachable during a push is served as soon as the node is back.
 func TestKeyWaiterWakesAfterBrokenLink(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		for _, idle := range []time.Duration{0, 6 * time.Second} { // In a direct call, and in the subscription.
+		for _, idle := range []time.Duration{0, 6 * time.Second} { // During the first poll, and a later one.
 			leader := c.AwaitLeader(jobsPartition(c))
 			node := (leader + 1) % 3
 			waiters := blockOn(t, c, node)

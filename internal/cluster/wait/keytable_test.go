@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kahuna/internal/cluster/clustertest"
@@ -163,6 +164,27 @@ func TestNewLeaderWaitsForEarlierTickets(t *testing.T) {
 		q.expect("the earlier ticket", earlier, "woken")
 		q.expect("the later ticket", later, "waiting")
 	})
+}
+
+// On slow links, the waiters of the previous leader get four more round trips.
+func TestGracePeriodFollowsThePace(t *testing.T) {
+	for roundTrip, grace := range map[time.Duration]time.Duration{0: 150 * time.Millisecond, 200 * time.Millisecond: 950 * time.Millisecond} {
+		onTable(t, func(q table) {
+			q.push()
+			synctest.Wait() // The node may be about to record its own reading.
+			q.n.Router().Pace().Set(0, roundTrip)
+			q.n.Waits().Keys().PartitionChanged(1)
+			began := time.Now()
+			later := q.enter(q.t.Context(), "n", 2)
+			time.Sleep(grace - time.Millisecond)
+			if len(later.Outcome) > 0 {
+				q.t.Fatalf("with round trips of %v, a waiter was woken before %v", roundTrip, grace)
+			}
+			if out := <-q.enter(q.t.Context(), "n", 1).Outcome; !out.Done || time.Since(began) != grace {
+				q.t.Errorf("with round trips of %v, the earlier ticket got %+v after %v, want %v", roundTrip, out, time.Since(began), grace)
+			}
+		})
+	}
 }
 
 // The timer of a queue's grace period outlives the queue, and must leave its successor alone.

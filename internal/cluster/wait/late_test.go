@@ -23,7 +23,7 @@ func recordWaits(t *testing.T, c *clustertest.Cluster, holdBack int) (deliver fu
 	var recorded []simnet.Request
 	c.Net.SetTap(func(r simnet.Request) bool {
 		kind := rpc.Kind(r.Body[0])
-		if kind != rpc.WaitLock && kind != rpc.Wait && kind != rpc.WaitUpdate {
+		if kind != rpc.WaitLock && kind != rpc.WaitUpdate {
 			return false
 		}
 		mu.Lock()

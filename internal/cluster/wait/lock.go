@@ -167,7 +167,7 @@ func (w *lockWait) condition() turnCondition {
 func (w *lockWait) watch() {
 	r := w.s.newRequest(w.ctx, w.condition(), func(out op.Outcome) { w.s.running.Go(func() { w.watched(out) }) })
 	r.earlier = w.seniority()
-	r.enqueue(false)
+	r.enqueue()
 }
 
 // watched continues after a watch.

@@ -117,11 +117,6 @@ func (l *scriptedLeader) listen(running context.Context, e *rpc.Endpoint) {
 		response, err := l.begin(ctx, 0, req.timeout)()
 		return response, cmp.Or(ctx.Err(), err) // A caller that has given up gets no response.
 	})
-	waitMethod.Handle(e, func(ctx context.Context, req waitRequest) (rpc.Raw, error) { return l.begin(ctx, 0, req.timeout)() })
-	cancelMethod.Handle(e, func(context.Context, rpc.Raw) (rpc.Empty, error) {
-		l.cancel(0)
-		return rpc.Empty{}, nil
-	})
 	leaveMethod.Handle(e, func(context.Context, leaveRequest) (rpc.Empty, error) {
 		l.leaves.Add(1)
 		return rpc.Empty{}, nil

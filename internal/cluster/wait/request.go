@@ -13,7 +13,6 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
-	"kahuna/raftgroup"
 )
 
 // request waits for one condition. It makes one attempt at a time.
@@ -29,8 +28,6 @@ type request struct {
 
 	// stalled is when the attempts began to fail for lack of a timestamp, or zero.
 	stalled time.Time
-	// queued is the last attempt that kept its position in a queue.
-	queued *attempt
 	// remote is the waiter of the last attempt through a subscription, or nil. client.mu guards it.
 	remote *remoteWaiter
 }
@@ -39,11 +36,11 @@ type request struct {
 type attempt struct {
 	res op.Result
 	err error
-	// sliceEnded reports that only a slice of the wait is over, and the leader keeps the position.
+	// sliceEnded reports that the leader's timeout has ended the attempt before the request's deadline.
 	sliceEnded bool
 	// cause is why the attempt has no answer, or nil.
 	cause error
-	// dequeue, if not nil, removes the waiter from that leader's queue.
+	// dequeue, if not nil, removes the waiter from the queue of a local leader.
 	dequeue func()
 }
 
@@ -79,8 +76,8 @@ func remaining(ctx context.Context) time.Duration {
 	return unboundedWait
 }
 
-// enqueue starts an attempt at the current leader. It does not block. direct allows a direct call.
-func (r *request) enqueue(direct bool) {
+// enqueue starts an attempt at the current leader. It does not block.
+func (r *request) enqueue() {
 	id := r.partition()
 	if replica := r.s.deps.Replica(id); replica != nil && replica.Leads() {
 		r.enqueueLocal(replica)
@@ -91,8 +88,6 @@ func (r *request) enqueue(direct bool) {
 		r.awaitLeader(id)
 	case node == r.s.self: // Elected, but not serving yet.
 		r.finishAsync(&attempt{err: partition.ErrNotLeader})
-	case direct && r.s.directCalls.Load() < directCallsMax:
-		r.s.running.Go(func() { r.finishAttempt(r.callLeader(node, id)) })
 	default:
 		r.s.client.enqueue(node, id, r)
 	}
@@ -143,34 +138,6 @@ func succeeded(res *op.Result, err error) bool {
 	return err == nil && res.Done && !res.Status.Retryable()
 }
 
-// callLeader waits for one slice in a direct call.
-func (r *request) callLeader(node string, id uint32) *attempt {
-	s, req := r.s, waitRequest{partition: id, timeout: min(waitSlice, remaining(r.ctx)), condition: r.condition}
-	s.directCalls.Add(1)
-	defer s.directCalls.Add(-1)
-	// The call outlives the slice and the request, because a wake-up may be on its way.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), req.timeout+s.router.Timeout())
-	defer cancel()
-	ctx, abort := context.WithCancelCause(ctx)
-	defer abort(nil)
-	defer r.afterLeaderChange(id, node, abort)()
-	defer context.AfterFunc(r.ctx, func() {
-		if endedEarly(r.ctx) {
-			s.cancelAt(node, r.condition)
-			time.AfterFunc(r.resultTimeout(), cancel) // In case the leader does not act on it.
-		}
-	})()
-	var a *attempt
-	if resp, err := waitMethod.Call(ctx, s.deps.Endpoint, node, req); err != nil {
-		s.router.ForgetHint(id, node)
-		a = unanswered(cmp.Or(context.Cause(ctx), err), !errors.Is(err, raftgroup.ErrUnreachable))
-	} else {
-		a = r.answered(s.decodeResult(id, node, resp))
-	}
-	a.dequeue = func() { s.leaveAt(node, leaveRequest{id, r.condition}) }
-	return a
-}
-
 // answered returns the attempt for a remote leader's answer. It releases a success whose client
 // has gone.
 func (r *request) answered(res op.Result, err error) *attempt {
@@ -194,13 +161,6 @@ func unanswered(cause error, mayHaveArrived bool) *attempt {
 		return &attempt{err: fmt.Errorf("%w: %w", partition.ErrUncertain, cause), cause: cause}
 	}
 	return &attempt{err: fmt.Errorf("%w: %w", partition.ErrNotLeader, cause), cause: cause}
-}
-
-// cancelAt ends a direct call in the background.
-func (s *Service) cancelAt(node string, c condition) {
-	s.running.Go(func() {
-		_, _ = cancelMethod.CallWithin(s.ctx, s.deps.Endpoint, node, s.router.AttemptTimeout(), c.Append(nil))
-	})
 }
 
 // leaveAt gives up a queue position, which delays the waiters behind it. If that fails, the leader
@@ -253,18 +213,12 @@ func (r *request) finishAttempt(a *attempt) {
 	if errors.Is(a.err, errLeaderChanged) {
 		r.backoff = router.Backoff{}
 	}
-	if a.sliceEnded {
-		r.queued = a
-	}
 	if !r.backoff.Pause(r.ctx, r.s.router.Table, r.partition()) || r.ctx.Err() != nil {
 		r.leave(a)
-		if r.queued != nil && r.queued != a {
-			r.leave(r.queued)
-		}
 		r.then(r.finalOutcome(a))
 		return
 	}
-	r.enqueue(false)
+	r.enqueue()
 }
 
 // finalOutcome returns the outcome of a request whose context has ended after its last attempt.

@@ -3,7 +3,6 @@ package wait
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -29,10 +28,6 @@ const (
 type server struct {
 	*Service
 	sessions *longpoll.Server[*session]
-
-	mu sync.Mutex
-	// calls holds the cancel functions of the direct calls by encoded condition, oldest first.
-	calls map[string][]*context.CancelCauseFunc
 }
 
 func newServer(service *Service) *server {
@@ -40,11 +35,10 @@ func newServer(service *Service) *server {
 	open := func(wake func()) *session {
 		return &session{service: service, wake: wake, waiters: map[uint64]*waiter{}}
 	}
-	s := &server{Service: service, calls: map[string][]*context.CancelCauseFunc{}}
+	s := &server{Service: service}
 	s.sessions = longpoll.NewServer(sessionTTL, open, (*session).close)
 	lockMethod.Handle(deps.Endpoint, s.handleLock)
-	waitMethod.Handle(deps.Endpoint, s.handleWait)
-	cancelMethod.Handle(deps.Endpoint, s.handleCancel)
+	waitV6Method.Handle(deps.Endpoint, redirectWait)
 	leaveMethod.Handle(deps.Endpoint, s.handleLeave)
 	updateMethod.Handle(deps.Endpoint, s.handleUpdate)
 	pollMethod.Handle(deps.Endpoint, s.handlePoll)
@@ -52,34 +46,10 @@ func newServer(service *Service) *server {
 	return s
 }
 
-// handleWait serves a direct call.
-func (s *server) handleWait(ctx context.Context, req waitRequest) (rpc.Raw, error) {
-	replica := s.deps.Replica(req.partition)
-	if replica == nil {
-		return s.deps.Router.NoReplicaResponse(req.partition), nil
-	}
-	ctx, cancel := withTimeout(ctx, req.timeout)
-	defer cancel(nil)
-	key := string(req.condition.Append(nil))
-	s.mu.Lock()
-	s.calls[key] = append(s.calls[key], &cancel)
-	s.mu.Unlock()
-	defer func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.removeCallLocked(key, &cancel)
-	}()
-	got := make(chan op.Outcome, 1)
-	req.condition.enter(ctx, s.Service, replica, 0, func(res op.Result, err error) { got <- op.Outcome{Result: res, Err: err} })
-	out := <-got
-	return router.EncodeResponse(replica, []op.Result{out.Result}, out.Err), nil
-}
-
-func (s *server) removeCallLocked(key string, cancel *context.CancelCauseFunc) {
-	s.calls[key] = slices.DeleteFunc(s.calls[key], func(other *context.CancelCauseFunc) bool { return other == cancel })
-	if len(s.calls[key]) == 0 {
-		delete(s.calls, key)
-	}
+// redirectWait makes a node of release 1.5.0 repeat its wait through its subscription. After an error, that node
+// would also forget who leads the partition.
+func redirectWait(context.Context, rpc.Raw) (rpc.Raw, error) {
+	return router.EncodeResponse(nil, []op.Result{{Status: op.Again}}, nil), nil
 }
 
 // withTimeout returns the context of a wait. Cancelling it with the cause context.DeadlineExceeded
@@ -91,20 +61,6 @@ func withTimeout(ctx context.Context, d time.Duration) (context.Context, context
 		timer.Stop()
 		cancel(cause)
 	}
-}
-
-// handleCancel makes a direct call time out early. Unlike an aborted RPC, the call still returns its
-// result. If several calls have the same condition, the oldest is ended; if that is the wrong one,
-// its request retries.
-func (s *server) handleCancel(_ context.Context, encoded rpc.Raw) (rpc.Empty, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if calls := s.calls[string(encoded)]; len(calls) > 0 {
-		cancel := calls[0]
-		s.removeCallLocked(string(encoded), cancel)
-		(*cancel)(context.DeadlineExceeded)
-	}
-	return rpc.Empty{}, nil
 }
 
 func (s *server) handleLeave(_ context.Context, req leaveRequest) (rpc.Empty, error) {

@@ -28,14 +28,14 @@ func TestWireFormat(t *testing.T) {
 	rpctest.Golden(t, pollRequest{id, 9, waitSlice}, "0161ac02 09 8827")
 	rpctest.Golden(t, pollResponse{{200, []byte{1}}}, "01 c801 0101")
 	key := keyCondition{queueID{key: "k", typ: op.TypeList}, "a", 300}
-	rpctest.Golden(t, waitRequest{3, waitSlice, &key}, "03 8827 00 03 016b 0161 ac02")
+	rpctest.Golden(t, leaveRequest{3, &key}, "03 00 03 016b 0161 ac02")
 	group := keyCondition{queueID{"k", op.TypeStream, "g"}, "a", 300}
-	rpctest.Golden(t, waitRequest{3, waitSlice, &group}, "03 8827 00 06 016b 0161 ac02 0167")
+	rpctest.Golden(t, leaveRequest{3, &group}, "03 00 06 016b 0161 ac02 0167")
 	rpctest.Golden(t, keyRequest{typ: op.TypeStream, keys: []string{"k"}, ticket: 300, group: "g"}, "06 01 016b ac02 0167 00 00 00 00 00")
 	rpctest.Golden(t, keyRequest{typ: op.TypeStream, keys: []string{"k"}, ticket: 5, terms: []partition.KnownTerm{{Partition: 2, Term: 7}}, at: 300},
 		"06 01 016b 05 00 00 00 00 010207 ac02")
 	entries := entryCondition{"k", entryPosition{op.StreamID{Milli: 5, Seq: 1}, 300}}
-	rpctest.Golden(t, waitRequest{3, waitSlice, &entries}, "03 8827 00 00 016b 05 01 ac02")
+	rpctest.Golden(t, leaveRequest{3, &entries}, "03 00 00 016b 05 01 ac02")
 	rpctest.Golden(t, key, "03 016b 0161 ac02")
 }
 
@@ -82,18 +82,26 @@ func TestLateFirstUpdateEndsPoll(t *testing.T) {
 	})
 }
 
-// A request can arrive after the node has dropped its replica, and a cancellation after its call has ended.
+// A request can arrive after the node has dropped its replica.
 func TestRequestsThatArriveLate(t *testing.T) {
 	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
-		s, c := l.s.server, turnCondition{acquire: wanted}
-		direct, _ := s.handleWait(t.Context(), waitRequest{1, time.Second, c})
-		for _, response := range [][]byte{direct, s.report(&waiter{})} {
-			if _, err := s.decodeResult(1, "self", response); !errors.Is(err, partition.ErrNotLeader) {
-				t.Errorf("the wait ended with %v", err)
-			}
+		if _, err := l.s.decodeResult(1, "self", l.s.server.report(&waiter{})); !errors.Is(err, partition.ErrNotLeader) {
+			t.Errorf("the wait ended with %v", err)
 		}
-		if _, err := s.handleCancel(t.Context(), c.Append(nil)); err != nil {
-			t.Error(err)
+	})
+}
+
+// Release 1.5.0 continues through its subscription after op.Again.
+func TestWaitOfTheLastReleaseIsRedirected(t *testing.T) {
+	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
+		net := rpctest.NewNetwork("old", "new")
+		defer New(t.Context(), "new", Deps{Endpoint: net.Start("new").Endpoint}).server.sessions.Close()
+		response, err := waitV6Method.Call(t.Context(), net.Start("old").Endpoint, "new", rpc.Raw("\x03\x88\x27\x00\x03\x01k\x01a\xac\x02"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if res, err := l.s.decodeResult(3, "new", response); err != nil || res.Status != op.Again {
+			t.Errorf("the wait ended with %+v, %v", res, err)
 		}
 	})
 }
@@ -103,28 +111,17 @@ func TestCancellationsReachTheirWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(t.Context(), "self", Deps{Endpoint: rpc.New(nil, "self"), Replica: func(uint32) *partition.Replica { return new(partition.Replica) }}).server
 		defer s.sessions.Close()
-		first, second, subscribed := &probe{}, &probe{}, &probe{}
-		for _, p := range []*probe{first, second} {
-			go s.handleWait(t.Context(), waitRequest{1, time.Minute, p})
-			synctest.Wait()
-		}
-		s.handleCancel(t.Context(), first.Append(nil))
-		if second.ctx.Err() != nil {
-			t.Error("the cancellation has ended the later call")
-		}
-		s.handleCancel(t.Context(), second.Append(nil))
+		subscribed := &probe{}
 		update := updateRequest{waiters: []newWaiter{{1, 1, time.Minute, 0, framedCondition{subscribed}}}, cancelled: []uint64{1}}
 		if _, err := s.handleUpdate(t.Context(), update); err == nil || subscribed.entered > 0 {
 			t.Error("an update of an unknown session was accepted")
 		}
 		update.first = true
 		s.handleUpdate(t.Context(), update)
-		for i, p := range []*probe{first, second, subscribed} {
-			if cause := context.Cause(p.ctx); cause != context.DeadlineExceeded {
-				t.Errorf("waiter %d was ended with %v", i, cause)
-			}
-			p.then(op.Result{}, nil)
+		if cause := context.Cause(subscribed.ctx); cause != context.DeadlineExceeded {
+			t.Errorf("the waiter was ended with %v", cause)
 		}
+		subscribed.then(op.Result{}, nil)
 	})
 }
 

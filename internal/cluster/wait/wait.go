@@ -3,13 +3,8 @@
 // Every wait queue is in the memory of a partition's leader. A request waits there for one
 // condition: its turn for a lock (lock.go), elements in a key (keys.go), or new entries of a stream
 // (entries.go). This package queues the request, and queues it again after a leader change, a split,
-// a merge or a broken connection. A request reaches the leader in one of three ways:
-//
-//   - Locally, if this node is the leader.
-//   - By a direct call, which blocks at the leader for at most one slice. It needs the fewest
-//     messages for a short wait, so the first attempt uses it.
-//   - Through the node's long-poll subscription to the leader. Such a waiter needs no goroutine and
-//     no RPC of its own, so later attempts use it, as do requests beyond directCallsMax.
+// a merge or a broken connection. A request reaches a leader on another node through this node's
+// long-poll subscription to it, and so needs no goroutine and no RPC of its own.
 //
 // A request that waits at another node follows the partition's leader through
 // router.LeaderMonitor. While there is no leader, it sends nothing and needs no goroutine.
@@ -37,9 +32,9 @@ import (
 )
 
 const (
-	// directCallsMax limits the direct calls in flight from this node.
+	// directCallsMax limits the calls for locks that this node has in flight to other nodes.
 	directCallsMax = 256
-	// waitSlice is how long a direct call or a poll waits at the leader.
+	// waitSlice is how long such a call or a poll waits at the leader.
 	waitSlice = 5 * time.Second
 	// unboundedWait is the timeout sent for a request without a deadline, which is then renewed.
 	unboundedWait = time.Hour

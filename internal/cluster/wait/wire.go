@@ -16,16 +16,13 @@ import (
 // with a read or a write of its own. A late copy can therefore only delay or reorder waiters, or make them enter
 // again.
 var (
-	// lockMethod is a call for a lock. Its response, like that of waitMethod, is in the format of router.EncodeResponse.
+	// lockMethod is a call for a lock. Its response is in the format of router.EncodeResponse.
 	// Late copy: it has a request ID, which the sender cancels in the log if it gets no response. A call that the
 	// leader answers without proposing it leaves no record there, so it also runs once.
 	lockMethod = rpc.NewMethod[lockRequest, rpc.Raw](rpc.WaitLock).Once()
-	// waitMethod is a direct call.
-	// Late copy: it adds a waiter, which is skipped if it does not act on its wake-up.
-	waitMethod = rpc.NewMethod[waitRequest, rpc.Raw](rpc.Wait)
-	// cancelMethod ends a direct call. Its request is the call's encoded condition.
-	// Late copy: it can end a later call with the same condition, whose request then enters again.
-	cancelMethod = rpc.NewMethod[rpc.Raw, rpc.Empty](rpc.WaitCancel)
+	// waitV6Method is the first attempt of a wait for a key in release 1.5.0. It is needed while op.Oldest is op.V6.
+	// Late copy: it has no effect.
+	waitV6Method = rpc.NewMethod[rpc.Raw, rpc.Raw](rpc.Wait)
 	// Late copy: it can take the position from a waiter between two calls, which then enters again.
 	leaveMethod = rpc.NewMethod[leaveRequest, rpc.Empty](rpc.WaitLeave)
 	// Late copy: it names a session, which ignores the waiters that it has seen. A first update opens a session
@@ -113,16 +110,6 @@ type keyRequest struct {
 	terms     []partition.KnownTerm // Those of the caller that the node should confirm.
 	at        op.Timestamp          // If it is not 0, the request asks which keys held elements at that time.
 }
-
-// waitRequest waits for a condition for at most timeout. The leader then keeps the queue position
-// for a short time.
-type waitRequest struct {
-	partition uint32
-	timeout   time.Duration `codec:"ms"`
-	condition condition
-}
-
-func (m *waitRequest) Valid() bool { return m.timeout <= time.Minute }
 
 // lockRequest is the write of a locktable.Call, which waits for at most timeout.
 type lockRequest struct {

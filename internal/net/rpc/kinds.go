@@ -5,7 +5,7 @@ import "kahuna/raftgroup"
 // Kind is the number of an RPC method, and the first byte of its requests. Numbers up to
 // raftgroup.KindLast belong to Raft. Nodes of different versions exchange these numbers, so a
 // number is never changed or reused. Releases up to 1.1.0 used 0x20, 0x30, 0x54 and 0x83 to 0x85,
-// and releases up to 1.4.0 used 0x55.
+// releases up to 1.4.0 used 0x55, and releases up to 1.5.0 used 0x53.
 type Kind byte
 
 // All RPC methods. The package in parentheses declares the request and response types.
@@ -35,7 +35,6 @@ const (
 	InvalidationPoll Kind = 0x50 // Wait for changed keys (invalidation).
 	WallClock        Kind = 0x51 // Read the node's wall clock (tso).
 	WaitUpdate       Kind = 0x52 // Add and remove the waiters of a subscription (wait).
-	WaitCancel       Kind = 0x53 // Cancel a Wait call whose client has gone (wait).
 	ConfigApplied    Kind = 0x56 // Notify the meta leader of a configuration change (controller).
 	ScanPosition     Kind = 0x60 // Return the name that a scan cursor stands for (cursor).
 	PubSubNames      Kind = 0x61 // List the node's subscribed channels or patterns (pubsub).
@@ -77,7 +76,7 @@ const (
 
 	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
 
-	Wait        = Kind(raftgroup.KindWait)      // Wait for a key, a change, or the turn at a lock (wait).
+	Wait        = Kind(raftgroup.KindWait)      // Redirect a waiter of release 1.5.0 to its subscription (wait).
 	WaitPoll    = Kind(raftgroup.KindWait + 1)  // Wait for a subscription's results (wait).
 	WaitAdmit   = Kind(0x82)                    // Admit a blocking command, or read its keys (wait).
 	RunAtLeader = Kind(raftgroup.KindWait + 8)  // Run a transaction under a latch at the leader (router).
