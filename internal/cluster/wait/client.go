@@ -246,7 +246,7 @@ func (sub *subscription) deliver(w *remoteWaiter, encoded []byte) {
 	r := w.request
 	switch res, err := r.s.decodeResult(w.partition, sub.Server, encoded); {
 	case w.state == abandoned:
-		if res.Done {
+		if isWakeUp(&res) {
 			r.condition.release(r.s, &res)
 		}
 	case succeeded(&res, err) && !cancelled(r.ctx):

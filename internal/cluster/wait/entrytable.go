@@ -7,6 +7,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/op"
 	"kahuna/internal/state/streams"
 	"kahuna/mvcc"
@@ -127,7 +128,8 @@ func (t *KeyTable) readTail(ctx context.Context, w *entryWaiter) {
 // require t.mu.
 func (t *KeyTable) offerVersion(w *entryWaiter, last op.StreamID, version op.Timestamp) {
 	if w.reachedBy(last, version) {
-		res := op.Result{Done: true, TS: version}
+		res := locktable.WokenEarly.Result() // Only a read shows whether the entries are in range.
+		res.TS = version
 		res.SetStream(op.StreamResult{ID: last})
 		t.endReader(w, res, nil)
 	}

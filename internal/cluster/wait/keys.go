@@ -11,6 +11,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/op"
 )
 
@@ -125,17 +126,18 @@ func (w *keyWait) newRequest(i int) *request {
 
 // notify receives the outcome of the request for a key, or an empty outcome when ctx has ended.
 func (w *keyWait) notify(i int, out op.Outcome) {
+	outcome := locktable.OutcomeOf(&out.Result)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.state == ended {
-		if out.Done {
+		if outcome.IsWakeUp() {
 			w.requests[i].condition.release(w.s, nil)
 		}
 		return
 	}
 	w.err = cmp.Or(w.err, out.Err)
-	if out.Done {
-		w.woken = append(w.woken, wakeUp{key: i, version: out.TS, filled: out.Found})
+	if outcome.IsWakeUp() {
+		w.woken = append(w.woken, wakeUp{key: i, version: out.TS, filled: outcome == locktable.Woken})
 	}
 	if w.state == blocked {
 		w.state = running
@@ -270,8 +272,8 @@ func (s *Service) keyNode(key []byte) string {
 
 // keyCondition is met when a key holds elements or a push is in the log, and its queue has no lower ticket.
 // The waiter then keeps its position, so that the next one is not woken, until it leaves or enters again.
-// The result's TS is a time at which the key should hold elements, unless it is a stream. Found is set if
-// the key holds them already.
+// The result's TS is a time at which the key should hold elements, unless it is a stream. The outcome is
+// locktable.WokenEarly while the push is only in the log.
 type keyCondition struct {
 	id     queueID
 	node   string // The client's node.

@@ -140,7 +140,7 @@ func (t *KeyTable) callEnded(q *keyQueue, w *keyWaiter, cause error) {
 	switch {
 	case w.state != called:
 	case errors.Is(cause, context.DeadlineExceeded):
-		t.endCall(q, w, detached, 0)
+		t.endCall(q, w, locktable.TimedOut, 0)
 	default:
 		q.remove(w, cause)
 		t.advance(q)
@@ -315,18 +315,23 @@ func (t *KeyTable) advance(q *keyQueue) {
 		q.cancel()
 	case q.waiters[0].state != called || time.Now().Before(q.graceEnd):
 	case q.contents == filled:
-		t.endCall(q, q.waiters[0], woken, q.version)
+		t.endCall(q, q.waiters[0], locktable.Woken, q.version)
 	case q.contents == empty && q.proposed != 0:
-		t.endCall(q, q.waiters[0], woken, q.proposed)
+		t.endCall(q, q.waiters[0], locktable.WokenEarly, q.proposed)
 		q.proposed = 0
 	}
 }
 
-// endCall ends the call of a waiter, which keeps its position in the given state.
-func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState, at op.Timestamp) {
+// endCall ends the call of a waiter, which keeps its position.
+func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, outcome locktable.Outcome, at op.Timestamp) {
 	w.stop()
-	w.then(op.Result{Done: state == woken, Found: state == woken && q.contents == filled, TS: at}, nil)
-	w.state, w.then = state, nil
+	res := outcome.Result()
+	res.TS = at
+	w.then(res, nil)
+	w.state, w.then = detached, nil
+	if outcome.IsWakeUp() {
+		w.state = woken
+	}
 	w.stop = time.AfterFunc(t.s.wakeTime(), func() { t.expire(q, w) }).Stop
 }
 

@@ -172,12 +172,12 @@ func (w *lockWait) watch() {
 
 // watched continues after a watch.
 func (w *lockWait) watched(out op.Outcome) {
-	switch {
-	case out.Done && !out.Found && w.ctx.Err() == nil:
+	switch outcome := locktable.OutcomeOf(&out.Result); {
+	case outcome == locktable.WokenEarly && w.ctx.Err() == nil:
 		w.call(2 * directCallsMax) // The waiters at the back of the queue may have taken the others.
-	case out.Done && !out.Found && w.Keep && !cancelled(w.ctx): // A write could not succeed, and would delay the next slice.
+	case outcome == locktable.WokenEarly && w.Keep && !cancelled(w.ctx): // A write could not succeed, and would delay the next slice.
 		w.finish(op.Outcome{})
-	case out.Done || out.Err == errCancelled:
+	case outcome.IsWakeUp() || out.Err == errCancelled:
 		w.write()
 	default:
 		w.finish(out)
@@ -254,7 +254,7 @@ func (w *lockWait) finish(out op.Outcome) {
 // releaseGrant releases a hold of which no client will learn. It leaves the lock alone if the owner held it
 // before, or has asked for it again since.
 func (s *Service) releaseGrant(o *op.LockAcquire, grant *op.Result) {
-	if !grant.Found {
+	if heldBefore := grant.Found; !heldBefore {
 		s.router.DoAsync([]op.Op{op.ReleaseGrant(o, grant)})
 	}
 }

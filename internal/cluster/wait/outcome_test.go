@@ -25,7 +25,7 @@ import (
 var (
 	wanted          = &op.LockAcquire{Name: []byte("l"), Owner: []byte("me"), TTLMilli: 1000}
 	grant           = op.Result{Done: true, Int: 77}
-	turn            = op.Result{Done: true, Found: true}
+	turn            = locktable.Woken.Result()
 	errResponseLost = errors.New("the response was lost")
 )
 
@@ -289,7 +289,7 @@ func TestGrantAfterTheDeadlineHasTheTimeOfASlowCluster(t *testing.T) {
 
 func TestSliceThatIsWokenEarlyAtItsEndWritesNothing(t *testing.T) {
 	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
-		l.attempt = func(ctx context.Context, _ int) (rpc.Raw, error) { return afterEnd(ctx, op.Result{Done: true}) }
+		l.attempt = func(ctx context.Context, _ int) (rpc.Raw, error) { return afterEnd(ctx, locktable.WokenEarly.Result()) }
 		l.acquire = after(0, grant)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -356,7 +356,7 @@ func TestLongWaitStaysInTheQueue(t *testing.T) {
 
 // An error status ends the wait. So does a wait of the owner in another mode, which must keep its position.
 func TestFinalAnswerEndsTheWait(t *testing.T) {
-	for _, res := range []op.Result{{Status: op.WrongType}, {Found: true}} {
+	for _, res := range []op.Result{{Status: op.WrongType}, locktable.Superseded.Result()} {
 		onBothTransports(t, func(context.Context) (rpc.Raw, error) { return respond(res) }, func(t *testing.T, l *scriptedLeader) {
 			out := l.wait(t.Context(), time.Second)
 			if out.Status != res.Status || out.Found != res.Found || l.attempts.Load() > 2 || res.Found && l.leaves.Load() > 0 {

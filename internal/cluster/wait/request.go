@@ -135,7 +135,7 @@ func (r *request) enqueueLocal(replica *partition.Replica) {
 }
 
 func succeeded(res *op.Result, err error) bool {
-	return err == nil && res.Done && !res.Status.Retryable()
+	return err == nil && isWakeUp(res)
 }
 
 // answered returns the attempt for a remote leader's answer. It releases a success whose client
@@ -148,7 +148,7 @@ func (r *request) answered(res op.Result, err error) *attempt {
 		return &attempt{err: err}
 	case !cancelled(r.ctx):
 		return &attempt{res: res, sliceEnded: r.stillWaiting(&res)}
-	case res.Done:
+	case isWakeUp(&res):
 		r.condition.release(r.s, &res)
 		return &attempt{err: partition.ErrUncertain} // The release may fail.
 	}
@@ -200,7 +200,10 @@ func (r *request) resultTimeout() time.Duration {
 func (r *request) stillWaiting(res *op.Result) bool { return timedOut(res) && r.ctx.Err() == nil }
 
 // timedOut reports whether a result is that of a waiter whose time at the leader is over.
-func timedOut(res *op.Result) bool { return res.Status == op.OK && !res.Done && !res.Found }
+func timedOut(res *op.Result) bool { return locktable.OutcomeOf(res) == locktable.TimedOut }
+
+// isWakeUp reports whether a result says that the condition is met, or is about to be.
+func isWakeUp(res *op.Result) bool { return locktable.OutcomeOf(res).IsWakeUp() }
 
 func (r *request) finishAsync(a *attempt) { r.s.running.Go(func() { r.finishAttempt(a) }) }
 
@@ -232,7 +235,8 @@ func (r *request) finalOutcome(last *attempt) op.Outcome {
 // evaluate returns the outcome of the request, or false if it needs another attempt.
 func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 	if a.err == nil && !a.res.Status.Retryable() {
-		if !a.sliceEnded && !a.res.Done && !a.res.Found {
+		outcome := locktable.OutcomeOf(&a.res)
+		if outcome == locktable.Failed || outcome == locktable.TimedOut && !a.sliceEnded {
 			r.leave(a)
 		}
 		return op.Outcome{Result: a.res}, !a.sliceEnded

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc"
@@ -167,7 +168,7 @@ func (s *session) finish(w *waiter, res op.Result, err error) {
 		delete(s.waiters, w.number)
 		s.finished = append(s.finished, w)
 	}
-	if _, lock := w.condition.(turnCondition); lock && open && res.Done && res.Found {
+	if _, lock := w.condition.(turnCondition); lock && open && locktable.OutcomeOf(&res) == locktable.Woken {
 		grace := pollGrace + 2*s.service.router.Pace().RoundTrip()
 		w.unpolled = time.AfterFunc(grace, func() { w.condition.leave(s.service, w.replica) })
 	}
@@ -221,7 +222,7 @@ func (s *session) close() {
 }
 
 func (s *session) release(w *waiter) {
-	if w.err == nil && w.res.Done {
+	if succeeded(&w.res, w.err) {
 		w.condition.release(s.service, &w.res)
 	}
 }

@@ -56,13 +56,13 @@ type condition interface {
 	name() op.Name
 	// Append appends the encoding that visitCondition reads.
 	Append(b []byte) []byte
-	// enter queues the waiter at a local leader, and calls then once. The result has Done set if the
-	// condition is met. If ctx ends with the cause context.DeadlineExceeded, the result is empty and
+	// enter queues the waiter at a local leader, and calls then once. The result is a wake-up if the
+	// condition is met. If ctx ends with the cause context.DeadlineExceeded, it is locktable.TimedOut and
 	// the waiter keeps its position for a short time. then must not block.
 	enter(ctx context.Context, s *Service, at *partition.Replica, waited time.Duration, then func(op.Result, error))
 	// leave gives up a position that a local leader has kept.
 	leave(s *Service, at *partition.Replica)
-	// release gives up a result with Done that will not be used. Any node may call it. It does not
+	// release gives up a wake-up that will not be used. Any node may call it. It does not
 	// block.
 	release(s *Service, res *op.Result)
 }

@@ -185,10 +185,10 @@ func (s *Table) Annotate(ops []op.Op, results []op.Result) {
 // The result is one of these:
 //
 //   - For a write, that of its LockAcquire if the lock was granted or the status is final.
-//   - For a watch, Done. Found is set unless the watch was woken early.
+//   - For a watch, Woken or WokenEarly.
 //   - A retryable status. The waiter keeps its position for detachGrace.
-//   - Found without Done, if the owner has since requested the lock in another mode.
-//   - The zero Result, if ctx has ended with the cause context.DeadlineExceeded. The waiter keeps its
+//   - Superseded.
+//   - TimedOut, if ctx has ended with the cause context.DeadlineExceeded. The waiter keeps its
 //     position for detachGrace, so a long wait can be made of several calls.
 //
 // If ctx ends with another cause, the waiter is skipped, but can reclaim its position within absenceGrace.

@@ -46,7 +46,7 @@ func (w *waitTable) advanceAs(l *waitQueue, t lockMode) {
 	}
 	if p.state == attended && !slices.ContainsFunc(p.calls, func(c *call) bool { return !c.Watch || c.needsTransaction() }) {
 		for _, c := range p.calls {
-			c.end(op.Result{Done: true}, nil)
+			c.end(WokenEarly.Result(), nil)
 		}
 		p.calls = nil
 		w.detach(p)
@@ -72,7 +72,7 @@ func (w *waitTable) serve(p *waiter) {
 		c.waiter = nil
 		if c.Watch {
 			p.woken = inTurn
-			c.end(op.Result{Done: true, Found: true}, nil)
+			c.end(Woken.Result(), nil)
 			continue
 		}
 		write := c.pending(inTurn)

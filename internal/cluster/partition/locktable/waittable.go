@@ -114,7 +114,7 @@ func (w *waitTable) add(c *call, contextEnded func()) {
 			c.end(op.Result{Status: op.Again}, nil)
 			return
 		}
-		w.remove(p, op.Result{Found: true}, nil)
+		w.remove(p, Superseded.Result(), nil)
 		w.advance(p.queue)
 		p = nil
 	}
@@ -214,7 +214,7 @@ func (w *waitTable) dequeue(c *call, err error, ifLast func(*waiter)) {
 	if p == nil {
 		return
 	}
-	c.end(op.Result{}, err)
+	c.end(TimedOut.Result(), err)
 	p.calls = slices.DeleteFunc(p.calls, func(other *call) bool { return other == c })
 	if len(p.calls) == 0 {
 		ifLast(p)
