@@ -67,7 +67,7 @@ func (s *Sentinel) rows() []command.Row {
 	return append(only(Rows(), "ping", "echo", "hello", "quit", "reset", "subscribe", "psubscribe", "unsubscribe", "punsubscribe"),
 		client, command.CommandRow(),
 		command.Row{Name: "auth", Arity: -2, Parse: command.ParseOK},
-		command.Row{Name: "info", Arity: -1, Parse: s.parseInfo},
+		command.Row{Name: "info", Arity: -1, MinVersion: op.V7, Parse: func(*command.Parser) command.Request { return s.withRecord(sentinelInfo) }},
 		command.Row{Name: "role", Arity: 1, Parse: command.NoArgs(func(c *command.Call) { c.Reply(command.Array{"sentinel", []string{masterName}}) })},
 		command.Row{Name: "sentinel", Arity: -2, Sub: []command.Row{
 			s.query("get-master-addr-by-name", "name", "Return the host and port of the master.", masterAddr),
@@ -94,17 +94,22 @@ func (s *Sentinel) query(name, syntax, summary string, reply func(*command.Call,
 			}
 			p.Fail(errNoSuchMaster)
 		}
-		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-			r := s.await(ctx)
-			if r == nil {
-				sessionOf(c.Host).closing = true // Some libraries ask another Sentinel only after that.
-				return errNoMasterYet
-			}
-			c.Reply(reply(c, r))
-			return nil
-		}}
+		return s.withRecord(func(c *command.Call, r *sentinel.Record) { c.Reply(reply(c, r)) })
 	}
 	return row
+}
+
+// withRecord returns a request that replies once the node knows the current master.
+func (s *Sentinel) withRecord(reply func(*command.Call, *sentinel.Record)) command.Request {
+	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
+		r := s.await(ctx)
+		if r == nil {
+			sessionOf(c.Host).closing = true // Some libraries ask another Sentinel only after that.
+			return errNoMasterYet
+		}
+		reply(c, r)
+		return nil
+	}}
 }
 
 // hostPort splits an address of sentinel.Addresses.
@@ -141,16 +146,9 @@ func (s *Sentinel) sentinels(c *command.Call, r *sentinel.Record) any {
 	return others
 }
 
-// parseInfo returns the fields by which tools recognize a Sentinel, whichever sections they request.
-func (s *Sentinel) parseInfo(*command.Parser) command.Request {
-	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		masters := "0"
-		if r := s.await(ctx); r != nil {
-			masters = fmt.Sprintf("1\r\nmaster0:name=%s,status=ok,address=%s,slaves=0,sentinels=%d",
-				masterName, net.JoinHostPort(hostPort(c, r.MasterAddr())), len(r.Nodes))
-		}
-		c.W.Verbatim("txt", "# Server\r\nredis_version:"+c.Backend.Info().RedisVersion+
-			"\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:"+masters+"\r\n")
-		return nil
-	}}
+// sentinelInfo writes the fields by which tools recognize a Sentinel, whichever sections they request.
+func sentinelInfo(c *command.Call, r *sentinel.Record) {
+	c.W.Verbatim("txt", fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:sentinel\r\n\r\n"+
+		"# Sentinel\r\nsentinel_masters:1\r\nmaster0:name=%s,status=ok,address=%s,slaves=0,sentinels=%d\r\n",
+		c.Backend.Info().RedisVersion, masterName, net.JoinHostPort(hostPort(c, r.MasterAddr())), len(r.Nodes)))
 }

@@ -12,9 +12,9 @@ import (
 // its connections. It keeps those with bound leases: if no node has a majority, the client cannot bind its lease
 // elsewhere. It also keeps new connections that only inspect or administer the node.
 
-var errCutOff = fmt.Errorf("%w: this node is cut off from the majority and closes the connection; connect to another node", router.ErrClusterDown)
+var errCutOff = fmt.Errorf("%w: this node is cut off from the majority and closes the connection", router.ErrClusterDown)
 
-// sessionCutOff is the progress of a session toward its closing. The fields are set in their order.
+// sessionCutOff is the progress of a session toward its closing.
 type sessionCutOff struct {
 	// needsCluster is set by a command that arrives while the node is cut off.
 	needsCluster atomic.Bool
@@ -58,11 +58,14 @@ func (s *Session) Dismissed() bool {
 // a new connection still wait for a leader, which may just have returned. A subscription is never refused, because
 // libraries restore only those that were confirmed.
 func (s *Session) refuseCutOff(x *execution, row *command.Row) bool {
-	if !s.h.cutOff.Load() && !s.cutOff.dismissed || reachesNoData(row) || row.Has("admin") {
+	if !s.cutOff.dismissed && (!s.h.cutOff.Load() || row.Has("admin")) || reachesNoData(row) {
 		return false
 	}
-	s.flush(x) // An earlier command may bind a lease.
-	dismissed := s.Dismissed()
+	dismissed := false
+	if s.cutOff.due.Load() {
+		s.flush(x) // An earlier command may bind a lease.
+		dismissed = s.Dismissed()
+	}
 	s.cutOff.needsCluster.Store(true)
 	queued := s.txn.multi != nil && row.Direct == nil
 	if !dismissed || queued || allowedWhileSubscribed(row) {

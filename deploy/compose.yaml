@@ -9,6 +9,8 @@ x-environment: &environment
   KAHUNA_PEER_LISTEN: 0.0.0.0:6381
   KAHUNA_JOIN: n1:6381,n2:6381,n3:6381
   KAHUNA_BOOTSTRAP_EXPECT: "3"
+  KAHUNA_CUT_OFF_CLOSES_CLIENTS: "true"
+  KAHUNA_SENTINEL_LISTEN: # Export it as :26379 for Sentinel clients in this project's network.
   KAHUNA_REQUIREPASS_FILE: /run/secrets/password
   KAHUNA_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
 

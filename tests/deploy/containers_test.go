@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -115,7 +116,7 @@ func TestCompose(t *testing.T) {
 	if err := yaml.Unmarshal([]byte(read(t, root, "deploy/compose.yaml")), &file); err != nil || len(file.Services) != 3 {
 		t.Fatalf("%d services, %v", len(file.Services), err)
 	}
-	exported := map[string]string{"KAHUNA_PASSWORD": password, "CLUSTER_SECRET": clusterSecret}
+	exported := map[string]string{"KAHUNA_PASSWORD": password, "CLUSTER_SECRET": clusterSecret, "KAHUNA_SENTINEL_LISTEN": ":26379"}
 	var containers []container
 	for name, s := range file.Services {
 		// Docker starts no container with the policy on-failure after a reboot.
@@ -124,14 +125,23 @@ func TestCompose(t *testing.T) {
 		}
 		c := container{host: name, args: []string{"server"}, probe: s.Healthcheck.Test[1:], files: map[string]string{}}
 		for key, value := range s.Environment {
-			c.env = append(c.env, key+"="+value)
+			c.env = append(c.env, key+"="+cmp.Or(value, exported[key]))
 		}
 		for _, secret := range s.Secrets {
 			c.files["/run/secrets/"+secret] = exported[file.Secrets[secret].Environment]
 		}
 		containers = append(containers, c)
 	}
-	runCluster(t, newNetwork(t), containers, 0)
+	n := newNetwork(t)
+	all, _ := runCluster(t, n, containers, 0)
+	await(t, func() error {
+		out, err := all[0].Try("kahuna cli --addr " + n.addr(0, "26379") + " SENTINEL GET-MASTER-ADDR-BY-NAME kahuna")
+		if err != nil || !strings.Contains(out, n.ports["6379"]) {
+			return fmt.Errorf("the Sentinel port: %v, %s", err, out)
+		}
+		return nil
+	})
+	expect(t, all[0], "KAHUNA_PASSWORD="+password+" kahuna status || true", "Sentinel master: n")
 }
 
 func TestImageHasCertificatesAndNotices(t *testing.T) {

@@ -91,7 +91,7 @@ func newNetwork(t *testing.T) network {
 		t.Fatal(err)
 	}
 	n := network{fmt.Sprintf("127.%d.%d.", 1+rand.N(250), rand.N(250)), map[string]string{}}
-	for _, port := range []string{"6379", "6380", "6381", "6382"} {
+	for _, port := range []string{"6379", "6380", "6381", "6382", "26379"} {
 		l, err := net.Listen("tcp", n.host(0)+":0")
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -107,10 +108,15 @@ func TestTLS(t *testing.T) {
 		return c.Set(ctx, "k", "v", 0).Err()
 	}
 	files := []string{"--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", issuer}
-	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: append([]string{"--listen-tls"}, files...)})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: append([]string{"--listen-tls", "--sentinel-listen", "127.0.0.1:0"}, files...)})
 	plain := &tls.Config{RootCAs: ca.pool}
 	if err := errors.Join(ask(s.Listen, plain), ask(s.ClusterListen, nil)); err != nil {
 		t.Error(err)
+	}
+	sentinels := regexp.MustCompile(`"sentinel-listen":"(.*?)"`).FindStringSubmatch(s.Log())[1:]
+	failover := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "kahuna", SentinelAddrs: sentinels, TLSConfig: plain, ReadTimeout: replyTimeout})
+	if err := errors.Join(failover.Get(ctx, "k").Err(), failover.Close()); err != nil {
+		t.Errorf("through the Sentinel port: %v", err)
 	}
 	if ask(s.Listen, nil) == nil || ask(s.Listen, &tls.Config{}) == nil {
 		t.Error("a client was served without TLS, or trusts anybody")

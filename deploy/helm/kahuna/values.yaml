@@ -23,7 +23,7 @@ auth:
 
 # Each value names a Secret with the keys tls.crt and tls.key. Empty turns that TLS off.
 tls:
-  # For both client ports, and for the admin port with settings.admin-listen-tls.
+  # For all client ports, and for the admin port with settings.admin-listen-tls.
   clientSecret: ""
   # For connections between nodes. It also needs ca.crt, and the certificate must be valid for
   # *.FULLNAME-peers.NAMESPACE.svc.CLUSTER_DOMAIN, for server and client use.
@@ -42,7 +42,15 @@ persistence:
   size: 10Gi # to change it, see "Enlarge the volumes" in docs/operations/containers.md
   storageClass: "" # the cluster's default
 
-# Further server settings by name, for example history-retention-ms: 12h. Pass secret ones in extraEnv.
+# Makes the pods and the service answer as a Redis Sentinel on port 26379, for the master name kahuna. The port needs
+# no login. It names pods, so its clients must run in the Kubernetes cluster.
+sentinel:
+  enabled: false
+
+# Further server settings by name. Pass secret ones in extraEnv. For example:
+#   settings:
+#     cut-off-closes-clients: true # recommended, because the service does not close connections to an unready pod
+#     history-retention-ms: 12h
 settings: {}
 
 # Additions to the server's container, in the forms of the Kubernetes API. For example:
@@ -104,7 +112,7 @@ prometheusRule:
 # Admits only the nodes to the peer port. Each list has NetworkPolicy peers; an empty one admits everybody.
 networkPolicy:
   enabled: false
-  clients: [] # for both client ports
+  clients: [] # for all client ports
   admins: [] # for the console and the metrics
 
 updateStrategy:

@@ -22,6 +22,7 @@ func demoCommand() *cli.Command {
 		&cli.IntFlag{Name: "nodes", Usage: fmt.Sprintf("number of nodes, 1 to %d", demo.NodesMax), DefaultText: fmt.Sprintf("as many as --dir has, else %d", demo.NodesDefault)},
 		&cli.StringFlag{Name: "dir", Usage: "keep the cluster in this directory, or resume the one stored there", DefaultText: "a temporary directory"},
 		&cli.BoolFlag{Name: "load", Usage: "run a small workload of locks, keys and sequences, to look at in the console"},
+		&cli.BoolFlag{Name: "sentinel", Usage: "give each node a Sentinel port: from 26379 if those are free, or after the ports of --port"},
 		&cli.IntFlag{Name: "port", Usage: "first port; each node uses four; 0 picks free ports",
 			DefaultText: "a server's default ports for the first node if they are free, and free ports otherwise"},
 	}
@@ -43,7 +44,7 @@ func runDemo(c *invocation) error {
 	ctx, release := signal.NotifyContext(c.ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer release()
 	o := demo.Options{Binary: binary, Environ: c.environ, Nodes: c.Int("nodes"), Dir: c.String("dir"), Port: c.Int("port"),
-		Load: c.Bool("load"), Out: c.out, Notices: c.log}
+		Load: c.Bool("load"), Sentinel: c.Bool("sentinel"), Out: c.out, Notices: c.log}
 	if !c.IsSet("port") { // Clients then need no address.
 		server := config.Default()
 		o.Preferred = []string{server.Listen, server.ClusterListen, server.PeerListen, server.AdminListen}

@@ -46,6 +46,9 @@ func formatStatus(r *health.Report) string {
 	writeList(&b, "Partitions that need attention", problems)
 	writeList(&b, "Operations in progress", r.Operations)
 	writeTransactions(&b, r)
+	if r.SentinelMaster != "" {
+		fmt.Fprintf(&b, "Sentinel master: %s\n", text.Escape(r.SentinelMaster))
+	}
 	fmt.Fprintf(&b, "Clock offset: %s\n", clockOffset(r.Nodes))
 	fmt.Fprintf(&b, "Last backup: %s\n", lastBackup(r))
 	fmt.Fprintf(&b, "Cluster ID: %s\n", text.Escape(r.ClusterID))

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -40,8 +41,9 @@ type simulated struct {
 
 type simulatedServer struct {
 	*kahunaNode
-	clients     *pipeListener
-	stopClients func()
+	clients      *pipeListener
+	stopClients  func()
+	sentinelPort *atomic.Pointer[pipeListener]
 }
 
 // simulate runs test on a cluster with room for seven nodes, of which the first nodes are running.
@@ -68,6 +70,14 @@ func (s *simulated) start(i int) {
 	k.audit = audit.New(log)
 	clients := newPipeListener(10 * i)
 	ports := &ports{client: clients, cluster: newPipeListener(10*i + 1), peer: clients, admin: clients}
+	sentinelPort := new(atomic.Pointer[pipeListener])
+	ports.reopenSentinel = func() (net.Listener, error) {
+		sentinelPort.Store(newPipeListener(10*i + 2))
+		return sentinelPort.Load(), nil
+	}
+	if cfg.SentinelListen != "" {
+		ports.sentinel, _ = ports.reopenSentinel()
+	}
 	c := clusterConfig(&cfg, ports, nil, k, log)
 	c.Clock, c.Network, c.RandomID, c.BootID, c.OnFatal = base.Clock, base.Network, base.RandomID, base.BootID, base.OnFatal
 	c.OnJoined, c.Resolve, c.MemberCallers, c.CPU = nil, nil, nil, nil
@@ -89,7 +99,7 @@ func (s *simulated) start(i int) {
 	k.node = s.Nodes[i]
 	k.startServices(ports, plan, &logLevel{})
 	r := &running{cfg: &cfg, ports: ports, log: log, ended: make(chan error, listeners)}
-	s.servers[i] = &simulatedServer{k, clients, r.startClients(k)}
+	s.servers[i] = &simulatedServer{k, clients, r.startClients(k), sentinelPort}
 }
 
 // stop stops node i in order, as SIGTERM does.
@@ -110,9 +120,16 @@ func (s *simulated) close() {
 }
 
 // dial connects to node i. The caller must close the client.
-func (s *simulated) dial(i int) *pipeClient {
+func (s *simulated) dial(i int) *pipeClient { return s.dialPort(i, s.servers[i].clients) }
+
+// dialPort connects to a listener of node i. If that is closed, so is the connection.
+func (s *simulated) dialPort(i int, l *pipeListener) *pipeClient {
 	near, far := net.Pipe()
-	s.servers[i].clients.conns <- far
+	select {
+	case l.conns <- far:
+	case <-l.closed:
+		far.Close()
+	}
 	return &pipeClient{Conn: near, t: s.t, in: bufio.NewReader(near), node: i, id: s.newID(), cfg: s.cfg}
 }
 

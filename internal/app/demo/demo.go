@@ -29,6 +29,7 @@ type Options struct {
 	// Port is 0 and all of them are free. It may be nil.
 	Preferred []string
 	Load      bool // run a small workload
+	Sentinel  bool // give each node a Sentinel port
 	Out       io.Writer
 	Notices   io.Writer // gets a line when a node dies or restarts
 }
@@ -98,6 +99,11 @@ func (c *cluster) start(ctx context.Context) error {
 	}
 	for i := range all {
 		c.nodes = append(c.nodes, &node{number: i + 1, dir: filepath.Join(c.dir, fmt.Sprintf("node%d", i+1)), ports: all[i]})
+	}
+	if c.o.Sentinel {
+		if err := c.chooseSentinelPorts(); err != nil {
+			return err
+		}
 	}
 	c.died = make(chan *node, len(c.nodes))
 	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, fmt.Errorf("the cluster is not ready after %v; the nodes' logs are in %s", startTimeout, c.dir))

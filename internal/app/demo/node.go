@@ -20,13 +20,14 @@ import (
 
 // node is one cluster member across restarts.
 type node struct {
-	number int // starting at 1
-	dir    string
-	ports  nodePorts
-	pid    int
-	logged int64  // size of the log when the current process started
-	end    string // how the last process ended
-	left   bool   // the node left the cluster, so its data is obsolete
+	number   int // starting at 1
+	dir      string
+	ports    nodePorts
+	sentinel string // the address of the Sentinel port, or ""
+	pid      int
+	logged   int64  // size of the log when the current process started
+	end      string // how the last process ended
+	left     bool   // the node left the cluster, so its data is obsolete
 }
 
 func (n *node) log() string { return n.dir + ".log" }
@@ -53,6 +54,9 @@ func (c *cluster) launch(n *node) error {
 		if other != n && (n != c.nodes[0] || n.pid != 0) { // the first node's first start creates the cluster
 			args = append(args, "--join", other.ports.address(2))
 		}
+	}
+	if n.sentinel != "" {
+		args = append(args, "--sentinel-listen", n.sentinel)
 	}
 	if c.o.Load {
 		args = append(args, "--partitions", strconv.Itoa(loadPartitions))

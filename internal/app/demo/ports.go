@@ -8,13 +8,16 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 )
 
 // nodePorts are a node's client, cluster, peer and admin ports.
 type nodePorts [portsOfNode]int
 
-func (p nodePorts) address(i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(p[i])) }
+func (p nodePorts) address(i int) string { return loopback(p[i]) }
+
+func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 // portsName is the file that records the ports, so that a resumed cluster keeps its addresses.
 const portsName = "ports.json"
@@ -92,6 +95,36 @@ func probe(all []nodePorts) error {
 			}
 			defer l.Close() // Until then, the kernel does not choose the port again.
 			all[i][k] = l.Addr().(*net.TCPAddr).Port
+		}
+	}
+	return nil
+}
+
+// usualSentinelPort is the default of Redis's libraries.
+const usualSentinelPort = 26379
+
+// chooseSentinelPorts gives the nodes the ports that follow those of Options.Port, or else the usual ones, or else free ones.
+func (c *cluster) chooseSentinelPorts() error {
+	for i, n := range c.nodes {
+		port := 0
+		if c.o.Port != 0 {
+			port = c.o.Port + portsOfNode*len(c.nodes) + i
+		} else if c.o.Preferred != nil {
+			port = usualSentinelPort + i
+		}
+		for ; n.sentinel == ""; port = 0 {
+			l, err := net.Listen("tcp", loopback(port))
+			if err != nil && (c.o.Port != 0 || port == 0) {
+				return fmt.Errorf("%w: cannot use the Sentinel port %d; choose another --port: %w", ErrOptions, port, err)
+			}
+			if err != nil {
+				continue
+			}
+			defer l.Close() // Until then, the kernel does not choose the port again.
+			addr := l.Addr().(*net.TCPAddr)
+			if !slices.ContainsFunc(c.nodes, func(n *node) bool { return slices.Contains(n.ports[:], addr.Port) }) {
+				n.sentinel = addr.String()
+			}
 		}
 	}
 	return nil

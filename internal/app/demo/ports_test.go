@@ -61,3 +61,20 @@ func TestPreferredPorts(t *testing.T) {
 		t.Errorf("got the ports %v, although %d is in use", got, want[3])
 	}
 }
+
+func TestSentinelPortsFollowTheOthers(t *testing.T) {
+	port := reservePort(t)
+	c := &cluster{o: Options{Port: port - portsOfNode}, nodes: []*node{{}}}
+	if err := c.chooseSentinelPorts(); err != nil || c.nodes[0].sentinel != loopback(port) {
+		t.Fatalf("got %q, %v; want port %d", c.nodes[0].sentinel, err, port)
+	}
+	l, err := net.Listen("tcp", loopback(port))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	c.nodes = []*node{{}}
+	if err := c.chooseSentinelPorts(); !errors.Is(err, ErrOptions) {
+		t.Errorf("a port in use gave %v, want ErrOptions", err)
+	}
+}

@@ -15,6 +15,13 @@ func (c *cluster) printSummary(w io.Writer) {
 	}
 	first := c.nodes[0].ports
 	fmt.Fprintf(&b, "\nFor cluster-aware clients:  redis-cli -c -p %d\n", first[1])
+	if c.o.Sentinel {
+		var addrs []string
+		for _, n := range c.nodes {
+			addrs = append(addrs, n.sentinel)
+		}
+		fmt.Fprintf(&b, "For Sentinel clients:       %s, with the master name kahuna\n", strings.Join(addrs, ","))
+	}
 	fmt.Fprintf(&b, "From a shell:               kahuna kv set color green --addr %s\n", strings.Join(c.addresses(), ","))
 	fmt.Fprintf(&b, "Any command:                kahuna cli --addr %s NODE LIST\n", strings.Join(c.addresses(), ","))
 	fmt.Fprintf(&b, "Status:                     kahuna status --addr %s\n", strings.Join(c.addresses(), ","))

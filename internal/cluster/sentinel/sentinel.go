@@ -50,13 +50,20 @@ type Record struct {
 // MasterAddr returns the master's address for clients, or "".
 func (r *Record) MasterAddr() string { return r.Nodes[r.Master].Client }
 
-// kindEligible asks whether a node can be the master.
-const kindEligible rpc.Kind = 0xba
+// fitness is how well a node suits as the master. Nodes exchange the values.
+type fitness int
+
+const (
+	unfit      fitness = iota // It starts, stops or is out of contact.
+	lastResort                // It is drained, or its full disk refuses writes.
+	fit
+)
+
+// kindFitness returns the fitness of the node.
+const kindFitness rpc.Kind = 0xba
 
 // Late copy: it only reads.
-var eligibleRPC = rpc.NewJSONMethod[rpc.Empty, eligibleResponse](kindEligible)
-
-type eligibleResponse struct{ Eligible bool }
+var fitnessRPC = rpc.NewMethod[rpc.Empty, rpc.Uint](kindFitness)
 
 // Deps is what a Service needs from the rest of the node.
 type Deps struct {
@@ -86,9 +93,7 @@ type Service struct {
 // New returns a Service and registers its RPC handler. Only Start may be called next.
 func New(endpoint *rpc.Endpoint) *Service {
 	s := &Service{endpoint: endpoint}
-	eligibleRPC.Handle(endpoint, func(context.Context, rpc.Empty) (eligibleResponse, error) {
-		return eligibleResponse{s.eligible()}, nil
-	})
+	fitnessRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.fitness()), nil })
 	return s
 }
 
@@ -135,7 +140,7 @@ func (s *Service) step(ctx context.Context) error {
 		return s.write(ctx, r, version)
 	}
 	s.publish(r)
-	if d.Router.KnownLeader(fsm.Meta) != d.NodeID || s.keeps(ctx, r) {
+	if d.Router.KnownLeader(fsm.Meta) != d.NodeID {
 		return nil
 	}
 	_, err = s.replace(ctx, r, version)
@@ -181,53 +186,62 @@ func (s *Service) publish(r Record) {
 	s.announced = addr
 }
 
-// eligible reports whether this node can be the master.
-func (s *Service) eligible() bool {
-	if s.current.Load() == nil || s.stopping.Load() { // Before Start, current is nil.
-		return false
+func (s *Service) fitness() fitness {
+	d := &s.deps
+	if s.current.Load() == nil || s.stopping.Load() || !d.Serving() { // Before Start, current is nil.
+		return unfit
 	}
-	self := s.deps.Router.State().Node(s.deps.NodeID)
-	return self != nil && self.Status == placement.Active && s.deps.Serving()
+	self := d.Router.State().Node(d.NodeID)
+	if self == nil || self.Status != placement.Active || d.Status.Condition(d.NodeID).DiskFull {
+		return lastResort
+	}
+	return fit
 }
 
-// ask returns the result of eligible on a node. A node may answer calls although its own calls fail, and only it knows that.
-func (s *Service) ask(ctx context.Context, node string) (eligible bool, err error) {
+// ask returns the fitness of a node. Polls are not enough, because a node can answer them while its own calls fail.
+func (s *Service) ask(ctx context.Context, node string) (fitness, error) {
 	if node == s.deps.NodeID {
-		return s.eligible(), nil
+		return s.fitness(), nil
 	}
-	resp, err := eligibleRPC.CallWithin(ctx, s.endpoint, node, nodestatus.PollTimeout, rpc.Empty{})
-	return resp.Eligible, err
+	resp, err := fitnessRPC.CallWithin(ctx, s.endpoint, node, nodestatus.PollTimeout, rpc.Empty{})
+	return fitness(resp), err
 }
 
-// keeps reports whether the master stays. One lost call does not replace it, and neither do polls
-// that failed while this node was cut off.
-func (s *Service) keeps(ctx context.Context, r Record) bool {
+// masterFitness judges the master. One lost call does not make it unfit, and neither do polls that failed while this
+// node was cut off.
+func (s *Service) masterFitness(ctx context.Context, r Record) fitness {
 	if r.MasterAddr() == "" {
-		return false
+		return unfit
 	}
-	eligible, err := s.ask(ctx, r.Master)
-	return eligible || err != nil && !s.deps.Status.Unreachable(r.Master)
+	f, err := s.ask(ctx, r.Master)
+	if err != nil && !s.deps.Status.Unreachable(r.Master) {
+		return fit
+	}
+	return f
 }
 
-// replace names another master if it finds an eligible node. It prefers the meta leader, which allocates the timestamps.
+// replace names another master if it finds a fitter node. It prefers the meta leader, which allocates the timestamps.
 func (s *Service) replace(ctx context.Context, r Record, version uint64) (found bool, err error) {
 	candidates := slices.Sorted(maps.Keys(r.Nodes))
 	if i := slices.Index(candidates, s.deps.Router.KnownLeader(fsm.Meta)); i > 0 {
 		candidates[0], candidates[i] = candidates[i], candidates[0]
 	}
+	old, best := r.Master, s.masterFitness(ctx, r)
 	for _, id := range candidates {
-		if id == r.Master || s.deps.Status.Unreachable(id) {
+		if best == fit || id == old || s.deps.Status.Unreachable(id) {
 			continue
 		}
-		if eligible, _ := s.ask(ctx, id); eligible {
-			r.Master = id
-			return true, s.write(ctx, r, version)
+		if f, _ := s.ask(ctx, id); f > best {
+			r.Master, best = id, f
 		}
 	}
-	return false, nil
+	if r.Master == old {
+		return false, nil
+	}
+	return true, s.write(ctx, r, version)
 }
 
-// HandOver makes this node ineligible. If it is the master, it names another node and gives the clients time to switch.
+// HandOver makes this node unfit. If it is the master, it names another node and gives the clients time to switch.
 func (s *Service) HandOver(ctx context.Context) {
 	s.stopping.Store(true)
 	r, version, err := s.local()

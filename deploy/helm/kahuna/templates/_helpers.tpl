@@ -92,6 +92,9 @@ period are left for the shutdown itself.
   "ready-after-catch-up" true
   "shutdown-wait-ms" (printf "%ds" (sub (include "kahuna.gracePeriod" .) 30 | max 0))
   "requirepass-file" "/secrets/auth/password" }}
+{{- if (.Values.sentinel | default dict).enabled }}
+{{- $settings = set $settings "sentinel-listen" ":26379" }}
+{{- end }}
 {{- if .Values.zones.label }}
 {{- $settings = set $settings "zone" "$(POD_ZONE)" }}
 {{- end }}
@@ -121,6 +124,11 @@ period are left for the shutdown itself.
 {{- define "kahuna.isOn" -}}
 {{- $value := get (include "kahuna.settings" (first .) | fromYaml) (last .) | toString | trim | lower }}
 {{- if has $value (list "true" "t" "yes" "on" "1") }}true{{ end }}
+{{- end -}}
+
+{{/* The port of sentinel-listen, or nothing. */}}
+{{- define "kahuna.sentinelPort" -}}
+{{ get (include "kahuna.settings" . | fromYaml) "sentinel-listen" | default "" | toString | splitList ":" | last }}
 {{- end -}}
 
 {{- define "kahuna.serviceAccount" -}}

@@ -16,7 +16,7 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "kahuna.selector" . | nindent 14 }}
-    - ports: [{port: redis}, {port: redis-cluster}]
+    - ports: [{port: redis}, {port: redis-cluster}{{ if include "kahuna.sentinelPort" . }}, {port: sentinel}{{ end }}]
       {{- with $policy.clients }}
       from:
         {{- toYaml . | nindent 8 }}

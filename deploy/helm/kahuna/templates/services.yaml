@@ -16,6 +16,9 @@ spec:
   ports:
     - {name: redis, port: 6379, targetPort: redis}
     - {name: redis-cluster, port: 6380, targetPort: redis-cluster}
+    {{- with include "kahuna.sentinelPort" . }}
+    - {name: sentinel, port: {{ . }}, targetPort: sentinel}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

@@ -79,6 +79,9 @@ spec:
           ports:
             - {name: redis, containerPort: 6379}
             - {name: redis-cluster, containerPort: 6380}
+            {{- with include "kahuna.sentinelPort" . }}
+            - {name: sentinel, containerPort: {{ . }}}
+            {{- end }}
             - {name: peer, containerPort: 6381}
             - {name: admin, containerPort: 6382}
           readinessProbe:
