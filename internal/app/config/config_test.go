@@ -82,6 +82,7 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 	other := map[string]string{"log-level": "warn", "log-format": "json", "upgrade-finalize": "manual", "pprof-remote": "true", "console": "false", "busy-poll": "false", "node-name": "a", "join": "h:1", "notify-keyspace-events": "KEA",
 		"data-dir": "/d", "listen": ":1", "cluster-listen": ":1", "peer-listen": ":1", "admin-listen": ":1", "advertise-host": "h", "zone": "z",
 		"cluster-secret-file": "/s", "cluster-secret-alternate-file": "/s", "backup-encryption-key-alternate": "k", "peer-tls-cert-file": "/c", "peer-tls-key-file": "/k", "peer-tls-ca-file": "/a",
+		"sentinel-listen": ":1", "cut-off-closes-clients": "true",
 		"requirepass": "p", "protected-mode": "false", "listen-tls": "true", "cluster-listen-tls": "true",
 		"tls-cert-file": "b", "tls-key-file": "b", "tls-ca-cert-file": "b", "tls-auth-clients-user": "CN", "tls-auth-clients": "yes",
 		"memory-bytes-max": "268435456", "bootstrap-expect": "1", "admin-listen-tls": "true", "ready-after-catch-up": "true",

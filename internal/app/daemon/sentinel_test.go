@@ -156,7 +156,7 @@ func TestSentinelMasterSurvivesALostCall(t *testing.T) {
 	simulate(t, sentinelConfig(), 3, func(s *simulated) {
 		s.leadAll(1)
 		s.Net.Isolate(clustertest.Address(0))
-		time.Sleep(600 * time.Millisecond)
+		time.Sleep(900 * time.Millisecond)
 		s.Net.Heal()
 		time.Sleep(5 * time.Second)
 		s.wantMaster(0, 0, 1, 2)
@@ -205,6 +205,21 @@ func TestMasterNeedsASentinelPort(t *testing.T) {
 		if got := s.askSentinel(2, "SENTINEL SENTINELS kahuna"); got != "" {
 			s.t.Errorf("the other Sentinels are %q, want none", got)
 		}
+	})
+}
+
+func TestDrainedNodeIsTheLastResort(t *testing.T) {
+	simulate(t, sentinelConfig(), 2, func(s *simulated) {
+		s.cfg = config.Default()
+		for i := 2; i <= 3; i++ {
+			s.start(i)
+			s.WaitReady(i)
+		}
+		s.keep(0, "NODE DRAIN n1").Close()
+		time.Sleep(time.Second)
+		s.WaitPlaced()
+		s.stop(0)
+		s.wantMaster(1, 1)
 	})
 }
 

@@ -166,10 +166,16 @@ func (s *Service) local() (r Record, version uint64, err error) {
 
 func (s *Service) write(ctx context.Context, r Record, version uint64) error {
 	value, err := json.Marshal(r)
-	if err == nil {
-		_, err = s.deps.Meta.Put(ctx, recordKey, value, version)
+	if err != nil {
+		return err
 	}
-	return err
+	if _, err := s.deps.Meta.Put(ctx, recordKey, value, version); err != nil {
+		return err
+	}
+	// The followers of an idle group learn of a commit only after up to a second. A repetition fails on
+	// its version, but its log entry carries the commit index to them.
+	_, _ = s.deps.Meta.Put(ctx, recordKey, value, version)
+	return nil
 }
 
 // publish makes r the answer of this node, and announces a switch.
